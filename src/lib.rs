@@ -1,11 +1,14 @@
-//! QWER-Q, the one binary: the broker, and everything that an operator or a shell script does with one.
+//! QWER-Q, the one binary: the broker, and everything that an operator or a shell script does with
+//! one.
 //!
-//! - `commands/` has one file a command: `queue create` is `commands/queue/create.rs`, `publish` is `commands/publish/mod.rs`.
-//! - `common/` is the crate `qwerq-cli-support`, which has what the commands share: input, output, connections and failures.
+//! - `commands/` has one file a command: `queue create` is `commands/queue/create.rs`, `publish` is
+//!   `commands/publish/mod.rs`.
+//! - `common/` is the crate `qwerq-cli-support`, which has what the commands share: input, output,
+//!   connections and failures.
 //! - `bench/`, `demo/` and `outbox/` are the crates of those three commands.
 //!
-//! [`run`] parses, runs one command, and turns its end into an exit code. `main.rs` only calls it: a library is compiled beside the
-//! broker, a program after it.
+//! [`run`] parses, runs one command, and turns its end into an exit code. `main.rs` only calls it:
+//! a library is compiled beside the broker, a program after it.
 
 // `output` keeps text from clients from acting on the terminal, and `println!` would bypass it.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
@@ -24,7 +27,8 @@ use commands::{Arguments, command_line};
 #[must_use]
 pub fn run() -> ExitCode {
     let parsed = command_line().try_get_matches().and_then(|matches| {
-        let arguments = Arguments::from_arg_matches(&matches).map_err(|error| error.format(&mut command_line()))?;
+        let arguments = Arguments::from_arg_matches(&matches)
+            .map_err(|error| error.format(&mut command_line()))?;
         Ok((arguments, matches))
     });
     let (arguments, matches) = match parsed {

@@ -1,4 +1,5 @@
-//! The program `qwer-q`. All that it does stands in `lib.rs`, except what depends on how it is linked.
+//! The program `qwer-q`. All that it does stands in `lib.rs`, except what depends on how it is
+//! linked.
 
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
 mod name_lookup;

@@ -1,5 +1,6 @@
-//! Accepts connections on every port. Clients may use all file descriptors but a reserve for the broker's own files. Further clients wait
-//! in the listen backlog. After a failed `accept` it backs off.
+//! Accepts connections on every port. Clients may use all file descriptors but a reserve for the
+//! broker's own files. Further clients wait in the listen backlog. After a failed `accept` it backs
+//! off.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -10,7 +11,8 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep_until};
 
-/// File descriptors that are kept for the journal, the store, the log, connections to other nodes, and probes.
+/// File descriptors that are kept for the journal, the store, the log, connections to other nodes,
+/// and probes.
 const RESERVE: u64 = 64;
 
 /// The first and the longest backoff after a failure. It doubles each time.
@@ -24,12 +26,15 @@ const WARN_INTERVAL: Duration = Duration::from_secs(60);
 pub struct Descriptors(Arc<Semaphore>);
 
 impl Descriptors {
-    /// As many as this process may have, less the reserve. A limit that is lower than that leaves a few.
+    /// As many as this process may have, less the reserve. A limit that is lower than that leaves a
+    /// few.
     #[must_use]
     pub fn of_process() -> Descriptors {
         let most = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
         let clients = most.saturating_sub(RESERVE).max(most / 4).max(1);
-        Descriptors(Arc::new(Semaphore::new(usize::try_from(clients).unwrap_or(usize::MAX).min(Semaphore::MAX_PERMITS))))
+        Descriptors(Arc::new(Semaphore::new(
+            usize::try_from(clients).unwrap_or(usize::MAX).min(Semaphore::MAX_PERMITS),
+        )))
     }
 
     /// Whether all are in use.
@@ -75,8 +80,13 @@ pub struct Accepted {
 }
 
 impl Acceptor<'_> {
-    /// Accepts from `listener`. `who` names its clients in the log. Without `descriptors` the connections are not limited.
-    pub fn new<'a>(listener: &'a TcpListener, who: &'static str, descriptors: Option<Descriptors>) -> Acceptor<'a> {
+    /// Accepts from `listener`. `who` names its clients in the log. Without `descriptors` the
+    /// connections are not limited.
+    pub fn new<'a>(
+        listener: &'a TcpListener,
+        who: &'static str,
+        descriptors: Option<Descriptors>,
+    ) -> Acceptor<'a> {
         Acceptor { listener, who, descriptors, backoff: None, said: None }
     }
 
@@ -88,7 +98,10 @@ impl Acceptor<'_> {
                 Some(Descriptors(free)) => match Arc::clone(&free).try_acquire_owned() {
                     Ok(descriptor) => Some(descriptor),
                     Err(_) => {
-                        self.say("all file descriptors for connections are in use; further connections wait (ulimit -n)");
+                        self.say(
+                            "all file descriptors for connections are in use; further \
+                            connections wait (ulimit -n)",
+                        );
                         Some(free.acquire_owned().await.expect("nobody closes the semaphore"))
                     }
                 },
@@ -103,7 +116,8 @@ impl Acceptor<'_> {
                 }
                 Err(error) => {
                     // Out of file descriptors or memory, mostly; a connection that ends makes room.
-                    let backoff = self.backoff.map_or(BACKOFF[0], |(last, _)| (last * 2).min(BACKOFF[1]));
+                    let backoff =
+                        self.backoff.map_or(BACKOFF[0], |(last, _)| (last * 2).min(BACKOFF[1]));
                     self.backoff = Some((backoff, Instant::now() + backoff));
                     self.say(&error.to_string());
                 }

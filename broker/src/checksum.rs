@@ -1,8 +1,10 @@
 //! Arithmetic of CRC-32C: joins two checksums, and locates a single flipped bit from a wrong one.
 //!
-//! The CRC is linear: a flipped bit changes it by a value that depends on the bit's distance from the end alone. Two bits of data as long as
-//! ours never change it alike, so one flipped bit can be put right. Worse damage looks like one flipped bit with a chance of one in 500
-//! million for each byte of the data, so long data is given up. A checksum whose bits were all turned on purpose never looks like that.
+//! The CRC is linear: a flipped bit changes it by a value that depends on the bit's distance from
+//! the end alone. Two bits of data as long as ours never change it alike, so one flipped bit can be
+//! put right. Worse damage looks like one flipped bit with a chance of one in 500 million for each
+//! byte of the data, so long data is given up. A checksum whose bits were all turned on purpose
+//! never looks like that.
 
 /// CRC-32C's polynomial, reflected.
 const POLYNOMIAL: u32 = 0x82f6_3b78;
@@ -13,7 +15,8 @@ const BYTES_MAX: usize = 4 << 20;
 /// Longest data whose checksum can be [`joined`] to another one.
 const JOINED_BYTES_MAX: usize = 4 << 10;
 
-/// What a checksum is multiplied by when so many bytes follow: x to the power of their bits. The highest bit stands for 1.
+/// What a checksum is multiplied by when so many bytes follow: x to the power of their bits. The
+/// highest bit stands for 1.
 static POWERS: [u32; JOINED_BYTES_MAX + 1] = {
     let mut powers = [1 << 31; JOINED_BYTES_MAX + 1];
     let (mut bit, mut power) = (1, 1_u32 << 31);
@@ -27,8 +30,9 @@ static POWERS: [u32; JOINED_BYTES_MAX + 1] = {
     powers
 };
 
-/// The checksum of two pieces in a row, from their own checksums and the length of the second. `None`: that piece is too long.
-/// `crc32c::crc32c_combine` does the same, but takes longer than reading the data.
+/// The checksum of two pieces in a row, from their own checksums and the length of the second.
+/// `None`: that piece is too long. `crc32c::crc32c_combine` does the same, but takes longer than
+/// reading the data.
 #[must_use]
 pub(crate) fn joined(first: u32, second: u32, second_bytes: usize) -> Option<u32> {
     POWERS.get(second_bytes).map(|power| product(first, *power) ^ second)
@@ -40,8 +44,11 @@ fn product(left: u32, right: u32) -> u32 {
     const BITS: u64 = 0x1111_1111_1111_1111;
     let parts = |value: u32| [0, 1, 2, 3].map(|at| u64::from(value) & BITS << at);
     let (left, right) = (parts(left), parts(right));
-    let column = |at: usize| (0..4).fold(0, |sum, one| sum ^ (left[one] * right[(at + 4 - one) % 4])) & BITS << at;
-    let [a, b, c, d, reduced @ ..] = ((column(0) | column(1) | column(2) | column(3)) << 1).to_le_bytes();
+    let column = |at: usize| {
+        (0..4).fold(0, |sum, one| sum ^ (left[one] * right[(at + 4 - one) % 4])) & BITS << at
+    };
+    let [a, b, c, d, reduced @ ..] =
+        ((column(0) | column(1) | column(2) | column(3)) << 1).to_le_bytes();
     u32::from_le_bytes(reduced) ^ !crc32c::crc32c_append(!0, &[a, b, c, d])
 }
 
@@ -59,7 +66,8 @@ pub(crate) enum Flipped {
     Checksum,
 }
 
-/// The bit that was flipped in data of `bytes` bytes, or in its checksum; `None` when it was more than one.
+/// The bit that was flipped in data of `bytes` bytes, or in its checksum; `None` when it was more
+/// than one.
 #[must_use]
 pub(crate) fn flipped_bit(stored: u32, computed: u32, bytes: usize) -> Option<Flipped> {
     let difference = stored ^ computed;
@@ -79,7 +87,8 @@ pub(crate) fn flipped_bit(stored: u32, computed: u32, bytes: usize) -> Option<Fl
     None
 }
 
-/// `data` as it was written, if one bit of it or of its checksum is wrong. `computed` covers `data`, and may cover other bytes before it.
+/// `data` as it was written, if one bit of it or of its checksum is wrong. `computed` covers
+/// `data`, and may cover other bytes before it.
 #[must_use]
 pub(crate) fn corrected(data: &[u8], stored: u32, computed: u32) -> Option<Vec<u8>> {
     let flipped = flipped_bit(stored, computed, data.len())?;
@@ -92,7 +101,9 @@ pub(crate) fn corrected(data: &[u8], stored: u32, computed: u32) -> Option<Vec<u
 
 /// What a change of the CRC was one byte earlier.
 fn retreat(change: u32) -> u32 {
-    (0..8).fold(change, |change, _| if change >> 31 == 1 { (change ^ POLYNOMIAL) << 1 | 1 } else { change << 1 })
+    (0..8).fold(change, |change, _| {
+        if change >> 31 == 1 { (change ^ POLYNOMIAL) << 1 | 1 } else { change << 1 }
+    })
 }
 
 #[cfg(test)]
@@ -105,9 +116,16 @@ mod tests {
         for bytes in 0..=JOINED_BYTES_MAX {
             let whole = &data[..bytes + bytes % 23];
             let (first, second) = whole.split_at(bytes % 23);
-            assert_eq!(joined(crc32c::crc32c(first), crc32c::crc32c(second), bytes), Some(crc32c::crc32c(whole)), "{bytes} bytes");
+            assert_eq!(
+                joined(crc32c::crc32c(first), crc32c::crc32c(second), bytes),
+                Some(crc32c::crc32c(whole)),
+                "{bytes} bytes"
+            );
         }
-        assert_eq!(joined(!0, 0, JOINED_BYTES_MAX), Some(crc32c::crc32c_combine(!0, 0, JOINED_BYTES_MAX)));
+        assert_eq!(
+            joined(!0, 0, JOINED_BYTES_MAX),
+            Some(crc32c::crc32c_combine(!0, 0, JOINED_BYTES_MAX))
+        );
         assert_eq!(joined(1, 2, JOINED_BYTES_MAX + 1), None);
     }
 
@@ -119,7 +137,10 @@ mod tests {
             let (byte, mask) = (bit / 8, 1 << (bit % 8));
             let mut damaged = data.clone();
             damaged[byte] ^= mask;
-            assert_eq!(flipped_bit(stored, crc32c::crc32c(&damaged), data.len()), Some(Flipped::Data { byte, mask }));
+            assert_eq!(
+                flipped_bit(stored, crc32c::crc32c(&damaged), data.len()),
+                Some(Flipped::Data { byte, mask })
+            );
         }
         for bit in 0..32 {
             assert_eq!(flipped_bit(stored ^ 1 << bit, stored, data.len()), Some(Flipped::Checksum));
@@ -133,7 +154,10 @@ mod tests {
             let mut damaged = data;
             damaged[first / 8] ^= 1 << (first % 8);
             damaged[second / 8] ^= 1 << (second % 8);
-            assert_eq!(flipped_bit(crc32c::crc32c(&data), crc32c::crc32c(&damaged), data.len()), None);
+            assert_eq!(
+                flipped_bit(crc32c::crc32c(&data), crc32c::crc32c(&damaged), data.len()),
+                None
+            );
         }
     }
 }

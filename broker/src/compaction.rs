@@ -1,7 +1,10 @@
-//! `qwer-q compact`: writes the data of a stopped broker anew, as small as it can be, and in the oldest format that holds it.
+//! `qwer-q compact`: writes the data of a stopped broker anew, as small as it can be, and in the
+//! oldest format that holds it.
 //!
-//! A lone broker's journal goes into the store first, so that no entry and no message stays in it. A node keeps its log, because only its
-//! cluster can say which entries count; its messages go into the store, too. `store/compaction.rs` makes the copy. This module repairs nothing; `doctor/` does.
+//! A lone broker's journal goes into the store first, so that no entry and no message stays in it.
+//! A node keeps its log, because only its cluster can say which entries count; its messages go into
+//! the store, too. `store/compaction.rs` makes the copy. This module repairs nothing; `doctor/`
+//! does.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -16,8 +19,14 @@ use serde::Serialize;
 use crate::cluster::{self, AppliedState};
 use crate::files::DiskFiles;
 use crate::journal::{self, Journal, JournalError, Record, ReplayError};
-use crate::shard::{CLUSTER_KINDS, JournalPayloads, Locations, checkpoint_of, load, logical_now, refuse_lone_journal, replay};
-use crate::store::{Checkpoint, FILE, NoJournal, Replacement, RowChange, Store, StoreError, StoreOptions, has_nothing};
+use crate::shard::{
+    CLUSTER_KINDS, JournalPayloads, Locations, checkpoint_of, load, logical_now,
+    refuse_lone_journal, replay,
+};
+use crate::store::{
+    Checkpoint, FILE, NoJournal, Replacement, RowChange, Store, StoreError, StoreOptions,
+    has_nothing,
+};
 
 pub use crate::store::CompactionProgress;
 
@@ -61,7 +70,10 @@ pub struct Need {
 ///
 /// # Errors
 /// [`CompactionError`]. Nothing is lost, as after a kill at any moment.
-pub fn compact(data_dir: &Path, on_step: &mut dyn FnMut(CompactionProgress)) -> Result<Compacted, CompactionError> {
+pub fn compact(
+    data_dir: &Path,
+    on_step: &mut dyn FnMut(CompactionProgress),
+) -> Result<Compacted, CompactionError> {
     if !cluster::holds_data(data_dir) {
         return Err(CompactionError::NoData(data_dir.to_owned()));
     }
@@ -74,9 +86,14 @@ pub fn compact(data_dir: &Path, on_step: &mut dyn FnMut(CompactionProgress)) -> 
     let store = Store::open(&data_dir.join("store"), StoreOptions::default())?;
     let is_node = cluster::has_node_files(data_dir) || AppliedState::of(&store)?.is_some();
     let mut needs = Vec::new();
-    let format = match if is_node { None } else { take_over_journal(data_dir, &store, &mut needs)? } {
-        Some((journal, format)) => store.compact(data_dir, JournalPayloads(journal.reader()), false, on_step).map(|()| Some(format.0))?,
-        None if store.kept_segments()?.is_empty() => store.compact(data_dir, NoJournal, true, on_step).map(|()| None)?,
+    let format = match if is_node { None } else { take_over_journal(data_dir, &store, &mut needs)? }
+    {
+        Some((journal, format)) => store
+            .compact(data_dir, JournalPayloads(journal.reader()), false, on_step)
+            .map(|()| Some(format.0))?,
+        None if store.kept_segments()?.is_empty() => {
+            store.compact(data_dir, NoJournal, true, on_step).map(|()| None)?
+        }
         None => {
             let mut log = open_journal(data_dir, &store, &mut |_| Ok(()))?;
             log.close()?;
@@ -93,14 +110,19 @@ fn open_journal(
     replay: &mut dyn FnMut(Record<'_>) -> Result<(), ReplayError>,
 ) -> Result<Journal<DiskFiles>, CompactionError> {
     let path = data_dir.join("journal");
-    let files = DiskFiles::open(&path).map_err(|source| StoreError::Io { action: "open", path, source })?;
+    let files =
+        DiskFiles::open(&path).map_err(|source| StoreError::Io { action: "open", path, source })?;
     let id = u128::from_be_bytes(store.store_id());
-    let options = journal::Options { has_begun: store.has_journal()?, kept: store.kept_segments()?, ..journal::Options::new(id) };
+    let options = journal::Options {
+        has_begun: store.has_journal()?,
+        kept: store.kept_segments()?,
+        ..journal::Options::new(id)
+    };
     Ok(Journal::open(files, options, store.applied()?, replay)?)
 }
 
-/// Has the store include all of the journal, and says which format the data needs. `None`: the journal is the log of a node that has had
-/// no checkpoint yet, and whose votes are elsewhere.
+/// Has the store include all of the journal, and says which format the data needs. `None`: the
+/// journal is the log of a node that has had no checkpoint yet, and whose votes are elsewhere.
 fn take_over_journal(
     data_dir: &Path,
     store: &Store,
@@ -116,7 +138,10 @@ fn take_over_journal(
     }
     state.forget_ended_pauses(logical_now(&state));
     state.forget_unused_records().into_iter().for_each(|stream| locations.drop_queue(stream));
-    store.checkpoint(checkpoint_of(&mut state, &mut locations, journal.last()), &JournalPayloads(journal.reader()))?;
+    store.checkpoint(
+        checkpoint_of(&mut state, &mut locations, journal.last()),
+        &JournalPayloads(journal.reader()),
+    )?;
     let mut found = BTreeSet::new();
     store.load(|key, value| {
         let format = Format::of_row(key, value);
@@ -129,15 +154,24 @@ fn take_over_journal(
     needs.extend(found.into_iter().map(|(Reverse(format), what)| Need { format: format.0, what }));
     if format < state.format() {
         let key = Format::ROW.to_vec();
-        let rows =
-            vec![if format < Format::FLOW_CONTROL { RowChange::Delete { key } } else { RowChange::Put { key, value: vec![format.0] } }];
-        store.checkpoint(Checkpoint { rows, applied: journal.last(), ..Checkpoint::default() }, &JournalPayloads(journal.reader()))?;
+        let rows = vec![if format < Format::FLOW_CONTROL {
+            RowChange::Delete { key }
+        } else {
+            RowChange::Put { key, value: vec![format.0] }
+        }];
+        store.checkpoint(
+            Checkpoint { rows, applied: journal.last(), ..Checkpoint::default() },
+            &JournalPayloads(journal.reader()),
+        )?;
     }
     Ok(Some((journal, format)))
 }
 
 /// What the store and the journal take on the disk.
 fn disk_bytes(data_dir: &Path) -> u64 {
-    let files = ["store", "journal"].into_iter().filter_map(|name| fs::read_dir(data_dir.join(name)).ok()).flatten();
+    let files = ["store", "journal"]
+        .into_iter()
+        .filter_map(|name| fs::read_dir(data_dir.join(name)).ok())
+        .flatten();
     files.filter_map(|file| file.ok()?.metadata().ok()).map(|file| file.blocks() * 512).sum()
 }

@@ -1,4 +1,5 @@
-//! What a broker is started with. The command line fills it in; nothing in here reads flags, files or variables.
+//! What a broker is started with. The command line fills it in; nothing in here reads flags, files
+//! or variables.
 
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -26,7 +27,8 @@ pub enum Durability {
     None,
 }
 
-/// How the shard commits a batch. Only tests choose; docs/adr/0007 has the reasons for the two ways.
+/// How the shard commits a batch. Only tests choose; docs/adr/0007 has the reasons for the two
+/// ways.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Commits {
     /// Inline while commits are fast, overlapped while they are slow.
@@ -54,7 +56,8 @@ pub struct Config {
     pub schema_mode: SchemaMode,
     /// How long a commit waits for more commands. Zero: not at all.
     pub batch_interval: Duration,
-    /// How long the broker must have recorded clients before it assumes that it has seen all of them.
+    /// How long the broker must have recorded clients before it assumes that it has seen all of
+    /// them.
     pub clients_known_after: Duration,
     /// The admin's token. If it is set, every port requires a token.
     pub auth_token: Option<Secret>,
@@ -64,7 +67,8 @@ pub struct Config {
     pub tls: Option<TlsConfig>,
     /// When an acknowledged message is on the disk.
     pub durability: Durability,
-    /// How much longer each sync of the data takes than the disk needs: a measurement of slow disks asks for it.
+    /// How much longer each sync of the data takes than the disk needs: a measurement of slow disks
+    /// asks for it.
     pub sync_delay: Duration,
     /// How the shard commits a batch.
     pub commits: Commits,

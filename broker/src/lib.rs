@@ -1,8 +1,10 @@
 //! The QWER-Q broker around the pure core: sockets, journal, store, registry, cluster.
 //!
-//! docs/architecture.md has the map; a message's life begins in `net/`. Other crates add protocols through [`front_end`].
+//! docs/architecture.md has the map; a message's life begins in `net/`. Other crates add protocols
+//! through [`front_end`].
 
-// The simulation of the cluster uses the disk of the journal's tests, which names this crate from outside.
+// The simulation of the cluster uses the disk of the journal's tests, which names this crate from
+// outside.
 #[cfg(test)]
 extern crate self as qwerq_broker;
 

@@ -1,7 +1,8 @@
 //! Limits that depend on each other, and how: the relations are checked when this compiles.
 //!
-//! What clients must know too is the protocol's and stands in `qwerq_proto`; what the core keeps to stands in `qwerq_core`. Here both meet
-//! the broker's own. A limit that depends on no other stands beside the code that keeps it.
+//! What clients must know too is the protocol's and stands in `qwerq_proto`; what the core keeps to
+//! stands in `qwerq_core`. Here both meet the broker's own. A limit that depends on no other stands
+//! beside the code that keeps it.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -31,7 +32,8 @@ pub const HEADER_BYTES_MAX: usize = 32 << 10;
 /// Longest idempotency or ordering key, in bytes.
 pub(crate) const KEY_BYTES_MAX: usize = 1_024;
 
-/// Most headers of all messages of one PUBLISH. Only headers of less than 16 bytes reach it before the frame is full.
+/// Most headers of all messages of one PUBLISH. Only headers of less than 16 bytes reach it before
+/// the frame is full.
 pub const PUBLISH_HEADERS_MAX: usize = 1 << 20;
 
 /// Most entries of a list in a request, unless the list has a limit of its own.
@@ -46,7 +48,8 @@ pub(crate) const DEAD_LETTER_HEADERS: usize = 9;
 /// Longest text in them, in bytes; a consumer's reason and stack may be any length.
 pub(crate) const DEAD_LETTER_TEXT_BYTES_MAX: usize = 4 << 10;
 
-/// Most bytes of their names and values. Besides these two texts they name two queues and a group; times and numbers are short.
+/// Most bytes of their names and values. Besides these two texts they name two queues and a group;
+/// times and numbers are short.
 pub(crate) const DEAD_LETTER_OVERHEAD_BYTES: usize = 12 << 10;
 
 /// Largest attachment of a message: bytes that a front end keeps with it.
@@ -55,7 +58,8 @@ pub const ATTACHMENT_BYTES_MAX: usize = 3 << 20;
 /// Most labels of a queue.
 pub(crate) const LABELS_MAX: usize = 128;
 
-/// Most bytes of their names and values. They stay in memory, and each checkpoint writes those of the queues that have changed.
+/// Most bytes of their names and values. They stay in memory, and each checkpoint writes those of
+/// the queues that have changed.
 pub(crate) const LABEL_BYTES_MAX: usize = 128 << 10;
 
 /// Tags and lengths of one header.
@@ -65,7 +69,9 @@ const HEADER_TAGS_BYTES: usize = 12;
 const DELIVERY_FIELDS_BYTES: usize = 128;
 
 const _: () = assert!(HEADER_BYTES_MAX < MESSAGE_BYTES_MAX as usize);
-const _: () = assert!(2 * DEAD_LETTER_TEXT_BYTES_MAX + 3 * NAME_BYTES_MAX + 512 <= DEAD_LETTER_OVERHEAD_BYTES);
+const _: () = assert!(
+    2 * DEAD_LETTER_TEXT_BYTES_MAX + 3 * NAME_BYTES_MAX + 512 <= DEAD_LETTER_OVERHEAD_BYTES
+);
 const _: () = assert!(
     KEY_BYTES_MAX
         + qwerq_proto::LANE_BYTES_MAX
@@ -76,7 +82,8 @@ const _: () = assert!(
 );
 const _: () = assert!(DELIVERY_BYTES + DEAD_LETTER_OVERHEAD_BYTES <= FRAME_OVERHEAD_BYTES as usize);
 
-// Frames that carry several things. The first one may be as large as a frame; nothing is put behind others that would make it longer.
+// Frames that carry several things. The first one may be as large as a frame; nothing is put behind
+// others that would make it longer.
 
 /// Bytes after which a MESSAGE frame is sent and the next one begun.
 pub(crate) const DELIVER_BYTES: usize = 256 << 10;
@@ -84,10 +91,12 @@ pub(crate) const DELIVER_BYTES: usize = 256 << 10;
 /// Most messages that an answer to an operator has: PEEK, DEAD_LETTERS.
 pub(crate) const LISTED_MAX: usize = 1_000;
 
-/// Payload and header bytes of such an answer, unless it has one message only. A redrive moves as much at once.
+/// Payload and header bytes of such an answer, unless it has one message only. A redrive moves as
+/// much at once.
 pub(crate) const LISTED_BYTES_MAX: usize = 8 << 20;
 
-/// Most bytes of a list of queues for those who do not ask for pages: older clients do not know that there is a next one.
+/// Most bytes of a list of queues for those who do not ask for pages: older clients do not know
+/// that there is a next one.
 pub(crate) const LISTED_WHOLE_BYTES_MAX: usize = FRAME_BYTES_MAX - (64 << 10);
 
 /// Most groups that the facts about a queue have.
@@ -108,7 +117,8 @@ pub(crate) const GROUP_FILTERS_BYTES_MAX: usize = 1 << 20;
 /// The counts of a group's filter, and why it does not compile.
 const GROUP_FILTER_FACTS_BYTES: usize = 300;
 
-/// Longest lease that a consumer can ask for, in milliseconds: 12 hours. One that works longer renews its lease. A queue may have longer ones.
+/// Longest lease that a consumer can ask for, in milliseconds: 12 hours. One that works longer
+/// renews its lease. A queue may have longer ones.
 pub(crate) const VISIBILITY_TIMEOUT_MS_MAX: u64 = 12 * 60 * 60 * 1_000;
 
 /// Longest delay of a snooze.
@@ -120,7 +130,8 @@ pub(crate) const PUBLISH_ACK_LONG_BYTES: usize = 6 << 20;
 /// Most bytes of a result whose error is given in short.
 pub(crate) const SHORT_RESULT_BYTES_MAX: usize = 128;
 
-// What clients send again by themselves is known by its number, and no publish pushes out numbers of its own.
+// What clients send again by themselves is known by its number, and no publish pushes out numbers
+// of its own.
 const _: () = assert!(qwerq_core::RETRY_NUMBERS_MAX == qwerq_proto::RETRY_NUMBERS_MAX);
 const _: () = assert!(PUBLISH_ITEMS_MAX as u64 <= qwerq_core::RETRY_NUMBERS_MAX);
 const _: () = assert!(DELIVER_BYTES < FRAME_BYTES_MAX);
@@ -128,10 +139,20 @@ const _: () = assert!(LISTED_BYTES_MAX + LISTED_MAX * DELIVERY_BYTES <= FRAME_BY
 // One step of DEAD_LETTERS_BY_ERROR leaves no kind out.
 const _: () = assert!(LISTED_MAX <= qwerq_proto::error_kind::KINDS_MAX);
 const _: () = assert!(GROUPS_LISTED_MAX * (NAME_BYTES_MAX + GROUP_FACTS_BYTES) <= LISTED_BYTES_MAX);
-const _: () = assert!(GROUP_CONTROLS_LISTED_MAX * (2 * NAME_BYTES_MAX + GROUP_CONTROLS_BYTES) <= LISTED_BYTES_MAX);
+const _: () = assert!(
+    GROUP_CONTROLS_LISTED_MAX * (2 * NAME_BYTES_MAX + GROUP_CONTROLS_BYTES) <= LISTED_BYTES_MAX
+);
 // The last error in full may name a long path.
-const _: () = assert!(PUBLISH_ACK_LONG_BYTES + (1 << 20) + PUBLISH_ITEMS_MAX * SHORT_RESULT_BYTES_MAX <= FRAME_BYTES_MAX);
-const _: () = assert!(LISTED_BYTES_MAX + GROUP_FILTERS_BYTES_MAX + GROUP_CONTROLS_LISTED_MAX * GROUP_FILTER_FACTS_BYTES <= FRAME_BYTES_MAX);
+const _: () = assert!(
+    PUBLISH_ACK_LONG_BYTES + (1 << 20) + PUBLISH_ITEMS_MAX * SHORT_RESULT_BYTES_MAX
+        <= FRAME_BYTES_MAX
+);
+const _: () = assert!(
+    LISTED_BYTES_MAX
+        + GROUP_FILTERS_BYTES_MAX
+        + GROUP_CONTROLS_LISTED_MAX * GROUP_FILTER_FACTS_BYTES
+        <= FRAME_BYTES_MAX
+);
 
 // A batch, and the journal that it goes to.
 
@@ -147,7 +168,8 @@ pub(crate) const BATCH_BYTES_SOFT_MAX: usize = 4 << 20;
 /// What a message takes in a batch at most besides payload, headers and keys.
 pub(crate) const BATCH_ITEM_BYTES: usize = 128;
 
-/// Payload bytes after which an entry of messages that move ends: they fall due, or become dead letters.
+/// Payload bytes after which an entry of messages that move ends: they fall due, or become dead
+/// letters.
 pub(crate) const MOVED_BYTES: usize = 2 << 20;
 
 /// Journal bytes between two checkpoints, unless they hold few messages.
@@ -156,10 +178,12 @@ pub(crate) const GENERATION_BYTES: usize = 64 << 20;
 /// Few are less than this. Memory holds the place of each, and a start takes longer with each.
 pub(crate) const GENERATION_MESSAGES: u64 = 64 << 10;
 
-/// Rows of delayed messages that fill a generation. A checkpoint has all of its rows in memory, and each takes about 200 bytes.
+/// Rows of delayed messages that fill a generation. A checkpoint has all of its rows in memory, and
+/// each takes about 200 bytes.
 pub(crate) const GENERATION_DELAYED: usize = 128 << 10;
 
-/// Journal bytes between two checkpoints at most. Large messages that are consumed before the next one are written once.
+/// Journal bytes between two checkpoints at most. Large messages that are consumed before the next
+/// one are written once.
 pub(crate) const GENERATION_BYTES_MAX: usize = 256 << 20;
 
 /// Bytes that connections which publish little may add while others wait for a checkpoint.
@@ -169,12 +193,20 @@ const BATCH_BYTES_MAX: usize = SEGMENT_BYTES as usize - 2 * BATCH_SLACK_BYTES;
 const _: () = assert!(SEGMENT_BYTES.is_multiple_of(8));
 const _: () = assert!(BATCH_BYTES_SOFT_MAX < BATCH_BYTES_MAX);
 // A PUBLISH is split where an entry ends.
-const _: () = assert!(FRAME_BYTES_MAX + MESSAGES_PER_ENTRY_MAX * BATCH_ITEM_BYTES <= BATCH_BYTES_MAX);
 const _: () =
-    assert!(MOVED_BYTES + FRAME_BYTES_MAX + DEAD_LETTER_OVERHEAD_BYTES + MESSAGES_PER_ENTRY_MAX * BATCH_ITEM_BYTES <= BATCH_BYTES_MAX);
-// The last dead letter of an entry may bring a record, which has far less than another MiB: headers, a short payload, errors or a result.
+    assert!(FRAME_BYTES_MAX + MESSAGES_PER_ENTRY_MAX * BATCH_ITEM_BYTES <= BATCH_BYTES_MAX);
+const _: () = assert!(
+    MOVED_BYTES
+        + FRAME_BYTES_MAX
+        + DEAD_LETTER_OVERHEAD_BYTES
+        + MESSAGES_PER_ENTRY_MAX * BATCH_ITEM_BYTES
+        <= BATCH_BYTES_MAX
+);
+// The last dead letter of an entry may bring a record, which has far less than another MiB:
+// headers, a short payload, errors or a result.
 const _: () = assert!(MOVED_BYTES + FRAME_BYTES_MAX + (1 << 20) <= BATCH_BYTES_MAX);
-const _: () = assert!(SEGMENT_BYTES as usize <= GENERATION_BYTES && GENERATION_BYTES <= GENERATION_BYTES_MAX);
+const _: () =
+    assert!(SEGMENT_BYTES as usize <= GENERATION_BYTES && GENERATION_BYTES <= GENERATION_BYTES_MAX);
 
 // Schedules. docs/schedules.md tells users of these limits.
 
@@ -184,13 +216,16 @@ pub(crate) const SCHEDULES_MAX: usize = 20_000;
 /// Most bytes of payload and headers of a schedule's message.
 pub(crate) const SCHEDULE_MESSAGE_BYTES_MAX: usize = 256 << 10;
 
-/// Most bytes of the messages of all schedules. They stay in memory, and a checkpoint may have to write them all.
+/// Most bytes of the messages of all schedules. They stay in memory, and a checkpoint may have to
+/// write them all.
 pub(crate) const SCHEDULES_BYTES_MAX: usize = 32 << 20;
 
 /// What the run of a schedule takes in a batch at most.
-pub(crate) const SCHEDULED_BYTES_MAX: usize = SCHEDULE_MESSAGE_BYTES_MAX + DELIVERY_BYTES + NAME_BYTES_MAX + 2 * BATCH_ITEM_BYTES;
+pub(crate) const SCHEDULED_BYTES_MAX: usize =
+    SCHEDULE_MESSAGE_BYTES_MAX + DELIVERY_BYTES + NAME_BYTES_MAX + 2 * BATCH_ITEM_BYTES;
 
-const _: () = assert!(SCHEDULED_BYTES_MAX <= MOVED_BYTES && SCHEDULES_BYTES_MAX <= GENERATION_BYTES);
+const _: () =
+    assert!(SCHEDULED_BYTES_MAX <= MOVED_BYTES && SCHEDULES_BYTES_MAX <= GENERATION_BYTES);
 
 // A connection.
 
@@ -200,13 +235,15 @@ pub const PUBLISH_WINDOW_REQUESTS: u32 = 1_024;
 /// Largest publish window, in bytes.
 pub const PUBLISH_WINDOW_BYTES: u32 = 32 << 20;
 
-/// Most messages that a consumer can ask to hold, and most calls that a responder can take on at once.
+/// Most messages that a consumer can ask to hold, and most calls that a responder can take on at
+/// once.
 pub(crate) const PREFETCH_MAX: u32 = 65_536;
 
 /// Bytes that a consumer holds at most, unless it says otherwise.
 pub(crate) const PREFETCH_BYTES_DEFAULT: u64 = 16 << 20;
 
-/// Bytes that may wait for a client that does not read. Beyond it the connection ends; what it had leased is delivered again.
+/// Bytes that may wait for a client that does not read. Beyond it the connection ends; what it had
+/// leased is delivered again.
 pub(crate) const OUTBOX_BYTES_MAX: usize = 64 << 20;
 
 /// The interval of heartbeats in both directions.
@@ -226,7 +263,8 @@ const _: () = assert!(HELLO_TIMEOUT.as_millis() < SILENCE.as_millis());
 /// Least and most memory for requests and answers in progress, unless a setting says otherwise.
 pub const BUDGET_BYTES: RangeInclusive<u64> = 32 << 20..=256 << 20;
 
-/// What each connection may have under way without taking from that: as much in requests, and as much in answers.
+/// What each connection may have under way without taking from that: as much in requests, and as
+/// much in answers.
 pub const ALLOWANCE_BYTES: u64 = 64 << 10;
 
 /// Memory of an item of a PUBLISH besides its bytes.
@@ -235,7 +273,8 @@ pub(crate) const ITEM_MEMORY_BYTES: u64 = 344;
 /// Memory of a header, or of an entry of another list, besides its bytes.
 pub const ENTRY_MEMORY_BYTES: u64 = 112;
 
-/// Bytes that a client may leave unread when the next large answer is made for it: the largest answer fits.
+/// Bytes that a client may leave unread when the next large answer is made for it: the largest
+/// answer fits.
 pub(crate) const ANSWER_BYTES_MAX: u64 = FRAME_BYTES_MAX as u64 + ALLOWANCE_BYTES;
 
 /// Unread bytes beyond which a client gets no further deliveries.
@@ -244,17 +283,20 @@ pub(crate) const DELIVERED_BYTES_MAX: u64 = 8 << 20;
 /// Unread bytes beyond which the broker does not read further requests.
 pub(crate) const BACKLOG_BYTES_MAX: u64 = 32 << 20;
 
-/// Bytes of publishes that may be at the shard: a batch that is written, the one that is collected meanwhile, and the next.
+/// Bytes of publishes that may be at the shard: a batch that is written, the one that is collected
+/// meanwhile, and the next.
 pub(crate) const AT_SHARD_BYTES: u64 = 3 * BATCH_BYTES_SOFT_MAX as u64;
 
-/// How long a client may keep memory that others wait for, without reading or sending `PROGRESS_BYTES`.
+/// How long a client may keep memory that others wait for, without reading or sending
+/// `PROGRESS_BYTES`.
 pub const STALL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Bytes that count as progress.
 pub const PROGRESS_BYTES: u64 = 64 << 10;
 
 const _: () = assert!(*BUDGET_BYTES.start() / 2 >= FRAME_BYTES_MAX as u64);
-// A message that is delivered beyond the bound, and the answer to something else behind it, do not stop further requests.
+// A message that is delivered beyond the bound, and the answer to something else behind it, do not
+// stop further requests.
 const _: () = assert!(DELIVERED_BYTES_MAX + FRAME_BYTES_MAX as u64 <= BACKLOG_BYTES_MAX);
 // What was read before that and is not answered yet fits too.
 const _: () = assert!(BACKLOG_BYTES_MAX + FRAME_BYTES_MAX as u64 <= OUTBOX_BYTES_MAX as u64);
@@ -268,7 +310,8 @@ pub(crate) const NODE_FRAME_BYTES_MAX: u32 = 64 << 20;
 /// Bytes of entries that one request to a follower carries, unless it is one entry.
 pub(crate) const REPLICATED_BYTES: usize = 2 << 20;
 
-/// Bytes of entries that stay in memory although they are applied, for followers that are a little behind.
+/// Bytes of entries that stay in memory although they are applied, for followers that are a little
+/// behind.
 pub(crate) const LOG_CACHE_BYTES_MAX: usize = 24 << 20;
 
 /// Bytes that may be committed and wait for the shard.
@@ -277,19 +320,22 @@ pub(crate) const COMMITTED_BYTES_MAX: usize = 64 << 20;
 /// Bytes of a snapshot's chunk, roughly: it ends behind the item that fills it.
 pub(crate) const SNAPSHOT_CHUNK_BYTES: usize = 1 << 20;
 
-/// How long a node may take over a chunk of a snapshot: the one that sends it, and the one that takes it.
+/// How long a node may take over a chunk of a snapshot: the one that sends it, and the one that
+/// takes it.
 pub(crate) const SNAPSHOT_CHUNK_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The interval of a leader's heartbeats, and the timeout of a request to another node.
 pub(crate) const LEADER_HEARTBEAT: Duration = Duration::from_millis(150);
 
-/// How long a follower waits to learn that it has all committed entries, before it sends a client to the leader instead.
+/// How long a follower waits to learn that it has all committed entries, before it sends a client
+/// to the leader instead.
 pub(crate) const CATCH_UP_TIMEOUT: Duration = LEADER_HEARTBEAT.saturating_mul(10);
 
 /// The shortest election timeout, which begins when the leader's lease has ended.
 pub(crate) const ELECTION_MIN: Duration = Duration::from_millis(500);
 
-/// The longest election timeout. A follower also refuses its vote for so long after each request of its leader.
+/// The longest election timeout. A follower also refuses its vote for so long after each request of
+/// its leader.
 pub(crate) const ELECTION_MAX: Duration = Duration::from_millis(1_000);
 
 /// The leader lease. It is shorter than [`ELECTION_MAX`] by a margin for clock drift.
@@ -298,7 +344,8 @@ pub(crate) const LEADER_LEASE: Duration = Duration::from_millis(800);
 /// How long a leader waits for a quorum before it stops serving.
 pub(crate) const QUORUM_TIMEOUT: Duration = ELECTION_MAX.saturating_mul(2);
 
-/// How long it waits for what it has proposed while a quorum follows it: the largest turn takes that long over 20 Mbit/s to two followers.
+/// How long it waits for what it has proposed while a quorum follows it: the largest turn takes
+/// that long over 20 Mbit/s to two followers.
 pub(crate) const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A node that answered the leader so short a time ago is alive.
@@ -307,10 +354,15 @@ pub(crate) const NODE_ALIVE: Duration = Duration::from_secs(1);
 // One turn of the shard is one entry of the log.
 const _: () = assert!(REPLICATED_BYTES + SEGMENT_BYTES as usize <= NODE_FRAME_BYTES_MAX as usize);
 const _: () = assert!(SNAPSHOT_CHUNK_BYTES + FRAME_BYTES_MAX <= NODE_FRAME_BYTES_MAX as usize);
-const _: () = assert!(SEGMENT_BYTES as usize <= LOG_CACHE_BYTES_MAX && LOG_CACHE_BYTES_MAX <= COMMITTED_BYTES_MAX);
+const _: () = assert!(
+    SEGMENT_BYTES as usize <= LOG_CACHE_BYTES_MAX && LOG_CACHE_BYTES_MAX <= COMMITTED_BYTES_MAX
+);
 const _: () = assert!(3 * LEADER_HEARTBEAT.as_millis() < ELECTION_MIN.as_millis());
 const _: () = assert!(3 * LEADER_HEARTBEAT.as_millis() < NODE_ALIVE.as_millis());
-const _: () = assert!(ELECTION_MIN.as_millis() < LEADER_LEASE.as_millis() && LEADER_LEASE.as_millis() < ELECTION_MAX.as_millis());
+const _: () = assert!(
+    ELECTION_MIN.as_millis() < LEADER_LEASE.as_millis()
+        && LEADER_LEASE.as_millis() < ELECTION_MAX.as_millis()
+);
 
 // A stop. Its steps follow one another, and each ends by itself when there is nothing to wait for.
 
@@ -320,8 +372,8 @@ const ENGINES_WAIT: Duration = Duration::from_secs(10);
 /// How long a node that leads may take to hand over.
 pub(crate) const HAND_OVER: Duration = Duration::from_secs(3);
 
-/// How long clients have to finish after GOAWAY. What handing over has taken is taken off it: the clients of a node that hands over are
-/// sent away by that.
+/// How long clients have to finish after GOAWAY. What handing over has taken is taken off it: the
+/// clients of a node that hands over are sent away by that.
 pub(crate) const DRAIN: Duration = Duration::from_secs(5);
 
 /// What is left to them at least.
@@ -333,10 +385,12 @@ pub(crate) const LAST_FRAMES: Duration = Duration::from_secs(1);
 /// How long requests to front ends may go on after a stop.
 pub(crate) const FRONT_END_DRAIN: Duration = Duration::from_secs(2);
 
-/// How long the last answers of front ends, the last spans of traces and the file of the history may take once the shard has ended.
+/// How long the last answers of front ends, the last spans of traces and the file of the history
+/// may take once the shard has ended.
 pub(crate) const LAST_ANSWERS: Duration = Duration::from_secs(1);
 
-/// The longest stop, without the time that the disk takes for the last commit. In a cluster that waits for a quorum.
+/// The longest stop, without the time that the disk takes for the last commit. In a cluster that
+/// waits for a quorum.
 const STOP_MAX: Duration = longer(DRAIN, HAND_OVER.saturating_add(DRAIN_MIN))
     .saturating_add(LAST_FRAMES)
     .saturating_add(QUORUM_TIMEOUT)
@@ -345,7 +399,8 @@ const STOP_MAX: Duration = longer(DRAIN, HAND_OVER.saturating_add(DRAIN_MIN))
 const _: () = assert!(STOP_MAX.as_millis() < ENGINES_WAIT.as_millis());
 const _: () = assert!(FRONT_END_DRAIN.as_millis() <= DRAIN.as_millis());
 // The followers' part of the lease ends before another node can be elected.
-const _: () = assert!(2 * ELECTION_MAX.as_millis() + LEADER_HEARTBEAT.as_millis() < HAND_OVER.as_millis());
+const _: () =
+    assert!(2 * ELECTION_MAX.as_millis() + LEADER_HEARTBEAT.as_millis() < HAND_OVER.as_millis());
 
 const fn longer(a: Duration, b: Duration) -> Duration {
     if a.as_millis() > b.as_millis() { a } else { b }

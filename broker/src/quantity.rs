@@ -54,8 +54,13 @@ mod tests {
 
     #[test]
     fn numbers_read_easily() {
-        for (number, text) in [(0, "0"), (999, "999"), (1_000, "1,000"), (1_234_567, "1,234,567"), (u64::MAX, "18,446,744,073,709,551,615")]
-        {
+        for (number, text) in [
+            (0, "0"),
+            (999, "999"),
+            (1_000, "1,000"),
+            (1_234_567, "1,234,567"),
+            (u64::MAX, "18,446,744,073,709,551,615"),
+        ] {
             assert_eq!(count(number), text);
         }
         assert_eq!(counted(1, "queue", "queues"), "1 queue");
@@ -64,16 +69,27 @@ mod tests {
 
     #[test]
     fn sizes_have_one_digit_after_the_point() {
-        for (number, text) in
-            [(0, "0 B"), (1_023, "1023 B"), (1_024, "1.0 KiB"), (1_536, "1.5 KiB"), (1 << 20, "1.0 MiB"), (u64::MAX, "16383.9 PiB")]
-        {
+        for (number, text) in [
+            (0, "0 B"),
+            (1_023, "1023 B"),
+            (1_024, "1.0 KiB"),
+            (1_536, "1.5 KiB"),
+            (1 << 20, "1.0 MiB"),
+            (u64::MAX, "16383.9 PiB"),
+        ] {
             assert_eq!(bytes(number), text);
         }
     }
 
     #[test]
     fn an_age_has_one_unit() {
-        for (ms, text) in [(999, "0 s"), (59_999, "59 s"), (60_000, "1 min"), (3_600_000, "1 h"), (172_800_000, "2 days")] {
+        for (ms, text) in [
+            (999, "0 s"),
+            (59_999, "59 s"),
+            (60_000, "1 min"),
+            (3_600_000, "1 h"),
+            (172_800_000, "2 days"),
+        ] {
             assert_eq!(age(ms), text);
         }
     }

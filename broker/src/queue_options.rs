@@ -1,4 +1,5 @@
-//! A queue's options between the wire, where each may be absent, and the core, where each has a value.
+//! A queue's options between the wire, where each may be absent, and the core, where each has a
+//! value.
 
 use std::fmt::Display;
 use std::str::FromStr;
@@ -48,7 +49,8 @@ impl OnWire<u64> for u64 {
     }
 }
 
-/// Takes the fields that have the same meaning on the wire and in the core; the others are read and written by hand below.
+/// Takes the fields that have the same meaning on the wire and in the core; the others are read and
+/// written by hand below.
 macro_rules! fields {
     ($($field:ident,)*) => {
         /// Changes what is given.
@@ -97,17 +99,22 @@ fields! {
     lane_burst,
 }
 
-/// `base` with what is given on top. A new stream has no message limit and drops its oldest, unless it says otherwise. It does not
-/// take the lane options and `keep_finished` of `base`.
+/// `base` with what is given on top. A new stream has no message limit and drops its oldest, unless
+/// it says otherwise. It does not take the lane options and `keep_finished` of `base`.
 ///
 /// # Errors
 /// `invalid-argument`, naming the option and what it takes.
-pub fn merged(base: &QueueOptions, given: &wire::QueueOptions, is_new: bool) -> Result<QueueOptions, wire::Error> {
+pub fn merged(
+    base: &QueueOptions,
+    given: &wire::QueueOptions,
+    is_new: bool,
+) -> Result<QueueOptions, wire::Error> {
     let mut options = base.clone();
     let word = |error: UnknownWord| ErrorCode::InvalidArgument.with(error.to_string());
     read(&mut options, given).map_err(word)?;
     if is_new && options.mode == Mode::Stream {
-        (options.lane_max_messages, options.lane_max_in_flight) = (given.lane_max_messages(), given.lane_max_in_flight());
+        (options.lane_max_messages, options.lane_max_in_flight) =
+            (given.lane_max_messages(), given.lane_max_in_flight());
         options.keep_finished_ms = given.keep_finished_ms();
         (options.lane_rate, options.lane_burst) = (None, given.lane_burst());
         options.max_messages = given.max_messages.unwrap_or(0);
@@ -119,9 +126,14 @@ pub fn merged(base: &QueueOptions, given: &wire::QueueOptions, is_new: bool) -> 
         options.schema_mode = Some(text.parse::<SchemaMode>().map_err(word)?);
     }
     if let Some(bytes) = given.max_message_bytes {
-        options.max_message_bytes = u32::try_from(bytes).ok().filter(|bytes| *bytes <= MESSAGE_BYTES_MAX).ok_or_else(|| {
-            ErrorCode::InvalidArgument.with(format!("max_message_bytes is {bytes}; a frame takes at most {MESSAGE_BYTES_MAX}"))
-        })?;
+        options.max_message_bytes = u32::try_from(bytes)
+            .ok()
+            .filter(|bytes| *bytes <= MESSAGE_BYTES_MAX)
+            .ok_or_else(|| {
+                ErrorCode::InvalidArgument.with(format!(
+                    "max_message_bytes is {bytes}; a frame takes at most {MESSAGE_BYTES_MAX}"
+                ))
+            })?;
     }
     if let Some(path) = &given.lane_by {
         options.lane_by = read_path("lane_by", path)?;
@@ -130,23 +142,30 @@ pub fn merged(base: &QueueOptions, given: &wire::QueueOptions, is_new: bool) -> 
         options.find_by = read_path("find_by", path)?;
     }
     if given.dead_letter_queue.is_some() {
-        options.dead_letter_queue = queue_option::dead_letter_queue(given).map_or(Ok(String::new()), read_dead_letter_queue)?;
+        options.dead_letter_queue = queue_option::dead_letter_queue(given)
+            .map_or(Ok(String::new()), read_dead_letter_queue)?;
     }
-    for (rate, given) in [(&mut options.rate, &given.rate), (&mut options.lane_rate, &given.lane_rate)] {
+    for (rate, given) in
+        [(&mut options.rate, &given.rate), (&mut options.lane_rate, &given.lane_rate)]
+    {
         if let Some(text) = given {
             *rate = read_rate(text)?;
         }
     }
     if options.visibility_timeout_ms == 0 || options.max_deliveries == 0 {
-        return Err(ErrorCode::InvalidArgument.with("visibility_timeout and max_deliveries are at least 1"));
+        return Err(
+            ErrorCode::InvalidArgument.with("visibility_timeout and max_deliveries are at least 1")
+        );
     }
     if options.mode == Mode::Stream && has_lane_options(&options) {
         return Err(ErrorCode::WrongMode.with(
-            "a stream delivers in order and has no lanes; use a queue for the lane options, or limit a stream's groups with max_in_flight and rate",
+            "a stream delivers in order and has no lanes; use a queue for the lane options, or \
+             limit a stream's groups with max_in_flight and rate",
         ));
     }
     if options.mode == Mode::Stream && options.keep_finished_ms != 0 {
-        let text = "a stream keeps its messages after an ack, so it takes no keep_finished; say how long with max_age";
+        let text = "a stream keeps its messages after an ack, so it takes no keep_finished; say \
+            how long with max_age";
         return Err(ErrorCode::WrongMode.with(text));
     }
     Ok(options)
@@ -167,10 +186,13 @@ fn read_path(option: &str, path: &str) -> Result<String, wire::Error> {
     if path.is_empty() || path == NONE {
         return Ok(String::new());
     }
-    let is_name = |name: &str| !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
+    let is_name = |name: &str| {
+        !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
+    };
     if path.len() > LANE_BY_BYTES_MAX || !path.split('.').all(is_name) {
         let text = format!(
-            "{option} cannot be `{}`; write the names of fields with dots between them, such as customer.id, in at most {LANE_BY_BYTES_MAX} bytes",
+            "{option} cannot be `{}`; write the names of fields with dots between them, such as \
+             customer.id, in at most {LANE_BY_BYTES_MAX} bytes",
             excerpt(path)
         );
         return Err(ErrorCode::InvalidArgument.with(text).detail("field", option));
@@ -181,8 +203,13 @@ fn read_path(option: &str, path: &str) -> Result<String, wire::Error> {
 /// The name of a dead letter queue, as far as it can be checked without the queues.
 fn read_dead_letter_queue(target: &str) -> Result<String, wire::Error> {
     let why = match target {
-        _ if !name::is_valid(target) => "that is no name of a queue; write the name of a queue that exists",
-        _ if name::is_dlq(target) => "a queue whose name ends in `.dlq` belongs to one queue; create a queue with another name",
+        _ if !name::is_valid(target) => {
+            "that is no name of a queue; write the name of a queue that exists"
+        }
+        _ if name::is_dlq(target) => {
+            "a queue whose name ends in `.dlq` belongs to one queue; create a queue with another \
+             name"
+        }
         _ => return Ok(target.to_owned()),
     };
     let text = format!("dead_letter_queue cannot be `{}`: {why}, or write `none`", excerpt(target));
@@ -196,7 +223,10 @@ pub fn options_on_wire(options: &QueueOptions, schema_mode: SchemaMode) -> wire:
         max_message_bytes: Some(u64::from(options.max_message_bytes)),
         lane_by: Some(if options.lane_by.is_empty() { NONE } else { &options.lane_by }.to_owned()),
         find_by: Some(if options.find_by.is_empty() { NONE } else { &options.find_by }.to_owned()),
-        dead_letter_queue: Some(if options.dead_letter_queue.is_empty() { NONE } else { &options.dead_letter_queue }.to_owned()),
+        dead_letter_queue: Some(
+            if options.dead_letter_queue.is_empty() { NONE } else { &options.dead_letter_queue }
+                .to_owned(),
+        ),
         rate: Some(rate_on_wire(options.rate)),
         lane_rate: Some(rate_on_wire(options.lane_rate)),
         ..write(options)
@@ -219,17 +249,27 @@ pub(crate) fn rate_on_wire(rate: Option<Rate>) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use qwerq_proto::queue_option::{Field, QUEUE_OPTIONS, QueueOption, ValueKind, given as in_table};
+    use qwerq_proto::queue_option::{
+        Field, QUEUE_OPTIONS, QueueOption, ValueKind, given as in_table,
+    };
 
     /// A value that no option has by default.
     fn another(option: &QueueOption) -> wire::QueueOptions {
         let mut options = wire::QueueOptions::default();
         match (option.field, option.kind) {
-            (Field::Text(field), ValueKind::Compatibility) => *field(&mut options) = Some("wire,forward,all".to_owned()),
+            (Field::Text(field), ValueKind::Compatibility) => {
+                *field(&mut options) = Some("wire,forward,all".to_owned())
+            }
             (Field::Text(field), ValueKind::Rate) => *field(&mut options) = Some("77/s".to_owned()),
-            (Field::Text(field), ValueKind::FieldPath) => *field(&mut options) = Some("customer.id".to_owned()),
-            (Field::Text(field), ValueKind::QueueName) => *field(&mut options) = Some("failed".to_owned()),
-            (Field::Text(field), _) => *field(&mut options) = option.kind.words().last().map(str::to_owned),
+            (Field::Text(field), ValueKind::FieldPath) => {
+                *field(&mut options) = Some("customer.id".to_owned())
+            }
+            (Field::Text(field), ValueKind::QueueName) => {
+                *field(&mut options) = Some("failed".to_owned())
+            }
+            (Field::Text(field), _) => {
+                *field(&mut options) = option.kind.words().last().map(str::to_owned)
+            }
             (Field::U32(field), _) => *field(&mut options) = Some(77),
             (Field::U64(field), _) => *field(&mut options) = Some(77),
         }
@@ -241,9 +281,19 @@ mod tests {
         for option in QUEUE_OPTIONS {
             let given = another(option);
             let merged = merged(&QueueOptions::default(), &given, false).expect("a good value");
-            assert_ne!(merged, QueueOptions::default(), "{} is lost on its way to the core", option.name);
+            assert_ne!(
+                merged,
+                QueueOptions::default(),
+                "{} is lost on its way to the core",
+                option.name
+            );
             let back = options_on_wire(&merged, SchemaMode::Permissive);
-            let value = |options| in_table(options).into_iter().find(|(other, _)| other.name == option.name).map(|(_, value)| value);
+            let value = |options| {
+                in_table(options)
+                    .into_iter()
+                    .find(|(other, _)| other.name == option.name)
+                    .map(|(_, value)| value)
+            };
             assert_eq!(value(&back), value(&given), "{}", option.name);
         }
     }

@@ -1,5 +1,5 @@
-//! Clocks, random numbers and waiting for the shard and the cluster. In unit tests `cluster/simulation/system.rs` replaces this module, so
-//! that a simulation controls all of them.
+//! Clocks, random numbers and waiting for the shard and the cluster. In unit tests
+//! `cluster/simulation/system.rs` replaces this module, so that a simulation controls all of them.
 
 use std::sync::mpsc::Receiver;
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
@@ -67,12 +67,19 @@ impl Signal {
     }
 
     /// Releases the lock, and waits for a signal or the timeout.
-    pub(crate) fn wait<'a, T>(&self, _: &'a Mutex<T>, guard: MutexGuard<'a, T>, time_limit: Duration) -> MutexGuard<'a, T> {
+    pub(crate) fn wait<'a, T>(
+        &self,
+        _: &'a Mutex<T>,
+        guard: MutexGuard<'a, T>,
+        time_limit: Duration,
+    ) -> MutexGuard<'a, T> {
         self.0.wait_timeout(guard, time_limit).unwrap_or_else(PoisonError::into_inner).0
     }
 }
 
 /// Runs work that may wait for the disk without holding up other tasks. `None`: it panicked.
-pub(crate) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Option<T> {
+pub(crate) async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Option<T> {
     tokio::task::spawn_blocking(work).await.ok()
 }

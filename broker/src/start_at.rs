@@ -12,11 +12,14 @@ pub fn parse(text: &str) -> Result<At, String> {
     match text.split_once('=') {
         None if text == "beginning" => Ok(At::Beginning(true)),
         None if text == "end" => Ok(At::End(true)),
-        Some(("offset", number)) => {
-            number.parse().map(At::Offset).map_err(|_| format!("{number:?} is not an offset; offsets are whole numbers from 0"))
-        }
+        Some(("offset", number)) => number
+            .parse()
+            .map(At::Offset)
+            .map_err(|_| format!("{number:?} is not an offset; offsets are whole numbers from 0")),
         Some(("time", time)) => timestamp::parse_ms(time).map(At::TimeMs),
-        _ => Err(format!("{text:?} is not one of beginning, end, offset=N and time=2026-12-01T11:48:03Z")),
+        _ => Err(format!(
+            "{text:?} is not one of beginning, end, offset=N and time=2026-12-01T11:48:03Z"
+        )),
     }
 }
 

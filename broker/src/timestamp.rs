@@ -10,17 +10,22 @@ pub fn format_ms(ms: u64) -> String {
     format!("{:.3}", time.unwrap_or(Timestamp::MAX))
 }
 
-/// The end of a pause for a sentence: `until 2026-12-01T11:48:03.250Z`, or without a time `until resumed`.
+/// The end of a pause for a sentence: `until 2026-12-01T11:48:03.250Z`, or without a time
+/// `until resumed`.
 pub fn until(ms: Option<u64>) -> String {
     format!("until {}", ms.map_or_else(|| "resumed".to_owned(), format_ms))
 }
 
-/// Reads `2026-12-01T11:48:03Z`, with a fraction and another offset than Z if there is one; the error is a sentence for the user.
-/// Beyond milliseconds a fraction is cut.
+/// Reads `2026-12-01T11:48:03Z`, with a fraction and another offset than Z if there is one; the
+/// error is a sentence for the user. Beyond milliseconds a fraction is cut.
 pub fn parse_ms(text: &str) -> Result<u64, String> {
     let time = text.parse::<Timestamp>().ok();
-    time.and_then(|time| u64::try_from(time.as_millisecond()).ok())
-        .ok_or_else(|| format!("'{text}' is not a time; write it as 2026-12-01T11:48:03Z or 2026-12-01T12:48:03.250+01:00"))
+    time.and_then(|time| u64::try_from(time.as_millisecond()).ok()).ok_or_else(|| {
+        format!(
+            "'{text}' is not a time; write it as 2026-12-01T11:48:03Z or \
+            2026-12-01T12:48:03.250+01:00"
+        )
+    })
 }
 
 #[cfg(test)]
@@ -38,7 +43,11 @@ mod tests {
             assert_eq!(format_ms(ms), text);
             assert_eq!(parse_ms(text), Ok(ms));
         }
-        assert_eq!(format_ms(u64::MAX), "9999-12-30T22:00:00.999Z", "later than any time that can be written");
+        assert_eq!(
+            format_ms(u64::MAX),
+            "9999-12-30T22:00:00.999Z",
+            "later than any time that can be written"
+        );
     }
 
     #[test]
@@ -57,8 +66,15 @@ mod tests {
 
     #[test]
     fn what_is_no_time_is_refused() {
-        for text in ["", "now", "2026-12-01", "2026-12-01T11:48:03", "2026-02-29T00:00:00Z", "2026-12-01T25:00:00Z", "1969-12-31T23:59:59Z"]
-        {
+        for text in [
+            "",
+            "now",
+            "2026-12-01",
+            "2026-12-01T11:48:03",
+            "2026-02-29T00:00:00Z",
+            "2026-12-01T25:00:00Z",
+            "1969-12-31T23:59:59Z",
+        ] {
             assert!(parse_ms(text).is_err(), "{text}");
         }
     }

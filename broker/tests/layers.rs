@@ -1,14 +1,15 @@
-//! The modules of the broker import each other in one direction. This test reads the sources: `use` trees, paths in code, re-exports, and
-//! paths that leave a module by `super`.
+//! The modules of the broker import each other in one direction. This test reads the sources: `use`
+//! trees, paths in code, re-exports, and paths that leave a module by `super`.
 //!
-//! An import that runs upwards says that something stands in the wrong module. Move it to the module that owns it; docs/architecture.md
-//! says who owns what.
+//! An import that runs upwards says that something stands in the wrong module. Move it to the
+//! module that owns it; docs/architecture.md says who owns what.
 
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// The layers, topmost first. A module imports from the layers below its own, and nothing from its own layer.
+/// The layers, topmost first. A module imports from the layers below its own, and nothing from its
+/// own layer.
 const LAYERS: [&[&str]; 11] = [
     &["compaction", "doctor", "restore", "serve"],
     &["front_end"],
@@ -23,9 +24,19 @@ const LAYERS: [&[&str]; 11] = [
     &["checksum", "limits", "system"],
 ];
 
-/// The modules that a front end may name. Others are public only for the broker's own tests and the commands.
-const FOR_FRONT_ENDS: [&str; 9] =
-    ["config", "front_end", "metrics", "quantity", "queue_options", "start_at", "timestamp", "token", "troubles"];
+/// The modules that a front end may name. Others are public only for the broker's own tests and the
+/// commands.
+const FOR_FRONT_ENDS: [&str; 9] = [
+    "config",
+    "front_end",
+    "metrics",
+    "quantity",
+    "queue_options",
+    "start_at",
+    "timestamp",
+    "token",
+    "troubles",
+];
 
 /// The order as the docs have it.
 fn order() -> String {
@@ -41,26 +52,42 @@ fn imports_run_one_way() {
     assert!(files.len() > 100, "only {} sources under {}", files.len(), src.display());
     let mut upwards = Vec::new();
     for path in files {
-        let file = path.strip_prefix(&src).expect("it was found there").to_string_lossy().into_owned();
+        let file =
+            path.strip_prefix(&src).expect("it was found there").to_string_lossy().into_owned();
         // The simulation of a cluster runs the shard, which is above it, in unit tests alone.
         if file != "lib.rs" && !file.starts_with("cluster/simulation/") {
-            upwards.extend(root.upwards(&file, &fs::read_to_string(&path).expect("a source is text")));
+            upwards
+                .extend(root.upwards(&file, &fs::read_to_string(&path).expect("a source is text")));
         }
     }
-    assert!(upwards.is_empty(), "imports that do not run downwards:\n  {}\nthe order is: {}", upwards.join("\n  "), order());
+    assert!(
+        upwards.is_empty(),
+        "imports that do not run downwards:\n  {}\nthe order is: {}",
+        upwards.join("\n  "),
+        order()
+    );
 }
 
-/// Rust lets every module below `shard` reach the private fields of `Shard`, so the compiler cannot keep this rule.
+/// Rust lets every module below `shard` reach the private fields of `Shard`, so the compiler cannot
+/// keep this rule.
 #[test]
 fn administration_sees_the_shard_only_through_its_view() {
     let mut files = Vec::new();
     rust_files(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src/shard/admin"), &mut files);
     files.retain(|path| {
         let source = fs::read_to_string(path).expect("a source is text");
-        let lines = source.lines().take_while(|line| *line != "mod tests {").filter(|line| !line.trim_start().starts_with("//"));
-        lines.flat_map(|line| line.split(|c: char| !c.is_alphanumeric())).any(|word| word == "Shard")
+        let lines = source
+            .lines()
+            .take_while(|line| *line != "mod tests {")
+            .filter(|line| !line.trim_start().starts_with("//"));
+        lines
+            .flat_map(|line| line.split(|c: char| !c.is_alphanumeric()))
+            .any(|word| word == "Shard")
     });
-    assert!(matches!(&files[..], [only] if only.ends_with("view.rs")), "only view.rs may name `Shard`, but these do: {files:?}");
+    assert!(
+        matches!(&files[..], [only] if only.ends_with("view.rs")),
+        "only view.rs may name `Shard`, but these do: {files:?}"
+    );
 }
 
 #[test]
@@ -68,7 +95,11 @@ fn the_front_ends_name_only_the_modules_for_front_ends() {
     for (path, text) in front_end_sources() {
         for path_start in tokens(&text).windows(3) {
             if let [(line, "qwerq_broker"), _, (_, module)] = path_start {
-                assert!(FOR_FRONT_ENDS.contains(module), "{}:{line}: a front end may name only {FOR_FRONT_ENDS:?}", path.display());
+                assert!(
+                    FOR_FRONT_ENDS.contains(module),
+                    "{}:{line}: a front end may name only {FOR_FRONT_ENDS:?}",
+                    path.display()
+                );
             }
         }
     }
@@ -78,8 +109,13 @@ fn the_front_ends_name_only_the_modules_for_front_ends() {
 fn the_front_ends_log_as_a_part_of_the_broker() {
     for (path, text) in front_end_sources() {
         for call in text.split("tracing::").skip(1) {
-            let arguments = call.split_once('(').map_or("", |(_, arguments)| arguments.trim_start());
-            assert!(arguments.starts_with("target: \"qwerq_broker::"), "{}: RUST_LOG=qwerq_broker misses a log line", path.display());
+            let arguments =
+                call.split_once('(').map_or("", |(_, arguments)| arguments.trim_start());
+            assert!(
+                arguments.starts_with("target: \"qwerq_broker::"),
+                "{}: RUST_LOG=qwerq_broker misses a log line",
+                path.display()
+            );
         }
     }
 }
@@ -93,30 +129,69 @@ fn the_docs_have_the_order() {
 
 #[test]
 fn every_form_of_an_import_that_runs_upwards_is_found() {
-    let root = Root::read("pub mod store; mod serve; pub use config::{Config, Durability as When}; pub use serve::serve;");
+    let root = Root::read(
+        "pub mod store; mod serve; pub use config::{Config, Durability as When}; pub use \
+         serve::serve;",
+    );
     for (file, text, found) in [
-        ("store/mod.rs", "use crate::journal::Applied;\nuse crate::{files, metrics::{Gauge, Metrics}};", ""),
+        (
+            "store/mod.rs",
+            "use crate::journal::Applied;\nuse crate::{files, metrics::{Gauge, Metrics}};",
+            "",
+        ),
         ("store/mod.rs", "use crate::shard::Fault;", "store/mod.rs:1: store imports shard"),
-        ("store/mod.rs", "use crate::{\n    files,\n    shard::{Fault, Shard as S},\n};", "store/mod.rs:3: store imports shard"),
+        (
+            "store/mod.rs",
+            "use crate::{\n    files,\n    shard::{Fault, Shard as S},\n};",
+            "store/mod.rs:3: store imports shard",
+        ),
         ("store/mod.rs", "pub(crate) use crate::shard::*;", "store/mod.rs:1: store imports shard"),
         ("store/mod.rs", "use crate::calls::Calls;", "store/mod.rs:1: store imports calls"),
-        ("store/mod.rs", "\nfn f() { crate::front_end::serve::<u8>(); }", "store/mod.rs:2: store imports front_end"),
-        ("store/mod.rs", "fn f() -> Vec<qwerq_broker::net::Shared> {}", "store/mod.rs:1: store imports net"),
+        (
+            "store/mod.rs",
+            "\nfn f() { crate::front_end::serve::<u8>(); }",
+            "store/mod.rs:2: store imports front_end",
+        ),
+        (
+            "store/mod.rs",
+            "fn f() -> Vec<qwerq_broker::net::Shared> {}",
+            "store/mod.rs:1: store imports net",
+        ),
         ("store/row.rs", "use super::super::shard::Fault;", "store/row.rs:1: store imports shard"),
         ("store/row.rs", "use super::shard::Fault; use self::net::X; fn f() { shard::f(); }", ""),
-        ("store/row.rs", "mod a { mod b { use super::super::super::super::net; } } use super::net;", "store/row.rs:1: store imports net"),
-        ("token.rs", "mod tests { use super::*; } fn f() { super::net::serve() }", "token.rs:1: token imports net"),
+        (
+            "store/row.rs",
+            "mod a { mod b { use super::super::super::super::net; } } use super::net;",
+            "store/row.rs:1: store imports net",
+        ),
+        (
+            "token.rs",
+            "mod tests { use super::*; } fn f() { super::net::serve() }",
+            "token.rs:1: token imports net",
+        ),
         ("store/mod.rs", "use crate::Config;", "store/mod.rs:1: store imports config"),
         ("store/mod.rs", "fn f(when: crate::When) {}", "store/mod.rs:1: store imports config"),
-        ("store/mod.rs", "use crate::*;", "store/mod.rs:1: store imports `*`, which is in no layer"),
+        (
+            "store/mod.rs",
+            "use crate::*;",
+            "store/mod.rs:1: store imports `*`, which is in no layer",
+        ),
         ("other.rs", "use crate::files;", "other.rs:1: other, which is in no layer, imports files"),
-        ("net/mod.rs", "// crate::front_end\n/* /* */ crate::front_end */ const A: &str = \"crate::front_end \\\" crate::front_end\";", ""),
+        (
+            "net/mod.rs",
+            "// crate::front_end\n/* /* */ crate::front_end */ const A: &str = \"crate::front_end \\\" crate::front_end\";",
+            "",
+        ),
         (
             "net/mod.rs",
             "const A: &str = r#\"\" crate::front_end\"#; const B: [char; 2] = ['\"', '\\'']; fn f<'a>() { crate::front_end::f::<'a>() }",
             "net/mod.rs:1: net imports front_end",
         ),
-        ("net/mod.rs", "pub(in crate::net) fn f(a: &crate::shard::Shard) -> impl Copy + use<'_> {}", ""),
+        (
+            "net/mod.rs",
+            "pub(in crate::net) fn f(a: &crate::shard::Shard) -> impl Copy + use<'_> {}",
+            "",
+        ),
     ] {
         assert_eq!(root.upwards(file, text).join("; "), found, "{text}");
     }
@@ -128,7 +203,10 @@ fn front_end_sources() -> Vec<(PathBuf, String)> {
         rust_files(&Path::new(env!("CARGO_MANIFEST_DIR")).join(folder), &mut files);
     }
     assert!(files.len() > 50, "only {} sources", files.len());
-    files.into_iter().map(|path| (path.clone(), fs::read_to_string(path).expect("a source is text"))).collect()
+    files
+        .into_iter()
+        .map(|path| (path.clone(), fs::read_to_string(path).expect("a source is text")))
+        .collect()
 }
 
 fn rust_files(folder: &Path, files: &mut Vec<PathBuf>) {
@@ -161,18 +239,31 @@ impl Root {
 
     /// The imports of a file that do not run downwards, in words.
     fn upwards(&self, file: &str, text: &str) -> Vec<String> {
-        let module: Vec<_> = file.trim_end_matches(".rs").trim_end_matches("/mod").split('/').map(str::to_owned).collect();
+        let module: Vec<_> = file
+            .trim_end_matches(".rs")
+            .trim_end_matches("/mod")
+            .split('/')
+            .map(str::to_owned)
+            .collect();
         let from = &module[0];
         let mut found = Vec::new();
         for import in imports(&module, text) {
             let Some(first) = import.path.first().filter(|first| *first != from) else { continue };
-            let to = if layer(first).is_some() { first } else { self.reexports.get(first).unwrap_or(first) };
+            let to = if layer(first).is_some() {
+                first
+            } else {
+                self.reexports.get(first).unwrap_or(first)
+            };
             let at = format!("{file}:{}", import.line);
             match (layer(from), layer(to)) {
                 (Some(own), Some(other)) if own < other => {}
                 (Some(_), Some(_)) => found.push(format!("{at}: {from} imports {to}")),
-                (None, _) => found.push(format!("{at}: {from}, which is in no layer, imports {to}")),
-                (_, None) => found.push(format!("{at}: {from} imports `{to}`, which is in no layer")),
+                (None, _) => {
+                    found.push(format!("{at}: {from}, which is in no layer, imports {to}"))
+                }
+                (_, None) => {
+                    found.push(format!("{at}: {from} imports `{to}`, which is in no layer"))
+                }
             }
         }
         found.dedup();
@@ -193,7 +284,8 @@ struct Import {
     name: String,
 }
 
-/// Everything of this crate that `text` names by a path from the root, or by one that may leave its module. `module` is the file's.
+/// Everything of this crate that `text` names by a path from the root, or by one that may leave its
+/// module. `module` is the file's.
 fn imports(module: &[String], text: &str) -> Vec<Import> {
     let tokens = tokens(text);
     let mut reader = Reader { tokens: &tokens, at: 0, module: module.to_vec(), found: Vec::new() };
@@ -278,7 +370,8 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// The path from the crate's root; `None`: it is another crate's, or begins with a name that something else has brought here.
+    /// The path from the crate's root; `None`: it is another crate's, or begins with a name that
+    /// something else has brought here.
     fn absolute(&self, path: &[&str]) -> Option<Vec<String>> {
         let (mut base, rest) = match path {
             ["crate" | "qwerq_broker", rest @ ..] => (Vec::new(), rest),
@@ -302,7 +395,8 @@ fn is_word(token: &str) -> bool {
     token.starts_with(|first: char| first.is_alphabetic() || first == '_')
 }
 
-/// Words, `::` and single characters, each with its line; no comments, strings, characters and lifetimes.
+/// Words, `::` and single characters, each with its line; no comments, strings, characters and
+/// lifetimes.
 fn tokens(text: &str) -> Vec<(usize, &str)> {
     let mut found = Vec::new();
     let (mut rest, mut line) = (text, 1);
@@ -315,7 +409,10 @@ fn tokens(text: &str) -> Vec<(usize, &str)> {
             ':' if rest.starts_with("::") => (2, true),
             _ if is_word(rest) => match raw_string(rest) {
                 Some(length) => (length, false),
-                None => (rest.find(|c: char| !c.is_alphanumeric() && c != '_').unwrap_or(rest.len()), true),
+                None => (
+                    rest.find(|c: char| !c.is_alphanumeric() && c != '_').unwrap_or(rest.len()),
+                    true,
+                ),
             },
             _ => (first.len_utf8(), !first.is_whitespace()),
         };
@@ -377,6 +474,8 @@ fn character(text: &str) -> usize {
             behind + text[behind..].find('\'').map_or(0, |at| at + 1)
         }
         (Some(_), Some((at, '\''))) => at + 1,
-        _ => 1 + text[1..].find(|c: char| !c.is_alphanumeric() && c != '_').unwrap_or(text.len() - 1),
+        _ => {
+            1 + text[1..].find(|c: char| !c.is_alphanumeric() && c != '_').unwrap_or(text.len() - 1)
+        }
     }
 }

@@ -1,7 +1,9 @@
-//! Kills a process that writes checkpoints, again and again at random moments, and looks at what is left.
+//! Kills a process that writes checkpoints, again and again at random moments, and looks at what is
+//! left.
 //!
-//! The program runs itself as the writer. Whatever moment the kill hits, the next start must find exactly the state of one whole checkpoint:
-//! the last one that the writer reported, or the one after it.
+//! The program runs itself as the writer. Whatever moment the kill hits, the next start must find
+//! exactly the state of one whole checkpoint: the last one that the writer reported, or the one
+//! after it.
 
 use std::collections::BTreeMap;
 use std::io::{self, BufRead as _, BufReader, Write as _};
@@ -12,7 +14,8 @@ use std::time::Duration;
 
 use qwerq_broker::journal::Position;
 use qwerq_broker::store::{
-    Applied, Checkpoint, Location, MessageKey, MessageRange, Payloads, Piece, RemovedRange, RowChange, Store, StoreOptions,
+    Applied, Checkpoint, Location, MessageKey, MessageRange, Payloads, Piece, RemovedRange,
+    RowChange, Store, StoreOptions,
 };
 
 use qwerq_test_support::patience;
@@ -29,13 +32,16 @@ fn main() {
     match std::env::var_os(WRITER_DIR) {
         Some(dir) => write_for_ever(Path::new(&dir)),
         // `cargo xtask test` asks each test binary for its tests.
-        None if std::env::args().any(|argument| argument == "--list") => println!("kill_and_look: test"),
+        None if std::env::args().any(|argument| argument == "--list") => {
+            println!("kill_and_look: test")
+        }
         None => kill_and_look(),
     }
 }
 
 fn kill_and_look() {
-    let seed = std::env::var("QWERQ_TEST_SEED").map_or_else(|_| rand::random(), |text| text.parse().expect("a seed is a number"));
+    let seed = std::env::var("QWERQ_TEST_SEED")
+        .map_or_else(|_| rand::random(), |text| text.parse().expect("a seed is a number"));
     println!("store_kill: {KILLS} kills, QWERQ_TEST_SEED={seed}");
     let mut random = StdRng::seed_from_u64(seed);
     let dir = tempfile::tempdir().expect("the temporary directory is writable");
@@ -46,23 +52,40 @@ fn kill_and_look() {
         let store = open(dir.path());
         let applied = store.applied().expect("`applied` is sound").index;
         let expected = reported.unwrap_or(reached);
-        assert!(applied == expected || applied == expected + 1, "kill {kill}: {applied} is applied, {expected} was reported");
-        assert_eq!(contents(&store), contents_after(applied), "kill {kill}: the state of checkpoint {applied}");
+        assert!(
+            applied == expected || applied == expected + 1,
+            "kill {kill}: {applied} is applied, {expected} was reported"
+        );
+        assert_eq!(
+            contents(&store),
+            contents_after(applied),
+            "kill {kill}: the state of checkpoint {applied}"
+        );
         between += u32::from(applied != expected);
         reached = applied;
     }
-    println!("store_kill: {reached} checkpoints survived; {between} times one was durable but not reported yet");
+    println!(
+        "store_kill: {reached} checkpoints survived; {between} times one was durable but not \
+         reported yet"
+    );
     assert!(reached > u64::from(KILLS), "the writer had time to write");
     // The line that the test harness would print.
     println!("test result: ok. 1 passed; 0 failed");
 }
 
-/// Lets a writer report a few checkpoints, kills it some moment later; returns the last one reported.
+/// Lets a writer report a few checkpoints, kills it some moment later; returns the last one
+/// reported.
 fn run_and_kill(mut writer: Command, dir: &Path, random: &mut StdRng) -> Option<u64> {
-    let mut writer = writer.env(WRITER_DIR, dir).stdout(Stdio::piped()).spawn().expect("this program runs");
-    let stdout = patience::Patient::new("the writer reports a checkpoint", writer.stdout.take().expect("it is piped"));
+    let mut writer =
+        writer.env(WRITER_DIR, dir).stdout(Stdio::piped()).spawn().expect("this program runs");
+    let stdout = patience::Patient::new(
+        "the writer reports a checkpoint",
+        writer.stdout.take().expect("it is piped"),
+    );
     let mut reports = BufReader::new(stdout).lines();
-    let number = |line: io::Result<String>| line.expect("the pipe is sound").parse().expect("a number is reported");
+    let number = |line: io::Result<String>| {
+        line.expect("the pipe is sound").parse().expect("a number is reported")
+    };
     let mut last = None;
     for _ in 0..random.random_range(0..5) {
         last = Some(number(reports.next().expect("the writer goes on until it is killed")));
@@ -105,23 +128,32 @@ impl Payloads for Segment {
     }
 }
 
-/// Round `n` adds to a lasting queue and to a passing one, removes most of what round `n - 2` added and the rest of what round `n - 5` did,
-/// drops a passing queue now and then, and rewrites rows.
+/// Round `n` adds to a lasting queue and to a passing one, removes most of what round `n - 2` added
+/// and the rest of what round `n - 5` did, drops a passing queue now and then, and rewrites rows.
 fn checkpoint(round: u64, segment: &mut Segment) -> Checkpoint {
-    let mut checkpoint = Checkpoint { applied: Applied { term: 1, index: round, crc: 7 }, ..Checkpoint::default() };
+    let mut checkpoint =
+        Checkpoint { applied: Applied { term: 1, index: round, crc: 7 }, ..Checkpoint::default() };
     for queue in [1, passing(round)] {
         let locations = added(round).map(|number| {
             let payload = payload(queue, number);
             let offset = u32::try_from(segment.0.len()).expect("a round is small");
             segment.0.extend_from_slice(&payload);
-            Location::within(Position { segment: 1, offset }, &payload, &(0..u32::try_from(payload.len()).expect("a payload is small")))
+            Location::within(
+                Position { segment: 1, offset },
+                &payload,
+                &(0..u32::try_from(payload.len()).expect("a payload is small")),
+            )
         });
         let first = MessageKey { queue, space: MessageKey::LIVE, number: added(round).start };
         checkpoint.messages.push(MessageRange { first, locations: locations.collect() });
     }
-    let mut remove = |numbers| checkpoint.removed.push(RemovedRange { queue: 1, space: MessageKey::LIVE, numbers });
+    let mut remove = |numbers| {
+        checkpoint.removed.push(RemovedRange { queue: 1, space: MessageKey::LIVE, numbers })
+    };
     if let Some(before) = round.checked_sub(2) {
-        added(before).filter(|number| !lasts(*number)).for_each(|number| remove(number..number + 1));
+        added(before)
+            .filter(|number| !lasts(*number))
+            .for_each(|number| remove(number..number + 1));
     }
     if let Some(before) = round.checked_sub(5) {
         remove(0..added(before).end);

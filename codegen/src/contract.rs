@@ -1,6 +1,8 @@
-//! What the compiler is asked for: contracts as a broker or a folder states them, and a target language.
+//! What the compiler is asked for: contracts as a broker or a folder states them, and a target
+//! language.
 //!
-//! Nothing is checked here; [`crate::ir`] resolves it. Bytes are raw descriptor sets, as SCHEMA_GET returns them.
+//! Nothing is checked here; [`crate::ir`] resolves it. Bytes are raw descriptor sets, as SCHEMA_GET
+//! returns them.
 
 use std::collections::BTreeMap;
 
@@ -17,16 +19,18 @@ pub struct ContractSource {
     pub message_type: String,
     /// Full name of the reply type, for queues that answer a CALL.
     pub reply_type: Option<String>,
-    /// Full name of the type that a handler returns with its ack. A contract has at most one of `reply_type` and this.
+    /// Full name of the type that a handler returns with its ack. A contract has at most one of
+    /// `reply_type` and this.
     pub result_type: Option<String>,
-    /// The registry's content address of the contract; [`UNKNOWN_FINGERPRINT`] when no broker has computed it yet.
+    /// The registry's content address of the contract; [`UNKNOWN_FINGERPRINT`] when no broker has
+    /// computed it yet.
     pub fingerprint: [u8; 32],
     /// A `google.protobuf.FileDescriptorSet` with all imports.
     pub descriptor_set: Bytes,
 }
 
-/// The fingerprint of a contract that no broker has seen. Clients that hold it declare no contract, so that the broker validates against
-/// the active version.
+/// The fingerprint of a contract that no broker has seen. Clients that hold it declare no contract,
+/// so that the broker validates against the active version.
 pub const UNKNOWN_FINGERPRINT: [u8; 32] = [0; 32];
 
 /// A target language.
@@ -47,11 +51,12 @@ pub enum Language {
 pub struct TypeScriptOptions {
     /// How files are imported.
     pub import_suffix: ImportSuffix,
-    /// Enums are constant objects, as protoc-gen-es writes them with its option `erasable_syntax`: what is left when the types are taken out
-    /// is JavaScript.
+    /// Enums are constant objects, as protoc-gen-es writes them with its option `erasable_syntax`:
+    /// what is left when the types are taken out is JavaScript.
     pub erasable_syntax: bool,
-    /// For .proto files, by name or by a pattern in which `*` is any text, where their `_pb` files are already: a folder relative to the
-    /// output, such as `../gen`, or a package. Below it they lie as imports name them. Such files are imported and not emitted.
+    /// For .proto files, by name or by a pattern in which `*` is any text, where their `_pb` files
+    /// are already: a folder relative to the output, such as `../gen`, or a package. Below it they
+    /// lie as imports name them. Such files are imported and not emitted.
     pub files: BTreeMap<String, String>,
     /// Where the runtime is.
     pub runtime: Runtime,
@@ -61,7 +66,8 @@ pub struct TypeScriptOptions {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, serde::Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum ImportSuffix {
-    /// `./order_pb.js`: what Node and browsers load after compiling. Most bundlers understand it too.
+    /// `./order_pb.js`: what Node and browsers load after compiling. Most bundlers understand it
+    /// too.
     #[default]
     Js,
     /// `./order_pb.ts`: for Deno, Bun, and Node that strips types.
@@ -96,9 +102,10 @@ impl Default for Runtime {
 pub struct GoOptions {
     /// The import path of the output folder, such as `example.com/shop/queues`.
     pub module: String,
-    /// For .proto files, by name or by a pattern in which `*` is any text, the import path of their Go package, with the package's name
-    /// behind a semicolon where it is another than the path's last part: what protoc-gen-go's option `M` says. A package that is not
-    /// below the module is imported and not emitted.
+    /// For .proto files, by name or by a pattern in which `*` is any text, the import path of their
+    /// Go package, with the package's name behind a semicolon where it is another than the path's
+    /// last part: what protoc-gen-go's option `M` says. A package that is not below the module is
+    /// imported and not emitted.
     pub files: BTreeMap<String, String>,
     /// Where the runtime is.
     pub runtime: Runtime,
@@ -132,6 +139,7 @@ pub struct TypeSource {
     pub roots: Vec<String>,
     /// A `google.protobuf.FileDescriptorSet` with all imports.
     pub descriptor_set: Bytes,
-    /// By full name: which file counts for a type that several define. Without an entry it is the first.
+    /// By full name: which file counts for a type that several define. Without an entry it is the
+    /// first.
     pub definitions: BTreeMap<String, String>,
 }

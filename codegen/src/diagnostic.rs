@@ -1,6 +1,8 @@
-//! What the compiler has to say to the person who wrote the schema: a place, a sentence, the next step.
+//! What the compiler has to say to the person who wrote the schema: a place, a sentence, the next
+//! step.
 //!
-//! Stages collect diagnostics and go on, so that one run reports everything. Nothing here prints; the command line does.
+//! Stages collect diagnostics and go on, so that one run reports everything. Nothing here prints;
+//! the command line does.
 
 use std::fmt;
 
@@ -18,7 +20,8 @@ pub enum Severity {
 /// Where in the schema's text.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Place {
-    /// The file as the reader can open it: a path when one is known, else the name that imports use.
+    /// The file as the reader can open it: a path when one is known, else the name that imports
+    /// use.
     pub file: String,
     /// 1-based line and column; absent when only the file is known.
     pub line_column: Option<(usize, usize)>,
@@ -62,7 +65,11 @@ impl Diagnostic {
 
     /// The same finding, placed in a file, at a 1-based line and column if they are known.
     #[must_use]
-    pub fn at(mut self, file: impl Into<String>, line_column: Option<(usize, usize)>) -> Diagnostic {
+    pub fn at(
+        mut self,
+        file: impl Into<String>,
+        line_column: Option<(usize, usize)>,
+    ) -> Diagnostic {
         self.place = Some(Place { file: file.into(), line_column });
         self
     }
@@ -125,7 +132,11 @@ impl fmt::Display for Diagnostics {
             };
             // The same advice is given once.
             let repeated = at > 0 && self.0[at - 1].help == diagnostic.help;
-            let shown = if repeated { Diagnostic { help: None, ..diagnostic.clone() } } else { diagnostic.clone() };
+            let shown = if repeated {
+                Diagnostic { help: None, ..diagnostic.clone() }
+            } else {
+                diagnostic.clone()
+            };
             write!(f, "{severity}: {shown}")?;
         }
         Ok(())

@@ -1,9 +1,10 @@
 //! The QWER-Q compiler: contracts in, typed clients out.
 //!
-//! `.proto` text becomes a descriptor set in [`compile`]; contracts become a language-neutral schema in `ir`, the decisions of a target
-//! language are made in `lower/`, templates print them, and [`output`] writes or checks the files. Everything that can go wrong is a
-//! [`diagnostic::Diagnostic`] with a place. The crate knows no socket: whoever calls it brings the contracts, from a broker or from a
-//! folder ([`folder`]).
+//! `.proto` text becomes a descriptor set in [`compile`]; contracts become a language-neutral
+//! schema in `ir`, the decisions of a target language are made in `lower/`, templates print them,
+//! and [`output`] writes or checks the files. Everything that can go wrong is a
+//! [`diagnostic::Diagnostic`] with a place. The crate knows no socket: whoever calls it brings the
+//! contracts, from a broker or from a folder ([`folder`]).
 
 pub mod compile;
 pub mod config;
@@ -65,17 +66,23 @@ pub fn generate(request: &Request) -> Result<Output, Diagnostics> {
     generate_again(request, &KnownMembers::default(), &BTreeMap::new())
 }
 
-/// The same, where an earlier run has named members: they keep their names, whatever queues have come since. [`KnownMembers::read`] has them
-/// from the output's folder. `subset` has the fields that consumers tell the broker they read, by queue, as paths such as `lines.article`. It is
-/// for Go, Python and TypeScript; a Rust program says it with `subset` on its own types.
+/// The same, where an earlier run has named members: they keep their names, whatever queues have
+/// come since. [`KnownMembers::read`] has them from the output's folder. `subset` has the fields
+/// that consumers tell the broker they read, by queue, as paths such as `lines.article`. It is for
+/// Go, Python and TypeScript; a Rust program says it with `subset` on its own types.
 ///
 /// # Errors
 /// As [`generate`].
-pub fn generate_again(request: &Request, known: &KnownMembers, subset: &BTreeMap<String, Vec<String>>) -> Result<Output, Diagnostics> {
+pub fn generate_again(
+    request: &Request,
+    known: &KnownMembers,
+    subset: &BTreeMap<String, Vec<String>>,
+) -> Result<Output, Diagnostics> {
     generate_with_groups(request, known, subset, &Groups::new())
 }
 
-/// The same, with a constant for each of these groups. [`folder::Folder::groups`] has those of a folder.
+/// The same, with a constant for each of these groups. [`folder::Folder::groups`] has those of a
+/// folder.
 ///
 /// # Errors
 /// As [`generate`].
@@ -88,7 +95,8 @@ pub fn generate_with_groups(
     generate_with_rules(request, known, subset, groups, false)
 }
 
-/// The same. With `validates`, the code checks the value rules of its messages: by protovalidate, or in Rust by `qwerq::ValueRules`.
+/// The same. With `validates`, the code checks the value rules of its messages: by protovalidate,
+/// or in Rust by `qwerq::ValueRules`.
 ///
 /// # Errors
 /// As [`generate`].
@@ -100,11 +108,16 @@ pub fn generate_with_rules(
     validates: bool,
 ) -> Result<Output, Diagnostics> {
     let mut diagnostics = Diagnostics::default();
-    let Some(mut schema) = ir::Model::resolve(request, &mut diagnostics) else { return Err(diagnostics) };
+    let Some(mut schema) = ir::Model::resolve(request, &mut diagnostics) else {
+        return Err(diagnostics);
+    };
     for contract in &mut schema.contracts {
         contract.reads = subset.get(&contract.queue).cloned();
-        contract.checks_rules =
-            validates && request.contracts.iter().any(|source| source.queue == contract.queue && source.has_value_rules());
+        contract.checks_rules = validates
+            && request
+                .contracts
+                .iter()
+                .any(|source| source.queue == contract.queue && source.has_value_rules());
     }
     let reserved = match &request.language {
         Language::Go(_) => lower::go::RESERVED,
@@ -121,10 +134,16 @@ pub fn generate_with_rules(
     schema.has_client |= !clients.groups.is_empty();
     let mut registered = Registered::default();
     let files = match &request.language {
-        Language::Go(options) => lower::go::lower(request, options, &schema, &clients, &mut registered, &mut diagnostics),
-        Language::Python(runtime) => lower::python::lower(request, *runtime, &schema, &clients, &mut diagnostics),
+        Language::Go(options) => {
+            lower::go::lower(request, options, &schema, &clients, &mut registered, &mut diagnostics)
+        }
+        Language::Python(runtime) => {
+            lower::python::lower(request, *runtime, &schema, &clients, &mut diagnostics)
+        }
         Language::Rust => lower::rust::lower(&schema, &clients, &mut diagnostics),
-        Language::TypeScript(options) => lower::typescript::lower(request, options, &schema, &clients, &mut diagnostics),
+        Language::TypeScript(options) => {
+            lower::typescript::lower(request, options, &schema, &clients, &mut diagnostics)
+        }
     };
     if diagnostics.has_errors() {
         return Err(diagnostics);
@@ -133,10 +152,12 @@ pub fn generate_with_rules(
     Ok(Output { files, members: clients.names(reserved), warnings: diagnostics, registered })
 }
 
-/// The oldest runtime that generated code works with. A release whose code needs something new of its runtime names itself here.
+/// The oldest runtime that generated code works with. A release whose code needs something new of
+/// its runtime names itself here.
 const RUNTIME_SINCE: &str = "0.1.1";
 
-/// The oldest runtime whose macros read the lock. It does not follow the code's: `gen --locked` refuses a lock that would change.
+/// The oldest runtime whose macros read the lock. It does not follow the code's: `gen --locked`
+/// refuses a lock that would change.
 const LOCK_RUNTIME_SINCE: &str = "0.1.0";
 
 /// The versions of the runtime that generated code works with, for its header.

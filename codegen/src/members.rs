@@ -1,8 +1,9 @@
 //! What the clients' members are called, and how that is remembered from run to run.
 //!
-//! Code names a queue by its member, so a member must not change hands because another queue has come. An output's manifest lists the names
-//! of its members; the lock has those that its contracts alone would not give. Both do so in comments, which older versions skip. How names
-//! are chosen is in [`crate::naming`].
+//! Code names a queue by its member, so a member must not change hands because another queue has
+//! come. An output's manifest lists the names of its members; the lock has those that its contracts
+//! alone would not give. Both do so in comments, which older versions skip. How names are chosen is
+//! in [`crate::naming`].
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -27,7 +28,11 @@ impl KnownMembers {
     /// When the manifest cannot be read.
     pub fn read(folder: &Path) -> Result<KnownMembers, OutputError> {
         let manifest = output::read(&folder.join(MANIFEST))?.unwrap_or_default();
-        let names = manifest.lines().filter_map(parse).map(|(queue, name)| (queue.to_owned(), name.to_owned())).collect();
+        let names = manifest
+            .lines()
+            .filter_map(parse)
+            .map(|(queue, name)| (queue.to_owned(), name.to_owned()))
+            .collect();
         Ok(KnownMembers { names, queues: BTreeSet::new() })
     }
 }
@@ -51,6 +56,9 @@ pub(crate) fn line(queue: &str, name: &str) -> String {
 /// Queue and name, if the line remembers one. What follows the queue comes with it.
 pub(crate) fn parse(line: &str) -> Option<(&str, &str)> {
     let (name, queue) = line.trim_end().strip_prefix("# ")?.split_once(" is queue ")?;
-    let is_name = !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'_');
+    let is_name = !name.is_empty()
+        && name
+            .bytes()
+            .all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'_');
     is_name.then_some((queue, name))
 }

@@ -1,6 +1,8 @@
-//! How a queue's name becomes a member's: `.`, `-` and `_` break words, and what clashes gets a number and a warning.
+//! How a queue's name becomes a member's: `.`, `-` and `_` break words, and what clashes gets a
+//! number and a warning.
 //!
-//! The words are joined by `_`; each language cases them its own way. Members that existed before keep their names ([`crate::members`]).
+//! The words are joined by `_`; each language cases them its own way. Members that existed before
+//! keep their names ([`crate::members`]).
 
 use std::collections::BTreeMap;
 
@@ -16,8 +18,8 @@ pub(crate) fn words(name: &str) -> String {
     name.replace(['.', '-'], "_").to_snake_case()
 }
 
-/// The names that a client has given out, with who has them. They are told apart by their letters alone, because `a_1` and `a1` are one name
-/// in camel case.
+/// The names that a client has given out, with who has them. They are told apart by their letters
+/// alone, because `a_1` and `a1` are one name in camel case.
 pub(crate) struct Names {
     taken: BTreeMap<String, String>,
 }
@@ -46,7 +48,12 @@ impl Names {
     }
 
     /// The names that queues keep, by queue.
-    pub(crate) fn keep<'q>(&mut self, queues: &[&'q str], known: &KnownMembers, reserved: &[&str]) -> BTreeMap<&'q str, String> {
+    pub(crate) fn keep<'q>(
+        &mut self,
+        queues: &[&'q str],
+        known: &KnownMembers,
+        reserved: &[&str],
+    ) -> BTreeMap<&'q str, String> {
         let before: Vec<&str> = known.queues.iter().map(String::as_str).collect();
         let by_rule = by_rule(&before, reserved);
         let mut kept = BTreeMap::new();
@@ -69,8 +76,11 @@ impl Names {
             let wish = words(queue);
             let mut name = wish.clone();
             if !self.is_free(&wish) {
-                let candidates = std::iter::once(format!("{wish}_queue")).chain((2..).map(|n| format!("{wish}_queue_{n}")));
-                let free = |candidate: &String| self.is_free(candidate) && !wishes.contains(&key(candidate));
+                let candidates = std::iter::once(format!("{wish}_queue"))
+                    .chain((2..).map(|n| format!("{wish}_queue_{n}")));
+                let free = |candidate: &String| {
+                    self.is_free(candidate) && !wishes.contains(&key(candidate))
+                };
                 name = candidates.into_iter().find(free).expect("the counter is endless");
             }
             self.take(&name, || owner(queue, &name));
@@ -84,7 +94,11 @@ impl Names {
             let wish = words(queue);
             if let Some(other) = self.taken.get(&key(&wish)).filter(|_| key(name) != key(&wish)) {
                 let message = format!("queue {queue} is emitted as `{name}`, because {other}");
-                diagnostics.push(Diagnostic::warning(message).help("a queue's name cannot be changed; a filter can leave one of them out"));
+                diagnostics.push(
+                    Diagnostic::warning(message).help(
+                        "a queue's name cannot be changed; a filter can leave one of them out",
+                    ),
+                );
             }
         }
     }
@@ -116,19 +130,27 @@ mod tests {
         let mut names = all.keep(queues, known, &["client"]);
         all.name(queues, &mut names);
         all.warn(&names, &mut diagnostics);
-        (queues.iter().map(|queue| names[queue].clone()).collect(), diagnostics.0.into_iter().map(|d| d.message).collect())
+        (
+            queues.iter().map(|queue| names[queue].clone()).collect(),
+            diagnostics.0.into_iter().map(|d| d.message).collect(),
+        )
     }
 
     #[test]
     fn names_break_at_dots_dashes_and_underscores_and_are_parted() {
         let queues = ["A_b-C.9", "client", "orders", "orders-created", "orders.created", "type"];
         let (names, warnings) = names(&queues, &KnownMembers::default());
-        assert_eq!(names, ["a_b_c_9", "client_queue", "orders", "orders_created", "orders_created_queue", "type"]);
+        assert_eq!(
+            names,
+            ["a_b_c_9", "client_queue", "orders", "orders_created", "orders_created_queue", "type"]
+        );
         assert_eq!(
             warnings,
             [
-                "queue client is emitted as `client_queue`, because the client has a member `client`",
-                "queue orders.created is emitted as `orders_created_queue`, because queue orders-created is `orders_created` already",
+                "queue client is emitted as `client_queue`, because the client has a member \
+                 `client`",
+                "queue orders.created is emitted as `orders_created_queue`, because queue \
+                 orders-created is `orders_created` already",
             ]
         );
     }
@@ -139,18 +161,28 @@ mod tests {
         let expected = ["orders_created_queue", "orders_created_queue_queue", "orders_created"];
         let name = |queue: &str, name: &str| (queue.to_owned(), name.to_owned());
         // Whether the name is written down or follows from the queues that there were.
-        let written = KnownMembers { names: [name("orders.created", "orders_created")].into(), ..KnownMembers::default() };
-        let derived = KnownMembers { queues: ["orders.created".to_owned()].into(), ..KnownMembers::default() };
+        let written = KnownMembers {
+            names: [name("orders.created", "orders_created")].into(),
+            ..KnownMembers::default()
+        };
+        let derived = KnownMembers {
+            queues: ["orders.created".to_owned()].into(),
+            ..KnownMembers::default()
+        };
         for known in [written, derived] {
             let (first, _) = names(&["orders-created", "orders.created"], &known);
             assert_eq!(first, ["orders_created_queue", "orders_created"]);
             let known = KnownMembers {
-                names: [name("orders-created", &first[0]), name("orders.created", &first[1])].into(),
+                names: [name("orders-created", &first[0]), name("orders.created", &first[1])]
+                    .into(),
                 ..KnownMembers::default()
             };
             assert_eq!(names(&queues, &known).0, expected);
             // Nor does one that goes.
-            assert_eq!(names(&["orders-created"], &known), (vec!["orders_created_queue".to_owned()], vec![]));
+            assert_eq!(
+                names(&["orders-created"], &known),
+                (vec!["orders_created_queue".to_owned()], vec![])
+            );
         }
     }
 }

@@ -1,4 +1,5 @@
-//! Which queues have an outbox in generated code, and whose value rules that code checks. `lower/` says how a language writes a queue.
+//! Which queues have an outbox in generated code, and whose value rules that code checks. `lower/`
+//! says how a language writes a queue.
 
 use qwerq_contracts::{Contract, bundled};
 use qwerq_sdk_templates::outbox::{OutboxQueue, OutboxView};
@@ -15,7 +16,8 @@ impl ContractSource {
         // Most schemas do not import the rules, and need not be linked to see that.
         let import = bundled::VALIDATE.as_bytes();
         self.descriptor_set.windows(import.len()).any(|bytes| bytes == import)
-            && Contract::restore(&self.descriptor_set, &self.message_type, None).is_ok_and(|contract| contract.value_rules().count() > 0)
+            && Contract::restore(&self.descriptor_set, &self.message_type, None)
+                .is_ok_and(|contract| contract.value_rules().count() > 0)
     }
 }
 
@@ -27,7 +29,10 @@ impl Member<'_> {
 }
 
 /// The view of a language. `written` has a queue for each member, in their order.
-pub(crate) fn view(model: &ClientModel<'_>, written: impl IntoIterator<Item = OutboxQueue>) -> OutboxView {
+pub(crate) fn view(
+    model: &ClientModel<'_>,
+    written: impl IntoIterator<Item = OutboxQueue>,
+) -> OutboxView {
     let mut view = OutboxView::default();
     for (member, queue) in model.members.iter().zip(written) {
         if member.contract.checks_rules {

@@ -1,4 +1,5 @@
-//! Descriptor sets whose files stay bytes, because prost's own descriptor types drop custom options.
+//! Descriptor sets whose files stay bytes, because prost's own descriptor types drop custom
+//! options.
 
 use prost::{Message, bytes::Bytes};
 

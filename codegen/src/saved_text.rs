@@ -1,10 +1,11 @@
-//! Text that we have written, as it may be found again: Git changes line ends where it is told to, and editors add a byte order mark or save
-//! UTF-16. Knows no file.
+//! Text that we have written, as it may be found again: Git changes line ends where it is told to,
+//! and editors add a byte order mark or save UTF-16. Knows no file.
 
 /// U+FEFF, by which a text begins that was saved with a byte order mark.
 const MARK: char = '\u{feff}';
 
-/// The text as it was written. UTF-16, which compilers do not read, keeps its mark: it is never the same text.
+/// The text as it was written. UTF-16, which compilers do not read, keeps its mark: it is never the
+/// same text.
 pub(crate) fn plain(bytes: &[u8]) -> String {
     let text = match bytes {
         [0xff, 0xfe, ..] => utf16(bytes, u16::from_le_bytes),
@@ -22,7 +23,9 @@ pub(crate) fn is_utf16(text: &str) -> bool {
 
 fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> String {
     let units = bytes.chunks_exact(2).map(|pair| unit([pair[0], pair[1]]));
-    char::decode_utf16(units).map(|character| character.unwrap_or(char::REPLACEMENT_CHARACTER)).collect()
+    char::decode_utf16(units)
+        .map(|character| character.unwrap_or(char::REPLACEMENT_CHARACTER))
+        .collect()
 }
 
 #[cfg(test)]
@@ -31,7 +34,9 @@ mod tests {
 
     #[test]
     fn marks_and_line_ends_change_no_text_and_utf16_does() {
-        let utf16 = |unit: fn(u16) -> [u8; 2]| "\u{feff}a\r\nä🧀".encode_utf16().flat_map(unit).collect::<Vec<u8>>();
+        let utf16 = |unit: fn(u16) -> [u8; 2]| {
+            "\u{feff}a\r\nä🧀".encode_utf16().flat_map(unit).collect::<Vec<u8>>()
+        };
         for same in ["a\nä🧀", "a\r\nä🧀", "\u{feff}a\r\nä🧀"] {
             assert_eq!(plain(same.as_bytes()), "a\nä🧀", "{same:?}");
         }

@@ -1,4 +1,5 @@
-//! A protobuf message as the fields that stand in its bytes, for descriptors whose options are nowhere declared and must survive.
+//! A protobuf message as the fields that stand in its bytes, for descriptors whose options are
+//! nowhere declared and must survive.
 
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 

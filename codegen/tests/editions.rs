@@ -11,8 +11,14 @@ use crate::support::request_in;
 
 fn languages() -> [Language; 4] {
     let go = GoOptions { runtime: Runtime::Package, ..GoOptions::of("example.com/shop") };
-    let typescript = TypeScriptOptions { runtime: Runtime::Package, ..TypeScriptOptions::default() };
-    [Language::Rust, Language::Go(go), Language::Python(Runtime::Package), Language::TypeScript(typescript)]
+    let typescript =
+        TypeScriptOptions { runtime: Runtime::Package, ..TypeScriptOptions::default() };
+    [
+        Language::Rust,
+        Language::Go(go),
+        Language::Python(Runtime::Package),
+        Language::TypeScript(typescript),
+    ]
 }
 
 /// Paths and texts.
@@ -24,9 +30,14 @@ fn emitted(request: &Request) -> Vec<(String, String)> {
 /// A folder with one file for each queue, which carries the message `NAME.M`.
 fn folder(files: &[(&str, &str)]) -> tempfile::TempDir {
     let folder = tempfile::tempdir().expect("a temporary directory");
-    let queues: String = files.iter().map(|(name, _)| format!("[[queue]]\nname = \"{name}\"\nmessage = \"{name}.M\"\n")).collect();
+    let queues: String = files
+        .iter()
+        .map(|(name, _)| format!("[[queue]]\nname = \"{name}\"\nmessage = \"{name}.M\"\n"))
+        .collect();
     fs::write(folder.path().join("qwerq.toml"), queues).expect("writable");
-    files.iter().for_each(|(name, text)| fs::write(folder.path().join(format!("{name}.proto")), text).expect("writable"));
+    files.iter().for_each(|(name, text)| {
+        fs::write(folder.path().join(format!("{name}.proto")), text).expect("writable")
+    });
     folder
 }
 
@@ -34,10 +45,14 @@ fn folder(files: &[(&str, &str)]) -> tempfile::TempDir {
 fn text_gives_the_code_that_the_descriptors_of_protoc_give() {
     let golden = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden/edition/in");
     let folder = tempfile::tempdir().expect("a temporary directory");
-    fs::copy(golden.join("edition.proto.txt"), folder.path().join("edition.proto")).expect("writable");
+    fs::copy(golden.join("edition.proto.txt"), folder.path().join("edition.proto"))
+        .expect("writable");
     fs::copy(golden.join("qwerq.toml"), folder.path().join("qwerq.toml")).expect("writable");
     for language in languages() {
-        assert_eq!(emitted(&request_in(language.clone(), folder.path())), emitted(&request_in(language, &golden)));
+        assert_eq!(
+            emitted(&request_in(language.clone(), folder.path())),
+            emitted(&request_in(language, &golden))
+        );
     }
 }
 
@@ -50,7 +65,9 @@ const NEW: &str = r#"edition = "2024"; package new; import "google/protobuf/desc
 fn in_a_folder_each_contract_has_the_descriptors_that_it_has_alone() {
     let folder = folder(&[("old", OLD), ("new", NEW)]);
     for contract in request_in(Language::Rust, folder.path()).contracts {
-        let alone = compile(&folder.path().join(format!("{}.proto", contract.queue)), &[]).expect("good text").descriptor_set;
+        let alone = compile(&folder.path().join(format!("{}.proto", contract.queue)), &[])
+            .expect("good text")
+            .descriptor_set;
         assert!(contract.descriptor_set == alone, "{}", contract.queue);
     }
 }
@@ -60,12 +77,21 @@ fn rules_add_no_code_unless_a_file_extends_them() {
     let predefined = r#"edition = "2023"; package own; import "buf/validate/validate.proto";
         extend buf.validate.StringRules { bool sku = 1801 [(buf.validate.predefined).cel = { id: "sku", expression: "this != ''" }]; }
         message M { string id = 1 [(buf.validate.field).string.(sku) = true]; }"#;
-    let (plain, extending) = (folder(&[("old", OLD), ("new", NEW)]), folder(&[("own", predefined)]));
+    let (plain, extending) =
+        (folder(&[("old", OLD), ("new", NEW)]), folder(&[("own", predefined)]));
     for language in languages() {
-        let has_rules = |folder: &Path| emitted(&request_in(language.clone(), folder)).iter().any(|(path, _)| path.contains("validate"));
+        let has_rules = |folder: &Path| {
+            emitted(&request_in(language.clone(), folder))
+                .iter()
+                .any(|(path, _)| path.contains("validate"))
+        };
         assert!(!has_rules(plain.path()), "{language:?}");
         // Rust has no extensions.
-        assert_eq!(has_rules(extending.path()), !matches!(language, Language::Rust), "{language:?}");
+        assert_eq!(
+            has_rules(extending.path()),
+            !matches!(language, Language::Rust),
+            "{language:?}"
+        );
     }
 }
 
@@ -77,9 +103,21 @@ fn go_gets_the_predefined_rules_of_an_import_with_the_types_of_protovalidate() {
         message M { string id = 1 [(buf.validate.field).string.(house.sku) = true]; }"#;
     let folder = folder(&[("own", item)]);
     std::fs::write(folder.path().join("house.proto"), rules).expect("the folder takes files");
-    let go = languages().into_iter().find(|language| matches!(language, Language::Go(_))).expect("Go is a language");
+    let go = languages()
+        .into_iter()
+        .find(|language| matches!(language, Language::Go(_)))
+        .expect("Go is a language");
     let files = emitted(&request_in(go, folder.path()));
-    let text = |name: &str| files.iter().find(|(path, _)| path.ends_with(name)).map(|(_, text)| text.as_str()).unwrap_or_default();
-    assert!(text("house.pb.go").contains("HOUSE") && text("house.pb.go").contains("buf.build/gen/go/bufbuild/protovalidate"));
+    let text = |name: &str| {
+        files
+            .iter()
+            .find(|(path, _)| path.ends_with(name))
+            .map(|(_, text)| text.as_str())
+            .unwrap_or_default()
+    };
+    assert!(
+        text("house.pb.go").contains("HOUSE")
+            && text("house.pb.go").contains("buf.build/gen/go/bufbuild/protovalidate")
+    );
     assert!(text("own.pb.go").contains("/house\"") && text("validate.pb.go").is_empty());
 }

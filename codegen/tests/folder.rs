@@ -18,14 +18,21 @@ fn outcome(files: &[(&str, &str)]) -> String {
         fs::create_dir_all(path.parent().expect("a parent")).expect("mkdir");
         fs::write(path, text).expect("write");
     }
-    let relative = |text: String| text.replace(&format!("{}/", dir.path().display()), "").replace(&shown(dir.path()), "DIR");
+    let relative = |text: String| {
+        text.replace(&format!("{}/", dir.path().display()), "").replace(&shown(dir.path()), "DIR")
+    };
     match folder::read(dir.path(), &[]) {
         Err(diagnostics) => relative(diagnostics.to_string()),
         Ok(folder) => {
-            let queues: Vec<String> =
-                folder.contracts.iter().map(|contract| format!("{}: {}", contract.queue, contract.message_type)).collect();
+            let queues: Vec<String> = folder
+                .contracts
+                .iter()
+                .map(|contract| format!("{}: {}", contract.queue, contract.message_type))
+                .collect();
             let roots = folder.types.roots.join(" ");
-            relative(format!("{roots} | {}\n{}", queues.join(", "), folder.warnings)).trim_end().to_owned()
+            relative(format!("{roots} | {}\n{}", queues.join(", "), folder.warnings))
+                .trim_end()
+                .to_owned()
         }
     }
 }
@@ -34,36 +41,60 @@ fn shown(path: &Path) -> String {
     path.display().to_string()
 }
 
-const ORDER: (&str, &str) =
-    ("shop/v1/order.proto", "syntax = \"proto3\"; package shop.v1; import \"shop/v1/money.proto\"; message Order { Money m = 1; }");
-const MONEY: (&str, &str) = ("shop/v1/money.proto", "syntax = \"proto3\"; package shop.v1; message Money {}");
+const ORDER: (&str, &str) = (
+    "shop/v1/order.proto",
+    "syntax = \"proto3\"; package shop.v1; import \"shop/v1/money.proto\"; message Order { Money \
+     m = 1; }",
+);
+const MONEY: (&str, &str) =
+    ("shop/v1/money.proto", "syntax = \"proto3\"; package shop.v1; message Money {}");
 
 #[test]
 fn folders_are_read_as_the_snapshot_says() {
     let toml = |text: &'static str| ("qwerq.toml", text);
     let skipped = ("node_modules/x/broken.proto", "not proto");
     let cases = [
-        outcome(&[ORDER, MONEY, skipped, toml("[[queue]]\nname = \"orders\"\nmessage = \"shop.v1.Order\"\nreply = \"shop.v1.Money\"\n")]),
+        outcome(&[
+            ORDER,
+            MONEY,
+            skipped,
+            toml(
+                "[[queue]]\nname = \"orders\"\nmessage = \"shop.v1.Order\"\nreply = \
+                 \"shop.v1.Money\"\n",
+            ),
+        ]),
         outcome(&[ORDER, MONEY]),
         outcome(&[("readme.md", "")]),
         outcome(&[
             ORDER,
             MONEY,
             toml(
-                "[[queue]]\nname = \"orders\"\nmessage = \"shop.Order\"\n\n[[queue]]\nname = \"b\"\nmessage = \"shop.v1.Order\"\nreply = \"Money\"\n",
+                "[[queue]]\nname = \"orders\"\nmessage = \"shop.Order\"\n\n[[queue]]\nname = \
+                 \"b\"\nmessage = \"shop.v1.Order\"\nreply = \"Money\"\n",
             ),
         ]),
-        outcome(&[ORDER, MONEY, toml("[[queue]]\nname = \"orders\"\nmesage = \"shop.v1.Order\"\n")]),
+        outcome(&[
+            ORDER,
+            MONEY,
+            toml("[[queue]]\nname = \"orders\"\nmesage = \"shop.v1.Order\"\n"),
+        ]),
         outcome(&[ORDER, MONEY, toml("[[queue]\n")]),
-        outcome(&[ORDER, ("a.proto", "syntax = \"proto3\"; mesage A {}"), ("b.proto", "syntax = \"proto3\"; message B { C c = 1; }")]),
+        outcome(&[
+            ORDER,
+            ("a.proto", "syntax = \"proto3\"; mesage A {}"),
+            ("b.proto", "syntax = \"proto3\"; message B { C c = 1; }"),
+        ]),
     ];
     insta::assert_snapshot!(cases.join("\n----\n"));
 }
 
 const QUEUE: &str = "[[queue]]\nname = \"orders\"\nmessage = \"shop.v1.Order\"\n";
-const NEW: &str = "syntax = \"proto3\"; package shop.v1; message Order { string id = 1; int64 cents = 2; }";
-const COMMENTED: &str = "syntax = \"proto3\";\npackage shop.v1;\n// An order.\nmessage Order { int64 cents = 2; string id = 1; }";
-const OLD: &str = "syntax = \"proto3\"; package shop.v1; message Order { string id = 1; string cents = 2; }";
+const NEW: &str =
+    "syntax = \"proto3\"; package shop.v1; message Order { string id = 1; int64 cents = 2; }";
+const COMMENTED: &str = "syntax = \"proto3\";\npackage shop.v1;\n// An order.\nmessage Order { \
+    int64 cents = 2; string id = 1; }";
+const OLD: &str =
+    "syntax = \"proto3\"; package shop.v1; message Order { string id = 1; string cents = 2; }";
 const OLDER: &str = "syntax = \"proto3\"; package shop.v1; message Order { string id = 1; }";
 
 /// A folder with these files.
@@ -80,7 +111,12 @@ fn written(files: &[(&str, &[u8])]) -> tempfile::TempDir {
 /// The descriptor set of a text, as a build leaves it.
 fn image(text: &str) -> Vec<u8> {
     let dir = written(&[("shop/v1/order.proto", text.as_bytes())]);
-    qwerq_codegen::compile::compile(&dir.path().join("shop/v1/order.proto"), &[dir.path().to_owned()]).expect("good text").descriptor_set
+    qwerq_codegen::compile::compile(
+        &dir.path().join("shop/v1/order.proto"),
+        &[dir.path().to_owned()],
+    )
+    .expect("good text")
+    .descriptor_set
 }
 
 /// The names of the files that a folder's contracts are made of, or what is wrong.
@@ -88,7 +124,9 @@ fn contract_files(dir: &Path) -> Result<Vec<Vec<String>>, String> {
     let folder = folder::read(dir, &[]).map_err(|error| error.to_string())?;
     let names = |contract: &ContractSource| {
         let set = FileDescriptorSet::decode(contract.descriptor_set.clone()).expect("a set");
-        std::iter::once(contract.queue.clone()).chain(set.file.into_iter().map(|file| file.name.expect("a name"))).collect()
+        std::iter::once(contract.queue.clone())
+            .chain(set.file.into_iter().map(|file| file.name.expect("a name")))
+            .collect()
     };
     Ok(folder.contracts.iter().map(names).collect())
 }
@@ -96,7 +134,8 @@ fn contract_files(dir: &Path) -> Result<Vec<Vec<String>>, String> {
 #[test]
 fn a_folder_that_is_not_there_is_not_taken_for_an_empty_one() {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let error = folder::read(&dir.path().join("prto"), &[]).expect_err("it is not there").to_string();
+    let error =
+        folder::read(&dir.path().join("prto"), &[]).expect_err("it is not there").to_string();
     assert!(error.contains("prto: cannot read the folder: "), "{error}");
 }
 
@@ -109,29 +148,51 @@ fn definitions_that_say_the_same_are_one_and_the_files_own_place_counts() {
         ("shop/v1/order.proto", NEW.as_bytes()),
         ("qwerq.toml", QUEUE.as_bytes()),
     ]);
-    assert_eq!(contract_files(dir.path()), Ok(vec![vec!["orders".to_owned(), "shop/v1/order.proto".to_owned()]]));
+    assert_eq!(
+        contract_files(dir.path()),
+        Ok(vec![vec!["orders".to_owned(), "shop/v1/order.proto".to_owned()]])
+    );
 }
 
 #[test]
 fn different_definitions_of_a_queues_message_are_an_error_until_qwerq_toml_decides() {
     for other in [OLD, OLDER] {
         let image = image(other);
-        for (name, bytes) in
-            [("shop/v1/order - Copy.proto", other.as_bytes()), ("old/order.proto", other.as_bytes()), ("image.binpb", &image)]
-        {
-            let files = [(name, bytes), ("shop/v1/order.proto", NEW.as_bytes()), ("qwerq.toml", QUEUE.as_bytes())];
+        for (name, bytes) in [
+            ("shop/v1/order - Copy.proto", other.as_bytes()),
+            ("old/order.proto", other.as_bytes()),
+            ("image.binpb", &image),
+        ] {
+            let files = [
+                (name, bytes),
+                ("shop/v1/order.proto", NEW.as_bytes()),
+                ("qwerq.toml", QUEUE.as_bytes()),
+            ];
             let dir = written(&files);
             let error = contract_files(dir.path()).expect_err("two definitions");
             assert!(
-                error.contains("shop.v1.Order is not the same in ") && error.contains(name) && error.contains("shop/v1/order.proto"),
+                error.contains("shop.v1.Order is not the same in ")
+                    && error.contains(name)
+                    && error.contains("shop/v1/order.proto"),
                 "{error}"
             );
-            for decision in [format!("{QUEUE}proto = \"shop/v1/order.proto\"\n"), format!("exclude = [{name:?}]\n{QUEUE}")] {
+            for decision in [
+                format!("{QUEUE}proto = \"shop/v1/order.proto\"\n"),
+                format!("exclude = [{name:?}]\n{QUEUE}"),
+            ] {
                 fs::write(dir.path().join("qwerq.toml"), decision).expect("write");
-                let folder = folder::read(dir.path(), &[]).unwrap_or_else(|error| panic!("{name}: {error}"));
-                let request = Request { language: Language::Rust, contracts: folder.contracts, types: Some(folder.types) };
+                let folder =
+                    folder::read(dir.path(), &[]).unwrap_or_else(|error| panic!("{name}: {error}"));
+                let request = Request {
+                    language: Language::Rust,
+                    contracts: folder.contracts,
+                    types: Some(folder.types),
+                };
                 let output = generate(&request).unwrap_or_else(|error| panic!("{name}: {error}"));
-                assert!(output.files.iter().any(|file| file.text.contains("pub cents: i64")), "{name}");
+                assert!(
+                    output.files.iter().any(|file| file.text.contains("pub cents: i64")),
+                    "{name}"
+                );
             }
         }
     }
@@ -139,33 +200,76 @@ fn different_definitions_of_a_queues_message_are_an_error_until_qwerq_toml_decid
 
 #[test]
 fn types_that_no_queue_carries_may_grow_and_may_not_contradict_each_other() {
-    let paid = "syntax = \"proto3\"; package shop; message Money { int64 cents = 1; } message Paid { Money money = 1; }";
-    let refunded =
-        |money: &str| format!("syntax = \"proto3\"; package shop; message Money {{ {money} }} message Refunded {{ Money money = 1; }}");
+    let paid = "syntax = \"proto3\"; package shop; message Money { int64 cents = 1; } message \
+        Paid { Money money = 1; }";
+    let refunded = |money: &str| {
+        format!(
+            "syntax = \"proto3\"; package shop; message Money {{ {money} }} message Refunded {{ \
+             Money money = 1; }}"
+        )
+    };
     let read = |money: &str| {
-        let dir = written(&[("paid.proto", paid.as_bytes()), ("refunded.proto", refunded(money).as_bytes())]);
+        let dir = written(&[
+            ("paid.proto", paid.as_bytes()),
+            ("refunded.proto", refunded(money).as_bytes()),
+        ]);
         let folder = folder::read(dir.path(), &[])?;
-        generate(&Request { language: Language::Rust, contracts: folder.contracts, types: Some(folder.types) })
-            .map(|output| (output.files.iter().map(|file| file.text.as_str()).collect::<String>(), folder.warnings.to_string()))
+        generate(&Request {
+            language: Language::Rust,
+            contracts: folder.contracts,
+            types: Some(folder.types),
+        })
+        .map(|output| {
+            (
+                output.files.iter().map(|file| file.text.as_str()).collect::<String>(),
+                folder.warnings.to_string(),
+            )
+        })
     };
     let (text, warnings) = read("int64 cents = 1; string currency = 2;").expect("it grew");
-    assert!(text.contains("pub currency") && text.matches("pub struct Money").count() == 1, "{text}");
-    assert!(warnings.contains("paid.proto holds an older shop.Money than refunded.proto"), "{warnings}");
+    assert!(
+        text.contains("pub currency") && text.matches("pub struct Money").count() == 1,
+        "{text}"
+    );
+    assert!(
+        warnings.contains("paid.proto holds an older shop.Money than refunded.proto"),
+        "{warnings}"
+    );
     let error = read("string cents = 1;").expect_err("it contradicts").to_string();
-    assert!(error.contains("shop.Money is not the same in paid.proto and in refunded.proto: field shop.Money.cents"), "{error}");
+    assert!(
+        error.contains(
+            "shop.Money is not the same in paid.proto and in refunded.proto: field \
+             shop.Money.cents"
+        ),
+        "{error}"
+    );
 }
 
 #[test]
 fn of_two_texts_of_a_file_one_must_hold_all_of_the_other() {
-    let text = |a: &str, b: &str| format!("syntax = \"proto3\"; package shop.v1; message A {{ {a} }} message B {{ {b} }}");
+    let text = |a: &str, b: &str| {
+        format!("syntax = \"proto3\"; package shop.v1; message A {{ {a} }} message B {{ {b} }}")
+    };
     let (short, long) = ("string id = 1;", "string id = 1; string note = 2;");
     let read = |there: &str, built: &str| {
         let image = image(built);
-        folder::read(written(&[("image.binpb", &image), ("shop/v1/order.proto", there.as_bytes())]).path(), &[])
+        folder::read(
+            written(&[("image.binpb", &image), ("shop/v1/order.proto", there.as_bytes())]).path(),
+            &[],
+        )
     };
-    let error = read(&text(long, short), &text(short, long)).expect_err("each has what the other lacks").to_string();
-    assert!(error.contains("shop/v1/order.proto and in image.binpb, and neither holds all of the other"), "{error}");
-    assert_eq!(read(&text(long, long), &text(short, long)).expect("the text has everything").types.roots, ["shop/v1/order.proto"]);
+    let error = read(&text(long, short), &text(short, long))
+        .expect_err("each has what the other lacks")
+        .to_string();
+    assert!(
+        error
+            .contains("shop/v1/order.proto and in image.binpb, and neither holds all of the other"),
+        "{error}"
+    );
+    assert_eq!(
+        read(&text(long, long), &text(short, long)).expect("the text has everything").types.roots,
+        ["shop/v1/order.proto"]
+    );
 }
 
 #[test]
@@ -180,33 +284,66 @@ fn what_no_queue_needs_may_be_broken_where_only_queues_count() {
     let config = Config::read(&dir.path().join("qwerq.toml")).expect("good").expect("there");
     let folder = folder::read_queues(dir.path(), &[], &config).expect("the queue's file is good");
     assert_eq!(folder.contracts.len(), 1);
-    assert!(folder.warnings.to_string().starts_with("warning: ") && folder.warnings.0.len() == 1, "{}", folder.warnings);
+    assert!(
+        folder.warnings.to_string().starts_with("warning: ") && folder.warnings.0.len() == 1,
+        "{}",
+        folder.warnings
+    );
 }
 
 #[test]
 fn a_reply_may_be_anywhere_and_a_service_is_a_queue_for_each_rpc() {
-    let question: (&str, &[u8]) = ("question.proto", b"syntax = \"proto3\"; package shop; message Question { string id = 1; }");
-    let answer: (&str, &[u8]) = ("answer.proto", b"syntax = \"proto3\"; package shop; message Answer { string text = 1; }");
+    let question: (&str, &[u8]) = (
+        "question.proto",
+        b"syntax = \"proto3\"; package shop; message Question { string id = 1; }",
+    );
+    let answer: (&str, &[u8]) =
+        ("answer.proto", b"syntax = \"proto3\"; package shop; message Answer { string text = 1; }");
     let desk: (&str, &[u8]) = (
         "desk.proto",
         b"syntax = \"proto3\"; package shop; import \"answer.proto\"; import \"question.proto\"; \
-          service Desk { rpc Ask (Question) returns (Answer); rpc Hear (Question) returns (stream Answer); }",
+            service Desk { rpc Ask (Question) returns (Answer); rpc Hear (Question) returns \
+            (stream Answer); }",
     );
-    let queue = |reply: &str| format!("[[queue]]\nname = \"desk.ask\"\nmessage = \"shop.Question\"\nreply = \"{reply}\"\n");
-    let files = |files: &[(&str, &[u8])], toml: &str| contract_files(written(&[files, &[("qwerq.toml", toml.as_bytes())]].concat()).path());
-    let names = |names: &[&str]| Ok(vec![names.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>()]);
-    assert_eq!(files(&[question, answer], &queue("shop.Answer")), names(&["desk.ask", "answer.proto", "question.proto"]));
+    let queue = |reply: &str| {
+        format!(
+            "[[queue]]\nname = \"desk.ask\"\nmessage = \"shop.Question\"\nreply = \"{reply}\"\n"
+        )
+    };
+    let files = |files: &[(&str, &[u8])], toml: &str| {
+        contract_files(written(&[files, &[("qwerq.toml", toml.as_bytes())]].concat()).path())
+    };
+    let names =
+        |names: &[&str]| Ok(vec![names.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>()]);
+    assert_eq!(
+        files(&[question, answer], &queue("shop.Answer")),
+        names(&["desk.ask", "answer.proto", "question.proto"])
+    );
     // The service comes with it, so that clients have its rpcs together.
     assert_eq!(
         files(&[question, answer, desk], &queue("shop.Answer")),
         names(&["desk.ask", "answer.proto", "question.proto", "desk.proto"])
     );
     let empty = "google.protobuf.Empty";
-    assert_eq!(files(&[question], &queue(empty)), names(&["desk.ask", "google/protobuf/empty.proto", "question.proto"]));
+    assert_eq!(
+        files(&[question], &queue(empty)),
+        names(&["desk.ask", "google/protobuf/empty.proto", "question.proto"])
+    );
     let service = "[[queue]]\nservice = \"shop.Desk\"\n";
-    assert_eq!(files(&[question, answer, desk], service), names(&["desk.ask", "answer.proto", "question.proto", "desk.proto"]));
-    let folder = folder::read(written(&[question, answer, desk, ("qwerq.toml", service.as_bytes())]).path(), &[]).expect("one rpc is left");
-    assert!(folder.warnings.to_string().contains("rpc Hear of shop.Desk streams"), "{}", folder.warnings);
+    assert_eq!(
+        files(&[question, answer, desk], service),
+        names(&["desk.ask", "answer.proto", "question.proto", "desk.proto"])
+    );
+    let folder = folder::read(
+        written(&[question, answer, desk, ("qwerq.toml", service.as_bytes())]).path(),
+        &[],
+    )
+    .expect("one rpc is left");
+    assert!(
+        folder.warnings.to_string().contains("rpc Hear of shop.Desk streams"),
+        "{}",
+        folder.warnings
+    );
     let error = files(&[question, answer], &queue("shop.Nothing")).expect_err("there is none");
     assert!(error.contains("no file of the folder defines the reply type shop.Nothing"), "{error}");
 }
@@ -219,9 +356,11 @@ fn files_that_import_each_other_in_a_row_are_not_compiled_again_and_again() {
         // The order of the names is not that of the imports.
         let import = if at > 0 { format!("import \"{}.proto\"; ", at - 1) } else { String::new() };
         let text = format!("syntax = \"proto3\"; {import}message M{at} {{}}");
-        std::fs::write(dir.path().join(format!("{at}.proto")), text).expect("the folder takes files");
+        std::fs::write(dir.path().join(format!("{at}.proto")), text)
+            .expect("the folder takes files");
     }
-    std::fs::write(dir.path().join("qwerq.toml"), "[[queue]]\nname = \"q\"\nmessage = \"M700\"\n").expect("the folder takes files");
+    std::fs::write(dir.path().join("qwerq.toml"), "[[queue]]\nname = \"q\"\nmessage = \"M700\"\n")
+        .expect("the folder takes files");
     let folder = qwerq_codegen::folder::read(dir.path(), &[]).expect("good text");
     assert_eq!(folder.types.roots.len(), FILES);
     // The contract has its own imports and nothing else.
@@ -230,20 +369,36 @@ fn files_that_import_each_other_in_a_row_are_not_compiled_again_and_again() {
 
 #[test]
 fn a_contract_is_the_same_beside_a_file_that_keeps_the_others_from_being_compiled_together() {
-    let order: &[u8] = b"syntax = \"proto3\";\npackage shop.v1;\nimport \"money.proto\";\n// An order.\nmessage Order { Money total = 1 [deprecated = true]; }";
-    let money: &[u8] = b"syntax = \"proto3\";\npackage shop.v1;\nmessage Money { int64 cents = 1; }";
+    let order: &[u8] = b"syntax = \"proto3\";\npackage shop.v1;\nimport \"money.proto\";\n// An \
+        order.\nmessage Order { Money total = 1 [deprecated = true]; }";
+    let money: &[u8] =
+        b"syntax = \"proto3\";\npackage shop.v1;\nmessage Money { int64 cents = 1; }";
     let contract = |more: &[(&str, &[u8])]| {
-        let files = [&[("order.proto", order), ("money.proto", money), ("qwerq.toml", QUEUE.as_bytes())], more].concat();
+        let files = [
+            &[("order.proto", order), ("money.proto", money), ("qwerq.toml", QUEUE.as_bytes())],
+            more,
+        ]
+        .concat();
         let dir = written(&files);
         let config = Config::read(&dir.path().join("qwerq.toml")).expect("good").expect("there");
-        let folder = folder::read_queues(dir.path(), &[], &config).expect("the queue's files are good");
-        (folder.contracts[0].descriptor_set.clone(), folder.sources["orders"].clone(), folder.warnings.0.len())
+        let folder =
+            folder::read_queues(dir.path(), &[], &config).expect("the queue's files are good");
+        (
+            folder.contracts[0].descriptor_set.clone(),
+            folder.sources["orders"].clone(),
+            folder.warnings.0.len(),
+        )
     };
     let (together, texts, warnings) = contract(&[]);
     assert_eq!((texts.len(), warnings), (2, 0));
     let broken: &[u8] = b"mesage Draft {}";
-    let again: &[u8] = b"syntax = \"proto3\";\npackage shop.v1;\nmessage Money { int64 cents = 1; }\n";
+    let again: &[u8] =
+        b"syntax = \"proto3\";\npackage shop.v1;\nmessage Money { int64 cents = 1; }\n";
     for (name, text, warnings) in [("draft.proto", broken, 1), ("money - Copy.proto", again, 0)] {
-        assert_eq!(contract(&[(name, text)]), (together.clone(), texts.clone(), warnings), "{name}");
+        assert_eq!(
+            contract(&[(name, text)]),
+            (together.clone(), texts.clone(), warnings),
+            "{name}"
+        );
     }
 }

@@ -1,5 +1,6 @@
-//! Whole emitted trees: `tests/golden/*/in` is a folder of .proto files, `out` is what must come of it, `warnings.txt` what must be said.
-//! `cargo xtask bless` rewrites them. rustfmt must leave every file as it is; `compile.rs` compiles the trees.
+//! Whole emitted trees: `tests/golden/*/in` is a folder of .proto files, `out` is what must come of
+//! it, `warnings.txt` what must be said. `cargo xtask bless` rewrites them. rustfmt must leave
+//! every file as it is; `compile.rs` compiles the trees.
 
 use std::{fs, process::Command};
 
@@ -10,13 +11,19 @@ fn golden_trees_are_current() {
     for case in cases() {
         let output = emit(&case.join("in"));
         let (out, warnings) = (case.join("out"), case.join("warnings.txt"));
-        let said = format!("{}\n", output.warnings).replace(&format!("{}/", case.join("in").display()), "");
+        let said = format!("{}\n", output.warnings)
+            .replace(&format!("{}/", case.join("in").display()), "");
         if std::env::var_os("QWERQ_BLESS").is_some() {
             output.write(&out).expect("the golden folder is writable");
             fs::write(&warnings, &said).expect("the golden folder is writable");
         }
-        let stale: Vec<String> = output.check(&out).expect("readable").iter().map(ToString::to_string).collect();
-        assert!(stale.is_empty(), "run `cargo xtask bless` and read the diff:\n{}", stale.join("\n"));
+        let stale: Vec<String> =
+            output.check(&out).expect("readable").iter().map(ToString::to_string).collect();
+        assert!(
+            stale.is_empty(),
+            "run `cargo xtask bless` and read the diff:\n{}",
+            stale.join("\n")
+        );
         assert_eq!(fs::read_to_string(&warnings).expect("warnings.txt"), said);
     }
 }
@@ -31,7 +38,8 @@ fn rustfmt_leaves_the_output_as_it_is() {
         for file in emit(&case.join("in")).files {
             let path = dir.path().join(file.path);
             fs::create_dir_all(path.parent().expect("a parent")).expect("mkdir");
-            fs::write(path, file.text.replace("#![cfg_attr(rustfmt, rustfmt_skip)]\n", "")).expect("write");
+            fs::write(path, file.text.replace("#![cfg_attr(rustfmt, rustfmt_skip)]\n", ""))
+                .expect("write");
         }
         let checked = Command::new("rustfmt")
             .args(["--edition", "2024", "--check"])
@@ -49,7 +57,8 @@ fn output_does_not_depend_on_the_order_of_contracts() {
         let forward = crate::support::request(&case.join("in"));
         let mut backward = forward.clone();
         backward.contracts.reverse();
-        let [forward, backward] = [forward, backward].map(|request| qwerq_codegen::generate(&request).expect("generates"));
+        let [forward, backward] = [forward, backward]
+            .map(|request| qwerq_codegen::generate(&request).expect("generates"));
         assert_eq!(forward.files, backward.files);
     }
 }

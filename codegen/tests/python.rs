@@ -8,21 +8,28 @@ use qwerq_codegen::generate;
 use crate::support::python::{emit, request};
 use crate::support::{cases, folders};
 
-/// The whole output but the runtime, which is the same for everybody. `cargo xtask bless` rewrites it.
+/// The whole output but the runtime, which is the same for everybody. `cargo xtask bless` rewrites
+/// it.
 #[test]
 fn golden_trees_are_current() {
     for case in cases() {
         let mut output = emit(&case.join("in"));
         output.files.retain(|file| !file.path.starts_with("qwerq"));
         let (out, warnings) = (case.join("python"), case.join("python-warnings.txt"));
-        let said = format!("{}\n", output.warnings).replace(&format!("{}/", case.join("in").display()), "");
+        let said = format!("{}\n", output.warnings)
+            .replace(&format!("{}/", case.join("in").display()), "");
         if std::env::var_os("QWERQ_BLESS").is_some() {
             output.write(&out).expect("the golden folder is writable");
             fs::write(&warnings, &said).expect("the golden folder is writable");
         }
         assert_eq!(fs::read_to_string(&warnings).expect("python-warnings.txt"), said);
-        let stale: Vec<String> = output.check(&out).expect("readable").iter().map(ToString::to_string).collect();
-        assert!(stale.is_empty(), "run `cargo xtask bless` and read the diff:\n{}", stale.join("\n"));
+        let stale: Vec<String> =
+            output.check(&out).expect("readable").iter().map(ToString::to_string).collect();
+        assert!(
+            stale.is_empty(),
+            "run `cargo xtask bless` and read the diff:\n{}",
+            stale.join("\n")
+        );
     }
 }
 
@@ -32,7 +39,8 @@ fn output_does_not_depend_on_the_order_of_contracts() {
         let forward = request(&folder);
         let mut backward = forward.clone();
         backward.contracts.reverse();
-        let [forward, backward] = [forward, backward].map(|request| generate(&request).expect("generates"));
+        let [forward, backward] =
+            [forward, backward].map(|request| generate(&request).expect("generates"));
         assert_eq!(forward.files, backward.files);
     }
 }

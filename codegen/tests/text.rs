@@ -1,4 +1,5 @@
-//! Text of a contract stays text in the code of every language: comments, default values, and the names of files and Go packages.
+//! Text of a contract stays text in the code of every language: comments, default values, and the
+//! names of files and Go packages.
 
 use prost::Message;
 use prost_types::{FileDescriptorProto, FileDescriptorSet};
@@ -19,7 +20,8 @@ message Order {
 }
 service Shop { rpc Place(Order) returns (Order); }";
 
-/// What comments are made of: controls of each kind, wide blanks, and marks that mean something to a language or its documentation.
+/// What comments are made of: controls of each kind, wide blanks, and marks that mean something to
+/// a language or its documentation.
 const PIECES: &[&str] = &[
     "\n",
     "\n",
@@ -56,12 +58,22 @@ const PIECES: &[&str] = &[
 
 fn languages() -> [Language; 4] {
     let go = GoOptions { runtime: Runtime::Package, ..GoOptions::of("example.com/shop") };
-    let typescript = TypeScriptOptions { runtime: Runtime::Package, ..TypeScriptOptions::default() };
-    [Language::Rust, Language::Go(go), Language::Python(Runtime::Package), Language::TypeScript(typescript)]
+    let typescript =
+        TypeScriptOptions { runtime: Runtime::Package, ..TypeScriptOptions::default() };
+    [
+        Language::Rust,
+        Language::Go(go),
+        Language::Python(Runtime::Package),
+        Language::TypeScript(typescript),
+    ]
 }
 
-/// Paths and texts of the output for [`SHOP`] after a change of its descriptor, as a client can register it.
-fn emitted(language: &Language, change: impl FnOnce(&mut FileDescriptorProto)) -> Result<String, Diagnostics> {
+/// Paths and texts of the output for [`SHOP`] after a change of its descriptor, as a client can
+/// register it.
+fn emitted(
+    language: &Language,
+    change: impl FnOnce(&mut FileDescriptorProto),
+) -> Result<String, Diagnostics> {
     let folder = tempfile::tempdir().expect("a temporary directory");
     std::fs::write(folder.path().join("shop.proto"), SHOP).expect("writable");
     let request = support::request_in(language.clone(), folder.path());
@@ -78,7 +90,8 @@ fn emitted(language: &Language, change: impl FnOnce(&mut FileDescriptorProto)) -
 fn commented(language: &Language, mut comment: impl FnMut() -> String) -> String {
     let emitted = emitted(language, |file| {
         for location in &mut file.source_code_info.as_mut().expect("it came from text").location {
-            (location.leading_comments, location.trailing_comments) = (Some(comment()), Some(comment()));
+            (location.leading_comments, location.trailing_comments) =
+                (Some(comment()), Some(comment()));
             location.leading_detached_comments = vec![comment()];
         }
     });
@@ -94,7 +107,8 @@ fn any_comment_gives_code_without_control_characters() {
     for seed in 0..40 {
         let mut rng = Rng::new(seed);
         for language in languages() {
-            let code = commented(&language, || (0..rng.below(16)).map(|_| rng.pick(PIECES)).collect());
+            let code =
+                commented(&language, || (0..rng.below(16)).map(|_| rng.pick(PIECES)).collect());
             assert!(!has_controls(&code), "seed {seed}: {code:?}");
         }
     }
@@ -103,7 +117,9 @@ fn any_comment_gives_code_without_control_characters() {
 #[test]
 fn a_comment_keeps_its_words() {
     for language in languages() {
-        let code = commented(&language, || "\u{3000}\u{3000}注文\r\n\n\u{a0}\u{a0}\u{a0}An or\u{feff}der\rof ours.\n".to_owned());
+        let code = commented(&language, || {
+            "\u{3000}\u{3000}注文\r\n\n\u{a0}\u{a0}\u{a0}An or\u{feff}der\rof ours.\n".to_owned()
+        });
         assert!(code.contains("注文") && code.contains("An order of ours."), "{code}");
     }
 }
@@ -136,14 +152,22 @@ fn a_comment_is_no_directive_and_no_test() {
 fn default_values_and_options_stay_text() {
     const TEXT: &str = "a\u{1b}\r\u{85}\u{2028}\u{202e}\u{feff}*/`\"\nforged";
     for language in languages() {
-        for go_package in [format!("example.com/shop/a;{TEXT}"), format!("example.com/shop/{TEXT}"), "example.com/shop/../up".to_owned()] {
+        for go_package in [
+            format!("example.com/shop/a;{TEXT}"),
+            format!("example.com/shop/{TEXT}"),
+            "example.com/shop/../up".to_owned(),
+        ] {
             let code = emitted(&language, |file| {
                 let field = &mut file.message_type[0].field[0];
-                (field.default_value, field.json_name) = (Some(TEXT.to_owned()), Some(TEXT.to_owned()));
+                (field.default_value, field.json_name) =
+                    (Some(TEXT.to_owned()), Some(TEXT.to_owned()));
                 file.options.get_or_insert_default().go_package = Some(go_package);
             });
             let code = code.unwrap_or_else(|diagnostics| panic!("{diagnostics}"));
-            assert!(!has_controls(&code) && !code.contains("\nforged") && !code.contains("../up/"), "{code}");
+            assert!(
+                !has_controls(&code) && !code.contains("\nforged") && !code.contains("../up/"),
+                "{code}"
+            );
         }
     }
 }
@@ -155,7 +179,11 @@ fn a_file_s_name_with_a_control_character_is_refused_where_code_would_have_it() 
             match emitted(&language, |file| file.name = Some(name.to_owned())) {
                 Ok(code) => assert!(!code.contains("forged"), "{code}"),
                 Err(refused) => {
-                    assert!(refused.to_string().contains("cannot be a path") && !refused.to_string().contains(name), "{refused}")
+                    assert!(
+                        refused.to_string().contains("cannot be a path")
+                            && !refused.to_string().contains(name),
+                        "{refused}"
+                    )
                 }
             }
         }
@@ -165,7 +193,9 @@ fn a_file_s_name_with_a_control_character_is_refused_where_code_would_have_it() 
 #[test]
 fn a_method_s_name_adds_no_line() {
     for language in languages() {
-        let code = emitted(&language, |file| file.service[0].method[0].name = Some("a\nforged".to_owned()));
+        let code = emitted(&language, |file| {
+            file.service[0].method[0].name = Some("a\nforged".to_owned())
+        });
         let said = code.unwrap_or_else(|refused| refused.to_string());
         assert!(!said.contains("\nforged"), "{said}");
     }

@@ -1,4 +1,5 @@
-//! The TypeScript output against its golden trees, `tests/golden/*/typescript`, and the runtime's generated wire messages.
+//! The TypeScript output against its golden trees, `tests/golden/*/typescript`, and the runtime's
+//! generated wire messages.
 
 use std::path::Path;
 
@@ -24,13 +25,19 @@ fn golden_trees_are_current() {
             output.write(&out).expect("the golden folder is writable");
         }
         let warnings = case.join("typescript-warnings.txt");
-        let said = format!("{}\n", output.warnings).replace(&format!("{}/", case.join("in").display()), "");
+        let said = format!("{}\n", output.warnings)
+            .replace(&format!("{}/", case.join("in").display()), "");
         if std::env::var_os("QWERQ_BLESS").is_some() {
             std::fs::write(&warnings, &said).expect("the golden folder is writable");
         }
         assert_eq!(std::fs::read_to_string(&warnings).expect("typescript-warnings.txt"), said);
-        let stale: Vec<String> = output.check(&out).expect("readable").iter().map(ToString::to_string).collect();
-        assert!(stale.is_empty(), "run `cargo xtask bless` and read the diff:\n{}", stale.join("\n"));
+        let stale: Vec<String> =
+            output.check(&out).expect("readable").iter().map(ToString::to_string).collect();
+        assert!(
+            stale.is_empty(),
+            "run `cargo xtask bless` and read the diff:\n{}",
+            stale.join("\n")
+        );
     }
 }
 
@@ -38,22 +45,31 @@ fn golden_trees_are_current() {
 #[test]
 fn the_runtimes_wire_messages_are_current() {
     // Pages load wire_pb.ts, so what no client says or reads stays out.
-    const READ_BY_HAND: [&str; 5] = ["SchemaChanged", "PublishAck", "PublishResult", "Deliver", "Progress"];
+    const READ_BY_HAND: [&str; 5] =
+        ["SchemaChanged", "PublishAck", "PublishResult", "Deliver", "Progress"];
     let runtime = Path::new(env!("CARGO_MANIFEST_DIR")).join("../sdk-templates/typescript/runtime");
-    let files = ["src", "test", "test/support"].into_iter().flat_map(|folder| std::fs::read_dir(runtime.join(folder)).expect("a folder"));
-    let written =
-        files.map(|file| file.expect("a file").path()).filter(|path| path.is_file() && !path.to_string_lossy().ends_with("_pb.ts"));
-    let code: String = written.map(|path| std::fs::read_to_string(path).expect("a source is text")).collect();
-    let named: Vec<_> = code.split(|c: char| !c.is_alphanumeric()).filter_map(|word| word.strip_suffix("Schema")).collect();
+    let files = ["src", "test", "test/support"]
+        .into_iter()
+        .flat_map(|folder| std::fs::read_dir(runtime.join(folder)).expect("a folder"));
+    let written = files
+        .map(|file| file.expect("a file").path())
+        .filter(|path| path.is_file() && !path.to_string_lossy().ends_with("_pb.ts"));
+    let code: String =
+        written.map(|path| std::fs::read_to_string(path).expect("a source is text")).collect();
+    let named: Vec<_> = code
+        .split(|c: char| !c.is_alphanumeric())
+        .filter_map(|word| word.strip_suffix("Schema"))
+        .collect();
     compare_wire("wire_pb.ts", |name| named.contains(&name) && !READ_BY_HAND.contains(&name));
     // The broker of `testing` needs the messages that clients read and write by hand.
     compare_wire("wire_broker_pb.ts", |name| {
-        ["PublishAck", "PublishResult", "Error", "Deliver", "Delivered", "Header", "Progress"].contains(&name)
+        ["PublishAck", "PublishResult", "Error", "Deliver", "Delivered", "Header", "Progress"]
+            .contains(&name)
     });
 }
 
-/// Fields that the client has no use for. Most need a feature of HELLO that it does not ask for: an older broker would ignore a filter, and
-/// purge all dead letters.
+/// Fields that the client has no use for. Most need a feature of HELLO that it does not ask for: an
+/// older broker would ignore a filter, and purge all dead letters.
 const UNUSED_FIELDS: &[(&str, &[&str])] = &[
     ("PublishItem", &["attachment"]),
     ("Parts", &["ended"]),
@@ -80,7 +96,9 @@ const UNUSED_FIELDS: &[(&str, &[&str])] = &[
 
 /// Removes the unused fields of a message, and the oneofs that are empty then.
 fn remove_unused_fields(message: &mut prost_types::DescriptorProto) {
-    let Some((_, unused)) = UNUSED_FIELDS.iter().find(|(name, _)| *name == message.name()) else { return };
+    let Some((_, unused)) = UNUSED_FIELDS.iter().find(|(name, _)| *name == message.name()) else {
+        return;
+    };
     message.field.retain(|field| !unused.contains(&field.name()));
     let all = std::mem::take(&mut message.oneof_decl);
     for index in message.field.iter_mut().filter_map(|field| field.oneof_index.as_mut()) {
@@ -92,34 +110,55 @@ fn remove_unused_fields(message: &mut prost_types::DescriptorProto) {
     }
 }
 
-/// Compares a file of the runtime with the code for some messages of wire.proto, and for those that they contain.
+/// Compares a file of the runtime with the code for some messages of wire.proto, and for those that
+/// they contain.
 fn compare_wire(file: &str, is_wanted: impl Fn(&str) -> bool) {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    let folder = qwerq_codegen::folder::read(&root.join("proto/proto"), &[]).unwrap_or_else(|diagnostics| panic!("{diagnostics}"));
-    let mut set = prost_types::FileDescriptorSet::decode(folder.types.descriptor_set.clone()).expect("a descriptor set");
+    let folder = qwerq_codegen::folder::read(&root.join("proto/proto"), &[])
+        .unwrap_or_else(|diagnostics| panic!("{diagnostics}"));
+    let mut set = prost_types::FileDescriptorSet::decode(folder.types.descriptor_set.clone())
+        .expect("a descriptor set");
     let wire = set.file.last_mut().expect("wire.proto");
     wire.message_type.iter_mut().for_each(remove_unused_fields);
-    let mut wanted: Vec<String> =
-        wire.message_type.iter().map(|message| message.name().to_owned()).filter(|name| is_wanted(name)).collect();
+    let mut wanted: Vec<String> = wire
+        .message_type
+        .iter()
+        .map(|message| message.name().to_owned())
+        .filter(|name| is_wanted(name))
+        .collect();
     let mut done = 0;
     while let Some(name) = wanted.get(done) {
-        let fields = wire.message_type.iter().filter(|message| message.name() == name).flat_map(|message| &message.field);
-        let inner: Vec<_> = fields.filter_map(|field| field.type_name().strip_prefix(".qwerq.v1.")).map(str::to_owned).collect();
+        let fields = wire
+            .message_type
+            .iter()
+            .filter(|message| message.name() == name)
+            .flat_map(|message| &message.field);
+        let inner: Vec<_> = fields
+            .filter_map(|field| field.type_name().strip_prefix(".qwerq.v1."))
+            .map(str::to_owned)
+            .collect();
         wanted.extend(inner.into_iter().filter(|name| !wanted.contains(name)).collect::<Vec<_>>());
         done += 1;
     }
     wire.message_type.retain(|message| wanted.iter().any(|name| name == message.name()));
-    // A comment is found by its message's place in the file, which has changed. wire.proto has the comments.
+    // A comment is found by its message's place in the file, which has changed. wire.proto has the
+    // comments.
     wire.source_code_info = None;
     // Enums are numbers there.
     wire.enum_type.clear();
-    for field in wire.message_type.iter_mut().flat_map(|message| &mut message.field).filter(|field| field.r#type() == Type::Enum) {
+    for field in wire
+        .message_type
+        .iter_mut()
+        .flat_map(|message| &mut message.field)
+        .filter(|field| field.r#type() == Type::Enum)
+    {
         field.set_type(Type::Uint32);
         field.type_name = None;
     }
     let short = short_descriptor::short(wire);
     let types = TypeSource { descriptor_set: set.encode_to_vec().into(), ..folder.types };
-    let output = generate(&es::request(&TypeScriptOptions::default(), types)).unwrap_or_else(|diagnostics| panic!("{diagnostics}"));
+    let output = generate(&es::request(&TypeScriptOptions::default(), types))
+        .unwrap_or_else(|diagnostics| panic!("{diagnostics}"));
     let [wire] = output.files.as_slice() else { panic!("one file") };
     let text = with_descriptor(&wire.text, &short);
     let path = root.join("sdk-templates/typescript/runtime/src").join(file);
@@ -137,8 +176,10 @@ fn with_descriptor(text: &str, short: &str) -> String {
     let imported = "import { fileDesc, messageDesc } from \"@bufbuild/protobuf/codegenv2\";\n";
     assert!(before.contains(imported), "the import of fileDesc");
     let before = before.replace(imported, &imported.replace("fileDesc, ", ""));
-    let before =
-        before.replace("from \"@bufbuild/protobuf\";\n", "from \"@bufbuild/protobuf\";\n\nimport { wireFile } from \"./wire_file.js\";\n");
+    let before = before.replace(
+        "from \"@bufbuild/protobuf\";\n",
+        "from \"@bufbuild/protobuf\";\n\nimport { wireFile } from \"./wire_file.js\";\n",
+    );
     format!("{before}wireFile(`{short}`){after}")
 }
 
@@ -156,10 +197,19 @@ fn output_does_not_depend_on_the_order_of_contracts() {
 #[test]
 fn names_that_no_proto_can_hold_are_refused() {
     let with_message = |name: &str, file: &str| {
-        let message = prost_types::DescriptorProto { name: Some(name.to_owned()), ..Default::default() };
-        let file = prost_types::FileDescriptorProto { name: Some(file.to_owned()), message_type: vec![message], ..Default::default() };
+        let message =
+            prost_types::DescriptorProto { name: Some(name.to_owned()), ..Default::default() };
+        let file = prost_types::FileDescriptorProto {
+            name: Some(file.to_owned()),
+            message_type: vec![message],
+            ..Default::default()
+        };
         let set = RawFiles { file: vec![file.encode_to_vec().into()] };
-        let types = TypeSource { roots: vec![file.name().to_owned()], descriptor_set: set.encode_to_vec().into(), ..TypeSource::default() };
+        let types = TypeSource {
+            roots: vec![file.name().to_owned()],
+            descriptor_set: set.encode_to_vec().into(),
+            ..TypeSource::default()
+        };
         generate(&es::request(&TypeScriptOptions::default(), types))
     };
     assert!(with_message("Order", "a/b.proto").is_ok());
@@ -177,11 +227,28 @@ fn names_that_no_proto_can_hold_are_refused() {
 #[test]
 fn the_runtime_may_be_a_package() {
     let shop = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden/shop");
-    let language = Language::TypeScript(TypeScriptOptions { runtime: Runtime::Package, ..Default::default() });
-    let output = generate(&Request { language, ..case_request(&shop) }).unwrap_or_else(|diagnostics| panic!("{diagnostics}"));
-    let text = |name: &str| output.files.iter().find(|file| file.path == Path::new(name)).expect("it is emitted").text.as_str();
+    let language =
+        Language::TypeScript(TypeScriptOptions { runtime: Runtime::Package, ..Default::default() });
+    let output = generate(&Request { language, ..case_request(&shop) })
+        .unwrap_or_else(|diagnostics| panic!("{diagnostics}"));
+    let text = |name: &str| {
+        output
+            .files
+            .iter()
+            .find(|file| file.path == Path::new(name))
+            .expect("it is emitted")
+            .text
+            .as_str()
+    };
     assert!(text("index.ts").contains("export * from \"qwerq\";"));
-    assert!(text("queues.ts").contains("import { connectClient, makeOutbox, makeQueue, makeService } from \"qwerq\";"));
+    assert!(
+        text("queues.ts").contains(
+            "import { connectClient, makeOutbox, makeQueue, makeService } from \"qwerq\";"
+        )
+    );
     assert!(text("queues.ts").contains("// Runtime: the package qwerq >="));
-    assert!(!output.files.iter().any(|file| file.path.starts_with("qwerq")), "it is no part of the output");
+    assert!(
+        !output.files.iter().any(|file| file.path.starts_with("qwerq")),
+        "it is no part of the output"
+    );
 }

@@ -5,7 +5,10 @@ import os
 from queues import ORDERS, Groups, qwerq
 from queues.shop.v1.order_pb2 import Order
 
-worker = qwerq.Worker(os.environ.get("QWERQ_BROKER", "localhost:9876"), on_ready=lambda: print("waiting for orders", flush=True))
+worker = qwerq.Worker(
+    os.environ.get("QWERQ_BROKER", "localhost:9876"),
+    on_ready=lambda: print("waiting for orders", flush=True),
+)
 
 
 @worker.handler(ORDERS, group=Groups.Orders.BILLING, concurrency=8)

@@ -40,13 +40,18 @@ class NewOrder(BaseModel):
 
 
 @app.post("/orders", status_code=201)
-async def take_order(new: NewOrder, queues: Annotated[Queues, Depends(connected)]) -> dict[str, str]:
+async def take_order(
+    new: NewOrder, queues: Annotated[Queues, Depends(connected)]
+) -> dict[str, str]:
     lines = [Line(article=line.article, quantity=line.quantity) for line in new.lines]
     order = Order(id=str(uuid4()), customer=new.customer, lines=lines, total_cents=new.total_cents)
     try:
         # Returns when the order is durable; orders of one customer are billed one after the other.
-        # With the key the client sends it again after a lost connection. Without the timeout it would wait until the broker is back.
-        published = await queues.orders.publish(order, ordering_key=order.customer, idempotency_key=order.id, timeout=5)
+        # With the key the client sends it again after a lost connection. Without the timeout it
+        # would wait until the broker is back.
+        published = await queues.orders.publish(
+            order, ordering_key=order.customer, idempotency_key=order.id, timeout=5
+        )
     except qwerq.UnconfirmedError as error:
         raise HTTPException(503, "the order was not confirmed") from error
     return {"id": order.id, "message_id": str(published.id)}

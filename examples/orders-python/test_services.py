@@ -30,12 +30,22 @@ def test_an_order_is_published() -> None:
     async def order() -> None:
         async with testing.StandIn() as broker:
             shop.app.dependency_overrides[shop.connected] = lambda: Queues(broker.client)
-            async with httpx.AsyncClient(transport=httpx.ASGITransport(shop.app), base_url="http://shop") as client:
-                new = {"customer": "ada", "lines": [{"article": "tea", "quantity": 2}], "total_cents": 990}
+            async with httpx.AsyncClient(
+                transport=httpx.ASGITransport(shop.app), base_url="http://shop"
+            ) as client:
+                new = {
+                    "customer": "ada",
+                    "lines": [{"article": "tea", "quantity": 2}],
+                    "total_cents": 990,
+                }
                 response = await client.post("/orders", json=new)
             [sent] = broker.published
             published = sent.body(Order)
             assert (response.status_code, response.json()["id"]) == (201, published.id)
-            assert (sent.queue, sent.ordering_key, published.lines[0].article) == ("orders", "ada", "tea")
+            assert (sent.queue, sent.ordering_key, published.lines[0].article) == (
+                "orders",
+                "ada",
+                "tea",
+            )
 
     asyncio.run(order())

@@ -4,8 +4,13 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use crate::{duration, size, wire};
 
-/// Adds the reply of a step to `sum`, and makes `request` that of the next step. Says whether there is one.
-pub fn add_step(sum: &mut wire::ChangeEffect, step: wire::ChangeEffect, request: &mut wire::ChangePreview) -> bool {
+/// Adds the reply of a step to `sum`, and makes `request` that of the next step. Says whether there
+/// is one.
+pub fn add_step(
+    sum: &mut wire::ChangeEffect,
+    step: wire::ChangeEffect,
+    request: &mut wire::ChangePreview,
+) -> bool {
     for loss in step.losses {
         match sum.losses.binary_search_by(|known| known.group.cmp(&loss.group)) {
             Ok(at) => {
@@ -30,26 +35,41 @@ fn messages(count: u64, kind: &str) -> String {
 #[must_use]
 pub fn of_filters(effect: &wire::ChangeEffect) -> Vec<String> {
     let losses = effect.losses.iter().filter(|loss| loss.filtered > 0);
-    let taken = losses.map(|loss| format!("the new filter takes {} from group {}", messages(loss.filtered, "waiting "), loss.group));
-    let unmatched = format!("no group matches {}, which the queue keeps among its dead letters", messages(effect.unmatched, "waiting "));
+    let taken = losses.map(|loss| {
+        format!(
+            "the new filter takes {} from group {}",
+            messages(loss.filtered, "waiting "),
+            loss.group
+        )
+    });
+    let unmatched = format!(
+        "no group matches {}, which the queue keeps among its dead letters",
+        messages(effect.unmatched, "waiting ")
+    );
     taken.chain((effect.unmatched > 0).then_some(unmatched)).collect()
 }
 
 /// A sentence for each count of new limits that is not 0.
 #[must_use]
 pub fn of_limits(effect: &wire::ChangeEffect) -> Vec<String> {
-    let removed = (effect.removed > 0).then(|| format!("the new limits remove {}", messages(effect.removed, "stored ")));
+    let removed = (effect.removed > 0)
+        .then(|| format!("the new limits remove {}", messages(effect.removed, "stored ")));
     let losses = effect.losses.iter().filter(|loss| loss.removed > 0);
     removed
         .into_iter()
-        .chain(losses.map(|loss| format!("group {} loses {} by that", loss.group, messages(loss.removed, "waiting "))))
+        .chain(losses.map(|loss| {
+            format!("group {} loses {} by that", loss.group, messages(loss.removed, "waiting "))
+        }))
         .collect()
 }
 
 /// Whether a change of these options can make a queue remove stored messages.
 #[must_use]
 pub fn may_remove(changes: &wire::QueueOptions) -> bool {
-    changes.max_messages.is_some() || changes.max_bytes.is_some() || changes.max_age_ms.is_some() || changes.on_full.is_some()
+    changes.max_messages.is_some()
+        || changes.max_bytes.is_some()
+        || changes.max_age_ms.is_some()
+        || changes.on_full.is_some()
 }
 
 /// Whether a change of these options can erase records of finished messages.
@@ -60,17 +80,42 @@ pub fn may_erase_records(changes: &wire::QueueOptions) -> bool {
 
 /// A sentence for each of `changes` that erases records. `queue` is the queue before the change.
 #[must_use]
-pub fn of_records(changes: &wire::QueueOptions, queue: &wire::QueueInfo, now: SystemTime) -> Vec<String> {
-    let (Some(records), Some(options)) = (queue.records.filter(|records| records.count > 0), &queue.options) else { return Vec::new() };
-    let all = format!("{} record{} of finished messages", records.count, if records.count == 1 { "" } else { "s" });
+pub fn of_records(
+    changes: &wire::QueueOptions,
+    queue: &wire::QueueInfo,
+    now: SystemTime,
+) -> Vec<String> {
+    let (Some(records), Some(options)) =
+        (queue.records.filter(|records| records.count > 0), &queue.options)
+    else {
+        return Vec::new();
+    };
+    let all = format!(
+        "{} record{} of finished messages",
+        records.count,
+        if records.count == 1 { "" } else { "s" }
+    );
     if changes.keep_finished_ms == Some(0) {
         return vec![format!("the change erases the queue's {all}")];
     }
-    let age = now.duration_since(UNIX_EPOCH).unwrap_or_default().saturating_sub(Duration::from_millis(records.oldest_ms()));
-    let by_age = changes.keep_finished_ms.filter(|ms| *ms < options.keep_finished_ms() && Duration::from_millis(*ms) < age);
-    let by_age = by_age.map(|ms| format!("of {all}, the change erases those that are older than {}", duration::format_ms(ms)));
-    let by_size = changes.keep_finished_bytes.filter(|bytes| *bytes != options.keep_finished_bytes() && (1..records.bytes).contains(bytes));
-    let by_size =
-        by_size.map(|bytes| format!("of {all}, the change erases the oldest, until the rest keeps the limit of {}", size::format(bytes)));
+    let age = now
+        .duration_since(UNIX_EPOCH)
+        .unwrap_or_default()
+        .saturating_sub(Duration::from_millis(records.oldest_ms()));
+    let by_age = changes
+        .keep_finished_ms
+        .filter(|ms| *ms < options.keep_finished_ms() && Duration::from_millis(*ms) < age);
+    let by_age = by_age.map(|ms| {
+        format!("of {all}, the change erases those that are older than {}", duration::format_ms(ms))
+    });
+    let by_size = changes.keep_finished_bytes.filter(|bytes| {
+        *bytes != options.keep_finished_bytes() && (1..records.bytes).contains(bytes)
+    });
+    let by_size = by_size.map(|bytes| {
+        format!(
+            "of {all}, the change erases the oldest, until the rest keeps the limit of {}",
+            size::format(bytes)
+        )
+    });
     by_age.into_iter().chain(by_size).collect()
 }

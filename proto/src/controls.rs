@@ -1,7 +1,8 @@
-//! Pauses and own options as users see them: what is in force for a group, and how sentences name a lane. The command line, REST and the
-//! dashboard share this.
+//! Pauses and own options as users see them: what is in force for a group, and how sentences name a
+//! lane. The command line, REST and the dashboard share this.
 //!
-//! It needs only replies of the broker, and knows no clock. The options are in [`queue_option`](crate::queue_option).
+//! It needs only replies of the broker, and knows no clock. The options are in
+//! [`queue_option`](crate::queue_option).
 
 use std::borrow::Cow;
 
@@ -39,8 +40,12 @@ impl InForce {
     pub fn of(queue: &QueueInfo, controls: &Controls, group: &str) -> InForce {
         let found = controls.groups.binary_search_by(|known| known.name.as_str().cmp(group));
         let of_group = found.map(|at| controls.groups[at].clone()).unwrap_or_default();
-        let (mut wider, mut own) = (queue.options.clone().unwrap_or_default(), of_group.options.unwrap_or_default());
-        let mut in_force = InForce { pauses: controls.pause.clone().into_iter().chain(of_group.pause).collect(), ..InForce::default() };
+        let (mut wider, mut own) =
+            (queue.options.clone().unwrap_or_default(), of_group.options.unwrap_or_default());
+        let mut in_force = InForce {
+            pauses: controls.pause.clone().into_iter().chain(of_group.pause).collect(),
+            ..InForce::default()
+        };
         for option in Scope::Group.options() {
             option.transfer(&mut wider, &mut in_force.options);
             if option.transfer(&mut own, &mut in_force.options) {
@@ -51,44 +56,63 @@ impl InForce {
     }
 }
 
-/// Gives each queue of a `QueueListResponse` its controls, which are empty if the response has none for it.
-pub fn paired(queues: Vec<QueueInfo>, controls: Vec<Controls>) -> impl Iterator<Item = (QueueInfo, Controls)> {
+/// Gives each queue of a `QueueListResponse` its controls, which are empty if the response has none
+/// for it.
+pub fn paired(
+    queues: Vec<QueueInfo>,
+    controls: Vec<Controls>,
+) -> impl Iterator<Item = (QueueInfo, Controls)> {
     let mut controls = controls.into_iter().peekable();
     queues.into_iter().map(move |queue| {
         let own = controls.next_if(|controls| controls.queue == queue.name);
-        let own = own.unwrap_or_else(|| Controls { queue: queue.name.clone(), ..Controls::default() });
+        let own =
+            own.unwrap_or_else(|| Controls { queue: queue.name.clone(), ..Controls::default() });
         (queue, own)
     })
 }
 
-/// The limits among `options` and all own values, for a cell of a table: `max_in_flight 5`, `rate 100/s (own)`.
+/// The limits among `options` and all own values, for a cell of a table: `max_in_flight 5`,
+/// `rate 100/s (own)`.
 #[must_use]
 pub fn summary(options: &QueueOptions, own: &[impl AsRef<str>]) -> Vec<String> {
     let shown = given(options).into_iter().filter_map(|(option, value)| {
         let (key, mut written) = (option.flag?.replace('-', "_"), option.kind.written(&value));
         if option.kind == ValueKind::Backoff && written != "0" {
-            written = format!("{written}..{}", crate::duration::format_ms(options.retry_backoff_max_ms()));
+            written = format!(
+                "{written}..{}",
+                crate::duration::format_ms(options.retry_backoff_max_ms())
+            );
         }
         if own.iter().any(|name| name.as_ref() == option.name) {
             return Some(format!("{key} {written} (own)"));
         }
-        (matches!(option.kind, ValueKind::CountOrNone | ValueKind::Rate) && written != "none").then(|| format!("{key} {written}"))
+        (matches!(option.kind, ValueKind::CountOrNone | ValueKind::Rate) && written != "none")
+            .then(|| format!("{key} {written}"))
     });
     shown.collect()
 }
 
-/// A lane's name for people. The unnamed lane is `''`. A name that could be mistaken for another one is written as a string of JSON.
+/// A lane's name for people. The unnamed lane is `''`. A name that could be mistaken for another
+/// one is written as a string of JSON.
 #[must_use]
 pub fn lane_name(name: &str) -> Cow<'_, str> {
-    let is_odd = |character: char| character.is_whitespace() || printable::is_control(character) || matches!(character, '"' | '\'' | '\\');
+    let is_odd = |character: char| {
+        character.is_whitespace()
+            || printable::is_control(character)
+            || matches!(character, '"' | '\'' | '\\')
+    };
     match name {
         "" => "''".into(),
-        _ if name.contains(is_odd) => format!("\"{}\"", printable::line(&name.replace('\\', "\\\\").replace('"', "\\\""))).into(),
+        _ if name.contains(is_odd) => {
+            format!("\"{}\"", printable::line(&name.replace('\\', "\\\\").replace('"', "\\\"")))
+                .into()
+        }
         _ => name.into(),
     }
 }
 
-/// How a sentence names a queue, a group or a lane: `lane acme of group crm of orders`. An empty `group` stands for all groups.
+/// How a sentence names a queue, a group or a lane: `lane acme of group crm of orders`. An empty
+/// `group` stands for all groups.
 #[must_use]
 pub fn named(queue: &str, group: &str, lane: Option<&str>) -> String {
     match (group, lane.map(lane_name)) {
@@ -105,8 +129,14 @@ mod tests {
 
     #[test]
     fn different_lanes_have_different_names_for_people() {
-        for (name, shown) in [("", "''"), ("''", "\"''\""), ("a/ü", "a/ü"), ("a ", "\"a \""), ("a\n", r#""a\n""#), (r"a\n", r#""a\\n""#)]
-        {
+        for (name, shown) in [
+            ("", "''"),
+            ("''", "\"''\""),
+            ("a/ü", "a/ü"),
+            ("a ", "\"a \""),
+            ("a\n", r#""a\n""#),
+            (r"a\n", r#""a\\n""#),
+        ] {
             assert_eq!(lane_name(name), shown);
         }
     }

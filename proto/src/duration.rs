@@ -1,11 +1,13 @@
 //! Durations as users write them: `500ms`, `30s`, `5m`, `2h`, `7d`, and a bare `0`.
 //!
-//! One number and one unit; it knows no clock and no setting. The dashboard reads them with `assets/units.js`.
+//! One number and one unit; it knows no clock and no setting. The dashboard reads them with
+//! `assets/units.js`.
 
 use std::time::Duration;
 
 /// The units, smallest first, with their milliseconds.
-const UNITS: [(&str, u64); 5] = [("ms", 1), ("s", 1_000), ("m", 60_000), ("h", 3_600_000), ("d", 86_400_000)];
+const UNITS: [(&str, u64); 5] =
+    [("ms", 1), ("s", 1_000), ("m", 60_000), ("h", 3_600_000), ("d", 86_400_000)];
 
 /// Reads a duration.
 ///
@@ -37,8 +39,11 @@ pub fn format_ms(ms: u64) -> String {
     if ms == 0 {
         return "0".to_owned();
     }
-    let (unit, unit_ms) =
-        UNITS.iter().rev().find(|(_, unit_ms)| ms.is_multiple_of(*unit_ms)).expect("every number of milliseconds is a multiple of 1 ms");
+    let (unit, unit_ms) = UNITS
+        .iter()
+        .rev()
+        .find(|(_, unit_ms)| ms.is_multiple_of(*unit_ms))
+        .expect("every number of milliseconds is a multiple of 1 ms");
     format!("{}{unit}", ms / unit_ms)
 }
 
@@ -48,7 +53,14 @@ mod tests {
 
     #[test]
     fn durations_round_trip() {
-        for (text, ms) in [("0", 0), ("500ms", 500), ("30s", 30_000), ("5m", 300_000), ("2h", 7_200_000), ("7d", 604_800_000)] {
+        for (text, ms) in [
+            ("0", 0),
+            ("500ms", 500),
+            ("30s", 30_000),
+            ("5m", 300_000),
+            ("2h", 7_200_000),
+            ("7d", 604_800_000),
+        ] {
             assert_eq!(parse_ms(text), Ok(ms), "{text}");
             assert_eq!(format_ms(ms), text);
         }
@@ -58,9 +70,15 @@ mod tests {
 
     #[test]
     fn the_largest_unit_that_fits_is_used() {
-        for (ms, text) in
-            [(0, "0"), (500, "500ms"), (30_000, "30s"), (90_000, "90s"), (300_000, "5m"), (7_200_000, "2h"), (604_800_000, "7d")]
-        {
+        for (ms, text) in [
+            (0, "0"),
+            (500, "500ms"),
+            (30_000, "30s"),
+            (90_000, "90s"),
+            (300_000, "5m"),
+            (7_200_000, "2h"),
+            (604_800_000, "7d"),
+        ] {
             assert_eq!(format_ms(ms), text);
         }
     }

@@ -1,4 +1,5 @@
-//! Stable error codes. The thousands are the class, so that a client that does not know a code still knows what to do.
+//! Stable error codes. The thousands are the class, so that a client that does not know a code
+//! still knows what to do.
 //!
 //! Every code has a page `docs/errors/<name>.md`; a test in the root package compares the two.
 
@@ -61,7 +62,8 @@ macro_rules! codes {
                 }
             }
 
-            /// The stable kebab-case name, such as `queue-full`; also the name of its page under docs/errors/.
+            /// The stable kebab-case name, such as `queue-full`; also the name of its page under
+            /// docs/errors/.
             #[must_use]
             pub fn name(self) -> &'static str {
                 match self {
@@ -86,13 +88,16 @@ codes! {
     QueueNotFound = 1003, "queue-not-found", "There is no queue of that name.";
     QueueExists = 1004, "queue-exists", "The queue exists with other options.";
     GroupNotFound = 1005, "group-not-found", "The queue has no consumer group of that name.";
-    GroupRequired = 1006, "group-required", "The queue has named groups and no `default`; say which group consumes.";
+    GroupRequired = 1006, "group-required", "The queue has named groups and no `default`; say \
+        which group consumes.";
     QueueFull = 1007, "queue-full", "The queue is at one of its limits.";
     MessageTooLarge = 1008, "message-too-large", "The message is larger than the queue's max_message_bytes.";
-    DedupFull = 1009, "dedup-full", "The queue remembers as many idempotency keys as dedup_max_keys allows.";
+    DedupFull = 1009, "dedup-full", "The queue remembers as many idempotency keys as \
+        dedup_max_keys allows.";
     ReservedQueue = 1010, "reserved-queue", "Only the broker writes to a dead letter queue.";
     InvalidHeader = 1011, "invalid-header", "A header is reserved, repeated, or beyond the limits.";
-    StaleLease = 1012, "stale-lease", "The lease has expired, was settled, or is from before the broker's last start.";
+    StaleLease = 1012, "stale-lease", "The lease has expired, was settled, or is from before the \
+        broker's last start.";
     UnknownSubscription = 1013, "unknown-subscription", "The connection has no subscription of that number.";
     SubscriptionExists = 1014, "subscription-exists", "The connection already has a subscription of that number.";
     Unsupported = 1015, "unsupported", "The broker does not know this opcode or feature.";
@@ -100,28 +105,38 @@ codes! {
     AtomicRefused = 1017, "atomic-refused", "Another item of the same atomic publish was refused.";
     WrongMode = 1018, "wrong-mode", "The request does not fit the queue's mode.";
     GroupExists = 1019, "group-exists", "The queue already has a consumer group of that name.";
-    OriginRefused = 1020, "origin-refused", "The broker does not answer HTTP requests with this Host or Origin.";
-    TlsRequired = 1021, "tls-required", "The broker speaks TLS only, and the connection is a plain one.";
+    OriginRefused = 1020, "origin-refused", "The broker does not answer HTTP requests with this \
+        Host or Origin.";
+    TlsRequired = 1021, "tls-required", "The broker speaks TLS only, and the connection is a \
+        plain one.";
     Forbidden = 1022, "forbidden", "The token does not have the right that the request needs.";
     TokenNotFound = 1023, "token-not-found", "There is no token of that name.";
     TokenExists = 1024, "token-exists", "There is a token of that name already.";
     ScheduleNotFound = 1031, "schedule-not-found", "The queue has no schedule of that name.";
     ScheduleExists = 1032, "schedule-exists", "The schedule exists with other times or another message.";
-    MessageNotFound = 1033, "message-not-found", "The queue stores no message at that position, or with that id.";
-    WrongMessageState = 1034, "wrong-message-state", "The request does not fit the state of the message in its group.";
-    GroupNotDeclared = 1036, "group-not-declared", "The queue has no such group, and its consumers may not create one.";
-    RecordsOff = 1037, "records-off", "The queue keeps no records, so nobody can wait for one of its messages.";
-    MessageFailed = 1038, "message-failed", "The awaited message became a dead letter, was dropped, or has expired.";
+    MessageNotFound = 1033, "message-not-found", "The queue stores no message at that position, \
+        or with that id.";
+    WrongMessageState = 1034, "wrong-message-state", "The request does not fit the state of the \
+        message in its group.";
+    GroupNotDeclared = 1036, "group-not-declared", "The queue has no such group, and its \
+        consumers may not create one.";
+    RecordsOff = 1037, "records-off", "The queue keeps no records, so nobody can wait for one of \
+        its messages.";
+    MessageFailed = 1038, "message-failed", "The awaited message became a dead letter, was \
+        dropped, or has expired.";
     SchemaViolation = 1101, "schema-violation", "The payload breaks the queue's contract.";
     ContractRequired = 1102, "contract-required", "Strict mode: the queue has no contract.";
     SchemaNotFound = 1103, "schema-not-found", "The queue has no contract, or not that version of it.";
     SchemaInvalid = 1104, "schema-invalid", "The descriptor set is not valid.";
     SchemaIncompatible = 1105, "schema-incompatible", "The new version breaks the queue's compatibility rule.";
-    ContractUnknown = 1106, "contract-unknown", "Strict mode: the broker does not know the publisher's contract.";
+    ContractUnknown = 1106, "contract-unknown", "Strict mode: the broker does not know the \
+        publisher's contract.";
     VersionRetired = 1107, "version-retired", "The publisher's version of the contract has been retired.";
     TypeNotFound = 1108, "type-not-found", "The descriptor set holds no message of that name.";
-    ReplyTypeMissing = 1109, "reply-type-missing", "The queue's contract has no reply type, so it cannot be called.";
-    InvalidExpression = 1110, "invalid-expression", "The expression of a filter is not valid for the queue's contract.";
+    ReplyTypeMissing = 1109, "reply-type-missing", "The queue's contract has no reply type, so it \
+        cannot be called.";
+    InvalidExpression = 1110, "invalid-expression", "The expression of a filter is not valid for \
+        the queue's contract.";
     Overloaded = 2001, "overloaded", "Too many requests are waiting.";
     NotLeader = 2002, "not-leader", "Another node leads; the details name it.";
     Timeout = 2003, "timeout", "The deadline passed.";
@@ -133,7 +148,8 @@ codes! {
     Starting = 2009, "starting", "The broker is starting: it reads what it has stored.";
     FrameTooLarge = 3001, "frame-too-large", "A frame is longer than the negotiated limit.";
     MalformedFrame = 3002, "malformed-frame", "A frame cannot be parsed.";
-    MalformedMessage = 3003, "malformed-message", "A frame's payload is not the message that its opcode demands.";
+    MalformedMessage = 3003, "malformed-message", "A frame's payload is not the message that its \
+        opcode demands.";
     HelloRequired = 3004, "hello-required", "The first frame must be HELLO, and only the first.";
     HelloTimeout = 3005, "hello-timeout", "No HELLO arrived in time.";
     VersionUnsupported = 3006, "version-unsupported", "Client and broker share no protocol version.";
@@ -154,7 +170,12 @@ impl ErrorCode {
     #[must_use]
     pub fn with(self, message: impl Into<String>) -> wire::Error {
         let message = Excerpt::<MESSAGE_BYTES_MAX>::from(message.into());
-        wire::Error { code: self as u32, name: self.name().to_owned(), message: message.into(), ..wire::Error::default() }
+        wire::Error {
+            code: self as u32,
+            name: self.name().to_owned(),
+            message: message.into(),
+            ..wire::Error::default()
+        }
     }
 }
 
@@ -165,10 +186,12 @@ impl fmt::Display for ErrorCode {
 }
 
 impl wire::Error {
-    /// Adds a fact for programs, such as `path` or `offset`. A value of more than 4 KiB loses its middle.
+    /// Adds a fact for programs, such as `path` or `offset`. A value of more than 4 KiB loses its
+    /// middle.
     #[must_use]
     pub fn detail(mut self, name: &str, value: impl ToString) -> wire::Error {
-        self.details.insert(name.to_owned(), Excerpt::<DETAIL_BYTES_MAX>::from(value.to_string()).into());
+        self.details
+            .insert(name.to_owned(), Excerpt::<DETAIL_BYTES_MAX>::from(value.to_string()).into());
         self
     }
 

@@ -1,8 +1,9 @@
-//! Kinds of errors: texts that differ only in their values, such as numbers and ids. The broker selects dead letters by kind and counts
-//! them, and its clients add up the counts of several requests.
+//! Kinds of errors: texts that differ only in their values, such as numbers and ids. The broker
+//! selects dead letters by kind and counts them, and its clients add up the counts of several
+//! requests.
 //!
-//! A kind is written as an error is, with `<*>` for each value that varies, and reading that text gives the same kind. The module does not
-//! know where dead letters are stored.
+//! A kind is written as an error is, with `<*>` for each value that varies, and reading that text
+//! gives the same kind. The module does not know where dead letters are stored.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -44,7 +45,8 @@ impl ErrorKind {
     #[must_use]
     pub fn of(error: &str) -> ErrorKind {
         let headline = headline(&error[..error.floor_char_boundary(READ_BYTES_MAX)]);
-        let words = headline.split(|character: char| character.is_whitespace() || printable::is_control(character));
+        let words = headline
+            .split(|character: char| character.is_whitespace() || printable::is_control(character));
         let line = words.filter(|word| !word.is_empty()).collect::<Vec<_>>().join(" ");
         let mut kind = ErrorKind { shape: String::new(), values: Vec::new() };
         let (mut rest, mut follows_word) = (line.as_str(), false);
@@ -54,14 +56,17 @@ impl ErrorKind {
                 let quotes = (text.len() - value.len()) / 2;
                 (&text[..quotes], &text[text.len() - quotes..])
             });
-            let bytes = kind.shape.len() + before.len() + usize::from(value.is_some()) + after.len();
+            let bytes =
+                kind.shape.len() + before.len() + usize::from(value.is_some()) + after.len();
             if bytes > SHAPE_BYTES_MAX || (value.is_some() && kind.values.len() == VALUES_MAX) {
                 break;
             }
             kind.shape.push_str(before);
             if let Some(value) = value {
                 kind.shape.push(VALUE);
-                kind.values.push((value != ANY && value.len() <= WORD_BYTES_MAX).then(|| value.to_owned()));
+                kind.values.push(
+                    (value != ANY && value.len() <= WORD_BYTES_MAX).then(|| value.to_owned()),
+                );
             }
             kind.shape.push_str(after);
             (rest, follows_word) = (&rest[text.len()..], is_word);
@@ -74,12 +79,21 @@ impl ErrorKind {
     #[must_use]
     pub fn includes(&self, error: &str) -> bool {
         let other = ErrorKind::of(error);
-        self.shape == other.shape && self.values.iter().zip(&other.values).all(|(own, other)| own.is_none() || own == other)
+        self.shape == other.shape
+            && self
+                .values
+                .iter()
+                .zip(&other.values)
+                .all(|(own, other)| own.is_none() || own == other)
     }
 
     /// Widens the kind to another one of the same shape.
     fn widen(&mut self, other: &ErrorKind) {
-        self.values.iter_mut().zip(&other.values).filter(|(own, other)| own != other).for_each(|(own, _)| *own = None);
+        self.values
+            .iter_mut()
+            .zip(&other.values)
+            .filter(|(own, other)| own != other)
+            .for_each(|(own, _)| *own = None);
     }
 }
 
@@ -96,7 +110,10 @@ fn headline(error: &str) -> &str {
     let first = error.lines().next().unwrap_or_default();
     if first.starts_with("Traceback (") {
         // Python puts the exception below its frames, which are indented.
-        return error.lines().rfind(|line| line.starts_with(|first: char| !first.is_whitespace())).unwrap_or(first);
+        return error
+            .lines()
+            .rfind(|line| line.starts_with(|first: char| !first.is_whitespace()))
+            .unwrap_or(first);
     }
     if first.trim_end().ends_with([':', '{', '[']) { error } else { first }
 }
@@ -109,7 +126,8 @@ struct Piece<'a> {
 }
 
 impl Piece<'_> {
-    /// The piece that a text begins with. Directly behind a word, `'` is an apostrophe and `-` is a hyphen.
+    /// The piece that a text begins with. Directly behind a word, `'` is an apostrophe and `-` is a
+    /// hyphen.
     fn first_of(text: &str, follows_word: bool) -> Piece<'_> {
         if let Some(value) = quoted(text).filter(|_| !follows_word) {
             return Piece { text: &text[..value.len() + 2], value: Some(value), is_word: false };
@@ -128,23 +146,32 @@ impl Piece<'_> {
     }
 }
 
-/// What stands between quotes at the start of a text. With a blank it is a sentence and no value: `"card declined"` is a kind of its own.
+/// What stands between quotes at the start of a text. With a blank it is a sentence and no value:
+/// `"card declined"` is a kind of its own.
 fn quoted(text: &str) -> Option<&str> {
     let quote = text.chars().next().filter(|first| matches!(first, '"' | '\''))?;
     let end = 1 + text[1..].find([quote, ' '])?;
     Some(&text[1..end]).filter(|inner| text[end..].starts_with(quote) && !inner.contains(ANY))
 }
 
-/// The word that a text begins with: letters and digits, which single `-`, `_`, `.` and `@` may join.
+/// The word that a text begins with: letters and digits, which single `-`, `_`, `.` and `@` may
+/// join.
 fn word(text: &str, may_have_sign: bool) -> &str {
     // Chinese and Japanese have no blanks, so a whole sentence would be one word.
     let is_letter = |character: char| character.is_alphanumeric() && character < '\u{2e80}';
     if text.starts_with(ANY) {
         return ANY;
     }
-    let has_sign = may_have_sign && text.strip_prefix('-').is_some_and(|rest| rest.starts_with(|first: char| first.is_ascii_digit()));
-    let joins = |at: usize, character| (at > 0 || has_sign) && "-_.@".contains(character) && text[at + 1..].starts_with(is_letter);
-    let end = text.char_indices().find(|(at, character)| !is_letter(*character) && !joins(*at, *character));
+    let has_sign = may_have_sign
+        && text
+            .strip_prefix('-')
+            .is_some_and(|rest| rest.starts_with(|first: char| first.is_ascii_digit()));
+    let joins = |at: usize, character| {
+        (at > 0 || has_sign) && "-_.@".contains(character) && text[at + 1..].starts_with(is_letter)
+    };
+    let end = text
+        .char_indices()
+        .find(|(at, character)| !is_letter(*character) && !joins(*at, *character));
     &text[..end.map_or(text.len(), |(at, _)| at)]
 }
 
@@ -153,7 +180,9 @@ fn is_value(word: &str) -> bool {
     let count = |part: &str, is: fn(&u8) -> bool| part.bytes().filter(is).count();
     // Random letters, as in `cus_NffrFeUfNVxHib`, have more capitals than a name in camel case.
     let is_random = |part: &str| {
-        part.len() >= 10 && 3 * count(part, u8::is_ascii_uppercase) >= part.len() && 4 * count(part, u8::is_ascii_lowercase) >= part.len()
+        part.len() >= 10
+            && 3 * count(part, u8::is_ascii_uppercase) >= part.len()
+            && 4 * count(part, u8::is_ascii_lowercase) >= part.len()
     };
     word == ANY
         || word.len() > WORD_BYTES_MAX
@@ -166,10 +195,14 @@ fn is_hex(word: &str) -> bool {
     !word.is_empty() && word.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
-/// How many bytes behind a value belong to it: a port, a further part of an address or a time, the next item of a list, or a unit.
+/// How many bytes behind a value belong to it: a port, a further part of an address or a time, the
+/// next item of a list, or a unit.
 fn continuation(text: &str) -> Option<usize> {
-    const UNITS: [&str; 12] = ["ns", "us", "µs", "ms", "s", "sec", "second", "seconds", "min", "minute", "minutes", "h"];
-    let separator = ["::", ":", ", ", ",", "/", "+", " "].into_iter().find(|separator| text.starts_with(separator))?;
+    const UNITS: [&str; 12] =
+        ["ns", "us", "µs", "ms", "s", "sec", "second", "seconds", "min", "minute", "minutes", "h"];
+    let separator = ["::", ":", ", ", ",", "/", "+", " "]
+        .into_iter()
+        .find(|separator| text.starts_with(separator))?;
     let next = word(&text[separator.len()..], true);
     let belongs = match separator {
         " " => UNITS.contains(&next),
@@ -205,22 +238,29 @@ impl Tally {
         }
         if self.kinds.len() > 2 * KINDS_MAX {
             let kept = self.take_most_frequent();
-            self.kinds = kept.into_iter().map(|(kind, sum)| ((sum.reason.clone(), kind.shape.clone()), (kind, sum))).collect();
+            self.kinds = kept
+                .into_iter()
+                .map(|(kind, sum)| ((sum.reason.clone(), kind.shape.clone()), (kind, sum)))
+                .collect();
         }
     }
 
-    /// At most [`KINDS_MAX`] kinds, the most frequent first, and how many dead letters they leave out. If there were more kinds, the count
-    /// of a kind that was rare at first may be too low.
+    /// At most [`KINDS_MAX`] kinds, the most frequent first, and how many dead letters they leave
+    /// out. If there were more kinds, the count of a kind that was rare at first may be too low.
     #[must_use]
     pub fn finish(mut self) -> (Vec<wire::DeadLetterKind>, u64) {
-        let kinds = self.take_most_frequent().into_iter().map(|(kind, sum)| wire::DeadLetterKind { error: kind.to_string(), ..sum });
+        let kinds = self
+            .take_most_frequent()
+            .into_iter()
+            .map(|(kind, sum)| wire::DeadLetterKind { error: kind.to_string(), ..sum });
         (kinds.collect(), self.others)
     }
 
     fn take_most_frequent(&mut self) -> Vec<(ErrorKind, wire::DeadLetterKind)> {
         let mut kinds: Vec<_> = std::mem::take(&mut self.kinds).into_values().collect();
         kinds.sort_by_key(|(_, sum)| Reverse((sum.count, sum.last_ms)));
-        self.others += kinds.drain(kinds.len().min(KINDS_MAX)..).map(|(_, sum)| sum.count).sum::<u64>();
+        self.others +=
+            kinds.drain(kinds.len().min(KINDS_MAX)..).map(|(_, sum)| sum.count).sum::<u64>();
         kinds
     }
 }
@@ -233,7 +273,14 @@ mod tests {
 
     fn dead_letter(error: &str, at_ms: u64) -> wire::DeadLetterKind {
         let (reason, error) = ("rejected".to_owned(), error.to_owned());
-        wire::DeadLetterKind { reason, example: error.clone(), error, count: 1, first_ms: at_ms, last_ms: at_ms }
+        wire::DeadLetterKind {
+            reason,
+            example: error.clone(),
+            error,
+            count: 1,
+            first_ms: at_ms,
+            last_ms: at_ms,
+        }
     }
 
     fn kinds_of(errors: &[&str]) -> Vec<String> {
@@ -245,18 +292,50 @@ mod tests {
     #[test]
     fn values_that_differ_are_folded_and_those_that_all_have_are_shown() {
         for (one, other, kind) in [
-            ("order 17: partner answered 502", "order 1893: partner answered 502", "order <*>: partner answered 502"),
-            ("no 550e8400-e29b-41d4-a716-446655440000", "no 6ba7b810-9dad-11d1-80b4-00c04fd430c8", "no <*>"),
-            ("trace=deadbeef id=01M8RVQ2PX0000000000000000", "trace=0x1f id=cus_NffrFeUfNVxHib", "trace=<*> id=<*>"),
-            ("dial tcp 10.0.0.7:5432: refused", "dial tcp 2001:db8::ab: refused", "dial tcp <*>: refused"),
-            ("mail to ada@example.com bounced.", "mail to müller@example.org bounced.", "mail to <*> bounced."),
+            (
+                "order 17: partner answered 502",
+                "order 1893: partner answered 502",
+                "order <*>: partner answered 502",
+            ),
+            (
+                "no 550e8400-e29b-41d4-a716-446655440000",
+                "no 6ba7b810-9dad-11d1-80b4-00c04fd430c8",
+                "no <*>",
+            ),
+            (
+                "trace=deadbeef id=01M8RVQ2PX0000000000000000",
+                "trace=0x1f id=cus_NffrFeUfNVxHib",
+                "trace=<*> id=<*>",
+            ),
+            (
+                "dial tcp 10.0.0.7:5432: refused",
+                "dial tcp 2001:db8::ab: refused",
+                "dial tcp <*>: refused",
+            ),
+            (
+                "mail to ada@example.com bounced.",
+                "mail to müller@example.org bounced.",
+                "mail to <*> bounced.",
+            ),
             ("can't find \"ada\" in 'eu'", "can't find \"\" in 'eu'", "can't find \"<*>\" in 'eu'"),
             ("no reply after 350 ms", "no reply after 1m2.5s", "no reply after <*>"),
-            ("GET /orders/17/lines?page=2", "GET /orders/o-9/lines?page=2", "GET /orders/<*>/lines?page=2"),
-            ("expired at 2026-12-01T13:11:44.093Z", "expired at 2026-12-02T08:00:00+01:00", "expired at <*>"),
+            (
+                "GET /orders/17/lines?page=2",
+                "GET /orders/o-9/lines?page=2",
+                "GET /orders/<*>/lines?page=2",
+            ),
+            (
+                "expired at 2026-12-01T13:11:44.093Z",
+                "expired at 2026-12-02T08:00:00+01:00",
+                "expired at <*>",
+            ),
             ("balance -5 of [1, 2, 3]", "balance 12.50 of [4]", "balance <*> of [<*>]"),
             ("订单17不存在", "订单18不存在", "订单<*>不存在"),
-            ("TypeError: no id\n    at a (a.js:1:2)", "TypeError: no id\r\n    at b (b.js:9:9)\r\n    at c", "TypeError: no id"),
+            (
+                "TypeError: no id\n    at a (a.js:1:2)",
+                "TypeError: no id\r\n    at b (b.js:9:9)\r\n    at c",
+                "TypeError: no id",
+            ),
             (
                 "Traceback (most recent call last):\n  File \"a.py\"\nKeyError: 'a'\n",
                 "Traceback (most recent call last):\n  File \"b.py\"\n    x()\nKeyError: 'b'",
@@ -265,7 +344,10 @@ mod tests {
             ("a\u{1b}[2J\u{202e}\tb 1", "a [2J  b 2", "a [2J b <*>"),
         ] {
             assert_eq!(kinds_of(&[one, other]), [kind]);
-            assert!(ErrorKind::of(kind).includes(one) && ErrorKind::of(kind).includes(other), "{kind}");
+            assert!(
+                ErrorKind::of(kind).includes(one) && ErrorKind::of(kind).includes(other),
+                "{kind}"
+            );
             assert!(!ErrorKind::of(kind).includes(&format!("not {one}")), "{kind}");
         }
     }
@@ -286,7 +368,13 @@ mod tests {
 
     #[test]
     fn a_tally_keeps_the_frequent_kinds_and_counts_the_rest() {
-        let letters = |number: u64| number.to_string().bytes().map(|digit| char::from(digit - b'0' + b'k')).collect::<String>();
+        let letters = |number: u64| {
+            number
+                .to_string()
+                .bytes()
+                .map(|digit| char::from(digit - b'0' + b'k'))
+                .collect::<String>()
+        };
         let mut tally = Tally::default();
         for number in 0..10_000 {
             tally.add(dead_letter(&letters(number), number));
@@ -296,7 +384,12 @@ mod tests {
             assert!(tally.kinds.len() <= 2 * KINDS_MAX);
         }
         let (kinds, others) = tally.finish();
-        let first = wire::DeadLetterKind { error: "late <*>".to_owned(), count: 500, first_ms: 5_000, ..dead_letter("late 9990", 9_990) };
+        let first = wire::DeadLetterKind {
+            error: "late <*>".to_owned(),
+            count: 500,
+            first_ms: 5_000,
+            ..dead_letter("late 9990", 9_990)
+        };
         assert_eq!((kinds.len(), &kinds[0]), (KINDS_MAX, &first));
         assert_eq!(kinds.iter().map(|kind| kind.count).sum::<u64>() + others, 10_500);
     }

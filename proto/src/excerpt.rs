@@ -1,7 +1,8 @@
 //! [`Excerpt`]: text from outside whose length is bounded by construction. The broker keeps, counts and quotes only this type of a client's
 //! text that it has not checked.
 //!
-//! It does not know where the text is shown, so it changes no character. `error.rs` cuts every error with it.
+//! It does not know where the text is shown, so it changes no character. `error.rs` cuts every
+//! error with it.
 
 use std::fmt;
 use std::ops::Deref;
@@ -9,7 +10,8 @@ use std::ops::Deref;
 /// Stands where a part is left out.
 const GAP: &str = "[...]";
 
-/// A text of at most `BYTES` bytes. A longer text keeps its beginning and its end. By default every valid name stays whole.
+/// A text of at most `BYTES` bytes. A longer text keeps its beginning and its end. By default every
+/// valid name stays whole.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Excerpt<const BYTES: usize = 256>(String);
 
@@ -19,7 +21,14 @@ impl<const BYTES: usize> From<&str> for Excerpt<BYTES> {
             return Excerpt(text.to_owned());
         }
         let half = const { (BYTES - GAP.len()) / 2 };
-        Excerpt([&text[..text.floor_char_boundary(half)], GAP, &text[text.ceil_char_boundary(text.len() - half)..]].concat())
+        Excerpt(
+            [
+                &text[..text.floor_char_boundary(half)],
+                GAP,
+                &text[text.ceil_char_boundary(text.len() - half)..],
+            ]
+            .concat(),
+        )
     }
 }
 
@@ -61,7 +70,12 @@ mod tests {
 
     #[test]
     fn a_long_text_keeps_its_ends_and_no_half_character() {
-        for (text, kept) in [("", ""), ("abcdefghijk", "abcdefghijk"), ("abcdefghijkl", "abc[...]jkl"), ("äöüäöü", "ä[...]ü")] {
+        for (text, kept) in [
+            ("", ""),
+            ("abcdefghijk", "abcdefghijk"),
+            ("abcdefghijkl", "abc[...]jkl"),
+            ("äöüäöü", "ä[...]ü"),
+        ] {
             assert_eq!(&*Excerpt::<11>::from(text.to_owned()), kept);
         }
     }

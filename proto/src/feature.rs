@@ -1,4 +1,5 @@
-//! The features of HELLO that a request may need. A broker without one would ignore the new fields, so a client does not send them.
+//! The features of HELLO that a request may need. A broker without one would ignore the new fields,
+//! so a client does not send them.
 
 use crate::{DEAD_LETTER_QUEUE, FLOW_CONTROL, GROUPS, STATUS, V0_1_1, V0_1_2, VALUES};
 

@@ -1,7 +1,8 @@
-//! The frame codec: opcode u8, flags u8, length u32 big-endian, payload. No sockets, and no allocation by a length that has not been
-//! compared with the limit.
+//! The frame codec: opcode u8, flags u8, length u32 big-endian, payload. No sockets, and no
+//! allocation by a length that has not been compared with the limit.
 //!
-//! With the flag CORRELATED the payload starts with a big-endian u32 request id; `length` includes it.
+//! With the flag CORRELATED the payload starts with a big-endian u32 request id; `length` includes
+//! it.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use prost::Message;
@@ -119,8 +120,8 @@ impl FrameDecoder {
         Ok(Some(Frame { opcode, request_id, payload }))
     }
 
-    /// How many bytes the frame at the front of `buffer` still needs; 0 when it is whole or its header is not there yet.
-    /// Bounded by the limit, so that a reader may reserve that much.
+    /// How many bytes the frame at the front of `buffer` still needs; 0 when it is whole or its
+    /// header is not there yet. Bounded by the limit, so that a reader may reserve that much.
     #[must_use]
     pub fn missing(&self, buffer: &[u8]) -> usize {
         match buffer.first_chunk::<FRAME_HEADER_BYTES>() {
@@ -137,7 +138,12 @@ impl FrameDecoder {
 ///
 /// # Panics
 /// When the message is 4 GiB or larger; callers keep to the negotiated limit, which is far below.
-pub fn encode_frame(out: &mut impl BufMut, opcode: Opcode, request_id: Option<u32>, message: &impl Message) {
+pub fn encode_frame(
+    out: &mut impl BufMut,
+    opcode: Opcode,
+    request_id: Option<u32>,
+    message: &impl Message,
+) {
     encode_header(out, opcode, request_id, message.encoded_len());
     message.encode_raw(out);
 }
@@ -146,16 +152,27 @@ pub fn encode_frame(out: &mut impl BufMut, opcode: Opcode, request_id: Option<u3
 ///
 /// # Panics
 /// When the payload is 4 GiB or larger; callers keep to the negotiated limit, which is far below.
-pub fn encode_payload_frame(out: &mut impl BufMut, opcode: Opcode, request_id: Option<u32>, payload: &[u8]) {
+pub fn encode_payload_frame(
+    out: &mut impl BufMut,
+    opcode: Opcode,
+    request_id: Option<u32>,
+    payload: &[u8],
+) {
     encode_header(out, opcode, request_id, payload.len());
     out.put_slice(payload);
 }
 
-/// Appends a frame's header (and request id) for a payload of `payload_bytes` that the caller appends next.
+/// Appends a frame's header (and request id) for a payload of `payload_bytes` that the caller
+/// appends next.
 ///
 /// # Panics
 /// When the payload is 4 GiB or larger; callers keep to the negotiated limit, which is far below.
-pub fn encode_header(out: &mut impl BufMut, opcode: Opcode, request_id: Option<u32>, payload_bytes: usize) {
+pub fn encode_header(
+    out: &mut impl BufMut,
+    opcode: Opcode,
+    request_id: Option<u32>,
+    payload_bytes: usize,
+) {
     let length = payload_bytes + if request_id.is_some() { 4 } else { 0 };
     out.put_u8(opcode as u8);
     out.put_u8(if request_id.is_some() { FLAG_CORRELATED } else { 0 });

@@ -1,6 +1,8 @@
-//! The naming rule of queues and groups: 1 to 251 of `A-Z a-z 0-9 . _ -`, not starting with `.`, `_` or `-`.
+//! The naming rule of queues and groups: 1 to 251 of `A-Z a-z 0-9 . _ -`, not starting with `.`,
+//! `_` or `-`.
 //!
-//! It is checked wherever a name arrives, so that no page, label or file name ever holds another one.
+//! It is checked wherever a name arrives, so that no page, label or file name ever holds another
+//! one.
 
 /// Longest queue or group name, in bytes.
 pub const NAME_BYTES_MAX: usize = 251;

@@ -1,5 +1,6 @@
-//! A type for each request that has a reply, made of the table in `opcode/table.rs`. A caller names the type, as in
-//! `session.ask(op::QueueInfo, &request)`, and the compiler checks the request and the reply.
+//! A type for each request that has a reply, made of the table in `opcode/table.rs`. A caller names
+//! the type, as in `session.ask(op::QueueInfo, &request)`, and the compiler checks the request and
+//! the reply.
 //!
 //! This module does not know what a request does, or which right it needs.
 
@@ -11,7 +12,8 @@ use crate::{Opcode, wire};
 
 /// A request and its reply.
 ///
-/// The encoding and decoding are functions of the trait, so that they are compiled once, in this crate.
+/// The encoding and decoding are functions of the trait, so that they are compiled once, in this
+/// crate.
 pub trait Operation: Copy + Send + Sync + 'static {
     /// The opcode of the request.
     const OPCODE: Opcode;
@@ -36,7 +38,8 @@ pub trait Operation: Copy + Send + Sync + 'static {
         false
     }
 
-    /// Whether the request must carry a request id. Its reply may take long, and would hold up the replies behind it.
+    /// Whether the request must carry a request id. Its reply may take long, and would hold up the
+    /// replies behind it.
     fn needs_id(_: &Self::Request) -> bool {
         false
     }
@@ -128,6 +131,9 @@ mod tests {
         assert!(!Control::may_repeat(&wire::Control { create_at, ..wire::Control::default() }));
         assert!(!Control::may_repeat(&wire::Control { others, ..wire::Control::default() }));
 
-        assert!(!CancelDelayed::may_repeat(&wire::CancelDelayed { delay_key: "k".to_owned(), ..wire::CancelDelayed::default() }));
+        assert!(!CancelDelayed::may_repeat(&wire::CancelDelayed {
+            delay_key: "k".to_owned(),
+            ..wire::CancelDelayed::default()
+        }));
     }
 }

@@ -1,4 +1,5 @@
-//! A message that waits for parts: the limit, the headers that it comes with, and how [`Parts::ended`] is counted.
+//! A message that waits for parts: the limit, the headers that it comes with, and how
+//! [`Parts::ended`] is counted.
 
 use crate::wire::Parts;
 
@@ -46,6 +47,10 @@ impl Parts {
     #[must_use]
     pub fn summary(&self) -> String {
         let ended = format!("{} of {} parts have ended", self.count - self.missing(), self.count);
-        if self.failed() == 0 { ended } else { format!("{ended}, {} of them failed", self.failed()) }
+        if self.failed() == 0 {
+            ended
+        } else {
+            format!("{ended}, {} of them failed", self.failed())
+        }
     }
 }

@@ -1,8 +1,8 @@
-//! The options of a queue in one table: flags and help, REST and its schema, the dashboard, and the tables in docs/queues.md and
-//! docs/protocol.md are made from it.
+//! The options of a queue in one table: flags and help, REST and its schema, the dashboard, and the
+//! tables in docs/queues.md and docs/protocol.md are made from it.
 //!
-//! A new option is a field of `QueueOptions` in wire.proto, a row here, and what the broker's core does with it. The table knows how a
-//! value is written, not what it does.
+//! A new option is a field of `QueueOptions` in wire.proto, a row here, and what the broker's core
+//! does with it. The table knows how a value is written, not what it does.
 
 use crate::wire::QueueOptions;
 use crate::{duration, size};
@@ -45,10 +45,13 @@ impl Scope {
         QUEUE_OPTIONS.iter().filter(move |option| option.scope >= self)
     }
 
-    /// The row that describes `option` in this scope. A lane's `rate` replaces `lane_rate`, so that row describes it.
+    /// The row that describes `option` in this scope. A lane's `rate` replaces `lane_rate`, so that
+    /// row describes it.
     #[must_use]
     pub fn describing(self, option: &'static QueueOption) -> &'static QueueOption {
-        let of_lanes = QUEUE_OPTIONS.iter().find(|other| other.name.strip_prefix("lane_") == Some(option.name));
+        let of_lanes = QUEUE_OPTIONS
+            .iter()
+            .find(|other| other.name.strip_prefix("lane_") == Some(option.name));
         of_lanes.filter(|_| self == Scope::Lane).unwrap_or(option)
     }
 }
@@ -70,7 +73,8 @@ pub enum ValueKind {
     DurationAboveZero,
     /// A duration, or `none`, which is 0 in the field.
     DurationOrNone,
-    /// `FIRST[..MAX]`, two durations that double from one to the other; the row after this one has the longest.
+    /// `FIRST[..MAX]`, two durations that double from one to the other; the row after this one has
+    /// the longest.
     Backoff,
     /// A size in bytes.
     Size,
@@ -140,7 +144,8 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         flag: Some("rules"),
         kind: ValueKind::Word("off|warn|enforce"),
         default: "warn",
-        sentence: "Whether a payload that breaks a value rule of the contract is accepted, is accepted and reported, or breaks the contract.",
+        sentence: "Whether a payload that breaks a value rule of the contract is accepted, is \
+            accepted and reported, or breaks the contract.",
         field: Field::Text(|options| &mut options.rules),
         scope: Scope::Queue,
     },
@@ -150,7 +155,8 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         flag: Some("compatibility"),
         kind: ValueKind::Compatibility,
         default: "wire-json,full,last",
-        sentence: "What a new contract version must keep: none, wire, wire-json or source; backward, forward or full; against last or all.",
+        sentence: "What a new contract version must keep: none, wire, wire-json or source; \
+            backward, forward or full; against last or all.",
         field: Field::Text(|options| &mut options.compatibility),
         scope: Scope::Queue,
     },
@@ -160,7 +166,8 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         flag: Some("visibility-timeout"),
         kind: ValueKind::DurationAboveZero,
         default: "30s",
-        sentence: "How long a delivered message is held for its consumer before it is delivered again.",
+        sentence: "How long a delivered message is held for its consumer before it is delivered \
+            again.",
         field: Field::U64(|options| &mut options.visibility_timeout_ms),
         scope: Scope::Group,
     },
@@ -190,7 +197,8 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         flag: Some("dead-letter-queue"),
         kind: ValueKind::QueueName,
         default: "none",
-        sentence: "Another queue that takes the dead letters, or none for the queue's own QUEUE.dlq.",
+        sentence: "Another queue that takes the dead letters, or none for the queue's own \
+            QUEUE.dlq.",
         field: Field::Text(|options| &mut options.dead_letter_queue),
         scope: Scope::Queue,
     },
@@ -200,7 +208,8 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         flag: Some("retry-backoff"),
         kind: ValueKind::Backoff,
         default: "1s..60s",
-        sentence: "Wait before a nacked message is delivered again. It doubles from the first to the longest; 0s or none: no wait.",
+        sentence: "Wait before a nacked message is delivered again. It doubles from the first to \
+            the longest; 0s or none: no wait.",
         field: Field::U64(|options| &mut options.retry_backoff_first_ms),
         scope: Scope::Group,
     },
@@ -270,7 +279,8 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         flag: Some("dedup-max-keys"),
         kind: ValueKind::Count,
         default: "1000000",
-        sentence: "Most idempotency keys that are remembered. Then further publishes with a key are refused.",
+        sentence: "Most idempotency keys that are remembered. Then further publishes with a key \
+            are refused.",
         field: Field::U64(|options| &mut options.dedup_max_keys),
         scope: Scope::Queue,
     },
@@ -330,7 +340,8 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         flag: Some("groups"),
         kind: ValueKind::Word("auto|declared"),
         default: "auto",
-        sentence: "Whether the first consumer of a group creates it, or the group must be created before.",
+        sentence: "Whether the first consumer of a group creates it, or the group must be created \
+            before.",
         field: Field::Text(|options| &mut options.groups),
         scope: Scope::Queue,
     },
@@ -350,7 +361,8 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         flag: Some("max-unsettled"),
         kind: ValueKind::Count,
         default: "1000000",
-        sentence: "Most ranges of messages that a group may settle out of order. Then its deliveries pause.",
+        sentence: "Most ranges of messages that a group may settle out of order. Then its \
+            deliveries pause.",
         field: Field::U64(|options| &mut options.max_unsettled),
         scope: Scope::Queue,
     },
@@ -400,7 +412,8 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         flag: Some("burst"),
         kind: ValueKind::CountOrNone,
         default: "none",
-        sentence: "Deliveries that a group may get at once beyond its rate, after it has left that many unused.",
+        sentence: "Deliveries that a group may get at once beyond its rate, after it has left \
+            that many unused.",
         field: Field::U32(|options| &mut options.burst),
         scope: Scope::Lane,
     },
@@ -430,7 +443,8 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         flag: Some("lane-burst"),
         kind: ValueKind::CountOrNone,
         default: "none",
-        sentence: "Deliveries that one lane may get at once beyond its rate, after it has left that many unused.",
+        sentence: "Deliveries that one lane may get at once beyond its rate, after it has left \
+            that many unused.",
         field: Field::U32(|options| &mut options.lane_burst),
         scope: Scope::Group,
     },
@@ -460,7 +474,8 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         flag: Some("find-by"),
         kind: ValueKind::FieldPath,
         default: "none",
-        sentence: "The field of the contract by which a message is found, such as order_id, or none for its ordering key.",
+        sentence: "The field of the contract by which a message is found, such as order_id, or \
+            none for its ordering key.",
         field: Field::Text(|options| &mut options.find_by),
         scope: Scope::Queue,
     },
@@ -474,7 +489,9 @@ impl ValueKind {
             ValueKind::Word(words) => words,
             ValueKind::Compatibility => "LEVEL[,DIRECTION[,AGAINST]]",
             ValueKind::Count | ValueKind::CountOrNone => "N",
-            ValueKind::Duration | ValueKind::DurationAboveZero | ValueKind::DurationOrNone => "DURATION",
+            ValueKind::Duration | ValueKind::DurationAboveZero | ValueKind::DurationOrNone => {
+                "DURATION"
+            }
             ValueKind::Backoff => "FIRST[..MAX]",
             ValueKind::Size => "SIZE",
             ValueKind::FieldPath => "FIELD",
@@ -494,10 +511,16 @@ impl ValueKind {
     pub fn written(self, value: &Value) -> String {
         match (self, value) {
             (_, Value::Text(word)) => word.clone(),
-            (ValueKind::CountOrNone | ValueKind::DurationOrNone, Value::Number(0)) => "none".to_owned(),
-            (ValueKind::Duration | ValueKind::DurationAboveZero | ValueKind::DurationOrNone | ValueKind::Backoff, Value::Number(ms)) => {
-                duration::format_ms(*ms)
+            (ValueKind::CountOrNone | ValueKind::DurationOrNone, Value::Number(0)) => {
+                "none".to_owned()
             }
+            (
+                ValueKind::Duration
+                | ValueKind::DurationAboveZero
+                | ValueKind::DurationOrNone
+                | ValueKind::Backoff,
+                Value::Number(ms),
+            ) => duration::format_ms(*ms),
             (ValueKind::Size, Value::Number(bytes)) => size::format(*bytes),
             (_, Value::Number(number)) => number.to_string(),
         }
@@ -508,8 +531,11 @@ impl QueueOption {
     /// The sentence with other options named in another way than by their flags.
     #[must_use]
     pub fn sentence_naming(&self, name: impl Fn(&QueueOption) -> String) -> String {
-        let flags = QUEUE_OPTIONS.iter().filter_map(|option| Some((option, format!("--{}", option.flag?))));
-        flags.fold(self.sentence.to_owned(), |text, (option, flag)| text.replace(&flag, &name(option)))
+        let flags =
+            QUEUE_OPTIONS.iter().filter_map(|option| Some((option, format!("--{}", option.flag?))));
+        flags.fold(self.sentence.to_owned(), |text, (option, flag)| {
+            text.replace(&flag, &name(option))
+        })
     }
 
     /// What the field takes and decides, for those who write it themselves.
@@ -517,9 +543,13 @@ impl QueueOption {
     pub fn field_description(&self) -> String {
         let sentence = self.sentence_naming(|option| format!("`{}`", option.name));
         let form = match self.kind {
-            ValueKind::Word(words) => words.replacen('|', "`, `", words.matches('|').count() - 1).replace('|', "` or `"),
+            ValueKind::Word(words) => {
+                words.replacen('|', "`, `", words.matches('|').count() - 1).replace('|', "` or `")
+            }
             ValueKind::Compatibility => self.kind.placeholder().to_owned(),
-            ValueKind::CountOrNone | ValueKind::DurationOrNone => return format!("{}; 0: none.", sentence.trim_end_matches('.')),
+            ValueKind::CountOrNone | ValueKind::DurationOrNone => {
+                return format!("{}; 0: none.", sentence.trim_end_matches('.'));
+            }
             _ => return sentence,
         };
         format!("`{form}`: {}", lower_first(&sentence))

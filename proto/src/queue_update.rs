@@ -1,25 +1,47 @@
-//! What a change of options means for the messages that a queue holds already. The command line and REST show the same sentences.
+//! What a change of options means for the messages that a queue holds already. The command line and
+//! REST show the same sentences.
 //!
-//! It needs only the request and the reply of QUEUE_UPDATE, so it works with brokers of every version. The options are in
-//! [`queue_option`](crate::queue_option).
+//! It needs only the request and the reply of QUEUE_UPDATE, so it works with brokers of every
+//! version. The options are in [`queue_option`](crate::queue_option).
 
 use crate::wire::{QueueInfo, QueueOptions};
 
-/// One sentence for each of `changes` that does not reach stored messages, or that removes some. `queue` is the reply to the update.
+/// One sentence for each of `changes` that does not reach stored messages, or that removes some.
+/// `queue` is the reply to the update.
 #[must_use]
 pub fn notes(changes: &QueueOptions, queue: &QueueInfo) -> Vec<String> {
     let options = queue.options.clone().unwrap_or_default();
     let exceeds = |held: u64, max: u64| max != 0 && held > max;
-    let is_over = exceeds(queue.depth, options.max_messages()) || exceeds(queue.bytes, options.max_bytes());
-    let has_new_limit = changes.max_messages.is_some() || changes.max_bytes.is_some() || changes.on_full.is_some();
-    let has_new_backoff = changes.retry_backoff_first_ms.is_some() || changes.retry_backoff_max_ms.is_some();
+    let is_over =
+        exceeds(queue.depth, options.max_messages()) || exceeds(queue.bytes, options.max_bytes());
+    let has_new_limit =
+        changes.max_messages.is_some() || changes.max_bytes.is_some() || changes.on_full.is_some();
+    let has_new_backoff =
+        changes.retry_backoff_first_ms.is_some() || changes.retry_backoff_max_ms.is_some();
     let is_rate = |rate: &str| !matches!(rate, "" | "none");
-    let has_new_pace =
-        changes.max_in_flight() > 0 || changes.lane_max_in_flight() > 0 || is_rate(changes.rate()) || is_rate(changes.lane_rate());
+    let has_new_pace = changes.max_in_flight() > 0
+        || changes.lane_max_in_flight() > 0
+        || is_rate(changes.rate())
+        || is_rate(changes.lane_rate());
     let rows = [
-        (changes.message_ttl_ms.is_some(), queue.depth, "stored", "the new time to live holds for new messages only"),
-        (changes.delay_ms.is_some(), queue.delayed, "delayed", "the new delay holds for new messages only"),
-        (has_new_backoff, queue.backing_off, "in backoff", "the new backoff holds from the next failure on"),
+        (
+            changes.message_ttl_ms.is_some(),
+            queue.depth,
+            "stored",
+            "the new time to live holds for new messages only",
+        ),
+        (
+            changes.delay_ms.is_some(),
+            queue.delayed,
+            "delayed",
+            "the new delay holds for new messages only",
+        ),
+        (
+            has_new_backoff,
+            queue.backing_off,
+            "in backoff",
+            "the new backoff holds from the next failure on",
+        ),
         (
             changes.max_deliveries.is_some() && options.on_failure() != "retry-forever",
             queue.backing_off,
@@ -32,13 +54,43 @@ pub fn notes(changes: &QueueOptions, queue: &QueueInfo) -> Vec<String> {
             "stored",
             "that is above the limit, so the broker removes the oldest now",
         ),
-        (changes.max_age_ms() > 0 && options.mode() == "stream", queue.depth, "stored", "the broker removes those above the new age now"),
-        (changes.rules() == "enforce", queue.depth, "stored", "the value rules hold for new messages only"),
-        (changes.lane_by.is_some(), queue.depth, "stored", "stored messages keep their lanes, and the change holds for new messages only"),
-        (changes.lane_max_messages() > 0, queue.depth, "stored", "a lane above the new limit keeps its messages, and refuses new ones"),
-        (has_new_pace, queue.in_flight, "in flight", "the new limit ends no lease, and holds from the next delivery on"),
+        (
+            changes.max_age_ms() > 0 && options.mode() == "stream",
+            queue.depth,
+            "stored",
+            "the broker removes those above the new age now",
+        ),
+        (
+            changes.rules() == "enforce",
+            queue.depth,
+            "stored",
+            "the value rules hold for new messages only",
+        ),
+        (
+            changes.lane_by.is_some(),
+            queue.depth,
+            "stored",
+            "stored messages keep their lanes, and the change holds for new messages only",
+        ),
+        (
+            changes.lane_max_messages() > 0,
+            queue.depth,
+            "stored",
+            "a lane above the new limit keeps its messages, and refuses new ones",
+        ),
+        (
+            has_new_pace,
+            queue.in_flight,
+            "in flight",
+            "the new limit ends no lease, and holds from the next delivery on",
+        ),
     ];
     let told = rows.into_iter().filter(|(applies, count, ..)| *applies && *count > 0);
-    told.map(|(_, count, state, what)| format!("{count} {} {state}: {what}", if count == 1 { "message is" } else { "messages are" }))
-        .collect()
+    told.map(|(_, count, state, what)| {
+        format!(
+            "{count} {} {state}: {what}",
+            if count == 1 { "message is" } else { "messages are" }
+        )
+    })
+    .collect()
 }

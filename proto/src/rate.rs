@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use crate::duration;
 
-/// The slowest rate has one delivery in so many milliseconds. A restart stalls a rate for one interval.
+/// The slowest rate has one delivery in so many milliseconds. A restart stalls a rate for one
+/// interval.
 const INTERVAL_MS_MAX: u64 = 60_000;
 
 /// Reads a rate: how many, and in how many milliseconds.
@@ -19,10 +20,16 @@ pub fn parse(text: &str) -> Result<(u32, u64), String> {
     let wrong = || format!("'{shown}' is not a rate; write it as 100/s, 5/m, 1000/h or 3/10s");
     let (count, span) = text.split_once('/').ok_or_else(wrong)?;
     let (count, span) = (count.trim().parse::<u32>().map_err(|_| wrong())?, span.trim());
-    let span = if span.starts_with(|first: char| first.is_ascii_digit()) { span.to_owned() } else { format!("1{span}") };
+    let span = if span.starts_with(|first: char| first.is_ascii_digit()) {
+        span.to_owned()
+    } else {
+        format!("1{span}")
+    };
     let span_ms = duration::parse_ms(&span).ok().filter(|ms| *ms > 0).ok_or_else(wrong)?;
     if count == 0 {
-        return Err(format!("'{shown}' lets nothing pass; `pause` stops deliveries, and `none` removes the limit"));
+        return Err(format!(
+            "'{shown}' lets nothing pass; `pause` stops deliveries, and `none` removes the limit"
+        ));
     }
     if span_ms > u64::from(count) * INTERVAL_MS_MAX {
         return Err(format!("'{shown}' is less than one a minute; use 1/m or more"));
@@ -38,7 +45,8 @@ pub fn format(count: u32, span_ms: u64) -> String {
     format!("{count}/{}", unit.unwrap_or(&span))
 }
 
-/// Divides work into steps that keep a rate. A step that is late is not made up for, so there are no bursts.
+/// Divides work into steps that keep a rate. A step that is late is not made up for, so there are
+/// no bursts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Pace {
     count: u32,
@@ -54,10 +62,12 @@ impl Pace {
         parse(text).map(|(count, span_ms)| Pace { count, span_ms })
     }
 
-    /// How many items a step may have: those of a tenth of a second, at least one, and no more than `max` unless that is 0.
+    /// How many items a step may have: those of a tenth of a second, at least one, and no more than
+    /// `max` unless that is 0.
     #[must_use]
     pub fn limit(self, max: u32) -> u32 {
-        let step = u32::try_from(u64::from(self.count) * 100 / self.span_ms).unwrap_or(u32::MAX).max(1);
+        let step =
+            u32::try_from(u64::from(self.count) * 100 / self.span_ms).unwrap_or(u32::MAX).max(1);
         if max == 0 { step } else { step.min(max) }
     }
 
@@ -74,7 +84,12 @@ mod tests {
 
     #[test]
     fn rates_round_trip() {
-        for (text, rate) in [("100/s", (100, 1_000)), ("1/m", (1, 60_000)), ("60/h", (60, 3_600_000)), ("3/10s", (3, 10_000))] {
+        for (text, rate) in [
+            ("100/s", (100, 1_000)),
+            ("1/m", (1, 60_000)),
+            ("60/h", (60, 3_600_000)),
+            ("3/10s", (3, 10_000)),
+        ] {
             assert_eq!(parse(text), Ok(rate));
             assert_eq!(format(rate.0, rate.1), text);
         }
@@ -83,15 +98,35 @@ mod tests {
 
     #[test]
     fn a_step_takes_a_tenth_of_a_second_or_has_one_item() {
-        for (text, step, ms) in [("10/s", 1, 100), ("25/s", 2, 80), ("5000/s", 500, 100), ("2/m", 1, 30_000)] {
+        for (text, step, ms) in
+            [("10/s", 1, 100), ("25/s", 2, 80), ("5000/s", 500, 100), ("2/m", 1, 30_000)]
+        {
             let pace = Pace::parse(text).unwrap();
-            assert_eq!((pace.limit(0), pace.limit(1), pace.time_for(step.into())), (step, 1, Duration::from_millis(ms)), "{text}");
+            assert_eq!(
+                (pace.limit(0), pace.limit(1), pace.time_for(step.into())),
+                (step, 1, Duration::from_millis(ms)),
+                "{text}"
+            );
         }
     }
 
     #[test]
     fn what_is_no_rate_or_too_slow_is_refused() {
-        for text in ["", "100", "/s", "100/", "0/s", "-1/s", "1.5/s", "1/0s", "1/0", "59/h", "1/61s", "1/w", "4294967296/s"] {
+        for text in [
+            "",
+            "100",
+            "/s",
+            "100/",
+            "0/s",
+            "-1/s",
+            "1.5/s",
+            "1/0s",
+            "1/0",
+            "59/h",
+            "1/61s",
+            "1/w",
+            "4294967296/s",
+        ] {
             assert!(parse(text).is_err(), "{text}");
         }
     }

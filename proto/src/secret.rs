@@ -1,6 +1,8 @@
-//! Secrets: the type that holds one, and how one is recognised in text that is about to be printed or stored.
+//! Secrets: the type that holds one, and how one is recognised in text that is about to be printed
+//! or stored.
 //!
-//! It does not know which secrets a broker accepts. docs/adr/0039 says why there are both a type and a filter.
+//! It does not know which secrets a broker accepts. docs/adr/0039 says why there are both a type
+//! and a filter.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -11,7 +13,8 @@ use crate::wire;
 /// What is shown in place of a secret.
 pub const HIDDEN: &str = "[hidden]";
 
-/// How a secret of `qwer-q token` begins. The token's name, `_` and [`RANDOM_DIGITS`] hexadecimal digits follow.
+/// How a secret of `qwer-q token` begins. The token's name, `_` and [`RANDOM_DIGITS`] hexadecimal
+/// digits follow.
 pub const PREFIX: &str = "qwerq_";
 
 /// Hexadecimal digits at the end of such a secret.
@@ -31,7 +34,8 @@ impl Secret {
         &self.0
     }
 
-    /// Its parts that are worth a search in other text. Errors quote single lines, and clap quotes a word only up to its `=`.
+    /// Its parts that are worth a search in other text. Errors quote single lines, and clap quotes
+    /// a word only up to its `=`.
     fn parts(&self) -> impl Iterator<Item = &str> {
         self.0.split(['\r', '\n', '=']).map(str::trim).filter(|part| part.len() >= PART_BYTES_MIN)
     }
@@ -63,7 +67,15 @@ impl fmt::Debug for Secret {
 
 impl fmt::Debug for wire::Hello {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let wire::Hello { min_protocol, max_protocol, client_name, client_version, token, features, client_language } = self;
+        let wire::Hello {
+            min_protocol,
+            max_protocol,
+            client_name,
+            client_version,
+            token,
+            features,
+            client_language,
+        } = self;
         f.debug_struct("Hello")
             .field("min_protocol", min_protocol)
             .field("max_protocol", max_protocol)
@@ -76,7 +88,8 @@ impl fmt::Debug for wire::Hello {
     }
 }
 
-/// The text without what has the form of a secret: one of `qwer-q token`, a private key in PEM, and the credentials and the query of a URL.
+/// The text without what has the form of a secret: one of `qwer-q token`, a private key in PEM, and
+/// the credentials and the query of a URL.
 #[must_use]
 pub fn hidden(text: &str) -> Cow<'_, str> {
     let tokens = without(text.into(), PREFIX, random_digits);
@@ -84,18 +97,30 @@ pub fn hidden(text: &str) -> Cow<'_, str> {
     without(without(keys, "://", credentials), "://", query)
 }
 
-/// The same for an address, which need not begin with a scheme. Everything before an `@` and after a `?` is hidden.
+/// The same for an address, which need not begin with a scheme. Everything before an `@` and after
+/// a `?` is hidden.
 #[must_use]
 pub fn hidden_in_address(address: &str) -> String {
-    let is_scheme = |(scheme, _): &(&str, &str)| scheme.bytes().all(|byte| byte.is_ascii_alphabetic());
-    let (scheme, rest) = address.split_at(address.split_once("://").filter(is_scheme).map_or(0, |(scheme, _)| scheme.len() + 3));
-    let rest = rest.rsplit_once('@').map_or_else(|| rest.to_owned(), |(_, host)| format!("{HIDDEN}@{host}"));
-    let rest = rest.split_once('?').map_or_else(|| rest.clone(), |(host, _)| format!("{host}?{HIDDEN}"));
+    let is_scheme =
+        |(scheme, _): &(&str, &str)| scheme.bytes().all(|byte| byte.is_ascii_alphabetic());
+    let (scheme, rest) = address.split_at(
+        address.split_once("://").filter(is_scheme).map_or(0, |(scheme, _)| scheme.len() + 3),
+    );
+    let rest = rest
+        .rsplit_once('@')
+        .map_or_else(|| rest.to_owned(), |(_, host)| format!("{HIDDEN}@{host}"));
+    let rest =
+        rest.split_once('?').map_or_else(|| rest.clone(), |(host, _)| format!("{host}?{HIDDEN}"));
     format!("{scheme}{}", hidden(&rest))
 }
 
-/// Hides what `find` finds in the text after each `marker`. `find` gives the secret, if there is one, and how far it has read.
-fn without<'a>(text: Cow<'a, str>, marker: &str, find: fn(&str) -> (Option<Range<usize>>, usize)) -> Cow<'a, str> {
+/// Hides what `find` finds in the text after each `marker`. `find` gives the secret, if there is
+/// one, and how far it has read.
+fn without<'a>(
+    text: Cow<'a, str>,
+    marker: &str,
+    find: fn(&str) -> (Option<Range<usize>>, usize),
+) -> Cow<'a, str> {
     let (mut shown, mut copied, mut at) = (String::new(), 0, 0);
     while let Some(found) = text[at..].find(marker) {
         at += found + marker.len();
@@ -117,13 +142,16 @@ fn leading(text: &str, fits: impl Fn(char) -> bool) -> &str {
 /// A secret that has lost some digits when it was copied is still nearly the secret.
 fn random_digits(text: &str) -> (Option<Range<usize>>, usize) {
     let word = leading(text, |c| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-'));
-    let is_random = |at: &usize| leading(&word[*at..], |c| c.is_ascii_hexdigit()).len() > RANDOM_DIGITS * 3 / 4;
+    let is_random =
+        |at: &usize| leading(&word[*at..], |c| c.is_ascii_hexdigit()).len() > RANDOM_DIGITS * 3 / 4;
     let start = word.match_indices('_').map(|(at, _)| at + 1).find(is_random);
     (start.map(|start| start..word.trim_end_matches('.').len()), word.len())
 }
 
 fn key_body(text: &str) -> (Option<Range<usize>>, usize) {
-    let body = leading(text, |c| c.is_ascii_alphanumeric() || c.is_ascii_whitespace() || matches!(c, '+' | '/' | '=' | '\\'));
+    let body = leading(text, |c| {
+        c.is_ascii_alphanumeric() || c.is_ascii_whitespace() || matches!(c, '+' | '/' | '=' | '\\')
+    });
     // Words can follow the marker too, and none is so long.
     let is_key = body.split(char::is_whitespace).any(|word| word.len() >= 24);
     (is_key.then(|| 0..body.trim_end().len()), body.len())

@@ -1,4 +1,5 @@
-//! The words in `state` and `outcome` of [`Tracked`](crate::wire::Tracked) and of the status of a message.
+//! The words in `state` and `outcome` of [`Tracked`](crate::wire::Tracked) and of the status of a
+//! message.
 
 /// Where a message stands.
 pub mod state {

@@ -1,4 +1,5 @@
-//! The opcodes and error codes of the TypeScript and Python clients, and Python's messages. `cargo xtask bless` rewrites them.
+//! The opcodes and error codes of the TypeScript and Python clients, and Python's messages.
+//! `cargo xtask bless` rewrites them.
 //!
 //! TypeScript's messages and Go's files need the compiler, so tests of `codegen` write them.
 
@@ -12,13 +13,16 @@ use crate::support;
 const MADE: &str = "Made from the crate qwerq-proto by `cargo xtask bless`.";
 
 /// The messages that the Python client uses. A message stands before those that have a list of it.
-const PYTHON_MESSAGES: &str = "Hello HelloAck Header Error Parts Part PublishItem Publish PublishResult PublishAck StartAt Reads Consume \
-    ConsumeAck Credit Settle Recall RefusedLease Settled Fetch Unsubscribe SubscriptionEnded Done GoAway Call CallResponse Cancel \
-    QueueOptions QueueCreate QueueName QueueInfo Searched Purged GroupRequest CommitOffset Peek CancelDelayed DelayedCancelled \
-    DeadLetters Redrive Redriven ClusterMember ClusterStatusResponse MessageStatus MessageStatusResponse Progress";
+const PYTHON_MESSAGES: &str = "Hello HelloAck Header Error Parts Part PublishItem Publish \
+    PublishResult PublishAck StartAt Reads Consume ConsumeAck Credit Settle Recall RefusedLease \
+    Settled Fetch Unsubscribe SubscriptionEnded Done GoAway Call CallResponse Cancel QueueOptions \
+    QueueCreate QueueName QueueInfo Searched Purged GroupRequest CommitOffset Peek CancelDelayed \
+    DelayedCancelled DeadLetters Redrive Redriven ClusterMember ClusterStatusResponse \
+    MessageStatus MessageStatusResponse Progress";
 
 /// The last field that the Python client reads of these messages. It skips the others.
-const PYTHON_LAST_FIELDS: [(&str, u32); 3] = [("QueueInfo", 10), ("ClusterMember", 3), ("ClusterStatusResponse", 12)];
+const PYTHON_LAST_FIELDS: [(&str, u32); 3] =
+    [("QueueInfo", 10), ("ClusterMember", 3), ("ClusterStatusResponse", 12)];
 
 #[test]
 fn the_typescript_runtimes_opcodes_and_codes_are_current() {
@@ -38,7 +42,10 @@ fn compare(file: &str, fresh: &str) {
     if std::env::var_os("QWERQ_BLESS").is_some() {
         std::fs::write(&path, fresh).expect("the runtime's folder is writable");
     }
-    assert!(std::fs::read_to_string(&path).unwrap_or_default() == fresh, "sdk-templates/{file} is stale: run `cargo xtask bless`");
+    assert!(
+        std::fs::read_to_string(&path).unwrap_or_default() == fresh,
+        "sdk-templates/{file} is stale: run `cargo xtask bless`"
+    );
 }
 
 fn lines<T>(items: impl IntoIterator<Item = T>, line: impl Fn(T) -> String) -> String {
@@ -46,7 +53,8 @@ fn lines<T>(items: impl IntoIterator<Item = T>, line: impl Fn(T) -> String) -> S
 }
 
 fn typescript_opcodes() -> String {
-    let constants = lines(Opcode::ALL, |opcode| format!("export const {opcode:?} = {:#04x};", *opcode as u8));
+    let constants =
+        lines(Opcode::ALL, |opcode| format!("export const {opcode:?} = {:#04x};", *opcode as u8));
     format!(
         "// {MADE}
 //
@@ -72,7 +80,8 @@ export type BrokerErrorCode =
 }
 
 fn python_opcodes() -> String {
-    let constants = lines(Opcode::ALL, |opcode| format!("{} = {:#04X}", opcode.name(), *opcode as u8));
+    let constants =
+        lines(Opcode::ALL, |opcode| format!("{} = {:#04X}", opcode.name(), *opcode as u8));
     format!(
         r#"# {MADE}
 """Opcodes, one byte each: what a frame asks or says. docs/protocol.md has the table; a number is never reused."""
@@ -133,13 +142,24 @@ __all__ = [
 }
 
 fn python_class(pool: &DescriptorPool, name: &str) -> String {
-    let message = pool.get_message_by_name(&format!("qwerq.v1.{name}")).unwrap_or_else(|| panic!("wire.proto has no message {name}"));
-    let last = PYTHON_LAST_FIELDS.iter().find(|(of, _)| *of == name).map_or(u32::MAX, |(_, last)| *last);
-    let mut fields: Vec<FieldDescriptor> = message.fields().filter(|field| field.number() <= last).collect();
+    let message = pool
+        .get_message_by_name(&format!("qwerq.v1.{name}"))
+        .unwrap_or_else(|| panic!("wire.proto has no message {name}"));
+    let last =
+        PYTHON_LAST_FIELDS.iter().find(|(of, _)| *of == name).map_or(u32::MAX, |(_, last)| *last);
+    let mut fields: Vec<FieldDescriptor> =
+        message.fields().filter(|field| field.number() <= last).collect();
     fields.sort_by_key(FieldDescriptor::number);
-    assert!(fields.iter().zip(1..).all(|(field, number)| field.number() == number), "codec.py cannot read {name}: its numbers have a gap");
-    let body = lines(&fields, |field| format!("    {}: {}", field.name(), python_type_and_default(field)));
-    format!("\n\n@dataclass\nclass {name}:\n{}", if fields.is_empty() { "    pass\n" } else { &body })
+    assert!(
+        fields.iter().zip(1..).all(|(field, number)| field.number() == number),
+        "codec.py cannot read {name}: its numbers have a gap"
+    );
+    let body =
+        lines(&fields, |field| format!("    {}: {}", field.name(), python_type_and_default(field)));
+    format!(
+        "\n\n@dataclass\nclass {name}:\n{}",
+        if fields.is_empty() { "    pass\n" } else { &body }
+    )
 }
 
 fn python_type_and_default(field: &FieldDescriptor) -> String {
@@ -150,7 +170,10 @@ fn python_type_and_default(field: &FieldDescriptor) -> String {
     let is_repeated = field.cardinality() == Cardinality::Repeated;
     let (element, default) = match &kind {
         Kind::Message(message) => {
-            assert!(PYTHON_MESSAGES.split_whitespace().any(|known| known == message.name()), "PYTHON_MESSAGES lacks the type of {name}");
+            assert!(
+                PYTHON_MESSAGES.split_whitespace().any(|known| known == message.name()),
+                "PYTHON_MESSAGES lacks the type of {name}"
+            );
             (message.name(), "None")
         }
         Kind::String => ("str", "\"\""),

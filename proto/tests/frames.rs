@@ -1,4 +1,5 @@
-//! The frame codec under any bytes: it never panics, never wants more than the limit, and does not care where a stream is cut.
+//! The frame codec under any bytes: it never panics, never wants more than the limit, and does not
+//! care where a stream is cut.
 
 use bytes::BytesMut;
 use proptest::prelude::*;
@@ -16,7 +17,11 @@ fn header(opcode: u8, flags: u8, length: u32) -> BytesMut {
 }
 
 /// Feeds `pieces` one after the other, as a connection does, and returns what came out.
-fn decode_all(decoder: FrameDecoder, limit: u32, pieces: &[&[u8]]) -> Result<Vec<Frame>, FrameError> {
+fn decode_all(
+    decoder: FrameDecoder,
+    limit: u32,
+    pieces: &[&[u8]],
+) -> Result<Vec<Frame>, FrameError> {
     let mut buffer = BytesMut::new();
     let mut frames = Vec::new();
     for piece in pieces {
@@ -52,7 +57,10 @@ fn exactly_the_limit_works() {
             let payload = vec![0xab; limit as usize - if request_id.is_some() { 4 } else { 0 }];
             let mut buffer = BytesMut::new();
             encode_payload_frame(&mut buffer, Opcode::Publish, request_id, &payload);
-            let frame = FrameDecoder::new(limit).decode(&mut buffer).expect("within the limit").expect("whole");
+            let frame = FrameDecoder::new(limit)
+                .decode(&mut buffer)
+                .expect("within the limit")
+                .expect("whole");
             assert_eq!((frame.opcode, frame.request_id), (Opcode::Publish as u8, request_id));
             assert_eq!(frame.payload, payload);
             assert!(buffer.is_empty());

@@ -1,4 +1,5 @@
-//! `src/wire.rs` is what prost-build makes of `proto/qwerq/v1/wire.proto`. `cargo xtask bless` rewrites it.
+//! `src/wire.rs` is what prost-build makes of `proto/qwerq/v1/wire.proto`. `cargo xtask bless`
+//! rewrites it.
 
 use std::collections::HashSet;
 use std::path::Path;
@@ -8,11 +9,13 @@ use qwerq_proto::wire;
 #[test]
 fn wire_rs_is_current() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let files = protox::compile(["qwerq/v1/wire.proto"], [root.join("proto")]).expect("wire.proto compiles");
+    let files = protox::compile(["qwerq/v1/wire.proto"], [root.join("proto")])
+        .expect("wire.proto compiles");
     let out = tempfile::tempdir().expect("a temporary directory");
     // HELLO has the token, so `src/secret.rs` has its `Debug`.
     prost_build::Config::new()
-        // These were released with both traits. prost-build leaves them out for a message with a list of messages.
+        // These were released with both traits. prost-build leaves them out for a message with a
+        // list of messages.
         .message_attribute(".qwerq.v1.QueueUpdate", "#[derive(Eq, Hash)]")
         .message_attribute(".qwerq.v1.Control", "#[derive(Eq, Hash)]")
         .bytes(["."])
@@ -34,6 +37,9 @@ fn wire_rs_is_current() {
 
 #[test]
 fn released_messages_that_gained_a_list_can_still_be_keys() {
-    assert_eq!(HashSet::from([wire::QueueUpdate::default(), wire::QueueUpdate::default()]).len(), 1);
+    assert_eq!(
+        HashSet::from([wire::QueueUpdate::default(), wire::QueueUpdate::default()]).len(),
+        1
+    );
     assert_eq!(HashSet::from([wire::Control::default(), wire::Control::default()]).len(), 1);
 }

@@ -1,4 +1,5 @@
-//! The table of queue options in docs/queues.md is made from the one in `src/queue_option.rs`. `cargo xtask bless` rewrites it.
+//! The table of queue options in docs/queues.md is made from the one in `src/queue_option.rs`.
+//! `cargo xtask bless` rewrites it.
 
 use std::path::Path;
 
@@ -15,7 +16,11 @@ fn every_field_of_the_wire_has_its_row() {
         let mut one = QueueOptions::default();
         set(option, &mut one);
         set(option, &mut all);
-        assert!(format!("{one:?}").contains(&format!("{}: Some(", option.name)), "{} reaches another field: {one:?}", option.name);
+        assert!(
+            format!("{one:?}").contains(&format!("{}: Some(", option.name)),
+            "{} reaches another field: {one:?}",
+            option.name
+        );
     }
     assert!(!format!("{all:?}").contains("None"), "a field has no row: {all:?}");
     assert_eq!(given(&all).len(), QUEUE_OPTIONS.len());
@@ -33,15 +38,21 @@ fn set(option: &QueueOption, options: &mut QueueOptions) {
 fn the_page_for_users_has_every_flag() {
     let rows = QUEUE_OPTIONS.iter().filter_map(|option| {
         let words: Vec<String> = option.kind.words().map(|word| format!("`{word}`")).collect();
-        let values = if words.is_empty() { format!("`{}`", option.kind.placeholder()) } else { words.join(", ") };
-        let sentence = option.sentence_naming(|other| format!("`--{}`", other.flag.unwrap_or_default()));
+        let values = if words.is_empty() {
+            format!("`{}`", option.kind.placeholder())
+        } else {
+            words.join(", ")
+        };
+        let sentence =
+            option.sentence_naming(|other| format!("`--{}`", other.flag.unwrap_or_default()));
         Some(format!("| `--{}` | {values} | {} | {} |\n", option.flag?, option.default, sentence))
     });
     let rows: String = rows.collect();
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/queues.md");
     let page = std::fs::read_to_string(&path).expect("docs/queues.md is there");
     let (before, behind) = page.split_once(MARK).expect("the page marks its table");
-    let table: usize = behind.split_inclusive('\n').take_while(|line| line.starts_with('|')).map(str::len).sum();
+    let table: usize =
+        behind.split_inclusive('\n').take_while(|line| line.starts_with('|')).map(str::len).sum();
     let fresh = format!("{before}{MARK}{HEAD}{rows}{}", &behind[table..]);
     if std::env::var_os("QWERQ_BLESS").is_some() {
         std::fs::write(&path, fresh).expect("the page is writable");

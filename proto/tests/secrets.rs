@@ -5,7 +5,11 @@ use qwerq_proto::wire;
 
 #[test]
 fn debug_shows_no_token() {
-    let hello = wire::Hello { client_name: "billing".to_owned(), token: "s3cret".to_owned(), ..wire::Hello::default() };
+    let hello = wire::Hello {
+        client_name: "billing".to_owned(),
+        token: "s3cret".to_owned(),
+        ..wire::Hello::default()
+    };
     let shown = format!("{hello:#?} {:?}", Secret::from("s3cret"));
     assert!(shown.contains("billing") && !shown.contains("s3cret"), "{shown}");
 }
@@ -13,13 +17,21 @@ fn debug_shows_no_token() {
 #[test]
 fn what_has_the_form_of_a_secret_is_hidden() {
     let (digits, key) = ("0a".repeat(24), "MIGHAgEAMBMGByqGSM49AgEGCCqGSM49AwEHBG0wawIBAQQg");
-    let pem = |body: &str| format!("'-----BEGIN EC PRIVATE KEY-----{body}-----END EC PRIVATE KEY-----' is no file");
+    let pem = |body: &str| {
+        format!("'-----BEGIN EC PRIVATE KEY-----{body}-----END EC PRIVATE KEY-----' is no file")
+    };
     for (text, shown) in [
-        (format!("`qwerq_my_ci_{digits}`, qwerq_a_{}.", &digits[3..]), "`qwerq_my_ci_[hidden]`, qwerq_a_[hidden].".to_owned()),
+        (
+            format!("`qwerq_my_ci_{digits}`, qwerq_a_{}.", &digits[3..]),
+            "`qwerq_my_ci_[hidden]`, qwerq_a_[hidden].".to_owned(),
+        ),
         (pem(&format!("\n{key}\nab==")), pem("[hidden]")),
         (pem(&format!("\\n{key}\\nab==\\n")), pem("[hidden]")),
         ("at amqp://me:p@ss/w?rd@host:1 ä".to_owned(), "at amqp://[hidden]@host:1 ä".to_owned()),
-        ("'http://host/v1/traces?key=s3cret' fails".to_owned(), "'http://host/v1/traces?[hidden]' fails".to_owned()),
+        (
+            "'http://host/v1/traces?key=s3cret' fails".to_owned(),
+            "'http://host/v1/traces?[hidden]' fails".to_owned(),
+        ),
     ] {
         assert_eq!(hidden(&text), shown);
     }

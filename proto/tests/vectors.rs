@@ -1,4 +1,5 @@
-//! The frames in vectors.md, which authors of clients compare theirs with, are what this crate speaks.
+//! The frames in vectors.md, which authors of clients compare theirs with, are what this crate
+//! speaks.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -47,7 +48,8 @@ fn blocks<'a>(text: &'a str, kind: &str) -> Vec<Block<'a>> {
     for block in text.split(fence.as_str()).skip(1) {
         let (first, rest) = block.split_once('\n').expect("a fence ends its line");
         let (body, _) = rest.split_once("```").expect("a block is closed");
-        let attributes = first.split(' ').map(|pair| pair.split_once('=').expect("attributes are key=value"));
+        let attributes =
+            first.split(' ').map(|pair| pair.split_once('=').expect("attributes are key=value"));
         found.push(Block { attributes: attributes.collect(), body });
     }
     found
@@ -56,14 +58,21 @@ fn blocks<'a>(text: &'a str, kind: &str) -> Vec<Block<'a>> {
 fn bytes_of_hex(text: &str) -> Vec<u8> {
     let digits: Vec<char> = text.chars().filter(|c| !c.is_whitespace()).collect();
     assert!(digits.len().is_multiple_of(2), "{text}");
-    digits.chunks(2).map(|pair| u8::from_str_radix(&pair.iter().collect::<String>(), 16).expect("hexadecimal")).collect()
+    digits
+        .chunks(2)
+        .map(|pair| u8::from_str_radix(&pair.iter().collect::<String>(), 16).expect("hexadecimal"))
+        .collect()
 }
 
 #[test]
 fn every_opcode_names_the_message_that_it_carries() {
     let pool = support::pool();
     for opcode in Opcode::ALL {
-        assert!(pool.get_message_by_name(&format!("qwerq.v1.{}", opcode.message())).is_some(), "{}", opcode.name());
+        assert!(
+            pool.get_message_by_name(&format!("qwerq.v1.{}", opcode.message())).is_some(),
+            "{}",
+            opcode.name()
+        );
     }
 }
 
@@ -75,15 +84,22 @@ fn every_opcode_has_a_vector_and_every_vector_is_what_the_code_speaks() {
     for block in blocks(VECTORS, "vector") {
         let name = block.name();
         assert!(names.insert(name.to_owned()), "{name} twice");
-        let (json, hex) = block.body.split_once("\n\n").unwrap_or_else(|| panic!("{name}: JSON, an empty line, hex"));
+        let (json, hex) = block
+            .body
+            .split_once("\n\n")
+            .unwrap_or_else(|| panic!("{name}: JSON, an empty line, hex"));
         let bytes = bytes_of_hex(hex);
 
         let mut buffer = BytesMut::from(&bytes[..]);
-        let frame = FrameDecoder::new(LIMIT).decode(&mut buffer).expect(name).unwrap_or_else(|| panic!("{name} is cut short"));
+        let frame = FrameDecoder::new(LIMIT)
+            .decode(&mut buffer)
+            .expect(name)
+            .unwrap_or_else(|| panic!("{name} is cut short"));
         assert!(buffer.is_empty(), "{name}: bytes after the frame");
         let opcode = Opcode::from_u8(frame.opcode).expect(name);
         assert_eq!(opcode.name(), block.attributes["opcode"], "{name}");
-        let correlated = block.attributes.get("correlated").map(|id| id.parse().expect("a request id"));
+        let correlated =
+            block.attributes.get("correlated").map(|id| id.parse().expect("a request id"));
         assert_eq!(frame.request_id, correlated, "{name}");
 
         let (message, encoded) = (opcode.message(), through_type(opcode, &frame.payload));
@@ -91,16 +107,24 @@ fn every_opcode_has_a_vector_and_every_vector_is_what_the_code_speaks() {
         encode_payload_frame(&mut again, opcode, frame.request_id, &encoded);
         assert_eq!(again, bytes, "{name}: encoded again");
 
-        let descriptor = pool.get_message_by_name(&format!("qwerq.v1.{message}")).expect("wire.rs is made of wire.proto");
-        let decoded = DynamicMessage::decode(descriptor.clone(), frame.payload.clone()).expect(name);
+        let descriptor = pool
+            .get_message_by_name(&format!("qwerq.v1.{message}"))
+            .expect("wire.rs is made of wire.proto");
+        let decoded =
+            DynamicMessage::decode(descriptor.clone(), frame.payload.clone()).expect(name);
         assert_eq!(decoded.unknown_fields().count(), 0, "{name}: unknown fields");
         let mut deserializer = serde_json::Deserializer::from_str(json);
-        let stated = DynamicMessage::deserialize(descriptor, &mut deserializer).unwrap_or_else(|e| panic!("{name}: {e}"));
+        let stated = DynamicMessage::deserialize(descriptor, &mut deserializer)
+            .unwrap_or_else(|e| panic!("{name}: {e}"));
         deserializer.end().unwrap_or_else(|e| panic!("{name}: {e}"));
         assert_eq!(decoded, stated, "{name}: the JSON and the bytes differ");
         seen.insert(opcode.name());
     }
-    let missing: Vec<_> = Opcode::ALL.iter().map(|opcode| opcode.name()).filter(|name| !seen.contains(name)).collect();
+    let missing: Vec<_> = Opcode::ALL
+        .iter()
+        .map(|opcode| opcode.name())
+        .filter(|name| !seen.contains(name))
+        .collect();
     assert!(missing.is_empty(), "no vector for {missing:?}");
 }
 

@@ -1,6 +1,8 @@
-//! What stands in the parentheses of an attribute: a name first, then `key = value` and words, in any order.
+//! What stands in the parentheses of an attribute: a name first, then `key = value` and words, in
+//! any order.
 //!
-//! Each attribute says which keys and words it knows; one that nobody knows is a mistake on its own token.
+//! Each attribute says which keys and words it knows; one that nobody knows is a mistake on its own
+//! token.
 
 use proc_macro2::Span;
 use syn::parse::{Parse, ParseStream};
@@ -57,7 +59,11 @@ pub(crate) struct Arguments {
 
 impl Arguments {
     /// Reads them; `keys`, `paths` and `words` are those that the attribute knows.
-    pub(crate) fn read(tokens: proc_macro2::TokenStream, known: (&[&str], &[&str], &[&str]), mistakes: &mut Mistakes) -> Arguments {
+    pub(crate) fn read(
+        tokens: proc_macro2::TokenStream,
+        known: (&[&str], &[&str], &[&str]),
+        mistakes: &mut Mistakes,
+    ) -> Arguments {
         Arguments::read_with_numbers(tokens, known, &[], mistakes)
     }
 
@@ -70,7 +76,9 @@ impl Arguments {
     ) -> Arguments {
         let mut arguments = Arguments::default();
         let parser = Punctuated::<Argument, Token![,]>::parse_terminated;
-        let Some(parsed) = mistakes.keep(syn::parse::Parser::parse2(parser, tokens)) else { return arguments };
+        let Some(parsed) = mistakes.keep(syn::parse::Parser::parse2(parser, tokens)) else {
+            return arguments;
+        };
         for argument in parsed {
             let (key, known) = match &argument {
                 Argument::Text(text) if arguments.name.is_some() => {
@@ -89,12 +97,25 @@ impl Arguments {
             };
             let name = key.to_string();
             if !known.contains(&&*name) {
-                let all = keys.iter().chain(paths.iter().filter(|path| !keys.contains(path))).chain(numbers).chain(words).copied();
+                let all = keys
+                    .iter()
+                    .chain(paths.iter().filter(|path| !keys.contains(path)))
+                    .chain(numbers)
+                    .chain(words)
+                    .copied();
                 let what = match () {
-                    () if keys.contains(&&*name) => format!("`{name}` is text in quotes: `{name} = \"..\"`"),
-                    () if paths.contains(&&*name) => format!("`{name}` names a type: `{name} = Type`, without quotes"),
-                    () if numbers.contains(&&*name) => format!("`{name}` is a number: `{name} = 8`"),
-                    () if words.contains(&&*name) => format!("`{name}` stands alone, without a value"),
+                    () if keys.contains(&&*name) => {
+                        format!("`{name}` is text in quotes: `{name} = \"..\"`")
+                    }
+                    () if paths.contains(&&*name) => {
+                        format!("`{name}` names a type: `{name} = Type`, without quotes")
+                    }
+                    () if numbers.contains(&&*name) => {
+                        format!("`{name}` is a number: `{name} = 8`")
+                    }
+                    () if words.contains(&&*name) => {
+                        format!("`{name}` stands alone, without a value")
+                    }
                     () => format!("`{name}` is not known here; {}", suggestion::hint(&name, all)),
                 };
                 mistakes.on(key, what);
@@ -117,7 +138,11 @@ impl Arguments {
     }
 
     /// The name in front; without one a mistake, unless there are others that may be why.
-    pub(crate) fn required_name(&self, otherwise: &str, mistakes: &mut Mistakes) -> Option<&LitStr> {
+    pub(crate) fn required_name(
+        &self,
+        otherwise: &str,
+        mistakes: &mut Mistakes,
+    ) -> Option<&LitStr> {
         if self.name.is_none() && mistakes.is_empty() {
             mistakes.at(Span::call_site(), otherwise);
         }
@@ -150,7 +175,8 @@ impl Arguments {
     }
 
     fn keys(&self) -> impl Iterator<Item = &Ident> {
-        let (paths, numbers) = (self.paths.iter().map(|(key, _)| key), self.numbers.iter().map(|(key, _)| key));
+        let (paths, numbers) =
+            (self.paths.iter().map(|(key, _)| key), self.numbers.iter().map(|(key, _)| key));
         self.keyed.iter().map(|(key, _)| key).chain(paths).chain(numbers).chain(&self.words)
     }
 }
@@ -164,9 +190,19 @@ mod tests {
     #[test]
     fn every_argument_that_is_wrong_is_told() {
         let mut mistakes = Mistakes::default();
-        let tokens =
-            quote!("orders", mesage = "a.B", subset, subset, subset = "yes", reply = "Quote", message = Quote, "again", reply = a::B,);
-        let arguments = Arguments::read(tokens, (&["message"], &["reply"], &["subset"]), &mut mistakes);
+        let tokens = quote!(
+            "orders",
+            mesage = "a.B",
+            subset,
+            subset,
+            subset = "yes",
+            reply = "Quote",
+            message = Quote,
+            "again",
+            reply = a::B,
+        );
+        let arguments =
+            Arguments::read(tokens, (&["message"], &["reply"], &["subset"]), &mut mistakes);
         assert_eq!(
             mistakes.texts(),
             [
@@ -178,7 +214,11 @@ mod tests {
                 "one name is enough",
             ]
         );
-        assert!(arguments.has("subset") && arguments.path("reply").is_some() && arguments.text("message").is_none());
+        assert!(
+            arguments.has("subset")
+                && arguments.path("reply").is_some()
+                && arguments.text("message").is_none()
+        );
         assert_eq!(arguments.name.unwrap().value(), "orders");
     }
 }

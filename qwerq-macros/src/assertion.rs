@@ -1,4 +1,5 @@
-//! What the compiler is left to check, because a macro sees text and no types: that a type inside stands for the schema's type.
+//! What the compiler is left to check, because a macro sees text and no types: that a type inside
+//! stands for the schema's type.
 //!
 //! Each is an item of its own with the span of the user's type, so that the error is there.
 

@@ -1,6 +1,7 @@
 //! Names of a schema as Rust writes them, the way prost does.
 //!
-//! The words of a name are those of the crate heck, which prost asks; it is written out because a dependency would be everybody's.
+//! The words of a name are those of the crate heck, which prost asks; it is written out because a
+//! dependency would be everybody's.
 
 /// `customerId` and `CUSTOMER_ID` as `customer_id`.
 pub(crate) fn snake(name: &str) -> String {
@@ -12,7 +13,8 @@ pub(crate) fn camel(name: &str) -> String {
     words(name).iter().map(|word| capitalized(word)).collect()
 }
 
-/// The variant that prost makes of an enum's value: without the enum's name in front, if something remains that is a name.
+/// The variant that prost makes of an enum's value: without the enum's name in front, if something
+/// remains that is a name.
 pub(crate) fn variant(enumeration: &str, value: &str) -> String {
     let (whole, prefix) = (camel(value), camel(enumeration));
     match whole.strip_prefix(&prefix) {
@@ -29,7 +31,9 @@ pub(crate) fn is_field(rust: &str, schema: &str) -> bool {
 
 fn capitalized(word: &str) -> String {
     let mut chars = word.chars();
-    chars.next().map_or_else(String::new, |first| first.to_uppercase().chain(chars.flat_map(char::to_lowercase)).collect())
+    chars.next().map_or_else(String::new, |first| {
+        first.to_uppercase().chain(chars.flat_map(char::to_lowercase)).collect()
+    })
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -39,8 +43,8 @@ enum Case {
     Upper,
 }
 
-/// A word ends at anything but letters and digits, before a capital behind a small letter, and before the last of several capitals that a
-/// small letter follows.
+/// A word ends at anything but letters and digits, before a capital behind a small letter, and
+/// before the last of several capitals that a small letter follows.
 fn words(name: &str) -> Vec<String> {
     let mut words = Vec::new();
     for part in name.split(|c: char| !c.is_alphanumeric()) {
@@ -54,7 +58,11 @@ fn words(name: &str) -> Vec<String> {
                 c if c.is_uppercase() => Case::Upper,
                 _ => case,
             };
-            if case == Case::Upper && c.is_uppercase() && next.is_some_and(char::is_lowercase) && !word.is_empty() {
+            if case == Case::Upper
+                && c.is_uppercase()
+                && next.is_some_and(char::is_lowercase)
+                && !word.is_empty()
+            {
                 words.push(std::mem::take(&mut word));
             }
             word.push(c);
@@ -87,24 +95,34 @@ mod tests {
             ("utf8", "utf8", "Utf8"),
             ("a", "a", "A"),
         ] {
-            assert_eq!((snake(name).as_str(), camel(name).as_str()), (snake_case, camel_case), "{name}");
+            assert_eq!(
+                (snake(name).as_str(), camel(name).as_str()),
+                (snake_case, camel_case),
+                "{name}"
+            );
         }
     }
 
     #[test]
     fn values_lose_the_name_of_their_enum() {
-        for (enumeration, value, expected) in
-            [("Status", "STATUS_OPEN", "Open"), ("Status", "OPEN", "Open"), ("Status", "STATUS", "Status"), ("Code", "CODE_404", "Code404")]
-        {
+        for (enumeration, value, expected) in [
+            ("Status", "STATUS_OPEN", "Open"),
+            ("Status", "OPEN", "Open"),
+            ("Status", "STATUS", "Status"),
+            ("Code", "CODE_404", "Code404"),
+        ] {
             assert_eq!(variant(enumeration, value), expected);
         }
     }
 
     #[test]
     fn a_field_may_have_the_name_of_the_schema_or_that_of_rust() {
-        for (rust, schema, expected) in
-            [("camel_case", "camelCase", true), ("type", "type", true), ("self_", "self", true), ("sum", "total", false)]
-        {
+        for (rust, schema, expected) in [
+            ("camel_case", "camelCase", true),
+            ("type", "type", true),
+            ("self_", "self", true),
+            ("sum", "total", false),
+        ] {
             assert_eq!(is_field(rust, schema), expected, "{rust} {schema}");
         }
     }

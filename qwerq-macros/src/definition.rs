@@ -24,7 +24,10 @@ pub(crate) trait Named: PartialEq + Sized + 'static {
     const WHAT: &'static str;
 
     /// All of a contract.
-    fn all<'l>(lock: &'l Lock, contract: &'l LockedContract) -> impl Iterator<Item = &'l Self> + Clone;
+    fn all<'l>(
+        lock: &'l Lock,
+        contract: &'l LockedContract,
+    ) -> impl Iterator<Item = &'l Self> + Clone;
 
     /// Its full name.
     fn name(&self) -> &str;
@@ -33,7 +36,10 @@ pub(crate) trait Named: PartialEq + Sized + 'static {
 impl Named for Message {
     const WHAT: &'static str = "message type";
 
-    fn all<'l>(lock: &'l Lock, contract: &'l LockedContract) -> impl Iterator<Item = &'l Message> + Clone {
+    fn all<'l>(
+        lock: &'l Lock,
+        contract: &'l LockedContract,
+    ) -> impl Iterator<Item = &'l Message> + Clone {
         lock.messages(contract)
     }
 
@@ -45,7 +51,10 @@ impl Named for Message {
 impl Named for Enum {
     const WHAT: &'static str = "enum";
 
-    fn all<'l>(lock: &'l Lock, contract: &'l LockedContract) -> impl Iterator<Item = &'l Enum> + Clone {
+    fn all<'l>(
+        lock: &'l Lock,
+        contract: &'l LockedContract,
+    ) -> impl Iterator<Item = &'l Enum> + Clone {
         lock.enums(contract)
     }
 
@@ -59,18 +68,29 @@ impl<'l> Definition<'l, Message> {
     ///
     /// # Errors
     /// On `message`: the queue carries another type.
-    pub(crate) fn of_queue(lock: &'l Lock, contract: &'l LockedContract, message: Option<&LitStr>) -> syn::Result<Definition<'l, Message>> {
+    pub(crate) fn of_queue(
+        lock: &'l Lock,
+        contract: &'l LockedContract,
+        message: Option<&LitStr>,
+    ) -> syn::Result<Definition<'l, Message>> {
         let shown = contract.versioned(&contract.message_type);
         if let Some(message) = message
             && message.value() != contract.message_type
         {
-            let what = format!("queue `{}` carries {shown}; the attribute says {}", contract.queue, message.value());
+            let what = format!(
+                "queue `{}` carries {shown}; the attribute says {}",
+                contract.queue,
+                message.value()
+            );
             return Err(syn::Error::new(message.span(), what));
         }
         match lock.message(contract, &contract.message_type) {
             Some(of) => Ok(Definition { lock, contract, of, shown }),
             None => {
-                let what = format!("{} names {shown} and holds no such type; make it anew with `qwer-q gen`", lock.shown());
+                let what = format!(
+                    "{} names {shown} and holds no such type; make it anew with `qwer-q gen`",
+                    lock.shown()
+                );
                 Err(syn::Error::new(proc_macro2::Span::call_site(), what))
             }
         }
@@ -78,17 +98,25 @@ impl<'l> Definition<'l, Message> {
 }
 
 impl<'l, T: Named> Definition<'l, T> {
-    /// The type of that name, of the contract of `queue` if that is said, else of whichever contract has it.
+    /// The type of that name, of the contract of `queue` if that is said, else of whichever
+    /// contract has it.
     ///
     /// # Errors
-    /// On the name: no contract has it, or two have it in different texts. On `queue`: there is no such contract.
-    pub(crate) fn named(lock: &'l Lock, name: &LitStr, queue: Option<&LitStr>) -> syn::Result<Definition<'l, T>> {
+    /// On the name: no contract has it, or two have it in different texts. On `queue`: there is no
+    /// such contract.
+    pub(crate) fn named(
+        lock: &'l Lock,
+        name: &LitStr,
+        queue: Option<&LitStr>,
+    ) -> syn::Result<Definition<'l, T>> {
         let full = name.value();
         let contracts: Vec<&LockedContract> = match queue {
             Some(queue) => vec![lock.contract(queue)?],
             None => lock.contracts().iter().collect(),
         };
-        let all = contracts.iter().flat_map(|contract| T::all(lock, contract).map(move |of| (*contract, of)));
+        let all = contracts
+            .iter()
+            .flat_map(|contract| T::all(lock, contract).map(move |of| (*contract, of)));
         let mut found: Vec<(&LockedContract, &T)> = Vec::new();
         for (contract, of) in all.clone().filter(|(_, of)| of.name() == full) {
             if !found.iter().any(|(_, other)| *other == of) {
@@ -103,11 +131,20 @@ impl<'l, T: Named> Definition<'l, T> {
             [] => {
                 let names: Vec<&str> = all.map(|(_, of)| of.name()).collect();
                 let hint = suggestion::hint(&full, names.iter().copied());
-                Err(syn::Error::new(name.span(), format!("no {} `{full}` in {}; {hint}", T::WHAT, lock.shown())))
+                Err(syn::Error::new(
+                    name.span(),
+                    format!("no {} `{full}` in {}; {hint}", T::WHAT, lock.shown()),
+                ))
             }
             [(one, _), (other, _), ..] => {
-                let what = format!("the contracts of `{}` and `{}` hold different texts of {full}", one.queue, other.queue);
-                Err(syn::Error::new(name.span(), format!("{what}; say which is meant: `queue = \"{}\"`", one.queue)))
+                let what = format!(
+                    "the contracts of `{}` and `{}` hold different texts of {full}",
+                    one.queue, other.queue
+                );
+                Err(syn::Error::new(
+                    name.span(),
+                    format!("{what}; say which is meant: `queue = \"{}\"`", one.queue),
+                ))
             }
         }
     }

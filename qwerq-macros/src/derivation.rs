@@ -1,7 +1,8 @@
-//! The derives of prost: added to an item that was filled in, or stood in for where it could not be.
+//! The derives of prost: added to an item that was filled in, or stood in for where it could not
+//! be.
 //!
-//! A stand-in has the derive's traits and methods in name only. The item does not compile anyway; with them, its uses elsewhere are not
-//! reported as mistakes of their own.
+//! A stand-in has the derive's traits and methods in name only. The item does not compile anyway;
+//! with them, its uses elsewhere are not reported as mistakes of their own.
 
 use proc_macro2::{Span, TokenStream};
 use quote::quote;
@@ -61,7 +62,9 @@ impl Derive {
 
     /// Whether an item says it itself.
     pub(crate) fn is_among(self, attributes: &[Attribute]) -> bool {
-        attributes.iter().any(|attribute| derived(attribute).iter().any(|path| is_called(path, &[self.name()])))
+        attributes
+            .iter()
+            .any(|attribute| derived(attribute).iter().any(|path| is_called(path, &[self.name()])))
     }
 }
 
@@ -95,7 +98,8 @@ pub(crate) fn is_prost(attribute: &Attribute) -> bool {
 
 /// An attribute that was written here.
 pub(crate) fn attribute(tokens: &TokenStream) -> Attribute {
-    let attributes = Attribute::parse_outer.parse2(tokens.clone()).expect("it was written as an attribute");
+    let attributes =
+        Attribute::parse_outer.parse2(tokens.clone()).expect("it was written as an attribute");
     attributes.into_iter().next().expect("it is one attribute")
 }
 

@@ -1,6 +1,8 @@
-//! A member without a number: its Rust type is compared with the contract, and what prost must know is filled in.
+//! A member without a number: its Rust type is compared with the contract, and what prost must know
+//! is filled in.
 //!
-//! What the user wrote in `#[prost(..)]`, such as `enumeration = "Status"`, stays and is compared as well.
+//! What the user wrote in `#[prost(..)]`, such as `enumeration = "Status"`, stays and is compared
+//! as well.
 
 use proc_macro2::{Ident, Literal, Span, TokenStream};
 use quote::quote;
@@ -24,8 +26,14 @@ pub(crate) struct Filled {
 }
 
 /// Fills one member in. `None`: there is a mistake.
-pub(crate) fn fill(member: &Member<'_>, field: &Field, definition: &Definition<'_, Message>, mistakes: &mut Mistakes) -> Option<Filled> {
-    let said = format!("field {} `{}` is {field} in {}", field.number, field.name, definition.shown);
+pub(crate) fn fill(
+    member: &Member<'_>,
+    field: &Field,
+    definition: &Definition<'_, Message>,
+    mistakes: &mut Mistakes,
+) -> Option<Filled> {
+    let said =
+        format!("field {} `{}` is {field} in {}", field.number, field.name, definition.shown);
     if let Some((span, written)) = &member.prost.kind
         && !written.is(&field.kind)
     {
@@ -34,9 +42,21 @@ pub(crate) fn fill(member: &Member<'_>, field: &Field, definition: &Definition<'
     }
     let ty = RustType::of(member.ty);
     let Some(aliases) = fits(member, &ty, field) else {
-        let what = format!("{said}; the {} has {}: write `{}`", member.owner(), code(member.ty), expected(member, &ty, field));
+        let what = format!(
+            "{said}; the {} has {}: write `{}`",
+            member.owner(),
+            code(member.ty),
+            expected(member, &ty, field)
+        );
         let of_enum = matches!(field.kind, FieldType::Enum(_)) && member.prost.kind.is_none();
-        mistakes.on(member.ty, what + if of_enum { ", and `#[prost(enumeration = \"Type\")]` for its names" } else { "" });
+        mistakes.on(
+            member.ty,
+            what + if of_enum {
+                ", and `#[prost(enumeration = \"Type\")]` for its names"
+            } else {
+                ""
+            },
+        );
         return None;
     };
     let mut filled = Filled { attribute: TokenStream::new(), assertions: aliases };
@@ -49,7 +69,9 @@ pub(crate) fn fill(member: &Member<'_>, field: &Field, definition: &Definition<'
         match field.cardinality {
             Cardinality::Optional => parts.push(quote!(optional)),
             Cardinality::Required => parts.push(quote!(required)),
-            Cardinality::Repeated if !matches!(field.kind, FieldType::Map(..)) => parts.push(quote!(repeated)),
+            Cardinality::Repeated if !matches!(field.kind, FieldType::Map(..)) => {
+                parts.push(quote!(repeated))
+            }
             Cardinality::Repeated | Cardinality::Implicit => {}
         }
     }
@@ -71,7 +93,14 @@ pub(crate) fn fill(member: &Member<'_>, field: &Field, definition: &Definition<'
         kind => implied(kind),
     };
     let written = own.unwrap_or(&implied);
-    filled.assertions.extend(agreement::inside(member, field, &field.kind, written, &definition.shown, mistakes));
+    filled.assertions.extend(agreement::inside(
+        member,
+        field,
+        &field.kind,
+        written,
+        &definition.shown,
+        mistakes,
+    ));
     Some(filled)
 }
 
@@ -87,14 +116,17 @@ fn implied(kind: &FieldType) -> Written {
 }
 
 fn is_packable(kind: &FieldType) -> bool {
-    matches!(kind, FieldType::Enum(_)) || matches!(kind, FieldType::Scalar(scalar) if scalar.is_numeric())
+    matches!(kind, FieldType::Enum(_))
+        || matches!(kind, FieldType::Scalar(scalar) if scalar.is_numeric())
 }
 
 /// The type in the words of prost: `int64`, `message`, `map = "string, int32"`.
 fn kind_part(kind: &FieldType, ty: &RustType<'_>) -> TokenStream {
     let scalar = |scalar: Scalar| Ident::new(scalar.name(), Span::call_site());
     match kind {
-        FieldType::Scalar(Scalar::Bytes) if name_of(ty.inner).as_deref() == Some("Bytes") => quote!(bytes = "bytes"),
+        FieldType::Scalar(Scalar::Bytes) if name_of(ty.inner).as_deref() == Some("Bytes") => {
+            quote!(bytes = "bytes")
+        }
         FieldType::Scalar(Scalar::Bytes) => quote!(bytes = "vec"),
         FieldType::Scalar(kind) => {
             let kind = scalar(*kind);
@@ -130,7 +162,8 @@ fn fits(member: &Member<'_>, ty: &RustType<'_>, field: &Field) -> Option<TokenSt
     }
 }
 
-/// prost's support for `BTreeMap` names the crate prost, which users of this attribute need not have.
+/// prost's support for `BTreeMap` names the crate prost, which users of this attribute need not
+/// have.
 fn is_btree(ty: &Type) -> bool {
     code(ty).contains("BTreeMap")
 }
@@ -150,7 +183,9 @@ fn value_fits(ty: &Type, kind: &FieldType) -> Option<TokenStream> {
         FieldType::Scalar(scalar) => scalar_fits(ty, *scalar),
         // Not an alias: whoever writes the enum here means it.
         FieldType::Enum(_) => (name_of(ty).as_deref() == Some("i32")).then(TokenStream::new),
-        FieldType::Message(name) if name.starts_with("google.protobuf.") => Some(TokenStream::new()),
+        FieldType::Message(name) if name.starts_with("google.protobuf.") => {
+            Some(TokenStream::new())
+        }
         FieldType::Message(_) | FieldType::Group(_) => (!is_builtin(ty)).then(TokenStream::new),
         FieldType::Map(..) => None,
     }
@@ -192,7 +227,9 @@ fn expected(member: &Member<'_>, ty: &RustType<'_>, field: &Field) -> String {
         FieldType::Map(..) => String::new(),
     };
     match (&field.kind, wrapper(member, field)) {
-        (FieldType::Map(key, kind), _) => format!("HashMap<{}, {}>", rust_scalar(*key), value(kind)),
+        (FieldType::Map(key, kind), _) => {
+            format!("HashMap<{}, {}>", rust_scalar(*key), value(kind))
+        }
         (kind, Wrapper::Option) if ty.boxed => format!("Option<Box<{}>>", value(kind)),
         (kind, Wrapper::Option) => format!("Option<{}>", value(kind)),
         (kind, Wrapper::Vec) => format!("Vec<{}>", value(kind)),
@@ -203,17 +240,30 @@ fn expected(member: &Member<'_>, ty: &RustType<'_>, field: &Field) -> String {
 /// The Rust type of a message by its schema's name.
 fn well_known(name: &str) -> String {
     let last = name.rsplit('.').next().unwrap_or(name);
-    if name.starts_with("google.protobuf.") { format!("qwerq::prost_types::{last}") } else { casing::camel(last) }
+    if name.starts_with("google.protobuf.") {
+        format!("qwerq::prost_types::{last}")
+    } else {
+        casing::camel(last)
+    }
 }
 
-/// The default that prost must know: what proto2 says, or the first value of an enum that is not zero.
-fn default(member: &Member<'_>, field: &Field, definition: &Definition<'_, Message>, mistakes: &mut Mistakes) -> Option<Literal> {
+/// The default that prost must know: what proto2 says, or the first value of an enum that is not
+/// zero.
+fn default(
+    member: &Member<'_>,
+    field: &Field,
+    definition: &Definition<'_, Message>,
+    mistakes: &mut Mistakes,
+) -> Option<Literal> {
     if matches!(field.cardinality, Cardinality::Repeated) || member.is_variant() {
         return None;
     }
     match (&field.kind, &field.default) {
         (FieldType::Scalar(Scalar::Bytes), Some(_)) => {
-            let what = format!("field {} `{}` has a default of bytes in {}", field.number, field.name, definition.shown);
+            let what = format!(
+                "field {} `{}` has a default of bytes in {}",
+                field.number, field.name, definition.shown
+            );
             mistakes.on(member.ty, format!("{what}: say it by hand in `#[prost(bytes = \"vec\", .., default = \"b\\\"..\\\"\")]`"));
             None
         }
@@ -227,7 +277,9 @@ fn default(member: &Member<'_>, field: &Field, definition: &Definition<'_, Messa
             let (value, number) = value?;
             let last = name.rsplit('.').next().unwrap_or(name);
             Some(match &member.prost.kind {
-                Some((_, Written::Enumeration(_))) => Literal::string(&casing::variant(last, value)),
+                Some((_, Written::Enumeration(_))) => {
+                    Literal::string(&casing::variant(last, value))
+                }
                 _ => Literal::string(&number.to_string()),
             })
         }

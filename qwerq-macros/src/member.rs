@@ -1,7 +1,7 @@
 //! A field of a struct, or a variant of a oneof's enum, as it is written.
 //!
-//! Finds the field of the contract that it stands for. Whether the types agree is in `agreement`; what is written for it when the
-//! attribute is silent is in `filling`.
+//! Finds the field of the contract that it stands for. Whether the types agree is in `agreement`;
+//! what is written for it when the attribute is silent is in `filling`.
 
 use proc_macro2::Span;
 use syn::ext::IdentExt;
@@ -35,19 +35,42 @@ impl<'i> Member<'i> {
     }
 
     /// A variant of an enum, with the type that it holds.
-    pub(crate) fn variant(ident: &'i Ident, ty: &'i Type, attributes: &[Attribute], mistakes: &mut Mistakes) -> Member<'i> {
+    pub(crate) fn variant(
+        ident: &'i Ident,
+        ty: &'i Type,
+        attributes: &[Attribute],
+        mistakes: &mut Mistakes,
+    ) -> Member<'i> {
         Member::read(Some(ident), ty, attributes, true, mistakes)
     }
 
-    fn read(ident: Option<&'i Ident>, ty: &'i Type, attributes: &[Attribute], is_variant: bool, mistakes: &mut Mistakes) -> Member<'i> {
+    fn read(
+        ident: Option<&'i Ident>,
+        ty: &'i Type,
+        attributes: &[Attribute],
+        is_variant: bool,
+        mistakes: &mut Mistakes,
+    ) -> Member<'i> {
         let (mut renamed, mut unchecked) = (None, false);
         for attribute in attributes.iter().filter(|attribute| is_ours(attribute)) {
-            let tokens = mistakes.keep(attribute.meta.require_list()).map(|list| list.tokens.clone());
-            let own = Arguments::read(tokens.unwrap_or_default(), (&["name"], &[], &["unchecked"]), mistakes);
+            let tokens =
+                mistakes.keep(attribute.meta.require_list()).map(|list| list.tokens.clone());
+            let own = Arguments::read(
+                tokens.unwrap_or_default(),
+                (&["name"], &[], &["unchecked"]),
+                mistakes,
+            );
             renamed = own.text("name").cloned().or(renamed);
             unchecked |= own.has("unchecked");
         }
-        Member { ident, ty, prost: ProstAttribute::read(attributes, mistakes), renamed, unchecked, is_variant }
+        Member {
+            ident,
+            ty,
+            prost: ProstAttribute::read(attributes, mistakes),
+            renamed,
+            unchecked,
+            is_variant,
+        }
     }
 
     /// Where its name stands.
@@ -57,7 +80,10 @@ impl<'i> Member<'i> {
 
     /// What the contract is expected to call it, if it has a name.
     pub(crate) fn name(&self) -> Option<String> {
-        self.renamed.as_ref().map(LitStr::value).or_else(|| self.ident.map(|ident| ident.unraw().to_string()))
+        self.renamed
+            .as_ref()
+            .map(LitStr::value)
+            .or_else(|| self.ident.map(|ident| ident.unraw().to_string()))
     }
 
     /// Whether the field of the contract has its name.
@@ -65,14 +91,25 @@ impl<'i> Member<'i> {
         match (&self.renamed, self.ident) {
             (Some(renamed), _) => renamed.value() == name,
             (None, None) => true,
-            (None, Some(ident)) if self.is_variant => ident.unraw() == casing::camel(name) || ident.unraw() == name,
+            (None, Some(ident)) if self.is_variant => {
+                ident.unraw() == casing::camel(name) || ident.unraw() == name
+            }
             (None, Some(ident)) => casing::is_field(&ident.unraw().to_string(), name),
         }
     }
 
-    /// The field that it stands for, by its number if it has one, else by its name. Of `candidates`, the fields that it may be.
-    pub(crate) fn find<'m>(&self, candidates: &[&'m Field], shown: &str, mistakes: &mut Mistakes) -> Option<&'m Field> {
-        let by_name = candidates.iter().copied().find(|field| self.ident.is_some() && self.is_called(&field.name));
+    /// The field that it stands for, by its number if it has one, else by its name. Of
+    /// `candidates`, the fields that it may be.
+    pub(crate) fn find<'m>(
+        &self,
+        candidates: &[&'m Field],
+        shown: &str,
+        mistakes: &mut Mistakes,
+    ) -> Option<&'m Field> {
+        let by_name = candidates
+            .iter()
+            .copied()
+            .find(|field| self.ident.is_some() && self.is_called(&field.name));
         let Some((tag_span, tags)) = &self.prost.tags else {
             if by_name.is_none() {
                 self.unknown(None, candidates, shown, mistakes);
@@ -84,14 +121,26 @@ impl<'i> Member<'i> {
         match (by_number, by_name) {
             (Some(field), _) if self.is_called(&field.name) => Some(field),
             (_, Some(field)) => {
-                let what = format!("field `{}` is number {} in {shown}; the {} has {number}", field.name, field.number, self.owner());
+                let what = format!(
+                    "field `{}` is number {} in {shown}; the {} has {number}",
+                    field.name,
+                    field.number,
+                    self.owner()
+                );
                 mistakes.at(*tag_span, what);
                 Some(field)
             }
             (Some(field), None) => {
                 let own = self.name().unwrap_or_default();
-                let what = format!("field {number} is `{}` in {shown}; the {} calls it `{own}`", field.name, self.owner());
-                self.on_name(mistakes, format!("{what} (if you want the name: `#[qwerq(name = \"{}\")]`)", field.name));
+                let what = format!(
+                    "field {number} is `{}` in {shown}; the {} calls it `{own}`",
+                    field.name,
+                    self.owner()
+                );
+                self.on_name(
+                    mistakes,
+                    format!("{what} (if you want the name: `#[qwerq(name = \"{}\")]`)", field.name),
+                );
                 Some(field)
             }
             (None, None) => {
@@ -101,11 +150,21 @@ impl<'i> Member<'i> {
         }
     }
 
-    fn unknown(&self, number: Option<u32>, candidates: &[&Field], shown: &str, mistakes: &mut Mistakes) {
+    fn unknown(
+        &self,
+        number: Option<u32>,
+        candidates: &[&Field],
+        shown: &str,
+        mistakes: &mut Mistakes,
+    ) {
         let own = self.name().unwrap_or_default();
         let number = number.map_or(String::new(), |number| format!("{number} "));
         let names = candidates.iter().map(|field| field.name.clone());
-        let names: Vec<String> = if self.is_variant { names.map(|name| casing::camel(&name)).collect() } else { names.collect() };
+        let names: Vec<String> = if self.is_variant {
+            names.map(|name| casing::camel(&name)).collect()
+        } else {
+            names.collect()
+        };
         let hint = suggestion::hint(&own, names.iter().map(String::as_str));
         self.on_name(mistakes, format!("there is no field {number}`{own}` in {shown}; {hint}"));
     }

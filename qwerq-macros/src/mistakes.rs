@@ -1,6 +1,7 @@
 //! Everything that is wrong with an item, collected so that all of it is told at once.
 //!
-//! Errors are written beside the item, never instead of it: whoever names the item must still find it.
+//! Errors are written beside the item, never instead of it: whoever names the item must still find
+//! it.
 
 use proc_macro2::{Span, TokenStream};
 use quote::ToTokens;
@@ -56,7 +57,13 @@ impl ToTokens for Mistakes {
 /// Tokens as somebody would have written them.
 pub(crate) fn code(tokens: &impl ToTokens) -> String {
     let text = tokens.to_token_stream().to_string();
-    let text = text.replace(" :: ", "::").replace(":: ", "::").replace(" <", "<").replace("< ", "<").replace(" >", ">").replace(" ,", ",");
+    let text = text
+        .replace(" :: ", "::")
+        .replace(":: ", "::")
+        .replace(" <", "<")
+        .replace("< ", "<")
+        .replace(" >", ">")
+        .replace(" ,", ",");
     text.replace("& ", "&")
 }
 

@@ -1,4 +1,5 @@
-//! The naming rule of queues and groups; the broker's, in `proto/src/name.rs`, which macros cannot afford to compile.
+//! The naming rule of queues and groups; the broker's, in `proto/src/name.rs`, which macros cannot
+//! afford to compile.
 
 use syn::LitStr;
 
@@ -10,7 +11,11 @@ pub(crate) fn check(name: &LitStr) -> syn::Result<()> {
     if is_valid(&name.value()) {
         return Ok(());
     }
-    let what = format!("{:?} is no name: 1 to {NAME_BYTES_MAX} of A-Z a-z 0-9 . _ -, starting with a letter or digit", name.value());
+    let what = format!(
+        "{:?} is no name: 1 to {NAME_BYTES_MAX} of A-Z a-z 0-9 . _ -, starting with a letter or \
+         digit",
+        name.value()
+    );
     Err(syn::Error::new(name.span(), what))
 }
 
@@ -18,7 +23,9 @@ fn is_valid(name: &str) -> bool {
     let bytes = name.as_bytes();
     (1..=NAME_BYTES_MAX).contains(&bytes.len())
         && bytes[0].is_ascii_alphanumeric()
-        && bytes.iter().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-'))
+        && bytes
+            .iter()
+            .all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-'))
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! `#[qwerq::oneof]`: a Rust enum that holds a oneof of a message.
 //!
-//! A oneof is held whole: prost ends the program at a field that a oneof lists and its enum does not have.
+//! A oneof is held whole: prost ends the program at a field that a oneof lists and its enum does
+//! not have.
 
 use proc_macro2::{Span, TokenStream};
 use quote::quote;
@@ -21,18 +22,25 @@ use crate::suggestion;
 pub(crate) fn expand(arguments: TokenStream, item: TokenStream) -> TokenStream {
     let mut mistakes = Mistakes::default();
     let arguments = Arguments::read(arguments, (&["queue", "schema"], &[], &[]), &mut mistakes);
-    let Some(mut item) = mistakes.item::<ItemEnum>(&item, "#[qwerq::oneof] belongs on an enum") else {
+    let Some(mut item) = mistakes.item::<ItemEnum>(&item, "#[qwerq::oneof] belongs on an enum")
+    else {
         return quote!(#item #mistakes);
     };
-    let name = arguments.required_name("say which oneof: `#[qwerq::oneof(\"package.Message.oneof\")]`", &mut mistakes);
+    let name = arguments.required_name(
+        "say which oneof: `#[qwerq::oneof(\"package.Message.oneof\")]`",
+        &mut mistakes,
+    );
     let lock = mistakes.keep(Lock::load(Span::call_site(), arguments.text("schema")));
     let definition = match (&lock, name) {
         (Some(lock), Some(name)) => mistakes.keep(of_oneof(lock, name, arguments.text("queue"))),
         _ => None,
     };
-    let held = definition.as_ref().map(|(definition, oneof)| hold(&item, definition, oneof, &mut mistakes));
+    let held = definition
+        .as_ref()
+        .map(|(definition, oneof)| hold(&item, definition, oneof, &mut mistakes));
     let is_numbered = item.variants.iter().any(|variant| variant.attrs.iter().any(is_prost));
-    let Held { is_filled, attributes, assertions } = held.unwrap_or(Held { is_filled: !is_numbered, ..Held::default() });
+    let Held { is_filled, attributes, assertions } =
+        held.unwrap_or(Held { is_filled: !is_numbered, ..Held::default() });
     for variant in &mut item.variants {
         variant.attrs.retain(|attribute| !is_ours(attribute));
     }
@@ -61,10 +69,17 @@ pub(crate) fn expand(arguments: TokenStream, item: TokenStream) -> TokenStream {
 }
 
 /// The message of `package.Message.oneof`, and the oneof.
-fn of_oneof<'l>(lock: &'l Lock, name: &LitStr, queue: Option<&LitStr>) -> syn::Result<(Definition<'l, Message>, &'l str)> {
+fn of_oneof<'l>(
+    lock: &'l Lock,
+    name: &LitStr,
+    queue: Option<&LitStr>,
+) -> syn::Result<(Definition<'l, Message>, &'l str)> {
     let full = name.value();
     let Some((message, oneof)) = full.rsplit_once('.') else {
-        return Err(syn::Error::new(name.span(), "a oneof is named by its message and its name: \"package.Message.oneof\""));
+        return Err(syn::Error::new(
+            name.span(),
+            "a oneof is named by its message and its name: \"package.Message.oneof\"",
+        ));
     };
     let definition = Definition::<Message>::named(lock, &LitStr::new(message, name.span()), queue)?;
     let oneofs = &definition.of.oneofs;
@@ -72,7 +87,10 @@ fn of_oneof<'l>(lock: &'l Lock, name: &LitStr, queue: Option<&LitStr>) -> syn::R
         Some(oneof) => Ok((definition, oneof)),
         None => {
             let hint = suggestion::hint(oneof, oneofs.iter().map(String::as_str));
-            Err(syn::Error::new(name.span(), format!("there is no oneof `{oneof}` in {}; {hint}", definition.shown)))
+            Err(syn::Error::new(
+                name.span(),
+                format!("there is no oneof `{oneof}` in {}; {hint}", definition.shown),
+            ))
         }
     }
 }
@@ -87,7 +105,12 @@ struct Held {
 }
 
 /// Holds every variant to a field of the oneof.
-fn hold(item: &ItemEnum, definition: &Definition<'_, Message>, oneof: &str, mistakes: &mut Mistakes) -> Held {
+fn hold(
+    item: &ItemEnum,
+    definition: &Definition<'_, Message>,
+    oneof: &str,
+    mistakes: &mut Mistakes,
+) -> Held {
     let fields: Vec<&Field> = definition.of.members(oneof).collect();
     let mut members = Vec::new();
     for variant in &item.variants {
@@ -102,7 +125,11 @@ fn hold(item: &ItemEnum, definition: &Definition<'_, Message>, oneof: &str, mist
     let is_filled = !members.iter().any(|member| member.prost.is_numbered());
     let (mut held, mut numbers) = (Held { is_filled, ..Held::default() }, Vec::new());
     for member in &members {
-        let Some(field) = member.find(&fields, &format!("oneof `{oneof}` of {}", definition.shown), mistakes) else { continue };
+        let Some(field) =
+            member.find(&fields, &format!("oneof `{oneof}` of {}", definition.shown), mistakes)
+        else {
+            continue;
+        };
         numbers.push(field.number);
         if !is_filled {
             held.assertions.extend(agreement::check(member, field, &definition.shown, mistakes));
@@ -112,10 +139,20 @@ fn hold(item: &ItemEnum, definition: &Definition<'_, Message>, oneof: &str, mist
         }
     }
     let is_missing = |field: &&&Field| !numbers.contains(&field.number);
-    let lacks = fields.iter().filter(is_missing).map(|field| format!("{} `{}` ({})", field.number, field.name, field.kind));
+    let lacks = fields
+        .iter()
+        .filter(is_missing)
+        .map(|field| format!("{} `{}` ({})", field.number, field.name, field.kind));
     let lacks: Vec<String> = lacks.collect();
     if !lacks.is_empty() {
-        mistakes.on(&item.ident, format!("the enum lacks {} of oneof `{oneof}` of {}", lacks.join(", "), definition.shown));
+        mistakes.on(
+            &item.ident,
+            format!(
+                "the enum lacks {} of oneof `{oneof}` of {}",
+                lacks.join(", "),
+                definition.shown
+            ),
+        );
     }
     held
 }

@@ -1,6 +1,8 @@
-//! `#[prost(..)]` on a field or a variant, read as prost-derive reads it, with the span of each part.
+//! `#[prost(..)]` on a field or a variant, read as prost-derive reads it, with the span of each
+//! part.
 //!
-//! What prost itself would refuse is left to prost, which says it in its own words. What a contract says is not known here.
+//! What prost itself would refuse is left to prost, which says it in its own words. What a contract
+//! says is not known here.
 
 use std::fmt;
 
@@ -67,7 +69,8 @@ impl ProstAttribute {
             ("packed", text) => self.packed = Some((span, text.is_none_or(|text| text == "true"))),
             ("default", Some(text)) => self.default = Some((span, text)),
             ("tag" | "tags", Some(text)) => {
-                let tags: Result<Vec<u32>, _> = text.split(',').map(|tag| tag.trim().parse()).collect();
+                let tags: Result<Vec<u32>, _> =
+                    text.split(',').map(|tag| tag.trim().parse()).collect();
                 match tags {
                     Ok(tags) => self.tags = Some((span, tags)),
                     Err(_) => mistakes.at(span, format!("`{text}` is no field number")),
@@ -78,7 +81,11 @@ impl ProstAttribute {
             ("enumeration" | "oneof", Some(text)) => {
                 let literal = LitStr::new(&text, value.map_or(span, |value| value.span()));
                 if let Some(path) = mistakes.keep(literal.parse::<Path>()) {
-                    let written = if name == "oneof" { Written::Oneof(path) } else { Written::Enumeration(path) };
+                    let written = if name == "oneof" {
+                        Written::Oneof(path)
+                    } else {
+                        Written::Enumeration(path)
+                    };
                     self.kind = Some((span, written));
                 }
             }
@@ -86,7 +93,9 @@ impl ProstAttribute {
                 let literal = LitStr::new(&text, value.map_or(span, |value| value.span()));
                 match map(&literal) {
                     Some(map) => self.kind = Some((span, map)),
-                    None => mistakes.at(span, format!("`{text}` is no map: `map = \"string, int32\"`")),
+                    None => {
+                        mistakes.at(span, format!("`{text}` is no map: `map = \"string, int32\"`"))
+                    }
                 }
             }
             (scalar, _) => {
@@ -107,7 +116,9 @@ impl ProstAttribute {
         match (&self.label, &self.kind) {
             (Some((_, label)), _) => *label,
             (None, Some((_, Written::Map(..)))) => Cardinality::Repeated,
-            (None, Some((_, Written::Message | Written::Group | Written::Oneof(_)))) => Cardinality::Optional,
+            (None, Some((_, Written::Message | Written::Group | Written::Oneof(_)))) => {
+                Cardinality::Optional
+            }
             (None, _) => Cardinality::Implicit,
         }
     }
@@ -119,7 +130,8 @@ impl ProstAttribute {
             Some((_, Written::Enumeration(_))) => true,
             _ => false,
         };
-        self.cardinality() == Cardinality::Repeated && self.packed.map_or(can_be, |(_, packed)| packed)
+        self.cardinality() == Cardinality::Repeated
+            && self.packed.map_or(can_be, |(_, packed)| packed)
     }
 }
 
@@ -128,7 +140,9 @@ impl Written {
     pub(crate) fn is(&self, kind: &FieldType) -> bool {
         match (self, kind) {
             (Written::Scalar(own), FieldType::Scalar(kind)) => own == kind,
-            (Written::Map(own_key, own), FieldType::Map(key, value)) => own_key == key && own.is(value),
+            (Written::Map(own_key, own), FieldType::Map(key, value)) => {
+                own_key == key && own.is(value)
+            }
             (Written::Message, FieldType::Message(_))
             | (Written::Group, FieldType::Group(_))
             | (Written::Enumeration(_), FieldType::Enum(_)) => true,

@@ -30,14 +30,18 @@ impl<'t> RustType<'t> {
         let (wrapper, key, inner) = match generic(ty) {
             Some((name, arguments)) => match (&*name, &*arguments) {
                 ("Option", [inner]) => (Wrapper::Option, None, *inner),
-                ("Vec", [inner]) if name_of(inner).as_deref() != Some("u8") => (Wrapper::Vec, None, *inner),
+                ("Vec", [inner]) if name_of(inner).as_deref() != Some("u8") => {
+                    (Wrapper::Vec, None, *inner)
+                }
                 ("HashMap" | "BTreeMap", [key, value]) => (Wrapper::Map, Some(*key), *value),
                 _ => (Wrapper::Plain, None, ty),
             },
             None => (Wrapper::Plain, None, ty),
         };
         match generic(inner) {
-            Some((name, arguments)) if name == "Box" && arguments.len() == 1 => RustType { wrapper, key, inner: arguments[0], boxed: true },
+            Some((name, arguments)) if name == "Box" && arguments.len() == 1 => {
+                RustType { wrapper, key, inner: arguments[0], boxed: true }
+            }
             _ => RustType { wrapper, key, inner, boxed: false },
         }
     }
@@ -52,10 +56,13 @@ pub(crate) fn name_of(ty: &Type) -> Option<String> {
 
 /// Whether it is `Vec<u8>`.
 pub(crate) fn is_byte_vec(ty: &Type) -> bool {
-    generic(ty).is_some_and(|(name, arguments)| name == "Vec" && arguments.len() == 1 && name_of(arguments[0]).as_deref() == Some("u8"))
+    generic(ty).is_some_and(|(name, arguments)| {
+        name == "Vec" && arguments.len() == 1 && name_of(arguments[0]).as_deref() == Some("u8")
+    })
 }
 
-/// Whether the name belongs to the language or its library, so that it is no alias of something else.
+/// Whether the name belongs to the language or its library, so that it is no alias of something
+/// else.
 pub(crate) fn is_builtin(ty: &Type) -> bool {
     const BUILTIN: [&str; 20] = [
         "bool",
@@ -80,7 +87,9 @@ pub(crate) fn is_builtin(ty: &Type) -> bool {
         "SystemTime",
     ];
     match ungrouped(ty) {
-        Type::Path(_) => generic(ty).is_some() || name_of(ty).is_some_and(|name| BUILTIN.contains(&&*name)),
+        Type::Path(_) => {
+            generic(ty).is_some() || name_of(ty).is_some_and(|name| BUILTIN.contains(&&*name))
+        }
         _ => true,
     }
 }

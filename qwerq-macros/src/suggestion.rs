@@ -3,15 +3,23 @@
 //! Shared by everything that looks up a name which a user wrote.
 
 /// The nearest candidate, if it is near enough to be meant: a third of the letters may differ.
-pub(crate) fn nearest<'c>(wrong: &str, candidates: impl IntoIterator<Item = &'c str>) -> Option<&'c str> {
-    let near = candidates.into_iter().map(|candidate| (distance(&wrong.to_lowercase(), &candidate.to_lowercase()), candidate));
+pub(crate) fn nearest<'c>(
+    wrong: &str,
+    candidates: impl IntoIterator<Item = &'c str>,
+) -> Option<&'c str> {
+    let near = candidates
+        .into_iter()
+        .map(|candidate| (distance(&wrong.to_lowercase(), &candidate.to_lowercase()), candidate));
     let (distance, candidate) = near.min_by_key(|(distance, _)| *distance)?;
     let longer = wrong.chars().count().max(candidate.chars().count());
     (distance <= longer.div_ceil(3)).then_some(candidate)
 }
 
 /// `did you mean ...?`, or what there is when nothing is near.
-pub(crate) fn hint<'c>(wrong: &str, candidates: impl IntoIterator<Item = &'c str> + Clone) -> String {
+pub(crate) fn hint<'c>(
+    wrong: &str,
+    candidates: impl IntoIterator<Item = &'c str> + Clone,
+) -> String {
     if let Some(nearest) = nearest(wrong, candidates.clone()) {
         return format!("did you mean `{nearest}`?");
     }
@@ -31,7 +39,9 @@ fn distance(from: &str, to: &str) -> usize {
     for (row, a) in from.iter().enumerate() {
         let mut next = vec![row + 1];
         for (column, b) in to.iter().enumerate() {
-            let mut best = (last[column] + usize::from(a != b)).min(last[column + 1] + 1).min(next[column] + 1);
+            let mut best = (last[column] + usize::from(a != b))
+                .min(last[column + 1] + 1)
+                .min(next[column] + 1);
             if row > 0 && column > 0 && *a == to[column - 1] && from[row - 1] == *b {
                 let swapped: &Vec<usize> = &before;
                 best = best.min(swapped[column - 1] + 1);

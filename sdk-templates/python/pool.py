@@ -1,7 +1,8 @@
 """Registers what protobuf has to know of generated messages.
 
-Protobuf keeps descriptors in a pool, which has each name once. The messages of this folder go into the pool that all of the program shares.
-Where something else has one of their names there, such as another version of the same contract, they get a pool of their own.
+Protobuf keeps descriptors in a pool, which has each name once. The messages of this folder go into
+the pool that all of the program shares. Where something else has one of their names there, such as
+another version of the same contract, they get a pool of their own.
 """
 
 from __future__ import annotations
@@ -15,22 +16,35 @@ from google.protobuf.descriptor import FileDescriptor
 from google.protobuf.descriptor_pool import Default, DescriptorPool
 from google.protobuf.message import Message
 
-# What files begin with that packages of PyPI bring for all programs. Where such a package is installed, its messages are used.
+# What files begin with that packages of PyPI bring for all programs. Where such a package is
+# installed, its messages are used.
 _PUBLISHED = ("buf/", "google/", "validate/")
 
 # What says nothing about the bytes of a message, or may grow.
-_IGNORED = {"dependency", "json_name", "oneof_index", "options", "public_dependency", "source_code_info", "weak_dependency"}
+_IGNORED = {
+    "dependency",
+    "json_name",
+    "oneof_index",
+    "options",
+    "public_dependency",
+    "source_code_info",
+    "weak_dependency",
+}
 
 
 def register(files: Iterable[bytes], needed: Iterable[FileDescriptor]) -> DescriptorPool:
-    """The pool that has the files. Each comes after what it imports; `needed` are those that protobuf has itself."""
+    """The pool that has the files. Each comes after what it imports; `needed` are those that
+    protobuf has itself.
+    """
     protos = [descriptor_pb2.FileDescriptorProto.FromString(file) for file in files]
     for proto in protos:
         if proto.name.startswith(_PUBLISHED):
             _load_published(proto.name)
     shared = Default()
     missing = [proto for proto in protos if not _has_file(shared, proto.name)]
-    if all(_has_all(shared, proto) for proto in protos if proto not in missing) and not any(_clashes(shared, proto) for proto in missing):
+    if all(_has_all(shared, proto) for proto in protos if proto not in missing) and not any(
+        _clashes(shared, proto) for proto in missing
+    ):
         try:
             _add(shared, missing)
             return shared
@@ -45,7 +59,9 @@ def register(files: Iterable[bytes], needed: Iterable[FileDescriptor]) -> Descri
 
 
 def find_file(pool: DescriptorPool, name: str) -> FileDescriptor:
-    """The file of that name. Raises KeyError if there is none. Some versions of protobuf find a name outside ASCII by its bytes only."""
+    """The file of that name. Raises KeyError if there is none. Some versions of protobuf find a
+    name outside ASCII by its bytes only.
+    """
     try:
         return pool.FindFileByName(name)
     except KeyError:

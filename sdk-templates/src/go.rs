@@ -1,7 +1,8 @@
-//! What is printed for Go: one file per .proto file, one with the clients, and the runtime as it is.
+//! What is printed for Go: one file per .proto file, one with the clients, and the runtime as it
+//! is.
 //!
-//! Every text is as gofmt leaves it. `qwerq_codegen::lower::go` fills these views; blocks that gofmt aligns come as finished lines,
-//! indented relative to where they stand.
+//! Every text is as gofmt leaves it. `qwerq_codegen::lower::go` fills these views; blocks that
+//! gofmt aligns come as finished lines, indented relative to where they stand.
 
 use askama::Template;
 
@@ -297,13 +298,15 @@ print_as_text! {
 /// The runtime's import path, where it is a package that programs depend on.
 pub const RUNTIME_MODULE: &str = "github.com/jonas/qwer-q/sdk-templates/go/runtime";
 
-/// The generation of the runtime's interface that generated code needs. A change of templates that needs more of the runtime raises it here and in
-/// `generation.go`.
+/// The generation of the runtime's interface that generated code needs. A change of templates that
+/// needs more of the runtime raises it here and in `generation.go`.
 pub const GENERATION: u32 = 2;
 
 /// The hooks for OpenTelemetry: name and text. They import the runtime as [`RUNTIME_MODULE`].
-pub const OTEL: &[(&str, &str)] =
-    &[("qwerqotel/hooks.go", include_str!("../go/otel/hooks.go")), ("qwerqotel/meter.go", include_str!("../go/otel/meter.go"))];
+pub const OTEL: &[(&str, &str)] = &[
+    ("qwerqotel/hooks.go", include_str!("../go/otel/hooks.go")),
+    ("qwerqotel/meter.go", include_str!("../go/otel/meter.go")),
+];
 
 /// The runtime's files: name and text.
 pub const RUNTIME: &[(&str, &str)] = &[

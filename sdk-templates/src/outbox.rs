@@ -1,4 +1,5 @@
-//! What is printed for outboxes and for checks of value rules. Go, Python and TypeScript share these views.
+//! What is printed for outboxes and for checks of value rules. Go, Python and TypeScript share
+//! these views.
 
 /// The queues that have an outbox, and those whose value rules the program checks.
 #[derive(Debug, Clone, Default)]

@@ -16,7 +16,8 @@ pub struct ModuleFile {
     pub runtime: String,
     /// The module that holds the clients; only in the root, and only where there are contracts.
     pub clients: String,
-    /// The clients' modules `contracts` and `groups` as the root gives them on: under another name where a package is called so.
+    /// The clients' modules `contracts` and `groups` as the root gives them on: under another name
+    /// where a package is called so.
     pub client_modules: String,
     /// In the order in which rustfmt puts them.
     pub children: Vec<ChildModule>,
@@ -63,7 +64,8 @@ impl ClientsFile {
     }
 }
 
-/// One queue's client. Texts that may be broken are lists of lines, indented relative to where they stand.
+/// One queue's client. Texts that may be broken are lists of lines, indented relative to where they
+/// stand.
 #[derive(Debug)]
 pub struct QueueMember {
     /// What the member gives, in one line.

@@ -49,7 +49,9 @@ pub(crate) fn run(args: AuditArgs) -> Result<(), Failure> {
 
 async fn audit(args: AuditArgs) -> Result<(), Failure> {
     let client = args.broker.connect().await?;
-    let since = args.since.map(|since| since.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_millis());
+    let since = args
+        .since
+        .map(|since| since.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_millis());
     let mut audit = Audit {
         queue: args.queue.0.unwrap_or_default(),
         since_ms: since.map(|since| u64::try_from(since).unwrap_or(u64::MAX)),
@@ -59,11 +61,16 @@ async fn audit(args: AuditArgs) -> Result<(), Failure> {
     let mut left = args.count.unwrap_or(usize::MAX);
     let mut output = Output::stdout();
     let ways = [("CHANGE", Way::KeepStart(20)), ("FROM", Way::Out), ("CHANGE", Way::KeepStart(8))];
-    let mut table = Table::new(&["AT", "WHO", "FROM", "ACTION", "QUEUE", "OUTCOME", "CHANGE"]).giving_way(&ways);
+    let mut table = Table::new(&["AT", "WHO", "FROM", "ACTION", "QUEUE", "OUTCOME", "CHANGE"])
+        .giving_way(&ways);
     loop {
         let page = client.audit(audit.clone()).await?;
         for record in page.records.iter().take(left) {
-            if args.json { output.json(&json::AuditRecord::from(record.clone()))? } else { table.row(row(record)) }
+            if args.json {
+                output.json(&json::AuditRecord::from(record.clone()))?
+            } else {
+                table.row(row(record))
+            }
         }
         left = left.saturating_sub(page.records.len());
         audit.before = page.next;
@@ -79,13 +86,22 @@ async fn audit(args: AuditArgs) -> Result<(), Failure> {
 
 /// A record for people.
 fn row(record: &AuditRecord) -> Vec<String> {
-    let changes = record.values.iter().map(|value| match (value.before.as_str(), value.after.as_str()) {
-        ("", after) => format!("{} {after}", value.name),
-        (before, "") => format!("{} {before} -> none", value.name),
-        (before, after) => format!("{} {before} -> {after}", value.name),
-    });
-    let parts = [&record.subject, &record.reason].into_iter().filter(|part| !part.is_empty()).cloned().chain(changes);
-    let outcome = if record.count > 1 { format!("{} x{}", record.outcome, record.count) } else { record.outcome.clone() };
+    let changes =
+        record.values.iter().map(|value| match (value.before.as_str(), value.after.as_str()) {
+            ("", after) => format!("{} {after}", value.name),
+            (before, "") => format!("{} {before} -> none", value.name),
+            (before, after) => format!("{} {before} -> {after}", value.name),
+        });
+    let parts = [&record.subject, &record.reason]
+        .into_iter()
+        .filter(|part| !part.is_empty())
+        .cloned()
+        .chain(changes);
+    let outcome = if record.count > 1 {
+        format!("{} x{}", record.outcome, record.count)
+    } else {
+        record.outcome.clone()
+    };
     let or_dash = |text: &str| if text.is_empty() { "-".to_owned() } else { text.to_owned() };
     vec![
         timestamp::format_ms(record.at_ms),

@@ -1,6 +1,7 @@
 //! `qwer-q call`: one request, and its reply on stdout.
 //!
-//! Text goes in and comes out as the contract says (`broker/contract.rs`), the reply by the version that accepted it.
+//! Text goes in and comes out as the contract says (`broker/contract.rs`), the reply by the version
+//! that accepted it.
 
 use std::io;
 use std::path::PathBuf;
@@ -81,9 +82,12 @@ async fn call(args: CallArgs) -> Result<(), Failure> {
     Ok(())
 }
 
-/// A responder chooses the code of its error, so it could choose the one whose message [`Failure::refused`] shows on several lines.
+/// A responder chooses the code of its error, so it could choose the one whose message
+/// [`Failure::refused`] shows on several lines.
 fn failure(error: qwerq::Error, queue: &str) -> Failure {
-    let Some(mut refusal) = error.refusal().cloned() else { return broker::failure(error, Some(queue)) };
+    let Some(mut refusal) = error.refusal().cloned() else {
+        return broker::failure(error, Some(queue));
+    };
     refusal.message = printable::line(&refusal.message).into_owned();
     Failure::refused(&refusal, Some(queue))
 }
@@ -117,9 +121,17 @@ async fn print(client: &Client, args: &CallArgs, replied: &Replied) -> Result<()
     let payload = Payload::new(&replied.payload, contract.as_ref().map(JsonContract::descriptor));
     let mut output = Output::stdout();
     if args.json {
-        let headers = replied.headers.iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
+        let headers = replied
+            .headers
+            .iter()
+            .map(|(name, value)| (name.to_owned(), value.to_owned()))
+            .collect();
         // The command was released with a `schema_version` of 0, where REST has none.
-        output.json(&CallAnswer { payload, headers, schema_version: Some(replied.schema_version) })?;
+        output.json(&CallAnswer {
+            payload,
+            headers,
+            schema_version: Some(replied.schema_version),
+        })?;
     } else if let Some(body) = &payload.body {
         output.json(body)?;
     } else {

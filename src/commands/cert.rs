@@ -1,5 +1,5 @@
-//! `qwer-q cert`: an authority of one's own, and certificates that it signs, for those who have none. Whoever has cert-manager or Let's
-//! Encrypt does not need it: `serve` takes their files.
+//! `qwer-q cert`: an authority of one's own, and certificates that it signs, for those who have
+//! none. Whoever has cert-manager or Let's Encrypt does not need it: `serve` takes their files.
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write};
@@ -12,8 +12,8 @@ use clap::Args;
 use qwerq_proto::duration;
 use qwerq_tls::{Identity, server_name};
 use rcgen::{
-    BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose,
-    PKCS_ECDSA_P256_SHA256, date_time_ymd,
+    BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
+    Issuer, KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, date_time_ymd,
 };
 
 use crate::failure::Failure;
@@ -33,7 +33,8 @@ Examples:
 /// The name of every authority that this command makes; what it signs names it.
 const AUTHORITY: &str = "QWER-Q private authority";
 
-/// What every certificate is for besides the hosts that were named: the command line beside the broker.
+/// What every certificate is for besides the hosts that were named: the command line beside the
+/// broker.
 const HERE: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 
 /// How long the authority is valid. Whoever replaces it must give all clients the new one.
@@ -58,29 +59,43 @@ pub(crate) struct CertArgs {
 pub(crate) fn run(args: CertArgs) -> Result<(), Failure> {
     // Some file systems take `CA.pem` for the same file.
     if args.host[0].eq_ignore_ascii_case("ca") {
-        let failure = Failure::usage("the files have the name of the first host, and ca.pem and ca.key are those of the authority");
+        let failure = Failure::usage(
+            "the files have the name of the first host, and ca.pem and ca.key are those of the \
+             authority",
+        );
         return Err(failure.next_step("put another name first, such as --host localhost,ca"));
     }
-    let refused = |error: io::Error| Failure::failed(format!("cannot write to {}: {error}", args.out.display()));
+    let refused = |error: io::Error| {
+        Failure::failed(format!("cannot write to {}: {error}", args.out.display()))
+    };
     fs::create_dir_all(&args.out).map_err(refused)?;
     let mut output = Output::stdout();
     let authority = authority(&args.out, &mut output)?;
 
     let name = args.host[0].replace(['*', ':', '/'], "_");
-    let (certificate, key) = (args.out.join(format!("{name}.pem")), args.out.join(format!("{name}.key")));
+    let (certificate, key) =
+        (args.out.join(format!("{name}.pem")), args.out.join(format!("{name}.key")));
     let mut hosts = args.host.clone();
-    hosts.extend(HERE.iter().filter(|here| !args.host.iter().any(|host| host == *here)).map(|here| (*here).to_owned()));
+    hosts.extend(
+        HERE.iter()
+            .filter(|here| !args.host.iter().any(|host| host == *here))
+            .map(|here| (*here).to_owned()),
+    );
     let mut params = CertificateParams::new(hosts).map_err(|error| made_badly(&error))?;
     params.distinguished_name = named(&args.host[0]);
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     // Nodes of a cluster show theirs to those that they connect to.
-    params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
+    params.extended_key_usages =
+        vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
     params.use_authority_key_identifier_extension = true;
     valid_for(&mut params, args.valid);
     let pair = new_pair()?;
     let signed = params.signed_by(&pair, &authority).map_err(|error| made_badly(&error))?;
-    // The key first: a broker that reads them in between sees that they do not belong together, and looks again.
-    for (path, pem, is_secret) in [(&key, pair.serialize_pem(), true), (&certificate, signed.pem(), false)] {
+    // The key first: a broker that reads them in between sees that they do not belong together, and
+    // looks again.
+    for (path, pem, is_secret) in
+        [(&key, pair.serialize_pem(), true), (&certificate, signed.pem(), false)]
+    {
         replace(path, &pem, is_secret).map_err(refused)?;
         output.line(format!("wrote {}", path.display()))?;
     }
@@ -97,24 +112,32 @@ fn authority(folder: &Path, output: &mut Output) -> Result<Issuer<'static, KeyPa
     if certificate.exists() || key.exists() {
         let other = |why: String| {
             Failure::failed(format!("the authority in {} cannot sign: {why}", folder.display()))
-                .next_step("give another folder with --out, or sign with the tool that made the authority")
+                .next_step(
+                    "give another folder with --out, or sign with the tool that made the authority",
+                )
         };
-        let identity = Identity::read(&certificate, &key).map_err(|error| other(error.to_string()))?;
+        let identity =
+            Identity::read(&certificate, &key).map_err(|error| other(error.to_string()))?;
         if identity.facts.as_ref().is_none_or(|facts| facts.subject.as_deref() != Some(AUTHORITY)) {
             return Err(other(format!("`qwer-q cert` did not make {}", certificate.display())));
         }
         if let Some(lapse) = identity.lapse() {
             return Err(other(format!("it {lapse}")));
         }
-        let pair = KeyPair::try_from(identity.key()).map_err(|error| other(format!("{}: {error}", key.display())))?;
+        let pair = KeyPair::try_from(identity.key())
+            .map_err(|error| other(format!("{}: {error}", key.display())))?;
         return Ok(Issuer::new(params, pair));
     }
     valid_for(&mut params, AUTHORITY_VALID);
     let pair = new_pair()?;
     let signed = params.self_signed(&pair).map_err(|error| made_badly(&error))?;
-    for (path, pem, is_secret) in [(&key, pair.serialize_pem(), true), (&certificate, signed.pem(), false)] {
+    for (path, pem, is_secret) in
+        [(&key, pair.serialize_pem(), true), (&certificate, signed.pem(), false)]
+    {
         let written = replace(path, &pem, is_secret);
-        written.map_err(|error| Failure::failed(format!("cannot write {}: {error}", path.display())))?;
+        written.map_err(|error| {
+            Failure::failed(format!("cannot write {}: {error}", path.display()))
+        })?;
         output.line(format!("wrote {}", path.display()))?;
     }
     Ok(Issuer::new(params, pair))
@@ -140,11 +163,18 @@ fn valid_for(params: &mut CertificateParams, validity: Duration) {
     (params.not_before, params.not_after) = (now - CLOCKS_DIFFER, now + validity);
 }
 
-/// Puts a file in the place of the one that is there, as a whole. A secret one can be read by its owner only.
+/// Puts a file in the place of the one that is there, as a whole. A secret one can be read by its
+/// owner only.
 fn replace(path: &Path, text: &str, is_secret: bool) -> io::Result<()> {
-    let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    let new = tempfile::Builder::new()
-        .make_in(folder, |path| OpenOptions::new().write(true).create_new(true).mode(if is_secret { 0o600 } else { 0o644 }).open(path))?;
+    let folder =
+        path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    let new = tempfile::Builder::new().make_in(folder, |path| {
+        OpenOptions::new()
+            .write(true)
+            .create_new(true)
+            .mode(if is_secret { 0o600 } else { 0o644 })
+            .open(path)
+    })?;
     new.as_file().write_all(text.as_bytes())?;
     new.as_file().sync_all()?;
     new.persist(path)?;
@@ -156,15 +186,23 @@ fn host(text: &str) -> Result<String, String> {
     let text = text.trim();
     let bare = text.strip_prefix("*.").unwrap_or(text);
     let is_address = bare.parse::<IpAddr>().is_ok();
-    let is_name = !bare.contains([':', '[', ']', '/', '%']) && server_name(&format!("{bare}:0")).is_ok();
+    let is_name =
+        !bare.contains([':', '[', ']', '/', '%']) && server_name(&format!("{bare}:0")).is_ok();
     if !is_address && !is_name {
-        return Err(format!("'{text}' is not a host; write a name or an address without a port, such as broker.internal"));
+        return Err(format!(
+            "'{text}' is not a host; write a name or an address without a port, such as \
+             broker.internal"
+        ));
     }
     if let Some(without) = text.strip_suffix('.') {
-        return Err(format!("clients refuse a certificate whose name ends in a dot; write {without}"));
+        return Err(format!(
+            "clients refuse a certificate whose name ends in a dot; write {without}"
+        ));
     }
     if bare != text && (is_address || !bare.contains('.')) {
-        return Err("clients accept `*.` only before a name of two or more parts, such as *.brokers.internal; or list each host".to_owned());
+        return Err("clients accept `*.` only before a name of two or more parts, such as \
+            *.brokers.internal; or list each host"
+            .to_owned());
     }
     Ok(text.to_owned())
 }
@@ -174,7 +212,9 @@ fn validity(text: &str) -> Result<Duration, String> {
     const LONGEST: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
     match duration::parse(text)? {
         Duration::ZERO => Err("it must be longer than 0".to_owned()),
-        longer if longer > LONGEST => Err("a certificate is valid for 100 years at most".to_owned()),
+        longer if longer > LONGEST => {
+            Err("a certificate is valid for 100 years at most".to_owned())
+        }
         validity => Ok(validity),
     }
 }

@@ -1,4 +1,5 @@
-//! `qwer-q compact`: gives the unused room of a stopped broker back to the disk, and writes the oldest format that holds the data.
+//! `qwer-q compact`: gives the unused room of a stopped broker back to the disk, and writes the
+//! oldest format that holds the data.
 
 use std::path::PathBuf;
 
@@ -36,7 +37,9 @@ pub(crate) fn run(args: &CompactArgs) -> Result<(), Failure> {
     let compacted = compaction::compact(&args.data_dir, &mut |step| match step {
         CompactionProgress::Begun(bytes) => bar.set_length(bytes),
         CompactionProgress::Copied(bytes) => bar.set_position(bytes),
-        CompactionProgress::Built | CompactionProgress::Switching | CompactionProgress::Switched => {}
+        CompactionProgress::Built
+        | CompactionProgress::Switching
+        | CompactionProgress::Switched => {}
     });
     drop(bar);
     let compacted = compacted.map_err(|error| Failure::failed(error.to_string()))?;
@@ -49,7 +52,10 @@ pub(crate) fn run(args: &CompactArgs) -> Result<(), Failure> {
             output.line(format!("format {format} is needed by {what}"))?;
         }
         if compacted.needs.len() > NAMED_MAX {
-            output.line(format!("and {} more, which --json lists", compacted.needs.len() - NAMED_MAX))?;
+            output.line(format!(
+                "and {} more, which --json lists",
+                compacted.needs.len() - NAMED_MAX
+            ))?;
         }
     }
     output.flush()
@@ -58,7 +64,14 @@ pub(crate) fn run(args: &CompactArgs) -> Result<(), Failure> {
 fn summary(&Compacted { bytes_before, bytes_after, format, .. }: &Compacted) -> String {
     let format = match format {
         None => "The node keeps its identity, its vote and its log".to_owned(),
-        Some(format) => format!("It has format {format}, for release {} and later", Format(format).oldest_release()),
+        Some(format) => format!(
+            "It has format {format}, for release {} and later",
+            Format(format).oldest_release()
+        ),
     };
-    format!("The data took {}, and takes {} now. {format}", HumanBytes(bytes_before), HumanBytes(bytes_after))
+    format!(
+        "The data took {}, and takes {} now. {format}",
+        HumanBytes(bytes_before),
+        HumanBytes(bytes_after)
+    )
 }

@@ -1,4 +1,5 @@
-//! `qwer-q completions SHELL`: what a shell needs to complete commands and flags, made from the command line itself.
+//! `qwer-q completions SHELL`: what a shell needs to complete commands and flags, made from the
+//! command line itself.
 
 use clap::{Args, CommandFactory};
 use clap_complete::Shell;

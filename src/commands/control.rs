@@ -1,4 +1,5 @@
-//! What `pause`, `resume` and `update` share for queues, groups and lanes: the flag `--for`, the request, and how pauses are shown.
+//! What `pause`, `resume` and `update` share for queues, groups and lanes: the flag `--for`, the
+//! request, and how pauses are shown.
 //!
 //! It is no command. Each noun has a `pause.rs` that says what is meant.
 
@@ -23,7 +24,9 @@ pub(super) struct ForArgs {
 
 fn length(text: &str) -> Result<Duration, String> {
     match duration::parse(text)? {
-        Duration::ZERO => Err("it must be longer than 0; leave --for out to pause until `resume`".to_owned()),
+        Duration::ZERO => {
+            Err("it must be longer than 0; leave --for out to pause until `resume`".to_owned())
+        }
         length => Ok(length),
     }
 }
@@ -36,41 +39,64 @@ pub(super) enum Change {
 }
 
 /// Changes a queue, one of its groups, or a lane, and says what holds now.
-pub(super) async fn run(broker: &BrokerArgs, queue: &str, group: Option<&str>, lane: Option<&str>, change: Change) -> Result<(), Failure> {
+pub(super) async fn run(
+    broker: &BrokerArgs,
+    queue: &str,
+    group: Option<&str>,
+    lane: Option<&str>,
+    change: Change,
+) -> Result<(), Failure> {
     let target = Target::queue(queue).group(group.unwrap_or_default());
     let target = lane.into_iter().fold(target, Target::lane);
     let client = broker.connect().await?;
     let counts = match (&change, group) {
         (Change::Update(changes), Some(group)) if !changes.filter().is_empty() => {
-            preview::counts(&client, preview::of_group(queue, group, (**changes).clone(), None)).await
+            preview::counts(&client, preview::of_group(queue, group, (**changes).clone(), None))
+                .await
         }
         _ => Vec::new(),
     };
     let (reply, outcome) = match change {
         Change::Pause(args) => (client.pause(&target, args.length).await, None),
         Change::Resume => (client.resume(&target).await, Some("resumed")),
-        Change::Update(changes) => (client.update_own_options(&target, *changes).await, Some("updated")),
+        Change::Update(changes) => {
+            (client.update_own_options(&target, *changes).await, Some("updated"))
+        }
     };
     let reply = match reply {
         Ok(reply) => reply,
         Err(error) => return Err(failure(&client, error, queue, group).await),
     };
-    let paused = || format!("paused {}", timestamp::until(reply.pause.as_ref().and_then(|pause| pause.until_ms)));
+    let paused = || {
+        format!(
+            "paused {}",
+            timestamp::until(reply.pause.as_ref().and_then(|pause| pause.until_ms))
+        )
+    };
     say(format!("{target} is {}", outcome.map_or_else(paused, str::to_owned)))?;
     counts.iter().chain(&reply.notes).try_for_each(say)
 }
 
-/// Whether a broker lacks all of flow control. The errors about one node of a cluster, and about a burst, have their own words.
+/// Whether a broker lacks all of flow control. The errors about one node of a cluster, and about a
+/// burst, have their own words.
 fn is_about_flow_control(refusal: &qwerq::Refusal) -> bool {
     refusal.detail("node").is_none() && !refusal.message.contains("a burst")
 }
 
 /// The failure of a request of flow control, with the group that may have been meant.
-pub(super) async fn failure(client: &Client, error: qwerq::Error, queue: &str, group: Option<&str>) -> Failure {
+pub(super) async fn failure(
+    client: &Client,
+    error: qwerq::Error,
+    queue: &str,
+    group: Option<&str>,
+) -> Failure {
     match (error.code(), group) {
         (Some(ErrorCode::Unsupported), _) if error.refusal().is_some_and(is_about_flow_control) => {
-            Failure::failed("unsupported: this broker is too old for pauses, lanes, and options or filters of groups; nothing has changed")
-                .next_step("upgrade the broker")
+            Failure::failed(
+                "unsupported: this broker is too old for pauses, lanes, and options \
+                or filters of groups; nothing has changed",
+            )
+            .next_step("upgrade the broker")
         }
         (Some(ErrorCode::GroupNotFound), Some(group)) => {
             // Without an answer the failure stands as it is.
@@ -81,9 +107,16 @@ pub(super) async fn failure(client: &Client, error: qwerq::Error, queue: &str, g
     }
 }
 
-/// Pauses in a cell of a table. `all` is what stands behind a pause for all groups, and `own` behind one for a single group.
+/// Pauses in a cell of a table. `all` is what stands behind a pause for all groups, and `own`
+/// behind one for a single group.
 pub(super) fn pauses_cell(pauses: &[wire::Pause], all: &str, own: &str) -> String {
-    let cell = |pause: &wire::Pause| format!("{}{}", timestamp::until(pause.until_ms), if pause.group.is_empty() { all } else { own });
+    let cell = |pause: &wire::Pause| {
+        format!(
+            "{}{}",
+            timestamp::until(pause.until_ms),
+            if pause.group.is_empty() { all } else { own }
+        )
+    };
     list_cell(&pauses.iter().map(cell).collect::<Vec<_>>())
 }
 

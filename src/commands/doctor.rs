@@ -1,4 +1,5 @@
-//! `qwer-q doctor`: what is damaged in a data directory, while no broker uses it, and how to go on without it.
+//! `qwer-q doctor`: what is damaged in a data directory, while no broker uses it, and how to go on
+//! without it.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -28,7 +29,8 @@ pub(crate) struct DoctorArgs {
     /// The broker's data directory; the broker must be stopped
     #[arg(long, value_name = "DIR", default_value = "./qwerq-data", env = "QWERQ_DATA_DIR")]
     data_dir: PathBuf,
-    /// Write everything that can be read to new files, and move the old ones aside. Then the broker starts
+    /// Write everything that can be read to new files, and move the old ones aside. Then the broker
+    /// starts
     #[arg(long)]
     repair: bool,
     /// Print one JSON object: queues, messages, findings, set_aside
@@ -37,9 +39,11 @@ pub(crate) struct DoctorArgs {
 }
 
 pub(crate) fn run(args: DoctorArgs) -> Result<(), Failure> {
-    // The doctor has all files of the journal open, and there may be thousands. If the limit stays, an error names it.
+    // The doctor has all files of the journal open, and there may be thousands. If the limit stays,
+    // an error names it.
     qwerq_broker::raise_file_limit();
-    let report = if args.repair { doctor::repair(&args.data_dir) } else { doctor::examine(&args.data_dir) };
+    let report =
+        if args.repair { doctor::repair(&args.data_dir) } else { doctor::examine(&args.data_dir) };
     let report = report.map_err(|error| failure(&error))?;
     let mut output = Output::stdout();
     if args.json {
@@ -50,7 +54,10 @@ pub(crate) fn run(args: DoctorArgs) -> Result<(), Failure> {
             output.line(line(group))?;
         }
         if groups.len() > LINES_MAX {
-            output.line(format!("{} more lines are left out; --json lists all findings", groups.len() - LINES_MAX))?;
+            output.line(format!(
+                "{} more lines are left out; --json lists all findings",
+                groups.len() - LINES_MAX
+            ))?;
         }
         output.line(summary(&report))?;
     }
@@ -66,12 +73,15 @@ fn failure(error: &DoctorError) -> Failure {
     Failure::failed(error.to_string())
 }
 
-/// Findings that differ only in their places and their messages, together. Those that lose something come first.
+/// Findings that differ only in their places and their messages, together. Those that lose
+/// something come first.
 fn alike(findings: &[Finding]) -> Vec<Vec<&Finding>> {
     let (mut groups, mut known) = (Vec::<Vec<&Finding>>::new(), BTreeMap::new());
     for finding in findings {
         let Finding { file, queue, what, lost, published, offset: _, message: _ } = finding;
-        let at = *known.entry((file, queue, what, lost, published.map(|range| range.from_ms))).or_insert(groups.len());
+        let at = *known
+            .entry((file, queue, what, lost, published.map(|range| range.from_ms)))
+            .or_insert(groups.len());
         groups.resize_with(groups.len().max(at + 1), Vec::new);
         groups[at].push(finding);
     }
@@ -91,12 +101,17 @@ fn line(group: &[&Finding]) -> String {
         });
     }
     if let Some(queue) = &first.queue {
-        parts.push(format!("queue {queue}{}", messages(group.iter().filter_map(|finding| finding.message).collect())));
+        parts.push(format!(
+            "queue {queue}{}",
+            messages(group.iter().filter_map(|finding| finding.message).collect())
+        ));
     }
     parts.push(first.what.clone());
     let lost = match &first.lost {
         None => "nothing is lost".to_owned(),
-        Some(lost) if group.len() > 1 && first.message.is_some() => format!("lost in each case: {lost}"),
+        Some(lost) if group.len() > 1 && first.message.is_some() => {
+            format!("lost in each case: {lost}")
+        }
         Some(lost) => format!("lost: {lost}{}", first.published.map(when).unwrap_or_default()),
     };
     format!("{}; {lost}", parts.join(": "))
@@ -105,14 +120,22 @@ fn line(group: &[&Finding]) -> String {
 /// `, message 7`, or `, 12 messages (3 to 9, 20 to 24)`.
 fn messages(mut numbers: Vec<u64>) -> String {
     numbers.sort_unstable();
-    let range = |run: &[u64]| if run.len() == 1 { run[0].to_string() } else { format!("{} to {}", run[0], run[run.len() - 1]) };
+    let range = |run: &[u64]| {
+        if run.len() == 1 {
+            run[0].to_string()
+        } else {
+            format!("{} to {}", run[0], run[run.len() - 1])
+        }
+    };
     let mut runs = numbers.chunk_by(|number, next| number + 1 == *next);
     let named = runs.by_ref().take(RANGES_MAX).map(range).collect::<Vec<_>>().join(", ");
     match (&numbers[..], runs.next()) {
         ([], _) => String::new(),
         ([number], _) => format!(", message {number}"),
         (_, None) => format!(", {} messages ({named})", numbers.len()),
-        ([.., last], Some(_)) => format!(", {} messages ({named}, and others up to {last})", numbers.len()),
+        ([.., last], Some(_)) => {
+            format!(", {} messages ({named}, and others up to {last})", numbers.len())
+        }
     }
 }
 
@@ -129,7 +152,11 @@ fn summary(report: &Report) -> String {
     let found = format!("{} queues with {} messages can be read", report.queues, report.messages);
     match &report.set_aside {
         Some(place) => {
-            format!("{found}. They were written to new files, and the broker can start. The old files are in {}", place.display())
+            format!(
+                "{found}. They were written to new files, and the broker can start. The old files \
+                 are in {}",
+                place.display()
+            )
         }
         None if report.findings.is_empty() => format!("{found}. Nothing is damaged"),
         None => found,

@@ -1,4 +1,5 @@
-//! `qwer-q explain`: why a message, an ordering key or a consumer group does not move. The broker finds the words; this prints them.
+//! `qwer-q explain`: why a message, an ordering key or a consumer group does not move. The broker
+//! finds the words; this prints them.
 
 use std::collections::BTreeMap;
 
@@ -54,12 +55,18 @@ async fn explain(args: ExplainArgs) -> Result<(), Failure> {
         seq: args.seq,
         ordering_key: args.key.unwrap_or_default(),
     };
-    let explanations = client.explain(request).await.map_err(|error| broker::failure(error, Some(&args.target.queue)))?;
+    let explanations = client
+        .explain(request)
+        .await
+        .map_err(|error| broker::failure(error, Some(&args.target.queue)))?;
     let mut output = Output::stdout();
     for (at, explanation) in explanations.iter().enumerate() {
         if args.json {
             // The command was released with an empty `group`, where REST has null.
-            let mut object = json::Explanation { group: Some(explanation.group.clone()), ..explanation.clone().into() };
+            let mut object = json::Explanation {
+                group: Some(explanation.group.clone()),
+                ..explanation.clone().into()
+            };
             if let Some(next) = &mut object.next {
                 next.command = args.broker.for_same_broker(&next.command);
             }
@@ -78,7 +85,11 @@ async fn explain(args: ExplainArgs) -> Result<(), Failure> {
 fn next_step(explanation: &Explanation, broker: &BrokerArgs) -> String {
     match (&explanation.next, explanation.cause.as_str()) {
         (Some(next), _) => broker.for_same_broker(&next.command),
-        (None, "idle" | "finished" | "settled" | "settling" | "ready" | "expired" | "delayed" | "filtering") => "nothing to do".to_owned(),
+        (
+            None,
+            "idle" | "finished" | "settled" | "settling" | "ready" | "expired" | "delayed"
+            | "filtering",
+        ) => "nothing to do".to_owned(),
         // A broker of an older version suggests nothing either.
         (None, _) => "the broker has no suggestion".to_owned(),
     }

@@ -1,4 +1,5 @@
-//! `qwer-q find`: what has happened to the messages with an id or a value, in all queues and every state, as one timeline.
+//! `qwer-q find`: what has happened to the messages with an id or a value, in all queues and every
+//! state, as one timeline.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::SystemTime;
@@ -70,7 +71,8 @@ async fn find(args: FindArgs) -> Result<(), Failure> {
     }
     let (mut contracts, mut messages) = (BTreeMap::<String, MessageLines>::new(), Vec::new());
     for (queue, tracked) in found {
-        let object = contracts.entry(queue.clone()).or_default().tracked(&client, &queue, &tracked).await?;
+        let object =
+            contracts.entry(queue.clone()).or_default().tracked(&client, &queue, &tracked).await?;
         messages.push((tracked, object));
     }
     let mut output = Output::stdout();
@@ -86,7 +88,9 @@ async fn find(args: FindArgs) -> Result<(), Failure> {
 
 async fn queues(client: &Client, only: Option<&str>) -> Result<Vec<QueueInfo>, Failure> {
     if let Some(queue) = only {
-        return Ok(vec![client.queue_info(queue).await.map_err(|error| broker::failure(error, Some(queue)))?]);
+        return Ok(vec![
+            client.queue_info(queue).await.map_err(|error| broker::failure(error, Some(queue)))?,
+        ]);
     }
     let mut queues = client.list_queues().await?;
     let names: BTreeSet<String> = queues.iter().map(|queue| queue.name.clone()).collect();
@@ -94,18 +98,34 @@ async fn queues(client: &Client, only: Option<&str>) -> Result<Vec<QueueInfo>, F
     Ok(queues)
 }
 
-async fn search(client: &Client, queues: &[QueueInfo], args: &FindArgs) -> Result<Findings, Failure> {
-    let request = |queue: &QueueInfo| wire::Find { queue: queue.name.clone(), value: args.value.clone(), max: args.count };
+async fn search(
+    client: &Client,
+    queues: &[QueueInfo],
+    args: &FindArgs,
+) -> Result<Findings, Failure> {
+    let request = |queue: &QueueInfo| wire::Find {
+        queue: queue.name.clone(),
+        value: args.value.clone(),
+        max: args.count,
+    };
     let requests: Vec<_> = queues.iter().map(request).collect();
     let mut findings = Findings::default();
-    for (queue, reply) in queues.iter().zip(pipelined(requests.iter().map(|request| client.find(request))).await) {
+    for (queue, reply) in
+        queues.iter().zip(pipelined(requests.iter().map(|request| client.find(request))).await)
+    {
         match reply {
             Ok(found) => findings.add(queue, found),
             // It was deleted meanwhile.
             Err(error) if error.code() == Some(ErrorCode::QueueNotFound) => {}
             Err(error) if error.code() == Some(ErrorCode::Unsupported) => {
-                return Err(Failure::failed("unsupported: this broker is too old for `find`, which came with version 0.1.1")
-                    .next_step("upgrade the broker; until then `qwer-q explain QUEUE --id ID` finds a message that is not finished"));
+                return Err(Failure::failed(
+                    "unsupported: this broker is too old for `find`, which \
+                    came with version 0.1.1",
+                )
+                .next_step(
+                    "upgrade the broker; until then `qwer-q explain QUEUE --id ID` \
+                        finds a message that is not finished",
+                ));
             }
             Err(error) => return Err(broker::failure(error, Some(&queue.name))),
         }
@@ -115,15 +135,21 @@ async fn search(client: &Client, queues: &[QueueInfo], args: &FindArgs) -> Resul
 
 fn not_found(value: &str, queues: &[QueueInfo], notes: Vec<String>) -> Failure {
     let place = match queues {
-        [] => return Failure::failed("message-not-found: the broker has no queue, or the token may look at none"),
+        [] => {
+            return Failure::failed(
+                "message-not-found: the broker has no queue, or the token may look at none",
+            );
+        }
         [only] => format!("queue {}", only.name),
         _ => counted(queues.len() as u64, "queue", "queues"),
     };
-    let failure = Failure::failed(format!("message-not-found: nothing in {place} matches `{}`", excerpt(value)));
-    notes
-        .into_iter()
-        .fold(failure, Failure::context)
-        .next_step("`qwer-q peek QUEUE --where EXPRESSION` searches other fields, also with --finished")
+    let failure = Failure::failed(format!(
+        "message-not-found: nothing in {place} matches `{}`",
+        excerpt(value)
+    ));
+    notes.into_iter().fold(failure, Failure::context).next_step(
+        "`qwer-q peek QUEUE --where EXPRESSION` searches other fields, also with --finished",
+    )
 }
 
 /// A row for each publish, each failed attempt and each state, in the order of their times.
@@ -137,21 +163,46 @@ fn timeline(messages: &[(wire::Tracked, TrackedMessage)]) -> Table {
                 true => format!("(a payload of {})", quantity::bytes(object.payload_bytes)),
                 false => cut(&object.payload.words(), PAYLOAD_CHARS),
             };
-            rows.push((Some(published_at_ms), object, None, format!("published {} {payload}", object.id)));
+            rows.push((
+                Some(published_at_ms),
+                object,
+                None,
+                format!("published {} {payload}", object.id),
+            ));
         }
-        rows.extend(Event::all(tracked).into_iter().map(|event| (event.at_ms, object, object.group.as_deref(), event.text)));
+        rows.extend(
+            Event::all(tracked)
+                .into_iter()
+                .map(|event| (event.at_ms, object, object.group.as_deref(), event.text)),
+        );
         if let Some(result) = &object.result {
-            rows.push((tracked.ended_at_ms, object, object.group.as_deref(), format!("result {}", cut(&result.words(), PAYLOAD_CHARS))));
+            rows.push((
+                tracked.ended_at_ms,
+                object,
+                object.group.as_deref(),
+                format!("result {}", cut(&result.words(), PAYLOAD_CHARS)),
+            ));
         }
     }
     // The broker's clock may be ahead of this one, and no state holds before its publish.
-    let now_ms = published.iter().map(|(.., at_ms)| *at_ms).fold(time::to_ms(SystemTime::now()), u64::max);
+    let now_ms =
+        published.iter().map(|(.., at_ms)| *at_ms).fold(time::to_ms(SystemTime::now()), u64::max);
     rows.sort_by_key(|(at_ms, ..)| at_ms.unwrap_or(now_ms));
-    let ways = [("EVENT", Way::KeepStart(60)), ("POSITION", Way::Out), ("EVENT", Way::KeepStart(36))];
+    let ways =
+        [("EVENT", Way::KeepStart(60)), ("POSITION", Way::Out), ("EVENT", Way::KeepStart(36))];
     let mut table = Table::new(&["TIME", "QUEUE", ">POSITION", "GROUP", "EVENT"]).giving_way(&ways);
     for (at_ms, object, group, text) in rows {
-        let (at, seq) = (at_ms.map_or_else(|| "now".to_owned(), time::to_the_second), object.seq.map(|seq| seq.to_string()));
-        table.row(vec![at, object.queue.clone(), seq.unwrap_or_else(|| "-".to_owned()), group.unwrap_or("-").to_owned(), text]);
+        let (at, seq) = (
+            at_ms.map_or_else(|| "now".to_owned(), time::to_the_second),
+            object.seq.map(|seq| seq.to_string()),
+        );
+        table.row(vec![
+            at,
+            object.queue.clone(),
+            seq.unwrap_or_else(|| "-".to_owned()),
+            group.unwrap_or("-").to_owned(),
+            text,
+        ]);
     }
     table
 }

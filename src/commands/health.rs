@@ -1,7 +1,8 @@
 //! `qwer-q health`: one GET of /readyz or /healthz, for HEALTHCHECK lines and scripts.
 //!
-//! It needs no token, and takes any certificate: both are always open. Without an address it finds the broker that was started with the same variables, as that of a
-//! container, or else the one that the other commands use.
+//! It needs no token, and takes any certificate: both are always open. Without an address it finds
+//! the broker that was started with the same variables, as that of a container, or else the one
+//! that the other commands use.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -24,16 +25,18 @@ Examples:
 In a Dockerfile:
   HEALTHCHECK CMD [\"qwer-q\", \"health\"]";
 
-/// What stands in front of an address that is asked by TLS. Without it the broker says whether it wants that.
+/// What stands in front of an address that is asked by TLS. Without it the broker says whether it
+/// wants that.
 const TLS_SCHEME: &str = "https://";
 
 #[derive(Debug, Args)]
 pub(crate) struct HealthArgs {
-    /// Host and port of the broker's HTTP [default: the host of QWERQ_BIND, QWERQ_BROKER or 127.0.0.1, and QWERQ_METRICS_PORT or 9877]
+    /// Host and port of the broker's HTTP [default: the host of QWERQ_BIND, QWERQ_BROKER or
+    /// 127.0.0.1, and QWERQ_METRICS_PORT or 9877]
     #[arg(long, value_name = "HOST:PORT", env = "QWERQ_HEALTH_ADDRESS", hide_env_values = true, value_parser = given)]
     address: Option<String>,
-    /// Only check that the broker answers, even while it starts or copies data. Use it where a failed check ends the container, as in
-    /// Docker Swarm
+    /// Only check that the broker answers, even while it starts or copies data. Use it where a
+    /// failed check ends the container, as in Docker Swarm
     #[arg(long)]
     live: bool,
 }
@@ -44,7 +47,8 @@ pub(crate) fn run(args: HealthArgs) -> Result<(), Failure> {
         Some(address) => vec![address],
         None => {
             let (bind, port) = serve::http_of_variables().map_err(Failure::into_failed)?;
-            usual(bind, port, &std::env::var("QWERQ_BROKER").unwrap_or_default()).map_err(Failure::failed)?
+            usual(bind, port, &std::env::var("QWERQ_BROKER").unwrap_or_default())
+                .map_err(Failure::failed)?
         }
     };
     // Of a cluster's nodes one that is ready is enough, as for every command.
@@ -66,7 +70,8 @@ fn ask(address: &str, live: bool) -> Result<(), Failure> {
     })?;
     match answer.status {
         200 => say(verdict),
-        status => Err(Failure::failed(format!("{}{path} says {status}", shown(address))).context(answer.body.trim())),
+        status => Err(Failure::failed(format!("{}{path} says {status}", shown(address)))
+            .context(answer.body.trim())),
     }
 }
 
@@ -87,10 +92,15 @@ fn given(text: &str) -> Result<String, String> {
     // A password may have a slash in it.
     address::without_secret(rest.split('?').next().unwrap_or_default())?;
     let host = rest.split('/').next().unwrap_or_default();
-    if text.is_empty() { Ok(String::new()) } else { address::with_port(host, qwerq_proto::HTTP_PORT).map(|host| format!("{scheme}{host}")) }
+    if text.is_empty() {
+        Ok(String::new())
+    } else {
+        address::with_port(host, qwerq_proto::HTTP_PORT).map(|host| format!("{scheme}{host}"))
+    }
 }
 
-/// Where HTTP answers: at the address that the broker itself listens on, else at the hosts of `brokers`, else on this machine.
+/// Where HTTP answers: at the address that the broker itself listens on, else at the hosts of
+/// `brokers`, else on this machine.
 fn usual(bind: Option<IpAddr>, port: u16, brokers: &str) -> Result<Vec<String>, String> {
     let host = match bind {
         Some(IpAddr::V4(Ipv4Addr::UNSPECIFIED)) => IpAddr::V4(Ipv4Addr::LOCALHOST),
@@ -98,7 +108,9 @@ fn usual(bind: Option<IpAddr>, port: u16, brokers: &str) -> Result<Vec<String>, 
         Some(host) => host,
         None if brokers.is_empty() => IpAddr::V4(Ipv4Addr::LOCALHOST),
         None => {
-            let with_http = |broker: &str| address::bare(broker).0.rsplit_once(':').map(|(host, _)| format!("{host}:{port}"));
+            let with_http = |broker: &str| {
+                address::bare(broker).0.rsplit_once(':').map(|(host, _)| format!("{host}:{port}"))
+            };
             return Ok(address::brokers(brokers)?.split(',').filter_map(with_http).collect());
         }
     };
@@ -148,7 +160,11 @@ mod tests {
             (Some("10.0.0.5"), "", &["10.0.0.5:80"]),
         ] {
             let bind = bind.map(|bind| bind.parse().expect("an address"));
-            assert_eq!(usual(bind, 80, brokers).expect("good addresses"), asked, "{bind:?} {brokers}");
+            assert_eq!(
+                usual(bind, 80, brokers).expect("good addresses"),
+                asked,
+                "{bind:?} {brokers}"
+            );
         }
         assert!(usual(None, 80, "38175").is_err());
     }

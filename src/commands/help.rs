@@ -1,4 +1,5 @@
-//! The first page of `--help`, which lists the commands by when people need them. clap has only one heading for all commands.
+//! The first page of `--help`, which lists the commands by when people need them. clap has only one
+//! heading for all commands.
 
 use std::fmt::Write;
 
@@ -8,11 +9,33 @@ use super::Arguments;
 
 /// Each command stands under one heading.
 pub(super) const GROUPS: [(&str, &[&str]); 3] = [
-    ("Every day", &["demo", "serve", "apply", "gen", "publish", "consume", "call", "queue", "contract", "group", "schedule", "outbox"]),
-    ("On call", &["status", "explain", "find", "message", "dlq", "peek", "cancel", "lane", "audit"]),
+    (
+        "Every day",
+        &[
+            "demo", "serve", "apply", "gen", "publish", "consume", "call", "queue", "contract",
+            "group", "schedule", "outbox",
+        ],
+    ),
+    (
+        "On call",
+        &["status", "explain", "find", "message", "dlq", "peek", "cancel", "lane", "audit"],
+    ),
     (
         "Operating",
-        &["cluster", "token", "cert", "health", "backup", "restore", "export", "doctor", "compact", "bench", "completions", "man"],
+        &[
+            "cluster",
+            "token",
+            "cert",
+            "health",
+            "backup",
+            "restore",
+            "export",
+            "doctor",
+            "compact",
+            "bench",
+            "completions",
+            "man",
+        ],
     ),
 ];
 
@@ -24,8 +47,12 @@ pub(crate) fn command_line() -> clap::Command {
     for (heading, names) in GROUPS {
         writeln!(page, "\n{header}{heading}:{header:#}").expect("a string takes all text");
         for name in names {
-            let about = root.find_subcommand(name).and_then(clap::Command::get_about).expect("each name is a command with a summary");
-            writeln!(page, "  {literal}{name:<11}{literal:#}  {about}").expect("a string takes all text");
+            let about = root
+                .find_subcommand(name)
+                .and_then(clap::Command::get_about)
+                .expect("each name is a command with a summary");
+            writeln!(page, "  {literal}{name:<11}{literal:#}  {about}")
+                .expect("a string takes all text");
         }
     }
     root.help_template(format!("{page}\n{header}Options:{header:#}\n{{options}}{{after-help}}"))

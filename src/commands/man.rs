@@ -34,7 +34,11 @@ pub(crate) fn run(args: ManArgs) -> Result<(), Failure> {
     root.build();
     let mut output = Output::stdout();
     match &args.out {
-        Some(folder) => output.line(format!("wrote {} pages to {}", write_pages(&root, folder)?, folder.display()))?,
+        Some(folder) => output.line(format!(
+            "wrote {} pages to {}",
+            write_pages(&root, folder)?,
+            folder.display()
+        ))?,
         None => output.bytes(&page(find(&root, &args.command)?)?)?,
     }
     output.flush()
@@ -45,15 +49,21 @@ fn find<'a>(root: &'a Command, names: &[String]) -> Result<&'a Command, Failure>
     names.iter().try_fold(root, |command, name| {
         command.find_subcommand(name).ok_or_else(|| {
             let path = command.get_bin_name().unwrap_or("qwer-q");
-            Failure::usage(format!("`{path}` has no command `{name}`")).next_step(format!("`{path} --help` lists its commands"))
+            Failure::usage(format!("`{path}` has no command `{name}`"))
+                .next_step(format!("`{path} --help` lists its commands"))
         })
     })
 }
 
 fn page(command: &Command) -> Result<Vec<u8>, Failure> {
     let mut page = Vec::new();
-    let man = Man::new(command.clone()).section("1").source(concat!("qwer-q ", env!("CARGO_PKG_VERSION"))).manual("QWER-Q");
-    man.render(&mut page).map_err(|error| Failure::failed(format!("the page of {} cannot be made: {error}", command.get_name())))?;
+    let man = Man::new(command.clone())
+        .section("1")
+        .source(concat!("qwer-q ", env!("CARGO_PKG_VERSION")))
+        .manual("QWER-Q");
+    man.render(&mut page).map_err(|error| {
+        Failure::failed(format!("the page of {} cannot be made: {error}", command.get_name()))
+    })?;
     Ok(page)
 }
 
@@ -61,8 +71,12 @@ fn page(command: &Command) -> Result<Vec<u8>, Failure> {
 fn write_pages(command: &Command, folder: &Path) -> Result<usize, Failure> {
     let file = folder.join(format!("{}.1", file_stem(command)));
     let write = |page: Vec<u8>| fs::create_dir_all(folder).and_then(|()| fs::write(&file, page));
-    write(page(command)?).map_err(|error| Failure::failed(format!("cannot write {}: {error}", file.display())))?;
-    command.get_subcommands().filter(|child| child.get_name() != "help").try_fold(1, |count, child| Ok(count + write_pages(child, folder)?))
+    write(page(command)?)
+        .map_err(|error| Failure::failed(format!("cannot write {}: {error}", file.display())))?;
+    command
+        .get_subcommands()
+        .filter(|child| child.get_name() != "help")
+        .try_fold(1, |count, child| Ok(count + write_pages(child, folder)?))
 }
 
 /// `qwer-q-queue-create`.

@@ -1,7 +1,8 @@
-//! The command line: every command, one file each. `queue create` is in `queue/create.rs`, `publish` in `publish.rs`.
+//! The command line: every command, one file each. `queue create` is in `queue/create.rs`,
+//! `publish` in `publish.rs`.
 //!
-//! The file of a command has its flags, its examples and what it does. The module of a noun such as `queue` lists its verbs.
-//! A file or folder beside them is what only that command needs.
+//! The file of a command has its flags, its examples and what it does. The module of a noun such as
+//! `queue` lists its verbs. A file or folder beside them is what only that command needs.
 
 mod apply;
 mod audit;

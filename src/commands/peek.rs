@@ -84,8 +84,11 @@ async fn search(args: PeekArgs, expression: String) -> Result<(), Failure> {
         }
         report.print(&mut output, &lines)?;
         left = left.saturating_sub(lines.len() as u64);
-        // Publishers may be faster than the search, so it ends where the queue ended at its first step.
-        next = step.next_seq.filter(|next| *next < *end.get_or_insert(next.saturating_add(step.searched.left)));
+        // Publishers may be faster than the search, so it ends where the queue ended at its first
+        // step.
+        next = step
+            .next_seq
+            .filter(|next| *next < *end.get_or_insert(next.saturating_add(step.searched.left)));
     }
     Ok(())
 }
@@ -93,7 +96,11 @@ async fn search(args: PeekArgs, expression: String) -> Result<(), Failure> {
 async fn peek_finished(args: PeekArgs) -> Result<(), Failure> {
     let client = args.broker.connect().await?;
     let (mut output, mut contracts) = (Output::stdout(), MessageLines::default());
-    let list = wire::RecordList { queue: args.queue.to_string(), filter: args.filter.unwrap_or_default(), ..wire::RecordList::default() };
+    let list = wire::RecordList {
+        queue: args.queue.to_string(),
+        filter: args.filter.unwrap_or_default(),
+        ..wire::RecordList::default()
+    };
     let mut pages = RecordPages::new(list, args.count);
     while let Some(records) = pages.next_page(&client).await? {
         let mut lines = Vec::new();
@@ -113,8 +120,14 @@ async fn peek_delayed(args: PeekArgs) -> Result<(), Failure> {
     while left > 0 {
         let max = u32::try_from(left.min(PAGE)).expect("a page is small");
         let page = match &args.delay_key {
-            Some(key) => client.peek_delay_key(&args.queue, key).await.map(|found| (Vec::from_iter(found), None)),
-            None => client.peek_delayed(&args.queue, after.as_deref(), max).await.map(|page| (page.messages, page.next)),
+            Some(key) => client
+                .peek_delay_key(&args.queue, key)
+                .await
+                .map(|found| (Vec::from_iter(found), None)),
+            None => client
+                .peek_delayed(&args.queue, after.as_deref(), max)
+                .await
+                .map(|page| (page.messages, page.next)),
         };
         let (messages, next) = page.map_err(|error| broker::failure(error, Some(&args.queue)))?;
         for message in &messages {
@@ -134,7 +147,10 @@ async fn peek(args: PeekArgs) -> Result<(), Failure> {
     let (mut from_seq, mut left) = (args.from_seq, args.count);
     while left > 0 {
         let max = u32::try_from(left.min(PAGE)).expect("a page is small");
-        let messages = client.peek(&args.queue, from_seq, max).await.map_err(|error| broker::failure(error, Some(&args.queue)))?;
+        let messages = client
+            .peek(&args.queue, from_seq, max)
+            .await
+            .map_err(|error| broker::failure(error, Some(&args.queue)))?;
         let Some(last) = messages.last() else {
             break;
         };

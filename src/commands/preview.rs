@@ -1,4 +1,5 @@
-//! What `group create`, `group update` and `queue update` share: the counts of the messages that a change takes from groups.
+//! What `group create`, `group update` and `queue update` share: the counts of the messages that a
+//! change takes from groups.
 //!
 //! It is no command. The commands never ask, because scripts use them.
 
@@ -12,8 +13,14 @@ use crate::failure::Failure;
 use crate::output::say;
 
 /// The change of one group. With `create_at` it is new.
-pub(super) fn of_group(queue: &str, group: &str, changes: wire::OptionChanges, create_at: Option<wire::StartAt>) -> wire::ChangePreview {
-    let groups = vec![wire::GroupUpdate { group: group.to_owned(), update: Some(changes), create_at }];
+pub(super) fn of_group(
+    queue: &str,
+    group: &str,
+    changes: wire::OptionChanges,
+    create_at: Option<wire::StartAt>,
+) -> wire::ChangePreview {
+    let groups =
+        vec![wire::GroupUpdate { group: group.to_owned(), update: Some(changes), create_at }];
     wire::ChangePreview { queue: queue.to_owned(), groups, ..wire::ChangePreview::default() }
 }
 
@@ -21,32 +28,52 @@ fn sentences(effect: &wire::ChangeEffect) -> Vec<String> {
     [change_effect::of_filters(effect), change_effect::of_limits(effect)].concat()
 }
 
-/// The counts of a change that follows. There are none if the broker is too old, or if it will refuse the change.
+/// The counts of a change that follows. There are none if the broker is too old, or if it will
+/// refuse the change.
 pub(super) async fn counts(client: &Client, change: wire::ChangePreview) -> Vec<String> {
     client.preview_change(change).await.map(|effect| sentences(&effect)).unwrap_or_default()
 }
 
-/// The records that a change of options erases, in sentences. There are none if the broker will refuse the change.
+/// The records that a change of options erases, in sentences. There are none if the broker will
+/// refuse the change.
 pub(super) async fn erased_records(client: &Client, change: &wire::ChangePreview) -> Vec<String> {
-    let Some(changes) = change.options.as_ref().filter(|changes| change_effect::may_erase_records(changes)) else { return Vec::new() };
-    client.queue_info(&change.queue).await.map(|queue| change_effect::of_records(changes, &queue, SystemTime::now())).unwrap_or_default()
+    let Some(changes) =
+        change.options.as_ref().filter(|changes| change_effect::may_erase_records(changes))
+    else {
+        return Vec::new();
+    };
+    client
+        .queue_info(&change.queue)
+        .await
+        .map(|queue| change_effect::of_records(changes, &queue, SystemTime::now()))
+        .unwrap_or_default()
 }
 
 /// `--dry-run`. `subject` is what would be updated.
-pub(super) async fn dry_run(client: &Client, subject: &str, change: wire::ChangePreview) -> Result<(), Failure> {
-    let (queue, group) = (change.queue.clone(), change.groups.first().map(|group| group.group.clone()));
+pub(super) async fn dry_run(
+    client: &Client,
+    subject: &str,
+    change: wire::ChangePreview,
+) -> Result<(), Failure> {
+    let (queue, group) =
+        (change.queue.clone(), change.groups.first().map(|group| group.group.clone()));
     let erased = erased_records(client, &change).await;
     let effect = match client.preview_change(change).await {
         Ok(effect) => effect,
-        Err(error) if error.code() == Some(ErrorCode::Unsupported) && error.refusal().is_none_or(|it| it.detail("node").is_none()) => {
-            return Err(
-                Failure::failed("unsupported: this broker is too old for --dry-run; nothing has changed").next_step("upgrade the broker")
-            );
+        Err(error)
+            if error.code() == Some(ErrorCode::Unsupported)
+                && error.refusal().is_none_or(|it| it.detail("node").is_none()) =>
+        {
+            return Err(Failure::failed(
+                "unsupported: this broker is too old for --dry-run; nothing has changed",
+            )
+            .next_step("upgrade the broker"));
         }
         Err(error) => return Err(control::failure(client, error, &queue, group.as_deref()).await),
     };
     say(format!("{subject} would be updated"))?;
-    let counts =
-        Some(sentences(&effect)).filter(|counts| !counts.is_empty()).unwrap_or_else(|| vec!["no group loses a message".to_owned()]);
+    let counts = Some(sentences(&effect))
+        .filter(|counts| !counts.is_empty())
+        .unwrap_or_else(|| vec!["no group loses a message".to_owned()]);
     counts.iter().chain(&erased).chain(&effect.notes).try_for_each(say)
 }

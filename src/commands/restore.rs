@@ -34,7 +34,8 @@ pub(crate) struct RestoreArgs {
     /// The data directory to fill; it must not have a broker's data
     #[arg(long, value_name = "DIR", default_value = "./qwerq-data", env = "QWERQ_DATA_DIR")]
     data_dir: PathBuf,
-    /// What becomes of the times of schedules since the backup, which the old broker may have published
+    /// What becomes of the times of schedules since the backup, which the old broker may have
+    /// published
     #[arg(long, value_name = "HOW", default_value = "catch-up")]
     schedules: SchedulesArg,
     /// Only read the whole file, and say what it holds
@@ -69,8 +70,8 @@ pub(crate) fn run(args: RestoreArgs) -> Result<(), Failure> {
     let contents = if args.check { check(&args.from)? } else { restore(&args)? };
     if matches!(args.schedules, SchedulesArg::CatchUp) && !contents.due_schedules.is_empty() {
         output::note(format!(
-            "warning: {} will run again for times since the backup. To prevent that, restore into an empty directory with `--schedules \
-             from-now` or `--schedules pause`",
+            "warning: {} will run again for times since the backup. To prevent that, restore into \
+             an empty directory with `--schedules from-now` or `--schedules pause`",
             counted(contents.due_schedules.len() as u64, "schedule", "schedules")
         ));
     }
@@ -83,12 +84,25 @@ pub(crate) fn run(args: RestoreArgs) -> Result<(), Failure> {
         return output.flush();
     }
     let manifest = &contents.manifest;
-    let source = manifest.cluster_id.as_ref().map_or_else(|| "a single broker".to_owned(), |id| format!("cluster {id}"));
+    let source = manifest
+        .cluster_id
+        .as_ref()
+        .map_or_else(|| "a single broker".to_owned(), |id| format!("cluster {id}"));
     let (at, version) = (format_ms(manifest.created_at_ms), &manifest.broker_version);
-    output.line(format!("backup of {source}, made at {at} by version {version}, format {}", manifest.format))?;
-    output.line(format!("{}, {}", summary::counts(manifest), counted(contents.tokens as u64, "token", "tokens")))?;
+    output.line(format!(
+        "backup of {source}, made at {at} by version {version}, format {}",
+        manifest.format
+    ))?;
+    output.line(format!(
+        "{}, {}",
+        summary::counts(manifest),
+        counted(contents.tokens as u64, "token", "tokens")
+    ))?;
     summary::damaged(&contents).try_for_each(|line| output.line(line))?;
-    output.line(format!("{} will expire at the first start", counted(contents.expiring, "message", "messages")))?;
+    output.line(format!(
+        "{} will expire at the first start",
+        counted(contents.expiring, "message", "messages")
+    ))?;
     contents.due_schedules.iter().try_for_each(|due| output.line(due_line(due, args.schedules)))?;
     if matches!(args.schedules, SchedulesArg::Pause) && !args.check {
         output.line("all schedules are paused; `qwer-q schedule resume` lets one go on")?;
@@ -96,18 +110,23 @@ pub(crate) fn run(args: RestoreArgs) -> Result<(), Failure> {
     output.line(format!("the restored data takes {} on the disk", bytes(contents.disk_bytes)))?;
     output.line(match args.check {
         true => "the file is whole".to_owned(),
-        false => format!("restored; start the broker with `qwer-q serve --data-dir {}`", args.data_dir.display()),
+        false => format!(
+            "restored; start the broker with `qwer-q serve --data-dir {}`",
+            args.data_dir.display()
+        ),
     })?;
     output.flush()
 }
 
-/// Makes dead letters of the damaged messages. A node sends no damaged message to other nodes, so no cluster could begin with them.
+/// Makes dead letters of the damaged messages. A node sends no damaged message to other nodes, so
+/// no cluster could begin with them.
 fn dead_letter_damaged(data_dir: &Path) {
     match doctor::repair(data_dir) {
         // The backup has the same data. If the folder stays, it only takes room.
         Ok(report) => drop(report.set_aside.map(fs::remove_dir_all)),
         Err(error) => output::note(format!(
-            "warning: the damaged messages are not dead letters yet: {error}. Run `qwer-q doctor --repair` before you begin a cluster"
+            "warning: the damaged messages are not dead letters yet: {error}. Run `qwer-q doctor \
+             --repair` before you begin a cluster"
         )),
     }
 }
@@ -116,7 +135,8 @@ fn dead_letter_damaged(data_dir: &Path) {
 fn open(path: &Path) -> Result<(String, Box<dyn Read>), Failure> {
     if path == Path::new("-") {
         if io::stdin().is_terminal() {
-            return Err(Failure::usage("stdin is a terminal").next_step("pipe the backup into the command, or name its file"));
+            return Err(Failure::usage("stdin is a terminal")
+                .next_step("pipe the backup into the command, or name its file"));
         }
         return Ok(("the backup on stdin".to_owned(), Box::new(io::stdin().lock())));
     }
@@ -127,13 +147,21 @@ fn open(path: &Path) -> Result<(String, Box<dyn Read>), Failure> {
     }
 }
 
-fn due_line(DueSchedule { queue, name, times, messages }: &DueSchedule, schedules: SchedulesArg) -> String {
+fn due_line(
+    DueSchedule { queue, name, times, messages }: &DueSchedule,
+    schedules: SchedulesArg,
+) -> String {
     let next = match schedules {
-        SchedulesArg::CatchUp => format!("it will run again, with {}", counted(*messages, "message", "messages")),
+        SchedulesArg::CatchUp => {
+            format!("it will run again, with {}", counted(*messages, "message", "messages"))
+        }
         SchedulesArg::Pause => "the restore pauses it".to_owned(),
         SchedulesArg::FromNow => "the restore drops these times".to_owned(),
     };
-    format!("schedule {name} of queue {queue} was due {} since the backup; {next}", counted(*times, "time", "times"))
+    format!(
+        "schedule {name} of queue {queue} was due {} since the backup; {next}",
+        counted(*times, "time", "times")
+    )
 }
 
 fn check(from: &Path) -> Result<Contents, Failure> {
@@ -152,13 +180,17 @@ fn restore(args: &RestoreArgs) -> Result<Contents, Failure> {
     }
     read(&args.from, "restoring", |backup, progress| {
         if !is_file {
-            announce(format!("the data takes at least {}", bytes(restore::least_disk_bytes(&backup.manifest))));
+            announce(format!(
+                "the data takes at least {}",
+                bytes(restore::least_disk_bytes(&backup.manifest))
+            ));
         }
         restore.fill(backup, args.schedules.into(), progress)
     })
 }
 
-/// Tells a person what comes. A script finds the size in the summary or in the error, and may take text on stderr for a failure.
+/// Tells a person what comes. A script finds the size in the summary or in the error, and may take
+/// text on stderr for a failure.
 fn announce(text: impl AsRef<str>) {
     if io::stderr().is_terminal() {
         output::note(text);
@@ -180,12 +212,19 @@ fn read(
 /// `name` is what errors call the input.
 fn failure(error: RestoreError, name: &str) -> Failure {
     match error {
-        RestoreError::File(error @ (ReadError::Cut { .. } | ReadError::Damaged { .. } | ReadError::Empty | ReadError::Foreign)) => {
-            Failure::failed(format!("cannot use {name}: {error}")).next_step("copy the file again from its source, or use another backup")
-        }
+        RestoreError::File(
+            error @ (ReadError::Cut { .. }
+            | ReadError::Damaged { .. }
+            | ReadError::Empty
+            | ReadError::Foreign),
+        ) => Failure::failed(format!("cannot use {name}: {error}"))
+            .next_step("copy the file again from its source, or use another backup"),
         RestoreError::File(error) => Failure::failed(format!("cannot use {name}: {error}")),
-        RestoreError::NoRoom { .. } | RestoreError::Store(StoreError::Full { .. } | StoreError::NewJournal(_)) => {
-            Failure::failed(error.to_string()).next_step("make room on the disk, or choose another --data-dir, and run the command again")
+        RestoreError::NoRoom { .. }
+        | RestoreError::Store(StoreError::Full { .. } | StoreError::NewJournal(_)) => {
+            Failure::failed(error.to_string()).next_step(
+                "make room on the disk, or choose another --data-dir, and run the command again",
+            )
         }
         error => Failure::failed(error.to_string()),
     }

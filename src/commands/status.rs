@@ -1,4 +1,5 @@
-//! `qwer-q status`: what is wrong, since when, why, and what helps. The broker finds the troubles and the words; this prints them.
+//! `qwer-q status`: what is wrong, since when, why, and what helps. The broker finds the troubles
+//! and the words; this prints them.
 
 use std::io::{self, IsTerminal};
 use std::time::Duration;
@@ -62,7 +63,10 @@ pub(crate) fn run(args: StatusArgs) -> Result<(), Failure> {
             let status = ask(&args, &mut None).await?;
             print(&args, &status)?;
             if status.queues == 0 && status.total == 0 && args.broker.has_token() {
-                output::note("no queue was checked; a token needs the right `look` for each queue that `status` checks");
+                output::note(
+                    "no queue was checked; a token needs the right `look` for each queue that \
+                     `status` checks",
+                );
             }
             return if args.check && status.total > 0 { Err(Failure::trouble()) } else { Ok(()) };
         };
@@ -93,7 +97,8 @@ async fn watch(args: &StatusArgs) -> Result<(), Failure> {
     }
 }
 
-/// Asks on the connection that is `kept`, or on a new one. It keeps only a connection that has answered.
+/// Asks on the connection that is `kept`, or on a new one. It keeps only a connection that has
+/// answered.
 async fn ask(args: &StatusArgs, kept: &mut Option<Client>) -> Result<StatusResponse, Failure> {
     let queue = args.queue.0.as_deref();
     let asked = async {
@@ -104,16 +109,29 @@ async fn ask(args: &StatusArgs, kept: &mut Option<Client>) -> Result<StatusRespo
                 Err(failure) => return without_leader(args).await.ok_or(failure),
             },
         };
-        let status = client.status(queue, args.count).await.map_err(|error| broker::failure(error, queue))?;
+        let status = client
+            .status(queue, args.count)
+            .await
+            .map_err(|error| broker::failure(error, queue))?;
         *kept = Some(client);
         Ok(status)
     };
-    tokio::time::timeout(ANSWER_TIMEOUT, asked).await.unwrap_or_else(|_| Err(args.broker.unreachable("the broker does not answer")))
+    tokio::time::timeout(ANSWER_TIMEOUT, asked)
+        .await
+        .unwrap_or_else(|_| Err(args.broker.unreachable("the broker does not answer")))
 }
 
 /// What any node says about a cluster that has no leader.
 async fn without_leader(args: &StatusArgs) -> Option<StatusResponse> {
-    args.broker.builder().any_node().connect().await.ok()?.status(args.queue.0.as_deref(), args.count).await.ok()
+    args.broker
+        .builder()
+        .any_node()
+        .connect()
+        .await
+        .ok()?
+        .status(args.queue.0.as_deref(), args.count)
+        .await
+        .ok()
 }
 
 fn print(args: &StatusArgs, status: &StatusResponse) -> Result<(), Failure> {
@@ -128,17 +146,26 @@ fn print(args: &StatusArgs, status: &StatusResponse) -> Result<(), Failure> {
     }
     output.line(headline(status, args.queue.0.as_deref()))?;
     for trouble in &status.troubles {
-        let since = trouble.since_ms.map_or_else(|| "now".to_owned(), |since| age(status.at_ms.saturating_sub(since)));
+        let since = trouble
+            .since_ms
+            .map_or_else(|| "now".to_owned(), |since| age(status.at_ms.saturating_sub(since)));
         output.line("")?;
         output.line(format!("{:<4} {since:>7}  {}", trouble.severity, sentence(trouble)))?;
         for (at, remedy) in trouble.remedies.iter().enumerate() {
-            output.line(format!("{:>13} {}", if at == 0 { "next:" } else { "or:" }, args.broker.for_same_broker(&remedy.command)))?;
+            output.line(format!(
+                "{:>13} {}",
+                if at == 0 { "next:" } else { "or:" },
+                args.broker.for_same_broker(&remedy.command)
+            ))?;
         }
     }
     let more = status.total.saturating_sub(status.troubles.len() as u64);
     if more > 0 {
         output.line("")?;
-        output.line(format!("{} not shown; --count shows up to 1000.", counted(more, "more trouble is", "more troubles are")))?;
+        output.line(format!(
+            "{} not shown; --count shows up to 1000.",
+            counted(more, "more trouble is", "more troubles are")
+        ))?;
     }
     if status.total > 0 {
         output.line("")?;
@@ -148,7 +175,10 @@ fn print(args: &StatusArgs, status: &StatusResponse) -> Result<(), Failure> {
 }
 
 fn headline(status: &StatusResponse, queue: Option<&str>) -> String {
-    let (all, well) = (counted(status.queues, "queue", "queues"), status.queues.saturating_sub(status.troubled_queues));
+    let (all, well) = (
+        counted(status.queues, "queue", "queues"),
+        status.queues.saturating_sub(status.troubled_queues),
+    );
     let troubles = counted(status.total, "thing needs", "things need");
     match (status.total, queue) {
         (0, Some(queue)) => format!("All is well with {queue}."),
@@ -163,14 +193,29 @@ fn broker_line(status: &StatusResponse) -> String {
     let cluster = if status.cluster.is_empty() { "none" } else { &status.cluster };
     let certificate = status.certificate_until_ms.map_or_else(
         || "none".to_owned(),
-        |until| until.checked_sub(status.at_ms).map_or_else(|| "expired".to_owned(), |left| format!("valid for {}", age(left))),
+        |until| {
+            until
+                .checked_sub(status.at_ms)
+                .map_or_else(|| "expired".to_owned(), |left| format!("valid for {}", age(left)))
+        },
     );
-    let backup = status.last_backup_ms.map_or_else(|| "never".to_owned(), |at| format!("{} ago", age(status.at_ms.saturating_sub(at))));
+    let backup = status.last_backup_ms.map_or_else(
+        || "never".to_owned(),
+        |at| format!("{} ago", age(status.at_ms.saturating_sub(at))),
+    );
     let format = format_clause(status.data_format, &status.oldest_release);
-    format!("disk: {} free; cluster: {cluster}; certificate: {certificate}; last backup: {backup}{format}", bytes(status.disk_free_bytes))
+    format!(
+        "disk: {} free; cluster: {cluster}; certificate: {certificate}; last backup: \
+         {backup}{format}",
+        bytes(status.disk_free_bytes)
+    )
 }
 
 /// Which releases can open the data, as the end of a line. A broker before 0.1.1 does not say it.
 pub(super) fn format_clause(format: u32, oldest_release: &str) -> String {
-    if format == 0 { String::new() } else { format!("; data: format {format}, for release {oldest_release} and later") }
+    if format == 0 {
+        String::new()
+    } else {
+        format!("; data: format {format}, for release {oldest_release} and later")
+    }
 }

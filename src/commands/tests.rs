@@ -10,7 +10,8 @@ fn the_command_line_is_consistent() {
 
 #[test]
 fn the_first_page_lists_each_command_once_in_80_columns() {
-    let mut listed: Vec<&str> = help::GROUPS.iter().flat_map(|(_, names)| names.iter().copied()).collect();
+    let mut listed: Vec<&str> =
+        help::GROUPS.iter().flat_map(|(_, names)| names.iter().copied()).collect();
     let root = Arguments::command();
     let mut commands: Vec<&str> = root.get_subcommands().map(clap::Command::get_name).collect();
     listed.sort_unstable();
@@ -26,7 +27,12 @@ fn every_command_shows_examples() {
         let help = command.get_after_help().map(ToString::to_string).unwrap_or_default();
         assert!(help.contains("Examples:\n  "), "{} has no examples", command.get_name());
         let wide = help.lines().find(|line| line.starts_with("  ") && line.chars().count() > 80);
-        assert_eq!(wide, None, "a terminal of 80 columns breaks this example of {}", command.get_name());
+        assert_eq!(
+            wide,
+            None,
+            "a terminal of 80 columns breaks this example of {}",
+            command.get_name()
+        );
         command.get_subcommands().for_each(check);
     }
     check(&Arguments::command());
@@ -39,12 +45,16 @@ fn reference() -> String {
         let help = command.render_long_help().to_string();
         let help: Vec<&str> = help.lines().map(str::trim_end).collect();
         page.push_str(&format!("\n## {name}\n\n```text\n{}\n```\n", help.join("\n").trim_end()));
-        command.get_subcommands_mut().filter(|child| child.get_name() != "help").for_each(|child| add(child, page));
+        command
+            .get_subcommands_mut()
+            .filter(|child| child.get_name() != "help")
+            .for_each(|child| add(child, page));
     }
     let mut root = command_line().term_width(110);
     root.build();
-    let mut page = "<!-- Made from the command line by `cargo xtask bless`; do not edit it. -->\n# The command line, flag by flag\n\n\
-                    What `--help` says, for reading and searching. [The command line](cli.md) goes by task.\n"
+    let mut page = "<!-- Made from the command line by `cargo xtask bless`; do not edit it. \
+        -->\n# The command line, flag by flag\n\nWhat `--help` says, for reading and searching. \
+        [The command line](cli.md) goes by task.\n"
         .to_owned();
     add(&mut root, &mut page);
     page
@@ -59,10 +69,14 @@ fn the_reference_says_what_the_help_says() {
     }
     let kept = std::fs::read_to_string(file).unwrap_or_default();
     let first = kept.lines().zip(fresh.lines()).find(|(kept, fresh)| kept != fresh);
-    assert!(kept == fresh, "docs/cli-reference.md is stale, first at {first:?}: run `cargo xtask bless`");
+    assert!(
+        kept == fresh,
+        "docs/cli-reference.md is stale, first at {first:?}: run `cargo xtask bless`"
+    );
 }
 
-/// The arguments of every `qwer-q` in shell text, as far as quotes, pipes, redirections and comments go.
+/// The arguments of every `qwer-q` in shell text, as far as quotes, pipes, redirections and
+/// comments go.
 fn commands(text: &str) -> Vec<Vec<String>> {
     let mut commands = Vec::new();
     for line in text.replace(" 2>&1", "").lines() {
@@ -101,8 +115,8 @@ fn begin(words: &mut Vec<String>, inside: bool) -> bool {
     true
 }
 
-/// The text of what a page shows as typed: its fenced blocks of these languages, with lines that go on joined, and with the ways in
-/// which the binary is run before it is installed.
+/// The text of what a page shows as typed: its fenced blocks of these languages, with lines that go
+/// on joined, and with the ways in which the binary is run before it is installed.
 fn typed(page: &str) -> String {
     let mut text = String::new();
     let mut lines = page.lines();
@@ -142,10 +156,18 @@ fn pages() -> Vec<std::path::PathBuf> {
 
 #[test]
 fn every_command_of_the_pages_and_of_the_help_parses() {
-    let mut texts: Vec<(String, String)> =
-        pages().iter().map(|page| (page.display().to_string(), typed(&std::fs::read_to_string(page).expect("just listed")))).collect();
+    let mut texts: Vec<(String, String)> = pages()
+        .iter()
+        .map(|page| {
+            (
+                page.display().to_string(),
+                typed(&std::fs::read_to_string(page).expect("just listed")),
+            )
+        })
+        .collect();
     fn help(command: &clap::Command, texts: &mut Vec<(String, String)>) {
-        texts.extend(command.get_after_help().map(|help| ("the help".to_owned(), help.to_string())));
+        texts
+            .extend(command.get_after_help().map(|help| ("the help".to_owned(), help.to_string())));
         command.get_subcommands().for_each(|child| help(child, texts));
     }
     help(&Arguments::command(), &mut texts);

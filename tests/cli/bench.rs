@@ -10,11 +10,19 @@ use serde_json::Value;
 /// Runs a bench and gives the value of each figure.
 fn figures(args: &[&str]) -> impl Fn(&str) -> f64 + use<> {
     // It says nothing until it has measured everything, however long that takes.
-    let output = Command::new(binary()).args(["bench", "--json"]).args(args).output().expect("the binary starts");
+    let output = Command::new(binary())
+        .args(["bench", "--json"])
+        .args(args)
+        .output()
+        .expect("the binary starts");
     assert!(output.status.success(), "{}", stderr(&output));
-    let figures: Vec<Value> = stdout(&output).lines().map(|line| serde_json::from_str(line).expect("JSON")).collect();
+    let figures: Vec<Value> =
+        stdout(&output).lines().map(|line| serde_json::from_str(line).expect("JSON")).collect();
     move |name| {
-        let figure = figures.iter().find(|figure| figure["name"] == name).unwrap_or_else(|| panic!("{name} is measured"));
+        let figure = figures
+            .iter()
+            .find(|figure| figure["name"] == name)
+            .unwrap_or_else(|| panic!("{name} is measured"));
         figure["value"].as_f64().expect("a number")
     }
 }
@@ -22,7 +30,16 @@ fn figures(args: &[&str]) -> impl Fn(&str) -> f64 + use<> {
 #[test]
 fn a_bench_of_stalls_has_the_waits_during_each_of_them() {
     // The scenario before it has a broker of its own, on other ports.
-    let value = figures(&["--scenario", "publish", "--scenario", "stalls", "--messages", "2000", "--durability", "none"]);
+    let value = figures(&[
+        "--scenario",
+        "publish",
+        "--scenario",
+        "stalls",
+        "--messages",
+        "2000",
+        "--durability",
+        "none",
+    ]);
     for during in [
         "nothing",
         "expiry",
@@ -38,39 +55,73 @@ fn a_bench_of_stalls_has_the_waits_during_each_of_them() {
         "backup",
         "new_format",
     ] {
-        let (worst, p99) = (value(&format!("stalls.{during}.worst_ms")), value(&format!("stalls.{during}.p99_ms")));
+        let (worst, p99) = (
+            value(&format!("stalls.{during}.worst_ms")),
+            value(&format!("stalls.{during}.p99_ms")),
+        );
         assert!(worst >= p99 && p99 > 0.0, "{during}: {worst} ms at worst, {p99} ms at p99");
     }
 }
 
 #[test]
 fn a_backlog_after_an_outage_is_drained_whole() {
-    let output = Command::new(binary()).args(["bench", "--scenario", "outage", "--durability", "none", "--json"]).finish();
+    let output = Command::new(binary())
+        .args(["bench", "--scenario", "outage", "--durability", "none", "--json"])
+        .finish();
     assert!(output.status.success(), "{}", stderr(&output));
     assert!(stdout(&output).contains(r#""name":"outage.drain.per_s""#), "{}", stdout(&output));
 }
 
 #[test]
 fn benches_of_lanes_work_off_each_backlog_and_the_small_lane_gets_its_turn() {
-    let value = figures(&["--scenario", "fairness", "--scenario", "lanes", "--messages", "20000", "--durability", "none"]);
+    let value = figures(&[
+        "--scenario",
+        "fairness",
+        "--scenario",
+        "lanes",
+        "--messages",
+        "20000",
+        "--durability",
+        "none",
+    ]);
     assert_eq!(value("fairness.wait.messages"), 1.0);
-    for name in ["fairness.wait.p99_ms", "lanes.mixed_over_plain", "lanes.sorted_over_plain", "lanes.first_delivery_after_kill_ms"] {
+    for name in [
+        "fairness.wait.p99_ms",
+        "lanes.mixed_over_plain",
+        "lanes.sorted_over_plain",
+        "lanes.first_delivery_after_kill_ms",
+    ] {
         assert!(value(name) > 0.0, "{name}");
     }
 }
 
 #[test]
 fn a_bench_of_records_keeps_each_one_and_finds_the_one_that_it_looks_for() {
-    let value = figures(&["--scenario", "records", "--scenario", "find", "--messages", "200", "--durability", "none"]);
+    let value = figures(&[
+        "--scenario",
+        "records",
+        "--scenario",
+        "find",
+        "--messages",
+        "200",
+        "--durability",
+        "none",
+    ]);
     assert_eq!(value("find.records"), 201.0);
-    for name in ["records.round_trip_over_none", "find.by_id_ms", "find.by_value_ms", "find.nothing_ms"] {
+    for name in
+        ["records.round_trip_over_none", "find.by_id_ms", "find.by_value_ms", "find.nothing_ms"]
+    {
         assert!(value(name) > 0.0, "{name}");
     }
 }
 
 #[test]
 fn the_messages_of_the_bench_keep_its_value_rules() {
-    assert!(figures(&["--scenario", "rules", "--messages", "200", "--durability", "none"])("rules.enforced_over_none") > 0.0);
+    assert!(
+        figures(&["--scenario", "rules", "--messages", "200", "--durability", "none"])(
+            "rules.enforced_over_none"
+        ) > 0.0
+    );
 }
 
 #[test]
@@ -78,22 +129,51 @@ fn under_load_on_a_slow_disk_every_message_waits_for_its_sync() {
     let load = ["--rate", "300", "--messages", "60", "--payload-bytes", "16", "--no-contract"];
     let disk = ["--scenario", "publish", "--scenario", "bare-log", "--disk-delay", "20ms"];
     let value = figures(&[&load[..], &disk[..]].concat());
-    let latency = ["p50_us", "p99_us", "p999_us", "max_us"].map(|name| value(&format!("publish.plain.{name}")));
+    let latency = ["p50_us", "p99_us", "p999_us", "max_us"]
+        .map(|name| value(&format!("publish.plain.{name}")));
     assert!(latency.is_sorted() && latency[0] >= 20_000.0, "{latency:?}");
     assert_eq!(value("publish.plain.messages"), 60.0, "each counts");
-    assert!(value("machine.append_1.p50_us") >= 20_000.0, "the machine's own figures are of the same disk");
+    assert!(
+        value("machine.append_1.p50_us") >= 20_000.0,
+        "the machine's own figures are of the same disk"
+    );
     assert!(value("bare_log.per_s") <= 1_024.0 / 0.02, "no more than a window a sync");
-    assert_eq!(value("machine.append_at_rate.messages"), 60.0, "the machine appends the same messages");
-    assert!(value("machine.append_at_rate.p99_us") >= value("machine.append_at_rate.p50_us").max(20_000.0));
+    assert_eq!(
+        value("machine.append_at_rate.messages"),
+        60.0,
+        "the machine appends the same messages"
+    );
+    assert!(
+        value("machine.append_at_rate.p99_us")
+            >= value("machine.append_at_rate.p50_us").max(20_000.0)
+    );
 }
 
 #[test]
 fn a_comparison_has_the_rates_of_both_binaries_and_their_ratio() {
-    let scenarios = ["--scenario", "round-trip", "--scenario", "cluster", "--scenario", "rules", "--messages", "200", "--window", "16"];
+    let scenarios = [
+        "--scenario",
+        "round-trip",
+        "--scenario",
+        "cluster",
+        "--scenario",
+        "rules",
+        "--messages",
+        "200",
+        "--window",
+        "16",
+    ];
     let value = figures(&[&scenarios[..], &["--pairs", "1", "--compare", binary()]].concat());
-    for name in ["compare.round_trip.contract.per_s", "compare.cluster.publish.contract.per_s", "compare.rules.enforced.per_s"] {
+    for name in [
+        "compare.round_trip.contract.per_s",
+        "compare.cluster.publish.contract.per_s",
+        "compare.rules.enforced.per_s",
+    ] {
         let ratio = value(name) / value(&format!("{name}_of_old"));
-        assert!(ratio > 0.0 && (value(&format!("{name}_over_old")) / ratio - 1.0).abs() < 1e-9, "{name}");
+        assert!(
+            ratio > 0.0 && (value(&format!("{name}_over_old")) / ratio - 1.0).abs() < 1e-9,
+            "{name}"
+        );
     }
 }
 
@@ -101,15 +181,29 @@ fn a_comparison_has_the_rates_of_both_binaries_and_their_ratio() {
 fn a_bench_of_sizes_publishes_small_and_large_messages() {
     let value = figures(&["--scenario", "sizes", "--messages", "200", "--durability", "none"]);
     for bytes in [16.0, 256.0, 1_024.0, 4_096.0, 16_384.0, 65_536.0] {
-        let (messages, written) = (value(&format!("sizes.{bytes}.per_s")), value(&format!("sizes.{bytes}.bytes_per_s")));
+        let (messages, written) =
+            (value(&format!("sizes.{bytes}.per_s")), value(&format!("sizes.{bytes}.bytes_per_s")));
         assert!(messages > 0.0 && (written / messages - bytes).abs() < 1e-6, "{bytes} B");
     }
 }
 
 #[test]
 fn a_bench_of_tls_publishes_by_it_while_others_shake_hands() {
-    let value = figures(&["--scenario", "tls", "--messages", "200", "--durability", "none", "--no-contract"]);
-    for name in ["publish_over_plain", "handshakes.per_s", "publish_alone.p99_us", "publish_beside_handshakes.p99_us"] {
+    let value = figures(&[
+        "--scenario",
+        "tls",
+        "--messages",
+        "200",
+        "--durability",
+        "none",
+        "--no-contract",
+    ]);
+    for name in [
+        "publish_over_plain",
+        "handshakes.per_s",
+        "publish_alone.p99_us",
+        "publish_beside_handshakes.p99_us",
+    ] {
         assert!(value(&format!("tls.{name}")) > 0.0, "{name}");
     }
     // By how much it is slower may be nothing.
@@ -119,7 +213,16 @@ fn a_bench_of_tls_publishes_by_it_while_others_shake_hands() {
 #[test]
 fn a_bench_of_sqs_sends_receives_and_deletes_by_both_ports() {
     // The last batch of each connection is not full.
-    let value = figures(&["--scenario", "sqs", "--messages", "105", "--connections", "3", "--durability", "none"]);
+    let value = figures(&[
+        "--scenario",
+        "sqs",
+        "--messages",
+        "105",
+        "--connections",
+        "3",
+        "--durability",
+        "none",
+    ]);
     for name in ["sqs.per_s", "sqs.rest.per_s", "sqs.over_rest"] {
         assert!(value(name) > 0.0, "{name}");
     }
@@ -127,7 +230,13 @@ fn a_bench_of_sqs_sends_receives_and_deletes_by_both_ports() {
 
 #[test]
 fn what_needs_a_process_of_its_own_is_not_measured_on_a_slow_disk() {
-    let output = Command::new(binary()).args(["bench", "--scenario", "memory", "--disk-delay", "4ms"]).finish();
+    let output = Command::new(binary())
+        .args(["bench", "--scenario", "memory", "--disk-delay", "4ms"])
+        .finish();
     assert_eq!(output.status.code(), Some(2), "{}", stderr(&output));
-    assert!(stderr(&output).contains("--disk-delay does not measure memory"), "{}", stderr(&output));
+    assert!(
+        stderr(&output).contains("--disk-delay does not measure memory"),
+        "{}",
+        stderr(&output)
+    );
 }

@@ -1,4 +1,5 @@
-//! Names, reasons and errors that clients choose stay text in what the commands print. Payloads, contracts and JSON stay as they are.
+//! Names, reasons and errors that clients choose stay text in what the commands print. Payloads,
+//! contracts and JSON stay as they are.
 
 use std::process::{Output, Stdio};
 
@@ -24,7 +25,12 @@ fn shows_it_as_text(output: &Output) {
 
 fn named(broker: &Broker) -> Raw {
     let mut raw = Raw::connect(broker.address);
-    let hello = wire::Hello { min_protocol: 1, max_protocol: 1, client_name: TEXT.to_owned(), ..wire::Hello::default() };
+    let hello = wire::Hello {
+        min_protocol: 1,
+        max_protocol: 1,
+        client_name: TEXT.to_owned(),
+        ..wire::Hello::default()
+    };
     let _: wire::HelloAck = raw.ask(Opcode::Hello, &hello, Opcode::HelloAck);
     raw
 }
@@ -33,21 +39,38 @@ fn register(broker: &Broker, text: &str, flags: &[&str]) -> Output {
     let folder = tempfile::tempdir().expect("a temporary directory");
     let file = folder.path().join("shop.proto");
     std::fs::write(&file, text).expect("writable");
-    broker.run(&[&["schema", "register", "orders", "-p", file.to_str().expect("UTF-8"), "-m", "Order"], flags].concat())
+    broker.run(
+        &[
+            &["schema", "register", "orders", "-p", file.to_str().expect("UTF-8"), "-m", "Order"],
+            flags,
+        ]
+        .concat(),
+    )
 }
 
 #[test]
 fn a_client_s_name_and_a_contract_s_comment_stay_text() {
     let broker = Broker::start(&[]);
-    assert!(register(&broker, "syntax = \"proto3\";\nmessage Order { string id = 1; }\n", &[]).status.success());
+    assert!(
+        register(&broker, "syntax = \"proto3\";\nmessage Order { string id = 1; }\n", &[])
+            .status
+            .success()
+    );
     let mut raw = named(&broker);
     raw.consume("orders", "billing", 1);
     shows_it_as_text(&broker.run(&["schema", "clients", "orders"]));
 
-    let breaking = format!("syntax = \"proto3\";\n// {}\nmessage Order {{ int64 id = 1; }}\n", TEXT.replace('\n', ""));
+    let breaking = format!(
+        "syntax = \"proto3\";\n// {}\nmessage Order {{ int64 id = 1; }}\n",
+        TEXT.replace('\n', "")
+    );
     let refused = register(&broker, &breaking, &[]);
     shows_it_as_text(&refused);
-    assert!(stderr(&refused).contains("\n    clients: breaks `a"), "the broker's own lines stay: {}", stderr(&refused));
+    assert!(
+        stderr(&refused).contains("\n    clients: breaks `a"),
+        "the broker's own lines stay: {}",
+        stderr(&refused)
+    );
     shows_it_as_text(&register(&broker, &breaking, &["--force"]));
     shows_it_as_text(&broker.run(&["schema", "diff", "orders", "--from", "1"]));
     assert_eq!(done(&broker, &["schema", "get", "orders"]), breaking);
@@ -63,7 +86,11 @@ fn a_key_and_a_reason_stay_text_and_json_has_them_as_they_are() {
     assert!(done(&broker, &["peek", "jobs"]).contains(&format!("\"payload_text\":{as_json}")));
     done(&broker, &["consume", "jobs", "-g", "workers", "-n", "1", "--reject", TEXT]);
     shows_it_as_text(&broker.run(&["dlq", "list", "jobs"]));
-    assert!(json_lines(&broker, &["dlq", "list", "jobs", "--json"])[0]["error"].as_str().is_some_and(|error| error.contains('\u{202e}')));
+    assert!(
+        json_lines(&broker, &["dlq", "list", "jobs", "--json"])[0]["error"]
+            .as_str()
+            .is_some_and(|error| error.contains('\u{202e}'))
+    );
 }
 
 #[test]
@@ -83,17 +110,39 @@ fn a_message_on_a_terminal_is_the_same_json_without_controls() {
 fn a_responder_s_error_stays_text_and_its_reply_stays_bytes() {
     let broker = Broker::start(&[]);
     let mut responder = named(&broker);
-    let serve = wire::Consume { subscription: 1, queue: "echo".into(), prefetch: 1, role: wire::Role::Serve as i32, ..Default::default() };
+    let serve = wire::Consume {
+        subscription: 1,
+        queue: "echo".into(),
+        prefetch: 1,
+        role: wire::Role::Serve as i32,
+        ..Default::default()
+    };
     let _: wire::ConsumeAck = responder.ask(Opcode::Consume, &serve, Opcode::ConsumeAck);
     let mut answered_with = |response: wire::CallResponse| {
         let mut command = broker.command(&["call", "echo", "hello"]);
-        let mut caller = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("the binary starts");
+        let mut caller = command
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .spawn()
+            .expect("the binary starts");
         let call: wire::Call = responder.expect(Opcode::Call);
-        responder.send(Opcode::CallResponse, None, &wire::CallResponse { call_id: call.call_id, ..response });
+        responder.send(
+            Opcode::CallResponse,
+            None,
+            &wire::CallResponse { call_id: call.call_id, ..response },
+        );
         caller.finish()
     };
     // A responder cannot pass its error off as the one that has several lines.
-    let error = qwerq_proto::ErrorCode::SchemaIncompatible.with(TEXT.replace('\n', "\n  ")).detail(TEXT, TEXT);
-    shows_it_as_text(&answered_with(wire::CallResponse { error: Some(error), ..Default::default() }));
-    assert_eq!(stdout(&answered_with(wire::CallResponse { payload: TEXT.into(), ..Default::default() })), format!("{TEXT}\n"));
+    let error = qwerq_proto::ErrorCode::SchemaIncompatible
+        .with(TEXT.replace('\n', "\n  "))
+        .detail(TEXT, TEXT);
+    shows_it_as_text(&answered_with(wire::CallResponse {
+        error: Some(error),
+        ..Default::default()
+    }));
+    assert_eq!(
+        stdout(&answered_with(wire::CallResponse { payload: TEXT.into(), ..Default::default() })),
+        format!("{TEXT}\n")
+    );
 }

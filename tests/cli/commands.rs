@@ -1,4 +1,5 @@
-//! The command line as users meet it: the real binary against a real broker, its output, exit codes and errors.
+//! The command line as users meet it: the real binary against a real broker, its output, exit codes
+//! and errors.
 //!
 //! What the broker decides is tested elsewhere; here counts what a person or a script sees of it.
 
@@ -14,7 +15,9 @@ use std::sync::mpsc;
 
 use crate::support::broker::{Broker, binary};
 use crate::support::child::Finish;
-use crate::support::cli::{contains_all, data, done, fails, json_lines, payload, stderr, stdout, with_stdin};
+use crate::support::cli::{
+    contains_all, data, done, fails, json_lines, payload, stderr, stdout, with_stdin,
+};
 use crate::support::patience::{Patient, next, until};
 use crate::support::raw::Raw;
 use crate::support::signal::signal;
@@ -31,11 +34,29 @@ fn every_way_to_publish_arrives_as_it_was_given() {
     let broker = Broker::start(&[]);
     let file = broker.data().with_file_name("payload.bin");
     fs::write(&file, [0, 1, 0xff]).expect("the directory is ours");
-    let said = done(&broker, &["publish", "-q", "plain", "--body", "{not json", "-H", "source=shop", "-H", "eq=a=b", "--key", "k-7"]);
+    let said = done(
+        &broker,
+        &[
+            "publish",
+            "-q",
+            "plain",
+            "--body",
+            "{not json",
+            "-H",
+            "source=shop",
+            "-H",
+            "eq=a=b",
+            "--key",
+            "k-7",
+        ],
+    );
     contains_all(&said, &["published ", "position 0", "fsync"]);
     done(&broker, &["publish", "-q", "plain", "--hex", "00ff"]);
     let receipt = json_lines(&broker, &["publish", "-q", "plain", "--hex", "", "--json"]).remove(0);
-    assert_eq!((&receipt["seq"], &receipt["duplicate"], &receipt["durability"]), (&json!(2), &json!(false), &json!("fsync")));
+    assert_eq!(
+        (&receipt["seq"], &receipt["duplicate"], &receipt["durability"]),
+        (&json!(2), &json!(false), &json!("fsync"))
+    );
     done(&broker, &["publish", "-q", "plain", "--raw", &file.display().to_string()]);
     let lines = with_stdin(&broker, &["publish", "-q", "plain"], "one\n\ntwo\n");
     assert_eq!((lines.status.code(), stdout(&lines).as_str()), (Some(0), "published 2 messages\n"));
@@ -44,11 +65,26 @@ fn every_way_to_publish_arrives_as_it_was_given() {
     let payloads: Vec<_> = messages.iter().map(payload).collect();
     assert_eq!(payloads, [b"{not json".as_slice(), &[0, 0xff], b"", &[0, 1, 0xff], b"one", b"two"]);
     let first = &messages[0];
-    assert_eq!((&first["seq"], &first["queue"], &first["attempt"]), (&json!(0), &json!("plain"), &json!(1)));
-    assert_eq!((&first["headers"], &first["ordering_key"]), (&json!({"source": "shop", "eq": "a=b"}), &json!("k-7")));
+    assert_eq!(
+        (&first["seq"], &first["queue"], &first["attempt"]),
+        (&json!(0), &json!("plain"), &json!(1))
+    );
+    assert_eq!(
+        (&first["headers"], &first["ordering_key"]),
+        (&json!({"source": "shop", "eq": "a=b"}), &json!("k-7"))
+    );
     assert_eq!(messages[2]["id"], receipt["id"]);
-    assert!(first["published_at"].as_str().is_some_and(|time| time.starts_with("20") && time.ends_with('Z')), "{first}");
-    assert_eq!(done(&broker, &["consume", "-q", "plain", "--wait", "1ms"]), "", "all were acknowledged; none is not an error");
+    assert!(
+        first["published_at"]
+            .as_str()
+            .is_some_and(|time| time.starts_with("20") && time.ends_with('Z')),
+        "{first}"
+    );
+    assert_eq!(
+        done(&broker, &["consume", "-q", "plain", "--wait", "1ms"]),
+        "",
+        "all were acknowledged; none is not an error"
+    );
 }
 
 #[test]
@@ -57,7 +93,10 @@ fn a_queue_that_nobody_serves_may_be_mistyped() {
     done(&broker, &["queue", "create", "pricing"]);
     for (queue, said) in [("pricng", Some("did you mean pricing?")), ("pricing", None)] {
         let refused = stderr(&broker.run(&["call", queue, "x"]));
-        assert!(refused.contains("nobody serves") && refused.contains("did you mean") == said.is_some(), "{refused}");
+        assert!(
+            refused.contains("nobody serves") && refused.contains("did you mean") == said.is_some(),
+            "{refused}"
+        );
         assert!(said.is_none_or(|said| refused.contains(said)), "{refused}");
     }
 }
@@ -74,28 +113,61 @@ fn a_flag_that_does_nothing_is_told_of() {
     ] {
         let output = broker.run(args);
         assert!(output.status.success(), "{args:?}: {}", stderr(&output));
-        assert!(stderr(&output).contains(said) && said.is_empty() == stderr(&output).is_empty(), "{args:?}: {}", stderr(&output));
+        assert!(
+            stderr(&output).contains(said) && said.is_empty() == stderr(&output).is_empty(),
+            "{args:?}: {}",
+            stderr(&output)
+        );
     }
 }
 
 #[test]
 fn through_a_contract_json_goes_in_and_comes_out() {
     let broker = Broker::start(&[]);
-    let said = done(&broker, &["schema", "register", "-q", "orders", "-p", &data("order.proto"), "-m", "t.Order"]);
+    let said = done(
+        &broker,
+        &["schema", "register", "-q", "orders", "-p", &data("order.proto"), "-m", "t.Order"],
+    );
     assert_eq!(said, "orders: t.Order is version 1 (new)\n");
-    let again = done(&broker, &["schema", "register", "-q", "orders", "-p", &data("order.proto"), "-m", "t.Order"]);
+    let again = done(
+        &broker,
+        &["schema", "register", "-q", "orders", "-p", &data("order.proto"), "-m", "t.Order"],
+    );
     assert_eq!(again, "orders: t.Order is version 1 (known before, now active)\n");
     contains_all(&done(&broker, &["schema", "list"]), &["QUEUE", "orders", "t.Order", "active"]);
     let listed = json_lines(&broker, &["schema", "list", "--json"]);
-    assert_eq!((listed.len(), &listed[0]["queue"], &listed[0]["version"]), (1, &json!("orders"), &json!(1)));
-    assert_eq!(done(&broker, &["schema", "get", "-q", "orders"]), fs::read_to_string(data("order.proto")).expect("it is there"));
-    let schema = json_lines(&broker, &["schema", "get", "-q", "orders", "--format", "json"]).remove(0);
+    assert_eq!(
+        (listed.len(), &listed[0]["queue"], &listed[0]["version"]),
+        (1, &json!("orders"), &json!(1))
+    );
+    assert_eq!(
+        done(&broker, &["schema", "get", "-q", "orders"]),
+        fs::read_to_string(data("order.proto")).expect("it is there")
+    );
+    let schema =
+        json_lines(&broker, &["schema", "get", "-q", "orders", "--format", "json"]).remove(0);
     assert_eq!(schema["fingerprint"], listed[0]["fingerprint"]);
-    contains_all(&fails(&broker, 1, &["schema", "get", "-q", "nothing"]), &["queue-not-found", "`qwer-q queue list`"]);
-    let wrong = fails(&broker, 1, &["schema", "register", "-q", "orders", "-p", &data("order.proto"), "-m", "t.Oder"]);
+    contains_all(
+        &fails(&broker, 1, &["schema", "get", "-q", "nothing"]),
+        &["queue-not-found", "`qwer-q queue list`"],
+    );
+    let wrong = fails(
+        &broker,
+        1,
+        &["schema", "register", "-q", "orders", "-p", &data("order.proto"), "-m", "t.Oder"],
+    );
     contains_all(&wrong, &["no message `t.Oder`", "t.Order"]);
 
-    done(&broker, &["publish", "-q", "orders", "--body", r#"{"id": "o-1", "qty": 2, "lines": {"a": {"sku": "s"}}}"#]);
+    done(
+        &broker,
+        &[
+            "publish",
+            "-q",
+            "orders",
+            "--body",
+            r#"{"id": "o-1", "qty": 2, "lines": {"a": {"sku": "s"}}}"#,
+        ],
+    );
     let message = json_lines(&broker, &["consume", "-q", "orders", "-n", "1"]).remove(0);
     assert_eq!(message["body"], json!({"id": "o-1", "qty": 2, "lines": {"a": {"sku": "s"}}}));
     assert_eq!(message.get("payload_base64"), None);
@@ -104,40 +176,84 @@ fn through_a_contract_json_goes_in_and_comes_out() {
 #[test]
 fn a_refused_message_is_explained_and_the_others_go_on() {
     let broker = Broker::start(&[]);
-    done(&broker, &["schema", "register", "-q", "legacy", "-p", &data("legacy.proto"), "-m", "t2.R"]);
+    done(
+        &broker,
+        &["schema", "register", "-q", "legacy", "-p", &data("legacy.proto"), "-m", "t2.R"],
+    );
     let said = fails(&broker, 1, &["publish", "-q", "legacy", "--hex", "0a0161 1202 0801"]);
-    contains_all(&said, &["error: schema-violation: ", "path: sub.id\n", "offset: 5\n", "version: 1\n", "next: correct the payload"]);
+    contains_all(
+        &said,
+        &[
+            "error: schema-violation: ",
+            "path: sub.id\n",
+            "offset: 5\n",
+            "version: 1\n",
+            "next: correct the payload",
+        ],
+    );
     contains_all(&said, &["`qwer-q contract get -q legacy`"]);
 
     // The second is no R, the third is one that lacks a required field, which only the broker sees.
     let input = "{\"id\": \"a\"}\n{\"idd\": \"b\"}\n{\"nums\": [1]}\n{\"id\": \"d\"}\n";
     let output = with_stdin(&broker, &["publish", "-q", "legacy"], input);
-    assert_eq!((output.status.code(), stdout(&output).as_str()), (Some(1), "published 2 messages\n"));
+    assert_eq!(
+        (output.status.code(), stdout(&output).as_str()),
+        (Some(1), "published 2 messages\n")
+    );
     let said = stderr(&output);
     contains_all(
         &said,
-        &["error: line 2: not a t2.R: ", "idd: t2.R has no such field", "error: line 3: schema-violation: ", "path: id\n", "offset: 2\n"],
+        &[
+            "error: line 2: not a t2.R: ",
+            "idd: t2.R has no such field",
+            "error: line 3: schema-violation: ",
+            "path: id\n",
+            "offset: 2\n",
+        ],
     );
-    contains_all(&said, &["next: correct the payload", "error: 2 of 4 messages were not published"]);
-    let bodies: Vec<_> =
-        json_lines(&broker, &["consume", "-q", "legacy", "-n", "2"]).into_iter().map(|line| line["body"]["id"].clone()).collect();
+    contains_all(
+        &said,
+        &["next: correct the payload", "error: 2 of 4 messages were not published"],
+    );
+    let bodies: Vec<_> = json_lines(&broker, &["consume", "-q", "legacy", "-n", "2"])
+        .into_iter()
+        .map(|line| line["body"]["id"].clone())
+        .collect();
     assert_eq!(bodies, ["a", "d"]);
 }
 
 #[test]
 fn queues_are_made_shown_and_deleted() {
     let broker = Broker::start(&[]);
-    done(&broker, &["queue", "create", "jobs", "--max-deliveries", "9", "--visibility-timeout", "2m"]);
-    done(&broker, &["queue", "create", "jobs", "--max-deliveries", "9", "--visibility-timeout", "2m"]);
-    contains_all(&fails(&broker, 1, &["queue", "create", "jobs", "--max-deliveries", "8"]), &["queue-exists", "`qwer-q queue info jobs`"]);
+    done(
+        &broker,
+        &["queue", "create", "jobs", "--max-deliveries", "9", "--visibility-timeout", "2m"],
+    );
+    done(
+        &broker,
+        &["queue", "create", "jobs", "--max-deliveries", "9", "--visibility-timeout", "2m"],
+    );
+    contains_all(
+        &fails(&broker, 1, &["queue", "create", "jobs", "--max-deliveries", "8"]),
+        &["queue-exists", "`qwer-q queue info jobs`"],
+    );
     done(&broker, &["publish", "-q", "jobs", "--body", "x"]);
     contains_all(&done(&broker, &["queue", "list"]), &["QUEUE", "BACKLOG", "jobs"]);
     let listed = json_lines(&broker, &["queue", "list", "--json"]);
-    assert_eq!((listed.len(), &listed[0]["name"], &listed[0]["depth"]), (1, &json!("jobs"), &json!(1)));
+    assert_eq!(
+        (listed.len(), &listed[0]["name"], &listed[0]["depth"]),
+        (1, &json!("jobs"), &json!(1))
+    );
     contains_all(&done(&broker, &["queue", "info", "jobs"]), &["backlog", "max_deliveries", "9"]);
-    assert_eq!(json_lines(&broker, &["queue", "info", "jobs", "--json"])[0]["options"]["max_deliveries"], 9);
+    assert_eq!(
+        json_lines(&broker, &["queue", "info", "jobs", "--json"])[0]["options"]["max_deliveries"],
+        9
+    );
     done(&broker, &["queue", "delete", "jobs", "--yes"]);
-    contains_all(&fails(&broker, 1, &["queue", "info", "jobs"]), &["queue-not-found", "jobs", "qwer-q queue create jobs"]);
+    contains_all(
+        &fails(&broker, 1, &["queue", "info", "jobs"]),
+        &["queue-not-found", "jobs", "qwer-q queue create jobs"],
+    );
     assert_eq!(json_lines(&broker, &["queue", "list", "--json"]), Vec::<Value>::new());
 }
 
@@ -159,15 +275,24 @@ fn wrong_usage_is_exit_code_2_before_a_broker_is_asked() {
     ] {
         let mut command = Command::new(binary());
         command.args(args).env_remove("QWERQ_AUTH_TOKEN");
-        let output = if args[0] == "send" { command.finish() } else { command.args(nowhere).finish() };
-        assert_eq!((output.status.code(), stdout(&output).as_str()), (Some(2), ""), "{args:?}: {}", stderr(&output));
+        let output =
+            if args[0] == "send" { command.finish() } else { command.args(nowhere).finish() };
+        assert_eq!(
+            (output.status.code(), stdout(&output).as_str()),
+            (Some(2), ""),
+            "{args:?}: {}",
+            stderr(&output)
+        );
         contains_all(&stderr(&output), &[part]);
     }
 }
 
 #[test]
 fn without_a_broker_the_exit_code_is_3_and_what_was_tried_is_said() {
-    let free = TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr()).expect("a free port").to_string();
+    let free = TcpListener::bind("127.0.0.1:0")
+        .and_then(|listener| listener.local_addr())
+        .expect("a free port")
+        .to_string();
     for command in [
         &["publish", "-q", "a", "--body", "x"][..],
         &["consume", "-q", "a"],
@@ -178,9 +303,22 @@ fn without_a_broker_the_exit_code_is_3_and_what_was_tried_is_said() {
         &["dlq", "list", "-q", "a"],
         &["schema", "list"],
     ] {
-        let output = Command::new(binary()).args(command).args(["-b", &free]).env_remove("QWERQ_AUTH_TOKEN").finish();
+        let output = Command::new(binary())
+            .args(command)
+            .args(["-b", &free])
+            .env_remove("QWERQ_AUTH_TOKEN")
+            .finish();
         assert_eq!((output.status.code(), stdout(&output).as_str()), (Some(3), ""), "{command:?}");
-        contains_all(&stderr(&output), &[&format!("cannot reach a broker at {free}"), "tried: ", "refused", "next: ", "qwer-q serve"]);
+        contains_all(
+            &stderr(&output),
+            &[
+                &format!("cannot reach a broker at {free}"),
+                "tried: ",
+                "refused",
+                "next: ",
+                "qwer-q serve",
+            ],
+        );
     }
 }
 
@@ -195,8 +333,14 @@ fn a_node_that_waits_for_its_cluster_is_live_and_not_ready() {
 #[test]
 fn a_token_closes_the_broker_and_health_stays_open() {
     let broker = Broker::start(&["--auth-token", "secret"]);
-    contains_all(&fails(&broker, 1, &["queue", "list"]), &["unauthorized", "next: ", "--auth-token"]);
-    assert_eq!(json_lines(&broker, &["queue", "list", "--json", "--auth-token", "secret"]), Vec::<Value>::new());
+    contains_all(
+        &fails(&broker, 1, &["queue", "list"]),
+        &["unauthorized", "next: ", "--auth-token"],
+    );
+    assert_eq!(
+        json_lines(&broker, &["queue", "list", "--json", "--auth-token", "secret"]),
+        Vec::<Value>::new()
+    );
     assert_eq!(done(&broker, &["health", "--address", &broker.http.to_string()]), "ready\n");
     let nobody = fails(&broker, 1, &["health", "--address", "127.0.0.1:1"]);
     contains_all(&nobody, &["no answer from http://127.0.0.1:1/readyz", "next: "]);
@@ -213,11 +357,17 @@ fn shells_get_completions_and_man_gets_pages() {
         contains_all(&run(&["completions", shell]), &["redrive", "visibility-timeout"]);
     }
     contains_all(&run(&["man"]), &[".TH qwer-q 1", "message queue", "Examples:"]);
-    contains_all(&run(&["man", "queue", "create"]), &[".TH qwer-q-queue-create 1", "visibility", "Examples:"]);
+    contains_all(
+        &run(&["man", "queue", "create"]),
+        &[".TH qwer-q-queue-create 1", "visibility", "Examples:"],
+    );
     let directory = tempfile::tempdir().expect("a temporary directory");
     let folder = directory.path().join("man1");
     let said = run(&["man", "--out", &folder.display().to_string()]);
-    let pages: BTreeSet<_> = fs::read_dir(&folder).expect("it was made").map(|page| page.expect("an entry").file_name()).collect();
+    let pages: BTreeSet<_> = fs::read_dir(&folder)
+        .expect("it was made")
+        .map(|page| page.expect("an entry").file_name())
+        .collect();
     assert_eq!(said, format!("wrote {} pages to {}\n", pages.len(), folder.display()));
     for page in ["qwer-q.1", "qwer-q-serve.1", "qwer-q-dlq-redrive.1", "qwer-q-gen-verify.1"] {
         assert!(pages.contains(std::ffi::OsStr::new(page)), "{page}: {pages:?}");
@@ -243,10 +393,16 @@ fn a_closed_pipe_is_not_an_error() {
     let broker = Broker::start(&[]);
     done(&broker, &["publish", "-q", "piped", "--body", "x"]);
     for args in [&["consume", "-q", "piped"][..], &["queue", "list"]] {
-        let mut child = broker.command(args).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("the binary starts");
+        let mut child = broker
+            .command(args)
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .spawn()
+            .expect("the binary starts");
         // As `| head -1` does: one line, then nobody reads.
         let mut line = String::new();
-        let stdout = Patient::new("the command says a line", child.stdout.take().expect("stdout is piped"));
+        let stdout =
+            Patient::new("the command says a line", child.stdout.take().expect("stdout is piped"));
         BufReader::new(stdout).read_line(&mut line).expect("text");
         assert_ne!(line, "");
         let output = child.finish();
@@ -277,7 +433,10 @@ fn a_directory_that_cannot_be_used_is_named_with_what_to_do() {
     let uid = rustix::process::geteuid().as_raw();
     // Nobody makes a directory in /sys, not even root.
     for (data_dir, parts) in [
-        ("/sys/qwerq".to_owned(), vec![format!("uid {uid} cannot write to /sys"), format!("chown -R {uid}")]),
+        (
+            "/sys/qwerq".to_owned(),
+            vec![format!("uid {uid} cannot write to /sys"), format!("chown -R {uid}")],
+        ),
         (file.join("data").display().to_string(), vec!["Not a directory".to_owned()]),
     ] {
         let output = Command::new(binary())
@@ -286,7 +445,13 @@ fn a_directory_that_cannot_be_used_is_named_with_what_to_do() {
             .finish();
         assert_eq!((output.status.code(), stdout(&output).as_str()), (Some(1), ""), "{data_dir}");
         let said = stderr(&output);
-        contains_all(&said, &[&format!("error: cannot start on the data directory {data_dir}"), "choose another --data-dir"]);
+        contains_all(
+            &said,
+            &[
+                &format!("error: cannot start on the data directory {data_dir}"),
+                "choose another --data-dir",
+            ],
+        );
         contains_all(&said, &parts.iter().map(String::as_str).collect::<Vec<_>>());
         assert_eq!(said.matches("os error").count(), 1, "the cause is said once: {said}");
     }
@@ -296,7 +461,9 @@ fn a_directory_that_cannot_be_used_is_named_with_what_to_do() {
 fn a_data_directory_of_somebody_else_is_named_as_a_whole() {
     const NOBODY: u32 = 65_534;
     let directory = tempfile::tempdir().expect("a temporary directory");
-    let rights = |path: &Path, mode| fs::set_permissions(path, fs::Permissions::from_mode(mode)).expect("the directory is ours");
+    let rights = |path: &Path, mode| {
+        fs::set_permissions(path, fs::Permissions::from_mode(mode)).expect("the directory is ours")
+    };
     let data = directory.path().join("data");
     fs::create_dir_all(data.join("store")).expect("the directory is ours");
     rights(directory.path(), 0o755);
@@ -311,7 +478,10 @@ fn a_data_directory_of_somebody_else_is_named_as_a_whole() {
         rights(&data.join("store"), 0o555);
         (Command::new(binary()), format!("(chmod -R u+rwX {})", data.display()))
     };
-    let refused = serve.args(["serve", "--port", "0", "--metrics-port", "0", "--data-dir"]).arg(&data).finish();
+    let refused = serve
+        .args(["serve", "--port", "0", "--metrics-port", "0", "--data-dir"])
+        .arg(&data)
+        .finish();
     assert_eq!(refused.status.code(), Some(1));
     contains_all(&stderr(&refused), &["cannot use", &remedy, "or choose another --data-dir"]);
 }
@@ -326,13 +496,22 @@ fn settings_file(broker: &Broker, text: &str) -> std::path::PathBuf {
 fn flags_win_over_variables_and_variables_over_the_file() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let file = directory.path().join("qwerq.toml");
-    fs::write(&file, "max_deliveries = 7\nmax_messages = 7\nvisibility_timeout = '7s'\n").expect("the directory is ours");
+    fs::write(&file, "max_deliveries = 7\nmax_messages = 7\nvisibility_timeout = '7s'\n")
+        .expect("the directory is ours");
     let file = file.display().to_string();
-    let environment = [("QWERQ_CONFIG", file.as_str()), ("QWERQ_MAX_MESSAGES", "8"), ("QWERQ_VISIBILITY_TIMEOUT", "8s")];
+    let environment = [
+        ("QWERQ_CONFIG", file.as_str()),
+        ("QWERQ_MAX_MESSAGES", "8"),
+        ("QWERQ_VISIBILITY_TIMEOUT", "8s"),
+    ];
     let broker = Broker::start_with(&["--visibility-timeout", "9s"], &environment);
     done(&broker, &["queue", "create", "q"]);
     let options = json_lines(&broker, &["queue", "info", "q", "--json"])[0]["options"].clone();
-    assert_eq!((&options["max_deliveries"], &options["max_messages"]), (&json!(7), &json!(8)), "{options}");
+    assert_eq!(
+        (&options["max_deliveries"], &options["max_messages"]),
+        (&json!(7), &json!(8)),
+        "{options}"
+    );
     assert_eq!(options["visibility_timeout_ms"], 9_000, "{options}");
 
     fs::write(&file, "prot = 1\n").expect("the directory is ours");
@@ -356,9 +535,16 @@ fn sigterm_ends_the_broker_with_0_and_nothing_acknowledged_is_lost() {
         let mut raw = Raw::hello(address);
         let mut acknowledged = BTreeSet::new();
         for number in 0_u64.. {
-            let item = wire::PublishItem { payload: number.to_be_bytes().to_vec().into(), ..wire::PublishItem::default() };
+            let item = wire::PublishItem {
+                payload: number.to_be_bytes().to_vec().into(),
+                ..wire::PublishItem::default()
+            };
             let mut bytes = Vec::new();
-            let publish = wire::Publish { queue: "q".to_owned(), items: vec![item], ..wire::Publish::default() };
+            let publish = wire::Publish {
+                queue: "q".to_owned(),
+                items: vec![item],
+                ..wire::Publish::default()
+            };
             qwerq_proto::encode_frame(&mut bytes, Opcode::Publish, None, &publish);
             if !raw.write(&bytes) {
                 break;
@@ -390,7 +576,9 @@ fn answer(raw: &mut Raw) -> Option<wire::PublishAck> {
     loop {
         let Frame { opcode, payload, .. } = raw.next()?;
         match Opcode::from_u8(opcode) {
-            Some(Opcode::PublishAck) => return Some(prost::Message::decode(payload).expect("a PUBLISH_ACK")),
+            Some(Opcode::PublishAck) => {
+                return Some(prost::Message::decode(payload).expect("a PUBLISH_ACK"));
+            }
             Some(Opcode::Error) => return None,
             _ => {}
         }
@@ -400,17 +588,32 @@ fn answer(raw: &mut Raw) -> Option<wire::PublishAck> {
 #[test]
 fn an_empty_directory_is_small_and_a_message_survives_a_kill() {
     fn files_bytes(folder: &Path) -> u64 {
-        let entries = fs::read_dir(folder).expect("the directory is there").map(|entry| entry.expect("it can be listed").path());
-        entries.map(|path| if path.is_dir() { files_bytes(&path) } else { path.metadata().map_or(0, |file| file.len()) }).sum()
+        let entries = fs::read_dir(folder)
+            .expect("the directory is there")
+            .map(|entry| entry.expect("it can be listed").path());
+        entries
+            .map(|path| {
+                if path.is_dir() {
+                    files_bytes(&path)
+                } else {
+                    path.metadata().map_or(0, |file| file.len())
+                }
+            })
+            .sum()
     }
     let mut broker = Broker::start(&[]);
-    let bytes = files_bytes(broker.data()) - broker.data().join("reserve").metadata().expect("the reserve is there").len();
+    let bytes = files_bytes(broker.data())
+        - broker.data().join("reserve").metadata().expect("the reserve is there").len();
     assert!(bytes <= 32 << 20, "{bytes} bytes of files besides the reserve");
-    let receipt = json_lines(&broker, &["publish", "-q", "kept", "--body", "still here", "--json"]).remove(0);
+    let receipt =
+        json_lines(&broker, &["publish", "-q", "kept", "--body", "still here", "--json"]).remove(0);
     broker.kill();
     broker.restart();
     let message = json_lines(&broker, &["consume", "-q", "kept", "-n", "1"]).remove(0);
-    assert_eq!((&message["id"], payload(&message).as_slice()), (&receipt["id"], b"still here".as_slice()));
+    assert_eq!(
+        (&message["id"], payload(&message).as_slice()),
+        (&receipt["id"], b"still here".as_slice())
+    );
 }
 
 #[test]
@@ -421,29 +624,38 @@ fn four_consumers_in_two_groups_see_every_message_once_a_group() {
     let (sender, lines) = mpsc::channel();
     let mut consumers = Vec::new();
     for group in ["billing", "billing", "mail", "mail"] {
-        let mut child =
-            broker.command(&["consume", "-q", "orders", "-g", group]).stdout(Stdio::piped()).spawn().expect("the binary starts");
+        let mut child = broker
+            .command(&["consume", "-q", "orders", "-g", group])
+            .stdout(Stdio::piped())
+            .spawn()
+            .expect("the binary starts");
         let output = BufReader::new(child.stdout.take().expect("stdout is piped"));
         let sender = sender.clone();
         let reader = std::thread::spawn(move || {
             for line in output.lines() {
                 let message: Value = serde_json::from_str(&line.expect("text")).expect("JSON");
-                sender.send((group, message["seq"].as_u64().expect("a number"))).expect("the test listens");
+                sender
+                    .send((group, message["seq"].as_u64().expect("a number")))
+                    .expect("the test listens");
             }
         });
         consumers.push((child, reader));
     }
-    // A group sees what is published after its making, and what is older only if no other group has finished it.
+    // A group sees what is published after its making, and what is older only if no other group has
+    // finished it.
     let consumers_of = |info: &Value| -> Option<u64> {
         let groups = info["groups"].as_array()?;
         groups.iter().map(|group| group["consumers"].as_u64()).sum()
     };
-    until("four consume", || consumers_of(&json_lines(&broker, &["queue", "info", "orders", "--json"])[0]) == Some(4));
+    until("four consume", || {
+        consumers_of(&json_lines(&broker, &["queue", "info", "orders", "--json"])[0]) == Some(4)
+    });
     let input: String = (0..MESSAGES).map(|number| format!("order {number}\n")).collect();
     assert_eq!(with_stdin(&broker, &["publish", "-q", "orders"], &input).status.code(), Some(0));
     let mut seen: BTreeMap<&str, BTreeSet<u64>> = BTreeMap::new();
     for _ in 0..2 * MESSAGES {
-        let (group, seq) = next("every group has every message", &lines).expect("the consumers go on");
+        let (group, seq) =
+            next("every group has every message", &lines).expect("the consumers go on");
         assert!(seen.entry(group).or_default().insert(seq), "{group} saw {seq} twice");
     }
     assert!(seen.len() == 2 && seen.values().all(|seqs| seqs.len() == MESSAGES), "{seen:?}");

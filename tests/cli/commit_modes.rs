@@ -1,6 +1,7 @@
 //! `QWERQ_TEST_COMMITS` forces the way in which the broker commits, whatever the speed of its disk.
 //!
-//! A broker starts a pool of threads with its first overlapped commit and keeps it. The names of its threads therefore show the way.
+//! A broker starts a pool of threads with its first overlapped commit and keeps it. The names of
+//! its threads therefore show the way.
 
 use std::fs;
 use std::process::{Command, Stdio};
@@ -15,14 +16,37 @@ const VARIABLE: &str = "QWERQ_TEST_COMMITS";
 /// Whether a process has the pool. A single thread of that name syncs for a checkpoint.
 fn has_overlapped(pid: u32) -> bool {
     let threads = fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
-    threads.filter(|thread| fs::read_to_string(thread.path().join("comm")).is_ok_and(|name| name == "journal sync\n")).count() > 1
+    threads
+        .filter(|thread| {
+            fs::read_to_string(thread.path().join("comm"))
+                .is_ok_and(|name| name == "journal sync\n")
+        })
+        .count()
+        > 1
 }
 
-/// Whether commits overlap during two seconds of publishing to a disk whose syncs take 20 ms. `bench` runs that broker in its own process.
+/// Whether commits overlap during two seconds of publishing to a disk whose syncs take 20 ms.
+/// `bench` runs that broker in its own process.
 fn overlaps_on_a_slow_disk(mode: &str) -> bool {
     let mut command = Command::new(binary());
-    command.args(["bench", "--scenario", "publish", "--disk-delay", "20ms", "--rate", "100", "--messages", "200", "--no-contract"]);
-    let mut bench = command.env(VARIABLE, mode).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("the binary starts");
+    command.args([
+        "bench",
+        "--scenario",
+        "publish",
+        "--disk-delay",
+        "20ms",
+        "--rate",
+        "100",
+        "--messages",
+        "200",
+        "--no-contract",
+    ]);
+    let mut bench = command
+        .env(VARIABLE, mode)
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .expect("the binary starts");
     let mut has = false;
     until("the bench ends", || {
         has |= has_overlapped(bench.id());
@@ -47,6 +71,14 @@ fn a_test_can_force_each_way_of_committing() {
     }
     until("the broker has overlapped a commit", || has_overlapped(broker.pid()));
 
-    let refused = Command::new(binary()).args(["serve", "--data-dir"]).arg(broker.data()).env(VARIABLE, "both").finish();
-    assert!(stderr(&refused).contains("`inline` or `overlapped`, not `both`") && !refused.status.success(), "{refused:?}");
+    let refused = Command::new(binary())
+        .args(["serve", "--data-dir"])
+        .arg(broker.data())
+        .env(VARIABLE, "both")
+        .finish();
+    assert!(
+        stderr(&refused).contains("`inline` or `overlapped`, not `both`")
+            && !refused.status.success(),
+        "{refused:?}"
+    );
 }

@@ -11,7 +11,8 @@ use crate::support::raw::Raw;
 /// The queue `orders` with the groups `crm` and `mail`.
 fn with_groups() -> Broker {
     let broker = Broker::start(&[]);
-    for line in ["queue create orders", "group create crm -q orders", "group create mail -q orders"] {
+    for line in ["queue create orders", "group create crm -q orders", "group create mail -q orders"]
+    {
         done(&broker, &words(line));
     }
     broker
@@ -22,11 +23,20 @@ fn group(broker: &Broker, name: &str) -> Value {
 }
 
 fn recorded(broker: &Broker, action: &str) -> Vec<Value> {
-    json_lines(broker, &["audit", "--json"]).into_iter().filter(|record| record["action"] == action).collect()
+    json_lines(broker, &["audit", "--json"])
+        .into_iter()
+        .filter(|record| record["action"] == action)
+        .collect()
 }
 
 fn fetch(raw: &mut Raw, group: &str, max: u32, wait_ms: u64) -> Vec<wire::Delivered> {
-    let fetch = wire::Fetch { queue: "orders".to_owned(), group: group.to_owned(), max, wait_ms, ..wire::Fetch::default() };
+    let fetch = wire::Fetch {
+        queue: "orders".to_owned(),
+        group: group.to_owned(),
+        max,
+        wait_ms,
+        ..wire::Fetch::default()
+    };
     raw.send(Opcode::Fetch, Some(1), &fetch);
     raw.expect::<wire::Fetched>(Opcode::Fetched).messages
 }
@@ -35,23 +45,50 @@ fn fetch(raw: &mut Raw, group: &str, max: u32, wait_ms: u64) -> Vec<wire::Delive
 fn a_group_has_its_own_options_until_it_inherits_again() {
     let broker = with_groups();
     done(&broker, &words("queue update orders --max-in-flight 9 --rate 5/s"));
-    let update = "group update crm -q orders --rate 100/s --max-in-flight none --max-deliveries 2 --retry-backoff 2s";
+    let update = "group update crm -q orders --rate 100/s --max-in-flight none --max-deliveries 2 \
+        --retry-backoff 2s";
     assert_eq!(done(&broker, &words(update)), "group crm of orders is updated\n");
     let crm = group(&broker, "crm");
     let options = json!({"rate": "100/s", "max_in_flight": 0, "lane_rate": "none", "lane_max_in_flight": 0, "max_deliveries": 2,
         "burst": 0, "lane_burst": 0,
         "retry_backoff_first_ms": 2_000, "retry_backoff_max_ms": 60_000, "visibility_timeout_ms": 30_000});
     assert_eq!(crm["options"], options);
-    assert_eq!(crm["own_options"], json!(["max_deliveries", "retry_backoff_first_ms", "retry_backoff_max_ms", "max_in_flight", "rate"]));
-    let info = done(&broker, &words("group info crm -q orders")).split_whitespace().collect::<Vec<_>>().join(" ");
-    contains_all(&info, &["rate 100/s group", "retry_backoff 2s..1m group", "visibility_timeout 30s queue"]);
-    contains_all(&done(&broker, &words("queue info orders")), &["max_in_flight none (own), rate 100/s (own)", "max_in_flight 9, rate 5/s"]);
+    assert_eq!(
+        crm["own_options"],
+        json!([
+            "max_deliveries",
+            "retry_backoff_first_ms",
+            "retry_backoff_max_ms",
+            "max_in_flight",
+            "rate"
+        ])
+    );
+    let info = done(&broker, &words("group info crm -q orders"))
+        .split_whitespace()
+        .collect::<Vec<_>>()
+        .join(" ");
+    contains_all(
+        &info,
+        &["rate 100/s group", "retry_backoff 2s..1m group", "visibility_timeout 30s queue"],
+    );
+    contains_all(
+        &done(&broker, &words("queue info orders")),
+        &["max_in_flight none (own), rate 100/s (own)", "max_in_flight 9, rate 5/s"],
+    );
 
     done(&broker, &words("group update crm -q orders --rate inherit --retry-backoff inherit"));
     let crm = group(&broker, "crm");
-    assert_eq!((&crm["options"]["rate"], &crm["own_options"]), (&json!("5/s"), &json!(["max_deliveries", "max_in_flight"])));
-    let record = recorded(&broker, "group.update").into_iter().find(|record| record["changes"][2]["after"] == "inherit");
-    assert_eq!(record.expect("it is recorded")["changes"][2], json!({"name": "rate", "before": "100/s", "after": "inherit"}));
+    assert_eq!(
+        (&crm["options"]["rate"], &crm["own_options"]),
+        (&json!("5/s"), &json!(["max_deliveries", "max_in_flight"]))
+    );
+    let record = recorded(&broker, "group.update")
+        .into_iter()
+        .find(|record| record["changes"][2]["after"] == "inherit");
+    assert_eq!(
+        record.expect("it is recorded")["changes"][2],
+        json!({"name": "rate", "before": "100/s", "after": "inherit"})
+    );
 }
 
 #[test]
@@ -67,7 +104,11 @@ fn a_wrong_value_changes_nothing_and_creates_no_group() {
         (1, "group pause mails -q orders", "did you mean mail?"),
         (1, "group update audit -q orders --rate 1/s", "`qwer-q group create audit -q orders`"),
         (1, "group create crm -q orders --rate 1/s", "`qwer-q group update`"),
-        (1, "group create reader -q log --rate 1/s --lane-rate 1/s", "is a stream, which has no lanes"),
+        (
+            1,
+            "group create reader -q log --rate 1/s --lane-rate 1/s",
+            "is a stream, which has no lanes",
+        ),
         (1, "queue pause order", "did you mean orders?"),
     ] {
         contains_all(&fails(&broker, exit, &words(line)), &[says]);
@@ -76,7 +117,10 @@ fn a_wrong_value_changes_nothing_and_creates_no_group() {
     assert_eq!((&crm["own_options"], &crm["paused"]), (&json!([]), &json!(false)));
     assert_eq!(done(&broker, &words("group list log --json")), "");
     done(&broker, &words("group create reader -q log --rate 1/s"));
-    assert_eq!(json_lines(&broker, &words("group list log --json"))[0]["own_options"], json!(["rate"]));
+    assert_eq!(
+        json_lines(&broker, &words("group list log --json"))[0]["own_options"],
+        json!(["rate"])
+    );
 }
 
 #[test]
@@ -84,31 +128,55 @@ fn a_resume_names_the_pauses_that_remain_and_repeating_is_no_error() {
     let broker = with_groups();
     assert_eq!(done(&broker, &words("queue resume orders")), "queue orders is resumed\n");
     for _ in 0..2 {
-        assert_eq!(done(&broker, &words("queue pause orders")), "queue orders is paused until resumed\n");
+        assert_eq!(
+            done(&broker, &words("queue pause orders")),
+            "queue orders is paused until resumed\n"
+        );
     }
-    assert_eq!((recorded(&broker, "queue.pause").len(), recorded(&broker, "queue.resume").len()), (1, 0));
+    assert_eq!(
+        (recorded(&broker, "queue.pause").len(), recorded(&broker, "queue.resume").len()),
+        (1, 0)
+    );
     let said = done(&broker, &words("group pause crm -q orders --for 1h"));
     let pauses = group(&broker, "crm")["pauses"].clone();
-    assert_eq!((&pauses[0], &pauses[1]["group"]), (&json!({"group": null, "until": null}), &json!("crm")));
+    assert_eq!(
+        (&pauses[0], &pauses[1]["group"]),
+        (&json!({"group": null, "until": null}), &json!("crm"))
+    );
     contains_all(&said, &["group crm of orders is paused until 2"]);
-    let until = qwerq_broker::timestamp::parse_ms(pauses[1]["until"].as_str().expect("a time")).expect("RFC 3339");
+    let until = qwerq_broker::timestamp::parse_ms(pauses[1]["until"].as_str().expect("a time"))
+        .expect("RFC 3339");
     let created = json_lines(&broker, &words("queue info orders --json")).remove(0);
-    assert!(until >= qwerq_broker::timestamp::parse_ms(created["created_at"].as_str().expect("a time")).expect("RFC 3339") + 3_500_000);
+    assert!(
+        until
+            >= qwerq_broker::timestamp::parse_ms(created["created_at"].as_str().expect("a time"))
+                .expect("RFC 3339")
+                + 3_500_000
+    );
     contains_all(&done(&broker, &words("queue list")), &["PAUSED", "until resumed"]);
     contains_all(&done(&broker, &words("group list orders")), &["until resumed (queue)"]);
     contains_all(
         &done(&broker, &words("group resume mail -q orders")),
         &["queue orders is still paused until resumed", "queue resume orders"],
     );
-    contains_all(&done(&broker, &words("queue resume orders")), &["group crm of orders is still paused until 2"]);
-    assert_eq!([group(&broker, "crm")["paused"].clone(), group(&broker, "mail")["paused"].clone()], [true, false]);
+    contains_all(
+        &done(&broker, &words("queue resume orders")),
+        &["group crm of orders is still paused until 2"],
+    );
+    assert_eq!(
+        [group(&broker, "crm")["paused"].clone(), group(&broker, "mail")["paused"].clone()],
+        [true, false]
+    );
 }
 
 #[test]
 fn a_pause_ends_by_itself_and_goes_with_its_group() {
     let broker = with_groups();
     done(&broker, &words("group pause crm -q orders"));
-    contains_all(&done(&broker, &words("group pause crm -q orders --for 1ms")), &["replaces its pause until resumed"]);
+    contains_all(
+        &done(&broker, &words("group pause crm -q orders --for 1ms")),
+        &["replaces its pause until resumed"],
+    );
     until("the pause ends", || group(&broker, "crm")["paused"] == false);
     for line in ["group pause crm -q orders", "group seek crm -q orders --from end"] {
         done(&broker, &words(line));
@@ -139,7 +207,10 @@ fn a_pause_outlives_a_kill_stops_only_its_group_and_a_resume_wakes_its_consumer(
 fn the_limits_and_retry_rules_of_a_group_outlive_a_kill_and_reach_no_other_group() {
     let mut broker = with_groups();
     done(&broker, &words("queue update orders --retry-backoff none --visibility-timeout 1h"));
-    done(&broker, &words("group update crm -q orders --rate 10/s --max-deliveries 1 --visibility-timeout 2h"));
+    done(
+        &broker,
+        &words("group update crm -q orders --rate 10/s --max-deliveries 1 --visibility-timeout 2h"),
+    );
     Raw::hello(broker.address).publish_payloads("orders", &[&b"x"[..]; 4]);
     broker.kill();
     broker.restart();
@@ -153,7 +224,10 @@ fn the_limits_and_retry_rules_of_a_group_outlive_a_kill_and_reach_no_other_group
     }
     assert_eq!(fetch(&mut raw, "mail", 1, 50_000)[0].attempt, 2);
     let letters = json_lines(&broker, &words("dlq list orders --json"));
-    assert_eq!(letters.iter().map(|letter| letter.to_string().contains("\"crm\"")).collect::<Vec<_>>(), [true]);
+    assert_eq!(
+        letters.iter().map(|letter| letter.to_string().contains("\"crm\"")).collect::<Vec<_>>(),
+        [true]
+    );
 }
 
 #[test]
@@ -172,11 +246,26 @@ fn a_burst_of_a_queue_a_group_or_a_lane_comes_at_once_and_is_stored() {
     let items = vec![wire::PublishItem { lane: "a".to_owned(), ..wire::PublishItem::default() }; 9];
     raw.publish(&wire::Publish { queue: "slow".to_owned(), items, ..wire::Publish::default() });
     for (group, count) in [("usual", 3), ("own", 5), ("lanes", 4)] {
-        let fetch = wire::Fetch { queue: "slow".to_owned(), group: group.to_owned(), max: 9, ..wire::Fetch::default() };
-        assert_eq!(raw.ask::<wire::Fetched>(Opcode::Fetch, &fetch, Opcode::Fetched).messages.len(), count, "{group}");
+        let fetch = wire::Fetch {
+            queue: "slow".to_owned(),
+            group: group.to_owned(),
+            max: 9,
+            ..wire::Fetch::default()
+        };
+        assert_eq!(
+            raw.ask::<wire::Fetched>(Opcode::Fetch, &fetch, Opcode::Fetched).messages.len(),
+            count,
+            "{group}"
+        );
     }
     broker.kill();
     broker.restart();
-    assert_eq!(json_lines(&broker, &words("group info own -q slow --json"))[0]["options"]["burst"], 4);
-    assert_eq!(json_lines(&broker, &words("lane list slow -g lanes --json"))[0]["options"]["burst"], 3);
+    assert_eq!(
+        json_lines(&broker, &words("group info own -q slow --json"))[0]["options"]["burst"],
+        4
+    );
+    assert_eq!(
+        json_lines(&broker, &words("lane list slow -g lanes --json"))[0]["options"]["burst"],
+        3
+    );
 }

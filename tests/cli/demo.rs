@@ -1,4 +1,5 @@
-//! `qwer-q demo`: a shop with a past, on a folder that it removes. The dashboard's tests look at its troubles.
+//! `qwer-q demo`: a shop with a past, on a folder that it removes. The dashboard's tests look at
+//! its troubles.
 
 use std::io::{BufRead, BufReader};
 use std::net::TcpListener;
@@ -22,13 +23,21 @@ fn entries(folder: &std::path::Path) -> usize {
 fn the_demo_has_a_past_ignores_the_users_settings_and_leaves_nothing() {
     let own = tempfile::tempdir().expect("a temporary directory");
     let own_data = own.path().to_str().expect("a path in UTF-8");
-    let settings = [("QWERQ_DATA_DIR", own_data), ("QWERQ_AUTH_TOKEN", "s3cret"), ("QWERQ_BIND", "nowhere"), ("QWERQ_CONFIG", "none.toml")];
+    let settings = [
+        ("QWERQ_DATA_DIR", own_data),
+        ("QWERQ_AUTH_TOKEN", "s3cret"),
+        ("QWERQ_BIND", "nowhere"),
+        ("QWERQ_CONFIG", "none.toml"),
+    ];
     let mut demo = Broker::demo(&settings);
     assert!(demo.address.ip().is_loopback() && demo.http.ip().is_loopback());
 
-    let now_ms = || SystemTime::now().duration_since(UNIX_EPOCH).expect("it is after 1970").as_millis();
+    let now_ms =
+        || SystemTime::now().duration_since(UNIX_EPOCH).expect("it is after 1970").as_millis();
     let age_s = |message: &serde_json::Value| {
-        let published = qwerq_broker::timestamp::parse_ms(message["published_at"].as_str().expect("a time")).expect("a time");
+        let published =
+            qwerq_broker::timestamp::parse_ms(message["published_at"].as_str().expect("a time"))
+                .expect("a time");
         now_ms().checked_sub(published.into()).expect("the clock stops at the present") / 1_000
     };
     let first = &json_lines(&demo, &["peek", "visits", "-n", "1"])[0];
@@ -36,8 +45,17 @@ fn the_demo_has_a_past_ignores_the_users_settings_and_leaves_nothing() {
     done(&demo, &["publish", "fresh", "{}"]);
     let fresh = &json_lines(&demo, &["peek", "fresh"])[0];
     assert!(age_s(fresh) + 29 * 60 <= age_s(first), "{fresh}");
-    contains_all(&done(&demo, &["dlq", "list", "refunds", "--json"]), &["partner answered 502", "timeout after", "no such payment"]);
-    let order = ["attempt 1 failed", "attempt 2 failed", "acknowledged by billing-0 in attempt 3", "inv-", "payments"];
+    contains_all(
+        &done(&demo, &["dlq", "list", "refunds", "--json"]),
+        &["partner answered 502", "timeout after", "no such payment"],
+    );
+    let order = [
+        "attempt 1 failed",
+        "attempt 2 failed",
+        "acknowledged by billing-0 in attempt 3",
+        "inv-",
+        "payments",
+    ];
     contains_all(&done(&demo, &["find", "4711"]), &order);
     contains_all(&done(&demo, &["message", "list", "invoices"]), &["in-flight 40%"]);
 
@@ -49,9 +67,15 @@ fn the_demo_has_a_past_ignores_the_users_settings_and_leaves_nothing() {
 
 #[test]
 fn a_chosen_port_that_is_in_use_is_an_error() {
-    let (folder, taken) = (tempfile::tempdir().expect("a temporary directory"), TcpListener::bind("127.0.0.1:0").expect("a free port"));
+    let (folder, taken) = (
+        tempfile::tempdir().expect("a temporary directory"),
+        TcpListener::bind("127.0.0.1:0").expect("a free port"),
+    );
     let port = taken.local_addr().expect("a bound address").port().to_string();
-    let output = Command::new(binary()).args(["demo", "--port", &port, "--metrics-port", "0"]).env("TMPDIR", folder.path()).finish();
+    let output = Command::new(binary())
+        .args(["demo", "--port", &port, "--metrics-port", "0"])
+        .env("TMPDIR", folder.path())
+        .finish();
     assert_eq!(output.status.code(), Some(1));
     contains_all(&stderr(&output), &["cannot listen on", "--port"]);
     assert_eq!(entries(folder.path()), 0);
@@ -60,13 +84,18 @@ fn a_chosen_port_that_is_in_use_is_an_error() {
 #[test]
 fn the_demo_prints_its_url_first_and_then_its_progress() {
     let mut command = Command::new(binary());
-    command.args(["demo", "--port", "0", "--metrics-port", "0"]).stdout(Stdio::null()).stderr(Stdio::piped());
+    command
+        .args(["demo", "--port", "0", "--metrics-port", "0"])
+        .stdout(Stdio::null())
+        .stderr(Stdio::piped());
     let mut demo = command.spawn().expect("the binary starts");
-    let log = Patient::new("the demo reports progress", demo.stderr.take().expect("stderr is piped"));
+    let log =
+        Patient::new("the demo reports progress", demo.stderr.take().expect("stderr is piped"));
     let mut lines = BufReader::new(log).lines().map(|line| line.expect("stderr is text"));
 
     let first = lines.next().expect("a first line");
-    let address = first.split_once("http://").and_then(|(_, url)| url.trim_end_matches('/').parse().ok());
+    let address =
+        first.split_once("http://").and_then(|(_, url)| url.trim_end_matches('/').parse().ok());
     let status = address.map(|address| ask(address, "GET", "/api/v1/status", &[], b"").status);
     let progress = lines.nth(1);
     signal(&demo, Signal::INT);

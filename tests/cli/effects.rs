@@ -20,12 +20,20 @@ fn with_backlog(broker: &Broker) -> Raw {
 }
 
 fn fetch(raw: &mut Raw, group: &str, max: u32) -> Vec<wire::Delivered> {
-    let fetch = wire::Fetch { queue: "orders".to_owned(), group: group.to_owned(), max, ..wire::Fetch::default() };
+    let fetch = wire::Fetch {
+        queue: "orders".to_owned(),
+        group: group.to_owned(),
+        max,
+        ..wire::Fetch::default()
+    };
     raw.ask::<wire::Fetched>(Opcode::Fetch, &fetch, Opcode::Fetched).messages
 }
 
 fn recorded(broker: &Broker, action: &str) -> Vec<Value> {
-    json_lines(broker, &["audit", "--json"]).into_iter().filter(|record| record["action"] == action).collect()
+    json_lines(broker, &["audit", "--json"])
+        .into_iter()
+        .filter(|record| record["action"] == action)
+        .collect()
 }
 
 fn count(name: &str, count: &str) -> Value {
@@ -41,16 +49,24 @@ fn a_deletion_of_a_group_counts_its_messages_and_a_dry_run_changes_nothing() {
     let before = info();
     assert_eq!(
         done(&broker, &["group", "delete", "billing", "-q", "orders", "--dry-run"]),
-        "group billing of orders would be deleted\nit would drop 8 messages that it has not settled; the queue would remove 4 messages\n"
+        "group billing of orders would be deleted\nit would drop 8 messages that it has not \
+         settled; the queue would remove 4 messages\n"
     );
     assert_eq!((info(), recorded(&broker, "group.delete")), (before, Vec::new()));
     assert_eq!(
         done(&broker, &["group", "delete", "billing", "-q", "orders"]),
-        "group billing of orders is deleted\nit drops 8 messages that it has not settled; the queue removes 4 messages\n"
+        "group billing of orders is deleted\nit drops 8 messages that it has not settled; the \
+         queue removes 4 messages\n"
     );
-    assert_eq!(recorded(&broker, "group.delete")[0]["changes"], json!([count("dropped", "8"), count("removed", "4")]));
+    assert_eq!(
+        recorded(&broker, "group.delete")[0]["changes"],
+        json!([count("dropped", "8"), count("removed", "4")])
+    );
     // A queue without groups keeps its messages.
-    contains_all(&done(&broker, &["group", "delete", "mail", "-q", "orders"]), &["drops 4 messages", "removes 0 messages"]);
+    contains_all(
+        &done(&broker, &["group", "delete", "mail", "-q", "orders"]),
+        &["drops 4 messages", "removes 0 messages"],
+    );
     assert_eq!(raw.info("orders").depth, 4);
 }
 
@@ -58,9 +74,17 @@ fn a_deletion_of_a_group_counts_its_messages_and_a_dry_run_changes_nothing() {
 fn a_seek_counts_what_it_skips_and_what_comes_again() {
     let broker = Broker::start(&[]);
     let mut raw = with_backlog(&broker);
-    let seek = |group, from, more: &[&str]| done(&broker, &[&["group", "seek", group, "-q", "orders", "--from", from], more].concat());
-    contains_all(&seek("billing", "offset=7", &["--dry-run"]), &["would drop 5 messages", "would remove 4 messages"]);
-    contains_all(&seek("mail", "beginning", &["--dry-run"]), &["would drop 0 messages", "would get 4 messages again"]);
+    let seek = |group, from, more: &[&str]| {
+        done(&broker, &[&["group", "seek", group, "-q", "orders", "--from", from], more].concat())
+    };
+    contains_all(
+        &seek("billing", "offset=7", &["--dry-run"]),
+        &["would drop 5 messages", "would remove 4 messages"],
+    );
+    contains_all(
+        &seek("mail", "beginning", &["--dry-run"]),
+        &["would drop 0 messages", "would get 4 messages again"],
+    );
     assert_eq!(raw.info("orders").depth, 8);
     contains_all(&seek("billing", "end", &[]), &["drops 8 messages", "removes 4 messages"]);
     assert_eq!(raw.info("orders").depth, 4);
@@ -75,9 +99,14 @@ fn a_group_stays_while_it_holds_a_lease_and_its_expiry_is_recorded_with_the_coun
     until("the group without a lease expires", || raw.info("orders").groups.len() < 2);
     assert_eq!(raw.info("orders").groups[0].name, "billing");
     let expired = recorded(&broker, "group.delete").remove(0);
-    assert_eq!((&expired["who"], &expired["changes"]), (&json!("broker"), &json!([count("dropped", "4")])));
+    assert_eq!(
+        (&expired["who"], &expired["changes"]),
+        (&json!("broker"), &json!([count("dropped", "4")]))
+    );
     drop(raw);
-    until("the other group expires without its lease", || recorded(&broker, "group.delete").len() == 2);
+    until("the other group expires without its lease", || {
+        recorded(&broker, "group.delete").len() == 2
+    });
 }
 
 #[test]
@@ -86,12 +115,22 @@ fn an_update_says_which_stored_messages_it_does_not_reach_or_removes() {
     let mut raw = Raw::hello(broker.address);
     raw.publish_payloads("orders", &[&b"x"[..]; 3]);
     let failed = fetch(&mut raw, "billing", 1).remove(0);
-    raw.settle(Opcode::Nack, &failed, wire::Settle { delay_ms: Some(3_600_000), ..wire::Settle::default() });
+    raw.settle(
+        Opcode::Nack,
+        &failed,
+        wire::Settle { delay_ms: Some(3_600_000), ..wire::Settle::default() },
+    );
     let update = |flags: &[&str]| done(&broker, &[&["queue", "update", "orders"], flags].concat());
     assert_eq!(update(&["--delay", "1h", "--max-messages", "2"]), "queue orders is updated\n");
     for (flags, note) in [
-        (["--message-ttl", "0s"], "3 messages are stored: the new time to live holds for new messages only"),
-        (["--retry-backoff", "1s..2s"], "1 message is in backoff: the new backoff holds from the next failure on"),
+        (
+            ["--message-ttl", "0s"],
+            "3 messages are stored: the new time to live holds for new messages only",
+        ),
+        (
+            ["--retry-backoff", "1s..2s"],
+            "1 message is in backoff: the new backoff holds from the next failure on",
+        ),
         (["--max-deliveries", "1"], "gets one last attempt"),
         (["--on-full", "drop-oldest"], "the broker removes the oldest now"),
     ] {

@@ -16,19 +16,40 @@ fn reject(broker: &Broker, errors: &[String]) {
     let mut raw = Raw::hello(broker.address);
     raw.publish_payloads("orders", &vec![b"x".as_slice(); errors.len()]);
     let max = u32::try_from(errors.len()).expect("few");
-    let fetch = wire::Fetch { queue: "orders".to_owned(), group: "billing".to_owned(), max, ..wire::Fetch::default() };
-    for (delivered, error) in raw.ask::<wire::Fetched>(Opcode::Fetch, &fetch, Opcode::Fetched).messages.into_iter().zip(errors) {
+    let fetch = wire::Fetch {
+        queue: "orders".to_owned(),
+        group: "billing".to_owned(),
+        max,
+        ..wire::Fetch::default()
+    };
+    for (delivered, error) in raw
+        .ask::<wire::Fetched>(Opcode::Fetch, &fetch, Opcode::Fetched)
+        .messages
+        .into_iter()
+        .zip(errors)
+    {
         raw.send(
             Opcode::Reject,
             None,
-            &wire::Settle { lease_ids: vec![delivered.lease_id], reason: error.clone(), ..wire::Settle::default() },
+            &wire::Settle {
+                lease_ids: vec![delivered.lease_id],
+                reason: error.clone(),
+                ..wire::Settle::default()
+            },
         );
     }
-    raw.ask::<wire::Settled>(Opcode::Ack, &wire::Settle { confirm: true, ..wire::Settle::default() }, Opcode::Settled);
+    raw.ask::<wire::Settled>(
+        Opcode::Ack,
+        &wire::Settle { confirm: true, ..wire::Settle::default() },
+        Opcode::Settled,
+    );
 }
 
 fn kinds(broker: &Broker) -> Value {
-    json_lines(broker, &words("dlq list orders --by-error --json")).iter().map(|kind| json!([kind["count"], kind["error"]])).collect()
+    json_lines(broker, &words("dlq list orders --by-error --json"))
+        .iter()
+        .map(|kind| json!([kind["count"], kind["error"]]))
+        .collect()
 }
 
 #[test]
@@ -36,21 +57,44 @@ fn kinds_are_counted_over_many_steps_and_one_is_listed_redriven_or_purged() {
     let broker = Broker::start(&[]);
     // The region is the same within each step of 1,000.
     let error = |n: usize| {
-        if n.is_multiple_of(10) { "partner answered 502".to_owned() } else { format!("order o-{n} not in region {}", n / 1_000) }
+        if n.is_multiple_of(10) {
+            "partner answered 502".to_owned()
+        } else {
+            format!("order o-{n} not in region {}", n / 1_000)
+        }
     };
     reject(&broker, &(0..2_120).map(error).collect::<Vec<_>>());
-    assert_eq!(kinds(&broker), json!([[1_908, "order <*> not in region <*>"], [212, "partner answered 502"]]));
+    assert_eq!(
+        kinds(&broker),
+        json!([[1_908, "order <*> not in region <*>"], [212, "partner answered 502"]])
+    );
     let listed = done(&broker, &words("dlq list orders --by-error -g billing"));
     contains_all(
         &listed,
-        &["\n212 x partner answered 502, ", "qwer-q dlq redrive orders -g billing --reason rejected --error 'partner answered 502'"],
+        &[
+            "\n212 x partner answered 502, ",
+            "qwer-q dlq redrive orders -g billing --reason rejected --error 'partner answered 502'",
+        ],
     );
-    assert_eq!(json_lines(&broker, &["dlq", "list", "orders", "--error", "order <*> not in region 2", "--json"]).len(), 108);
+    assert_eq!(
+        json_lines(
+            &broker,
+            &["dlq", "list", "orders", "--error", "order <*> not in region 2", "--json"]
+        )
+        .len(),
+        108
+    );
 
     reject(&broker, &["partner answered 503".to_owned()]);
-    contains_all(&done(&broker, &["dlq", "purge", "orders", "--error", "partner answered 502"]), &["removed 212 "]);
+    contains_all(
+        &done(&broker, &["dlq", "purge", "orders", "--error", "partner answered 502"]),
+        &["removed 212 "],
+    );
     contains_all(&done(&broker, &["dlq", "purge", "orders", "--error", ""]), &["removed 0 "]);
-    contains_all(&done(&broker, &["dlq", "redrive", "orders", "--error", "order <*> not in region <*>"]), &["redrove 1908 "]);
+    contains_all(
+        &done(&broker, &["dlq", "redrive", "orders", "--error", "order <*> not in region <*>"]),
+        &["redrove 1908 "],
+    );
     assert_eq!(kinds(&broker), json!([[1, "partner answered 503"]]));
     contains_all(&done(&broker, &words("audit")), &["dlq.purge", "partner answered 502"]);
 }
@@ -58,7 +102,13 @@ fn kinds_are_counted_over_many_steps_and_one_is_listed_redriven_or_purged() {
 #[test]
 fn the_printed_command_works_in_a_shell_whatever_the_error_is() {
     let broker = Broker::start(&[]);
-    let errors = ["can't `echo` $(echo x) \\ \"a b\" 1", "--all-groups", "a\u{1b}[2J\u{202e}b\nforged", &"long ".repeat(2_000), "注文<*>"];
+    let errors = [
+        "can't `echo` $(echo x) \\ \"a b\" 1",
+        "--all-groups",
+        "a\u{1b}[2J\u{202e}b\nforged",
+        &"long ".repeat(2_000),
+        "注文<*>",
+    ];
     reject(&broker, &errors.map(str::to_owned));
     let listed = done(&broker, &words("dlq list orders --by-error"));
     assert!(listed.lines().count() == 11 && !listed.contains(['\u{1b}', '\u{202e}']), "{listed}");
@@ -92,7 +142,11 @@ fn a_redrive_keeps_its_rate_and_ends_although_its_messages_fail_again() {
         scope.spawn(|| {
             for _ in 0..12 {
                 let lease_ids = vec![worker.take_one().lease_id];
-                worker.send(Opcode::Reject, None, &wire::Settle { lease_ids, ..wire::Settle::default() });
+                worker.send(
+                    Opcode::Reject,
+                    None,
+                    &wire::Settle { lease_ids, ..wire::Settle::default() },
+                );
             }
         });
         contains_all(&done(&broker, &words("dlq redrive orders --rate 20/s")), &["redrove 12 "]);

@@ -1,4 +1,5 @@
-//! Text in the forms in which people save it: with a byte order mark, in UTF-16, with the line ends of Windows. It means what the clean text means.
+//! Text in the forms in which people save it: with a byte order mark, in UTF-16, with the line ends
+//! of Windows. It means what the clean text means.
 
 use std::fs;
 use std::io::Write;
@@ -14,12 +15,23 @@ fn forms(text: &str) -> Vec<Vec<u8>> {
     let windows = text.replace('\n', "\r\n");
     let utf16 = |text: &str| text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<u8>>();
     let marked = format!("\u{feff}{windows}");
-    vec![text.into(), windows.clone().into(), marked.clone().into(), utf16(&marked), utf16(&windows)]
+    vec![
+        text.into(),
+        windows.clone().into(),
+        marked.clone().into(),
+        utf16(&marked),
+        utf16(&windows),
+    ]
 }
 
 fn with_bytes(broker: &Broker, args: &[&str], input: &[u8]) -> Output {
     let mut command = broker.command(args);
-    let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("the binary starts");
+    let mut child = command
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .expect("the binary starts");
     // A command that refuses to read more has said why.
     let _ = child.stdin.take().expect("stdin is piped").write_all(input);
     child.finish()
@@ -32,15 +44,24 @@ fn lines_are_the_same_messages_in_every_form() {
     for (queue, member) in [("orders", "body"), ("plain", "payload_text")] {
         for input in forms("{\"id\": \"Käse\"}\n{\"id\": \"b\"}\n") {
             for atomic in [&[][..], &["--atomic"]] {
-                let published = with_bytes(&broker, &[&["publish", queue], atomic].concat(), &input);
-                assert_eq!((published.status.code(), stderr(&published).as_str()), (Some(0), ""), "{queue}: {input:?}");
+                let published =
+                    with_bytes(&broker, &[&["publish", queue], atomic].concat(), &input);
+                assert_eq!(
+                    (published.status.code(), stderr(&published).as_str()),
+                    (Some(0), ""),
+                    "{queue}: {input:?}"
+                );
                 let messages = json_lines(&broker, &["consume", queue, "-n", "2"]);
                 let bodies = if queue == "orders" {
                     [json!({"id": "Käse"}), json!({"id": "b"})]
                 } else {
                     [json!("{\"id\": \"Käse\"}"), json!("{\"id\": \"b\"}")]
                 };
-                assert_eq!([&messages[0][member], &messages[1][member]], [&bodies[0], &bodies[1]], "{input:?}");
+                assert_eq!(
+                    [&messages[0][member], &messages[1][member]],
+                    [&bodies[0], &bodies[1]],
+                    "{input:?}"
+                );
             }
         }
     }
@@ -51,7 +72,14 @@ fn a_text_that_is_no_utf_8_is_named_with_its_line_and_what_to_do() {
     let broker = Broker::start(&[]);
     let refused = with_bytes(&broker, &["publish", "plain"], b"one\nK\xe4se\nthree\n");
     assert_eq!(refused.status.code(), Some(1));
-    contains_all(&stderr(&refused), &["error: line 2: it is not UTF-8 (byte 0xe4 at position 2", "save it as UTF-8", "1 of 3 messages"]);
+    contains_all(
+        &stderr(&refused),
+        &[
+            "error: line 2: it is not UTF-8 (byte 0xe4 at position 2",
+            "save it as UTF-8",
+            "1 of 3 messages",
+        ],
+    );
 }
 
 #[test]
@@ -60,7 +88,10 @@ fn a_line_that_is_longer_than_a_message_can_be_is_refused_and_the_next_one_goes_
     let input = ["x".repeat(17 << 20).as_str(), "short"].join("\n");
     let refused = with_bytes(&broker, &["publish", "plain"], input.as_bytes());
     assert_eq!(refused.status.code(), Some(1));
-    contains_all(&stderr(&refused), &["error: line 1: it is longer than 16320KiB", "1 of 2 messages"]);
+    contains_all(
+        &stderr(&refused),
+        &["error: line 1: it is longer than 16320KiB", "1 of 2 messages"],
+    );
     assert_eq!(json_lines(&broker, &["peek", "plain"])[0]["payload_text"], "short");
 }
 
@@ -72,8 +103,15 @@ fn settings_and_tokens_are_read_in_every_form() {
         fs::write(&path, bytes).expect("the folder is ours");
         path.display().to_string()
     };
-    for (settings, token) in forms("max_deliveries = 7\nmax_messages = 8\n").into_iter().zip(forms("s3cret\n")) {
-        let broker = Broker::start(&["--config", &write("qwerq.toml", &settings), "--auth-token-file", &write("token", &token)]);
+    for (settings, token) in
+        forms("max_deliveries = 7\nmax_messages = 8\n").into_iter().zip(forms("s3cret\n"))
+    {
+        let broker = Broker::start(&[
+            "--config",
+            &write("qwerq.toml", &settings),
+            "--auth-token-file",
+            &write("token", &token),
+        ]);
         done(&broker, &["queue", "create", "q", "--auth-token", "s3cret"]);
         // As `$(cat token)` gives it.
         let variable = String::from_utf8(token).unwrap_or_else(|_| "s3cret".to_owned());
@@ -92,13 +130,24 @@ fn one_reason_is_told_once_with_the_lines_that_it_is_about() {
     let lines = "{\"idd\": 1}\n".repeat(500) + "{\"id\": \"a\"}\n" + &"{\"idd\": 1}\n".repeat(500);
     let refused = with_bytes(&broker, &["publish", "orders", "--atomic"], lines.as_bytes());
     let said = stderr(&refused);
-    contains_all(&said, &["error: line 1: not a t.Order", "error: lines 2 to 500, lines 502 to 1001: the same as line 1", "none of 1001"]);
+    contains_all(
+        &said,
+        &[
+            "error: line 1: not a t.Order",
+            "error: lines 2 to 500, lines 502 to 1001: the same as line 1",
+            "none of 1001",
+        ],
+    );
     assert!(said.lines().count() < 8, "{said}");
     let refused = with_bytes(&broker, &["publish", "orders"], lines.as_bytes());
     let said = stderr(&refused);
     contains_all(
         &said,
-        &["error: line 10: not a t.Order", "error: lines 11 to 500, lines 502 to 1001: the same as line 1", "1000 of 1001"],
+        &[
+            "error: line 10: not a t.Order",
+            "error: lines 11 to 500, lines 502 to 1001: the same as line 1",
+            "1000 of 1001",
+        ],
     );
     assert!(!said.contains("line 12:"), "{said}");
 }
@@ -107,16 +156,21 @@ fn one_reason_is_told_once_with_the_lines_that_it_is_about() {
 fn an_address_that_is_none_is_answered_with_one() {
     let broker = Broker::start(&[]);
     let port = broker.address.port().to_string();
-    for (given, write) in
-        [(port.clone(), format!("write localhost:{port}")), (format!("http://{}", broker.address), format!("write {}", broker.address))]
-    {
+    for (given, write) in [
+        (port.clone(), format!("write localhost:{port}")),
+        (format!("http://{}", broker.address), format!("write {}", broker.address)),
+    ] {
         contains_all(&fails(&broker, 2, &["queue", "list", "-b", &given]), &[&given, &write]);
-        let by_variable = Command::new(binary()).args(["queue", "list"]).env("QWERQ_BROKER", &given).finish();
+        let by_variable =
+            Command::new(binary()).args(["queue", "list"]).env("QWERQ_BROKER", &given).finish();
         assert_eq!(by_variable.status.code(), Some(2));
         contains_all(&stderr(&by_variable), &[&write, "(from QWERQ_BROKER)"]);
     }
     let of_http = fails(&broker, 1, &["queue", "list", "-b", &broker.http.to_string()]);
-    contains_all(&of_http, &["is not a QWER-Q broker", "next: check the address", "port 9877 is for HTTP"]);
+    contains_all(
+        &of_http,
+        &["is not a QWER-Q broker", "next: check the address", "port 9877 is for HTTP"],
+    );
 }
 
 #[test]
@@ -125,13 +179,25 @@ fn health_asks_the_broker_that_has_the_same_variables_and_then_that_of_the_other
     let port = broker.http.port().to_string();
     let health = |variables: &[(&str, &str)]| {
         let mut command = Command::new(binary());
-        command.arg("health").env_remove("QWERQ_BROKER").env("QWERQ_METRICS_PORT", &port).envs(variables.iter().copied());
+        command
+            .arg("health")
+            .env_remove("QWERQ_BROKER")
+            .env("QWERQ_METRICS_PORT", &port)
+            .envs(variables.iter().copied());
         command.finish().status.code()
     };
     assert_eq!(health(&[("QWERQ_BIND", "127.0.0.3"), ("QWERQ_BROKER", "127.0.0.1:1")]), Some(0));
     assert_eq!(health(&[("QWERQ_BROKER", "127.0.0.3:1")]), Some(0));
-    assert_eq!(health(&[("QWERQ_BIND", "0.0.0.0"), ("QWERQ_BROKER", "127.0.0.3:1")]), Some(1), "a container asks its own broker");
-    for wrong in [("QWERQ_BROKER", "http://127.0.0.3:1"), ("QWERQ_METRICS_PORT", "many"), ("QWERQ_CONFIG", "/no/such/file")] {
+    assert_eq!(
+        health(&[("QWERQ_BIND", "0.0.0.0"), ("QWERQ_BROKER", "127.0.0.3:1")]),
+        Some(1),
+        "a container asks its own broker"
+    );
+    for wrong in [
+        ("QWERQ_BROKER", "http://127.0.0.3:1"),
+        ("QWERQ_METRICS_PORT", "many"),
+        ("QWERQ_CONFIG", "/no/such/file"),
+    ] {
         assert_eq!(health(&[wrong]), Some(1), "{wrong:?}: a health check answers 0 or 1");
     }
 }

@@ -11,9 +11,17 @@ use crate::support::raw::{Raw, header};
 const PATIENT: &[&str] = &["--visibility-timeout", "1h", "--retry-backoff", "1h..1h"];
 
 fn publish(broker: &Broker, keys: impl IntoIterator<Item = impl ToString>) {
-    let item = |key: String| wire::PublishItem { payload: "paid".into(), ordering_key: key, ..wire::PublishItem::default() };
+    let item = |key: String| wire::PublishItem {
+        payload: "paid".into(),
+        ordering_key: key,
+        ..wire::PublishItem::default()
+    };
     let items = keys.into_iter().map(|key| item(key.to_string())).collect();
-    Raw::hello(broker.address).publish(&wire::Publish { queue: "orders".to_owned(), items, ..wire::Publish::default() });
+    Raw::hello(broker.address).publish(&wire::Publish {
+        queue: "orders".to_owned(),
+        items,
+        ..wire::Publish::default()
+    });
 }
 
 fn consumer(broker: &Broker, group: &str, prefetch: u32) -> Raw {
@@ -23,7 +31,11 @@ fn consumer(broker: &Broker, group: &str, prefetch: u32) -> Raw {
 }
 
 fn nack(raw: &mut Raw, delivered: &wire::Delivered, reason: &str) {
-    let (settled, meanwhile) = raw.settle(Opcode::Nack, delivered, wire::Settle { reason: reason.to_owned(), ..wire::Settle::default() });
+    let (settled, meanwhile) = raw.settle(
+        Opcode::Nack,
+        delivered,
+        wire::Settle { reason: reason.to_owned(), ..wire::Settle::default() },
+    );
     assert_eq!((settled.settled, meanwhile.len()), (1, 0));
 }
 
@@ -33,7 +45,10 @@ fn json(broker: &Broker, line: &str) -> Vec<Value> {
 
 /// These fields of each object.
 fn fields(objects: &[Value], names: &[&str]) -> Value {
-    objects.iter().map(|object| names.iter().map(|name| object[name].clone()).collect::<Value>()).collect()
+    objects
+        .iter()
+        .map(|object| names.iter().map(|name| object[name].clone()).collect::<Value>())
+        .collect()
 }
 
 #[test]
@@ -44,19 +59,34 @@ fn a_list_says_who_holds_a_message_since_when_and_why_another_has_failed() {
     let delivered = worker.take(2);
     nack(&mut worker, &delivered[0], "partner answered 502\n\u{1b}[2J");
     let names = ["seq", "ordering_key", "state", "attempt", "consumer", "last_error"];
-    let (retrying, held) =
-        (json!([0, "ada", "retrying", 2, null, "partner answered 502\n\u{1b}[2J"]), json!([1, "bob", "in-flight", 1, "test", null]));
+    let (retrying, held) = (
+        json!([0, "ada", "retrying", 2, null, "partner answered 502\n\u{1b}[2J"]),
+        json!([1, "bob", "in-flight", 1, "test", null]),
+    );
     let all = json(&broker, "message list orders");
     assert_eq!(fields(&all, &names), json!([retrying, held]));
-    assert!(all[0]["next_try"].as_str() > all[1]["held_since"].as_str() && all[1]["held_since"].is_string(), "{all:?}");
-    assert_eq!(fields(&json(&broker, "message list orders -g billing --state retrying"), &names), json!([retrying]));
+    assert!(
+        all[0]["next_try"].as_str() > all[1]["held_since"].as_str()
+            && all[1]["held_since"].is_string(),
+        "{all:?}"
+    );
+    assert_eq!(
+        fields(&json(&broker, "message list orders -g billing --state retrying"), &names),
+        json!([retrying])
+    );
 
     worker.settle(Opcode::ExtendVisibility, &delivered[1], wire::Settle::default());
     assert_eq!(json(&broker, "message list orders -g billing --state in-flight"), all[1..]);
     let table = done(&broker, &words("message list orders -g billing"));
-    contains_all(&table, &["HELD SINCE", "NEXT ATTEMPT", "ada", r"partner answered 502\n\u001b[2J"]);
+    contains_all(
+        &table,
+        &["HELD SINCE", "NEXT ATTEMPT", "ada", r"partner answered 502\n\u001b[2J"],
+    );
     assert_eq!(table.lines().count(), 3);
-    contains_all(&fails(&broker, 1, &words("message list orders -g biling")), &["group-not-found", "billing"]);
+    contains_all(
+        &fails(&broker, 1, &words("message list orders -g biling")),
+        &["group-not-found", "billing"],
+    );
     done(&broker, &words("queue purge orders --yes"));
     assert_eq!(json(&broker, "message list orders"), Vec::<Value>::new());
 }
@@ -76,11 +106,26 @@ fn a_message_is_shown_with_each_way_in_which_it_has_failed_until_it_is_settled()
     }
     drop(worker);
     let state = |line: &str| json(&broker, line)[0]["groups"][0].clone();
-    until("the attempt has ended", || state("message show orders -g billing --seq 0")["state"] == "retrying");
-    let fetch = wire::Fetch { queue: "orders".to_owned(), group: "billing".to_owned(), max: 1, ..wire::Fetch::default() };
+    until("the attempt has ended", || {
+        state("message show orders -g billing --seq 0")["state"] == "retrying"
+    });
+    let fetch = wire::Fetch {
+        queue: "orders".to_owned(),
+        group: "billing".to_owned(),
+        max: 1,
+        ..wire::Fetch::default()
+    };
     let fetch = wire::Fetch { visibility_timeout_ms: 1, detached: true, ..fetch };
-    assert_eq!(Raw::hello(broker.address).ask::<wire::Fetched>(Opcode::Fetch, &fetch, Opcode::Fetched).messages.len(), 1);
-    until("the lease has run out", || state("message show orders -g billing --seq 0")["attempt"] == 5);
+    assert_eq!(
+        Raw::hello(broker.address)
+            .ask::<wire::Fetched>(Opcode::Fetch, &fetch, Opcode::Fetched)
+            .messages
+            .len(),
+        1
+    );
+    until("the lease has run out", || {
+        state("message show orders -g billing --seq 0")["attempt"] == 5
+    });
 
     let shown = json(&broker, "message show orders --seq 0").remove(0);
     assert_eq!(shown["payload_text"], "paid");
@@ -89,18 +134,33 @@ fn a_message_is_shown_with_each_way_in_which_it_has_failed_until_it_is_settled()
         json!([["audit", "waiting"], ["billing", "retrying"]])
     );
     let failures = shown["groups"][1]["failures"].as_array().expect("failures");
-    let expected = json!([[1, "nack", "test"], [2, "operator", "test"], [3, "disconnect", "test"], [4, "timeout", "test"]]);
+    let expected = json!([
+        [1, "nack", "test"],
+        [2, "operator", "test"],
+        [3, "disconnect", "test"],
+        [4, "timeout", "test"]
+    ]);
     assert_eq!(fields(failures, &["attempt", "how", "consumer"]), expected);
-    assert!(failures[0]["error"].as_str().is_some_and(|error| error.starts_with("no such customer") && error.len() <= 512));
+    assert!(
+        failures[0]["error"]
+            .as_str()
+            .is_some_and(|error| error.starts_with("no such customer") && error.len() <= 512)
+    );
     let id = shown["id"].as_str().expect("an id");
     contains_all(
         &done(&broker, &words(&format!("message show orders --id {id}"))),
         &["paid", "group audit: waiting", "attempt 5 is due", "timeout"],
     );
-    contains_all(&done(&broker, &words("message retry orders -g billing --seq 0")), &["is due now", "no consumer"]);
+    contains_all(
+        &done(&broker, &words("message retry orders -g billing --seq 0")),
+        &["is due now", "no consumer"],
+    );
 
     done(&broker, &words(&format!("message drop orders -g billing --id {id}")));
-    assert_eq!(fields(&[state("message show orders -g billing --seq 0")], &["state", "failures"]), json!([["settled", []]]));
+    assert_eq!(
+        fields(&[state("message show orders -g billing --seq 0")], &["state", "failures"]),
+        json!([["settled", []]])
+    );
 }
 
 #[test]
@@ -111,7 +171,10 @@ fn a_hanging_handler_loses_its_message_for_good_and_nothing_else_changes() {
     publish(&broker, ["ada"; 4]);
     let mut worker = consumer(&broker, "billing", 1);
     let hanging = worker.take_one();
-    assert_eq!(json(&broker, "message drop orders -g billing --seq 0"), [json!({"action": "drop", "seq": 0, "notes": []})]);
+    assert_eq!(
+        json(&broker, "message drop orders -g billing --seq 0"),
+        [json!({"action": "drop", "seq": 0, "notes": []})]
+    );
     let next = worker.take_one();
     let (late, _) = worker.settle(Opcode::Ack, &hanging, wire::Settle::default());
     assert_eq!((next.seq, late.settled, late.refused.len()), (1, 0, 1));
@@ -127,11 +190,25 @@ fn a_hanging_handler_loses_its_message_for_good_and_nothing_else_changes() {
     assert_eq!((again.seq, again.attempt), (2, 2));
     assert_eq!(json(&broker, "group info audit -q orders")[0]["lag"], 4);
     let letters = Raw::hello(broker.address).letters("orders");
-    let told: Vec<_> =
-        letters.iter().map(|letter| ["qwerq-group", "qwerq-attempts", "qwerq-error"].map(|name| header(letter, name).unwrap())).collect();
-    assert_eq!(told, [["billing", "1", "rejected by an operator after: no such customer"], ["billing", "0", "duplicate"]]);
+    let told: Vec<_> = letters
+        .iter()
+        .map(|letter| {
+            ["qwerq-group", "qwerq-attempts", "qwerq-error"]
+                .map(|name| header(letter, name).unwrap())
+        })
+        .collect();
+    assert_eq!(
+        told,
+        [
+            ["billing", "1", "rejected by an operator after: no such customer"],
+            ["billing", "0", "duplicate"]
+        ]
+    );
     let audit = done(&broker, &words("audit"));
-    contains_all(&audit, &["message.drop", "message.reject", "message.retry", "billing", "in-flight", "duplicate"]);
+    contains_all(
+        &audit,
+        &["message.drop", "message.reject", "message.retry", "billing", "in-flight", "duplicate"],
+    );
 }
 
 #[test]
@@ -142,28 +219,57 @@ fn a_change_that_does_not_apply_says_why_and_changes_nothing() {
     publish(&broker, ["", ""]);
     done(&broker, &words("message reject orders --seq 0"));
     done(&broker, &words("group create audit -q orders"));
-    contains_all(&fails(&broker, 1, &words("message drop orders.dlq --seq 0")), &["group-required", "no group", "group create"]);
+    contains_all(
+        &fails(&broker, 1, &words("message drop orders.dlq --seq 0")),
+        &["group-required", "no group", "group create"],
+    );
     done(&broker, &words("group create repair -q orders.dlq"));
     for (line, said) in [
         (
             "message reject orders -g billing --seq 0",
             ["wrong-message-state", "settled already", "qwer-q explain orders -g billing --seq 0"],
         ),
-        ("message retry orders -g billing --seq 0", ["wrong-message-state", "settled already", "dead letter"]),
-        ("message retry orders -g billing --seq 1", ["wrong-message-state", "no attempt", "state: waiting"]),
-        ("message drop orders -g billing --seq 2", ["message-not-found", "position 2", "qwer-q explain orders --seq 2"]),
-        ("message show orders --seq 2", ["message-not-found", "position 2", "qwer-q message list orders"]),
+        (
+            "message retry orders -g billing --seq 0",
+            ["wrong-message-state", "settled already", "dead letter"],
+        ),
+        (
+            "message retry orders -g billing --seq 1",
+            ["wrong-message-state", "no attempt", "state: waiting"],
+        ),
+        (
+            "message drop orders -g billing --seq 2",
+            ["message-not-found", "position 2", "qwer-q explain orders --seq 2"],
+        ),
+        (
+            "message show orders --seq 2",
+            ["message-not-found", "position 2", "qwer-q message list orders"],
+        ),
         ("message drop orders --seq 1", ["group-required", "2 groups", "group list"]),
-        ("message reject orders.dlq -g repair --seq 0", ["wrong-message-state", "dead letter already", "message drop"]),
+        (
+            "message reject orders.dlq -g repair --seq 0",
+            ["wrong-message-state", "dead letter already", "message drop"],
+        ),
     ] {
         contains_all(&fails(&broker, 1, &words(line)), &said);
     }
     fails(&broker, 2, &words("message drop orders -g billing"));
     let mut raw = Raw::hello(broker.address);
-    let other = wire::MessageName { queue: "orders".to_owned(), group: "billing".to_owned(), seq: Some(1), ..wire::MessageName::default() };
+    let other = wire::MessageName {
+        queue: "orders".to_owned(),
+        group: "billing".to_owned(),
+        seq: Some(1),
+        ..wire::MessageName::default()
+    };
     raw.send(Opcode::MessageDrop, None, &wire::MessageName { id: vec![7; 16].into(), ..other });
     raw.expect_error("message-not-found");
-    assert_eq!((json(&broker, "group info billing -q orders")[0]["lag"].clone(), raw.letters("orders").len()), (json!(1), 1));
+    assert_eq!(
+        (
+            json(&broker, "group info billing -q orders")[0]["lag"].clone(),
+            raw.letters("orders").len()
+        ),
+        (json!(1), 1)
+    );
     done(&broker, &words("message drop orders.dlq --seq 0"));
     assert_eq!(raw.letters("orders").len(), 0);
 }
@@ -173,8 +279,13 @@ fn an_ack_that_is_being_written_wins() {
     let broker = Broker::start(PATIENT);
     publish(&broker, [""]);
     let mut worker = consumer(&broker, "billing", 1);
-    let ack = wire::Settle { lease_ids: vec![worker.take_one().lease_id], ..wire::Settle::default() };
-    let name = wire::MessageName { queue: "orders".to_owned(), seq: Some(0), ..wire::MessageName::default() };
+    let ack =
+        wire::Settle { lease_ids: vec![worker.take_one().lease_id], ..wire::Settle::default() };
+    let name = wire::MessageName {
+        queue: "orders".to_owned(),
+        seq: Some(0),
+        ..wire::MessageName::default()
+    };
     let mut frames = Vec::new();
     qwerq_proto::encode_frame(&mut frames, Opcode::Ack, None, &ack);
     qwerq_proto::encode_frame(&mut frames, Opcode::MessageReject, None, &name);
@@ -195,18 +306,32 @@ fn lists_and_searches_go_on_over_pages_and_groups() {
     let lease_ids = held.iter().step_by(3).map(|delivered| delivered.lease_id.clone()).collect();
     workers[0].send(Opcode::Nack, None, &wire::Settle { lease_ids, ..wire::Settle::default() });
     workers[0].take(500);
-    let expected: Value = (0..2_000).map(|seq| json!(["billing", seq])).chain((0..700).map(|seq| json!(["mail", seq]))).collect();
+    let expected: Value = (0..2_000)
+        .map(|seq| json!(["billing", seq]))
+        .chain((0..700).map(|seq| json!(["mail", seq])))
+        .collect();
     assert_eq!(fields(&json(&broker, "message list orders"), &["group", "seq"]), expected);
-    assert_eq!(fields(&json(&broker, "message list orders --state retrying -n 2"), &["seq"]), json!([[0], [3]]));
+    assert_eq!(
+        fields(&json(&broker, "message list orders --state retrying -n 2"), &["seq"]),
+        json!([[0], [3]])
+    );
     let last = json(&broker, "message show orders --seq 2099").remove(0);
-    assert_eq!(json(&broker, &format!("message show orders --id {}", last["id"].as_str().expect("an id"))), [last]);
+    assert_eq!(
+        json(&broker, &format!("message show orders --id {}", last["id"].as_str().expect("an id"))),
+        [last]
+    );
 }
 
 #[test]
 fn a_detached_lease_keeps_the_name_of_its_client_while_others_come_and_go() {
     let broker = Broker::start(PATIENT);
     publish(&broker, [""]);
-    let fetch = wire::Fetch { queue: "orders".to_owned(), max: 1, detached: true, ..wire::Fetch::default() };
+    let fetch = wire::Fetch {
+        queue: "orders".to_owned(),
+        max: 1,
+        detached: true,
+        ..wire::Fetch::default()
+    };
     for _ in 0..1_100 {
         Raw::hello(broker.address).ask::<wire::Fetched>(Opcode::Fetch, &fetch, Opcode::Fetched);
     }

@@ -31,7 +31,10 @@ fn an_object_of_the_command_line_has_all_that_rest_has() {
     ] {
         let printed = json_lines(&broker, &words(line)).remove(0);
         let answer = ask(broker.http, "GET", &format!("/api/v1/{path}"), &[], b"").ok();
-        let fields = answer.pointer(pointer).and_then(Value::as_object).unwrap_or_else(|| panic!("{path}: {answer}"));
+        let fields = answer
+            .pointer(pointer)
+            .and_then(Value::as_object)
+            .unwrap_or_else(|| panic!("{path}: {answer}"));
         for (name, value) in fields.iter().filter(|(name, _)| *name != except) {
             assert_eq!(printed.get(name), Some(value), "{line}: {name}");
         }

@@ -1,4 +1,5 @@
-//! The command line as people and scripts use it: output, exit codes, errors. What the broker decides is tested in the other areas.
+//! The command line as people and scripts use it: output, exit codes, errors. What the broker
+//! decides is tested in the other areas.
 
 // Who has changed what.
 mod audit;

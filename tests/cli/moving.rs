@@ -1,4 +1,5 @@
-//! `queue dump` and `queue load`, which move messages between brokers; and `peek --delayed` and `cancel`.
+//! `queue dump` and `queue load`, which move messages between brokers; and `peek --delayed` and
+//! `cancel`.
 
 use std::io::{Seek, Write};
 use std::process::Output;
@@ -35,13 +36,22 @@ fn said(output: &Output, exit: i32) -> String {
 /// The messages of a dump, without the time of their publish.
 fn messages(dump: &str) -> Vec<Value> {
     let lines = dump.lines().map(|line| serde_json::from_str::<Value>(line).expect("JSON"));
-    lines.filter_map(|mut line| line.as_object_mut()?.remove("published_at").map(|_| line)).collect()
+    lines
+        .filter_map(|mut line| line.as_object_mut()?.remove("published_at").map(|_| line))
+        .collect()
 }
 
 /// A broker whose queue `old` has messages with the payloads `0`, `1` and so on, and its dump.
 fn numbered(count: usize) -> (Broker, String) {
     let broker = Broker::start(&[]);
-    said(&with_stdin(&broker, &["publish", "old"], &(0..count).map(|number| format!("{number}\n")).collect::<String>()), 0);
+    said(
+        &with_stdin(
+            &broker,
+            &["publish", "old"],
+            &(0..count).map(|number| format!("{number}\n")).collect::<String>(),
+        ),
+        0,
+    );
     let dump = run(&broker, "queue dump old");
     (broker, dump)
 }
@@ -49,14 +59,21 @@ fn numbered(count: usize) -> (Broker, String) {
 #[test]
 fn a_load_keeps_all_of_a_message_whatever_the_defaults_of_its_queue_and_the_form_of_the_file() {
     let (old, new) = (Broker::start(&[]), Broker::start(&["--delay", "1h", "--message-ttl", "2h"]));
-    run(&old, "publish q late --deliver-at 2999-01-02T00:00:00Z --ttl 1h --delay-key Käse-🧀 --lane acme --priority 0");
+    run(
+        &old,
+        "publish q late --deliver-at 2999-01-02T00:00:00Z --ttl 1h --delay-key Käse-🧀 --lane acme \
+         --priority 0",
+    );
     run(&old, "publish q early --deliver-at 2999-01-01T00:00:00Z");
     run(&old, "publish q --hex 00ff0d0a -H z=1 -H a=ü --key k --priority 9");
     done(&old, &["publish", "q", "--hex", ""]);
     let dump = run(&old, "queue dump q");
     let expected = messages(&dump);
     assert!(dump.is_ascii());
-    assert_eq!(expected.iter().map(|message| &message["payload_base64"]).collect::<Vec<_>>(), ["AP8NCg==", "", "ZWFybHk=", "bGF0ZQ=="]);
+    assert_eq!(
+        expected.iter().map(|message| &message["payload_base64"]).collect::<Vec<_>>(),
+        ["AP8NCg==", "", "ZWFybHk=", "bGF0ZQ=="]
+    );
     assert_eq!(
         (&expected[0]["headers"], &expected[3]["expires_at"]),
         (&json!([["z", "1"], ["a", "ü"]]), &json!("2999-01-02T01:00:00.000Z"))
@@ -64,10 +81,23 @@ fn a_load_keeps_all_of_a_message_whatever_the_defaults_of_its_queue_and_the_form
 
     let windows = format!("\u{feff}{}", dump.replace('\n', "\r\n"));
     let utf16 = windows.encode_utf16().flat_map(u16::to_le_bytes).collect();
-    let forms: [Vec<u8>; 5] = [dump.clone().into(), windows.into(), utf16, dump.trim_end().into(), dump.replace('\n', "\n\n").into()];
+    let forms: [Vec<u8>; 5] = [
+        dump.clone().into(),
+        windows.into(),
+        utf16,
+        dump.trim_end().into(),
+        dump.replace('\n', "\n\n").into(),
+    ];
     for (number, form) in forms.into_iter().enumerate() {
-        assert_eq!(said(&load(&new, &format!("q{number}"), form), 0), format!("loaded 4 messages into queue q{number}\n"));
-        assert_eq!(messages(&run(&new, &format!("queue dump q{number}"))), expected, "form {number}");
+        assert_eq!(
+            said(&load(&new, &format!("q{number}"), form), 0),
+            format!("loaded 4 messages into queue q{number}\n")
+        );
+        assert_eq!(
+            messages(&run(&new, &format!("queue dump q{number}"))),
+            expected,
+            "form {number}"
+        );
     }
     run(&new, "cancel q0 --delay-key Käse-🧀");
 }
@@ -79,27 +109,47 @@ fn a_message_that_was_due_replaces_no_message_that_waits_under_its_key() {
     run(&broker, "publish busy waiting --delay-key k --delay 1d");
     let dump = run(&broker, "queue dump old");
     for (queue, delay_keys) in [("busy", json!([null, "k"])), ("empty", json!(["k"]))] {
-        assert_eq!(said(&load(&broker, queue, &dump), 0), format!("loaded 1 message into queue {queue}\n"));
+        assert_eq!(
+            said(&load(&broker, queue, &dump), 0),
+            format!("loaded 1 message into queue {queue}\n")
+        );
         let loaded = messages(&run(&broker, &format!("queue dump {queue}")));
-        assert_eq!(Value::from_iter(loaded.iter().map(|message| message["delay_key"].clone())), delay_keys);
+        assert_eq!(
+            Value::from_iter(loaded.iter().map(|message| message["delay_key"].clone())),
+            delay_keys
+        );
     }
 }
 
 #[test]
 fn a_refused_load_stops_at_its_message_and_goes_on_without_duplicates() {
     let (broker, dump) = numbered(2_100);
-    for (queue, go_on, outcome) in [("skipped", " --skip 1234", "loaded 866 messages"), ("again", "", "1234 stored by an earlier load")] {
+    for (queue, go_on, outcome) in [
+        ("skipped", " --skip 1234", "loaded 866 messages"),
+        ("again", "", "1234 stored by an earlier load"),
+    ] {
         run(&broker, &format!("queue create {queue} --max-messages 1234"));
-        contains_all(&said(&load(&broker, queue, &dump), 1), &["queue-full", "message 1235 of the dump", "again with --skip 1234"]);
+        contains_all(
+            &said(&load(&broker, queue, &dump), 1),
+            &["queue-full", "message 1235 of the dump", "again with --skip 1234"],
+        );
         run(&broker, &format!("queue update {queue} --max-messages 5000"));
         contains_all(&said(&load(&broker, &format!("{queue}{go_on}"), &dump), 0), &[outcome]);
-        assert_eq!(messages(&run(&broker, &format!("queue dump {queue}"))), messages(&dump), "{queue}");
+        assert_eq!(
+            messages(&run(&broker, &format!("queue dump {queue}"))),
+            messages(&dump),
+            "{queue}"
+        );
     }
 
-    // A load takes only half of the idempotency keys, and does not guess what an earlier load did beyond them.
+    // A load takes only half of the idempotency keys, and does not guess what an earlier load did
+    // beyond them.
     run(&broker, "queue create small --dedup-max-keys 10");
     contains_all(&said(&load(&broker, "small", &dump), 0), &["loaded 2100 messages"]);
-    contains_all(&said(&load(&broker, "small", &dump), 1), &["an earlier load has stored the first 5 messages", "--skip"]);
+    contains_all(
+        &said(&load(&broker, "small", &dump), 1),
+        &["an earlier load has stored the first 5 messages", "--skip"],
+    );
     run(&broker, "publish small x --idempotency-key x");
     assert_eq!(json_lines(&broker, &words("queue info small --json"))[0]["depth"], 2_101);
 }
@@ -123,9 +173,15 @@ fn a_file_that_is_no_whole_dump_loads_nothing_and_the_error_names_the_cause() {
         contains_all(&said(&load(&broker, "new", file), 1), &[cause, "nothing was loaded"]);
     }
     fails(&broker, 1, &words("queue info new"));
-    contains_all(&said(&with_stdin(&broker, &words("queue load new"), &lines[..4].join("\n")), 1), &["cut off at line 4"]);
+    contains_all(
+        &said(&with_stdin(&broker, &words("queue load new"), &lines[..4].join("\n")), 1),
+        &["cut off at line 4"],
+    );
     for envelopes in [&peeked, &dump] {
-        contains_all(&said(&with_stdin(&broker, &words("publish other"), envelopes), 0), &["warning", "qwer-q queue load"]);
+        contains_all(
+            &said(&with_stdin(&broker, &words("publish other"), envelopes), 0),
+            &["warning", "qwer-q queue load"],
+        );
     }
 }
 
@@ -135,21 +191,46 @@ fn groups_dead_letters_contracts_and_expired_messages_are_reported() {
     run(&broker, "group create slow -q old");
     run(&broker, "group create fast -q old");
     run(&broker, "consume old -g fast -n 1 --reject wrong");
-    contains_all(&said(&broker.run(&words("queue dump old")), 0), &["the group fast has settled 1 message"]);
+    contains_all(
+        &said(&broker.run(&words("queue dump old")), 0),
+        &["the group fast has settled 1 message"],
+    );
     assert_eq!(messages(&run(&broker, "queue dump old -g fast")), messages(&dump)[1..]);
 
     let dead = run(&broker, "queue dump old.dlq");
     contains_all(&dead, &["qwerq-reason", "rejected"]);
     contains_all(&said(&load(&broker, "new.dlq", &dead), 1), &["only the broker writes to it"]);
-    contains_all(&said(&load(&broker, "new", &dead), 0), &["loaded 1 message", "warning", "qwerq-reason"]);
+    contains_all(
+        &said(&load(&broker, "new", &dead), 0),
+        &["loaded 1 message", "warning", "qwerq-reason"],
+    );
 
-    let expired = dump.replacen("\"payload_base64", "\"expires_at\":\"2020-01-01T00:00:00Z\",\"payload_base64", 1);
+    let expired = dump.replacen(
+        "\"payload_base64",
+        "\"expires_at\":\"2020-01-01T00:00:00Z\",\"payload_base64",
+        1,
+    );
     contains_all(&said(&load(&broker, "aged", expired), 0), &["loaded 2 messages", "1 expired"]);
 
     let proto = tempfile::Builder::new().suffix(".proto").tempfile().expect("a temporary file");
-    std::fs::write(&proto, "syntax = \"proto3\"; message A { bool b = 1; }").expect("it is writable");
-    done(&broker, &["schema", "register", "typed", "-m", "A", "-p", proto.path().to_str().expect("a plain name")]);
-    contains_all(&said(&load(&broker, "typed", &dump), 1), &["schema-violation", "to leave that message out, use --skip 1"]);
+    std::fs::write(&proto, "syntax = \"proto3\"; message A { bool b = 1; }")
+        .expect("it is writable");
+    done(
+        &broker,
+        &[
+            "schema",
+            "register",
+            "typed",
+            "-m",
+            "A",
+            "-p",
+            proto.path().to_str().expect("a plain name"),
+        ],
+    );
+    contains_all(
+        &said(&load(&broker, "typed", &dump), 1),
+        &["schema-violation", "to leave that message out, use --skip 1"],
+    );
     run(&broker, "queue update typed --on-invalid dlq");
     contains_all(&said(&load(&broker, "typed", &dump), 0), &["3 to the dead letter queue"]);
 }
@@ -161,13 +242,23 @@ fn peek_lists_delayed_messages_by_due_time_and_cancel_says_whether_there_was_one
     said(&with_stdin(&broker, &words("publish q --delay 2d"), &numbers.join("\n")), 0);
     run(&broker, "publish q first --delay 1d --delay-key order-17");
     let listed = json_lines(&broker, &words("peek q --delayed -n 1000"));
-    assert!(listed[1..].iter().map(|line| line["payload_text"].as_str().expect("text")).eq(&numbers));
-    assert!(listed[0]["due_at"].as_str() < listed[1]["due_at"].as_str() && listed[0].get("seq").is_none(), "{}", listed[0]);
+    assert!(
+        listed[1..].iter().map(|line| line["payload_text"].as_str().expect("text")).eq(&numbers)
+    );
+    assert!(
+        listed[0]["due_at"].as_str() < listed[1]["due_at"].as_str()
+            && listed[0].get("seq").is_none(),
+        "{}",
+        listed[0]
+    );
     assert_eq!(json_lines(&broker, &words("peek q --delay-key order-17")), listed[..1]);
     assert_eq!(json_lines(&broker, &words("peek q --delayed")), listed[..10]);
 
     contains_all(&run(&broker, "cancel q --delay-key order-17"), &["removed", "order-17"]);
-    contains_all(&fails(&broker, 1, &words("cancel q --delay-key order-17")), &["has no delayed message"]);
+    contains_all(
+        &fails(&broker, 1, &words("cancel q --delay-key order-17")),
+        &["has no delayed message"],
+    );
     let by_id = format!("cancel q --json --id {}", listed[7]["id"].as_str().expect("an id"));
     assert_eq!(run(&broker, &by_id), "{\"removed\":true}\n");
     let again = broker.run(&words(&by_id));

@@ -1,10 +1,14 @@
-//! What an operator does to queues, consumer groups and dead letters: the real binary against a real broker.
+//! What an operator does to queues, consumer groups and dead letters: the real binary against a
+//! real broker.
 //!
-//! The rules are the broker's and tested with it; here counts that every command reaches them and says what happened.
+//! The rules are the broker's and tested with it; here counts that every command reaches them and
+//! says what happened.
 
 use crate::support::broker::Broker;
 use crate::support::child::Finish;
-use crate::support::cli::{contains_all, data, done, fails, json_lines, payload, stderr, stdout, with_stdin};
+use crate::support::cli::{
+    contains_all, data, done, fails, json_lines, payload, stderr, stdout, with_stdin,
+};
 use crate::support::raw::Raw;
 use qwerq_proto::{Opcode, wire};
 use serde_json::{Value, json};
@@ -35,7 +39,12 @@ struct Case {
     fact: &'static str,
 }
 
-const fn case(flag: &'static str, first: &'static str, changed: &'static str, fact: &'static str) -> Case {
+const fn case(
+    flag: &'static str,
+    first: &'static str,
+    changed: &'static str,
+    fact: &'static str,
+) -> Case {
     Case { flag, first, changed, fact }
 }
 
@@ -65,20 +74,33 @@ const OPTIONS: &[Case] = &[
 /// The facts of `queue info`, as a person reads them.
 fn shown(broker: &Broker, queue: &str) -> Vec<(String, String)> {
     let text = done(broker, &["queue", "info", queue]);
-    text.lines().filter_map(|line| line.split_once(' ')).map(|(name, value)| (name.to_owned(), value.trim().to_owned())).collect()
+    text.lines()
+        .filter_map(|line| line.split_once(' '))
+        .map(|(name, value)| (name.to_owned(), value.trim().to_owned()))
+        .collect()
 }
 
-fn assert_shown(broker: &Broker, queue: &str, facts: impl Iterator<Item = (&'static str, &'static str)>) {
+fn assert_shown(
+    broker: &Broker,
+    queue: &str,
+    facts: impl Iterator<Item = (&'static str, &'static str)>,
+) {
     let shown = shown(broker, queue);
     for (fact, value) in facts {
-        assert!(shown.contains(&(fact.to_owned(), value.to_owned())), "{fact} is {value}: {shown:?}");
+        assert!(
+            shown.contains(&(fact.to_owned(), value.to_owned())),
+            "{fact} is {value}: {shown:?}"
+        );
     }
 }
 
 #[test]
 fn every_option_is_set_shown_changed_and_kept() {
     let mut broker = Broker::start(&[]);
-    let flags: Vec<String> = OPTIONS.iter().flat_map(|option| [format!("--{}", option.flag), option.first.to_owned()]).collect();
+    let flags: Vec<String> = OPTIONS
+        .iter()
+        .flat_map(|option| [format!("--{}", option.flag), option.first.to_owned()])
+        .collect();
     let run = |broker: &Broker, verb: &str, flags: &[String]| {
         let mut args = vec!["queue", verb, "jobs"];
         args.extend(flags.iter().map(String::as_str));
@@ -88,35 +110,72 @@ fn every_option_is_set_shown_changed_and_kept() {
     assert_shown(&broker, "jobs", OPTIONS.iter().map(|option| (option.fact, option.first)));
     // What is not named stays.
     for Case { flag, changed, fact, .. } in OPTIONS {
-        assert_eq!(run(&broker, "update", &[format!("--{flag}"), (*changed).to_owned()]), "queue jobs is updated\n");
+        assert_eq!(
+            run(&broker, "update", &[format!("--{flag}"), (*changed).to_owned()]),
+            "queue jobs is updated\n"
+        );
         assert_shown(&broker, "jobs", [(*fact, *changed)].into_iter());
     }
     broker.kill();
     broker.restart();
     assert_shown(&broker, "jobs", OPTIONS.iter().map(|option| (option.fact, option.changed)));
 
-    done(&broker, &["queue", "create", "events", "--mode", "stream", "--max-age", "7d", "--max-bytes", "1MiB"]);
-    assert_shown(&broker, "events", [("mode", "stream"), ("max_age", "7d"), ("max_bytes", "1MiB")].into_iter());
-    contains_all(&fails(&broker, 1, &["queue", "update", "nothing", "--max-deliveries", "2"]), &["queue-not-found", "`qwer-q queue list`"]);
-    contains_all(&fails(&broker, 2, &["queue", "update", "jobs"]), &["there is no option", "qwer-q queue update --help"]);
+    done(
+        &broker,
+        &[
+            "queue",
+            "create",
+            "events",
+            "--mode",
+            "stream",
+            "--max-age",
+            "7d",
+            "--max-bytes",
+            "1MiB",
+        ],
+    );
+    assert_shown(
+        &broker,
+        "events",
+        [("mode", "stream"), ("max_age", "7d"), ("max_bytes", "1MiB")].into_iter(),
+    );
+    contains_all(
+        &fails(&broker, 1, &["queue", "update", "nothing", "--max-deliveries", "2"]),
+        &["queue-not-found", "`qwer-q queue list`"],
+    );
+    contains_all(
+        &fails(&broker, 2, &["queue", "update", "jobs"]),
+        &["there is no option", "qwer-q queue update --help"],
+    );
 }
 
 #[test]
 fn what_cannot_be_undone_needs_yes_where_nobody_can_be_asked() {
     let broker = Broker::start(&[]);
     publish(&broker, "jobs", "a\nb\n");
-    for (verb, deed) in [("purge", "remove all messages of queue jobs"), ("delete", "delete queue jobs")] {
+    for (verb, deed) in
+        [("purge", "remove all messages of queue jobs"), ("delete", "delete queue jobs")]
+    {
         let output = broker.command(&["queue", verb, "jobs"]).finish();
         assert_eq!((output.status.code(), stdout(&output).as_str()), (Some(2), ""), "{verb}");
         contains_all(&stderr(&output), &[deed, "no terminal", "next: add --yes"]);
     }
     assert_eq!(info(&broker, "jobs")["depth"], 2, "nothing was done");
-    assert_eq!(done(&broker, &["queue", "purge", "jobs", "--yes"]), "removed 2 messages from queue jobs\n");
+    assert_eq!(
+        done(&broker, &["queue", "purge", "jobs", "--yes"]),
+        "removed 2 messages from queue jobs\n"
+    );
     assert_eq!(info(&broker, "jobs")["depth"], 0);
-    assert_eq!(done(&broker, &["queue", "purge", "-q", "jobs", "-y"]), "removed 0 messages from queue jobs\n");
+    assert_eq!(
+        done(&broker, &["queue", "purge", "-q", "jobs", "-y"]),
+        "removed 0 messages from queue jobs\n"
+    );
     assert_eq!(done(&broker, &["queue", "delete", "jobs", "-y"]), "queue jobs is deleted\n");
     for verb in ["purge", "delete"] {
-        contains_all(&fails(&broker, 1, &["queue", verb, "jobs", "--yes"]), &["queue-not-found", "jobs"]);
+        contains_all(
+            &fails(&broker, 1, &["queue", verb, "jobs", "--yes"]),
+            &["queue-not-found", "jobs"],
+        );
     }
 }
 
@@ -131,40 +190,70 @@ fn a_deleted_queue_leaves_its_dead_letters_unless_they_are_meant_too() {
         raw.settle(Opcode::Reject, &delivered, wire::Settle::default());
     };
     with_a_letter();
-    let kept = "queue jobs.dlq stays, with 1 dead letter; `qwer-q queue delete jobs.dlq` deletes it";
-    assert_eq!(done(&broker, &["queue", "delete", "jobs", "-y"]), format!("queue jobs is deleted\n{kept}\n"));
+    let kept =
+        "queue jobs.dlq stays, with 1 dead letter; `qwer-q queue delete jobs.dlq` deletes it";
+    assert_eq!(
+        done(&broker, &["queue", "delete", "jobs", "-y"]),
+        format!("queue jobs is deleted\n{kept}\n")
+    );
     assert_eq!(info(&broker, "jobs.dlq")["depth"], 1);
     with_a_letter();
-    assert_eq!(done(&broker, &["queue", "delete", "jobs", "-y", "--json"]), "{\"deleted\":[\"jobs\"],\"kept\":[\"jobs.dlq\"]}\n");
+    assert_eq!(
+        done(&broker, &["queue", "delete", "jobs", "-y", "--json"]),
+        "{\"deleted\":[\"jobs\"],\"kept\":[\"jobs.dlq\"]}\n"
+    );
     // The queue itself is gone already.
-    assert_eq!(done(&broker, &["queue", "delete", "jobs", "-y", "--with-dead-letters"]), "queue jobs.dlq is deleted\n");
+    assert_eq!(
+        done(&broker, &["queue", "delete", "jobs", "-y", "--with-dead-letters"]),
+        "queue jobs.dlq is deleted\n"
+    );
     with_a_letter();
     let both = "queue jobs is deleted\nqueue jobs.dlq is deleted\n";
     assert_eq!(done(&broker, &["queue", "delete", "jobs", "-y", "--with-dead-letters"]), both);
-    contains_all(&fails(&broker, 1, &["queue", "delete", "jobs", "-y", "--with-dead-letters"]), &["queue-not-found", "jobs"]);
+    contains_all(
+        &fails(&broker, 1, &["queue", "delete", "jobs", "-y", "--with-dead-letters"]),
+        &["queue-not-found", "jobs"],
+    );
 }
 
 #[test]
 fn groups_begin_where_they_are_told_and_are_listed_and_deleted() {
     let broker = Broker::start(&[]);
     publish(&broker, "orders", "a\nb\nc\n");
-    for (name, from, lag) in
-        [("all", None, 3), ("new", Some("end"), 0), ("two", Some("offset=1"), 2), ("late", Some("time=2999-01-01T00:00:00Z"), 0)]
-    {
+    for (name, from, lag) in [
+        ("all", None, 3),
+        ("new", Some("end"), 0),
+        ("two", Some("offset=1"), 2),
+        ("late", Some("time=2999-01-01T00:00:00Z"), 0),
+    ] {
         let mut args = vec!["group", "create", name, "-q", "orders"];
         args.extend(from.iter().flat_map(|from| ["--from", from]));
         assert_eq!(done(&broker, &args), format!("group {name} of orders is ready\n"));
         assert_eq!(group(&broker, "orders", name)["lag"], lag, "{name}");
     }
-    contains_all(&done(&broker, &["group", "list", "-q", "orders"]), &["GROUP", "BACKLOG", "all", "new", "two"]);
-    let names: Vec<_> =
-        json_lines(&broker, &["group", "list", "-q", "orders", "--json"]).iter().map(|group| group["name"].clone()).collect();
+    contains_all(
+        &done(&broker, &["group", "list", "-q", "orders"]),
+        &["GROUP", "BACKLOG", "all", "new", "two"],
+    );
+    let names: Vec<_> = json_lines(&broker, &["group", "list", "-q", "orders", "--json"])
+        .iter()
+        .map(|group| group["name"].clone())
+        .collect();
     assert_eq!(names, ["all", "late", "new", "two"]);
-    assert_eq!(texts(&json_lines(&broker, &["consume", "-q", "orders", "-g", "two", "-n", "2"])), ["b", "c"]);
+    assert_eq!(
+        texts(&json_lines(&broker, &["consume", "-q", "orders", "-g", "two", "-n", "2"])),
+        ["b", "c"]
+    );
     contains_all(&done(&broker, &["group", "info", "two", "-q", "orders"]), &["POSITION", "two"]);
 
-    contains_all(&fails(&broker, 1, &["group", "create", "all", "-q", "orders"]), &["group-exists", "next: "]);
-    contains_all(&done(&broker, &["group", "delete", "all", "-q", "orders"]), &["group all of orders is deleted\n"]);
+    contains_all(
+        &fails(&broker, 1, &["group", "create", "all", "-q", "orders"]),
+        &["group-exists", "next: "],
+    );
+    contains_all(
+        &done(&broker, &["group", "delete", "all", "-q", "orders"]),
+        &["group all of orders is deleted\n"],
+    );
     for verb in ["info", "delete"] {
         contains_all(
             &fails(&broker, 1, &["group", verb, "all", "-q", "orders"]),
@@ -172,7 +261,10 @@ fn groups_begin_where_they_are_told_and_are_listed_and_deleted() {
         );
     }
     contains_all(&fails(&broker, 1, &["group", "list", "-q", "nothing"]), &["queue-not-found"]);
-    contains_all(&fails(&broker, 2, &["group", "create", "x", "-q", "orders", "--from", "yesterday"]), &["yesterday", "offset=N"]);
+    contains_all(
+        &fails(&broker, 2, &["group", "create", "x", "-q", "orders", "--from", "yesterday"]),
+        &["yesterday", "offset=N"],
+    );
 }
 
 #[test]
@@ -183,17 +275,32 @@ fn peek_shows_and_takes_nothing() {
     assert_eq!(texts(&json_lines(&broker, &["peek", "-q", "plain", "-n", "2"])), ["m0", "m1"]);
     assert_eq!(json_lines(&broker, &["peek", "-q", "plain"]).len(), 10);
     let all = json_lines(&broker, &["peek", "-q", "plain", "-n", "1000"]);
-    assert_eq!((all.len(), all[299]["seq"].clone(), all[299].get("attempt")), (300, json!(299), None));
-    assert_eq!(texts(&json_lines(&broker, &["peek", "-q", "plain", "--from-seq", "298", "--json"])), ["m298", "m299"]);
+    assert_eq!(
+        (all.len(), all[299]["seq"].clone(), all[299].get("attempt")),
+        (300, json!(299), None)
+    );
+    assert_eq!(
+        texts(&json_lines(&broker, &["peek", "-q", "plain", "--from-seq", "298", "--json"])),
+        ["m298", "m299"]
+    );
     let facts = info(&broker, "plain");
-    assert_eq!((&facts["depth"], &facts["in_flight"], &facts["groups"]), (&json!(300), &json!(0), &json!([])));
+    assert_eq!(
+        (&facts["depth"], &facts["in_flight"], &facts["groups"]),
+        (&json!(300), &json!(0), &json!([]))
+    );
     assert_eq!(json_lines(&broker, &["consume", "-q", "plain", "-n", "1"])[0]["attempt"], 1);
 
-    done(&broker, &["schema", "register", "-q", "orders", "-p", &data("order.proto"), "-m", "t.Order"]);
+    done(
+        &broker,
+        &["schema", "register", "-q", "orders", "-p", &data("order.proto"), "-m", "t.Order"],
+    );
     done(&broker, &["publish", "-q", "orders", "--body", r#"{"id": "o-1"}"#]);
     assert_eq!(json_lines(&broker, &["peek", "-q", "orders"])[0]["body"], json!({"id": "o-1"}));
 
-    contains_all(&fails(&broker, 1, &["peek", "-q", "nothing"]), &["queue-not-found", "`qwer-q queue list`"]);
+    contains_all(
+        &fails(&broker, 1, &["peek", "-q", "nothing"]),
+        &["queue-not-found", "`qwer-q queue list`"],
+    );
     assert_eq!(json_lines(&broker, &["queue", "list", "--json"]).len(), 2, "peek makes no queue");
 }
 
@@ -202,9 +309,11 @@ fn a_group_of_a_stream_is_moved_by_seek() {
     let broker = Broker::start(&[]);
     done(&broker, &["queue", "create", "events", "--mode", "stream"]);
     publish(&broker, "events", "a\nb\nc\n");
-    let consume = |n: &str| texts(&json_lines(&broker, &["consume", "-q", "events", "-g", "audit", "-n", n]));
+    let consume =
+        |n: &str| texts(&json_lines(&broker, &["consume", "-q", "events", "-g", "audit", "-n", n]));
     assert_eq!(consume("3"), ["a", "b", "c"]);
-    for (from, next) in [("beginning", "a"), ("offset=2", "c"), ("time=1970-01-01T00:00:00Z", "a")] {
+    for (from, next) in [("beginning", "a"), ("offset=2", "c"), ("time=1970-01-01T00:00:00Z", "a")]
+    {
         let said = done(&broker, &["group", "seek", "audit", "-q", "events", "--from", from]);
         assert_eq!(said.lines().next(), Some("group audit of events goes on from there"));
         assert_eq!(consume("1"), [next], "{from}");
@@ -224,11 +333,17 @@ fn letters(broker: &Broker, filter: &[&str]) -> Vec<Value> {
 /// Three orders that the group billing has rejected and the group mail has not seen.
 fn rejected() -> Broker {
     let broker = Broker::start(&[]);
-    done(&broker, &["schema", "register", "-q", "orders", "-p", &data("order.proto"), "-m", "t.Order"]);
+    done(
+        &broker,
+        &["schema", "register", "-q", "orders", "-p", &data("order.proto"), "-m", "t.Order"],
+    );
     done(&broker, &["group", "create", "mail", "-q", "orders"]);
     publish(&broker, "orders", "{\"id\": \"o-1\"}\n{\"id\": \"o-2\"}\n{\"id\": \"o-3\"}\n");
     for (n, reason) in [("2", "no such customer"), ("1", "out of stock")] {
-        json_lines(&broker, &["consume", "-q", "orders", "-g", "billing", "-n", n, "--reject", reason]);
+        json_lines(
+            &broker,
+            &["consume", "-q", "orders", "-g", "billing", "-n", n, "--reject", reason],
+        );
     }
     broker
 }
@@ -239,11 +354,17 @@ fn dead_letters_say_why_and_are_chosen_by_what_they_say() {
     let all = letters(&broker, &[]);
     assert_eq!(all.len(), 3);
     let (first, id) = (&all[0], all[0]["id"].as_str().expect("an id"));
-    assert_eq!((&first["reason"], &first["error"]), (&json!("rejected"), &json!("no such customer")));
+    assert_eq!(
+        (&first["reason"], &first["error"]),
+        (&json!("rejected"), &json!("no such customer"))
+    );
     assert_eq!((&first["group"], &first["attempts"]), (&json!("billing"), &json!(1)));
     assert_eq!((&first["source_queue"], &first["source_seq"]), (&json!("orders"), &json!(0)));
     for time in ["first_failed_at", "failed_at", "published_at"] {
-        assert!(first[time].as_str().is_some_and(|time| time.starts_with("20") && time.ends_with('Z')), "{first}");
+        assert!(
+            first[time].as_str().is_some_and(|time| time.starts_with("20") && time.ends_with('Z')),
+            "{first}"
+        );
     }
     for (filter, count) in [
         (&["-g", "billing"][..], 3),
@@ -260,14 +381,20 @@ fn dead_letters_say_why_and_are_chosen_by_what_they_say() {
         assert_eq!(letters(&broker, filter).len(), count, "{filter:?}");
     }
     let table = done(&broker, &["dlq", "list", "-q", "orders.dlq"]);
-    contains_all(&table, &["REASON", "ATTEMPTS", "FAILED AT", id, "billing", "no such customer", "out of stock"]);
+    contains_all(
+        &table,
+        &["REASON", "ATTEMPTS", "FAILED AT", id, "billing", "no such customer", "out of stock"],
+    );
 
     // By their source queue's contract, whichever way they are read.
     let shown = json_lines(&broker, &["dlq", "peek", "-q", "orders", "-n", "1"]).remove(0);
     assert_eq!((&shown["body"], &shown["queue"]), (&json!({"id": "o-1"}), &json!("orders.dlq")));
     assert_eq!(shown["headers"]["qwerq-reason"], "rejected");
     assert_eq!(json_lines(&broker, &["peek", "-q", "orders.dlq"])[2]["body"], json!({"id": "o-3"}));
-    assert_eq!(json_lines(&broker, &["consume", "-q", "orders.dlq", "-n", "1"])[0]["body"], json!({"id": "o-1"}));
+    assert_eq!(
+        json_lines(&broker, &["consume", "-q", "orders.dlq", "-n", "1"])[0]["body"],
+        json!({"id": "o-1"})
+    );
 }
 
 #[test]
@@ -278,25 +405,42 @@ fn dead_letters_go_back_to_their_group_or_elsewhere_or_away() {
         done(&broker, &["dlq", "redrive", "-q", "orders", "--id", &id]),
         "redrove 1 dead letter of orders to where they come from\n"
     );
-    let back = json_lines(&broker, &["consume", "-q", "orders", "-g", "billing", "-n", "1"]).remove(0);
+    let back =
+        json_lines(&broker, &["consume", "-q", "orders", "-g", "billing", "-n", "1"]).remove(0);
     assert_eq!((&back["body"], &back["attempt"]), (&json!({"id": "o-2"}), &json!(1)));
     assert_eq!(group(&broker, "orders", "mail")["lag"], 3, "the other group sees nothing twice");
 
     let to_repaired = ["dlq", "redrive", "-q", "orders", "--to", "repaired", "-n", "1"];
-    contains_all(&fails(&broker, 1, &to_repaired), &["queue-not-found", "qwer-q queue create repaired"]);
+    contains_all(
+        &fails(&broker, 1, &to_repaired),
+        &["queue-not-found", "qwer-q queue create repaired"],
+    );
     done(&broker, &["queue", "create", "repaired"]);
     let said = done(&broker, &to_repaired);
     assert_eq!(said, "redrove 1 dead letter of orders to queue repaired\n");
     assert_eq!(info(&broker, "repaired")["depth"], 1);
-    let said = json_lines(&broker, &["dlq", "redrive", "-q", "orders", "--all-groups", "--json"]).remove(0);
+    let said = json_lines(&broker, &["dlq", "redrive", "-q", "orders", "--all-groups", "--json"])
+        .remove(0);
     assert_eq!(said, json!({"redriven": 1, "refused": 0, "refusal": null}));
     assert_eq!(group(&broker, "orders", "mail")["lag"], 4);
     assert_eq!(letters(&broker, &[]).len(), 0);
 
-    json_lines(&broker, &["consume", "-q", "orders", "-g", "mail", "-n", "4", "--reject", "hopeless"]);
-    assert_eq!(done(&broker, &["dlq", "purge", "-q", "orders", "-g", "billing"]), "removed 0 dead letters of orders\n");
-    assert_eq!(done(&broker, &["dlq", "purge", "-q", "orders", "-n", "1", "--yes"]), "removed 1 dead letter of orders\n");
-    assert_eq!(json_lines(&broker, &["dlq", "purge", "-q", "orders", "--json"])[0], json!({"purged": 3}));
+    json_lines(
+        &broker,
+        &["consume", "-q", "orders", "-g", "mail", "-n", "4", "--reject", "hopeless"],
+    );
+    assert_eq!(
+        done(&broker, &["dlq", "purge", "-q", "orders", "-g", "billing"]),
+        "removed 0 dead letters of orders\n"
+    );
+    assert_eq!(
+        done(&broker, &["dlq", "purge", "-q", "orders", "-n", "1", "--yes"]),
+        "removed 1 dead letter of orders\n"
+    );
+    assert_eq!(
+        json_lines(&broker, &["dlq", "purge", "-q", "orders", "--json"])[0],
+        json!({"purged": 3})
+    );
     assert_eq!(letters(&broker, &[]).len(), 0);
 }
 
@@ -304,11 +448,21 @@ fn dead_letters_go_back_to_their_group_or_elsewhere_or_away() {
 fn a_dead_letter_that_is_refused_stays_and_the_command_fails() {
     let broker = rejected();
     let file = broker.data().with_file_name("other.proto");
-    std::fs::write(&file, "syntax = \"proto3\"; package t; message Other { int32 id = 1; }").expect("the directory is ours");
-    done(&broker, &["schema", "register", "-q", "others", "-p", &file.display().to_string(), "-m", "t.Other"]);
+    std::fs::write(&file, "syntax = \"proto3\"; package t; message Other { int32 id = 1; }")
+        .expect("the directory is ours");
+    done(
+        &broker,
+        &["schema", "register", "-q", "others", "-p", &file.display().to_string(), "-m", "t.Other"],
+    );
     let output = broker.run(&["dlq", "redrive", "-q", "orders", "--to", "others"]);
-    assert_eq!((output.status.code(), stdout(&output).as_str()), (Some(1), "redrove 0 dead letters of orders to queue others\n"));
-    contains_all(&stderr(&output), &["3 dead letters stay", "schema-violation", "next: `qwer-q dlq peek -q orders`"]);
+    assert_eq!(
+        (output.status.code(), stdout(&output).as_str()),
+        (Some(1), "redrove 0 dead letters of orders to queue others\n")
+    );
+    contains_all(
+        &stderr(&output),
+        &["3 dead letters stay", "schema-violation", "next: `qwer-q dlq peek -q orders`"],
+    );
     done(&broker, &["group", "delete", "billing", "-q", "orders"]);
     let output = broker.run(&["dlq", "redrive", "-q", "orders", "--json"]);
     assert_eq!(output.status.code(), Some(1));
@@ -337,7 +491,10 @@ fn bulk_work_on_dead_letters_goes_on_until_all_is_done() {
         format!("redrove {LETTERS} dead letters of orders to where they come from\n")
     );
     assert_eq!(consume(&["--reject", "x"]), LETTERS);
-    assert_eq!(done(&broker, &["dlq", "purge", "-q", "orders"]), format!("removed {LETTERS} dead letters of orders\n"));
+    assert_eq!(
+        done(&broker, &["dlq", "purge", "-q", "orders"]),
+        format!("removed {LETTERS} dead letters of orders\n")
+    );
     assert_eq!(letters(&broker, &[]).len(), 0);
 }
 
@@ -350,7 +507,8 @@ fn queues_are_listed_at_once_or_in_parts() {
         raw.create(name, wire::QueueOptions { mode, ..wire::QueueOptions::default() });
     }
     let mut listed = |list: wire::QueueList| {
-        let listed: wire::QueueListResponse = raw.ask(Opcode::QueueList, &list, Opcode::QueueListResponse);
+        let listed: wire::QueueListResponse =
+            raw.ask(Opcode::QueueList, &list, Opcode::QueueListResponse);
         let names: Vec<String> = listed.queues.into_iter().map(|queue| queue.name).collect();
         (names.join(" "), listed.next)
     };

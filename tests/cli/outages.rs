@@ -1,4 +1,5 @@
-//! What commands that go on for long do when their broker goes away under them: come back, or end and say so.
+//! What commands that go on for long do when their broker goes away under them: come back, or end
+//! and say so.
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
@@ -24,11 +25,24 @@ struct Publisher {
 impl Publisher {
     fn start(broker: SocketAddr, args: &[&str]) -> Publisher {
         let mut command = Command::new(binary());
-        command.args(["publish", "-q", "q", "--json"]).args(args).env("QWERQ_BROKER", broker.to_string()).env_remove("QWERQ_AUTH_TOKEN");
-        let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("the binary starts");
+        command
+            .args(["publish", "-q", "q", "--json"])
+            .args(args)
+            .env("QWERQ_BROKER", broker.to_string())
+            .env_remove("QWERQ_AUTH_TOKEN");
+        let mut child = command
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .spawn()
+            .expect("the binary starts");
         let stdin = child.stdin.take().expect("stdin is piped");
         let stdout = child.stdout.take().expect("stdout is piped");
-        Publisher { child, stdin, stdout: BufReader::new(Patient::new("the publisher has a receipt", stdout)) }
+        Publisher {
+            child,
+            stdin,
+            stdout: BufReader::new(Patient::new("the publisher has a receipt", stdout)),
+        }
     }
 
     fn says(&mut self, line: &str) {
@@ -88,7 +102,8 @@ impl Road {
 
     /// Waits for the next connection.
     fn next(&self) -> [TcpStream; 2] {
-        next("the publisher connects", &self.made).expect("connections are accepted for as long as the test runs")
+        next("the publisher connects", &self.made)
+            .expect("connections are accepted for as long as the test runs")
     }
 }
 
@@ -100,7 +115,10 @@ fn cut(connection: [TcpStream; 2]) {
 }
 
 fn carry(from: &TcpStream, to: &TcpStream) {
-    let (mut from, mut to) = (from.try_clone().expect("a descriptor is free"), to.try_clone().expect("a descriptor is free"));
+    let (mut from, mut to) = (
+        from.try_clone().expect("a descriptor is free"),
+        to.try_clone().expect("a descriptor is free"),
+    );
     std::thread::spawn(move || {
         let _ = std::io::copy(&mut from, &mut to);
         let _ = to.shutdown(Shutdown::Write);
@@ -153,9 +171,16 @@ fn a_publisher_comes_back_after_a_lost_connection_and_loses_nothing_that_was_not
 /// A consumer that has shown a message, and whose broker hangs from then on.
 fn consumer_of_a_broker_that_hangs() -> (Broker, Child) {
     let broker = Broker::start(&[]);
-    let mut consumer =
-        broker.command(&["consume", "-q", "q"]).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("the binary starts");
-    let mut stdout = BufReader::new(Patient::new("a message is shown", consumer.stdout.take().expect("stdout is piped")));
+    let mut consumer = broker
+        .command(&["consume", "-q", "q"])
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .expect("the binary starts");
+    let mut stdout = BufReader::new(Patient::new(
+        "a message is shown",
+        consumer.stdout.take().expect("stdout is piped"),
+    ));
     Raw::hello(broker.address).publish_payloads("q", &[b"hello"]);
     stdout.read_line(&mut String::new()).expect("stdout is text");
     broker.signal(Signal::STOP);
@@ -173,7 +198,10 @@ fn a_consumer_ends_soon_after_ctrl_c_although_its_broker_hangs() {
     let (exit, said) = ended(consumer);
     // Without that it would end when it has heard nothing for two heartbeats, and say so.
     assert!(
-        exit == Some(1) && said.contains("interrupted; the messages that were printed last may be delivered again"),
+        exit == Some(1)
+            && said.contains(
+                "interrupted; the messages that were printed last may be delivered again"
+            ),
         "{exit:?}: {said}"
     );
 }
@@ -191,7 +219,8 @@ fn a_second_ctrl_c_ends_a_consumer_at_once() {
 
 /// Whether a signal waits for the process.
 fn is_pending(child: &Child) -> bool {
-    let status = std::fs::read_to_string(format!("/proc/{}/status", child.id())).unwrap_or_default();
+    let status =
+        std::fs::read_to_string(format!("/proc/{}/status", child.id())).unwrap_or_default();
     let pending = status.lines().find_map(|line| line.strip_prefix("ShdPnd:"));
     pending.is_some_and(|mask| mask.trim().bytes().any(|digit| digit != b'0'))
 }

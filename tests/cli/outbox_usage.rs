@@ -16,7 +16,8 @@ fn sql_prints_the_tables_without_a_database() {
 fn no_help_and_no_error_shows_the_password() {
     let folder = tempfile::tempdir().expect("a temporary directory");
     let url = format!("postgres://shop:{PASSWORD}@/shop?host={}", folder.path().display());
-    let (wrong_port, word) = (format!("postgres://shop:{PASSWORD}/shop"), format!("password={PASSWORD}"));
+    let (wrong_port, word) =
+        (format!("postgres://shop:{PASSWORD}/shop"), format!("password={PASSWORD}"));
     for (args, exit, part) in [
         (&["relay", "--help"][..], 0, "QWERQ_DATABASE_URL"),
         (&["status"], 3, "cannot reach the database"),
@@ -31,6 +32,9 @@ fn no_help_and_no_error_shows_the_password() {
     ] {
         let output = outbox_command(&url, args).env_remove("DATABASE_URL").finish();
         let said = stdout(&output) + &stderr(&output);
-        assert!(output.status.code() == Some(exit) && said.contains(part) && !said.contains(PASSWORD), "{args:?}: {said}");
+        assert!(
+            output.status.code() == Some(exit) && said.contains(part) && !said.contains(PASSWORD),
+            "{args:?}: {said}"
+        );
     }
 }

@@ -1,4 +1,5 @@
-//! The flags for sets of parts, unique keys and latest times: what they print, which rights they need, and what a dump keeps of them.
+//! The flags for sets of parts, unique keys and latest times: what they print, which rights they
+//! need, and what a dump keeps of them.
 
 use crate::support::broker::Broker;
 use crate::support::cli::{contains_all, done, fails, json_lines, stderr, with_stdin};
@@ -28,21 +29,48 @@ fn lines_are_numbered_parts_and_show_says_how_many_have_ended() {
     feed(&broker, "publish pages --part-of reports/2026/05 --part 2 --atomic", "c\nd\n");
     run(&broker, "consume pages -n 2");
     run(&broker, "consume pages -n 1 --reject broken");
-    contains_all(&run(&broker, "message show reports --delay-key 2026/05"), &["3 of 4 parts have ended, 1 of them failed"]);
-    let id = json_lines(&broker, &words("peek reports --delayed"))[0]["id"].as_str().expect("an id").to_owned();
-    contains_all(&run(&broker, &format!("find {id}")), &["at most: 3 of 4 parts have ended, 1 of them failed"]);
+    contains_all(
+        &run(&broker, "message show reports --delay-key 2026/05"),
+        &["3 of 4 parts have ended, 1 of them failed"],
+    );
+    let id = json_lines(&broker, &words("peek reports --delayed"))[0]["id"]
+        .as_str()
+        .expect("an id")
+        .to_owned();
+    contains_all(
+        &run(&broker, &format!("find {id}")),
+        &["at most: 3 of 4 parts have ended, 1 of them failed"],
+    );
     let status = broker.get(&format!("/api/v1/queues/reports/messages/{id}/status")).1;
     let status: serde_json::Value = serde_json::from_str(&status).expect("JSON");
-    assert_eq!(status["progress"], serde_json::json!({"percent": 75, "text": "3 of 4 parts have ended, 1 of them failed"}));
+    assert_eq!(
+        status["progress"],
+        serde_json::json!({"percent": 75, "text": "3 of 4 parts have ended, 1 of them failed"})
+    );
     contains_all(&run(&broker, "message list reports --state delayed"), &["PARTS ENDED", "3 of 4"]);
     let listed = json_lines(&broker, &words("peek reports --delayed"));
-    assert_eq!(listed[0]["parts"], serde_json::json!({"count": 4, "acknowledged": 2, "failed": 1, "missing": 1}));
+    assert_eq!(
+        listed[0]["parts"],
+        serde_json::json!({"count": 4, "acknowledged": 2, "failed": 1, "missing": 1})
+    );
 
-    contains_all(&fails(&broker, 2, &words("publish pages e --part-of reports/2026/05")), &["--part N"]);
-    contains_all(&fails(&broker, 2, &words("publish pages e --part-of reports --part 0")), &["its queue and its delay key"]);
-    contains_all(&fails(&broker, 1, &words("publish pages e --part-of reports/june --part 0")), &["publish that message first"]);
+    contains_all(
+        &fails(&broker, 2, &words("publish pages e --part-of reports/2026/05")),
+        &["--part N"],
+    );
+    contains_all(
+        &fails(&broker, 2, &words("publish pages e --part-of reports --part 0")),
+        &["its queue and its delay key"],
+    );
+    contains_all(
+        &fails(&broker, 1, &words("publish pages e --part-of reports/june --part 0")),
+        &["publish that message first"],
+    );
     run(&broker, "publish jobs a --unique-key 7");
-    contains_all(&run(&broker, "publish jobs b --unique-key 7"), &["(position 0, ", "the unique key is known"]);
+    contains_all(
+        &run(&broker, "publish jobs b --unique-key 7"),
+        &["(position 0, ", "the unique key is known"],
+    );
 }
 
 #[test]
@@ -52,7 +80,10 @@ fn a_part_needs_the_right_to_publish_to_both_queues() {
     run(&broker, "queue create pages");
     let part = "publish pages a --part-of reports/may --part 0";
     broker.limit(&["--publish", "pages"]);
-    contains_all(&stderr(&broker.run(&words(part))), &["forbidden", "`publish` for the queue `reports`"]);
+    contains_all(
+        &stderr(&broker.run(&words(part))),
+        &["forbidden", "`publish` for the queue `reports`"],
+    );
     broker.limit(&["--publish", "pages,reports"]);
     run(&broker, part);
 }
@@ -79,8 +110,7 @@ fn a_dump_keeps_open_sets_their_parts_and_latest_times() {
     run(&new, "consume jobs -n 2");
     run(&new, "consume pages -n 1");
     crate::support::patience::until("the report has come", || !run(&new, "peek jobs").is_empty());
-    let headers =
-        serde_json::json!({"qwerq-parts": "4", "qwerq-parts-acknowledged": "3", "qwerq-parts-failed": "1", "qwerq-parts-missing": "0"});
+    let headers = serde_json::json!({"qwerq-parts": "4", "qwerq-parts-acknowledged": "3", "qwerq-parts-failed": "1", "qwerq-parts-missing": "0"});
     assert_eq!(feed(&last, "queue load renamed", &run(&new, "queue dump jobs")), "");
     assert_eq!(json_lines(&last, &words("peek renamed"))[0]["headers"], headers);
 }
@@ -97,7 +127,10 @@ fn a_failed_part_stays_failed_when_its_named_dead_letter_queue_is_loaded() {
         feed(&new, &format!("queue load {queue}"), &run(&old, &format!("queue dump {queue}")));
     }
     run(&new, "consume failed -n 1");
-    contains_all(&run(&new, "message show reports --delay-key may"), &["1 of 2 parts have ended, 1 of them failed"]);
+    contains_all(
+        &run(&new, "message show reports --delay-key may"),
+        &["1 of 2 parts have ended, 1 of them failed"],
+    );
 }
 
 #[test]
@@ -107,7 +140,8 @@ fn a_due_message_of_a_dump_does_not_replace_the_message_that_waits_under_its_del
     run(&old, "queue create reminders --dead-letter-queue jobs");
     run(&old, "publish jobs report --delay 1d --delay-key may --parts 1");
     run(&old, "publish jobs page --part-of jobs/may --part 0");
-    // The dead letter keeps its delay key, and stands behind the part. The dump has the waiting message before both.
+    // The dead letter keeps its delay key, and stands behind the part. The dump has the waiting
+    // message before both.
     run(&old, "publish reminders pay --delay 1ms --delay-key may");
     run(&old, "consume reminders -n 1 --reject broken");
     feed(&new, "queue load jobs", &run(&old, "queue dump jobs"));

@@ -1,4 +1,5 @@
-//! Who reads what `consume` prints may leave, come late or read slowly. A message counts as consumed once its line was read.
+//! Who reads what `consume` prints may leave, come late or read slowly. A message counts as
+//! consumed once its line was read.
 
 use std::io::{BufRead, BufReader, Read};
 use std::process::{Child, Output, Stdio};
@@ -52,12 +53,14 @@ fn consumer(broker: &Broker, args: &[&str]) -> Child {
     command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("the binary starts")
 }
 
-/// Starts a consumer, reads so many lines and leaves, as `head` does. Gives the consumer's end and how many lines were taken out of the pipe: no
-/// more than were wanted, unless this machine kept the reader from a line for so long that the consumer took it for a late one.
+/// Starts a consumer, reads so many lines and leaves, as `head` does. Gives the consumer's end and
+/// how many lines were taken out of the pipe: no more than were wanted, unless this machine kept
+/// the reader from a line for so long that the consumer took it for a late one.
 fn head(broker: &Broker, args: &[&str], lines: usize) -> (Output, u64) {
     let mut last = Instant::now();
     let mut consumer = consumer(broker, args);
-    let mut stdout = Patient::new("the consumer prints", consumer.stdout.take().expect("stdout is piped"));
+    let mut stdout =
+        Patient::new("the consumer prints", consumer.stdout.take().expect("stdout is piped"));
     let (mut taken, mut buffer, mut slowest) = (0, [0; 8192], Duration::ZERO);
     while taken < lines {
         let length = stdout.read(&mut buffer).expect("the pipe can be read");
@@ -66,7 +69,10 @@ fn head(broker: &Broker, args: &[&str], lines: usize) -> (Output, u64) {
         slowest = slowest.max(last.elapsed());
         last = Instant::now();
     }
-    assert!(taken == lines || lines > SINGLE_LINES || slowest >= READER_TIMEOUT, "{taken} lines were there for one who wanted {lines}");
+    assert!(
+        taken == lines || lines > SINGLE_LINES || slowest >= READER_TIMEOUT,
+        "{taken} lines were there for one who wanted {lines}"
+    );
     drop(stdout);
     (consumer.finish(), taken as u64)
 }
@@ -93,7 +99,10 @@ fn a_reader_that_has_read_much_gets_all_and_loses_nothing_when_it_leaves() {
     assert_eq!(first.status.code(), Some(0));
     let (depth, in_flight) = left(&broker);
     assert_eq!((depth, in_flight), (MANY - taken, 0));
-    assert_eq!(done(&broker, &["consume", "jobs", "-n", &depth.to_string()]).lines().count() as u64, depth);
+    assert_eq!(
+        done(&broker, &["consume", "jobs", "-n", &depth.to_string()]).lines().count() as u64,
+        depth
+    );
     assert_eq!(left(&broker), (0, 0));
 }
 
@@ -101,9 +110,18 @@ fn a_reader_that_has_read_much_gets_all_and_loses_nothing_when_it_leaves() {
 fn a_reader_gets_all_messages_of_one_ordering_key_in_order() {
     let broker = Broker::start(&["--durability", "none"]);
     let numbers: Vec<String> = (0..3 * SINGLE_LINES).map(|number| number.to_string()).collect();
-    assert!(with_stdin(&broker, &["publish", "jobs", "--key", "one"], &numbers.join("\n")).status.success());
+    assert!(
+        with_stdin(&broker, &["publish", "jobs", "--key", "one"], &numbers.join("\n"))
+            .status
+            .success()
+    );
     let printed = json_lines(&broker, &["consume", "jobs", "-n", &numbers.len().to_string()]);
-    assert!(printed.iter().map(|line| line["payload_text"].as_str()).eq(numbers.iter().map(|number| Some(number.as_str()))));
+    assert!(
+        printed
+            .iter()
+            .map(|line| line["payload_text"].as_str())
+            .eq(numbers.iter().map(|number| Some(number.as_str())))
+    );
     assert_eq!(left(&broker), (0, 0));
 }
 
@@ -119,7 +137,9 @@ fn what_head_does_not_show_is_not_left_leased() {
 fn unread(broker: &Broker, args: &[&str]) -> Child {
     let consumer = consumer(broker, args);
     let stdout = consumer.stdout.as_ref().expect("stdout is piped");
-    until("more lines are in the pipe than the first ones", || ioctl_fionread(stdout).expect("it is a pipe") > 8192);
+    until("more lines are in the pipe than the first ones", || {
+        ioctl_fionread(stdout).expect("it is a pipe") > 8192
+    });
     consumer
 }
 
@@ -152,7 +172,10 @@ fn a_late_reader_s_consumer_takes_no_more_than_it_was_asked_for() {
     until("the pipe is nearly full", || ioctl_fionread(&stdout).expect("it is a pipe") > 50_000);
     let mut text = String::new();
     stdout.read_to_string(&mut text).expect("text");
-    assert_eq!((consumer.finish().status.code(), text.lines().count(), left(&broker)), (Some(0), 500, (1_500, 0)));
+    assert_eq!(
+        (consumer.finish().status.code(), text.lines().count(), left(&broker)),
+        (Some(0), 500, (1_500, 0))
+    );
     assert_eq!(broker.metric("qwerq_messages_consumed_total"), 500.0, "others may want the rest");
 }
 
@@ -161,7 +184,9 @@ fn a_reader_that_waits_for_the_end_gets_all_lines() {
     let broker = broker();
     let mut consumer = consumer(&broker, &["-n", "90"]);
     let mut stdout = consumer.stdout.take().expect("stdout is piped");
-    until("the consumer ends although nobody reads", || consumer.try_wait().expect("it is ours").is_some());
+    until("the consumer ends although nobody reads", || {
+        consumer.try_wait().expect("it is ours").is_some()
+    });
     let mut text = String::new();
     stdout.read_to_string(&mut text).expect("text");
     assert_eq!((text.lines().count(), left(&broker)), (90, (MESSAGES - 90, 0)));
@@ -173,7 +198,9 @@ fn a_reader_that_waits_for_the_end_gets_lines_of_many_pages() {
     publish(&broker, 3, 10_000);
     let mut consumer = consumer(&broker, &["-n", "2"]);
     let mut stdout = consumer.stdout.take().expect("stdout is piped");
-    until("the consumer ends although nobody reads", || consumer.try_wait().expect("it is ours").is_some());
+    until("the consumer ends although nobody reads", || {
+        consumer.try_wait().expect("it is ours").is_some()
+    });
     let mut text = String::new();
     stdout.read_to_string(&mut text).expect("text");
     assert_eq!((readable(&text), left(&broker)), (2, (1, 0)));
@@ -190,7 +217,10 @@ fn a_reader_that_waits_for_an_interrupted_consumer_gets_what_has_come() {
     }
     signal(&consumer, Signal::TERM);
     let ended = consumer.finish();
-    assert_eq!((ended.status.code(), ended.stdout.iter().filter(|byte| **byte == b'\n').count()), (Some(0), 3));
+    assert_eq!(
+        (ended.status.code(), ended.stdout.iter().filter(|byte| **byte == b'\n').count()),
+        (Some(0), 3)
+    );
     assert_eq!(left(&broker), (0, 0));
 }
 
@@ -206,7 +236,8 @@ fn nothing_is_printed_behind_a_line_that_an_interrupt_has_cut() {
     publish(&broker, 1, BYTES);
     until("the second message is with the consumer", || left(&broker).1 == 2);
     signal(&consumer, Signal::TERM);
-    // This reader comes when the consumer has given up the line and may still print. What must hold, holds for one that comes earlier or later too.
+    // This reader comes when the consumer has given up the line and may still print. What must
+    // hold, holds for one that comes earlier or later too.
     std::thread::sleep(Duration::from_millis(750));
     let mut text = String::new();
     stdout.read_to_string(&mut text).expect("text");
@@ -218,7 +249,10 @@ fn nothing_is_printed_behind_a_line_that_an_interrupt_has_cut() {
 fn an_interrupt_in_the_middle_loses_nothing() {
     let broker = broker();
     let mut consumer = consumer(&broker, &[]);
-    let mut stdout = BufReader::new(Patient::new("the consumer prints", consumer.stdout.take().expect("stdout is piped")));
+    let mut stdout = BufReader::new(Patient::new(
+        "the consumer prints",
+        consumer.stdout.take().expect("stdout is piped"),
+    ));
     stdout.read_line(&mut String::new()).expect("text");
     signal(&consumer, Signal::INT);
     let printed = 1 + stdout.lines().count() as u64;
@@ -231,7 +265,13 @@ fn an_interrupt_in_the_middle_loses_nothing() {
 fn what_a_full_disk_does_not_take_stays_in_the_queue() {
     let broker = broker();
     let full = std::fs::File::options().write(true).open("/dev/full").expect("Linux has one");
-    let ended = broker.command(&["consume", "jobs"]).stdout(full).stderr(Stdio::piped()).spawn().expect("the binary starts").finish();
+    let ended = broker
+        .command(&["consume", "jobs"])
+        .stdout(full)
+        .stderr(Stdio::piped())
+        .spawn()
+        .expect("the binary starts")
+        .finish();
     assert_eq!(ended.status.code(), Some(1));
     contains_all(&stderr(&ended), &["error: cannot write to stdout: No space left on device"]);
     assert_eq!(left(&broker), (MESSAGES, 0));

@@ -21,13 +21,19 @@ fn with_orders(count: u32) -> (Broker, Raw) {
 }
 
 fn seqs(lines: &str) -> Vec<u64> {
-    lines.lines().map(|line| serde_json::from_str::<Value>(line).expect("JSON")["seq"].as_u64().expect("a position")).collect()
+    lines
+        .lines()
+        .map(|line| {
+            serde_json::from_str::<Value>(line).expect("JSON")["seq"].as_u64().expect("a position")
+        })
+        .collect()
 }
 
 #[test]
 fn peek_searches_in_bounded_steps_and_says_what_it_could_not_evaluate() {
     let (broker, mut raw) = with_orders(40_000);
-    let peek = |args: &[&str]| seqs(&done(&broker, &[&["peek", "orders", "--where"], args].concat()));
+    let peek =
+        |args: &[&str]| seqs(&done(&broker, &[&["peek", "orders", "--where"], args].concat()));
     assert_eq!(peek(&[r#"customer.region == "EU" && total_cents > 3999500"#]), [39_996, 39_998]);
     assert_eq!(peek(&[EU, "-n", "3", "--from-seq", "5"]), [6, 8, 10]);
     let output = broker.run(&["peek", "orders", "--where", DIVIDING]);
@@ -37,7 +43,12 @@ fn peek_searches_in_bounded_steps_and_says_what_it_could_not_evaluate() {
     on_terminal.env("TERM", "xterm");
     contains_all(&shown(on_terminal, 100).concat(), &["searching", "read, at most"]);
 
-    let request = wire::Peek { queue: "orders".to_owned(), max: 1, filter: "number < 0u".to_owned(), ..wire::Peek::default() };
+    let request = wire::Peek {
+        queue: "orders".to_owned(),
+        max: 1,
+        filter: "number < 0u".to_owned(),
+        ..wire::Peek::default()
+    };
     let step: wire::Fetched = raw.ask(Opcode::Peek, &request, Opcode::Fetched);
     let searched = step.searched.expect("it has searched");
     assert!((1..=16_384).contains(&searched.read), "{searched:?}");
@@ -48,9 +59,17 @@ fn peek_searches_in_bounded_steps_and_says_what_it_could_not_evaluate() {
 fn a_wrong_expression_is_refused_with_its_place_and_an_empty_one_selects_nothing() {
     let (broker, _raw) = with_orders(0);
     done(&broker, &["queue", "create", "plain"]);
-    let commands: [&[&str]; 5] = [&["peek"], &["consume", "--tail"], &["dlq", "list"], &["dlq", "redrive"], &["dlq", "purge", "--yes"]];
+    let commands: [&[&str]; 5] = [
+        &["peek"],
+        &["consume", "--tail"],
+        &["dlq", "list"],
+        &["dlq", "redrive"],
+        &["dlq", "purge", "--yes"],
+    ];
     for command in commands {
-        let refusal = |exit, queue, filter| fails(&broker, exit, &[command, &[queue, "--where", filter]].concat());
+        let refusal = |exit, queue, filter| {
+            fails(&broker, exit, &[command, &[queue, "--where", filter]].concat())
+        };
         contains_all(
             &refusal(1, "orders", "customer.regio == 'EU'"),
             &["invalid-expression", "`region`", "\n  customer.regio == 'EU'\n", "^\n"],
@@ -58,9 +77,18 @@ fn a_wrong_expression_is_refused_with_its_place_and_an_empty_one_selects_nothing
         contains_all(&refusal(1, "plain", EU), &["contract-required", "queue `plain` has none"]);
         contains_all(&refusal(2, "orders", ""), &["it is empty"]);
     }
-    contains_all(&fails(&broker, 2, &["consume", "orders", "--where", EU]), &["--where needs --tail", "group create"]);
-    contains_all(&fails(&broker, 2, &["peek", "orders", "--delayed", "--where", EU]), &["cannot be used with"]);
-    assert!(!fails(&broker, 1, &["peek", "orders", "--where", "'\u{1b}[2J' == nothing"]).contains('\u{1b}'));
+    contains_all(
+        &fails(&broker, 2, &["consume", "orders", "--where", EU]),
+        &["--where needs --tail", "group create"],
+    );
+    contains_all(
+        &fails(&broker, 2, &["peek", "orders", "--delayed", "--where", EU]),
+        &["cannot be used with"],
+    );
+    assert!(
+        !fails(&broker, 1, &["peek", "orders", "--where", "'\u{1b}[2J' == nothing"])
+            .contains('\u{1b}')
+    );
 }
 
 #[test]
@@ -68,19 +96,32 @@ fn a_tail_gets_only_matches_and_the_others_cost_no_credit() {
     let (broker, mut raw) = with_orders(0);
     let mut tail = Raw::hello(broker.address);
     let (role, filter) = (wire::Role::Tail.into(), "number % 1000u == 999u".to_owned());
-    tail.consume_as(&wire::Consume { subscription: 1, queue: "orders".to_owned(), role, filter, prefetch: 3, ..wire::Consume::default() });
+    tail.consume_as(&wire::Consume {
+        subscription: 1,
+        queue: "orders".to_owned(),
+        role,
+        filter,
+        prefetch: 3,
+        ..wire::Consume::default()
+    });
     publish(&mut raw, "orders", 0..4_000);
     assert_eq!(numbers(&tail.take(3)), [999, 1_999, 2_999]);
 
-    let mut command = broker.command(&["consume", "orders", "--tail", "-n", "3", "--where", DIVIDING]);
-    let mut tail = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("the binary starts");
+    let mut command =
+        broker.command(&["consume", "orders", "--tail", "-n", "3", "--where", DIVIDING]);
+    let mut tail =
+        command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("the binary starts");
     // It may not follow yet when the first ones are published.
     until("the tail has shown three and ended", || {
         publish(&mut raw, "orders", 2..5);
         tail.try_wait().expect("it is ours").is_some()
     });
     let output = tail.finish();
-    assert_eq!(stdout(&output).lines().filter(|line| line.contains("\"number\":4")).count(), 3, "{output:?}");
+    assert_eq!(
+        stdout(&output).lines().filter(|line| line.contains("\"number\":4")).count(),
+        3,
+        "{output:?}"
+    );
     contains_all(&stderr(&output), &["messages could not be evaluated"]);
 }
 
@@ -89,23 +130,49 @@ fn dead_letters_are_listed_counted_redriven_and_purged_by_their_payloads() {
     let (broker, mut raw) = with_orders(2_500);
     reject_all(&mut raw, "orders", "billing");
     let last = r#"customer.region == "EU" && total_cents > 249400"#;
-    assert_eq!(seqs(&done(&broker, &["dlq", "list", "orders", "--json", "--where", last])), [2_496, 2_498]);
-    assert_eq!(seqs(&done(&broker, &["dlq", "peek", "orders", "--where", last, "-n", "1"])), [2_496]);
+    assert_eq!(
+        seqs(&done(&broker, &["dlq", "list", "orders", "--json", "--where", last])),
+        [2_496, 2_498]
+    );
+    assert_eq!(
+        seqs(&done(&broker, &["dlq", "peek", "orders", "--where", last, "-n", "1"])),
+        [2_496]
+    );
     assert_eq!(seqs(&done(&broker, &["peek", "orders.dlq", "--where", last])), [2_496, 2_498]);
-    assert_eq!(done(&broker, &["dlq", "list", "orders", "--json", "--where", last, "--error", "another"]), "");
-    let kind = json_lines(&broker, &["dlq", "list", "orders", "--json", "--by-error", "--where", EU]).remove(0);
+    assert_eq!(
+        done(&broker, &["dlq", "list", "orders", "--json", "--where", last, "--error", "another"]),
+        ""
+    );
+    let kind =
+        json_lines(&broker, &["dlq", "list", "orders", "--json", "--by-error", "--where", EU])
+            .remove(0);
     assert_eq!(kind["count"], 1_250);
     contains_all(kind["command"].as_str().expect("a command"), &[&format!("--where '{EU}'")]);
     contains_all(
-        &stderr(&broker.run(&["dlq", "list", "orders", "--where", "number > 0u && 200 / (total_cents - 300) < 0"])),
+        &stderr(&broker.run(&[
+            "dlq",
+            "list",
+            "orders",
+            "--where",
+            "number > 0u && 200 / (total_cents - 300) < 0",
+        ])),
         &["1 message could"],
     );
 
-    assert_eq!(json_lines(&broker, &["dlq", "redrive", "orders", "--json", "--where", last, "--error", "no stock"])[0]["redriven"], 2);
+    assert_eq!(
+        json_lines(
+            &broker,
+            &["dlq", "redrive", "orders", "--json", "--where", last, "--error", "no stock"]
+        )[0]["redriven"],
+        2
+    );
     assert_eq!(drain(&mut raw, "orders", "billing"), [2_496, 2_498]);
     let output = broker.run(&["dlq", "purge", "orders", "--yes", "--json", "--where", DIVIDING]);
     let purged: serde_json::Value = serde_json::from_str(&stdout(&output)).expect("one object");
-    assert_eq!([&purged["purged"], &purged["unevaluated"], &purged["searched"]["unevaluated"]], [2, 1, 1]);
+    assert_eq!(
+        [&purged["purged"], &purged["unevaluated"], &purged["searched"]["unevaluated"]],
+        [2, 1, 1]
+    );
     contains_all(&stderr(&output), &["1 message could not be evaluated"]);
     assert_eq!(raw.info("orders.dlq").depth, 2_496);
     contains_all(&done(&broker, &["audit", "--json"]), &[DIVIDING, "total_cents > 249400"]);
@@ -117,9 +184,17 @@ fn a_redrive_with_a_filter_does_not_take_its_own_new_failures() {
     reject_all(&mut raw, "orders", "billing");
     let (mut next, mut redriven) = (Some(0), 0);
     while let Some(from_seq) = next {
-        let letters = wire::DeadLetters { queue: "orders".to_owned(), filter: EU.to_owned(), from_seq, ..wire::DeadLetters::default() };
-        let step: wire::Redriven =
-            raw.ask(Opcode::Redrive, &wire::Redrive { letters: Some(letters), ..Default::default() }, Opcode::Redriven);
+        let letters = wire::DeadLetters {
+            queue: "orders".to_owned(),
+            filter: EU.to_owned(),
+            from_seq,
+            ..wire::DeadLetters::default()
+        };
+        let step: wire::Redriven = raw.ask(
+            Opcode::Redrive,
+            &wire::Redrive { letters: Some(letters), ..Default::default() },
+            Opcode::Redriven,
+        );
         (next, redriven) = (step.next_seq, redriven + step.redriven);
         assert!(redriven <= 750);
         reject_all(&mut raw, "orders", "billing");

@@ -1,5 +1,6 @@
-//! Known secrets go into each place that takes one, and into the places beside it where people put one by mistake. Then the test searches
-//! the logs, the audit trail, the data directories and all output for them.
+//! Known secrets go into each place that takes one, and into the places beside it where people put
+//! one by mistake. Then the test searches the logs, the audit trail, the data directories and all
+//! output for them.
 
 use std::fs::{self, File};
 use std::io::{Read, Write};
@@ -36,7 +37,10 @@ impl Scene {
         let mut command = Command::new(binary());
         command.current_dir(self.folder.path()).env_remove("QWERQ_AUTH_TOKEN");
         for word in words {
-            match word.split_once('=').filter(|(name, _)| ["QWERQ_", "OTEL_"].iter().any(|start| name.starts_with(start))) {
+            match word
+                .split_once('=')
+                .filter(|(name, _)| ["QWERQ_", "OTEL_"].iter().any(|start| name.starts_with(start)))
+            {
                 Some((name, value)) => command.env(name, value),
                 None => command.arg(word),
             };
@@ -49,14 +53,20 @@ impl Scene {
     fn run(&mut self, words: &[&str], succeeds: bool, part: &str) {
         let output = self.command(words).finish();
         let said = stdout(&output) + &stderr(&output);
-        assert!(output.status.success() == succeeds && said.contains(part), "{words:?} is to say {part:?}: {said}");
+        assert!(
+            output.status.success() == succeeds && said.contains(part),
+            "{words:?} is to say {part:?}: {said}"
+        );
         self.said.push((format!("{words:?}"), said));
     }
 
-    /// Starts a broker that logs all that it can. The addresses of its ready line: protocol, HTTP, and that for nodes.
+    /// Starts a broker that logs all that it can. The addresses of its ready line: protocol, HTTP,
+    /// and that for nodes.
     fn serve(&mut self, name: &str, words: &[&str]) -> Vec<SocketAddr> {
         let log = File::create(self.folder.path().join(format!("{name}.log"))).expect("a file");
-        let mut command = self.command(&[&["serve", "--port", "0", "--metrics-port", "0", "--data-dir", name], words].concat());
+        let mut command = self.command(
+            &[&["serve", "--port", "0", "--metrics-port", "0", "--data-dir", name], words].concat(),
+        );
         command.env("RUST_LOG", "trace").stdout(log.try_clone().expect("a descriptor")).stderr(log);
         self.brokers.push(command.spawn().expect("the binary starts"));
         let log = self.until_logged(name, " is ready: ");
@@ -65,7 +75,12 @@ impl Scene {
     }
 
     fn until_logged(&self, name: &str, part: &str) -> String {
-        let log = || String::from_utf8_lossy(&fs::read(self.folder.path().join(format!("{name}.log"))).expect("a log")).into_owned();
+        let log = || {
+            String::from_utf8_lossy(
+                &fs::read(self.folder.path().join(format!("{name}.log"))).expect("a log"),
+            )
+            .into_owned()
+        };
         until(&format!("the log of {name} says {part:?}"), || log().contains(part));
         log()
     }
@@ -106,7 +121,9 @@ fn collector() -> SocketAddr {
     let address = listener.local_addr().expect("an address");
     std::thread::spawn(move || {
         for mut stream in listener.incoming().flatten() {
-            let _ = stream.read(&mut [0; 8192]).and_then(|_| stream.write_all(b"HTTP/1.1 400 Bad Request\r\ncontent-length: 0\r\n\r\n"));
+            let _ = stream.read(&mut [0; 8192]).and_then(|_| {
+                stream.write_all(b"HTTP/1.1 400 Bad Request\r\ncontent-length: 0\r\n\r\n")
+            });
         }
     });
     address
@@ -116,7 +133,12 @@ fn collector() -> SocketAddr {
 fn wrong_settings(scene: &mut Scene, files: &Certificates, key: &str) {
     let (certificate, file) = (files.text("broker.test.pem"), files.text("given"));
     let mut refused = |words: &[&str], part: &str| {
-        scene.run(&[&["serve", "--port", "0", "--metrics-port", "0", "--data-dir", "refused"], words].concat(), false, part);
+        scene.run(
+            &[&["serve", "--port", "0", "--metrics-port", "0", "--data-dir", "refused"], words]
+                .concat(),
+            false,
+            part,
+        );
     };
     for (text, part) in [
         (format!("auto_create = false\nauth_token = {OTHER}\n"), "line 2"),
@@ -133,13 +155,23 @@ fn wrong_settings(scene: &mut Scene, files: &Certificates, key: &str) {
         fs::write(&file, text).expect("written");
         refused(&["--config", &file], part);
     }
-    for text in [key.replace("-----END", "-----"), key.replacen('\n', "\n!", 2), key.replace("-----END", "-----").replace('\n', "\\n")] {
+    for text in [
+        key.replace("-----END", "-----"),
+        key.replacen('\n', "\n!", 2),
+        key.replace("-----END", "-----").replace('\n', "\\n"),
+    ] {
         fs::write(&file, text).expect("written");
         refused(&["--tls-cert", &certificate, "--tls-key", &file], "damaged at line 1");
     }
     let bare: String = key.lines().filter(|line| !line.starts_with('-')).collect();
-    refused(&["--tls-cert", &certificate, &format!("QWERQ_TLS_KEY={key}")], "QWERQ_TLS_KEY: this is the text of a key");
-    refused(&["--tls-cert", &certificate, &format!("QWERQ_TLS_KEY={bare}")], "not the text of the private key");
+    refused(
+        &["--tls-cert", &certificate, &format!("QWERQ_TLS_KEY={key}")],
+        "QWERQ_TLS_KEY: this is the text of a key",
+    );
+    refused(
+        &["--tls-cert", &certificate, &format!("QWERQ_TLS_KEY={bare}")],
+        "not the text of the private key",
+    );
     refused(&[&format!("--tls-cluster-key={key}")], "the text of a key");
     refused(&["--tls-key", key], "unexpected argument");
     refused(&["--auth-token", &format!("--{OTHER}=")], "unexpected argument");
@@ -159,22 +191,45 @@ fn wrong_settings(scene: &mut Scene, files: &Certificates, key: &str) {
 
 /// Commands that reach no broker.
 fn wrong_commands(scene: &mut Scene) {
-    for address in [format!("qwerqs://me:{OTHER}@localhost"), format!("amqp://me:a/{OTHER}@localhost"), format!("{OTHER}@localhost:1")] {
+    for address in [
+        format!("qwerqs://me:{OTHER}@localhost"),
+        format!("amqp://me:a/{OTHER}@localhost"),
+        format!("{OTHER}@localhost:1"),
+    ] {
         scene.run(&["queue", "list", "--broker", &address], false, "no user, password");
-        scene.run(&["queue", "list", &format!("QWERQ_BROKER={address}")], false, "(from QWERQ_BROKER)");
+        scene.run(
+            &["queue", "list", &format!("QWERQ_BROKER={address}")],
+            false,
+            "(from QWERQ_BROKER)",
+        );
         scene.run(&["health", "--address", &address], false, "HOST:PORT");
     }
-    scene.run(&["queue", "list", "--broker", &format!("localhost:1?token={OTHER}")], false, "QWERQ_AUTH_TOKEN");
-    scene.run(&["cluster", "add", &format!("2=me:{OTHER}@localhost:1")], false, "no user, password");
+    scene.run(
+        &["queue", "list", "--broker", &format!("localhost:1?token={OTHER}")],
+        false,
+        "QWERQ_AUTH_TOKEN",
+    );
+    scene.run(
+        &["cluster", "add", &format!("2=me:{OTHER}@localhost:1")],
+        false,
+        "no user, password",
+    );
     let variable = format!("QWERQ_AUTH_TOKEN={ADMIN}");
     scene.run(&["queue", "list", ADMIN, &variable], false, "unexpected argument");
     scene.run(&["token", "hash", ADMIN, &variable], false, "not a secret");
     for command in [&["serve"][..], &["queue", "list"], &["bench"], &["health"]] {
-        scene.run(&[command, &["--help", &variable, &format!("QWERQ_BROKER={OTHER}@localhost")]].concat(), true, "Usage");
+        scene.run(
+            &[command, &["--help", &variable, &format!("QWERQ_BROKER={OTHER}@localhost")]].concat(),
+            true,
+            "Usage",
+        );
     }
-    let builder = qwerq::Client::builder(format!("qwerqs://me:{OTHER}@localhost:1")).token(ADMIN).log_to_stderr(false);
+    let builder = qwerq::Client::builder(format!("qwerqs://me:{OTHER}@localhost:1"))
+        .token(ADMIN)
+        .log_to_stderr(false);
     let debug = format!("{builder:?}");
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
+    let runtime =
+        tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     let Err(error) = runtime.block_on(builder.connect()) else { panic!("the address is taken") };
     contains_all(&error.to_string(), &["no user, password"]);
     scene.said.push(("the Rust client".to_owned(), format!("{debug} {error} {error:?}")));
@@ -183,14 +238,25 @@ fn wrong_commands(scene: &mut Scene) {
 /// Requests to a running broker. Gives the secrets that it has made.
 fn wrong_requests(scene: &mut Scene, files: &Certificates, key: &str) -> Vec<String> {
     fs::write(files.path("token"), format!("{ADMIN}\n")).expect("written");
-    let (token, endpoint) = (files.text("token"), format!("http://{}/v1/traces?key={OTHER}", collector()));
-    let (tls, headers) = (files.flags(), format!("OTEL_EXPORTER_OTLP_HEADERS=authorization={OTHER}"));
-    let flags = ["--auth-token-file", &token, "--otlp-endpoint", &endpoint, &headers, "--tls", "optional"];
-    let ports = scene.serve("alone", &tls.iter().map(String::as_str).chain(flags).collect::<Vec<_>>());
-    let (broker, admin) = (format!("QWERQ_BROKER={}", ports[0]), format!("QWERQ_AUTH_TOKEN={ADMIN}"));
-    let create = |name: &str| stdout(&scene.command(&["token", "create", name, "--look", "*", &broker, &admin]).finish()).trim().to_owned();
+    let (token, endpoint) =
+        (files.text("token"), format!("http://{}/v1/traces?key={OTHER}", collector()));
+    let (tls, headers) =
+        (files.flags(), format!("OTEL_EXPORTER_OTLP_HEADERS=authorization={OTHER}"));
+    let flags =
+        ["--auth-token-file", &token, "--otlp-endpoint", &endpoint, &headers, "--tls", "optional"];
+    let ports =
+        scene.serve("alone", &tls.iter().map(String::as_str).chain(flags).collect::<Vec<_>>());
+    let (broker, admin) =
+        (format!("QWERQ_BROKER={}", ports[0]), format!("QWERQ_AUTH_TOKEN={ADMIN}"));
+    let create = |name: &str| {
+        stdout(&scene.command(&["token", "create", name, "--look", "*", &broker, &admin]).finish())
+            .trim()
+            .to_owned()
+    };
     let (valid, revoked) = (create("ci"), create("gone"));
-    let mut run = |words: &[&str], succeeds, part: &str| scene.run(&[&[broker.as_str(), &admin], words].concat(), succeeds, part);
+    let mut run = |words: &[&str], succeeds, part: &str| {
+        scene.run(&[&[broker.as_str(), &admin], words].concat(), succeeds, part)
+    };
     run(&["token", "revoke", "gone", "--yes"], true, "revoked");
     run(&["token", "revoke", &valid, "--yes"], false, "the secret of the token `ci`");
     for secret in [&valid, &revoked, ADMIN] {
@@ -205,8 +271,27 @@ fn wrong_requests(scene: &mut Scene, files: &Certificates, key: &str) -> Vec<Str
     }
     run(&["queue", "purge", &valid, "--yes", "--auth-token", &valid], false, "forbidden");
     run(&["queue", "create", "orders", "--auth-token", &valid], false, "forbidden");
-    run(&["queue", "list", &format!("QWERQ_TLS_CA={key}"), &format!("QWERQ_BROKER=qwerqs://{}", ports[0])], false, "the name of a file");
-    run(&["publish", "orders", "x", "-H", "traceparent=00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"], true, "");
+    run(
+        &[
+            "queue",
+            "list",
+            &format!("QWERQ_TLS_CA={key}"),
+            &format!("QWERQ_BROKER=qwerqs://{}", ports[0]),
+        ],
+        false,
+        "the name of a file",
+    );
+    run(
+        &[
+            "publish",
+            "orders",
+            "x",
+            "-H",
+            "traceparent=00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01",
+        ],
+        true,
+        "",
+    );
     run(&["consume", "orders", "-n", "1"], true, "seq");
     run(&["token", "list", "--json"], true, "ci");
     run(&["audit", "--json"], true, "token-not-found");
@@ -214,7 +299,11 @@ fn wrong_requests(scene: &mut Scene, files: &Certificates, key: &str) -> Vec<Str
 
     // The answer goes to whoever has sent the token, and may quote it. The audit trail must not.
     let as_queue = format!("/api/v1/queues/{}", ADMIN.replace('/', "%2F"));
-    assert_eq!(ask(ports[1], "DELETE", &as_queue, &[("authorization", &*format!("Bearer {ADMIN}"))], b"").status, 404);
+    assert_eq!(
+        ask(ports[1], "DELETE", &as_queue, &[("authorization", &*format!("Bearer {ADMIN}"))], b"")
+            .status,
+        404
+    );
 
     let login = |token: &str| json!({ "token": token }).to_string();
     for (method, path, token, body, status) in [
@@ -230,10 +319,14 @@ fn wrong_requests(scene: &mut Scene, files: &Certificates, key: &str) -> Vec<Str
         ("GET", "/metrics".to_owned(), ADMIN, String::new(), 200),
         ("GET", "/api/v1/stats".to_owned(), ADMIN, String::new(), 200),
     ] {
-        let headers = [("authorization", &*format!("Bearer {token}")), ("content-type", "application/json")];
+        let headers =
+            [("authorization", &*format!("Bearer {token}")), ("content-type", "application/json")];
         let answer = ask(ports[1], method, &path, &headers, body.as_bytes());
         assert_eq!(answer.status, status, "{method} {path}: {}", answer.text());
-        scene.said.push((format!("{method} {path}"), format!("{} {:?}", answer.text(), answer.header("set-cookie"))));
+        scene.said.push((
+            format!("{method} {path}"),
+            format!("{} {:?}", answer.text(), answer.header("set-cookie")),
+        ));
     }
 
     fs::write(files.path("broker.test.key"), key.replace("-----END", "-----")).expect("written");
@@ -245,9 +338,18 @@ fn wrong_requests(scene: &mut Scene, files: &Certificates, key: &str) -> Vec<Str
 /// Two nodes that have different tokens.
 fn wrong_nodes(scene: &mut Scene) {
     let bind = ["--cluster-bind", "127.0.0.1:0"];
-    let ports = scene.serve("two", &[&bind[..], &["--cluster-node-id", "2", "--auth-token", ADMIN]].concat());
+    let ports = scene
+        .serve("two", &[&bind[..], &["--cluster-node-id", "2", "--auth-token", ADMIN]].concat());
     let peer = format!("2={}", ports[2]);
-    let flags = ["--cluster-node-id", "1", "--cluster-bootstrap", "--cluster-peers", &peer, "--auth-token", OTHER];
+    let flags = [
+        "--cluster-node-id",
+        "1",
+        "--cluster-bootstrap",
+        "--cluster-peers",
+        &peer,
+        "--auth-token",
+        OTHER,
+    ];
     scene.serve("one", &[&bind[..], &flags].concat());
     for name in ["one", "two"] {
         scene.until_logged(name, "the token is not this cluster's");
@@ -256,7 +358,11 @@ fn wrong_nodes(scene: &mut Scene) {
 
 #[test]
 fn no_secret_reaches_a_log_the_audit_trail_a_data_directory_or_any_output() {
-    let mut scene = Scene { folder: tempfile::tempdir().expect("a folder"), said: Vec::new(), brokers: Vec::new() };
+    let mut scene = Scene {
+        folder: tempfile::tempdir().expect("a folder"),
+        said: Vec::new(),
+        brokers: Vec::new(),
+    };
     let files = Certificates::new();
     let key = fs::read_to_string(files.path("broker.test.key")).expect("a key");
     wrong_settings(&mut scene, &files, &key);
@@ -266,16 +372,23 @@ fn no_secret_reaches_a_log_the_audit_trail_a_data_directory_or_any_output() {
     scene.stop();
 
     assert!(
-        scene.said.iter().any(|(place, said)| place.contains("alone/") && said.contains("token.revoke")),
+        scene
+            .said
+            .iter()
+            .any(|(place, said)| place.contains("alone/") && said.contains("token.revoke")),
         "the stored trail is searched"
     );
     let lines_of_key = key.lines().filter(|line| line.len() >= 32);
-    for secret in [ADMIN, OTHER].into_iter().chain(made.iter().map(String::as_str)).chain(lines_of_key) {
+    for secret in
+        [ADMIN, OTHER].into_iter().chain(made.iter().map(String::as_str)).chain(lines_of_key)
+    {
         // A part is too much already, and so are its bytes as `Debug` prints them.
         let part = &secret[secret.len() - 16..];
         let numbers = format!("{:?}", part.as_bytes());
         for (place, said) in &scene.said {
-            let line = said.lines().find(|line| line.contains(part) || line.contains(numbers.trim_matches(['[', ']'])));
+            let line = said.lines().find(|line| {
+                line.contains(part) || line.contains(numbers.trim_matches(['[', ']']))
+            });
             assert_eq!(line, None, "{place} has {secret}");
         }
     }

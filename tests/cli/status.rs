@@ -1,4 +1,5 @@
-//! `qwer-q status`, and the next step of `explain`. The thresholds are tested in `broker/core/tests/rules/symptoms.rs`.
+//! `qwer-q status`, and the next step of `explain`. The thresholds are tested in
+//! `broker/core/tests/rules/symptoms.rs`.
 
 use std::io::{BufRead, BufReader};
 use std::path::Path;
@@ -25,7 +26,10 @@ fn troubles(broker: &Broker) -> Vec<Value> {
 }
 
 fn kinds(broker: &Broker) -> Vec<String> {
-    troubles(broker).iter().map(|trouble| format!("{} {}", text(&trouble["queue"]), text(&trouble["kind"]))).collect()
+    troubles(broker)
+        .iter()
+        .map(|trouble| format!("{} {}", text(&trouble["queue"]), text(&trouble["kind"])))
+        .collect()
 }
 
 #[track_caller]
@@ -33,11 +37,15 @@ fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_else(|| panic!("{value} is no text"))
 }
 
-/// Runs a command line in a shell, which must succeed. Only the line says where the broker is, unless there is a `broker`.
+/// Runs a command line in a shell, which must succeed. Only the line says where the broker is,
+/// unless there is a `broker`.
 #[track_caller]
 fn paste(broker: Option<&Broker>, line: &str) {
     let mut shell = Command::new("/bin/sh");
-    shell.args(["-c", line]).env("PATH", Path::new(binary()).parent().expect("a folder")).env_remove("QWERQ_BROKER");
+    shell
+        .args(["-c", line])
+        .env("PATH", Path::new(binary()).parent().expect("a folder"))
+        .env_remove("QWERQ_BROKER");
     if let Some(broker) = broker {
         broker.tell(&mut shell);
     }
@@ -47,12 +55,21 @@ fn paste(broker: Option<&Broker>, line: &str) {
 
 fn next_step(broker: &Broker, args: &[&str]) -> String {
     let said = done(broker, &[&["explain"], args].concat());
-    said.lines().last().and_then(|line| line.strip_prefix("next: ")).unwrap_or_else(|| panic!("no next step: {said}")).to_owned()
+    said.lines()
+        .last()
+        .and_then(|line| line.strip_prefix("next: "))
+        .unwrap_or_else(|| panic!("no next step: {said}"))
+        .to_owned()
 }
 
 fn named(broker: &Broker, client: &str) -> Raw {
     let mut raw = Raw::connect(broker.address);
-    let hello = wire::Hello { min_protocol: 1, max_protocol: 1, client_name: client.to_owned(), ..wire::Hello::default() };
+    let hello = wire::Hello {
+        min_protocol: 1,
+        max_protocol: 1,
+        client_name: client.to_owned(),
+        ..wire::Hello::default()
+    };
     let _: wire::HelloAck = raw.ask(Opcode::Hello, &hello, Opcode::HelloAck);
     raw
 }
@@ -63,19 +80,61 @@ fn each_trouble_of_the_demo_has_its_queue_its_age_its_cause_and_a_remedy() {
     let (found, printed) = (troubles(&demo), done(&demo, &["status"]));
     let of_rest = ask(demo.http, "GET", "/api/v1/status", &[], b"").ok();
     for (queue, kind, minutes, cause, remedy) in [
-        ("payments", "refused", 11, &["old-till", "amount_cents"][..], "qwer-q queue refusals payments"),
-        ("stock", "stuck-keys", 19, &["sku-9017", "messages wait for it", "warehouse HAM has no bin"], "qwer-q message reject stock"),
-        ("invoices", "handler-hangs", 9, &["pdf-0 at 127.0.0.1:", "keeps extending its lease"], "qwer-q message retry invoices"),
-        ("newsletter", "no-consumer", 16, &["The last consumer was campaigns-0"], "qwer-q peek newsletter"),
-        ("mails", "behind", 9, &["min, which grows by", "mailer-0 takes", "one at a time"], "qwer-q explain mails"),
-        ("refunds", "dead-letters", 10, &["partner answered 502"], "qwer-q dlq list refunds --by-error"),
+        (
+            "payments",
+            "refused",
+            11,
+            &["old-till", "amount_cents"][..],
+            "qwer-q queue refusals payments",
+        ),
+        (
+            "stock",
+            "stuck-keys",
+            19,
+            &["sku-9017", "messages wait for it", "warehouse HAM has no bin"],
+            "qwer-q message reject stock",
+        ),
+        (
+            "invoices",
+            "handler-hangs",
+            9,
+            &["pdf-0 at 127.0.0.1:", "keeps extending its lease"],
+            "qwer-q message retry invoices",
+        ),
+        (
+            "newsletter",
+            "no-consumer",
+            16,
+            &["The last consumer was campaigns-0"],
+            "qwer-q peek newsletter",
+        ),
+        (
+            "mails",
+            "behind",
+            9,
+            &["min, which grows by", "mailer-0 takes", "one at a time"],
+            "qwer-q explain mails",
+        ),
+        (
+            "refunds",
+            "dead-letters",
+            10,
+            &["partner answered 502"],
+            "qwer-q dlq list refunds --by-error",
+        ),
     ] {
         for found in [&found, of_rest["troubles"].as_array().expect("a list")] {
-            let [trouble] = found.iter().filter(|trouble| trouble["queue"] == queue).collect::<Vec<_>>()[..] else {
+            let [trouble] =
+                found.iter().filter(|trouble| trouble["queue"] == queue).collect::<Vec<_>>()[..]
+            else {
                 panic!("{queue} has one trouble: {printed}")
             };
             assert_eq!(trouble["kind"], kind, "{printed}");
-            assert!(trouble["age_ms"].as_u64().expect("an age") >= minutes * 60_000 && trouble["since"].is_string(), "{trouble}");
+            assert!(
+                trouble["age_ms"].as_u64().expect("an age") >= minutes * 60_000
+                    && trouble["since"].is_string(),
+                "{trouble}"
+            );
             contains_all(text(&trouble["text"]), &[&[queue, " min"], cause].concat());
             assert!(text(&trouble["remedies"][0]["command"]).starts_with(remedy), "{trouble}");
         }
@@ -83,32 +142,56 @@ fn each_trouble_of_the_demo_has_its_queue_its_age_its_cause_and_a_remedy() {
         if kind != "dead-letters" {
             let explained = &json_lines(&demo, &["explain", queue, "--json"])[0];
             contains_all(text(&explained["text"]), cause);
-            assert!(explained["details"]["trouble"] == kind && explained["cause"] != "idle", "{explained}");
+            assert!(
+                explained["details"]["trouble"] == kind && explained["cause"] != "idle",
+                "{explained}"
+            );
             assert_eq!(next_step(&demo, &[queue]), text(&explained["next"]["command"]));
         }
     }
     assert_eq!(found.len(), 6, "{printed}");
-    assert!(found.is_sorted_by_key(|trouble| text(&trouble["severity"])), "bad stands before warn: {printed}");
+    assert!(
+        found.is_sorted_by_key(|trouble| text(&trouble["severity"])),
+        "bad stands before warn: {printed}"
+    );
     assert_eq!(demo.run(&["status", "--check"]).status.code(), Some(4));
-    assert!(done(&demo, &["status", "orders", "--check"]).starts_with("All is well with orders.\n"));
-    contains_all(&done(&demo, &words("status -n 2")), &["6 things need you", "4 more troubles are not shown"]);
+    assert!(
+        done(&demo, &["status", "orders", "--check"]).starts_with("All is well with orders.\n")
+    );
+    contains_all(
+        &done(&demo, &words("status -n 2")),
+        &["6 things need you", "4 more troubles are not shown"],
+    );
 
-    let consumer = &ask(demo.http, "GET", "/api/v1/consumers?queue=mails", &[], b"").ok()["consumers"][0];
-    let times = [&consumer["settlement_ms"], &consumer["handler_ms"]].map(|ms| ms.as_u64().expect("a time"));
+    let consumer =
+        &ask(demo.http, "GET", "/api/v1/consumers?queue=mails", &[], b"").ok()["consumers"][0];
+    let times = [&consumer["settlement_ms"], &consumer["handler_ms"]]
+        .map(|ms| ms.as_u64().expect("a time"));
     assert!(times.iter().all(|ms| *ms >= 1_000), "{consumer}");
-    let settled = |part| demo.metric(&format!("qwerq_group_settlement_seconds_{part}{{queue=\"mails\",group=\"mailer\"}}"));
+    let settled = |part| {
+        demo.metric(&format!(
+            "qwerq_group_settlement_seconds_{part}{{queue=\"mails\",group=\"mailer\"}}"
+        ))
+    };
     assert!(settled("count") > 800.0 && settled("sum") > settled("count"));
 
-    // The first remedy that acts on a message ends its trouble, so the other ones of that trouble no longer apply.
+    // The first remedy that acts on a message ends its trouble, so the other ones of that trouble
+    // no longer apply.
     for trouble in &found {
         let remedies = trouble["remedies"].as_array().expect("a list").iter();
-        let acts = |remedy: &&Value| ["message-retry", "message-reject", "message-drop"].contains(&text(&remedy["action"]));
-        for remedy in remedies.clone().filter(|remedy| !acts(remedy)).chain(remedies.clone().find(acts)) {
+        let acts = |remedy: &&Value| {
+            ["message-retry", "message-reject", "message-drop"].contains(&text(&remedy["action"]))
+        };
+        for remedy in
+            remedies.clone().filter(|remedy| !acts(remedy)).chain(remedies.clone().find(acts))
+        {
             paste(Some(&demo), text(&remedy["command"]));
         }
     }
     let ended = ["stock stuck-keys", "invoices handler-hangs", "refunds dead-letters"];
-    until("three troubles have ended", || !kinds(&demo).iter().any(|kind| ended.contains(&kind.as_str())));
+    until("three troubles have ended", || {
+        !kinds(&demo).iter().any(|kind| ended.contains(&kind.as_str()))
+    });
 }
 
 #[test]
@@ -119,9 +202,15 @@ fn a_healthy_broker_says_so_and_an_unknown_queue_is_an_error() {
     let said = done(&broker, &["status", "--check"]);
     let [first, second] = said.lines().collect::<Vec<_>>()[..] else { panic!("two lines: {said}") };
     assert_eq!(first, "All is well: 1 queue checked.");
-    contains_all(second, &["disk: ", " free; cluster: none; certificate: none; last backup: never"]);
+    contains_all(
+        second,
+        &["disk: ", " free; cluster: none; certificate: none; last backup: never"],
+    );
     assert_eq!(next_step(&broker, &["orders"]), "nothing to do");
-    contains_all(&fails(&broker, 1, &words("status -q ordres --check")), &["queue-not-found", "orders"]);
+    contains_all(
+        &fails(&broker, 1, &words("status -q ordres --check")),
+        &["queue-not-found", "orders"],
+    );
 
     let folder = tempfile::tempdir().expect("a temporary directory");
     done(&broker, &["backup", "--to", folder.path().join("backup").to_str().expect("UTF-8")]);
@@ -134,7 +223,10 @@ fn a_delayed_message_does_not_wait_for_a_consumer() {
     done(&broker, &words("publish reminders {} --delay 1h"));
     done(&broker, &["status", "--check"]);
     done(&broker, &words("publish reminders {}"));
-    contains_all(&done(&broker, &["status"]), &["reminders has never had a consumer: 1 message waits for "]);
+    contains_all(
+        &done(&broker, &["status"]),
+        &["reminders has never had a consumer: 1 message waits for "],
+    );
 }
 
 #[test]
@@ -155,7 +247,10 @@ fn a_token_sees_only_the_troubles_of_its_queues() {
     }
     broker.limit(&["--look", "orders"]);
     let status = &json_lines(&broker, &["status", "--json"])[0];
-    assert_eq!((&status["total"], &status["queues"], kinds(&broker)), (&json!(1), &json!(1), vec!["orders never-consumed".to_owned()]));
+    assert_eq!(
+        (&status["total"], &status["queues"], kinds(&broker)),
+        (&json!(1), &json!(1), vec!["orders never-consumed".to_owned()])
+    );
     assert!(status["certificate_until"].is_string(), "{status}");
     contains_all(&fails(&broker, 1, &words("status secret --check")), &["forbidden"]);
     broker.limit(&["--consume", "orders"]);
@@ -175,17 +270,31 @@ fn each_remedy_ends_a_blocked_key_whatever_its_key_its_error_and_its_consumer_ar
         worker.settle(
             Opcode::Nack,
             &first,
-            wire::Settle { reason: HOSTILE.to_owned(), delay_ms: Some(3_600_000), ..wire::Settle::default() },
+            wire::Settle {
+                reason: HOSTILE.to_owned(),
+                delay_ms: Some(3_600_000),
+                ..wire::Settle::default()
+            },
         );
         let trouble = json_lines(&broker, &["status", queue, "--json"])[0]["troubles"][0].clone();
         let details = json!({"key": HOSTILE, "error": HOSTILE, "client": HOSTILE, "behind": "2", "keys": "1", "seq": "0"});
         assert_eq!((&trouble["kind"], &trouble["details"]), (&json!("stuck-keys"), &details));
-        assert_eq!(next_step(&broker, &[queue, "--key", HOSTILE]), text(&trouble["remedies"][0]["command"]));
+        assert_eq!(
+            next_step(&broker, &[queue, "--key", HOSTILE]),
+            text(&trouble["remedies"][0]["command"])
+        );
 
         // The address is a flag here, so the suggested commands need it too.
-        let said = stdout(&Command::new(binary()).args(["status", queue, "-b", &broker.broker()]).env_remove("QWERQ_BROKER").finish());
+        let said = stdout(
+            &Command::new(binary())
+                .args(["status", queue, "-b", &broker.broker()])
+                .env_remove("QWERQ_BROKER")
+                .finish(),
+        );
         assert!(said.contains("forged") && !said.contains('\u{1b}'), "{said:?}");
-        let commands = said.lines().filter_map(|line| line.trim_start().strip_prefix("next: ").or(line.trim_start().strip_prefix("or: ")));
+        let commands = said.lines().filter_map(|line| {
+            line.trim_start().strip_prefix("next: ").or(line.trim_start().strip_prefix("or: "))
+        });
         let commands: Vec<_> = commands.collect();
         assert_eq!(commands.len(), 3, "{said}");
         paste(None, commands[at]);
@@ -197,18 +306,28 @@ fn each_remedy_ends_a_blocked_key_whatever_its_key_its_error_and_its_consumer_ar
 #[test]
 fn the_next_step_of_a_paused_lane_works_whatever_the_lane_is_called() {
     let broker = Broker::start(&[]);
-    let lanes = [("acme", true), ("it's $(exit 7) *", true), ("", true), ("--help", false), ("a\u{202e}b", false)];
+    let lanes = [
+        ("acme", true),
+        ("it's $(exit 7) *", true),
+        ("", true),
+        ("--help", false),
+        ("a\u{202e}b", false),
+    ];
     for (at, (lane, can_be_typed)) in lanes.into_iter().enumerate() {
         let queue = &format!("mails{at}");
         let item = wire::PublishItem { lane: lane.to_owned(), ..wire::PublishItem::default() };
-        let results =
-            Raw::hello(broker.address).publish(&wire::Publish { queue: queue.clone(), items: vec![item], ..wire::Publish::default() });
+        let results = Raw::hello(broker.address).publish(&wire::Publish {
+            queue: queue.clone(),
+            items: vec![item],
+            ..wire::Publish::default()
+        });
         assert_eq!(results[0].error, None);
         done(&broker, &["group", "create", "senders", "-q", queue]);
         done(&broker, &["lane", "pause", "-q", queue, "--", lane]);
         let next = next_step(&broker, &[queue]);
         paste(Some(&broker), &next);
-        let is_resumed = json_lines(&broker, &["explain", queue, "--json"])[0]["cause"] == "no-consumer";
+        let is_resumed =
+            json_lines(&broker, &["explain", queue, "--json"])[0]["cause"] == "no-consumer";
         assert_eq!(is_resumed, can_be_typed, "{next}");
     }
 }
@@ -216,7 +335,9 @@ fn the_next_step_of_a_paused_lane_works_whatever_the_lane_is_called() {
 #[test]
 fn the_next_step_of_a_limit_doubles_it() {
     let broker = Broker::start(&[]);
-    for (queue, limit, doubled) in [("few", "--max-in-flight 1", "--max-in-flight 2"), ("seldom", "--rate 1/m", "--rate 2/m")] {
+    for (queue, limit, doubled) in
+        [("few", "--max-in-flight 1", "--max-in-flight 2"), ("seldom", "--rate 1/m", "--rate 2/m")]
+    {
         done(&broker, &words(&format!("queue create {queue} {limit}")));
         let mut worker = Raw::hello(broker.address);
         worker.publish_payloads(queue, &[b"1", b"2"]);
@@ -231,7 +352,13 @@ fn the_next_step_of_a_limit_doubles_it() {
 #[test]
 fn a_pause_comes_after_serious_troubles_and_each_remedy_ends_its_trouble() {
     let broker = Broker::start(&[]);
-    for line in ["queue create asleep", "queue pause asleep", "queue create half", "group create crm -q half", "group pause crm -q half"] {
+    for line in [
+        "queue create asleep",
+        "queue pause asleep",
+        "queue create half",
+        "group create crm -q half",
+        "group pause crm -q half",
+    ] {
         done(&broker, &words(line));
     }
     done(&broker, &words("queue create tight --max-messages 2"));
@@ -250,7 +377,8 @@ fn a_publisher_without_its_queue_or_its_contract_is_a_trouble_until_they_are_the
     let broker = Broker::start(&["--auto-create", "false"]);
     let folder = tempfile::tempdir().expect("a temporary directory");
     let file = folder.path().join("shop.proto");
-    std::fs::write(&file, "syntax = \"proto3\";\nmessage Order { string id = 1; }\n").expect("writable");
+    std::fs::write(&file, "syntax = \"proto3\";\nmessage Order { string id = 1; }\n")
+        .expect("writable");
     let mut shop = named(&broker, "shop-1");
     let publish = wire::Publish {
         queue: "orders".to_owned(),
@@ -260,7 +388,10 @@ fn a_publisher_without_its_queue_or_its_contract_is_a_trouble_until_they_are_the
     };
     shop.publish(&publish);
     let missing = troubles(&broker).remove(0);
-    contains_all(text(&missing["text"]), &["orders does not exist, and has refused 1 message from shop-1"]);
+    contains_all(
+        text(&missing["text"]),
+        &["orders does not exist, and has refused 1 message from shop-1"],
+    );
     for remedy in missing["remedies"].as_array().expect("a list") {
         paste(Some(&broker), text(&remedy["command"]));
     }
@@ -270,8 +401,14 @@ fn a_publisher_without_its_queue_or_its_contract_is_a_trouble_until_they_are_the
     shop.publish(&publish);
     done(&broker, &words("consume orders -g billing -n 1"));
     assert_eq!(kinds(&broker), ["orders unregistered-contract"]);
-    contains_all(&done(&broker, &["explain", "orders"]), &["shop-1", "its contract is not registered"]);
-    done(&broker, &["schema", "register", "orders", "-p", file.to_str().expect("UTF-8"), "-m", "Order"]);
+    contains_all(
+        &done(&broker, &["explain", "orders"]),
+        &["shop-1", "its contract is not registered"],
+    );
+    done(
+        &broker,
+        &["schema", "register", "orders", "-p", file.to_str().expect("UTF-8"), "-m", "Order"],
+    );
     done(&broker, &["status", "--check"]);
     shop.publish(&publish);
     assert_eq!(kinds(&broker), ["orders unregistered-contract"], "that was another contract");
@@ -280,26 +417,50 @@ fn a_publisher_without_its_queue_or_its_contract_is_a_trouble_until_they_are_the
 #[test]
 fn watch_shows_changes_and_outlasts_the_end_of_the_broker() {
     let mut broker = Broker::start(&[]);
-    let mut watch =
-        broker.command(&words("status --watch --json")).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("it starts");
-    let mut lines = BufReader::new(Patient::new("status is printed", watch.stdout.take().expect("it is piped"))).lines();
-    let mut total = || serde_json::from_str::<Value>(&lines.next().expect("a line").expect("text")).expect("JSON")["total"].clone();
+    let mut watch = broker
+        .command(&words("status --watch --json"))
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .expect("it starts");
+    let mut lines = BufReader::new(Patient::new(
+        "status is printed",
+        watch.stdout.take().expect("it is piped"),
+    ))
+    .lines();
+    let mut total = || {
+        serde_json::from_str::<Value>(&lines.next().expect("a line").expect("text")).expect("JSON")
+            ["total"]
+            .clone()
+    };
     assert_eq!(total(), 0);
     done(&broker, &words("publish orders {}"));
     until("the trouble is shown", || total() == 1);
     broker.kill();
-    let mut errors = BufReader::new(Patient::new("the loss is reported", watch.stderr.take().expect("it is piped"))).lines();
+    let mut errors = BufReader::new(Patient::new(
+        "the loss is reported",
+        watch.stderr.take().expect("it is piped"),
+    ))
+    .lines();
     assert!(errors.next().expect("a line").expect("text").starts_with("error: "));
     signal(&watch, Signal::INT);
     assert!(watch.finish().status.success());
 }
 
-/// `QWERQ_HEALTHY_SECONDS=600` runs it for ten minutes. `broker/core/tests/rules/symptoms.rs` has the same with time as an argument.
+/// `QWERQ_HEALTHY_SECONDS=600` runs it for ten minutes. `broker/core/tests/rules/symptoms.rs` has
+/// the same with time as an argument.
 #[test]
 fn healthy_traffic_with_bursts_and_a_rolling_restart_shows_no_trouble() {
-    let seconds = std::env::var("QWERQ_HEALTHY_SECONDS").map_or(3, |seconds| seconds.parse().expect("a number of seconds"));
+    let seconds = std::env::var("QWERQ_HEALTHY_SECONDS")
+        .map_or(3, |seconds| seconds.parse().expect("a number of seconds"));
     let (broker, length) = (Broker::start(&[]), Duration::from_secs(seconds));
-    let start = |queue| -> Child { broker.command(&["consume", queue, "-g", "workers"]).stdout(Stdio::null()).spawn().expect("it starts") };
+    let start = |queue| -> Child {
+        broker
+            .command(&["consume", queue, "-g", "workers"])
+            .stdout(Stdio::null())
+            .spawn()
+            .expect("it starts")
+    };
     let stop = |mut worker: Child| {
         signal(&worker, Signal::TERM);
         assert!(worker.finish().status.success());
@@ -307,7 +468,9 @@ fn healthy_traffic_with_bursts_and_a_rolling_restart_shows_no_trouble() {
     // `mails` has one worker, so nobody consumes it while that one restarts.
     let queues = ["orders", "orders", "mails"];
     let mut workers = queues.map(|queue| Some(start(queue)));
-    until("the workers consume", || ask(broker.http, "GET", "/api/v1/consumers", &[], b"").ok()["consumers"][2].is_object());
+    until("the workers consume", || {
+        ask(broker.http, "GET", "/api/v1/consumers", &[], b"").ok()["consumers"][2].is_object()
+    });
     let (mut shop, began) = (Raw::hello(broker.address), Instant::now());
     for round in (0..).take_while(|round| *round < 12 || began.elapsed() < length) {
         let restarted = round / 4 % workers.len();
@@ -317,9 +480,20 @@ fn healthy_traffic_with_bursts_and_a_rolling_restart_shows_no_trouble() {
             _ => {}
         }
         for queue in ["orders", "mails"] {
-            let item = |n| wire::PublishItem { ordering_key: format!("k{}", n % 50), ..wire::PublishItem::default() };
+            let item = |n| wire::PublishItem {
+                ordering_key: format!("k{}", n % 50),
+                ..wire::PublishItem::default()
+            };
             let items = (0..if round % 8 == 1 { 1_000 } else { 10 }).map(item).collect();
-            assert!(shop.publish(&wire::Publish { queue: queue.to_owned(), items, ..wire::Publish::default() })[0].error.is_none());
+            assert!(
+                shop.publish(&wire::Publish {
+                    queue: queue.to_owned(),
+                    items,
+                    ..wire::Publish::default()
+                })[0]
+                    .error
+                    .is_none()
+            );
         }
         let status = broker.run(&["status", "--check"]);
         assert!(status.status.success(), "round {round}: {}", stdout(&status));

@@ -6,7 +6,8 @@ use crate::support::terminal::{shown, without_colours};
 
 const QUEUE: &str = "warehouse.parcels-to-be-labelled";
 const GROUP: &str = "labels-of-the-second-floor";
-const REASON: &str = "the address of the customer has neither a street nor a post office box, and nobody knows why";
+const REASON: &str =
+    "the address of the customer has neither a street nor a post office box, and nobody knows why";
 
 /// Every command that shows a table.
 const TABLES: &[&[&str]] = &[
@@ -25,7 +26,10 @@ fn broker() -> Broker {
     let broker = Broker::start(&[]);
     let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/orders/proto");
     let proto = format!("{folder}/shop/v1/order.proto");
-    done(&broker, &["schema", "register", "-q", QUEUE, "-p", &proto, "-m", "shop.v1.Order", "-I", folder]);
+    done(
+        &broker,
+        &["schema", "register", "-q", QUEUE, "-p", &proto, "-m", "shop.v1.Order", "-I", folder],
+    );
     let published = with_stdin(&broker, &["publish", "-q", QUEUE, "--json"], "{}\n{}\n");
     assert!(published.status.success(), "{published:?}");
     done(&broker, &["consume", "-q", QUEUE, "-g", GROUP, "-n", "1", "--reject", REASON]);
@@ -36,7 +40,8 @@ fn broker() -> Broker {
 fn tables_fit_a_terminal_of_80_columns() {
     let broker = broker();
     for args in TABLES {
-        let lines: Vec<String> = shown(broker.command(args), 80).iter().map(|line| without_colours(line)).collect();
+        let lines: Vec<String> =
+            shown(broker.command(args), 80).iter().map(|line| without_colours(line)).collect();
         let too_wide: Vec<_> = lines.iter().filter(|line| line.chars().count() > 80).collect();
         assert!(lines.len() >= 2 && too_wide.is_empty(), "{args:?}: {lines:#?}");
     }
@@ -46,7 +51,11 @@ fn tables_fit_a_terminal_of_80_columns() {
 fn a_narrow_table_names_the_columns_that_it_leaves_out() {
     let broker = broker();
     let lines = shown(broker.command(&["schema", "list"]), 80);
-    assert_eq!(lines.last().map(|line| without_colours(line)).as_deref(), Some("(no room for REGISTERED, BY, FINGERPRINT)"), "{lines:#?}");
+    assert_eq!(
+        lines.last().map(|line| without_colours(line)).as_deref(),
+        Some("(no room for REGISTERED, BY, FINGERPRINT)"),
+        "{lines:#?}"
+    );
     let wide = shown(broker.command(&["schema", "list"]), 400);
     contains_all(&wide.join("\n"), &["FINGERPRINT", QUEUE]);
 }
@@ -54,9 +63,18 @@ fn a_narrow_table_names_the_columns_that_it_leaves_out() {
 #[test]
 fn a_mistyped_name_that_made_a_queue_is_noticed() {
     let broker = broker();
-    let said = |queue: &str| shown(broker.command(&["publish", "-q", queue, "--body", "{}"]), 200).join("\n");
+    let said = |queue: &str| {
+        shown(broker.command(&["publish", "-q", queue, "--body", "{}"]), 200).join("\n")
+    };
     let first = said("parcels");
-    contains_all(&first, &["(position 0, fsync)", "the first message of `parcels`, which has no contract", "`qwer-q queue list`"]);
+    contains_all(
+        &first,
+        &[
+            "(position 0, fsync)",
+            "the first message of `parcels`, which has no contract",
+            "`qwer-q queue list`",
+        ],
+    );
     for queue in ["parcels", QUEUE] {
         let later = said(queue);
         assert!(later.contains("published") && !later.contains("contract"), "{later}");
@@ -66,7 +84,9 @@ fn a_mistyped_name_that_made_a_queue_is_noticed() {
 #[test]
 fn a_consumer_says_what_it_has_made_and_how_to_remove_it() {
     let broker = broker();
-    let said = |args: &[&str]| shown(broker.command(&[&["consume"], args, &["--wait", "1ms"]].concat()), 300).join("\n");
+    let said = |args: &[&str]| {
+        shown(broker.command(&[&["consume"], args, &["--wait", "1ms"]].concat()), 300).join("\n")
+    };
     let made = said(&[&QUEUE.replace("labelled", "labeled")]);
     contains_all(
         &made,
@@ -76,19 +96,28 @@ fn a_consumer_says_what_it_has_made_and_how_to_remove_it() {
             "`qwer-q queue delete",
         ],
     );
-    for (args, is_new) in
-        [(&["-g", "audit"][..], true), (&["-g", "audit"], false), (&["-g", "held", "--leave"], true), (&["--tail"], false)]
-    {
+    for (args, is_new) in [
+        (&["-g", "audit"][..], true),
+        (&["-g", "audit"], false),
+        (&["-g", "held", "--leave"], true),
+        (&["--tail"], false),
+    ] {
         let said = said(&[&[QUEUE], args].concat());
         assert_eq!(said.contains(" is new and stays"), is_new, "{args:?}: {said}");
         if is_new {
-            contains_all(&said, &[&format!("`qwer-q group delete {} -q {QUEUE}` removes the group", args[1])]);
+            contains_all(
+                &said,
+                &[&format!("`qwer-q group delete {} -q {QUEUE}` removes the group", args[1])],
+            );
             assert!(said.contains("keeps every message until"), "{said}");
         }
     }
     done(&broker, &["queue", "create", "events", "--mode", "stream"]);
     let said = said(&["events", "-g", "audit"]);
-    assert!(said.contains("audit is new and stays;") && !said.contains("keeps every message"), "a group keeps nothing of a stream: {said}");
+    assert!(
+        said.contains("audit is new and stays;") && !said.contains("keeps every message"),
+        "a group keeps nothing of a stream: {said}"
+    );
 }
 
 #[test]

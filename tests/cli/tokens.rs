@@ -1,4 +1,5 @@
-//! `qwer-q token`: an admin lets services in, each to what it needs, on a broker that was open before.
+//! `qwer-q token`: an admin lets services in, each to what it needs, on a broker that was open
+//! before.
 
 use crate::support::broker::{Broker, binary};
 use crate::support::child::Finish;
@@ -33,13 +34,19 @@ fn the_first_token_closes_the_broker_and_others_give_each_service_what_it_needs(
     let mut broker = Broker::start(&[]);
     done(&broker, &["publish", "orders", "before"]);
     let mut without = Raw::hello(broker.address);
-    contains_all(&fails(&broker, 2, &["token", "create", "billing"]), &["would have no rights", "--consume orders"]);
+    contains_all(
+        &fails(&broker, 2, &["token", "create", "billing"]),
+        &["would have no rights", "--consume orders"],
+    );
     contains_all(
         &fails(&broker, 1, &["token", "create", "billing", "--consume", "orders"]),
         &["the first token", "must be an admin token"],
     );
     // It asks, and there is no terminal to ask on.
-    contains_all(&fails(&broker, 2, &["token", "create", "ops", "--admin"]), &["refuse everybody without a token", "--yes"]);
+    contains_all(
+        &fails(&broker, 2, &["token", "create", "ops", "--admin"]),
+        &["refuse everybody without a token", "--yes"],
+    );
     done(&broker, &["queue", "list"]);
 
     let ops = done(&broker, &["token", "create", "ops", "--admin", "--yes"]).trim().to_owned();
@@ -48,7 +55,18 @@ fn the_first_token_closes_the_broker_and_others_give_each_service_what_it_needs(
     assert!(without.next().is_none(), "a connection without a token is closed");
     contains_all(&fails(&broker, 1, &["queue", "list"]), &["unauthorized", "QWERQ_AUTH_TOKEN"]);
 
-    let billing = ["token", "create", "billing", "--consume", "orders", "--publish", "invoices.*,receipts", "--expires", "90d", "--json"];
+    let billing = [
+        "token",
+        "create",
+        "billing",
+        "--consume",
+        "orders",
+        "--publish",
+        "invoices.*,receipts",
+        "--expires",
+        "90d",
+        "--json",
+    ];
     let made: Value = serde_json::from_str(&succeeds(&broker, &ops, &billing)).expect("one object");
     let billing = made["secret"].as_str().expect("a secret");
     // Tokens outlive the process, also without a checkpoint.
@@ -57,17 +75,37 @@ fn the_first_token_closes_the_broker_and_others_give_each_service_what_it_needs(
     contains_all(&succeeds(&broker, billing, &["consume", "orders", "-n", "1"]), &["before"]);
     succeeds(&broker, billing, &["publish", "invoices.eu", "one"]);
     succeeds(&broker, billing, &["publish", "receipts", "one"]);
-    refused(&broker, billing, &["publish", "orders", "x"], &["forbidden", "`billing`", "`publish`", "`orders`", "next: "]);
+    refused(
+        &broker,
+        billing,
+        &["publish", "orders", "x"],
+        &["forbidden", "`billing`", "`publish`", "`orders`", "next: "],
+    );
     refused(&broker, billing, &["peek", "orders"], &["forbidden", "`look`"]);
     refused(&broker, billing, &["queue", "delete", "orders", "--yes"], &["forbidden"]);
     refused(&broker, billing, &["token", "list"], &["forbidden", "`admin`"]);
     assert_eq!(succeeds(&broker, billing, &["queue", "list", "--json"]), "");
 
     let listed = succeeds(&broker, &ops, &["token", "list"]);
-    contains_all(&listed, &["billing", "publish invoices.*, publish receipts, consume orders", "ops", "admin", "never", "anybody"]);
+    contains_all(
+        &listed,
+        &[
+            "billing",
+            "publish invoices.*, publish receipts, consume orders",
+            "ops",
+            "admin",
+            "never",
+            "anybody",
+        ],
+    );
     assert!(!listed.contains(billing) && !listed.contains(&ops), "secrets are said once");
-    let shown: Value = serde_json::from_str(&succeeds(&broker, &ops, &["token", "show", "billing", "--json"])).expect("one object");
-    assert_eq!((&shown["rights"][0]["queues"], &shown["created_by"]), (&Value::from("invoices.*"), &Value::from("ops")));
+    let shown: Value =
+        serde_json::from_str(&succeeds(&broker, &ops, &["token", "show", "billing", "--json"]))
+            .expect("one object");
+    assert_eq!(
+        (&shown["rights"][0]["queues"], &shown["created_by"]),
+        (&Value::from("invoices.*"), &Value::from("ops"))
+    );
     contains_all(&succeeds(&broker, &ops, &["token", "show", "billing"]), &["consume orders"]);
 
     refused(&broker, &ops, &["token", "create", "billing", "--look", "*"], &["token-exists"]);
@@ -82,22 +120,37 @@ fn the_first_token_closes_the_broker_and_others_give_each_service_what_it_needs(
 
 #[test]
 fn tokens_of_the_settings_file_are_changed_there_only() {
-    let hashed = std::process::Command::new(binary()).args(["token", "hash", "billing", "--json"]).finish();
+    let hashed =
+        std::process::Command::new(binary()).args(["token", "hash", "billing", "--json"]).finish();
     let made: Value = serde_json::from_str(&stdout(&hashed)).expect("one object");
-    let (secret, hash) = (made["secret"].as_str().expect("a secret"), made["hash"].as_str().expect("a hash"));
+    let (secret, hash) =
+        (made["secret"].as_str().expect("a secret"), made["hash"].as_str().expect("a hash"));
     let folder = tempfile::tempdir().expect("a folder");
     let settings = folder.path().join("qwerq.toml");
     let file = settings.to_str().expect("text");
-    std::fs::write(&settings, format!("[[token]]\nname = 'billing'\nhash = '{hash}'\npublish = ['orders']\n")).expect("written");
+    std::fs::write(
+        &settings,
+        format!("[[token]]\nname = 'billing'\nhash = '{hash}'\npublish = ['orders']\n"),
+    )
+    .expect("written");
     let broker = Broker::start(&["--config", file, "--auth-token", "s3cret"]);
     succeeds(&broker, secret, &["publish", "orders", "x"]);
     refused(&broker, secret, &["publish", "invoices", "x"], &["forbidden"]);
-    contains_all(&succeeds(&broker, "s3cret", &["token", "list"]), &["billing", "publish orders", "settings"]);
+    contains_all(
+        &succeeds(&broker, "s3cret", &["token", "list"]),
+        &["billing", "publish orders", "settings"],
+    );
     refused(&broker, "s3cret", &["token", "revoke", "billing", "--yes"], &["is in the settings"]);
     refused(&broker, "s3cret", &["token", "create", "billing", "--admin"], &["token-exists"]);
 
-    std::fs::write(&settings, "[[token]]\nname = 'billing'\nhash = 'secret'\npublish = ['orders']\n").expect("written");
-    let output = std::process::Command::new(binary()).args(["serve", "--port", "0", "--config", file]).finish();
+    std::fs::write(
+        &settings,
+        "[[token]]\nname = 'billing'\nhash = 'secret'\npublish = ['orders']\n",
+    )
+    .expect("written");
+    let output = std::process::Command::new(binary())
+        .args(["serve", "--port", "0", "--config", file])
+        .finish();
     assert_eq!(output.status.code(), Some(2));
     contains_all(&stderr(&output), &["`billing`", "qwer-q token hash"]);
 }
@@ -105,7 +158,10 @@ fn tokens_of_the_settings_file_are_changed_there_only() {
 #[test]
 fn a_rotation_does_not_bring_an_expired_secret_back() {
     let broker = Broker::start(&["--auth-token", "s3cret"]);
-    let old = succeeds(&broker, "s3cret", &["token", "create", "ci", "--look", "*", "--expires", "1ms"]).trim().to_owned();
+    let old =
+        succeeds(&broker, "s3cret", &["token", "create", "ci", "--look", "*", "--expires", "1ms"])
+            .trim()
+            .to_owned();
     until("the token has expired", || run(&broker, &old, &["queue", "list"]).0 == 1);
     succeeds(&broker, "s3cret", &["token", "rotate", "ci", "--keep-former", "1h"]);
     refused(&broker, &old, &["queue", "list"], &["unauthorized"]);
@@ -117,8 +173,16 @@ fn the_hash_of_an_empty_secret_is_refused() {
     let settings = folder.path().join("qwerq.toml");
     for nothing in ["", "\n"] {
         let hash = qwerq_broker::token::hash_to_words(&qwerq_broker::token::hash_of(nothing));
-        std::fs::write(&settings, format!("port = 0\n[[token]]\nname = 'ops'\nhash = '{hash}'\nadmin = true\n")).expect("written");
-        let output = std::process::Command::new(binary()).args(["serve", "--config"]).arg(&settings).current_dir(folder.path()).finish();
+        std::fs::write(
+            &settings,
+            format!("port = 0\n[[token]]\nname = 'ops'\nhash = '{hash}'\nadmin = true\n"),
+        )
+        .expect("written");
+        let output = std::process::Command::new(binary())
+            .args(["serve", "--config"])
+            .arg(&settings)
+            .current_dir(folder.path())
+            .finish();
         contains_all(&stderr(&output), &["line 2", "`ops`", "empty secret"]);
     }
 }
@@ -127,15 +191,29 @@ fn the_hash_of_an_empty_secret_is_refused() {
 fn a_token_of_several_lines_or_with_blanks_around_it_works_on_both_ports() {
     let folder = tempfile::tempdir().expect("a folder");
     let file = folder.path().join("token");
-    for (saved, joined) in
-        [("first\nsecond\n", "firstsecond"), ("first\r\nsecond", "firstsecond"), (" s3cret \n", "s3cret"), ("Käse\n", "Käse")]
-    {
+    for (saved, joined) in [
+        ("first\nsecond\n", "firstsecond"),
+        ("first\r\nsecond", "firstsecond"),
+        (" s3cret \n", "s3cret"),
+        ("Käse\n", "Käse"),
+    ] {
         std::fs::write(&file, saved).expect("written");
         let broker = Broker::start(&["--auth-token-file", file.to_str().expect("text")]);
         succeeds(&broker, saved, &["queue", "list"]);
         succeeds(&broker, joined, &["queue", "list"]);
         refused(&broker, "first", &["queue", "list"], &["unauthorized"]);
         refused(&broker, "first \n", &["queue", "list"], &["has a blank or a line end"]);
-        assert_eq!(ask(broker.http, "GET", "/metrics", &[("authorization", &format!("Bearer {joined}"))], b"").status, 200, "{saved:?}");
+        assert_eq!(
+            ask(
+                broker.http,
+                "GET",
+                "/metrics",
+                &[("authorization", &format!("Bearer {joined}"))],
+                b""
+            )
+            .status,
+            200,
+            "{saved:?}"
+        );
     }
 }

@@ -1,10 +1,11 @@
-//! Every language talks to every language: programs in Rust, TypeScript, Go and Python, each on code that `gen` made, hold one conversation through
-//! one broker.
+//! Every language talks to every language: programs in Rust, TypeScript, Go and Python, each on
+//! code that `gen` made, hold one conversation through one broker.
 //!
-//! Each publishes all cases, each reads what each has published and publishes it again, each answers and each calls. Each uses lanes,
-//! priorities and delay keys. The programs compare
-//! what they decode with what they build by hand; this file compares every payload, with a decoder that is none of theirs, with
-//! `conversation/cases.json`. Rust runs in this process, on committed code (`gen/committed.rs` holds it to the contracts); the others are built here.
+//! Each publishes all cases, each reads what each has published and publishes it again, each
+//! answers and each calls. Each uses lanes, priorities and delay keys. The programs compare what
+//! they decode with what they build by hand; this file compares every payload, with a decoder that
+//! is none of theirs, with `conversation/cases.json`. Rust runs in this process, on committed code
+//! (`gen/committed.rs` holds it to the contracts); the others are built here.
 
 mod rust;
 
@@ -20,7 +21,9 @@ use crate::support::conversation::{LANGUAGES, broker, data};
 use crate::support::patience::{Patient, awaited};
 use crate::support::report::say;
 use crate::support::{go, node, python};
-use prost_reflect::{DescriptorPool, DynamicMessage, MapKey, MessageDescriptor, ReflectMessage, Value};
+use prost_reflect::{
+    DescriptorPool, DynamicMessage, MapKey, MessageDescriptor, ReflectMessage, Value,
+};
 use qwerq::{Client, FetchOptions, Message};
 
 /// A queue's max_message_bytes, which the broker's default is too.
@@ -28,7 +31,9 @@ const LIMIT: usize = 1 << 20;
 
 #[test]
 fn every_language_understands_every_language() {
-    let (Some(modules), Some(interpreter)) = (node::node_modules(), python::interpreter()) else { return };
+    let (Some(modules), Some(interpreter)) = (node::node_modules(), python::interpreter()) else {
+        return;
+    };
     if go::is_missing() {
         return;
     }
@@ -44,14 +49,28 @@ fn every_language_understands_every_language() {
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
 
     for (language, lines) in programs.each(&runtime, "publish") {
-        assert_eq!(lines, [format!("published {}", table.names.len() + 1), "refused message-too-large".to_owned()], "{language}");
+        assert_eq!(
+            lines,
+            [
+                format!("published {}", table.names.len() + 1),
+                "refused message-too-large".to_owned()
+            ],
+            "{language}"
+        );
     }
-    let published =
-        LANGUAGES.map(|language| runtime.block_on(awaited("its messages come", payloads(&programs.broker, &format!("from.{language}")))));
+    let published = LANGUAGES.map(|language| {
+        runtime.block_on(awaited(
+            "its messages come",
+            payloads(&programs.broker, &format!("from.{language}")),
+        ))
+    });
     for (language, payloads) in LANGUAGES.iter().zip(&published) {
         table.check(payloads, 1, &format!("published by {language}"));
     }
-    runtime.block_on(awaited("the message is published", table.publish_from_the_future(&programs.broker)));
+    runtime.block_on(awaited(
+        "the message is published",
+        table.publish_from_the_future(&programs.broker),
+    ));
 
     let mut consumed = 0;
     for (language, lines) in programs.each(&runtime, "consume") {
@@ -59,37 +78,57 @@ fn every_language_understands_every_language() {
         assert!(differing.is_empty(), "{language}: {differing:#?}");
         assert_eq!(lines.len(), LANGUAGES.len() * (table.names.len() + 1) + 1, "{language}");
         consumed += lines.len();
-        let again = runtime.block_on(awaited("its messages come", payloads(&programs.broker, &format!("again.{language}"))));
+        let again = runtime.block_on(awaited(
+            "its messages come",
+            payloads(&programs.broker, &format!("again.{language}")),
+        ));
         table.check(&again, LANGUAGES.len(), &format!("published again by {language}"));
     }
 
     for (language, lines) in programs.each(&runtime, "flow") {
-        let delayed = ["replaced false", "replaced true", "removed true", "removed false", "removed true"];
-        assert_eq!(lines, [delayed, ["first b 9", "a1 a 4", "b1 b 4", "a2 a 4", "last a 0"]].concat(), "{language}");
+        let delayed =
+            ["replaced false", "replaced true", "removed true", "removed false", "removed true"];
+        assert_eq!(
+            lines,
+            [delayed, ["first b 9", "a1 a 4", "b1 b 4", "a2 a 4", "last a 0"]].concat(),
+            "{language}"
+        );
     }
 
     let mut answered = 0;
     let serving = programs.serve(&runtime);
     for (language, lines) in programs.each(&runtime, "call") {
         for to in LANGUAGES {
-            let same = lines.iter().filter(|line| line.starts_with(&format!("same {to}: "))).count();
-            let refused = lines.iter().filter(|line| **line == format!("refused {to}: message-too-large")).count();
-            assert_eq!((same, refused), (table.names.len() + 1, 1), "{language} calls {to}: {lines:#?}");
+            let same =
+                lines.iter().filter(|line| line.starts_with(&format!("same {to}: "))).count();
+            let refused = lines
+                .iter()
+                .filter(|line| **line == format!("refused {to}: message-too-large"))
+                .count();
+            assert_eq!(
+                (same, refused),
+                (table.names.len() + 1, 1),
+                "{language} calls {to}: {lines:#?}"
+            );
             answered += same;
         }
         assert!(!lines.iter().any(|line| line.contains("another's")), "{language}: {lines:#?}");
     }
     serving.stop(&runtime);
     say(&format!(
-        "conversation: {} cases and a message of {LIMIT} bytes; {consumed} messages between {languages} publishers and {languages} consumers, each published \
-         again; {answered} calls between {languages} callers and {languages} responders",
+        "conversation: {} cases and a message of {LIMIT} bytes; {consumed} messages between \
+         {languages} publishers and {languages} consumers, each published again; {answered} calls \
+         between {languages} callers and {languages} responders",
         table.names.len(),
         languages = LANGUAGES.len()
     ));
 }
 
 fn generate(broker: &Broker, language: &str, out: &Path, further: &[&str]) -> std::process::Output {
-    broker.run(&[&["gen", "--lang", language, "--out", out.to_str().expect("a path in UTF-8")], further].concat())
+    broker.run(
+        &[&["gen", "--lang", language, "--out", out.to_str().expect("a path in UTF-8")], further]
+            .concat(),
+    )
 }
 
 /// The program in TypeScript, compiled.
@@ -120,8 +159,11 @@ impl Go {
         let folder = go::module("example.com/conversation");
         assert!(generate(broker, "go", &folder.path().join("queues"), &[]).status.success());
         fs::copy(data("go/main.go"), folder.path().join("main.go")).expect("copied");
-        let built =
-            Command::new("go").args(["build", "-o", "conversation", "."]).current_dir(folder.path()).env("GOFLAGS", go::FLAGS).output();
+        let built = Command::new("go")
+            .args(["build", "-o", "conversation", "."])
+            .current_dir(folder.path())
+            .env("GOFLAGS", go::FLAGS)
+            .output();
         let built = built.expect("go starts");
         assert!(built.status.success(), "{}", String::from_utf8_lossy(&built.stderr));
         Go(folder)
@@ -139,7 +181,8 @@ impl Python {
     fn make(broker: &Broker, interpreter: PathBuf) -> Python {
         let folder = tempfile::tempdir().expect("a temporary directory");
         assert!(generate(broker, "python", &folder.path().join("queues"), &[]).status.success());
-        fs::copy(data("python/conversation.py"), folder.path().join("conversation.py")).expect("copied");
+        fs::copy(data("python/conversation.py"), folder.path().join("conversation.py"))
+            .expect("copied");
         Python(folder, interpreter)
     }
 
@@ -160,7 +203,11 @@ struct Programs {
 
 impl Programs {
     /// Has each language play the role, one after the other; what each says.
-    fn each(&self, runtime: &tokio::runtime::Runtime, role: &str) -> [(&'static str, Vec<String>); 4] {
+    fn each(
+        &self,
+        runtime: &tokio::runtime::Runtime,
+        role: &str,
+    ) -> [(&'static str, Vec<String>); 4] {
         let rust = async {
             let queues = self.connect().await;
             let lines = match role {
@@ -175,7 +222,10 @@ impl Programs {
         };
         let rust = runtime.block_on(awaited("Rust has played its role", rust));
         let run = |mut command: Command| {
-            let output = command.args([role, &LIMIT.to_string()]).env("QWERQ_BROKER", self.broker.broker()).finish();
+            let output = command
+                .args([role, &LIMIT.to_string()])
+                .env("QWERQ_BROKER", self.broker.broker())
+                .finish();
             assert!(output.status.success(), "{role}: {}", String::from_utf8_lossy(&output.stderr));
             String::from_utf8(output.stdout).expect("text").lines().map(str::to_owned).collect()
         };
@@ -200,9 +250,15 @@ impl Programs {
         runtime.block_on(awaited("Rust serves", is_ready)).expect("Rust serves");
         let start = |mut command: Command| {
             command.args(["serve", &LIMIT.to_string()]).env("QWERQ_BROKER", self.broker.broker());
-            let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("it starts");
+            let mut child =
+                command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("it starts");
             let mut line = String::new();
-            BufReader::new(Patient::new("the program serves", child.stdout.as_mut().expect("piped"))).read_line(&mut line).expect("text");
+            BufReader::new(Patient::new(
+                "the program serves",
+                child.stdout.as_mut().expect("piped"),
+            ))
+            .read_line(&mut line)
+            .expect("text");
             assert_eq!(line, "serving\n");
             child
         };
@@ -245,7 +301,8 @@ async fn payloads(broker: &Broker, queue: &str) -> Vec<Vec<u8>> {
     let client = Client::connect(broker.broker()).await.expect("the broker is there");
     let mut payloads = Vec::new();
     loop {
-        let options = FetchOptions { group: "test".to_owned(), max: 100, ..FetchOptions::default() };
+        let options =
+            FetchOptions { group: "test".to_owned(), max: 100, ..FetchOptions::default() };
         let deliveries = client.fetch(queue, options).await.expect("a fetch is answered");
         if deliveries.is_empty() {
             break;
@@ -274,25 +331,31 @@ impl Table {
         let later = [
             (
                 "message Everything {",
-                "message Everything { string later_text = 1000; Scalars later_message = 1001; repeated sint64 later_list = 1002;",
+                "message Everything { string later_text = 1000; Scalars later_message = 1001; \
+                 repeated sint64 later_list = 1002;",
             ),
             (
                 "message Scalars {",
-                "message Scalars { fixed32 later_fixed32 = 2000; fixed64 later_fixed64 = 2001; int64 later_int64 = 2002;",
+                "message Scalars { fixed32 later_fixed32 = 2000; fixed64 later_fixed64 = 2001; \
+                 int64 later_int64 = 2002;",
             ),
         ];
         let text = later.iter().fold(text, |text, (from, to)| text.replacen(from, to, 1));
         let path = folder.path().join("everything.proto");
         fs::write(&path, text).expect("writable");
         let compiled = qwerq_codegen::compile::compile(&path, &[]).expect("it compiles");
-        let pool = DescriptorPool::decode(compiled.descriptor_set.as_slice()).expect("a descriptor set");
-        let message = pool.get_message_by_name("conversation.v1.Everything").expect("it is defined");
+        let pool =
+            DescriptorPool::decode(compiled.descriptor_set.as_slice()).expect("a descriptor set");
+        let message =
+            pool.get_message_by_name("conversation.v1.Everything").expect("it is defined");
         let cases: Vec<serde_json::Value> =
-            serde_json::from_str(&fs::read_to_string(data("cases.json")).expect("cases.json")).expect("a list of cases");
+            serde_json::from_str(&fs::read_to_string(data("cases.json")).expect("cases.json"))
+                .expect("a list of cases");
         let mut table = Table { message, names: Vec::new(), expected: BTreeMap::new() };
         for case in cases {
             let name = case["name"].as_str().expect("a case has a name").to_owned();
-            let case = DynamicMessage::deserialize(table.message.clone(), case).unwrap_or_else(|error| panic!("{name}: {error}"));
+            let case = DynamicMessage::deserialize(table.message.clone(), case)
+                .unwrap_or_else(|error| panic!("{name}: {error}"));
             table.names.push(name.clone());
             table.expected.insert(name, canonical(&case));
         }
@@ -304,32 +367,52 @@ impl Table {
         let later = serde_json::json!({
             "name": "least", "laterText": "\u{1f600}", "laterList": ["-9223372036854775808", "0"], "laterMessage": { "laterInt64": "-1" },
         });
-        let mut message = DynamicMessage::deserialize(self.message.clone(), later).expect("it fits");
+        let mut message =
+            DynamicMessage::deserialize(self.message.clone(), later).expect("it fits");
         let cases: Vec<serde_json::Value> =
-            serde_json::from_str(&fs::read_to_string(data("cases.json")).expect("cases.json")).expect("a list of cases");
-        let mut least = cases.into_iter().find(|case| case["name"] == "least").expect("there is such a case")["scalars"].clone();
+            serde_json::from_str(&fs::read_to_string(data("cases.json")).expect("cases.json"))
+                .expect("a list of cases");
+        let mut least = cases
+            .into_iter()
+            .find(|case| case["name"] == "least")
+            .expect("there is such a case")["scalars"]
+            .clone();
         least["laterFixed32"] = u32::MAX.into();
         least["laterFixed64"] = u64::MAX.to_string().into();
         let scalars = self.message.get_field_by_name("scalars").expect("a field");
         let of = scalars.kind().as_message().expect("of messages").clone();
-        message.set_field(&scalars, Value::Message(DynamicMessage::deserialize(of, least).expect("it fits")));
+        message.set_field(
+            &scalars,
+            Value::Message(DynamicMessage::deserialize(of, least).expect("it fits")),
+        );
         prost::Message::encode_to_vec(&message)
     }
 
     async fn publish_from_the_future(&self, broker: &Broker) {
         let client = Client::connect(broker.broker()).await.expect("the broker is there");
-        client.publish("from.future", Message::new(self.of_the_future())).await.expect("unknown fields are allowed");
+        client
+            .publish("from.future", Message::new(self.of_the_future()))
+            .await
+            .expect("unknown fields are allowed");
         client.close().await.expect("connected");
     }
 
-    /// Every case so often, the largest message so often, and where there are several the one from the future once.
+    /// Every case so often, the largest message so often, and where there are several the one from
+    /// the future once.
     fn check(&self, payloads: &[Vec<u8>], times: usize, what: &str) {
-        let decode = |payload: &[u8]| DynamicMessage::decode(self.message.clone(), payload).expect("a payload that decodes");
+        let decode = |payload: &[u8]| {
+            DynamicMessage::decode(self.message.clone(), payload).expect("a payload that decodes")
+        };
         let future = canonical(&decode(&self.of_the_future()));
         let (mut seen, mut largest, mut of_the_future) = (BTreeMap::new(), 0, 0);
         for payload in payloads {
             let message = decode(payload);
-            let name = message.get_field_by_name("name").expect("a field").as_str().expect("text").to_owned();
+            let name = message
+                .get_field_by_name("name")
+                .expect("a field")
+                .as_str()
+                .expect("text")
+                .to_owned();
             let canonical = canonical(&message);
             if canonical == future {
                 of_the_future += 1;
@@ -341,16 +424,24 @@ impl Table {
                 *seen.entry(name).or_insert(0) += 1;
             }
         }
-        let expected: BTreeMap<String, usize> = self.names.iter().map(|name| (name.clone(), times)).collect();
-        assert_eq!((seen, largest, of_the_future), (expected, times, usize::from(times > 1)), "{what}");
+        let expected: BTreeMap<String, usize> =
+            self.names.iter().map(|name| (name.clone(), times)).collect();
+        assert_eq!(
+            (seen, largest, of_the_future),
+            (expected, times, usize::from(times > 1)),
+            "{what}"
+        );
     }
 }
 
 /// All of a message, maps in order and floats bit by bit.
 fn canonical(message: &DynamicMessage) -> String {
     let descriptor = message.descriptor();
-    let fields = descriptor.fields().filter(|field| !field.supports_presence() || message.has_field(field));
-    let fields: Vec<String> = fields.map(|field| format!("{}: {}", field.name(), value(&message.get_field(&field)))).collect();
+    let fields =
+        descriptor.fields().filter(|field| !field.supports_presence() || message.has_field(field));
+    let fields: Vec<String> = fields
+        .map(|field| format!("{}: {}", field.name(), value(&message.get_field(&field))))
+        .collect();
     let unknown: Vec<String> = message.unknown_fields().map(|field| format!("{field:?}")).collect();
     format!("{{ {} {} }}", fields.join(", "), unknown.join(", "))
 }
@@ -365,7 +456,8 @@ fn value(of: &Value) -> String {
         Value::List(list) => format!("[{}]", list.iter().map(value).collect::<Vec<_>>().join(", ")),
         Value::Map(map) => {
             let key = |key: &MapKey| format!("{key:?}");
-            let entries: BTreeMap<String, String> = map.iter().map(|(at, of)| (key(at), value(of))).collect();
+            let entries: BTreeMap<String, String> =
+                map.iter().map(|(at, of)| (key(at), value(of))).collect();
             format!("{entries:?}")
         }
         other => format!("{other:?}"),

@@ -1,7 +1,9 @@
-//! What a worker of any language must survive: brokers that are killed and restarted, connections that break, and new versions of itself.
+//! What a worker of any language must survive: brokers that are killed and restarted, connections
+//! that break, and new versions of itself.
 //!
-//! The worker is a program that handles `orders` until SIGTERM. It says `ready`, and for each order `works ID TIME`, then `acked ID TIME` once
-//! the broker has confirmed that. The order `poison` it fails to handle.
+//! The worker is a program that handles `orders` until SIGTERM. It says `ready`, and for each order
+//! `works ID TIME`, then `acked ID TIME` once the broker has confirmed that. The order `poison` it
+//! fails to handle.
 
 use std::collections::HashMap;
 use std::fmt::Write as _;
@@ -27,12 +29,19 @@ struct Worker(Child);
 impl Worker {
     /// Starts a worker and waits until it is ready.
     fn start(mut command: Command, link: &Link, said: &Sender<String>) -> Worker {
-        command.env("QWERQ_BROKER", link.address.to_string()).stdin(Stdio::null()).stdout(Stdio::piped());
+        command
+            .env("QWERQ_BROKER", link.address.to_string())
+            .stdin(Stdio::null())
+            .stdout(Stdio::piped());
         let mut child = command.spawn().unwrap_or_else(|error| panic!("{command:?}: {error}"));
-        let mut lines = BufReader::new(child.stdout.take().expect("stdout is piped")).lines().map_while(Result::ok);
+        let mut lines = BufReader::new(child.stdout.take().expect("stdout is piped"))
+            .lines()
+            .map_while(Result::ok);
         assert!(lines.any(|line| line == "ready"), "{command:?} ended before it was ready");
         let said = said.clone();
-        std::thread::spawn(move || lines.for_each(|line| said.send(line).expect("somebody counts")));
+        std::thread::spawn(move || {
+            lines.for_each(|line| said.send(line).expect("somebody counts"))
+        });
         Worker(child)
     }
 
@@ -79,17 +88,26 @@ impl Orders {
 fn publish(broker: &Broker) {
     let mut lines = String::from("{\"id\": \"poison\"}\n");
     (0..ORDERS).for_each(|number| writeln!(lines, "{{\"id\": \"o-{number}\"}}").expect("memory"));
-    let mut publisher =
-        broker.command(&["publish", "-q", "orders"]).stdin(Stdio::piped()).stdout(Stdio::null()).spawn().expect("it starts");
+    let mut publisher = broker
+        .command(&["publish", "-q", "orders"])
+        .stdin(Stdio::piped())
+        .stdout(Stdio::null())
+        .spawn()
+        .expect("it starts");
     publisher.stdin.take().expect("it is piped").write_all(lines.as_bytes()).expect("it reads");
     assert!(publisher.wait().expect("it was ours").success());
 }
 
-/// Each order is handled, none comes again after a confirmed acknowledgement, no worker ends by itself, and only the poison becomes a dead
-/// letter.
+/// Each order is handled, none comes again after a confirmed acknowledgement, no worker ends by
+/// itself, and only the poison becomes a dead letter.
 pub(crate) fn survives(worker: impl Fn() -> Command) {
     let mut broker = broker_with_contract();
-    assert!(broker.run(&["queue", "update", "orders", "--retry-backoff", "10ms..10ms"]).status.success());
+    assert!(
+        broker
+            .run(&["queue", "update", "orders", "--retry-backoff", "10ms..10ms"])
+            .status
+            .success()
+    );
     publish(&broker);
     let link = Link::new();
     link.lead_to(broker.address);
@@ -119,16 +137,27 @@ pub(crate) fn survives(worker: impl Fn() -> Command) {
     // The word that an order was acknowledged may be lost with a connection.
     until_count("every order is settled", u64::MAX, || {
         said.try_iter().for_each(|line| orders.hear(&line));
-        if broker.metric("qwerq_queue_depth{queue=\"orders\"}") == 0.0 { u64::MAX } else { orders.acked.len() as u64 }
+        if broker.metric("qwerq_queue_depth{queue=\"orders\"}") == 0.0 {
+            u64::MAX
+        } else {
+            orders.acked.len() as u64
+        }
     });
     current.stop();
     drop(say);
     said.iter().for_each(|line| orders.hear(&line));
     assert_eq!(orders.worked.len(), ORDERS + 1, "each order was handled, and the poison tried");
     for (order, acked) in &orders.acked {
-        assert!(orders.worked[order] <= *acked, "{order} came again after it had been acknowledged");
+        assert!(
+            orders.worked[order] <= *acked,
+            "{order} came again after it had been acknowledged"
+        );
     }
     let letters = broker.run(&["dlq", "list", "-q", "orders", "--json"]);
     let letters = String::from_utf8_lossy(&letters.stdout).into_owned();
-    assert_eq!((letters.lines().count(), letters.contains("no such customer")), (1, true), "{letters}");
+    assert_eq!(
+        (letters.lines().count(), letters.contains("no such customer")),
+        (1, true),
+        "{letters}"
+    );
 }

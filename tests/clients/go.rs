@@ -1,6 +1,8 @@
-//! The generated Go client against a real broker: contracts are registered, `gen` writes the client, and a Go program talks.
+//! The generated Go client against a real broker: contracts are registered, `gen` writes the
+//! client, and a Go program talks.
 //!
-//! What the generated text must be is decided in `codegen/tests/go.rs`; how the client behaves when connections break, in its own tests.
+//! What the generated text must be is decided in `codegen/tests/go.rs`; how the client behaves when
+//! connections break, in its own tests.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -33,12 +35,28 @@ fn broker() -> Broker {
     let proto = root().join("tests/data/go/shop.proto");
     let proto = proto.to_str().expect("a path in UTF-8");
     run(&broker, &["queue", "create", "log", "--mode", "stream"]);
-    for queue in ["orders", "dedup", "many", "settled", "renewed", "fetched", "handled", "log", "pages"] {
+    for queue in
+        ["orders", "dedup", "many", "settled", "renewed", "fetched", "handled", "log", "pages"]
+    {
         run(&broker, &["schema", "register", "-q", queue, "-p", proto, "-m", "shop.v1.Order"]);
     }
     run(&broker, &["schema", "register", "-p", proto, "--service", "shop.v1.Pricing"]);
     run(&broker, &["queue", "create", "reports", "--keep-finished", "1h"]);
-    run(&broker, &["schema", "register", "-q", "reports", "-p", proto, "-m", "shop.v1.QuoteRequest", "--result", "shop.v1.Quote"]);
+    run(
+        &broker,
+        &[
+            "schema",
+            "register",
+            "-q",
+            "reports",
+            "-p",
+            proto,
+            "-m",
+            "shop.v1.QuoteRequest",
+            "--result",
+            "shop.v1.Quote",
+        ],
+    );
     broker
 }
 
@@ -51,7 +69,10 @@ fn module(broker: &Broker) -> (tempfile::TempDir, PathBuf) {
     }
     let out = path.join("queues");
     run(broker, &["gen", "--lang", "go", "--out", out.to_str().expect("a path in UTF-8")]);
-    run(broker, &["gen", "--lang", "go", "--check", "--out", out.to_str().expect("a path in UTF-8")]);
+    run(
+        broker,
+        &["gen", "--lang", "go", "--check", "--out", out.to_str().expect("a path in UTF-8")],
+    );
     (dir, path)
 }
 
@@ -63,22 +84,38 @@ fn a_go_program_holds_every_conversation_with_the_broker() {
     let broker = broker();
     let (_dir, path) = module(&broker);
     let build = ["test", "-race", "-c", "-o", "conversation"];
-    let built = Command::new("go").args(build).current_dir(&path).env("GOFLAGS", go::FLAGS).output().expect("go starts");
+    let built = Command::new("go")
+        .args(build)
+        .current_dir(&path)
+        .env("GOFLAGS", go::FLAGS)
+        .output()
+        .expect("go starts");
     assert!(built.status.success(), "{}", String::from_utf8_lossy(&built.stderr));
     let mut conversation = Command::new(path.join("conversation"));
-    conversation.arg("-test.v").current_dir(&path).env("QWERQ_BROKER", broker.broker()).env("QWERQ_AUTH_TOKEN", TOKEN);
+    conversation
+        .arg("-test.v")
+        .current_dir(&path)
+        .env("QWERQ_BROKER", broker.broker())
+        .env("QWERQ_AUTH_TOKEN", TOKEN);
     let output = conversation.finish();
-    let text = format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+    let text = format!(
+        "{}{}",
+        String::from_utf8_lossy(&output.stdout),
+        String::from_utf8_lossy(&output.stderr)
+    );
     assert!(output.status.success() && text.contains("--- PASS: "), "{text}");
 }
 
 /// Code of a page in a function that has a client, and whose errors it does not look at.
 fn in_a_program(code: &str) -> String {
-    const BEFORE: &str = "package main\n\nimport (\n\t\"context\"\n\t\"errors\"\n\t\"fmt\"\n\t\"log/slog\"\n\t\"time\"\n\n\t\"example.com/shop/queues\"\n\
-        \t\"example.com/shop/queues/qwerq\"\n\tshopv1 \"example.com/shop/queues/shop/v1\"\n)\n\n\
-        var _ = []any{errors.New, slog.Default, time.Second, qwerq.Group, (*shopv1.Order)(nil)}\n\n\
-        func run(ctx context.Context, c *queues.Queues, token string) error {\n";
-    let declared = ["published", "quote", "err"].into_iter().filter(|name| code.lines().any(|line| declares(line, name)));
+    const BEFORE: &str = "package main\n\nimport \
+        (\n\t\"context\"\n\t\"errors\"\n\t\"fmt\"\n\t\"log/slog\"\n\t\"time\"\n\n\t\"example.com/shop/queues\"\n\t\"example.com/shop/queues/qwerq\"\n\tshopv1 \
+        \"example.com/shop/queues/shop/v1\"\n)\n\nvar _ = []any{errors.New, slog.Default, \
+        time.Second, qwerq.Group, (*shopv1.Order)(nil)}\n\nfunc run(ctx context.Context, c \
+        *queues.Queues, token string) error {\n";
+    let declared = ["published", "quote", "err"]
+        .into_iter()
+        .filter(|name| code.lines().any(|line| declares(line, name)));
     let used: String = declared.map(|name| format!("\t_ = {name}\n")).collect();
     let main = "func main() { fmt.Println(run(context.Background(), nil, \"\")) }";
     format!("{BEFORE}{code}{used}\treturn nil\n}}\n\n{main}\n")
@@ -87,7 +124,9 @@ fn in_a_program(code: &str) -> String {
 /// Whether a line of Go that stands in no block declares the variable.
 fn declares(line: &str, name: &str) -> bool {
     let declared = line.split_once(" := ").map_or("", |(names, _)| names);
-    !line.starts_with(['\t', ' ']) && !line.starts_with("for ") && declared.split(", ").any(|declared| declared == name)
+    !line.starts_with(['\t', ' '])
+        && !line.starts_with("for ")
+        && declared.split(", ").any(|declared| declared == name)
 }
 
 #[test]
@@ -101,7 +140,9 @@ fn the_commands_of_the_page_run_and_its_code_compiles() {
     page.run(&broker, folder.path(), |_| {});
     let blocks = page.code("go");
     assert!(!blocks.is_empty(), "the page shows code");
-    let write = |name: &str, text: &str| fs::write(folder.path().join(name), text).expect("the folder is ours");
+    let write = |name: &str, text: &str| {
+        fs::write(folder.path().join(name), text).expect("the folder is ours")
+    };
     let mut program = String::new();
     for block in blocks {
         let is_whole = block.text.starts_with("package main");
@@ -109,19 +150,38 @@ fn the_commands_of_the_page_run_and_its_code_compiles() {
             // It tests the program above it.
             write("main.go", &program);
             write("main_test.go", &block.text);
-            let tested = Command::new("go").args(["test", "-race", "."]).current_dir(folder.path()).env("GOFLAGS", go::FLAGS).output();
+            let tested = Command::new("go")
+                .args(["test", "-race", "."])
+                .current_dir(folder.path())
+                .env("GOFLAGS", go::FLAGS)
+                .output();
             let tested = tested.expect("go starts");
-            assert!(tested.status.success(), "docs/sdk-go.md:{}: {}", block.line, String::from_utf8_lossy(&tested.stdout));
-            fs::remove_file(folder.path().join("main_test.go")).expect("it was written a moment ago");
+            assert!(
+                tested.status.success(),
+                "docs/sdk-go.md:{}: {}",
+                block.line,
+                String::from_utf8_lossy(&tested.stdout)
+            );
+            fs::remove_file(folder.path().join("main_test.go"))
+                .expect("it was written a moment ago");
             continue;
         }
         write("main.go", &if is_whole { block.text.clone() } else { in_a_program(&block.text) });
         if is_whole {
             program = block.text;
         }
-        let vetted = Command::new("go").args(["vet", "./..."]).current_dir(folder.path()).env("GOFLAGS", go::FLAGS).output();
+        let vetted = Command::new("go")
+            .args(["vet", "./..."])
+            .current_dir(folder.path())
+            .env("GOFLAGS", go::FLAGS)
+            .output();
         let vetted = vetted.expect("go starts");
-        assert!(vetted.status.success(), "docs/sdk-go.md:{}: {}", block.line, String::from_utf8_lossy(&vetted.stderr));
+        assert!(
+            vetted.status.success(),
+            "docs/sdk-go.md:{}: {}",
+            block.line,
+            String::from_utf8_lossy(&vetted.stderr)
+        );
     }
 }
 
@@ -132,23 +192,38 @@ fn the_example_bills_orders() {
     }
     let programs = tempfile::tempdir().expect("a temporary directory");
     examples::generate("orders-go", programs.path());
-    let built = Command::new("go").arg("build").arg("-o").arg(programs.path()).arg("./cmd/...").current_dir(programs.path()).status();
+    let built = Command::new("go")
+        .arg("build")
+        .arg("-o")
+        .arg(programs.path())
+        .arg("./cmd/...")
+        .current_dir(programs.path())
+        .status();
     assert!(built.expect("go starts").success());
     for start in WAYS {
         let broker = with_contract(start);
-        let mut consumer = Program::start(&mut broker.service(programs.path().join("consumer"), &["--consume", "orders"]), &broker);
+        let mut consumer = Program::start(
+            &mut broker.service(programs.path().join("consumer"), &["--consume", "orders"]),
+            &broker,
+        );
         assert_eq!(consumer.line(), "waiting for orders");
-        let mut publisher = broker.service(programs.path().join("publisher"), &["--publish", "orders"]);
+        let mut publisher =
+            broker.service(programs.path().join("publisher"), &["--publish", "orders"]);
         let published = Program::start(publisher.args(["3"]), &broker).rest();
         let [first, second, third, refused] = &published[..] else { panic!("{published:?}") };
         for (line, order) in [(first, "o-1"), (second, "o-2"), (third, "o-3")] {
-            let id = line.strip_prefix(&format!("published {order} as ")).unwrap_or_else(|| panic!("{line}"));
+            let id = line
+                .strip_prefix(&format!("published {order} as "))
+                .unwrap_or_else(|| panic!("{line}"));
             assert_eq!(id.len(), 26, "an ULID: {line}");
         }
         assert!(refused.starts_with("refused: schema-violation (1101): field `id`"), "{refused}");
         let seen: Vec<String> = (0..4).map(|_| consumer.line()).collect();
         let slow = "cannot bill o-3, attempt 1: the payment provider wants more time";
-        assert_eq!(seen, ["billed o-1, attempt 1", "billed o-2, attempt 1", slow, "billed o-3, attempt 2"]);
+        assert_eq!(
+            seen,
+            ["billed o-1, attempt 1", "billed o-2, attempt 1", slow, "billed o-3, attempt 2"]
+        );
         consumer.interrupt();
         assert_eq!(consumer.rest(), ["stopped"]);
         // Closing has the acks confirmed, so nothing is left.
@@ -163,8 +238,10 @@ fn a_worker_survives_every_disturbance_and_loses_nothing() {
     }
     let module = tempfile::tempdir().expect("a temporary directory");
     examples::generate("orders-go", module.path());
-    fs::copy(root().join("tests/data/go/worker/main.go"), module.path().join("main.go")).expect("copied");
-    let built = Command::new("go").args(["build", "-o", "worker", "."]).current_dir(module.path()).status();
+    fs::copy(root().join("tests/data/go/worker/main.go"), module.path().join("main.go"))
+        .expect("copied");
+    let built =
+        Command::new("go").args(["build", "-o", "worker", "."]).current_dir(module.path()).status();
     assert!(built.expect("go starts").success());
     disturbances::survives(|| Command::new(module.path().join("worker")));
 }
@@ -172,8 +249,13 @@ fn a_worker_survives_every_disturbance_and_loses_nothing() {
 #[test]
 fn without_a_go_mod_gen_asks_for_the_import_path() {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    fs::write(dir.path().join("shop.proto"), "syntax = \"proto3\"; package shop.v1; message Order {}").expect("written");
-    let (from, out) = (dir.path().to_str().expect("a path in UTF-8"), dir.path().join("out/queues"));
+    fs::write(
+        dir.path().join("shop.proto"),
+        "syntax = \"proto3\"; package shop.v1; message Order {}",
+    )
+    .expect("written");
+    let (from, out) =
+        (dir.path().to_str().expect("a path in UTF-8"), dir.path().join("out/queues"));
     let out = out.to_str().expect("a path in UTF-8");
     let gen_go = |more: &[&str]| {
         let args = [&["gen", "--lang", "go", "--from", from, "--out", out], more].concat();
@@ -182,11 +264,14 @@ fn without_a_go_mod_gen_asks_for_the_import_path() {
     let refused = gen_go(&[]);
     let said = String::from_utf8_lossy(&refused.stderr).into_owned();
     assert!(
-        refused.status.code() == Some(1) && said.contains("no go.mod in or above") && said.contains("next: run `go mod init`"),
+        refused.status.code() == Some(1)
+            && said.contains("no go.mod in or above")
+            && said.contains("next: run `go mod init`"),
         "{said}"
     );
     assert!(gen_go(&["--go-module", "example.com/x/queues"]).status.success());
-    fs::write(dir.path().join("out/go.mod"), "// A comment.\nmodule \"example.com/x\"\n").expect("written");
+    fs::write(dir.path().join("out/go.mod"), "// A comment.\nmodule \"example.com/x\"\n")
+        .expect("written");
     let same = gen_go(&["--check"]);
     assert!(same.status.success(), "{}", String::from_utf8_lossy(&same.stderr));
 }
@@ -194,10 +279,11 @@ fn without_a_go_mod_gen_asks_for_the_import_path() {
 /// Go's protobuf library takes a file once in a program.
 #[test]
 fn gen_warns_of_outputs_that_exclude_each_other_and_says_what_helps() {
-    const OUTPUTS: &str = "from = \"protos\"\n\n[[queue]]\nname = \"orders\"\nmessage = \"shop.v1.Order\"\n\n\
-        [[output]]\nlang = \"go\"\nout = \"billing\"\n\n[[output]]\nlang = \"go\"\nout = \"shipping\"\n";
-    const PROGRAM: &str =
-        "package main\n\nimport (\n\t_ \"example.com/shop/billing\"\n\t_ \"example.com/shop/shipping\"\n)\n\nfunc main() {}\n";
+    const OUTPUTS: &str = "from = \"protos\"\n\n[[queue]]\nname = \"orders\"\nmessage = \
+        \"shop.v1.Order\"\n\n[[output]]\nlang = \"go\"\nout = \"billing\"\n\n[[output]]\nlang = \
+        \"go\"\nout = \"shipping\"\n";
+    const PROGRAM: &str = "package main\n\nimport (\n\t_ \"example.com/shop/billing\"\n\t_ \
+        \"example.com/shop/shipping\"\n)\n\nfunc main() {}\n";
     if go::is_missing() {
         return;
     }
@@ -209,10 +295,17 @@ fn gen_warns_of_outputs_that_exclude_each_other_and_says_what_helps() {
         fs::copy(module.path().join(name), project.path(name)).expect("copied");
     }
     let warned = project.ends(0, NOBODY, &[]);
-    let what = "warning: a Go program with both billing and shipping panics when it starts: both have shop/v1/order.proto\n";
+    let what = "warning: a Go program with both billing and shipping panics when it starts: both \
+        have shop/v1/order.proto\n";
     let line = "files = { \"shop/v1/order.proto\" = \"example.com/shop/billing/shop/v1;shopv1\" }";
     assert!(warned.contains(what) && warned.contains(line), "{warned}");
-    let start = || Command::new("go").args(["run", "."]).current_dir(project.folder.path()).env("GOFLAGS", go::FLAGS).finish();
+    let start = || {
+        Command::new("go")
+            .args(["run", "."])
+            .current_dir(project.folder.path())
+            .env("GOFLAGS", go::FLAGS)
+            .finish()
+    };
     assert!(!start().status.success(), "the warning is right");
 
     project.write("qwerq.toml", &format!("{OUTPUTS}{line}\n"));

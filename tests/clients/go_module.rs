@@ -1,4 +1,5 @@
-//! The Go runtime as a module that programs depend on: packed as a proxy hands it out, and installed into an empty project.
+//! The Go runtime as a module that programs depend on: packed as a proxy hands it out, and
+//! installed into an empty project.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -22,10 +23,14 @@ impl Project {
         let project = Project { folder: tempfile::tempdir().expect("a temporary directory") };
         fs::create_dir(project.path("shop")).expect("the folder is ours");
         project.done(project.go(&["mod", "init", "example.com/orders"]));
-        let mut generate = broker.command(&["gen", "--lang", "go", "--out", "queues", "--runtime", "package"]);
+        let mut generate =
+            broker.command(&["gen", "--lang", "go", "--out", "queues", "--runtime", "package"]);
         let generated = generate.current_dir(project.path("shop")).finish();
         assert!(generated.status.success(), "{generated:?}");
-        assert!(!project.path("shop/queues/qwerq").exists(), "the runtime is no part of the output");
+        assert!(
+            !project.path("shop/queues/qwerq").exists(),
+            "the runtime is no part of the output"
+        );
         project
     }
 
@@ -47,9 +52,15 @@ impl Project {
         let known = Command::new("go").args(["env", "GOMODCACHE", "GOPROXY"]).finish();
         let known = String::from_utf8(known.stdout).expect("text");
         let (cache, proxies) = known.trim().split_once('\n').expect("two lines");
-        let proxies = format!("file://{},file://{cache}/cache/download,{proxies}", self.path("proxy").display());
+        let proxies = format!(
+            "file://{},file://{cache}/cache/download,{proxies}",
+            self.path("proxy").display()
+        );
         let mut go = Command::new("go");
-        go.args(args).current_dir(self.path("shop")).env("GOMODCACHE", self.path("modules")).env("GOPROXY", proxies);
+        go.args(args)
+            .current_dir(self.path("shop"))
+            .env("GOMODCACHE", self.path("modules"))
+            .env("GOPROXY", proxies);
         // The database of checksums does not know what nobody has published.
         go.env("GOSUMDB", "off").env("GOFLAGS", "-modcacherw -buildvcs=false").finish()
     }
@@ -70,8 +81,11 @@ fn a_program_runs_on_the_module_and_does_not_compile_with_one_that_does_not_fit(
     let runtime = Path::new(env!("CARGO_MANIFEST_DIR")).join("sdk-templates/go/runtime");
     project.pack(&runtime, "v0.1.2");
     for program in ["publisher", "consumer"] {
-        let text = fs::read_to_string(folder("orders-go").join("cmd").join(program).join("main.go")).expect("the example is there");
-        let text = text.replace("\"example.com/orders/queues/qwerq\"", &format!("qwerq {MODULE:?}"));
+        let text =
+            fs::read_to_string(folder("orders-go").join("cmd").join(program).join("main.go"))
+                .expect("the example is there");
+        let text =
+            text.replace("\"example.com/orders/queues/qwerq\"", &format!("qwerq {MODULE:?}"));
         fs::create_dir(project.path("shop").join(program)).expect("the folder is ours");
         fs::write(project.path("shop").join(program).join("main.go"), text).expect("written");
     }
@@ -92,12 +106,18 @@ fn a_program_runs_on_the_module_and_does_not_compile_with_one_that_does_not_fit(
     let copied = Command::new("cp").arg("-r").arg(&runtime).arg(&later).finish();
     assert!(copied.status.success());
     let text = fs::read_to_string(later.join("generation.go")).expect("copied");
-    let changed = text.replace("GeneratedMin = 1\n\tGeneratedMax = 2", "GeneratedMin = 3\n\tGeneratedMax = 3");
+    let changed = text
+        .replace("GeneratedMin = 1\n\tGeneratedMax = 2", "GeneratedMin = 3\n\tGeneratedMax = 3");
     assert_ne!(text, changed);
     fs::write(later.join("generation.go"), changed).expect("written");
     project.pack(&later, "v0.2.0");
     project.done(project.go(&["get", &format!("{MODULE}@v0.2.0")]));
     let refused = project.go(&["build", "./..."]);
     let said = String::from_utf8_lossy(&refused.stderr).into_owned();
-    assert!(!refused.status.success() && said.contains("queues.go") && said.contains("overflows qwerq.Generated"), "{said}");
+    assert!(
+        !refused.status.success()
+            && said.contains("queues.go")
+            && said.contains("overflows qwerq.Generated"),
+        "{said}"
+    );
 }

@@ -1,4 +1,5 @@
-//! The clients in Rust, TypeScript, Go and Python against a real broker. How they behave when connections break is in the tests of each runtime.
+//! The clients in Rust, TypeScript, Go and Python against a real broker. How they behave when
+//! connections break is in the tests of each runtime.
 
 // Rust: apps with `#[qwerq::consumer]` and `#[qwerq::service]`.
 mod apps;

@@ -1,6 +1,8 @@
-//! The generated Python client against a real broker: `tests/data/python/shop.py` does with it what a service does.
+//! The generated Python client against a real broker: `tests/data/python/shop.py` does with it what
+//! a service does.
 //!
-//! What the generated text must be is decided in `codegen/tests/python.rs`; how the client behaves when connections break, in its own tests.
+//! What the generated text must be is decided in `codegen/tests/python.rs`; how the client behaves
+//! when connections break, in its own tests.
 
 use std::fs;
 use std::path::Path;
@@ -25,7 +27,11 @@ fn project(broker: &Broker, program: &str) -> tempfile::TempDir {
     let folder = tempfile::tempdir().expect("a temporary directory");
     let out = folder.path().join("queues");
     for further in [&[][..], &["--check"]] {
-        let gen_python = [&["gen", "--lang", "python", "--out", out.to_str().expect("a path in UTF-8")], further].concat();
+        let gen_python = [
+            &["gen", "--lang", "python", "--out", out.to_str().expect("a path in UTF-8")],
+            further,
+        ]
+        .concat();
         let generated = broker.command(&gen_python).env("QWERQ_AUTH_TOKEN", TOKEN).finish();
         assert!(generated.status.success(), "{generated:?}");
     }
@@ -39,7 +45,9 @@ fn a_program_publishes_consumes_works_serves_and_calls() {
     let broker = Broker::start(&["--auth-token", TOKEN]);
     let proto = data("go/shop.proto");
     let register = |further: &[&str]| {
-        let arguments = [&["schema", "register", "-p", proto.to_str().expect("a path in UTF-8")], further].concat();
+        let arguments =
+            [&["schema", "register", "-p", proto.to_str().expect("a path in UTF-8")], further]
+                .concat();
         let registered = broker.command(&arguments).env("QWERQ_AUTH_TOKEN", TOKEN).finish();
         assert!(registered.status.success(), "{registered:?}");
     };
@@ -50,9 +58,17 @@ fn a_program_publishes_consumes_works_serves_and_calls() {
     let project = project(&broker, "shop.py");
     check_types(&python, project.path());
     let mut program = Command::new(python);
-    program.arg("shop.py").current_dir(project.path()).env("QWERQ_BROKER", broker.broker()).env("QWERQ_AUTH_TOKEN", TOKEN);
+    program
+        .arg("shop.py")
+        .current_dir(project.path())
+        .env("QWERQ_BROKER", broker.broker())
+        .env("QWERQ_AUTH_TOKEN", TOKEN);
     let ended = program.finish();
-    assert!(ended.status.success() && ended.stdout == b"done\n", "{}", String::from_utf8_lossy(&ended.stderr));
+    assert!(
+        ended.status.success() && ended.stdout == b"done\n",
+        "{}",
+        String::from_utf8_lossy(&ended.stderr)
+    );
 }
 
 #[test]
@@ -61,17 +77,28 @@ fn a_broker_without_contracts_gives_an_untyped_client() {
     let broker = Broker::start(&[]);
     let folder = tempfile::tempdir().expect("a temporary directory");
     let out = folder.path().join("queues");
-    let generated = broker.run(&["gen", "--lang", "python", "--out", out.to_str().expect("a path in UTF-8")]);
+    let generated =
+        broker.run(&["gen", "--lang", "python", "--out", out.to_str().expect("a path in UTF-8")]);
     assert!(generated.status.success(), "{generated:?}");
-    let text = "from queues import sync\nimport os\nwith sync.connect(os.environ['QWERQ_BROKER']) as q:\n    print(q.client.queue('orders').publish(b'x').seq)\n";
+    let text = "from queues import sync\nimport os\nwith sync.connect(os.environ['QWERQ_BROKER']) \
+        as q:\n    print(q.client.queue('orders').publish(b'x').seq)\n";
     fs::write(folder.path().join("program.py"), text).expect("writable");
-    let ended = Command::new(python).arg("program.py").current_dir(folder.path()).env("QWERQ_BROKER", broker.broker()).finish();
-    assert!(ended.status.success() && ended.stdout == b"0\n", "{}", String::from_utf8_lossy(&ended.stderr));
+    let ended = Command::new(python)
+        .arg("program.py")
+        .current_dir(folder.path())
+        .env("QWERQ_BROKER", broker.broker())
+        .finish();
+    assert!(
+        ended.status.success() && ended.stdout == b"0\n",
+        "{}",
+        String::from_utf8_lossy(&ended.stderr)
+    );
 }
 
 #[test]
 fn an_output_with_the_runtime_as_a_package_has_the_right_types() {
-    // An ignore that is not needed is an error, so the last lines also prove that the type of a reply is checked.
+    // An ignore that is not needed is an error, so the last lines also prove that the type of a
+    // reply is checked.
     const PROGRAM: &str = "from queues import PRICING_GET_QUOTE, qwerq, sync
 from queues.shop.v1.pricing_pb2 import Quote, QuoteRequest
 
@@ -85,9 +112,14 @@ answer(wrong)  # type: ignore[arg-type]
     let Some(python) = interpreter() else { return };
     let folder = tempfile::tempdir().expect("a temporary directory");
     let arguments = ["gen", "--lang", "python", "--runtime", "package", "--out", "queues"];
-    let generated = broker_with_examples("orders").command(&arguments).current_dir(folder.path()).finish();
+    let generated =
+        broker_with_examples("orders").command(&arguments).current_dir(folder.path()).finish();
     assert!(generated.status.success(), "{generated:?}");
-    let settings = concat!("[mypy]\nmypy_path = ", env!("CARGO_MANIFEST_DIR"), "/sdk-templates/python/runtime\n");
+    let settings = concat!(
+        "[mypy]\nmypy_path = ",
+        env!("CARGO_MANIFEST_DIR"),
+        "/sdk-templates/python/runtime\n"
+    );
     fs::write(folder.path().join("mypy.ini"), settings).expect("writable");
     fs::write(folder.path().join("program.py"), PROGRAM).expect("writable");
     check_types(&python, folder.path());
@@ -131,13 +163,25 @@ async def page(
     for (at, block) in page.code("python").iter().enumerate() {
         let name = if at == 0 { "worker.py".to_owned() } else { format!("line_{}.py", block.line) };
         let is_module = block.text.starts_with("import ") || block.text.starts_with("from ");
-        let lines = block.text.lines().map(|line| if is_module { format!("{line}\n") } else { format!("    {line}\n") });
-        let text: String = std::iter::once(if is_module { "" } else { GIVEN }.to_owned()).chain(lines).collect();
+        let lines = block
+            .text
+            .lines()
+            .map(|line| if is_module { format!("{line}\n") } else { format!("    {line}\n") });
+        let text: String =
+            std::iter::once(if is_module { "" } else { GIVEN }.to_owned()).chain(lines).collect();
         fs::write(folder.path().join(name), text).expect("the folder is ours");
     }
     check_types(&python, folder.path());
-    let line = page.code("python").iter().find(|block| block.text.contains("def test_")).expect("the page shows a test").line;
-    let tested = Command::new(&python).args(["-m", "pytest", &format!("line_{line}.py")]).current_dir(folder.path()).finish();
+    let line = page
+        .code("python")
+        .iter()
+        .find(|block| block.text.contains("def test_"))
+        .expect("the page shows a test")
+        .line;
+    let tested = Command::new(&python)
+        .args(["-m", "pytest", &format!("line_{line}.py")])
+        .current_dir(folder.path())
+        .finish();
     assert!(tested.status.success(), "{}", String::from_utf8_lossy(&tested.stdout));
 }
 

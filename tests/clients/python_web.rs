@@ -1,4 +1,5 @@
-//! The Python client inside real web servers, across a restart of the broker. `tests/data/python/web/customers.py` sends and checks the orders.
+//! The Python client inside real web servers, across a restart of the broker.
+//! `tests/data/python/web/customers.py` sends and checks the orders.
 
 use std::io::{BufRead, BufReader};
 use std::path::Path;
@@ -10,23 +11,39 @@ use crate::support::link::Link;
 use crate::support::patience::Patient;
 use crate::support::report::{in_target, installed};
 
-const GUNICORN: &str = "gunicorn django_shop:app --bind fd://{fd} --workers 2 --timeout 0 --no-control-socket";
+const GUNICORN: &str =
+    "gunicorn django_shop:app --bind fd://{fd} --workers 2 --timeout 0 --no-control-socket";
 
 /// `server` is a module with its arguments; `{fd}` stands for the socket on which it listens.
 fn each_answered_order_is_stored_once(server: &str) {
     let Some(gunicorn) = installed(in_target("python/bin/gunicorn")) else { return };
     let mut broker = broker_with_contract();
     let project = tempfile::tempdir().expect("a temporary directory");
-    copy_sources(&Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/python/web"), project.path());
-    let generated = broker.command(&["gen", "--lang", "python", "--out", "queues"]).current_dir(project.path()).finish();
+    copy_sources(
+        &Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/python/web"),
+        project.path(),
+    );
+    let generated = broker
+        .command(&["gen", "--lang", "python", "--out", "queues"])
+        .current_dir(project.path())
+        .finish();
     assert!(generated.status.success(), "{generated:?}");
     let link = Link::new();
     link.lead_to(broker.address);
 
     let mut command = Command::new(gunicorn.with_file_name("python"));
-    command.args(["customers.py", server]).current_dir(project.path()).env("QWERQ_BROKER", link.address.to_string());
-    let mut customers = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("Python starts");
-    let said = Patient::new("an order is answered", customers.stdout.as_mut().expect("stdout is piped"));
+    command
+        .args(["customers.py", server])
+        .current_dir(project.path())
+        .env("QWERQ_BROKER", link.address.to_string());
+    let mut customers = command
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .expect("Python starts");
+    let said =
+        Patient::new("an order is answered", customers.stdout.as_mut().expect("stdout is piped"));
     if BufReader::new(said).lines().map_while(Result::ok).any(|line| line == "restart") {
         broker.kill();
         broker.restart();
@@ -61,13 +78,17 @@ fn a_gevent_program_exits_cleanly_while_the_thread_of_its_client_is_active() {
     let Some(gunicorn) = installed(in_target("python/bin/gunicorn")) else { return };
     let broker = broker_with_contract();
     let project = tempfile::tempdir().expect("a temporary directory");
-    let generated = broker.command(&["gen", "--lang", "python", "--out", "queues"]).current_dir(project.path()).finish();
+    let generated = broker
+        .command(&["gen", "--lang", "python", "--out", "queues"])
+        .current_dir(project.path())
+        .finish();
     assert!(generated.status.success(), "{generated:?}");
 
     for scenario in ["closed", "open", "late"] {
         let mut command = Command::new(gunicorn.with_file_name("python"));
         command.args(["-c", include_str!("../data/python/gevent_exit.py"), scenario]);
-        let ended = command.current_dir(project.path()).env("QWERQ_BROKER", broker.broker()).finish();
+        let ended =
+            command.current_dir(project.path()).env("QWERQ_BROKER", broker.broker()).finish();
         assert!(ended.status.success() && ended.stdout == b"published\n", "{scenario}: {ended:?}");
     }
 }

@@ -1,4 +1,5 @@
-//! Status, progress, results, unique keys and parts in generated TypeScript and Python, against a real broker.
+//! Status, progress, results, unique keys and parts in generated TypeScript and Python, against a
+//! real broker.
 //!
 //! `tests/data/typescript/results.test.ts` and `tests/data/python/test_results.py` have the rules.
 
@@ -13,18 +14,37 @@ use crate::support::examples::{broker_with_contract, register_reports};
 use crate::support::node::{compile, node_modules, project};
 use crate::support::python::{check_types, interpreter};
 
-/// Starts a broker with the queues `orders` and `reports`. Generates `queues` in a folder, and puts a file of `tests/data/LANGUAGE` beside it.
+/// Starts a broker with the queues `orders` and `reports`. Generates `queues` in a folder, and puts
+/// a file of `tests/data/LANGUAGE` beside it.
 fn prepare(language: &str, folder: &Path, file: &str) -> Broker {
     let broker = broker_with_contract();
     register_reports(&broker);
-    done(&broker, &["gen", "--lang", language, "--out", folder.join("queues").to_str().expect("a path in UTF-8")]);
-    fs::copy(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data").join(language).join(file), folder.join(file)).expect("copied");
+    done(
+        &broker,
+        &[
+            "gen",
+            "--lang",
+            language,
+            "--out",
+            folder.join("queues").to_str().expect("a path in UTF-8"),
+        ],
+    );
+    fs::copy(
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data").join(language).join(file),
+        folder.join(file),
+    )
+    .expect("copied");
     broker
 }
 
 fn passes(command: &mut Command, folder: &Path, broker: &Broker) {
     let tested = command.current_dir(folder).env("QWERQ_BROKER", broker.broker()).finish();
-    assert!(tested.status.success(), "{}{}", String::from_utf8_lossy(&tested.stdout), String::from_utf8_lossy(&tested.stderr));
+    assert!(
+        tested.status.success(),
+        "{}{}",
+        String::from_utf8_lossy(&tested.stdout),
+        String::from_utf8_lossy(&tested.stderr)
+    );
 }
 
 #[test]
@@ -43,5 +63,11 @@ fn python_follows_messages_to_their_end() {
     let broker = prepare("python", folder.path(), "test_results.py");
     check_types(&python, folder.path());
     // The plugins of other tests take seconds to load.
-    passes(Command::new(python).args(["-m", "pytest", "--quiet"]).env("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1"), folder.path(), &broker);
+    passes(
+        Command::new(python)
+            .args(["-m", "pytest", "--quiet"])
+            .env("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1"),
+        folder.path(),
+        &broker,
+    );
 }

@@ -1,14 +1,16 @@
-//! The Rust client against the real broker: pulling, leases, readers, groups and dead letters, as a service uses them.
+//! The Rust client against the real broker: pulling, leases, readers, groups and dead letters, as a
+//! service uses them.
 //!
-//! What reaches the wire is tested in the crate against a scripted broker; here counts that the two understand each other.
+//! What reaches the wire is tested in the crate against a scripted broker; here counts that the two
+//! understand each other.
 
 use std::time::Duration;
 
 use crate::support::broker::Broker;
 use crate::support::patience::awaited;
 use qwerq::{
-    Client, ConsumeOptions, DeadLetterFilter, Delivery, Error, ErrorCode, FetchOptions, Message, PublishOptions, QueueOptions, RedriveTo,
-    Settlement, StartAt, Subscription,
+    Client, ConsumeOptions, DeadLetterFilter, Delivery, Error, ErrorCode, FetchOptions, Message,
+    PublishOptions, QueueOptions, RedriveTo, Settlement, StartAt, Subscription,
 };
 
 async fn connect(broker: &Broker) -> Client {
@@ -16,13 +18,19 @@ async fn connect(broker: &Broker) -> Client {
 }
 
 async fn publish(client: &Client, queue: &str, count: usize) {
-    for result in client.publish_batch(queue, (0..count).map(|number| Message::new(format!("m{number}")))).await {
+    for result in client
+        .publish_batch(queue, (0..count).map(|number| Message::new(format!("m{number}"))))
+        .await
+    {
         result.expect("the queue takes it");
     }
 }
 
 async fn next(subscription: &mut Subscription) -> Delivery {
-    awaited("the next message comes", subscription.next()).await.expect("it goes on").expect("it is open")
+    awaited("the next message comes", subscription.next())
+        .await
+        .expect("it goes on")
+        .expect("it is open")
 }
 
 async fn fetch(client: &Client, queue: &str, options: FetchOptions) -> Vec<Delivery> {
@@ -42,8 +50,12 @@ async fn messages_that_wait_behind_a_long_one_go_to_an_idle_consumer() {
     let broker = Broker::start(&[]);
     let (busy, idle) = (connect(&broker).await, connect(&broker).await);
     publish(&busy, "q", 4).await;
-    // The client renews them every 3 s, and the broker then recalls half of what waits, or the rest.
-    let mut held = busy.consume("q", ConsumeOptions::new().visibility_timeout(Duration::from_secs(18))).await.expect("a queue to consume");
+    // The client renews them every 3 s, and the broker then recalls half of what waits, or the
+    // rest.
+    let mut held = busy
+        .consume("q", ConsumeOptions::new().visibility_timeout(Duration::from_secs(18)))
+        .await
+        .expect("a queue to consume");
     let long = next(&mut held).await;
     let mut moved = idle.consume("q", ConsumeOptions::new()).await.expect("a queue to consume");
     let mut texts = Vec::new();
@@ -58,7 +70,11 @@ async fn messages_that_wait_behind_a_long_one_go_to_an_idle_consumer() {
     long.ack_confirmed().await.expect("a message that has begun is not recalled");
     drop(moved);
     publish(&idle, "q", 1).await;
-    assert_eq!(text(&next(&mut held).await), "m0", "the busy consumer gets the new message, and none that it gave back");
+    assert_eq!(
+        text(&next(&mut held).await),
+        "m0",
+        "the busy consumer gets the new message, and none that it gave back"
+    );
 }
 
 #[tokio::test]
@@ -67,7 +83,8 @@ async fn every_way_to_settle_does_what_it_says() {
         let broker = Broker::start(&[]);
         let client = connect(&broker).await;
         publish(&client, "q", 4).await;
-        let mut subscription = client.consume("q", ConsumeOptions::new()).await.expect("a queue to consume");
+        let mut subscription =
+            client.consume("q", ConsumeOptions::new()).await.expect("a queue to consume");
         let mut taken = Vec::new();
         while taken.len() < 4 {
             subscription.next_batch(&mut taken).await.expect("it goes on").expect("it is open");
@@ -82,16 +99,26 @@ async fn every_way_to_settle_does_what_it_says() {
         }
         let mut again = [next(&mut subscription).await, next(&mut subscription).await];
         again.sort_by_key(|delivery| delivery.seq);
-        let seen: Vec<_> = again.iter().map(|delivery| (text(delivery), delivery.attempt)).collect();
+        let seen: Vec<_> =
+            again.iter().map(|delivery| (text(delivery), delivery.attempt)).collect();
         assert_eq!(seen, [("m1", 2), ("m3", 1)], "a nack counts, a release does not");
-        let letters = client.dead_letters("q", &DeadLetterFilter::default(), 0).await.expect("it has letters").letters;
+        let letters = client
+            .dead_letters("q", &DeadLetterFilter::default(), 0)
+            .await
+            .expect("it has letters")
+            .letters;
         assert_eq!((letters.len(), letters[0].headers.get("qwerq-error")), (1, Some("hopeless")));
-        // What was taken and not settled costs an attempt when the subscription ends, and there is nothing left to say about it.
+        // What was taken and not settled costs an attempt when the subscription ends, and there is
+        // nothing left to say about it.
         subscription.close().await.expect("connected");
         let [first, second] = again;
         first.ack().expect("an ended lease is no error");
-        assert_eq!(second.ack_confirmed().await.expect_err("the lease has ended").code(), Some(ErrorCode::StaleLease));
-        let mut subscription = client.consume("q", ConsumeOptions::new()).await.expect("a queue to consume");
+        assert_eq!(
+            second.ack_confirmed().await.expect_err("the lease has ended").code(),
+            Some(ErrorCode::StaleLease)
+        );
+        let mut subscription =
+            client.consume("q", ConsumeOptions::new()).await.expect("a queue to consume");
         let mut again = [next(&mut subscription).await, next(&mut subscription).await];
         again.sort_by_key(|delivery| delivery.seq);
         assert_eq!(again.map(|delivery| delivery.attempt), [3, 2]);
@@ -106,20 +133,27 @@ async fn a_detached_lease_outlives_its_connection_and_whoever_has_its_id_settles
         let client = connect(&broker).await;
         publish(&client, "q", 2).await;
         let first = connect(&broker).await;
-        let detached = fetch(&first, "q", FetchOptions { max: 1, detached: true, ..FetchOptions::default() }).await;
+        let detached =
+            fetch(&first, "q", FetchOptions { max: 1, detached: true, ..FetchOptions::default() })
+                .await;
         let attached = fetch(&first, "q", FetchOptions { max: 1, ..FetchOptions::default() }).await;
         let lease = *detached[0].lease_id().expect("it is leased");
         assert_eq!((text(&detached[0]), text(&attached[0])), ("m0", "m1"));
         drop(attached);
         first.close().await.expect("connected");
 
-        let options = FetchOptions { max: 9, wait: Duration::from_secs(3600), ..FetchOptions::default() };
+        let options =
+            FetchOptions { max: 9, wait: Duration::from_secs(3600), ..FetchOptions::default() };
         let back = fetch(&client, "q", options).await;
         let seen: Vec<_> = back.iter().map(|delivery| (text(delivery), delivery.attempt)).collect();
         assert_eq!(seen, [("m1", 2)], "the attached one was dropped unsettled, the other is held");
-        let results = client.settle_leases(Settlement::Ack, &[lease, [0; 24]]).await.expect("connected");
+        let results =
+            client.settle_leases(Settlement::Ack, &[lease, [0; 24]]).await.expect("connected");
         assert!(results[0].is_ok());
-        assert_eq!(results[1].as_ref().expect_err("no such lease").code(), Some(ErrorCode::StaleLease));
+        assert_eq!(
+            results[1].as_ref().expect_err("no such lease").code(),
+            Some(ErrorCode::StaleLease)
+        );
         assert_eq!(client.queue_info("q").await.expect("it exists").depth, 1);
     })
     .await;
@@ -130,14 +164,17 @@ async fn a_lease_is_extended_and_renewed_for_as_long_as_the_delivery_lives() {
     awaited("the next answer comes", async {
         let broker = Broker::start(&[]);
         let client = connect(&broker).await;
-        let options = QueueOptions { visibility_timeout_ms: Some(1_500), ..QueueOptions::default() };
+        let options =
+            QueueOptions { visibility_timeout_ms: Some(1_500), ..QueueOptions::default() };
         client.create_queue("q", options).await.expect("a new queue");
         publish(&client, "q", 2).await;
-        let mut held = fetch(&client, "q", FetchOptions { max: 2, ..FetchOptions::default() }).await;
+        let mut held =
+            fetch(&client, "q", FetchOptions { max: 2, ..FetchOptions::default() }).await;
         let dropped = held.remove(1);
         held[0].extend(Duration::from_secs(3600)).await.expect("the lease is good");
         drop(dropped);
-        // The dropped one runs out and comes again, which takes longer than the first lease would have lasted.
+        // The dropped one runs out and comes again, which takes longer than the first lease would
+        // have lasted.
         let options = FetchOptions { wait: Duration::from_secs(3600), ..FetchOptions::default() };
         let again = fetch(&client, "q", options).await;
         assert_eq!((text(&again[0]), again[0].attempt), ("m1", 2));
@@ -153,16 +190,24 @@ async fn a_reader_without_a_group_is_never_starved_of_credit() {
         let client = connect(&broker).await;
         client.create_queue("events", stream()).await.expect("a new stream");
         const MESSAGES: usize = 100;
-        let bodies = (0..MESSAGES).map(|number| Message::new(vec![b'x'; if number % 3 == 0 { 900 } else { 10 }]));
+        let bodies = (0..MESSAGES)
+            .map(|number| Message::new(vec![b'x'; if number % 3 == 0 { 900 } else { 10 }]));
         for result in client.publish_batch("events", bodies).await {
             result.expect("the stream takes it");
         }
         for (prefetch, bytes) in [(1, 0), (2, 0), (7, 0), (0, 0), (50, 1_000), (50, 1)] {
-            let options = ConsumeOptions::new().prefetch(prefetch).prefetch_bytes(bytes).start_at(StartAt::Beginning);
+            let options = ConsumeOptions::new()
+                .prefetch(prefetch)
+                .prefetch_bytes(bytes)
+                .start_at(StartAt::Beginning);
             let mut reader = client.consume("events", options).await.expect("a stream to read");
             for seq in 0..MESSAGES as u64 {
                 let delivery = next(&mut reader).await;
-                assert_eq!((delivery.seq, delivery.lease_id()), (seq, None), "prefetch {prefetch}, {bytes} bytes");
+                assert_eq!(
+                    (delivery.seq, delivery.lease_id()),
+                    (seq, None),
+                    "prefetch {prefetch}, {bytes} bytes"
+                );
                 delivery.ack_confirmed().await.expect("there is nothing to confirm");
             }
             reader.close().await.expect("connected");
@@ -180,7 +225,8 @@ async fn groups_are_made_moved_committed_and_deleted() {
         client.create_queue("events", stream()).await.expect("a new stream");
         publish(&client, "events", 5).await;
         client.create_group("events", "g", StartAt::Offset(1)).await.expect("a new group");
-        let floor = async || client.queue_info("events").await.expect("it exists").groups[0].ack_floor;
+        let floor =
+            async || client.queue_info("events").await.expect("it exists").groups[0].ack_floor;
         assert_eq!(floor().await, 1);
         client.ack_through("events", "g", 3).await.expect("a stream");
         assert_eq!(floor().await, 4);
@@ -192,9 +238,15 @@ async fn groups_are_made_moved_committed_and_deleted() {
         publish(&client, "jobs", 1).await;
         client.create_group("jobs", "g", StartAt::End).await.expect("a new group");
         let code = |result: Result<(), Error>| result.expect_err("it is refused").code();
-        assert_eq!(code(client.create_group("jobs", "g", StartAt::End).await), Some(ErrorCode::GroupExists));
+        assert_eq!(
+            code(client.create_group("jobs", "g", StartAt::End).await),
+            Some(ErrorCode::GroupExists)
+        );
         assert_eq!(code(client.ack_through("jobs", "g", 0).await), Some(ErrorCode::WrongMode));
-        assert_eq!(code(client.seek_group("events", "g", StartAt::End).await), Some(ErrorCode::GroupNotFound));
+        assert_eq!(
+            code(client.seek_group("events", "g", StartAt::End).await),
+            Some(ErrorCode::GroupNotFound)
+        );
         assert_eq!(code(client.delete_queue("nothing").await), Some(ErrorCode::QueueNotFound));
         assert_eq!(client.purge_queue("jobs").await.expect("it exists"), 1);
     })
@@ -207,19 +259,30 @@ async fn what_a_publisher_asks_for_is_kept() {
         let broker = Broker::start(&[]);
         let client = connect(&broker).await;
         let publisher = client.publisher("q");
-        let options = || PublishOptions::new().header("tenant", "eu").ordering_key("k").idempotency_key("once");
-        let first = publisher.publish(Message::new("a").with(options())).await.expect("a first one");
-        let second = publisher.publish(Message::new("b").with(options())).await.expect("a second one");
+        let options = || {
+            PublishOptions::new().header("tenant", "eu").ordering_key("k").idempotency_key("once")
+        };
+        let first =
+            publisher.publish(Message::new("a").with(options())).await.expect("a first one");
+        let second =
+            publisher.publish(Message::new("b").with(options())).await.expect("a second one");
         assert_eq!((first.duplicate, second.duplicate, second.id), (false, true, first.id));
         let delivery = fetch(&client, "q", FetchOptions::default()).await.remove(0);
-        assert_eq!((text(&delivery), delivery.headers.get("tenant"), delivery.ordering_key.as_deref()), ("a", Some("eu"), Some("k")));
+        assert_eq!(
+            (text(&delivery), delivery.headers.get("tenant"), delivery.ordering_key.as_deref()),
+            ("a", Some("eu"), Some("k"))
+        );
         delivery.ack().expect("the lease is good");
 
         let later = std::time::SystemTime::now() + Duration::from_secs(3600);
-        let delayed = publisher.publish(Message::new("later").deliver_at(later)).await.expect("it may wait");
+        let delayed =
+            publisher.publish(Message::new("later").deliver_at(later)).await.expect("it may wait");
         assert_eq!(delayed.seq, None);
         let too_large = Message::new(vec![0; 2 * 1024 * 1024]);
-        let refused = publisher.publish_atomic([Message::new("good"), too_large]).await.expect_err("all or none");
+        let refused = publisher
+            .publish_atomic([Message::new("good"), too_large])
+            .await
+            .expect_err("all or none");
         assert_eq!(refused.code(), Some(ErrorCode::MessageTooLarge));
         assert_eq!(client.queue_info("q").await.expect("it exists").depth, 1, "the delayed one");
     })
@@ -233,9 +296,15 @@ async fn dead_letters_are_redriven_and_purged_by_what_they_say() {
         let client = connect(&broker).await;
         publish(&client, "q", 3).await;
         for (delivery, reason) in
-            fetch(&client, "q", FetchOptions { max: 3, ..FetchOptions::default() }).await.into_iter().zip(["a", "b", "c"])
+            fetch(&client, "q", FetchOptions { max: 3, ..FetchOptions::default() })
+                .await
+                .into_iter()
+                .zip(["a", "b", "c"])
         {
-            delivery.settle_confirmed(Settlement::Reject { reason: reason.to_owned() }).await.expect("the lease is good");
+            delivery
+                .settle_confirmed(Settlement::Reject { reason: reason.to_owned() })
+                .await
+                .expect("the lease is good");
         }
         let all = DeadLetterFilter::default();
         let page = client.dead_letters("q", &all, 0).await.expect("it has letters");

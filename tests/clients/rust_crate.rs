@@ -1,4 +1,5 @@
-//! The crate `qwerq` as programs outside of this repository depend on it: packed as for crates.io, and installed into an empty project.
+//! The crate `qwerq` as programs outside of this repository depend on it: packed as for crates.io,
+//! and installed into an empty project.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -76,7 +77,8 @@ fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
 }
 
-/// Where crates are unpacked. Always the same place, so that what a run compiles takes the place of what the last one did.
+/// Where crates are unpacked. Always the same place, so that what a run compiles takes the place of
+/// what the last one did.
 fn unpacked() -> PathBuf {
     Path::new(env!("CARGO_TARGET_TMPDIR")).join("packed-crates")
 }
@@ -85,10 +87,18 @@ fn cargo(folder: &Path, arguments: &[&str]) {
     // The folder in which this repository is compiled, for all that both depend on.
     let target = Path::new(env!("CARGO_TARGET_TMPDIR")).parent().expect("target/tmp is in target");
     let mut cargo = crate::support::cargo::command();
-    cargo.args(arguments).current_dir(folder).env("CARGO_TARGET_DIR", target).env("CARGO_INCREMENTAL", "0");
+    cargo
+        .args(arguments)
+        .current_dir(folder)
+        .env("CARGO_TARGET_DIR", target)
+        .env("CARGO_INCREMENTAL", "0");
     // A compiler may be silent for long, and always ends.
     let done = cargo.output().expect("cargo starts");
-    assert!(done.status.success(), "cargo {arguments:?}: {}", String::from_utf8_lossy(&done.stderr));
+    assert!(
+        done.status.success(),
+        "cargo {arguments:?}: {}",
+        String::from_utf8_lossy(&done.stderr)
+    );
 }
 
 /// Packs the crates and unpacks them again.
@@ -98,10 +108,14 @@ fn pack() {
     let _ = fs::remove_dir_all(&folder);
     fs::create_dir_all(&folder).expect("cargo's own folder is writable");
     let packages = CRATES.iter().flat_map(|name| ["--package", name]);
-    let arguments = ["package", "--offline", "--no-verify", "--allow-dirty", "--exclude-lockfile"].into_iter().chain(packages);
+    let arguments = ["package", "--offline", "--no-verify", "--allow-dirty", "--exclude-lockfile"]
+        .into_iter()
+        .chain(packages);
     cargo(root(), &arguments.collect::<Vec<_>>());
     for name in CRATES {
-        let file = folder.join("../../package").join(format!("{name}-{}.crate", env!("CARGO_PKG_VERSION")));
+        let file = folder
+            .join("../../package")
+            .join(format!("{name}-{}.crate", env!("CARGO_PKG_VERSION")));
         // With the time of today: cargo compiles again what is newer than what it has.
         let unpacked = Command::new("tar").arg("-xzmf").arg(file).arg("-C").arg(&folder).finish();
         assert!(unpacked.status.success(), "{unpacked:?}");
@@ -115,7 +129,8 @@ fn project(broker: &Broker) -> tempfile::TempDir {
         let folder = unpacked().join(format!("{name}-{}", env!("CARGO_PKG_VERSION")));
         format!("{name} = {{ path = {folder:?} }}\n")
     };
-    let manifest = MANIFEST.replace("VERSION", env!("CARGO_PKG_VERSION")) + &CRATES.iter().map(patch).collect::<String>();
+    let manifest = MANIFEST.replace("VERSION", env!("CARGO_PKG_VERSION"))
+        + &CRATES.iter().map(patch).collect::<String>();
     fs::create_dir_all(project.path().join("src/bin")).expect("the folder is ours");
     for (name, text) in [
         ("Cargo.toml", manifest.as_str()),
@@ -143,7 +158,10 @@ fn the_packed_crate_publishes_and_consumes_in_an_empty_project() {
     let program = |name: &str| Command::new(programs.join(name));
     let mut consumer = Program::start(&mut program("billing-consumer"), &broker);
     assert_eq!(consumer.line(), "ready");
-    assert_eq!(Program::start(&mut program("billing-publisher"), &broker).rest(), ["published as Some(0)"]);
+    assert_eq!(
+        Program::start(&mut program("billing-publisher"), &broker).rest(),
+        ["published as Some(0)"]
+    );
     assert_eq!(consumer.line(), "billed o-1");
     consumer.interrupt();
     assert_eq!(consumer.rest(), ["stopped"]);

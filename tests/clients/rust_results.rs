@@ -5,7 +5,10 @@ use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
-use qwerq::{App, Client, ConsumeOptions, Ctx, Ending, ErrorCode, Failure, MessageId, Progress, PublishOptions, Stage, State};
+use qwerq::{
+    App, Client, ConsumeOptions, Ctx, Ending, ErrorCode, Failure, MessageId, Progress,
+    PublishOptions, Stage, State,
+};
 use tokio::sync::Semaphore;
 
 use crate::support::broker::{Broker, binary};
@@ -35,7 +38,11 @@ struct Page {
 
 /// Goes on when the test lets it. The result of a set says how its parts have ended.
 #[qwerq::consumer("reports", schema = "sdk-templates/rust/runtime/tests/reports")]
-async fn build(request: ReportRequest, ctx: Ctx, State(go_on): State<Arc<Semaphore>>) -> Result<Report, Failure> {
+async fn build(
+    request: ReportRequest,
+    ctx: Ctx,
+    State(go_on): State<Arc<Semaphore>>,
+) -> Result<Report, Failure> {
     if let Some(parts) = ctx.parts() {
         return Ok(Report { orders: parts.acknowledged * 100 + parts.failed * 10 + parts.missing });
     }
@@ -74,7 +81,8 @@ async fn connect(broker: &Broker) -> Client {
 /// Runs both workers on a connection of their own.
 async fn work(broker: &Broker) -> Arc<Semaphore> {
     let go_on = Arc::new(Semaphore::new(0));
-    let app = App::new(connect(broker).await).state(Arc::clone(&go_on)).worker(build).worker(render);
+    let app =
+        App::new(connect(broker).await).state(Arc::clone(&go_on)).worker(build).worker(render);
     tokio::spawn(app.run_until(std::future::pending()));
     go_on
 }
@@ -94,7 +102,9 @@ async fn a_worker_does_not_start_on_a_strict_queue_without_its_result_type() {
     let broker = Broker::start(&[]);
     done(&broker, &["queue", "create", "reports", "--schema-mode", "strict"]);
     let app = App::new(connect(&broker).await).state(Arc::new(Semaphore::new(0))).worker(build);
-    let error = awaited("the app ends", app.run_until(std::future::pending())).await.expect_err("the broker refuses it");
+    let error = awaited("the app ends", app.run_until(std::future::pending()))
+        .await
+        .expect_err("the broker refuses it");
     assert!(format!("{error:?}").contains("has no result type"), "{error:?}");
 }
 
@@ -108,19 +118,38 @@ async fn another_client_sees_the_progress_and_gets_the_result_or_the_error() {
         assert_eq!(reports.status(id, None).await.expect("it answers").state, Stage::Waiting);
         let go_on = work(&broker).await;
         let last = Some(Progress::new(63, "counting"));
-        until_awaited("the last report arrives", async || reports.status(id, None).await.expect("it answers").progress == last).await;
-        let early = reports.wait(id, Duration::from_millis(30), None).await.expect_err("the handler still runs");
+        until_awaited("the last report arrives", async || {
+            reports.status(id, None).await.expect("it answers").progress == last
+        })
+        .await;
+        let early = reports
+            .wait(id, Duration::from_millis(30), None)
+            .await
+            .expect_err("the handler still runs");
         assert_eq!(early.code(), Some(ErrorCode::Timeout));
         go_on.add_permits(1);
-        assert_eq!(reports.wait(id, HOUR, None).await.expect("it is done"), Some(Report { orders: 7 }));
+        assert_eq!(
+            reports.wait(id, HOUR, None).await.expect("it is done"),
+            Some(Report { orders: 7 })
+        );
         let status = reports.status(id, None).await.expect("it answers");
-        assert_eq!((status.state, status.outcome, status.attempt), (Stage::Finished, Some(Ending::Acknowledged), 1));
+        assert_eq!(
+            (status.state, status.outcome, status.attempt),
+            (Stage::Finished, Some(Ending::Acknowledged), 1)
+        );
         assert_eq!((status.result, status.progress), (Some(Report { orders: 7 }), None));
 
         let id = publisher.publish(&month("")).await.expect("the broker takes it").id;
         let failed = reports.wait(id, HOUR, None).await.expect_err("it is rejected");
-        assert!(failed.code() == Some(ErrorCode::MessageFailed) && failed.to_string().contains("which month?"), "{failed}");
-        let unknown = reports.wait(MessageId([9; 16]), HOUR, None).await.expect_err("nobody has published it");
+        assert!(
+            failed.code() == Some(ErrorCode::MessageFailed)
+                && failed.to_string().contains("which month?"),
+            "{failed}"
+        );
+        let unknown = reports
+            .wait(MessageId([9; 16]), HOUR, None)
+            .await
+            .expect_err("nobody has published it");
         assert_eq!(unknown.code(), Some(ErrorCode::MessageNotFound));
     })
     .await;
@@ -140,17 +169,38 @@ async fn a_wait_ends_however_its_message_does() {
         };
         let (id, request) = next().await;
         request.ack().expect("an ack never fails");
-        assert_eq!(reports.wait(id, HOUR, None).await.expect("an ack without a result is valid"), None);
+        assert_eq!(
+            reports.wait(id, HOUR, None).await.expect("an ack without a result is valid"),
+            None
+        );
         let (id, request) = next().await;
         reports.ack(request, &Report::default()).expect("it is small");
-        assert_eq!(reports.wait(id, HOUR, None).await.expect("a result may have no bytes"), Some(Report::default()));
-        for (wrong, code) in [(vec![0xff], ErrorCode::SchemaViolation), (vec![0; 70_000], ErrorCode::MessageTooLarge)] {
+        assert_eq!(
+            reports.wait(id, HOUR, None).await.expect("a result may have no bytes"),
+            Some(Report::default())
+        );
+        for (wrong, code) in [
+            (vec![0xff], ErrorCode::SchemaViolation),
+            (vec![0; 70_000], ErrorCode::MessageTooLarge),
+        ] {
             let (id, request) = next().await;
-            assert_eq!(request.delivery.ack_with_confirmed(wrong).await.expect_err("it is no report").code(), Some(code));
-            assert_eq!(reports.wait(id, HOUR, None).await.expect_err("it is a dead letter").code(), Some(ErrorCode::MessageFailed));
+            assert_eq!(
+                request
+                    .delivery
+                    .ack_with_confirmed(wrong)
+                    .await
+                    .expect_err("it is no report")
+                    .code(),
+                Some(code)
+            );
+            assert_eq!(
+                reports.wait(id, HOUR, None).await.expect_err("it is a dead letter").code(),
+                Some(ErrorCode::MessageFailed)
+            );
         }
 
-        // A result that is too large makes a dead letter also where failed messages are retried for ever.
+        // A result that is too large makes a dead letter also where failed messages are retried for
+        // ever.
         done(&broker, &["queue", "update", "reports", "--on-failure", "retry-forever"]);
         let (id, request) = next().await;
         request.delivery.ack_with(vec![0; 70_000]).expect_err("it is too large");
@@ -163,7 +213,10 @@ async fn a_wait_ends_however_its_message_does() {
         assert_eq!(removed.expect_err("it was cancelled").code(), Some(ErrorCode::MessageNotFound));
         let pages = client.queue::<Page>();
         let id = pages.publish(&Page { number: 1 }).await.expect("the broker takes it").id;
-        assert_eq!(pages.wait(id, HOUR, None).await.expect_err("`pages` keeps no records").code(), Some(ErrorCode::RecordsOff));
+        assert_eq!(
+            pages.wait(id, HOUR, None).await.expect_err("`pages` keeps no records").code(),
+            Some(ErrorCode::RecordsOff)
+        );
     })
     .await;
 }
@@ -175,24 +228,48 @@ async fn unique_keys_longest_delays_and_parts_reach_the_broker() {
         let client = connect(&broker).await;
         let (reports, pages) = (client.result_queue::<ReportRequest>(), client.queue::<Page>());
         for is_duplicate in [false, true] {
-            let published = pages.publish_with(&Page { number: 9 }, PublishOptions::new().unique_key("9")).await;
+            let published = pages
+                .publish_with(&Page { number: 9 }, PublishOptions::new().unique_key("9"))
+                .await;
             assert_eq!(published.expect("the broker takes it").duplicate, is_duplicate);
         }
         let all: Vec<Page> = (0..4).map(|number| Page { number }).collect();
-        let after = reports.after_parts(&month("may"), "may", HOUR).with(PublishOptions::new().idempotency_key("may"));
+        let after = reports
+            .after_parts(&month("may"), "may", HOUR)
+            .with(PublishOptions::new().idempotency_key("may"));
         let set = pages.publish_parts(&all, after.clone()).await.expect("the broker takes them");
         let again = pages.publish_parts(&all, after).await.expect("a repeat is no error");
-        assert!(again.after.id == set.after.id && again.parts.iter().all(|part| part.duplicate), "{again:?}");
+        assert!(
+            again.after.id == set.after.id && again.parts.iter().all(|part| part.duplicate),
+            "{again:?}"
+        );
         work(&broker).await.add_permits(1);
-        assert_eq!(reports.wait(set.after.id, HOUR, None).await.expect("it follows"), Some(Report { orders: 310 }));
+        assert_eq!(
+            reports.wait(set.after.id, HOUR, None).await.expect("it follows"),
+            Some(Report { orders: 310 })
+        );
 
-        let strict = pages.publish_parts(&all, reports.after_parts(&month("may"), "strict", HOUR).require_success()).await;
-        let failed = reports.wait(strict.expect("the broker takes them").after.id, HOUR, None).await.expect_err("a page is rejected");
+        let strict = pages
+            .publish_parts(
+                &all,
+                reports.after_parts(&month("may"), "strict", HOUR).require_success(),
+            )
+            .await;
+        let failed = reports
+            .wait(strict.expect("the broker takes them").after.id, HOUR, None)
+            .await
+            .expect_err("a page is rejected");
         assert!(failed.to_string().contains("only 3 of 4 parts succeeded"), "{failed}");
 
-        let soon = PublishOptions::new().delay(HOUR).delay_key("june").max_delay(Duration::from_millis(10));
+        let soon = PublishOptions::new()
+            .delay(HOUR)
+            .delay_key("june")
+            .max_delay(Duration::from_millis(10));
         let id = reports.publish_with(&month("june"), soon).await.expect("the broker takes it").id;
-        assert_eq!(reports.wait(id, HOUR, None).await.expect("it does not wait an hour"), Some(Report { orders: 7 }));
+        assert_eq!(
+            reports.wait(id, HOUR, None).await.expect("it does not wait an hour"),
+            Some(Report { orders: 7 })
+        );
     })
     .await;
 }

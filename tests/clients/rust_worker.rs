@@ -1,4 +1,5 @@
-//! A worker with the Rust client, which must survive what workers of the other languages do. The test starts itself anew as the worker.
+//! A worker with the Rust client, which must survive what workers of the other languages do. The
+//! test starts itself anew as the worker.
 
 use std::io::Write as _;
 use std::process::Command;
@@ -17,7 +18,10 @@ const IS_WORKER: &str = "QWERQ_TEST_IS_WORKER";
 #[test]
 fn a_worker_survives_every_disturbance_and_loses_nothing() {
     if std::env::var_os(IS_WORKER).is_some() {
-        tokio::runtime::Runtime::new().expect("threads are left").block_on(work()).expect("a worker ends well");
+        tokio::runtime::Runtime::new()
+            .expect("threads are left")
+            .block_on(work())
+            .expect("a worker ends well");
         // The test runner's own last lines are none of the worker's.
         std::process::exit(0);
     }
@@ -35,10 +39,12 @@ async fn work() -> Result<(), Error> {
     let client = Client::builder(address).wait(Duration::from_secs(60)).connect().await?;
     client.close_on_signals().expect("signals can be heard");
     say("ready");
-    let mut orders = client.consume("orders", ConsumeOptions::new().group("billing").concurrency(16)).await?;
+    let mut orders =
+        client.consume("orders", ConsumeOptions::new().group("billing").concurrency(16)).await?;
     let free = Arc::new(Semaphore::new(16));
     while let Some(order) = orders.next().await {
-        let (order, place) = (order?, Arc::clone(&free).acquire_owned().await.expect("nobody closes it"));
+        let (order, place) =
+            (order?, Arc::clone(&free).acquire_owned().await.expect("nobody closes it"));
         tokio::spawn(async move {
             handle(order).await;
             drop(place);

@@ -1,5 +1,5 @@
-//! A trace from an HTTP request over a publish to the handler, as a collector sees it: one trace in every language, the broker's spans among
-//! them.
+//! A trace from an HTTP request over a publish to the handler, as a collector sees it: one trace in
+//! every language, the broker's spans among them.
 
 use std::collections::HashMap;
 use std::fs;
@@ -51,30 +51,49 @@ fn broker(collector: SocketAddr) -> Broker {
 
 /// A traced request to a program that publishes an order for it.
 fn ask(server: SocketAddr) {
-    let answer = http::ask(server, "POST", "/orders", &[("traceparent", &format!("00-{TRACE}-{CALLER}-01"))], b"");
+    let answer = http::ask(
+        server,
+        "POST",
+        "/orders",
+        &[("traceparent", &format!("00-{TRACE}-{CALLER}-01"))],
+        b"",
+    );
     assert_eq!(answer.status, 200, "{}", answer.text());
 }
 
 /// Compares what the collector has with what belongs together.
 fn check(spans: &Receiver<Span>) {
     let spans: Vec<Span> = spans.try_iter().collect();
-    let named = |name: &str| spans.iter().find(|span| span.name == name).unwrap_or_else(|| panic!("{name} is not in {spans:#?}"));
+    let named = |name: &str| {
+        spans
+            .iter()
+            .find(|span| span.name == name)
+            .unwrap_or_else(|| panic!("{name} is not in {spans:#?}"))
+    };
     for (service, name, parent) in SPANS {
         let parent = if parent.is_empty() { CALLER } else { &named(parent).span_id };
         let span = named(name);
-        assert_eq!((span.service.as_str(), span.trace_id.as_str(), span.parent.as_str()), (service, TRACE, parent), "{name}: {spans:#?}");
+        assert_eq!(
+            (span.service.as_str(), span.trace_id.as_str(), span.parent.as_str()),
+            (service, TRACE, parent),
+            "{name}: {spans:#?}"
+        );
         assert!(!span.failed, "{span:?}");
     }
-    let ids = ["send orders", "publish orders", "process orders"].map(|name| &named(name).attributes["messaging.message.id"]);
+    let ids = ["send orders", "publish orders", "process orders"]
+        .map(|name| &named(name).attributes["messaging.message.id"]);
     assert!(ids.iter().all(|id| *id == ids[0]), "{ids:?}");
 }
 
-/// Runs a program that says where it takes HTTP, publishes an order for every request and bills it; sends a request that is traced.
+/// Runs a program that says where it takes HTTP, publishes an order for every request and bills it;
+/// sends a request that is traced.
 fn follows(program: impl FnOnce(&Broker) -> Command) {
     let (collector, spans) = collector();
     let mut broker = broker(collector);
     let mut command = program(&broker);
-    command.env("OTEL_EXPORTER_OTLP_ENDPOINT", format!("http://{collector}")).env("OTEL_SERVICE_NAME", "shop");
+    command
+        .env("OTEL_EXPORTER_OTLP_ENDPOINT", format!("http://{collector}"))
+        .env("OTEL_SERVICE_NAME", "shop");
     let mut program = Program::start(&mut command, &broker);
     ask(program.line().parse().expect("an address"));
     assert_eq!(program.line(), "billed o-1");
@@ -96,9 +115,15 @@ fn a_trace_goes_on_through_a_program_in_go() {
         for name in ["go.mod", "go.sum", "main.go"] {
             fs::copy(source.join(name), module.path().join(name)).expect("copied");
         }
-        let generated = broker.command(&["gen", "--lang", "go", "--out", "queues", "--with", "otel"]).current_dir(module.path()).finish();
+        let generated = broker
+            .command(&["gen", "--lang", "go", "--out", "queues", "--with", "otel"])
+            .current_dir(module.path())
+            .finish();
         assert!(generated.status.success(), "{generated:?}");
-        let built = Command::new("go").args(["build", "-o", "shop", "."]).current_dir(module.path()).finish();
+        let built = Command::new("go")
+            .args(["build", "-o", "shop", "."])
+            .current_dir(module.path())
+            .finish();
         assert!(built.status.success(), "{}", String::from_utf8_lossy(&built.stderr));
         Command::new(module.path().join("shop"))
     });
@@ -110,9 +135,16 @@ fn a_trace_goes_on_through_a_program_in_typescript() {
     let project = node::project(&modules);
     follows(|broker| {
         let src = project.path().join("src");
-        let generated = broker.command(&["gen", "--lang", "typescript", "--out", "src/queues"]).current_dir(project.path()).finish();
+        let generated = broker
+            .command(&["gen", "--lang", "typescript", "--out", "src/queues"])
+            .current_dir(project.path())
+            .finish();
         assert!(generated.status.success(), "{generated:?}");
-        fs::copy(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/typescript/traced.ts"), src.join("traced.ts")).expect("copied");
+        fs::copy(
+            Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/typescript/traced.ts"),
+            src.join("traced.ts"),
+        )
+        .expect("copied");
         node::compile(&modules, project.path());
         let mut program = Command::new("node");
         program.arg(project.path().join("build/traced.js"));
@@ -127,7 +159,9 @@ struct Exporter(SocketAddr);
 impl SpanExporter for Exporter {
     async fn export(&self, batch: Vec<SpanData>) -> OTelSdkResult {
         for span in batch {
-            let nanoseconds = |time: SystemTime| time.duration_since(SystemTime::UNIX_EPOCH).map_or(0, |since| since.as_nanos());
+            let nanoseconds = |time: SystemTime| {
+                time.duration_since(SystemTime::UNIX_EPOCH).map_or(0, |since| since.as_nanos())
+            };
             let span = Span {
                 service: "shop".to_owned(),
                 name: span.name.into_owned(),
@@ -136,7 +170,11 @@ impl SpanExporter for Exporter {
                 parent: span.parent_span_id.to_string(),
                 start: u64::try_from(nanoseconds(span.start_time)).expect("a year before 2500"),
                 end: u64::try_from(nanoseconds(span.end_time)).expect("a year before 2500"),
-                attributes: span.attributes.iter().map(|fact| (fact.key.to_string(), fact.value.to_string())).collect(),
+                attributes: span
+                    .attributes
+                    .iter()
+                    .map(|fact| (fact.key.to_string(), fact.value.to_string()))
+                    .collect(),
                 failed: matches!(span.status, Status::Error { .. }),
             };
             export(self.0, &span);
@@ -153,14 +191,26 @@ async fn bill(_order: Raw, State(billed): State<mpsc::UnboundedSender<()>>) -> R
 
 /// Takes one request over HTTP, and publishes an order in its trace.
 async fn take_order(listener: TcpListener, client: Client) {
-    let (stream, _) = tokio::task::spawn_blocking(move || listener.accept()).await.expect("no panic").expect("a connection");
+    let (stream, _) = tokio::task::spawn_blocking(move || listener.accept())
+        .await
+        .expect("no panic")
+        .expect("a connection");
     let mut reading = stream.try_clone().expect("a socket");
-    let (head, _) = tokio::task::spawn_blocking(move || request(&mut reading)).await.expect("no panic");
-    let headers: HashMap<String, String> =
-        head.lines().filter_map(|line| line.split_once(": ")).map(|(name, value)| (name.to_lowercase(), value.to_owned())).collect();
+    let (head, _) =
+        tokio::task::spawn_blocking(move || request(&mut reading)).await.expect("no panic");
+    let headers: HashMap<String, String> = head
+        .lines()
+        .filter_map(|line| line.split_once(": "))
+        .map(|(name, value)| (name.to_lowercase(), value.to_owned()))
+        .collect();
     let caller = TraceContextPropagator::new().extract(&headers);
-    let context = caller.with_span(global::tracer("shop").start_with_context("POST /orders", &caller));
-    client.publish("orders", Message::new("\n\x03o-1")).with_context(context.clone()).await.expect("it is an order");
+    let context =
+        caller.with_span(global::tracer("shop").start_with_context("POST /orders", &caller));
+    client
+        .publish("orders", Message::new("\n\x03o-1"))
+        .with_context(context.clone())
+        .await
+        .expect("it is an order");
     context.span().end();
     (&stream).write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n").expect("the caller reads");
 }
@@ -169,13 +219,19 @@ async fn take_order(listener: TcpListener, client: Client) {
 fn a_trace_goes_on_through_a_program_in_rust() {
     let (collector, spans) = collector();
     let mut broker = broker(collector);
-    global::set_tracer_provider(SdkTracerProvider::builder().with_simple_exporter(Exporter(collector)).build());
+    global::set_tracer_provider(
+        SdkTracerProvider::builder().with_simple_exporter(Exporter(collector)).build(),
+    );
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     runtime.block_on(async {
         let builder = Client::builder(broker.broker()).hooks(OpenTelemetry::new());
         let client = builder.connect().await.expect("the broker answers");
-        let ((bills, mut billed), (stop, stopped)) = (mpsc::unbounded_channel::<()>(), oneshot::channel::<()>());
-        let app = App::new(client.clone()).state(bills).worker(bill).run_until(async { drop(stopped.await) });
+        let ((bills, mut billed), (stop, stopped)) =
+            (mpsc::unbounded_channel::<()>(), oneshot::channel::<()>());
+        let app = App::new(client.clone())
+            .state(bills)
+            .worker(bill)
+            .run_until(async { drop(stopped.await) });
         let app = tokio::spawn(app);
         let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
         let server = listener.local_addr().expect("a bound address");

@@ -1,7 +1,9 @@
-//! Generated TypeScript against a real broker: `tests/data/typescript/conversation.test.ts` is compiled with what `gen` makes of the broker's
-//! contracts, and run by Node; so are the services of the example.
+//! Generated TypeScript against a real broker: `tests/data/typescript/conversation.test.ts` is
+//! compiled with what `gen` makes of the broker's contracts, and run by Node; so are the services
+//! of the example.
 //!
-//! tsc and Node's types are those that sdk-templates/typescript/runtime pins. Without them the tests are skipped by name; in CI they fail.
+//! tsc and Node's types are those that sdk-templates/typescript/runtime pins. Without them the
+//! tests are skipped by name; in CI they fail.
 
 use std::fs;
 use std::path::Path;
@@ -23,13 +25,20 @@ fn root() -> &'static Path {
 /// Registers a contract of kitchen.proto.
 fn register(broker: &Broker, token: &str, arguments: &[&str]) {
     let proto = root().join("tests/data/typescript/kitchen.proto");
-    let mut command = broker.command(&["schema", "register", "-p", proto.to_str().expect("a path in UTF-8")]);
+    let mut command =
+        broker.command(&["schema", "register", "-p", proto.to_str().expect("a path in UTF-8")]);
     let done = command.args(arguments).env("QWERQ_AUTH_TOKEN", token).finish();
     assert!(done.status.success(), "{done:?}");
 }
 
 fn generate(broker: &Broker, token: &str, out: &Path, further: &[&str]) -> std::process::Output {
-    let mut command = broker.command(&["gen", "--lang", "typescript", "--out", out.to_str().expect("a path in UTF-8")]);
+    let mut command = broker.command(&[
+        "gen",
+        "--lang",
+        "typescript",
+        "--out",
+        out.to_str().expect("a path in UTF-8"),
+    ]);
     command.args(further).env("QWERQ_AUTH_TOKEN", token).finish()
 }
 
@@ -40,13 +49,21 @@ fn generated_clients_and_a_broker_understand_each_other() {
     let broker = Broker::start_with(&[], &[("QWERQ_AUTH_TOKEN", token)]);
     register(&broker, token, &["-q", "everything", "-m", "kitchen.v1.Everything"]);
     register(&broker, token, &["-q", "bulk", "-m", "kitchen.v1.Everything"]);
-    register(&broker, token, &["-q", "kitchen.ask_cook", "-m", "kitchen.v1.Question", "--reply", "kitchen.v1.Answer"]);
+    register(
+        &broker,
+        token,
+        &["-q", "kitchen.ask_cook", "-m", "kitchen.v1.Question", "--reply", "kitchen.v1.Answer"],
+    );
 
     let folder = project(&modules);
     let src = folder.path().join("src");
     let generated = generate(&broker, token, &src.join("queues"), &[]);
     assert!(generated.status.success(), "{generated:?}");
-    fs::copy(root().join("tests/data/typescript/conversation.test.ts"), src.join("conversation.test.ts")).expect("copied");
+    fs::copy(
+        root().join("tests/data/typescript/conversation.test.ts"),
+        src.join("conversation.test.ts"),
+    )
+    .expect("copied");
     compile(&modules, folder.path());
 
     let test = Command::new("node")
@@ -63,16 +80,26 @@ fn a_second_run_writes_nothing_and_check_says_so() {
     let broker = Broker::start(&[]);
     register(&broker, "", &["-q", "everything", "-m", "kitchen.v1.Everything"]);
     let folder = tempfile::tempdir().expect("a temporary directory");
-    for (further, said) in [(&[][..], "0 removed, 0 unchanged\n"), (&[], "0 written, 0 removed, "), (&["--check"], "is up to date\n")] {
+    for (further, said) in [
+        (&[][..], "0 removed, 0 unchanged\n"),
+        (&[], "0 written, 0 removed, "),
+        (&["--check"], "is up to date\n"),
+    ] {
         let done = generate(&broker, "", folder.path(), further);
-        assert!(done.status.success() && String::from_utf8_lossy(&done.stdout).contains(said), "{done:?}");
+        assert!(
+            done.status.success() && String::from_utf8_lossy(&done.stdout).contains(said),
+            "{done:?}"
+        );
     }
     // A project that wants another suffix gets it everywhere.
     let done = generate(&broker, "", folder.path(), &["--import-suffix", "ts"]);
     assert!(done.status.success());
     for entry in fs::read_dir(folder.path().join("qwerq")).expect("the runtime") {
         let text = fs::read_to_string(entry.expect("an entry").path()).expect("text");
-        assert!(!text.lines().any(|line| line.contains("from \"./") && line.ends_with(".js\";")), "{text}");
+        assert!(
+            !text.lines().any(|line| line.contains("from \"./") && line.ends_with(".js\";")),
+            "{text}"
+        );
     }
 }
 
@@ -92,9 +119,18 @@ fn imports_have_no_suffix_in_a_project_of_next_js() {
     let (bare, js) = ("\"./queues\"", "\"./queues.js\"");
     let next = ("package.json", "\u{feff}{ \"dependencies\": { \"next\": \"16\" } }");
     assert!(index(&[next], &[]).contains(bare));
-    assert!(index(&[("next.config.mjs", ""), ("tsconfig.json", "{} // not \"nodenext\"")], &[]).contains(bare));
+    assert!(
+        index(&[("next.config.mjs", ""), ("tsconfig.json", "{} // not \"nodenext\"")], &[])
+            .contains(bare)
+    );
     assert!(index(&[next], &["--import-suffix", "js"]).contains(js));
-    assert!(index(&[next, ("tsconfig.json", r#"{ "compilerOptions": { "module": "NodeNext" } }"#)], &[]).contains(js));
+    assert!(
+        index(
+            &[next, ("tsconfig.json", r#"{ "compilerOptions": { "module": "NodeNext" } }"#)],
+            &[]
+        )
+        .contains(js)
+    );
     assert!(index(&[("package.json", "{}")], &[]).contains(js));
 }
 
@@ -106,19 +142,24 @@ fn an_existing_output_keeps_its_import_suffix_unless_a_flag_changes_it() {
     fs::write(folder.path().join("next.config.mjs"), "").expect("the folder is ours");
     let out = folder.path().join("queues");
 
-    for (suffix, import) in [("js", "\"./queues.js\""), ("ts", "\"./queues.ts\""), ("none", "\"./queues\"")] {
+    for (suffix, import) in
+        [("js", "\"./queues.js\""), ("ts", "\"./queues.ts\""), ("none", "\"./queues\"")]
+    {
         for flags in [&["--import-suffix", suffix][..], &["--check"], &[]] {
             assert!(generate(&broker, "", &out, flags).status.success(), "{suffix}: {flags:?}");
         }
-        assert!(fs::read_to_string(out.join("index.ts")).expect("it was written").contains(import), "{suffix}");
+        assert!(
+            fs::read_to_string(out.join("index.ts")).expect("it was written").contains(import),
+            "{suffix}"
+        );
     }
 }
 
 #[test]
 fn the_commands_of_the_page_run_and_its_code_compiles() {
     // What the first block has made, for the others; and what the text calls by name.
-    const GIVEN: &str = "import { connect } from \"./queues/index.js\";\nawait using q = await connect(\"localhost:9876\");\n\
-        declare const orders: { id: string }[];\n";
+    const GIVEN: &str = "import { connect } from \"./queues/index.js\";\nawait using q = await \
+        connect(\"localhost:9876\");\ndeclare const orders: { id: string }[];\n";
     let Some(modules) = node_modules() else { return };
     let broker = broker_with_examples("orders");
     examples::register_reports(&broker);
@@ -129,7 +170,8 @@ fn the_commands_of_the_page_run_and_its_code_compiles() {
     for (at, block) in blocks.iter().enumerate() {
         let given = if at == 0 { "" } else { GIVEN };
         let file = format!("src/line-{}.ts", block.line);
-        fs::write(folder.path().join(file), format!("{given}{}", block.text)).expect("the folder is ours");
+        fs::write(folder.path().join(file), format!("{given}{}", block.text))
+            .expect("the folder is ours");
     }
     compile(&modules, folder.path());
 }
@@ -191,13 +233,21 @@ fn the_packed_runtime_works_in_an_empty_project() {
         });
     "#;
     let Some(modules) = node_modules() else { return };
-    let (broker, project) = (broker_with_contract(), tempfile::tempdir().expect("a temporary directory"));
+    let (broker, project) =
+        (broker_with_contract(), tempfile::tempdir().expect("a temporary directory"));
     let npm = |folder: &Path, arguments: &[&str]| {
         let done = Command::new("npm").args(arguments).current_dir(folder).finish();
-        assert!(done.status.success(), "npm {arguments:?}: {}", String::from_utf8_lossy(&done.stderr));
+        assert!(
+            done.status.success(),
+            "npm {arguments:?}: {}",
+            String::from_utf8_lossy(&done.stderr)
+        );
     };
     let folder = project.path();
-    npm(&modules.join(".."), &["pack", "--silent", "--pack-destination", folder.to_str().expect("a path in UTF-8")]);
+    npm(
+        &modules.join(".."),
+        &["pack", "--silent", "--pack-destination", folder.to_str().expect("a path in UTF-8")],
+    );
     let packed = concat!("./qwerq-", env!("CARGO_PKG_VERSION"), ".tgz");
     fs::write(folder.join("package.json"), r#"{ "type": "module" }"#).expect("the folder is ours");
     npm(folder, &["install", "--no-audit", "--no-fund", "--prefer-offline", packed]);
@@ -206,11 +256,15 @@ fn the_packed_runtime_works_in_an_empty_project() {
     let generated = generate(&broker, "", &src.join("queues"), &["--runtime", "package"]);
     assert!(generated.status.success(), "{generated:?}");
     assert!(!src.join("queues/qwerq").exists(), "the runtime is the package");
-    for (name, text) in [("publisher.ts", PUBLISHER), ("consumer.ts", CONSUMER), ("common.cjs", COMMON)] {
+    for (name, text) in
+        [("publisher.ts", PUBLISHER), ("consumer.ts", CONSUMER), ("common.cjs", COMMON)]
+    {
         fs::write(src.join(name), text).expect("the folder is ours");
     }
     compile(&modules, folder);
-    let run = |program: &str| Program::start(Command::new("node").arg(program).current_dir(folder), &broker).rest();
+    let run = |program: &str| {
+        Program::start(Command::new("node").arg(program).current_dir(folder), &broker).rest()
+    };
     assert_eq!(run("build/publisher.js"), ["0n"]);
     assert_eq!(run("build/consumer.js"), ["5"]);
     assert_eq!(run("src/common.cjs"), ["true"]);
@@ -218,9 +272,13 @@ fn the_packed_runtime_works_in_an_empty_project() {
     // Code that another line of runtimes would fit does not compile.
     let queues = src.join("queues/queues.ts");
     let text = fs::read_to_string(&queues).expect("it was written");
-    fs::write(&queues, text.replace("ClientFor<\"0.1.1\">", "ClientFor<\"0.9.0\">")).expect("the folder is ours");
+    fs::write(&queues, text.replace("ClientFor<\"0.1.1\">", "ClientFor<\"0.9.0\">"))
+        .expect("the folder is ours");
     let said = try_compile(&modules, folder).expect_err("the runtime does not fit");
-    assert!(said.contains("Type '\"0.9.0\"' does not satisfy the constraint 'GeneratedFor'"), "{said}");
+    assert!(
+        said.contains("Type '\"0.9.0\"' does not satisfy the constraint 'GeneratedFor'"),
+        "{said}"
+    );
 }
 
 #[test]
@@ -233,7 +291,12 @@ fn the_services_of_the_example_do_what_they_say() {
         let broker = with_contract(start);
         let start = |service: &str, argument: &str, rights: &[&str]| {
             let mut command = broker.service("node", rights);
-            Program::start(command.args([&format!("build/{service}.js"), argument]).current_dir(project.path()), &broker)
+            Program::start(
+                command
+                    .args([&format!("build/{service}.js"), argument])
+                    .current_dir(project.path()),
+                &broker,
+            )
         };
         let mut consumer = start("consumer", "", &["--consume", "orders"]);
         assert_eq!(consumer.line(), "waiting for orders");
@@ -242,10 +305,16 @@ fn the_services_of_the_example_do_what_they_say() {
         for (line, order) in [(first, "o-1"), (second, "o-2"), (third, "o-3")] {
             assert!(line.starts_with(&format!("published {order} as ")), "{line}");
         }
-        assert!(refused.starts_with("refused: schema-violation: field `id` (string) has wire type 0"), "{refused}");
+        assert!(
+            refused.starts_with("refused: schema-violation: field `id` (string) has wire type 0"),
+            "{refused}"
+        );
         let seen: Vec<String> = (0..4).map(|_| consumer.line()).collect();
         let problem = "cannot bill o-3, attempt 1: the payment provider wants more time";
-        assert_eq!(seen, ["billed o-1, attempt 1", "billed o-2, attempt 1", problem, "billed o-3, attempt 2"]);
+        assert_eq!(
+            seen,
+            ["billed o-1, attempt 1", "billed o-2, attempt 1", problem, "billed o-3, attempt 2"]
+        );
         consumer.interrupt();
         assert_eq!(consumer.rest(), ["stopped"]);
         // Closing has the acks confirmed, so nothing is left.
@@ -259,7 +328,8 @@ fn a_worker_survives_brokers_that_are_killed_connections_that_break_and_new_vers
     let (broker, project) = (broker_with_contract(), project(&modules));
     let src = project.path().join("src");
     assert!(generate(&broker, "", &src.join("queues"), &[]).status.success());
-    fs::copy(root().join("tests/data/typescript/worker.ts"), src.join("worker.ts")).expect("copied");
+    fs::copy(root().join("tests/data/typescript/worker.ts"), src.join("worker.ts"))
+        .expect("copied");
     compile(&modules, project.path());
     disturbances::survives(|| {
         let mut command = Command::new("node");

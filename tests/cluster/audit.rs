@@ -16,11 +16,14 @@ fn the_next_leader_knows_who_has_changed_what() {
     nodes.succeed(before, &["queue", "create", "orders"]);
     nodes.start(4);
     nodes.succeed(before, &["cluster", "add", &format!("4={}", nodes.link(before, 4).address)]);
-    nodes.until("the added node is noted", |nodes| nodes.succeed(before, &["audit"]).contains("cluster.add"));
+    nodes.until("the added node is noted", |nodes| {
+        nodes.succeed(before, &["audit"]).contains("cluster.add")
+    });
     nodes.kill(before);
     let leader = nodes.leader();
     let noted = nodes.succeed(leader, &["audit"]);
-    let actions: Vec<&str> = noted.lines().skip(1).filter_map(|line| line.split_whitespace().nth(3)).collect();
+    let actions: Vec<&str> =
+        noted.lines().skip(1).filter_map(|line| line.split_whitespace().nth(3)).collect();
     assert_eq!(actions, ["cluster.add", "queue.create"], "{noted}");
 }
 
@@ -33,8 +36,14 @@ fn a_member_that_is_added_or_removed_over_rest_is_recorded() {
     nodes.start(2);
     let json = [("content-type", "application/json")];
     let new = format!(r#"{{"id": 2, "raft_address": "{}"}}"#, nodes.link(leader, 2).address);
-    assert_eq!(ask(nodes.http(leader), "POST", "/api/v1/cluster/members", &json, new.as_bytes()).status, 204);
-    assert_eq!(ask(nodes.http(leader), "DELETE", "/api/v1/cluster/members/2", &[], b"").status, 204);
+    assert_eq!(
+        ask(nodes.http(leader), "POST", "/api/v1/cluster/members", &json, new.as_bytes()).status,
+        204
+    );
+    assert_eq!(
+        ask(nodes.http(leader), "DELETE", "/api/v1/cluster/members/2", &[], b"").status,
+        204
+    );
     nodes.until("both changes are noted", |nodes| {
         let noted = nodes.succeed(leader, &["audit"]);
         noted.contains("cluster.add") && noted.contains("cluster.remove")
@@ -49,11 +58,19 @@ fn a_follower_passes_wrong_tokens_to_the_leader_also_when_it_stops() {
     let recorded = |nodes: &Nodes| {
         let noted = nodes.succeed(leader, &["audit", "--json"]);
         let records = noted.lines().map(|line| serde_json::from_str::<Value>(line).expect("JSON"));
-        records.filter(|record| record["outcome"] == "unauthorized").filter_map(|record| record["count"].as_u64()).sum::<u64>()
+        records
+            .filter(|record| record["outcome"] == "unauthorized")
+            .filter_map(|record| record["count"].as_u64())
+            .sum::<u64>()
     };
     let follower = nodes.followers(leader)[0];
-    let is_refused =
-        |nodes: &Nodes| nodes.protection().get_by(nodes.http(follower), "/api/v1/cluster", "Authorization: Bearer guessed").0 == 401;
+    let is_refused = |nodes: &Nodes| {
+        nodes
+            .protection()
+            .get_by(nodes.http(follower), "/api/v1/cluster", "Authorization: Bearer guessed")
+            .0
+            == 401
+    };
     nodes.until("the follower refuses the token", is_refused);
     nodes.until("the leader has the refusal", |nodes| recorded(nodes) > 0);
     let before = recorded(&nodes);

@@ -9,14 +9,20 @@ use crate::support::session::Session;
 fn publish(nodes: &Nodes, id: u64, count: u64) {
     let mut session = Session::open(nodes.client(id), &[]).expect("it leads");
     for number in 0..count {
-        let item = wire::PublishItem { payload: format!("message {number}").into(), ..wire::PublishItem::default() };
+        let item = wire::PublishItem {
+            payload: format!("message {number}").into(),
+            ..wire::PublishItem::default()
+        };
         session.publish("q", item).expect("it leads");
     }
 }
 
 /// What /readyz says.
 fn readiness(nodes: &Nodes, id: u64) -> String {
-    String::from_utf8_lossy(&crate::support::http::ask(nodes.http(id), "GET", "/readyz", &[], b"").body).into_owned()
+    String::from_utf8_lossy(
+        &crate::support::http::ask(nodes.http(id), "GET", "/readyz", &[], b"").body,
+    )
+    .into_owned()
 }
 
 #[test]
@@ -32,7 +38,10 @@ fn a_cluster_begins_when_all_of_its_nodes_have_answered() {
     // Whichever of them answers first.
     let both = format!("{},{}", nodes.client(2), nodes.client(1));
     let status = nodes.run(1, &["cluster", "status", "-b", &both]);
-    assert!(String::from_utf8_lossy(&status.stderr).contains("waiting for node 3 at "), "{status:?}");
+    assert!(
+        String::from_utf8_lossy(&status.stderr).contains("waiting for node 3 at "),
+        "{status:?}"
+    );
     assert!(Session::open(nodes.client(1), &[]).is_err(), "it serves nobody");
     nodes.start(3);
     nodes.until_members_are(&[1, 2, 3]);
@@ -57,10 +66,14 @@ fn whoever_leads_takes_up_the_nodes_that_a_cluster_was_to_begin_with() {
     nodes.start(2);
     nodes.start(3);
     nodes.start_with(1, &["--cluster-bootstrap"]);
-    nodes.until("the cluster begins", |nodes| nodes.log(1).contains("a cluster begins with this node"));
+    nodes.until("the cluster begins", |nodes| {
+        nodes.log(1).contains("a cluster begins with this node")
+    });
     nodes.kill(3);
     nodes.until("node 2 votes", |nodes| nodes.voters(1).contains(&2));
-    nodes.until("node 2 leads", |nodes| nodes.run(1, &["cluster", "transfer", "2"]).status.success());
+    nodes.until("node 2 leads", |nodes| {
+        nodes.run(1, &["cluster", "transfer", "2"]).status.success()
+    });
     nodes.start(3);
     nodes.until_members_are(&[1, 2, 3]);
 }
@@ -91,7 +104,9 @@ fn a_first_node_that_has_lost_its_disk_is_filled_and_begins_nothing() {
     nodes.lose_disk(1);
     nodes.start_with(1, &["--cluster-bootstrap"]);
     nodes.until_members_are(&[1, 2, 3]);
-    nodes.until("node 1 has everything", |nodes| nodes.status(1).is_some_and(|status| !status.healing));
+    nodes.until("node 1 has everything", |nodes| {
+        nodes.status(1).is_some_and(|status| !status.healing)
+    });
     nodes.succeed(nodes.leader(), &["cluster", "status"]);
     if nodes.leader() != 1 {
         nodes.succeed(nodes.leader(), &["cluster", "transfer", "1"]);

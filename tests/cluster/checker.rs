@@ -1,8 +1,9 @@
 //! [`Load`]: publishers and consumers that go on whatever happens, and the books that say whether the cluster kept its word.
 //!
-//! Each publisher has an ordering key of its own and publishes numbers, the next one when the last is acknowledged; one whose outcome it
-//! does not know it publishes again, with the same idempotency key. What must hold: nothing acknowledged is lost, numbers of a key are
-//! delivered in order, none is stored twice, and none comes back after its ack was confirmed.
+//! Each publisher has an ordering key of its own and publishes numbers, the next one when the last
+//! is acknowledged; one whose outcome it does not know it publishes again, with the same
+//! idempotency key. What must hold: nothing acknowledged is lost, numbers of a key are delivered in
+//! order, none is stored twice, and none comes back after its ack was confirmed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -104,7 +105,8 @@ impl Shared {
                     Ok(_) => {
                         let mut books = self.books();
                         let now = Instant::now();
-                        let since = books.last.replace(now).map_or(Duration::ZERO, |last| now - last);
+                        let since =
+                            books.last.replace(now).map_or(Duration::ZERO, |last| now - last);
                         books.gap = books.gap.max(since);
                         books.acknowledged.insert((publisher, number));
                         number += 1;
@@ -120,7 +122,12 @@ impl Shared {
 
     fn consume(&self) {
         while let Some(mut session) = self.session(&self.done) {
-            let consume = wire::Consume { queue: QUEUE.to_owned(), subscription: 1, prefetch: 8, ..wire::Consume::default() };
+            let consume = wire::Consume {
+                queue: QUEUE.to_owned(),
+                subscription: 1,
+                prefetch: 8,
+                ..wire::Consume::default()
+            };
             if session.send(Opcode::Consume, &consume).is_err() {
                 continue;
             }
@@ -128,17 +135,23 @@ impl Shared {
             while let Ok(frame) = session.next() {
                 match Opcode::from_u8(frame.opcode) {
                     Some(Opcode::Message) => {
-                        let deliver: wire::Deliver = prost::Message::decode(frame.payload).expect("a MESSAGE");
+                        let deliver: wire::Deliver =
+                            prost::Message::decode(frame.payload).expect("a MESSAGE");
                         for delivered in deliver.messages {
                             let message = self.note_delivery(&delivered);
                             acking.push_back(message);
-                            let settle = wire::Settle { lease_ids: vec![delivered.lease_id], confirm: true, ..wire::Settle::default() };
+                            let settle = wire::Settle {
+                                lease_ids: vec![delivered.lease_id],
+                                confirm: true,
+                                ..wire::Settle::default()
+                            };
                             // If that is not taken, neither is the next.
                             let _ = session.send(Opcode::Ack, &settle);
                         }
                     }
                     Some(Opcode::Settled) => {
-                        let settled: wire::Settled = prost::Message::decode(frame.payload).expect("a SETTLED");
+                        let settled: wire::Settled =
+                            prost::Message::decode(frame.payload).expect("a SETTLED");
                         let message = acking.pop_front().expect("a SETTLED answers an ACK");
                         if settled.settled == 1 {
                             self.books().settled.insert(message);
@@ -157,7 +170,8 @@ impl Shared {
     fn note_delivery(&self, delivered: &wire::Delivered) -> Message {
         let text = std::str::from_utf8(&delivered.payload).expect("a payload comes back as it was");
         let (publisher, number) = text.split_once(' ').expect("two numbers");
-        let message: Message = (publisher.parse().expect("a number"), number.parse().expect("a number"));
+        let message: Message =
+            (publisher.parse().expect("a number"), number.parse().expect("a number"));
         let mut books = self.books();
         let mut violations = Vec::new();
         if books.settled.contains(&message) {
@@ -191,7 +205,8 @@ impl Load {
             std::thread::spawn(move || work(&shared, number))
         };
         let publishers = (0..PUBLISHERS).map(|number| spawn(Shared::publish, number)).collect();
-        let consumers = (0..CONSUMERS).map(|number| spawn(|shared, _| shared.consume(), number)).collect();
+        let consumers =
+            (0..CONSUMERS).map(|number| spawn(|shared, _| shared.consume(), number)).collect();
         let _end = End(Arc::clone(&shared));
         Load { shared, publishers, consumers, _end }
     }
@@ -212,8 +227,8 @@ impl Load {
         until_count("so many publishes are acknowledged", until, || self.acknowledged());
     }
 
-    /// Ends the publishers, has the consumers take the rest, and says whether the cluster kept its word. Returns the longest gap between two
-    /// acknowledgements.
+    /// Ends the publishers, has the consumers take the rest, and says whether the cluster kept its
+    /// word. Returns the longest gap between two acknowledgements.
     pub(crate) fn check(self) -> Duration {
         self.shared.enough.store(true, Ordering::Release);
         for publisher in self.publishers {
@@ -222,13 +237,16 @@ impl Load {
         let mut wait = Wait::default();
         loop {
             let books = self.shared.books();
-            let missing: Vec<Message> = books.acknowledged.difference(&books.delivered).copied().collect();
+            let missing: Vec<Message> =
+                books.acknowledged.difference(&books.delivered).copied().collect();
             drop(books);
             if missing.is_empty() {
                 break;
             }
             if !wait.goes_on(missing.len() as u64) {
-                give_up(&format!("everything that was acknowledged is delivered; this is not: {missing:?}"));
+                give_up(&format!(
+                    "everything that was acknowledged is delivered; this is not: {missing:?}"
+                ));
             }
         }
         self.shared.done.store(true, Ordering::Release);

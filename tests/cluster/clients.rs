@@ -1,5 +1,6 @@
-//! What is around a cluster, with three real nodes: clients in three languages that follow the leader, the command line, REST, the dashboard,
-//! metrics and probes. What the nodes themselves promise is tested elsewhere.
+//! What is around a cluster, with three real nodes: clients in three languages that follow the
+//! leader, the command line, REST, the dashboard, metrics and probes. What the nodes themselves
+//! promise is tested elsewhere.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -35,7 +36,10 @@ struct Speaker {
 
 impl Speaker {
     fn start(mut command: Command, seeds: &str) -> Speaker {
-        Speaker { program: Program::start_with(command.args(["log", &COUNT.to_string()]), seeds), acked: BTreeSet::new() }
+        Speaker {
+            program: Program::start_with(command.args(["log", &COUNT.to_string()]), seeds),
+            acked: BTreeSet::new(),
+        }
     }
 
     /// Reads until so many are acknowledged, or to the end.
@@ -43,7 +47,9 @@ impl Speaker {
         while self.acked.len() < acked {
             let line = self.program.line();
             let said: Vec<&str> = line.split(' ').collect();
-            let ["acked", text, durability, duplicate] = said[..] else { panic!("{line:?} is not what was asked for") };
+            let ["acked", text, durability, duplicate] = said[..] else {
+                panic!("{line:?} is not what was asked for")
+            };
             assert!(["quorum", "4"].contains(&durability) && duplicate == "false", "{line}");
             assert!(self.acked.insert(text.to_owned()), "{line} twice");
         }
@@ -72,8 +78,11 @@ fn typescript(seeds: &str) -> Option<(Speaker, tempfile::TempDir)> {
     let modules = node::node_modules()?;
     let folder = node::project(&modules);
     let src = folder.path().join("src");
-    copy(&root().join("sdk-templates/typescript/runtime/src"), &src.join("qwerq"), |name| name.ends_with(".ts"));
-    fs::copy(root().join("tests/data/cluster/failover.ts"), src.join("failover.ts")).expect("copied");
+    copy(&root().join("sdk-templates/typescript/runtime/src"), &src.join("qwerq"), |name| {
+        name.ends_with(".ts")
+    });
+    fs::copy(root().join("tests/data/cluster/failover.ts"), src.join("failover.ts"))
+        .expect("copied");
     node::compile(&modules, folder.path());
     let mut command = Command::new("node");
     command.arg(folder.path().join("build/failover.js"));
@@ -87,8 +96,13 @@ fn go(seeds: &str) -> Option<(Speaker, tempfile::TempDir)> {
     let folder = go::module("example.com/failover");
     let is_source = |name: &str| name.ends_with(".go") && !name.ends_with("_test.go");
     copy(&root().join("sdk-templates/go/runtime"), &folder.path().join("qwerq"), is_source);
-    fs::copy(root().join("tests/data/cluster/failover.go"), folder.path().join("main.go")).expect("copied");
-    let built = Command::new("go").args(["build", "-o", "failover", "."]).current_dir(folder.path()).env("GOFLAGS", go::FLAGS).output();
+    fs::copy(root().join("tests/data/cluster/failover.go"), folder.path().join("main.go"))
+        .expect("copied");
+    let built = Command::new("go")
+        .args(["build", "-o", "failover", "."])
+        .current_dir(folder.path())
+        .env("GOFLAGS", go::FLAGS)
+        .output();
     let built = built.expect("go starts");
     assert!(built.status.success(), "{}", String::from_utf8_lossy(&built.stderr));
     Some((Speaker::start(Command::new(folder.path().join("failover")), seeds), folder))
@@ -96,11 +110,15 @@ fn go(seeds: &str) -> Option<(Speaker, tempfile::TempDir)> {
 
 /// The same as the programs do, by the crate: publishes, and consumes in a group of its own.
 async fn rust(client: Client, reached: tokio::sync::oneshot::Sender<()>) -> BTreeSet<String> {
-    let mut subscription = client.consume("log", ConsumeOptions::new().group("rust")).await.expect("the stream is there");
+    let mut subscription = client
+        .consume("log", ConsumeOptions::new().group("rust"))
+        .await
+        .expect("the stream is there");
     let consuming = tokio::spawn(async move {
         let mut missing: BTreeSet<String> = (0..COUNT).map(|at| format!("rust-{at}")).collect();
         while !missing.is_empty() {
-            let delivery = subscription.next().await.expect("it goes on").expect("no error ends it");
+            let delivery =
+                subscription.next().await.expect("it goes on").expect("no error ends it");
             missing.remove(std::str::from_utf8(&delivery.payload).expect("text"));
             // A lease that ended with its leader is stale; the message comes again.
             let _ = delivery.ack();
@@ -113,7 +131,10 @@ async fn rust(client: Client, reached: tokio::sync::oneshot::Sender<()>) -> BTre
         let messages: Vec<Message> = texts.iter().cloned().map(Message::new).collect();
         for (text, published) in texts.iter().zip(client.publish_batch("log", messages).await) {
             let published = published.expect("it is stored in the end");
-            assert!(published.durability == Durability::Quorum && !published.duplicate, "{published:?}");
+            assert!(
+                published.durability == Durability::Quorum && !published.duplicate,
+                "{published:?}"
+            );
             acked.insert(text.clone());
         }
         if acked.len() >= BEFORE
@@ -135,7 +156,8 @@ async fn stored(client: &Client) -> BTreeMap<String, usize> {
     for seq in 0..end {
         let delivery = reader.next().await.expect("it goes on").expect("no error ends it");
         assert_eq!(delivery.seq, seq);
-        *counts.entry(String::from_utf8(delivery.payload.to_vec()).expect("text")).or_default() += 1;
+        *counts.entry(String::from_utf8(delivery.payload.to_vec()).expect("text")).or_default() +=
+            1;
         // The leader may have changed; a reader has no leases anyway.
         let _ = delivery.ack();
     }
@@ -148,7 +170,13 @@ async fn three_languages_go_on_when_the_leader_is_killed_and_what_they_published
         let mut nodes = Nodes::formed(3);
         let seeds = nodes.seeds();
         let client = Client::connect(&seeds).await.expect("a leader is found");
-        client.create_queue("log", QueueOptions { mode: Some("stream".to_owned()), ..QueueOptions::default() }).await.expect("made");
+        client
+            .create_queue(
+                "log",
+                QueueOptions { mode: Some("stream".to_owned()), ..QueueOptions::default() },
+            )
+            .await
+            .expect("made");
         let mut programs: Vec<_> = [typescript(&seeds), go(&seeds)].into_iter().flatten().collect();
         let (reach, reached) = tokio::sync::oneshot::channel();
         let rust = tokio::spawn(rust(client.clone(), reach));
@@ -189,53 +217,89 @@ fn a_cluster_is_shown_and_changed_from_every_side() {
     // The command line: any node answers, and asks the leader unless told not to.
     for id in 1..=3 {
         let text = ended(&nodes.run(id, &["cluster", "status"]), 0);
-        contains_all(&text, &[&format!("node {leader} leads; seen by node {leader}"), "follower", "LAG", "VERSION"]);
+        contains_all(
+            &text,
+            &[&format!("node {leader} leads; seen by node {leader}"), "follower", "LAG", "VERSION"],
+        );
         until("each node has said its version", || {
             let text = ended(&nodes.run(id, &["cluster", "status"]), 0);
-            text.lines().filter(|row| row.contains(concat!(" ", env!("CARGO_PKG_VERSION"), " "))).count() == 3
+            text.lines()
+                .filter(|row| row.contains(concat!(" ", env!("CARGO_PKG_VERSION"), " ")))
+                .count()
+                == 3
         });
         let local = ended(&nodes.run(id, &["cluster", "status", "--local", "--json"]), 0);
         let local: serde_json::Value = serde_json::from_str(&local).expect("JSON");
         assert_eq!((&local["node_id"], &local["leader"]), (&id.into(), &leader.into()));
-        let lags = local["members"].as_array().expect("members").iter().filter(|member| member["lag"].is_u64()).count();
+        let lags = local["members"]
+            .as_array()
+            .expect("members")
+            .iter()
+            .filter(|member| member["lag"].is_u64())
+            .count();
         assert_eq!(lags > 0, id == leader, "{local}");
     }
 
     // Probes: a follower is ready, but does not lead.
     for id in 1..=3 {
         until("the node is ready", || nodes.get(id, "/readyz").status == 200);
-        assert_eq!(nodes.get(id, "/readyz?leader=true").status, if id == leader { 200 } else { 503 });
+        assert_eq!(
+            nodes.get(id, "/readyz?leader=true").status,
+            if id == leader { 200 } else { 503 }
+        );
     }
 
     // REST: every node shows the cluster, the leader alone changes it and serves.
     let shown = nodes.get(follower, "/api/v1/cluster").ok();
     assert_eq!((&shown["role"], &shown["leader"]), (&"follower".into(), &leader.into()));
     let body = serde_json::json!({ "id": follower }).to_string();
-    for (method, path, body) in
-        [("POST", "/api/v1/cluster/transfer", body.as_str()), ("GET", "/api/v1/queues", ""), ("GET", "/api/v1/consumers", "")]
-    {
-        let problem = ask(nodes.http(follower), method, path, &[JSON], body.as_bytes()).problem(503, "not-leader");
+    for (method, path, body) in [
+        ("POST", "/api/v1/cluster/transfer", body.as_str()),
+        ("GET", "/api/v1/queues", ""),
+        ("GET", "/api/v1/consumers", ""),
+    ] {
+        let problem = ask(nodes.http(follower), method, path, &[JSON], body.as_bytes())
+            .problem(503, "not-leader");
         assert_eq!(problem["details"]["leader_http"], leader_http.as_str(), "{path}");
     }
 
     // The dashboard: a follower has the cluster's page and a way to the leader.
-    let html = |id: u64, path: &str| ask(nodes.http(id), "GET", path, &[("accept", "text/html")], b"");
+    let html =
+        |id: u64, path: &str| ask(nodes.http(id), "GET", path, &[("accept", "text/html")], b"");
     let page = html(follower, "/cluster");
     assert_eq!(page.status, 200);
-    contains_all(page.text(), &[&format!("href=\"http://{leader_http}/cluster\""), "This node follows", "aria-current=\"page\">Cluster"]);
+    contains_all(
+        page.text(),
+        &[
+            &format!("href=\"http://{leader_http}/cluster\""),
+            "This node follows",
+            "aria-current=\"page\">Cluster",
+        ],
+    );
     let page = html(follower, "/");
     assert_eq!(page.status, 503);
     contains_all(page.text(), &["Another node leads", &format!("href=\"http://{leader_http}/\"")]);
     let page = html(leader, "/cluster");
-    assert!(!page.text().contains("This node follows") && page.text().contains("<strong>leader</strong>"), "{}", page.text());
+    assert!(
+        !page.text().contains("This node follows")
+            && page.text().contains("<strong>leader</strong>"),
+        "{}",
+        page.text()
+    );
 
     // Metrics: one leader, which knows how far the others are.
-    let metrics: Vec<String> = (1..=3).map(|id| nodes.get(id, "/metrics").text().to_owned()).collect();
-    let leads = metrics.iter().filter(|page| page.contains("\nqwerq_cluster_is_leader 1\n")).count();
+    let metrics: Vec<String> =
+        (1..=3).map(|id| nodes.get(id, "/metrics").text().to_owned()).collect();
+    let leads =
+        metrics.iter().filter(|page| page.contains("\nqwerq_cluster_is_leader 1\n")).count();
     assert_eq!(leads, 1);
     for page in &metrics {
-        contains_all(page, &["\nqwerq_cluster_has_leader 1\n", "\nqwerq_cluster_members{voter=\"true\"} 3\n"]);
-        let knows = page.contains(&format!("\nqwerq_cluster_replication_lag{{node=\"{follower}\"}} "));
+        contains_all(
+            page,
+            &["\nqwerq_cluster_has_leader 1\n", "\nqwerq_cluster_members{voter=\"true\"} 3\n"],
+        );
+        let knows =
+            page.contains(&format!("\nqwerq_cluster_replication_lag{{node=\"{follower}\"}} "));
         assert_eq!(knows, page.contains("\nqwerq_cluster_is_leader 1\n"));
     }
 
@@ -252,13 +316,19 @@ fn a_cluster_is_shown_and_changed_from_every_side() {
     nodes.kill(third);
     nodes.start(4);
     let target = format!("4={}", nodes.link(follower, 4).address);
-    assert_eq!(ended(&nodes.run_anywhere(&["cluster", "add", &target]), 0), format!("node 4 at {} is a voting member\n", &target[2..]));
+    assert_eq!(
+        ended(&nodes.run_anywhere(&["cluster", "add", &target]), 0),
+        format!("node 4 at {} is a voting member\n", &target[2..])
+    );
     nodes.until_members_are(&[leader.min(follower), leader.max(follower), 4]);
 
     // Nonsense is told with a next step.
     let refused = nodes.run_anywhere(&["cluster", "transfer", "77"]);
     ended(&refused, 1);
-    contains_all(&stderr(&refused), &["error: invalid-argument", "77", "next: `qwer-q cluster status`"]);
+    contains_all(
+        &stderr(&refused),
+        &["error: invalid-argument", "77", "next: `qwer-q cluster status`"],
+    );
 
     // Without a majority nobody leads, which is not the same as nobody being there.
     nodes.kill(follower);
@@ -269,7 +339,10 @@ fn a_cluster_is_shown_and_changed_from_every_side() {
         said = stderr(&listed);
         listed.status.code() == Some(3)
     });
-    contains_all(&said, &["cannot reach a node that leads", "not-leader", "next: ", "`qwer-q cluster status`"]);
+    contains_all(
+        &said,
+        &["cannot reach a node that leads", "not-leader", "next: ", "`qwer-q cluster status`"],
+    );
 }
 
 #[test]

@@ -12,8 +12,13 @@ use crate::support::session::Session;
 
 /// The node's identity, its vote and its log.
 fn files(nodes: &Nodes, id: u64) -> BTreeMap<PathBuf, Vec<u8>> {
-    let journal = fs::read_dir(nodes.data(id).join("journal")).expect("a journal").map(|entry| entry.expect("an entry").path());
-    journal.chain([nodes.data(id).join("cluster.json")]).map(|path| (path.clone(), fs::read(path).expect("a file"))).collect()
+    let journal = fs::read_dir(nodes.data(id).join("journal"))
+        .expect("a journal")
+        .map(|entry| entry.expect("an entry").path());
+    journal
+        .chain([nodes.data(id).join("cluster.json")])
+        .map(|path| (path.clone(), fs::read(path).expect("a file")))
+        .collect()
 }
 
 #[test]
@@ -34,8 +39,13 @@ fn a_node_keeps_its_identity_its_vote_and_its_log_at_whatever_step_a_compaction_
         // No other node could give it what it has lost.
         nodes.start(1);
         step += 1;
-        let info: wire::QueueInfo =
-            open(&nodes).ask(Opcode::QueueInfo, &wire::QueueName { name: "q".to_owned() }, Opcode::QueueInfoResponse).expect("it leads");
+        let info: wire::QueueInfo = open(&nodes)
+            .ask(
+                Opcode::QueueInfo,
+                &wire::QueueName { name: "q".to_owned() },
+                Opcode::QueueInfoResponse,
+            )
+            .expect("it leads");
         assert_eq!(info.depth, u64::from(step));
         if !is_killed {
             break;

@@ -12,7 +12,8 @@ use crate::support::nodes::Nodes;
 use crate::support::patience::until;
 use crate::support::session::Session;
 
-/// Publishes so much that logs are purged: a checkpoint is due at 64 MiB, and 160 MiB of the log are kept.
+/// Publishes so much that logs are purged: a checkpoint is due at 64 MiB, and 160 MiB of the log
+/// are kept.
 fn publish_much(nodes: &Nodes, leader: u64) -> u64 {
     const PAYLOAD_BYTES: usize = 512 << 10;
     const COUNT: u64 = 560;
@@ -20,11 +21,16 @@ fn publish_much(nodes: &Nodes, leader: u64) -> u64 {
     for number in 0..COUNT {
         let mut payload = vec![0; PAYLOAD_BYTES];
         payload[..8].copy_from_slice(&number.to_be_bytes());
-        let item = wire::PublishItem { payload: Bytes::from(payload), idempotency_key: number.to_string(), ..wire::PublishItem::default() };
+        let item = wire::PublishItem {
+            payload: Bytes::from(payload),
+            idempotency_key: number.to_string(),
+            ..wire::PublishItem::default()
+        };
         // A session waits for a few seconds, and a slow disk takes longer now and then.
         until("the leader takes the next message", || {
             let mut open = session.take().or_else(|| Session::open(nodes.client(leader), &[]).ok());
-            let taken = open.as_mut().is_some_and(|session| session.publish("bulk", item.clone()).is_ok());
+            let taken =
+                open.as_mut().is_some_and(|session| session.publish("bulk", item.clone()).is_ok());
             session = open.filter(|_| taken);
             taken
         });
@@ -45,14 +51,19 @@ fn a_node_that_is_far_behind_gets_a_snapshot() {
     let info = ["schedule", "info", "tick", "-q", "ticks", "--json"];
     let schedule = nodes.succeed(leader, &info);
     let count = publish_much(&nodes, leader);
-    nodes.until("the log is purged", |nodes| nodes.status(leader).is_some_and(|status| status.purged_index > 100));
+    nodes.until("the log is purged", |nodes| {
+        nodes.status(leader).is_some_and(|status| status.purged_index > 100)
+    });
     nodes.start(behind);
     nodes.until("the node has caught up", |nodes| {
         let status = nodes.status(leader);
-        let member = status.and_then(|status| status.members.into_iter().find(|member| member.id == behind));
+        let member =
+            status.and_then(|status| status.members.into_iter().find(|member| member.id == behind));
         member.is_some_and(|member| member.lag == Some(0))
     });
-    nodes.until("the snapshot is in its place", |nodes| nodes.log(behind).contains("has replaced this node's files"));
+    nodes.until("the snapshot is in its place", |nodes| {
+        nodes.log(behind).contains("has replaced this node's files")
+    });
     assert!(!nodes.log(behind).contains("DAMAGED"), "{}", nodes.log(behind));
     // Only it and one more are left; whoever leads, the messages are there.
     nodes.kill(leader);
@@ -61,13 +72,23 @@ fn a_node_that_is_far_behind_gets_a_snapshot() {
     if next != behind {
         nodes.succeed(next, &["cluster", "transfer", &behind.to_string()]);
     }
-    assert_eq!(nodes.succeed(behind, &info), schedule, "the snapshot has the schedule and its last run");
+    assert_eq!(
+        nodes.succeed(behind, &info),
+        schedule,
+        "the snapshot has the schedule and its last run"
+    );
     let mut session = Session::open(nodes.client(behind), &[]).expect("it leads");
-    let info: wire::QueueInfo =
-        session.ask(Opcode::QueueInfo, &wire::QueueName { name: "bulk".to_owned() }, Opcode::QueueInfoResponse).expect("it leads");
+    let info: wire::QueueInfo = session
+        .ask(
+            Opcode::QueueInfo,
+            &wire::QueueName { name: "bulk".to_owned() },
+            Opcode::QueueInfoResponse,
+        )
+        .expect("it leads");
     assert_eq!(info.depth, count);
     let fetch = wire::Fetch { queue: "bulk".to_owned(), max: 3, ..wire::Fetch::default() };
-    let fetched: wire::Fetched = session.ask(Opcode::Fetch, &fetch, Opcode::Fetched).expect("it leads");
+    let fetched: wire::Fetched =
+        session.ask(Opcode::Fetch, &fetch, Opcode::Fetched).expect("it leads");
     for (number, message) in (0u64..).zip(&fetched.messages) {
         assert_eq!(message.payload[..8], number.to_be_bytes());
     }
@@ -82,12 +103,17 @@ fn flip(path: &Path, offset: usize, bits: u8) {
 /// Flips bits of an early batch, which later ones prove to have been there.
 fn damage_journal(nodes: &Nodes, id: u64, bits: u8) {
     let journal = nodes.data(id).join("journal");
-    let mut segments: Vec<_> = fs::read_dir(&journal).expect("a journal").map(|entry| entry.expect("an entry").path()).collect();
+    let mut segments: Vec<_> = fs::read_dir(&journal)
+        .expect("a journal")
+        .map(|entry| entry.expect("an entry").path())
+        .collect();
     segments.sort();
     // Beyond the headers of the segment.
-    let segment = segments
-        .iter()
-        .find(|path| fs::read(path).is_ok_and(|bytes| bytes.len() > 8_192 && bytes[4_200..8_192].iter().any(|byte| *byte != 0)));
+    let segment = segments.iter().find(|path| {
+        fs::read(path).is_ok_and(|bytes| {
+            bytes.len() > 8_192 && bytes[4_200..8_192].iter().any(|byte| *byte != 0)
+        })
+    });
     flip(segment.expect("a segment with records"), 4_300, bits);
 }
 
@@ -99,7 +125,12 @@ fn a_node_whose_journal_is_damaged_says_so_and_heals() {
     let leader = nodes.leader();
     let damaged = nodes.followers(leader)[0];
     // The first time was when it joined.
-    let caught_up = |nodes: &Nodes| nodes.log(damaged).matches("this node has everything that was committed, and may vote").count();
+    let caught_up = |nodes: &Nodes| {
+        nodes
+            .log(damaged)
+            .matches("this node has everything that was committed, and may vote")
+            .count()
+    };
     let before = caught_up(&nodes);
     nodes.kill(damaged);
     damage_journal(&nodes, damaged, 0x55);
@@ -125,14 +156,26 @@ fn a_node_whose_votes_are_damaged_does_not_start() {
     let hard_state = nodes.data(follower).join("cluster.json");
     flip(&hard_state, 20, 0x55);
     let output = std::process::Command::new(crate::support::broker::binary())
-        .args(["serve", "--port", "0", "--metrics-port", "0", "--cluster-bind", "127.0.0.1:0", "--cluster-node-id"])
+        .args([
+            "serve",
+            "--port",
+            "0",
+            "--metrics-port",
+            "0",
+            "--cluster-bind",
+            "127.0.0.1:0",
+            "--cluster-node-id",
+        ])
         .arg(follower.to_string())
         .arg("--data-dir")
         .arg(nodes.data(follower))
         .finish();
     assert!(!output.status.success());
     let said = String::from_utf8_lossy(&output.stderr);
-    assert!(said.contains("cluster.json is damaged") && said.contains("qwer-q cluster remove"), "{said}");
+    assert!(
+        said.contains("cluster.json is damaged") && said.contains("qwer-q cluster remove"),
+        "{said}"
+    );
 }
 
 #[test]
@@ -142,7 +185,10 @@ fn the_only_node_of_a_cluster_keeps_its_damaged_files_and_the_doctor_repairs_the
     nodes.start_with(1, &["--cluster-bootstrap"]);
     let mut session = Session::open(nodes.client(nodes.leader()), &[]).expect("it leads");
     for number in 0..MESSAGES {
-        let item = wire::PublishItem { payload: format!("message {number}").into(), ..wire::PublishItem::default() };
+        let item = wire::PublishItem {
+            payload: format!("message {number}").into(),
+            ..wire::PublishItem::default()
+        };
         session.publish("q", item).expect("it leads");
     }
     nodes.kill(1);
@@ -151,15 +197,28 @@ fn the_only_node_of_a_cluster_keeps_its_damaged_files_and_the_doctor_repairs_the
     nodes.refuses_to_start(1, "no other node has a copy");
     assert!(nodes.log(1).contains("`qwer-q doctor --data-dir"), "{}", nodes.log(1));
     let repair = || {
-        std::process::Command::new(crate::support::broker::binary()).args(["doctor", "--repair", "--data-dir"]).arg(nodes.data(1)).finish()
+        std::process::Command::new(crate::support::broker::binary())
+            .args(["doctor", "--repair", "--data-dir"])
+            .arg(nodes.data(1))
+            .finish()
     };
     let repaired = repair();
     assert!(repaired.status.success(), "{repaired:?}");
     let again = repair();
-    assert!(again.status.success() && String::from_utf8_lossy(&again.stdout).contains("Nothing is damaged"), "{again:?}");
+    assert!(
+        again.status.success()
+            && String::from_utf8_lossy(&again.stdout).contains("Nothing is damaged"),
+        "{again:?}"
+    );
     nodes.start(1);
-    nodes.until("it leads again", |nodes| nodes.status(1).is_some_and(|status| status.leader == Some(1)));
-    assert!(nodes.succeed(1, &["queue", "info", "q", "--json"]).contains(&format!("\"depth\":{MESSAGES}")));
+    nodes.until("it leads again", |nodes| {
+        nodes.status(1).is_some_and(|status| status.leader == Some(1))
+    });
+    assert!(
+        nodes
+            .succeed(1, &["queue", "info", "q", "--json"])
+            .contains(&format!("\"depth\":{MESSAGES}"))
+    );
     // Others can be added to it.
     let mut session = Session::open(nodes.client(1), &[]).expect("it leads");
     session.publish("q", wire::PublishItem::default()).expect("it leads");

@@ -6,7 +6,9 @@ use crate::support::nodes::Nodes;
 #[test]
 fn a_leader_that_was_filled_by_a_snapshot_has_the_keys_and_not_the_cancelled_messages() {
     let mut nodes = Nodes::formed(3);
-    let run = |nodes: &Nodes, line: &str| nodes.succeed(nodes.leader(), &line.split(' ').collect::<Vec<_>>());
+    let run = |nodes: &Nodes, line: &str| {
+        nodes.succeed(nodes.leader(), &line.split(' ').collect::<Vec<_>>())
+    };
     let old = nodes.leader();
     for key in ["cancelled", "kept", "later"] {
         run(&nodes, &format!("publish q {key} --delay 1d --delay-key {key}"));
@@ -18,15 +20,28 @@ fn a_leader_that_was_filled_by_a_snapshot_has_the_keys_and_not_the_cancelled_mes
 
     // A backup forces a checkpoint, so a snapshot has the rows.
     let home = tempfile::tempdir().expect("a temporary directory");
-    assert!(nodes.run(nodes.leader(), &["backup", "--to", &home.path().join("file").display().to_string()]).status.success());
+    assert!(
+        nodes
+            .run(
+                nodes.leader(),
+                &["backup", "--to", &home.path().join("file").display().to_string()]
+            )
+            .status
+            .success()
+    );
     nodes.lose_disk(old);
     nodes.start(old);
     nodes.until_members_are(&[1, 2, 3]);
-    nodes.until("the node has everything", |nodes| nodes.status(old).is_some_and(|status| !status.healing));
+    nodes.until("the node has everything", |nodes| {
+        nodes.status(old).is_some_and(|status| !status.healing)
+    });
     if nodes.leader() != old {
         run(&nodes, &format!("cluster transfer {old}"));
     }
     let waiting = run(&nodes, "peek q --delayed");
-    assert!(waiting.lines().count() == 1 && waiting.contains("\"payload_text\":\"new\""), "{waiting}");
+    assert!(
+        waiting.lines().count() == 1 && waiting.contains("\"payload_text\":\"new\""),
+        "{waiting}"
+    );
     run(&nodes, "cancel q --delay-key kept");
 }

@@ -6,10 +6,12 @@ use crate::support::disk::SmallDisk;
 use crate::support::nodes::Nodes;
 use crate::support::session::{Ended, Session};
 
-/// Less than the reserve of a small disk, which publishes may not touch, also after the node has deleted its spare segment.
+/// Less than the reserve of a small disk, which publishes may not touch, also after the node has
+/// deleted its spare segment.
 const LEFT: u64 = 24 << 20;
 
-/// Three nodes, of which node 1 leads; some have a small disk of their own. `None`: this user can mount none.
+/// Three nodes, of which node 1 leads; some have a small disk of their own. `None`: this user can
+/// mount none.
 fn formed(small: &[u64]) -> Option<Nodes> {
     let mut nodes = Nodes::new(3, 3);
     for id in small {
@@ -33,7 +35,9 @@ fn a_leader_whose_disk_is_low_lets_another_node_lead() {
     let Some(nodes) = formed(&[1]) else { return };
     publish(&nodes, 1).expect("it leads and has room");
     nodes.disk(1).fill_but(LEFT);
-    nodes.until("another node leads", |nodes| nodes.status_anywhere().is_some_and(|status| status.leader != Some(1)));
+    nodes.until("another node leads", |nodes| {
+        nodes.status_anywhere().is_some_and(|status| status.leader != Some(1))
+    });
     let leader = nodes.leader();
     // A new leader refuses publishes until a node with room has answered it.
     nodes.until("the new leader takes a publish", |nodes| publish(nodes, leader).is_ok());
@@ -57,10 +61,12 @@ fn publishes_are_refused_while_a_majority_has_no_room_for_them() {
     // What makes room goes on.
     let mut session = Session::open(nodes.client(1), &[]).expect("it leads");
     let fetch = wire::Fetch { queue: "q".to_owned(), max: 1, ..wire::Fetch::default() };
-    let fetched: wire::Fetched = session.ask(Opcode::Fetch, &fetch, Opcode::Fetched).expect("it delivers");
+    let fetched: wire::Fetched =
+        session.ask(Opcode::Fetch, &fetch, Opcode::Fetched).expect("it delivers");
     let lease_ids = fetched.messages.iter().map(|message| message.lease_id.clone()).collect();
     let ack = wire::Settle { lease_ids, confirm: true, ..wire::Settle::default() };
-    let settled: wire::Settled = session.ask(Opcode::Ack, &ack, Opcode::Settled).expect("it takes acks");
+    let settled: wire::Settled =
+        session.ask(Opcode::Ack, &ack, Opcode::Settled).expect("it takes acks");
     assert_eq!((fetched.messages.len(), settled.refused.len()), (1, 0));
     for id in [2, 3] {
         nodes.disk(id).empty();
@@ -73,13 +79,20 @@ fn a_follower_names_the_room_that_a_snapshot_needs_and_deletes_its_old_data_if_t
     let Some(mut nodes) = formed(&[3]) else { return };
     let mut session = Session::open(nodes.client(1), &[]).expect("it leads");
     let mut publish_mib = |queue: &str, mib: usize| {
-        let item = wire::PublishItem { payload: vec![b'.'; 512 << 10].into(), ..wire::PublishItem::default() };
-        (0..2 * mib).for_each(|_| drop(session.publish(queue, item.clone()).expect("a majority has room")));
+        let item = wire::PublishItem {
+            payload: vec![b'.'; 512 << 10].into(),
+            ..wire::PublishItem::default()
+        };
+        (0..2 * mib)
+            .for_each(|_| drop(session.publish(queue, item.clone()).expect("a majority has room")));
     };
     let has_caught_up = |nodes: &Nodes| {
-        nodes.status_anywhere().is_some_and(|status| status.members.iter().any(|member| member.id == 3 && member.lag == Some(0)))
+        nodes.status_anywhere().is_some_and(|status| {
+            status.members.iter().any(|member| member.id == 3 && member.lag == Some(0))
+        })
     };
-    let succeeds = |nodes: &Nodes, args: &[&str]| assert!(nodes.run(1, args).status.success(), "{args:?}");
+    let succeeds =
+        |nodes: &Nodes, args: &[&str]| assert!(nodes.run(1, args).status.success(), "{args:?}");
     publish_mib("stays", 95);
     nodes.until("node 3 has the backlog", has_caught_up);
     nodes.kill(3);
@@ -87,8 +100,9 @@ fn a_follower_names_the_room_that_a_snapshot_needs_and_deletes_its_old_data_if_t
     // A backup begins with a checkpoint, after which the leader shortens its log.
     succeeds(&nodes, &["backup", "--to", "/dev/null"]);
     nodes.start(3);
-    nodes
-        .until("the leader names the room", |nodes| String::from_utf8_lossy(&nodes.run(1, &["status"]).stdout).contains("cannot catch up"));
+    nodes.until("the leader names the room", |nodes| {
+        String::from_utf8_lossy(&nodes.run(1, &["status"]).stdout).contains("cannot catch up")
+    });
     succeeds(&nodes, &["queue", "purge", "goes", "--yes"]);
     succeeds(&nodes, &["backup", "--to", "/dev/null"]);
     nodes.until("node 3 has caught up", has_caught_up);

@@ -7,7 +7,10 @@ use crate::support::nodes::Nodes;
 use crate::support::session::{Ended, Session};
 
 fn payload(text: &str) -> wire::PublishItem {
-    wire::PublishItem { payload: bytes::Bytes::copy_from_slice(text.as_bytes()), ..wire::PublishItem::default() }
+    wire::PublishItem {
+        payload: bytes::Bytes::copy_from_slice(text.as_bytes()),
+        ..wire::PublishItem::default()
+    }
 }
 
 #[test]
@@ -15,8 +18,12 @@ fn a_follower_sends_clients_to_the_leader() {
     let nodes = Nodes::formed(3);
     let leader = nodes.leader();
     for follower in nodes.followers(leader) {
-        nodes.until("the follower knows the leader", |nodes| nodes.status(follower).is_some_and(|status| status.leader == Some(leader)));
-        let Err(Ended::Error(error)) = Session::open(nodes.client(follower), &[]) else { panic!("a follower serves nobody") };
+        nodes.until("the follower knows the leader", |nodes| {
+            nodes.status(follower).is_some_and(|status| status.leader == Some(leader))
+        });
+        let Err(Ended::Error(error)) = Session::open(nodes.client(follower), &[]) else {
+            panic!("a follower serves nobody")
+        };
         assert_eq!(error.known_code(), Some(ErrorCode::NotLeader));
         assert_eq!(error.details["leader"], nodes.client(leader).to_string());
         assert_eq!(error.details["leader_http"], nodes.http(leader).to_string());
@@ -82,11 +89,15 @@ fn a_leader_that_was_paused_serves_nobody_when_it_wakes() {
     nodes.resume(leader);
     // Whether it hears of the other leader first or not: this publish is not acknowledged.
     match stale.publish("orders", payload("stale")) {
-        Err(Ended::Error(error)) => assert_eq!(error.known_code(), Some(ErrorCode::NotLeader), "{error:?}"),
+        Err(Ended::Error(error)) => {
+            assert_eq!(error.known_code(), Some(ErrorCode::NotLeader), "{error:?}")
+        }
         Err(Ended::Gone) => {}
         Ok(result) => panic!("a stale leader acknowledges {result:?}"),
     }
-    nodes.until("the old leader follows", |nodes| nodes.status(leader).is_some_and(|status| status.leader == Some(next)));
+    nodes.until("the old leader follows", |nodes| {
+        nodes.status(leader).is_some_and(|status| status.leader == Some(next))
+    });
 }
 
 #[test]
@@ -96,21 +107,34 @@ fn a_leader_that_wakes_does_not_send_the_deliveries_that_it_had_prepared() {
     let leader = nodes.leader();
     let open = || Session::open(nodes.client(leader), &[]).expect("it leads");
     let mut slow = open();
-    let consume = wire::Consume { subscription: 1, queue: "orders".to_owned(), prefetch: 100, ..wire::Consume::default() };
+    let consume = wire::Consume {
+        subscription: 1,
+        queue: "orders".to_owned(),
+        prefetch: 100,
+        ..wire::Consume::default()
+    };
     slow.publish("orders", payload("first")).expect("it leads");
     slow.send(Opcode::Consume, &consume).expect("it leads");
     while slow.next().expect("it leads").opcode != Opcode::Message as u8 {}
-    // The consumer reads no more. The sockets take a few of these, and the rest waits in the leader.
+    // The consumer reads no more. The sockets take a few of these, and the rest waits in the
+    // leader.
     let mut publisher = open();
     for _ in 0..COUNT {
         publisher
-            .publish("orders", wire::PublishItem { payload: vec![7; 100_000].into(), ..wire::PublishItem::default() })
+            .publish(
+                "orders",
+                wire::PublishItem {
+                    payload: vec![7; 100_000].into(),
+                    ..wire::PublishItem::default()
+                },
+            )
             .expect("it leads");
     }
     nodes.pause(leader);
     nodes.leader_but(&[leader]);
     nodes.resume(leader);
-    let bytes: usize = std::iter::from_fn(|| slow.next().ok()).map(|frame| frame.payload.len()).sum();
+    let bytes: usize =
+        std::iter::from_fn(|| slow.next().ok()).map(|frame| frame.payload.len()).sum();
     assert!(bytes < COUNT / 2 * 100_000, "the old leader has delivered {bytes} bytes");
 }
 
@@ -122,12 +146,19 @@ fn a_leader_that_wakes_answers_nothing_from_its_old_state() {
     stale.publish("orders", payload("before")).expect("it leads");
     nodes.pause(leader);
     // It finds the question when it wakes, maybe before it hears of the other leader.
-    stale.send(Opcode::QueueInfo, &wire::QueueName { name: "orders".to_owned() }).expect("the system takes it");
+    stale
+        .send(Opcode::QueueInfo, &wire::QueueName { name: "orders".to_owned() })
+        .expect("the system takes it");
     let next = nodes.leader_but(&[leader]);
-    Session::open(nodes.client(next), &[]).expect("it leads").publish("orders", payload("meanwhile")).expect("it leads");
+    Session::open(nodes.client(next), &[])
+        .expect("it leads")
+        .publish("orders", payload("meanwhile"))
+        .expect("it leads");
     nodes.resume(leader);
     match stale.next() {
-        Err(Ended::Error(error)) => assert_eq!(error.known_code(), Some(ErrorCode::NotLeader), "{error:?}"),
+        Err(Ended::Error(error)) => {
+            assert_eq!(error.known_code(), Some(ErrorCode::NotLeader), "{error:?}")
+        }
         Err(Ended::Gone) => {}
         Ok(frame) => panic!("a stale leader answers {frame:?}"),
     }

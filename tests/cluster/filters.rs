@@ -1,4 +1,5 @@
-//! The filter of a group in a cluster: a node gets it by a snapshot or by the log, and applies it when it leads.
+//! The filter of a group in a cluster: a node gets it by a snapshot or by the log, and applies it
+//! when it leads.
 
 use crate::support::broker::Broker;
 use crate::support::cli::done;
@@ -9,7 +10,8 @@ use crate::support::regions::{EU, drain, publish, register};
 #[test]
 fn the_next_leader_has_the_filters() {
     let mut nodes = Nodes::new(2, 2);
-    // The log of a cluster begins after the data of its first node, so the second one needs a snapshot.
+    // The log of a cluster begins after the data of its first node, so the second one needs a
+    // snapshot.
     let mut alone = Broker::start_by(Vec::new(), nodes.data(1));
     register(alone.address, "orders");
     done(&alone, &["group", "create", "all", "-q", "orders"]);
@@ -18,11 +20,21 @@ fn the_next_leader_has_the_filters() {
     publish(&mut Raw::hello(alone.address), "orders", 0..4);
     alone.kill();
     nodes.form();
-    nodes.until("the snapshot is in its place", |nodes| nodes.log(2).contains("has replaced this node's files"));
+    nodes.until("the snapshot is in its place", |nodes| {
+        nodes.log(2).contains("has replaced this node's files")
+    });
     let update = ["group", "update", "large", "-q", "orders", "--where", "total_cents > 200"];
-    nodes.until("a leader changes the filter", |nodes| nodes.run(nodes.leader(), &update).status.success());
-    nodes.until("node 2 leads", |nodes| nodes.run(nodes.leader(), &["cluster", "transfer", "2"]).status.success() && nodes.leader() == 2);
+    nodes.until("a leader changes the filter", |nodes| {
+        nodes.run(nodes.leader(), &update).status.success()
+    });
+    nodes.until("node 2 leads", |nodes| {
+        nodes.run(nodes.leader(), &["cluster", "transfer", "2"]).status.success()
+            && nodes.leader() == 2
+    });
     let mut raw = Raw::hello(nodes.client(2));
     publish(&mut raw, "orders", 4..6);
-    assert_eq!((drain(&mut raw, "orders", "eu"), drain(&mut raw, "orders", "large")), (vec![0, 2, 4], vec![3, 4, 5]));
+    assert_eq!(
+        (drain(&mut raw, "orders", "eu"), drain(&mut raw, "orders", "large")),
+        (vec![0, 2, 4], vec![3, 4, 5])
+    );
 }

@@ -1,4 +1,5 @@
-//! A new format in a cluster: its first use needs all members, and afterwards only nodes that read it are added.
+//! A new format in a cluster: its first use needs all members, and afterwards only nodes that read
+//! it are added.
 
 use std::io::{Read, Write};
 use std::net::TcpListener;
@@ -15,8 +16,12 @@ use crate::support::session::{Ended, Session};
 fn refusal_of_a_lane(nodes: &Nodes) -> Option<String> {
     let mut refusal = None;
     until("a leader answers", || {
-        match Session::open(nodes.client(nodes.leader()), &[]).and_then(|mut session| session.publish("q", item("acme", 9))) {
-            Err(Ended::Error(error)) if error.name == "unsupported" => refusal = Some(error.message),
+        match Session::open(nodes.client(nodes.leader()), &[])
+            .and_then(|mut session| session.publish("q", item("acme", 9)))
+        {
+            Err(Ended::Error(error)) if error.name == "unsupported" => {
+                refusal = Some(error.message)
+            }
             answer => return answer.is_ok(),
         }
         true
@@ -34,7 +39,10 @@ fn restart_without_the_third(nodes: &mut Nodes) {
 fn only_the_first_use_needs_to_hear_from_every_member() {
     let mut nodes = Nodes::formed(3);
     restart_without_the_third(&mut nodes);
-    contains_all(&refusal_of_a_lane(&nodes).expect("it is refused"), &["node 3 has not said yet", "start that node"]);
+    contains_all(
+        &refusal_of_a_lane(&nodes).expect("it is refused"),
+        &["node 3 has not said yet", "start that node"],
+    );
     nodes.start(3);
     until("the leader has heard from node 3", || refusal_of_a_lane(&nodes).is_none());
     restart_without_the_third(&mut nodes);
@@ -51,15 +59,19 @@ fn an_older_node_is_not_added_after_the_first_use() {
     let address = older.local_addr().expect("it is bound");
     std::thread::spawn(move || {
         let welcome = br#"{"node_id":2,"cluster":null,"address":{"raft":"a","client":"b","http":"c"},"format":2}"#;
-        let frame = [&u32::try_from(welcome.len()).expect("it is short").to_le_bytes()[..], &[2], welcome].concat();
+        let frame =
+            [&u32::try_from(welcome.len()).expect("it is short").to_le_bytes()[..], &[2], welcome]
+                .concat();
         for mut leader in older.incoming().flatten() {
-            // The leader closes the connection when it has read the answer, or has lost its patience.
+            // The leader closes the connection when it has read the answer, or has lost its
+            // patience.
             let _ = leader.write_all(&frame).and_then(|()| leader.read_to_end(&mut Vec::new()));
         }
     });
     until("the node is refused for its version", || {
         let said = stderr(&nodes.run(1, &["cluster", "add", &format!("2={address}")]));
-        said.contains("node 2 runs an older version") && said.contains("(format 4); update that node")
+        said.contains("node 2 runs an older version")
+            && said.contains("(format 4); update that node")
     });
     assert_eq!(nodes.status(1).expect("it runs").members.len(), 1);
 }
@@ -67,13 +79,19 @@ fn an_older_node_is_not_added_after_the_first_use() {
 #[test]
 fn lanes_and_priorities_survive_a_snapshot() {
     let mut nodes = Nodes::new(2, 2);
-    // The log of a cluster begins after the data of its first node, so the second one needs a snapshot.
+    // The log of a cluster begins after the data of its first node, so the second one needs a
+    // snapshot.
     let mut alone = Broker::start_by(Vec::new(), nodes.data(1));
     lanes::furnish(alone.address);
     alone.kill();
     nodes.form();
-    nodes.until("the snapshot is in its place", |nodes| nodes.log(2).contains("has replaced this node's files"));
-    nodes.until("node 2 leads", |nodes| nodes.run(nodes.leader(), &["cluster", "transfer", "2"]).status.success() && nodes.leader() == 2);
+    nodes.until("the snapshot is in its place", |nodes| {
+        nodes.log(2).contains("has replaced this node's files")
+    });
+    nodes.until("node 2 leads", |nodes| {
+        nodes.run(nodes.leader(), &["cluster", "transfer", "2"]).status.success()
+            && nodes.leader() == 2
+    });
     lanes::check(nodes.client(2));
 }
 
@@ -82,8 +100,13 @@ fn declared_groups_and_a_token_for_one_group_need_to_hear_from_every_member() {
     let mut nodes = Nodes::protected(3, 3);
     nodes.form();
     restart_without_the_third(&mut nodes);
-    for command in [["queue", "create", "orders", "--groups", "declared"], ["token", "create", "mailer", "--consume", "orders:mailer"]] {
-        until("the leader refuses it", || stderr(&nodes.run(1, &command)).contains("node 3 has not said yet"));
+    for command in [
+        ["queue", "create", "orders", "--groups", "declared"],
+        ["token", "create", "mailer", "--consume", "orders:mailer"],
+    ] {
+        until("the leader refuses it", || {
+            stderr(&nodes.run(1, &command)).contains("node 3 has not said yet")
+        });
     }
 }
 
@@ -91,10 +114,14 @@ fn declared_groups_and_a_token_for_one_group_need_to_hear_from_every_member() {
 fn a_named_dead_letter_queue_needs_to_hear_from_every_member() {
     let mut nodes = Nodes::protected(3, 3);
     nodes.form();
-    until("the leader creates it", || nodes.run(1, &["queue", "create", "failed"]).status.success());
+    until("the leader creates it", || {
+        nodes.run(1, &["queue", "create", "failed"]).status.success()
+    });
     restart_without_the_third(&mut nodes);
     let command = ["queue", "create", "orders", "--dead-letter-queue", "failed"];
-    until("the leader refuses it", || stderr(&nodes.run(1, &command)).contains("node 3 has not said yet"));
+    until("the leader refuses it", || {
+        stderr(&nodes.run(1, &command)).contains("node 3 has not said yet")
+    });
 }
 
 #[test]
@@ -104,9 +131,20 @@ fn declared_groups_and_a_token_for_one_group_survive_a_snapshot() {
     groups::furnish(alone.address);
     alone.kill();
     nodes.form();
-    nodes.until("the snapshot is in its place", |nodes| nodes.log(2).contains("has replaced this node's files"));
-    nodes.until("node 2 leads", |nodes| nodes.run(nodes.leader(), &["cluster", "transfer", "2"]).status.success() && nodes.leader() == 2);
-    for (queue, secret, said) in [("orders", groups::OPS, "group-not-declared"), ("mails", groups::MAILER, "only for the group `mailer`")] {
-        contains_all(&stderr(&nodes.run(2, &["consume", queue, "-g", "billing", "--auth-token", secret])), &[said]);
+    nodes.until("the snapshot is in its place", |nodes| {
+        nodes.log(2).contains("has replaced this node's files")
+    });
+    nodes.until("node 2 leads", |nodes| {
+        nodes.run(nodes.leader(), &["cluster", "transfer", "2"]).status.success()
+            && nodes.leader() == 2
+    });
+    for (queue, secret, said) in [
+        ("orders", groups::OPS, "group-not-declared"),
+        ("mails", groups::MAILER, "only for the group `mailer`"),
+    ] {
+        contains_all(
+            &stderr(&nodes.run(2, &["consume", queue, "-g", "billing", "--auth-token", secret])),
+            &[said],
+        );
     }
 }

@@ -1,4 +1,5 @@
-//! History and refusals in a cluster: each node keeps its own, and forgets queues that another leader has deleted.
+//! History and refusals in a cluster: each node keeps its own, and forgets queues that another
+//! leader has deleted.
 
 use serde_json::Value;
 
@@ -8,19 +9,37 @@ use crate::support::nodes::Nodes;
 fn a_node_that_leads_again_has_its_own_past_without_deleted_queues() {
     let nodes = Nodes::formed(3);
     let first = nodes.led_by_the_first();
-    let lead = |id: u64| nodes.until("the node leads", |nodes| nodes.run(id, &["cluster", "transfer", &id.to_string()]).status.success());
-    let refusals = |queue: &str| nodes.succeed(nodes.leader(), &["queue", "refusals", queue, "--json"]).lines().count();
+    let lead = |id: u64| {
+        nodes.until("the node leads", |nodes| {
+            nodes.run(id, &["cluster", "transfer", &id.to_string()]).status.success()
+        })
+    };
+    let refusals = |queue: &str| {
+        nodes.succeed(nodes.leader(), &["queue", "refusals", queue, "--json"]).lines().count()
+    };
     let marked_queues = || {
-        let history: Value = serde_json::from_str(&nodes.succeed(nodes.leader(), &["queue", "history", "--json"])).expect("JSON");
-        history["marks"].as_array().expect("marks").iter().filter_map(|mark| mark["queue"].as_str().map(str::to_owned)).collect::<Vec<_>>()
+        let history: Value =
+            serde_json::from_str(&nodes.succeed(nodes.leader(), &["queue", "history", "--json"]))
+                .expect("JSON");
+        history["marks"]
+            .as_array()
+            .expect("marks")
+            .iter()
+            .filter_map(|mark| mark["queue"].as_str().map(str::to_owned))
+            .collect::<Vec<_>>()
     };
     for queue in ["kept", "renewed"] {
         nodes.succeed(first, &["queue", "create", queue, "--max-message-bytes", "4"]);
         nodes.succeed(first, &["publish", "-q", queue, "--body", "ok"]);
         nodes.succeed(first, &["consume", "-q", queue, "-n", "1"]);
-        assert!(!nodes.run(first, &["publish", "-q", queue, "--body", "too large"]).status.success());
+        assert!(
+            !nodes.run(first, &["publish", "-q", queue, "--body", "too large"]).status.success()
+        );
     }
-    assert_eq!((refusals("kept"), refusals("renewed"), marked_queues()), (1, 1, vec!["kept".to_owned(), "renewed".to_owned()]));
+    assert_eq!(
+        (refusals("kept"), refusals("renewed"), marked_queues()),
+        (1, 1, vec!["kept".to_owned(), "renewed".to_owned()])
+    );
 
     lead(2);
     assert_eq!((refusals("kept"), marked_queues().len()), (0, 0));
@@ -28,5 +47,8 @@ fn a_node_that_leads_again_has_its_own_past_without_deleted_queues() {
     nodes.succeed(2, &["queue", "create", "renewed"]);
 
     lead(first);
-    assert_eq!((refusals("kept"), refusals("renewed"), marked_queues()), (1, 0, vec!["kept".to_owned()]));
+    assert_eq!(
+        (refusals("kept"), refusals("renewed"), marked_queues()),
+        (1, 0, vec!["kept".to_owned()])
+    );
 }

@@ -7,7 +7,9 @@ use crate::support::raw::Raw;
 #[test]
 fn the_next_leader_has_each_change_with_its_record() {
     let mut nodes = Nodes::formed(3);
-    let run = |nodes: &Nodes, line: &str| nodes.succeed(nodes.leader(), &line.split(' ').collect::<Vec<_>>());
+    let run = |nodes: &Nodes, line: &str| {
+        nodes.succeed(nodes.leader(), &line.split(' ').collect::<Vec<_>>())
+    };
     let old = nodes.leader();
     let mut worker = Raw::hello(nodes.client(old));
     worker.publish_payloads("q", &[b"a", b"b", b"c"]);

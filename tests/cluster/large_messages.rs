@@ -22,10 +22,14 @@ fn payload(number: u8) -> Vec<u8> {
 
 fn publish(nodes: &Nodes, queue: &str) {
     for number in 0..COUNT {
-        let item =
-            wire::PublishItem { payload: payload(number).into(), idempotency_key: number.to_string(), ..wire::PublishItem::default() };
+        let item = wire::PublishItem {
+            payload: payload(number).into(),
+            idempotency_key: number.to_string(),
+            ..wire::PublishItem::default()
+        };
         until("the leader takes the next message", || {
-            Session::open(nodes.client(nodes.leader()), &[]).is_ok_and(|mut session| session.publish(queue, item.clone()).is_ok())
+            Session::open(nodes.client(nodes.leader()), &[])
+                .is_ok_and(|mut session| session.publish(queue, item.clone()).is_ok())
         });
     }
 }
@@ -35,7 +39,8 @@ fn check(nodes: &Nodes, queue: &str) {
     let mut session = Session::open(nodes.client(nodes.leader()), &[]).expect("it leads");
     for number in 0..COUNT {
         let fetch = wire::Fetch { queue: queue.to_owned(), max: 1, ..wire::Fetch::default() };
-        let fetched: wire::Fetched = session.ask(Opcode::Fetch, &fetch, Opcode::Fetched).expect("it leads");
+        let fetched: wire::Fetched =
+            session.ask(Opcode::Fetch, &fetch, Opcode::Fetched).expect("it leads");
         assert!(fetched.messages[0].payload == payload(number), "message {number} of {queue}");
     }
 }
@@ -51,7 +56,9 @@ fn they_are_written_once_and_survive_a_kill_a_recovery_and_a_compaction() {
     publish(&nodes, "first");
     publish(&nodes, "second");
     for id in 1..=3 {
-        nodes.until("each node has a checkpoint", |nodes| nodes.status(id).is_some_and(|status| status.snapshot_index > u64::from(COUNT)));
+        nodes.until("each node has a checkpoint", |nodes| {
+            nodes.status(id).is_some_and(|status| status.snapshot_index > u64::from(COUNT))
+        });
         assert!(store_megabytes(&nodes, id) < 16, "node {id} has copied them");
     }
     (1..=3).for_each(|id| nodes.kill(id));
@@ -64,7 +71,8 @@ fn they_are_written_once_and_survive_a_kill_a_recovery_and_a_compaction() {
     let recovered = recover(&nodes, survivor, Some(&name));
     assert!(recovered.status.success(), "{recovered:?}");
     for command in ["doctor", "compact"] {
-        let output = Command::new(binary()).args([command, "--data-dir"]).arg(nodes.data(survivor)).finish();
+        let output =
+            Command::new(binary()).args([command, "--data-dir"]).arg(nodes.data(survivor)).finish();
         assert!(output.status.success(), "{output:?}");
     }
     assert!(store_megabytes(&nodes, survivor) >= 32, "the compaction has copied them");
@@ -82,6 +90,8 @@ fn a_node_that_has_missed_much_is_ready_only_when_it_has_the_data() {
     publish(&nodes, "orders");
     let committed = nodes.status(nodes.leader()).expect("the leader answers").committed_index;
     nodes.start(follower);
-    until("the node is ready", || crate::support::http::ask(nodes.http(follower), "GET", "/readyz", &[], b"").status == 200);
+    until("the node is ready", || {
+        crate::support::http::ask(nodes.http(follower), "GET", "/readyz", &[], b"").status == 200
+    });
     assert!(nodes.status(follower).expect("it is ready").applied_index >= committed);
 }

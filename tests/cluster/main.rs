@@ -1,5 +1,6 @@
-//! Clusters of real processes on this machine. Nodes reach each other through links that the test owns, so that any of them can
-//! be cut; the books of what was acknowledged are kept here, outside of the brokers.
+//! Clusters of real processes on this machine. Nodes reach each other through links that the test
+//! owns, so that any of them can be cut; the books of what was acknowledged are kept here, outside
+//! of the brokers.
 
 // `apply` and `export`.
 mod apply;

@@ -13,16 +13,29 @@ fn a_broker_that_ran_alone_grows_to_three_nodes_with_all_that_it_has() {
     let mut nodes = Nodes::new(3, 3);
     let data = nodes.data(1);
     {
-        let flags = ["--data-dir", data.to_str().expect("text"), "--port", "0", "--metrics-port", "0"];
+        let flags =
+            ["--data-dir", data.to_str().expect("text"), "--port", "0", "--metrics-port", "0"];
         let mut alone = std::process::Command::new(crate::support::broker::binary());
-        let mut alone = alone.arg("serve").args(flags).stdout(std::process::Stdio::piped()).spawn().expect("the binary starts");
+        let mut alone = alone
+            .arg("serve")
+            .args(flags)
+            .stdout(std::process::Stdio::piped())
+            .spawn()
+            .expect("the binary starts");
         let mut line = String::new();
         let stdout = Patient::new("the broker is ready", alone.stdout.take().expect("piped"));
         std::io::BufRead::read_line(&mut std::io::BufReader::new(stdout), &mut line).expect("text");
-        let address = line.split_once("broker ").and_then(|(_, rest)| rest.split(',').next()).expect("an address");
-        let mut session = Session::open(address.parse().expect("an address"), &[]).expect("it serves");
+        let address = line
+            .split_once("broker ")
+            .and_then(|(_, rest)| rest.split(',').next())
+            .expect("an address");
+        let mut session =
+            Session::open(address.parse().expect("an address"), &[]).expect("it serves");
         for number in 0..500 {
-            let item = wire::PublishItem { payload: format!("old {number}").into(), ..wire::PublishItem::default() };
+            let item = wire::PublishItem {
+                payload: format!("old {number}").into(),
+                ..wire::PublishItem::default()
+            };
             session.publish("old", item).expect("it serves");
         }
         alone.kill().expect("it runs");
@@ -36,11 +49,17 @@ fn a_broker_that_ran_alone_grows_to_three_nodes_with_all_that_it_has() {
     nodes.kill(first);
     let next = nodes.leader();
     let mut session = Session::open(nodes.client(next), &[]).expect("it leads");
-    let info: wire::QueueInfo =
-        session.ask(Opcode::QueueInfo, &wire::QueueName { name: "old".to_owned() }, Opcode::QueueInfoResponse).expect("it leads");
+    let info: wire::QueueInfo = session
+        .ask(
+            Opcode::QueueInfo,
+            &wire::QueueName { name: "old".to_owned() },
+            Opcode::QueueInfoResponse,
+        )
+        .expect("it leads");
     assert_eq!(info.depth, 500);
     let fetch = wire::Fetch { queue: "old".to_owned(), max: 500, ..wire::Fetch::default() };
-    let fetched: wire::Fetched = session.ask(Opcode::Fetch, &fetch, Opcode::Fetched).expect("it leads");
+    let fetched: wire::Fetched =
+        session.ask(Opcode::Fetch, &fetch, Opcode::Fetched).expect("it leads");
     assert!(!fetched.messages.is_empty());
     for (number, message) in fetched.messages.iter().enumerate() {
         assert_eq!(message.payload, format!("old {number}"));
@@ -68,7 +87,10 @@ fn a_dead_node_is_replaced_under_load() {
     });
     // Nor can it lead, and the one that does goes on.
     let handed = nodes.run(leader, &["cluster", "transfer", &dead.to_string()]);
-    assert!(String::from_utf8_lossy(&handed.stderr).contains("does not answer, so it cannot lead"), "{handed:?}");
+    assert!(
+        String::from_utf8_lossy(&handed.stderr).contains("does not answer, so it cannot lead"),
+        "{handed:?}"
+    );
     assert!(!nodes.log(leader).contains("this node hands over"), "{}", nodes.log(leader));
     nodes.succeed(leader, &["cluster", "remove", &dead.to_string(), "--yes"]);
     nodes.start(4);
@@ -94,7 +116,10 @@ fn a_living_node_is_not_removed_while_a_dead_one_is_a_member() {
     nodes.kill(dead);
     let refused = nodes.run(leader, &["cluster", "remove", &alive.to_string(), "--yes"]);
     let said = String::from_utf8_lossy(&refused.stderr).into_owned();
-    assert!(!refused.status.success() && said.contains(&format!("`qwer-q cluster remove {dead}`")), "{said}");
+    assert!(
+        !refused.status.success() && said.contains(&format!("`qwer-q cluster remove {dead}`")),
+        "{said}"
+    );
     let load = Load::begin(nodes.clients());
     load.go_on_for(50);
     nodes.succeed(leader, &["cluster", "remove", &dead.to_string(), "--yes"]);
@@ -107,10 +132,14 @@ fn a_node_that_was_removed_and_runs_on_is_not_ready() {
     let nodes = Nodes::formed(3);
     let leader = nodes.leader();
     let removed = nodes.followers(leader)[0];
-    let health = |nodes: &Nodes| nodes.run(removed, &["health", "--address", &nodes.http(removed).to_string()]);
+    let health = |nodes: &Nodes| {
+        nodes.run(removed, &["health", "--address", &nodes.http(removed).to_string()])
+    };
     nodes.until("the follower is ready", |nodes| health(nodes).status.success());
     nodes.succeed(leader, &["cluster", "remove", &removed.to_string(), "--yes"]);
-    nodes.until("the removed node is not ready", |nodes| String::from_utf8_lossy(&health(nodes).stderr).contains("no leader"));
+    nodes.until("the removed node is not ready", |nodes| {
+        String::from_utf8_lossy(&health(nodes).stderr).contains("no leader")
+    });
 }
 
 #[test]
@@ -151,7 +180,11 @@ fn a_leader_that_is_told_to_stop_hands_over_first() {
     nodes.stop(leader);
     load.nodes(nodes.clients());
     load.go_on_for(100);
-    let told = nodes.followers(leader).into_iter().filter(|id| nodes.log(*id).contains("the leader hands over to this node")).count();
+    let told = nodes
+        .followers(leader)
+        .into_iter()
+        .filter(|id| nodes.log(*id).contains("the leader hands over to this node"))
+        .count();
     assert_eq!(told, 1, "{}", nodes.log(leader));
     nodes.start(leader);
     load.nodes(nodes.clients());
@@ -167,7 +200,11 @@ fn a_leader_that_is_told_to_stop_hands_over_past_a_dead_node() {
     let (dead, next) = (nodes.followers(leader)[0], nodes.followers(leader)[1]);
     nodes.kill(dead);
     nodes.stop(leader);
-    assert!(nodes.log(next).contains("the leader hands over to this node"), "{}", nodes.log(leader));
+    assert!(
+        nodes.log(next).contains("the leader hands over to this node"),
+        "{}",
+        nodes.log(leader)
+    );
 }
 
 #[test]
@@ -205,7 +242,15 @@ fn directories_are_not_mixed_up() {
     let data = nodes.data(1);
     let refusal = |flags: &[&str]| {
         let output = std::process::Command::new(crate::support::broker::binary())
-            .args(["serve", "--port", "0", "--metrics-port", "0", "--data-dir", data.to_str().expect("text")])
+            .args([
+                "serve",
+                "--port",
+                "0",
+                "--metrics-port",
+                "0",
+                "--data-dir",
+                data.to_str().expect("text"),
+            ])
             .args(flags)
             .finish();
         assert!(!output.status.success());

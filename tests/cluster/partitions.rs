@@ -7,7 +7,10 @@ use crate::support::nodes::Nodes;
 use crate::support::session::{Ended, Session};
 
 fn item() -> wire::PublishItem {
-    wire::PublishItem { payload: bytes::Bytes::from_static(b"cut off"), ..wire::PublishItem::default() }
+    wire::PublishItem {
+        payload: bytes::Bytes::from_static(b"cut off"),
+        ..wire::PublishItem::default()
+    }
 }
 
 #[test]
@@ -17,7 +20,9 @@ fn a_leader_that_is_cut_off_acknowledges_nothing_and_another_takes_over() {
     let mut stale = Session::open(nodes.client(leader), &[]).expect("it leads");
     nodes.isolate(leader);
     match stale.publish("orders", item()) {
-        Err(Ended::Error(error)) => assert_eq!(error.known_code(), Some(ErrorCode::NotLeader), "{error:?}"),
+        Err(Ended::Error(error)) => {
+            assert_eq!(error.known_code(), Some(ErrorCode::NotLeader), "{error:?}")
+        }
         Err(Ended::Gone) => {}
         Ok(result) => panic!("a leader without a quorum acknowledges {result:?}"),
     }
@@ -25,7 +30,9 @@ fn a_leader_that_is_cut_off_acknowledges_nothing_and_another_takes_over() {
     let mut session = Session::open(nodes.client(next), &[]).expect("it leads");
     session.publish("orders", item()).expect("it leads");
     nodes.mend_all();
-    nodes.until("the old leader follows", |nodes| nodes.status(leader).is_some_and(|status| status.leader == Some(next)));
+    nodes.until("the old leader follows", |nodes| {
+        nodes.status(leader).is_some_and(|status| status.leader == Some(next))
+    });
 }
 
 #[test]
@@ -50,7 +57,8 @@ fn a_leader_that_hears_nobody_makes_way() {
     let load = Load::begin(nodes.clients());
     load.go_on_for(100);
     let leader = nodes.leader();
-    // It is heard: the others' ways to it are open. But what it sends, and so their answers, are lost.
+    // It is heard: the others' ways to it are open. But what it sends, and so their answers, are
+    // lost.
     nodes.followers(leader).into_iter().for_each(|follower| nodes.link(leader, follower).cut());
     nodes.leader_but(&[leader]);
     load.go_on_for(50);
@@ -65,21 +73,34 @@ fn a_leader_keeps_its_lead_while_a_large_publish_is_on_its_way_to_the_others() {
     let nodes = Nodes::formed(3);
     let leader = nodes.leader();
     let term = nodes.status(leader).expect("it answers").term;
-    let deposed = |nodes: &Nodes| nodes.log(leader).matches("this node does not lead any more").count();
+    let deposed =
+        |nodes: &Nodes| nodes.log(leader).matches("this node does not lead any more").count();
     let before = deposed(&nodes);
     // It takes five seconds, longer than any node waits for a leader that is silent.
-    nodes.followers(leader).into_iter().for_each(|follower| nodes.link(leader, follower).slow_down(3_000_000));
-    let large = wire::PublishItem { payload: vec![7; 1_000_000].into(), ..wire::PublishItem::default() };
-    let publish = wire::Publish { queue: "q".to_owned(), items: vec![large; COUNT], ..wire::Publish::default() };
+    nodes
+        .followers(leader)
+        .into_iter()
+        .for_each(|follower| nodes.link(leader, follower).slow_down(3_000_000));
+    let large =
+        wire::PublishItem { payload: vec![7; 1_000_000].into(), ..wire::PublishItem::default() };
+    let publish = wire::Publish {
+        queue: "q".to_owned(),
+        items: vec![large; COUNT],
+        ..wire::Publish::default()
+    };
     let mut session = Session::open(nodes.client(leader), &[]).expect("it leads");
     session.send(Opcode::Publish, &publish).expect("it leads");
     nodes.until("everything is published", |nodes| {
         let name = wire::QueueName { name: "q".to_owned() };
-        let info = Session::open(nodes.client(leader), &[])
-            .and_then(|mut session| session.ask(Opcode::QueueInfo, &name, Opcode::QueueInfoResponse));
+        let info = Session::open(nodes.client(leader), &[]).and_then(|mut session| {
+            session.ask(Opcode::QueueInfo, &name, Opcode::QueueInfoResponse)
+        });
         info.is_ok_and(|info: wire::QueueInfo| info.depth == COUNT as u64)
     });
-    assert_eq!(nodes.status(leader).map(|status| (status.leader, status.term)), Some((Some(leader), term)));
+    assert_eq!(
+        nodes.status(leader).map(|status| (status.leader, status.term)),
+        Some((Some(leader), term))
+    );
     assert_eq!(deposed(&nodes), before, "{}", nodes.log(leader));
 }
 
@@ -100,6 +121,10 @@ fn a_follower_that_hears_nobody_does_not_disturb_the_others() {
     load.check();
     for id in [1, 2, 3] {
         let status = nodes.status(id).expect("it answers");
-        assert_eq!((status.leader, status.term), (Some(leader), term), "no node has asked for votes while the others hear a leader");
+        assert_eq!(
+            (status.leader, status.term),
+            (Some(leader), term),
+            "no node has asked for votes while the others hear a leader"
+        );
     }
 }

@@ -6,7 +6,9 @@ use crate::support::nodes::Nodes;
 #[test]
 fn the_next_leader_ends_a_set_and_lets_one_more_copy_of_a_unique_key_in() {
     let mut nodes = Nodes::formed(3);
-    let run = |nodes: &Nodes, line: &str| nodes.succeed(nodes.leader(), &line.split(' ').collect::<Vec<_>>());
+    let run = |nodes: &Nodes, line: &str| {
+        nodes.succeed(nodes.leader(), &line.split(' ').collect::<Vec<_>>())
+    };
     let old = nodes.leader();
     run(&nodes, "publish reports may --delay 1d --delay-key may --parts 2");
     run(&nodes, "publish pages a --part-of reports/may --part 0");
@@ -14,10 +16,22 @@ fn the_next_leader_ends_a_set_and_lets_one_more_copy_of_a_unique_key_in() {
     run(&nodes, "consume pages -n 1 --reject broken");
     run(&nodes, "publish jobs a --unique-key 7");
     nodes.kill(old);
-    contains_all(&run(&nodes, "publish pages b --part-of reports/may --part 1"), &["the part is known"]);
+    contains_all(
+        &run(&nodes, "publish pages b --part-of reports/may --part 1"),
+        &["the part is known"],
+    );
     run(&nodes, "consume pages -n 1");
-    contains_all(&run(&nodes, "consume reports -n 1"), &["\"qwerq-parts-acknowledged\":\"1\"", "\"qwerq-parts-failed\":\"1\""]);
+    contains_all(
+        &run(&nodes, "consume reports -n 1"),
+        &["\"qwerq-parts-acknowledged\":\"1\"", "\"qwerq-parts-failed\":\"1\""],
+    );
     contains_all(&run(&nodes, "publish jobs b --unique-key 7"), &["published", "position 1"]);
-    contains_all(&run(&nodes, "publish jobs c --unique-key 7"), &["position 1", "the unique key is known"]);
-    contains_all(&run(&nodes, "publish jobs d --unique-key 7 --priority 9"), &["position 2", "the unique key is known"]);
+    contains_all(
+        &run(&nodes, "publish jobs c --unique-key 7"),
+        &["position 1", "the unique key is known"],
+    );
+    contains_all(
+        &run(&nodes, "publish jobs d --unique-key 7 --priority 9"),
+        &["position 2", "the unique key is known"],
+    );
 }

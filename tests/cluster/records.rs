@@ -23,11 +23,16 @@ fn the_next_leader_has_the_records_and_so_has_one_that_was_filled_by_a_snapshot(
 
     // A backup forces a checkpoint, so a snapshot has the records.
     let home = tempfile::tempdir().expect("a temporary directory");
-    nodes.succeed(nodes.leader(), &["backup", "--to", &home.path().join("file").display().to_string()]);
+    nodes.succeed(
+        nodes.leader(),
+        &["backup", "--to", &home.path().join("file").display().to_string()],
+    );
     nodes.lose_disk(old);
     nodes.start(old);
     nodes.until_members_are(&[1, 2, 3]);
-    nodes.until("the node has everything", |nodes| nodes.status(old).is_some_and(|status| !status.healing));
+    nodes.until("the node has everything", |nodes| {
+        nodes.status(old).is_some_and(|status| !status.healing)
+    });
     if nodes.leader() != old {
         nodes.succeed(nodes.leader(), &["cluster", "transfer", &old.to_string()]);
     }

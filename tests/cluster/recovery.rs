@@ -9,11 +9,15 @@ use crate::support::child::Finish;
 use crate::support::nodes::Nodes;
 use crate::support::session::Session;
 
-/// Publishes five messages to the queue `q` of the node that leads, and waits until node 2 has them.
+/// Publishes five messages to the queue `q` of the node that leads, and waits until node 2 has
+/// them.
 fn publish(nodes: &Nodes) {
     let mut session = Session::open(nodes.client(nodes.leader()), &[]).expect("it leads");
     for number in 0..5 {
-        let item = wire::PublishItem { payload: format!("message {number}").into(), ..wire::PublishItem::default() };
+        let item = wire::PublishItem {
+            payload: format!("message {number}").into(),
+            ..wire::PublishItem::default()
+        };
         session.publish("q", item).expect("it leads");
     }
     until_it_has_all(nodes, 2);
@@ -22,7 +26,9 @@ fn publish(nodes: &Nodes) {
 /// Waits until a node has applied all that is committed. The two other nodes can commit without it.
 fn until_it_has_all(nodes: &Nodes, id: u64) {
     let last = nodes.status(nodes.leader()).expect("it runs").last_log_index;
-    nodes.until("the survivor has all entries", |nodes| nodes.status(id).is_some_and(|status| status.applied_index >= last));
+    nodes.until("the survivor has all entries", |nodes| {
+        nodes.status(id).is_some_and(|status| status.applied_index >= last)
+    });
 }
 
 /// `qwer-q cluster recover` on a node's directory, given the cluster's name or nothing.
@@ -35,7 +41,10 @@ pub(crate) fn recover(nodes: &Nodes, id: u64, cluster: Option<&str>) -> Output {
 /// The same, which must be refused and say so.
 fn refused(nodes: &Nodes, id: u64, cluster: Option<&str>, said: &str) {
     let output = recover(nodes, id, cluster);
-    assert!(!output.status.success() && String::from_utf8_lossy(&output.stderr).contains(said), "not {said:?}: {output:?}");
+    assert!(
+        !output.status.success() && String::from_utf8_lossy(&output.stderr).contains(said),
+        "not {said:?}: {output:?}"
+    );
 }
 
 #[test]
@@ -50,7 +59,9 @@ fn a_survivor_that_was_restarted_becomes_the_first_node_of_a_new_cluster() {
     // Node 1 is lost with its disk. Node 3 turns up again later.
     nodes.lose_disk(1);
     nodes.start(2);
-    nodes.until("the survivor asks for votes", |nodes| nodes.log(2).contains("this node hears no leader"));
+    nodes.until("the survivor asks for votes", |nodes| {
+        nodes.log(2).contains("this node hears no leader")
+    });
     refused(&nodes, 2, Some(&name), "is in use by");
     nodes.stop(2);
     refused(&nodes, 2, None, &name);
@@ -59,7 +70,9 @@ fn a_survivor_that_was_restarted_becomes_the_first_node_of_a_new_cluster() {
     assert!(recovered.status.success(), "{recovered:?}");
     refused(&nodes, 2, Some(&name), "there is nothing to recover");
     nodes.start(2);
-    nodes.until("it leads alone", |nodes| nodes.status(2).is_some_and(|status| status.leader == Some(2)));
+    nodes.until("it leads alone", |nodes| {
+        nodes.status(2).is_some_and(|status| status.leader == Some(2))
+    });
     assert!(nodes.succeed(2, &["queue", "info", "q", "--json"]).contains("\"depth\":5"));
     assert_ne!(nodes.status(2).expect("it runs").cluster_id, name);
     // A node of the old cluster does not go on by itself.
@@ -80,7 +93,9 @@ fn a_survivor_that_has_lost_its_votes_is_recovered_too() {
     publish(&nodes);
     nodes.until_members_are(&[1, 2, 3]);
     // Each node does so by itself a moment later.
-    nodes.until("node 2 has written down who votes", |nodes| nodes.data(2).join("members.json").exists());
+    nodes.until("node 2 has written down who votes", |nodes| {
+        nodes.data(2).join("members.json").exists()
+    });
     let name = nodes.status(2).expect("it runs").cluster_id;
     for id in [1, 2, 3] {
         nodes.kill(id);
@@ -91,7 +106,9 @@ fn a_survivor_that_has_lost_its_votes_is_recovered_too() {
     let recovered = recover(&nodes, 2, Some(&name));
     assert!(recovered.status.success(), "{recovered:?}");
     nodes.start(2);
-    nodes.until("it leads alone", |nodes| nodes.status(2).is_some_and(|status| status.leader == Some(2)));
+    nodes.until("it leads alone", |nodes| {
+        nodes.status(2).is_some_and(|status| status.leader == Some(2))
+    });
     assert!(nodes.succeed(2, &["queue", "info", "q", "--json"]).contains("\"depth\":5"));
 }
 
@@ -106,7 +123,9 @@ fn old_nodes_that_have_a_majority_again_stop_when_they_find_the_recovered_one() 
     }
     assert!(recover(&nodes, 2, Some(&name)).status.success());
     nodes.start(2);
-    nodes.until("it leads alone", |nodes| nodes.status(2).is_some_and(|status| status.leader == Some(2)));
+    nodes.until("it leads alone", |nodes| {
+        nodes.status(2).is_some_and(|status| status.leader == Some(2))
+    });
     // They come back where the recovered node cannot be reached, and one of them leads.
     nodes.isolate(2);
     nodes.start(1);

@@ -1,4 +1,5 @@
-//! Schedules in a cluster: only the leader runs them, and the next leader goes on where it has stopped.
+//! Schedules in a cluster: only the leader runs them, and the next leader goes on where it has
+//! stopped.
 
 use std::cell::RefCell;
 
@@ -8,7 +9,8 @@ use serde_json::Value;
 use crate::support::cli::stdout;
 use crate::support::nodes::Nodes;
 
-/// Waits until a leader has more than `count` messages. Gives the time of each, and how many times it has missed.
+/// Waits until a leader has more than `count` messages. Gives the time of each, and how many times
+/// it has missed.
 fn more_than(nodes: &Nodes, count: usize) -> Vec<(u64, u64)> {
     let run = |line: &str| {
         let message: Value = serde_json::from_str(line).expect("JSON");
@@ -18,7 +20,12 @@ fn more_than(nodes: &Nodes, count: usize) -> Vec<(u64, u64)> {
     };
     let runs = RefCell::new(Vec::new());
     nodes.until("the schedule has run again", |nodes| {
-        runs.replace(stdout(&nodes.run(nodes.leader(), &["peek", "ticks", "-n", "1000"])).lines().map(run).collect());
+        runs.replace(
+            stdout(&nodes.run(nodes.leader(), &["peek", "ticks", "-n", "1000"]))
+                .lines()
+                .map(run)
+                .collect(),
+        );
         runs.borrow().len() > count
     });
     runs.into_inner()
@@ -27,9 +34,14 @@ fn more_than(nodes: &Nodes, count: usize) -> Vec<(u64, u64)> {
 #[test]
 fn no_time_is_published_twice_and_each_missed_one_is_counted_when_leaders_are_killed() {
     let mut nodes = Nodes::formed(3);
-    let succeeds = |nodes: &Nodes, args: &[&str]| nodes.until("a leader does it", |nodes| nodes.run(nodes.leader(), args).status.success());
+    let succeeds = |nodes: &Nodes, args: &[&str]| {
+        nodes.until("a leader does it", |nodes| nodes.run(nodes.leader(), args).status.success())
+    };
     succeeds(&nodes, &["queue", "create", "ticks", "--mode", "stream"]);
-    succeeds(&nodes, &["schedule", "create", "tick", "-q", "ticks", "--every", "1s", "--body", "{}"]);
+    succeeds(
+        &nodes,
+        &["schedule", "create", "tick", "-q", "ticks", "--every", "1s", "--body", "{}"],
+    );
     let mut runs = more_than(&nodes, 0);
     for _ in 0..2 {
         let leader = nodes.leader();
@@ -37,5 +49,8 @@ fn no_time_is_published_twice_and_each_missed_one_is_counted_when_leaders_are_ki
         runs = more_than(&nodes, more_than(&nodes, 0).len());
         nodes.start(leader);
     }
-    assert!(runs.windows(2).all(|pair| pair[1].0 == pair[0].0 + (1 + pair[1].1) * 1_000), "{runs:?}");
+    assert!(
+        runs.windows(2).all(|pair| pair[1].0 == pair[0].0 + (1 + pair[1].1) * 1_000),
+        "{runs:?}"
+    );
 }

@@ -1,5 +1,5 @@
-//! Whatever may happen to a cluster, one thing after another, under load: a few rounds in every test run, and for as long as
-//! `cargo xtask soak` says.
+//! Whatever may happen to a cluster, one thing after another, under load: a few rounds in every
+//! test run, and for as long as `cargo xtask soak` says.
 
 use std::time::{Duration, Instant};
 
@@ -12,7 +12,9 @@ const ROUNDS: u64 = 5;
 
 /// A number from the environment.
 pub(crate) fn variable(name: &str) -> Option<u64> {
-    std::env::var(name).ok().map(|text| text.parse().unwrap_or_else(|_| panic!("{name} is a number, not `{text}`")))
+    std::env::var(name)
+        .ok()
+        .map(|text| text.parse().unwrap_or_else(|_| panic!("{name} is a number, not `{text}`")))
 }
 
 /// Something happens to the cluster, publishes go on where they can, and all is well again.
@@ -75,7 +77,8 @@ fn round(rng: &mut Rng, nodes: &mut Nodes, load: &Load) -> String {
             format!("{leader}, which leads, hears nobody")
         }
         8 => {
-            let other = rng.pick(&all.iter().copied().filter(|id| *id != follower).collect::<Vec<_>>());
+            let other =
+                rng.pick(&all.iter().copied().filter(|id| *id != follower).collect::<Vec<_>>());
             nodes.link(follower, other).cut();
             load.go_on_for(100);
             format!("{follower} does not reach {other}")
@@ -110,5 +113,8 @@ fn nothing_is_lost_whatever_happens() {
     }
     let acknowledged = load.acknowledged();
     let gap = load.check();
-    println!("{rounds} rounds, {acknowledged} acknowledged publishes, none lost, twice or out of order; the longest gap was {gap:.1?}");
+    println!(
+        "{rounds} rounds, {acknowledged} acknowledged publishes, none lost, twice or out of \
+         order; the longest gap was {gap:.1?}"
+    );
 }

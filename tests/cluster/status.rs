@@ -1,4 +1,5 @@
-//! `qwer-q status` in a cluster: any node leads to the leader's answer, and a node without a majority says so itself.
+//! `qwer-q status` in a cluster: any node leads to the leader's answer, and a node without a
+//! majority says so itself.
 
 use crate::support::cli::{contains_all, stdout};
 use crate::support::nodes::Nodes;
@@ -11,8 +12,18 @@ fn status_comes_from_the_leader_or_says_that_there_is_no_majority() {
     let (follower, other) = (leader % 3 + 1, (leader + 1) % 3 + 1);
     assert!(nodes.run_anywhere(&["publish", "orders", "{}"]).status.success());
     let said = stdout(&nodes.run(follower, &["status"]));
-    contains_all(&said, &["orders has never had a consumer", " of 3 nodes answer, node ", "data: format 1, for release a5a4c78"]);
-    contains_all(&stdout(&nodes.run_anywhere(&["cluster", "status"])), &["data: format 1, for release a5a4c78"]);
+    contains_all(
+        &said,
+        &[
+            "orders has never had a consumer",
+            " of 3 nodes answer, node ",
+            "data: format 1, for release a5a4c78",
+        ],
+    );
+    contains_all(
+        &stdout(&nodes.run_anywhere(&["cluster", "status"])),
+        &["data: format 1, for release a5a4c78"],
+    );
 
     nodes.kill(leader);
     nodes.kill(other);
@@ -22,5 +33,8 @@ fn status_comes_from_the_leader_or_says_that_there_is_no_majority() {
     });
     let checked = nodes.run(follower, &["status", "--check"]);
     assert_eq!(checked.status.code(), Some(4), "{checked:?}");
-    contains_all(&stdout(&checked), &["The cluster serves nobody", "next: qwer-q cluster status", "cluster: no node leads"]);
+    contains_all(
+        &stdout(&checked),
+        &["The cluster serves nobody", "next: qwer-q cluster status", "cluster: no node leads"],
+    );
 }

@@ -1,4 +1,5 @@
-//! A leader whose machine sleeps. A small library hides the time of a pause from the monotonic clock, as a suspend does.
+//! A leader whose machine sleeps. A small library hides the time of a pause from the monotonic
+//! clock, as a suspend does.
 
 use std::process::Command;
 
@@ -14,7 +15,8 @@ fn a_leader_that_wakes_from_suspend_does_not_trust_its_lease() {
     let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a directory");
     let library = folder.path().join("suspend.so");
     let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/suspend.c");
-    let compiled = Command::new("cc").args(["-shared", "-fPIC", source, "-o"]).arg(&library).finish();
+    let compiled =
+        Command::new("cc").args(["-shared", "-fPIC", source, "-o"]).arg(&library).finish();
     assert!(compiled.status.success(), "{compiled:?}");
     let mut nodes = Nodes::new(3, 3);
     nodes.preload(1, library);

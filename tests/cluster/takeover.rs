@@ -1,5 +1,6 @@
-//! How long clients wait when their leader is killed, paused or cut off: once each in every test run, and as often as `cargo xtask takeover` says,
-//! which also holds them against what docs/clustering.md promises.
+//! How long clients wait when their leader is killed, paused or cut off: once each in every test
+//! run, and as often as `cargo xtask takeover` says, which also holds them against what
+//! docs/clustering.md promises.
 
 use std::time::{Duration, Instant};
 
@@ -16,8 +17,13 @@ const PROMISED: Duration = Duration::from_secs(4);
 
 #[test]
 fn clients_go_on_whatever_becomes_of_their_leader() {
-    let tries = variable("QWERQ_TAKEOVER_TRIES").map(|tries| usize::try_from(tries).expect("a small number"));
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().expect("a runtime");
+    let tries = variable("QWERQ_TAKEOVER_TRIES")
+        .map(|tries| usize::try_from(tries).expect("a small number"));
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(1)
+        .enable_all()
+        .build()
+        .expect("a runtime");
     let mut nodes = Nodes::formed(3);
     let mut waited: Vec<(Duration, &str)> = Vec::new();
     for fate in FATES.into_iter().cycle().take(tries.unwrap_or(FATES.len())) {
@@ -31,7 +37,9 @@ fn clients_go_on_whatever_becomes_of_their_leader() {
             _ => nodes.isolate(leader),
         }
         let began = Instant::now();
-        runtime.block_on(client.publish("orders", Message::new("after"))).expect("another node leads");
+        runtime
+            .block_on(client.publish("orders", Message::new("after")))
+            .expect("another node leads");
         waited.push((began.elapsed(), fate));
         println!("{fate}: a client waits for {:.1} s", began.elapsed().as_secs_f64());
         match fate {

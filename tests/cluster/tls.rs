@@ -61,7 +61,11 @@ fn a_running_cluster_changes_to_tls_by_two_rolling_restarts() {
     load.go_on_for(50);
     load.check();
     for id in 1..=3 {
-        assert_eq!(first_answer(nodes.raft(id), &plain_hello())[4], REFUSED, "node {id} takes no plain connection any more");
+        assert_eq!(
+            first_answer(nodes.raft(id), &plain_hello())[4],
+            REFUSED,
+            "node {id} takes no plain connection any more"
+        );
     }
 }
 
@@ -70,7 +74,9 @@ fn a_node_with_a_foreign_certificate_stays_out_and_both_logs_say_why() {
     let (certificates, others) = (Certificates::new(), Certificates::new());
     let mut nodes = cluster(3, 1, &certificates.flags_of_node());
     let both_say = |nodes: &Nodes, id: u64, own: &str, of_the_first: &str| {
-        nodes.until("both logs say why the node stays out", |nodes| nodes.log(id).contains(own) && nodes.log(1).contains(of_the_first));
+        nodes.until("both logs say why the node stays out", |nodes| {
+            nodes.log(id).contains(own) && nodes.log(1).contains(of_the_first)
+        });
         assert_eq!(nodes.voters(1), [1]);
     };
 
@@ -87,14 +93,15 @@ fn a_node_with_a_foreign_certificate_stays_out_and_both_logs_say_why() {
     );
 
     // This one trusts everybody, but nobody trusts it.
-    let authorities = [certificates.path("ca.pem"), others.path("ca.pem")].map(|path| std::fs::read(path).expect("an authority"));
+    let authorities = [certificates.path("ca.pem"), others.path("ca.pem")]
+        .map(|path| std::fs::read(path).expect("an authority"));
     std::fs::write(others.path("all.pem"), authorities.concat()).expect("a written file");
     let mut flags = others.flags_of_node();
     *flags.last_mut().expect("its authority") = others.text("all.pem");
     nodes.set(&flags);
     nodes.start_with(3, &["--cluster-bootstrap"]);
-    let why =
-        "the certificate that the connecting side shows (broker.test) is signed by QWER-Q private authority, which is not trusted here";
+    let why = "the certificate that the connecting side shows (broker.test) is signed by QWER-Q \
+        private authority, which is not trusted here";
     both_say(&nodes, 3, why, why);
 }
 
@@ -105,20 +112,26 @@ fn whoever_does_not_speak_tls_to_a_node_hears_that_it_must() {
     nodes.set(&[]);
     nodes.start_with(2, &["--cluster-bootstrap"]);
     let why = "this node accepts only TLS";
-    nodes.until("both logs say why the node stays out", |nodes| nodes.log(2).contains(why) && nodes.log(1).contains(why));
+    nodes.until("both logs say why the node stays out", |nodes| {
+        nodes.log(2).contains(why) && nodes.log(1).contains(why)
+    });
 
     let page = ask(nodes.raft(1), "GET", "/", &[], b"");
     assert_eq!(page.status, 400);
     assert!(page.text().contains("for the nodes of a cluster"), "{page:?}");
     let listed = nodes.run(1, &["queue", "list", "--broker", &nodes.raft(1).to_string()]);
-    assert!(String::from_utf8_lossy(&listed.stderr).contains("for the nodes of a cluster"), "{listed:?}");
+    assert!(
+        String::from_utf8_lossy(&listed.stderr).contains("for the nodes of a cluster"),
+        "{listed:?}"
+    );
 }
 
 #[test]
 fn a_node_whose_certificate_the_others_would_refuse_does_not_start() {
     let (certificates, others) = (Certificates::new(), Certificates::new());
     let mut nodes = Nodes::new(1, 1);
-    let of_others = [certificates.flags(), vec!["--tls-cluster-ca".to_owned(), others.text("ca.pem")]].concat();
+    let of_others =
+        [certificates.flags(), vec!["--tls-cluster-ca".to_owned(), others.text("ca.pem")]].concat();
     for flags in [certificates.flags(), of_others] {
         nodes.set(&flags);
         nodes.refuses_to_start(1, "other nodes would refuse it");
@@ -135,9 +148,15 @@ fn commands_reach_a_cluster_whose_ports_all_speak_tls() {
     nodes.start(2);
     let run = |args: &[&str]| {
         let mut command = Command::new(binary());
-        command.args(args).env("QWERQ_BROKER", format!("qwerqs://{}", nodes.client(1))).env("QWERQ_TLS_CA", certificates.path("ca.pem"));
+        command
+            .args(args)
+            .env("QWERQ_BROKER", format!("qwerqs://{}", nodes.client(1)))
+            .env("QWERQ_TLS_CA", certificates.path("ca.pem"));
         let output = command.finish();
-        (output.status.success(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
+        (
+            output.status.success(),
+            String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned(),
+        )
     };
     nodes.until("the first node leads", |_| run(&["cluster", "status"]).1.contains("node 1 leads"));
     let (added, said) = run(&["cluster", "add", &format!("2={}", nodes.link(1, 2).address)]);
@@ -165,18 +184,32 @@ fn no_port_speaks_a_protocol_below_tls_1_2_or_uses_a_weak_cipher() {
     nodes.set(&certificates.flags_of_member());
     nodes.start_with(1, &["--cluster-bootstrap"]);
     // ECDHE with AES-GCM; then RSA without forward secrecy, 3DES, RC4, and CBC with SHA-1.
-    let (strong, weak): (&[u16], &[u16]) = (&[0xc02b, 0xc02c], &[0x009c, 0x000a, 0x0005, 0xc009, 0xc00a, 0x002f]);
+    let (strong, weak): (&[u16], &[u16]) =
+        (&[0xc02b, 0xc02c], &[0x009c, 0x000a, 0x0005, 0xc009, 0xc00a, 0x002f]);
     let every: Vec<u16> = [strong, weak].concat();
     for port in [nodes.client(1), nodes.http(1), nodes.raft(1)] {
-        assert_eq!(first_answer(port, &client_hello(0x0303, strong))[0], HANDSHAKE, "{port} speaks TLS 1.2");
+        assert_eq!(
+            first_answer(port, &client_hello(0x0303, strong))[0],
+            HANDSHAKE,
+            "{port} speaks TLS 1.2"
+        );
         for version in [0x0300, 0x0301, 0x0302] {
-            assert_ne!(first_answer(port, &client_hello(version, &every))[0], HANDSHAKE, "{port} refuses {version:#06x}");
+            assert_ne!(
+                first_answer(port, &client_hello(version, &every))[0],
+                HANDSHAKE,
+                "{port} refuses {version:#06x}"
+            );
         }
-        assert_eq!(first_answer(port, &client_hello(0x0303, weak))[0], ALERT, "{port} refuses weak ciphers");
+        assert_eq!(
+            first_answer(port, &client_hello(0x0303, weak))[0],
+            ALERT,
+            "{port} refuses weak ciphers"
+        );
     }
 }
 
-/// What a record of TLS is: an alert, or a part of a handshake, which begins with the server's hello.
+/// What a record of TLS is: an alert, or a part of a handshake, which begins with the server's
+/// hello.
 const ALERT: u8 = 0x15;
 const HANDSHAKE: u8 = 0x16;
 
@@ -207,11 +240,14 @@ fn first_answer(port: SocketAddr, said: &[u8]) -> [u8; 5] {
 
 /// The first message of a TLS client whose newest version is this one.
 fn client_hello(version: u16, ciphers: &[u16]) -> Vec<u8> {
-    let within = |bytes: &[u8]| [&u16::try_from(bytes.len()).expect("short").to_be_bytes()[..], bytes].concat();
+    let within = |bytes: &[u8]| {
+        [&u16::try_from(bytes.len()).expect("short").to_be_bytes()[..], bytes].concat()
+    };
     let ciphers: Vec<u8> = ciphers.iter().flat_map(|cipher| cipher.to_be_bytes()).collect();
     let extension = |kind: u16, list: &[u8]| [&kind.to_be_bytes()[..], &within(list)].concat();
     let extensions = [
-        // The groups P-256 and P-384, uncompressed points, and signatures by ECDSA and RSA with SHA-256.
+        // The groups P-256 and P-384, uncompressed points, and signatures by ECDSA and RSA with
+        // SHA-256.
         extension(10, &within(&[0, 23, 0, 24])),
         extension(11, &[1, 0]),
         extension(13, &within(&[4, 3, 4, 1, 8, 4])),
@@ -219,7 +255,15 @@ fn client_hello(version: u16, ciphers: &[u16]) -> Vec<u8> {
         extension(23, &[]),
     ];
     let random = [7; 32];
-    let body = [&version.to_be_bytes()[..], &random, &[0], &within(&ciphers), &[1, 0], &within(&extensions.concat())].concat();
+    let body = [
+        &version.to_be_bytes()[..],
+        &random,
+        &[0],
+        &within(&ciphers),
+        &[1, 0],
+        &within(&extensions.concat()),
+    ]
+    .concat();
     let message = [&[1, 0][..], &within(&body)].concat();
     [&[HANDSHAKE, 3, 1][..], &within(&message)].concat()
 }

@@ -1,7 +1,9 @@
-//! All features that read or end a message, in one queue, through kills, failovers, a full disk, a backup and a restore.
+//! All features that read or end a message, in one queue, through kills, failovers, a full disk, a
+//! backup and a restore.
 //!
-//! The orders come in rounds of ten, and the last digit of an order says what becomes of it. So the books need only the rounds. The
-//! core's simulation has the same features in every order of events.
+//! The orders come in rounds of ten, and the last digit of an order says what becomes of it. So the
+//! books need only the rounds. The core's simulation has the same features in every order of
+//! events.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -29,7 +31,8 @@ use crate::support::sqs::Sqs;
 
 /// The orders below this digit are the parts of their round's report.
 const PARTS: u32 = 6;
-/// What the group `bill` does with an order. It acknowledges all others with a result, and `audit` acknowledges all.
+/// What the group `bill` does with an order. It acknowledges all others with a result, and `audit`
+/// acknowledges all.
 const SNOOZED: u32 = 1;
 const REJECTED: u32 = 2;
 const RETRIED: u32 = 3;
@@ -49,8 +52,9 @@ const LEFT: u64 = 24 << 20;
 
 const SETUP: [&str; 6] = [
     "queue create failed",
-    "queue update orders --keep-finished 1d --find-by number --dead-letter-queue failed --on-unmatched dlq --max-deliveries 100 \
-     --retry-backoff 0s --lane-by customer.region --lane-rate 500/s --lane-burst 10",
+    "queue update orders --keep-finished 1d --find-by number --dead-letter-queue failed \
+     --on-unmatched dlq --max-deliveries 100 --retry-backoff 0s --lane-by customer.region \
+     --lane-rate 500/s --lane-burst 10",
     "group create bill -q orders --where number%10u!=9u",
     "group create audit -q orders --where number%10u!=9u",
     "queue create ticks",
@@ -75,22 +79,37 @@ fn id_of(number: u32) -> Bytes {
 
 fn item(round: u32, digit: u32) -> PublishItem {
     let number = 10 * round + digit;
-    let part = wire::Part { queue: "reports".to_owned(), delay_key: round.to_string(), index: digit, id: id_of(round) };
+    let part = wire::Part {
+        queue: "reports".to_owned(),
+        delay_key: round.to_string(),
+        index: digit,
+        id: id_of(round),
+    };
     let (part, idempotency_key) = ((digit < PARTS).then(|| Box::new(part)), number.to_string());
     let item = PublishItem { id: id_of(number), idempotency_key, part, ..order(number) };
     match digit {
         SNOOZED | RETRIED => PublishItem { ordering_key: round.to_string(), ..item },
         SNOOZED_UNTIL_IT_EXPIRES => PublishItem { ttl_ms: Some(300), priority: Some(9), ..item },
         UNIQUE | TWIN => PublishItem { unique_key: round.to_string(), ..item },
-        DEBOUNCED => PublishItem { delay_key: round.to_string(), delay_ms: Some(DAY_MS), max_delay_ms: Some(50), ..item },
+        DEBOUNCED => PublishItem {
+            delay_key: round.to_string(),
+            delay_ms: Some(DAY_MS),
+            max_delay_ms: Some(50),
+            ..item
+        },
         _ => item,
     }
 }
 
 /// Repeats a step on a new connection until a node has answered all of it.
-fn at_leader(addresses: impl Fn() -> Vec<SocketAddr>, mut step: impl FnMut(&mut Session) -> Result<(), Ended>) {
+fn at_leader(
+    addresses: impl Fn() -> Vec<SocketAddr>,
+    mut step: impl FnMut(&mut Session) -> Result<(), Ended>,
+) {
     until("a leader answers", || {
-        addresses().into_iter().any(|address| Session::open(address, &[]).and_then(|mut session| step(&mut session)).is_ok())
+        addresses().into_iter().any(|address| {
+            Session::open(address, &[]).and_then(|mut session| step(&mut session)).is_ok()
+        })
     });
 }
 
@@ -98,13 +117,26 @@ impl Shop {
     /// Publishes the next report and its orders. It may be repeated.
     fn publish(&mut self, session: &mut Session) -> Result<(), Ended> {
         let round = self.rounds + 1;
-        let parts = Some(Box::new(wire::Parts { count: PARTS, group: "bill".to_owned(), ..wire::Parts::default() }));
+        let parts = Some(Box::new(wire::Parts {
+            count: PARTS,
+            group: "bill".to_owned(),
+            ..wire::Parts::default()
+        }));
         let (id, key) = (id_of(round), round.to_string());
-        let report = PublishItem { id, idempotency_key: key.clone(), delay_key: key, delay_ms: Some(DAY_MS), parts, ..Default::default() };
+        let report = PublishItem {
+            id,
+            idempotency_key: key.clone(),
+            delay_key: key,
+            delay_ms: Some(DAY_MS),
+            parts,
+            ..Default::default()
+        };
         session.publish("reports", report)?;
         let items = (0..10).map(|digit| item(round, digit)).collect();
-        let publish = wire::Publish { queue: "orders".to_owned(), items, ..wire::Publish::default() };
-        let results = session.ask::<wire::PublishAck>(Opcode::Publish, &publish, Opcode::PublishAck)?.results;
+        let publish =
+            wire::Publish { queue: "orders".to_owned(), items, ..wire::Publish::default() };
+        let results =
+            session.ask::<wire::PublishAck>(Opcode::Publish, &publish, Opcode::PublishAck)?.results;
         if let Some(error) = results.iter().find_map(|result| result.error.clone()) {
             return Err(Ended::Error(Box::new(error)));
         }
@@ -117,18 +149,36 @@ impl Shop {
     /// Lets each group handle what it gets now.
     fn work(&mut self, session: &mut Session) -> Result<(), Ended> {
         for group in GROUPS {
-            let fetch = wire::Fetch { queue: "orders".to_owned(), group: group.to_owned(), max: 50, ..wire::Fetch::default() };
-            let fetched = session.ask::<wire::Fetched>(Opcode::Fetch, &fetch, Opcode::Fetched)?.messages;
+            let fetch = wire::Fetch {
+                queue: "orders".to_owned(),
+                group: group.to_owned(),
+                max: 50,
+                ..wire::Fetch::default()
+            };
+            let fetched =
+                session.ask::<wire::Fetched>(Opcode::Fetch, &fetch, Opcode::Fetched)?.messages;
             for (number, delivered) in numbers(&fetched).into_iter().zip(fetched) {
-                let snooze = |delay_ms| (Opcode::Nack, wire::Settle { snooze: true, delay_ms: Some(delay_ms), ..wire::Settle::default() });
+                let snooze = |delay_ms| {
+                    (
+                        Opcode::Nack,
+                        wire::Settle {
+                            snooze: true,
+                            delay_ms: Some(delay_ms),
+                            ..wire::Settle::default()
+                        },
+                    )
+                };
                 let (opcode, settle) = match (group, number % 10) {
                     ("bill", SNOOZED) if self.snoozed.insert(number) => snooze(20),
                     ("bill", SNOOZED_UNTIL_IT_EXPIRES) => snooze(DAY_MS),
                     ("bill", REJECTED) => (Opcode::Reject, wire::Settle::default()),
-                    ("bill", RETRIED) if delivered.attempt == 1 => (Opcode::Nack, wire::Settle::default()),
+                    ("bill", RETRIED) if delivered.attempt == 1 => {
+                        (Opcode::Nack, wire::Settle::default())
+                    }
                     _ => (Opcode::Ack, with_result(number.to_string().into())),
                 };
-                let settle = wire::Settle { lease_ids: vec![delivered.lease_id], confirm: true, ..settle };
+                let settle =
+                    wire::Settle { lease_ids: vec![delivered.lease_id], confirm: true, ..settle };
                 let _: wire::Settled = session.ask(opcode, &settle, Opcode::Settled)?;
             }
         }
@@ -141,7 +191,8 @@ impl Shop {
         until("all orders have ended, and all reports have come", || {
             let step = |session: &mut Session| {
                 self.work(session)?;
-                is_done = info(session, "orders")?.depth == 0 && info(session, "reports")?.delayed == 0;
+                is_done =
+                    info(session, "orders")?.depth == 0 && info(session, "reports")?.delayed == 0;
                 Ok(())
             };
             at_leader(|| addresses.to_vec(), step);
@@ -150,23 +201,40 @@ impl Shop {
     }
 
     fn orders(&self) -> impl Iterator<Item = u32> {
-        (10..10 * self.rounds + 10).filter(|number| number % 10 != TWIN || self.twins.contains(number))
+        (10..10 * self.rounds + 10)
+            .filter(|number| number % 10 != TWIN || self.twins.contains(number))
     }
 
     /// Compares the books with a broker that was drained.
     fn judge(&self, address: SocketAddr) {
         let mut raw = Raw::hello(address);
-        let mut reports: Vec<_> = raw.stored("reports").iter().map(|report| (report.id.clone(), tally(report))).collect();
+        let mut reports: Vec<_> =
+            raw.stored("reports").iter().map(|report| (report.id.clone(), tally(report))).collect();
         reports.sort();
-        assert_eq!(reports, Vec::from_iter((1..=self.rounds).map(|round| (id_of(round), "4 2 0".to_owned()))), "each report comes once");
+        assert_eq!(
+            reports,
+            Vec::from_iter((1..=self.rounds).map(|round| (id_of(round), "4 2 0".to_owned()))),
+            "each report comes once"
+        );
 
         let mut dead_letters = numbers(&raw.stored("failed"));
         dead_letters.sort_unstable();
-        assert_eq!(dead_letters, Vec::from_iter(self.orders().filter(|number| [REJECTED, UNMATCHED].contains(&(number % 10)))));
+        assert_eq!(
+            dead_letters,
+            Vec::from_iter(
+                self.orders().filter(|number| [REJECTED, UNMATCHED].contains(&(number % 10)))
+            )
+        );
 
         let ticks = raw.stored("ticks");
-        let times: Vec<_> = ticks.iter().map(|tick| header(tick, "qwerq-scheduled-for").expect("its time")).collect();
-        assert!(times.is_sorted_by(|time, next| time < next), "each time is published once: {times:?}");
+        let times: Vec<_> = ticks
+            .iter()
+            .map(|tick| header(tick, "qwerq-scheduled-for").expect("its time"))
+            .collect();
+        assert!(
+            times.is_sorted_by(|time, next| time < next),
+            "each time is published once: {times:?}"
+        );
         self.judge_records(&mut raw);
     }
 
@@ -174,9 +242,17 @@ impl Shop {
         let mut outcomes = BTreeMap::new();
         for record in records(raw, "orders") {
             let number = numbers(std::slice::from_ref(message(&record)))[0];
-            assert_eq!(outcomes.insert((number, record.group.clone()), record.outcome), None, "{number} has two records");
+            assert_eq!(
+                outcomes.insert((number, record.group.clone()), record.outcome),
+                None,
+                "{number} has two records"
+            );
         }
-        for (number, group) in self.orders().filter(|number| number % 10 != UNMATCHED).flat_map(|number| GROUPS.map(|it| (number, it))) {
+        for (number, group) in self
+            .orders()
+            .filter(|number| number % 10 != UNMATCHED)
+            .flat_map(|number| GROUPS.map(|it| (number, it)))
+        {
             let expected: &[&str] = match (group, number % 10) {
                 ("bill", REJECTED) => &["dead-lettered"],
                 ("bill", SNOOZED_UNTIL_IT_EXPIRES) => &["expired"],
@@ -184,34 +260,62 @@ impl Shop {
                 _ => &["acknowledged"],
             };
             let outcome = outcomes.remove(&(number, group.to_owned()));
-            let is_right = outcome.as_deref().map_or(number / 10 == self.without_room, |outcome| expected.contains(&outcome));
+            let is_right = outcome
+                .as_deref()
+                .map_or(number / 10 == self.without_room, |outcome| expected.contains(&outcome));
             assert!(is_right, "{number} has ended for {group} as {outcome:?}");
         }
         assert_eq!(outcomes, BTreeMap::new(), "no other message has a record");
         for number in self.orders().filter(|number| [1, self.rounds].contains(&(number / 10))) {
-            let ended = status_with(raw, wire::MessageStatus { group: "bill".to_owned(), ..waiting("orders", &id_of(number)) });
-            let has_failed = [REJECTED, SNOOZED_UNTIL_IT_EXPIRES, UNMATCHED].contains(&(number % 10));
-            let expected = if has_failed { Err("message-failed".to_owned()) } else { Ok(Some(number.to_string().into())) };
-            assert_eq!(ended.map(|status| status.result).map_err(|error| error.name), expected, "the end of a wait for {number}");
+            let ended = status_with(
+                raw,
+                wire::MessageStatus {
+                    group: "bill".to_owned(),
+                    ..waiting("orders", &id_of(number))
+                },
+            );
+            let has_failed =
+                [REJECTED, SNOOZED_UNTIL_IT_EXPIRES, UNMATCHED].contains(&(number % 10));
+            let expected = if has_failed {
+                Err("message-failed".to_owned())
+            } else {
+                Ok(Some(number.to_string().into()))
+            };
+            assert_eq!(
+                ended.map(|status| status.result).map_err(|error| error.name),
+                expected,
+                "the end of a wait for {number}"
+            );
             let found = find(raw, "orders", &number.to_string()).messages;
-            assert_eq!(found.iter().filter(|entry| entry.matched == "field").count(), if number % 10 == UNMATCHED { 1 } else { 2 });
+            assert_eq!(
+                found.iter().filter(|entry| entry.matched == "field").count(),
+                if number % 10 == UNMATCHED { 1 } else { 2 }
+            );
         }
     }
 }
 
 fn info(session: &mut Session, queue: &str) -> Result<wire::QueueInfo, Ended> {
-    session.ask(Opcode::QueueInfo, &wire::QueueName { name: queue.to_owned() }, Opcode::QueueInfoResponse)
+    session.ask(
+        Opcode::QueueInfo,
+        &wire::QueueName { name: queue.to_owned() },
+        Opcode::QueueInfoResponse,
+    )
 }
 
 /// The parts that were acknowledged, have failed, and are missing.
 fn tally(report: &wire::Delivered) -> String {
-    [ACKNOWLEDGED_HEADER, FAILED_HEADER, MISSING_HEADER].map(|name| header(report, name).expect("it has waited for parts")).join(" ")
+    [ACKNOWLEDGED_HEADER, FAILED_HEADER, MISSING_HEADER]
+        .map(|name| header(report, name).expect("it has waited for parts"))
+        .join(" ")
 }
 
 /// Publishes a round, and hides one of its orders from `audit` by SQS.
 fn publish_and_receive(nodes: &Nodes, shop: &mut Shop) -> Value {
     at_leader(|| nodes.clients(), |session| shop.publish(session));
-    Sqs::at(nodes.sqs(nodes.leader())).queue("orders~audit").one_with(json!({"VisibilityTimeout": 3_600}))
+    Sqs::at(nodes.sqs(nodes.leader()))
+        .queue("orders~audit")
+        .one_with(json!({"VisibilityTimeout": 3_600}))
 }
 
 fn delete(sqs: Option<SocketAddr>, received: &Value) {
@@ -241,11 +345,16 @@ fn kill_under_load(nodes: &mut Nodes, shop: &mut Shop) {
         let killer = scope.spawn(|| {
             for kills_all in [false, false, false, true] {
                 let wanted = rounds.load(Ordering::Relaxed) + 8;
-                until_count("more rounds are published", wanted.into(), || rounds.load(Ordering::Relaxed).into());
+                until_count("more rounds are published", wanted.into(), || {
+                    rounds.load(Ordering::Relaxed).into()
+                });
                 let victims = if kills_all { vec![1, 2, 3] } else { vec![nodes.leader()] };
                 // The system may give the port of a killed node to another program.
                 let dead: Vec<_> = victims.iter().map(|id| nodes.client(*id)).collect();
-                addresses.lock().expect("nobody panics with it").retain(|address| !dead.contains(address));
+                addresses
+                    .lock()
+                    .expect("nobody panics with it")
+                    .retain(|address| !dead.contains(address));
                 victims.iter().for_each(|id| nodes.kill(*id));
                 if !kills_all {
                     nodes.leader();
@@ -270,12 +379,16 @@ fn fill_disks(nodes: &mut Nodes, shop: &mut Shop) {
     shop.without_room = shop.rounds;
     [2, 3].into_iter().for_each(|id| nodes.disk(id).fill_but(LEFT));
     until("publishes are refused", || {
-        let published = Session::open(nodes.client(leader), &[]).and_then(|mut session| session.publish("other", PublishItem::default()));
+        let published = Session::open(nodes.client(leader), &[])
+            .and_then(|mut session| session.publish("other", PublishItem::default()));
         matches!(published, Err(Ended::Error(error)) if error.known_code() == Some(ErrorCode::StorageFull))
     });
     until("orders end without records", || {
         at_leader(|| nodes.clients(), |session| shop.work(session));
-        Raw::hello(nodes.client(nodes.leader())).info("orders").records.is_some_and(|records| records.missed > 0)
+        Raw::hello(nodes.client(nodes.leader()))
+            .info("orders")
+            .records
+            .is_some_and(|records| records.missed > 0)
     });
     nodes.kill(leader);
     nodes.start(leader);
@@ -302,13 +415,19 @@ fn no_message_record_or_last_step_is_lost_or_doubled_by_kills_a_full_disk_or_a_r
     let received = publish_and_receive(&nodes, &mut shop);
     at_leader(|| nodes.clients(), |session| shop.work(session));
     let home = tempfile::tempdir().expect("a temporary directory");
-    let (file, data, mut restored_shop) = (home.path().join("backup"), home.path().join("data"), shop.clone());
+    let (file, data, mut restored_shop) =
+        (home.path().join("backup"), home.path().join("data"), shop.clone());
     nodes.succeed(nodes.leader(), &["backup", "--to", &file.display().to_string()]);
     delete(nodes.sqs(nodes.leader()), &received);
     drain_and_judge(&nodes, &mut shop);
     drop(nodes);
 
-    let restore = Command::new(binary()).args(["restore", "--from"]).arg(&file).arg("--data-dir").arg(&data).finish();
+    let restore = Command::new(binary())
+        .args(["restore", "--from"])
+        .arg(&file)
+        .arg("--data-dir")
+        .arg(&data)
+        .finish();
     assert!(restore.status.success(), "{restore:?}");
     let restored = Broker::start_by(instead(binary(), "--sqs-port 0"), data);
     delete(restored.sqs, &received);

@@ -1,4 +1,5 @@
-//! Tokens and the audit trail of a cluster whose ports all speak TLS: every node knows them, and they outlive its leaders.
+//! Tokens and the audit trail of a cluster whose ports all speak TLS: every node knows them, and
+//! they outlive its leaders.
 
 use serde_json::Value;
 
@@ -16,7 +17,10 @@ fn token(nodes: &Nodes, name: &str, rights: &[&str]) -> String {
 
 /// The answer of a node's HTTP to somebody's token.
 fn status(nodes: &Nodes, id: u64, token: &str) -> u16 {
-    nodes.protection().get_by(nodes.http(id), "/api/v1/cluster", &format!("Authorization: Bearer {token}")).0
+    nodes
+        .protection()
+        .get_by(nodes.http(id), "/api/v1/cluster", &format!("Authorization: Bearer {token}"))
+        .0
 }
 
 /// What was changed, as the leader has noted it, the newest first. Refusals are summed up later.
@@ -37,14 +41,20 @@ fn a_token_lets_its_owner_in_on_all_nodes_until_it_is_revoked() {
         until("the node is sure that the token is wrong", || status(&nodes, id, "guessed") == 401);
     }
     // The leader serves its owner; the others speak with him of the cluster.
-    let open = |id, features: &[&str]| Session::open_by_tls(nodes.client(id), features, &nodes.protection().certificates, &billing);
+    let open = |id, features: &[&str]| {
+        Session::open_by_tls(nodes.client(id), features, &nodes.protection().certificates, &billing)
+    };
     let mut sessions = vec![open(leader, &[]).expect("it leads")];
-    sessions.extend((1..=3).map(|id| open(id, &["any-node"]).expect("every node speaks of the cluster")));
+    sessions.extend(
+        (1..=3).map(|id| open(id, &["any-node"]).expect("every node speaks of the cluster")),
+    );
 
     nodes.succeed(1, &["token", "revoke", "billing", "--yes"]);
     for session in &mut sessions {
         until("the node ends the connection", || match session.next() {
-            Err(Ended::Error(error)) => error.name == "unauthorized" && error.message.contains("`billing` was revoked"),
+            Err(Ended::Error(error)) => {
+                error.name == "unauthorized" && error.message.contains("`billing` was revoked")
+            }
             // Nothing was said for a while.
             Err(Ended::Gone) => false,
             Ok(frame) => panic!("{frame:?} is not expected"),
@@ -52,7 +62,10 @@ fn a_token_lets_its_owner_in_on_all_nodes_until_it_is_revoked() {
     }
     for id in 1..=3 {
         until("the node does not know the token any more", || status(&nodes, id, &billing) == 401);
-        until("HELLO is refused", || matches!(open(id, &["any-node"]), Err(Ended::Error(error)) if error.name == "unauthorized"));
+        until(
+            "HELLO is refused",
+            || matches!(open(id, &["any-node"]), Err(Ended::Error(error)) if error.name == "unauthorized"),
+        );
     }
 }
 
@@ -63,8 +76,18 @@ fn a_node_that_may_lack_a_token_does_not_call_it_wrong() {
     let leader = nodes.leader();
     let behind = nodes.followers(leader)[0];
     nodes.isolate(behind);
-    let billing = nodes.succeed(leader, &["token", "create", "billing", "--consume", "orders"]).trim().to_owned();
-    let hello = |nodes: &Nodes| Session::open_by_tls(nodes.client(behind), &["any-node"], &nodes.protection().certificates, &billing);
+    let billing = nodes
+        .succeed(leader, &["token", "create", "billing", "--consume", "orders"])
+        .trim()
+        .to_owned();
+    let hello = |nodes: &Nodes| {
+        Session::open_by_tls(
+            nodes.client(behind),
+            &["any-node"],
+            &nodes.protection().certificates,
+            &billing,
+        )
+    };
     let is_unsure = |nodes: &Nodes| {
         assert_eq!(status(nodes, behind, &billing), 503);
         until("the node answers", || match hello(nodes) {
@@ -101,13 +124,17 @@ fn the_next_leader_has_the_same_tokens_and_the_same_trail() {
     nodes.succeed(1, &["token", "revoke", "billing", "--yes"]);
     let before = trail(&nodes);
     let actions: Vec<&Value> = before.iter().map(|record| &record["action"]).collect();
-    assert_eq!(actions, ["token.revoke", "queue.update", "queue.create", "token.create", "token.create"]);
+    assert_eq!(
+        actions,
+        ["token.revoke", "queue.update", "queue.create", "token.create", "token.create"]
+    );
 
     // It succeeds when the other node leads.
     let next = nodes.followers(nodes.leader())[0];
     nodes.succeed(1, &["cluster", "transfer", &next.to_string()]);
     assert_eq!(trail(&nodes), before);
-    let listed = nodes.client_command(next, &["token", "list"]).env("QWERQ_AUTH_TOKEN", ops).finish();
+    let listed =
+        nodes.client_command(next, &["token", "list"]).env("QWERQ_AUTH_TOKEN", ops).finish();
     assert!(listed.status.success(), "{listed:?}");
     assert!(!stdout(&listed).contains("billing"), "{}", stdout(&listed));
 }
@@ -124,7 +151,11 @@ fn an_admin_s_token_is_enough_to_change_a_cluster_and_to_go_on_after_its_loss() 
     };
     nodes.start(4);
     let fourth = format!("4={}", nodes.link(nodes.leader(), 4).address);
-    for change in [&["cluster", "add", &fourth][..], &["cluster", "remove", "3", "--yes"], &["cluster", "transfer", "1"]] {
+    for change in [
+        &["cluster", "add", &fourth][..],
+        &["cluster", "remove", "3", "--yes"],
+        &["cluster", "transfer", "1"],
+    ] {
         let (is_done, said) = by(&nodes, &billing, change);
         assert!(!is_done, "{change:?}: {said}");
         contains_all(&said, &["forbidden", "`billing`", "`admin`"]);
@@ -140,7 +171,9 @@ fn an_admin_s_token_is_enough_to_change_a_cluster_and_to_go_on_after_its_loss() 
     let recovered = recover(&nodes, 2, Some(&name));
     assert!(recovered.status.success(), "{recovered:?}");
     nodes.start(2);
-    nodes.until("it leads alone", |nodes| by(nodes, &ops, &["cluster", "status"]).1.contains("node 2 leads"));
+    nodes.until("it leads alone", |nodes| {
+        by(nodes, &ops, &["cluster", "status"]).1.contains("node 2 leads")
+    });
     let (is_done, said) = by(&nodes, &ops, &["token", "list"]);
     assert!(is_done && said.contains("billing"), "{said}");
 }

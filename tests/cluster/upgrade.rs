@@ -1,6 +1,7 @@
 //! A rolling upgrade under load, and the way back.
 //!
-//! `QWERQ_OLDER_BINARY` names the older `qwer-q`. `cargo xtask test --only compat` sets it to the last release.
+//! `QWERQ_OLDER_BINARY` names the older `qwer-q`. `cargo xtask test --only compat` sets it to the
+//! last release.
 
 use crate::checker::Load;
 use crate::support::broker::binary;
@@ -10,7 +11,8 @@ use crate::support::report::skipped;
 
 const ALL: [u64; 3] = [1, 2, 3];
 
-/// A cluster under load. The load's consumers keep up, so a second queue has a backlog that each version must read from the disk.
+/// A cluster under load. The load's consumers keep up, so a second queue has a backlog that each
+/// version must read from the disk.
 struct Rollout {
     nodes: Nodes,
     load: Load,
@@ -35,18 +37,21 @@ impl Rollout {
         self.publish_and_check();
     }
 
-    /// Waits for progress of the load, adds a message to the backlog, and checks that the leader has the whole backlog.
+    /// Waits for progress of the load, adds a message to the backlog, and checks that the leader
+    /// has the whole backlog.
     fn publish_and_check(&mut self) {
         self.load.go_on_for(100);
         let text = format!("message-{}", self.backlog.len());
-        let published = self.nodes.run_anywhere(&["publish", "backlog", &text, "--idempotency-key", &text]);
+        let published =
+            self.nodes.run_anywhere(&["publish", "backlog", &text, "--idempotency-key", &text]);
         assert!(published.status.success(), "{}", stderr(&published));
         self.backlog.push(text);
 
         let peeked = self.nodes.run_anywhere(&["peek", "backlog", "--count", "100"]);
         let lines = stdout(&peeked);
         let is_stored = |(line, text): (&str, &String)| line.contains(&format!("\"{text}\""));
-        let is_whole = lines.lines().count() == self.backlog.len() && lines.lines().zip(&self.backlog).all(is_stored);
+        let is_whole = lines.lines().count() == self.backlog.len()
+            && lines.lines().zip(&self.backlog).all(is_stored);
         assert!(is_whole, "the backlog is not {:?}:\n{lines}{}", self.backlog, stderr(&peeked));
     }
 }
@@ -70,7 +75,8 @@ fn a_rolling_upgrade_and_the_way_back_lose_nothing() {
         rollout.start_with(id, binary());
     }
 
-    // A rollback may follow a crash, so the older version also recovers a journal that this one has not closed.
+    // A rollback may follow a crash, so the older version also recovers a journal that this one has
+    // not closed.
     let leader = rollout.nodes.leader();
     let followers = rollout.nodes.followers(leader);
     rollout.nodes.kill(leader);
@@ -82,5 +88,8 @@ fn a_rolling_upgrade_and_the_way_back_lose_nothing() {
 
     let acknowledged = rollout.load.acknowledged();
     let gap = rollout.load.check();
-    println!("{older}: {acknowledged} acknowledged publishes, none lost, twice or out of order; the longest gap was {gap:.1?}");
+    println!(
+        "{older}: {acknowledged} acknowledged publishes, none lost, twice or out of order; the \
+         longest gap was {gap:.1?}"
+    );
 }

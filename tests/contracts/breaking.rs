@@ -1,4 +1,5 @@
-//! `schema breaking` in repositories as teams have them: with a qwerq.toml, with .proto files alone, with nothing but a lock.
+//! `schema breaking` in repositories as teams have them: with a qwerq.toml, with .proto files
+//! alone, with nothing but a lock.
 
 use std::fs;
 use std::path::Path;
@@ -11,9 +12,11 @@ use crate::support::child::Finish;
 use crate::support::cli::{contains_all, done, stderr, stdout};
 use crate::support::repository::{Repository, git};
 
-const CONFIG: &str = "from = \"proto\"\n\n[[queue]]\nname = \"orders\"\nmessage = \"shop.v1.Order\"\n";
+const CONFIG: &str =
+    "from = \"proto\"\n\n[[queue]]\nname = \"orders\"\nmessage = \"shop.v1.Order\"\n";
 
-const ORDER: &str = "syntax = \"proto3\";\npackage shop.v1;\n\nmessage Order {\n  string id = 1;\n  int32 qty = 2;\n}\n";
+const ORDER: &str = "syntax = \"proto3\";\npackage shop.v1;\n\nmessage Order {\n  string id = \
+    1;\n  int32 qty = 2;\n}\n";
 
 /// One queue, `orders`.
 fn of_orders() -> Repository {
@@ -23,7 +26,12 @@ fn of_orders() -> Repository {
 fn run(folder: &Path, args: &[&str]) -> Output {
     let mut command = Command::new(binary());
     // A broker that is asked all the same is not there.
-    command.args(["schema", "breaking"]).args(args).current_dir(folder).env("QWERQ_BROKER", "127.0.0.1:1").env_remove("GITHUB_WORKSPACE");
+    command
+        .args(["schema", "breaking"])
+        .args(args)
+        .current_dir(folder)
+        .env("QWERQ_BROKER", "127.0.0.1:1")
+        .env_remove("GITHUB_WORKSPACE");
     command.finish()
 }
 
@@ -36,24 +44,45 @@ fn breaking(folder: &Path, exit: i32, args: &[&str]) -> String {
 #[test]
 fn a_break_has_the_words_of_schema_check_and_an_exit_code() {
     let repository = of_orders();
-    contains_all(&breaking(repository.path(), 0, &["--against", "main"]), &["1 contract: nothing breaks, compared with main ("]);
+    contains_all(
+        &breaking(repository.path(), 0, &["--against", "main"]),
+        &["1 contract: nothing breaks, compared with main ("],
+    );
     repository.edit("proto/shop/v1/order.proto", "int32 qty", "int32 quantity");
     let said = breaking(repository.path(), 1, &["--against", "main"]);
     let finding = "break: shop.v1.Order.qty: A field has another name. [field-renamed]\n    \
-        before: int32 qty = 2  (shop/v1/order.proto:6:3)\n    now: int32 quantity = 2  (shop/v1/order.proto:6:3)\n    \
-        breaks: new readers of old messages, old readers of new messages\n    \
-        instead: keep the name, or add a field and deprecate this one\n    queue: orders\n\
-        orders: breaks the rule wire-json,full,last\n";
-    contains_all(&said, &[finding, "error: 1 contract breaks its rule, compared with main (", "next: change it as `instead` says"]);
+        before: int32 qty = 2  (shop/v1/order.proto:6:3)\n    now: int32 quantity = 2  \
+        (shop/v1/order.proto:6:3)\n    breaks: new readers of old messages, old readers of new \
+        messages\n    instead: keep the name, or add a field and deprecate this one\n    queue: \
+        orders\norders: breaks the rule wire-json,full,last\n";
+    contains_all(
+        &said,
+        &[
+            finding,
+            "error: 1 contract breaks its rule, compared with main (",
+            "next: change it as `instead` says",
+        ],
+    );
 
     // The same change at the same rule, as a broker checks it.
     let broker = Broker::start(&[]);
     let old = tempfile::tempdir().expect("a folder");
     fs::write(old.path().join("order.proto"), ORDER).expect("the file can be written");
     let new = repository.path().join("proto/shop/v1/order.proto");
-    let [old, new, root] = [old.path().join("order.proto"), new, repository.path().join("proto")].map(|path| path.display().to_string());
+    let [old, new, root] = [old.path().join("order.proto"), new, repository.path().join("proto")]
+        .map(|path| path.display().to_string());
     done(&broker, &["schema", "register", "orders", "-p", &old, "-m", "shop.v1.Order"]);
-    let checked = stdout(&broker.run(&["schema", "check", "orders", "-p", &new, "-I", &root, "-m", "shop.v1.Order"]));
+    let checked = stdout(&broker.run(&[
+        "schema",
+        "check",
+        "orders",
+        "-p",
+        &new,
+        "-I",
+        &root,
+        "-m",
+        "shop.v1.Order",
+    ]));
     let without_place = |text: &str| text.replace("shop/v1/", "").replace("version 1:", "before:");
     assert!(without_place(&said).starts_with(&without_place(&checked)), "{said}\n{checked}");
 
@@ -61,10 +90,22 @@ fn a_break_has_the_words_of_schema_check_and_an_exit_code() {
         &breaking(repository.path(), 0, &["--against", "main", "--compatibility", "wire"]),
         &["orders: changed, allowed by wire,full,last"],
     );
-    breaking(repository.path(), 1, &["--against", "main", "--compatibility", "none", "--compatibility", "ord*=source"]);
-    let json: Value = serde_json::from_slice(&run(repository.path(), &["--against", "main", "--json"]).stdout).expect("one object");
-    assert_eq!((&json["queue"], &json["standing"], &json["allowed"]), (&"orders".into(), &"breaking".into(), &false.into()));
-    assert_eq!((&json["breaks"][0]["rule"], &json["breaks"][0]["path"]), (&"field-renamed".into(), &"shop.v1.Order.qty".into()));
+    breaking(
+        repository.path(),
+        1,
+        &["--against", "main", "--compatibility", "none", "--compatibility", "ord*=source"],
+    );
+    let json: Value =
+        serde_json::from_slice(&run(repository.path(), &["--against", "main", "--json"]).stdout)
+            .expect("one object");
+    assert_eq!(
+        (&json["queue"], &json["standing"], &json["allowed"]),
+        (&"orders".into(), &"breaking".into(), &false.into())
+    );
+    assert_eq!(
+        (&json["breaks"][0]["rule"], &json["breaks"][0]["path"]),
+        (&"field-renamed".into(), &"shop.v1.Order.qty".into())
+    );
 }
 
 #[test]
@@ -72,7 +113,9 @@ fn annotations_name_the_file_of_the_repository() {
     let repository = of_orders();
     repository.edit("proto/shop/v1/order.proto", "int32 qty", "string qty");
     let said = breaking(repository.path(), 1, &["--against", "main", "--annotations", "github"]);
-    let annotation = "\n::error file=proto/shop/v1/order.proto,line=6,col=3,title=field-type-incompatible (orders)::shop.v1.Order.qty: ";
+    let annotation = "\n::error \
+        file=proto/shop/v1/order.proto,line=6,col=3,title=field-type-incompatible \
+        (orders)::shop.v1.Order.qty: ";
     contains_all(&said, &[annotation, "%0A    now: string qty = 2"]);
     assert!(said.starts_with("break: "), "the text is there too: {said}");
 }
@@ -96,7 +139,10 @@ fn files_may_move_and_queues_come_and_go() {
 
     repository.edit("contracts/qwerq.toml", "name = \"orders\"", "name = \"purchases\"");
     let said = breaking(repository.path(), 0, &config);
-    contains_all(&said, &["orders: no longer here; a broker keeps the contract that it has\n", "purchases: new\n"]);
+    contains_all(
+        &said,
+        &["orders: no longer here; a broker keeps the contract that it has\n", "purchases: new\n"],
+    );
 }
 
 #[test]
@@ -111,7 +157,10 @@ fn what_came_to_the_branch_since_is_not_this_ones_break() {
     contains_all(&breaking(repository.path(), 0, &["--against", "main"]), &["nothing breaks"]);
     // A commit that is named is compared as it is.
     let tip = repository.git(&["rev-parse", "main"]);
-    contains_all(&breaking(repository.path(), 1, &["--against", tip.trim()]), &["break: shop.v1.Order.note: A field was removed"]);
+    contains_all(
+        &breaking(repository.path(), 1, &["--against", tip.trim()]),
+        &["break: shop.v1.Order.note: A field was removed"],
+    );
 }
 
 #[test]
@@ -126,8 +175,18 @@ fn a_clone_in_ci_says_how_to_fetch_the_branch_and_finds_it_at_origin() {
     let origin = format!("file://{}", repository.path().display());
     git(clone.path(), &["clone", "--quiet", "--depth", "1", "--branch", "pull", &origin, "."]);
     let said = breaking(clone.path(), 2, &["--against", "main"]);
-    contains_all(&said, &["error: there is no git ref, folder or lock `main`", "next: ", "`git fetch --depth 1 origin main:main`"]);
-    git(clone.path(), &["fetch", "--quiet", "--depth", "1", "origin", "main:refs/remotes/origin/main"]);
+    contains_all(
+        &said,
+        &[
+            "error: there is no git ref, folder or lock `main`",
+            "next: ",
+            "`git fetch --depth 1 origin main:main`",
+        ],
+    );
+    git(
+        clone.path(),
+        &["fetch", "--quiet", "--depth", "1", "origin", "main:refs/remotes/origin/main"],
+    );
     let said = breaking(clone.path(), 1, &["--against", "main"]);
     contains_all(&said, &["break: shop.v1.Order.qty", "compared with origin/main ("]);
     assert!(!said.contains("this clone does not have"), "the merge has all of main: {said}");
@@ -145,40 +204,76 @@ fn a_folder_without_qwerq_toml_has_a_contract_for_each_type() {
     contains_all(&said, &["break: shop.v1.Order.qty", "shop.v1.Order: breaks the rule"]);
     // Queues that are named since find their types among the earlier files.
     repository.write("qwerq.toml", CONFIG);
-    contains_all(&breaking(repository.path(), 1, &["--against", "main"]), &["break: shop.v1.Order.qty", "\norders: breaks the rule"]);
+    contains_all(
+        &breaking(repository.path(), 1, &["--against", "main"]),
+        &["break: shop.v1.Order.qty", "\norders: breaks the rule"],
+    );
     // Another folder does as well as a commit.
     repository.write("old/shop/v1/order.proto", ORDER);
-    contains_all(&breaking(repository.path(), 1, &["--against", "old"]), &["break: shop.v1.Order.qty", "compared with old\n"]);
+    contains_all(
+        &breaking(repository.path(), 1, &["--against", "old"]),
+        &["break: shop.v1.Order.qty", "compared with old\n"],
+    );
 }
 
 #[test]
 fn a_repository_that_follows_a_broker_compares_its_lock() {
     let broker = Broker::start(&["--compatibility", "none"]);
-    let repository = Repository::new(&[("qwerq.toml", "[[output]]\nlang = \"rust\"\nout = \"queues\"\n")]);
+    let repository =
+        Repository::new(&[("qwerq.toml", "[[output]]\nlang = \"rust\"\nout = \"queues\"\n")]);
     let register_and_generate = |text: &str| {
         let folder = tempfile::tempdir().expect("a folder");
         let path = folder.path().join("order.proto");
         fs::write(&path, text).expect("the file can be written");
-        done(&broker, &["schema", "register", "orders", "-p", &path.display().to_string(), "-m", "shop.v1.Order"]);
+        done(
+            &broker,
+            &[
+                "schema",
+                "register",
+                "orders",
+                "-p",
+                &path.display().to_string(),
+                "-m",
+                "shop.v1.Order",
+            ],
+        );
         let mut command = broker.command(&["gen"]);
         let output = command.current_dir(repository.path()).finish();
         assert!(output.status.success(), "{output:?}");
     };
     register_and_generate(ORDER);
-    contains_all(&breaking(repository.path(), 0, &["--against", "main"]), &["orders: new\n", ", which has no contracts\n"]);
+    contains_all(
+        &breaking(repository.path(), 0, &["--against", "main"]),
+        &["orders: new\n", ", which has no contracts\n"],
+    );
     repository.commit();
     register_and_generate(&ORDER.replace("int32 qty", "string qty"));
     let said = breaking(repository.path(), 1, &["--against", "HEAD", "--annotations", "github"]);
-    contains_all(&said, &["break: shop.v1.Order.qty", "\n    version 1: int32 qty = 2", "::error file=qwerq.lock,line="]);
+    contains_all(
+        &said,
+        &[
+            "break: shop.v1.Order.qty",
+            "\n    version 1: int32 qty = 2",
+            "::error file=qwerq.lock,line=",
+        ],
+    );
     // The lock alone will do, and so will another one.
     fs::remove_file(repository.path().join("qwerq.toml")).expect("it is there");
     fs::create_dir(repository.path().join("old")).expect("the folder can be made");
     for file in ["qwerq.lock", "qwerq.descriptors.binpb"] {
-        let bytes = Command::new("git").args(["show", &format!("HEAD:{file}")]).current_dir(repository.path()).finish().stdout;
-        fs::write(repository.path().join("old").join(file), bytes).expect("the file can be written");
+        let bytes = Command::new("git")
+            .args(["show", &format!("HEAD:{file}")])
+            .current_dir(repository.path())
+            .finish()
+            .stdout;
+        fs::write(repository.path().join("old").join(file), bytes)
+            .expect("the file can be written");
     }
     for old in ["HEAD", "old", "old/qwerq.lock"] {
-        contains_all(&breaking(repository.path(), 1, &["--against", old]), &["break: shop.v1.Order.qty"]);
+        contains_all(
+            &breaking(repository.path(), 1, &["--against", old]),
+            &["break: shop.v1.Order.qty"],
+        );
     }
 }
 
@@ -197,11 +292,25 @@ fn what_cannot_be_compared_is_no_break_and_no_pass() {
         &["HEAD:proto/shop/v1/order.proto:5:", "next: compare with a commit"],
     );
     fs::create_dir(repository.path().join("main")).expect("the folder can be made");
-    contains_all(&breaking(repository.path(), 2, &["--against", "main"]), &["`main` is a path and a git ref", "--against refs/heads/main"]);
+    contains_all(
+        &breaking(repository.path(), 2, &["--against", "main"]),
+        &["`main` is a path and a git ref", "--against refs/heads/main"],
+    );
     breaking(repository.path(), 0, &["--against", "refs/heads/main"]);
-    contains_all(&breaking(repository.path(), 2, &["--against", "./nowhere"]), &["there is no ./nowhere"]);
-    breaking(repository.path(), 2, &["--against", "refs/heads/main", "--compatibility", "everything"]);
-    let mistyped = breaking(repository.path(), 2, &["--against", "refs/heads/main", "--compatibility", "ordrs=source"]);
+    contains_all(
+        &breaking(repository.path(), 2, &["--against", "./nowhere"]),
+        &["there is no ./nowhere"],
+    );
+    breaking(
+        repository.path(),
+        2,
+        &["--against", "refs/heads/main", "--compatibility", "everything"],
+    );
+    let mistyped = breaking(
+        repository.path(),
+        2,
+        &["--against", "refs/heads/main", "--compatibility", "ordrs=source"],
+    );
     contains_all(&mistyped, &["there is no queue `ordrs`"]);
 }
 
@@ -214,25 +323,54 @@ fn what_gen_leaves_out_breaks_nothing() {
         ("proto/old/order.proto", &ORDER.replace("int32 qty", "string qty")),
         ("proto/draft.proto", "syntax = \"proto3\";\nmessage Draft {\n  text note = 1;\n}\n"),
     ]);
-    contains_all(&breaking(repository.path(), 0, &["--against", "main"]), &["1 contract: nothing breaks"]);
+    contains_all(
+        &breaking(repository.path(), 0, &["--against", "main"]),
+        &["1 contract: nothing breaks"],
+    );
     repository.edit("proto/shop/v1/order.proto", "int32 qty", "string qty");
-    contains_all(&breaking(repository.path(), 1, &["--against", "main"]), &["break: shop.v1.Order.qty"]);
+    contains_all(
+        &breaking(repository.path(), 1, &["--against", "main"]),
+        &["break: shop.v1.Order.qty"],
+    );
 }
 
 #[test]
 fn a_commit_that_is_not_here_is_told_with_what_brings_it() {
     let repository = of_orders();
-    let said = |folder: &Path, against: &str| breaking(folder, 2, &[&format!("--against={against}")]);
+    let said =
+        |folder: &Path, against: &str| breaking(folder, 2, &[&format!("--against={against}")]);
     // One commit alone would make a clone shallow that has all of them.
-    contains_all(&said(repository.path(), "v1.4"), &["git knows no commit `v1.4`", "`git fetch origin v1.4:v1.4`"]);
-    contains_all(&said(repository.path(), "--all"), &["git knows no commit `--all`", "next: correct the name\n"]);
+    contains_all(
+        &said(repository.path(), "v1.4"),
+        &["git knows no commit `v1.4`", "`git fetch origin v1.4:v1.4`"],
+    );
+    contains_all(
+        &said(repository.path(), "--all"),
+        &["git knows no commit `--all`", "next: correct the name\n"],
+    );
     repository.commit();
     let clone = tempfile::tempdir().expect("a temporary directory");
-    git(clone.path(), &["clone", "--quiet", "--depth", "1", &format!("file://{}", repository.path().display()), "."]);
-    contains_all(&said(clone.path(), "HEAD^"), &["next: a clone in CI has one commit: clone more of them"]);
+    git(
+        clone.path(),
+        &[
+            "clone",
+            "--quiet",
+            "--depth",
+            "1",
+            &format!("file://{}", repository.path().display()),
+            ".",
+        ],
+    );
+    contains_all(
+        &said(clone.path(), "HEAD^"),
+        &["next: a clone in CI has one commit: clone more of them"],
+    );
     contains_all(&said(clone.path(), "v1.4"), &["`git fetch --depth 1 origin tag v1.4`"]);
     fs::remove_dir_all(clone.path().join(".git")).expect("it is there");
-    contains_all(&said(clone.path(), "main"), &["not a git repository", "next: run it in a clone that git can read"]);
+    contains_all(
+        &said(clone.path(), "main"),
+        &["not a git repository", "next: run it in a clone that git can read"],
+    );
 }
 
 #[test]

@@ -34,7 +34,10 @@ fn said(broker: &Broker, args: &[&str]) -> String {
 }
 
 fn register(broker: &Broker, queue: &str, file: &Path) -> String {
-    said(broker, &["schema", "register", "-q", queue, "-p", &file.display().to_string(), "-m", "shop.Order"])
+    said(
+        broker,
+        &["schema", "register", "-q", queue, "-p", &file.display().to_string(), "-m", "shop.Order"],
+    )
 }
 
 fn folder(text: &str) -> tempfile::TempDir {
@@ -57,7 +60,10 @@ fn rules_register_without_the_file_and_come_back_from_text_and_from_descriptors(
     let set = broker.run(&["schema", "get", "orders", "--format", "descriptor"]).stdout;
     assert!(set.len() < 100_000, "the descriptors have {} bytes", set.len());
     let files = FileDescriptorSet::decode(set.as_slice()).expect("a descriptor set").file;
-    let places = files.last().and_then(|file| file.source_code_info.as_ref()).expect("the root file has places");
+    let places = files
+        .last()
+        .and_then(|file| file.source_code_info.as_ref())
+        .expect("the root file has places");
     // The rule `string.email` of the first field.
     assert_eq!(qwerq_contracts::place(places, &[4, 0, 2, 0, 8, 1159, 14, 12]), Some((9, 30)));
 
@@ -74,12 +80,21 @@ fn an_own_copy_comes_first_has_the_same_fingerprint_and_is_not_printed() {
     let (broker, folder) = (Broker::start(&[]), folder(ORDER));
     let root = folder.path().join("order.proto");
     register(&broker, "orders", &root);
-    let copy = format!("{}message OnlyInTheCopy {{}}\n", bundled::text(bundled::VALIDATE).expect("it is bundled"));
+    let copy = format!(
+        "{}message OnlyInTheCopy {{}}\n",
+        bundled::text(bundled::VALIDATE).expect("it is bundled")
+    );
     add_copy(folder.path(), &copy);
     assert!(register(&broker, "orders", &root).contains("is version 1 (known before"));
 
-    fs::write(&root, ORDER.replace("  repeated float", "  optional buf.validate.OnlyInTheCopy own = 7;\n  repeated float"))
-        .expect("a file");
+    fs::write(
+        &root,
+        ORDER.replace(
+            "  repeated float",
+            "  optional buf.validate.OnlyInTheCopy own = 7;\n  repeated float",
+        ),
+    )
+    .expect("a file");
     register(&broker, "own", &root);
     let output = broker.run(&["schema", "get", "own"]);
     assert_eq!(output.stdout, fs::read(&root).expect("it was written"));
@@ -97,7 +112,8 @@ fn a_diff_does_not_show_a_copy() {
     register(&broker, "orders", &root);
     add_copy(folder.path(), bundled::text(bundled::VALIDATE).expect("it is bundled"));
     let ruled = plain.replace("message", "import \"buf/validate/validate.proto\";\nmessage");
-    fs::write(&root, ruled.replace("= 1;", "= 1 [(buf.validate.field).string.uuid = true];")).expect("a file");
+    fs::write(&root, ruled.replace("= 1;", "= 1 [(buf.validate.field).string.uuid = true];"))
+        .expect("a file");
     register(&broker, "orders", &root);
     let diff = said(&broker, &["schema", "diff", "orders", "--from", "1"]);
     assert!(diff.contains("string.uuid") && diff.lines().count() < 30, "{diff}");

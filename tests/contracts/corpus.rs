@@ -1,6 +1,8 @@
-//! Real schemas through a broker and back: what was registered comes back byte for byte, and what contracts share is stored once.
+//! Real schemas through a broker and back: what was registered comes back byte for byte, and what
+//! contracts share is stored once.
 //!
-//! A seeded sample of the public files of `cargo xtask corpus`; `QWERQ_CORPUS=full` takes all of them.
+//! A seeded sample of the public files of `cargo xtask corpus`; `QWERQ_CORPUS=full` takes all of
+//! them.
 
 use std::collections::HashSet;
 use std::fs;
@@ -32,7 +34,9 @@ struct RawSet {
 /// What is on the disk below a folder.
 fn bytes_below(folder: &Path) -> u64 {
     use std::os::unix::fs::MetadataExt as _;
-    let entries = fs::read_dir(folder).expect("the folder can be listed").map(|entry| entry.expect("the folder can be listed").path());
+    let entries = fs::read_dir(folder)
+        .expect("the folder can be listed")
+        .map(|entry| entry.expect("the folder can be listed").path());
     entries
         .map(|path| match fs::metadata(&path).expect("the file is there") {
             facts if facts.is_dir() => bytes_below(&path),
@@ -50,19 +54,25 @@ struct Registered {
     distinct: HashSet<Bytes>,
 }
 
-/// Registers the first message of each file on a queue of its own and reads it back. Files that do not compile, or have no message, do
-/// not count.
+/// Registers the first message of each file on a queue of its own and reads it back. Files that do
+/// not compile, or have no message, do not count.
 fn register_all(broker: &Broker, files: &[PathBuf], includes: &[PathBuf], done: &mut Registered) {
     for file in files {
         let Ok(compiled) = compile(file, includes) else { continue };
         let Some(message_type) = compiled.messages.first().cloned() else { continue };
         let descriptor_set = Bytes::from(compiled.descriptor_set);
         let files = RawSet::decode(descriptor_set.clone()).expect("a set").file;
-        let sources: Vec<_> = compiled.sources.into_iter().map(|(path, text)| wire::SourceFile { path, text }).collect();
+        let sources: Vec<_> = compiled
+            .sources
+            .into_iter()
+            .map(|(path, text)| wire::SourceFile { path, text })
+            .collect();
         // Copies of their own, since a part keeps the whole set in memory.
         done.distinct.extend(files.iter().map(|file| Bytes::copy_from_slice(file)));
-        done.distinct.extend(sources.iter().map(|source| Bytes::copy_from_slice(source.text.as_bytes())));
-        done.sent += descriptor_set.len() as u64 + sources.iter().map(|source| source.text.len() as u64).sum::<u64>();
+        done.distinct
+            .extend(sources.iter().map(|source| Bytes::copy_from_slice(source.text.as_bytes())));
+        done.sent += descriptor_set.len() as u64
+            + sources.iter().map(|source| source.text.len() as u64).sum::<u64>();
         let queue = format!("c{}", done.contracts);
         done.contracts += 1;
         let register = wire::SchemaRegister {
@@ -78,7 +88,11 @@ fn register_all(broker: &Broker, files: &[PathBuf], includes: &[PathBuf], done: 
         let registered: wire::SchemaResponse = raw.expect(Opcode::SchemaResponse);
         raw.send(Opcode::SchemaGet, None, &wire::SchemaGet { queue, ..wire::SchemaGet::default() });
         let back: wire::SchemaResponse = raw.expect(Opcode::SchemaResponse);
-        assert!(back.descriptor_set == descriptor_set && back.sources == sources, "{}", file.display());
+        assert!(
+            back.descriptor_set == descriptor_set && back.sources == sources,
+            "{}",
+            file.display()
+        );
         assert_eq!(back.version, registered.version, "{}", file.display());
     }
 }
@@ -90,7 +104,9 @@ fn real_schemas_come_back_as_they_went_in_and_shared_files_are_stored_once() {
     let mut broker = Broker::start(&[]);
     let before = bytes_below(broker.data());
     let mut google = Registered::default();
-    let files = |package: &corpus::Package, most| -> Vec<PathBuf> { package.files(SEED).into_iter().take(sample(most)).collect() };
+    let files = |package: &corpus::Package, most| -> Vec<PathBuf> {
+        package.files(SEED).into_iter().take(sample(most)).collect()
+    };
     register_all(&broker, &files(&packages[0], SAMPLE), &packages[0].includes, &mut google);
     assert!(google.contracts > 100, "only {} contracts", google.contracts);
     // An end writes a checkpoint, after which the store holds everything and the journal is free.
@@ -100,8 +116,15 @@ fn real_schemas_come_back_as_they_went_in_and_shared_files_are_stored_once() {
     let sum: u64 = google.distinct.iter().map(|bytes| bytes.len() as u64).sum();
     let Registered { contracts, sent, distinct } = &google;
     let name = packages[0].name;
-    say(&format!("{name}: {contracts} contracts, {sent} bytes sent, {sum} in {} distinct files, {grown} stored", distinct.len()));
-    assert!(grown < 3 * sum, "the data directory grew by {grown} bytes for {sum} in distinct files");
+    say(&format!(
+        "{name}: {contracts} contracts, {sent} bytes sent, {sum} in {} distinct files, {grown} \
+         stored",
+        distinct.len()
+    ));
+    assert!(
+        grown < 3 * sum,
+        "the data directory grew by {grown} bytes for {sum} in distinct files"
+    );
     let mut all = google;
     for package in &packages[1..] {
         let before = all.contracts;

@@ -1,4 +1,5 @@
-//! A file in an edition is an ordinary file. `codegen/tests/toolchains/verdicts` compares the compiler with protoc.
+//! A file in an edition is an ordinary file. `codegen/tests/toolchains/verdicts` compares the
+//! compiler with protoc.
 
 use std::fs;
 
@@ -33,7 +34,9 @@ fn file(broker: &Broker, name: &str, content: impl AsRef<[u8]>) -> String {
 #[test]
 fn text_is_the_version_that_protoc_and_buf_make_of_it() {
     let broker = Broker::start(&[]);
-    let register = |path: String| done(&broker, &["schema", "register", "orders", "-p", &path, "-m", "ed.Doc"]);
+    let register = |path: String| {
+        done(&broker, &["schema", "register", "orders", "-p", &path, "-m", "ed.Doc"])
+    };
     register(file(&broker, "editions.proto", TEXT));
     for set in [OF_PROTOC, OF_BUF] {
         contains_all(&register(file(&broker, "set.binpb", set)), &["is version 1 (known before"]);
@@ -44,11 +47,24 @@ fn text_is_the_version_that_protoc_and_buf_make_of_it() {
 fn text_over_http_checks_messages_by_its_features_and_comes_back() {
     let broker = Broker::start(&[]);
     let body = json!({"files": {"order.proto": ORDER}, "message_type": "shop.Order"}).to_string();
-    ask(broker.http, "POST", "/api/v1/schemas/orders", &[("content-type", "application/json")], body.as_bytes()).ok();
+    ask(
+        broker.http,
+        "POST",
+        "/api/v1/schemas/orders",
+        &[("content-type", "application/json")],
+        body.as_bytes(),
+    )
+    .ok();
     assert_eq!(done(&broker, &["schema", "get", "orders"]), ORDER);
     done(&broker, &["publish", "orders", r#"{"id": "a", "units": 0, "line": {"n": 0}}"#]);
-    assert_eq!(json_lines(&broker, &["peek", "orders"])[0]["body"], json!({"id": "a", "units": 0, "line": {}}));
-    contains_all(&fails(&broker, 1, &["publish", "orders", r#"{"units": 1}"#]), &["schema-violation", "required"]);
+    assert_eq!(
+        json_lines(&broker, &["peek", "orders"])[0]["body"],
+        json!({"id": "a", "units": 0, "line": {}})
+    );
+    contains_all(
+        &fails(&broker, 1, &["publish", "orders", r#"{"units": 1}"#]),
+        &["schema-violation", "required"],
+    );
 }
 
 #[test]
@@ -57,12 +73,25 @@ fn what_editions_have_removed_is_refused_with_its_place_and_what_to_write() {
     for (field, parts) in [
         ("optional string id = 1;", ["order.proto:3:3", "presence by default"]),
         ("required string id = 1;", ["order.proto:3:3", "LEGACY_REQUIRED"]),
-        ("repeated int32 ids = 1 [packed = true];", ["order.proto:3:26", "features.repeated_field_encoding"]),
-        ("string id = 1 [features.enum_type = OPEN];", ["order.proto:3:18", "set it on a file or an enum"]),
+        (
+            "repeated int32 ids = 1 [packed = true];",
+            ["order.proto:3:26", "features.repeated_field_encoding"],
+        ),
+        (
+            "string id = 1 [features.enum_type = OPEN];",
+            ["order.proto:3:18", "set it on a file or an enum"],
+        ),
         ("string orderId = 1;", ["order.proto:3:10", "STYLE_LEGACY"]),
         ("Nothing id = 1;", ["order.proto:3:3", "'Nothing' is not defined"]),
     ] {
-        let path = file(&broker, "order.proto", format!("edition = \"2024\";\nmessage Order {{\n  {field}\n}}\n"));
-        contains_all(&fails(&broker, 1, &["schema", "register", "orders", "-p", &path, "-m", "Order"]), &parts);
+        let path = file(
+            &broker,
+            "order.proto",
+            format!("edition = \"2024\";\nmessage Order {{\n  {field}\n}}\n"),
+        );
+        contains_all(
+            &fails(&broker, 1, &["schema", "register", "orders", "-p", &path, "-m", "Order"]),
+            &parts,
+        );
     }
 }

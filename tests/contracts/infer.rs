@@ -1,4 +1,5 @@
-//! `schema infer`: what it prints registers and takes the samples, and it says what readers will see differently.
+//! `schema infer`: what it prints registers and takes the samples, and it says what readers will
+//! see differently.
 
 use std::fs;
 use std::process::Output;
@@ -48,14 +49,34 @@ fn infer(broker: &Broker, args: &[&str]) -> Output {
     output
 }
 
-/// Infers a contract, registers it on a new queue, and publishes the samples there. Gives what `--json` says, and the bodies that come back.
+/// Infers a contract, registers it on a new queue, and publishes the samples there. Gives what
+/// `--json` says, and the bodies that come back.
 fn tried(broker: &Broker, queue: &str, samples: &str) -> (Value, Vec<Value>) {
-    let inferred = json_lines(broker, &["schema", "infer", &file(broker, "samples.jsonl", samples), "--json"]).remove(0);
+    let inferred =
+        json_lines(broker, &["schema", "infer", &file(broker, "samples.jsonl", samples), "--json"])
+            .remove(0);
     let proto = file(broker, "inferred.proto", inferred["proto"].as_str().expect("a text"));
-    done(broker, &["schema", "register", queue, "-p", &proto, "-m", inferred["message_type"].as_str().expect("a name")]);
+    done(
+        broker,
+        &[
+            "schema",
+            "register",
+            queue,
+            "-p",
+            &proto,
+            "-m",
+            inferred["message_type"].as_str().expect("a name"),
+        ],
+    );
     let published = with_stdin(broker, &["publish", queue], samples);
     assert!(published.status.success(), "{}", stderr(&published));
-    (inferred, json_lines(broker, &["peek", queue, "-n", "1000"]).iter().map(|message| message["body"].clone()).collect())
+    (
+        inferred,
+        json_lines(broker, &["peek", queue, "-n", "1000"])
+            .iter()
+            .map(|message| message["body"].clone())
+            .collect(),
+    )
 }
 
 #[test]
@@ -65,14 +86,22 @@ fn the_messages_of_a_queue_give_a_contract_and_stay_where_they_are() {
     for queue in [&["-q", "orders"][..], &["orders"]] {
         let output = infer(&broker, queue);
         assert_eq!(stdout(&output), PROTO);
-        let parts = ["takes all 3 samples", "write int64 for a field", "null is left out: note\n", "left out: lines, tags\n"];
+        let parts = [
+            "takes all 3 samples",
+            "write int64 for a field",
+            "null is left out: note\n",
+            "left out: lines, tags\n",
+        ];
         contains_all(&stderr(&output), &parts);
     }
     contains_all(&fails(&broker, 1, &["schema", "get", "orders"]), &["schema-not-found"]);
     assert!(!stdout(&infer(&broker, &["-q", "orders", "-n", "1"])).contains("extra"));
     let messages = json_lines(&broker, &["consume", "orders", "-n", "3"]);
     assert!(messages.iter().all(|message| message["attempt"] == 1), "{messages:?}");
-    contains_all(&fails(&broker, 1, &["schema", "infer", "-q", "orders"]), &["orders has no samples"]);
+    contains_all(
+        &fails(&broker, 1, &["schema", "infer", "-q", "orders"]),
+        &["orders has no samples"],
+    );
 }
 
 #[test]
@@ -88,34 +117,72 @@ fn a_file_gives_the_same_contract_however_it_was_saved() {
         format!("[\n{}\n]", lines().collect::<Vec<_>>().join(",\n")).into_bytes(),
     ];
     for (at, form) in forms.into_iter().enumerate() {
-        assert_eq!(stdout(&infer(&broker, &[&file(&broker, "orders.jsonl", &form)])), PROTO, "{}", String::from_utf8_lossy(&form));
+        assert_eq!(
+            stdout(&infer(&broker, &[&file(&broker, "orders.jsonl", &form)])),
+            PROTO,
+            "{}",
+            String::from_utf8_lossy(&form)
+        );
         // `publish` reads the same forms.
         if let Ok(form) = String::from_utf8(form) {
-            let ids: Vec<_> = tried(&broker, &format!("q{at}"), &form).1.iter().map(|body| body["id"].clone()).collect();
+            let ids: Vec<_> = tried(&broker, &format!("q{at}"), &form)
+                .1
+                .iter()
+                .map(|body| body["id"].clone())
+                .collect();
             assert_eq!(ids, ["17", "18", "19"], "{form}");
         }
     }
-    assert_eq!(stdout(&with_stdin(&broker, &["schema", "infer", "-m", "shop.v1.Order"], ORDERS)), PROTO);
+    assert_eq!(
+        stdout(&with_stdin(&broker, &["schema", "infer", "-m", "shop.v1.Order"], ORDERS)),
+        PROTO
+    );
 }
 
 #[test]
 fn any_key_and_any_shape_comes_back_as_it_was() {
     let broker = Broker::start(&[]);
-    let keys =
-        ["userId", "user_id", "UserID", "user-id", "user_id_2", "message", "1st", "$", "_", "名前", "a\"\\\n\u{1b}\u{202e}", "google"];
-    let odd: serde_json::Map<_, _> = keys.iter().map(|key| ((*key).to_owned(), json!({*key: key}))).collect();
-    let by_id = |count: usize| (0..count).map(|id| (format!("u-{id}"), json!({"on": true}))).collect::<serde_json::Map<_, _>>();
+    let keys = [
+        "userId",
+        "user_id",
+        "UserID",
+        "user-id",
+        "user_id_2",
+        "message",
+        "1st",
+        "$",
+        "_",
+        "名前",
+        "a\"\\\n\u{1b}\u{202e}",
+        "google",
+    ];
+    let odd: serde_json::Map<_, _> =
+        keys.iter().map(|key| ((*key).to_owned(), json!({*key: key}))).collect();
+    let by_id = |count: usize| {
+        (0..count)
+            .map(|id| (format!("u-{id}"), json!({"on": true})))
+            .collect::<serde_json::Map<_, _>>()
+    };
     let deep = (0..90).fold(json!("end"), |inner, _| json!({"in": inner}));
     let cases = [
         (json!(odd), "[json_name = \"名前\"]"),
         (json!({"a": {"": "x"}, "b": {"[ext]": "x"}, "c": {"\0": "x"}}), "map<string, string> c"),
-        (json!({"by": {"": "x"}, "by_entry": {"a": "x"}, "samples": {"a": "x"}}), "ByEntryData by_entry"),
+        (
+            json!({"by": {"": "x"}, "by_entry": {"a": "x"}, "samples": {"a": "x"}}),
+            "ByEntryData by_entry",
+        ),
         (
             json!({"grid": [[0.5], []], "holes": ["a", null], "mixed": [true, "a"], "none": null, "bare": {}}),
             "repeated google.protobuf.ListValue grid",
         ),
-        (json!({"few": by_id(12), "many": by_id(3000)}), "map<string, Few> few = 1;\n  map<string, Many> many = 2;"),
-        (json!({"count": 7, "debt": -2_147_483_648_i64, "at": 1_767_225_600, "sizes": [0, 1]}), "optional uint32 at"),
+        (
+            json!({"few": by_id(12), "many": by_id(3000)}),
+            "map<string, Few> few = 1;\n  map<string, Many> many = 2;",
+        ),
+        (
+            json!({"count": 7, "debt": -2_147_483_648_i64, "at": 1_767_225_600, "sizes": [0, 1]}),
+            "optional uint32 at",
+        ),
         (deep, "In in = 1;"),
         (json!(by_id(3000)), "Their type is google.protobuf.Struct"),
         (json!(["a", ["b"]]), "Their type is google.protobuf.ListValue"),
@@ -136,9 +203,20 @@ fn large_numbers_keep_their_digits_or_are_named_as_rounded() {
 {"id": -1, "hash": 1, "mixed": 0.5, "wide": 18446744073709551615}
 "#;
     let (inferred, bodies) = tried(&broker, "numbers", samples);
-    assert_eq!((&bodies[0]["id"], &bodies[0]["hash"]), (&json!("9007199254740993"), &json!("18446744073709551615")));
-    let found: Vec<_> = inferred["differences"].as_array().expect("a list").iter().map(|of| json!([of["kind"], of["fields"]])).collect();
-    assert_eq!(found, [json!(["number-as-text", ["hash", "id"]]), json!(["rounded", ["huge", "mixed", "wide"]])]);
+    assert_eq!(
+        (&bodies[0]["id"], &bodies[0]["hash"]),
+        (&json!("9007199254740993"), &json!("18446744073709551615"))
+    );
+    let found: Vec<_> = inferred["differences"]
+        .as_array()
+        .expect("a list")
+        .iter()
+        .map(|of| json!([of["kind"], of["fields"]]))
+        .collect();
+    assert_eq!(
+        found,
+        [json!(["number-as-text", ["hash", "id"]]), json!(["rounded", ["huge", "mixed", "wide"]])]
+    );
 }
 
 #[test]
@@ -146,17 +224,37 @@ fn a_sample_that_no_contract_takes_is_named_and_can_be_left_out() {
     let broker = Broker::start(&[]);
     let deep = format!("{}1{}", "{\"a\":".repeat(150), "}".repeat(150));
     let endless = "[".repeat(100_000);
-    for (bad, why) in
-        [("{\"id\": ", "not JSON"), ("id=1", "not JSON"), ("{\"a\": 1, \"a\": 2}", "`a` twice"), (&deep, "100"), (&endless, "202")]
-    {
-        let path = file(&broker, "bad.jsonl", format!("{{\"id\": \"a\"}}\n\n{bad}\n{{\"last\": true}}\n"));
-        contains_all(&fails(&broker, 1, &["schema", "infer", &path]), &["line 3 of", why, "--skip-invalid"]);
+    for (bad, why) in [
+        ("{\"id\": ", "not JSON"),
+        ("id=1", "not JSON"),
+        ("{\"a\": 1, \"a\": 2}", "`a` twice"),
+        (&deep, "100"),
+        (&endless, "202"),
+    ] {
+        let path =
+            file(&broker, "bad.jsonl", format!("{{\"id\": \"a\"}}\n\n{bad}\n{{\"last\": true}}\n"));
+        contains_all(
+            &fails(&broker, 1, &["schema", "infer", &path]),
+            &["line 3 of", why, "--skip-invalid"],
+        );
         let output = infer(&broker, &[&path, "--skip-invalid"]);
-        contains_all(&(stdout(&output) + &stderr(&output)), &["optional bool last", "1 of 3", "takes all 2 samples"]);
+        contains_all(
+            &(stdout(&output) + &stderr(&output)),
+            &["optional bool last", "1 of 3", "takes all 2 samples"],
+        );
     }
     done(&broker, &["publish", "bytes", "--hex", "0aff"]);
-    contains_all(&fails(&broker, 1, &["schema", "infer", "-q", "bytes", "--skip-invalid"]), &["position 0 of bytes: not JSON"]);
+    contains_all(
+        &fails(&broker, 1, &["schema", "infer", "-q", "bytes", "--skip-invalid"]),
+        &["position 0 of bytes: not JSON"],
+    );
     tried(&broker, "typed", "{\"id\": \"a\"}\n");
-    contains_all(&fails(&broker, 1, &["schema", "infer", "-q", "typed"]), &["is protobuf", "qwer-q contract get typed"]);
-    contains_all(&fails(&broker, 1, &["schema", "infer", "absent.jsonl"]), &["cannot read absent.jsonl"]);
+    contains_all(
+        &fails(&broker, 1, &["schema", "infer", "-q", "typed"]),
+        &["is protobuf", "qwer-q contract get typed"],
+    );
+    contains_all(
+        &fails(&broker, 1, &["schema", "infer", "absent.jsonl"]),
+        &["cannot read absent.jsonl"],
+    );
 }

@@ -1,4 +1,5 @@
-//! Contracts as a running broker keeps them: registered, compared, enforced, read back. The rules themselves are tested in `broker/contracts`.
+//! Contracts as a running broker keeps them: registered, compared, enforced, read back. The rules
+//! themselves are tested in `broker/contracts`.
 
 // What `schema breaking` says of a repository, without a broker.
 mod breaking;

@@ -1,5 +1,6 @@
-//! Schemas that nobody here wrote, through a running broker: hundreds of message types become contracts, each gets a valid
-//! payload and three that break it, and the broker must name what the generator of the payloads knows.
+//! Schemas that nobody here wrote, through a running broker: hundreds of message types become
+//! contracts, each gets a valid payload and three that break it, and the broker must name what the
+//! generator of the payloads knows.
 //!
 //! The generator is `support/payloads.rs`; the schemas are those of `cargo xtask corpus`.
 
@@ -23,7 +24,8 @@ const SEED: u64 = 20_261_201;
 const TYPES_PER_KIND: usize = 300;
 /// From one file, so that many files have a say.
 const TYPES_PER_FILE: usize = 2;
-/// Payloads differ in which fields they have; so many are tried for one with a nested message to break.
+/// Payloads differ in which fields they have; so many are tried for one with a nested message to
+/// break.
 const TRIES: u64 = 16;
 
 /// The three kinds of breakage, as the generator names them.
@@ -58,7 +60,8 @@ impl Sample {
     /// Takes types from the packages' files in turn, until every kind of breakage has enough.
     fn take(packages: &[Package]) -> Sample {
         let mut sample = Sample::default();
-        let mut orders: Vec<_> = packages.iter().map(|package| package.files(SEED).into_iter()).collect();
+        let mut orders: Vec<_> =
+            packages.iter().map(|package| package.files(SEED).into_iter()).collect();
         while !sample.is_enough() {
             let mut exhausted = true;
             for (package, files) in packages.iter().zip(&mut orders) {
@@ -73,7 +76,9 @@ impl Sample {
     }
 
     fn is_enough(&self) -> bool {
-        KINDS.iter().all(|kind| self.by_kind.get(kind).is_some_and(|types| *types >= TYPES_PER_KIND))
+        KINDS
+            .iter()
+            .all(|kind| self.by_kind.get(kind).is_some_and(|types| *types >= TYPES_PER_KIND))
     }
 
     fn add(&mut self, package: &Package, file: &Path) {
@@ -84,7 +89,8 @@ impl Sample {
     }
 
     fn add_compiled(&mut self, package: &'static str, compiled: Compiled) {
-        let pool = descriptor_pool(&compiled.descriptor_set).expect("what the compiler made decodes");
+        let pool =
+            descriptor_pool(&compiled.descriptor_set).expect("what the compiler made decodes");
         let mut types = compiled.messages;
         types.sort_by_key(|message_type| hash(message_type, SEED));
         let mut subjects = Vec::new();
@@ -95,14 +101,25 @@ impl Sample {
             }
             let message = pool.get_message_by_name(&message_type).expect("the compiler listed it");
             let payloads = best_payloads(&message);
-            for kind in payloads.invalid.iter().enumerate().filter_map(|(at, invalid)| kind_of(at, invalid)) {
+            for kind in
+                payloads.invalid.iter().enumerate().filter_map(|(at, invalid)| kind_of(at, invalid))
+            {
                 *self.by_kind.entry(kind).or_default() += 1;
             }
             subjects.push(Subject { queue, message_type, payloads });
         }
         if !subjects.is_empty() {
-            let texts = compiled.sources.into_iter().map(|(path, text)| wire::SourceFile { path, text }).collect();
-            self.sources.push(Source { package, descriptor_set: compiled.descriptor_set.into(), texts, subjects });
+            let texts = compiled
+                .sources
+                .into_iter()
+                .map(|(path, text)| wire::SourceFile { path, text })
+                .collect();
+            self.sources.push(Source {
+                package,
+                descriptor_set: compiled.descriptor_set.into(),
+                texts,
+                subjects,
+            });
         }
     }
 
@@ -116,11 +133,13 @@ fn best_payloads(message: &MessageDescriptor) -> Payloads {
     let seed = hash(message.full_name(), SEED);
     let mut tries = (0..TRIES).map(|attempt| payloads(message, seed ^ attempt));
     let first = tries.next().expect("there is a try");
-    let complete = |payloads: &Payloads| (0..3).all(|at| kind_of(at, &payloads.invalid[at]).is_some());
+    let complete =
+        |payloads: &Payloads| (0..3).all(|at| kind_of(at, &payloads.invalid[at]).is_some());
     if complete(&first) { first } else { tries.find(complete).unwrap_or(first) }
 }
 
-/// The kind of breakage that the invalid payload at a position has, if its type has the fields for it.
+/// The kind of breakage that the invalid payload at a position has, if its type has the fields for
+/// it.
 fn kind_of(at: usize, invalid: &Invalid) -> Option<&'static str> {
     let fits = match at {
         0 => invalid.kind == "wire-type",
@@ -130,12 +149,16 @@ fn kind_of(at: usize, invalid: &Invalid) -> Option<&'static str> {
     fits.then(|| KINDS[at])
 }
 
-/// The type's own name where a queue may be called so; otherwise what may be kept of it, told apart by a hash.
+/// The type's own name where a queue may be called so; otherwise what may be kept of it, told apart
+/// by a hash.
 fn queue_name(message_type: &str) -> String {
     if name::is_valid(message_type) && !name::is_dlq(message_type) {
         return message_type.to_owned();
     }
-    let kept: String = message_type.chars().filter(|letter| letter.is_ascii_alphanumeric() || *letter == '.').collect();
+    let kept: String = message_type
+        .chars()
+        .filter(|letter| letter.is_ascii_alphanumeric() || *letter == '.')
+        .collect();
     let end = kept.len().saturating_sub(200);
     format!("type-{}-{:016x}", &kept[end..], hash(message_type, 0))
 }
@@ -166,31 +189,63 @@ fn register(raw: &mut Raw, source: &Source, subject: &Subject) {
 /// Publishes all four payloads in one frame and counts the refusals, by kind.
 fn publish(raw: &mut Raw, subject: &Subject, refusals: &mut BTreeMap<&'static str, usize>) {
     let [wire_type, length, text] = &subject.payloads.invalid;
-    let results = raw.publish_payloads(&subject.queue, &[&wire_type.bytes, &subject.payloads.valid, &length.bytes, &text.bytes]);
-    let [wire_type_result, valid, length_result, text_result] = &results[..] else { panic!("one result an item: {results:?}") };
-    assert_eq!((&valid.error, valid.schema_version), (&None, 1), "{} is valid: {:02x?}", subject.queue, subject.payloads.valid);
-    for (at, (invalid, result)) in [(wire_type, wire_type_result), (length, length_result), (text, text_result)].into_iter().enumerate() {
+    let results = raw.publish_payloads(
+        &subject.queue,
+        &[&wire_type.bytes, &subject.payloads.valid, &length.bytes, &text.bytes],
+    );
+    let [wire_type_result, valid, length_result, text_result] = &results[..] else {
+        panic!("one result an item: {results:?}")
+    };
+    assert_eq!(
+        (&valid.error, valid.schema_version),
+        (&None, 1),
+        "{} is valid: {:02x?}",
+        subject.queue,
+        subject.payloads.valid
+    );
+    for (at, (invalid, result)) in
+        [(wire_type, wire_type_result), (length, length_result), (text, text_result)]
+            .into_iter()
+            .enumerate()
+    {
         let what = || format!("{}: {invalid:02x?}", subject.queue);
         let error = result.error.as_ref().unwrap_or_else(|| panic!("{} was accepted", what()));
         let detail = |name: &str| error.details.get(name).map(String::as_str);
         assert_eq!(error.name, "schema-violation", "{}", what());
         assert_eq!(detail("violation"), Some(invalid.kind), "{}: {}", what(), error.message);
         assert_eq!(detail("path"), Some(invalid.path.as_str()), "{}: {}", what(), error.message);
-        assert_eq!(detail("offset"), Some(invalid.offset.to_string().as_str()), "{}: {}", what(), error.message);
+        assert_eq!(
+            detail("offset"),
+            Some(invalid.offset.to_string().as_str()),
+            "{}: {}",
+            what(),
+            error.message
+        );
         assert_eq!(detail("type"), Some(subject.message_type.as_str()), "{}", what());
-        *refusals.entry(kind_of(at, invalid).unwrap_or("another kind, the type lacks the fields")).or_default() += 1;
+        *refusals
+            .entry(kind_of(at, invalid).unwrap_or("another kind, the type lacks the fields"))
+            .or_default() += 1;
     }
 }
 
 /// Consumes the one message that the queue holds, acknowledges it, and ends the subscription.
 fn consume(raw: &mut Raw, subject: &Subject) {
-    raw.send(Opcode::Consume, None, &wire::Consume { queue: subject.queue.clone(), ..wire::Consume::default() });
+    raw.send(
+        Opcode::Consume,
+        None,
+        &wire::Consume { queue: subject.queue.clone(), ..wire::Consume::default() },
+    );
     let _: wire::ConsumeAck = raw.expect(Opcode::ConsumeAck);
     let deliver: wire::Deliver = raw.expect(Opcode::Message);
-    let payloads: Vec<_> = deliver.messages.iter().map(|message| message.payload.as_ref()).collect();
+    let payloads: Vec<_> =
+        deliver.messages.iter().map(|message| message.payload.as_ref()).collect();
     assert_eq!(payloads, [subject.payloads.valid.as_slice()], "{}", subject.queue);
     let lease_ids = deliver.messages.into_iter().map(|message| message.lease_id).collect();
-    raw.send(Opcode::Ack, None, &wire::Settle { lease_ids, confirm: true, ..wire::Settle::default() });
+    raw.send(
+        Opcode::Ack,
+        None,
+        &wire::Settle { lease_ids, confirm: true, ..wire::Settle::default() },
+    );
     let settled: wire::Settled = raw.expect(Opcode::Settled);
     assert_eq!((settled.settled, settled.refused), (1, vec![]), "{}", subject.queue);
     raw.send(Opcode::Unsubscribe, None, &wire::Unsubscribe::default());
@@ -212,7 +267,11 @@ fn contracts_that_nobody_here_wrote_check_payloads_as_their_generator_knows() {
     }
     let types = sample.subjects().count();
     let counted = f64::from(u32::try_from(types).expect("hundreds"));
-    assert_eq!(broker.metric("qwerq_messages_published_total"), counted, "only the valid ones are published");
+    assert_eq!(
+        broker.metric("qwerq_messages_published_total"),
+        counted,
+        "only the valid ones are published"
+    );
     // What is consumed comes from what a killed broker left behind.
     broker.kill();
     broker.restart();
@@ -226,32 +285,57 @@ fn contracts_that_nobody_here_wrote_check_payloads_as_their_generator_knows() {
 
 fn report(sample: &Sample, refusals: &BTreeMap<&'static str, usize>) {
     let types = sample.subjects().count();
-    let packages: BTreeSet<_> = sample.subjects().map(|subject| package_of(&subject.message_type)).collect();
+    let packages: BTreeSet<_> =
+        sample.subjects().map(|subject| package_of(&subject.message_type)).collect();
     let valid_bytes: usize = sample.subjects().map(|subject| subject.payloads.valid.len()).sum();
-    let invalid_bytes: usize = sample.subjects().flat_map(|subject| &subject.payloads.invalid).map(|invalid| invalid.bytes.len()).sum();
+    let invalid_bytes: usize = sample
+        .subjects()
+        .flat_map(|subject| &subject.payloads.invalid)
+        .map(|invalid| invalid.bytes.len())
+        .sum();
     let set_bytes: usize = sample.sources.iter().map(|source| source.descriptor_set.len()).sum();
     let renamed = sample.subjects().filter(|subject| subject.queue != subject.message_type).count();
     let mut lines = vec![
-        format!("real schemas: {types} types of {} files and {} protobuf packages", sample.sources.len(), packages.len()),
-        format!("  {} bytes of descriptors; {renamed} queues could not have the type's name", set_bytes),
-        format!("  {types} valid payloads, {valid_bytes} bytes, accepted and consumed byte for byte after a kill"),
-        format!("  {} invalid payloads, {invalid_bytes} bytes, refused with code, path and offset:", 3 * types),
+        format!(
+            "real schemas: {types} types of {} files and {} protobuf packages",
+            sample.sources.len(),
+            packages.len()
+        ),
+        format!(
+            "  {} bytes of descriptors; {renamed} queues could not have the type's name",
+            set_bytes
+        ),
+        format!(
+            "  {types} valid payloads, {valid_bytes} bytes, accepted and consumed byte for byte \
+             after a kill"
+        ),
+        format!(
+            "  {} invalid payloads, {invalid_bytes} bytes, refused with code, path and offset:",
+            3 * types
+        ),
     ];
     lines.extend(refusals.iter().map(|(kind, count)| format!("    {count} {kind}")));
     for package in sample.sources.iter().map(|source| source.package).collect::<BTreeSet<_>>() {
         let files = sample.sources.iter().filter(|source| source.package == package).count();
         lines.push(format!("  {package}: {files} files"));
     }
-    lines.push(format!("  {} files of the draw were left out, since they do not compile:", sample.refused.values().sum::<usize>()));
+    lines.push(format!(
+        "  {} files of the draw were left out, since they do not compile:",
+        sample.refused.values().sum::<usize>()
+    ));
     lines.extend(sample.refused.iter().map(|(why, files)| format!("    {files}: {why}")));
     say(&lines.join("\n"));
 }
 
-/// Why the compiler may refuse files of the corpus: protoc would refuse them too, or they are tests of protobuf itself.
+/// Why the compiler may refuse files of the corpus: protoc would refuse them too, or they are tests
+/// of protobuf itself.
 const REFUSALS: [(&str, &str); 3] = [
     ("' not found", "an import is not in the package"),
     ("this edition is not known", "an edition that is not released"),
-    ("invalid value of type 'validate.StringRules'", "an option `ignore_empty` that the package's own validate.proto lacks"),
+    (
+        "invalid value of type 'validate.StringRules'",
+        "an option `ignore_empty` that the package's own validate.proto lacks",
+    ),
 ];
 
 /// The reason behind what the compiler says.
@@ -265,6 +349,8 @@ fn refusal(error: &str) -> &'static str {
 
 /// A type's name up to its first part in upper case.
 fn package_of(message_type: &str) -> String {
-    let parts = message_type.split('.').take_while(|part| !part.starts_with(|first: char| first.is_ascii_uppercase()));
+    let parts = message_type
+        .split('.')
+        .take_while(|part| !part.starts_with(|first: char| first.is_ascii_uppercase()));
     parts.collect::<Vec<_>>().join(".")
 }

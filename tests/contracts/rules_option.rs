@@ -1,4 +1,5 @@
-//! The option `rules`: what `off`, `warn` and `enforce` do on every way in. The rules themselves are tested in `broker/contracts`.
+//! The option `rules`: what `off`, `warn` and `enforce` do on every way in. The rules themselves
+//! are tested in `broker/contracts`.
 
 use std::fs;
 use std::path::Path;
@@ -21,12 +22,14 @@ const ORDER: &str = "string email = 1 [(buf.validate.field).string.email = true]
 const PLAIN: &str = "string email = 1; int64 total_cents = 2;";
 
 /// Its cost grows with the square of the list.
-const SLOW: &str =
-    r#"repeated int32 numbers = 1 [(buf.validate.field).cel = { id: "sums", expression: "this.all(a, this.all(b, a + b >= 0))" }];"#;
+const SLOW: &str = r#"repeated int32 numbers = 1 [(buf.validate.field).cel = { id: "sums", expression: "this.all(a, this.all(b, a + b >= 0))" }];"#;
 
 /// A file whose message `Order` begins on line 3, and has these fields from line 4 on.
 fn text(fields: &str) -> String {
-    format!("syntax = \"proto3\";\nimport \"buf/validate/validate.proto\";\nmessage Order {{\n  {fields}\n}}\n")
+    format!(
+        "syntax = \"proto3\";\nimport \"buf/validate/validate.proto\";\nmessage Order {{\n  \
+         {fields}\n}}\n"
+    )
 }
 
 /// Runs `schema VERB` with a file.
@@ -34,7 +37,13 @@ fn with_file(broker: &Broker, verb: &str, queue: &str, text: &str, flags: &[&str
     let folder = tempfile::tempdir().expect("a temporary directory");
     let file = folder.path().join("order.proto");
     fs::write(&file, text).expect("the folder takes files");
-    broker.run(&[&["schema", verb, queue, "-p", file.to_str().expect("a plain name"), "-m", "Order"], flags].concat())
+    broker.run(
+        &[
+            &["schema", verb, queue, "-p", file.to_str().expect("a plain name"), "-m", "Order"],
+            flags,
+        ]
+        .concat(),
+    )
 }
 
 #[track_caller]
@@ -60,8 +69,15 @@ fn numbers() -> Vec<u8> {
 }
 
 fn publish(queue: &str, payloads: &[Vec<u8>]) -> wire::Publish {
-    let item = |payload: &Vec<u8>| wire::PublishItem { payload: Bytes::copy_from_slice(payload), ..wire::PublishItem::default() };
-    wire::Publish { queue: queue.to_owned(), items: payloads.iter().map(item).collect(), ..wire::Publish::default() }
+    let item = |payload: &Vec<u8>| wire::PublishItem {
+        payload: Bytes::copy_from_slice(payload),
+        ..wire::PublishItem::default()
+    };
+    wire::Publish {
+        queue: queue.to_owned(),
+        items: payloads.iter().map(item).collect(),
+        ..wire::Publish::default()
+    }
 }
 
 /// The name of each item's error; empty: it was accepted.
@@ -75,7 +91,9 @@ fn rules_of(broker: &Broker, queue: &str) -> String {
 
 fn refusals(broker: &Broker, queue: &str) -> Vec<wire::Refusal> {
     let name = wire::QueueName { name: queue.to_owned() };
-    Raw::hello(broker.address).ask::<wire::Refusals>(Opcode::RefusalsGet, &name, Opcode::Refusals).refusals
+    Raw::hello(broker.address)
+        .ask::<wire::Refusals>(Opcode::RefusalsGet, &name, Opcode::Refusals)
+        .refusals
 }
 
 fn warnings(broker: &Broker, queue: &str) -> f64 {
@@ -83,21 +101,42 @@ fn warnings(broker: &Broker, queue: &str) -> f64 {
 }
 
 fn post(broker: &Broker, path: &str, body: &Value) -> Answer {
-    ask(broker.http, "POST", &format!("/api/v1{path}"), &[("content-type", "application/json")], body.to_string().as_bytes())
+    ask(
+        broker.http,
+        "POST",
+        &format!("/api/v1{path}"),
+        &[("content-type", "application/json")],
+        body.to_string().as_bytes(),
+    )
 }
 
 #[test]
 fn a_new_queue_accepts_a_violation_and_shows_it_with_client_and_field() {
     let broker = Broker::start(&[]);
-    contains_all(&register(&broker, "orders", ORDER, &[]), &["2 value rules", "qwer-q queue update orders --rules enforce"]);
+    contains_all(
+        &register(&broker, "orders", ORDER, &[]),
+        &["2 value rules", "qwer-q queue update orders --rules enforce"],
+    );
     let mut raw = Raw::hello(broker.address);
     let results = raw.publish(&publish("orders", &[order(0), order(1), order(0), vec![0x12, 0]]));
-    assert_eq!(errors(&results), ["", "", "", "schema-violation"], "a wrong form is refused as before");
+    assert_eq!(
+        errors(&results),
+        ["", "", "", "schema-violation"],
+        "a wrong form is refused as before"
+    );
     let listed = refusals(&broker, "orders");
-    let row = listed.iter().find(|row| row.outcome == "accepted").expect("the violations are listed");
-    assert_eq!((&*row.client, &*row.field, &*row.rule, row.count), ("test", "total_cents", "int64.gt", 2));
+    let row =
+        listed.iter().find(|row| row.outcome == "accepted").expect("the violations are listed");
+    assert_eq!(
+        (&*row.client, &*row.field, &*row.rule, row.count),
+        ("test", "total_cents", "int64.gt", 2)
+    );
     assert_eq!(warnings(&broker, "orders"), 2.0);
-    assert_eq!(broker.metric("qwerq_validation_failures_total{queue=\"orders\",code=\"schema-violation\"}"), 1.0);
+    assert_eq!(
+        broker
+            .metric("qwerq_validation_failures_total{queue=\"orders\",code=\"schema-violation\"}"),
+        1.0
+    );
     assert_eq!(broker.metric("qwerq_refusals_total{code=\"schema-violation\"}"), 1.0);
 
     // Neither a message that was refused for another reason nor one under `off` counts.
@@ -112,18 +151,31 @@ fn a_new_queue_accepts_a_violation_and_shows_it_with_client_and_field() {
 fn enforce_refuses_with_path_rule_and_message_also_after_a_kill() {
     let mut broker = Broker::start(&[]);
     register(&broker, "orders", ORDER, &[]);
-    contains_all(&register(&broker, "orders", ORDER, &["--rules", "enforce"]), &["known before", "2 value rules, enforced"]);
+    contains_all(
+        &register(&broker, "orders", ORDER, &["--rules", "enforce"]),
+        &["known before", "2 value rules, enforced"],
+    );
     broker.kill();
     broker.restart();
     let refused = fails(&broker, 1, &["publish", "orders", r#"{"email": "a@b.c"}"#]);
-    contains_all(&refused, &["schema-violation", "path: total_cents", "rule: int64.gt", "must be greater than 0"]);
+    contains_all(
+        &refused,
+        &["schema-violation", "path: total_cents", "rule: int64.gt", "must be greater than 0"],
+    );
     let mut raw = Raw::hello(broker.address);
-    assert_eq!(errors(&raw.publish(&publish("orders", &[order(0), order(1)]))), ["schema-violation", ""]);
+    assert_eq!(
+        errors(&raw.publish(&publish("orders", &[order(0), order(1)]))),
+        ["schema-violation", ""]
+    );
     let atomic = wire::Publish { atomic: true, ..publish("orders", &[order(1), order(0)]) };
     assert_eq!(errors(&raw.publish(&atomic)), ["atomic-refused", "schema-violation"]);
     let problem =
-        post(&broker, "/queues/orders/messages", &json!({"body": {"email": "a", "totalCents": 1}})).problem(422, "schema-violation");
-    assert_eq!((&problem["details"]["path"], &problem["details"]["rule"]), (&json!("email"), &json!("string.email")));
+        post(&broker, "/queues/orders/messages", &json!({"body": {"email": "a", "totalCents": 1}}))
+            .problem(422, "schema-violation");
+    assert_eq!(
+        (&problem["details"]["path"], &problem["details"]["rule"]),
+        (&json!("email"), &json!("string.email"))
+    );
     assert_eq!(raw.info("orders").depth, 1);
 }
 
@@ -136,7 +188,8 @@ fn a_refusal_names_all_broken_rules_until_the_errors_of_its_batch_are_long() {
     let results = Raw::hello(broker.address).publish(&publish("orders", &payloads));
     let details = |at: usize| {
         let details = &results[at].error.as_ref().expect("it is refused").details;
-        ["path", "path.2", "rule.2", "broken_rules"].map(|name| details.get(name).map_or("", String::as_str))
+        ["path", "path.2", "rule.2", "broken_rules"]
+            .map(|name| details.get(name).map_or("", String::as_str))
     };
     assert_eq!(details(0), ["total_cents", "", "", ""]);
     assert_eq!(details(1), ["email", "total_cents", "int64.gt", "2"]);
@@ -149,11 +202,20 @@ fn a_violation_becomes_a_dead_letter_and_a_redrive_checks_it_again() {
     register(&broker, "orders", ORDER, &[]);
     let mut raw = Raw::hello(broker.address);
     assert!(raw.publish(&publish("orders", &[order(0)]))[0].dead_lettered);
-    contains_all(header(&raw.letters("orders")[0], "qwerq-error").expect("it says why"), &["total_cents", "int64.gt"]);
+    contains_all(
+        header(&raw.letters("orders")[0], "qwerq-error").expect("it says why"),
+        &["total_cents", "int64.gt"],
+    );
     assert_eq!(rules_of(&broker, "orders.dlq"), "off");
-    let redrive = wire::Redrive { letters: Some(wire::DeadLetters { queue: "orders".into(), ..Default::default() }), ..Default::default() };
+    let redrive = wire::Redrive {
+        letters: Some(wire::DeadLetters { queue: "orders".into(), ..Default::default() }),
+        ..Default::default()
+    };
     let redriven: wire::Redriven = raw.ask(Opcode::Redrive, &redrive, Opcode::Redriven);
-    assert_eq!((redriven.redriven, &*redriven.refusal.expect("it is refused").details["rule"]), (0, "int64.gt"));
+    assert_eq!(
+        (redriven.redriven, &*redriven.refusal.expect("it is refused").details["rule"]),
+        (0, "int64.gt")
+    );
     done(&broker, &["queue", "update", "orders", "--rules", "warn"]);
     assert_eq!(raw.ask::<wire::Redriven>(Opcode::Redrive, &redrive, Opcode::Redriven).redriven, 1);
     assert_eq!(warnings(&broker, "orders"), 1.0);
@@ -170,13 +232,22 @@ fn the_rules_of_the_active_version_hold_for_the_publishers_of_every_version() {
     let second = fingerprint(&mut raw);
     // The first version does not know field 3, and the active one cannot read it as a number.
     let unreadable = [order(0), vec![0x18, 1]].concat();
-    let results = raw.publish(&wire::Publish { contract: first, ..publish("orders", &[order(0), order(1), unreadable]) });
+    let results = raw.publish(&wire::Publish {
+        contract: first,
+        ..publish("orders", &[order(0), order(1), unreadable])
+    });
     assert_eq!(errors(&results), ["schema-violation", "", "schema-violation"]);
     assert_eq!(raw.stored("orders")[0].schema_version, 1);
-    contains_all(&fails(&broker, 1, &["schema", "validate", "orders", "--version", "1", "--hex", ""]), &["contract version 2"]);
+    contains_all(
+        &fails(&broker, 1, &["schema", "validate", "orders", "--version", "1", "--hex", ""]),
+        &["contract version 2"],
+    );
 
     register(&broker, "orders", &format!("{PLAIN} string note = 3;"), &[]);
-    assert_eq!(errors(&raw.publish(&wire::Publish { contract: second, ..publish("orders", &[order(0)]) })), [""]);
+    assert_eq!(
+        errors(&raw.publish(&wire::Publish { contract: second, ..publish("orders", &[order(0)]) })),
+        [""]
+    );
 }
 
 #[test]
@@ -186,18 +257,33 @@ fn a_publish_that_follows_the_update_is_refused_although_its_connection_saw_the_
     let mut raw = Raw::hello(broker.address);
     for before in ["off", "warn"] {
         done(&broker, &["queue", "update", "orders", "--rules", before]);
-        let options = Some(wire::QueueOptions { rules: Some("enforce".to_owned()), ..wire::QueueOptions::default() });
+        let options = Some(wire::QueueOptions {
+            rules: Some("enforce".to_owned()),
+            ..wire::QueueOptions::default()
+        });
         let mut frames = Vec::new();
         encode_frame(
             &mut frames,
             Opcode::QueueUpdate,
             None,
-            &wire::QueueUpdate { name: "orders".to_owned(), options, ..wire::QueueUpdate::default() },
+            &wire::QueueUpdate {
+                name: "orders".to_owned(),
+                options,
+                ..wire::QueueUpdate::default()
+            },
         );
-        encode_frame(&mut frames, Opcode::Publish, None, &publish("orders", &[order(0), vec![0x12, 0], order(1)]));
+        encode_frame(
+            &mut frames,
+            Opcode::Publish,
+            None,
+            &publish("orders", &[order(0), vec![0x12, 0], order(1)]),
+        );
         assert!(raw.write(&frames));
         let _: wire::QueueInfo = raw.expect(Opcode::QueueInfoResponse);
-        assert_eq!(errors(&raw.expect::<wire::PublishAck>(Opcode::PublishAck).results), ["schema-violation", "schema-violation", ""]);
+        assert_eq!(
+            errors(&raw.expect::<wire::PublishAck>(Opcode::PublishAck).results),
+            ["schema-violation", "schema-violation", ""]
+        );
     }
 }
 
@@ -216,13 +302,21 @@ fn a_repeated_publish_is_a_duplicate_although_it_breaks_a_rule_by_now() {
 #[test]
 fn a_time_that_the_publisher_has_just_read_is_in_the_past() {
     let broker = Broker::start(&[]);
-    let file = text("google.protobuf.Timestamp at = 1 [(buf.validate.field).timestamp.lt_now = true];");
+    let file =
+        text("google.protobuf.Timestamp at = 1 [(buf.validate.field).timestamp.lt_now = true];");
     let file = file.replace("message", "import \"google/protobuf/timestamp.proto\"; message");
     said(&with_file(&broker, "register", "orders", &file, &["--rules", "enforce"]), 0);
     let mut raw = Raw::hello(broker.address);
     let mut publish_in = |ahead: u64| {
-        let at = qwerq::prost_types::Timestamp::from(std::time::SystemTime::now() + std::time::Duration::from_secs(ahead));
-        raw.publish(&publish("orders", &[[vec![0x0a], prost::Message::encode_length_delimited_to_vec(&at)].concat()]))[0].error.is_none()
+        let at = qwerq::prost_types::Timestamp::from(
+            std::time::SystemTime::now() + std::time::Duration::from_secs(ahead),
+        );
+        raw.publish(&publish(
+            "orders",
+            &[[vec![0x0a], prost::Message::encode_length_delimited_to_vec(&at)].concat()],
+        ))[0]
+            .error
+            .is_none()
     };
     assert!((0..50).all(|_| publish_in(0)));
     assert!(!publish_in(3_600));
@@ -234,11 +328,25 @@ fn requests_and_replies_of_calls_keep_the_rules() {
     register(&broker, "quotes", ORDER, &["--reply", "Order"]);
     let (mut caller, mut responder) = (Raw::hello(broker.address), Raw::hello(broker.address));
     let role = wire::Role::Serve as i32;
-    responder.consume_as(&wire::Consume { subscription: 1, queue: "quotes".to_owned(), prefetch: 8, role, ..wire::Consume::default() });
-    let call = |total| wire::Call { queue: "quotes".to_owned(), payload: order(total).into(), ..wire::Call::default() };
+    responder.consume_as(&wire::Consume {
+        subscription: 1,
+        queue: "quotes".to_owned(),
+        prefetch: 8,
+        role,
+        ..wire::Consume::default()
+    });
+    let call = |total| wire::Call {
+        queue: "quotes".to_owned(),
+        payload: order(total).into(),
+        ..wire::Call::default()
+    };
     let mut answer_wrongly = || {
         let wire::Call { call_id, .. } = responder.expect(Opcode::Call);
-        responder.send(Opcode::CallResponse, None, &wire::CallResponse { call_id, payload: order(0).into(), ..Default::default() });
+        responder.send(
+            Opcode::CallResponse,
+            None,
+            &wire::CallResponse { call_id, payload: order(0).into(), ..Default::default() },
+        );
     };
     caller.send(Opcode::Call, Some(1), &call(0));
     answer_wrongly();
@@ -258,36 +366,91 @@ fn requests_and_replies_of_calls_keep_the_rules() {
 fn no_change_makes_the_queue_refuse_the_message_of_a_schedule() {
     let broker = Broker::start(&[]);
     register(&broker, "orders", ORDER, &[]);
-    let create = ["schedule", "create", "tick", "-q", "orders", "--every", "7d", "--body", r#"{"email": "a@b.c"}"#];
+    let create = [
+        "schedule",
+        "create",
+        "tick",
+        "-q",
+        "orders",
+        "--every",
+        "7d",
+        "--body",
+        r#"{"email": "a@b.c"}"#,
+    ];
     done(&broker, &create);
     done(&broker, &["schedule", "run", "tick", "-q", "orders"]);
     assert_eq!(refusals(&broker, "orders")[0].client, "schedule tick");
-    contains_all(&fails(&broker, 1, &["queue", "update", "orders", "--rules", "enforce"]), &["schedule tick", "total_cents"]);
-    contains_all(&said(&with_file(&broker, "register", "orders", &text(ORDER), &["--rules", "enforce", "--force"]), 1), &["schedule tick"]);
+    contains_all(
+        &fails(&broker, 1, &["queue", "update", "orders", "--rules", "enforce"]),
+        &["schedule tick", "total_cents"],
+    );
+    contains_all(
+        &said(
+            &with_file(
+                &broker,
+                "register",
+                "orders",
+                &text(ORDER),
+                &["--rules", "enforce", "--force"],
+            ),
+            1,
+        ),
+        &["schedule tick"],
+    );
     assert_eq!(rules_of(&broker, "orders"), "warn");
 
     register(&broker, "orders", PLAIN, &["--rules", "enforce"]);
-    contains_all(&said(&with_file(&broker, "register", "orders", &text(ORDER), &["--force"]), 1), &["schedule tick"]);
-    contains_all(&fails(&broker, 1, &["schema", "rollback", "orders", "--version", "1", "--force"]), &["schedule tick"]);
+    contains_all(
+        &said(&with_file(&broker, "register", "orders", &text(ORDER), &["--force"]), 1),
+        &["schedule tick"],
+    );
+    contains_all(
+        &fails(&broker, 1, &["schema", "rollback", "orders", "--version", "1", "--force"]),
+        &["schedule tick"],
+    );
     register(&broker, "others", ORDER, &["--rules", "enforce"]);
-    contains_all(&fails(&broker, 1, &create.map(|word| if word == "orders" { "others" } else { word })), &["int64.gt"]);
+    contains_all(
+        &fails(&broker, 1, &create.map(|word| if word == "orders" { "others" } else { word })),
+        &["int64.gt"],
+    );
 }
 
 #[test]
 fn a_senseless_rule_is_a_warning_and_never_comes_into_force() {
     let broker = Broker::start(&[]);
     let senseless = ORDER.replace("string.email = true", "int64.gte = 1");
-    let refused = said(&with_file(&broker, "register", "orders", &text(&senseless), &["--rules", "enforce", "--force"]), 1);
+    let refused = said(
+        &with_file(
+            &broker,
+            "register",
+            "orders",
+            &text(&senseless),
+            &["--rules", "enforce", "--force"],
+        ),
+        1,
+    );
     contains_all(&refused, &["schema-invalid", "order.proto:4", "email"]);
     contains_all(&fails(&broker, 1, &["queue", "info", "orders"]), &["queue-not-found"]);
-    contains_all(&register(&broker, "orders", &senseless, &[]), &["warning: order.proto:4", "1 value rule;"]);
+    contains_all(
+        &register(&broker, "orders", &senseless, &[]),
+        &["warning: order.proto:4", "1 value rule;"],
+    );
     // Another queue has the same contract on other lines, and this one gets a new text.
     register(&broker, "others", &format!("\n\n{senseless}"), &[]);
-    contains_all(&fails(&broker, 1, &["queue", "update", "others", "--rules", "enforce"]), &["order.proto:6"]);
+    contains_all(
+        &fails(&broker, 1, &["queue", "update", "others", "--rules", "enforce"]),
+        &["order.proto:6"],
+    );
     register(&broker, "orders", &format!("\n{senseless}"), &[]);
-    contains_all(&fails(&broker, 1, &["queue", "update", "orders", "--rules", "enforce"]), &["order.proto:5"]);
+    contains_all(
+        &fails(&broker, 1, &["queue", "update", "orders", "--rules", "enforce"]),
+        &["order.proto:5"],
+    );
     register(&broker, "orders", ORDER, &["--rules", "enforce"]);
-    contains_all(&fails(&broker, 1, &["schema", "rollback", "orders", "--version", "1", "--force"]), &["order.proto:5"]);
+    contains_all(
+        &fails(&broker, 1, &["schema", "rollback", "orders", "--version", "1", "--force"]),
+        &["order.proto:5"],
+    );
 }
 
 #[test]
@@ -304,8 +467,14 @@ fn a_predefined_rule_keeps_the_expression_that_its_queue_got_first() {
     let mut broker = Broker::start(&[]);
     said(&with_file(&broker, "register", "narrow", &file(10), &[]), 0);
     said(&with_file(&broker, "register", "wide", &file(100), &["--rules", "enforce"]), 0);
-    contains_all(&said(&with_file(&broker, "register", "narrow", &file(100), &[]), 0), &["(small)", "no effect"]);
-    contains_all(&said(&with_file(&broker, "register", "wide", &file(10), &["--force"]), 1), &["(small)", "another field number"]);
+    contains_all(
+        &said(&with_file(&broker, "register", "narrow", &file(100), &[]), 0),
+        &["(small)", "no effect"],
+    );
+    contains_all(
+        &said(&with_file(&broker, "register", "wide", &file(10), &["--force"]), 1),
+        &["(small)", "another field number"],
+    );
     done(&broker, &["queue", "update", "narrow", "--rules", "enforce"]);
     for _ in 0..2 {
         let mut raw = Raw::hello(broker.address);
@@ -315,7 +484,16 @@ fn a_predefined_rule_keeps_the_expression_that_its_queue_got_first() {
         broker.restart();
     }
     contains_all(
-        &said(&with_file(&broker, "register", "narrow", &file(100).replace("1801", "1802"), &["--force"]), 0),
+        &said(
+            &with_file(
+                &broker,
+                "register",
+                "narrow",
+                &file(100).replace("1801", "1802"),
+                &["--force"],
+            ),
+            0,
+        ),
         &["version 2 (new)"],
     );
 }
@@ -323,20 +501,47 @@ fn a_predefined_rule_keeps_the_expression_that_its_queue_got_first() {
 #[test]
 fn validate_lists_all_violations_and_fails_only_under_enforce() {
     let broker = Broker::start(&[]);
-    let registered = post(&broker, "/schemas/orders", &json!({"files": {"order.proto": text(ORDER)}, "rules": "off"})).ok();
-    assert_eq!((&registered["verdict"]["value_rules"], &registered["verdict"]["rules"]), (&json!(2), &json!("off")));
-    post(&broker, "/schemas/orders", &json!({"files": {"order.proto": text(ORDER)}, "rules": "on"})).problem(400, "invalid-argument");
-    let (validate, body) = (["schema", "validate", "orders", r#"{"email": "a"}"#], json!({"body": {"email": "a"}}));
-    let rules = |answer: &Value| answer["violations"].as_array().expect("a list").iter().map(|one| one["rule"].clone()).collect::<Vec<_>>();
+    let registered = post(
+        &broker,
+        "/schemas/orders",
+        &json!({"files": {"order.proto": text(ORDER)}, "rules": "off"}),
+    )
+    .ok();
+    assert_eq!(
+        (&registered["verdict"]["value_rules"], &registered["verdict"]["rules"]),
+        (&json!(2), &json!("off"))
+    );
+    post(
+        &broker,
+        "/schemas/orders",
+        &json!({"files": {"order.proto": text(ORDER)}, "rules": "on"}),
+    )
+    .problem(400, "invalid-argument");
+    let (validate, body) =
+        (["schema", "validate", "orders", r#"{"email": "a"}"#], json!({"body": {"email": "a"}}));
+    let rules = |answer: &Value| {
+        answer["violations"]
+            .as_array()
+            .expect("a list")
+            .iter()
+            .map(|one| one["rule"].clone())
+            .collect::<Vec<_>>()
+    };
     contains_all(&done(&broker, &validate), &["accepted", "string.email", "int64.gt"]);
     let verdict = &json_lines(&broker, &[&validate[..], &["--json"]].concat())[0];
     assert_eq!((&verdict["accepted"], &verdict["violation"]), (&json!(true), &Value::Null));
     assert_eq!(rules(verdict), ["string.email", "int64.gt"]);
-    assert_eq!(rules(&post(&broker, "/schemas/orders/validate", &body).ok()), ["string.email", "int64.gt"]);
+    assert_eq!(
+        rules(&post(&broker, "/schemas/orders/validate", &body).ok()),
+        ["string.email", "int64.gt"]
+    );
 
     done(&broker, &["queue", "update", "orders", "--rules", "enforce"]);
     contains_all(&fails(&broker, 1, &validate), &["schema-violation", "string.email", "int64.gt"]);
-    assert_eq!(rules(&post(&broker, "/schemas/orders/validate", &body).problem(422, "schema-violation")), ["string.email", "int64.gt"]);
+    assert_eq!(
+        rules(&post(&broker, "/schemas/orders/validate", &body).problem(422, "schema-violation")),
+        ["string.email", "int64.gt"]
+    );
 }
 
 #[test]
@@ -345,18 +550,43 @@ fn a_stricter_rule_is_reported_and_refuses_a_version_only_under_enforce() {
     register(&broker, "orders", ORDER, &[]);
     Raw::hello(broker.address).publish(&publish("orders", &[order(5), order(50), order(7)]));
     let stricter = text(&ORDER.replace("gt = 0", "gt = 10"));
-    let report = ["Order.total_cents", "value-rule-stricter", "int64.gt = 10", "order.proto:5", "2 of 3 messages would break a value rule"];
-    contains_all(&said(&with_file(&broker, "check", "orders", &stricter, &["--last", "10"]), 0), &report);
-    let checked = post(&broker, "/schemas/orders/check", &json!({"files": {"order.proto": stricter}})).ok();
-    assert_eq!((&checked["allowed"], &checked["warnings"][0]["rule"]), (&json!(true), &json!("value-rule-stricter")));
+    let report = [
+        "Order.total_cents",
+        "value-rule-stricter",
+        "int64.gt = 10",
+        "order.proto:5",
+        "2 of 3 messages would break a value rule",
+    ];
+    contains_all(
+        &said(&with_file(&broker, "check", "orders", &stricter, &["--last", "10"]), 0),
+        &report,
+    );
+    let checked =
+        post(&broker, "/schemas/orders/check", &json!({"files": {"order.proto": stricter}})).ok();
+    assert_eq!(
+        (&checked["allowed"], &checked["warnings"][0]["rule"]),
+        (&json!(true), &json!("value-rule-stricter"))
+    );
 
     done(&broker, &["queue", "update", "orders", "--rules", "enforce"]);
-    contains_all(&said(&with_file(&broker, "check", "orders", &stricter, &["--last", "10"]), 1), &report);
-    contains_all(&said(&with_file(&broker, "register", "orders", &stricter, &[]), 1), &["schema-incompatible", "value-rule-stricter"]);
+    contains_all(
+        &said(&with_file(&broker, "check", "orders", &stricter, &["--last", "10"]), 1),
+        &report,
+    );
+    contains_all(
+        &said(&with_file(&broker, "register", "orders", &stricter, &[]), 1),
+        &["schema-incompatible", "value-rule-stricter"],
+    );
     said(&with_file(&broker, "register", "orders", &stricter, &["--force"]), 0);
     // It is stricter than the first version too, whose rules hold for nobody now.
-    assert!(!register(&broker, "orders", &ORDER.replace("gt = 0", "gt = 5"), &[]).contains("value-rule-stricter"));
-    contains_all(&fails(&broker, 1, &["schema", "rollback", "orders", "--version", "2"]), &["value-rule-stricter"]);
+    assert!(
+        !register(&broker, "orders", &ORDER.replace("gt = 0", "gt = 5"), &[])
+            .contains("value-rule-stricter")
+    );
+    contains_all(
+        &fails(&broker, 1, &["schema", "rollback", "orders", "--version", "2"]),
+        &["value-rule-stricter"],
+    );
 }
 
 #[test]
@@ -364,18 +594,24 @@ fn breaking_marks_a_stricter_rule_and_passes() {
     let home = tempfile::tempdir().expect("a temporary directory");
     for (folder, fields) in [("old", PLAIN), ("new", ORDER)] {
         fs::create_dir(home.path().join(folder)).expect("the folder takes folders");
-        fs::write(home.path().join(folder).join("order.proto"), text(fields)).expect("the folder takes files");
+        fs::write(home.path().join(folder).join("order.proto"), text(fields))
+            .expect("the folder takes files");
     }
-    let args = ["schema", "breaking", "--from", "new", "--against", "./old", "--annotations", "github"];
+    let args =
+        ["schema", "breaking", "--from", "new", "--against", "./old", "--annotations", "github"];
     let output = Command::new(binary()).args(args).current_dir(home.path()).finish();
-    contains_all(&said(&output, 0), &["::warning ", "line=5,", "value-rule-stricter", "string.email = true"]);
+    contains_all(
+        &said(&output, 0),
+        &["::warning ", "line=5,", "value-rule-stricter", "string.email = true"],
+    );
 }
 
 #[test]
 fn slow_rules_do_not_hold_up_another_client() {
     let broker = Broker::start_with(&[], &[("TOKIO_WORKER_THREADS", "1")]);
     register(&broker, "slow", SLOW, &[]);
-    let (mut slow, mut other, before) = (Raw::hello(broker.address), Raw::hello(broker.address), broker.cpu());
+    let (mut slow, mut other, before) =
+        (Raw::hello(broker.address), Raw::hello(broker.address), broker.cpu());
     slow.send(Opcode::Publish, None, &publish("slow", &vec![numbers(); 30_000]));
     until("the broker evaluates", || broker.cpu() > before + 50);
     assert_eq!(errors(&other.publish(&publish("other", &[order(1)]))), [""]);
@@ -387,11 +623,15 @@ fn a_publish_with_slow_rules_gives_up_memory_that_another_client_needs() {
     let broker = Broker::start(&["--memory-budget", "32MiB"]);
     for (rules, last) in [("warn", ""), ("enforce", "overloaded")] {
         register(&broker, "slow", SLOW, &["--rules", rules]);
-        let (mut slow, mut other, before) = (Raw::hello(broker.address), Raw::hello(broker.address), broker.cpu());
+        let (mut slow, mut other, before) =
+            (Raw::hello(broker.address), Raw::hello(broker.address), broker.cpu());
         slow.send(Opcode::Publish, None, &publish("slow", &vec![numbers(); 30_000]));
         until("the broker evaluates", || broker.cpu() > before + 50);
         assert_eq!(errors(&other.publish(&publish("other", &vec![vec![0; 900_000]; 5]))), [""; 5]);
-        assert_eq!(errors(&slow.expect::<wire::PublishAck>(Opcode::PublishAck).results).last(), Some(&last));
+        assert_eq!(
+            errors(&slow.expect::<wire::PublishAck>(Opcode::PublishAck).results).last(),
+            Some(&last)
+        );
     }
 }
 
@@ -401,9 +641,16 @@ fn a_redrive_with_slow_rules_goes_in_steps_and_ends() {
     register(&broker, "slow", "string numbers = 1;", &[]);
     let mut raw = Raw::hello(broker.address);
     let not_text = [numbers(), vec![0x0a, 2, 0x80, 1]].concat();
-    assert!(raw.publish(&publish("slow", &vec![not_text; 200])).iter().all(|result| result.dead_lettered));
+    assert!(
+        raw.publish(&publish("slow", &vec![not_text; 200]))
+            .iter()
+            .all(|result| result.dead_lettered)
+    );
     register(&broker, "slow", SLOW, &["--force"]);
-    let redrive = wire::Redrive { letters: Some(wire::DeadLetters { queue: "slow".into(), ..Default::default() }), ..Default::default() };
+    let redrive = wire::Redrive {
+        letters: Some(wire::DeadLetters { queue: "slow".into(), ..Default::default() }),
+        ..Default::default()
+    };
     let first: wire::Redriven = raw.ask(Opcode::Redrive, &redrive, Opcode::Redriven);
     assert_eq!(first.next_seq, Some(first.redriven), "{first:?}");
     said(&broker.run(&["dlq", "redrive", "slow"]), 0);
@@ -413,23 +660,42 @@ fn a_redrive_with_slow_rules_goes_in_steps_and_ends() {
 #[test]
 fn contracts_of_an_older_version_load_as_before_and_only_enforce_needs_a_new_format() {
     let home = tempfile::tempdir().expect("a temporary directory");
-    let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/contracts/stored-by-a5a4c78.tar.xz");
-    assert!(Command::new("tar").arg("-xJf").arg(archive).arg("-C").arg(home.path()).status().expect("tar is installed").success());
+    let archive =
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/contracts/stored-by-a5a4c78.tar.xz");
+    assert!(
+        Command::new("tar")
+            .arg("-xJf")
+            .arg(archive)
+            .arg("-C")
+            .arg(home.path())
+            .status()
+            .expect("tar is installed")
+            .success()
+    );
     let mut broker = Broker::start_by(Vec::new(), home.path().to_owned());
     let format = |broker: &mut Broker| {
         broker.kill();
-        let compacted = Command::new(binary()).args(["compact", "--json", "--data-dir"]).arg(home.path()).finish();
+        let compacted = Command::new(binary())
+            .args(["compact", "--json", "--data-dir"])
+            .arg(home.path())
+            .finish();
         broker.restart();
         serde_json::from_str::<Value>(&stdout(&compacted)).expect("JSON")["format"].clone()
     };
     for queue in ["wrong-type", "pattern", "cel", "sound", "reserved"] {
         done(&broker, &["queue", "create", queue]);
         done(&broker, &["publish", queue, "{}"]);
-        assert_eq!((rules_of(&broker, queue), Raw::hello(broker.address).info(queue).depth), ("off".to_owned(), 2));
+        assert_eq!(
+            (rules_of(&broker, queue), Raw::hello(broker.address).info(queue).depth),
+            ("off".to_owned(), 2)
+        );
         assert_eq!(refusals(&broker, queue), []);
     }
     for queue in ["wrong-type", "pattern", "cel"] {
-        contains_all(&fails(&broker, 1, &["queue", "update", queue, "--rules", "enforce"]), &[&format!("{queue}.proto:4")]);
+        contains_all(
+            &fails(&broker, 1, &["queue", "update", queue, "--rules", "enforce"]),
+            &[&format!("{queue}.proto:4")],
+        );
     }
     done(&broker, &["queue", "create", "new"]);
     assert_eq!((format(&mut broker), rules_of(&broker, "new")), (json!(1), "warn".to_owned()));

@@ -1,4 +1,5 @@
-//! Contracts that are large, deep or tangled: taken or refused with a reason, soon, and the broker goes on.
+//! Contracts that are large, deep or tangled: taken or refused with a reason, soon, and the broker
+//! goes on.
 
 use std::fmt::Write as _;
 
@@ -11,24 +12,39 @@ use qwerq_proto::{Opcode, wire};
 use serde_json::{Map, Value, json};
 
 /// Registers texts over REST; the first of them is the root.
-fn register(broker: &Broker, queue: &str, files: impl IntoIterator<Item = (String, String)>, message_type: &str) -> Answer {
+fn register(
+    broker: &Broker,
+    queue: &str,
+    files: impl IntoIterator<Item = (String, String)>,
+    message_type: &str,
+) -> Answer {
     let files: Vec<(String, String)> = files.into_iter().collect();
     let root = files[0].0.clone();
-    let files: Map<String, Value> = files.into_iter().map(|(name, text)| (name, text.into())).collect();
+    let files: Map<String, Value> =
+        files.into_iter().map(|(name, text)| (name, text.into())).collect();
     let body = json!({ "files": files, "root": root, "message_type": message_type }).to_string();
     let headers = [("content-type", "application/json")];
     http::ask(broker.http, "POST", &format!("/api/v1/schemas/{queue}"), &headers, body.as_bytes())
 }
 
 /// `count` files, of which each has a message and imports what `imports` says.
-fn files(count: usize, imports: impl Fn(usize) -> String) -> impl Iterator<Item = (String, String)> {
-    (0..count).map(move |at| (format!("{at}.proto"), format!("syntax = \"proto3\"; {} message M{at} {{}}", imports(at))))
+fn files(
+    count: usize,
+    imports: impl Fn(usize) -> String,
+) -> impl Iterator<Item = (String, String)> {
+    (0..count).map(move |at| {
+        (format!("{at}.proto"), format!("syntax = \"proto3\"; {} message M{at} {{}}", imports(at)))
+    })
 }
 
 #[test]
 fn a_chain_of_imports_may_be_long() {
     let broker = Broker::start(&[]);
-    let chain = |count: usize| files(count, move |at| if at + 1 < count { format!("import \"{}.proto\";", at + 1) } else { String::new() });
+    let chain = |count: usize| {
+        files(count, move |at| {
+            if at + 1 < count { format!("import \"{}.proto\";", at + 1) } else { String::new() }
+        })
+    };
     register(&broker, "chain", chain(5_000), "M0").ok();
     // The version that is stored is compared with the next one.
     register(&broker, "chain", chain(5_001), "M0").ok();
@@ -40,17 +56,31 @@ fn a_chain_of_imports_may_be_long() {
 #[test]
 fn public_imports_may_fan_out_and_lead_far() {
     let broker = Broker::start(&[]);
-    let fan = files(40, |at| (at + 1..(at + 12).min(40)).map(|import| format!("import public \"{import}.proto\"; ")).collect());
+    let fan = files(40, |at| {
+        (at + 1..(at + 12).min(40))
+            .map(|import| format!("import public \"{import}.proto\"; "))
+            .collect()
+    });
     register(&broker, "fan", fan, "M0").ok();
     // The root refers to a type that it sees through three other files.
-    let far = ["import \"1.proto\"; message Root { M3 far = 1; }", "import public \"2.proto\";", "import public \"3.proto\";", ""];
+    let far = [
+        "import \"1.proto\"; message Root { M3 far = 1; }",
+        "import public \"2.proto\";",
+        "import public \"3.proto\";",
+        "",
+    ];
     register(&broker, "far", files(4, |at| far[at].to_owned()), "Root").ok();
-    let text = http::ask(broker.http, "GET", "/api/v1/schemas/far/versions/1?format=proto", &[], b"");
+    let text =
+        http::ask(broker.http, "GET", "/api/v1/schemas/far/versions/1?format=proto", &[], b"");
     assert!(text.text().contains("import public \"2.proto\""), "{}", text.text());
     // The type is not passed on by an import that is not public.
     let hidden = ["import \"1.proto\"; message Root { M2 far = 1; }", "import \"2.proto\";", ""];
-    let refused = register(&broker, "hidden", files(3, |at| hidden[at].to_owned()), "Root").problem(422, "schema-invalid");
-    assert!(refused["detail"].as_str().expect("a text").contains("'M2' is not defined"), "{refused}");
+    let refused = register(&broker, "hidden", files(3, |at| hidden[at].to_owned()), "Root")
+        .problem(422, "schema-invalid");
+    assert!(
+        refused["detail"].as_str().expect("a text").contains("'M2' is not defined"),
+        "{refused}"
+    );
 }
 
 #[test]
@@ -61,13 +91,21 @@ fn descriptors_whose_files_import_each_other_are_refused() {
         name: Some(name.to_owned()),
         dependency: vec![import.to_owned()],
         public_dependency: vec![0],
-        message_type: vec![DescriptorProto { name: Some(name.trim_end_matches(".proto").to_owned()), ..DescriptorProto::default() }],
+        message_type: vec![DescriptorProto {
+            name: Some(name.trim_end_matches(".proto").to_owned()),
+            ..DescriptorProto::default()
+        }],
         ..FileDescriptorProto::default()
     };
-    let set = FileDescriptorSet { file: vec![file("A.proto", "B.proto"), file("B.proto", "A.proto")] };
+    let set =
+        FileDescriptorSet { file: vec![file("A.proto", "B.proto"), file("B.proto", "A.proto")] };
     let descriptor_set = set.encode_to_vec().into();
-    let register =
-        wire::SchemaRegister { queue: "ring".to_owned(), descriptor_set, message_type: "A".to_owned(), ..wire::SchemaRegister::default() };
+    let register = wire::SchemaRegister {
+        queue: "ring".to_owned(),
+        descriptor_set,
+        message_type: "A".to_owned(),
+        ..wire::SchemaRegister::default()
+    };
     raw.send(Opcode::SchemaRegister, None, &register);
     let error = raw.expect_error("schema-invalid");
     assert!(error.message.contains("imports itself"), "{}", error.message);
@@ -78,9 +116,15 @@ fn descriptors_whose_files_import_each_other_are_refused() {
 fn a_contract_may_have_very_many_options() {
     let broker = Broker::start(&[]);
     let mut text = "syntax = \"proto2\"; import \"google/protobuf/descriptor.proto\"; ".to_owned();
-    text.push_str("extend google.protobuf.FieldOptions { repeated int32 mark = 50000; } message Root { ");
+    text.push_str(
+        "extend google.protobuf.FieldOptions { repeated int32 mark = 50000; } message Root { ",
+    );
     for number in 1..=15_000 {
-        write!(text, "optional int32 f{number} = {number} [(mark) = 1, (mark) = 2, deprecated = true]; ").expect("a string");
+        write!(
+            text,
+            "optional int32 f{number} = {number} [(mark) = 1, (mark) = 2, deprecated = true]; "
+        )
+        .expect("a string");
     }
     text.push_str("} ");
     register(&broker, "options", [("many.proto".to_owned(), text)], "Root").ok();
@@ -91,9 +135,15 @@ fn an_option_that_nests_too_deep_is_refused() {
     let broker = Broker::start(&[]);
     let nested = |depth: usize| {
         let value = format!("{}{}", "in { ".repeat(depth), "} ".repeat(depth));
-        let head = "syntax = \"proto2\"; import \"google/protobuf/descriptor.proto\"; message Deep { optional Deep in = 1; } ";
-        let text = format!("{head} extend google.protobuf.MessageOptions {{ optional Deep deep = 50000; }} ");
-        [("deep.proto".to_owned(), format!("{text} message Root {{ option (deep) = {{ {value} }}; }}"))]
+        let head = "syntax = \"proto2\"; import \"google/protobuf/descriptor.proto\"; message \
+            Deep { optional Deep in = 1; } ";
+        let text = format!(
+            "{head} extend google.protobuf.MessageOptions {{ optional Deep deep = 50000; }} "
+        );
+        [(
+            "deep.proto".to_owned(),
+            format!("{text} message Root {{ option (deep) = {{ {value} }}; }}"),
+        )]
     };
     register(&broker, "shallow", nested(50), "Root").ok();
     let refused = register(&broker, "deep", nested(100_000), "Root").problem(422, "schema-invalid");
@@ -104,30 +154,49 @@ fn an_option_that_nests_too_deep_is_refused() {
 fn types_that_refer_to_each_other_in_rings_are_compared_or_refused() {
     let broker = Broker::start(&[]);
     let ring = |length: usize| {
-        let messages = (0..length).map(|at| format!("message M{at} {{ M{} next = 1; }} ", (at + 1) % length));
-        [("ring.proto".to_owned(), format!("syntax = \"proto3\"; {}", messages.collect::<String>()))]
+        let messages =
+            (0..length).map(|at| format!("message M{at} {{ M{} next = 1; }} ", (at + 1) % length));
+        [(
+            "ring.proto".to_owned(),
+            format!("syntax = \"proto3\"; {}", messages.collect::<String>()),
+        )]
     };
     register(&broker, "small", ring(30), "M0").ok();
     register(&broker, "small", ring(31), "M0").ok();
     // Each type of one ring meets each of the other.
     register(&broker, "large", ring(10_000), "M0").ok();
     let refused = register(&broker, "large", ring(10_001), "M0").problem(422, "schema-invalid");
-    assert!(refused["detail"].as_str().expect("a text").contains("cannot be compared"), "{refused}");
+    assert!(
+        refused["detail"].as_str().expect("a text").contains("cannot be compared"),
+        "{refused}"
+    );
 }
 
 #[test]
 fn queues_that_share_a_contract_start_like_one() {
     const QUEUES: usize = 40;
     let mut broker = Broker::start(&["--durability", "none"]);
-    let fields: String = (1..20).map(|number| format!("string field_{number} = {number}; ")).collect();
+    let fields: String =
+        (1..20).map(|number| format!("string field_{number} = {number}; ")).collect();
     let message = |at: usize| format!("message M{at} {{ {fields} M{} next = 20; }} ", at + 1);
-    let text = format!("syntax = \"proto3\"; {} message M300 {{}}", (0..300).map(message).collect::<String>());
+    let text = format!(
+        "syntax = \"proto3\"; {} message M300 {{}}",
+        (0..300).map(message).collect::<String>()
+    );
     register(&broker, "shared.0", [("large.proto".to_owned(), text)], "M0").ok();
     broker.terminate();
     broker.restart();
     let one = broker.cpu();
 
-    let descriptor_set = http::ask(broker.http, "GET", "/api/v1/schemas/shared.0/versions/1?format=descriptor", &[], b"").body.into();
+    let descriptor_set = http::ask(
+        broker.http,
+        "GET",
+        "/api/v1/schemas/shared.0/versions/1?format=descriptor",
+        &[],
+        b"",
+    )
+    .body
+    .into();
     let of = |queue: String, message_type: &str| wire::SchemaRegister {
         queue,
         descriptor_set: bytes::Bytes::clone(&descriptor_set),
@@ -137,9 +206,13 @@ fn queues_that_share_a_contract_start_like_one() {
     let mut raw = Raw::hello(broker.address);
     for number in 1..QUEUES {
         // Every other one has another type of the same files.
-        let message_type = if number % 2 == 0 { "M0".to_owned() } else { format!("M{}", 300 - number) };
-        let _: wire::SchemaResponse =
-            raw.ask(Opcode::SchemaRegister, &of(format!("shared.{number}"), &message_type), Opcode::SchemaResponse);
+        let message_type =
+            if number % 2 == 0 { "M0".to_owned() } else { format!("M{}", 300 - number) };
+        let _: wire::SchemaResponse = raw.ask(
+            Opcode::SchemaRegister,
+            &of(format!("shared.{number}"), &message_type),
+            Opcode::SchemaResponse,
+        );
     }
     broker.terminate();
     broker.restart();
@@ -150,7 +223,10 @@ fn queues_that_share_a_contract_start_like_one() {
     let next = [0xa2, 0x01, 0x00];
     assert!(raw.publish_payloads("shared.2", &[&next])[0].error.is_none());
     assert_eq!(
-        raw.publish_payloads("shared.1", &[&[0x08, 1]])[0].error.as_ref().map(|error| error.name.as_str()),
+        raw.publish_payloads("shared.1", &[&[0x08, 1]])[0]
+            .error
+            .as_ref()
+            .map(|error| error.name.as_str()),
         Some("schema-violation")
     );
 }

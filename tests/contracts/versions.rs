@@ -1,4 +1,5 @@
-//! What becomes of a contract's versions: history, rollback, retirement, deletion, diff, and what survives a restart.
+//! What becomes of a contract's versions: history, rollback, retirement, deletion, diff, and what
+//! survives a restart.
 
 use std::process::Output;
 
@@ -9,7 +10,8 @@ use qwerq_proto::{Opcode, wire};
 use serde_json::Value;
 
 const FIRST: &str = "syntax = \"proto3\"; package shop; message Order { string id = 1; }";
-const SECOND: &str = "syntax = \"proto3\"; package shop; message Order { string id = 1; string note = 2; }";
+const SECOND: &str =
+    "syntax = \"proto3\"; package shop; message Order { string id = 1; string note = 2; }";
 
 fn register(broker: &Broker, text: &str) {
     let folder = tempfile::tempdir().expect("a temporary directory");
@@ -39,19 +41,38 @@ fn refusal(broker: &Broker, args: &[&str]) -> String {
 fn history(broker: &Broker) -> Vec<(u64, bool, bool)> {
     let lines = run(broker, &["history", "--json"]);
     let of = |line: &str| -> Value { serde_json::from_str(line).expect("one object a line") };
-    let facts = |version: Value| (version["version"].as_u64().expect("a number"), version["active"] == true, version["retired"] == true);
+    let facts = |version: Value| {
+        (
+            version["version"].as_u64().expect("a number"),
+            version["active"] == true,
+            version["retired"] == true,
+        )
+    };
     lines.lines().map(of).map(facts).collect()
 }
 
 fn fingerprint(raw: &mut Raw, version: u32) -> Bytes {
-    raw.send(Opcode::SchemaGet, None, &wire::SchemaGet { queue: "orders".to_owned(), version, ..wire::SchemaGet::default() });
-    raw.expect::<wire::SchemaResponse>(Opcode::SchemaResponse).version.expect("a version").fingerprint
+    raw.send(
+        Opcode::SchemaGet,
+        None,
+        &wire::SchemaGet { queue: "orders".to_owned(), version, ..wire::SchemaGet::default() },
+    );
+    raw.expect::<wire::SchemaResponse>(Opcode::SchemaResponse)
+        .version
+        .expect("a version")
+        .fingerprint
 }
 
-/// Publishes an empty message as a client of that contract: the version that took it, or the refusal's name.
+/// Publishes an empty message as a client of that contract: the version that took it, or the
+/// refusal's name.
 fn publish(raw: &mut Raw, contract: &Bytes) -> Result<u32, String> {
     let item = wire::PublishItem { payload: Bytes::new(), ..wire::PublishItem::default() };
-    let publish = wire::Publish { queue: "orders".to_owned(), items: vec![item], contract: contract.clone(), ..wire::Publish::default() };
+    let publish = wire::Publish {
+        queue: "orders".to_owned(),
+        items: vec![item],
+        contract: contract.clone(),
+        ..wire::Publish::default()
+    };
     let result = raw.publish(&publish).remove(0);
     result.error.map_or(Ok(result.schema_version), |error| Err(error.name))
 }
@@ -69,8 +90,18 @@ fn a_consumer_hears_that_the_broker_does_not_know_its_contract() {
         (other.clone(), wire::Role::Consume, true),
         (other, wire::Role::Tail, true),
     ]) {
-        let consume = wire::Consume { subscription, queue: "orders".to_owned(), contract, role: role.into(), ..wire::Consume::default() };
-        assert_eq!(raw.consume_as(&consume).contract_unknown, is_unknown, "subscription {subscription}");
+        let consume = wire::Consume {
+            subscription,
+            queue: "orders".to_owned(),
+            contract,
+            role: role.into(),
+            ..wire::Consume::default()
+        };
+        assert_eq!(
+            raw.consume_as(&consume).contract_unknown,
+            is_unknown,
+            "subscription {subscription}"
+        );
     }
 }
 
@@ -82,11 +113,18 @@ fn a_retired_version_refuses_its_publishers_until_it_is_active_again() {
     let mut raw = Raw::hello(broker.address);
     let first = fingerprint(&mut raw, 1);
     assert_eq!(publish(&mut raw, &first), Ok(1));
-    assert!(refusal(&broker, &["retire", "--version", "2"]).contains("version 2 is the active one"), "the active one stays");
+    assert!(
+        refusal(&broker, &["retire", "--version", "2"]).contains("version 2 is the active one"),
+        "the active one stays"
+    );
     assert!(refusal(&broker, &["retire", "--version", "3"]).contains("it has 1 to 2"));
     run(&broker, &["retire", "--version", "1"]);
     assert_eq!(publish(&mut raw, &first), Err("version-retired".to_owned()));
-    assert_eq!(publish(&mut raw, &Bytes::new()), Ok(2), "who declares nothing is judged by the active one");
+    assert_eq!(
+        publish(&mut raw, &Bytes::new()),
+        Ok(2),
+        "who declares nothing is judged by the active one"
+    );
     // The journal first, then the store: both remember.
     for graceful in [false, true] {
         if graceful {
@@ -110,10 +148,18 @@ fn a_rollback_is_checked_like_a_registration() {
     register(&broker, FIRST);
     register(&broker, SECOND);
     let text = refusal(&broker, &["rollback", "--version", "1"]);
-    assert!(text.contains("[field-number-not-reserved]") && text.contains("shop.Order.note"), "{text}");
+    assert!(
+        text.contains("[field-number-not-reserved]") && text.contains("shop.Order.note"),
+        "{text}"
+    );
     assert_eq!(history(&broker), [(1, false, false), (2, true, false)]);
-    assert!(run(&broker, &["rollback", "--version", "1", "--force"]).contains("version 1 is active"));
-    assert!(run(&broker, &["rollback", "--version", "1"]).contains("version 1 is active"), "once more is no error");
+    assert!(
+        run(&broker, &["rollback", "--version", "1", "--force"]).contains("version 1 is active")
+    );
+    assert!(
+        run(&broker, &["rollback", "--version", "1"]).contains("version 1 is active"),
+        "once more is no error"
+    );
     assert!(refusal(&broker, &["rollback", "--version", "9"]).contains("it has 1 to 2"));
     run(&broker, &["rollback", "--version", "2"]);
     assert_eq!(history(&broker), [(1, false, false), (2, true, false)]);
@@ -140,26 +186,52 @@ fn a_deleted_contract_leaves_the_messages_and_its_numbers_are_not_used_again() {
         assert!(refusal(&broker, &["history"]).contains("has no contract"));
     }
     register(&broker, FIRST);
-    assert_eq!(history(&broker), [(3, true, false)], "a message of version 2 is not taken for one of another contract");
+    assert_eq!(
+        history(&broker),
+        [(3, true, false)],
+        "a message of version 2 is not taken for one of another contract"
+    );
     assert!(broker.terminate().success());
     broker.restart();
     assert_eq!(history(&broker), [(3, true, false)]);
     let mut raw = Raw::hello(broker.address);
-    raw.send(Opcode::Peek, None, &wire::Peek { queue: "orders".to_owned(), max: 10, ..wire::Peek::default() });
-    let versions: Vec<_> = raw.expect::<wire::Fetched>(Opcode::Fetched).messages.iter().map(|message| message.schema_version).collect();
+    raw.send(
+        Opcode::Peek,
+        None,
+        &wire::Peek { queue: "orders".to_owned(), max: 10, ..wire::Peek::default() },
+    );
+    let versions: Vec<_> = raw
+        .expect::<wire::Fetched>(Opcode::Fetched)
+        .messages
+        .iter()
+        .map(|message| message.schema_version)
+        .collect();
     assert_eq!(versions, [2, 0]);
 }
 
 #[test]
 fn a_diff_shows_the_text_and_what_breaks_at_which_level() {
     let broker = Broker::start(&["--compatibility", "none"]);
-    register(&broker, "syntax = \"proto3\";\npackage shop;\nmessage Order {\n  string id = 1;\n}\n");
-    register(&broker, "syntax = \"proto3\";\npackage shop;\nmessage Order {\n  string number = 1;\n}\n");
+    register(
+        &broker,
+        "syntax = \"proto3\";\npackage shop;\nmessage Order {\n  string id = 1;\n}\n",
+    );
+    register(
+        &broker,
+        "syntax = \"proto3\";\npackage shop;\nmessage Order {\n  string number = 1;\n}\n",
+    );
     let text = run(&broker, &["diff", "--from", "1"]);
-    for part in ["-  string id = 1;", "+  string number = 1;", "shop.Order.id: A field has another name. [field-renamed]", "at wire-json"] {
+    for part in [
+        "-  string id = 1;",
+        "+  string number = 1;",
+        "shop.Order.id: A field has another name. [field-renamed]",
+        "at wire-json",
+    ] {
         assert!(text.contains(part), "{part} in {text}");
     }
-    let object: Value = serde_json::from_str(&run(&broker, &["diff", "--from", "2", "--to", "1", "--json"])).expect("JSON");
+    let object: Value =
+        serde_json::from_str(&run(&broker, &["diff", "--from", "2", "--to", "1", "--json"]))
+            .expect("JSON");
     assert_eq!(object["changes"][0]["path"], "shop.Order.number");
     assert!(run(&broker, &["diff", "--from", "2", "--to", "2"]).contains("nothing that breaks"));
 }
@@ -168,13 +240,24 @@ fn a_diff_shows_the_text_and_what_breaks_at_which_level() {
 fn a_message_is_validated_without_being_published() {
     let broker = Broker::start(&[]);
     register(&broker, SECOND);
-    assert!(run(&broker, &["validate", "--body", "{\"id\":\"o-1\"}"]).contains("accepted as shop.Order by version 1"));
+    assert!(
+        run(&broker, &["validate", "--body", "{\"id\":\"o-1\"}"])
+            .contains("accepted as shop.Order by version 1")
+    );
     assert!(run(&broker, &["validate", "--hex", ""]).contains("accepted"));
     let text = refusal(&broker, &["validate", "--hex", "0801"]);
-    assert!(text.contains("schema-violation") && text.contains("path: id") && text.contains("offset: 0"), "{text}");
+    assert!(
+        text.contains("schema-violation")
+            && text.contains("path: id")
+            && text.contains("offset: 0"),
+        "{text}"
+    );
     let output = try_run(&broker, &["validate", "--hex", "0801", "--json"]);
     let object: Value = serde_json::from_slice(&output.stdout).expect("JSON");
-    assert_eq!((&object["accepted"], &object["path"], &object["violation"]), (&false.into(), &"id".into(), &"wire-type".into()));
+    assert_eq!(
+        (&object["accepted"], &object["path"], &object["violation"]),
+        (&false.into(), &"id".into(), &"wire-type".into())
+    );
     assert_eq!(output.status.code(), Some(1));
     let strict = Broker::start(&["--schema-mode", "strict"]);
     register(&strict, SECOND);

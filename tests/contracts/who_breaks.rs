@@ -1,4 +1,5 @@
-//! Whom a new version breaks: each consumer says what it reads, and the broker names those that read what changes.
+//! Whom a new version breaks: each consumer says what it reads, and the broker names those that
+//! read what changes.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -66,7 +67,8 @@ const CONSUMERS: [(&str, &[&str]); 5] = [
     ("stats", &["total_cents", "status"]),
 ];
 
-/// What a change replaces, by what, and whom it breaks: service and field. The queue's rule refuses each of them.
+/// What a change replaces, by what, and whom it breaks: service and field. The queue's rule refuses
+/// each of them.
 const CHANGES: [(&str, &str, &str); 50] = [
     // Nobody reads what these change.
     ("  string note = 8;\n", "", ""),
@@ -130,7 +132,8 @@ struct Scene {
 
 impl Scene {
     fn new(args: &[&str]) -> Scene {
-        let scene = Scene { broker: Broker::start(args), folder: tempfile::tempdir().expect("a folder") };
+        let scene =
+            Scene { broker: Broker::start(args), folder: tempfile::tempdir().expect("a folder") };
         let path = scene.candidate(ORDER);
         done(&scene.broker, &["schema", "register", "orders", "-p", &path, "-m", "shop.v1.Order"]);
         scene
@@ -149,31 +152,64 @@ impl Scene {
         raw.send(
             Opcode::Hello,
             None,
-            &wire::Hello { min_protocol: 1, max_protocol: 1, client_name, client_version, ..wire::Hello::default() },
+            &wire::Hello {
+                min_protocol: 1,
+                max_protocol: 1,
+                client_name,
+                client_version,
+                ..wire::Hello::default()
+            },
         );
         let _: wire::HelloAck = raw.expect(Opcode::HelloAck);
-        raw.send(Opcode::SchemaGet, None, &wire::SchemaGet { queue: "orders".to_owned(), ..wire::SchemaGet::default() });
-        let contract = raw.expect::<wire::SchemaResponse>(Opcode::SchemaResponse).version.expect("a version").fingerprint;
-        let reads = reads.map(|fields| wire::Reads { fields: fields.iter().map(|field| (*field).to_owned()).collect() });
+        raw.send(
+            Opcode::SchemaGet,
+            None,
+            &wire::SchemaGet { queue: "orders".to_owned(), ..wire::SchemaGet::default() },
+        );
+        let contract = raw
+            .expect::<wire::SchemaResponse>(Opcode::SchemaResponse)
+            .version
+            .expect("a version")
+            .fingerprint;
+        let reads = reads.map(|fields| wire::Reads {
+            fields: fields.iter().map(|field| (*field).to_owned()).collect(),
+        });
         let group = name.to_owned();
-        raw.consume_as(&wire::Consume { queue: "orders".to_owned(), group, contract, reads, ..wire::Consume::default() });
+        raw.consume_as(&wire::Consume {
+            queue: "orders".to_owned(),
+            group,
+            contract,
+            reads,
+            ..wire::Consume::default()
+        });
         raw
     }
 
     fn check(&self, text: &str, args: &[&str]) -> std::process::Output {
         let path = self.candidate(text);
-        self.broker.run(&[&["schema", "check", "orders", "-p", &path, "-m", "shop.v1.Order"], args].concat())
+        self.broker.run(
+            &[&["schema", "check", "orders", "-p", &path, "-m", "shop.v1.Order"], args].concat(),
+        )
     }
 }
 
 /// Whom a verdict says that it breaks: `service.field`, in order.
 fn broken(verdict: &Value) -> String {
-    let findings = ["breaks", "warnings"].into_iter().flat_map(|kind| verdict[kind].as_array().expect("findings"));
+    let findings = ["breaks", "warnings"]
+        .into_iter()
+        .flat_map(|kind| verdict[kind].as_array().expect("findings"));
     let mut broken = BTreeSet::new();
     for finding in findings {
-        let field = finding["path"].as_str().and_then(|path| path.rsplit('.').next()).expect("a path");
-        let clients = finding["clients"].as_array().expect("clients").iter().filter(|client| client["breaks"] == true);
-        broken.extend(clients.map(|client| format!("{}.{field}", client["client"].as_str().expect("a name"))));
+        let field =
+            finding["path"].as_str().and_then(|path| path.rsplit('.').next()).expect("a path");
+        let clients = finding["clients"]
+            .as_array()
+            .expect("clients")
+            .iter()
+            .filter(|client| client["breaks"] == true);
+        broken.extend(
+            clients.map(|client| format!("{}.{field}", client["client"].as_str().expect("a name"))),
+        );
     }
     broken.into_iter().collect::<Vec<_>>().join(" ")
 }
@@ -187,10 +223,14 @@ fn each_break_names_the_service_and_the_field_and_what_breaks_nobody_passes() {
         let text = ORDER.replacen(from, to, 1);
         assert_ne!(text, ORDER, "{from:?} is there");
         let checked = scene.check(&text, &["--json"]);
-        let verdict: Value = serde_json::from_slice(&checked.stdout).unwrap_or_else(|_| panic!("{from:?}: {}", stderr(&checked)));
+        let verdict: Value = serde_json::from_slice(&checked.stdout)
+            .unwrap_or_else(|_| panic!("{from:?}: {}", stderr(&checked)));
         assert_eq!(verdict["allowed"], false, "the rule refuses {from:?} -> {to:?}");
         if broken(&verdict) != expected {
-            wrong.push(format!("{from:?} -> {to:?} breaks {:?}, not {expected:?}", broken(&verdict)));
+            wrong.push(format!(
+                "{from:?} -> {to:?} breaks {:?}, not {expected:?}",
+                broken(&verdict)
+            ));
         }
         let passes = scene.check(&text, &["--compatibility-for", "known-clients"]).status.success();
         needless += usize::from(expected.is_empty());
@@ -200,21 +240,32 @@ fn each_break_names_the_service_and_the_field_and_what_breaks_nobody_passes() {
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
-    assert!(needless >= 25 && passed * 10 >= needless * 8, "{passed} of {needless} pass that break nobody");
+    assert!(
+        needless >= 25 && passed * 10 >= needless * 8,
+        "{passed} of {needless} pass that break nobody"
+    );
 }
 
 #[test]
 fn a_check_says_it_in_one_line_and_a_registration_names_whom_it_trusted() {
     let scene = Scene::new(&["--clients-known-after", "0"]);
-    let _consumers = [("billing", &["total_cents"]), ("mailer", &["email"]), ("search", &["customer"])]
-        .map(|(name, reads)| scene.consumer(name, Some(reads)));
+    let _consumers =
+        [("billing", &["total_cents"]), ("mailer", &["email"]), ("search", &["customer"])]
+            .map(|(name, reads)| scene.consumer(name, Some(reads)));
     let said = stdout(&scene.check(&ORDER.replace("int64 total_cents", "string total_cents"), &[]));
-    contains_all(&said, &["\n    clients: breaks `billing` 1.4 (reads `total_cents`, connected); `mailer` and `search` do not read it\n"]);
+    contains_all(
+        &said,
+        &["\n    clients: breaks `billing` 1.4 (reads `total_cents`, connected); `mailer` and \
+             `search` do not read it\n"],
+    );
     // The rule allows what is reserved, and somebody still reads it.
     let reserved = ORDER.replace("  string email = 6;\n", "  reserved 6;\n  reserved \"email\";\n");
     let checked = scene.check(&reserved, &[]);
     assert!(checked.status.success(), "{}", stderr(&checked));
-    contains_all(&stdout(&checked), &["warning: shop.v1.Order.email: ", "breaks `mailer` 1.4 (reads `email`, connected)"]);
+    contains_all(
+        &stdout(&checked),
+        &["warning: shop.v1.Order.email: ", "breaks `mailer` 1.4 (reads `email`, connected)"],
+    );
     let refused = scene.check(&reserved, &["--compatibility-for", "known-clients"]);
     assert_eq!(refused.status.code(), Some(1));
     contains_all(&stderr(&refused), &["the candidate breaks clients that the broker knows"]);
@@ -222,10 +273,15 @@ fn a_check_says_it_in_one_line_and_a_registration_names_whom_it_trusted() {
     let path = scene.candidate(&ORDER.replace("  string note = 8;\n", ""));
     let register = ["schema", "register", "orders", "-p", &path, "-m", "shop.v1.Order"];
     assert!(!scene.broker.run(&register).status.success(), "the rule refuses it");
-    let said = done(&scene.broker, &[&register[..], &["--compatibility-for", "known-clients"]].concat());
+    let said =
+        done(&scene.broker, &[&register[..], &["--compatibility-for", "known-clients"]].concat());
     contains_all(
         &said,
-        &["is version 2 (new)", "wire-json,full,last refuses it; no known client breaks: billing 1.4, mailer 1.4, search 1.4"],
+        &[
+            "is version 2 (new)",
+            "wire-json,full,last refuses it; no known client breaks: billing 1.4, mailer 1.4, \
+             search 1.4",
+        ],
     );
 }
 
@@ -252,14 +308,25 @@ fn clients_are_known_after_a_restart_and_decide_only_when_they_are_known_for_lon
     assert_eq!(refused.status.code(), Some(1), "the rule decides");
     contains_all(
         &stdout(&refused),
-        &["wire-json,full,last decides, not the known clients: the broker has noted its clients for ", "after 30d"],
+        &[
+            "wire-json,full,last decides, not the known clients: the broker has noted its clients \
+             for ",
+            "after 30d",
+        ],
     );
     scene.broker.terminate();
     scene.broker.restart();
-    contains_all(&done(&scene.broker, &["schema", "clients", "orders"]), &["READS\n", " total_cents\n"]);
+    contains_all(
+        &done(&scene.broker, &["schema", "clients", "orders"]),
+        &["READS\n", " total_cents\n"],
+    );
     let clients = done(&scene.broker, &["schema", "clients", "orders", "--json"]);
-    let client: Value = serde_json::from_str(clients.lines().next().expect("a client")).expect("JSON");
-    assert_eq!((&client["client"], &client["client_version"], &client["connected"]), (&"billing".into(), &"1.4".into(), &false.into()));
+    let client: Value =
+        serde_json::from_str(clients.lines().next().expect("a client")).expect("JSON");
+    assert_eq!(
+        (&client["client"], &client["client_version"], &client["connected"]),
+        (&"billing".into(), &"1.4".into(), &false.into())
+    );
     assert_eq!((&client["reads"][0], &client["version"]), (&"total_cents".into(), &1.into()));
     let said = stdout(&scene.check(&ORDER.replace("int64 total_cents", "string total_cents"), &[]));
     contains_all(&said, &["breaks `billing` 1.4 (reads `total_cents`, last seen "]);
@@ -270,7 +337,13 @@ fn whoever_has_looked_with_the_command_line_holds_no_change_up() {
     let scene = Scene::new(&["--clients-known-after", "0"]);
     done(&scene.broker, &["publish", "orders", "{\"id\": \"o-1\"}"]);
     done(&scene.broker, &["consume", "orders", "-g", "a-look", "-n", "1"]);
-    let checked = scene.check(&ORDER.replace("  string note = 8;\n", ""), &["--compatibility-for", "known-clients"]);
+    let checked = scene.check(
+        &ORDER.replace("  string note = 8;\n", ""),
+        &["--compatibility-for", "known-clients"],
+    );
     assert!(checked.status.success(), "{}", stderr(&checked));
-    contains_all(&stdout(&checked), &["orders: allowed by known clients, of which there are none; it would be version 2"]);
+    contains_all(
+        &stdout(&checked),
+        &["orders: allowed by known clients, of which there are none; it would be version 2"],
+    );
 }

@@ -1,4 +1,5 @@
-//! CALL through a running broker: who answers, how every call ends, and what is left behind, which is nothing.
+//! CALL through a running broker: who answers, how every call ends, and what is left behind, which
+//! is nothing.
 
 use std::collections::HashMap;
 use std::io::Write;
@@ -29,7 +30,9 @@ fn register(broker: &Broker, queue: &str, reply: &[&str]) {
     let mut file = tempfile::Builder::new().suffix(".proto").tempfile().expect("a file");
     file.write_all(PRICING.as_bytes()).expect("written");
     let path = file.path().display().to_string();
-    let args = [&["schema", "register", "-q", queue, "-p", &path, "-m", "shop.v1.QuoteRequest"], reply].concat();
+    let args =
+        [&["schema", "register", "-q", queue, "-p", &path, "-m", "shop.v1.QuoteRequest"], reply]
+            .concat();
     let output = broker.run(&args);
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
@@ -41,17 +44,31 @@ fn serve(raw: &mut Raw, subscription: u32, queue: &str, prefetch: u32) {
 }
 
 fn consume_serve(subscription: u32, queue: &str, prefetch: u32) -> wire::Consume {
-    wire::Consume { subscription, queue: queue.to_owned(), prefetch, role: wire::Role::Serve as i32, ..wire::Consume::default() }
+    wire::Consume {
+        subscription,
+        queue: queue.to_owned(),
+        prefetch,
+        role: wire::Role::Serve as i32,
+        ..wire::Consume::default()
+    }
 }
 
 fn ask(raw: &mut Raw, request_id: u32, queue: &str, payload: &[u8], timeout_ms: u64) {
-    let call = wire::Call { queue: queue.to_owned(), payload: Bytes::copy_from_slice(payload), timeout_ms, ..wire::Call::default() };
+    let call = wire::Call {
+        queue: queue.to_owned(),
+        payload: Bytes::copy_from_slice(payload),
+        timeout_ms,
+        ..wire::Call::default()
+    };
     raw.send(Opcode::Call, Some(request_id), &call);
 }
 
 fn answer(raw: &mut Raw, call: &wire::Call, payload: &[u8]) {
-    let response =
-        wire::CallResponse { call_id: call.call_id.clone(), payload: Bytes::copy_from_slice(payload), ..wire::CallResponse::default() };
+    let response = wire::CallResponse {
+        call_id: call.call_id.clone(),
+        payload: Bytes::copy_from_slice(payload),
+        ..wire::CallResponse::default()
+    };
     raw.send(Opcode::CallResponse, None, &response);
 }
 
@@ -107,7 +124,8 @@ fn the_late_reply_to_a_call_that_timed_out_does_not_reach_the_next_one() {
 
 /// Resident memory, in bytes.
 fn memory(broker: &Broker) -> u64 {
-    let status = std::fs::read_to_string(format!("/proc/{}/status", broker.pid())).expect("the broker runs");
+    let status =
+        std::fs::read_to_string(format!("/proc/{}/status", broker.pid())).expect("the broker runs");
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).expect("VmRSS");
     line.trim().trim_end_matches(" kB").parse::<u64>().expect("a number") << 10
 }
@@ -144,14 +162,19 @@ fn ten_thousand_calls_that_time_out_leave_depth_memory_and_disk_where_they_were(
             }
         }
     };
-    // Buffers have their size after some; the responder's connection is not read, so what it is sent waits in kernel and outbox.
+    // Buffers have their size after some; the responder's connection is not read, so what it is
+    // sent waits in kernel and outbox.
     time_out(2);
     let (before, files_before) = (memory(&broker), files(broker.data()));
     let commits = broker.metric("qwerq_journal_batch_entries_count");
     time_out(20);
     assert_eq!(broker.metric("qwerq_calls_total{outcome=\"timeout\"}"), 11_000.0);
     assert_eq!(broker.metric("qwerq_calls_in_flight"), 0.0);
-    assert_eq!(broker.metric("qwerq_journal_batch_entries_count"), commits, "calls are not committed");
+    assert_eq!(
+        broker.metric("qwerq_journal_batch_entries_count"),
+        commits,
+        "calls are not committed"
+    );
     assert_eq!(files(broker.data()), files_before);
     assert_eq!(queues(&broker), "", "no queue came into being");
     drop(responder);
@@ -177,14 +200,18 @@ async fn of_many_calls_with_random_delays_no_reply_reaches_the_wrong_caller() {
         let mut serving = Vec::new();
         for _ in 0..3 {
             let client = Client::connect(&broker.broker()).await.expect("a broker");
-            let mut responder = client.serve("q", ServeOptions { concurrency: 16, ..ServeOptions::default() }).await.expect("served");
+            let mut responder = client
+                .serve("q", ServeOptions { concurrency: 16, ..ServeOptions::default() })
+                .await
+                .expect("served");
             serving.push(tokio::spawn(async move {
                 let mut served = 0_u64;
                 while let Some(call) = responder.next().await {
                     let call = call.expect("a call");
                     served += 1;
                     tokio::spawn(async move {
-                        // The delay is what is tested: replies overtake each other, and some come too late.
+                        // The delay is what is tested: replies overtake each other, and some come
+                        // too late.
                         tokio::time::sleep(Duration::from_micros(rand_micros(served))).await;
                         let payload = call.payload.clone();
                         call.reply(Message::new(payload)).expect("the client is open");
@@ -192,8 +219,10 @@ async fn of_many_calls_with_random_delays_no_reply_reaches_the_wrong_caller() {
                 }
             }));
         }
-        let clients =
-            [Client::connect(&broker.broker()).await.expect("a broker"), Client::connect(&broker.broker()).await.expect("a broker")];
+        let clients = [
+            Client::connect(&broker.broker()).await.expect("a broker"),
+            Client::connect(&broker.broker()).await.expect("a broker"),
+        ];
         let (replied, late) = (Arc::new(AtomicU64::new(0)), Arc::new(AtomicU64::new(0)));
         let callers: Vec<_> = (0..CALLERS)
             .map(|caller| {
@@ -202,14 +231,25 @@ async fn of_many_calls_with_random_delays_no_reply_reaches_the_wrong_caller() {
                 tokio::spawn(async move {
                     for n in 0..MANY_CALLS / CALLERS {
                         let question = format!("caller {caller} call {n}");
-                        let timeout = if n % 8 == 0 { Duration::from_millis(1) } else { Duration::from_secs(60) };
+                        let timeout = if n % 8 == 0 {
+                            Duration::from_millis(1)
+                        } else {
+                            Duration::from_secs(60)
+                        };
                         match client.call("q", Message::new(question.clone()), timeout).await {
                             Ok(reply) => {
-                                assert_eq!(reply.payload, question, "a reply reaches the caller of its own call");
+                                assert_eq!(
+                                    reply.payload, question,
+                                    "a reply reaches the caller of its own call"
+                                );
                                 replied.fetch_add(1, Ordering::Relaxed);
                             }
                             Err(error) => {
-                                assert_eq!((error.code(), n % 8), (Some(ErrorCode::Timeout), 0), "{error}");
+                                assert_eq!(
+                                    (error.code(), n % 8),
+                                    (Some(ErrorCode::Timeout), 0),
+                                    "{error}"
+                                );
                                 late.fetch_add(1, Ordering::Relaxed);
                             }
                         }
@@ -222,7 +262,10 @@ async fn of_many_calls_with_random_delays_no_reply_reaches_the_wrong_caller() {
         }
         let (replied, late) = (replied.load(Ordering::Relaxed), late.load(Ordering::Relaxed));
         assert_eq!(replied + late, MANY_CALLS / CALLERS * CALLERS);
-        assert!(replied >= MANY_CALLS / 8 * 6 && late > 0, "{replied} replies, {late} came too late");
+        assert!(
+            replied >= MANY_CALLS / 8 * 6 && late > 0,
+            "{replied} replies, {late} came too late"
+        );
         assert_eq!(broker.metric("qwerq_calls_in_flight"), 0.0);
         serving.into_iter().for_each(|task| task.abort());
     })
@@ -286,10 +329,15 @@ fn a_thousand_calls_wait_for_busy_responders_and_the_next_is_refused() {
     assert!(error.retry_after_ms > 0 && error.details["waiting"] == "1000", "{error:?}");
     for id in 0..=1_000_u32 {
         let call: wire::Call = responder.expect(Opcode::Call);
-        assert_eq!(&call.payload[..], id.to_be_bytes(), "they are served in the order in which they came");
+        assert_eq!(
+            &call.payload[..],
+            id.to_be_bytes(),
+            "they are served in the order in which they came"
+        );
         answer(&mut responder, &call, &call.payload);
         assert_eq!(&outcome(&mut caller, id).expect("a reply")[..], id.to_be_bytes());
-        // The caller has nothing else to say, and on a slow machine the broker would take it for dead.
+        // The caller has nothing else to say, and on a slow machine the broker would take it for
+        // dead.
         caller.send(Opcode::Heartbeat, None, &wire::Heartbeat {});
     }
 }
@@ -304,7 +352,8 @@ fn the_responder_sees_the_time_that_is_left() {
     assert!((59_000..=60_000).contains(&first.timeout_ms), "{}", first.timeout_ms);
     ask(&mut caller, 2, "q", b"second", 60_000);
     ask(&mut caller, 3, "q", b"third", 5);
-    // The third one's time passes while all three are in the broker, so at least that much of the second one's has too.
+    // The third one's time passes while all three are in the broker, so at least that much of the
+    // second one's has too.
     let error = refused(&mut caller, 3, "timeout");
     assert_eq!(error.details["handed"], "false", "it never reached a handler");
     answer(&mut responder, &first, b"1");
@@ -346,11 +395,18 @@ fn requests_and_replies_are_held_to_the_contract() {
     let bad: &[u8] = b"\x08\x01";
     ask(&mut caller, 1, "pricing.get_quote", bad, 60_000);
     let error = refused(&mut caller, 1, "schema-violation");
-    assert_eq!((error.details["path"].as_str(), error.details["side"].as_str()), ("article", "request"));
+    assert_eq!(
+        (error.details["path"].as_str(), error.details["side"].as_str()),
+        ("article", "request")
+    );
 
     ask(&mut caller, 2, "pricing.get_quote", REQUEST, 60_000);
     let call: wire::Call = responder.expect(Opcode::Call);
-    assert_eq!((&call.payload[..], call.schema_version), (REQUEST, 1), "the bad one never came here");
+    assert_eq!(
+        (&call.payload[..], call.schema_version),
+        (REQUEST, 1),
+        "the bad one never came here"
+    );
     answer(&mut responder, &call, b"\x12\x01\xff");
     let error = refused(&mut caller, 2, "schema-violation");
     assert_eq!((error.details["path"].as_str(), error.details["side"].as_str()), ("note", "reply"));
@@ -368,11 +424,18 @@ fn requests_and_replies_are_held_to_the_contract() {
     ask(&mut caller, 4, "pricing.get_quote", REQUEST, 60_000);
     let call: wire::Call = responder.expect(Opcode::Call);
     let error = ErrorCode::InvalidArgument.with("no such article").detail("article", "A-1");
-    let response = wire::CallResponse { call_id: call.call_id, error: Some(error.clone()), ..wire::CallResponse::default() };
+    let response = wire::CallResponse {
+        call_id: call.call_id,
+        error: Some(error.clone()),
+        ..wire::CallResponse::default()
+    };
     responder.send(Opcode::CallResponse, None, &response);
     let frame = caller.next().expect("open");
     assert_eq!(frame.request_id, Some(4));
-    assert_eq!(wire::CallResponse::decode(frame.payload).expect("a CALL_RESPONSE").error, Some(error));
+    assert_eq!(
+        wire::CallResponse::decode(frame.payload).expect("a CALL_RESPONSE").error,
+        Some(error)
+    );
 }
 
 #[test]
@@ -407,7 +470,11 @@ fn strict_mode_wants_a_contract_from_callers_and_responders_and_works_with_one()
     let call: wire::Call = responder.expect(Opcode::Call);
     answer(&mut responder, &call, b"\x18\x01");
     assert_eq!(refused(&mut caller, 3, "schema-violation").details["path"], "3");
-    let unknown = wire::Call { contract: vec![9; 32].into(), queue: "pricing.get_quote".to_owned(), ..wire::Call::default() };
+    let unknown = wire::Call {
+        contract: vec![9; 32].into(),
+        queue: "pricing.get_quote".to_owned(),
+        ..wire::Call::default()
+    };
     caller.send(Opcode::Call, Some(4), &unknown);
     refused(&mut caller, 4, "contract-unknown");
 }
@@ -416,7 +483,11 @@ fn strict_mode_wants_a_contract_from_callers_and_responders_and_works_with_one()
 fn a_call_goes_to_a_responder_and_never_to_a_consumer() {
     let broker = Broker::start(&[]);
     let (mut caller, mut both) = (Raw::hello(broker.address), Raw::hello(broker.address));
-    both.send(Opcode::Consume, None, &wire::Consume { queue: "q".to_owned(), subscription: 1, ..wire::Consume::default() });
+    both.send(
+        Opcode::Consume,
+        None,
+        &wire::Consume { queue: "q".to_owned(), subscription: 1, ..wire::Consume::default() },
+    );
     let _: wire::ConsumeAck = both.expect(Opcode::ConsumeAck);
     ask(&mut caller, 1, "q", b"x", 60_000);
     refused(&mut caller, 1, "no-responders");
@@ -425,7 +496,11 @@ fn a_call_goes_to_a_responder_and_never_to_a_consumer() {
     both.expect_error("subscription-exists");
     serve(&mut both, 2, "q", 1);
     for role in [wire::Role::Serve, wire::Role::Consume] {
-        both.send(Opcode::Consume, None, &wire::Consume { role: role as i32, ..consume_serve(2, "q", 1) });
+        both.send(
+            Opcode::Consume,
+            None,
+            &wire::Consume { role: role as i32, ..consume_serve(2, "q", 1) },
+        );
         both.expect_error("subscription-exists");
     }
     ask(&mut caller, 2, "q", b"x", 60_000);
@@ -452,7 +527,11 @@ fn credit_pauses_a_responder_and_unsubscribing_ends_it() {
     let first: wire::Call = responder.expect(Opcode::Call);
     let second: wire::Call = responder.expect(Opcode::Call);
     // Kept calls can still be replied to; nothing new comes.
-    responder.send(Opcode::Unsubscribe, None, &wire::Unsubscribe { subscription: 1, keep_leases: true });
+    responder.send(
+        Opcode::Unsubscribe,
+        None,
+        &wire::Unsubscribe { subscription: 1, keep_leases: true },
+    );
     let _: wire::SubscriptionEnded = responder.expect(Opcode::SubscriptionEnded);
     ask(&mut caller, 3, "q", b"3", 60_000);
     refused(&mut caller, 3, "no-responders");
@@ -462,12 +541,20 @@ fn credit_pauses_a_responder_and_unsubscribing_ends_it() {
     serve(&mut responder, 1, "q", 1);
     ask(&mut caller, 4, "q", b"4", 60_000);
     let _: wire::Call = responder.expect(Opcode::Call);
-    responder.send(Opcode::Unsubscribe, None, &wire::Unsubscribe { subscription: 1, keep_leases: false });
+    responder.send(
+        Opcode::Unsubscribe,
+        None,
+        &wire::Unsubscribe { subscription: 1, keep_leases: false },
+    );
     let _: wire::SubscriptionEnded = responder.expect(Opcode::SubscriptionEnded);
     refused(&mut caller, 4, "responder-lost");
     answer(&mut responder, &second, b"two");
     assert_eq!(outcome(&mut caller, 2).expect("a reply"), "two");
-    responder.send(Opcode::Unsubscribe, None, &wire::Unsubscribe { subscription: 1, keep_leases: false });
+    responder.send(
+        Opcode::Unsubscribe,
+        None,
+        &wire::Unsubscribe { subscription: 1, keep_leases: false },
+    );
     responder.expect_error("unknown-subscription");
 }
 
@@ -511,7 +598,8 @@ fn a_service_becomes_one_queue_for_each_rpc() {
         std::fs::write(&path, format!("{PRICING}\n{services}")).expect("written");
         broker.run(&[&["schema", "register", "-p", &path.display().to_string()], flags].concat())
     };
-    let pricing = "service Pricing { rpc GetQuote (QuoteRequest) returns (Quote); rpc Explain (Quote) returns (QuoteRequest); }";
+    let pricing = "service Pricing { rpc GetQuote (QuoteRequest) returns (Quote); rpc Explain \
+        (Quote) returns (QuoteRequest); }";
     let flags = ["--service", "shop.v1.Pricing"];
     for _ in 0..2 {
         let output = register(pricing, &flags);
@@ -529,7 +617,9 @@ fn a_service_becomes_one_queue_for_each_rpc() {
         })
         .collect();
     found.sort();
-    let row = |queue: &str, request: &str, reply: &str| (queue.to_owned(), format!("shop.v1.{request}"), format!("shop.v1.{reply}"));
+    let row = |queue: &str, request: &str, reply: &str| {
+        (queue.to_owned(), format!("shop.v1.{request}"), format!("shop.v1.{reply}"))
+    };
     let expected = [
         row("eu.explain", "Quote", "QuoteRequest"),
         row("eu.get_quote", "QuoteRequest", "Quote"),
@@ -538,14 +628,22 @@ fn a_service_becomes_one_queue_for_each_rpc() {
     ];
     assert_eq!(found, expected);
     let output = register(
-        "service Feed { rpc Get (QuoteRequest) returns (Quote); rpc Watch (QuoteRequest) returns (stream Quote); }",
+        "service Feed { rpc Get (QuoteRequest) returns (Quote); rpc Watch (QuoteRequest) returns \
+         (stream Quote); }",
         &["--service", "shop.v1.Feed"],
     );
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    assert!(String::from_utf8_lossy(&output.stderr).contains("Watch"), "it says what it leaves out");
+    assert!(
+        String::from_utf8_lossy(&output.stderr).contains("Watch"),
+        "it says what it leaves out"
+    );
     let queues = queues(&broker);
     assert!(queues.contains("feed.get") && !queues.contains("feed.watch"), "{queues}");
-    assert_eq!(register(pricing, &["-q", "half"]).status.code(), Some(2), "a message or a service must be named");
+    assert_eq!(
+        register(pricing, &["-q", "half"]).status.code(),
+        Some(2),
+        "a message or a service must be named"
+    );
 }
 
 #[test]
@@ -571,10 +669,18 @@ fn the_command_line_calls_and_prints_the_reply() {
     });
     let article = ["call", "-q", "pricing.get_quote", "--body", "{\"article\": \"A-1\"}"];
     let output = broker.run(&article);
-    assert_eq!(String::from_utf8_lossy(&output.stdout), "{\"cents\":\"1000\"}\n", "{}", String::from_utf8_lossy(&output.stderr));
+    assert_eq!(
+        String::from_utf8_lossy(&output.stdout),
+        "{\"cents\":\"1000\"}\n",
+        "{}",
+        String::from_utf8_lossy(&output.stderr)
+    );
     let output = broker.run(&[&article[..], &["--json", "--timeout", "20s"]].concat());
     let object: Value = serde_json::from_slice(&output.stdout).expect("one object");
-    assert_eq!(object, serde_json::json!({"body": {"cents": "1000"}, "headers": {}, "schema_version": 1}));
+    assert_eq!(
+        object,
+        serde_json::json!({"body": {"cents": "1000"}, "headers": {}, "schema_version": 1})
+    );
     let output = broker.run(&["call", "-q", "echo", "--body", "hello"]);
     assert_eq!(String::from_utf8_lossy(&output.stdout), "hello\n");
     let output = broker.run(&["call", "-q", "echo", "--hex", "ff00", "--json"]);

@@ -1,4 +1,5 @@
-//! A subscription that follows controls hears what the broker wants back and what it has ended. Under a rate it holds few messages.
+//! A subscription that follows controls hears what the broker wants back and what it has ended.
+//! Under a rate it holds few messages.
 
 use bytes::Bytes;
 use qwerq_proto::{Opcode, wire};
@@ -13,7 +14,13 @@ const QUEUE: &str = "orders";
 fn five_orders() -> (Broker, Raw) {
     let broker = Broker::start(&[]);
     let mut operator = Raw::hello(broker.address);
-    operator.create(QUEUE, wire::QueueOptions { visibility_timeout_ms: Some(3_600_000), ..wire::QueueOptions::default() });
+    operator.create(
+        QUEUE,
+        wire::QueueOptions {
+            visibility_timeout_ms: Some(3_600_000),
+            ..wire::QueueOptions::default()
+        },
+    );
     operator.publish_payloads(QUEUE, &[b"a", b"b", b"c", b"d", b"e"]);
     (broker, operator)
 }
@@ -21,7 +28,14 @@ fn five_orders() -> (Broker, Raw) {
 fn worker(broker: &Broker, prefetch: u32, follows_controls: bool) -> Raw {
     let mut raw = Raw::hello(broker.address);
     let (queue, group) = (QUEUE.to_owned(), "g".to_owned());
-    raw.consume_as(&wire::Consume { subscription: 1, queue, group, prefetch, follows_controls, ..wire::Consume::default() });
+    raw.consume_as(&wire::Consume {
+        subscription: 1,
+        queue,
+        group,
+        prefetch,
+        follows_controls,
+        ..wire::Consume::default()
+    });
     raw
 }
 
@@ -29,7 +43,8 @@ fn leases(messages: &[wire::Delivered]) -> Vec<Bytes> {
     messages.iter().map(|message| message.lease_id.clone()).collect()
 }
 
-/// Reports that a message has begun. Gives what was delivered before the reply; a RECALL fails the test.
+/// Reports that a message has begun. Gives what was delivered before the reply; a RECALL fails the
+/// test.
 fn begin(worker: &mut Raw, message: &wire::Delivered) -> Vec<wire::Delivered> {
     worker.settle(Opcode::ExtendVisibility, message, wire::Settle::default()).1
 }
@@ -54,7 +69,12 @@ fn a_pause_recalls_what_has_not_begun_and_the_worker_goes_on_afterwards() {
     release(&mut worker, recall.lease_ids);
     assert_eq!(begin(&mut worker, &held[0]), []);
     done(&broker, &["queue", "resume", "orders"]);
-    assert!(worker.take(4).iter().map(|again| (again.seq, again.attempt)).eq([(1, 1), (2, 1), (3, 1), (4, 1)]));
+    assert!(worker.take(4).iter().map(|again| (again.seq, again.attempt)).eq([
+        (1, 1),
+        (2, 1),
+        (3, 1),
+        (4, 1)
+    ]));
 }
 
 #[test]
@@ -64,11 +84,21 @@ fn a_worker_hears_that_an_operator_has_taken_a_message_before_it_gets_it_again()
     let first = worker.take(1);
     let _: wire::Done = operator.ask(Opcode::MessageRetry, &message(0), Opcode::Done);
     let recall: wire::Recall = worker.expect(Opcode::Recall);
-    assert_eq!(recall, wire::Recall { lease_ids: leases(&first), ended: "an operator has retried the message".to_owned(), cancel: true });
+    assert_eq!(
+        recall,
+        wire::Recall {
+            lease_ids: leases(&first),
+            ended: "an operator has retried the message".to_owned(),
+            cancel: true
+        }
+    );
     let second = worker.take(1);
     done(&broker, &["queue", "purge", "orders", "--yes"]);
     let recall: wire::Recall = worker.expect(Opcode::Recall);
-    assert_eq!((recall.lease_ids, recall.ended.is_empty(), recall.cancel), (leases(&second), false, false));
+    assert_eq!(
+        (recall.lease_ids, recall.ended.is_empty(), recall.cancel),
+        (leases(&second), false, false)
+    );
 }
 
 #[test]
@@ -87,8 +117,16 @@ fn an_urgent_message_gets_the_room_of_those_that_wait() {
     let mut worker = worker(&broker, 3, true);
     let held = worker.take(3);
     begin(&mut worker, &held[0]);
-    let urgent = wire::PublishItem { payload: "urgent".into(), priority: Some(9), ..wire::PublishItem::default() };
-    operator.publish(&wire::Publish { queue: QUEUE.to_owned(), items: vec![urgent], ..wire::Publish::default() });
+    let urgent = wire::PublishItem {
+        payload: "urgent".into(),
+        priority: Some(9),
+        ..wire::PublishItem::default()
+    };
+    operator.publish(&wire::Publish {
+        queue: QUEUE.to_owned(),
+        items: vec![urgent],
+        ..wire::Publish::default()
+    });
     let recall: wire::Recall = worker.expect(Opcode::Recall);
     assert_eq!(recall.lease_ids, leases(&held[1..]));
     release(&mut worker, recall.lease_ids);
@@ -103,7 +141,11 @@ fn under_a_rate_the_next_message_comes_when_the_last_one_has_begun() {
     let first: wire::Deliver = worker.expect(Opcode::Message);
     assert_eq!((first.report_begun, first.messages.len()), (true, 1));
     assert_eq!(worker.info(QUEUE).depth, 5, "no message comes before this reply");
-    worker.send(Opcode::ExtendVisibility, None, &wire::Settle { lease_ids: leases(&first.messages), ..wire::Settle::default() });
+    worker.send(
+        Opcode::ExtendVisibility,
+        None,
+        &wire::Settle { lease_ids: leases(&first.messages), ..wire::Settle::default() },
+    );
     assert_eq!(worker.take_one().seq, 1);
 }
 
@@ -115,6 +157,12 @@ fn only_the_oldest_messages_of_a_worker_count_as_begun() {
     worker.ack(&held[0]);
     begin(&mut worker, &held[3]);
     let list = wire::MessageList { queue: QUEUE.to_owned(), ..wire::MessageList::default() };
-    let listed: wire::MessageStates = operator.ask(Opcode::MessageList, &list, Opcode::MessageStates);
-    assert!(listed.states.iter().map(|state| (state.seq, state.waits_in_client)).eq([(1, false), (2, true), (3, false), (4, true)]));
+    let listed: wire::MessageStates =
+        operator.ask(Opcode::MessageList, &list, Opcode::MessageStates);
+    assert!(listed.states.iter().map(|state| (state.seq, state.waits_in_client)).eq([
+        (1, false),
+        (2, true),
+        (3, false),
+        (4, true)
+    ]));
 }

@@ -1,4 +1,5 @@
-//! Many clients that flood the broker, or do not read what they asked for: it keeps to its memory, and nobody else notices.
+//! Many clients that flood the broker, or do not read what they asked for: it keeps to its memory,
+//! and nobody else notices.
 
 use std::io::Write;
 use std::net::{SocketAddr, TcpStream};
@@ -15,8 +16,9 @@ use crate::support::patience::{connect, next, until};
 use crate::support::raw::Raw;
 use crate::support::report::say;
 
-/// Memory that the broker may take beyond what it had: the least budget, and what it needs for the batch that it writes, the last batches,
-/// and an answer while it is made. All that the clients of a test ask for is several times as much.
+/// Memory that the broker may take beyond what it had: the least budget, and what it needs for the
+/// batch that it writes, the last batches, and an answer while it is made. All that the clients of
+/// a test ask for is several times as much.
 const MORE_BYTES_MAX: u64 = 250 << 20;
 
 /// A broker with the least memory, and so many messages of so many bytes in `orders`.
@@ -25,14 +27,23 @@ fn broker_with(messages: usize, bytes: usize) -> Broker {
     let mut client = Raw::hello(broker.address);
     let payload = vec![7; bytes];
     for _ in 0..messages {
-        assert!(client.publish_payloads("orders", &[&payload]).iter().all(|result| result.error.is_none()));
+        assert!(
+            client
+                .publish_payloads("orders", &[&payload])
+                .iter()
+                .all(|result| result.error.is_none())
+        );
     }
     broker
 }
 
 /// Asks for 8 MB.
 fn look(client: &mut Raw, request: u32) {
-    client.send(Opcode::Peek, Some(request), &wire::Peek { queue: "orders".to_owned(), max: 1_000, ..wire::Peek::default() });
+    client.send(
+        Opcode::Peek,
+        Some(request),
+        &wire::Peek { queue: "orders".to_owned(), max: 1_000, ..wire::Peek::default() },
+    );
 }
 
 #[test]
@@ -44,9 +55,12 @@ fn clients_that_do_not_read_take_no_more_memory_than_there_is_for_them() {
     for client in &mut deaf {
         (0..10).for_each(|request| look(client, request));
     }
-    // Others go on meanwhile, with what is small at once, and with what is large when those who do not read have been given up.
+    // Others go on meanwhile, with what is small at once, and with what is large when those who do
+    // not read have been given up.
     for _ in 0..200 {
-        assert!(other.publish_payloads("others", &[b"x"]).iter().all(|result| result.error.is_none()));
+        assert!(
+            other.publish_payloads("others", &[b"x"]).iter().all(|result| result.error.is_none())
+        );
         let more = own_bytes(&broker).saturating_sub(before);
         assert!(more < MORE_BYTES_MAX, "{more} bytes for clients that do not read");
     }
@@ -75,7 +89,8 @@ fn http_clients_that_do_not_read_give_way_to_those_that_do() {
     let deaf: Vec<TcpStream> = (0..10)
         .map(|_| {
             let mut client = connect(broker.http);
-            write!(client, "GET {path} HTTP/1.1\r\nHost: localhost\r\n\r\n").expect("the broker reads");
+            write!(client, "GET {path} HTTP/1.1\r\nHost: localhost\r\n\r\n")
+                .expect("the broker reads");
             client
         })
         .collect();
@@ -93,14 +108,19 @@ fn publishers_that_fill_their_windows_at_once_are_all_answered() {
     const PUBLISHERS: usize = 20;
     const EACH: usize = 30;
     let broker = broker_with(0, 0);
-    let options =
-        wire::QueueOptions { max_bytes: Some(32 << 20), on_full: Some("drop-oldest".to_owned()), ..wire::QueueOptions::default() };
+    let options = wire::QueueOptions {
+        max_bytes: Some(32 << 20),
+        on_full: Some("drop-oldest".to_owned()),
+        ..wire::QueueOptions::default()
+    };
     Raw::hello(broker.address).create("flood", options);
     let before = own_bytes(&broker);
     let (said, heard) = channel();
     for _ in 0..PUBLISHERS {
         let (said, address) = (said.clone(), broker.address);
-        std::thread::spawn(move || fill_window(address, EACH, &|refused| said.send(refused).expect("the test runs")));
+        std::thread::spawn(move || {
+            fill_window(address, EACH, &|refused| said.send(refused).expect("the test runs"))
+        });
     }
     drop(said);
     for _ in 0..PUBLISHERS * EACH {
@@ -114,8 +134,12 @@ fn publishers_that_fill_their_windows_at_once_are_all_answered() {
 /// Publishes without waiting; says of each what was refused.
 fn fill_window(address: SocketAddr, messages: usize, say: &dyn Fn(Option<wire::Error>)) {
     let mut client = Raw::hello(address);
-    let item = wire::PublishItem { payload: Bytes::from(vec![7; 1_000_000]), ..wire::PublishItem::default() };
-    let publish = wire::Publish { queue: "flood".to_owned(), items: vec![item], ..wire::Publish::default() };
+    let item = wire::PublishItem {
+        payload: Bytes::from(vec![7; 1_000_000]),
+        ..wire::PublishItem::default()
+    };
+    let publish =
+        wire::Publish { queue: "flood".to_owned(), items: vec![item], ..wire::Publish::default() };
     (0..messages).for_each(|_| client.send(Opcode::Publish, None, &publish));
     for _ in 0..messages {
         let ack: wire::PublishAck = client.expect(Opcode::PublishAck);
@@ -128,33 +152,50 @@ fn a_broker_with_512_mib_serves_others_while_a_thousand_clients_flood_it_and_do_
     const PUBLISHERS: usize = 60;
     const EACH: usize = 32;
     let files = getrlimit(Resource::Nofile);
-    setrlimit(Resource::Nofile, Rlimit { current: files.maximum, ..files }).expect("as many files as are allowed");
+    setrlimit(Resource::Nofile, Rlimit { current: files.maximum, ..files })
+        .expect("as many files as are allowed");
     let directory = tempfile::tempdir().expect("a temporary directory");
     let Some(memory) = SmallMemory::of(512 << 20) else { return };
     let mut broker = memory.broker(directory.path().join("data"));
     let mut other = Raw::hello(broker.address);
-    let options =
-        wire::QueueOptions { max_bytes: Some(32 << 20), on_full: Some("drop-oldest".to_owned()), ..wire::QueueOptions::default() };
+    let options = wire::QueueOptions {
+        max_bytes: Some(32 << 20),
+        on_full: Some("drop-oldest".to_owned()),
+        ..wire::QueueOptions::default()
+    };
     other.create("flood", options);
     for _ in 0..40 {
-        assert!(other.publish_payloads("orders", &[&[7; 400_000]]).iter().all(|result| result.error.is_none()));
+        assert!(
+            other
+                .publish_payloads("orders", &[&[7; 400_000]])
+                .iter()
+                .all(|result| result.error.is_none())
+        );
     }
     let mut consumers: Vec<Raw> = (0..50).map(|_| Raw::hello(broker.address)).collect();
     for (number, consumer) in consumers.iter_mut().enumerate() {
-        let consume =
-            wire::Consume { subscription: 1, queue: "orders".to_owned(), group: format!("g{number}"), ..wire::Consume::default() };
+        let consume = wire::Consume {
+            subscription: 1,
+            queue: "orders".to_owned(),
+            group: format!("g{number}"),
+            ..wire::Consume::default()
+        };
         consumer.send(Opcode::Consume, None, &consume);
     }
     let (said, heard) = channel();
     for _ in 0..PUBLISHERS {
         let (said, address) = (said.clone(), broker.address);
-        std::thread::spawn(move || fill_window(address, EACH, &|refused| said.send(refused).expect("the test runs")));
+        std::thread::spawn(move || {
+            fill_window(address, EACH, &|refused| said.send(refused).expect("the test runs"))
+        });
     }
     drop(said);
     let mut longest = Duration::ZERO;
     let mut go_on = || {
         let sent = Instant::now();
-        assert!(other.publish_payloads("others", &[b"x"]).iter().all(|result| result.error.is_none()));
+        assert!(
+            other.publish_payloads("others", &[b"x"]).iter().all(|result| result.error.is_none())
+        );
         longest = longest.max(sent.elapsed());
     };
     let mut lookers = Vec::new();
@@ -165,7 +206,10 @@ fn a_broker_with_512_mib_serves_others_while_a_thousand_clients_flood_it_and_do_
         go_on();
     }
     for _ in 0..PUBLISHERS * EACH {
-        assert_eq!(next("a publisher is answered", &heard).expect("none of them has given up"), None);
+        assert_eq!(
+            next("a publisher is answered", &heard).expect("none of them has given up"),
+            None
+        );
         go_on();
     }
     assert!(broker.is_running());
@@ -182,7 +226,11 @@ fn pages_lead_to_all_queues_however_long_their_list_is() {
     for queue in 0..QUEUES {
         client.create(&name(queue), wire::QueueOptions::default());
         for group in 0..GROUPS {
-            let request = wire::GroupRequest { queue: name(queue), group: name(group), ..wire::GroupRequest::default() };
+            let request = wire::GroupRequest {
+                queue: name(queue),
+                group: name(group),
+                ..wire::GroupRequest::default()
+            };
             client.send(Opcode::GroupCreate, None, &request);
         }
         for _ in 0..GROUPS {
@@ -190,12 +238,14 @@ fn pages_lead_to_all_queues_however_long_their_list_is() {
         }
     }
     // Whoever does not ask for pages gets a whole frame: older clients know no next one.
-    let whole: wire::QueueListResponse = client.ask(Opcode::QueueList, &wire::QueueList::default(), Opcode::QueueListResponse);
+    let whole: wire::QueueListResponse =
+        client.ask(Opcode::QueueList, &wire::QueueList::default(), Opcode::QueueListResponse);
     assert_eq!((whole.queues.len(), whole.next.as_str()), (QUEUES, ""));
     let (mut listed, mut pages, mut after) = (Vec::new(), 0, String::new());
     loop {
         let list = wire::QueueList { after, limit: 100_000, ..wire::QueueList::default() };
-        let page: wire::QueueListResponse = client.ask(Opcode::QueueList, &list, Opcode::QueueListResponse);
+        let page: wire::QueueListResponse =
+            client.ask(Opcode::QueueList, &list, Opcode::QueueListResponse);
         listed.extend(page.queues.into_iter().map(|queue| queue.name));
         pages += 1;
         after = page.next;
@@ -204,7 +254,11 @@ fn pages_lead_to_all_queues_however_long_their_list_is() {
         }
     }
     assert!(pages > 1, "all fit one page");
-    assert!(listed.iter().cloned().eq((0..QUEUES).map(name)), "{} of {QUEUES} are listed", listed.len());
+    assert!(
+        listed.iter().cloned().eq((0..QUEUES).map(name)),
+        "{} of {QUEUES} are listed",
+        listed.len()
+    );
 }
 
 #[test]
@@ -216,7 +270,12 @@ fn a_broker_without_file_descriptors_for_more_connections_takes_them_later() {
     let waiting: Vec<Raw> = (0..100).map(|_| Raw::connect(broker.address)).collect();
     // There are enough for the broker's own files: it writes several segments of its journal.
     for _ in 0..60 {
-        assert!(client.publish_payloads("orders", &[&[7; 1_000_000]]).iter().all(|result| result.error.is_none()));
+        assert!(
+            client
+                .publish_payloads("orders", &[&[7; 1_000_000]])
+                .iter()
+                .all(|result| result.error.is_none())
+        );
     }
     drop(waiting);
     until("the broker takes connections again", || broker.run(&["queue", "list"]).status.success());
@@ -233,8 +292,11 @@ fn probes_are_answered_while_clients_have_all_file_descriptors_and_more_wait() {
         socket.write_all(request).expect("the system takes it");
         socket
     };
-    let _waiting: Vec<_> =
-        [&b"GET /api/v1/queues HTTP/1.1\r\nHost: localhost\r\n\r\n"[..], b""].repeat(25).into_iter().map(waiting).collect();
+    let _waiting: Vec<_> = [&b"GET /api/v1/queues HTTP/1.1\r\nHost: localhost\r\n\r\n"[..], b""]
+        .repeat(25)
+        .into_iter()
+        .map(waiting)
+        .collect();
     assert_eq!((broker.get("/healthz").0, broker.get("/readyz").0), (200, 200));
 }
 

@@ -1,4 +1,5 @@
-//! `--dead-letter-queue`: which queue may be named, what arrives there, and how `qwer-q dlq` finds it.
+//! `--dead-letter-queue`: which queue may be named, what arrives there, and how `qwer-q dlq` finds
+//! it.
 
 use qwerq_proto::{Opcode, wire};
 use serde_json::{Value, json};
@@ -59,23 +60,36 @@ fn a_shared_queue_takes_dead_letters_and_publishes_and_each_source_sees_only_its
     let mut raw = Raw::hello(broker.address);
     assert_eq!(payloads(raw.stored("failed")), ["o1", "o2", "m1", "direct"]);
     assert_eq!(
-        (payloads(raw.letters("orders")), json_lines(&broker, &["dlq", "list", "mails", "--json"]).len()),
+        (
+            payloads(raw.letters("orders")),
+            json_lines(&broker, &["dlq", "list", "mails", "--json"]).len()
+        ),
         (vec!["o1".into(), "o2".into()], 1)
     );
     contains_all(&run(&broker, "explain orders --seq 0"), &["message 0 of `failed`"]);
-    contains_all(&stdout(&broker.run(&["status"])), &["failed", "4 dead letters", "dlq redrive orders"]);
+    contains_all(
+        &stdout(&broker.run(&["status"])),
+        &["failed", "4 dead letters", "dlq redrive orders"],
+    );
     assert_eq!(broker.metric("qwerq_dead_letters"), 4.0);
     contains_all(&stderr(&broker.run(&["dlq", "list", "failed"])), &["qwer-q dlq list orders"]);
-    let [source, target] = ["orders", "failed"].map(|queue| broker.get(&format!("/queues/{queue}/dead-letters")).1);
+    let [source, target] =
+        ["orders", "failed"].map(|queue| broker.get(&format!("/queues/{queue}/dead-letters")).1);
     assert!(source.contains("o2") && !source.contains("No dead letters"), "{source}");
     contains_all(&target, &["No dead letters of its own", "href=\"/queues/mails?state=dead\""]);
 
-    contains_all(&stderr(&broker.run(&["dlq", "redrive", "failed"])), &["qwer-q dlq redrive orders"]);
+    contains_all(
+        &stderr(&broker.run(&["dlq", "redrive", "failed"])),
+        &["qwer-q dlq redrive orders"],
+    );
     run(&broker, "dlq redrive orders");
     run(&broker, "dlq purge mails");
     assert_eq!(payloads(raw.stored("failed")), ["direct"]);
     let back = regions::fetch(&mut raw, "orders", "workers");
-    assert_eq!(back.iter().map(|message| (message.attempt, message.headers.len())).collect::<Vec<_>>(), [(1, 0), (1, 0)]);
+    assert_eq!(
+        back.iter().map(|message| (message.attempt, message.headers.len())).collect::<Vec<_>>(),
+        [(1, 0), (1, 0)]
+    );
 }
 
 #[test]
@@ -85,18 +99,39 @@ fn a_chain_keeps_the_message_adds_up_its_attempts_and_names_the_last_source_once
     run(&broker, "queue update failed --dead-letter-queue last");
     let headers = vec![wire::Header { name: "trace".into(), value: "t".into() }];
     let (ordering_key, lane) = ("k".to_owned(), "acme".to_owned());
-    let item = wire::PublishItem { payload: "p".into(), headers, ordering_key, lane, priority: Some(9), ..Default::default() };
-    let id = raw.publish(&wire::Publish { queue: "orders".into(), items: vec![item], ..Default::default() }).remove(0).id;
+    let item = wire::PublishItem {
+        payload: "p".into(),
+        headers,
+        ordering_key,
+        lane,
+        priority: Some(9),
+        ..Default::default()
+    };
+    let id = raw
+        .publish(&wire::Publish { queue: "orders".into(), items: vec![item], ..Default::default() })
+        .remove(0)
+        .id;
     reject_all(&mut raw, "orders");
     contains_all(&run(&broker, "lane list failed"), &["acme"]);
     reject_all(&mut raw, "failed");
     let message = raw.stored("last").remove(0);
     assert_eq!(
-        (&message.id, &*message.ordering_key, &*message.lane, message.priority, message.headers.len()),
+        (
+            &message.id,
+            &*message.ordering_key,
+            &*message.lane,
+            message.priority,
+            message.headers.len()
+        ),
         (&id, "k", "acme", Some(9), 9)
     );
-    assert_eq!(["trace", "qwerq-source-queue", "qwerq-attempts"].map(|name| header(&message, name)), ["t", "failed", "2"].map(Some));
-    let size = message.headers.iter().map(|header| header.name.len() + header.value.len()).sum::<usize>() + 1;
+    assert_eq!(
+        ["trace", "qwerq-source-queue", "qwerq-attempts"].map(|name| header(&message, name)),
+        ["t", "failed", "2"].map(Some)
+    );
+    let size =
+        message.headers.iter().map(|header| header.name.len() + header.value.len()).sum::<usize>()
+            + 1;
     assert_eq!(raw.info("last").bytes, size as u64);
 }
 
@@ -104,9 +139,16 @@ fn a_chain_keeps_the_message_adds_up_its_attempts_and_names_the_last_source_once
 fn a_full_queue_still_takes_dead_letters_and_its_time_to_live_ends_with_a_redrive() {
     let (broker, mut raw) = sharing("--max-messages 1 --message-ttl 1h");
     give_up(&mut raw, "orders", &[b"a", b"b"]);
-    assert_eq!(raw.publish_payloads("failed", &[b"c"])[0].error.as_ref().map(|error| &*error.name), Some("queue-full"));
+    assert_eq!(
+        raw.publish_payloads("failed", &[b"c"])[0].error.as_ref().map(|error| &*error.name),
+        Some("queue-full")
+    );
     let mut expire = |queue: &str| {
-        let page: wire::StoredPage = raw.ask(Opcode::Dump, &wire::Dump { queue: queue.into(), ..Default::default() }, Opcode::StoredPage);
+        let page: wire::StoredPage = raw.ask(
+            Opcode::Dump,
+            &wire::Dump { queue: queue.into(), ..Default::default() },
+            Opcode::StoredPage,
+        );
         page.messages.iter().map(|message| message.expires_at_ms.is_some()).collect::<Vec<_>>()
     };
     assert_eq!(expire("failed"), [true, true]);
@@ -114,7 +156,8 @@ fn a_full_queue_still_takes_dead_letters_and_its_time_to_live_ends_with_a_redriv
     assert_eq!(expire("orders"), [false, false]);
 }
 
-/// A broker whose queue `orders` has the dead letters `a`, `b` and `c` in `orders.dlq`, and `named` in `failed`.
+/// A broker whose queue `orders` has the dead letters `a`, `b` and `c` in `orders.dlq`, and `named`
+/// in `failed`.
 fn in_both_places(named: &[&[u8]]) -> (Broker, Raw) {
     let (broker, mut raw) = sharing("");
     run(&broker, "queue update orders --dead-letter-queue none");
@@ -138,34 +181,63 @@ fn lists_show_the_dead_letters_of_both_places() {
         json!([[1, 3], [0, 0], [1, 1], [2, 2]])
     );
     assert_eq!(json_lines(&broker, &["dlq", "peek", "orders", "-n", "2"]).len(), 2);
-    assert_eq!(json_lines(&broker, &["dlq", "list", "orders", "--by-error", "--json"])[0]["count"], 4);
+    assert_eq!(
+        json_lines(&broker, &["dlq", "list", "orders", "--by-error", "--json"])[0]["count"],
+        4
+    );
     contains_all(&run(&broker, "explain orders --seq 1"), &["orders.dlq"]);
     contains_all(&broker.get("/queues/orders/dead-letters").1, &[">x</textarea>", ">c</textarea>"]);
-    let page = |query: &str| http::ask(broker.http, "GET", &format!("/api/v1/queues/orders/dlq?{query}"), &[], b"").ok();
+    let page = |query: &str| {
+        http::ask(broker.http, "GET", &format!("/api/v1/queues/orders/dlq?{query}"), &[], b"").ok()
+    };
     let places = |page: &Value| -> Value {
-        page["letters"].as_array().expect("a list").iter().map(|letter| json!([letter["queue"], letter["seq"]])).collect()
+        page["letters"]
+            .as_array()
+            .expect("a list")
+            .iter()
+            .map(|letter| json!([letter["queue"], letter["seq"]]))
+            .collect()
     };
     let first = page("limit=2");
     assert_eq!(places(&first), json!([["failed", 1], ["orders.dlq", 0]]));
     let rest = page(&format!("from_seq={}", first["next"]));
-    assert_eq!((places(&rest), &rest["next"]), (json!([["orders.dlq", 1], ["orders.dlq", 2]]), &Value::Null));
+    assert_eq!(
+        (places(&rest), &rest["next"]),
+        (json!([["orders.dlq", 1], ["orders.dlq", 2]]), &Value::Null)
+    );
 }
 
 #[test]
 fn a_purge_reports_what_it_leaves_in_the_queues_own_dlq_and_removes_it_only_by_name() {
     let (broker, mut raw) = in_both_places(&[]);
-    contains_all(&run(&broker, "dlq purge orders"), &["kept 3 dead letters", "qwer-q dlq purge orders.dlq"]);
+    contains_all(
+        &run(&broker, "dlq purge orders"),
+        &["kept 3 dead letters", "qwer-q dlq purge orders.dlq"],
+    );
     let kept = json!({"purged": 0, "kept": 3});
-    assert_eq!(json_lines(&broker, &["dlq", "purge", "orders", "--reason", "rejected", "--json"])[0], kept);
     assert_eq!(
-        http::ask(broker.http, "POST", "/api/v1/queues/orders/dlq/purge", &[("Content-Type", "application/json")], b"{}").ok(),
+        json_lines(&broker, &["dlq", "purge", "orders", "--reason", "rejected", "--json"])[0],
+        kept
+    );
+    assert_eq!(
+        http::ask(
+            broker.http,
+            "POST",
+            "/api/v1/queues/orders/dlq/purge",
+            &[("Content-Type", "application/json")],
+            b"{}"
+        )
+        .ok(),
         kept
     );
 
     let listed = json_lines(&broker, &["dlq", "list", "orders", "--json"]);
     run(&broker, &format!("dlq purge orders --id {}", listed[0]["id"].as_str().expect("an id")));
     assert_eq!(payloads(raw.stored("orders.dlq")), ["b", "c"]);
-    assert_eq!(json_lines(&broker, &["dlq", "purge", "orders.dlq", "--json"])[0], json!({"purged": 2}));
+    assert_eq!(
+        json_lines(&broker, &["dlq", "purge", "orders.dlq", "--json"])[0],
+        json!({"purged": 2})
+    );
 }
 
 #[test]
@@ -180,15 +252,30 @@ fn a_redrive_takes_the_dead_letters_of_both_places_and_a_purge_those_of_the_name
         let (broker, mut raw) = in_both_places(&[b"x", b"y"]);
         run(&broker, &format!("dlq {command}"));
         assert_eq!(payloads(raw.stored("orders")), back, "{command}");
-        assert_eq!((raw.info("orders.dlq").depth, payloads(raw.stored("failed"))), (own, vec!["other".into()]), "{command}");
+        assert_eq!(
+            (raw.info("orders.dlq").depth, payloads(raw.stored("failed"))),
+            (own, vec!["other".into()]),
+            "{command}"
+        );
     }
     let (broker, _) = in_both_places(&[b"x"]);
     let json = [("Content-Type", "application/json")];
-    assert_eq!(http::ask(broker.http, "POST", "/api/v1/queues/orders/dlq/redrive", &json, br#"{"rate": "20/s"}"#).ok()["redriven"], 4);
+    assert_eq!(
+        http::ask(
+            broker.http,
+            "POST",
+            "/api/v1/queues/orders/dlq/redrive",
+            &json,
+            br#"{"rate": "20/s"}"#
+        )
+        .ok()["redriven"],
+        4
+    );
 }
 
 #[test]
-fn while_the_named_queue_is_missing_the_own_one_takes_the_dead_letters_and_its_name_finds_them_later() {
+fn while_the_named_queue_is_missing_the_own_one_takes_the_dead_letters_and_its_name_finds_them_later()
+ {
     let (broker, mut raw) = sharing("");
     run(&broker, "queue delete failed --yes");
     give_up(&mut raw, "orders", &[b"meanwhile"]);
@@ -196,14 +283,24 @@ fn while_the_named_queue_is_missing_the_own_one_takes_the_dead_letters_and_its_n
     assert_eq!(payloads(raw.letters("orders")), ["meanwhile"]);
     run(&broker, "queue create failed");
     give_up(&mut raw, "orders", &[b"later"]);
-    assert_eq!((payloads(raw.letters("orders")), payloads(raw.letters("orders.dlq"))), (vec!["later".into()], vec!["meanwhile".into()]));
+    assert_eq!(
+        (payloads(raw.letters("orders")), payloads(raw.letters("orders.dlq"))),
+        (vec!["later".into()], vec!["meanwhile".into()])
+    );
     contains_all(&stdout(&broker.run(&["status"])), &["dlq redrive orders.dlq"]);
-    for (name, holder, payload) in [("orders", "failed", "later"), ("orders.dlq", "orders.dlq", "meanwhile")] {
-        let first = http::ask(broker.http, "GET", &format!("/api/v1/queues/{name}/dlq"), &[], b"").ok()["letters"][0].take();
+    for (name, holder, payload) in
+        [("orders", "failed", "later"), ("orders.dlq", "orders.dlq", "meanwhile")]
+    {
+        let first = http::ask(broker.http, "GET", &format!("/api/v1/queues/{name}/dlq"), &[], b"")
+            .ok()["letters"][0]
+            .take();
         assert_eq!(json!([first["queue"], first["payload_text"]]), json!([holder, payload]));
     }
     run(&broker, "dlq redrive orders.dlq");
-    assert_eq!((payloads(raw.stored("orders")), payloads(raw.stored("failed"))), (vec!["meanwhile".into()], vec!["later".into()]));
+    assert_eq!(
+        (payloads(raw.stored("orders")), payloads(raw.stored("failed"))),
+        (vec!["meanwhile".into()], vec!["later".into()])
+    );
 }
 
 #[test]
@@ -218,7 +315,10 @@ fn a_missing_queue_a_stream_a_dlq_and_a_circle_are_refused() {
         ("failed", "circle"),
         ("first", "circle"),
     ] {
-        contains_all(&refused(&broker, &format!("queue update failed --dead-letter-queue {target}")), &[says]);
+        contains_all(
+            &refused(&broker, &format!("queue update failed --dead-letter-queue {target}")),
+            &[says],
+        );
     }
     fails(&broker, 2, &["queue", "update", "failed", "--dead-letter-queue", "a b"]);
     // The name stays with its sources, so a new queue could close a circle too.
@@ -233,13 +333,30 @@ fn naming_a_queue_needs_the_right_to_publish_to_it() {
     let (broker, _) = sharing("");
     groups::limit_a_token(broker.address);
     let create = |name: &str, rights: &[&str]| {
-        let made =
-            json_lines(&broker, &[&["token", "create", name, "--manage", "new", "--json", "--auth-token", groups::OPS], rights].concat());
+        let made = json_lines(
+            &broker,
+            &[
+                &[
+                    "token",
+                    "create",
+                    name,
+                    "--manage",
+                    "new",
+                    "--json",
+                    "--auth-token",
+                    groups::OPS,
+                ],
+                rights,
+            ]
+            .concat(),
+        );
         made[0]["secret"].as_str().expect("a secret").to_owned()
     };
     let (without, with) = (create("without", &[]), create("with", &["--publish", "failed"]));
     for verb in ["create", "update"] {
-        let command = |secret: &str| format!("queue {verb} new --dead-letter-queue failed --auth-token {secret}");
+        let command = |secret: &str| {
+            format!("queue {verb} new --dead-letter-queue failed --auth-token {secret}")
+        };
         contains_all(&refused(&broker, &command(&without)), &["forbidden", "failed"]);
         run(&broker, &command(&with));
     }
@@ -250,13 +367,18 @@ fn the_named_queue_has_no_contract_or_that_of_its_sources_whichever_changes() {
     let (broker, _) = sharing("");
     let register_refused = |queue: &str, text: &str| {
         let mut raw = Raw::hello(broker.address);
-        raw.send(Opcode::SchemaRegister, None, &wire::SchemaRegister { force: true, ..regions::registration(queue, text) });
+        raw.send(
+            Opcode::SchemaRegister,
+            None,
+            &wire::SchemaRegister { force: true, ..regions::registration(queue, text) },
+        );
         raw.expect_error("schema-incompatible").message
     };
     let other = "syntax = \"proto3\"; package shop; message Order { int32 number = 1; }";
     contains_all(&register_refused("failed", other), &["dead letters of `mails`"]);
     let dry_run = wire::SchemaRegister { dry_run: true, ..regions::registration("failed", other) };
-    let checked: wire::SchemaResponse = Raw::hello(broker.address).ask(Opcode::SchemaRegister, &dry_run, Opcode::SchemaResponse);
+    let checked: wire::SchemaResponse =
+        Raw::hello(broker.address).ask(Opcode::SchemaRegister, &dry_run, Opcode::SchemaResponse);
     assert_eq!((checked.refused, &*checked.findings[0].rule), (true, "dead-letter-queue"));
     ["orders", "mails", "failed"].into_iter().for_each(|queue| register(&broker, queue, "", &[]));
     contains_all(&register_refused("orders", other), &["dead letters of `orders`"]);
@@ -267,7 +389,10 @@ fn the_named_queue_has_no_contract_or_that_of_its_sources_whichever_changes() {
     register(&broker, "refunds", "  int64 cents = 2;\n", &[]);
     run(&broker, "queue create plain");
     for queue in ["refunds", "plain"] {
-        contains_all(&refused(&broker, &format!("queue update {queue} --dead-letter-queue failed")), &["another contract"]);
+        contains_all(
+            &refused(&broker, &format!("queue update {queue} --dead-letter-queue failed")),
+            &["another contract"],
+        );
     }
 }
 
@@ -278,8 +403,13 @@ fn a_named_queue_with_a_contract_gets_its_own_number_of_a_version_and_no_invalid
     register(&broker, "orders", "", &[]);
     raw.publish_payloads("orders", &[b"\xffirst"]);
     assert_eq!(raw.info("failed").depth, 1);
-    ["orders", "mails", "failed"].into_iter().for_each(|queue| register(&broker, queue, "  bool paid = 2;\n", &[]));
+    ["orders", "mails", "failed"]
+        .into_iter()
+        .for_each(|queue| register(&broker, queue, "  bool paid = 2;\n", &[]));
     give_up(&mut raw, "orders", &[b"\xffsecond", b"\x10\x01"]);
     assert_eq!((raw.info("failed").depth, raw.info("orders.dlq").depth), (2, 1));
-    assert_eq!((raw.stored("failed")[1].schema_version, raw.letters("orders")[1].schema_version), (1, 2));
+    assert_eq!(
+        (raw.stored("failed")[1].schema_version, raw.letters("orders")[1].schema_version),
+        (1, 2)
+    );
 }

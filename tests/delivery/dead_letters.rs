@@ -7,7 +7,11 @@ use bytes::Bytes;
 use qwerq_proto::{Opcode, wire};
 
 fn retries_at_once() -> wire::QueueOptions {
-    wire::QueueOptions { retry_backoff_first_ms: Some(0), retry_backoff_max_ms: Some(0), ..wire::QueueOptions::default() }
+    wire::QueueOptions {
+        retry_backoff_first_ms: Some(0),
+        retry_backoff_max_ms: Some(0),
+        ..wire::QueueOptions::default()
+    }
 }
 
 fn nack() -> wire::Settle {
@@ -52,14 +56,21 @@ fn a_message_that_uses_up_its_deliveries_becomes_a_dead_letter_that_says_why() {
         ordering_key: "k".to_owned(),
         ..wire::PublishItem::default()
     };
-    let published = raw.publish(&wire::Publish { queue: "orders".to_owned(), items: vec![item], ..wire::Publish::default() });
+    let published = raw.publish(&wire::Publish {
+        queue: "orders".to_owned(),
+        items: vec![item],
+        ..wire::Publish::default()
+    });
     raw.consume("orders", "billing", 1);
     let first = raw.take_one();
     assert_eq!(nack_to_the_end(&mut raw, first), [1, 2, 3, 4, 5]);
     let letters = raw.letters("orders");
     assert_eq!(letters.len(), 1);
     let letter = &letters[0];
-    assert_eq!((letter.payload.as_ref(), letter.ordering_key.as_str(), &letter.id), (b"m1".as_slice(), "k", &published[0].id));
+    assert_eq!(
+        (letter.payload.as_ref(), letter.ordering_key.as_str(), &letter.id),
+        (b"m1".as_slice(), "k", &published[0].id)
+    );
     for (name, value) in [
         ("tenant", "eu"),
         ("qwerq-reason", "max-deliveries"),
@@ -99,10 +110,21 @@ fn a_rejected_message_goes_at_once_and_the_other_group_keeps_it() {
 fn on_failure_drop_and_retry_forever_make_no_letters() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
-    raw.create("drops", wire::QueueOptions { on_failure: Some("drop".to_owned()), max_deliveries: Some(2), ..retries_at_once() });
+    raw.create(
+        "drops",
+        wire::QueueOptions {
+            on_failure: Some("drop".to_owned()),
+            max_deliveries: Some(2),
+            ..retries_at_once()
+        },
+    );
     raw.create(
         "retries",
-        wire::QueueOptions { on_failure: Some("retry-forever".to_owned()), max_deliveries: Some(2), ..retries_at_once() },
+        wire::QueueOptions {
+            on_failure: Some("retry-forever".to_owned()),
+            max_deliveries: Some(2),
+            ..retries_at_once()
+        },
     );
     raw.publish_payloads("drops", &[b"x"]);
     raw.publish_payloads("retries", &[b"x"]);
@@ -110,7 +132,11 @@ fn on_failure_drop_and_retry_forever_make_no_letters() {
     for attempt in [1, 2] {
         let delivered = raw.take_one();
         assert_eq!(delivered.attempt, attempt);
-        raw.send(Opcode::Nack, None, &wire::Settle { lease_ids: vec![delivered.lease_id], ..nack() });
+        raw.send(
+            Opcode::Nack,
+            None,
+            &wire::Settle { lease_ids: vec![delivered.lease_id], ..nack() },
+        );
     }
     let mut other = Raw::hello(broker.address);
     other.consume("retries", "g", 1);
@@ -118,7 +144,8 @@ fn on_failure_drop_and_retry_forever_make_no_letters() {
         let delivered = other.take_one();
         assert_eq!(delivered.attempt, attempt);
         let opcode = if attempt % 2 == 0 { Opcode::Reject } else { Opcode::Nack };
-        let settle = wire::Settle { lease_ids: vec![delivered.lease_id], delay_ms: Some(0), ..nack() };
+        let settle =
+            wire::Settle { lease_ids: vec![delivered.lease_id], delay_ms: Some(0), ..nack() };
         other.send(opcode, None, &settle);
     }
     assert_eq!(raw.info("drops").depth, 0);
@@ -168,16 +195,25 @@ fn a_redriven_letter_goes_to_its_group_alone_with_attempts_anew() {
     billing.settle(Opcode::Reject, &delivered, reject("no"));
     let settled = audit.take_one();
     audit.ack(&settled);
-    let outcome = redrive(&mut raw, &wire::Redrive { letters: Some(of("orders")), ..wire::Redrive::default() });
+    let outcome = redrive(
+        &mut raw,
+        &wire::Redrive { letters: Some(of("orders")), ..wire::Redrive::default() },
+    );
     assert_eq!((outcome.redriven, outcome.refused, outcome.next_seq), (1, 0, None));
     let again = billing.take_one();
-    assert_eq!((again.payload.as_ref(), again.attempt, again.id.clone()), (b"m".as_slice(), 1, delivered.id));
+    assert_eq!(
+        (again.payload.as_ref(), again.attempt, again.id.clone()),
+        (b"m".as_slice(), 1, delivered.id)
+    );
     assert!(again.headers.is_empty(), "{again:?}");
     assert!(raw.letters("orders").is_empty());
     // The next that audit gets is the next that is published: it never sees the letter again.
     raw.publish_payloads("orders", &[b"next"]);
     assert_eq!(audit.take_one().payload, "next");
-    let outcome = redrive(&mut raw, &wire::Redrive { letters: Some(of("orders")), ..wire::Redrive::default() });
+    let outcome = redrive(
+        &mut raw,
+        &wire::Redrive { letters: Some(of("orders")), ..wire::Redrive::default() },
+    );
     assert_eq!(outcome.redriven, 0);
 }
 
@@ -193,18 +229,31 @@ fn a_letter_can_be_redriven_to_all_groups_or_another_queue_but_never_to_dead_let
     let mut admin = Raw::hello(broker.address);
     let letters = admin.letters("orders");
     let one = wire::DeadLetters { id: letters[0].id.clone(), ..of("orders") };
-    let outcome = redrive(&mut admin, &wire::Redrive { letters: Some(one), all_groups: true, ..wire::Redrive::default() });
+    let outcome = redrive(
+        &mut admin,
+        &wire::Redrive { letters: Some(one), all_groups: true, ..wire::Redrive::default() },
+    );
     assert_eq!(outcome.redriven, 1);
     assert_eq!(raw.take_one().payload, "a");
     admin.send(
         Opcode::Redrive,
         None,
-        &wire::Redrive { letters: Some(of("orders")), to: "orders.dlq".to_owned(), ..wire::Redrive::default() },
+        &wire::Redrive {
+            letters: Some(of("orders")),
+            to: "orders.dlq".to_owned(),
+            ..wire::Redrive::default()
+        },
     );
     admin.expect_error("reserved-queue");
     admin.create("repaired", wire::QueueOptions::default());
-    let outcome =
-        redrive(&mut admin, &wire::Redrive { letters: Some(of("orders")), to: "repaired".to_owned(), ..wire::Redrive::default() });
+    let outcome = redrive(
+        &mut admin,
+        &wire::Redrive {
+            letters: Some(of("orders")),
+            to: "repaired".to_owned(),
+            ..wire::Redrive::default()
+        },
+    );
     assert_eq!(outcome.redriven, 1);
     admin.consume("repaired", "g", 1);
     assert_eq!(admin.take_one().payload, "b");
@@ -221,13 +270,23 @@ fn one_letter_can_be_redriven_with_another_payload() {
     }
     let mut admin = Raw::hello(broker.address);
     let letters = admin.letters("orders");
-    let repaired = |letters| wire::Redrive { letters: Some(letters), payload: Some("repaired".into()), ..wire::Redrive::default() };
+    let repaired = |letters| wire::Redrive {
+        letters: Some(letters),
+        payload: Some("repaired".into()),
+        ..wire::Redrive::default()
+    };
     admin.send(Opcode::Redrive, None, &repaired(of("orders")));
     admin.expect_error("invalid-argument");
-    let outcome = redrive(&mut admin, &repaired(wire::DeadLetters { id: letters[1].id.clone(), ..of("orders") }));
+    let outcome = redrive(
+        &mut admin,
+        &repaired(wire::DeadLetters { id: letters[1].id.clone(), ..of("orders") }),
+    );
     assert_eq!((outcome.redriven, outcome.refused), (1, 0));
     let again = raw.take_one();
-    assert_eq!((again.payload.as_ref(), again.attempt, again.id), (b"repaired".as_slice(), 1, letters[1].id.clone()));
+    assert_eq!(
+        (again.payload.as_ref(), again.attempt, again.id),
+        (b"repaired".as_slice(), 1, letters[1].id.clone())
+    );
     assert_eq!(admin.letters("orders").len(), 1);
 }
 
@@ -237,7 +296,11 @@ fn letters_are_chosen_by_group_reason_time_and_number() {
     let mut raw = Raw::hello(broker.address);
     raw.create("orders", wire::QueueOptions::default());
     for group in ["billing", "audit"] {
-        let request = wire::GroupRequest { queue: "orders".to_owned(), group: group.to_owned(), start_at: None };
+        let request = wire::GroupRequest {
+            queue: "orders".to_owned(),
+            group: group.to_owned(),
+            start_at: None,
+        };
         let _: wire::Done = raw.ask(Opcode::GroupCreate, &request, Opcode::Done);
     }
     raw.publish_payloads("orders", &[b"a", b"b", b"c"]);
@@ -250,11 +313,27 @@ fn letters_are_chosen_by_group_reason_time_and_number() {
     }
     let all = raw.letters("orders");
     assert_eq!(all.len(), 6);
-    let mut count = |wanted: wire::DeadLetters| raw.ask::<wire::Fetched>(Opcode::DeadLetters, &wanted, Opcode::Fetched);
-    assert_eq!(count(wire::DeadLetters { group: "audit".to_owned(), ..of("orders") }).messages.len(), 3);
-    assert_eq!(count(wire::DeadLetters { reason: "expired".to_owned(), ..of("orders") }).messages.len(), 0);
-    assert_eq!(count(wire::DeadLetters { reason: "rejected".to_owned(), ..of("orders") }).messages.len(), 6);
-    assert_eq!(count(wire::DeadLetters { since_ms: Some(0), until_ms: Some(1), ..of("orders") }).messages.len(), 0);
+    let mut count = |wanted: wire::DeadLetters| {
+        raw.ask::<wire::Fetched>(Opcode::DeadLetters, &wanted, Opcode::Fetched)
+    };
+    assert_eq!(
+        count(wire::DeadLetters { group: "audit".to_owned(), ..of("orders") }).messages.len(),
+        3
+    );
+    assert_eq!(
+        count(wire::DeadLetters { reason: "expired".to_owned(), ..of("orders") }).messages.len(),
+        0
+    );
+    assert_eq!(
+        count(wire::DeadLetters { reason: "rejected".to_owned(), ..of("orders") }).messages.len(),
+        6
+    );
+    assert_eq!(
+        count(wire::DeadLetters { since_ms: Some(0), until_ms: Some(1), ..of("orders") })
+            .messages
+            .len(),
+        0
+    );
     let page = count(wire::DeadLetters { max: 4, ..of("orders") });
     assert_eq!((page.messages.len(), page.messages[3].seq), (4, 3));
     assert_eq!(count(wire::DeadLetters { from_seq: 4, ..of("orders") }).messages.len(), 2);
@@ -272,7 +351,11 @@ fn the_next_of_a_key_goes_after_its_head_became_a_dead_letter() {
         ordering_key: "k".to_owned(),
         ..wire::PublishItem::default()
     };
-    raw.publish(&wire::Publish { queue: "orders".to_owned(), items: vec![item("1"), item("2")], ..wire::Publish::default() });
+    raw.publish(&wire::Publish {
+        queue: "orders".to_owned(),
+        items: vec![item("1"), item("2")],
+        ..wire::Publish::default()
+    });
     raw.consume("orders", "g", 10);
     let first = raw.take_one();
     assert_eq!(first.payload, "1");
@@ -294,13 +377,21 @@ fn ten_bad_messages_hold_up_no_good_ones() {
     let (mut acked, mut attempts) = (0, Vec::new());
     while acked < 1_000 || attempts.len() < 50 {
         for delivered in raw.expect::<wire::Deliver>(Opcode::Message).messages {
-            let (opcode, settle) = if delivered.payload == "bad" { (Opcode::Nack, nack()) } else { (Opcode::Ack, wire::Settle::default()) };
+            let (opcode, settle) = if delivered.payload == "bad" {
+                (Opcode::Nack, nack())
+            } else {
+                (Opcode::Ack, wire::Settle::default())
+            };
             raw.send(opcode, None, &wire::Settle { lease_ids: vec![delivered.lease_id], ..settle });
             if opcode == Opcode::Nack { attempts.push(delivered.seq) } else { acked += 1 }
         }
     }
     for seq in 0..10 {
-        assert_eq!(attempts.iter().filter(|attempted| **attempted == seq).count(), 5, "deliveries of {seq}");
+        assert_eq!(
+            attempts.iter().filter(|attempted| **attempted == seq).count(),
+            5,
+            "deliveries of {seq}"
+        );
     }
     assert_eq!(raw.letters("orders").len(), 10);
     // The acks were not confirmed, and on a slow disk a read does not wait for them.
@@ -311,9 +402,25 @@ fn ten_bad_messages_hold_up_no_good_ones() {
 fn create_with_contract(broker: &Broker, raw: &mut Raw) {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let proto = directory.path().join("order.proto");
-    std::fs::write(&proto, "syntax = \"proto3\"; package shop; message Order { string id = 1; int64 cents = 2; }").expect("written");
-    raw.create("orders", wire::QueueOptions { on_invalid: Some("dlq".to_owned()), ..wire::QueueOptions::default() });
-    let registered = broker.run(&["schema", "register", "-q", "orders", "-p", proto.to_str().expect("UTF-8"), "-m", "shop.Order"]);
+    std::fs::write(
+        &proto,
+        "syntax = \"proto3\"; package shop; message Order { string id = 1; int64 cents = 2; }",
+    )
+    .expect("written");
+    raw.create(
+        "orders",
+        wire::QueueOptions { on_invalid: Some("dlq".to_owned()), ..wire::QueueOptions::default() },
+    );
+    let registered = broker.run(&[
+        "schema",
+        "register",
+        "-q",
+        "orders",
+        "-p",
+        proto.to_str().expect("UTF-8"),
+        "-m",
+        "shop.Order",
+    ]);
     assert!(registered.status.success(), "{registered:?}");
 }
 
@@ -326,7 +433,10 @@ fn with_on_invalid_dlq_a_message_that_breaks_the_contract_is_kept_with_the_viola
     let results = raw.publish_payloads("orders", &[valid, invalid, valid]);
     assert!(results[1].dead_lettered && !results[1].id.is_empty(), "{results:?}");
     let error = results[1].error.as_ref().expect("the violation");
-    assert_eq!((error.name.as_str(), error.details["path"].as_str()), ("schema-violation", "cents"));
+    assert_eq!(
+        (error.name.as_str(), error.details["path"].as_str()),
+        ("schema-violation", "cents")
+    );
     assert_eq!((results[0].seq, results[2].seq), (Some(0), Some(1)));
     let letters = raw.letters("orders");
     assert_eq!((letters[0].payload.as_ref(), &letters[0].id), (invalid, &results[1].id));
@@ -337,20 +447,35 @@ fn with_on_invalid_dlq_a_message_that_breaks_the_contract_is_kept_with_the_viola
         assert!(text.contains(part), "{part} in {text}");
     }
     // It still breaks the contract, so it stays; elsewhere there is none.
-    let outcome = redrive(&mut raw, &wire::Redrive { letters: Some(of("orders")), ..wire::Redrive::default() });
+    let outcome = redrive(
+        &mut raw,
+        &wire::Redrive { letters: Some(of("orders")), ..wire::Redrive::default() },
+    );
     assert_eq!((outcome.redriven, outcome.refused), (0, 1));
     assert_eq!(outcome.refusal.expect("why").name, "schema-violation");
     raw.create("anything", wire::QueueOptions::default());
-    let elsewhere = wire::Redrive { letters: Some(of("orders")), to: "anything".to_owned(), ..wire::Redrive::default() };
+    let elsewhere = wire::Redrive {
+        letters: Some(of("orders")),
+        to: "anything".to_owned(),
+        ..wire::Redrive::default()
+    };
     assert_eq!(redrive(&mut raw, &elsewhere).redriven, 1);
     let atomic = wire::Publish {
         queue: "orders".to_owned(),
-        items: [valid, invalid].map(|payload| wire::PublishItem { payload: Bytes::copy_from_slice(payload), ..Default::default() }).into(),
+        items: [valid, invalid]
+            .map(|payload| wire::PublishItem {
+                payload: Bytes::copy_from_slice(payload),
+                ..Default::default()
+            })
+            .into(),
         atomic: true,
         ..wire::Publish::default()
     };
     let results = raw.publish(&atomic);
-    assert!(results.iter().all(|result| result.error.is_some() && !result.dead_lettered), "{results:?}");
+    assert!(
+        results.iter().all(|result| result.error.is_some() && !result.dead_lettered),
+        "{results:?}"
+    );
 }
 
 #[test]
@@ -363,14 +488,29 @@ fn two_queues_redriven_into_each_other_never_loop_and_lose_nothing() {
     }
     for round in 0..4 {
         for (number, queue) in [(1, "a"), (2, "b")] {
-            raw.consume_as(&wire::Consume { subscription: number, queue: queue.to_owned(), prefetch: 5, ..wire::Consume::default() });
+            raw.consume_as(&wire::Consume {
+                subscription: number,
+                queue: queue.to_owned(),
+                prefetch: 5,
+                ..wire::Consume::default()
+            });
             let delivered = raw.take_one();
             raw.settle(Opcode::Reject, &delivered, reject("no"));
-            let _: wire::SubscriptionEnded =
-                raw.ask(Opcode::Unsubscribe, &wire::Unsubscribe { subscription: number, keep_leases: false }, Opcode::SubscriptionEnded);
+            let _: wire::SubscriptionEnded = raw.ask(
+                Opcode::Unsubscribe,
+                &wire::Unsubscribe { subscription: number, keep_leases: false },
+                Opcode::SubscriptionEnded,
+            );
         }
         for (from, to) in [("a", "b"), ("b", "a")] {
-            let outcome = redrive(&mut raw, &wire::Redrive { letters: Some(of(from)), to: to.to_owned(), ..wire::Redrive::default() });
+            let outcome = redrive(
+                &mut raw,
+                &wire::Redrive {
+                    letters: Some(of(from)),
+                    to: to.to_owned(),
+                    ..wire::Redrive::default()
+                },
+            );
             assert_eq!((outcome.redriven, outcome.refused), (1, 0), "round {round}");
         }
         for queue in ["a", "b"] {
@@ -389,9 +529,15 @@ fn a_dead_letter_queue_beyond_its_limits_refuses_nothing_and_a_metric_says_so() 
     for (at, delivered) in raw.take(3).into_iter().enumerate() {
         raw.settle(Opcode::Reject, &delivered, reject("no"));
         if at == 0 {
-            let options = Some(wire::QueueOptions { max_messages: Some(1), ..wire::QueueOptions::default() });
-            let update = wire::QueueUpdate { name: "orders.dlq".to_owned(), options, ..wire::QueueUpdate::default() };
-            let _: wire::QueueInfo = raw.ask(Opcode::QueueUpdate, &update, Opcode::QueueInfoResponse);
+            let options =
+                Some(wire::QueueOptions { max_messages: Some(1), ..wire::QueueOptions::default() });
+            let update = wire::QueueUpdate {
+                name: "orders.dlq".to_owned(),
+                options,
+                ..wire::QueueUpdate::default()
+            };
+            let _: wire::QueueInfo =
+                raw.ask(Opcode::QueueUpdate, &update, Opcode::QueueInfoResponse);
             assert_eq!(over(&broker), 0.0);
         }
     }
@@ -403,9 +549,20 @@ fn a_dead_letter_queue_beyond_its_limits_refuses_nothing_and_a_metric_says_so() 
 fn a_full_queue_refuses_a_redrive_and_the_letter_stays() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
-    raw.create("orders", wire::QueueOptions { max_messages: Some(1), ..wire::QueueOptions::default() });
-    let item = wire::PublishItem { payload: Bytes::from_static(b"m"), idempotency_key: "once".to_owned(), ..wire::PublishItem::default() };
-    raw.publish(&wire::Publish { queue: "orders".to_owned(), items: vec![item], ..wire::Publish::default() });
+    raw.create(
+        "orders",
+        wire::QueueOptions { max_messages: Some(1), ..wire::QueueOptions::default() },
+    );
+    let item = wire::PublishItem {
+        payload: Bytes::from_static(b"m"),
+        idempotency_key: "once".to_owned(),
+        ..wire::PublishItem::default()
+    };
+    raw.publish(&wire::Publish {
+        queue: "orders".to_owned(),
+        items: vec![item],
+        ..wire::Publish::default()
+    });
     raw.consume("orders", "g", 1);
     let delivered = raw.take_one();
     raw.settle(Opcode::Reject, &delivered, reject("no"));
@@ -447,11 +604,25 @@ fn what_is_purged_can_be_published_again_under_its_key_as_a_dead_letter_too() {
     let mut broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     let publish = |raw: &mut Raw, delay_ms| {
-        let item = wire::PublishItem { idempotency_key: "o-1".to_owned(), delay_ms, ..wire::PublishItem::default() };
-        raw.publish(&wire::Publish { queue: "orders".to_owned(), items: vec![item], ..wire::Publish::default() }).remove(0).duplicate
+        let item = wire::PublishItem {
+            idempotency_key: "o-1".to_owned(),
+            delay_ms,
+            ..wire::PublishItem::default()
+        };
+        raw.publish(&wire::Publish {
+            queue: "orders".to_owned(),
+            items: vec![item],
+            ..wire::Publish::default()
+        })
+        .remove(0)
+        .duplicate
     };
     let purge = |raw: &mut Raw, queue: &str| -> wire::Purged {
-        raw.ask(Opcode::QueuePurge, &wire::QueueName { name: queue.to_owned() }, Opcode::QueuePurged)
+        raw.ask(
+            Opcode::QueuePurge,
+            &wire::QueueName { name: queue.to_owned() },
+            Opcode::QueuePurged,
+        )
     };
     for delay_ms in [None, Some(3_600_000)] {
         assert!(!publish(&mut raw, delay_ms) && publish(&mut raw, delay_ms));
@@ -459,8 +630,14 @@ fn what_is_purged_can_be_published_again_under_its_key_as_a_dead_letter_too() {
     }
     for purges_all in [true, false, true] {
         assert!(!publish(&mut raw, None), "what was purged is new");
-        let fetch = wire::Fetch { queue: "orders".to_owned(), group: "billing".to_owned(), max: 1, ..wire::Fetch::default() };
-        let delivered = raw.ask::<wire::Fetched>(Opcode::Fetch, &fetch, Opcode::Fetched).messages.remove(0);
+        let fetch = wire::Fetch {
+            queue: "orders".to_owned(),
+            group: "billing".to_owned(),
+            max: 1,
+            ..wire::Fetch::default()
+        };
+        let delivered =
+            raw.ask::<wire::Fetched>(Opcode::Fetch, &fetch, Opcode::Fetched).messages.remove(0);
         raw.settle(Opcode::Reject, &delivered, reject("no such customer"));
         assert!(publish(&mut raw, None), "a dead letter keeps its key");
         let purged: wire::Purged = match purges_all {
@@ -473,8 +650,14 @@ fn what_is_purged_can_be_published_again_under_its_key_as_a_dead_letter_too() {
     broker.restart();
     raw = Raw::hello(broker.address);
     assert!(!publish(&mut raw, None) && publish(&mut raw, None), "also after a restart");
-    let fetch = wire::Fetch { queue: "orders".to_owned(), group: "billing".to_owned(), max: 1, ..wire::Fetch::default() };
-    let delivered = raw.ask::<wire::Fetched>(Opcode::Fetch, &fetch, Opcode::Fetched).messages.remove(0);
+    let fetch = wire::Fetch {
+        queue: "orders".to_owned(),
+        group: "billing".to_owned(),
+        max: 1,
+        ..wire::Fetch::default()
+    };
+    let delivered =
+        raw.ask::<wire::Fetched>(Opcode::Fetch, &fetch, Opcode::Fetched).messages.remove(0);
     raw.ack(&delivered);
     purge(&mut raw, "orders");
     assert!(publish(&mut raw, None), "what was consumed is no news after a purge either");
@@ -500,10 +683,15 @@ fn a_redrive_and_a_purge_take_only_the_dead_letters_that_were_there_when_they_be
     let broker = Broker::start(&[]);
     let (mut admin, mut worker) = (Raw::hello(broker.address), Raw::hello(broker.address));
     let mut reject_all = || {
-        let fetch = wire::Fetch { queue: "orders".to_owned(), max: 10_000, ..wire::Fetch::default() };
+        let fetch =
+            wire::Fetch { queue: "orders".to_owned(), max: 10_000, ..wire::Fetch::default() };
         let fetched: wire::Fetched = worker.ask(Opcode::Fetch, &fetch, Opcode::Fetched);
         let lease_ids = fetched.messages.into_iter().map(|message| message.lease_id).collect();
-        let _: wire::Settled = worker.ask(Opcode::Reject, &wire::Settle { lease_ids, confirm: true, ..reject("") }, Opcode::Settled);
+        let _: wire::Settled = worker.ask(
+            Opcode::Reject,
+            &wire::Settle { lease_ids, confirm: true, ..reject("") },
+            Opcode::Settled,
+        );
     };
     admin.publish_payloads("orders", &[&b"x"[..]; 2_500]);
     reject_all();
@@ -521,7 +709,9 @@ fn a_redrive_and_a_purge_take_only_the_dead_letters_that_were_there_when_they_be
     let (mut next, mut later) = (Some(0), 0);
     while let Some(from_seq) = next {
         let purge = wire::DeadLetters { from_seq, ..of("orders") };
-        next = admin.ask::<wire::Purged>(Opcode::DeadLettersPurge, &purge, Opcode::QueuePurged).next_seq;
+        next = admin
+            .ask::<wire::Purged>(Opcode::DeadLettersPurge, &purge, Opcode::QueuePurged)
+            .next_seq;
         admin.publish_payloads("orders", &[b"later"]);
         reject_all();
         later += 1;

@@ -8,7 +8,12 @@ use crate::support::http::ask;
 use crate::support::raw::Raw;
 
 fn consume(queue: &str, group: &str) -> wire::Consume {
-    wire::Consume { subscription: 9, queue: queue.to_owned(), group: group.to_owned(), ..wire::Consume::default() }
+    wire::Consume {
+        subscription: 9,
+        queue: queue.to_owned(),
+        group: group.to_owned(),
+        ..wire::Consume::default()
+    }
 }
 
 fn groups(raw: &mut Raw, queue: &str) -> Vec<String> {
@@ -22,21 +27,39 @@ fn no_consumer_creates_a_group_and_the_error_says_what_to_do() {
     let mut raw = Raw::hello(broker.address);
     raw.publish_payloads("orders", &[b"before the first group"]);
     raw.send(Opcode::Consume, None, &consume("orders", ""));
-    contains_all(&raw.expect_error("group-not-declared").message, &["no group `default`", "`qwer-q group create default -q orders`"]);
+    contains_all(
+        &raw.expect_error("group-not-declared").message,
+        &["no group `default`", "`qwer-q group create default -q orders`"],
+    );
 
     done(&broker, &["group", "create", "billing", "-q", "orders"]);
     done(&broker, &["group", "create", "mailer", "-q", "orders"]);
     raw.send(Opcode::Consume, None, &consume("orders", "biling"));
     let error = raw.expect_error("group-not-declared");
-    contains_all(&error.message, &["no group `biling`", "(`billing`, `mailer`)", "[[queue.group]]"]);
+    contains_all(
+        &error.message,
+        &["no group `biling`", "(`billing`, `mailer`)", "[[queue.group]]"],
+    );
     assert_eq!((error.subscription, &*error.details["group"]), (Some(9), "biling"));
     raw.send(Opcode::Consume, None, &consume("orders", ""));
     raw.expect_error("group-required");
-    raw.send(Opcode::Fetch, None, &wire::Fetch { queue: "orders".to_owned(), group: "biling".to_owned(), ..wire::Fetch::default() });
+    raw.send(
+        Opcode::Fetch,
+        None,
+        &wire::Fetch {
+            queue: "orders".to_owned(),
+            group: "biling".to_owned(),
+            ..wire::Fetch::default()
+        },
+    );
     raw.expect_error("group-not-declared");
     let json = [("content-type", "application/json")];
-    ask(broker.http, "POST", "/api/v1/queues/orders/fetch", &json, br#"{"group": "biling"}"#).problem(404, "group-not-declared");
-    contains_all(&fails(&broker, 1, &["consume", "orders", "-g", "biling"]), &["group-not-declared", "`billing`"]);
+    ask(broker.http, "POST", "/api/v1/queues/orders/fetch", &json, br#"{"group": "biling"}"#)
+        .problem(404, "group-not-declared");
+    contains_all(
+        &fails(&broker, 1, &["consume", "orders", "-g", "biling"]),
+        &["group-not-declared", "`billing`"],
+    );
 
     assert_eq!(groups(&mut raw, "orders"), ["billing", "mailer"]);
     raw.consume("orders", "billing", 1);
@@ -47,9 +70,20 @@ fn no_consumer_creates_a_group_and_the_error_says_what_to_do() {
 fn a_consumer_that_waits_behind_the_change_of_the_option_creates_nothing() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
-    let options = Some(wire::QueueOptions { groups: Some("declared".to_owned()), ..wire::QueueOptions::default() });
-    raw.send(Opcode::Consume, None, &wire::Consume { subscription: 1, ..consume("orders", "early") });
-    raw.send(Opcode::QueueUpdate, None, &wire::QueueUpdate { name: "orders".to_owned(), options, ..wire::QueueUpdate::default() });
+    let options = Some(wire::QueueOptions {
+        groups: Some("declared".to_owned()),
+        ..wire::QueueOptions::default()
+    });
+    raw.send(
+        Opcode::Consume,
+        None,
+        &wire::Consume { subscription: 1, ..consume("orders", "early") },
+    );
+    raw.send(
+        Opcode::QueueUpdate,
+        None,
+        &wire::QueueUpdate { name: "orders".to_owned(), options, ..wire::QueueUpdate::default() },
+    );
     raw.send(Opcode::Consume, None, &consume("orders", "late"));
     let _: wire::ConsumeAck = raw.expect(Opcode::ConsumeAck);
     let _: wire::QueueInfo = raw.expect(Opcode::QueueInfoResponse);

@@ -9,11 +9,15 @@ use bytes::Bytes;
 use qwerq_proto::{Opcode, wire};
 
 fn now_ms() -> u64 {
-    u64::try_from(SystemTime::now().duration_since(UNIX_EPOCH).expect("after 1970").as_millis()).expect("fits")
+    u64::try_from(SystemTime::now().duration_since(UNIX_EPOCH).expect("after 1970").as_millis())
+        .expect("fits")
 }
 
 fn item(payload: &'static str) -> wire::PublishItem {
-    wire::PublishItem { payload: Bytes::from_static(payload.as_bytes()), ..wire::PublishItem::default() }
+    wire::PublishItem {
+        payload: Bytes::from_static(payload.as_bytes()),
+        ..wire::PublishItem::default()
+    }
 }
 
 fn delayed(payload: &'static str, delay_ms: u64) -> wire::PublishItem {
@@ -42,8 +46,13 @@ fn delayed_messages_come_in_due_order_never_early_and_without_traffic() {
         ],
     );
     assert!(results.iter().all(|result| result.error.is_none()), "{results:?}");
-    assert_eq!(results.iter().map(|result| result.seq).collect::<Vec<_>>(), [None, None, None, Some(0), None]);
-    for (payload, seq, after) in [("now", 0, 0), ("first", 1, 200), ("second", 2, 400), ("third", 3, 700), ("last", 4, 900)] {
+    assert_eq!(
+        results.iter().map(|result| result.seq).collect::<Vec<_>>(),
+        [None, None, None, Some(0), None]
+    );
+    for (payload, seq, after) in
+        [("now", 0, 0), ("first", 1, 200), ("second", 2, 400), ("third", 3, 700), ("last", 4, 900)]
+    {
         let delivered = raw.take_one();
         assert_eq!((delivered.payload.as_ref(), delivered.seq), (payload.as_bytes(), seq));
         assert!(now_ms() >= before + after, "{payload} came after {} ms", now_ms() - before);
@@ -54,7 +63,10 @@ fn delayed_messages_come_in_due_order_never_early_and_without_traffic() {
 fn delayed_messages_survive_a_restart_and_count_toward_the_limits() {
     let mut broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
-    raw.create("jobs", wire::QueueOptions { max_messages: Some(2), ..wire::QueueOptions::default() });
+    raw.create(
+        "jobs",
+        wire::QueueOptions { max_messages: Some(2), ..wire::QueueOptions::default() },
+    );
     let due = now_ms() + 1_500;
     let at = |payload| wire::PublishItem { deliver_at_ms: Some(due), ..item(payload) };
     let results = publish(&mut raw, "jobs", vec![at("a"), at("b"), item("c")]);
@@ -68,7 +80,10 @@ fn delayed_messages_survive_a_restart_and_count_toward_the_limits() {
     raw.consume("jobs", "g", 10);
     let delivered = raw.take(2);
     assert!(now_ms() >= due);
-    assert_eq!((delivered[0].payload.as_ref(), delivered[0].seq, delivered[0].attempt), (b"a".as_slice(), 0, 1));
+    assert_eq!(
+        (delivered[0].payload.as_ref(), delivered[0].seq, delivered[0].attempt),
+        (b"a".as_slice(), 0, 1)
+    );
     assert_eq!(delivered[1].payload, "b");
 }
 
@@ -77,7 +92,11 @@ fn a_purge_clears_what_is_delayed() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     publish(&mut raw, "jobs", vec![delayed("gone", 300), item("gone too")]);
-    let purged: wire::Purged = raw.ask(Opcode::QueuePurge, &wire::QueueName { name: "jobs".to_owned() }, Opcode::QueuePurged);
+    let purged: wire::Purged = raw.ask(
+        Opcode::QueuePurge,
+        &wire::QueueName { name: "jobs".to_owned() },
+        Opcode::QueuePurged,
+    );
     assert_eq!(purged.messages, 2);
     assert_eq!(raw.info("jobs").depth, 0);
     raw.consume("jobs", "g", 10);
@@ -116,7 +135,10 @@ fn a_message_has_a_delay_or_a_time_not_both() {
     let mut raw = Raw::hello(broker.address);
     let both = wire::PublishItem { deliver_at_ms: Some(1), ..delayed("m", 1) };
     let results = publish(&mut raw, "jobs", vec![both]);
-    assert_eq!(results[0].error.as_ref().map(|error| error.name.as_str()), Some("invalid-argument"));
+    assert_eq!(
+        results[0].error.as_ref().map(|error| error.name.as_str()),
+        Some("invalid-argument")
+    );
 }
 
 #[test]
@@ -126,11 +148,21 @@ fn an_expired_message_is_dropped_without_being_asked_for_and_counted() {
     // One queue without a group, one with a group that nobody consumes.
     let short = || wire::PublishItem { ttl_ms: Some(200), ..item("short") };
     publish(&mut raw, "alone", vec![short(), item("long")]);
-    let request = wire::GroupRequest { queue: "grouped".to_owned(), group: "g".to_owned(), start_at: None };
-    raw.create("grouped", wire::QueueOptions { message_ttl_ms: Some(200), ..wire::QueueOptions::default() });
+    let request =
+        wire::GroupRequest { queue: "grouped".to_owned(), group: "g".to_owned(), start_at: None };
+    raw.create(
+        "grouped",
+        wire::QueueOptions { message_ttl_ms: Some(200), ..wire::QueueOptions::default() },
+    );
     let _: wire::Done = raw.ask(Opcode::GroupCreate, &request, Opcode::Done);
-    publish(&mut raw, "grouped", vec![item("short"), wire::PublishItem { ttl_ms: Some(0), ..item("long") }]);
-    until("the short-lived messages are gone", || raw.info("alone").depth + raw.info("grouped").depth <= 2);
+    publish(
+        &mut raw,
+        "grouped",
+        vec![item("short"), wire::PublishItem { ttl_ms: Some(0), ..item("long") }],
+    );
+    until("the short-lived messages are gone", || {
+        raw.info("alone").depth + raw.info("grouped").depth <= 2
+    });
     assert_eq!(broker.metric("qwerq_messages_expired_total"), 2.0);
     for queue in ["alone", "grouped"] {
         let mut consumer = Raw::hello(broker.address);
@@ -143,16 +175,26 @@ fn an_expired_message_is_dropped_without_being_asked_for_and_counted() {
 fn with_on_expiry_dlq_an_expired_message_becomes_a_letter() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
-    let options = wire::QueueOptions { on_expiry: Some("dlq".to_owned()), message_ttl_ms: Some(100), ..wire::QueueOptions::default() };
+    let options = wire::QueueOptions {
+        on_expiry: Some("dlq".to_owned()),
+        message_ttl_ms: Some(100),
+        ..wire::QueueOptions::default()
+    };
     raw.create("jobs", options);
     publish(&mut raw, "jobs", vec![item("m")]);
     until("the message has expired", || raw.info("jobs").depth == 0);
     let letters = raw.letters("jobs");
-    assert_eq!((header(&letters[0], "qwerq-reason"), header(&letters[0], "qwerq-group")), (Some("expired"), None));
+    assert_eq!(
+        (header(&letters[0], "qwerq-reason"), header(&letters[0], "qwerq-group")),
+        (Some("expired"), None)
+    );
     // It does not expire again.
     let wanted = wire::DeadLetters { queue: "jobs".to_owned(), ..wire::DeadLetters::default() };
-    let outcome: wire::Redriven =
-        raw.ask(Opcode::Redrive, &wire::Redrive { letters: Some(wanted), ..Default::default() }, Opcode::Redriven);
+    let outcome: wire::Redriven = raw.ask(
+        Opcode::Redrive,
+        &wire::Redrive { letters: Some(wanted), ..Default::default() },
+        Opcode::Redriven,
+    );
     assert_eq!(outcome.redriven, 1);
     raw.consume("jobs", "g", 1);
     assert_eq!(raw.take_one().payload, "m");
@@ -166,7 +208,10 @@ fn a_leased_message_does_not_expire_until_it_comes_back() {
     publish(
         &mut raw,
         "jobs",
-        vec![wire::PublishItem { ttl_ms: Some(400), ..item("acked") }, wire::PublishItem { ttl_ms: Some(400), ..item("nacked") }],
+        vec![
+            wire::PublishItem { ttl_ms: Some(400), ..item("acked") },
+            wire::PublishItem { ttl_ms: Some(400), ..item("nacked") },
+        ],
     );
     let leased = raw.take(2);
     // Expiries are looked at in order, so once this one is gone theirs has passed.
@@ -174,7 +219,11 @@ fn a_leased_message_does_not_expire_until_it_comes_back() {
     until("the witness has expired", || raw.info("witness").depth == 0);
     assert_eq!(raw.info("jobs").depth, 2);
     raw.ack(&leased[0]);
-    let (settled, _) = raw.settle(Opcode::Nack, &leased[1], wire::Settle { delay_ms: Some(0), ..wire::Settle::default() });
+    let (settled, _) = raw.settle(
+        Opcode::Nack,
+        &leased[1],
+        wire::Settle { delay_ms: Some(0), ..wire::Settle::default() },
+    );
     assert_eq!(settled.settled, 1);
     until("the message that came back has expired", || raw.info("jobs").depth == 0);
     publish(&mut raw, "jobs", vec![item("next")]);

@@ -1,4 +1,5 @@
-//! Why does it not move: `qwer-q explain` names the cause in one sentence, for messages, keys and groups.
+//! Why does it not move: `qwer-q explain` names the cause in one sentence, for messages, keys and
+//! groups.
 
 use crate::support::broker::Broker;
 use crate::support::patience::until;
@@ -14,7 +15,8 @@ fn explain(broker: &Broker, what: &[&str]) -> (String, serde_json::Value) {
     let text = broker.run(&args);
     assert!(text.status.success(), "{what:?}: {}", String::from_utf8_lossy(&text.stderr));
     let json = broker.run(&[&args[..], &["--json"]].concat());
-    let first = String::from_utf8(text.stdout).expect("text").lines().next().expect("a line").to_owned();
+    let first =
+        String::from_utf8(text.stdout).expect("text").lines().next().expect("a line").to_owned();
     (first, serde_json::from_slice(&json.stdout).expect("one JSON object"))
 }
 
@@ -28,11 +30,20 @@ fn check(broker: &Broker, what: &[&str], cause: &str, words: &[&str]) -> serde_j
 }
 
 fn publish(raw: &mut Raw, item: wire::PublishItem) -> wire::PublishResult {
-    raw.publish(&wire::Publish { queue: QUEUE.to_owned(), items: vec![item], ..wire::Publish::default() }).remove(0)
+    raw.publish(&wire::Publish {
+        queue: QUEUE.to_owned(),
+        items: vec![item],
+        ..wire::Publish::default()
+    })
+    .remove(0)
 }
 
 fn item(payload: &'static [u8], ordering_key: &str) -> wire::PublishItem {
-    wire::PublishItem { payload: Bytes::from_static(payload), ordering_key: ordering_key.to_owned(), ..wire::PublishItem::default() }
+    wire::PublishItem {
+        payload: Bytes::from_static(payload),
+        ordering_key: ordering_key.to_owned(),
+        ..wire::PublishItem::default()
+    }
 }
 
 fn id_of(result: &wire::PublishResult) -> String {
@@ -41,20 +52,41 @@ fn id_of(result: &wire::PublishResult) -> String {
 }
 
 fn create(raw: &mut Raw, options: wire::QueueOptions) {
-    raw.send(Opcode::QueueCreate, None, &wire::QueueCreate { name: QUEUE.to_owned(), options: Some(options) });
+    raw.send(
+        Opcode::QueueCreate,
+        None,
+        &wire::QueueCreate { name: QUEUE.to_owned(), options: Some(options) },
+    );
     let _: wire::QueueInfo = raw.expect(Opcode::QueueInfoResponse);
 }
 
 fn fetch(raw: &mut Raw, group: &str, max: u32) -> Vec<wire::Delivered> {
-    let fetch = wire::Fetch { queue: QUEUE.to_owned(), group: group.to_owned(), max, ..wire::Fetch::default() };
+    let fetch = wire::Fetch {
+        queue: QUEUE.to_owned(),
+        group: group.to_owned(),
+        max,
+        ..wire::Fetch::default()
+    };
     raw.send(Opcode::Fetch, None, &fetch);
     raw.expect::<wire::Fetched>(Opcode::Fetched).messages
 }
 
 /// Settles a lease in some way, confirmed.
-fn settle(raw: &mut Raw, opcode: Opcode, message: &wire::Delivered, delay_ms: Option<u64>, reason: &str) {
+fn settle(
+    raw: &mut Raw,
+    opcode: Opcode,
+    message: &wire::Delivered,
+    delay_ms: Option<u64>,
+    reason: &str,
+) {
     let lease_ids = vec![message.lease_id.clone()];
-    let settle = wire::Settle { lease_ids, confirm: true, delay_ms, reason: reason.to_owned(), ..wire::Settle::default() };
+    let settle = wire::Settle {
+        lease_ids,
+        confirm: true,
+        delay_ms,
+        reason: reason.to_owned(),
+        ..wire::Settle::default()
+    };
     raw.send(opcode, None, &settle);
     assert_eq!(raw.expect::<wire::Settled>(Opcode::Settled).settled, 1);
 }
@@ -67,27 +99,55 @@ fn a_message_is_followed_from_publish_to_settlement() {
     check(&broker, &["--id", &id], "no-group", &["no group", "message 0"]);
     check(&broker, &[], "no-group", &["no group"]);
     assert_eq!(fetch(&mut raw, "billing", 1).len(), 1);
-    let leased = check(&broker, &["--id", &id], "leased", &["message 0 is leased", "`test`", "remaining", "attempt 1 of 5"]);
+    let leased = check(
+        &broker,
+        &["--id", &id],
+        "leased",
+        &["message 0 is leased", "`test`", "remaining", "attempt 1 of 5"],
+    );
     assert_eq!((&leased["group"], &leased["details"]["seq"]), (&"billing".into(), &"0".into()));
-    assert!(leased["details"]["remaining_ms"].as_str().is_some_and(|text| text.parse::<u64>().is_ok_and(|ms| ms <= 30_000)));
+    assert!(
+        leased["details"]["remaining_ms"]
+            .as_str()
+            .is_some_and(|text| text.parse::<u64>().is_ok_and(|ms| ms <= 30_000))
+    );
     drop(raw);
 
     let mut raw = Raw::hello(broker.address);
-    let wait = wire::Fetch { queue: QUEUE.to_owned(), group: "billing".to_owned(), wait_ms: 3_600_000, ..wire::Fetch::default() };
+    let wait = wire::Fetch {
+        queue: QUEUE.to_owned(),
+        group: "billing".to_owned(),
+        wait_ms: 3_600_000,
+        ..wire::Fetch::default()
+    };
     raw.send(Opcode::Fetch, Some(1), &wait);
     let again = raw.expect::<wire::Fetched>(Opcode::Fetched).messages.remove(0);
     settle(&mut raw, Opcode::Nack, &again, Some(3_600_000), "");
     let words = ["message 0 is in backoff", "attempt 2 of 5"];
     check(&broker, &["-g", "billing", "--seq", "0"], "backing-off", &words);
-    check(&broker, &["-g", "billing"], "backing-off", &[&words[..], &["group `billing` waits"]].concat());
+    check(
+        &broker,
+        &["-g", "billing"],
+        "backing-off",
+        &[&words[..], &["group `billing` waits"]].concat(),
+    );
 
     let id = id_of(&publish(&mut raw, item(b"b", "")));
     check(&broker, &["--id", &id], "no-consumer", &["no consumer"]);
     let second = fetch(&mut raw, "billing", 1).remove(0);
-    raw.send(Opcode::GroupCreate, None, &wire::GroupRequest { queue: QUEUE.to_owned(), group: "audit".to_owned(), start_at: None });
+    raw.send(
+        Opcode::GroupCreate,
+        None,
+        &wire::GroupRequest { queue: QUEUE.to_owned(), group: "audit".to_owned(), start_at: None },
+    );
     let _: wire::Done = raw.expect(Opcode::Done);
     settle(&mut raw, Opcode::Ack, &second, None, "");
-    check(&broker, &["-g", "billing", "--id", &id], "settled", &["message 1 is settled for group `billing`"]);
+    check(
+        &broker,
+        &["-g", "billing", "--id", &id],
+        "settled",
+        &["message 1 is settled for group `billing`"],
+    );
     check(&broker, &["-g", "audit", "--id", &id], "no-consumer", &["no consumer"]);
     let unknown = "01J0000000000000000000000Z";
     check(&broker, &["-g", "billing", "--id", unknown], "not-found", &["no message with that id"]);
@@ -101,10 +161,23 @@ fn a_key_is_blocked_by_the_message_before_it() {
         publish(&mut raw, item(payload, key));
     }
     assert_eq!(fetch(&mut raw, "", 9).len(), 2, "the second message of the key waits");
-    let told = check(&broker, &["--seq", "1"], "key-blocked", &["message 1", "key blocked by message 0", "leased by"]);
-    assert_eq!((&told["details"]["blocked_by"], &told["details"]["blocked_by_cause"]), (&"0".into(), &"leased".into()));
+    let told = check(
+        &broker,
+        &["--seq", "1"],
+        "key-blocked",
+        &["message 1", "key blocked by message 0", "leased by"],
+    );
+    assert_eq!(
+        (&told["details"]["blocked_by"], &told["details"]["blocked_by_cause"]),
+        (&"0".into(), &"leased".into())
+    );
     check(&broker, &["--key", "k"], "leased", &["key `k` waits", "message 0 is leased"]);
-    check(&broker, &["--key", "unheard"], "not-found", &["no unsettled message with the ordering key `unheard`"]);
+    check(
+        &broker,
+        &["--key", "unheard"],
+        "not-found",
+        &["no unsettled message with the ordering key `unheard`"],
+    );
 }
 
 #[test]
@@ -130,11 +203,17 @@ fn consumers_without_credit_are_told_from_none() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     raw.publish_payloads(QUEUE, &[b"a", b"b"]);
-    let consume = wire::Consume { queue: QUEUE.to_owned(), prefetch: 1, ..wire::Consume::default() };
+    let consume =
+        wire::Consume { queue: QUEUE.to_owned(), prefetch: 1, ..wire::Consume::default() };
     raw.send(Opcode::Consume, None, &consume);
     let _: wire::ConsumeAck = raw.expect(Opcode::ConsumeAck);
     let _: wire::Deliver = raw.expect(Opcode::Message);
-    check(&broker, &["--seq", "1"], "no-credit", &["no credit", "1 consumer holding 1 unsettled message"]);
+    check(
+        &broker,
+        &["--seq", "1"],
+        "no-credit",
+        &["no credit", "1 consumer holding 1 unsettled message"],
+    );
     check(&broker, &[], "no-credit", &["group `default` waits: message 1", "no credit"]);
 }
 
@@ -142,20 +221,39 @@ fn consumers_without_credit_are_told_from_none() {
 fn a_dead_letter_a_delayed_and_a_suspect_message_are_told() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
-    create(&mut raw, wire::QueueOptions { max_deliveries: Some(2), ..wire::QueueOptions::default() });
+    create(
+        &mut raw,
+        wire::QueueOptions { max_deliveries: Some(2), ..wire::QueueOptions::default() },
+    );
     let dead = id_of(&publish(&mut raw, item(b"dead", "")));
     let message = fetch(&mut raw, "", 1).remove(0);
     settle(&mut raw, Opcode::Reject, &message, None, "no such customer");
     for what in [["--id", dead.as_str()], ["--seq", "0"]] {
-        let words = ["message 0 is dead-lettered by group `default`", "rejected", "no such customer", "`orders.dlq`"];
+        let words = [
+            "message 0 is dead-lettered by group `default`",
+            "rejected",
+            "no such customer",
+            "`orders.dlq`",
+        ];
         let told = check(&broker, &what, "dead-lettered", &words);
-        assert_eq!((&told["details"]["reason"], &told["details"]["dead_letter_seq"]), (&"rejected".into(), &"0".into()));
+        assert_eq!(
+            (&told["details"]["reason"], &told["details"]["dead_letter_seq"]),
+            (&"rejected".into(), &"0".into())
+        );
     }
-    let delayed = id_of(&publish(&mut raw, wire::PublishItem { delay_ms: Some(3_600_000), ..item(b"later", "") }));
+    let delayed = id_of(&publish(
+        &mut raw,
+        wire::PublishItem { delay_ms: Some(3_600_000), ..item(b"later", "") },
+    ));
     check(&broker, &["--id", &delayed], "delayed", &["in delay", " min"]);
 
     let suspect = id_of(&publish(&mut raw, item(b"suspect", "")));
-    let consume = |subscription, prefetch| wire::Consume { subscription, queue: QUEUE.to_owned(), prefetch, ..wire::Consume::default() };
+    let consume = |subscription, prefetch| wire::Consume {
+        subscription,
+        queue: QUEUE.to_owned(),
+        prefetch,
+        ..wire::Consume::default()
+    };
     let mut killed = Raw::hello(broker.address);
     killed.send(Opcode::Consume, None, &consume(1, 1));
     let _: wire::ConsumeAck = killed.expect(Opcode::ConsumeAck);
@@ -166,12 +264,24 @@ fn a_dead_letter_a_delayed_and_a_suspect_message_are_told() {
     let other: wire::Deliver = raw.expect(Opcode::Message);
     drop(killed);
     // Until the broker has noticed, and has made the attempt durable.
-    until("the message is a suspect", || explain(&broker, &["--id", &suspect]).1["cause"] == "isolated-suspect");
-    check(&broker, &["--id", &suspect], "isolated-suspect", &["message 1 is an isolated suspect", "to become idle"]);
+    until("the message is a suspect", || {
+        explain(&broker, &["--id", &suspect]).1["cause"] == "isolated-suspect"
+    });
+    check(
+        &broker,
+        &["--id", &suspect],
+        "isolated-suspect",
+        &["message 1 is an isolated suspect", "to become idle"],
+    );
     settle(&mut raw, Opcode::Ack, &other.messages[0], None, "");
     let alone: wire::Deliver = raw.expect(Opcode::Message);
     assert_eq!((alone.messages.len(), alone.messages[0].attempt), (1, 2));
-    check(&broker, &["--id", &suspect], "leased", &["attempt 2 of 2", "alone since it is a suspect"]);
+    check(
+        &broker,
+        &["--id", &suspect],
+        "leased",
+        &["attempt 2 of 2", "alone since it is a suspect"],
+    );
 }
 
 #[test]
@@ -189,14 +299,26 @@ fn what_cannot_be_asked_is_refused() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     raw.publish_payloads(QUEUE, &[b"a"]);
-    let ask = |queue: &str, group: &str| wire::Explain { queue: queue.to_owned(), group: group.to_owned(), ..wire::Explain::default() };
+    let ask = |queue: &str, group: &str| wire::Explain {
+        queue: queue.to_owned(),
+        group: group.to_owned(),
+        ..wire::Explain::default()
+    };
     raw.send(Opcode::Explain, Some(1), &ask("missing", ""));
     raw.expect_error("queue-not-found");
     raw.send(Opcode::Explain, Some(1), &ask(QUEUE, "missing"));
     raw.expect_error("group-not-found");
-    raw.send(Opcode::Explain, Some(1), &wire::Explain { id: Bytes::from_static(b"short"), ..ask(QUEUE, "") });
+    raw.send(
+        Opcode::Explain,
+        Some(1),
+        &wire::Explain { id: Bytes::from_static(b"short"), ..ask(QUEUE, "") },
+    );
     raw.expect_error("invalid-argument");
-    raw.send(Opcode::Explain, Some(1), &wire::Explain { seq: Some(0), ordering_key: "k".to_owned(), ..ask(QUEUE, "") });
+    raw.send(
+        Opcode::Explain,
+        Some(1),
+        &wire::Explain { seq: Some(0), ordering_key: "k".to_owned(), ..ask(QUEUE, "") },
+    );
     raw.expect_error("invalid-argument");
     raw.send(Opcode::Explain, None, &ask(QUEUE, ""));
     raw.expect_error("correlation-required");
@@ -211,7 +333,11 @@ fn others_publish_while_a_message_is_looked_for() {
         asking.publish_payloads("orders", &[b"x".as_slice(); 20_000]);
     }
     // No message has this id, so that all of them are looked at.
-    let explain = wire::Explain { queue: "orders".to_owned(), id: vec![7; 16].into(), ..wire::Explain::default() };
+    let explain = wire::Explain {
+        queue: "orders".to_owned(),
+        id: vec![7; 16].into(),
+        ..wire::Explain::default()
+    };
     asking.send(Opcode::Explain, Some(1), &explain);
     let explained = std::thread::spawn(move || asking.expect::<wire::Explained>(Opcode::Explained));
     let mut published = 0;
@@ -232,7 +358,11 @@ fn the_searches_of_a_client_that_has_left_stop() {
         other.publish_payloads(QUEUE, &[b"x".as_slice(); 20_000]);
     }
     // No message has this id. Each search needs 100 steps or more, so all of them need 30,000.
-    let explain = wire::Explain { queue: QUEUE.to_owned(), id: vec![7; 16].into(), ..wire::Explain::default() };
+    let explain = wire::Explain {
+        queue: QUEUE.to_owned(),
+        id: vec![7; 16].into(),
+        ..wire::Explain::default()
+    };
     (0..300).for_each(|number| leaving.send(Opcode::Explain, Some(number), &explain));
     until("the searches begin", || broker.metric(STEPS) > 0.0);
     drop(leaving);
@@ -250,7 +380,10 @@ fn the_searches_of_a_client_that_has_left_stop() {
 #[test]
 fn an_idle_group_is_told_of_what_is_still_delayed() {
     let broker = Broker::start(&[]);
-    publish(&mut Raw::hello(broker.address), wire::PublishItem { delay_ms: Some(3_600_000), ..item(b"later", "") });
+    publish(
+        &mut Raw::hello(broker.address),
+        wire::PublishItem { delay_ms: Some(3_600_000), ..item(b"later", "") },
+    );
     let in_delay = "1 message is in delay, and the next one falls due in";
     check(&broker, &[], "no-group", &["has no group", in_delay]);
     assert!(broker.run(&["group", "create", "billing", "-q", QUEUE]).status.success());
@@ -267,14 +400,26 @@ fn a_message_gets_one_last_attempt_after_max_deliveries_is_lowered() {
     for (message, delay_ms) in fetch(&mut raw, "billing", 2).iter().zip([3_600_000, 0]) {
         settle(&mut raw, Opcode::Nack, message, Some(delay_ms), "");
     }
-    let update = |flags: &[&str]| assert!(broker.run(&[&["queue", "update", QUEUE], flags].concat()).status.success());
+    let update = |flags: &[&str]| {
+        assert!(broker.run(&[&["queue", "update", QUEUE], flags].concat()).status.success())
+    };
     check(&broker, &["--seq", "0"], "backing-off", &["after attempt 1 of 5"]);
     update(&["--max-deliveries", "1"]);
-    let told = check(&broker, &["--seq", "0"], "backing-off", &["after attempt 1; max_deliveries is now 1, so it gets one last attempt"]);
+    let told = check(
+        &broker,
+        &["--seq", "0"],
+        "backing-off",
+        &["after attempt 1; max_deliveries is now 1, so it gets one last attempt"],
+    );
     assert_eq!(told["details"]["last_attempt"], "true");
     check(&broker, &["--seq", "1"], "no-consumer", &["one last attempt"]);
     let last = fetch(&mut raw, "billing", 1).remove(0);
-    check(&broker, &["--seq", "1"], "leased", &["attempt 2; max_deliveries is now 1, so this is its last attempt"]);
+    check(
+        &broker,
+        &["--seq", "1"],
+        "leased",
+        &["attempt 2; max_deliveries is now 1, so this is its last attempt"],
+    );
     settle(&mut raw, Opcode::Nack, &last, None, "");
     check(&broker, &["--seq", "1"], "dead-lettered", &["max-deliveries"]);
     update(&["--on-failure", "retry-forever"]);

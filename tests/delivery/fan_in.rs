@@ -1,4 +1,5 @@
-//! Retrying a set of parts, sets that cannot complete, and sets that require success. `ties.rs` has the basic rules of parts.
+//! Retrying a set of parts, sets that cannot complete, and sets that require success. `ties.rs` has
+//! the basic rules of parts.
 
 use bytes::Bytes;
 use qwerq_proto::wire::PublishItem;
@@ -24,7 +25,9 @@ fn strict(count: u32) -> PublishItem {
 /// One part for each letter. A dot leaves its index out.
 fn rows(letters: &str, id: &Bytes) -> Vec<PublishItem> {
     let given = (0..).zip(letters.bytes()).filter(|(_, letter)| *letter != b'.');
-    given.map(|(index, letter)| PublishItem { payload: vec![letter].into(), ..part(index, id) }).collect()
+    given
+        .map(|(index, letter)| PublishItem { payload: vec![letter].into(), ..part(index, id) })
+        .collect()
 }
 
 fn status(broker: &Broker) -> String {
@@ -38,7 +41,10 @@ fn a_repeat_skips_acknowledged_failed_and_stored_parts_after_a_restart_and_in_a_
     run(&broker, "queue create pages --max-messages 3");
     let id = open(&mut raw, opening(4, ""));
     let first = publish(&mut raw, "pages", rows("abcd", &id));
-    assert_eq!(outcomes(&publish(&mut raw, "pages", rows("abcd", &id))), ["duplicate", "duplicate", "duplicate", "queue-full"]);
+    assert_eq!(
+        outcomes(&publish(&mut raw, "pages", rows("abcd", &id))),
+        ["duplicate", "duplicate", "duplicate", "queue-full"]
+    );
     run(&broker, "consume pages -n 1");
     run(&broker, "consume pages -n 1 --reject broken");
     broker.kill();
@@ -47,7 +53,13 @@ fn a_repeat_skips_acknowledged_failed_and_stored_parts_after_a_restart_and_in_a_
     let mut raw = Raw::hello(broker.address);
     let again = publish(&mut raw, "pages", rows("abcd", &id));
     assert_eq!(outcomes(&again), ["duplicate", "duplicate", "duplicate", "new"]);
-    assert!(first.iter().zip(&again).take(3).all(|(first, again)| (&first.id, first.seq) == (&again.id, again.seq)));
+    assert!(
+        first
+            .iter()
+            .zip(&again)
+            .take(3)
+            .all(|(first, again)| (&first.id, first.seq) == (&again.id, again.seq))
+    );
     run(&broker, "consume pages -n 2");
     assert_eq!(tally(&mut raw), "4 3 1 0");
 }
@@ -59,17 +71,35 @@ fn a_repeat_with_different_content_stores_nothing_however_it_is_split() {
     let id = open(&mut raw, opening(4, ""));
     publish(&mut raw, "pages", rows(".bc.", &id));
 
-    assert_eq!(outcomes(&publish(&mut raw, "pages", rows("ba", &id))), [REFUSED; 2], "a new part before the conflict");
-    assert_eq!(outcomes(&publish(&mut raw, "pages", rows("...x", &id))), [REFUSED], "a later request of the same attempt");
+    assert_eq!(
+        outcomes(&publish(&mut raw, "pages", rows("ba", &id))),
+        [REFUSED; 2],
+        "a new part before the conflict"
+    );
+    assert_eq!(
+        outcomes(&publish(&mut raw, "pages", rows("...x", &id))),
+        [REFUSED],
+        "a later request of the same attempt"
+    );
     assert_eq!(
         outcomes(&publish(&mut Raw::hello(broker.address), "pages", rows("...b", &id))),
         [REFUSED],
         "a moved row on another connection"
     );
     assert_eq!(outcomes(&publish(&mut raw, "other", rows(".b", &id))), [REFUSED], "another queue");
-    assert_eq!(outcomes(&publish(&mut raw, "reports", vec![opening(3, ""), opening(4, "audit"), strict(4)])), [REFUSED; 3]);
+    assert_eq!(
+        outcomes(&publish(
+            &mut raw,
+            "reports",
+            vec![opening(3, ""), opening(4, "audit"), strict(4)]
+        )),
+        [REFUSED; 3]
+    );
 
-    assert_eq!(outcomes(&publish(&mut raw, "pages", rows("abcd", &id))), ["new", "duplicate", "duplicate", "new"]);
+    assert_eq!(
+        outcomes(&publish(&mut raw, "pages", rows("abcd", &id))),
+        ["new", "duplicate", "duplicate", "new"]
+    );
     run(&broker, "cancel reports --delay-key k");
     let id = open(&mut raw, opening(2, ""));
     assert_eq!(outcomes(&publish(&mut raw, "pages", rows("xx", &id))), ["new"; 2]);
@@ -80,16 +110,28 @@ fn the_order_of_map_entries_is_no_different_content_but_that_of_a_list_is() {
     let broker = Broker::start(&[]);
     let home = tempfile::tempdir().expect("a temporary directory");
     let proto = home.path().join("page.proto");
-    let text = "syntax = 'proto3'; package t; message Page { map<int32, int32> sums = 1; repeated string rows = 2; Page inner = 3; }";
+    let text = "syntax = 'proto3'; package t; message Page { map<int32, int32> sums = 1; repeated \
+        string rows = 2; Page inner = 3; }";
     std::fs::write(&proto, text).expect("the directory is ours");
     run(&broker, &format!("schema register pages --proto {} --message t.Page", proto.display()));
 
     let mut raw = Raw::hello(broker.address);
     let id = open(&mut raw, opening(1, ""));
-    for (keys, rows, expected) in [([1, 2], b"ab", "new"), ([2, 1], b"ab", "duplicate"), ([1, 2], b"ba", REFUSED), ([1, 3], b"ab", REFUSED)]
-    {
-        let payload = vec![0x1a, 14, 0x0a, 2, 0x08, keys[0], 0x0a, 2, 0x08, keys[1], 0x12, 1, rows[0], 0x12, 1, rows[1]].into();
-        assert_eq!(outcomes(&publish(&mut raw, "pages", vec![PublishItem { payload, ..part(0, &id) }])), [expected]);
+    for (keys, rows, expected) in [
+        ([1, 2], b"ab", "new"),
+        ([2, 1], b"ab", "duplicate"),
+        ([1, 2], b"ba", REFUSED),
+        ([1, 3], b"ab", REFUSED),
+    ] {
+        let payload = vec![
+            0x1a, 14, 0x0a, 2, 0x08, keys[0], 0x0a, 2, 0x08, keys[1], 0x12, 1, rows[0], 0x12, 1,
+            rows[1],
+        ]
+        .into();
+        assert_eq!(
+            outcomes(&publish(&mut raw, "pages", vec![PublishItem { payload, ..part(0, &id) }])),
+            [expected]
+        );
     }
 }
 
@@ -101,7 +143,10 @@ fn a_part_is_refused_if_its_idempotency_key_belongs_to_another_message() {
     let id = open(&mut raw, opening(2, ""));
     let keyed = [(0, "cover"), (0, "own"), (0, "own"), (1, "own")]
         .map(|(index, key)| PublishItem { idempotency_key: key.to_owned(), ..part(index, &id) });
-    assert_eq!(outcomes(&publish(&mut raw, "pages", keyed.into())), [REFUSED, "new", "duplicate", REFUSED]);
+    assert_eq!(
+        outcomes(&publish(&mut raw, "pages", keyed.into())),
+        [REFUSED, "new", "duplicate", REFUSED]
+    );
 }
 
 #[test]
@@ -111,7 +156,15 @@ fn a_dump_that_is_loaded_into_the_same_broker_moves_and_redrives_parts() {
     publish_set(&mut raw, 2, "");
     run(&broker, "consume pages -n 1 --reject broken");
     for queue in ["pages.dlq", "pages"] {
-        assert!(with_stdin(&broker, &["queue", "load", "renamed"], run(&broker, &format!("queue dump {queue}")).as_str()).status.success());
+        assert!(
+            with_stdin(
+                &broker,
+                &["queue", "load", "renamed"],
+                run(&broker, &format!("queue dump {queue}")).as_str()
+            )
+            .status
+            .success()
+        );
     }
     run(&broker, "consume renamed -n 2");
     assert_eq!(tally(&mut raw), "2 2 0 0");
@@ -122,25 +175,43 @@ fn status_and_explain_show_a_lost_part_until_a_repeat_or_a_release() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     let id = publish_set(&mut raw, 2, "");
-    let id_text = json_lines(&broker, &["peek", "reports", "--delayed"])[0]["id"].as_str().expect("an id").to_owned();
+    let id_text = json_lines(&broker, &["peek", "reports", "--delayed"])[0]["id"]
+        .as_str()
+        .expect("an id")
+        .to_owned();
     run(&broker, "consume pages -n 1");
     run(&broker, "group create audit -q pages");
 
     let release = "message release reports --delay-key k";
-    for loss in ["queue purge pages --yes", "group seek default -q pages --from end", "queue delete pages --yes"] {
+    for loss in [
+        "queue purge pages --yes",
+        "group seek default -q pages --from end",
+        "queue delete pages --yes",
+    ] {
         run(&broker, loss);
         until("the set is stuck", || status(&broker).contains("cannot complete"));
-        for report in [status(&broker), run(&broker, "explain reports"), run(&broker, &format!("explain reports --id {id_text}"))] {
+        for report in [
+            status(&broker),
+            run(&broker, "explain reports"),
+            run(&broker, &format!("explain reports --id {id_text}")),
+        ] {
             contains_all(&report, &["cannot complete", "1 part was removed", release]);
         }
-        assert_eq!(outcomes(&publish(&mut raw, "pages", rows("01", &id))), ["duplicate", "new"], "{loss}");
+        assert_eq!(
+            outcomes(&publish(&mut raw, "pages", rows("01", &id))),
+            ["duplicate", "new"],
+            "{loss}"
+        );
         until("the set can complete", || !status(&broker).contains("cannot complete"));
     }
 
     contains_all(&run(&broker, release), &["is due now", "1 of 2 parts have ended"]);
     assert_eq!(tally(&mut raw), "2 1 0 1");
     contains_all(&run(&broker, "audit"), &["message.release"]);
-    contains_all(&fails(&broker, 1, &release.split(' ').collect::<Vec<_>>()), &["message-not-found"]);
+    contains_all(
+        &fails(&broker, 1, &release.split(' ').collect::<Vec<_>>()),
+        &["message-not-found"],
+    );
 }
 
 #[test]
@@ -162,7 +233,11 @@ fn a_last_step_that_requires_success_becomes_a_dead_letter_by_a_failure_or_its_d
     run(&broker, "queue create failed");
     run(&broker, "queue create reports --dead-letter-queue failed");
     run(&broker, "publish years all --delay 1d --delay-key year --parts 1");
-    run(&broker, "publish reports may --delay 1d --delay-key k --parts 1 --require-success --part-of years/year --part 0");
+    run(
+        &broker,
+        "publish reports may --delay 1d --delay-key k --parts 1 --require-success --part-of \
+         years/year --part 0",
+    );
     contains_all(&run(&broker, "queue dump reports"), &["\"require_success\":true"]);
     run(&broker, "publish pages a --part-of reports/k --part 0");
     run(&broker, "consume pages -n 1 --reject broken");
@@ -178,5 +253,8 @@ fn a_last_step_that_requires_success_becomes_a_dead_letter_by_a_failure_or_its_d
 
     open(&mut raw, PublishItem { delay_ms: None, deliver_at_ms: Some(1), ..strict(3) });
     until("the deadline has passed", || !raw.stored("failed").is_empty());
-    assert_eq!(header(&raw.stored("failed")[0], "qwerq-error").expect("a header"), "only 0 of 3 parts succeeded: 0 failed, 3 missing");
+    assert_eq!(
+        header(&raw.stored("failed")[0], "qwerq-error").expect("a header"),
+        "only 0 of 3 parts succeeded: 0 failed, 3 missing"
+    );
 }

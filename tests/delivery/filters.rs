@@ -1,4 +1,5 @@
-//! The filter of a group: what the group gets, what leaves the queue, and what the contract may become.
+//! The filter of a group: what the group gets, what leaves the queue, and what the contract may
+//! become.
 
 use qwerq_proto::wire::control::Change;
 use qwerq_proto::{Opcode, wire};
@@ -8,7 +9,10 @@ use crate::support::broker::Broker;
 use crate::support::cli::{contains_all, done, fails, json_lines, stderr};
 use crate::support::patience::{until, until_count};
 use crate::support::raw::Raw;
-use crate::support::regions::{CONTRACT, DIVIDING, EU, drain, fetch, numbers, order, publish, publish_items, register, registration};
+use crate::support::regions::{
+    CONTRACT, DIVIDING, EU, drain, fetch, numbers, order, publish, publish_items, register,
+    registration,
+};
 
 /// Creates a group of `orders`; what the command says aside.
 fn create(broker: &Broker, name: &str, filter: &str) -> String {
@@ -34,8 +38,16 @@ fn update(filter: &str) -> [&str; 7] {
 }
 
 fn control(group: &str, filter: &str) -> wire::Control {
-    let change = Some(Change::Update(wire::OptionChanges { filter: Some(filter.to_owned()), ..wire::OptionChanges::default() }));
-    wire::Control { queue: "orders".to_owned(), group: group.to_owned(), change, ..wire::Control::default() }
+    let change = Some(Change::Update(wire::OptionChanges {
+        filter: Some(filter.to_owned()),
+        ..wire::OptionChanges::default()
+    }));
+    wire::Control {
+        queue: "orders".to_owned(),
+        group: group.to_owned(),
+        change,
+        ..wire::Control::default()
+    }
 }
 
 #[test]
@@ -47,13 +59,22 @@ fn each_group_gets_what_matches_and_the_rest_is_settled_and_counted_without_a_co
     publish(&mut raw, "orders", 0..10);
     until("the orders 1, 3 and 5 have left", || raw.info("orders").depth == 7);
     let eu = group(&broker, "eu");
-    assert_eq!((&eu["where"], &eu["filtered"], &eu["lag"], &eu["where_error"]), (&json!(EU), &json!(5), &json!(5), &Value::Null));
+    assert_eq!(
+        (&eu["where"], &eu["filtered"], &eu["lag"], &eu["where_error"]),
+        (&json!(EU), &json!(5), &json!(5), &Value::Null)
+    );
     assert_eq!(broker.metric("qwerq_messages_filtered_total"), 12.0);
     assert_eq!(broker.metric("qwerq_group_filtered_total{queue=\"orders\",group=\"large\"}"), 7.0);
     contains_all(&done(&broker, &["group", "list", "orders"]), &[EU, "where total_cents > 600"]);
     contains_all(&done(&broker, &["group", "info", "eu", "-q", "orders"]), &[EU, "filtered     5"]);
-    contains_all(&done(&broker, &["explain", "orders", "-g", "eu"]), &["it gets only messages where", EU]);
-    contains_all(&done(&broker, &["explain", "orders", "-g", "eu", "--seq", "7"]), &["does not match the filter"]);
+    contains_all(
+        &done(&broker, &["explain", "orders", "-g", "eu"]),
+        &["it gets only messages where", EU],
+    );
+    contains_all(
+        &done(&broker, &["explain", "orders", "-g", "eu", "--seq", "7"]),
+        &["does not match the filter"],
+    );
     contains_all(&done(&broker, &["audit", "--json"]), &["group.update", "total_cents > 600"]);
 
     assert_eq!(drain(&mut raw, "orders", "large"), [7, 8, 9]);
@@ -74,7 +95,10 @@ fn what_cannot_be_evaluated_is_delivered() {
     publish(&mut raw, "orders", 1..8);
     let fetched = fetch(&mut raw, "orders", "odd");
     assert_eq!(fetched.iter().map(|message| message.seq).collect::<Vec<_>>(), [0, 3, 4, 5]);
-    assert_eq!((&group(&broker, "odd")["unevaluated"], broker.metric("qwerq_messages_unevaluated_total")), (&json!(2), 2.0));
+    assert_eq!(
+        (&group(&broker, "odd")["unevaluated"], broker.metric("qwerq_messages_unevaluated_total")),
+        (&json!(2), 2.0)
+    );
 }
 
 #[test]
@@ -84,8 +108,16 @@ fn a_filter_changes_while_messages_wait_and_are_leased_and_is_removed() {
     let held = fetch(&mut raw, "orders", "eu");
     publish(&mut raw, "orders", 4..8);
     done(&broker, &update(r#"customer.region == "EU" && number > 5u"#));
-    assert_eq!(raw.settle(Opcode::Ack, &held[0], wire::Settle::default()).0.settled, 1, "its consumer may finish it");
-    raw.settle(Opcode::Nack, &held[1], wire::Settle { delay_ms: Some(0), ..wire::Settle::default() });
+    assert_eq!(
+        raw.settle(Opcode::Ack, &held[0], wire::Settle::default()).0.settled,
+        1,
+        "its consumer may finish it"
+    );
+    raw.settle(
+        Opcode::Nack,
+        &held[1],
+        wire::Settle { delay_ms: Some(0), ..wire::Settle::default() },
+    );
     assert_eq!(drain(&mut raw, "orders", "eu"), [6]);
     done(&broker, &update("none"));
     publish(&mut raw, "orders", 8..10);
@@ -96,10 +128,29 @@ fn a_filter_changes_while_messages_wait_and_are_leased_and_is_removed() {
 #[test]
 fn delayed_and_scheduled_messages_are_filtered_and_the_schedule_goes_on() {
     let (broker, mut raw) = routed();
-    let later = |number| wire::PublishItem { delay_ms: Some(20), ordering_key: "one".to_owned(), ..order(number) };
+    let later = |number| wire::PublishItem {
+        delay_ms: Some(20),
+        ordering_key: "one".to_owned(),
+        ..order(number)
+    };
     publish_items(&mut raw, "orders", vec![later(1), later(2)]);
-    done(&broker, &["schedule", "create", "us", "-q", "orders", "--every", "1s", "--body", r#"{"customer": {"region": "US"}}"#]);
-    until_count("two runs were filtered", 3, || group(&broker, "eu")["filtered"].as_u64().expect("a count").min(3));
+    done(
+        &broker,
+        &[
+            "schedule",
+            "create",
+            "us",
+            "-q",
+            "orders",
+            "--every",
+            "1s",
+            "--body",
+            r#"{"customer": {"region": "US"}}"#,
+        ],
+    );
+    until_count("two runs were filtered", 3, || {
+        group(&broker, "eu")["filtered"].as_u64().expect("a count").min(3)
+    });
     assert_eq!(drain(&mut raw, "orders", "eu"), [2]);
 }
 
@@ -123,12 +174,18 @@ fn the_first_fetch_finds_the_one_match_behind_a_long_backlog_also_after_a_restar
     let mut raw = register(broker.address, "orders");
     done(&broker, &["group", "create", "all", "-q", "orders"]);
     publish(&mut raw, "orders", 0..60_000);
-    let creation = wire::Control { create_at: Some(wire::StartAt::default()), ..control("last", "number == 59999u") };
+    let creation = wire::Control {
+        create_at: Some(wire::StartAt::default()),
+        ..control("last", "number == 59999u")
+    };
     let _: wire::Controlled = raw.ask(Opcode::Control, &creation, Opcode::Controlled);
     broker.kill();
     broker.restart();
     assert_eq!(drain(&mut Raw::hello(broker.address), "orders", "last"), [59_999]);
-    assert_eq!((&group(&broker, "last")["filtered"], &group(&broker, "all")["lag"]), (&json!(59_999), &json!(60_000)));
+    assert_eq!(
+        (&group(&broker, "last")["filtered"], &group(&broker, "all")["lag"]),
+        (&json!(59_999), &json!(60_000))
+    );
 }
 
 #[test]
@@ -146,8 +203,11 @@ fn each_of_many_groups_gets_its_own_messages() {
     let mut raw = register(broker.address, "orders");
     for rest in 0..200 {
         let creation = control(&format!("g{rest}"), &format!("number % 200u == {rest}u"));
-        let _: wire::Controlled =
-            raw.ask(Opcode::Control, &wire::Control { create_at: Some(wire::StartAt::default()), ..creation }, Opcode::Controlled);
+        let _: wire::Controlled = raw.ask(
+            Opcode::Control,
+            &wire::Control { create_at: Some(wire::StartAt::default()), ..creation },
+            Opcode::Controlled,
+        );
     }
     publish(&mut raw, "orders", 0..600);
     for rest in 0..200 {
@@ -160,22 +220,40 @@ fn each_of_many_groups_gets_its_own_messages() {
 fn a_wrong_filter_is_refused_and_creates_no_group() {
     let (broker, mut raw) = routed();
     done(&broker, &["queue", "create", "plain"]);
-    let refusal = |exit, queue, filter| fails(&broker, exit, &["group", "create", "new", "-q", queue, "--where", filter]);
+    let refusal = |exit, queue, filter| {
+        fails(&broker, exit, &["group", "create", "new", "-q", queue, "--where", filter])
+    };
     let misspelt = refusal(1, "orders", "number > 1u && total_cent > 5");
-    contains_all(&misspelt, &["invalid-expression", "total_cents", "\n  number > 1u && total_cent > 5\n                 ^\n"]);
+    contains_all(
+        &misspelt,
+        &[
+            "invalid-expression",
+            "total_cents",
+            "\n  number > 1u && total_cent > 5\n                 ^\n",
+        ],
+    );
     contains_all(&refusal(1, "orders", "customer.region == 7"), &["invalid-expression", "string"]);
-    contains_all(&refusal(1, "orders", "now > timestamp('2026-01-01T00:00:00Z')"), &["may not use `now`"]);
+    contains_all(
+        &refusal(1, "orders", "now > timestamp('2026-01-01T00:00:00Z')"),
+        &["may not use `now`"],
+    );
     contains_all(&refusal(1, "plain", EU), &["contract-required", "queue `plain` has none"]);
     contains_all(&refusal(2, "orders", " "), &["it is empty"]);
     assert_eq!(raw.info("orders").groups.len(), 1);
 
-    for request in [wire::Control { lane: Some("a".to_owned()), ..control("eu", EU) }, control("", EU)] {
+    for request in
+        [wire::Control { lane: Some("a".to_owned()), ..control("eu", EU) }, control("", EU)]
+    {
         raw.send(Opcode::Control, None, &request);
         raw.expect_error("invalid-argument");
     }
     for role in [wire::Role::Consume, wire::Role::Serve] {
-        let consume =
-            wire::Consume { queue: "orders".to_owned(), group: "new".to_owned(), filter: EU.to_owned(), ..wire::Consume::default() };
+        let consume = wire::Consume {
+            queue: "orders".to_owned(),
+            group: "new".to_owned(),
+            filter: EU.to_owned(),
+            ..wire::Consume::default()
+        };
         raw.send(Opcode::Consume, None, &wire::Consume { role: role.into(), ..consume });
         contains_all(&raw.expect_error("invalid-argument").message, &["only a tail"]);
     }
@@ -187,32 +265,55 @@ fn a_version_that_breaks_a_filter_is_refused_and_names_the_group() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     let forced = |text: &str| wire::SchemaRegister { force: true, ..registration("orders", text) };
-    let (removed, retyped) = (CONTRACT.replace("string region = 1;", "reserved 1;"), CONTRACT.replace("string region", "int32 region"));
+    let (removed, retyped) = (
+        CONTRACT.replace("string region = 1;", "reserved 1;"),
+        CONTRACT.replace("string region", "int32 region"),
+    );
     for text in [&removed, CONTRACT] {
-        let _: wire::SchemaResponse = raw.ask(Opcode::SchemaRegister, &forced(text), Opcode::SchemaResponse);
+        let _: wire::SchemaResponse =
+            raw.ask(Opcode::SchemaRegister, &forced(text), Opcode::SchemaResponse);
     }
     create(&broker, "eu", EU);
     // The filter compiles under this one, but no stored message has a region any more.
     let renumbered = CONTRACT.replace("string region = 1;", "reserved 1; string region = 2;");
     for text in [&removed, &retyped, &renumbered] {
         raw.send(Opcode::SchemaRegister, None, &forced(text));
-        contains_all(&raw.expect_error("schema-incompatible").message, &["group eu", "even with --force", "--where"]);
+        contains_all(
+            &raw.expect_error("schema-incompatible").message,
+            &["group eu", "even with --force", "--where"],
+        );
     }
     let dry_run = wire::SchemaRegister { dry_run: true, ..registration("orders", &removed) };
-    let checked: wire::SchemaResponse = raw.ask(Opcode::SchemaRegister, &dry_run, Opcode::SchemaResponse);
-    assert!(checked.refused && checked.findings.iter().any(|finding| finding.rule == "group-filter" && finding.path == "group eu"));
+    let checked: wire::SchemaResponse =
+        raw.ask(Opcode::SchemaRegister, &dry_run, Opcode::SchemaResponse);
+    assert!(
+        checked.refused
+            && checked
+                .findings
+                .iter()
+                .any(|finding| finding.rule == "group-filter" && finding.path == "group eu")
+    );
     raw.send(
         Opcode::SchemaActivate,
         None,
-        &wire::SchemaSelect { queue: "orders".to_owned(), version: 1, force: true, ..Default::default() },
+        &wire::SchemaSelect {
+            queue: "orders".to_owned(),
+            version: 1,
+            force: true,
+            ..Default::default()
+        },
     );
     contains_all(&raw.expect_error("schema-incompatible").message, &["group eu"]);
-    contains_all(&fails(&broker, 1, &["schema", "delete", "orders"]), &["the filter of group `eu`", "--where none"]);
+    contains_all(
+        &fails(&broker, 1, &["schema", "delete", "orders"]),
+        &["the filter of group `eu`", "--where none"],
+    );
 
     // Older messages are read by the new version, in which they have the default of a new field.
     publish(&mut raw, "orders", 0..4);
     let added = CONTRACT.replace("int64 total_cents = 3;", "int64 total_cents = 3; bool gift = 4;");
-    let _: wire::SchemaResponse = raw.ask(Opcode::SchemaRegister, &registration("orders", &added), Opcode::SchemaResponse);
+    let _: wire::SchemaResponse =
+        raw.ask(Opcode::SchemaRegister, &registration("orders", &added), Opcode::SchemaResponse);
     done(&broker, &update("!gift && number > 0u"));
     assert_eq!(drain(&mut raw, "orders", "eu"), [2]);
     done(&broker, &update("none"));
@@ -228,11 +329,18 @@ fn a_group_of_dead_letters_filters_by_the_contract_of_their_queue_and_gets_all_w
     done(&broker, &["group", "create", "all", "-q", "orders.dlq"]);
     done(&broker, &["group", "create", "eu", "-q", "orders.dlq", "--where", EU]);
     assert_eq!(drain(&mut raw, "orders.dlq", "eu"), [0, 2]);
-    contains_all(&fails(&broker, 1, &["schema", "delete", "orders"]), &["group update eu -q orders.dlq"]);
-    let _: wire::Done = raw.ask(Opcode::QueueDelete, &wire::QueueName { name: "orders".to_owned() }, Opcode::Done);
+    contains_all(
+        &fails(&broker, 1, &["schema", "delete", "orders"]),
+        &["group update eu -q orders.dlq"],
+    );
+    let _: wire::Done =
+        raw.ask(Opcode::QueueDelete, &wire::QueueName { name: "orders".to_owned() }, Opcode::Done);
     done(&broker, &["group", "seek", "eu", "-q", "orders.dlq", "--from", "beginning"]);
     assert_eq!(drain(&mut raw, "orders.dlq", "eu"), [0, 1, 2, 3]);
-    contains_all(&done(&broker, &["group", "info", "eu", "-q", "orders.dlq"]), &["the filter does not compile, so the group gets all"]);
+    contains_all(
+        &done(&broker, &["group", "info", "eu", "-q", "orders.dlq"]),
+        &["the filter does not compile, so the group gets all"],
+    );
 }
 
 #[test]
@@ -240,18 +348,32 @@ fn another_client_does_not_wait_behind_many_purges_with_a_costly_filter() {
     const PURGES: usize = 500;
     let broker = Broker::start(&[]);
     let mut raw = register(broker.address, "orders");
-    done(&broker, &["publish", "orders", "--body", &json!({"customer": {"region": "a".repeat(20_000)}}).to_string()]);
+    done(
+        &broker,
+        &[
+            "publish",
+            "orders",
+            "--body",
+            &json!({"customer": {"region": "a".repeat(20_000)}}).to_string(),
+        ],
+    );
     crate::support::regions::reject_all(&mut raw, "orders", "billing");
     let mut other = Raw::hello(broker.address);
 
     // The pattern uses up all steps of the message.
     let filter = r#"customer.region.matches(r"(a?){900}b\b")"#.to_owned();
-    let purge = wire::DeadLetters { queue: "orders".to_owned(), filter, ..wire::DeadLetters::default() };
+    let purge =
+        wire::DeadLetters { queue: "orders".to_owned(), filter, ..wire::DeadLetters::default() };
     let mut frames = Vec::new();
     for _ in 0..PURGES {
         qwerq_proto::encode_frame(&mut frames, Opcode::DeadLettersPurge, None, &purge);
     }
-    qwerq_proto::encode_frame(&mut frames, Opcode::QueueCreate, None, &wire::QueueCreate { name: "last".to_owned(), options: None });
+    qwerq_proto::encode_frame(
+        &mut frames,
+        Opcode::QueueCreate,
+        None,
+        &wire::QueueCreate { name: "last".to_owned(), options: None },
+    );
     assert!(raw.write(&frames));
     let first: wire::Purged = raw.expect(Opcode::QueuePurged);
     assert_eq!(first.searched.map(|searched| searched.unevaluated), Some(1));
@@ -267,9 +389,16 @@ fn a_purge_leaves_a_dead_letter_that_the_contract_has_refused() {
     done(&broker, &["queue", "update", "orders", "--on-invalid", "dlq"]);
     // A message of another type: its field 2 is a number, and it has no field 3.
     done(&broker, &["publish", "orders", "--hex", "1001"]);
-    let purge = wire::DeadLetters { queue: "orders".to_owned(), filter: "total_cents == 0".to_owned(), ..wire::DeadLetters::default() };
+    let purge = wire::DeadLetters {
+        queue: "orders".to_owned(),
+        filter: "total_cents == 0".to_owned(),
+        ..wire::DeadLetters::default()
+    };
     let purged: wire::Purged = raw.ask(Opcode::DeadLettersPurge, &purge, Opcode::QueuePurged);
-    assert_eq!((purged.messages, purged.searched.map(|searched| searched.unevaluated)), (0, Some(1)));
+    assert_eq!(
+        (purged.messages, purged.searched.map(|searched| searched.unevaluated)),
+        (0, Some(1))
+    );
     assert_eq!(raw.letters("orders").len(), 1);
 }
 
@@ -277,16 +406,24 @@ fn a_purge_leaves_a_dead_letter_that_the_contract_has_refused() {
 fn a_costly_filter_runs_on_a_thread_of_its_own_and_its_group_gets_what_matches_in_order() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
-    let text = CONTRACT.replace("int64 total_cents = 3;", "int64 total_cents = 3; repeated string skus = 4;");
-    let _: wire::SchemaResponse = raw.ask(Opcode::SchemaRegister, &registration("orders", &text), Opcode::SchemaResponse);
+    let text = CONTRACT
+        .replace("int64 total_cents = 3;", "int64 total_cents = 3; repeated string skus = 4;");
+    let _: wire::SchemaResponse =
+        raw.ask(Opcode::SchemaRegister, &registration("orders", &text), Opcode::SchemaResponse);
     create(&broker, "eu", &format!("skus.all(a, skus.exists_one(b, a == b)) && {EU}"));
     create(&broker, "all", "number >= 0u");
-    let skus: Vec<u8> = (0..160).flat_map(|sku| format!("\x22\x40{sku:064}").into_bytes()).collect();
-    let with_skus = |number| wire::PublishItem { payload: [&order(number).payload[..], &skus].concat().into(), ..order(number) };
+    let skus: Vec<u8> =
+        (0..160).flat_map(|sku| format!("\x22\x40{sku:064}").into_bytes()).collect();
+    let with_skus = |number| wire::PublishItem {
+        payload: [&order(number).payload[..], &skus].concat().into(),
+        ..order(number)
+    };
     publish_items(&mut raw, "orders", (0..10).map(with_skus).collect());
     assert_eq!(drain(&mut raw, "orders", "eu"), [0, 2, 4, 6, 8]);
     // Only Linux shows the names of threads.
     if let Ok(threads) = std::fs::read_dir(format!("/proc/{}/task", broker.pid())) {
-        assert!(threads.flatten().any(|thread| std::fs::read(thread.path().join("comm")).is_ok_and(|name| name == b"filters\n")));
+        assert!(threads.flatten().any(|thread| {
+            std::fs::read(thread.path().join("comm")).is_ok_and(|name| name == b"filters\n")
+        }));
     }
 }

@@ -1,5 +1,6 @@
-//! Which message comes when: lanes, priorities, limits and pauses, and what `qwer-q explain` says of them. The single rules are in
-//! broker/core/tests/rules/flow.rs; here they pass through the shard, its timers and a restart.
+//! Which message comes when: lanes, priorities, limits and pauses, and what `qwer-q explain` says
+//! of them. The single rules are in broker/core/tests/rules/flow.rs; here they pass through the
+//! shard, its timers and a restart.
 
 use std::time::{Duration, Instant};
 
@@ -40,13 +41,24 @@ fn publish(raw: &mut Raw, messages: &[(&str, u32)]) {
             priority: Some(*priority),
             ..wire::PublishItem::default()
         };
-        let publish = wire::Publish { queue: QUEUE.to_owned(), items: messages.iter().map(item).collect(), ..wire::Publish::default() };
+        let publish = wire::Publish {
+            queue: QUEUE.to_owned(),
+            items: messages.iter().map(item).collect(),
+            ..wire::Publish::default()
+        };
         assert!(raw.publish(&publish).iter().all(|result| result.error.is_none()));
     }
 }
 
 fn fetch(max: u32, wait_ms: u64) -> wire::Fetch {
-    wire::Fetch { queue: QUEUE.to_owned(), group: "crm".to_owned(), max, wait_ms, visibility_timeout_ms: HOUR_MS, ..wire::Fetch::default() }
+    wire::Fetch {
+        queue: QUEUE.to_owned(),
+        group: "crm".to_owned(),
+        max,
+        wait_ms,
+        visibility_timeout_ms: HOUR_MS,
+        ..wire::Fetch::default()
+    }
 }
 
 fn fetched(raw: &mut Raw, request_id: Option<u32>, fetch: &wire::Fetch) -> Vec<wire::Delivered> {
@@ -56,7 +68,14 @@ fn fetched(raw: &mut Raw, request_id: Option<u32>, fetch: &wire::Fetch) -> Vec<w
 
 fn consume(prefetch: u32) -> wire::Consume {
     let (queue, group) = (QUEUE.to_owned(), "crm".to_owned());
-    wire::Consume { subscription: 1, queue, group, prefetch, visibility_timeout_ms: HOUR_MS, ..wire::Consume::default() }
+    wire::Consume {
+        subscription: 1,
+        queue,
+        group,
+        prefetch,
+        visibility_timeout_ms: HOUR_MS,
+        ..wire::Consume::default()
+    }
 }
 
 fn seqs(messages: &[wire::Delivered]) -> Vec<u64> {
@@ -66,8 +85,13 @@ fn seqs(messages: &[wire::Delivered]) -> Vec<u64> {
 /// Checks the cause of a message and words of its sentence, and gives its details.
 #[track_caller]
 fn explained(broker: &Broker, seq: u64, cause: &str, words: &str) -> serde_json::Value {
-    let told: serde_json::Value = serde_json::from_slice(&run(broker, &format!("explain -q {QUEUE} --seq {seq} --json"))).expect("JSON");
-    assert!(told["cause"] == cause && told["text"].as_str().is_some_and(|text| text.contains(words)), "{cause}, {words:?}: {told}");
+    let told: serde_json::Value =
+        serde_json::from_slice(&run(broker, &format!("explain -q {QUEUE} --seq {seq} --json")))
+            .expect("JSON");
+    assert!(
+        told["cause"] == cause && told["text"].as_str().is_some_and(|text| text.contains(words)),
+        "{cause}, {words:?}: {told}"
+    );
     told["details"].clone()
 }
 
@@ -77,8 +101,24 @@ fn urgent_messages_come_first_and_lanes_take_turns() {
     publish(&mut raw, &[("acme", 4), ("acme", 4), ("acme", 0), ("bolt", 4), ("bolt", 4), ("", 9)]);
     raw.consume_as(&consume(2));
     assert_eq!(seqs(&raw.take(2)), [5, 0]);
-    assert_eq!(explained(&broker, 2, "lower-priority", "priority 0, and 3 messages with a higher one go first")["messages_ahead"], "3");
-    assert_eq!(explained(&broker, 1, "other-lanes", "lane `acme` has 1 in flight, and 1 other lane goes first")["lane"], "acme");
+    assert_eq!(
+        explained(
+            &broker,
+            2,
+            "lower-priority",
+            "priority 0, and 3 messages with a higher one go first"
+        )["messages_ahead"],
+        "3"
+    );
+    assert_eq!(
+        explained(
+            &broker,
+            1,
+            "other-lanes",
+            "lane `acme` has 1 in flight, and 1 other lane goes first"
+        )["lane"],
+        "acme"
+    );
     assert_eq!(raw.info(QUEUE).ready, 4);
     assert_eq!(seqs(&fetched(&mut raw, None, &fetch(9, 0))), [3, 1, 4, 2]);
 }
@@ -90,7 +130,11 @@ fn a_backlog_is_sorted_before_anybody_hears_that_there_is_nothing() {
     publish(&mut raw, &[("bolt", 4), ("cora", 9)]);
     let first = [BACKLOG as u64 + 1, 0, BACKLOG as u64];
     for (request_id, wait_ms) in [(Some(1), 0), (Some(1), 1), (None, 0)] {
-        assert_eq!(seqs(&fetched(&mut raw, request_id, &fetch(3, wait_ms))), first, "{request_id:?}, {wait_ms}");
+        assert_eq!(
+            seqs(&fetched(&mut raw, request_id, &fetch(3, wait_ms))),
+            first,
+            "{request_id:?}, {wait_ms}"
+        );
         broker.kill();
         broker.restart();
         raw = Raw::hello(broker.address);
@@ -108,8 +152,16 @@ fn a_limit_holds_over_all_consumers_and_a_waiting_fetch_wakes_when_it_allows() {
     publish(&mut raw, &[("acme", 9), ("acme", 9), ("bolt", 0), ("cora", 0)]);
     let held = fetched(&mut raw, None, &wire::Fetch { detached: true, ..fetch(9, 0) });
     assert_eq!(seqs(&held), [0, 2]);
-    explained(&broker, 1, "at-limit", "`qwer-q lane update acme -q mails -g crm --max-in-flight N`");
-    assert_eq!(explained(&broker, 3, "at-limit", "group `crm` has 2 in flight, and its limit is 2")["scope"], "group");
+    explained(
+        &broker,
+        1,
+        "at-limit",
+        "`qwer-q lane update acme -q mails -g crm --max-in-flight N`",
+    );
+    assert_eq!(
+        explained(&broker, 3, "at-limit", "group `crm` has 2 in flight, and its limit is 2")["scope"],
+        "group"
+    );
     let mut other = Raw::hello(broker.address);
     assert_eq!(fetched(&mut other, None, &fetch(9, 0)), []);
     other.send(Opcode::Fetch, Some(1), &fetch(9, HOUR_MS));
@@ -136,7 +188,15 @@ fn a_rate_spreads_deliveries_and_waits_after_a_restart() {
 
     run(&broker, &format!("group update crm -q {QUEUE} --rate 1/m"));
     assert_eq!(fetched(&mut raw, None, &fetch(9, 0)).len(), 1, "a new rate begins with a delivery");
-    assert_eq!(explained(&broker, 3, "over-rate", "the rate 1/m of group `crm` allows the next delivery in")["rate"], "1/m");
+    assert_eq!(
+        explained(
+            &broker,
+            3,
+            "over-rate",
+            "the rate 1/m of group `crm` allows the next delivery in"
+        )["rate"],
+        "1/m"
+    );
 }
 
 #[test]
@@ -150,7 +210,12 @@ fn a_pause_survives_a_restart_and_ends_by_resume_or_by_itself() {
     broker.restart();
     let mut raw = Raw::hello(broker.address);
     assert_eq!(fetched(&mut raw, None, &fetch(9, 0)), []);
-    explained(&broker, 2, "paused-by-operator", "paused queue `mails`; `qwer-q queue resume mails` ends the pause");
+    explained(
+        &broker,
+        2,
+        "paused-by-operator",
+        "paused queue `mails`; `qwer-q queue resume mails` ends the pause",
+    );
     raw.send(Opcode::Fetch, Some(1), &fetch(9, HOUR_MS));
     run(&broker, &format!("queue resume {QUEUE}"));
     assert_eq!(seqs(&raw.expect::<wire::Fetched>(Opcode::Fetched).messages), [2]);
@@ -180,12 +245,25 @@ fn an_adaptive_consumer_leaves_messages_in_their_lanes() {
 #[test]
 fn a_group_has_its_own_retry_rules() {
     let (broker, mut raw) = broker("");
-    run(&broker, &format!("group update crm -q {QUEUE} --max-deliveries 2 --retry-backoff 2h..2h --visibility-timeout 3h"));
+    run(
+        &broker,
+        &format!(
+            "group update crm -q {QUEUE} --max-deliveries 2 --retry-backoff 2h..2h \
+             --visibility-timeout 3h"
+        ),
+    );
     publish(&mut raw, &[("", 4)]);
-    let first = fetched(&mut raw, None, &wire::Fetch { visibility_timeout_ms: 0, ..fetch(1, 0) }).remove(0);
+    let first =
+        fetched(&mut raw, None, &wire::Fetch { visibility_timeout_ms: 0, ..fetch(1, 0) }).remove(0);
     assert_eq!(first.lease_ms, 3 * HOUR_MS);
     raw.settle(Opcode::Nack, &first, wire::Settle::default());
     let details = explained(&broker, 0, "backing-off", "after attempt 1 of 2");
-    assert!(details["remaining_ms"].as_str().and_then(|ms| ms.parse::<u64>().ok()).is_some_and(|ms| ms > HOUR_MS), "{details}");
+    assert!(
+        details["remaining_ms"]
+            .as_str()
+            .and_then(|ms| ms.parse::<u64>().ok())
+            .is_some_and(|ms| ms > HOUR_MS),
+        "{details}"
+    );
     assert_eq!(raw.consume(QUEUE, "crm", 1).visibility_timeout_ms, 3 * HOUR_MS);
 }

@@ -1,4 +1,5 @@
-//! The protocol under abuse: oversized, truncated, garbled and unknown frames get a typed error, cost no memory, and disturb nobody else.
+//! The protocol under abuse: oversized, truncated, garbled and unknown frames get a typed error,
+//! cost no memory, and disturb nobody else.
 
 use crate::support::broker::Broker;
 use crate::support::raw::Raw;
@@ -55,15 +56,31 @@ fn a_length_beyond_the_limit_is_refused_before_allocation() {
 fn a_frame_of_exactly_the_limit_is_taken() {
     let broker = Broker::start(&["--max-message-bytes", "16711680"]);
     // HELLO of exactly 4 KiB.
-    let fill = |n: usize| wire::Hello { min_protocol: 1, max_protocol: 1, client_name: "x".repeat(n), ..wire::Hello::default() };
+    let fill = |n: usize| wire::Hello {
+        min_protocol: 1,
+        max_protocol: 1,
+        client_name: "x".repeat(n),
+        ..wire::Hello::default()
+    };
     let limit = MAX_FRAME_BYTES_BEFORE_HELLO as usize;
-    let hello = (0..limit).rev().map(fill).find(|hello| prost::Message::encoded_len(hello) == limit).expect("some length fits");
+    let hello = (0..limit)
+        .rev()
+        .map(fill)
+        .find(|hello| prost::Message::encoded_len(hello) == limit)
+        .expect("some length fits");
     let mut raw = Raw::connect(broker.address);
     raw.send(Opcode::Hello, None, &hello);
     let _: wire::HelloAck = raw.expect(Opcode::HelloAck);
     // PUBLISH of exactly 16 MiB, in messages of at most 1 MiB and one that fills up.
-    let item = |bytes: usize| wire::PublishItem { payload: Bytes::from(vec![0; bytes]), ..wire::PublishItem::default() };
-    let mut publish = wire::Publish { queue: "large".to_owned(), items: vec![item(1 << 20); 15], ..wire::Publish::default() };
+    let item = |bytes: usize| wire::PublishItem {
+        payload: Bytes::from(vec![0; bytes]),
+        ..wire::PublishItem::default()
+    };
+    let mut publish = wire::Publish {
+        queue: "large".to_owned(),
+        items: vec![item(1 << 20); 15],
+        ..wire::Publish::default()
+    };
     let limit = MAX_FRAME_BYTES as usize;
     publish.items.push(item(1));
     let mut rest = limit - prost::Message::encoded_len(&publish);
@@ -85,7 +102,11 @@ fn garbage_gets_a_typed_error_and_others_do_not_notice() {
     let mut cases: Vec<(&str, Vec<u8>, &str)> = vec![
         ("an unnegotiated flag", header(Opcode::Publish, 0b10, 0), "unnegotiated-flag"),
         ("the flag MORE", header(Opcode::Publish, 0b100, 0), "unnegotiated-flag"),
-        ("a correlated frame without room for its id", header(Opcode::Publish, 1, 3), "malformed-frame"),
+        (
+            "a correlated frame without room for its id",
+            header(Opcode::Publish, 1, 3),
+            "malformed-frame",
+        ),
         ("HELLO again", header(Opcode::Hello, 0, 0), "hello-required"),
     ];
     let mut garbled = header(Opcode::Publish, 0, 4);
@@ -126,7 +147,10 @@ fn a_truncated_frame_is_no_publish() {
     let mut raw = Raw::hello(broker.address);
     let publish = wire::Publish {
         queue: "cut".to_owned(),
-        items: vec![wire::PublishItem { payload: Bytes::from_static(b"never"), ..wire::PublishItem::default() }],
+        items: vec![wire::PublishItem {
+            payload: Bytes::from_static(b"never"),
+            ..wire::PublishItem::default()
+        }],
         ..wire::Publish::default()
     };
     let mut bytes = Vec::new();
@@ -143,8 +167,15 @@ fn replies_come_in_order_unless_correlated_ones_carry_their_id() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     for n in 0..50_u32 {
-        let item = wire::PublishItem { payload: Bytes::from(n.to_be_bytes().to_vec()), ..wire::PublishItem::default() };
-        let publish = wire::Publish { queue: "order".to_owned(), items: vec![item], ..wire::Publish::default() };
+        let item = wire::PublishItem {
+            payload: Bytes::from(n.to_be_bytes().to_vec()),
+            ..wire::PublishItem::default()
+        };
+        let publish = wire::Publish {
+            queue: "order".to_owned(),
+            items: vec![item],
+            ..wire::Publish::default()
+        };
         raw.send(Opcode::Publish, None, &publish);
         raw.send(Opcode::QueueInfo, None, &wire::QueueName { name: format!("missing-{n}") });
         raw.send(Opcode::QueueInfo, Some(n), &wire::QueueName { name: "order".to_owned() });
@@ -166,12 +197,28 @@ fn names_that_break_the_rule_are_refused_wherever_they_arrive() {
     for name in ["", ".hidden", "-flag", "a b", "<script>", "../x", &"n".repeat(252)] {
         let results = raw.publish_payloads(name, &[b"x"]);
         assert_eq!(results[0].error.as_ref().expect("refused").name, "invalid-name", "{name:?}");
-        raw.send(Opcode::Consume, None, &wire::Consume { queue: name.to_owned(), ..wire::Consume::default() });
+        raw.send(
+            Opcode::Consume,
+            None,
+            &wire::Consume { queue: name.to_owned(), ..wire::Consume::default() },
+        );
         raw.expect_error("invalid-name");
-        raw.send(Opcode::QueueCreate, None, &wire::QueueCreate { name: name.to_owned(), options: None });
+        raw.send(
+            Opcode::QueueCreate,
+            None,
+            &wire::QueueCreate { name: name.to_owned(), options: None },
+        );
         raw.expect_error("invalid-name");
     }
-    raw.send(Opcode::Consume, None, &wire::Consume { queue: "q".to_owned(), group: "a/b".to_owned(), ..wire::Consume::default() });
+    raw.send(
+        Opcode::Consume,
+        None,
+        &wire::Consume {
+            queue: "q".to_owned(),
+            group: "a/b".to_owned(),
+            ..wire::Consume::default()
+        },
+    );
     raw.expect_error("invalid-name");
 }
 
@@ -180,18 +227,33 @@ fn a_token_closes_the_broker() {
     let broker = Broker::start(&["--auth-token", "s3cret"]);
     for token in ["", "wrong", "s3cre"] {
         let mut raw = Raw::connect(broker.address);
-        let hello = wire::Hello { min_protocol: 1, max_protocol: 1, token: token.to_owned(), ..wire::Hello::default() };
+        let hello = wire::Hello {
+            min_protocol: 1,
+            max_protocol: 1,
+            token: token.to_owned(),
+            ..wire::Hello::default()
+        };
         raw.send(Opcode::Hello, None, &hello);
         raw.expect_error("unauthorized");
         assert!(raw.next().is_none());
     }
     let mut raw = Raw::connect(broker.address);
-    let hello = wire::Hello { min_protocol: 1, max_protocol: 9, token: "s3cret".to_owned(), ..wire::Hello::default() };
+    let hello = wire::Hello {
+        min_protocol: 1,
+        max_protocol: 9,
+        token: "s3cret".to_owned(),
+        ..wire::Hello::default()
+    };
     raw.send(Opcode::Hello, None, &hello);
     let ack: wire::HelloAck = raw.expect(Opcode::HelloAck);
     assert_eq!(ack.protocol, 1);
     let mut raw = Raw::connect(broker.address);
-    let future = wire::Hello { min_protocol: 2, max_protocol: 3, token: "s3cret".to_owned(), ..wire::Hello::default() };
+    let future = wire::Hello {
+        min_protocol: 2,
+        max_protocol: 3,
+        token: "s3cret".to_owned(),
+        ..wire::Hello::default()
+    };
     raw.send(Opcode::Hello, None, &future);
     raw.expect_error("version-unsupported");
 }

@@ -1,4 +1,5 @@
-//! What only a front end can ask for. The broker runs in this process, and the test is its front end.
+//! What only a front end can ask for. The broker runs in this process, and the test is its front
+//! end.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -6,7 +7,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use prost::Message as _;
 use qwerq_broker::front_end::{
-    Broker, Caller, FrontEnd, LocalSession, MoveStep, QueueChange, QueueNames, Receive, Received, Redeem, Redeemed, Redemption, Way,
+    Broker, Caller, FrontEnd, LocalSession, MoveStep, QueueChange, QueueNames, Receive, Received,
+    Redeem, Redeemed, Redemption, Way,
 };
 use qwerq_broker::{Config, serve};
 use qwerq_proto::{Opcode, op, wire};
@@ -14,7 +16,8 @@ use tokio::sync::oneshot;
 
 /// Runs a broker on a directory for as long as `test` takes.
 fn with_broker<T>(data: &Path, test: impl AsyncFnOnce(LocalSession) -> T) -> T {
-    let ((give, given), (ready, is_ready), (stop, is_stopped)) = (oneshot::channel(), oneshot::channel(), oneshot::channel::<()>());
+    let ((give, given), (ready, is_ready), (stop, is_stopped)) =
+        (oneshot::channel(), oneshot::channel(), oneshot::channel::<()>());
     let front_end = FrontEnd {
         name: "test",
         port: 0,
@@ -24,15 +27,23 @@ fn with_broker<T>(data: &Path, test: impl AsyncFnOnce(LocalSession) -> T) -> T {
             port.stop
         }),
     };
-    let serving =
-        serve(Config::in_tests(data), vec![front_end], |_| ready.send(()).expect("the test waits"), async { drop(is_stopped.await) });
+    let serving = serve(
+        Config::in_tests(data),
+        vec![front_end],
+        |_| ready.send(()).expect("the test waits"),
+        async { drop(is_stopped.await) },
+    );
     let testing = async {
         is_ready.await.expect("it starts");
         let outcome = test(session(&given.await.expect("it starts"), "")).await;
         drop(stop);
         outcome
     };
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().expect("a runtime");
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(1)
+        .enable_all()
+        .build()
+        .expect("a runtime");
     let (served, outcome) = runtime.block_on(async { tokio::join!(serving, testing) });
     served.expect("it stops in order");
     outcome
@@ -43,16 +54,29 @@ fn with_new_broker(test: impl AsyncFnOnce(LocalSession)) {
 }
 
 fn session(broker: &Broker, secret: &str) -> LocalSession {
-    let who = broker.tokens().whose(secret).expect("the broker is ready").expect("it knows the secret");
+    let who =
+        broker.tokens().whose(secret).expect("the broker is ready").expect("it knows the secret");
     broker.session(Arc::new(Caller { who, peer: "127.0.0.1:1".into(), way: Way::Http }), "test")
 }
 
 async fn create(session: &mut LocalSession, name: &str, dead_letter_queue: &str) {
-    let options = wire::QueueOptions { max_deliveries: Some(1), dead_letter_queue: Some(dead_letter_queue.into()), ..Default::default() };
-    session.create_queue(QueueChange { name: name.into(), options, labels: Vec::new() }).await.expect("it is new");
+    let options = wire::QueueOptions {
+        max_deliveries: Some(1),
+        dead_letter_queue: Some(dead_letter_queue.into()),
+        ..Default::default()
+    };
+    session
+        .create_queue(QueueChange { name: name.into(), options, labels: Vec::new() })
+        .await
+        .expect("it is new");
 }
 
-async fn publish(session: &mut LocalSession, queue: &str, item: wire::PublishItem, attachment: &[u8]) {
+async fn publish(
+    session: &mut LocalSession,
+    queue: &str,
+    item: wire::PublishItem,
+    attachment: &[u8],
+) {
     let publish = wire::Publish {
         queue: queue.into(),
         items: vec![wire::PublishItem { attachment: Bytes::copy_from_slice(attachment), ..item }],
@@ -67,7 +91,14 @@ fn item(payload: &str) -> wire::PublishItem {
 }
 
 fn waiting(queue: &str) -> Receive {
-    Receive { queue: queue.into(), group: "default".into(), max: 10, wait_ms: 60_000, visibility_timeout_ms: None, runs: true }
+    Receive {
+        queue: queue.into(),
+        group: "default".into(),
+        max: 10,
+        wait_ms: 60_000,
+        visibility_timeout_ms: None,
+        runs: true,
+    }
 }
 
 async fn one(session: &mut LocalSession, receive: Receive) -> Received {
@@ -76,50 +107,96 @@ async fn one(session: &mut LocalSession, receive: Receive) -> Received {
     received.remove(0)
 }
 
-async fn redeem(session: &mut LocalSession, (queue, group): (&str, &str), receipt: &Bytes, how: Redemption) -> Result<Redeemed, String> {
-    let redeem = Redeem { queue: queue.into(), group: group.into(), refuse_late: false, receipts: vec![(receipt.clone(), how)] };
+async fn redeem(
+    session: &mut LocalSession,
+    (queue, group): (&str, &str),
+    receipt: &Bytes,
+    how: Redemption,
+) -> Result<Redeemed, String> {
+    let redeem = Redeem {
+        queue: queue.into(),
+        group: group.into(),
+        refuse_late: false,
+        receipts: vec![(receipt.clone(), how)],
+    };
     session.redeem(redeem).await.map(|outcomes| outcomes[0]).map_err(|error| error.name)
 }
 
 async fn give_back(session: &mut LocalSession, queue: &str, received: &Received) {
-    assert_eq!(redeem(session, (queue, ""), &received.receipt, Redemption::Hide { for_ms: 0 }).await, Ok(Redeemed::Done));
+    assert_eq!(
+        redeem(session, (queue, ""), &received.receipt, Redemption::Hide { for_ms: 0 }).await,
+        Ok(Redeemed::Done)
+    );
 }
 
 #[test]
-fn an_attachment_survives_a_delay_a_restart_a_chain_a_move_and_a_redrive_and_no_other_client_sees_it() {
-    let (data, attachment) = (tempfile::tempdir().expect("a temporary directory"), b"attachment".repeat(200_000));
+fn an_attachment_survives_a_delay_a_restart_a_chain_a_move_and_a_redrive_and_no_other_client_sees_it()
+ {
+    let (data, attachment) =
+        (tempfile::tempdir().expect("a temporary directory"), b"attachment".repeat(200_000));
     let payload = "p".repeat(1 << 20);
     with_broker(data.path(), async |mut session| {
         for (name, target) in [("last", "none"), ("failed", "last"), ("orders", "failed")] {
             create(&mut session, name, target).await;
         }
-        publish(&mut session, "orders", wire::PublishItem { delay_ms: Some(20), ..item(&payload) }, &attachment).await;
+        publish(
+            &mut session,
+            "orders",
+            wire::PublishItem { delay_ms: Some(20), ..item(&payload) },
+            &attachment,
+        )
+        .await;
     });
     with_broker(data.path(), async |mut session| {
         for (queue, deliveries, source) in [("orders", 1, None), ("failed", 2, Some("orders"))] {
             let got = one(&mut session, waiting(queue)).await;
-            assert_eq!((got.deliveries, got.source_queue.as_deref(), got.attachment == attachment), (deliveries, source, true));
+            assert_eq!(
+                (got.deliveries, got.source_queue.as_deref(), got.attachment == attachment),
+                (deliveries, source, true)
+            );
             give_back(&mut session, queue, &got).await;
         }
         let step = MoveStep { from: "last".into(), to: "orders".into(), ..Default::default() };
-        assert_eq!(session.move_messages(step).await.map(|moved| (moved.redriven, moved.next_seq)), Ok((1, None)));
+        assert_eq!(
+            session.move_messages(step).await.map(|moved| (moved.redriven, moved.next_seq)),
+            Ok((1, None))
+        );
         let got = one(&mut session, waiting("orders")).await;
-        assert_eq!((got.deliveries, got.message.headers.len(), got.attachment == attachment), (1, 0, true));
+        assert_eq!(
+            (got.deliveries, got.message.headers.len(), got.attachment == attachment),
+            (1, 0, true)
+        );
         give_back(&mut session, "orders", &got).await;
 
-        let peeked = session.ask_encoded(Opcode::Peek, wire::Peek { queue: "failed".into(), ..Default::default() }.encode_to_vec()).await;
+        let peeked = session
+            .ask_encoded(
+                Opcode::Peek,
+                wire::Peek { queue: "failed".into(), ..Default::default() }.encode_to_vec(),
+            )
+            .await;
         let fetch = wire::Fetch { queue: "failed".into(), ..Default::default() };
         for frame in [peeked, session.ask_encoded(Opcode::Fetch, fetch.encode_to_vec()).await] {
-            assert!((payload.len()..payload.len() + 1_000).contains(&frame.expect("the queue exists").len()));
+            assert!(
+                (payload.len()..payload.len() + 1_000)
+                    .contains(&frame.expect("the queue exists").len())
+            );
         }
         let letters = Some(wire::DeadLetters { queue: "orders".into(), ..Default::default() });
-        session.ask(op::Redrive, &wire::Redrive { letters, ..Default::default() }).await.expect("it is there");
+        session
+            .ask(op::Redrive, &wire::Redrive { letters, ..Default::default() })
+            .await
+            .expect("it is there");
         let got = one(&mut session, waiting("orders")).await;
         assert!(got.attachment == attachment && got.message.payload == payload);
 
         give_back(&mut session, "orders", &got).await;
-        let letters = Some(wire::DeadLetters { queue: "orders".into(), id: got.message.id, ..Default::default() });
-        let redrive = wire::Redrive { letters, payload: Some("corrected".into()), ..Default::default() };
+        let letters = Some(wire::DeadLetters {
+            queue: "orders".into(),
+            id: got.message.id,
+            ..Default::default()
+        });
+        let redrive =
+            wire::Redrive { letters, payload: Some("corrected".into()), ..Default::default() };
         session.ask(op::Redrive, &redrive).await.expect("it is there");
         assert_eq!(one(&mut session, waiting("orders")).await.attachment, "");
     });
@@ -129,19 +206,31 @@ fn an_attachment_survives_a_delay_a_restart_a_chain_a_move_and_a_redrive_and_no_
 fn a_receipt_settles_after_a_restart_but_not_in_another_group_or_a_later_queue_of_its_name() {
     let data = tempfile::tempdir().expect("a temporary directory");
     let receipt = with_broker(data.path(), async |mut session| {
-        let publish = wire::Publish { queue: "orders".into(), items: vec![item("a")], ..Default::default() };
+        let publish =
+            wire::Publish { queue: "orders".into(), items: vec![item("a")], ..Default::default() };
         session.ask(op::Publish, &publish).await.expect("it creates the queue");
         one(&mut session, waiting("orders")).await.receipt
     });
     with_broker(data.path(), async |mut session| {
-        for (group, outcome) in [("billing", Redeemed::Invalid), ("default", Redeemed::Done), ("", Redeemed::Gone)] {
-            assert_eq!(redeem(&mut session, ("orders", group), &receipt, Redemption::Settle).await, Ok(outcome));
+        for (group, outcome) in
+            [("billing", Redeemed::Invalid), ("default", Redeemed::Done), ("", Redeemed::Gone)]
+        {
+            assert_eq!(
+                redeem(&mut session, ("orders", group), &receipt, Redemption::Settle).await,
+                Ok(outcome)
+            );
         }
-        session.ask(op::QueueDelete, &wire::QueueName { name: "orders".into() }).await.expect("it is there");
+        session
+            .ask(op::QueueDelete, &wire::QueueName { name: "orders".into() })
+            .await
+            .expect("it is there");
         create(&mut session, "orders", "none").await;
         publish(&mut session, "orders", item("b"), b"").await;
         one(&mut session, waiting("orders")).await;
-        assert_eq!(redeem(&mut session, ("orders", ""), &receipt, Redemption::Settle).await, Ok(Redeemed::Invalid));
+        assert_eq!(
+            redeem(&mut session, ("orders", ""), &receipt, Redemption::Settle).await,
+            Ok(Redeemed::Invalid)
+        );
     });
 }
 
@@ -151,7 +240,10 @@ fn a_wait_that_is_dropped_takes_no_message_and_one_of_several_waits_gets_a_whole
         create(&mut first, "orders", "none").await;
         let [mut second, mut third, mut gone] = [(); 3].map(|()| session(first.broker(), ""));
         let info = async |session: &mut LocalSession| -> wire::QueueInfo {
-            session.ask(op::QueueInfo, &wire::QueueName { name: "orders".into() }).await.expect("it is there")
+            session
+                .ask(op::QueueInfo, &wire::QueueName { name: "orders".into() })
+                .await
+                .expect("it is there")
         };
         let until_waiting = async |session: &mut LocalSession, count| {
             while info(session).await.groups.first().is_none_or(|group| group.consumers != count) {}
@@ -163,9 +255,14 @@ fn a_wait_that_is_dropped_takes_no_message_and_one_of_several_waits_gets_a_whole
         assert_eq!(info(&mut first).await.groups[0].consumers, 0);
         let publishing = async {
             until_waiting(&mut first, 2).await;
-            let items = ["a", "b", "c"].map(|payload| wire::PublishItem { ordering_key: "k".into(), ..item(payload) }).into();
+            let items = ["a", "b", "c"]
+                .map(|payload| wire::PublishItem { ordering_key: "k".into(), ..item(payload) })
+                .into();
             first
-                .publish_existing(wire::Publish { queue: "orders".into(), items, ..Default::default() }, Vec::new())
+                .publish_existing(
+                    wire::Publish { queue: "orders".into(), items, ..Default::default() },
+                    Vec::new(),
+                )
                 .await
                 .expect("it exists");
             std::future::pending::<()>().await;
@@ -175,7 +272,14 @@ fn a_wait_that_is_dropped_takes_no_message_and_one_of_several_waits_gets_a_whole
             received = third.receive(waiting("orders")) => received,
             () = publishing => unreachable!("it never ends"),
         };
-        assert_eq!(received.expect("it exists").into_iter().map(|got| got.message.payload).collect::<Vec<_>>(), ["a", "b", "c"]);
+        assert_eq!(
+            received
+                .expect("it exists")
+                .into_iter()
+                .map(|got| got.message.payload)
+                .collect::<Vec<_>>(),
+            ["a", "b", "c"]
+        );
     });
 }
 
@@ -183,28 +287,64 @@ fn a_wait_that_is_dropped_takes_no_message_and_one_of_several_waits_gets_a_whole
 fn no_request_creates_a_queue_by_the_way_and_a_view_follows_each_change() {
     with_new_broker(async |mut session| {
         let (broker, caller) = (session.broker().clone(), Arc::clone(session.caller()));
-        let publish = wire::Publish { queue: "orders".into(), items: vec![item("a")], ..Default::default() };
-        let errors = [session.publish_existing(publish, Vec::new()).await.err(), session.receive(waiting("orders")).await.err()];
-        assert_eq!(errors.map(|error| error.map(|error| error.name)), [(); 2].map(|()| Some("queue-not-found".to_owned())));
+        let publish =
+            wire::Publish { queue: "orders".into(), items: vec![item("a")], ..Default::default() };
+        let errors = [
+            session.publish_existing(publish, Vec::new()).await.err(),
+            session.receive(waiting("orders")).await.err(),
+        ];
+        assert_eq!(
+            errors.map(|error| error.map(|error| error.name)),
+            [(); 2].map(|()| Some("queue-not-found".to_owned()))
+        );
         assert_eq!(broker.queue("orders").await, None);
 
         let change = |labels: &[(&str, Option<&str>)]| QueueChange {
             name: "orders".into(),
-            labels: labels.iter().map(|(name, value)| ((*name).to_owned(), value.map(str::to_owned))).collect(),
+            labels: labels
+                .iter()
+                .map(|(name, value)| ((*name).to_owned(), value.map(str::to_owned)))
+                .collect(),
             ..Default::default()
         };
-        let labels = async || broker.queue("orders").await.map(|view| view.labels.keys().cloned().collect::<Vec<_>>().join(" "));
-        session.create_queue(change(&[("a", Some("")), ("b", Some("1"))])).await.expect("it is new");
-        assert_eq!(session.create_queue(change(&[])).await.map_err(|error| error.name), Err("queue-exists".into()));
+        let labels = async || {
+            broker
+                .queue("orders")
+                .await
+                .map(|view| view.labels.keys().cloned().collect::<Vec<_>>().join(" "))
+        };
+        session
+            .create_queue(change(&[("a", Some("")), ("b", Some("1"))]))
+            .await
+            .expect("it is new");
+        assert_eq!(
+            session.create_queue(change(&[])).await.map_err(|error| error.name),
+            Err("queue-exists".into())
+        );
         assert_eq!(labels().await.as_deref(), Some("a b"));
         session.update_queue(change(&[("a", None), ("c", Some("2"))])).await.expect("it is there");
-        assert!(session.update_queue(change(&[("b", None), ("d", Some(&"x".repeat(1 << 17)))])).await.is_err());
+        assert!(
+            session
+                .update_queue(change(&[("b", None), ("d", Some(&"x".repeat(1 << 17)))]))
+                .await
+                .is_err()
+        );
         assert_eq!(labels().await.as_deref(), Some("b c"));
 
         create(&mut session, "orders.eu", "none").await;
-        let options = Some(wire::QueueOptions { dead_letter_queue: Some("orders.eu".into()), ..Default::default() });
+        let options = Some(wire::QueueOptions {
+            dead_letter_queue: Some("orders.eu".into()),
+            ..Default::default()
+        });
         let _: wire::QueueInfo = session
-            .ask(op::QueueUpdate, &wire::QueueUpdate { name: "orders".into(), options, ..wire::QueueUpdate::default() })
+            .ask(
+                op::QueueUpdate,
+                &wire::QueueUpdate {
+                    name: "orders".into(),
+                    options,
+                    ..wire::QueueUpdate::default()
+                },
+            )
             .await
             .expect("valid");
         let view = broker.queue("orders").await.expect("it is there");
@@ -213,20 +353,36 @@ fn no_request_creates_a_queue_by_the_way_and_a_view_follows_each_change() {
             (QueueNames { prefix: "orders".into(), ..Default::default() }, "orders orders.eu"),
             (QueueNames { prefix: "or".into(), limit: 1, ..Default::default() }, "orders"),
             (QueueNames { after: "orders".into(), ..Default::default() }, "orders.eu"),
-            (QueueNames { dead_letter_queue: Some("orders.eu".into()), ..Default::default() }, "orders"),
+            (
+                QueueNames { dead_letter_queue: Some("orders.eu".into()), ..Default::default() },
+                "orders",
+            ),
         ] {
             assert_eq!(broker.queue_names(&caller, wanted).await.join(" "), names);
         }
-        session.ask(op::QueueDelete, &wire::QueueName { name: "orders".into() }).await.expect("it is there");
+        session
+            .ask(op::QueueDelete, &wire::QueueName { name: "orders".into() })
+            .await
+            .expect("it is there");
         assert_eq!(labels().await, None);
     });
 }
 
 /// Creates a token whose secret is its name, and opens a session for it.
 async fn token(admin: &mut LocalSession, name: &str, rights: &[(&str, &str)]) -> LocalSession {
-    let rights = rights.iter().map(|(right, queues)| wire::TokenRight { right: (*right).into(), queues: (*queues).into() }).collect();
-    let create =
-        wire::TokenCreate { name: name.into(), rights, secret_hash: qwerq_broker::token::hash_of(name).to_vec().into(), valid_ms: 0 };
+    let rights = rights
+        .iter()
+        .map(|(right, queues)| wire::TokenRight {
+            right: (*right).into(),
+            queues: (*queues).into(),
+        })
+        .collect();
+    let create = wire::TokenCreate {
+        name: name.into(),
+        rights,
+        secret_hash: qwerq_broker::token::hash_of(name).to_vec().into(),
+        valid_ms: 0,
+    };
     admin.ask(op::TokenCreate, &create).await.expect("it may");
     session(admin.broker(), name)
 }
@@ -243,21 +399,52 @@ fn a_move_takes_each_dead_letter_to_its_source_in_steps_as_far_as_the_token_may(
             // With a timeout of 0 its only delivery has failed at once.
             one(&mut admin, Receive { visibility_timeout_ms: Some(0), ..waiting(source) }).await;
         }
-        let mut mover = token(&mut admin, "mover", &[("manage", "failed"), ("publish", "orders"), ("publish", "refunds")]).await;
+        let mut mover = token(
+            &mut admin,
+            "mover",
+            &[("manage", "failed"), ("publish", "orders"), ("publish", "refunds")],
+        )
+        .await;
         let step = MoveStep { from: "failed".into(), max: 1, ..Default::default() };
         let first = mover.move_messages(step.clone()).await.expect("it may");
-        assert_eq!((first.redriven, first.refused, first.next_seq, first.end_seq), (1, 1, Some(2), Some(4)));
-        let second = mover.move_messages(MoveStep { from_seq: 2, end_seq: first.end_seq, ..step.clone() }).await.expect("it may");
-        assert_eq!((second.redriven, second.refusal.map(|error| error.name), second.next_seq), (1, Some("forbidden".into()), None));
-        assert_eq!(mover.move_messages(MoveStep { to: "mails".into(), ..step }).await.map_err(|error| error.name), Err("forbidden".into()));
+        assert_eq!(
+            (first.redriven, first.refused, first.next_seq, first.end_seq),
+            (1, 1, Some(2), Some(4))
+        );
+        let second = mover
+            .move_messages(MoveStep { from_seq: 2, end_seq: first.end_seq, ..step.clone() })
+            .await
+            .expect("it may");
+        assert_eq!(
+            (second.redriven, second.refusal.map(|error| error.name), second.next_seq),
+            (1, Some("forbidden".into()), None)
+        );
+        assert_eq!(
+            mover
+                .move_messages(MoveStep { to: "mails".into(), ..step })
+                .await
+                .map_err(|error| error.name),
+            Err("forbidden".into())
+        );
 
         let got = one(&mut admin, waiting("refunds")).await;
         assert_eq!((got.deliveries, &got.message.payload[..]), (1, &b"refunds"[..]));
         let mut billing = token(&mut admin, "billing", &[("consume", "refunds:billing")]).await;
-        for (group, outcome) in [("default", Err("forbidden".into())), ("billing", Ok(Redeemed::Invalid))] {
-            assert_eq!(redeem(&mut billing, ("refunds", group), &got.receipt, Redemption::Settle).await, outcome);
+        for (group, outcome) in
+            [("default", Err("forbidden".into())), ("billing", Ok(Redeemed::Invalid))]
+        {
+            assert_eq!(
+                redeem(&mut billing, ("refunds", group), &got.receipt, Redemption::Settle).await,
+                outcome
+            );
         }
-        assert_eq!(billing.receive(waiting("refunds")).await.map_err(|error| error.name), Err("forbidden".into()));
-        assert_eq!(billing.broker().queue_names(billing.caller(), QueueNames::default()).await.join(" "), "refunds");
+        assert_eq!(
+            billing.receive(waiting("refunds")).await.map_err(|error| error.name),
+            Err("forbidden".into())
+        );
+        assert_eq!(
+            billing.broker().queue_names(billing.caller(), QueueNames::default()).await.join(" "),
+            "refunds"
+        );
     });
 }

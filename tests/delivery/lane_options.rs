@@ -1,5 +1,5 @@
-//! How a message gets its lane and priority: `--lane-by`, `--lane-max-messages`, streams, dead letters. The tests look at what is stored;
-//! which message goes next is not their subject.
+//! How a message gets its lane and priority: `--lane-by`, `--lane-max-messages`, streams, dead
+//! letters. The tests look at what is stored; which message goes next is not their subject.
 
 use qwerq_proto::{Opcode, wire};
 use serde_json::json;
@@ -16,9 +16,14 @@ const FIRST: &str = "Customer customer = 1; string region = 2;";
 /// A payload with `customer.id` and `region`.
 fn mail(customer: &str, region: &str) -> wire::PublishItem {
     let length = |text: &str, more| u8::try_from(text.len() + more).expect("it is short");
-    let customer = [&[0x0a, length(customer, 2), 0x0a, length(customer, 0)], customer.as_bytes()].concat();
+    let customer =
+        [&[0x0a, length(customer, 2), 0x0a, length(customer, 0)], customer.as_bytes()].concat();
     let payload = [&customer[..], &[0x12, length(region, 0)], region.as_bytes()].concat();
-    wire::PublishItem { payload: payload.into(), lane: "named".to_owned(), ..wire::PublishItem::default() }
+    wire::PublishItem {
+        payload: payload.into(),
+        lane: "named".to_owned(),
+        ..wire::PublishItem::default()
+    }
 }
 
 fn in_lane(lane: &str) -> wire::PublishItem {
@@ -26,12 +31,19 @@ fn in_lane(lane: &str) -> wire::PublishItem {
 }
 
 fn request(queue: &str, items: impl IntoIterator<Item = wire::PublishItem>) -> wire::Publish {
-    wire::Publish { queue: queue.to_owned(), items: items.into_iter().collect(), ..wire::Publish::default() }
+    wire::Publish {
+        queue: queue.to_owned(),
+        items: items.into_iter().collect(),
+        ..wire::Publish::default()
+    }
 }
 
 /// `ok`, or the name of the error, for each item.
 fn outcomes(results: &[wire::PublishResult]) -> Vec<&str> {
-    results.iter().map(|result| result.error.as_ref().map_or("ok", |error| error.name.as_str())).collect()
+    results
+        .iter()
+        .map(|result| result.error.as_ref().map_or("ok", |error| error.name.as_str()))
+        .collect()
 }
 
 fn lanes(messages: &[wire::Delivered]) -> Vec<&str> {
@@ -46,15 +58,26 @@ fn words(line: &str) -> Vec<&str> {
 fn schema(broker: &Broker, command: &str, fields: &str) -> Result<(), String> {
     let folder = tempfile::tempdir().expect("a temporary directory");
     let file = folder.path().join("mail.proto");
-    let text = format!("syntax = \"proto3\"; message Customer {{ string id = 1; }} message Mail {{ {fields} }}");
+    let text = format!(
+        "syntax = \"proto3\"; message Customer {{ string id = 1; }} message Mail {{ {fields} }}"
+    );
     std::fs::write(&file, text).expect("the folder is ours");
-    let output = broker.run(&[&["schema"], &words(command)[..], &["-m", "Mail", "-p", &file.display().to_string()]].concat());
+    let output = broker.run(
+        &[&["schema"], &words(command)[..], &["-m", "Mail", "-p", &file.display().to_string()]]
+            .concat(),
+    );
     if output.status.success() { Ok(()) } else { Err(stderr(&output)) }
 }
 
 /// Fetches so many messages for the group `g`, and settles them.
 fn settle(raw: &mut Raw, queue: &str, opcode: Opcode, max: u32) {
-    let fetch = wire::Fetch { queue: queue.to_owned(), group: "g".to_owned(), max, wait_ms: 60_000, ..wire::Fetch::default() };
+    let fetch = wire::Fetch {
+        queue: queue.to_owned(),
+        group: "g".to_owned(),
+        max,
+        wait_ms: 60_000,
+        ..wire::Fetch::default()
+    };
     let mut left = max;
     while left > 0 {
         raw.send(Opcode::Fetch, Some(1), &wire::Fetch { max: left, ..fetch.clone() });
@@ -66,8 +89,13 @@ fn settle(raw: &mut Raw, queue: &str, opcode: Opcode, max: u32) {
 }
 
 fn redrive(raw: &mut Raw, from: &str, to: &str) -> wire::Redriven {
-    let letters = Some(wire::DeadLetters { queue: from.to_owned(), ..wire::DeadLetters::default() });
-    raw.ask(Opcode::Redrive, &wire::Redrive { letters, to: to.to_owned(), ..wire::Redrive::default() }, Opcode::Redriven)
+    let letters =
+        Some(wire::DeadLetters { queue: from.to_owned(), ..wire::DeadLetters::default() });
+    raw.ask(
+        Opcode::Redrive,
+        &wire::Redrive { letters, to: to.to_owned(), ..wire::Redrive::default() },
+        Opcode::Redriven,
+    )
 }
 
 #[test]
@@ -75,22 +103,43 @@ fn the_field_gives_the_lane_from_the_next_publish_on_and_after_a_start() {
     let mut broker = Broker::start(&[]);
     schema(&broker, "register mails", FIRST).expect("a first version");
     let mut raw = Raw::hello(broker.address);
-    // Nothing waits for an answer, so the connection may read a publish before the shard has the update.
+    // Nothing waits for an answer, so the connection may read a publish before the shard has the
+    // update.
     for path in ["customer.id", "region", "none", "customer.id"] {
-        let options = Some(wire::QueueOptions { lane_by: Some(path.to_owned()), ..wire::QueueOptions::default() });
-        raw.send(Opcode::QueueUpdate, None, &wire::QueueUpdate { name: "mails".to_owned(), options, ..wire::QueueUpdate::default() });
+        let options = Some(wire::QueueOptions {
+            lane_by: Some(path.to_owned()),
+            ..wire::QueueOptions::default()
+        });
+        raw.send(
+            Opcode::QueueUpdate,
+            None,
+            &wire::QueueUpdate {
+                name: "mails".to_owned(),
+                options,
+                ..wire::QueueUpdate::default()
+            },
+        );
         raw.send(Opcode::Publish, None, &request("mails", [mail("acme", "eu"), mail("", "us")]));
     }
     for _ in 0..4 {
         raw.expect::<wire::QueueInfo>(Opcode::QueueInfoResponse);
-        assert_eq!(outcomes(&raw.expect::<wire::PublishAck>(Opcode::PublishAck).results), ["ok", "ok"]);
+        assert_eq!(
+            outcomes(&raw.expect::<wire::PublishAck>(Opcode::PublishAck).results),
+            ["ok", "ok"]
+        );
     }
     broker.kill();
     broker.restart();
     let mut raw = Raw::hello(broker.address);
     raw.publish(&request("mails", [mail("zeta", "eu")]));
-    assert_eq!(lanes(&raw.stored("mails")), ["acme", "", "eu", "us", "named", "named", "acme", "", "zeta"]);
-    contains_all(&done(&broker, &words("queue update mails --lane-by region")), &["9 messages are stored", "keep their lanes"]);
+    assert_eq!(
+        lanes(&raw.stored("mails")),
+        ["acme", "", "eu", "us", "named", "named", "acme", "", "zeta"]
+    );
+    contains_all(
+        &done(&broker, &words("queue update mails --lane-by region")),
+        &["9 messages are stored", "keep their lanes"],
+    );
     contains_all(&done(&broker, &words("audit -q mails")), &["lane_by", "customer.id", "region"]);
 }
 
@@ -104,26 +153,48 @@ fn a_wrong_path_is_refused_and_changes_nothing() {
     );
     schema(&broker, "register mails", FIRST).expect("a first version");
     let long = "a".repeat(257);
-    for (path, said) in [("custmer.id", "did you mean `customer.id`?"), ("customer", "is a message"), ("$.region", "dots"), (&long, "256")]
-    {
-        contains_all(&fails(&broker, 1, &["queue", "update", "mails", "--rate", "5/s", "--lane-by", path]), &[said]);
+    for (path, said) in [
+        ("custmer.id", "did you mean `customer.id`?"),
+        ("customer", "is a message"),
+        ("$.region", "dots"),
+        (&long, "256"),
+    ] {
+        contains_all(
+            &fails(&broker, 1, &["queue", "update", "mails", "--rate", "5/s", "--lane-by", path]),
+            &[said],
+        );
     }
-    contains_all(&fails(&broker, 1, &words("queue create mails --lane-by customer.id")), &["qwer-q queue update"]);
+    contains_all(
+        &fails(&broker, 1, &words("queue create mails --lane-by customer.id")),
+        &["qwer-q queue update"],
+    );
     let options = &json_lines(&broker, &words("queue info mails --json"))[0]["options"];
-    assert_eq!((options["lane_by"].as_str(), options["rate"].as_str()), (Some("none"), Some("none")));
+    assert_eq!(
+        (options["lane_by"].as_str(), options["rate"].as_str()),
+        (Some("none"), Some("none"))
+    );
 }
 
 #[test]
 fn a_queue_that_is_created_with_the_option_waits_for_a_contract_with_the_field() {
     let broker = Broker::start(&[]);
-    contains_all(&done(&broker, &words("queue create mails --lane-by custmer.id")), &["is ready", "qwer-q contract register -q mails"]);
+    contains_all(
+        &done(&broker, &words("queue create mails --lane-by custmer.id")),
+        &["is ready", "qwer-q contract register -q mails"],
+    );
     let mut raw = Raw::hello(broker.address);
-    assert_eq!(outcomes(&raw.publish(&request("mails", [mail("acme", "eu")]))), ["contract-required"]);
+    assert_eq!(
+        outcomes(&raw.publish(&request("mails", [mail("acme", "eu")]))),
+        ["contract-required"]
+    );
     let refused = schema(&broker, "register mails", FIRST).expect_err("it has no such field");
     contains_all(&refused, &["did you mean `customer.id`?", "qwer-q queue update mails --lane-by"]);
     done(&broker, &words("queue update mails --lane-by customer.id"));
     schema(&broker, "register mails", FIRST).expect("it has the field");
-    assert_eq!(done(&broker, &words("queue create mails --lane-by customer.id")), "queue mails is ready\n");
+    assert_eq!(
+        done(&broker, &words("queue create mails --lane-by customer.id")),
+        "queue mails is ready\n"
+    );
     raw.publish(&request("mails", [mail("acme", "eu")]));
     assert_eq!(lanes(&raw.stored("mails")), ["acme"]);
 }
@@ -134,29 +205,51 @@ fn the_contract_keeps_the_field_and_publishers_of_older_versions_get_their_lanes
     let mut raw = Raw::hello(broker.address);
     // In turn the field has another name, another number, and what the option asks for.
     let mut fingerprints = Vec::new();
-    for fields in ["Customer customer = 1; string area = 2;", "Customer customer = 1; string region = 3;", FIRST] {
+    for fields in [
+        "Customer customer = 1; string area = 2;",
+        "Customer customer = 1; string region = 3;",
+        FIRST,
+    ] {
         schema(&broker, "register mails --force", fields).expect("it is forced");
         fingerprints.push(raw.info("mails").contract.expect("a contract").fingerprint);
     }
     done(&broker, &words("queue update mails --lane-by region"));
     for contract in fingerprints {
-        let item = wire::PublishItem { payload: b"\x12\x03two\x1a\x05three".as_slice().into(), ..wire::PublishItem::default() };
+        let item = wire::PublishItem {
+            payload: b"\x12\x03two\x1a\x05three".as_slice().into(),
+            ..wire::PublishItem::default()
+        };
         raw.publish(&wire::Publish { contract, ..request("mails", [item]) });
     }
     assert_eq!(lanes(&raw.stored("mails")), ["two", "three", "two"]);
 
-    let mut refusals =
-        ["schema rollback mails --version 1 --force", "schema delete mails"].map(|line| fails(&broker, 1, &words(line))).to_vec();
-    for (command, fields) in
-        [("check mails", "reserved 2;"), ("register mails --force", ""), ("register mails --force", "bytes region = 2;")]
-    {
+    let mut refusals = ["schema rollback mails --version 1 --force", "schema delete mails"]
+        .map(|line| fails(&broker, 1, &words(line)))
+        .to_vec();
+    for (command, fields) in [
+        ("check mails", "reserved 2;"),
+        ("register mails --force", ""),
+        ("register mails --force", "bytes region = 2;"),
+    ] {
         refusals.push(schema(&broker, command, fields).expect_err("the field is gone"));
     }
-    let candidate = json!({"files": {"mail.proto": "syntax = \"proto3\"; message Mail {}"}}).to_string();
-    let verdict =
-        ask(broker.http, "POST", "/api/v1/schemas/mails/check", &[("content-type", "application/json")], candidate.as_bytes()).ok();
-    assert_eq!((&verdict["allowed"], &verdict["breaks"][0]["rule"]), (&json!(false), &json!("lane-field")));
-    refusals.iter().for_each(|refusal| contains_all(refusal, &["`region`", "qwer-q queue update mails --lane-by"]));
+    let candidate =
+        json!({"files": {"mail.proto": "syntax = \"proto3\"; message Mail {}"}}).to_string();
+    let verdict = ask(
+        broker.http,
+        "POST",
+        "/api/v1/schemas/mails/check",
+        &[("content-type", "application/json")],
+        candidate.as_bytes(),
+    )
+    .ok();
+    assert_eq!(
+        (&verdict["allowed"], &verdict["breaks"][0]["rule"]),
+        (&json!(false), &json!("lane-field"))
+    );
+    refusals.iter().for_each(|refusal| {
+        contains_all(refusal, &["`region`", "qwer-q queue update mails --lane-by"])
+    });
     assert_eq!(raw.info("mails").contract.expect("a contract").version, 3);
     done(&broker, &words("queue update mails --lane-by none"));
     done(&broker, &words("schema rollback mails --version 1 --force"));
@@ -170,20 +263,34 @@ fn a_full_lane_refuses_while_others_take_messages() {
     let delayed = |lane| wire::PublishItem { delay_ms: Some(3_600_000), ..in_lane(lane) };
     raw.publish(&request("q", [in_lane("a"), delayed("a"), in_lane("")]));
     done(&broker, &words("queue update q --lane-max-messages 2"));
-    let results = raw.publish(&request("q", [in_lane("a"), in_lane(""), in_lane(""), delayed("b"), in_lane("b"), in_lane("b")]));
+    let results = raw.publish(&request(
+        "q",
+        [in_lane("a"), in_lane(""), in_lane(""), delayed("b"), in_lane("b"), in_lane("b")],
+    ));
     assert_eq!(outcomes(&results), ["queue-full", "ok", "queue-full", "ok", "ok", "queue-full"]);
     let error = results[0].error.as_ref().expect("it is refused");
     contains_all(&error.message, &["lane `a` of queue `q` is full", "raise the limit"]);
-    assert_eq!((error.details["lane"].as_str(), error.details["limit"].as_str()), ("a", "lane_max_messages"));
+    assert_eq!(
+        (error.details["lane"].as_str(), error.details["limit"].as_str()),
+        ("a", "lane_max_messages")
+    );
 
-    let atomic = |items: Vec<wire::PublishItem>| wire::Publish { atomic: true, ..request("q", items) };
-    assert_eq!(outcomes(&raw.publish(&atomic(vec![in_lane("c"); 3]))), ["atomic-refused", "atomic-refused", "queue-full"]);
+    let atomic =
+        |items: Vec<wire::PublishItem>| wire::Publish { atomic: true, ..request("q", items) };
+    assert_eq!(
+        outcomes(&raw.publish(&atomic(vec![in_lane("c"); 3]))),
+        ["atomic-refused", "atomic-refused", "queue-full"]
+    );
     // A duplicate takes no place.
     let once = wire::PublishItem { idempotency_key: "once".to_owned(), ..in_lane("c") };
-    assert_eq!(outcomes(&raw.publish(&atomic(vec![once.clone(), once.clone(), once, in_lane("c")]))), ["ok"; 4]);
+    assert_eq!(
+        outcomes(&raw.publish(&atomic(vec![once.clone(), once.clone(), once, in_lane("c")]))),
+        ["ok"; 4]
+    );
     // Publishes that are not durable yet count.
     (0..20).for_each(|_| raw.send(Opcode::Publish, None, &request("q", [in_lane("d")])));
-    let results: Vec<_> = (0..20).flat_map(|_| raw.expect::<wire::PublishAck>(Opcode::PublishAck).results).collect();
+    let results: Vec<_> =
+        (0..20).flat_map(|_| raw.expect::<wire::PublishAck>(Opcode::PublishAck).results).collect();
     assert_eq!(outcomes(&results), [&["ok"; 2][..], &["queue-full"; 18]].concat());
 
     assert!(broker.terminate().success());
@@ -202,21 +309,34 @@ fn lane_and_priority_survive_a_delay_a_dead_letter_and_its_redrive() {
     let broker = Broker::start(&[]);
     done(&broker, &words("queue create q --lane-max-messages 2"));
     let mut raw = Raw::hello(broker.address);
-    let item = |priority| wire::PublishItem { lane: "a".to_owned(), priority: Some(priority), delay_ms: Some(1), ..mail("acme", "eu") };
+    let item = |priority| wire::PublishItem {
+        lane: "a".to_owned(),
+        priority: Some(priority),
+        delay_ms: Some(1),
+        ..mail("acme", "eu")
+    };
     raw.publish(&request("q", [item(0), item(9)]));
     until("both are due", || raw.info("q").ready == 2);
     settle(&mut raw, "q", Opcode::Reject, 2);
-    let marks = |messages: Vec<wire::Delivered>| messages.into_iter().map(|message| (message.lane, message.priority)).collect::<Vec<_>>();
+    let marks = |messages: Vec<wire::Delivered>| {
+        messages.into_iter().map(|message| (message.lane, message.priority)).collect::<Vec<_>>()
+    };
     let mut letters = marks(raw.letters("q"));
     let first = letters[0].clone();
     letters.sort();
     assert_eq!(letters, [("a".to_owned(), Some(0)), ("a".to_owned(), Some(9))]);
-    contains_all(&fails(&broker, 1, &words("queue update q.dlq --lane-rate 5/s")), &["ignores lanes", "`q`"]);
+    contains_all(
+        &fails(&broker, 1, &words("queue update q.dlq --lane-rate 5/s")),
+        &["ignores lanes", "`q`"],
+    );
     done(&broker, &words("queue update q.dlq --rate 5/s"));
 
     done(&broker, &words("queue create events --mode stream"));
     let refused = redrive(&mut raw, "q", "events");
-    assert_eq!((refused.redriven, refused.refusal.expect("a reason").name.as_str()), (0, "wrong-mode"));
+    assert_eq!(
+        (refused.redriven, refused.refusal.expect("a reason").name.as_str()),
+        (0, "wrong-mode")
+    );
     // The lane has room for one of them, behind the message that came meanwhile.
     raw.publish(&request("q", [in_lane("a")]));
     let some = redrive(&mut raw, "q", "");
@@ -226,18 +346,27 @@ fn lane_and_priority_survive_a_delay_a_dead_letter_and_its_redrive() {
     schema(&broker, "register mails", FIRST).expect("a first version");
     done(&broker, &words("queue update mails --lane-by customer.id"));
     assert_eq!(redrive(&mut raw, "q", "mails").redriven, 1);
-    assert_eq!(marks(raw.stored("mails")), [("acme".to_owned(), first.1.map(|priority| 9 - priority))]);
+    assert_eq!(
+        marks(raw.stored("mails")),
+        [("acme".to_owned(), first.1.map(|priority| 9 - priority))]
+    );
 }
 
 #[test]
 fn an_invalid_message_is_a_dead_letter_with_its_lane_and_takes_no_place_in_it() {
     let broker = Broker::start(&[]);
     schema(&broker, "register mails", FIRST).expect("a first version");
-    done(&broker, &words("queue update mails --lane-by customer.id --on-invalid dlq --lane-max-messages 1"));
+    done(
+        &broker,
+        &words("queue update mails --lane-by customer.id --on-invalid dlq --lane-max-messages 1"),
+    );
     let mut raw = Raw::hello(broker.address);
     let good = wire::PublishItem { priority: Some(7), ..mail("acme", "eu") };
     let invalid = |payload: Vec<u8>| wire::PublishItem { payload: payload.into(), ..good.clone() };
-    let results = raw.publish(&request("mails", [invalid([&good.payload[..], b"\x12\x09"].concat()), invalid(vec![0xff]), good.clone()]));
+    let results = raw.publish(&request(
+        "mails",
+        [invalid([&good.payload[..], b"\x12\x09"].concat()), invalid(vec![0xff]), good.clone()],
+    ));
     assert_eq!(
         results.iter().map(|result| (result.dead_lettered, result.seq)).collect::<Vec<_>>(),
         [(true, None), (true, None), (false, Some(0))]
@@ -251,23 +380,43 @@ fn a_stream_refuses_lanes_and_priorities_and_takes_no_default_about_them() {
     let broker = Broker::start(&words("--lane-max-messages 7 --lane-rate 5/s --rate 100/s"));
     done(&broker, &words("queue create events --mode stream --max-in-flight 5"));
     let mut raw = Raw::hello(broker.address);
-    let (stream, queue) = (raw.info("events").options.expect("options"), raw.create("q", Default::default()).options.expect("options"));
-    assert_eq!((stream.lane_max_messages(), stream.lane_rate(), stream.rate()), (0, "none", "100/s"));
+    let (stream, queue) = (
+        raw.info("events").options.expect("options"),
+        raw.create("q", Default::default()).options.expect("options"),
+    );
+    assert_eq!(
+        (stream.lane_max_messages(), stream.lane_rate(), stream.rate()),
+        (0, "none", "100/s")
+    );
     assert_eq!((queue.lane_max_messages(), queue.lane_rate(), queue.rate()), (7, "5/s", "100/s"));
-    for option in ["--lane-by id", "--lane-max-messages 5", "--lane-max-in-flight 5", "--lane-rate 5/s"] {
+    for option in
+        ["--lane-by id", "--lane-max-messages 5", "--lane-max-in-flight 5", "--lane-rate 5/s"]
+    {
         for command in ["queue update events", "queue create other --mode stream"] {
-            contains_all(&fails(&broker, 1, &words(&format!("{command} {option}"))), &["wrong-mode", "use a queue"]);
+            contains_all(
+                &fails(&broker, 1, &words(&format!("{command} {option}"))),
+                &["wrong-mode", "use a queue"],
+            );
         }
     }
     let with = |priority| wire::PublishItem { priority: Some(priority), ..in_lane("") };
-    assert_eq!(outcomes(&raw.publish(&request("events", [in_lane("a"), with(0), with(4)]))), ["wrong-mode", "wrong-mode", "ok"]);
-    let results = raw.publish(&request("q", [in_lane(&"a".repeat(129)), with(10), in_lane(&"a".repeat(128))]));
+    assert_eq!(
+        outcomes(&raw.publish(&request("events", [in_lane("a"), with(0), with(4)]))),
+        ["wrong-mode", "wrong-mode", "ok"]
+    );
+    let results = raw
+        .publish(&request("q", [in_lane(&"a".repeat(129)), with(10), in_lane(&"a".repeat(128))]));
     assert_eq!(outcomes(&results), ["invalid-argument", "invalid-argument", "ok"]);
 
     // The directory is in use, so a broker that took these flags would end with another error.
     let data = broker.data().display().to_string();
-    for (flags, said) in [("--lane-by id", "qwer-q queue update QUEUE --lane-by"), ("--mode stream --lane-rate 5/s", "has no lanes")] {
-        let args = [&words("serve --port 0 --metrics-port 0 --data-dir")[..], &[&data], &words(flags)].concat();
+    for (flags, said) in [
+        ("--lane-by id", "qwer-q queue update QUEUE --lane-by"),
+        ("--mode stream --lane-rate 5/s", "has no lanes"),
+    ] {
+        let args =
+            [&words("serve --port 0 --metrics-port 0 --data-dir")[..], &[&data], &words(flags)]
+                .concat();
         contains_all(&fails(&broker, 2, &args), &[said]);
     }
 }

@@ -1,5 +1,6 @@
-//! Messages and calls on their way to whoever handles them: what comes, when, how often, and what becomes of it otherwise. The tests speak
-//! frames; what clients in a language make of it is in `clients`.
+//! Messages and calls on their way to whoever handles them: what comes, when, how often, and what
+//! becomes of it otherwise. The tests speak frames; what clients in a language make of it is in
+//! `clients`.
 
 // CALL: who answers, how it ends, what is left behind.
 mod calls;

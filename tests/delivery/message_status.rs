@@ -1,4 +1,5 @@
-//! MESSAGE_STATUS says where the newest message with an id stands, and PROGRESS adds how far its handler is.
+//! MESSAGE_STATUS says where the newest message with an id stands, and PROGRESS adds how far its
+//! handler is.
 
 use bytes::Bytes;
 use qwerq_proto::{Opcode, wire};
@@ -28,12 +29,18 @@ fn because(reason: &str) -> wire::Settle {
 
 /// Reports progress, and returns whether the lease was in force.
 fn report(raw: &mut Raw, delivered: &wire::Delivered, percent: u32, text: &str) -> bool {
-    let progress = wire::Progress { lease_id: delivered.lease_id.clone(), confirm: true, percent, text: text.to_owned() };
+    let progress = wire::Progress {
+        lease_id: delivered.lease_id.clone(),
+        confirm: true,
+        percent,
+        text: text.to_owned(),
+    };
     raw.ask::<wire::Settled>(Opcode::Progress, &progress, Opcode::Settled).settled == 1
 }
 
 fn in_group(raw: &mut Raw, id: &Bytes, group: &str) -> Result<String, String> {
-    let status = status_with(raw, wire::MessageStatus { group: group.to_owned(), ..asking("q", id) });
+    let status =
+        status_with(raw, wire::MessageStatus { group: group.to_owned(), ..asking("q", id) });
     status.map(|status| status.state).map_err(|error| error.name)
 }
 
@@ -42,7 +49,10 @@ fn the_status_follows_a_message_to_its_result() {
     let (_broker, mut raw) = start(keeping());
     let later = publish(&mut raw, "q", wire::PublishItem { delay_ms: Some(3_600_000), ..plain() });
     let delayed = status(&mut raw, "q", &later);
-    assert_eq!((&*delayed.state, delayed.due_at_ms() - delayed.published_at_ms), ("delayed", 3_600_000));
+    assert_eq!(
+        (&*delayed.state, delayed.due_at_ms() - delayed.published_at_ms),
+        ("delayed", 3_600_000)
+    );
 
     let id = publish(&mut raw, "q", plain());
     let now = |raw: &mut Raw| {
@@ -69,15 +79,26 @@ fn progress_is_bounded_needs_no_reply_and_comes_only_from_the_holder() {
     let (broker, mut raw) = start(wire::QueueOptions::default());
     let id = publish(&mut raw, "q", plain());
     let delivered = fetch(&mut raw, "q", "g").remove(0);
-    let progress = wire::Progress { lease_id: delivered.lease_id.clone(), confirm: false, percent: 250, text: "€".repeat(100_000) };
-    raw.send(Opcode::Progress, None, &wire::Progress { lease_id: Bytes::new(), ..progress.clone() });
+    let progress = wire::Progress {
+        lease_id: delivered.lease_id.clone(),
+        confirm: false,
+        percent: 250,
+        text: "€".repeat(100_000),
+    };
+    raw.send(
+        Opcode::Progress,
+        None,
+        &wire::Progress { lease_id: Bytes::new(), ..progress.clone() },
+    );
     raw.send(Opcode::Progress, None, &progress);
     assert!(!report(&mut Raw::hello(broker.address), &delivered, 1, "not mine"));
     let seen = status(&mut raw, "q", &id);
     assert_eq!((seen.percent, seen.progress_text), (Some(100), "€".repeat(85)));
 
     let explain = wire::Explain { queue: "q".to_owned(), id, ..wire::Explain::default() };
-    let told = ask::<wire::Explained>(&mut raw, Opcode::Explain, &explain).expect("it is explained").explanations;
+    let told = ask::<wire::Explained>(&mut raw, Opcode::Explain, &explain)
+        .expect("it is explained")
+        .explanations;
     assert_eq!(told[0].details["percent"], "100");
 }
 
@@ -90,8 +111,19 @@ fn the_reports_of_running_handlers_outlast_those_of_many_others() {
     for _ in 0..4 {
         publish_items(&mut raw, "q", vec![plain(); 100]);
         for delivered in fetch(&mut raw, "q", "g") {
-            raw.send(Opcode::Progress, None, &wire::Progress { lease_id: delivered.lease_id.clone(), ..wire::Progress::default() });
-            raw.send(Opcode::Ack, None, &wire::Settle { lease_ids: vec![delivered.lease_id], ..wire::Settle::default() });
+            raw.send(
+                Opcode::Progress,
+                None,
+                &wire::Progress {
+                    lease_id: delivered.lease_id.clone(),
+                    ..wire::Progress::default()
+                },
+            );
+            raw.send(
+                Opcode::Ack,
+                None,
+                &wire::Settle { lease_ids: vec![delivered.lease_id], ..wire::Settle::default() },
+            );
         }
     }
     assert_eq!(status(&mut raw, "q", &id).percent, Some(7));
@@ -104,25 +136,45 @@ fn a_client_that_waits_hears_at_once_when_that_is_of_no_use() {
     let delivered = fetch(&mut raw, "q", "g").remove(0);
     raw.settle(Opcode::Reject, &delivered, because("no card"));
     let failed = status_with(&mut raw, waiting("q", &rejected)).expect_err("it is a dead letter");
-    assert_eq!((&*failed.name, &*failed.details["error"], &*failed.details["reason"]), ("message-failed", "no card", "rejected"));
+    assert_eq!(
+        (&*failed.name, &*failed.details["error"], &*failed.details["reason"]),
+        ("message-failed", "no card", "rejected")
+    );
 
     let expired = publish(&mut raw, "q", wire::PublishItem { ttl_ms: Some(1), ..plain() });
     until("the message expires", || status(&mut raw, "q", &expired).outcome == "expired");
-    contains_all(&status_with(&mut raw, waiting("q", &expired)).expect_err("it has expired").message, &["has expired"]);
+    contains_all(
+        &status_with(&mut raw, waiting("q", &expired)).expect_err("it has expired").message,
+        &["has expired"],
+    );
 
     let purged = publish(&mut raw, "q", plain());
-    let _: wire::Purged = raw.ask(Opcode::QueuePurge, &wire::QueueName { name: "q".to_owned() }, Opcode::QueuePurged);
+    let _: wire::Purged =
+        raw.ask(Opcode::QueuePurge, &wire::QueueName { name: "q".to_owned() }, Opcode::QueuePurged);
     let unknown = status_with(&mut raw, waiting("q", &purged)).expect_err("it is gone");
-    assert!(unknown.name == "message-not-found" && unknown.message.contains("reach back to"), "{unknown:?}");
+    assert!(
+        unknown.name == "message-not-found" && unknown.message.contains("reach back to"),
+        "{unknown:?}"
+    );
     assert_eq!(status(&mut raw, "q", &purged).state, "unknown");
-    assert_eq!(status_with(&mut raw, asking("q", &"short".into())).expect_err("it is no id").name, "invalid-argument");
+    assert_eq!(
+        status_with(&mut raw, asking("q", &"short".into())).expect_err("it is no id").name,
+        "invalid-argument"
+    );
 
-    let debounced = || wire::PublishItem { delay_key: "k".to_owned(), delay_ms: Some(3_600_000), ..plain() };
+    let debounced =
+        || wire::PublishItem { delay_key: "k".to_owned(), delay_ms: Some(3_600_000), ..plain() };
     let [replaced, _] = [(); 2].map(|()| publish(&mut raw, "q", debounced()));
-    contains_all(&status_with(&mut raw, waiting("q", &replaced)).expect_err("another one has its key").message, &["replaced"]);
+    contains_all(
+        &status_with(&mut raw, waiting("q", &replaced))
+            .expect_err("another one has its key")
+            .message,
+        &["replaced"],
+    );
 
     let unrecorded = publish(&mut raw, "plain", plain());
-    let off = status_with(&mut raw, waiting("plain", &unrecorded)).expect_err("its end would leave no trace");
+    let off = status_with(&mut raw, waiting("plain", &unrecorded))
+        .expect_err("its end would leave no trace");
     assert!(off.name == "records-off" && off.message.contains("--keep-finished"), "{off:?}");
 }
 
@@ -134,23 +186,37 @@ fn each_group_has_its_own_status() {
     let [of_a, of_b] = ["a", "b"].map(|group| fetch(&mut raw, "q", group).remove(0));
     raw.ack(&of_a);
     raw.settle(Opcode::Reject, &of_b, because("no card"));
-    let seen = ["a", "b", "c", ""].map(|group| in_group(&mut raw, &id, group).unwrap_or_else(|error| error));
+    let seen = ["a", "b", "c", ""]
+        .map(|group| in_group(&mut raw, &id, group).unwrap_or_else(|error| error));
     assert_eq!(seen, ["finished", "dead-letter", "group-not-found", "finished"]);
 
     // The copy of a redrive is only for the group that has failed.
     let letters = Some(wire::DeadLetters { queue: "q".to_owned(), ..wire::DeadLetters::default() });
-    let _: wire::Redriven = raw.ask(Opcode::Redrive, &wire::Redrive { letters, ..wire::Redrive::default() }, Opcode::Redriven);
-    let of_a = status_with(&mut raw, wire::MessageStatus { group: "a".to_owned(), ..waiting("q", &id) });
-    assert_eq!((&*of_a.expect("it was acknowledged").outcome, in_group(&mut raw, &id, "b")), ("acknowledged", Ok("waiting".to_owned())));
+    let _: wire::Redriven = raw.ask(
+        Opcode::Redrive,
+        &wire::Redrive { letters, ..wire::Redrive::default() },
+        Opcode::Redriven,
+    );
+    let of_a =
+        status_with(&mut raw, wire::MessageStatus { group: "a".to_owned(), ..waiting("q", &id) });
+    assert_eq!(
+        (&*of_a.expect("it was acknowledged").outcome, in_group(&mut raw, &id, "b")),
+        ("acknowledged", Ok("waiting".to_owned()))
+    );
 }
 
 #[test]
 fn without_a_group_the_status_is_that_of_default_or_else_of_the_oldest_group() {
     let (_broker, mut raw) = start(keeping());
     let id = publish(&mut raw, "q", plain());
-    for (new_group, expected) in [("billing", "billing"), ("audit", "billing"), ("default", "default")] {
+    for (new_group, expected) in
+        [("billing", "billing"), ("audit", "billing"), ("default", "default")]
+    {
         fetch(&mut raw, "q", new_group);
-        assert_eq!(status_with(&mut raw, waiting("q", &id)).expect("it is in flight").group, expected);
+        assert_eq!(
+            status_with(&mut raw, waiting("q", &id)).expect("it is in flight").group,
+            expected
+        );
     }
 }
 
@@ -164,11 +230,16 @@ fn a_dead_letter_does_not_hide_what_its_group_does_after_a_seek() {
     assert_eq!(in_group(&mut raw, &id, "a"), Ok("dead-letter".to_owned()));
 
     let start_at = Some(wire::StartAt { at: Some(wire::start_at::At::Beginning(true)) });
-    let _: wire::Done = raw.ask(Opcode::Seek, &wire::GroupRequest { queue: "q".to_owned(), group: "a".to_owned(), start_at }, Opcode::Done);
+    let _: wire::Done = raw.ask(
+        Opcode::Seek,
+        &wire::GroupRequest { queue: "q".to_owned(), group: "a".to_owned(), start_at },
+        Opcode::Done,
+    );
     assert_eq!(in_group(&mut raw, &id, "a"), Ok("waiting".to_owned()));
     let again = fetch(&mut raw, "q", "a").remove(0);
     raw.settle(Opcode::Ack, &again, with_result("done".into()));
-    let ended = status_with(&mut raw, wire::MessageStatus { group: "a".to_owned(), ..waiting("q", &id) });
+    let ended =
+        status_with(&mut raw, wire::MessageStatus { group: "a".to_owned(), ..waiting("q", &id) });
     assert_eq!(ended.expect("it was acknowledged").result, Some("done".into()));
 }
 
@@ -185,7 +256,8 @@ fn a_message_that_the_filter_of_another_group_rejects_after_a_restart_keeps_its_
     let mut raw = Raw::hello(broker.address);
     until("the filter has settled it", || raw.info("q").depth == 0);
     assert_eq!(raw.letters("q"), []);
-    let ended = status_with(&mut raw, wire::MessageStatus { group: "a".to_owned(), ..waiting("q", &id) });
+    let ended =
+        status_with(&mut raw, wire::MessageStatus { group: "a".to_owned(), ..waiting("q", &id) });
     assert_eq!(ended.expect("it was acknowledged").result, Some("done".into()));
 }
 
@@ -210,11 +282,21 @@ fn a_message_that_moves_during_a_long_scan_is_never_unknown() {
     const OTHERS: u32 = 2_500;
     let (broker, mut raw) = start(wire::QueueOptions::default());
     publish_items(&mut raw, "q", vec![plain(); OTHERS as usize]);
-    let all = wire::Fetch { queue: "q".to_owned(), group: "g".to_owned(), max: OTHERS, ..wire::Fetch::default() };
+    let all = wire::Fetch {
+        queue: "q".to_owned(),
+        group: "g".to_owned(),
+        max: OTHERS,
+        ..wire::Fetch::default()
+    };
     until("all are dead letters", || {
-        let fetched = ask::<wire::Fetched>(&mut raw, Opcode::Fetch, &all).expect("it fetches").messages;
+        let fetched =
+            ask::<wire::Fetched>(&mut raw, Opcode::Fetch, &all).expect("it fetches").messages;
         let lease_ids = fetched.into_iter().map(|delivered| delivered.lease_id).collect();
-        let _: wire::Settled = raw.ask(Opcode::Reject, &wire::Settle { lease_ids, confirm: true, ..because("") }, Opcode::Settled);
+        let _: wire::Settled = raw.ask(
+            Opcode::Reject,
+            &wire::Settle { lease_ids, confirm: true, ..because("") },
+            Opcode::Settled,
+        );
         raw.info("q").depth == 0
     });
     let id = publish(&mut raw, "q", plain());
@@ -224,8 +306,16 @@ fn a_message_that_moves_during_a_long_scan_is_never_unknown() {
             for _ in 0..30 {
                 let delivered = fetch(&mut raw, "q", "g").remove(0);
                 raw.settle(Opcode::Reject, &delivered, because("again"));
-                let letters = Some(wire::DeadLetters { queue: "q".to_owned(), from_seq: OTHERS.into(), ..wire::DeadLetters::default() });
-                let _: wire::Redriven = raw.ask(Opcode::Redrive, &wire::Redrive { letters, ..wire::Redrive::default() }, Opcode::Redriven);
+                let letters = Some(wire::DeadLetters {
+                    queue: "q".to_owned(),
+                    from_seq: OTHERS.into(),
+                    ..wire::DeadLetters::default()
+                });
+                let _: wire::Redriven = raw.ask(
+                    Opcode::Redrive,
+                    &wire::Redrive { letters, ..wire::Redrive::default() },
+                    Opcode::Redriven,
+                );
             }
         });
         while !mover.is_finished() {

@@ -1,4 +1,5 @@
-//! Queues and groups that are made by whoever uses them or asks for them: many of them cost no more than one, and nothing changes its place.
+//! Queues and groups that are made by whoever uses them or asks for them: many of them cost no more
+//! than one, and nothing changes its place.
 
 use crate::support::broker::Broker;
 use crate::support::raw::Raw;
@@ -35,7 +36,9 @@ fn a_thousand_new_queues_do_not_take_a_commit_each() {
         let create = wire::QueueCreate { name: format!("created.{number}"), options: None };
         raw.send(Opcode::QueueCreate, Some(number), &create);
     }
-    assert!(answers(&mut raw, QUEUES as usize).iter().all(|frame| is(frame, Opcode::QueueInfoResponse)));
+    assert!(
+        answers(&mut raw, QUEUES as usize).iter().all(|frame| is(frame, Opcode::QueueInfoResponse))
+    );
     // How many arrive together is up to the machine; a commit or two for each would be thousands.
     let commits = broker.metric("qwerq_journal_batch_entries_count") - commits;
     assert!(commits < f64::from(QUEUES), "{commits} commits for {} new queues", 2 * QUEUES);
@@ -56,9 +59,20 @@ fn what_follows_the_first_publish_finds_the_queue() {
     raw.send(Opcode::QueueDelete, Some(5), &name());
     raw.send(Opcode::Publish, Some(6), &publish_to("orders"));
     let other = wire::QueueOptions { max_messages: Some(5), ..wire::QueueOptions::default() };
-    raw.send(Opcode::QueueCreate, Some(7), &wire::QueueCreate { name: "orders".to_owned(), options: Some(other) });
-    let opcodes =
-        [Opcode::PublishAck, Opcode::PublishAck, Opcode::QueuePurged, Opcode::PublishAck, Opcode::Done, Opcode::PublishAck, Opcode::Error];
+    raw.send(
+        Opcode::QueueCreate,
+        Some(7),
+        &wire::QueueCreate { name: "orders".to_owned(), options: Some(other) },
+    );
+    let opcodes = [
+        Opcode::PublishAck,
+        Opcode::PublishAck,
+        Opcode::QueuePurged,
+        Opcode::PublishAck,
+        Opcode::Done,
+        Opcode::PublishAck,
+        Opcode::Error,
+    ];
     for (answer, opcode) in answers(&mut raw, opcodes.len()).iter().zip(opcodes) {
         assert!(is(answer, opcode), "{opcode:?}, not {answer:?}");
     }
@@ -92,16 +106,39 @@ fn a_thousand_new_groups_do_not_take_a_commit_each() {
         let (id, queue, group) = (Some(number), "orders".to_owned(), format!("group.{number}"));
         let consume = wire::Consume { subscription: number, ..wire::Consume::default() };
         match number % 4 {
-            0 => encode_frame(&mut frames, Opcode::Consume, id, &wire::Consume { queue, group, ..consume }),
-            1 => encode_frame(&mut frames, Opcode::Fetch, id, &wire::Fetch { queue, group, ..wire::Fetch::default() }),
-            2 => encode_frame(&mut frames, Opcode::GroupCreate, id, &wire::GroupRequest { queue, group, start_at: None }),
-            _ => encode_frame(&mut frames, Opcode::Consume, id, &wire::Consume { queue: format!("queue.{number}"), ..consume }),
+            0 => encode_frame(
+                &mut frames,
+                Opcode::Consume,
+                id,
+                &wire::Consume { queue, group, ..consume },
+            ),
+            1 => encode_frame(
+                &mut frames,
+                Opcode::Fetch,
+                id,
+                &wire::Fetch { queue, group, ..wire::Fetch::default() },
+            ),
+            2 => encode_frame(
+                &mut frames,
+                Opcode::GroupCreate,
+                id,
+                &wire::GroupRequest { queue, group, start_at: None },
+            ),
+            _ => encode_frame(
+                &mut frames,
+                Opcode::Consume,
+                id,
+                &wire::Consume { queue: format!("queue.{number}"), ..consume },
+            ),
         }
     }
     assert!(raw.write(&frames));
     assert!(!answers(&mut raw, GROUPS as usize).iter().any(|frame| is(frame, Opcode::Error)));
     let commits = broker.metric("qwerq_journal_batch_entries_count") - commits;
-    assert!(commits < f64::from(GROUPS), "{commits} commits for {GROUPS} new groups and their queues");
+    assert!(
+        commits < f64::from(GROUPS),
+        "{commits} commits for {GROUPS} new groups and their queues"
+    );
     assert_eq!((raw.info("orders").groups.len(), raw.info("queue.999").groups.len()), (750, 1));
 }
 
@@ -115,21 +152,33 @@ fn requests_for_new_groups_get_the_answers_that_they_would_get_one_by_one() {
     let requests = [(1, "a"), (2, "a"), (3, "b"), (3, "number.in.use"), (4, ""), (0, ""), (5, "c")];
     for (subscription, group) in requests {
         let (queue, group) = ("orders".to_owned(), group.to_owned());
-        let consume = wire::Consume { subscription, queue, group, start_at, ..wire::Consume::default() };
+        let consume =
+            wire::Consume { subscription, queue, group, start_at, ..wire::Consume::default() };
         match subscription {
             0 => encode_frame(&mut frames, Opcode::Publish, ids.next(), &publish_to("orders")),
             _ => encode_frame(&mut frames, Opcode::Consume, ids.next(), &consume),
         }
     }
     assert!(raw.write(&frames));
-    let replies = std::iter::from_fn(|| raw.next()).filter(|frame| frame.request_id.is_some()).take(requests.len());
+    let replies = std::iter::from_fn(|| raw.next())
+        .filter(|frame| frame.request_id.is_some())
+        .take(requests.len());
     let word = |frame: Frame| match Opcode::from_u8(frame.opcode).expect("an opcode") {
         Opcode::Error => wire::Error::decode(frame.payload).expect("an ERROR").name,
-        Opcode::ConsumeAck => format!("existed: {}", wire::ConsumeAck::decode(frame.payload).expect("a CONSUME_ACK").group_existed),
+        Opcode::ConsumeAck => format!(
+            "existed: {}",
+            wire::ConsumeAck::decode(frame.payload).expect("a CONSUME_ACK").group_existed
+        ),
         other => other.name().to_owned(),
     };
     let (new, old) = ("existed: false", "existed: true");
-    assert_eq!(replies.map(word).collect::<Vec<_>>(), [new, old, new, "subscription-exists", "group-required", "PUBLISH_ACK", new]);
+    assert_eq!(
+        replies.map(word).collect::<Vec<_>>(),
+        [new, old, new, "subscription-exists", "group-required", "PUBLISH_ACK", new]
+    );
     let groups = Raw::hello(broker.address).info("orders").groups;
-    assert_eq!(groups.iter().map(|group| (&*group.name, group.ack_floor)).collect::<Vec<_>>(), [("a", 0), ("b", 0), ("c", 1)]);
+    assert_eq!(
+        groups.iter().map(|group| (&*group.name, group.ack_floor)).collect::<Vec<_>>(),
+        [("a", 0), ("b", 0), ("c", 1)]
+    );
 }

@@ -6,13 +6,19 @@ use qwerq_proto::{Opcode, wire};
 use wire::start_at::At;
 
 fn create(raw: &mut Raw, name: &str, mode: &str) {
-    let options = Some(wire::QueueOptions { mode: Some(mode.to_owned()), ..wire::QueueOptions::default() });
+    let options =
+        Some(wire::QueueOptions { mode: Some(mode.to_owned()), ..wire::QueueOptions::default() });
     raw.send(Opcode::QueueCreate, None, &wire::QueueCreate { name: name.to_owned(), options });
     let _: wire::QueueInfo = raw.expect(Opcode::QueueInfoResponse);
 }
 
 fn consume(queue: &str, role: wire::Role) -> wire::Consume {
-    wire::Consume { subscription: 5, queue: queue.to_owned(), role: role as i32, ..wire::Consume::default() }
+    wire::Consume {
+        subscription: 5,
+        queue: queue.to_owned(),
+        role: role as i32,
+        ..wire::Consume::default()
+    }
 }
 
 fn subscribe(raw: &mut Raw, consume: &wire::Consume) -> wire::ConsumeAck {
@@ -49,18 +55,28 @@ fn a_tail_follows_the_end_and_creates_nothing() {
         create(&mut publisher, mode, mode);
         publisher.publish_payloads(mode, &[b"before"]);
         let ack = subscribe(&mut raw, &consume(mode, wire::Role::Tail));
-        assert_eq!((ack.subscription, ack.group.as_str(), ack.group_existed, ack.visibility_timeout_ms), (5, "", false, 0));
+        assert_eq!(
+            (ack.subscription, ack.group.as_str(), ack.group_existed, ack.visibility_timeout_ms),
+            (5, "", false, 0)
+        );
         publisher.publish_payloads(mode, &[b"a", b"b"]);
         assert_eq!(read(&mut raw, 2), [b"a", b"b"]);
         let info = info(&mut publisher, mode);
         assert_eq!((info.groups, info.depth, info.in_flight), (Vec::new(), 3, 0));
-        raw.send(Opcode::Unsubscribe, None, &wire::Unsubscribe { subscription: 5, keep_leases: false });
+        raw.send(
+            Opcode::Unsubscribe,
+            None,
+            &wire::Unsubscribe { subscription: 5, keep_leases: false },
+        );
         let _: wire::SubscriptionEnded = raw.expect(Opcode::SubscriptionEnded);
     }
     raw.send(Opcode::QueueInfo, None, &wire::QueueName { name: "missing".to_owned() });
     raw.expect_error("queue-not-found");
     let grouped = wire::Consume { group: "g".to_owned(), ..consume("queue", wire::Role::Tail) };
-    let begun = wire::Consume { start_at: Some(wire::StartAt { at: Some(At::Beginning(true)) }), ..consume("queue", wire::Role::Tail) };
+    let begun = wire::Consume {
+        start_at: Some(wire::StartAt { at: Some(At::Beginning(true)) }),
+        ..consume("queue", wire::Role::Tail)
+    };
     for refused in [grouped, begun] {
         raw.send(Opcode::Consume, None, &refused);
         raw.expect_error("invalid-argument");
@@ -82,12 +98,17 @@ fn a_stream_is_read_without_a_group_from_wherever_the_reader_says() {
     ];
     for ((start, expected), next) in cases.into_iter().zip(["d", "e", "f", "g", "h"]) {
         let start_at = start.map(|at| wire::StartAt { at: Some(at) });
-        let ack = subscribe(&mut raw, &wire::Consume { start_at, ..consume("log", wire::Role::Consume) });
+        let ack =
+            subscribe(&mut raw, &wire::Consume { start_at, ..consume("log", wire::Role::Consume) });
         assert_eq!(ack.group, "");
         publisher.publish_payloads("log", &[next.as_bytes()]);
         let expected: Vec<_> = expected.into_iter().map(|text| text.as_bytes().to_vec()).collect();
         assert_eq!(read(&mut raw, expected.len()), expected, "from {start:?}");
-        raw.send(Opcode::Unsubscribe, None, &wire::Unsubscribe { subscription: 5, keep_leases: false });
+        raw.send(
+            Opcode::Unsubscribe,
+            None,
+            &wire::Unsubscribe { subscription: 5, keep_leases: false },
+        );
         let _: wire::SubscriptionEnded = raw.expect(Opcode::SubscriptionEnded);
     }
     assert_eq!(info(&mut publisher, "log").groups, []);
@@ -100,14 +121,25 @@ fn a_reader_gets_as_many_as_its_last_credit_says_and_hears_what_it_missed() {
     create(&mut publisher, "log", "stream");
     let start_at = Some(wire::StartAt { at: Some(At::Beginning(true)) });
     publisher.publish_payloads("log", &[b"a", b"b", b"c", b"d", b"e"]);
-    subscribe(&mut raw, &wire::Consume { start_at, prefetch: 2, ..consume("log", wire::Role::Consume) });
+    subscribe(
+        &mut raw,
+        &wire::Consume { start_at, prefetch: 2, ..consume("log", wire::Role::Consume) },
+    );
     assert_eq!(read(&mut raw, 2), [b"a", b"b"]);
     assert_eq!(info(&mut raw, "log").depth, 5, "and nothing came before this answer");
-    raw.send(Opcode::Credit, None, &wire::Credit { subscription: 5, prefetch: 1, prefetch_bytes: 0 });
+    raw.send(
+        Opcode::Credit,
+        None,
+        &wire::Credit { subscription: 5, prefetch: 1, prefetch_bytes: 0 },
+    );
     assert_eq!(read(&mut raw, 1), [b"c"]);
     raw.send(Opcode::QueuePurge, None, &wire::QueueName { name: "log".to_owned() });
     let _: wire::Purged = raw.expect(Opcode::QueuePurged);
-    raw.send(Opcode::Credit, None, &wire::Credit { subscription: 5, prefetch: 9, prefetch_bytes: 0 });
+    raw.send(
+        Opcode::Credit,
+        None,
+        &wire::Credit { subscription: 5, prefetch: 9, prefetch_bytes: 0 },
+    );
     publisher.publish_payloads("log", &[b"f"]);
     let deliver: wire::Deliver = raw.expect(Opcode::Message);
     assert_eq!((deliver.messages[0].seq, deliver.messages[0].skipped), (5, 2));
@@ -128,9 +160,19 @@ fn a_reader_works_through_a_backlog_beside_consumers_and_holds_nothing_back() {
     assert_eq!(read(&mut raw, MESSAGES), payloads);
     let mut leases = Vec::new();
     while leases.len() < MESSAGES {
-        leases.extend(other.expect::<wire::Deliver>(Opcode::Message).messages.into_iter().map(|message| message.lease_id));
+        leases.extend(
+            other
+                .expect::<wire::Deliver>(Opcode::Message)
+                .messages
+                .into_iter()
+                .map(|message| message.lease_id),
+        );
     }
-    other.send(Opcode::Ack, None, &wire::Settle { lease_ids: leases, confirm: true, ..wire::Settle::default() });
+    other.send(
+        Opcode::Ack,
+        None,
+        &wire::Settle { lease_ids: leases, confirm: true, ..wire::Settle::default() },
+    );
     assert_eq!(other.expect::<wire::Settled>(Opcode::Settled).settled as usize, MESSAGES);
 }
 
@@ -147,9 +189,15 @@ fn a_reader_ends_with_its_queue() {
     for _ in 0..2 {
         let frame = raw.next().expect("DONE and SUBSCRIPTION_ENDED");
         if frame.opcode == Opcode::SubscriptionEnded as u8 {
-            ended = Some(<wire::SubscriptionEnded as prost::Message>::decode(frame.payload).expect("a SUBSCRIPTION_ENDED"));
+            ended = Some(
+                <wire::SubscriptionEnded as prost::Message>::decode(frame.payload)
+                    .expect("a SUBSCRIPTION_ENDED"),
+            );
         }
     }
     let ended = ended.expect("the reader is told");
-    assert_eq!((ended.subscription, ended.reason.expect("a reason").name.as_str()), (5, "queue-not-found"));
+    assert_eq!(
+        (ended.subscription, ended.reason.expect("a reason").name.as_str()),
+        (5, "queue-not-found")
+    );
 }

@@ -9,7 +9,13 @@ use crate::support::raw::Raw;
 fn busy_consumer() -> (Broker, Raw, Vec<wire::Delivered>) {
     let broker = Broker::start(&[]);
     let mut busy = Raw::hello(broker.address);
-    busy.create("orders", wire::QueueOptions { visibility_timeout_ms: Some(3_600_000), ..wire::QueueOptions::default() });
+    busy.create(
+        "orders",
+        wire::QueueOptions {
+            visibility_timeout_ms: Some(3_600_000),
+            ..wire::QueueOptions::default()
+        },
+    );
     busy.publish_payloads("orders", &[b"long", b"a", b"b", b"c", b"d"]);
     busy.consume("orders", "g", 32);
     let held = busy.take(5);
@@ -23,21 +29,29 @@ fn consumer(broker: &Broker, prefetch: u32) -> Raw {
 }
 
 fn leases(messages: &[wire::Delivered]) -> wire::Settle {
-    wire::Settle { lease_ids: messages.iter().map(|message| message.lease_id.clone()).collect(), ..wire::Settle::default() }
+    wire::Settle {
+        lease_ids: messages.iter().map(|message| message.lease_id.clone()).collect(),
+        ..wire::Settle::default()
+    }
 }
 
 /// Renews leases. The reply is the next frame, so the broker has recalled and delivered nothing.
 #[track_caller]
 fn expect_no_recall(raw: &mut Raw, messages: &[wire::Delivered], waiting: bool) {
     let renewal = wire::Settle { waiting, confirm: true, ..leases(messages) };
-    let renewed: wire::Settled = raw.ask(Opcode::ExtendVisibility, &renewal, Opcode::ExtendVisibilityAck);
+    let renewed: wire::Settled =
+        raw.ask(Opcode::ExtendVisibility, &renewal, Opcode::ExtendVisibilityAck);
     assert_eq!(renewed.refused, []);
 }
 
 /// Says that messages wait, and releases those that the broker must ask for.
 #[track_caller]
 fn give_back(raw: &mut Raw, waiting: &[wire::Delivered], expected: &[wire::Delivered]) {
-    let recall: wire::Recall = raw.ask(Opcode::ExtendVisibility, &wire::Settle { waiting: true, ..leases(waiting) }, Opcode::Recall);
+    let recall: wire::Recall = raw.ask(
+        Opcode::ExtendVisibility,
+        &wire::Settle { waiting: true, ..leases(waiting) },
+        Opcode::Recall,
+    );
     assert_eq!(recall.lease_ids, leases(expected).lease_ids);
     raw.send(Opcode::Release, None, &leases(expected));
 }

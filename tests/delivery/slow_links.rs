@@ -1,4 +1,5 @@
-//! A lease does not expire while its message is on the way. Each transfer here takes longer than a lease.
+//! A lease does not expire while its message is on the way. Each transfer here takes longer than a
+//! lease.
 
 use std::collections::VecDeque;
 
@@ -19,7 +20,11 @@ fn broker_with_orders(lease_ms: u64) -> Broker {
     let mut admin = Raw::hello(broker.address);
     admin.create(
         "orders",
-        wire::QueueOptions { visibility_timeout_ms: Some(lease_ms), max_deliveries: Some(1_000), ..wire::QueueOptions::default() },
+        wire::QueueOptions {
+            visibility_timeout_ms: Some(lease_ms),
+            max_deliveries: Some(1_000),
+            ..wire::QueueOptions::default()
+        },
     );
     let payload = vec![7; MESSAGE_BYTES];
     for _ in 0..MESSAGES {
@@ -40,7 +45,11 @@ fn messages_behind_a_slow_proxy_are_delivered_once() {
     for _ in 0..MESSAGES {
         let message = waiting.pop_front().unwrap_or_else(|| worker.take_one_of_many(&mut waiting));
         assert_eq!(message.attempt, 1);
-        worker.send(Opcode::Ack, None, &wire::Settle { lease_ids: vec![message.lease_id], ..wire::Settle::default() });
+        worker.send(
+            Opcode::Ack,
+            None,
+            &wire::Settle { lease_ids: vec![message.lease_id], ..wire::Settle::default() },
+        );
     }
     until("every ack has counted", || worker.info("orders").depth == 0);
 }
@@ -50,12 +59,20 @@ fn the_leases_of_a_fetch_last_until_its_reply_has_arrived() {
     let broker = broker_with_orders(LEASE_MS);
     let mut worker = Raw::hello(broker.address);
     worker.read_slowly(BYTES_PER_SECOND);
-    let fetch = wire::Fetch { queue: "orders".to_owned(), max: 100, detached: true, ..wire::Fetch::default() };
+    let fetch = wire::Fetch {
+        queue: "orders".to_owned(),
+        max: 100,
+        detached: true,
+        ..wire::Fetch::default()
+    };
     let fetched: wire::Fetched = worker.ask(Opcode::Fetch, &fetch, Opcode::Fetched);
     let lease_ids: Vec<_> = fetched.messages.into_iter().map(|message| message.lease_id).collect();
     assert_eq!(lease_ids.len(), MESSAGES);
-    let acked: wire::Settled =
-        worker.ask(Opcode::Ack, &wire::Settle { lease_ids, confirm: true, ..wire::Settle::default() }, Opcode::Settled);
+    let acked: wire::Settled = worker.ask(
+        Opcode::Ack,
+        &wire::Settle { lease_ids, confirm: true, ..wire::Settle::default() },
+        Opcode::Settled,
+    );
     assert_eq!(acked.refused, []);
 }
 
@@ -66,7 +83,13 @@ fn a_consumer_that_does_not_read_loses_its_messages_although_it_sends_heartbeats
     deaf.consume("orders", "g", 32);
     let mut other = Raw::hello(broker.address);
     let (queue, group) = ("orders".to_owned(), "g".to_owned());
-    let fetch = wire::Fetch { queue, group, max: 100, visibility_timeout_ms: 3_600_000, ..wire::Fetch::default() };
+    let fetch = wire::Fetch {
+        queue,
+        group,
+        max: 100,
+        visibility_timeout_ms: 3_600_000,
+        ..wire::Fetch::default()
+    };
     let mut taken = 0;
     until("another consumer has all messages", || {
         deaf.send(Opcode::Heartbeat, None, &wire::Heartbeat {});

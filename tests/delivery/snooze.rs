@@ -14,10 +14,22 @@ fn snooze(delay_ms: u64) -> wire::Settle {
 /// A consumer that holds the first of two messages of one key. Each has one attempt.
 fn first_of_two(broker: &Broker) -> (Raw, wire::Delivered) {
     let mut raw = Raw::hello(broker.address);
-    let options = wire::QueueOptions { max_deliveries: Some(1), visibility_timeout_ms: Some(3_600_000), ..wire::QueueOptions::default() };
+    let options = wire::QueueOptions {
+        max_deliveries: Some(1),
+        visibility_timeout_ms: Some(3_600_000),
+        ..wire::QueueOptions::default()
+    };
     raw.create(QUEUE, options);
-    let item = wire::PublishItem { payload: "mail".into(), ordering_key: "ada".to_owned(), ..wire::PublishItem::default() };
-    raw.publish(&wire::Publish { queue: QUEUE.to_owned(), items: vec![item; 2], ..wire::Publish::default() });
+    let item = wire::PublishItem {
+        payload: "mail".into(),
+        ordering_key: "ada".to_owned(),
+        ..wire::PublishItem::default()
+    };
+    raw.publish(&wire::Publish {
+        queue: QUEUE.to_owned(),
+        items: vec![item; 2],
+        ..wire::Publish::default()
+    });
     raw.consume(QUEUE, "g", 8);
     let first = raw.take_one();
     (raw, first)
@@ -31,12 +43,24 @@ fn a_snooze_of_the_only_attempt_holds_the_key_through_a_restart_until_an_operato
     broker.kill();
     broker.restart();
     let mut operator = Raw::hello(broker.address);
-    let list = wire::MessageList { queue: QUEUE.to_owned(), state: "snoozed".to_owned(), ..wire::MessageList::default() };
-    let listed: wire::MessageStates = operator.ask(Opcode::MessageList, &list, Opcode::MessageStates);
-    assert!(listed.states.iter().map(|state| (state.seq, state.state.as_str(), state.attempt)).eq([(0, "snoozed", 1)]));
+    let list = wire::MessageList {
+        queue: QUEUE.to_owned(),
+        state: "snoozed".to_owned(),
+        ..wire::MessageList::default()
+    };
+    let listed: wire::MessageStates =
+        operator.ask(Opcode::MessageList, &list, Opcode::MessageStates);
+    assert!(
+        listed
+            .states
+            .iter()
+            .map(|state| (state.seq, state.state.as_str(), state.attempt))
+            .eq([(0, "snoozed", 1)])
+    );
     let mut worker = Raw::hello(broker.address);
     worker.consume(QUEUE, "g", 8);
-    let name = wire::MessageName { queue: QUEUE.to_owned(), seq: Some(0), ..wire::MessageName::default() };
+    let name =
+        wire::MessageName { queue: QUEUE.to_owned(), seq: Some(0), ..wire::MessageName::default() };
     let _: wire::Done = operator.ask(Opcode::MessageRetry, &name, Opcode::Done);
     let again = worker.take_one();
     assert_eq!((again.seq, again.attempt), (0, 1));
@@ -47,9 +71,17 @@ fn a_failure_after_a_snooze_is_the_first_attempt_and_its_dead_letter_has_the_sta
     let broker = Broker::start(&[]);
     let (mut raw, first) = first_of_two(&broker);
     let (settled, _) = raw.settle(Opcode::Nack, &first, snooze(u64::MAX));
-    assert!(settled.refused[0].error.as_ref().is_some_and(|error| error.message.contains("365 days")), "{settled:?}");
-    let again = raw.settle(Opcode::Nack, &first, snooze(1)).1.pop().unwrap_or_else(|| raw.take_one());
-    raw.settle(Opcode::Nack, &again, wire::Settle { stack: "€".repeat(2_000), ..wire::Settle::default() });
+    assert!(
+        settled.refused[0].error.as_ref().is_some_and(|error| error.message.contains("365 days")),
+        "{settled:?}"
+    );
+    let again =
+        raw.settle(Opcode::Nack, &first, snooze(1)).1.pop().unwrap_or_else(|| raw.take_one());
+    raw.settle(
+        Opcode::Nack,
+        &again,
+        wire::Settle { stack: "€".repeat(2_000), ..wire::Settle::default() },
+    );
     let dead_letters = Raw::hello(broker.address).letters(QUEUE);
     assert_eq!(header(&dead_letters[0], "qwerq-attempts"), Some("1"));
     assert_eq!(header(&dead_letters[0], "qwerq-stack"), Some("€".repeat(1_365).as_str()));

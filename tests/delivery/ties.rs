@@ -23,16 +23,36 @@ fn unique(key: &str) -> PublishItem {
 }
 
 pub(crate) fn opening(count: u32, group: &str) -> PublishItem {
-    PublishItem { parts: Some(Box::new(wire::Parts { count, group: group.to_owned(), ..wire::Parts::default() })), ..keyed(DAY_MS) }
+    PublishItem {
+        parts: Some(Box::new(wire::Parts {
+            count,
+            group: group.to_owned(),
+            ..wire::Parts::default()
+        })),
+        ..keyed(DAY_MS)
+    }
 }
 
 /// A part of the message that waits in `reports`.
 pub(crate) fn part(index: u32, id: &Bytes) -> PublishItem {
-    let part = wire::Part { queue: "reports".to_owned(), delay_key: "k".to_owned(), index, id: id.clone() };
-    PublishItem { payload: index.to_string().into(), part: Some(Box::new(part)), ..PublishItem::default() }
+    let part = wire::Part {
+        queue: "reports".to_owned(),
+        delay_key: "k".to_owned(),
+        index,
+        id: id.clone(),
+    };
+    PublishItem {
+        payload: index.to_string().into(),
+        part: Some(Box::new(part)),
+        ..PublishItem::default()
+    }
 }
 
-pub(crate) fn publish(raw: &mut Raw, queue: &str, items: Vec<PublishItem>) -> Vec<wire::PublishResult> {
+pub(crate) fn publish(
+    raw: &mut Raw,
+    queue: &str,
+    items: Vec<PublishItem>,
+) -> Vec<wire::PublishResult> {
     raw.publish(&wire::Publish { queue: queue.to_owned(), items, ..wire::Publish::default() })
 }
 
@@ -57,8 +77,15 @@ pub(crate) fn outcomes(results: &[wire::PublishResult]) -> Vec<&str> {
 }
 
 fn waiting(raw: &mut Raw) -> wire::StoredMessage {
-    let peek = wire::PeekDelayed { queue: "reports".to_owned(), delay_key: "k".to_owned(), ..wire::PeekDelayed::default() };
-    raw.ask::<wire::StoredPage>(Opcode::PeekDelayed, &peek, Opcode::StoredPage).messages.pop().expect("a message waits")
+    let peek = wire::PeekDelayed {
+        queue: "reports".to_owned(),
+        delay_key: "k".to_owned(),
+        ..wire::PeekDelayed::default()
+    };
+    raw.ask::<wire::StoredPage>(Opcode::PeekDelayed, &peek, Opcode::StoredPage)
+        .messages
+        .pop()
+        .expect("a message waits")
 }
 
 /// How many parts of the waiting message are acknowledged, and how many have failed.
@@ -67,11 +94,14 @@ fn ended(raw: &mut Raw) -> (u32, u32) {
     (parts.acknowledged(), parts.failed())
 }
 
-/// The headers of the one message that comes in `reports`: all parts, the acknowledged, the failed and the missing ones.
+/// The headers of the one message that comes in `reports`: all parts, the acknowledged, the failed
+/// and the missing ones.
 pub(crate) fn tally(raw: &mut Raw) -> String {
     until("the waiting message has come", || !raw.stored("reports").is_empty());
     let [message] = &raw.stored("reports")[..] else { panic!("more than one message has come") };
-    [COUNT_HEADER, ACKNOWLEDGED_HEADER, FAILED_HEADER, MISSING_HEADER].map(|name| header(message, name).expect("a header")).join(" ")
+    [COUNT_HEADER, ACKNOWLEDGED_HEADER, FAILED_HEADER, MISSING_HEADER]
+        .map(|name| header(message, name).expect("a header"))
+        .join(" ")
 }
 
 pub(crate) fn run(broker: &Broker, line: &str) -> String {
@@ -82,15 +112,24 @@ pub(crate) fn run(broker: &Broker, line: &str) -> String {
 fn replacements_inherit_the_latest_time_of_the_first_publish() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
-    let limited = |delay_ms, max_delay_ms| PublishItem { max_delay_ms: Some(max_delay_ms), ttl_ms: Some(5), ..keyed(delay_ms) };
+    let limited = |delay_ms, max_delay_ms| PublishItem {
+        max_delay_ms: Some(max_delay_ms),
+        ttl_ms: Some(5),
+        ..keyed(delay_ms)
+    };
     publish(&mut raw, "reports", vec![limited(DAY_MS, 2 * DAY_MS), keyed(DAY_MS)]);
     let latest = waiting(&mut raw).latest_due_at_ms.expect("it is inherited within one request");
     assert!(waiting(&mut raw).due_at_ms() < latest);
-    for replacement in [keyed(9 * DAY_MS), limited(3 * DAY_MS, 1), limited(9 * DAY_MS, 9 * DAY_MS)] {
+    for replacement in [keyed(9 * DAY_MS), limited(3 * DAY_MS, 1), limited(9 * DAY_MS, 9 * DAY_MS)]
+    {
         assert_eq!(outcomes(&publish(&mut raw, "reports", vec![replacement])), ["replaced"]);
         assert_eq!(waiting(&mut raw).due_at_ms(), latest);
     }
-    assert_eq!(waiting(&mut raw).expires_at_ms(), latest + 5, "the time to live counts from being due");
+    assert_eq!(
+        waiting(&mut raw).expires_at_ms(),
+        latest + 5,
+        "the time to live counts from being due"
+    );
 
     run(&broker, "cancel reports --delay-key k");
     until("a message comes although it is replaced all the time", || {
@@ -103,29 +142,49 @@ fn replacements_inherit_the_latest_time_of_the_first_publish() {
 fn a_unique_key_makes_duplicates_only_while_its_message_waits_untouched() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
-    raw.create("jobs", wire::QueueOptions { max_messages: Some(2), ..wire::QueueOptions::default() });
+    raw.create(
+        "jobs",
+        wire::QueueOptions { max_messages: Some(2), ..wire::QueueOptions::default() },
+    );
     let first = publish(&mut raw, "jobs", vec![unique("7"), unique("8"), unique("8"), unique("9")]);
     assert_eq!(outcomes(&first), ["new", "new", "duplicate", "queue-full"]);
     assert_eq!((&first[2].id, first[2].seq), (&first[1].id, Some(1)));
     let again = publish(&mut raw, "jobs", vec![unique("7")]);
-    assert_eq!((outcomes(&again), &again[0].id, again[0].seq), (vec!["duplicate"], &first[0].id, Some(0)), "a full queue says so too");
+    assert_eq!(
+        (outcomes(&again), &again[0].id, again[0].seq),
+        (vec!["duplicate"], &first[0].id, Some(0)),
+        "a full queue says so too"
+    );
     assert_eq!(outcomes(&publish(&mut raw, "other", vec![unique("7")])), ["new"]);
     run(&broker, "queue update jobs --max-messages 100");
 
     let mut worker = Raw::hello(broker.address);
     worker.consume("jobs", "index", 1);
     worker.take_one();
-    assert_eq!(outcomes(&publish(&mut raw, "jobs", vec![unique("7"), unique("7"), unique("8")])), ["new", "duplicate", "duplicate"]);
+    assert_eq!(
+        outcomes(&publish(&mut raw, "jobs", vec![unique("7"), unique("7"), unique("8")])),
+        ["new", "duplicate", "duplicate"]
+    );
     run(&broker, "queue purge other --yes");
     let brief = PublishItem { ttl_ms: Some(1), ..unique("7") };
     assert_eq!(outcomes(&publish(&mut raw, "other", vec![brief.clone()])), ["new"]);
-    until("an expired message holds no key", || outcomes(&publish(&mut raw, "other", vec![brief.clone()])) == ["new"]);
+    until("an expired message holds no key", || {
+        outcomes(&publish(&mut raw, "other", vec![brief.clone()])) == ["new"]
+    });
 
     // What an atomic publish does not store holds no key.
     let items = vec![unique("a"), PublishItem { priority: Some(99), ..unique("b") }];
-    let refused = raw.publish(&wire::Publish { queue: "other".to_owned(), items, atomic: true, ..wire::Publish::default() });
+    let refused = raw.publish(&wire::Publish {
+        queue: "other".to_owned(),
+        items,
+        atomic: true,
+        ..wire::Publish::default()
+    });
     assert_eq!(outcomes(&refused), ["atomic-refused", "invalid-argument"]);
-    assert_eq!(outcomes(&publish(&mut raw, "other", vec![unique("a"), unique("b")])), ["new", "new"]);
+    assert_eq!(
+        outcomes(&publish(&mut raw, "other", vec![unique("a"), unique("b")])),
+        ["new", "new"]
+    );
 }
 
 #[test]
@@ -141,12 +200,22 @@ fn a_duplicate_by_unique_key_passes_on_its_later_expiry_and_higher_priority() {
     let first = publish(
         &mut raw,
         "jobs",
-        vec![job("a", 1, None), job("b", 1, None), job("c", 3, Some(1)), job("d", 1, None), job("d", 5, Some(6))],
+        vec![
+            job("a", 1, None),
+            job("b", 1, None),
+            job("c", 3, Some(1)),
+            job("d", 1, None),
+            job("d", 5, Some(6)),
+        ],
     );
     assert_eq!(outcomes(&first), ["new", "new", "new", "new", "duplicate"]);
-    for (at, item) in
-        [(0, job("a", 2, Some(0))), (0, job("a", 1, None)), (1, job("b", 0, None)), (2, job("c", 1, Some(9))), (2, job("c", 1, None))]
-    {
+    for (at, item) in [
+        (0, job("a", 2, Some(0))),
+        (0, job("a", 1, None)),
+        (1, job("b", 0, None)),
+        (2, job("c", 1, Some(9))),
+        (2, job("c", 1, None)),
+    ] {
         let again = publish(&mut raw, "jobs", vec![item]);
         assert_eq!((outcomes(&again), &again[0].id), (vec!["duplicate"], &first[at].id));
     }
@@ -154,12 +223,22 @@ fn a_duplicate_by_unique_key_passes_on_its_later_expiry_and_higher_priority() {
     broker.kill();
     broker.restart();
     let mut raw = Raw::hello(broker.address);
-    let page: wire::StoredPage = raw.ask(Opcode::Dump, &wire::Dump { queue: "jobs".to_owned(), ..Default::default() }, Opcode::StoredPage);
+    let page: wire::StoredPage = raw.ask(
+        Opcode::Dump,
+        &wire::Dump { queue: "jobs".to_owned(), ..Default::default() },
+        Opcode::StoredPage,
+    );
     let days_and_priorities = page.messages.iter().map(|stored| {
         let message = stored.message.as_ref().expect("a message");
-        (stored.expires_at_ms.map(|at| (at - message.published_at_ms + DAY_MS / 2) / DAY_MS), message.priority)
+        (
+            stored.expires_at_ms.map(|at| (at - message.published_at_ms + DAY_MS / 2) / DAY_MS),
+            message.priority,
+        )
     });
-    assert_eq!(days_and_priorities.collect::<Vec<_>>(), [(Some(2), None), (None, None), (Some(5), Some(6)), (Some(3), Some(9))]);
+    assert_eq!(
+        days_and_priorities.collect::<Vec<_>>(),
+        [(Some(2), None), (None, None), (Some(5), Some(6)), (Some(3), Some(9))]
+    );
     raw.consume("jobs", "index", 1);
     assert_eq!(raw.take_one().payload, "c");
 }
@@ -184,7 +263,10 @@ fn a_message_comes_when_the_named_group_has_ended_each_part_once() {
     assert_eq!((outcomes(&repeated), &repeated[0].id), (vec!["duplicate"], &id));
     run(&broker, "consume pages -g render -n 1");
     assert_eq!(tally(&mut raw), "3 2 1 0");
-    assert_eq!(outcomes(&publish(&mut raw, "pages", vec![part(0, &id), part(0, &Bytes::new())])), ["duplicate", "message-not-found"]);
+    assert_eq!(
+        outcomes(&publish(&mut raw, "pages", vec![part(0, &id), part(0, &Bytes::new())])),
+        ["duplicate", "message-not-found"]
+    );
 
     run(&broker, "consume reports -n 1 --reject later");
     run(&broker, "dlq redrive reports");
@@ -258,8 +340,20 @@ fn dropped_and_expired_parts_fail_and_purged_and_filtered_ones_are_missing() {
 
     let proto = crate::support::cli::data("order.proto");
     run(&broker, &format!("schema register orders --proto {proto} --message t.Order"));
-    assert!(broker.run(&["group", "create", "large", "-q", "orders", "--where", "id == 'large'"]).status.success());
-    assert_eq!(outcomes(&publish(&mut raw, "orders", vec![PublishItem { payload: Bytes::new(), ..part(3, &id) }])), ["new"]);
+    assert!(
+        broker
+            .run(&["group", "create", "large", "-q", "orders", "--where", "id == 'large'"])
+            .status
+            .success()
+    );
+    assert_eq!(
+        outcomes(&publish(
+            &mut raw,
+            "orders",
+            vec![PublishItem { payload: Bytes::new(), ..part(3, &id) }]
+        )),
+        ["new"]
+    );
     until("the filter has dropped it", || raw.stored("orders").is_empty());
     assert_eq!(ended(&mut raw), (0, 3));
 }
@@ -275,10 +369,16 @@ fn a_message_comes_at_its_deadline_and_at_once_if_it_has_no_parts() {
         let mut raw = Raw::hello(broker.address);
         publish(&mut raw, "reports", vec![item]);
         assert_eq!(tally(&mut raw), expected);
-        let page: wire::StoredPage =
-            raw.ask(Opcode::Dump, &wire::Dump { queue: "reports".to_owned(), ..Default::default() }, Opcode::StoredPage);
+        let page: wire::StoredPage = raw.ask(
+            Opcode::Dump,
+            &wire::Dump { queue: "reports".to_owned(), ..Default::default() },
+            Opcode::StoredPage,
+        );
         let published_at = page.messages[0].message.as_ref().expect("a message").published_at_ms;
-        assert!(page.messages[0].expires_at_ms() < published_at + DAY_MS * 3 / 2, "the time to live counts from being due");
+        assert!(
+            page.messages[0].expires_at_ms() < published_at + DAY_MS * 3 / 2,
+            "the time to live counts from being due"
+        );
     }
 }
 
@@ -287,9 +387,15 @@ fn one_atomic_publish_has_a_whole_set_and_many_parts_end_in_one_batch() {
     const COUNT: u32 = 2_500;
     let broker = Broker::start(&[]);
     let (mut raw, id) = (Raw::hello(broker.address), Bytes::from_static(&[7; 16]));
-    let items =
-        std::iter::once(PublishItem { id: id.clone(), ..opening(COUNT, "") }).chain((0..COUNT).map(|index| part(index, &id))).collect();
-    let results = raw.publish(&wire::Publish { queue: "reports".to_owned(), items, atomic: true, ..wire::Publish::default() });
+    let items = std::iter::once(PublishItem { id: id.clone(), ..opening(COUNT, "") })
+        .chain((0..COUNT).map(|index| part(index, &id)))
+        .collect();
+    let results = raw.publish(&wire::Publish {
+        queue: "reports".to_owned(),
+        items,
+        atomic: true,
+        ..wire::Publish::default()
+    });
     assert!(outcomes(&results).iter().all(|outcome| *outcome == "new"));
     run(&broker, &format!("consume reports -n {COUNT}"));
     assert_eq!(tally(&mut raw), "2500 2500 0 0");
@@ -306,7 +412,11 @@ fn what_cannot_work_is_refused_with_its_reason() {
     run(&broker, "group create two -q shared");
     let named = PublishItem { delay_key: "named".to_owned(), ..opening(3, "render") };
     let id = publish(&mut raw, "reports", vec![opening(3, ""), named]).remove(0).id;
-    let of_named = Some(Box::new(wire::Part { queue: "reports".to_owned(), delay_key: "named".to_owned(), ..wire::Part::default() }));
+    let of_named = Some(Box::new(wire::Part {
+        queue: "reports".to_owned(),
+        delay_key: "named".to_owned(),
+        ..wire::Part::default()
+    }));
     let with_unique_key = |item| PublishItem { unique_key: "u".to_owned(), ..item };
     for (queue, item, says) in [
         ("jobs", unique(&"x".repeat(1_025)), "1025 bytes"),
@@ -316,26 +426,57 @@ fn what_cannot_work_is_refused_with_its_reason() {
         ("jobs", with_unique_key(part(0, &id)), "would never end"),
         ("events", unique("u"), "is a stream"),
         ("events", part(0, &id), "is a stream"),
-        ("jobs", PublishItem { max_delay_ms: Some(5), ..PublishItem::default() }, "give a delay key"),
-        ("jobs", PublishItem { max_delay_ms: Some(5), ..opening(1, "") }, "its delay is its deadline"),
+        (
+            "jobs",
+            PublishItem { max_delay_ms: Some(5), ..PublishItem::default() },
+            "give a delay key",
+        ),
+        (
+            "jobs",
+            PublishItem { max_delay_ms: Some(5), ..opening(1, "") },
+            "its delay is its deadline",
+        ),
         ("jobs", PublishItem { delay_ms: Some(0), ..opening(1, "") }, "needs a delay,"),
         ("jobs", PublishItem { delay_key: String::new(), ..opening(1, "") }, "needs a delay key"),
         ("jobs", opening(100_001, ""), "at most 100000"),
         ("jobs", opening(1, "no group"), "name of a group"),
         ("jobs", part(3, &id), "count them from 0"),
         ("jobs", part(0, &Bytes::from_static(b"short")), "16 bytes"),
-        ("reports", PublishItem { delay_key: "k".to_owned(), ..part(0, &id) }, "delay key of its waiting message"),
-        ("shared", PublishItem { part: of_named, ..PublishItem::default() }, "has no group `render`"),
+        (
+            "reports",
+            PublishItem { delay_key: "k".to_owned(), ..part(0, &id) },
+            "delay key of its waiting message",
+        ),
+        (
+            "shared",
+            PublishItem { part: of_named, ..PublishItem::default() },
+            "has no group `render`",
+        ),
     ] {
-        let error = publish(&mut raw, queue, vec![item]).remove(0).error.unwrap_or_else(|| panic!("stored in spite of `{says}`"));
+        let error = publish(&mut raw, queue, vec![item])
+            .remove(0)
+            .error
+            .unwrap_or_else(|| panic!("stored in spite of `{says}`"));
         assert!(error.message.contains(says), "{says}: {}", error.message);
     }
-    assert_eq!(outcomes(&publish(&mut raw, "slow", vec![PublishItem { delay_ms: Some(0), ..unique("u") }])), ["new"]);
-    assert_eq!(outcomes(&publish(&mut raw, "events", vec![opening(1, "")])), ["new"], "a stream can have the waiting message");
+    assert_eq!(
+        outcomes(&publish(
+            &mut raw,
+            "slow",
+            vec![PublishItem { delay_ms: Some(0), ..unique("u") }]
+        )),
+        ["new"]
+    );
+    assert_eq!(
+        outcomes(&publish(&mut raw, "events", vec![opening(1, "")])),
+        ["new"],
+        "a stream can have the waiting message"
+    );
 }
 
 #[test]
-fn a_failed_part_stays_failed_when_a_named_dead_letter_queue_handles_it_after_a_redrive_of_its_own() {
+fn a_failed_part_stays_failed_when_a_named_dead_letter_queue_handles_it_after_a_redrive_of_its_own()
+{
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     run(&broker, "queue create failed");
@@ -352,7 +493,12 @@ fn a_failed_part_stays_failed_when_a_named_dead_letter_queue_handles_it_after_a_
 fn the_dead_letter_of_another_group_ends_no_part_wherever_it_is_redriven() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
-    for line in ["queue create pages", "queue create repaired", "group create default -q pages", "group create audit -q pages"] {
+    for line in [
+        "queue create pages",
+        "queue create repaired",
+        "group create default -q pages",
+        "group create audit -q pages",
+    ] {
         run(&broker, line);
     }
     publish_set(&mut raw, 2, "default");

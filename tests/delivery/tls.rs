@@ -1,4 +1,5 @@
-//! TLS on both ports: who is served, what others are told, and certificates that change while the broker runs.
+//! TLS on both ports: who is served, what others are told, and certificates that change while the
+//! broker runs.
 
 use std::fs;
 use std::io::{BufRead, BufReader, Read, Write};
@@ -21,7 +22,12 @@ use crate::support::raw::Raw;
 /// GETs a page by TLS. The certificate that was shown, and the answer.
 fn get(address: SocketAddr, certificates: &Certificates, path: &str) -> (Vec<u8>, String) {
     let mut stream = certificates.speak(connect(address));
-    stream.write_all(format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n").as_bytes()).expect("a request sent");
+    stream
+        .write_all(
+            format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")
+                .as_bytes(),
+        )
+        .expect("a request sent");
     let mut answer = String::new();
     stream.read_to_string(&mut answer).expect("an answer that ends in order");
     let shown = stream.conn.peer_certificates().expect("a handshake was made")[0].to_vec();
@@ -42,12 +48,20 @@ fn both_ports_speak_tls_and_tell_plain_clients_so() {
     let plain = broker.run(&["queue", "list"]);
     contains_all(&stderr(&plain), &["tls-required", "qwerqs://"]);
     let mut raw = Raw::connect(broker.address);
-    raw.send(Opcode::Hello, Some(1), &wire::Hello { min_protocol: 1, max_protocol: 1, ..wire::Hello::default() });
+    raw.send(
+        Opcode::Hello,
+        Some(1),
+        &wire::Hello { min_protocol: 1, max_protocol: 1, ..wire::Hello::default() },
+    );
     raw.expect_error("tls-required");
     assert!(raw.next().is_none(), "it is closed");
     for path in ["/readyz", "/api/v1/queues", "/"] {
         let answer = ask(broker.http, "GET", path, &[], b"");
-        assert_eq!((answer.status, answer.json()["code"].as_str()), (400, Some("tls-required")), "{path}: {answer:?}");
+        assert_eq!(
+            (answer.status, answer.json()["code"].as_str()),
+            (400, Some("tls-required")),
+            "{path}: {answer:?}"
+        );
     }
 }
 
@@ -77,7 +91,18 @@ fn a_certificate_that_is_not_trusted_is_told_by_subject_reason_and_remedy() {
     let (certificates, others) = (Certificates::new(), Certificates::new());
     let broker = certificates.broker(&[]);
     let address = format!("qwerqs://localhost:{}", broker.address.port());
-    let list = |ca: &str, name: &str| broker.run(&["queue", "list", "--broker", &address, "--tls-ca", ca, "--tls-server-name", name]);
+    let list = |ca: &str, name: &str| {
+        broker.run(&[
+            "queue",
+            "list",
+            "--broker",
+            &address,
+            "--tls-ca",
+            ca,
+            "--tls-server-name",
+            name,
+        ])
+    };
     let (own, foreign) = (certificates.text("ca.pem"), others.text("ca.pem"));
     for (ca, name, said) in [
         (&foreign, "localhost", ["localhost", "QWER-Q private authority", "--tls-ca"]),
@@ -91,7 +116,11 @@ fn a_certificate_that_is_not_trusted_is_told_by_subject_reason_and_remedy() {
     for file in ["missing.pem", &key] {
         let unusable = list(file, "broker.test");
         assert_eq!(unusable.status.code(), Some(2), "{file}");
-        assert!(stderr(&unusable).starts_with(&format!("error: {file}: ")), "{}", stderr(&unusable));
+        assert!(
+            stderr(&unusable).starts_with(&format!("error: {file}: ")),
+            "{}",
+            stderr(&unusable)
+        );
     }
     let trusted = list(&own, "broker.test");
     assert!(trusted.status.success(), "{}", stderr(&trusted));
@@ -111,10 +140,17 @@ fn new_connections_get_a_renewed_certificate_and_a_bad_one_changes_nothing() {
     let broker = certificates.broker(&[]);
     let metric = |name: &str| {
         let (_, page) = get(broker.http, &certificates, "/metrics");
-        let line = page.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')).map(str::to_owned);
-        line.unwrap_or_else(|| panic!("{name} is in {page}")).parse::<u64>().expect("a whole number")
+        let line = page
+            .lines()
+            .find_map(|line| line.strip_prefix(name)?.strip_prefix(' '))
+            .map(str::to_owned);
+        line.unwrap_or_else(|| panic!("{name} is in {page}"))
+            .parse::<u64>()
+            .expect("a whole number")
     };
-    assert!(metric("qwerq_tls_certificate_expiry_timestamp_seconds{peers=\"clients\"}") > 1_700_000_000);
+    assert!(
+        metric("qwerq_tls_certificate_expiry_timestamp_seconds{peers=\"clients\"}") > 1_700_000_000
+    );
     let (first, _) = get(broker.http, &certificates, "/readyz");
 
     certificates.renew();
@@ -131,16 +167,30 @@ fn new_connections_get_a_renewed_certificate_and_a_bad_one_changes_nothing() {
     until("SIGHUP has it read again", || metric("qwerq_tls_reload_failures_total") == 2);
 
     // An old backup comes back.
-    let (key, good_key) = (rcgen::KeyPair::generate().expect("a key"), fs::read(certificates.path("broker.test.key")).expect("a key"));
+    let (key, good_key) = (
+        rcgen::KeyPair::generate().expect("a key"),
+        fs::read(certificates.path("broker.test.key")).expect("a key"),
+    );
     let mut params = rcgen::CertificateParams::new(["localhost".to_owned()]).expect("a name");
     params.not_after = rcgen::date_time_ymd(2021, 1, 1);
-    fs::write(certificates.path("expired"), params.self_signed(&key).expect("a certificate").pem()).expect("a written file");
-    fs::write(certificates.path("broker.test.key"), [key.serialize_pem().as_bytes(), &good_key].concat()).expect("a written file");
+    fs::write(certificates.path("expired"), params.self_signed(&key).expect("a certificate").pem())
+        .expect("a written file");
+    fs::write(
+        certificates.path("broker.test.key"),
+        [key.serialize_pem().as_bytes(), &good_key].concat(),
+    )
+    .expect("a written file");
     until("the keys are noticed", || metric("qwerq_tls_reload_failures_total") >= 3);
-    let (before, expiry) = (metric("qwerq_tls_reload_failures_total"), "qwerq_tls_certificate_expiry_timestamp_seconds{peers=\"clients\"}");
-    fs::rename(certificates.path("expired"), certificates.path("broker.test.pem")).expect("a renamed file");
+    let (before, expiry) = (
+        metric("qwerq_tls_reload_failures_total"),
+        "qwerq_tls_certificate_expiry_timestamp_seconds{peers=\"clients\"}",
+    );
+    fs::rename(certificates.path("expired"), certificates.path("broker.test.pem"))
+        .expect("a renamed file");
     broker.signal(Signal::HUP);
-    until("the expired certificate is noticed", || metric("qwerq_tls_reload_failures_total") > before);
+    until("the expired certificate is noticed", || {
+        metric("qwerq_tls_reload_failures_total") > before
+    });
     assert!(shown() == second && metric(expiry) > 1_700_000_000);
 
     fs::write(certificates.path("broker.test.pem"), good).expect("a written file");
@@ -151,26 +201,48 @@ fn new_connections_get_a_renewed_certificate_and_a_bad_one_changes_nothing() {
 #[test]
 fn files_that_do_not_fit_are_refused_at_the_start() {
     let (certificates, others) = (Certificates::new(), Certificates::new());
-    let (certificate, key) = (certificates.text("broker.test.pem"), certificates.text("broker.test.key"));
+    let (certificate, key) =
+        (certificates.text("broker.test.pem"), certificates.text("broker.test.key"));
     let other_key = others.text("broker.test.key");
     // The same certificate, which says that it is of version 1.
     let pem = fs::read_to_string(&certificate).expect("a certificate");
-    let mut der = BASE64_STANDARD.decode(pem.lines().filter(|line| !line.starts_with('-')).collect::<String>()).expect("base64");
+    let mut der = BASE64_STANDARD
+        .decode(pem.lines().filter(|line| !line.starts_with('-')).collect::<String>())
+        .expect("base64");
     let version = der.windows(5).position(|bytes| bytes == [0xa0, 3, 2, 1, 2]).expect("version 3");
     der[version + 4] = 0;
     let old = certificates.text("old.pem");
-    fs::write(&old, format!("-----BEGIN CERTIFICATE-----\n{}\n-----END CERTIFICATE-----\n", BASE64_STANDARD.encode(der))).expect("written");
+    fs::write(
+        &old,
+        format!(
+            "-----BEGIN CERTIFICATE-----\n{}\n-----END CERTIFICATE-----\n",
+            BASE64_STANDARD.encode(der)
+        ),
+    )
+    .expect("written");
     for (args, said) in [
-        (vec!["--tls-cert", &old, "--tls-key", &key], vec!["old.pem", "X.509 version 1", "subjectAltName"]),
+        (
+            vec!["--tls-cert", &old, "--tls-key", &key],
+            vec!["old.pem", "X.509 version 1", "subjectAltName"],
+        ),
         (vec!["--tls-cert", &certificate], vec!["has no private key", "--tls-key"]),
-        (vec!["--tls-cert", &key, "--tls-key", &key], vec!["has no certificate", "were the two files exchanged?"]),
-        (vec!["--tls-cert", &certificate, "--tls-key", &other_key], vec!["is not the key of the certificate", "broker.test.pem"]),
+        (
+            vec!["--tls-cert", &key, "--tls-key", &key],
+            vec!["has no certificate", "were the two files exchanged?"],
+        ),
+        (
+            vec!["--tls-cert", &certificate, "--tls-key", &other_key],
+            vec!["is not the key of the certificate", "broker.test.pem"],
+        ),
         (vec!["--tls-cert", "nowhere.pem"], vec!["nowhere.pem", "cannot be read"]),
         (vec!["--tls-key", &key], vec!["--tls-key needs --tls-cert"]),
     ] {
         let data = tempfile::tempdir().expect("a temporary directory");
         let mut command = std::process::Command::new(binary());
-        command.args(["serve", "--port", "0", "--metrics-port", "0", "--data-dir"]).arg(data.path()).args(&args);
+        command
+            .args(["serve", "--port", "0", "--metrics-port", "0", "--data-dir"])
+            .arg(data.path())
+            .args(&args);
         let refused = command.finish();
         assert!(!refused.status.success(), "{args:?}");
         contains_all(&stderr(&refused), &said);
@@ -190,13 +262,22 @@ fn whoever_has_not_shown_a_token_yet_may_take_little_room_and_time() {
         let _ = stream.read_to_end(&mut said);
         said
     };
-    let says = |said: &[u8], name: &str| said.windows(name.len()).any(|part| part == name.as_bytes());
+    let says =
+        |said: &[u8], name: &str| said.windows(name.len()).any(|part| part == name.as_bytes());
 
     // Bytes: of a handshake that announces 16 MiB and sends them, and of the first frame.
     let record = [&HANDSHAKE[..], &[0x40, 0, 1, 0xff, 0xff, 0xff], &[0; 0x4000 - 4]].concat();
-    assert!(connected().write_all(&record.repeat(1_024)).is_err(), "the broker does not read all of it");
+    assert!(
+        connected().write_all(&record.repeat(1_024)).is_err(),
+        "the broker does not read all of it"
+    );
     let mut hello = Vec::new();
-    let talkative = wire::Hello { min_protocol: 1, max_protocol: 1, client_name: "x".repeat(5_000), ..wire::Hello::default() };
+    let talkative = wire::Hello {
+        min_protocol: 1,
+        max_protocol: 1,
+        client_name: "x".repeat(5_000),
+        ..wire::Hello::default()
+    };
     encode_frame(&mut hello, Opcode::Hello, None, &talkative);
     let mut stream = certificates.speak(connected());
     stream.write_all(&hello).expect("the broker reads");
@@ -230,7 +311,8 @@ fn a_certificate_that_is_not_valid_yet_is_shown_and_named_at_the_start() {
     let folder = tempfile::tempdir().expect("a temporary directory");
     let key = rcgen::KeyPair::generate().expect("a key");
     let mut params = rcgen::CertificateParams::new(["localhost".to_owned()]).expect("a name");
-    (params.not_before, params.not_after) = (rcgen::date_time_ymd(2110, 1, 1), rcgen::date_time_ymd(2120, 1, 1));
+    (params.not_before, params.not_after) =
+        (rcgen::date_time_ymd(2110, 1, 1), rcgen::date_time_ymd(2120, 1, 1));
     let certificate = params.self_signed(&key).expect("a certificate");
     let path = folder.path().join("later.pem");
     fs::write(&path, certificate.pem() + &key.serialize_pem()).expect("a written file");
@@ -240,20 +322,30 @@ fn a_certificate_that_is_not_valid_yet_is_shown_and_named_at_the_start() {
         .arg(folder.path().join("data"))
         .arg("--tls-cert")
         .arg(&path);
-    let mut broker = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("the binary starts");
+    let mut broker =
+        command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("the binary starts");
     let mut ready = String::new();
-    let stdout = Patient::new("the broker is ready", broker.stdout.take().expect("stdout is piped"));
+    let stdout =
+        Patient::new("the broker is ready", broker.stdout.take().expect("stdout is piped"));
     BufReader::new(stdout).read_line(&mut ready).expect("stdout is text");
     assert!(ready.contains("is ready"), "{ready}");
     broker.kill().expect("it runs");
-    contains_all(&stderr(&broker.finish()), &["later.pem", "is not valid yet; it begins on 2110-01-01", "the clock of this machine"]);
+    contains_all(
+        &stderr(&broker.finish()),
+        &["later.pem", "is not valid yet; it begins on 2110-01-01", "the clock of this machine"],
+    );
 }
 
 #[test]
 fn cert_keeps_its_authority_and_signs_only_names_that_clients_accept() {
     let certificates = Certificates::new();
-    let authority = || ["ca.pem", "ca.key"].map(|name| fs::read(certificates.path(name)).expect("a file"));
-    let cert = |host: &str| std::process::Command::new(binary()).args(["cert", "--host", host, "--out", &certificates.text("")]).finish();
+    let authority =
+        || ["ca.pem", "ca.key"].map(|name| fs::read(certificates.path(name)).expect("a file"));
+    let cert = |host: &str| {
+        std::process::Command::new(binary())
+            .args(["cert", "--host", host, "--out", &certificates.text("")])
+            .finish()
+    };
     let before = authority();
     for (host, said) in [
         ("ca", "those of the authority"),

@@ -1,4 +1,5 @@
-//! No change of a filter or a limit takes a message unsaid, and a new message that matches no group is counted.
+//! No change of a filter or a limit takes a message unsaid, and a new message that matches no group
+//! is counted.
 
 use qwerq_proto::{Opcode, wire};
 use serde_json::{Value, json};
@@ -31,8 +32,14 @@ fn update(broker: &Broker, group: &str, filter: &str, flags: &[&str]) -> String 
 /// Runs `apply` with a file, and gives what it prints.
 fn apply(broker: &Broker, file: &str, flags: &[&str]) -> String {
     let project = Project::new(file);
-    let output = broker.run(&[&["apply", "--config", &project.path("qwerq.toml").to_string_lossy()], flags].concat());
-    assert_eq!(output.status.code(), Some(if flags.contains(&"--dry-run") { 4 } else { 0 }), "{output:?}");
+    let output = broker.run(
+        &[&["apply", "--config", &project.path("qwerq.toml").to_string_lossy()], flags].concat(),
+    );
+    assert_eq!(
+        output.status.code(),
+        Some(if flags.contains(&"--dry-run") { 4 } else { 0 }),
+        "{output:?}"
+    );
     stdout(&output)
 }
 
@@ -49,16 +56,36 @@ fn a_typing_error_in_a_filter_is_counted_and_its_messages_come_back_with_a_redri
     let (broker, mut raw) = routed(&[("all", "number >= 0u")]);
     publish(&mut raw, "orders", 0..40);
     let wrong = r#"customer.region == "eu""#;
-    let counts = ["takes 40 waiting messages from group all", "no group matches 40 waiting messages"];
-    contains_all(&update(&broker, "all", wrong, &["--dry-run"]), &[&["would be updated"], &counts[..]].concat());
-    let preview = ask(broker.http, "GET", "/api/v1/queues/orders/groups/all/preview?where=number%3E%3D30u", &[], b"").ok();
-    assert_eq!((&preview["dropped"], &preview["removed"], raw.info("orders").depth), (&json!(30), &json!(30), 40));
+    let counts =
+        ["takes 40 waiting messages from group all", "no group matches 40 waiting messages"];
+    contains_all(
+        &update(&broker, "all", wrong, &["--dry-run"]),
+        &[&["would be updated"], &counts[..]].concat(),
+    );
+    let preview = ask(
+        broker.http,
+        "GET",
+        "/api/v1/queues/orders/groups/all/preview?where=number%3E%3D30u",
+        &[],
+        b"",
+    )
+    .ok();
+    assert_eq!(
+        (&preview["dropped"], &preview["removed"], raw.info("orders").depth),
+        (&json!(30), &json!(30), 40)
+    );
     contains_all(&update(&broker, "all", wrong, &[]), &counts);
     await_unmatched(&broker, 40);
-    contains_all(&stdout(&broker.run(&["status"])), &["40 dead letters", "it matches the filter of no group"]);
+    contains_all(
+        &stdout(&broker.run(&["status"])),
+        &["40 dead letters", "it matches the filter of no group"],
+    );
 
     let refused = broker.run(&["dlq", "redrive", "orders"]);
-    contains_all(&(stdout(&refused) + &stderr(&refused)), &["matches the filter of no group", "stays a dead letter"]);
+    contains_all(
+        &(stdout(&refused) + &stderr(&refused)),
+        &["matches the filter of no group", "stays a dead letter"],
+    );
     assert_eq!(unmatched(&broker).len(), 40);
     update(&broker, "all", "none", &[]);
     done(&broker, &["dlq", "redrive", "orders"]);
@@ -97,7 +124,10 @@ fn orders_that_were_billed_before_a_restart_are_not_unmatched() {
     broker.restart();
 
     let mut raw = Raw::hello(broker.address);
-    contains_all(&update(&broker, "statistics", "number > 9u", &[]), &["takes 6 waiting", "no group matches 3 waiting"]);
+    contains_all(
+        &update(&broker, "statistics", "number > 9u", &[]),
+        &["takes 6 waiting", "no group matches 3 waiting"],
+    );
     until_count("the filter has read the backlog", 6, || 6 - raw.info("orders").depth);
     update(&broker, "billing", "none", &[]);
     done(&broker, &["dlq", "redrive", "orders"]);
@@ -116,7 +146,10 @@ fn a_redriven_message_that_becomes_unmatched_still_belongs_to_its_group() {
 
     update(&broker, "statistics", EU, &[]);
     done(&broker, &["dlq", "redrive", "orders"]);
-    assert_eq!(["billing", "statistics"].map(|group| drain(&mut raw, "orders", group)), [vec![], vec![0]]);
+    assert_eq!(
+        ["billing", "statistics"].map(|group| drain(&mut raw, "orders", group)),
+        [vec![], vec![0]]
+    );
 }
 
 #[test]
@@ -126,12 +159,19 @@ fn the_wider_filter_takes_the_messages_that_another_group_loses_also_through_a_r
     assert_eq!(drain(&mut raw, "orders", "eu"), [0, 2, 4]);
     update(&broker, "eu", &format!("{EU} || number < 4u"), &[]);
     let said = update(&broker, "rest", &format!("{US} && number >= 4u"), &[]);
-    assert!(said.contains("takes 2 waiting messages from group rest") && !said.contains("no group matches"), "{said}");
+    assert!(
+        said.contains("takes 2 waiting messages from group rest")
+            && !said.contains("no group matches"),
+        "{said}"
+    );
     until_count("eu waits for them", 2, || raw.info("orders").groups[0].lag);
     broker.kill();
     broker.restart();
     let mut raw = Raw::hello(broker.address);
-    assert_eq!((drain(&mut raw, "orders", "eu"), drain(&mut raw, "orders", "rest")), (vec![1, 3], vec![5]));
+    assert_eq!(
+        (drain(&mut raw, "orders", "eu"), drain(&mut raw, "orders", "rest")),
+        (vec![1, 3], vec![5])
+    );
     assert_eq!((raw.info("orders").depth, unmatched(&broker).len()), (0, 0));
 }
 
@@ -139,25 +179,58 @@ fn the_wider_filter_takes_the_messages_that_another_group_loses_also_through_a_r
 fn apply_counts_and_changes_all_filters_of_a_queue_in_one_step() {
     let (broker, mut raw) = routed(&[("a", EU), ("b", US)]);
     publish(&mut raw, "orders", 0..10);
-    until_count("the filters have judged all", 10, || 20 - raw.info("orders").groups.iter().map(|group| group.lag).sum::<u64>());
-    let group = |name: &str, filter: &str| format!("[[queue.group]]\nname = '{name}'\nwhere = '{filter}'\n");
-    let groups = [group("a", US), group("b", &format!("{EU} && number < 4u")), group("c", "number == 4u")].concat();
+    until_count("the filters have judged all", 10, || {
+        20 - raw.info("orders").groups.iter().map(|group| group.lag).sum::<u64>()
+    });
+    let group = |name: &str, filter: &str| {
+        format!("[[queue.group]]\nname = '{name}'\nwhere = '{filter}'\n")
+    };
+    let groups =
+        [group("a", US), group("b", &format!("{EU} && number < 4u")), group("c", "number == 4u")]
+            .concat();
     let said = apply(&broker, &format!("[[queue]]\nname = 'orders'\n{groups}"), &[]);
-    contains_all(&said, &["takes 5 waiting messages from group a", "5 waiting messages from group b", "no group matches 2 waiting"]);
+    contains_all(
+        &said,
+        &[
+            "takes 5 waiting messages from group a",
+            "5 waiting messages from group b",
+            "no group matches 2 waiting",
+        ],
+    );
     await_unmatched(&broker, 2);
-    assert_eq!(["a", "b", "c"].map(|group| drain(&mut raw, "orders", group)), [vec![1, 3, 5, 7, 9], vec![0, 2], vec![4]]);
+    assert_eq!(
+        ["a", "b", "c"].map(|group| drain(&mut raw, "orders", group)),
+        [vec![1, 3, 5, 7, 9], vec![0, 2], vec![4]]
+    );
 }
 
 #[test]
 fn a_version_that_a_filter_reads_differently_needs_force_and_keeps_what_no_longer_matches() {
     let broker = Broker::start(&[]);
-    let version = |field: &str| registration("orders", &format!("syntax = 'proto3'; package shop; message Order {{ {field} }}"));
+    let version = |field: &str| {
+        registration(
+            "orders",
+            &format!("syntax = 'proto3'; package shop; message Order {{ {field} }}"),
+        )
+    };
     let mut raw = Raw::hello(broker.address);
-    let _: wire::SchemaResponse = raw.ask(Opcode::SchemaRegister, &version("optional int32 discount = 1;"), Opcode::SchemaResponse);
-    assert!(broker.run(&["group", "create", "billing", "-q", "orders", "--where", "has(discount)"]).status.success());
+    let _: wire::SchemaResponse = raw.ask(
+        Opcode::SchemaRegister,
+        &version("optional int32 discount = 1;"),
+        Opcode::SchemaResponse,
+    );
+    assert!(
+        broker
+            .run(&["group", "create", "billing", "-q", "orders", "--where", "has(discount)"])
+            .status
+            .success()
+    );
     done(&broker, &["publish", "orders", r#"{"discount": 0}"#]);
     raw.send(Opcode::SchemaRegister, None, &version("int32 discount = 1;"));
-    contains_all(&raw.expect_error("schema-incompatible").message, &["group billing", "loses its presence", "or use --force"]);
+    contains_all(
+        &raw.expect_error("schema-incompatible").message,
+        &["group billing", "loses its presence", "or use --force"],
+    );
     let forced = wire::SchemaRegister { force: true, ..version("int32 discount = 1;") };
     let _: wire::SchemaResponse = raw.ask(Opcode::SchemaRegister, &forced, Opcode::SchemaResponse);
     await_unmatched(&broker, 1);
@@ -170,8 +243,18 @@ fn a_dead_letter_that_its_group_no_longer_matches_stays() {
     reject_all(&mut raw, "orders", "eu");
     update(&broker, "rest", "none", &[]);
     update(&broker, "eu", "number > 0u", &[]);
-    let answer = ask(broker.http, "POST", "/api/v1/queues/orders/dlq/redrive", &[("content-type", "application/json")], b"{}").ok();
-    assert_eq!((&answer["redriven"], &answer["refused"], raw.info("orders.dlq").depth), (&json!(0), &json!(1), 1));
+    let answer = ask(
+        broker.http,
+        "POST",
+        "/api/v1/queues/orders/dlq/redrive",
+        &[("content-type", "application/json")],
+        b"{}",
+    )
+    .ok();
+    assert_eq!(
+        (&answer["redriven"], &answer["refused"], raw.info("orders.dlq").depth),
+        (&json!(0), &json!(1), 1)
+    );
     contains_all(&answer.to_string(), &["does not match the filter of group `eu`"]);
     done(&broker, &["dlq", "redrive", "orders", "--all-groups"]);
     assert_eq!(drain(&mut raw, "orders", "rest"), [0]);
@@ -182,7 +265,10 @@ fn a_dead_letter_that_no_group_of_its_dead_letter_queue_matches_stays_there() {
     let (broker, mut raw) = routed(&[("all", "number >= 0u")]);
     publish(&mut raw, "orders", 0..4);
     reject_all(&mut raw, "orders", "all");
-    contains_all(&stderr(&broker.run(&["group", "create", "eu", "-q", "orders.dlq", "--where", EU])), &["no group matches 2 waiting"]);
+    contains_all(
+        &stderr(&broker.run(&["group", "create", "eu", "-q", "orders.dlq", "--where", EU])),
+        &["no group matches 2 waiting"],
+    );
     assert_eq!(drain(&mut raw, "orders.dlq", "eu"), [0, 2]);
     done(&broker, &["dlq", "redrive", "orders"]);
     assert_eq!(drain(&mut raw, "orders", "all"), [1, 3]);
@@ -194,24 +280,49 @@ fn a_new_message_without_a_group_is_counted_and_shown_and_an_option_keeps_it() {
     publish(&mut raw, "orders", 0..6);
     until_count("the others are dropped", 3, || raw.info("orders").unmatched_dropped);
     contains_all(&done(&broker, &["queue", "info", "orders"]), &["3 (3 dropped)"]);
-    contains_all(&stdout(&broker.run(&["status"])), &["has dropped 3 messages", "qwer-q queue update orders --on-unmatched dlq"]);
+    contains_all(
+        &stdout(&broker.run(&["status"])),
+        &["has dropped 3 messages", "qwer-q queue update orders --on-unmatched dlq"],
+    );
     done(&broker, &["queue", "update", "orders", "--on-unmatched", "dlq"]);
     publish(&mut raw, "orders", 6..10);
     await_unmatched(&broker, 2);
-    let metric = |outcome| broker.metric(&format!("qwerq_messages_unmatched_total{{queue=\"orders\",outcome=\"{outcome}\"}}"));
-    assert_eq!((metric("dropped"), metric("dead-letter"), raw.info("orders").unmatched), (3.0, 2.0, 5));
+    let metric = |outcome| {
+        broker.metric(&format!(
+            "qwerq_messages_unmatched_total{{queue=\"orders\",outcome=\"{outcome}\"}}"
+        ))
+    };
+    assert_eq!(
+        (metric("dropped"), metric("dead-letter"), raw.info("orders").unmatched),
+        (3.0, 2.0, 5)
+    );
 }
 
 #[test]
 fn a_filter_that_reads_a_key_without_a_guard_is_warned_of_and_status_shows_what_it_lets_pass() {
     let broker = Broker::start(&[]);
-    let contract = registration("orders", r#"syntax = "proto3"; package shop; message Order { map<string, string> labels = 1; }"#);
-    let _: wire::SchemaResponse = Raw::hello(broker.address).ask(Opcode::SchemaRegister, &contract, Opcode::SchemaResponse);
-    let created = broker.run(&["group", "create", "acme", "-q", "orders", "--where", r#"labels["tenant"] == "acme""#]);
+    let contract = registration(
+        "orders",
+        r#"syntax = "proto3"; package shop; message Order { map<string, string> labels = 1; }"#,
+    );
+    let _: wire::SchemaResponse =
+        Raw::hello(broker.address).ask(Opcode::SchemaRegister, &contract, Opcode::SchemaResponse);
+    let created = broker.run(&[
+        "group",
+        "create",
+        "acme",
+        "-q",
+        "orders",
+        "--where",
+        r#"labels["tenant"] == "acme""#,
+    ]);
     contains_all(&stderr(&created), &[r#""tenant" in labels"#]);
     done(&broker, &["publish", "orders", "{}"]);
     done(&broker, &["consume", "orders", "-g", "acme", "-n", "1"]);
-    contains_all(&stdout(&broker.run(&["status"])), &["(group acme) gets messages that its filter cannot evaluate: 1 message"]);
+    contains_all(
+        &stdout(&broker.run(&["status"])),
+        &["(group acme) gets messages that its filter cannot evaluate: 1 message"],
+    );
 }
 
 #[test]
@@ -221,8 +332,12 @@ fn a_lower_limit_of_a_stream_counts_what_it_takes_from_each_group() {
     let mut raw = register(broker.address, "orders");
     publish(&mut raw, "orders", 0..10);
     done(&broker, &["group", "create", "audit", "-q", "orders", "--from", "offset=4"]);
-    let counts = ["the new limits remove 7 stored messages", "group audit loses 3 waiting messages"];
-    contains_all(&done(&broker, &["queue", "update", "orders", "--max-messages", "3", "--dry-run"]), &counts);
+    let counts =
+        ["the new limits remove 7 stored messages", "group audit loses 3 waiting messages"];
+    contains_all(
+        &done(&broker, &["queue", "update", "orders", "--max-messages", "3", "--dry-run"]),
+        &counts,
+    );
     let file = "[[queue]]\nname = 'orders'\nmode = 'stream'\nmax_messages = 3\n";
     contains_all(&apply(&broker, file, &["--dry-run"]), &counts);
     assert_eq!(raw.info("orders").depth, 10);

@@ -24,8 +24,15 @@ fn unsubscribe(raw: &mut Raw) {
     while raw.next().expect("the connection is open").opcode != Opcode::SubscriptionEnded as u8 {}
 }
 
-/// Works through its deliveries in order until it dies on the poisoned one, as a process that is killed there, or all others are done.
-fn work_until_death(broker: &Broker, prefetch: u32, poison: u64, seen: &mut BTreeMap<u64, Vec<u32>>, others: usize) {
+/// Works through its deliveries in order until it dies on the poisoned one, as a process that is
+/// killed there, or all others are done.
+fn work_until_death(
+    broker: &Broker,
+    prefetch: u32,
+    poison: u64,
+    seen: &mut BTreeMap<u64, Vec<u32>>,
+    others: usize,
+) {
     let mut raw = Raw::hello(broker.address);
     raw.consume("orders", "g", prefetch);
     let mut waiting = VecDeque::new();
@@ -55,9 +62,20 @@ fn a_consumer_that_dies_on_one_message_sends_only_that_one_to_the_dead_letters()
         }
         until("everything is settled", || admin.info("orders").depth == 0);
         let letters = admin.letters("orders");
-        assert_eq!(letters.iter().map(|letter| letter.payload.clone()).collect::<Vec<_>>(), ["7"], "prefetch {prefetch}");
-        assert_eq!(seen.remove(&7).expect("it was delivered"), [1, 2, 3, 4, 5], "prefetch {prefetch}");
-        assert!(seen.values().flatten().all(|attempt| *attempt == 1), "its neighbours were not blamed: {seen:?}");
+        assert_eq!(
+            letters.iter().map(|letter| letter.payload.clone()).collect::<Vec<_>>(),
+            ["7"],
+            "prefetch {prefetch}"
+        );
+        assert_eq!(
+            seen.remove(&7).expect("it was delivered"),
+            [1, 2, 3, 4, 5],
+            "prefetch {prefetch}"
+        );
+        assert!(
+            seen.values().flatten().all(|attempt| *attempt == 1),
+            "its neighbours were not blamed: {seen:?}"
+        );
     }
 }
 
@@ -82,13 +100,23 @@ fn a_slow_handler_with_full_prefetch_loses_no_lease() {
     let visibility_timeout = Duration::from_millis(1_600);
     let mut admin = Raw::hello(broker.address);
     publish_numbers(&mut admin, "orders", 64);
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().expect("a runtime");
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(1)
+        .enable_all()
+        .build()
+        .expect("a runtime");
     runtime.block_on(async {
         let client = qwerq::Client::connect(broker.broker()).await.expect("the broker listens");
-        let options = qwerq::ConsumeOptions::default().group("g").prefetch(32).visibility_timeout(visibility_timeout);
+        let options = qwerq::ConsumeOptions::default()
+            .group("g")
+            .prefetch(32)
+            .visibility_timeout(visibility_timeout);
         let mut subscription = client.consume("orders", options).await.expect("a subscription");
         for _ in 0..64 {
-            let delivery = awaited("the next message comes", subscription.next()).await.expect("open").expect("a delivery");
+            let delivery = awaited("the next message comes", subscription.next())
+                .await
+                .expect("open")
+                .expect("a delivery");
             assert_eq!(delivery.attempt, 1);
             // This is the work.
             tokio::time::sleep(visibility_timeout * 2 / 32).await;
@@ -107,10 +135,20 @@ fn a_stopped_consumer_beside_a_healthy_one_dead_letters_nothing() {
     let mut admin = Raw::hello(broker.address);
     admin.create(
         "orders",
-        wire::QueueOptions { visibility_timeout_ms: Some(300), max_deliveries: Some(2), ..wire::QueueOptions::default() },
+        wire::QueueOptions {
+            visibility_timeout_ms: Some(300),
+            max_deliveries: Some(2),
+            ..wire::QueueOptions::default()
+        },
     );
-    let mut stopped = broker.command(&["consume", "-q", "orders", "-g", "g"]).stdout(Stdio::null()).spawn().expect("it starts");
-    until("it consumes", || admin.info("orders").groups.first().is_some_and(|group| group.consumers > 0));
+    let mut stopped = broker
+        .command(&["consume", "-q", "orders", "-g", "g"])
+        .stdout(Stdio::null())
+        .spawn()
+        .expect("it starts");
+    until("it consumes", || {
+        admin.info("orders").groups.first().is_some_and(|group| group.consumers > 0)
+    });
     signal(&stopped, Signal::STOP);
     publish_numbers(&mut admin, "orders", 20);
     until("the stopped consumer has all of them", || admin.info("orders").in_flight >= 20);
@@ -120,7 +158,11 @@ fn a_stopped_consumer_beside_a_healthy_one_dead_letters_nothing() {
     while seen.len() < 20 {
         for delivered in healthy.expect::<wire::Deliver>(Opcode::Message).messages {
             seen.push((delivered.seq, delivered.attempt));
-            healthy.send(Opcode::Ack, None, &wire::Settle { lease_ids: vec![delivered.lease_id], ..wire::Settle::default() });
+            healthy.send(
+                Opcode::Ack,
+                None,
+                &wire::Settle { lease_ids: vec![delivered.lease_id], ..wire::Settle::default() },
+            );
         }
     }
     seen.sort_unstable();
@@ -133,7 +175,11 @@ fn a_stopped_consumer_beside_a_healthy_one_dead_letters_nothing() {
 }
 
 fn keyed(key: String, payload: String) -> wire::PublishItem {
-    wire::PublishItem { payload: Bytes::from(payload), ordering_key: key, ..wire::PublishItem::default() }
+    wire::PublishItem {
+        payload: Bytes::from(payload),
+        ordering_key: key,
+        ..wire::PublishItem::default()
+    }
 }
 
 #[test]
@@ -143,16 +189,28 @@ fn a_held_key_stops_no_other_while_consumers_come_and_go() {
     let broker = Broker::start(&[]);
     let mut admin = Raw::hello(broker.address);
     let held = (0..3).map(|number| keyed("held".to_owned(), format!("held {number}")));
-    admin.publish(&wire::Publish { queue: "orders".to_owned(), items: held.collect(), ..wire::Publish::default() });
+    admin.publish(&wire::Publish {
+        queue: "orders".to_owned(),
+        items: held.collect(),
+        ..wire::Publish::default()
+    });
     let mut holder = Raw::hello(broker.address);
     holder.consume("orders", "g", 1);
     let head = holder.take_one();
     assert_eq!(head.payload, "held 0");
-    let items = (0..EACH).flat_map(|number| (0..KEYS).map(move |key| keyed(format!("key {key}"), number.to_string())));
-    admin.publish(&wire::Publish { queue: "orders".to_owned(), items: items.collect(), ..wire::Publish::default() });
+    let items = (0..EACH).flat_map(|number| {
+        (0..KEYS).map(move |key| keyed(format!("key {key}"), number.to_string()))
+    });
+    admin.publish(&wire::Publish {
+        queue: "orders".to_owned(),
+        items: items.collect(),
+        ..wire::Publish::default()
+    });
     let mut acked: BTreeMap<String, Vec<u64>> = BTreeMap::new();
     let mut round = 0_u32;
-    let done = |acked: &BTreeMap<String, Vec<u64>>| acked.values().map(Vec::len).sum::<usize>() == KEYS * EACH;
+    let done = |acked: &BTreeMap<String, Vec<u64>>| {
+        acked.values().map(Vec::len).sum::<usize>() == KEYS * EACH
+    };
     while !done(&acked) {
         round += 1;
         let mut raw = Raw::hello(broker.address);
@@ -162,7 +220,8 @@ fn a_held_key_stops_no_other_while_consumers_come_and_go() {
             if done(&acked) {
                 break;
             }
-            let delivered = waiting.pop_front().unwrap_or_else(|| raw.take_one_of_many(&mut waiting));
+            let delivered =
+                waiting.pop_front().unwrap_or_else(|| raw.take_one_of_many(&mut waiting));
             assert_ne!(delivered.ordering_key, "held", "it is still held");
             // Now and then one is left to the disconnect, which must not cost it its place.
             if (taken + round).is_multiple_of(9) {
@@ -212,12 +271,14 @@ fn a_consumer_that_stops_reading_costs_its_prefetch_and_slows_nobody() {
         while got < round * payloads.len() {
             let deliver: wire::Deliver = healthy.expect(Opcode::Message);
             got += deliver.messages.len();
-            let lease_ids = deliver.messages.into_iter().map(|delivered| delivered.lease_id).collect();
+            let lease_ids =
+                deliver.messages.into_iter().map(|delivered| delivered.lease_id).collect();
             healthy.send(Opcode::Ack, None, &wire::Settle { lease_ids, ..wire::Settle::default() });
         }
     }
     let grown = resident_kib(broker.pid()).saturating_sub(before);
-    // What the stuck group has not settled is on the disk; memory holds its leases, what its socket has not taken, and caches.
+    // What the stuck group has not settled is on the disk; memory holds its leases, what its socket
+    // has not taken, and caches.
     assert!(grown < 96 << 10, "memory grew by {grown} KiB");
 }
 
@@ -225,7 +286,10 @@ fn a_consumer_that_stops_reading_costs_its_prefetch_and_slows_nobody() {
 fn acks_flow_on_a_connection_that_publishes_into_a_full_queue() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
-    raw.create("orders", wire::QueueOptions { max_messages: Some(10), ..wire::QueueOptions::default() });
+    raw.create(
+        "orders",
+        wire::QueueOptions { max_messages: Some(10), ..wire::QueueOptions::default() },
+    );
     publish_numbers(&mut raw, "orders", 10);
     raw.consume("orders", "g", 10);
     for delivered in raw.take(10) {
@@ -249,15 +313,26 @@ fn acks_flow_on_a_connection_that_publishes_into_a_full_queue() {
 fn a_full_queue_says_whose_messages_fill_it_and_how_long_nobody_came_for_them() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
-    raw.create("orders", wire::QueueOptions { max_messages: Some(1), ..wire::QueueOptions::default() });
+    raw.create(
+        "orders",
+        wire::QueueOptions { max_messages: Some(1), ..wire::QueueOptions::default() },
+    );
     let mut consumer = Raw::hello(broker.address);
     consumer.consume("orders", "gone", 1);
     unsubscribe(&mut consumer);
     publish_numbers(&mut raw, "orders", 1);
     let results = raw.publish_payloads("orders", &[b"x"]);
     let error = results[0].error.as_ref().expect("the queue is full");
-    assert!(error.message.contains("max_messages is 1; group `gone` holds the oldest message, and has had no consumer for"), "{error:?}");
-    assert!(error.details["idle_ms"].parse::<u64>().is_ok() && error.details["group"] == "gone", "{error:?}");
+    assert!(
+        error.message.contains(
+            "max_messages is 1; group `gone` holds the oldest message, and has had no consumer for"
+        ),
+        "{error:?}"
+    );
+    assert!(
+        error.details["idle_ms"].parse::<u64>().is_ok() && error.details["group"] == "gone",
+        "{error:?}"
+    );
 }
 
 #[test]
@@ -271,7 +346,10 @@ fn a_full_queue_says_when_consumers_would_make_no_room() {
         ..wire::QueueOptions::default()
     };
     raw.create("log", stream);
-    raw.create("small", wire::QueueOptions { max_bytes: Some(1_000), ..wire::QueueOptions::default() });
+    raw.create(
+        "small",
+        wire::QueueOptions { max_bytes: Some(1_000), ..wire::QueueOptions::default() },
+    );
     raw.publish_payloads("log", &[b"first"]);
     for (queue, payload, said) in [
         ("log", &b"second"[..], "max_messages is 1; a stream keeps what was read"),
@@ -287,17 +365,34 @@ fn a_full_queue_says_when_consumers_would_make_no_room() {
 fn an_idempotency_key_is_recorded_with_the_write_and_only_then() {
     let mut broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
-    raw.create("orders", wire::QueueOptions { max_messages: Some(1), ..wire::QueueOptions::default() });
+    raw.create(
+        "orders",
+        wire::QueueOptions { max_messages: Some(1), ..wire::QueueOptions::default() },
+    );
     let keyed = || wire::Publish {
         queue: "orders".to_owned(),
-        items: vec![wire::PublishItem { payload: Bytes::from_static(b"m"), idempotency_key: "once".to_owned(), ..Default::default() }],
+        items: vec![wire::PublishItem {
+            payload: Bytes::from_static(b"m"),
+            idempotency_key: "once".to_owned(),
+            ..Default::default()
+        }],
         ..wire::Publish::default()
     };
     raw.publish_payloads("orders", &[b"in the way"]);
-    assert_eq!(raw.publish(&keyed())[0].error.as_ref().map(|error| error.name.as_str()), Some("queue-full"));
-    let _: wire::Purged = raw.ask(Opcode::QueuePurge, &wire::QueueName { name: "orders".to_owned() }, Opcode::QueuePurged);
+    assert_eq!(
+        raw.publish(&keyed())[0].error.as_ref().map(|error| error.name.as_str()),
+        Some("queue-full")
+    );
+    let _: wire::Purged = raw.ask(
+        Opcode::QueuePurge,
+        &wire::QueueName { name: "orders".to_owned() },
+        Opcode::QueuePurged,
+    );
     let first = raw.publish(&keyed()).remove(0);
-    assert!(first.error.is_none() && !first.duplicate, "a refused publish records nothing: {first:?}");
+    assert!(
+        first.error.is_none() && !first.duplicate,
+        "a refused publish records nothing: {first:?}"
+    );
     let again = raw.publish(&keyed()).remove(0);
     assert_eq!((again.duplicate, &again.id, again.seq), (true, &first.id, first.seq));
     broker.kill();

@@ -1,4 +1,5 @@
-//! The Helm chart: helm renders it, the types of Kubernetes decode it (`tests/docs/kubernetes`), and [`Pods`] runs what it says.
+//! The Helm chart: helm renders it, the types of Kubernetes decode it (`tests/docs/kubernetes`),
+//! and [`Pods`] runs what it says.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -28,7 +29,8 @@ impl Chart {
     fn new() -> Option<Chart> {
         let helm = report::installed(report::in_target("helm/bin/helm"))?;
         let decoder = report::installed(report::in_target("kubernetes/decode"))?;
-        let chart = Chart { helm, decoder, folder: tempfile::tempdir().expect("a temporary directory") };
+        let chart =
+            Chart { helm, decoder, folder: tempfile::tempdir().expect("a temporary directory") };
         copy_sources(&folder("deploy/helm"), &chart.folder.path().join("chart"));
         Some(chart)
     }
@@ -42,9 +44,12 @@ impl Chart {
 
     /// Neither `lint` nor `template` asks a cluster.
     fn helm(&self, arguments: &[&str], values: &Value) -> Output {
-        fs::write(self.folder.path().join("values.json"), values.to_string()).expect("the folder is ours");
+        fs::write(self.folder.path().join("values.json"), values.to_string())
+            .expect("the folder is ours");
         let mut helm = Command::new(&self.helm);
-        helm.args(arguments).args(["chart", "--namespace", "shop", "--values", "values.json"]).env("KUBECONFIG", "/dev/null");
+        helm.args(arguments)
+            .args(["chart", "--namespace", "shop", "--values", "values.json"])
+            .env("KUBECONFIG", "/dev/null");
         helm.current_dir(self.folder.path()).finish()
     }
 
@@ -57,7 +62,8 @@ impl Chart {
 
     #[track_caller]
     fn render(&self, release: &str, values: &Value) -> Vec<Value> {
-        self.decode(&succeeded(&self.helm(&["template", release], values))).expect("Kubernetes knows each field")
+        self.decode(&succeeded(&self.helm(&["template", release], values)))
+            .expect("Kubernetes knows each field")
     }
 
     #[track_caller]
@@ -74,9 +80,21 @@ impl Chart {
         pods.write(&format!("secrets/{release}-token/token"), b"the-token-of-the-admin\n");
         let service = format!("{release}.shop.svc.cluster.local");
         let hosts = format!("{service},*.{release}-nodes.shop.svc.cluster.local");
-        succeeded(&Command::new(binary()).args(["cert", "--host", &hosts, "--out"]).arg(pods.path("certs")).finish());
-        for (key, file) in [("tls.crt", format!("{service}.pem")), ("tls.key", format!("{service}.key")), ("ca.crt", "ca.pem".to_owned())] {
-            pods.write(&format!("secrets/mq-tls/{key}"), &fs::read(pods.path("certs").join(file)).expect("it was written"));
+        succeeded(
+            &Command::new(binary())
+                .args(["cert", "--host", &hosts, "--out"])
+                .arg(pods.path("certs"))
+                .finish(),
+        );
+        for (key, file) in [
+            ("tls.crt", format!("{service}.pem")),
+            ("tls.key", format!("{service}.key")),
+            ("ca.crt", "ca.pem".to_owned()),
+        ] {
+            pods.write(
+                &format!("secrets/mq-tls/{key}"),
+                &fs::read(pods.path("certs").join(file)).expect("it was written"),
+            );
         }
         Some(pods)
     }
@@ -94,7 +112,9 @@ fn everything() -> Value {
 
 #[track_caller]
 fn until_ready(pods: &Pods) {
-    until("all pods are ready", || pods.ordinals().into_iter().all(|ordinal| pods.passes(ordinal, "readinessProbe")));
+    until("all pods are ready", || {
+        pods.ordinals().into_iter().all(|ordinal| pods.passes(ordinal, "readinessProbe"))
+    });
 }
 
 fn start_all(pods: &mut Pods) {
@@ -107,8 +127,12 @@ fn start_all(pods: &mut Pods) {
 fn cluster(pods: &Pods) -> String {
     let mut status = Value::Null;
     until("three nodes vote", || {
-        status = serde_json::from_slice(&pods.exec(&["cluster", "status", "--json"]).stdout).unwrap_or_default();
-        list(&status["members"]).filter(|member| member["voter"] == true && member["lag"] == 0).count() == 3
+        status = serde_json::from_slice(&pods.exec(&["cluster", "status", "--json"]).stdout)
+            .unwrap_or_default();
+        list(&status["members"])
+            .filter(|member| member["voter"] == true && member["lag"] == 0)
+            .count()
+            == 3
     });
     text(&status["cluster_id"]).to_owned()
 }
@@ -124,7 +148,11 @@ fn messages(pods: &Pods) -> usize {
 }
 
 fn files(folder: &Path) -> Vec<String> {
-    let mut names: Vec<_> = fs::read_dir(folder).expect("it exists").flatten().map(|file| file.file_name().display().to_string()).collect();
+    let mut names: Vec<_> = fs::read_dir(folder)
+        .expect("it exists")
+        .flatten()
+        .map(|file| file.file_name().display().to_string())
+        .collect();
     names.sort();
     names
 }
@@ -140,17 +168,28 @@ fn helm_accepts_the_chart_and_kubernetes_knows_each_field() {
         succeeded(&chart.helm(&["lint", "--strict"], &values));
         let rendered = chart.render("mq", &values);
         assert_eq!(rendered.len(), objects, "{values}");
-        let image = &object(&rendered, "StatefulSet")["spec"]["template"]["spec"]["containers"][0]["image"];
-        assert!(text(image).ends_with(concat!(":", env!("CARGO_PKG_VERSION"))), "Chart.yaml has another version than Cargo.toml");
+        let image =
+            &object(&rendered, "StatefulSet")["spec"]["template"]["spec"]["containers"][0]["image"];
+        assert!(
+            text(image).ends_with(concat!(":", env!("CARGO_PKG_VERSION"))),
+            "Chart.yaml has another version than Cargo.toml"
+        );
     }
     for wrong in ["clusterIp: None", "clusterIP: 1", "clusterIP: None, clusterIP: None"] {
-        assert!(chart.decode(&format!("{{ apiVersion: v1, kind: Service, spec: {{ {wrong} }} }}")).is_err(), "{wrong}");
+        assert!(
+            chart
+                .decode(&format!("{{ apiVersion: v1, kind: Service, spec: {{ {wrong} }} }}"))
+                .is_err(),
+            "{wrong}"
+        );
     }
 }
 
 #[test]
 fn three_pods_form_a_cluster_that_survives_a_rolling_update_and_a_lost_volume() {
-    let Some(mut pods) = Chart::new().and_then(|chart| chart.install("mq", &everything())) else { return };
+    let Some(mut pods) = Chart::new().and_then(|chart| chart.install("mq", &everything())) else {
+        return;
+    };
     assert_eq!(object(&pods.objects, "StatefulSet")["spec"]["podManagementPolicy"], "Parallel");
     // The names of the others are not in DNS yet. The pod waits, and is not killed for it.
     pods.start(3);
@@ -161,7 +200,9 @@ fn three_pods_form_a_cluster_that_survives_a_rolling_update_and_a_lost_volume() 
     until_ready(&pods);
     let name = cluster(&pods);
     publish(&pods);
-    let local: Value = serde_json::from_slice(&pods.exec(&["cluster", "status", "--local", "--json"]).stdout).expect("JSON");
+    let local: Value =
+        serde_json::from_slice(&pods.exec(&["cluster", "status", "--local", "--json"]).stdout)
+            .expect("JSON");
     assert_eq!(local["node_id"], 1, "a command in a pod asks the pod's own node");
 
     for ordinal in [3, 2, 1] {
@@ -185,8 +226,15 @@ fn three_pods_form_a_cluster_that_survives_a_rolling_update_and_a_lost_volume() 
 fn one_broker_becomes_a_cluster_with_its_messages() {
     let Some(chart) = Chart::new() else { return };
     // Kubernetes makes variables such as QWERQ_PORT of this name, unless service links are off.
-    let Some(mut pods) = chart.install("qwerq", &json!({ "settings": { "max_messages": 10_000_000 } })) else { return };
-    assert_eq!(object(&pods.objects, "StatefulSet")["spec"]["template"]["spec"]["enableServiceLinks"], false);
+    let Some(mut pods) =
+        chart.install("qwerq", &json!({ "settings": { "max_messages": 10_000_000 } }))
+    else {
+        return;
+    };
+    assert_eq!(
+        object(&pods.objects, "StatefulSet")["spec"]["template"]["spec"]["enableServiceLinks"],
+        false
+    );
     start_all(&mut pods);
     publish(&pods);
     contains_all(&succeeded(&pods.exec(&["queue", "info", "orders", "--json"])), &["10000000"]);
@@ -194,8 +242,13 @@ fn one_broker_becomes_a_cluster_with_its_messages() {
     pods.objects = chart.render("qwerq", &json!({ "replicas": 3 }));
     pods.start(2);
     pods.start(3);
-    until("the new pods live", || pods.passes(2, "livenessProbe") && pods.passes(3, "livenessProbe"));
-    assert!(!pods.passes(2, "readinessProbe") && !pods.passes(3, "readinessProbe"), "they have begun without the data");
+    until("the new pods live", || {
+        pods.passes(2, "livenessProbe") && pods.passes(3, "livenessProbe")
+    });
+    assert!(
+        !pods.passes(2, "readinessProbe") && !pods.passes(3, "readinessProbe"),
+        "they have begun without the data"
+    );
     pods.delete(1);
     pods.start(1);
     until_ready(&pods);
@@ -211,23 +264,31 @@ fn the_job_keeps_the_newest_whole_backups_and_the_page_restores_one() {
     cluster(&pods);
     let job = object(&pods.objects, "CronJob")["spec"]["jobTemplate"].clone();
     let backups = pods.path("claims/backups");
-    for name in ["mq-backup-29000000", "mq-backup-by-hand", "mq-backup-29001440", "mq-backup-29002880"] {
+    for name in
+        ["mq-backup-29000000", "mq-backup-by-hand", "mq-backup-29001440", "mq-backup-29002880"]
+    {
         publish(&pods);
         succeeded(&pods.run_job(&job, name));
     }
     let kept = ["mq-backup-29001440.qwerq", "mq-backup-29002880.qwerq", "mq-backup-by-hand.qwerq"];
     assert_eq!(files(&backups), kept);
 
-    // A job that fails deletes no backup, and no file that another job is writing. It makes room where a killed job has left its file.
+    // A job that fails deletes no backup, and no file that another job is writing. It makes room
+    // where a killed job has left its file.
     let (left, written) = (".qwerq-backup-left.part", ".qwerq-backup-written.part");
-    fs::File::create(backups.join(left)).and_then(|file| file.set_modified(SystemTime::UNIX_EPOCH)).expect("the folder is ours");
+    fs::File::create(backups.join(left))
+        .and_then(|file| file.set_modified(SystemTime::UNIX_EPOCH))
+        .expect("the folder is ours");
     fs::write(backups.join(written), "").expect("the folder is ours");
     pods.write("secrets/mq-token/token", b"another-token");
     assert!(!pods.run_job(&job, "mq-backup-29004320").status.success());
     assert_eq!(files(&backups), [[written].as_slice(), kept.as_slice()].concat());
 
     let blocks = Page::read("docs/kubernetes.md").code("yaml");
-    let block = blocks.iter().find(|block| block.text.contains("kind: Job")).expect("the page restores with a job");
+    let block = blocks
+        .iter()
+        .find(|block| block.text.contains("kind: Job"))
+        .expect("the page restores with a job");
     let restore = chart.decode(&block.text).expect("Kubernetes knows each field");
     let mut restored = chart.install("mq2", &everything()).expect("pods have run");
     fs::create_dir(restored.path("claims")).expect("the folder is ours");
@@ -242,10 +303,18 @@ fn the_job_keeps_the_newest_whole_backups_and_the_page_restores_one() {
 fn the_pods_of_backups_get_no_clients_and_do_not_count_as_nodes() {
     let Some(chart) = Chart::new() else { return };
     let objects = chart.render("mq", &everything());
-    let (set, budget) = (&object(&objects, "StatefulSet")["spec"], &object(&objects, "PodDisruptionBudget")["spec"]);
+    let (set, budget) = (
+        &object(&objects, "StatefulSet")["spec"],
+        &object(&objects, "PodDisruptionBudget")["spec"],
+    );
     let backup = &object(&objects, "CronJob")["spec"]["jobTemplate"]["spec"]["template"];
-    let services = objects.iter().filter(|object| object["kind"] == "Service").map(|service| &service["spec"]["selector"]);
-    for selector in services.chain([&set["selector"]["matchLabels"], &budget["selector"]["matchLabels"]]) {
+    let services = objects
+        .iter()
+        .filter(|object| object["kind"] == "Service")
+        .map(|service| &service["spec"]["selector"]);
+    for selector in
+        services.chain([&set["selector"]["matchLabels"], &budget["selector"]["matchLabels"]])
+    {
         assert!(selects(selector, &set["template"]) && !selects(selector, backup), "{selector}");
     }
     assert_eq!(budget["maxUnavailable"], 1);
@@ -257,7 +326,8 @@ fn an_upgrade_changes_no_field_that_kubernetes_keeps_fixed() {
     let fixed = |values: &Value| {
         let objects = chart.render("mq", values);
         let spec = &object(&objects, "StatefulSet")["spec"];
-        ["selector", "serviceName", "podManagementPolicy", "volumeClaimTemplates"].map(|field| spec[field].clone())
+        ["selector", "serviceName", "podManagementPolicy", "volumeClaimTemplates"]
+            .map(|field| spec[field].clone())
     };
     let before = fixed(&json!({}));
     chart.edit("Chart.yaml", env!("CARGO_PKG_VERSION"), "99.0.0");
@@ -272,13 +342,21 @@ fn an_upgrade_changes_no_field_that_kubernetes_keeps_fixed() {
 
 #[test]
 fn an_upgrade_is_refused_if_its_first_restart_would_take_the_majority() {
-    for (down, is_refused) in [("", false), ("mq-1", true), ("mq-2", true), ("mq-3", false), ("mq-1 mq-2", false)] {
+    for (down, is_refused) in
+        [("", false), ("mq-1", true), ("mq-2", true), ("mq-3", false), ("mq-1 mq-2", false)]
+    {
         let Some(chart) = Chart::new() else { return };
         let set = r#"lookup "apps/v1" "StatefulSet" .Release.Namespace $name"#;
         chart.edit("templates/statefulset.yaml", set, r#"dict "spec" (dict "replicas" 3)"#);
         let ready = format!(r#"(contains $name "{down}" | ternary "False" "True")"#);
-        let pod = format!(r#"dict "status" (dict "conditions" (list (dict "type" "Ready" "status" {ready})))"#);
-        chart.edit("templates/_helpers.tpl", r#"lookup "v1" "Pod" $.Release.Namespace $name"#, &pod);
+        let pod = format!(
+            r#"dict "status" (dict "conditions" (list (dict "type" "Ready" "status" {ready})))"#
+        );
+        chart.edit(
+            "templates/_helpers.tpl",
+            r#"lookup "v1" "Pod" $.Release.Namespace $name"#,
+            &pod,
+        );
         if is_refused {
             contains_all(&chart.refusal("mq", &everything()), &[down, "manualRestarts"]);
         } else {
@@ -293,7 +371,10 @@ fn an_upgrade_is_refused_if_its_first_restart_would_take_the_majority() {
 fn the_port_of_sqs_reaches_the_broker_and_the_service() {
     let Some(chart) = Chart::new() else { return };
     let objects = chart.render("mq", &json!({ "sqsPort": 9324 }));
-    contains_all(&object(&objects, "StatefulSet").to_string(), &["--sqs-port=9324", r#""containerPort":9324"#]);
+    contains_all(
+        &object(&objects, "StatefulSet").to_string(),
+        &["--sqs-port=9324", r#""containerPort":9324"#],
+    );
     contains_all(&object(&objects, "Service").to_string(), &[r#""port":9324"#]);
     contains_all(&chart.refusal("mq", &json!({ "sqsPort": 9877 })), &["sqsPort"]);
 }
@@ -302,12 +383,26 @@ fn the_port_of_sqs_reaches_the_broker_and_the_service() {
 fn odd_values_arrive_as_they_are_and_wrong_ones_are_refused() {
     let Some(chart) = Chart::new() else { return };
     let odd = "a\"b': #c\n$(POD_INDEX)$$";
-    let settings = json!({ "allowed-hosts": odd, "auto_create": false, "max-bytes": 10_737_418_240_u64 });
-    let objects = chart.render("no", &json!({ "settings": settings, "tokenSecret": "123", "image": { "tag": "1.10" } }));
-    let arguments = &object(&objects, "StatefulSet")["spec"]["template"]["spec"]["containers"][0]["args"];
+    let settings =
+        json!({ "allowed-hosts": odd, "auto_create": false, "max-bytes": 10_737_418_240_u64 });
+    let objects = chart.render(
+        "no",
+        &json!({ "settings": settings, "tokenSecret": "123", "image": { "tag": "1.10" } }),
+    );
+    let arguments =
+        &object(&objects, "StatefulSet")["spec"]["template"]["spec"]["containers"][0]["args"];
     let variables = BTreeMap::from([("POD_INDEX", "1".to_owned())]);
-    let arguments: Vec<String> = list(arguments).map(|argument| expand(text(argument), &variables)).collect();
-    assert_eq!(arguments, ["serve", &format!("--allowed-hosts={odd}"), "--auto-create=false", "--max-bytes=10737418240"]);
+    let arguments: Vec<String> =
+        list(arguments).map(|argument| expand(text(argument), &variables)).collect();
+    assert_eq!(
+        arguments,
+        [
+            "serve",
+            &format!("--allowed-hosts={odd}"),
+            "--auto-create=false",
+            "--max-bytes=10737418240"
+        ]
+    );
 
     // Kubernetes adds eleven characters to the names of a StatefulSet and a CronJob, and allows 63.
     for object in chart.render(&"a".repeat(45), &everything()) {

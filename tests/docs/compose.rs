@@ -1,5 +1,6 @@
-//! The compose files, read as Docker Compose reads them, by its own library (`tests/docs/compose`): what they name is there, and fits what the
-//! image, the binary and the configuration of the monitoring say. Whether an engine starts them is not tried here.
+//! The compose files, read as Docker Compose reads them, by its own library (`tests/docs/compose`):
+//! what they name is there, and fits what the image, the binary and the configuration of the
+//! monitoring say. Whether an engine starts them is not tried here.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -30,7 +31,11 @@ fn project(files: &[&str]) -> Option<Value> {
     }
     let files = files.iter().map(|file| root().join(file));
     let mut command = Command::new("go");
-    command.args(["run", "."]).args(files).current_dir(root().join("tests/docs/compose")).env_remove("QWERQ_AUTH_TOKEN");
+    command
+        .args(["run", "."])
+        .args(files)
+        .current_dir(root().join("tests/docs/compose"))
+        .env_remove("QWERQ_AUTH_TOKEN");
     let read = command.output().expect("it is installed");
     assert!(read.status.success(), "{}", String::from_utf8_lossy(&read.stderr));
     Some(serde_json::from_slice(&read.stdout).expect("it prints JSON"))
@@ -39,8 +44,10 @@ fn project(files: &[&str]) -> Option<Value> {
 /// The words behind an instruction of the Dockerfile's last stage.
 fn image(instruction: &str) -> Vec<String> {
     let dockerfile = text("Dockerfile");
-    let (_, last_stage) = dockerfile.split_once("FROM scratch").expect("the image is made from nothing");
-    let lines = last_stage.lines().filter_map(|line| line.strip_prefix(instruction)?.strip_prefix(' '));
+    let (_, last_stage) =
+        dockerfile.split_once("FROM scratch").expect("the image is made from nothing");
+    let lines =
+        last_stage.lines().filter_map(|line| line.strip_prefix(instruction)?.strip_prefix(' '));
     lines.flat_map(str::split_whitespace).map(str::to_owned).collect()
 }
 
@@ -55,18 +62,33 @@ fn the_broker_of_the_compose_file_is_the_one_of_the_image() {
     let exposed = image("EXPOSE");
     let ports = service["ports"].as_array().expect("it publishes ports");
     for port in ports {
-        assert!(exposed.contains(&port["target"].to_string()), "the image does not listen on {port}");
-        assert_eq!(port["published"].as_str(), Some(port["target"].to_string().as_str()), "clients look for the usual ports");
+        assert!(
+            exposed.contains(&port["target"].to_string()),
+            "the image does not listen on {port}"
+        );
+        assert_eq!(
+            port["published"].as_str(),
+            Some(port["target"].to_string().as_str()),
+            "clients look for the usual ports"
+        );
     }
     assert_eq!(ports.len(), 2);
     assert_eq!(values(service, "volumes", "target"), image("VOLUME"));
-    assert!(root().join(service["build"]["dockerfile"].as_str().expect("it can be built")).is_file());
+    assert!(
+        root().join(service["build"]["dockerfile"].as_str().expect("it can be built")).is_file()
+    );
     // Pages run the image by the name that it is built under.
     let name = service["image"].as_str().expect("it has an image");
     for page in ["docs/quickstart.md", "docs/operating.md"] {
         let text = text(page);
-        let run = text.lines().find(|line| line.contains("docker run ")).unwrap_or_else(|| panic!("{page} runs the image"));
-        assert!(run.trim_end_matches('\'').ends_with(&format!(" {name}")), "{page} runs another image than {name}: {run}");
+        let run = text
+            .lines()
+            .find(|line| line.contains("docker run "))
+            .unwrap_or_else(|| panic!("{page} runs the image"));
+        assert!(
+            run.trim_end_matches('\'').ends_with(&format!(" {name}")),
+            "{page} runs another image than {name}: {run}"
+        );
     }
 
     for variable in service["environment"].as_object().expect("it has variables").keys() {
@@ -98,17 +120,26 @@ fn the_nodes_of_the_cluster_find_each_other() {
             assert!(help().contains(&format!("[env: {variable}]")), "`serve` knows no {variable}");
         }
         for port in node["ports"].as_array().expect("it publishes ports") {
-            assert!(exposed.contains(&port["target"].to_string()), "the image does not listen on {port}");
+            assert!(
+                exposed.contains(&port["target"].to_string()),
+                "the image does not listen on {port}"
+            );
             assert!(published.insert(port["published"].to_string()), "two nodes publish {port}");
         }
     }
     // One begins the cluster, and names the others.
-    let beginners = nodes.iter().filter(|(_, node)| node["environment"].get("QWERQ_CLUSTER_BOOTSTRAP").is_some());
-    let [(_, beginner)] = beginners.collect::<Vec<_>>()[..] else { panic!("one node begins the cluster") };
-    let peers = beginner["environment"]["QWERQ_CLUSTER_PEERS"].as_str().expect("it names the others");
+    let beginners = nodes
+        .iter()
+        .filter(|(_, node)| node["environment"].get("QWERQ_CLUSTER_BOOTSTRAP").is_some());
+    let [(_, beginner)] = beginners.collect::<Vec<_>>()[..] else {
+        panic!("one node begins the cluster")
+    };
+    let peers =
+        beginner["environment"]["QWERQ_CLUSTER_PEERS"].as_str().expect("it names the others");
     assert_eq!(peers, "2=node2:9878,3=node3:9878");
     assert!(exposed.contains(&"9878".to_owned()));
-    let brokers = services["client"]["environment"]["QWERQ_BROKER"].as_str().expect("the client knows them");
+    let brokers =
+        services["client"]["environment"]["QWERQ_BROKER"].as_str().expect("the client knows them");
     assert_eq!(brokers, "node1:9876,node2:9876,node3:9876");
 }
 
@@ -119,19 +150,39 @@ fn other_services_reach_rest_by_the_service_s_name_and_wait_until_the_broker_is_
     let (broker, cli) = (&services["qwer-q"], &services["cli"]);
     assert_eq!(cli["depends_on"]["qwer-q"]["condition"], "service_healthy");
     assert_eq!(cli["environment"]["QWERQ_BROKER"], "qwer-q:9876");
-    assert_eq!(cli["environment"]["QWERQ_HEALTH_ADDRESS"], "qwer-q:9877", "the image's variables would name this container");
-    let check: Vec<&str> = broker["healthcheck"]["test"].as_array().expect("a command").iter().filter_map(Value::as_str).collect();
+    assert_eq!(
+        cli["environment"]["QWERQ_HEALTH_ADDRESS"], "qwer-q:9877",
+        "the image's variables would name this container"
+    );
+    let check: Vec<&str> = broker["healthcheck"]["test"]
+        .as_array()
+        .expect("a command")
+        .iter()
+        .filter_map(Value::as_str)
+        .collect();
     let environment = broker["environment"].as_object().expect("it has variables");
-    let variables: Vec<(&str, &str)> = environment.iter().map(|(name, value)| (name.as_str(), value.as_str().expect("text"))).collect();
+    let variables: Vec<(&str, &str)> = environment
+        .iter()
+        .map(|(name, value)| (name.as_str(), value.as_str().expect("text")))
+        .collect();
     let running = Broker::start_with(&[], &variables);
     // As an engine runs it: with the image's variables, too.
     let port = running.http.port().to_string();
     let [kind, _, command] = check[..] else { panic!("{check:?}") };
     let mut health = Command::new(binary());
-    health.arg(command).envs(variables).env("QWERQ_BIND", "0.0.0.0").env("QWERQ_METRICS_PORT", port).env_remove("QWERQ_BROKER");
+    health
+        .arg(command)
+        .envs(variables)
+        .env("QWERQ_BIND", "0.0.0.0")
+        .env("QWERQ_METRICS_PORT", port)
+        .env_remove("QWERQ_BROKER");
     assert_eq!((kind, health.finish().status.code()), ("CMD", Some(0)));
     for (host, status) in [("qwer-q:9877", 200), ("elsewhere.example:9877", 403)] {
-        assert_eq!(ask(running.http, "GET", "/api/v1/queues", &[("Host", host)], b"").status, status, "{host}");
+        assert_eq!(
+            ask(running.http, "GET", "/api/v1/queues", &[("Host", host)], b"").status,
+            status,
+            "{host}"
+        );
     }
 }
 
@@ -148,21 +199,37 @@ fn the_monitoring_finds_its_files_and_the_broker() {
     let mut mounted = BTreeSet::new();
     for (name, service) in services {
         for volume in service["volumes"].as_array().into_iter().flatten() {
-            let (source, target) = (volume["source"].as_str().expect("a source"), volume["target"].as_str().expect("a target"));
+            let (source, target) = (
+                volume["source"].as_str().expect("a source"),
+                volume["target"].as_str().expect("a target"),
+            );
             mounted.insert(target);
             match volume["type"].as_str() {
-                Some("bind") => assert!(Path::new(source).is_file(), "{name} mounts {source}, which is not there"),
-                kind => assert!(kind == Some("volume") && project["volumes"].get(source).is_some(), "{name} mounts {source}"),
+                Some("bind") => assert!(
+                    Path::new(source).is_file(),
+                    "{name} mounts {source}, which is not there"
+                ),
+                kind => assert!(
+                    kind == Some("volume") && project["volumes"].get(source).is_some(),
+                    "{name} mounts {source}"
+                ),
             }
         }
     }
     let value = |file: &str, key: &str| -> String {
         let text = text(file);
-        let found = text.lines().find_map(|line| line.trim().strip_prefix("- ").unwrap_or(line.trim()).strip_prefix(key));
-        found.unwrap_or_else(|| panic!("{file} has no {key}")).trim().trim_matches(['[', ']', '"']).to_owned()
+        let found = text.lines().find_map(|line| {
+            line.trim().strip_prefix("- ").unwrap_or(line.trim()).strip_prefix(key)
+        });
+        found
+            .unwrap_or_else(|| panic!("{file} has no {key}"))
+            .trim()
+            .trim_matches(['[', ']', '"'])
+            .to_owned()
     };
     let is_a_port_of_a_service = |address: &str| {
-        let (host, port) = address.trim_start_matches("http://").split_once(':').expect("host and port");
+        let (host, port) =
+            address.trim_start_matches("http://").split_once(':').expect("host and port");
         let port: u64 = port.parse().expect("a number");
         let ports = services.get(host).and_then(|service| service["ports"].as_array());
         ports.is_some_and(|ports| ports.iter().any(|open| open["target"] == port))
@@ -171,11 +238,19 @@ fn the_monitoring_finds_its_files_and_the_broker() {
     let prometheus = "docs/monitoring/prometheus.yml";
     let broker = value(prometheus, "targets:");
     assert!(is_a_port_of_a_service(&broker), "Prometheus looks for the broker at {broker}");
-    assert!(text(prometheus).contains("rule_files:\n  - /etc/prometheus/alerts.yml\n") && mounted.contains("/etc/prometheus/alerts.yml"));
+    assert!(
+        text(prometheus).contains("rule_files:\n  - /etc/prometheus/alerts.yml\n")
+            && mounted.contains("/etc/prometheus/alerts.yml")
+    );
 
     let source = "docs/monitoring/grafana/datasource.yml";
-    assert!(is_a_port_of_a_service(&value(source, "url:")), "Grafana looks for Prometheus elsewhere");
-    let home = services["grafana"]["environment"]["GF_DASHBOARDS_DEFAULT_HOME_DASHBOARD_PATH"].as_str().expect("a home dashboard");
+    assert!(
+        is_a_port_of_a_service(&value(source, "url:")),
+        "Grafana looks for Prometheus elsewhere"
+    );
+    let home = services["grafana"]["environment"]["GF_DASHBOARDS_DEFAULT_HOME_DASHBOARD_PATH"]
+        .as_str()
+        .expect("a home dashboard");
     assert!(mounted.contains(home), "{home} is not mounted");
     let folder = value("docs/monitoring/grafana/dashboards.yml", "path:");
     assert!(home.starts_with(&format!("{folder}/")), "Grafana looks for dashboards in {folder}");
@@ -185,17 +260,31 @@ fn the_monitoring_finds_its_files_and_the_broker() {
 fn the_relay_of_the_shop_finds_its_tables_and_its_broker_and_passes_the_health_check() {
     let Some(project) = project(&["examples/shop/compose.yaml"]) else { return };
     let services = &project["services"];
-    let (postgres, broker, relay) = (&services["postgres"], &services["qwer-q"], &services["relay"]);
+    let (postgres, broker, relay) =
+        (&services["postgres"], &services["qwer-q"], &services["relay"]);
     let files = [postgres, broker].map(|service| values(service, "volumes", "source")).concat();
-    let files: Vec<String> = files.iter().filter(|source| source.starts_with('/')).map(|file| text(file)).collect();
+    let files: Vec<String> =
+        files.iter().filter(|source| source.starts_with('/')).map(|file| text(file)).collect();
     assert!(files.iter().any(|file| file == qwerq_outbox::TABLES));
-    assert!(values(broker, "volumes", "target").contains(&broker["command"][2].as_str().expect("it applies a file")));
-    assert_eq!((&relay["image"], &relay["environment"]["QWERQ_BROKER"]), (&broker["image"], &Value::from("qwer-q:9876")));
-    let login = ["POSTGRES_USER", "POSTGRES_PASSWORD", "POSTGRES_USER"].map(|name| postgres["environment"][name].as_str().expect("text"));
-    assert_eq!(relay["environment"]["QWERQ_DATABASE_URL"], format!("postgres://{}:{}@postgres/{}", login[0], login[1], login[2]));
+    assert!(
+        values(broker, "volumes", "target")
+            .contains(&broker["command"][2].as_str().expect("it applies a file"))
+    );
+    assert_eq!(
+        (&relay["image"], &relay["environment"]["QWERQ_BROKER"]),
+        (&broker["image"], &Value::from("qwer-q:9876"))
+    );
+    let login = ["POSTGRES_USER", "POSTGRES_PASSWORD", "POSTGRES_USER"]
+        .map(|name| postgres["environment"][name].as_str().expect("text"));
+    assert_eq!(
+        relay["environment"]["QWERQ_DATABASE_URL"],
+        format!("postgres://{}:{}@postgres/{}", login[0], login[1], login[2])
+    );
 
     let command = relay["command"].as_array().expect("a command").iter().filter_map(Value::as_str);
-    let help = String::from_utf8(Command::new(binary()).args(command).arg("--help").finish().stdout).expect("help is text");
+    let help =
+        String::from_utf8(Command::new(binary()).args(command).arg("--help").finish().stdout)
+            .expect("help is text");
     for variable in relay["environment"].as_object().expect("it has variables").keys() {
         assert!(help.contains(&format!("{variable}]")), "the relay knows no {variable}");
     }
@@ -203,6 +292,9 @@ fn the_relay_of_the_shop_finds_its_tables_and_its_broker_and_passes_the_health_c
     let running = Broker::start(&[]);
     let running = Relay::start(&database.url(), &running.broker(), &[]);
     let mut health = Command::new(binary());
-    health.arg("health").env("QWERQ_BIND", "0.0.0.0").env("QWERQ_METRICS_PORT", running.http.port().to_string());
+    health
+        .arg("health")
+        .env("QWERQ_BIND", "0.0.0.0")
+        .env("QWERQ_METRICS_PORT", running.http.port().to_string());
     running.until("the image's health check passes", || health.finish().status.success());
 }

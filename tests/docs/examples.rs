@@ -1,4 +1,5 @@
-//! The example services do what they say, against a real broker. That their generated code is current is tested in `gen/committed.rs`.
+//! The example services do what they say, against a real broker. That their generated code is
+//! current is tested in `gen/committed.rs`.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -7,14 +8,22 @@ use std::process::{Command, Output};
 use crate::support::broker::Broker;
 use crate::support::child::Finish;
 use crate::support::examples::{
-    WAYS, broker_with_contract, copy_sources, folder, generate, register, with_contract, with_service, with_shop,
+    WAYS, broker_with_contract, copy_sources, folder, generate, register, with_contract,
+    with_service, with_shop,
 };
 use crate::support::patience::until;
 use crate::support::program::Program;
 use crate::support::{cargo, go, node, python, report, tool};
 
 fn check(broker: &Broker, folder: &Path) -> Output {
-    broker.run(&["gen", "--lang", "rust", "--check", "--out", folder.to_str().expect("a path in UTF-8")])
+    broker.run(&[
+        "gen",
+        "--lang",
+        "rust",
+        "--check",
+        "--out",
+        folder.to_str().expect("a path in UTF-8"),
+    ])
 }
 
 fn text(bytes: &[u8]) -> &str {
@@ -45,20 +54,25 @@ fn the_consumer_bills_what_the_publisher_sent_and_what_failed_comes_again() {
     let services = services("example-orders");
     for start in WAYS {
         let broker = with_contract(start);
-        let mut consumer = Program::start(&mut broker.service(services.join("consumer"), &["--consume", "orders"]), &broker);
+        let mut consumer = Program::start(
+            &mut broker.service(services.join("consumer"), &["--consume", "orders"]),
+            &broker,
+        );
         assert_eq!(consumer.line(), "waiting for orders");
 
         let mut publisher = broker.service(services.join("publisher"), &["--publish", "orders"]);
         let published = Program::start(publisher.args(["3"]), &broker).rest();
         let [first, second, third, refused] = &published[..] else { panic!("{published:?}") };
         for (line, order) in [(first, "o-1"), (second, "o-2"), (third, "o-3")] {
-            let id = line.strip_prefix(&format!("published {order} as ")).unwrap_or_else(|| panic!("{line}"));
+            let id = line
+                .strip_prefix(&format!("published {order} as "))
+                .unwrap_or_else(|| panic!("{line}"));
             assert_eq!(id.len(), 26, "an ULID: {line}");
         }
         assert_eq!(
             refused,
-            "refused: schema-violation (1101): field `id` (string) has wire type 0 (varint) instead of 2 (length-delimited), \
-             at byte 0 of a shop.v1.Order (contract version 1)"
+            "refused: schema-violation (1101): field `id` (string) has wire type 0 (varint) \
+             instead of 2 (length-delimited), at byte 0 of a shop.v1.Order (contract version 1)"
         );
 
         let seen: Vec<String> = (0..4).map(|_| consumer.line()).collect();
@@ -85,7 +99,11 @@ fn the_readme_s_program_publishes_an_order_and_bills_it() {
     let services = services("example-orders");
     for start in WAYS {
         let broker = with_contract(start);
-        let said = Program::start(&mut broker.service(services.join("first"), &["--publish", "orders", "--consume", "orders"]), &broker);
+        let said = Program::start(
+            &mut broker
+                .service(services.join("first"), &["--publish", "orders", "--consume", "orders"]),
+            &broker,
+        );
         let said = said.rest();
         let [published, billed] = &said[..] else { panic!("{said:?}") };
         assert!(published.starts_with("published o-2 as "), "{published}");
@@ -104,7 +122,10 @@ fn the_desk_answers_whoever_asks_and_finishes_when_it_closes() {
             Program::start(asker.args(args), &broker).rest()
         };
         assert_eq!(ask(&["tea"]), ["the desk is closed"]);
-        let mut desk = Program::start(&mut broker.service(services.join("desk"), &["--serve", "pricing.*"]), &broker);
+        let mut desk = Program::start(
+            &mut broker.service(services.join("desk"), &["--serve", "pricing.*"]),
+            &broker,
+        );
         assert_eq!(desk.line(), "the desk is open");
         // It says so just before it serves.
         until("the desk says what tea costs", || ask(&["tea", "2"]) == ["2 x tea: 990 cents"]);
@@ -124,12 +145,19 @@ fn two_groups_handle_what_was_ordered_at_the_price_that_a_service_said() {
         let broker = with_shop(start);
         let order = |wishes: &[&str]| {
             let rights = ["--publish", "orders.created", "--call", "pricing.*"];
-            Program::start(broker.service(services.join("example-shop-publisher"), &rights).args(wishes), &broker).rest()
+            Program::start(
+                broker.service(services.join("example-shop-publisher"), &rights).args(wishes),
+                &broker,
+            )
+            .rest()
         };
         assert_eq!(order(&["tea", "1"]), ["no tea: the shop is closed"]);
 
         let rights = ["--consume", "orders.created", "--serve", "pricing.*"];
-        let mut shop = Program::start(&mut broker.service(services.join("example-shop-consumer"), &rights), &broker);
+        let mut shop = Program::start(
+            &mut broker.service(services.join("example-shop-consumer"), &rights),
+            &broker,
+        );
         assert_eq!(shop.line(), "the shop is open");
         assert_eq!(
             order(&["tea", "2", "coffee", "10", "milk", "1", "sample", "1"]),
@@ -144,10 +172,18 @@ fn two_groups_handle_what_was_ordered_at_the_price_that_a_service_said() {
         said.sort();
         assert_eq!(
             said,
-            ["audited coffee-2", "audited sample-4", "audited tea-1", "billed coffee-2, attempt 2", "billed tea-1, attempt 1"]
+            [
+                "audited coffee-2",
+                "audited sample-4",
+                "audited tea-1",
+                "billed coffee-2, attempt 2",
+                "billed tea-1, attempt 1"
+            ]
         );
         // The order that is given up is the last of its group; nobody says so but the broker.
-        until("every order is handled or given up", || broker.metric("qwerq_queue_depth{queue=\"orders.created\"}") == 0.0);
+        until("every order is handled or given up", || {
+            broker.metric("qwerq_queue_depth{queue=\"orders.created\"}") == 0.0
+        });
         shop.terminate();
         assert_eq!(shop.rest(), ["closed, 9940 cents billed"]);
         assert_eq!(order(&["tea", "1"]), ["no tea: the shop is closed"]);
@@ -159,7 +195,9 @@ fn two_groups_handle_what_was_ordered_at_the_price_that_a_service_said() {
 #[test]
 fn a_service_that_was_compiled_against_other_contracts_does_not_start() {
     let (services, broker) = (services("example-shop-consumer"), Broker::start(&[]));
-    let refused = Command::new(services.join("example-shop-consumer")).env("QWERQ_BROKER", broker.broker()).finish();
+    let refused = Command::new(services.join("example-shop-consumer"))
+        .env("QWERQ_BROKER", broker.broker())
+        .finish();
     assert!(!refused.status.success());
     assert!(text(&refused.stderr).contains("orders.created"), "{refused:?}");
 }
@@ -203,7 +241,8 @@ fn the_services_in_python_pass_their_own_tests() {
     let Some(python) = python::interpreter() else { return };
     let project = tempfile::tempdir().expect("a temporary directory");
     generate("orders-python", project.path());
-    let tested = Command::new(python).args(["-m", "pytest", "--quiet"]).current_dir(project.path()).finish();
+    let tested =
+        Command::new(python).args(["-m", "pytest", "--quiet"]).current_dir(project.path()).finish();
     assert!(tested.status.success(), "{}", text(&tested.stdout));
 }
 
@@ -220,21 +259,40 @@ fn the_pipeline_ships_every_order_though_two_are_too_large() {
         .env_remove("QWERQ_AUTH_TOKEN")
         .finish();
     let broker = Broker::protected(&[]);
-    let rights = ["--contract", "orders", "--publish", "orders", "--consume", "orders", "--manage", "orders"];
-    let on_a_network = cargo::without_package(broker.service(&script, &rights)).env("PATH", tool::path()).finish();
+    let rights = [
+        "--contract",
+        "orders",
+        "--publish",
+        "orders",
+        "--consume",
+        "orders",
+        "--manage",
+        "orders",
+    ];
+    let on_a_network =
+        cargo::without_package(broker.service(&script, &rights)).env("PATH", tool::path()).finish();
     for ran in [on_its_own, on_a_network] {
         assert!(ran.status.success(), "{ran:?}");
         let said: Vec<&str> = text(&ran.stdout).lines().collect();
         for order in ["o-1", "o-2", "o-3", "o-4", "o-5.1", "o-5.2", "o-6.1", "o-6.2"] {
-            assert_eq!(said.iter().filter(|line| **line == format!("shipped {order}")).count(), 1, "{order}: {said:?}");
+            assert_eq!(
+                said.iter().filter(|line| **line == format!("shipped {order}")).count(),
+                1,
+                "{order}: {said:?}"
+            );
         }
         for (order, pieces) in [("o-5", 5), ("o-6", 6)] {
-            let split = format!("split {order} ({pieces} tea do not fit into one parcel) into 2 orders");
+            let split =
+                format!("split {order} ({pieces} tea do not fit into one parcel) into 2 orders");
             assert!(said.contains(&split.as_str()), "{split}: {said:?}");
         }
         // Nothing is left, neither orders nor dead letters.
         for queue in ["orders ", "orders.dlq "] {
-            let line = said.iter().rev().find(|line| line.starts_with(queue)).unwrap_or_else(|| panic!("{queue}: {said:?}"));
+            let line = said
+                .iter()
+                .rev()
+                .find(|line| line.starts_with(queue))
+                .unwrap_or_else(|| panic!("{queue}: {said:?}"));
             assert_eq!(line.split_whitespace().nth(2), Some("0"), "{line}");
         }
     }
@@ -261,12 +319,18 @@ fn code_of_an_older_contract_is_stale() {
     copy_sources(&folder("orders").join("proto"), changed.path());
     let file = changed.path().join("shop/v1/order.proto");
     let proto = fs::read_to_string(&file).expect("it was copied");
-    let with_field = proto.replace("  int64 total_cents = 4;\n", "  int64 total_cents = 4;\n  string note = 5;\n");
+    let with_field = proto
+        .replace("  int64 total_cents = 4;\n", "  int64 total_cents = 4;\n  string note = 5;\n");
     assert_ne!(proto, with_field);
     fs::write(&file, with_field).expect("the copy is writable");
     register(&broker, changed.path());
     let checked = check(&broker, &folder("orders").join("src/queues"));
     assert_eq!(checked.status.code(), Some(1));
     let said = text(&checked.stderr);
-    assert!(said.contains("is stale\n") && said.contains("clients.rs") && said.contains("shop/v1/mod.rs"), "{said}");
+    assert!(
+        said.contains("is stale\n")
+            && said.contains("clients.rs")
+            && said.contains("shop/v1/mod.rs"),
+        "{said}"
+    );
 }

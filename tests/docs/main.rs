@@ -1,4 +1,5 @@
-//! The documentation says what happens: pages are run, examples are built and used, and what several files say is compared.
+//! The documentation says what happens: pages are run, examples are built and used, and what
+//! several files say is compared.
 
 // The Helm chart.
 mod chart;

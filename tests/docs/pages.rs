@@ -1,4 +1,5 @@
-//! The pages say what happens: README, quickstart and the examples that are made of commands are run, and what they print is compared.
+//! The pages say what happens: README, quickstart and the examples that are made of commands are
+//! run, and what they print is compared.
 //!
 //! How a page says what is run is in `support/page.rs`.
 
@@ -20,7 +21,8 @@ fn root() -> &'static Path {
 #[test]
 fn every_command_does_what_the_readme_shows() {
     let Some(modules) = node_modules() else { return };
-    let (page, folder) = (Page::read("README.md"), tempfile::tempdir().expect("a temporary directory"));
+    let (page, folder) =
+        (Page::read("README.md"), tempfile::tempdir().expect("a temporary directory"));
     bring_node_packages(folder.path(), &modules);
     for block in ["proto", "toml", "ts"].into_iter().flat_map(|language| page.code(language)) {
         let comment = block.text.lines().next().and_then(|line| line.split_once(' '));
@@ -28,29 +30,42 @@ fn every_command_does_what_the_readme_shows() {
         fs::write(folder.path().join(name), &block.text).expect("the folder is ours");
     }
     let compared = page.run(&Broker::start(&[]), folder.path(), |_| {});
-    assert_eq!(compared, 3, "the README shows the worker's line, the compiler's error and the refusal");
+    assert_eq!(
+        compared, 3,
+        "the README shows the worker's line, the compiler's error and the refusal"
+    );
 }
 
 /// The packages that the pages install with npm. `None`: the test is skipped.
 fn node_modules() -> Option<PathBuf> {
     let modules = root().join("sdk-templates/typescript/runtime/node_modules");
-    let installed =
-        || modules.is_dir() || report::skipped(&format!("{} is not there: run `npm ci` in the folder above it", modules.display()));
+    let installed = || {
+        modules.is_dir()
+            || report::skipped(&format!(
+                "{} is not there: run `npm ci` in the folder above it",
+                modules.display()
+            ))
+    };
     (tool::are_installed(&["node", "npx"]) && installed()).then_some(modules)
 }
 
 fn bring_node_packages(folder: &Path, modules: &Path) {
     fs::create_dir_all(folder).expect("the folder is ours");
-    fs::write(folder.join("package.json"), "{ \"type\": \"module\" }\n").expect("the folder is ours");
+    fs::write(folder.join("package.json"), "{ \"type\": \"module\" }\n")
+        .expect("the folder is ours");
     symlink(modules, folder.join("node_modules")).expect("the folder is ours");
 }
 
 #[test]
 fn every_command_does_what_the_quickstart_in_rust_shows() {
     let folder = tempfile::tempdir().expect("a temporary directory");
-    let compared = Page::read("docs/quickstart-rust.md").run(&Broker::start(&[]), folder.path(), |_| {});
+    let compared =
+        Page::read("docs/quickstart-rust.md").run(&Broker::start(&[]), folder.path(), |_| {});
     assert!(compared >= 1, "the page shows what `apply` prints");
-    assert!(folder.path().join("src/queues/shop/v1/mod.rs").is_file(), "the program finds its types");
+    assert!(
+        folder.path().join("src/queues/shop/v1/mod.rs").is_file(),
+        "the program finds its types"
+    );
 }
 
 #[test]
@@ -64,9 +79,19 @@ fn the_recipes_of_flow_control_do_what_their_page_shows() {
     let compared = Page::read("docs/flow-control.md").run(&broker, folder.path(), note);
     assert!(compared >= 3, "the page shows what its commands print, not only {compared} times");
     let limited = began.iter().position(|(has_rate, _)| *has_rate).expect("a recipe has a rate");
-    assert!(began[limited + 1].1 - began[limited].1 > Duration::from_secs(1), "150 messages have passed in one second");
+    assert!(
+        began[limited + 1].1 - began[limited].1 > Duration::from_secs(1),
+        "150 messages have passed in one second"
+    );
     let fetch = br#"{"group": "crm", "max": 10, "wait_ms": 50000}"#;
-    let fetched = ask(broker.http, "POST", "/api/v1/queues/orders/fetch", &[("content-type", "application/json")], fetch).ok();
+    let fetched = ask(
+        broker.http,
+        "POST",
+        "/api/v1/queues/orders/fetch",
+        &[("content-type", "application/json")],
+        fetch,
+    )
+    .ok();
     assert_eq!(fetched["messages"].as_array().map(Vec::len), Some(5));
 }
 
@@ -80,20 +105,28 @@ fn every_recipe_does_what_the_page_on_schedules_shows() {
 #[test]
 fn apply_and_export_do_what_their_page_shows() {
     let folder = tempfile::tempdir().expect("a temporary directory");
-    assert!(Page::read("docs/apply.md").run(&Broker::start(&[]), folder.path(), |_| {}) >= 3, "the page shows what it prints");
+    assert!(
+        Page::read("docs/apply.md").run(&Broker::start(&[]), folder.path(), |_| {}) >= 3,
+        "the page shows what it prints"
+    );
 }
 
 #[test]
 fn the_example_of_value_rules_does_what_its_page_shows() {
     let folder = tempfile::tempdir().expect("a temporary directory");
-    assert!(Page::read("docs/value-rules.md").run(&Broker::start(&[]), folder.path(), |_| {}) >= 1, "the page shows what it prints");
+    assert!(
+        Page::read("docs/value-rules.md").run(&Broker::start(&[]), folder.path(), |_| {}) >= 1,
+        "the page shows what it prints"
+    );
 }
 
 #[test]
 fn the_readme_s_rust_program_is_that_of_the_example() {
-    let source = fs::read_to_string(root().join("examples/orders/src/bin/first.rs")).expect("the example is there");
+    let source = fs::read_to_string(root().join("examples/orders/src/bin/first.rs"))
+        .expect("the example is there");
     // The example has its generated code elsewhere.
-    let (_, program) = source.split_once("#[path = \"../queues/mod.rs\"]\n").expect("it says where");
+    let (_, program) =
+        source.split_once("#[path = \"../queues/mod.rs\"]\n").expect("it says where");
     let blocks = Page::read("docs/quickstart-rust.md").code("rust");
     let [block] = &blocks[..] else { panic!("the quickstart has one program") };
     assert_eq!(block.text, program, "docs/quickstart-rust.md:{}", block.line);
@@ -101,15 +134,24 @@ fn the_readme_s_rust_program_is_that_of_the_example() {
 
 #[test]
 fn the_code_of_the_rust_page_is_compiled_and_tested() {
-    let compiled = fs::read_to_string(root().join("sdk-templates/rust/runtime/tests/page.rs")).expect("the test is there");
-    // The page's reader has the lock above, the test has it elsewhere, and modules that see each other.
-    let compiled = compiled.replace(", schema = \"tests/contracts\"", "").replace("schema = \"tests/contracts\"", "");
+    let compiled = fs::read_to_string(root().join("sdk-templates/rust/runtime/tests/page.rs"))
+        .expect("the test is there");
+    // The page's reader has the lock above, the test has it elsewhere, and modules that see each
+    // other.
+    let compiled = compiled
+        .replace(", schema = \"tests/contracts\"", "")
+        .replace("schema = \"tests/contracts\"", "");
     let compiled = compiled.replace(", schema = \"tests/reports\"", "");
-    let lines: Vec<String> = compiled.lines().map(|line| line.trim().replace("pub(super) ", "")).collect();
+    let lines: Vec<String> =
+        compiled.lines().map(|line| line.trim().replace("pub(super) ", "")).collect();
     let mut compared = 0;
     for block in Page::read("docs/rust.md").code("rust") {
         for line in block.text.lines().map(str::trim).filter(|line| !line.is_empty()) {
-            assert!(lines.iter().any(|compiled| compiled == line), "docs/rust.md:{}: the test has no line {line:?}", block.line);
+            assert!(
+                lines.iter().any(|compiled| compiled == line),
+                "docs/rust.md:{}: the test has no line {line:?}",
+                block.line
+            );
             compared += 1;
         }
     }
@@ -125,7 +167,10 @@ fn the_first_five_minutes_go_as_the_quickstart_shows() {
     let folder = tempfile::tempdir().expect("a temporary directory");
     bring_packages(folder.path(), &modules);
     let compared = Page::read("docs/quickstart.md").run(&Broker::start(&[]), folder.path(), |_| {});
-    assert!(compared >= 8, "the quickstart shows what its commands print, not only {compared} times");
+    assert!(
+        compared >= 8,
+        "the quickstart shows what its commands print, not only {compared} times"
+    );
 }
 
 #[test]
@@ -135,19 +180,28 @@ fn the_first_five_minutes_in_python_go_as_their_page_shows() {
     }
     let folder = tempfile::tempdir().expect("a temporary directory");
     symlink(report::in_target("python"), folder.path().join(".venv")).expect("the folder is ours");
-    let compared = Page::read("docs/quickstart-python.md").run(&Broker::start(&[]), folder.path(), |_| {});
+    let compared =
+        Page::read("docs/quickstart-python.md").run(&Broker::start(&[]), folder.path(), |_| {});
     assert!(compared >= 3, "the page shows what its commands print, not only {compared} times");
 }
 
 #[test]
 fn the_pages_install_what_the_tests_bring_along() {
-    let pinned = fs::read_to_string(root().join("sdk-templates/typescript/runtime/package.json")).expect("the runtime is there");
+    let pinned = fs::read_to_string(root().join("sdk-templates/typescript/runtime/package.json"))
+        .expect("the runtime is there");
     for page in ["README.md", "docs/quickstart.md"] {
         let text = fs::read_to_string(root().join(page)).expect("the page is there");
-        let line = text.lines().find_map(|line| line.strip_prefix("npm install ")).expect("it installs packages");
+        let line = text
+            .lines()
+            .find_map(|line| line.strip_prefix("npm install "))
+            .expect("it installs packages");
         for package in line.split(' ') {
-            let (name, major) = package.rsplit_once('@').expect("a version that will not change under the reader");
-            assert!(pinned.contains(&format!("\"{name}\": \"{major}.")), "{page}: the tests run with another {name} than {major}");
+            let (name, major) =
+                package.rsplit_once('@').expect("a version that will not change under the reader");
+            assert!(
+                pinned.contains(&format!("\"{name}\": \"{major}.")),
+                "{page}: the tests run with another {name} than {major}"
+            );
         }
     }
 }
@@ -159,7 +213,8 @@ fn bring_packages(folder: &Path, modules: &Path) {
     fs::create_dir_all(&billing).expect("the folder is ours");
     let example = root().join("examples/orders-go");
     let module = fs::read_to_string(example.join("go.mod")).expect("the example is there");
-    fs::write(billing.join("go.mod"), module.replace("example.com/orders", "example.com/billing")).expect("the folder is ours");
+    fs::write(billing.join("go.mod"), module.replace("example.com/orders", "example.com/billing"))
+        .expect("the folder is ours");
     fs::copy(example.join("go.sum"), billing.join("go.sum")).expect("the example is there");
 }
 
@@ -171,7 +226,11 @@ fn a_contract_evolves_as_the_example_shows() {
     for start in WAYS {
         let broker = start(&[]);
         broker.limit(&["--contract", "orders", "--publish", "orders", "--consume", "orders"]);
-        let compared = Page::read("examples/evolution/README.md").run(&broker, &root().join("examples/evolution"), |_| {});
+        let compared = Page::read("examples/evolution/README.md").run(
+            &broker,
+            &root().join("examples/evolution"),
+            |_| {},
+        );
         assert!(compared >= 6, "{compared}");
     }
 }
@@ -183,14 +242,31 @@ fn a_stream_is_read_again_as_the_example_shows() {
     }
     for start in WAYS {
         let broker = start(&[]);
-        broker.limit(&["--contract", "movements", "--publish", "movements", "--consume", "movements", "--manage", "movements"]);
-        let compared = Page::read("examples/replay/README.md").run(&broker, &root().join("examples/replay"), |_| {});
+        broker.limit(&[
+            "--contract",
+            "movements",
+            "--publish",
+            "movements",
+            "--consume",
+            "movements",
+            "--manage",
+            "movements",
+        ]);
+        let compared = Page::read("examples/replay/README.md").run(
+            &broker,
+            &root().join("examples/replay"),
+            |_| {},
+        );
         assert!(compared >= 5, "{compared}");
     }
 }
 
 #[test]
 fn only_ids_and_times_are_left_out_of_the_comparison() {
-    let text = "published 01M8RVQ2PX0000000000000000 (seq 0), \"at\":\"2026-12-01T13:11:44.093Z\", last seen 2 s ago, at byte 5";
-    assert_eq!(without_ids_and_times(text), "published ID (seq 0), \"at\":\"TIME\", last seen TIME ago, at byte 5");
+    let text = "published 01M8RVQ2PX0000000000000000 (seq 0), \
+        \"at\":\"2026-12-01T13:11:44.093Z\", last seen 2 s ago, at byte 5";
+    assert_eq!(
+        without_ids_and_times(text),
+        "published ID (seq 0), \"at\":\"TIME\", last seen TIME ago, at byte 5"
+    );
 }

@@ -1,7 +1,9 @@
-//! Runs the pods of manifests without Kubernetes, with their own arguments, variables, user, mounts and probes.
+//! Runs the pods of manifests without Kubernetes, with their own arguments, variables, user, mounts
+//! and probes.
 //!
-//! A container is a process in a mount namespace and a root folder that has this machine's `/usr`. Its image is this build's binary, and
-//! DNS is `/etc/hosts`. Pods share the network, so each listens on a loopback address of its own instead of 0.0.0.0.
+//! A container is a process in a mount namespace and a root folder that has this machine's `/usr`.
+//! Its image is this build's binary, and DNS is `/etc/hosts`. Pods share the network, so each
+//! listens on a loopback address of its own instead of 0.0.0.0.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -19,7 +21,8 @@ use crate::support::signal::signal;
 use crate::support::{report, tool};
 
 /// Mounts pairs of paths until `--`, and runs the rest.
-const ENTER: &str = r#"while [ "$1" != -- ]; do mount --bind "$1" "$2"; shift 2; done; shift; exec "$@""#;
+const ENTER: &str =
+    r#"while [ "$1" != -- ]; do mount --bind "$1" "$2"; shift 2; done; shift; exec "$@""#;
 
 /// A namespace of Kubernetes. Its pods are killed when it is dropped.
 pub(crate) struct Pods {
@@ -33,12 +36,19 @@ pub(crate) struct Pods {
 /// The one object of a kind.
 #[track_caller]
 pub(crate) fn object<'a>(objects: &'a [Value], kind: &str) -> &'a Value {
-    objects.iter().find(|object| object["kind"] == kind).unwrap_or_else(|| panic!("there is no {kind}"))
+    objects
+        .iter()
+        .find(|object| object["kind"] == kind)
+        .unwrap_or_else(|| panic!("there is no {kind}"))
 }
 
 /// Whether a pod of the template has all labels of the selector.
 pub(crate) fn selects(selector: &Value, template: &Value) -> bool {
-    selector.as_object().expect("labels").iter().all(|(name, value)| template["metadata"]["labels"][name] == *value)
+    selector
+        .as_object()
+        .expect("labels")
+        .iter()
+        .all(|(name, value)| template["metadata"]["labels"][name] == *value)
 }
 
 pub(crate) fn list(value: &Value) -> impl Iterator<Item = &Value> {
@@ -53,12 +63,23 @@ pub(crate) fn text(value: &Value) -> &str {
 impl Pods {
     /// `None`, and said so, if this user cannot run pods.
     pub(crate) fn new(objects: Vec<Value>) -> Option<Pods> {
-        let is_root = || rustix::process::geteuid().is_root() || report::skipped("only root can run pods without Kubernetes");
+        let is_root = || {
+            rustix::process::geteuid().is_root()
+                || report::skipped("only root can run pods without Kubernetes")
+        };
         if !tool::are_installed(&["unshare", "curl"]) || !is_root() {
             return None;
         }
-        let pods = Pods { objects, running: BTreeMap::new(), folder: tempfile::tempdir().expect("a temporary directory") };
-        for (name, content) in [("root/etc/nsswitch.conf", "hosts: files\n"), ("root/qwer-q", ""), ("root/dev/null", "")] {
+        let pods = Pods {
+            objects,
+            running: BTreeMap::new(),
+            folder: tempfile::tempdir().expect("a temporary directory"),
+        };
+        for (name, content) in [
+            ("root/etc/nsswitch.conf", "hosts: files\n"),
+            ("root/qwer-q", ""),
+            ("root/dev/null", ""),
+        ] {
             pods.write(name, content.as_bytes());
         }
         Some(pods)
@@ -90,9 +111,15 @@ impl Pods {
     pub(crate) fn start(&mut self, ordinal: u64) {
         static STARTED: AtomicU32 = AtomicU32::new(1);
         let process = std::process::id();
-        let address = format!("127.{}.{}.{}", 1 + (process >> 8) % 250, process % 256, STARTED.fetch_add(1, Ordering::Relaxed));
+        let address = format!(
+            "127.{}.{}.{}",
+            1 + (process >> 8) % 250,
+            process % 256,
+            STARTED.fetch_add(1, Ordering::Relaxed)
+        );
         let mut command = self.broker(ordinal, &address, None);
-        let child = command.stdin(Stdio::null()).stdout(Stdio::null()).spawn().expect("unshare starts");
+        let child =
+            command.stdin(Stdio::null()).stdout(Stdio::null()).spawn().expect("unshare starts");
         self.running.insert(ordinal, (child, address));
         self.publish_names();
     }
@@ -109,9 +136,20 @@ impl Pods {
     pub(crate) fn passes(&self, ordinal: u64, probe: &str) -> bool {
         let container = &self.set()["spec"]["template"]["spec"]["containers"][0];
         let get = &container[probe]["httpGet"];
-        let port = &list(&container["ports"]).find(|port| port["name"] == get["port"]).expect("the port is named")["containerPort"];
-        let url = format!("{}://{}:{port}{}", text(&get["scheme"]), self.running[&ordinal].1, text(&get["path"]));
-        Command::new("curl").args(["--silent", "--fail", "--insecure", "--noproxy", "*", &url]).finish().status.success()
+        let port = &list(&container["ports"])
+            .find(|port| port["name"] == get["port"])
+            .expect("the port is named")["containerPort"];
+        let url = format!(
+            "{}://{}:{port}{}",
+            text(&get["scheme"]),
+            self.running[&ordinal].1,
+            text(&get["path"])
+        );
+        Command::new("curl")
+            .args(["--silent", "--fail", "--insecure", "--noproxy", "*", &url])
+            .finish()
+            .status
+            .success()
     }
 
     /// `kubectl exec POD -- qwer-q ...` in the first pod.
@@ -120,13 +158,23 @@ impl Pods {
         self.broker(*ordinal, address, Some(arguments)).finish()
     }
 
-    /// Runs the containers of a job's pod one after the other, until one fails. Returns the output of the last one.
+    /// Runs the containers of a job's pod one after the other, until one fails. Returns the output
+    /// of the last one.
     pub(crate) fn run_job(&self, job: &Value, name: &str) -> Output {
         let spec = &job["spec"]["template"]["spec"];
         let mut last: Option<Output> = None;
         for container in list(&spec["initContainers"]).chain(list(&spec["containers"])) {
             if last.as_ref().is_none_or(|last| last.status.success()) {
-                last = Some(self.container(spec, container, name, ("batch.kubernetes.io/job-name", name), "127.0.0.1").finish());
+                last = Some(
+                    self.container(
+                        spec,
+                        container,
+                        name,
+                        ("batch.kubernetes.io/job-name", name),
+                        "127.0.0.1",
+                    )
+                    .finish(),
+                );
             }
         }
         last.expect("a pod has a container")
@@ -139,21 +187,41 @@ impl Pods {
             container["args"] = arguments.into();
         }
         let pod = format!("{}-{ordinal}", text(&self.set()["metadata"]["name"]));
-        self.container(spec, &container, &pod, ("apps.kubernetes.io/pod-index", &ordinal.to_string()), address)
+        self.container(
+            spec,
+            &container,
+            &pod,
+            ("apps.kubernetes.io/pod-index", &ordinal.to_string()),
+            address,
+        )
     }
 
-    /// A headless service names each pod. Another service leads to the last pod, which does not lead a new cluster.
+    /// A headless service names each pod. Another service leads to the last pod, which does not
+    /// lead a new cluster.
     fn publish_names(&self) {
         let (set, mut hosts) = (self.set(), String::new());
         for service in self.objects.iter().filter(|object| object["kind"] == "Service") {
             let (name, spec) = (&service["metadata"]["name"], &service["spec"]);
             assert!(selects(&spec["selector"], &set["spec"]["template"]), "{name} has no pods");
-            let domain = format!("{}.{}.svc.cluster.local", text(name), text(&service["metadata"]["namespace"]));
+            let domain = format!(
+                "{}.{}.svc.cluster.local",
+                text(name),
+                text(&service["metadata"]["namespace"])
+            );
             if spec["clusterIP"] != "None" {
-                hosts.extend(self.running.values().next_back().map(|(_, address)| format!("{address} {domain}\n")));
-            } else if *name == set["spec"]["serviceName"] && spec["publishNotReadyAddresses"] == true {
+                hosts.extend(
+                    self.running
+                        .values()
+                        .next_back()
+                        .map(|(_, address)| format!("{address} {domain}\n")),
+                );
+            } else if *name == set["spec"]["serviceName"]
+                && spec["publishNotReadyAddresses"] == true
+            {
                 let pod = text(&set["metadata"]["name"]);
-                hosts.extend(self.running.iter().map(|(ordinal, (_, address))| format!("{address} {pod}-{ordinal}.{domain}\n")));
+                hosts.extend(self.running.iter().map(|(ordinal, (_, address))| {
+                    format!("{address} {pod}-{ordinal}.{domain}\n")
+                }));
             }
         }
         self.write("hosts", hosts.as_bytes());
@@ -161,12 +229,25 @@ impl Pods {
     }
 
     /// `label` is the one that the pod's controller adds.
-    fn container(&self, spec: &Value, container: &Value, pod: &str, label: (&str, &str), address: &str) -> Command {
+    fn container(
+        &self,
+        spec: &Value,
+        container: &Value,
+        pod: &str,
+        label: (&str, &str),
+        address: &str,
+    ) -> Command {
         let mut variables = BTreeMap::new();
         for variable in list(&container["env"]) {
-            let (secret, field) = (&variable["valueFrom"]["secretKeyRef"], &variable["valueFrom"]["fieldRef"]);
+            let (secret, field) =
+                (&variable["valueFrom"]["secretKeyRef"], &variable["valueFrom"]["fieldRef"]);
             let value = if secret.is_object() {
-                fs::read_to_string(self.path(&format!("secrets/{}/{}", text(&secret["name"]), text(&secret["key"])))).expect("a secret")
+                fs::read_to_string(self.path(&format!(
+                    "secrets/{}/{}",
+                    text(&secret["name"]),
+                    text(&secret["key"])
+                )))
+                .expect("a secret")
             } else if field.is_object() {
                 assert_eq!(field["fieldPath"], format!("metadata.labels['{}']", label.0));
                 label.1.to_owned()
@@ -177,13 +258,18 @@ impl Pods {
         }
 
         let (root, security) = (self.path("root"), &spec["securityContext"]);
-        let group = u32::try_from(security["fsGroup"].as_u64().expect("a number")).expect("a group");
-        let system = ["/usr", "/bin", "/lib", "/lib64"].into_iter().filter(|folder| Path::new(folder).exists());
-        let volumes =
-            list(&container["volumeMounts"]).map(|mount| (self.volume(spec, &mount["name"], pod, group), text(&mount["mountPath"])));
+        let group =
+            u32::try_from(security["fsGroup"].as_u64().expect("a number")).expect("a group");
+        let system = ["/usr", "/bin", "/lib", "/lib64"]
+            .into_iter()
+            .filter(|folder| Path::new(folder).exists());
+        let volumes = list(&container["volumeMounts"]).map(|mount| {
+            (self.volume(spec, &mount["name"], pod, group), text(&mount["mountPath"]))
+        });
         let mut command = Command::new("unshare");
         command.args(["--mount", "--propagation", "private", "sh", "-ec", ENTER, "sh"]);
-        for (source, target) in system.map(|folder| (PathBuf::from(folder), folder)).chain(volumes) {
+        for (source, target) in system.map(|folder| (PathBuf::from(folder), folder)).chain(volumes)
+        {
             let target = root.join(&target[1..]);
             fs::create_dir_all(&target).expect("the folder is ours");
             command.arg(source).arg(target);
@@ -193,28 +279,42 @@ impl Pods {
         command.args(["--", "chroot", &user, &format!("--groups={group}")]).arg(root);
         // What the image and the defaults set, but for the address.
         command.args(["/usr/bin/env", "-i", "PATH=/usr/bin:/bin", "QWERQ_DATA_DIR=/data"]);
-        command.arg(format!("QWERQ_BIND={address}")).args(variables.iter().map(|(name, value)| format!("{name}={value}")));
-        if list(&container["args"]).any(|argument| text(argument).starts_with("--cluster-node-id")) {
+        command
+            .arg(format!("QWERQ_BIND={address}"))
+            .args(variables.iter().map(|(name, value)| format!("{name}={value}")));
+        if list(&container["args"]).any(|argument| text(argument).starts_with("--cluster-node-id"))
+        {
             command.arg(format!("QWERQ_CLUSTER_BIND={address}:9878"));
         }
         command.args(container["command"].is_null().then_some("/qwer-q"));
-        command.args(list(&container["command"]).chain(list(&container["args"])).map(|word| expand(text(word), &variables)));
+        command.args(
+            list(&container["command"])
+                .chain(list(&container["args"]))
+                .map(|word| expand(text(word), &variables)),
+        );
         command
     }
 
-    /// The folder of a volume: `claims/NAME`, or a copy of a secret. As in Kubernetes, it belongs to root and to `fsGroup`.
+    /// The folder of a volume: `claims/NAME`, or a copy of a secret. As in Kubernetes, it belongs
+    /// to root and to `fsGroup`.
     fn volume(&self, spec: &Value, name: &Value, pod: &str, group: u32) -> PathBuf {
         let own = |path: &Path, mode: u64| {
             chown(path, Some(0), Some(group)).expect("root may");
-            fs::set_permissions(path, fs::Permissions::from_mode(mode.try_into().expect("a mode"))).expect("root may");
+            fs::set_permissions(path, fs::Permissions::from_mode(mode.try_into().expect("a mode")))
+                .expect("root may");
         };
         let volume = list(&spec["volumes"]).find(|volume| volume["name"] == *name);
         let secret = volume.and_then(|volume| volume.get("secret"));
         let folder = self.path(&match volume {
             Some(_) if secret.is_some() => format!("mounted/{pod}"),
-            Some(volume) => format!("claims/{}", text(&volume["persistentVolumeClaim"]["claimName"])),
+            Some(volume) => {
+                format!("claims/{}", text(&volume["persistentVolumeClaim"]["claimName"]))
+            }
             None => {
-                assert!(list(&self.set()["spec"]["volumeClaimTemplates"]).any(|claim| claim["metadata"]["name"] == *name));
+                assert!(
+                    list(&self.set()["spec"]["volumeClaimTemplates"])
+                        .any(|claim| claim["metadata"]["name"] == *name)
+                );
                 format!("claims/{}-{pod}", text(name))
             }
         });
@@ -222,10 +322,19 @@ impl Pods {
             fs::create_dir_all(&folder).expect("the folder is ours");
             own(&folder, 0o2770);
             let Some(secret) = secret else { return folder };
-            for file in fs::read_dir(self.path("secrets").join(text(&secret["secretName"]))).expect("the secret exists").flatten() {
-                if secret["items"].is_null() || list(&secret["items"]).any(|item| file.file_name() == text(&item["key"])) {
-                    fs::copy(file.path(), folder.join(file.file_name())).expect("the folder is ours");
-                    own(&folder.join(file.file_name()), secret["defaultMode"].as_u64().unwrap_or(0o644));
+            for file in fs::read_dir(self.path("secrets").join(text(&secret["secretName"])))
+                .expect("the secret exists")
+                .flatten()
+            {
+                if secret["items"].is_null()
+                    || list(&secret["items"]).any(|item| file.file_name() == text(&item["key"]))
+                {
+                    fs::copy(file.path(), folder.join(file.file_name()))
+                        .expect("the folder is ours");
+                    own(
+                        &folder.join(file.file_name()),
+                        secret["defaultMode"].as_u64().unwrap_or(0o644),
+                    );
                 }
             }
         }
@@ -245,6 +354,10 @@ impl Drop for Pods {
 
 /// Replaces `$(NAME)` by the variable, and `$$` by `$`.
 pub(crate) fn expand(text: &str, variables: &BTreeMap<&str, String>) -> String {
-    let expand = |part: &str| variables.iter().fold(part.to_owned(), |part, (name, value)| part.replace(&format!("$({name})"), value));
+    let expand = |part: &str| {
+        variables
+            .iter()
+            .fold(part.to_owned(), |part, (name, value)| part.replace(&format!("$({name})"), value))
+    };
     text.split("$$").map(expand).collect::<Vec<_>>().join("$")
 }

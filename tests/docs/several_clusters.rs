@@ -1,4 +1,5 @@
-//! The commands and the program of "When one cluster is not enough" in docs/clustering.md, with two clusters of three nodes.
+//! The commands and the program of "When one cluster is not enough" in docs/clustering.md, with two
+//! clusters of three nodes.
 
 use std::fs;
 use std::process::Command;
@@ -14,15 +15,24 @@ use crate::support::{python, tool};
 fn one_program_uses_the_queues_of_two_clusters() {
     let Some(python) = python::interpreter() else { return };
     let blocks = Page::read("docs/clustering.md").blocks();
-    let at = blocks.iter().position(|block| block.language == "python").expect("the page has a program");
-    let (commands, program, printed) = (&blocks[at - 1].text, &blocks[at].text, &blocks[at + 1].text);
+    let at =
+        blocks.iter().position(|block| block.language == "python").expect("the page has a program");
+    let (commands, program, printed) =
+        (&blocks[at - 1].text, &blocks[at].text, &blocks[at + 1].text);
     let (shop, bank) = (Nodes::formed(3), Nodes::formed(3));
     let project = tempfile::tempdir().expect("a temporary directory");
-    for (example, file) in [("orders/proto/shop/v1", "order.proto"), ("replay/proto/bank/v1", "movement.proto")] {
-        fs::copy(folder(example).join(file), project.path().join(file)).expect("the example is there");
+    for (example, file) in
+        [("orders/proto/shop/v1", "order.proto"), ("replay/proto/bank/v1", "movement.proto")]
+    {
+        fs::copy(folder(example).join(file), project.path().join(file))
+            .expect("the example is there");
     }
     let run = |command: &mut Command| {
-        command.env("SHOP", shop.seeds()).env("BANK", bank.seeds()).env("PATH", tool::path()).env_remove("QWERQ_AUTH_TOKEN");
+        command
+            .env("SHOP", shop.seeds())
+            .env("BANK", bank.seeds())
+            .env("PATH", tool::path())
+            .env_remove("QWERQ_AUTH_TOKEN");
         let ran = command.current_dir(project.path()).finish();
         assert!(ran.status.success(), "{ran:?}");
         stdout(&ran)

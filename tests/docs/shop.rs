@@ -1,4 +1,5 @@
-//! The shop of `examples/shop` does what its page says: by its `run.sh`, with a real PostgreSQL, and with its page in a browser.
+//! The shop of `examples/shop` does what its page says: by its `run.sh`, with a real PostgreSQL,
+//! and with its page in a browser.
 
 use std::fs;
 use std::io::{BufRead, BufReader, Lines};
@@ -26,21 +27,33 @@ use crate::support::repository::git;
 use crate::support::signal::signal;
 use crate::support::{browser, go, python, tool};
 
-/// A copy of the shop. It gets the packages that `cargo xtask test` has installed, so `run.sh` downloads none.
+/// A copy of the shop. It gets the packages that `cargo xtask test` has installed, so `run.sh`
+/// downloads none.
 fn copy() -> Option<TempDir> {
-    let modules = installed(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/outbox/typescript/node_modules"))?;
-    let python = python::interpreter().filter(|_| tool::are_installed(&["npm", "git"]) && !go::is_missing())?;
+    let modules = installed(
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/outbox/typescript/node_modules"),
+    )?;
+    let python = python::interpreter()
+        .filter(|_| tool::are_installed(&["npm", "git"]) && !go::is_missing())?;
     let project = tempfile::tempdir().expect("a temporary directory");
     copy_sources(&folder("shop"), project.path());
     symlink(modules, project.path().join("web/node_modules")).expect("a link");
-    symlink(python.ancestors().nth(2).expect("it is in an environment"), project.path().join("mailer/.venv")).expect("a link");
+    symlink(
+        python.ancestors().nth(2).expect("it is in an environment"),
+        project.path().join("mailer/.venv"),
+    )
+    .expect("a link");
     Some(project)
 }
 
 /// A line of the shell in the copy, on free ports.
 fn shell(project: &TempDir, line: &str) -> Command {
     let mut command = Command::new("sh");
-    command.args(["-c", line]).current_dir(project.path()).env("PATH", tool::path()).env_remove("QWERQ_AUTH_TOKEN");
+    command
+        .args(["-c", line])
+        .current_dir(project.path())
+        .env("PATH", tool::path())
+        .env_remove("QWERQ_AUTH_TOKEN");
     command.envs(["PORT", "QWERQ_PORT", "QWERQ_METRICS_PORT"].map(|name| (name, "0")));
     command
 }
@@ -61,8 +74,14 @@ struct Shop {
 
 impl Shop {
     fn start(command: &mut Command) -> Shop {
-        let mut child = command.process_group(0).stdin(Stdio::null()).stdout(Stdio::piped()).spawn().expect("the shell starts");
-        let stdout = Patient::new("the shop says something", child.stdout.take().expect("stdout is piped"));
+        let mut child = command
+            .process_group(0)
+            .stdin(Stdio::null())
+            .stdout(Stdio::piped())
+            .spawn()
+            .expect("the shell starts");
+        let stdout =
+            Patient::new("the shop says something", child.stdout.take().expect("stdout is piped"));
         let mut shop = Shop { child, lines: BufReader::new(stdout).lines(), said: Vec::new() };
         for beginning in ["open ", "the backend is ready", "the mailer is ready"] {
             shop.says(beginning);
@@ -70,13 +89,16 @@ impl Shop {
         shop
     }
 
-    /// The rest of the line that has this beginning. The services write in any order, so it may be an earlier line.
+    /// The rest of the line that has this beginning. The services write in any order, so it may be
+    /// an earlier line.
     fn says(&mut self, beginning: &str) -> String {
         loop {
             if let Some(rest) = self.said.iter().find_map(|line| line.strip_prefix(beginning)) {
                 return rest.to_owned();
             }
-            let line = self.lines.next().unwrap_or_else(|| panic!("the shop has ended before {beginning:?}: {:?}", self.said));
+            let line = self.lines.next().unwrap_or_else(|| {
+                panic!("the shop has ended before {beginning:?}: {:?}", self.said)
+            });
             self.said.push(line.expect("stdout is text"));
         }
     }
@@ -95,8 +117,14 @@ impl Shop {
         signal(&self.child, Signal::TERM);
         self.said.extend(self.lines.by_ref().map(|line| line.expect("stdout is text")));
         assert!(self.child.finish().status.success());
-        until("all programs of the shop have ended", || test_kill_process_group(Pid::from_child(&self.child)).is_err());
-        self.said.iter().filter_map(|line| line.strip_prefix("billed ")).map(str::to_owned).collect()
+        until("all programs of the shop have ended", || {
+            test_kill_process_group(Pid::from_child(&self.child)).is_err()
+        });
+        self.said
+            .iter()
+            .filter_map(|line| line.strip_prefix("billed "))
+            .map(str::to_owned)
+            .collect()
     }
 }
 
@@ -115,12 +143,16 @@ fn one_command_starts_a_shop_that_bills_mails_and_reports() {
     let Some(project) = copy().filter(|_| Postgres::is_installed()) else { return };
     let mut shop = Shop::start(&mut shell(&project, "exec ./run.sh"));
     let broker = shop.says("export QWERQ_BROKER=");
-    let run = |args: &[&str]| stdout(&Command::new(binary()).args(args).env("QWERQ_BROKER", &broker).finish());
+    let run = |args: &[&str]| {
+        stdout(&Command::new(binary()).args(args).env("QWERQ_BROKER", &broker).finish())
+    };
 
     assert_eq!(shop.order(4711, 990).ok()["placed"], "4711");
     assert_eq!(shop.says("mailed "), "Invoice 1 to ada@example.com");
     assert_eq!(shop.says("snoozed "), "the mail of 4711");
-    until("support finds that order and mail were handled", || run(&["find", "4711"]).matches("acknowledged").count() == 2);
+    until("support finds that order and mail were handled", || {
+        run(&["find", "4711"]).matches("acknowledged").count() == 2
+    });
     let found = run(&["find", "4711"]);
     contains_all(&found, &["billing", "mailer", r#"result {"number":"1"}"#]);
     assert_eq!(found.matches("in attempt 1").count(), 2, "a snooze costs no attempt: {found}");
@@ -129,7 +161,9 @@ fn one_command_starts_a_shop_that_bills_mails_and_reports() {
 
     assert_eq!(shop.ask("GET", "/report", "").ok()["error"], "none has run yet");
     run(&["schedule", "run", "nightly", "-q", "report-requests"]);
-    until("the page has the nightly report", || shop.ask("GET", "/report", "").ok()["report"].is_object());
+    until("the page has the nightly report", || {
+        shop.ask("GET", "/report", "").ok()["report"].is_object()
+    });
     assert_eq!(shop.stop(), ["4711: 990 cents"]);
 }
 
@@ -137,13 +171,22 @@ fn one_command_starts_a_shop_that_bills_mails_and_reports() {
 fn the_shop_bills_what_it_saves_once_also_while_the_broker_is_down_and_its_page_follows_a_report() {
     let Some(project) = copy().filter(|_| browser::is_ready()) else { return };
     let Some(postgres) = Postgres::start() else { return };
-    postgres.sql(&fs::read_to_string(folder("shop").join("tables.sql")).expect("the example has its tables"));
-    let mut broker = Broker::start(&["--apply", folder("shop").join("qwerq.toml").to_str().expect("a path in UTF-8")]);
+    postgres.sql(
+        &fs::read_to_string(folder("shop").join("tables.sql")).expect("the example has its tables"),
+    );
+    let mut broker = Broker::start(&[
+        "--apply",
+        folder("shop").join("qwerq.toml").to_str().expect("a path in UTF-8"),
+    ]);
     let link = Link::new();
     link.lead_to(broker.address);
     let (url, address) = (postgres.url(), link.address.to_string());
     let _relay = Relay::start(&url, &address, &[]);
-    let mut shop = Shop::start(shell(&project, "exec ./run.sh services").env("DATABASE_URL", &url).env("QWERQ_BROKER", &address));
+    let mut shop = Shop::start(
+        shell(&project, "exec ./run.sh services")
+            .env("DATABASE_URL", &url)
+            .env("QWERQ_BROKER", &address),
+    );
 
     let wrong = shop.order(2, 0);
     assert_eq!(wrong.status, 400);
@@ -153,8 +196,17 @@ fn the_shop_bills_what_it_saves_once_also_while_the_broker_is_down_and_its_page_
     assert_eq!(shop.order(1, 5).text(), "order 1 exists already\n");
 
     // As if its ack had been lost.
-    done(&broker, &["publish", "orders", r#"{"id": 1, "tenant": "acme", "email": "ada@example.com", "totalCents": 990}"#]);
-    until("both copies are handled", || done(&broker, &["find", "1", "-q", "orders"]).matches("acknowledged").count() == 2);
+    done(
+        &broker,
+        &[
+            "publish",
+            "orders",
+            r#"{"id": 1, "tenant": "acme", "email": "ada@example.com", "totalCents": 990}"#,
+        ],
+    );
+    until("both copies are handled", || {
+        done(&broker, &["find", "1", "-q", "orders"]).matches("acknowledged").count() == 2
+    });
 
     assert!(broker.terminate().success());
     shop.order(3, 500).ok();
@@ -165,7 +217,10 @@ fn the_shop_bills_what_it_saves_once_also_while_the_broker_is_down_and_its_page_
     assert_eq!(done(&broker, &["find", "1", "-q", "mails"]).matches("published").count(), 1);
     assert_eq!(shop.stop(), ["1: 990 cents", "3: 500 cents"]);
     assert_eq!(
-        postgres.sql("select id, count(number) from orders left join invoices on order_id = id group by id order by id"),
+        postgres.sql(
+            "select id, count(number) from orders left join invoices on order_id = id \
+            group by id order by id"
+        ),
         "1|1\n3|1"
     );
 
@@ -173,7 +228,10 @@ fn the_shop_bills_what_it_saves_once_also_while_the_broker_is_down_and_its_page_
         &broker,
         "report.test.js",
         "",
-        &[("QWERQ_EXAMPLE", project.path().to_str().expect("a path in UTF-8")), ("DATABASE_URL", &url)],
+        &[
+            ("QWERQ_EXAMPLE", project.path().to_str().expect("a path in UTF-8")),
+            ("DATABASE_URL", &url),
+        ],
     );
 }
 
@@ -185,8 +243,11 @@ fn the_ci_of_the_shop_tests_its_services_without_a_broker_and_applies_its_queues
     for message in ["Open the shop", "Change nothing"] {
         git(project.path(), &["commit", "--quiet", "--allow-empty", "--message", message]);
     }
-    let workflow = fs::read_to_string(project.path().join(".github/workflows/ci.yml")).expect("the example has a workflow");
-    let steps = workflow.lines().filter_map(|line| line.trim_start_matches([' ', '-']).strip_prefix("run: "));
+    let workflow = fs::read_to_string(project.path().join(".github/workflows/ci.yml"))
+        .expect("the example has a workflow");
+    let steps = workflow
+        .lines()
+        .filter_map(|line| line.trim_start_matches([' ', '-']).strip_prefix("run: "));
     let broker = Broker::start(&[]);
     let mut said = String::new();
     for step in steps.filter(|step| !step.starts_with("cargo install ")) {
@@ -194,7 +255,10 @@ fn the_ci_of_the_shop_tests_its_services_without_a_broker_and_applies_its_queues
         said += &succeeds(shell(&project, step).env("QWERQ_BROKER", address));
     }
     // A line of each language's tests, and of the plan.
-    contains_all(&said, &["pass 3", "ok  \texample.com/shop", "5 passed", "+ schedule nightly of report-requests"]);
+    contains_all(
+        &said,
+        &["pass 3", "ok  \texample.com/shop", "5 passed", "+ schedule nightly of report-requests"],
+    );
 
     assert_eq!(succeeds(&mut shell(&project, "gofmt -l backend/*.go")), "");
     python::check_types(&python, &project.path().join("mailer"));

@@ -1,4 +1,5 @@
-//! The unit of `examples/deploy/systemd`, and what the broker tells systemd. No test starts systemd: a socket of the test stands in for it.
+//! The unit of `examples/deploy/systemd`, and what the broker tells systemd. No test starts
+//! systemd: a socket of the test stands in for it.
 
 use std::fs;
 use std::os::unix::net::UnixDatagram;
@@ -39,32 +40,50 @@ fn systemd_accepts_the_unit_and_finds_it_hardened() {
     if !tool::are_installed(&["systemd-analyze"]) {
         return;
     }
-    let unit = fs::read_to_string(folder("deploy/systemd").join("qwer-q.service")).expect("the unit is there");
-    for line in ["Type=notify", "TimeoutStartSec=infinity", "ExecStart=/usr/local/bin/qwer-q serve"] {
+    let unit = fs::read_to_string(folder("deploy/systemd").join("qwer-q.service"))
+        .expect("the unit is there");
+    for line in ["Type=notify", "TimeoutStartSec=infinity", "ExecStart=/usr/local/bin/qwer-q serve"]
+    {
         assert!(unit.lines().any(|other| other == line), "the unit has no {line}");
     }
     let copy = tempfile::tempdir().expect("a temporary directory");
     let file = copy.path().join("qwer-q.service");
     fs::write(&file, unit.replace("/usr/local/bin/qwer-q", binary())).expect("the folder is ours");
     // The threshold is an exposure of 2.0 of 10.
-    for arguments in [["verify", "--man=no", "--recursive-errors=no"], ["security", "--offline=true", "--threshold=20"]] {
+    for arguments in [
+        ["verify", "--man=no", "--recursive-errors=no"],
+        ["security", "--offline=true", "--threshold=20"],
+    ] {
         let checked = Command::new("systemd-analyze").args(arguments).arg(&file).finish();
         // Some versions only warn of an unknown key.
-        assert!(checked.status.success() && !stderr(&checked).contains("qwer-q.service"), "{checked:?}");
+        assert!(
+            checked.status.success() && !stderr(&checked).contains("qwer-q.service"),
+            "{checked:?}"
+        );
     }
 }
 
 #[test]
 fn the_data_directory_of_a_settings_file_wins_over_that_of_the_unit() {
-    let unit = fs::read_to_string(folder("deploy/systemd").join("qwer-q.service")).expect("the unit is there");
-    let variable = unit.lines().find_map(|line| line.strip_prefix("Environment=")?.strip_suffix("=/var/lib/qwerq")).expect("it names one");
+    let unit = fs::read_to_string(folder("deploy/systemd").join("qwer-q.service"))
+        .expect("the unit is there");
+    let variable = unit
+        .lines()
+        .find_map(|line| line.strip_prefix("Environment=")?.strip_suffix("=/var/lib/qwerq"))
+        .expect("it names one");
     let home = tempfile::tempdir().expect("a temporary directory");
     let file = home.path().join("settings.toml");
     // No directory can be made below a file, so the broker ends and names its choice.
-    for (settings, chosen) in [(String::new(), "of-unit"), (format!("data_dir = \"{}/of-file\"", file.display()), "of-file")] {
+    for (settings, chosen) in [
+        (String::new(), "of-unit"),
+        (format!("data_dir = \"{}/of-file\"", file.display()), "of-file"),
+    ] {
         fs::write(&file, settings).expect("the folder is ours");
         let mut serve = Command::new(binary());
-        serve.args(["serve", "--port", "0", "--metrics-port", "0", "--config"]).arg(&file).env(variable, file.join("of-unit"));
+        serve
+            .args(["serve", "--port", "0", "--metrics-port", "0", "--config"])
+            .arg(&file)
+            .env(variable, file.join("of-unit"));
         let said = stderr(&serve.finish());
         assert!(said.contains(chosen), "{said}");
     }
@@ -82,14 +101,20 @@ fn the_socket_may_have_an_abstract_name() {
     use std::os::linux::net::SocketAddrExt;
     let name = format!("qwerq-test-{}", std::process::id());
     let address = std::os::unix::net::SocketAddr::from_abstract_name(&name).expect("a short name");
-    says_ready_and_stopping(&UnixDatagram::bind_addr(&address).expect("the name is ours"), &format!("@{name}"));
+    says_ready_and_stopping(
+        &UnixDatagram::bind_addr(&address).expect("the name is ours"),
+        &format!("@{name}"),
+    );
 }
 
 #[test]
 fn a_broker_that_cannot_start_does_not_say_that_it_is_ready() {
     let ((_folder, socket, path), first) = (socket(), Broker::start(&[]));
     let mut second = Command::new(binary());
-    second.args(["serve", "--port", "0", "--metrics-port", "0", "--data-dir"]).arg(first.data()).env("NOTIFY_SOCKET", path);
+    second
+        .args(["serve", "--port", "0", "--metrics-port", "0", "--data-dir"])
+        .arg(first.data())
+        .env("NOTIFY_SOCKET", path);
     assert_eq!(second.finish().status.code(), Some(1));
     socket.set_nonblocking(true).expect("a socket");
     assert!(socket.recv(&mut [0; 256]).is_err());
@@ -100,7 +125,15 @@ fn a_node_that_waits_for_others_says_that_it_is_ready() {
     let (_folder, socket, path) = socket();
     let silent = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
     let peers = format!("2={}", silent.local_addr().expect("bound"));
-    let flags = ["--cluster-node-id", "1", "--cluster-bind", "127.0.0.1:0", "--cluster-bootstrap", "--cluster-peers", &peers];
+    let flags = [
+        "--cluster-node-id",
+        "1",
+        "--cluster-bind",
+        "127.0.0.1:0",
+        "--cluster-bootstrap",
+        "--cluster-peers",
+        &peers,
+    ];
     let node = Broker::start_with(&flags, &[("NOTIFY_SOCKET", &path)]);
     assert_eq!((notice(&socket).as_str(), node.get("/readyz").0), ("READY=1", 503));
 }

@@ -1,6 +1,7 @@
-//! Any bit that flips, any page that is lost, any file that is cut short or gone: the broker starts and says what it lacks, or refuses and names the
-//! file. The doctor finds it and ends. After its repair the broker starts, takes new messages, and delivers every message that the doctor
-//! has not reported as lost, by its position or by a range of time. Nothing wrong is ever shown.
+//! Any bit that flips, any page that is lost, any file that is cut short or gone: the broker starts
+//! and says what it lacks, or refuses and names the file. The doctor finds it and ends. After its
+//! repair the broker starts, takes new messages, and delivers every message that the doctor has not
+//! reported as lost, by its position or by a range of time. Nothing wrong is ever shown.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -26,11 +27,13 @@ use crate::support::raw::Raw;
 use crate::support::rng::Rng;
 
 const PAGE: u64 = 4_096;
-/// Answers that a client gets before a checkpoint, and after it. Many more later ones would purge all that the store has.
+/// Answers that a client gets before a checkpoint, and after it. Many more later ones would purge
+/// all that the store has.
 const ANSWERS: u64 = 600;
 const LATER_ANSWERS: u64 = 150;
 
-/// What the broker says when the last write is damaged, or was cut off: the two cannot be told apart.
+/// What the broker says when the last write is damaged, or was cut off: the two cannot be told
+/// apart.
 const TAIL: &str = "the last write of the journal cannot be read";
 
 /// A directory whose contents are known.
@@ -92,7 +95,8 @@ impl Damage {
             Damage::Page { at } => {
                 let file = open();
                 let end = file.metadata().expect("a file").len().min(at + PAGE);
-                file.write_all_at(&vec![0; usize::try_from(end - at).expect("a page")], at).expect("writable");
+                file.write_all_at(&vec![0; usize::try_from(end - at).expect("a page")], at)
+                    .expect("writable");
             }
             Damage::CutTo { length } => open().set_len(length).expect("writable"),
             Damage::Gone => fs::remove_file(path).expect("it was there"),
@@ -100,7 +104,8 @@ impl Damage {
     }
 }
 
-/// The files below a folder, by their paths in it. Nothing reads the reserve file, so it is left out.
+/// The files below a folder, by their paths in it. Nothing reads the reserve file, so it is left
+/// out.
 fn files(folder: &Path) -> Vec<PathBuf> {
     let mut found = Vec::new();
     let mut folders = vec![folder.to_owned()];
@@ -136,17 +141,25 @@ pub(crate) fn copy(from: &Path, to: &Path) {
 }
 
 impl Original {
-    /// Has a broker store something, some of it in the store and some in the journal, and ends it in order or by a kill.
+    /// Has a broker store something, some of it in the store and some in the journal, and ends it
+    /// in order or by a kill.
     fn make(run: &mut Run, client: u64, past: Past) -> Original {
         let folder = run.folder().join(format!("original-{past:?}"));
         let mut broker = Broker::start_by(runner(""), folder.clone());
         for number in (0..SCANS.1).filter(|_| past == Past::Large) {
-            assert!(Raw::hello(broker.address).publish_payloads(SCANS.0, &[&vec![number + 1; 256 << 10]])[0].error.is_none());
+            assert!(
+                Raw::hello(broker.address)
+                    .publish_payloads(SCANS.0, &[&vec![number + 1; 256 << 10]])[0]
+                    .error
+                    .is_none()
+            );
         }
         let mut client = History::new(client, run.rng.next());
         let answered = AtomicU64::new(0);
         let mut work_until = |broker: &Broker, answers| {
-            client.work(&mut Raw::hello(broker.address), &answered, || answered.load(Ordering::Relaxed) >= answers);
+            client.work(&mut Raw::hello(broker.address), &answered, || {
+                answered.load(Ordering::Relaxed) >= answers
+            });
         };
         work_until(&broker, ANSWERS);
         if past == Past::Compacted {
@@ -154,33 +167,63 @@ impl Original {
             compact(&folder);
             broker.restart();
         } else {
-            until("a checkpoint has taken it over", || broker.metric("qwerq_checkpoint_seconds_count") > 0.5);
+            until("a checkpoint has taken it over", || {
+                broker.metric("qwerq_checkpoint_seconds_count") > 0.5
+            });
         }
         work_until(&broker, ANSWERS + LATER_ANSWERS);
         let mut raw = Raw::hello(broker.address);
-        let names = client.contents().keys().map(String::as_str).chain((past == Past::Large).then_some(SCANS.0));
-        let messages = names.flat_map(|name| raw.stored(name).into_iter().map(move |message| (name.to_owned(), message))).collect();
+        let names = client
+            .contents()
+            .keys()
+            .map(String::as_str)
+            .chain((past == Past::Large).then_some(SCANS.0));
+        let messages = names
+            .flat_map(|name| {
+                raw.stored(name).into_iter().map(move |message| (name.to_owned(), message))
+            })
+            .collect();
         drop(raw);
         if past == Past::Stopped {
             assert_eq!(broker.terminate().code(), Some(0));
         } else {
             broker.kill();
         }
-        let files = files(&folder).into_iter().map(|file| (file.clone(), used(&folder.join(file)))).collect();
+        let files = files(&folder)
+            .into_iter()
+            .map(|file| (file.clone(), used(&folder.join(file))))
+            .collect();
         // A page begins with its number. The flags of a branch, a leaf and a head are 1, 2 and 8.
         let store = fs::read(folder.join(STORE)).expect("a store");
         let pages = (0_u64..).zip(store.chunks(usize::try_from(PAGE).expect("a page")));
-        let tree_pages = pages.filter(|(number, page)| page[..8] == number.to_le_bytes() && [1, 2, 8].contains(&page[10]));
-        Original { folder, files, tree_pages: tree_pages.map(|(number, _)| number * PAGE).collect(), client, messages }
+        let tree_pages = pages.filter(|(number, page)| {
+            page[..8] == number.to_le_bytes() && [1, 2, 8].contains(&page[10])
+        });
+        Original {
+            folder,
+            files,
+            tree_pages: tree_pages.map(|(number, _)| number * PAGE).collect(),
+            client,
+            messages,
+        }
     }
 
     /// Some file, and some damage to it.
     fn any_damage(&self, rng: &mut Rng) -> (&Path, Damage) {
-        // Few bytes of the store hold all the others together. Most of them are at the two ends of a page.
+        // Few bytes of the store hold all the others together. Most of them are at the two ends of
+        // a page.
         if rng.percent(35) {
             let page = self.tree_pages[rng.below(self.tree_pages.len())];
-            let at = if page < 2 * PAGE { rng.next() % 152 } else { (PAGE - 400 + rng.next() % 450) % PAGE };
-            let damage = if rng.percent(40) { Damage::Page { at: page } } else { Damage::Bit { at: page + at, mask: 1 << rng.below(8) } };
+            let at = if page < 2 * PAGE {
+                rng.next() % 152
+            } else {
+                (PAGE - 400 + rng.next() % 450) % PAGE
+            };
+            let damage = if rng.percent(40) {
+                Damage::Page { at: page }
+            } else {
+                Damage::Bit { at: page + at, mask: 1 << rng.below(8) }
+            };
             return (Path::new(STORE), damage);
         }
         // The large ones have most of it, and the small ones are as important.
@@ -218,7 +261,8 @@ impl Difference {
         for (name, queue) in before {
             let now = now.get(name).cloned().unwrap_or_default();
             let there: BTreeSet<_> = now.messages.iter().collect();
-            let (kept, gone): (Vec<u64>, Vec<u64>) = queue.messages.iter().partition(|message| there.contains(message));
+            let (kept, gone): (Vec<u64>, Vec<u64>) =
+                queue.messages.iter().partition(|message| there.contains(message));
             missing += gone.len() as u64;
             is_other |= kept != now.messages || queue.groups != now.groups;
         }
@@ -235,19 +279,24 @@ pub(crate) fn messages_of_last_write(log: &str) -> Option<u64> {
 fn start_as_it_is(original: &Original, data: &Path, file: &Path) -> bool {
     let log = data.with_extension("log");
     let said = || fs::read_to_string(&log).expect("the broker has a log");
-    let broker = match Broker::try_start_by(runner(&format!("2>'{}'", log.display())), data.to_owned()) {
-        Ok(broker) => broker,
-        Err(status) => {
-            let said = said();
-            assert_eq!(status.code(), Some(1), "{said}");
-            // A file that is gone is missed in its folder.
-            let place = if data.join(file).exists() { file } else { file.parent().expect("a folder") };
-            let place = place.display().to_string();
-            assert!(said.contains(&place), "the refusal names {place}: {said}");
-            assert!(said.contains("qwer-q doctor --data-dir"), "the refusal says how to go on: {said}");
-            return false;
-        }
-    };
+    let broker =
+        match Broker::try_start_by(runner(&format!("2>'{}'", log.display())), data.to_owned()) {
+            Ok(broker) => broker,
+            Err(status) => {
+                let said = said();
+                assert_eq!(status.code(), Some(1), "{said}");
+                // A file that is gone is missed in its folder.
+                let place =
+                    if data.join(file).exists() { file } else { file.parent().expect("a folder") };
+                let place = place.display().to_string();
+                assert!(said.contains(&place), "the refusal names {place}: {said}");
+                assert!(
+                    said.contains("qwer-q doctor --data-dir"),
+                    "the refusal says how to go on: {said}"
+                );
+                return false;
+            }
+        };
     let found = original.client.read(broker.address, &original.names());
     let difference = Difference::between(original.client.contents(), &found);
     let said = said();
@@ -255,7 +304,11 @@ fn start_as_it_is(original: &Original, data: &Path, file: &Path) -> bool {
         assert!(difference.missing <= messages, "{} are missing: {said}", difference.missing);
         return true;
     }
-    assert!(!difference.is_other, "something else than messages has changed: {said}\n{found:?}\n{:?}", original.client.contents());
+    assert!(
+        !difference.is_other,
+        "something else than messages has changed: {said}\n{found:?}\n{:?}",
+        original.client.contents()
+    );
     let mut raw = Raw::hello(broker.address);
     until("each missing message is a dead letter", || {
         let letters: usize = found.keys().map(|queue| raw.letters(queue).len()).sum();
@@ -265,54 +318,92 @@ fn start_as_it_is(original: &Original, data: &Path, file: &Path) -> bool {
 }
 
 fn doctor(data: &Path, args: &[&str]) -> (Option<i32>, Value) {
-    let output = Command::new(binary()).args(["doctor", "--json", "--data-dir"]).arg(data).args(args).finish();
-    let report = serde_json::from_str(&stdout(&output)).unwrap_or_else(|_| panic!("{output:?}: {}", stderr(&output)));
+    let output = Command::new(binary())
+        .args(["doctor", "--json", "--data-dir"])
+        .arg(data)
+        .args(args)
+        .finish();
+    let report = serde_json::from_str(&stdout(&output))
+        .unwrap_or_else(|_| panic!("{output:?}: {}", stderr(&output)));
     (output.status.code(), report)
 }
 
 /// Whether a finding says that this message is lost.
 fn reports(finding: &Value, queue: &str, message: &wire::Delivered) -> bool {
-    let is_its_queue = finding["queue"].as_str().is_some_and(|name| name == queue || name.starts_with("recovered-"));
-    let range = finding["published"]["from_ms"].as_u64().map(|from| from..=finding["published"]["to_ms"].as_u64().unwrap_or(u64::MAX));
-    let is_meant = is_its_queue && finding["message"] == message.seq || range.is_some_and(|range| range.contains(&message.published_at_ms));
+    let is_its_queue = finding["queue"]
+        .as_str()
+        .is_some_and(|name| name == queue || name.starts_with("recovered-"));
+    let range = finding["published"]["from_ms"]
+        .as_u64()
+        .map(|from| from..=finding["published"]["to_ms"].as_u64().unwrap_or(u64::MAX));
+    let is_meant = is_its_queue && finding["message"] == message.seq
+        || range.is_some_and(|range| range.contains(&message.published_at_ms));
     is_meant && !finding["lost"].is_null()
 }
 
-/// Has the doctor repair the damaged directory; whether it found anything. A command that takes a minute fails the test.
+/// Has the doctor repair the damaged directory; whether it found anything. A command that takes a
+/// minute fails the test.
 fn repair(original: &Original, data: &Path, damage: Damage) -> bool {
     let (code, report) = doctor(data, &[]);
     let findings = report["findings"].as_array().expect("a list").clone();
     assert_eq!(code, Some(i32::from(!findings.is_empty())), "{report}");
     let (code, repaired) = doctor(data, &["--repair"]);
-    assert_eq!((code, &repaired["findings"]), (Some(0), &report["findings"]), "it repairs what it has found");
+    assert_eq!(
+        (code, &repaired["findings"]),
+        (Some(0), &report["findings"]),
+        "it repairs what it has found"
+    );
     let (code, after) = doctor(data, &[]);
     assert_eq!((code, after["findings"].as_array().map(Vec::len)), (Some(0), Some(0)), "{after}");
     let broker = Broker::start_by(runner(""), data.to_owned());
     if findings.iter().all(|finding| finding["lost"].is_null()) {
-        let difference = Difference::between(original.client.contents(), &original.client.read(broker.address, &original.names()));
-        assert!(difference.missing == 0 && !difference.is_other, "{} are missing: {report}", difference.missing);
+        let difference = Difference::between(
+            original.client.contents(),
+            &original.client.read(broker.address, &original.names()),
+        );
+        assert!(
+            difference.missing == 0 && !difference.is_other,
+            "{} are missing: {report}",
+            difference.missing
+        );
     }
-    assert!(Raw::hello(broker.address).publish_payloads("new-queue", &[b"first"])[0].error.is_none());
+    assert!(
+        Raw::hello(broker.address).publish_payloads("new-queue", &[b"first"])[0].error.is_none()
+    );
     let delivered = delivered_with_a_new_one(&broker);
-    let payloads: BTreeMap<_, _> = delivered.iter().map(|message| (&message.id, &message.payload)).collect();
+    let payloads: BTreeMap<_, _> =
+        delivered.iter().map(|message| (&message.id, &message.payload)).collect();
     let mut missing = 0;
     for (queue, message) in &original.messages {
         let seq = message.seq;
         match payloads.get(&message.id) {
-            Some(payload) => assert!(**payload == message.payload, "message {seq} of {queue} has changed"),
-            None => assert!(findings.iter().any(|finding| reports(finding, queue, message)), "message {seq} of {queue} is gone: {report}"),
+            Some(payload) => {
+                assert!(**payload == message.payload, "message {seq} of {queue} has changed")
+            }
+            None => assert!(
+                findings.iter().any(|finding| reports(finding, queue, message)),
+                "message {seq} of {queue} is gone: {report}"
+            ),
         }
         missing += u64::from(!payloads.contains_key(&message.id));
     }
-    println!("   {} findings, {missing} of {} messages are lost", findings.len(), original.messages.len());
-    assert!(missing == 0 || !matches!(damage, Damage::Bit { .. }), "one flipped bit costs nothing: {report}");
+    println!(
+        "   {} findings, {missing} of {} messages are lost",
+        findings.len(),
+        original.messages.len()
+    );
+    assert!(
+        missing == 0 || !matches!(damage, Damage::Bit { .. }),
+        "one flipped bit costs nothing: {report}"
+    );
     !findings.is_empty()
 }
 
 #[test]
 fn whatever_the_disk_damages_is_found_and_said_and_repaired() {
     let mut run = Run::begin("QWERQ_CRASH_DAMAGES", 16);
-    let mut originals = [Past::Stopped, Past::Large, Past::Compacted].map(|past| Original::make(&mut run, 1 + past as u64, past));
+    let mut originals = [Past::Stopped, Past::Large, Past::Compacted]
+        .map(|past| Original::make(&mut run, 1 + past as u64, past));
     let data = run.folder().join("data");
     for original in &mut originals {
         // What a kill has left unanswered is in the queues or is not.
@@ -344,11 +435,15 @@ fn whatever_the_disk_damages_is_found_and_said_and_repaired() {
             }
             Err(_) => {
                 damaged();
-                fs::rename(&data, run.folder().join(format!("damaged-{round}"))).expect("a temporary directory");
+                fs::rename(&data, run.folder().join(format!("damaged-{round}")))
+                    .expect("a temporary directory");
                 failed.push(round);
             }
         }
     }
-    println!("{} damages: {refused} refused by the broker, {found} found by the doctor", run.rounds);
+    println!(
+        "{} damages: {refused} refused by the broker, {found} found by the doctor",
+        run.rounds
+    );
     assert!(failed.is_empty(), "damages {failed:?} are not dealt with: see above");
 }

@@ -1,4 +1,5 @@
-//! `qwer-q backup` and `qwer-q restore`: what a backup holds, where it goes, and what is refused. `backup_load.rs` has backups under load.
+//! `qwer-q backup` and `qwer-q restore`: what a backup holds, where it goes, and what is refused.
+//! `backup_load.rs` has backups under load.
 
 use std::fs;
 use std::io::Write;
@@ -28,7 +29,12 @@ const LONG_MS: u64 = 100 * 365 * 24 * 3_600_000;
 /// Runs `qwer-q restore` with these bytes on its stdin.
 fn restore(file: &[u8], args: &[&str]) -> Output {
     let mut command = Command::new(binary());
-    command.args(["restore", "--from", "-"]).args(args).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    command
+        .args(["restore", "--from", "-"])
+        .args(args)
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped());
     let mut child = command.spawn().expect("the binary starts");
     // It may refuse before it has read everything.
     let _ = child.stdin.take().expect("stdin is piped").write_all(file);
@@ -37,7 +43,12 @@ fn restore(file: &[u8], args: &[&str]) -> Output {
 
 fn refused(file: &[u8], args: &[&str]) -> String {
     let output = restore(file, args);
-    assert_eq!((output.status.code(), stdout(&output).as_str()), (Some(1), ""), "{}", stderr(&output));
+    assert_eq!(
+        (output.status.code(), stdout(&output).as_str()),
+        (Some(1), ""),
+        "{}",
+        stderr(&output)
+    );
     stderr(&output)
 }
 
@@ -58,7 +69,8 @@ fn piped(broker: &Broker) -> Vec<u8> {
 }
 
 fn rest(broker: &Broker, token: &str, method: &str, path: &str, body: &Value) -> Answer {
-    let (bearer, body) = (format!("Bearer {token}"), if body.is_null() { String::new() } else { body.to_string() });
+    let (bearer, body) =
+        (format!("Bearer {token}"), if body.is_null() { String::new() } else { body.to_string() });
     let headers = [("content-type", "application/json"), ("authorization", &bearer)];
     ask(broker.http, method, &format!("/api/v1{path}"), &headers, body.as_bytes())
 }
@@ -67,20 +79,36 @@ fn rest(broker: &Broker, token: &str, method: &str, path: &str, body: &Value) ->
 fn furnished() -> (Broker, String) {
     let broker = Broker::start_with(&[], &[("QWERQ_AUTH_TOKEN", ADMIN)]);
     let send = |method, path: &str, body: Value| rest(&broker, ADMIN, method, path, &body).ok();
-    send("PUT", "/queues/orders", json!({"dedup_window_ms": LONG_MS, "retry_backoff_first_ms": 1, "retry_backoff_max_ms": 1}));
-    send("POST", "/schemas/orders", json!({"files": {"o.proto": "syntax = \"proto3\"; message Order { string id = 1; }"}}));
+    send(
+        "PUT",
+        "/queues/orders",
+        json!({"dedup_window_ms": LONG_MS, "retry_backoff_first_ms": 1, "retry_backoff_max_ms": 1}),
+    );
+    send(
+        "POST",
+        "/schemas/orders",
+        json!({"files": {"o.proto": "syntax = \"proto3\"; message Order { string id = 1; }"}}),
+    );
     send("PUT", "/queues/orders/groups/billing", json!({}));
     for id in ["acked", "rejected", "failed", "waiting"] {
         send("POST", "/queues/orders/messages", json!({"body": {"id": id}, "idempotency_key": id}));
     }
     for how in ["ack", "reject", "nack"] {
         let fetched = send("POST", "/queues/orders/fetch", json!({"group": "billing", "max": 1}));
-        send("POST", &format!("/queues/orders/{how}"), json!({"lease_ids": [fetched["messages"][0]["lease_id"]]}));
+        send(
+            "POST",
+            &format!("/queues/orders/{how}"),
+            json!({"lease_ids": [fetched["messages"][0]["lease_id"]]}),
+        );
     }
     send("POST", "/queues/later/messages", json!({"payload_text": "delayed", "delay_ms": LONG_MS}));
     send("PUT", "/queues/log", json!({"mode": "stream", "max_age_ms": 0}));
     send("POST", "/queues/log/messages", json!({"payload_text": "x".repeat(2_000)}));
-    let token = send("POST", "/tokens", json!({"name": "shop", "rights": [{"right": "publish", "queues": "orders"}]}));
+    let token = send(
+        "POST",
+        "/tokens",
+        json!({"name": "shop", "rights": [{"right": "publish", "queues": "orders"}]}),
+    );
     let secret = token["secret"].as_str().expect("a secret").to_owned();
     (broker, secret)
 }
@@ -91,25 +119,43 @@ fn restores_whole(file: &[u8]) {
     // The root of a new file system.
     fs::create_dir(home.path().join("lost+found")).expect("writable");
     let said = contents(file, &["--data-dir", text(home.path())]);
-    let counts = ["queues", "messages", "tokens", "expiring", "damaged"].map(|name| said[name].clone());
+    let counts =
+        ["queues", "messages", "tokens", "expiring", "damaged"].map(|name| said[name].clone());
     assert_eq!(counts, [json!(4), json!(5), json!(1), json!(0), json!([])], "{said}");
     assert_eq!(findings(&doctor(home.path(), &[], 0)), &[] as &[Value]);
 
-    let broker = Broker::start_by(crate::run::runner(&format!("--auth-token {ADMIN}")), home.path().to_owned());
+    let broker = Broker::start_by(
+        crate::run::runner(&format!("--auth-token {ADMIN}")),
+        home.path().to_owned(),
+    );
     let get = |path: &str| rest(&broker, ADMIN, "GET", path, &Value::Null).ok();
     let post = |path: &str, body: Value| rest(&broker, ADMIN, "POST", path, &body);
     let fetched = post("/queues/orders/fetch", json!({"group": "billing", "max": 1})).ok();
-    let (first, other) = (&fetched["messages"][0], &post("/queues/orders/fetch", json!({"group": "billing", "wait_ms": 60_000})).ok());
-    let mut delivered = [first, &other["messages"][0]].map(|message| format!("{} {}", message["body"]["id"], message["attempt"]));
+    let (first, other) = (
+        &fetched["messages"][0],
+        &post("/queues/orders/fetch", json!({"group": "billing", "wait_ms": 60_000})).ok(),
+    );
+    let mut delivered = [first, &other["messages"][0]]
+        .map(|message| format!("{} {}", message["body"]["id"], message["attempt"]));
     delivered.sort();
     assert_eq!(delivered, ["\"failed\" 2", "\"waiting\" 1"]);
     assert_eq!(get("/queues/orders")["depth"], 2);
     contains_all(&get("/queues/orders/dlq").to_string(), &["rejected", "billing"]);
-    assert_eq!(post("/queues/orders/messages", json!({"body": {"id": "x"}, "idempotency_key": "acked"})).ok()["duplicate"], true);
+    assert_eq!(
+        post("/queues/orders/messages", json!({"body": {"id": "x"}, "idempotency_key": "acked"}))
+            .ok()["duplicate"],
+        true
+    );
     assert_eq!(post("/queues/orders/messages", json!({"payload_text": "no protobuf"})).status, 422);
-    assert_eq!((&get("/queues/later")["delayed"], &get("/queues/log")["bytes"]), (&json!(1), &json!(2_000)));
+    assert_eq!(
+        (&get("/queues/later")["delayed"], &get("/queues/log")["bytes"]),
+        (&json!(1), &json!(2_000))
+    );
     assert_eq!(get("/tokens/shop")["name"], "shop");
-    contains_all(&get("/audit").to_string(), &["contract.register", "token.create", "backup.begin", "backup.restore"]);
+    contains_all(
+        &get("/audit").to_string(),
+        &["contract.register", "token.create", "backup.begin", "backup.restore"],
+    );
 }
 
 #[test]
@@ -117,8 +163,14 @@ fn a_backup_by_rest_needs_an_admin_and_holds_everything() {
     let (broker, shop) = furnished();
     rest(&broker, &shop, "GET", "/backup", &Value::Null).problem(403, "forbidden");
     let backup = rest(&broker, ADMIN, "GET", "/backup", &Value::Null);
-    assert_eq!((backup.status, backup.header("content-type")), (200, Some("application/octet-stream")));
-    contains_all(&rest(&broker, ADMIN, "GET", "/audit", &Value::Null).ok().to_string(), &["backup.end", &backup.body.len().to_string()]);
+    assert_eq!(
+        (backup.status, backup.header("content-type")),
+        (200, Some("application/octet-stream"))
+    );
+    contains_all(
+        &rest(&broker, ADMIN, "GET", "/audit", &Value::Null).ok().to_string(),
+        &["backup.end", &backup.body.len().to_string()],
+    );
     restores_whole(&backup.body);
 }
 
@@ -126,7 +178,8 @@ fn a_backup_by_rest_needs_an_admin_and_holds_everything() {
 fn the_backup_of_the_first_format_restores_whole() {
     let sample = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/data/stored/format-1.qwerq");
     if !sample.exists() && std::env::var_os("QWERQ_BLESS").is_some() {
-        fs::write(&sample, rest(&furnished().0, ADMIN, "GET", "/backup", &Value::Null).body).expect("writable");
+        fs::write(&sample, rest(&furnished().0, ADMIN, "GET", "/backup", &Value::Null).body)
+            .expect("writable");
     }
     restores_whole(&fs::read(sample).expect("the sample is there"));
 }
@@ -138,9 +191,15 @@ fn a_file_appears_whole_and_private_and_the_time_of_it_outlives_a_restart() {
     let file = home.path().join("shop.qwerq");
     Raw::hello(broker.address).publish_payloads("orders", &[b"one"]);
     assert_eq!(broker.metric(LAST_BACKUP), 0.0);
-    contains_all(&done(&broker, &["backup", "--to", text(&file)]), &["1 queue with 1 message", "shop.qwerq"]);
+    contains_all(
+        &done(&broker, &["backup", "--to", text(&file)]),
+        &["1 queue with 1 message", "shop.qwerq"],
+    );
     assert_eq!(fs::metadata(&file).expect("it is there").permissions().mode() & 0o777, 0o600);
-    contains_all(&done(&broker, &["restore", "--from", text(&file), "--check"]), &["1 message", "0 messages will expire", "is whole"]);
+    contains_all(
+        &done(&broker, &["restore", "--from", text(&file), "--check"]),
+        &["1 message", "0 messages will expire", "is whole"],
+    );
     let (at, whole) = (broker.metric(LAST_BACKUP), fs::read(&file).expect("it is there"));
     assert!(at > 1.7e9, "{at}");
 
@@ -148,15 +207,30 @@ fn a_file_appears_whole_and_private_and_the_time_of_it_outlives_a_restart() {
     let mut other = Raw::hello(broker.address);
     other.send(qwerq_proto::Opcode::Backup, Some(1), &qwerq_proto::wire::Backup::default());
     other.next().expect("the first part");
-    contains_all(&fails(&broker, 1, &["backup", "--to", text(&file)]), &["another backup is running"]);
-    assert_eq!((fs::read_dir(home.path()).expect("a folder").count(), fs::read(&file).expect("it is there")), (1, whole));
+    contains_all(
+        &fails(&broker, 1, &["backup", "--to", text(&file)]),
+        &["another backup is running"],
+    );
+    assert_eq!(
+        (
+            fs::read_dir(home.path()).expect("a folder").count(),
+            fs::read(&file).expect("it is there")
+        ),
+        (1, whole)
+    );
     contains_all(&fails(&broker, 2, &["backup", "--to", text(home.path())]), &["is a directory"]);
-    contains_all(&fails(&broker, 1, &["backup", "--to", text(&file.join("x"))]), &["cannot write the backup"]);
+    contains_all(
+        &fails(&broker, 1, &["backup", "--to", text(&file.join("x"))]),
+        &["cannot write the backup"],
+    );
 
     broker.kill();
     broker.restart();
     assert_eq!(broker.metric(LAST_BACKUP), at, "a backup that has not ended does not count");
-    let actions: Vec<Value> = json_lines(&broker, &["audit", "--json"]).iter().map(|record| record["action"].clone()).collect();
+    let actions: Vec<Value> = json_lines(&broker, &["audit", "--json"])
+        .iter()
+        .map(|record| record["action"].clone())
+        .collect();
     assert_eq!(actions[..3], ["backup.begin", "backup.end", "backup.begin"]);
 }
 
@@ -171,7 +245,12 @@ fn a_bad_file_is_refused_with_the_place_and_no_broker_starts_on_an_unfinished_re
     contains_all(&refused(b"", &into), &["it is empty"]);
     contains_all(&refused(b"{\"detail\": \"forbidden\"}", &into), &["not a backup"]);
     contains_all(&refused(b"\x28\xb5\x2f\xfd and so on", &into), &["zstd -dc"]);
-    let serve = || Command::new(binary()).args(["serve", "--port", "0", "--metrics-port", "0"]).args(into).finish();
+    let serve = || {
+        Command::new(binary())
+            .args(["serve", "--port", "0", "--metrics-port", "0"])
+            .args(into)
+            .finish()
+    };
     contains_all(&stderr(&serve()), &["is unfinished"]);
     let mut damaged = file.clone();
     damaged[2_000_000] ^= 4;
@@ -193,16 +272,24 @@ fn restore_and_compact_leave_other_files_where_they_are() {
     Raw::hello(broker.address).publish_payloads("orders", &[b"one"]);
     let home = tempfile::tempdir().expect("a temporary directory");
     let into = ["--data-dir", text(home.path())];
-    let folders = ["journal", "store", "restoring", "rebuilding"].map(|name| home.path().join(name));
+    let folders =
+        ["journal", "store", "restoring", "rebuilding"].map(|name| home.path().join(name));
     for folder in &folders {
-        fs::create_dir(folder).and_then(|()| fs::write(folder.join("notes"), "mine")).expect("writable");
+        fs::create_dir(folder)
+            .and_then(|()| fs::write(folder.join("notes"), "mine"))
+            .expect("writable");
     }
     fs::set_permissions(&folders[0], fs::Permissions::from_mode(0o700)).expect("it is ours");
     let compact = || Command::new(binary()).arg("compact").args(into).finish();
     assert_eq!(compact().status.code(), Some(1), "there is no data yet");
     assert_eq!(contents(&piped(&broker), &into)["messages"], 1);
     assert!(compact().status.success());
-    assert_eq!(Raw::hello(Broker::start_by(Vec::new(), home.path().to_owned()).address).stored("orders").len(), 1);
+    assert_eq!(
+        Raw::hello(Broker::start_by(Vec::new(), home.path().to_owned()).address)
+            .stored("orders")
+            .len(),
+        1
+    );
     assert!(folders.iter().all(|folder| folder.join("notes").exists()));
     assert_eq!(fs::metadata(&folders[0]).expect("it is there").permissions().mode() & 0o777, 0o700);
 }
@@ -215,19 +302,25 @@ fn a_backup_follows_a_link_to_a_file_that_is_not_there_yet() {
     std::os::unix::fs::symlink("monday.qwerq", &link).expect("writable");
     done(&broker, &["backup", "--to", text(&link)]);
     assert!(link.is_symlink() && home.path().join("monday.qwerq").is_file());
-    contains_all(&fails(&broker, 2, &["backup", "--to", text(&home.path().join("new/"))]), &["is a directory"]);
+    contains_all(
+        &fails(&broker, 2, &["backup", "--to", text(&home.path().join("new/"))]),
+        &["is a directory"],
+    );
 }
 
 #[test]
 fn a_damaged_message_is_listed_and_becomes_a_dead_letter_and_one_flipped_bit_is_corrected() {
     let mut broker = Broker::start(&[]);
-    let payloads: [&[u8]; 3] = [b"a sound message", b"one with a flipped bit", b"one that is beyond repair"];
+    let payloads: [&[u8]; 3] =
+        [b"a sound message", b"one with a flipped bit", b"one that is beyond repair"];
     Raw::hello(broker.address).publish_payloads("orders", &payloads);
     // Its checkpoint moves the messages to the store.
     piped(&broker);
     assert_eq!(broker.terminate().code(), Some(0));
     for (payload, mask) in [(payloads[1], 0x01), (payloads[2], 0xff)] {
-        places(&broker.data().join("store"), payload).into_iter().for_each(|(path, at)| spoil(&path, at as u64, mask));
+        places(&broker.data().join("store"), payload)
+            .into_iter()
+            .for_each(|(path, at)| spoil(&path, at as u64, mask));
     }
     broker.restart();
     let backup = broker.run(&["backup", "--to", "-"]);
@@ -236,12 +329,22 @@ fn a_damaged_message_is_listed_and_becomes_a_dead_letter_and_one_flipped_bit_is_
 
     let home = tempfile::tempdir().expect("a temporary directory");
     let said = contents(&backup.stdout, &["--data-dir", text(home.path())]);
-    assert_eq!(said["damaged"], json!([{"queue": "orders", "delayed": false, "first": 2, "last": 2}]));
-    assert_eq!(findings(&doctor(home.path(), &[], 0)), &[] as &[Value], "a cluster can begin only without damage");
+    assert_eq!(
+        said["damaged"],
+        json!([{"queue": "orders", "delayed": false, "first": 2, "last": 2}])
+    );
+    assert_eq!(
+        findings(&doctor(home.path(), &[], 0)),
+        &[] as &[Value],
+        "a cluster can begin only without damage"
+    );
     assert_eq!(fs::read_dir(home.path()).expect("a folder").count(), 2, "no old files stay");
     let restored = Broker::start_by(Vec::new(), home.path().to_owned());
     let mut raw = Raw::hello(restored.address);
-    assert_eq!(raw.stored("orders").iter().map(|message| &message.payload[..]).collect::<Vec<_>>(), payloads[..2]);
+    assert_eq!(
+        raw.stored("orders").iter().map(|message| &message.payload[..]).collect::<Vec<_>>(),
+        payloads[..2]
+    );
     assert_eq!(header(&raw.letters("orders")[0], "qwerq-reason"), Some("damaged"));
 }
 
@@ -263,16 +366,27 @@ fn the_check_counts_the_messages_that_have_expired_since_the_backup() {
 #[test]
 fn a_restore_names_the_schedules_that_would_run_again_and_can_prevent_it() {
     let broker = Broker::start(&[]);
-    done(&broker, &["schedule", "create", "payout", "-q", "jobs", "--every", "1s", "--missed", "all", "--body", "pay"]);
+    done(
+        &broker,
+        &[
+            "schedule", "create", "payout", "-q", "jobs", "--every", "1s", "--missed", "all",
+            "--body", "pay",
+        ],
+    );
     let file = piped(&broker);
     let due = |said: &Value| said["due_schedules"][0]["times"].as_u64().unwrap_or(0);
     until("the schedule has been due twice", || due(&contents(&file, &["--check"])) >= 2);
-    contains_all(&stdout(&restore(&file, &["--check"])), &["schedule payout of queue jobs", "will run again"]);
+    contains_all(
+        &stdout(&restore(&file, &["--check"])),
+        &["schedule payout of queue jobs", "will run again"],
+    );
     for (how, is_paused) in [("pause", true), ("from-now", false)] {
         let home = tempfile::tempdir().expect("a temporary directory");
         let said = contents(&file, &["--data-dir", text(home.path()), "--schedules", how]);
         let restored = Broker::start_by(Vec::new(), home.path().to_owned());
-        let schedule = json_lines(&restored, &["schedule", "info", "payout", "-q", "jobs", "--json"]).remove(0);
+        let schedule =
+            json_lines(&restored, &["schedule", "info", "payout", "-q", "jobs", "--json"])
+                .remove(0);
         assert_eq!(schedule["paused"], is_paused, "{schedule}");
         assert!(is_paused || schedule["dropped"].as_u64() >= Some(due(&said)), "{schedule}");
         contains_all(&done(&restored, &["audit", "--json"]), &["backup.restore", how]);

@@ -1,5 +1,6 @@
-//! Backups at random moments under load. A log outside the broker judges each restore: it has every message that was acknowledged before
-//! the backup and not settled after it, and none that was settled before.
+//! Backups at random moments under load. A log outside the broker judges each restore: it has every
+//! message that was acknowledged before the backup and not settled after it, and none that was
+//! settled before.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -17,7 +18,8 @@ use crate::support::nodes::Nodes;
 use crate::support::patience::until;
 use crate::support::raw::Raw;
 
-/// The queues, each with the bytes of a message and the backlog that its consumer leaves. The large messages stay in a single broker's journal.
+/// The queues, each with the bytes of a message and the backlog that its consumer leaves. The large
+/// messages stay in a single broker's journal.
 const QUEUES: [(&str, usize, usize); 2] = [("small", 100, 3_000), ("large", 96 << 10, 200)];
 
 /// What the clients know of the messages of one queue, by their numbers.
@@ -63,7 +65,14 @@ async fn publish(client: Client, (queue, bytes, backlog): (&str, usize, usize), 
         }
         let messages = (first..).take(batch).map(|number| Message::new(payload(number, bytes)));
         let results = client.publish_batch(queue, messages).await;
-        with(&log, |log| log.acknowledged.extend((first..).zip(results).filter(|(_, result)| result.is_ok()).map(|(number, _)| number)));
+        with(&log, |log| {
+            log.acknowledged.extend(
+                (first..)
+                    .zip(results)
+                    .filter(|(_, result)| result.is_ok())
+                    .map(|(number, _)| number),
+            )
+        });
     }
 }
 
@@ -74,7 +83,11 @@ async fn consume(client: Client, (queue, _, backlog): (&str, usize, usize), log:
         }
         let max = u32::try_from(backlog / 40).expect("a few");
         let mut acks = tokio::task::JoinSet::new();
-        for delivery in client.fetch(queue, FetchOptions { max, ..FetchOptions::default() }).await.unwrap_or_default() {
+        for delivery in client
+            .fetch(queue, FetchOptions { max, ..FetchOptions::default() })
+            .await
+            .unwrap_or_default()
+        {
             let number = number_of(&delivery.payload);
             with(&log, |log| log.settling.insert(number));
             acks.spawn(async move { delivery.ack_confirmed().await.map(|()| number) });
@@ -84,7 +97,8 @@ async fn consume(client: Client, (queue, _, backlog): (&str, usize, usize), log:
     }
 }
 
-/// Takes the backups of a run from the brokers at `address`. The last one is restored with `last_flags`.
+/// Takes the backups of a run from the brokers at `address`. The last one is restored with
+/// `last_flags`.
 fn judge(mut run: Run, address: &str, last_flags: &str) {
     let clients = tokio::runtime::Runtime::new().expect("threads");
     let logs = QUEUES.map(|queue| {
@@ -111,18 +125,31 @@ fn judge(mut run: Run, address: &str, last_flags: &str) {
 
         let restored = qwer_q(&["restore", "--from"], &[&file, Path::new("--data-dir"), &data]);
         assert!(restored.status.success(), "{}", stderr(&restored));
-        let broker = Broker::start_by(runner(if round == run.rounds { last_flags } else { "" }), data.clone());
+        let broker = Broker::start_by(
+            runner(if round == run.rounds { last_flags } else { "" }),
+            data.clone(),
+        );
         until("the restored broker serves", || broker.get("/readyz?leader=true").0 == 200);
         for (((queue, bytes, _), before), settling) in QUEUES.into_iter().zip(before).zip(after) {
             let mut found = BTreeSet::new();
             for message in Raw::hello(broker.address).stored(queue) {
                 let number = number_of(&message.payload);
-                assert!(message.payload == payload(number, bytes), "backup {round}: message {number} of {queue} has other bytes");
+                assert!(
+                    message.payload == payload(number, bytes),
+                    "backup {round}: message {number} of {queue} has other bytes"
+                );
                 found.insert(number);
             }
-            let lost: Vec<_> = before.acknowledged.difference(&settling).filter(|number| !found.contains(number)).collect();
+            let lost: Vec<_> = before
+                .acknowledged
+                .difference(&settling)
+                .filter(|number| !found.contains(number))
+                .collect();
             let back: Vec<_> = before.settled.intersection(&found).collect();
-            assert!(lost.is_empty() && back.is_empty(), "backup {round} of {queue}: lost {lost:?}, settled and back {back:?}");
+            assert!(
+                lost.is_empty() && back.is_empty(),
+                "backup {round} of {queue}: lost {lost:?}, settled and back {back:?}"
+            );
         }
         drop(broker);
         std::fs::remove_dir_all(&data).expect("it is ours");
@@ -145,5 +172,9 @@ fn each_backup_of_a_broker_has_what_was_acknowledged_and_nothing_settled() {
 #[test]
 fn each_backup_of_a_cluster_has_the_same_and_a_cluster_begins_with_it() {
     let nodes = Nodes::formed(3);
-    judge(Run::begin(BACKUPS, 5), &nodes.seeds(), "--cluster-node-id 7 --cluster-bind 127.0.0.1:0 --cluster-bootstrap");
+    judge(
+        Run::begin(BACKUPS, 5),
+        &nodes.seeds(),
+        "--cluster-node-id 7 --cluster-bind 127.0.0.1:0 --cluster-bootstrap",
+    );
 }

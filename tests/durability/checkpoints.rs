@@ -1,4 +1,5 @@
-//! Publishing faster than checkpoints are written: publishes wait for them, everything is acknowledged in order, and all of it is there.
+//! Publishing faster than checkpoints are written: publishes wait for them, everything is
+//! acknowledged in order, and all of it is there.
 
 use crate::support::broker::Broker;
 use crate::support::raw::Raw;
@@ -17,7 +18,11 @@ fn publish(number: usize) -> wire::Publish {
         payload[..8].copy_from_slice(&((number * ITEMS + item) as u64).to_be_bytes());
         wire::PublishItem { payload: Bytes::from(payload), ..wire::PublishItem::default() }
     };
-    wire::Publish { queue: "bulk".to_owned(), items: (0..ITEMS).map(item).collect(), ..wire::Publish::default() }
+    wire::Publish {
+        queue: "bulk".to_owned(),
+        items: (0..ITEMS).map(item).collect(),
+        ..wire::Publish::default()
+    }
 }
 
 #[test]
@@ -30,20 +35,35 @@ fn publishes_that_wait_for_a_checkpoint_are_answered_in_order() {
             raw.send(Opcode::Publish, None, &publish(sent));
             // A request behind a publish that waits keeps its place.
             if sent % 64 == 0 {
-                raw.send(Opcode::QueueInfo, None, &wire::QueueName { name: format!("none-{sent}") });
+                raw.send(
+                    Opcode::QueueInfo,
+                    None,
+                    &wire::QueueName { name: format!("none-{sent}") },
+                );
             }
             sent += 1;
         }
         let ack: wire::PublishAck = raw.expect(Opcode::PublishAck);
-        assert_eq!(ack.results[ITEMS - 1].seq, Some((acknowledged * ITEMS + ITEMS - 1) as u64), "{ack:?}");
+        assert_eq!(
+            ack.results[ITEMS - 1].seq,
+            Some((acknowledged * ITEMS + ITEMS - 1) as u64),
+            "{ack:?}"
+        );
         if acknowledged % 64 == 0 {
-            assert_eq!(raw.expect_error("queue-not-found").details["queue"], format!("none-{acknowledged}"));
+            assert_eq!(
+                raw.expect_error("queue-not-found").details["queue"],
+                format!("none-{acknowledged}")
+            );
         }
     }
     broker.kill();
     broker.restart();
     let mut raw = Raw::hello(broker.address);
-    raw.send(Opcode::Consume, None, &wire::Consume { queue: "bulk".to_owned(), prefetch: 4_096, ..wire::Consume::default() });
+    raw.send(
+        Opcode::Consume,
+        None,
+        &wire::Consume { queue: "bulk".to_owned(), prefetch: 4_096, ..wire::Consume::default() },
+    );
     let _: wire::ConsumeAck = raw.expect(Opcode::ConsumeAck);
     let mut consumed = 0;
     while consumed < PUBLISHES * ITEMS {

@@ -1,10 +1,13 @@
-//! The disk comes back: while the broker runs, at its start, and by `qwer-q compact`, which also writes the oldest format.
+//! The disk comes back: while the broker runs, at its start, and by `qwer-q compact`, which also
+//! writes the oldest format.
 
 use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use qwerq_broker::store::{Checkpoint, Location, MessageKey, MessageRange, Payloads, Store, StoreOptions};
+use qwerq_broker::store::{
+    Checkpoint, Location, MessageKey, MessageRange, Payloads, Store, StoreOptions,
+};
 use qwerq_proto::{Opcode, wire};
 use serde_json::Value;
 
@@ -20,7 +23,8 @@ use crate::support::raw::Raw;
 
 /// Runs `qwer-q compact`; what it says.
 pub(crate) fn compact(data: &Path) -> Value {
-    let output = Command::new(binary()).args(["compact", "--json", "--data-dir"]).arg(data).finish();
+    let output =
+        Command::new(binary()).args(["compact", "--json", "--data-dir"]).arg(data).finish();
     assert!(output.status.success(), "{output:?}");
     serde_json::from_str(&stdout(&output)).expect("it prints JSON")
 }
@@ -46,8 +50,15 @@ fn a_kill_at_any_step_of_a_compaction_loses_nothing() {
         broker.restart();
         assert_eq!(small_queues(&broker), before, "killed at step {step}");
         let stored = Raw::hello(broker.address).stored("scans");
-        assert!(stored.len() == scans && stored[..5].iter().all(|message| message.payload == scan[..1_000_000]), "killed at step {step}");
-        assert!(!broker.data().join("rebuilding").exists(), "a start removes what was left at step {step}");
+        assert!(
+            stored.len() == scans
+                && stored[..5].iter().all(|message| message.payload == scan[..1_000_000]),
+            "killed at step {step}"
+        );
+        assert!(
+            !broker.data().join("rebuilding").exists(),
+            "a start removes what was left at step {step}"
+        );
         if !is_killed {
             break;
         }
@@ -67,11 +78,16 @@ fn small_queues(broker: &Broker) -> String {
 fn a_compaction_writes_the_oldest_format_that_holds_the_data() {
     const SECRET: &str = "a secret of the admin";
     let mut broker = Broker::start(&["--auth-token", SECRET]);
-    let as_admin = |broker: &Broker, args: &[&str]| assert!(broker.command(args).env("QWERQ_AUTH_TOKEN", SECRET).finish().status.success());
+    let as_admin = |broker: &Broker, args: &[&str]| {
+        assert!(broker.command(args).env("QWERQ_AUTH_TOKEN", SECRET).finish().status.success())
+    };
     as_admin(&broker, &["token", "create", "shop", "--publish", "orders"]);
     broker.kill();
     let compacted = compact(broker.data());
-    assert_eq!((&compacted["format"], &compacted["needs"][0]["what"]), (&Value::from(2), &Value::from("token shop")));
+    assert_eq!(
+        (&compacted["format"], &compacted["needs"][0]["what"]),
+        (&Value::from(2), &Value::from("token shop"))
+    );
     broker.restart();
     as_admin(&broker, &["token", "revoke", "shop", "--yes"]);
     broker.kill();
@@ -91,7 +107,9 @@ fn a_compaction_writes_the_oldest_format_that_holds_the_data() {
 fn a_compaction_leaves_a_directory_alone_that_a_broker_uses_or_has_never_used() {
     let broker = Broker::start(&[]);
     let missing = broker.data().join("nothing");
-    for (data, said) in [(broker.data(), "is in use by process"), (&missing, "no broker has kept its data in")] {
+    for (data, said) in
+        [(broker.data(), "is in use by process"), (&missing, "no broker has kept its data in")]
+    {
         let output = Command::new(binary()).args(["compact", "--data-dir"]).arg(data).finish();
         assert_eq!(output.status.code(), Some(1));
         contains_all(&stderr(&output), &[said]);
@@ -111,14 +129,28 @@ impl Payloads for Zeros {
 /// Leaves 70 MiB of free pages in a stopped broker's store, as a backlog does that is gone.
 fn bloat(data: &Path) {
     const QUEUE: u32 = 1_000;
-    let store = Store::open(&data.join("store"), StoreOptions::default()).expect("no broker has it");
+    let store =
+        Store::open(&data.join("store"), StoreOptions::default()).expect("no broker has it");
     let applied = store.applied().expect("it is sound");
     let zeros = vec![0; 1 << 20];
-    let location = Location::within(qwerq_broker::journal::Position { segment: 0, offset: 0 }, &zeros, &(0..1 << 20));
-    let messages =
-        vec![MessageRange { first: MessageKey { queue: QUEUE, space: MessageKey::LIVE, number: 0 }, locations: vec![location; 70] }];
-    store.checkpoint(Checkpoint { messages, applied, ..Checkpoint::default() }, &Zeros).expect("writable");
-    store.checkpoint(Checkpoint { dropped_queues: vec![QUEUE], applied, ..Checkpoint::default() }, &Zeros).expect("writable");
+    let location = Location::within(
+        qwerq_broker::journal::Position { segment: 0, offset: 0 },
+        &zeros,
+        &(0..1 << 20),
+    );
+    let messages = vec![MessageRange {
+        first: MessageKey { queue: QUEUE, space: MessageKey::LIVE, number: 0 },
+        locations: vec![location; 70],
+    }];
+    store
+        .checkpoint(Checkpoint { messages, applied, ..Checkpoint::default() }, &Zeros)
+        .expect("writable");
+    store
+        .checkpoint(
+            Checkpoint { dropped_queues: vec![QUEUE], applied, ..Checkpoint::default() },
+            &Zeros,
+        )
+        .expect("writable");
 }
 
 #[test]
@@ -129,7 +161,8 @@ fn a_start_compacts_a_store_that_is_mostly_empty_if_there_is_room_for_a_copy() {
     broker.kill();
     let home = tempfile::tempdir().expect("a temporary directory");
     // LMDB resolves links, and the way to the small disk has one that must not be resolved.
-    let (inside, outside) = (disk.data_outside().join("store/data.mdb"), home.path().join("store/data.mdb"));
+    let (inside, outside) =
+        (disk.data_outside().join("store/data.mdb"), home.path().join("store/data.mdb"));
     fs::create_dir(home.path().join("store")).expect("a temporary directory");
     fs::copy(&inside, &outside).expect("a copy");
     bloat(home.path());
@@ -169,9 +202,12 @@ fn the_room_of_a_purged_backlog_comes_back_while_the_broker_runs() {
     let broker = disk.broker();
     let mut raw = Raw::hello(broker.address);
     let small = fill(&mut raw, 900);
-    until("a checkpoint has taken the backlog over", || broker.metric("qwerq_store_bytes") > (small * 900) as f64);
+    until("a checkpoint has taken the backlog over", || {
+        broker.metric("qwerq_store_bytes") > (small * 900) as f64
+    });
     let store = disk.data_outside().join("store/data.mdb");
-    let on_disk = || std::os::unix::fs::MetadataExt::blocks(&fs::metadata(&store).expect("a store")) * 512;
+    let on_disk =
+        || std::os::unix::fs::MetadataExt::blocks(&fs::metadata(&store).expect("a store")) * 512;
     let full = on_disk();
     done(&broker, &["queue", "purge", "orders", "--yes"]);
     until("the disk has most of the room back", || on_disk() < full / 2);
@@ -180,6 +216,10 @@ fn the_room_of_a_purged_backlog_comes_back_while_the_broker_runs() {
     // Large messages stay in the journal, which cannot use pages of the store.
     let mut raw = Raw::hello(broker.address);
     let large = fill(&mut raw, 64 << 10);
-    let info: wire::QueueInfo = raw.ask(Opcode::QueueInfo, &wire::QueueName { name: "orders".to_owned() }, Opcode::QueueInfoResponse);
+    let info: wire::QueueInfo = raw.ask(
+        Opcode::QueueInfo,
+        &wire::QueueName { name: "orders".to_owned() },
+        Opcode::QueueInfoResponse,
+    );
     assert!(large > 100 && info.depth == large, "{large} were taken, and {} are there", info.depth);
 }

@@ -1,4 +1,5 @@
-//! Files that the disk has damaged: one message costs itself alone, a damaged file is refused by name, and `qwer-q doctor` finds a way out.
+//! Files that the disk has damaged: one message costs itself alone, a damaged file is refused by
+//! name, and `qwer-q doctor` finds a way out.
 
 use std::fs;
 use std::os::unix::fs::FileExt;
@@ -34,7 +35,8 @@ fn publish(broker: &Broker, queue: &str) {
 
 /// The files of a folder in which these bytes are, and where.
 pub(crate) fn places(folder: &Path, bytes: &[u8]) -> Vec<(PathBuf, usize)> {
-    let files = fs::read_dir(folder).expect("a folder").map(|entry| entry.expect("an entry").path());
+    let files =
+        fs::read_dir(folder).expect("a folder").map(|entry| entry.expect("an entry").path());
     let place = |path: PathBuf| {
         let contents = fs::read(&path).ok()?;
         let at = contents.windows(bytes.len()).position(|window| window == bytes)?;
@@ -71,7 +73,11 @@ fn with_a_store(queues: &[&str]) -> Broker {
 
 /// What `qwer-q doctor` says of a directory, by its exit code.
 pub(crate) fn doctor(data: &Path, args: &[&str], code: i32) -> Value {
-    let output = Command::new(binary()).args(["doctor", "--json", "--data-dir"]).arg(data).args(args).finish();
+    let output = Command::new(binary())
+        .args(["doctor", "--json", "--data-dir"])
+        .arg(data)
+        .args(args)
+        .finish();
     assert_eq!(output.status.code(), Some(code), "{} {}", stdout(&output), stderr(&output));
     serde_json::from_str(&stdout(&output)).expect("it prints JSON")
 }
@@ -108,8 +114,16 @@ fn a_damaged_message_becomes_a_dead_letter_and_all_others_are_delivered() {
     }
     let report = doctor(broker.data(), &[], 1);
     let [finding] = findings(&report) else { panic!("one is damaged: {report}") };
-    assert_eq!((&finding["queue"], &finding["message"]), (&Value::from("sick"), &Value::from(50)), "{finding}");
-    assert!(finding["file"].as_str().is_some_and(|file| file.ends_with("store/data.mdb")) && finding["offset"].is_u64(), "{finding}");
+    assert_eq!(
+        (&finding["queue"], &finding["message"]),
+        (&Value::from("sick"), &Value::from(50)),
+        "{finding}"
+    );
+    assert!(
+        finding["file"].as_str().is_some_and(|file| file.ends_with("store/data.mdb"))
+            && finding["offset"].is_u64(),
+        "{finding}"
+    );
 
     broker.restart();
     assert!(!take_all(&broker, "sick", MESSAGES - 1).contains(&50));
@@ -117,7 +131,11 @@ fn a_damaged_message_becomes_a_dead_letter_and_all_others_are_delivered() {
     let mut raw = Raw::hello(broker.address);
     until("the damaged one is a dead letter", || raw.letters("sick").len() == 1);
     let letter = raw.letters("sick").remove(0);
-    assert_eq!((header(&letter, "qwerq-reason"), header(&letter, "qwerq-source-seq")), (Some("damaged"), Some("50")), "{letter:?}");
+    assert_eq!(
+        (header(&letter, "qwerq-reason"), header(&letter, "qwerq-source-seq")),
+        (Some("damaged"), Some("50")),
+        "{letter:?}"
+    );
     assert!(letter.payload.is_empty(), "a wrong payload is not shown as if it were right");
     assert!((broker.metric("qwerq_messages_damaged_total") - 1.0).abs() < 0.1);
     contains_all(&done(&broker, &["explain", "-q", "sick", "--seq", "50"]), &["damaged"]);
@@ -127,7 +145,8 @@ fn a_damaged_message_becomes_a_dead_letter_and_all_others_are_delivered() {
 }
 
 #[test]
-fn one_bit_that_flips_in_the_journal_while_the_broker_runs_is_corrected_and_two_are_never_delivered() {
+fn one_bit_that_flips_in_the_journal_while_the_broker_runs_is_corrected_and_two_are_never_delivered()
+ {
     const LARGE: usize = 60_000;
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
@@ -140,9 +159,18 @@ fn one_bit_that_flips_in_the_journal_while_the_broker_runs_is_corrected_and_two_
         let (segment, at) = places(&broker.data().join("journal"), &payload(number)).remove(0);
         spoil(&segment, at as u64 + 30_000, mask);
     }
-    raw.consume_as(&wire::Consume { queue: "orders".to_owned(), prefetch: 1_000, prefetch_bytes: 1 << 30, ..wire::Consume::default() });
+    raw.consume_as(&wire::Consume {
+        queue: "orders".to_owned(),
+        prefetch: 1_000,
+        prefetch_bytes: 1 << 30,
+        ..wire::Consume::default()
+    });
     for message in raw.take(299) {
-        assert!(message.seq != 3 && message.payload == payload(message.seq), "message {}", message.seq);
+        assert!(
+            message.seq != 3 && message.payload == payload(message.seq),
+            "message {}",
+            message.seq
+        );
     }
     let mut raw = Raw::hello(broker.address);
     until("the damaged one is a dead letter", || !raw.letters("orders").is_empty());
@@ -161,14 +189,21 @@ fn the_warning_of_a_damaged_last_write_counts_the_messages_behind_a_lost_record_
     let mut broker = Broker::start(&[]);
     publish(&broker, "orders");
     broker.kill();
-    let (segment, at) = places(&broker.data().join("journal"), text("orders", MESSAGES - 1).as_bytes()).remove(0);
+    let (segment, at) =
+        places(&broker.data().join("journal"), text("orders", MESSAGES - 1).as_bytes()).remove(0);
     let mut bytes = fs::read(&segment).expect("a file");
-    let batch = bytes[..at].windows(4).rposition(|window| window == b"QWBT").expect("the message is in a batch");
+    let batch = bytes[..at]
+        .windows(4)
+        .rposition(|window| window == b"QWBT")
+        .expect("the message is in a batch");
     bytes[batch + BATCH_HEADER..][..512].fill(0);
     fs::write(&segment, bytes).expect("writable");
 
     let log = tempfile::NamedTempFile::new().expect("a temporary file");
-    let again = Broker::start_by(runner(&format!("2>'{}'", log.path().display())), broker.data().to_owned());
+    let again = Broker::start_by(
+        runner(&format!("2>'{}'", log.path().display())),
+        broker.data().to_owned(),
+    );
     assert_eq!(Raw::hello(again.address).stored("orders").len(), 180);
     let said = fs::read_to_string(log.path()).expect("the broker has a log");
     assert!(messages_of_last_write(&said) >= Some(20), "{said}");
@@ -179,15 +214,32 @@ fn a_journal_that_was_cut_short_is_refused_and_repaired_without_what_is_gone() {
     let mut broker = Broker::start(&[]);
     publish(&broker, "orders");
     broker.kill();
-    let [(segment, at)] = &places(&broker.data().join("journal"), text("orders", 100).as_bytes())[..] else { panic!("in one segment") };
-    fs::OpenOptions::new().write(true).open(segment).expect("a file").set_len(*at as u64).expect("writable");
+    let [(segment, at)] =
+        &places(&broker.data().join("journal"), text("orders", 100).as_bytes())[..]
+    else {
+        panic!("in one segment")
+    };
+    fs::OpenOptions::new()
+        .write(true)
+        .open(segment)
+        .expect("a file")
+        .set_len(*at as u64)
+        .expect("writable");
     let name = segment.file_name().and_then(|name| name.to_str()).expect("a name");
     contains_all(&refusal(broker.data()), &[name, "is cut short", "qwer-q doctor --data-dir"]);
 
     let report = doctor(broker.data(), &["--repair"], 0);
-    assert!(findings(&report).iter().any(|finding| finding["file"].as_str().is_some_and(|file| file.ends_with(name))), "{report}");
+    assert!(
+        findings(&report)
+            .iter()
+            .any(|finding| finding["file"].as_str().is_some_and(|file| file.ends_with(name))),
+        "{report}"
+    );
     let aside = PathBuf::from(report["set_aside"].as_str().expect("the old files are kept"));
-    assert_eq!(fs::metadata(aside.join("journal").join(name)).expect("it is kept").len(), *at as u64);
+    assert_eq!(
+        fs::metadata(aside.join("journal").join(name)).expect("it is kept").len(),
+        *at as u64
+    );
     assert_eq!(findings(&doctor(broker.data(), &[], 0)), [] as [Value; 0]);
     broker.restart();
     // Whole writes of 20 messages came before the cut.
@@ -226,9 +278,16 @@ fn a_journal_that_is_gone_as_a_whole_is_missed() {
         if empty {
             fs::create_dir(&journal).expect("as a new volume is");
         }
-        contains_all(&refusal(broker.data()), &["this store has had a journal there", "qwer-q doctor --data-dir"]);
+        contains_all(
+            &refusal(broker.data()),
+            &["this store has had a journal there", "qwer-q doctor --data-dir"],
+        );
         let report = doctor(broker.data(), &["--repair"], 0);
-        assert_eq!(findings(&report)[0]["lost"], "everything since the last checkpoint", "{report}");
+        assert_eq!(
+            findings(&report)[0]["lost"],
+            "everything since the last checkpoint",
+            "{report}"
+        );
         broker.restart();
         Raw::hello(broker.address).publish_payloads("orders", &[b"new"]);
     }
@@ -240,7 +299,11 @@ fn whatever_a_start_refuses_the_doctor_finds_and_repairs() {
         |segment| fs::write(segment, "hello").expect("writable"),
         |segment| fs::write(segment, vec![0; 1 << 20]).expect("writable"),
         |segment| fs::remove_file(segment).expect("it was there"),
-        |segment| assert!(fs::copy(segment, segment.with_file_name("0009.seg")).expect("a second copy") > 0),
+        |segment| {
+            assert!(
+                fs::copy(segment, segment.with_file_name("0009.seg")).expect("a second copy") > 0
+            )
+        },
     ];
     for spoil in spoil {
         let mut broker = stopped_with_a_store(&["orders"]);
@@ -255,15 +318,29 @@ fn whatever_a_start_refuses_the_doctor_finds_and_repairs() {
 
 #[test]
 fn a_store_that_is_gone_or_empty_is_missed_and_made_anew_of_the_journal() {
-    let gone: [fn(&Path); 2] =
-        [|file| fs::remove_file(file).expect("it was there"), |file| drop(fs::File::create(file).expect("it is cut to nothing"))];
+    let gone: [fn(&Path); 2] = [
+        |file| fs::remove_file(file).expect("it was there"),
+        |file| drop(fs::File::create(file).expect("it is cut to nothing")),
+    ];
     for lose in gone {
         let mut broker = stopped_with_a_store(&["orders"]);
         lose(&broker.data().join("store/data.mdb"));
         let before = doctor(broker.data(), &[], 1);
-        assert!(findings(&before)[0]["file"].as_str().is_some_and(|file| file.ends_with("store/data.mdb")), "{before}");
-        contains_all(&refusal(broker.data()), &["store/data.mdb is missing or empty", "qwer-q doctor --data-dir"]);
-        assert_eq!(findings(&doctor(broker.data(), &["--repair"], 0)), findings(&before), "the refused start has changed nothing");
+        assert!(
+            findings(&before)[0]["file"]
+                .as_str()
+                .is_some_and(|file| file.ends_with("store/data.mdb")),
+            "{before}"
+        );
+        contains_all(
+            &refusal(broker.data()),
+            &["store/data.mdb is missing or empty", "qwer-q doctor --data-dir"],
+        );
+        assert_eq!(
+            findings(&doctor(broker.data(), &["--repair"], 0)),
+            findings(&before),
+            "the refused start has changed nothing"
+        );
         broker.restart();
         assert_eq!(take_all(&broker, "orders", MESSAGES).len() as u64, MESSAGES);
     }
@@ -274,8 +351,16 @@ fn a_store_that_was_cut_short_is_refused_by_name_and_made_anew_of_the_journal() 
     let mut broker = stopped_with_a_store(&["orders"]);
     let file = broker.data().join("store/data.mdb");
     let length = fs::metadata(&file).expect("a file").len();
-    fs::OpenOptions::new().write(true).open(&file).expect("a file").set_len(length / 2).expect("writable");
-    contains_all(&refusal(broker.data()), &["data.mdb is damaged at byte", "qwer-q doctor --data-dir"]);
+    fs::OpenOptions::new()
+        .write(true)
+        .open(&file)
+        .expect("a file")
+        .set_len(length / 2)
+        .expect("writable");
+    contains_all(
+        &refusal(broker.data()),
+        &["data.mdb is damaged at byte", "qwer-q doctor --data-dir"],
+    );
     assert!(!findings(&doctor(broker.data(), &["--repair"], 0)).is_empty());
     broker.restart();
     // The commit before the last one is whole, and the journal has what came after it.
@@ -285,7 +370,10 @@ fn a_store_that_was_cut_short_is_refused_by_name_and_made_anew_of_the_journal() 
 #[test]
 fn the_doctor_leaves_a_directory_alone_that_a_broker_uses() {
     let broker = Broker::start(&[]);
-    let output = Command::new(binary()).args(["doctor", "--repair", "--data-dir"]).arg(broker.data()).finish();
+    let output = Command::new(binary())
+        .args(["doctor", "--repair", "--data-dir"])
+        .arg(broker.data())
+        .finish();
     assert_eq!(output.status.code(), Some(1));
     contains_all(&stderr(&output), &["is in use by process"]);
     let missing = broker.data().join("nothing");
@@ -319,8 +407,10 @@ fn any_flipped_bit_is_found_and_put_right() {
         };
         let mask = 1 << (seed >> 60 & 7);
         spoil(path, at, mask);
-        let output = Command::new(binary()).args(["doctor", "--json", "--data-dir"]).arg(data).finish();
-        let report: Value = serde_json::from_str(&stdout(&output)).unwrap_or_else(|_| panic!("{output:?}"));
+        let output =
+            Command::new(binary()).args(["doctor", "--json", "--data-dir"]).arg(data).finish();
+        let report: Value =
+            serde_json::from_str(&stdout(&output)).unwrap_or_else(|_| panic!("{output:?}"));
         let place = format!("bit {mask} of byte {at} of {}: {report}", path.display());
         assert_eq!(report["messages"], messages, "{place}");
         assert!(findings(&report).iter().all(|finding| finding["lost"].is_null()), "{place}");

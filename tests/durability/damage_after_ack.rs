@@ -1,4 +1,5 @@
-//! A message that is damaged after some groups have acknowledged it is a dead letter only for the other groups.
+//! A message that is damaged after some groups have acknowledged it is a dead letter only for the
+//! other groups.
 
 use qwerq_proto::{Opcode, wire};
 
@@ -21,7 +22,8 @@ enum Finder {
     Doctor,
 }
 
-/// Damages a message that the first `acks` groups have acknowledged. Checks its status in each group, and whom a redrive reaches.
+/// Damages a message that the first `acks` groups have acknowledged. Checks its status in each
+/// group, and whom a redrive reaches.
 fn check(queue_flags: &[&str], acks: usize, finder: &Finder) {
     let mut broker = Broker::start(&[]);
     done(&broker, &["queue", "create", "failed"]);
@@ -36,7 +38,9 @@ fn check(queue_flags: &[&str], acks: usize, finder: &Finder) {
 
     broker.kill();
     compact(broker.data());
-    places(&broker.data().join("store"), PAYLOAD).into_iter().for_each(|(file, at)| spoil(&file, at as u64, 0xff));
+    places(&broker.data().join("store"), PAYLOAD)
+        .into_iter()
+        .for_each(|(file, at)| spoil(&file, at as u64, 0xff));
     if *finder == Finder::Doctor {
         doctor(broker.data(), &["--repair"], 0);
     }
@@ -46,11 +50,18 @@ fn check(queue_flags: &[&str], acks: usize, finder: &Finder) {
     assert_eq!(raw.info("q").depth, 0);
 
     let was_waiting = [0, 1, 2].map(|index| index >= acks);
-    let status = |group: &str| status_with(&mut raw, wire::MessageStatus { group: group.to_owned(), ..asking("q", &id) });
-    assert_eq!(GROUPS.map(status).map(|status| status.expect("the group exists").state == "dead-letter"), was_waiting);
+    let status = |group: &str| {
+        status_with(&mut raw, wire::MessageStatus { group: group.to_owned(), ..asking("q", &id) })
+    };
+    assert_eq!(
+        GROUPS.map(status).map(|status| status.expect("the group exists").state == "dead-letter"),
+        was_waiting
+    );
 
-    let letters = Some(wire::DeadLetters { queue: "q".to_owned(), id, ..wire::DeadLetters::default() });
-    let redrive = wire::Redrive { letters, payload: Some(PAYLOAD.into()), ..wire::Redrive::default() };
+    let letters =
+        Some(wire::DeadLetters { queue: "q".to_owned(), id, ..wire::DeadLetters::default() });
+    let redrive =
+        wire::Redrive { letters, payload: Some(PAYLOAD.into()), ..wire::Redrive::default() };
     let _: wire::Redriven = raw.ask(Opcode::Redrive, &redrive, Opcode::Redriven);
     assert_eq!(GROUPS.map(|group| fetch(&mut raw, "q", group).len()), was_waiting.map(usize::from));
 }

@@ -1,4 +1,5 @@
-//! The option `--dead-letter-queue` outlives everything that stored data goes through. The data has format 8 only while a queue has it.
+//! The option `--dead-letter-queue` outlives everything that stored data goes through. The data has
+//! format 8 only while a queue has it.
 
 use std::process::Command;
 
@@ -10,12 +11,17 @@ use crate::support::cli::done;
 use crate::support::raw::{Raw, header};
 
 fn check(broker: &Broker) {
-    assert_eq!(Raw::hello(broker.address).info("orders").options.unwrap_or_default().dead_letter_queue(), "failed");
+    assert_eq!(
+        Raw::hello(broker.address).info("orders").options.unwrap_or_default().dead_letter_queue(),
+        "failed"
+    );
 }
 
 #[test]
-fn the_option_survives_a_kill_a_backup_a_compaction_and_a_repair_and_needs_format_8_while_it_is_set() {
-    let (mut broker, home) = (Broker::start(&[]), tempfile::tempdir().expect("a temporary directory"));
+fn the_option_survives_a_kill_a_backup_a_compaction_and_a_repair_and_needs_format_8_while_it_is_set()
+ {
+    let (mut broker, home) =
+        (Broker::start(&[]), tempfile::tempdir().expect("a temporary directory"));
     done(&broker, &["queue", "create", "failed"]);
     done(&broker, &["queue", "create", "orders", "--dead-letter-queue", "failed"]);
     Raw::hello(broker.address).publish_payloads("orders", &[b"a payload that gets damaged"]);
@@ -25,7 +31,12 @@ fn the_option_survives_a_kill_a_backup_a_compaction_and_a_repair_and_needs_forma
 
     let (backup, data) = (home.path().join("backup"), home.path().join("data"));
     done(&broker, &["backup", "--to", backup.to_str().expect("a plain name")]);
-    let restored = Command::new(binary()).args(["restore", "--from"]).arg(&backup).arg("--data-dir").arg(&data).finish();
+    let restored = Command::new(binary())
+        .args(["restore", "--from"])
+        .arg(&backup)
+        .arg("--data-dir")
+        .arg(&data)
+        .finish();
     assert!(restored.status.success(), "{restored:?}");
     check(&Broker::start_by(Vec::new(), data));
 
@@ -37,7 +48,10 @@ fn the_option_survives_a_kill_a_backup_a_compaction_and_a_repair_and_needs_forma
     broker.restart();
     check(&broker);
     let mut raw = Raw::hello(broker.address);
-    assert_eq!((raw.info("orders").depth, header(&raw.stored("failed")[0], "qwerq-reason")), (0, Some("damaged")));
+    assert_eq!(
+        (raw.info("orders").depth, header(&raw.stored("failed")[0], "qwerq-reason")),
+        (0, Some("damaged"))
+    );
 
     done(&broker, &["queue", "update", "orders", "--dead-letter-queue", "none"]);
     broker.kill();

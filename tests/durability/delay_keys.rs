@@ -18,8 +18,17 @@ fn offline(args: &[&str]) {
 /// The queue has only these messages, and `a` is still the key of the last one.
 fn check(broker: &Broker, expected: &[&str]) {
     let waiting = json_lines(broker, &["peek", "q", "--delayed"]);
-    assert_eq!(waiting.iter().map(|line| line["payload_text"].as_str().expect("text")).collect::<Vec<_>>(), expected);
-    contains_all(&run(broker, &format!("publish q {} --delay 9d --delay-key a", expected[expected.len() - 1])), &["replaced"]);
+    assert_eq!(
+        waiting.iter().map(|line| line["payload_text"].as_str().expect("text")).collect::<Vec<_>>(),
+        expected
+    );
+    contains_all(
+        &run(
+            broker,
+            &format!("publish q {} --delay 9d --delay-key a", expected[expected.len() - 1]),
+        ),
+        &["replaced"],
+    );
 }
 
 #[test]
@@ -35,7 +44,8 @@ fn keys_and_cancels_survive_a_kill_a_checkpoint_a_backup_and_a_repair() {
     broker.restart();
     check(&broker, &["first1", "b2", "c3", "a5"]);
 
-    // A backup forces a checkpoint. The second one deletes rows: that of the first message by a range, and another one alone.
+    // A backup forces a checkpoint. The second one deletes rows: that of the first message by a
+    // range, and another one alone.
     assert!(broker.run(&["backup", "--to", &path("before")]).status.success());
     run(&broker, "cancel q --delay-key c");
     run(&broker, "cancel q --delay-key first");

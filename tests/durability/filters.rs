@@ -1,4 +1,5 @@
-//! The filter of a group outlives everything that stored data goes through, and only data with a filter has format 5.
+//! The filter of a group outlives everything that stored data goes through, and only data with a
+//! filter has format 5.
 
 use std::path::Path;
 use std::process::Command;
@@ -19,7 +20,9 @@ fn furnished() -> Broker {
     done(&broker, &["group", "create", "all", "-q", "orders"]);
     done(&broker, &["group", "create", "eu", "-q", "orders", "--where", EU]);
     publish(&mut raw, "orders", 0..4);
-    until("two are settled", || json_lines(&broker, &["group", "info", "eu", "-q", "orders", "--json"])[0]["filtered"] == 2);
+    until("two are settled", || {
+        json_lines(&broker, &["group", "info", "eu", "-q", "orders", "--json"])[0]["filtered"] == 2
+    });
     broker
 }
 
@@ -28,7 +31,10 @@ fn has_the_filter(data: &Path) {
     let mut raw = Raw::hello(broker.address);
     publish(&mut raw, "orders", 4..6);
     assert_eq!(drain(&mut raw, "orders", "eu"), [0, 2, 4]);
-    assert_eq!(json_lines(&broker, &["group", "info", "eu", "-q", "orders", "--json"])[0]["filtered"], 3);
+    assert_eq!(
+        json_lines(&broker, &["group", "info", "eu", "-q", "orders", "--json"])[0]["filtered"],
+        3
+    );
 }
 
 #[test]
@@ -46,7 +52,12 @@ fn a_filter_survives_a_checkpoint_a_backup_and_a_compaction() {
     broker.kill();
     assert_eq!(compact(broker.data())["format"], 5);
     has_the_filter(broker.data());
-    let restored = Command::new(binary()).args(["restore", "--from"]).arg(&backup).arg("--data-dir").arg(&data).finish();
+    let restored = Command::new(binary())
+        .args(["restore", "--from"])
+        .arg(&backup)
+        .arg("--data-dir")
+        .arg(&data)
+        .finish();
     assert!(restored.status.success(), "{restored:?}");
     has_the_filter(&data);
 }
@@ -59,7 +70,8 @@ fn data_whose_filters_are_removed_has_the_first_format_again() {
     assert_eq!(compact(broker.data())["format"], 1);
 }
 
-/// Damages the first place in the store that has these bytes, and repairs the directory; the report.
+/// Damages the first place in the store that has these bytes, and repairs the directory; the
+/// report.
 fn repaired_after_damage(broker: &mut Broker, bytes: &[u8]) -> String {
     broker.kill();
     compact(broker.data());
@@ -74,15 +86,24 @@ fn repaired_after_damage(broker: &mut Broker, bytes: &[u8]) -> String {
 fn a_repair_never_leaves_a_group_without_its_filter() {
     let mut broker = furnished();
     let row = [&[5, u8::try_from(EU.len()).expect("it is short")], EU.as_bytes()].concat();
-    contains_all(&repaired_after_damage(&mut broker, &row), &["if it had a filter, create it again"]);
+    contains_all(
+        &repaired_after_damage(&mut broker, &row),
+        &["if it had a filter, create it again"],
+    );
     let groups = Raw::hello(broker.address).info("orders").groups;
-    assert_eq!(groups.iter().map(|group| (&*group.name, group.lag)).collect::<Vec<_>>(), [("all", 4)]);
+    assert_eq!(
+        groups.iter().map(|group| (&*group.name, group.lag)).collect::<Vec<_>>(),
+        [("all", 4)]
+    );
 }
 
 #[test]
 fn a_filter_whose_contract_is_lost_delivers_everything_and_warns_until_the_contract_is_back() {
     let mut broker = furnished();
-    contains_all(&repaired_after_damage(&mut broker, b"total_cents"), &["the filter of group `eu` has no contract"]);
+    contains_all(
+        &repaired_after_damage(&mut broker, b"total_cents"),
+        &["the filter of group `eu` has no contract"],
+    );
     let mut raw = Raw::hello(broker.address);
     publish(&mut raw, "orders", 4..6);
     assert_eq!(drain(&mut raw, "orders", "eu"), [0, 2, 4, 5]);

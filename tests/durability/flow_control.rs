@@ -1,4 +1,5 @@
-//! Format 4: lanes, priorities and limits outlive everything that stored data goes through, and only data that uses them has the format.
+//! Format 4: lanes, priorities and limits outlive everything that stored data goes through, and
+//! only data that uses them has the format.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -39,13 +40,21 @@ fn store(data: &Path) -> Store {
 fn formats(data: &Path) -> (u8, Option<u8>) {
     let store = store(data);
     let snapshot = store.snapshot().expect("it is sound");
-    (store.format().expect("it is sound").0, snapshot.row(Format::ROW).expect("it is sound").map(|row| row[0]))
+    (
+        store.format().expect("it is sound").0,
+        snapshot.row(Format::ROW).expect("it is sound").map(|row| row[0]),
+    )
 }
 
 fn restores_the_backlog(backup: &Path) {
     let home = tempfile::tempdir().expect("a temporary directory");
     let data = home.path().join("data");
-    let restored = Command::new(binary()).args(["restore", "--from"]).arg(backup).arg("--data-dir").arg(&data).finish();
+    let restored = Command::new(binary())
+        .args(["restore", "--from"])
+        .arg(backup)
+        .arg("--data-dir")
+        .arg(&data)
+        .finish();
     assert!(restored.status.success(), "{restored:?}");
     assert_eq!(formats(&data), (4, Some(4)));
     has_the_backlog(&data);
@@ -89,13 +98,22 @@ fn a_repair_finds_lanes_and_priorities_in_the_messages_and_makes_the_row_of_the_
     let mut broker = furnished();
     broker.kill();
     compact(broker.data());
-    let (file, at) = places(&broker.data().join("store"), &key_hash(lanes::STORED_ONLY).to_le_bytes()).remove(0);
+    let (file, at) =
+        places(&broker.data().join("store"), &key_hash(lanes::STORED_ONLY).to_le_bytes()).remove(0);
     spoil(&file, at as u64, 0xff);
     let store = store(broker.data());
-    let (rows, applied) = (vec![RowChange::Delete { key: Format::ROW.to_vec() }], store.applied().expect("it is sound"));
-    store.checkpoint(Checkpoint { rows, applied, ..Checkpoint::default() }, &NoPayloads).expect("writable");
+    let (rows, applied) = (
+        vec![RowChange::Delete { key: Format::ROW.to_vec() }],
+        store.applied().expect("it is sound"),
+    );
+    store
+        .checkpoint(Checkpoint { rows, applied, ..Checkpoint::default() }, &NoPayloads)
+        .expect("writable");
     drop(store);
-    contains_all(&doctor(broker.data(), &["--repair"], 0).to_string(), &["the rows of stored messages are lost"]);
+    contains_all(
+        &doctor(broker.data(), &["--repair"], 0).to_string(),
+        &["the rows of stored messages are lost"],
+    );
     assert_eq!(formats(broker.data()), (4, Some(4)));
     has_the_backlog(broker.data());
 }
@@ -112,7 +130,8 @@ fn a_repair_drops_the_pause_of_a_lost_group_and_keeps_the_others() {
     broker.kill();
     compact(broker.data());
     // The name has its length before it, and the floor and the intervals behind it.
-    let (file, at) = places(&broker.data().join("store"), b"\x01\x16the-group-that-is-lost\0\0").remove(0);
+    let (file, at) =
+        places(&broker.data().join("store"), b"\x01\x16the-group-that-is-lost\0\0").remove(0);
     spoil(&file, at as u64 + 5, 0xff);
     contains_all(
         &doctor(broker.data(), &["--repair"], 0).to_string(),
@@ -121,7 +140,12 @@ fn a_repair_drops_the_pause_of_a_lost_group_and_keeps_the_others() {
     broker.restart();
     let mut raw = Raw::hello(broker.address);
     let mut fetch = |group: &str| {
-        let fetch = wire::Fetch { queue: "orders".to_owned(), group: group.to_owned(), max: 1, ..wire::Fetch::default() };
+        let fetch = wire::Fetch {
+            queue: "orders".to_owned(),
+            group: group.to_owned(),
+            max: 1,
+            ..wire::Fetch::default()
+        };
         raw.ask::<wire::Fetched>(Opcode::Fetch, &fetch, Opcode::Fetched).messages.len()
     };
     assert_eq!(fetch("crm"), 0);
@@ -131,7 +155,8 @@ fn a_repair_drops_the_pause_of_a_lost_group_and_keeps_the_others() {
 
 #[test]
 fn a_broker_that_uses_none_of_it_keeps_the_first_format() {
-    let (mut broker, home) = (Broker::start(&[]), tempfile::tempdir().expect("a temporary directory"));
+    let (mut broker, home) =
+        (Broker::start(&[]), tempfile::tempdir().expect("a temporary directory"));
     use_everything(&broker);
     // The default priority is none.
     lanes::publish(&mut Raw::hello(broker.address), "orders", vec![item("", 4)]);
@@ -146,7 +171,11 @@ fn a_compaction_leaves_format_4_when_the_last_use_of_it_is_gone() {
     let mut broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     lanes::publish(&mut raw, "mails", vec![item("acme", 9), item("", 4)]);
-    lanes::publish(&mut raw, "later", vec![wire::PublishItem { delay_ms: Some(3_600_000), ..item("", 0) }]);
+    lanes::publish(
+        &mut raw,
+        "later",
+        vec![wire::PublishItem { delay_ms: Some(3_600_000), ..item("", 0) }],
+    );
     done(&broker, &["queue", "create", "limited", "--max-in-flight", "5"]);
     done(&broker, &["group", "create", "-q", "limited", "crm"]);
     done(&broker, &["group", "pause", "crm", "-q", "limited"]);
@@ -179,14 +208,21 @@ fn a_compaction_leaves_format_4_when_the_last_use_of_it_is_gone() {
 
 /// The store's data and the journal.
 fn files(data: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
-    let journal = fs::read_dir(data.join("journal")).expect("a journal").map(|entry| entry.expect("an entry").path());
-    journal.chain([data.join("store/data.mdb")]).map(|path| (path.clone(), fs::read(path).expect("a file"))).collect()
+    let journal = fs::read_dir(data.join("journal"))
+        .expect("a journal")
+        .map(|entry| entry.expect("an entry").path());
+    journal
+        .chain([data.join("store/data.mdb")])
+        .map(|path| (path.clone(), fs::read(path).expect("a file")))
+        .collect()
 }
 
 #[test]
 fn an_older_version_refuses_format_4_and_changes_nothing() {
     let Ok(older) = std::env::var(OLDER) else {
-        return crate::support::report::say("Skipped: it needs a release from before format 4; `cargo xtask older BINARY` runs it");
+        return crate::support::report::say(
+            "Skipped: it needs a release from before format 4; `cargo xtask older BINARY` runs it",
+        );
     };
     let mut broker = furnished();
     broker.kill();
@@ -196,10 +232,18 @@ fn an_older_version_refuses_format_4_and_changes_nothing() {
             compact(broker.data());
         }
         let before = files(broker.data());
-        let commands = [&["serve", "--port", "0", "--metrics-port", "0"][..], &["doctor"], &["doctor", "--repair"]];
+        let commands = [
+            &["serve", "--port", "0", "--metrics-port", "0"][..],
+            &["doctor"],
+            &["doctor", "--repair"],
+        ];
         for args in commands.into_iter().take(if has_doctor { 3 } else { 1 }) {
-            let refused = Command::new(&older).args(args).arg("--data-dir").arg(broker.data()).finish();
-            assert!(!refused.status.success() && stderr(&refused).contains("newer version"), "{args:?}: {refused:?}");
+            let refused =
+                Command::new(&older).args(args).arg("--data-dir").arg(broker.data()).finish();
+            assert!(
+                !refused.status.success() && stderr(&refused).contains("newer version"),
+                "{args:?}: {refused:?}"
+            );
             assert!(files(broker.data()) == before, "{args:?} has changed a file");
         }
     }

@@ -1,4 +1,5 @@
-//! What the broker writes by itself waits for room, and a broker with 0 bytes free starts, acknowledges and purges.
+//! What the broker writes by itself waits for room, and a broker with 0 bytes free starts,
+//! acknowledges and purges.
 
 use std::collections::BTreeSet;
 use std::fs::OpenOptions;
@@ -18,8 +19,13 @@ const MIB: u64 = 1 << 20;
 /// Takes all but `left` bytes of the disk, as another program would.
 fn fill(disk: &SmallDisk, left: u64) {
     let path = disk.data_outside().with_file_name("ballast");
-    let mut ballast = OpenOptions::new().create(true).append(true).open(&path).expect("the disk takes a file");
-    let free = || rustix::fs::statvfs(&path).map(|disk| disk.f_bavail * disk.f_frsize).expect("the disk is there");
+    let mut ballast =
+        OpenOptions::new().create(true).append(true).open(&path).expect("the disk takes a file");
+    let free = || {
+        rustix::fs::statvfs(&path)
+            .map(|disk| disk.f_bavail * disk.f_frsize)
+            .expect("the disk is there")
+    };
     while free() > left && ballast.write_all(&[0; 64 << 10]).is_ok() {}
 }
 
@@ -29,12 +35,21 @@ fn succeeds(broker: &Broker, command: &str) {
 }
 
 fn status(broker: &Broker) -> String {
-    String::from_utf8_lossy(&broker.run(&["status"]).stdout).split_whitespace().collect::<Vec<_>>().join(" ")
+    String::from_utf8_lossy(&broker.run(&["status"]).stdout)
+        .split_whitespace()
+        .collect::<Vec<_>>()
+        .join(" ")
 }
 
 /// Whether the broker has stored the message.
 fn publish(raw: &mut Raw, queue: &str, item: wire::PublishItem) -> bool {
-    let result = raw.publish(&wire::Publish { queue: queue.to_owned(), items: vec![item], ..wire::Publish::default() }).remove(0);
+    let result = raw
+        .publish(&wire::Publish {
+            queue: queue.to_owned(),
+            items: vec![item],
+            ..wire::Publish::default()
+        })
+        .remove(0);
     assert!(result.error.as_ref().is_none_or(|error| error.name == "storage-full"), "{result:?}");
     result.error.is_none()
 }
@@ -51,7 +66,12 @@ fn number(message: &wire::Delivered) -> u64 {
 }
 
 fn fetch(raw: &mut Raw, queue: &str, group: &str) -> Vec<wire::Delivered> {
-    let fetch = wire::Fetch { queue: queue.to_owned(), group: group.to_owned(), max: 20, ..wire::Fetch::default() };
+    let fetch = wire::Fetch {
+        queue: queue.to_owned(),
+        group: group.to_owned(),
+        max: 20,
+        ..wire::Fetch::default()
+    };
     raw.ask::<wire::Fetched>(Opcode::Fetch, &fetch, Opcode::Fetched).messages
 }
 
@@ -66,10 +86,16 @@ fn messages_that_expire_for_three_groups_wait_for_room_and_status_says_so() {
     let Some(disk) = SmallDisk::mount() else { return };
     let mut broker = disk.broker();
     succeeds(&broker, "queue create orders --on-expiry dlq");
-    ["a", "b", "c"].into_iter().for_each(|group| succeeds(&broker, &format!("group create {group} -q orders")));
+    ["a", "b", "c"]
+        .into_iter()
+        .for_each(|group| succeeds(&broker, &format!("group create {group} -q orders")));
     let mut raw = Raw::hello(broker.address);
     for number in 0..MESSAGES {
-        assert!(publish(&mut raw, "orders", wire::PublishItem { ttl_ms: Some(4_000), ..item(number, 200 << 10) }));
+        assert!(publish(
+            &mut raw,
+            "orders",
+            wire::PublishItem { ttl_ms: Some(4_000), ..item(number, 200 << 10) }
+        ));
     }
     fill(&disk, 30 * MIB);
     until("dead letters wait", || status(&broker).contains("wait for room"));
@@ -79,8 +105,11 @@ fn messages_that_expire_for_three_groups_wait_for_room_and_status_says_so() {
     disk.empty();
     let (mut raw, mut dead_letters) = (Raw::hello(broker.address), 0);
     until("each group has made its dead letters", || {
-        let listed = wire::DeadLetters { queue: "orders".to_owned(), ..wire::DeadLetters::default() };
-        dead_letters += raw.ask::<wire::Purged>(Opcode::DeadLettersPurge, &listed, Opcode::QueuePurged).messages;
+        let listed =
+            wire::DeadLetters { queue: "orders".to_owned(), ..wire::DeadLetters::default() };
+        dead_letters += raw
+            .ask::<wire::Purged>(Opcode::DeadLettersPurge, &listed, Opcode::QueuePurged)
+            .messages;
         dead_letters >= 3 * MESSAGES
     });
     assert_eq!(dead_letters, 3 * MESSAGES);
@@ -117,7 +146,11 @@ fn an_ack_without_room_is_confirmed_and_its_missing_record_is_counted() {
     fill(&disk, 0);
     until("the broker sees the full disk", || broker.metric("qwerq_storage_full") > 0.0);
     assert_eq!(settle(&mut raw, Opcode::Ack, &messages[1]), None);
-    assert!(status(&broker).contains("Records of finished messages take at least"), "{}", status(&broker));
+    assert!(
+        status(&broker).contains("Records of finished messages take at least"),
+        "{}",
+        status(&broker)
+    );
     disk.empty();
     until("the broker sees the room", || broker.metric("qwerq_storage_full") < 0.5);
     assert_eq!(settle(&mut raw, Opcode::Ack, &messages[2]), None);
@@ -146,12 +179,17 @@ fn the_oldest_records_of_all_queues_make_way_for_new_messages() {
     assert!(status(&broker).contains("The broker has evicted"), "{}", status(&broker));
     disk.empty();
     until("each record is kept, evicted or missed", || {
-        let kept = QUEUES.map(|queue| raw.info(queue).records.expect("it keeps records").count).iter().sum::<u64>();
-        let gone = broker.metric("qwerq_records_evicted_total") + broker.metric("qwerq_records_missed_total");
+        let kept = QUEUES
+            .map(|queue| raw.info(queue).records.expect("it keeps records").count)
+            .iter()
+            .sum::<u64>();
+        let gone = broker.metric("qwerq_records_evicted_total")
+            + broker.metric("qwerq_records_missed_total");
         (gone - (MESSAGES - kept) as f64).abs() < 0.5
     });
     for queue in QUEUES {
-        let kept: Vec<_> = records(&mut raw, queue).iter().map(|record| number(message(record))).collect();
+        let kept: Vec<_> =
+            records(&mut raw, queue).iter().map(|record| number(message(record))).collect();
         assert!(kept[0] > 200 && kept[kept.len() - 1] > MESSAGES - 100, "{queue} keeps {kept:?}");
     }
 }
@@ -162,7 +200,11 @@ fn with_no_byte_free_a_broker_starts_and_a_purge_gives_the_room_back() {
     let mut broker = disk.broker();
     let mut raw = Raw::hello(broker.address);
     // Small messages, which a checkpoint has to copy.
-    let batch = wire::Publish { queue: "orders".to_owned(), items: vec![item(0, 900); 1_000], ..wire::Publish::default() };
+    let batch = wire::Publish {
+        queue: "orders".to_owned(),
+        items: vec![item(0, 900); 1_000],
+        ..wire::Publish::default()
+    };
     while raw.publish(&batch)[0].error.is_none() {}
     broker.kill();
     fill(&disk, 0);
@@ -171,7 +213,9 @@ fn with_no_byte_free_a_broker_starts_and_a_purge_gives_the_room_back() {
     until("a checkpoint ends without room", || checkpoints() > 0.0);
     succeeds(&broker, "queue purge orders --yes");
     let ballast = disk.data_outside().with_file_name("ballast");
-    until("the room is back", || rustix::fs::statvfs(&ballast).is_ok_and(|disk| disk.f_bavail * disk.f_frsize > 16 * MIB));
+    until("the room is back", || {
+        rustix::fs::statvfs(&ballast).is_ok_and(|disk| disk.f_bavail * disk.f_frsize > 16 * MIB)
+    });
     assert_eq!(broker.terminate().code(), Some(0));
 }
 
@@ -181,7 +225,9 @@ fn on_a_disk_that_fills_at_random_the_broker_never_ends_and_loses_nothing() {
     let Some(disk) = SmallDisk::mount() else { return };
     let (mut run, mut broker) = (Run::begin("QWERQ_FULL_DISK_ROUNDS", 12), disk.broker());
     succeeds(&broker, "queue create work --on-expiry dlq --max-deliveries 2");
-    ["a", "b"].into_iter().for_each(|group| succeeds(&broker, &format!("group create {group} -q work")));
+    ["a", "b"]
+        .into_iter()
+        .for_each(|group| succeeds(&broker, &format!("group create {group} -q work")));
     succeeds(&broker, "queue create other");
     succeeds(&broker, "schedule create tick -q other --every 1s --body tick");
     let (mut raw, mut count) = (Raw::hello(broker.address), 0);
@@ -192,9 +238,14 @@ fn on_a_disk_that_fills_at_random_the_broker_never_ends_and_loses_nothing() {
         let rng = &mut run.rng;
         for _ in 0..40 {
             count += 1;
-            let (delay_ms, ttl_ms) = rng.pick(&[(None, None), (None, None), (Some(300), None), (None, Some(300))]);
-            let message =
-                wire::PublishItem { delay_ms, ttl_ms, priority: rng.pick(&[None, Some(9)]), ..item(count, rng.pick(&[50, 900, 70_000])) };
+            let (delay_ms, ttl_ms) =
+                rng.pick(&[(None, None), (None, None), (Some(300), None), (None, Some(300))]);
+            let message = wire::PublishItem {
+                delay_ms,
+                ttl_ms,
+                priority: rng.pick(&[None, Some(9)]),
+                ..item(count, rng.pick(&[50, 900, 70_000]))
+            };
             if publish(&mut raw, "work", message) {
                 open.extend([("a", count), ("b", count)]);
             }
@@ -217,11 +268,21 @@ fn on_a_disk_that_fills_at_random_the_broker_never_ends_and_loses_nothing() {
                 }
             }
         }
-        for command in ["queue create q#", "group create g -q q#", "queue pause q#", "queue delete q# --yes", "queue purge other --yes"] {
+        for command in [
+            "queue create q#",
+            "group create g -q q#",
+            "queue pause q#",
+            "queue delete q# --yes",
+            "queue purge other --yes",
+        ] {
             succeeds(&broker, &command.replace('#', &round.to_string()));
         }
         let redrive = broker.run(&["dlq", "redrive", "work"]);
-        assert!(redrive.status.success() || String::from_utf8_lossy(&redrive.stderr).contains("no room"), "{redrive:?}");
+        assert!(
+            redrive.status.success()
+                || String::from_utf8_lossy(&redrive.stderr).contains("no room"),
+            "{redrive:?}"
+        );
         if rng.percent(60) {
             disk.empty();
             fill(&disk, u64::MAX);

@@ -1,4 +1,5 @@
-//! Declared groups and a token for one group outlive everything that stored data goes through. Only data with one of them has format 6.
+//! Declared groups and a token for one group outlive everything that stored data goes through. Only
+//! data with one of them has format 6.
 
 use std::process::Command;
 
@@ -14,7 +15,8 @@ use crate::support::raw::Raw;
 
 #[test]
 fn both_survive_a_kill_a_backup_a_compaction_and_a_repair() {
-    let (mut broker, home) = (Broker::start(&[]), tempfile::tempdir().expect("a temporary directory"));
+    let (mut broker, home) =
+        (Broker::start(&[]), tempfile::tempdir().expect("a temporary directory"));
     Raw::hello(broker.address).publish_payloads("other", &[b"a payload that gets damaged"]);
     furnish(broker.address);
     let (backup, data) = (home.path().join("backup"), home.path().join("data"));
@@ -23,7 +25,12 @@ fn both_survive_a_kill_a_backup_a_compaction_and_a_repair() {
     check(broker.address);
 
     done(&broker, &["backup", "--to", backup.to_str().expect("a plain name"), "--auth-token", OPS]);
-    let restored = Command::new(binary()).args(["restore", "--from"]).arg(&backup).arg("--data-dir").arg(&data).finish();
+    let restored = Command::new(binary())
+        .args(["restore", "--from"])
+        .arg(&backup)
+        .arg("--data-dir")
+        .arg(&data)
+        .finish();
     assert!(restored.status.success(), "{restored:?}");
     check(Broker::start_by(Vec::new(), data).address);
 
@@ -51,10 +58,16 @@ fn each_needs_format_6_only_while_it_is_used() {
     assert_eq!(format(&mut broker), 1);
 
     limit_a_token(broker.address);
-    let rotate = wire::TokenRotate { name: "mailer".to_owned(), secret_hash: vec![7; 32].into(), keep_former_ms: 0 };
-    let _: wire::Done = connected(broker.address, OPS).ask(Opcode::TokenRotate, &rotate, Opcode::Done);
+    let rotate = wire::TokenRotate {
+        name: "mailer".to_owned(),
+        secret_hash: vec![7; 32].into(),
+        keep_former_ms: 0,
+    };
+    let _: wire::Done =
+        connected(broker.address, OPS).ask(Opcode::TokenRotate, &rotate, Opcode::Done);
     assert_eq!(format(&mut broker), 6);
     let revoke = wire::TokenRevoke { name: "mailer".to_owned() };
-    let _: wire::Done = connected(broker.address, OPS).ask(Opcode::TokenRevoke, &revoke, Opcode::Done);
+    let _: wire::Done =
+        connected(broker.address, OPS).ask(Opcode::TokenRevoke, &revoke, Opcode::Done);
     assert_eq!(format(&mut broker), 2);
 }

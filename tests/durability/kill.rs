@@ -1,4 +1,5 @@
-//! kill -9 at random moments under load, also while the broker starts: what was acknowledged is there, what was settled does not come back.
+//! kill -9 at random moments under load, also while the broker starts: what was acknowledged is
+//! there, what was settled does not come back.
 
 use std::time::Duration;
 
@@ -29,6 +30,9 @@ fn nothing_acknowledged_is_lost_and_nothing_settled_returns_at_any_moment() {
         load.check(broker.address);
     }
     load.finish(broker.address);
-    println!("{} kills, {} answers: nothing lost, nothing twice, nothing out of order", run.rounds, load.answers);
+    println!(
+        "{} kills, {} answers: nothing lost, nothing twice, nothing out of order",
+        run.rounds, load.answers
+    );
     assert!(load.answers > 10 * run.rounds, "there was load");
 }

@@ -1,4 +1,5 @@
-//! Large messages that outlive a checkpoint stay in the journal. They survive a kill there, and the doctor finds them.
+//! Large messages that outlive a checkpoint stay in the journal. They survive a kill there, and the
+//! doctor finds them.
 
 use std::fs;
 
@@ -19,7 +20,9 @@ fn payload(number: u64) -> Vec<u8> {
 /// Looks at every byte of every message.
 fn stored(broker: &Broker) -> Vec<u64> {
     let stored = Raw::hello(broker.address).stored("files");
-    stored.iter().for_each(|message| assert!(message.payload == payload(message.seq), "message {}", message.seq));
+    stored.iter().for_each(|message| {
+        assert!(message.payload == payload(message.seq), "message {}", message.seq)
+    });
     stored.iter().map(|message| message.seq).collect()
 }
 
@@ -35,7 +38,10 @@ fn large_messages_outlive_a_kill_in_the_journal_and_one_that_is_damaged_there_co
     raw.publish_payloads("files", &[&payload(MESSAGES)]);
     until("a checkpoint has ended", || checkpoints() > before);
     let store = fs::metadata(broker.data().join("store/data.mdb")).expect("a store").len();
-    assert!(store < MESSAGES * payload(0).len() as u64 / 2, "the store has {store} bytes, so the messages were copied");
+    assert!(
+        store < MESSAGES * payload(0).len() as u64 / 2,
+        "the store has {store} bytes, so the messages were copied"
+    );
 
     broker.kill();
     assert_eq!(findings(&doctor(broker.data(), &[], 0)), &[] as &[Value]);
@@ -49,7 +55,11 @@ fn large_messages_outlive_a_kill_in_the_journal_and_one_that_is_damaged_there_co
     let report = doctor(broker.data(), &[], 1);
     let [finding] = findings(&report) else { panic!("one is damaged: {report}") };
     assert_eq!(report["messages"], MESSAGES, "the damaged one cannot be read: {report}");
-    assert_eq!((&finding["queue"], &finding["message"]), (&Value::from("files"), &Value::from(7)), "{finding}");
+    assert_eq!(
+        (&finding["queue"], &finding["message"]),
+        (&Value::from("files"), &Value::from(7)),
+        "{finding}"
+    );
     assert!(finding["file"].as_str().is_some_and(|file| file.ends_with(".seg")), "{finding}");
     broker.restart();
     assert_eq!(stored(&broker), (0..=MESSAGES).filter(|seq| *seq != 7).collect::<Vec<_>>());

@@ -1,4 +1,5 @@
-//! What was acknowledged is there after a kill, a stop, or a full disk. The journal and the store have tests of their own in `broker/tests`.
+//! What was acknowledged is there after a kill, a stop, or a full disk. The journal and the store
+//! have tests of their own in `broker/tests`.
 
 // Any bit that flips, any file that is cut short or gone.
 mod any_damage;

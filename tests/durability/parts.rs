@@ -1,4 +1,5 @@
-//! Sets of parts and latest times survive a kill, a checkpoint, a backup and a repair. Unique keys do not, and then let one more copy in.
+//! Sets of parts and latest times survive a kill, a checkpoint, a backup and a repair. Unique keys
+//! do not, and then let one more copy in.
 
 use crate::damage::{places, spoil};
 use crate::support::broker::{Broker, binary};
@@ -17,9 +18,15 @@ fn offline(args: &[&str]) {
 
 /// One part is acknowledged, one is a dead letter, and two wait. This ends them all.
 fn finish(broker: &Broker) {
-    contains_all(&run(broker, "message show reports --delay-key may"), &["2 of 4 parts have ended, 1 of them failed"]);
+    contains_all(
+        &run(broker, "message show reports --delay-key may"),
+        &["2 of 4 parts have ended, 1 of them failed"],
+    );
     for index in 0..4 {
-        contains_all(&run(broker, &format!("publish pages page --part-of reports/may --part {index}")), &["the part is known"]);
+        contains_all(
+            &run(broker, &format!("publish pages page --part-of reports/may --part {index}")),
+            &["the part is known"],
+        );
     }
     run(broker, "publish edits later --delay 9d --delay-key doc");
     let edit = &json_lines(broker, &["peek", "edits", "--delayed"])[0];
@@ -27,7 +34,10 @@ fn finish(broker: &Broker) {
     run(broker, "consume pages -n 1");
     run(broker, "dlq redrive pages");
     run(broker, "consume pages -n 2");
-    contains_all(&run(broker, "consume reports -n 1"), &["\"qwerq-parts\":\"4\"", "\"qwerq-parts-missing\":\"0\""]);
+    contains_all(
+        &run(broker, "consume reports -n 1"),
+        &["\"qwerq-parts\":\"4\"", "\"qwerq-parts-missing\":\"0\""],
+    );
 }
 
 #[test]

@@ -1,4 +1,5 @@
-//! Power cuts at random moments under load: a file system of its own stops in the middle of whatever it does, and forgets what was not synced.
+//! Power cuts at random moments under load: a file system of its own stops in the middle of
+//! whatever it does, and forgets what was not synced.
 
 use rustix::process::Signal;
 
@@ -15,7 +16,8 @@ fn nothing_acknowledged_is_lost_when_the_power_goes() {
     for _ in 0..run.rounds {
         let ends_by_itself = run.rng.percent(50);
         load.until_crash(&mut broker, &mut run.rng, |broker| {
-            // A sync that runs during the cut must not return, as in a real one: ext4 may report success for what it has not stored.
+            // A sync that runs during the cut must not return, as in a real one: ext4 may report
+            // success for what it has not stored.
             broker.signal(if ends_by_itself { Signal::STOP } else { Signal::KILL });
             disk.cut();
             if ends_by_itself {
@@ -29,6 +31,9 @@ fn nothing_acknowledged_is_lost_when_the_power_goes() {
         load.check(broker.address);
     }
     load.finish(broker.address);
-    println!("{} power cuts, {} answers: nothing lost, nothing twice, nothing out of order", run.rounds, load.answers);
+    println!(
+        "{} power cuts, {} answers: nothing lost, nothing twice, nothing out of order",
+        run.rounds, load.answers
+    );
     assert!(load.answers > 10 * run.rounds, "there was load");
 }

@@ -1,4 +1,5 @@
-//! Records outlive everything that stored data goes through, and damage costs at most the record that it hits.
+//! Records outlive everything that stored data goes through, and damage costs at most the record
+//! that it hits.
 
 use std::fs;
 use std::path::Path;
@@ -22,7 +23,11 @@ fn with_records() -> (Broker, Raw) {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     raw.create("q", keeping());
-    for (payload, opcode) in [("the first order", Opcode::Ack), ("the second order", Opcode::Reject), ("the third order", Opcode::Ack)] {
+    for (payload, opcode) in [
+        ("the first order", Opcode::Ack),
+        ("the second order", Opcode::Reject),
+        ("the third order", Opcode::Ack),
+    ] {
         finish(&mut raw, "q", payload.as_bytes(), opcode);
     }
     (broker, raw)
@@ -46,14 +51,20 @@ fn damage(folder: &Path, text: &str) {
 
 #[test]
 fn records_survive_a_kill_a_backup_and_a_compaction_and_need_format_9_while_they_are_kept() {
-    let ((mut broker, mut raw), home) = (with_records(), tempfile::tempdir().expect("a temporary directory"));
+    let ((mut broker, mut raw), home) =
+        (with_records(), tempfile::tempdir().expect("a temporary directory"));
     let before = records(&mut raw, "q");
     broker.kill();
     assert_eq!((records(&mut restarted(&mut broker), "q"), before.len()), (before.clone(), 3));
 
     let (backup, data) = (home.path().join("backup"), home.path().join("data"));
     back_up(&broker, &backup);
-    let restored = Command::new(binary()).args(["restore", "--from"]).arg(&backup).arg("--data-dir").arg(&data).finish();
+    let restored = Command::new(binary())
+        .args(["restore", "--from"])
+        .arg(&backup)
+        .arg("--data-dir")
+        .arg(&data)
+        .finish();
     assert!(restored.status.success(), "{restored:?}");
     let restored = Broker::start_by(Vec::new(), data);
     assert_eq!(records(&mut Raw::hello(restored.address), "q"), before);
@@ -65,12 +76,19 @@ fn records_survive_a_kill_a_backup_and_a_compaction_and_need_format_9_while_they
     assert_eq!(compact(broker.data())["format"], 9);
     let mut raw = restarted(&mut broker);
     let after = records(&mut raw, "q");
-    assert_eq!((&after[..3], &message(&after[3]).payload[..]), (&before[..], &b"the fourth order"[..]));
+    assert_eq!(
+        (&after[..3], &message(&after[3]).payload[..]),
+        (&before[..], &b"the fourth order"[..])
+    );
 
     // The dead letter came under the option, so it needs format 9 too.
     done(&broker, &["queue", "purge", "q.dlq", "--yes"]);
     let off = wire::QueueOptions { keep_finished_ms: Some(0), ..wire::QueueOptions::default() };
-    let update = wire::QueueUpdate { name: "q".to_owned(), options: Some(off), ..wire::QueueUpdate::default() };
+    let update = wire::QueueUpdate {
+        name: "q".to_owned(),
+        options: Some(off),
+        ..wire::QueueUpdate::default()
+    };
     let _: wire::QueueInfo = raw.ask(Opcode::QueueUpdate, &update, Opcode::QueueInfoResponse);
     broker.kill();
     assert_eq!(compact(broker.data())["format"], 1);
@@ -84,7 +102,10 @@ fn a_compaction_removes_the_bytes_of_erased_records_from_the_data_directory() {
     back_up(&broker, Path::new("/dev/null"));
     done(&broker, &["queue", "purge", "q", "--finished", "--lane", "", "--yes"]);
     broker.kill();
-    let is_in = |folder: &str| broker.data().join(folder).exists() && !places(&broker.data().join(folder), b"the first order").is_empty();
+    let is_in = |folder: &str| {
+        broker.data().join(folder).exists()
+            && !places(&broker.data().join(folder), b"the first order").is_empty()
+    };
     assert_eq!(["store", "journal"].map(is_in), [true; 2]);
     compact(broker.data());
     assert_eq!(["store", "journal"].map(is_in), [false; 2]);
@@ -97,8 +118,14 @@ fn a_damaged_record_is_left_out_by_a_repair_and_by_a_running_broker_and_makes_no
     compact(broker.data());
     damage(&broker.data().join("store"), "the first order");
     let report = doctor(broker.data(), &["--repair"], 0);
-    assert!(matches!(findings(&report), [only] if only["lost"] == "the record of a finished message"), "{report}");
-    assert_eq!(endings(&mut restarted(&mut broker), "q"), ["1 g dead-lettered", "2 g acknowledged"]);
+    assert!(
+        matches!(findings(&report), [only] if only["lost"] == "the record of a finished message"),
+        "{report}"
+    );
+    assert_eq!(
+        endings(&mut restarted(&mut broker), "q"),
+        ["1 g dead-lettered", "2 g acknowledged"]
+    );
 
     broker.kill();
     compact(broker.data());
@@ -136,7 +163,10 @@ fn a_message_that_is_damaged_after_its_delivery_is_acknowledged_without_a_record
     delivered.iter().for_each(|delivered| drop(raw.ack(delivered)));
     assert_eq!(endings(&mut raw, "q")[3..], ["4 g acknowledged"]);
     let info = raw.info("q");
-    assert_eq!((info.depth, info.records.map(|records| records.missed), raw.letters("q").len()), (0, Some(1), 1));
+    assert_eq!(
+        (info.depth, info.records.map(|records| records.missed), raw.letters("q").len()),
+        (0, Some(1), 1)
+    );
     assert!((broker.metric("qwerq_records_missed_total") - 1.0).abs() < 0.1);
 }
 
@@ -155,8 +185,15 @@ fn a_message_that_is_damaged_later_stays_acknowledged_for_the_group_that_has_fin
     damage(&broker.data().join("store"), "a large order");
 
     let mut raw = restarted(broker);
-    until("it is a dead letter", || fetch(&mut raw, "q", "late").is_empty() && raw.letters("q").len() == 1);
-    let mut wait = |group: &str| status_with(&mut raw, wire::MessageStatus { group: group.to_owned(), ..waiting("q", &delivered.id) });
+    until("it is a dead letter", || {
+        fetch(&mut raw, "q", "late").is_empty() && raw.letters("q").len() == 1
+    });
+    let mut wait = |group: &str| {
+        status_with(
+            &mut raw,
+            wire::MessageStatus { group: group.to_owned(), ..waiting("q", &delivered.id) },
+        )
+    };
     assert_eq!(wait("early").map(|status| status.outcome), Ok("acknowledged".to_owned()));
     let failure = wait("late").expect_err("it has failed");
     assert!(failure.message.contains("became a dead letter"), "{failure:?}");

@@ -1,6 +1,7 @@
 //! A repair loses no more than the damage has taken, and leaves a closed broker closed.
 //!
-//! Most directories here are compacted first. Their journal is empty then, so it cannot stand in for a damaged store.
+//! Most directories here are compacted first. Their journal is empty then, so it cannot stand in
+//! for a damaged store.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -30,7 +31,12 @@ fn text(number: u64) -> String {
 fn publish(broker: &Broker, numbers: std::ops::Range<u64>) {
     for some in numbers.map(text).collect::<Vec<_>>().chunks(500) {
         let payloads: Vec<_> = some.iter().map(String::as_bytes).collect();
-        assert!(Raw::hello(broker.address).publish_payloads("invoices", &payloads).iter().all(|result| result.error.is_none()));
+        assert!(
+            Raw::hello(broker.address)
+                .publish_payloads("invoices", &payloads)
+                .iter()
+                .all(|result| result.error.is_none())
+        );
     }
 }
 
@@ -47,27 +53,43 @@ fn stopped() -> Broker {
     broker
 }
 
-/// Publishes one more message to each queue, and gives what each group gets up to that one. A queue without groups gets one.
+/// Publishes one more message to each queue, and gives what each group gets up to that one. A queue
+/// without groups gets one.
 pub(crate) fn delivered_with_a_new_one(broker: &Broker) -> Vec<wire::Delivered> {
     const NEW: &[u8] = b"after the repair";
     let mut raw = Raw::hello(broker.address);
-    let list: wire::QueueListResponse = raw.ask(Opcode::QueueList, &wire::QueueList::default(), Opcode::QueueListResponse);
+    let list: wire::QueueListResponse =
+        raw.ask(Opcode::QueueList, &wire::QueueList::default(), Opcode::QueueListResponse);
     let mut all = Vec::new();
-    for queue in list.queues.into_iter().map(|queue| queue.name).filter(|name| !name.ends_with(".dlq")) {
+    for queue in
+        list.queues.into_iter().map(|queue| queue.name).filter(|name| !name.ends_with(".dlq"))
+    {
         let stored: Vec<_> = raw.stored(&queue).into_iter().map(|message| message.seq).collect();
         assert!(raw.publish_payloads(&queue, &[NEW])[0].error.is_none(), "{queue} takes a message");
         let groups: Vec<_> = raw.info(&queue).groups.into_iter().map(|group| group.name).collect();
         for group in if groups.is_empty() { vec!["readers".to_owned()] } else { groups } {
             let start_at = Some(wire::StartAt { at: Some(At::Beginning(true)) });
-            let fetch = wire::Fetch { queue: queue.clone(), group, max: 500, start_at, ..wire::Fetch::default() };
+            let fetch = wire::Fetch {
+                queue: queue.clone(),
+                group,
+                max: 500,
+                start_at,
+                ..wire::Fetch::default()
+            };
             let fetch = wire::Fetch { visibility_timeout_ms: 3_600_000, ..fetch };
             let mut got: Vec<wire::Delivered> = Vec::new();
             until(&format!("{} of {queue} gets the new message", fetch.group), || {
-                got.extend(raw.ask::<wire::Fetched>(Opcode::Fetch, &fetch, Opcode::Fetched).messages);
+                got.extend(
+                    raw.ask::<wire::Fetched>(Opcode::Fetch, &fetch, Opcode::Fetched).messages,
+                );
                 got.pop_if(|last| last.payload == NEW).is_some()
             });
             let seqs: BTreeSet<_> = got.iter().map(|message| message.seq).collect();
-            assert!(stored.iter().all(|seq| seqs.contains(seq)), "{} of {queue} gets all that is stored", fetch.group);
+            assert!(
+                stored.iter().all(|seq| seqs.contains(seq)),
+                "{} of {queue} gets all that is stored",
+                fetch.group
+            );
             all.extend(got);
         }
     }
@@ -84,18 +106,26 @@ fn survives(data: &Path, what: &str, damage: impl FnOnce(&Path)) {
     assert!(report["set_aside"].is_string(), "{what}: {report}");
     let delivered = delivered_with_a_new_one(&Broker::start_by(Vec::new(), copy));
     let delivered: BTreeSet<_> = delivered.iter().map(|message| &message.payload[..]).collect();
-    let missing = (0..OLD + LATER).filter(|number| !delivered.contains(text(*number).as_bytes())).count();
+    let missing =
+        (0..OLD + LATER).filter(|number| !delivered.contains(text(*number).as_bytes())).count();
     assert_eq!(missing, 0, "{what}: {report}");
 }
 
 fn overwrite(file: &Path, at: usize, bytes: &[u8]) {
-    fs::OpenOptions::new().write(true).open(file).and_then(|file| file.write_all_at(bytes, at as u64)).expect("writable");
+    fs::OpenOptions::new()
+        .write(true)
+        .open(file)
+        .and_then(|file| file.write_all_at(bytes, at as u64))
+        .expect("writable");
 }
 
 /// Zeroes the pages in which these bytes are.
 fn wipe_pages_with(file: &Path, bytes: &[u8]) {
     let contents = fs::read(file).expect("a store");
-    let pages = contents.chunks(PAGE).enumerate().filter(|(_, page)| page.windows(bytes.len()).any(|window| window == bytes));
+    let pages = contents
+        .chunks(PAGE)
+        .enumerate()
+        .filter(|(_, page)| page.windows(bytes.len()).any(|window| window == bytes));
     pages.for_each(|(number, _)| overwrite(file, number * PAGE, &[0; PAGE]));
 }
 
@@ -109,7 +139,9 @@ fn lost_rows_and_a_lost_list_of_tables_cost_no_message() {
     });
     survives(broker.data(), "the page of the rows", |file| wipe_pages_with(file, b"billing"));
     survives(broker.data(), "the list of tables", |file| wipe_pages_with(file, b"unfinished"));
-    survives(broker.data(), "what the store says of itself", |file| wipe_pages_with(file, b"store-id"));
+    survives(broker.data(), "what the store says of itself", |file| {
+        wipe_pages_with(file, b"store-id")
+    });
 }
 
 #[test]
@@ -123,9 +155,13 @@ fn a_damaged_head_of_the_store_costs_nothing() {
     let newer = if word(144) > word(page + 144) { 0 } else { page };
     overwrite(&file, page - newer + 128, &u64::MAX.to_le_bytes());
     let highest_bit = 1 << word(newer + 144).ilog2();
-    for (what, at, mask) in
-        [("magic", 16, 1), ("size of a page", 41, 1), ("root", 128, 1), ("last page", 141, 1), ("commit", 144, highest_bit)]
-    {
+    for (what, at, mask) in [
+        ("magic", 16, 1),
+        ("size of a page", 41, 1),
+        ("root", 128, 1),
+        ("last page", 141, 1),
+        ("commit", 144, highest_bit),
+    ] {
         survives(broker.data(), what, |file| spoil(file, (newer + at) as u64, mask));
     }
     survives(broker.data(), "all of it", |file| overwrite(file, newer, &[0; PAGE]));
@@ -139,7 +175,12 @@ fn a_running_broker_corrects_one_flipped_bit_of_a_stored_message() {
     }
     broker.restart();
     let delivered = delivered_with_a_new_one(&broker);
-    assert!(delivered.iter().map(|message| message.payload.to_vec()).eq((0..OLD + LATER).map(|number| text(number).into_bytes())));
+    assert!(
+        delivered
+            .iter()
+            .map(|message| message.payload.to_vec())
+            .eq((0..OLD + LATER).map(|number| text(number).into_bytes()))
+    );
 }
 
 #[test]
@@ -172,13 +213,22 @@ fn a_repair_that_loses_the_tokens_leaves_the_broker_closed_and_says_how_to_get_i
         }
         damage(broker.data());
         let report = doctor(broker.data(), &["--repair"], 0);
-        contains_all(&findings(&report)[0]["lost"].to_string(), &["all tokens", "stays closed", "--auth-token"]);
+        contains_all(
+            &findings(&report)[0]["lost"].to_string(),
+            &["all tokens", "stays closed", "--auth-token"],
+        );
         broker.restart();
         contains_all(&stderr(&broker.run(&["queue", "list"])), &["token"]);
         broker.kill();
 
-        let broker = Broker::start_by(crate::run::runner(&format!("--auth-token '{SECRET}'")), broker.data().to_owned());
-        for args in [&["token", "create", "operator", "--admin", "--yes"][..], &["token", "revoke", "lost-in-repair", "--yes"]] {
+        let broker = Broker::start_by(
+            crate::run::runner(&format!("--auth-token '{SECRET}'")),
+            broker.data().to_owned(),
+        );
+        for args in [
+            &["token", "create", "operator", "--admin", "--yes"][..],
+            &["token", "revoke", "lost-in-repair", "--yes"],
+        ] {
             let output = broker.command(args).env("QWERQ_AUTH_TOKEN", SECRET).finish();
             assert!(output.status.success(), "{output:?}");
         }

@@ -1,5 +1,5 @@
-//! A run of many rounds that a seed decides: short in every test run, and as long as `cargo xtask crashes` says. When it fails it names its seed
-//! and keeps its folder.
+//! A run of many rounds that a seed decides: short in every test run, and as long as
+//! `cargo xtask crashes` says. When it fails it names its seed and keeps its folder.
 
 use std::path::Path;
 
@@ -21,7 +21,9 @@ pub(crate) struct Run {
 }
 
 fn number(variable: &str) -> Option<u64> {
-    std::env::var(variable).ok().map(|text| text.parse().unwrap_or_else(|_| panic!("{variable} is a number, not `{text}`")))
+    std::env::var(variable)
+        .ok()
+        .map(|text| text.parse().unwrap_or_else(|_| panic!("{variable} is a number, not `{text}`")))
 }
 
 impl Run {
@@ -41,7 +43,11 @@ impl Drop for Run {
     fn drop(&mut self) {
         if std::thread::panicking() {
             self.directory.disable_cleanup(true);
-            println!("It was seed {}. The files are in {}", self.seed, self.directory.path().display());
+            println!(
+                "It was seed {}. The files are in {}",
+                self.seed,
+                self.directory.path().display()
+            );
         }
     }
 }

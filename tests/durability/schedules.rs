@@ -21,9 +21,30 @@ fn info(broker: &Broker, name: &str) -> Value {
 /// A broker with the schedule `tick`, which runs each second, and the paused schedule `rare`.
 fn ticking() -> Broker {
     let broker = Broker::start(&[]);
-    done(&broker, &["schedule", "create", "rare", "-q", "jobs", "--cron", "0 3 29 2 *", "--tz", "Asia/Tokyo", "--body", "a rare message"]);
+    done(
+        &broker,
+        &[
+            "schedule",
+            "create",
+            "rare",
+            "-q",
+            "jobs",
+            "--cron",
+            "0 3 29 2 *",
+            "--tz",
+            "Asia/Tokyo",
+            "--body",
+            "a rare message",
+        ],
+    );
     done(&broker, &["schedule", "pause", "rare", "-q", "jobs"]);
-    done(&broker, &["schedule", "create", "tick", "-q", "jobs", "--every", "1s", "--missed", "all", "--body", "tick"]);
+    done(
+        &broker,
+        &[
+            "schedule", "create", "tick", "-q", "jobs", "--every", "1s", "--missed", "all",
+            "--body", "tick",
+        ],
+    );
     broker
 }
 
@@ -32,7 +53,9 @@ fn goes_on(broker: &Broker) {
     let stored = || Raw::hello(broker.address).stored("jobs");
     let before = stored().len();
     until("the schedule runs", || stored().len() > before);
-    let time = |message| parse_ms(header(message, "qwerq-scheduled-for").expect("its time")).expect("a time");
+    let time = |message| {
+        parse_ms(header(message, "qwerq-scheduled-for").expect("its time")).expect("a time")
+    };
     let times: Vec<_> = stored().iter().map(time).collect();
     assert!(times.windows(2).all(|pair| pair[1] == pair[0] + 1_000), "{times:?}");
 }
@@ -53,7 +76,12 @@ fn schedules_go_on_after_kills_and_from_a_backup_and_publish_each_time_once() {
     let folder = tempfile::tempdir().expect("a folder");
     let (file, data) = (folder.path().join("backup"), folder.path().join("data"));
     fs::write(&file, broker.run(&["backup", "--to", "-"]).stdout).expect("writable");
-    let restored = Command::new(binary()).args(["restore", "--from"]).arg(&file).arg("--data-dir").arg(&data).finish();
+    let restored = Command::new(binary())
+        .args(["restore", "--from"])
+        .arg(&file)
+        .arg("--data-dir")
+        .arg(&data)
+        .finish();
     assert!(restored.status.success(), "{restored:?}");
     let restored = Broker::start_by(Vec::new(), data);
     goes_on(&restored);

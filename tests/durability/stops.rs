@@ -1,4 +1,5 @@
-//! A broker that is told to stop ends well whatever it is at: while it recovers, while its disk is full, while clients stay.
+//! A broker that is told to stop ends well whatever it is at: while it recovers, while its disk is
+//! full, while clients stay.
 
 use std::fs;
 use std::io::Read;
@@ -19,10 +20,12 @@ const DRAIN: Duration = Duration::from_secs(5);
 const MESSAGES: usize = 64_000;
 const MESSAGES_PER_FRAME: usize = 1_000;
 
-/// Starts that are interrupted in each part of recovery. One of them at least has to be interrupted before the broker was ready.
+/// Starts that are interrupted in each part of recovery. One of them at least has to be interrupted
+/// before the broker was ready.
 const INTERRUPTED_STARTS: usize = 10;
 
-/// What is left free of a small disk: less than the broker's reserve of a quarter, and room for its journal.
+/// What is left free of a small disk: less than the broker's reserve of a quarter, and room for its
+/// journal.
 const LEFT_FREE: u64 = 40 << 20;
 
 #[test]
@@ -36,7 +39,11 @@ fn a_broker_that_is_told_to_stop_twice_does_not_wait_for_its_clients() {
     broker.signal(Signal::INT);
     let code = broker.ended().code();
     // On a machine that stood still meanwhile it may have ended by itself before it was told again.
-    assert!(code == Some(1) || code == Some(0) && draining.elapsed() >= DRAIN, "{code:?} after {:?}", draining.elapsed());
+    assert!(
+        code == Some(1) || code == Some(0) && draining.elapsed() >= DRAIN,
+        "{code:?} after {:?}",
+        draining.elapsed()
+    );
 }
 
 #[test]
@@ -57,7 +64,9 @@ fn a_broker_runs_on_after_signals_that_do_not_ask_it_to_stop_and_drains_after_th
     let mut broker = Broker::start(&[]);
     for signal in [Signal::HUP, Signal::USR1, Signal::USR2] {
         broker.signal(signal);
-        let [result] = &Raw::hello(broker.address).publish_payloads("orders", &[b"x"])[..] else { panic!("one result") };
+        let [result] = &Raw::hello(broker.address).publish_payloads("orders", &[b"x"])[..] else {
+            panic!("one result")
+        };
         assert!(result.error.is_none(), "{result:?}");
     }
     let mut client = Raw::hello(broker.address);
@@ -73,8 +82,13 @@ fn a_broker_runs_on_after_signals_that_do_not_ask_it_to_stop_and_drains_after_th
 fn a_broker_that_is_told_to_stop_while_it_recovers_ends_with_0_and_recovers_next_time() {
     let mut broker = Broker::start(&["--durability", "none"]);
     let mut raw = Raw::hello(broker.address);
-    let item = wire::PublishItem { payload: Bytes::from_static(&[7; 64]), ..wire::PublishItem::default() };
-    let publish = wire::Publish { queue: "orders".to_owned(), items: vec![item; MESSAGES_PER_FRAME], ..wire::Publish::default() };
+    let item =
+        wire::PublishItem { payload: Bytes::from_static(&[7; 64]), ..wire::PublishItem::default() };
+    let publish = wire::Publish {
+        queue: "orders".to_owned(),
+        items: vec![item; MESSAGES_PER_FRAME],
+        ..wire::Publish::default()
+    };
     for _ in 0..MESSAGES / MESSAGES_PER_FRAME {
         assert!(raw.publish(&publish).iter().all(|result| result.error.is_none()));
     }
@@ -83,26 +97,37 @@ fn a_broker_that_is_told_to_stop_while_it_recovers_ends_with_0_and_recovers_next
 
     // While it loads the store, and while it replays the journal.
     for begun in ["store", "journal"] {
-        let before_ready = (0..INTERRUPTED_STARTS).filter(|_| stopped_before_ready(&mut broker, begun)).count();
-        assert!(before_ready > 0, "all of {INTERRUPTED_STARTS} starts had ended before they were interrupted");
+        let before_ready =
+            (0..INTERRUPTED_STARTS).filter(|_| stopped_before_ready(&mut broker, begun)).count();
+        assert!(
+            before_ready > 0,
+            "all of {INTERRUPTED_STARTS} starts had ended before they were interrupted"
+        );
     }
 
     broker.restart();
     assert_eq!(Raw::hello(broker.address).info("orders").depth, MESSAGES as u64);
 }
 
-/// Starts the broker, and tells it to stop as soon as it has opened a file in that folder; whether it had not become ready.
+/// Starts the broker, and tells it to stop as soon as it has opened a file in that folder; whether
+/// it had not become ready.
 fn stopped_before_ready(broker: &mut Broker, folder: &str) -> bool {
     let mut stdout = broker.launch();
     let descriptors = format!("/proc/{}/fd", broker.pid());
     let folder = broker.data().canonicalize().expect("it has been there before").join(folder);
     let has_opened = || {
         let links = fs::read_dir(&descriptors).into_iter().flatten().flatten();
-        links.filter_map(|link| fs::read_link(link.path()).ok()).any(|path| path.parent() == Some(&folder))
+        links
+            .filter_map(|link| fs::read_link(link.path()).ok())
+            .any(|path| path.parent() == Some(&folder))
     };
     // It has caught signals since before that.
     until(&format!("the broker has opened a file of {}", folder.display()), || {
-        assert!(broker.is_running(), "the broker ends before it has opened a file of {}", folder.display());
+        assert!(
+            broker.is_running(),
+            "the broker ends before it has opened a file of {}",
+            folder.display()
+        );
         has_opened()
     });
     broker.ask_to_stop();
@@ -140,7 +165,9 @@ fn a_broker_that_is_told_to_stop_while_its_disk_is_full_ends_with_0_and_keeps_wh
     drop(raw);
     disk.empty();
     until("the broker sees that there is room again", || !is_full(&broker));
-    let [result] = &Raw::hello(broker.address).publish_payloads("orders", &[b"third"])[..] else { panic!("one result") };
+    let [result] = &Raw::hello(broker.address).publish_payloads("orders", &[b"third"])[..] else {
+        panic!("one result")
+    };
     assert!(result.error.is_none(), "{result:?}");
     assert_eq!(broker.terminate().code(), Some(0));
 }

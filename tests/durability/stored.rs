@@ -1,4 +1,5 @@
-//! What released versions have stored: today's broker opens it whole, and an older broker opens what today's has stored with its features.
+//! What released versions have stored: today's broker opens it whole, and an older broker opens
+//! what today's has stored with its features.
 //!
 //! `tests/data/stored` has the directories; its README says how they were made.
 
@@ -30,7 +31,13 @@ fn fixtures() -> PathBuf {
 /// Unpacks a directory that a release has written.
 fn unpack(archive: &Path, into: &Path) {
     fs::create_dir_all(into).expect("a temporary directory");
-    let unpacked = Command::new("tar").arg("-xJf").arg(archive).arg("-C").arg(into).status().expect("tar is installed");
+    let unpacked = Command::new("tar")
+        .arg("-xJf")
+        .arg(archive)
+        .arg("-C")
+        .arg(into)
+        .status()
+        .expect("tar is installed");
     assert!(unpacked.success(), "{} is an archive", archive.display());
 }
 
@@ -55,10 +62,13 @@ fn all(broker: &Broker, path: &str, key: &str, cursor: &str) -> Vec<Value> {
 
 /// FNV-1a: enough to see a difference, and the same for ever.
 fn digest(text: &str) -> u64 {
-    text.bytes().fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3))
+    text.bytes().fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
+        (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
+    })
 }
 
-/// What a broker has, a line for each wanted queue. Later versions may say more of a queue, so that only what every version knows is in it.
+/// What a broker has, a line for each wanted queue. Later versions may say more of a queue, so that
+/// only what every version knows is in it.
 pub(crate) fn snapshot(broker: &Broker, wants: fn(&str) -> bool) -> String {
     let mut text = String::new();
     for queue in all(broker, "/queues?limit=1000", "queues", "after") {
@@ -66,17 +76,23 @@ pub(crate) fn snapshot(broker: &Broker, wants: fn(&str) -> bool) -> String {
         if !wants(name) {
             continue;
         }
-        let messages = all(broker, &format!("/queues/{name}/messages?limit=1000"), "messages", "from_seq");
+        let messages =
+            all(broker, &format!("/queues/{name}/messages?limit=1000"), "messages", "from_seq");
         let mut contents = String::new();
         for message in &messages {
-            for field in ["id", "seq", "published_at", "headers", "ordering_key", "payload_base64"] {
+            for field in ["id", "seq", "published_at", "headers", "ordering_key", "payload_base64"]
+            {
                 write!(contents, "{} ", message[field]).expect("memory");
             }
         }
         let mut groups: Vec<_> = queue["groups"].as_array().expect("a list").iter().collect();
         groups.sort_by_key(|group| group["name"].to_string());
-        let groups: Vec<_> = groups.iter().map(|group| format!("{} {} {}", group["name"], group["ack_floor"], group["lag"])).collect();
-        let facts = ["depth", "bytes", "delayed", "first_seq", "next_seq", "created_at"].map(|field| queue[field].to_string());
+        let groups: Vec<_> = groups
+            .iter()
+            .map(|group| format!("{} {} {}", group["name"], group["ack_floor"], group["lag"]))
+            .collect();
+        let facts = ["depth", "bytes", "delayed", "first_seq", "next_seq", "created_at"]
+            .map(|field| queue[field].to_string());
         let contract = &queue["contract"];
         let (name, facts, groups) = (digest_if_long(name), facts.join(" "), groups.join(", "));
         writeln!(
@@ -93,7 +109,11 @@ pub(crate) fn snapshot(broker: &Broker, wants: fn(&str) -> bool) -> String {
 }
 
 fn digest_if_long(name: &str) -> String {
-    if name.len() > 60 { format!("{}... {:016x}", &name[..40], digest(name)) } else { name.to_owned() }
+    if name.len() > 60 {
+        format!("{}... {:016x}", &name[..40], digest(name))
+    } else {
+        name.to_owned()
+    }
 }
 
 #[test]
@@ -102,26 +122,49 @@ fn what_released_versions_have_stored_opens_whole() {
         return;
     }
     let mut opened = 0;
-    let releases = fs::read_dir(fixtures()).expect("there are releases").map(|entry| entry.expect("an entry").path());
+    let releases = fs::read_dir(fixtures())
+        .expect("there are releases")
+        .map(|entry| entry.expect("an entry").path());
     for release in releases.filter(|path| path.is_dir()) {
-        for archive in fs::read_dir(&release).expect("a release has files").map(|entry| entry.expect("an entry").path()) {
-            let Some(kind) = archive.to_str().and_then(|path| path.strip_suffix(".tar.xz")) else { continue };
+        for archive in fs::read_dir(&release)
+            .expect("a release has files")
+            .map(|entry| entry.expect("an entry").path())
+        {
+            let Some(kind) = archive.to_str().and_then(|path| path.strip_suffix(".tar.xz")) else {
+                continue;
+            };
             let home = tempfile::tempdir().expect("a temporary directory");
             let data = home.path().join("data");
             unpack(&archive, &data);
-            let older = std::env::var(OLDER).ok().filter(|_| std::env::var_os("QWERQ_BLESS").is_some());
-            let mut broker = Broker::start_by(older.as_deref().map(|binary| instead(binary, "")).unwrap_or_default(), data);
-            until("what fell due meanwhile has moved", || get(&broker, "/queues/soon")["delayed"] == 0);
+            let older =
+                std::env::var(OLDER).ok().filter(|_| std::env::var_os("QWERQ_BLESS").is_some());
+            let mut broker = Broker::start_by(
+                older.as_deref().map(|binary| instead(binary, "")).unwrap_or_default(),
+                data,
+            );
+            until("what fell due meanwhile has moved", || {
+                get(&broker, "/queues/soon")["delayed"] == 0
+            });
             let expected = PathBuf::from(format!("{kind}.txt"));
             let found = snapshot(&broker, |_| true);
             if older.is_some() {
                 fs::write(&expected, &found).expect("writable");
             }
-            assert_eq!(found, fs::read_to_string(&expected).expect("it says what was stored"), "{}", archive.display());
+            assert_eq!(
+                found,
+                fs::read_to_string(&expected).expect("it says what was stored"),
+                "{}",
+                archive.display()
+            );
             // What today's version writes is read again, too.
             assert_eq!(broker.terminate().code(), Some(0));
             broker.restart();
-            assert_eq!(snapshot(&broker, |_| true), found, "{} after another start", archive.display());
+            assert_eq!(
+                snapshot(&broker, |_| true),
+                found,
+                "{} after another start",
+                archive.display()
+            );
             opened += 1;
         }
     }
@@ -132,18 +175,38 @@ fn what_released_versions_have_stored_opens_whole() {
 pub(crate) fn use_everything(broker: &Broker) {
     let folder = tempfile::tempdir().expect("a temporary directory");
     let proto = folder.path().join("order.proto");
-    fs::write(&proto, "syntax = \"proto3\"; package shop.v1; message Order { string id = 1; }").expect("writable");
+    fs::write(&proto, "syntax = \"proto3\"; package shop.v1; message Order { string id = 1; }")
+        .expect("writable");
     let mut raw = Raw::hello(broker.address);
-    for (queue, option) in
-        [("orders", "--max-deliveries=3"), ("events", "--mode=stream"), ("later", "--delay=1h"), ("brief", "--message-ttl=1h")]
-    {
+    for (queue, option) in [
+        ("orders", "--max-deliveries=3"),
+        ("events", "--mode=stream"),
+        ("later", "--delay=1h"),
+        ("brief", "--message-ttl=1h"),
+    ] {
         done(broker, &["queue", "create", queue, option]);
         for number in 0..300 {
             let text = format!("message {number} of {queue}");
-            assert!(raw.publish_payloads(queue, &[text.as_bytes()]).iter().all(|result| result.error.is_none()));
+            assert!(
+                raw.publish_payloads(queue, &[text.as_bytes()])
+                    .iter()
+                    .all(|result| result.error.is_none())
+            );
         }
     }
-    done(broker, &["schema", "register", "-q", "typed", "-p", &proto.display().to_string(), "-m", "shop.v1.Order"]);
+    done(
+        broker,
+        &[
+            "schema",
+            "register",
+            "-q",
+            "typed",
+            "-p",
+            &proto.display().to_string(),
+            "-m",
+            "shop.v1.Order",
+        ],
+    );
     let keyed = with_stdin(
         broker,
         &["publish", "-q", "orders"],
@@ -163,7 +226,9 @@ pub(crate) fn use_everything(broker: &Broker) {
 #[test]
 fn an_older_version_opens_what_this_one_has_stored_with_its_features() {
     let Ok(older) = std::env::var(OLDER) else {
-        crate::support::report::skipped("QWERQ_OLDER_BINARY is not set; run `cargo xtask test durability --only compat`");
+        crate::support::report::skipped(
+            "QWERQ_OLDER_BINARY is not set; run `cargo xtask test durability --only compat`",
+        );
         return;
     };
     for kill in [false, true] {
@@ -181,7 +246,11 @@ fn an_older_version_opens_what_this_one_has_stored_with_its_features() {
         assert_eq!(snapshot(&broker, |_| true), stored, "killed: {kill}");
         assert_eq!(broker.terminate().code(), Some(0));
         // And back.
-        assert_eq!(snapshot(&Broker::start_by(Vec::new(), data), |_| true), stored, "killed: {kill}, and back");
+        assert_eq!(
+            snapshot(&Broker::start_by(Vec::new(), data), |_| true),
+            stored,
+            "killed: {kill}, and back"
+        );
     }
 }
 
@@ -202,10 +271,14 @@ impl Payloads for NoPayloads {
 
 /// Adds the optional rows and an optional entry to a directory, as a later version would.
 fn add_optional_data(data: &Path) {
-    let store = Store::open(&data.join("store"), StoreOptions::default()).expect("no broker has it");
+    let store =
+        Store::open(&data.join("store"), StoreOptions::default()).expect("no broker has it");
     let applied = store.applied().expect("it is sound");
-    let rows = OPTIONAL_ROWS.map(|key| RowChange::Put { key: key.to_vec(), value: LATER.to_vec() }).into();
-    store.checkpoint(Checkpoint { rows, applied, ..Checkpoint::default() }, &NoPayloads).expect("writable");
+    let rows =
+        OPTIONAL_ROWS.map(|key| RowChange::Put { key: key.to_vec(), value: LATER.to_vec() }).into();
+    store
+        .checkpoint(Checkpoint { rows, applied, ..Checkpoint::default() }, &NoPayloads)
+        .expect("writable");
 
     let files = DiskFiles::open(&data.join("journal")).expect("no broker has it");
     let options = journal::Options::new(u128::from_be_bytes(store.store_id()));
@@ -220,7 +293,8 @@ fn add_optional_data(data: &Path) {
 }
 
 fn optional_rows(data: &Path) -> Vec<Vec<u8>> {
-    let store = Store::open(&data.join("store"), StoreOptions::default()).expect("no broker has it");
+    let store =
+        Store::open(&data.join("store"), StoreOptions::default()).expect("no broker has it");
     let mut keys = Vec::new();
     let each = |key: &[u8], value: &[u8]| {
         keys.extend((value == LATER).then(|| key.to_vec()));
@@ -234,7 +308,9 @@ fn optional_rows(data: &Path) -> Vec<Vec<u8>> {
 fn optional_data_of_a_later_format_is_skipped_and_its_rows_are_kept() {
     let mut broker = Broker::start(&[]);
     let data = broker.data().to_owned();
-    let publish = |broker: &Broker, text: &[u8]| assert!(Raw::hello(broker.address).publish_payloads("orders", &[text])[0].error.is_none());
+    let publish = |broker: &Broker, text: &[u8]| {
+        assert!(Raw::hello(broker.address).publish_payloads("orders", &[text])[0].error.is_none())
+    };
     publish(&broker, b"before");
     assert_eq!(broker.terminate().code(), Some(0));
     add_optional_data(&data);
@@ -243,11 +319,16 @@ fn optional_data_of_a_later_format_is_skipped_and_its_rows_are_kept() {
     broker.restart();
     publish(&broker, b"after the optional entry");
     assert_eq!(get(&broker, "/queues/orders")["depth"], 2);
-    until("a checkpoint has taken the messages over", || !places(&data.join("store"), b"after the optional entry").is_empty());
+    until("a checkpoint has taken the messages over", || {
+        !places(&data.join("store"), b"after the optional entry").is_empty()
+    });
     assert_eq!(broker.terminate().code(), Some(0));
     assert_eq!(optional_rows(&data), OPTIONAL_ROWS);
 
     fs::remove_dir_all(data.join("journal")).expect("removable");
-    assert!(doctor(&data, &["--repair"], 0)["set_aside"].is_string(), "the repair writes a new store");
+    assert!(
+        doctor(&data, &["--repair"], 0)["set_aside"].is_string(),
+        "the repair writes a new store"
+    );
     assert_eq!(optional_rows(&data), OPTIONAL_ROWS);
 }

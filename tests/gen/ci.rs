@@ -11,15 +11,18 @@ use crate::support::page::Page;
 use crate::support::project::RUST_FROM_PROTO;
 use crate::support::repository::{Repository, git};
 
-const ORDER: &str = "syntax = \"proto3\";\npackage shop.v1;\nmessage Order {\n  string id = 1;\n  string note = 2;\n}\n";
+const ORDER: &str = "syntax = \"proto3\";\npackage shop.v1;\nmessage Order {\n  string id = 1;\n  \
+    string note = 2;\n}\n";
 
-/// The commands of the page's two jobs, each as a script: that of a pull request, and that after the merge.
+/// The commands of the page's two jobs, each as a script: that of a pull request, and that after
+/// the merge.
 fn jobs() -> [String; 2] {
     let script = |workflow: &str| {
         let commands = workflow.lines().filter_map(|line| line.split_once("run: qwer-q "));
         commands.map(|(_, command)| format!("qwer-q {command}\n")).collect::<String>()
     };
-    let jobs: Vec<String> = Page::read("docs/ci.md").code("yaml").iter().map(|block| script(&block.text)).collect();
+    let jobs: Vec<String> =
+        Page::read("docs/ci.md").code("yaml").iter().map(|block| script(&block.text)).collect();
     jobs.try_into().expect("the page has two jobs")
 }
 
@@ -28,7 +31,10 @@ fn shell(folder: &Path, broker: &Broker, script: &str) -> Output {
     let binaries = Path::new(binary()).parent().expect("the binary is in a folder").display();
     let path = std::env::var("PATH").unwrap_or_default();
     let mut command = Command::new("sh");
-    command.args(["-e", "-c", script]).current_dir(folder).env("PATH", format!("{binaries}:{path}"));
+    command
+        .args(["-e", "-c", script])
+        .current_dir(folder)
+        .env("PATH", format!("{binaries}:{path}"));
     command.env("QWERQ_BROKER", broker.broker()).env_remove("QWERQ_AUTH_TOKEN").finish()
 }
 
@@ -42,13 +48,17 @@ fn register(folder: &Path, broker: &Broker, proto: &str) {
     fs::write(folder.join("order.proto"), proto).expect("the file can be written");
     let path = folder.join("order.proto");
     let path = path.to_str().expect("a path in UTF-8");
-    done(broker, &["schema", "register", "-q", "orders", "-p", path, "-m", "shop.v1.Order", "--force"]);
+    done(
+        broker,
+        &["schema", "register", "-q", "orders", "-p", path, "-m", "shop.v1.Order", "--force"],
+    );
 }
 
 #[test]
 fn a_pull_request_is_checked_by_one_job_that_asks_no_broker() {
     let [check, _] = &jobs();
-    let repository = Repository::new(&[("qwerq.toml", RUST_FROM_PROTO), ("proto/order.proto", ORDER)]);
+    let repository =
+        Repository::new(&[("qwerq.toml", RUST_FROM_PROTO), ("proto/order.proto", ORDER)]);
     let mut broker = Broker::start(&[]);
     broker.kill();
     passes(repository.path(), &broker, "qwer-q gen");
@@ -68,22 +78,38 @@ fn a_pull_request_is_checked_by_one_job_that_asks_no_broker() {
         clone
     };
     let clone = change("}", "  int32 count = 3;\n}");
-    contains_all(&passes(clone.path(), &broker, check), &["src/queues is up to date", "orders: changed, allowed by", "nothing breaks"]);
+    contains_all(
+        &passes(clone.path(), &broker, check),
+        &["src/queues is up to date", "orders: changed, allowed by", "nothing breaks"],
+    );
     let clone = change("string note", "int32 note");
     let refused = shell(clone.path(), &broker, check);
     assert_eq!(refused.status.code(), Some(1), "it breaks whoever reads orders");
-    contains_all(&stdout(&refused), &["src/queues is up to date", "break: shop.v1.Order.note:", "::error file=proto/order.proto,line=5,"]);
+    contains_all(
+        &stdout(&refused),
+        &[
+            "src/queues is up to date",
+            "break: shop.v1.Order.note:",
+            "::error file=proto/order.proto,line=5,",
+        ],
+    );
     repository.edit("proto/order.proto", "int32 note", "string note");
-    assert_eq!(shell(repository.path(), &broker, "qwer-q gen --check").status.code(), Some(1), "nobody ran gen");
+    assert_eq!(
+        shell(repository.path(), &broker, "qwer-q gen --check").status.code(),
+        Some(1),
+        "nobody ran gen"
+    );
 }
 
 #[test]
 fn the_lock_is_compared_with_the_broker() {
     let verify = "qwer-q gen verify";
-    let (folder, protos) = (tempfile::tempdir().expect("a folder"), tempfile::tempdir().expect("a folder"));
+    let (folder, protos) =
+        (tempfile::tempdir().expect("a folder"), tempfile::tempdir().expect("a folder"));
     let broker = Broker::start(&[]);
     register(protos.path(), &broker, ORDER);
-    fs::write(folder.path().join("qwerq.toml"), "[[output]]\nlang = \"rust\"\nout = \"queues\"\n").expect("the file can be written");
+    fs::write(folder.path().join("qwerq.toml"), "[[output]]\nlang = \"rust\"\nout = \"queues\"\n")
+        .expect("the file can be written");
     passes(folder.path(), &broker, "qwer-q gen");
     assert_eq!(passes(folder.path(), &broker, verify), "orders: the same, version 1\n");
     register(protos.path(), &broker, &ORDER.replace("}", "  int32 count = 3;\n}"));
@@ -104,7 +130,8 @@ fn contracts_of_the_repository_are_registered_after_the_merge() {
     let broker = Broker::start(&[]);
     passes(folder.path(), &broker, apply);
     passes(folder.path(), &broker, "qwer-q apply --dry-run");
-    fs::write(folder.path().join("order.proto"), ORDER.replace("string note", "int32 note")).expect("the file can be written");
+    fs::write(folder.path().join("order.proto"), ORDER.replace("string note", "int32 note"))
+        .expect("the file can be written");
     let refused = shell(folder.path(), &broker, apply);
     assert_eq!(refused.status.code(), Some(1), "it breaks whoever reads orders");
     contains_all(&stdout(&refused), &["break: shop.v1.Order.note:"]);

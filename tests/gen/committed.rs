@@ -1,4 +1,5 @@
-//! The generated code that this repository keeps is what the compiler makes today. `cargo xtask bless` rewrites it.
+//! The generated code that this repository keeps is what the compiler makes today.
+//! `cargo xtask bless` rewrites it.
 
 use std::path::Path;
 use std::process::Command;
@@ -7,7 +8,9 @@ use crate::support::broker::{Broker, binary};
 use crate::support::child::Finish;
 use crate::support::cli::{done, stderr, stdout};
 use crate::support::conversation;
-use crate::support::examples::{broker_with_contract, folder, generate, with_service, with_shop, with_stream};
+use crate::support::examples::{
+    broker_with_contract, folder, generate, with_service, with_shop, with_stream,
+};
 use crate::support::project::NOBODY;
 
 const NEXT: &str = "run `cargo xtask bless` and read the diff";
@@ -20,7 +23,12 @@ fn bless() -> bool {
 /// Runs `gen` with a broker in a folder.
 fn gen_in(broker: &Broker, project: &Path, arguments: &[&str]) {
     let done = broker.command(&[&["gen"], arguments].concat()).current_dir(project).finish();
-    assert!(done.status.success(), "{}, gen {arguments:?}: {}; {NEXT}", project.display(), stderr(&done));
+    assert!(
+        done.status.success(),
+        "{}, gen {arguments:?}: {}; {NEXT}",
+        project.display(),
+        stderr(&done)
+    );
 }
 
 /// An example's code and lock: current without a broker, and its broker has the same contracts.
@@ -28,7 +36,11 @@ fn check(broker: &Broker, example: &str, expected: &str) {
     if bless() {
         gen_in(broker, &folder(example), &[]);
     }
-    let checked = Command::new(binary()).args(["gen", "--check"]).current_dir(folder(example)).env("QWERQ_BROKER", NOBODY).finish();
+    let checked = Command::new(binary())
+        .args(["gen", "--check"])
+        .current_dir(folder(example))
+        .env("QWERQ_BROKER", NOBODY)
+        .finish();
     assert!(checked.status.success(), "{example}: {}; {NEXT}", stderr(&checked));
     assert_eq!(stdout(&checked), expected, "{example}");
     gen_in(broker, &folder(example), &["verify"]);
@@ -56,16 +68,27 @@ fn the_code_and_locks_of_the_examples_are_current() {
     for example in ["orders-go", "orders-python", "orders-typescript"] {
         check_lock(&broker_with_contract(), example);
     }
-    check_lock(&Broker::start(&["--apply", folder("shop").join("qwerq.toml").to_str().expect("a path in UTF-8")]), "shop");
+    check_lock(
+        &Broker::start(&[
+            "--apply",
+            folder("shop").join("qwerq.toml").to_str().expect("a path in UTF-8"),
+        ]),
+        "shop",
+    );
 }
 
 #[test]
 fn the_code_of_an_example_is_what_its_broker_gives() {
-    for (broker, example) in
-        [(broker_with_contract(), "orders"), (with_service(Broker::start), "pricing"), (with_stream(Broker::start), "replay")]
-    {
+    for (broker, example) in [
+        (broker_with_contract(), "orders"),
+        (with_service(Broker::start), "pricing"),
+        (with_stream(Broker::start), "replay"),
+    ] {
         let out = folder(example).join("src/queues");
-        let said = done(&broker, &["gen", "--lang", "rust", "--check", "--out", out.to_str().expect("a path in UTF-8")]);
+        let said = done(
+            &broker,
+            &["gen", "--lang", "rust", "--check", "--out", out.to_str().expect("a path in UTF-8")],
+        );
         assert!(said.ends_with("is up to date\n"), "{said}");
     }
 }
@@ -83,9 +106,22 @@ fn the_code_of_the_conversation_is_current() {
 
 #[test]
 fn the_code_of_the_outboxs_test_is_current() {
-    let arguments =
-        ["gen", "--lang", "rust", "--from", "tests/data/outbox/proto", "--out", "tests/clients/outbox/queues", "--with", "validate"];
+    let arguments = [
+        "gen",
+        "--lang",
+        "rust",
+        "--from",
+        "tests/data/outbox/proto",
+        "--out",
+        "tests/clients/outbox/queues",
+        "--with",
+        "validate",
+    ];
     let check = (!bless()).then_some("--check");
-    let done = Command::new(binary()).args(arguments).args(check).current_dir(env!("CARGO_MANIFEST_DIR")).finish();
+    let done = Command::new(binary())
+        .args(arguments)
+        .args(check)
+        .current_dir(env!("CARGO_MANIFEST_DIR"))
+        .finish();
     assert!(done.status.success(), "{}; {NEXT}", stderr(&done));
 }

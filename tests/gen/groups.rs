@@ -1,4 +1,5 @@
-//! Declared groups: where `gen` takes them from, and their constants. `codegen/tests/compile.rs` compiles those of Rust.
+//! Declared groups: where `gen` takes them from, and their constants. `codegen/tests/compile.rs`
+//! compiles those of Rust.
 
 use std::fs;
 use std::path::Path;
@@ -7,7 +8,9 @@ use std::process::Command;
 use crate::support::broker::binary;
 use crate::support::child::Finish;
 use crate::support::cli::{contains_all, done, stderr, stdout};
-use crate::support::project::{NOBODY, Project, RUST_FROM_PROTO, broker_with_orders, order, register};
+use crate::support::project::{
+    NOBODY, Project, RUST_FROM_PROTO, broker_with_orders, order, register,
+};
 use crate::support::{go, node, python};
 
 const RUST: &str = "[[output]]\nlang = \"rust\"\nout = \"src/queues\"\n";
@@ -29,10 +32,14 @@ fn the_lock_has_the_groups_in_comments_and_check_sees_a_changed_list() {
     let (before, lock) = (project.files(), project.read("qwerq.lock"));
 
     project.write("qwerq.toml", &format!("{RUST_FROM_PROTO}{}", tables(&["mailer", "billing"])));
-    contains_all(&project.ends(1, NOBODY, &["--check"]), &["+# group billing of queue orders", "pub const BILLING"]);
+    contains_all(
+        &project.ends(1, NOBODY, &["--check"]),
+        &["+# group billing of queue orders", "pub const BILLING"],
+    );
     project.ends(1, NOBODY, &["--locked"]);
     project.ok(NOBODY, &[]);
-    let added = "\n# The declared consumer groups:\n# group billing of queue orders\n# group mailer of queue orders\n";
+    let added = "\n# The declared consumer groups:\n# group billing of queue orders\n# group \
+        mailer of queue orders\n";
     assert_eq!(project.read("qwerq.lock"), lock + added);
     project.ok(NOBODY, &["--check"]);
     project.ok(NOBODY, &["--locked", "--lang", "rust", "--out", "other"]);
@@ -53,12 +60,22 @@ fn a_broker_gives_the_groups_of_queues_with_declared_groups_unless_the_file_name
         done(&broker, &["group", "create", "billing", "-q", queue]);
     }
     done(&broker, &["queue", "update", "orders", "--groups", "declared"]);
-    let groups = || project.read("qwerq.lock").lines().filter(|line| line.starts_with("# group")).collect::<Vec<_>>().join("\n");
+    let groups = || {
+        project
+            .read("qwerq.lock")
+            .lines()
+            .filter(|line| line.starts_with("# group"))
+            .collect::<Vec<_>>()
+            .join("\n")
+    };
     project.ok(&broker.broker(), &[]);
     assert_eq!(groups(), "# group billing of queue orders, from the broker");
     project.ok(NOBODY, &["--check"]);
 
-    project.write("qwerq.toml", &format!("{RUST}\n[[queue]]\nname = \"orders\"\n{}", tables(&["audit"])));
+    project.write(
+        "qwerq.toml",
+        &format!("{RUST}\n[[queue]]\nname = \"orders\"\n{}", tables(&["audit"])),
+    );
     project.ends(1, NOBODY, &["--check"]);
     project.ok(&broker.broker(), &[]);
     assert_eq!(groups(), "# group audit of queue orders");
@@ -67,38 +84,72 @@ fn a_broker_gives_the_groups_of_queues_with_declared_groups_unless_the_file_name
     project.ok(&broker.broker(), &[]);
 
     let admin = done(&broker, &["token", "create", "ops", "--admin", "--yes"]);
-    let token = done(&broker, &["token", "create", "billing", "--consume", "*:billing", "--auth-token", admin.trim()]);
-    contains_all(&project.ends(0, &broker.broker(), &["--auth-token", token.trim()]), &["no right `look` for orders", "0 written"]);
+    let token = done(
+        &broker,
+        &["token", "create", "billing", "--consume", "*:billing", "--auth-token", admin.trim()],
+    );
+    contains_all(
+        &project.ends(0, &broker.broker(), &["--auth-token", token.trim()]),
+        &["no right `look` for orders", "0 written"],
+    );
 }
 
 #[test]
 fn a_constant_never_stands_for_another_group_than_before() {
     let project = from_proto(&format!("{RUST_FROM_PROTO}{}", tables(&["billing.eu"])));
     project.ok(NOBODY, &[]);
-    assert!(project.read("src/queues/clients.rs").contains("pub const BILLING_EU: &str = \"billing.eu\";"));
-    project.write("qwerq.toml", &format!("{RUST_FROM_PROTO}{}", tables(&["billing.eu", "billing-eu"])));
-    contains_all(&project.ends(0, NOBODY, &[]), &["billing.eu is `billing_eu_x", "billing-eu is `billing_eu_x"]);
+    assert!(
+        project
+            .read("src/queues/clients.rs")
+            .contains("pub const BILLING_EU: &str = \"billing.eu\";")
+    );
+    project.write(
+        "qwerq.toml",
+        &format!("{RUST_FROM_PROTO}{}", tables(&["billing.eu", "billing-eu"])),
+    );
+    contains_all(
+        &project.ends(0, NOBODY, &[]),
+        &["billing.eu is `billing_eu_x", "billing-eu is `billing_eu_x"],
+    );
     assert!(!project.read("src/queues/clients.rs").contains("BILLING_EU:"));
 }
 
-/// Generates the queue `orders` and queues without a contract into `out`. Their groups are keywords, begin with a digit, or are alike.
+/// Generates the queue `orders` and queues without a contract into `out`. Their groups are
+/// keywords, begin with a digit, or are alike.
 fn generate(lang: &str, out: &Path) {
     let groups = tables(&["billing", "1st", "class", "constructor", "None", "a-b", "a.b", "A_B"]);
-    let others = ["2fa", "x2fa", "none", "final", "groups", "a-b", "a.b"].map(|queue| format!("\n[[queue]]\nname = \"{queue}\"\n{groups}"));
-    let project = Project::new(&format!("[[queue]]\nname = \"orders\"\nmessage = \"shop.v1.Order\"\n{groups}{}", others.concat()));
+    let others = ["2fa", "x2fa", "none", "final", "groups", "a-b", "a.b"]
+        .map(|queue| format!("\n[[queue]]\nname = \"{queue}\"\n{groups}"));
+    let project = Project::new(&format!(
+        "[[queue]]\nname = \"orders\"\nmessage = \"shop.v1.Order\"\n{groups}{}",
+        others.concat()
+    ));
     project.write("shop/v1/order.proto", &order(""));
     let mut command = Command::new(binary());
-    let generated = command.args(["gen", "--lang", lang, "--from"]).arg(project.folder.path()).arg("--out").arg(out).finish();
+    let generated = command
+        .args(["gen", "--lang", lang, "--from"])
+        .arg(project.folder.path())
+        .arg("--out")
+        .arg(out)
+        .finish();
     assert!(generated.status.success(), "{}", stderr(&generated));
 }
 
-/// Runs a program that prints three constants, and then the error of a worker whose group the broker does not have.
+/// Runs a program that prints three constants, and then the error of a worker whose group the
+/// broker does not have.
 fn run(program: &mut Command, folder: &Path) {
     let broker = broker_with_orders();
     done(&broker, &["queue", "update", "orders", "--groups", "declared"]);
     let output = program.arg(broker.broker()).current_dir(folder).finish();
     let said = stdout(&output) + &stderr(&output);
-    contains_all(&said, &["billing 1st class\n", "the worker failed: ", "has no group `billing`, and its groups must be declared"]);
+    contains_all(
+        &said,
+        &[
+            "billing 1st class\n",
+            "the worker failed: ",
+            "has no group `billing`, and its groups must be declared",
+        ],
+    );
 }
 
 #[test]
@@ -169,6 +220,10 @@ fn go_takes_the_constants() {
         }"#;
     fs::write(folder.path().join("main.go"), program).expect("writable");
     run(Command::new("go").args(["run", "."]), folder.path());
-    let formatted = Command::new("gofmt").args(["-d", "queues/queues.go"]).current_dir(folder.path()).output().expect("gofmt starts");
+    let formatted = Command::new("gofmt")
+        .args(["-d", "queues/queues.go"])
+        .current_dir(folder.path())
+        .output()
+        .expect("gofmt starts");
     assert_eq!((formatted.status.success(), stdout(&formatted)), (true, String::new()));
 }

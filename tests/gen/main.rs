@@ -1,4 +1,5 @@
-//! `qwer-q gen` as a project uses it. What the generated text is, is compared in `codegen/tests`; how it behaves is in `clients`.
+//! `qwer-q gen` as a project uses it. What the generated text is, is compared in `codegen/tests`;
+//! how it behaves is in `clients`.
 
 // `apply` and `export`.
 mod apply;

@@ -1,4 +1,5 @@
-//! Members keep their names: a program that publishes to one queue never comes to publish to another because a queue was added.
+//! Members keep their names: a program that publishes to one queue never comes to publish to
+//! another because a queue was added.
 
 use std::fs;
 
@@ -27,7 +28,9 @@ fn add(project: &Project, name: &str) {
 fn members(project: &Project) -> [String; 2] {
     let clients = project.read("src/queues/clients.rs");
     ["orders_created", "orders_created_queue"].map(|member| {
-        let (before, _) = clients.split_once(&format!("pub fn {member}(&self)")).unwrap_or_else(|| panic!("no {member} in {clients}"));
+        let (before, _) = clients
+            .split_once(&format!("pub fn {member}(&self)"))
+            .unwrap_or_else(|| panic!("no {member} in {clients}"));
         let doc = before.rsplit("/// Queue `").next().expect("a member has a comment");
         doc.split('`').next().expect("the comment names the queue").to_owned()
     })
@@ -36,7 +39,8 @@ fn members(project: &Project) -> [String; 2] {
 #[test]
 fn a_new_queue_takes_no_name_away_whatever_is_left_to_remember_it_by() {
     let expected = ["orders.created", "orders-created"].map(str::to_owned);
-    // The manifest and the lock; the lock alone; the manifest alone, as for an output that flags ask for.
+    // The manifest and the lock; the lock alone; the manifest alone, as for an output that flags
+    // ask for.
     for forgotten in [None, Some("src"), Some("qwerq.lock")] {
         let project = repository();
         match forgotten {
@@ -45,11 +49,17 @@ fn a_new_queue_takes_no_name_away_whatever_is_left_to_remember_it_by() {
             None => {}
         }
         add(&project, "orders-created");
-        contains_all(&project.ends(0, NOBODY, &[]), &["queue orders-created is emitted as `orders_created_queue`"]);
+        contains_all(
+            &project.ends(0, NOBODY, &[]),
+            &["queue orders-created is emitted as `orders_created_queue`"],
+        );
         assert_eq!(members(&project), expected, "without {forgotten:?}");
         project.ends(0, NOBODY, &["--check"]);
         // The names stand in the lock now, since the queues alone would give others.
-        contains_all(&project.read("qwerq.lock"), &["# orders_created is queue orders.created in src/queues\n"]);
+        contains_all(
+            &project.read("qwerq.lock"),
+            &["# orders_created is queue orders.created in src/queues\n"],
+        );
         fs::remove_dir_all(project.path("src")).expect("it was written");
         project.ends(0, NOBODY, &["--locked"]);
         assert_eq!(members(&project), expected, "without {forgotten:?}, from the lock");
@@ -94,15 +104,25 @@ fn a_checkout_with_other_line_ends_or_byte_order_marks_is_up_to_date() {
 fn a_new_field_takes_no_name_away_wherever_it_stands() {
     let outputs = format!("{OUTPUT}\n[[output]]\nlang = \"typescript\"\nout = \"web\"\n");
     let project = Project::new(&format!("from = \"proto\"\n\n{outputs}{}", queue("orders")));
-    let message =
-        |before: &str| format!("syntax = \"proto2\";\npackage shop.v1;\nmessage Order {{\n{before}  optional string to_pay = 1;\n}}\n");
+    let message = |before: &str| {
+        format!(
+            "syntax = \"proto2\";\npackage shop.v1;\nmessage Order {{\n{before}  optional string \
+             to_pay = 1;\n}}\n"
+        )
+    };
     project.write("proto/shop/v1/order.proto", &message(""));
     project.ok(NOBODY, &[]);
     project.write("proto/shop/v1/order.proto", &message("  optional int32 toPay = 8;\n"));
-    contains_all(&project.ends(0, NOBODY, &[]), &["shop.v1.Order.toPay is emitted as `to_pay_2`", "Order.toPay is emitted as `toPay2`"]);
+    contains_all(
+        &project.ends(0, NOBODY, &[]),
+        &["shop.v1.Order.toPay is emitted as `to_pay_2`", "Order.toPay is emitted as `toPay2`"],
+    );
     let rust = project.read("src/queues/shop/v1/mod.rs");
     contains_all(&rust, &["tag = \"1\")]\n    pub to_pay: ", "tag = \"8\")]\n    pub to_pay_2: "]);
-    contains_all(&project.read("web/shop/v1/order_pb.ts"), &["string to_pay = 1;\n   */\n  toPay: string", "toPay2: number"]);
+    contains_all(
+        &project.read("web/shop/v1/order_pb.ts"),
+        &["string to_pay = 1;\n   */\n  toPay: string", "toPay2: number"],
+    );
 }
 
 #[test]
@@ -122,5 +142,8 @@ fn names_survive_another_folder_and_a_lock_that_was_merged_badly() {
     fs::remove_dir_all(project.path("src/queues")).expect("it was written");
     fs::rename(project.path("src/other"), project.path("src/queues")).expect("it was written");
     assert_eq!(members(&project), expected, "in another folder");
-    contains_all(&project.read("qwerq.lock"), &["# orders_created is queue orders.created in src/other\n"]);
+    contains_all(
+        &project.read("qwerq.lock"),
+        &["# orders_created is queue orders.created in src/other\n"],
+    );
 }

@@ -1,4 +1,5 @@
-//! `outbox` and `with = ["validate"]` in generated code, and the warning of an outbox without it. Real drivers are in `clients`.
+//! `outbox` and `with = ["validate"]` in generated code, and the warning of an outbox without it.
+//! Real drivers are in `clients`.
 
 use std::fs;
 use std::path::Path;
@@ -6,21 +7,48 @@ use std::path::Path;
 use crate::support::cli::contains_all;
 use crate::support::project::{NOBODY, Project};
 
-const WITH_RULES: &str = "syntax = \"proto3\";\npackage shop.v1;\nimport \"buf/validate/validate.proto\";\n\
-    message Order { int64 total_cents = 1 [(buf.validate.field).int64.gt = 0]; }\nmessage Note { string text = 1; }\n";
+const WITH_RULES: &str = "syntax = \"proto3\";\npackage shop.v1;\nimport \
+    \"buf/validate/validate.proto\";\nmessage Order { int64 total_cents = 1 \
+    [(buf.validate.field).int64.gt = 0]; }\nmessage Note { string text = 1; }\n";
 
-/// A language, the generated file with its clients, what checks rules there, a source file, and how that publishes to `QUEUE`.
+/// A language, the generated file with its clients, what checks rules there, a source file, and how
+/// that publishes to `QUEUE`.
 const LANGUAGES: [(&str, &str, &str, &str, &str); 4] = [
-    ("go", "queues.go", "buf.build/go/protovalidate", "cmd/main.go", "queues.Outbox.QUEUE.Publish(ctx, tx, m)"),
-    ("python", "__init__.py", "from protovalidate import", "shop/views.py", "outbox.QUEUE.publish(session, m)"),
-    ("rust", "clients.rs", "::qwerq::ValueRules", "src/main.rs", "queues::outbox().QUEUE().row(&m)?"),
-    ("typescript", "queues.ts", "@bufbuild/protovalidate", "src/main.ts", "await outbox.QUEUE.publish(client, m);"),
+    (
+        "go",
+        "queues.go",
+        "buf.build/go/protovalidate",
+        "cmd/main.go",
+        "queues.Outbox.QUEUE.Publish(ctx, tx, m)",
+    ),
+    (
+        "python",
+        "__init__.py",
+        "from protovalidate import",
+        "shop/views.py",
+        "outbox.QUEUE.publish(session, m)",
+    ),
+    (
+        "rust",
+        "clients.rs",
+        "::qwerq::ValueRules",
+        "src/main.rs",
+        "queues::outbox().QUEUE().row(&m)?",
+    ),
+    (
+        "typescript",
+        "queues.ts",
+        "@bufbuild/protovalidate",
+        "src/main.ts",
+        "await outbox.QUEUE.publish(client, m);",
+    ),
 ];
 
 fn project(lang: &str) -> Project {
     let project = Project::new(&format!(
         "from = \"proto\"\n\n[[queue]]\nname = \"orders\"\nmessage = \"shop.v1.Order\"\n\n\
-         [[queue]]\nname = \"notes\"\nmessage = \"shop.v1.Note\"\n\n[[output]]\nlang = \"{lang}\"\nout = \"queues\"\n"
+         [[queue]]\nname = \"notes\"\nmessage = \"shop.v1.Note\"\n\n[[output]]\nlang = \
+         \"{lang}\"\nout = \"queues\"\n"
     ));
     project.write("proto/order.proto", WITH_RULES);
     project.write("go.mod", "module example.com/shop\n");
@@ -38,7 +66,10 @@ fn only_a_program_that_uses_an_outbox_with_unchecked_rules_is_warned() {
 
         project.write(source, &format!("\n{}", publish.replace("QUEUE", "orders")));
         let place = format!("{source}:2");
-        contains_all(&project.ends(0, NOBODY, &[]), &["the outbox of orders does not check value rules", &place, "with = [\"validate\"]"]);
+        contains_all(
+            &project.ends(0, NOBODY, &[]),
+            &["the outbox of orders does not check value rules", &place, "with = [\"validate\"]"],
+        );
 
         project.edit("qwerq.toml", "out = \"queues\"", "out = \"queues\"\nwith = [\"validate\"]");
         project.ok(NOBODY, &[]);
@@ -60,7 +91,10 @@ fn validate_brings_no_library_if_no_contract_has_rules() {
 #[test]
 fn a_python_folder_of_messages_keeps_the_name_outbox() {
     let project = project("python");
-    project.write("proto/outbox/event.proto", "syntax = \"proto3\";\npackage outbox;\nmessage Event {}\n");
+    project.write(
+        "proto/outbox/event.proto",
+        "syntax = \"proto3\";\npackage outbox;\nmessage Event {}\n",
+    );
     project.ok(NOBODY, &[]);
     for file in ["queues/__init__.py", "queues/sync.py"] {
         contains_all(&project.read(file), &["\noutbox_ = _Outbox()"]);
@@ -69,11 +103,17 @@ fn a_python_folder_of_messages_keeps_the_name_outbox() {
 
 #[test]
 fn all_clients_have_the_statement_of_the_relays_crate() {
-    let read = |path: &str| fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(path)).expect("it is in the repository");
+    let read = |path: &str| {
+        fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(path))
+            .expect("it is in the repository")
+    };
     let statement = format!("\"{}\"", read("cli/outbox/src/insert.sql").trim());
-    for file in
-        ["go/runtime/outbox.go", "python/runtime/qwerq/outbox.py", "rust/runtime/src/outbox.rs", "typescript/runtime/src/queue_outbox.ts"]
-    {
+    for file in [
+        "go/runtime/outbox.go",
+        "python/runtime/qwerq/outbox.py",
+        "rust/runtime/src/outbox.rs",
+        "typescript/runtime/src/queue_outbox.ts",
+    ] {
         assert!(read(&format!("sdk-templates/{file}")).contains(&statement), "{file}");
     }
 }

@@ -1,11 +1,13 @@
-//! `qwer-q gen` in a repository: qwerq.toml says what to generate, qwerq.lock from which contracts, and CI can tell whether they agree,
-//! with a broker and without one.
+//! `qwer-q gen` in a repository: qwerq.toml says what to generate, qwerq.lock from which contracts,
+//! and CI can tell whether they agree, with a broker and without one.
 
 use std::fs;
 
 use crate::support::broker::Broker;
 use crate::support::cli::{contains_all, done};
-use crate::support::project::{NOBODY, Project, RUST_FROM_PROTO, TWO_OUTPUTS, Watch, broker_with_orders, order, register};
+use crate::support::project::{
+    NOBODY, Project, RUST_FROM_PROTO, TWO_OUTPUTS, Watch, broker_with_orders, order, register,
+};
 
 #[test]
 fn a_repository_is_generated_from_the_broker_and_checked_and_made_again_without_one() {
@@ -13,17 +15,27 @@ fn a_repository_is_generated_from_the_broker_and_checked_and_made_again_without_
     register(&broker, "stock", "", &[]);
     let project = Project::new(TWO_OUTPUTS);
     let said = project.ok(&broker.broker(), &[]);
-    contains_all(&said, &[" in src/queues", " in web/queues", "wrote qwerq.lock", "wrote qwerq.descriptors.binpb"]);
+    contains_all(
+        &said,
+        &[" in src/queues", " in web/queues", "wrote qwerq.lock", "wrote qwerq.descriptors.binpb"],
+    );
     let lock = project.read("qwerq.lock");
     contains_all(
         &lock,
-        &["queue = \"orders\"\nversion = 1\nmessage_type = \"shop.v1.Order\"\nfingerprint = \"", "queue = \"stock\"", "runtime = \">="],
+        &[
+            "queue = \"orders\"\nversion = 1\nmessage_type = \"shop.v1.Order\"\nfingerprint = \"",
+            "queue = \"stock\"",
+            "runtime = \">=",
+        ],
     );
     contains_all(&project.read("src/queues/clients.rs"), &["fn orders", "fn stock"]);
     let typescript = project.read("web/queues/queues.ts");
     assert!(typescript.contains("orders") && !typescript.contains("stock"), "{typescript}");
 
-    contains_all(&project.ok(NOBODY, &["--check"]), &["qwerq.lock is up to date", "src/queues is up to date", "web/queues is up to date"]);
+    contains_all(
+        &project.ok(NOBODY, &["--check"]),
+        &["qwerq.lock is up to date", "src/queues is up to date", "web/queues is up to date"],
+    );
     let before = project.files();
     contains_all(&project.ok(&broker.broker(), &[]), &["0 written, 0 removed"]);
     assert_eq!(project.files(), before);
@@ -64,31 +76,63 @@ fn check_shows_what_is_stale_line_by_line_and_writes_nothing() {
     assert_eq!(project.files(), before);
 
     let said = project.ok(NOBODY, &["--dry-run", "--locked"]);
-    contains_all(&said, &["would change src/queues/shop/v1/mod.rs\n", "would write web/queues/queues.ts\n"]);
+    contains_all(
+        &said,
+        &["would change src/queues/shop/v1/mod.rs\n", "would write web/queues/queues.ts\n"],
+    );
     assert_eq!(project.files(), before);
     project.ok(NOBODY, &["--locked"]);
     assert_eq!(project.ok(NOBODY, &["--dry-run", "--locked"]), "nothing would change\n");
     register(&broker, "orders", "  string note = 2;\n", &[]);
     let said = project.ok(&broker.broker(), &["--dry-run"]);
-    contains_all(&said, &["would change qwerq.lock\n", "-version = 1\n+version = 2\n", "would change qwerq.descriptors.binpb\n"]);
+    contains_all(
+        &said,
+        &[
+            "would change qwerq.lock\n",
+            "-version = 1\n+version = 2\n",
+            "would change qwerq.descriptors.binpb\n",
+        ],
+    );
 }
 
 #[test]
 fn a_lock_that_was_edited_merged_badly_or_is_missing_is_refused_with_the_next_step() {
     let broker = broker_with_orders();
     let project = Project::new(TWO_OUTPUTS);
-    contains_all(&project.ends(1, NOBODY, &["--check"]), &["there is no ./qwerq.lock", "next: run `qwer-q gen`"]);
+    contains_all(
+        &project.ends(1, NOBODY, &["--check"]),
+        &["there is no ./qwerq.lock", "next: run `qwer-q gen`"],
+    );
     project.ok(&broker.broker(), &[]);
     let lock = project.read("qwerq.lock");
-    let digit = lock.split("fingerprint = \"").nth(1).expect("there is a fingerprint").chars().next().expect("of 64 digits");
+    let digit = lock
+        .split("fingerprint = \"")
+        .nth(1)
+        .expect("there is a fingerprint")
+        .chars()
+        .next()
+        .expect("of 64 digits");
     let other = if digit == '0' { '1' } else { '0' };
-    project.edit("qwerq.lock", &format!("fingerprint = \"{digit}"), &format!("fingerprint = \"{other}"));
-    contains_all(&project.ends(1, NOBODY, &["--check"]), &["the fingerprint of orders is not that of its descriptors", "next: restore"]);
+    project.edit(
+        "qwerq.lock",
+        &format!("fingerprint = \"{digit}"),
+        &format!("fingerprint = \"{other}"),
+    );
+    contains_all(
+        &project.ends(1, NOBODY, &["--check"]),
+        &["the fingerprint of orders is not that of its descriptors", "next: restore"],
+    );
     project.write("qwerq.lock", &lock.replace("version = 1", "<<<<<<< ours"));
-    contains_all(&project.ends(1, NOBODY, &["--locked"]), &["qwerq.lock: TOML parse error at line", "next: restore both files"]);
+    contains_all(
+        &project.ends(1, NOBODY, &["--locked"]),
+        &["qwerq.lock: TOML parse error at line", "next: restore both files"],
+    );
     project.write("qwerq.lock", &lock);
     fs::write(project.path("qwerq.descriptors.binpb"), b"\x0a\x00").expect("it can be written");
-    contains_all(&project.ends(1, NOBODY, &["--check"]), &["is not the one that it was written with"]);
+    contains_all(
+        &project.ends(1, NOBODY, &["--check"]),
+        &["is not the one that it was written with"],
+    );
     // Asking the broker heals it.
     project.ok(&broker.broker(), &[]);
     project.ok(NOBODY, &["--check"]);
@@ -100,7 +144,10 @@ fn verify_tells_same_from_compatible_from_breaking_by_its_exit_code() {
     let project = Project::new(TWO_OUTPUTS);
     project.ok(&broker.broker(), &[]);
     assert_eq!(project.ok(&broker.broker(), &["verify"]), "orders: the same, version 1\n");
-    let json = |text: &str| serde_json::from_str::<serde_json::Value>(text.lines().next().expect("a line")).expect("JSON");
+    let json = |text: &str| {
+        serde_json::from_str::<serde_json::Value>(text.lines().next().expect("a line"))
+            .expect("JSON")
+    };
     let same = json(&project.ok(&broker.broker(), &["verify", "--json"]));
     assert_eq!(
         same,
@@ -112,9 +159,18 @@ fn verify_tells_same_from_compatible_from_breaking_by_its_exit_code() {
 
     register(&broker, "orders", "  string note = 2;\n", &[]);
     let newer = json(&project.ends(4, &broker.broker(), &["verify", "--json"]));
-    assert_eq!((&newer["standing"], &newer["lock_version"], &newer["broker_version"]), (&"compatible".into(), &1.into(), &2.into()));
+    assert_eq!(
+        (&newer["standing"], &newer["lock_version"], &newer["broker_version"]),
+        (&"compatible".into(), &1.into(), &2.into())
+    );
     let said = project.ends(4, &broker.broker(), &["verify"]);
-    contains_all(&said, &["orders: the lock has version 1, the broker version 2: compatible", "next: run `qwer-q gen`"]);
+    contains_all(
+        &said,
+        &[
+            "orders: the lock has version 1, the broker version 2: compatible",
+            "next: run `qwer-q gen`",
+        ],
+    );
 
     register(&broker, "orders", "  int64 note = 2;\n", &["--force"]);
     project.ends(4, &broker.broker(), &["verify"]);
@@ -122,7 +178,10 @@ fn verify_tells_same_from_compatible_from_breaking_by_its_exit_code() {
     assert_eq!(project.ok(&broker.broker(), &["verify"]), "orders: the same, version 3\n");
     register(&broker, "orders", "  string note = 2;\n", &["--force"]);
     let breaking = json(&project.ends(5, &broker.broker(), &["verify", "--json"]));
-    assert_eq!((&breaking["standing"], &breaking["breaks"][0]["path"]), (&"breaking".into(), &"shop.v1.Order.note".into()));
+    assert_eq!(
+        (&breaking["standing"], &breaking["breaks"][0]["path"]),
+        (&"breaking".into(), &"shop.v1.Order.note".into())
+    );
     let said = project.ends(5, &broker.broker(), &["verify"]);
     contains_all(
         &said,
@@ -147,7 +206,19 @@ fn a_queue_that_allows_everything_can_still_break_code() {
     let folder = tempfile::tempdir().expect("a temporary directory");
     let path = folder.path().join("order.proto");
     fs::write(&path, order("").replace("string id", "bytes id")).expect("the file can be written");
-    done(&broker, &["schema", "register", "-q", "orders", "-p", path.to_str().expect("a path in UTF-8"), "-m", "shop.v1.Order"]);
+    done(
+        &broker,
+        &[
+            "schema",
+            "register",
+            "-q",
+            "orders",
+            "-p",
+            path.to_str().expect("a path in UTF-8"),
+            "-m",
+            "shop.v1.Order",
+        ],
+    );
     contains_all(&project.ends(5, &broker.broker(), &["verify"]), &["break: shop.v1.Order.id:"]);
 }
 
@@ -155,7 +226,8 @@ fn a_queue_that_allows_everything_can_still_break_code() {
 fn verify_tells_of_queues_that_came_and_went() {
     let broker = broker_with_orders();
     let all = Project::new("[[output]]\nlang = \"rust\"\nout = \"queues\"\n");
-    let some = Project::new("[[output]]\nlang = \"rust\"\nout = \"queues\"\nqueues = [\"orders\"]\n");
+    let some =
+        Project::new("[[output]]\nlang = \"rust\"\nout = \"queues\"\nqueues = [\"orders\"]\n");
     for project in [&all, &some] {
         project.ok(&broker.broker(), &[]);
     }
@@ -165,7 +237,10 @@ fn verify_tells_of_queues_that_came_and_went() {
     some.ok(&broker.broker(), &[]);
     assert!(!some.read("qwerq.lock").contains("stock"));
     done(&broker, &["schema", "delete", "-q", "orders"]);
-    contains_all(&some.ends(5, &broker.broker(), &["verify"]), &["orders: the broker has no contract, the lock has version 1"]);
+    contains_all(
+        &some.ends(5, &broker.broker(), &["verify"]),
+        &["orders: the broker has no contract, the lock has version 1"],
+    );
 }
 
 #[test]
@@ -178,17 +253,32 @@ fn a_schema_first_repository_needs_no_broker_and_pushes_what_it_has() {
     contains_all(&project.read("qwerq.lock"), &["version = 0\n"]);
 
     let broker = Broker::start(&["--schema-mode", "strict"]);
-    contains_all(&project.ends(4, &broker.broker(), &["verify"]), &["orders: not registered yet", "next: register"]);
-    assert_eq!(project.ok(&broker.broker(), &["push", "--check"]), "orders: shop.v1.Order would be version 1 (new)\n");
+    contains_all(
+        &project.ends(4, &broker.broker(), &["verify"]),
+        &["orders: not registered yet", "next: register"],
+    );
+    assert_eq!(
+        project.ok(&broker.broker(), &["push", "--check"]),
+        "orders: shop.v1.Order would be version 1 (new)\n"
+    );
     contains_all(&project.ends(4, &broker.broker(), &["verify"]), &["not registered yet"]);
-    assert_eq!(project.ok(&broker.broker(), &["push"]), "orders: shop.v1.Order is version 1 (new)\n");
-    assert_eq!(project.ok(&broker.broker(), &["push"]), "orders: shop.v1.Order is version 1 (known)\n");
+    assert_eq!(
+        project.ok(&broker.broker(), &["push"]),
+        "orders: shop.v1.Order is version 1 (new)\n"
+    );
+    assert_eq!(
+        project.ok(&broker.broker(), &["push"]),
+        "orders: shop.v1.Order is version 1 (known)\n"
+    );
     // Fingerprints are the registry's own, before it has seen anything.
     assert_eq!(project.ok(&broker.broker(), &["verify"]), "orders: the same, version 1\n");
     assert_eq!(done(&broker, &["schema", "get", "-q", "orders"]), order(""));
     project.ok(NOBODY, &["--check"]);
 
-    contains_all(&project.ok(&broker.broker(), &["push", "--record"]), &[" in src/queues", "wrote qwerq.lock"]);
+    contains_all(
+        &project.ok(&broker.broker(), &["push", "--record"]),
+        &[" in src/queues", "wrote qwerq.lock"],
+    );
     contains_all(&project.read("qwerq.lock"), &["version = 1\n"]);
     contains_all(&project.read("src/queues/clients.rs"), &["VERSION: u32 = 1;"]);
     project.ok(NOBODY, &["--check"]);
@@ -197,8 +287,17 @@ fn a_schema_first_repository_needs_no_broker_and_pushes_what_it_has() {
     project.write("proto/shop/v1/order.proto", &order("  string note = 2;\n"));
     project.ok(NOBODY, &[]);
     let ahead = project.ends(4, &broker.broker(), &["verify"]);
-    contains_all(&ahead, &["the lock has a content that is not registered, the broker version 1: compatible", "`qwer-q gen push`"]);
-    assert_eq!(project.ok(&broker.broker(), &["push"]), "orders: shop.v1.Order is version 2 (new)\n");
+    contains_all(
+        &ahead,
+        &[
+            "the lock has a content that is not registered, the broker version 1: compatible",
+            "`qwer-q gen push`",
+        ],
+    );
+    assert_eq!(
+        project.ok(&broker.broker(), &["push"]),
+        "orders: shop.v1.Order is version 2 (new)\n"
+    );
     assert_eq!(project.ok(&broker.broker(), &["verify"]), "orders: the same, version 2\n");
 }
 
@@ -229,11 +328,19 @@ fn a_pull_request_that_forgets_to_generate_or_would_break_somebody_is_stopped() 
         let said = project.ends(1, &broker.broker(), args);
         contains_all(
             &said,
-            &["break: shop.v1.Order.note:", "nothing is registered", "orders: breaks the rule wire-json,full,last", "next: "],
+            &[
+                "break: shop.v1.Order.note:",
+                "nothing is registered",
+                "orders: breaks the rule wire-json,full,last",
+                "next: ",
+            ],
         );
     }
     let said = project.ends(5, &broker.broker(), &["verify"]);
-    contains_all(&said, &["the lock has a content that is not registered, the broker version 1: breaking"]);
+    contains_all(
+        &said,
+        &["the lock has a content that is not registered, the broker version 1: breaking"],
+    );
 }
 
 #[test]
@@ -243,9 +350,16 @@ fn the_same_contracts_can_be_had_as_proto_files() {
     project.ok(&broker.broker(), &[]);
     project.ok(NOBODY, &["--locked", "--emit-proto", "tree"]);
     let tree = project.path("tree");
-    let proto = fs::read_dir(&tree).expect("it is made").next().expect("there is a file").expect("it can be listed").path();
-    let again =
-        Project::new("[[queue]]\nname = \"orders\"\nmessage = \"shop.v1.Order\"\n\n[[output]]\nlang = \"rust\"\nout = \"queues\"\n");
+    let proto = fs::read_dir(&tree)
+        .expect("it is made")
+        .next()
+        .expect("there is a file")
+        .expect("it can be listed")
+        .path();
+    let again = Project::new(
+        "[[queue]]\nname = \"orders\"\nmessage = \"shop.v1.Order\"\n\n[[output]]\nlang = \
+         \"rust\"\nout = \"queues\"\n",
+    );
     again.write("order.proto", &fs::read_to_string(proto).expect("it is text"));
     again.ok(NOBODY, &[]);
     // A folder that holds its own lock and descriptors gives the same again.
@@ -277,7 +391,10 @@ fn the_output_is_counted_and_marked_as_generated() {
     let said = project.ok(NOBODY, &[]);
     assert!(said.contains("wrote 4 files in src/queues\n") && !said.contains(".rs"), "{said}");
     let attributes = project.read("src/queues/.gitattributes");
-    contains_all(&attributes, &["\n/clients.rs linguist-generated", "\n/shop/v1/mod.rs linguist-generated"]);
+    contains_all(
+        &attributes,
+        &["\n/clients.rs linguist-generated", "\n/shop/v1/mod.rs linguist-generated"],
+    );
     assert!(!attributes.contains("mine.rs") && !attributes.contains('*'), "{attributes}");
     // Earlier releases did not write the file, and an upgrade must not fail CI.
     std::fs::remove_file(project.path("src/queues/.gitattributes")).expect("it is there");
@@ -306,8 +423,13 @@ fn check_warns_of_code_that_no_output_names() {
     for (config, unnamed) in [(rust, &["web/queues"][..]), ("", &["src/queues", "web/queues"])] {
         project.write("qwerq.toml", config);
         let said = project.ends(0, NOBODY, &["--check"]);
-        let warnings = unnamed.iter().map(|out| format!("warning: {out} has generated code, and no [[output]] of qwerq.toml names it"));
-        contains_all(&said, &warnings.collect::<Vec<_>>().iter().map(String::as_str).collect::<Vec<_>>());
+        let warnings = unnamed.iter().map(|out| {
+            format!("warning: {out} has generated code, and no [[output]] of qwerq.toml names it")
+        });
+        contains_all(
+            &said,
+            &warnings.collect::<Vec<_>>().iter().map(String::as_str).collect::<Vec<_>>(),
+        );
         assert_eq!(said.matches("warning: ").count(), unnamed.len(), "{said}");
     }
     // That of another qwerq.toml is checked there.
@@ -325,21 +447,43 @@ fn flags_work_without_a_qwerq_toml_and_leave_no_lock() {
     project.ok(&broker.broker(), &["--lang", "rust", "--out", "queues", "--check"]);
     assert!(!project.path("qwerq.lock").exists());
     let said = project.ends(2, NOBODY, &[]);
-    contains_all(&said, &["there is no qwerq.toml, so nothing says what to generate", "next: give --lang and --out"]);
+    contains_all(
+        &said,
+        &[
+            "there is no qwerq.toml, so nothing says what to generate",
+            "next: give --lang and --out",
+        ],
+    );
 }
 
 #[test]
 fn what_is_wrong_in_qwerq_toml_is_said_with_its_place() {
     let output = |rest: &str| format!("[[output]]\nlang = \"rust\"\nout = \"a\"\n{rest}");
     let cases = [
-        ("[[output]]\nlang = \"cobol\"\nout = \"a\"\n".to_owned(), 2, "qwerq.toml:2:8: unknown variant `cobol`"),
+        (
+            "[[output]]\nlang = \"cobol\"\nout = \"a\"\n".to_owned(),
+            2,
+            "qwerq.toml:2:8: unknown variant `cobol`",
+        ),
         (output("modul = \"x\"\n"), 2, "qwerq.toml:4:1: unknown field `modul`"),
         (output("module = \"x\"\n"), 2, "a: `module` is for lang = \"go\""),
         (output("import_suffix = \"js\"\n"), 2, "a: `import_suffix` is for lang = \"typescript\""),
-        (output("erasable_syntax = true\n"), 2, "a: `erasable_syntax` is for lang = \"typescript\""),
-        (output("files = { \"shop/*\" = \"../gen\" }\n"), 2, "a: `files` is for lang = \"go\" and \"typescript\""),
+        (
+            output("erasable_syntax = true\n"),
+            2,
+            "a: `erasable_syntax` is for lang = \"typescript\"",
+        ),
+        (
+            output("files = { \"shop/*\" = \"../gen\" }\n"),
+            2,
+            "a: `files` is for lang = \"go\" and \"typescript\"",
+        ),
         (output(&output("")), 2, "two [[output]] write to a"),
-        (output("\n[[output]]\nlang = \"typescript\"\nout = \"./b/../a\"\n"), 2, "two [[output]] write to ./b/../a"),
+        (
+            output("\n[[output]]\nlang = \"typescript\"\nout = \"./b/../a\"\n"),
+            2,
+            "two [[output]] write to ./b/../a",
+        ),
         (output("queues = [\"stock\"]\n"), 1, "a: there is no contract of the queue stock"),
     ];
     let broker = broker_with_orders();
@@ -347,7 +491,10 @@ fn what_is_wrong_in_qwerq_toml_is_said_with_its_place() {
         let project = Project::new(&config);
         if exit == 1 {
             // Some other output wants what there is.
-            project.write("qwerq.toml", &(config + "\n[[output]]\nlang = \"typescript\"\nout = \"b\"\n"));
+            project.write(
+                "qwerq.toml",
+                &(config + "\n[[output]]\nlang = \"typescript\"\nout = \"b\"\n"),
+            );
         }
         contains_all(&project.ends(exit, &broker.broker(), &[]), &[expected, "error: "]);
     }
@@ -358,14 +505,35 @@ fn a_broker_without_contracts_gives_untyped_clients_and_types_come_later() {
     let broker = Broker::start(&[]);
     let project = Project::new(TWO_OUTPUTS);
     let said = project.ends(0, &broker.broker(), &[]);
-    contains_all(&said, &["there is no contract, so the client in src/queues is untyped", "`qwer-q contract register`"]);
-    contains_all(&said, &["no queue with a contract matches orders*, so the client in web/queues is untyped"]);
-    contains_all(&project.read("src/queues/clients.rs"), &["pub async fn connect", "pub fn client(&self)"]);
-    contains_all(&project.read("web/queues/queues.ts"), &["export async function connect", "readonly client: Client"]);
-    contains_all(&project.ends(0, NOBODY, &["--check"]), &["qwerq.lock is up to date", "src/queues is up to date"]);
+    contains_all(
+        &said,
+        &[
+            "there is no contract, so the client in src/queues is untyped",
+            "`qwer-q contract register`",
+        ],
+    );
+    contains_all(
+        &said,
+        &["no queue with a contract matches orders*, so the client in web/queues is untyped"],
+    );
+    contains_all(
+        &project.read("src/queues/clients.rs"),
+        &["pub async fn connect", "pub fn client(&self)"],
+    );
+    contains_all(
+        &project.read("web/queues/queues.ts"),
+        &["export async function connect", "readonly client: Client"],
+    );
+    contains_all(
+        &project.ends(0, NOBODY, &["--check"]),
+        &["qwerq.lock is up to date", "src/queues is up to date"],
+    );
     register(&broker, "orders", "", &[]);
     project.ok(&broker.broker(), &[]);
-    contains_all(&project.read("src/queues/clients.rs"), &["pub fn client(&self)", "pub fn orders(&self)"]);
+    contains_all(
+        &project.read("src/queues/clients.rs"),
+        &["pub fn client(&self)", "pub fn orders(&self)"],
+    );
 }
 
 #[test]
@@ -379,7 +547,11 @@ fn a_broker_that_has_lost_its_contracts_takes_no_types_away() {
         let said = project.ends(1, &empty.broker(), args);
         contains_all(
             &said,
-            &["there is no contract, and the client in src/queues has types, so nothing was changed", "next: check that --broker"],
+            &[
+                "there is no contract, and the client in src/queues has types, so nothing was \
+                 changed",
+                "next: check that --broker",
+            ],
         );
         assert!(project.files() == before, "{args:?} changes files");
     }
@@ -387,7 +559,10 @@ fn a_broker_that_has_lost_its_contracts_takes_no_types_away() {
     fs::remove_dir_all(project.path("src/queues")).expect("it was written");
     fs::remove_dir_all(project.path("web/queues")).expect("it was written");
     fs::remove_file(project.path("qwerq.lock")).expect("it was written");
-    contains_all(&project.ends(0, &empty.broker(), &[]), &["so the client in src/queues is untyped"]);
+    contains_all(
+        &project.ends(0, &empty.broker(), &[]),
+        &["so the client in src/queues is untyped"],
+    );
     contains_all(&project.ends(0, &empty.broker(), &[]), &["0 written, 0 removed"]);
 }
 
@@ -403,7 +578,13 @@ fn a_pattern_that_fits_nothing_takes_no_types_away() {
     project.write("qwerq.toml", &config("order.*"));
     let before = project.files();
     let said = project.ends(1, NOBODY, &[]);
-    contains_all(&said, &["no queue with a contract matches order.*, and the client in queues has types", "next: correct `queues`"]);
+    contains_all(
+        &said,
+        &[
+            "no queue with a contract matches order.*, and the client in queues has types",
+            "next: correct `queues`",
+        ],
+    );
     assert!(project.files() == before, "nothing is changed");
 }
 
@@ -413,7 +594,10 @@ fn a_queue_that_is_named_and_has_no_contract_is_an_error_whatever_else_there_is(
     let project = Project::new(config);
     for broker in [Broker::start(&[]), broker_with_orders()] {
         let said = project.ends(1, &broker.broker(), &[]);
-        contains_all(&said, &["queues: there is no contract of the queue orderz", "next: register one"]);
+        contains_all(
+            &said,
+            &["queues: there is no contract of the queue orderz", "next: register one"],
+        );
         contains_all(
             &project.ends(1, &broker.broker(), &["--emit-proto", "proto"]),
             &["there is no contract, so there is nothing to write"],

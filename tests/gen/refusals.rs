@@ -1,4 +1,5 @@
-//! What people complain of in code generators, a test for each: the name is the complaint, turned round.
+//! What people complain of in code generators, a test for each: the name is the complaint, turned
+//! round.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -13,9 +14,10 @@ use crate::support::project::{NOBODY, Project, Watch, broker_with_orders, order}
 use crate::support::{go, node};
 
 /// A repository of its own .proto files with an output in each language.
-const ALL_LANGUAGES: &str = "from = \"proto\"\n\n[[output]]\nlang = \"rust\"\nout = \"src/queues\"\n\n\
-    [[output]]\nlang = \"typescript\"\nout = \"web/queues\"\n\n[[output]]\nlang = \"go\"\nout = \"go/queues\"\nmodule = \"example.com/shop/queues\"\n\n\
-    [[queue]]\nname = \"orders\"\nmessage = \"shop.v1.Order\"\n";
+const ALL_LANGUAGES: &str = "from = \"proto\"\n\n[[output]]\nlang = \"rust\"\nout = \
+    \"src/queues\"\n\n[[output]]\nlang = \"typescript\"\nout = \"web/queues\"\n\n[[output]]\nlang \
+    = \"go\"\nout = \"go/queues\"\nmodule = \"example.com/shop/queues\"\n\n[[queue]]\nname = \
+    \"orders\"\nmessage = \"shop.v1.Order\"\n";
 
 const OUTPUTS: [&str; 3] = ["src/queues", "web/queues", "go/queues"];
 
@@ -27,14 +29,24 @@ fn project() -> Project {
 
 /// Every file below a folder of the project, with its time of modification.
 fn times(project: &Project) -> Vec<(PathBuf, SystemTime)> {
-    let modified = |path: &Path| fs::metadata(path).expect("the file is there").modified().expect("files have times");
-    project.files().into_iter().map(|(path, _)| PathBuf::from(path)).map(|path| (path.clone(), modified(&path))).collect()
+    let modified = |path: &Path| {
+        fs::metadata(path).expect("the file is there").modified().expect("files have times")
+    };
+    project
+        .files()
+        .into_iter()
+        .map(|(path, _)| PathBuf::from(path))
+        .map(|path| (path.clone(), modified(&path)))
+        .collect()
 }
 
 /// The texts of an output's files, but those of its runtime.
 fn texts(project: &Project, out: &str) -> Vec<(String, String)> {
     let folder = project.path(out).display().to_string();
-    let files = project.files().into_iter().filter(|(path, _)| path.starts_with(&folder) && !path.contains("/qwerq/"));
+    let files = project
+        .files()
+        .into_iter()
+        .filter(|(path, _)| path.starts_with(&folder) && !path.contains("/qwerq/"));
     files.map(|(path, bytes)| (path, String::from_utf8(bytes).expect("text"))).collect()
 }
 
@@ -43,7 +55,11 @@ fn stale_generated_files_are_removed() {
     let project = project();
     project.write("proto/shop/v2/order.proto", &order("").replace("shop.v1", "shop.v2"));
     project.ok(NOBODY, &[]);
-    let generated = ["src/queues/shop/v2/mod.rs", "web/queues/shop/v2/order_pb.ts", "go/queues/shop/v2/order.pb.go"];
+    let generated = [
+        "src/queues/shop/v2/mod.rs",
+        "web/queues/shop/v2/order_pb.ts",
+        "go/queues/shop/v2/order.pb.go",
+    ];
     assert!(generated.iter().all(|file| project.path(file).exists()));
     fs::remove_dir_all(project.path("proto/shop/v2")).expect("it was written");
     project.ok(NOBODY, &[]);
@@ -59,11 +75,21 @@ fn unchanged_files_are_not_rewritten() {
     contains_all(&project.ok(NOBODY, &[]), &["0 written, 0 removed"]);
     assert_eq!(times(&project), before);
     // What did change takes nothing along that did not.
-    project.write("proto/shop/v1/order.proto", &order("  int64 total_cents = 2;\n  string note = 3;\n"));
+    project.write(
+        "proto/shop/v1/order.proto",
+        &order("  int64 total_cents = 2;\n  string note = 3;\n"),
+    );
     project.ok(NOBODY, &[]);
     let after: BTreeSet<_> = times(&project).into_iter().collect();
-    let rewritten: Vec<_> = before.iter().filter(|file| !after.contains(*file)).map(|(path, _)| path.display().to_string()).collect();
-    assert!(rewritten.iter().all(|path| !path.contains("/qwerq/") && !path.ends_with("index.ts")), "{rewritten:?}");
+    let rewritten: Vec<_> = before
+        .iter()
+        .filter(|file| !after.contains(*file))
+        .map(|(path, _)| path.display().to_string())
+        .collect();
+    assert!(
+        rewritten.iter().all(|path| !path.contains("/qwerq/") && !path.ends_with("index.ts")),
+        "{rewritten:?}"
+    );
 }
 
 #[test]
@@ -85,7 +111,10 @@ fn what_is_not_ours_is_neither_deleted_nor_overwritten() {
     fs::remove_file(project.path("web/queues/queues.ts")).expect("it was written");
     project.write("web/queues/queues.ts", "mine");
     let said = project.ends(1, NOBODY, &[]);
-    contains_all(&said, &["queues.ts exists and was not written by qwer-q gen", "move it, or choose another"]);
+    contains_all(
+        &said,
+        &["queues.ts exists and was not written by qwer-q gen", "move it, or choose another"],
+    );
     assert_eq!(project.read("web/queues/queues.ts"), "mine");
 }
 
@@ -93,15 +122,22 @@ fn what_is_not_ours_is_neither_deleted_nor_overwritten() {
 fn imports_have_the_suffix_that_bundlers_and_node_want() {
     for (suffix, end) in [("js", ".js"), ("ts", ".ts"), ("none", "")] {
         let project = project();
-        project.edit("qwerq.toml", "out = \"web/queues\"", &format!("out = \"web/queues\"\nimport_suffix = \"{suffix}\""));
+        project.edit(
+            "qwerq.toml",
+            "out = \"web/queues\"",
+            &format!("out = \"web/queues\"\nimport_suffix = \"{suffix}\""),
+        );
         project.ok(NOBODY, &[]);
         let mut imports = 0;
         for (path, text) in project.files().into_iter().filter(|(path, _)| path.ends_with(".ts")) {
             let text = String::from_utf8(text).expect("text");
-            let specifiers =
-                text.lines().filter_map(|line| line.rsplit_once(" from \"")?.1.strip_suffix("\";")).filter(|at| at.starts_with('.'));
+            let specifiers = text
+                .lines()
+                .filter_map(|line| line.rsplit_once(" from \"")?.1.strip_suffix("\";"))
+                .filter(|at| at.starts_with('.'));
             for specifier in specifiers {
-                let bare = specifier.strip_suffix(end).unwrap_or_else(|| panic!("{path}: {specifier}"));
+                let bare =
+                    specifier.strip_suffix(end).unwrap_or_else(|| panic!("{path}: {specifier}"));
                 let target = Path::new(&path).with_file_name(format!("{bare}.ts"));
                 assert!(target.exists(), "{path}: {specifier}");
                 imports += 1;
@@ -124,12 +160,16 @@ fn code_and_lock_say_which_runtime_they_work_with() {
         assert!(project.path(out).join("qwerq").is_dir());
     }
     contains_all(&project.read("go/queues/shop/v1/order.pb.go"), &["protoimpl.EnforceVersion"]);
-    // The manifest alone tells the tool's version, so that an upgrade of the tool changes no other file that stays the same.
+    // The manifest alone tells the tool's version, so that an upgrade of the tool changes no other
+    // file that stays the same.
     for (path, text) in OUTPUTS.iter().flat_map(|out| texts(&project, out)) {
         let first = text.lines().next().unwrap_or_default();
         assert!(first.contains("@generated by qwer-q gen"), "{path}");
         let is_told = first.contains(&format!("qwer-q gen {version}"));
-        assert!(is_told == path.ends_with(".qwerq-gen") || path.ends_with(".go"), "{path}: {first}");
+        assert!(
+            is_told == path.ends_with(".qwerq-gen") || path.ends_with(".go"),
+            "{path}: {first}"
+        );
     }
 }
 
@@ -140,7 +180,8 @@ fn a_message_with_64_bit_integers_becomes_json() {
     project.ok(NOBODY, &[]);
     let folder = node::project(&modules);
     fs::create_dir(folder.path().join("src")).expect("writable");
-    fs::rename(project.path("web/queues"), folder.path().join("src/queues")).expect("it was written");
+    fs::rename(project.path("web/queues"), folder.path().join("src/queues"))
+        .expect("it was written");
     let program = "import { create, toJson } from \"@bufbuild/protobuf\";
 import { OrderSchema } from \"./queues/shop/v1/order_pb.js\";
 const order = create(OrderSchema, { id: \"o-1\", totalCents: 2n ** 60n });
@@ -148,9 +189,15 @@ console.log(JSON.stringify(toJson(OrderSchema, order)));
 ";
     fs::write(folder.path().join("src/main.ts"), program).expect("writable");
     node::compile(&modules, folder.path());
-    let said = Command::new("node").arg(folder.path().join("build/main.js")).output().expect("node runs");
-    assert_eq!(String::from_utf8_lossy(&said.stdout), "{\"id\":\"o-1\",\"totalCents\":\"1152921504606846976\"}\n");
-    let page = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/sdk-typescript.md")).expect("the page");
+    let said =
+        Command::new("node").arg(folder.path().join("build/main.js")).output().expect("node runs");
+    assert_eq!(
+        String::from_utf8_lossy(&said.stdout),
+        "{\"id\":\"o-1\",\"totalCents\":\"1152921504606846976\"}\n"
+    );
+    let page =
+        fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/sdk-typescript.md"))
+            .expect("the page");
     contains_all(&page, &["`bigint`, which `JSON.stringify` refuses: use `toJson("]);
 }
 
@@ -173,8 +220,11 @@ fn output_goes_where_it_was_said_and_nowhere_else() {
     project.write("node_modules/@bufbuild/protobuf/package.json", "{}");
     let before: BTreeSet<String> = project.files().into_iter().map(|(path, _)| path).collect();
     project.ok(NOBODY, &[]);
-    let allowed: Vec<String> =
-        OUTPUTS.iter().chain(&["qwerq.lock", "qwerq.descriptors.binpb"]).map(|out| project.path(out).display().to_string()).collect();
+    let allowed: Vec<String> = OUTPUTS
+        .iter()
+        .chain(&["qwerq.lock", "qwerq.descriptors.binpb"])
+        .map(|out| project.path(out).display().to_string())
+        .collect();
     for (path, _) in project.files().into_iter().filter(|(path, _)| !before.contains(path)) {
         assert!(allowed.iter().any(|out| path.starts_with(out)), "{path}");
     }
@@ -186,10 +236,18 @@ fn watch_reruns_what_changed_and_follows_the_configuration() {
     let mut watch = Watch::start(&project, NOBODY);
     watch.until(" unchanged");
     let before = times(&project);
-    project.write("proto/shop/v1/order.proto", &order("  int64 total_cents = 2;\n  string note = 3;\n"));
+    project.write(
+        "proto/shop/v1/order.proto",
+        &order("  int64 total_cents = 2;\n  string note = 3;\n"),
+    );
     contains_all(&watch.until(" unchanged"), &[" in go/queues", "wrote qwerq.lock"]);
     let after: BTreeSet<_> = times(&project).into_iter().collect();
-    assert!(before.iter().filter(|(path, _)| path.to_string_lossy().contains("/qwerq/")).all(|file| after.contains(file)));
+    assert!(
+        before
+            .iter()
+            .filter(|(path, _)| path.to_string_lossy().contains("/qwerq/"))
+            .all(|file| after.contains(file))
+    );
     project.edit("qwerq.toml", "out = \"src/queues\"", "out = \"src/other\"");
     watch.until(" in src/other");
 }
@@ -210,14 +268,24 @@ fn nothing_is_installed_and_nobody_is_told() {
                 // An example in a comment imports nothing.
                 .filter(|line| !line.starts_with("//"))
                 .filter_map(|line| line.rsplit_once(" from \"")?.1.strip_suffix("\";"))
-                .find(|at| !at.starts_with('.') && !at.starts_with("node:") && !at.starts_with("@bufbuild/protobuf"))
+                .find(|at| {
+                    !at.starts_with('.')
+                        && !at.starts_with("node:")
+                        && !at.starts_with("@bufbuild/protobuf")
+                })
                 .map(str::to_owned),
             Some("go") => text
                 .lines()
                 .filter_map(|line| line.strip_prefix('\t')?.strip_suffix('"')?.rsplit_once('"'))
-                .filter(|(alias, path)| alias.trim().chars().all(|c| c.is_ascii_alphanumeric() || c == '_') && path.contains('.'))
+                .filter(|(alias, path)| {
+                    alias.trim().chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
+                        && path.contains('.')
+                })
                 .map(|(_, path)| path)
-                .find(|path| !path.starts_with("google.golang.org/protobuf/") && !path.starts_with("example.com/shop/queues"))
+                .find(|path| {
+                    !path.starts_with("google.golang.org/protobuf/")
+                        && !path.starts_with("example.com/shop/queues")
+                })
                 .map(str::to_owned),
             _ => None,
         };
@@ -227,7 +295,8 @@ fn nothing_is_installed_and_nobody_is_told() {
 
 #[test]
 fn a_legal_schema_never_gives_code_that_does_not_compile() {
-    // Words of all three languages as names of everything. What each compiler says of many more is in codegen/tests.
+    // Words of all three languages as names of everything. What each compiler says of many more is
+    // in codegen/tests.
     if go::is_missing() {
         return;
     }
@@ -251,26 +320,38 @@ fn a_legal_schema_never_gives_code_that_does_not_compile() {
     let mut text = "syntax = \"proto3\";\npackage type.func;\n".to_owned();
     for word in words {
         text.push_str(&format!(
-            "message {word} {{ string {word} = 1; oneof {word}_of {{ int32 {word}_a = 2; }} enum {word}_e {{ {word}_zero = 0; }} }}\n"
+            "message {word} {{ string {word} = 1; oneof {word}_of {{ int32 {word}_a = 2; }} enum \
+             {word}_e {{ {word}_zero = 0; }} }}\n"
         ));
     }
     let project = project();
     project.write("proto/words.proto", &text);
     for word in words {
         let config = project.read("qwerq.toml");
-        project.write("qwerq.toml", &format!("{config}\n[[queue]]\nname = \"{word}\"\nmessage = \"type.func.{word}\"\n"));
+        project.write(
+            "qwerq.toml",
+            &format!("{config}\n[[queue]]\nname = \"{word}\"\nmessage = \"type.func.{word}\"\n"),
+        );
     }
     let done = project.command(NOBODY, &[]);
     assert!(done.status.success(), "{done:?}");
 
     let folder = node::project(&modules);
     let module = go::module("example.com/shop");
-    for (from, to) in [("web/queues", folder.path().join("src/queues")), ("go/queues", module.path().join("queues"))] {
+    for (from, to) in [
+        ("web/queues", folder.path().join("src/queues")),
+        ("go/queues", module.path().join("queues")),
+    ] {
         fs::create_dir_all(to.parent().expect("a parent")).expect("writable");
         fs::rename(project.path(from), to).expect("it was written");
     }
     node::compile(&modules, folder.path());
-    let vet = Command::new("go").args(["vet", "./..."]).current_dir(module.path()).env("GOFLAGS", go::FLAGS).output().expect("go starts");
+    let vet = Command::new("go")
+        .args(["vet", "./..."])
+        .current_dir(module.path())
+        .env("GOFLAGS", go::FLAGS)
+        .output()
+        .expect("go starts");
     assert!(vet.status.success(), "{}", String::from_utf8_lossy(&vet.stderr));
 }
 
@@ -278,9 +359,15 @@ fn a_legal_schema_never_gives_code_that_does_not_compile() {
 fn types_are_stated_where_an_ide_would_have_to_infer_them() {
     let project = project();
     project.ok(NOBODY, &[]);
-    for (path, text) in texts(&project, "web/queues").into_iter().filter(|(path, _)| path.ends_with(".ts")) {
+    for (path, text) in
+        texts(&project, "web/queues").into_iter().filter(|(path, _)| path.ends_with(".ts"))
+    {
         for line in text.lines().filter(|line| line.starts_with("export const ")) {
-            let name = line.trim_start_matches("export const ").split(['=', '(']).next().unwrap_or_default();
+            let name = line
+                .trim_start_matches("export const ")
+                .split(['=', '('])
+                .next()
+                .unwrap_or_default();
             assert!(name.contains(": "), "{path}: {line}");
         }
     }
@@ -291,8 +378,16 @@ fn all_clients_are_made_from_one_schema() {
     let project = project();
     project.ok(NOBODY, &[]);
     let lock = project.read("qwerq.lock");
-    let fingerprint = lock.split("fingerprint = \"").nth(1).and_then(|rest| rest.split('"').next()).expect("the lock has a fingerprint");
-    let bytes: Vec<String> = fingerprint.as_bytes().chunks(2).map(|pair| format!("0x{}", String::from_utf8_lossy(pair))).collect();
+    let fingerprint = lock
+        .split("fingerprint = \"")
+        .nth(1)
+        .and_then(|rest| rest.split('"').next())
+        .expect("the lock has a fingerprint");
+    let bytes: Vec<String> = fingerprint
+        .as_bytes()
+        .chunks(2)
+        .map(|pair| format!("0x{}", String::from_utf8_lossy(pair)))
+        .collect();
     let rust = project.read("src/queues/clients.rs").split_whitespace().collect::<String>();
     assert!(rust.contains(&bytes.join(",")), "{rust}");
     for file in ["web/queues/queues.ts", "go/queues/queues.go"] {

@@ -32,9 +32,15 @@ fn a_subset_that_says_nothing_to_anybody_is_refused() {
         &project("rust", "orders = [\"id\"]").ends(2, NOBODY, &[]),
         &["`subset` is for lang = \"go\"", "next: in Rust say `subset`"],
     );
-    contains_all(&project("go", "order = [\"id\"]").ends(1, NOBODY, &[]), &["`subset` names the queue order, which has no client here"]);
+    contains_all(
+        &project("go", "order = [\"id\"]").ends(1, NOBODY, &[]),
+        &["`subset` names the queue order, which has no client here"],
+    );
     contains_all(
         &project("go", "orders = [\"id\", \"nota\"]").ends(1, NOBODY, &[]),
-        &["`subset` of orders names `nota`, which leads to no field of shop.v1.Order", "next: write it as the .proto file does"],
+        &[
+            "`subset` of orders names `nota`, which leads to no field of shop.v1.Order",
+            "next: write it as the .proto file does",
+        ],
     );
 }

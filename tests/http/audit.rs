@@ -1,4 +1,5 @@
-//! The audit trail tells the truth about tokens, by every way in: who was refused what, and who has made what.
+//! The audit trail tells the truth about tokens, by every way in: who was refused what, and who has
+//! made what.
 
 use qwerq_proto::{Opcode, wire};
 use serde_json::{Value, json};
@@ -11,7 +12,14 @@ use crate::support::http::ask;
 fn trail(broker: &Broker) -> Vec<Value> {
     let (mut records, mut before) = (Vec::new(), String::new());
     loop {
-        let page = request(broker, ADMIN, "GET", &format!("/api/v1/audit?limit=1000{before}"), &Value::Null).ok();
+        let page = request(
+            broker,
+            ADMIN,
+            "GET",
+            &format!("/api/v1/audit?limit=1000{before}"),
+            &Value::Null,
+        )
+        .ok();
         records.extend(page["records"].as_array().expect("a list").iter().cloned());
         let Some(next) = page["next"].as_u64() else { return records };
         before = format!("&before={next}");
@@ -20,9 +28,13 @@ fn trail(broker: &Broker) -> Vec<Value> {
 
 /// Token, action, queue and outcome of each record that `is_wanted`, sorted.
 fn told(broker: &Broker, is_wanted: impl Fn(&Value) -> bool) -> Vec<String> {
-    let words =
-        |record: &Value| ["who", "action", "queue", "outcome"].map(|name| record[name].as_str().unwrap_or("-").to_owned()).join(" ");
-    let mut told: Vec<String> = trail(broker).iter().filter(|record| is_wanted(record)).map(words).collect();
+    let words = |record: &Value| {
+        ["who", "action", "queue", "outcome"]
+            .map(|name| record[name].as_str().unwrap_or("-").to_owned())
+            .join(" ")
+    };
+    let mut told: Vec<String> =
+        trail(broker).iter().filter(|record| is_wanted(record)).map(words).collect();
     told.sort();
     told
 }
@@ -65,16 +77,27 @@ fn a_refused_route_is_one_record_with_the_token_the_action_and_the_queue() {
         let secret = token(&broker, &name, &[("publish", "others")]);
         let target = format!("/api/v1/{}", path.replace("{queue}", "orders"));
         request(&broker, &secret, method, &target, &body(method, path)).problem(403, "forbidden");
-        expected.push(format!("{name} {action} {} forbidden", if path.contains("{queue}") { "orders" } else { "-" }));
+        expected.push(format!(
+            "{name} {action} {} forbidden",
+            if path.contains("{queue}") { "orders" } else { "-" }
+        ));
     }
     assert_eq!(told(&broker, |record| record["outcome"] != "done"), expected);
     assert!(trail(&broker).iter().all(|record| record["count"] == 1));
 
-    let foreign = [("authorization", &*format!("Bearer {ADMIN}")), ("origin", "https://other.example")];
-    ask(broker.http, "DELETE", "/api/v1/queues/orders", &foreign, b"").problem(403, "origin-refused");
-    request(&broker, ADMIN, "PUT", "/api/v1/queues/orders.dlq", &json!({})).problem(403, "reserved-queue");
-    let others = told(&broker, |record| !["done", "forbidden"].map(Value::from).contains(&record["outcome"]));
-    assert_eq!(others, [" connect - origin-refused", "admin queue.create orders.dlq reserved-queue"]);
+    let foreign =
+        [("authorization", &*format!("Bearer {ADMIN}")), ("origin", "https://other.example")];
+    ask(broker.http, "DELETE", "/api/v1/queues/orders", &foreign, b"")
+        .problem(403, "origin-refused");
+    request(&broker, ADMIN, "PUT", "/api/v1/queues/orders.dlq", &json!({}))
+        .problem(403, "reserved-queue");
+    let others = told(&broker, |record| {
+        !["done", "forbidden"].map(Value::from).contains(&record["outcome"])
+    });
+    assert_eq!(
+        others,
+        [" connect - origin-refused", "admin queue.create orders.dlq reserved-queue"]
+    );
 }
 
 #[test]
@@ -85,17 +108,31 @@ fn a_refused_request_of_the_protocol_is_recorded_under_its_action() {
         send(&mut raw, opcode, 1);
         answer(&mut raw, 1).expect_err("it has no right");
     }
-    raw.send(Opcode::ClusterChange, Some(1), &wire::ClusterChange { change: Some(wire::cluster_change::Change::Remove(2)) });
+    raw.send(
+        Opcode::ClusterChange,
+        Some(1),
+        &wire::ClusterChange { change: Some(wire::cluster_change::Change::Remove(2)) },
+    );
     answer(&mut raw, 1).expect_err("it has no right");
-    let refused = ["cluster.remove -", "publish orders", "queue.delete orders", "queue.purge orders"];
-    assert_eq!(told(&broker, |record| record["who"] == "shop"), refused.map(|what| format!("shop {what} forbidden")));
+    let refused =
+        ["cluster.remove -", "publish orders", "queue.delete orders", "queue.purge orders"];
+    assert_eq!(
+        told(&broker, |record| record["who"] == "shop"),
+        refused.map(|what| format!("shop {what} forbidden"))
+    );
 }
 
 #[test]
 fn rights_new_groups_and_replaced_payloads_are_recorded_with_their_token() {
     let broker = start();
-    let secret = token(&broker, "ops", &[("publish", "orders"), ("consume", "orders"), ("manage", "order*")]);
-    let post = |path: &str, body: Value| request(&broker, &secret, "POST", &format!("/api/v1/queues/orders/{path}"), &body).ok();
+    let secret = token(
+        &broker,
+        "ops",
+        &[("publish", "orders"), ("consume", "orders"), ("manage", "order*")],
+    );
+    let post = |path: &str, body: Value| {
+        request(&broker, &secret, "POST", &format!("/api/v1/queues/orders/{path}"), &body).ok()
+    };
     let id = post("messages", json!({"payload_text": "wrong"}))["id"].clone();
     let lease = post("fetch", json!({"group": "mistyped"}))["messages"][0]["lease_id"].clone();
     post("reject", json!({"lease_ids": [lease]}));
@@ -105,8 +142,19 @@ fn rights_new_groups_and_replaced_payloads_are_recorded_with_their_token() {
     answer(&mut raw, 1).expect("it consumes");
 
     let summary = |record: &Value| {
-        let changes = record["changes"].as_array().expect("a list").iter().map(|change| format!(" {}={}", change["name"], change["after"]));
-        format!("{} {} {}{}", record["who"], record["action"], record["subject"], String::from_iter(changes)).replace('"', "")
+        let changes = record["changes"]
+            .as_array()
+            .expect("a list")
+            .iter()
+            .map(|change| format!(" {}={}", change["name"], change["after"]));
+        format!(
+            "{} {} {}{}",
+            record["who"],
+            record["action"],
+            record["subject"],
+            String::from_iter(changes)
+        )
+        .replace('"', "")
     };
     assert_eq!(
         trail(&broker).iter().rev().map(summary).collect::<Vec<_>>(),
@@ -114,7 +162,10 @@ fn rights_new_groups_and_replaced_payloads_are_recorded_with_their_token() {
             "admin token.create ops publish=orders consume=orders manage=order*",
             "ops queue.create null",
             "ops group.create mistyped position=0",
-            &format!("ops dlq.redrive null letters=null payload=of {} replaced by 6 bytes", id.as_str().expect("an id")),
+            &format!(
+                "ops dlq.redrive null letters=null payload=of {} replaced by 6 bytes",
+                id.as_str().expect("an id")
+            ),
             "ops group.create billing position=1",
         ]
     );
@@ -125,10 +176,15 @@ fn a_flood_of_records_pushes_out_no_change_of_another_token() {
     let broker = start();
     let mut flooder = connected(&broker, &token(&broker, "flooder", &[("admin", "")]));
     // The rights of one token fill many records.
-    let rights = vec![wire::TokenRight { right: "look".to_owned(), queues: "q".repeat(251) }; 1_000];
+    let rights =
+        vec![wire::TokenRight { right: "look".to_owned(), queues: "q".repeat(251) }; 1_000];
     for number in 0..36_u8 {
-        let create =
-            wire::TokenCreate { name: format!("t{number}"), rights: rights.clone(), secret_hash: vec![number; 32].into(), valid_ms: 0 };
+        let create = wire::TokenCreate {
+            name: format!("t{number}"),
+            rights: rights.clone(),
+            secret_hash: vec![number; 32].into(),
+            valid_ms: 0,
+        };
         flooder.send(Opcode::TokenCreate, Some(1), &create);
         answer(&mut flooder, 1).expect("an admin creates tokens");
     }

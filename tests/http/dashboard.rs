@@ -1,5 +1,5 @@
-//! The dashboard in a browser: `tests/http/browser/dashboard.test.js` against a real broker with a token and a consumer, and
-//! `demo.test.js` against the demo.
+//! The dashboard in a browser: `tests/http/browser/dashboard.test.js` against a real broker with a
+//! token and a consumer, and `demo.test.js` against the demo.
 
 use std::process::{Child, Stdio};
 
@@ -26,7 +26,12 @@ impl Drop for Consumer {
 
 fn consume(broker: &Broker, queue: &str, group: &str) -> Consumer {
     let mut command = broker.command(&["consume", "-q", queue, "-g", group]);
-    let child = command.env("QWERQ_AUTH_TOKEN", TOKEN).stdin(Stdio::null()).stdout(Stdio::null()).spawn().expect("the binary runs");
+    let child = command
+        .env("QWERQ_AUTH_TOKEN", TOKEN)
+        .stdin(Stdio::null())
+        .stdout(Stdio::null())
+        .spawn()
+        .expect("the binary runs");
     Consumer(child)
 }
 
@@ -59,10 +64,17 @@ fn a_healthy_broker_says_so_in_one_line() {
 fn the_trouble_of_a_missing_queue_links_only_to_pages_that_exist() {
     let broker = Broker::start(&["--auto-create", "false"]);
     assert!(!broker.run(&["publish", "ordres", "{}"]).status.success());
-    assert!(broker.get("/").1.contains("data-of=\"ordres\""), "a broker without queues shows its troubles too");
+    assert!(
+        broker.get("/").1.contains("data-of=\"ordres\""),
+        "a broker without queues shows its troubles too"
+    );
     done(&broker, &["queue", "create", "orders"]);
     let (_, page) = broker.get("/");
-    assert!(page.contains("href=\"/new\" title=\"qwer-q queue create ordres\"") && !page.contains("/queues/ordres"), "{page}");
+    assert!(
+        page.contains("href=\"/new\" title=\"qwer-q queue create ordres\"")
+            && !page.contains("/queues/ordres"),
+        "{page}"
+    );
 }
 
 #[test]
@@ -70,7 +82,11 @@ fn a_broker_without_queues_says_how_to_begin() {
     let broker = Broker::start(&[]);
     let (status, page) = broker.get("/");
     assert_eq!(status, 200);
-    for command in ["qwer-q contract register -q orders", "qwer-q publish -q orders", "qwer-q consume -q orders"] {
+    for command in [
+        "qwer-q contract register -q orders",
+        "qwer-q publish -q orders",
+        "qwer-q consume -q orders",
+    ] {
         assert!(page.contains(command), "{command} in {page}");
     }
 }
@@ -78,25 +94,53 @@ fn a_broker_without_queues_says_how_to_begin() {
 #[test]
 fn each_message_is_counted_listed_and_found_in_its_state() {
     let broker = Broker::start(&[]);
-    let send =
-        |method, path: &str, body: Value| ask(broker.http, method, &format!("/api/v1{path}"), &[JSON], body.to_string().as_bytes()).ok();
+    let send = |method, path: &str, body: Value| {
+        ask(broker.http, method, &format!("/api/v1{path}"), &[JSON], body.to_string().as_bytes())
+            .ok()
+    };
     let post = |verb: &str, body| send("POST", &format!("/queues/refunds/{verb}"), body);
     let hour = 3_600_000;
-    send("PUT", "/queues/refunds", json!({"visibility_timeout_ms": hour, "retry_backoff_first_ms": hour, "retry_backoff_max_ms": hour}));
+    send(
+        "PUT",
+        "/queues/refunds",
+        json!({"visibility_timeout_ms": hour, "retry_backoff_first_ms": hour, "retry_backoff_max_ms": hour}),
+    );
     let proto = "syntax = \"proto3\"; message Refund { string customer = 1; }";
-    send("POST", "/schemas/refunds", json!({"files": {"refund.proto": proto}, "message_type": "Refund"}));
-    let all = [("dead", "ada"), ("retrying", "ben"), ("in-flight", "chen"), ("waiting", "dara"), ("delayed", "emil")];
+    send(
+        "POST",
+        "/schemas/refunds",
+        json!({"files": {"refund.proto": proto}, "message_type": "Refund"}),
+    );
+    let all = [
+        ("dead", "ada"),
+        ("retrying", "ben"),
+        ("in-flight", "chen"),
+        ("waiting", "dara"),
+        ("delayed", "emil"),
+    ];
     for (state, customer) in all {
         let delay_ms = if state == "delayed" { hour } else { 0 };
-        post("messages", json!({"body": {"customer": format!("{customer}@shop")}, "delay_ms": delay_ms}));
+        post(
+            "messages",
+            json!({"body": {"customer": format!("{customer}@shop")}, "delay_ms": delay_ms}),
+        );
     }
     let held = post("fetch", json!({"group": "payouts", "max": 3}));
-    post("reject", json!({"lease_ids": [held["messages"][0]["lease_id"]], "reason": "closed account"}));
-    post("nack", json!({"lease_ids": [held["messages"][1]["lease_id"]], "reason": "partner is down"}));
+    post(
+        "reject",
+        json!({"lease_ids": [held["messages"][0]["lease_id"]], "reason": "closed account"}),
+    );
+    post(
+        "nack",
+        json!({"lease_ids": [held["messages"][1]["lease_id"]], "reason": "partner is down"}),
+    );
 
     let shown = |rest: &str| {
         let (status, page) = broker.get(&format!("/queues/refunds{rest}"));
-        assert!(status == 200 && page.matches("</span> <b>1</b></a>").count() == all.len(), "{rest}: {page}");
+        assert!(
+            status == 200 && page.matches("</span> <b>1</b></a>").count() == all.len(),
+            "{rest}: {page}"
+        );
         let is_shown = |customer: &&str| page.contains(&format!("{customer}@shop&#34;}}</span>"));
         all.map(|(_, customer)| customer).into_iter().filter(is_shown).collect::<Vec<_>>()
     };
@@ -106,9 +150,15 @@ fn each_message_is_counted_listed_and_found_in_its_state() {
         assert_eq!(shown(&format!("?q=customer+%3D%3D+'{customer}%40shop'")), [customer]);
     }
     assert_eq!(shown("?q=%40SHOP").len(), all.len());
-    assert_eq!([shown("?q=partner"), shown("?q=closed"), shown("?q=nobody")], [vec!["ben"], vec!["ada"], vec![]]);
+    assert_eq!(
+        [shown("?q=partner"), shown("?q=closed"), shown("?q=nobody")],
+        [vec!["ben"], vec!["ada"], vec![]]
+    );
     // The addresses of earlier releases.
-    assert_eq!([shown("/messages"), shown("/delayed"), shown("/dead-letters")], [vec!["ben", "chen", "dara"], vec!["emil"], vec!["ada"]]);
+    assert_eq!(
+        [shown("/messages"), shown("/delayed"), shown("/dead-letters")],
+        [vec!["ben", "chen", "dara"], vec!["emil"], vec!["ada"]]
+    );
     assert_eq!([shown("/messages?text=chen%40"), shown("/messages?from=3")], [["chen"], ["dara"]]);
     assert!(broker.get("/queues/refunds?about=seq&which=1").1.contains("Why does it not move?"));
 }

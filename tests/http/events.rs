@@ -20,14 +20,17 @@ struct Watcher(WebSocket<Patient<TcpStream>>);
 impl Watcher {
     /// Connects, or says with which status it was refused.
     fn connect(broker: &Broker, headers: &[(&'static str, &str)]) -> Result<Watcher, u16> {
-        let mut request = format!("ws://{}/api/v1/ws", broker.http).into_client_request().expect("an address");
+        let mut request =
+            format!("ws://{}/api/v1/ws", broker.http).into_client_request().expect("an address");
         for (name, value) in headers {
             request.headers_mut().insert(*name, value.parse().expect("a header"));
         }
         let stream = Patient::new("the broker tells its watcher something", connect(broker.http));
         match tungstenite::client(request, stream) {
             Ok((socket, _)) => Ok(Watcher(socket)),
-            Err(tungstenite::HandshakeError::Failure(tungstenite::Error::Http(response))) => Err(response.status().as_u16()),
+            Err(tungstenite::HandshakeError::Failure(tungstenite::Error::Http(response))) => {
+                Err(response.status().as_u16())
+            }
             Err(error) => panic!("no handshake: {error}"),
         }
     }
@@ -44,7 +47,9 @@ impl Watcher {
     fn next(&mut self) -> Option<Value> {
         loop {
             match self.0.read().ok()? {
-                Message::Text(text) => return Some(serde_json::from_str(&text).expect("an event is JSON")),
+                Message::Text(text) => {
+                    return Some(serde_json::from_str(&text).expect("an event is JSON"));
+                }
                 Message::Close(close) => {
                     assert_eq!(close.map(|close| close.code.into()), Some(1001_u16));
                     return None;
@@ -56,18 +61,25 @@ impl Watcher {
 
     /// Reads until the broker closes for want of a token.
     fn is_refused(&mut self) {
-        let close = (0..1_000).find_map(|_| match self.0.read().expect("the broker closes in order") {
-            Message::Close(close) => close.map(|close| (u16::from(close.code), close.reason.to_string())),
-            _ => None,
-        });
+        let close =
+            (0..1_000).find_map(|_| match self.0.read().expect("the broker closes in order") {
+                Message::Close(close) => {
+                    close.map(|close| (u16::from(close.code), close.reason.to_string()))
+                }
+                _ => None,
+            });
         assert_eq!(close, Some((1008, "unauthorized".to_owned())));
     }
 
-    /// The first event of which `wanted` holds. Ticks come all the time, so their number is what ends this.
+    /// The first event of which `wanted` holds. Ticks come all the time, so their number is what
+    /// ends this.
     fn until(&mut self, what: &str, wanted: impl Fn(&Value) -> bool) -> Value {
         const EVENTS_MAX: usize = 60;
         let events = std::iter::from_fn(|| self.next()).take(EVENTS_MAX);
-        events.into_iter().find(wanted).unwrap_or_else(|| give_up(&format!("the broker tells its watcher {what}")))
+        events
+            .into_iter()
+            .find(wanted)
+            .unwrap_or_else(|| give_up(&format!("the broker tells its watcher {what}")))
     }
 }
 
@@ -91,18 +103,33 @@ fn a_watcher_sees_a_snapshot_and_then_what_happens() {
     raw.consume("orders", "billing", 10);
     let messages = raw.take(3);
     raw.ack(&messages[0]);
-    raw.settle(Opcode::Reject, &messages[1], wire::Settle { reason: "no such customer".to_owned(), ..wire::Settle::default() });
-    let tick =
-        watcher.until("of a dead letter", |event| queue(event, "orders").is_some_and(|orders| orders["counts"]["dead_lettered"] == 1));
+    raw.settle(
+        Opcode::Reject,
+        &messages[1],
+        wire::Settle { reason: "no such customer".to_owned(), ..wire::Settle::default() },
+    );
+    let tick = watcher.until("of a dead letter", |event| {
+        queue(event, "orders").is_some_and(|orders| orders["counts"]["dead_lettered"] == 1)
+    });
     let orders = queue(&tick, "orders").expect("it is shown");
-    assert_eq!((&orders["depth"], &orders["in_flight"], &orders["consumers"]), (&json!(1), &json!(1), &json!(1)));
+    assert_eq!(
+        (&orders["depth"], &orders["in_flight"], &orders["consumers"]),
+        (&json!(1), &json!(1), &json!(1))
+    );
     assert_eq!((&orders["dead_letters"], &tick["totals"]["dead_letters"]), (&json!(1), &json!(1)));
-    assert_eq!((&orders["counts"]["delivered"], &orders["counts"]["acked"]), (&json!(3), &json!(1)));
+    assert_eq!(
+        (&orders["counts"]["delivered"], &orders["counts"]["acked"]),
+        (&json!(3), &json!(1))
+    );
     assert!(orders["rates"]["delivered"].as_f64().expect("a rate") > 0.0, "{orders}");
-    let trouble = json!([{"kind": "dead-letters", "severity": "bad", "text": "1 dead letter, 1 in 10 s"}]);
+    let trouble =
+        json!([{"kind": "dead-letters", "severity": "bad", "text": "1 dead letter, 1 in 10 s"}]);
     // Nobody has ever consumed the quiet one.
     assert_eq!((&orders["troubles"], &tick["totals"]["troubled"]), (&trouble, &json!(2)));
-    assert_eq!(queue(&tick, "quiet").expect("it is shown")["troubles"][0]["kind"], "never-consumed");
+    assert_eq!(
+        queue(&tick, "quiet").expect("it is shown")["troubles"][0]["kind"],
+        "never-consumed"
+    );
     // The busiest come first.
     assert_eq!(tick["queues"][0]["name"], "orders");
 }
@@ -111,21 +138,29 @@ fn a_watcher_sees_a_snapshot_and_then_what_happens() {
 fn what_a_stream_keeps_is_no_backlog_of_a_group_that_has_read_it() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
-    raw.create("log", wire::QueueOptions { mode: Some("stream".to_owned()), ..wire::QueueOptions::default() });
+    raw.create(
+        "log",
+        wire::QueueOptions { mode: Some("stream".to_owned()), ..wire::QueueOptions::default() },
+    );
     raw.publish_payloads("log", &[b"1", b"2", b"3"]);
     let mut watcher = Watcher::open(&broker);
     let mut becomes = |depth: u64, backlog: u64, ready: u64| {
         let what = format!("of {depth} messages, {backlog} in the backlog and {ready} ready");
         let event = watcher.until(&what, |event| {
             let log = queue(event, "log").expect("it is shown");
-            (&log["depth"], &log["backlog"], &log["ready"]) == (&json!(depth), &json!(backlog), &json!(ready))
+            (&log["depth"], &log["backlog"], &log["ready"])
+                == (&json!(depth), &json!(backlog), &json!(ready))
         });
         assert_eq!(event["totals"]["backlog"], json!(backlog));
     };
     // A reader may have all of it, and nobody waits for it.
     becomes(3, 0, 3);
     let end = wire::StartAt { at: Some(wire::start_at::At::End(true)) };
-    let group = wire::GroupRequest { queue: "log".to_owned(), group: "indexer".to_owned(), start_at: Some(end) };
+    let group = wire::GroupRequest {
+        queue: "log".to_owned(),
+        group: "indexer".to_owned(),
+        start_at: Some(end),
+    };
     let _: wire::Done = raw.ask(Opcode::GroupCreate, &group, Opcode::Done);
     becomes(3, 0, 0);
     raw.publish_payloads("log", &[b"4", b"5"]);
@@ -139,20 +174,32 @@ fn a_watcher_chooses_what_it_sees() {
     for name in ["a", "b", "c"] {
         raw.create(name, wire::QueueOptions::default());
     }
-    raw.send(Opcode::GroupCreate, None, &wire::GroupRequest { queue: "b".to_owned(), group: "g".to_owned(), start_at: None });
+    raw.send(
+        Opcode::GroupCreate,
+        None,
+        &wire::GroupRequest { queue: "b".to_owned(), group: "g".to_owned(), start_at: None },
+    );
     let _: wire::Done = raw.expect(Opcode::Done);
     let mut watcher = Watcher::open(&broker);
     assert_eq!(watcher.next().expect("a snapshot")["queues"].as_array().map(Vec::len), Some(3));
     watcher.ask(&json!({"watch": {"top": 1, "queues": ["c"], "groups": ["b", "gone"]}}));
     let snapshot = watcher.until("all anew", |event| event["type"] == "snapshot");
-    let names: Vec<_> = snapshot["queues"].as_array().expect("a list").iter().map(|queue| queue["name"].clone()).collect();
+    let names: Vec<_> = snapshot["queues"]
+        .as_array()
+        .expect("a list")
+        .iter()
+        .map(|queue| queue["name"].clone())
+        .collect();
     assert_eq!(names, ["b", "c", "a"]);
     assert_eq!(queue(&snapshot, "b").expect("it is shown")["groups"][0]["name"], "g");
     assert!(queue(&snapshot, "c").expect("it is shown").get("groups").is_none());
     watcher.ask(&json!({"watch": {"top": 1_000}}));
     let error = watcher.until("an error", |event| event["type"] == "error");
     assert!(error["message"].as_str().expect("text").contains("at most 200"), "{error}");
-    assert_eq!(watcher.until("a tick", |event| event["type"] == "tick")["queues"].as_array().map(Vec::len), Some(3));
+    assert_eq!(
+        watcher.until("a tick", |event| event["type"] == "tick")["queues"].as_array().map(Vec::len),
+        Some(3)
+    );
 }
 
 #[test]
@@ -161,19 +208,29 @@ fn a_contract_that_changes_is_told_to_watchers_and_to_clients_that_asked() {
     let folder = tempfile::tempdir().expect("a temporary directory");
     let register = |fields: &str, further: &[&str]| {
         let file = folder.path().join("shop.proto");
-        std::fs::write(&file, format!("syntax = \"proto3\";\nmessage Order {{ {fields} }}\n")).expect("writable");
+        std::fs::write(&file, format!("syntax = \"proto3\";\nmessage Order {{ {fields} }}\n"))
+            .expect("writable");
         let file = file.to_str().expect("UTF-8");
-        let done = broker.run(&[&["schema", "register", "-q", "orders", "-p", file, "-m", "Order"], further].concat());
+        let done = broker.run(
+            &[&["schema", "register", "-q", "orders", "-p", file, "-m", "Order"], further].concat(),
+        );
         assert!(done.status.success(), "{done:?}");
     };
     register("string id = 1;", &[]);
     let mut listener = Raw::connect(broker.address);
     let features = vec!["schema-events".to_owned(), "no-such-thing".to_owned()];
-    listener.send(Opcode::Hello, None, &wire::Hello { min_protocol: 1, max_protocol: 1, features, ..wire::Hello::default() });
+    listener.send(
+        Opcode::Hello,
+        None,
+        &wire::Hello { min_protocol: 1, max_protocol: 1, features, ..wire::Hello::default() },
+    );
     let ack: wire::HelloAck = listener.expect(Opcode::HelloAck);
     assert_eq!(ack.features, ["schema-events"]);
     let mut watcher = Watcher::open(&broker);
-    assert_eq!(queue(&watcher.next().expect("a snapshot"), "orders").expect("it is shown")["schema_version"], 1);
+    assert_eq!(
+        queue(&watcher.next().expect("a snapshot"), "orders").expect("it is shown")["schema_version"],
+        1
+    );
     register("string id = 1; int64 cents = 2;", &[]);
     let changed: wire::SchemaChanged = listener.expect(Opcode::SchemaChanged);
     let version = changed.version.expect("a version");
@@ -182,7 +239,13 @@ fn a_contract_that_changes_is_told_to_watchers_and_to_clients_that_asked() {
     assert_eq!(event, json!({"type": "schema", "queue": "orders", "version": 2, "before": 1}));
     // Known content becomes active again: a version that is not new.
     register("string id = 1;", &["--force"]);
-    assert_eq!(listener.expect::<wire::SchemaChanged>(Opcode::SchemaChanged).version.map(|version| version.version), Some(1));
+    assert_eq!(
+        listener
+            .expect::<wire::SchemaChanged>(Opcode::SchemaChanged)
+            .version
+            .map(|version| version.version),
+        Some(1)
+    );
 }
 
 #[test]
@@ -192,7 +255,10 @@ fn watching_needs_the_token_and_an_origin_that_may() {
     assert_eq!(Watcher::connect(&broker, &[("authorization", "Bearer wrong")]).err(), Some(401));
     let token = ("authorization", "Bearer s3cret");
     assert!(Watcher::connect(&broker, &[token]).is_ok());
-    assert_eq!(Watcher::connect(&broker, &[token, ("origin", "https://evil.example")]).err(), Some(403));
+    assert_eq!(
+        Watcher::connect(&broker, &[token, ("origin", "https://evil.example")]).err(),
+        Some(403)
+    );
     let own = format!("http://{}", broker.http);
     assert!(Watcher::connect(&broker, &[token, ("origin", &own)]).is_ok());
 }
@@ -201,11 +267,21 @@ fn watching_needs_the_token_and_an_origin_that_may() {
 fn what_a_login_or_a_token_has_opened_ends_with_it() {
     let broker = Broker::start(&["--auth-token", "s3cret"]);
     let post = |path: &str, who: (&str, &str), body: Value| {
-        ask(broker.http, "POST", &format!("/api/v1/{path}"), &[("content-type", "application/json"), who], body.to_string().as_bytes())
+        ask(
+            broker.http,
+            "POST",
+            &format!("/api/v1/{path}"),
+            &[("content-type", "application/json"), who],
+            body.to_string().as_bytes(),
+        )
     };
     let login = |token: &str, cookie: &str| {
         let answer = post("login", ("cookie", cookie), json!({ "token": token }));
-        answer.header("set-cookie").and_then(|cookie| cookie.split(';').next()).expect("a cookie").to_owned()
+        answer
+            .header("set-cookie")
+            .and_then(|cookie| cookie.split(';').next())
+            .expect("a cookie")
+            .to_owned()
     };
     let watch = |who: (&'static str, &str)| {
         let mut watcher = Watcher::connect(&broker, &[who]).expect("it is let in");
@@ -213,15 +289,22 @@ fn what_a_login_or_a_token_has_opened_ends_with_it() {
         watcher
     };
     let admin = ("authorization", "Bearer s3cret");
-    let made = post("tokens", admin, json!({"name": "ci", "rights": [{"right": "look", "queues": "*"}]})).ok();
+    let made =
+        post("tokens", admin, json!({"name": "ci", "rights": [{"right": "look", "queues": "*"}]}))
+            .ok();
     let secret = made["secret"].as_str().expect("a secret");
     let cookies = [login("s3cret", ""), login("s3cret", ""), login(secret, "")];
-    let [mut logged_out, mut replaced, mut of_token] = cookies.each_ref().map(|cookie| watch(("cookie", cookie)));
+    let [mut logged_out, mut replaced, mut of_token] =
+        cookies.each_ref().map(|cookie| watch(("cookie", cookie)));
     let mut by_header = watch(("authorization", &format!("Bearer {secret}")));
 
     std::thread::scope(|scope| {
-        let waiting = scope.spawn(|| post("queues/orders/fetch", ("cookie", &cookies[0]), json!({"wait_ms": 60_000})));
-        replaced.until("of the queue that the fetch has created", |event| queue(event, "orders").is_some());
+        let waiting = scope.spawn(|| {
+            post("queues/orders/fetch", ("cookie", &cookies[0]), json!({"wait_ms": 60_000}))
+        });
+        replaced.until("of the queue that the fetch has created", |event| {
+            queue(event, "orders").is_some()
+        });
         assert_eq!(post("logout", ("cookie", &cookies[0]), json!({})).status, 204);
         waiting.join().expect("an answer").problem(401, "unauthorized");
     });
@@ -238,14 +321,22 @@ fn what_a_login_or_a_token_has_opened_ends_with_it() {
 #[test]
 fn the_totals_count_the_groups_that_a_token_may_see() {
     let broker = Broker::start_with(&[], &[("QWERQ_AUTH_TOKEN", "s3cret")]);
-    let admin = |args: &[&str]| crate::support::cli::done(&broker, &[args, &["--auth-token", "s3cret"]].concat());
+    let admin = |args: &[&str]| {
+        crate::support::cli::done(&broker, &[args, &["--auth-token", "s3cret"]].concat())
+    };
     for queue in ["mine", "other"] {
         admin(&["queue", "create", queue]);
         admin(&["group", "create", "billing", "-q", queue]);
     }
     let bearer = format!("Bearer {}", admin(&["token", "create", "team", "--look", "mine"]).trim());
-    let snapshot = Watcher::connect(&broker, &[("authorization", &bearer)]).expect("the token is valid").next().expect("a snapshot");
-    assert_eq!((&snapshot["totals"]["queues"], &snapshot["totals"]["groups"]), (&json!(1), &json!(1)));
+    let snapshot = Watcher::connect(&broker, &[("authorization", &bearer)])
+        .expect("the token is valid")
+        .next()
+        .expect("a snapshot");
+    assert_eq!(
+        (&snapshot["totals"]["queues"], &snapshot["totals"]["groups"]),
+        (&json!(1), &json!(1))
+    );
 }
 
 #[test]
@@ -261,7 +352,9 @@ fn a_broker_that_stops_closes_and_does_not_wait_for_watchers() {
 /// Every path of a JSON value, with `[]` for elements.
 fn paths(value: &Value, at: &str, found: &mut BTreeSet<String>) {
     match value {
-        Value::Object(fields) => fields.iter().for_each(|(name, value)| paths(value, &format!("{at}.{name}"), found)),
+        Value::Object(fields) => {
+            fields.iter().for_each(|(name, value)| paths(value, &format!("{at}.{name}"), found))
+        }
         Value::Array(items) => items.iter().for_each(|item| paths(item, &format!("{at}[]"), found)),
         _ => {
             found.insert(at.to_owned());
@@ -271,17 +364,25 @@ fn paths(value: &Value, at: &str, found: &mut BTreeSet<String>) {
 
 #[test]
 fn the_example_in_the_docs_has_the_fields_that_are_sent() {
-    let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/events.md")).expect("the page is there");
-    let example = page.split("```json\n").find(|part| part.starts_with("{\n  \"type\": \"snapshot\"")).expect("an example");
-    let example: Value = serde_json::from_str(example.split("```").next().expect("the block ends")).expect("JSON");
+    let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/events.md"))
+        .expect("the page is there");
+    let example = page
+        .split("```json\n")
+        .find(|part| part.starts_with("{\n  \"type\": \"snapshot\""))
+        .expect("an example");
+    let example: Value =
+        serde_json::from_str(example.split("```").next().expect("the block ends")).expect("JSON");
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     raw.consume("orders", "billing", 1);
     // A group that nobody consumes for is trouble once there is a message.
-    let unattended = wire::GroupRequest { queue: "orders".to_owned(), group: "late".to_owned(), start_at: None };
+    let unattended =
+        wire::GroupRequest { queue: "orders".to_owned(), group: "late".to_owned(), start_at: None };
     let _: wire::Done = raw.ask(Opcode::GroupCreate, &unattended, Opcode::Done);
-    let item = wire::PublishItem { payload: Bytes::from_static(b"x"), ..wire::PublishItem::default() };
-    let publish = wire::Publish { queue: "orders".to_owned(), items: vec![item], ..wire::Publish::default() };
+    let item =
+        wire::PublishItem { payload: Bytes::from_static(b"x"), ..wire::PublishItem::default() };
+    let publish =
+        wire::Publish { queue: "orders".to_owned(), items: vec![item], ..wire::Publish::default() };
     let _: wire::PublishAck = raw.ask(Opcode::Publish, &publish, Opcode::PublishAck);
     let mut watcher = Watcher::open(&broker);
     watcher.next().expect("a snapshot");

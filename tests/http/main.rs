@@ -1,4 +1,5 @@
-//! Everything on the HTTP port: REST, the dashboard, events, metrics, and the protocol over WebSocket; and what runs in a browser.
+//! Everything on the HTTP port: REST, the dashboard, events, metrics, and the protocol over
+//! WebSocket; and what runs in a browser.
 
 // The audit trail of what tokens do and are refused.
 mod audit;

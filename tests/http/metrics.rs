@@ -1,4 +1,5 @@
-//! /metrics as Prometheus reads it: its own checker, the dashboard and the rules that speak of it, and how large it becomes.
+//! /metrics as Prometheus reads it: its own checker, the dashboard and the rules that speak of it,
+//! and how large it becomes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -35,7 +36,13 @@ fn sample(page: &str, name: &str) -> f64 {
 
 /// A cluster of one.
 fn node() -> Broker {
-    Broker::start(&["--cluster-node-id", "1", "--cluster-bind", "127.0.0.1:0", "--cluster-bootstrap"])
+    Broker::start(&[
+        "--cluster-node-id",
+        "1",
+        "--cluster-bind",
+        "127.0.0.1:0",
+        "--cluster-bootstrap",
+    ])
 }
 
 /// A broker that has seen something of everything.
@@ -44,19 +51,47 @@ fn used_broker() -> Broker {
     let folder = tempfile::tempdir().expect("a temporary directory");
     let file = folder.path().join("shop.proto");
     fs::write(&file, "syntax = \"proto3\"; message Order { string id = 1; }").expect("writable");
-    let done = broker.run(&["schema", "register", "-q", "orders", "-p", file.to_str().expect("UTF-8"), "-m", "Order"]);
+    let done = broker.run(&[
+        "schema",
+        "register",
+        "-q",
+        "orders",
+        "-p",
+        file.to_str().expect("UTF-8"),
+        "-m",
+        "Order",
+    ]);
     assert!(done.status.success(), "{done:?}");
     let mut raw = Raw::hello(broker.address);
     raw.publish_payloads("orders", &[b"", b"", b"\x08\x01"]);
-    let item = |key: &str| wire::PublishItem { idempotency_key: key.to_owned(), ..wire::PublishItem::default() };
-    raw.publish(&wire::Publish { queue: "orders".to_owned(), items: vec![item("a"), item("a"), item("b")], ..wire::Publish::default() });
-    raw.publish(&wire::Publish { queue: "orders".to_owned(), items: vec![item("b")], ..wire::Publish::default() });
+    let item = |key: &str| wire::PublishItem {
+        idempotency_key: key.to_owned(),
+        ..wire::PublishItem::default()
+    };
+    raw.publish(&wire::Publish {
+        queue: "orders".to_owned(),
+        items: vec![item("a"), item("a"), item("b")],
+        ..wire::Publish::default()
+    });
+    raw.publish(&wire::Publish {
+        queue: "orders".to_owned(),
+        items: vec![item("b")],
+        ..wire::Publish::default()
+    });
     raw.consume("orders", "billing", 10);
     let messages = raw.take(4);
     raw.ack(&messages[0]);
-    raw.settle(Opcode::Reject, &messages[1], wire::Settle { reason: "hopeless".to_owned(), ..wire::Settle::default() });
+    raw.settle(
+        Opcode::Reject,
+        &messages[1],
+        wire::Settle { reason: "hopeless".to_owned(), ..wire::Settle::default() },
+    );
     // A lease that nobody has.
-    let settle = wire::Settle { lease_ids: vec![Bytes::from_static(&[7; 24])], confirm: true, ..wire::Settle::default() };
+    let settle = wire::Settle {
+        lease_ids: vec![Bytes::from_static(&[7; 24])],
+        confirm: true,
+        ..wire::Settle::default()
+    };
     raw.send(Opcode::Ack, None, &settle);
     let settled: wire::Settled = raw.expect(Opcode::Settled);
     assert_eq!(settled.refused.len(), 1);
@@ -68,7 +103,8 @@ fn used_broker() -> Broker {
 #[test]
 fn what_happened_is_counted() {
     let broker = used_broker();
-    // The connection that did it is gone; its leases are too, once its end is known. What is counted does not depend on that.
+    // The connection that did it is gone; its leases are too, once its end is known. What is
+    // counted does not depend on that.
     let page = scrape(&broker);
     for (name, value) in [
         ("qwerq_messages_published_total", 4.0),
@@ -89,14 +125,25 @@ fn what_happened_is_counted() {
         assert_eq!(sample(&page, name), value, "{name}");
     }
     assert!(sample(&page, "qwerq_deliver_seconds_count") >= 4.0);
-    for positive in ["qwerq_memory_resident_bytes", "qwerq_journal_bytes", "qwerq_store_bytes", "qwerq_disk_free_bytes"] {
+    for positive in [
+        "qwerq_memory_resident_bytes",
+        "qwerq_journal_bytes",
+        "qwerq_store_bytes",
+        "qwerq_disk_free_bytes",
+    ] {
         assert!(sample(&page, positive) > 0.0, "{positive}");
     }
 }
 
-/// promtool with these arguments and that on its stdin; `None`, and said so, where it is not installed.
+/// promtool with these arguments and that on its stdin; `None`, and said so, where it is not
+/// installed.
 fn promtool(arguments: &[&str], input: &str) -> Option<(bool, String)> {
-    let started = Command::new("promtool").args(arguments).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
+    let started = Command::new("promtool")
+        .args(arguments)
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn();
     let mut child = match started {
         Ok(child) => child,
         Err(error) => {
@@ -104,18 +151,31 @@ fn promtool(arguments: &[&str], input: &str) -> Option<(bool, String)> {
             return None;
         }
     };
-    child.stdin.take().expect("stdin is piped").write_all(input.as_bytes()).expect("promtool reads");
+    child
+        .stdin
+        .take()
+        .expect("stdin is piped")
+        .write_all(input.as_bytes())
+        .expect("promtool reads");
     let done = child.wait_with_output().expect("promtool ends");
-    Some((done.status.success(), String::from_utf8_lossy(&[done.stdout, done.stderr].concat()).into_owned()))
+    Some((
+        done.status.success(),
+        String::from_utf8_lossy(&[done.stdout, done.stderr].concat()).into_owned(),
+    ))
 }
 
 #[test]
 fn promtool_accepts_the_page() {
-    for page in [scrape(&used_broker()), scrape(&node()), scrape(&Broker::start(&["--metrics-per-queue", "false"]))] {
+    for page in [
+        scrape(&used_broker()),
+        scrape(&node()),
+        scrape(&Broker::start(&["--metrics-per-queue", "false"])),
+    ] {
         let Some((_, said)) = promtool(&["check", "metrics"], &page) else { return };
         let complaints: Vec<_> = said.lines().filter(|line| !line.trim().is_empty()).collect();
         // The one name that was given before its rules were looked at.
-        let known = "qwerq_in_flight_count non-histogram and non-summary metrics should not have \"_count\" suffix";
+        let known = "qwerq_in_flight_count non-histogram and non-summary metrics should not have \
+            \"_count\" suffix";
         assert_eq!(complaints, [known]);
     }
 }
@@ -123,55 +183,91 @@ fn promtool_accepts_the_page() {
 #[test]
 fn promtool_accepts_the_alert_rules() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/alerts.yml");
-    let Some((passed, said)) = promtool(&["check", "rules", path.to_str().expect("UTF-8")], "") else { return };
+    let Some((passed, said)) = promtool(&["check", "rules", path.to_str().expect("UTF-8")], "")
+    else {
+        return;
+    };
     assert!(passed, "{said}");
 }
 
 #[test]
 fn alerts_fire_for_trouble_and_for_nothing_else() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/alerts.test.yml");
-    let Some((passed, said)) = promtool(&["test", "rules", path.to_str().expect("UTF-8")], "") else { return };
+    let Some((passed, said)) = promtool(&["test", "rules", path.to_str().expect("UTF-8")], "")
+    else {
+        return;
+    };
     assert!(passed, "{said}");
 }
 
 #[test]
 fn every_alert_is_tried() {
-    let tests = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/alerts.test.yml")).expect("it is there");
-    for name in docs("alerts.yml").lines().filter_map(|line| line.trim().strip_prefix("- alert: ")) {
-        assert!(tests.contains(&format!("alertname: {name}\n        exp_alerts:\n")), "tests/data/alerts.test.yml never sees {name} fire");
+    let tests = fs::read_to_string(
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/alerts.test.yml"),
+    )
+    .expect("it is there");
+    for name in docs("alerts.yml").lines().filter_map(|line| line.trim().strip_prefix("- alert: "))
+    {
+        assert!(
+            tests.contains(&format!("alertname: {name}\n        exp_alerts:\n")),
+            "tests/data/alerts.test.yml never sees {name} fire"
+        );
     }
 }
 
 #[test]
 fn panels_show_the_queues_of_a_cluster_as_its_leader_has_them() {
     // What every node reports about all queues, though only the leader knows all of it.
-    let is_of_queues =
-        |name: &String| ["qwerq_queue", "qwerq_group", "qwerq_dead", "qwerq_in_flight"].iter().any(|it| name.starts_with(it));
-    let dashboard: serde_json::Value = serde_json::from_str(&docs("grafana-dashboard.json")).expect("the dashboard is JSON");
-    let targets = dashboard["panels"].as_array().into_iter().flatten().filter_map(|panel| panel["targets"].as_array()).flatten();
-    let expressions = targets.filter_map(|target| target["expr"].as_str()).filter(|text| names_in(text).iter().any(is_of_queues));
+    let is_of_queues = |name: &String| {
+        ["qwerq_queue", "qwerq_group", "qwerq_dead", "qwerq_in_flight"]
+            .iter()
+            .any(|it| name.starts_with(it))
+    };
+    let dashboard: serde_json::Value =
+        serde_json::from_str(&docs("grafana-dashboard.json")).expect("the dashboard is JSON");
+    let targets = dashboard["panels"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .filter_map(|panel| panel["targets"].as_array())
+        .flatten();
+    let expressions = targets
+        .filter_map(|target| target["expr"].as_str())
+        .filter(|text| names_in(text).iter().any(is_of_queues));
     let (mut names, mut checks) = (BTreeSet::new(), Vec::new());
     for expression in expressions {
         names.extend(names_in(expression).into_iter().filter(is_of_queues));
-        let of = |instances: &str| expression.replace("$instance", instances).replace("$queue", ".*");
+        let of =
+            |instances: &str| expression.replace("$instance", instances).replace("$queue", ".*");
         let differs = format!("absent(({}) == ({}))", of("leader|follower"), of("alone"));
         checks.push(json!({"expr": differs, "eval_time": "0m", "exp_samples": []}));
     }
     assert!(checks.len() > 10, "{checks:?}");
     let mut series = Vec::new();
-    for (instance, leads, value) in [("alone", None, 7), ("leader", Some(1), 7), ("follower", Some(0), 9)] {
+    for (instance, leads, value) in
+        [("alone", None, 7), ("leader", Some(1), 7), ("follower", Some(0), 9)]
+    {
         let mut add = |name: &str, labels: &str, value: u32| {
             series.push(json!({"series": format!("{name}{{instance=\"{instance}\"{labels}}}"), "values": value.to_string()}));
         };
         leads.into_iter().for_each(|leads| add("qwerq_cluster_is_leader", "", leads));
         for name in &names {
-            add(name, ",queue=\"q\",group=\"g\"", if name == "qwerq_group_consumers" { 0 } else { value });
+            add(
+                name,
+                ",queue=\"q\",group=\"g\"",
+                if name == "qwerq_group_consumers" { 0 } else { value },
+            );
         }
     }
     let file = tempfile::NamedTempFile::new().expect("a temporary file");
-    let tests = json!({"tests": [{"interval": "1m", "input_series": series, "promql_expr_test": checks}]});
+    let tests =
+        json!({"tests": [{"interval": "1m", "input_series": series, "promql_expr_test": checks}]});
     fs::write(&file, tests.to_string()).expect("writable");
-    let Some((passed, said)) = promtool(&["test", "rules", file.path().to_str().expect("UTF-8")], "") else { return };
+    let Some((passed, said)) =
+        promtool(&["test", "rules", file.path().to_str().expect("UTF-8")], "")
+    else {
+        return;
+    };
     assert!(passed, "{said}");
 }
 
@@ -192,24 +288,32 @@ fn family_of(name: &str, families: &BTreeMap<String, String>) -> Option<String> 
     if families.contains_key(name) {
         return Some(name.to_owned());
     }
-    let family = ["_bucket", "_sum", "_count"].iter().find_map(|suffix| name.strip_suffix(suffix))?;
-    matches!(families.get(family).map(String::as_str), Some("histogram" | "summary")).then(|| family.to_owned())
+    let family =
+        ["_bucket", "_sum", "_count"].iter().find_map(|suffix| name.strip_suffix(suffix))?;
+    matches!(families.get(family).map(String::as_str), Some("histogram" | "summary"))
+        .then(|| family.to_owned())
 }
 
 #[test]
 fn dashboard_rules_and_docs_speak_of_metrics_that_there_are() {
     // A node has all that a lone broker has.
     let families = families(&scrape(&node()));
-    assert!(self::families(&scrape(&used_broker())).keys().all(|family| families.contains_key(family)));
-    let dashboard: serde_json::Value = serde_json::from_str(&docs("grafana-dashboard.json")).expect("the dashboard is JSON");
+    assert!(
+        self::families(&scrape(&used_broker())).keys().all(|family| families.contains_key(family))
+    );
+    let dashboard: serde_json::Value =
+        serde_json::from_str(&docs("grafana-dashboard.json")).expect("the dashboard is JSON");
     let mut expressions = Vec::new();
     for panel in dashboard["panels"].as_array().expect("panels") {
         if panel["type"] == "row" {
             continue;
         }
         let targets = panel["targets"].as_array().filter(|targets| !targets.is_empty());
-        let targets = targets.unwrap_or_else(|| panic!("the panel {} shows nothing", panel["title"]));
-        expressions.extend(targets.iter().map(|target| target["expr"].as_str().expect("an expression").to_owned()));
+        let targets =
+            targets.unwrap_or_else(|| panic!("the panel {} shows nothing", panel["title"]));
+        expressions.extend(
+            targets.iter().map(|target| target["expr"].as_str().expect("an expression").to_owned()),
+        );
     }
     for expression in &expressions {
         assert!(!names_in(expression).is_empty(), "{expression} asks for nothing of the broker");
@@ -221,10 +325,16 @@ fn dashboard_rules_and_docs_speak_of_metrics_that_there_are() {
         ("monitoring.md", names_in(&docs("monitoring.md"))),
     ] {
         for name in names {
-            assert!(family_of(&name, &families).is_some(), "{what} speaks of {name}, which is not there");
+            assert!(
+                family_of(&name, &families).is_some(),
+                "{what} speaks of {name}, which is not there"
+            );
         }
     }
-    let described: BTreeSet<_> = names_in(&docs("monitoring.md")).iter().filter_map(|name| family_of(name, &families)).collect();
+    let described: BTreeSet<_> = names_in(&docs("monitoring.md"))
+        .iter()
+        .filter_map(|name| family_of(name, &families))
+        .collect();
     for family in families.keys() {
         assert!(described.contains(family), "docs/monitoring.md does not describe {family}");
     }
@@ -237,7 +347,10 @@ fn many_queues_are_a_small_page() {
     let broker = Broker::start(&["--durability", "none"]);
     let mut raw = Raw::hello(broker.address);
     for number in 0..QUEUES {
-        let create = wire::QueueCreate { name: format!("a-queue-with-a-name-of-some-length.{number}"), options: None };
+        let create = wire::QueueCreate {
+            name: format!("a-queue-with-a-name-of-some-length.{number}"),
+            options: None,
+        };
         raw.send(Opcode::QueueCreate, None, &create);
         // Answers are read as they come, so that neither side's buffers fill.
         let _: wire::QueueInfo = raw.expect(Opcode::QueueInfoResponse);
@@ -254,7 +367,11 @@ fn prometheus_takes_the_configuration() {
         return;
     }
     let file = crate::support::root().join("docs/monitoring/prometheus.yml");
-    let checked = Command::new("promtool").args(["check", "config", "--syntax-only"]).arg(file).output().expect("it is installed");
+    let checked = Command::new("promtool")
+        .args(["check", "config", "--syntax-only"])
+        .arg(file)
+        .output()
+        .expect("it is installed");
     assert!(checked.status.success(), "{checked:?}");
 }
 
@@ -270,12 +387,28 @@ fn a_deleted_queue_leaves_no_series() {
 
     for queue in ["trial", "orders"] {
         done(&broker, &["queue", "create", queue, "--rules", "warn"]);
-        done(&broker, &["contract", "register", queue, "-p", &file.to_string_lossy(), "-m", "shop.Order"]);
-        let items = [&b"\xff\xff"[..], b""].map(|payload| wire::PublishItem { payload: payload.into(), ..wire::PublishItem::default() });
+        done(
+            &broker,
+            &["contract", "register", queue, "-p", &file.to_string_lossy(), "-m", "shop.Order"],
+        );
+        let items = [&b"\xff\xff"[..], b""].map(|payload| wire::PublishItem {
+            payload: payload.into(),
+            ..wire::PublishItem::default()
+        });
         let contract = vec![7; 32].into();
-        raw.publish(&wire::Publish { queue: queue.to_owned(), items: items.into(), contract, ..wire::Publish::default() });
+        raw.publish(&wire::Publish {
+            queue: queue.to_owned(),
+            items: items.into(),
+            contract,
+            ..wire::Publish::default()
+        });
     }
-    let series = |queue: &str| scrape(&broker).lines().filter(|line| line.contains(&format!("queue=\"{queue}\""))).collect::<String>();
+    let series = |queue: &str| {
+        scrape(&broker)
+            .lines()
+            .filter(|line| line.contains(&format!("queue=\"{queue}\"")))
+            .collect::<String>()
+    };
     let families = ["qwerq_validation_failures_total", "rule_warnings", "unknown_contract"];
     contains_all(&series("trial"), &families);
 

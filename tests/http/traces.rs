@@ -15,7 +15,11 @@ use crate::support::raw::Raw;
 
 fn item(payload: &'static [u8], traceparent: &str) -> wire::PublishItem {
     let header = wire::Header { name: "traceparent".to_owned(), value: traceparent.to_owned() };
-    wire::PublishItem { payload: Bytes::from_static(payload), headers: vec![header], ..wire::PublishItem::default() }
+    wire::PublishItem {
+        payload: Bytes::from_static(payload),
+        headers: vec![header],
+        ..wire::PublishItem::default()
+    }
 }
 
 #[test]
@@ -26,8 +30,18 @@ fn a_traced_message_is_followed_from_publish_to_ack() {
     let mut broker = Broker::start(&["--otlp-endpoint", &format!("http://{address}")]);
     let folder = tempfile::tempdir().expect("a temporary directory");
     let file = folder.path().join("shop.proto");
-    std::fs::write(&file, "syntax = \"proto3\"; message Order { string id = 1; }").expect("writable");
-    let done = broker.run(&["schema", "register", "-q", "orders", "-p", file.to_str().expect("UTF-8"), "-m", "Order"]);
+    std::fs::write(&file, "syntax = \"proto3\"; message Order { string id = 1; }")
+        .expect("writable");
+    let done = broker.run(&[
+        "schema",
+        "register",
+        "-q",
+        "orders",
+        "-p",
+        file.to_str().expect("UTF-8"),
+        "-m",
+        "Order",
+    ]);
     assert!(done.status.success(), "{done:?}");
 
     let mut raw = Raw::hello(broker.address);
@@ -39,7 +53,11 @@ fn a_traced_message_is_followed_from_publish_to_ack() {
         item(b"\x08\x01", &format!("00-{other}-{PUBLISHER}-01")),
         item(b"\x0a\x01c", "nonsense"),
     ];
-    let results = raw.publish(&wire::Publish { queue: "orders".to_owned(), items, ..wire::Publish::default() });
+    let results = raw.publish(&wire::Publish {
+        queue: "orders".to_owned(),
+        items,
+        ..wire::Publish::default()
+    });
     raw.consume("orders", "billing", 10);
     for message in raw.take(3) {
         raw.ack(&message);
@@ -50,21 +68,39 @@ fn a_traced_message_is_followed_from_publish_to_ack() {
     let spans: Vec<Span> = spans.try_iter().collect();
     assert!(spans.iter().all(|span| span.service == "qwer-q"), "{spans:#?}");
     let named = |trace: &str, name: &str| -> Span {
-        let found: Vec<_> = spans.iter().filter(|span| span.trace_id == trace && span.name == name).collect();
+        let found: Vec<_> =
+            spans.iter().filter(|span| span.trace_id == trace && span.name == name).collect();
         assert_eq!(found.len(), 1, "{name} in {spans:#?}");
         found[0].clone()
     };
-    let (publish, validate, commit) = (named(TRACE, "publish orders"), named(TRACE, "validate"), named(TRACE, "commit"));
+    let (publish, validate, commit) =
+        (named(TRACE, "publish orders"), named(TRACE, "validate"), named(TRACE, "commit"));
     let (deliver, ack) = (named(TRACE, "deliver orders"), named(TRACE, "ack orders"));
     assert_eq!((publish.parent.as_str(), deliver.parent.as_str()), (PUBLISHER, PUBLISHER));
-    assert_eq!((&validate.parent, &commit.parent, &ack.parent), (&publish.span_id, &publish.span_id, &deliver.span_id));
-    assert!(publish.start <= validate.start && validate.end <= commit.start && commit.end <= publish.end, "{spans:#?}");
-    assert!(publish.end <= deliver.start + 1_000_000 && deliver.start <= deliver.end && deliver.start <= ack.start && ack.start <= ack.end);
+    assert_eq!(
+        (&validate.parent, &commit.parent, &ack.parent),
+        (&publish.span_id, &publish.span_id, &deliver.span_id)
+    );
+    assert!(
+        publish.start <= validate.start
+            && validate.end <= commit.start
+            && commit.end <= publish.end,
+        "{spans:#?}"
+    );
+    assert!(
+        publish.end <= deliver.start + 1_000_000
+            && deliver.start <= deliver.end
+            && deliver.start <= ack.start
+            && ack.start <= ack.end
+    );
     let id = hex::encode(&results[0].id);
     for span in [&publish, &commit, &deliver, &ack] {
         assert_eq!(span.attributes["messaging.message.id"], id, "{span:?}");
         assert_eq!(span.attributes["messaging.system"], "qwerq");
-        assert_eq!((span.attributes["messaging.destination.name"].as_str(), span.failed), ("orders", false));
+        assert_eq!(
+            (span.attributes["messaging.destination.name"].as_str(), span.failed),
+            ("orders", false)
+        );
     }
     assert_eq!(deliver.attributes["qwerq.attempt"], "1");
     // What was refused has a trace that ends there.
@@ -76,34 +112,54 @@ fn a_traced_message_is_followed_from_publish_to_ack() {
 
 #[test]
 fn a_collector_that_is_not_there_holds_up_nobody() {
-    let nobody = TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr()).expect("a free port");
+    let nobody = TcpListener::bind("127.0.0.1:0")
+        .and_then(|listener| listener.local_addr())
+        .expect("a free port");
     let mut broker = Broker::start(&["--otlp-endpoint", &format!("http://{nobody}")]);
     let mut raw = Raw::hello(broker.address);
     let traced = item(b"x", "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01");
-    raw.publish(&wire::Publish { queue: "orders".to_owned(), items: vec![traced], ..wire::Publish::default() });
+    raw.publish(&wire::Publish {
+        queue: "orders".to_owned(),
+        items: vec![traced],
+        ..wire::Publish::default()
+    });
     drop(raw);
     assert!(broker.terminate().success());
 }
 
-/// A broker traces one publish to a collector that gives these answers in turn, and then 200. An empty status hangs up. The result has
-/// when each repeat of the first request came, and how many spans were dropped.
+/// A broker traces one publish to a collector that gives these answers in turn, and then 200. An
+/// empty status hangs up. The result has when each repeat of the first request came, and how many
+/// spans were dropped.
 fn answered_with(answers: &'static [(&str, &[u8])]) -> (Vec<Instant>, f64) {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-    let broker = Broker::start(&["--otlp-endpoint", &format!("http://{}", listener.local_addr().expect("a bound address"))]);
+    let broker = Broker::start(&[
+        "--otlp-endpoint",
+        &format!("http://{}", listener.local_addr().expect("a bound address")),
+    ]);
     let (arrived, requests) = channel();
     std::thread::spawn(move || {
-        for (stream, (status, body)) in listener.incoming().zip(answers.iter().chain(std::iter::repeat(&("200 OK", &b""[..])))) {
+        for (stream, (status, body)) in
+            listener.incoming().zip(answers.iter().chain(std::iter::repeat(&("200 OK", &b""[..]))))
+        {
             let mut stream = stream.expect("a connection");
-            if arrived.send((request(&mut stream).1, Instant::now())).is_ok() && !status.is_empty() {
+            if arrived.send((request(&mut stream).1, Instant::now())).is_ok() && !status.is_empty()
+            {
                 let head = format!("HTTP/1.1 {status}\r\nContent-Length: {}\r\n\r\n", body.len());
                 stream.write_all(&[head.as_bytes(), body].concat()).expect("the broker reads");
             }
         }
     });
     let traced = item(b"x", "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01");
-    Raw::hello(broker.address).publish(&wire::Publish { queue: "orders".to_owned(), items: vec![traced], ..wire::Publish::default() });
+    Raw::hello(broker.address).publish(&wire::Publish {
+        queue: "orders".to_owned(),
+        items: vec![traced],
+        ..wire::Publish::default()
+    });
     let (first, at) = next("spans come", &requests).expect("a request");
-    until("the spans are counted", || broker.metric("qwerq_spans_exported_total") + broker.metric("qwerq_spans_dropped_total") > 0.0);
+    until("the spans are counted", || {
+        broker.metric("qwerq_spans_exported_total") + broker.metric("qwerq_spans_dropped_total")
+            > 0.0
+    });
     let repeats = requests.try_iter().filter(|(body, _)| *body == first).map(|(_, at)| at);
     (std::iter::once(at).chain(repeats).collect(), broker.metric("qwerq_spans_dropped_total"))
 }

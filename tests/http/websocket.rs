@@ -1,4 +1,5 @@
-//! `/ws`: the protocol over WebSocket, held against a WebSocket client that nobody here wrote, and against raw bytes that no client sends.
+//! `/ws`: the protocol over WebSocket, held against a WebSocket client that nobody here wrote, and
+//! against raw bytes that no client sends.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -26,14 +27,18 @@ type Closed = Option<(u16, String)>;
 impl Client {
     /// Connects, or says with which status it was refused.
     fn connect(broker: &Broker, headers: &[(&'static str, &str)]) -> Result<Client, u16> {
-        let mut request = format!("ws://{}/ws", broker.http).into_client_request().expect("an address");
+        let mut request =
+            format!("ws://{}/ws", broker.http).into_client_request().expect("an address");
         for (name, value) in headers {
             request.headers_mut().insert(*name, value.parse().expect("a header"));
         }
-        let stream = Patient::new("the broker sends something over WebSocket", connect(broker.http));
+        let stream =
+            Patient::new("the broker sends something over WebSocket", connect(broker.http));
         match tungstenite::client(request, stream) {
             Ok((socket, _)) => Ok(Client { socket, frames: BytesMut::new() }),
-            Err(tungstenite::HandshakeError::Failure(tungstenite::Error::Http(response))) => Err(response.status().as_u16()),
+            Err(tungstenite::HandshakeError::Failure(tungstenite::Error::Http(response))) => {
+                Err(response.status().as_u16())
+            }
             Err(error) => panic!("no handshake: {error}"),
         }
     }
@@ -53,13 +58,17 @@ impl Client {
 
     /// Sends frames in one message.
     fn send(&mut self, frames: &[Vec<u8>]) {
-        self.socket.send(WebSocketMessage::Binary(frames.concat().into())).expect("the broker reads");
+        self.socket
+            .send(WebSocketMessage::Binary(frames.concat().into()))
+            .expect("the broker reads");
     }
 
     /// The next frame that is no heartbeat, or how the connection was closed.
     fn next(&mut self) -> Result<Frame, Closed> {
         loop {
-            let decoded = FrameDecoder::new(MAX_FRAME_BYTES).decode(&mut self.frames).expect("the broker speaks frames");
+            let decoded = FrameDecoder::new(MAX_FRAME_BYTES)
+                .decode(&mut self.frames)
+                .expect("the broker speaks frames");
             if let Some(frame) = decoded.filter(|frame| frame.opcode != Opcode::Heartbeat as u8) {
                 return Ok(frame);
             }
@@ -69,7 +78,9 @@ impl Client {
                     self.frames.extend_from_slice(&message);
                 }
                 Ok(WebSocketMessage::Close(close)) => {
-                    return Err(close.map(|close| (close.code.into(), close.reason.as_str().to_owned())));
+                    return Err(
+                        close.map(|close| (close.code.into(), close.reason.as_str().to_owned()))
+                    );
                 }
                 Ok(other) => panic!("{other:?} is no frame"),
                 Err(_) => return Err(None),
@@ -83,7 +94,10 @@ impl Client {
         assert_eq!(frame.opcode, Opcode::Error as u8);
         let error = wire::Error::decode(frame.payload).expect("an ERROR");
         assert_eq!(error.name, name, "{}", error.message);
-        assert_eq!(self.next().map(|frame| frame.opcode), Err(Some((code.into(), name.to_owned()))));
+        assert_eq!(
+            self.next().map(|frame| frame.opcode),
+            Err(Some((code.into(), name.to_owned())))
+        );
     }
 }
 
@@ -94,13 +108,19 @@ fn frame(opcode: Opcode, request_id: Option<u32>, message: &impl Message) -> Vec
 }
 
 fn hello(token: &str) -> Vec<u8> {
-    let hello = wire::Hello { min_protocol: 1, max_protocol: 1, token: token.to_owned(), ..wire::Hello::default() };
+    let hello = wire::Hello {
+        min_protocol: 1,
+        max_protocol: 1,
+        token: token.to_owned(),
+        ..wire::Hello::default()
+    };
     frame(Opcode::Hello, None, &hello)
 }
 
 fn publish(queue: &str, request_id: u32, payload: Vec<u8>) -> Vec<u8> {
     let item = wire::PublishItem { payload: Bytes::from(payload), ..wire::PublishItem::default() };
-    let publish = wire::Publish { queue: queue.to_owned(), items: vec![item], ..wire::Publish::default() };
+    let publish =
+        wire::Publish { queue: queue.to_owned(), items: vec![item], ..wire::Publish::default() };
     frame(Opcode::Publish, Some(request_id), &publish)
 }
 
@@ -110,25 +130,40 @@ fn the_same_frames_run_over_websocket() {
     let mut client = Client::hello(&broker);
     // Several frames in one message, small and large.
     let large: Vec<u8> = (0..900_000_u32).map(|i| (i % 251) as u8).collect();
-    let frames = [publish("orders", 1, b"small".to_vec()), publish("orders", 2, large.clone()), publish("orders", 3, large.clone())];
+    let frames = [
+        publish("orders", 1, b"small".to_vec()),
+        publish("orders", 2, large.clone()),
+        publish("orders", 3, large.clone()),
+    ];
     client.send(&frames);
     for request_id in 1..=3 {
         let ack = client.next().expect("PUBLISH_ACK");
         assert_eq!((ack.opcode, ack.request_id), (Opcode::PublishAck as u8, Some(request_id)));
     }
-    let consume = wire::Consume { subscription: 1, queue: "orders".to_owned(), prefetch: 10, ..wire::Consume::default() };
+    let consume = wire::Consume {
+        subscription: 1,
+        queue: "orders".to_owned(),
+        prefetch: 10,
+        ..wire::Consume::default()
+    };
     client.send(&[frame(Opcode::Consume, None, &consume)]);
     assert_eq!(client.next().expect("CONSUME_ACK").opcode, Opcode::ConsumeAck as u8);
     let mut payloads = Vec::new();
     let mut leases = Vec::new();
     while payloads.len() < 3 {
-        let deliver = wire::Deliver::decode(client.next().expect("MESSAGE").payload).expect("a MESSAGE");
+        let deliver =
+            wire::Deliver::decode(client.next().expect("MESSAGE").payload).expect("a MESSAGE");
         leases.extend(deliver.messages.iter().map(|message| message.lease_id.clone()));
         payloads.extend(deliver.messages.into_iter().map(|message| message.payload));
     }
     assert_eq!(payloads, [Bytes::from_static(b"small"), large.clone().into(), large.into()]);
-    client.send(&[frame(Opcode::Ack, Some(9), &wire::Settle { lease_ids: leases, confirm: true, ..wire::Settle::default() })]);
-    let settled = wire::Settled::decode(client.next().expect("SETTLED").payload).expect("a SETTLED");
+    client.send(&[frame(
+        Opcode::Ack,
+        Some(9),
+        &wire::Settle { lease_ids: leases, confirm: true, ..wire::Settle::default() },
+    )]);
+    let settled =
+        wire::Settled::decode(client.next().expect("SETTLED").payload).expect("a SETTLED");
     assert_eq!(settled.settled, 3);
     assert_eq!(broker.metric("qwerq_connections{transport=\"websocket\"}"), 1.0);
     // A client that leaves in order is left in order.
@@ -159,7 +194,9 @@ fn pages_of_other_sites_are_refused_unless_they_are_allowed() {
     for origin in [own.as_str(), "https://app.example", "http://localhost:5173"] {
         assert!(Client::connect(&broker, &[("origin", origin)]).is_ok(), "{origin}");
     }
-    for origin in ["https://evil.example", "null", "http://localhost", "https://app.example.evil.example"] {
+    for origin in
+        ["https://evil.example", "null", "http://localhost", "https://app.example.evil.example"]
+    {
         assert_eq!(Client::connect(&broker, &[("origin", origin)]).err(), Some(403), "{origin}");
     }
     // A name that the page's owner lets resolve to this address.
@@ -209,7 +246,10 @@ fn limits_hold_before_hello_and_after_it() {
 fn pings_are_answered_and_are_no_frames() {
     let broker = Broker::start(&[]);
     let mut client = Client::hello(&broker);
-    client.socket.send(WebSocketMessage::Ping(Bytes::from_static(b"there?"))).expect("the broker reads");
+    client
+        .socket
+        .send(WebSocketMessage::Ping(Bytes::from_static(b"there?")))
+        .expect("the broker reads");
     loop {
         match client.socket.read().expect("the connection is open") {
             WebSocketMessage::Pong(payload) => return assert_eq!(payload, b"there?"[..]),
@@ -238,9 +278,15 @@ fn both_transports_see_the_same_queues() {
     let mut tcp = Raw::hello(broker.address);
     tcp.publish_payloads("orders", &[b"by tcp"]);
     let mut client = Client::hello(&broker);
-    let fetch = wire::Fetch { queue: "orders".to_owned(), max: 1, wait_ms: 60_000, ..wire::Fetch::default() };
+    let fetch = wire::Fetch {
+        queue: "orders".to_owned(),
+        max: 1,
+        wait_ms: 60_000,
+        ..wire::Fetch::default()
+    };
     client.send(&[frame(Opcode::Fetch, Some(1), &fetch)]);
-    let fetched = wire::Fetched::decode(client.next().expect("FETCHED").payload).expect("a FETCHED");
+    let fetched =
+        wire::Fetched::decode(client.next().expect("FETCHED").payload).expect("a FETCHED");
     assert_eq!(fetched.messages[0].payload, b"by tcp"[..]);
 }
 
@@ -255,8 +301,9 @@ fn websocket_frames_that_break_rfc_6455_end_the_connection() {
         (&[0x09, 0x80, 0, 0, 0, 0], "control frame"),
     ] {
         let mut stream = Patient::new("the broker closes the connection", connect(broker.http));
-        let handshake = "GET /ws HTTP/1.1\r\nHost: localhost\r\nConnection: keep-alive, Upgrade\r\nUpgrade: WebSocket\r\n\
-                         Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n\r\n";
+        let handshake = "GET /ws HTTP/1.1\r\nHost: localhost\r\nConnection: keep-alive, \
+            Upgrade\r\nUpgrade: WebSocket\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Key: \
+            dGhlIHNhbXBsZSBub25jZQ==\r\n\r\n";
         stream.write_all(handshake.as_bytes()).expect("the broker reads");
         stream.write_all(bytes).expect("the broker reads");
         let mut answer = Vec::new();

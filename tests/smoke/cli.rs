@@ -1,4 +1,5 @@
-//! What a new user meets: the first page of the help, the word `contract`, and either order of queue and group.
+//! What a new user meets: the first page of the help, the word `contract`, and either order of
+//! queue and group.
 
 use std::process::Command;
 
@@ -9,9 +10,19 @@ use crate::support::cli::{contains_all, data, done, fails, json_lines, stdout, w
 #[test]
 fn the_help_lists_the_commands_by_when_they_are_needed() {
     let help = stdout(&Command::new(binary()).arg("--help").finish());
-    let parts =
-        ["Every day:", "\n  apply ", "\n  contract ", "On call:", "\n  status ", "Operating:", "\n  backup ", "Options:", "Examples:"];
-    let places = parts.map(|part| help.find(part).unwrap_or_else(|| panic!("{part:?} is missing: {help}")));
+    let parts = [
+        "Every day:",
+        "\n  apply ",
+        "\n  contract ",
+        "On call:",
+        "\n  status ",
+        "Operating:",
+        "\n  backup ",
+        "Options:",
+        "Examples:",
+    ];
+    let places =
+        parts.map(|part| help.find(part).unwrap_or_else(|| panic!("{part:?} is missing: {help}")));
     assert!(places.is_sorted() && !help.contains('\u{1b}'), "{help}");
 }
 
@@ -22,7 +33,10 @@ fn contract_and_schema_are_the_same_command_and_advice_says_contract() {
     contains_all(&fails(&broker, 1, &words("schema get orders")), &["qwer-q contract register"]);
     done(&broker, &["contract", "register", "orders", "-p", &data("order.proto"), "-m", "t.Order"]);
     let listed = done(&broker, &words("schema list"));
-    assert!(listed.contains("t.Order") && listed == done(&broker, &words("contract list")), "{listed}");
+    assert!(
+        listed.contains("t.Order") && listed == done(&broker, &words("contract list")),
+        "{listed}"
+    );
 }
 
 #[test]
@@ -30,17 +44,31 @@ fn queue_and_group_come_in_either_order() {
     let broker = Broker::start(&[]);
     done(&broker, &words("queue create orders"));
     for (group, names) in [("a", "orders -g a"), ("b", "b -q orders"), ("c", "-q orders -g c")] {
-        let run = |verb: &str, flags: &str| done(&broker, &words(format!("{verb} {names} {flags}").trim_end()));
+        let run = |verb: &str, flags: &str| {
+            done(&broker, &words(format!("{verb} {names} {flags}").trim_end()))
+        };
         run("group create", "--from end");
         done(&broker, &["publish", "orders", group]);
-        contains_all(&run("message list", "--state waiting --json"), &[&format!("\"group\":\"{group}\"")]);
+        contains_all(
+            &run("message list", "--state waiting --json"),
+            &[&format!("\"group\":\"{group}\"")],
+        );
         contains_all(&run("explain", ""), &[&format!("group: {group}")]);
         contains_all(&run("lane list", ""), &[&format!("for group {group}")]);
         run("queue dump", "");
-        contains_all(&run("consume", "-n 1 --reject no"), &[&format!("\"payload_text\":\"{group}\"")]);
+        contains_all(
+            &run("consume", "-n 1 --reject no"),
+            &[&format!("\"payload_text\":\"{group}\"")],
+        );
         assert_eq!(run("dlq list", "--json").lines().count(), 1, "{names}");
-        for (verb, flags) in [("pause", ""), ("resume", ""), ("update", "--rate 1/s"), ("info", ""), ("seek", "--from end"), ("delete", "")]
-        {
+        for (verb, flags) in [
+            ("pause", ""),
+            ("resume", ""),
+            ("update", "--rate 1/s"),
+            ("info", ""),
+            ("seek", "--from end"),
+            ("delete", ""),
+        ] {
             contains_all(&run(&format!("group {verb}"), flags), &[group]);
         }
     }

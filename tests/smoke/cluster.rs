@@ -3,10 +3,13 @@
 use crate::support::cli::{contains_all, stdout};
 use crate::support::nodes::Nodes;
 
-/// Retries until a leader accepts the message, because a busy machine can cause further elections. The key prevents duplicates.
+/// Retries until a leader accepts the message, because a busy machine can cause further elections.
+/// The key prevents duplicates.
 fn publish(nodes: &Nodes, body: &str) {
     let command = ["publish", "orders", body, "--idempotency-key", body];
-    nodes.until("a leader accepts the message", |nodes| nodes.run_anywhere(&command).status.success());
+    nodes.until("a leader accepts the message", |nodes| {
+        nodes.run_anywhere(&command).status.success()
+    });
 }
 
 #[test]

@@ -1,4 +1,5 @@
-//! Contracts through a running broker: a .proto goes in by the command line, and payloads are checked by the rules of docs/contracts.md.
+//! Contracts through a running broker: a .proto goes in by the command line, and payloads are
+//! checked by the rules of docs/contracts.md.
 
 use std::path::Path;
 
@@ -9,11 +10,16 @@ use qwerq_proto::{Opcode, wire};
 use serde_json::Value;
 
 fn data(file: &str) -> String {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/validation").join(file).display().to_string()
+    Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("tests/data/validation")
+        .join(file)
+        .display()
+        .to_string()
 }
 
 fn unhex(text: &str) -> Vec<u8> {
-    let digits: Vec<u32> = text.chars().map(|digit| digit.to_digit(16).expect("hexadecimal")).collect();
+    let digits: Vec<u32> =
+        text.chars().map(|digit| digit.to_digit(16).expect("hexadecimal")).collect();
     digits.chunks(2).map(|pair| u8::try_from(pair[0] * 16 + pair[1]).expect("a byte")).collect()
 }
 
@@ -24,10 +30,14 @@ fn register(broker: &Broker, queue: &str, file: &str, message: &str) {
 
 /// Whether the path is the case's; below a map a case leaves out the key and what follows.
 fn is_path(found: &str, expected: &str) -> bool {
-    found == expected || found.strip_prefix(expected).is_some_and(|rest| rest.starts_with('[') && !expected.ends_with(']'))
+    found == expected
+        || found
+            .strip_prefix(expected)
+            .is_some_and(|rest| rest.starts_with('[') && !expected.ends_with(']'))
 }
 
-/// Every case of tests/data/validation, in one mode: verdict, path, offset, and accepted bytes come back as they went in.
+/// Every case of tests/data/validation, in one mode: verdict, path, offset, and accepted bytes come
+/// back as they went in.
 fn check_cases(mode: &str) {
     let broker = Broker::start(&["--schema-mode", mode]);
     register(&broker, "t.Order", "order.proto", "t.Order");
@@ -51,10 +61,19 @@ fn check_cases(mode: &str) {
                 assert_eq!(error.details["version"], "1", "{name}");
                 assert_eq!(error.details["type"], queue, "{name}");
                 if let Some(path) = case["path"].as_str() {
-                    assert!(is_path(&error.details["path"], path), "{name}: {path} is not in {}", error.message);
+                    assert!(
+                        is_path(&error.details["path"], path),
+                        "{name}: {path} is not in {}",
+                        error.message
+                    );
                 }
                 if let Some(offset) = case["offset"].as_u64() {
-                    assert_eq!(error.details["offset"], offset.to_string(), "{name}: {}", error.message);
+                    assert_eq!(
+                        error.details["offset"],
+                        offset.to_string(),
+                        "{name}: {}",
+                        error.message
+                    );
                 }
             }
             (verdict, error) => panic!("{name}: {mode} should {verdict}, got {error:?}"),
@@ -62,9 +81,17 @@ fn check_cases(mode: &str) {
     }
     assert!(cases.len() >= 60 && !accepted.is_empty(), "the cases are there");
     for queue in ["t.Order", "t2.R"] {
-        let expected: Vec<_> = accepted.iter().filter(|(of, _)| of == queue).map(|(_, payload)| Bytes::from(payload.clone())).collect();
+        let expected: Vec<_> = accepted
+            .iter()
+            .filter(|(of, _)| of == queue)
+            .map(|(_, payload)| Bytes::from(payload.clone()))
+            .collect();
         let prefetch = u32::try_from(expected.len()).expect("a few");
-        raw.send(Opcode::Consume, None, &wire::Consume { queue: queue.to_owned(), prefetch, ..wire::Consume::default() });
+        raw.send(
+            Opcode::Consume,
+            None,
+            &wire::Consume { queue: queue.to_owned(), prefetch, ..wire::Consume::default() },
+        );
         let _: wire::ConsumeAck = raw.expect(Opcode::ConsumeAck);
         let mut consumed = Vec::new();
         while consumed.len() < expected.len() {
@@ -99,10 +126,19 @@ fn strict_mode_refuses_a_queue_without_a_contract_and_says_what_to_do() {
     raw.send(
         Opcode::Consume,
         None,
-        &wire::Consume { queue: "untyped".to_owned(), subscription: 1, prefetch: 1, ..wire::Consume::default() },
+        &wire::Consume {
+            queue: "untyped".to_owned(),
+            subscription: 1,
+            prefetch: 1,
+            ..wire::Consume::default()
+        },
     );
     raw.expect_error("contract-required");
-    raw.send(Opcode::Fetch, None, &wire::Fetch { queue: "untyped".to_owned(), max: 1, ..wire::Fetch::default() });
+    raw.send(
+        Opcode::Fetch,
+        None,
+        &wire::Fetch { queue: "untyped".to_owned(), max: 1, ..wire::Fetch::default() },
+    );
     raw.expect_error("contract-required");
     raw.send(Opcode::QueueInfo, None, &wire::QueueName { name: "untyped".to_owned() });
     raw.expect_error("queue-not-found");
@@ -116,17 +152,27 @@ fn one_bad_item_does_not_fail_its_neighbours_unless_the_publish_is_atomic() {
     let good: &[u8] = &[0x0a, 1, b'a'];
     let bad: &[u8] = &[0x08, 1];
     let results = raw.publish_payloads("orders", &[good, bad, good]);
-    let codes: Vec<_> = results.iter().map(|result| result.error.as_ref().map(|error| error.name.as_str())).collect();
+    let codes: Vec<_> = results
+        .iter()
+        .map(|result| result.error.as_ref().map(|error| error.name.as_str()))
+        .collect();
     assert_eq!(codes, [None, Some("schema-violation"), None]);
     assert_eq!((results[0].seq, results[2].seq), (Some(0), Some(1)));
-    let item = |payload: &[u8]| wire::PublishItem { payload: Bytes::copy_from_slice(payload), ..wire::PublishItem::default() };
+    let item = |payload: &[u8]| wire::PublishItem {
+        payload: Bytes::copy_from_slice(payload),
+        ..wire::PublishItem::default()
+    };
     let publish = wire::Publish {
         queue: "orders".to_owned(),
         items: vec![item(good), item(bad), item(good)],
         atomic: true,
         ..wire::Publish::default()
     };
-    let codes: Vec<_> = raw.publish(&publish).iter().map(|result| result.error.as_ref().expect("refused").name.clone()).collect();
+    let codes: Vec<_> = raw
+        .publish(&publish)
+        .iter()
+        .map(|result| result.error.as_ref().expect("refused").name.clone())
+        .collect();
     assert_eq!(codes, ["atomic-refused", "schema-violation", "atomic-refused"]);
     let results = raw.publish_payloads("orders", &[good]);
     assert_eq!(results[0].seq, Some(2), "the atomic publish stored nothing");
@@ -140,7 +186,10 @@ fn the_same_content_is_the_same_version_and_survives_a_restart() {
     let list = |broker: &Broker| {
         let output = broker.run(&["schema", "list", "--json"]);
         let text = String::from_utf8(output.stdout).expect("JSON");
-        let lines: Vec<Value> = text.lines().map(|line| serde_json::from_str(line).expect("one object a line")).collect();
+        let lines: Vec<Value> = text
+            .lines()
+            .map(|line| serde_json::from_str(line).expect("one object a line"))
+            .collect();
         assert_eq!(lines.len(), 1, "{text}");
         lines[0].clone()
     };
@@ -150,7 +199,11 @@ fn the_same_content_is_the_same_version_and_survives_a_restart() {
     broker.restart();
     assert_eq!(list(&broker), before);
     let mut raw = Raw::hello(broker.address);
-    raw.send(Opcode::SchemaGet, None, &wire::SchemaGet { queue: "orders".to_owned(), ..wire::SchemaGet::default() });
+    raw.send(
+        Opcode::SchemaGet,
+        None,
+        &wire::SchemaGet { queue: "orders".to_owned(), ..wire::SchemaGet::default() },
+    );
     let response: wire::SchemaResponse = raw.expect(Opcode::SchemaResponse);
     let version = response.version.expect("a version");
     let register = wire::SchemaRegister {
@@ -162,8 +215,16 @@ fn the_same_content_is_the_same_version_and_survives_a_restart() {
     raw.send(Opcode::SchemaRegister, None, &register);
     let again: wire::SchemaResponse = raw.expect(Opcode::SchemaResponse);
     assert!(again.existed);
-    assert_eq!(again.version.expect("a version"), version, "what schema get returns registers as the same version");
-    let error = raw.publish_payloads("orders", &[&[0x08, 1]]).remove(0).error.expect("still judged after the restart");
+    assert_eq!(
+        again.version.expect("a version"),
+        version,
+        "what schema get returns registers as the same version"
+    );
+    let error = raw
+        .publish_payloads("orders", &[&[0x08, 1]])
+        .remove(0)
+        .error
+        .expect("still judged after the restart");
     assert_eq!(error.details["path"], "id");
 }
 
@@ -173,7 +234,11 @@ fn sixty_four_parallel_registrations_make_one_version() {
     let set = {
         register(&broker, "source", "order.proto", "t.Order");
         let mut raw = Raw::hello(broker.address);
-        raw.send(Opcode::SchemaGet, None, &wire::SchemaGet { queue: "source".to_owned(), ..wire::SchemaGet::default() });
+        raw.send(
+            Opcode::SchemaGet,
+            None,
+            &wire::SchemaGet { queue: "source".to_owned(), ..wire::SchemaGet::default() },
+        );
         raw.expect::<wire::SchemaResponse>(Opcode::SchemaResponse).descriptor_set
     };
     let threads: Vec<_> = (0..64)
@@ -190,7 +255,8 @@ fn sixty_four_parallel_registrations_make_one_version() {
                 raw.send(Opcode::SchemaRegister, None, &register);
                 let response: wire::SchemaResponse = raw.expect(Opcode::SchemaResponse);
                 // Registered is in force: the next publish is checked by it.
-                let error = raw.publish_payloads("target", &[&[0x08, 1]]).remove(0).error.expect("judged");
+                let error =
+                    raw.publish_payloads("target", &[&[0x08, 1]]).remove(0).error.expect("judged");
                 assert_eq!(error.name, "schema-violation");
                 response.version.expect("a version").version
             })
@@ -227,14 +293,29 @@ fn messages_of_a_contract_that_was_never_registered_are_counted() {
     let mut raw = Raw::hello(broker.address);
     let known = raw.info("orders").contract.expect("a contract").fingerprint;
     let unknown = Bytes::from(vec![7; 32]);
-    for (queue, contract) in [("orders", &known), ("orders", &Bytes::new()), ("orders", &unknown), ("plain", &unknown), ("", &unknown)] {
+    for (queue, contract) in [
+        ("orders", &known),
+        ("orders", &Bytes::new()),
+        ("orders", &unknown),
+        ("plain", &unknown),
+        ("", &unknown),
+    ] {
         let items = vec![wire::PublishItem::default(); 2];
-        raw.publish(&wire::Publish { queue: queue.to_owned(), items, contract: contract.clone(), atomic: false });
+        raw.publish(&wire::Publish {
+            queue: queue.to_owned(),
+            items,
+            contract: contract.clone(),
+            atomic: false,
+        });
     }
-    let call = wire::Call { queue: "pricing".to_owned(), contract: unknown, ..wire::Call::default() };
+    let call =
+        wire::Call { queue: "pricing".to_owned(), contract: unknown, ..wire::Call::default() };
     raw.send(Opcode::Call, Some(1), &call);
     raw.expect_error("no-responders");
     let (_, page) = broker.get("/metrics");
-    let counts: Vec<&str> = page.lines().filter_map(|line| line.strip_prefix("qwerq_messages_unknown_contract_total")).collect();
+    let counts: Vec<&str> = page
+        .lines()
+        .filter_map(|line| line.strip_prefix("qwerq_messages_unknown_contract_total"))
+        .collect();
     assert_eq!(counts, [r#"{queue="orders"} 2"#, r#"{queue="plain"} 2"#, r#"{queue="pricing"} 1"#]);
 }

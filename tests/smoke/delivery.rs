@@ -18,7 +18,11 @@ fn publish_numbers(raw: &mut Raw, queue: &str, numbers: std::ops::Range<u32>) {
 }
 
 fn request(group: &str, at: At) -> wire::GroupRequest {
-    wire::GroupRequest { queue: "events".to_owned(), group: group.to_owned(), start_at: Some(wire::StartAt { at: Some(at) }) }
+    wire::GroupRequest {
+        queue: "events".to_owned(),
+        group: group.to_owned(),
+        start_at: Some(wire::StartAt { at: Some(at) }),
+    }
 }
 
 fn seek(raw: &mut Raw, group: &str, at: At) {
@@ -52,7 +56,8 @@ fn a_stream_drops_its_oldest_and_the_next_delivery_says_how_many_were_missed() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     raw.create("events", wire::QueueOptions { max_messages: Some(10), ..stream() });
-    let _: wire::Done = raw.ask(Opcode::GroupCreate, &request("slow", At::Beginning(true)), Opcode::Done);
+    let _: wire::Done =
+        raw.ask(Opcode::GroupCreate, &request("slow", At::Beginning(true)), Opcode::Done);
     publish_numbers(&mut raw, "events", 0..25);
     until("the stream has dropped its oldest", || raw.info("events").depth <= 10);
     let info = raw.info("events");
@@ -72,7 +77,8 @@ fn a_stream_drops_its_oldest_and_the_next_delivery_says_how_many_were_missed() {
 }
 
 #[test]
-fn a_stream_whose_messages_are_all_leased_keeps_what_is_published_and_lets_the_oldest_go_at_twice_its_limit() {
+fn a_stream_whose_messages_are_all_leased_keeps_what_is_published_and_lets_the_oldest_go_at_twice_its_limit()
+ {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     raw.create("events", wire::QueueOptions { max_messages: Some(2), ..stream() });
@@ -87,7 +93,10 @@ fn a_stream_whose_messages_are_all_leased_keeps_what_is_published_and_lets_the_o
     until("the oldest has gone", || publisher.info("events").first_seq == 1);
     assert_eq!(publisher.info("events").depth, 4);
     let (settled, _) = raw.settle(Opcode::Ack, &taken[0], wire::Settle::default());
-    assert_eq!(settled.refused[0].error.as_ref().map(|error| error.name.as_str()), Some("stale-lease"));
+    assert_eq!(
+        settled.refused[0].error.as_ref().map(|error| error.name.as_str()),
+        Some("stale-lease")
+    );
     let (settled, _) = raw.settle(Opcode::Ack, &taken[1], wire::Settle::default());
     assert_eq!(settled.settled, 1);
 }
@@ -133,7 +142,10 @@ fn seek_moves_a_group_and_voids_its_leases() {
         [(0, 1), (1, 1), (2, 1), (3, 1), (4, 1)]
     );
     let (settled, _) = raw.settle(Opcode::Ack, &delivered[1], wire::Settle::default());
-    assert_eq!(settled.refused[0].error.as_ref().map(|error| error.name.as_str()), Some("stale-lease"));
+    assert_eq!(
+        settled.refused[0].error.as_ref().map(|error| error.name.as_str()),
+        Some("stale-lease")
+    );
     seek(&mut admin, "g", At::End(true));
     publish_numbers(&mut admin, "events", 5..6);
     assert_eq!(raw.take_one().seq, 5);
@@ -144,7 +156,11 @@ fn seek_moves_a_group_and_voids_its_leases() {
     assert!(raw.expect::<wire::Deliver>(Opcode::Message).messages[0].published_at_ms >= published);
     admin.send(Opcode::Seek, None, &request("nobody", At::End(true)));
     admin.expect_error("group-not-found");
-    admin.send(Opcode::Seek, None, &wire::GroupRequest { start_at: None, ..request("g", At::End(true)) });
+    admin.send(
+        Opcode::Seek,
+        None,
+        &wire::GroupRequest { start_at: None, ..request("g", At::End(true)) },
+    );
     admin.expect_error("invalid-argument");
 }
 
@@ -156,7 +172,8 @@ fn a_committed_offset_settles_everything_up_to_it() {
     publish_numbers(&mut raw, "events", 0..6);
     raw.consume("events", "g", 3);
     raw.take(3);
-    let commit = |offset| wire::CommitOffset { queue: "events".to_owned(), group: "g".to_owned(), offset };
+    let commit =
+        |offset| wire::CommitOffset { queue: "events".to_owned(), group: "g".to_owned(), offset };
     raw.send(Opcode::CommitOffset, None, &commit(3));
     // The leases below it end, so the rest comes.
     let mut seen = Vec::new();
@@ -166,7 +183,8 @@ fn a_committed_offset_settles_everything_up_to_it() {
         match Opcode::from_u8(frame.opcode) {
             Some(Opcode::Done) => done = true,
             Some(Opcode::Message) => {
-                let deliver = <wire::Deliver as prost::Message>::decode(frame.payload).expect("a MESSAGE");
+                let deliver =
+                    <wire::Deliver as prost::Message>::decode(frame.payload).expect("a MESSAGE");
                 seen.extend(deliver.messages.into_iter().map(|delivered| delivered.seq));
             }
             other => panic!("{other:?}"),
@@ -176,9 +194,17 @@ fn a_committed_offset_settles_everything_up_to_it() {
     raw.send(Opcode::CommitOffset, None, &commit(6));
     raw.expect_error("invalid-argument");
     raw.publish_payloads("queue", &[b"x"]);
-    raw.consume_as(&wire::Consume { subscription: 2, queue: "queue".to_owned(), ..wire::Consume::default() });
+    raw.consume_as(&wire::Consume {
+        subscription: 2,
+        queue: "queue".to_owned(),
+        ..wire::Consume::default()
+    });
     raw.take_one();
-    raw.send(Opcode::CommitOffset, None, &wire::CommitOffset { queue: "queue".to_owned(), group: "default".to_owned(), offset: 0 });
+    raw.send(
+        Opcode::CommitOffset,
+        None,
+        &wire::CommitOffset { queue: "queue".to_owned(), group: "default".to_owned(), offset: 0 },
+    );
     raw.expect_error("wrong-mode");
     broker.kill();
     broker.restart();
@@ -192,10 +218,15 @@ fn a_group_that_nobody_uses_goes_after_group_expiry() {
     let mut raw = Raw::hello(broker.address);
     raw.create("events", wire::QueueOptions { group_expiry_ms: Some(300), ..stream() });
     raw.consume("events", "used", 1);
-    let _: wire::Done = raw.ask(Opcode::GroupCreate, &request("unused", At::Beginning(true)), Opcode::Done);
-    let names = |info: wire::QueueInfo| info.groups.into_iter().map(|group| group.name).collect::<Vec<_>>();
+    let _: wire::Done =
+        raw.ask(Opcode::GroupCreate, &request("unused", At::Beginning(true)), Opcode::Done);
+    let names =
+        |info: wire::QueueInfo| info.groups.into_iter().map(|group| group.name).collect::<Vec<_>>();
     until("the unused group is gone", || names(raw.info("events")) == ["used"]);
-    let _: wire::SubscriptionEnded =
-        raw.ask(Opcode::Unsubscribe, &wire::Unsubscribe { subscription: 1, keep_leases: false }, Opcode::SubscriptionEnded);
+    let _: wire::SubscriptionEnded = raw.ask(
+        Opcode::Unsubscribe,
+        &wire::Unsubscribe { subscription: 1, keep_leases: false },
+        Opcode::SubscriptionEnded,
+    );
     until("the group that is not used any more is gone", || raw.info("events").groups.is_empty());
 }

@@ -1,4 +1,5 @@
-//! The documents agree with the code and with each other: a page for every error code and no other, and no link into nothing.
+//! The documents agree with the code and with each other: a page for every error code and no other,
+//! and no link into nothing.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -24,15 +25,21 @@ fn pages(folder: &Path) -> Vec<PathBuf> {
 #[test]
 fn every_error_code_has_a_page_and_every_page_a_code() {
     let folder = root().join("docs/errors");
-    let index = fs::read_to_string(folder.join("README.md")).expect("docs/errors/README.md is there");
-    let mut names: BTreeSet<String> =
-        pages(&folder).iter().map(|page| page.file_stem().expect("a file has a name").to_string_lossy().into_owned()).collect();
+    let index =
+        fs::read_to_string(folder.join("README.md")).expect("docs/errors/README.md is there");
+    let mut names: BTreeSet<String> = pages(&folder)
+        .iter()
+        .map(|page| page.file_stem().expect("a file has a name").to_string_lossy().into_owned())
+        .collect();
     assert!(names.remove("README"));
     for code in ErrorCode::ALL {
         let (name, number) = (code.name(), *code as u32);
         assert!(names.remove(name), "docs/errors/{name}.md is missing");
         let page = fs::read_to_string(folder.join(format!("{name}.md"))).expect("just listed");
-        assert!(page.starts_with(&format!("# {name} ({number})\n\n{}\n", code.summary())), "{name}: title and first sentence");
+        assert!(
+            page.starts_with(&format!("# {name} ({number})\n\n{}\n", code.summary())),
+            "{name}: title and first sentence"
+        );
         let class = match code.class() {
             Class::Rejection => "rejection",
             Class::Unavailable => "unavailable",
@@ -53,13 +60,20 @@ fn every_error_code_has_a_page_and_every_page_a_code() {
 fn links_between_documents_lead_somewhere() {
     let mut documents = pages(&root().join("docs"));
     documents.extend(
-        pages(&root().join("examples")).into_iter().filter(|page| !page.components().any(|part| part.as_os_str() == "node_modules")),
+        pages(&root().join("examples"))
+            .into_iter()
+            .filter(|page| !page.components().any(|part| part.as_os_str() == "node_modules")),
     );
-    documents.extend(["README.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md"].map(|name| root().join(name)));
+    documents.extend(
+        ["README.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md"]
+            .map(|name| root().join(name)),
+    );
     for document in documents {
         let text = fs::read_to_string(&document).expect("just listed");
         let folder = document.parent().expect("a file is in a folder");
-        for link in text.split("](").skip(1).filter_map(|rest| rest.split_once(')')).map(|(link, _)| link) {
+        for link in
+            text.split("](").skip(1).filter_map(|rest| rest.split_once(')')).map(|(link, _)| link)
+        {
             if link.contains("://") {
                 continue;
             }
@@ -68,7 +82,10 @@ fn links_between_documents_lead_somewhere() {
             assert!(target.exists(), "{}: nothing at {link}", document.display());
             if !anchor.is_empty() {
                 let target = fs::read_to_string(&target).expect("an anchor is in a document");
-                let found = target.lines().filter(|line| line.starts_with('#')).any(|heading| anchor_of(heading) == anchor);
+                let found = target
+                    .lines()
+                    .filter(|line| line.starts_with('#'))
+                    .any(|heading| anchor_of(heading) == anchor);
                 assert!(found, "{}: no heading for {link}", document.display());
             }
         }
@@ -81,9 +98,14 @@ fn every_page_is_in_an_index() {
         let folder = root().join(folder);
         let index = fs::read_to_string(folder.join("README.md")).expect("each folder has an index");
         for entry in fs::read_dir(&folder).expect("the folder is there") {
-            let name = entry.expect("the folder can be listed").file_name().to_string_lossy().into_owned();
+            let name =
+                entry.expect("the folder can be listed").file_name().to_string_lossy().into_owned();
             if name.ends_with(".md") && name != "README.md" {
-                assert!(index.contains(&format!("]({name}")), "{} does not lead to {name}", folder.join("README.md").display());
+                assert!(
+                    index.contains(&format!("]({name}")),
+                    "{} does not lead to {name}",
+                    folder.join("README.md").display()
+                );
             }
         }
     }
@@ -91,29 +113,46 @@ fn every_page_is_in_an_index() {
 
 #[test]
 fn the_image_is_built_with_the_pinned_toolchain() {
-    let toolchain = fs::read_to_string(root().join("rust-toolchain.toml")).expect("rust-toolchain.toml is there");
+    let toolchain = fs::read_to_string(root().join("rust-toolchain.toml"))
+        .expect("rust-toolchain.toml is there");
     let (_, version) = toolchain.split_once("channel = \"").expect("a channel is pinned");
     let (version, _) = version.split_once('"').expect("a string ends");
-    let dockerfile = fs::read_to_string(root().join("Dockerfile")).expect("the Dockerfile is there");
-    assert!(dockerfile.contains(&format!("FROM rust:{version}-slim-")), "the Dockerfile builds with another Rust than {version}");
+    let dockerfile =
+        fs::read_to_string(root().join("Dockerfile")).expect("the Dockerfile is there");
+    assert!(
+        dockerfile.contains(&format!("FROM rust:{version}-slim-")),
+        "the Dockerfile builds with another Rust than {version}"
+    );
     let label = format!("org.opencontainers.image.version=\"{}\"", env!("CARGO_PKG_VERSION"));
-    assert!(dockerfile.contains(&label), "the image's label says another version than Cargo.toml: {label}");
+    assert!(
+        dockerfile.contains(&label),
+        "the image's label says another version than Cargo.toml: {label}"
+    );
 }
 
 /// The anchor that forges give a heading.
 fn anchor_of(heading: &str) -> String {
     let text = heading.trim_start_matches('#').trim().to_lowercase();
-    text.chars().filter(|c| c.is_alphanumeric() || matches!(c, ' ' | '-' | '_')).map(|c| if c == ' ' { '-' } else { c }).collect()
+    text.chars()
+        .filter(|c| c.is_alphanumeric() || matches!(c, ' ' | '-' | '_'))
+        .map(|c| if c == ' ' { '-' } else { c })
+        .collect()
 }
 
 #[test]
 fn what_is_handed_out_is_optimised_in_every_crate() {
     let manifest = fs::read_to_string(root().join("Cargo.toml")).expect("it is there");
     let manifest: toml::Table = manifest.parse().expect("it is TOML");
-    let packages = |profile: &str| manifest["profile"][profile]["package"].as_table().expect("the profile names crates");
-    let level = |settings: &toml::Value| settings.get("opt-level").and_then(toml::Value::as_integer);
+    let packages = |profile: &str| {
+        manifest["profile"][profile]["package"].as_table().expect("the profile names crates")
+    };
+    let level =
+        |settings: &toml::Value| settings.get("opt-level").and_then(toml::Value::as_integer);
     for (name, settings) in packages("release") {
         let in_dist = packages("dist").get(name).and_then(level).or(level(settings));
-        assert!(in_dist.is_none_or(|level| level == 3), "the profile dist does not optimise {name}");
+        assert!(
+            in_dist.is_none_or(|level| level == 3),
+            "the profile dist does not optimise {name}"
+        );
     }
 }

@@ -8,7 +8,8 @@ use crate::support::child::Finish;
 use crate::support::cli::stderr;
 use crate::support::root;
 
-/// Generates code from `CASE/in`, and compares it with the files in `CASE/GOLDEN`. Those leave out the copied runtime.
+/// Generates code from `CASE/in`, and compares it with the files in `CASE/GOLDEN`. Those leave out
+/// the copied runtime.
 fn check(case: &str, golden: &str, flags: &[&str]) {
     let case = root().join("codegen/tests").join(case);
     let project = tempfile::tempdir().expect("a temporary directory");
@@ -17,7 +18,8 @@ fn check(case: &str, golden: &str, flags: &[&str]) {
     let generated = command.current_dir(project.path()).finish();
     assert!(generated.status.success(), "{}", stderr(&generated));
 
-    let manifest = fs::read_to_string(case.join(golden).join(".qwerq-gen")).expect("the golden tree lists its files");
+    let manifest = fs::read_to_string(case.join(golden).join(".qwerq-gen"))
+        .expect("the golden tree lists its files");
     let files: Vec<&str> = manifest.lines().filter(|line| !line.starts_with(['#', '.'])).collect();
     assert!(files.len() >= 3, "{manifest}");
     for file in files {

@@ -10,7 +10,14 @@ fn a_message_published_as_json_is_fetched_and_shown() {
     let broker = broker_with_contract();
     let post = |route: &str, body: Value| {
         let path = format!("/api/v1/queues/orders/{route}");
-        ask(broker.http, "POST", &path, &[("content-type", "application/json")], body.to_string().as_bytes()).ok()
+        ask(
+            broker.http,
+            "POST",
+            &path,
+            &[("content-type", "application/json")],
+            body.to_string().as_bytes(),
+        )
+        .ok()
     };
 
     post("messages", json!({"body": {"id": "o-1"}}));

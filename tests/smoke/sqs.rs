@@ -26,7 +26,10 @@ fn a_message_has_its_uuid_and_the_md5s_that_sdks_check() {
         "MD5OfMessageAttributes": "4c360f3fdafd970e05fae2f149d997f5", "MD5OfMessageSystemAttributes": "5ae4d5d7636402d80f4eb6d213245a88",
     });
     assert_eq!(sent, expected);
-    assert_eq!(id.as_str().expect("an id").split('-').map(str::len).collect::<Vec<_>>(), [8, 4, 4, 4, 12]);
+    assert_eq!(
+        id.as_str().expect("an id").split('-').map(str::len).collect::<Vec<_>>(),
+        [8, 4, 4, 4, 12]
+    );
     for (names, md5) in [
         (json!([".*"]), json!("4c360f3fdafd970e05fae2f149d997f5")),
         (json!(["Hel.*"]), json!("83fee93c1bcd8b9a5a923ffacdc636c7")),
@@ -35,7 +38,10 @@ fn a_message_has_its_uuid_and_the_md5s_that_sdks_check() {
     ] {
         let got = queue
             .one_with(json!({"MessageAttributeNames": names, "MessageSystemAttributeNames": [], "AttributeNames": ["AWSTraceHeader"]}));
-        assert_eq!((&got["MessageId"], &got["MD5OfBody"], &got["MD5OfMessageAttributes"]), (&id, &expected["MD5OfMessageBody"], &md5));
+        assert_eq!(
+            (&got["MessageId"], &got["MD5OfBody"], &got["MD5OfMessageAttributes"]),
+            (&id, &expected["MD5OfMessageBody"], &md5)
+        );
         assert_eq!(got["Attributes"], json!({"AWSTraceHeader": TRACE}));
     }
 }
@@ -45,14 +51,17 @@ fn bodies_and_typed_attributes_survive_a_crash_byte_for_byte() {
     let (mut broker, sqs) = start(&[]);
     let queue = sqs.create("orders", json!({}));
     let body = " a\tb\r\n<&\"\\é\u{1f600}\u{fffd} ";
-    let attributes =
-        json!({"price": text("Number.euro", "9.50"), "größe": text("String.x", "v"), "raw": {"DataType": "Binary", "BinaryValue": "AP8="}});
-    let sent = queue.send_with(body, json!({"MessageAttributes": attributes, "MessageGroupId": "tenant"}));
+    let attributes = json!({"price": text("Number.euro", "9.50"), "größe": text("String.x", "v"), "raw": {"DataType": "Binary", "BinaryValue": "AP8="}});
+    let sent =
+        queue.send_with(body, json!({"MessageAttributes": attributes, "MessageGroupId": "tenant"}));
     broker.kill();
     broker.restart();
     let got = Sqs::of(&broker).queue("orders").one();
     assert_eq!((&got["Body"], &got["MessageAttributes"]), (&json!(body), &attributes));
-    assert_eq!((&got["MD5OfMessageAttributes"], &got["Attributes"]["MessageGroupId"]), (&sent["MD5OfMessageAttributes"], &json!("tenant")));
+    assert_eq!(
+        (&got["MD5OfMessageAttributes"], &got["Attributes"]["MessageGroupId"]),
+        (&sent["MD5OfMessageAttributes"], &json!("tenant"))
+    );
 }
 
 #[test]
@@ -66,17 +75,25 @@ fn a_size_is_counted_as_sqs_counts_it() {
         assert_eq!(queue.refused("SendMessage", message(room + 1)), "InvalidParameterValue");
         queue.ok("SendMessage", message(room));
     }
-    assert_eq!(bodies(&queue.receive()).iter().map(|body| body.len()).collect::<Vec<_>>(), [MIB, MIB - 9]);
+    assert_eq!(
+        bodies(&queue.receive()).iter().map(|body| body.len()).collect::<Vec<_>>(),
+        [MIB, MIB - 9]
+    );
 }
 
 #[test]
 fn a_wrong_message_is_refused() {
     let (_broker, sqs) = start(&[]);
     let queue = sqs.create("orders", json!({}));
-    for (body, code) in [("", "MissingParameter"), ("a\0", "InvalidMessageContents"), ("\u{ffff}", "InvalidMessageContents")] {
+    for (body, code) in [
+        ("", "MissingParameter"),
+        ("a\0", "InvalidMessageContents"),
+        ("\u{ffff}", "InvalidMessageContents"),
+    ] {
         assert_eq!(queue.refused("SendMessage", json!({"MessageBody": body})), code);
     }
-    let eleven: Map<String, Value> = (0..11).map(|at| (format!("a{at}"), text("String", "v"))).collect();
+    let eleven: Map<String, Value> =
+        (0..11).map(|at| (format!("a{at}"), text("String", "v"))).collect();
     let of = |name: &str, attribute: Value| ("MessageAttributes", json!({name: attribute}));
     for (parameter, value) in [
         of("a", text("String", "")),
@@ -95,7 +112,11 @@ fn a_wrong_message_is_refused() {
         ("MessageGroupId", json!("a b")),
         ("MessageDeduplicationId", json!("d")),
     ] {
-        assert_eq!(queue.refused("SendMessage", json!({"MessageBody": "x", parameter: value})), "InvalidParameterValue", "{value:.100}");
+        assert_eq!(
+            queue.refused("SendMessage", json!({"MessageBody": "x", parameter: value})),
+            "InvalidParameterValue",
+            "{value:.100}"
+        );
     }
     assert_eq!(queue.counts(), [0, 0, 0]);
 }
@@ -104,10 +125,11 @@ fn a_wrong_message_is_refused() {
 fn an_entry_of_a_batch_fails_alone() {
     let (_broker, sqs) = start(&[]);
     let queue = sqs.create("orders", json!({"MaximumMessageSize": "1024"}));
-    let entries =
-        [("a", "first"), ("b", "HALF"), ("c", &"m".repeat(1_025)), ("d", "last")].map(|(id, body)| json!({"Id": id, "MessageBody": body}));
+    let entries = [("a", "first"), ("b", "HALF"), ("c", &"m".repeat(1_025)), ("d", "last")]
+        .map(|(id, body)| json!({"Id": id, "MessageBody": body}));
     // JavaScript sends this for a text that is cut within an emoji.
-    let request = json!({"QueueUrl": queue.url, "Entries": entries}).to_string().replace("HALF", "\\ud83d");
+    let request =
+        json!({"QueueUrl": queue.url, "Entries": entries}).to_string().replace("HALF", "\\ud83d");
     assert_eq!(
         outcome(&result(&sqs.call_with("SendMessageBatch", &[], request.as_bytes()))),
         "a d b:InvalidMessageContents c:InvalidParameterValue"
@@ -115,10 +137,20 @@ fn an_entry_of_a_batch_fails_alone() {
     let got = queue.receive();
     assert_eq!(bodies(&got), ["first", "last"]);
     let entry = |id, handle: &Value, seconds| json!({"Id": id, "ReceiptHandle": handle, "VisibilityTimeout": seconds});
-    let entries = [entry("a", &json!("nonsense"), 0), entry("b", &got[0]["ReceiptHandle"], 0), entry("c", &got[1]["ReceiptHandle"], 60)];
-    assert_eq!(outcome(&queue.ok("ChangeMessageVisibilityBatch", json!({"Entries": entries}))), "b c a:ReceiptHandleIsInvalid");
+    let entries = [
+        entry("a", &json!("nonsense"), 0),
+        entry("b", &got[0]["ReceiptHandle"], 0),
+        entry("c", &got[1]["ReceiptHandle"], 60),
+    ];
+    assert_eq!(
+        outcome(&queue.ok("ChangeMessageVisibilityBatch", json!({"Entries": entries}))),
+        "b c a:ReceiptHandleIsInvalid"
+    );
     assert_eq!(queue.counts(), [1, 1, 0]);
-    assert_eq!(outcome(&queue.ok("DeleteMessageBatch", json!({"Entries": entries}))), "b c a:ReceiptHandleIsInvalid");
+    assert_eq!(
+        outcome(&queue.ok("DeleteMessageBatch", json!({"Entries": entries}))),
+        "b c a:ReceiptHandleIsInvalid"
+    );
     assert_eq!(queue.counts(), [0, 0, 0]);
 }
 
@@ -132,15 +164,17 @@ fn a_delete_leaves_one_record_however_often_it_is_sent() {
     let received = queue.one();
     (0..2).for_each(|_| queue.delete(&received));
     let [record] = &records(&mut raw, "orders")[..] else { panic!("one message has ended") };
-    assert_eq!((&*record.outcome, record.attempt, &message(record).payload[..]), ("acknowledged", 1, &b"order 4711"[..]));
+    assert_eq!(
+        (&*record.outcome, record.attempt, &message(record).payload[..]),
+        ("acknowledged", 1, &b"order 4711"[..])
+    );
 }
 
 #[test]
 fn a_wrong_batch_fails_as_a_whole() {
     let (_broker, sqs) = start(&[]);
     let queue = sqs.create("orders", json!({}));
-    let batch =
-        |ids: &str, body: &str| json!({"Entries": ids.chars().map(|id| json!({"Id": id, "MessageBody": body})).collect::<Vec<_>>()});
+    let batch = |ids: &str, body: &str| json!({"Entries": ids.chars().map(|id| json!({"Id": id, "MessageBody": body})).collect::<Vec<_>>()});
     for action in ["SendMessageBatch", "DeleteMessageBatch", "ChangeMessageVisibilityBatch"] {
         for (ids, code) in [
             ("", "EmptyBatchRequest"),
@@ -151,7 +185,10 @@ fn a_wrong_batch_fails_as_a_whole() {
             assert_eq!(queue.refused(action, batch(ids, "x")), code, "{action}");
         }
     }
-    assert_eq!(queue.refused("SendMessageBatch", batch("ab", &"m".repeat(MIB / 2 + 1))), "BatchRequestTooLong");
+    assert_eq!(
+        queue.refused("SendMessageBatch", batch("ab", &"m".repeat(MIB / 2 + 1))),
+        "BatchRequestTooLong"
+    );
     assert_eq!(queue.counts(), [0, 0, 0]);
 }
 
@@ -182,7 +219,10 @@ fn text_attributes_may_be_larger_than_headers_and_an_id_is_a_valid_uuid() {
     let attributes = json!({"a": large, "b": medium, "c": medium, "d": text("Number", "1")});
     let sent = queue.send_with("x", json!({"MessageAttributes": attributes}));
     let got = queue.one();
-    assert!(got["MessageAttributes"] == attributes && got["MD5OfMessageAttributes"] == sent["MD5OfMessageAttributes"]);
+    assert!(
+        got["MessageAttributes"] == attributes
+            && got["MD5OfMessageAttributes"] == sent["MD5OfMessageAttributes"]
+    );
     let id = got["MessageId"].as_str().expect("an id");
     assert!(&id[14..15] == "4" && "89ab".contains(&id[19..20]), "{id}");
 }

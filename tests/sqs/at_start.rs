@@ -29,14 +29,28 @@ fn folder() -> TempDir {
 #[test]
 fn a_broker_with_tokens_and_tls_has_the_queues_and_contracts_when_it_is_ready() {
     let (folder, certificates) = (folder(), Certificates::new());
-    std::fs::write(folder.path().join("order.proto"), "syntax = \"proto3\"; message Order { string id = 1; }").expect("it is written");
-    let file = write(&folder, &format!("\u{feff}{ORDERS}message = \"Order\"\n").replace('\n', "\r\n"));
+    std::fs::write(
+        folder.path().join("order.proto"),
+        "syntax = \"proto3\"; message Order { string id = 1; }",
+    )
+    .expect("it is written");
+    let file =
+        write(&folder, &format!("\u{feff}{ORDERS}message = \"Order\"\n").replace('\n', "\r\n"));
     let tls = certificates.flags();
-    let flags: Vec<&str> = tls.iter().map(String::as_str).chain(["--sqs-port", "0", "--auth-token", "admin"]).collect();
+    let flags: Vec<&str> = tls
+        .iter()
+        .map(String::as_str)
+        .chain(["--sqs-port", "0", "--auth-token", "admin"])
+        .collect();
     let broker = Broker::start_with(&flags, &[("QWERQ_APPLY", &file)]);
-    let queue = Sqs { certificates: Some(&certificates), ..Sqs::of(&broker) }.with_key("admin").queue("orders");
+    let queue = Sqs { certificates: Some(&certificates), ..Sqs::of(&broker) }
+        .with_key("admin")
+        .queue("orders");
     assert_eq!(queue.attributes()["VisibilityTimeout"], "77");
-    assert_eq!(code(&queue.call("SendMessage", json!({"MessageBody": "no JSON"}))), "InvalidMessageContents");
+    assert_eq!(
+        code(&queue.call("SendMessage", json!({"MessageBody": "no JSON"}))),
+        "InvalidMessageContents"
+    );
 }
 
 #[test]
@@ -50,15 +64,25 @@ fn each_start_applies_the_file_unless_it_is_wrong_or_would_remove_messages() {
     let secret = stdout(&broker.run(&["token", "create", "ops", "--admin"]));
     broker.kill();
     for (text, exit, says) in [
-        (format!("{ORDERS}max_messages = 1\non_full = \"drop-oldest\"\n"), 1, "remove 1 stored message"),
+        (
+            format!("{ORDERS}max_messages = 1\non_full = \"drop-oldest\"\n"),
+            1,
+            "remove 1 stored message",
+        ),
         (format!("{ORDERS}mode = \"stream\"\n"), 1, "cannot become a stream"),
         (format!("{ORDERS}visibilty = 1\n"), 2, "visibilty"),
     ] {
         write(&folder, &text);
         let mut serve = Command::new(binary());
-        let output =
-            serve.args(["serve", "--port", "0", "--metrics-port", "0", "--apply", &file, "--data-dir"]).arg(broker.data()).finish();
-        assert_eq!((output.status.code(), stdout(&output).as_str()), (Some(exit), ""), "{output:?}");
+        let output = serve
+            .args(["serve", "--port", "0", "--metrics-port", "0", "--apply", &file, "--data-dir"])
+            .arg(broker.data())
+            .finish();
+        assert_eq!(
+            (output.status.code(), stdout(&output).as_str()),
+            (Some(exit), ""),
+            "{output:?}"
+        );
         contains_all(&stderr(&output), &[says, "--apply"]);
     }
     write(&folder, &ORDERS.replace("77s", "88s"));

@@ -27,13 +27,24 @@ fn a_follower_answers_as_the_leader_and_a_lease_and_its_handle_outlive_the_leade
     let [sqs, other] = [first, second].map(|id| Sqs::at(nodes.sqs(id)));
     // A client cannot pass itself off as a node.
     let forged = [("qwerq-hop", "guess 192.0.2.1:1")];
-    assert_eq!(sqs.call_with("ListQueues", &forged, b"{}").status, 421, "a request makes one hop at most");
-    result(&Sqs::at(nodes.sqs(leader)).call_with("CreateQueue", &forged, br#"{"QueueName": "forged"}"#));
+    assert_eq!(
+        sqs.call_with("ListQueues", &forged, b"{}").status,
+        421,
+        "a request makes one hop at most"
+    );
+    result(&Sqs::at(nodes.sqs(leader)).call_with(
+        "CreateQueue",
+        &forged,
+        br#"{"QueueName": "forged"}"#,
+    ));
     assert!(!nodes.get(leader, "/api/v1/audit").text().contains("192.0.2.1"));
     let mut client = connect(sqs.address);
-    write!(client, "POST /?Action=CreateQueue&QueueName=audited HTTP/1.1\r\n\r\n").expect("it is sent");
+    write!(client, "POST /?Action=CreateQueue&QueueName=audited HTTP/1.1\r\n\r\n")
+        .expect("it is sent");
     let from = format!("\"{}\"", client.local_addr().expect("an address"));
-    until("the audit trail has the client's address", || nodes.get(leader, "/api/v1/audit").text().contains(&from));
+    until("the audit trail has the client's address", || {
+        nodes.get(leader, "/api/v1/audit").text().contains(&from)
+    });
 
     let (queue, idle) = (sqs.queue("orders"), sqs.create("idle", json!({})));
     assert_eq!(sqs.ok("CreateQueue", json!({"QueueName": "orders"}))["QueueUrl"], queue.url);
@@ -49,7 +60,9 @@ fn a_follower_answers_as_the_leader_and_a_lease_and_its_handle_outlive_the_leade
     queue.send("again");
     thread::scope(|scope| {
         let received = scope.spawn(|| idle.receive_with(json!({"WaitTimeSeconds": 20})));
-        until("the receive waits", || nodes.get(leader, "/api/v1/queues/idle").json()["groups"][0]["consumers"] == 1);
+        until("the receive waits", || {
+            nodes.get(leader, "/api/v1/queues/idle").json()["groups"][0]["consumers"] == 1
+        });
         nodes.kill(leader);
         assert_eq!(bodies(&received.join().expect("it gets no error")), [""; 0]);
     });
@@ -65,7 +78,10 @@ fn a_follower_answers_as_the_leader_and_a_lease_and_its_handle_outlive_the_leade
     nodes.kill(second);
     until("no node leads", || nodes.get(first, "/readyz").status == 503);
     let answer = queue.call("SendMessage", json!({"MessageBody": "x"}));
-    assert_eq!((answer.status, answer.header("x-amzn-query-error")), (503, Some("ServiceUnavailable;Receiver")));
+    assert_eq!(
+        (answer.status, answer.header("x-amzn-query-error")),
+        (503, Some("ServiceUnavailable;Receiver"))
+    );
     assert_eq!(bodies(&queue.receive()), [""; 0]);
 }
 
@@ -82,7 +98,10 @@ fn a_follower_reaches_a_leader_that_speaks_only_tls_and_has_tokens() {
         let sqs = stranger.with_key("admin");
         let create = || sqs.call("CreateQueue", json!({"QueueName": "orders"}));
         until("the node answers", || create().status == 200);
-        assert_eq!(result(&create())["QueueUrl"], sqs.queue("orders").url.replace("http:", "https:"));
+        assert_eq!(
+            result(&create())["QueueUrl"],
+            sqs.queue("orders").url.replace("http:", "https:")
+        );
         until("a wrong token is refused", || stranger.call("ListQueues", json!({})).status == 403);
     }
 }
@@ -108,7 +127,9 @@ fn a_long_poll_ends_without_an_error_when_another_node_takes_over_or_its_followe
     let queue = Sqs::at(nodes.sqs(next)).create("orders", json!({}));
     thread::scope(|scope| {
         let received = scope.spawn(|| queue.receive_with(json!({"WaitTimeSeconds": 20})));
-        until("the receive waits", || nodes.get(leader, "/api/v1/queues/orders").json()["groups"][0]["consumers"] == 1);
+        until("the receive waits", || {
+            nodes.get(leader, "/api/v1/queues/orders").json()["groups"][0]["consumers"] == 1
+        });
         assert!(nodes.run_anywhere(&["cluster", "transfer", &next.to_string()]).status.success());
         assert_eq!(bodies(&received.join().expect("it ends")), [""; 0]);
     });
@@ -117,10 +138,14 @@ fn a_long_poll_ends_without_an_error_when_another_node_takes_over_or_its_followe
     let follower = next % 3 + 1;
     Sqs::at(nodes.sqs(next)).create("idle", json!({}));
     let idle = Sqs::at(nodes.sqs(follower)).queue("idle");
-    until("the follower knows the leader", || idle.call("GetQueueAttributes", json!({})).status == 200);
+    until("the follower knows the leader", || {
+        idle.call("GetQueueAttributes", json!({})).status == 200
+    });
     thread::scope(|scope| {
         let received = scope.spawn(|| idle.receive_with(json!({"WaitTimeSeconds": 20})));
-        until("the receive waits", || nodes.get(next, "/api/v1/queues/idle").json()["groups"][0]["consumers"] == 1);
+        until("the receive waits", || {
+            nodes.get(next, "/api/v1/queues/idle").json()["groups"][0]["consumers"] == 1
+        });
         nodes.stop(follower);
         assert_eq!(bodies(&received.join().expect("it gets an answer")), [""; 0]);
     });

@@ -18,7 +18,8 @@ fn give_up(source: &Queue<'_>, dead: &Queue<'_>, bodies: &[&str]) {
 
 /// Waits until the newest task of a queue has this status.
 fn task(sqs: &Sqs<'_>, dead: &Queue<'_>, status: &str) -> Value {
-    let newest = || sqs.ok("ListMessageMoveTasks", json!({"SourceArn": dead.arn}))["Results"][0].take();
+    let newest =
+        || sqs.ok("ListMessageMoveTasks", json!({"SourceArn": dead.arn}))["Results"][0].take();
     until(status, || newest()["Status"] == status);
     newest()
 }
@@ -32,11 +33,21 @@ fn a_dead_letter_keeps_its_id_attributes_group_and_count_along_a_chain() {
     assert_eq!(queue.attributes()["RedrivePolicy"], dead.as_target(2)["RedrivePolicy"]);
     assert_eq!(dead.ok("ListDeadLetterSourceQueues", json!({})), json!({"queueUrls": [queue.url]}));
     let attributes = json!({"n": text("Number", "1")});
-    let sent = queue.send_with("poison", json!({"MessageAttributes": attributes, "MessageGroupId": "g"}));
-    for (at, source, count) in [(&queue, None, "1"), (&queue, None, "2"), (&dead, Some(&queue.arn), "3"), (&last, Some(&dead.arn), "4")] {
+    let sent =
+        queue.send_with("poison", json!({"MessageAttributes": attributes, "MessageGroupId": "g"}));
+    for (at, source, count) in [
+        (&queue, None, "1"),
+        (&queue, None, "2"),
+        (&dead, Some(&queue.arn), "3"),
+        (&last, Some(&dead.arn), "4"),
+    ] {
         let got = at.one();
-        assert_eq!((&got["MessageId"], &got["Body"], &got["MessageAttributes"]), (&sent["MessageId"], &json!("poison"), &attributes));
-        let system = ["MessageGroupId", "ApproximateReceiveCount", "DeadLetterQueueSourceArn"].map(|name| got["Attributes"][name].clone());
+        assert_eq!(
+            (&got["MessageId"], &got["Body"], &got["MessageAttributes"]),
+            (&sent["MessageId"], &json!("poison"), &attributes)
+        );
+        let system = ["MessageGroupId", "ApproximateReceiveCount", "DeadLetterQueueSourceArn"]
+            .map(|name| got["Attributes"][name].clone());
         assert_eq!(system, [json!("g"), json!(count), json!(source)]);
         at.hide(&got, 0);
     }
@@ -67,9 +78,16 @@ fn a_policy_with_a_wrong_target_is_refused() {
     let allows = |arn: &str| json!({"RedriveAllowPolicy": json!({"redrivePermission": "byQueue", "sourceQueueArns": [arn]}).to_string()});
     let closed = sqs.create("closed", allows(&circle.arn));
     let fifo = sqs.create_fifo("dead.fifo", json!({}));
-    let targets = [&queue, &circle, &closed, &fifo, &sqs.queue("missing")].map(|target| target.as_target(1));
-    for attributes in targets.into_iter().chain([circle.as_target(0), json!({"RedrivePolicy": "{"})]) {
-        assert_eq!(queue.refused("SetQueueAttributes", json!({"Attributes": attributes})), "InvalidParameterValue", "{attributes}");
+    let targets =
+        [&queue, &circle, &closed, &fifo, &sqs.queue("missing")].map(|target| target.as_target(1));
+    for attributes in
+        targets.into_iter().chain([circle.as_target(0), json!({"RedrivePolicy": "{"})])
+    {
+        assert_eq!(
+            queue.refused("SetQueueAttributes", json!({"Attributes": attributes})),
+            "InvalidParameterValue",
+            "{attributes}"
+        );
     }
     closed.set(allows(&queue.arn));
     queue.set(closed.as_target(1));
@@ -82,16 +100,25 @@ fn a_task_moves_dead_letters_to_their_sources_or_to_another_queue() {
     let [first, second] = ["first", "second"].map(|name| sqs.create(name, dead.as_target(1)));
     give_up(&first, &dead, &["a", "b"]);
     give_up(&second, &dead, &["c"]);
-    assert_eq!(sqs.refused("StartMessageMoveTask", json!({"SourceArn": other.arn})), "InvalidParameterValue");
+    assert_eq!(
+        sqs.refused("StartMessageMoveTask", json!({"SourceArn": other.arn})),
+        "InvalidParameterValue"
+    );
     let nowhere = json!({"SourceArn": dead.arn, "DestinationArn": sqs.queue("missing").arn});
     assert_eq!(sqs.refused("StartMessageMoveTask", nowhere), "ResourceNotFoundException");
     sqs.ok("StartMessageMoveTask", json!({"SourceArn": dead.arn}));
     let done = task(&sqs, &dead, "COMPLETED");
-    assert_eq!((&done["ApproximateNumberOfMessagesMoved"], &done["ApproximateNumberOfMessagesToMove"]), (&json!(3), &json!(3)));
+    assert_eq!(
+        (&done["ApproximateNumberOfMessagesMoved"], &done["ApproximateNumberOfMessagesToMove"]),
+        (&json!(3), &json!(3))
+    );
     let back = first.receive();
     assert_eq!((bodies(&back), bodies(&second.receive())), (vec!["a", "b"], vec!["c"]));
     assert_eq!(
-        (&back[0]["Attributes"]["ApproximateReceiveCount"], &back[0]["Attributes"]["DeadLetterQueueSourceArn"]),
+        (
+            &back[0]["Attributes"]["ApproximateReceiveCount"],
+            &back[0]["Attributes"]["DeadLetterQueueSourceArn"]
+        ),
         (&json!("1"), &Value::Null)
     );
 
@@ -101,7 +128,10 @@ fn a_task_moves_dead_letters_to_their_sources_or_to_another_queue() {
     sqs.ok("StartMessageMoveTask", json!({"SourceArn": dead.arn, "DestinationArn": other.arn}));
     assert_eq!(other.one()["Body"], "without a source");
     let tasks = sqs.ok("ListMessageMoveTasks", json!({"SourceArn": dead.arn, "MaxResults": 10}));
-    assert_eq!((&tasks["Results"][0]["DestinationArn"], &tasks["Results"][2]), (&json!(other.arn), &done));
+    assert_eq!(
+        (&tasks["Results"][0]["DestinationArn"], &tasks["Results"][2]),
+        (&json!(other.arn), &done)
+    );
 }
 
 #[test]
@@ -110,7 +140,9 @@ fn a_schedule_goes_on_when_a_task_has_moved_the_message_that_it_waits_for() {
     let [dead, other] = ["dead", "other"].map(|name| sqs.create(name, json!({})));
     sqs.create("orders", dead.as_target(1));
     done(&broker, &["schedule", "create", "tick", "-q", "dead", "--every", "1s", "--body", "tick"]);
-    until("the schedule waits", || done(&broker, &["schedule", "info", "tick", "-q", "dead"]).contains("no group has settled"));
+    until("the schedule waits", || {
+        done(&broker, &["schedule", "info", "tick", "-q", "dead"]).contains("no group has settled")
+    });
     sqs.ok("StartMessageMoveTask", json!({"SourceArn": dead.arn, "DestinationArn": other.arn}));
     assert_eq!(other.one()["Body"], "tick");
     until("it has run again", || dead.counts()[0] == 1);
@@ -127,11 +159,16 @@ fn a_task_with_a_rate_runs_alone_until_it_is_cancelled() {
     assert_eq!(sqs.refused("StartMessageMoveTask", slowly), "InvalidParameterValue");
     assert_eq!(task(&sqs, &dead, "RUNNING")["TaskHandle"], started["TaskHandle"]);
     sqs.ok("CancelMessageMoveTask", started.clone());
-    let moved = task(&sqs, &dead, "CANCELLED")["ApproximateNumberOfMessagesMoved"].as_u64().expect("a count");
+    let moved = task(&sqs, &dead, "CANCELLED")["ApproximateNumberOfMessagesMoved"]
+        .as_u64()
+        .expect("a count");
     assert!(moved < 30, "{moved}");
     assert_eq!((queue.counts()[0], dead.counts()[0]), (moved, 30 - moved));
     assert_eq!(sqs.refused("CancelMessageMoveTask", started), "ResourceNotFoundException");
-    assert_eq!(sqs.refused("CancelMessageMoveTask", json!({"TaskHandle": "nonsense"})), "InvalidParameterValue");
+    assert_eq!(
+        sqs.refused("CancelMessageMoveTask", json!({"TaskHandle": "nonsense"})),
+        "InvalidParameterValue"
+    );
 }
 
 #[test]

@@ -15,10 +15,14 @@ fn a_receive_gives_a_run_of_a_group_and_the_group_waits_until_it_ends() {
     let (_broker, sqs) = start(&[]);
     let queue = sqs.create_fifo("a.fifo", json!({}));
     let sent = send(&queue, &["a1", "a2", "a3", "b1"]);
-    let numbers: Vec<u128> = sent.iter().filter_map(|sent| sent["SequenceNumber"].as_str()?.parse().ok()).collect();
+    let numbers: Vec<u128> =
+        sent.iter().filter_map(|sent| sent["SequenceNumber"].as_str()?.parse().ok()).collect();
     assert!(numbers.len() == 4 && numbers.is_sorted_by(|a, b| a < b), "{numbers:?}");
     let run = queue.receive_with(json!({"MaxNumberOfMessages": 2}));
-    assert_eq!((bodies(&run), &run[1]["Attributes"]["SequenceNumber"]), (vec!["a1", "a2"], &sent[1]["SequenceNumber"]));
+    assert_eq!(
+        (bodies(&run), &run[1]["Attributes"]["SequenceNumber"]),
+        (vec!["a1", "a2"], &sent[1]["SequenceNumber"])
+    );
     assert_eq!((bodies(&queue.receive()), queue.counts()), (vec!["b1"], [1, 3, 0]));
     queue.delete(&run[1]);
     assert_eq!(bodies(&queue.receive()), [""; 0]);
@@ -65,30 +69,52 @@ fn a_duplicate_is_accepted_and_dropped_within_its_scope() {
     let (_broker, sqs) = start(&[]);
     for (scope, expected) in [("queue", vec!["first"]), ("messageGroup", vec!["first", "third"])] {
         let queue = sqs.create_fifo(&format!("{scope}.fifo"), json!({"DeduplicationScope": scope}));
-        let sent = [("first", "a"), ("second", "a"), ("third", "b")]
-            .map(|(body, group)| queue.send_with(body, json!({"MessageGroupId": group, "MessageDeduplicationId": "d"})));
+        let sent = [("first", "a"), ("second", "a"), ("third", "b")].map(|(body, group)| {
+            queue.send_with(body, json!({"MessageGroupId": group, "MessageDeduplicationId": "d"}))
+        });
         assert_eq!(sent[0]["MessageId"], sent[1]["MessageId"]);
         let got = queue.receive();
-        assert_eq!((bodies(&got), &got[0]["Attributes"]["MessageDeduplicationId"]), (expected, &json!("d")));
+        assert_eq!(
+            (bodies(&got), &got[0]["Attributes"]["MessageDeduplicationId"]),
+            (expected, &json!("d"))
+        );
     }
     let queue = sqs.create_fifo("content.fifo", json!({}));
     send(&queue, &["abc", "abc"]);
     let [got] = &queue.receive()[..] else { panic!("one message") };
-    assert_eq!(got["Attributes"]["MessageDeduplicationId"], "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad");
+    assert_eq!(
+        got["Attributes"]["MessageDeduplicationId"],
+        "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad"
+    );
 }
 
 #[test]
 fn a_message_needs_its_ids_and_has_no_delay() {
     let (_broker, sqs) = start(&[]);
     let queue = sqs.create("a.fifo", json!({"FifoQueue": "true"}));
-    assert_eq!(queue.refused("SendMessage", json!({"MessageBody": "x", "MessageDeduplicationId": "d"})), "MissingParameter");
-    assert_eq!(queue.refused("SendMessage", json!({"MessageBody": "x", "MessageGroupId": "g"})), "InvalidParameterValue");
+    assert_eq!(
+        queue.refused("SendMessage", json!({"MessageBody": "x", "MessageDeduplicationId": "d"})),
+        "MissingParameter"
+    );
+    assert_eq!(
+        queue.refused("SendMessage", json!({"MessageBody": "x", "MessageGroupId": "g"})),
+        "InvalidParameterValue"
+    );
     let delayed = json!({"MessageBody": "x", "MessageGroupId": "g", "MessageDeduplicationId": "d", "DelaySeconds": 1});
     assert_eq!(queue.refused("SendMessage", delayed), "InvalidParameterValue");
-    assert_eq!(queue.refused("SendMessageBatch", json!({"Entries": [{"Id": "a", "MessageBody": "x"}]})), "InvalidParameterValue");
-    assert_eq!(queue.refused("SetQueueAttributes", json!({"Attributes": {"FifoQueue": "false"}})), "InvalidAttributeValue");
     assert_eq!(
-        queue.refused("SetQueueAttributes", json!({"Attributes": {"FifoThroughputLimit": "perMessageGroupId"}})),
+        queue.refused("SendMessageBatch", json!({"Entries": [{"Id": "a", "MessageBody": "x"}]})),
+        "InvalidParameterValue"
+    );
+    assert_eq!(
+        queue.refused("SetQueueAttributes", json!({"Attributes": {"FifoQueue": "false"}})),
+        "InvalidAttributeValue"
+    );
+    assert_eq!(
+        queue.refused(
+            "SetQueueAttributes",
+            json!({"Attributes": {"FifoThroughputLimit": "perMessageGroupId"}})
+        ),
         "InvalidAttributeValue"
     );
 }

@@ -37,7 +37,12 @@ fn export_and_apply_carry_attributes_and_tags() {
     ends(0, &old, &project, &["export"]);
     ends(0, &new, &project, &["apply"]);
     for name in ["failed.fifo", "orders.fifo", "plain"] {
-        assert_eq!(settings(&to.queue(name)), settings(&from.queue(name)), "{}", project.read("qwerq.toml"));
+        assert_eq!(
+            settings(&to.queue(name)),
+            settings(&from.queue(name)),
+            "{}",
+            project.read("qwerq.toml")
+        );
     }
     to.queue("orders.fifo").send_with("one", json!({"MessageGroupId": "g"}));
     ends(0, &old, &project, &["apply", "--dry-run"]);
@@ -46,20 +51,33 @@ fn export_and_apply_carry_attributes_and_tags() {
 
 #[test]
 fn a_file_declares_attributes_and_tags_and_prune_removes_them() {
-    let ((broker, sqs), project, bare) = (start(&[]), empty_project(), "[[queue]]\nname = \"jobs\"\n");
+    let ((broker, sqs), project, bare) =
+        (start(&[]), empty_project(), "[[queue]]\nname = \"jobs\"\n");
     let wait = || sqs.queue("jobs").attributes()["ReceiveMessageWaitTimeSeconds"].take();
     project.write("qwerq.toml", &format!("{bare}sqs_attributes = {{ DelaySeconds = 5 }}\n"));
     contains_all(&ends(1, &broker, &project, &["apply"]), &["set `delay` instead"]);
     project.write(
         "qwerq.toml",
-        &format!("{bare}sqs_attributes = {{ ReceiveMessageWaitTimeSeconds = 5 }}\nsqs_tags = {{ team = \"shop\" }}\n"),
+        &format!(
+            "{bare}sqs_attributes = {{ ReceiveMessageWaitTimeSeconds = 5 }}\nsqs_tags = {{ \
+            team = \"shop\" }}\n"
+        ),
     );
     ends(0, &broker, &project, &["apply"]);
     project.write("qwerq.toml", bare);
-    contains_all(&ends(0, &broker, &project, &["apply"]), &["ReceiveMessageWaitTimeSeconds", "team"]);
-    assert_eq!((wait(), &settings(&sqs.queue("jobs")).1["Tags"]["team"]), (json!("5"), &json!("shop")));
+    contains_all(
+        &ends(0, &broker, &project, &["apply"]),
+        &["ReceiveMessageWaitTimeSeconds", "team"],
+    );
+    assert_eq!(
+        (wait(), &settings(&sqs.queue("jobs")).1["Tags"]["team"]),
+        (json!("5"), &json!("shop"))
+    );
     ends(0, &broker, &project, &["apply", "--prune"]);
-    assert_eq!((wait(), &settings(&sqs.queue("jobs")).1["Tags"]["team"]), (json!("0"), &Value::Null));
+    assert_eq!(
+        (wait(), &settings(&sqs.queue("jobs")).1["Tags"]["team"]),
+        (json!("0"), &Value::Null)
+    );
 }
 
 #[test]
@@ -70,7 +88,13 @@ fn dump_and_load_carry_the_attributes_of_a_message() {
     let copy = to.create("jobs", json!({}));
     project.write("jobs.jsonl", &stdout(&old.run(&["queue", "dump", "jobs"])));
     let file = std::fs::File::open(project.path("jobs.jsonl")).expect("it was just written");
-    assert!(new.command(&["queue", "load", "jobs"]).stdin(file).status().expect("the binary starts").success());
+    assert!(
+        new.command(&["queue", "load", "jobs"])
+            .stdin(file)
+            .status()
+            .expect("the binary starts")
+            .success()
+    );
     let message = copy.one_with(json!({"MessageAttributeNames": ["All"]}));
     assert_eq!((&message["Body"], &message["MessageAttributes"]), (&json!("one"), &attributes));
 }

@@ -16,7 +16,14 @@ use crate::support::sqs::{Sqs, bodies, code, start, text};
 const ORDER: &[u8] = b"\n\x03o-1\x10\xde\x07";
 
 fn rest(broker: &Broker, path: &str, body: &Value) -> Value {
-    ask(broker.http, "POST", &format!("/api/v1/{path}"), &[("Content-Type", "application/json")], body.to_string().as_bytes()).ok()
+    ask(
+        broker.http,
+        "POST",
+        &format!("/api/v1/{path}"),
+        &[("Content-Type", "application/json")],
+        body.to_string().as_bytes(),
+    )
+    .ok()
 }
 
 fn register(broker: &Broker, queue: &str) {
@@ -32,15 +39,27 @@ fn an_sqs_publisher_and_a_typed_consumer_share_a_queue() {
     let mut typed = Raw::hello(broker.address);
     typed.consume("orders", "billing", 1);
     assert_eq!(bodies(&queue.receive()), [""; 0]);
-    for (wrong, says) in [(r#"{"total_cents": "many"}"#, "total_cents"), (r#"{"totl": 1}"#, "totl"), ("no JSON", "JSON")] {
+    for (wrong, says) in [
+        (r#"{"total_cents": "many"}"#, "total_cents"),
+        (r#"{"totl": 1}"#, "totl"),
+        ("no JSON", "JSON"),
+    ] {
         let answer = queue.call("SendMessage", json!({"MessageBody": wrong}));
-        assert!(code(&answer) == "InvalidMessageContents" && answer.text().contains(says), "{}", answer.text());
+        assert!(
+            code(&answer) == "InvalidMessageContents" && answer.text().contains(says),
+            "{}",
+            answer.text()
+        );
     }
     assert!(done(&broker, &["queue", "refusals", "orders"]).contains("total_cents"));
     let body = r#"{ "total_cents":990, "id": "o-1" }"#;
-    let sent = queue.send_with(body, json!({"MessageAttributes": {"source": text("String", "shop")}}));
+    let sent =
+        queue.send_with(body, json!({"MessageAttributes": {"source": text("String", "shop")}}));
     let delivered = typed.take_one();
-    assert_eq!((&delivered.payload[..], delivered.headers.len(), &*delivered.headers[0].value), (ORDER, 1, "shop"));
+    assert_eq!(
+        (&delivered.payload[..], delivered.headers.len(), &*delivered.headers[0].value),
+        (ORDER, 1, "shop")
+    );
     let id = hex::encode(&delivered.id);
     assert_eq!(sent["MessageId"].as_str().expect("an id").replace('-', ""), id);
     assert_eq!(bodies(&queue.receive()), [body]);
@@ -55,7 +74,10 @@ fn a_typed_publisher_and_an_sqs_consumer_share_a_queue_and_its_dead_letters() {
     Raw::hello(broker.address).publish_payloads("orders", &[ORDER]);
     for at in [queue, dead] {
         let got = at.one();
-        assert_eq!((&got["Body"], &got["MessageAttributes"]), (&json!(r#"{"id":"o-1","totalCents":"990"}"#), &Value::Null));
+        assert_eq!(
+            (&got["Body"], &got["MessageAttributes"]),
+            (&json!(r#"{"id":"o-1","totalCents":"990"}"#), &Value::Null)
+        );
         at.hide(&got, 0);
     }
 }
@@ -64,7 +86,11 @@ fn a_typed_publisher_and_an_sqs_consumer_share_a_queue_and_its_dead_letters() {
 fn a_dead_letter_is_read_by_the_contract_of_its_queue_whatever_number_its_version_has() {
     let (broker, sqs) = start(&[]);
     let [dead, queue] = ["dead", "orders"].map(|name| sqs.create(name, json!({})));
-    rest(&broker, "schemas/orders", &json!({"files": {"order.proto": "syntax = \"proto3\"; message Order { string id = 1; }"}}));
+    rest(
+        &broker,
+        "schemas/orders",
+        &json!({"files": {"order.proto": "syntax = \"proto3\"; message Order { string id = 1; }"}}),
+    );
     register(&broker, "orders");
     register(&broker, "dead");
     queue.set(dead.as_target(1));
@@ -78,7 +104,11 @@ fn a_payload_that_is_no_text_of_sqs_comes_in_base64() {
     let (broker, sqs) = start(&[]);
     let headers = json!({"source": "web", "empty": "", "bell": "\u{7}"});
     for payload in ["dGV4dA==", "/wA=", "GyA="] {
-        rest(&broker, "queues/shop.orders/messages", &json!({"payload_base64": payload, "headers": headers}));
+        rest(
+            &broker,
+            "queues/shop.orders/messages",
+            &json!({"payload_base64": payload, "headers": headers}),
+        );
     }
     let got = sqs.create("shop.orders", json!({})).receive();
     assert_eq!(bodies(&got), ["text", "/wA=", "GyA="]);
@@ -95,7 +125,9 @@ fn a_native_queue_keeps_its_options_and_its_dead_letter_queue() {
     queue.set(dead.as_target(1));
     queue.send("poison");
     queue.hide(&queue.one(), 0);
-    until("it is a dead letter", || dead.call("GetQueueAttributes", json!({})).status == 200 && dead.counts() == [1, 0, 0]);
+    until("it is a dead letter", || {
+        dead.call("GetQueueAttributes", json!({})).status == 200 && dead.counts() == [1, 0, 0]
+    });
     assert_eq!(dead.ok("ListDeadLetterSourceQueues", json!({})), json!({"queueUrls": [queue.url]}));
     assert_eq!(dead.attributes()["RedrivePolicy"], Value::Null);
     assert_eq!(dead.refused("SendMessage", json!({"MessageBody": "x"})), "UnsupportedOperation");
@@ -110,7 +142,10 @@ fn each_group_has_its_own_url_and_gets_every_message() {
     let (broker, sqs) = start(&[]);
     let queue = sqs.create("orders", json!({}));
     let [billing, shipping] = ["orders~billing", "orders%7Eshipping"].map(|name| sqs.queue(name));
-    assert_eq!(sqs.ok("GetQueueUrl", json!({"QueueName": "orders~billing"}))["QueueUrl"], billing.url);
+    assert_eq!(
+        sqs.ok("GetQueueUrl", json!({"QueueName": "orders~billing"}))["QueueUrl"],
+        billing.url
+    );
     assert_eq!((billing.receive(), shipping.receive()), (vec![], vec![]));
     queue.send("a");
     let got = billing.one();
@@ -118,10 +153,17 @@ fn each_group_has_its_own_url_and_gets_every_message() {
     billing.delete(&got);
     assert_eq!((billing.counts(), shipping.counts()), ([0, 0, 0], [1, 0, 0]));
     shipping.delete(&shipping.one());
-    assert_eq!(queue.counts(), [0, 0, 0], "nothing is kept for the group `default`, which nobody has used");
+    assert_eq!(
+        queue.counts(),
+        [0, 0, 0],
+        "nothing is kept for the group `default`, which nobody has used"
+    );
 
     queue.send("b");
-    assert_eq!(billing.refused("SetQueueAttributes", json!({"Attributes": {"DelaySeconds": "1"}})), "UnsupportedOperation");
+    assert_eq!(
+        billing.refused("SetQueueAttributes", json!({"Attributes": {"DelaySeconds": "1"}})),
+        "UnsupportedOperation"
+    );
     billing.ok("PurgeQueue", json!({}));
     assert_eq!(billing.counts(), [0, 0, 0]);
     billing.ok("DeleteQueue", json!({}));
@@ -144,7 +186,11 @@ fn a_typed_message_comes_as_json_along_a_chain_and_after_a_move_and_a_held_one_d
     let held = last.one();
     sqs.ok("StartMessageMoveTask", json!({"SourceArn": last.arn, "DestinationArn": other.arn}));
     for message in [&held, &other.one()] {
-        assert_eq!(serde_json::from_str::<Value>(message["Body"].as_str().expect("a body")).expect("JSON")["id"], "o-1");
+        assert_eq!(
+            serde_json::from_str::<Value>(message["Body"].as_str().expect("a body")).expect("JSON")
+                ["id"],
+            "o-1"
+        );
     }
     assert_eq!((last.counts(), other.counts()), ([0, 1, 0], [0, 1, 0]));
 }
@@ -152,7 +198,8 @@ fn a_typed_message_comes_as_json_along_a_chain_and_after_a_move_and_a_held_one_d
 #[test]
 fn create_queue_with_the_name_of_a_group_creates_the_group() {
     let (_broker, sqs) = start(&[]);
-    let [queue, billing, _] = ["orders", "orders~billing", "orders~billing"].map(|name| sqs.create(name, json!({})));
+    let [queue, billing, _] =
+        ["orders", "orders~billing", "orders~billing"].map(|name| sqs.create(name, json!({})));
     queue.send("paid");
     queue.delete(&queue.one());
     assert_eq!(bodies(&billing.receive()), ["paid"]);
@@ -164,7 +211,10 @@ fn a_message_without_a_key_in_a_fifo_queue_is_a_group_of_its_own() {
     let queue = sqs.create_fifo("a.fifo", json!({}));
     rest(&broker, "queues/a.fifo/messages", &json!({"payload_text": "x"}));
     let got = queue.one();
-    assert_eq!([&got["Attributes"]["MessageGroupId"], &got["Attributes"]["MessageDeduplicationId"]], [&got["MessageId"]; 2]);
+    assert_eq!(
+        [&got["Attributes"]["MessageGroupId"], &got["Attributes"]["MessageDeduplicationId"]],
+        [&got["MessageId"]; 2]
+    );
 }
 
 #[test]
@@ -177,10 +227,21 @@ fn json_that_breaks_the_contract_becomes_a_dead_letter_if_the_queue_says_so() {
     wrong.iter().for_each(|body| drop(queue.send(body)));
     let one = rest(&broker, "queues/orders/messages", &json!({"body": {"totl": 1}}));
     assert!(one["dead_lettered"].to_string().contains("totl"), "{one}");
-    let many = rest(&broker, "queues/orders/messages", &json!([{}, {"body": {"id": "o-1"}}, {"body": {"id": 6}}]));
-    assert_eq!([1, 2].map(|at| many["results"][at]["dead_lettered"].is_object()), [false, true], "{many}");
+    let many = rest(
+        &broker,
+        "queues/orders/messages",
+        &json!([{}, {"body": {"id": "o-1"}}, {"body": {"id": 6}}]),
+    );
+    assert_eq!(
+        [1, 2].map(|at| many["results"][at]["dead_lettered"].is_object()),
+        [false, true],
+        "{many}"
+    );
     assert_eq!(bodies(&queue.receive()), [r#"{"id":"o-1"}"#]);
-    assert_eq!(bodies(&sqs.queue("orders.dlq").receive()), [&wrong[0], &wrong[1], r#"{"totl":1}"#, r#"{"id":6}"#]);
+    assert_eq!(
+        bodies(&sqs.queue("orders.dlq").receive()),
+        [&wrong[0], &wrong[1], r#"{"totl":1}"#, r#"{"id":6}"#]
+    );
 }
 
 #[test]
@@ -193,16 +254,23 @@ fn a_longer_retention_period_reaches_waiting_and_delayed_messages_and_dead_lette
     queue.send("waits");
     queue.send_with("delayed", json!({"DelaySeconds": 900}));
     for seconds in ["1209600", "60"] {
-        [&queue, &dead].into_iter().for_each(|queue| queue.set(json!({"MessageRetentionPeriod": seconds})));
+        [&queue, &dead]
+            .into_iter()
+            .for_each(|queue| queue.set(json!({"MessageRetentionPeriod": seconds})));
     }
     broker.kill();
     broker.restart();
     assert_eq!(Sqs::of(&broker).queue("orders").counts(), [1, 0, 1]);
     for (name, count) in [("orders", 2), ("dead", 1)] {
         let dump = stdout(&broker.run(&["queue", "dump", name]));
-        let expiry = |line| parse_ms(serde_json::from_str::<Value>(line).ok()?["expires_at"].as_str()?).ok();
+        let expiry =
+            |line| parse_ms(serde_json::from_str::<Value>(line).ok()?["expires_at"].as_str()?).ok();
         let now = SystemTime::now().duration_since(UNIX_EPOCH).expect("it is after 1970");
-        let days_left: Vec<_> = dump.lines().filter_map(expiry).map(|at| (at / 1_000 - now.as_secs() + 43_200) / 86_400).collect();
+        let days_left: Vec<_> = dump
+            .lines()
+            .filter_map(expiry)
+            .map(|at| (at / 1_000 - now.as_secs() + 43_200) / 86_400)
+            .collect();
         assert_eq!(days_left, vec![14; count], "{dump}");
     }
 }
@@ -211,8 +279,14 @@ fn a_longer_retention_period_reaches_waiting_and_delayed_messages_and_dead_lette
 fn a_delete_by_sqs_ends_a_part() {
     let (broker, sqs) = start(&[]);
     let queue = sqs.create("pages", json!({}));
-    done(&broker, &["publish", "reports", "may", "--delay", "1d", "--delay-key", "may", "--parts", "1"]);
+    done(
+        &broker,
+        &["publish", "reports", "may", "--delay", "1d", "--delay-key", "may", "--parts", "1"],
+    );
     done(&broker, &["publish", "pages", "page", "--part-of", "reports/may", "--part", "0"]);
     queue.delete(&queue.one());
-    assert!(done(&broker, &["consume", "reports", "-n", "1"]).contains(r#""qwerq-parts-acknowledged":"1""#));
+    assert!(
+        done(&broker, &["consume", "reports", "-n", "1"])
+            .contains(r#""qwerq-parts-acknowledged":"1""#)
+    );
 }

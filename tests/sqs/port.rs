@@ -21,8 +21,19 @@ fn token(broker: &Broker, name: &str, rights: &[&str]) -> String {
 
 /// Who, by which way, did what, with which outcome.
 fn trail(broker: &Broker) -> Vec<String> {
-    let page = ask(broker.http, "GET", "/api/v1/audit", &[("Authorization", &format!("Bearer {ADMIN}"))], b"").ok();
-    let words = |record: &Value| ["who", "by", "action", "outcome"].map(|name| record[name].as_str().expect("a text").to_owned()).join(" ");
+    let page = ask(
+        broker.http,
+        "GET",
+        "/api/v1/audit",
+        &[("Authorization", &format!("Bearer {ADMIN}"))],
+        b"",
+    )
+    .ok();
+    let words = |record: &Value| {
+        ["who", "by", "action", "outcome"]
+            .map(|name| record[name].as_str().expect("a text").to_owned())
+            .join(" ")
+    };
     page["records"].as_array().expect("a list").iter().map(words).collect()
 }
 
@@ -38,20 +49,32 @@ fn the_port_is_off_unless_a_flag_or_a_variable_opens_it() {
 fn the_access_key_id_is_the_token_and_each_action_needs_its_right() {
     let (broker, stranger) = start(&["--auth-token", ADMIN]);
     assert_eq!(stranger.refused("ListQueues", json!({})), "InvalidClientTokenId");
-    assert_eq!(code(&ask(stranger.address, "POST", "/", &[], b"Action=ListQueues")), "InvalidClientTokenId");
+    assert_eq!(
+        code(&ask(stranger.address, "POST", "/", &[], b"Action=ListQueues")),
+        "InvalidClientTokenId"
+    );
     let admin = stranger.with_key(ADMIN);
     let [orders, dead] = ["orders", "dead"].map(|name| admin.create(name, json!({})));
     let shop = admin.with_key(&token(&broker, "shop", &["--publish", "orders"]));
     assert_eq!(shop.ok("ListQueues", json!({})), json!({"QueueUrls": [orders.url]}));
     shop.ok("GetQueueUrl", json!({"QueueName": "orders"}));
     shop.queue("orders").send("x");
-    let others = "ReceiveMessage DeleteMessage DeleteMessageBatch ChangeMessageVisibility ChangeMessageVisibilityBatch CreateQueue PurgeQueue \
-                  DeleteQueue GetQueueAttributes SetQueueAttributes ListDeadLetterSourceQueues TagQueue UntagQueue ListQueueTags AddPermission \
-                  RemovePermission StartMessageMoveTask ListMessageMoveTasks";
+    let others = "ReceiveMessage DeleteMessage DeleteMessageBatch ChangeMessageVisibility \
+        ChangeMessageVisibilityBatch CreateQueue PurgeQueue DeleteQueue GetQueueAttributes \
+        SetQueueAttributes ListDeadLetterSourceQueues TagQueue UntagQueue ListQueueTags \
+        AddPermission RemovePermission StartMessageMoveTask ListMessageMoveTasks";
     for name in ["orders", "dead", "missing"] {
         let queue = shop.queue(name);
-        for action in others.split(' ').chain(["SendMessage", "SendMessageBatch", "GetQueueUrl"].into_iter().filter(|_| name != "orders")) {
-            assert_eq!(queue.refused(action, json!({"QueueName": name, "SourceArn": queue.arn})), "AccessDenied", "{action} {name}");
+        for action in others.split(' ').chain(
+            ["SendMessage", "SendMessageBatch", "GetQueueUrl"]
+                .into_iter()
+                .filter(|_| name != "orders"),
+        ) {
+            assert_eq!(
+                queue.refused(action, json!({"QueueName": name, "SourceArn": queue.arn})),
+                "AccessDenied",
+                "{action} {name}"
+            );
         }
     }
     let billing = admin.with_key(&token(&broker, "billing", &["--consume", "orders:billing"]));
@@ -60,8 +83,17 @@ fn the_access_key_id_is_the_token_and_each_action_needs_its_right() {
     assert_eq!(got["Attributes"]["SenderId"], "shop");
     billing.queue("orders~billing").delete(&got);
     let owner = admin.with_key(&token(&broker, "owner", &["--manage", "orders"]));
-    assert_eq!(owner.queue("orders").refused("SetQueueAttributes", json!({"Attributes": dead.as_target(1)})), "AccessDenied");
-    for record in ["admin sqs queue.create done", " sqs connect unauthorized", "shop sqs queue.purge forbidden"] {
+    assert_eq!(
+        owner
+            .queue("orders")
+            .refused("SetQueueAttributes", json!({"Attributes": dead.as_target(1)})),
+        "AccessDenied"
+    );
+    for record in [
+        "admin sqs queue.create done",
+        " sqs connect unauthorized",
+        "shop sqs queue.purge forbidden",
+    ] {
         until(record, || trail(&broker).iter().any(|other| other == record));
     }
 }
@@ -69,7 +101,9 @@ fn the_access_key_id_is_the_token_and_each_action_needs_its_right() {
 #[test]
 fn an_address_with_many_wrong_tokens_must_wait() {
     let (_broker, stranger) = start(&["--auth-token", ADMIN]);
-    (0..101).for_each(|_| assert_eq!(stranger.refused("ListQueues", json!({})), "InvalidClientTokenId"));
+    (0..101).for_each(|_| {
+        assert_eq!(stranger.refused("ListQueues", json!({})), "InvalidClientTokenId")
+    });
     let began = Instant::now();
     assert_eq!(stranger.refused("ListQueues", json!({})), "InvalidClientTokenId");
     assert!(began.elapsed() >= Duration::from_millis(200));
@@ -85,10 +119,16 @@ fn no_web_page_can_use_the_port() {
         assert_eq!(ask(sqs.address, method, purge, &[], b"").status, 405);
     }
     for origin in ["http://page.test", "null", ""] {
-        assert_eq!(code(&sqs.post(purge, &[("Host", "page.test"), ("Origin", origin)], b"")), "AccessDenied");
+        assert_eq!(
+            code(&sqs.post(purge, &[("Host", "page.test"), ("Origin", origin)], b"")),
+            "AccessDenied"
+        );
     }
     assert_eq!(queue.counts(), [1, 0, 0]);
-    assert_eq!((sqs.post(purge, &[("Host", "page.test")], b"").status, queue.counts()), (200, [0, 0, 0]));
+    assert_eq!(
+        (sqs.post(purge, &[("Host", "page.test")], b"").status, queue.counts()),
+        (200, [0, 0, 0])
+    );
 }
 
 #[test]
@@ -96,16 +136,30 @@ fn get_works_for_actions_that_only_read() {
     let (_broker, sqs) = start(&[]);
     sqs.create("orders", json!({})).send("kept");
     let get = |path, headers: &[(&str, &str)]| ask(sqs.address, "GET", path, headers, b"");
-    assert!(get("/?Action=ListQueues", &[("Host", "queue:9324")]).text().contains("http://queue:9324/000000000000/orders"));
-    assert_eq!(get("/000000000000/orders?Action=GetQueueAttributes&AttributeName.1=All", &[]).status, 200);
+    assert!(
+        get("/?Action=ListQueues", &[("Host", "queue:9324")])
+            .text()
+            .contains("http://queue:9324/000000000000/orders")
+    );
+    assert_eq!(
+        get("/000000000000/orders?Action=GetQueueAttributes&AttributeName.1=All", &[]).status,
+        200
+    );
     // `wget --spider` asks so.
     assert_eq!(ask(sqs.address, "HEAD", "/?Action=ListQueues", &[], b"").status, 200);
     for path in ["/", "/000000000000/orders?Action=ReceiveMessage"] {
         assert_eq!(get(path, &[]).status, 405);
     }
-    assert_eq!(get("/000000000000/orders?Action=ListQueues", &[("X-Amz-Target", "AmazonSQS.PurgeQueue")]).status, 405);
+    assert_eq!(
+        get("/000000000000/orders?Action=ListQueues", &[("X-Amz-Target", "AmazonSQS.PurgeQueue")])
+            .status,
+        405
+    );
     for (host, status) in [("localhost:9324", 200), ("page.test:9324", 405)] {
-        assert_eq!(get("/?Action=ListQueues", &[("Host", host), ("User-Agent", "Mozilla/5.0")]).status, status);
+        assert_eq!(
+            get("/?Action=ListQueues", &[("Host", host), ("User-Agent", "Mozilla/5.0")]).status,
+            status
+        );
     }
 }
 
@@ -115,7 +169,8 @@ fn with_a_certificate_the_port_speaks_only_tls() {
     let flags = certificates.flags();
     let (_broker, plain) = start(&flags.iter().map(String::as_str).collect::<Vec<_>>());
     assert_eq!(plain.refused("ListQueues", json!({})), "InvalidSecurity");
-    let made = Sqs { certificates: Some(&certificates), ..plain.clone() }.ok("CreateQueue", json!({"QueueName": "a"}));
+    let made = Sqs { certificates: Some(&certificates), ..plain.clone() }
+        .ok("CreateQueue", json!({"QueueName": "a"}));
     assert_eq!(made["QueueUrl"], plain.queue("a").url.replace("http:", "https:"));
 }
 

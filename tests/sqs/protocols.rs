@@ -6,22 +6,36 @@ use crate::support::http::Answer;
 use crate::support::sqs::{Sqs, code, result, start};
 
 fn query(sqs: &Sqs<'_>, path: &str, form: &str) -> Answer {
-    sqs.post(path, &[("Content-Type", "application/x-www-form-urlencoded; charset=utf-8")], form.as_bytes())
+    sqs.post(
+        path,
+        &[("Content-Type", "application/x-www-form-urlencoded; charset=utf-8")],
+        form.as_bytes(),
+    )
 }
 
 /// The text within the first element of this name.
 #[track_caller]
 fn within<'a>(answer: &'a Answer, name: &str) -> &'a str {
-    let rest = answer.text().split_once(&format!("<{name}>")).unwrap_or_else(|| panic!("<{name}> in {}", answer.text())).1;
+    let rest = answer
+        .text()
+        .split_once(&format!("<{name}>"))
+        .unwrap_or_else(|| panic!("<{name}> in {}", answer.text()))
+        .1;
     rest.split_once(&format!("</{name}>")).expect("the element ends").0
 }
 
 #[test]
 fn the_query_protocol_has_forms_with_numbered_fields_and_answers_in_xml() {
     let (_broker, sqs) = start(&[]);
-    let made =
-        query(&sqs, "/", "Action=CreateQueue&QueueName=a&Attribute.1.Name=VisibilityTimeout&Attribute.1.Value=7&Tag.Key=k&Tag.Value=v");
-    assert_eq!(within(&made, "CreateQueueResult"), format!("<QueueUrl>{}</QueueUrl>", sqs.queue("a").url));
+    let made = query(
+        &sqs,
+        "/",
+        "Action=CreateQueue&QueueName=a&Attribute.1.Name=VisibilityTimeout&Attribute.1.Value=7&Tag.Key=k&Tag.Value=v",
+    );
+    assert_eq!(
+        within(&made, "CreateQueueResult"),
+        format!("<QueueUrl>{}</QueueUrl>", sqs.queue("a").url)
+    );
     assert_eq!(Some(within(&made, "RequestId")), made.header("x-amzn-requestid"));
     let at_queue = |form: &str| query(&sqs, "/000000000000/a", form);
     let attribute = at_queue("Action=GetQueueAttributes&AttributeName.1=VisibilityTimeout");
@@ -39,17 +53,25 @@ fn the_query_protocol_has_forms_with_numbered_fields_and_answers_in_xml() {
         "1.MessageAttribute.1.Value.DataType=Binary",
         "1.MessageAttribute.1.Value.BinaryValue=AP8%3D",
     ];
-    let sent =
-        at_queue(&format!("Action=SendMessageBatch{}", fields.map(|field| format!("&SendMessageBatchRequestEntry.{field}")).concat()));
+    let sent = at_queue(&format!(
+        "Action=SendMessageBatch{}",
+        fields.map(|field| format!("&SendMessageBatchRequestEntry.{field}")).concat()
+    ));
     assert!(within(&sent, "SendMessageBatchResultEntry").contains("<Id>a</Id>"), "{}", sent.text());
-    assert_eq!((within(&sent, "Code"), within(&sent, "SenderFault")), ("InvalidMessageContents", "true"));
+    assert_eq!(
+        (within(&sent, "Code"), within(&sent, "SenderFault")),
+        ("InvalidMessageContents", "true")
+    );
     let got = at_queue("Action=ReceiveMessage&MaxNumberOfMessages=1&MessageAttributeName.1=All");
     assert_eq!(within(&got, "Body"), "&lt;a&gt; &amp;+&#xD;");
     assert_eq!(
         within(&got, "MessageAttribute"),
         "<Name>raw</Name><Value><BinaryValue>AP8=</BinaryValue><DataType>Binary</DataType></Value>"
     );
-    let deleted = at_queue(&format!("Action=DeleteMessage&ReceiptHandle={}", within(&got, "ReceiptHandle").replace('+', "%2B")));
+    let deleted = at_queue(&format!(
+        "Action=DeleteMessage&ReceiptHandle={}",
+        within(&got, "ReceiptHandle").replace('+', "%2B")
+    ));
     assert!(deleted.status == 200 && !deleted.text().contains("Result"), "{}", deleted.text());
     assert_eq!(sqs.queue("a").counts(), [1, 0, 0]);
 }
@@ -58,10 +80,19 @@ fn the_query_protocol_has_forms_with_numbered_fields_and_answers_in_xml() {
 fn an_error_has_its_new_name_in_json_and_its_old_one_in_a_header_and_in_xml() {
     let (_broker, sqs) = start(&[]);
     let json = sqs.call("GetQueueUrl", json!({"QueueName": "a"}));
-    assert_eq!((json.status, &json.json()["__type"]), (400, &json!("com.amazonaws.sqs#QueueDoesNotExist")));
-    assert_eq!(json.header("x-amzn-query-error"), Some("AWS.SimpleQueueService.NonExistentQueue;Sender"));
+    assert_eq!(
+        (json.status, &json.json()["__type"]),
+        (400, &json!("com.amazonaws.sqs#QueueDoesNotExist"))
+    );
+    assert_eq!(
+        json.header("x-amzn-query-error"),
+        Some("AWS.SimpleQueueService.NonExistentQueue;Sender")
+    );
     let xml = query(&sqs, "/", "Action=GetQueueUrl&QueueName=%3C%00");
-    assert_eq!((xml.status, within(&xml, "Code"), within(&xml, "Type")), (400, "AWS.SimpleQueueService.NonExistentQueue", "Sender"));
+    assert_eq!(
+        (xml.status, within(&xml, "Code"), within(&xml, "Type")),
+        (400, "AWS.SimpleQueueService.NonExistentQueue", "Sender")
+    );
     assert!(!within(&xml, "Message").contains(['<', '\0']), "{}", xml.text());
 }
 
@@ -73,13 +104,26 @@ fn a_request_that_cannot_be_read_gets_a_short_error() {
     for (action, body, expected) in [
         ("Dance", "{}", "InvalidAction"),
         ("ListQueues", r#"{"QueueNamePrefix": "#, "SerializationException"),
-        ("ListQueues", &json!({"MaxResults": "9".repeat(1 << 20)}).to_string(), "InvalidParameterValue"),
-        ("SendMessage", r#"["a", null, "body", null, null, null, null, null]"#, "SerializationException"),
+        (
+            "ListQueues",
+            &json!({"MaxResults": "9".repeat(1 << 20)}).to_string(),
+            "InvalidParameterValue",
+        ),
+        (
+            "SendMessage",
+            r#"["a", null, "body", null, null, null, null, null]"#,
+            "SerializationException",
+        ),
         ("SendMessage", "{}", "MissingParameter"),
         ("SendMessageBatch", &many, "InvalidParameterValue"),
     ] {
         let answer = sqs.call_with(action, &[], body.as_bytes());
-        assert_eq!((&*code(&answer), answer.body.len() < 1_000), (expected, true), "{}", answer.text());
+        assert_eq!(
+            (&*code(&answer), answer.body.len() < 1_000),
+            (expected, true),
+            "{}",
+            answer.text()
+        );
     }
     for (form, expected) in [
         ("", "MissingAction"),
@@ -101,11 +145,23 @@ fn empty_lists_and_numbers_are_read_as_older_sdks_and_php_write_them() {
     sqs.ok("CreateQueue", json!({"QueueName": "a", "Attributes": [], "tags": []}));
     sqs.ok("ListQueues", json!([]));
     queue.send_with("x", json!({"MessageAttributes": [], "DelaySeconds": 0.0}));
-    assert_eq!(queue.refused("SendMessage", json!({"MessageBody": "x", "DelaySeconds": 0.5})), "InvalidParameterValue");
-    assert_eq!(within(&query(&sqs, "/a", "Action=ReceiveMessage&MessageAttributeNames=&AttributeName="), "Body"), "x");
+    assert_eq!(
+        queue.refused("SendMessage", json!({"MessageBody": "x", "DelaySeconds": 0.5})),
+        "InvalidParameterValue"
+    );
+    assert_eq!(
+        within(
+            &query(&sqs, "/a", "Action=ReceiveMessage&MessageAttributeNames=&AttributeName="),
+            "Body"
+        ),
+        "x"
+    );
     assert_eq!(query(&sqs, "/a", "Action=SendMessage&MessageBody=x&MessageAttribute=").status, 200);
     for empty in ["Entries", "SendMessageBatchRequestEntry"] {
-        assert_eq!(code(&query(&sqs, "/a", &format!("Action=SendMessageBatch&{empty}="))), "EmptyBatchRequest");
+        assert_eq!(
+            code(&query(&sqs, "/a", &format!("Action=SendMessageBatch&{empty}="))),
+            "EmptyBatchRequest"
+        );
     }
 }
 

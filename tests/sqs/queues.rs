@@ -9,7 +9,10 @@ use crate::support::sqs::{Sqs, code, start};
 fn a_new_queue_has_the_defaults_of_sqs_and_no_group() {
     let (broker, sqs) = start(&["--visibility-timeout", "5s", "--auto-create", "false"]);
     let queue = sqs.queue("orders");
-    assert_eq!(sqs.ok("CreateQueue", json!({"QueueName": "orders"})), json!({"QueueUrl": queue.url}));
+    assert_eq!(
+        sqs.ok("CreateQueue", json!({"QueueName": "orders"})),
+        json!({"QueueUrl": queue.url})
+    );
     let mut attributes = queue.attributes();
     assert_eq!(attributes["CreatedTimestamp"].take(), attributes["LastModifiedTimestamp"].take());
     let expected = json!({
@@ -20,7 +23,8 @@ fn a_new_queue_has_the_defaults_of_sqs_and_no_group() {
     });
     assert_eq!(attributes, expected);
     let info = json_lines(&broker, &["queue", "info", "orders", "--json"]).remove(0);
-    let options = ["on_failure", "retry_backoff_max_ms", "message_ttl_ms"].map(|name| info["options"][name].clone());
+    let options = ["on_failure", "retry_backoff_max_ms", "message_ttl_ms"]
+        .map(|name| info["options"][name].clone());
     assert_eq!(options, [json!("retry-forever"), json!(0), json!(345_600_000)], "{info}");
     assert_eq!(info["groups"], json!([]));
 }
@@ -29,15 +33,34 @@ fn a_new_queue_has_the_defaults_of_sqs_and_no_group() {
 fn a_new_name_keeps_both_rules_and_only_create_queue_creates() {
     let (_broker, sqs) = start(&[]);
     for name in ["a.b", "_a", "a b", "a~b", "a.fifo", "a.dlq", &"n".repeat(81)] {
-        assert_eq!(sqs.refused("CreateQueue", json!({"QueueName": name})), "InvalidParameterValue", "{name}");
+        assert_eq!(
+            sqs.refused("CreateQueue", json!({"QueueName": name})),
+            "InvalidParameterValue",
+            "{name}"
+        );
     }
-    assert_eq!(sqs.refused("CreateQueue", json!({"QueueName": "a", "Attributes": {"FifoQueue": "true"}})), "InvalidParameterValue");
+    assert_eq!(
+        sqs.refused("CreateQueue", json!({"QueueName": "a", "Attributes": {"FifoQueue": "true"}})),
+        "InvalidParameterValue"
+    );
     let all = json!({"MessageBody": "x", "ReceiptHandle": "x", "QueueName": "a", "Attributes": {}, "Tags": {"a": "b"}});
-    for action in
-        ["SendMessage", "ReceiveMessage", "DeleteMessage", "GetQueueUrl", "SetQueueAttributes", "TagQueue", "PurgeQueue", "DeleteQueue"]
-    {
+    for action in [
+        "SendMessage",
+        "ReceiveMessage",
+        "DeleteMessage",
+        "GetQueueUrl",
+        "SetQueueAttributes",
+        "TagQueue",
+        "PurgeQueue",
+        "DeleteQueue",
+    ] {
         let answer = sqs.queue("a").call(action, all.clone());
-        assert!(code(&answer) == "NonExistentQueue" && answer.text().contains("The specified queue does not exist."), "{}", answer.text());
+        assert!(
+            code(&answer) == "NonExistentQueue"
+                && answer.text().contains("The specified queue does not exist."),
+            "{}",
+            answer.text()
+        );
     }
     assert_eq!(sqs.ok("ListQueues", json!({})), json!({}));
 }
@@ -54,7 +77,13 @@ fn creating_a_queue_again_changes_nothing() {
     ] {
         assert_eq!(sqs.create("orders", again).counts(), [1, 0, 0]);
     }
-    assert_eq!(sqs.refused("CreateQueue", json!({"QueueName": "orders", "Attributes": {"VisibilityTimeout": "30"}})), "QueueAlreadyExists");
+    assert_eq!(
+        sqs.refused(
+            "CreateQueue",
+            json!({"QueueName": "orders", "Attributes": {"VisibilityTimeout": "30"}})
+        ),
+        "QueueAlreadyExists"
+    );
     assert_eq!(sqs.queue("orders").attributes()["VisibilityTimeout"], "0");
 }
 
@@ -76,10 +105,16 @@ fn attributes_and_tags_survive_a_crash() {
     broker.restart();
     let queue = Sqs::of(&broker).queue("a.fifo");
     let names: Vec<_> = attributes.as_object().expect("an object").keys().collect();
-    assert_eq!(queue.ok("GetQueueAttributes", json!({"AttributeNames": names}))["Attributes"], attributes);
+    assert_eq!(
+        queue.ok("GetQueueAttributes", json!({"AttributeNames": names}))["Attributes"],
+        attributes
+    );
     assert_eq!(queue.ok("ListQueueTags", json!({})), json!({"Tags": {"team": "b", "Team": ""}}));
     queue.set(json!({"Policy": "", "SqsManagedSseEnabled": "true"}));
-    let left = queue.ok("GetQueueAttributes", json!({"AttributeNames": ["Policy", "KmsMasterKeyId", "SqsManagedSseEnabled"]}));
+    let left = queue.ok(
+        "GetQueueAttributes",
+        json!({"AttributeNames": ["Policy", "KmsMasterKeyId", "SqsManagedSseEnabled"]}),
+    );
     assert_eq!(left["Attributes"], json!({"SqsManagedSseEnabled": "true"}));
 }
 
@@ -101,17 +136,30 @@ fn wrong_attributes_and_tags_change_nothing() {
         ("KmsMasterKeyId", &huge, "InvalidAttributeValue"),
         ("RedriveAllowPolicy", r#"{"redrivePermission": "byQueue"}"#, "InvalidParameterValue"),
     ] {
-        let answer = queue.call("SetQueueAttributes", json!({"Attributes": {"DelaySeconds": "5", name: value}}));
+        let answer = queue
+            .call("SetQueueAttributes", json!({"Attributes": {"DelaySeconds": "5", name: value}}));
         assert_eq!(code(&answer), expected, "{}", answer.text());
         assert!(answer.body.len() < 1_000, "{}", answer.text());
     }
     assert_eq!(queue.attributes(), before);
-    let longest: Map<String, Value> = (0..50).map(|at| (format!("{at:𝄞>128}"), "𝄞".repeat(256).into())).collect();
+    let longest: Map<String, Value> =
+        (0..50).map(|at| (format!("{at:𝄞>128}"), "𝄞".repeat(256).into())).collect();
     queue.ok("TagQueue", json!({"Tags": longest}));
-    assert_eq!(queue.refused("TagQueue", json!({"Tags": {"one more": ""}})), "InvalidParameterValue");
+    assert_eq!(
+        queue.refused("TagQueue", json!({"Tags": {"one more": ""}})),
+        "InvalidParameterValue"
+    );
     assert_eq!(queue.ok("ListQueueTags", json!({}))["Tags"], Value::from(longest));
-    for tags in [json!({"": "a"}), json!({"aws:a": "a"}), json!({"a": "v".repeat(257)}), json!({"a\u{1b}": "a"})] {
-        assert_eq!(sqs.refused("CreateQueue", json!({"QueueName": "new", "tags": tags})), "InvalidParameterValue");
+    for tags in [
+        json!({"": "a"}),
+        json!({"aws:a": "a"}),
+        json!({"a": "v".repeat(257)}),
+        json!({"a\u{1b}": "a"}),
+    ] {
+        assert_eq!(
+            sqs.refused("CreateQueue", json!({"QueueName": "new", "tags": tags})),
+            "InvalidParameterValue"
+        );
     }
 }
 
@@ -119,10 +167,16 @@ fn wrong_attributes_and_tags_change_nothing() {
 fn queues_are_listed_by_prefix_and_in_pages() {
     let (_broker, sqs) = start(&[]);
     let urls = ["a-1", "a-2", "a-3", "b-a-"].map(|name| sqs.create(name, json!({})).url);
-    assert_eq!(sqs.ok("ListQueues", json!({"QueueNamePrefix": "a-"})), json!({"QueueUrls": urls[..3]}));
+    assert_eq!(
+        sqs.ok("ListQueues", json!({"QueueNamePrefix": "a-"})),
+        json!({"QueueUrls": urls[..3]})
+    );
     let first = sqs.ok("ListQueues", json!({"MaxResults": 2}));
     assert_eq!(first["QueueUrls"], json!(urls[..2]));
-    assert_eq!(sqs.ok("ListQueues", json!({"MaxResults": 2, "NextToken": first["NextToken"]})), json!({"QueueUrls": urls[2..]}));
+    assert_eq!(
+        sqs.ok("ListQueues", json!({"MaxResults": 2, "NextToken": first["NextToken"]})),
+        json!({"QueueUrls": urls[2..]})
+    );
     for wrong in [json!({"MaxResults": 1_001}), json!({"NextToken": "x"})] {
         assert_eq!(sqs.refused("ListQueues", wrong), "InvalidParameterValue");
     }
@@ -154,10 +208,13 @@ fn a_purge_and_a_delete_take_effect_at_once() {
 fn a_permission_is_a_statement_of_the_policy() {
     let (_broker, sqs) = start(&[]);
     let queue = sqs.create("orders", json!({}));
-    let permission = json!({"Label": "shop", "AWSAccountIds": ["111111111111"], "Actions": ["SendMessage"]});
+    let permission =
+        json!({"Label": "shop", "AWSAccountIds": ["111111111111"], "Actions": ["SendMessage"]});
     queue.ok("AddPermission", permission.clone());
     assert_eq!(queue.refused("AddPermission", permission), "InvalidParameterValue");
-    let policy: Value = serde_json::from_str(queue.attributes()["Policy"].as_str().expect("a policy")).expect("JSON");
+    let policy: Value =
+        serde_json::from_str(queue.attributes()["Policy"].as_str().expect("a policy"))
+            .expect("JSON");
     let principal = json!({"AWS": "arn:aws:iam::111111111111:root"});
     assert_eq!(
         policy["Statement"],
@@ -165,12 +222,21 @@ fn a_permission_is_a_statement_of_the_policy() {
     );
     queue.ok("RemovePermission", json!({"Label": "shop"}));
     assert_eq!(queue.attributes()["Policy"], Value::Null);
-    assert_eq!(queue.refused("RemovePermission", json!({"Label": "shop"})), "InvalidParameterValue");
+    assert_eq!(
+        queue.refused("RemovePermission", json!({"Label": "shop"})),
+        "InvalidParameterValue"
+    );
 }
 
 #[test]
 fn an_allow_policy_may_have_null_for_its_sources() {
     let (_broker, sqs) = start(&[]);
     let closed = sqs.create("closed", json!({"RedriveAllowPolicy": r#"{"redrivePermission": "denyAll", "sourceQueueArns": null}"#}));
-    assert_eq!(sqs.refused("CreateQueue", json!({"QueueName": "orders", "Attributes": closed.as_target(1)})), "InvalidParameterValue");
+    assert_eq!(
+        sqs.refused(
+            "CreateQueue",
+            json!({"QueueName": "orders", "Attributes": closed.as_target(1)})
+        ),
+        "InvalidParameterValue"
+    );
 }

@@ -1,5 +1,6 @@
-//! Amazon's own SDKs against the SQS port. Each program in `sdks/` sends, receives, fails a message into a dead letter queue, and moves it
-//! back. All print the same lines. Each test first lets the tools of the language check the program.
+//! Amazon's own SDKs against the SQS port. Each program in `sdks/` sends, receives, fails a message
+//! into a dead letter queue, and moves it back. All print the same lines. Each test first lets the
+//! tools of the language check the program.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -11,7 +12,8 @@ use crate::support::report::{in_target, installed};
 use crate::support::sqs::start;
 use crate::support::tool::are_installed;
 
-/// A message has its queue, its body, its count of receives, the source of a dead letter, and its attributes.
+/// A message has its queue, its body, its count of receives, the source of a dead letter, and its
+/// attributes.
 const PRINTED: &str = "\
 orders does not exist
 sent 2, refused InvalidMessageContents
@@ -38,17 +40,36 @@ fn the_sdk_for_go_sends_receives_and_redrives() {
     let Some(program) = installed(in_target("sqs-sdks/go")) else { return };
     assert_eq!(run(Command::new("gofmt").arg("-d").arg(folder("go"))), "");
     // With an empty cache it is silent for longer than a test waits for a process.
-    assert!(Command::new("go").arg("vet").current_dir(folder("go")).status().expect("go starts").success());
+    assert!(
+        Command::new("go")
+            .arg("vet")
+            .current_dir(folder("go"))
+            .status()
+            .expect("go starts")
+            .success()
+    );
     try_with_broker(&mut Command::new(program));
 }
 
 #[test]
 fn the_sdk_for_java_sends_receives_and_redrives() {
-    let Some(list) = installed(in_target("sqs-sdks/class-path")).filter(|_| are_installed(&["javac", "java"])) else { return };
+    let Some(list) =
+        installed(in_target("sqs-sdks/class-path")).filter(|_| are_installed(&["javac", "java"]))
+    else {
+        return;
+    };
     let classes = tempfile::tempdir().expect("a temporary directory");
-    let class_path = format!("{}:{}", classes.path().display(), fs::read_to_string(list).expect("Maven has written it"));
+    let class_path = format!(
+        "{}:{}",
+        classes.path().display(),
+        fs::read_to_string(list).expect("Maven has written it")
+    );
     let strict = ["-Xlint:all", "-Werror", "-encoding", "UTF-8", "-cp", &class_path];
-    run(Command::new("javac").args(strict).arg("-d").arg(classes.path()).arg(folder("java").join("Main.java")));
+    run(Command::new("javac")
+        .args(strict)
+        .arg("-d")
+        .arg(classes.path())
+        .arg(folder("java").join("Main.java")));
     try_with_broker(Command::new("java").args(["-cp", &class_path, "Main"]));
 }
 
@@ -56,11 +77,18 @@ fn folder(language: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/sqs/sdks").join(language)
 }
 
-/// Runs a program against a new broker. It gets no account and no proxy of the user, and asks no metadata service.
+/// Runs a program against a new broker. It gets no account and no proxy of the user, and asks no
+/// metadata service.
 fn try_with_broker(program: &mut Command) {
     let (_broker, sqs) = start(&[]);
-    program.arg(format!("http://{}", sqs.address)).env_clear().envs(std::env::var_os("PATH").map(|path| ("PATH", path)));
-    program.env("AWS_EC2_METADATA_DISABLED", "true").env("AWS_CONFIG_FILE", "/dev/null").env("AWS_SHARED_CREDENTIALS_FILE", "/dev/null");
+    program
+        .arg(format!("http://{}", sqs.address))
+        .env_clear()
+        .envs(std::env::var_os("PATH").map(|path| ("PATH", path)));
+    program
+        .env("AWS_EC2_METADATA_DISABLED", "true")
+        .env("AWS_CONFIG_FILE", "/dev/null")
+        .env("AWS_SHARED_CREDENTIALS_FILE", "/dev/null");
     assert_eq!(run(program), PRINTED);
     for queue in ["orders", "dead"] {
         assert_eq!(sqs.queue(queue).counts(), [0, 0, 0], "{queue}");

@@ -12,7 +12,8 @@ use crate::support::sqs::{Sqs, bodies, code, start};
 
 /// The receives that wait for a message of `orders`.
 fn waiting(broker: &Broker) -> Value {
-    ask(broker.http, "GET", "/api/v1/queues/orders", &[], b"").ok()["groups"][0]["consumers"].clone()
+    ask(broker.http, "GET", "/api/v1/queues/orders", &[], b"").ok()["groups"][0]["consumers"]
+        .clone()
 }
 
 #[test]
@@ -26,7 +27,10 @@ fn every_receive_counts_and_there_is_no_limit_and_no_backoff() {
             panic!("receive {count} gets one message")
         };
         assert_eq!(got["Attributes"]["ApproximateReceiveCount"], count.to_string());
-        assert_eq!(got["Attributes"]["ApproximateFirstReceiveTimestamp"], first["ApproximateFirstReceiveTimestamp"]);
+        assert_eq!(
+            got["Attributes"]["ApproximateFirstReceiveTimestamp"],
+            first["ApproximateFirstReceiveTimestamp"]
+        );
         if count % 2 == 1 {
             queue.hide(got, 0);
         }
@@ -38,7 +42,9 @@ fn a_timeout_of_0_hides_nothing_from_the_next_receive_when_commits_overlap() {
     let broker = Broker::start_with(&["--sqs-port", "0"], &[("QWERQ_TEST_COMMITS", "overlapped")]);
     let queue = Sqs::of(&broker).create("orders", json!({}));
     queue.send("a");
-    (0..50).for_each(|_| assert_eq!(bodies(&queue.receive_with(json!({"VisibilityTimeout": 0}))), ["a"]));
+    (0..50).for_each(|_| {
+        assert_eq!(bodies(&queue.receive_with(json!({"VisibilityTimeout": 0}))), ["a"])
+    });
 }
 
 #[test]
@@ -57,7 +63,10 @@ fn a_handle_deletes_unless_a_later_receive_exists() {
     let (_broker, sqs) = start(&[]);
     let queue = sqs.create("orders", json!({}));
     queue.send("a");
-    let (older, newer) = (queue.one_with(json!({"VisibilityTimeout": 0})), queue.one_with(json!({"VisibilityTimeout": 1})));
+    let (older, newer) = (
+        queue.one_with(json!({"VisibilityTimeout": 0})),
+        queue.one_with(json!({"VisibilityTimeout": 1})),
+    );
     queue.delete(&older);
     until("the timeout has passed", || queue.counts() == [1, 0, 0]);
     queue.hide(&newer, 60);
@@ -82,8 +91,16 @@ fn a_changed_handle_or_that_of_another_queue_is_invalid() {
     assert_eq!(code(&other.try_delete(&got)), "ReceiptHandleIsInvalid");
     let handle = got["ReceiptHandle"].as_str().expect("a handle");
     for at in (0..handle.len()).step_by(7) {
-        let changed = format!("{}{}{}", &handle[..at], if &handle[at..=at] == "A" { 'B' } else { 'A' }, &handle[at + 1..]);
-        assert_eq!(code(&queue.try_delete(&json!({"ReceiptHandle": changed}))), "ReceiptHandleIsInvalid");
+        let changed = format!(
+            "{}{}{}",
+            &handle[..at],
+            if &handle[at..=at] == "A" { 'B' } else { 'A' },
+            &handle[at + 1..]
+        );
+        assert_eq!(
+            code(&queue.try_delete(&json!({"ReceiptHandle": changed}))),
+            "ReceiptHandleIsInvalid"
+        );
     }
     assert_eq!(code(&queue.try_hide(&got, 43_201)), "InvalidParameterValue");
     assert_eq!((queue.counts(), other.counts()), ([0, 1, 0], [0, 1, 0]));
@@ -107,7 +124,10 @@ fn a_message_stays_hidden_through_a_kill_and_a_stop_and_its_handle_works() {
     assert_eq!((queue.receive(), queue.counts()), (vec![], [0, 1, 0]));
     queue.hide(&got[1], 0);
     let again = queue.one();
-    assert_eq!((&again["Body"], &again["Attributes"]["ApproximateReceiveCount"]), (&json!("again"), &json!("2")));
+    assert_eq!(
+        (&again["Body"], &again["Attributes"]["ApproximateReceiveCount"]),
+        (&json!("again"), &json!("2"))
+    );
 }
 
 #[test]
@@ -121,7 +141,10 @@ fn a_retry_by_an_operator_after_a_restart_keeps_the_handle_and_the_time_of_the_f
     broker.restart();
     for seq in 0..2 {
         let path = format!("/api/v1/queues/orders/groups/default/messages/{seq}/retry");
-        assert_eq!(ask(broker.http, "POST", &path, &[("Content-Type", "application/json")], b"{}").status, 204);
+        assert_eq!(
+            ask(broker.http, "POST", &path, &[("Content-Type", "application/json")], b"{}").status,
+            204
+        );
     }
     let queue = Sqs::of(&broker).queue("orders");
     queue.delete(&got[0]);
@@ -156,8 +179,13 @@ fn a_long_poll_ends_with_the_first_message_with_its_client_or_with_the_broker() 
     let queue = sqs.create("orders", json!({"ReceiveMessageWaitTimeSeconds": "20"}));
     let body = json!({"QueueUrl": "orders"}).to_string();
     let mut leaves = connect(sqs.address);
-    write!(leaves, "POST / HTTP/1.1\r\nX-Amz-Target: AmazonSQS.ReceiveMessage\r\nContent-Length: {}\r\n\r\n{body}", body.len())
-        .expect("it is sent");
+    write!(
+        leaves,
+        "POST / HTTP/1.1\r\nX-Amz-Target: AmazonSQS.ReceiveMessage\r\nContent-Length: \
+        {}\r\n\r\n{body}",
+        body.len()
+    )
+    .expect("it is sent");
     until("the receive waits", || waiting(&broker) == 1);
     drop(leaves);
     until("the receive has ended", || waiting(&broker) == 0);
@@ -166,7 +194,10 @@ fn a_long_poll_ends_with_the_first_message_with_its_client_or_with_the_broker() 
         until("the receive waits", || waiting(&broker) == 1);
         queue.send("now");
         let got = received.join().expect("it ends");
-        assert_eq!((bodies(&got), &got[0]["Attributes"]["ApproximateReceiveCount"]), (vec!["now"], &json!("1")));
+        assert_eq!(
+            (bodies(&got), &got[0]["Attributes"]["ApproximateReceiveCount"]),
+            (vec!["now"], &json!("1"))
+        );
         let received = scope.spawn(|| queue.receive());
         until("the receive waits", || waiting(&broker) == 1);
         assert!(broker.terminate().success());

@@ -16,10 +16,12 @@ use super::patience::{Patient, Wait, give_up, is_readable};
 use super::protection::{ADMIN, Protection};
 use super::signal;
 
-/// The binary under test: that of this build, or the one that `QWERQ_TEST_BINARY` names. Tests of load and memory get a release build so.
+/// The binary under test: that of this build, or the one that `QWERQ_TEST_BINARY` names. Tests of
+/// load and memory get a release build so.
 pub fn binary() -> &'static str {
     static BINARY: LazyLock<String> = LazyLock::new(|| {
-        let named = std::env::var("QWERQ_TEST_BINARY").or_else(|_| std::env::var("CARGO_BIN_EXE_qwer-q"));
+        let named =
+            std::env::var("QWERQ_TEST_BINARY").or_else(|_| std::env::var("CARGO_BIN_EXE_qwer-q"));
         named.unwrap_or_else(|_| super::report::profile_dir().join("qwer-q").display().to_string())
     });
     &BINARY
@@ -54,7 +56,8 @@ pub struct Broker {
 type Ready = (Child, SocketAddr, SocketAddr, Option<SocketAddr>);
 
 impl Broker {
-    /// Starts a broker on an empty directory with further flags of `serve`, and waits until it is ready.
+    /// Starts a broker on an empty directory with further flags of `serve`, and waits until it is
+    /// ready.
     pub fn start(args: &[&str]) -> Broker {
         Broker::start_with(args, &[])
     }
@@ -64,25 +67,53 @@ impl Broker {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let data = directory.path().join("data");
         let args: Vec<String> = args.iter().map(|arg| (*arg).to_owned()).collect();
-        let environment: Vec<_> = environment.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
+        let environment: Vec<_> = environment
+            .iter()
+            .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
+            .collect();
         let (child, address, http, sqs) = spawn(&[], &data, &args, &environment);
-        Broker { child, runner: Vec::new(), args, environment, protection: None, data, _directory: Some(directory), address, http, sqs }
+        Broker {
+            child,
+            runner: Vec::new(),
+            args,
+            environment,
+            protection: None,
+            data,
+            _directory: Some(directory),
+            address,
+            http,
+            sqs,
+        }
     }
 
-    /// Starts a broker that speaks TLS only, and lets nobody in without a token. Commands that are addressed to it have the admin's.
+    /// Starts a broker that speaks TLS only, and lets nobody in without a token. Commands that are
+    /// addressed to it have the admin's.
     pub fn protected(args: &[&str]) -> Broker {
         let protection = Protection::new();
         let flags = protection.flags();
-        let args: Vec<&str> = flags.iter().map(String::as_str).chain(args.iter().copied()).collect();
+        let args: Vec<&str> =
+            flags.iter().map(String::as_str).chain(args.iter().copied()).collect();
         let mut broker = Broker::start(&args);
         broker.protection = Some(protection);
         broker
     }
 
-    /// Starts a broker on a data directory of the test's, run by a command that becomes it, such as `nsenter`.
+    /// Starts a broker on a data directory of the test's, run by a command that becomes it, such as
+    /// `nsenter`.
     pub fn start_by(runner: Vec<String>, data: PathBuf) -> Broker {
         let (child, address, http, sqs) = spawn(&runner, &data, &[], &[]);
-        Broker { child, runner, args: Vec::new(), environment: Vec::new(), protection: None, data, _directory: None, address, http, sqs }
+        Broker {
+            child,
+            runner,
+            args: Vec::new(),
+            environment: Vec::new(),
+            protection: None,
+            data,
+            _directory: None,
+            address,
+            http,
+            sqs,
+        }
     }
 
     /// The same for a broker that may refuse to start: how it ended.
@@ -102,13 +133,18 @@ impl Broker {
         })
     }
 
-    /// Starts `qwer-q demo` on free ports, and waits until its shop has reached the present. Its temporary folder is in [`Broker::data`].
+    /// Starts `qwer-q demo` on free ports, and waits until its shop has reached the present. Its
+    /// temporary folder is in [`Broker::data`].
     pub fn demo(environment: &[(&str, &str)]) -> Broker {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let data = directory.path().to_owned();
         let mut command = Command::new(binary());
-        command.args(["demo", "--port", "0", "--metrics-port", "0"]).env("TMPDIR", &data).envs(environment.iter().copied());
-        let mut child = command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn().expect("the binary starts");
+        command
+            .args(["demo", "--port", "0", "--metrics-port", "0"])
+            .env("TMPDIR", &data)
+            .envs(environment.iter().copied());
+        let mut child =
+            command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn().expect("the binary starts");
         let stdout = child.stdout.take().expect("stdout is piped");
         // Stdout stays silent while the demo seeds its history, so disk writes count as progress.
         let mut wait = Wait::default();
@@ -119,7 +155,18 @@ impl Broker {
         }
         let (child, address, http, sqs) = until_ready(child, stdout).expect("the demo starts");
         let (runner, args, environment) = Default::default();
-        Broker { child, runner, args, environment, protection: None, data, _directory: Some(directory), address, http, sqs }
+        Broker {
+            child,
+            runner,
+            args,
+            environment,
+            protection: None,
+            data,
+            _directory: Some(directory),
+            address,
+            http,
+            sqs,
+        }
     }
 
     /// The address that clients are given.
@@ -139,7 +186,8 @@ impl Broker {
 
     /// What the process has used of the processor since it began, in ticks of the kernel.
     pub fn cpu(&self) -> u64 {
-        let stat = std::fs::read_to_string(format!("/proc/{}/stat", self.pid())).expect("the broker runs");
+        let stat =
+            std::fs::read_to_string(format!("/proc/{}/stat", self.pid())).expect("the broker runs");
         let fields = stat.rsplit_once(") ").expect("a name in brackets").1.split(' ');
         // In user mode and in the kernel.
         fields.skip(11).take(2).map(|ticks| ticks.parse::<u64>().expect("a number")).sum()
@@ -176,7 +224,8 @@ impl Broker {
 
     /// Starts again on the same directory, on new ports.
     pub fn restart(&mut self) {
-        let (child, address, http, sqs) = spawn(&self.runner, &self.data, &self.args, &self.environment);
+        let (child, address, http, sqs) =
+            spawn(&self.runner, &self.data, &self.args, &self.environment);
         self.child = child;
         self.address = address;
         self.http = http;
@@ -215,7 +264,8 @@ impl Broker {
         }
     }
 
-    /// A service whose token allows just this, such as `--publish orders`. Where the broker is open to everybody, it has none.
+    /// A service whose token allows just this, such as `--publish orders`. Where the broker is open
+    /// to everybody, it has none.
     #[track_caller]
     pub fn service(&self, program: impl AsRef<OsStr>, rights: &[&str]) -> Command {
         let mut service = Command::new(program);
@@ -268,7 +318,12 @@ impl Drop for Broker {
     }
 }
 
-fn launch(runner: &[String], data: &Path, args: &[String], environment: &[(String, String)]) -> (Child, ChildStdout) {
+fn launch(
+    runner: &[String],
+    data: &Path,
+    args: &[String],
+    environment: &[(String, String)],
+) -> (Child, ChildStdout) {
     let words: Vec<&str> = runner.iter().map(String::as_str).chain([binary(), "serve"]).collect();
     let mut child = Command::new(words[0])
         .args(&words[1..])
@@ -285,13 +340,24 @@ fn launch(runner: &[String], data: &Path, args: &[String], environment: &[(Strin
     (child, stdout)
 }
 
-fn spawn(runner: &[String], data: &Path, args: &[String], environment: &[(String, String)]) -> Ready {
-    try_spawn(runner, data, args, environment)
-        .unwrap_or_else(|status| panic!("the broker says that it is ready, and does not end: {status}"))
+fn spawn(
+    runner: &[String],
+    data: &Path,
+    args: &[String],
+    environment: &[(String, String)],
+) -> Ready {
+    try_spawn(runner, data, args, environment).unwrap_or_else(|status| {
+        panic!("the broker says that it is ready, and does not end: {status}")
+    })
 }
 
 /// Waits until the broker is ready, or has ended.
-fn try_spawn(runner: &[String], data: &Path, args: &[String], environment: &[(String, String)]) -> Result<Ready, ExitStatus> {
+fn try_spawn(
+    runner: &[String],
+    data: &Path,
+    args: &[String],
+    environment: &[(String, String)],
+) -> Result<Ready, ExitStatus> {
     let (child, stdout) = launch(runner, data, args, environment);
     until_ready(child, stdout)
 }
@@ -304,11 +370,16 @@ fn written_bytes(child: &Child) -> u64 {
 
 fn until_ready(mut child: Child, stdout: ChildStdout) -> Result<Ready, ExitStatus> {
     let mut line = String::new();
-    BufReader::new(Patient::new("the broker is ready", stdout)).read_line(&mut line).expect("stdout is text");
+    BufReader::new(Patient::new("the broker is ready", stdout))
+        .read_line(&mut line)
+        .expect("stdout is text");
     if line.is_empty() {
         return Err(child.finish().status);
     }
-    let address = |name| address_in(&line, name).unwrap_or_else(|| panic!("the broker says that it is ready, not {line:?}"));
+    let address = |name| {
+        address_in(&line, name)
+            .unwrap_or_else(|| panic!("the broker says that it is ready, not {line:?}"))
+    };
     Ok((child, address("broker"), address("http"), address_in(&line, "sqs")))
 }
 

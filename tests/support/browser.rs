@@ -1,4 +1,5 @@
-//! Runs the tests of `tests/http/browser/` against a broker: each is a file for `node --test` that drives the system's Chromium.
+//! Runs the tests of `tests/http/browser/` against a broker: each is a file for `node --test` that
+//! drives the system's Chromium.
 //!
 //! Without Node, Chromium or the pinned packages they are skipped by name; in CI that is a failure.
 
@@ -15,7 +16,8 @@ pub fn folder() -> PathBuf {
 
 /// Chromium's path.
 fn chromium() -> PathBuf {
-    std::env::var_os("QWERQ_CHROMIUM").map_or_else(|| PathBuf::from("/usr/bin/chromium"), PathBuf::from)
+    std::env::var_os("QWERQ_CHROMIUM")
+        .map_or_else(|| PathBuf::from("/usr/bin/chromium"), PathBuf::from)
 }
 
 /// Whether there is all that a browser test needs; says so if not.
@@ -25,7 +27,10 @@ pub fn is_ready() -> bool {
     let missing = if !chromium().is_file() {
         format!("{} is not there: install chromium, or set QWERQ_CHROMIUM", chromium().display())
     } else if !packages.is_dir() {
-        format!("playwright-core is not installed: run `npm ci --ignore-scripts` in {}", folder().display())
+        format!(
+            "playwright-core is not installed: run `npm ci --ignore-scripts` in {}",
+            folder().display()
+        )
     } else if !protobuf.join("node_modules/@bufbuild/protobuf").is_dir() {
         format!("@bufbuild/protobuf is not installed: run `npm ci` in {}", protobuf.display())
     } else {
@@ -34,7 +39,8 @@ pub fn is_ready() -> bool {
     skipped(&missing)
 }
 
-/// Runs a file of tests against the broker, with `token` if it has one, and further environment variables.
+/// Runs a file of tests against the broker, with `token` if it has one, and further environment
+/// variables.
 pub fn run(broker: &Broker, test: &str, token: &str, environment: &[(&str, &str)]) {
     let done = Command::new("node")
         .args(["--test", test])
@@ -48,5 +54,10 @@ pub fn run(broker: &Broker, test: &str, token: &str, environment: &[(&str, &str)
         .envs(environment.iter().copied())
         .output()
         .expect("node runs");
-    assert!(done.status.success(), "{}{}", String::from_utf8_lossy(&done.stdout), String::from_utf8_lossy(&done.stderr));
+    assert!(
+        done.status.success(),
+        "{}{}",
+        String::from_utf8_lossy(&done.stdout),
+        String::from_utf8_lossy(&done.stderr)
+    );
 }

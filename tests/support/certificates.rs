@@ -23,7 +23,10 @@ impl Certificates {
 
     /// Signs another certificate, which takes the place of the one before.
     pub fn renew(&self) {
-        let output = Command::new(binary()).args(["cert", "--host", "broker.test", "--out"]).arg(self.0.path()).finish();
+        let output = Command::new(binary())
+            .args(["cert", "--host", "broker.test", "--out"])
+            .arg(self.0.path())
+            .finish();
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     }
 
@@ -35,15 +38,27 @@ impl Certificates {
         self.path(name).to_str().expect("an ASCII path").to_owned()
     }
 
-    /// Speaks TLS on a connection to this machine, and trusts the authority. The handshake is made with the first bytes.
+    /// Speaks TLS on a connection to this machine, and trusts the authority. The handshake is made
+    /// with the first bytes.
     pub fn speak<S: Read + Write>(&self, stream: S) -> StreamOwned<ClientConnection, S> {
-        let trust = Trust::file(&self.path("ca.pem")).and_then(|trust| trust.client(None)).expect("an authority");
-        StreamOwned::new(ClientConnection::new(trust, server_name("localhost:0").expect("a name")).expect("a connection"), stream)
+        let trust = Trust::file(&self.path("ca.pem"))
+            .and_then(|trust| trust.client(None))
+            .expect("an authority");
+        StreamOwned::new(
+            ClientConnection::new(trust, server_name("localhost:0").expect("a name"))
+                .expect("a connection"),
+            stream,
+        )
     }
 
     /// The flags by which a broker shows the certificate on all its ports.
     pub fn flags(&self) -> Vec<String> {
-        vec!["--tls-cert".to_owned(), self.text("broker.test.pem"), "--tls-key".to_owned(), self.text("broker.test.key")]
+        vec![
+            "--tls-cert".to_owned(),
+            self.text("broker.test.pem"),
+            "--tls-key".to_owned(),
+            self.text("broker.test.key"),
+        ]
     }
 
     /// The flags by which a node asks other nodes for a certificate of the same authority, besides.
@@ -51,20 +66,29 @@ impl Certificates {
         [self.flags(), vec!["--tls-cluster-ca".to_owned(), self.text("ca.pem")]].concat()
     }
 
-    /// The flags by which a node shows it to other nodes alone, and asks them for one of the same authority.
+    /// The flags by which a node shows it to other nodes alone, and asks them for one of the same
+    /// authority.
     pub fn flags_of_node(&self) -> Vec<String> {
         let files = [("cert", "broker.test.pem"), ("key", "broker.test.key"), ("ca", "ca.pem")];
-        files.into_iter().flat_map(|(flag, file)| [format!("--tls-cluster-{flag}"), self.text(file)]).collect()
+        files
+            .into_iter()
+            .flat_map(|(flag, file)| [format!("--tls-cluster-{flag}"), self.text(file)])
+            .collect()
     }
 
     pub fn broker(&self, more: &[&str]) -> Broker {
         let flags = self.flags();
-        Broker::start(&flags.iter().map(String::as_str).chain(more.iter().copied()).collect::<Vec<_>>())
+        Broker::start(
+            &flags.iter().map(String::as_str).chain(more.iter().copied()).collect::<Vec<_>>(),
+        )
     }
 
     /// A client command by TLS, that trusts the authority of this folder.
     pub fn run(&self, broker: &Broker, args: &[&str]) -> Output {
         let mut command = broker.command(args);
-        command.env("QWERQ_BROKER", format!("qwerqs://{}", broker.address)).env("QWERQ_TLS_CA", self.path("ca.pem")).finish()
+        command
+            .env("QWERQ_BROKER", format!("qwerqs://{}", broker.address))
+            .env("QWERQ_TLS_CA", self.path("ca.pem"))
+            .finish()
     }
 }

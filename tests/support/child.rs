@@ -1,4 +1,5 @@
-//! The end of processes that a test has started. One that neither says anything nor ends is killed, and the test fails.
+//! The end of processes that a test has started. One that neither says anything nor ends is killed,
+//! and the test fails.
 
 use std::io::Read;
 use std::process::{Child, Command, Output, Stdio};
@@ -37,13 +38,17 @@ impl Finish for Child {
                 break status;
             }
             if !wait.goes_on(stdout.length() + stderr.length()) {
-                let command = std::fs::read_to_string(format!("/proc/{}/cmdline", self.id())).unwrap_or_default();
+                let command = std::fs::read_to_string(format!("/proc/{}/cmdline", self.id()))
+                    .unwrap_or_default();
                 let command = command.trim_end_matches('\0').replace('\0', " ");
                 // It may have ended, and somebody that it has started may hold its pipes.
                 let _ = self.kill();
                 let _ = self.wait();
                 let said = [stdout.take(), stderr.take()].concat();
-                give_up(&format!("`{command}` says more or ends; it has said: {}", String::from_utf8_lossy(&said)));
+                give_up(&format!(
+                    "`{command}` says more or ends; it has said: {}",
+                    String::from_utf8_lossy(&said)
+                ));
             }
         };
         Output { status, stdout: stdout.take(), stderr: stderr.take() }

@@ -1,4 +1,5 @@
-//! The command line as a user has it: run a command against a broker, look at what it prints and how it ends.
+//! The command line as a user has it: run a command against a broker, look at what it prints and
+//! how it ends.
 
 use std::io::Write;
 use std::process::{Output, Stdio};
@@ -28,7 +29,12 @@ pub fn done(broker: &Broker, args: &[&str]) -> String {
 
 /// The same for a command whose output is JSON and nothing else.
 pub fn json_lines(broker: &Broker, args: &[&str]) -> Vec<Value> {
-    done(broker, args).lines().map(|line| serde_json::from_str(line).unwrap_or_else(|_| panic!("{args:?}: {line:?} is no JSON"))).collect()
+    done(broker, args)
+        .lines()
+        .map(|line| {
+            serde_json::from_str(line).unwrap_or_else(|_| panic!("{args:?}: {line:?} is no JSON"))
+        })
+        .collect()
 }
 
 /// Runs a command that must fail with that exit code; what it says.
@@ -49,8 +55,18 @@ pub fn contains_all(text: &str, parts: &[&str]) {
 /// Runs a command with that on its stdin.
 pub fn with_stdin(broker: &Broker, args: &[&str], input: &str) -> Output {
     let mut command = broker.command(args);
-    let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("the binary starts");
-    child.stdin.take().expect("stdin is piped").write_all(input.as_bytes()).expect("the input is read");
+    let mut child = command
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .expect("the binary starts");
+    child
+        .stdin
+        .take()
+        .expect("stdin is piped")
+        .write_all(input.as_bytes())
+        .expect("the input is read");
     child.finish()
 }
 
@@ -61,7 +77,8 @@ pub fn data(file: &str) -> String {
 
 /// The bytes of a message that no contract decodes.
 pub fn payload(message: &Value) -> Vec<u8> {
-    let text = message["payload_base64"].as_str().unwrap_or_else(|| panic!("{message} has a payload"));
+    let text =
+        message["payload_base64"].as_str().unwrap_or_else(|| panic!("{message} has a payload"));
     base64::engine::general_purpose::STANDARD.decode(text).expect("base64")
 }
 

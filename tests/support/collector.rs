@@ -126,14 +126,24 @@ pub fn export(address: SocketAddr, span: &Span) {
         status: span.failed.then_some(otlp::Status { code: 2 }),
     }];
     let resource = Some(otlp::Resource { attributes: vec![text("service.name", &span.service)] });
-    let of_resource = otlp::ResourceSpans { resource, scope_spans: vec![otlp::ScopeSpans { spans }] };
+    let of_resource =
+        otlp::ResourceSpans { resource, scope_spans: vec![otlp::ScopeSpans { spans }] };
     let body = otlp::Request { resource_spans: vec![of_resource] }.encode_to_vec();
-    let answer = http::ask(address, "POST", "/v1/traces", &[("Content-Type", "application/x-protobuf")], &body);
+    let answer = http::ask(
+        address,
+        "POST",
+        "/v1/traces",
+        &[("Content-Type", "application/x-protobuf")],
+        &body,
+    );
     assert_eq!(answer.status, 200);
 }
 
 fn unhex(text: &str) -> Vec<u8> {
-    (0..text.len()).step_by(2).map(|at| u8::from_str_radix(&text[at..at + 2], 16).expect("hexadecimal")).collect()
+    (0..text.len())
+        .step_by(2)
+        .map(|at| u8::from_str_radix(&text[at..at + 2], 16).expect("hexadecimal"))
+        .collect()
 }
 
 /// Takes OTLP over HTTP on a port of its own and hands out what arrives.
@@ -146,14 +156,24 @@ pub fn collector() -> (SocketAddr, Receiver<Span>) {
             let mut stream = stream.expect("a connection");
             let (head, body) = request(&mut stream);
             assert!(head.starts_with("POST /v1/traces HTTP/1.1\r\n"), "{head}");
-            assert!(head.to_ascii_lowercase().contains("content-type: application/x-protobuf\r\n"), "{head}");
+            assert!(
+                head.to_ascii_lowercase().contains("content-type: application/x-protobuf\r\n"),
+                "{head}"
+            );
             stream
-                .write_all(b"HTTP/1.1 200 OK\r\nContent-Type: application/x-protobuf\r\nContent-Length: 0\r\nConnection: close\r\n\r\n")
+                .write_all(
+                    b"HTTP/1.1 200 OK\r\nContent-Type: application/x-protobuf\r\n\
+                    Content-Length: 0\r\nConnection: close\r\n\r\n",
+                )
                 .expect("the program reads");
             let request = otlp::Request::decode(body.as_slice()).expect("OTLP");
             for of_resource in request.resource_spans {
                 let resource = of_resource.resource.expect("a resource");
-                let service = resource.attributes.iter().find(|attribute| attribute.key == "service.name").map(otlp::text);
+                let service = resource
+                    .attributes
+                    .iter()
+                    .find(|attribute| attribute.key == "service.name")
+                    .map(otlp::text);
                 let service = service.expect("a resource names its service");
                 for span in of_resource.scope_spans.into_iter().flat_map(|scope| scope.spans) {
                     let span = Span {
@@ -163,7 +183,11 @@ pub fn collector() -> (SocketAddr, Receiver<Span>) {
                         parent: hex::encode(&span.parent_span_id),
                         start: span.start,
                         end: span.end,
-                        attributes: span.attributes.iter().map(|attribute| (attribute.key.clone(), otlp::text(attribute))).collect(),
+                        attributes: span
+                            .attributes
+                            .iter()
+                            .map(|attribute| (attribute.key.clone(), otlp::text(attribute)))
+                            .collect(),
                         failed: span.status.is_some_and(|status| status.code == 2),
                         name: span.name,
                     };
@@ -184,7 +208,10 @@ pub fn request(stream: &mut impl Read) -> (String, Vec<u8>) {
     loop {
         if let Some(end) = bytes.windows(4).position(|window| window == b"\r\n\r\n") {
             let head = String::from_utf8_lossy(&bytes[..end + 2]).into_owned();
-            let length = head.to_ascii_lowercase().lines().find_map(|line| line.strip_prefix("content-length: ").map(str::to_owned));
+            let length = head
+                .to_ascii_lowercase()
+                .lines()
+                .find_map(|line| line.strip_prefix("content-length: ").map(str::to_owned));
             let length: usize = length.expect("a length").parse().expect("a number");
             if bytes.len() >= end + 4 + length {
                 return (head, bytes[end + 4..end + 4 + length].to_vec());

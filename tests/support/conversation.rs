@@ -1,4 +1,5 @@
-//! What the conversation between all languages is held on: its files, and a broker with its contracts.
+//! What the conversation between all languages is held on: its files, and a broker with its
+//! contracts.
 
 use std::path::PathBuf;
 
@@ -19,7 +20,23 @@ pub fn broker() -> Broker {
     let proto = data("everything.proto");
     let register = |queue: &str, more: &[&str]| {
         let proto = proto.to_str().expect("a path in UTF-8");
-        done(&broker, &[&["schema", "register", "-q", queue, "-p", proto, "-m", "conversation.v1.Everything"], more].concat());
+        done(
+            &broker,
+            &[
+                &[
+                    "schema",
+                    "register",
+                    "-q",
+                    queue,
+                    "-p",
+                    proto,
+                    "-m",
+                    "conversation.v1.Everything",
+                ],
+                more,
+            ]
+            .concat(),
+        );
     };
     for language in LANGUAGES {
         register(&format!("from.{language}"), &[]);
@@ -27,7 +44,8 @@ pub fn broker() -> Broker {
         register(&format!("ask.{language}"), &["--reply", "conversation.v1.Everything"]);
     }
     register("from.future", &[]);
-    // What every group has acknowledged is gone; so all groups are there before anything is published.
+    // What every group has acknowledged is gone; so all groups are there before anything is
+    // published.
     for from in LANGUAGES.into_iter().chain(["future"]) {
         for group in LANGUAGES.into_iter().chain(["test"]) {
             done(&broker, &["group", "create", group, "-q", &format!("from.{from}")]);

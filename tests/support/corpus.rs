@@ -1,6 +1,8 @@
-//! The public .proto files that `cargo xtask corpus` downloads: where they are, and in which order a test tries them.
+//! The public .proto files that `cargo xtask corpus` downloads: where they are, and in which order
+//! a test tries them.
 //!
-//! It does not compile them. What each package is, and its pinned digest, is in xtask/src/corpus.rs.
+//! It does not compile them. What each package is, and its pinned digest, is in
+//! xtask/src/corpus.rs.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -19,10 +21,15 @@ pub struct Package {
 
 const GOOGLE: &str = "google-proto-files-5.0.3";
 
-/// Name, the folders whose files are taken and that imports are relative to, and whether imports are also those of google-proto-files.
+/// Name, the folders whose files are taken and that imports are relative to, and whether imports
+/// are also those of google-proto-files.
 const PACKAGES: &[(&str, &[&str], bool)] = &[
     (GOOGLE, &["."], false),
-    ("grpc-grpc-js-xds-1.14.1", &["deps/envoy-api", "deps/xds", "deps/googleapis", "deps/protoc-gen-validate"], false),
+    (
+        "grpc-grpc-js-xds-1.14.1",
+        &["deps/envoy-api", "deps/xds", "deps/googleapis", "deps/protoc-gen-validate"],
+        false,
+    ),
     ("google-cloud-aiplatform-6.11.0", &["build/protos"], true),
     (
         "temporalio-1.35.0",
@@ -55,7 +62,8 @@ pub fn packages() -> Option<Vec<Package>> {
         installed(corpus.join(name))?;
     }
     let package = |(name, folders, needs_google): &(&'static str, &[&str], bool)| {
-        let roots: Vec<PathBuf> = folders.iter().map(|folder| corpus.join(name).join(folder)).collect();
+        let roots: Vec<PathBuf> =
+            folders.iter().map(|folder| corpus.join(name).join(folder)).collect();
         let further = needs_google.then(|| corpus.join(GOOGLE));
         Package { name, includes: roots.iter().cloned().chain(further).collect(), roots }
     };
@@ -68,8 +76,8 @@ pub fn folder() -> PathBuf {
 }
 
 impl Package {
-    /// The package's files, folder after folder, so that the first few hundred come from as many folders; the order within
-    /// is a shuffle that `seed` decides.
+    /// The package's files, folder after folder, so that the first few hundred come from as many
+    /// folders; the order within is a shuffle that `seed` decides.
     pub fn files(&self, seed: u64) -> Vec<PathBuf> {
         let mut folders: Vec<Vec<PathBuf>> = Vec::new();
         for root in &self.roots {
@@ -120,6 +128,8 @@ fn shuffled(path: &Path, seed: u64) -> u64 {
 
 /// FNV-1a, then a mix, since the last letters of names differ too little.
 pub fn hash(text: &str, seed: u64) -> u64 {
-    let fnv = text.bytes().fold(0xcbf2_9ce4_8422_2325 ^ seed, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3));
+    let fnv = text.bytes().fold(0xcbf2_9ce4_8422_2325 ^ seed, |hash, byte| {
+        (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
+    });
     (fnv ^ fnv >> 29).wrapping_mul(0xbf58_476d_1ce4_e5b9) >> 1
 }

@@ -1,5 +1,5 @@
-//! Disks of a test's own, mounted where only a process of its own sees them: a small one that may be filled, and one whose power can be cut. They
-//! are gone with that process.
+//! Disks of a test's own, mounted where only a process of its own sees them: a small one that may
+//! be filled, and one whose power can be cut. They are gone with that process.
 
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader};
@@ -36,8 +36,12 @@ impl Mount {
         if !is_root() {
             command.args(["--user", "--map-root-user"]);
         }
-        command.args(["--mount", "sh", "-c", "mount \"$@\" && echo mounted && exec cat", "sh"]).args(what).arg(at);
-        let mut holder = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("it is installed");
+        command
+            .args(["--mount", "sh", "-c", "mount \"$@\" && echo mounted && exec cat", "sh"])
+            .args(what)
+            .arg(at);
+        let mut holder =
+            command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("it is installed");
         let mut said = String::new();
         let stdout = holder.stdout.take().expect("stdout is piped");
         BufReader::new(stdout).read_line(&mut said).expect("stdout is text");
@@ -55,7 +59,8 @@ impl Mount {
         runner.into_iter().map(str::to_owned).collect()
     }
 
-    /// Where others see the disk. The way leads through a link that may be followed, and not resolved.
+    /// Where others see the disk. The way leads through a link that may be followed, and not
+    /// resolved.
     fn path_outside(&self) -> PathBuf {
         let path = self.at.strip_prefix("/").expect("a temporary directory has a whole path");
         PathBuf::from(format!("/proc/{}/root", self.holder.id())).join(path)
@@ -87,7 +92,10 @@ impl SmallDisk {
             return None;
         }
         let directory = tempfile::tempdir().expect("a temporary directory");
-        let mount = Mount::new(&["-t", "tmpfs", "-o", &format!("size={SIZE}"), "qwer-q-test"], directory.path());
+        let mount = Mount::new(
+            &["-t", "tmpfs", "-o", &format!("size={SIZE}"), "qwer-q-test"],
+            directory.path(),
+        );
         if mount.is_none() {
             skipped("this user cannot mount a disk of its own");
         }
@@ -121,8 +129,10 @@ impl SmallDisk {
     pub fn fill_but(&self, left: u64) {
         let disk = rustix::fs::statvfs(self.mount.path_outside()).expect("the disk is there");
         let taken = (disk.f_bavail * disk.f_frsize).checked_sub(left).expect("more is free");
-        let ballast = File::create(self.mount.path_outside().join("ballast")).expect("the disk takes a file");
-        rustix::fs::fallocate(&ballast, rustix::fs::FallocateFlags::empty(), 0, taken).expect("so much is free");
+        let ballast =
+            File::create(self.mount.path_outside().join("ballast")).expect("the disk takes a file");
+        rustix::fs::fallocate(&ballast, rustix::fs::FallocateFlags::empty(), 0, taken)
+            .expect("so much is free");
     }
 
     /// Takes back what [`SmallDisk::fill_but`] took.
@@ -138,14 +148,16 @@ pub struct CutDisk {
 }
 
 impl CutDisk {
-    /// Makes one in a folder. `None`: skipped, since only root can mount it, and only where there are loop devices. Containers seldom have them, those of
-    /// CI included.
+    /// Makes one in a folder. `None`: skipped, since only root can mount it, and only where there
+    /// are loop devices. Containers seldom have them, those of CI included.
     pub fn make(folder: &Path) -> Option<CutDisk> {
         if !tool::are_installed(MOUNTING) || !tool::are_installed(&["mkfs.ext4"]) {
             return None;
         }
         let (image, at) = (folder.join("disk"), folder.join("mounted"));
-        File::create(&image).and_then(|file| file.set_len(CUT_SIZE)).expect("a temporary directory");
+        File::create(&image)
+            .and_then(|file| file.set_len(CUT_SIZE))
+            .expect("a temporary directory");
         fs::create_dir(&at).expect("a temporary directory");
         let made = Command::new("mkfs.ext4").args(["-q", "-F"]).arg(&image).finish();
         assert!(made.status.success(), "{made:?}");
@@ -162,13 +174,17 @@ impl CutDisk {
 
     /// A broker whose data directory is on the disk, run by a command.
     pub fn broker(&self, runner: Vec<String>) -> Broker {
-        Broker::start_by(self.mount.runner().into_iter().chain(runner).collect(), self.mount.at.join("data"))
+        Broker::start_by(
+            self.mount.runner().into_iter().chain(runner).collect(),
+            self.mount.at.join("data"),
+        )
     }
 
     /// The file system does nothing more, and forgets what was not synced.
     #[expect(unsafe_code, reason = "rustix has no function for this call")]
     pub fn cut(&self) {
-        /// `EXT4_IOC_SHUTDOWN`, and its flag by which not even the file system's own journal is flushed.
+        /// `EXT4_IOC_SHUTDOWN`, and its flag by which not even the file system's own journal is
+        /// flushed.
         const SHUTDOWN: rustix::ioctl::Opcode = opcode::read::<u32>(b'X', 125);
         const WITHOUT_FLUSH: u32 = 2;
         let root = File::open(self.mount.path_outside()).expect("the disk is there");
@@ -180,8 +196,10 @@ impl CutDisk {
     /// The power is back. Nobody may use the disk any more.
     pub fn mount_again(&mut self) {
         let runner = self.mount.runner();
-        let unmounted = Command::new(&runner[0]).args(&runner[1..]).arg("umount").arg(&self.mount.at).finish();
+        let unmounted =
+            Command::new(&runner[0]).args(&runner[1..]).arg("umount").arg(&self.mount.at).finish();
         assert!(unmounted.status.success(), "{unmounted:?}");
-        self.mount = CutDisk::mounted(&self.image, &self.mount.at).expect("it could be mounted before");
+        self.mount =
+            CutDisk::mounted(&self.image, &self.mount.at).expect("it could be mounted before");
     }
 }

@@ -13,14 +13,19 @@ pub fn folder(name: &str) -> PathBuf {
     crate::root().join("examples").join(name)
 }
 
-/// Copies an example in TypeScript, Go or Python into `project`, and generates its code there from its lock.
+/// Copies an example in TypeScript, Go or Python into `project`, and generates its code there from
+/// its lock.
 pub fn generate(name: &str, project: &Path) {
     copy_sources(&folder(name), project);
     let generated = Command::new(binary()).args(["gen", "--locked"]).current_dir(project).finish();
-    assert!(generated.status.success(), "{name}: {generated:?}; if the lock is stale, run `cargo xtask bless`");
+    assert!(
+        generated.status.success(),
+        "{name}: {generated:?}; if the lock is stale, run `cargo xtask bless`"
+    );
 }
 
-/// Copies a folder, without the folders that a run of an example adds. Another test may write those at the same time.
+/// Copies a folder, without the folders that a run of an example adds. Another test may write those
+/// at the same time.
 pub fn copy_sources(from: &Path, to: &Path) {
     const LEFT_OUT: [&str; 5] = ["queues", "build", "node_modules", ".venv", "__pycache__"];
     fs::create_dir_all(to).expect("the copy's folder can be made");
@@ -38,7 +43,8 @@ pub fn copy_sources(from: &Path, to: &Path) {
 /// How a broker is started, given further flags.
 type Start = fn(&[&str]) -> Broker;
 
-/// The examples do the same with a broker on their own machine, and with one on a network: by TLS, each service with a token of its own.
+/// The examples do the same with a broker on their own machine, and with one on a network: by TLS,
+/// each service with a token of its own.
 pub const WAYS: [Start; 2] = [Broker::start, Broker::protected];
 
 /// An open broker that has the contract of `orders`.
@@ -58,17 +64,28 @@ pub fn register(broker: &Broker, protos: &Path) {
     register_file(broker, protos, "shop/v1/order.proto", &["-q", "orders", "-m", "shop.v1.Order"]);
 }
 
-/// Adds the queue `reports` of the clients' pages, which keeps records and whose contract has a result.
+/// Adds the queue `reports` of the clients' pages, which keeps records and whose contract has a
+/// result.
 pub fn register_reports(broker: &Broker) {
     done(broker, &["queue", "create", "reports", "--keep-finished", "1d"]);
     let contract = ["-q", "reports", "-m", "shop.v1.ReportRequest", "--result", "shop.v1.Report"];
-    register_file(broker, &crate::root().join("tests/data/reports"), "shop/v1/report.proto", &contract);
+    register_file(
+        broker,
+        &crate::root().join("tests/data/reports"),
+        "shop/v1/report.proto",
+        &contract,
+    );
 }
 
 /// A broker that has a contract for each rpc of the service of `pricing`.
 pub fn with_service(start: Start) -> Broker {
     let broker = start(&["--schema-mode", "strict"]);
-    register_file(&broker, &folder("pricing").join("proto"), "shop/v1/pricing.proto", &["--service", "shop.v1.Pricing"]);
+    register_file(
+        &broker,
+        &folder("pricing").join("proto"),
+        "shop/v1/pricing.proto",
+        &["--service", "shop.v1.Pricing"],
+    );
     broker
 }
 
@@ -76,11 +93,17 @@ pub fn with_service(start: Start) -> Broker {
 pub fn with_stream(start: Start) -> Broker {
     let broker = start(&[]);
     done(&broker, &["queue", "create", "movements", "--mode", "stream"]);
-    register_file(&broker, &folder("replay").join("proto"), "bank/v1/movement.proto", &["-q", "movements", "-m", "bank.v1.Movement"]);
+    register_file(
+        &broker,
+        &folder("replay").join("proto"),
+        "bank/v1/movement.proto",
+        &["-q", "movements", "-m", "bank.v1.Movement"],
+    );
     broker
 }
 
-/// A broker that has the contracts in the lock of `shop-services`, and takes nothing without a contract.
+/// A broker that has the contracts in the lock of `shop-services`, and takes nothing without a
+/// contract.
 pub fn with_shop(start: Start) -> Broker {
     let broker = start(&["--schema-mode", "strict"]);
     let pushed = broker.command(&["gen", "push"]).current_dir(folder("shop-services")).finish();

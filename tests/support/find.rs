@@ -6,8 +6,8 @@ use qwerq_proto::{Opcode, wire};
 
 use super::raw::Raw;
 
-pub const CONTRACT: &str = "syntax = \"proto3\"; message Order { int64 order_id = 1; string customer = 2; bytes padding = 3; } \
-                                   message Billed { string invoice = 1; }";
+pub const CONTRACT: &str = "syntax = \"proto3\"; message Order { int64 order_id = 1; string \
+    customer = 2; bytes padding = 3; } message Billed { string invoice = 1; }";
 
 #[derive(Clone, PartialEq, Message)]
 pub struct Order {
@@ -36,7 +36,11 @@ pub fn billed(invoice: &str) -> Bytes {
 
 /// The registration of `Order` with the result type `Billed`, both from `text`.
 pub fn registration(queue: &str, text: &str) -> wire::SchemaRegister {
-    wire::SchemaRegister { message_type: "Order".to_owned(), result_type: "Billed".to_owned(), ..super::regions::registration(queue, text) }
+    wire::SchemaRegister {
+        message_type: "Order".to_owned(),
+        result_type: "Billed".to_owned(),
+        ..super::regions::registration(queue, text)
+    }
 }
 
 #[track_caller]
@@ -47,7 +51,13 @@ pub fn register(raw: &mut Raw, queue: &str) -> wire::SchemaResponse {
 /// Publishes an item that the queue must accept, and returns its id.
 #[track_caller]
 pub fn publish(raw: &mut Raw, queue: &str, item: wire::PublishItem) -> Bytes {
-    let result = raw.publish(&wire::Publish { queue: queue.to_owned(), items: vec![item], ..wire::Publish::default() }).remove(0);
+    let result = raw
+        .publish(&wire::Publish {
+            queue: queue.to_owned(),
+            items: vec![item],
+            ..wire::Publish::default()
+        })
+        .remove(0);
     assert_eq!(result.error, None);
     result.id
 }
@@ -58,7 +68,11 @@ pub fn with_result(result: Bytes) -> wire::Settle {
 
 /// A request with a request id: its reply or its error.
 #[track_caller]
-pub fn ask<M: Message + Default>(raw: &mut Raw, opcode: Opcode, request: &impl Message) -> Result<M, wire::Error> {
+pub fn ask<M: Message + Default>(
+    raw: &mut Raw,
+    opcode: Opcode,
+    request: &impl Message,
+) -> Result<M, wire::Error> {
     raw.send(opcode, Some(1), request);
     let frame = raw.next().expect("the connection is open");
     assert_eq!(frame.request_id, Some(1));
@@ -70,11 +84,16 @@ pub fn ask<M: Message + Default>(raw: &mut Raw, opcode: Opcode, request: &impl M
 
 #[track_caller]
 pub fn find(raw: &mut Raw, queue: &str, value: &str) -> wire::Found {
-    ask(raw, Opcode::Find, &wire::Find { queue: queue.to_owned(), value: value.to_owned(), max: 0 }).expect("the queue is searched")
+    ask(raw, Opcode::Find, &wire::Find { queue: queue.to_owned(), value: value.to_owned(), max: 0 })
+        .expect("the queue is searched")
 }
 
 pub fn asking(queue: &str, id: &Bytes) -> wire::MessageStatus {
-    wire::MessageStatus { queue: queue.to_owned(), id: id.clone(), ..wire::MessageStatus::default() }
+    wire::MessageStatus {
+        queue: queue.to_owned(),
+        id: id.clone(),
+        ..wire::MessageStatus::default()
+    }
 }
 
 pub fn waiting(queue: &str, id: &Bytes) -> wire::MessageStatus {
@@ -82,7 +101,10 @@ pub fn waiting(queue: &str, id: &Bytes) -> wire::MessageStatus {
 }
 
 #[track_caller]
-pub fn status_with(raw: &mut Raw, request: wire::MessageStatus) -> Result<wire::MessageStatusResponse, wire::Error> {
+pub fn status_with(
+    raw: &mut Raw,
+    request: wire::MessageStatus,
+) -> Result<wire::MessageStatusResponse, wire::Error> {
     ask(raw, Opcode::MessageStatus, &request)
 }
 

@@ -7,19 +7,27 @@ use std::process::Command;
 
 use super::report::skipped;
 
-/// `GOFLAGS` for a test that lets Go complete its `go.mod`. `-trimpath` lets builds in different directories share Go's cache.
+/// `GOFLAGS` for a test that lets Go complete its `go.mod`. `-trimpath` lets builds in different
+/// directories share Go's cache.
 pub const FLAGS: &str = "-mod=mod -trimpath";
 
-/// Returns true, and reports the test as skipped, if Go is not installed or cannot download the client's modules.
+/// Returns true, and reports the test as skipped, if Go is not installed or cannot download the
+/// client's modules.
 ///
 /// # Panics
 /// In CI, instead of skipping.
 pub fn is_missing() -> bool {
     // The hooks module requires everything that the client does.
-    let download = Command::new("go").args(["mod", "download"]).current_dir(crate::root().join("sdk-templates/go/otel")).output();
+    let download = Command::new("go")
+        .args(["mod", "download"])
+        .current_dir(crate::root().join("sdk-templates/go/otel"))
+        .output();
     let reason = match download {
         Ok(download) if download.status.success() => return false,
-        Ok(download) => format!("Go cannot download its modules: {}", String::from_utf8_lossy(&download.stderr).trim()),
+        Ok(download) => format!(
+            "Go cannot download its modules: {}",
+            String::from_utf8_lossy(&download.stderr).trim()
+        ),
         Err(_) => "`go` is not installed".to_owned(),
     };
     skipped(&reason);
@@ -31,8 +39,15 @@ pub fn module(import_path: &str) -> tempfile::TempDir {
     let folder = tempfile::tempdir().expect("a temporary directory");
     let runtime = crate::root().join("sdk-templates/go/runtime");
     let pinned = fs::read_to_string(runtime.join("go.mod")).expect("go.mod");
-    let requirement = pinned.lines().find(|line| line.starts_with("require google.golang.org/protobuf ")).expect("the one dependency");
-    fs::write(folder.path().join("go.mod"), format!("module {import_path}\n\ngo 1.24\n\n{requirement}\n")).expect("written");
+    let requirement = pinned
+        .lines()
+        .find(|line| line.starts_with("require google.golang.org/protobuf "))
+        .expect("the one dependency");
+    fs::write(
+        folder.path().join("go.mod"),
+        format!("module {import_path}\n\ngo 1.24\n\n{requirement}\n"),
+    )
+    .expect("written");
     fs::copy(runtime.join("go.sum"), folder.path().join("go.sum")).expect("copied");
     folder
 }

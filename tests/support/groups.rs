@@ -13,14 +13,28 @@ pub const MAILER: &str = "the secret of the mailer";
 
 pub fn connected(address: SocketAddr, secret: &str) -> Raw {
     let mut raw = Raw::connect(address);
-    raw.send(Opcode::Hello, None, &wire::Hello { min_protocol: 1, max_protocol: 1, token: secret.to_owned(), ..wire::Hello::default() });
+    raw.send(
+        Opcode::Hello,
+        None,
+        &wire::Hello {
+            min_protocol: 1,
+            max_protocol: 1,
+            token: secret.to_owned(),
+            ..wire::Hello::default()
+        },
+    );
     let _: wire::HelloAck = raw.expect(Opcode::HelloAck);
     raw
 }
 
 fn token(name: &str, secret: &str, right: &str, queues: &str) -> wire::TokenCreate {
     let rights = vec![wire::TokenRight { right: right.to_owned(), queues: queues.to_owned() }];
-    wire::TokenCreate { name: name.to_owned(), rights, secret_hash: Sha256::digest(secret).to_vec().into(), valid_ms: 0 }
+    wire::TokenCreate {
+        name: name.to_owned(),
+        rights,
+        secret_hash: Sha256::digest(secret).to_vec().into(),
+        valid_ms: 0,
+    }
 }
 
 pub fn declared() -> wire::QueueOptions {
@@ -29,8 +43,13 @@ pub fn declared() -> wire::QueueOptions {
 
 /// Creates the tokens `ops` and `mailer` on a broker that has none.
 pub fn limit_a_token(address: SocketAddr) {
-    let _: wire::Done = Raw::hello(address).ask(Opcode::TokenCreate, &token("ops", OPS, "admin", ""), Opcode::Done);
-    let _: wire::Done = connected(address, OPS).ask(Opcode::TokenCreate, &token("mailer", MAILER, "consume", "mails:mailer"), Opcode::Done);
+    let _: wire::Done =
+        Raw::hello(address).ask(Opcode::TokenCreate, &token("ops", OPS, "admin", ""), Opcode::Done);
+    let _: wire::Done = connected(address, OPS).ask(
+        Opcode::TokenCreate,
+        &token("mailer", MAILER, "consume", "mails:mailer"),
+        Opcode::Done,
+    );
 }
 
 /// Uses both features.
@@ -41,9 +60,19 @@ pub fn furnish(address: SocketAddr) {
 
 /// Checks that both features hold as [`furnish`] has set them.
 pub fn check(address: SocketAddr) {
-    for (secret, queue, error) in [(OPS, "orders", "group-not-declared"), (MAILER, "mails", "forbidden")] {
+    for (secret, queue, error) in
+        [(OPS, "orders", "group-not-declared"), (MAILER, "mails", "forbidden")]
+    {
         let mut raw = connected(address, secret);
-        raw.send(Opcode::Fetch, None, &wire::Fetch { queue: queue.to_owned(), group: "billing".to_owned(), ..wire::Fetch::default() });
+        raw.send(
+            Opcode::Fetch,
+            None,
+            &wire::Fetch {
+                queue: queue.to_owned(),
+                group: "billing".to_owned(),
+                ..wire::Fetch::default()
+            },
+        );
         raw.expect_error(error);
     }
     assert_eq!(connected(address, MAILER).consume("mails", "mailer", 1).group, "mailer");

@@ -16,13 +16,27 @@ pub struct Answer {
     pub body: Vec<u8>,
 }
 
-/// Sends a request with these header lines, Host and Content-Length aside, and reads the answer to its end.
-pub fn ask(address: SocketAddr, method: &str, path: &str, headers: &[(&str, &str)], body: &[u8]) -> Answer {
+/// Sends a request with these header lines, Host and Content-Length aside, and reads the answer to
+/// its end.
+pub fn ask(
+    address: SocketAddr,
+    method: &str,
+    path: &str,
+    headers: &[(&str, &str)],
+    body: &[u8],
+) -> Answer {
     ask_on(patient(address), address, method, path, headers, body)
 }
 
 /// The same by TLS.
-pub fn ask_by_tls(trusted: &Certificates, address: SocketAddr, method: &str, path: &str, headers: &[(&str, &str)], body: &[u8]) -> Answer {
+pub fn ask_by_tls(
+    trusted: &Certificates,
+    address: SocketAddr,
+    method: &str,
+    path: &str,
+    headers: &[(&str, &str)],
+    body: &[u8],
+) -> Answer {
     ask_on(trusted.speak(patient(address)), address, method, path, headers, body)
 }
 
@@ -30,7 +44,14 @@ fn patient(address: SocketAddr) -> Patient<TcpStream> {
     Patient::new("a request over HTTP is answered", connect(address))
 }
 
-fn ask_on(mut stream: impl Read + Write, address: SocketAddr, method: &str, path: &str, headers: &[(&str, &str)], body: &[u8]) -> Answer {
+fn ask_on(
+    mut stream: impl Read + Write,
+    address: SocketAddr,
+    method: &str,
+    path: &str,
+    headers: &[(&str, &str)],
+    body: &[u8],
+) -> Answer {
     let mut head = format!("{method} {path} HTTP/1.1\r\nConnection: close\r\n");
     if !headers.iter().any(|(name, _)| name.eq_ignore_ascii_case("host")) {
         head.push_str(&format!("Host: localhost:{}\r\n", address.port()));
@@ -42,11 +63,15 @@ fn ask_on(mut stream: impl Read + Write, address: SocketAddr, method: &str, path
         head.push_str(&format!("Content-Length: {}\r\n", body.len()));
     }
     head.push_str("\r\n");
-    // A broker that refuses before it has read all may close while this is sent; the answer says why.
+    // A broker that refuses before it has read all may close while this is sent; the answer says
+    // why.
     let _ = stream.write_all(head.as_bytes()).and_then(|()| stream.write_all(body));
     let mut bytes = Vec::new();
     let _ = stream.read_to_end(&mut bytes);
-    let end = bytes.windows(4).position(|window| window == b"\r\n\r\n").unwrap_or_else(|| panic!("{method} {path}: {bytes:?} has a head"));
+    let end = bytes
+        .windows(4)
+        .position(|window| window == b"\r\n\r\n")
+        .unwrap_or_else(|| panic!("{method} {path}: {bytes:?} has a head"));
     let head = String::from_utf8(bytes[..end].to_vec()).expect("a head is text");
     let status = head.split(' ').nth(1).expect("a status line").parse().expect("a number");
     let body = bytes.split_off(end + 4);
@@ -59,8 +84,10 @@ fn ask_on(mut stream: impl Read + Write, address: SocketAddr, method: &str, path
 fn joined(mut chunks: &[u8]) -> Vec<u8> {
     let mut data = Vec::new();
     loop {
-        let line = chunks.windows(2).position(|window| window == b"\r\n").expect("the body is not cut");
-        let length = usize::from_str_radix(&String::from_utf8_lossy(&chunks[..line]), 16).expect("the length of a chunk");
+        let line =
+            chunks.windows(2).position(|window| window == b"\r\n").expect("the body is not cut");
+        let length = usize::from_str_radix(&String::from_utf8_lossy(&chunks[..line]), 16)
+            .expect("the length of a chunk");
         if length == 0 {
             return data;
         }
@@ -85,7 +112,8 @@ impl Answer {
 
     /// The body as JSON.
     pub fn json(&self) -> Value {
-        serde_json::from_slice(&self.body).unwrap_or_else(|_| panic!("{} {:?} is no JSON", self.head, self.text()))
+        serde_json::from_slice(&self.body)
+            .unwrap_or_else(|_| panic!("{} {:?} is no JSON", self.head, self.text()))
     }
 
     /// What it says if it must have gone well.
@@ -100,8 +128,14 @@ impl Answer {
         assert_eq!(self.status, status, "{}", self.text());
         assert_eq!(self.header("content-type"), Some("application/problem+json"));
         let problem = self.json();
-        assert_eq!((&problem["code"], &problem["status"]), (&Value::from(code), &Value::from(status)), "{problem}");
-        let page = problem["type"].as_str().and_then(|link| link.strip_prefix("https://github.com/jonas/qwer-q/blob/main/"));
+        assert_eq!(
+            (&problem["code"], &problem["status"]),
+            (&Value::from(code), &Value::from(status)),
+            "{problem}"
+        );
+        let page = problem["type"]
+            .as_str()
+            .and_then(|link| link.strip_prefix("https://github.com/jonas/qwer-q/blob/main/"));
         let page = page.unwrap_or_else(|| panic!("{problem} links to a page of ours"));
         assert!(crate::root().join(page).is_file(), "{page} exists");
         assert!(problem["detail"].as_str().is_some_and(|detail| !detail.is_empty()), "{problem}");

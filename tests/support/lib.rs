@@ -1,11 +1,12 @@
-//! Helpers shared by the workspace's tests: running the real binary as a broker or a cluster, raw protocol connections, waiting without
-//! sleeps, and finding the toolchains of other languages.
+//! Helpers shared by the workspace's tests: running the real binary as a broker or a cluster, raw
+//! protocol connections, waiting without sleeps, and finding the toolchains of other languages.
 
 #![expect(
     missing_docs,
     clippy::new_without_default,
     clippy::should_implement_trait,
-    reason = "these lints are for library APIs; the helpers are public only so that test crates can call them"
+    reason = "these lints are for library APIs; the helpers are public only so that test crates \
+        can call them"
 )]
 
 pub mod broker;
@@ -54,5 +55,8 @@ use std::path::Path;
 
 /// The root directory of the repository.
 pub fn root() -> &'static Path {
-    Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).expect("this crate is in tests/support")
+    Path::new(env!("CARGO_MANIFEST_DIR"))
+        .ancestors()
+        .nth(2)
+        .expect("this crate is in tests/support")
 }

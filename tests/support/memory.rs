@@ -9,12 +9,15 @@ use super::report::skipped;
 
 /// Memory of a broker that is not a file's, in bytes.
 pub fn own_bytes(broker: &Broker) -> u64 {
-    let status = fs::read_to_string(format!("/proc/{}/status", broker.pid())).expect("the broker runs");
-    let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:")).expect("Linux says it");
+    let status =
+        fs::read_to_string(format!("/proc/{}/status", broker.pid())).expect("the broker runs");
+    let line =
+        status.lines().find_map(|line| line.strip_prefix("RssAnon:")).expect("Linux says it");
     line.trim().trim_end_matches(" kB").parse::<u64>().expect("a number") << 10
 }
 
-/// A control group within that of this process, whose processes have so much memory together. It goes when this is dropped.
+/// A control group within that of this process, whose processes have so much memory together. It
+/// goes when this is dropped.
 pub struct SmallMemory(PathBuf);
 
 impl SmallMemory {
@@ -26,7 +29,9 @@ impl SmallMemory {
             let group = group.trim_start_matches('/');
             match controllers {
                 "" => Some((Path::new("/sys/fs/cgroup").join(group), "memory.max")),
-                "memory" => Some((Path::new("/sys/fs/cgroup/memory").join(group), "memory.limit_in_bytes")),
+                "memory" => {
+                    Some((Path::new("/sys/fs/cgroup/memory").join(group), "memory.limit_in_bytes"))
+                }
                 _ => None,
             }
         };

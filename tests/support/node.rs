@@ -1,6 +1,7 @@
 //! Generated TypeScript as a project has it: a folder in which tsc compiles it, and Node.
 //!
-//! tsc and Node's types are those that sdk-templates/typescript/runtime pins. Without them tests are skipped by name; in CI they fail.
+//! tsc and Node's types are those that sdk-templates/typescript/runtime pins. Without them tests
+//! are skipped by name; in CI they fail.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -45,6 +46,15 @@ pub fn try_compile(modules: &Path, folder: &Path) -> Result<(), String> {
         "noPropertyAccessFromIndexSignature": true, "verbatimModuleSyntax": true, "typeRoots": [TYPES] }, "include": ["src"] }"#;
     let types = format!("{:?}", modules.join("@types"));
     fs::write(folder.join("tsconfig.json"), config.replace("TYPES", &types)).expect("writable");
-    let tsc = Command::new("node").arg(modules.join("typescript/bin/tsc")).arg("--project").arg(folder).output().expect("node runs");
-    if tsc.status.success() { Ok(()) } else { Err(String::from_utf8_lossy(&tsc.stdout).into_owned()) }
+    let tsc = Command::new("node")
+        .arg(modules.join("typescript/bin/tsc"))
+        .arg("--project")
+        .arg(folder)
+        .output()
+        .expect("node runs");
+    if tsc.status.success() {
+        Ok(())
+    } else {
+        Err(String::from_utf8_lossy(&tsc.stdout).into_owned())
+    }
 }

@@ -38,7 +38,8 @@ pub struct Nodes {
     links: BTreeMap<(u64, u64), Link>,
     ids: Vec<u64>,
     members: Vec<u64>,
-    /// Where nodes say that others reach them. Nobody is to find a way around the links, so it is nowhere, unless a test says otherwise.
+    /// Where nodes say that others reach them. Nobody is to find a way around the links, so it is
+    /// nowhere, unless a test says otherwise.
     advertised: BTreeMap<u64, SocketAddr>,
     /// Small disks on which some have their data.
     disks: BTreeMap<u64, SmallDisk>,
@@ -53,10 +54,14 @@ pub struct Nodes {
 }
 
 impl Nodes {
-    /// So many nodes, with links between all of them, none of which runs yet. The first `members` are the cluster that node 1 is to begin.
+    /// So many nodes, with links between all of them, none of which runs yet. The first `members`
+    /// are the cluster that node 1 is to begin.
     pub fn new(count: u64, members: u64) -> Nodes {
         let ids: Vec<u64> = (1..=count).collect();
-        let pairs = ids.iter().flat_map(|from| ids.iter().map(move |to| (*from, *to))).filter(|(from, to)| from != to);
+        let pairs = ids
+            .iter()
+            .flat_map(|from| ids.iter().map(move |to| (*from, *to)))
+            .filter(|(from, to)| from != to);
         let links = pairs.map(|pair| (pair, Link::new())).collect();
         let directory = tempfile::tempdir_in(super::report::in_target("tmp")).expect("a directory");
         Nodes {
@@ -74,7 +79,8 @@ impl Nodes {
         }
     }
 
-    /// The same, of nodes that speak TLS only, on all ports, and let nobody in without a token. Commands are the admin's.
+    /// The same, of nodes that speak TLS only, on all ports, and let nobody in without a token.
+    /// Commands are the admin's.
     pub fn protected(count: u64, members: u64) -> Nodes {
         let mut nodes = Nodes::new(count, members);
         let protection = Protection::new();
@@ -129,7 +135,9 @@ impl Nodes {
     }
 
     pub fn data(&self, id: u64) -> PathBuf {
-        self.disks.get(&id).map_or_else(|| self.directory.path().join(format!("node-{id}")), SmallDisk::data)
+        self.disks
+            .get(&id)
+            .map_or_else(|| self.directory.path().join(format!("node-{id}")), SmallDisk::data)
     }
 
     /// Gives a node that has not started yet a disk of its own.
@@ -155,8 +163,11 @@ impl Nodes {
     /// Starts a node with further flags, and waits until it is ready.
     pub fn start_with(&mut self, id: u64, flags: &[&str]) {
         let others = if flags.contains(&"--cluster-bootstrap") { &self.members } else { &self.ids };
-        let peers: Vec<String> =
-            others.iter().filter(|to| **to != id).map(|to| format!("{to}={}", self.links[&(id, *to)].address)).collect();
+        let peers: Vec<String> = others
+            .iter()
+            .filter(|to| **to != id)
+            .map(|to| format!("{to}={}", self.links[&(id, *to)].address))
+            .collect();
         let mut command = self.command(id, flags);
         if !peers.is_empty() {
             command.arg("--cluster-peers").arg(peers.join(","));
@@ -178,25 +189,61 @@ impl Nodes {
 
     /// Starts a node that is to begin a cluster and refuses to start.
     pub fn begin_alone_in_vain(&self, id: u64) {
-        let status = self.command(id, &["--cluster-bootstrap"]).stdout(Stdio::null()).spawn().expect("the binary starts").finish().status;
+        let status = self
+            .command(id, &["--cluster-bootstrap"])
+            .stdout(Stdio::null())
+            .spawn()
+            .expect("the binary starts")
+            .finish()
+            .status;
         assert!(!status.success(), "{}", self.log(id));
     }
 
     /// Starts a node that does not run, which must end at once and say this.
     pub fn refuses_to_start(&self, id: u64, said: &str) {
-        let status = self.command(id, &[]).stdout(Stdio::null()).spawn().expect("the binary starts").finish().status;
+        let status = self
+            .command(id, &[])
+            .stdout(Stdio::null())
+            .spawn()
+            .expect("the binary starts")
+            .finish()
+            .status;
         assert!(!status.success() && self.log(id).contains(said), "not {said:?}: {}", self.log(id));
     }
 
     fn command(&self, id: u64, flags: &[&str]) -> Command {
-        let log = std::fs::OpenOptions::new().create(true).append(true).open(self.directory.path().join(format!("node-{id}.log")));
+        let log = std::fs::OpenOptions::new()
+            .create(true)
+            .append(true)
+            .open(self.directory.path().join(format!("node-{id}.log")));
         let binary = self.binaries.get(&id).map_or(binary(), String::as_str);
-        let mut command = self.disks.get(&id).map_or_else(|| Command::new(binary), |disk| disk.command(binary));
-        command.args(["serve", "--port", "0", "--metrics-port", "0", "--cluster-bind", "127.0.0.1:0"]);
-        let advertised = self.advertised.get(&id).map_or_else(|| "127.0.0.1:1".to_owned(), SocketAddr::to_string);
+        let mut command =
+            self.disks.get(&id).map_or_else(|| Command::new(binary), |disk| disk.command(binary));
+        command.args([
+            "serve",
+            "--port",
+            "0",
+            "--metrics-port",
+            "0",
+            "--cluster-bind",
+            "127.0.0.1:0",
+        ]);
+        let advertised = self
+            .advertised
+            .get(&id)
+            .map_or_else(|| "127.0.0.1:1".to_owned(), SocketAddr::to_string);
         command.args(["--cluster-advertise", &advertised]);
-        command.arg("--cluster-node-id").arg(id.to_string()).arg("--data-dir").arg(self.data(id)).args(&self.flags).args(flags);
-        command.env_remove("QWERQ_AUTH_TOKEN").env_remove("RUST_LOG").envs(self.preloaded.get(&id).map(|library| ("LD_PRELOAD", library)));
+        command
+            .arg("--cluster-node-id")
+            .arg(id.to_string())
+            .arg("--data-dir")
+            .arg(self.data(id))
+            .args(&self.flags)
+            .args(flags);
+        command
+            .env_remove("QWERQ_AUTH_TOKEN")
+            .env_remove("RUST_LOG")
+            .envs(self.preloaded.get(&id).map(|library| ("LD_PRELOAD", library)));
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(log.expect("a log"));
         command
     }
@@ -204,21 +251,27 @@ impl Nodes {
     fn wait_for(&mut self, id: u64, mut command: Command) {
         let mut child = command.spawn().expect("the binary starts");
         let mut line = String::new();
-        let stdout = Patient::new("the node is ready", child.stdout.take().expect("stdout is piped"));
+        let stdout =
+            Patient::new("the node is ready", child.stdout.take().expect("stdout is piped"));
         BufReader::new(stdout).read_line(&mut line).expect("stdout is text");
-        let address = |name| address_in(&line, name).unwrap_or_else(|| panic!("node {id} is ready, not {line:?}\n{}", self.log(id)));
+        let address = |name| {
+            address_in(&line, name)
+                .unwrap_or_else(|| panic!("node {id} is ready, not {line:?}\n{}", self.log(id)))
+        };
         let (client, http, raft) = (address("broker"), address("http"), address("cluster"));
         for ((_, to), link) in &self.links {
             if *to == id {
                 link.lead_to(raft);
             }
         }
-        self.running.insert(id, Running { child, client, http, raft, sqs: address_in(&line, "sqs") });
+        self.running
+            .insert(id, Running { child, client, http, raft, sqs: address_in(&line, "sqs") });
     }
 
     /// What a node has logged.
     pub fn log(&self, id: u64) -> String {
-        std::fs::read_to_string(self.directory.path().join(format!("node-{id}.log"))).unwrap_or_default()
+        std::fs::read_to_string(self.directory.path().join(format!("node-{id}.log")))
+            .unwrap_or_default()
     }
 
     pub fn client(&self, id: u64) -> SocketAddr {
@@ -299,7 +352,10 @@ impl Nodes {
 
     /// Cuts a node off from all others, both ways.
     pub fn isolate(&self, id: u64) {
-        self.links.iter().filter(|((from, to), _)| *from == id || *to == id).for_each(|(_, link)| link.cut());
+        self.links
+            .iter()
+            .filter(|((from, to), _)| *from == id || *to == id)
+            .for_each(|(_, link)| link.cut());
     }
 
     pub fn mend_all(&self) {
@@ -310,16 +366,23 @@ impl Nodes {
     pub fn status(&self, id: u64) -> Option<wire::ClusterStatusResponse> {
         let address = self.running.get(&id)?.client;
         let session = match &self.protection {
-            Some(protection) => Session::open_by_tls(address, &["any-node"], &protection.certificates, ADMIN),
+            Some(protection) => {
+                Session::open_by_tls(address, &["any-node"], &protection.certificates, ADMIN)
+            }
             None => Session::open(address, &["any-node"]),
         };
         let mut session = session.ok()?;
-        session.ask(Opcode::ClusterStatus, &wire::ClusterStatus {}, Opcode::ClusterStatusResponse).ok()
+        session
+            .ask(Opcode::ClusterStatus, &wire::ClusterStatus {}, Opcode::ClusterStatusResponse)
+            .ok()
     }
 
     /// The same as the leader sees it.
     pub fn status_anywhere(&self) -> Option<wire::ClusterStatusResponse> {
-        self.running.keys().filter_map(|id| self.status(*id)).find(|status| status.leader == Some(status.node_id))
+        self.running
+            .keys()
+            .filter_map(|id| self.status(*id))
+            .find(|status| status.leader == Some(status.node_id))
     }
 
     /// Waits until something is so.
@@ -332,7 +395,8 @@ impl Nodes {
     pub fn until_members_are(&self, ids: &[u64]) {
         self.until("these are the voters", |nodes| {
             let Some(status) = nodes.status_anywhere() else { return false };
-            status.members.iter().all(|member| member.lag.is_some_and(|lag| lag <= CLOSE)) && ids.iter().all(|id| nodes.voters(*id) == ids)
+            status.members.iter().all(|member| member.lag.is_some_and(|lag| lag <= CLOSE))
+                && ids.iter().all(|id| nodes.voters(*id) == ids)
         });
     }
 
@@ -347,7 +411,11 @@ impl Nodes {
         let leader = std::cell::Cell::new(None);
         self.until("a node leads", |nodes| {
             let mut candidates = nodes.running.keys().filter(|id| !not.contains(id));
-            leader.set(candidates.find(|id| nodes.status(**id).is_some_and(|status| status.leader == Some(**id))).copied());
+            leader.set(
+                candidates
+                    .find(|id| nodes.status(**id).is_some_and(|status| status.leader == Some(**id)))
+                    .copied(),
+            );
             leader.get().is_some()
         });
         leader.get().expect("just found")
@@ -378,13 +446,20 @@ impl Nodes {
 
     /// The same, addressed to all running nodes, which are not protected.
     pub fn run_anywhere(&self, args: &[&str]) -> Output {
-        Command::new(binary()).args(args).env("QWERQ_BROKER", self.seeds()).env_remove("QWERQ_AUTH_TOKEN").finish()
+        Command::new(binary())
+            .args(args)
+            .env("QWERQ_BROKER", self.seeds())
+            .env_remove("QWERQ_AUTH_TOKEN")
+            .finish()
     }
 
     /// A client command that is addressed to a node, before it is run.
     pub fn client_command(&self, id: u64, args: &[&str]) -> Command {
         let mut command = Command::new(binary());
-        command.args(args).env("QWERQ_BROKER", self.client(id).to_string()).env_remove("QWERQ_AUTH_TOKEN");
+        command
+            .args(args)
+            .env("QWERQ_BROKER", self.client(id).to_string())
+            .env_remove("QWERQ_AUTH_TOKEN");
         if let Some(protection) = &self.protection {
             protection.tell(command.env("QWERQ_BROKER", format!("qwerqs://{}", self.client(id))));
         }
@@ -395,7 +470,12 @@ impl Nodes {
     pub fn succeed(&self, id: u64, args: &[&str]) -> String {
         let output = self.run(id, args);
         let text = String::from_utf8_lossy(&output.stdout).into_owned();
-        assert!(output.status.success(), "{args:?}: {text}{}\n{}", String::from_utf8_lossy(&output.stderr), self.log(id));
+        assert!(
+            output.status.success(),
+            "{args:?}: {text}{}\n{}",
+            String::from_utf8_lossy(&output.stderr),
+            self.log(id)
+        );
         text
     }
 }

@@ -1,4 +1,5 @@
-//! A page of the documentation that is run: its commands in their order, and what they print is compared with what the page shows.
+//! A page of the documentation that is run: its commands in their order, and what they print is
+//! compared with what the page shows.
 //!
 //! Markdown comments before a block say how it is run; readers do not see them.
 //!
@@ -51,7 +52,8 @@ struct Running {
 impl Page {
     /// The page of that path in the repository.
     pub fn read(name: &'static str) -> Page {
-        let markdown = fs::read_to_string(root().join(name)).unwrap_or_else(|error| panic!("{name}: {error}"));
+        let markdown =
+            fs::read_to_string(root().join(name)).unwrap_or_else(|error| panic!("{name}: {error}"));
         Page { name, markdown }
     }
 
@@ -77,17 +79,24 @@ impl Page {
 
     /// The blocks of a language, but those that are left out.
     pub fn code(&self, language: &str) -> Vec<Block> {
-        self.blocks().into_iter().filter(|block| block.language == language && block.how != How::Not).collect()
+        self.blocks()
+            .into_iter()
+            .filter(|block| block.language == language && block.how != How::Not)
+            .collect()
     }
 
-    /// Runs every `sh` block in `folder` and compares what it prints with the `text` block behind it, if there is one. `before` is
-    /// called with the line of each block before it is run. How many blocks were compared.
+    /// Runs every `sh` block in `folder` and compares what it prints with the `text` block behind
+    /// it, if there is one. `before` is called with the line of each block before it is run. How
+    /// many blocks were compared.
     pub fn run(&self, broker: &Broker, folder: &Path, mut before: impl FnMut(&Block)) -> usize {
         let blocks = self.blocks();
         let mut compared = 0;
         let mut running: Option<Running> = None;
         for (at, block) in blocks.iter().enumerate() {
-            let shown = blocks.get(at + 1).filter(|next| next.language == "text").map(|next| next.text.as_str());
+            let shown = blocks
+                .get(at + 1)
+                .filter(|next| next.language == "text")
+                .map(|next| next.text.as_str());
             match (block.language.as_str(), block.how) {
                 ("sh", How::Plainly) => {
                     before(block);
@@ -96,19 +105,29 @@ impl Page {
                 }
                 ("sh", How::UntilStopped) => {
                     before(block);
-                    assert!(running.is_none(), "{}:{}: one command at a time goes on running", self.name, block.line);
+                    assert!(
+                        running.is_none(),
+                        "{}:{}: one command at a time goes on running",
+                        self.name,
+                        block.line
+                    );
                     let mut started = Running::start(block, broker, folder);
                     started.says(self.name, shown.unwrap_or_default());
                     running = Some(started);
                     compared += usize::from(shown.is_some());
                 }
                 ("text", How::OfWhatRuns) => {
-                    let running = running.as_mut().unwrap_or_else(|| panic!("{}:{}: nothing runs", self.name, block.line));
+                    let running = running
+                        .as_mut()
+                        .unwrap_or_else(|| panic!("{}:{}: nothing runs", self.name, block.line));
                     running.says(self.name, &block.text);
                     compared += 1;
                 }
                 ("console" | "bash" | "shell" | "", How::Plainly) => {
-                    panic!("{}:{}: commands are run as `sh`, or a comment says why they are not", self.name, block.line)
+                    panic!(
+                        "{}:{}: commands are run as `sh`, or a comment says why they are not",
+                        self.name, block.line
+                    )
                 }
                 _ => {}
             }
@@ -123,32 +142,51 @@ impl Page {
         let ran = shell(&format!("exec 2>&1\n{}", block.text), broker, folder).finish();
         let printed = String::from_utf8(ran.stdout).expect("the output is text");
         // An error of `qwer-q`, or of the compiler of TypeScript.
-        let refused = shown.is_some_and(|shown| shown.lines().any(|line| line.starts_with("error: ") || line.contains(": error TS")));
+        let refused = shown.is_some_and(|shown| {
+            shown.lines().any(|line| line.starts_with("error: ") || line.contains(": error TS"))
+        });
         assert_eq!(ran.status.success(), !refused, "{}:{}: {printed}", self.name, block.line);
         if let Some(shown) = shown {
-            assert_eq!(without_ids_and_times(&printed), without_ids_and_times(shown), "{}:{}", self.name, block.line);
+            assert_eq!(
+                without_ids_and_times(&printed),
+                without_ids_and_times(shown),
+                "{}:{}",
+                self.name,
+                block.line
+            );
         }
     }
 }
 
 impl Running {
     fn start(block: &Block, broker: &Broker, folder: &Path) -> Running {
-        // A group of its own, so that the shell and what it has started are interrupted together, as by a terminal. The shell stays to
-        // tell how that ended.
+        // A group of its own, so that the shell and what it has started are interrupted together,
+        // as by a terminal. The shell stays to tell how that ended.
         let mut shell = shell(&format!("trap : INT\n{}", block.text), broker, folder)
             .process_group(0)
             .stdout(Stdio::piped())
             .spawn()
             .expect("there is a shell");
-        let stdout = Patient::new("the command of the page says something", shell.stdout.take().expect("stdout is piped"));
+        let stdout = Patient::new(
+            "the command of the page says something",
+            shell.stdout.take().expect("stdout is piped"),
+        );
         Running { shell, lines: BufReader::new(stdout).lines(), line: block.line }
     }
 
     /// Its next lines are these.
     fn says(&mut self, page: &str, shown: &str) {
         for shown in shown.lines() {
-            let line = self.lines.next().unwrap_or_else(|| panic!("{page}:{}: it has ended before {shown:?}", self.line));
-            assert_eq!(without_ids_and_times(&line.expect("text")), without_ids_and_times(shown), "{page}:{}", self.line);
+            let line = self
+                .lines
+                .next()
+                .unwrap_or_else(|| panic!("{page}:{}: it has ended before {shown:?}", self.line));
+            assert_eq!(
+                without_ids_and_times(&line.expect("text")),
+                without_ids_and_times(shown),
+                "{page}:{}",
+                self.line
+            );
         }
     }
 
@@ -165,13 +203,17 @@ impl Drop for Running {
     fn drop(&mut self) {
         // A page that failed leaves it running; after `stop` there is nothing left.
         if let Ok(None) = self.shell.try_wait() {
-            let _ = rustix::process::kill_process_group(rustix::process::Pid::from_child(&self.shell), rustix::process::Signal::KILL);
+            let _ = rustix::process::kill_process_group(
+                rustix::process::Pid::from_child(&self.shell),
+                rustix::process::Signal::KILL,
+            );
             let _ = self.shell.wait();
         }
     }
 }
 
-/// A shell that finds this build's `qwer-q` and the broker. Pages name the default addresses; the broker of a test has others.
+/// A shell that finds this build's `qwer-q` and the broker. Pages name the default addresses; the
+/// broker of a test has others.
 fn shell(script: &str, broker: &Broker, folder: &Path) -> Command {
     let script = script.replace("localhost:9877", &broker.http.to_string());
     let mut command = super::cargo::without_package(Command::new("sh"));
@@ -189,9 +231,12 @@ pub fn without_ids_and_times(text: &str) -> String {
     while !rest.is_empty() {
         let length = rest.find(|c| !is_word(c)).unwrap_or(rest.len());
         // A local time ends with its offset, which changes with the season.
-        let is_local = length == 19 && rest.as_bytes()[10] == b'T' && rest[length..].starts_with('+');
+        let is_local =
+            length == 19 && rest.as_bytes()[10] == b'T' && rest[length..].starts_with('+');
         let (word, behind) = rest.split_at(if is_local { length + "+01:00".len() } else { length });
-        let is_ulid = word.len() == 26 && word.starts_with('0') && word.chars().all(|c| c.is_ascii_digit() || c.is_ascii_uppercase());
+        let is_ulid = word.len() == 26
+            && word.starts_with('0')
+            && word.chars().all(|c| c.is_ascii_digit() || c.is_ascii_uppercase());
         let is_time = word.len() == 24 && word.ends_with('Z') && word.as_bytes()[10] == b'T';
         out.push_str(match () {
             () if is_ulid => "ID",

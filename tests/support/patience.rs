@@ -1,7 +1,8 @@
-//! Waiting with an end: a test says what it waits for, and fails with that sentence after a minute without progress.
+//! Waiting with an end: a test says what it waits for, and fails with that sentence after a minute
+//! without progress.
 //!
-//! Only pauses and silence count toward that minute, not the work between them, and nobody gives up while something is built for a test: no
-//! slow machine reaches it.
+//! Only pauses and silence count toward that minute, not the work between them, and nobody gives up
+//! while something is built for a test: no slow machine reaches it.
 
 use std::collections::HashMap;
 use std::fs;
@@ -21,7 +22,8 @@ use tokio::time::Instant;
 /// Whether a wait of this process was in vain.
 static IN_VAIN: AtomicBool = AtomicBool::new(false);
 
-/// How long nothing may happen. Once a wait was in vain the run has failed; the others wait less, so that it soon says what else is broken.
+/// How long nothing may happen. Once a wait was in vain the run has failed; the others wait less,
+/// so that it soon says what else is broken.
 fn patience() -> Duration {
     Duration::from_secs(if IN_VAIN.load(Ordering::Relaxed) { 10 } else { 60 })
 }
@@ -35,10 +37,16 @@ fn is_building() -> bool {
         Some((id.parse().ok()?, (name.to_owned(), rest.split(' ').nth(1)?.parse().ok()?)))
     };
     let folders = fs::read_dir("/proc").into_iter().flatten().flatten();
-    let processes: HashMap<_, _> = folders.filter_map(|folder| facts(fs::read_to_string(folder.path().join("stat")).ok()?)).collect();
+    let processes: HashMap<_, _> = folders
+        .filter_map(|folder| facts(fs::read_to_string(folder.path().join("stat")).ok()?))
+        .collect();
     let parent = |id: &u32| processes.get(id).map(|(_, parent)| *parent);
-    let is_ours = |id: u32| std::iter::successors(Some(id), parent).any(|ancestor| ancestor == std::process::id());
-    processes.iter().any(|(id, (name, _))| (["cargo", "go"].contains(&name.as_str()) || name.starts_with("npm")) && is_ours(*id))
+    let is_ours = |id: u32| {
+        std::iter::successors(Some(id), parent).any(|ancestor| ancestor == std::process::id())
+    };
+    processes.iter().any(|(id, (name, _))| {
+        (["cargo", "go"].contains(&name.as_str()) || name.starts_with("npm")) && is_ours(*id)
+    })
 }
 
 /// Fails the test: it waited in vain until `what`.
@@ -119,7 +127,10 @@ pub fn next<T>(what: &str, values: &Receiver<T>) -> Option<T> {
 /// A connection to a broker. A write fails when the broker does not read for too long.
 pub fn connect(address: SocketAddr) -> TcpStream {
     let stream = TcpStream::connect(address).expect("the broker listens");
-    stream.set_nodelay(true).and_then(|()| stream.set_write_timeout(Some(patience()))).expect("TCP");
+    stream
+        .set_nodelay(true)
+        .and_then(|()| stream.set_write_timeout(Some(patience())))
+        .expect("TCP");
     stream
 }
 
@@ -131,7 +142,8 @@ pub struct Wait {
 }
 
 impl Wait {
-    /// Pauses before the next look; whether there is to be one. `progress` is a number that changes when there is some.
+    /// Pauses before the next look; whether there is to be one. `progress` is a number that changes
+    /// when there is some.
     pub fn goes_on(&mut self, progress: u64) -> bool {
         self.pause(progress).map(std::thread::sleep).is_some()
     }
@@ -169,7 +181,8 @@ impl Wait {
     }
 }
 
-/// Whether there is something to read within this time, be it the end. An interrupted look finds nothing.
+/// Whether there is something to read within this time, be it the end. An interrupted look finds
+/// nothing.
 pub fn is_readable(stream: &impl AsFd, time: Duration) -> bool {
     let timeout = Timespec::try_from(time).expect("a short time");
     poll(&mut [PollFd::new(stream, PollFlags::IN)], Some(&timeout)).is_ok_and(|ready| ready > 0)

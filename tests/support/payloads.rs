@@ -1,8 +1,8 @@
-//! Payloads that know where they are broken: for a message type and a seed one valid payload and three invalid ones, each
-//! with the violation's kind, path and offset.
+//! Payloads that know where they are broken: for a message type and a seed one valid payload and
+//! three invalid ones, each with the violation's kind, path and offset.
 //!
-//! What is expected is known by construction: a payload is a tree of pieces, one piece is put in that breaks a rule, and
-//! the encoder notes where it comes to stand. No validator is asked.
+//! What is expected is known by construction: a payload is a tree of pieces, one piece is put in
+//! that breaks a rule, and the encoder notes where it comes to stand. No validator is asked.
 
 use prost_reflect::{Cardinality, ExtensionDescriptor, FieldDescriptor, Kind, MessageDescriptor};
 
@@ -11,8 +11,9 @@ use prost_reflect::{Cardinality, ExtensionDescriptor, FieldDescriptor, Kind, Mes
 pub struct Payloads {
     /// Keeps the contract, in strict mode too.
     pub valid: Vec<u8>,
-    /// A known field with a wrong wire type; a length past its container, nested where the type has nested fields; bad
-    /// UTF-8 in a string. A type without the fields that this takes gets broken tags instead.
+    /// A known field with a wrong wire type; a length past its container, nested where the type has
+    /// nested fields; bad UTF-8 in a string. A type without the fields that this takes gets broken
+    /// tags instead.
     pub invalid: [Invalid; 3],
 }
 
@@ -38,7 +39,8 @@ pub fn payloads(message: &MessageDescriptor, seed: u64) -> Payloads {
     let mut maker = Maker { random: Random(seed), pieces_left: PIECES_MAX };
     let root = maker.container(message, DEPTH_MAX);
     let valid = root.encode().0;
-    let invalid = [maker.wrong_wire_type(&root), maker.length_past_the_end(&root), maker.bad_text(&root)];
+    let invalid =
+        [maker.wrong_wire_type(&root), maker.length_past_the_end(&root), maker.bad_text(&root)];
     Payloads { valid, invalid }
 }
 
@@ -141,7 +143,9 @@ impl Known {
         Piece {
             number: self.number,
             name: Some(self.name.clone()),
-            indexed: self.repeated && !self.map && matches!(self.kind, Kind::String | Kind::Message(_)),
+            indexed: self.repeated
+                && !self.map
+                && matches!(self.kind, Kind::String | Kind::Message(_)),
             body,
             broken: false,
         }
@@ -183,7 +187,8 @@ impl Container {
                     put_varint(out, u64::from(piece.number << 3 | 4));
                 }
                 Body::Container(inner) => {
-                    // The length goes before the content, and its own length is not known before the content's.
+                    // The length goes before the content, and its own length is not known before
+                    // the content's.
                     let len = inner.encode().0.len();
                     put_varint(out, u64::from(piece.number << 3 | 2));
                     put_varint(out, len as u64);
@@ -207,7 +212,8 @@ impl Container {
         if !piece.indexed {
             return format!("{path}{dot}{name}");
         }
-        let before = self.pieces[..index].iter().filter(|other| other.number == piece.number).count();
+        let before =
+            self.pieces[..index].iter().filter(|other| other.number == piece.number).count();
         format!("{path}{dot}{name}[{before}]")
     }
 
@@ -274,7 +280,12 @@ impl Maker {
             }
             let occurrences = match (field.required, field.repeated) {
                 (true, _) => 1,
-                (false, _) if self.pieces_left == 0 || depth == 0 && matches!(field.kind, Kind::Message(_)) => 0,
+                (false, _)
+                    if self.pieces_left == 0
+                        || depth == 0 && matches!(field.kind, Kind::Message(_)) =>
+                {
+                    0
+                }
                 (false, false) => self.random.below(4).min(1),
                 (false, true) => self.random.below(4),
             };
@@ -330,11 +341,15 @@ impl Maker {
                 (delimited(text.as_bytes()), text)
             }
             Kind::Bool => (varint(unsigned % 2), (unsigned % 2 == 1).to_string()),
-            Kind::Int32 | Kind::Int64 => (varint(i64::from(number).cast_unsigned()), number.to_string()),
+            Kind::Int32 | Kind::Int64 => {
+                (varint(i64::from(number).cast_unsigned()), number.to_string())
+            }
             Kind::Sint32 | Kind::Sint64 => (varint(zigzag), number.to_string()),
             Kind::Sfixed32 => (number.to_le_bytes().into(), number.to_string()),
             Kind::Sfixed64 => (i64::from(number).to_le_bytes().into(), number.to_string()),
-            Kind::Fixed32 => (number.unsigned_abs().to_le_bytes().into(), number.unsigned_abs().to_string()),
+            Kind::Fixed32 => {
+                (number.unsigned_abs().to_le_bytes().into(), number.unsigned_abs().to_string())
+            }
             Kind::Fixed64 => (unsigned.to_le_bytes().into(), small.to_string()),
             _ => (varint(unsigned), small.to_string()),
         }
@@ -343,8 +358,12 @@ impl Maker {
     /// A scalar's bytes.
     fn value(&mut self, kind: &Kind) -> Vec<u8> {
         match kind {
-            Kind::Double | Kind::Fixed64 | Kind::Sfixed64 => self.random.next().to_le_bytes().into(),
-            Kind::Float | Kind::Fixed32 | Kind::Sfixed32 => self.random.next().to_le_bytes()[..4].into(),
+            Kind::Double | Kind::Fixed64 | Kind::Sfixed64 => {
+                self.random.next().to_le_bytes().into()
+            }
+            Kind::Float | Kind::Fixed32 | Kind::Sfixed32 => {
+                self.random.next().to_le_bytes()[..4].into()
+            }
             Kind::Bool => varint(self.random.next() % 2),
             Kind::Enum(kind) => {
                 let values: Vec<i32> = kind.values().map(|value| value.number()).collect();
@@ -352,12 +371,15 @@ impl Maker {
                 varint(i64::from(number).cast_unsigned())
             }
             Kind::String => {
-                const TEXTS: [&str; 6] = ["", "a", "order-00042", "größer", "漢字", "a text of more than sixteen bytes"];
+                const TEXTS: [&str; 6] =
+                    ["", "a", "order-00042", "größer", "漢字", "a text of more than sixteen bytes"];
                 delimited(TEXTS[self.random.below(TEXTS.len())].as_bytes())
             }
             Kind::Bytes => {
                 let len = self.random.below(20);
-                delimited(&(0..len).map(|_| self.random.next().to_le_bytes()[0]).collect::<Vec<_>>())
+                delimited(
+                    &(0..len).map(|_| self.random.next().to_le_bytes()[0]).collect::<Vec<_>>(),
+                )
             }
             // Of all lengths, not only the longest.
             _ => {
@@ -374,7 +396,10 @@ impl Maker {
         };
         let container = root.at(&address);
         let field = container.known[self.random.below(container.known.len())].clone();
-        let wrong: Vec<u32> = [0, 1, 2, 5].into_iter().filter(|wire| *wire != field.wire() && !(*wire == 2 && field.packable())).collect();
+        let wrong: Vec<u32> = [0, 1, 2, 5]
+            .into_iter()
+            .filter(|wire| *wire != field.wire() && !(*wire == 2 && field.packable()))
+            .collect();
         let wire = wrong[self.random.below(wrong.len())];
         let value = match wire {
             0 => varint(self.random.next()),
@@ -387,13 +412,17 @@ impl Maker {
     }
 
     fn length_past_the_end(&mut self, root: &Container) -> Invalid {
-        // A group has no end of its own to go past; and what goes past an end stands right before it.
-        let fits = |container: &Container| !container.group && container.known.iter().any(Known::delimited);
+        // A group has no end of its own to go past; and what goes past an end stands right before
+        // it.
+        let fits = |container: &Container| {
+            !container.group && container.known.iter().any(Known::delimited)
+        };
         let Some(address) = self.choose(root, fits) else {
             return self.bad_tag(root, "cut");
         };
         let container = root.at(&address);
-        let fields: Vec<&Known> = container.known.iter().filter(|field| field.delimited()).collect();
+        let fields: Vec<&Known> =
+            container.known.iter().filter(|field| field.delimited()).collect();
         let field = fields[self.random.below(fields.len())].clone();
         let there = self.random.below(4);
         let mut value = varint((there + 1 + self.random.below(300)) as u64);
@@ -410,7 +439,8 @@ impl Maker {
         let container = root.at(&address);
         let fields: Vec<&Known> = container.known.iter().filter(is_text).collect();
         let field = fields[self.random.below(fields.len())].clone();
-        const BAD: [&[u8]; 5] = [b"\xff", b"abc\xc3", b"\xed\xa0\x80", b"\xc0\x80 and so on", b"eight by\xf5"];
+        const BAD: [&[u8]; 5] =
+            [b"\xff", b"abc\xc3", b"\xed\xa0\x80", b"\xc0\x80 and so on", b"eight by\xf5"];
         let value = delimited(BAD[self.random.below(BAD.len())]);
         let index = self.random.below(container.pieces.len() + 1);
         root.with(&address, index, field.broken(2, &value), "utf8")
@@ -420,17 +450,28 @@ impl Maker {
     fn bad_tag(&mut self, root: &Container, how: &str) -> Invalid {
         let address = self.choose(root, |container| !container.group).unwrap_or_default();
         let container = root.at(&address);
-        const BAD: [&[u8]; 4] = [&[0x00, 0x01], &[0x0e], &[0x17], &[0xff, 0xff, 0xff, 0xff, 0x7f, 0x01]];
+        const BAD: [&[u8]; 4] =
+            [&[0x00, 0x01], &[0x0e], &[0x17], &[0xff, 0xff, 0xff, 0xff, 0x7f, 0x01]];
         let (bytes, index) = match how {
             "cut" => (&[0x8a][..], container.pieces.len()),
             _ => (BAD[self.random.below(BAD.len())], self.random.below(container.pieces.len() + 1)),
         };
-        let piece = Piece { number: 0, name: None, indexed: false, body: Body::Bytes(bytes.into()), broken: true };
+        let piece = Piece {
+            number: 0,
+            name: None,
+            indexed: false,
+            body: Body::Bytes(bytes.into()),
+            broken: true,
+        };
         root.with(&address, index, piece, "tag")
     }
 
     /// A container that fits, nested if there is one.
-    fn choose(&mut self, root: &Container, fits: impl Fn(&Container) -> bool) -> Option<Vec<usize>> {
+    fn choose(
+        &mut self,
+        root: &Container,
+        fits: impl Fn(&Container) -> bool,
+    ) -> Option<Vec<usize>> {
         let mut addresses = root.addresses();
         addresses.retain(|address| fits(root.at(address)));
         let nested = addresses.iter().filter(|address| !address.is_empty()).count();

@@ -1,4 +1,5 @@
-//! A real PostgreSQL with the tables of the outbox, and PgBouncer before it. Both are Debian's, and `.ci/run` installs them.
+//! A real PostgreSQL with the tables of the outbox, and PgBouncer before it. Both are Debian's, and
+//! `.ci/run` installs them.
 //!
 //! Neither runs as root, so a test of root starts them as `nobody`.
 
@@ -54,13 +55,33 @@ impl Postgres {
         let programs = program("initdb")?.parent().expect("a program is in a folder").to_owned();
         let folder = Folder::new();
         let mut initdb = folder.command(&programs.join("initdb"));
-        initdb.args(["--no-sync", "--locale=C", "--encoding=UTF8", "--username=shop", "--auth-local=trust", "--auth-host=scram-sha-256"]);
-        let made = initdb.arg("--pwfile").arg(folder.write("password", PASSWORD)).arg(folder.path("data")).finish();
+        initdb.args([
+            "--no-sync",
+            "--locale=C",
+            "--encoding=UTF8",
+            "--username=shop",
+            "--auth-local=trust",
+            "--auth-host=scram-sha-256",
+        ]);
+        let made = initdb
+            .arg("--pwfile")
+            .arg(folder.write("password", PASSWORD))
+            .arg(folder.path("data"))
+            .finish();
         assert!(made.status.success(), "initdb: {}", String::from_utf8_lossy(&made.stderr));
         // No test cuts the power, so the disk need not be waited for.
-        let mut postgres = Postgres { programs, folder, port: free_port(), settings: vec!["fsync=off".to_owned()], child: None };
+        let mut postgres = Postgres {
+            programs,
+            folder,
+            port: free_port(),
+            settings: vec!["fsync=off".to_owned()],
+            child: None,
+        };
         postgres.launch();
-        let created = postgres.client("psql").args(["-X", "-d", "postgres", "-c", "create database shop"]).finish();
+        let created = postgres
+            .client("psql")
+            .args(["-X", "-d", "postgres", "-c", "create database shop"])
+            .finish();
         assert!(created.status.success(), "{}", String::from_utf8_lossy(&created.stderr));
         Some(postgres)
     }
@@ -82,15 +103,25 @@ impl Postgres {
     /// One of PostgreSQL's client programs, such as `pg_dump`, that connects to this database.
     pub fn client(&self, name: &str) -> Command {
         let mut client = Command::new(self.programs.join(name));
-        client.env("PGHOST", self.socket_folder()).env("PGPORT", self.port.to_string()).env("PGUSER", "shop").env("PGDATABASE", "shop");
+        client
+            .env("PGHOST", self.socket_folder())
+            .env("PGPORT", self.port.to_string())
+            .env("PGUSER", "shop")
+            .env("PGDATABASE", "shop");
         client
     }
 
-    /// Runs statements in one transaction. The result has a line for each row, with `|` between the columns.
+    /// Runs statements in one transaction. The result has a line for each row, with `|` between the
+    /// columns.
     #[track_caller]
     pub fn sql(&self, statements: &str) -> String {
-        let output = self.client("psql").args(["-XqAt", "-v", "ON_ERROR_STOP=1", "-c", statements]).finish();
-        assert!(output.status.success(), "{statements}: {}", String::from_utf8_lossy(&output.stderr));
+        let output =
+            self.client("psql").args(["-XqAt", "-v", "ON_ERROR_STOP=1", "-c", statements]).finish();
+        assert!(
+            output.status.success(),
+            "{statements}: {}",
+            String::from_utf8_lossy(&output.stderr)
+        );
         String::from_utf8_lossy(&output.stdout).trim_end().to_owned()
     }
 
@@ -113,7 +144,8 @@ impl Postgres {
         }
     }
 
-    /// Kills the server if it runs, and starts it on the same port. The settings, such as `ssl=on`, join those that it had.
+    /// Kills the server if it runs, and starts it on the same port. The settings, such as `ssl=on`,
+    /// join those that it had.
     pub fn restart(&mut self, settings: &[&str]) {
         self.kill();
         self.settings.extend(settings.iter().map(|setting| (*setting).to_owned()));
@@ -123,7 +155,9 @@ impl Postgres {
     fn launch(&mut self) {
         let mut server = self.folder.command(&self.programs.join("postgres"));
         server.arg("-D").arg(self.folder.path("data")).arg("-k").arg(self.socket_folder());
-        server.args(["-h", "127.0.0.1", "-p", &self.port.to_string()]).args(self.settings.iter().flat_map(|setting| ["-c", setting]));
+        server
+            .args(["-h", "127.0.0.1", "-p", &self.port.to_string()])
+            .args(self.settings.iter().flat_map(|setting| ["-c", setting]));
         self.child = Some(self.folder.serve(server, "database system is ready to accept"));
     }
 }
@@ -134,7 +168,8 @@ impl Drop for Postgres {
     }
 }
 
-/// PgBouncer in transaction mode. It has two connections to the server and uses them in turn, so a session keeps nothing.
+/// PgBouncer in transaction mode. It has two connections to the server and uses them in turn, so a
+/// session keeps nothing.
 pub struct PgBouncer {
     _folder: Folder,
     port: u16,
@@ -147,9 +182,11 @@ impl PgBouncer {
         let (program, folder, port) = (program("pgbouncer")?, Folder::new(), free_port());
         let users = folder.write("users", &format!("\"shop\" \"{PASSWORD}\"\n"));
         let settings = format!(
-            "[databases]\nshop = host=127.0.0.1 port={}\n[pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = {port}\nunix_socket_dir =\n\
-             auth_type = scram-sha-256\nauth_file = {}\npool_mode = transaction\ndefault_pool_size = 2\nmin_pool_size = 2\n\
-             server_round_robin = 1\nserver_reset_query = discard all\nserver_reset_query_always = 1\nserver_login_retry = 1\n",
+            "[databases]\nshop = host=127.0.0.1 port={}\n[pgbouncer]\nlisten_addr = 127.0.0.1\n\
+             listen_port = {port}\nunix_socket_dir =\nauth_type = scram-sha-256\nauth_file = {}\n\
+             pool_mode = transaction\ndefault_pool_size = 2\nmin_pool_size = 2\n\
+             server_round_robin = 1\nserver_reset_query = discard all\nserver_reset_query_always \
+             = 1\nserver_login_retry = 1\n",
             postgres.port,
             users.display()
         );
@@ -194,7 +231,9 @@ impl Folder {
 
     fn write(&self, name: &str, text: &str) -> PathBuf {
         let path = self.path(name);
-        fs::write(&path, text).and_then(|()| fs::set_permissions(&path, Permissions::from_mode(0o600))).expect("a file");
+        fs::write(&path, text)
+            .and_then(|()| fs::set_permissions(&path, Permissions::from_mode(0o600)))
+            .expect("a file");
         hand_over(&path);
         path
     }
@@ -211,7 +250,10 @@ impl Folder {
     /// Starts a server, and waits until its log has the words `ready`.
     fn serve(&self, mut server: Command, ready: &str) -> Child {
         let log = self.path("log");
-        server.stdin(Stdio::null()).stdout(Stdio::null()).stderr(File::create(&log).expect("a file"));
+        server
+            .stdin(Stdio::null())
+            .stdout(Stdio::null())
+            .stderr(File::create(&log).expect("a file"));
         let mut child = server.spawn().unwrap_or_else(|error| panic!("{server:?}: {error}"));
         until("the server is ready", || {
             let has_ended = child.try_wait().expect("the process is ours").is_some();
@@ -231,9 +273,14 @@ fn hand_over(path: &Path) {
 
 /// A program on the PATH, or where Debian puts it. If there is none, the test is skipped.
 fn program(name: &str) -> Option<PathBuf> {
-    let versions = fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten().map(|version| version.path().join("bin"));
+    let versions = fs::read_dir("/usr/lib/postgresql")
+        .into_iter()
+        .flatten()
+        .flatten()
+        .map(|version| version.path().join("bin"));
     let path = std::env::var_os("PATH").unwrap_or_default();
-    let mut folders = std::env::split_paths(&path).chain(versions).chain([PathBuf::from("/usr/sbin")]);
+    let mut folders =
+        std::env::split_paths(&path).chain(versions).chain([PathBuf::from("/usr/sbin")]);
     let found = folders.find_map(|folder| folder.join(name).canonicalize().ok());
     if found.is_none() {
         skipped(&format!("`{name}` is not installed"));
@@ -243,6 +290,10 @@ fn program(name: &str) -> Option<PathBuf> {
 
 /// A port below those that the system hands out, so that it stays free while its server restarts.
 fn free_port() -> u16 {
-    let mut ports = (0..).map(|attempt: u32| 12_000 + u16::try_from(RandomState::new().hash_one(attempt) % 8_000).expect("below 8,000"));
-    ports.find(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok()).expect("the attempts do not end")
+    let mut ports = (0..).map(|attempt: u32| {
+        12_000 + u16::try_from(RandomState::new().hash_one(attempt) % 8_000).expect("below 8,000")
+    });
+    ports
+        .find(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok())
+        .expect("the attempts do not end")
 }

@@ -26,7 +26,10 @@ impl Program {
     pub fn start_with(command: &mut Command, brokers: &str) -> Program {
         command.env("QWERQ_BROKER", brokers).stdin(Stdio::null()).stdout(Stdio::piped());
         let mut child = command.spawn().unwrap_or_else(|error| panic!("{command:?}: {error}"));
-        let stdout = Patient::new("the program says something", child.stdout.take().expect("stdout is piped"));
+        let stdout = Patient::new(
+            "the program says something",
+            child.stdout.take().expect("stdout is piped"),
+        );
         Program { child, lines: BufReader::new(stdout).lines() }
     }
 

@@ -12,14 +12,17 @@ use super::patience::Patient;
 
 /// One message, to which `more` adds fields.
 pub fn order(more: &str) -> String {
-    format!("syntax = \"proto3\";\npackage shop.v1;\n\n// An order, as the shop takes it.\nmessage Order {{\n  string id = 1;\n{more}}}\n")
+    format!(
+        "syntax = \"proto3\";\npackage shop.v1;\n\n// An order, as the shop takes it.\nmessage \
+         Order {{\n  string id = 1;\n{more}}}\n"
+    )
 }
 
-pub const TWO_OUTPUTS: &str = "[[output]]\nlang = \"rust\"\nout = \"src/queues\"\n\n\
-    [[output]]\nlang = \"typescript\"\nout = \"web/queues\"\nimport_suffix = \"ts\"\nqueues = [\"orders*\"]\n";
+pub const TWO_OUTPUTS: &str = "[[output]]\nlang = \"rust\"\nout = \"src/queues\"\n\n[[output]]\n\
+    lang = \"typescript\"\nout = \"web/queues\"\nimport_suffix = \"ts\"\nqueues = [\"orders*\"]\n";
 
-pub const RUST_FROM_PROTO: &str = "from = \"proto\"\n\n[[output]]\nlang = \"rust\"\nout = \"src/queues\"\n\n\
-    [[queue]]\nname = \"orders\"\nmessage = \"shop.v1.Order\"\n";
+pub const RUST_FROM_PROTO: &str = "from = \"proto\"\n\n[[output]]\nlang = \"rust\"\nout = \
+    \"src/queues\"\n\n[[queue]]\nname = \"orders\"\nmessage = \"shop.v1.Order\"\n";
 
 /// An address at which nobody listens: whoever asks a broker fails.
 pub const NOBODY: &str = "127.0.0.1:1";
@@ -42,7 +45,8 @@ impl Project {
 
     pub fn write(&self, name: &str, text: &str) {
         let path = self.path(name);
-        fs::create_dir_all(path.parent().expect("it is in a folder")).expect("the folder can be made");
+        fs::create_dir_all(path.parent().expect("it is in a folder"))
+            .expect("the folder can be made");
         fs::write(path, text).expect("the file can be written");
     }
 
@@ -59,14 +63,23 @@ impl Project {
     /// `qwer-q gen` in the repository, with a broker's address.
     pub fn command(&self, broker: &str, args: &[&str]) -> Output {
         let mut command = Command::new(binary());
-        command.arg("gen").args(args).current_dir(self.folder.path()).env("QWERQ_BROKER", broker).env_remove("QWERQ_AUTH_TOKEN");
+        command
+            .arg("gen")
+            .args(args)
+            .current_dir(self.folder.path())
+            .env("QWERQ_BROKER", broker)
+            .env_remove("QWERQ_AUTH_TOKEN");
         command.finish()
     }
 
     /// A command that succeeds; its stdout.
     pub fn ok(&self, broker: &str, args: &[&str]) -> String {
         let output = self.command(broker, args);
-        assert_eq!((output.status.code(), stderr(&output).as_str()), (Some(0), ""), "{args:?}: {output:?}");
+        assert_eq!(
+            (output.status.code(), stderr(&output).as_str()),
+            (Some(0), ""),
+            "{args:?}: {output:?}"
+        );
         stdout(&output)
     }
 
@@ -92,7 +105,8 @@ fn collect(folder: &Path, found: &mut Vec<(String, Vec<u8>)>) {
         if path.is_dir() {
             collect(&path, found);
         } else {
-            found.push((path.display().to_string(), fs::read(&path).expect("the file can be read")));
+            found
+                .push((path.display().to_string(), fs::read(&path).expect("the file can be read")));
         }
     }
 }
@@ -103,7 +117,10 @@ pub fn register(broker: &Broker, queue: &str, more: &str, args: &[&str]) {
     let path = folder.path().join("order.proto");
     fs::write(&path, order(more)).expect("the file can be written");
     let path = path.to_str().expect("a path in UTF-8");
-    done(broker, &[&["schema", "register", "-q", queue, "-p", path, "-m", "shop.v1.Order"], args].concat());
+    done(
+        broker,
+        &[&["schema", "register", "-q", queue, "-p", path, "-m", "shop.v1.Order"], args].concat(),
+    );
 }
 
 pub fn broker_with_orders() -> Broker {
@@ -112,7 +129,8 @@ pub fn broker_with_orders() -> Broker {
     broker
 }
 
-/// A broker that has the contracts of two examples: the order's on that queue, and those of the service `Pricing`.
+/// A broker that has the contracts of two examples: the order's on that queue, and those of the
+/// service `Pricing`.
 pub fn broker_with_examples(orders: &str) -> Broker {
     let broker = Broker::start(&[]);
     for (proto, further) in [
@@ -121,7 +139,8 @@ pub fn broker_with_examples(orders: &str) -> Broker {
     ] {
         let proto = crate::root().join("examples").join(proto);
         let folder = proto.ancestors().nth(3).expect("it is in a folder of protos");
-        let [proto, folder] = [proto.as_path(), folder].map(|path| path.to_str().expect("a path in UTF-8"));
+        let [proto, folder] =
+            [proto.as_path(), folder].map(|path| path.to_str().expect("a path in UTF-8"));
         done(&broker, &[&["schema", "register", "-p", proto, "-I", folder], further].concat());
     }
     broker
@@ -136,9 +155,18 @@ pub struct Watch {
 impl Watch {
     pub fn start(project: &Project, broker: &str) -> Watch {
         let mut command = Command::new(binary());
-        command.args(["gen", "--watch"]).current_dir(project.folder.path()).env("QWERQ_BROKER", broker).env_remove("QWERQ_AUTH_TOKEN");
-        let mut child = command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().expect("the binary starts");
-        let stdout = Patient::new("`gen --watch` says more", child.stdout.take().expect("stdout is piped"));
+        command
+            .args(["gen", "--watch"])
+            .current_dir(project.folder.path())
+            .env("QWERQ_BROKER", broker)
+            .env_remove("QWERQ_AUTH_TOKEN");
+        let mut child = command
+            .stdout(Stdio::piped())
+            .stderr(Stdio::null())
+            .spawn()
+            .expect("the binary starts");
+        let stdout =
+            Patient::new("`gen --watch` says more", child.stdout.take().expect("stdout is piped"));
         Watch { child, lines: BufReader::new(stdout).lines() }
     }
 

@@ -23,7 +23,11 @@ pub struct Protection {
 
 impl Protection {
     pub fn new() -> Protection {
-        Protection { certificates: Certificates::new(), token: Mutex::new(ADMIN.to_owned()), made: AtomicU32::new(0) }
+        Protection {
+            certificates: Certificates::new(),
+            token: Mutex::new(ADMIN.to_owned()),
+            made: AtomicU32::new(0),
+        }
     }
 
     /// The flags of a broker.
@@ -33,7 +37,8 @@ impl Protection {
 
     /// Those of a node, which shows its certificate to the other nodes too.
     pub fn flags_of_member(&self) -> Vec<String> {
-        [self.certificates.flags_of_member(), vec!["--auth-token".to_owned(), ADMIN.to_owned()]].concat()
+        [self.certificates.flags_of_member(), vec!["--auth-token".to_owned(), ADMIN.to_owned()]]
+            .concat()
     }
 
     /// The name of the next token.
@@ -49,7 +54,9 @@ impl Protection {
     /// Tells a client whom to trust, and the token.
     pub fn tell(&self, command: &mut Command) {
         let token = self.token.lock().expect("no panic");
-        command.env("QWERQ_AUTH_TOKEN", &*token).env("QWERQ_TLS_CA", self.certificates.path("ca.pem"));
+        command
+            .env("QWERQ_AUTH_TOKEN", &*token)
+            .env("QWERQ_TLS_CA", self.certificates.path("ca.pem"));
     }
 
     /// GET by TLS, as the admin: status and body.
@@ -59,12 +66,18 @@ impl Protection {
 
     /// The same with another line that says who asks.
     pub fn get_by(&self, address: SocketAddr, path: &str, who: &str) -> (u16, String) {
-        let mut stream = self.certificates.speak(Patient::new("a request over HTTPS is answered", connect(address)));
-        let request = format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n{who}\r\n\r\n");
+        let mut stream = self
+            .certificates
+            .speak(Patient::new("a request over HTTPS is answered", connect(address)));
+        let request =
+            format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n{who}\r\n\r\n");
         stream.write_all(request.as_bytes()).expect("a request sent");
         let mut answer = String::new();
         stream.read_to_string(&mut answer).expect("an answer that ends in order");
         let (head, body) = answer.split_once("\r\n\r\n").expect("an answer has a head");
-        (head.split(' ').nth(1).and_then(|status| status.parse().ok()).expect("a status line"), body.to_owned())
+        (
+            head.split(' ').nth(1).and_then(|status| status.parse().ok()).expect("a status line"),
+            body.to_owned(),
+        )
     }
 }

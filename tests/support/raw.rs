@@ -28,13 +28,19 @@ impl Raw {
     #[track_caller]
     pub fn hello(address: SocketAddr) -> Raw {
         let mut raw = Raw::connect(address);
-        let hello = wire::Hello { min_protocol: 1, max_protocol: 1, client_name: "test".to_owned(), ..wire::Hello::default() };
+        let hello = wire::Hello {
+            min_protocol: 1,
+            max_protocol: 1,
+            client_name: "test".to_owned(),
+            ..wire::Hello::default()
+        };
         raw.send(Opcode::Hello, None, &hello);
         let _: wire::HelloAck = raw.expect(Opcode::HelloAck);
         raw
     }
 
-    /// From now on it reads so many bytes in a second, and the system takes little ahead of it, as at the end of a slow link.
+    /// From now on it reads so many bytes in a second, and the system takes little ahead of it, as
+    /// at the end of a slow link.
     pub fn read_slowly(&mut self, speed: u32) {
         socket2::SockRef::from(&self.stream).set_recv_buffer_size(128 << 10).expect("a socket");
         self.speed = Some(speed);
@@ -51,7 +57,12 @@ impl Raw {
     }
 
     /// Sends a frame to a broker that may be gone; whether it was still taken.
-    pub fn offer(&mut self, opcode: Opcode, request_id: Option<u32>, message: &impl Message) -> bool {
+    pub fn offer(
+        &mut self,
+        opcode: Opcode,
+        request_id: Option<u32>,
+        message: &impl Message,
+    ) -> bool {
         let mut bytes = Vec::new();
         encode_frame(&mut bytes, opcode, request_id, message);
         self.write(&bytes)
@@ -68,11 +79,13 @@ impl Raw {
         let decoder = FrameDecoder::new(MAX_FRAME_BYTES);
         let mut wait = Wait::default();
         loop {
-            if let Some(frame) = decoder.decode(&mut self.buffer).expect("the broker speaks frames") {
+            if let Some(frame) = decoder.decode(&mut self.buffer).expect("the broker speaks frames")
+            {
                 if frame.opcode != Opcode::Heartbeat as u8 {
                     return Some(frame);
                 }
-                // The broker leaves a client that stays silent, and that would not say what the test waits for.
+                // The broker leaves a client that stays silent, and that would not say what the
+                // test waits for.
                 let mut heartbeat = Vec::new();
                 encode_frame(&mut heartbeat, Opcode::Heartbeat, None, &wire::Heartbeat {});
                 self.write(&heartbeat);
@@ -101,7 +114,9 @@ impl Raw {
     /// The next frame, which must have this opcode.
     #[track_caller]
     pub fn expect<M: Message + Default>(&mut self, opcode: Opcode) -> M {
-        let frame = self.next_until(&format!("the broker sends {}", opcode.name())).expect("the connection is open");
+        let frame = self
+            .next_until(&format!("the broker sends {}", opcode.name()))
+            .expect("the connection is open");
         let got = Opcode::from_u8(frame.opcode);
         if got == Some(Opcode::Error) && opcode != Opcode::Error {
             panic!("ERROR {:?} instead of {}", wire::Error::decode(frame.payload), opcode.name());
@@ -127,15 +142,27 @@ impl Raw {
 
     /// Publishes payloads without anything else.
     #[track_caller]
-    pub fn publish_payloads(&mut self, queue: &str, payloads: &[&[u8]]) -> Vec<wire::PublishResult> {
-        let item = |payload: &&[u8]| wire::PublishItem { payload: bytes::Bytes::copy_from_slice(payload), ..wire::PublishItem::default() };
-        self.publish(&wire::Publish { queue: queue.to_owned(), items: payloads.iter().map(item).collect(), ..wire::Publish::default() })
+    pub fn publish_payloads(
+        &mut self,
+        queue: &str,
+        payloads: &[&[u8]],
+    ) -> Vec<wire::PublishResult> {
+        let item = |payload: &&[u8]| wire::PublishItem {
+            payload: bytes::Bytes::copy_from_slice(payload),
+            ..wire::PublishItem::default()
+        };
+        self.publish(&wire::Publish {
+            queue: queue.to_owned(),
+            items: payloads.iter().map(item).collect(),
+            ..wire::Publish::default()
+        })
     }
 }
 
 /// Consuming, one message at a time.
 impl Raw {
-    /// Subscribes as 1 to a group of a queue with room for `prefetch` messages, working on one at a time.
+    /// Subscribes as 1 to a group of a queue with room for `prefetch` messages, working on one at a
+    /// time.
     #[track_caller]
     pub fn consume(&mut self, queue: &str, group: &str, prefetch: u32) -> wire::ConsumeAck {
         self.consume_as(&wire::Consume {
@@ -172,21 +199,32 @@ impl Raw {
 
     /// The next delivery; those that come in the same frame go behind the others in `waiting`.
     #[track_caller]
-    pub fn take_one_of_many(&mut self, waiting: &mut std::collections::VecDeque<wire::Delivered>) -> wire::Delivered {
+    pub fn take_one_of_many(
+        &mut self,
+        waiting: &mut std::collections::VecDeque<wire::Delivered>,
+    ) -> wire::Delivered {
         waiting.extend(self.expect::<wire::Deliver>(Opcode::Message).messages);
         waiting.pop_front().expect("a MESSAGE holds messages")
     }
 
-    /// ACK, NACK, REJECT, RELEASE or EXTEND_VISIBILITY of one lease, confirmed; what is delivered meanwhile comes back too.
+    /// ACK, NACK, REJECT, RELEASE or EXTEND_VISIBILITY of one lease, confirmed; what is delivered
+    /// meanwhile comes back too.
     #[track_caller]
-    pub fn settle(&mut self, opcode: Opcode, delivered: &wire::Delivered, settle: wire::Settle) -> (wire::Settled, Vec<wire::Delivered>) {
-        let settle = wire::Settle { lease_ids: vec![delivered.lease_id.clone()], confirm: true, ..settle };
+    pub fn settle(
+        &mut self,
+        opcode: Opcode,
+        delivered: &wire::Delivered,
+        settle: wire::Settle,
+    ) -> (wire::Settled, Vec<wire::Delivered>) {
+        let settle =
+            wire::Settle { lease_ids: vec![delivered.lease_id.clone()], confirm: true, ..settle };
         self.send(opcode, None, &settle);
         let mut meanwhile = Vec::new();
         loop {
             let frame = self.next().expect("the connection is open");
             match Opcode::from_u8(frame.opcode) {
-                Some(Opcode::Message) => meanwhile.extend(wire::Deliver::decode(frame.payload).expect("a MESSAGE").messages),
+                Some(Opcode::Message) => meanwhile
+                    .extend(wire::Deliver::decode(frame.payload).expect("a MESSAGE").messages),
                 Some(Opcode::Settled | Opcode::ExtendVisibilityAck) => {
                     return (wire::Settled::decode(frame.payload).expect("a SETTLED"), meanwhile);
                 }
@@ -205,7 +243,12 @@ impl Raw {
 
     /// A request that is answered by one frame.
     #[track_caller]
-    pub fn ask<M: Message + Default>(&mut self, opcode: Opcode, request: &impl Message, answer: Opcode) -> M {
+    pub fn ask<M: Message + Default>(
+        &mut self,
+        opcode: Opcode,
+        request: &impl Message,
+        answer: Opcode,
+    ) -> M {
         self.send(opcode, None, request);
         self.expect(answer)
     }
@@ -220,7 +263,11 @@ impl Raw {
     /// What the broker says of a queue.
     #[track_caller]
     pub fn info(&mut self, name: &str) -> wire::QueueInfo {
-        self.ask(Opcode::QueueInfo, &wire::QueueName { name: name.to_owned() }, Opcode::QueueInfoResponse)
+        self.ask(
+            Opcode::QueueInfo,
+            &wire::QueueName { name: name.to_owned() },
+            Opcode::QueueInfoResponse,
+        )
     }
 
     /// The messages that are stored in a queue, whoever works on them.
@@ -229,7 +276,12 @@ impl Raw {
         let mut stored: Vec<wire::Delivered> = Vec::new();
         loop {
             let from_seq = stored.last().map_or(0, |last| last.seq + 1);
-            let peek = wire::Peek { queue: queue.to_owned(), from_seq, max: 1_000, ..wire::Peek::default() };
+            let peek = wire::Peek {
+                queue: queue.to_owned(),
+                from_seq,
+                max: 1_000,
+                ..wire::Peek::default()
+            };
             let page: wire::Fetched = self.ask(Opcode::Peek, &peek, Opcode::Fetched);
             if page.messages.is_empty() {
                 return stored;

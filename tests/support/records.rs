@@ -6,7 +6,11 @@ use super::raw::Raw;
 
 /// The options of a queue that keeps records for a day, and retries at once.
 pub fn keeping() -> wire::QueueOptions {
-    wire::QueueOptions { keep_finished_ms: Some(86_400_000), retry_backoff_first_ms: Some(0), ..wire::QueueOptions::default() }
+    wire::QueueOptions {
+        keep_finished_ms: Some(86_400_000),
+        retry_backoff_first_ms: Some(0),
+        ..wire::QueueOptions::default()
+    }
 }
 
 /// All pages of a list, the oldest record first.
@@ -38,13 +42,18 @@ pub fn message(record: &wire::Tracked) -> &wire::Delivered {
 /// Position, group and outcome of each record of a queue.
 #[track_caller]
 pub fn endings(raw: &mut Raw, queue: &str) -> Vec<String> {
-    records(raw, queue).iter().map(|record| format!("{} {} {}", message(record).seq, record.group, record.outcome)).collect()
+    records(raw, queue)
+        .iter()
+        .map(|record| format!("{} {} {}", message(record).seq, record.group, record.outcome))
+        .collect()
 }
 
 /// Publishes a message, and lets the group `g` end it by ACK or REJECT.
 #[track_caller]
 pub fn finish(raw: &mut Raw, queue: &str, payload: &[u8], opcode: Opcode) {
     assert_eq!(raw.publish_payloads(queue, &[payload])[0].error, None);
-    let [delivered] = &super::regions::fetch(raw, queue, "g")[..] else { panic!("one message waits") };
+    let [delivered] = &super::regions::fetch(raw, queue, "g")[..] else {
+        panic!("one message waits")
+    };
     assert_eq!(raw.settle(opcode, delivered, wire::Settle::default()).0.settled, 1);
 }

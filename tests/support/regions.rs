@@ -45,7 +45,8 @@ pub fn registration(queue: &str, text: &str) -> wire::SchemaRegister {
     let folder = tempfile::tempdir().expect("a folder");
     let file = folder.path().join("order.proto");
     std::fs::write(&file, text).expect("it is writable");
-    let descriptor_set = protox::compile([&file], [folder.path()]).expect("it compiles").encode_to_vec().into();
+    let descriptor_set =
+        protox::compile([&file], [folder.path()]).expect("it compiles").encode_to_vec().into();
     wire::SchemaRegister {
         queue: queue.to_owned(),
         descriptor_set,
@@ -57,21 +58,26 @@ pub fn registration(queue: &str, text: &str) -> wire::SchemaRegister {
 /// Gives a queue the contract, and returns the connection.
 pub fn register(address: SocketAddr, queue: &str) -> Raw {
     let mut raw = Raw::hello(address);
-    let _: wire::SchemaResponse = raw.ask(Opcode::SchemaRegister, &registration(queue, CONTRACT), Opcode::SchemaResponse);
+    let _: wire::SchemaResponse =
+        raw.ask(Opcode::SchemaRegister, &registration(queue, CONTRACT), Opcode::SchemaResponse);
     raw
 }
 
-/// An order with a total of 100 times its number. It is from the EU if that is even, and otherwise from the US.
+/// An order with a total of 100 times its number. It is from the EU if that is even, and otherwise
+/// from the US.
 pub fn order(number: u32) -> wire::PublishItem {
-    let customer = Some(Customer { region: if number.is_multiple_of(2) { "EU" } else { "US" }.to_owned() });
-    let payload = Order { number, customer, total_cents: 100 * i64::from(number) }.encode_to_vec().into();
+    let customer =
+        Some(Customer { region: if number.is_multiple_of(2) { "EU" } else { "US" }.to_owned() });
+    let payload =
+        Order { number, customer, total_cents: 100 * i64::from(number) }.encode_to_vec().into();
     wire::PublishItem { payload, ..wire::PublishItem::default() }
 }
 
 /// Publishes items that the queue must accept.
 #[track_caller]
 pub fn publish_items(raw: &mut Raw, queue: &str, items: Vec<wire::PublishItem>) {
-    let results = raw.publish(&wire::Publish { queue: queue.to_owned(), items, ..wire::Publish::default() });
+    let results =
+        raw.publish(&wire::Publish { queue: queue.to_owned(), items, ..wire::Publish::default() });
     assert_eq!(results.iter().find_map(|result| result.error.as_ref()), None);
 }
 
@@ -83,13 +89,25 @@ pub fn publish(raw: &mut Raw, queue: &str, numbers: Range<u32>) {
 }
 
 pub fn numbers(messages: &[wire::Delivered]) -> Vec<u32> {
-    messages.iter().map(|message| Order::decode(&*message.payload).expect("an order").number).collect()
+    messages
+        .iter()
+        .map(|message| Order::decode(&*message.payload).expect("an order").number)
+        .collect()
 }
 
 /// What a group gets at once.
 #[track_caller]
 pub fn fetch(raw: &mut Raw, queue: &str, group: &str) -> Vec<wire::Delivered> {
-    raw.send(Opcode::Fetch, Some(1), &wire::Fetch { queue: queue.to_owned(), group: group.to_owned(), max: 100, ..wire::Fetch::default() });
+    raw.send(
+        Opcode::Fetch,
+        Some(1),
+        &wire::Fetch {
+            queue: queue.to_owned(),
+            group: group.to_owned(),
+            max: 100,
+            ..wire::Fetch::default()
+        },
+    );
     raw.expect::<wire::Fetched>(Opcode::Fetched).messages
 }
 
@@ -115,7 +133,12 @@ fn end_all(raw: &mut Raw, queue: &str, group: &str, opcode: Opcode) -> Vec<u32> 
         }
         all.extend(numbers(&fetched));
         let lease_ids = fetched.into_iter().map(|message| message.lease_id).collect();
-        let settle = wire::Settle { lease_ids, confirm: true, reason: "no stock".to_owned(), ..wire::Settle::default() };
+        let settle = wire::Settle {
+            lease_ids,
+            confirm: true,
+            reason: "no stock".to_owned(),
+            ..wire::Settle::default()
+        };
         assert_eq!(raw.ask::<wire::Settled>(opcode, &settle, Opcode::Settled).refused, []);
     }
 }

@@ -17,7 +17,9 @@ use super::signal::signal;
 /// `qwer-q outbox` for a database, whatever the variables of the one who runs the tests say.
 pub fn outbox_command(url: &str, args: &[&str]) -> Command {
     let mut command = Command::new(binary());
-    for (name, _) in std::env::vars_os().filter(|(name, _)| name.as_encoded_bytes().starts_with(b"PG")) {
+    for (name, _) in
+        std::env::vars_os().filter(|(name, _)| name.as_encoded_bytes().starts_with(b"PG"))
+    {
         command.env_remove(name);
     }
     command.arg("outbox").args(args).env("QWERQ_DATABASE_URL", url).env_remove("QWERQ_AUTH_TOKEN");
@@ -41,13 +43,19 @@ impl Relay {
     /// The same by a command of the test's.
     pub fn start_by(command: &mut Command) -> Relay {
         let log = NamedTempFile::new().expect("a temporary file");
-        command.env("QWERQ_METRICS_PORT", "0").stdin(Stdio::null()).stdout(Stdio::piped()).stderr(log.reopen().expect("it is there"));
+        command
+            .env("QWERQ_METRICS_PORT", "0")
+            .stdin(Stdio::null())
+            .stdout(Stdio::piped())
+            .stderr(log.reopen().expect("it is there"));
         let mut child = command.spawn().expect("the binary starts");
         let mut line = String::new();
-        let stdout = Patient::new("the relay has started", child.stdout.take().expect("stdout is piped"));
+        let stdout =
+            Patient::new("the relay has started", child.stdout.take().expect("stdout is piped"));
         BufReader::new(stdout).read_line(&mut line).expect("stdout is text");
         let mut relay = Relay { child, log, http: ([127, 0, 0, 1], 0).into() };
-        relay.http = address_in(&line, "http").unwrap_or_else(|| panic!("the relay does not start: {}", relay.log()));
+        relay.http = address_in(&line, "http")
+            .unwrap_or_else(|| panic!("the relay does not start: {}", relay.log()));
         relay
     }
 
@@ -85,7 +93,9 @@ impl Relay {
     /// A sample of /metrics, by its name after `qwerq_relay_`.
     pub fn metric(&self, name: &str) -> f64 {
         let (body, start) = (self.get("/metrics").1, format!("qwerq_relay_{name} "));
-        body.lines().find_map(|line| line.strip_prefix(&start)?.parse().ok()).unwrap_or_else(|| panic!("{name} is in {body}"))
+        body.lines()
+            .find_map(|line| line.strip_prefix(&start)?.parse().ok())
+            .unwrap_or_else(|| panic!("{name} is in {body}"))
     }
 
     pub fn signal(&self, kind: Signal) {

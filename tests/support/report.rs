@@ -24,9 +24,14 @@ pub fn skipped(missing: &str) -> bool {
     false
 }
 
-/// The path of something that `cargo xtask test` installs. If it is not there, the test is [`skipped`].
+/// The path of something that `cargo xtask test` installs. If it is not there, the test is
+/// [`skipped`].
 pub fn installed(path: PathBuf) -> Option<PathBuf> {
-    let is_there = path.exists() || skipped(&format!("{} is not there; `cargo xtask test --full` installs it", path.display()));
+    let is_there = path.exists()
+        || skipped(&format!(
+            "{} is not there; `cargo xtask test --full` installs it",
+            path.display()
+        ));
     is_there.then_some(path)
 }
 
@@ -41,7 +46,9 @@ pub(crate) fn profile_dir() -> PathBuf {
     test.ancestors().nth(2).expect("cargo puts test binaries into `deps`").to_owned()
 }
 
-/// The Python that has protoc, as the package `grpcio-tools` brings it. If there is none, the test is [`skipped`].
+/// The Python that has protoc, as the package `grpcio-tools` brings it. If there is none, the test
+/// is [`skipped`].
 pub fn python_with_protoc() -> Option<PathBuf> {
-    installed(in_target("python/bin/python-grpc-tools-protoc")).map(|protoc| protoc.with_file_name("python"))
+    installed(in_target("python/bin/python-grpc-tools-protoc"))
+        .map(|protoc| protoc.with_file_name("python"))
 }

@@ -7,7 +7,8 @@ use std::process::Command;
 use super::child::Finish;
 use super::cli::{stderr, stdout};
 
-/// A repository whose branch `main` has a commit; the branch `change`, which begins there, is checked out.
+/// A repository whose branch `main` has a commit; the branch `change`, which begins there, is
+/// checked out.
 pub struct Repository(tempfile::TempDir);
 
 impl Repository {
@@ -30,7 +31,8 @@ impl Repository {
 
     pub fn write(&self, name: &str, text: &str) {
         let path = self.path().join(name);
-        fs::create_dir_all(path.parent().expect("it is in a folder")).expect("the folder can be made");
+        fs::create_dir_all(path.parent().expect("it is in a folder"))
+            .expect("the folder can be made");
         fs::write(path, text).expect("the file can be written");
     }
 
@@ -49,8 +51,21 @@ impl Repository {
 /// Runs git, which must succeed, with nothing of whoever runs the tests; its stdout.
 pub fn git(folder: &Path, args: &[&str]) -> String {
     let mut command = Command::new("git");
-    command.args(["-c", "user.name=A", "-c", "user.email=a@example.com", "-c", "protocol.file.allow=always"]).args(args);
-    let output = command.current_dir(folder).env("GIT_CONFIG_GLOBAL", "/dev/null").env("GIT_CONFIG_NOSYSTEM", "1").finish();
+    command
+        .args([
+            "-c",
+            "user.name=A",
+            "-c",
+            "user.email=a@example.com",
+            "-c",
+            "protocol.file.allow=always",
+        ])
+        .args(args);
+    let output = command
+        .current_dir(folder)
+        .env("GIT_CONFIG_GLOBAL", "/dev/null")
+        .env("GIT_CONFIG_NOSYSTEM", "1")
+        .finish();
     assert!(output.status.success(), "git {args:?}: {}", stderr(&output));
     stdout(&output)
 }

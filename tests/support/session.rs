@@ -39,7 +39,12 @@ impl Session {
     }
 
     /// The same by TLS, with a token.
-    pub fn open_by_tls(address: SocketAddr, features: &[&str], certificates: &Certificates, token: &str) -> Result<Session, Ended> {
+    pub fn open_by_tls(
+        address: SocketAddr,
+        features: &[&str],
+        certificates: &Certificates,
+        token: &str,
+    ) -> Result<Session, Ended> {
         Session::greet(Box::new(certificates.speak(dial(address)?)), features, token)
     }
 
@@ -47,7 +52,14 @@ impl Session {
         let mut session = Session { stream, buffer: BytesMut::new() };
         let features = features.iter().map(|feature| (*feature).to_owned()).collect();
         let (client_name, token) = ("checker".to_owned(), token.to_owned());
-        let hello = wire::Hello { min_protocol: 1, max_protocol: 1, client_name, token, features, ..wire::Hello::default() };
+        let hello = wire::Hello {
+            min_protocol: 1,
+            max_protocol: 1,
+            client_name,
+            token,
+            features,
+            ..wire::Hello::default()
+        };
         let _: wire::HelloAck = session.ask(Opcode::Hello, &hello, Opcode::HelloAck)?;
         Ok(session)
     }
@@ -62,9 +74,12 @@ impl Session {
     pub fn next(&mut self) -> Result<Frame, Ended> {
         let decoder = FrameDecoder::new(MAX_FRAME_BYTES);
         loop {
-            if let Some(frame) = decoder.decode(&mut self.buffer).expect("the broker speaks frames") {
+            if let Some(frame) = decoder.decode(&mut self.buffer).expect("the broker speaks frames")
+            {
                 if frame.opcode == Opcode::Error as u8 {
-                    return Err(Ended::Error(Box::new(wire::Error::decode(frame.payload).expect("an ERROR"))));
+                    return Err(Ended::Error(Box::new(
+                        wire::Error::decode(frame.payload).expect("an ERROR"),
+                    )));
                 }
                 if frame.opcode != Opcode::Heartbeat as u8 {
                     return Ok(frame);
@@ -80,7 +95,12 @@ impl Session {
     }
 
     /// A request, and its answer.
-    pub fn ask<M: Message + Default>(&mut self, opcode: Opcode, request: &impl Message, answer: Opcode) -> Result<M, Ended> {
+    pub fn ask<M: Message + Default>(
+        &mut self,
+        opcode: Opcode,
+        request: &impl Message,
+        answer: Opcode,
+    ) -> Result<M, Ended> {
         self.send(opcode, request)?;
         let frame = self.next()?;
         assert_eq!(Opcode::from_u8(frame.opcode), Some(answer));
@@ -88,8 +108,16 @@ impl Session {
     }
 
     /// Publishes one message to a queue.
-    pub fn publish(&mut self, queue: &str, item: wire::PublishItem) -> Result<wire::PublishResult, Ended> {
-        let publish = wire::Publish { queue: queue.to_owned(), items: vec![item], ..wire::Publish::default() };
+    pub fn publish(
+        &mut self,
+        queue: &str,
+        item: wire::PublishItem,
+    ) -> Result<wire::PublishResult, Ended> {
+        let publish = wire::Publish {
+            queue: queue.to_owned(),
+            items: vec![item],
+            ..wire::Publish::default()
+        };
         let mut ack: wire::PublishAck = self.ask(Opcode::Publish, &publish, Opcode::PublishAck)?;
         let result = ack.results.remove(0);
         match result.error {

@@ -30,7 +30,11 @@ impl<'a> Sqs<'a> {
     }
 
     pub fn at(address: Option<SocketAddr>) -> Sqs<'a> {
-        Sqs { address: address.expect("the SQS port is on"), key: "dummy".to_owned(), certificates: None }
+        Sqs {
+            address: address.expect("the SQS port is on"),
+            key: "dummy".to_owned(),
+            certificates: None,
+        }
     }
 
     pub fn with_key(&self, key: &str) -> Sqs<'a> {
@@ -39,18 +43,31 @@ impl<'a> Sqs<'a> {
 
     /// Posts a body with further headers.
     pub fn post(&self, path: &str, headers: &[(&str, &str)], body: &[u8]) -> Answer {
-        let signed =
-            format!("AWS4-HMAC-SHA256 Credential={}/20260101/eu-west-1/sqs/aws4_request, SignedHeaders=host, Signature=0", self.key);
+        let signed = format!(
+            "AWS4-HMAC-SHA256 Credential={}/20260101/eu-west-1/sqs/aws4_request, \
+             SignedHeaders=host, Signature=0",
+            self.key
+        );
         let headers = [headers, &[("Authorization", &signed)]].concat();
         match self.certificates {
-            Some(certificates) => ask_by_tls(certificates, self.address, "POST", path, &headers, body),
+            Some(certificates) => {
+                ask_by_tls(certificates, self.address, "POST", path, &headers, body)
+            }
             None => ask(self.address, "POST", path, &headers, body),
         }
     }
 
     pub fn call_with(&self, action: &str, headers: &[(&str, &str)], body: &[u8]) -> Answer {
         let target = format!("AmazonSQS.{action}");
-        self.post("/", &[headers, &[("Content-Type", "application/x-amz-json-1.0"), ("X-Amz-Target", &target)]].concat(), body)
+        self.post(
+            "/",
+            &[
+                headers,
+                &[("Content-Type", "application/x-amz-json-1.0"), ("X-Amz-Target", &target)],
+            ]
+            .concat(),
+            body,
+        )
     }
 
     pub fn call(&self, action: &str, parameters: Value) -> Answer {
@@ -78,7 +95,10 @@ impl<'a> Sqs<'a> {
     /// A FIFO queue that finds duplicates by their bodies.
     #[track_caller]
     pub fn create_fifo(&self, name: &str, attributes: Value) -> Queue<'a> {
-        self.create(name, merged(json!({"FifoQueue": "true", "ContentBasedDeduplication": "true"}), attributes))
+        self.create(
+            name,
+            merged(json!({"FifoQueue": "true", "ContentBasedDeduplication": "true"}), attributes),
+        )
     }
 
     /// A queue, whether it exists or not.
@@ -90,7 +110,12 @@ impl<'a> Sqs<'a> {
 
 #[track_caller]
 pub fn result(answer: &Answer) -> Value {
-    assert_eq!((answer.status, answer.header("content-type")), (200, Some("application/x-amz-json-1.0")), "{}", answer.text());
+    assert_eq!(
+        (answer.status, answer.header("content-type")),
+        (200, Some("application/x-amz-json-1.0")),
+        "{}",
+        answer.text()
+    );
     answer.json()
 }
 
@@ -98,7 +123,10 @@ pub fn result(answer: &Answer) -> Value {
 #[track_caller]
 pub fn code(answer: &Answer) -> String {
     assert!((400..500).contains(&answer.status), "{} {}", answer.status, answer.text());
-    let code = answer.header("x-amzn-query-error").and_then(|code| code.strip_suffix(";Sender")).expect("a code");
+    let code = answer
+        .header("x-amzn-query-error")
+        .and_then(|code| code.strip_suffix(";Sender"))
+        .expect("a code");
     code.trim_start_matches("AWS.SimpleQueueService.").to_owned()
 }
 
@@ -118,8 +146,16 @@ pub fn text(data_type: &str, value: &str) -> Value {
 
 /// The ids that have succeeded, and the ids that have failed with their codes.
 pub fn outcome(batch: &Value) -> String {
-    let entries = ["Successful", "Failed"].into_iter().flat_map(|list| batch[list].as_array().cloned().unwrap_or_default());
-    let words = |entry: Value| [&entry["Id"], &entry["Code"]].into_iter().filter_map(Value::as_str).collect::<Vec<_>>().join(":");
+    let entries = ["Successful", "Failed"]
+        .into_iter()
+        .flat_map(|list| batch[list].as_array().cloned().unwrap_or_default());
+    let words = |entry: Value| {
+        [&entry["Id"], &entry["Code"]]
+            .into_iter()
+            .filter_map(Value::as_str)
+            .collect::<Vec<_>>()
+            .join(":")
+    };
     entries.map(words).collect::<Vec<_>>().join(" ")
 }
 
@@ -163,7 +199,10 @@ impl Queue<'_> {
     #[track_caller]
     pub fn receive_with(&self, more: Value) -> Vec<Value> {
         let all = json!({"MaxNumberOfMessages": 10, "MessageSystemAttributeNames": ["All"], "MessageAttributeNames": ["All"]});
-        self.ok("ReceiveMessage", merged(all, more))["Messages"].as_array().cloned().unwrap_or_default()
+        self.ok("ReceiveMessage", merged(all, more))["Messages"]
+            .as_array()
+            .cloned()
+            .unwrap_or_default()
     }
 
     /// Waits for one message.
@@ -174,7 +213,9 @@ impl Queue<'_> {
 
     #[track_caller]
     pub fn one_with(&self, more: Value) -> Value {
-        self.receive_with(merged(json!({"MaxNumberOfMessages": 1, "WaitTimeSeconds": 20}), more)).pop().expect("a message")
+        self.receive_with(merged(json!({"MaxNumberOfMessages": 1, "WaitTimeSeconds": 20}), more))
+            .pop()
+            .expect("a message")
     }
 
     pub fn try_delete(&self, message: &Value) -> Answer {
@@ -187,7 +228,10 @@ impl Queue<'_> {
     }
 
     pub fn try_hide(&self, message: &Value, seconds: u32) -> Answer {
-        self.call("ChangeMessageVisibility", json!({"ReceiptHandle": message["ReceiptHandle"], "VisibilityTimeout": seconds}))
+        self.call(
+            "ChangeMessageVisibility",
+            json!({"ReceiptHandle": message["ReceiptHandle"], "VisibilityTimeout": seconds}),
+        )
     }
 
     #[track_caller]
@@ -209,7 +253,11 @@ impl Queue<'_> {
     #[track_caller]
     pub fn counts(&self) -> [u64; 3] {
         let attributes = self.attributes();
-        let count = |kind| attributes[format!("ApproximateNumberOfMessages{kind}")].as_str().and_then(|count| count.parse().ok());
+        let count = |kind| {
+            attributes[format!("ApproximateNumberOfMessages{kind}")]
+                .as_str()
+                .and_then(|count| count.parse().ok())
+        };
         ["", "NotVisible", "Delayed"].map(|kind| count(kind).expect("a count"))
     }
 

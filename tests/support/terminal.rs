@@ -13,9 +13,11 @@ use rustix::termios::{Winsize, tcsetwinsize};
 use super::child::Finish;
 use super::patience::Patient;
 
-/// What a command shows on a terminal that is so many columns wide, line by line and with its colours, what it says on stderr too.
+/// What a command shows on a terminal that is so many columns wide, line by line and with its
+/// colours, what it says on stderr too.
 pub fn shown(mut command: Command, columns: u16) -> Vec<String> {
-    let ours = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY).expect("the system has terminals left");
+    let ours =
+        openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY).expect("the system has terminals left");
     // Some systems cannot do it in the same call.
     fcntl_setfd(&ours, FdFlags::CLOEXEC).expect("it is open");
     grantpt(&ours).expect("it is ours");
@@ -24,10 +26,17 @@ pub fn shown(mut command: Command, columns: u16) -> Vec<String> {
     // Only the command may hold it, and nobody that another thread starts meanwhile.
     let flags = OFlags::RDWR | OFlags::NOCTTY | OFlags::CLOEXEC;
     let theirs = rustix::fs::open(name, flags, Mode::empty()).expect("it is unlocked");
-    tcsetwinsize(&theirs, Winsize { ws_row: 24, ws_col: columns, ws_xpixel: 0, ws_ypixel: 0 }).expect("it is a terminal");
+    tcsetwinsize(&theirs, Winsize { ws_row: 24, ws_col: columns, ws_xpixel: 0, ws_ypixel: 0 })
+        .expect("it is a terminal");
     let errors = theirs.try_clone().expect("descriptors are left");
-    let mut child = command.stdin(Stdio::null()).stdout(theirs).stderr(errors).spawn().expect("the command starts");
-    // Our copy of the other end; when the last one closes, reading ends with an error or with nothing.
+    let mut child = command
+        .stdin(Stdio::null())
+        .stdout(theirs)
+        .stderr(errors)
+        .spawn()
+        .expect("the command starts");
+    // Our copy of the other end; when the last one closes, reading ends with an error or with
+    // nothing.
     drop(command);
     let text = all_of(ours);
     assert!(child.finish().status.success(), "{text}");

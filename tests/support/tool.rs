@@ -9,7 +9,8 @@ use super::report::skipped;
 /// Whether all of them are on the PATH.
 pub fn are_installed(tools: &[&str]) -> bool {
     let folders = std::env::var_os("PATH").unwrap_or_default();
-    let is_missing = |tool: &&&str| !std::env::split_paths(&folders).any(|folder| folder.join(tool).is_file());
+    let is_missing =
+        |tool: &&&str| !std::env::split_paths(&folders).any(|folder| folder.join(tool).is_file());
     tools.iter().find(is_missing).is_none_or(|tool| skipped(&format!("`{tool}` is not installed")))
 }
 
@@ -17,5 +18,6 @@ pub fn are_installed(tools: &[&str]) -> bool {
 pub fn path() -> OsString {
     let binaries = Path::new(binary()).parent().expect("a binary is in a folder").to_owned();
     let rest = std::env::var_os("PATH").unwrap_or_default();
-    std::env::join_paths(std::iter::once(binaries).chain(std::env::split_paths(&rest))).expect("no folder has a colon in its name")
+    std::env::join_paths(std::iter::once(binaries).chain(std::env::split_paths(&rest)))
+        .expect("no folder has a colon in its name")
 }

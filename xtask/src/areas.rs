@@ -1,12 +1,16 @@
-//! The areas of the tests: a folder of `tests/`, and the tests of crates that are about the same. The table below says which.
+//! The areas of the tests: a folder of `tests/`, and the tests of crates that are about the same.
+//! The table below says which.
 //!
-//! `cargo xtask test AREA` runs one of them. Every crate and every module of the broker belongs to an area, so that nothing is tested by a
-//! full run alone.
+//! `cargo xtask test AREA` runs one of them. Every crate and every module of the broker belongs to
+//! an area, so that nothing is tested by a full run alone.
 
 use anyhow::Result;
 
 use crate::test::Suite;
-use crate::{asyncapi, browser, corpus, drivers, go, kubernetes, openapi, pyright, python, sqs_sdks, typescript};
+use crate::{
+    asyncapi, browser, corpus, drivers, go, kubernetes, openapi, pyright, python, sqs_sdks,
+    typescript,
+};
 
 /// What tests need beside cargo.
 pub(crate) struct Need {
@@ -16,23 +20,44 @@ pub(crate) struct Need {
     pub(crate) install: fn() -> Result<()>,
 }
 
-const WITH_TOOLCHAINS: &[Suite] = &[Suite::Standard, Suite::Database, Suite::Compat, Suite::Slow, Suite::Release];
+const WITH_TOOLCHAINS: &[Suite] =
+    &[Suite::Standard, Suite::Database, Suite::Compat, Suite::Slow, Suite::Release];
 
-pub(crate) const GO: Need = Need { name: "Go modules", suites: WITH_TOOLCHAINS, install: go::download_modules };
-pub(crate) const PYTHON: Need = Need { name: "Python packages", suites: WITH_TOOLCHAINS, install: python::install_for_clients };
-pub(crate) const TYPESCRIPT: Need = Need { name: "TypeScript packages", suites: WITH_TOOLCHAINS, install: typescript::install };
-const BROWSER: Need = Need { name: "browser packages", suites: WITH_TOOLCHAINS, install: browser::install };
-const COMPARISONS: Need =
-    Need { name: "Python packages for comparisons", suites: &[Suite::Slow], install: python::install_for_comparisons };
-const PROTOVALIDATE: Need = Need { name: "protovalidate", suites: &[Suite::Slow], install: python::install_protovalidate };
-const WEB_SERVERS: Need = Need { name: "Python web servers", suites: &[Suite::Slow], install: python::install_web_servers };
+pub(crate) const GO: Need =
+    Need { name: "Go modules", suites: WITH_TOOLCHAINS, install: go::download_modules };
+pub(crate) const PYTHON: Need =
+    Need { name: "Python packages", suites: WITH_TOOLCHAINS, install: python::install_for_clients };
+pub(crate) const TYPESCRIPT: Need =
+    Need { name: "TypeScript packages", suites: WITH_TOOLCHAINS, install: typescript::install };
+const BROWSER: Need =
+    Need { name: "browser packages", suites: WITH_TOOLCHAINS, install: browser::install };
+const COMPARISONS: Need = Need {
+    name: "Python packages for comparisons",
+    suites: &[Suite::Slow],
+    install: python::install_for_comparisons,
+};
+const PROTOVALIDATE: Need =
+    Need { name: "protovalidate", suites: &[Suite::Slow], install: python::install_protovalidate };
+const WEB_SERVERS: Need = Need {
+    name: "Python web servers",
+    suites: &[Suite::Slow],
+    install: python::install_web_servers,
+};
 const PYRIGHT: Need = Need { name: "pyright", suites: &[Suite::Slow], install: pyright::install };
 const CORPUS: Need = Need { name: "corpus", suites: &[Suite::Slow], install: corpus::run };
-const ASYNCAPI: Need = Need { name: "AsyncAPI packages", suites: &[Suite::Slow], install: asyncapi::install };
-const OPENAPI: Need = Need { name: "OpenAPI packages", suites: &[Suite::Slow], install: openapi::install };
-const KUBERNETES: Need = Need { name: "helm and the types of Kubernetes", suites: &[Suite::Slow], install: kubernetes::install };
-const SQS_SDKS: Need = Need { name: "SDKs for SQS", suites: &[Suite::Slow], install: sqs_sdks::install };
-const DRIVERS: Need = Need { name: "drivers of PostgreSQL", suites: &[Suite::Database], install: drivers::install };
+const ASYNCAPI: Need =
+    Need { name: "AsyncAPI packages", suites: &[Suite::Slow], install: asyncapi::install };
+const OPENAPI: Need =
+    Need { name: "OpenAPI packages", suites: &[Suite::Slow], install: openapi::install };
+const KUBERNETES: Need = Need {
+    name: "helm and the types of Kubernetes",
+    suites: &[Suite::Slow],
+    install: kubernetes::install,
+};
+const SQS_SDKS: Need =
+    Need { name: "SDKs for SQS", suites: &[Suite::Slow], install: sqs_sdks::install };
+const DRIVERS: Need =
+    Need { name: "drivers of PostgreSQL", suites: &[Suite::Database], install: drivers::install };
 const TWINE: Need = Need { name: "twine", suites: &[Suite::Slow], install: python::install_twine };
 
 /// One area.
@@ -48,7 +73,8 @@ pub(crate) struct Area {
     pub(crate) needs: &'static [Need],
 }
 
-const NOTHING: Area = Area { name: "", crates: &[], broker_modules: &[], broker_tests: &[], needs: &[] };
+const NOTHING: Area =
+    Area { name: "", crates: &[], broker_modules: &[], broker_tests: &[], needs: &[] };
 
 /// All areas.
 pub(crate) const AREAS: &[Area] = &[
@@ -73,11 +99,26 @@ pub(crate) const AREAS: &[Area] = &[
     },
     Area {
         name: "durability",
-        broker_modules: &["backup", "checksum", "compaction", "doctor", "files", "journal", "restore", "store", "system"],
+        broker_modules: &[
+            "backup",
+            "checksum",
+            "compaction",
+            "doctor",
+            "files",
+            "journal",
+            "restore",
+            "store",
+            "system",
+        ],
         broker_tests: &["journal", "store_kill"],
         ..NOTHING
     },
-    Area { name: "contracts", crates: &["qwerq-contracts"], needs: &[COMPARISONS, PROTOVALIDATE, CORPUS], ..NOTHING },
+    Area {
+        name: "contracts",
+        crates: &["qwerq-contracts"],
+        needs: &[COMPARISONS, PROTOVALIDATE, CORPUS],
+        ..NOTHING
+    },
     Area {
         name: "gen",
         crates: &["qwerq-codegen", "qwerq-sdk-templates"],
@@ -90,16 +131,33 @@ pub(crate) const AREAS: &[Area] = &[
         needs: &[GO, PYTHON, WEB_SERVERS, TYPESCRIPT, DRIVERS],
         ..NOTHING
     },
-    Area { name: "cli", crates: &["qwerq-bench", "qwerq-cli-support", "qwerq-demo", "qwerq-outbox"], ..NOTHING },
+    Area {
+        name: "cli",
+        crates: &["qwerq-bench", "qwerq-cli-support", "qwerq-demo", "qwerq-outbox"],
+        ..NOTHING
+    },
     Area {
         name: "http",
         crates: &["qwerq-dashboard", "qwerq-http", "qwerq-json", "qwerq-web"],
-        broker_modules: &["config", "front_end", "metrics", "quantity", "token", "traces", "troubles"],
+        broker_modules: &[
+            "config",
+            "front_end",
+            "metrics",
+            "quantity",
+            "token",
+            "traces",
+            "troubles",
+        ],
         needs: &[COMPARISONS, TYPESCRIPT, BROWSER, ASYNCAPI, OPENAPI],
         ..NOTHING
     },
     Area { name: "sqs", crates: &["qwerq-sqs"], needs: &[SQS_SDKS], ..NOTHING },
-    Area { name: "cluster", broker_modules: &["cluster", "runtime"], needs: &[PYTHON, TYPESCRIPT], ..NOTHING },
+    Area {
+        name: "cluster",
+        broker_modules: &["cluster", "runtime"],
+        needs: &[PYTHON, TYPESCRIPT],
+        ..NOTHING
+    },
     Area {
         name: "docs",
         crates: &[
@@ -123,9 +181,14 @@ impl Area {
     pub(crate) fn has(&self, package: &str, binary: &str, path: &str) -> bool {
         match (package, binary) {
             ("qwer-q", "qwer_q") => self.name == "cli",
-            ("qwer-q", "smoke") => path.split("::").next().is_some_and(|module| module.trim_start_matches("r#") == self.name),
+            ("qwer-q", "smoke") => path
+                .split("::")
+                .next()
+                .is_some_and(|module| module.trim_start_matches("r#") == self.name),
             ("qwer-q", _) => self.name == binary,
-            ("qwerq-broker", "qwerq_broker") => path.split("::").next().is_some_and(|module| self.broker_modules.contains(&module)),
+            ("qwerq-broker", "qwerq_broker") => {
+                path.split("::").next().is_some_and(|module| self.broker_modules.contains(&module))
+            }
             ("qwerq-broker", _) => self.broker_tests.contains(&binary),
             _ => self.crates.contains(&package),
         }
@@ -152,10 +215,18 @@ mod tests {
 
     #[test]
     fn every_area_has_its_folder_and_every_test_binary_is_an_area() {
-        let folders = fs::read_dir(root().join("tests")).unwrap().map(|entry| entry.unwrap().path());
-        let binaries = folders.filter(|path| path.extension().is_some_and(|extension| extension == "rs") || path.join("main.rs").is_file());
-        let binaries: BTreeSet<_> = binaries.map(|path| path.file_name().unwrap().to_string_lossy().into_owned()).collect();
-        assert_eq!(binaries, AREAS.iter().map(|area| area.name).chain(["smoke"]).map(str::to_owned).collect());
+        let folders =
+            fs::read_dir(root().join("tests")).unwrap().map(|entry| entry.unwrap().path());
+        let binaries = folders.filter(|path| {
+            path.extension().is_some_and(|extension| extension == "rs")
+                || path.join("main.rs").is_file()
+        });
+        let binaries: BTreeSet<_> =
+            binaries.map(|path| path.file_name().unwrap().to_string_lossy().into_owned()).collect();
+        assert_eq!(
+            binaries,
+            AREAS.iter().map(|area| area.name).chain(["smoke"]).map(str::to_owned).collect()
+        );
     }
 
     #[test]
@@ -169,10 +240,18 @@ mod tests {
     fn every_crate_belongs_to_one_area() {
         let manifest = read("Cargo.toml");
         let members = manifest.split_once("members = [").unwrap().1.split_once(']').unwrap().0;
-        let manifests = members.lines().filter_map(|line| line.trim().strip_prefix('"')?.strip_suffix("\",")).map(|folder| {
-            let manifest = read(&format!("{folder}/Cargo.toml"));
-            manifest.lines().find_map(|line| line.strip_prefix("name = \"")?.strip_suffix('"').map(str::to_owned)).unwrap()
-        });
+        let manifests = members
+            .lines()
+            .filter_map(|line| line.trim().strip_prefix('"')?.strip_suffix("\","))
+            .map(|folder| {
+                let manifest = read(&format!("{folder}/Cargo.toml"));
+                manifest
+                    .lines()
+                    .find_map(|line| {
+                        line.strip_prefix("name = \"")?.strip_suffix('"').map(str::to_owned)
+                    })
+                    .unwrap()
+            });
         let crates: Vec<String> = manifests.filter(|name| name != "qwerq-broker").collect();
         let listed = AREAS.iter().flat_map(|area| area.crates).copied();
         assert_eq!(sorted(listed), sorted(crates.iter().map(String::as_str)));
@@ -181,12 +260,24 @@ mod tests {
     #[test]
     fn every_module_and_test_of_the_broker_belongs_to_one_area() {
         let library = read("broker/src/lib.rs");
-        let modules = library.lines().filter_map(|line| line.trim_start_matches("pub ").strip_prefix("mod ")?.strip_suffix(';'));
-        assert_eq!(sorted(AREAS.iter().flat_map(|area| area.broker_modules).copied()), sorted(modules));
+        let modules = library.lines().filter_map(|line| {
+            line.trim_start_matches("pub ").strip_prefix("mod ")?.strip_suffix(';')
+        });
+        assert_eq!(
+            sorted(AREAS.iter().flat_map(|area| area.broker_modules).copied()),
+            sorted(modules)
+        );
         let folder = root().join("broker/tests");
         let tests = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
-        let tests = tests.filter(|path| path.join("main.rs").is_file() || path.extension().is_some_and(|extension| extension == "rs"));
-        let tests: Vec<String> = tests.map(|path| path.file_stem().unwrap().to_string_lossy().into_owned()).collect();
-        assert_eq!(sorted(AREAS.iter().flat_map(|area| area.broker_tests).copied()), sorted(tests.iter().map(String::as_str)));
+        let tests = tests.filter(|path| {
+            path.join("main.rs").is_file()
+                || path.extension().is_some_and(|extension| extension == "rs")
+        });
+        let tests: Vec<String> =
+            tests.map(|path| path.file_stem().unwrap().to_string_lossy().into_owned()).collect();
+        assert_eq!(
+            sorted(AREAS.iter().flat_map(|area| area.broker_tests).copied()),
+            sorted(tests.iter().map(String::as_str))
+        );
     }
 }

@@ -1,7 +1,8 @@
-//! `cargo xtask bless`: runs the tests that compare committed files with fresh ones, and lets them write the fresh ones.
+//! `cargo xtask bless`: runs the tests that compare committed files with fresh ones, and lets them
+//! write the fresh ones.
 //!
-//! Such a test rewrites its file when `QWERQ_BLESS` is set; insta's snapshots follow `INSTA_UPDATE`, the messages of the compiler
-//! `TRYBUILD`. Read the diff before committing it.
+//! Such a test rewrites its file when `QWERQ_BLESS` is set; insta's snapshots follow
+//! `INSTA_UPDATE`, the messages of the compiler `TRYBUILD`. Read the diff before committing it.
 
 use anyhow::Result;
 
@@ -9,11 +10,24 @@ use crate::step::run_all;
 use crate::test::cargo_test;
 use crate::{python, typescript};
 
-/// What is made of what comes before it: sources that are made of the protocol are compiled into the compiler, whose binary makes the rest.
+/// What is made of what comes before it: sources that are made of the protocol are compiled into
+/// the compiler, whose binary makes the rest.
 const STEPS: [(&str, &[&str]); 7] = [
     ("the protocol", &["--test", "protocol"]),
     ("the protocol for clients", &["--lib", "--test", "codegen", "--", "runtimes_wire"]),
-    ("what the compiler makes", &["--lib", "--test", "codegen", "--test", "codegen_toolchains", "--", "current", "snapshot"]),
+    (
+        "what the compiler makes",
+        &[
+            "--lib",
+            "--test",
+            "codegen",
+            "--test",
+            "codegen_toolchains",
+            "--",
+            "current",
+            "snapshot",
+        ],
+    ),
     ("the reference of the command line", &["--lib", "--", "commands::tests::"]),
     ("the table of rights", &["--test", "http", "rights::every_request"]),
     ("examples", &["--test", "gen", "committed::"]),

@@ -1,7 +1,9 @@
-//! `cargo xtask book`: the documentation as a site with a search, made by mdBook in `target/book/html`.
+//! `cargo xtask book`: the documentation as a site with a search, made by mdBook in
+//! `target/book/html`.
 //!
-//! docs/README.md is its table of contents: each part there is a part of the book, and each table row a chapter. A chapter that is itself an
-//! index, such as that of the errors, has its pages below it. mdBook is compiled at the first run, unless it is installed.
+//! docs/README.md is its table of contents: each part there is a part of the book, and each table
+//! row a chapter. A chapter that is itself an index, such as that of the errors, has its pages
+//! below it. mdBook is compiled at the first run, unless it is installed.
 
 use std::fmt::Write;
 use std::fs;
@@ -13,7 +15,8 @@ use crate::step::{Step, is_installed, root, run_all, target_dir};
 
 const MDBOOK: &str = "0.5.4";
 
-const SETTINGS: &str = "[book]\ntitle = \"QWER-Q\"\n\n[build]\nbuild-dir = \"html\"\n\n[output.html.fold]\nenable = true\n";
+const SETTINGS: &str = "[book]\ntitle = \"QWER-Q\"\n\n[build]\nbuild-dir = \"html\"\n\n\
+    [output.html.fold]\nenable = true\n";
 
 /// Where files are that are not in docs/.
 const FILES: &str = concat!(env!("CARGO_PKG_REPOSITORY"), "/blob/main");
@@ -37,8 +40,18 @@ pub(crate) fn run() -> Result<()> {
         program = folder.join("bin/mdbook").to_string_lossy().into_owned();
         if !Path::new(&program).exists() {
             let folder = folder.to_string_lossy();
-            let arguments =
-                ["install", "mdbook", "--version", MDBOOK, "--locked", "--root", &folder, "--no-default-features", "--features", "search"];
+            let arguments = [
+                "install",
+                "mdbook",
+                "--version",
+                MDBOOK,
+                "--locked",
+                "--root",
+                &folder,
+                "--no-default-features",
+                "--features",
+                "search",
+            ];
             steps.push(Step::new("mdBook", "cargo", &arguments));
         }
     }
@@ -67,7 +80,8 @@ fn copy(from: &Path, to: &Path, place: &str) -> Result<()> {
     Ok(())
 }
 
-/// A page whose links work in the book: those out of docs/ lead to the repository, and mdBook calls a README index.
+/// A page whose links work in the book: those out of docs/ lead to the repository, and mdBook calls
+/// a README index.
 fn with_links(text: &str, place: &str) -> String {
     let mut parts = text.split("](");
     let mut page = parts.next().unwrap_or_default().to_owned();
@@ -98,7 +112,9 @@ fn summary() -> Result<String> {
         for (title, path) in chapters(line) {
             writeln!(summary, "- [{title}]({path})")?;
             let Some(folder) = path.strip_suffix("/README.md") else { continue };
-            for (title, path) in fs::read_to_string(root().join("docs").join(path))?.lines().flat_map(chapters) {
+            for (title, path) in
+                fs::read_to_string(root().join("docs").join(path))?.lines().flat_map(chapters)
+            {
                 writeln!(summary, "  - [{title}]({folder}/{path})")?;
             }
         }
@@ -106,16 +122,16 @@ fn summary() -> Result<String> {
     Ok(summary)
 }
 
-/// The pages of docs/ that a row of a table leads to: title and path. What a row says of them may have links, too.
+/// The pages of docs/ that a row of a table leads to: title and path. What a row says of them may
+/// have links, too.
 fn chapters(line: &str) -> Vec<(&str, &str)> {
     let Some(row) = line.strip_prefix("| ") else { return Vec::new() };
     // An error has its number in front of its name.
     let cells = row.split(" | ").find(|cell| cell.starts_with('['));
-    let links = cells
-        .unwrap_or_default()
-        .split('[')
-        .skip(1)
-        .filter_map(|link| link.split_once("](")?.1.split_once(')').map(|(path, _)| (link, path)));
+    let links =
+        cells.unwrap_or_default().split('[').skip(1).filter_map(|link| {
+            link.split_once("](")?.1.split_once(')').map(|(path, _)| (link, path))
+        });
     links
         .filter_map(|(link, path)| Some((link.split_once(']')?.0, path)))
         .filter(|(_, path)| path.ends_with(".md") && !path.starts_with("../"))
@@ -136,7 +152,11 @@ mod tests {
                 if path.is_dir() {
                     folders.push(path);
                 } else if path.extension().is_some_and(|extension| extension == "md") {
-                    let page = path.strip_prefix(root().join("docs")).unwrap().to_string_lossy().into_owned();
+                    let page = path
+                        .strip_prefix(root().join("docs"))
+                        .unwrap()
+                        .to_string_lossy()
+                        .into_owned();
                     assert_eq!(summary.matches(&format!("]({page})")).count(), 1, "{page}");
                 }
             }
@@ -145,8 +165,14 @@ mod tests {
 
     #[test]
     fn links_work_in_the_book() {
-        assert_eq!(with_links("[a](../README.md), [b](calls.md#rules)", "docs"), format!("[a]({FILES}/README.md), [b](calls.md#rules)"));
-        assert_eq!(with_links("[a](../calls.md), [b](../../src)", "docs/adr"), format!("[a](../calls.md), [b]({FILES}/src)"));
+        assert_eq!(
+            with_links("[a](../README.md), [b](calls.md#rules)", "docs"),
+            format!("[a]({FILES}/README.md), [b](calls.md#rules)")
+        );
+        assert_eq!(
+            with_links("[a](../calls.md), [b](../../src)", "docs/adr"),
+            format!("[a](../calls.md), [b]({FILES}/src)")
+        );
         assert_eq!(with_links("[a](errors/README.md#b)", "docs"), "[a](errors/index.md#b)");
     }
 }

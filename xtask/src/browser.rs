@@ -1,4 +1,5 @@
-//! What the tests in a browser need: the packages that tests/http/browser pins. Chromium itself is the system's (`.ci/run`).
+//! What the tests in a browser need: the packages that tests/http/browser pins. Chromium itself is
+//! the system's (`.ci/run`).
 
 use anyhow::Result;
 

@@ -10,7 +10,10 @@ use crate::{go, pyright, python, python_client, typescript};
 /// # Errors
 /// Names the checks that failed.
 pub(crate) fn run() -> Result<()> {
-    if let Err(error) = python::install_for_checks().and_then(|()| pyright::install()).and_then(|()| typescript::install_for_checks()) {
+    if let Err(error) = python::install_for_checks()
+        .and_then(|()| pyright::install())
+        .and_then(|()| typescript::install_for_checks())
+    {
         // The step that needs it says so again, and fails in CI; the others run.
         eprintln!("xtask: {error:#}");
     }
@@ -19,13 +22,21 @@ pub(crate) fn run() -> Result<()> {
         Step::cargo("format", &["fmt", "--all", "--check"]),
         Step::cargo("lints", &["clippy", "--workspace", "--all-targets", "--", "-D", "warnings"]),
         // `--all-targets` leaves out targets with `test = false`.
-        Step::cargo("lints of the slow tests", &["clippy", "--workspace", "--test", "*", "--", "-D", "warnings"]),
+        Step::cargo(
+            "lints of the slow tests",
+            &["clippy", "--workspace", "--test", "*", "--", "-D", "warnings"],
+        ),
         go::vet(),
         go::vet_otel(),
         go::lint_workflows("workflows", &[]),
         go::lint_workflows("shop workflow", &["examples/shop/.github/workflows/ci.yml"]),
-        // Advisories are left out: they need a database from the network, and change without a commit.
-        Step::new("dependencies", &deny.to_string_lossy(), &["--log-level", "error", "check", "licenses", "bans", "sources"]),
+        // Advisories are left out: they need a database from the network, and change without a
+        // commit.
+        Step::new(
+            "dependencies",
+            &deny.to_string_lossy(),
+            &["--log-level", "error", "check", "licenses", "bans", "sources"],
+        ),
     ];
     steps.extend(python_client::checks());
     steps.extend(python_client::example_checks());

@@ -15,13 +15,19 @@ pub(crate) struct Client {
     command: fn(&[&str]) -> Step,
 }
 
-/// The Rust client. Today's tests are part of the workspace's build, so this is only needed for those of the last release.
-pub(crate) const RUST: Client = Client { folder: "sdk-templates/rust/runtime", need: None, command: cargo_test };
+/// The Rust client. Today's tests are part of the workspace's build, so this is only needed for
+/// those of the last release.
+pub(crate) const RUST: Client =
+    Client { folder: "sdk-templates/rust/runtime", need: None, command: cargo_test };
 
 /// The clients that cargo does not test.
 pub(crate) const OTHER_LANGUAGES: [Client; 4] = [
     Client { folder: typescript::RUNTIME, need: Some(TYPESCRIPT), command: node_test },
-    Client { folder: go::RUNTIME, need: Some(GO), command: |excluded| go_test("go client", excluded) },
+    Client {
+        folder: go::RUNTIME,
+        need: Some(GO),
+        command: |excluded| go_test("go client", excluded),
+    },
     Client { folder: go::OTEL, need: Some(GO), command: |excluded| go_test("go hooks", excluded) },
     Client { folder: python_client::RUNTIME, need: Some(PYTHON), command: pytest },
 ];
@@ -30,8 +36,14 @@ impl Client {
     /// The step that runs the client's tests in `repository`, except for those named in `excluded`.
     ///
     /// The step is skipped if the client's packages are among the `unavailable` needs.
-    pub(crate) fn step(&self, repository: &Path, excluded: &[&str], unavailable: &[String]) -> Step {
-        let missing = self.need.as_ref().filter(|need| unavailable.iter().any(|name| name == need.name));
+    pub(crate) fn step(
+        &self,
+        repository: &Path,
+        excluded: &[&str],
+        unavailable: &[String],
+    ) -> Step {
+        let missing =
+            self.need.as_ref().filter(|need| unavailable.iter().any(|name| name == need.name));
         let reason = missing.map(|need| format!("the {} could not be installed", need.name));
         (self.command)(excluded).directory(&repository.join(self.folder)).blocked_by(reason)
     }
@@ -39,7 +51,8 @@ impl Client {
 
 fn cargo_test(excluded: &[&str]) -> Step {
     let targets = ["--test", "client", "--test", "signals", "--test", "close_on_signals"];
-    let step = Step::cargo("rust client", &["test", "--no-fail-fast", "--features", "otel"]).args(targets);
+    let step =
+        Step::cargo("rust client", &["test", "--no-fail-fast", "--features", "otel"]).args(targets);
     step.args(["--"]).args(excluded.iter().flat_map(|name| ["--skip", name]))
 }
 
@@ -47,18 +60,30 @@ fn node_test(excluded: &[&str]) -> Step {
     if excluded.is_empty() {
         return Step::new("typescript client", "npm", &["test", "--silent"]);
     }
-    // Node 20 has no flag to skip tests, and takes a name pattern only before the files, where `npm test` cannot put it.
-    let names: Vec<String> = excluded.iter().map(|name| name.replace(|c: char| c.is_ascii_punctuation(), ".")).collect();
+    // Node 20 has no flag to skip tests, and takes a name pattern only before the files, where
+    // `npm test` cannot put it.
+    let names: Vec<String> =
+        excluded.iter().map(|name| name.replace(|c: char| c.is_ascii_punctuation(), ".")).collect();
     let script = r#"tsc --project . && node --experimental-websocket --test --test-name-pattern "$PATTERN" build/test/*.test.js"#;
-    Step::new("typescript client", "npm", &["exec", "--call", script]).env("PATTERN", format!("^(?!<root>|{})", names.join("|")))
+    Step::new("typescript client", "npm", &["exec", "--call", script])
+        .env("PATTERN", format!("^(?!<root>|{})", names.join("|")))
 }
 
-/// `-race`, because most of these tests are about concurrency. `-v` prints the line for each test that is counted.
+/// `-race`, because most of these tests are about concurrency. `-v` prints the line for each test
+/// that is counted.
 fn go_test(name: &str, excluded: &[&str]) -> Step {
-    Step::new(name, "go", &["test", "-race", "-v", "-skip", &format!("^({})$", excluded.join("|")), "./..."])
+    Step::new(
+        name,
+        "go",
+        &["test", "-race", "-v", "-skip", &format!("^({})$", excluded.join("|")), "./..."],
+    )
 }
 
 fn pytest(excluded: &[&str]) -> Step {
     let conditions: Vec<String> = excluded.iter().map(|name| format!("not {name}")).collect();
-    Step::new("python client", &python::tool("pytest").to_string_lossy(), &["--quiet", "-k", &conditions.join(" and ")])
+    Step::new(
+        "python client",
+        &python::tool("pytest").to_string_lossy(),
+        &["--quiet", "-k", &conditions.join(" and ")],
+    )
 }

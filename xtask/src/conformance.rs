@@ -1,6 +1,8 @@
-//! `cargo xtask conformance`: protovalidate's conformance suite on the broker's validator, and its verdicts beside those of Buf's own.
+//! `cargo xtask conformance`: protovalidate's conformance suite on the broker's validator, and its
+//! verdicts beside those of Buf's own.
 //!
-//! The harness is a Go program. It starts `broker/contracts/examples/conformance.rs` for each suite of cases.
+//! The harness is a Go program. It starts `broker/contracts/examples/conformance.rs` for each suite
+//! of cases.
 
 use std::fs;
 use std::path::PathBuf;
@@ -22,7 +24,8 @@ const CASES: u64 = 2_872;
 /// Arguments of `conformance`.
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// Instead of the suite, compares the verdicts on this many seeded messages with those of the Python package protovalidate.
+    /// Instead of the suite, compares the verdicts on this many seeded messages with those of the
+    /// Python package protovalidate.
     #[arg(long, value_name = "MESSAGES")]
     python: Option<u64>,
     /// Decides which messages.
@@ -40,8 +43,14 @@ pub(crate) fn run(args: &Args) -> Result<()> {
         return suite(&mut Tally::default());
     };
     python::install_protovalidate()?;
-    let step = cargo_test("verdicts of protovalidate", &["--test", "contract_oracles", "--", "--nocapture", "value_rules::"]);
-    run_all(vec![step.env("QWERQ_RULES_MESSAGES", messages.to_string()).env("QWERQ_RULES_SEED", args.seed.to_string())])
+    let step = cargo_test(
+        "verdicts of protovalidate",
+        &["--test", "contract_oracles", "--", "--nocapture", "value_rules::"],
+    );
+    run_all(vec![
+        step.env("QWERQ_RULES_MESSAGES", messages.to_string())
+            .env("QWERQ_RULES_SEED", args.seed.to_string()),
+    ])
 }
 
 /// Runs the suite as one test. Messages and kinds of errors must be the expected ones too.
@@ -54,14 +63,22 @@ pub(crate) fn suite(tally: &mut Tally) -> Result<()> {
         return Ok(());
     }
     let harness = harness()?;
-    run_all(vec![Step::cargo("the executor", &["build", "--workspace", "--example", "conformance"])])?;
+    run_all(vec![Step::cargo(
+        "the executor",
+        &["build", "--workspace", "--example", "conformance"],
+    )])?;
     let mut command = Command::new(harness);
-    command.args(["--strict_message", "--strict_error", "--timeout", "10m"]).arg(target_dir().join("debug/examples/conformance"));
+    command
+        .args(["--strict_message", "--strict_error", "--timeout", "10m"])
+        .arg(target_dir().join("debug/examples/conformance"));
     let output = command.stdin(Stdio::null()).output().context("the harness")?;
     // Its exit code is the number of failures, which wraps at 256.
     let report = String::from_utf8_lossy(&output.stderr);
     let last = report.lines().last().unwrap_or_default();
-    ensure!(last == format!("PASS (failed: 0, skipped: 0, passed: {CASES}, total: {CASES})"), "{report}");
+    ensure!(
+        last == format!("PASS (failed: 0, skipped: 0, passed: {CASES}, total: {CASES})"),
+        "{report}"
+    );
     println!("{last}");
     tally.passed += 1;
     Ok(())
@@ -73,9 +90,15 @@ fn harness() -> Result<PathBuf> {
     let harness = folder.join("harness");
     if !harness.exists() {
         fs::create_dir_all(&folder)?;
-        fs::write(folder.join("go.mod"), format!("module harness\n\ngo 1.25.8\n\nrequire {MODULE} {VERSION}\n"))?;
+        fs::write(
+            folder.join("go.mod"),
+            format!("module harness\n\ngo 1.25.8\n\nrequire {MODULE} {VERSION}\n"),
+        )?;
         let package = format!("{MODULE}/protovalidate-conformance");
-        run_all(vec![Step::new("the harness", "go", &["build", "-mod=mod", "-o", "harness", &package]).directory(&folder)])?;
+        run_all(vec![
+            Step::new("the harness", "go", &["build", "-mod=mod", "-o", "harness", &package])
+                .directory(&folder),
+        ])?;
     }
     Ok(harness)
 }

@@ -1,6 +1,8 @@
-//! `cargo xtask crashes`: a real broker that is killed, loses its power and finds its files damaged, as often as wanted.
+//! `cargo xtask crashes`: a real broker that is killed, loses its power and finds its files
+//! damaged, as often as wanted.
 //!
-//! The tests themselves are `kill`, `power`, `any_damage` and `backup_load` in `tests/durability`; CI runs a few rounds of each.
+//! The tests themselves are `kill`, `power`, `any_damage` and `backup_load` in `tests/durability`;
+//! CI runs a few rounds of each.
 
 use std::path::PathBuf;
 
@@ -35,12 +37,28 @@ pub(crate) struct Args {
 /// Runs them one after the other, also after one has failed.
 ///
 /// # Errors
-/// Names what the broker did not survive. The output has the seed, and the folder in which the files are.
+/// Names what the broker did not survive. The output has the seed, and the folder in which the
+/// files are.
 pub(crate) fn run(args: &Args) -> Result<()> {
     let tests = [
-        ("kills", args.kills, "QWERQ_CRASH_KILLS", "kill::nothing_acknowledged_is_lost_and_nothing_settled_returns_at_any_moment"),
-        ("power cuts", args.power_cuts, "QWERQ_CRASH_POWER_CUTS", "power::nothing_acknowledged_is_lost_when_the_power_goes"),
-        ("damages", args.damages, "QWERQ_CRASH_DAMAGES", "any_damage::whatever_the_disk_damages_is_found_and_said_and_repaired"),
+        (
+            "kills",
+            args.kills,
+            "QWERQ_CRASH_KILLS",
+            "kill::nothing_acknowledged_is_lost_and_nothing_settled_returns_at_any_moment",
+        ),
+        (
+            "power cuts",
+            args.power_cuts,
+            "QWERQ_CRASH_POWER_CUTS",
+            "power::nothing_acknowledged_is_lost_when_the_power_goes",
+        ),
+        (
+            "damages",
+            args.damages,
+            "QWERQ_CRASH_DAMAGES",
+            "any_damage::whatever_the_disk_damages_is_found_and_said_and_repaired",
+        ),
         (
             "backups",
             args.backups,
@@ -55,7 +73,8 @@ pub(crate) fn run(args: &Args) -> Result<()> {
         ),
     ];
     let mut failed = Vec::new();
-    for (name, rounds, variable, test) in tests.into_iter().filter(|(_, rounds, _, _)| *rounds > 0) {
+    for (name, rounds, variable, test) in tests.into_iter().filter(|(_, rounds, _, _)| *rounds > 0)
+    {
         let seed = args.seed.unwrap_or_else(|| u64::from(std::process::id()));
         let step = under_load(name, "durability", test, args.binary.as_deref())?;
         let step = step.env(variable, rounds.to_string()).env("QWERQ_CRASH_SEED", seed.to_string());
@@ -63,6 +82,10 @@ pub(crate) fn run(args: &Args) -> Result<()> {
             failed.push(name);
         }
     }
-    ensure!(failed.is_empty(), "the broker did not survive all {}: see above", failed.join(" and "));
+    ensure!(
+        failed.is_empty(),
+        "the broker did not survive all {}: see above",
+        failed.join(" and ")
+    );
     Ok(())
 }

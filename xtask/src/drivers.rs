@@ -1,4 +1,5 @@
-//! What the tests of the outbox with PostgreSQL's drivers need: the packages that the folders of tests/data/outbox pin, and those for Python.
+//! What the tests of the outbox with PostgreSQL's drivers need: the packages that the folders of
+//! tests/data/outbox pin, and those for Python.
 
 use anyhow::{Result, ensure};
 
@@ -15,7 +16,8 @@ pub(crate) fn install() -> Result<()> {
     python::install_drivers()?;
     // They are compiled here, because a test that prints nothing for a minute has failed.
     let packages = ["build", "buf.build/go/protovalidate", "github.com/jackc/pgx/v5/stdlib"];
-    let built = Step::new("drivers for Go", "go", &packages).directory(&programs.join("go")).run()?;
+    let built =
+        Step::new("drivers for Go", "go", &packages).directory(&programs.join("go")).run()?;
     ensure!(built != Outcome::Failed, "the drivers for Go cannot be built");
     Ok(())
 }

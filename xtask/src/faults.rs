@@ -1,8 +1,10 @@
-//! `cargo xtask faults`: plants each known fault (`tests/faults/*.patch` of the broker and of its core) in a copy of the sources and expects a test
-//! to fail there. A test that no fault can fail proves nothing.
+//! `cargo xtask faults`: plants each known fault (`tests/faults/*.patch` of the broker and of its
+//! core) in a copy of the sources and expects a test to fail there. A test that no fault can fail
+//! proves nothing.
 //!
-//! A patch begins with what it breaks and a line `Caught by: <arguments of cargo test>`; a line `With: NAME=VALUE` sets a variable for it. The sources themselves have no
-//! switches for faults; a patch that does not apply any more is an error.
+//! A patch begins with what it breaks and a line `Caught by: <arguments of cargo test>`; a line
+//! `With: NAME=VALUE` sets a variable for it. The sources themselves have no switches for faults; a
+//! patch that does not apply any more is an error.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -38,7 +40,10 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     let mut unnoticed = Vec::new();
     let mut faults = all()?;
     faults.retain(|fault| args.name.as_ref().is_none_or(|name| fault.name.contains(name)));
-    ensure!(!faults.is_empty(), "no fault has such a name; `ls broker/tests/faults broker/core/tests/faults` lists them");
+    ensure!(
+        !faults.is_empty(),
+        "no fault has such a name; `ls broker/tests/faults broker/core/tests/faults` lists them"
+    );
     // One copy for all of them: cargo then compiles only what a patch touches.
     let copy = target_dir().join("faults").join("sources");
     copy_sources(&copy).with_context(|| format!("copying the sources to {}", copy.display()))?;
@@ -64,7 +69,9 @@ fn all() -> Result<Vec<Fault>> {
     for folder in FOLDERS {
         let before = faults.len();
         let folder = root().join(folder);
-        for entry in fs::read_dir(&folder).with_context(|| format!("listing {}", folder.display()))? {
+        for entry in
+            fs::read_dir(&folder).with_context(|| format!("listing {}", folder.display()))?
+        {
             let patch = entry?.path();
             if patch.extension().is_some_and(|extension| extension == "patch") {
                 faults.push(read(patch)?);
@@ -78,7 +85,8 @@ fn all() -> Result<Vec<Fault>> {
 }
 
 fn read(patch: PathBuf) -> Result<Fault> {
-    let text = fs::read_to_string(&patch).with_context(|| format!("reading {}", patch.display()))?;
+    let text =
+        fs::read_to_string(&patch).with_context(|| format!("reading {}", patch.display()))?;
     let Some(caught_by) = text.lines().find_map(|line| line.strip_prefix("Caught by: ")) else {
         bail!("{} has no line `Caught by: <arguments of cargo test>`", patch.display());
     };
@@ -92,10 +100,18 @@ fn read(patch: PathBuf) -> Result<Fault> {
 /// Applies the patch to the copy, or takes it back.
 fn apply(fault: &Fault, copy: &Path, how: &[&str]) -> Result<()> {
     let patch = fault.patch.to_string_lossy();
-    let arguments: Vec<_> = ["apply"].into_iter().chain(how.iter().copied()).chain([patch.as_ref()]).collect();
+    let arguments: Vec<_> =
+        ["apply"].into_iter().chain(how.iter().copied()).chain([patch.as_ref()]).collect();
     // The copy lies inside the repository; git is to take it for a folder of its own.
-    let outcome = Step::new("plant", "git", &arguments).directory(copy).env("GIT_CEILING_DIRECTORIES", target_dir()).run()?;
-    ensure!(outcome == Outcome::Passed, "{} does not apply: renew it for the sources of today", fault.patch.display());
+    let outcome = Step::new("plant", "git", &arguments)
+        .directory(copy)
+        .env("GIT_CEILING_DIRECTORIES", target_dir())
+        .run()?;
+    ensure!(
+        outcome == Outcome::Passed,
+        "{} does not apply: renew it for the sources of today",
+        fault.patch.display()
+    );
     Ok(())
 }
 
@@ -103,14 +119,19 @@ fn apply(fault: &Fault, copy: &Path, how: &[&str]) -> Result<()> {
 fn is_noticed(fault: &Fault, copy: &Path) -> Result<bool> {
     let build = target_dir().join("faults").join("build");
     let test = |name, more: &[&str]| {
-        let arguments = ["test", OPTIMISED_CORE].into_iter().chain(fault.caught_by.iter().map(String::as_str));
+        let arguments =
+            ["test", OPTIMISED_CORE].into_iter().chain(fault.caught_by.iter().map(String::as_str));
         let arguments: Vec<_> = arguments.chain(more.iter().copied()).collect();
-        // One folder for all faults, so that dependencies are built once; not the workspace's own, where cargo would take
-        // what it built from a copy for what it builds from the sources.
+        // One folder for all faults, so that dependencies are built once; not the workspace's own,
+        // where cargo would take what it built from a copy for what it builds from the sources.
         let step = Step::cargo(name, &arguments).directory(copy).env("CARGO_TARGET_DIR", &build);
         fault.with.iter().fold(step, |step, (name, value)| step.env(name, value))
     };
-    ensure!(test("build", &["--no-run"]).run()? == Outcome::Passed, "{} does not compile", fault.name);
+    ensure!(
+        test("build", &["--no-run"]).run()? == Outcome::Passed,
+        "{} does not compile",
+        fault.name
+    );
     Ok(test("test that must fail", &[]).run()? == Outcome::Failed)
 }
 
@@ -124,9 +145,17 @@ mod tests {
     /// `git apply` in a folder that belongs to no repository; what is wrong.
     fn git_apply(sources: &Path, arguments: &[&str], fault: &Fault) -> Result<(), String> {
         let mut git = Command::new("git");
-        git.arg("apply").args(arguments).arg(&fault.patch).current_dir(sources).env("GIT_CEILING_DIRECTORIES", sources.parent().unwrap());
+        git.arg("apply")
+            .args(arguments)
+            .arg(&fault.patch)
+            .current_dir(sources)
+            .env("GIT_CEILING_DIRECTORIES", sources.parent().unwrap());
         let done = git.output().unwrap();
-        if done.status.success() { Ok(()) } else { Err(String::from_utf8_lossy(&done.stderr).into_owned()) }
+        if done.status.success() {
+            Ok(())
+        } else {
+            Err(String::from_utf8_lossy(&done.stderr).into_owned())
+        }
     }
 
     #[test]
@@ -135,7 +164,8 @@ mod tests {
             assert!(!in_ci(), "`git` is not installed");
             return;
         }
-        // What the patches change, in a folder of its own: it is all the same whether this is a clone, an archive, or a copy with a fault.
+        // What the patches change, in a folder of its own: it is all the same whether this is a
+        // clone, an archive, or a copy with a fault.
         let sources = tempfile::tempdir().unwrap();
         let faults = all().unwrap();
         for fault in &faults {
@@ -147,8 +177,13 @@ mod tests {
                 let _ = fs::copy(root().join(file), copy);
             }
         }
-        let stale =
-            faults.iter().filter_map(|fault| Some(format!("{}: {}", fault.name, git_apply(sources.path(), &["--check"], fault).err()?)));
+        let stale = faults.iter().filter_map(|fault| {
+            Some(format!(
+                "{}: {}",
+                fault.name,
+                git_apply(sources.path(), &["--check"], fault).err()?
+            ))
+        });
         let stale: Vec<String> = stale.collect();
         assert!(stale.is_empty(), "renew these for the sources of today:\n{}", stale.concat());
     }
@@ -157,7 +192,11 @@ mod tests {
     fn every_patch_says_what_is_wrong_and_which_test_notices_it() {
         for fault in all().unwrap() {
             let patch = fs::read_to_string(&fault.patch).unwrap();
-            assert!(patch.lines().next().is_some_and(|line| line.ends_with('.')), "{} does not begin with a sentence", fault.name);
+            assert!(
+                patch.lines().next().is_some_and(|line| line.ends_with('.')),
+                "{} does not begin with a sentence",
+                fault.name
+            );
             assert!(!fault.caught_by.is_empty(), "{}", fault.name);
         }
     }

@@ -1,6 +1,8 @@
-//! `cargo xtask fuzz`: mutated descriptor sets against registration, or mutated expressions, by seed. docs/testing.md says what is tried.
+//! `cargo xtask fuzz`: mutated descriptor sets against registration, or mutated expressions, by
+//! seed. docs/testing.md says what is tried.
 //!
-//! The tests (`registration` and `expressions` in `broker/contracts/tests`) run some thousand mutants in CI; this runs many more.
+//! The tests (`registration` and `expressions` in `broker/contracts/tests`) run some thousand
+//! mutants in CI; this runs many more.
 
 use anyhow::Result;
 
@@ -28,10 +30,16 @@ pub(crate) struct Args {
 /// When one of them panics or hangs; the test prints it.
 pub(crate) fn run(args: &Args) -> Result<()> {
     let step = match args.expressions {
-        Some(seconds) => cargo_test("mutated expressions", &["--test", "contract_rules", "--", "--nocapture", "expressions::fuzz::"])
-            .env("QWERQ_FUZZ_SECONDS", seconds.to_string()),
-        None => cargo_test("mutated descriptor sets", &["--test", "contract_rules", "--", "--nocapture", "registration::"])
-            .env("QWERQ_FUZZ_MUTANTS", args.mutants.to_string()),
+        Some(seconds) => cargo_test(
+            "mutated expressions",
+            &["--test", "contract_rules", "--", "--nocapture", "expressions::fuzz::"],
+        )
+        .env("QWERQ_FUZZ_SECONDS", seconds.to_string()),
+        None => cargo_test(
+            "mutated descriptor sets",
+            &["--test", "contract_rules", "--", "--nocapture", "registration::"],
+        )
+        .env("QWERQ_FUZZ_MUTANTS", args.mutants.to_string()),
     };
     let seed = args.seed.unwrap_or_else(seed_of_commit);
     println!("==> seed {seed}");

@@ -1,4 +1,5 @@
-//! The Go client's runtime and its hooks for OpenTelemetry, Go modules with tests of their own, and a tool that comes as a Go module.
+//! The Go client's runtime and its hooks for OpenTelemetry, Go modules with tests of their own, and
+//! a tool that comes as a Go module.
 
 use std::process::Command;
 
@@ -30,9 +31,10 @@ pub(crate) fn vet_otel() -> Step {
     Step::new("go vet of the hooks", "go", &["vet", "./..."]).directory(&root().join(OTEL))
 }
 
-/// What `actionlint` finds wrong with the workflows that GitHub runs, by itself: not every machine has the tools that it would call.
-/// Without `files` it reads those of this repository.
+/// What `actionlint` finds wrong with the workflows that GitHub runs, by itself: not every machine
+/// has the tools that it would call. Without `files` it reads those of this repository.
 pub(crate) fn lint_workflows(name: &str, files: &[&str]) -> Step {
-    let command = ["run", "github.com/rhysd/actionlint/cmd/actionlint@v1.7.11", "-shellcheck=", "-pyflakes="];
+    let command =
+        ["run", "github.com/rhysd/actionlint/cmd/actionlint@v1.7.11", "-shellcheck=", "-pyflakes="];
     Step::new(name, "go", &[&command, files].concat())
 }

@@ -1,4 +1,5 @@
-//! The tools that judge the Helm chart: helm from conda-forge, and the decoder in `tests/docs/kubernetes`, which has the types of Kubernetes.
+//! The tools that judge the Helm chart: helm from conda-forge, and the decoder in
+//! `tests/docs/kubernetes`, which has the types of Kubernetes.
 
 use std::fs;
 
@@ -8,7 +9,8 @@ use crate::step::{Outcome, Step, root, target_dir};
 
 const HELM: &str = "kubernetes-helm=4.2.0";
 
-/// Installs helm into `target/helm`, and builds `target/kubernetes/decode`. Without micromamba or Go it says so; in CI that is an error.
+/// Installs helm into `target/helm`, and builds `target/kubernetes/decode`. Without micromamba or
+/// Go it says so; in CI that is an error.
 ///
 /// # Errors
 /// When one of them cannot be installed.
@@ -19,14 +21,28 @@ pub(crate) fn install() -> Result<()> {
         if folder.exists() {
             fs::remove_dir_all(&folder)?;
         }
-        let create = ["create", "--quiet", "--yes", "--override-channels", "-c", "conda-forge", "-p", &folder.to_string_lossy(), HELM];
+        let create = [
+            "create",
+            "--quiet",
+            "--yes",
+            "--override-channels",
+            "-c",
+            "conda-forge",
+            "-p",
+            &folder.to_string_lossy(),
+            HELM,
+        ];
         match Step::new("helm", "micromamba", &create).run()? {
             Outcome::Passed => fs::write(stamp, HELM)?,
             outcome => ensure!(outcome == Outcome::Skipped, "{HELM} cannot be installed"),
         }
     }
     let decoder = target_dir().join("kubernetes/decode");
-    let build = Step::new("decoder of manifests", "go", &["build", "-o", &decoder.to_string_lossy(), "."]);
-    ensure!(build.directory(&root().join("tests/docs/kubernetes")).run()? != Outcome::Failed, "the decoder of manifests cannot be built");
+    let build =
+        Step::new("decoder of manifests", "go", &["build", "-o", &decoder.to_string_lossy(), "."]);
+    ensure!(
+        build.directory(&root().join("tests/docs/kubernetes")).run()? != Outcome::Failed,
+        "the decoder of manifests cannot be built"
+    );
     Ok(())
 }

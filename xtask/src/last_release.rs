@@ -1,6 +1,7 @@
 //! Takes the last release from Git for the suite `compat`: its binary, and its client tests.
 //!
-//! A change that breaks users' programs usually adjusts the tests too, so today's tests cannot notice it. The release's own tests can.
+//! A change that breaks users' programs usually adjusts the tests too, so today's tests cannot
+//! notice it. The release's own tests can.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -29,15 +30,18 @@ const CLIENT_TESTS: [&str; 5] = [
 /// The file that lists the release's tests that are not run.
 const EXCLUSIONS: &str = "sdk-templates/last-release-exclusions.txt";
 
-/// Returns the release's binary: the one in `QWERQ_OLDER_BINARY`, a prebuilt one beside the repository, or else one built from Git.
+/// Returns the release's binary: the one in `QWERQ_OLDER_BINARY`, a prebuilt one beside the
+/// repository, or else one built from Git.
 ///
 /// # Errors
 /// When the binary has to be built, and the clone lacks the commit or the build fails.
 pub(crate) fn binary() -> Result<PathBuf> {
     if let Some(named) = std::env::var_os("QWERQ_OLDER_BINARY") {
-        return fs::canonicalize(&named).with_context(|| format!("QWERQ_OLDER_BINARY is {}", named.display()));
+        return fs::canonicalize(&named)
+            .with_context(|| format!("QWERQ_OLDER_BINARY is {}", named.display()));
     }
-    if let Ok(prebuilt) = root().join(format!("../shared/released/qwer-q-{COMMIT}")).canonicalize() {
+    if let Ok(prebuilt) = root().join(format!("../shared/released/qwer-q-{COMMIT}")).canonicalize()
+    {
         return Ok(prebuilt);
     }
 
@@ -58,15 +62,22 @@ impl ClientTests {
     /// Makes the copy.
     ///
     /// # Errors
-    /// When the clone lacks the release's commit, or an exclusion is malformed or names no test of the release.
+    /// When the clone lacks the release's commit, or an exclusion is malformed or names no test of
+    /// the release.
     pub(crate) fn check_out() -> Result<ClientTests> {
         let tree = target_dir().join("last-release/clients");
         copy_sources(&tree)?;
 
         // TypeScript's build folder may hold today's tests in compiled form.
         let compiled = format!("{}/build", typescript::RUNTIME);
-        let current = output_of(git().args(["ls-files", "--cached", "--others", &compiled]).args(CLIENT_TESTS))?;
-        current.lines().map(|file| tree.join(file)).filter(|file| file.exists()).try_for_each(fs::remove_file)?;
+        let current = output_of(
+            git().args(["ls-files", "--cached", "--others", &compiled]).args(CLIENT_TESTS),
+        )?;
+        current
+            .lines()
+            .map(|file| tree.join(file))
+            .filter(|file| file.exists())
+            .try_for_each(fs::remove_file)?;
         extract(&CLIENT_TESTS, &tree)?;
         let modules = Path::new(typescript::RUNTIME).join("node_modules");
         symlink(root().join(&modules), tree.join(&modules))?;
@@ -74,7 +85,9 @@ impl ClientTests {
         let list = fs::read_to_string(root().join(EXCLUSIONS))?;
         let mut exclusions = Vec::new();
         for line in list.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
-            let exclusion = Exclusion::parse(line).with_context(|| format!("{EXCLUSIONS}: expected `FILE | TEST | REASON`: {line}"))?;
+            let exclusion = Exclusion::parse(line).with_context(|| {
+                format!("{EXCLUSIONS}: expected `FILE | TEST | REASON`: {line}")
+            })?;
             exclusion.apply(&tree).with_context(|| format!("{EXCLUSIONS}: {line}"))?;
             exclusions.push(exclusion);
         }
@@ -83,18 +96,25 @@ impl ClientTests {
 
     /// Describes each exclusion with its reason, for the report.
     pub(crate) fn exclusions(&self) -> impl Iterator<Item = String> {
-        self.exclusions
-            .iter()
-            .map(|Exclusion { file, test, reason }| format!("{} in {}: {reason}", test.as_deref().unwrap_or("all tests"), file.display()))
+        self.exclusions.iter().map(|Exclusion { file, test, reason }| {
+            format!("{} in {}: {reason}", test.as_deref().unwrap_or("all tests"), file.display())
+        })
     }
 
     /// One step for each client. `unavailable` names the needs that could not be installed.
     pub(crate) fn steps(&self, unavailable: &[String]) -> Vec<Step> {
         let step = |client: &Client| {
-            let exclusions = self.exclusions.iter().filter(|exclusion| exclusion.file.starts_with(client.folder));
-            let excluded: Vec<&str> = exclusions.filter_map(|exclusion| exclusion.test.as_deref()).collect();
-            let step = client.step(&self.tree, &excluded, unavailable).variant(&format!(" (tests of {COMMIT})"));
-            // In the workspace's own target directory, cargo would confuse the copy's crates with the originals.
+            let exclusions = self
+                .exclusions
+                .iter()
+                .filter(|exclusion| exclusion.file.starts_with(client.folder));
+            let excluded: Vec<&str> =
+                exclusions.filter_map(|exclusion| exclusion.test.as_deref()).collect();
+            let step = client
+                .step(&self.tree, &excluded, unavailable)
+                .variant(&format!(" (tests of {COMMIT})"));
+            // In the workspace's own target directory, cargo would confuse the copy's crates with
+            // the originals.
             step.env("CARGO_TARGET_DIR", self.tree.with_file_name("build"))
         };
         [RUST].iter().chain(&OTHER_LANGUAGES).map(step).collect()
@@ -112,31 +132,48 @@ struct Exclusion {
 
 impl Exclusion {
     fn parse(line: &str) -> Option<Exclusion> {
-        let fields: Vec<&str> = line.split('|').map(str::trim).filter(|field| !field.is_empty()).collect();
+        let fields: Vec<&str> =
+            line.split('|').map(str::trim).filter(|field| !field.is_empty()).collect();
         let [file, test, reason] = fields[..] else { return None };
         let test = (test != "*").then(|| test.to_owned());
-        Some(Exclusion { file: Path::new("sdk-templates").join(file), test, reason: reason.to_owned() })
+        Some(Exclusion {
+            file: Path::new("sdk-templates").join(file),
+            test,
+            reason: reason.to_owned(),
+        })
     }
 
-    /// Removes an excluded file from `tree`. For a single test it only checks the name; the test runner leaves it out.
+    /// Removes an excluded file from `tree`. For a single test it only checks the name; the test
+    /// runner leaves it out.
     fn apply(&self, tree: &Path) -> Result<()> {
         let file = tree.join(&self.file);
         let text = fs::read_to_string(&file)?;
         match &self.test {
             Some(test) => ensure!(text.contains(test), "the file has no such test"),
             // A `mod` line still refers to the file.
-            None if file.extension().is_some_and(|extension| extension == "rs") => fs::write(file, "")?,
+            None if file.extension().is_some_and(|extension| extension == "rs") => {
+                fs::write(file, "")?
+            }
             None => fs::remove_file(file)?,
         }
         Ok(())
     }
 }
 
-/// Writes the release's files that match the pathspecs into a folder. Without pathspecs it writes all of them.
+/// Writes the release's files that match the pathspecs into a folder. Without pathspecs it writes
+/// all of them.
 fn extract(pathspecs: &[&str], folder: &Path) -> Result<()> {
     let archive = tempfile::NamedTempFile::new()?;
-    output_of(git().args(["archive", "--format=tar", "--output"]).arg(archive.path()).arg(COMMIT).args(pathspecs))
-        .with_context(|| format!("cannot read commit {COMMIT}; in a shallow clone, run `git fetch --unshallow`"))?;
+    output_of(
+        git()
+            .args(["archive", "--format=tar", "--output"])
+            .arg(archive.path())
+            .arg(COMMIT)
+            .args(pathspecs),
+    )
+    .with_context(|| {
+        format!("cannot read commit {COMMIT}; in a shallow clone, run `git fetch --unshallow`")
+    })?;
     fs::create_dir_all(folder)?;
     output_of(Command::new("tar").arg("-xf").arg(archive.path()).current_dir(folder)).map(drop)
 }

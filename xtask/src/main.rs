@@ -1,7 +1,8 @@
-//! `cargo xtask`: the development tasks, one command and one file each. CI calls the same commands (`.ci/run`).
+//! `cargo xtask`: the development tasks, one command and one file each. CI calls the same commands
+//! (`.ci/run`).
 //!
-//! This crate knows how tools are started and how their results are counted; it knows nothing of the broker.
-//! Read on in [`step`], which every command is made of.
+//! This crate knows how tools are started and how their results are counted; it knows nothing of
+//! the broker. Read on in [`step`], which every command is made of.
 
 mod areas;
 mod asyncapi;
@@ -72,17 +73,20 @@ enum Task {
     Fuzz(fuzz::Args),
     /// Small .proto texts, valid and not: the compiler's verdicts against protoc's.
     Verdicts,
-    /// The conformance suite of protovalidate on the broker's validator, or a comparison with Buf's Python package.
+    /// The conformance suite of protovalidate on the broker's validator, or a comparison with Buf's
+    /// Python package.
     Conformance(conformance::Args),
     /// The seeded simulation of the core, or of a cluster: many seeds, or one with its steps.
     Simulate(simulate::Args),
-    /// A cluster of real processes under load while they are killed, paused and cut off, for as long as wanted.
+    /// A cluster of real processes under load while they are killed, paused and cut off, for as
+    /// long as wanted.
     Soak(soak::Args),
     /// How long clients of a cluster wait when its leader is killed, paused or cut off.
     Takeover(takeover::Args),
     /// Kills a broker under load, cuts its power and damages its files, as often as wanted.
     Crashes(crashes::Args),
-    /// Measures QWER-Q beside Redis, NATS and RabbitMQ, and renews the table and the chart of docs/performance.md.
+    /// Measures QWER-Q beside Redis, NATS and RabbitMQ, and renews the table and the chart of
+    /// docs/performance.md.
     Peers(peers::Args),
     /// Has an older version's binary open what today's broker has stored.
     Older(older::Args),

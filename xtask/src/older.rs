@@ -1,5 +1,6 @@
-//! `cargo xtask older BINARY`: whether an older version's binary opens a directory that today's broker has written with the features of that
-//! version, and today's broker what the older one has written to it. The older one must refuse format 4.
+//! `cargo xtask older BINARY`: whether an older version's binary opens a directory that today's
+//! broker has written with the features of that version, and today's broker what the older one has
+//! written to it. The older one must refuse format 4.
 
 use std::path::PathBuf;
 
@@ -20,13 +21,23 @@ pub(crate) struct Args {
 /// # Errors
 /// When it does not open the directory, or finds something else in it.
 pub(crate) fn run(args: &Args) -> Result<()> {
-    let binary = args.binary.canonicalize().with_context(|| format!("there is no {}", args.binary.display()))?;
+    let binary = args
+        .binary
+        .canonicalize()
+        .with_context(|| format!("there is no {}", args.binary.display()))?;
     let test = "stored::an_older_version_opens_what_this_one_has_stored_with_its_features";
     let compacted = "compaction::a_compaction_writes_the_oldest_format_that_holds_the_data";
     let refuses = "flow_control::an_older_version_refuses_format_4_and_changes_nothing";
     let goes_back = "flow_control::a_compaction_leaves_format_4_when_the_last_use_of_it_is_gone";
-    let step = cargo_test("older", &["--test", "durability", "--", "--exact", test, compacted, refuses, goes_back]);
+    let step = cargo_test(
+        "older",
+        &["--test", "durability", "--", "--exact", test, compacted, refuses, goes_back],
+    );
     let outcome = step.env("QWERQ_OLDER_BINARY", &binary).run()?;
-    ensure!(outcome == Outcome::Passed, "{} does not open what this version has stored: see above", binary.display());
+    ensure!(
+        outcome == Outcome::Passed,
+        "{} does not open what this version has stored: see above",
+        binary.display()
+    );
     Ok(())
 }

@@ -1,5 +1,5 @@
-//! What the test of the OpenAPI document needs: the generator of TypeScript clients that tests/http/openapi pins. That of Python clients is
-//! `python.rs`'s.
+//! What the test of the OpenAPI document needs: the generator of TypeScript clients that
+//! tests/http/openapi pins. That of Python clients is `python.rs`'s.
 
 use anyhow::Result;
 

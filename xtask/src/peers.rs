@@ -1,4 +1,5 @@
-//! `cargo xtask peers`: hands over to the crate in `xtask/peers`, which is outside the workspace and has the flags.
+//! `cargo xtask peers`: hands over to the crate in `xtask/peers`, which is outside the workspace
+//! and has the flags.
 
 use std::ffi::OsString;
 use std::os::unix::process::CommandExt;

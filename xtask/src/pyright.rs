@@ -1,4 +1,5 @@
-//! pyright, the second checker of Python's types, which comes from npm: `sdk-templates/python/tools` pins it.
+//! pyright, the second checker of Python's types, which comes from npm:
+//! `sdk-templates/python/tools` pins it.
 
 use anyhow::Result;
 

@@ -1,8 +1,11 @@
-//! Packages from PyPI, by pinned version, in sets: for the tests of the client, for comparisons with other tools, for checks and for wheels.
+//! Packages from PyPI, by pinned version, in sets: for the tests of the client, for comparisons
+//! with other tools, for checks and for wheels.
 //!
-//! They go into one virtual environment, `target/python`. A set is installed again when its versions change. Generated Python also runs with
-//! other versions of protobuf, each in an environment of its own below `target/python-protobuf`.
-//! protovalidate has `target/python-protovalidate`, the drivers of PostgreSQL `target/python-drivers`, and twine `target/python-twine`.
+//! They go into one virtual environment, `target/python`. A set is installed again when its
+//! versions change. Generated Python also runs with other versions of protobuf, each in an
+//! environment of its own below `target/python-protobuf`. protovalidate has
+//! `target/python-protovalidate`, the drivers of PostgreSQL `target/python-drivers`, and twine
+//! `target/python-twine`.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -31,7 +34,8 @@ const CLIENTS: &[&str] = &[
 const COMPARISONS: &[&str] = &["buf-bin==1.75.0", "grpcio-tools==1.85.1", "schemathesis==4.32.5"];
 
 /// The web servers and the framework in which the suite `slow` runs the client.
-const WEB_SERVERS: &[&str] = &["django==5.2.20", "gevent==26.9.0", "gunicorn==27.0.1", "packaging==26.4", "uvicorn==0.58.0"];
+const WEB_SERVERS: &[&str] =
+    &["django==5.2.20", "gevent==26.9.0", "gunicorn==27.0.1", "packaging==26.4", "uvicorn==0.58.0"];
 
 /// What packs the binary as a wheel.
 const WHEELS: &[&str] = &["wheel==0.48.0"];
@@ -48,7 +52,8 @@ const PROTOBUFS: &[&str] = &["6.30.0", "7.37.1"];
 /// Buf's own validator, and the parser whose messages it judges.
 const PROTOVALIDATE: &[&str] = &[PROTOBUF, "protobuf-py==0.7.0", "protovalidate==2.1.0"];
 
-/// The drivers of PostgreSQL with which the outbox is tested. They are installed beside `PROTOVALIDATE`.
+/// The drivers of PostgreSQL with which the outbox is tested. They are installed beside
+/// `PROTOVALIDATE`.
 const DRIVERS: &[&str] = &[
     "asyncpg==0.32.0",
     "django==5.2.20",
@@ -68,7 +73,8 @@ pub(crate) fn tool(name: &str) -> PathBuf {
     target_dir().join("python/bin").join(name)
 }
 
-/// Installs what the client tests need. Without Python it says so and installs nothing; in CI that is an error.
+/// Installs what the client tests need. Without Python it says so and installs nothing; in CI that
+/// is an error.
 ///
 /// # Errors
 /// When a package cannot be installed.
@@ -94,12 +100,19 @@ pub(crate) fn install_web_servers() -> Result<()> {
 /// The same for comparisons with other tools.
 pub(crate) fn install_for_comparisons() -> Result<()> {
     let pinned = fs::read_to_string(root().join(REQUIREMENTS)).context(REQUIREMENTS)?;
-    let packages: Vec<&str> = pinned.lines().filter(|line| !line.starts_with('#')).chain(COMPARISONS.iter().copied()).collect();
+    let packages: Vec<&str> = pinned
+        .lines()
+        .filter(|line| !line.starts_with('#'))
+        .chain(COMPARISONS.iter().copied())
+        .collect();
     install("comparisons", &packages)?;
     if folder().join("bin/pip").exists() {
-        PROTOBUFS
-            .iter()
-            .try_for_each(|version| install_alone(&Path::new("python-protobuf").join(version), &[&format!("protobuf=={version}")]))?;
+        PROTOBUFS.iter().try_for_each(|version| {
+            install_alone(
+                &Path::new("python-protobuf").join(version),
+                &[&format!("protobuf=={version}")],
+            )
+        })?;
     }
     Ok(())
 }
@@ -146,14 +159,20 @@ fn install_alone(name: &Path, packages: &[&str]) -> Result<()> {
     let python = folder.join("bin/python");
     succeed(Command::new("python3").args(["-m", "venv", "--clear", "--without-pip"]).arg(&folder))?;
     let mut pip = Command::new(self::folder().join("bin/pip"));
-    succeed(pip.arg("--python").arg(python).args(["install", "--quiet", "--disable-pip-version-check"]).args(packages))?;
+    succeed(
+        pip.arg("--python")
+            .arg(python)
+            .args(["install", "--quiet", "--disable-pip-version-check"])
+            .args(packages),
+    )?;
     fs::write(stamp, wanted)?;
     Ok(())
 }
 
 /// Installs a set beside that of the clients, which pins what the sets share.
 fn install(set: &str, packages: &[&str]) -> Result<()> {
-    let (stamp, packages) = (folder().join(format!("qwerq-{set}.txt")), [CLIENTS, packages].concat());
+    let (stamp, packages) =
+        (folder().join(format!("qwerq-{set}.txt")), [CLIENTS, packages].concat());
     let wanted = packages.join("\n");
     if fs::read_to_string(&stamp).is_ok_and(|installed| installed == wanted) {
         return Ok(());
@@ -164,7 +183,10 @@ fn install(set: &str, packages: &[&str]) -> Result<()> {
         return Ok(());
     }
     let mut pip = Command::new(environment()?.join("bin/pip"));
-    succeed(pip.args(["install", "--quiet", "--disable-pip-version-check", "--no-compile"]).args(&packages))?;
+    succeed(
+        pip.args(["install", "--quiet", "--disable-pip-version-check", "--no-compile"])
+            .args(&packages),
+    )?;
     fs::write(&stamp, wanted)?;
     Ok(())
 }
@@ -173,7 +195,8 @@ fn folder() -> PathBuf {
     target_dir().join("python")
 }
 
-/// The virtual environment, made when it is not there: it has pip, which a distribution's Python may lack.
+/// The virtual environment, made when it is not there: it has pip, which a distribution's Python
+/// may lack.
 ///
 /// # Errors
 /// When it cannot be made.

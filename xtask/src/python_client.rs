@@ -16,11 +16,13 @@ pub(crate) fn checks() -> [Step; 4] {
         step("python format", "ruff", &["format", "--check"]),
         step("python lints", "ruff", &["check"]),
         step("python types", "mypy", &[]),
-        Step::new("python types again", "node", &["../tools/node_modules/pyright/index.js"]).directory(&root().join(RUNTIME)),
+        Step::new("python types again", "node", &["../tools/node_modules/pyright/index.js"])
+            .directory(&root().join(RUNTIME)),
     ]
 }
 
-/// What ruff finds wrong with the mailer of the example shop. The shop's test runs mypy, which needs the generated code.
+/// What ruff finds wrong with the mailer of the example shop. The shop's test runs mypy, which
+/// needs the generated code.
 pub(crate) fn example_checks() -> [Step; 2] {
     [step("shop format", "ruff", &["format", "--check"]), step("shop lints", "ruff", &["check"])]
         .map(|step| step.directory(&root().join("examples/shop/mailer")))

@@ -1,5 +1,6 @@
-//! `cargo xtask soak`: a cluster of real processes under load while they are killed, paused and cut off from each other, for as long as wanted.
-//! Books outside of the brokers say whether anything acknowledged was lost, came twice or out of order (`tests/cluster/soak.rs`).
+//! `cargo xtask soak`: a cluster of real processes under load while they are killed, paused and cut
+//! off from each other, for as long as wanted. Books outside of the brokers say whether anything
+//! acknowledged was lost, came twice or out of order (`tests/cluster/soak.rs`).
 
 use anyhow::{Result, ensure};
 
@@ -15,7 +16,8 @@ pub(crate) struct Args {
     /// Nodes of the cluster.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u64).range(3..=9))]
     nodes: u64,
-    /// What happens follows from it, as far as processes are on time [default: another one each time].
+    /// What happens follows from it, as far as processes are on time [default: another one each
+    /// time].
     #[arg(long)]
     seed: Option<u64>,
 }

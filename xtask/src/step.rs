@@ -1,6 +1,8 @@
-//! A step: a name, the tool that it needs, and the command that runs it, with the time that it took.
+//! A step: a name, the tool that it needs, and the command that runs it, with the time that it
+//! took.
 //!
-//! On a laptop a missing tool skips the step by name; with `CI=true` it fails it, so that CI never leaves out a test unseen.
+//! On a laptop a missing tool skips the step by name; with `CI=true` it fails it, so that CI never
+//! leaves out a test unseen.
 
 use std::ffi::OsStr;
 use std::io::{Read, Seek};
@@ -24,7 +26,8 @@ pub(crate) fn root() -> &'static Path {
 
 /// The folder that cargo builds into.
 pub(crate) fn target_dir() -> PathBuf {
-    std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| root().join("target"), |dir| root().join(dir))
+    std::env::var_os("CARGO_TARGET_DIR")
+        .map_or_else(|| root().join("target"), |dir| root().join(dir))
 }
 
 /// Whether this is a CI run: nothing may be skipped, and Cargo.lock is law.
@@ -70,12 +73,18 @@ impl Step {
 
     fn of(name: &str, mut command: Command, arguments: &[&str]) -> Step {
         command.args(arguments).current_dir(root()).stdin(Stdio::null());
-        Step { name: name.to_owned(), tool: command.get_program().to_string_lossy().into_owned(), command, blocker: None }
+        Step {
+            name: name.to_owned(),
+            tool: command.get_program().to_string_lossy().into_owned(),
+            command,
+            blocker: None,
+        }
     }
 
     /// `cargo` with `arguments`; in CI with `--locked`.
     pub(crate) fn cargo(name: &str, arguments: &[&str]) -> Step {
-        let (subcommand, rest) = arguments.split_first().expect("cargo is always given a subcommand");
+        let (subcommand, rest) =
+            arguments.split_first().expect("cargo is always given a subcommand");
         let mut step = Step::of(name, crate::cargo::command(), &[subcommand]);
         if in_ci() && *subcommand != "fmt" {
             step.command.arg("--locked");
@@ -117,7 +126,8 @@ impl Step {
     /// Runs the step and shows its output.
     ///
     /// # Errors
-    /// When the command cannot be started or its output cannot be read. A command that fails is an [`Outcome`].
+    /// When the command cannot be started or its output cannot be read. A command that fails is an
+    /// [`Outcome`].
     pub(crate) fn run(mut self) -> Result<Outcome> {
         let name = &self.name;
         if let Some((outcome, reason)) = self.missing_tool() {
@@ -126,7 +136,8 @@ impl Step {
         }
         println!("==> {name}");
         let began = Instant::now();
-        let status = self.command.status().with_context(|| format!("step `{name}` ({})", self.tool))?;
+        let status =
+            self.command.status().with_context(|| format!("step `{name}` ({})", self.tool))?;
         let outcome = if status.success() { Outcome::Passed } else { Outcome::Failed };
         println!("<== {name}: {outcome:?} in {:.1} s", began.elapsed().as_secs_f64());
         Ok(outcome)
@@ -137,14 +148,19 @@ impl Step {
     /// # Errors
     /// When the command fails.
     pub(crate) fn stdout(mut self) -> Result<String> {
-        let output = self.command.stderr(Stdio::inherit()).output().with_context(|| format!("step `{}` ({})", self.name, self.tool))?;
+        let output = self
+            .command
+            .stderr(Stdio::inherit())
+            .output()
+            .with_context(|| format!("step `{}` ({})", self.name, self.tool))?;
         ensure!(output.status.success(), "step `{}` failed", self.name);
         Ok(String::from_utf8(output.stdout)?)
     }
 
-    /// Runs a test runner without showing its output, and counts its tests. A failure that the runner did not count (it did not compile, it
-    /// was killed) counts as one failed test, and so does a success of a runner that prints no count. In CI a runner that hangs is killed
-    /// with all that it started, so that the other steps still run.
+    /// Runs a test runner without showing its output, and counts its tests. A failure that the
+    /// runner did not count (it did not compile, it was killed) counts as one failed test, and so
+    /// does a success of a runner that prints no count. In CI a runner that hangs is killed with
+    /// all that it started, so that the other steps still run.
     pub(crate) fn run_tests(self) -> Ran {
         self.run_tests_within(in_ci().then_some(TEST_TIMEOUT))
     }
@@ -152,7 +168,8 @@ impl Step {
     fn run_tests_within(mut self, timeout: Option<Duration>) -> Ran {
         let began = Instant::now();
         let ended = self.missing_tool().map_or_else(|| self.capture(timeout), Ok);
-        let (mut outcome, mut output) = ended.unwrap_or_else(|error| (Outcome::Failed, format!("{error:#}")));
+        let (mut outcome, mut output) =
+            ended.unwrap_or_else(|error| (Outcome::Failed, format!("{error:#}")));
         let mut tally = Tally::of(&output);
         if outcome == Outcome::Passed && tally == Tally::default() {
             outcome = Outcome::Failed;
@@ -170,7 +187,8 @@ impl Step {
         // A pipe would stay open while a process that the test left behind runs.
         let mut file = tempfile::tempfile()?;
         if timeout.is_some() {
-            // A group of its own, so that it can be killed as a whole. Ctrl-C does not reach such a group.
+            // A group of its own, so that it can be killed as a whole. Ctrl-C does not reach such a
+            // group.
             self.command.process_group(0);
         }
         let mut child = self.command.stdout(file.try_clone()?).stderr(file.try_clone()?).spawn()?;
@@ -179,7 +197,10 @@ impl Step {
         std::thread::spawn(move || sender.send(child.wait()));
         let status = ended.recv_timeout(timeout.unwrap_or(Duration::MAX)).ok().transpose()?;
         if status.is_none() {
-            ensure!(Command::new("kill").args(["-KILL", "--", &group]).status()?.success(), "killing group {group}");
+            ensure!(
+                Command::new("kill").args(["-KILL", "--", &group]).status()?.success(),
+                "killing group {group}"
+            );
         }
         let mut bytes = Vec::new();
         file.rewind()?;
@@ -195,7 +216,8 @@ impl Step {
     /// How the step ends if its tool is not installed, and why.
     fn missing_tool(&self) -> Option<(Outcome, String)> {
         let outcome = if in_ci() { Outcome::Failed } else { Outcome::Skipped };
-        let not_installed = || (!is_installed(&self.tool)).then(|| format!("`{}` is not installed", self.tool));
+        let not_installed =
+            || (!is_installed(&self.tool)).then(|| format!("`{}` is not installed", self.tool));
         self.blocker.clone().or_else(not_installed).map(|reason| (outcome, reason))
     }
 }
@@ -222,7 +244,12 @@ pub(crate) fn run_all(steps: Vec<Step>) -> Result<()> {
 /// When the command fails. The error has its stderr.
 pub(crate) fn output_of(command: &mut Command) -> Result<String> {
     let output = command.output().with_context(|| format!("starting {command:?}"))?;
-    ensure!(output.status.success(), "{command:?} ended with {}: {}", output.status, String::from_utf8_lossy(&output.stderr).trim());
+    ensure!(
+        output.status.success(),
+        "{command:?} ended with {}: {}",
+        output.status,
+        String::from_utf8_lossy(&output.stderr).trim()
+    );
     Ok(String::from_utf8(output.stdout)?)
 }
 
@@ -256,35 +283,66 @@ mod tests {
             ("exit 0", Outcome::Failed, 0, 1),
             ("exit 101", Outcome::Failed, 0, 1),
             ("echo 'test result: ok. 4 passed; 0 failed; 0 ignored'", Outcome::Passed, 4, 0),
-            ("echo 'test result: ok. 4 passed; 0 failed; 0 ignored'; exit 1", Outcome::Failed, 4, 1),
+            (
+                "echo 'test result: ok. 4 passed; 0 failed; 0 ignored'; exit 1",
+                Outcome::Failed,
+                4,
+                1,
+            ),
             (failing, Outcome::Failed, 1, 2),
         ] {
             let ran = shell(script).run_tests();
-            assert_eq!((ran.outcome, ran.tally.passed, ran.tally.failed), (outcome, passed, failed), "{script}");
+            assert_eq!(
+                (ran.outcome, ran.tally.passed, ran.tally.failed),
+                (outcome, passed, failed),
+                "{script}"
+            );
         }
     }
 
     #[test]
     fn a_runner_that_hangs_is_killed_with_what_it_started_and_counts_as_one_failure() {
-        let ran = shell("cat /dev/zero | cat >/dev/null").run_tests_within(Some(Duration::from_millis(100)));
+        let ran = shell("cat /dev/zero | cat >/dev/null")
+            .run_tests_within(Some(Duration::from_millis(100)));
         assert_eq!((ran.outcome, ran.tally.failed), (Outcome::Failed, 1));
     }
 
     /// A command that nobody runs for weeks would be the last to notice that its test has moved.
     #[test]
     fn every_test_that_a_command_names_is_there() {
-        let cargo =
-            Command::new(env!("CARGO")).args(["metadata", "--no-deps", "--format-version", "1"]).current_dir(root()).output().unwrap();
+        let cargo = Command::new(env!("CARGO"))
+            .args(["metadata", "--no-deps", "--format-version", "1"])
+            .current_dir(root())
+            .output()
+            .unwrap();
         let workspace: serde_json::Value = serde_json::from_slice(&cargo.stdout).unwrap();
-        let targets = workspace["packages"].as_array().unwrap().iter().flat_map(|package| package["targets"].as_array().unwrap());
-        let tests: Vec<_> = targets.filter(|target| target["kind"][0] == "test").map(|target| target["name"].as_str().unwrap()).collect();
+        let targets = workspace["packages"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .flat_map(|package| package["targets"].as_array().unwrap());
+        let tests: Vec<_> = targets
+            .filter(|target| target["kind"][0] == "test")
+            .map(|target| target["name"].as_str().unwrap())
+            .collect();
         let mut named = 0;
-        for source in std::fs::read_dir(root().join("xtask/src")).unwrap().map(|entry| entry.unwrap().path()).filter(|path| path.is_file())
+        for source in std::fs::read_dir(root().join("xtask/src"))
+            .unwrap()
+            .map(|entry| entry.unwrap().path())
+            .filter(|path| path.is_file())
         {
             let text = std::fs::read_to_string(&source).unwrap();
             for behind in text.split("\"--test\",").skip(1) {
-                let Some((name, _)) = behind.trim_start().strip_prefix('"').and_then(|name| name.split_once('"')) else { continue };
-                assert!(name == "*" || tests.contains(&name), "{}: no test is called {name:?}", source.display());
+                let Some((name, _)) =
+                    behind.trim_start().strip_prefix('"').and_then(|name| name.split_once('"'))
+                else {
+                    continue;
+                };
+                assert!(
+                    name == "*" || tests.contains(&name),
+                    "{}: no test is called {name:?}",
+                    source.display()
+                );
                 named += 1;
             }
         }

@@ -1,4 +1,5 @@
-//! `cargo xtask takeover`: how long clients of a cluster wait when its leader is killed, paused or cut off (`tests/cluster/takeover.rs`).
+//! `cargo xtask takeover`: how long clients of a cluster wait when its leader is killed, paused or
+//! cut off (`tests/cluster/takeover.rs`).
 
 use anyhow::{Result, ensure};
 
@@ -18,8 +19,13 @@ pub(crate) struct Args {
 /// # Errors
 /// When more than one client of a hundred waits for longer than docs/clustering.md promises.
 pub(crate) fn run(args: &Args) -> Result<()> {
-    let step = under_load("takeover", "cluster", "takeover::clients_go_on_whatever_becomes_of_their_leader", None)?
-        .env("QWERQ_TAKEOVER_TRIES", args.tries.to_string());
+    let step = under_load(
+        "takeover",
+        "cluster",
+        "takeover::clients_go_on_whatever_becomes_of_their_leader",
+        None,
+    )?
+    .env("QWERQ_TAKEOVER_TRIES", args.tries.to_string());
     ensure!(step.run()? == Outcome::Passed, "clients wait for too long: see above");
     Ok(())
 }

@@ -1,5 +1,6 @@
-//! Counts tests from what test runners print: the closing lines of `cargo test` and of `node --test` in its TAP and spec forms, and the line
-//! that `go test -v` has for each test. pytest gets a closing line like cargo's from its `conftest.py`.
+//! Counts tests from what test runners print: the closing lines of `cargo test` and of
+//! `node --test` in its TAP and spec forms, and the line that `go test -v` has for each test.
+//! pytest gets a closing line like cargo's from its `conftest.py`.
 
 /// Tests that passed, failed and were skipped.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -19,7 +20,8 @@ impl Tally {
     pub(crate) fn of(output: &str) -> Tally {
         let mut tally = Tally::default();
         output.lines().for_each(|line| tally.read_line(line));
-        // Rust's harness cannot skip a test that has begun: the test prints `Skipped: ` and passes. It is the only test of its process.
+        // Rust's harness cannot skip a test that has begun: the test prints `Skipped: ` and passes.
+        // It is the only test of its process.
         if (tally.passed, tally.skipped) == (1, 0) && !tally.reasons.is_empty() {
             (tally.passed, tally.skipped) = (0, 1);
         }
@@ -55,7 +57,9 @@ impl Tally {
             self.failed += 1;
         } else if let Some(test) = line.strip_prefix("--- SKIP: ") {
             self.skip(test.to_owned());
-        } else if let Some(reason) = line.strip_prefix("Skipped: ").or_else(|| Some(line.split_once(" # SKIP ")?.1)) {
+        } else if let Some(reason) =
+            line.strip_prefix("Skipped: ").or_else(|| Some(line.split_once(" # SKIP ")?.1))
+        {
             self.reasons.push(reason.to_owned());
         }
     }
@@ -82,9 +86,25 @@ mod tests {
     #[test]
     fn closing_lines_are_counted_and_other_lines_are_not() {
         for (output, passed, failed, skipped) in [
-            ("test result: ok. 12 passed; 0 failed; 1 ignored; 0 measured; 0 filtered out; finished in 0.01s", 12, 0, 1),
-            ("test result: FAILED. 3 passed; 2 failed; 0 ignored; 0 measured; 0 filtered out", 3, 2, 0),
-            ("Skipped: no Go\nSkipped: no Node\ntest result: ok. 1 passed; 0 failed; 0 ignored", 0, 0, 1),
+            (
+                "test result: ok. 12 passed; 0 failed; 1 ignored; 0 measured; 0 filtered out; \
+                 finished in 0.01s",
+                12,
+                0,
+                1,
+            ),
+            (
+                "test result: FAILED. 3 passed; 2 failed; 0 ignored; 0 measured; 0 filtered out",
+                3,
+                2,
+                0,
+            ),
+            (
+                "Skipped: no Go\nSkipped: no Node\ntest result: ok. 1 passed; 0 failed; 0 ignored",
+                0,
+                0,
+                1,
+            ),
             ("Skipped: no openssl\ntest result: 1 passed; 0 failed; 1 ignored", 1, 0, 1),
             ("# pass 7", 7, 0, 0),
             ("# fail 1", 0, 1, 0),
@@ -100,7 +120,11 @@ mod tests {
             ("", 0, 0, 0),
         ] {
             let tally = Tally::of(output);
-            assert_eq!((tally.passed, tally.failed, tally.skipped), (passed, failed, skipped), "{output}");
+            assert_eq!(
+                (tally.passed, tally.failed, tally.skipped),
+                (passed, failed, skipped),
+                "{output}"
+            );
         }
     }
 }

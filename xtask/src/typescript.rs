@@ -26,20 +26,37 @@ pub(crate) fn install_for_checks() -> Result<()> {
     npm::install("eslint and prettier", &root().join(TOOLS))
 }
 
-/// Runs Prettier and ESLint on every TypeScript file in the repository that is neither generated nor listed in `unchecked.txt`.
+/// Runs Prettier and ESLint on every TypeScript file in the repository that is neither generated
+/// nor listed in `unchecked.txt`.
 ///
 /// # Errors
 /// When Git cannot list the files.
 pub(crate) fn checks() -> Result<[Step; 2]> {
     let tools = root().join(TOOLS);
     let unchecked = fs::read_to_string(tools.join("unchecked.txt"))?;
-    let list = Step::new("typescript files", "git", &["ls-files", "--cached", "--others", "--exclude-standard"]);
-    let files = list.args(["*.ts", "*.tsx", "*.mts", "*.cts", "*/eslint.config.js", ":(exclude,attr:linguist-generated)"]).stdout()?;
-    let files: Vec<&str> = files.lines().filter(|file| !unchecked.lines().any(|line| line == *file)).collect();
+    let list = Step::new(
+        "typescript files",
+        "git",
+        &["ls-files", "--cached", "--others", "--exclude-standard"],
+    );
+    let files = list
+        .args([
+            "*.ts",
+            "*.tsx",
+            "*.mts",
+            "*.cts",
+            "*/eslint.config.js",
+            ":(exclude,attr:linguist-generated)",
+        ])
+        .stdout()?;
+    let files: Vec<&str> =
+        files.lines().filter(|file| !unchecked.lines().any(|line| line == *file)).collect();
 
     let step = |name, tool, flag, config| {
         let tool = tools.join("node_modules/.bin").join(tool);
-        Step::new(name, &tool.to_string_lossy(), &[flag, "--config"]).args([tools.join(config)]).args(&files)
+        Step::new(name, &tool.to_string_lossy(), &[flag, "--config"])
+            .args([tools.join(config)])
+            .args(&files)
     };
     Ok([
         step("typescript format", "prettier", "--check", "prettier.json"),

@@ -1,7 +1,9 @@
-//! The executor for protovalidate's conformance suite: `cargo xtask conformance` gives it to the harness.
+//! The executor for protovalidate's conformance suite: `cargo xtask conformance` gives it to the
+//! harness.
 //!
-//! It reads one `TestConformanceRequest` from stdin and writes the response to stdout. Contracts are compiled and payloads are judged by the
-//! functions that the broker calls. A case also fails if the fast walk and the exact walk disagree.
+//! It reads one `TestConformanceRequest` from stdin and writes the response to stdout. Contracts
+//! are compiled and payloads are judged by the functions that the broker calls. A case also fails
+//! if the fast walk and the exact walk disagree.
 
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -20,10 +22,12 @@ fn main() -> Fallible<()> {
     let mut input = Vec::new();
     io::stdin().read_to_end(&mut input)?;
     let request = Request::decode(input.as_slice())?;
-    let (files, pool) = (StoredFiles::of_set(request.fdset.clone())?, descriptor_pool(&request.fdset)?);
+    let (files, pool) =
+        (StoredFiles::of_set(request.fdset.clone())?, descriptor_pool(&request.fdset)?);
     let mut response = Response::default();
     for (name, case) in request.cases {
-        let verdict = judge(&files, &pool, &case).unwrap_or_else(|error| Verdict::Unexpected(error.to_string()));
+        let verdict = judge(&files, &pool, &case)
+            .unwrap_or_else(|error| Verdict::Unexpected(error.to_string()));
         response.results.insert(name, TestResult { verdict: Some(verdict) });
     }
     Ok(io::stdout().write_all(&response.encode_to_vec())?)
@@ -48,37 +52,57 @@ fn judge(files: &StoredFiles, pool: &DescriptorPool, case: &Any) -> Fallible<Ver
             message: Some(detail.message),
             for_key: detail.for_key.then_some(true),
             field: path(Some(root.clone()), &violation.path, pool)?,
-            rule: path(pool.get_message_by_name("buf.validate.FieldRules"), &detail.rule_path, pool)?,
+            rule: path(
+                pool.get_message_by_name("buf.validate.FieldRules"),
+                &detail.rule_path,
+                pool,
+            )?,
         });
     }
-    Ok(if listed.is_empty() { Verdict::Success(true) } else { Verdict::Violations(Violations { violations: listed }) })
+    Ok(if listed.is_empty() {
+        Verdict::Success(true)
+    } else {
+        Verdict::Violations(Violations { violations: listed })
+    })
 }
 
 /// The violations by the exact walk, if the broker's verdict and the fast walk agree with it.
 fn violations(contract: &Contract, payload: &[u8]) -> Fallible<Vec<Violation>> {
     let now_ms = SystemTime::now().duration_since(UNIX_EPOCH)?.as_millis().try_into()?;
     let violations = contract.rule_violations(payload, now_ms);
-    if contract.validate_with_rules(payload, Unknown::Accept, now_ms).err().as_ref() != violations.first() {
+    if contract.validate_with_rules(payload, Unknown::Accept, now_ms).err().as_ref()
+        != violations.first()
+    {
         return Err("the verdict is not the first violation".into());
     }
     // No case gives a field twice, so the fast walk has no reason to doubt a valid one.
-    if contract.value_rules().count() > 0 && contract.certainly_keeps_rules(payload, Unknown::Accept, now_ms) != violations.is_empty() {
+    if contract.value_rules().count() > 0
+        && contract.certainly_keeps_rules(payload, Unknown::Accept, now_ms) != violations.is_empty()
+    {
         return Err("the fast walk and the exact walk disagree".into());
     }
     Ok(violations)
 }
 
 /// Reads a path such as `lines[2].[pkg.extension]` or `labels["env"]`.
-fn path(mut message: Option<MessageDescriptor>, mut text: &str, pool: &DescriptorPool) -> Fallible<Option<Path>> {
+fn path(
+    mut message: Option<MessageDescriptor>,
+    mut text: &str,
+    pool: &DescriptorPool,
+) -> Fallible<Option<Path>> {
     let mut elements = Vec::new();
     while !text.is_empty() {
-        let end = if text.starts_with('[') { text.find(']').map(|end| end + 1) } else { text.find(['.', '[']) };
+        let end = if text.starts_with('[') {
+            text.find(']').map(|end| end + 1)
+        } else {
+            text.find(['.', '['])
+        };
         let name;
         (name, text) = text.split_at(end.unwrap_or(text.len()));
         let field = match name.strip_prefix('[') {
-            Some(name) => {
-                pool.get_extension_by_name(name.trim_end_matches(']')).map(|field| (field.field_descriptor_proto().clone(), field.kind()))
-            }
+            Some(name) => pool
+                .get_extension_by_name(name.trim_end_matches(']'))
+                .map(|field| (field.field_descriptor_proto().clone(), field.kind())),
             None => message
                 .take()
                 .and_then(|message| message.get_field_by_name(name))
@@ -87,22 +111,34 @@ fn path(mut message: Option<MessageDescriptor>, mut text: &str, pool: &Descripto
         // A name that is no field is that of a oneof.
         let mut element = Element { field_name: Some(name.to_owned()), ..Element::default() };
         if let Some((field, kind)) = field {
-            (element.field_number, element.field_type, message) = (field.number, field.r#type, kind.as_message().cloned());
+            (element.field_number, element.field_type, message) =
+                (field.number, field.r#type, kind.as_message().cloned());
         }
         if let Some(rest) = text.strip_prefix('[') {
             let subscript;
-            (subscript, text) =
-                rest.split_at(if rest.starts_with('"') { rest.find("\"]").map(|end| end + 1) } else { rest.find(']') }.ok_or("no `]`")?);
-            text = &text[1..];
-            element.subscript = Some(match message.clone().filter(MessageDescriptor::is_map_entry) {
-                Some(entry) => {
-                    let (key, value) = (entry.map_entry_key_field(), entry.map_entry_value_field());
-                    (element.key_type, element.value_type) = (key.field_descriptor_proto().r#type, value.field_descriptor_proto().r#type);
-                    message = value.kind().as_message().cloned();
-                    map_key(key.field_descriptor_proto(), subscript)?
+            (subscript, text) = rest.split_at(
+                if rest.starts_with('"') {
+                    rest.find("\"]").map(|end| end + 1)
+                } else {
+                    rest.find(']')
                 }
-                None => Subscript::Index(subscript.parse()?),
-            });
+                .ok_or("no `]`")?,
+            );
+            text = &text[1..];
+            element.subscript =
+                Some(match message.clone().filter(MessageDescriptor::is_map_entry) {
+                    Some(entry) => {
+                        let (key, value) =
+                            (entry.map_entry_key_field(), entry.map_entry_value_field());
+                        (element.key_type, element.value_type) = (
+                            key.field_descriptor_proto().r#type,
+                            value.field_descriptor_proto().r#type,
+                        );
+                        message = value.kind().as_message().cloned();
+                        map_key(key.field_descriptor_proto(), subscript)?
+                    }
+                    None => Subscript::Index(subscript.parse()?),
+                });
         }
         elements.push(element);
         text = text.strip_prefix('.').unwrap_or(text);
@@ -114,7 +150,9 @@ fn map_key(field: &FieldDescriptorProto, text: &str) -> Fallible<Subscript> {
     Ok(match field.r#type() {
         Type::Bool => Subscript::Bool(text.parse()?),
         Type::String => Subscript::String(serde_json::from_str(text)?),
-        Type::Uint32 | Type::Uint64 | Type::Fixed32 | Type::Fixed64 => Subscript::Uint(text.parse()?),
+        Type::Uint32 | Type::Uint64 | Type::Fixed32 | Type::Fixed64 => {
+            Subscript::Uint(text.parse()?)
+        }
         _ => Subscript::Int(text.parse()?),
     })
 }

@@ -1,6 +1,7 @@
 //! [`Answer`]: the second type of a contract, which a handler returns.
 //!
-//! Validation and compatibility treat both kinds alike. Only the fingerprint and the use differ: a reply makes a service.
+//! Validation and compatibility treat both kinds alike. Only the fingerprint and the use differ: a
+//! reply makes a service.
 
 /// What a handler returns, by the full name of its type.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -14,7 +15,8 @@ pub enum Answer<'a> {
 }
 
 impl<'a> Answer<'a> {
-    /// The answer of a contract with these names. An empty name is none, and a reply type goes first.
+    /// The answer of a contract with these names. An empty name is none, and a reply type goes
+    /// first.
     #[must_use]
     pub fn of(reply_type: &'a str, result_type: &'a str) -> Answer<'a> {
         match (reply_type, result_type) {

@@ -1,10 +1,11 @@
-//! The canonical form of a contract. It is equal for equivalent schemas, whichever compiler built them and however their files are named,
-//! ordered, commented or split.
+//! The canonical form of a contract. It is equal for equivalent schemas, whichever compiler built
+//! them and however their files are named, ordered, commented or split.
 //!
-//! In it: the types that the contract reaches, by full name, each with package, syntax, file options, fields by number,
-//! extensions, oneofs, ranges, reserved names, and all options, custom ones included. Not in it: files, source text,
-//! source locations, default `json_name`s, services, and everything that is not reached. The order of enum values is
-//! in it only where it means something: the first value of a closed enum is its default.
+//! In it: the types that the contract reaches, by full name, each with package, syntax, file
+//! options, fields by number, extensions, oneofs, ranges, reserved names, and all options, custom
+//! ones included. Not in it: files, source text, source locations, default `json_name`s, services,
+//! and everything that is not reached. The order of enum values is in it only where it means
+//! something: the first value of a closed enum is its default.
 
 use std::collections::{BTreeMap, HashMap};
 use std::rc::Rc;
@@ -24,21 +25,33 @@ const FORM: &str = "qwerq-canonical-1";
 /// Options nest no deeper than this in the canonical form; what is deeper stays as it is.
 const DEPTH_MAX: u32 = 100;
 
-/// The fingerprint of a contract: SHA-256 of its canonical form. With `is_result`, `reply` is a result type.
-pub(crate) fn fingerprint(schema: &LinkedFiles, message: u32, reply: Option<u32>, is_result: bool) -> Fingerprint {
+/// The fingerprint of a contract: SHA-256 of its canonical form. With `is_result`, `reply` is a
+/// result type.
+pub(crate) fn fingerprint(
+    schema: &LinkedFiles,
+    message: u32,
+    reply: Option<u32>,
+    is_result: bool,
+) -> Fingerprint {
     let roots: Vec<u32> = [Some(message), reply].into_iter().flatten().collect();
     let closure = schema.closure(&roots);
-    let mut form =
-        Form { schema, option_types: OptionTypes { schema, fields: HashMap::new() }, file_options: HashMap::new(), hash: Sha256::new() };
+    let mut form = Form {
+        schema,
+        option_types: OptionTypes { schema, fields: HashMap::new() },
+        file_options: HashMap::new(),
+        hash: Sha256::new(),
+    };
     form.text(FORM);
     form.text(&schema.message(message).full_name);
     form.optional(reply.map(|reply| schema.message(reply).full_name.as_str()));
 
-    let mut messages: Vec<&Message> = closure.messages.iter().map(|index| schema.message(*index)).collect();
+    let mut messages: Vec<&Message> =
+        closure.messages.iter().map(|index| schema.message(*index)).collect();
     messages.sort_unstable_by_key(|message| &message.full_name);
     form.list(messages, |form, message| form.message(message));
 
-    let mut enums: Vec<&Enum> = closure.enums.iter().map(|index| schema.enumeration(*index)).collect();
+    let mut enums: Vec<&Enum> =
+        closure.enums.iter().map(|index| schema.enumeration(*index)).collect();
     enums.sort_unstable_by_key(|enumeration| &enumeration.full_name);
     form.list(enums, |form, enumeration| form.enumeration(enumeration));
     // It stands last, so that contracts without a result keep their fingerprints.
@@ -48,7 +61,8 @@ pub(crate) fn fingerprint(schema: &LinkedFiles, message: u32, reply: Option<u32>
     form.hash.finalize().into()
 }
 
-/// The canonical form goes into the hash as it is written: it repeats the options of a file for each of its types.
+/// The canonical form goes into the hash as it is written: it repeats the options of a file for
+/// each of its types.
 struct Form<'a> {
     schema: &'a LinkedFiles,
     option_types: OptionTypes<'a>,
@@ -84,7 +98,9 @@ impl Form<'_> {
         self.number(u64::from(field.number));
         self.text(field.kind.name());
         self.optional(match field.kind {
-            FieldType::Message(target) | FieldType::Group(target) => Some(self.schema.message(target).full_name.as_str()),
+            FieldType::Message(target) | FieldType::Group(target) => {
+                Some(self.schema.message(target).full_name.as_str())
+            }
             FieldType::Enum(target) => Some(self.schema.enumeration(target).full_name.as_str()),
             _ => None,
         });
@@ -94,7 +110,10 @@ impl Form<'_> {
             Label::Repeated => 3,
         });
         self.number(u64::from(field.proto3_optional));
-        let oneof = field.oneof.map(|oneof| &message.oneofs[oneof as usize]).filter(|oneof| !oneof.synthetic);
+        let oneof = field
+            .oneof
+            .map(|oneof| &message.oneofs[oneof as usize])
+            .filter(|oneof| !oneof.synthetic);
         self.optional(oneof.map(|oneof| oneof.name.as_str()));
         match &field.default {
             None => self.number(0),
@@ -132,12 +151,14 @@ impl Form<'_> {
         let file = self.schema.file(index);
         self.text(&file.package);
         self.text(file.syntax.name());
-        // Each compiler ships its own copy of the well-known types, and the copies differ only in file options.
+        // Each compiler ships its own copy of the well-known types, and the copies differ only in
+        // file options.
         if file.package != "google.protobuf" {
             let options = match self.file_options.get(&index) {
                 Some(options) => Rc::clone(options),
                 None => {
-                    let options: Rc<[u8]> = self.option_types.canonical("FileOptions", &file.options).into();
+                    let options: Rc<[u8]> =
+                        self.option_types.canonical("FileOptions", &file.options).into();
                     self.file_options.insert(index, Rc::clone(&options));
                     options
                 }
@@ -204,7 +225,8 @@ impl Form<'_> {
     }
 }
 
-/// The options messages, with their fields indexed by number. A set may define any number of custom options.
+/// The options messages, with their fields indexed by number. A set may define any number of custom
+/// options.
 struct OptionTypes<'a> {
     schema: &'a LinkedFiles,
     /// By the message's index.
@@ -220,14 +242,21 @@ impl<'a> OptionTypes<'a> {
 
     fn field(&mut self, message: u32, number: u32) -> Option<&'a Field> {
         let schema = self.schema;
-        let by_number = || schema.message(message).all_fields().map(|field| (field.number, field)).collect();
+        let by_number =
+            || schema.message(message).all_fields().map(|field| (field.number, field)).collect();
         self.fields.entry(message).or_insert_with(by_number).get(&number).copied()
     }
 }
 
-/// An options message with its fields ordered by number, parts of singular messages merged, the last of a singular
-/// scalar kept, and nothing packed: compilers disagree in all of these. What the schema does not know stays as it is.
-fn canonical_options(types: &mut OptionTypes<'_>, message: Option<u32>, bytes: &[u8], depth: u32) -> Vec<u8> {
+/// An options message with its fields ordered by number, parts of singular messages merged, the
+/// last of a singular scalar kept, and nothing packed: compilers disagree in all of these. What the
+/// schema does not know stays as it is.
+fn canonical_options(
+    types: &mut OptionTypes<'_>,
+    message: Option<u32>,
+    bytes: &[u8],
+    depth: u32,
+) -> Vec<u8> {
     let Some(depth) = depth.checked_sub(1) else {
         return bytes.to_vec();
     };
@@ -250,11 +279,19 @@ fn canonical_options(types: &mut OptionTypes<'_>, message: Option<u32>, bytes: &
                 });
                 if label == Label::Repeated {
                     for part in parts {
-                        put(&mut out, number, RawValue::Bytes(&canonical_options(types, Some(target), part, depth)));
+                        put(
+                            &mut out,
+                            number,
+                            RawValue::Bytes(&canonical_options(types, Some(target), part, depth)),
+                        );
                     }
                 } else {
                     let merged = parts.collect::<Vec<_>>().concat();
-                    put(&mut out, number, RawValue::Bytes(&canonical_options(types, Some(target), &merged, depth)));
+                    put(
+                        &mut out,
+                        number,
+                        RawValue::Bytes(&canonical_options(types, Some(target), &merged, depth)),
+                    );
                 }
             }
             (kind, Label::Repeated) if kind.packable() => {
@@ -280,14 +317,18 @@ fn put_unpacked(out: &mut Vec<u8>, number: u32, kind: FieldType, value: RawValue
     };
     while !run.is_empty() {
         let element = match kind {
-            FieldType::Double | FieldType::Fixed64 | FieldType::Sfixed64 => run.split_first_chunk().map(|(element, rest)| {
-                run = rest;
-                RawValue::Fixed64(*element)
-            }),
-            FieldType::Float | FieldType::Fixed32 | FieldType::Sfixed32 => run.split_first_chunk().map(|(element, rest)| {
-                run = rest;
-                RawValue::Fixed32(*element)
-            }),
+            FieldType::Double | FieldType::Fixed64 | FieldType::Sfixed64 => {
+                run.split_first_chunk().map(|(element, rest)| {
+                    run = rest;
+                    RawValue::Fixed64(*element)
+                })
+            }
+            FieldType::Float | FieldType::Fixed32 | FieldType::Sfixed32 => {
+                run.split_first_chunk().map(|(element, rest)| {
+                    run = rest;
+                    RawValue::Fixed32(*element)
+                })
+            }
             _ => take_varint(&mut run).map(RawValue::Varint),
         };
         match element {
@@ -300,8 +341,12 @@ fn put_unpacked(out: &mut Vec<u8>, number: u32, kind: FieldType, value: RawValue
 /// Normalizes a default value, so that `1.50` and `1.5` are equal.
 pub(crate) fn canonical_default(kind: FieldType, text: &str) -> Vec<u8> {
     match kind {
-        FieldType::Double => text.parse::<f64>().map_or_else(|_| text.into(), |value| value.to_bits().to_be_bytes().into()),
-        FieldType::Float => text.parse::<f32>().map_or_else(|_| text.into(), |value| value.to_bits().to_be_bytes().into()),
+        FieldType::Double => text
+            .parse::<f64>()
+            .map_or_else(|_| text.into(), |value| value.to_bits().to_be_bytes().into()),
+        FieldType::Float => text
+            .parse::<f32>()
+            .map_or_else(|_| text.into(), |value| value.to_bits().to_be_bytes().into()),
         FieldType::Bytes => unescaped(text),
         _ => text.into(),
     }
@@ -325,7 +370,8 @@ fn unescaped(text: &str) -> Vec<u8> {
         let digits = |rest: &mut &[u8], first: Option<u8>, radix: u32, max: usize| {
             let mut value = first.map_or(0, u32::from);
             for _ in 0..max {
-                let Some(digit) = rest.first().and_then(|byte| char::from(*byte).to_digit(radix)) else {
+                let Some(digit) = rest.first().and_then(|byte| char::from(*byte).to_digit(radix))
+                else {
                     break;
                 };
                 value = value * radix + digit;
@@ -371,18 +417,28 @@ mod tests {
 
     #[test]
     fn defaults_are_compared_by_value() {
-        let same = |kind, a, b| assert_eq!(canonical_default(kind, a), canonical_default(kind, b), "{a} {b}");
+        let same = |kind, a, b| {
+            assert_eq!(canonical_default(kind, a), canonical_default(kind, b), "{a} {b}")
+        };
         same(FieldType::Double, "1.50", "1.5");
         same(FieldType::Float, "1e+10", "10000000000");
         same(FieldType::Double, "inf", "inf");
         same(FieldType::Bytes, r"\001\x02\\\n", "\\1\\2\\\\\\012");
-        assert_ne!(canonical_default(FieldType::Double, "0"), canonical_default(FieldType::Double, "-0"));
-        assert_ne!(canonical_default(FieldType::String, "1.50"), canonical_default(FieldType::String, "1.5"));
+        assert_ne!(
+            canonical_default(FieldType::Double, "0"),
+            canonical_default(FieldType::Double, "-0")
+        );
+        assert_ne!(
+            canonical_default(FieldType::String, "1.50"),
+            canonical_default(FieldType::String, "1.5")
+        );
     }
 
     #[test]
     fn json_names_follow_protoc() {
-        for (name, json_name) in [("foo_bar", "fooBar"), ("_foo", "Foo"), ("foo__b", "fooB"), ("FOO_b1", "FOOB1")] {
+        for (name, json_name) in
+            [("foo_bar", "fooBar"), ("_foo", "Foo"), ("foo__b", "fooB"), ("FOO_b1", "FOOB1")]
+        {
             assert_eq!(default_json_name(name), json_name);
         }
     }

@@ -1,7 +1,8 @@
-//! A contract: the message type (and reply or result type) of a queue, compiled from a descriptor set.
+//! A contract: the message type (and reply or result type) of a queue, compiled from a descriptor
+//! set.
 //!
-//! It holds what validation needs, the fingerprint, and the raw files for the store. It does not know queues, versions or
-//! which contract is active: that is `registry` and, durably, the core.
+//! It holds what validation needs, the fingerprint, and the raw files for the store. It does not
+//! know queues, versions or which contract is active: that is `registry` and, durably, the core.
 
 use std::sync::Arc;
 
@@ -73,21 +74,32 @@ impl StoredFiles {
     ///
     /// # Errors
     /// When the files do not define them.
-    pub fn fingerprint<'a>(&self, message_type: &str, answer: impl Into<Answer<'a>>) -> Result<Fingerprint, SchemaError> {
+    pub fn fingerprint<'a>(
+        &self,
+        message_type: &str,
+        answer: impl Into<Answer<'a>>,
+    ) -> Result<Fingerprint, SchemaError> {
         let message = find_message(&self.0, message_type)?;
         let answer: Answer<'_> = answer.into();
         let reply = answer.name().map(|name| find_message(&self.0, name)).transpose()?;
         Ok(canonical::fingerprint(&self.0, message, reply, answer.is_result()))
     }
 
-    /// What the fingerprint lacks: the name of each predefined rule that these types use, with a hash of its expressions. Contracts with
-    /// the same fingerprint list them in the same order.
+    /// What the fingerprint lacks: the name of each predefined rule that these types use, with a
+    /// hash of its expressions. Contracts with the same fingerprint list them in the same order.
     ///
     /// # Errors
     /// When the files do not define the types.
-    pub fn predefined_rules<'a>(&self, message_type: &str, answer: impl Into<Answer<'a>>) -> Result<Vec<(String, [u8; 32])>, SchemaError> {
+    pub fn predefined_rules<'a>(
+        &self,
+        message_type: &str,
+        answer: impl Into<Answer<'a>>,
+    ) -> Result<Vec<(String, [u8; 32])>, SchemaError> {
         let answer: Answer<'_> = answer.into();
-        let roots = [Some(message_type), answer.name()].into_iter().flatten().map(|name| find_message(&self.0, name));
+        let roots = [Some(message_type), answer.name()]
+            .into_iter()
+            .flatten()
+            .map(|name| find_message(&self.0, name));
         Ok(stated_rules::predefined(&self.0, &roots.collect::<Result<Vec<_>, _>>()?))
     }
 
@@ -121,36 +133,58 @@ impl Contract {
     ///
     /// # Errors
     /// Whatever the bytes are, the answer is a contract or an error, never a panic.
-    pub fn compile<'a>(descriptor_set: &[u8], message_type: &str, answer: impl Into<Answer<'a>>) -> Result<Contract, SchemaError> {
+    pub fn compile<'a>(
+        descriptor_set: &[u8],
+        message_type: &str,
+        answer: impl Into<Answer<'a>>,
+    ) -> Result<Contract, SchemaError> {
         let raw_files = split(Bytes::copy_from_slice(descriptor_set))?;
         check_size(&raw_files)?;
         let schema = link::link(&raw_files)?;
         let breach = rules::of_schema(&raw_files, &schema)?.into_iter().next().map(Arc::new);
-        let contract = Contract { breach, ..Contract::of_schema(&schema, raw_files, message_type, answer.into())? };
-        // Lowering can lose features that only editions have. That limits the JSON mapping, but does not refuse the contract.
+        let contract = Contract {
+            breach,
+            ..Contract::of_schema(&schema, raw_files, message_type, answer.into())?
+        };
+        // Lowering can lose features that only editions have. That limits the JSON mapping, but
+        // does not refuse the contract.
         if !schema.files.iter().any(|file| file.syntax.is_edition()) {
             pool::check(contract.files.iter().map(|file| &file.content)).map_err(refused)?;
         }
         Ok(contract)
     }
 
-    /// Recompiles a set that `compile` accepted before, as at startup. It skips the extra check by `prost-reflect`.
+    /// Recompiles a set that `compile` accepted before, as at startup. It skips the extra check by
+    /// `prost-reflect`.
     ///
     /// # Errors
     /// As `compile`. A set that `compile` accepted gives no error.
-    pub fn restore<'a>(descriptor_set: &[u8], message_type: &str, answer: impl Into<Answer<'a>>) -> Result<Contract, SchemaError> {
+    pub fn restore<'a>(
+        descriptor_set: &[u8],
+        message_type: &str,
+        answer: impl Into<Answer<'a>>,
+    ) -> Result<Contract, SchemaError> {
         let raw_files = split(Bytes::copy_from_slice(descriptor_set))?;
         let schema = link::link(&raw_files)?;
         Contract::of_schema(&schema, raw_files, message_type, answer.into())
     }
 
-    fn of_schema(schema: &LinkedFiles, raw_files: Vec<Bytes>, message_type: &str, answer: Answer<'_>) -> Result<Contract, SchemaError> {
+    fn of_schema(
+        schema: &LinkedFiles,
+        raw_files: Vec<Bytes>,
+        message_type: &str,
+        answer: Answer<'_>,
+    ) -> Result<Contract, SchemaError> {
         let mut contract = Contract::of_types(schema, &raw_files, message_type, answer, None)?;
         contract.files = schema
             .files
             .iter()
             .zip(raw_files)
-            .map(|(file, content)| ContractFile { name: file.name.clone(), hash: Sha256::digest(&content).into(), content })
+            .map(|(file, content)| ContractFile {
+                name: file.name.clone(),
+                hash: Sha256::digest(&content).into(),
+                content,
+            })
             .collect();
         Ok(contract)
     }
@@ -171,7 +205,9 @@ impl Contract {
             message_type: schema.message(message).full_name.clone(),
             answer_type: reply.map(|reply| schema.message(reply).full_name.clone()),
             has_result: answer.is_result(),
-            fingerprint: fingerprint.unwrap_or_else(|| canonical::fingerprint(schema, message, reply, answer.is_result())),
+            fingerprint: fingerprint.unwrap_or_else(|| {
+                canonical::fingerprint(schema, message, reply, answer.is_result())
+            }),
             value_rules: ValueRules::of(schema, raw_files, &roots, &tables),
             predefined: stated_rules::predefined(schema, &roots),
             tables,
@@ -181,14 +217,15 @@ impl Contract {
         })
     }
 
-    /// The first protoc rule that the contract breaks, although it links. That refuses a new contract. `None` for a restored one.
+    /// The first protoc rule that the contract breaks, although it links. That refuses a new
+    /// contract. `None` for a restored one.
     #[must_use]
     pub fn breach(&self) -> Option<&Breach> {
         self.breach.as_deref()
     }
 
-    /// Checks a payload as the contract's message type. It allocates only to say what is wrong, or when message parts
-    /// without their required fields may complete each other.
+    /// Checks a payload as the contract's message type. It allocates only to say what is wrong, or
+    /// when message parts without their required fields may complete each other.
     ///
     /// # Errors
     /// The first violation, with path and offset.
@@ -205,7 +242,8 @@ impl Contract {
         explain(&self.tables, 0, unknown == Unknown::Refuse, payload)
     }
 
-    /// Checks a payload as the contract's reply or result type. Without one there is nothing that a reply could break.
+    /// Checks a payload as the contract's reply or result type. Without one there is nothing that a
+    /// reply could break.
     ///
     /// # Errors
     /// The first violation, with path and offset.
@@ -222,19 +260,27 @@ impl Contract {
         &self.value_rules
     }
 
-    /// The name of a predefined rule whose expressions differ from those in `earlier`, a contract with the same fingerprint.
+    /// The name of a predefined rule whose expressions differ from those in `earlier`, a contract
+    /// with the same fingerprint.
     #[must_use]
     pub fn predefined_rule_changed_since(&self, earlier: &Contract) -> Option<&str> {
         let mut pairs = self.predefined.iter().zip(&earlier.predefined);
         pairs.find(|((_, now), (_, before))| now != before).map(|((name, _), _)| name.as_str())
     }
 
-    /// Checks a payload as `validate` does, and against the value rules. `now_ms` is their `now`, in milliseconds since 1970.
+    /// Checks a payload as `validate` does, and against the value rules. `now_ms` is their `now`,
+    /// in milliseconds since 1970.
     ///
     /// # Errors
-    /// The first violation of the wire format, or else the first broken rule. A rule that cannot be evaluated counts as broken.
+    /// The first violation of the wire format, or else the first broken rule. A rule that cannot be
+    /// evaluated counts as broken.
     #[inline]
-    pub fn validate_with_rules(&self, payload: &[u8], unknown: Unknown, now_ms: u64) -> Result<(), Violation> {
+    pub fn validate_with_rules(
+        &self,
+        payload: &[u8],
+        unknown: Unknown,
+        now_ms: u64,
+    ) -> Result<(), Violation> {
         self.value_rules.check(&self.tables, 0, payload, unknown, now_ms)
     }
 
@@ -242,11 +288,19 @@ impl Contract {
     ///
     /// # Errors
     /// As [`Contract::validate_with_rules`].
-    pub fn validate_reply_with_rules(&self, payload: &[u8], unknown: Unknown, now_ms: u64) -> Result<(), Violation> {
-        self.reply.map_or(Ok(()), |reply| self.value_rules.check(&self.tables, reply, payload, unknown, now_ms))
+    pub fn validate_reply_with_rules(
+        &self,
+        payload: &[u8],
+        unknown: Unknown,
+        now_ms: u64,
+    ) -> Result<(), Violation> {
+        self.reply.map_or(Ok(()), |reply| {
+            self.value_rules.check(&self.tables, reply, payload, unknown, now_ms)
+        })
     }
 
-    /// All value rules that a payload breaks, up to 1,000, by the exact walk. If its wire format is broken, that is the only violation.
+    /// All value rules that a payload breaks, up to 1,000, by the exact walk. If its wire format is
+    /// broken, that is the only violation.
     #[must_use]
     pub fn rule_violations(&self, payload: &[u8], now_ms: u64) -> Vec<Violation> {
         self.value_rules.violations(&self.tables, payload, now_ms)
@@ -254,10 +308,13 @@ impl Contract {
 
     /// The same for a reply whose wire format is valid.
     pub(crate) fn reply_rule_violations(&self, payload: &[u8], now_ms: u64) -> Vec<Violation> {
-        self.reply.map_or_else(Vec::new, |reply| self.value_rules.broken(reply, payload, now_ms, crate::value_rules::VIOLATIONS_MAX))
+        self.reply.map_or_else(Vec::new, |reply| {
+            self.value_rules.broken(reply, payload, now_ms, crate::value_rules::VIOLATIONS_MAX)
+        })
     }
 
-    /// Whether the fast walk alone accepts a payload and its value rules. Tests compare it with the exact walk.
+    /// Whether the fast walk alone accepts a payload and its value rules. Tests compare it with the
+    /// exact walk.
     #[must_use]
     pub fn certainly_keeps_rules(&self, payload: &[u8], unknown: Unknown, now_ms: u64) -> bool {
         self.value_rules.certainly_hold(0, payload, unknown, now_ms)
@@ -281,7 +338,8 @@ impl Contract {
         self.answer_type.as_deref().filter(|_| self.has_result)
     }
 
-    /// SHA-256 of the canonical form: the same for the same content in other order, comments or files.
+    /// SHA-256 of the canonical form: the same for the same content in other order, comments or
+    /// files.
     #[must_use]
     pub fn fingerprint(&self) -> &Fingerprint {
         &self.fingerprint
@@ -304,15 +362,18 @@ impl Contract {
         self.tables.heap_bytes()
     }
 
-    /// The `prost-reflect` pool of the files, with editions lowered, for JSON. It is large, and each call rebuilds it.
+    /// The `prost-reflect` pool of the files, with editions lowered, for JSON. It is large, and
+    /// each call rebuilds it.
     ///
     /// # Errors
     /// `Rejected` when the library refuses what we accept.
     pub fn pool(&self) -> Result<DescriptorPool, SchemaError> {
-        descriptor_pool(&descriptor_set(self.files.iter().map(|file| &file.content))).map_err(refused)
+        descriptor_pool(&descriptor_set(self.files.iter().map(|file| &file.content)))
+            .map_err(refused)
     }
 
-    /// Whether two contracts have their tables in common, as those of one fingerprint in one registry have.
+    /// Whether two contracts have their tables in common, as those of one fingerprint in one
+    /// registry have.
     #[must_use]
     pub fn shares_tables_with(&self, other: &Contract) -> bool {
         Arc::ptr_eq(&self.tables, &other.tables)

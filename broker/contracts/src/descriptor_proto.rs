@@ -1,7 +1,9 @@
-//! `google/protobuf/descriptor.proto` as the registry reads it: structure decoded, options left as bytes.
+//! `google/protobuf/descriptor.proto` as the registry reads it: structure decoded, options left as
+//! bytes.
 //!
-//! Options stay raw because custom options are extensions that a typed decode would drop; an options message that
-//! arrives in several parts is kept as its parts, whose concatenation is their merge. Names are checked in `schema.rs`.
+//! Options stay raw because custom options are extensions that a typed decode would drop; an
+//! options message that arrives in several parts is kept as its parts, whose concatenation is their
+//! merge. Names are checked in `schema.rs`.
 
 use bytes::Bytes;
 use prost::Message;

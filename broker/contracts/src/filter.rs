@@ -1,4 +1,5 @@
-//! A filter: a condition in CEL over the fields of a payload, checked against one version of a contract (docs/expressions.md).
+//! A filter: a condition in CEL over the fields of a payload, checked against one version of a
+//! contract (docs/expressions.md).
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -38,42 +39,68 @@ struct Compiled {
 pub struct FilterConflict {
     /// A human-readable explanation.
     pub message: String,
-    /// It compiles, and its fields keep their encoding. It reads only some values differently, as the new version's consumers do.
+    /// It compiles, and its fields keep their encoding. It reads only some values differently, as
+    /// the new version's consumers do.
     pub can_be_forced: bool,
 }
 
 impl Contract {
-    /// Compiles a filter for the contract's message type. The fields of the payload are its variables.
+    /// Compiles a filter for the contract's message type. The fields of the payload are its
+    /// variables.
     ///
     /// # Errors
     /// What is wrong with the expression, with its position and often a suggestion.
     pub fn filter(&self, expression: &str) -> Result<Filter, ExpressionError> {
-        let Checked { program, paths: fields, warnings } =
-            compile(self.tables(), expression, &Purpose::Filter(0), &mut Steps::new(COMPILE_STEPS_MAX))?;
-        Ok(Filter(Arc::new(Compiled { tables: Arc::clone(self.tables()), program, fields, warnings })))
+        let Checked { program, paths: fields, warnings } = compile(
+            self.tables(),
+            expression,
+            &Purpose::Filter(0),
+            &mut Steps::new(COMPILE_STEPS_MAX),
+        )?;
+        Ok(Filter(Arc::new(Compiled {
+            tables: Arc::clone(self.tables()),
+            program,
+            fields,
+            warnings,
+        })))
     }
 
-    /// Why the filter of a group cannot go on when this version replaces `active`. Either it does not compile, or it would misread the
-    /// payloads of `active`: these would seem not to match, and the group would lose them.
+    /// Why the filter of a group cannot go on when this version replaces `active`. Either it does
+    /// not compile, or it would misread the payloads of `active`: these would seem not to match,
+    /// and the group would lose them.
     #[must_use]
-    pub fn filter_error_after(&self, active: Option<&Contract>, expression: &str) -> Option<FilterConflict> {
+    pub fn filter_error_after(
+        &self,
+        active: Option<&Contract>,
+        expression: &str,
+    ) -> Option<FilterConflict> {
         let filter = match self.filter(expression) {
             Ok(filter) => filter,
-            Err(error) => return Some(FilterConflict { message: error.message, can_be_forced: false }),
+            Err(error) => {
+                return Some(FilterConflict { message: error.message, can_be_forced: false });
+            }
         };
         let active = active?;
         let mut versions = Versions::new(active.tables(), self.tables());
         let alike = match active.filter(expression) {
             Ok(before) => {
                 let used = before.0.program.means_the_same(&filter.0.program, &mut versions);
-                used.and_then(|used| if used > Use::Selects { versions.message([0, 0], used) } else { Ok(()) })
+                used.and_then(|used| {
+                    if used > Use::Selects { versions.message([0, 0], used) } else { Ok(()) }
+                })
             }
             // The filter needs the new version, but it may read old fields too.
             Err(_) => filter.fields().iter().try_for_each(|path| compare_path(&mut versions, path)),
         };
         let change = alike.err()?;
-        let message = format!("{}, so the filter would misread the messages of the active version", printable(&change, 300));
-        let can_be_forced = !filter.fields().iter().any(|path| is_encoded_differently(active.tables(), self.tables(), path));
+        let message = format!(
+            "{}, so the filter would misread the messages of the active version",
+            printable(&change, 300)
+        );
+        let can_be_forced = !filter
+            .fields()
+            .iter()
+            .any(|path| is_encoded_differently(active.tables(), self.tables(), path));
         Some(FilterConflict { message, can_be_forced })
     }
 }
@@ -82,7 +109,11 @@ impl Contract {
 fn fields_on(before: &Tables, after: &Tables, path: &str) -> Vec<[u32; 2]> {
     let (mut old_message, mut new_message, mut fields) = (0, 0, Vec::new());
     for name in path.split('.') {
-        let (Some(old), Some(new)) = (before.field_named(old_message, name), after.field_named(new_message, name)) else { break };
+        let (Some(old), Some(new)) =
+            (before.field_named(old_message, name), after.field_named(new_message, name))
+        else {
+            break;
+        };
         fields.push([old, new]);
         let (old, new) = (before.field(element(before, old)), after.field(element(after, new)));
         if !old.is_message() || !new.is_message() {
@@ -99,27 +130,37 @@ fn element(tables: &Tables, index: u32) -> u32 {
 }
 
 fn compare_path(versions: &mut Versions<'_>, path: &str) -> Alike {
-    fields_on(versions.old, versions.new, path).into_iter().try_for_each(|fields| versions.field(fields, Use::Selects))
+    fields_on(versions.old, versions.new, path)
+        .into_iter()
+        .try_for_each(|fields| versions.field(fields, Use::Selects))
 }
 
-/// Whether a field on a path gets another number or encoding, or a value of its enum another number. Then hardly a message reads as before.
+/// Whether a field on a path gets another number or encoding, or a value of its enum another
+/// number. Then hardly a message reads as before.
 fn is_encoded_differently(before: &Tables, after: &Tables, path: &str) -> bool {
-    let is_zigzag = |kind: FieldKind| matches!(kind, FieldKind::Varint(VarintKind::Sint32 | VarintKind::Sint64));
+    let is_zigzag = |kind: FieldKind| {
+        matches!(kind, FieldKind::Varint(VarintKind::Sint32 | VarintKind::Sint64))
+    };
     fields_on(before, after, path).into_iter().any(|[old, new]| {
         let is_renumbered = before.field(old).number != after.field(new).number;
         let (old, new) = (before.field(element(before, old)), after.field(element(after, new)));
         let renumbers_a_value = || {
-            let numbers: HashMap<&str, i32> = before.declarations.enums[old.target as usize].values().collect();
-            after.declarations.enums[new.target as usize].values().any(|(value, number)| numbers.get(value).is_some_and(|it| *it != number))
+            let numbers: HashMap<&str, i32> =
+                before.declarations.enums[old.target as usize].values().collect();
+            after.declarations.enums[new.target as usize]
+                .values()
+                .any(|(value, number)| numbers.get(value).is_some_and(|it| *it != number))
         };
         let are_enums = old.kind == FieldKind::Enum && new.kind == FieldKind::Enum;
-        is_renumbered || is_zigzag(old.kind) != is_zigzag(new.kind) || (are_enums && renumbers_a_value())
+        is_renumbered
+            || is_zigzag(old.kind) != is_zigzag(new.kind)
+            || (are_enums && renumbers_a_value())
     })
 }
 
 impl Filter {
-    /// Whether a payload meets the condition. `now_ms` is `now`, in milliseconds since 1970. The payload need not be valid: only what
-    /// the filter reads must be.
+    /// Whether a payload meets the condition. `now_ms` is `now`, in milliseconds since 1970. The
+    /// payload need not be valid: only what the filter reads must be.
     ///
     /// # Errors
     /// When the expression has no value for this payload.
@@ -127,15 +168,25 @@ impl Filter {
         self.matches_counting(payload, now_ms, &mut 0)
     }
 
-    /// As [`Filter::matches`], and adds the steps that it took to `steps`. A step takes some nanoseconds, and one payload takes a million
-    /// at most. A caller that evaluates many payloads can use the sum to let others have a turn.
+    /// As [`Filter::matches`], and adds the steps that it took to `steps`. A step takes some
+    /// nanoseconds, and one payload takes a million at most. A caller that evaluates many payloads
+    /// can use the sum to let others have a turn.
     ///
     /// # Errors
     /// When the expression has no value for this payload.
-    pub fn matches_counting(&self, payload: &[u8], now_ms: u64, steps: &mut u64) -> Result<bool, EvaluationError> {
+    pub fn matches_counting(
+        &self,
+        payload: &[u8],
+        now_ms: u64,
+        steps: &mut u64,
+    ) -> Result<bool, EvaluationError> {
         let mut reader = Reader { tables: &self.0.tables, steps: Steps::for_filter(payload) };
         let granted = reader.steps.left();
-        let value = self.0.program.evaluate(&mut reader, &Value::Message(Message::new(0, payload)), i128::from(now_ms) * 1_000_000);
+        let value = self.0.program.evaluate(
+            &mut reader,
+            &Value::Message(Message::new(0, payload)),
+            i128::from(now_ms) * 1_000_000,
+        );
         *steps += granted - reader.steps.left();
         match value? {
             Value::Bool(matches) => Ok(matches),
@@ -149,14 +200,16 @@ impl Filter {
         self.0.program.uses_now
     }
 
-    /// The paths of the fields that it reads, in order, without indices and keys: `customer.country`, `lines.sku`.
+    /// The paths of the fields that it reads, in order, without indices and keys:
+    /// `customer.country`, `lines.sku`.
     #[must_use]
     pub fn fields(&self) -> &[String] {
         &self.0.fields
     }
 
-    /// A sentence for each key of a map and each index of a list that it reads without a guard, with the guarded form; the first ten.
-    /// A group gets the messages that lack such a key. The sentences have no control characters.
+    /// A sentence for each key of a map and each index of a list that it reads without a guard,
+    /// with the guarded form; the first ten. A group gets the messages that lack such a key. The
+    /// sentences have no control characters.
     #[must_use]
     pub fn warnings(&self) -> &[String] {
         &self.0.warnings

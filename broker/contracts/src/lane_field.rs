@@ -51,9 +51,17 @@ impl Contract {
         for name in path.split('.') {
             let field = fields_of(tables, message).find(|field| tables.field_name(field) == name);
             let is_last = at + name.len() == path.len();
-            let fits = |field: &&FieldInfo| if is_last { gives_lane(field) } else { leads_on(field) };
+            let fits =
+                |field: &&FieldInfo| if is_last { gives_lane(field) } else { leads_on(field) };
             let Some(step) = field.filter(fits) else {
-                return Err(NoLaneField { tables, path, prefix: &path[..at], message, name, field });
+                return Err(NoLaneField {
+                    tables,
+                    path,
+                    prefix: &path[..at],
+                    message,
+                    name,
+                    field,
+                });
             };
             steps.push((message, step));
             (message, at) = (step.target, at + name.len() + 1);
@@ -74,14 +82,19 @@ fn gives_lane(field: &FieldInfo) -> bool {
     let is_name_or_number = match field.kind {
         FieldKind::Varint(VarintKind::Bool) | FieldKind::Float | FieldKind::Double => false,
         FieldKind::Bytes | FieldKind::Message | FieldKind::Group => false,
-        FieldKind::String | FieldKind::Enum | FieldKind::Varint(_) | FieldKind::Fixed32 { .. } | FieldKind::Fixed64 { .. } => true,
+        FieldKind::String
+        | FieldKind::Enum
+        | FieldKind::Varint(_)
+        | FieldKind::Fixed32 { .. }
+        | FieldKind::Fixed64 { .. } => true,
     };
     is_name_or_number && field.label != Label::Repeated
 }
 
 impl LaneField<'_> {
-    /// The lane of a payload: the value that a decoder finds in the field, numbers in decimal. It is empty if the field is absent, empty
-    /// or zero, whatever default the field declares. A payload that breaks the contract is read as far as that is possible.
+    /// The lane of a payload: the value that a decoder finds in the field, numbers in decimal. It
+    /// is empty if the field is absent, empty or zero, whatever default the field declares. A
+    /// payload that breaks the contract is read as far as that is possible.
     #[must_use]
     pub fn lane(&self, payload: &[u8]) -> String {
         self.read(payload, LANE_BYTES_MAX)
@@ -96,7 +109,9 @@ impl LaneField<'_> {
     fn read(&self, payload: &[u8], bytes_max: usize) -> String {
         let mut value = None;
         self.walk(&self.steps, payload, &mut value);
-        let (Some(value), Some((_, field))) = (value, self.steps.last()) else { return String::new() };
+        let (Some(value), Some((_, field))) = (value, self.steps.last()) else {
+            return String::new();
+        };
         if let RawValue::Bytes(bytes) = value {
             let text = std::str::from_utf8(bytes).unwrap_or_default();
             return text[..text.floor_char_boundary(bytes_max)].to_owned();
@@ -104,34 +119,51 @@ impl LaneField<'_> {
         lane_of_number(number(field.kind, value))
     }
 
-    /// The lane that a person means by `name`: an enum's value by its name, a number however it is written, or a text. `None`: no payload
-    /// has such a lane.
+    /// The lane that a person means by `name`: an enum's value by its name, a number however it is
+    /// written, or a text. `None`: no payload has such a lane.
     #[must_use]
     pub fn lane_named(&self, name: &str) -> Option<String> {
-        if name.is_empty() || self.steps.last().is_some_and(|(_, field)| field.kind == FieldKind::String) {
+        if name.is_empty()
+            || self.steps.last().is_some_and(|(_, field)| field.kind == FieldKind::String)
+        {
             return Some(name.to_owned());
         }
-        let value = self.values().find(|(value, _)| *value == name).map(|(_, number)| i128::from(number));
+        let value =
+            self.values().find(|(value, _)| *value == name).map(|(_, number)| i128::from(number));
         value.or_else(|| name.parse().ok()).map(lane_of_number)
     }
 
     /// The names and numbers of the field's values. A field that is no enum has none.
     pub fn values(&self) -> impl Iterator<Item = (&str, i32)> {
-        let field = self.steps.last().map(|(_, field)| field).filter(|field| field.kind == FieldKind::Enum);
-        field.into_iter().flat_map(|field| self.tables.declarations.enums[field.target as usize].values())
+        let field =
+            self.steps.last().map(|(_, field)| field).filter(|field| field.kind == FieldKind::Enum);
+        field
+            .into_iter()
+            .flat_map(|field| self.tables.declarations.enums[field.target as usize].values())
     }
 
-    /// Merges one part of a message into `value`. The last value wins, and another member of a oneof clears what came before it.
-    fn walk<'p>(&self, steps: &[(u32, &FieldInfo)], part: &'p [u8], value: &mut Option<RawValue<'p>>) {
+    /// Merges one part of a message into `value`. The last value wins, and another member of a
+    /// oneof clears what came before it.
+    fn walk<'p>(
+        &self,
+        steps: &[(u32, &FieldInfo)],
+        part: &'p [u8],
+        value: &mut Option<RawValue<'p>>,
+    ) {
         let Some(((message, wanted), rest)) = steps.split_first() else { return };
         for found in RawFields::new(part) {
             if found.number == wanted.number && has_wire_type(wanted, found.value) {
                 match found.value {
-                    RawValue::Bytes(inner) | RawValue::Group(inner) if !rest.is_empty() => self.walk(rest, inner, value),
+                    RawValue::Bytes(inner) | RawValue::Group(inner) if !rest.is_empty() => {
+                        self.walk(rest, inner, value)
+                    }
                     last => *value = Some(last),
                 }
             } else if wanted.oneof.is_some()
-                && let Some(other) = self.tables.find_field(*message, found.number).map(|index| self.tables.field(index))
+                && let Some(other) = self
+                    .tables
+                    .find_field(*message, found.number)
+                    .map(|index| self.tables.field(index))
                 && other.oneof == wanted.oneof
                 && has_wire_type(other, found.value)
             {
@@ -157,7 +189,10 @@ fn has_wire_type(field: &FieldInfo, value: RawValue<'_>) -> bool {
     field.kind.wire() == wire
 }
 
-#[expect(clippy::cast_possible_truncation, reason = "a field of 32 bits has the low bits of its varint")]
+#[expect(
+    clippy::cast_possible_truncation,
+    reason = "a field of 32 bits has the low bits of its varint"
+)]
 fn number(kind: FieldKind, value: RawValue<'_>) -> i128 {
     let bits = match value {
         RawValue::Varint(bits) => bits,
@@ -168,8 +203,12 @@ fn number(kind: FieldKind, value: RawValue<'_>) -> i128 {
     let low = bits as u32;
     let zigzag = |bits: u64| i128::from(bits >> 1) ^ -i128::from(bits & 1);
     match kind {
-        FieldKind::Varint(VarintKind::Int32) | FieldKind::Enum | FieldKind::Fixed32 { signed: true } => low.cast_signed().into(),
-        FieldKind::Varint(VarintKind::Int64) | FieldKind::Fixed64 { signed: true } => bits.cast_signed().into(),
+        FieldKind::Varint(VarintKind::Int32)
+        | FieldKind::Enum
+        | FieldKind::Fixed32 { signed: true } => low.cast_signed().into(),
+        FieldKind::Varint(VarintKind::Int64) | FieldKind::Fixed64 { signed: true } => {
+            bits.cast_signed().into()
+        }
         FieldKind::Varint(VarintKind::Uint32) => low.into(),
         FieldKind::Varint(VarintKind::Sint32) => zigzag(low.into()),
         FieldKind::Varint(VarintKind::Sint64) => zigzag(bits),
@@ -184,11 +223,14 @@ impl NoLaneField<'_> {
         self.cause_for("a lane")
     }
 
-    /// The same for another use of the field. `user` completes "... needs one string, integer or enum".
+    /// The same for another use of the field. `user` completes "... needs one string, integer or
+    /// enum".
     #[must_use]
     pub fn cause_for(&self, user: &str) -> String {
         let NoLaneField { tables, path, prefix, message, name, field } = *self;
-        let Some(field) = field else { return format!("{} has no field `{name}`", tables.message_name(message)) };
+        let Some(field) = field else {
+            return format!("{} has no field `{name}`", tables.message_name(message));
+        };
         let what = match field.label {
             Label::Repeated if field.map => "is a map".to_owned(),
             Label::Repeated => "is repeated".to_owned(),
@@ -197,7 +239,9 @@ impl NoLaneField<'_> {
         };
         match field.label != Label::Repeated && prefix.len() + name.len() < path.len() {
             true => format!("`{prefix}{name}` {what}, so it has no fields"),
-            false => format!("`{prefix}{name}` {what}, and {user} needs one string, integer or enum"),
+            false => {
+                format!("`{prefix}{name}` {what}, and {user} needs one string, integer or enum")
+            }
         }
     }
 
@@ -218,18 +262,27 @@ impl NoLaneField<'_> {
             path if path.ends_with(&format!(".{wanted}")) => 1,
             path => distance(&wanted, &path),
         };
-        let near = paths.iter().map(|path| (away(path), path)).filter(|(away, _)| *away <= (self.name.len() / 3).max(1));
+        let near = paths
+            .iter()
+            .map(|path| (away(path), path))
+            .filter(|(away, _)| *away <= (self.name.len() / 3).max(1));
         match near.min_by_key(|(away, _)| *away) {
             Some((_, meant)) if self.field.is_none() => format!("did you mean `{meant}`?"),
-            _ if paths.is_empty() => "add a string, integer or enum field to the contract".to_owned(),
-            _ => format!("use a field such as `{}`", paths[..paths.len().min(LISTED_MAX)].join("`, `")),
+            _ if paths.is_empty() => {
+                "add a string, integer or enum field to the contract".to_owned()
+            }
+            _ => format!(
+                "use a field such as `{}`",
+                paths[..paths.len().min(LISTED_MAX)].join("`, `")
+            ),
         }
     }
 }
 
 /// The paths below a message that give a lane, the shallow ones first.
 fn lane_paths(tables: &Tables, prefix: String, message: u32) -> Vec<String> {
-    let (mut paths, mut open, mut left) = (Vec::new(), VecDeque::from([(prefix, message)]), LOOKED_AT_MAX);
+    let (mut paths, mut open, mut left) =
+        (Vec::new(), VecDeque::from([(prefix, message)]), LOOKED_AT_MAX);
     while let Some((prefix, message)) = open.pop_front() {
         for field in fields_of(tables, message).take(left) {
             left -= 1;

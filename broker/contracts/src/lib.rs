@@ -1,4 +1,5 @@
-//! Contracts and payload validation. The broker, the compiler and the command line share this crate, so that they agree.
+//! Contracts and payload validation. The broker, the compiler and the command line share this
+//! crate, so that they agree.
 //!
 //! | module | holds |
 //! |---|---|
@@ -20,7 +21,8 @@
 //! | [`json`] | payloads as JSON and back |
 //! | [`proto_text`] | descriptors as .proto text |
 //!
-//! This crate has no networking, no storage and no .proto compiler, and it does not assign version numbers.
+//! This crate has no networking, no storage and no .proto compiler, and it does not assign version
+//! numbers.
 
 mod answer;
 pub mod bundled;

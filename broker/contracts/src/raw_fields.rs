@@ -1,7 +1,7 @@
 //! Iterates over the fields of an encoded message, and reads single options by number.
 //!
-//! It needs no schema. Malformed bytes end the iteration without an error, so an unreadable option counts as not set. The caller's bytes
-//! are not changed.
+//! It needs no schema. Malformed bytes end the iteration without an error, so an unreadable option
+//! counts as not set. The caller's bytes are not changed.
 
 use bytes::Bytes;
 use prost::encoding::{WireType, encode_key, encode_varint};
@@ -48,11 +48,15 @@ impl<'a> Iterator for RawFields<'a> {
     #[inline]
     fn next(&mut self) -> Option<RawField<'a>> {
         let mut rest = self.rest;
-        // Filters read payloads through here, and most of their fields are varints or short texts with a tag of one byte.
+        // Filters read payloads through here, and most of their fields are varints or short texts
+        // with a tag of one byte.
         let field = match rest {
             [tag @ 8..0x80, after @ ..] if tag & 7 == 0 => {
                 rest = after;
-                RawField { number: u32::from(tag >> 3), value: RawValue::Varint(take_varint(&mut rest)?) }
+                RawField {
+                    number: u32::from(tag >> 3),
+                    value: RawValue::Varint(take_varint(&mut rest)?),
+                }
             }
             [tag @ 8..0x80, length @ ..0x80, after @ ..] if tag & 7 == 2 => {
                 let value;

@@ -1,4 +1,5 @@
-//! Sorts the entries of the maps in a payload. Many encoders write them in random order, so equal messages can have different bytes.
+//! Sorts the entries of the maps in a payload. Many encoders write them in random order, so equal
+//! messages can have different bytes.
 
 use std::ops::Range;
 
@@ -10,7 +11,8 @@ use crate::validator::tables::{FieldKind, Tables};
 const DEPTH_MAX: u32 = 32;
 
 impl Contract {
-    /// Returns the payload with the entries of each map sorted by their bytes. All other bytes keep their order.
+    /// Returns the payload with the entries of each map sorted by their bytes. All other bytes keep
+    /// their order.
     #[must_use]
     pub fn with_sorted_maps(&self, payload: &[u8]) -> Vec<u8> {
         let mut sorted = payload.to_vec();

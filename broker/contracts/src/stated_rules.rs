@@ -1,7 +1,9 @@
-//! The value rules of protovalidate as a contract's options state them: names and values, for comparing two contracts.
+//! The value rules of protovalidate as a contract's options state them: names and values, for
+//! comparing two contracts.
 //!
-//! It reads the options by the declarations that the contract imports, so it has no list of rules. It evaluates nothing, and does not know
-//! whether a rule makes sense. `compatibility/stricter.rs` compares.
+//! It reads the options by the declarations that the contract imports, so it has no list of rules.
+//! It evaluates nothing, and does not know whether a rule makes sense. `compatibility/stricter.rs`
+//! compares.
 
 use std::collections::BTreeMap;
 
@@ -44,57 +46,82 @@ pub(crate) struct Stated {
     pub(crate) is_unsigned: bool,
 }
 
-/// A value of a rule. Floats and times map to integers of the same order, so adding 1 gives the next value.
+/// A value of a rule. Floats and times map to integers of the same order, so adding 1 gives the
+/// next value.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Value {
     Number(i128),
     Bytes(Vec<u8>),
 }
 
-/// The rules in the options of a field or a message. `kind` is `FieldRules` or `MessageRules`. Early versions of
-/// validate.proto say `Constraints` for `Rules`.
+/// The rules in the options of a field or a message. `kind` is `FieldRules` or `MessageRules`.
+/// Early versions of validate.proto say `Constraints` for `Rules`.
 pub(crate) fn stated(schema: &LinkedFiles, kind: &str, options: &[u8]) -> Vec<Stated> {
     let (rules, mut found) = (parts(options, RULES_OPTION).concat(), Vec::new());
     if !rules.is_empty()
-        && let Some(message) =
-            [kind, &kind.replace("Rules", "Constraints")].iter().find_map(|kind| schema.find_message(&format!("buf.validate.{kind}")))
+        && let Some(message) = [kind, &kind.replace("Rules", "Constraints")]
+            .iter()
+            .find_map(|kind| schema.find_message(&format!("buf.validate.{kind}")))
     {
         read(schema, message, &rules, &[], &mut found);
     }
     found
 }
 
-/// The predefined rules that the types use, each with a hash of its expressions. A fingerprint has neither their names nor their
-/// expressions. Contracts with the same fingerprint list them in the same order.
+/// The predefined rules that the types use, each with a hash of its expressions. A fingerprint has
+/// neither their names nor their expressions. Contracts with the same fingerprint list them in the
+/// same order.
 pub(crate) fn predefined(schema: &LinkedFiles, roots: &[u32]) -> Vec<(String, [u8; 32])> {
     if schema.find_message("buf.validate.PredefinedRules").is_none() {
         return Vec::new();
     }
-    let fields = schema.closure(roots).messages.into_iter().flat_map(|message| schema.message(message).all_fields());
+    let fields = schema
+        .closure(roots)
+        .messages
+        .into_iter()
+        .flat_map(|message| schema.message(message).all_fields());
     let mut used = BTreeMap::new();
-    for rule in fields.flat_map(|field| stated(schema, "FieldRules", &field.options)).filter(|rule| rule.name.starts_with('(')) {
+    for rule in fields
+        .flat_map(|field| stated(schema, "FieldRules", &field.options))
+        .filter(|rule| rule.name.starts_with('('))
+    {
         let place = (rule.id.strip_suffix(&rule.name).unwrap_or_default().to_owned(), rule.number);
-        used.entry(place).or_insert_with(|| (rule.name, Sha256::digest(rule.expressions.join("\0")).into()));
+        used.entry(place)
+            .or_insert_with(|| (rule.name, Sha256::digest(rule.expressions.join("\0")).into()));
     }
     used.into_values().collect()
 }
 
 fn read(schema: &LinkedFiles, message: u32, bytes: &[u8], path: &[&str], found: &mut Vec<Stated>) {
     let mut by_number: BTreeMap<u32, Vec<RawValue<'_>>> = BTreeMap::new();
-    RawFields::new(bytes).for_each(|field| by_number.entry(field.number).or_default().push(field.value));
+    RawFields::new(bytes)
+        .for_each(|field| by_number.entry(field.number).or_default().push(field.value));
     for (number, given) in by_number {
-        let Some(field) = schema.message(message).all_fields().find(|field| field.number == number) else { continue };
+        let Some(field) = schema.message(message).all_fields().find(|field| field.number == number)
+        else {
+            continue;
+        };
         let is_repeated = field.label == Label::Repeated;
         let merged = if is_repeated { Vec::new() } else { parts(bytes, number).concat() };
         let mut values: Vec<(Value, String)> = match field.kind {
-            FieldType::Message(inner) if !is_repeated && !field.extension && schema.message(inner).full_name.ends_with("Rules") => {
+            FieldType::Message(inner)
+                if !is_repeated
+                    && !field.extension
+                    && schema.message(inner).full_name.ends_with("Rules") =>
+            {
                 if path.len() < DEPTH_MAX {
                     read(schema, inner, &merged, &[path, &[field.name.as_str()]].concat(), found);
                 }
                 continue;
             }
-            FieldType::Message(_) if !is_repeated => Vec::from_iter(value(schema, field.kind, RawValue::Bytes(&merged))),
-            kind => given.into_iter().flat_map(|raw| unpacked(kind, raw)).filter_map(|raw| value(schema, kind, raw)).collect(),
+            FieldType::Message(_) if !is_repeated => {
+                Vec::from_iter(value(schema, field.kind, RawValue::Bytes(&merged)))
+            }
+            kind => given
+                .into_iter()
+                .flat_map(|raw| unpacked(kind, raw))
+                .filter_map(|raw| value(schema, kind, raw))
+                .collect(),
         };
         if !is_repeated {
             values = Vec::from_iter(values.pop());
@@ -102,26 +129,40 @@ fn read(schema: &LinkedFiles, message: u32, bytes: &[u8], path: &[&str], found: 
         let name = if field.extension { format!("({})", field.name) } else { field.name.clone() };
         found.push(Stated {
             id: [path, &[name.as_str()]].concat().join("."),
-            scope: path.iter().copied().filter(|part| matches!(*part, "items" | "keys" | "values")).collect::<Vec<_>>().join("."),
+            scope: path
+                .iter()
+                .copied()
+                .filter(|part| matches!(*part, "items" | "keys" | "values"))
+                .collect::<Vec<_>>()
+                .join("."),
             name,
             number,
             values: values.into_iter().collect(),
             expressions: if field.extension { expressions(field) } else { Vec::new() },
-            is_unsigned: matches!(field.kind, FieldType::Uint32 | FieldType::Uint64 | FieldType::Fixed32 | FieldType::Fixed64),
+            is_unsigned: matches!(
+                field.kind,
+                FieldType::Uint32 | FieldType::Uint64 | FieldType::Fixed32 | FieldType::Fixed64
+            ),
         });
     }
 }
 
 fn expressions(extension: &Field) -> Vec<String> {
     let predefined = parts(&extension.options, PREDEFINED_OPTION).concat();
-    let expression = |rule| normalized(&String::from_utf8_lossy(parts(rule, EXPRESSION).pop().unwrap_or_default()));
+    let expression = |rule| {
+        normalized(&String::from_utf8_lossy(parts(rule, EXPRESSION).pop().unwrap_or_default()))
+    };
     parts(&predefined, PREDEFINED_CEL).into_iter().map(expression).collect()
 }
 
 /// The occurrences of a length-delimited field.
 fn parts(message: &[u8], number: u32) -> Vec<&[u8]> {
     let fields = RawFields::new(message).filter(|field| field.number == number);
-    fields.filter_map(|field| if let RawValue::Bytes(bytes) = field.value { Some(bytes) } else { None }).collect()
+    fields
+        .filter_map(
+            |field| if let RawValue::Bytes(bytes) = field.value { Some(bytes) } else { None },
+        )
+        .collect()
 }
 
 fn unpacked(kind: FieldType, raw: RawValue<'_>) -> Vec<RawValue<'_>> {
@@ -141,15 +182,29 @@ fn value(schema: &LinkedFiles, kind: FieldType, raw: RawValue<'_>) -> Option<(Va
     let number = |number: i128| (Value::Number(number), number.to_string());
     let bytes = |bytes: &[u8]| (Value::Bytes(bytes.to_vec()), quoted(bytes));
     let float = |magnitude: u64, is_negative: bool, shown: String| {
-        (Value::Number(if is_negative { -i128::from(magnitude) } else { i128::from(magnitude) }), shown)
+        (
+            Value::Number(if is_negative { -i128::from(magnitude) } else { i128::from(magnitude) }),
+            shown,
+        )
     };
     Some(match (kind, raw) {
-        (FieldType::Bool, RawValue::Varint(value)) => (Value::Number((value != 0).into()), (value != 0).to_string()),
+        (FieldType::Bool, RawValue::Varint(value)) => {
+            (Value::Number((value != 0).into()), (value != 0).to_string())
+        }
         (FieldType::Uint32 | FieldType::Uint64, RawValue::Varint(value)) => number(value.into()),
-        (FieldType::Sint32 | FieldType::Sint64, RawValue::Varint(value)) => number(i128::from(value >> 1) ^ -i128::from(value & 1)),
+        (FieldType::Sint32 | FieldType::Sint64, RawValue::Varint(value)) => {
+            number(i128::from(value >> 1) ^ -i128::from(value & 1))
+        }
         (FieldType::Enum(of), RawValue::Varint(value)) => {
-            let named = schema.enumeration(of).values.iter().find(|named| i64::from(named.number) == value.cast_signed());
-            (Value::Number(value.cast_signed().into()), named.map_or_else(|| value.to_string(), |named| named.name.clone()))
+            let named = schema
+                .enumeration(of)
+                .values
+                .iter()
+                .find(|named| i64::from(named.number) == value.cast_signed());
+            (
+                Value::Number(value.cast_signed().into()),
+                named.map_or_else(|| value.to_string(), |named| named.name.clone()),
+            )
         }
         (_, RawValue::Varint(value)) => number(value.cast_signed().into()),
         (FieldType::Float, RawValue::Fixed32(value)) => {
@@ -164,25 +219,32 @@ fn value(schema: &LinkedFiles, kind: FieldType, raw: RawValue<'_>) -> Option<(Va
         (FieldType::Sfixed64, RawValue::Fixed64(value)) => number(i64::from_le_bytes(value).into()),
         (_, RawValue::Fixed32(value)) => number(u32::from_le_bytes(value).into()),
         (_, RawValue::Fixed64(value)) => number(u64::from_le_bytes(value).into()),
-        (FieldType::Message(of), RawValue::Bytes(message)) => match schema.message(of).full_name.as_str() {
-            // Both have the same fields.
-            "google.protobuf.Duration" | "google.protobuf.Timestamp" => {
-                let Duration { seconds, nanos } = Duration::decode(message).ok()?;
-                let shown =
-                    if nanos == 0 { format!("{{ seconds: {seconds} }}") } else { format!("{{ seconds: {seconds}, nanos: {nanos} }}") };
-                (Value::Number(i128::from(seconds) * 1_000_000_000 + i128::from(nanos)), shown)
+        (FieldType::Message(of), RawValue::Bytes(message)) => {
+            match schema.message(of).full_name.as_str() {
+                // Both have the same fields.
+                "google.protobuf.Duration" | "google.protobuf.Timestamp" => {
+                    let Duration { seconds, nanos } = Duration::decode(message).ok()?;
+                    let shown = if nanos == 0 {
+                        format!("{{ seconds: {seconds} }}")
+                    } else {
+                        format!("{{ seconds: {seconds}, nanos: {nanos} }}")
+                    };
+                    (Value::Number(i128::from(seconds) * 1_000_000_000 + i128::from(nanos)), shown)
+                }
+                // A rule's id and message do not affect what it accepts.
+                "buf.validate.Rule" => bytes(parts(message, EXPRESSION).pop().unwrap_or_default()),
+                "buf.validate.MessageOneofRule" => {
+                    let mut fields: Vec<String> =
+                        parts(message, 1).into_iter().map(quoted).collect();
+                    fields.sort();
+                    let required =
+                        if crate::raw_fields::flag(message, 2) { ", required: true" } else { "" };
+                    let shown = format!("{{ fields: [{}]{required} }}", fields.join(", "));
+                    (Value::Bytes(shown.clone().into_bytes()), shown)
+                }
+                _ => bytes(message),
             }
-            // A rule's id and message do not affect what it accepts.
-            "buf.validate.Rule" => bytes(parts(message, EXPRESSION).pop().unwrap_or_default()),
-            "buf.validate.MessageOneofRule" => {
-                let mut fields: Vec<String> = parts(message, 1).into_iter().map(quoted).collect();
-                fields.sort();
-                let required = if crate::raw_fields::flag(message, 2) { ", required: true" } else { "" };
-                let shown = format!("{{ fields: [{}]{required} }}", fields.join(", "));
-                (Value::Bytes(shown.clone().into_bytes()), shown)
-            }
-            _ => bytes(message),
-        },
+        }
         (_, RawValue::Bytes(value) | RawValue::Group(value)) => bytes(value),
     })
 }

@@ -1,4 +1,5 @@
-//! The rules of contracts: registration, validation, compatibility, JSON and text. Each file says what it tests.
+//! The rules of contracts: registration, validation, compatibility, JSON and text. Each file says
+//! what it tests.
 //!
 //! `validation_allocations.rs` replaces the allocator, so it is a test binary of its own.
 

@@ -1,4 +1,5 @@
-//! Descriptors as text: what the text compiles to is the contract that was printed. `tests/contracts/text.rs` of the workspace asks protoc.
+//! Descriptors as text: what the text compiles to is the contract that was printed.
+//! `tests/contracts/text.rs` of the workspace asks protoc.
 
 use crate::compile;
 
@@ -15,8 +16,11 @@ fn text_compiles_to_the_contract_that_was_printed() {
     let files = print(SHOP).expect("text can say it");
     let names: Vec<&str> = files.iter().map(|file| file.path.as_str()).collect();
     assert_eq!(names, ["custom.proto", "legacy.proto", "shop.proto"]);
-    let sources: Vec<(&str, &str)> = files.iter().map(|file| (file.path.as_str(), file.text.as_str())).collect();
-    let fingerprint = |set: &[u8]| *Contract::compile(set, "shop.v1.Order", None).expect("a contract").fingerprint();
+    let sources: Vec<(&str, &str)> =
+        files.iter().map(|file| (file.path.as_str(), file.text.as_str())).collect();
+    let fingerprint = |set: &[u8]| {
+        *Contract::compile(set, "shop.v1.Order", None).expect("a contract").fingerprint()
+    };
     assert_eq!(fingerprint(&compile::compile_sources(&sources)), fingerprint(SHOP));
 }
 
@@ -24,7 +28,13 @@ fn text_compiles_to_the_contract_that_was_printed() {
 fn editions_are_printed_with_their_features() {
     let files = print(EDITIONS).expect("text can say it");
     let [file] = files.as_slice() else { panic!("one file: {files:?}") };
-    assert!(file.text.starts_with("edition = \"2023\";\npackage ed;\noption features = { enum_type: CLOSED };\n"), "{}", file.text);
+    assert!(
+        file.text.starts_with(
+            "edition = \"2023\";\npackage ed;\noption features = { enum_type: CLOSED };\n"
+        ),
+        "{}",
+        file.text
+    );
     for line in [
         "  string id = 1 [features = { field_presence: LEGACY_REQUIRED }];\n",
         "  repeated .ed.Part parts = 4 [features = { message_encoding: DELIMITED }];\n",
@@ -37,33 +47,61 @@ fn editions_are_printed_with_their_features() {
 
 #[test]
 fn features_are_printed_where_the_contract_brings_a_descriptor_proto_without_them() {
-    let options = ["FileOptions", "MessageOptions", "FieldOptions", "OneofOptions", "EnumOptions", "EnumValueOptions"];
+    let options = [
+        "FileOptions",
+        "MessageOptions",
+        "FieldOptions",
+        "OneofOptions",
+        "EnumOptions",
+        "EnumValueOptions",
+    ];
     let old = FileDescriptorProto {
         name: Some("google/protobuf/descriptor.proto".to_owned()),
         package: Some("google.protobuf".to_owned()),
-        message_type: options.map(|name| DescriptorProto { name: Some(name.to_owned()), ..DescriptorProto::default() }).into(),
+        message_type: options
+            .map(|name| DescriptorProto {
+                name: Some(name.to_owned()),
+                ..DescriptorProto::default()
+            })
+            .into(),
         ..FileDescriptorProto::default()
     };
     // Two encoded sets in a row are one set.
     let set = [FileDescriptorSet { file: vec![old] }.encode_to_vec(), EDITIONS.to_vec()].concat();
     let files = print(&set).expect("text can say it");
     let [file] = files.as_slice() else { panic!("one file: {files:?}") };
-    for line in ["option features = { enum_type: CLOSED };\n", "  string id = 1 [features = { field_presence: LEGACY_REQUIRED }];\n"] {
+    for line in [
+        "option features = { enum_type: CLOSED };\n",
+        "  string id = 1 [features = { field_presence: LEGACY_REQUIRED }];\n",
+    ] {
         assert!(file.text.contains(line), "{line} is not in\n{}", file.text);
     }
 }
 
 #[test]
 fn a_method_whose_name_is_no_identifier_is_not_written() {
-    use prost_types::{DescriptorProto, FileDescriptorProto, FileDescriptorSet, MethodDescriptorProto, ServiceDescriptorProto};
+    use prost_types::{
+        DescriptorProto, FileDescriptorProto, FileDescriptorSet, MethodDescriptorProto,
+        ServiceDescriptorProto,
+    };
     let text = |text: &str| Some(text.to_owned());
-    let method = MethodDescriptorProto { name: text("Get\nforged"), input_type: text(".A"), output_type: text(".A"), ..Default::default() };
+    let method = MethodDescriptorProto {
+        name: text("Get\nforged"),
+        input_type: text(".A"),
+        output_type: text(".A"),
+        ..Default::default()
+    };
     let file = FileDescriptorProto {
         name: text("a.proto"),
         message_type: vec![DescriptorProto { name: text("A"), ..Default::default() }],
-        service: vec![ServiceDescriptorProto { name: text("Shop"), method: vec![method], ..Default::default() }],
+        service: vec![ServiceDescriptorProto {
+            name: text("Shop"),
+            method: vec![method],
+            ..Default::default()
+        }],
         ..Default::default()
     };
-    let why = print(&prost::Message::encode_to_vec(&FileDescriptorSet { file: vec![file] })).unwrap_err();
+    let why =
+        print(&prost::Message::encode_to_vec(&FileDescriptorSet { file: vec![file] })).unwrap_err();
     assert!(why.contains(r#""Get\nforged", which is no identifier"#), "{why}");
 }

@@ -1,4 +1,5 @@
-//! A valid payload is judged without an allocation, strict or not: also with standard rules, and by a filter of comparisons.
+//! A valid payload is judged without an allocation, strict or not: also with standard rules, and by
+//! a filter of comparisons.
 
 #[expect(dead_code, reason = "the other tests use the rest")]
 #[path = "support/compile.rs"]
@@ -19,7 +20,11 @@ thread_local! {
     static ALLOCATIONS: Cell<u64> = const { Cell::new(0) };
 }
 
-#[expect(unsafe_code, reason = "the trait is unsafe to implement; every call goes to the system's allocator unchanged")]
+#[expect(
+    unsafe_code,
+    reason = "the trait is unsafe to implement; every call goes to the system's allocator \
+        unchanged"
+)]
 // SAFETY: the layout's contract is the caller's, and is passed on as it is.
 unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
@@ -49,7 +54,8 @@ impl FileResolver for Source {
 fn a_valid_payload_is_judged_without_an_allocation() {
     let mut compiler = protox::Compiler::with_file_resolver(Source);
     compiler.open_file("m.proto").expect("the schema compiles");
-    let contract = Contract::compile(&compiler.encode_file_descriptor_set(), "M", None).expect("it compiles");
+    let contract =
+        Contract::compile(&compiler.encode_file_descriptor_set(), "M", None).expect("it compiles");
     let payload = [
         "\x0a\x06größ".as_bytes(),
         b"\x12\x03\x0a\x01b\x1a\x04\x01\x80\x01\x02\x22\x08\x0a\x01k\x12\x03\x0a\x01c\x2b\x30\x01\x2c\x39abcdefgh",
@@ -77,12 +83,24 @@ fn standard_rules_and_a_filter_allocate_nothing() {
           map<string, int32> m = 4 [(buf.validate.field).map = { max_pairs: 1, keys: { string: { len: 1 } } }];
           google.protobuf.Timestamp at = 5 [(buf.validate.field).timestamp.lt_now = true];
         }"#;
-    let set = compile::compile_sources(&[(bundled::VALIDATE, bundled::text(bundled::VALIDATE).unwrap()), ("m.proto", text)]);
+    let set = compile::compile_sources(&[
+        (bundled::VALIDATE, bundled::text(bundled::VALIDATE).unwrap()),
+        ("m.proto", text),
+    ]);
     let contract = Contract::restore(&set, "M", None).unwrap();
-    let filter = contract.filter("customer.email in ['x', 'a@b.de'] && total > 4 && customer.email.endsWith('de') && at < now").unwrap();
-    let payload = b"\x0a\x08\x0a\x06a@b.de\x10\x05\x1a\x02\x01\x02\x22\x05\x0a\x01k\x10\x01\x2a\x02\x08\x01";
+    let filter = contract
+        .filter(
+            "customer.email in ['x', 'a@b.de'] && total > 4 && \
+        customer.email.endsWith('de') && at < now",
+        )
+        .unwrap();
+    let payload =
+        b"\x0a\x08\x0a\x06a@b.de\x10\x05\x1a\x02\x01\x02\x22\x05\x0a\x01k\x10\x01\x2a\x02\x08\x01";
     let before = ALLOCATIONS.get();
-    let verdicts = (contract.validate_with_rules(payload, Unknown::Refuse, 2_000), filter.matches(payload, 2_000));
+    let verdicts = (
+        contract.validate_with_rules(payload, Unknown::Refuse, 2_000),
+        filter.matches(payload, 2_000),
+    );
     assert_eq!(ALLOCATIONS.get(), before);
     assert_eq!((verdicts, contract.value_rules().count()), ((Ok(()), Ok(true)), 10));
 }

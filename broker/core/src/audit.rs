@@ -1,10 +1,12 @@
-//! The audit trail: records of what was changed, and of what was refused. The shard makes the records. This module reads only who has done
-//! what, to share the room fairly.
+//! The audit trail: records of what was changed, and of what was refused. The shard makes the
+//! records. This module reads only who has done what, to share the room fairly.
 //!
-//! Refusals have a list of their own, so that a flood of refused requests cannot evict changes. Records are numbered in the order of their
-//! arrival. If a list is full, the principal with the most records loses the oldest ones (docs/adr/0038).
+//! Refusals have a list of their own, so that a flood of refused requests cannot evict changes.
+//! Records are numbered in the order of their arrival. If a list is full, the principal with the
+//! most records loses the oldest ones (docs/adr/0038).
 //!
-//! Commit a5a4c78 takes an entry and a row of this for a descriptor file that no contract refers to, as it does with `seen_clients.rs`.
+//! Commit a5a4c78 takes an entry and a row of this for a descriptor file that no contract refers
+//! to, as it does with `seen_clients.rs`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -34,7 +36,8 @@ const fn bounds(list: Audited) -> (usize, Millis) {
 /// The approximate overhead of a record.
 const RECORD_BYTES: usize = 64;
 
-/// The fields of `AuditRecord` in wire.proto by which records share a full list: `who`, then `action`, then `client`.
+/// The fields of `AuditRecord` in wire.proto by which records share a full list: `who`, then
+/// `action`, then `client`.
 const SHARED_BY: [u64; 3] = [3, 7, 6];
 
 /// A full list frees this fraction of its space at once, because an eviction reads all records.
@@ -83,7 +86,8 @@ pub(crate) fn parse_pseudo_hash(pseudo_hash: &PseudoHash) -> Option<(Audited, Mi
         3 => Audited::Refusal,
         _ => return None,
     };
-    let number = |at: usize| u64::from_be_bytes(pseudo_hash[at..at + 8].try_into().expect("8 bytes"));
+    let number =
+        |at: usize| u64::from_be_bytes(pseudo_hash[at..at + 8].try_into().expect("8 bytes"));
     (pseudo_hash[28..] == [0; 4]).then(|| (list, number(12), number(20)))
 }
 
@@ -95,7 +99,8 @@ impl Audit {
 
     /// The records before a number, the newest first.
     pub(crate) fn before(&self, number: u64) -> impl Iterator<Item = (u64, Audited, &[u8])> {
-        let (mut changes, mut refusals) = (self.changes.before(number).peekable(), self.refusals.before(number).peekable());
+        let (mut changes, mut refusals) =
+            (self.changes.before(number).peekable(), self.refusals.before(number).peekable());
         std::iter::from_fn(move || {
             let change = changes.peek().map(|(number, _)| *number);
             match change > refusals.peek().map(|(number, _)| *number) {
@@ -114,12 +119,14 @@ impl Audit {
         list.insert(number, now, record.into());
         let (bytes_max, age_max) = bounds(what);
         let is_old = |(_, (at, _)): &(&u64, &(Millis, Arc<[u8]>))| at.saturating_add(age_max) < now;
-        let old: Vec<u64> = list.records.iter().take_while(is_old).map(|(number, _)| *number).collect();
+        let old: Vec<u64> =
+            list.records.iter().take_while(is_old).map(|(number, _)| *number).collect();
         self.remove(what, old);
         let list = self.list(what);
         if list.bytes > bytes_max {
             let mut surplus = Vec::new();
-            let records = list.records.iter().map(|(number, (_, record))| (*number, &**record)).collect();
+            let records =
+                list.records.iter().map(|(number, (_, record))| (*number, &**record)).collect();
             share(records, &SHARED_BY, bytes_max - bytes_max / FREED_PART, &mut surplus);
             self.remove(what, surplus);
         }
@@ -128,7 +135,8 @@ impl Audit {
     fn remove(&mut self, what: Audited, numbers: Vec<u64>) {
         for number in numbers {
             let list = self.list(what);
-            let (at, record) = list.records.remove(&number).expect("the caller has found it in the list");
+            let (at, record) =
+                list.records.remove(&number).expect("the caller has found it in the list");
             list.bytes -= record.len() + RECORD_BYTES;
             self.dirty.push(pseudo_hash(what, at, number));
         }
@@ -145,7 +153,8 @@ impl Audit {
     pub(crate) fn take_rows(&mut self) -> BTreeMap<PseudoHash, Option<Vec<u8>>> {
         let dirty = std::mem::take(&mut self.dirty);
         let row = |pseudo_hash: &PseudoHash| {
-            let (what, _, number) = parse_pseudo_hash(pseudo_hash).expect("only such places are noted");
+            let (what, _, number) =
+                parse_pseudo_hash(pseudo_hash).expect("only such places are noted");
             let list = if what == Audited::Change { &self.changes } else { &self.refusals };
             list.records.get(&number).map(|(_, record)| record.to_vec())
         };
@@ -172,12 +181,15 @@ impl List {
     }
 }
 
-/// Divides `room` among numbered records, the oldest first, and returns how much of it they use. The others go to `surplus`.
+/// Divides `room` among numbered records, the oldest first, and returns how much of it they use.
+/// The others go to `surplus`.
 ///
-/// Records with the same value of the first of `fields` get an equal share, which they divide by the next field. What a small share does not
-/// use goes to the larger ones.
+/// Records with the same value of the first of `fields` get an equal share, which they divide by
+/// the next field. What a small share does not use goes to the larger ones.
 fn share(records: Vec<(u64, &[u8])>, fields: &[u64], room: usize, surplus: &mut Vec<u64>) -> usize {
-    let bytes = |records: &[(u64, &[u8])]| records.iter().map(|(_, record)| record.len() + RECORD_BYTES).sum::<usize>();
+    let bytes = |records: &[(u64, &[u8])]| {
+        records.iter().map(|(_, record)| record.len() + RECORD_BYTES).sum::<usize>()
+    };
     let mut used = bytes(&records);
     let Some((field, further)) = fields.split_first().filter(|_| used > room) else {
         for (number, record) in records {
@@ -191,7 +203,10 @@ fn share(records: Vec<(u64, &[u8])>, fields: &[u64], room: usize, surplus: &mut 
     };
     let mut by_value: BTreeMap<&[u8], Vec<(u64, &[u8])>> = BTreeMap::new();
     for (number, record) in records {
-        by_value.entry(text_field(record, *field).unwrap_or_default()).or_default().push((number, record));
+        by_value
+            .entry(text_field(record, *field).unwrap_or_default())
+            .or_default()
+            .push((number, record));
     }
     let mut parts: Vec<_> = by_value.into_values().collect();
     parts.sort_by_cached_key(|part| (bytes(part), part.last().map(|(number, _)| *number)));
@@ -229,14 +244,17 @@ mod tests {
     #[test]
     fn records_come_back_from_their_rows_in_one_order() {
         let mut audit = Audit::default();
-        for (what, record) in [(Audited::Change, b"a"), (Audited::Refusal, b"b"), (Audited::Change, b"c")] {
+        for (what, record) in
+            [(Audited::Change, b"a"), (Audited::Refusal, b"b"), (Audited::Change, b"c")]
+        {
             // Two entries of a batch may have been given the same number.
             audit.add(5, what, 0, record.to_vec());
         }
         assert_eq!(told(&audit), [(2, &b"c"[..]), (1, b"b"), (0, b"a")]);
         let mut loaded = Audit::default();
         for (pseudo_hash, row) in audit.take_rows() {
-            let (what, at, number) = parse_pseudo_hash(&pseudo_hash).expect("it is the key of a record");
+            let (what, at, number) =
+                parse_pseudo_hash(&pseudo_hash).expect("it is the key of a record");
             loaded.load(what, at, number, &row.expect("it is new"));
         }
         assert_eq!(loaded, audit);
@@ -268,7 +286,11 @@ mod tests {
         };
         let flood = ["shop", "queue.create", "app"];
         let mut audit = Audit::default();
-        for other in [["admin", "queue.create", "app"], ["shop", "queue.delete", "app"], ["shop", "queue.create", "qwer-q"]] {
+        for other in [
+            ["admin", "queue.create", "app"],
+            ["shop", "queue.delete", "app"],
+            ["shop", "queue.create", "qwer-q"],
+        ] {
             audit.add(1, Audited::Change, 0, record(other));
         }
         (0..3_000).for_each(|_| audit.add(1, Audited::Change, 0, record(flood)));

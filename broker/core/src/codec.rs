@@ -1,4 +1,5 @@
-//! The byte encoding of entries and rows: LEB128 varints and length-prefixed bytes. Every format starts with a version byte of its own.
+//! The byte encoding of entries and rows: LEB128 varints and length-prefixed bytes. Every format
+//! starts with a version byte of its own.
 
 /// Bytes of an entry or row that this version cannot read: corrupt, or written by a newer version.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -15,7 +16,9 @@ pub enum DecodeError {
         value: u64,
     },
     /// A format version or entry type of a newer release.
-    #[error("{what} {number} is unknown to this version; a newer qwer-q wrote it, so start that one")]
+    #[error(
+        "{what} {number} is unknown to this version; a newer qwer-q wrote it, so start that one"
+    )]
     Newer {
         /// What carries the number.
         what: &'static str,
@@ -103,14 +106,22 @@ impl<'a> Decoder<'a> {
         u32::try_from(value).map_err(|_| DecodeError::Invalid { field, value })
     }
 
-    /// A count of things of which each takes at least one byte; so it can never ask for more memory than the input's length.
+    /// A count of things of which each takes at least one byte; so it can never ask for more memory
+    /// than the input's length.
     pub(crate) fn count(&mut self, field: &'static str) -> Result<usize, DecodeError> {
         let value = self.varint()?;
-        usize::try_from(value).ok().filter(|n| *n <= self.whole.len() - self.at).ok_or(DecodeError::Invalid { field, value })
+        usize::try_from(value)
+            .ok()
+            .filter(|n| *n <= self.whole.len() - self.at)
+            .ok_or(DecodeError::Invalid { field, value })
     }
 
     pub(crate) fn take(&mut self, n: usize) -> Result<&'a [u8], DecodeError> {
-        let end = self.at.checked_add(n).filter(|end| *end <= self.whole.len()).ok_or(DecodeError::Truncated)?;
+        let end = self
+            .at
+            .checked_add(n)
+            .filter(|end| *end <= self.whole.len())
+            .ok_or(DecodeError::Truncated)?;
         let bytes = &self.whole[self.at..end];
         self.at = end;
         Ok(bytes)

@@ -42,7 +42,9 @@ impl Column {
     /// Compresses the column, which is complete.
     pub(crate) fn finish(&mut self) {
         let Column::Words(numbers) = self else { return };
-        let (Some(&least), Some(&most)) = (numbers.iter().min(), numbers.iter().max()) else { return };
+        let (Some(&least), Some(&most)) = (numbers.iter().min(), numbers.iter().max()) else {
+            return;
+        };
         *self = match most - least {
             0 => Column::Same(least),
             1..=0xff => Column::Bytes(least, above(least, numbers)),
@@ -54,7 +56,10 @@ impl Column {
 
 /// How far numbers are above the least one.
 fn above<T: TryFrom<u32, Error: Debug>>(least: u32, numbers: &[u32]) -> Box<[T]> {
-    numbers.iter().map(|number| T::try_from(number - least).expect("the caller has looked at the largest")).collect()
+    numbers
+        .iter()
+        .map(|number| T::try_from(number - least).expect("the caller has looked at the largest"))
+        .collect()
 }
 
 #[cfg(test)]
@@ -73,8 +78,14 @@ mod tests {
 
     #[test]
     fn a_full_column_takes_as_little_as_its_numbers_allow() {
-        let cases: [(&[u32], usize); 6] =
-            [(&[7, 7, 7], 0), (&[0, 255], 1), (&[70_255, 70_000], 1), (&[1, 257], 2), (&[0, u32::MAX], 4), (&[], 4)];
+        let cases: [(&[u32], usize); 6] = [
+            (&[7, 7, 7], 0),
+            (&[0, 255], 1),
+            (&[70_255, 70_000], 1),
+            (&[1, 257], 2),
+            (&[0, u32::MAX], 4),
+            (&[], 4),
+        ];
         for (numbers, expected) in cases {
             let mut column = Column::default();
             numbers.iter().for_each(|number| column.push(*number));

@@ -1,4 +1,5 @@
-//! Chooses the records to evict when disk space is short: the oldest ones across all queues. The shard decides when, and how many bytes.
+//! Chooses the records to evict when disk space is short: the oldest ones across all queues. The
+//! shard decides when, and how many bytes.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
@@ -25,19 +26,27 @@ impl State {
         self.record_streams().map(Queue::stored_bytes).sum()
     }
 
-    /// Selects the oldest records until they add up to `bytes`, but at most `count_max` of them. The keys are the ids of their streams.
+    /// Selects the oldest records until they add up to `bytes`, but at most `count_max` of them.
+    /// The keys are the ids of their streams.
     #[must_use]
-    pub fn oldest_records(&self, mut bytes: u64, count_max: usize) -> BTreeMap<QueueId, OldestRecords> {
+    pub fn oldest_records(
+        &self,
+        mut bytes: u64,
+        count_max: usize,
+    ) -> BTreeMap<QueueId, OldestRecords> {
         let next_record = |stream: &Queue, from: Seq| {
             let seq = stream.messages().next_at(from)?;
             let facts = stream.messages().get(seq)?;
             Some(Reverse((facts.at, stream.id, seq, u64::from(facts.size))))
         };
-        let mut heads: BinaryHeap<_> = self.record_streams().filter_map(|stream| next_record(stream, 0)).collect();
+        let mut heads: BinaryHeap<_> =
+            self.record_streams().filter_map(|stream| next_record(stream, 0)).collect();
 
         let mut selected = BTreeMap::<QueueId, OldestRecords>::new();
         for _ in 0..count_max {
-            let Some(Reverse((_, id, seq, size))) = heads.pop().filter(|_| bytes > 0) else { break };
+            let Some(Reverse((_, id, seq, size))) = heads.pop().filter(|_| bytes > 0) else {
+                break;
+            };
             let records = selected.entry(id).or_default();
             records.below = seq + 1;
             records.count += 1;

@@ -1,7 +1,8 @@
 //! Extensions: the one way in which format 9 and later add something to a stored message.
 //!
-//! A list of extensions is, for each one, its tag and its content, and then a 0. A message without extensions has no list, so it keeps its
-//! old bytes and its old format. A reader refuses a tag that it does not know.
+//! A list of extensions is, for each one, its tag and its content, and then a 0. A message without
+//! extensions has no list, so it keeps its old bytes and its old format. A reader refuses a tag
+//! that it does not know.
 //!
 //! | where | the list stands | it is announced by |
 //! |---|---|---|
@@ -23,7 +24,12 @@ pub(crate) fn read_all<'a>(
         match from.byte()? {
             MARK => return Ok(()),
             tag if read(tag, from)? => {}
-            tag => return Err(DecodeError::Newer { what: "extension of a message", number: u64::from(tag) }),
+            tag => {
+                return Err(DecodeError::Newer {
+                    what: "extension of a message",
+                    number: u64::from(tag),
+                });
+            }
         }
     }
 }

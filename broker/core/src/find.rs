@@ -1,7 +1,8 @@
 //! [`FindHashes`]: eight bytes beside a message, by which a scan finds it without reading the others. [`Probe`] is what a scan looks for.
 //!
-//! Hashes collide, so whoever scans verifies each candidate in its stored form. This module knows neither contracts nor payloads.
-//! `Messages::candidates` scans a chunk. docs/adr/0065 says why there is no index.
+//! Hashes collide, so whoever scans verifies each candidate in its stored form. This module knows
+//! neither contracts nor payloads. `Messages::candidates` scans a chunk. docs/adr/0065 says why
+//! there is no index.
 
 use crate::codec::{DecodeError, Decoder};
 use crate::ids::{MessageId, Seq};
@@ -16,15 +17,18 @@ const VALUE: u64 = 0xff_ffff;
 const ID: u64 = VALUE << 24;
 const SOURCE: u64 = 0xffff << 48;
 
-/// Hashes of a message's id (24 bits), of its find value (24 bits), and of the source of that value (16 bits).
+/// Hashes of a message's id (24 bits), of its find value (24 bits), and of the source of that value
+/// (16 bits).
 ///
-/// The source is the path of a field, or empty for the ordering key. With it a scan knows the messages that were hashed under another
-/// `find_by`, or in another queue. They are stored, so the functions must not change.
+/// The source is the path of a field, or empty for the ordering key. With it a scan knows the
+/// messages that were hashed under another `find_by`, or in another queue. They are stored, so the
+/// functions must not change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FindHashes(u64);
 
 impl FindHashes {
-    /// The message has none, because its queue had neither `find_by` nor `keep_finished` when it came.
+    /// The message has none, because its queue had neither `find_by` nor `keep_finished` when it
+    /// came.
     pub const NONE: FindHashes = FindHashes(0);
 
     /// The hashes of a message that has `value` in `source`.
@@ -112,7 +116,8 @@ impl Probe {
         Probe { id: id_bits(id), values: [NOTHING; 2], source: NOTHING, key: None }
     }
 
-    /// Looks for one of two values in `source`, and for the id if there is one. The first value may be an ordering key.
+    /// Looks for one of two values in `source`, and for the id if there is one. The first value may
+    /// be an ordering key.
     #[must_use]
     pub fn for_values(id: Option<MessageId>, source: &str, values: [&str; 2]) -> Probe {
         Probe {
@@ -143,14 +148,19 @@ impl Probe {
         may_have_id || may_have_value
     }
 
-    /// Whether these hashes alone show that none of their messages matches. It has no branches, so that the compiler vectorises it.
+    /// Whether these hashes alone show that none of their messages matches. It has no branches, so
+    /// that the compiler vectorises it.
     pub(crate) fn rules_out(&self, column: &[u64]) -> bool {
         let Probe { id, values: [first, second], source, key: _ } = *self;
         let found = if source == NOTHING {
             column.iter().fold(false, |found, hashes| found | (*hashes == 0) | (hashes & ID == id))
         } else {
             column.iter().fold(false, |found, hashes| {
-                found | (hashes & SOURCE != source) | (hashes & ID == id) | (hashes & VALUE == first) | (hashes & VALUE == second)
+                found
+                    | (hashes & SOURCE != source)
+                    | (hashes & ID == id)
+                    | (hashes & VALUE == first)
+                    | (hashes & VALUE == second)
             })
         };
         !found
@@ -176,14 +186,25 @@ mod tests {
         MessageId::ulid(1_800_000_000_000 + seq / 100, 0, QueueId(1), u32::try_from(seq).unwrap())
     }
 
-    /// Message `n` has the value and the ordering key `n`. `source` gives the source of its hashes, if it has any.
+    /// Message `n` has the value and the ordering key `n`. `source` gives the source of its hashes,
+    /// if it has any.
     fn messages(count: u64, source: impl Fn(Seq) -> Option<&'static str>) -> Messages {
         let mut messages = Messages::default();
         for seq in 0..count {
-            let find = source(seq).map_or(FindHashes::NONE, |source| FindHashes::of(id(seq), source, &seq.to_string()));
+            let find = source(seq).map_or(FindHashes::NONE, |source| {
+                FindHashes::of(id(seq), source, &seq.to_string())
+            });
             messages.push(
                 seq,
-                Facts { size: 1, properties: Properties { key: key_hash(&seq.to_string()), find, ..Properties::PLAIN }, at: seq },
+                Facts {
+                    size: 1,
+                    properties: Properties {
+                        key: key_hash(&seq.to_string()),
+                        find,
+                        ..Properties::PLAIN
+                    },
+                    at: seq,
+                },
             );
         }
         messages
@@ -209,27 +230,49 @@ mod tests {
         let messages = messages(20_000, |_| Some("order_id"));
         for seq in [0, 1_023, 1_024, 4_711, 19_999] {
             assert_eq!(scan(&messages, &Probe::for_id(id(seq)), 0), [seq]);
-            assert_eq!(scan(&messages, &Probe::for_values(None, "order_id", ["other", &seq.to_string()]), 0), [seq]);
+            assert_eq!(
+                scan(
+                    &messages,
+                    &Probe::for_values(None, "order_id", ["other", &seq.to_string()]),
+                    0
+                ),
+                [seq]
+            );
         }
-        assert!(scan(&messages, &Probe::for_id(id(5)), 1_024).is_empty(), "older chunks are passed over");
+        assert!(
+            scan(&messages, &Probe::for_id(id(5)), 1_024).is_empty(),
+            "older chunks are passed over"
+        );
     }
 
     #[test]
     fn a_message_without_hashes_or_with_those_of_another_field_is_a_candidate() {
         let messages = messages(3_000, |seq| {
-            [(5, None), (2_000, Some("other")), (2_999, None)].into_iter().find(|odd| odd.0 == seq).map_or(Some("id"), |odd| odd.1)
+            [(5, None), (2_000, Some("other")), (2_999, None)]
+                .into_iter()
+                .find(|odd| odd.0 == seq)
+                .map_or(Some("id"), |odd| odd.1)
         });
-        assert_eq!(scan(&messages, &Probe::for_values(None, "id", ["7"; 2]), 0), [2_999, 2_000, 7, 5]);
+        assert_eq!(
+            scan(&messages, &Probe::for_values(None, "id", ["7"; 2]), 0),
+            [2_999, 2_000, 7, 5]
+        );
         assert_eq!(scan(&messages, &Probe::for_id(id(7)), 0), [2_999, 7, 5]);
     }
 
     #[test]
     fn the_hashes_of_a_delayed_message_are_in_its_row() {
         use crate::{Delayed, DelayedKey, DelayedMessage, Priority};
-        let properties = Properties { find: FindHashes::of(id(0), "id", "7"), priority: Priority::MAX, ..Properties::PLAIN };
-        let (key, message) = (DelayedKey { due: 7, number: 0 }, DelayedMessage { size: 5, properties });
+        let properties = Properties {
+            find: FindHashes::of(id(0), "id", "7"),
+            priority: Priority::MAX,
+            ..Properties::PLAIN
+        };
+        let (key, message) =
+            (DelayedKey { due: 7, number: 0 }, DelayedMessage { size: 5, properties });
         for delay_key in ["", "k"] {
-            let (mut delayed, mut loaded, mut row) = (Delayed::default(), Delayed::default(), Vec::new());
+            let (mut delayed, mut loaded, mut row) =
+                (Delayed::default(), Delayed::default(), Vec::new());
             delayed.insert(key, message, delay_key);
             assert!(delayed.encode(key, &mut row));
             loaded.decode(key, &mut Decoder::new(&row)).unwrap();

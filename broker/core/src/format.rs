@@ -1,15 +1,18 @@
 //! The format: one number for all that is stored, in entries, in rows and in the store.
 //!
-//! A value is written in the oldest format that can hold it, and every format up to the newest is read. So an older version opens the
-//! directory, and an older node follows the log, as long as nobody uses what came after it. docs/adr/0027 gives the reasons.
+//! A value is written in the oldest format that can hold it, and every format up to the newest is
+//! read. So an older version opens the directory, and an older node follows the log, as long as
+//! nobody uses what came after it. docs/adr/0027 gives the reasons.
 //!
 //! # Optional kinds
 //!
-//! A reader refuses an entry or a row of a kind that it does not know, unless the kind is in one of the ranges below. It skips those.
-//! Commits a5a4c78 and ab5d279 refuse them too. So only format 4 and later may write them, and this version writes none.
+//! A reader refuses an entry or a row of a kind that it does not know, unless the kind is in one of
+//! the ranges below. It skips those. Commits a5a4c78 and ab5d279 refuse them too. So only format 4
+//! and later may write them, and this version writes none.
 //!
-//! Use an optional kind only for data that may be lost or stale, such as a history. Data that changes a delivery, such as a priority or
-//! a schedule, needs a required kind and a new format: a node that skipped it would deliver differently.
+//! Use an optional kind only for data that may be lost or stale, such as a history. Data that
+//! changes a delivery, such as a priority or a schedule, needs a required kind and a new format: a
+//! node that skipped it would deliver differently.
 
 use std::ops::RangeInclusive;
 
@@ -21,7 +24,8 @@ pub(crate) const OPTIONAL_ENTRIES: RangeInclusive<u8> = 48..=63;
 /// The optional kinds of rows, by the first byte of the key.
 pub(crate) const OPTIONAL_ROWS: RangeInclusive<u8> = b'a'..=b'z';
 
-/// The optional kinds of a queue's rows, by the byte after the queue's id. Such a row is deleted with its queue.
+/// The optional kinds of a queue's rows, by the byte after the queue's id. Such a row is deleted
+/// with its queue.
 pub(crate) const OPTIONAL_QUEUE_ROWS: RangeInclusive<u8> = 128..=255;
 
 /// A format, by its number.
@@ -32,18 +36,20 @@ impl Format {
     /// The format of commit a5a4c78.
     pub const FIRST: Format = Format(1);
 
-    /// Tokens with rights, since commit 41785c0. An older version would let everybody in, so it must not open data with tokens.
+    /// Tokens with rights, since commit 41785c0. An older version would let everybody in, so it
+    /// must not open data with tokens.
     pub const TOKENS: Format = Format(2);
 
     /// A store that leaves large messages in the journal, since commit e17614b3.
     ///
-    /// Only a node's own store has this format. No entry, row or snapshot does, so a leader never demands it of another node. It must
-    /// not: commit ab5d279 reads this format but announces 2.
+    /// Only a node's own store has this format. No entry, row or snapshot does, so a leader never
+    /// demands it of another node. It must not: commit ab5d279 reads this format but announces 2.
     pub const KEPT_MESSAGES: Format = Format(3);
 
     /// Lanes, priorities, limits, pauses, delay keys and schedules.
     ///
-    /// The state notes its first use in [`Format::ROW`]. The store repeats the number where older versions look before they open it.
+    /// The state notes its first use in [`Format::ROW`]. The store repeats the number where older
+    /// versions look before they open it.
     pub const FLOW_CONTROL: Format = Format(4);
 
     /// Value rules that a queue enforces, and filters of groups.
@@ -52,9 +58,11 @@ impl Format {
     /// Queues whose groups must be declared, and tokens that are limited to a group.
     pub const GROUPS: Format = Format(6);
 
-    /// The store of a cluster's node that leaves large messages in the journal. An older node would reuse their segments.
+    /// The store of a cluster's node that leaves large messages in the journal. An older node would
+    /// reuse their segments.
     ///
-    /// As with [`Format::KEPT_MESSAGES`], no entry, row or snapshot has this format, and no node demands it of another one.
+    /// As with [`Format::KEPT_MESSAGES`], no entry, row or snapshot has this format, and no node
+    /// demands it of another one.
     pub const KEPT_BY_NODE: Format = Format(7);
 
     /// Queues that name their dead letter queue, have labels, or have given out receipts.
@@ -66,7 +74,8 @@ impl Format {
     /// All that version 0.1.2 adds. docs/upgrading.md lists it.
     pub const V0_1_2: Format = Format(10);
 
-    /// The newest format of entries and rows that this version reads. A node announces it to the other nodes.
+    /// The newest format of entries and rows that this version reads. A node announces it to the
+    /// other nodes.
     pub const NEWEST: Format = Format::V0_1_2;
 
     /// The oldest release that reads this format, as the changelog names it.
@@ -81,8 +90,9 @@ impl Format {
         }
     }
 
-    /// Splits what is stored of a token into its format and its content. From format 6 on a 0 and the format come first. No protobuf
-    /// message begins with a 0, so an older version could not read such a token even if it opened the data.
+    /// Splits what is stored of a token into its format and its content. From format 6 on a 0 and
+    /// the format come first. No protobuf message begins with a 0, so an older version could not
+    /// read such a token even if it opened the data.
     #[must_use]
     pub fn of_token(facts: &[u8]) -> (Format, &[u8]) {
         match facts {
@@ -104,7 +114,8 @@ impl Default for Format {
     }
 }
 
-/// Declares an enum of stored kinds from a table. Each line has a kind, its byte, and the format that introduced it.
+/// Declares an enum of stored kinds from a table. Each line has a kind, its byte, and the format
+/// that introduced it.
 macro_rules! stored_kinds {
     ($(#[$doc:meta])* $vis:vis enum $name:ident { $($kind:ident = $byte:literal, since $format:ident;)+ }) => {
         $(#[$doc])*
@@ -171,14 +182,22 @@ impl Field {
 
 /// The oldest format that holds these numbers.
 pub(crate) fn needed(fields: &[Field]) -> Format {
-    fields.iter().filter(|field| field.value != field.unset).map(|field| field.since).max().unwrap_or(Format::FIRST)
+    fields
+        .iter()
+        .filter(|field| field.value != field.unset)
+        .map(|field| field.since)
+        .max()
+        .unwrap_or(Format::FIRST)
 }
 
 /// Appends the format and the numbers that it has.
 pub(crate) fn put_fields(out: &mut Vec<u8>, fields: &[Field]) {
     let format = needed(fields);
     out.push(format.0);
-    fields.iter().filter(|field| field.since <= format).for_each(|field| put_varint(out, field.value));
+    fields
+        .iter()
+        .filter(|field| field.since <= format)
+        .for_each(|field| put_varint(out, field.value));
 }
 
 /// Reads the format of what [`put_fields`] wrote.
@@ -214,7 +233,12 @@ mod tests {
 
     #[test]
     fn a_row_of_an_optional_kind_is_skipped_and_no_checkpoint_changes_it() {
-        for key in [b"a".to_vec(), b"z and more".to_vec(), b"Q\0\0\0\0\x80".to_vec(), b"Q\0\0\0\0\xffmore".to_vec()] {
+        for key in [
+            b"a".to_vec(),
+            b"z and more".to_vec(),
+            b"Q\0\0\0\0\x80".to_vec(),
+            b"Q\0\0\0\0\xffmore".to_vec(),
+        ] {
             let mut state = with_a_queue();
             assert_eq!(state.load(&key, b"content of a later format"), Ok(()), "{key:?}");
             assert_eq!(state.take_changes().rows, with_a_queue().take_changes().rows, "{key:?}");
@@ -236,9 +260,15 @@ mod tests {
     #[test]
     fn a_value_is_written_in_the_oldest_format_that_holds_it() {
         let fields = |newer, newest| {
-            [Field::first(7), Field { value: newer, since: Format(2), unset: 5 }, Field { value: newest, since: Format(3), unset: 0 }]
+            [
+                Field::first(7),
+                Field { value: newer, since: Format(2), unset: 5 },
+                Field { value: newest, since: Format(3), unset: 0 },
+            ]
         };
-        for (newer, newest, expected) in [(5, 0, &[1, 7][..]), (0, 0, &[2, 7, 0]), (5, 9, &[3, 7, 5, 9])] {
+        for (newer, newest, expected) in
+            [(5, 0, &[1, 7][..]), (0, 0, &[2, 7, 0]), (5, 9, &[3, 7, 5, 9])]
+        {
             let mut out = Vec::new();
             put_fields(&mut out, &fields(newer, newest));
             assert_eq!(out, expected, "{newer} {newest}");
@@ -249,6 +279,9 @@ mod tests {
     fn what_a_newer_version_had_to_write_is_refused_with_its_number() {
         let newer = [Format::NEWEST.0 + 1, 0];
         let refused = format(&mut Decoder::new(&newer), "queue options version").unwrap_err();
-        assert_eq!(refused, DecodeError::Newer { what: "queue options version", number: u64::from(newer[0]) });
+        assert_eq!(
+            refused,
+            DecodeError::Newer { what: "queue options version", number: u64::from(newer[0]) }
+        );
     }
 }

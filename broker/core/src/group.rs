@@ -1,4 +1,5 @@
-//! A consumer group's durable progress: the floor, what is settled above it, and the attempts that ended.
+//! A consumer group's durable progress: the floor, what is settled above it, and the attempts that
+//! ended.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -57,8 +58,9 @@ pub struct Group {
     pub(crate) attempts: BTreeMap<Seq, Attempt>,
     /// The leases of deliveries with receipts.
     pub(crate) leases: StoredLeases,
-    /// Streams: how many messages retention removed unsettled, up to which position, until a consumer has acknowledged the gap. Between two
-    /// positions lies a message that the group may still settle.
+    /// Streams: how many messages retention removed unsettled, up to which position, until a
+    /// consumer has acknowledged the gap. Between two positions lies a message that the group may
+    /// still settle.
     skipped: BTreeMap<Seq, u64>,
     /// Its pause and own options. They have a row of their own.
     pub(crate) controls: Controls,
@@ -136,7 +138,8 @@ impl Group {
         self.skipped.values().sum()
     }
 
-    /// Records that retention removed `count` unsettled messages, the last of them at `last`. They count as settled by now.
+    /// Records that retention removed `count` unsettled messages, the last of them at `last`. They
+    /// count as settled by now.
     pub(crate) fn skip(&mut self, mut count: u64, last: Seq) {
         while let Some((&before, &more)) = self.skipped.range(..=last).next_back()
             && self.next_unsettled(before) > last
@@ -233,13 +236,16 @@ impl Group {
             put_varint(out, interval.end - interval.start);
             last = interval.end;
         }
-        // Behind the intervals stand what was skipped, as intervals without length: released versions pass over those.
+        // Behind the intervals stand what was skipped, as intervals without length: released
+        // versions pass over those.
         for value in self.skipped.iter().flat_map(|(last, count)| [*last, *count]) {
             put_varint(out, value);
             put_varint(out, 0);
         }
         // A snoozed message stands twice: released versions read the same attempt again.
-        let attempts = || self.attempts.iter().chain(self.attempts.iter().filter(|(_, attempt)| attempt.snoozed));
+        let attempts = || {
+            self.attempts.iter().chain(self.attempts.iter().filter(|(_, attempt)| attempt.snoozed))
+        };
         put_varint(out, attempts().count() as u64);
         for (seq, attempt) in attempts() {
             put_varint(out, *seq);
@@ -255,8 +261,13 @@ impl Group {
             format if format >= Format::V0_1_1 => (from.byte()? != 0, StoredLeases::decode(from)?),
             format => (format >= Format::VALUES, StoredLeases::default()),
         };
-        let filter = if has_filter { Some(GroupFilter { expression: from.text()?.into(), filtered: from.varint()? }) } else { None };
-        let mut group = Group { filter, leases, ..Group::new(id, from.text()?.to_owned(), from.varint()?) };
+        let filter = if has_filter {
+            Some(GroupFilter { expression: from.text()?.into(), filtered: from.varint()? })
+        } else {
+            None
+        };
+        let mut group =
+            Group { filter, leases, ..Group::new(id, from.text()?.to_owned(), from.varint()?) };
         let (mut last, mut skipped) = (group.floor, Vec::new());
         for _ in 0..from.count("settled intervals")? {
             let (gap, length) = (from.varint()?, from.varint()?);
@@ -285,12 +296,26 @@ impl Group {
     }
 
     pub(crate) fn check_invariants(&self, next_seq: Seq) {
-        assert!(self.floor <= next_seq, "group `{}`: floor {} is beyond {next_seq}", self.name, self.floor);
+        assert!(
+            self.floor <= next_seq,
+            "group `{}`: floor {} is beyond {next_seq}",
+            self.name,
+            self.floor
+        );
         if let Some(first) = self.settled.iter().next() {
-            assert!(first.start > self.floor, "group `{}`: the floor {} itself is settled", self.name, self.floor);
+            assert!(
+                first.start > self.floor,
+                "group `{}`: the floor {} itself is settled",
+                self.name,
+                self.floor
+            );
         }
         for seq in self.attempts.keys().chain(self.leases.running.keys()) {
-            assert!(!self.is_settled(*seq), "group `{}`: {seq} is settled and has attempts or a lease", self.name);
+            assert!(
+                !self.is_settled(*seq),
+                "group `{}`: {seq} is settled and has attempts or a lease",
+                self.name
+            );
         }
     }
 }
@@ -302,7 +327,9 @@ mod tests {
     #[test]
     fn floor_follows_what_is_settled() {
         let mut group = Group::new(GroupId(1), "g".to_owned(), 10);
-        for (seq, floor) in [(12, 10), (10, 11), (11, 13), (15, 13), (14, 13), (13, 16), (13, 16), (3, 16)] {
+        for (seq, floor) in
+            [(12, 10), (10, 11), (11, 13), (15, 13), (14, 13), (13, 16), (13, 16), (3, 16)]
+        {
             group.settle(seq);
             assert_eq!(group.ack_floor(), floor, "after {seq}");
         }
@@ -313,8 +340,14 @@ mod tests {
         assert_eq!(group.ack_floor(), 21);
         let mut bytes = Vec::new();
         group.settle(30);
-        group.attempts.insert(25, Attempt { ended: 2, not_before: 9, first_at: 4, suspect: true, snoozed: false });
-        group.attempts.insert(23, Attempt { ended: 1, not_before: 9, first_at: 4, suspect: false, snoozed: true });
+        group.attempts.insert(
+            25,
+            Attempt { ended: 2, not_before: 9, first_at: 4, suspect: true, snoozed: false },
+        );
+        group.attempts.insert(
+            23,
+            Attempt { ended: 1, not_before: 9, first_at: 4, suspect: false, snoozed: true },
+        );
         group.skip(3, 18);
         group.encode(&mut bytes);
         assert_eq!(Group::decode(GroupId(1), &mut Decoder::new(&bytes)).unwrap(), group);
@@ -326,7 +359,11 @@ mod tests {
         group.skip(10, 9);
         group.raise_floor(12);
         group.skip(2, 11);
-        assert_eq!((group.skipped(), group.skipped.len()), (12, 1), "one number for what nothing lies between");
+        assert_eq!(
+            (group.skipped(), group.skipped.len()),
+            (12, 1),
+            "one number for what nothing lies between"
+        );
         // 12 is leased, so retention takes what comes behind it.
         group.settle(13);
         group.skip(1, 13);

@@ -1,6 +1,7 @@
 //! Counts what the deletion of a group, or a seek, would do to messages.
 //!
-//! It changes nothing. `state.rs` and `state/moves.rs` carry the changes out, and the simulation compares them with these counts.
+//! It changes nothing. `state.rs` and `state/moves.rs` carry the changes out, and the simulation
+//! compares them with these counts.
 
 use std::ops::Range;
 
@@ -26,20 +27,29 @@ impl Queue {
     pub fn effect_of_deletion(&self, group: &Group) -> GroupEffect {
         // A queue without groups keeps its messages.
         let end = if self.groups.len() == 1 { 0 } else { self.next_seq };
-        GroupEffect { dropped: self.lag(group), removed: self.removable_without(group, end), repeated: 0 }
+        GroupEffect {
+            dropped: self.lag(group),
+            removed: self.removable_without(group, end),
+            repeated: 0,
+        }
     }
 
     /// The effect of moving one of its groups to a position.
     #[must_use]
     pub fn effect_of_seek(&self, group: &Group, to: Seq) -> GroupEffect {
         let to = to.min(self.next_seq);
-        let settled_below: u64 = group.settled.iter().map(|settled| settled.end.min(to).saturating_sub(settled.start)).sum();
+        let settled_below: u64 = group
+            .settled
+            .iter()
+            .map(|settled| settled.end.min(to).saturating_sub(settled.start))
+            .sum();
         let dropped = to.saturating_sub(group.floor) - settled_below;
         let repeated = self.stored_in(to..self.next_seq).saturating_sub(self.lag(group) - dropped);
         GroupEffect { dropped, removed: self.removable_without(group, to), repeated }
     }
 
-    /// Counts the stored messages below `end` that all other groups have settled. A stream removes none of them.
+    /// Counts the stored messages below `end` that all other groups have settled. A stream removes
+    /// none of them.
     fn removable_without(&self, group: &Group, end: Seq) -> u64 {
         if self.options.mode == Mode::Stream {
             return 0;
@@ -47,13 +57,18 @@ impl Queue {
         let others = || self.groups.values().filter(|other| other.id != group.id);
         let below_all_floors = others().map(Group::ack_floor).fold(end, Seq::min);
         let end = others().map(Group::settled_end).fold(end, Seq::min);
-        let above = std::iter::successors(self.messages.next_at(below_all_floors), |seq| self.messages.next_at(seq + 1));
-        let scattered = above.take_while(|seq| *seq < end).filter(|seq| others().all(|other| other.is_settled(*seq)));
+        let above = std::iter::successors(self.messages.next_at(below_all_floors), |seq| {
+            self.messages.next_at(seq + 1)
+        });
+        let scattered = above
+            .take_while(|seq| *seq < end)
+            .filter(|seq| others().all(|other| other.is_settled(*seq)));
         self.stored_in(0..below_all_floors) + scattered.count() as u64
     }
 
     fn stored_in(&self, seqs: Range<Seq>) -> u64 {
-        let missing: u64 = self.messages.gaps(seqs.start, seqs.end).iter().map(|gap| gap.end - gap.start).sum();
+        let missing: u64 =
+            self.messages.gaps(seqs.start, seqs.end).iter().map(|gap| gap.end - gap.start).sum();
         seqs.end - seqs.start - missing
     }
 }

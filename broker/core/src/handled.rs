@@ -1,10 +1,11 @@
 //! [`Handled`]: which stored messages of a queue some group has handled, and the row that persists this across restarts.
 //!
-//! A group's own progress does not distinguish an ack from a filter's verdict or a seek. `dispatch/select/unmatched.rs` needs the
-//! distinction, and `state/handled.rs` maintains it.
+//! A group's own progress does not distinguish an ack from a filter's verdict or a seek.
+//! `dispatch/select/unmatched.rs` needs the distinction, and `state/handled.rs` maintains it.
 //!
-//! The row is stored as a descriptor file under a pseudo hash, so every release opens the data. Releases before 0.1.2 keep the row without
-//! updating it. It therefore carries a fingerprint of the groups' progress, and is discarded when that no longer matches.
+//! The row is stored as a descriptor file under a pseudo hash, so every release opens the data.
+//! Releases before 0.1.2 keep the row without updating it. It therefore carries a fingerprint of
+//! the groups' progress, and is discarded when that no longer matches.
 
 use crate::codec::{DecodeError, Decoder, put_varint};
 use crate::group::Group;
@@ -18,15 +19,18 @@ const VERSION: u8 = 1;
 /// The first bytes of the pseudo hash. The queue's id follows.
 const MARK: [u8; 12] = [0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 4];
 
-/// The number of intervals of each set that a row stores exactly. Later messages are stored as possibly handled.
+/// The number of intervals of each set that a row stores exactly. Later messages are stored as
+/// possibly handled.
 const STORED_INTERVALS_MAX: usize = 100_000;
 
-/// The handled messages of one queue. Both sets may include deleted messages, which keeps the intervals few.
+/// The handled messages of one queue. Both sets may include deleted messages, which keeps the
+/// intervals few.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Handled {
     /// A group has acknowledged, dead-lettered, dropped or expired these messages.
     pub(crate) certainly: IntervalSet,
-    /// A group may have acknowledged these messages: they were redriven for another group, or settled under an older release.
+    /// A group may have acknowledged these messages: they were redriven for another group, or
+    /// settled under an older release.
     pub(crate) possibly: IntervalSet,
     /// The fingerprint in the row that this was loaded from.
     fingerprint: u64,
@@ -106,16 +110,30 @@ impl Queue {
 
     /// All such messages are below this position.
     fn partly_settled_end(&self) -> Seq {
-        if self.is_shared() { self.groups.values().map(Group::settled_end).max().unwrap_or(0) } else { 0 }
+        if self.is_shared() {
+            self.groups.values().map(Group::settled_end).max().unwrap_or(0)
+        } else {
+            0
+        }
     }
 }
 
 /// Hashes the progress of all groups. The result is stored, so this function must not change.
 fn fingerprint(queue: &Queue) -> u64 {
     const FNV_PRIME: u64 = 0x100_0000_01b3;
-    let progress =
-        |group: &Group| [u64::from(group.id.0), group.floor, group.settled.count(), group.filter().map_or(0, |filter| filter.filtered)];
-    queue.groups.values().flat_map(progress).fold(queue.created_at, |hash, number| (hash ^ number).wrapping_mul(FNV_PRIME))
+    let progress = |group: &Group| {
+        [
+            u64::from(group.id.0),
+            group.floor,
+            group.settled.count(),
+            group.filter().map_or(0, |filter| filter.filtered),
+        ]
+    };
+    queue
+        .groups
+        .values()
+        .flat_map(progress)
+        .fold(queue.created_at, |hash, number| (hash ^ number).wrapping_mul(FNV_PRIME))
 }
 
 /// The pseudo hash of a queue's row.

@@ -1,4 +1,5 @@
-//! The identifiers of the core. Ids are newtypes, so that a queue's number cannot pass for a group's.
+//! The identifiers of the core. Ids are newtypes, so that a queue's number cannot pass for a
+//! group's.
 
 use std::fmt;
 use std::str::FromStr;
@@ -6,7 +7,8 @@ use std::str::FromStr;
 /// Milliseconds since the Unix epoch on the core's logical clock, which never goes back.
 pub type Millis = u64;
 
-/// A message's position in its queue, or offset in its stream: from 0, without gaps, in order of acceptance.
+/// A message's position in its queue, or offset in its stream: from 0, without gaps, in order of
+/// acceptance.
 pub type Seq = u64;
 
 /// A queue's number. Never reused, also not after a delete.
@@ -73,10 +75,12 @@ impl SubscriptionKey {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct MessageId(pub [u8; 16]);
 
-/// Gives the messages of a shard their ids: ULIDs of time, shard, queue and a counter, unique without randomness.
+/// Gives the messages of a shard their ids: ULIDs of time, shard, queue and a counter, unique
+/// without randomness.
 ///
-/// The counter rises with every id, whatever becomes of its message, so two ids of one millisecond differ. Two starts of the broker, or two
-/// leaders, give ids of different milliseconds: the clock of each begins behind the last time that was recorded.
+/// The counter rises with every id, whatever becomes of its message, so two ids of one millisecond
+/// differ. Two starts of the broker, or two leaders, give ids of different milliseconds: the clock
+/// of each begins behind the last time that was recorded.
 #[derive(Debug, Clone)]
 pub struct MessageIds {
     shard: u16,
@@ -98,14 +102,16 @@ impl MessageIds {
 }
 
 impl MessageId {
-    /// An id that sorts by time, and is also a valid UUID. [`MessageIds`] counts the ids of one millisecond.
+    /// An id that sorts by time, and is also a valid UUID. [`MessageIds`] counts the ids of one
+    /// millisecond.
     #[must_use]
     pub fn ulid(now: Millis, shard: u16, queue: QueueId, counter: u32) -> MessageId {
         let mut bytes = [0; 16];
         bytes[..6].copy_from_slice(&now.to_be_bytes()[2..]);
         bytes[6..8].copy_from_slice(&shard.to_be_bytes());
         bytes[8..12].copy_from_slice(&queue.0.to_be_bytes());
-        // The version and the variant of a UUID, for clients that write the id as one and validate it.
+        // The version and the variant of a UUID, for clients that write the id as one and validate
+        // it.
         (bytes[6], bytes[8]) = (0x40 | bytes[6] & 0x0f, 0x80 | bytes[8] & 0x3f);
         bytes[12..].copy_from_slice(&counter.to_be_bytes());
         MessageId(bytes)
@@ -138,7 +144,10 @@ impl FromStr for MessageId {
         }
         let mut value = 0_u128;
         for (at, letter) in text.bytes().enumerate() {
-            let digit = ALPHABET.iter().position(|known| known.eq_ignore_ascii_case(&letter)).ok_or(NoMessageId)?;
+            let digit = ALPHABET
+                .iter()
+                .position(|known| known.eq_ignore_ascii_case(&letter))
+                .ok_or(NoMessageId)?;
             // 26 digits hold two bits more than 16 bytes.
             if at == 0 && digit > 7 {
                 return Err(NoMessageId);
@@ -170,7 +179,12 @@ mod tests {
             assert_eq!(id.to_string().parse(), Ok(id));
             assert_eq!(id.to_string().to_lowercase().parse(), Ok(id));
         }
-        for text in ["", "8ZZZZZZZZZZZZZZZZZZZZZZZZZ", "7ZZZZZZZZZZZZZZZZZZZZZZZZU", "7ZZZZZZZZZZZZZZZZZZZZZZZZ"] {
+        for text in [
+            "",
+            "8ZZZZZZZZZZZZZZZZZZZZZZZZZ",
+            "7ZZZZZZZZZZZZZZZZZZZZZZZZU",
+            "7ZZZZZZZZZZZZZZZZZZZZZZZZ",
+        ] {
             assert_eq!(text.parse::<MessageId>(), Err(NoMessageId), "{text:?}");
         }
     }
@@ -180,6 +194,9 @@ mod tests {
         let given: Vec<_> = (0..1_000).map(|number| ids.next(5, QueueId(number % 2))).collect();
         let distinct: std::collections::BTreeSet<_> = given.iter().collect();
         assert_eq!(distinct.len(), given.len());
-        assert!(given.iter().all(|id| *id < ids.next(6, QueueId(0))), "a later one sorts behind them");
+        assert!(
+            given.iter().all(|id| *id < ids.next(6, QueueId(0))),
+            "a later one sorts behind them"
+        );
     }
 }

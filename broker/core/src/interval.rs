@@ -1,4 +1,5 @@
-//! A set of sequence numbers kept as intervals: a group's settled messages above its floor, a generation's removed delayed messages.
+//! A set of sequence numbers kept as intervals: a group's settled messages above its floor, a
+//! generation's removed delayed messages.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -57,12 +58,15 @@ impl IntervalSet {
         }
         self.count += range.end - range.start;
         // Most ranges follow the last interval.
-        if let Some(mut last) = self.intervals.last_entry().filter(|last| *last.get() == range.start) {
+        if let Some(mut last) =
+            self.intervals.last_entry().filter(|last| *last.get() == range.start)
+        {
             *last.get_mut() = range.end;
             return;
         }
         let mut end = range.end;
-        // From the right, the range absorbs what begins inside of it or at its end. Mostly one look finds the interval to extend.
+        // From the right, the range absorbs what begins inside of it or at its end. Mostly one look
+        // finds the interval to extend.
         while let Some((&start, found_end)) = self.intervals.range_mut(..=range.end).next_back()
             && *found_end >= range.start
         {
@@ -82,14 +86,17 @@ impl IntervalSet {
         let Some(found) = self.find(seq) else { return false };
         self.intervals.remove(&found.start);
         let rest = [found.start..seq, seq + 1..found.end];
-        self.intervals.extend(rest.into_iter().filter(|part| !part.is_empty()).map(|part| (part.start, part.end)));
+        self.intervals.extend(
+            rest.into_iter().filter(|part| !part.is_empty()).map(|part| (part.start, part.end)),
+        );
         self.count -= 1;
         true
     }
 
     /// Adds numbers. Those that follow each other cost one insertion.
     pub fn insert_all(&mut self, seqs: &[Seq]) {
-        seqs.chunk_by(|seq, next| seq + 1 == *next).for_each(|range| self.insert(range[0]..range[0] + range.len() as u64));
+        seqs.chunk_by(|seq, next| seq + 1 == *next)
+            .for_each(|range| self.insert(range[0]..range[0] + range.len() as u64));
     }
 
     /// Removes the interval that starts at `seq`, and returns where it ends.

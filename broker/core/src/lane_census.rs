@@ -1,7 +1,8 @@
 //! [`LaneCensus`]: counts the messages of each lane of a queue, and finds the largest lanes.
 //!
-//! Nothing keeps these numbers, so it reads the columns of all stored messages. It works in steps, and messages may come and go in between.
-//! It knows lanes by their hashes only. The broker's `shard/admin/queues/lanes.rs` reads their names.
+//! Nothing keeps these numbers, so it reads the columns of all stored messages. It works in steps,
+//! and messages may come and go in between. It knows lanes by their hashes only. The broker's
+//! `shard/admin/queues/lanes.rs` reads their names.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -52,16 +53,32 @@ pub struct LaneCensus {
 }
 
 impl LaneCensus {
-    /// Begins to count the messages that `queue` has now. The result has the `limit` largest lanes, and those in `wanted`.
+    /// Begins to count the messages that `queue` has now. The result has the `limit` largest lanes,
+    /// and those in `wanted`.
     #[must_use]
     pub fn new(queue: &Queue, limit: usize, wanted: BTreeSet<u64>) -> LaneCensus {
         let (counted, largest, of_wanted) = Default::default();
-        LaneCensus { next: 0, end: queue.next_seq(), limit, wanted, counted, largest, of_wanted, total: 0 }
+        LaneCensus {
+            next: 0,
+            end: queue.next_seq(),
+            limit,
+            wanted,
+            counted,
+            largest,
+            of_wanted,
+            total: 0,
+        }
     }
 
-    /// Continues for about `work` look-ups. It counts for `groups`; without any, every message waits. At the end it gives the lanes, the
-    /// largest first, and the number of all lanes.
-    pub fn step(&mut self, queue: &Queue, groups: &[&Group], dispatch: &Dispatch, work: usize) -> Option<(Vec<LaneCount>, u64)> {
+    /// Continues for about `work` look-ups. It counts for `groups`; without any, every message
+    /// waits. At the end it gives the lanes, the largest first, and the number of all lanes.
+    pub fn step(
+        &mut self,
+        queue: &Queue,
+        groups: &[&Group],
+        dispatch: &Dispatch,
+        work: usize,
+    ) -> Option<(Vec<LaneCount>, u64)> {
         let mut done = 0;
         while done < work {
             if let Some(seq) = queue.messages().next_at(self.next).filter(|seq| *seq < self.end) {
@@ -87,7 +104,11 @@ impl LaneCensus {
         }
         let Some(facts) = queue.messages().get(seq).filter(|_| waits || leases > 0) else { return };
         let lane = facts.properties.lane;
-        let count = self.counted.entry(lane).or_insert(LaneCount { lane, samples: [seq; 2], ..LaneCount::default() });
+        let count = self.counted.entry(lane).or_insert(LaneCount {
+            lane,
+            samples: [seq; 2],
+            ..LaneCount::default()
+        });
         count.waiting += u64::from(waits);
         count.in_flight += leases;
         count.oldest_at = count.oldest_at.or(waits.then_some(facts.at));
@@ -107,7 +128,11 @@ impl LaneCensus {
 
     fn finish(&mut self) -> (Vec<LaneCount>, u64) {
         self.largest.append(&mut self.of_wanted);
-        let empty = self.wanted.iter().map(|lane| LaneCount { lane: *lane, ..LaneCount::default() });
-        (self.largest.values().copied().chain(empty).collect(), self.total + self.wanted.len() as u64)
+        let empty =
+            self.wanted.iter().map(|lane| LaneCount { lane: *lane, ..LaneCount::default() });
+        (
+            self.largest.values().copied().chain(empty).collect(),
+            self.total + self.wanted.len() as u64,
+        )
     }
 }

@@ -1,13 +1,16 @@
-//! How many messages each lane of a queue holds, delayed ones included. `admit.rs` compares that with the option `lane_max_messages`.
+//! How many messages each lane of a queue holds, delayed ones included. `admit.rs` compares that
+//! with the option `lane_max_messages`.
 //!
-//! Every queue counts, so that setting the option needs no scan. The counts follow from the stored messages, so no row has them.
+//! Every queue counts, so that setting the option needs no scan. The counts follow from the stored
+//! messages, so no row has them.
 
 use crate::ids::Seq;
 use crate::messages::Messages;
 use crate::partitioned_map::PartitionedMap;
 use crate::queue::Queue;
 
-/// The messages of named lanes, by the hash of the name. All other messages are in the unnamed lane, so plain messages cost nothing here.
+/// The messages of named lanes, by the hash of the name. All other messages are in the unnamed
+/// lane, so plain messages cost nothing here.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct LaneCounts {
     named: PartitionedMap<u64>,
@@ -58,7 +61,8 @@ impl Queue {
         self.stored_lanes.of(lane, self.stored_messages())
     }
 
-    /// Subtracts the messages below `to`, which are about to leave. If fewer stay, as after a purge, it counts those instead.
+    /// Subtracts the messages below `to`, which are about to leave. If fewer stay, as after a
+    /// purge, it counts those instead.
     pub(crate) fn uncount_lanes_below(&mut self, to: Seq) {
         if self.stored_lanes.sum == 0 {
             return;

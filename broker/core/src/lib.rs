@@ -1,8 +1,10 @@
-//! The pure machines of the broker: durable [`State`], volatile [`Dispatch`], and [`Calls`], which needs neither.
+//! The pure machines of the broker: durable [`State`], volatile [`Dispatch`], and [`Calls`], which
+//! needs neither.
 //!
-//! `State` changes only by [`State::apply`] of a durable [`Entry`]; the same entries give the same state on every replica. `Dispatch`
-//! holds leases and credit for whoever leads and is rebuilt from `State`. The crate never sees a socket, a file, a clock or a random
-//! number: time and secrets are arguments. Read on in [`entry`], then `state.rs`, then `dispatch/`.
+//! `State` changes only by [`State::apply`] of a durable [`Entry`]; the same entries give the same
+//! state on every replica. `Dispatch` holds leases and credit for whoever leads and is rebuilt from
+//! `State`. The crate never sees a socket, a file, a clock or a random number: time and secrets are
+//! arguments. Read on in [`entry`], then `state.rs`, then `dispatch/`.
 
 #![deny(clippy::iter_over_hash_type)]
 
@@ -62,7 +64,9 @@ pub use find::{Candidates, FindHashes, Probe};
 pub use format::Format;
 pub use group::{Attempt, Group, GroupFilter};
 pub use group_effect::GroupEffect;
-pub use ids::{GroupId, MessageId, MessageIds, Millis, NoMessageId, QueueId, Seq, SessionId, SubscriptionKey};
+pub use ids::{
+    GroupId, MessageId, MessageIds, Millis, NoMessageId, QueueId, Seq, SessionId, SubscriptionKey,
+};
 pub use interval::IntervalSet;
 pub use lane_census::{LaneCensus, LaneCount};
 pub use messages::{Facts, Messages};

@@ -218,7 +218,8 @@ impl FromStr for Compatibility {
 /// Texts by name that a front end keeps with a queue. They mean nothing to the broker.
 pub type Labels = BTreeMap<String, String>;
 
-/// Every option of a queue. Durations are milliseconds, sizes bytes; 0 means none where the field says so.
+/// Every option of a queue. Durations are milliseconds, sizes bytes; 0 means none where the field
+/// says so.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct QueueOptions {
     /// Queue or stream.
@@ -263,7 +264,8 @@ pub struct QueueOptions {
     pub group_expiry_ms: u64,
     /// Intervals of settled messages above a group's floor before its dispatch pauses.
     pub max_unsettled: u64,
-    /// The path of the contract's field that gives a message its lane. Empty: the publisher names the lane.
+    /// The path of the contract's field that gives a message its lane. Empty: the publisher names
+    /// the lane.
     pub lane_by: String,
     /// Stored messages of one lane, delayed ones included. 0: no limit.
     pub lane_max_messages: u64,
@@ -291,11 +293,13 @@ pub struct QueueOptions {
     pub keep_finished_ms: u64,
     /// Stored bytes of all records. 0: no limit.
     pub keep_finished_bytes: u64,
-    /// The path of the contract's field by which a message is found. Empty: it is found by its ordering key.
+    /// The path of the contract's field by which a message is found. Empty: it is found by its
+    /// ordering key.
     pub find_by: String,
     /// No client of the protocol sees them.
     pub labels: Labels,
-    /// The random key with which the shard signs [receipts](crate::dispatch::Receipt). No client sees it. `None`: there were none yet.
+    /// The random key with which the shard signs [receipts](crate::dispatch::Receipt). No client
+    /// sees it. `None`: there were none yet.
     pub receipt_key: Option<[u8; 16]>,
 }
 
@@ -313,7 +317,11 @@ impl Default for QueueOptions {
             retry_backoff_max_ms: 60_000,
             schema_mode: None,
             on_invalid: OnInvalid::Reject,
-            compatibility: Compatibility { level: Level::WireJson, direction: Direction::Full, against: Against::Last },
+            compatibility: Compatibility {
+                level: Level::WireJson,
+                direction: Direction::Full,
+                against: Against::Last,
+            },
             max_messages: 1_000_000,
             max_bytes: 1 << 30,
             max_age_ms: 0,
@@ -348,10 +356,15 @@ impl Default for QueueOptions {
 }
 
 impl QueueOptions {
-    /// The options of a dead letter queue: nothing expires, is dead-lettered again, or is refused. Its limits only trigger a metric.
+    /// The options of a dead letter queue: nothing expires, is dead-lettered again, or is refused.
+    /// Its limits only trigger a metric.
     #[must_use]
     pub fn for_dead_letters() -> QueueOptions {
-        QueueOptions { on_failure: OnFailure::RetryForever, rules: Rules::Off, ..QueueOptions::default() }
+        QueueOptions {
+            on_failure: OnFailure::RetryForever,
+            rules: Rules::Off,
+            ..QueueOptions::default()
+        }
     }
 
     /// The oldest format that holds them.
@@ -363,7 +376,8 @@ impl QueueOptions {
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         let mode_at = out.len() + 1;
         format::put_fields(out, &self.fields());
-        // `warn` must not need a new format, so the mode gets a second byte that adds nothing to its value. See docs/adr/0052.
+        // `warn` must not need a new format, so the mode gets a second byte that adds nothing to
+        // its value. See docs/adr/0052.
         if self.rules == Rules::Warn {
             out[mode_at] |= 0x80;
             out.insert(mode_at + 1, 0);
@@ -372,14 +386,18 @@ impl QueueOptions {
         if self.format() >= Format::RECEIPTS {
             put_bytes(out, self.dead_letter_queue.as_bytes());
             out.extend(self.receipt_key.iter().flatten());
-            self.labels.iter().flat_map(|(name, value)| [name, value]).for_each(|text| put_bytes(out, text.as_bytes()));
+            self.labels
+                .iter()
+                .flat_map(|(name, value)| [name, value])
+                .for_each(|text| put_bytes(out, text.as_bytes()));
         }
         if self.format() >= Format::V0_1_1 {
             put_bytes(out, self.find_by.as_bytes());
         }
     }
 
-    /// As they are stored, in this order. A new one goes before the length of `lane_by`, with the format that brings it. That text follows.
+    /// As they are stored, in this order. A new one goes before the length of `lane_by`, with the
+    /// format that brings it. That text follows.
     fn fields(&self) -> Vec<Field> {
         let schema_mode = self.schema_mode.map_or(0, |mode| 1 + mode.number());
         let first = [
@@ -408,20 +426,40 @@ impl QueueOptions {
             self.max_unsettled,
         ];
         let counts = [self.lane_max_messages, self.max_in_flight, self.lane_max_in_flight];
-        let flow = counts.into_iter().chain(Rate::numbers(self.rate)).chain(Rate::numbers(self.lane_rate));
+        let flow =
+            counts.into_iter().chain(Rate::numbers(self.rate)).chain(Rate::numbers(self.lane_rate));
         let of_flow = |value| Field::since(Format::FLOW_CONTROL, value);
-        let rules = Field::since(Format::VALUES, if self.rules == Rules::Enforce { self.rules.number() } else { 0 });
+        let rules = Field::since(
+            Format::VALUES,
+            if self.rules == Rules::Enforce { self.rules.number() } else { 0 },
+        );
         let groups = Field::since(Format::GROUPS, self.groups.number());
         // What these count follows the text of `lane_by`.
-        let counts = [u64::from(!self.dead_letter_queue.is_empty()), u64::from(self.receipt_key.is_some()), self.labels.len() as u64];
-        let later = [rules, groups].into_iter().chain(counts.map(|count| Field::since(Format::RECEIPTS, count)));
+        let counts = [
+            u64::from(!self.dead_letter_queue.is_empty()),
+            u64::from(self.receipt_key.is_some()),
+            self.labels.len() as u64,
+        ];
+        let later = [rules, groups]
+            .into_iter()
+            .chain(counts.map(|count| Field::since(Format::RECEIPTS, count)));
         let later = later.chain([Field::since(Format::V0_1_1, self.on_unmatched.number())]);
-        let keep_bytes = Field::since(Format::V0_1_1, self.keep_finished_bytes).unless(KEEP_FINISHED_BYTES);
+        let keep_bytes =
+            Field::since(Format::V0_1_1, self.keep_finished_bytes).unless(KEEP_FINISHED_BYTES);
         let later = later.chain([Field::since(Format::V0_1_1, self.keep_finished_ms), keep_bytes]);
-        let later = later.chain([self.burst, self.lane_burst].map(|burst| Field::since(Format::V0_1_1, burst.into())));
+        let later = later.chain(
+            [self.burst, self.lane_burst].map(|burst| Field::since(Format::V0_1_1, burst.into())),
+        );
         // The text of `find_by` stands last.
-        let later = later.chain([Field::since(Format::V0_1_1, u64::from(!self.find_by.is_empty()))]);
-        first.into_iter().map(Field::first).chain(flow.map(of_flow)).chain(later).chain([of_flow(self.lane_by.len() as u64)]).collect()
+        let later =
+            later.chain([Field::since(Format::V0_1_1, u64::from(!self.find_by.is_empty()))]);
+        first
+            .into_iter()
+            .map(Field::first)
+            .chain(flow.map(of_flow))
+            .chain(later)
+            .chain([of_flow(self.lane_by.len() as u64)])
+            .collect()
     }
 
     pub(crate) fn decode(from: &mut Decoder<'_>) -> Result<QueueOptions, DecodeError> {
@@ -473,17 +511,30 @@ impl QueueOptions {
                 0 => first.rules,
                 rules => Rules::from_number(rules)?,
             },
-            groups: if format < Format::GROUPS { Groups::Auto } else { Groups::from_number(from.varint()?)? },
+            groups: if format < Format::GROUPS {
+                Groups::Auto
+            } else {
+                Groups::from_number(from.varint()?)?
+            },
             ..first
         };
         if format < Format::RECEIPTS {
             return Ok(QueueOptions { lane_by: from.text()?.to_owned(), ..second });
         }
-        let (_names_a_queue, has_key, labels) = (from.varint()?, from.varint()? != 0, from.count("labels")?);
+        let (_names_a_queue, has_key, labels) =
+            (from.varint()?, from.varint()? != 0, from.count("labels")?);
         let third = QueueOptions {
-            on_unmatched: if format < Format::V0_1_1 { OnUnmatched::Drop } else { OnUnmatched::from_number(from.varint()?)? },
+            on_unmatched: if format < Format::V0_1_1 {
+                OnUnmatched::Drop
+            } else {
+                OnUnmatched::from_number(from.varint()?)?
+            },
             keep_finished_ms: if format < Format::V0_1_1 { 0 } else { from.varint()? },
-            keep_finished_bytes: if format < Format::V0_1_1 { KEEP_FINISHED_BYTES } else { from.varint()? },
+            keep_finished_bytes: if format < Format::V0_1_1 {
+                KEEP_FINISHED_BYTES
+            } else {
+                from.varint()?
+            },
             burst: if format < Format::V0_1_1 { 0 } else { from.u32("burst")? },
             lane_burst: if format < Format::V0_1_1 { 0 } else { from.u32("lane_burst")? },
             ..second
@@ -493,7 +544,9 @@ impl QueueOptions {
             lane_by: from.text()?.to_owned(),
             dead_letter_queue: from.text()?.to_owned(),
             receipt_key: has_key.then(|| from.array()).transpose()?,
-            labels: (0..labels).map(|_| Ok((from.text()?.to_owned(), from.text()?.to_owned()))).collect::<Result<_, DecodeError>>()?,
+            labels: (0..labels)
+                .map(|_| Ok((from.text()?.to_owned(), from.text()?.to_owned())))
+                .collect::<Result<_, DecodeError>>()?,
             find_by: if format < Format::V0_1_1 { String::new() } else { from.text()?.to_owned() },
             ..third
         })
@@ -506,10 +559,18 @@ mod tests {
 
     #[test]
     fn options_round_trip() {
-        let options = QueueOptions { schema_mode: Some(SchemaMode::Strict), mode: Mode::Stream, ..QueueOptions::default() };
+        let options = QueueOptions {
+            schema_mode: Some(SchemaMode::Strict),
+            mode: Mode::Stream,
+            ..QueueOptions::default()
+        };
         let mut bytes = Vec::new();
         options.encode(&mut bytes);
-        assert_eq!((options.format(), bytes[0]), (Format::FIRST, 1), "commit a5a4c78 knows all of them");
+        assert_eq!(
+            (options.format(), bytes[0]),
+            (Format::FIRST, 1),
+            "commit a5a4c78 knows all of them"
+        );
         let mut from = Decoder::new(&bytes);
         assert_eq!(QueueOptions::decode(&mut from).unwrap(), options);
         from.finish().unwrap();
@@ -544,7 +605,12 @@ mod tests {
             (Rules::Enforce, "", [5, 1, 0xb0]),
             (Rules::Enforce, "customer", [5, 1, 0xb0]),
         ] {
-            let options = QueueOptions { mode: Mode::Stream, rules, lane_by: lane_by.to_owned(), ..QueueOptions::default() };
+            let options = QueueOptions {
+                mode: Mode::Stream,
+                rules,
+                lane_by: lane_by.to_owned(),
+                ..QueueOptions::default()
+            };
             let mut bytes = vec![0xff];
             options.encode(&mut bytes);
             assert_eq!(bytes[1..4], begins, "{rules}");
@@ -556,8 +622,15 @@ mod tests {
 
     #[test]
     fn declared_groups_need_format_6_and_come_back_with_the_options_of_other_formats() {
-        for (rules, lane_by) in [(Rules::Off, ""), (Rules::Warn, "customer"), (Rules::Enforce, "customer")] {
-            let options = QueueOptions { groups: Groups::Declared, rules, lane_by: lane_by.to_owned(), ..QueueOptions::default() };
+        for (rules, lane_by) in
+            [(Rules::Off, ""), (Rules::Warn, "customer"), (Rules::Enforce, "customer")]
+        {
+            let options = QueueOptions {
+                groups: Groups::Declared,
+                rules,
+                lane_by: lane_by.to_owned(),
+                ..QueueOptions::default()
+            };
             let mut bytes = Vec::new();
             options.encode(&mut bytes);
             assert_eq!((options.format(), bytes[0]), (Format::GROUPS, 6));
@@ -570,12 +643,20 @@ mod tests {
     #[test]
     fn a_dead_letter_queue_labels_and_a_receipt_key_need_format_8_and_come_back() {
         let plain = || QueueOptions { lane_by: "customer".to_owned(), ..QueueOptions::default() };
-        let labels = Labels::from([("team".to_owned(), "shop".to_owned()), ("empty".to_owned(), String::new())]);
+        let labels = Labels::from([
+            ("team".to_owned(), "shop".to_owned()),
+            ("empty".to_owned(), String::new()),
+        ]);
         for options in [
             QueueOptions { dead_letter_queue: "failed".to_owned(), ..plain() },
             QueueOptions { labels: labels.clone(), ..plain() },
             QueueOptions { receipt_key: Some([7; 16]), ..plain() },
-            QueueOptions { dead_letter_queue: "failed".to_owned(), labels, receipt_key: Some([0; 16]), ..QueueOptions::default() },
+            QueueOptions {
+                dead_letter_queue: "failed".to_owned(),
+                labels,
+                receipt_key: Some([0; 16]),
+                ..QueueOptions::default()
+            },
         ] {
             let mut bytes = Vec::new();
             options.encode(&mut bytes);
@@ -589,7 +670,12 @@ mod tests {
     #[test]
     fn keeping_unmatched_messages_needs_format_9_and_comes_back() {
         let (lane_by, dead_letter_queue) = ("customer".to_owned(), "failed".to_owned());
-        let options = QueueOptions { on_unmatched: OnUnmatched::Dlq, lane_by, dead_letter_queue, ..QueueOptions::default() };
+        let options = QueueOptions {
+            on_unmatched: OnUnmatched::Dlq,
+            lane_by,
+            dead_letter_queue,
+            ..QueueOptions::default()
+        };
         let mut bytes = Vec::new();
         options.encode(&mut bytes);
         assert_eq!((options.format(), bytes[0]), (Format::V0_1_1, 9));
@@ -601,7 +687,10 @@ mod tests {
     #[test]
     fn compatibility_defaults_to_full_and_last() {
         assert_eq!("wire".parse::<Compatibility>().unwrap().to_string(), "wire,full,last");
-        assert_eq!("none,forward,all".parse::<Compatibility>().unwrap().to_string(), "none,forward,all");
+        assert_eq!(
+            "none,forward,all".parse::<Compatibility>().unwrap().to_string(),
+            "none,forward,all"
+        );
         assert!("wire,sideways".parse::<Compatibility>().is_err());
     }
 }

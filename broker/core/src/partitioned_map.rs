@@ -1,7 +1,8 @@
 //! [`PartitionedMap`]: a hash map that never rehashes all its entries at once.
 //!
-//! One table with a million entries stalls the shard for 100 ms when it grows. So a large map is split into many tables. They get unequal
-//! shares of the keys, because equal tables would all grow in the same step.
+//! One table with a million entries stalls the shard for 100 ms when it grows. So a large map is
+//! split into many tables. They get unequal shares of the keys, because equal tables would all grow
+//! in the same step.
 
 use rustc_hash::FxHashMap;
 
@@ -43,7 +44,8 @@ impl<V> PartitionedMap<V> {
 
     #[inline]
     pub(crate) fn get(&self, key: u64) -> Option<&V> {
-        if self.partitions.is_empty() { &self.single } else { &self.partitions[partition(key)] }.get(&key)
+        if self.partitions.is_empty() { &self.single } else { &self.partitions[partition(key)] }
+            .get(&key)
     }
 
     #[inline]
@@ -74,13 +76,19 @@ impl<V> PartitionedMap<V> {
 
     #[inline]
     fn table_mut(&mut self, key: u64) -> &mut FxHashMap<u64, V> {
-        if self.partitions.is_empty() { &mut self.single } else { &mut self.partitions[partition(key)] }
+        if self.partitions.is_empty() {
+            &mut self.single
+        } else {
+            &mut self.partitions[partition(key)]
+        }
     }
 
     #[cold]
     fn split(&mut self) {
         self.partitions.resize_with(PARTITIONS, FxHashMap::default);
-        std::mem::take(&mut self.single).into_iter().for_each(|(key, value)| drop(self.partitions[partition(key)].insert(key, value)));
+        std::mem::take(&mut self.single)
+            .into_iter()
+            .for_each(|(key, value)| drop(self.partitions[partition(key)].insert(key, value)));
     }
 }
 

@@ -45,14 +45,17 @@ impl Presence {
 
     /// The same ranges as sequences of the chunk with this number.
     pub(crate) fn seqs(&self, chunk: u64) -> impl Iterator<Item = Range<Seq>> {
-        self.ranges().map(move |range| chunk * CHUNK + range.start as u64..chunk * CHUNK + range.end as u64)
+        self.ranges()
+            .map(move |range| chunk * CHUNK + range.start as u64..chunk * CHUNK + range.end as u64)
     }
 }
 
 /// The first bit from `at` on that is set in the words.
 fn first_bit(at: usize, word: impl Fn(usize) -> u64) -> Option<usize> {
     let first = at / 64;
-    let masked = |index: usize| if index == first { word(index) & (u64::MAX << (at % 64)) } else { word(index) };
+    let masked = |index: usize| {
+        if index == first { word(index) & (u64::MAX << (at % 64)) } else { word(index) }
+    };
     let found = (first..WORDS).find(|index| masked(*index) != 0)?;
     Some(found * 64 + masked(found).trailing_zeros() as usize)
 }

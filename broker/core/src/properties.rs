@@ -1,7 +1,8 @@
 //! [`Properties`]: what the broker knows of a message besides its bytes, as one value that travels with it.
 //!
-//! The code that stores the value names every field. So a new field does not compile until entries (`entry/item.rs`), stored messages
-//! (`messages.rs`), delayed messages (`delayed.rs`) and dead letters all handle it.
+//! The code that stores the value names every field. So a new field does not compile until entries
+//! (`entry/item.rs`), stored messages (`messages.rs`), delayed messages (`delayed.rs`) and dead
+//! letters all handle it.
 
 use crate::codec::{DecodeError, Decoder};
 use crate::find::FindHashes;
@@ -33,11 +34,13 @@ impl Priority {
 
     pub(crate) fn decode(from: &mut Decoder<'_>) -> Result<Priority, DecodeError> {
         let number = from.byte()?;
-        Priority::new(u32::from(number)).ok_or(DecodeError::Invalid { field: "priority", value: u64::from(number) })
+        Priority::new(u32::from(number))
+            .ok_or(DecodeError::Invalid { field: "priority", value: u64::from(number) })
     }
 }
 
-/// The properties of a message. A delay keeps all of them; [`Properties::of_dead_letter`] says what a dead letter keeps.
+/// The properties of a message. A delay keeps all of them; [`Properties::of_dead_letter`] says what
+/// a dead letter keeps.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Properties {
     /// Hash of the ordering key; 0: none.
@@ -54,17 +57,25 @@ pub struct Properties {
 
 impl Properties {
     /// The properties of a message that is published without options.
-    pub const PLAIN: Properties = Properties { key: 0, expires_at: 0, lane: 0, priority: Priority::DEFAULT, find: FindHashes::NONE };
+    pub const PLAIN: Properties = Properties {
+        key: 0,
+        expires_at: 0,
+        lane: 0,
+        priority: Priority::DEFAULT,
+        find: FindHashes::NONE,
+    };
 
-    /// The properties of the dead letter that this message becomes. A dead letter does not expire. Its queue ignores lanes and
-    /// priorities, so only its stored form keeps them, and a redrive reads them there.
+    /// The properties of the dead letter that this message becomes. A dead letter does not expire.
+    /// Its queue ignores lanes and priorities, so only its stored form keeps them, and a redrive
+    /// reads them there.
     #[must_use]
     pub fn of_dead_letter(self) -> Properties {
         let Properties { key, expires_at: _, lane: _, priority: _, find } = self;
         Properties { key, find, ..Properties::PLAIN }
     }
 
-    /// The properties of this message's record. Nobody gets a record, so only its stored form keeps key, lane and priority.
+    /// The properties of this message's record. Nobody gets a record, so only its stored form keeps
+    /// key, lane and priority.
     #[must_use]
     pub fn of_record(self) -> Properties {
         let Properties { key: _, expires_at: _, lane: _, priority: _, find } = self;

@@ -1,4 +1,5 @@
-//! One queue's durable state: options, stored messages, groups, remembered idempotency keys, contract.
+//! One queue's durable state: options, stored messages, groups, remembered idempotency keys,
+//! contract.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -21,7 +22,8 @@ use crate::tie::Ties;
 
 const VERSION: u8 = 1;
 
-/// One publish evicts at most this many idempotency keys, plus those with the same expiry. That bounds its time.
+/// One publish evicts at most this many idempotency keys, plus those with the same expiry. That
+/// bounds its time.
 const FORGOTTEN_AT_ONCE: usize = 10_000;
 
 /// What the name of a queue's dead letter queue ends in.
@@ -31,8 +33,9 @@ const DLQ_SUFFIX: &str = ".dlq";
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Dedup {
     keys: FxHashMap<Arc<str>, Remembered>,
-    /// By expiry, whatever the window was when they were recorded: exact, and the same after loading as after a replay.
-    /// A key that was recorded again is still listed under its former time; only `keys` counts.
+    /// By expiry, whatever the window was when they were recorded: exact, and the same after
+    /// loading as after a replay. A key that was recorded again is still listed under its former
+    /// time; only `keys` counts.
     expiry: BTreeMap<Millis, Vec<Arc<str>>>,
     /// The keys of delayed messages, by the message's id.
     delayed: BTreeSet<(MessageId, Arc<str>)>,
@@ -58,15 +61,20 @@ impl Dedup {
         self.keys.is_empty()
     }
 
-    /// Whether `more` keys beside those remembered at `now` reach the limit. What has expired is forgotten only by the next publish, so it
-    /// is counted out here.
+    /// Whether `more` keys beside those remembered at `now` reach the limit. What has expired is
+    /// forgotten only by the next publish, so it is counted out here.
     pub(crate) fn is_full(&self, now: Millis, more: u64, max: u64) -> bool {
         let known = self.keys.len() as u64 + more;
         if known < max {
             return false;
         }
-        let listed = self.expiry.range(..=now).flat_map(|(until, keys)| keys.iter().map(move |key| (key, *until)));
-        let expired = listed.filter(|(key, until)| self.keys.get(*key).is_some_and(|remembered| remembered.until == *until));
+        let listed = self
+            .expiry
+            .range(..=now)
+            .flat_map(|(until, keys)| keys.iter().map(move |key| (key, *until)));
+        let expired = listed.filter(|(key, until)| {
+            self.keys.get(*key).is_some_and(|remembered| remembered.until == *until)
+        });
         // It is enough to find one more expired key than the excess.
         let enough = usize::try_from(known - max).unwrap_or(usize::MAX).saturating_add(1);
         expired.take(enough).count() < enough
@@ -94,7 +102,11 @@ impl Dedup {
 
     /// A delayed message has fallen due. Returns whether its key is known.
     pub(crate) fn fell_due(&mut self, key: &str, id: MessageId, seq: Seq) -> bool {
-        let Some(remembered) = self.keys.get_mut(key).filter(|remembered| remembered.id == id && remembered.seq.is_none()) else {
+        let Some(remembered) = self
+            .keys
+            .get_mut(key)
+            .filter(|remembered| remembered.id == id && remembered.seq.is_none())
+        else {
             return false;
         };
         remembered.seq = Some(seq);
@@ -102,16 +114,21 @@ impl Dedup {
         true
     }
 
-    /// Deletes the keys of purged messages, so that they can be published again. Returns the keys, for the store's rows.
+    /// Deletes the keys of purged messages, so that they can be published again. Returns the keys,
+    /// for the store's rows.
     pub(crate) fn forget_of(&mut self, is_gone: impl Fn(&Remembered) -> bool) -> Vec<Arc<str>> {
-        let mut forgotten: Vec<_> = self.keys.extract_if(|_, remembered| is_gone(remembered)).collect();
+        let mut forgotten: Vec<_> =
+            self.keys.extract_if(|_, remembered| is_gone(remembered)).collect();
         forgotten.sort_unstable_by(|a, b| a.0.cmp(&b.0));
         let times: BTreeSet<_> = forgotten.iter().map(|(_, remembered)| remembered.until).collect();
         for until in times {
             let listed = self.expiry.get_mut(&until).expect("every key is listed under its end");
-            listed.retain(|key| self.keys.get(key).is_some_and(|remembered| remembered.until == until));
+            listed.retain(|key| {
+                self.keys.get(key).is_some_and(|remembered| remembered.until == until)
+            });
         }
-        for (key, remembered) in forgotten.iter().filter(|(_, remembered)| remembered.seq.is_none()) {
+        for (key, remembered) in forgotten.iter().filter(|(_, remembered)| remembered.seq.is_none())
+        {
             self.delayed.remove(&(remembered.id, Arc::clone(key)));
         }
         forgotten.into_iter().map(|(key, _)| key).collect()
@@ -120,8 +137,10 @@ impl Dedup {
     /// Evicts expired keys, up to a bound. Returns them, for the store's rows.
     pub(crate) fn forget(&mut self, now: Millis) -> Vec<Arc<str>> {
         let mut forgotten = Vec::new();
-        while let Some((&until, _)) =
-            self.expiry.first_key_value().filter(|(until, _)| **until <= now && forgotten.len() < FORGOTTEN_AT_ONCE)
+        while let Some((&until, _)) = self
+            .expiry
+            .first_key_value()
+            .filter(|(until, _)| **until <= now && forgotten.len() < FORGOTTEN_AT_ONCE)
         {
             let (_, keys) = self.expiry.pop_first().expect("there is a first");
             for key in keys {
@@ -168,7 +187,12 @@ pub struct Queue {
 }
 
 impl Queue {
-    pub(crate) fn new(id: QueueId, name: Arc<str>, options: QueueOptions, created_at: Millis) -> Queue {
+    pub(crate) fn new(
+        id: QueueId,
+        name: Arc<str>,
+        options: QueueOptions,
+        created_at: Millis,
+    ) -> Queue {
         Queue {
             id,
             name,
@@ -232,13 +256,15 @@ impl Queue {
         self.name.strip_suffix(DLQ_SUFFIX)
     }
 
-    /// The name of the queue that holds its dead letters, unless it [names one](crate::State::named_dead_letter_queue).
+    /// The name of the queue that holds its dead letters, unless it [names
+    /// one](crate::State::named_dead_letter_queue).
     #[must_use]
     pub fn dlq_name(&self) -> String {
         format!("{}{DLQ_SUFFIX}", self.name)
     }
 
-    /// What happens to a message that has used up its deliveries. Dead letters never become dead letters again.
+    /// What happens to a message that has used up its deliveries. Dead letters never become dead
+    /// letters again.
     #[must_use]
     pub fn on_failure(&self) -> OnFailure {
         if self.is_dlq() { OnFailure::RetryForever } else { self.options.on_failure }
@@ -269,7 +295,9 @@ impl Queue {
     }
 
     pub(crate) fn controls_mut(&mut self, group: Option<GroupId>) -> Option<&mut Controls> {
-        group.map_or(Some(&mut self.controls), |group| Some(&mut self.groups.get_mut(&group)?.controls))
+        group.map_or(Some(&mut self.controls), |group| {
+            Some(&mut self.groups.get_mut(&group)?.controls)
+        })
     }
 
     /// Whether it remembers any idempotency key.
@@ -284,17 +312,24 @@ impl Queue {
         self.dedup.of_delayed(id).map(AsRef::as_ref)
     }
 
-    /// Those among messages, each with its position and its id, that are gone from the queue and whose idempotency keys are remembered.
+    /// Those among messages, each with its position and its id, that are gone from the queue and
+    /// whose idempotency keys are remembered.
     #[must_use]
     pub fn remembered_among(&self, messages: &BTreeSet<(Seq, MessageId)>) -> Vec<Seq> {
-        let positions = self.dedup.keys.values().filter_map(|remembered| Some((remembered.seq?, remembered.id)));
-        let gone = positions.filter(|message| messages.contains(message) && self.messages.get(message.0).is_none());
+        let positions = self
+            .dedup
+            .keys
+            .values()
+            .filter_map(|remembered| Some((remembered.seq?, remembered.id)));
+        let gone = positions
+            .filter(|message| messages.contains(message) && self.messages.get(message.0).is_none());
         let mut found: Vec<_> = gone.map(|(seq, _)| seq).collect();
         found.sort_unstable();
         found
     }
 
-    /// The position of the message that an idempotency key stands for, while the key is remembered; none while the message is delayed.
+    /// The position of the message that an idempotency key stands for, while the key is remembered;
+    /// none while the message is delayed.
     #[must_use]
     pub fn remembered(&self, key: &str) -> Option<Seq> {
         match RetryKey::parse(key) {
@@ -322,12 +357,15 @@ impl Queue {
         behind.min_by_key(|group| group.floor).map(|group| group.name.as_str())
     }
 
-    /// Whether every group has settled a position, and the positions from there on that have the same answer.
+    /// Whether every group has settled a position, and the positions from there on that have the
+    /// same answer.
     pub(crate) fn is_settled_by_all(&self, seq: Seq) -> (bool, Range<Seq>) {
         let mut end = Seq::MAX;
         for group in self.groups.values() {
             match group.next_unsettled(seq) {
-                unsettled if unsettled == seq => return (false, seq..group.settled.next_start(seq).unwrap_or(Seq::MAX)),
+                unsettled if unsettled == seq => {
+                    return (false, seq..group.settled.next_start(seq).unwrap_or(Seq::MAX));
+                }
                 unsettled => end = end.min(unsettled),
             }
         }
@@ -363,8 +401,21 @@ impl Queue {
         for group in self.groups.values() {
             group.check_invariants(self.next_seq);
         }
-        assert_eq!(self.groups.len(), self.group_names.len(), "queue `{}`: groups and their names differ", self.name);
-        assert!(self.stored_lanes == self.count_lanes(0), "queue `{}`: the counts of its lanes differ from its messages", self.name);
-        assert!(self.first_seq() <= self.next_seq, "queue `{}`: a message lies beyond next_seq", self.name);
+        assert_eq!(
+            self.groups.len(),
+            self.group_names.len(),
+            "queue `{}`: groups and their names differ",
+            self.name
+        );
+        assert!(
+            self.stored_lanes == self.count_lanes(0),
+            "queue `{}`: the counts of its lanes differ from its messages",
+            self.name
+        );
+        assert!(
+            self.first_seq() <= self.next_seq,
+            "queue `{}`: a message lies beyond next_seq",
+            self.name
+        );
     }
 }

@@ -1,7 +1,8 @@
 //! [`Record`]: what a queue with `keep_finished` keeps when a group ends a message.
 //!
-//! A record is a message of a hidden stream (`state/records.rs`). Its stored form is that of the message that has ended, and then one more
-//! field with the facts. So whatever reads a stored form reads a record too. docs/adr/0065 gives the reasons.
+//! A record is a message of a hidden stream (`state/records.rs`). Its stored form is that of the
+//! message that has ended, and then one more field with the facts. So whatever reads a stored form
+//! reads a record too. docs/adr/0065 gives the reasons.
 
 use crate::codec::{DecodeError, Decoder, put_bytes, put_varint};
 use crate::ids::{Millis, Seq};
@@ -36,11 +37,15 @@ pub enum Outcome {
 
 impl Outcome {
     /// All of them.
-    pub const ALL: [Outcome; 4] = [Outcome::Acked, Outcome::DeadLettered, Outcome::Dropped, Outcome::Expired];
+    pub const ALL: [Outcome; 4] =
+        [Outcome::Acked, Outcome::DeadLettered, Outcome::Dropped, Outcome::Expired];
 
     pub(crate) fn decode(from: &mut Decoder<'_>) -> Result<Outcome, DecodeError> {
         let byte = from.byte()?;
-        Outcome::ALL.get(usize::from(byte)).copied().ok_or(DecodeError::Newer { what: "outcome", number: u64::from(byte) })
+        Outcome::ALL
+            .get(usize::from(byte))
+            .copied()
+            .ok_or(DecodeError::Newer { what: "outcome", number: u64::from(byte) })
     }
 }
 
@@ -59,8 +64,9 @@ pub struct Failure<'a> {
     pub error: &'a str,
 }
 
-/// The facts of a record. Times are those of the wall clock. The stored form beside them has the id, the time of the publish, the headers,
-/// the ordering key, the lane, the priority and the payload.
+/// The facts of a record. Times are those of the wall clock. The stored form beside them has the
+/// id, the time of the publish, the headers, the ordering key, the lane, the priority and the
+/// payload.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Record<'a> {
     /// The position that the message had in its queue.
@@ -85,16 +91,20 @@ pub struct Record<'a> {
     pub failures: Vec<Failure<'a>>,
     /// The result in its ack, and the version of the contract that has accepted it (0: none).
     pub result: Option<(&'a [u8], u32)>,
-    /// The size of the payload, if the record leaves it out. [`Record::encode`] finds that out by itself.
+    /// The size of the payload, if the record leaves it out. [`Record::encode`] finds that out by
+    /// itself.
     pub left_out_bytes: Option<u64>,
 }
 
 impl<'a> Record<'a> {
-    /// Appends the record of the message with this stored form. It leaves out the attachment, and a payload above [`PAYLOAD_BYTES_MAX`].
+    /// Appends the record of the message with this stored form. It leaves out the attachment, and a
+    /// payload above [`PAYLOAD_BYTES_MAX`].
     pub fn encode(&self, stored: &[u8], out: &mut Vec<u8>) {
         let stored = split_attachment(stored).1;
         let is_large = stored.len() > PAYLOAD_BYTES_MAX;
-        let left_out = is_large.then(|| Fields::of(stored).payload().0.len()).filter(|bytes| *bytes > PAYLOAD_BYTES_MAX);
+        let left_out = is_large
+            .then(|| Fields::of(stored).payload().0.len())
+            .filter(|bytes| *bytes > PAYLOAD_BYTES_MAX);
         match left_out {
             None => out.extend_from_slice(stored),
             Some(_) => Fields::of(stored).copy_without(PAYLOAD, out),
@@ -116,9 +126,22 @@ impl<'a> Record<'a> {
     }
 
     fn encode_facts(&self, left_out: Option<usize>, out: &mut Vec<u8>) {
-        let Record { seq, group, outcome, ended_at, delivered_at, consumer, attempts, reason, error, failures, result, left_out_bytes: _ } =
-            self;
-        let flags = if result.is_some() { HAS_RESULT } else { 0 } | if left_out.is_some() { LACKS_PAYLOAD } else { 0 };
+        let Record {
+            seq,
+            group,
+            outcome,
+            ended_at,
+            delivered_at,
+            consumer,
+            attempts,
+            reason,
+            error,
+            failures,
+            result,
+            left_out_bytes: _,
+        } = self;
+        let flags = if result.is_some() { HAS_RESULT } else { 0 }
+            | if left_out.is_some() { LACKS_PAYLOAD } else { 0 };
         out.extend_from_slice(&[VERSION, flags, *outcome as u8]);
         for number in [*seq, *ended_at, *delivered_at, u64::from(*attempts)] {
             put_varint(out, number);
@@ -151,16 +174,41 @@ impl<'a> Record<'a> {
         let from = &mut Decoder::new(Fields::of(stored).field(FACTS));
         from.version("record version", VERSION)?;
         let (flags, outcome) = (from.byte()?, Outcome::decode(from)?);
-        let (seq, ended_at, delivered_at, attempts) = (from.varint()?, from.varint()?, from.varint()?, from.u32("attempts")?);
-        let (group, consumer, reason, error) = (from.text()?, from.text()?, from.text()?, from.text()?);
+        let (seq, ended_at, delivered_at, attempts) =
+            (from.varint()?, from.varint()?, from.varint()?, from.u32("attempts")?);
+        let (group, consumer, reason, error) =
+            (from.text()?, from.text()?, from.text()?, from.text()?);
         let mut failures = Vec::new();
         for _ in 0..from.count("failures")? {
             let (attempt, at) = (from.u32("attempt")?, from.varint()?);
-            failures.push(Failure { attempt, at, consumer: from.text()?, how: from.text()?, error: from.text()? });
+            failures.push(Failure {
+                attempt,
+                at,
+                consumer: from.text()?,
+                how: from.text()?,
+                error: from.text()?,
+            });
         }
-        let result = if flags & HAS_RESULT == 0 { None } else { Some((from.bytes()?, from.u32("result version")?)) };
+        let result = if flags & HAS_RESULT == 0 {
+            None
+        } else {
+            Some((from.bytes()?, from.u32("result version")?))
+        };
         let left_out_bytes = if flags & LACKS_PAYLOAD == 0 { None } else { Some(from.varint()?) };
-        Ok(Record { seq, group, outcome, ended_at, delivered_at, consumer, attempts, reason, error, failures, result, left_out_bytes })
+        Ok(Record {
+            seq,
+            group,
+            outcome,
+            ended_at,
+            delivered_at,
+            consumer,
+            attempts,
+            reason,
+            error,
+            failures,
+            result,
+            left_out_bytes,
+        })
     }
 }
 
@@ -173,9 +221,20 @@ mod tests {
     fn message(payload: &[u8]) -> Vec<u8> {
         let mut stored = Vec::new();
         attachment(&mut stored, b"of a front end");
-        let (id, headers, priority) = (MessageId([9; 16]), [("trace", "1")].into_iter(), Priority::MAX);
-        Content { id, published_at: 5, schema_version: 2, headers, ordering_key: "k", lane: "acme", priority, delay_key: "", payload }
-            .encode(&mut stored);
+        let (id, headers, priority) =
+            (MessageId([9; 16]), [("trace", "1")].into_iter(), Priority::MAX);
+        Content {
+            id,
+            published_at: 5,
+            schema_version: 2,
+            headers,
+            ordering_key: "k",
+            lane: "acme",
+            priority,
+            delay_key: "",
+            payload,
+        }
+        .encode(&mut stored);
         header(&mut stored, "behind", "the payload");
         stored
     }
@@ -206,15 +265,36 @@ mod tests {
 
     #[test]
     fn a_record_has_its_message_and_leaves_out_only_a_payload_above_the_limit() {
-        let failures = vec![Failure { attempt: 1, at: 6, consumer: "a", how: "nack", error: "no such customer" }; 3];
-        for (bytes, result) in [(0, None), (PAYLOAD_BYTES_MAX, Some((&[][..], 0))), (PAYLOAD_BYTES_MAX + 1, Some((&[3; 500][..], 2)))] {
+        let failures = vec![
+            Failure {
+                attempt: 1,
+                at: 6,
+                consumer: "a",
+                how: "nack",
+                error: "no such customer"
+            };
+            3
+        ];
+        for (bytes, result) in [
+            (0, None),
+            (PAYLOAD_BYTES_MAX, Some((&[][..], 0))),
+            (PAYLOAD_BYTES_MAX + 1, Some((&[3; 500][..], 2))),
+        ] {
             let (payload, is_kept) = (vec![1; bytes], bytes <= PAYLOAD_BYTES_MAX);
-            let facts = Record { failures: failures.clone(), result, left_out_bytes: (!is_kept).then_some(bytes as u64), ..acked() };
+            let facts = Record {
+                failures: failures.clone(),
+                result,
+                left_out_bytes: (!is_kept).then_some(bytes as u64),
+                ..acked()
+            };
             let mut record = Vec::new();
             facts.encode(&message(&payload), &mut record);
             assert_eq!(Record::decode(&record), Ok(facts));
             let fields = Fields::of(&record);
-            assert_eq!((fields.id(), fields.lane(), fields.header("behind")), (Some([9; 16]), "acme", Some("the payload")));
+            assert_eq!(
+                (fields.id(), fields.lane(), fields.header("behind")),
+                (Some([9; 16]), "acme", Some("the payload"))
+            );
             assert_eq!(fields.payload().0, if is_kept { &payload[..] } else { &[] });
             assert_eq!(split_attachment(&record).0, b"");
         }

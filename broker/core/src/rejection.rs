@@ -1,4 +1,5 @@
-//! Why a request is refused before the journal. A refusal writes nothing; the caller changes the request.
+//! Why a request is refused before the journal. A refusal writes nothing; the caller changes the
+//! request.
 
 /// A refused request. The shard maps each to a stable wire code.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -17,8 +18,8 @@ pub enum Rejection {
     },
     /// One lane of the queue is at its limit.
     #[error(
-        "{} of queue `{queue}` is full: lane_max_messages is {max}; publish again when consumers have settled some of its messages, or \
-         raise the limit",
+        "{} of queue `{queue}` is full: lane_max_messages is {max}; publish again when consumers \
+         have settled some of its messages, or raise the limit",
         lane_in_words(.lane)
     )]
     LaneFull {
@@ -30,7 +31,10 @@ pub enum Rejection {
         max: u64,
     },
     /// The message is too large.
-    #[error("the message has {size} bytes of payload and headers; queue `{queue}` takes at most max_message_bytes = {max}")]
+    #[error(
+        "the message has {size} bytes of payload and headers; queue `{queue}` takes at most \
+         max_message_bytes = {max}"
+    )]
     MessageTooLarge {
         /// Which queue.
         queue: String,
@@ -40,7 +44,10 @@ pub enum Rejection {
         max: u32,
     },
     /// No room for another idempotency key.
-    #[error("queue `{queue}` remembers dedup_max_keys = {max} idempotency keys; publish without one, or raise the limit")]
+    #[error(
+        "queue `{queue}` remembers dedup_max_keys = {max} idempotency keys; publish without one, \
+         or raise the limit"
+    )]
     DedupFull {
         /// Which queue.
         queue: String,

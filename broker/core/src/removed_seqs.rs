@@ -1,6 +1,7 @@
 //! [`RemovedSeqs`]: the sequences whose messages were removed since the last checkpoint.
 //!
-//! It has a bit for each sequence, so a removal costs the same in whatever order messages leave. It does not know why they left.
+//! It has a bit for each sequence, so a removal costs the same in whatever order messages leave. It
+//! does not know why they left.
 
 use std::ops::Range;
 
@@ -38,7 +39,9 @@ impl RemovedSeqs {
         for (queue, chunk) in self.chunks() {
             for range in self.0[&(queue, chunk)].seqs(chunk) {
                 match ranges.last_mut() {
-                    Some((of, last)) if *of == queue && last.end == range.start => last.end = range.end,
+                    Some((of, last)) if *of == queue && last.end == range.start => {
+                        last.end = range.end
+                    }
                     _ => ranges.push((queue, range)),
                 }
             }
@@ -54,7 +57,14 @@ mod tests {
     #[test]
     fn sequences_that_leave_in_any_order_come_as_ranges() {
         let (one, other, mut gone) = (QueueId(1), QueueId(2), RemovedSeqs::default());
-        for (queue, seqs) in [(other, 3_073..3_074), (one, 1_000..3_072), (one, 5..6), (one, 3_072..3_073), (one, 4..5), (one, 9..9)] {
+        for (queue, seqs) in [
+            (other, 3_073..3_074),
+            (one, 1_000..3_072),
+            (one, 5..6),
+            (one, 3_072..3_073),
+            (one, 4..5),
+            (one, 9..9),
+        ] {
             gone.insert(queue, seqs);
         }
         assert_eq!(gone.ranges(), [(one, 4..6), (one, 1_000..3_073), (other, 3_073..3_074)]);

@@ -1,8 +1,10 @@
-//! Deduplicates the publishes that a client resends after a failover, as Kafka's idempotent producer does. A publish is remembered by
-//! client and number until the client has its reply. That takes little memory, so these keys neither count toward `dedup_max_keys` nor
-//! depend on `dedup_window`.
+//! Deduplicates the publishes that a client resends after a failover, as Kafka's idempotent
+//! producer does. A publish is remembered by client and number until the client has its reply. That
+//! takes little memory, so these keys neither count toward `dedup_max_keys` nor depend on
+//! `dedup_window`.
 //!
-//! A key is text like any idempotency key (docs/protocol.md, "Retried publishes"); users' own keys are `queue.rs`'s.
+//! A key is text like any idempotency key (docs/protocol.md, "Retried publishes"); users' own keys
+//! are `queue.rs`'s.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -20,7 +22,8 @@ const KEPT_MS: Millis = 5 * 60_000;
 /// The most numbers that are kept for one client, whatever it reports as unanswered.
 pub const RETRY_NUMBERS_MAX: u64 = 65_536;
 
-/// Clients of one queue that are remembered at most; the one that was silent for longest goes first.
+/// Clients of one queue that are remembered at most; the one that was silent for longest goes
+/// first.
 const CLIENTS_MAX: usize = 65_536;
 
 /// Names a client for as long as it lives.
@@ -50,7 +53,8 @@ impl RetryKey {
     }
 }
 
-/// The decimal number that `text` begins with, and the rest. It takes what `u64::from_str` takes, so all versions read a key alike.
+/// The decimal number that `text` begins with, and the rest. It takes what `u64::from_str` takes,
+/// so all versions read a key alike.
 fn leading_number(text: &[u8]) -> Option<(u64, &[u8])> {
     let digits = text.strip_prefix(b"+").unwrap_or(text);
     let (mut number, mut rest) = (0_u64, digits);
@@ -61,7 +65,8 @@ fn leading_number(text: &[u8]) -> Option<(u64, &[u8])> {
     (rest.len() < digits.len()).then_some((number, rest))
 }
 
-/// A value for each of some numbers of one client. Nearly all numbers come in rising order, and those need no search.
+/// A value for each of some numbers of one client. Nearly all numbers come in rising order, and
+/// those need no search.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Numbers<T> {
     rising: VecDeque<(u64, T)>,
@@ -84,7 +89,12 @@ impl<T> Numbers<T> {
         if number > self.highest()? {
             return None;
         }
-        let rising = || self.rising.binary_search_by_key(&number, |(number, _)| *number).ok().map(|at| &self.rising[at].1);
+        let rising = || {
+            self.rising
+                .binary_search_by_key(&number, |(number, _)| *number)
+                .ok()
+                .map(|at| &self.rising[at].1)
+        };
         self.late.get(&number).or_else(rising)
     }
 
@@ -129,7 +139,10 @@ struct Client {
 impl Retries {
     /// The message that was stored under a key.
     pub(crate) fn get(&self, key: &RetryKey, now: Millis) -> Option<(MessageId, Option<Seq>)> {
-        let client = self.clients.get(&key.client).filter(|client| client.published_at.saturating_add(KEPT_MS) > now)?;
+        let client = self
+            .clients
+            .get(&key.client)
+            .filter(|client| client.published_at.saturating_add(KEPT_MS) > now)?;
         client.numbers.get(key.number).copied()
     }
 
@@ -143,10 +156,13 @@ impl Retries {
         }
         client.numbers.insert(key.number, (id, seq));
         let highest = client.numbers.highest().unwrap_or(key.number);
-        client.numbers.forget_before(key.open_from.max(highest.saturating_sub(RETRY_NUMBERS_MAX - 1)));
+        client
+            .numbers
+            .forget_before(key.open_from.max(highest.saturating_sub(RETRY_NUMBERS_MAX - 1)));
     }
 
-    /// Forgets clients that are silent for too long, or too many. Returns them, for the store's rows.
+    /// Forgets clients that are silent for too long, or too many. Returns them, for the store's
+    /// rows.
     pub(crate) fn forget(&mut self, now: Millis) -> Vec<ClientId> {
         let mut forgotten = Vec::new();
         while let Some(&(published_at, client)) = self.by_time.first() {
@@ -174,11 +190,16 @@ impl Retries {
     }
 
     /// Loads a client's row.
-    pub(crate) fn decode(&mut self, client: ClientId, from: &mut Decoder<'_>) -> Result<(), DecodeError> {
+    pub(crate) fn decode(
+        &mut self,
+        client: ClientId,
+        from: &mut Decoder<'_>,
+    ) -> Result<(), DecodeError> {
         from.version("retry row version", VERSION)?;
         let mut read = Client { published_at: from.varint()?, numbers: Numbers::default() };
         while !from.is_empty() {
-            read.numbers.insert(from.varint()?, (MessageId(from.array()?), from.varint()?.checked_sub(1)));
+            read.numbers
+                .insert(from.varint()?, (MessageId(from.array()?), from.varint()?.checked_sub(1)));
         }
         self.by_time.insert((read.published_at, client));
         self.clients.insert(client, read);
@@ -201,7 +222,16 @@ mod tests {
     #[test]
     fn only_what_has_the_form_is_a_clients_key() {
         assert_eq!(key(12, 3), RetryKey { client: *b"client-1", number: 12, open_from: 9 });
-        for users_own in ["", "k", "\u{1}", "\u{1}client-1", "\u{1}client-112", "\u{1}client-11.2", "\u{1}client-1x.0", "client-11.0"] {
+        for users_own in [
+            "",
+            "k",
+            "\u{1}",
+            "\u{1}client-1",
+            "\u{1}client-112",
+            "\u{1}client-11.2",
+            "\u{1}client-1x.0",
+            "client-11.0",
+        ] {
             assert_eq!(RetryKey::parse(users_own), None, "{users_own:?}");
         }
     }
@@ -209,9 +239,25 @@ mod tests {
     #[test]
     fn numbers_are_read_as_the_standard_library_reads_them() {
         let max = u64::MAX.to_string();
-        for text in ["0", "7", "007", "+7", "++7", "+", "-0", "", " 7", "7 ", "7_0", "٧", &max, "18446744073709551616"] {
+        for text in [
+            "0",
+            "7",
+            "007",
+            "+7",
+            "++7",
+            "+",
+            "-0",
+            "",
+            " 7",
+            "7 ",
+            "7_0",
+            "٧",
+            &max,
+            "18446744073709551616",
+        ] {
             let number = RetryKey::parse(&format!("\u{1}client-1{text}.0")).map(|key| key.number);
-            let back = RetryKey::parse(&format!("\u{1}client-1{max}.{text}")).map(|key| key.number - key.open_from);
+            let back = RetryKey::parse(&format!("\u{1}client-1{max}.{text}"))
+                .map(|key| key.number - key.open_from);
             assert_eq!((number, back), (text.parse().ok(), text.parse().ok()), "{text:?}");
         }
         assert_eq!(RetryKey::parse("\u{1}client-17.0.0"), None);
@@ -222,12 +268,19 @@ mod tests {
         let (mut retries, mut map, mut random) = (Retries::default(), BTreeMap::new(), 1_u64);
         for step in 0..3_000 {
             random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-            let key = key(40 + step / 2 + (random >> 60), (random >> 40) % 8 + if step % 200 == 0 { 0 } else { 30 });
+            let key = key(
+                40 + step / 2 + (random >> 60),
+                (random >> 40) % 8 + if step % 200 == 0 { 0 } else { 30 },
+            );
             retries.record(&key, step / 100, id(step), None);
             map.insert(key.number, (id(step), None));
             map.retain(|number, _| *number >= key.open_from);
             for number in key.number - 40..key.number + 20 {
-                assert_eq!(retries.get(&RetryKey { number, ..key }, 0), map.get(&number).copied(), "{number} at step {step}");
+                assert_eq!(
+                    retries.get(&RetryKey { number, ..key }, 0),
+                    map.get(&number).copied(),
+                    "{number} at step {step}"
+                );
             }
             let (mut row, mut loaded) = (Vec::new(), Retries::default());
             retries.encode(b"client-1", &mut row);
@@ -254,12 +307,19 @@ mod tests {
     fn a_client_that_is_silent_is_forgotten_and_no_client_takes_more_than_its_share() {
         let mut retries = Retries::default();
         retries.record(&key(1, 0), 100, id(1), None);
-        assert!(retries.get(&key(1, 0), 100 + KEPT_MS - 1).is_some() && retries.get(&key(1, 0), 100 + KEPT_MS).is_none());
+        assert!(
+            retries.get(&key(1, 0), 100 + KEPT_MS - 1).is_some()
+                && retries.get(&key(1, 0), 100 + KEPT_MS).is_none()
+        );
         assert!(retries.forget(100 + KEPT_MS - 1).is_empty());
-        assert_eq!((retries.forget(100 + KEPT_MS), retries), (vec![*b"client-1"], Retries::default()));
+        assert_eq!(
+            (retries.forget(100 + KEPT_MS), retries),
+            (vec![*b"client-1"], Retries::default())
+        );
 
         let mut retries = Retries::default();
-        (1..=RETRY_NUMBERS_MAX + 1).for_each(|number| retries.record(&key(number, number), 0, id(number), None));
+        (1..=RETRY_NUMBERS_MAX + 1)
+            .for_each(|number| retries.record(&key(number, number), 0, id(number), None));
         assert!(retries.get(&key(1, 0), 1).is_none() && retries.get(&key(2, 0), 1).is_some());
     }
 
@@ -269,7 +329,9 @@ mod tests {
         retries.record(&key(7, 0), 50, id(7), None);
         retries.record(&key(9, 2), 60, id(9), Some(0));
         let (mut row, mut loaded) = (Vec::new(), Retries::default());
-        assert!(retries.encode(b"client-1", &mut row) && !retries.encode(b"client-2", &mut Vec::new()));
+        assert!(
+            retries.encode(b"client-1", &mut row) && !retries.encode(b"client-2", &mut Vec::new())
+        );
         loaded.decode(*b"client-1", &mut Decoder::new(&row)).expect("its own row");
         assert_eq!(loaded, retries);
     }

@@ -1,7 +1,8 @@
 //! [`Rosters`]: for each open set, the parts that were published so far.
 //!
-//! A roster lets the broker skip a repeated part, refuse one with different content, and notice a part that has disappeared. It is deleted
-//! with its waiting message. `admit/parts.rs` has the rules for a repeat.
+//! A roster lets the broker skip a repeated part, refuse one with different content, and notice a
+//! part that has disappeared. It is deleted with its waiting message. `admit/parts.rs` has the
+//! rules for a repeat.
 
 use std::ops::RangeInclusive;
 
@@ -95,7 +96,8 @@ impl Rosters {
 
     /// The sets that have a member, from the number `from` on.
     pub(crate) fn sets(&self, from: u64) -> impl Iterator<Item = u64> {
-        let next = |set| self.rows.since(Slot { set, index: 0 }.key()).next().map(|(key, _)| key.due);
+        let next =
+            |set| self.rows.since(Slot { set, index: 0 }.key()).next().map(|(key, _)| key.due);
         std::iter::successors(next(from), move |set| next(set + 1))
     }
 
@@ -118,15 +120,21 @@ impl Rosters {
 mod tests {
     use super::*;
 
-    const MEMBER: Member =
-        Member { identity: PartIdentity { id: MessageId([7; 16]), digest: 1 }, queue: QueueId(3), place: DelayedKey { due: 8, number: 9 } };
+    const MEMBER: Member = Member {
+        identity: PartIdentity { id: MessageId([7; 16]), digest: 1 },
+        queue: QueueId(3),
+        place: DelayedKey { due: 8, number: 9 },
+    };
 
     #[test]
     fn a_row_is_pinned() {
         let mut rosters = Rosters::default();
         let slot = Slot { set: 1, index: 2 };
         rosters.put(slot, MEMBER);
-        assert_eq!(rosters.row(slot).unwrap(), [&[7; 16][..], &[1, 0, 0, 0, 0, 0, 0, 0], &[3, 8, 9]].concat());
+        assert_eq!(
+            rosters.row(slot).unwrap(),
+            [&[7; 16][..], &[1, 0, 0, 0, 0, 0, 0, 0], &[3, 8, 9]].concat()
+        );
     }
 
     #[test]

@@ -1,4 +1,5 @@
-//! The rows of the store: what each key holds, and how it is read back. This page is the whole format; messages' payloads are elsewhere.
+//! The rows of the store: what each key holds, and how it is read back. This page is the whole
+//! format; messages' payloads are elsewhere.
 //!
 //! | key | value |
 //! |---|---|
@@ -25,7 +26,8 @@
 //! | `T` name | a token: its format from format 6 on, a hash of its secret, and what it may do |
 //! | `a` to `z`; `Q` queue `128` to `255` | optional rows of later formats, which this version skips: see `format.rs` |
 //!
-//! The records of a queue have the rows `0` and `3`, under the queue's number with the highest bit set. They need format 9.
+//! The records of a queue have the rows `0` and `3`, under the queue's number with the highest bit
+//! set. They need format 9.
 //!
 //! Numbers in keys are big-endian, so that a queue's rows are neighbours and load in this order.
 
@@ -65,7 +67,8 @@ stored_kinds! {
 }
 
 stored_kinds! {
-    /// The kind of a queue's row: the byte after the queue's id. The content of a row may need a later format than its kind.
+    /// The kind of a queue's row: the byte after the queue's id. The content of a row may need a
+    /// later format than its kind.
     pub(crate) enum QueueRow {
         Queue = 0, since FIRST;
         SchemaVersion = 1, since FIRST;
@@ -106,7 +109,8 @@ pub enum RowChange {
         /// The start of their keys.
         prefix: Vec<u8>,
     },
-    /// All rows in a range of keys are gone. Comes before the puts of the same checkpoint into that range.
+    /// All rows in a range of keys are gone. Comes before the puts of the same checkpoint into that
+    /// range.
     DeleteRange {
         /// The lowest key and the highest.
         keys: Box<RangeInclusive<Vec<u8>>>,
@@ -136,7 +140,9 @@ fn put(key: Vec<u8>, encode: impl FnOnce(&mut Vec<u8>)) -> RowChange {
 pub(crate) fn shard(state: &State) -> RowChange {
     put(vec![RowKind::Shard.byte()], |out| {
         out.push(VERSION);
-        for value in [state.clock, state.epoch, u64::from(state.next_queue), u64::from(state.next_group), 0] {
+        for value in
+            [state.clock, state.epoch, u64::from(state.next_queue), u64::from(state.next_group), 0]
+        {
             put_varint(out, value);
         }
     })
@@ -187,10 +193,15 @@ pub(crate) fn controls(queue: &Queue, group: Option<GroupId>) -> RowChange {
 
 pub(crate) fn chunk(queue: &Queue, number: u64) -> RowChange {
     let key = keyed(queue.id, QueueRow::Chunk, &number.to_be_bytes());
-    if queue.messages.chunk_is_live(number) { put(key, |out| queue.messages.encode_chunk(number, out)) } else { RowChange::Delete { key } }
+    if queue.messages.chunk_is_live(number) {
+        put(key, |out| queue.messages.encode_chunk(number, out))
+    } else {
+        RowChange::Delete { key }
+    }
 }
 
-/// LMDB keys are at most 511 bytes, an idempotency key may be longer: the row's key is then its beginning and a hash.
+/// LMDB keys are at most 511 bytes, an idempotency key may be longer: the row's key is then its
+/// beginning and a hash.
 fn dedup_key(id: QueueId, text: &str) -> Vec<u8> {
     const PLAIN_BYTES_MAX: usize = 400;
     if text.len() <= PLAIN_BYTES_MAX {
@@ -220,25 +231,37 @@ pub(crate) fn dedup(queue: &Queue, text: &Arc<str>) -> RowChange {
 pub(crate) fn retries(queue: &Queue, client: ClientId) -> RowChange {
     let key = keyed(queue.id, QueueRow::Retries, &client);
     let mut value = Vec::new();
-    if queue.retries.encode(&client, &mut value) { RowChange::Put { key, value } } else { RowChange::Delete { key } }
+    if queue.retries.encode(&client, &mut value) {
+        RowChange::Put { key, value }
+    } else {
+        RowChange::Delete { key }
+    }
 }
 
 fn delayed_key(id: QueueId, at: DelayedKey) -> Vec<u8> {
-    [&queue_key(id, QueueRow::Delayed)[..], &at.due.to_be_bytes(), &at.number.to_be_bytes()].concat()
+    [&queue_key(id, QueueRow::Delayed)[..], &at.due.to_be_bytes(), &at.number.to_be_bytes()]
+        .concat()
 }
 
 pub(crate) fn delayed(queue: &Queue, at: DelayedKey) -> RowChange {
     let key = delayed_key(queue.id, at);
     let mut value = vec![VERSION];
-    if queue.delayed.encode(at, &mut value) { RowChange::Put { key, value } } else { RowChange::Delete { key } }
+    if queue.delayed.encode(at, &mut value) {
+        RowChange::Put { key, value }
+    } else {
+        RowChange::Delete { key }
+    }
 }
 
 pub(crate) fn delayed_through(queue: &Queue, last: DelayedKey) -> RowChange {
-    RowChange::DeleteRange { keys: Box::new(delayed_key(queue.id, DelayedKey::FIRST)..=delayed_key(queue.id, last)) }
+    RowChange::DeleteRange {
+        keys: Box::new(delayed_key(queue.id, DelayedKey::FIRST)..=delayed_key(queue.id, last)),
+    }
 }
 
 fn tie_key(id: QueueId, place: DelayedKey) -> Vec<u8> {
-    [&queue_key(id, QueueRow::Tie)[..], &place.due.to_be_bytes(), &place.number.to_be_bytes()].concat()
+    [&queue_key(id, QueueRow::Tie)[..], &place.due.to_be_bytes(), &place.number.to_be_bytes()]
+        .concat()
 }
 
 pub(crate) fn tie(queue: &Queue, place: DelayedKey) -> RowChange {
@@ -254,12 +277,16 @@ pub(crate) fn ties_between(id: QueueId, first: DelayedKey, last: DelayedKey) -> 
 }
 
 fn member_key(id: QueueId, slot: Slot) -> Vec<u8> {
-    [&queue_key(id, QueueRow::Member)[..], &slot.set.to_be_bytes(), &slot.index.to_be_bytes()].concat()
+    [&queue_key(id, QueueRow::Member)[..], &slot.set.to_be_bytes(), &slot.index.to_be_bytes()]
+        .concat()
 }
 
 /// Returns `None` if the roster was removed. [`removed_roster`] then deletes the row.
 pub(crate) fn member(queue: &Queue, slot: Slot) -> Option<RowChange> {
-    Some(RowChange::Put { value: queue.rosters.row(slot)?.to_vec(), key: member_key(queue.id, slot) })
+    Some(RowChange::Put {
+        value: queue.rosters.row(slot)?.to_vec(),
+        key: member_key(queue.id, slot),
+    })
 }
 
 pub(crate) fn removed_roster(id: QueueId, set: u64) -> RowChange {
@@ -314,17 +341,27 @@ pub(crate) fn file(hash: [u8; 32], file: Option<&SchemaFile>) -> RowChange {
 }
 
 impl Format {
-    /// The key of the row that notes the first use of a format from [`Format::FLOW_CONTROL`] on. Its value is the format's number.
+    /// The key of the row that notes the first use of a format from [`Format::FLOW_CONTROL`] on.
+    /// Its value is the format's number.
     pub const ROW: &'static [u8] = &[RowKind::Format.byte()];
 
-    /// The oldest format that holds a row of the state. An unknown kind of row counts as one of the newest format.
-    /// [`Format::ROW`] itself needs none.
+    /// The oldest format that holds a row of the state. An unknown kind of row counts as one of the
+    /// newest format. [`Format::ROW`] itself needs none.
     #[must_use]
     pub fn of_row(key: &[u8], value: &[u8]) -> Format {
-        match (key.first().copied().and_then(RowKind::from_byte), key.get(5).copied().and_then(QueueRow::from_byte)) {
+        match (
+            key.first().copied().and_then(RowKind::from_byte),
+            key.get(5).copied().and_then(QueueRow::from_byte),
+        ) {
             (Some(RowKind::Token), _) => Format::of_token(value).0,
-            (Some(RowKind::Queue), Some(_)) if QueueId(u32::from_be_bytes([key[1], key[2], key[3], key[4]])).is_records() => Format::V0_1_1,
-            (Some(RowKind::Queue), Some(part)) => format_of_part(part, &mut Decoder::new(value)).unwrap_or(Format::NEWEST),
+            (Some(RowKind::Queue), Some(_))
+                if QueueId(u32::from_be_bytes([key[1], key[2], key[3], key[4]])).is_records() =>
+            {
+                Format::V0_1_1
+            }
+            (Some(RowKind::Queue), Some(part)) => {
+                format_of_part(part, &mut Decoder::new(value)).unwrap_or(Format::NEWEST)
+            }
             (Some(RowKind::Queue) | None, _) => Format::NEWEST,
             (Some(kind), _) => kind.format(),
         }
@@ -339,10 +376,15 @@ fn format_of_part(part: QueueRow, from: &mut Decoder<'_>) -> Result<Format, Deco
         QueueRow::Chunk => {
             let mut messages = Messages::default();
             messages.decode_chunk(0, from)?;
-            if messages.has_find_hashes() { Format::V0_1_1 } else { first_if(messages.plain_from() == 0) }
+            if messages.has_find_hashes() {
+                Format::V0_1_1
+            } else {
+                first_if(messages.plain_from() == 0)
+            }
         }
         QueueRow::Delayed => {
-            let (version, _size, _key, _expiry) = (from.byte()?, from.varint()?, from.array::<8>()?, from.varint()?);
+            let (version, _size, _key, _expiry) =
+                (from.byte()?, from.varint()?, from.array::<8>()?, from.varint()?);
             if from.is_empty() {
                 return Ok(first_if(version == VERSION));
             }
@@ -361,10 +403,12 @@ fn format_of_part(part: QueueRow, from: &mut Decoder<'_>) -> Result<Format, Deco
 }
 
 impl State {
-    /// Loads one row, at start. Rows come in the order of their keys; [`State::loaded`] follows the last.
+    /// Loads one row, at start. Rows come in the order of their keys; [`State::loaded`] follows the
+    /// last.
     ///
     /// # Errors
-    /// [`DecodeError`] when the row is corrupt, or a newer version wrote it and its kind is not optional.
+    /// [`DecodeError`] when the row is corrupt, or a newer version wrote it and its kind is not
+    /// optional.
     pub fn load(&mut self, key: &[u8], value: &[u8]) -> Result<(), DecodeError> {
         let mut at = Decoder::new(key);
         let mut from = Decoder::new(value);
@@ -384,7 +428,9 @@ impl State {
                 match (seen_clients::parse_pseudo_hash(&hash), audit::parse_pseudo_hash(&hash)) {
                     (Some((client, day)), _) => self.seen_clients.load(client, day, &mut from)?,
                     (_, Some((what, at, number))) => self.audit.load(what, at, number, from.rest()),
-                    _ if let Some(id) = handled::parse_pseudo_hash(&hash) => drop(self.handled.insert(id, Handled::decode(&mut from)?)),
+                    _ if let Some(id) = handled::parse_pseudo_hash(&hash) => {
+                        drop(self.handled.insert(id, Handled::decode(&mut from)?))
+                    }
                     _ if hash == WALL_CLOCK => self.wall = WallClock::decode(&mut from)?,
                     _ => drop(self.files.insert(hash, SchemaFile { bytes: from.rest().into() })),
                 }
@@ -395,7 +441,8 @@ impl State {
                 if OPTIONAL_QUEUE_ROWS.contains(&part) {
                     return Ok(());
                 }
-                let part = QueueRow::from_byte(part).ok_or(DecodeError::Newer { what: "queue row", number: u64::from(part) })?;
+                let part = QueueRow::from_byte(part)
+                    .ok_or(DecodeError::Newer { what: "queue row", number: u64::from(part) })?;
                 if part == QueueRow::Queue {
                     let queue = Queue::decode(id, &mut from)?;
                     if !id.is_records() {
@@ -403,9 +450,14 @@ impl State {
                     }
                     self.queues.insert(id, queue);
                 } else {
-                    let queue = self.queues.get_mut(&id).ok_or(DecodeError::Invalid { field: "queue of a row", value: u64::from(id.0) })?;
+                    let queue = self.queues.get_mut(&id).ok_or(DecodeError::Invalid {
+                        field: "queue of a row",
+                        value: u64::from(id.0),
+                    })?;
                     match part {
-                        QueueRow::Schedule | QueueRow::ScheduleProgress => self.load_schedule(id, part, at.rest(), &mut from)?,
+                        QueueRow::Schedule | QueueRow::ScheduleProgress => {
+                            self.load_schedule(id, part, at.rest(), &mut from)?
+                        }
                         _ => load_part(queue, part, &mut at, &mut from)?,
                     }
                 }
@@ -430,15 +482,25 @@ impl State {
         for id in self.names.values() {
             self.queues.entry(*id).and_modify(|queue| queue.stored_lanes = queue.count_lanes(0));
         }
-        self.dues = self.queues().filter_map(|queue| queue.delayed.first().map(|first| (first.due, queue.id))).collect();
+        self.dues = self
+            .queues()
+            .filter_map(|queue| queue.delayed.first().map(|first| (first.due, queue.id)))
+            .collect();
         self.completed = self.all_completed().collect();
         self.check_invariants();
     }
 }
 
-fn load_part(queue: &mut Queue, part: QueueRow, at: &mut Decoder<'_>, from: &mut Decoder<'_>) -> Result<(), DecodeError> {
+fn load_part(
+    queue: &mut Queue,
+    part: QueueRow,
+    at: &mut Decoder<'_>,
+    from: &mut Decoder<'_>,
+) -> Result<(), DecodeError> {
     match part {
-        QueueRow::SchemaVersion => queue.schemas.versions.push(Arc::new(SchemaRecord::decode(from)?)),
+        QueueRow::SchemaVersion => {
+            queue.schemas.versions.push(Arc::new(SchemaRecord::decode(from)?))
+        }
         QueueRow::Group => {
             let group = Group::decode(GroupId(u32::from_be_bytes(at.array()?)), from)?;
             queue.group_names.insert(group.name.clone(), group.id);
@@ -447,31 +509,52 @@ fn load_part(queue: &mut Queue, part: QueueRow, at: &mut Decoder<'_>, from: &mut
         QueueRow::Chunk => queue.messages.decode_chunk(u64::from_be_bytes(at.array()?), from)?,
         QueueRow::IdempotencyKey => {
             from.version("idempotency row version", VERSION)?;
-            let remembered = Remembered { id: MessageId(from.array()?), seq: from.varint()?.checked_sub(1), until: from.varint()? };
+            let remembered = Remembered {
+                id: MessageId(from.array()?),
+                seq: from.varint()?.checked_sub(1),
+                until: from.varint()?,
+            };
             let rest = from.rest();
-            queue.dedup.record(std::str::from_utf8(rest).map_err(|_| DecodeError::Utf8)?, remembered);
+            queue
+                .dedup
+                .record(std::str::from_utf8(rest).map_err(|_| DecodeError::Utf8)?, remembered);
         }
         QueueRow::SchemaMarks => queue.schemas.decode_marks(from)?,
         QueueRow::Delayed => {
             from.version("delayed message version", VERSION)?;
-            let key = DelayedKey { due: u64::from_be_bytes(at.array()?), number: u64::from_be_bytes(at.array()?) };
+            let key = DelayedKey {
+                due: u64::from_be_bytes(at.array()?),
+                number: u64::from_be_bytes(at.array()?),
+            };
             queue.delayed.decode(key, from)?;
         }
         QueueRow::Tie => {
-            let place = DelayedKey { due: u64::from_be_bytes(at.array()?), number: u64::from_be_bytes(at.array()?) };
+            let place = DelayedKey {
+                due: u64::from_be_bytes(at.array()?),
+                number: u64::from_be_bytes(at.array()?),
+            };
             queue.ties.put(place, &Tie::from_row(from)?);
         }
         QueueRow::Member => {
-            let slot = Slot { set: u64::from_be_bytes(at.array()?), index: u32::from_be_bytes(at.array()?) };
+            let slot = Slot {
+                set: u64::from_be_bytes(at.array()?),
+                index: u32::from_be_bytes(at.array()?),
+            };
             queue.rosters.put(slot, Member::decode(from)?);
         }
         QueueRow::Retries => queue.retries.decode(at.array()?, from)?,
         QueueRow::Controls => {
-            let group = if at.is_empty() { None } else { Some(GroupId(u32::from_be_bytes(at.array()?))) };
-            let lost = DecodeError::Invalid { field: "group of controls", value: group.map_or(0, |group| u64::from(group.0)) };
+            let group =
+                if at.is_empty() { None } else { Some(GroupId(u32::from_be_bytes(at.array()?))) };
+            let lost = DecodeError::Invalid {
+                field: "group of controls",
+                value: group.map_or(0, |group| u64::from(group.0)),
+            };
             *queue.controls_mut(group).ok_or(lost)? = Controls::decode(from)?;
         }
-        QueueRow::Queue | QueueRow::Schedule | QueueRow::ScheduleProgress => unreachable!("`State::load` reads these rows itself"),
+        QueueRow::Queue | QueueRow::Schedule | QueueRow::ScheduleProgress => {
+            unreachable!("`State::load` reads these rows itself")
+        }
     }
     Ok(())
 }

@@ -30,7 +30,8 @@ pub struct SchemaRecord {
     pub fingerprint: [u8; 32],
     /// The descriptor files by content, in dependency order.
     pub files: Vec<[u8; 32]>,
-    /// Source files as path and text, when given; the texts by content, since versions and queues share most of them.
+    /// Source files as path and text, when given; the texts by content, since versions and queues
+    /// share most of them.
     pub sources: Vec<(String, [u8; 32])>,
     /// When it was registered.
     pub registered_at: Millis,
@@ -54,7 +55,14 @@ impl SchemaRecord {
         out.push(if self.result_type.is_some() { WITH_RESULT } else { RECORD_VERSION });
         put_varint(out, u64::from(self.version));
         put_bytes(out, self.message_type.as_bytes());
-        put_bytes(out, self.result_type.as_deref().or(self.reply_type.as_deref()).unwrap_or_default().as_bytes());
+        put_bytes(
+            out,
+            self.result_type
+                .as_deref()
+                .or(self.reply_type.as_deref())
+                .unwrap_or_default()
+                .as_bytes(),
+        );
         out.extend_from_slice(&self.fingerprint);
         put_varint(out, self.files.len() as u64);
         for hash in &self.files {
@@ -80,7 +88,9 @@ impl SchemaRecord {
             reply_type,
             result_type,
             fingerprint: from.array()?,
-            files: (0..from.count("schema files")?).map(|_| from.array()).collect::<Result<_, _>>()?,
+            files: (0..from.count("schema files")?)
+                .map(|_| from.array())
+                .collect::<Result<_, _>>()?,
             sources: (0..from.count("schema sources")?)
                 .map(|_| Ok((from.text()?.to_owned(), from.array()?)))
                 .collect::<Result<_, DecodeError>>()?,
@@ -155,7 +165,8 @@ impl Schemas {
     }
 
     pub(crate) fn replace(&mut self, record: SchemaRecord) {
-        if let Some(known) = self.position(record.version).and_then(|at| self.versions.get_mut(at)) {
+        if let Some(known) = self.position(record.version).and_then(|at| self.versions.get_mut(at))
+        {
             *known = Arc::new(record);
         }
     }
@@ -179,7 +190,9 @@ impl Schemas {
     pub(crate) fn decode_marks(&mut self, from: &mut Decoder<'_>) -> Result<(), DecodeError> {
         from.version("schema marks version", VERSION)?;
         self.deleted = from.u32("deleted versions")?;
-        self.retired = (0..from.count("retired versions")?).map(|_| from.u32("retired version")).collect::<Result<_, _>>()?;
+        self.retired = (0..from.count("retired versions")?)
+            .map(|_| from.u32("retired version"))
+            .collect::<Result<_, _>>()?;
         Ok(())
     }
 }

@@ -1,7 +1,8 @@
-//! Which clients were seen on which day. It survives a restart and a failover. The record of a client is opaque bytes here.
+//! Which clients were seen on which day. It survives a restart and a failover. The record of a
+//! client is opaque bytes here.
 //!
-//! Commit a5a4c78 reads these entries and rows as descriptor files that no contract refers to. It records no clients. A gap in the epochs
-//! reveals that, and tracking then starts again.
+//! Commit a5a4c78 reads these entries and rows as descriptor files that no contract refers to. It
+//! records no clients. A gap in the epochs reveals that, and tracking then starts again.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,7 +16,8 @@ pub type ClientKey = [u8; 16];
 /// How long a client's record is kept, in days.
 const KEPT_DAYS: u32 = 31;
 
-/// After this many days without any client, a new epoch starts tracking again: the broker was off, or its clock was wrong.
+/// After this many days without any client, a new epoch starts tracking again: the broker was off,
+/// or its clock was wrong.
 const GAP_DAYS: u32 = 7;
 
 const DAY_MS: Millis = 24 * 60 * 60 * 1_000;
@@ -71,7 +73,9 @@ fn pseudo_hash_of(client: &ClientKey, day: u32) -> PseudoHash {
 pub(crate) fn parse_pseudo_hash(pseudo_hash: &PseudoHash) -> Option<(ClientKey, u32)> {
     let (mark, rest) = pseudo_hash.split_at(12);
     let (client, day) = rest.split_at(16);
-    (mark == MARK).then(|| (client.try_into().expect("16 bytes"), u32::from_be_bytes(day.try_into().expect("4 bytes"))))
+    (mark == MARK).then(|| {
+        (client.try_into().expect("16 bytes"), u32::from_be_bytes(day.try_into().expect("4 bytes")))
+    })
 }
 
 /// Whether it is the key of [`watch_pseudo_hash`].
@@ -93,7 +97,12 @@ impl SeenClients {
         let today = day(now);
         if self.newest < today {
             self.newest = today;
-            let old: Vec<_> = self.seen.iter().filter(|(_, (day, _))| day + KEPT_DAYS < today).map(|(client, _)| *client).collect();
+            let old: Vec<_> = self
+                .seen
+                .iter()
+                .filter(|(_, (day, _))| day + KEPT_DAYS < today)
+                .map(|(client, _)| *client)
+                .collect();
             old.iter().for_each(|client| self.forget(client));
         }
         self.forget(&client);
@@ -107,7 +116,8 @@ impl SeenClients {
         }
     }
 
-    /// This epoch tracks clients. Tracking starts again if the previous epoch did not, or if no client came for a long time.
+    /// This epoch tracks clients. Tracking starts again if the previous epoch did not, or if no
+    /// client came for a long time.
     pub(crate) fn watched(&mut self, now: Millis, epoch: u64) {
         let is_recent = day(now) <= self.newest.saturating_add(GAP_DAYS);
         let goes_on = |last: u64| last == epoch || last + 1 == epoch && is_recent;
@@ -135,7 +145,12 @@ impl SeenClients {
     }
 
     /// Loads a row, at start.
-    pub(crate) fn load(&mut self, client: ClientKey, day: u32, from: &mut Decoder<'_>) -> Result<(), DecodeError> {
+    pub(crate) fn load(
+        &mut self,
+        client: ClientKey,
+        day: u32,
+        from: &mut Decoder<'_>,
+    ) -> Result<(), DecodeError> {
         if is_watch(&client) {
             // Commit a5a4c78 has stored what the entry says, which is nothing.
             if !from.is_empty() {
@@ -175,8 +190,12 @@ mod tests {
         assert_eq!(noted(&seen_clients), [(1, &b"c"[..]), (2, b"b")]);
         let rows = seen_clients.take_rows();
         let mut loaded = SeenClients::default();
-        let kept = rows.iter().filter_map(|(pseudo_hash, row)| Some((parse_pseudo_hash(pseudo_hash)?, row.as_ref()?)));
-        kept.for_each(|((client, day), row)| loaded.load(client, day, &mut Decoder::new(row)).expect("it was just written"));
+        let kept = rows.iter().filter_map(|(pseudo_hash, row)| {
+            Some((parse_pseudo_hash(pseudo_hash)?, row.as_ref()?))
+        });
+        kept.for_each(|((client, day), row)| {
+            loaded.load(client, day, &mut Decoder::new(row)).expect("it was just written")
+        });
         assert_eq!((loaded, rows.len()), (seen_clients.clone(), 3));
         seen_clients.saw((5 + 32) * DAY_MS, [3; 16], b"d".to_vec());
         assert_eq!(noted(&seen_clients), [(1, &b"c"[..]), (3, b"d")]);
@@ -185,7 +204,8 @@ mod tests {
     #[test]
     fn an_epoch_in_which_nobody_noted_clients_begins_anew() {
         let mut seen_clients = SeenClients::default();
-        for (now, epoch, since) in [(10, 3, 10), (20, 4, 10), (25, 4, 10), (30, 6, 30), (40, 7, 30)] {
+        for (now, epoch, since) in [(10, 3, 10), (20, 4, 10), (25, 4, 10), (30, 6, 30), (40, 7, 30)]
+        {
             seen_clients.watched(now, epoch);
             assert_eq!(seen_clients.since(), Some(since), "epoch {epoch}");
         }

@@ -1,8 +1,11 @@
-//! The stored form of a message: fields 6 to 15 of `qwerq.v1.Delivered`, already in wire form, so that a delivery copies it verbatim.
+//! The stored form of a message: fields 6 to 15 of `qwerq.v1.Delivered`, already in wire form, so
+//! that a delivery copies it verbatim.
 //!
-//! The journal, the store and the MESSAGE frame hold the same bytes. A test in the broker compares this encoder with prost's.
+//! The journal, the store and the MESSAGE frame hold the same bytes. A test in the broker compares
+//! this encoder with prost's.
 //!
-//! An *attachment* may stand before them, as field 14: bytes that a front end keeps with the message. Only a delivery with a receipt has it.
+//! An *attachment* may stand before them, as field 14: bytes that a front end keeps with the
+//! message. Only a delivery with a receipt has it.
 
 use crate::ids::{MessageId, Millis};
 use crate::properties::Priority;
@@ -78,7 +81,9 @@ pub fn split_attachment(stored: &[u8]) -> (&[u8], &[u8]) {
         return (&[], stored);
     }
     let mut rest = &stored[1..];
-    read_varint(&mut rest).and_then(|length| rest.split_at_checked(usize::try_from(length).ok()?)).unwrap_or((&[], stored))
+    read_varint(&mut rest)
+        .and_then(|length| rest.split_at_checked(usize::try_from(length).ok()?))
+        .unwrap_or((&[], stored))
 }
 
 /// Appends a header. Behind a whole stored form it is one more header of that message.
@@ -100,7 +105,8 @@ pub fn priority(out: &mut Vec<u8>, priority: Priority) {
     field_varint(out, 12, u64::from(priority.number()));
 }
 
-/// The field that has the value of `find_by` in a record without its payload. `qwerq.v1.Delivered` does not use this number.
+/// The field that has the value of `find_by` in a record without its payload. `qwerq.v1.Delivered`
+/// does not use this number.
 const FIND_VALUE: u64 = 2_046;
 
 /// Appends the value by which a record is found, because it leaves out the payload that has it.
@@ -181,7 +187,10 @@ impl<'a> Fields<'a> {
     #[must_use]
     pub fn payload(self) -> (&'a [u8], bool) {
         let mut is_accepted = false;
-        let payload = self.all().inspect(|(number, _)| is_accepted |= *number == 8).find(|(number, _)| *number == 15);
+        let payload = self
+            .all()
+            .inspect(|(number, _)| is_accepted |= *number == 8)
+            .find(|(number, _)| *number == 15);
         (payload.map_or(&[], |(_, bytes)| bytes), is_accepted)
     }
 
@@ -205,13 +214,17 @@ impl<'a> Fields<'a> {
 
     /// A varint field with a tag of one byte; 0 without it.
     fn varint(self, wanted: u64) -> u64 {
-        self.whole().find(|(number, ..)| *number == wanted).and_then(|(_, _, whole)| read_varint(&mut &whole[1..])).unwrap_or(0)
+        self.whole()
+            .find(|(number, ..)| *number == wanted)
+            .and_then(|(_, _, whole)| read_varint(&mut &whole[1..]))
+            .unwrap_or(0)
     }
 
     /// The value of a header, by its exact name.
     #[must_use]
     pub fn header(self, name: &str) -> Option<&'a str> {
-        let headers = self.all().filter(|(number, _)| *number == 9).map(|(_, header)| Fields(header));
+        let headers =
+            self.all().filter(|(number, _)| *number == 9).map(|(_, header)| Fields(header));
         let mut named = headers.filter(|header| header.field(1) == name.as_bytes());
         std::str::from_utf8(named.next()?.field(2)).ok()
     }
@@ -223,7 +236,9 @@ impl<'a> Fields<'a> {
 
     /// Appends all fields but those with one number.
     pub(crate) fn copy_without(self, unwanted: u64, out: &mut Vec<u8>) {
-        self.whole().filter(|(number, ..)| *number != unwanted).for_each(|(_, _, whole)| out.extend_from_slice(whole));
+        self.whole()
+            .filter(|(number, ..)| *number != unwanted)
+            .for_each(|(_, _, whole)| out.extend_from_slice(whole));
     }
 
     /// Number and bytes of each field; a varint has no bytes.
@@ -268,15 +283,18 @@ fn read_varint(from: &mut &[u8]) -> Option<u64> {
     None
 }
 
-/// The hash that stands for an ordering key or a lane in state and dispatch: FNV-1a of its bytes, never 0. Two keys with the same hash are
-/// merely delivered one after the other, and two such lanes are one. It is stored, so the function must not change.
+/// The hash that stands for an ordering key or a lane in state and dispatch: FNV-1a of its bytes,
+/// never 0. Two keys with the same hash are merely delivered one after the other, and two such
+/// lanes are one. It is stored, so the function must not change.
 #[must_use]
 #[inline]
 pub fn key_hash(key: &str) -> u64 {
     if key.is_empty() {
         return 0;
     }
-    let hash = key.bytes().fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3));
+    let hash = key.bytes().fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
+        (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
+    });
     hash.max(1)
 }
 
@@ -311,12 +329,21 @@ mod tests {
         let fields = Fields::of(&stored);
         assert_eq!((fields.id(), fields.lane()), (Some([9; 16]), "acme"));
         assert_eq!(fields.payload(), (&b"payload"[..], true));
-        assert_eq!((fields.header("trace"), fields.header("empty"), fields.header("trac")), (Some("1"), Some(""), None));
+        assert_eq!(
+            (fields.header("trace"), fields.header("empty"), fields.header("trac")),
+            (Some("1"), Some(""), None)
+        );
         let mut with_attachment = Vec::new();
         attachment(&mut with_attachment, &[6; 200]);
         with_attachment.extend_from_slice(&stored);
-        assert_eq!((split_attachment(&with_attachment), split_attachment(&stored)), ((&[6; 200][..], &stored[..]), (&[][..], &stored[..])));
-        assert_eq!((Fields::of(&with_attachment).id(), Fields::of(&with_attachment).payload()), (fields.id(), fields.payload()));
+        assert_eq!(
+            (split_attachment(&with_attachment), split_attachment(&stored)),
+            ((&[6; 200][..], &stored[..]), (&[][..], &stored[..]))
+        );
+        assert_eq!(
+            (Fields::of(&with_attachment).id(), Fields::of(&with_attachment).payload()),
+            (fields.id(), fields.payload())
+        );
         for cut in 0..stored.len() {
             let _ = Fields::of(&stored[..cut]).header("nothing");
         }

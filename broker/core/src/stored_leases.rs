@@ -1,13 +1,16 @@
-//! The leases that survive a restart: those of deliveries with receipts. A group stores them in its row.
+//! The leases that survive a restart: those of deliveries with receipts. A group stores them in its
+//! row.
 //!
-//! All other leases live in dispatch alone. `dispatch/lease/restore.rs` makes running leases of these again.
+//! All other leases live in dispatch alone. `dispatch/lease/restore.rs` makes running leases of
+//! these again.
 
 use std::collections::BTreeMap;
 
 use crate::codec::{DecodeError, Decoder, put_varint};
 use crate::ids::{Millis, QueueId, Seq};
 
-/// How long a group remembers where a dead letter went, in milliseconds. No receipt hides a message for longer.
+/// How long a group remembers where a dead letter went, in milliseconds. No receipt hides a message
+/// for longer.
 const DEAD_LETTERED_KEPT_MS: Millis = 12 * 60 * 60 * 1_000;
 
 /// How many dead letters a group remembers at most.
@@ -26,7 +29,8 @@ pub struct StoredLease {
     pub deadline: Millis,
 }
 
-/// A message whose last delivery had a receipt, and that is a dead letter now. That receipt may still remove it.
+/// A message whose last delivery had a receipt, and that is a dead letter now. That receipt may
+/// still remove it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct DeadLettered {
     pub(crate) lease: (u64, u64),
@@ -47,18 +51,33 @@ pub(crate) struct StoredLeases {
 
 impl StoredLease {
     /// Appends leases with the positions of their messages.
-    pub(crate) fn encode_all(leases: impl ExactSizeIterator<Item = (Seq, StoredLease)>, out: &mut Vec<u8>) {
+    pub(crate) fn encode_all(
+        leases: impl ExactSizeIterator<Item = (Seq, StoredLease)>,
+        out: &mut Vec<u8>,
+    ) {
         put_varint(out, leases.len() as u64);
         for (seq, StoredLease { id, attempt, granted_at, deadline }) in leases {
-            [seq, id.0, id.1, attempt.into(), granted_at, deadline].into_iter().for_each(|number| put_varint(out, number));
+            [seq, id.0, id.1, attempt.into(), granted_at, deadline]
+                .into_iter()
+                .for_each(|number| put_varint(out, number));
         }
     }
 
-    pub(crate) fn decode_all<All: FromIterator<(Seq, StoredLease)>>(from: &mut Decoder<'_>) -> Result<All, DecodeError> {
+    pub(crate) fn decode_all<All: FromIterator<(Seq, StoredLease)>>(
+        from: &mut Decoder<'_>,
+    ) -> Result<All, DecodeError> {
         let count = from.count("leases")?;
         let mut one = || {
             let (seq, id) = (from.varint()?, (from.varint()?, from.varint()?));
-            Ok((seq, StoredLease { id, attempt: from.u32("attempt")?, granted_at: from.varint()?, deadline: from.varint()? }))
+            Ok((
+                seq,
+                StoredLease {
+                    id,
+                    attempt: from.u32("attempt")?,
+                    granted_at: from.varint()?,
+                    deadline: from.varint()?,
+                },
+            ))
         };
         (0..count).map(|_| one()).collect()
     }
@@ -85,8 +104,12 @@ impl StoredLeases {
 
     /// Forgets the dead letters that are too old or too many.
     pub(crate) fn prune(&mut self, now: Millis) {
-        let is_old = |(_, first): (&Seq, &DeadLettered)| now.saturating_sub(first.moved_at) > DEAD_LETTERED_KEPT_MS;
-        while self.dead_lettered.len() > DEAD_LETTERED_MAX || self.dead_lettered.first_key_value().is_some_and(is_old) {
+        let is_old = |(_, first): (&Seq, &DeadLettered)| {
+            now.saturating_sub(first.moved_at) > DEAD_LETTERED_KEPT_MS
+        };
+        while self.dead_lettered.len() > DEAD_LETTERED_MAX
+            || self.dead_lettered.first_key_value().is_some_and(is_old)
+        {
             self.dead_lettered.pop_first();
         }
     }
@@ -94,17 +117,27 @@ impl StoredLeases {
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         StoredLease::encode_all(self.running.iter().map(|(seq, lease)| (*seq, *lease)), out);
         put_varint(out, self.dead_lettered.len() as u64);
-        for (&source, &DeadLettered { lease, arrived_at, moved_at, queue, seq }) in &self.dead_lettered {
-            [source, lease.0, lease.1, arrived_at, moved_at, queue.0.into(), seq].into_iter().for_each(|number| put_varint(out, number));
+        for (&source, &DeadLettered { lease, arrived_at, moved_at, queue, seq }) in
+            &self.dead_lettered
+        {
+            [source, lease.0, lease.1, arrived_at, moved_at, queue.0.into(), seq]
+                .into_iter()
+                .for_each(|number| put_varint(out, number));
         }
     }
 
     pub(crate) fn decode(from: &mut Decoder<'_>) -> Result<StoredLeases, DecodeError> {
-        let mut leases = StoredLeases { running: StoredLease::decode_all(from)?, dead_lettered: BTreeMap::new() };
+        let mut leases = StoredLeases {
+            running: StoredLease::decode_all(from)?,
+            dead_lettered: BTreeMap::new(),
+        };
         for _ in 0..from.count("dead letters")? {
-            let (source, lease, arrived_at, moved_at) = (from.varint()?, (from.varint()?, from.varint()?), from.varint()?, from.varint()?);
+            let (source, lease, arrived_at, moved_at) =
+                (from.varint()?, (from.varint()?, from.varint()?), from.varint()?, from.varint()?);
             let (queue, seq) = (QueueId(from.u32("queue id")?), from.varint()?);
-            leases.dead_lettered.insert(source, DeadLettered { lease, arrived_at, moved_at, queue, seq });
+            leases
+                .dead_lettered
+                .insert(source, DeadLettered { lease, arrived_at, moved_at, queue, seq });
         }
         Ok(leases)
     }

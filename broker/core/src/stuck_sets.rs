@@ -1,6 +1,7 @@
 //! [`StuckSets`]: finds the sets that cannot complete before their deadline, because parts are lost or were never published.
 //!
-//! The leader walks through all open sets in small steps, so reading the result costs nothing. It changes no state.
+//! The leader walks through all open sets in small steps, so reading the result costs nothing. It
+//! changes no state.
 
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Unbounded};
@@ -23,7 +24,8 @@ const STEP_MS: u64 = 50;
 /// The time between two passes while no entry is applied.
 const IDLE_PASS_MS: u64 = 60_000;
 
-/// A set that lacks only unpublished parts counts as abandoned by its publisher after this long without a new part.
+/// A set that lacks only unpublished parts counts as abandoned by its publisher after this long
+/// without a new part.
 const ABANDONED_MS: u64 = 10 * 60_000;
 
 /// The parts of a set that have not ended.
@@ -38,7 +40,8 @@ pub struct MissingParts {
 }
 
 impl MissingParts {
-    /// Counts them for the message at `waiting`. Returns `None` unless it waits for a set with a roster.
+    /// Counts them for the message at `waiting`. Returns `None` unless it waits for a set with a
+    /// roster.
     #[must_use]
     pub fn of(state: &State, queue: &Queue, waiting: DelayedKey) -> Option<MissingParts> {
         let set = queue.ties.set(waiting).filter(|set| set.has_roster)?;
@@ -47,7 +50,14 @@ impl MissingParts {
         Some(missing)
     }
 
-    fn count(&mut self, state: &State, queue: &Queue, waiting: DelayedKey, set: &Set, indexes: Range<u32>) {
+    fn count(
+        &mut self,
+        state: &State,
+        queue: &Queue,
+        waiting: DelayedKey,
+        set: &Set,
+        indexes: Range<u32>,
+    ) {
         for index in indexes.filter(|index| set.outcome(*index).is_none()) {
             match state.member(queue, waiting, set, index) {
                 None => self.unpublished += 1,
@@ -91,7 +101,10 @@ impl StuckSets {
     /// Begins the search in the state of a new leader.
     #[must_use]
     pub fn new(state: &State) -> StuckSets {
-        let queues = state.queues().filter(|queue| may_have_sets(queue)).map(|queue| (queue.id, Findings::default()));
+        let queues = state
+            .queues()
+            .filter(|queue| may_have_sets(queue))
+            .map(|queue| (queue.id, Findings::default()));
         StuckSets { queues: queues.collect(), is_stale: true, ..StuckSets::default() }
     }
 
@@ -107,12 +120,18 @@ impl StuckSets {
     }
 
     /// The stuck sets of a queue as of the last walk, the earliest deadline first.
-    pub fn of<'a>(&'a self, queue: &'a Queue) -> impl Iterator<Item = (DelayedKey, MissingParts)> + 'a {
+    pub fn of<'a>(
+        &'a self,
+        queue: &'a Queue,
+    ) -> impl Iterator<Item = (DelayedKey, MissingParts)> + 'a {
         let found = self.queues.get(&queue.id).into_iter().flat_map(|findings| &findings.stuck);
-        found.map(|(waiting, missing)| (*waiting, *missing)).filter(|(waiting, _)| queue.ties.row(*waiting).is_some())
+        found
+            .map(|(waiting, missing)| (*waiting, *missing))
+            .filter(|(waiting, _)| queue.ties.row(*waiting).is_some())
     }
 
-    /// How many sets of a queue are stuck. It may still include some that have fallen due since the last walk.
+    /// How many sets of a queue are stuck. It may still include some that have fallen due since the
+    /// last walk.
     #[must_use]
     pub fn count(&self, queue: &Queue) -> u64 {
         self.of(queue).next().map_or(0, |_| self.queues[&queue.id].stuck.len() as u64)
@@ -143,18 +162,27 @@ impl StuckSets {
             budget -= 1;
             let id = walk.queue;
             match state.queue(id).filter(|queue| may_have_sets(queue)) {
-                Some(queue) if walk.advance(state, queue, &self.queues[&id], now, &mut budget) => continue,
+                Some(queue) if walk.advance(state, queue, &self.queues[&id], now, &mut budget) => {
+                    continue;
+                }
                 Some(_) => self.queues.insert(id, std::mem::take(&mut walk.findings)),
                 None => self.queues.remove(&id),
             };
-            self.walk = self.queues.range((Excluded(id), Unbounded)).next().map(|(id, _)| Walk::new(*id));
+            self.walk =
+                self.queues.range((Excluded(id), Unbounded)).next().map(|(id, _)| Walk::new(*id));
         }
     }
 }
 
 impl Walk {
     fn new(queue: QueueId) -> Walk {
-        Walk { queue, waiting: DelayedKey::AFTER_POSITIONS, index: 0, missing: MissingParts::default(), findings: Findings::default() }
+        Walk {
+            queue,
+            waiting: DelayedKey::AFTER_POSITIONS,
+            index: 0,
+            missing: MissingParts::default(),
+            findings: Findings::default(),
+        }
     }
 
     fn go_to(&mut self, waiting: DelayedKey) {
@@ -164,7 +192,14 @@ impl Walk {
     }
 
     /// Examines up to `budget` parts of the next set. Returns `false` at the end of the queue.
-    fn advance(&mut self, state: &State, queue: &Queue, before: &Findings, now: Millis, budget: &mut u32) -> bool {
+    fn advance(
+        &mut self,
+        state: &State,
+        queue: &Queue,
+        before: &Findings,
+        now: Millis,
+        budget: &mut u32,
+    ) -> bool {
         let Some(waiting) = queue.ties.places(self.waiting).next() else { return false };
         if waiting != self.waiting {
             self.go_to(waiting);
@@ -188,7 +223,8 @@ impl Walk {
         let MissingParts { queued, lost, unpublished } = self.missing;
         let mut is_stuck = lost > 0;
         if queued == 0 && unpublished > 0 {
-            let unchanged = before.idle.get(&self.waiting).filter(|(count, _)| *count == unpublished);
+            let unchanged =
+                before.idle.get(&self.waiting).filter(|(count, _)| *count == unpublished);
             let since = unchanged.map_or(now, |(_, since)| *since);
             self.findings.idle.insert(self.waiting, (unpublished, since));
             is_stuck |= now >= since + ABANDONED_MS;
@@ -216,9 +252,19 @@ mod tests {
         let mut set = Set::new(MessageId([7; 16]), 2_500, "", &[]).unwrap();
         set.has_roster = true;
         let tie = Some(Box::new(NewTie { latest: 0, set: Some(set), part: None }));
-        let item =
-            Item { size: 1, properties: Properties::PLAIN, due: 1 << 40, stored: 0..1, dedup: None, delay_key: Some("k".into()), tie };
-        state.apply(Entry { now: 1, body: Body::Publish(Publish { queue: QueueId(0), items: vec![item] }) });
+        let item = Item {
+            size: 1,
+            properties: Properties::PLAIN,
+            due: 1 << 40,
+            stored: 0..1,
+            dedup: None,
+            delay_key: Some("k".into()),
+            tie,
+        };
+        state.apply(Entry {
+            now: 1,
+            body: Body::Publish(Publish { queue: QueueId(0), items: vec![item] }),
+        });
 
         let queue = state.queue(QueueId(0)).unwrap();
         let mut search = StuckSets::new(&state);
@@ -227,6 +273,9 @@ mod tests {
             assert!(search.last_step < ABANDONED_MS + 2 * IDLE_PASS_MS);
         }
         assert!(search.last_step >= ABANDONED_MS);
-        assert_eq!(search.of(queue).next().unwrap().1, MissingParts { queued: 0, lost: 0, unpublished: 2_500 });
+        assert_eq!(
+            search.of(queue).next().unwrap().1,
+            MissingParts { queued: 0, lost: 0, unpublished: 2_500 }
+        );
     }
 }

@@ -1,7 +1,7 @@
 //! [`Tie`]: what binds a message to others. It has a latest due time that its replacements inherit, waits for parts, or is a part.
 //!
-//! Few messages have one, so a queue keeps ties beside its messages, in the bytes of their rows. `state/parts.rs` has the rules of parts,
-//! and docs/adr/0067 the reasons.
+//! Few messages have one, so a queue keeps ties beside its messages, in the bytes of their rows.
+//! `state/parts.rs` has the rules of parts, and docs/adr/0067 the reasons.
 
 use std::collections::BTreeSet;
 
@@ -27,7 +27,8 @@ const HAS_IDENTITY: u8 = 64;
 const ACKNOWLEDGED: u8 = 1;
 const FAILED: u8 = 2;
 
-/// The tie of a message. `Waiting` names the message that waits for a part: the state has its place, and an entry its delay key.
+/// The tie of a message. `Waiting` names the message that waits for a part: the state has its
+/// place, and an entry its delay key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Tie<Waiting = DelayedKey> {
     /// Neither it nor a replacement is due later; 0: there is no such time.
@@ -38,7 +39,8 @@ pub struct Tie<Waiting = DelayedKey> {
     pub part: Option<Part<Waiting>>,
 }
 
-/// The tie that a publish gives. The waiting message may be in a batch that is not applied yet, so it has no place to name.
+/// The tie that a publish gives. The waiting message may be in a batch that is not applied yet, so
+/// it has no place to name.
 pub type NewTie = Tie<Box<str>>;
 
 /// One part of a set.
@@ -63,7 +65,8 @@ pub struct Set {
     pub id: MessageId,
     /// The group that ends a part. Empty: the oldest group of the part's queue.
     pub group: Box<str>,
-    /// The state records each published part. Sets from version 0.1.1 or from a dump have no roster.
+    /// The state records each published part. Sets from version 0.1.1 or from a dump have no
+    /// roster.
     pub has_roster: bool,
     /// The message becomes a dead letter unless all parts were acknowledged.
     pub requires_success: bool,
@@ -97,16 +100,27 @@ impl PartTally {
 }
 
 impl Set {
-    /// A set of `count` parts, of which those in `ended` have ended; see [`Set::ended`]. `None`: `ended` is not valid for that count.
+    /// A set of `count` parts, of which those in `ended` have ended; see [`Set::ended`]. `None`:
+    /// `ended` is not valid for that count.
     #[must_use]
     pub fn new(id: MessageId, count: u32, group: &str, ended: &[u8]) -> Option<Set> {
         let tally = PartTally { count, acknowledged: 0, failed: 0 };
         if ended.len() > tally.bytes() as usize + 1 {
             return None;
         }
-        let mut set = Set { id, group: group.into(), has_roster: false, requires_success: false, tally, ended: Vec::new() };
-        for (index, bits) in (0..).zip(ended.iter().flat_map(|byte| [0, 2, 4, 6].map(|shift| (byte >> shift) & 3))) {
-            if bits != 0 && (bits == ACKNOWLEDGED | FAILED || !set.end(index, bits == ACKNOWLEDGED)) {
+        let mut set = Set {
+            id,
+            group: group.into(),
+            has_roster: false,
+            requires_success: false,
+            tally,
+            ended: Vec::new(),
+        };
+        for (index, bits) in
+            (0..).zip(ended.iter().flat_map(|byte| [0, 2, 4, 6].map(|shift| (byte >> shift) & 3)))
+        {
+            if bits != 0 && (bits == ACKNOWLEDGED | FAILED || !set.end(index, bits == ACKNOWLEDGED))
+            {
                 return None;
             }
         }
@@ -119,7 +133,8 @@ impl Set {
         self.tally
     }
 
-    /// Two bits for each part, from the lowest bits of the first byte: 1 acknowledged, 2 failed. It stops at the last part that has ended.
+    /// Two bits for each part, from the lowest bits of the first byte: 1 acknowledged, 2 failed. It
+    /// stops at the last part that has ended.
     #[must_use]
     pub fn ended(&self) -> &[u8] {
         &self.ended
@@ -148,7 +163,8 @@ impl Set {
         self.ended.resize(self.ended.len().max(at + 1), 0);
         self.ended[at] ^= (before ^ after) << shift;
         self.tally.acknowledged += u32::from(is_acknowledged);
-        self.tally.failed = (self.tally.failed + u32::from(!is_acknowledged)).saturating_sub(u32::from(before == FAILED));
+        self.tally.failed = (self.tally.failed + u32::from(!is_acknowledged))
+            .saturating_sub(u32::from(before == FAILED));
         true
     }
 
@@ -162,7 +178,11 @@ impl Set {
 
     fn decode(from: &mut Decoder<'_>, flags: u8) -> Result<Set, DecodeError> {
         let (id, group) = (MessageId(from.array()?), from.text()?.into());
-        let tally = PartTally { count: from.u32("parts")?, acknowledged: from.u32("parts")?, failed: from.u32("parts")? };
+        let tally = PartTally {
+            count: from.u32("parts")?,
+            acknowledged: from.u32("parts")?,
+            failed: from.u32("parts")?,
+        };
         Ok(Set {
             id,
             group,
@@ -183,7 +203,8 @@ impl<Waiting> Tie<Waiting> {
 
     /// The oldest format that holds it.
     pub(crate) fn format(&self) -> Format {
-        let has_newer_set = self.set.as_ref().is_some_and(|set| set.has_roster || set.requires_success);
+        let has_newer_set =
+            self.set.as_ref().is_some_and(|set| set.has_roster || set.requires_success);
         if has_newer_set || self.identity().is_some() { Format::V0_1_2 } else { Format::V0_1_1 }
     }
 
@@ -223,7 +244,16 @@ impl<Waiting> Tie<Waiting> {
         waiting: impl FnOnce(&mut Decoder<'_>) -> Result<Waiting, DecodeError>,
     ) -> Result<Tie<Waiting>, DecodeError> {
         let flags = from.byte()?;
-        if flags & !(HAS_LATEST | HAS_SET | HAS_PART | IS_DEAD_LETTER | HAS_ROSTER | REQUIRES_SUCCESS | HAS_IDENTITY) != 0 {
+        if flags
+            & !(HAS_LATEST
+                | HAS_SET
+                | HAS_PART
+                | IS_DEAD_LETTER
+                | HAS_ROSTER
+                | REQUIRES_SUCCESS
+                | HAS_IDENTITY)
+            != 0
+        {
             return Err(DecodeError::Newer { what: "flag of a tie", number: flags.into() });
         }
         let has = |flag: u8| flags & flag != 0;
@@ -234,7 +264,8 @@ impl<Waiting> Tie<Waiting> {
             let (queue, index) = (QueueId(from.u32("queue id")?), from.u32("index of a part")?);
             let waiting = waiting(from)?;
             let identity = has(HAS_IDENTITY).then(|| PartIdentity::decode(from)).transpose()?;
-            tie.part = Some(Part { queue, waiting, index, is_dead_letter: has(IS_DEAD_LETTER), identity });
+            tie.part =
+                Some(Part { queue, waiting, index, is_dead_letter: has(IS_DEAD_LETTER), identity });
         }
         Ok(tie)
     }
@@ -261,14 +292,16 @@ impl DelayedKey {
     /// Among the [`Ties`], those of delayed messages begin here.
     pub(crate) const AFTER_POSITIONS: DelayedKey = DelayedKey { due: 1, number: 0 };
 
-    /// The place among the [`Ties`] of the message at a position. No delayed message has it, because none is due at 0.
+    /// The place among the [`Ties`] of the message at a position. No delayed message has it,
+    /// because none is due at 0.
     #[must_use]
     pub fn of_position(seq: Seq) -> DelayedKey {
         DelayedKey { due: 0, number: seq }
     }
 }
 
-/// The ties of one queue's messages, by their places. That of a message with a position stays until the checkpoint after its removal.
+/// The ties of one queue's messages, by their places. That of a message with a position stays until
+/// the checkpoint after its removal.
 #[derive(Debug, Clone, Default)]
 pub struct Ties {
     rows: Packed,
@@ -313,9 +346,12 @@ impl Ties {
     pub(crate) fn put(&mut self, place: DelayedKey, tie: &Tie) {
         self.remove(place);
         let mut row = Vec::new();
-        tie.encode(&mut row, |waiting, out| [waiting.due, waiting.number].into_iter().for_each(|number| put_varint(out, number)));
+        tie.encode(&mut row, |waiting, out| {
+            [waiting.due, waiting.number].into_iter().for_each(|number| put_varint(out, number))
+        });
         self.rows.insert(place, &row);
-        self.complete.extend(tie.set.as_ref().filter(|set| set.tally.missing() == 0).map(|_| place));
+        self.complete
+            .extend(tie.set.as_ref().filter(|set| set.tally.missing() == 0).map(|_| place));
     }
 
     /// Returns whether the message had a tie.
@@ -333,19 +369,33 @@ mod tests {
 
     #[test]
     fn a_row_is_pinned() {
-        let part = Part { queue: QueueId(3), waiting: DelayedKey { due: 8, number: 9 }, index: 2, is_dead_letter: true, identity: None };
+        let part = Part {
+            queue: QueueId(3),
+            waiting: DelayedKey { due: 8, number: 9 },
+            index: 2,
+            is_dead_letter: true,
+            identity: None,
+        };
         let tie = Tie { latest: 5, set: Set::new(ID, 6, "g", &[0b10_00_01_01]), part: Some(part) };
         let (mut ties, place) = (Ties::default(), DelayedKey { due: 4, number: 0 });
         ties.put(place, &tie);
-        assert_eq!(ties.row(place).unwrap(), [&[15, 5][..], &ID.0, &[1, b'g', 6, 2, 1, 1, 0b10_00_01_01], &[3, 2, 8, 9]].concat());
+        assert_eq!(
+            ties.row(place).unwrap(),
+            [&[15, 5][..], &ID.0, &[1, b'g', 6, 2, 1, 1, 0b10_00_01_01], &[3, 2, 8, 9]].concat()
+        );
         assert_eq!(ties.get(place), Some(tie));
     }
 
     #[test]
     fn bits_that_no_part_can_have_are_refused() {
-        for (count, ended, is_valid) in
-            [(0, &[0][..], true), (5, &[0, 2], true), (5, &[0, 4], false), (5, &[3], false), (5, &[0, 0, 0], false), (0, &[1], false)]
-        {
+        for (count, ended, is_valid) in [
+            (0, &[0][..], true),
+            (5, &[0, 2], true),
+            (5, &[0, 4], false),
+            (5, &[3], false),
+            (5, &[0, 0, 0], false),
+            (0, &[1], false),
+        ] {
             assert_eq!(Set::new(ID, count, "", ended).is_some(), is_valid, "{count} {ended:?}");
         }
     }

@@ -1,4 +1,5 @@
-//! The history of the offset between the wall clock and the logical clock. Users search for older messages by wall-clock time.
+//! The history of the offset between the wall clock and the logical clock. Users search for older
+//! messages by wall-clock time.
 
 use crate::codec::{DecodeError, Decoder, put_varint};
 use crate::ids::Millis;

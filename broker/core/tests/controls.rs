@@ -41,7 +41,9 @@ impl Stored {
     fn restart(&mut self) {
         rows::write(&mut self.rows, self.state.take_changes().rows);
         self.state = State::default();
-        self.rows.iter().for_each(|(key, value)| self.state.load(key, value).expect("a row that was written can be read"));
+        self.rows.iter().for_each(|(key, value)| {
+            self.state.load(key, value).expect("a row that was written can be read")
+        });
         self.state.loaded();
     }
 
@@ -51,19 +53,31 @@ impl Stored {
 
     /// The values of the rows of controls.
     fn control_rows(&self) -> Vec<&[u8]> {
-        self.rows.iter().filter(|(key, _)| key.starts_with(b"Q\0\0\0\0\x07")).map(|(_, value)| &value[..]).collect()
+        self.rows
+            .iter()
+            .filter(|(key, _)| key.starts_with(b"Q\0\0\0\0\x07"))
+            .map(|(_, value)| &value[..])
+            .collect()
     }
 }
 
 fn lane(name: &str, max_in_flight: Option<u64>, pause: Pause) -> Control {
-    Control::Lane(LaneException { name: name.to_owned(), limits: OwnLimits { max_in_flight, rate: None, burst: None }, pause })
+    Control::Lane(LaneException {
+        name: name.to_owned(),
+        limits: OwnLimits { max_in_flight, rate: None, burst: None },
+        pause,
+    })
 }
 
 /// Controls of every kind, on the queue and on its group.
 fn controlled() -> Stored {
     let mut stored = Stored::with_group();
     let options = GroupOptions {
-        limits: OwnLimits { max_in_flight: Some(5), rate: Some(Some(Rate { count: 3, span_ms: 100 })), burst: None },
+        limits: OwnLimits {
+            max_in_flight: Some(5),
+            rate: Some(Some(Rate { count: 3, span_ms: 100 })),
+            burst: None,
+        },
         lane_limits: OwnLimits { max_in_flight: Some(0), rate: Some(None), burst: None },
         max_deliveries: Some(9),
         retry_backoff_ms: Some((1, 2)),
@@ -80,8 +94,12 @@ fn controlled() -> Stored {
 fn the_rows_of_controls_are_pinned() {
     let stored = controlled();
     let of_queue = [4, 100, 0, 0, 0, 0, 0, 0, 0, 0];
-    let (limits, lane_limits, retries, lanes) = ([1, 5, 1, 3, 100], [1, 0, 1, 0, 0], [1, 9, 1, 1, 2, 0], [1, 1, b'a', 1, 7, 0, 50]);
-    assert_eq!(stored.control_rows(), [&of_queue[..], &[&[4, 0][..], &limits, &lane_limits, &retries, &lanes].concat()]);
+    let (limits, lane_limits, retries, lanes) =
+        ([1, 5, 1, 3, 100], [1, 0, 1, 0, 0], [1, 9, 1, 1, 2, 0], [1, 1, b'a', 1, 7, 0, 50]);
+    assert_eq!(
+        stored.control_rows(),
+        [&of_queue[..], &[&[4, 0][..], &limits, &lane_limits, &retries, &lanes].concat()]
+    );
     assert_eq!(stored.state.format(), Format::FLOW_CONTROL);
 }
 
@@ -104,7 +122,10 @@ fn controls_go_with_their_group_or_queue() {
     stored.control(2, Some(GROUP), Control::Pause(Pause::UNTIL_RESUMED));
     stored.apply(2, stored.state.create_group(QUEUE, "crm", 0));
     stored.restart();
-    assert_eq!((stored.control_rows().len(), stored.controls(Some(GroupId(1)))), (1, Controls::default()));
+    assert_eq!(
+        (stored.control_rows().len(), stored.controls(Some(GroupId(1)))),
+        (1, Controls::default())
+    );
     stored.control(3, Some(GroupId(1)), Control::Pause(Pause::UNTIL_RESUMED));
     stored.apply(3, Body::QueueDeleted { queue: QUEUE });
     stored.restart();

@@ -1,4 +1,5 @@
-//! What a unique key and an open set of parts take in memory. Each allocation counts with 16 bytes for the allocator.
+//! What a unique key and an open set of parts take in memory. Each allocation counts with 16 bytes
+//! for the allocator.
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
@@ -19,7 +20,11 @@ thread_local! {
     static HELD: Cell<u64> = const { Cell::new(0) };
 }
 
-#[expect(unsafe_code, reason = "the trait is unsafe to implement; every call goes to the system's allocator unchanged")]
+#[expect(
+    unsafe_code,
+    reason = "the trait is unsafe to implement; every call goes to the system's allocator \
+        unchanged"
+)]
 // SAFETY: the layout's contract is the caller's, and is passed on as it is.
 unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
@@ -43,7 +48,15 @@ fn with_queue() -> State {
 }
 
 fn plain() -> Item {
-    Item { size: 100, properties: Properties::PLAIN, due: 0, stored: 0..1, dedup: None, delay_key: None, tie: None }
+    Item {
+        size: 100,
+        properties: Properties::PLAIN,
+        due: 0,
+        stored: 0..1,
+        dedup: None,
+        delay_key: None,
+        tie: None,
+    }
 }
 
 fn publish(state: &mut State, item: Item) {
@@ -68,7 +81,10 @@ fn a_unique_key_takes_at_most_100_bytes_and_none_once_its_message_is_gone() {
     let mut most = 0;
     for seq in 0..3 * COUNT {
         publish(&mut state, plain());
-        state.apply(Entry { now: 1, body: Body::Floor { queue: QUEUE, to: seq.saturating_sub(COUNT - 1) } });
+        state.apply(Entry {
+            now: 1,
+            body: Body::Floor { queue: QUEUE, to: seq.saturating_sub(COUNT - 1) },
+        });
         most = most.max(counted(&mut || {
             keys.stored(state.queue(QUEUE).unwrap(), unique_key(seq), ID, seq);
             if seq % 50 == 0 {
@@ -90,7 +106,10 @@ fn an_open_set_takes_at_most_200_bytes_beside_its_key_and_bits() {
     for number in 0..COUNT {
         let tie = NewTie { latest: 0, set: Set::new(ID, 100, "renderers", &bits), part: None };
         let delay_key = Some(format!("report-{number:09}").into());
-        publish(&mut state, Item { due: 3_600_000 + number, delay_key, tie: Some(Box::new(tie)), ..plain() });
+        publish(
+            &mut state,
+            Item { due: 3_600_000 + number, delay_key, tie: Some(Box::new(tie)), ..plain() },
+        );
     }
     drop(state.take_changes());
     let each = HELD.get().wrapping_sub(before) / COUNT - KEY_BYTES - bits.len() as u64;

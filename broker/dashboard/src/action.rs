@@ -1,4 +1,5 @@
-//! A button with its command line. `action.html` prints it, and `assets/actions.js` sends it to REST.
+//! A button with its command line. `action.html` prints it, and `assets/actions.js` sends it to
+//! REST.
 
 use serde_json::{Map, Value};
 
@@ -27,11 +28,25 @@ impl Action {
     pub(super) fn on_message(verb: &str, queue: &str, group: &str, seq: u64) -> Action {
         let what = format!("message {seq} of {queue}");
         let (label, question, done) = match verb {
-            "retry" => ("Retry now", format!("The group {group} gets {what} again now. A handler that holds it loses it."), "is retried"),
-            "reject" => {
-                ("Reject", format!("This makes {what} a dead letter of the group {group}. You can redrive it."), "is a dead letter")
-            }
-            _ => ("Drop", format!("This settles {what} for the group {group}, which will never handle it."), "is dropped"),
+            "retry" => (
+                "Retry now",
+                format!(
+                    "The group {group} gets {what} again now. A handler that holds it loses it."
+                ),
+                "is retried",
+            ),
+            "reject" => (
+                "Reject",
+                format!(
+                    "This makes {what} a dead letter of the group {group}. You can redrive it."
+                ),
+                "is a dead letter",
+            ),
+            _ => (
+                "Drop",
+                format!("This settles {what} for the group {group}, which will never handle it."),
+                "is dropped",
+            ),
         };
         Action {
             label: label.to_owned(),
@@ -49,6 +64,8 @@ impl Action {
 
 /// A JSON object of the members that have a value.
 pub(super) fn object<'a>(members: impl IntoIterator<Item = (&'a str, Option<&'a str>)>) -> String {
-    let given = members.into_iter().filter_map(|(name, value)| Some((name.to_owned(), Value::from(value?))));
+    let given = members
+        .into_iter()
+        .filter_map(|(name, value)| Some((name.to_owned(), Value::from(value?))));
     Value::Object(given.collect::<Map<_, _>>()).to_string()
 }

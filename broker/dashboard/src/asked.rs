@@ -1,4 +1,5 @@
-//! The path and query of a page's address. People edit addresses by hand, so what cannot be parsed is ignored.
+//! The path and query of a page's address. People edit addresses by hand, so what cannot be parsed
+//! is ignored.
 
 use axum::extract::{FromRequestParts, Path, Query};
 use axum::http::request::Parts;
@@ -28,7 +29,8 @@ impl<S: Send + Sync> FromRequestParts<S> for QueueName {
         match Path::from_request_parts(parts, state).await {
             Ok(Path(name)) => Ok(QueueName(name)),
             Err(_) => {
-                let error = ErrorCode::QueueNotFound.with("What the address names is not the name of a queue.");
+                let error = ErrorCode::QueueNotFound
+                    .with("What the address names is not the name of a queue.");
                 Err(ErrorPage { look: Look::of(&parts.headers, false), error: Box::new(error) })
             }
         }

@@ -37,7 +37,8 @@ assets! {
 
 /// What the pages load
 ///
-/// Browsers keep them and ask again whether they are still the same, so that a new version of the broker is seen at once.
+/// Browsers keep them and ask again whether they are still the same, so that a new version of the
+/// broker is seen at once.
 #[utoipa::path(
     get, path = "/assets/{file}", tag = "dashboard", security(()), params(("file" = String, Path, description = "Name of the file")),
     responses(
@@ -52,7 +53,10 @@ pub(super) async fn asset(Path(file): Path<String>, headers: HeaderMap) -> Respo
     };
     let tag = tag(content);
     let kept = [(header::ETAG, tag.as_str()), (header::CACHE_CONTROL, "no-cache")];
-    let is_same = headers.get_all(header::IF_NONE_MATCH).iter().any(|value| value.to_str().is_ok_and(|value| value.contains(&tag)));
+    let is_same = headers
+        .get_all(header::IF_NONE_MATCH)
+        .iter()
+        .any(|value| value.to_str().is_ok_and(|value| value.contains(&tag)));
     match is_same {
         true => (StatusCode::NOT_MODIFIED, kept).into_response(),
         false => (kept, [(header::CONTENT_TYPE, *kind)], *content).into_response(),
@@ -74,9 +78,16 @@ mod tests {
         let first = asset(Path("dashboard.css".into()), HeaderMap::new()).await;
         assert_eq!(first.status(), StatusCode::OK);
         let tag = first.headers()[header::ETAG].clone();
-        let again = asset(Path("dashboard.css".into()), HeaderMap::from_iter([(header::IF_NONE_MATCH, tag)])).await;
+        let again = asset(
+            Path("dashboard.css".into()),
+            HeaderMap::from_iter([(header::IF_NONE_MATCH, tag)]),
+        )
+        .await;
         assert_eq!(again.status(), StatusCode::NOT_MODIFIED);
-        assert_eq!(asset(Path("../Cargo.toml".into()), HeaderMap::new()).await.status(), StatusCode::NOT_FOUND);
+        assert_eq!(
+            asset(Path("../Cargo.toml".into()), HeaderMap::new()).await.status(),
+            StatusCode::NOT_FOUND
+        );
     }
 
     #[test]

@@ -54,7 +54,10 @@ pub(super) fn view(head: &QueueHead, state: wire::MessageState) -> StateView {
         error: failed.error,
     };
     StateView {
-        actions: verbs.iter().map(|verb| Action::on_message(verb, &head.name, &state.group, state.seq)).collect(),
+        actions: verbs
+            .iter()
+            .map(|verb| Action::on_message(verb, &head.name, &state.group, state.seq))
+            .collect(),
         held_since: Time::at(state.held_since_ms()),
         next_try: Time::at(state.next_try_ms()),
         group: state.group,
@@ -96,16 +99,28 @@ struct MessagePage {
         (status = 404, description = "A page that says that there is no such queue", body = String, content_type = "text/html"),
     )
 )]
-pub(super) async fn message(mut visit: Visit, QueueName(name): QueueName, Asked(which): Asked<Which>) -> Result<Response, ErrorPage> {
+pub(super) async fn message(
+    mut visit: Visit,
+    QueueName(name): QueueName,
+    Asked(which): Asked<Which>,
+) -> Result<Response, ErrorPage> {
     let queue = visit.queue(&name).await?;
     let head = QueueHead::of(&mut visit, &queue, Tab::Messages).await?;
-    let wrong = || visit.refused(ErrorCode::InvalidArgument.with("The address needs the position of a message, such as ?seq=12."));
+    let wrong = || {
+        visit.refused(
+            ErrorCode::InvalidArgument
+                .with("The address needs the position of a message, such as ?seq=12."),
+        )
+    };
     let seq = which.seq.trim().parse().map_err(|_| wrong())?;
-    let request = wire::MessageName { queue: name.clone(), seq: Some(seq), ..wire::MessageName::default() };
+    let request =
+        wire::MessageName { queue: name.clone(), seq: Some(seq), ..wire::MessageName::default() };
     let info = match visit.try_ask(op::MessageGet, &request).await {
         Ok(info) => info,
         // A visitor who has just dropped the message gets this page again.
-        Err(error) if error.known_code() == Some(ErrorCode::MessageNotFound) => wire::MessageInfo::default(),
+        Err(error) if error.known_code() == Some(ErrorCode::MessageNotFound) => {
+            wire::MessageInfo::default()
+        }
         Err(error) => return Err(visit.refused(error)),
     };
     let found = match info.message {
@@ -113,7 +128,10 @@ pub(super) async fn message(mut visit: Visit, QueueName(name): QueueName, Asked(
         None => None,
     };
     Ok(page(&MessagePage {
-        frame: visit.frame(format!("Message {seq} of {name}"), if head.is_stream { Section::Streams } else { Section::Queues }),
+        frame: visit.frame(
+            format!("Message {seq} of {name}"),
+            if head.is_stream { Section::Streams } else { Section::Queues },
+        ),
         states: info.states.into_iter().map(|state| view(&head, state)).collect(),
         head,
         seq,

@@ -49,13 +49,17 @@ struct AuditPage {
     get, path = "/audit", tag = "dashboard", params(Shown),
     responses((status = 200, description = "The page", body = String, content_type = "text/html"))
 )]
-pub(super) async fn audit(mut visit: Visit, Asked(shown): Asked<Shown>) -> Result<Response, ErrorPage> {
+pub(super) async fn audit(
+    mut visit: Visit,
+    Asked(shown): Asked<Shown>,
+) -> Result<Response, ErrorPage> {
     let limit = u32::try_from(ROWS).expect("a page is short");
     let before = shown.before.parse().ok();
     let audit = wire::Audit { queue: shown.queue.clone(), limit, before, since_ms: None };
     let listed = visit.ask(op::Audit, &audit).await?;
     // The name of a queue needs no escape in an address.
-    let of_queue = if shown.queue.is_empty() { String::new() } else { format!("queue={}&", shown.queue) };
+    let of_queue =
+        if shown.queue.is_empty() { String::new() } else { format!("queue={}&", shown.queue) };
     let pager = Pager {
         previous: before.map(|_: u64| format!("/audit?{}", of_queue.trim_end_matches('&'))),
         previous_text: "Newest",
@@ -64,17 +68,24 @@ pub(super) async fn audit(mut visit: Visit, Asked(shown): Asked<Shown>) -> Resul
         ..Pager::default()
     };
     let rows = listed.records.into_iter().map(row).collect();
-    Ok(page(&AuditPage { frame: visit.frame("Audit", Section::Audit), queue: shown.queue, rows, pager }))
+    Ok(page(&AuditPage {
+        frame: visit.frame("Audit", Section::Audit),
+        queue: shown.queue,
+        rows,
+        pager,
+    }))
 }
 
 fn row(record: wire::AuditRecord) -> Row {
     let is_refused = record.count > 0;
-    let changed = record.values.iter().map(|value| match (value.before.as_str(), value.after.as_str()) {
-        ("", after) => format!("{}: {after}", value.name),
-        (before, "") => format!("{}: {before}, gone", value.name),
-        (before, after) => format!("{}: {before} → {after}", value.name),
-    });
-    let parts = [record.subject, record.reason].into_iter().filter(|part| !part.is_empty()).chain(changed);
+    let changed =
+        record.values.iter().map(|value| match (value.before.as_str(), value.after.as_str()) {
+            ("", after) => format!("{}: {after}", value.name),
+            (before, "") => format!("{}: {before}, gone", value.name),
+            (before, after) => format!("{}: {before} → {after}", value.name),
+        });
+    let parts =
+        [record.subject, record.reason].into_iter().filter(|part| !part.is_empty()).chain(changed);
     Row {
         at: Time::at(record.at_ms),
         who: record.who,
@@ -82,7 +93,11 @@ fn row(record: wire::AuditRecord) -> Row {
         action: record.action,
         queue: record.queue,
         text: parts.collect::<Vec<_>>().join("; "),
-        outcome: if record.count > 1 { format!("{}, {} times", record.outcome, count(record.count)) } else { record.outcome },
+        outcome: if record.count > 1 {
+            format!("{}, {} times", record.outcome, count(record.count))
+        } else {
+            record.outcome
+        },
         is_refused,
     }
 }

@@ -1,4 +1,5 @@
-//! Charts of the broker's history, and the small trends in tables. The server draws them, so they are there when the page is.
+//! Charts of the broker's history, and the small trends in tables. The server draws them, so they
+//! are there when the page is.
 //!
 //! `chart.html` prints a chart, and `assets/chart.js` shows the values under the pointer.
 
@@ -13,8 +14,13 @@ use super::time::Time;
 use super::visit::Visit;
 
 /// The spans to choose from: in the address, on the page, and in minutes.
-const SPANS: [(&str, &str, u64); 5] =
-    [("15m", "15 min", 15), ("1h", "1 h", 60), ("6h", "6 h", 360), ("24h", "24 h", 1_440), ("7d", "7 d", 10_080)];
+const SPANS: [(&str, &str, u64); 5] = [
+    ("15m", "15 min", 15),
+    ("1h", "1 h", 60),
+    ("6h", "6 h", 360),
+    ("24h", "24 h", 1_440),
+    ("7d", "7 d", 10_080),
+];
 
 /// A curve has about so many points at most. Each one sums up some steps.
 const POINTS: usize = 90;
@@ -88,10 +94,18 @@ type Figure = (&'static str, &'static str, fn(&Point) -> f64);
 
 impl History {
     /// `queue` is empty for the sums of all queues. An unknown `span` is an hour.
-    pub(super) async fn of(visit: &mut Visit, queue: &str, span: &str) -> Result<History, ErrorPage> {
-        let (chosen, _, minutes) = SPANS.into_iter().find(|(value, ..)| *value == span).unwrap_or(SPANS[1]);
-        let history = visit.ask(op::History, &wire::History { queue: queue.to_owned(), span_ms: minutes * 60_000 }).await?;
-        let spans = SPANS.map(|(value, text, _)| Span { value, text, is_current: value == chosen }).into();
+    pub(super) async fn of(
+        visit: &mut Visit,
+        queue: &str,
+        span: &str,
+    ) -> Result<History, ErrorPage> {
+        let (chosen, _, minutes) =
+            SPANS.into_iter().find(|(value, ..)| *value == span).unwrap_or(SPANS[1]);
+        let history = visit
+            .ask(op::History, &wire::History { queue: queue.to_owned(), span_ms: minutes * 60_000 })
+            .await?;
+        let spans =
+            SPANS.map(|(value, text, _)| Span { value, text, is_current: value == chosen }).into();
         Ok(History { spans, ..History::new(&history, queue.is_empty()) })
     }
 
@@ -99,20 +113,50 @@ impl History {
     fn new(history: &wire::HistoryResponse, names_queues: bool) -> History {
         let wire::HistoryResponse { step_ms, steps, marks } = history;
         let runs = steps.chunk_by(|a, b| b.at_ms.abs_diff(a.at_ms) < 2 * step_ms);
-        let runs: Vec<Vec<Point>> =
-            runs.map(|run| run.rchunks(steps.len().div_ceil(POINTS)).rev().map(|steps| Point::of(steps, *step_ms)).collect()).collect();
-        let times = || runs.iter().flatten().map(|point| point.at_ms).chain(marks.iter().map(|mark| mark.at_ms));
+        let runs: Vec<Vec<Point>> = runs
+            .map(|run| {
+                run.rchunks(steps.len().div_ceil(POINTS))
+                    .rev()
+                    .map(|steps| Point::of(steps, *step_ms))
+                    .collect()
+            })
+            .collect();
+        let times = || {
+            runs.iter()
+                .flatten()
+                .map(|point| point.at_ms)
+                .chain(marks.iter().map(|mark| mark.at_ms))
+        };
         let (from_ms, to_ms) = (times().min().unwrap_or(0), times().max().unwrap_or(0));
-        let mut history = History { runs, from_ms, to_ms, marks: Vec::new(), spans: Vec::new(), page: "?".to_owned() };
+        let mut history = History {
+            runs,
+            from_ms,
+            to_ms,
+            marks: Vec::new(),
+            spans: Vec::new(),
+            page: "?".to_owned(),
+        };
         let text = |mark: &wire::HistoryMark| {
-            if names_queues && !mark.queue.is_empty() { format!("{}: {}", mark.queue, mark.text) } else { mark.text.clone() }
+            if names_queues && !mark.queue.is_empty() {
+                format!("{}: {}", mark.queue, mark.text)
+            } else {
+                mark.text.clone()
+            }
         };
         let mut rest = &marks[..];
         while let [first, later @ ..] = rest {
             let x = history.x(first.at_ms);
-            let others = later.iter().take_while(|mark| history.x(mark.at_ms) < x + MARK_DISTANCE).count();
-            let others_text = later[..others].iter().take(MARKS_MAX).map(text).collect::<Vec<_>>().join("\n");
-            history.marks.push(Mark { x: format!("{x:.2}"), time: Time::short(first.at_ms), text: text(first), others, others_text });
+            let others =
+                later.iter().take_while(|mark| history.x(mark.at_ms) < x + MARK_DISTANCE).count();
+            let others_text =
+                later[..others].iter().take(MARKS_MAX).map(text).collect::<Vec<_>>().join("\n");
+            history.marks.push(Mark {
+                x: format!("{x:.2}"),
+                time: Time::short(first.at_ms),
+                text: text(first),
+                others,
+                others_text,
+            });
             rest = &later[others..];
         }
         history.marks.drain(..history.marks.len().saturating_sub(MARKS_MAX));
@@ -133,37 +177,66 @@ impl History {
     }
 
     pub(super) fn rates(&self) -> Chart {
-        let figures: [Figure; 3] =
-            [("in", "soft", |point| point.published), ("out", "accent", |point| point.acked), ("failed", "bad", |point| point.failed)];
+        let figures: [Figure; 3] = [
+            ("in", "soft", |point| point.published),
+            ("out", "accent", |point| point.acked),
+            ("failed", "bad", |point| point.failed),
+        ];
         self.chart("Messages /s", &figures, round_up, rate)
     }
 
     pub(super) fn backlog(&self) -> Chart {
-        self.chart("Backlog", &[("", "accent", |point| point.backlog)], round_up, |messages| count(whole(messages)))
+        self.chart("Backlog", &[("", "accent", |point| point.backlog)], round_up, |messages| {
+            count(whole(messages))
+        })
     }
 
     pub(super) fn oldest_wait(&self) -> Chart {
         let top = |ms: f64| {
-            let unit = [86_400_000.0, 3_600_000.0, 60_000.0].into_iter().find(|unit| ms >= *unit).unwrap_or(1_000.0);
+            let unit = [86_400_000.0, 3_600_000.0, 60_000.0]
+                .into_iter()
+                .find(|unit| ms >= *unit)
+                .unwrap_or(1_000.0);
             (ms / unit).ceil().max(1.0) * unit
         };
-        self.chart("Oldest wait", &[("", "accent", |point| point.oldest_wait_ms)], top, |ms| age(whole(ms)))
+        self.chart("Oldest wait", &[("", "accent", |point| point.oldest_wait_ms)], top, |ms| {
+            age(whole(ms))
+        })
     }
 
     /// `None`: no attempt has ended in this span.
     pub(super) fn handler_time(&self) -> Option<Chart> {
         let words = |ms: f64| handler_time((!ms.is_nan()).then(|| whole(ms)));
         let has_times = self.runs.iter().flatten().any(|point| !point.handler_ms.is_nan());
-        has_times.then(|| self.chart("Handler time", &[("", "accent", |point| point.handler_ms)], round_up, words))
+        has_times.then(|| {
+            self.chart("Handler time", &[("", "accent", |point| point.handler_ms)], round_up, words)
+        })
     }
 
-    fn chart(&self, title: &'static str, figures: &[Figure], top: fn(f64) -> f64, words: fn(f64) -> String) -> Chart {
+    fn chart(
+        &self,
+        title: &'static str,
+        figures: &[Figure],
+        top: fn(f64) -> f64,
+        words: fn(f64) -> String,
+    ) -> Chart {
         let points = || self.runs.iter().flatten();
-        let top = top(points().flat_map(|point| figures.iter().map(move |(.., of)| of(point))).fold(0.0, f64::max));
+        let top = top(points()
+            .flat_map(|point| figures.iter().map(move |(.., of)| of(point)))
+            .fold(0.0, f64::max));
         let line = |&(name, class, of): &Figure| {
             let is_known = |point: &&Point| !of(point).is_nan();
-            let runs = self.runs.iter().map(|run| path(run.iter().filter(is_known).map(|point| (self.x(point.at_ms), of(point) / top))));
-            Line { name, class, path: runs.collect(), newest: points().last().map(of).map(words).unwrap_or_default() }
+            let runs = self.runs.iter().map(|run| {
+                path(
+                    run.iter().filter(is_known).map(|point| (self.x(point.at_ms), of(point) / top)),
+                )
+            });
+            Line {
+                name,
+                class,
+                path: runs.collect(),
+                newest: points().last().map(of).map(words).unwrap_or_default(),
+            }
         };
         let read = |point: &Point| {
             let values: Vec<_> = figures.iter().map(|(.., of)| words(of(point))).collect();
@@ -185,11 +258,15 @@ impl History {
 
 impl Point {
     fn of(steps: &[wire::HistoryStep], step_ms: u64) -> Point {
-        let most = |of: fn(&wire::HistoryStep) -> u64| real(steps.iter().map(of).max().unwrap_or(0));
+        let most =
+            |of: fn(&wire::HistoryStep) -> u64| real(steps.iter().map(of).max().unwrap_or(0));
         let seconds = real((steps.len() as u64 * step_ms).max(1)) / 1_000.0;
-        let rate = |of: fn(&wire::HistoryStep) -> u64| steps.iter().map(|step| real(of(step))).sum::<f64>() / seconds;
+        let rate = |of: fn(&wire::HistoryStep) -> u64| {
+            steps.iter().map(|step| real(of(step))).sum::<f64>() / seconds
+        };
         let attempts = |step: &wire::HistoryStep| real(step.acked + step.failed);
-        let handler_ms: f64 = steps.iter().map(|step| real(step.handler_ms()) * attempts(step)).sum();
+        let handler_ms: f64 =
+            steps.iter().map(|step| real(step.handler_ms()) * attempts(step)).sum();
         Point {
             at_ms: steps.last().map_or(0, |step| step.at_ms),
             backlog: most(|step| step.backlog),
@@ -202,9 +279,16 @@ impl Point {
     }
 }
 
-/// For each queue the path of its backlog in the last hour. It is empty if the broker has no history of the queue.
+/// For each queue the path of its backlog in the last hour. It is empty if the broker has no
+/// history of the queue.
 pub(super) async fn trends(visit: &Visit, queues: Vec<String>) -> Vec<String> {
-    visit.broker().backlog_trends(visit.caller(), queues).await.iter().map(|values| trend(values)).collect()
+    visit
+        .broker()
+        .backlog_trends(visit.caller(), queues)
+        .await
+        .iter()
+        .map(|values| trend(values))
+        .collect()
 }
 
 /// Fewer than ten messages do not fill the height, so that a healthy queue looks flat.
@@ -214,13 +298,15 @@ fn trend(values: &[u64]) -> String {
     path((0..).zip(values).map(|(at, value)| (100.0 * real(at) / last, real(*value) / top)))
 }
 
-/// A path through points in a square of 100. Each has its place in percent, and its height from 0 to 1.
+/// A path through points in a square of 100. Each has its place in percent, and its height from 0
+/// to 1.
 fn path(points: impl Iterator<Item = (f64, f64)>) -> String {
     let mut path = String::new();
     for (x, height) in points {
         // The segment without a length shows a single point as a dot.
         let (before, after) = if path.is_empty() { ("M", "h0") } else { ("L", "") };
-        write!(path, "{before}{x:.1} {:.1}{after}", 100.0 - 100.0 * height).expect("a string takes all");
+        write!(path, "{before}{x:.1} {:.1}{after}", 100.0 - 100.0 * height)
+            .expect("a string takes all");
     }
     path
 }
@@ -229,7 +315,8 @@ fn path(points: impl Iterator<Item = (f64, f64)>) -> String {
 fn round_up(value: f64) -> f64 {
     let value = value * 1.15;
     let power = 10_f64.powf(value.max(1.0).log10().floor());
-    let steps: &[f64] = if power > 1.0 { &[1.0, 1.5, 2.0, 3.0, 4.0, 6.0, 8.0] } else { &[1.0, 2.0, 4.0, 6.0, 8.0] };
+    let steps: &[f64] =
+        if power > 1.0 { &[1.0, 1.5, 2.0, 3.0, 4.0, 6.0, 8.0] } else { &[1.0, 2.0, 4.0, 6.0, 8.0] };
     steps.iter().map(|step| step * power).find(|top| *top >= value).unwrap_or(10.0 * power)
 }
 
@@ -254,7 +341,11 @@ fn real(value: u64) -> f64 {
     value as f64
 }
 
-#[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "the values were such numbers")]
+#[expect(
+    clippy::cast_possible_truncation,
+    clippy::cast_sign_loss,
+    reason = "the values were such numbers"
+)]
 fn whole(value: f64) -> u64 {
     value.round() as u64
 }
@@ -265,14 +356,27 @@ mod tests {
 
     #[test]
     fn a_time_without_figures_is_a_gap_and_near_marks_share_a_line() {
-        let step = |at_s: u64, published| wire::HistoryStep { at_ms: at_s * 1_000, published, ..wire::HistoryStep::default() };
-        let mark = |at_s: u64| wire::HistoryMark { at_ms: at_s * 1_000, ..wire::HistoryMark::default() };
-        let (steps, marks) = (vec![step(10, 0), step(20, 20), step(110, 10)], vec![mark(60), mark(61), mark(100)]);
+        let step = |at_s: u64, published| wire::HistoryStep {
+            at_ms: at_s * 1_000,
+            published,
+            ..wire::HistoryStep::default()
+        };
+        let mark =
+            |at_s: u64| wire::HistoryMark { at_ms: at_s * 1_000, ..wire::HistoryMark::default() };
+        let (steps, marks) =
+            (vec![step(10, 0), step(20, 20), step(110, 10)], vec![mark(60), mark(61), mark(100)]);
         let history = History::new(&wire::HistoryResponse { step_ms: 10_000, steps, marks }, true);
         let rates = history.rates();
-        assert_eq!((&*rates.top, &*rates.lines[0].path, &*rates.lines[0].newest), ("4.0", "M0.0 100.0h0L10.0 50.0M100.0 75.0h0", "1.0"));
+        assert_eq!(
+            (&*rates.top, &*rates.lines[0].path, &*rates.lines[0].newest),
+            ("4.0", "M0.0 100.0h0L10.0 50.0M100.0 75.0h0", "1.0")
+        );
         let marks: Vec<_> = history.marks.iter().map(|mark| (&*mark.x, mark.others)).collect();
         assert_eq!(marks, [("50.00", 1), ("90.00", 0)]);
-        assert!(History::new(&wire::HistoryResponse::default(), true).backlog().lines[0].path.is_empty());
+        assert!(
+            History::new(&wire::HistoryResponse::default(), true).backlog().lines[0]
+                .path
+                .is_empty()
+        );
     }
 }

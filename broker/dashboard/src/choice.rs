@@ -10,5 +10,11 @@ pub(super) struct Choice {
 
 /// Values with their words; without a known `chosen` browsers show the first.
 pub(super) fn choices(all: &[(&str, &str)], chosen: &str) -> Vec<Choice> {
-    all.iter().map(|(value, text)| Choice { value: (*value).to_owned(), text: (*text).to_owned(), is_chosen: *value == chosen }).collect()
+    all.iter()
+        .map(|(value, text)| Choice {
+            value: (*value).to_owned(),
+            text: (*text).to_owned(),
+            is_chosen: *value == chosen,
+        })
+        .collect()
 }

@@ -1,4 +1,5 @@
-//! The cluster: its nodes, who leads, and how far behind the others are. Any node shows it; the leader knows most.
+//! The cluster: its nodes, who leads, and how far behind the others are. Any node shows it; the
+//! leader knows most.
 
 use askama::Template;
 use axum::http::StatusCode;
@@ -59,7 +60,11 @@ pub(super) async fn cluster(visit: Visit) -> Result<Response, ErrorPage> {
         leader_dashboard: leader_dashboard(&status, visit.look()),
         leader: status.leader.map_or_else(String::new, |leader| leader.to_string()),
         facts: facts(&status),
-        members: status.members.iter().map(|member| MemberView::new(member, &status, visit.look())).collect(),
+        members: status
+            .members
+            .iter()
+            .map(|member| MemberView::new(member, &status, visit.look()))
+            .collect(),
     }))
 }
 
@@ -70,9 +75,11 @@ fn warning(status: &ClusterStatus) -> String {
     let text = if status.cluster_id.is_empty() {
         "This node is not in a cluster yet. Add it at the leader: qwer-q cluster add."
     } else if status.healing {
-        "This node has lost files. It does not vote until it has copied everything from the others."
+        "This node has lost files. It does not vote until it has copied everything from the \
+         others."
     } else if status.leader.is_none() {
-        "No node leads, so clients are not served. A majority of the voting nodes must run and reach each other."
+        "No node leads, so clients are not served. A majority of the voting nodes must run and \
+         reach each other."
     } else {
         ""
     };
@@ -87,7 +94,14 @@ fn leader_dashboard(status: &ClusterStatus, look: Look) -> String {
 
 fn facts(status: &ClusterStatus) -> Vec<(&'static str, String)> {
     vec![
-        ("Cluster", if status.cluster_id.is_empty() { "none yet".to_owned() } else { status.cluster_id.clone() }),
+        (
+            "Cluster",
+            if status.cluster_id.is_empty() {
+                "none yet".to_owned()
+            } else {
+                status.cluster_id.clone()
+            },
+        ),
         ("This node", format!("{}, {}", status.node_id, status.role.name())),
         ("State", status.state_text().unwrap_or_else(|| "–".to_owned())),
         ("Last entry of the log", count(status.last_log_index)),
@@ -107,7 +121,11 @@ impl MemberView {
             leads: status.leader == Some(member.id),
             votes: if member.voter { "yes" } else { "no" },
             clients: or_dash(&member.client_address),
-            dashboard: if member.id == status.node_id { String::new() } else { look.elsewhere(&member.http_address, "/cluster") },
+            dashboard: if member.id == status.node_id {
+                String::new()
+            } else {
+                look.elsewhere(&member.http_address, "/cluster")
+            },
             nodes: or_dash(&member.raft_address),
             lag: member.lag.map_or_else(|| "–".to_owned(), count),
             last_contact: match member.last_contact_ms {

@@ -1,4 +1,5 @@
-//! The expression that a visitor filters messages by, as `--where` takes it, and the broker's word on what is wrong with it.
+//! The expression that a visitor filters messages by, as `--where` takes it, and the broker's word
+//! on what is wrong with it.
 
 use qwerq_proto::{ErrorCode, wire};
 
@@ -21,11 +22,21 @@ impl Condition {
         Condition { text: text.trim().to_owned(), mistake: None }
     }
 
-    /// Keeps a refusal of the expression for the page, which then shows no results. Other refusals are passed on.
-    pub(super) fn judged<T: Default>(&mut self, outcome: Result<T, ErrorPage>) -> Result<T, ErrorPage> {
+    /// Keeps a refusal of the expression for the page, which then shows no results. Other refusals
+    /// are passed on.
+    pub(super) fn judged<T: Default>(
+        &mut self,
+        outcome: Result<T, ErrorPage>,
+    ) -> Result<T, ErrorPage> {
         match outcome {
-            Err(page) if matches!(page.error.known_code(), Some(ErrorCode::InvalidExpression | ErrorCode::ContractRequired)) => {
-                self.mistake = Some(Mistake { place: self.place(&page.error), message: page.error.message });
+            Err(page)
+                if matches!(
+                    page.error.known_code(),
+                    Some(ErrorCode::InvalidExpression | ErrorCode::ContractRequired)
+                ) =>
+            {
+                self.mistake =
+                    Some(Mistake { place: self.place(&page.error), message: page.error.message });
                 Ok(T::default())
             }
             other => other,
@@ -35,7 +46,11 @@ impl Condition {
     /// An input has one line, so the column is enough.
     fn place(&self, error: &wire::Error) -> Option<(String, String, String)> {
         let column: usize = error.details.get("column")?.parse().ok()?;
-        let start = self.text.char_indices().nth(column.checked_sub(1)?).map_or(self.text.len(), |(at, _)| at);
+        let start = self
+            .text
+            .char_indices()
+            .nth(column.checked_sub(1)?)
+            .map_or(self.text.len(), |(at, _)| at);
         let (before, rest) = self.text.split_at(start);
         let word = rest.find(|c: char| !c.is_alphanumeric() && c != '_').unwrap_or(rest.len());
         let (at, after) = rest.split_at(word.max(rest.chars().next().map_or(0, char::len_utf8)));

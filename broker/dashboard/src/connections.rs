@@ -33,8 +33,10 @@ struct ConnectionsPage {
 #[utoipa::path(get, path = "/connections", tag = "dashboard", responses((status = 200, description = "The page", body = String, content_type = "text/html")))]
 pub(super) async fn connections(visit: Visit) -> Result<Response, ErrorPage> {
     let consumers = consumer::of(&visit, None).await?;
-    let connections = connected(visit.state(), visit.caller(), &consumers).map_err(|error| visit.refused(error))?;
-    let connections: Vec<ConnectionView> = connections.into_iter().map(ConnectionView::from).collect();
+    let connections = connected(visit.state(), visit.caller(), &consumers)
+        .map_err(|error| visit.refused(error))?;
+    let connections: Vec<ConnectionView> =
+        connections.into_iter().map(ConnectionView::from).collect();
     Ok(page(&ConnectionsPage {
         frame: visit.frame("Clients", Section::Connections),
         summary: counted(connections.len() as u64, "connection", "connections"),

@@ -28,7 +28,11 @@ impl From<Consumer> for ConsumerView {
             queue: consumer.queue,
             group: consumer.group.unwrap_or_default(),
             // One of its leases has expired. It gets no messages until it shows a sign of life.
-            role: if consumer.silent { format!("{}, silent", consumer.role) } else { consumer.role.to_owned() },
+            role: if consumer.silent {
+                format!("{}, silent", consumer.role)
+            } else {
+                consumer.role.to_owned()
+            },
             connection: consumer.session.to_string(),
             in_flight: count(consumer.in_flight),
             prefetch: count(u64::from(consumer.prefetch)),

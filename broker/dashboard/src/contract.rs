@@ -1,4 +1,5 @@
-//! The contract of a queue: its versions, the text of one, who uses which, and a form that checks or registers another.
+//! The contract of a queue: its versions, the text of one, who uses which, and a form that checks
+//! or registers another.
 
 use askama::Template;
 use axum::response::Response;
@@ -82,7 +83,11 @@ struct ContractPage {
         (status = 404, description = "A page that says that there is no such queue or version", body = String, content_type = "text/html"),
     )
 )]
-pub(super) async fn contract(mut visit: Visit, QueueName(name): QueueName, Asked(shown): Asked<Shown>) -> Result<Response, ErrorPage> {
+pub(super) async fn contract(
+    mut visit: Visit,
+    QueueName(name): QueueName,
+    Asked(shown): Asked<Shown>,
+) -> Result<Response, ErrorPage> {
     let queue = visit.queue(&name).await?;
     let head = QueueHead::of(&mut visit, &queue, Tab::Contract).await?;
     let list = wire::SchemaList { all_versions: true, queue: name.clone() };
@@ -90,24 +95,40 @@ pub(super) async fn contract(mut visit: Visit, QueueName(name): QueueName, Asked
     let got: Option<wire::SchemaResponse> = match list.versions.is_empty() {
         true => None,
         false => {
-            let get = wire::SchemaGet { queue: name.clone(), version: shown.version.parse().unwrap_or(0), ..wire::SchemaGet::default() };
+            let get = wire::SchemaGet {
+                queue: name.clone(),
+                version: shown.version.parse().unwrap_or(0),
+                ..wire::SchemaGet::default()
+            };
             Some(visit.ask(op::SchemaGet, &get).await?)
         }
     };
     let clients = visit.ask(op::SchemaClients, &wire::QueueName { name: name.clone() }).await?;
-    let (current, sources) = got.map(|got| (got.version.unwrap_or_default(), got.sources)).unwrap_or_default();
-    let older = list.versions.iter().map(|version| version.version).filter(|version| *version < current.version).max();
+    let (current, sources) =
+        got.map(|got| (got.version.unwrap_or_default(), got.sources)).unwrap_or_default();
+    let older = list
+        .versions
+        .iter()
+        .map(|version| version.version)
+        .filter(|version| *version < current.version)
+        .max();
     let view = |version: wire::SchemaVersion| version_view(version, current.version, older);
     let mut versions: Vec<VersionView> = list.versions.into_iter().map(view).collect();
     versions.sort_by_key(|version| std::cmp::Reverse(version.number));
     let files: Vec<FileView> = sources.into_iter().filter(bundled::is_shown).map(file).collect();
     Ok(page(&ContractPage {
-        frame: visit.frame(format!("Contract of {name}"), if head.is_stream { Section::Streams } else { Section::Queues }),
+        frame: visit.frame(
+            format!("Contract of {name}"),
+            if head.is_stream { Section::Streams } else { Section::Queues },
+        ),
         command: format!("qwer-q contract register -q {name} -p message.proto -m my.v1.Message"),
         compatibility: queue.options.and_then(|options| options.compatibility).unwrap_or_default(),
         versions,
         shown: current.version,
-        path: files.iter().find(|file| !file.is_folded).map_or_else(|| "message.proto".to_owned(), |file| file.path.clone()),
+        path: files
+            .iter()
+            .find(|file| !file.is_folded)
+            .map_or_else(|| "message.proto".to_owned(), |file| file.path.clone()),
         files,
         gen_commands: GEN_COMMANDS,
         clients: clients.clients.into_iter().map(client).collect(),
@@ -152,7 +173,11 @@ fn version_view(version: wire::SchemaVersion, shown: u32, older: Option<u32>) ->
 }
 
 fn file(file: wire::SourceFile) -> FileView {
-    FileView { is_folded: file.path.starts_with("google/protobuf/"), path: file.path, text: file.text }
+    FileView {
+        is_folded: file.path.starts_with("google/protobuf/"),
+        path: file.path,
+        text: file.text,
+    }
 }
 
 fn client(client: wire::SchemaClient) -> ClientView {

@@ -56,12 +56,17 @@ pub(super) const GEN_COMMANDS: [&str; 4] = [
     get, path = "/contracts", tag = "dashboard", params(Shown),
     responses((status = 200, description = "The page", body = String, content_type = "text/html"))
 )]
-pub(super) async fn contracts(mut visit: Visit, Asked(shown): Asked<Shown>) -> Result<Response, ErrorPage> {
+pub(super) async fn contracts(
+    mut visit: Visit,
+    Asked(shown): Asked<Shown>,
+) -> Result<Response, ErrorPage> {
     let list = visit.ask(op::SchemaList, &wire::SchemaList::default()).await?;
     let mut versions = list.versions;
     versions.sort_by(|a, b| (&a.message_type, &a.queue).cmp(&(&b.message_type, &b.queue)));
     let summary = counted(versions.len() as u64, "queue has one", "queues have one");
-    let (versions, pager) = pager::numbered(versions, shown.page.parse().unwrap_or(1), |number| format!("/contracts?page={number}"));
+    let (versions, pager) = pager::numbered(versions, shown.page.parse().unwrap_or(1), |number| {
+        format!("/contracts?page={number}")
+    });
     Ok(page(&ContractsPage {
         frame: visit.frame("Contracts", Section::Contracts),
         summary,
@@ -77,7 +82,11 @@ fn row(version: wire::SchemaVersion) -> Row {
         registered_at: Time::at(version.registered_at_ms),
         queue: version.queue,
         message_type: version.message_type,
-        answer: if version.result_type.is_empty() { version.reply_type } else { format!("{} (result)", version.result_type) },
+        answer: if version.result_type.is_empty() {
+            version.reply_type
+        } else {
+            format!("{} (result)", version.result_type)
+        },
         version: version.version,
         registered_by: version.registered_by,
     }

@@ -1,6 +1,8 @@
-//! Pauses and limits as pages show them: the rows on a queue's page, and the buttons that pause and resume.
+//! Pauses and limits as pages show them: the rows on a queue's page, and the buttons that pause and
+//! resume.
 //!
-//! `pause_form.html` prints the buttons, and `assets/actions.js` sends them to REST. `lanes.rs` uses the same buttons.
+//! `pause_form.html` prints the buttons, and `assets/actions.js` sends them to REST. `lanes.rs`
+//! uses the same buttons.
 
 use qwerq_proto::controls::{InForce, summary};
 use qwerq_proto::wire;
@@ -13,7 +15,8 @@ pub(super) struct PauseForm {
     pub(super) what: String,
     /// The path of REST without `/pause` or `/resume`.
     pub(super) path: String,
-    /// The words of the command line before and after `pause` or `resume`. The script adds what the JSON has.
+    /// The words of the command line before and after `pause` or `resume`. The script adds what the
+    /// JSON has.
     pub(super) noun: &'static str,
     pub(super) arguments: String,
     /// The JSON that a pause sends.
@@ -42,7 +45,12 @@ pub(super) fn rows(queue: &wire::QueueInfo, controls: &wire::Controls) -> Vec<Co
     let row = |group: &str| {
         let InForce { options, own, pauses } = InForce::of(queue, controls, group);
         let (what, path, noun, arguments) = match group {
-            "" => ("the queue".to_owned(), format!("/api/v1/queues/{}", queue.name), "queue", queue.name.clone()),
+            "" => (
+                "the queue".to_owned(),
+                format!("/api/v1/queues/{}", queue.name),
+                "queue",
+                queue.name.clone(),
+            ),
             _ => (
                 format!("the group {group}"),
                 format!("/api/v1/queues/{}/groups/{group}", queue.name),
@@ -50,10 +58,24 @@ pub(super) fn rows(queue: &wire::QueueInfo, controls: &wire::Controls) -> Vec<Co
                 format!("{group} -q {}", queue.name),
             ),
         };
-        let resumes = pauses.iter().filter(|pause| pause.group == group).map(|_| (String::new(), "{}".to_owned())).collect();
-        let words = |pause: &wire::Pause| paused(if pause.group == group { "" } else { "queue " }, pause, String::new());
+        let resumes = pauses
+            .iter()
+            .filter(|pause| pause.group == group)
+            .map(|_| (String::new(), "{}".to_owned()))
+            .collect();
+        let words = |pause: &wire::Pause| {
+            paused(if pause.group == group { "" } else { "queue " }, pause, String::new())
+        };
         let form = PauseForm { what, path, noun, arguments, body: "{}".to_owned(), resumes };
-        ControlRow { group: group.to_owned(), pauses: pauses.iter().map(words).collect(), limits: summary(&options, &own), form }
+        ControlRow {
+            group: group.to_owned(),
+            pauses: pauses.iter().map(words).collect(),
+            limits: summary(&options, &own),
+            form,
+        }
     };
-    std::iter::once("").chain(queue.groups.iter().map(|group| group.name.as_str())).map(row).collect()
+    std::iter::once("")
+        .chain(queue.groups.iter().map(|group| group.name.as_str()))
+        .map(row)
+        .collect()
 }

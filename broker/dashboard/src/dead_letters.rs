@@ -1,5 +1,5 @@
-//! The list `dead` of a queue's page: dead letters by their error (`kinds.rs`), then each one with an editor for its payload, and actions on
-//! one, some or all of them.
+//! The list `dead` of a queue's page: dead letters by their error (`kinds.rs`), then each one with
+//! an editor for its payload, and actions on one, some or all of them.
 //!
 //! This module only renders the list. `assets/dead_letters.js` sends the actions.
 
@@ -32,7 +32,8 @@ const ROWS: u32 = 25;
 /// Dead letters that a search for text reads in one step.
 const SEARCHED_AT_ONCE: u32 = 200;
 
-/// The broker reads a limited number of dead letters in each step. One page takes so many steps to fill its list.
+/// The broker reads a limited number of dead letters in each step. One page takes so many steps to
+/// fill its list.
 const STEPS_MAX: usize = 20;
 
 /// Lines that the payload's editor has at most.
@@ -101,15 +102,34 @@ pub(super) async fn list(visit: &mut Visit, listing: &Listing<'_>) -> Result<Lis
         filter: query.condition.clone(),
         ..all.clone()
     };
-    let (from_seq, count_from) = (shown.from.parse().unwrap_or(0), shown.count_from.parse().unwrap_or(0));
-    let Page { listed, read, next } = page(visit, wire::DeadLetters { from_seq, ..wanted.clone() }, query).await?;
-    let link = |from: u64| format!("{}{}&from={from}", listing.address(State::Dead), parameters(&wanted));
+    let (from_seq, count_from) =
+        (shown.from.parse().unwrap_or(0), shown.count_from.parse().unwrap_or(0));
+    let Page { listed, read, next } =
+        page(visit, wire::DeadLetters { from_seq, ..wanted.clone() }, query).await?;
+    let link =
+        |from: u64| format!("{}{}&from={from}", listing.address(State::Dead), parameters(&wanted));
     let (mut kinds, mut progress, mut pager) = (None, None, Pager::default());
     if query.has_text() {
-        let (searched, next) = (wire::Searched { read, ..wire::Searched::default() }, next.map(link).unwrap_or_default());
-        progress = Some(Progress::of_list(State::Dead, listed.len(), searched, counts.messages(State::Dead), next));
+        let (searched, next) = (
+            wire::Searched { read, ..wire::Searched::default() },
+            next.map(link).unwrap_or_default(),
+        );
+        progress = Some(Progress::of_list(
+            State::Dead,
+            listed.len(),
+            searched,
+            counts.messages(State::Dead),
+            next,
+        ));
     } else {
-        kinds = Some(Kinds::count(visit, &wire::DeadLetters { from_seq: count_from, ..wanted.clone() }, address).await?);
+        kinds = Some(
+            Kinds::count(
+                visit,
+                &wire::DeadLetters { from_seq: count_from, ..wanted.clone() },
+                address,
+            )
+            .await?,
+        );
         pager = Pager {
             previous: (from_seq > 0).then(|| link(0)),
             previous_text: "First page",
@@ -121,27 +141,53 @@ pub(super) async fn list(visit: &mut Visit, listing: &Listing<'_>) -> Result<Lis
     let is_filtered = wanted != all;
     let matching_count = match &kinds {
         Some(kinds) if is_filtered || head.shares_dead_letters => {
-            format!("{}{}", if count_from == 0 && kinds.further.is_none() { "" } else { "at least " }, count(kinds.letters))
+            format!(
+                "{}{}",
+                if count_from == 0 && kinds.further.is_none() { "" } else { "at least " },
+                count(kinds.letters)
+            )
         }
         _ => count(head.dead),
     };
     let is_empty = listed.is_empty() && next.is_none();
-    let (mut contracts, mut dead_letters) = (PageContracts::of(&queue.name), Vec::with_capacity(listed.len()));
+    let (mut contracts, mut dead_letters) =
+        (PageContracts::of(&queue.name), Vec::with_capacity(listed.len()));
     for dead_letter in listed {
         let payload = dead_letter.payload.clone();
         dead_letters.push(view(contracts.view(visit, dead_letter).await, &payload));
     }
-    let reasons = ["", "max-deliveries", "rejected", "invalid", "expired", "damaged", "unmatched", "parts-failed"]
-        .map(|reason| (reason, if reason.is_empty() { "any" } else { reason }));
-    let named = QueueNames { dead_letter_queue: Some(queue.name.clone()), limit: SOURCES_MAX, ..QueueNames::default() };
+    let reasons = [
+        "",
+        "max-deliveries",
+        "rejected",
+        "invalid",
+        "expired",
+        "damaged",
+        "unmatched",
+        "parts-failed",
+    ]
+    .map(|reason| (reason, if reason.is_empty() { "any" } else { reason }));
+    let named = QueueNames {
+        dead_letter_queue: Some(queue.name.clone()),
+        limit: SOURCES_MAX,
+        ..QueueNames::default()
+    };
     let html = fragment(&DeadLetters {
         has_none: is_empty && !is_filtered && !query.has_text() && from_seq == 0,
         sources: visit.broker().queue_names(visit.caller(), named).await,
         head,
         query,
         has_contract: queue.contract.is_some(),
-        contract: queue.contract.as_ref().map(|contract| contract.message_type.clone()).unwrap_or_default(),
-        max_deliveries: queue.options.as_ref().and_then(|options| options.max_deliveries).unwrap_or_default(),
+        contract: queue
+            .contract
+            .as_ref()
+            .map(|contract| contract.message_type.clone())
+            .unwrap_or_default(),
+        max_deliveries: queue
+            .options
+            .as_ref()
+            .and_then(|options| options.max_deliveries)
+            .unwrap_or_default(),
         reasons: choices(&reasons, &shown.reason),
         filter: kinds::selection(&wanted, None, now_ms()),
         error: shown.error.clone(),
@@ -168,13 +214,28 @@ struct Page {
     next: Option<u64>,
 }
 
-async fn page(visit: &mut Visit, mut wanted: wire::DeadLetters, query: &Query) -> Result<Page, ErrorPage> {
-    let (mut page, mut contracts, mut bytes) = (Page::default(), PageContracts::of(&wanted.queue), 0);
+async fn page(
+    visit: &mut Visit,
+    mut wanted: wire::DeadLetters,
+    query: &Query,
+) -> Result<Page, ErrorPage> {
+    let (mut page, mut contracts, mut bytes) =
+        (Page::default(), PageContracts::of(&wanted.queue), 0);
     wanted.max = if query.has_text() { SEARCHED_AT_ONCE } else { ROWS + 1 };
     for _ in 0..STEPS_MAX {
         let step = visit.ask(op::DeadLetters, &wanted).await?;
         let taken = match query.has_text() {
-            true => query.search().verdicts(visit, &mut contracts, step.messages.clone(), &mut wire::Searched::default()).await,
+            true => {
+                query
+                    .search()
+                    .verdicts(
+                        visit,
+                        &mut contracts,
+                        step.messages.clone(),
+                        &mut wire::Searched::default(),
+                    )
+                    .await
+            }
             false => vec![true; step.messages.len()],
         };
         for (dead_letter, is_taken) in step.messages.into_iter().zip(taken) {
@@ -195,27 +256,45 @@ async fn page(visit: &mut Visit, mut wanted: wire::DeadLetters, query: &Query) -
 
 /// The page that shows a selection.
 fn address(wanted: &wire::DeadLetters) -> String {
-    format!("/queues/{}?state=dead&where={}{}", wanted.queue, encoded(&wanted.filter), parameters(wanted))
+    format!(
+        "/queues/{}?state=dead&where={}{}",
+        wanted.queue,
+        encoded(&wanted.filter),
+        parameters(wanted)
+    )
 }
 
 /// The parameters for the reason, the group and the error of a selection.
 fn parameters(wanted: &wire::DeadLetters) -> String {
-    let error = wanted.error.as_ref().map_or_else(String::new, |error| format!("&error={}", encoded(error)));
+    let error = wanted
+        .error
+        .as_ref()
+        .map_or_else(String::new, |error| format!("&error={}", encoded(error)));
     format!("&reason={}&group={}{error}", encoded(&wanted.reason), encoded(&wanted.group))
 }
 
 fn view(message: MessageView, payload: &[u8]) -> DeadLetterView {
-    let header = |name: &str| message.headers.iter().find(|(known, _)| known == name).map(|(_, value)| value.clone()).unwrap_or_default();
+    let header = |name: &str| {
+        message
+            .headers
+            .iter()
+            .find(|(known, _)| known == name)
+            .map(|(_, value)| value.clone())
+            .unwrap_or_default()
+    };
     let (form, payload_label, payload) = match message.form {
         "json" => ("json", "Payload, as JSON", message.body.clone()),
         "text" => ("text", "Payload, as text", message.body.clone()),
         _ => ("base64", "Payload, in base64", BASE64.encode(payload)),
     };
     let path = match header("qwerq-reason").as_str() {
-        "invalid" => message.violation.as_ref().map(|violation| violation.path.clone()).unwrap_or_default(),
+        "invalid" => {
+            message.violation.as_ref().map(|violation| violation.path.clone()).unwrap_or_default()
+        }
         _ => String::new(),
     };
-    let headers = message.headers.iter().filter(|(name, _)| name != "qwerq-stack").cloned().collect();
+    let headers =
+        message.headers.iter().filter(|(name, _)| name != "qwerq-stack").cloned().collect();
     DeadLetterView {
         position: message.seq,
         reason: header("qwerq-reason"),

@@ -1,4 +1,5 @@
-//! The difference between two versions of a contract: a line diff of their texts, and what the change breaks at each level.
+//! The difference between two versions of a contract: a line diff of their texts, and what the
+//! change breaks at each level.
 
 use askama::Template;
 use axum::response::Response;
@@ -68,7 +69,11 @@ struct DiffPage {
         (status = 500, description = "A page that says that a version cannot be read", body = String, content_type = "text/html"),
     )
 )]
-pub(super) async fn diff(mut visit: Visit, QueueName(name): QueueName, Asked(pair): Asked<Pair>) -> Result<Response, ErrorPage> {
+pub(super) async fn diff(
+    mut visit: Visit,
+    QueueName(name): QueueName,
+    Asked(pair): Asked<Pair>,
+) -> Result<Response, ErrorPage> {
     let queue = visit.queue(&name).await?;
     let head = QueueHead::of(&mut visit, &queue, Tab::Contract).await?;
     let from = version(&mut visit, &name, &pair.from).await?;
@@ -76,11 +81,22 @@ pub(super) async fn diff(mut visit: Visit, QueueName(name): QueueName, Asked(pai
     let numbers = (number(&from), number(&to));
     let files = files(&from.sources, &to.sources);
     // Two large descriptor sets take long to link, and must not block other requests.
-    let compared = tokio::task::spawn_blocking(move || compare(&linked(&from)?, &linked(&to)?).ok()).await.ok().flatten();
-    let unread = || ErrorCode::Internal.with("a version that is stored cannot be read; the log of the broker's start says more");
+    let compared =
+        tokio::task::spawn_blocking(move || compare(&linked(&from)?, &linked(&to)?).ok())
+            .await
+            .ok()
+            .flatten();
+    let unread = || {
+        ErrorCode::Internal.with(
+            "a version that is stored cannot be read; the log of the broker's start says more",
+        )
+    };
     let changes = compared.ok_or_else(|| visit.refused(unread()))?;
     Ok(page(&DiffPage {
-        frame: visit.frame(format!("Contract of {name}"), if head.is_stream { Section::Streams } else { Section::Queues }),
+        frame: visit.frame(
+            format!("Contract of {name}"),
+            if head.is_stream { Section::Streams } else { Section::Queues },
+        ),
         head,
         from: numbers.0,
         to: numbers.1,
@@ -89,8 +105,16 @@ pub(super) async fn diff(mut visit: Visit, QueueName(name): QueueName, Asked(pai
     }))
 }
 
-async fn version(visit: &mut Visit, queue: &str, number: &str) -> Result<wire::SchemaResponse, ErrorPage> {
-    let get = wire::SchemaGet { queue: queue.to_owned(), version: number.parse().unwrap_or(0), ..wire::SchemaGet::default() };
+async fn version(
+    visit: &mut Visit,
+    queue: &str,
+    number: &str,
+) -> Result<wire::SchemaResponse, ErrorPage> {
+    let get = wire::SchemaGet {
+        queue: queue.to_owned(),
+        version: number.parse().unwrap_or(0),
+        ..wire::SchemaGet::default()
+    };
     visit.ask(op::SchemaGet, &get).await
 }
 
@@ -100,7 +124,12 @@ fn number(response: &wire::SchemaResponse) -> u32 {
 
 fn linked(response: &wire::SchemaResponse) -> Option<Version> {
     let version = response.version.as_ref()?;
-    Version::compile(&response.descriptor_set, &version.message_type, Answer::of(&version.reply_type, &version.result_type)).ok()
+    Version::compile(
+        &response.descriptor_set,
+        &version.message_type,
+        Answer::of(&version.reply_type, &version.result_type),
+    )
+    .ok()
 }
 
 fn finding(change: &Change) -> FindingView {
@@ -109,10 +138,17 @@ fn finding(change: &Change) -> FindingView {
         Layer::Json => "wire-json",
         Layer::Source => "source",
     };
-    let side = |who: &str, layer: Option<Layer>| layer.map(|layer| format!("{who} at {}", level(layer)));
+    let side =
+        |who: &str, layer: Option<Layer>| layer.map(|layer| format!("{who} at {}", level(layer)));
     let sides: Vec<_> =
-        [side("new readers", change.breaks.backward), side("old readers", change.breaks.forward)].into_iter().flatten().collect();
-    let change_words: Vec<_> = [change.before.as_str(), change.after.as_str()].into_iter().filter(|text| !text.is_empty()).collect();
+        [side("new readers", change.breaks.backward), side("old readers", change.breaks.forward)]
+            .into_iter()
+            .flatten()
+            .collect();
+    let change_words: Vec<_> = [change.before.as_str(), change.after.as_str()]
+        .into_iter()
+        .filter(|text| !text.is_empty())
+        .collect();
     FindingView {
         rule: change.rule.id().to_owned(),
         path: change.path.clone(),
@@ -123,11 +159,20 @@ fn finding(change: &Change) -> FindingView {
 
 /// The files whose texts differ.
 fn files(from: &[wire::SourceFile], to: &[wire::SourceFile]) -> Vec<FileView> {
-    let mut paths: Vec<&str> = from.iter().chain(to).filter(|file| bundled::is_shown(file)).map(|file| file.path.as_str()).collect();
+    let mut paths: Vec<&str> = from
+        .iter()
+        .chain(to)
+        .filter(|file| bundled::is_shown(file))
+        .map(|file| file.path.as_str())
+        .collect();
     paths.sort_unstable();
     paths.dedup();
     let text = |files: &'_ [wire::SourceFile], path: &str| {
-        files.iter().find(|file| file.path == path).map(|file| file.text.clone()).unwrap_or_default()
+        files
+            .iter()
+            .find(|file| file.path == path)
+            .map(|file| file.text.clone())
+            .unwrap_or_default()
     };
     let view = |path: &str| {
         let (old, new) = (text(from, path), text(to, path));
@@ -149,7 +194,11 @@ fn lines(old: &str, new: &str) -> Vec<LineView> {
                 ChangeTag::Insert => ("added", "+"),
                 ChangeTag::Delete => ("removed", "−"),
             };
-            lines.push(LineView { class, sign, text: change.value().trim_end_matches(['\n', '\r']).to_owned() });
+            lines.push(LineView {
+                class,
+                sign,
+                text: change.value().trim_end_matches(['\n', '\r']).to_owned(),
+            });
         }
     }
     lines
@@ -161,9 +210,18 @@ mod tests {
 
     #[test]
     fn changed_files_are_shown_line_by_line() {
-        let file = |path: &str, text: &str| wire::SourceFile { path: path.into(), text: text.into() };
-        let shown = files(&[file("a", "1\n2\n"), file("b", "x")], &[file("a", "1\n3\n"), file("b", "x")]);
-        let lines: Vec<_> = shown.iter().flat_map(|file| &file.lines).map(|line| format!("{}{}", line.sign, line.text)).collect();
-        assert_eq!((shown.len(), lines), (1, vec![" 1".to_owned(), "−2".to_owned(), "+3".to_owned()]));
+        let file =
+            |path: &str, text: &str| wire::SourceFile { path: path.into(), text: text.into() };
+        let shown =
+            files(&[file("a", "1\n2\n"), file("b", "x")], &[file("a", "1\n3\n"), file("b", "x")]);
+        let lines: Vec<_> = shown
+            .iter()
+            .flat_map(|file| &file.lines)
+            .map(|line| format!("{}{}", line.sign, line.text))
+            .collect();
+        assert_eq!(
+            (shown.len(), lines),
+            (1, vec![" 1".to_owned(), "−2".to_owned(), "+3".to_owned()])
+        );
     }
 }

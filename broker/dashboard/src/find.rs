@@ -1,6 +1,8 @@
-//! The search box: finds queues by a part of their name, and messages in every state by FIND, in the queues that the visitor may see.
+//! The search box: finds queues by a part of their name, and messages in every state by FIND, in
+//! the queues that the visitor may see.
 //!
-//! One request looks in a limited number of queues, and says where to continue. `assets/search.js` repeats the request.
+//! One request looks in a limited number of queues, and says where to continue. `assets/search.js`
+//! repeats the request.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -39,7 +41,8 @@ const HITS_MAX: usize = 100;
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub(super) struct Sought {
-    /// Part of a queue's name, a message id, the whole value of a queue's `find_by` field, or a whole ordering key.
+    /// Part of a queue's name, a message id, the whole value of a queue's `find_by` field, or a
+    /// whole ordering key.
     q: String,
     /// Continue with this queue.
     queue: String,
@@ -54,7 +57,8 @@ struct Hit {
     queue: String,
     what: String,
     href: String,
-    /// The page with all messages of the key. Only the first hit of a queue has it, and the explanations.
+    /// The page with all messages of the key. Only the first hit of a queue has it, and the
+    /// explanations.
     others: Option<String>,
     /// Why the key waits in each group.
     explanations: Vec<String>,
@@ -82,11 +86,18 @@ struct FindPage {
         (status = 400, description = "A page that says that the query is wrong", body = String, content_type = "text/html"),
     )
 )]
-pub(super) async fn find(mut visit: Visit, Asked(sought): Asked<Sought>) -> Result<Response, ErrorPage> {
+pub(super) async fn find(
+    mut visit: Visit,
+    Asked(sought): Asked<Sought>,
+) -> Result<Response, ErrorPage> {
     visit.leads()?;
     let queues = visit.broker().stats(visit.caller(), GroupsOf::None).await.queues;
     let part = sought.q.trim().to_lowercase();
-    let mut names: Vec<_> = queues.iter().map(|queue| Arc::clone(&queue.name)).filter(|name| name.to_lowercase().contains(&part)).collect();
+    let mut names: Vec<_> = queues
+        .iter()
+        .map(|queue| Arc::clone(&queue.name))
+        .filter(|name| name.to_lowercase().contains(&part))
+        .collect();
     names.sort_by_key(|name| name.len() != part.len());
     let more_names = (names.len() > NAMES_MAX).then(|| format!("/?q={}", encoded(&part)));
     names.truncate(NAMES_MAX);
@@ -94,7 +105,11 @@ pub(super) async fn find(mut visit: Visit, Asked(sought): Asked<Sought>) -> Resu
     let value = sought.q.trim();
     let is_value = (1..=FIND_VALUE_BYTES_MAX).contains(&value.len());
     let listed: BTreeSet<&str> = queues.iter().map(|queue| &*queue.name).collect();
-    let is_searched = |queue: &str| is_value && *queue >= *sought.queue && Findings::searches(queue, |source| listed.contains(source));
+    let is_searched = |queue: &str| {
+        is_value
+            && *queue >= *sought.queue
+            && Findings::searches(queue, |source| listed.contains(source))
+    };
     let searched: Vec<_> = queues.iter().filter(|queue| is_searched(&queue.name)).collect();
     let (mut findings, mut looked_at, mut next) = (Findings::default(), 0, String::new());
     for (visited, queue) in searched.into_iter().enumerate() {
@@ -111,7 +126,9 @@ pub(super) async fn find(mut visit: Visit, Asked(sought): Asked<Sought>) -> Resu
     let (found, notes) = findings.end();
     let (mut hits, mut explained) = (Vec::new(), BTreeSet::new());
     for (queue, tracked) in found {
-        let waits = tracked.matched == "ordering-key" && tracked.record.is_none() && tracked.dead_letter_queue.is_empty();
+        let waits = tracked.matched == "ordering-key"
+            && tracked.record.is_none()
+            && tracked.dead_letter_queue.is_empty();
         let explains = waits && tracked.state != state::DELAYED && explained.insert(queue.clone());
         let mut hit = hit(&mut visit, queue, tracked).await;
         if explains {
@@ -119,34 +136,72 @@ pub(super) async fn find(mut visit: Visit, Asked(sought): Asked<Sought>) -> Resu
         }
         hits.push(hit);
     }
-    let progress = Progress::new(hits.len(), looked_at, queues.iter().map(|queue| queue.depth).sum(), next);
+    let progress =
+        Progress::new(hits.len(), looked_at, queues.iter().map(|queue| queue.depth).sum(), next);
     let frame = visit.frame("Search", Section::Nowhere).searching(&sought.q);
     Ok(page(&FindPage { frame, names, more_names, hits, notes, progress }))
 }
 
 /// Adds what a queue has. Returns among how many messages and records it has looked.
-async fn look_in(visit: &mut Visit, queue: &str, value: &str, findings: &mut Findings) -> Result<u64, ErrorPage> {
+async fn look_in(
+    visit: &mut Visit,
+    queue: &str,
+    value: &str,
+    findings: &mut Findings,
+) -> Result<u64, ErrorPage> {
     let info = visit.queue(queue).await?;
-    findings.add(&info, visit.ask(op::Find, &wire::Find { queue: queue.to_owned(), value: value.to_owned(), max: HITS_OF_A_QUEUE }).await?);
+    findings.add(
+        &info,
+        visit
+            .ask(
+                op::Find,
+                &wire::Find {
+                    queue: queue.to_owned(),
+                    value: value.to_owned(),
+                    max: HITS_OF_A_QUEUE,
+                },
+            )
+            .await?,
+    );
     Ok(info.depth + info.records.map_or(0, |records| records.count))
 }
 
 async fn hit(visit: &mut Visit, queue: String, tracked: wire::Tracked) -> Hit {
     let (state, record) = (tracked.state.clone(), tracked.record);
-    let (message, timeline) = timeline::view(visit, &mut PageContracts::of(&queue), &queue, tracked).await;
+    let (message, timeline) =
+        timeline::view(visit, &mut PageContracts::of(&queue), &queue, tracked).await;
     let MessageView { seq, id, .. } = &message;
     let (what, rest) = match (state.as_str(), record) {
         (state::DELAYED, _) => ("a delayed message".to_owned(), format!("?state=delayed&q={id}")),
-        (state::DEAD_LETTER, _) => (format!("the dead letter of message {seq}"), format!("?state=dead&q={id}")),
-        (_, Some(record)) => (format!("the record of message {seq}"), format!("?state=finished&before={}#record-{record}", record + 1)),
+        (state::DEAD_LETTER, _) => {
+            (format!("the dead letter of message {seq}"), format!("?state=dead&q={id}"))
+        }
+        (_, Some(record)) => (
+            format!("the record of message {seq}"),
+            format!("?state=finished&before={}#record-{record}", record + 1),
+        ),
         (_, None) => (format!("message {seq}"), format!("/message?seq={seq}")),
     };
-    Hit { href: format!("/queues/{queue}{rest}"), queue, what, others: None, explanations: Vec::new(), message, timeline }
+    Hit {
+        href: format!("/queues/{queue}{rest}"),
+        queue,
+        what,
+        others: None,
+        explanations: Vec::new(),
+        message,
+        timeline,
+    }
 }
 
 async fn explain_key(visit: &mut Visit, hit: &mut Hit, key: &str) {
-    let request = wire::Explain { queue: hit.queue.clone(), ordering_key: key.to_owned(), ..wire::Explain::default() };
+    let request = wire::Explain {
+        queue: hit.queue.clone(),
+        ordering_key: key.to_owned(),
+        ..wire::Explain::default()
+    };
     let explained = visit.try_ask(op::Explain, &request).await.unwrap_or_default();
-    hit.explanations.extend(explained.explanations.into_iter().take(NAMES_MAX).map(|explanation| explanation.text));
+    hit.explanations.extend(
+        explained.explanations.into_iter().take(NAMES_MAX).map(|explanation| explanation.text),
+    );
     hit.others = Some(format!("/queues/{}?q=key:{}", hit.queue, encoded(key)));
 }

@@ -1,7 +1,8 @@
 //! The message types of a contract as form views: the name, input and encoding of each field.
 //!
-//! This module reads descriptors and makes all decisions. The templates print, and `assets/message-form.js` copies fields and collects
-//! their values. Types refer to each other by name, so recursive types work.
+//! This module reads descriptors and makes all decisions. The templates print, and
+//! `assets/message-form.js` copies fields and collects their values. Types refer to each other by
+//! name, so recursive types work.
 
 use std::collections::{HashSet, VecDeque};
 
@@ -97,12 +98,15 @@ fn form(message: &MessageDescriptor, reached: &mut Reached<'_>) -> MessageForm {
     // In the order of the .proto, as its author wrote it.
     fields.sort_by_key(|field| field.path().last().copied());
     for field in fields {
-        let oneof =
-            field.containing_oneof().filter(|oneof| !oneof.is_synthetic()).map_or_else(String::new, |oneof| oneof.name().to_owned());
+        let oneof = field
+            .containing_oneof()
+            .filter(|oneof| !oneof.is_synthetic())
+            .map_or_else(String::new, |oneof| oneof.name().to_owned());
         let view = field_view(&field, !oneof.is_empty(), reached);
         match parts.iter_mut().find(|part| !oneof.is_empty() && part.oneof == oneof) {
             Some(part) => part.fields.push(view),
-            None => match parts.last_mut().filter(|last| oneof.is_empty() && last.oneof.is_empty()) {
+            None => match parts.last_mut().filter(|last| oneof.is_empty() && last.oneof.is_empty())
+            {
                 Some(part) => part.fields.push(view),
                 None => parts.push(Part { oneof, fields: vec![view] }),
             },
@@ -125,15 +129,34 @@ fn field_view(field: &FieldDescriptor, is_member: bool, reached: &mut Reached<'_
     let (key, value, type_words) = match &entry {
         Some(entry) => {
             let (key, value) = (entry.map_entry_key_field(), entry.map_entry_value_field());
-            let words = format!("map of {} to {}", kind_words(&key.kind()), kind_words(&value.kind()));
-            let key = ValueView { class: "key", label: format!("Key in {}", field.name()), ..value_view(&key, reached) };
-            (Some(key), ValueView { label: format!("Value in {}", field.name()), has_switch: false, ..value_view(&value, reached) }, words)
+            let words =
+                format!("map of {} to {}", kind_words(&key.kind()), kind_words(&value.kind()));
+            let key = ValueView {
+                class: "key",
+                label: format!("Key in {}", field.name()),
+                ..value_view(&key, reached)
+            };
+            (
+                Some(key),
+                ValueView {
+                    label: format!("Value in {}", field.name()),
+                    has_switch: false,
+                    ..value_view(&value, reached)
+                },
+                words,
+            )
         }
         None => {
             let value = value_view(field, reached);
             let value = match card {
-                "many" => ValueView { label: format!("One of {}", field.name()), has_switch: false, ..value },
-                _ if value.kind == "message" => ValueView { label: field.name().to_owned(), has_switch: !is_member, ..value },
+                "many" => ValueView {
+                    label: format!("One of {}", field.name()),
+                    has_switch: false,
+                    ..value
+                },
+                _ if value.kind == "message" => {
+                    ValueView { label: field.name().to_owned(), has_switch: !is_member, ..value }
+                }
                 _ => value,
             };
             (None, value, format!("{prefix}{}", kind_words(&field.kind())))
@@ -187,7 +210,13 @@ fn value_view(field: &FieldDescriptor, reached: &mut Reached<'_>) -> ValueView {
         input_mode: "text",
     };
     let number = |kind| ValueView { input_mode: "numeric", placeholder: "0", ..view(kind) };
-    let unset = |default: &str| if field.supports_presence() { "not set".to_owned() } else { format!("{default} (default)") };
+    let unset = |default: &str| {
+        if field.supports_presence() {
+            "not set".to_owned()
+        } else {
+            format!("{default} (default)")
+        }
+    };
     match field.kind() {
         Kind::Int32 | Kind::Sint32 | Kind::Sfixed32 => number("int32"),
         Kind::Uint32 | Kind::Fixed32 => number("uint32"),
@@ -203,14 +232,21 @@ fn value_view(field: &FieldDescriptor, reached: &mut Reached<'_>) -> ValueView {
         }
         Kind::Enum(enumeration) => ValueView {
             unset: unset(enumeration.default_value().name()),
-            options: enumeration.values().map(|value| (value.name().to_owned(), value.number())).collect(),
+            options: enumeration
+                .values()
+                .map(|value| (value.name().to_owned(), value.number()))
+                .collect(),
             ..view("enum")
         },
         Kind::Message(message) => match well_known(&message) {
-            Some((kind, placeholder)) => {
-                ValueView { is_long: kind == "json" || kind == "string" || kind == "bytes", placeholder, ..view(kind) }
+            Some((kind, placeholder)) => ValueView {
+                is_long: kind == "json" || kind == "string" || kind == "bytes",
+                placeholder,
+                ..view(kind)
+            },
+            None if reached.reach(&message) => {
+                ValueView { type_name: message.full_name().to_owned(), ..view("message") }
             }
-            None if reached.reach(&message) => ValueView { type_name: message.full_name().to_owned(), ..view("message") },
             None => ValueView { is_long: true, placeholder: "{}", ..view("json") },
         },
     }
@@ -274,7 +310,10 @@ mod tests {
             .flat_map(|(form, part)| {
                 part.fields.iter().map(move |field| {
                     let key = field.key.as_ref().map_or("", |key| key.kind);
-                    format!("{} {}.{} {} {key}{}", form.name, part.oneof, field.name, field.card, field.value.kind)
+                    format!(
+                        "{} {}.{} {} {key}{}",
+                        form.name, part.oneof, field.name, field.card, field.value.kind
+                    )
                 })
             })
             .collect()
@@ -310,10 +349,12 @@ mod tests {
     #[test]
     fn comments_of_fields_are_shown() {
         let pool = pool(
-            "syntax = \"proto3\"; package t;\nmessage A {\n  // What it <costs>,\n  // in cents.\n  int32 price = 1;\n int32 n = 2; // how many\n}",
+            "syntax = \"proto3\"; package t;\nmessage A {\n  // What it <costs>,\n  // in \
+             cents.\n  int32 price = 1;\n int32 n = 2; // how many\n}",
         );
         let form = &forms(&pool.get_message_by_name("t.A").unwrap())[0];
-        let comments: Vec<_> = form.parts[0].fields.iter().map(|field| field.comment.as_str()).collect();
+        let comments: Vec<_> =
+            form.parts[0].fields.iter().map(|field| field.comment.as_str()).collect();
         assert_eq!(comments, ["What it <costs>,\nin cents.", "how many"]);
     }
 }

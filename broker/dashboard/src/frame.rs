@@ -1,6 +1,8 @@
-//! What all pages have in common: the frame around their content, the response headers, and the error page.
+//! What all pages have in common: the frame around their content, the response headers, and the
+//! error page.
 //!
-//! Handlers respond with [`page`]. This module knows no queue. Pages about a queue also use `queue_head.rs`.
+//! Handlers respond with [`page`]. This module knows no queue. Pages about a queue also use
+//! `queue_head.rs`.
 
 use askama::Template;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
@@ -8,9 +10,10 @@ use axum::response::{Html, IntoResponse, Response};
 use qwerq_http::dashboard;
 use qwerq_proto::{ErrorCode, wire};
 
-/// The content security policy: scripts, styles and requests only from this origin, and nothing inline.
-const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self' data:; form-action 'self'; \
-     base-uri 'none'; frame-ancestors 'none'";
+/// The content security policy: scripts, styles and requests only from this origin, and nothing
+/// inline.
+const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src \
+    'self'; img-src 'self' data:; form-action 'self'; base-uri 'none'; frame-ancestors 'none'";
 
 /// The cookie in which a visitor's choice of light or dark is kept.
 const THEME_COOKIE: &str = "qwerq-theme";
@@ -54,12 +57,14 @@ pub(super) struct Look {
 impl Look {
     pub(super) fn of(headers: &HeaderMap, can_sign_out: bool) -> Look {
         let lines = headers.get_all(header::COOKIE).iter().filter_map(|value| value.to_str().ok());
-        let mut cookies = lines.flat_map(|line| line.split(';')).filter_map(|pair| pair.trim().split_once('='));
-        let theme = cookies.find(|(name, _)| *name == THEME_COOKIE).and_then(|(_, value)| match value {
-            "light" => Some("light"),
-            "dark" => Some("dark"),
-            _ => None,
-        });
+        let mut cookies =
+            lines.flat_map(|line| line.split(';')).filter_map(|pair| pair.trim().split_once('='));
+        let theme =
+            cookies.find(|(name, _)| *name == THEME_COOKIE).and_then(|(_, value)| match value {
+                "light" => Some("light"),
+                "dark" => Some("dark"),
+                _ => None,
+            });
         Look { theme, can_sign_out, in_cluster: false, is_admin: true, is_encrypted: false }
     }
 
@@ -75,10 +80,15 @@ impl Look {
         Look { is_encrypted, ..self }
     }
 
-    /// The URL of a page of another node. All nodes have the same settings for TLS, so the scheme is that of this visit.
+    /// The URL of a page of another node. All nodes have the same settings for TLS, so the scheme
+    /// is that of this visit.
     pub(super) fn elsewhere(self, http_address: &str, path: &str) -> String {
         let scheme = if self.is_encrypted { "https" } else { "http" };
-        if http_address.is_empty() { String::new() } else { format!("{scheme}://{http_address}{path}") }
+        if http_address.is_empty() {
+            String::new()
+        } else {
+            format!("{scheme}://{http_address}{path}")
+        }
     }
 
     pub(super) fn frame(self, title: impl Into<String>, section: Section) -> Frame {
@@ -136,7 +146,13 @@ impl Frame {
             _ => true,
         };
         let shown = items.into_iter().filter(|(section, ..)| is_shown(*section));
-        shown.map(|(section, href, text)| NavItem { href, text, is_current: section == self.section }).collect()
+        shown
+            .map(|(section, href, text)| NavItem {
+                href,
+                text,
+                is_current: section == self.section,
+            })
+            .collect()
     }
 }
 
@@ -154,7 +170,11 @@ pub(super) fn page_with(status: StatusCode, template: &impl Template) -> Respons
         }
         Err(error) => {
             tracing::error!(target: "qwerq_broker::http::dashboard::frame", %error, "a page could not be rendered");
-            (StatusCode::INTERNAL_SERVER_ERROR, "the page could not be rendered; the log says why\n").into_response()
+            (
+                StatusCode::INTERNAL_SERVER_ERROR,
+                "the page could not be rendered; the log says why\n",
+            )
+                .into_response()
         }
     }
 }
@@ -186,19 +206,37 @@ impl ErrorPage {
     pub(super) fn with_status(self, status: StatusCode) -> Response {
         let title = match status {
             StatusCode::NOT_FOUND => "Not here",
-            StatusCode::SERVICE_UNAVAILABLE if self.error.known_code() == Some(ErrorCode::NotLeader) => "Another node leads",
+            StatusCode::SERVICE_UNAVAILABLE
+                if self.error.known_code() == Some(ErrorCode::NotLeader) =>
+            {
+                "Another node leads"
+            }
             StatusCode::SERVICE_UNAVAILABLE => "Not now",
             _ => "That did not work",
         };
         let frame = self.look.frame(title, Section::Nowhere);
-        let elsewhere = self.error.details.get("leader_http").map_or_else(String::new, |address| self.look.elsewhere(address, "/"));
-        page_with(status, &ErrorContent { frame, title: title.to_owned(), text: self.error.message, code: self.error.name, elsewhere })
+        let elsewhere = self
+            .error
+            .details
+            .get("leader_http")
+            .map_or_else(String::new, |address| self.look.elsewhere(address, "/"));
+        page_with(
+            status,
+            &ErrorContent {
+                frame,
+                title: title.to_owned(),
+                text: self.error.message,
+                code: self.error.name,
+                elsewhere,
+            },
+        )
     }
 }
 
 impl IntoResponse for ErrorPage {
     fn into_response(self) -> Response {
-        let status = self.error.known_code().map_or(StatusCode::INTERNAL_SERVER_ERROR, dashboard::status);
+        let status =
+            self.error.known_code().map_or(StatusCode::INTERNAL_SERVER_ERROR, dashboard::status);
         self.with_status(status)
     }
 }
@@ -216,7 +254,8 @@ mod tests {
             ("qwerq-theme=\"><script>", None),
             ("", None),
         ] {
-            let headers = HeaderMap::from_iter([(header::COOKIE, HeaderValue::from_str(cookie).unwrap())]);
+            let headers =
+                HeaderMap::from_iter([(header::COOKIE, HeaderValue::from_str(cookie).unwrap())]);
             assert_eq!(Look::of(&headers, false).theme, theme, "{cookie}");
         }
     }

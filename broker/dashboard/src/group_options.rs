@@ -48,18 +48,32 @@ pub(super) async fn group_options(
     let queue = visit.queue(&queue_name).await?;
     visit.demand(Right::Manage, &queue_name)?;
     if queue.groups.iter().all(|known| known.name != group) {
-        return Err(visit.refused(ErrorCode::GroupNotFound.with(format!("queue `{queue_name}` has no group `{}`", excerpt(&group)))));
+        return Err(visit.refused(
+            ErrorCode::GroupNotFound
+                .with(format!("queue `{queue_name}` has no group `{}`", excerpt(&group))),
+        ));
     }
     let head = QueueHead::of(&mut visit, &queue, Tab::Consumers).await?;
-    let controls = visit.ask(op::ControlsGet, &wire::QueueName { name: queue_name.clone() }).await?;
-    let (in_force, of_queue) = (InForce::of(&queue, &controls, &group), InForce::of(&queue, &controls, ""));
+    let controls =
+        visit.ask(op::ControlsGet, &wire::QueueName { name: queue_name.clone() }).await?;
+    let (in_force, of_queue) =
+        (InForce::of(&queue, &controls, &group), InForce::of(&queue, &controls, ""));
     let has_lanes = !head.is_stream && !name::is_dlq(&queue_name);
     let pairs = views(&in_force.options).into_iter().zip(views(&of_queue.options));
-    let options = pairs.filter(|(option, _)| has_lanes || !option.name.starts_with("lane_")).map(|(option, wider)| OptionView {
-        value: if in_force.own.contains(&option.name) { option.value } else { INHERIT.to_owned() },
-        about: format!("{} The queue has {}.", option.about, wider.value),
-        ..wider
-    });
-    let frame = visit.frame(format!("Group {group} of {queue_name}"), if head.is_stream { Section::Streams } else { Section::Queues });
+    let options = pairs.filter(|(option, _)| has_lanes || !option.name.starts_with("lane_")).map(
+        |(option, wider)| OptionView {
+            value: if in_force.own.contains(&option.name) {
+                option.value
+            } else {
+                INHERIT.to_owned()
+            },
+            about: format!("{} The queue has {}.", option.about, wider.value),
+            ..wider
+        },
+    );
+    let frame = visit.frame(
+        format!("Group {group} of {queue_name}"),
+        if head.is_stream { Section::Streams } else { Section::Queues },
+    );
     Ok(page(&GroupOptionsPage { frame, head, group, options: options.collect() }))
 }

@@ -1,4 +1,5 @@
-//! The page of a queue's consumers: its groups, who consumes, pauses and limits, and why messages are not delivered.
+//! The page of a queue's consumers: its groups, who consumes, pauses and limits, and why messages
+//! are not delivered.
 
 use askama::Template;
 use axum::response::Response;
@@ -17,7 +18,8 @@ use super::queue_head::{QueueHead, Tab};
 use super::visit::Visit;
 
 /// The rates that only live.js fills in: their keys in the events, and their words.
-const RATES: [(&str, &str); 3] = [("published", "Published"), ("delivered", "Delivered"), ("acked", "Acked")];
+const RATES: [(&str, &str); 3] =
+    [("published", "Published"), ("delivered", "Delivered"), ("acked", "Acked")];
 
 /// What is asked about the queue.
 #[derive(Debug, Default, Deserialize, IntoParams)]
@@ -76,7 +78,11 @@ struct GroupsPage {
         (status = 404, description = "A page that says that there is no such queue", body = String, content_type = "text/html"),
     )
 )]
-pub(super) async fn groups(mut visit: Visit, QueueName(name): QueueName, Asked(question): Asked<Question>) -> Result<Response, ErrorPage> {
+pub(super) async fn groups(
+    mut visit: Visit,
+    QueueName(name): QueueName,
+    Asked(question): Asked<Question>,
+) -> Result<Response, ErrorPage> {
     let queue = visit.queue(&name).await?;
     let head = QueueHead::of(&mut visit, &queue, Tab::Consumers).await?;
     let is_called = queue.groups.is_empty() && queue.depth == 0 && question.which.is_empty();
@@ -91,12 +97,20 @@ pub(super) async fn groups(mut visit: Visit, QueueName(name): QueueName, Asked(q
         renew: format!("/queues/{name}/consumers"),
         has_lanes: !head.is_stream && !qwerq_proto::name::is_dlq(&name),
         controls: controls::rows(&queue, &set),
-        frame: visit.frame(format!("Consumers of {name}"), if head.is_stream { Section::Streams } else { Section::Queues }),
+        frame: visit.frame(
+            format!("Consumers of {name}"),
+            if head.is_stream { Section::Streams } else { Section::Queues },
+        ),
         rates: RATES,
         no_groups: match head.is_stream {
             true => "No group. Readers without one keep their own position.",
-            false if head.responders.is_some() => "No group: calls go to responders, and are not stored.",
-            false => "No group yet: messages wait for the first consumer, which creates the group `default`.",
+            false if head.responders.is_some() => {
+                "No group: calls go to responders, and are not stored."
+            }
+            false => {
+                "No group yet: messages wait for the first consumer, which creates the group \
+                 `default`."
+            }
         },
         head,
         groups: queue.groups.into_iter().map(|info| group(info, &set)).collect(),
@@ -104,15 +118,23 @@ pub(super) async fn groups(mut visit: Visit, QueueName(name): QueueName, Asked(q
         consumers: consumers.into_iter().map(ConsumerView::from).collect(),
         explanations,
         refusal,
-        questions: choices(&[("key", "ordering key"), ("seq", "position"), ("id", "message id")], &question.about),
+        questions: choices(
+            &[("key", "ordering key"), ("seq", "position"), ("id", "message id")],
+            &question.about,
+        ),
         which: question.which,
     }))
 }
 
 fn group(group: wire::GroupInfo, controls: &wire::Controls) -> GroupView {
-    let own = controls.groups.iter().find(|own| own.name == group.name).cloned().unwrap_or_default();
+    let own =
+        controls.groups.iter().find(|own| own.name == group.name).cloned().unwrap_or_default();
     GroupView {
-        filter_counts: format!("{} filtered out, {} not evaluated and delivered", count(own.filtered), count(own.unevaluated)),
+        filter_counts: format!(
+            "{} filtered out, {} not evaluated and delivered",
+            count(own.filtered),
+            count(own.unevaluated)
+        ),
         filter: own.filter,
         ack_floor: count(group.ack_floor),
         backlog: count(group.lag),
@@ -124,19 +146,32 @@ fn group(group: wire::GroupInfo, controls: &wire::Controls) -> GroupView {
     }
 }
 
-/// The explanation that the visitor has asked for. Without a question it explains what the groups wait for.
-async fn explained(visit: &mut Visit, queue: &str, question: &Question) -> Result<Vec<ExplanationView>, wire::Error> {
+/// The explanation that the visitor has asked for. Without a question it explains what the groups
+/// wait for.
+async fn explained(
+    visit: &mut Visit,
+    queue: &str,
+    question: &Question,
+) -> Result<Vec<ExplanationView>, wire::Error> {
     let which = question.which.trim();
     let mut request = wire::Explain { queue: queue.to_owned(), ..wire::Explain::default() };
     match question.about.as_str() {
         _ if which.is_empty() => {}
-        "seq" => request.seq = Some(which.parse().map_err(|_| no_such("a position is a number", which))?),
-        "id" => request.id = parse_id(which).ok_or_else(|| no_such("a message id has 26 letters and digits", which))?,
+        "seq" => {
+            request.seq = Some(which.parse().map_err(|_| no_such("a position is a number", which))?)
+        }
+        "id" => {
+            request.id = parse_id(which)
+                .ok_or_else(|| no_such("a message id has 26 letters and digits", which))?
+        }
         // Keys may begin and end with spaces.
         _ => request.ordering_key = question.which.clone(),
     }
     let explained = visit.try_ask(op::Explain, &request).await?;
-    let view = |explanation: wire::Explanation| ExplanationView { cause: explanation.cause, text: explanation.text };
+    let view = |explanation: wire::Explanation| ExplanationView {
+        cause: explanation.cause,
+        text: explanation.text,
+    };
     Ok(explained.explanations.into_iter().map(view).collect())
 }
 
@@ -145,7 +180,8 @@ fn of_calls(responders: Option<u64>) -> ExplanationView {
     match responders.unwrap_or(0) {
         0 => ExplanationView {
             cause: "no-responder".to_owned(),
-            text: "Nobody answers calls: they are refused until a client serves the queue.".to_owned(),
+            text: "Nobody answers calls: they are refused until a client serves the queue."
+                .to_owned(),
         },
         responders => ExplanationView {
             cause: "served".to_owned(),

@@ -1,4 +1,5 @@
-//! Pages that replace a JSON problem: the login page if a login is missing, and an error page otherwise.
+//! Pages that replace a JSON problem: the login page if a login is missing, and an error page
+//! otherwise.
 //!
 //! This applies only when a browser asks for a page. The responses of the API do not change.
 
@@ -27,14 +28,19 @@ pub(super) async fn instead_of_problems(request: Request, next: Next) -> Respons
             }
             page
         }
-        StatusCode::NOT_FOUND => in_words(look, StatusCode::NOT_FOUND, ErrorCode::Unsupported, "There is no such page."),
+        StatusCode::NOT_FOUND => {
+            in_words(look, StatusCode::NOT_FOUND, ErrorCode::Unsupported, "There is no such page.")
+        }
         StatusCode::SERVICE_UNAVAILABLE => {
             let text = "The broker reads what it has stored. Load this page again in a moment.";
             in_words(look, StatusCode::SERVICE_UNAVAILABLE, ErrorCode::Starting, text)
         }
-        StatusCode::GATEWAY_TIMEOUT => {
-            in_words(look, StatusCode::GATEWAY_TIMEOUT, ErrorCode::Timeout, "The broker took too long to answer.")
-        }
+        StatusCode::GATEWAY_TIMEOUT => in_words(
+            look,
+            StatusCode::GATEWAY_TIMEOUT,
+            ErrorCode::Timeout,
+            "The broker took too long to answer.",
+        ),
         _ => response,
     }
 }
@@ -44,5 +50,9 @@ fn in_words(look: Look, status: StatusCode, code: ErrorCode, text: &str) -> Resp
 }
 
 fn is_html(response: &Response) -> bool {
-    response.headers().get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok()).is_some_and(|value| value.starts_with("text/html"))
+    response
+        .headers()
+        .get(header::CONTENT_TYPE)
+        .and_then(|value| value.to_str().ok())
+        .is_some_and(|value| value.starts_with("text/html"))
 }

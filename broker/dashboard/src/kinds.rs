@@ -1,4 +1,5 @@
-//! Dead letters by their error, as `kinds.html` prints them. The broker counts in steps, and one page adds up a limited number of them.
+//! Dead letters by their error, as `kinds.html` prints them. The broker counts in steps, and one
+//! page adds up a limited number of them.
 
 use qwerq_broker::quantity::{count, counted};
 use qwerq_broker::timestamp;
@@ -57,18 +58,30 @@ impl Kinds {
         let mut next = Some(wanted.from_seq);
         for _ in 0..STEPS_MAX {
             let Some(from_seq) = next else { break };
-            let step = visit.ask(op::DeadLettersByError, &wire::DeadLetters { from_seq, ..wanted.clone() }).await?;
+            let step = visit
+                .ask(op::DeadLettersByError, &wire::DeadLetters { from_seq, ..wanted.clone() })
+                .await?;
             step.kinds.into_iter().for_each(|kind| tally.add(kind));
             search::add(&mut searched, step.searched);
             next = step.next_seq;
         }
         let (mut all, others) = tally.finish();
         let rare = others + all.drain(all.len().min(ROWS)..).map(|kind| kind.count).sum::<u64>();
-        let (letters, most) = (rare + all.iter().map(|kind| kind.count).sum::<u64>(), all.first().map_or(1, |kind| kind.count.max(1)));
-        let left_out =
-            if rare == 0 { String::new() } else { format!("And {} with rarer errors.", counted(rare, "dead letter", "dead letters")) };
+        let (letters, most) = (
+            rare + all.iter().map(|kind| kind.count).sum::<u64>(),
+            all.first().map_or(1, |kind| kind.count.max(1)),
+        );
+        let left_out = if rare == 0 {
+            String::new()
+        } else {
+            format!("And {} with rarer errors.", counted(rare, "dead letter", "dead letters"))
+        };
         let row = |kind: wire::DeadLetterKind| {
-            let only = wire::DeadLetters { reason: kind.reason.clone(), error: Some(kind.error.clone()), ..wanted.clone() };
+            let only = wire::DeadLetters {
+                reason: kind.reason.clone(),
+                error: Some(kind.error.clone()),
+                ..wanted.clone()
+            };
             KindRow {
                 count: count(kind.count),
                 letters: counted(kind.count, "dead letter", "dead letters"),
@@ -76,7 +89,11 @@ impl Kinds {
                 first: Time::short(kind.first_ms),
                 last: Time::short(kind.last_ms),
                 href: address(&only),
-                body: selection(&only, Some(kind.first_ms).filter(|_| wanted.from_seq > 0), kind.last_ms),
+                body: selection(
+                    &only,
+                    Some(kind.first_ms).filter(|_| wanted.from_seq > 0),
+                    kind.last_ms,
+                ),
                 reason: kind.reason,
                 error: kind.error,
                 example: kind.example,
@@ -91,10 +108,17 @@ impl Kinds {
     }
 }
 
-/// The JSON with which REST selects the same dead letters, from one time up to and including another.
+/// The JSON with which REST selects the same dead letters, from one time up to and including
+/// another.
 pub(super) fn selection(wanted: &wire::DeadLetters, first_ms: Option<u64>, last_ms: u64) -> String {
-    let (since, until) = (first_ms.map(timestamp::format_ms), timestamp::format_ms(last_ms.saturating_add(1)));
+    let (since, until) =
+        (first_ms.map(timestamp::format_ms), timestamp::format_ms(last_ms.saturating_add(1)));
     let given = [("reason", &wanted.reason), ("group", &wanted.group), ("where", &wanted.filter)];
-    let given = given.map(|(name, value)| (name, Some(value.as_str()).filter(|value| !value.is_empty())));
-    object(given.into_iter().chain([("error", wanted.error.as_deref()), ("since", since.as_deref()), ("until", Some(&*until))]))
+    let given =
+        given.map(|(name, value)| (name, Some(value.as_str()).filter(|value| !value.is_empty())));
+    object(given.into_iter().chain([
+        ("error", wanted.error.as_deref()),
+        ("since", since.as_deref()),
+        ("until", Some(&*until)),
+    ]))
 }

@@ -72,7 +72,9 @@ pub(super) async fn lanes(
     let request = wire::LaneList { queue: name.clone(), group: group.clone(), limit: SHOWN };
     let lanes = match visit.try_ask(op::LaneList, &request).await {
         Ok(lanes) => lanes,
-        Err(error) if error.known_code() == Some(ErrorCode::WrongMode) => wire::Lanes { notes: vec![error.message], ..Default::default() },
+        Err(error) if error.known_code() == Some(ErrorCode::WrongMode) => {
+            wire::Lanes { notes: vec![error.message], ..Default::default() }
+        }
         Err(error) => return Err(visit.refused(error)),
     };
     let names = queue.groups.iter().map(|group| (group.name.as_str(), group.name.as_str()));
@@ -80,8 +82,15 @@ pub(super) async fn lanes(
     Ok(page(&LanesPage {
         frame: visit.frame(format!("Lanes of {name}"), Section::Queues),
         head,
-        groups: choices(&std::iter::once(("", "all groups")).chain(names).collect::<Vec<_>>(), &group),
-        summary: if shown < lanes.total { format!("{} of {all}, the largest first", count(shown)) } else { all },
+        groups: choices(
+            &std::iter::once(("", "all groups")).chain(names).collect::<Vec<_>>(),
+            &group,
+        ),
+        summary: if shown < lanes.total {
+            format!("{} of {all}, the largest first", count(shown))
+        } else {
+            all
+        },
         notes: lanes.notes,
         rows: lanes.lanes.iter().map(|lane| row(&name, &group, lane)).collect(),
     }))
@@ -90,7 +99,10 @@ pub(super) async fn lanes(
 /// `group` is the one that a new pause is for. Empty: all groups.
 fn row(queue: &str, group: &str, lane: &wire::Lane) -> Row {
     // JSON keeps the characters that HTML would change, such as a carriage return.
-    let body = |group: &str| json!({"lane": lane.name, "group": Some(group).filter(|group| !group.is_empty())}).to_string();
+    let body = |group: &str| {
+        json!({"lane": lane.name, "group": Some(group).filter(|group| !group.is_empty())})
+            .to_string()
+    };
     let whose = |pause: &wire::Pause| match pause.group.as_str() {
         same if same == group => String::new(),
         "" => " for all groups".to_owned(),
@@ -105,7 +117,11 @@ fn row(queue: &str, group: &str, lane: &wire::Lane) -> Row {
         pauses: lane.pauses.iter().map(|pause| paused("", pause, whose(pause))).collect(),
         limits: summary(&lane.options.clone().unwrap_or_default(), &lane.own_options),
         form: PauseForm {
-            what: if lane.name.is_empty() { "the unnamed lane".to_owned() } else { format!("the lane {name}") },
+            what: if lane.name.is_empty() {
+                "the unnamed lane".to_owned()
+            } else {
+                format!("the lane {name}")
+            },
             path: format!("/api/v1/queues/{queue}/lanes"),
             noun: "lane",
             arguments: format!("-q {queue}"),

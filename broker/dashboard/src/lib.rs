@@ -1,8 +1,8 @@
-//! The dashboard: pages that the server renders, and that are readable without scripts. The scripts in assets/ make all changes
-//! through /api/v1. No page changes anything itself.
+//! The dashboard: pages that the server renders, and that are readable without scripts. The scripts
+//! in assets/ make all changes through /api/v1. No page changes anything itself.
 //!
-//! A handler asks the broker through `visit::Visit`, decides what to show, and fills a template from templates/.
-//! `qwerq-http` serves the routes, and decides who may ask.
+//! A handler asks the broker through `visit::Visit`, decides what to show, and fills a template
+//! from templates/. `qwerq-http` serves the routes, and decides who may ask.
 
 mod action;
 mod asked;
@@ -59,7 +59,11 @@ use utoipa_axum::routes;
 /// The dashboard, for [`qwerq_http::front_end`].
 #[must_use]
 pub fn dashboard() -> Dashboard {
-    Dashboard { pages, open, instead_of_problems: |request, next| Box::pin(instead::instead_of_problems(request, next)) }
+    Dashboard {
+        pages,
+        open,
+        instead_of_problems: |request, next| Box::pin(instead::instead_of_problems(request, next)),
+    }
 }
 
 /// The pages that need the token or a login.

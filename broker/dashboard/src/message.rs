@@ -1,4 +1,5 @@
-//! A stored message as pages show it. The payload is decoded by its contract. If that fails, the page says why, and shows text or bytes.
+//! A stored message as pages show it. The payload is decoded by its contract. If that fails, the
+//! page says why, and shows text or bytes.
 //!
 //! A page fetches each contract version once.
 
@@ -79,13 +80,21 @@ pub(super) struct PageContracts {
 }
 
 impl PageContracts {
-    /// The contracts that validated the payloads of `queue`. For dead letters they are those of the source queue.
+    /// The contracts that validated the payloads of `queue`. For dead letters they are those of the
+    /// source queue.
     pub(super) fn of(queue: &str) -> PageContracts {
-        PageContracts { queue: queue.strip_suffix(name::DLQ_SUFFIX).unwrap_or(queue).to_owned(), known: HashMap::new() }
+        PageContracts {
+            queue: queue.strip_suffix(name::DLQ_SUFFIX).unwrap_or(queue).to_owned(),
+            known: HashMap::new(),
+        }
     }
 
     /// A message as pages show it.
-    pub(super) async fn view(&mut self, visit: &mut Visit, message: wire::Delivered) -> MessageView {
+    pub(super) async fn view(
+        &mut self,
+        visit: &mut Visit,
+        message: wire::Delivered,
+    ) -> MessageView {
         let readable = self.version(visit, message.schema_version).await;
         view(message, readable)
     }
@@ -110,9 +119,14 @@ fn view(message: wire::Delivered, readable: Option<&Readable>) -> MessageView {
         size: quantity::bytes(message.payload.len() as u64),
         contract: match (stated, readable) {
             (0, None) => "none".to_owned(),
-            (0, Some(active)) => format!("accepted without one, shown by the active version {}", active.version.version),
+            (0, Some(active)) => format!(
+                "accepted without one, shown by the active version {}",
+                active.version.version
+            ),
             (version, None) => format!("version {version}, which is gone"),
-            (version, Some(readable)) => format!("{}, version {version}", readable.version.contract.message_type()),
+            (version, Some(readable)) => {
+                format!("{}, version {version}", readable.version.contract.message_type())
+            }
         },
         marks: marks(&message),
         key: shortened(&message.ordering_key, KEY_CHARS),
@@ -129,11 +143,21 @@ fn marks(message: &wire::Delivered) -> Vec<MarkView> {
     let all = [
         ("Ordering key", "", message.ordering_key.clone()),
         ("Lane", "lane", message.lane.clone()),
-        ("Priority", "priority", message.priority.map(|priority| priority.to_string()).unwrap_or_default()),
+        (
+            "Priority",
+            "priority",
+            message.priority.map(|priority| priority.to_string()).unwrap_or_default(),
+        ),
         ("Delay key", "delay key", message.delay_key.clone()),
     ];
     let given = all.into_iter().filter(|(.., value)| !value.is_empty());
-    let tag = |short: &str, value: &str| if short.is_empty() { String::new() } else { format!("{short} {}", shortened(value, KEY_CHARS)) };
+    let tag = |short: &str, value: &str| {
+        if short.is_empty() {
+            String::new()
+        } else {
+            format!("{short} {}", shortened(value, KEY_CHARS))
+        }
+    };
     given.map(|(name, short, value)| MarkView { name, tag: tag(short, &value), value }).collect()
 }
 
@@ -154,15 +178,23 @@ fn body(payload: &[u8], stated: u32, readable: Option<&Readable>) -> Body {
     };
     let Some(readable) = readable else { return raw(None, None) };
     if let Err(violation) = readable.version.contract.validate(payload, Unknown::Accept) {
-        // The message was accepted without a contract, so it breaks none. It just does not match the contract that was registered later.
-        let note = format!("It is not a {}: {}", readable.version.contract.message_type(), violation.message);
+        // The message was accepted without a contract, so it breaks none. It just does not match
+        // the contract that was registered later.
+        let note = format!(
+            "It is not a {}: {}",
+            readable.version.contract.message_type(),
+            violation.message
+        );
         return match stated {
             0 => raw(None, Some(note)),
             _ => raw(Some(ViolationView { path: violation.path, text: violation.message }), None),
         };
     }
     let Some(message) = &readable.message else {
-        return raw(None, Some("Its contract keeps the bytes, but has no JSON form here.".to_owned()));
+        return raw(
+            None,
+            Some("Its contract keeps the bytes, but has no JSON form here.".to_owned()),
+        );
     };
     match json::encode(message, payload) {
         Ok(value) => Body {
@@ -191,7 +223,11 @@ fn pretty(value: &impl Serialize) -> String {
 
 /// Text as it is; anything else as a dump of its first bytes.
 pub(super) fn as_text_or_bytes(payload: &[u8]) -> (String, &'static str) {
-    let is_text = |text: &&str| !text.chars().any(|character| character.is_control() && !matches!(character, '\n' | '\r' | '\t'));
+    let is_text = |text: &&str| {
+        !text
+            .chars()
+            .any(|character| character.is_control() && !matches!(character, '\n' | '\r' | '\t'))
+    };
     match std::str::from_utf8(payload).ok().filter(is_text) {
         Some(text) => (text.to_owned(), "text"),
         None => (dump(payload), "bytes"),
@@ -205,7 +241,10 @@ fn dump(payload: &[u8]) -> String {
         .enumerate()
         .map(|(line, bytes)| {
             let hex: Vec<_> = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
-            let text: String = bytes.iter().map(|byte| if byte.is_ascii_graphic() { char::from(*byte) } else { '.' }).collect();
+            let text: String = bytes
+                .iter()
+                .map(|byte| if byte.is_ascii_graphic() { char::from(*byte) } else { '.' })
+                .collect();
             format!("{:06x}  {:<47}  {text}", line * 16, hex.join(" "))
         })
         .collect();

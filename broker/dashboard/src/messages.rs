@@ -1,6 +1,7 @@
 //! The lists of a queue's page for all states but `dead`. Listing leases nothing.
 //!
-//! One request reads a limited number of messages, and says where to continue. `assets/search.js` repeats it for a search.
+//! One request reads a limited number of messages, and says where to continue. `assets/search.js`
+//! repeats it for a search.
 
 use askama::Template;
 use qwerq_broker::token::Right;
@@ -74,7 +75,13 @@ impl Step {
     }
 
     /// Adds those messages that the search takes.
-    async fn add(&mut self, visit: &mut Visit, queue: &str, search: Option<&Search>, mut read: Vec<Found>) {
+    async fn add(
+        &mut self,
+        visit: &mut Visit,
+        queue: &str,
+        search: Option<&Search>,
+        mut read: Vec<Found>,
+    ) {
         self.searched.read += read.len() as u64;
         self.bytes += read.iter().map(|found| found.message.payload.len()).sum::<usize>();
         if let Some(search) = search {
@@ -82,13 +89,20 @@ impl Step {
             let with_error = |found: &Found| {
                 let mut message = found.message.clone();
                 let failures = found.begun.iter().flat_map(|begun| &begun.failures);
-                let failures = failures.chain(found.record.iter().flat_map(|record| &record.failures)).map(|failure| &failure.error);
+                let failures = failures
+                    .chain(found.record.iter().flat_map(|record| &record.failures))
+                    .map(|failure| &failure.error);
                 let errors = failures.chain(found.record.iter().map(|record| &record.error));
-                message.headers.extend(errors.map(|error| wire::Header { name: String::new(), value: error.clone() }));
+                message.headers.extend(
+                    errors.map(|error| wire::Header { name: String::new(), value: error.clone() }),
+                );
                 message
             };
             let messages = read.iter().map(with_error).collect();
-            let mut taken = search.verdicts(visit, &mut PageContracts::of(queue), messages, &mut self.searched).await.into_iter();
+            let mut taken = search
+                .verdicts(visit, &mut PageContracts::of(queue), messages, &mut self.searched)
+                .await
+                .into_iter();
             read.retain(|_| taken.next() == Some(true));
         }
         self.found.extend(read);
@@ -118,14 +132,20 @@ struct Messages<'a> {
     pager: Pager,
 }
 
-pub(super) async fn list(visit: &mut Visit, listing: &Listing<'_>, state: State, step: Step) -> List {
+pub(super) async fn list(
+    visit: &mut Visit,
+    listing: &Listing<'_>,
+    state: State,
+    step: Step,
+) -> List {
     let (head, is_search) = (listing.head, listing.query.is_search());
     let link = |parameter: &String| format!("{}&{parameter}", listing.address(state));
     let (mut pager, mut progress) = (Pager::default(), None);
     if is_search || step.is_cut_short {
         let next = step.next.as_ref().map(link).unwrap_or_default();
         // A search for waiting messages reads all stored ones.
-        let total = listing.counts.messages(if state == State::Waiting { State::Stored } else { state });
+        let total =
+            listing.counts.messages(if state == State::Waiting { State::Stored } else { state });
         progress = Some(Progress::of_list(state, step.found.len(), step.searched, total, next));
     } else {
         let previous_text = if state == State::Stored { "Earlier" } else { "First page" };
@@ -138,16 +158,30 @@ pub(super) async fn list(visit: &mut Visit, listing: &Listing<'_>, state: State,
         };
     }
     let is_first =
-        [&listing.shown.from, &listing.shown.after, &listing.shown.before, &listing.query.typed].iter().all(|given| given.is_empty());
+        [&listing.shown.from, &listing.shown.after, &listing.shown.before, &listing.query.typed]
+            .iter()
+            .all(|given| given.is_empty());
     let bytes: usize = step.found.iter().map(|found| found.message.payload.len()).sum();
-    let renews = is_first && progress.is_none() && !matches!(state, State::Stored | State::Finished) && bytes <= RENEWED_BYTES_MAX;
-    let is_empty = step.found.is_empty() && step.next.is_none() && progress.as_ref().is_none_or(|progress| progress.unevaluated == 0);
+    let renews = is_first
+        && progress.is_none()
+        && !matches!(state, State::Stored | State::Finished)
+        && bytes <= RENEWED_BYTES_MAX;
+    let is_empty = step.found.is_empty()
+        && step.next.is_none()
+        && progress.as_ref().is_none_or(|progress| progress.unevaluated == 0);
     let (mut contracts, mut rows) = (PageContracts::of(&head.name), Vec::new());
     for Found { message, due_at_ms, parts, begun, record } in step.found {
         if let Some(record) = record {
             let id = format!("record-{}", record.record());
             let (message, ended) = timeline::view(visit, &mut contracts, &head.name, record).await;
-            rows.push(Row { id, message, parts, due: Time::default(), begun: None, ended: Some(ended) });
+            rows.push(Row {
+                id,
+                message,
+                parts,
+                due: Time::default(),
+                begun: None,
+                ended: Some(ended),
+            });
             continue;
         }
         let message = contracts.view(visit, message).await;
@@ -166,8 +200,14 @@ pub(super) async fn list(visit: &mut Visit, listing: &Listing<'_>, state: State,
         });
     }
     let may_cancel = visit.caller().who.may(Right::Publish, &head.name);
-    let advice = (state == State::Finished && listing.queue.records.is_none()).then(|| Findings::advice_for(listing.queue));
-    List { state, html: fragment(&Messages { head, state, may_cancel, advice, rows, progress, pager }), is_empty, renews }
+    let advice = (state == State::Finished && listing.queue.records.is_none())
+        .then(|| Findings::advice_for(listing.queue));
+    List {
+        state,
+        html: fragment(&Messages { head, state, may_cancel, advice, rows, progress, pager }),
+        is_empty,
+        renews,
+    }
 }
 
 /// The search for lists that the broker cannot filter. `None`: all messages are wanted.
@@ -189,7 +229,8 @@ pub(super) async fn delayed(visit: &mut Visit, listing: &Listing<'_>) -> Result<
         max: if search.is_some() { SEARCHED_AT_ONCE } else { ROWS },
         delay_key: listing.query.delay_key.clone(),
     };
-    let mut step = Step { previous: (!request.after.is_empty()).then(String::new), ..Step::default() };
+    let mut step =
+        Step { previous: (!request.after.is_empty()).then(String::new), ..Step::default() };
     loop {
         let page = visit.ask(op::PeekDelayed, &request).await?;
         let found = |stored: wire::StoredMessage| Found {
@@ -197,7 +238,13 @@ pub(super) async fn delayed(visit: &mut Visit, listing: &Listing<'_>) -> Result<
             parts: stored.parts.as_ref().map(wire::Parts::summary),
             ..stored.message.unwrap_or_default().into()
         };
-        step.add(visit, &request.queue, search.as_ref(), page.messages.into_iter().map(found).collect()).await;
+        step.add(
+            visit,
+            &request.queue,
+            search.as_ref(),
+            page.messages.into_iter().map(found).collect(),
+        )
+        .await;
         step.next = (!page.next.is_empty()).then(|| format!("after={}", encoded(&page.next)));
         if step.next.is_none() || step.is_full() {
             return Ok(step);
@@ -207,7 +254,11 @@ pub(super) async fn delayed(visit: &mut Visit, listing: &Listing<'_>) -> Result<
 }
 
 /// The messages that are in flight or retrying, by group and position.
-pub(super) async fn begun(visit: &mut Visit, listing: &Listing<'_>, state: State) -> Result<Step, ErrorPage> {
+pub(super) async fn begun(
+    visit: &mut Visit,
+    listing: &Listing<'_>,
+    state: State,
+) -> Result<Step, ErrorPage> {
     let (search, queue) = (own_search(visit, listing).await, &listing.queue.name);
     let mut after = listing.shown.after.clone();
     let mut step = Step { previous: (!after.is_empty()).then(String::new), ..Step::default() };
@@ -217,15 +268,28 @@ pub(super) async fn begun(visit: &mut Visit, listing: &Listing<'_>, state: State
             Some(place) => (AFTER_SNOOZED, "snoozed", place),
             None => ("", state.words().name, &*after),
         };
-        let request =
-            wire::MessageList { queue: queue.clone(), state: name.to_owned(), after: place.to_owned(), max: ROWS, group: String::new() };
+        let request = wire::MessageList {
+            queue: queue.clone(),
+            state: name.to_owned(),
+            after: place.to_owned(),
+            max: ROWS,
+            group: String::new(),
+        };
         let page = visit.ask(op::MessageList, &request).await?;
         listed += page.states.len() as u64;
         let mut read = Vec::new();
         for begun in page.states.into_iter().filter(|begun| !is_waiting(begun)) {
-            let stored = search::peek(visit, queue, begun.seq, 1).await?.into_iter().find(|message| message.seq == begun.seq);
+            let stored = search::peek(visit, queue, begun.seq, 1)
+                .await?
+                .into_iter()
+                .find(|message| message.seq == begun.seq);
             // A damaged message has no id and cannot be read. Any other one was settled meanwhile.
-            let message = stored.or_else(|| begun.id.is_empty().then(|| wire::Delivered { seq: begun.seq, ..wire::Delivered::default() }));
+            let message = stored.or_else(|| {
+                begun
+                    .id
+                    .is_empty()
+                    .then(|| wire::Delivered { seq: begun.seq, ..wire::Delivered::default() })
+            });
             read.extend(message.map(|message| Found { begun: Some(begun), ..message.into() }));
         }
         step.add(visit, queue, search.as_ref(), read).await;
@@ -255,8 +319,11 @@ pub(super) async fn finished(visit: &mut Visit, listing: &Listing<'_>) -> Result
     let mut step = Step { previous: request.before.map(|_| String::new()), ..Step::default() };
     loop {
         let page = visit.ask(op::RecordList, &request).await?;
-        let found =
-            |record: wire::Tracked| Found { message: record.message.clone().unwrap_or_default(), record: Some(record), ..Found::default() };
+        let found = |record: wire::Tracked| Found {
+            message: record.message.clone().unwrap_or_default(),
+            record: Some(record),
+            ..Found::default()
+        };
         let read = page.records.into_iter().map(found).collect();
         step.next = page.next.map(|next| format!("before={next}"));
         if let Some(searched) = page.searched {
@@ -272,7 +339,11 @@ pub(super) async fn finished(visit: &mut Visit, listing: &Listing<'_>) -> Result
 }
 
 /// The messages that have a position: all of them, or those that wait.
-pub(super) async fn stored(visit: &mut Visit, listing: &Listing<'_>, state: State) -> Result<Step, ErrorPage> {
+pub(super) async fn stored(
+    visit: &mut Visit,
+    listing: &Listing<'_>,
+    state: State,
+) -> Result<Step, ErrorPage> {
     let (queue, query) = (listing.queue, listing.query);
     let from = query.from.or_else(|| listing.shown.from.trim().parse().ok());
     let mut step = Step::default();
@@ -285,12 +356,25 @@ pub(super) async fn stored(visit: &mut Visit, listing: &Listing<'_>, state: Stat
             start_at: None,
         };
         let fetched = visit.ask(op::Peek, &peek).await?;
-        (step.searched, step.next) = (fetched.searched.unwrap_or_default(), fetched.next_seq.map(|next| format!("from={next}")));
+        (step.searched, step.next) = (
+            fetched.searched.unwrap_or_default(),
+            fetched.next_seq.map(|next| format!("from={next}")),
+        );
         fetched.messages
     } else if query.has_text() {
-        let before = listing.shown.before.trim().parse().unwrap_or(queue.next_seq).min(queue.next_seq);
-        let found = search::back(visit, &queue.name, &query.search(), queue.first_seq, before, ROWS as usize).await?;
-        (step.searched.read, step.next) = (found.looked_at, found.before.map(|before| format!("before={before}")));
+        let before =
+            listing.shown.before.trim().parse().unwrap_or(queue.next_seq).min(queue.next_seq);
+        let found = search::back(
+            visit,
+            &queue.name,
+            &query.search(),
+            queue.first_seq,
+            before,
+            ROWS as usize,
+        )
+        .await?;
+        (step.searched.read, step.next) =
+            (found.looked_at, found.before.map(|before| format!("before={before}")));
         found.messages
     } else {
         return browsed(visit, listing, state, from).await;
@@ -304,15 +388,28 @@ pub(super) async fn stored(visit: &mut Visit, listing: &Listing<'_>, state: Stat
 }
 
 /// One page from a position on.
-async fn browsed(visit: &mut Visit, listing: &Listing<'_>, state: State, from: Option<u64>) -> Result<Step, ErrorPage> {
+async fn browsed(
+    visit: &mut Visit,
+    listing: &Listing<'_>,
+    state: State,
+    from: Option<u64>,
+) -> Result<Step, ErrorPage> {
     let queue = listing.queue;
     let page_before = |seq: u64| seq.saturating_sub(ROWS.into()).max(queue.first_seq);
     // A stream opens at its end, because people look for the newest messages.
-    let mut next = from.unwrap_or(if listing.head.is_stream { page_before(queue.next_seq) } else { queue.first_seq });
-    let previous = if state == State::Stored { format!("from={}", page_before(next)) } else { String::new() };
-    let mut step = Step { previous: (next > queue.first_seq).then_some(previous), ..Step::default() };
+    let mut next = from.unwrap_or(if listing.head.is_stream {
+        page_before(queue.next_seq)
+    } else {
+        queue.first_seq
+    });
+    let previous =
+        if state == State::Stored { format!("from={}", page_before(next)) } else { String::new() };
+    let mut step =
+        Step { previous: (next > queue.first_seq).then_some(previous), ..Step::default() };
     loop {
-        let messages = search::peek(visit, &queue.name, next, if step.is_full() { 1 } else { ROWS + 1 }).await?;
+        let messages =
+            search::peek(visit, &queue.name, next, if step.is_full() { 1 } else { ROWS + 1 })
+                .await?;
         if messages.is_empty() {
             return Ok(step);
         }
@@ -321,7 +418,8 @@ async fn browsed(visit: &mut Visit, listing: &Listing<'_>, state: State, from: O
             if step.is_full() || step.is_cut_short {
                 return Ok(Step { next: Some(format!("from={}", message.seq)), ..step });
             }
-            (next, step.searched.read, step.bytes) = (message.seq + 1, step.searched.read + 1, step.bytes + message.payload.len());
+            (next, step.searched.read, step.bytes) =
+                (message.seq + 1, step.searched.read + 1, step.bytes + message.payload.len());
             if is_in(visit, queue, state, message.seq).await? {
                 step.found.push(message.into());
             }
@@ -330,11 +428,20 @@ async fn browsed(visit: &mut Visit, listing: &Listing<'_>, state: State, from: O
 }
 
 /// Whether a stored message belongs into the list `stored` or `waiting`.
-async fn is_in(visit: &mut Visit, queue: &wire::QueueInfo, state: State, seq: u64) -> Result<bool, ErrorPage> {
+async fn is_in(
+    visit: &mut Visit,
+    queue: &wire::QueueInfo,
+    state: State,
+    seq: u64,
+) -> Result<bool, ErrorPage> {
     if state == State::Stored || queue.in_flight + queue.backing_off == 0 {
         return Ok(true);
     }
-    let request = wire::MessageName { queue: queue.name.clone(), seq: Some(seq), ..wire::MessageName::default() };
+    let request = wire::MessageName {
+        queue: queue.name.clone(),
+        seq: Some(seq),
+        ..wire::MessageName::default()
+    };
     match visit.try_ask(op::MessageGet, &request).await {
         Ok(info) => Ok(info.states.iter().any(is_waiting)),
         Err(error) if error.known_code() == Some(ErrorCode::MessageNotFound) => Ok(false),
@@ -342,7 +449,8 @@ async fn is_in(visit: &mut Visit, queue: &wire::QueueInfo, state: State, seq: u6
     }
 }
 
-/// A message whose next attempt is due waits like any other. The counts of the broker have it so too.
+/// A message whose next attempt is due waits like any other. The counts of the broker have it so
+/// too.
 fn is_waiting(state: &wire::MessageState) -> bool {
     state.state == "waiting" || state.next_try_ms.is_some_and(|at| at <= now_ms())
 }

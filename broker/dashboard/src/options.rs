@@ -52,7 +52,10 @@ struct OptionsPage {
         (status = 404, description = "A page that says that there is no such queue", body = String, content_type = "text/html"),
     )
 )]
-pub(super) async fn options(mut visit: Visit, QueueName(queue_name): QueueName) -> Result<Response, ErrorPage> {
+pub(super) async fn options(
+    mut visit: Visit,
+    QueueName(queue_name): QueueName,
+) -> Result<Response, ErrorPage> {
     let queue = visit.queue(&queue_name).await?;
     visit.demand(Right::Manage, &queue_name)?;
     let head = QueueHead::of(&mut visit, &queue, Tab::Options).await?;
@@ -64,13 +67,27 @@ pub(super) async fn options(mut visit: Visit, QueueName(queue_name): QueueName) 
         ("Size", bytes(queue.bytes)),
     ];
     let mut shown = views(&given);
-    // The mode is fixed when a queue is created. A dead letter queue retries without limit and keeps its messages.
+    // The mode is fixed when a queue is created. A dead letter queue retries without limit and
+    // keeps its messages.
     shown.retain(|option| {
-        option.name != "mode" && !(is_dlq && matches!(option.name, "on_failure" | "dead_letter_queue" | "message_ttl_ms" | "delay_ms"))
+        option.name != "mode"
+            && !(is_dlq
+                && matches!(
+                    option.name,
+                    "on_failure" | "dead_letter_queue" | "message_ttl_ms" | "delay_ms"
+                ))
     });
-    shown.retain(|option| !(is_dlq && (is_about_lanes(option.name) || is_about_records(option.name) || option.name == "find_by")));
+    shown.retain(|option| {
+        !(is_dlq
+            && (is_about_lanes(option.name)
+                || is_about_records(option.name)
+                || option.name == "find_by"))
+    });
     Ok(page(&OptionsPage {
-        frame: visit.frame(format!("Options of {queue_name}"), if head.is_stream { Section::Streams } else { Section::Queues }),
+        frame: visit.frame(
+            format!("Options of {queue_name}"),
+            if head.is_stream { Section::Streams } else { Section::Queues },
+        ),
         head,
         options: shown,
         facts,
@@ -110,7 +127,12 @@ pub(super) async fn create(visit: Visit, Asked(wanted): Asked<Wanted>) -> Respon
     let mut given = options_on_wire(&config.queue_defaults, config.schema_mode);
     if wanted.mode == "stream" {
         // The defaults of a new stream.
-        given = wire::QueueOptions { mode: Some(wanted.mode), max_messages: Some(0), on_full: Some("drop-oldest".into()), ..given };
+        given = wire::QueueOptions {
+            mode: Some(wanted.mode),
+            max_messages: Some(0),
+            on_full: Some("drop-oldest".into()),
+            ..given
+        };
     }
     page(&CreatePage { frame: visit.frame("New queue", Section::Queues), options: views(&given) })
 }
@@ -124,7 +146,9 @@ fn is_about_lanes(option: &str) -> bool {
 pub(super) fn views(options: &wire::QueueOptions) -> Vec<OptionView> {
     let is_stream = options.mode() == "stream";
     let mut options = given(options);
-    options.retain(|(option, _)| !(is_stream && (is_about_lanes(option.name) || is_about_records(option.name))));
+    options.retain(|(option, _)| {
+        !(is_stream && (is_about_lanes(option.name) || is_about_records(option.name)))
+    });
     options.sort_by_key(|(option, _)| option.number);
     let view = |(option, value): (&QueueOption, Value)| OptionView {
         name: option.name,
@@ -132,9 +156,16 @@ pub(super) fn views(options: &wire::QueueOptions) -> Vec<OptionView> {
         flag: option.flag.unwrap_or("retry-backoff"),
         value: option.kind.written(&value),
         kind: match option.kind {
-            ValueKind::Word(_) | ValueKind::Compatibility | ValueKind::FieldPath | ValueKind::QueueName | ValueKind::Rate => "text",
+            ValueKind::Word(_)
+            | ValueKind::Compatibility
+            | ValueKind::FieldPath
+            | ValueKind::QueueName
+            | ValueKind::Rate => "text",
             ValueKind::Count | ValueKind::CountOrNone => "number",
-            ValueKind::Duration | ValueKind::DurationAboveZero | ValueKind::DurationOrNone | ValueKind::Backoff => "duration",
+            ValueKind::Duration
+            | ValueKind::DurationAboveZero
+            | ValueKind::DurationOrNone
+            | ValueKind::Backoff => "duration",
             ValueKind::Size => "size",
         },
         choices: option.kind.words().collect(),
@@ -149,7 +180,10 @@ mod tests {
 
     #[test]
     fn every_option_of_the_wire_is_shown() {
-        let defaults = options_on_wire(&qwerq_core::QueueOptions::default(), qwerq_core::options::SchemaMode::Permissive);
+        let defaults = options_on_wire(
+            &qwerq_core::QueueOptions::default(),
+            qwerq_core::options::SchemaMode::Permissive,
+        );
         let shown: Vec<_> = views(&defaults).iter().map(|option| option.name).collect();
         let debug = format!("{defaults:?}");
         for name in &shown {

@@ -1,4 +1,5 @@
-//! The first page: what is wrong and what helps, all queues, those in trouble first, and one chart. Without queues it shows how to create one.
+//! The first page: what is wrong and what helps, all queues, those in trouble first, and one chart.
+//! Without queues it shows how to create one.
 
 use std::cmp::Reverse;
 
@@ -103,7 +104,10 @@ struct Overview {
     get, path = "/", tag = "dashboard", params(Shown),
     responses((status = 200, description = "The page", body = String, content_type = "text/html"))
 )]
-pub(super) async fn overview(mut visit: Visit, Asked(shown): Asked<Shown>) -> Result<Response, ErrorPage> {
+pub(super) async fn overview(
+    mut visit: Visit,
+    Asked(shown): Asked<Shown>,
+) -> Result<Response, ErrorPage> {
     visit.leads()?;
     let stats = visit.broker().stats(visit.caller(), GroupsOf::None).await;
     let (known, checked) = (stats.queues.len(), visit.broker().check(&stats.queues));
@@ -111,12 +115,21 @@ pub(super) async fn overview(mut visit: Visit, Asked(shown): Asked<Shown>) -> Re
     let mut whole = None;
     if shown.q.trim().is_empty() {
         // The request STATUS would gather the figures of all queues a second time.
-        let status = visit.broker().status_from(visit.caller(), &stats, &checked, if shows_all { TROUBLES_MAX } else { TROUBLES }).await;
+        let status = visit
+            .broker()
+            .status_from(
+                visit.caller(),
+                &stats,
+                &checked,
+                if shows_all { TROUBLES_MAX } else { TROUBLES },
+            )
+            .await;
         let status = StatusView::new(&visit, status.map_err(|error| visit.refused(error))?);
         whole = Some((status, History::of(&mut visit, "", &shown.span).await?));
     }
     // A dead letter queue is shown as a part of its source queue.
-    let mut found: Vec<(&QueueStats, &Checked)> = stats.queues.iter().zip(&checked).filter(|(_, checked)| !checked.is_part).collect();
+    let mut found: Vec<(&QueueStats, &Checked)> =
+        stats.queues.iter().zip(&checked).filter(|(_, checked)| !checked.is_part).collect();
     let all = found.len();
     found.retain(|(queue, _)| queue.name.contains(shown.q.trim()));
     match shown.sort.as_str() {
@@ -125,10 +138,23 @@ pub(super) async fn overview(mut visit: Visit, Asked(shown): Asked<Shown>) -> Re
         "backlog" | "depth" => found.sort_by_key(|(queue, _)| Reverse(queue.backlog)),
         _ => found.sort_by(|(_, one), (_, other)| worse_first(&one.troubles, &other.troubles)),
     }
-    let link = |number| format!("/?q={}&sort={}&page={number}#queues", super::link::encoded(&shown.q), super::link::encoded(&shown.sort));
+    let link = |number| {
+        format!(
+            "/?q={}&sort={}&page={number}#queues",
+            super::link::encoded(&shown.q),
+            super::link::encoded(&shown.sort)
+        )
+    };
     let (found, pager) = pager::numbered(found, shown.page.parse().unwrap_or(1), link);
-    let trends = chart::trends(&visit, found.iter().map(|(queue, _)| queue.name.to_string()).collect()).await;
-    let sorts = [("trouble", "Trouble first"), ("name", "By name"), ("wait", "By oldest wait"), ("backlog", "By backlog")];
+    let trends =
+        chart::trends(&visit, found.iter().map(|(queue, _)| queue.name.to_string()).collect())
+            .await;
+    let sorts = [
+        ("trouble", "Trouble first"),
+        ("name", "By name"),
+        ("wait", "By oldest wait"),
+        ("backlog", "By backlog"),
+    ];
     Ok(page(&Overview {
         frame: visit.frame("Queues", Section::Queues),
         is_empty: all == 0,
@@ -140,7 +166,11 @@ pub(super) async fn overview(mut visit: Visit, Asked(shown): Asked<Shown>) -> Re
         shows_all,
         sorts: choices(&sorts, &shown.sort),
         search: shown.q,
-        rows: found.into_iter().zip(trends).map(|((queue, checked), trend)| row(&visit, queue, checked, trend)).collect(),
+        rows: found
+            .into_iter()
+            .zip(trends)
+            .map(|((queue, checked), trend)| row(&visit, queue, checked, trend))
+            .collect(),
         pager,
     }))
 }
@@ -155,7 +185,8 @@ fn row(visit: &Visit, queue: &QueueStats, checked: &Checked, trend: String) -> R
     Row {
         name: queue.name.to_string(),
         is_stream: queue.is_stream,
-        served: served.map_or_else(String::new, |responders| format!("served by {}", count(responders))),
+        served: served
+            .map_or_else(String::new, |responders| format!("served by {}", count(responders))),
         worst,
         others: others.len(),
         others_text: others.join(", "),
@@ -164,6 +195,7 @@ fn row(visit: &Visit, queue: &QueueStats, checked: &Checked, trend: String) -> R
         trend,
         dead_letters: count(checked.dead_letters),
         consumers: count(queue.consumers),
-        contract: contract.map(|active| format!("{} v{}", active.contract.message_type(), active.version)),
+        contract: contract
+            .map(|active| format!("{} v{}", active.contract.message_type(), active.version)),
     }
 }

@@ -13,8 +13,13 @@ pub(super) struct Pager {
 /// Rows of one page of a list that is known as a whole.
 pub(super) const ROWS: usize = 100;
 
-/// The part of `all` on page `number` (from 1), and the links to other pages. `link` makes the URL of a page.
-pub(super) fn numbered<T>(all: Vec<T>, number: usize, link: impl Fn(usize) -> String) -> (Vec<T>, Pager) {
+/// The part of `all` on page `number` (from 1), and the links to other pages. `link` makes the URL
+/// of a page.
+pub(super) fn numbered<T>(
+    all: Vec<T>,
+    number: usize,
+    link: impl Fn(usize) -> String,
+) -> (Vec<T>, Pager) {
     let total = all.len();
     let last = total.div_ceil(ROWS).max(1);
     let number = number.clamp(1, last);
@@ -40,11 +45,18 @@ mod tests {
 
     #[test]
     fn pages_begin_and_end() {
-        let page = |number| numbered((0..250).collect(), number, |number| format!("?page={number}"));
+        let page =
+            |number| numbered((0..250).collect(), number, |number| format!("?page={number}"));
         let (rows, pager) = page(1);
-        assert_eq!((rows.len(), pager.words.as_str(), pager.previous, pager.next), (100, "1 to 100 of 250", None, Some("?page=2".into())));
+        assert_eq!(
+            (rows.len(), pager.words.as_str(), pager.previous, pager.next),
+            (100, "1 to 100 of 250", None, Some("?page=2".into()))
+        );
         let (rows, pager) = page(99);
-        assert_eq!((rows.first(), rows.len(), pager.previous, pager.next), (Some(&200), 50, Some("?page=2".into()), None));
+        assert_eq!(
+            (rows.first(), rows.len(), pager.previous, pager.next),
+            (Some(&200), 50, Some("?page=2".into()), None)
+        );
         let (rows, pager) = numbered(vec![1], 1, |_| unreachable!());
         assert_eq!((rows, pager.words.as_str()), (vec![1], ""));
     }

@@ -1,22 +1,32 @@
-//! A sentence of the broker on a page. The broker puts names between backticks, and the page shows them as code.
+//! A sentence of the broker on a page. The broker puts names between backticks, and the page shows
+//! them as code.
 //!
-//! It is not for the text of a client, such as the error of a handler. Pages show that text as it is.
+//! It is not for the text of a client, such as the error of a handler. Pages show that text as it
+//! is.
 
 use askama::filters::{Html, Safe, escape};
 
-/// Escapes `text`, and turns each pair of backticks into a `<code>` element. `assets/page.js` does the same.
+/// Escapes `text`, and turns each pair of backticks into a `<code>` element. `assets/page.js` does
+/// the same.
 pub(super) fn of(text: impl AsRef<str>) -> Safe<String> {
     Safe(html(text.as_ref()))
 }
 
-/// The error of a dead letter. A handler has written it if the message was rejected or has used up its attempts.
+/// The error of a dead letter. A handler has written it if the message was rejected or has used up
+/// its attempts.
 pub(super) fn of_error(reason: impl AsRef<str>, error: impl AsRef<str>) -> Safe<String> {
-    if matches!(reason.as_ref(), "rejected" | "max-deliveries") { Safe(escaped(error.as_ref())) } else { of(error) }
+    if matches!(reason.as_ref(), "rejected" | "max-deliveries") {
+        Safe(escaped(error.as_ref()))
+    } else {
+        of(error)
+    }
 }
 
 fn html(mut rest: &str) -> String {
     let mut html = String::new();
-    while let Some((before, (name, after))) = rest.split_once('`').and_then(|(before, rest)| Some((before, rest.split_once('`')?))) {
+    while let Some((before, (name, after))) =
+        rest.split_once('`').and_then(|(before, rest)| Some((before, rest.split_once('`')?)))
+    {
         html.push_str(&format!("{}<code>{}</code>", escaped(before), escaped(name)));
         rest = after;
     }
@@ -34,7 +44,10 @@ mod tests {
 
     #[test]
     fn names_become_code_and_markup_stays_text() {
-        assert_eq!(of("key `<b>` of `q` has a ` in it").0, "key <code>&#60;b&#62;</code> of <code>q</code> has a ` in it");
+        assert_eq!(
+            of("key `<b>` of `q` has a ` in it").0,
+            "key <code>&#60;b&#62;</code> of <code>q</code> has a ` in it"
+        );
         assert_eq!(of_error("rejected", "`<`").0, "`&#60;`");
     }
 }

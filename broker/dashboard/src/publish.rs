@@ -1,4 +1,5 @@
-//! The publish page: a form that is made from the contract, or without one a text whose bytes are the payload.
+//! The publish page: a form that is made from the contract, or without one a text whose bytes are
+//! the payload.
 
 use askama::Template;
 use axum::response::Response;
@@ -34,22 +35,34 @@ struct PublishPage {
         (status = 404, description = "A page that says that there is no such queue", body = String, content_type = "text/html"),
     )
 )]
-pub(super) async fn publish(mut visit: Visit, QueueName(name): QueueName) -> Result<Response, ErrorPage> {
+pub(super) async fn publish(
+    mut visit: Visit,
+    QueueName(name): QueueName,
+) -> Result<Response, ErrorPage> {
     let queue = visit.queue(&name).await?;
     visit.demand(Right::Publish, &name)?;
     let head = QueueHead::of(&mut visit, &queue, Tab::Publish).await?;
     let readable = visit.contract(&name, 0).await;
-    let root = readable.as_ref().and_then(|readable| Some((&readable.version, readable.message.as_ref()?)));
+    let root = readable
+        .as_ref()
+        .and_then(|readable| Some((&readable.version, readable.message.as_ref()?)));
     let options = queue.options.unwrap_or_default();
-    let or_none = |ms: Option<u64>| ms.filter(|ms| *ms > 0).map_or_else(|| "none".to_owned(), duration::format_ms);
+    let or_none = |ms: Option<u64>| {
+        ms.filter(|ms| *ms > 0).map_or_else(|| "none".to_owned(), duration::format_ms)
+    };
     let (root_type, contract, messages) = match root {
-        Some((version, message)) => {
-            (message.full_name().to_owned(), format!("{} v{}", version.contract.message_type(), version.version), forms(message))
-        }
+        Some((version, message)) => (
+            message.full_name().to_owned(),
+            format!("{} v{}", version.contract.message_type(), version.version),
+            forms(message),
+        ),
         None => Default::default(),
     };
     Ok(page(&PublishPage {
-        frame: visit.frame(format!("Publish to {name}"), if head.is_stream { Section::Streams } else { Section::Queues }),
+        frame: visit.frame(
+            format!("Publish to {name}"),
+            if head.is_stream { Section::Streams } else { Section::Queues },
+        ),
         head,
         root_type,
         contract,

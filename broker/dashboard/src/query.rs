@@ -27,10 +27,17 @@ pub(super) struct Query {
 impl Query {
     pub(super) fn of(shown: &Shown, has_contract: bool) -> Query {
         // Addresses may also have a parameter for each kind of search.
-        let parameters = [("", &shown.q), ("where:", &shown.condition), ("key:", &shown.key), ("delay-key:", &shown.delay_key)];
+        let parameters = [
+            ("", &shown.q),
+            ("where:", &shown.condition),
+            ("key:", &shown.key),
+            ("delay-key:", &shown.delay_key),
+        ];
         let mut query = match parameters.into_iter().find(|(_, value)| !value.trim().is_empty()) {
             Some((prefix, value)) => Query::parse(format!("{prefix}{value}"), has_contract),
-            None => Query { typed: shown.text.clone(), text: shown.text.clone(), ..Query::default() },
+            None => {
+                Query { typed: shown.text.clone(), text: shown.text.clone(), ..Query::default() }
+            }
         };
         if !query.key.is_empty() {
             query.text.clone_from(&shown.text);
@@ -45,8 +52,12 @@ impl Query {
             Some(("key", key)) => query.key = key.to_owned(),
             Some(("delay-key", key)) => query.delay_key = key.to_owned(),
             Some(("where", condition)) => query.condition = condition.trim().to_owned(),
-            Some(("from", from)) if from.trim().parse::<u64>().is_ok() => query.from = from.trim().parse().ok(),
-            _ if has_contract && OPERATORS.iter().any(|operator| typed.contains(operator)) => query.condition = typed.trim().to_owned(),
+            Some(("from", from)) if from.trim().parse::<u64>().is_ok() => {
+                query.from = from.trim().parse().ok()
+            }
+            _ if has_contract && OPERATORS.iter().any(|operator| typed.contains(operator)) => {
+                query.condition = typed.trim().to_owned()
+            }
             _ => query.text = typed.trim().to_owned(),
         }
         Query { typed, ..query }
@@ -99,7 +110,10 @@ mod tests {
             ("delay-key:cart-7", true, Query { delay_key: "cart-7".into(), ..none() }),
             ("from: 57", true, Query { from: Some(57), ..none() }),
         ] {
-            assert_eq!(Query::parse(typed.to_owned(), has_contract), Query { typed: typed.to_owned(), ..meant });
+            assert_eq!(
+                Query::parse(typed.to_owned(), has_contract),
+                Query { typed: typed.to_owned(), ..meant }
+            );
         }
     }
 }

@@ -1,6 +1,7 @@
 //! The page of one queue: its troubles, its messages by state, one search box, and its charts.
 //!
-//! `messages.rs` and `dead_letters.rs` make the lists. A search that names no state shows the hits of each state.
+//! `messages.rs` and `dead_letters.rs` make the lists. A search that names no state shows the hits
+//! of each state.
 
 use askama::Template;
 use axum::response::Response;
@@ -31,9 +32,11 @@ const TROUBLES: u32 = 10;
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub(super) struct Shown {
-    /// `delayed`, `waiting`, `in-flight`, `retrying`, `dead`, `finished` or `stored`. Empty: the most urgent one, or all for a search.
+    /// `delayed`, `waiting`, `in-flight`, `retrying`, `dead`, `finished` or `stored`. Empty: the
+    /// most urgent one, or all for a search.
     state: String,
-    /// Search: text, an expression, `key:KEY`, `delay-key:KEY`, `from:POSITION` or `where:EXPRESSION`.
+    /// Search: text, an expression, `key:KEY`, `delay-key:KEY`, `from:POSITION` or
+    /// `where:EXPRESSION`.
     pub(super) q: String,
     /// Search: part of the payload's JSON or text, of the id or of a header.
     pub(super) text: String,
@@ -51,7 +54,8 @@ pub(super) struct Shown {
     pub(super) before: String,
     /// Where the page before has ended, in a list that is not ordered by position.
     pub(super) after: String,
-    /// Dead letters: `max-deliveries`, `rejected`, `invalid`, `expired`, `damaged`, `unmatched` or `parts-failed`.
+    /// Dead letters: `max-deliveries`, `rejected`, `invalid`, `expired`, `damaged`, `unmatched` or
+    /// `parts-failed`.
     pub(super) reason: String,
     /// Dead letters: the group that gave them up.
     pub(super) group: String,
@@ -81,7 +85,12 @@ pub(super) struct Listing<'a> {
 impl Listing<'_> {
     /// The first page of a state, with the same search.
     pub(super) fn address(&self, state: State) -> String {
-        format!("/queues/{}?state={}{}", self.queue.name, state.words().name, self.query.parameters())
+        format!(
+            "/queues/{}?state={}{}",
+            self.queue.name,
+            state.words().name,
+            self.query.parameters()
+        )
     }
 }
 
@@ -138,9 +147,18 @@ impl QueuePage<'_> {
         (status = 404, description = "A page that says that there is no such queue", body = String, content_type = "text/html"),
     )
 )]
-pub(super) async fn queue(visit: Visit, QueueName(name): QueueName, Asked(shown): Asked<Shown>) -> Result<Response, ErrorPage> {
+pub(super) async fn queue(
+    visit: Visit,
+    QueueName(name): QueueName,
+    Asked(shown): Asked<Shown>,
+) -> Result<Response, ErrorPage> {
     if !shown.which.is_empty() {
-        return groups::groups(visit, QueueName(name), Asked(groups::Question { about: shown.about, which: shown.which })).await;
+        return groups::groups(
+            visit,
+            QueueName(name),
+            Asked(groups::Question { about: shown.about, which: shown.which }),
+        )
+        .await;
     }
     show(visit, name, shown, None).await
 }
@@ -155,7 +173,11 @@ pub(super) async fn queue(visit: Visit, QueueName(name): QueueName, Asked(shown)
         (status = 404, description = "A page that says that there is no such queue", body = String, content_type = "text/html"),
     )
 )]
-pub(super) async fn stored(visit: Visit, QueueName(name): QueueName, Asked(shown): Asked<Shown>) -> Result<Response, ErrorPage> {
+pub(super) async fn stored(
+    visit: Visit,
+    QueueName(name): QueueName,
+    Asked(shown): Asked<Shown>,
+) -> Result<Response, ErrorPage> {
     show(visit, name, shown, Some(State::Stored)).await
 }
 
@@ -168,7 +190,11 @@ pub(super) async fn stored(visit: Visit, QueueName(name): QueueName, Asked(shown
         (status = 404, description = "A page that says that there is no such queue", body = String, content_type = "text/html"),
     )
 )]
-pub(super) async fn delayed(visit: Visit, QueueName(name): QueueName, Asked(shown): Asked<Shown>) -> Result<Response, ErrorPage> {
+pub(super) async fn delayed(
+    visit: Visit,
+    QueueName(name): QueueName,
+    Asked(shown): Asked<Shown>,
+) -> Result<Response, ErrorPage> {
     show(visit, name, shown, Some(State::Delayed)).await
 }
 
@@ -177,35 +203,62 @@ pub(super) async fn delayed(visit: Visit, QueueName(name): QueueName, Asked(show
     get, path = "/queues/{queue}/dead-letters", tag = "dashboard", params(("queue" = String, Path, description = "Name of the queue"), Shown),
     responses(
         (status = 200, description = "The page", body = String, content_type = "text/html"),
-        (status = 400, description = "A page that says that the query is wrong, or that this queue cannot have dead letters", body = String, content_type = "text/html"),
+        (status = 400, description = "A page that says that the query is wrong, or that this \
+            queue cannot have dead letters", body = String, content_type = "text/html"),
         (status = 404, description = "A page that says that there is no such queue", body = String, content_type = "text/html"),
     )
 )]
-pub(super) async fn dead_letters(visit: Visit, QueueName(name): QueueName, Asked(shown): Asked<Shown>) -> Result<Response, ErrorPage> {
+pub(super) async fn dead_letters(
+    visit: Visit,
+    QueueName(name): QueueName,
+    Asked(shown): Asked<Shown>,
+) -> Result<Response, ErrorPage> {
     show(visit, name, shown, Some(State::Dead)).await
 }
 
-async fn show(mut visit: Visit, name: String, shown: Shown, of_path: Option<State>) -> Result<Response, ErrorPage> {
+async fn show(
+    mut visit: Visit,
+    name: String,
+    shown: Shown,
+    of_path: Option<State>,
+) -> Result<Response, ErrorPage> {
     let queue = visit.queue(&name).await?;
     let head = QueueHead::of(&mut visit, &queue, Tab::Messages).await?;
     let counts = Counts::of(&mut visit, &queue, &head).await;
     let query = Query::of(&shown, queue.contract.is_some());
     let chosen = of_path.or_else(|| State::named(&shown.state, &head));
-    let current = query.only_state().or(chosen).or_else(|| (!query.is_search()).then(|| counts.first(&head)));
-    let listing = Listing { queue: &queue, head: &head, shown: &shown, query: &query, counts: &counts };
+    let current =
+        query.only_state().or(chosen).or_else(|| (!query.is_search()).then(|| counts.first(&head)));
+    let listing =
+        Listing { queue: &queue, head: &head, shown: &shown, query: &query, counts: &counts };
 
     let mut condition = Condition::new(&query.condition);
-    let lists = if shown.list == "none" { Vec::new() } else { condition.judged(lists(&mut visit, &listing, current).await)? };
+    let lists = if shown.list == "none" {
+        Vec::new()
+    } else {
+        condition.judged(lists(&mut visit, &listing, current).await)?
+    };
     let renews_list = current.is_some() && lists.iter().any(|list| list.renews);
 
-    let status = visit.ask(op::Status, &wire::Status { queue: name.clone(), limit: TROUBLES }).await?;
-    let here = current.map_or_else(|| format!("/queues/{name}?state={}", query.parameters()), |state| listing.address(state));
+    let status =
+        visit.ask(op::Status, &wire::Status { queue: name.clone(), limit: TROUBLES }).await?;
+    let here = current.map_or_else(
+        || format!("/queues/{name}?state={}", query.parameters()),
+        |state| listing.address(state),
+    );
     let history = History::of(&mut visit, &name, &shown.span).await?.on_page(format!("{here}&"));
-    let states = counts.0.iter().filter(|count| count.state.applies_to(&head) || Some(count.state) == current);
+    let states = counts
+        .0
+        .iter()
+        .filter(|count| count.state.applies_to(&head) || Some(count.state) == current);
     let states: Vec<_> = states.map(|count| (count, listing.address(count.state))).collect();
     let options = queue.options.clone().unwrap_or_default();
     Ok(page(&QueuePage {
-        renew: format!("{here}&span={}{}", encoded(&shown.span), if renews_list { "" } else { "&list=none" }),
+        renew: format!(
+            "{here}&span={}{}",
+            encoded(&shown.span),
+            if renews_list { "" } else { "&list=none" }
+        ),
         status: StatusView::new(&visit, status),
         states,
         current,
@@ -216,7 +269,10 @@ async fn show(mut visit: Visit, name: String, shown: Shown, of_path: Option<Stat
         lists,
         renews_list,
         refusals: refusals::of(&mut visit, &name).await?,
-        charts: [history.backlog(), history.oldest_wait(), history.rates()].into_iter().chain(history.handler_time()).collect(),
+        charts: [history.backlog(), history.oldest_wait(), history.rates()]
+            .into_iter()
+            .chain(history.handler_time())
+            .collect(),
         history,
         stored: of_limit(queue.depth, options.max_messages, count),
         size: of_limit(queue.bytes, options.max_bytes, bytes),
@@ -227,15 +283,26 @@ async fn show(mut visit: Visit, name: String, shown: Shown, of_path: Option<Stat
 }
 
 /// The list of one state. Without a state: the lists that have hits, or may get some.
-async fn lists(visit: &mut Visit, listing: &Listing<'_>, current: Option<State>) -> Result<Vec<List>, ErrorPage> {
+async fn lists(
+    visit: &mut Visit,
+    listing: &Listing<'_>,
+    current: Option<State>,
+) -> Result<Vec<List>, ErrorPage> {
     if !listing.query.condition.is_empty() {
-        // The broker says what is wrong with an expression, also if there is no message to try it on.
+        // The broker says what is wrong with an expression, also if there is no message to try it
+        // on.
         let (name, filter) = (listing.queue.name.clone(), listing.query.condition.clone());
-        let peek = wire::Peek { queue: name, from_seq: listing.queue.next_seq, filter, ..wire::Peek::default() };
+        let peek = wire::Peek {
+            queue: name,
+            from_seq: listing.queue.next_seq,
+            filter,
+            ..wire::Peek::default()
+        };
         visit.ask(op::Peek, &peek).await?;
     }
     let mut lists = Vec::new();
-    for state in current.map_or_else(|| listing.counts.occupied(listing.head), |state| vec![state]) {
+    for state in current.map_or_else(|| listing.counts.occupied(listing.head), |state| vec![state])
+    {
         let step = match state {
             State::Delayed => messages::delayed(visit, listing).await?,
             State::Waiting | State::Stored => messages::stored(visit, listing, state).await?,
@@ -254,5 +321,7 @@ async fn lists(visit: &mut Visit, listing: &Listing<'_>, current: Option<State>)
 
 /// `12 of 1,000`, or `12` without a limit.
 fn of_limit(value: u64, limit: Option<u64>, form: fn(u64) -> String) -> String {
-    limit.filter(|limit| *limit > 0).map_or_else(|| form(value), |limit| format!("{} of {}", form(value), form(limit)))
+    limit
+        .filter(|limit| *limit > 0)
+        .map_or_else(|| form(value), |limit| format!("{} of {}", form(value), form(limit)))
 }

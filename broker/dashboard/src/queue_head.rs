@@ -1,4 +1,5 @@
-//! The top of every page about one queue: its name, its kind, its problems, and the links to its other pages.
+//! The top of every page about one queue: its name, its kind, its problems, and the links to its
+//! other pages.
 
 use qwerq_broker::token::Right;
 use qwerq_http::dashboard::TroubleView;
@@ -42,28 +43,36 @@ pub(super) struct QueueHead {
     pub(super) buttons: Vec<TabView>,
     /// Dead letters of the queue.
     pub(super) dead: u64,
-    /// It names a dead letter queue, or is one. The figures do not tell whose dead letters such a queue has.
+    /// It names a dead letter queue, or is one. The figures do not tell whose dead letters such a
+    /// queue has.
     pub(super) shares_dead_letters: bool,
-    /// Whether the visitor may change the queue with its dead letters, and its contract. Pages offer only the actions that are allowed.
+    /// Whether the visitor may change the queue with its dead letters, and its contract. Pages
+    /// offer only the actions that are allowed.
     pub(super) may_manage: bool,
     pub(super) may_contract: bool,
 }
 
 impl QueueHead {
     /// The head of `queue`'s page `tab`.
-    pub(super) async fn of(visit: &mut Visit, queue: &wire::QueueInfo, tab: Tab) -> Result<QueueHead, ErrorPage> {
+    pub(super) async fn of(
+        visit: &mut Visit,
+        queue: &wire::QueueInfo,
+        tab: Tab,
+    ) -> Result<QueueHead, ErrorPage> {
         let is_dlq = name::is_dlq(&queue.name);
         let stats = visit.broker().stats_with_dead_letters(visit.caller(), &queue.name).await;
         let checked = visit.broker().check(&stats).into_iter().next().unwrap_or_default();
         let dead = checked.dead_letters;
         let options = queue.options.clone().unwrap_or_default();
-        let shares_dead_letters =
-            queue_option::dead_letter_queue(&options).is_some() || stats.first().is_some_and(|stats| stats.takes_dead_letters);
+        let shares_dead_letters = queue_option::dead_letter_queue(&options).is_some()
+            || stats.first().is_some_and(|stats| stats.takes_dead_letters);
         let mode = options.mode.unwrap_or_default();
         let is_stream = mode == "stream";
         let here = |suffix: &str| format!("/queues/{}{suffix}", queue.name);
         let may = |right| visit.caller().who.may(right, &queue.name);
-        let link = |of: Tab, text, suffix, is_there: bool| is_there.then(|| TabView { text, href: here(suffix), is_current: of == tab });
+        let link = |of: Tab, text, suffix, is_there: bool| {
+            is_there.then(|| TabView { text, href: here(suffix), is_current: of == tab })
+        };
         let tabs = [
             link(Tab::Messages, "Messages", "", true),
             link(Tab::Consumers, "Consumers", "/consumers", true),
@@ -79,7 +88,8 @@ impl QueueHead {
             up: if is_stream { ("/streams", "Streams") } else { ("/", "Queues") },
             is_stream,
             schema_mode: options.schema_mode.unwrap_or_default(),
-            troubles: (tab != Tab::Messages).then(|| checked.kinds().map(TroubleView::from).collect()),
+            troubles: (tab != Tab::Messages)
+                .then(|| checked.kinds().map(TroubleView::from).collect()),
             responders: checked.responders,
             tabs: tabs.into_iter().flatten().collect(),
             buttons: buttons.into_iter().flatten().collect(),

@@ -1,4 +1,5 @@
-//! The last refusals of a queue on its page, with the messages that a value rule has only warned of.
+//! The last refusals of a queue on its page, with the messages that a value rule has only warned
+//! of.
 
 use qwerq_broker::quantity::{bytes, count};
 use qwerq_proto::{op, wire};
@@ -20,7 +21,8 @@ pub(super) struct RefusalView {
     pub(super) told: wire::Refusal,
 }
 
-/// The refusal that began last comes first. In the broker's order the rows would change places all the time.
+/// The refusal that began last comes first. In the broker's order the rows would change places all
+/// the time.
 pub(super) async fn of(visit: &mut Visit, queue: &str) -> Result<Vec<RefusalView>, ErrorPage> {
     let mut all = visit.ask(op::RefusalsGet, &wire::QueueName { name: queue.to_owned() }).await?;
     all.refusals.sort_by_key(|refusal| std::cmp::Reverse(refusal.first_ms));

@@ -1,4 +1,5 @@
-//! The schedules of a queue: their times and what holds them up, with forms that create, pause, resume, run and delete them.
+//! The schedules of a queue: their times and what holds them up, with forms that create, pause,
+//! resume, run and delete them.
 //!
 //! With a name, the page shows one schedule in full, and its form changes that schedule.
 
@@ -93,16 +94,33 @@ pub(super) async fn schedules(
         let named = wire::ScheduleName { queue: queue_name.clone(), name: part.name };
         let mut info = visit.ask(op::ScheduleInfo, &named).await?;
         let facts = facts(&info);
-        let wire::PublishItem { payload, headers, ordering_key, lane, priority, .. } = info.message.take().unwrap_or_default();
-        let message = wire::Delivered { payload, headers, ordering_key, lane, priority, ..wire::Delivered::default() };
-        let details = Details { name: named.name, facts, message: PageContracts::of(&queue_name).view(&mut visit, message).await };
+        let wire::PublishItem { payload, headers, ordering_key, lane, priority, .. } =
+            info.message.take().unwrap_or_default();
+        let message = wire::Delivered {
+            payload,
+            headers,
+            ordering_key,
+            lane,
+            priority,
+            ..wire::Delivered::default()
+        };
+        let details = Details {
+            name: named.name,
+            facts,
+            message: PageContracts::of(&queue_name).view(&mut visit, message).await,
+        };
         (wire::ScheduleListResponse { schedules: vec![info], next: String::new() }, Some(details))
     };
     let previous_text = if details.is_some() { "All schedules" } else { "First" };
     let next = (!listed.next.is_empty()).then(|| format!("{here}?after={}", encoded(&listed.next)));
     Ok(page(&SchedulesPage {
-        frame: visit.frame(format!("Schedules of {queue_name}"), if head.is_stream { Section::Streams } else { Section::Queues }),
-        may_change: head.may_manage && visit.caller().who.may(Right::Publish, &queue_name) && !name::is_dlq(&queue_name),
+        frame: visit.frame(
+            format!("Schedules of {queue_name}"),
+            if head.is_stream { Section::Streams } else { Section::Queues },
+        ),
+        may_change: head.may_manage
+            && visit.caller().who.may(Right::Publish, &queue_name)
+            && !name::is_dlq(&queue_name),
         head,
         schedules: listed.schedules.into_iter().map(view).collect(),
         details,
@@ -117,12 +135,20 @@ fn shown(time: Option<&wire::ScheduleTime>) -> String {
 
 /// In the browser's zone, and after it in that of the schedule.
 fn dated(time: Option<&wire::ScheduleTime>) -> Dated {
-    Dated { before: String::new(), time: Time::at(time.map_or(0, |time| time.at_ms)), after: shown(time) }
+    Dated {
+        before: String::new(),
+        time: Time::at(time.map_or(0, |time| time.at_ms)),
+        after: shown(time),
+    }
 }
 
 /// What the schedule's row does not show.
 fn facts(info: &wire::ScheduleInfo) -> Vec<(&'static str, String)> {
-    let next = info.next.iter().enumerate().map(|(at, time)| (if at == 0 { "Next time" } else { "Then" }, shown(Some(time))));
+    let next = info
+        .next
+        .iter()
+        .enumerate()
+        .map(|(at, time)| (if at == 0 { "Next time" } else { "Then" }, shown(Some(time))));
     let counts = [
         ("Due and waiting", info.waiting),
         ("Missed: broker down", info.missed_down),
@@ -130,7 +156,11 @@ fn facts(info: &wire::ScheduleInfo) -> Vec<(&'static str, String)> {
         ("Missed: not settled", info.missed_unsettled),
         ("Dropped", info.dropped),
     ];
-    let ttl = info.message.as_ref().and_then(|message| message.ttl_ms).map(|ttl| ("Time to live", duration::format_ms(ttl)));
+    let ttl = info
+        .message
+        .as_ref()
+        .and_then(|message| message.ttl_ms)
+        .map(|ttl| ("Time to live", duration::format_ms(ttl)));
     let jitter = (info.jitter_ms > 0).then(|| ("Jitter", duration::format_ms(info.jitter_ms)));
     next.chain(jitter)
         .chain([("After missed times", info.missed.clone())])
@@ -141,7 +171,11 @@ fn facts(info: &wire::ScheduleInfo) -> Vec<(&'static str, String)> {
 
 fn view(info: wire::ScheduleInfo) -> ScheduleView {
     ScheduleView {
-        times: if info.cron.is_empty() { format!("every {}", duration::format_ms(info.every_ms)) } else { info.cron },
+        times: if info.cron.is_empty() {
+            format!("every {}", duration::format_ms(info.every_ms))
+        } else {
+            info.cron
+        },
         next: dated(info.next.first()),
         last_run: dated(info.last_run.as_ref().and_then(|run| run.scheduled_for.as_ref())),
         runs: count(info.runs),

@@ -1,7 +1,8 @@
 //! Searches the messages of a queue or stream as pages show them, from the newest to the oldest.
 //!
-//! One request scans a limited number of messages and says where to continue. `assets/search.js` repeats the request until it is stopped.
-//! The shard returns few messages at a time, and a separate thread decodes them.
+//! One request scans a limited number of messages and says where to continue. `assets/search.js`
+//! repeats the request until it is stopped. The shard returns few messages at a time, and a
+//! separate thread decodes them.
 
 use qwerq_broker::quantity::{count, counted};
 use qwerq_contracts::{Filter, Unknown};
@@ -66,13 +67,29 @@ impl Progress {
     pub(super) fn new(found: usize, looked_at: u64, total: u64, next: String) -> Progress {
         // Messages may have come or gone since they were counted.
         let total = if next.is_empty() { looked_at } else { total.max(looked_at) };
-        let words = format!("{} found, {} of {} looked at", count(found as u64), count(looked_at), counted(total, "message", "messages"));
+        let words = format!(
+            "{} found, {} of {} looked at",
+            count(found as u64),
+            count(looked_at),
+            counted(total, "message", "messages")
+        );
         Progress { looked_at, total, words, next, list: "hits", ..Progress::default() }
     }
 
-    pub(super) fn of_list(state: State, found: usize, searched: wire::Searched, total: u64, next: String) -> Progress {
+    pub(super) fn of_list(
+        state: State,
+        found: usize,
+        searched: wire::Searched,
+        total: u64,
+        next: String,
+    ) -> Progress {
         let wire::Searched { read, unevaluated, reason, .. } = searched;
-        Progress { list: state.words().name, unevaluated, reason, ..Progress::new(found, read, total, next) }
+        Progress {
+            list: state.words().name,
+            unevaluated,
+            reason,
+            ..Progress::new(found, read, total, next)
+        }
     }
 
     /// The value of the bar.
@@ -117,7 +134,8 @@ impl Search {
         Search { filter: Some(filter), ..self }
     }
 
-    /// For each message whether it is a hit. Those that the filter cannot evaluate are none, and are counted in `searched`.
+    /// For each message whether it is a hit. Those that the filter cannot evaluate are none, and
+    /// are counted in `searched`.
     pub(super) async fn verdicts(
         &self,
         visit: &mut Visit,
@@ -131,21 +149,37 @@ impl Search {
             readable.push((message, version));
         }
         let search = self.clone();
-        let judge = move || readable.iter().map(|(message, version)| search.judge(message, version.as_ref())).collect::<Vec<_>>();
-        let verdicts = tokio::task::spawn_blocking(judge).await.expect("a search does not panic, and nobody aborts it");
+        let judge = move || {
+            readable
+                .iter()
+                .map(|(message, version)| search.judge(message, version.as_ref()))
+                .collect::<Vec<_>>()
+        };
+        let verdicts = tokio::task::spawn_blocking(judge)
+            .await
+            .expect("a search does not panic, and nobody aborts it");
         let mut unevaluated = |reason| {
-            add(searched, Some(wire::Searched { unevaluated: 1, reason, ..wire::Searched::default() }));
+            add(
+                searched,
+                Some(wire::Searched { unevaluated: 1, reason, ..wire::Searched::default() }),
+            );
             false
         };
         verdicts.into_iter().map(|verdict| verdict.unwrap_or_else(&mut unevaluated)).collect()
     }
 
-    fn judge(&self, message: &wire::Delivered, readable: Option<&Readable>) -> Result<bool, String> {
+    fn judge(
+        &self,
+        message: &wire::Delivered,
+        readable: Option<&Readable>,
+    ) -> Result<bool, String> {
         let Some(filter) = &self.filter else { return Ok(self.takes(message, readable)) };
         // A payload that no version has accepted may be anything.
         if let Some(active) = readable.filter(|_| message.schema_version == 0) {
             let checked = active.version.contract.validate(&message.payload, Unknown::Accept);
-            checked.map_err(|violation| format!("the payload breaks the contract: {}", violation.message))?;
+            checked.map_err(|violation| {
+                format!("the payload breaks the contract: {}", violation.message)
+            })?;
         }
         filter.matches(&message.payload, now_ms()).map_err(|error| error.to_string())
     }
@@ -155,9 +189,14 @@ impl Search {
             let text = plain(text);
             self.texts.iter().any(|sought| text.contains(sought))
         };
-        let headers = || message.headers.iter().any(|header| has(&header.name) || has(&header.value));
-        let is_anywhere =
-            || has(&searched(&message.payload, readable)) || headers() || has(&message.ordering_key) || has(&id_text(&message.id));
+        let headers =
+            || message.headers.iter().any(|header| has(&header.name) || has(&header.value));
+        let is_anywhere = || {
+            has(&searched(&message.payload, readable))
+                || headers()
+                || has(&message.ordering_key)
+                || has(&id_text(&message.id))
+        };
         let has_key = self.key.is_empty() || message.ordering_key == self.key;
         has_key && (self.texts.is_empty() || is_anywhere())
     }
@@ -168,7 +207,8 @@ fn plain(text: &str) -> String {
     text.to_lowercase().replace("\": ", "\":").replace(", \"", ",\"")
 }
 
-/// Scans backwards from a position to `first`, until it has found `rows` messages or has reached the limit of a scan.
+/// Scans backwards from a position to `first`, until it has found `rows` messages or has reached
+/// the limit of a scan.
 pub(super) async fn back(
     visit: &mut Visit,
     queue: &str,
@@ -198,8 +238,16 @@ pub(super) async fn back(
         };
         found.bytes += window_bytes;
         let seqs: Vec<u64> = window.iter().map(|message| message.seq).collect();
-        let taken = search.verdicts(visit, &mut contracts, window.clone(), &mut wire::Searched::default()).await;
-        found.messages.extend(window.into_iter().zip(taken).rev().filter_map(|(message, is_taken)| is_taken.then_some(message)));
+        let taken = search
+            .verdicts(visit, &mut contracts, window.clone(), &mut wire::Searched::default())
+            .await;
+        found.messages.extend(
+            window
+                .into_iter()
+                .zip(taken)
+                .rev()
+                .filter_map(|(message, is_taken)| is_taken.then_some(message)),
+        );
         end = start;
         if found.messages.len() > rows {
             found.messages.truncate(rows);
@@ -211,20 +259,32 @@ pub(super) async fn back(
 }
 
 /// The messages from `start` up to `end`; `None`: they are more than one answer holds.
-async fn window(visit: &mut Visit, queue: &str, start: u64, end: u64) -> Result<Option<Vec<wire::Delivered>>, ErrorPage> {
+async fn window(
+    visit: &mut Visit,
+    queue: &str,
+    start: u64,
+    end: u64,
+) -> Result<Option<Vec<wire::Delivered>>, ErrorPage> {
     let max = u32::try_from(WINDOW).expect("200");
     let mut messages = peek(visit, queue, start, max).await?;
     let is_whole = match messages.last() {
         None => true,
         Some(last) if last.seq + 1 >= end => true,
-        Some(last) => peek(visit, queue, last.seq + 1, 1).await?.first().is_none_or(|next| next.seq >= end),
+        Some(last) => {
+            peek(visit, queue, last.seq + 1, 1).await?.first().is_none_or(|next| next.seq >= end)
+        }
     };
     messages.retain(|message| message.seq < end);
     Ok(is_whole.then_some(messages))
 }
 
 /// Messages from a position on.
-pub(super) async fn peek(visit: &mut Visit, queue: &str, from_seq: u64, max: u32) -> Result<Vec<wire::Delivered>, ErrorPage> {
+pub(super) async fn peek(
+    visit: &mut Visit,
+    queue: &str,
+    from_seq: u64,
+    max: u32,
+) -> Result<Vec<wire::Delivered>, ErrorPage> {
     let peek = wire::Peek { queue: queue.to_owned(), from_seq, max, ..wire::Peek::default() };
     let peeked = visit.ask(op::Peek, &peek).await?;
     Ok(peeked.messages)
@@ -236,7 +296,12 @@ mod tests {
 
     fn message(payload: &str) -> wire::Delivered {
         let headers = vec![wire::Header { name: "source".into(), value: "Web".into() }];
-        wire::Delivered { payload: payload.to_owned().into(), headers, ordering_key: "customer-7".into(), ..wire::Delivered::default() }
+        wire::Delivered {
+            payload: payload.to_owned().into(),
+            headers,
+            ordering_key: "customer-7".into(),
+            ..wire::Delivered::default()
+        }
     }
 
     #[test]

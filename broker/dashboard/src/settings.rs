@@ -29,7 +29,12 @@ struct SettingsPage {
 #[utoipa::path(get, path = "/settings", tag = "dashboard", responses((status = 200, description = "The page", body = String, content_type = "text/html")))]
 pub(super) async fn settings(visit: Visit) -> Result<Response, ErrorPage> {
     let config = visit.broker().config();
-    let groups = vec![durability(config), access(config, !visit.state().has_tokens()), limits(config), defaults(config)];
+    let groups = vec![
+        durability(config),
+        access(config, !visit.state().has_tokens()),
+        limits(config),
+        defaults(config),
+    ];
     Ok(page(&SettingsPage { frame: visit.frame("Settings", Section::Settings), groups }))
 }
 
@@ -43,24 +48,37 @@ fn millis(duration: std::time::Duration) -> String {
 
 fn durability(config: &Config) -> GroupView {
     let (word, text) = match config.durability {
-        Durability::Fsync => {
-            ("fsync", "A publish is acknowledged when it is synced to the disk. Neither a kill nor a power loss takes it away.".to_owned())
-        }
+        Durability::Fsync => (
+            "fsync",
+            "A publish is acknowledged when it is synced to the disk. Neither a kill \
+                nor a power loss takes it away."
+                .to_owned(),
+        ),
         Durability::Interval(every) => (
             "interval",
             format!(
-                "A publish is acknowledged when it is written, and synced every {}. A power loss may lose the messages since the last \
-                 sync.",
+                "A publish is acknowledged when it is written, and synced every {}. A power loss \
+                 may lose the messages since the last sync.",
                 millis(every)
             ),
         ),
         Durability::None => (
             "none",
-            "A publish is acknowledged when it is written; the system syncs it. A power loss may lose what was not synced.".to_owned(),
+            "A publish is acknowledged when it is written; the system syncs it. A power loss may \
+             lose what was not synced."
+                .to_owned(),
         ),
     };
-    let wait = if config.batch_interval.is_zero() { "off".to_owned() } else { millis(config.batch_interval) };
-    let facts = vec![fact("durability", word), fact("batch-interval", wait), fact("data-dir", config.data_dir.display().to_string())];
+    let wait = if config.batch_interval.is_zero() {
+        "off".to_owned()
+    } else {
+        millis(config.batch_interval)
+    };
+    let facts = vec![
+        fact("durability", word),
+        fact("batch-interval", wait),
+        fact("data-dir", config.data_dir.display().to_string()),
+    ];
     GroupView { title: "Durability", text, facts }
 }
 
@@ -68,9 +86,12 @@ fn access(config: &Config, is_open: bool) -> GroupView {
     let text = match (is_open, config.bind.is_loopback()) {
         (false, _) => "Every port asks for a token.".to_owned(),
         (true, true) => "There is no token; only this machine reaches the broker.".to_owned(),
-        (true, false) => "There is no token, and the broker is open to the network: everybody who reaches it can do everything.".to_owned(),
+        (true, false) => "There is no token, and the broker is open to the network: everybody who \
+            reaches it can do everything."
+            .to_owned(),
     };
-    let list = |names: &[String]| if names.is_empty() { "none".to_owned() } else { names.join(", ") };
+    let list =
+        |names: &[String]| if names.is_empty() { "none".to_owned() } else { names.join(", ") };
     let facts = vec![
         fact("bind", config.bind.to_string()),
         fact("port", config.port.to_string()),
@@ -99,5 +120,9 @@ fn defaults(config: &Config) -> GroupView {
     let mut facts = vec![fact("auto-create", config.auto_create.to_string())];
     let options = options_on_wire(&config.queue_defaults, config.schema_mode);
     facts.extend(views(&options).into_iter().map(|option| fact(option.name, option.value)));
-    GroupView { title: "New queues", text: "The options of queues that do not set them.".to_owned(), facts }
+    GroupView {
+        title: "New queues",
+        text: "The options of queues that do not set them.".to_owned(),
+        facts,
+    }
 }

@@ -1,4 +1,5 @@
-//! The sign-in page. It has its own address, and also replaces any other page for a visitor without a login.
+//! The sign-in page. It has its own address, and also replaces any other page for a visitor without
+//! a login.
 
 use askama::Template;
 use axum::http::{HeaderMap, StatusCode};
@@ -43,9 +44,13 @@ fn content(look: Look, next: &str) -> SignIn {
     SignIn { frame: look.bare_frame("Sign in"), next: own_path(next).to_owned() }
 }
 
-/// Limits the target of a redirect to a path of this origin. `//host` and `/\host` name another origin.
+/// Limits the target of a redirect to a path of this origin. `//host` and `/\host` name another
+/// origin.
 fn own_path(next: &str) -> &str {
-    let is_own = next.starts_with('/') && !next.starts_with("//") && !next.contains('\\') && !next.starts_with("/login");
+    let is_own = next.starts_with('/')
+        && !next.starts_with("//")
+        && !next.contains('\\')
+        && !next.starts_with("/login");
     if is_own { next } else { "/" }
 }
 

@@ -1,5 +1,5 @@
-//! The states in which a queue's page lists messages, with their counts. A new state is a variant, a place in `ALL`, and a list in
-//! `queue.rs`.
+//! The states in which a queue's page lists messages, with their counts. A new state is a variant,
+//! a place in `ALL`, and a list in `queue.rs`.
 
 use qwerq_broker::quantity::count;
 use qwerq_proto::{name, op, wire};
@@ -13,7 +13,8 @@ pub(super) enum State {
     Delayed,
     /// A group will get it as soon as it can.
     Waiting,
-    /// It has a position, whatever the groups do with it. Streams and dead letter queues show this instead of `Waiting`.
+    /// It has a position, whatever the groups do with it. Streams and dead letter queues show this
+    /// instead of `Waiting`.
     Stored,
     InFlight,
     /// It has failed or was snoozed, and its next attempt is not due yet.
@@ -24,11 +25,26 @@ pub(super) enum State {
 }
 
 /// In the order of a message's life.
-const ALL: [State; 7] = [State::Delayed, State::Waiting, State::Stored, State::InFlight, State::Retrying, State::Dead, State::Finished];
+const ALL: [State; 7] = [
+    State::Delayed,
+    State::Waiting,
+    State::Stored,
+    State::InFlight,
+    State::Retrying,
+    State::Dead,
+    State::Finished,
+];
 
 /// A page opens with the first of these states that has messages.
-const MOST_URGENT_FIRST: [State; 7] =
-    [State::Retrying, State::Dead, State::Waiting, State::Stored, State::InFlight, State::Delayed, State::Finished];
+const MOST_URGENT_FIRST: [State; 7] = [
+    State::Retrying,
+    State::Dead,
+    State::Waiting,
+    State::Stored,
+    State::InFlight,
+    State::Delayed,
+    State::Finished,
+];
 
 /// The words for a state.
 pub(super) struct Words {
@@ -96,19 +112,23 @@ impl Count {
     }
 }
 
-/// The counts of all states. In flight and retrying are sums over the groups. Waiting is the count of the group with the most.
+/// The counts of all states. In flight and retrying are sums over the groups. Waiting is the count
+/// of the group with the most.
 pub(super) struct Counts(pub(super) Vec<Count>);
 
 impl Counts {
     pub(super) async fn of(visit: &mut Visit, queue: &wire::QueueInfo, head: &QueueHead) -> Counts {
         let (mut dead, mut has_more_dead) = (head.dead, false);
         if head.shares_dead_letters {
-            let request = wire::DeadLetters { queue: queue.name.clone(), ..wire::DeadLetters::default() };
+            let request =
+                wire::DeadLetters { queue: queue.name.clone(), ..wire::DeadLetters::default() };
             let step = visit.try_ask(op::DeadLettersByError, &request).await.unwrap_or_default();
-            (dead, has_more_dead) = (step.kinds.iter().map(|kind| kind.count).sum(), step.next_seq.is_some());
+            (dead, has_more_dead) =
+                (step.kinds.iter().map(|kind| kind.count).sum(), step.next_seq.is_some());
         }
         let stored = queue.depth.saturating_sub(queue.delayed);
-        let waiting = |group: &wire::GroupInfo| group.lag.saturating_sub(group.in_flight + group.backing_off);
+        let waiting =
+            |group: &wire::GroupInfo| group.lag.saturating_sub(group.in_flight + group.backing_off);
         let messages = |state| match state {
             State::Delayed => queue.delayed,
             State::Waiting => queue.groups.iter().map(waiting).max().unwrap_or(stored),
@@ -135,8 +155,13 @@ impl Counts {
 
     /// The states that have messages, the most urgent first.
     pub(super) fn occupied(&self, head: &QueueHead) -> Vec<State> {
-        let has_messages = |state: &State| self.0.iter().any(|count| count.state == *state && !count.is_zero());
-        MOST_URGENT_FIRST.into_iter().filter(|state| state.applies_to(head)).filter(has_messages).collect()
+        let has_messages =
+            |state: &State| self.0.iter().any(|count| count.state == *state && !count.is_zero());
+        MOST_URGENT_FIRST
+            .into_iter()
+            .filter(|state| state.applies_to(head))
+            .filter(has_messages)
+            .collect()
     }
 
     /// The state that the page opens with.

@@ -1,6 +1,8 @@
-//! The troubles that STATUS names, as `troubles.html` prints them: a title, its cause, and one main button. A menu has the other remedies.
+//! The troubles that STATUS names, as `troubles.html` prints them: a title, its cause, and one main
+//! button. A menu has the other remedies.
 //!
-//! The broker decides what is wrong and what helps. This module only knows which request or page does the same as a command.
+//! The broker decides what is wrong and what helps. This module only knows which request or page
+//! does the same as a command.
 
 use qwerq_broker::quantity::{bytes, count, counted};
 use qwerq_broker::timestamp;
@@ -39,17 +41,27 @@ impl StatusView {
     pub(super) fn new(visit: &Visit, status: wire::StatusResponse) -> StatusView {
         let row = |trouble: wire::Trouble| {
             let may_manage = visit.caller().who.may(Right::Manage, &trouble.queue);
-            let mut actions: Vec<_> =
-                trouble.remedies.iter().filter_map(|remedy| action(&trouble, remedy, status.at_ms, may_manage)).collect();
+            let mut actions: Vec<_> = trouble
+                .remedies
+                .iter()
+                .filter_map(|remedy| action(&trouble, remedy, status.at_ms, may_manage))
+                .collect();
             actions.dedup_by(|later, first| !later.href.is_empty() && later.href == first.href);
-            let main = actions.iter().position(|action| !action.is_destructive).map(|at| actions.remove(at));
+            let main = actions
+                .iter()
+                .position(|action| !action.is_destructive)
+                .map(|at| actions.remove(at));
             let (title, cause) = split(trouble.phrases);
             TroubleRow {
                 title,
                 cause,
                 main,
                 others: actions,
-                command: trouble.remedies.first().map(|remedy| remedy.command.clone()).unwrap_or_default(),
+                command: trouble
+                    .remedies
+                    .first()
+                    .map(|remedy| remedy.command.clone())
+                    .unwrap_or_default(),
                 since: Time::short(trouble.since_ms.unwrap_or(0)),
                 kind: trouble.kind,
                 severity: trouble.severity,
@@ -61,11 +73,20 @@ impl StatusView {
             _ if status.total == 0 => format!("{all}, no trouble"),
             well => format!("{all}, {} {} well", count(well), if well == 1 { "is" } else { "are" }),
         };
-        StatusView { machine: machine(&status), total: status.total, summary, troubles: status.troubles.into_iter().map(row).collect() }
+        StatusView {
+            machine: machine(&status),
+            total: status.total,
+            summary,
+            troubles: status.troubles.into_iter().map(row).collect(),
+        }
     }
 
     pub(super) fn headline(&self) -> String {
-        if self.total == 0 { "All is well".to_owned() } else { counted(self.total, "thing needs you", "things need you") }
+        if self.total == 0 {
+            "All is well".to_owned()
+        } else {
+            counted(self.total, "thing needs you", "things need you")
+        }
     }
 
     /// How many troubles are not shown.
@@ -78,10 +99,16 @@ impl StatusView {
 fn split(mut title: Vec<wire::Phrase>) -> (Vec<wire::Phrase>, Vec<wire::Phrase>) {
     let end = title.iter().position(|phrase| phrase.style == "title-end").unwrap_or(title.len());
     let mut cause: Vec<_> = title.drain(end..).skip(1).collect();
-    if let Some(last) = title.last_mut().filter(|last| last.style.is_empty() && last.text.ends_with('.')) {
+    if let Some(last) =
+        title.last_mut().filter(|last| last.style.is_empty() && last.text.ends_with('.'))
+    {
         last.text.pop();
     }
-    if let Some(letter) = cause.first_mut().filter(|first| first.style.is_empty()).and_then(|first| first.text.get_mut(..1)) {
+    if let Some(letter) = cause
+        .first_mut()
+        .filter(|first| first.style.is_empty())
+        .and_then(|first| first.text.get_mut(..1))
+    {
         letter.make_ascii_uppercase();
     }
     (title, cause)
@@ -89,9 +116,14 @@ fn split(mut title: Vec<wire::Phrase>) -> (Vec<wire::Phrase>, Vec<wire::Phrase>)
 
 fn machine(status: &wire::StatusResponse) -> Vec<Dated> {
     let words = |before: String| Dated { before, ..Dated::default() };
-    let dated = |before: &str, ms| Dated { before: before.to_owned(), time: Time::short(ms), after: ".".to_owned() };
+    let dated = |before: &str, ms| Dated {
+        before: before.to_owned(),
+        time: Time::short(ms),
+        after: ".".to_owned(),
+    };
     let facts = [
-        (status.disk_free_bytes > 0).then(|| words(format!("The disk has {} free.", bytes(status.disk_free_bytes)))),
+        (status.disk_free_bytes > 0)
+            .then(|| words(format!("The disk has {} free.", bytes(status.disk_free_bytes)))),
         (!status.cluster.is_empty()).then(|| words(format!("Cluster: {}.", status.cluster))),
         status.certificate_until_ms.map(|ms| dated("The certificate is valid until ", ms)),
         status.last_backup_ms.map(|ms| dated("The last backup was at ", ms)),
@@ -100,20 +132,36 @@ fn machine(status: &wire::StatusResponse) -> Vec<Dated> {
 }
 
 /// `None`: the visitor may not do it, or only the command line can.
-fn action(trouble: &wire::Trouble, remedy: &wire::Remedy, now_ms: u64, may_manage: bool) -> Option<Action> {
+fn action(
+    trouble: &wire::Trouble,
+    remedy: &wire::Remedy,
+    now_ms: u64,
+    may_manage: bool,
+) -> Option<Action> {
     let given = |name: &str| remedy.arguments.get(name).map(String::as_str);
-    let (queue, group) = (given("queue").unwrap_or(&trouble.queue), given("group").unwrap_or(&trouble.group));
+    let (queue, group) =
+        (given("queue").unwrap_or(&trouble.queue), given("group").unwrap_or(&trouble.group));
     let seq = given("seq").and_then(|seq| seq.parse::<u64>().ok());
     let link = |href: String| Some(Action { href, ..Action::default() });
     let page = |rest: &str| link(format!("/queues/{queue}{rest}"));
     let post = |rest: &str, body, question, done: &str| {
-        Some(Action { path: format!("/api/v1/queues/{queue}{rest}"), body, question, done: done.to_owned(), ..Action::default() })
+        Some(Action {
+            path: format!("/api/v1/queues/{queue}{rest}"),
+            body,
+            question,
+            done: done.to_owned(),
+            ..Action::default()
+        })
     };
     let resume = |rest: &str, body| post(rest, body, String::new(), "Resumed.");
     let action = match remedy.action.split_once('-').unwrap_or((&remedy.action, "")) {
         ("cluster", _) => link("/cluster".to_owned()),
         ("queue", "create") if may_manage => link("/new".to_owned()),
-        _ if queue.is_empty() || trouble.details.get("exists").is_some_and(|exists| exists == "false") => None,
+        _ if queue.is_empty()
+            || trouble.details.get("exists").is_some_and(|exists| exists == "false") =>
+        {
+            None
+        }
         ("message", "show") => page(&format!("/message?seq={}", seq?)),
         ("message", "list") => page(&format!("?state={}", given("state").unwrap_or_default())),
         ("queue", "refusals") => page("#refusals"),
@@ -126,24 +174,50 @@ fn action(trouble: &wire::Trouble, remedy: &wire::Remedy, now_ms: u64, may_manag
         ("consume", _) | ("queue" | "group", "info" | "list") => page("/consumers"),
         _ if !may_manage => None,
         ("message", "release") => {
-            let question = "This stops waiting for the missing parts, as the deadline would.".to_owned();
-            post("/delayed/release", object([("delay_key", given("delay_key"))]), question, "The set is released.")
+            let question =
+                "This stops waiting for the missing parts, as the deadline would.".to_owned();
+            post(
+                "/delayed/release",
+                object([("delay_key", given("delay_key"))]),
+                question,
+                "The set is released.",
+            )
         }
         ("message", verb) => Some(Action::on_message(verb, queue, group, seq?)),
         ("dlq", "redrive") => {
             let until = timestamp::format_ms(now_ms + 1);
-            let body =
-                object([("group", given("group")), ("reason", given("reason")), ("error", given("error")), ("until", Some(&*until))]);
-            post("/dlq/redrive", body, format!("This sends these dead letters of {queue} back to the groups that gave them up."), "")
+            let body = object([
+                ("group", given("group")),
+                ("reason", given("reason")),
+                ("error", given("error")),
+                ("until", Some(&*until)),
+            ]);
+            post(
+                "/dlq/redrive",
+                body,
+                format!(
+                    "This sends these dead letters of {queue} back to the groups that gave them \
+                     up."
+                ),
+                "",
+            )
         }
         ("dlq", _) => page("?state=dead"),
         ("queue", "resume") => resume("/resume", object([])),
         ("group", "resume") => resume(&format!("/groups/{group}/resume"), object([])),
-        ("lane", "resume") => resume("/lanes/resume", object([("lane", given("lane")), ("group", given("group"))])),
+        ("lane", "resume") => {
+            resume("/lanes/resume", object([("lane", given("lane")), ("group", given("group"))]))
+        }
         ("group", "update") => page(&format!("/group-options?group={group}")),
-        ("group", _) => page("/consumers#manage-title").map(|action| Action { is_destructive: remedy.action == "group-delete", ..action }),
+        ("group", _) => page("/consumers#manage-title")
+            .map(|action| Action { is_destructive: remedy.action == "group-delete", ..action }),
         ("queue", _) => page("/options"),
         _ => None,
     };
-    action.map(|action| Action { label: remedy.label.clone(), subject: queue.to_owned(), command: remedy.command.clone(), ..action })
+    action.map(|action| Action {
+        label: remedy.label.clone(),
+        subject: queue.to_owned(),
+        command: remedy.command.clone(),
+        ..action
+    })
 }

@@ -51,15 +51,25 @@ struct Streams {
     get, path = "/streams", tag = "dashboard", params(Shown),
     responses((status = 200, description = "The page", body = String, content_type = "text/html"))
 )]
-pub(super) async fn streams(mut visit: Visit, Asked(shown): Asked<Shown>) -> Result<Response, ErrorPage> {
+pub(super) async fn streams(
+    mut visit: Visit,
+    Asked(shown): Asked<Shown>,
+) -> Result<Response, ErrorPage> {
     let queues = visit.broker().stats(visit.caller(), GroupsOf::None).await.queues;
-    let names: Vec<_> = queues.into_iter().filter(|queue| queue.is_stream).map(|queue| queue.name).collect();
+    let names: Vec<_> =
+        queues.into_iter().filter(|queue| queue.is_stream).map(|queue| queue.name).collect();
     let summary = counted(names.len() as u64, "stream", "streams");
     let places: Vec<usize> = (0..names.len()).collect();
-    let (places, pager) = pager::numbered(places, shown.page.parse().unwrap_or(1), |number| format!("/streams?page={number}"));
-    let before = places.first().and_then(|first| names.get(first.checked_sub(1)?)).map_or("", |name| &**name);
+    let (places, pager) = pager::numbered(places, shown.page.parse().unwrap_or(1), |number| {
+        format!("/streams?page={number}")
+    });
+    let before = places
+        .first()
+        .and_then(|first| names.get(first.checked_sub(1)?))
+        .map_or("", |name| &**name);
     let streams = visit.streams(before, places.len()).await?;
-    let trends = chart::trends(&visit, streams.iter().map(|stream| stream.name.clone()).collect()).await;
+    let trends =
+        chart::trends(&visit, streams.iter().map(|stream| stream.name.clone()).collect()).await;
     Ok(page(&Streams {
         frame: visit.frame("Streams", Section::Streams),
         summary,

@@ -1,4 +1,5 @@
-//! A point in time on a page. The server writes UTC, and `assets/times.js` shows it in the browser's zone, with UTC on hover.
+//! A point in time on a page. The server writes UTC, and `assets/times.js` shows it in the
+//! browser's zone, with UTC on hover.
 
 use std::fmt;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -8,7 +9,9 @@ use qwerq_broker::timestamp;
 
 /// Milliseconds since 1970.
 pub(super) fn now_ms() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
+    SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .map_or(0, |since| u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
 }
 
 /// It prints a `<time>` element, or nothing for 0, which means that there is no time.
@@ -51,7 +54,11 @@ impl fmt::Display for Time {
         }
         let exact = timestamp::format_ms(self.ms);
         let utc = exact[.."2026-01-31T12:00:00".len()].replace('T', " ");
-        let (short, shown) = if self.is_short { (" data-short", &utc[.."2026-01-31 12:00".len()]) } else { ("", &*utc) };
+        let (short, shown) = if self.is_short {
+            (" data-short", &utc[.."2026-01-31 12:00".len()])
+        } else {
+            ("", &*utc)
+        };
         write!(f, "<time datetime=\"{exact}\" title=\"{utc} UTC\"{short}>{shown} UTC</time>")
     }
 }
@@ -73,7 +80,8 @@ mod tests {
 
     #[test]
     fn a_time_says_that_it_is_in_utc() {
-        let printed = "<time datetime=\"2023-11-14T22:13:20.005Z\" title=\"2023-11-14 22:13:20 UTC\">2023-11-14 22:13:20 UTC</time>";
+        let printed = "<time datetime=\"2023-11-14T22:13:20.005Z\" title=\"2023-11-14 22:13:20 \
+            UTC\">2023-11-14 22:13:20 UTC</time>";
         assert_eq!(Time::at(1_700_000_000_005).to_string(), printed);
         assert_eq!(Time::at(0).to_string() + &Time::parse("<b>").to_string(), "");
         assert!(Time::short(u64::MAX).to_string().ends_with(">9999-12-30 22:00 UTC</time>"));

@@ -1,4 +1,5 @@
-//! What has happened to a message in one group, as the search and the list of finished messages show it.
+//! What has happened to a message in one group, as the search and the list of finished messages
+//! show it.
 
 use qwerq_broker::quantity;
 use qwerq_json::{Event, Payload};
@@ -32,7 +33,12 @@ impl From<Event> for EventView {
 }
 
 /// A message of `queue` with its timeline. `contracts` are those of that queue.
-pub(super) async fn view(visit: &mut Visit, contracts: &mut PageContracts, queue: &str, tracked: wire::Tracked) -> (MessageView, Timeline) {
+pub(super) async fn view(
+    visit: &mut Visit,
+    contracts: &mut PageContracts,
+    queue: &str,
+    tracked: wire::Tracked,
+) -> (MessageView, Timeline) {
     let result_type = visit.result_type(queue, tracked.result_version).await;
     let timeline = Timeline {
         events: Event::all(&tracked).into_iter().map(EventView::from).collect(),
@@ -44,7 +50,15 @@ pub(super) async fn view(visit: &mut Visit, contracts: &mut PageContracts, queue
     if tracked.payload_left_out {
         let size = quantity::bytes(tracked.payload_bytes);
         let words = format!("(the record has no room for its payload of {size})");
-        message = MessageView { size, glimpse: words.clone(), body: words, form: "text", violation: None, note: None, ..message };
+        message = MessageView {
+            size,
+            glimpse: words.clone(),
+            body: words,
+            form: "text",
+            violation: None,
+            note: None,
+            ..message
+        };
     }
     (message, timeline)
 }

@@ -1,4 +1,5 @@
-//! A visitor's request for a page: a session with the broker, and how the visitor wants to see things.
+//! A visitor's request for a page: a session with the broker, and how the visitor wants to see
+//! things.
 //!
 //! What the broker refuses becomes an [`ErrorPage`], so that handlers can pass it on with `?`.
 
@@ -34,28 +35,40 @@ impl FromRequestParts<HttpState> for Visit {
         let look = look.of_visitor(caller.who.is_admin());
         let session = state.session(caller, "dashboard");
         let look = look.in_cluster(session.broker().config().cluster.is_some());
-        let look = look.encrypted(parts.extensions.get::<Peer>().is_some_and(|peer| peer.is_encrypted));
+        let look =
+            look.encrypted(parts.extensions.get::<Peer>().is_some_and(|peer| peer.is_encrypted));
         Ok(Visit { session, look, state: state.clone() })
     }
 }
 
 impl Visit {
     /// Makes a request. A refusal becomes an error page.
-    pub(super) async fn ask<O: Operation>(&mut self, operation: O, request: &O::Request) -> Result<O::Reply, ErrorPage> {
+    pub(super) async fn ask<O: Operation>(
+        &mut self,
+        operation: O,
+        request: &O::Request,
+    ) -> Result<O::Reply, ErrorPage> {
         self.session.ask(operation, request).await.map_err(|error| self.refused(error))
     }
 
     /// The same, where a refusal is something to show on the page.
-    pub(super) async fn try_ask<O: Operation>(&mut self, operation: O, request: &O::Request) -> Result<O::Reply, wire::Error> {
+    pub(super) async fn try_ask<O: Operation>(
+        &mut self,
+        operation: O,
+        request: &O::Request,
+    ) -> Result<O::Reply, wire::Error> {
         self.session.ask(operation, request).await
     }
 
     /// Refuses a page that offers what its visitor may not do.
     pub(super) fn demand(&self, right: Right, queue: &str) -> Result<(), ErrorPage> {
-        self.broker().demand(self.caller(), "dashboard.page", right, queue).map_err(|error| self.refused(error))
+        self.broker()
+            .demand(self.caller(), "dashboard.page", right, queue)
+            .map_err(|error| self.refused(error))
     }
 
-    /// Refuses a page on a node that does not lead. Pages that send no request to the broker need this check.
+    /// Refuses a page on a node that does not lead. Pages that send no request to the broker need
+    /// this check.
     pub(super) fn leads(&self) -> Result<(), ErrorPage> {
         match self.broker().cluster_status() {
             Some(status) if status.role != Role::Leader => Err(self.refused(status.not_leader())),
@@ -68,9 +81,18 @@ impl Visit {
     }
 
     /// At most `limit` streams behind the name `after`.
-    pub(super) async fn streams(&mut self, after: &str, limit: usize) -> Result<Vec<wire::QueueInfo>, ErrorPage> {
+    pub(super) async fn streams(
+        &mut self,
+        after: &str,
+        limit: usize,
+    ) -> Result<Vec<wire::QueueInfo>, ErrorPage> {
         let limit = u32::try_from(limit).unwrap_or(u32::MAX);
-        let list = wire::QueueList { after: after.to_owned(), limit, mode: "stream".to_owned(), ..wire::QueueList::default() };
+        let list = wire::QueueList {
+            after: after.to_owned(),
+            limit,
+            mode: "stream".to_owned(),
+            ..wire::QueueList::default()
+        };
         let listed = self.ask(op::QueueList, &list).await?;
         Ok(listed.queues)
     }
@@ -87,15 +109,33 @@ impl Visit {
 
     /// A version of the contract of `queue`. 0 is the active one. `None`: there is no such version.
     pub(super) async fn contract(&mut self, queue: &str, version: u32) -> Option<Readable> {
-        let contract = self.session.broker().contracts().get(queue).filter(|_| self.caller().who.knows(queue))?;
+        let contract = self
+            .session
+            .broker()
+            .contracts()
+            .get(queue)
+            .filter(|_| self.caller().who.knows(queue))?;
         let version = if version == 0 { contract.active() } else { contract.version(version) }?;
         let typed = self.state.contracts().version(&mut self.session, queue, version.version).await;
-        Some(Readable { version: Arc::clone(version), message: typed.map(|typed| typed.types.message.clone()) })
+        Some(Readable {
+            version: Arc::clone(version),
+            message: typed.map(|typed| typed.types.message.clone()),
+        })
     }
 
     /// The type of the results in a version of the contract of `queue`.
-    pub(super) async fn result_type(&mut self, queue: &str, version: u32) -> Option<MessageDescriptor> {
-        self.state.contracts().version(&mut self.session, queue, version).await?.types.result.clone()
+    pub(super) async fn result_type(
+        &mut self,
+        queue: &str,
+        version: u32,
+    ) -> Option<MessageDescriptor> {
+        self.state
+            .contracts()
+            .version(&mut self.session, queue, version)
+            .await?
+            .types
+            .result
+            .clone()
     }
 
     /// Who visits.

@@ -1,9 +1,11 @@
-//! Access control for HTTP: the token (or the cookie of a login), the Host header and the Origin header.
+//! Access control for HTTP: the token (or the cookie of a login), the Host header and the Origin
+//! header.
 //!
-//! A web page can make a browser send requests to a broker on the same machine, through a name that resolves to 127.0.0.1. The page cannot
-//! choose the Host header, so a broker without a token accepts only host names that it knows. The page cannot choose its Origin either, or
-//! send JSON without a preflight. So requests that change something are checked for both; `extract.rs` checks the content type. `login.rs`
-//! keeps the logins.
+//! A web page can make a browser send requests to a broker on the same machine, through a name that
+//! resolves to 127.0.0.1. The page cannot choose the Host header, so a broker without a token
+//! accepts only host names that it knows. The page cannot choose its Origin either, or send JSON
+//! without a preflight. So requests that change something are checked for both; `extract.rs` checks
+//! the content type. `login.rs` keeps the logins.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
@@ -21,10 +23,12 @@ use qwerq_web::server::Peer;
 use super::login::Logins;
 use super::problem::Problem;
 
-/// What pages of allowed origins may send and read. A test compares the headers with those of the OpenAPI document.
+/// What pages of allowed origins may send and read. A test compares the headers with those of the
+/// OpenAPI document.
 const CORS_METHODS: &str = "GET, POST, PUT, PATCH, DELETE";
 const CORS_REQUEST_HEADERS: &str = "authorization, content-type, accept, qwerq-message";
-const CORS_RESPONSE_HEADERS: &str = "location, retry-after, qwerq-message, qwerq-dropped, qwerq-removed";
+const CORS_RESPONSE_HEADERS: &str =
+    "location, retry-after, qwerq-message, qwerq-dropped, qwerq-removed";
 
 /// How long a browser may remember the answer to a preflight, in seconds.
 const CORS_MAX_AGE_S: &str = "600";
@@ -41,9 +45,14 @@ pub(crate) struct Access {
 }
 
 impl Access {
-    /// `allowed_hosts` are names without ports, in any case; they matter only without a token. `allowed_origins` are those of other
-    /// sites whose pages may use this port, such as `https://app.example`.
-    pub(crate) fn new(broker: Broker, allowed_hosts: &[String], allowed_origins: &[String]) -> Access {
+    /// `allowed_hosts` are names without ports, in any case; they matter only without a token.
+    /// `allowed_origins` are those of other sites whose pages may use this port, such as
+    /// `https://app.example`.
+    pub(crate) fn new(
+        broker: Broker,
+        allowed_hosts: &[String],
+        allowed_origins: &[String],
+    ) -> Access {
         let origin = |origin: &String| origin.trim_end_matches('/').to_ascii_lowercase();
         Access {
             broker,
@@ -63,8 +72,8 @@ impl Access {
         &self.logins
     }
 
-    /// Finds the owner of a request's token. If the broker has tokens, a request without one is refused. A valid cookie does not make up
-    /// for a wrong Authorization header.
+    /// Finds the owner of a request's token. If the broker has tokens, a request without one is
+    /// refused. A valid cookie does not make up for a wrong Authorization header.
     fn check_token(&self, request: &Request) -> Result<Who, Problem> {
         let headers = request.headers();
         let known = match headers.contains_key(header::AUTHORIZATION) {
@@ -74,7 +83,12 @@ impl Access {
                 None => self.tokens().whose("")?,
             },
         };
-        known.ok_or_else(|| Problem::new(ErrorCode::Unauthorized, "send the broker's token as `Authorization: Bearer TOKEN`"))
+        known.ok_or_else(|| {
+            Problem::new(
+                ErrorCode::Unauthorized,
+                "send the broker's token as `Authorization: Bearer TOKEN`",
+            )
+        })
     }
 
     /// If the broker has no tokens, anyone may ask, but only under an allowed host name.
@@ -84,14 +98,16 @@ impl Access {
 
     /// Refuses a request from a page of another site if it changes something or opens a WebSocket.
     fn check_origin(&self, request: &Request) -> Result<(), Problem> {
-        let is_safe_method = matches!(*request.method(), Method::GET | Method::HEAD | Method::OPTIONS);
+        let is_safe_method =
+            matches!(*request.method(), Method::GET | Method::HEAD | Method::OPTIONS);
         if is_safe_method && !request.headers().contains_key(header::UPGRADE) {
             return Ok(());
         }
         for origin in request.headers().get_all(header::ORIGIN) {
             if !self.is_own_origin(origin, request.headers()) && !self.allows(origin) {
                 let text = format!(
-                    "pages of {:?} may not use this broker; to allow them, start it with --allowed-origins",
+                    "pages of {:?} may not use this broker; to allow them, start it with \
+                     --allowed-origins",
                     String::from_utf8_lossy(origin.as_bytes())
                 );
                 return Err(Problem::new(ErrorCode::OriginRefused, text));
@@ -102,7 +118,10 @@ impl Access {
 
     /// Whether the page came from this port. The scheme is ignored, because a proxy may change it.
     fn is_own_origin(&self, origin: &HeaderValue, headers: &HeaderMap) -> bool {
-        let authority = origin.to_str().ok().and_then(|origin| origin.strip_prefix("http://").or(origin.strip_prefix("https://")));
+        let authority = origin
+            .to_str()
+            .ok()
+            .and_then(|origin| origin.strip_prefix("http://").or(origin.strip_prefix("https://")));
         let host = headers.get(header::HOST).and_then(|host| host.to_str().ok());
         authority.zip(host).is_some_and(|(authority, host)| authority.eq_ignore_ascii_case(host))
     }
@@ -148,8 +167,14 @@ impl Access {
 }
 
 /// Middleware for scrapers: it requires the token if one is set, and does not check the host name.
-pub(crate) async fn require_token(State(access): State<Arc<Access>>, mut request: Request, next: Next) -> Response {
-    match authorize(&access, &mut request, |access, request| access.check_token(request).map(Some)).await {
+pub(crate) async fn require_token(
+    State(access): State<Arc<Access>>,
+    mut request: Request,
+    next: Next,
+) -> Response {
+    match authorize(&access, &mut request, |access, request| access.check_token(request).map(Some))
+        .await
+    {
         Ok(()) => next.run(request).await,
         Err(problem) => {
             let address = token_sender(&request);
@@ -158,8 +183,13 @@ pub(crate) async fn require_token(State(access): State<Arc<Access>>, mut request
     }
 }
 
-/// Middleware for routes that check the token themselves: the login, and WebSockets that send HELLO.
-pub(crate) async fn without_token(State(access): State<Arc<Access>>, request: Request, next: Next) -> Response {
+/// Middleware for routes that check the token themselves: the login, and WebSockets that send
+/// HELLO.
+pub(crate) async fn without_token(
+    State(access): State<Arc<Access>>,
+    request: Request,
+    next: Next,
+) -> Response {
     let checks = |access: &Access, request: &Request| {
         access.check_name(request)?;
         access.check_origin(request).map(|()| None)
@@ -167,8 +197,13 @@ pub(crate) async fn without_token(State(access): State<Arc<Access>>, request: Re
     guarded(&access, request, next, checks).await
 }
 
-/// Middleware for all other routes: it checks the token first, or the host name if the broker has no tokens.
-pub(crate) async fn guard(State(access): State<Arc<Access>>, request: Request, next: Next) -> Response {
+/// Middleware for all other routes: it checks the token first, or the host name if the broker has
+/// no tokens.
+pub(crate) async fn guard(
+    State(access): State<Arc<Access>>,
+    request: Request,
+    next: Next,
+) -> Response {
     let checks = |access: &Access, request: &Request| {
         let who = access.check_token(request)?;
         access.check_name(request)?;
@@ -180,11 +215,16 @@ pub(crate) async fn guard(State(access): State<Arc<Access>>, request: Request, n
 /// The checks of a group of routes. Those that look for a token return its owner.
 type Checks = fn(&Access, &Request) -> Result<Option<Who>, Problem>;
 
-/// Runs `checks`. A node of a cluster refuses a request with a token only after it has learned the newest tokens.
+/// Runs `checks`. A node of a cluster refuses a request with a token only after it has learned the
+/// newest tokens.
 async fn authorize(access: &Access, request: &mut Request, checks: Checks) -> Result<(), Problem> {
     let mut decided = checks(access, request);
-    let is_unknown_token = |problem: &Problem| problem.code() == ErrorCode::Unauthorized.name() || access.tokens().are_none();
-    if let Some(address) = token_sender(request).filter(|_| decided.as_ref().is_err_and(is_unknown_token)) {
+    let is_unknown_token = |problem: &Problem| {
+        problem.code() == ErrorCode::Unauthorized.name() || access.tokens().are_none()
+    };
+    if let Some(address) =
+        token_sender(request).filter(|_| decided.as_ref().is_err_and(is_unknown_token))
+    {
         access.broker.learn_tokens(Some(address)).await?;
         decided = checks(access, request);
     }
@@ -198,7 +238,8 @@ async fn authorize(access: &Access, request: &mut Request, checks: Checks) -> Re
 async fn guarded(access: &Access, mut request: Request, next: Next, checks: Checks) -> Response {
     let foreign = access.allowed_origin(&request);
     let response = match authorize(access, &mut request, checks).await {
-        // A browser sends no token with a preflight, so the preflight is answered before the token is checked. It reveals only which origins are allowed.
+        // A browser sends no token with a preflight, so the preflight is answered before the token
+        // is checked. It reveals only which origins are allowed.
         _ if foreign.is_some() && is_preflight(&request) => preflight(),
         Ok(()) => next.run(request).await,
         Err(problem) => {
@@ -214,17 +255,24 @@ async fn guarded(access: &Access, mut request: Request, next: Next, checks: Chec
 
 /// Adds the authenticated caller to the request as an extension.
 fn attach_caller(request: &mut Request, who: Who) {
-    let peer = request.extensions().get::<Peer>().map_or_else(String::new, |peer| peer.address.to_string());
+    let peer = request
+        .extensions()
+        .get::<Peer>()
+        .map_or_else(String::new, |peer| peer.address.to_string());
     request.extensions_mut().insert(Arc::new(Caller { who, peer: peer.into(), way: Way::Http }));
 }
 
 /// The client's address, if the request has presented a token.
 fn token_sender(request: &Request) -> Option<IpAddr> {
-    let peer = request.extensions().get::<Peer>().filter(|_| request.headers().contains_key(header::AUTHORIZATION));
+    let peer = request
+        .extensions()
+        .get::<Peer>()
+        .filter(|_| request.headers().contains_key(header::AUTHORIZATION));
     peer.map(|peer| peer.address.ip())
 }
 
-/// Makes the response to a refused request. A 401 says how to authenticate, and is delayed if the address has presented many wrong tokens.
+/// Makes the response to a refused request. A 401 says how to authenticate, and is delayed if the
+/// address has presented many wrong tokens.
 async fn refused(access: &Access, address: Option<IpAddr>, problem: Problem) -> Response {
     if problem.code() == ErrorCode::Unauthorized.name() {
         access.tokens().refuse(address).await;
@@ -237,7 +285,8 @@ async fn refused(access: &Access, address: Option<IpAddr>, problem: Problem) -> 
 }
 
 fn is_preflight(request: &Request) -> bool {
-    request.method() == Method::OPTIONS && request.headers().contains_key(header::ACCESS_CONTROL_REQUEST_METHOD)
+    request.method() == Method::OPTIONS
+        && request.headers().contains_key(header::ACCESS_CONTROL_REQUEST_METHOD)
 }
 
 fn preflight() -> Response {
@@ -253,13 +302,19 @@ fn preflight() -> Response {
 fn with_cors_headers(origin: HeaderValue, mut response: Response) -> Response {
     let headers = response.headers_mut();
     headers.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin);
-    headers.insert(header::ACCESS_CONTROL_EXPOSE_HEADERS, HeaderValue::from_static(CORS_RESPONSE_HEADERS));
+    headers.insert(
+        header::ACCESS_CONTROL_EXPOSE_HEADERS,
+        HeaderValue::from_static(CORS_RESPONSE_HEADERS),
+    );
     headers.append(header::VARY, HeaderValue::from_static("origin"));
     response
 }
 
 fn foreign_host(host: &str) -> Problem {
-    let text = format!("this broker has no token, so it answers only to addresses, localhost and --allowed-hosts, not to {host:?}");
+    let text = format!(
+        "this broker has no token, so it answers only to addresses, localhost and \
+         --allowed-hosts, not to {host:?}"
+    );
     Problem::new(ErrorCode::OriginRefused, text)
 }
 
@@ -292,10 +347,12 @@ fn bearer(headers: &HeaderMap) -> Option<&str> {
     scheme.eq_ignore_ascii_case("bearer").then_some(token)
 }
 
-/// Every host that the request names, in its target and in its Host headers. Proxies and servers differ in which one they use, so all of
-/// them must be allowed.
+/// Every host that the request names, in its target and in its Host headers. Proxies and servers
+/// differ in which one they use, so all of them must be allowed.
 fn named_hosts(request: &Request) -> impl Iterator<Item = String> {
     let target = request.uri().authority().map(|authority| authority.as_str().to_owned());
     let headers = request.headers().get_all(header::HOST).iter();
-    target.into_iter().chain(headers.map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned()))
+    target
+        .into_iter()
+        .chain(headers.map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned()))
 }

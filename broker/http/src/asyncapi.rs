@@ -1,6 +1,8 @@
-//! The AsyncAPI document: queues and streams as channels, their contracts as messages. It is made from what is in force at that moment.
+//! The AsyncAPI document: queues and streams as channels, their contracts as messages. It is made
+//! from what is in force at that moment.
 //!
-//! Payloads are described by JSON Schemas of their protobuf JSON, which every tool can read; `x-protobuf` names the type itself.
+//! Payloads are described by JSON Schemas of their protobuf JSON, which every tool can read;
+//! `x-protobuf` names the type itself.
 
 use axum::Json;
 use axum::extract::State;
@@ -44,24 +46,34 @@ pub(crate) async fn asyncapi_json(
     for queue in queues.iter().filter(|queue| !name::is_dlq(&queue.name)) {
         document.channel(queue);
         let Some(contract) = &queue.contract else { continue };
-        let Some(typed) = state.contracts.version(&mut session, &queue.name, contract.version).await else { continue };
+        let Some(typed) =
+            state.contracts.version(&mut session, &queue.name, contract.version).await
+        else {
+            continue;
+        };
         document.schemas(&queue.name, &typed.types.message);
         if let Some(reply) = &typed.types.reply {
             document.schemas(&queue.name, reply);
         }
     }
     let asked = authority(&target, &headers);
-    let host = asked.as_ref().map(Authority::host).filter(|host| !host.is_empty()).unwrap_or("localhost");
+    let host =
+        asked.as_ref().map(Authority::host).filter(|host| !host.is_empty()).unwrap_or("localhost");
     Ok(Json(document.finish(&format!("{host}:{}", state.broker.config().port))))
 }
 
-/// The name under which the client has reached this port. A target with a host counts before the Host header (RFC 9112, 3.2.2).
+/// The name under which the client has reached this port. A target with a host counts before the
+/// Host header (RFC 9112, 3.2.2).
 fn authority(target: &Uri, headers: &HeaderMap) -> Option<Authority> {
     target.authority().cloned().or_else(|| headers.get(header::HOST)?.to_str().ok()?.parse().ok())
 }
 
-/// Every queue whose name contains `search`. It asks page by page, so that the shard is never busy for long.
-async fn listed(session: &mut LocalSession, search: String) -> Result<Vec<wire::QueueInfo>, Problem> {
+/// Every queue whose name contains `search`. It asks page by page, so that the shard is never busy
+/// for long.
+async fn listed(
+    session: &mut LocalSession,
+    search: String,
+) -> Result<Vec<wire::QueueInfo>, Problem> {
     const LIMIT: u32 = 500;
     let mut list = wire::QueueList { search, limit: LIMIT, ..wire::QueueList::default() };
     let mut queues = Vec::new();
@@ -86,11 +98,14 @@ struct Document {
 impl Document {
     fn channel(&mut self, queue: &wire::QueueInfo) {
         let name = &queue.name;
-        let mode = queue.options.as_ref().and_then(|options| options.mode.clone()).unwrap_or_default();
+        let mode =
+            queue.options.as_ref().and_then(|options| options.mode.clone()).unwrap_or_default();
         let contract = queue.contract.as_ref();
-        let reply = contract.map(|contract| contract.reply_type.as_str()).filter(|reply| !reply.is_empty());
+        let reply =
+            contract.map(|contract| contract.reply_type.as_str()).filter(|reply| !reply.is_empty());
         let channel = channel_ref(name);
-        let mut messages = json!({ "message": { "$ref": format!("#/components/messages/{name}") } });
+        let mut messages =
+            json!({ "message": { "$ref": format!("#/components/messages/{name}") } });
         self.message(name, contract, contract.map(|contract| contract.message_type.as_str()));
         if reply.is_some() {
             let named = format!("{name}--reply");
@@ -98,16 +113,22 @@ impl Document {
             self.message(&named, contract, reply);
         }
         let mut described = json!({ "address": name, "messages": messages, "x-qwerq-mode": mode });
-        if let Some(path) = queue.options.as_ref().and_then(|options| options.lane_by.as_deref()).filter(|path| *path != "none") {
+        if let Some(path) = queue
+            .options
+            .as_ref()
+            .and_then(|options| options.lane_by.as_deref())
+            .filter(|path| *path != "none")
+        {
             described["x-qwerq-lane-by"] = path.into();
         }
         self.channels.insert(name.clone(), described);
         let message = json!([{ "$ref": format!("{channel}/messages/message") }]);
         let of_channel = json!({ "$ref": channel });
-        let operation =
-            |action: &str, summary: &str| json!({ "action": action, "summary": summary, "channel": of_channel, "messages": message });
-        self.operations.insert(format!("{name}--publish"), operation("receive", "Clients publish messages"));
-        self.operations.insert(format!("{name}--consume"), operation("send", "Consumer groups get messages"));
+        let operation = |action: &str, summary: &str| json!({ "action": action, "summary": summary, "channel": of_channel, "messages": message });
+        self.operations
+            .insert(format!("{name}--publish"), operation("receive", "Clients publish messages"));
+        self.operations
+            .insert(format!("{name}--consume"), operation("send", "Consumer groups get messages"));
         if reply.is_some() {
             let mut call = operation("receive", "Clients call, and one responder replies");
             call["reply"] = json!({ "channel": of_channel, "messages": [{ "$ref": format!("{channel}/messages/reply") }] });
@@ -115,7 +136,12 @@ impl Document {
         }
     }
 
-    fn message(&mut self, name: &str, contract: Option<&wire::SchemaVersion>, message_type: Option<&str>) {
+    fn message(
+        &mut self,
+        name: &str,
+        contract: Option<&wire::SchemaVersion>,
+        message_type: Option<&str>,
+    ) {
         let mut message = json!({ "name": message_type.unwrap_or(name) });
         if let (Some(contract), Some(message_type)) = (contract, message_type) {
             message["contentType"] = "application/x-protobuf".into();
@@ -125,7 +151,8 @@ impl Document {
                 "proto": format!("/api/v1/schemas/{}/versions/{}?format=proto", contract.queue, contract.version),
             });
             message["payload"] = json!({ "$ref": schema_ref(&contract.queue, message_type) });
-            // This placeholder stays if the contract cannot be converted to a JSON Schema. Otherwise it is replaced.
+            // This placeholder stays if the contract cannot be converted to a JSON Schema.
+            // Otherwise it is replaced.
             self.schemas.entry(schema_name(&contract.queue, message_type)).or_insert(json!({}));
         } else {
             message["contentType"] = "application/octet-stream".into();
@@ -145,7 +172,8 @@ impl Document {
             "info": {
                 "title": "QWER-Q",
                 "version": env!("CARGO_PKG_VERSION"),
-                "description": "The queues and streams of a broker, and the contracts of their messages.",
+                "description": "The queues and streams of a broker, and the contracts of their \
+                    messages.",
                 "license": { "name": env!("CARGO_PKG_LICENSE") },
             },
             "servers": {
@@ -163,7 +191,8 @@ fn channel_ref(queue: &str) -> String {
     format!("#/channels/{queue}")
 }
 
-/// Two queues may have different types with the same name. A type's name has no `-`, so each pair of queue and type gets its own name.
+/// Two queues may have different types with the same name. A type's name has no `-`, so each pair
+/// of queue and type gets its own name.
 fn schema_name(queue: &str, message_type: &str) -> String {
     format!("{queue}--{message_type}")
 }

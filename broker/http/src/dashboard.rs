@@ -1,6 +1,7 @@
 //! The border to the crate `qwerq-dashboard`: the routes that it adds, and what its pages read.
 //!
-//! The dashboard is a crate of its own so that the first build can leave it unoptimised. No request of the API runs its code.
+//! The dashboard is a crate of its own so that the first build can leave it unoptimised. No request
+//! of the API runs its code.
 
 use std::pin::Pin;
 
@@ -32,11 +33,24 @@ pub struct Dashboard {
 }
 
 /// Middleware for the group of routes that has the dashboard's pages.
-pub(crate) async fn instead_of_problems(State(dashboard): State<Dashboard>, request: Request, next: Next) -> Response {
-    let is_page = *request.method() == Method::GET && accepts_html(request.headers()) && !request.uri().path().starts_with("/api/");
-    if is_page { (dashboard.instead_of_problems)(request, next).await } else { next.run(request).await }
+pub(crate) async fn instead_of_problems(
+    State(dashboard): State<Dashboard>,
+    request: Request,
+    next: Next,
+) -> Response {
+    let is_page = *request.method() == Method::GET
+        && accepts_html(request.headers())
+        && !request.uri().path().starts_with("/api/");
+    if is_page {
+        (dashboard.instead_of_problems)(request, next).await
+    } else {
+        next.run(request).await
+    }
 }
 
 fn accepts_html(headers: &HeaderMap) -> bool {
-    headers.get(header::ACCEPT).and_then(|value| value.to_str().ok()).is_some_and(|value| value.contains("text/html"))
+    headers
+        .get(header::ACCEPT)
+        .and_then(|value| value.to_str().ok())
+        .is_some_and(|value| value.contains("text/html"))
 }

@@ -1,7 +1,8 @@
 //! Ends requests that take too long, with a status that says whether they may have had an effect.
 //!
-//! 408 says that the request did not arrive whole, so clients and proxies send it again (RFC 9110, 15.5.9). A request that did arrive may
-//! have been carried out, and gets 504. It knows no route; `router` gives each group its limit.
+//! 408 says that the request did not arrive whole, so clients and proxies send it again (RFC 9110,
+//! 15.5.9). A request that did arrive may have been carried out, and gets 504. It knows no route;
+//! `router` gives each group its limit.
 
 use std::time::Duration;
 
@@ -14,12 +15,18 @@ use qwerq_web::deadline::{Overdue, within};
 use super::problem::Problem;
 
 /// Middleware that gives a request `limit`, its body included.
-pub(crate) async fn with_timeout(State(limit): State<Duration>, request: Request, next: Next) -> Response {
+pub(crate) async fn with_timeout(
+    State(limit): State<Duration>,
+    request: Request,
+    next: Next,
+) -> Response {
     match within(limit, request, |request| next.run(request)).await {
         Ok(response) => response,
-        Err(Overdue::Unread(error)) => {
-            ([(header::CONNECTION, "close")], Problem::from(error).with_status(StatusCode::REQUEST_TIMEOUT)).into_response()
-        }
+        Err(Overdue::Unread(error)) => (
+            [(header::CONNECTION, "close")],
+            Problem::from(error).with_status(StatusCode::REQUEST_TIMEOUT),
+        )
+            .into_response(),
         Err(Overdue::Unfinished(error)) => Problem::from(error).into_response(),
     }
 }
@@ -40,7 +47,9 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn only_a_request_that_did_not_arrive_whole_invites_a_repeat() {
         let reads = post(|_: Bytes| std::future::pending::<()>());
-        let router = Router::new().route("/reads", reads).route("/ignores", post(std::future::pending::<()>));
+        let router = Router::new()
+            .route("/reads", reads)
+            .route("/ignores", post(std::future::pending::<()>));
         let router = router.route_layer(from_fn_with_state(Duration::from_secs(60), with_timeout));
         for (path, rest, status) in [
             ("/reads", "Content-Length: 4\r\n\r\nbo", 408),
@@ -51,11 +60,24 @@ mod tests {
             ("/ignores", "Content-Length: 4\r\n\r\nbody", 504),
         ] {
             let (mut client, server) = tokio::io::duplex(4_096);
-            tokio::spawn(http1::Builder::new().serve_connection(TokioIo::new(server), TowerToHyperService::new(router.clone())));
-            client.write_all(format!("POST {path} HTTP/1.1\r\nConnection: close\r\n{rest}").as_bytes()).await.unwrap();
+            tokio::spawn(
+                http1::Builder::new().serve_connection(
+                    TokioIo::new(server),
+                    TowerToHyperService::new(router.clone()),
+                ),
+            );
+            client
+                .write_all(
+                    format!("POST {path} HTTP/1.1\r\nConnection: close\r\n{rest}").as_bytes(),
+                )
+                .await
+                .unwrap();
             let mut answer = String::new();
             client.read_to_string(&mut answer).await.unwrap();
-            assert!(answer.starts_with(&format!("HTTP/1.1 {status} ")), "{path} {rest:?}: {answer}");
+            assert!(
+                answer.starts_with(&format!("HTTP/1.1 {status} ")),
+                "{path} {rest:?}: {answer}"
+            );
         }
     }
 }

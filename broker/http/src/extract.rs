@@ -1,7 +1,8 @@
 //! Extractors for handlers. They are those of axum, but they refuse with our problems.
 //!
-//! Every route that changes something takes [`JsonBody`], [`RawBody`] or [`NoBody`], and each of them checks the Content-Type. A form on
-//! another site can send a body without a preflight, but only as form data or text.
+//! Every route that changes something takes [`JsonBody`], [`RawBody`] or [`NoBody`], and each of
+//! them checks the Content-Type. A form on another site can send a body without a preflight, but
+//! only as form data or text.
 
 use std::sync::Arc;
 
@@ -27,7 +28,8 @@ use super::problem::Problem;
 pub(crate) enum BodyKind {
     /// `application/json`.
     Json,
-    /// `application/x-protobuf`, `application/protobuf` or `application/octet-stream`: a payload as it is.
+    /// `application/x-protobuf`, `application/protobuf` or `application/octet-stream`: a payload as
+    /// it is.
     Raw,
 }
 
@@ -42,7 +44,9 @@ impl BodyKind {
         let essence = value.split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
         match essence.as_str() {
             "application/json" => Some(BodyKind::Json),
-            "application/x-protobuf" | "application/protobuf" | "application/octet-stream" => Some(BodyKind::Raw),
+            "application/x-protobuf" | "application/protobuf" | "application/octet-stream" => {
+                Some(BodyKind::Raw)
+            }
             _ => None,
         }
     }
@@ -58,7 +62,10 @@ impl<S: Send + Sync, T: DeserializeOwned + Send> FromRequestParts<S> for Path<T>
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Path<T>, Problem> {
         match axum::extract::Path::from_request_parts(parts, state).await {
             Ok(axum::extract::Path(value)) => Ok(Path(value)),
-            Err(rejection) => Err(Problem::new(ErrorCode::InvalidArgument, format!("the path is not valid: {}", rejection.body_text()))),
+            Err(rejection) => Err(Problem::new(
+                ErrorCode::InvalidArgument,
+                format!("the path is not valid: {}", rejection.body_text()),
+            )),
         }
     }
 }
@@ -73,7 +80,10 @@ impl<S: Send + Sync, T: DeserializeOwned> FromRequestParts<S> for Query<T> {
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Query<T>, Problem> {
         match axum::extract::Query::try_from_uri(&parts.uri) {
             Ok(axum::extract::Query(value)) => Ok(Query(value)),
-            Err(rejection) => Err(Problem::new(ErrorCode::InvalidArgument, format!("the query is not valid: {}", rejection.body_text()))),
+            Err(rejection) => Err(Problem::new(
+                ErrorCode::InvalidArgument,
+                format!("the query is not valid: {}", rejection.body_text()),
+            )),
         }
     }
 }
@@ -124,13 +134,19 @@ impl<S: Send + Sync> FromRequest<S> for RawBody {
 
     async fn from_request(request: Request, _: &S) -> Result<RawBody, Problem> {
         let Some(kind) = BodyKind::of(request.headers()) else {
-            let what = "POST, PUT and PATCH take application/json, application/x-protobuf or application/octet-stream";
+            let what = "POST, PUT and PATCH take application/json, application/x-protobuf or \
+                application/octet-stream";
             return Err(content_type(what));
         };
-        let entries_memory: fn(&[u8]) -> _ = if kind == BodyKind::Json { json_lists::check_body } else { |_| Ok(0) };
-        body::read(request, entries_memory).await.map(RawBody).map_err(|error| match error.known_code() {
-            Some(ErrorCode::Unsupported) => Problem::from(error).with_status(StatusCode::UNSUPPORTED_MEDIA_TYPE),
-            _ => error.into(),
+        let entries_memory: fn(&[u8]) -> _ =
+            if kind == BodyKind::Json { json_lists::check_body } else { |_| Ok(0) };
+        body::read(request, entries_memory).await.map(RawBody).map_err(|error| {
+            match error.known_code() {
+                Some(ErrorCode::Unsupported) => {
+                    Problem::from(error).with_status(StatusCode::UNSUPPORTED_MEDIA_TYPE)
+                }
+                _ => error.into(),
+            }
         })
     }
 }
@@ -159,17 +175,24 @@ fn parse_text<T: DeserializeOwned>(text: &str) -> Result<T, Problem> {
     if let Some(given) = given {
         return Err(refused(format!("the body {given}, and this route takes an object")));
     }
-    serde_json::from_str(text).map_err(|error| refused(format!("this route does not take this body: {error}")))
+    serde_json::from_str(text)
+        .map_err(|error| refused(format!("this route does not take this body: {error}")))
 }
 
 /// Reads one JSON object, or finds the elements of an array.
-pub(crate) fn parse_one_or_many<T: DeserializeOwned>(bytes: &[u8]) -> Result<OneOrMany<'_, T>, Problem> {
+pub(crate) fn parse_one_or_many<T: DeserializeOwned>(
+    bytes: &[u8],
+) -> Result<OneOrMany<'_, T>, Problem> {
     let text = json_text::text(bytes)?;
     if !text.starts_with('[') {
         return parse_text(text).map(OneOrMany::One);
     }
-    let items: Vec<&RawValue> = serde_json::from_str(text)
-        .map_err(|error| Problem::new(ErrorCode::InvalidArgument, format!("the body is not an array in JSON: {error}")))?;
+    let items: Vec<&RawValue> = serde_json::from_str(text).map_err(|error| {
+        Problem::new(
+            ErrorCode::InvalidArgument,
+            format!("the body is not an array in JSON: {error}"),
+        )
+    })?;
     Ok(OneOrMany::Many(items))
 }
 
@@ -187,13 +210,17 @@ pub(crate) fn limit(given: Option<usize>, default: usize, max: usize) -> Result<
     match given {
         None => Ok(default),
         Some(limit) if (1..=max).contains(&limit) => Ok(limit),
-        Some(limit) => Err(Problem::new(ErrorCode::InvalidArgument, format!("limit is {limit}; it is 1 to {max}"))),
+        Some(limit) => Err(Problem::new(
+            ErrorCode::InvalidArgument,
+            format!("limit is {limit}; it is 1 to {max}"),
+        )),
     }
 }
 
 /// The refusal of a Content-Type.
 fn content_type(what: &str) -> Problem {
-    Problem::new(ErrorCode::Unsupported, format!("{what}; set the header Content-Type")).with_status(StatusCode::UNSUPPORTED_MEDIA_TYPE)
+    Problem::new(ErrorCode::Unsupported, format!("{what}; set the header Content-Type"))
+        .with_status(StatusCode::UNSUPPORTED_MEDIA_TYPE)
 }
 
 /// A session with the broker for the time of the request.
@@ -211,5 +238,6 @@ impl FromRequestParts<HttpState> for Session {
 /// Who has sent a request, as the access check has found.
 pub fn caller(parts: &Parts) -> Result<Arc<Caller>, Problem> {
     let caller = parts.extensions.get::<Arc<Caller>>().cloned();
-    caller.ok_or_else(|| Problem::new(ErrorCode::Internal, "it is not known who sends this request"))
+    caller
+        .ok_or_else(|| Problem::new(ErrorCode::Internal, "it is not known who sends this request"))
 }

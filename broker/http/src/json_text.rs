@@ -1,5 +1,5 @@
-//! Accepts JSON as tools and editors send it. A byte order mark is skipped. Text in another encoding than UTF-8 is refused, and the error
-//! names the encoding.
+//! Accepts JSON as tools and editors send it. A byte order mark is skipped. Text in another
+//! encoding than UTF-8 is refused, and the error names the encoding.
 //!
 //! This module does not parse JSON. `extract.rs` does.
 
@@ -17,14 +17,16 @@ pub(crate) fn text(bytes: &[u8]) -> Result<&str, Problem> {
     let text = std::str::from_utf8(bytes).map_err(|error| {
         let at = error.valid_up_to();
         refused(format!(
-            "the JSON is not in UTF-8: byte {at} is 0x{:02x}; PowerShell 5 sends UTF-8 with `charset=utf-8` in the Content-Type",
+            "the JSON is not in UTF-8: byte {at} is 0x{:02x}; PowerShell 5 sends UTF-8 with \
+             `charset=utf-8` in the Content-Type",
             bytes[at]
         ))
     })?;
     Ok(text.trim_matches([' ', '\t', '\r', '\n']))
 }
 
-/// Detects UTF-16 and UTF-32 by their byte order mark, or by the zero bytes beside the first character, which in JSON is always ASCII.
+/// Detects UTF-16 and UTF-32 by their byte order mark, or by the zero bytes beside the first
+/// character, which in JSON is always ASCII.
 fn wide_encoding(bytes: &[u8]) -> Option<&'static str> {
     match bytes {
         [0xff, 0xfe, 0, 0, ..] | [0, 0, ..] | [_, 0, 0, 0, ..] => Some("UTF-32"),
@@ -47,7 +49,9 @@ mod tests {
 
     #[test]
     fn another_encoding_is_named() {
-        let utf16 = |order: fn(u16) -> [u8; 2], text: &str| text.encode_utf16().flat_map(order).collect::<Vec<u8>>();
+        let utf16 = |order: fn(u16) -> [u8; 2], text: &str| {
+            text.encode_utf16().flat_map(order).collect::<Vec<u8>>()
+        };
         for (bytes, name) in [
             (utf16(u16::to_le_bytes, "\u{feff}{}"), "UTF-16"),
             (utf16(u16::to_be_bytes, "\u{feff}{}"), "UTF-16"),

@@ -1,10 +1,13 @@
-//! The HTTP port of the broker: probes, metrics, REST under /api/v1, WebSockets and the routes of the [`dashboard`].
+//! The HTTP port of the broker: probes, metrics, REST under /api/v1, WebSockets and the routes of
+//! the [`dashboard`].
 //!
-//! It is a [front end](qwerq_broker::front_end): it reaches the broker through sessions and read-only views, and knows neither the shard,
-//! the journal nor the store. `access.rs` decides who may ask, once for each group of routes. `routes!` adds a route to its group and to
-//! the OpenAPI document. Only WebSockets are added without it. Read on in `router`, then in `api/`.
+//! It is a [front end](qwerq_broker::front_end): it reaches the broker through sessions and
+//! read-only views, and knows neither the shard, the journal nor the store. `access.rs` decides who
+//! may ask, once for each group of routes. `routes!` adds a route to its group and to the OpenAPI
+//! document. Only WebSockets are added without it. Read on in `router`, then in `api/`.
 //!
-//! Each log line names its target, `qwerq_broker::http::MODULE`, because operators filter the broker's log by `RUST_LOG=qwerq_broker`.
+//! Each log line names its target, `qwerq_broker::http::MODULE`, because operators filter the
+//! broker's log by `RUST_LOG=qwerq_broker`.
 
 mod access;
 mod api;
@@ -57,10 +60,16 @@ use proto_text::ProtoText;
 /// How long a request may take, its body included, unless it is a long poll.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The front end that serves HTTP on `port`. `proto_text` compiles contracts that are uploaded as text. `dashboard` adds the pages.
+/// The front end that serves HTTP on `port`. `proto_text` compiles contracts that are uploaded as
+/// text. `dashboard` adds the pages.
 #[must_use]
 pub fn front_end(port: u16, proto_text: Arc<dyn ProtoText>, dashboard: Dashboard) -> FrontEnd {
-    FrontEnd { name: HTTP, port, flag: "--metrics-port", serve: Box::new(move |port, broker| serve(port, broker, proto_text, dashboard)) }
+    FrontEnd {
+        name: HTTP,
+        port,
+        flag: "--metrics-port",
+        serve: Box::new(move |port, broker| serve(port, broker, proto_text, dashboard)),
+    }
 }
 
 /// What all routes share. Cheap to clone.
@@ -78,7 +87,8 @@ pub struct HttpState {
 impl HttpState {
     fn new(broker: Broker, proto_text: Arc<dyn ProtoText>, dashboard: Dashboard) -> HttpState {
         let config = broker.config();
-        let access = Arc::new(Access::new(broker.clone(), &config.allowed_hosts, &config.allowed_origins));
+        let access =
+            Arc::new(Access::new(broker.clone(), &config.allowed_hosts, &config.allowed_origins));
         HttpState {
             leaders: Arc::default(),
             access,
@@ -90,7 +100,8 @@ impl HttpState {
         }
     }
 
-    /// Opens a session for the sender of a request. `contract clients` shows it under the name `client`.
+    /// Opens a session for the sender of a request. `contract clients` shows it under the name
+    /// `client`.
     pub fn session(&self, caller: Arc<Caller>, client: &str) -> LocalSession {
         self.broker.session(caller, client)
     }
@@ -110,8 +121,8 @@ impl HttpState {
     }
 }
 
-/// Builds the routes at once, and returns the task that serves them. Building takes some MB, which the broker gives back to the system
-/// when it is ready.
+/// Builds the routes at once, and returns the task that serves them. Building takes some MB, which
+/// the broker gives back to the system when it is ready.
 fn serve(port: Port, broker: Broker, proto_text: Arc<dyn ProtoText>, dashboard: Dashboard) -> Task {
     let connections_max = broker.config().http_connections;
     let (router, _) = router(HttpState::new(broker, proto_text, dashboard));
@@ -127,29 +138,43 @@ fn serve(port: Port, broker: Broker, proto_text: Arc<dyn ProtoText>, dashboard: 
     ))
 }
 
-/// Builds the router and the OpenAPI document. The routes are in four groups, by who may ask: anyone; scrapers with the token; clients that
-/// are about to present the token; and the rest. Browsers can be tricked into sending requests, so the last group also checks Host and
-/// Origin.
+/// Builds the router and the OpenAPI document. The routes are in four groups, by who may ask:
+/// anyone; scrapers with the token; clients that are about to present the token; and the rest.
+/// Browsers can be tricked into sending requests, so the last group also checks Host and Origin.
 fn router(state: HttpState) -> (Router, OpenApi) {
     let mut document = openapi::head();
-    // An unsupported method is answered inside the route's group, so that the group's access check runs first.
+    // An unsupported method is answered inside the route's group, so that the group's access check
+    // runs first.
     let mut group = |routes: OpenApiRouter<HttpState>| {
         let (router, described) = routes.split_for_parts();
         document.merge(described);
         router.method_not_allowed_fallback(method_not_allowed)
     };
     let access = state.access();
-    let checked = |routes: OpenApiRouter<HttpState>| routes.route_layer(from_fn_with_state(state.clone(), ignored_options::refuse));
-    let long_polls = checked(api::long_poll_routes()).route_layer(from_fn_with_state(api::LONG_POLL_TIMEOUT, with_timeout));
-    let immediate =
-        checked(api::routes()).routes(routes!(asyncapi::asyncapi_json)).route_layer(from_fn_with_state(REQUEST_TIMEOUT, with_timeout));
+    let checked = |routes: OpenApiRouter<HttpState>| {
+        routes.route_layer(from_fn_with_state(state.clone(), ignored_options::refuse))
+    };
+    let long_polls = checked(api::long_poll_routes())
+        .route_layer(from_fn_with_state(api::LONG_POLL_TIMEOUT, with_timeout));
+    let immediate = checked(api::routes())
+        .routes(routes!(asyncapi::asyncapi_json))
+        .route_layer(from_fn_with_state(REQUEST_TIMEOUT, with_timeout));
     let events = OpenApiRouter::new().route("/api/v1/ws", any(events::events));
-    let api = immediate.merge(long_polls).merge(events).route_layer(from_fn_with_state(state.clone(), when_ready));
-    let scraped = group(scraped()).layer(from_fn_with_state(Arc::clone(access), access::require_token));
-    let open = group(checked(open(state.dashboard)).route_layer(from_fn_with_state(REQUEST_TIMEOUT, with_timeout)))
-        .layer(from_fn_with_state(Arc::clone(access), access::without_token));
-    let pages = (state.dashboard.pages)().route_layer(from_fn_with_state(state.clone(), when_ready));
-    let pages = guarded().merge(pages).route_layer(from_fn_with_state(REQUEST_TIMEOUT, with_timeout));
+    let api = immediate
+        .merge(long_polls)
+        .merge(events)
+        .route_layer(from_fn_with_state(state.clone(), when_ready));
+    let scraped =
+        group(scraped()).layer(from_fn_with_state(Arc::clone(access), access::require_token));
+    let open = group(
+        checked(open(state.dashboard))
+            .route_layer(from_fn_with_state(REQUEST_TIMEOUT, with_timeout)),
+    )
+    .layer(from_fn_with_state(Arc::clone(access), access::without_token));
+    let pages =
+        (state.dashboard.pages)().route_layer(from_fn_with_state(state.clone(), when_ready));
+    let pages =
+        guarded().merge(pages).route_layer(from_fn_with_state(REQUEST_TIMEOUT, with_timeout));
     let guarded = group(pages.merge(api))
         .fallback(not_found)
         .layer(from_fn_with_state(Arc::clone(access), login::end_with_login))
@@ -189,7 +214,9 @@ fn guarded() -> OpenApiRouter<HttpState> {
 async fn when_ready(State(state): State<HttpState>, request: Request, next: Next) -> Response {
     match state.broker.phase() {
         Phase::Starting => {
-            let problem = ErrorCode::Starting.with("the broker is starting; /readyz says when it is ready").retry_after_ms(1_000);
+            let problem = ErrorCode::Starting
+                .with("the broker is starting; /readyz says when it is ready")
+                .retry_after_ms(1_000);
             Problem::from(problem).into_response()
         }
         Phase::Ready | Phase::Draining => next.run(request).await,
@@ -217,10 +244,14 @@ struct ReadyQuery {
     responses(
         (status = 200, description = "The probe passes", body = String, content_type = "text/plain"),
         (status = 400, description = "The query is not valid", body = ProblemBody, content_type = "application/problem+json"),
-        (status = 503, description = "It is starting, draining or catching up, knows no leader, or with `leader` is not the leader", body = String, content_type = "text/plain"),
+        (status = 503, description = "It is starting, draining or catching up, knows no leader, \
+            or with `leader` is not the leader", body = String, content_type = "text/plain"),
     )
 )]
-async fn readyz(State(state): State<HttpState>, extract::Query(query): extract::Query<ReadyQuery>) -> Response {
+async fn readyz(
+    State(state): State<HttpState>,
+    extract::Query(query): extract::Query<ReadyQuery>,
+) -> Response {
     match readiness::refusal(&state.broker, query.leader) {
         None => "ready\n".into_response(),
         Some(why) => (StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")).into_response(),
@@ -232,24 +263,40 @@ async fn readyz(State(state): State<HttpState>, extract::Query(query): extract::
     get, path = "/metrics", tag = "operation",
     responses((status = 200, description = "In Prometheus's text format", body = String, content_type = "text/plain"))
 )]
-async fn scrape(State(state): State<HttpState>, Extension(caller): Extension<Arc<Caller>>) -> Response {
-    let most = if state.broker.config().metrics_per_queue == Some(true) { usize::MAX } else { metrics::LABELLED_QUEUES_MAX };
+async fn scrape(
+    State(state): State<HttpState>,
+    Extension(caller): Extension<Arc<Caller>>,
+) -> Response {
+    let most = if state.broker.config().metrics_per_queue == Some(true) {
+        usize::MAX
+    } else {
+        metrics::LABELLED_QUEUES_MAX
+    };
     let stats = state.broker.stats(&caller, GroupsOf::AtMost(most)).await;
     let per_queue = state.broker.config().metrics_per_queue;
     let text = match state.broker.cluster_status() {
-        Some(status) => metrics::render_node(state.broker.metrics(), &stats, per_queue, &status, &state.leaders),
+        Some(status) => {
+            metrics::render_node(state.broker.metrics(), &stats, per_queue, &status, &state.leaders)
+        }
         None => metrics::render(state.broker.metrics(), &stats, per_queue),
     };
     ([(header::CONTENT_TYPE, metrics::CONTENT_TYPE)], text).into_response()
 }
 
 async fn not_found(request: Request) -> Problem {
-    let text = format!("there is no route {}; /api/v1/openapi.json lists all routes", request.uri().path());
+    let text = format!(
+        "there is no route {}; /api/v1/openapi.json lists all routes",
+        request.uri().path()
+    );
     Problem::new(ErrorCode::Unsupported, text).with_status(StatusCode::NOT_FOUND)
 }
 
 async fn method_not_allowed(request: Request) -> Problem {
-    let text = format!("{} does not take {}; the header Allow lists what it takes", request.uri().path(), request.method());
+    let text = format!(
+        "{} does not take {}; the header Allow lists what it takes",
+        request.uri().path(),
+        request.method()
+    );
     Problem::new(ErrorCode::Unsupported, text).with_status(StatusCode::METHOD_NOT_ALLOWED)
 }
 
@@ -283,13 +330,24 @@ mod tests {
         let stand_in = StandIn::new(config, queues);
         let (stop, stopped) = oneshot::channel();
         let stopped = Box::pin(async { drop(stopped.await) });
-        let port = Port { listener, descriptors: Descriptors::of_process(), tls: None, budget, stop: stopped };
+        let port = Port {
+            listener,
+            descriptors: Descriptors::of_process(),
+            tls: None,
+            budget,
+            stop: stopped,
+        };
         let dashboard = Dashboard {
             pages: || OpenApiRouter::new().route("/", any(healthz)),
             open: OpenApiRouter::new,
             instead_of_problems: |request, next| Box::pin(next.run(request)),
         };
-        let task = tokio::spawn(serve(port, stand_in.broker(), Arc::new(proto_text::NoProtoText), dashboard));
+        let task = tokio::spawn(serve(
+            port,
+            stand_in.broker(),
+            Arc::new(proto_text::NoProtoText),
+            dashboard,
+        ));
         Served { address, stand_in, stop, task }
     }
 
@@ -329,7 +387,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_scrape_shows_counters_and_the_queues_of_that_moment() {
-        let orders = QueueStats { name: "orders".into(), depth: 7, in_flight: 2, ..QueueStats::default() };
+        let orders =
+            QueueStats { name: "orders".into(), depth: 7, in_flight: 2, ..QueueStats::default() };
         let served = serve_with(config(), vec![orders]).await;
         served.stand_in.broker().metrics().published.add(3);
         let (status, answer) = served.get("/metrics", "Host: prometheus-target\r\n").await;
@@ -347,7 +406,11 @@ mod tests {
 
     #[tokio::test]
     async fn without_a_token_the_host_must_be_ours() {
-        let served = serve_with(Config { allowed_hosts: vec!["Queue.Example".to_owned()], ..config() }, vec![]).await;
+        let served = serve_with(
+            Config { allowed_hosts: vec!["Queue.Example".to_owned()], ..config() },
+            vec![],
+        )
+        .await;
         for (host, status) in [
             ("Host: localhost\r\n", 200),
             ("Host: LOCALHOST:9877\r\n", 200),
@@ -381,7 +444,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_token_closes_all_but_the_probes() {
-        let served = serve_with(Config { auth_token: Some("s3cret".into()), ..config() }, vec![]).await;
+        let served =
+            serve_with(Config { auth_token: Some("s3cret".into()), ..config() }, vec![]).await;
         served.stand_in.advance_to(Phase::Ready);
         for (headers, status) in [
             ("", 401),
@@ -397,7 +461,11 @@ mod tests {
                 assert_eq!(served.get(path, &headers).await.0, status, "{path} {headers:?}");
             }
             for path in ["/healthz", "/readyz"] {
-                assert_eq!(served.get(path, &format!("{LOCAL}{headers}")).await.0, 200, "{path} {headers:?}");
+                assert_eq!(
+                    served.get(path, &format!("{LOCAL}{headers}")).await.0,
+                    200,
+                    "{path} {headers:?}"
+                );
             }
         }
         assert_eq!(served.get("/nothing", LOCAL).await.0, 401);

@@ -1,7 +1,8 @@
 //! Logins of browsers. A browser sends the token once, and gets a cookie that scripts cannot read.
 //!
-//! A login is a random id, and this process keeps its digest. A restart ends all logins. Clients that send the token with each request need
-//! no login. Long polls and WebSockets end with their login: see [`end_with_login`].
+//! A login is a random id, and this process keeps its digest. A restart ends all logins. Clients
+//! that send the token with each request need no login. Long polls and WebSockets end with their
+//! login: see [`end_with_login`].
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -40,7 +41,8 @@ const LOGINS_MAX: usize = 1_024;
 /// The active logins.
 #[derive(Debug, Default)]
 pub(crate) struct Logins {
-    /// By the digest of the id. So the time of a look-up does not reveal how much of an id was right.
+    /// By the digest of the id. So the time of a look-up does not reveal how much of an id was
+    /// right.
     known: Mutex<HashMap<[u8; 32], LoginState>>,
 }
 
@@ -82,12 +84,19 @@ impl Logins {
         known.retain(|_, login| login.is_valid());
         if known.len() >= LOGINS_MAX {
             let mut of_token: HashMap<String, Vec<(Instant, [u8; 32])>> = HashMap::new();
-            known.iter().for_each(|(digest, login)| of_token.entry(login.who.to_string()).or_default().push((login.until, *digest)));
-            if let Some((_, oldest)) = of_token.into_values().max_by_key(Vec::len).into_iter().flatten().min() {
+            known.iter().for_each(|(digest, login)| {
+                of_token.entry(login.who.to_string()).or_default().push((login.until, *digest))
+            });
+            if let Some((_, oldest)) =
+                of_token.into_values().max_by_key(Vec::len).into_iter().flatten().min()
+            {
                 known.remove(&oldest);
             }
         }
-        known.insert(digest(&id), LoginState { who, until: Instant::now() + LIFETIME, alive: watch::Sender::new(()) });
+        known.insert(
+            digest(&id),
+            LoginState { who, until: Instant::now() + LIFETIME, alive: watch::Sender::new(()) },
+        );
         id
     }
 
@@ -99,7 +108,9 @@ impl Logins {
     /// Reads the valid login of a request.
     fn find<T>(&self, headers: &HeaderMap, read: impl Fn(&LoginState) -> T) -> Option<T> {
         let known = self.lock();
-        cookies(headers).find_map(|id| known.get(&digest(id)).filter(|login| login.is_valid())).map(read)
+        cookies(headers)
+            .find_map(|id| known.get(&digest(id)).filter(|login| login.is_valid()))
+            .map(read)
     }
 
     fn end(&self, headers: &HeaderMap) {
@@ -122,17 +133,30 @@ fn digest(id: &str) -> [u8; 32] {
 /// Every value that our cookie has in a request.
 fn cookies(headers: &HeaderMap) -> impl Iterator<Item = &str> {
     let lines = headers.get_all(header::COOKIE).iter().filter_map(|value| value.to_str().ok());
-    lines.flat_map(|line| line.split(';')).filter_map(|pair| pair.trim().strip_prefix(COOKIE)?.strip_prefix('='))
+    lines
+        .flat_map(|line| line.split(';'))
+        .filter_map(|pair| pair.trim().strip_prefix(COOKIE)?.strip_prefix('='))
 }
 
-/// Middleware behind the check of access. A request that came with a login, such as a fetch that waits, ends when the login ends. A
-/// WebSocket outlives its request, so it gets the [`LoginEnd`] and must watch it itself.
-pub(crate) async fn end_with_login(State(access): State<Arc<Access>>, mut request: Request, next: Next) -> Response {
-    let needs_token = request.extensions().get::<Arc<Caller>>().is_some_and(|caller| !matches!(caller.who, Who::Anybody(_)));
+/// Middleware behind the check of access. A request that came with a login, such as a fetch that
+/// waits, ends when the login ends. A WebSocket outlives its request, so it gets the [`LoginEnd`]
+/// and must watch it itself.
+pub(crate) async fn end_with_login(
+    State(access): State<Arc<Access>>,
+    mut request: Request,
+    next: Next,
+) -> Response {
+    let needs_token = request
+        .extensions()
+        .get::<Arc<Caller>>()
+        .is_some_and(|caller| !matches!(caller.who, Who::Anybody(_)));
     if !needs_token || request.headers().contains_key(header::AUTHORIZATION) {
         return next.run(request).await;
     }
-    if let Some(end) = access.logins().find(request.headers(), |login| LoginEnd { until: login.until, alive: login.alive.subscribe() }) {
+    if let Some(end) = access.logins().find(request.headers(), |login| LoginEnd {
+        until: login.until,
+        alive: login.alive.subscribe(),
+    }) {
         request.extensions_mut().insert(end.clone());
         tokio::select! {
             biased;
@@ -140,7 +164,11 @@ pub(crate) async fn end_with_login(State(access): State<Arc<Access>>, mut reques
             () = end.reached() => {}
         }
     }
-    ([(header::WWW_AUTHENTICATE, "Bearer")], Problem::new(ErrorCode::Unauthorized, "the login has ended; log in again")).into_response()
+    (
+        [(header::WWW_AUTHENTICATE, "Bearer")],
+        Problem::new(ErrorCode::Unauthorized, "the login has ended; log in again"),
+    )
+        .into_response()
 }
 
 /// The body of a login.
@@ -153,7 +181,8 @@ pub(crate) struct Login {
 
 /// Log in
 ///
-/// Sets the cookie that a browser presents instead of the token. A broker without tokens sets no cookie.
+/// Sets the cookie that a browser presents instead of the token. A broker without tokens sets no
+/// cookie.
 #[utoipa::path(
     post, path = "/api/v1/login", tag = "access", security(()), request_body = Login,
     responses(
@@ -174,14 +203,16 @@ pub(crate) async fn login(
     match access.tokens().whose(&login.token)? {
         Some(Who::Anybody(_)) => Ok(StatusCode::NO_CONTENT.into_response()),
         Some(who) => {
-            // The browser forgets the cookie that it had, so no logout could end that login any more.
+            // The browser forgets the cookie that it had, so no logout could end that login any
+            // more.
             access.logins().end(&headers);
             let is_encrypted = peer.is_some_and(|Extension(peer)| peer.is_encrypted);
             Ok(with_cookie(&access.logins().begin(who), LIFETIME, is_encrypted))
         }
         None => {
             access.tokens().refuse(peer.map(|Extension(peer)| peer.address.ip())).await;
-            let text = "the broker does not know this token; use the one of --auth-token, or one that `qwer-q token create` has printed";
+            let text = "the broker does not know this token; use the one of --auth-token, or one \
+                that `qwer-q token create` has printed";
             Err(Problem::new(ErrorCode::Unauthorized, text))
         }
     }
@@ -192,7 +223,11 @@ pub(crate) async fn login(
     post, path = "/api/v1/logout", tag = "access", security(()), request_body = Nothing,
     responses((status = 204, description = "Logged out", headers(("set-cookie" = String, description = "Deletes the cookie"))))
 )]
-pub(crate) async fn logout(State(state): State<HttpState>, headers: HeaderMap, NoBody: NoBody) -> Response {
+pub(crate) async fn logout(
+    State(state): State<HttpState>,
+    headers: HeaderMap,
+    NoBody: NoBody,
+) -> Response {
     state.access().logins().end(&headers);
     with_cookie("", Duration::ZERO, false)
 }
@@ -200,7 +235,10 @@ pub(crate) async fn logout(State(state): State<HttpState>, headers: HeaderMap, N
 /// `is_secure`: the browser never sends it without encryption.
 fn with_cookie(id: &str, lifetime: Duration, is_secure: bool) -> Response {
     let secure = if is_secure { "; Secure" } else { "" };
-    let cookie = format!("{COOKIE}={id}; Path=/; HttpOnly; SameSite=Strict; Max-Age={}{secure}", lifetime.as_secs());
+    let cookie = format!(
+        "{COOKIE}={id}; Path=/; HttpOnly; SameSite=Strict; Max-Age={}{secure}",
+        lifetime.as_secs()
+    );
     let cookie = HeaderValue::from_str(&cookie).expect("hexadecimal digits and our own text");
     (StatusCode::NO_CONTENT, [(header::SET_COOKIE, cookie)]).into_response()
 }

@@ -1,5 +1,5 @@
-//! The OpenAPI document, generated from the routes. Each handler describes its own success. This module adds what all of them have in
-//! common.
+//! The OpenAPI document, generated from the routes. Each handler describes its own success. This
+//! module adds what all of them have in common.
 
 use std::sync::OnceLock;
 
@@ -25,7 +25,8 @@ const NAME: &str = "^[A-Za-z0-9][A-Za-z0-9._-]*$";
 /// The parts of the document that belong to no route.
 #[derive(OpenApi)]
 #[openapi(
-    info(title = "QWER-Q", description = "The HTTP side of a broker. docs/rest.md is the guide, docs/errors/ explains every code."),
+    info(title = "QWER-Q", description = "The HTTP side of a broker. docs/rest.md is the guide, \
+        docs/errors/ explains every code."),
     components(schemas(ProblemBody)),
     security(("token" = []), ("login" = [])),
     tags(
@@ -49,9 +50,13 @@ struct Head;
 pub(crate) fn head() -> Spec {
     let mut head = Head::openapi();
     let components = head.components.get_or_insert_default();
-    let token = Http::builder().scheme(HttpAuthScheme::Bearer).description(Some("The broker's token")).build();
+    let token = Http::builder()
+        .scheme(HttpAuthScheme::Bearer)
+        .description(Some("The broker's token"))
+        .build();
     components.add_security_scheme("token", SecurityScheme::Http(token));
-    let login = ApiKeyValue::with_description(COOKIE, "The login of a browser; POST /api/v1/login sets it");
+    let login =
+        ApiKeyValue::with_description(COOKIE, "The login of a browser; POST /api/v1/login sets it");
     components.add_security_scheme("login", SecurityScheme::ApiKey(ApiKey::Cookie(login)));
     head
 }
@@ -70,7 +75,8 @@ fn complete(document: &mut Spec) {
             if let Some(operation) = operation {
                 refusals(path, &method).into_iter().for_each(|status| add(operation, status));
                 name_parameters(operation);
-                operation.operation_id = operation.operation_id.take().map(|id| unique(operation.tags.as_deref(), &id));
+                operation.operation_id =
+                    operation.operation_id.take().map(|id| unique(operation.tags.as_deref(), &id));
                 if let Some(RefOr::T(body)) = &mut operation.request_body {
                     bytes_are_binary(&mut body.content);
                 }
@@ -88,8 +94,13 @@ fn complete(document: &mut Spec) {
 fn name_parameters(operation: &mut Operation) {
     for parameter in operation.parameters.iter_mut().flatten() {
         let RefOr::T(parameter) = parameter else { continue };
-        if matches!(parameter.name.as_str(), "queue" | "group") && parameter.parameter_in == ParameterIn::Path {
-            let schema = ObjectBuilder::new().schema_type(Type::String).pattern(Some(NAME)).max_length(Some(name::NAME_BYTES_MAX));
+        if matches!(parameter.name.as_str(), "queue" | "group")
+            && parameter.parameter_in == ParameterIn::Path
+        {
+            let schema = ObjectBuilder::new()
+                .schema_type(Type::String)
+                .pattern(Some(NAME))
+                .max_length(Some(name::NAME_BYTES_MAX));
             parameter.schema = Some(schema.build().into());
         }
     }
@@ -105,7 +116,9 @@ fn unique(tags: Option<&[String]>, id: &str) -> String {
 fn bytes_are_binary<'a>(contents: impl IntoIterator<Item = (&'a String, &'a mut RefOr<Content>)>) {
     for (media_type, content) in contents {
         if matches!(media_type.as_str(), "application/x-protobuf" | "application/octet-stream") {
-            let bytes = ObjectBuilder::new().schema_type(Type::String).format(Some(SchemaFormat::KnownFormat(KnownFormat::Binary)));
+            let bytes = ObjectBuilder::new()
+                .schema_type(Type::String)
+                .format(Some(SchemaFormat::KnownFormat(KnownFormat::Binary)));
             *content = RefOr::T(ContentBuilder::new().schema(Some(bytes)).build());
         }
     }
@@ -120,8 +133,10 @@ fn refusals(path: &str, method: &Method) -> Vec<StatusCode> {
     if path == "/metrics" {
         return vec![S::UNAUTHORIZED, S::SERVICE_UNAVAILABLE];
     }
-    let is_access = matches!(path, "/api/v1/login" | "/api/v1/logout") || path.starts_with("/assets/");
-    let mut statuses = if is_access { vec![S::FORBIDDEN] } else { vec![S::UNAUTHORIZED, S::FORBIDDEN] };
+    let is_access =
+        matches!(path, "/api/v1/login" | "/api/v1/logout") || path.starts_with("/assets/");
+    let mut statuses =
+        if is_access { vec![S::FORBIDDEN] } else { vec![S::UNAUTHORIZED, S::FORBIDDEN] };
     if *method != Method::GET && *method != Method::DELETE {
         statuses.extend([S::BAD_REQUEST, S::UNSUPPORTED_MEDIA_TYPE, S::PAYLOAD_TOO_LARGE]);
     }
@@ -145,7 +160,11 @@ fn refusals(path: &str, method: &Method) -> Vec<StatusCode> {
             statuses.push(S::FAILED_DEPENDENCY);
         }
         if *method != Method::GET || path == "/api/v1/backup" {
-            statuses.extend([S::UNPROCESSABLE_ENTITY, S::TOO_MANY_REQUESTS, S::INSUFFICIENT_STORAGE]);
+            statuses.extend([
+                S::UNPROCESSABLE_ENTITY,
+                S::TOO_MANY_REQUESTS,
+                S::INSUFFICIENT_STORAGE,
+            ]);
         }
     }
     statuses
@@ -153,7 +172,14 @@ fn refusals(path: &str, method: &Method) -> Vec<StatusCode> {
 
 fn add(operation: &mut Operation, status: StatusCode) {
     let key = status.as_str().to_owned();
-    let response = || RefOr::T(ResponseBuilder::new().description(codes(status)).content(PROBLEM_JSON, problem()).build());
+    let response = || {
+        RefOr::T(
+            ResponseBuilder::new()
+                .description(codes(status))
+                .content(PROBLEM_JSON, problem())
+                .build(),
+        )
+    };
     operation.responses.responses.entry(key).or_insert_with(response);
 }
 
@@ -177,7 +203,13 @@ fn name_unsigned(value: &mut Value) {
         Value::Array(values) => values.iter_mut().for_each(name_unsigned),
         Value::Object(object) => {
             let unsigned = match object.get("format").and_then(Value::as_str) {
-                _ if object.get("minimum").and_then(Value::as_f64).is_none_or(|minimum| minimum < 0.0) => None,
+                _ if object
+                    .get("minimum")
+                    .and_then(Value::as_f64)
+                    .is_none_or(|minimum| minimum < 0.0) =>
+                {
+                    None
+                }
                 Some("int32") => Some("uint32"),
                 Some("int64") => Some("uint64"),
                 _ => None,

@@ -1,6 +1,7 @@
 //! Errors over HTTP: an RFC 9457 problem with the broker's stable error code.
 //!
-//! The codes and their pages are those of the protocol (docs/errors/). This module only maps each code to a status.
+//! The codes and their pages are those of the protocol (docs/errors/). This module only maps each
+//! code to a status.
 
 use axum::Json;
 use axum::http::{HeaderValue, StatusCode, header};
@@ -14,7 +15,8 @@ pub(crate) const PROBLEM_JSON: &str = "application/problem+json";
 /// Where the codes' pages are.
 const PAGES: &str = concat!(env!("CARGO_PKG_REPOSITORY"), "/blob/main/docs/errors/");
 
-/// The HTTP status of a problem. For an item of a batch it is the status that the item would have on its own.
+/// The HTTP status of a problem. For an item of a batch it is the status that the item would have
+/// on its own.
 pub(crate) fn status_of(body: &ProblemBody) -> StatusCode {
     StatusCode::from_u16(body.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR)
 }
@@ -62,7 +64,13 @@ impl Problem {
     pub(crate) fn to_wire(&self) -> wire::Error {
         let body = &self.0;
         let details = body.details.clone().into_iter().collect();
-        wire::Error { code: body.number, name: body.code.clone(), message: body.detail.clone(), details, ..wire::Error::default() }
+        wire::Error {
+            code: body.number,
+            name: body.code.clone(),
+            message: body.detail.clone(),
+            details,
+            ..wire::Error::default()
+        }
     }
 
     /// Its JSON body, for responses with a result for each item.
@@ -97,7 +105,8 @@ impl IntoResponse for Problem {
     fn into_response(self) -> Response {
         let status = status_of(&self.0);
         let retry_after_s = self.0.retry_after_ms.map(|ms| ms.div_ceil(1_000));
-        let refusal = matches!(status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN).then(|| self.to_wire());
+        let refusal = matches!(status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN)
+            .then(|| self.to_wire());
         let mut response = (status, Json(self.0)).into_response();
         if let Some(refusal) = refusal {
             // For `denials.rs`.
@@ -114,8 +123,8 @@ impl IntoResponse for Problem {
 
 /// The HTTP status of a code.
 ///
-/// A 5xx status means that the broker itself has a problem, and a load balancer may then take it out of service. So a call that nobody
-/// answers does not get one.
+/// A 5xx status means that the broker itself has a problem, and a load balancer may then take it
+/// out of service. So a call that nobody answers does not get one.
 pub fn status(code: ErrorCode) -> StatusCode {
     use ErrorCode as E;
     match code {
@@ -179,7 +188,9 @@ mod tests {
 
     #[test]
     fn a_wire_error_keeps_its_code_and_details() {
-        let problem = Problem::from(ErrorCode::Overloaded.with("wait").detail("queue", "orders").retry_after_ms(10));
+        let problem = Problem::from(
+            ErrorCode::Overloaded.with("wait").detail("queue", "orders").retry_after_ms(10),
+        );
         let json = serde_json::to_value(&problem.0).unwrap();
         assert_eq!(
             json,

@@ -1,5 +1,5 @@
-//! The interface to a compiler of .proto text. The broker only checks descriptors and has no compiler. The program that runs it provides
-//! one.
+//! The interface to a compiler of .proto text. The broker only checks descriptors and has no
+//! compiler. The program that runs it provides one.
 
 use std::collections::BTreeMap;
 
@@ -58,13 +58,20 @@ pub trait ProtoText: Send + Sync {
     ///
     /// # Errors
     /// What is wrong, where, and what to do about it.
-    fn compile(&self, root: &str, files: &BTreeMap<String, String>) -> Result<CompiledText, String>;
+    fn compile(&self, root: &str, files: &BTreeMap<String, String>)
+    -> Result<CompiledText, String>;
 
-    /// The contracts of a service's rpcs; their queues begin with `prefix`, or with the service's own name.
+    /// The contracts of a service's rpcs; their queues begin with `prefix`, or with the service's
+    /// own name.
     ///
     /// # Errors
     /// What is wrong, where, and what to do about it.
-    fn service(&self, definition: &Definition, service: &str, prefix: Option<&str>) -> Result<CompiledService, String>;
+    fn service(
+        &self,
+        definition: &Definition,
+        service: &str,
+        prefix: Option<&str>,
+    ) -> Result<CompiledService, String>;
 }
 
 /// No compiler: contracts come as descriptors only.

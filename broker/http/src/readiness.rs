@@ -15,9 +15,10 @@ pub(crate) fn refusal(broker: &Broker, leader: bool) -> Option<Cow<'static, str>
 
 /// Why a node of a cluster is not ready, or `None` when it is.
 ///
-/// A follower that has the data is ready. It redirects clients, and a rolling restart or an ordered start must be able to continue
-/// while one node leads and the others follow. A node that still copies data is not ready, because the next node must not be stopped before
-/// it is done. With `leader` only the leader is ready, for load balancers that cannot follow a redirect.
+/// A follower that has the data is ready. It redirects clients, and a rolling restart or an ordered
+/// start must be able to continue while one node leads and the others follow. A node that still
+/// copies data is not ready, because the next node must not be stopped before it is done. With
+/// `leader` only the leader is ready, for load balancers that cannot follow a redirect.
 fn of_a_node(status: &ClusterStatus, leader: bool) -> Option<Cow<'static, str>> {
     if let Some(waits) = &status.waits {
         return Some(waits.clone().into());
@@ -33,7 +34,9 @@ fn of_a_node(status: &ClusterStatus, leader: bool) -> Option<Cow<'static, str>> 
     match status.state {
         Some(NodeState::Leading | NodeState::Following) if votes && status.is_current => None,
         // It heard from a leader a short time ago, but does not now.
-        Some(NodeState::CutOff | NodeState::Deposed | NodeState::Starting) => Some("no leader".into()),
+        Some(NodeState::CutOff | NodeState::Deposed | NodeState::Starting) => {
+            Some("no leader".into())
+        }
         _ => Some("catching up".into()),
     }
 }

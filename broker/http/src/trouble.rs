@@ -1,4 +1,5 @@
-//! A trouble as rows and live events show it. The broker finds the troubles (`qwerq_broker::troubles`).
+//! A trouble as rows and live events show it. The broker finds the troubles
+//! (`qwerq_broker::troubles`).
 
 use qwerq_broker::troubles::Trouble;
 use serde::Serialize;

@@ -1,6 +1,8 @@
-//! `/ws`: the handshake that turns a request into a connection of the binary protocol. The broker's `net/websocket/` then serves it.
+//! `/ws`: the handshake that turns a request into a connection of the binary protocol. The broker's
+//! `net/websocket/` then serves it.
 //!
-//! A browser cannot send an Authorization header here. So `access.rs` checks only Host and Origin, and HELLO carries the token.
+//! A browser cannot send an Authorization header here. So `access.rs` checks only Host and Origin,
+//! and HELLO carries the token.
 
 use axum::extract::{Request, State};
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
@@ -24,7 +26,11 @@ pub(crate) async fn protocol(State(state): State<HttpState>, mut request: Reques
         Err(text) => return refused(text),
     };
     if state.broker.phase() != Phase::Ready {
-        return Problem::new(ErrorCode::Draining, "the broker is starting or shutting down; /readyz says when it is ready").into_response();
+        return Problem::new(
+            ErrorCode::Draining,
+            "the broker is starting or shutting down; /readyz says when it is ready",
+        )
+        .into_response();
     }
     let upgrade = hyper::upgrade::on(&mut request);
     let peer = request.extensions().get::<Peer>().cloned();
@@ -34,7 +40,12 @@ pub(crate) async fn protocol(State(state): State<HttpState>, mut request: Reques
             upgrade.await.inspect_err(|error| tracing::debug!(target: "qwerq_broker::http::ws", %error, "a WebSocket was not opened"));
         upgraded.ok().map(|upgraded| Box::new(TokioIo::new(upgraded)) as Box<dyn Stream>)
     };
-    state.broker.serve_websocket(name, peer.as_ref().map(Peer::descriptor), Box::pin(upgraded), Box::new(peer));
+    state.broker.serve_websocket(
+        name,
+        peer.as_ref().map(Peer::descriptor),
+        Box::pin(upgraded),
+        Box::new(peer),
+    );
     let accept = HeaderValue::from_str(&derive_accept_key(key.as_bytes())).expect("base64");
     let headers = [
         (header::CONNECTION, HeaderValue::from_static("upgrade")),
@@ -52,7 +63,10 @@ fn key_of(request: &Request) -> Result<HeaderValue, &'static str> {
         || !has_token(headers, &header::CONNECTION, "upgrade")
         || !has_token(headers, &header::UPGRADE, "websocket")
     {
-        return Err("this is for WebSocket: connect to ws://HOST:PORT/ws and send HELLO in a binary message");
+        return Err(
+            "this is for WebSocket: connect to ws://HOST:PORT/ws and send HELLO in a binary \
+             message",
+        );
     }
     if headers.get(header::SEC_WEBSOCKET_VERSION).is_none_or(|version| version != VERSION) {
         return Err("this is for WebSocket of version 13");
@@ -70,7 +84,9 @@ fn has_token(headers: &HeaderMap, name: &header::HeaderName, token: &str) -> boo
 }
 
 fn refused(text: &str) -> Response {
-    let mut response = Problem::new(ErrorCode::Unsupported, text).with_status(StatusCode::UPGRADE_REQUIRED).into_response();
+    let mut response = Problem::new(ErrorCode::Unsupported, text)
+        .with_status(StatusCode::UPGRADE_REQUIRED)
+        .into_response();
     let headers = response.headers_mut();
     headers.insert(header::UPGRADE, HeaderValue::from_static("websocket"));
     headers.insert(header::SEC_WEBSOCKET_VERSION, HeaderValue::from_static(VERSION));

@@ -15,7 +15,8 @@ pub struct AuditRecord {
     /// When it happened, or the first time of several.
     #[schema(format = DateTime)]
     pub at: String,
-    /// The name of the token. `anybody`: the broker has no tokens. `broker`: the broker made the change itself.
+    /// The name of the token. `anybody`: the broker has no tokens. `broker`: the broker made the
+    /// change itself.
     #[schema(example = "admin")]
     pub who: String,
     /// The address of the client.
@@ -63,8 +64,11 @@ pub struct AuditChange {
 
 impl From<wire::AuditRecord> for AuditRecord {
     fn from(record: wire::AuditRecord) -> AuditRecord {
-        let changed =
-            |value: wire::AuditValue| AuditChange { name: value.name, before: non_empty(value.before), after: non_empty(value.after) };
+        let changed = |value: wire::AuditValue| AuditChange {
+            name: value.name,
+            before: non_empty(value.before),
+            after: non_empty(value.after),
+        };
         AuditRecord {
             number: record.number,
             at: format_ms(record.at_ms),

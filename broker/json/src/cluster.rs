@@ -37,8 +37,8 @@ pub struct Cluster {
     pub purged_index: u64,
     /// It has lost files, and neither votes nor campaigns until it has caught up.
     pub healing: bool,
-    /// Its state, which decides what it may do: `leading`, `following`, `starting`, `cut off`, `deposed`, `being filled` or `empty`; before a
-    /// cluster begins, what it waits for.
+    /// Its state, which decides what it may do: `leading`, `following`, `starting`, `cut off`,
+    /// `deposed`, `being filled` or `empty`; before a cluster begins, what it waits for.
     #[schema(example = "leading")]
     pub state: Option<String>,
     /// The format of the stored data.
@@ -73,7 +73,8 @@ pub struct ClusterMember {
     pub lag: Option<u64>,
     /// How long ago it last answered the leader; only the leader knows.
     pub last_contact_ms: Option<u64>,
-    /// Its version of QWER-Q. Over REST only the node that answers has one; the command line asks every node.
+    /// Its version of QWER-Q. Over REST only the node that answers has one; the command line asks
+    /// every node.
     pub version: Option<String>,
 }
 

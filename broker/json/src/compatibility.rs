@@ -98,7 +98,10 @@ impl Finding {
     #[must_use]
     pub fn breaks_and_warnings(findings: Vec<wire::SchemaFinding>) -> (Vec<Finding>, Vec<Finding>) {
         let (breaks, warnings): (Vec<_>, Vec<_>) = findings.into_iter().partition(is_break);
-        (breaks.into_iter().map(Finding::from).collect(), warnings.into_iter().map(Finding::from).collect())
+        (
+            breaks.into_iter().map(Finding::from).collect(),
+            warnings.into_iter().map(Finding::from).collect(),
+        )
     }
 }
 
@@ -168,7 +171,8 @@ pub struct SchemaChange {
     pub before: Option<String>,
     /// What the new version has.
     pub after: Option<String>,
-    /// The lowest level at which it breaks new readers of old messages: `wire`, `wire-json` or `source`.
+    /// The lowest level at which it breaks new readers of old messages: `wire`, `wire-json` or
+    /// `source`.
     pub breaks_new_readers_at: Option<&'static str>,
     /// The same of old readers of new messages.
     pub breaks_old_readers_at: Option<&'static str>,

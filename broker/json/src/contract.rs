@@ -73,9 +73,18 @@ pub struct Schema {
 impl Schema {
     /// `descriptor_set` is encoded as on the wire.
     #[must_use]
-    pub fn new(version: wire::SchemaVersion, descriptor_set: &[u8], sources: Vec<wire::SourceFile>) -> Schema {
-        let sources = sources.into_iter().map(|file| Source { path: file.path, text: file.text }).collect();
-        Schema { version: version.into(), descriptor_set_base64: BASE64.encode(descriptor_set), sources }
+    pub fn new(
+        version: wire::SchemaVersion,
+        descriptor_set: &[u8],
+        sources: Vec<wire::SourceFile>,
+    ) -> Schema {
+        let sources =
+            sources.into_iter().map(|file| Source { path: file.path, text: file.text }).collect();
+        Schema {
+            version: version.into(),
+            descriptor_set_base64: BASE64.encode(descriptor_set),
+            sources,
+        }
     }
 }
 
@@ -113,15 +122,28 @@ pub struct TextChange {
 }
 
 impl TextChange {
-    /// The files that differ between two versions, by name. `heads` returns the two header lines for a file's name.
-    pub fn between(from: &[wire::SourceFile], to: &[wire::SourceFile], heads: &dyn Fn(&str) -> [String; 2]) -> Vec<TextChange> {
+    /// The files that differ between two versions, by name. `heads` returns the two header lines
+    /// for a file's name.
+    pub fn between(
+        from: &[wire::SourceFile],
+        to: &[wire::SourceFile],
+        heads: &dyn Fn(&str) -> [String; 2],
+    ) -> Vec<TextChange> {
         fn text<'a>(files: &'a [wire::SourceFile], path: &str) -> &'a str {
             files.iter().find(|file| file.path == path).map_or("", |file| &file.text)
         }
-        let paths: BTreeSet<&str> = from.iter().chain(to).filter(|file| bundled::is_shown(file)).map(|file| file.path.as_str()).collect();
+        let paths: BTreeSet<&str> = from
+            .iter()
+            .chain(to)
+            .filter(|file| bundled::is_shown(file))
+            .map(|file| file.path.as_str())
+            .collect();
         let change = |path: &str| {
             let [old_head, new_head] = heads(path);
-            let diff = TextDiff::from_lines(text(from, path), text(to, path)).unified_diff().header(&old_head, &new_head).to_string();
+            let diff = TextDiff::from_lines(text(from, path), text(to, path))
+                .unified_diff()
+                .header(&old_head, &new_head)
+                .to_string();
             TextChange { path: path.to_owned(), diff }
         };
         paths.into_iter().filter(|path| text(from, path) != text(to, path)).map(change).collect()

@@ -10,7 +10,8 @@ use crate::{Message, NestedError, ProblemBody, non_empty};
 /// A dead letter: the message, and why it failed, from its headers.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct Letter {
-    /// `max-deliveries`, `rejected`, `invalid`, `expired`, `damaged`, `unmatched` or `parts-failed`.
+    /// `max-deliveries`, `rejected`, `invalid`, `expired`, `damaged`, `unmatched` or
+    /// `parts-failed`.
     pub reason: Option<String>,
     /// In words; for a payload that breaks the contract with its field path, offset and version.
     pub error: Option<String>,
@@ -52,7 +53,8 @@ impl From<Message> for Letter {
     }
 }
 
-/// Dead letters with the same reason, whose errors differ only in numbers and ids. `reason` and `error` select them in the other routes.
+/// Dead letters with the same reason, whose errors differ only in numbers and ids. `reason` and
+/// `error` select them in the other routes.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct LetterKind {
     /// Why they became dead letters.
@@ -74,8 +76,17 @@ pub struct LetterKind {
 }
 
 impl From<wire::DeadLetterKind> for LetterKind {
-    fn from(wire::DeadLetterKind { reason, error, example, count, first_ms, last_ms }: wire::DeadLetterKind) -> LetterKind {
-        LetterKind { reason, error, example, count, first_at: format_ms(first_ms), last_at: format_ms(last_ms) }
+    fn from(
+        wire::DeadLetterKind { reason, error, example, count, first_ms, last_ms }: wire::DeadLetterKind,
+    ) -> LetterKind {
+        LetterKind {
+            reason,
+            error,
+            example,
+            count,
+            first_at: format_ms(first_ms),
+            last_at: format_ms(last_ms),
+        }
     }
 }
 
@@ -89,7 +100,8 @@ pub struct Redriven {
     /// Why it refused the first of them.
     #[schema(value_type = Option<ProblemBody>)]
     pub refusal: Option<NestedError>,
-    /// A redrive with a rate has not ended. Send the request again with `after` set to this, and with `max` less those that are done.
+    /// A redrive with a rate has not ended. Send the request again with `after` set to this, and
+    /// with `max` less those that are done.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub next: Option<String>,
     /// With `next`: how long to wait before that request, to keep the rate.
@@ -105,7 +117,8 @@ pub struct Redriven {
 pub struct Purged {
     /// Messages that were removed.
     pub purged: u64,
-    /// Dead letters that remain in `QUEUE.dlq` after a purge of the queue's named dead letter queue. Absent if there are none.
+    /// Dead letters that remain in `QUEUE.dlq` after a purge of the queue's named dead letter
+    /// queue. Absent if there are none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub kept: Option<u64>,
     /// Only with `where`.
@@ -132,6 +145,7 @@ impl Searched {
         let Some(wire::Searched { read, unevaluated, reason, left }) = step else { return };
         let sum = sum.get_or_insert_default();
         sum.reason = sum.reason.take().or((unevaluated > 0).then_some(reason));
-        (sum.read, sum.unevaluated, sum.left) = (sum.read + read, sum.unevaluated + unevaluated, left);
+        (sum.read, sum.unevaluated, sum.left) =
+            (sum.read + read, sum.unevaluated + unevaluated, left);
     }
 }

@@ -1,4 +1,5 @@
-//! Joins the replies to FIND of several queues: the messages in the order of their publishes, and what the search could not see.
+//! Joins the replies to FIND of several queues: the messages in the order of their publishes, and
+//! what the search could not see.
 
 use qwerq_proto::{name, wire};
 
@@ -21,7 +22,8 @@ pub struct Findings {
 }
 
 impl Findings {
-    /// Whether a search of all queues asks this one. It finds the dead letters in `QUEUE.dlq` through `QUEUE`, if that `is_listed`.
+    /// Whether a search of all queues asks this one. It finds the dead letters in `QUEUE.dlq`
+    /// through `QUEUE`, if that `is_listed`.
     pub fn searches(queue: &str, is_listed: impl FnOnce(&str) -> bool) -> bool {
         !queue.strip_suffix(name::DLQ_SUFFIX).is_some_and(is_listed)
     }
@@ -29,15 +31,24 @@ impl Findings {
     /// How to switch on the records of a queue.
     #[must_use]
     pub fn advice(queue: &str) -> String {
-        format!("`qwer-q queue update {queue} --keep-finished 7d` keeps a record of each message that finishes from now on")
+        format!(
+            "`qwer-q queue update {queue} --keep-finished 7d` keeps a record of each message that \
+             finishes from now on"
+        )
     }
 
-    /// The same for a queue that may be a stream or hold dead letters. These refuse the option, so it says why they have no records.
+    /// The same for a queue that may be a stream or hold dead letters. These refuse the option, so
+    /// it says why they have no records.
     #[must_use]
     pub fn advice_for(queue: &wire::QueueInfo) -> String {
         match queue.name.strip_suffix(name::DLQ_SUFFIX) {
-            Some(source) => format!("`{}` holds dead letters, and only `{source}` can keep records of them", queue.name),
-            None if is_stream(queue) => format!("`{}` is a stream, which keeps its messages after an ack", queue.name),
+            Some(source) => format!(
+                "`{}` holds dead letters, and only `{source}` can keep records of them",
+                queue.name
+            ),
+            None if is_stream(queue) => {
+                format!("`{}` is a stream, which keeps its messages after an ack", queue.name)
+            }
             None => Findings::advice(&queue.name),
         }
     }
@@ -55,9 +66,14 @@ impl Findings {
             self.without_records.push(queue.name.clone());
         }
         if found.more {
-            self.notes.push(format!("queue `{}` has more that match; these are the newest {}", queue.name, found.messages.len()));
+            self.notes.push(format!(
+                "queue `{}` has more that match; these are the newest {}",
+                queue.name,
+                found.messages.len()
+            ));
         }
-        self.messages.extend(found.messages.into_iter().map(|tracked| (queue.name.clone(), tracked)));
+        self.messages
+            .extend(found.messages.into_iter().map(|tracked| (queue.name.clone(), tracked)));
     }
 
     /// How many messages it has, each counted once for each group.
@@ -66,16 +82,24 @@ impl Findings {
         self.messages.len()
     }
 
-    /// The messages with their queues, the oldest publish first, and sentences for people. Without a message they say how far back the
-    /// records reach, or how to switch them on, and which ordering keys were not searched.
+    /// The messages with their queues, the oldest publish first, and sentences for people. Without
+    /// a message they say how far back the records reach, or how to switch them on, and which
+    /// ordering keys were not searched.
     #[must_use]
     pub fn end(self) -> (Vec<(String, wire::Tracked)>, Vec<String>) {
         let Findings { mut messages, mut notes, reaches, without_records, by_field } = self;
-        messages.sort_by_key(|(_, tracked)| tracked.message.as_ref().map(|message| message.published_at_ms));
+        messages.sort_by_key(|(_, tracked)| {
+            tracked.message.as_ref().map(|message| message.published_at_ms)
+        });
         if messages.is_empty() {
             let others = reaches.len().saturating_sub(NAMED_MAX);
             notes.extend(reaches.into_iter().take(NAMED_MAX).flatten());
-            notes.extend((others > 0).then(|| format!("`qwer-q queue info QUEUE` says how far back the records of {others} more reach")));
+            notes.extend((others > 0).then(|| {
+                format!(
+                    "`qwer-q queue info QUEUE` says how far back the records of {others} more \
+                     reach"
+                )
+            }));
             notes.extend(no_records(&without_records));
             notes.extend(unsearched_keys(&by_field));
         }
@@ -91,7 +115,9 @@ fn no_records(queues: &[String]) -> Option<String> {
     let (subject, example) = match queues {
         [] => return None,
         [only] => (format!("queue `{only}` keeps"), only.as_str()),
-        _ if queues.len() <= NAMED_MAX => (format!("the queues {} keep", queues.join(", ")), "QUEUE"),
+        _ if queues.len() <= NAMED_MAX => {
+            (format!("the queues {} keep", queues.join(", ")), "QUEUE")
+        }
         _ => (format!("{} queues keep", queues.len()), "QUEUE"),
     };
     Some(format!("{subject} no records of finished messages; {}", Findings::advice(example)))
@@ -100,10 +126,20 @@ fn no_records(queues: &[String]) -> Option<String> {
 fn unsearched_keys(by_field: &[(String, String)]) -> Option<String> {
     let (searched, example) = match by_field {
         [] => return None,
-        [(queue, field)] => (format!("queue `{queue}` was searched by message id and by the field `{field}`"), queue.as_str()),
-        _ => (format!("{} queues were searched by message id and by their `find_by` field", by_field.len()), "QUEUE"),
+        [(queue, field)] => (
+            format!("queue `{queue}` was searched by message id and by the field `{field}`"),
+            queue.as_str(),
+        ),
+        _ => (
+            format!(
+                "{} queues were searched by message id and by their `find_by` field",
+                by_field.len()
+            ),
+            "QUEUE",
+        ),
     };
     Some(format!(
-        "{searched}, and by ordering key only where that field is empty; `qwer-q explain {example} --key KEY` looks up an ordering key"
+        "{searched}, and by ordering key only where that field is empty; `qwer-q explain \
+         {example} --key KEY` looks up an ordering key"
     ))
 }

@@ -58,9 +58,18 @@ impl Group {
     #[must_use]
     pub fn all(queue: &wire::QueueInfo, controls: &wire::Controls) -> Vec<Group> {
         let group = |group: &wire::GroupInfo| {
-            let wire::GroupInfo { name, ack_floor, lag, in_flight, backing_off, consumers, blocked_keys } = group.clone();
+            let wire::GroupInfo {
+                name,
+                ack_floor,
+                lag,
+                in_flight,
+                backing_off,
+                consumers,
+                blocked_keys,
+            } = group.clone();
             let InForce { options, own: own_options, pauses } = InForce::of(queue, controls, &name);
-            let (options, paused, pauses) = (options.into(), !pauses.is_empty(), pauses.into_iter().map(Pause::from).collect());
+            let (options, paused, pauses) =
+                (options.into(), !pauses.is_empty(), pauses.into_iter().map(Pause::from).collect());
             let set = filtered_group(controls, &name).cloned().unwrap_or_default();
             Group {
                 name,

@@ -12,7 +12,8 @@ use crate::non_empty;
 pub struct History {
     /// The length of a step.
     pub step_ms: u64,
-    /// The oldest first. A step in which the node did not lead, or kept no history of the queue, is missing.
+    /// The oldest first. A step in which the node did not lead, or kept no history of the queue, is
+    /// missing.
     pub steps: Vec<HistoryStep>,
     /// The oldest first.
     pub marks: Vec<HistoryMark>,
@@ -55,7 +56,15 @@ pub struct HistoryMark {
 
 impl From<wire::HistoryResponse> for History {
     fn from(history: wire::HistoryResponse) -> History {
-        let step = |wire::HistoryStep { at_ms, backlog, oldest_wait_ms, published, acked, failed, handler_ms }| HistoryStep {
+        let step = |wire::HistoryStep {
+                        at_ms,
+                        backlog,
+                        oldest_wait_ms,
+                        published,
+                        acked,
+                        failed,
+                        handler_ms,
+                    }| HistoryStep {
             at: format_ms(at_ms),
             backlog,
             oldest_wait_ms,
@@ -64,9 +73,16 @@ impl From<wire::HistoryResponse> for History {
             failed,
             handler_ms,
         };
-        let mark =
-            |wire::HistoryMark { at_ms, kind, queue, text }| HistoryMark { at: format_ms(at_ms), kind, queue: non_empty(queue), text };
-        let (steps, marks) = (history.steps.into_iter().map(step).collect(), history.marks.into_iter().map(mark).collect());
+        let mark = |wire::HistoryMark { at_ms, kind, queue, text }| HistoryMark {
+            at: format_ms(at_ms),
+            kind,
+            queue: non_empty(queue),
+            text,
+        };
+        let (steps, marks) = (
+            history.steps.into_iter().map(step).collect(),
+            history.marks.into_iter().map(mark).collect(),
+        );
         History { step_ms: history.step_ms, steps, marks }
     }
 }

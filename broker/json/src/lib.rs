@@ -1,8 +1,9 @@
-//! The JSON objects that REST returns and that `--json` prints, each made from a message of the protocol. Their doc comments are the
-//! descriptions in the OpenAPI document.
+//! The JSON objects that REST returns and that `--json` prints, each made from a message of the
+//! protocol. Their doc comments are the descriptions in the OpenAPI document.
 //!
-//! Names are those of the wire, times are in RFC 3339, and durations in milliseconds. Released fields keep their names, types and meaning.
-//! A field that only an older broker leaves empty is an `Option` here, but not in the schema. The crate sends no request.
+//! Names are those of the wire, times are in RFC 3339, and durations in milliseconds. Released
+//! fields keep their names, types and meaning. A field that only an older broker leaves empty is an
+//! `Option` here, but not in the schema. The crate sends no request.
 
 mod audit;
 mod cluster;
@@ -33,7 +34,10 @@ pub use dead_letter::{Letter, LetterKind, Purged, Redriven, Searched};
 pub use findings::Findings;
 pub use group::{Group, GroupEffect, Lane, Pause};
 pub use history::{History, HistoryMark, HistoryStep};
-pub use message::{CallAnswer, Cancelled, DelayedMessage, Message, Payload, Published, durability_word, headers, id_text};
+pub use message::{
+    CallAnswer, Cancelled, DelayedMessage, Message, Payload, Published, durability_word, headers,
+    id_text,
+};
 pub use message_state::{FailedAttempt, MessageState};
 pub use parts::{Part, Parts, Released};
 pub use problem::{NestedError, ProblemBody, RuleViolation};

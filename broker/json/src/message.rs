@@ -1,6 +1,8 @@
-//! Messages and their payloads: `body` where a contract decodes the payload, and `payload_base64` otherwise.
+//! Messages and their payloads: `body` where a contract decodes the payload, and `payload_base64`
+//! otherwise.
 //!
-//! Each fetched message passes through these functions. They are `#[inline]`, so that the optimised crate of the caller compiles them.
+//! Each fetched message passes through these functions. They are `#[inline]`, so that the optimised
+//! crate of the caller compiles them.
 
 use std::collections::BTreeMap;
 
@@ -50,7 +52,8 @@ pub struct Message {
     /// The version of the contract that accepted it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub schema_version: Option<u32>,
-    /// Of a delivery from a stream: messages before this one that retention removed before the group got them.
+    /// Of a delivery from a stream: messages before this one that retention removed before the
+    /// group got them.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub skipped: Option<u64>,
     /// Of a delivery: the id of its lease, in hexadecimal. An ack presents it.
@@ -105,9 +108,20 @@ impl Message {
     /// A message with its payload. `descriptor` is its type, if it has a contract.
     #[inline]
     #[must_use]
-    pub fn new(queue: &str, delivered: &wire::Delivered, descriptor: Option<&MessageDescriptor>) -> Message {
-        let Payload { body, body_error, payload_text, payload_base64 } = Payload::new(&delivered.payload, descriptor);
-        Message { body, body_error, payload_text, payload_base64, ..Message::head(queue, delivered) }
+    pub fn new(
+        queue: &str,
+        delivered: &wire::Delivered,
+        descriptor: Option<&MessageDescriptor>,
+    ) -> Message {
+        let Payload { body, body_error, payload_text, payload_base64 } =
+            Payload::new(&delivered.payload, descriptor);
+        Message {
+            body,
+            body_error,
+            payload_text,
+            payload_base64,
+            ..Message::head(queue, delivered)
+        }
     }
 }
 
@@ -160,12 +174,27 @@ pub struct DelayedMessage {
 impl DelayedMessage {
     /// `descriptor` is its type, if it has a contract.
     #[must_use]
-    pub fn new(queue: &str, stored: wire::StoredMessage, descriptor: Option<&MessageDescriptor>) -> DelayedMessage {
+    pub fn new(
+        queue: &str,
+        stored: wire::StoredMessage,
+        descriptor: Option<&MessageDescriptor>,
+    ) -> DelayedMessage {
         let (due_at_ms, message) = (stored.due_at_ms(), &stored.message.unwrap_or_default());
-        let (parts, part) = (stored.parts.as_ref().map(Parts::from), stored.part.as_ref().map(Part::from));
+        let (parts, part) =
+            (stored.parts.as_ref().map(Parts::from), stored.part.as_ref().map(Part::from));
         let latest_due_at = stored.latest_due_at_ms.map(format_ms);
-        let Message { id, queue, headers, published_at, ordering_key, lane, priority, delay_key, schema_version, .. } =
-            Message::head(queue, message);
+        let Message {
+            id,
+            queue,
+            headers,
+            published_at,
+            ordering_key,
+            lane,
+            priority,
+            delay_key,
+            schema_version,
+            ..
+        } = Message::head(queue, message);
         let (due_at, payload) = (format_ms(due_at_ms), Payload::new(&message.payload, descriptor));
         DelayedMessage {
             id,
@@ -226,7 +255,9 @@ impl Payload {
     #[must_use]
     pub fn words(&self) -> String {
         let json = self.body.as_ref().and_then(|body| serde_json::to_string(body).ok());
-        json.or_else(|| self.payload_text.clone()).or_else(|| self.payload_base64.clone()).unwrap_or_default()
+        json.or_else(|| self.payload_text.clone())
+            .or_else(|| self.payload_base64.clone())
+            .unwrap_or_default()
     }
 }
 
@@ -238,7 +269,8 @@ pub struct Published {
     pub id: String,
     /// Its position; none while it is delayed.
     pub seq: Option<u64>,
-    /// The idempotency key, the unique key or the set of parts was known: id and position are the first message's.
+    /// The idempotency key, the unique key or the set of parts was known: id and position are the
+    /// first message's.
     pub duplicate: bool,
     /// Of a message with a `delay_key`: it has replaced a delayed message. Absent: it has not.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -272,7 +304,8 @@ pub fn durability_word(durability: wire::Durability) -> &'static str {
 /// What a cancel did.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct Cancelled {
-    /// The message is removed, and nobody gets it. Otherwise the queue has no such message, or it is due already.
+    /// The message is removed, and nobody gets it. Otherwise the queue has no such message, or it
+    /// is due already.
     pub removed: bool,
 }
 
@@ -300,5 +333,6 @@ pub fn headers(headers: &[wire::Header]) -> BTreeMap<String, String> {
 #[inline]
 #[must_use]
 pub fn id_text(bytes: &[u8]) -> String {
-    <[u8; 16]>::try_from(bytes).map_or_else(|_| hex::encode(bytes), |bytes| MessageId(bytes).to_string())
+    <[u8; 16]>::try_from(bytes)
+        .map_or_else(|_| hex::encode(bytes), |bytes| MessageId(bytes).to_string())
 }

@@ -38,7 +38,8 @@ pub struct MessageState {
     pub next_try: Option<String>,
     /// The reason of its last failed attempt.
     pub last_error: Option<String>,
-    /// Its last failed attempts since the broker started, the oldest first. A list has only the last one.
+    /// Its last failed attempts since the broker started, the oldest first. A list has only the
+    /// last one.
     pub failures: Vec<FailedAttempt>,
     /// What the handler of the running attempt has reported last.
     pub progress: Option<Progress>,

@@ -27,7 +27,8 @@ pub struct Parts {
 
 impl From<&wire::Parts> for Parts {
     fn from(parts: &wire::Parts) -> Parts {
-        let (acknowledged, failed, missing) = (parts.acknowledged(), parts.failed(), parts.missing());
+        let (acknowledged, failed, missing) =
+            (parts.acknowledged(), parts.failed(), parts.missing());
         Parts {
             count: parts.count,
             acknowledged,
@@ -70,6 +71,11 @@ pub struct Part {
 
 impl From<&wire::Part> for Part {
     fn from(part: &wire::Part) -> Part {
-        Part { queue: non_empty(part.queue.clone()), delay_key: part.delay_key.clone(), id: id_text(&part.id), index: part.index }
+        Part {
+            queue: non_empty(part.queue.clone()),
+            delay_key: part.delay_key.clone(),
+            id: id_text(&part.id),
+            index: part.index,
+        }
     }
 }

@@ -50,11 +50,16 @@ pub struct RuleViolation {
 
 impl From<&qwerq_contracts::Violation> for RuleViolation {
     fn from(violation: &qwerq_contracts::Violation) -> RuleViolation {
-        RuleViolation { path: violation.path.clone(), rule: violation.rule.clone(), message: violation.message.clone() }
+        RuleViolation {
+            path: violation.path.clone(),
+            rule: violation.rule.clone(),
+            message: violation.message.clone(),
+        }
     }
 }
 
-/// An error inside another object. REST was released with a problem there, and the command line with a sentence.
+/// An error inside another object. REST was released with a problem there, and the command line
+/// with a sentence.
 #[derive(Debug, Serialize)]
 #[serde(untagged)]
 pub enum NestedError {

@@ -1,4 +1,5 @@
-//! A queue's options in JSON, made from the table of [`qwerq_proto::queue_option`]: names, units and words as on the wire.
+//! A queue's options in JSON, made from the table of [`qwerq_proto::queue_option`]: names, units
+//! and words as on the wire.
 
 use std::fmt;
 use std::sync::LazyLock;
@@ -10,15 +11,18 @@ use qwerq_proto::wire;
 use serde::de::{Error, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use utoipa::openapi::RefOr;
-use utoipa::openapi::schema::{AdditionalProperties, KnownFormat, ObjectBuilder, Schema, SchemaFormat, SchemaType, Type};
+use utoipa::openapi::schema::{
+    AdditionalProperties, KnownFormat, ObjectBuilder, Schema, SchemaFormat, SchemaType, Type,
+};
 use utoipa::{PartialSchema, ToSchema};
 
-/// The options of a queue. A missing option takes the broker's default when the queue is created, and keeps its value when the queue is
-/// changed.
+/// The options of a queue. A missing option takes the broker's default when the queue is created,
+/// and keeps its value when the queue is changed.
 #[derive(Debug, Default)]
 pub struct QueueOptions(wire::QueueOptions);
 
-static NAMES: LazyLock<Vec<&'static str>> = LazyLock::new(|| QUEUE_OPTIONS.iter().map(|option| option.name).collect());
+static NAMES: LazyLock<Vec<&'static str>> =
+    LazyLock::new(|| QUEUE_OPTIONS.iter().map(|option| option.name).collect());
 
 impl From<wire::QueueOptions> for QueueOptions {
     fn from(options: wire::QueueOptions) -> QueueOptions {
@@ -34,7 +38,9 @@ impl From<QueueOptions> for wire::QueueOptions {
 
 impl Serialize for QueueOptions {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_map(given(&self.0).into_iter().map(|(option, value)| (option.name, json(value))))
+        serializer.collect_map(
+            given(&self.0).into_iter().map(|(option, value)| (option.name, json(value))),
+        )
     }
 }
 
@@ -86,16 +92,18 @@ impl ToSchema for QueueOptions {}
 impl PartialSchema for QueueOptions {
     /// Every option, with its default as the example.
     fn schema() -> RefOr<Schema> {
-        let defaults = options_on_wire(&qwerq_core::QueueOptions::default(), SchemaMode::Permissive);
+        let defaults =
+            options_on_wire(&qwerq_core::QueueOptions::default(), SchemaMode::Permissive);
         let object = ObjectBuilder::new()
             .description(Some(
-                "Options of a queue; one that is left out is the broker's default when a queue is made, and stays as it is when one is\n\
-                 changed. docs/queues.md says what each means.",
+                "Options of a queue; one that is left out is the broker's default when a queue is \
+                 made, and stays as it is when one is\nchanged. docs/queues.md says what each \
+                 means.",
             ))
             .additional_properties(Some(AdditionalProperties::FreeForm(false)));
-        let object = given(&defaults)
-            .into_iter()
-            .fold(object, |object, (option, default)| object.property(option.name, option_schema(option, default)));
+        let object = given(&defaults).into_iter().fold(object, |object, (option, default)| {
+            object.property(option.name, option_schema(option, default))
+        });
         object.into()
     }
 }
@@ -105,13 +113,19 @@ impl PartialSchema for QueueOptions {
 #[must_use]
 pub fn option_schema(option: &QueueOption, default: Value) -> ObjectBuilder {
     let number = |format| {
-        let number = ObjectBuilder::new().schema_type(SchemaType::from_iter([Type::Integer, Type::Null]));
+        let number =
+            ObjectBuilder::new().schema_type(SchemaType::from_iter([Type::Integer, Type::Null]));
         number.format(Some(SchemaFormat::KnownFormat(format))).minimum(Some(0))
     };
     let property = match option.field {
-        Field::Text(_) => ObjectBuilder::new().schema_type(SchemaType::from_iter([Type::String, Type::Null])),
+        Field::Text(_) => {
+            ObjectBuilder::new().schema_type(SchemaType::from_iter([Type::String, Type::Null]))
+        }
         Field::U32(_) => number(KnownFormat::Int32),
         Field::U64(_) => number(KnownFormat::Int64),
     };
-    property.description(Some(option.field_description())).example(Some(json(default))).default(Some(serde_json::Value::Null))
+    property
+        .description(Some(option.field_description()))
+        .example(Some(json(default)))
+        .default(Some(serde_json::Value::Null))
 }

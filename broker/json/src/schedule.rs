@@ -26,7 +26,8 @@ pub struct Schedule {
     pub tz: String,
     /// `last` or `all`.
     pub missed: String,
-    /// Each time is published later by a fixed delay below this one. The next times include it. 0: none.
+    /// Each time is published later by a fixed delay below this one. The next times include it. 0:
+    /// none.
     pub jitter_ms: u64,
     /// It publishes nothing until it is resumed.
     pub paused: bool,
@@ -102,7 +103,8 @@ impl Schedule {
     #[must_use]
     pub fn new(info: wire::ScheduleInfo, descriptor: Option<&MessageDescriptor>) -> Schedule {
         let local = |time: Option<wire::ScheduleTime>| time.unwrap_or_default().local;
-        let (down, refused, unsettled) = (info.missed_down, info.missed_refused, info.missed_unsettled);
+        let (down, refused, unsettled) =
+            (info.missed_down, info.missed_refused, info.missed_unsettled);
         Schedule {
             name: info.name,
             queue: info.queue,
@@ -119,7 +121,12 @@ impl Schedule {
                 seq: run.seq,
             }),
             runs: info.runs,
-            missed_times: MissedTimes { total: down + refused + unsettled, down, refused, unsettled },
+            missed_times: MissedTimes {
+                total: down + refused + unsettled,
+                down,
+                refused,
+                unsettled,
+            },
             dropped: info.dropped,
             waiting: info.waiting,
             cause: non_empty(info.cause),

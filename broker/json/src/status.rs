@@ -133,7 +133,15 @@ pub struct Explanation {
 }
 
 impl From<wire::Explanation> for Explanation {
-    fn from(wire::Explanation { group, cause, text, details, next }: wire::Explanation) -> Explanation {
-        Explanation { group: non_empty(group), cause, text, details: details.into_iter().collect(), next: next.map(Remedy::from) }
+    fn from(
+        wire::Explanation { group, cause, text, details, next }: wire::Explanation,
+    ) -> Explanation {
+        Explanation {
+            group: non_empty(group),
+            cause,
+            text,
+            details: details.into_iter().collect(),
+            next: next.map(Remedy::from),
+        }
     }
 }

@@ -1,5 +1,5 @@
-//! What has happened to a message in one group since its publish, as sentences with their times. The command line and the dashboard
-//! show the same ones.
+//! What has happened to a message in one group since its publish, as sentences with their times.
+//! The command line and the dashboard show the same ones.
 
 use qwerq_broker::quantity::counted;
 use qwerq_proto::tracked::{outcome, state};
@@ -24,7 +24,12 @@ impl Event {
     pub fn all(tracked: &wire::Tracked) -> Vec<Event> {
         let failure = |failed: &wire::FailedAttempt| Event {
             at_ms: Some(failed.at_ms),
-            text: format!("attempt {} failed{}: {}", failed.attempt, part(" in ", &failed.consumer, ""), cause_of(failed)),
+            text: format!(
+                "attempt {} failed{}: {}",
+                failed.attempt,
+                part(" in ", &failed.consumer, ""),
+                cause_of(failed)
+            ),
             is_failure: true,
         };
         tracked.failures.iter().map(failure).chain([Event::last(tracked)]).collect()
@@ -36,16 +41,28 @@ impl Event {
         let wire::Tracked { attempt, consumer, .. } = tracked;
         let (at_ms, text) = match tracked.state.as_str() {
             state::FINISHED | state::DEAD_LETTER => return ending(tracked),
-            state::DELAYED if tracked.percent.is_some() => {
-                (tracked.due_at_ms, format!("delayed until this time at most: {}", tracked.progress_text))
-            }
+            state::DELAYED if tracked.percent.is_some() => (
+                tracked.due_at_ms,
+                format!("delayed until this time at most: {}", tracked.progress_text),
+            ),
             state::DELAYED => (tracked.due_at_ms, "delayed until this time".to_owned()),
             state::IN_FLIGHT => {
                 let progress = Progress::new(tracked.percent, tracked.progress_text.clone());
-                let progress = progress.map(|progress| format!(", at {}", progress.words())).unwrap_or_default();
-                (tracked.delivered_at_ms, format!("in flight: attempt {attempt} runs{}{progress}", part(" in ", consumer, "")))
+                let progress = progress
+                    .map(|progress| format!(", at {}", progress.words()))
+                    .unwrap_or_default();
+                (
+                    tracked.delivered_at_ms,
+                    format!(
+                        "in flight: attempt {attempt} runs{}{progress}",
+                        part(" in ", consumer, "")
+                    ),
+                )
             }
-            state::RETRYING | state::SNOOZED => (tracked.due_at_ms, format!("{}: attempt {attempt} is due at this time", tracked.state)),
+            state::RETRYING | state::SNOOZED => (
+                tracked.due_at_ms,
+                format!("{}: attempt {attempt} is due at this time", tracked.state),
+            ),
             state::WAITING if *attempt > 1 => (None, format!("waiting for attempt {attempt}")),
             other => (None, other.to_owned()),
         };
@@ -68,11 +85,19 @@ pub fn cause_of(failed: &wire::FailedAttempt) -> &str {
 
 fn ending(tracked: &wire::Tracked) -> Event {
     let wire::Tracked { attempt, consumer, reason, error, .. } = tracked;
-    let attempts = if *attempt == 0 { String::new() } else { format!(" after {}", counted((*attempt).into(), "attempt", "attempts")) };
+    let attempts = if *attempt == 0 {
+        String::new()
+    } else {
+        format!(" after {}", counted((*attempt).into(), "attempt", "attempts"))
+    };
     let cause = format!("{attempts}{}{}", part(" (", reason, ")"), part(": ", error, ""));
     let (text, is_failure) = match tracked.outcome.as_str() {
-        _ if tracked.state == state::DEAD_LETTER => (format!("dead letter{}{cause}", part(" in ", &tracked.dead_letter_queue, "")), true),
-        outcome::ACKNOWLEDGED => (format!("acknowledged{} in attempt {attempt}", part(" by ", consumer, "")), false),
+        _ if tracked.state == state::DEAD_LETTER => {
+            (format!("dead letter{}{cause}", part(" in ", &tracked.dead_letter_queue, "")), true)
+        }
+        outcome::ACKNOWLEDGED => {
+            (format!("acknowledged{} in attempt {attempt}", part(" by ", consumer, "")), false)
+        }
         "" => ("finished; no record says how".to_owned(), false),
         other => (format!("{other}{cause}"), true),
     };

@@ -12,8 +12,8 @@ pub struct TokenRight {
     /// `publish`, `consume`, `call`, `serve`, `look`, `contract`, `manage` or `admin`.
     #[schema(example = "publish")]
     pub right: String,
-    /// Names of queues, in which `*` stands for any characters; `admin` is for all of them. `consume` also takes `QUEUE:GROUP`, which
-    /// limits it to that group.
+    /// Names of queues, in which `*` stands for any characters; `admin` is for all of them.
+    /// `consume` also takes `QUEUE:GROUP`, which limits it to that group.
     #[serde(default)]
     #[schema(example = "invoices.*")]
     pub queues: String,
@@ -39,7 +39,8 @@ pub struct Token {
 
 impl From<wire::Token> for Token {
     fn from(token: wire::Token) -> Token {
-        let right = |right: wire::TokenRight| TokenRight { right: right.right, queues: right.queues };
+        let right =
+            |right: wire::TokenRight| TokenRight { right: right.right, queues: right.queues };
         Token {
             name: token.name,
             rights: token.rights.into_iter().map(right).collect(),

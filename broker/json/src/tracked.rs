@@ -1,4 +1,5 @@
-//! A message in one group, in any state from delayed to finished; the status of a message; and a queue's records in sum.
+//! A message in one group, in any state from delayed to finished; the status of a message; and a
+//! queue's records in sum.
 
 use std::collections::BTreeMap;
 
@@ -23,13 +24,15 @@ pub struct TrackedMessage {
     pub seq: Option<u64>,
     /// The consumer group.
     pub group: Option<String>,
-    /// `delayed`, `waiting`, `in-flight`, `retrying`, `snoozed`, `dead-letter`, `finished`, or `stored` in a stream without groups.
+    /// `delayed`, `waiting`, `in-flight`, `retrying`, `snoozed`, `dead-letter`, `finished`, or
+    /// `stored` in a stream without groups.
     #[schema(example = "finished")]
     pub state: String,
     /// How it has ended: `acknowledged`, `dead-lettered`, `dropped` or `expired`.
     #[schema(example = "acknowledged")]
     pub outcome: Option<String>,
-    /// The attempt that runs, or else the next one. Once the message has ended: how many it has had.
+    /// The attempt that runs, or else the next one. Once the message has ended: how many it has
+    /// had.
     pub attempt: u32,
     /// The client that holds it, or that held it last.
     pub consumer: Option<String>,
@@ -89,7 +92,8 @@ pub struct TrackedMessage {
 }
 
 impl TrackedMessage {
-    /// `message_type` and `result_type` are the types of its payload and of its result, if a contract has them.
+    /// `message_type` and `result_type` are the types of its payload and of its result, if a
+    /// contract has them.
     #[must_use]
     pub fn new(
         queue: &str,
@@ -99,8 +103,19 @@ impl TrackedMessage {
     ) -> TrackedMessage {
         let tracked = tracked.clone();
         let message = tracked.message.unwrap_or_default();
-        let Message { id, queue, seq, headers, published_at, ordering_key, lane, priority, delay_key, schema_version, .. } =
-            Message::head(queue, &message);
+        let Message {
+            id,
+            queue,
+            seq,
+            headers,
+            published_at,
+            ordering_key,
+            lane,
+            priority,
+            delay_key,
+            schema_version,
+            ..
+        } = Message::head(queue, &message);
         TrackedMessage {
             id,
             queue,
@@ -130,7 +145,11 @@ impl TrackedMessage {
             schema_version,
             payload_bytes: tracked.payload_bytes,
             payload_left_out: tracked.payload_left_out,
-            payload: if tracked.payload_left_out { Payload::default() } else { Payload::new(&message.payload, message_type) },
+            payload: if tracked.payload_left_out {
+                Payload::default()
+            } else {
+                Payload::new(&message.payload, message_type)
+            },
         }
     }
 }
@@ -154,21 +173,26 @@ impl Progress {
     /// `40%: rendering page 2`.
     #[must_use]
     pub fn words(&self) -> String {
-        self.text.as_ref().map_or_else(|| format!("{}%", self.percent), |text| format!("{}%: {text}", self.percent))
+        self.text.as_ref().map_or_else(
+            || format!("{}%", self.percent),
+            |text| format!("{}%: {text}", self.percent),
+        )
     }
 }
 
 /// Where the newest message with an id stands in one group.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct MessageStatus {
-    /// As of a found message, or `unknown`: the queue has no such message, no dead letter and no record of it.
+    /// As of a found message, or `unknown`: the queue has no such message, no dead letter and no
+    /// record of it.
     #[schema(example = "in-flight")]
     pub state: String,
     /// How it has ended: `acknowledged`, `dead-lettered`, `dropped` or `expired`.
     pub outcome: Option<String>,
     /// The consumer group.
     pub group: Option<String>,
-    /// The attempt that runs, or else the next one. Once the message has ended: how many it has had.
+    /// The attempt that runs, or else the next one. Once the message has ended: how many it has
+    /// had.
     pub attempt: u32,
     /// What its handler has reported last, or how many of the parts that it waits for have ended.
     pub progress: Option<Progress>,
@@ -189,14 +213,18 @@ pub struct MessageStatus {
     /// When it ended.
     #[schema(format = DateTime)]
     pub ended_at: Option<String>,
-    /// A sentence for people. For `unknown` it says how far back the records reach, or how to switch them on.
+    /// A sentence for people. For `unknown` it says how far back the records reach, or how to
+    /// switch them on.
     pub note: Option<String>,
 }
 
 impl MessageStatus {
     /// `result_type` is the type of its result, if a contract has one.
     #[must_use]
-    pub fn new(status: wire::MessageStatusResponse, result_type: Option<&MessageDescriptor>) -> MessageStatus {
+    pub fn new(
+        status: wire::MessageStatusResponse,
+        result_type: Option<&MessageDescriptor>,
+    ) -> MessageStatus {
         MessageStatus {
             state: status.state,
             outcome: non_empty(status.outcome),
@@ -225,7 +253,8 @@ pub struct Records {
     /// How far back they reach: when the message of the oldest one ended.
     #[schema(format = DateTime)]
     pub oldest_at: Option<String>,
-    /// Messages that ended without a record since the broker's start, because the disk was full or the message was damaged.
+    /// Messages that ended without a record since the broker's start, because the disk was full or
+    /// the message was damaged.
     pub missed: u64,
 }
 

@@ -1,4 +1,5 @@
-//! Authentication. The access key id of a request is its token, and its signature is ignored. Requests of web pages are refused.
+//! Authentication. The access key id of a request is its token, and its signature is ignored.
+//! Requests of web pages are refused.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -23,11 +24,14 @@ pub(crate) struct Credential<'a> {
 }
 
 impl Credential<'_> {
-    /// Reads `Credential=TOKEN/DATE/REGION/SERVICE/aws4_request` from the right, because a token may have any character.
+    /// Reads `Credential=TOKEN/DATE/REGION/SERVICE/aws4_request` from the right, because a token
+    /// may have any character.
     pub(crate) fn of(headers: &HeaderMap) -> Credential<'_> {
         let read = || {
-            let authorization = std::str::from_utf8(headers.get(header::AUTHORIZATION)?.as_bytes()).ok()?;
-            let (scope, _) = authorization.split_once("Credential=")?.1.rsplit_once("/aws4_request")?;
+            let authorization =
+                std::str::from_utf8(headers.get(header::AUTHORIZATION)?.as_bytes()).ok()?;
+            let (scope, _) =
+                authorization.split_once("Credential=")?.1.rsplit_once("/aws4_request")?;
             let mut parts = scope.rsplitn(4, '/');
             let (region, token) = (parts.nth(1)?, parts.nth(1)?);
             Some(Credential { token, region: if is_word(region) { region } else { REGION } })
@@ -37,31 +41,51 @@ impl Credential<'_> {
 }
 
 /// Finds who has sent a request from `address`. The audit trail notes a refusal.
-pub(crate) async fn admit(broker: &Broker, headers: &HeaderMap, address: SocketAddr) -> Result<Arc<Caller>, wire::Error> {
+pub(crate) async fn admit(
+    broker: &Broker,
+    headers: &HeaderMap,
+    address: SocketAddr,
+) -> Result<Arc<Caller>, wire::Error> {
     let peer = address.to_string();
     // A browser sends this header with every POST, and a page cannot prevent that.
     let who = match headers.contains_key(header::ORIGIN) {
-        true => Err(ErrorCode::OriginRefused.with("the SQS port takes no request with the header Origin; a web page must use REST")),
+        true => Err(ErrorCode::OriginRefused.with(
+            "the SQS port takes no request with the header Origin; a web page must use REST",
+        )),
         false => identify(broker, Credential::of(headers).token, address).await,
     };
     let who = who.inspect_err(|error| broker.turned_away(&peer, Way::Sqs, error))?;
     Ok(Arc::new(Caller { who, peer: peer.into(), way: Way::Sqs }))
 }
 
-/// Whether a browser asks by a name that a web page may have pointed at this port. Its GET then has no header Origin.
+/// Whether a browser asks by a name that a web page may have pointed at this port. Its GET then has
+/// no header Origin.
 pub(crate) fn may_be_dns_rebinding(headers: &HeaderMap) -> bool {
-    let is_browser = text_of(headers, header::USER_AGENT.as_str()).is_some_and(|agent| agent.starts_with("Mozilla/"));
-    let host = text_of(headers, header::HOST.as_str()).and_then(|host| host.parse::<Authority>().ok());
-    is_browser && !host.is_some_and(|host| host.host() == "localhost" || host.host().trim_matches(['[', ']']).parse::<IpAddr>().is_ok())
+    let is_browser = text_of(headers, header::USER_AGENT.as_str())
+        .is_some_and(|agent| agent.starts_with("Mozilla/"));
+    let host =
+        text_of(headers, header::HOST.as_str()).and_then(|host| host.parse::<Authority>().ok());
+    is_browser
+        && !host.is_some_and(|host| {
+            host.host() == "localhost"
+                || host.host().trim_matches(['[', ']']).parse::<IpAddr>().is_ok()
+        })
 }
 
-/// A node of a cluster refuses a token only after it has learned the newest tokens. An address with many wrong tokens must wait.
+/// A node of a cluster refuses a token only after it has learned the newest tokens. An address with
+/// many wrong tokens must wait.
 async fn identify(broker: &Broker, token: &str, address: SocketAddr) -> Result<Who, wire::Error> {
     let look_up = || {
-        let unknown = || ErrorCode::Unauthorized.with("the access key id must be a token of this broker; the secret key may be anything");
+        let unknown = || {
+            ErrorCode::Unauthorized.with(
+                "the access key id must be a token of this broker; the secret key may be anything",
+            )
+        };
         broker.tokens().whose(token)?.ok_or_else(unknown)
     };
-    let is_wrong = |who: &Result<Who, wire::Error>| who.as_ref().is_err_and(|error| error.known_code() == Some(ErrorCode::Unauthorized));
+    let is_wrong = |who: &Result<Who, wire::Error>| {
+        who.as_ref().is_err_and(|error| error.known_code() == Some(ErrorCode::Unauthorized))
+    };
     let mut who = look_up();
     if is_wrong(&who) && !token.is_empty() {
         broker.learn_tokens(Some(address.ip())).await?;
@@ -81,12 +105,17 @@ mod tests {
     fn a_credential_is_read_from_the_right() {
         for (scope, token, region) in [
             ("secret/20261226/eu-west-1/sqs/aws4_request", "secret", "eu-west-1"),
-            ("a/b=,c/aws4_request/d/20261226/eu-west-1/sqs/aws4_request", "a/b=,c/aws4_request/d", "eu-west-1"),
+            (
+                "a/b=,c/aws4_request/d/20261226/eu-west-1/sqs/aws4_request",
+                "a/b=,c/aws4_request/d",
+                "eu-west-1",
+            ),
             ("secret/20261226/no:region/sqs/aws4_request", "secret", REGION),
             ("secret/sqs/aws4_request", "", REGION),
             ("secret", "", REGION),
         ] {
-            let value = format!("AWS4-HMAC-SHA256 Credential={scope}, SignedHeaders=host, Signature=00");
+            let value =
+                format!("AWS4-HMAC-SHA256 Credential={scope}, SignedHeaders=host, Signature=00");
             let headers = HeaderMap::from_iter([(header::AUTHORIZATION, value.parse().unwrap())]);
             let credential = Credential::of(&headers);
             assert_eq!((credential.token, credential.region), (token, region), "{scope}");

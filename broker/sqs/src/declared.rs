@@ -1,6 +1,8 @@
-//! The attributes and tags of a queue as `qwerq.toml` declares them, and the labels that store them.
+//! The attributes and tags of a queue as `qwerq.toml` declares them, and the labels that store
+//! them.
 //!
-//! An attribute that is an option of the queue is declared as that option. `settings.rs` has the rules of the values.
+//! An attribute that is an option of the queue is declared as that option. `settings.rs` has the
+//! rules of the values.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +11,9 @@ use qwerq_proto::{excerpt, queue_option, wire};
 
 use crate::actions::tags;
 use crate::names::{FIFO, queue_of_arn};
-use crate::settings::{self, DELAY, FIFO_QUEUE, REDRIVE_POLICY, RETENTION, SIZE, STORED, VISIBILITY, Wanted};
+use crate::settings::{
+    self, DELAY, FIFO_QUEUE, REDRIVE_POLICY, RETENTION, SIZE, STORED, VISIBILITY, Wanted,
+};
 
 /// The part of a `RedrivePolicy` that no option has.
 const TARGET_ARN: &str = "deadLetterTargetArn";
@@ -28,17 +32,30 @@ impl Declared {
     #[must_use]
     pub fn of(labels: &Labels, options: &wire::QueueOptions) -> Declared {
         let stored = |name: &str| labels.get(&settings::label(name));
-        let is_visible_at_once = stored(VISIBILITY).is_some_and(|ms| ms.parse() == Ok(options.visibility_timeout_ms()));
-        let arn = stored(REDRIVE_POLICY).filter(|arn| is_target(arn, options)).map(|arn| (TARGET_ARN, arn.as_str()));
-        let attributes = STORED.iter().filter_map(|(name, _)| Some((*name, stored(name)?.as_str())));
-        let attributes = attributes.chain(is_visible_at_once.then_some((VISIBILITY, "0"))).chain(arn);
+        let is_visible_at_once =
+            stored(VISIBILITY).is_some_and(|ms| ms.parse() == Ok(options.visibility_timeout_ms()));
+        let arn = stored(REDRIVE_POLICY)
+            .filter(|arn| is_target(arn, options))
+            .map(|arn| (TARGET_ARN, arn.as_str()));
+        let attributes =
+            STORED.iter().filter_map(|(name, _)| Some((*name, stored(name)?.as_str())));
+        let attributes =
+            attributes.chain(is_visible_at_once.then_some((VISIBILITY, "0"))).chain(arn);
         Declared {
-            attributes: attributes.map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
-            tags: labels.iter().filter_map(|(label, value)| Some((label.strip_prefix(tags::PREFIX)?.to_owned(), value.clone()))).collect(),
+            attributes: attributes
+                .map(|(name, value)| (name.to_owned(), value.to_owned()))
+                .collect(),
+            tags: labels
+                .iter()
+                .filter_map(|(label, value)| {
+                    Some((label.strip_prefix(tags::PREFIX)?.to_owned(), value.clone()))
+                })
+                .collect(),
         }
     }
 
-    /// The labels that store it for a queue with these options. It checks the values as CreateQueue does.
+    /// The labels that store it for a queue with these options. It checks the values as CreateQueue
+    /// does.
     ///
     /// # Errors
     /// A sentence that names the attribute or tag, and what it takes.
@@ -46,12 +63,16 @@ impl Declared {
         let mut attributes = self.attributes.clone();
         let arn = attributes.remove(TARGET_ARN);
         if arn.as_ref().is_some_and(|arn| !is_target(arn, options)) {
-            return Err(format!("{TARGET_ARN} must be the ARN of the queue that `dead_letter_queue` names; correct or remove it"));
+            return Err(format!(
+                "{TARGET_ARN} must be the ARN of the queue that `dead_letter_queue` names; \
+                 correct or remove it"
+            ));
         }
         attributes.iter().try_for_each(|(name, value)| check_name(name, value))?;
         let labels = tags::labels(self.tags.clone(), None).map_err(|error| error.message)?;
         let mut change = QueueChange { name: queue.to_owned(), options: options.clone(), labels };
-        let applied = Wanted::check(attributes, queue.ends_with(FIFO)).and_then(|wanted| wanted.apply(&mut change, None, 0));
+        let applied = Wanted::check(attributes, queue.ends_with(FIFO))
+            .and_then(|wanted| wanted.apply(&mut change, None, 0));
         applied.map_err(|error| error.message)?;
         let labels = change.labels.into_iter().chain([(settings::label(REDRIVE_POLICY), arn)]);
         Ok(labels.filter_map(|(name, value)| Some((name, value?))).collect())
@@ -59,7 +80,8 @@ impl Declared {
 }
 
 fn is_target(arn: &str, options: &wire::QueueOptions) -> bool {
-    queue_of_arn(arn).is_some_and(|queue| Some(queue.as_str()) == queue_option::dead_letter_queue(options))
+    queue_of_arn(arn)
+        .is_some_and(|queue| Some(queue.as_str()) == queue_option::dead_letter_queue(options))
 }
 
 /// Refuses an attribute that is unknown, or is an option.
@@ -73,7 +95,10 @@ fn check_name(name: &str, value: &str) -> Result<(), String> {
         _ if settings::is_known(name) => return Ok(()),
         _ => {
             let names = STORED.map(|(name, _)| name).join(", ");
-            return Err(format!("`{}` is no attribute of SQS; use one of {names}, {FIFO_QUEUE}", excerpt(name)));
+            return Err(format!(
+                "`{}` is no attribute of SQS; use one of {names}, {FIFO_QUEUE}",
+                excerpt(name)
+            ));
         }
     };
     Err(format!("{name} is an option of the queue; set {keys} instead"))

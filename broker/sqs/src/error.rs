@@ -1,4 +1,5 @@
-//! The errors of SQS, and which of them stands for each error of the broker. `protocol/` writes them.
+//! The errors of SQS, and which of them stands for each error of the broker. `protocol/` writes
+//! them.
 
 use axum::http::StatusCode;
 use qwerq_proto::{Class, ErrorCode, Excerpt, excerpt, wire};
@@ -24,7 +25,8 @@ macro_rules! kinds {
                 match self { $(Kind::$kind => $name,)* }
             }
 
-            /// Its name in the query protocol, in the header `x-amzn-query-error`, and in the entries of a batch.
+            /// Its name in the query protocol, in the header `x-amzn-query-error`, and in the
+            /// entries of a batch.
             pub(crate) fn code(self) -> &'static str {
                 match self { $(Kind::$kind => $code,)* }
             }
@@ -85,14 +87,26 @@ impl Kind {
     fn of(error: &wire::Error) -> Kind {
         use ErrorCode as E;
         match (error.known_code(), Class::of(error.code)) {
-            (Some(E::QueueNotFound | E::GroupNotFound | E::GroupNotDeclared), _) => Kind::QueueDoesNotExist,
+            (Some(E::QueueNotFound | E::GroupNotFound | E::GroupNotDeclared), _) => {
+                Kind::QueueDoesNotExist
+            }
             (Some(E::Unauthorized), _) => Kind::InvalidClientTokenId,
             (Some(E::Forbidden | E::OriginRefused), _) => Kind::AccessDenied,
             (Some(E::TlsRequired), _) => Kind::InvalidSecurity,
-            (Some(E::SchemaViolation | E::ContractRequired | E::ContractUnknown | E::VersionRetired), _) => Kind::InvalidMessageContents,
+            (
+                Some(
+                    E::SchemaViolation
+                    | E::ContractRequired
+                    | E::ContractUnknown
+                    | E::VersionRetired,
+                ),
+                _,
+            ) => Kind::InvalidMessageContents,
             (Some(E::QueueFull | E::DedupFull), _) => Kind::OverLimit,
             (Some(E::Overloaded), _) => Kind::RequestThrottled,
-            (Some(E::Unsupported | E::ReservedQueue | E::WrongMode), _) => Kind::UnsupportedOperation,
+            (Some(E::Unsupported | E::ReservedQueue | E::WrongMode), _) => {
+                Kind::UnsupportedOperation
+            }
             (_, Some(Class::Rejection | Class::Protocol)) => Kind::InvalidParameterValue,
             (_, Some(Class::Unavailable)) => Kind::ServiceUnavailable,
             (_, Some(Class::Fault) | None) => Kind::InternalFailure,
@@ -102,13 +116,18 @@ impl Kind {
 
 /// Libraries look for its first sentence.
 pub(crate) fn does_not_exist(name: &str) -> Error {
-    Kind::QueueDoesNotExist.with(format!("The specified queue does not exist. Check the name `{}`, or call CreateQueue.", excerpt(name)))
+    Kind::QueueDoesNotExist.with(format!(
+        "The specified queue does not exist. Check the name `{}`, or call CreateQueue.",
+        excerpt(name)
+    ))
 }
 
 /// The message ends with the broker's code, which has a page in docs/errors/.
 impl From<wire::Error> for Error {
     fn from(error: wire::Error) -> Error {
-        if let (Some(ErrorCode::QueueNotFound), Some(queue)) = (error.known_code(), error.details.get("queue")) {
+        if let (Some(ErrorCode::QueueNotFound), Some(queue)) =
+            (error.known_code(), error.details.get("queue"))
+        {
             return does_not_exist(queue);
         }
         let path = error.details.get("path").filter(|path| !error.message.contains(*path));

@@ -1,7 +1,9 @@
-//! In a cluster a follower passes each request to the leader's SQS port, because SDKs follow no redirect.
+//! In a cluster a follower passes each request to the leader's SQS port, because SDKs follow no
+//! redirect.
 //!
-//! A request makes one hop at most: a node that gets one from another node and does not lead says so, and passes nothing on. This module
-//! does not read the request. The broker opens the connections (`Broker::hop`).
+//! A request makes one hop at most: a node that gets one from another node and does not lead says
+//! so, and passes nothing on. This module does not read the request. The broker opens the
+//! connections (`Broker::hop`).
 
 use std::io;
 use std::net::SocketAddr;
@@ -25,19 +27,22 @@ use crate::error::{Error, Kind};
 use crate::protocol::TARGET;
 use crate::request::{TRACE_ID, text_of};
 
-/// Marks a request that a node has passed on. Its value is the leader's pass and the address of the client.
+/// Marks a request that a node has passed on. Its value is the leader's pass and the address of the
+/// client.
 const HOP: &str = "qwerq-hop";
 
 /// The scheme by which the client has reached a proxy or a follower.
 pub(crate) const FORWARDED_PROTO: &str = "x-forwarded-proto";
 
 /// The headers that the leader needs.
-const PASSED_HEADERS: [&str; 6] = ["authorization", "content-type", "host", "user-agent", TARGET, TRACE_ID];
+const PASSED_HEADERS: [&str; 6] =
+    ["authorization", "content-type", "host", "user-agent", TARGET, TRACE_ID];
 
 /// What a node that does not lead answers to another node. It has done nothing.
 const NOT_LEADER: StatusCode = StatusCode::MISDIRECTED_REQUEST;
 
-/// How long a request waits for a leader. SDKs try only three times within a second or less, and an election takes longer.
+/// How long a request waits for a leader. SDKs try only three times within a second or less, and an
+/// election takes longer.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How often a waiting request checks which node leads.
@@ -46,7 +51,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How long an idle connection is used again. The leader closes it after 30 s.
 const IDLE_MAX: Duration = Duration::from_secs(20);
 
-/// The address of the client whose request another node has passed on. `None`: the request does not prove that it comes from a node.
+/// The address of the client whose request another node has passed on. `None`: the request does not
+/// prove that it comes from a node.
 pub(crate) fn first_sender(broker: &Broker, headers: &HeaderMap) -> Option<SocketAddr> {
     let (pass, address) = text_of(headers, HOP)?.split_once(' ')?;
     address.parse().ok().filter(|_| broker.is_pass_of_node(pass))
@@ -81,21 +87,33 @@ enum Failure {
 }
 
 impl Forwarder {
-    /// Gets the leader's answer to a request. `None`: this node must answer, because it leads or runs alone.
-    pub(crate) async fn forward(&self, broker: &Broker, peer: &Peer, request: Incoming<'_>) -> Result<Option<Response>, Error> {
+    /// Gets the leader's answer to a request. `None`: this node must answer, because it leads or
+    /// runs alone.
+    pub(crate) async fn forward(
+        &self,
+        broker: &Broker,
+        peer: &Peer,
+        request: Incoming<'_>,
+    ) -> Result<Option<Response>, Error> {
         let until = Instant::now() + LEADER_TIMEOUT;
         loop {
-            let Some(status) = broker.cluster_status().filter(|status| status.role != Role::Leader) else { return Ok(None) };
+            let Some(status) = broker.cluster_status().filter(|status| status.role != Role::Leader)
+            else {
+                return Ok(None);
+            };
             if request.head.headers.contains_key(HOP) {
                 return Ok(Some(NOT_LEADER.into_response()));
             }
-            let answered = match status.leading_member().filter(|leader| leader.id != status.node_id) {
-                Some(leader) => {
-                    let asked = self.ask(broker, &status, leader, |pass| forwarded(request, pass, peer.address));
-                    Peer::while_there(Some(peer), asked).await?
-                }
-                None => Err(Failure::NotDone(status.not_leader().into())),
-            };
+            let answered =
+                match status.leading_member().filter(|leader| leader.id != status.node_id) {
+                    Some(leader) => {
+                        let asked = self.ask(broker, &status, leader, |pass| {
+                            forwarded(request, pass, peer.address)
+                        });
+                        Peer::while_there(Some(peer), asked).await?
+                    }
+                    None => Err(Failure::NotDone(status.not_leader().into())),
+                };
             match answered {
                 Ok(response) => return Ok(Some(response)),
                 Err(Failure::NotDone(_)) if Instant::now() < until => sleep(POLL_INTERVAL).await,
@@ -111,14 +129,22 @@ impl Forwarder {
         leader: &Member,
         request: impl FnOnce(&Secret) -> Request<Body>,
     ) -> Result<Response, Failure> {
-        let unavailable = |why: &str| Kind::ServiceUnavailable.with(format!("Node {} leads the cluster, and {why}.", leader.id));
-        let not_reached = |why: &dyn std::fmt::Display| Failure::NotDone(unavailable(&format!("its SQS port cannot be reached: {why}")));
-        let lost = || Failure::Final(unavailable("it has not answered; the request may have taken effect"));
+        let unavailable = |why: &str| {
+            Kind::ServiceUnavailable
+                .with(format!("Node {} leads the cluster, and {why}.", leader.id))
+        };
+        let not_reached = |why: &dyn std::fmt::Display| {
+            Failure::NotDone(unavailable(&format!("its SQS port cannot be reached: {why}")))
+        };
+        let lost = || {
+            Failure::Final(unavailable("it has not answered; the request may have taken effect"))
+        };
         let mut connection = match self.take(leader.id) {
             Some(connection) => connection,
             None => connect(broker, status, leader).await.map_err(|error| match error.kind() {
                 io::ErrorKind::Unsupported => {
-                    let why = format!("{error}; start all nodes with --sqs-port, and alike for TLS");
+                    let why =
+                        format!("{error}; start all nodes with --sqs-port, and alike for TLS");
                     Failure::Final(Error { kind: Kind::Misconfigured, ..unavailable(&why) })
                 }
                 _ => not_reached(&error),
@@ -127,8 +153,11 @@ impl Forwarder {
         let exchange = async {
             connection.sender.ready().await.map_err(|error| not_reached(&error))?;
             let sent = connection.sender.try_send_request(request(&connection.pass)).await;
-            let response =
-                sent.map_err(|mut error| error.take_message().map_or_else(lost, |_| not_reached(&"the connection has closed")))?;
+            let response = sent.map_err(|mut error| {
+                error
+                    .take_message()
+                    .map_or_else(lost, |_| not_reached(&"the connection has closed"))
+            })?;
             let (mut head, body) = response.into_parts();
             head.headers.remove(header::CONNECTION);
             let body = to_bytes(Body::new(body), usize::MAX).await.map_err(|_| lost())?;
@@ -139,14 +168,19 @@ impl Forwarder {
             () = replaced(broker, leader.id) => return Err(lost()),
         };
         self.idle().push(Connection { used_at: Instant::now(), ..connection });
-        if response.status() == NOT_LEADER { Err(not_reached(&"it has just stopped leading")) } else { Ok(response) }
+        if response.status() == NOT_LEADER {
+            Err(not_reached(&"it has just stopped leading"))
+        } else {
+            Ok(response)
+        }
     }
 
     fn take(&self, leader: u64) -> Option<Connection> {
         let mut idle = self.idle();
         let stale = idle.partition_point(|connection| connection.used_at.elapsed() > IDLE_MAX);
         idle.drain(..stale);
-        std::iter::from_fn(|| idle.pop()).find(|connection| connection.leader == leader && !connection.sender.is_closed())
+        std::iter::from_fn(|| idle.pop())
+            .find(|connection| connection.leader == leader && !connection.sender.is_closed())
     }
 
     fn idle(&self) -> MutexGuard<'_, Vec<Connection>> {
@@ -155,10 +189,15 @@ impl Forwarder {
     }
 }
 
-async fn connect(broker: &Broker, status: &ClusterStatus, leader: &Member) -> io::Result<Connection> {
+async fn connect(
+    broker: &Broker,
+    status: &ClusterStatus,
+    leader: &Member,
+) -> io::Result<Connection> {
     let Hop { stream, pass, descriptor } = broker.hop(status, leader, NAME).await?;
     let (sender, connection) = handshake(TokioIo::new(stream)).await.map_err(io::Error::other)?;
-    // It ends when the sender is dropped. So the leader ends a long poll when the client leaves this node.
+    // It ends when the sender is dropped. So the leader ends a long poll when the client leaves
+    // this node.
     tokio::spawn(async move {
         if let Err(error) = connection.await {
             tracing::debug!(target: "qwerq_broker::sqs", %error, "a connection to the leader's SQS port failed");
@@ -169,7 +208,11 @@ async fn connect(broker: &Broker, status: &ClusterStatus, leader: &Member) -> io
 }
 
 /// The client's request as the leader gets it.
-fn forwarded(Incoming { head, body, scheme }: Incoming<'_>, pass: &Secret, client: SocketAddr) -> Request<Body> {
+fn forwarded(
+    Incoming { head, body, scheme }: Incoming<'_>,
+    pass: &Secret,
+    client: SocketAddr,
+) -> Request<Body> {
     let mut request = Request::new(Body::from(body.clone()));
     *request.method_mut() = Method::POST;
     *request.uri_mut() = head.uri.path_and_query().cloned().map(Into::into).unwrap_or_default();
@@ -180,12 +223,16 @@ fn forwarded(Incoming { head, body, scheme }: Incoming<'_>, pass: &Secret, clien
         }
     }
     headers.insert(FORWARDED_PROTO, HeaderValue::from_static(scheme));
-    headers.insert(HOP, HeaderValue::try_from(format!("{} {client}", pass.expose())).unwrap_or(HeaderValue::from_static("")));
+    headers.insert(
+        HOP,
+        HeaderValue::try_from(format!("{} {client}", pass.expose()))
+            .unwrap_or(HeaderValue::from_static("")),
+    );
     request
 }
 
-/// Completes when this node has not followed `leader` for a while. A leader that hangs or is cut off does not close its connections. One
-/// that hands over still answers.
+/// Completes when this node has not followed `leader` for a while. A leader that hangs or is cut
+/// off does not close its connections. One that hands over still answers.
 async fn replaced(broker: &Broker, leader: u64) {
     let mut seen_at = Instant::now();
     while seen_at.elapsed() < LEADER_TIMEOUT {

@@ -1,4 +1,5 @@
-//! The URLs and ARNs of queues. Only the name is read from them; host, region and account may be anything.
+//! The URLs and ARNs of queues. Only the name is read from them; host, region and account may be
+//! anything.
 
 use std::fmt;
 
@@ -27,15 +28,19 @@ pub(crate) struct QueueName {
 impl QueueName {
     /// Reads `orders` or `orders~billing`. `None`: no queue can have this name.
     pub(crate) fn parse(text: &str) -> Option<QueueName> {
-        let (queue, group) = text.split_once(GROUP_SEPARATOR).map_or((text, None), |(queue, group)| (queue, Some(group)));
-        let is_valid = name::is_valid(queue.strip_suffix(name::DLQ_SUFFIX).unwrap_or(queue)) && group.is_none_or(name::is_valid);
+        let (queue, group) = text
+            .split_once(GROUP_SEPARATOR)
+            .map_or((text, None), |(queue, group)| (queue, Some(group)));
+        let is_valid = name::is_valid(queue.strip_suffix(name::DLQ_SUFFIX).unwrap_or(queue))
+            && group.is_none_or(name::is_valid);
         is_valid.then(|| QueueName { queue: queue.to_owned(), group: group.map(str::to_owned) })
     }
 
     /// Reads a URL, a path or a bare name.
     pub(crate) fn of_url(url: &str) -> Result<QueueName, Error> {
         let last = url.trim_end_matches('/').rsplit('/').next().unwrap_or_default();
-        QueueName::parse(&percent_decode_str(last).decode_utf8_lossy()).ok_or_else(|| does_not_exist(last))
+        QueueName::parse(&percent_decode_str(last).decode_utf8_lossy())
+            .ok_or_else(|| does_not_exist(last))
     }
 
     pub(crate) fn group(&self) -> &str {
@@ -56,12 +61,15 @@ impl fmt::Display for QueueName {
     }
 }
 
-/// The queue in `arn:PARTITION:sqs:REGION:ACCOUNT:NAME`. `None`: it is no such ARN, or it names a group.
+/// The queue in `arn:PARTITION:sqs:REGION:ACCOUNT:NAME`. `None`: it is no such ARN, or it names a
+/// group.
 pub(crate) fn queue_of_arn(arn: &str) -> Option<String> {
     const BYTES_MAX: usize = 512;
     let parts: Vec<&str> = arn.splitn(6, ':').collect();
     match parts[..] {
-        ["arn", _, "sqs", _, _, name] if arn.len() <= BYTES_MAX => Some(QueueName::parse(name).filter(|name| name.group.is_none())?.queue),
+        ["arn", _, "sqs", _, _, name] if arn.len() <= BYTES_MAX => {
+            Some(QueueName::parse(name).filter(|name| name.group.is_none())?.queue)
+        }
         _ => None,
     }
 }

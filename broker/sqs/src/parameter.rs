@@ -52,14 +52,17 @@ impl<'de> Deserialize<'de> for Integer {
             }
 
             fn visit_str<E: de::Error>(self, text: &str) -> Result<Integer, E> {
-                text.parse().map(Integer).map_err(|_| E::custom(format!("`{}` is not a whole number", excerpt(text))))
+                text.parse()
+                    .map(Integer)
+                    .map_err(|_| E::custom(format!("`{}` is not a whole number", excerpt(text))))
             }
         }
         deserializer.deserialize_any(Digits)
     }
 }
 
-/// The value of a queue's attribute. It is text, but some SDKs pass on a number or a boolean as the program has given it.
+/// The value of a queue's attribute. It is text, but some SDKs pass on a number or a boolean as the
+/// program has given it.
 #[derive(Debug)]
 pub(crate) struct Scalar(String);
 
@@ -114,8 +117,8 @@ impl<'de, V: Deserialize<'de>> Deserialize<'de> for Map<V> {
     }
 }
 
-/// The text of a message. If it is not Unicode, such as half of an emoji, it is read as text that [`is_text`] refuses. So only its own entry
-/// of a batch fails.
+/// The text of a message. If it is not Unicode, such as half of an emoji, it is read as text that
+/// [`is_text`] refuses. So only its own entry of a batch fails.
 #[derive(Debug, Default)]
 pub(crate) struct Text(pub(crate) String);
 
@@ -144,19 +147,24 @@ pub(crate) fn is_character(character: char) -> bool {
 
 /// Whether SQS allows all characters of a text.
 pub(crate) fn is_text(text: &str) -> bool {
-    // Most texts have no byte with which a forbidden character begins. This loop has no branch, so it takes many bytes at a time.
+    // Most texts have no byte with which a forbidden character begins. This loop has no branch, so
+    // it takes many bytes at a time.
     let is_suspect = |byte: u8| (byte < b' ') & (byte != b'\n') | (byte == 0xef);
-    !text.bytes().fold(false, |found, byte| found | is_suspect(byte)) || text.chars().all(is_character)
+    !text.bytes().fold(false, |found, byte| found | is_suspect(byte))
+        || text.chars().all(is_character)
 }
 
-/// Whether it has 1 to 80 letters, digits, hyphens and underscores, as names, labels and the ids of entries must.
+/// Whether it has 1 to 80 letters, digits, hyphens and underscores, as names, labels and the ids of
+/// entries must.
 pub(crate) fn is_word(text: &str) -> bool {
-    (1..=80).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_'))
+    (1..=80).contains(&text.len())
+        && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_'))
 }
 
 /// The error for a value that a parameter cannot have.
 pub(crate) fn invalid(name: &str, value: &str, reason: &str) -> Error {
-    Kind::InvalidParameterValue.with(format!("Value {} for parameter {name} is invalid. Reason: {reason}", excerpt(value)))
+    Kind::InvalidParameterValue
+        .with(format!("Value {} for parameter {name} is invalid. Reason: {reason}", excerpt(value)))
 }
 
 /// The error for a parameter that a request lacks.
@@ -170,18 +178,32 @@ pub(crate) fn required(name: &str, value: Option<String>) -> Result<String, Erro
 }
 
 /// A number that may be absent.
-pub(crate) fn within(name: &str, value: Option<Integer>, range: RangeInclusive<u32>) -> Result<Option<u32>, Error> {
+pub(crate) fn within(
+    name: &str,
+    value: Option<Integer>,
+    range: RangeInclusive<u32>,
+) -> Result<Option<u32>, Error> {
     let Some(Integer(value)) = value else { return Ok(None) };
     match u32::try_from(value) {
         Ok(value) if range.contains(&value) => Ok(Some(value)),
-        _ => Err(invalid(name, &value.to_string(), &format!("Must be between {} and {}.", range.start(), range.end()))),
+        _ => Err(invalid(
+            name,
+            &value.to_string(),
+            &format!("Must be between {} and {}.", range.start(), range.end()),
+        )),
     }
 }
 
 /// Checks the id of a group, of a deduplication or of a receive.
 pub(crate) fn check_id(name: &str, id: Option<&str>) -> Result<(), Error> {
-    match id.filter(|id| !(1..=128).contains(&id.len()) || !id.bytes().all(|byte| byte.is_ascii_graphic())) {
-        Some(id) => Err(invalid(name, id, "Must have 1 to 128 letters, digits and punctuation marks of ASCII.")),
+    match id.filter(|id| {
+        !(1..=128).contains(&id.len()) || !id.bytes().all(|byte| byte.is_ascii_graphic())
+    }) {
+        Some(id) => Err(invalid(
+            name,
+            id,
+            "Must have 1 to 128 letters, digits and punctuation marks of ASCII.",
+        )),
         None => Ok(()),
     }
 }

@@ -1,4 +1,5 @@
-//! The steps of every request: authenticate, read the body, forward to the leader or run the action, and answer in the client's protocol.
+//! The steps of every request: authenticate, read the body, forward to the leader or run the
+//! action, and answer in the client's protocol.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,17 +30,23 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 
 const RECEIVE: &str = "ReceiveMessage";
 
-/// How long a receive takes at least while the broker is unavailable. Its client asks again at once.
+/// How long a receive takes at least while the broker is unavailable. Its client asks again at
+/// once.
 const EMPTY_ANSWER_DELAY: Duration = Duration::from_millis(100);
 
-/// How long a follower that stops still waits for the leader's answer to a receive. That answer may have messages.
+/// How long a follower that stops still waits for the leader's answer to a receive. That answer may
+/// have messages.
 const FORWARDED_RECEIVE_GRACE: Duration = Duration::from_millis(250);
 
 /// SQS takes this header as the system attribute `AWSTraceHeader`.
 pub(crate) const TRACE_ID: &str = "x-amzn-trace-id";
 
 /// Answers a request for any path.
-pub(crate) async fn answer(State(endpoint): State<Arc<Endpoint>>, Extension(peer): Extension<Peer>, request: Request) -> Response {
+pub(crate) async fn answer(
+    State(endpoint): State<Arc<Endpoint>>,
+    Extension(peer): Extension<Peer>,
+    request: Request,
+) -> Response {
     let protocol = Protocol::of(request.headers());
     match within(TIMEOUT, request, |request| handle(&endpoint, &peer, protocol, request)).await {
         Ok(Ok(response)) => response,
@@ -53,7 +60,12 @@ pub(crate) async fn answer(State(endpoint): State<Arc<Endpoint>>, Extension(peer
     }
 }
 
-async fn handle(endpoint: &Arc<Endpoint>, peer: &Peer, protocol: Protocol, request: Request) -> Result<Response, Error> {
+async fn handle(
+    endpoint: &Arc<Endpoint>,
+    peer: &Peer,
+    protocol: Protocol,
+    request: Request,
+) -> Result<Response, Error> {
     let (head, body) = request.into_parts();
     check_method(&head, protocol)?;
     let caller = match authenticate(endpoint, peer, &head).await {
@@ -66,7 +78,8 @@ async fn handle(endpoint: &Arc<Endpoint>, peer: &Peer, protocol: Protocol, reque
     };
     let request = Incoming { head: &head, body: &body, scheme: location(&head, peer).scheme };
     match async { run(endpoint, peer, protocol, caller?, request).await }.await {
-        // Some consumers end at the first 5xx of a poll, which every restart and every election would cause.
+        // Some consumers end at the first 5xx of a poll, which every restart and every election
+        // would cause.
         Err(error) if error.kind == Kind::ServiceUnavailable && is_receive(protocol, request) => {
             tracing::debug!(target: "qwerq_broker::sqs", error = error.message, "a receive gets an empty answer");
             tokio::time::sleep(EMPTY_ANSWER_DELAY).await;
@@ -80,24 +93,35 @@ fn is_receive(protocol: Protocol, request: Incoming<'_>) -> bool {
     protocol.read(request.head, request.body.clone()).is_ok_and(|(action, _)| action == RECEIVE)
 }
 
-/// A link or an image of any web page causes a GET, so that method changes nothing. Health checks also use HEAD.
+/// A link or an image of any web page causes a GET, so that method changes nothing. Health checks
+/// also use HEAD.
 fn check_method(head: &Parts, protocol: Protocol) -> Result<(), Error> {
-    let only_reads = || protocol.read(head, Bytes::new()).is_ok_and(|(action, _)| actions::only_reads(&action));
+    let only_reads =
+        || protocol.read(head, Bytes::new()).is_ok_and(|(action, _)| actions::only_reads(&action));
     let text = match head.method {
         Method::POST => return Ok(()),
         Method::GET | Method::HEAD if access::may_be_dns_rebinding(&head.headers) => {
             "A browser can use GET only with an IP address or localhost."
         }
         Method::GET | Method::HEAD if only_reads() => return Ok(()),
-        _ => "Use POST. GET works for actions that only read, such as /?Action=ListQueues. Probes and the dashboard are on the HTTP port.",
+        _ => {
+            "Use POST. GET works for actions that only read, such as /?Action=ListQueues. Probes \
+             and the dashboard are on the HTTP port."
+        }
     };
     Err(Kind::MethodNotAllowed.with(text))
 }
 
-async fn authenticate(endpoint: &Endpoint, peer: &Peer, head: &Parts) -> Result<Arc<Caller>, Error> {
+async fn authenticate(
+    endpoint: &Endpoint,
+    peer: &Peer,
+    head: &Parts,
+) -> Result<Arc<Caller>, Error> {
     let broker = &endpoint.broker;
     if broker.phase() == Phase::Starting {
-        return Err(ErrorCode::Starting.with("the broker is starting; try again in a moment").into());
+        return Err(ErrorCode::Starting
+            .with("the broker is starting; try again in a moment")
+            .into());
     }
     let address = forward::first_sender(broker, &head.headers).unwrap_or(peer.address);
     Ok(access::admit(broker, &head.headers, address).await?)
@@ -144,9 +168,10 @@ async fn run(
 /// URLs have the scheme and the host by which the client has come, also through a proxy.
 fn location<'a>(head: &'a Parts, peer: &Peer) -> Location<'a> {
     const HOST_BYTES_MAX: usize = 300;
-    let host =
-        text_of(&head.headers, header::HOST.as_str()).filter(|host| host.len() <= HOST_BYTES_MAX && host.parse::<Authority>().is_ok());
-    let is_encrypted = text_of(&head.headers, FORWARDED_PROTO).map_or(peer.is_encrypted, |scheme| scheme.starts_with("https"));
+    let host = text_of(&head.headers, header::HOST.as_str())
+        .filter(|host| host.len() <= HOST_BYTES_MAX && host.parse::<Authority>().is_ok());
+    let is_encrypted = text_of(&head.headers, FORWARDED_PROTO)
+        .map_or(peer.is_encrypted, |scheme| scheme.starts_with("https"));
     Location {
         scheme: if is_encrypted { "https" } else { "http" },
         host: host.unwrap_or("localhost"),

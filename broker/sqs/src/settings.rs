@@ -1,4 +1,5 @@
-//! The attributes of a queue. Those that the broker acts on are options of the queue, and the others are labels, which it only stores.
+//! The attributes of a queue. Those that the broker acts on are options of the queue, and the
+//! others are labels, which it only stores.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -10,7 +11,9 @@ use serde_json::{Value, json};
 
 use crate::error::{Error, Kind};
 use crate::names::{FIFO, Location, queue_of_arn};
-use crate::parameter::{DELAY_S_MAX, Integer, MESSAGE_BYTES_MAX, VISIBILITY_S_MAX, WAIT_S_MAX, invalid, ms};
+use crate::parameter::{
+    DELAY_S_MAX, Integer, MESSAGE_BYTES_MAX, VISIBILITY_S_MAX, WAIT_S_MAX, invalid, ms,
+};
 
 pub(crate) const CONTENT_BASED: &str = "ContentBasedDeduplication";
 pub(crate) const SCOPE: &str = "DeduplicationScope";
@@ -32,7 +35,8 @@ const WAIT: &str = "ReceiveMessageWaitTimeSeconds";
 /// The scope in which each message group has its own deduplication ids.
 pub(crate) const PER_GROUP: &str = "messageGroup";
 
-/// The attributes that are labels, each with the value that it has without its label. An empty value is not shown.
+/// The attributes that are labels, each with the value that it has without its label. An empty
+/// value is not shown.
 pub(crate) const STORED: [(&str, &str); 9] = [
     (WAIT, "0"),
     (POLICY, ""),
@@ -60,7 +64,8 @@ pub(crate) fn label(attribute: &str) -> String {
     format!("sqs.{attribute}")
 }
 
-/// Where the dead letters of a queue go unless it names a queue for them. The first dead letter creates it.
+/// Where the dead letters of a queue go unless it names a queue for them. The first dead letter
+/// creates it.
 pub(crate) fn own_dead_letter_queue(queue: &str) -> String {
     format!("{queue}{}", name::DLQ_SUFFIX)
 }
@@ -72,7 +77,9 @@ pub(crate) struct Settings<'a>(pub(crate) &'a QueueView);
 impl<'a> Settings<'a> {
     /// The value of an attribute that is a label.
     pub(crate) fn stored(self, attribute: &str) -> &'a str {
-        let default = || STORED.iter().find(|(name, _)| *name == attribute).map_or("", |(_, default)| default);
+        let default = || {
+            STORED.iter().find(|(name, _)| *name == attribute).map_or("", |(_, default)| default)
+        };
         self.0.labels.get(&label(attribute)).map_or_else(default, String::as_str)
     }
 
@@ -84,7 +91,8 @@ impl<'a> Settings<'a> {
         self.0.options.max_message_bytes().min(MESSAGE_BYTES_MAX.into())
     }
 
-    /// The option cannot be 0. So a label says that the attribute is 0, for as long as the option keeps the value in that label.
+    /// The option cannot be 0. So a label says that the attribute is 0, for as long as the option
+    /// keeps the value in that label.
     pub(crate) fn visibility_ms(self) -> u64 {
         let option = self.0.options.visibility_timeout_ms();
         if self.stored(VISIBILITY).parse() == Ok(option) { 0 } else { option }
@@ -98,7 +106,8 @@ impl<'a> Settings<'a> {
     /// The queue that gets its failed messages.
     pub(crate) fn dead_letter_queue(self) -> Option<String> {
         let QueueView { name, options, .. } = self.0;
-        let target = queue_option::dead_letter_queue(options).map_or_else(|| own_dead_letter_queue(name), str::to_owned);
+        let target = queue_option::dead_letter_queue(options)
+            .map_or_else(|| own_dead_letter_queue(name), str::to_owned);
         (options.on_failure() == "dlq" && !name::is_dlq(name)).then_some(target)
     }
 
@@ -107,7 +116,8 @@ impl<'a> Settings<'a> {
         let options = &self.0.options;
         let seconds = |ms: u64| ms.div_ceil(1_000).to_string();
         let created = (self.0.created_at_ms / 1_000).to_string();
-        let retention_ms = Some(options.message_ttl_ms()).filter(|ttl| *ttl > 0).unwrap_or(ms(RETENTION_S_MAX));
+        let retention_ms =
+            Some(options.message_ttl_ms()).filter(|ttl| *ttl > 0).unwrap_or(ms(RETENTION_S_MAX));
         let of_options = [
             (VISIBILITY, seconds(self.visibility_ms())),
             (DELAY, seconds(options.delay_ms())),
@@ -119,15 +129,21 @@ impl<'a> Settings<'a> {
             ("CreatedTimestamp", created),
         ];
         let is_shown = |name: &str| match name {
-            KMS_REUSE => !self.stored(KMS_KEY).is_empty() || self.0.labels.contains_key(&label(name)),
+            KMS_REUSE => {
+                !self.stored(KMS_KEY).is_empty() || self.0.labels.contains_key(&label(name))
+            }
             _ => self.0.name.ends_with(FIFO) || !ONLY_FIFO.contains(&name),
         };
-        let all = of_options.into_iter().chain(STORED.map(|(name, _)| (name, self.stored(name).to_owned())));
-        all.filter(|(name, value)| !value.is_empty() && is_shown(name)).map(|(name, value)| (name.to_owned(), value)).collect()
+        let all = of_options
+            .into_iter()
+            .chain(STORED.map(|(name, _)| (name, self.stored(name).to_owned())));
+        all.filter(|(name, value)| !value.is_empty() && is_shown(name))
+            .map(|(name, value)| (name.to_owned(), value))
+            .collect()
     }
 
-    /// The ARN is the one that the client has given, so that tools which compare the two see no change. A queue that drops failed messages
-    /// has a policy without a target.
+    /// The ARN is the one that the client has given, so that tools which compare the two see no
+    /// change. A queue that drops failed messages has a policy without a target.
     fn redrive_policy(self, location: Location<'_>) -> Option<String> {
         let options = &self.0.options;
         if options.on_failure() == "drop" {
@@ -135,18 +151,35 @@ impl<'a> Settings<'a> {
         }
         let target = &self.dead_letter_queue()?;
         let given = self.stored(REDRIVE_POLICY);
-        let arn = if queue_of_arn(given).is_some_and(|queue| queue == *target) { given.to_owned() } else { location.arn(target) };
-        Some(RedrivePolicy { arn, queue: target.to_owned(), receives_max: options.max_deliveries() }.write())
+        let arn = if queue_of_arn(given).is_some_and(|queue| queue == *target) {
+            given.to_owned()
+        } else {
+            location.arn(target)
+        };
+        Some(
+            RedrivePolicy { arn, queue: target.to_owned(), receives_max: options.max_deliveries() }
+                .write(),
+        )
     }
 
     /// The first of the wanted attributes that the queue has with another value.
-    pub(crate) fn first_difference<'w>(self, wanted: &'w Wanted, location: Location<'_>) -> Option<&'w str> {
+    pub(crate) fn first_difference<'w>(
+        self,
+        wanted: &'w Wanted,
+        location: Location<'_>,
+    ) -> Option<&'w str> {
         let all = self.all(location);
         let is_same = |name: &str, value: &str| {
-            let own = all.get(name).map_or_else(|| if name == KMS_REUSE { self.stored(name) } else { "" }, String::as_str);
+            let own = all.get(name).map_or_else(
+                || if name == KMS_REUSE { self.stored(name) } else { "" },
+                String::as_str,
+            );
             let json = |text| serde_json::from_str::<Value>(text).ok();
-            // A new queue of SQS has this encryption, so programs ask for it on queues that they have created without it.
-            (name == SSE && own == "false") || own == value || json(own).is_some_and(|own| Some(own) == json(value))
+            // A new queue of SQS has this encryption, so programs ask for it on queues that they
+            // have created without it.
+            (name == SSE && own == "false")
+                || own == value
+                || json(own).is_some_and(|own| Some(own) == json(value))
         };
         wanted.0.iter().find(|(name, value)| !is_same(name, value)).map(|(name, _)| name.as_str())
     }
@@ -154,11 +187,15 @@ impl<'a> Settings<'a> {
 
 /// Whether SQS has an attribute of this name that can be set.
 pub(crate) fn is_known(name: &str) -> bool {
-    matches!(name, VISIBILITY | DELAY | SIZE | RETENTION | REDRIVE_POLICY | FIFO_QUEUE) || STORED.iter().any(|(stored, _)| *stored == name)
+    matches!(name, VISIBILITY | DELAY | SIZE | RETENTION | REDRIVE_POLICY | FIFO_QUEUE)
+        || STORED.iter().any(|(stored, _)| *stored == name)
 }
 
 pub(crate) fn unknown(name: &str) -> Error {
-    Kind::InvalidAttributeName.with(format!("Unknown Attribute {}. Check its spelling, and that this queue can have it.", excerpt(name)))
+    Kind::InvalidAttributeName.with(format!(
+        "Unknown Attribute {}. Check its spelling, and that this queue can have it.",
+        excerpt(name)
+    ))
 }
 
 /// The options of a queue that CreateQueue makes without attributes.
@@ -183,13 +220,18 @@ pub(crate) struct Wanted(Attributes);
 
 impl Wanted {
     pub(crate) fn check(given: Attributes, is_fifo: bool) -> Result<Wanted, Error> {
-        let checked = |(name, value): (String, String)| match is_fifo || !ONLY_FIFO.contains(&name.as_str()) {
+        let checked = |(name, value): (String, String)| match is_fifo
+            || !ONLY_FIFO.contains(&name.as_str())
+        {
             true => checked_value(&name, value).map(|value| (name, value)),
             false => Err(unknown(&name)),
         };
         let wanted = Wanted(given.into_iter().map(checked).collect::<Result<_, _>>()?);
-        if wanted.get(SSE) == Some("true") && wanted.get(KMS_KEY).is_some_and(|key| !key.is_empty()) {
-            return Err(Kind::InvalidAttributeName.with(format!("A queue has one type of server-side encryption. Set {KMS_KEY} or {SSE}.")));
+        if wanted.get(SSE) == Some("true") && wanted.get(KMS_KEY).is_some_and(|key| !key.is_empty())
+        {
+            return Err(Kind::InvalidAttributeName.with(format!(
+                "A queue has one type of server-side encryption. Set {KMS_KEY} or {SSE}."
+            )));
         }
         Ok(wanted)
     }
@@ -204,10 +246,18 @@ impl Wanted {
     }
 
     /// Puts the attributes into a change of `current`, or of a new queue.
-    pub(crate) fn apply(&self, change: &mut QueueChange, current: Option<Settings<'_>>, now_ms: u64) -> Result<(), Error> {
+    pub(crate) fn apply(
+        &self,
+        change: &mut QueueChange,
+        current: Option<Settings<'_>>,
+        now_ms: u64,
+    ) -> Result<(), Error> {
         let in_force = |name| self.get(name).or(current.map(|current| current.stored(name)));
         if in_force(THROUGHPUT) == Some("perMessageGroupId") && in_force(SCOPE) != Some(PER_GROUP) {
-            return Err(wrong_value(THROUGHPUT, &format!("perMessageGroupId needs the {SCOPE} {PER_GROUP}.")));
+            return Err(wrong_value(
+                THROUGHPUT,
+                &format!("perMessageGroupId needs the {SCOPE} {PER_GROUP}."),
+            ));
         }
         let mut labels: BTreeMap<&str, Option<String>> = BTreeMap::new();
         let options = &mut change.options;
@@ -215,7 +265,9 @@ impl Wanted {
             let number = value.parse::<u32>().unwrap_or_default();
             match name.as_str() {
                 VISIBILITY if number == 0 => {
-                    let option = current.map_or(&*options, |current| &current.0.options).visibility_timeout_ms();
+                    let option = current
+                        .map_or(&*options, |current| &current.0.options)
+                        .visibility_timeout_ms();
                     labels.insert(VISIBILITY, Some(option.to_string()));
                 }
                 VISIBILITY => {
@@ -227,15 +279,20 @@ impl Wanted {
                 RETENTION => options.message_ttl_ms = Some(ms(number)),
                 REDRIVE_POLICY => {
                     let policy = self.redrive_policy();
-                    options.on_failure = Some(if policy.is_some() { "dlq" } else { "retry-forever" }.to_owned());
-                    let named = policy.as_ref().filter(|policy| policy.queue != own_dead_letter_queue(&change.name));
-                    options.dead_letter_queue = Some(named.map_or("none", |policy| &policy.queue).to_owned());
+                    options.on_failure =
+                        Some(if policy.is_some() { "dlq" } else { "retry-forever" }.to_owned());
+                    let named = policy
+                        .as_ref()
+                        .filter(|policy| policy.queue != own_dead_letter_queue(&change.name));
+                    options.dead_letter_queue =
+                        Some(named.map_or("none", |policy| &policy.queue).to_owned());
                     options.max_deliveries = policy.as_ref().map(|policy| policy.receives_max);
                     labels.insert(REDRIVE_POLICY, policy.map(|policy| policy.arn));
                 }
                 FIFO_QUEUE => {}
                 name => {
-                    let stored = Some(value.clone()).filter(|value| !STORED.contains(&(name, value.as_str())));
+                    let stored = Some(value.clone())
+                        .filter(|value| !STORED.contains(&(name, value.as_str())));
                     // One type of encryption replaces the other.
                     if stored.is_some() && matches!(name, KMS_KEY | SSE) {
                         labels.insert(if name == SSE { KMS_KEY } else { SSE }, None);
@@ -246,27 +303,36 @@ impl Wanted {
         }
         labels.insert(MODIFIED, current.map(|_| (now_ms / 1_000).to_string()));
         let is_change = |(_, value): &(&str, Option<String>)| current.is_some() || value.is_some();
-        change.labels.extend(labels.into_iter().filter(is_change).map(|(name, value)| (label(name), value)));
+        change
+            .labels
+            .extend(labels.into_iter().filter(is_change).map(|(name, value)| (label(name), value)));
         Ok(())
     }
 }
 
 fn wrong_value(name: &str, reason: &str) -> Error {
-    Kind::InvalidAttributeValue.with(format!("Invalid value for the parameter {name}. Reason: {reason}"))
+    Kind::InvalidAttributeValue
+        .with(format!("Invalid value for the parameter {name}. Reason: {reason}"))
 }
 
 fn checked_value(name: &str, value: String) -> Result<String, Error> {
     let number = |range: RangeInclusive<u32>| match value.parse() {
         Ok(number) if range.contains(&number) => Ok(u32::to_string(&number)),
-        _ => Err(wrong_value(name, &format!("Must be between {} and {}.", range.start(), range.end()))),
+        _ => Err(wrong_value(
+            name,
+            &format!("Must be between {} and {}.", range.start(), range.end()),
+        )),
     };
-    let one_of = |words: &[&str]| match words.iter().find(|word| word.eq_ignore_ascii_case(&value)) {
+    let one_of = |words: &[&str]| match words.iter().find(|word| word.eq_ignore_ascii_case(&value))
+    {
         Some(word) => Ok((*word).to_owned()),
         None => Err(wrong_value(name, &format!("Must be {} for this queue.", words.join(" or ")))),
     };
     match name {
         _ if !is_known(name) => Err(unknown(name)),
-        _ if value.len() > TEXT_BYTES_MAX => Err(wrong_value(name, &format!("Must have at most {TEXT_BYTES_MAX} bytes."))),
+        _ if value.len() > TEXT_BYTES_MAX => {
+            Err(wrong_value(name, &format!("Must have at most {TEXT_BYTES_MAX} bytes.")))
+        }
         VISIBILITY => number(0..=VISIBILITY_S_MAX),
         DELAY => number(0..=DELAY_S_MAX),
         WAIT => number(0..=WAIT_S_MAX),
@@ -279,13 +345,17 @@ fn checked_value(name: &str, value: String) -> Result<String, Error> {
         THROUGHPUT => one_of(&["perQueue", "perMessageGroupId"]),
         // An empty text removes the attribute.
         _ if value.is_empty() => Ok(value),
-        REDRIVE_POLICY => RedrivePolicy::read(&value).map(|policy| policy.write()).map_err(|reason| invalid(name, &value, reason)),
+        REDRIVE_POLICY => RedrivePolicy::read(&value)
+            .map(|policy| policy.write())
+            .map_err(|reason| invalid(name, &value, reason)),
         POLICY if !serde_json::from_str::<Value>(&value).is_ok_and(|policy| policy.is_object()) => {
             Err(wrong_value(name, "Must be an object in JSON."))
         }
-        ALLOW_POLICY if AllowPolicy::read(&value).is_none() => {
-            Err(invalid(name, &value, "redrivePermission must be allowAll, denyAll, or byQueue with 1 to 10 sourceQueueArns."))
-        }
+        ALLOW_POLICY if AllowPolicy::read(&value).is_none() => Err(invalid(
+            name,
+            &value,
+            "redrivePermission must be allowAll, denyAll, or byQueue with 1 to 10 sourceQueueArns.",
+        )),
         _ => Ok(value),
     }
 }
@@ -306,10 +376,14 @@ impl RedrivePolicy {
             dead_letter_target_arn: String,
             max_receive_count: Integer,
         }
-        let given: Given =
-            serde_json::from_str(text).map_err(|_| "Must be an object in JSON with deadLetterTargetArn and maxReceiveCount.")?;
-        let queue = queue_of_arn(&given.dead_letter_target_arn).ok_or("deadLetterTargetArn must be the QueueArn of a queue.")?;
-        let receives_max = u32::try_from(given.max_receive_count.0).ok().filter(|count| (1..=1_000).contains(count));
+        let given: Given = serde_json::from_str(text).map_err(
+            |_| "Must be an object in JSON with deadLetterTargetArn and maxReceiveCount.",
+        )?;
+        let queue = queue_of_arn(&given.dead_letter_target_arn)
+            .ok_or("deadLetterTargetArn must be the QueueArn of a queue.")?;
+        let receives_max = u32::try_from(given.max_receive_count.0)
+            .ok()
+            .filter(|count| (1..=1_000).contains(count));
         Ok(RedrivePolicy {
             arn: given.dead_letter_target_arn,
             queue,
@@ -342,6 +416,11 @@ impl AllowPolicy {
 
     fn allows(&self, source: &str) -> bool {
         self.redrive_permission == "allowAll"
-            || self.source_queue_arns.iter().flatten().filter_map(|arn| queue_of_arn(arn)).any(|queue| queue == source)
+            || self
+                .source_queue_arns
+                .iter()
+                .flatten()
+                .filter_map(|arn| queue_of_arn(arn))
+                .any(|queue| queue == source)
     }
 }

@@ -1,7 +1,9 @@
-//! The file of a backup: a manifest, the chunks of a snapshot, and an end record. docs/backup.md describes the bytes, which are a promise.
+//! The file of a backup: a manifest, the chunks of a snapshot, and an end record. docs/backup.md
+//! describes the bytes, which are a promise.
 //!
-//! This module knows neither the meaning of a row nor where the file goes. `shard/storage/backup.rs` sends it, and `restore.rs` uses it.
-//! `write` is below, and `read.rs` has the other direction.
+//! This module knows neither the meaning of a row nor where the file goes.
+//! `shard/storage/backup.rs` sends it, and `restore.rs` uses it. `write` is below, and `read.rs`
+//! has the other direction.
 
 mod read;
 
@@ -65,7 +67,8 @@ impl End {
     }
 }
 
-/// Writes the file of a snapshot, and gives `send` one record after the other. Returns the end record, which the caller sends last.
+/// Writes the file of a snapshot, and gives `send` one record after the other. Returns the end
+/// record, which the caller sends last.
 ///
 /// The cluster's row stays out, so the file is that of a broker that runs alone.
 ///
@@ -78,7 +81,8 @@ pub(crate) fn write<E: From<StoreError>>(
 ) -> Result<Vec<u8>, E> {
     let mut crc = 0;
     let mut record = |kind: u8, body: &[u8]| {
-        let length = u32::try_from(body.len()).expect("a chunk is smaller than 4 GiB").to_le_bytes();
+        let length =
+            u32::try_from(body.len()).expect("a chunk is smaller than 4 GiB").to_le_bytes();
         crc = [&[kind][..], &length, body].into_iter().fold(crc, crc32c::crc32c_append);
         [&[kind][..], &length, body, &crc.to_le_bytes()].concat()
     };

@@ -9,8 +9,12 @@ use crate::limits::NODE_FRAME_BYTES_MAX;
 use crate::store::{Chunk, Piece};
 
 /// The first bytes of files that have a backup inside, and the commands that unpack them.
-const WRAPPERS: [(&[u8], &str); 4] =
-    [(b"\x28\xb5\x2f\xfd", "zstd -dc"), (b"\x1f\x8b", "gzip -dc"), (b"\xfd7zXZ", "xz -dc"), (b"age-encr", "age -d")];
+const WRAPPERS: [(&[u8], &str); 4] = [
+    (b"\x28\xb5\x2f\xfd", "zstd -dc"),
+    (b"\x1f\x8b", "gzip -dc"),
+    (b"\xfd7zXZ", "xz -dc"),
+    (b"age-encr", "age -d"),
+];
 
 /// Why bytes are not a whole backup.
 #[derive(Debug, thiserror::Error)]
@@ -22,10 +26,15 @@ pub enum ReadError {
     #[error("it is not a backup of QWER-Q: it does not begin with `QWERQBAK` at byte 0")]
     Foreign,
     /// It is compressed or encrypted. The text is the command that unpacks it.
-    #[error("it is compressed or encrypted; pass it through `{0}`, and read the pipe with `--from -`")]
+    #[error(
+        "it is compressed or encrypted; pass it through `{0}`, and read the pipe with `--from -`"
+    )]
     Wrapped(&'static str),
     /// A newer version wrote it.
-    #[error("it has format {0}, and this version reads up to {FORMAT}; use the version of the broker that wrote it")]
+    #[error(
+        "it has format {0}, and this version reads up to {FORMAT}; use the version of the broker \
+         that wrote it"
+    )]
     Newer(u32),
     /// It ends too early.
     #[error("it is cut: it ends at byte {end}, and the last whole record ends at byte {whole}")]
@@ -91,7 +100,9 @@ impl<R: Read> Backup<R> {
         }
         if !MAGIC.starts_with(&bytes) {
             let wrapper = WRAPPERS.iter().find(|(magic, _)| bytes.starts_with(magic));
-            return Err(wrapper.map_or(ReadError::Foreign, |(_, command)| ReadError::Wrapped(command)));
+            return Err(
+                wrapper.map_or(ReadError::Foreign, |(_, command)| ReadError::Wrapped(command))
+            );
         }
         let kind = records.next(&mut bytes)?;
         if let Ok(Format { format }) = serde_json::from_slice(&bytes)
@@ -100,14 +111,21 @@ impl<R: Read> Backup<R> {
             return Err(ReadError::Newer(format));
         }
         let manifest = serde_json::from_slice(&bytes).ok().filter(|_| kind == MANIFEST);
-        Ok(Backup { manifest: manifest.ok_or_else(|| records.damaged("the first record is no manifest"))?, records })
+        Ok(Backup {
+            manifest: manifest.ok_or_else(|| records.damaged("the first record is no manifest"))?,
+            records,
+        })
     }
 
-    /// Gives `each` all rows and then all messages, and checks the end. Returns the length of the file.
+    /// Gives `each` all rows and then all messages, and checks the end. Returns the length of the
+    /// file.
     ///
     /// # Errors
     /// [`ReadError`], or what `each` fails with.
-    pub(crate) fn read<E: From<ReadError>>(self, mut each: impl FnMut(Piece<'_>) -> Result<(), E>) -> Result<u64, E> {
+    pub(crate) fn read<E: From<ReadError>>(
+        self,
+        mut each: impl FnMut(Piece<'_>) -> Result<(), E>,
+    ) -> Result<u64, E> {
         let mut records = self.records;
         let (mut body, mut counted) = (Vec::new(), End::default());
         let last = loop {
@@ -122,11 +140,17 @@ impl<R: Read> Backup<R> {
             }
         };
         if last != END || serde_json::from_slice(&body).ok() != Some(counted) {
-            return Err(records.damaged("the record is neither a chunk nor the end of these chunks").into());
+            return Err(records
+                .damaged("the record is neither a chunk nor the end of these chunks")
+                .into());
         }
         records.start = records.offset;
         records.up_to(1, &mut body)?;
-        if body.is_empty() { Ok(records.offset) } else { Err(records.damaged("other bytes follow the end record").into()) }
+        if body.is_empty() {
+            Ok(records.offset)
+        } else {
+            Err(records.damaged("other bytes follow the end record").into())
+        }
     }
 }
 
@@ -135,7 +159,8 @@ impl<R: Read> Records<R> {
     fn next(&mut self, body: &mut Vec<u8>) -> Result<u8, ReadError> {
         self.start = self.offset;
         self.exactly(5, body)?;
-        let (kind, length) = (body[0], u32::from_le_bytes(body[1..].try_into().expect("four bytes")));
+        let (kind, length) =
+            (body[0], u32::from_le_bytes(body[1..].try_into().expect("four bytes")));
         if ![MANIFEST, CHUNK, END].contains(&kind) || length > NODE_FRAME_BYTES_MAX {
             return Err(self.damaged("no record begins there"));
         }
@@ -143,12 +168,20 @@ impl<R: Read> Records<R> {
         self.exactly(length as usize + 4, body)?;
         let stored = body.split_off(length as usize);
         self.crc = crc32c::crc32c_append(head, body);
-        if stored == self.crc.to_le_bytes() { Ok(kind) } else { Err(self.damaged("the record that begins there fails its checksum")) }
+        if stored == self.crc.to_le_bytes() {
+            Ok(kind)
+        } else {
+            Err(self.damaged("the record that begins there fails its checksum"))
+        }
     }
 
     fn exactly(&mut self, length: usize, bytes: &mut Vec<u8>) -> Result<(), ReadError> {
         self.up_to(length, bytes)?;
-        if bytes.len() == length { Ok(()) } else { Err(ReadError::Cut { end: self.offset, whole: self.start }) }
+        if bytes.len() == length {
+            Ok(())
+        } else {
+            Err(ReadError::Cut { end: self.offset, whole: self.start })
+        }
     }
 
     /// Replaces `bytes` by the next `length` bytes, or by fewer at the end.

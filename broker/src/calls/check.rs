@@ -1,4 +1,5 @@
-//! Contracts of calls: which version checks, and what it says to requests, replies and responders. It holds no calls.
+//! Contracts of calls: which version checks, and what it says to requests, replies and responders.
+//! It holds no calls.
 
 use std::sync::Arc;
 
@@ -21,7 +22,11 @@ pub(super) struct Checker {
 
 impl Checker {
     /// Checks a request; gives the version of the contract that it keeps, 0 without one.
-    pub(super) fn request(&self, sender: Sender<'_>, call: &wire::Call) -> Result<u32, wire::Error> {
+    pub(super) fn request(
+        &self,
+        sender: Sender<'_>,
+        call: &wire::Call,
+    ) -> Result<u32, wire::Error> {
         check_queue(&call.queue)?;
         check_headers(&call.headers)?;
         self.check_size("request", &call.payload, &call.headers)?;
@@ -45,13 +50,22 @@ impl Checker {
         self.check_payload(sender, queue, declared, Side::Reply, &response.payload)
     }
 
-    /// The number of the version that accepts a payload, 0 without one. Notes the payload if it gets a warning.
-    fn check_payload(&self, sender: Sender<'_>, queue: &str, declared: &[u8], side: Side, payload: &[u8]) -> Result<u32, wire::Error> {
+    /// The number of the version that accepts a payload, 0 without one. Notes the payload if it
+    /// gets a warning.
+    fn check_payload(
+        &self,
+        sender: Sender<'_>,
+        queue: &str,
+        declared: &[u8],
+        side: Side,
+        payload: &[u8],
+    ) -> Result<u32, wire::Error> {
         let contract = self.registry.get(queue);
         let version = self.version(contract.as_deref(), queue, declared)?;
         if let (Some(contract), Some(version)) = (&contract, &version) {
             let check = |now_ms| {
-                let checked = contract.check(version, side, payload, self.policies.unknown(queue), now_ms);
+                let checked =
+                    contract.check(version, side, payload, self.policies.unknown(queue), now_ms);
                 checked.map_err(|error| contract.with_all_rules(side, payload, now_ms, error))
             };
             // `now` is rounded up, as for a publish. Only rules need it.
@@ -60,19 +74,32 @@ impl Checker {
             } else {
                 check(0)
             };
-            if let Some(warning) = checked.map_err(|error| if side == Side::Message { error.detail("side", "request") } else { error })? {
+            if let Some(warning) = checked.map_err(|error| {
+                if side == Side::Message { error.detail("side", "request") } else { error }
+            })? {
                 self.metrics.note_broken_rules(self.sent(sender, queue), &[(&warning, payload)]);
             }
         }
-        if !declared.is_empty() && version.as_ref().is_none_or(|version| version.contract.fingerprint() != declared) {
+        if !declared.is_empty()
+            && version.as_ref().is_none_or(|version| version.contract.fingerprint() != declared)
+        {
             self.metrics.note_unknown_contract(self.sent(sender, queue), payload, 1);
         }
         Ok(version.map_or(0, |version| version.version))
     }
 
     /// Puts a request or a reply that was refused into the list of refusals.
-    pub(super) fn note_refusal(&self, sender: Sender<'_>, queue: &str, error: &wire::Error, payload: &[u8]) {
-        self.metrics.note_refusals(self.sent(sender, queue), [Refusal::of(Outcome::Refused, error, payload)]);
+    pub(super) fn note_refusal(
+        &self,
+        sender: Sender<'_>,
+        queue: &str,
+        error: &wire::Error,
+        payload: &[u8],
+    ) {
+        self.metrics.note_refusals(
+            self.sent(sender, queue),
+            [Refusal::of(Outcome::Refused, error, payload)],
+        );
     }
 
     /// Calls do not see the shard's state, so only a contract proves that their queue exists.
@@ -85,21 +112,40 @@ impl Checker {
         check_queue(&consume.queue)?;
         if !consume.group.is_empty() {
             return Err(ErrorCode::InvalidArgument.with(format!(
-                "responders have no group, because each call goes to one of all responders; leave out the group `{}`",
+                "responders have no group, because each call goes to one of all responders; leave \
+                 out the group `{}`",
                 consume.group
             )));
         }
         if consume.prefetch > PREFETCH_MAX {
-            return Err(ErrorCode::InvalidArgument.with(format!("prefetch is {}, at most {PREFETCH_MAX} is possible", consume.prefetch)));
+            return Err(ErrorCode::InvalidArgument.with(format!(
+                "prefetch is {}, at most {PREFETCH_MAX} is possible",
+                consume.prefetch
+            )));
         }
-        self.version(self.registry.get(&consume.queue).as_deref(), &consume.queue, &consume.contract).map(|_| ())
+        self.version(
+            self.registry.get(&consume.queue).as_deref(),
+            &consume.queue,
+            &consume.contract,
+        )
+        .map(|_| ())
     }
 
-    /// The version that checks: the declared one, else the active one, and it must say what a reply is.
-    fn version(&self, contract: Option<&QueueContract>, queue: &str, declared: &[u8]) -> Result<Option<Arc<ContractVersion>>, wire::Error> {
-        let choice = contract.map(|contract| contract.choose(queue, declared, self.policies.unknown(queue))).transpose()?;
+    /// The version that checks: the declared one, else the active one, and it must say what a reply
+    /// is.
+    fn version(
+        &self,
+        contract: Option<&QueueContract>,
+        queue: &str,
+        declared: &[u8],
+    ) -> Result<Option<Arc<ContractVersion>>, wire::Error> {
+        let choice = contract
+            .map(|contract| contract.choose(queue, declared, self.policies.unknown(queue)))
+            .transpose()?;
         match choice.and_then(|choice| choice.version) {
-            Some(version) if version.contract.reply_type().is_none() => Err(reply_type_missing(queue, &version)),
+            Some(version) if version.contract.reply_type().is_none() => {
+                Err(reply_type_missing(queue, &version))
+            }
             Some(version) => Ok(Some(version)),
             None => match self.policies.mode(queue) {
                 SchemaMode::Strict => Err(contract_required(queue)),
@@ -108,14 +154,22 @@ impl Checker {
         }
     }
 
-    fn check_size(&self, what: &str, payload: &[u8], headers: &[wire::Header]) -> Result<(), wire::Error> {
-        let size = payload.len() + headers.iter().map(|header| header.name.len() + header.value.len()).sum::<usize>();
+    fn check_size(
+        &self,
+        what: &str,
+        payload: &[u8],
+        headers: &[wire::Header],
+    ) -> Result<(), wire::Error> {
+        let size = payload.len()
+            + headers.iter().map(|header| header.name.len() + header.value.len()).sum::<usize>();
         let max = self.max_message_bytes;
         if size as u64 <= u64::from(max) {
             return Ok(());
         }
         Err(ErrorCode::MessageTooLarge
-            .with(format!("the {what} has {size} bytes of payload and headers, at most {max} are allowed"))
+            .with(format!(
+                "the {what} has {size} bytes of payload and headers, at most {max} are allowed"
+            ))
             .detail("bytes", size)
             .detail("limit", max))
     }
@@ -126,8 +180,10 @@ fn check_queue(queue: &str) -> Result<(), wire::Error> {
         return Ok(());
     }
     let queue = &*excerpt(queue);
-    Err(ErrorCode::InvalidName
-        .with(format!("{queue:?} is not a queue name: a name has 1 to 251 of A-Z a-z 0-9 . _ -, and does not begin with `.`, `_` or `-`")))
+    Err(ErrorCode::InvalidName.with(format!(
+        "{queue:?} is not a queue name: a name has 1 to 251 of A-Z a-z 0-9 . _ -, \
+            and does not begin with `.`, `_` or `-`"
+    )))
 }
 
 fn reply_type_missing(queue: &str, version: &ContractVersion) -> wire::Error {

@@ -1,9 +1,10 @@
-//! CALL and its reply, from connection to connection. The core's machine decides; this shell checks payloads, keeps the time and puts
-//! frames into outboxes.
+//! CALL and its reply, from connection to connection. The core's machine decides; this shell checks
+//! payloads, keeps the time and puts frames into outboxes.
 //!
-//! Calls need no commit, so they do not pass through the shard: connection tasks run the machine themselves, one at a time behind a lock
-//! that no I/O is done under. Only what concerns subscriptions comes by way of the shard, which owns their numbers. Nothing here knows
-//! sockets, journal or store. Read on in `check.rs` and `answer.rs`.
+//! Calls need no commit, so they do not pass through the shard: connection tasks run the machine
+//! themselves, one at a time behind a lock that no I/O is done under. Only what concerns
+//! subscriptions comes by way of the shard, which owns their numbers. Nothing here knows sockets,
+//! journal or store. Read on in `check.rs` and `answer.rs`.
 
 mod answer;
 mod check;
@@ -38,7 +39,8 @@ const TIMEOUT_DEFAULT: Duration = Duration::from_secs(30);
 /// The longest timeout. A longer one is cut to it.
 const TIMEOUT_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// The clock rounds down. This millisecond is added to the caller's deadline, and not to the responder's.
+/// The clock rounds down. This millisecond is added to the caller's deadline, and not to the
+/// responder's.
 const BEGUN_MS: u64 = 1;
 
 /// Calls in flight and who serves them. Connections and the shard share it.
@@ -66,9 +68,15 @@ struct State {
 }
 
 impl Calls {
-    /// No calls and no responders. `max_message_bytes` limits requests and replies, headers included.
+    /// No calls and no responders. `max_message_bytes` limits requests and replies, headers
+    /// included.
     #[must_use]
-    pub fn new(registry: Arc<Registry>, policies: Arc<Policies>, metrics: Arc<Metrics>, max_message_bytes: u32) -> Calls {
+    pub fn new(
+        registry: Arc<Registry>,
+        policies: Arc<Policies>,
+        metrics: Arc<Metrics>,
+        max_message_bytes: u32,
+    ) -> Calls {
         Calls {
             state: Mutex::new(State {
                 machine: Machine::new(rand::random()),
@@ -90,7 +98,8 @@ impl Calls {
         self.lock().outboxes.insert(session, outbox);
     }
 
-    /// A connection is gone, or the broker ends it (`graceful`): then its callers are told. Its outbox is still open.
+    /// A connection is gone, or the broker ends it (`graceful`): then its callers are told. Its
+    /// outbox is still open.
     pub fn closed(&self, session: SessionId, graceful: bool) {
         self.with_state(|state, now| {
             state.machine.disconnect(now, session);
@@ -108,16 +117,29 @@ impl Calls {
     #[must_use]
     pub fn responders(&self) -> Vec<(SubscriptionKey, String, Bounds, usize)> {
         let state = self.lock();
-        state.machine.responders().map(|(key, queue, bounds, calls)| (key, queue.to_owned(), bounds, calls)).collect()
+        state
+            .machine
+            .responders()
+            .map(|(key, queue, bounds, calls)| (key, queue.to_owned(), bounds, calls))
+            .collect()
     }
 
     /// CALL from a client. The reply or the error goes to its outbox.
     pub fn call(&self, session: SessionId, request_id: u32, sender: Sender<'_>, call: wire::Call) {
         let caller = Caller { session, request_id };
-        let checked = self.check.request(sender, &call).inspect_err(|error| self.metrics.checked(&call.queue, error));
+        let checked = self
+            .check
+            .request(sender, &call)
+            .inspect_err(|error| self.metrics.checked(&call.queue, error));
         let wire::Call { queue, payload, headers, timeout_ms, contract, .. } = call;
         let taken = checked.and_then(|schema_version| {
-            let request = wire::Call { queue: queue.clone(), payload: payload.clone(), headers, schema_version, ..wire::Call::default() };
+            let request = wire::Call {
+                queue: queue.clone(),
+                payload: payload.clone(),
+                headers,
+                schema_version,
+                ..wire::Call::default()
+            };
             self.take(caller, &queue, &contract, timeout_ms, request.encode_to_vec())
         });
         if let Err(error) = taken {
@@ -127,12 +149,24 @@ impl Calls {
         }
     }
 
-    fn take(&self, caller: Caller, queue: &str, contract: &[u8], timeout_ms: u64, request: Vec<u8>) -> Result<(), wire::Error> {
-        let timeout = if timeout_ms == 0 { TIMEOUT_DEFAULT } else { Duration::from_millis(timeout_ms).min(TIMEOUT_MAX) };
+    fn take(
+        &self,
+        caller: Caller,
+        queue: &str,
+        contract: &[u8],
+        timeout_ms: u64,
+        request: Vec<u8>,
+    ) -> Result<(), wire::Error> {
+        let timeout = if timeout_ms == 0 {
+            TIMEOUT_DEFAULT
+        } else {
+            Duration::from_millis(timeout_ms).min(TIMEOUT_MAX)
+        };
         let wait_ms = u64::try_from(timeout.as_millis()).expect("a day at most");
         self.with_state(|state, now| {
             if state.draining {
-                return Err(ErrorCode::Draining.with("the broker is shutting down; connect again and repeat the call"));
+                return Err(ErrorCode::Draining
+                    .with("the broker is shutting down; connect again and repeat the call"));
             }
             state.uses.used(caller.session, queue, false, contract);
             let deadline = now + wait_ms + BEGUN_MS;
@@ -150,10 +184,19 @@ impl Calls {
     }
 
     /// CALL_RESPONSE from a responder.
-    pub fn respond(&self, session: SessionId, request_id: Option<u32>, sender: Sender<'_>, mut response: wire::CallResponse) {
+    pub fn respond(
+        &self,
+        session: SessionId,
+        request_id: Option<u32>,
+        sender: Sender<'_>,
+        mut response: wire::CallResponse,
+    ) {
         let Some(id) = CallId::from_bytes(&response.call_id) else {
             let error = ErrorCode::InvalidArgument
-                .with(format!("a call_id has 16 bytes, this one {}; repeat the one of the CALL", response.call_id.len()))
+                .with(format!(
+                    "a call_id has 16 bytes, this one {}; repeat the one of the CALL",
+                    response.call_id.len()
+                ))
                 .detail("call", answer::shown_id(&response.call_id));
             return self.with_state(|state, _| self.refuse(state, session, request_id, &error));
         };
@@ -166,16 +209,27 @@ impl Calls {
             if taken {
                 return;
             }
-            // The broker replaces the error's text. A caller that is a responder too may pass the error on, and its own call has started.
-            let error = ErrorCode::ResponderLost.with("the responder left before it had begun with the call; call again");
-            response = wire::CallResponse { call_id: response.call_id, error: Some(error), ..wire::CallResponse::default() };
+            // The broker replaces the error's text. A caller that is a responder too may pass the
+            // error on, and its own call has started.
+            let error = ErrorCode::ResponderLost
+                .with("the responder left before it had begun with the call; call again");
+            response = wire::CallResponse {
+                call_id: response.call_id,
+                error: Some(error),
+                ..wire::CallResponse::default()
+            };
         }
         let serving = {
             let state = self.lock();
-            state.machine.serving(session, id).map(|serving| (Arc::clone(serving.queue), serving.contract))
+            state
+                .machine
+                .serving(session, id)
+                .map(|serving| (Arc::clone(serving.queue), serving.contract))
         };
         // Checked without the lock. If the call ends meanwhile, the reply is dropped as late.
-        let verdict = serving.map(|(queue, contract)| (self.check.reply(sender, &queue, contract, &response), queue));
+        let verdict = serving.map(|(queue, contract)| {
+            (self.check.reply(sender, &queue, contract, &response), queue)
+        });
         if let Some((Err(error), queue)) = &verdict {
             self.check.note_refusal(sender, queue, error, &response.payload);
         }
@@ -190,7 +244,9 @@ impl Calls {
                         self.metrics.checked(&queue, &error);
                         let to_caller = answer::invalid_reply(&queue, error.clone());
                         self.refuse(state, caller.session, Some(caller.request_id), &to_caller);
-                        let to_responder = error.detail("call", answer::shown_id(&response.call_id)).detail("queue", queue);
+                        let to_responder = error
+                            .detail("call", answer::shown_id(&response.call_id))
+                            .detail("queue", queue);
                         self.refuse(state, session, request_id, &to_responder);
                     }
                 }
@@ -199,21 +255,40 @@ impl Calls {
         });
     }
 
-    fn refuse(&self, state: &mut State, session: SessionId, request_id: Option<u32>, error: &wire::Error) {
+    fn refuse(
+        &self,
+        state: &mut State,
+        session: SessionId,
+        request_id: Option<u32>,
+        error: &wire::Error,
+    ) {
         self.metrics.refused(error);
         state.put(session, |out| encode_frame(out, Opcode::Error, request_id, error));
     }
 
-    fn pass_on(&self, state: &mut State, caller: Caller, response: wire::CallResponse, schema_version: u32) {
-        self.metrics.called(if response.error.is_some() { CallOutcome::Failed } else { CallOutcome::Replied });
+    fn pass_on(
+        &self,
+        state: &mut State,
+        caller: Caller,
+        response: wire::CallResponse,
+        schema_version: u32,
+    ) {
+        self.metrics.called(if response.error.is_some() {
+            CallOutcome::Failed
+        } else {
+            CallOutcome::Replied
+        });
         let response = wire::CallResponse { call_id: Bytes::new(), schema_version, ..response };
-        state.put(caller.session, |out| encode_frame(out, Opcode::CallResponse, Some(caller.request_id), &response));
+        state.put(caller.session, |out| {
+            encode_frame(out, Opcode::CallResponse, Some(caller.request_id), &response)
+        });
     }
 
     /// CANCEL; says whether the request was a call in flight.
     pub fn cancel(&self, session: SessionId, cancel: wire::Cancel) -> bool {
         self.with_state(|state, now| {
-            let cancelled = state.machine.cancel(now, Caller { session, request_id: cancel.request_id });
+            let cancelled =
+                state.machine.cancel(now, Caller { session, request_id: cancel.request_id });
             self.tell(state, None);
             cancelled
         })
@@ -241,7 +316,10 @@ impl Calls {
             if state.outboxes.contains_key(&key.session) {
                 state.uses.used(key.session, &consume.queue, true, &consume.contract);
                 let serve = Serve { queue: &consume.queue, bounds, contract };
-                state.machine.serve(now, key, &serve).expect("the shard checked that the number is free");
+                state
+                    .machine
+                    .serve(now, key, &serve)
+                    .expect("the shard checked that the number is free");
                 self.tell(state, None);
             }
         });
@@ -296,7 +374,8 @@ impl Calls {
         }
     }
 
-    /// Sends the frames that the state machine asks for. The callers of `drained` get the error that the broker shuts down.
+    /// Sends the frames that the state machine asks for. The callers of `drained` get the error
+    /// that the broker shuts down.
     fn tell(&self, state: &mut State, drained: Option<SessionId>) {
         while let Some(event) = state.machine.next_event() {
             match event {
@@ -330,7 +409,8 @@ impl Calls {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        // A panic in here is a broken invariant of volatile data; the calls that it concerns time out.
+        // A panic in here is a broken invariant of volatile data; the calls that it concerns time
+        // out.
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -345,19 +425,30 @@ impl State {
     }
 }
 
-/// Whether a responder that leaves says that it has not begun a call. Clients of a5a4c78 say so in the words of their errors only.
+/// Whether a responder that leaves says that it has not begun a call. Clients of a5a4c78 say so in
+/// the words of their errors only.
 fn is_not_started(response: &wire::CallResponse) -> bool {
     const IN_WORDS: [(ErrorCode, &str); 3] = [
         (ErrorCode::ResponderLost, "the responder is leaving; call again"),
         (ErrorCode::ResponderLost, "the responder has stopped serving"),
         (ErrorCode::NoResponders, "the responder stopped serving before it began with this call"),
     ];
-    let says = |error: &wire::Error| IN_WORDS.iter().any(|(code, words)| error.known_code() == Some(*code) && error.message == *words);
+    let says = |error: &wire::Error| {
+        IN_WORDS
+            .iter()
+            .any(|(code, words)| error.known_code() == Some(*code) && error.message == *words)
+    };
     response.not_started || response.error.as_ref().is_some_and(says)
 }
 
 /// The CALL for a responder: the encoded request, followed by the fields that the broker adds.
-fn put_call(out: &mut Vec<u8>, to: SubscriptionKey, call: CallId, request: &[u8], remaining_ms: u64) {
+fn put_call(
+    out: &mut Vec<u8>,
+    to: SubscriptionKey,
+    call: CallId,
+    request: &[u8],
+    remaining_ms: u64,
+) {
     let own = wire::Call {
         timeout_ms: remaining_ms.saturating_sub(BEGUN_MS).max(1),
         call_id: Bytes::copy_from_slice(&call.to_bytes()),

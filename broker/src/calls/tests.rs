@@ -1,4 +1,5 @@
-//! The shell around the machine, with outboxes and without sockets. Contracts and connections are tested from outside.
+//! The shell around the machine, with outboxes and without sockets. Contracts and connections are
+//! tested from outside.
 
 use std::sync::Arc;
 
@@ -22,7 +23,8 @@ struct Scene {
 fn scene() -> Scene {
     let metrics = Arc::new(Metrics::new());
     let policies = Arc::new(Policies::new(SchemaMode::Permissive));
-    let calls = Arc::new(Calls::new(Arc::new(Registry::new()), policies, Arc::clone(&metrics), 1 << 20));
+    let calls =
+        Arc::new(Calls::new(Arc::new(Registry::new()), policies, Arc::clone(&metrics), 1 << 20));
     let (responder, caller) = (Arc::new(Outbox::default()), Arc::new(Outbox::default()));
     calls.opened(RESPONDER.session, Arc::clone(&responder));
     calls.opened(CALLER, Arc::clone(&caller));
@@ -33,12 +35,21 @@ fn scene() -> Scene {
 
 fn ask(timeout_ms: u64) -> wire::Call {
     let headers = vec![wire::Header { name: "traceparent".into(), value: "00-a-b-01".into() }];
-    wire::Call { queue: "q".into(), payload: "ask".into(), headers, timeout_ms, ..wire::Call::default() }
+    wire::Call {
+        queue: "q".into(),
+        payload: "ask".into(),
+        headers,
+        timeout_ms,
+        ..wire::Call::default()
+    }
 }
 
 async fn next(outbox: &Outbox) -> Frame {
     let mut bytes = BytesMut::from(&outbox.take(Vec::new()).await.expect("an open outbox")[..]);
-    let frame = FrameDecoder::new(MAX_FRAME_BYTES).decode(&mut bytes).expect("frames").expect("a whole frame");
+    let frame = FrameDecoder::new(MAX_FRAME_BYTES)
+        .decode(&mut bytes)
+        .expect("frames")
+        .expect("a whole frame");
     assert!(bytes.is_empty(), "one frame at a time");
     frame
 }
@@ -61,9 +72,14 @@ async fn a_request_reaches_the_responder_whole_and_its_reply_the_caller() {
     scene.calls.call(CALLER, 9, Sender::default(), ask(1_500));
     let call = next_call(&scene.responder).await;
     assert_eq!(call.call_id.len(), 16);
-    let expected = wire::Call { call_id: call.call_id.clone(), subscription: 5, timeout_ms: 1_500, ..ask(0) };
+    let expected =
+        wire::Call { call_id: call.call_id.clone(), subscription: 5, timeout_ms: 1_500, ..ask(0) };
     assert_eq!(call, expected);
-    let response = wire::CallResponse { call_id: call.call_id, payload: "reply".into(), ..wire::CallResponse::default() };
+    let response = wire::CallResponse {
+        call_id: call.call_id,
+        payload: "reply".into(),
+        ..wire::CallResponse::default()
+    };
     scene.calls.respond(RESPONDER.session, None, Sender::default(), response.clone());
     let frame = next(&scene.caller).await;
     assert_eq!((frame.opcode, frame.request_id), (Opcode::CallResponse as u8, Some(9)));
@@ -107,21 +123,33 @@ async fn a_broker_that_stops_takes_no_calls_and_ends_those_that_it_cuts_off() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_call_that_was_not_begun_comes_whole_to_another_responder_also_from_clients_that_say_so_in_words() {
+async fn a_call_that_was_not_begun_comes_whole_to_another_responder_also_from_clients_that_say_so_in_words()
+ {
     let scene = scene();
-    let old = |code: ErrorCode, words: &str| wire::CallResponse { error: Some(code.with(words)), ..wire::CallResponse::default() };
+    let old = |code: ErrorCode, words: &str| wire::CallResponse {
+        error: Some(code.with(words)),
+        ..wire::CallResponse::default()
+    };
     for not_started in [
         wire::CallResponse { not_started: true, ..wire::CallResponse::default() },
         old(ErrorCode::ResponderLost, "the responder is leaving; call again"),
         old(ErrorCode::ResponderLost, "the responder has stopped serving"),
-        old(ErrorCode::NoResponders, "the responder stopped serving before it began with this call"),
+        old(
+            ErrorCode::NoResponders,
+            "the responder stopped serving before it began with this call",
+        ),
     ] {
         scene.calls.call(CALLER, 9, Sender::default(), ask(1_500));
         let call = next_call(&scene.responder).await;
-        let (other, key) = (Arc::new(Outbox::default()), SubscriptionKey { session: SessionId(3), number: 7 });
+        let (other, key) =
+            (Arc::new(Outbox::default()), SubscriptionKey { session: SessionId(3), number: 7 });
         scene.calls.opened(key.session, Arc::clone(&other));
         let bounds = Bounds { messages: 8, bytes: 1 << 20 };
-        scene.calls.serve(key, bounds, &wire::Consume { queue: "q".into(), subscription: 7, ..wire::Consume::default() });
+        scene.calls.serve(
+            key,
+            bounds,
+            &wire::Consume { queue: "q".into(), subscription: 7, ..wire::Consume::default() },
+        );
         scene.calls.respond(
             RESPONDER.session,
             None,
@@ -141,19 +169,31 @@ async fn what_cannot_be_given_back_fails_in_words_that_no_responder_uses() {
     let large = wire::Call { payload: vec![0; 1 << 20].into(), headers: Vec::new(), ..ask(0) };
     // More than the machine keeps, so that the last one cannot come back.
     scene.calls.credit(RESPONDER, Bounds { messages: 100, bytes: u64::MAX });
-    (0..17).for_each(|request_id| scene.calls.call(CALLER, request_id, Sender::default(), large.clone()));
-    let mut bytes = BytesMut::from(&scene.responder.take(Vec::new()).await.expect("an open outbox")[..]);
-    let frames = std::iter::from_fn(|| FrameDecoder::new(MAX_FRAME_BYTES).decode(&mut bytes).expect("frames"));
+    (0..17).for_each(|request_id| {
+        scene.calls.call(CALLER, request_id, Sender::default(), large.clone())
+    });
+    let mut bytes =
+        BytesMut::from(&scene.responder.take(Vec::new()).await.expect("an open outbox")[..]);
+    let frames = std::iter::from_fn(|| {
+        FrameDecoder::new(MAX_FRAME_BYTES).decode(&mut bytes).expect("frames")
+    });
     let last = wire::Call::decode(frames.last().expect("calls").payload).expect("a CALL");
     let words = ErrorCode::ResponderLost.with("the responder is leaving; call again");
     scene.calls.respond(
         RESPONDER.session,
         None,
         Sender::default(),
-        wire::CallResponse { call_id: last.call_id, error: Some(words), ..wire::CallResponse::default() },
+        wire::CallResponse {
+            call_id: last.call_id,
+            error: Some(words),
+            ..wire::CallResponse::default()
+        },
     );
-    let response = wire::CallResponse::decode(next(&scene.caller).await.payload).expect("a CALL_RESPONSE");
-    assert!(!is_not_started(&response) && response.error.expect("an error").name == "responder-lost");
+    let response =
+        wire::CallResponse::decode(next(&scene.caller).await.payload).expect("a CALL_RESPONSE");
+    assert!(
+        !is_not_started(&response) && response.error.expect("an error").name == "responder-lost"
+    );
 }
 
 #[test]

@@ -1,7 +1,8 @@
-//! Who calls a queue and who serves it, by connection, with the contract that each was generated from.
+//! Who calls a queue and who serves it, by connection, with the contract that each was generated
+//! from.
 //!
-//! SCHEMA_CLIENTS reports it. The shard (`shard/admin/clients/seen.rs`) has the clients' names, and takes a connection's entries over when
-//! it closes.
+//! SCHEMA_CLIENTS reports it. The shard (`shard/admin/clients/seen.rs`) has the clients' names, and
+//! takes a connection's entries over when it closes.
 
 use qwerq_core::SessionId;
 use rustc_hash::FxHashMap;
@@ -9,7 +10,8 @@ use rustc_hash::FxHashMap;
 /// The most queues that are recorded for one connection.
 const QUEUES_MAX: usize = 1_000;
 
-/// Uses of one queue by one connection that are kept. They differ in their contract, of which a client has one or a few.
+/// Uses of one queue by one connection that are kept. They differ in their contract, of which a
+/// client has one or a few.
 const USES_MAX: usize = 16;
 
 /// One thing that a connection does with a queue.
@@ -53,7 +55,10 @@ impl Uses {
     /// All that a connection did, by queue, which is forgotten here.
     pub(super) fn take(&mut self, session: SessionId) -> Vec<(String, CallUse)> {
         let queues = self.of.remove(&session).unwrap_or_default();
-        queues.into_iter().flat_map(|(queue, uses)| uses.into_iter().map(move |what| (queue.clone(), what))).collect()
+        queues
+            .into_iter()
+            .flat_map(|(queue, uses)| uses.into_iter().map(move |what| (queue.clone(), what)))
+            .collect()
     }
 }
 
@@ -70,7 +75,10 @@ mod tests {
         uses.used(SessionId(1), "pricing", true, b"no fingerprint");
         uses.used(SessionId(2), "orders", false, b"");
         assert_eq!(uses.of_queue("pricing").len(), 3);
-        assert_eq!(uses.of_queue("orders"), [(SessionId(2), CallUse { serves: false, contract: None })]);
+        assert_eq!(
+            uses.of_queue("orders"),
+            [(SessionId(2), CallUse { serves: false, contract: None })]
+        );
         assert_eq!(uses.take(SessionId(1)).len(), 3);
         assert_eq!(uses.of_queue("pricing"), []);
     }
@@ -78,7 +86,8 @@ mod tests {
     #[test]
     fn one_connection_is_remembered_with_so_many_queues_only() {
         let mut uses = Uses::default();
-        (0..QUEUES_MAX + 5).for_each(|number| uses.used(SessionId(1), &format!("q{number}"), false, b""));
+        (0..QUEUES_MAX + 5)
+            .for_each(|number| uses.used(SessionId(1), &format!("q{number}"), false, b""));
         assert_eq!(uses.take(SessionId(1)).len(), QUEUES_MAX);
     }
 }

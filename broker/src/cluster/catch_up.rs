@@ -1,7 +1,8 @@
-//! Lets a node find out whether it has applied all that was committed until now. Only then may it say that something does not exist.
+//! Lets a node find out whether it has applied all that was committed until now. Only then may it
+//! say that something does not exist.
 //!
-//! It sends nothing: Raft's requests say what is committed, also in an idle cluster. It does not know what the caller looks for. Read on in
-//! `net/mod.rs`, which asks before it refuses a token.
+//! It sends nothing: Raft's requests say what is committed, also in an idle cluster. It does not
+//! know what the caller looks for. Read on in `net/mod.rs`, which asks before it refuses a token.
 
 use std::time::Duration;
 
@@ -16,17 +17,21 @@ use crate::limits::{CATCH_UP_TIMEOUT, LEADER_HEARTBEAT};
 const POLL_INTERVAL: Duration = LEADER_HEARTBEAT.checked_div(5).expect("5 is not 0");
 
 impl Cluster {
-    /// Waits until this node has taken every entry that was committed before the call. A leader has them already.
+    /// Waits until this node has taken every entry that was committed before the call. A leader has
+    /// them already.
     ///
     /// # Errors
     /// `not-leader`: the node is empty, hears no leader, or is too far behind.
     pub(crate) async fn catch_up(&self) -> Result<(), wire::Error> {
         let (mut status, until) = (self.status(), Instant::now() + CATCH_UP_TIMEOUT);
-        // The next request may be old. The leader sends the one after it only when this node has answered, so that one is fresh.
+        // The next request may be old. The leader sends the one after it only when this node has
+        // answered, so that one is fresh.
         let fresh = status.announced.times + 2;
         let mut needed = None;
         while status.role != Role::Leader {
-            if status.announced.times >= fresh && status.applied_index >= *needed.get_or_insert(status.announced.committed_index) {
+            if status.announced.times >= fresh
+                && status.applied_index >= *needed.get_or_insert(status.announced.committed_index)
+            {
                 break;
             }
             if status.state != Some(State::Following) || Instant::now() >= until {

@@ -34,9 +34,15 @@ impl ClusterConfig {
         });
         // A colon within brackets is an IPv6 address's.
         let (host, port) = match advertised.rsplit_once(':') {
-            Some((host, port)) if !port.contains(']') => (host.to_owned(), port.parse().unwrap_or(raft)),
+            Some((host, port)) if !port.contains(']') => {
+                (host.to_owned(), port.parse().unwrap_or(raft))
+            }
             _ => (advertised, raft),
         };
-        Address { raft: format!("{host}:{port}"), client: format!("{host}:{client}"), http: format!("{host}:{http}") }
+        Address {
+            raft: format!("{host}:{port}"),
+            client: format!("{host}:{client}"),
+            http: format!("{host}:{http}"),
+        }
     }
 }

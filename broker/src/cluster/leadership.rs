@@ -9,7 +9,8 @@ use crate::limits::{PROPOSAL_TIMEOUT, QUORUM_TIMEOUT};
 pub(crate) struct Leadership {
     /// The term in which the shard serves.
     serving: Option<u64>,
-    /// The serial number of the last proposal. It begins at random, so that proposals from before a restart do not match.
+    /// The serial number of the last proposal. It begins at random, so that proposals from before a
+    /// restart do not match.
     serial: u64,
     /// The proposed Epoch entry that will begin a leadership.
     asked: Option<Asked>,
@@ -49,11 +50,13 @@ impl Leadership {
         self.serial
     }
 
-    /// The term and serial number for the Epoch entry that begins a leadership, if one is to be proposed now. `term` is the term in which
-    /// this node leads and holds the lease.
+    /// The term and serial number for the Epoch entry that begins a leadership, if one is to be
+    /// proposed now. `term` is the term in which this node leads and holds the lease.
     pub(crate) fn seeks(&mut self, term: Option<u64>, now: Instant) -> Option<(u64, u64)> {
         let term = term.filter(|_| self.serving.is_none())?;
-        let waits = |asked: Asked| asked.term == term && now.saturating_duration_since(asked.at) < QUORUM_TIMEOUT;
+        let waits = |asked: Asked| {
+            asked.term == term && now.saturating_duration_since(asked.at) < QUORUM_TIMEOUT
+        };
         if self.asked.is_some_and(waits) {
             return None;
         }
@@ -62,8 +65,8 @@ impl Leadership {
         Some((term, serial))
     }
 
-    /// Whether a turn that was admitted in the term `admitted` is valid as an entry of `term`. Raft may append it in a later term of the
-    /// same node, when the state has changed.
+    /// Whether a turn that was admitted in the term `admitted` is valid as an entry of `term`. Raft
+    /// may append it in a later term of the same node, when the state has changed.
     pub(crate) fn counts(admitted: u64, term: u64) -> bool {
         admitted == term
     }
@@ -72,7 +75,9 @@ impl Leadership {
     pub(crate) fn applied(&self, serial: u64, leads: Option<u64>) -> LeadershipChange {
         match self.asked {
             _ if self.serving.is_some() => LeadershipChange::Ends,
-            Some(asked) if asked.serial == serial && leads == Some(asked.term) => LeadershipChange::Begins(asked.term),
+            Some(asked) if asked.serial == serial && leads == Some(asked.term) => {
+                LeadershipChange::Begins(asked.term)
+            }
             _ => LeadershipChange::None,
         }
     }
@@ -89,9 +94,15 @@ impl Leadership {
         self.serving = None;
     }
 
-    /// Whether a leader keeps waiting for a proposal that it made at `since`. It waits longer while a quorum follows it, because a large
-    /// proposal may be on a slow link.
-    pub(crate) fn waits(&self, since: Instant, now: Instant, raft_term: Option<u64>, is_followed: bool) -> bool {
+    /// Whether a leader keeps waiting for a proposal that it made at `since`. It waits longer while
+    /// a quorum follows it, because a large proposal may be on a slow link.
+    pub(crate) fn waits(
+        &self,
+        since: Instant,
+        now: Instant,
+        raft_term: Option<u64>,
+        is_followed: bool,
+    ) -> bool {
         let timeout = if is_followed { PROPOSAL_TIMEOUT } else { QUORUM_TIMEOUT };
         raft_term == self.serving && now.saturating_duration_since(since) < timeout
     }
@@ -116,9 +127,21 @@ mod tests {
         let now = Instant::now();
         let (term, serial) = leadership.seeks(Some(4), now).expect("it leads and does not serve");
         assert_eq!(term, 4);
-        assert_eq!(leadership.applied(serial.wrapping_add(1), Some(4)), LeadershipChange::None, "somebody else's");
-        assert_eq!(leadership.applied(serial, Some(6)), LeadershipChange::None, "won again in the meantime");
-        assert_eq!(leadership.applied(serial, None), LeadershipChange::None, "lost in the meantime");
+        assert_eq!(
+            leadership.applied(serial.wrapping_add(1), Some(4)),
+            LeadershipChange::None,
+            "somebody else's"
+        );
+        assert_eq!(
+            leadership.applied(serial, Some(6)),
+            LeadershipChange::None,
+            "won again in the meantime"
+        );
+        assert_eq!(
+            leadership.applied(serial, None),
+            LeadershipChange::None,
+            "lost in the meantime"
+        );
         assert_eq!(leadership.applied(serial, Some(4)), LeadershipChange::Begins(4));
         leadership.begin(4);
         assert_eq!(leadership.serving(), Some(4));

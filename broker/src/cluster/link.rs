@@ -1,4 +1,5 @@
-//! The shard's end of the cluster: it proposes turns, takes what is committed, and asks whether it may serve.
+//! The shard's end of the cluster: it proposes turns, takes what is committed, and asks whether it
+//! may serve.
 
 use std::collections::BTreeSet;
 use std::pin::pin;
@@ -74,13 +75,16 @@ pub(crate) struct Announced {
 impl NodeFlags {
     /// The flags of a node that starts now.
     pub(crate) fn new(hard_state: &HardState) -> NodeFlags {
-        let has_followed = hard_state.vote.is_some_and(|vote| vote.leader_id.voted_for != Some(hard_state.node_id));
+        let has_followed = hard_state
+            .vote
+            .is_some_and(|vote| vote.leader_id.voted_for != Some(hard_state.node_id));
         NodeFlags { restarted: has_followed.then(now), ..NodeFlags::default() }
     }
 
     /// Whether a leader's lease may still rest on an answer that this node gave before it started.
     pub(crate) fn is_starting(&self) -> bool {
-        self.restarted.is_some_and(|restarted| now().saturating_duration_since(restarted) < ELECTION_MAX)
+        self.restarted
+            .is_some_and(|restarted| now().saturating_duration_since(restarted) < ELECTION_MAX)
     }
 
     /// The term that this node leads in, unless it hands over.
@@ -108,7 +112,10 @@ impl NodeFlags {
     /// A leader says that the entries below this index are committed.
     pub(crate) fn announce(&self, committed_index: u64) {
         let mut announced = self.announced.lock().unwrap_or_else(PoisonError::into_inner);
-        *announced = Announced { times: announced.times + 1, committed_index: committed_index.max(announced.committed_index) };
+        *announced = Announced {
+            times: announced.times + 1,
+            committed_index: committed_index.max(announced.committed_index),
+        };
     }
 
     /// Records that a leader has contacted this node now.
@@ -117,7 +124,8 @@ impl NodeFlags {
     }
 }
 
-/// The lease of one term, for the writers of connections. It stays open during a transfer, so that the last replies are sent.
+/// The lease of one term, for the writers of connections. It stays open during a transfer, so that
+/// the last replies are sent.
 #[derive(Debug)]
 pub(crate) struct TermFence {
     term: u64,
@@ -127,7 +135,8 @@ pub(crate) struct TermFence {
 
 impl Fence for TermFence {
     fn is_open(&self) -> bool {
-        self.flags.led.load(Ordering::Acquire) == self.term && self.lease.holds(self.term, Moment::now())
+        self.flags.led.load(Ordering::Acquire) == self.term
+            && self.lease.holds(self.term, Moment::now())
     }
 }
 
@@ -142,7 +151,8 @@ pub(crate) struct CommittedEntry {
     pub(crate) turn: Option<(Bytes, Position)>,
 }
 
-/// The link between a shard and its cluster. Dropping it stops Raft and closes the journal, and waits for both.
+/// The link between a shard and its cluster. Dropping it stops Raft and closes the journal, and
+/// waits for both.
 pub(crate) struct Link<F: Files = DiskFiles> {
     pub(crate) raft: openraft::Raft<Raft>,
     pub(crate) log: Log<F>,
@@ -153,7 +163,8 @@ pub(crate) struct Link<F: Files = DiskFiles> {
     pub(crate) applied_state: AppliedState,
     /// The journal's segment with the last turn of it; 0: there was none since the start.
     pub(crate) segment: u32,
-    /// Raft's answers to proposals. They are unused, but openraft logs a warning if their receivers are dropped.
+    /// Raft's answers to proposals. They are unused, but openraft logs a warning if their receivers
+    /// are dropped.
     pub(crate) answers: Vec<oneshot::Receiver<openraft::raft::ClientWriteResult<Raft>>>,
     pub(crate) stop: Option<oneshot::Sender<()>>,
     pub(crate) thread: Option<JoinHandle<()>>,
@@ -194,7 +205,8 @@ impl<F: Files> Link<F> {
         TermFence { term, lease: Arc::clone(&self.lease), flags: Arc::clone(&self.flags) }
     }
 
-    /// Waits until the leader of `term` may serve, unless it does not lead any more or that takes too long.
+    /// Waits until the leader of `term` may serve, unless it does not lead any more or that takes
+    /// too long.
     pub(crate) fn await_lease(&self, term: u64) -> bool {
         const POLL_INTERVAL: Duration = Duration::from_millis(5);
         let until = now() + QUORUM_TIMEOUT;
@@ -224,7 +236,9 @@ impl<F: Files> Link<F> {
         if self.flags.low.swap(is_low, Ordering::AcqRel) != is_low {
             self.log.set_low(is_low);
         }
-        Shortage::find(|write| own.stops(write) || self.lease.lacks_room(write, false, Moment::now()))
+        Shortage::find(|write| {
+            own.stops(write) || self.lease.lacks_room(write, false, Moment::now())
+        })
     }
 
     /// Records the term in which the shard serves.
@@ -242,8 +256,12 @@ impl<F: Files> Link<F> {
         self.queue.attend();
         let proposed = pin!(self.raft.client_write_ff(Turn::new(turn)));
         // This only queues the proposal. A stopped Raft shows as an interruption.
-        if let std::task::Poll::Ready(Ok(answer)) = proposed.poll(&mut Context::from_waker(Waker::noop())) {
-            self.answers.retain_mut(|answer| matches!(answer.try_recv(), Err(oneshot::error::TryRecvError::Empty)));
+        if let std::task::Poll::Ready(Ok(answer)) =
+            proposed.poll(&mut Context::from_waker(Waker::noop()))
+        {
+            self.answers.retain_mut(|answer| {
+                matches!(answer.try_recv(), Err(oneshot::error::TryRecvError::Empty))
+            });
             self.answers.push(answer);
         }
     }
@@ -258,7 +276,8 @@ impl<F: Files> Link<F> {
         self.queue.may_leave()
     }
 
-    /// Waits for the next committed entry. `None`: the node's state has changed, or `until` has come.
+    /// Waits for the next committed entry. `None`: the node's state has changed, or `until` has
+    /// come.
     pub(crate) fn wait(&mut self, until: Instant) -> Option<CommittedEntry> {
         self.queue.wait(until).map(|committed| self.applicable(committed))
     }
@@ -278,7 +297,11 @@ impl<F: Files> Link<F> {
             Content::Blank => None,
         };
         self.flags.applied.store(log_id.index + 1, Ordering::Release);
-        CommittedEntry { index: record::journal_index(log_id.index), term: log_id.leader_id.term, turn }
+        CommittedEntry {
+            index: record::journal_index(log_id.index),
+            term: log_id.leader_id.term,
+            turn,
+        }
     }
 
     /// The journal's index of the last entry that was taken.
@@ -301,7 +324,8 @@ impl<F: Files> Link<F> {
         self.log.disk_bytes()
     }
 
-    /// A checkpoint through the journal's record `index` is durable. The segments `kept` have messages that are still needed.
+    /// A checkpoint through the journal's record `index` is durable. The segments `kept` have
+    /// messages that are still needed.
     pub(crate) fn checkpointed(&self, index: u64, kept: BTreeSet<u32>) {
         self.log.checkpointed(index, kept);
         let trigger = self.raft.trigger();

@@ -1,7 +1,9 @@
-//! The cluster: several brokers that keep the same state by Raft over their journals, one of which leads and serves clients.
+//! The cluster: several brokers that keep the same state by Raft over their journals, one of which
+//! leads and serves clients.
 //!
-//! The only place that names openraft. It decides who leads and what is committed; what an entry means is the core's, and when one is
-//! applied is the shard's. What others see of it is in `status.rs`.
+//! The only place that names openraft. It decides who leads and what is committed; what an entry
+//! means is the core's, and when one is applied is the shard's. What others see of it is in
+//! `status.rs`.
 
 mod bootstrap;
 mod catch_up;
@@ -22,7 +24,9 @@ mod status;
 mod tests;
 pub(crate) mod turn;
 
-pub(crate) use bootstrap::data_dir::{DataDirError, begin_incoming, has_node_files, holds_data, name_for_damaged, replace_damaged};
+pub(crate) use bootstrap::data_dir::{
+    DataDirError, begin_incoming, has_node_files, holds_data, name_for_damaged, replace_damaged,
+};
 pub use bootstrap::recovery::{Recovery, RecoveryError, Survivor};
 pub use config::ClusterConfig;
 pub(crate) use leadership::{LEASE_POLL_INTERVAL, Leadership, LeadershipChange};

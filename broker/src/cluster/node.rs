@@ -1,5 +1,6 @@
-//! A node of a cluster: its identity, its directories, and the thread that runs Raft and the connections to other nodes. After it has
-//! received a snapshot, the node restarts Raft and the shard on the new files.
+//! A node of a cluster: its identity, its directories, and the thread that runs Raft and the
+//! connections to other nodes. After it has received a snapshot, the node restarts Raft and the
+//! shard on the new files.
 
 use std::collections::BTreeMap;
 use std::net::TcpListener;
@@ -22,7 +23,10 @@ use super::membership::formats::Formats;
 use super::membership::known_members::KnownMembers;
 use super::membership::superseded;
 use super::network::log_throttle::LogThrottle;
-use super::network::{Dialler, FrontEnds, Heartbeats, Hops, Identity, NodeAddresses, Server, pass_on_refusals, pre_vote, serve};
+use super::network::{
+    Dialler, FrontEnds, Heartbeats, Hops, Identity, NodeAddresses, Server, pass_on_refusals,
+    pre_vote, serve,
+};
 use super::raft::applied_state::AppliedState;
 use super::raft::apply_queue::ApplyQueue;
 use super::raft::election;
@@ -50,7 +54,10 @@ pub enum MemberError {
     #[error(transparent)]
     HardState(#[from] Box<dyn std::error::Error + Send + Sync>),
     /// The directory is another node's.
-    #[error("it belongs to node {found}, not to node {wanted}; start with --cluster-node-id {found}, or choose another --data-dir")]
+    #[error(
+        "it belongs to node {found}, not to node {wanted}; start with --cluster-node-id {found}, \
+         or choose another --data-dir"
+    )]
     OtherNode {
         /// Whose it is.
         found: u64,
@@ -62,14 +69,16 @@ pub enum MemberError {
     Member,
     /// The directory holds a lone broker's data.
     #[error(
-        "it holds the data of a broker that ran alone; add --cluster-bootstrap to make it the first node of a cluster, or choose an empty \
-         --data-dir for a node that is to join one"
+        "it holds the data of a broker that ran alone; add --cluster-bootstrap to make it the \
+         first node of a cluster, or choose an empty --data-dir for a node that is to join one"
     )]
     Alone,
-    /// The directory holds data, and the nodes that this one was to begin a cluster with are in one.
+    /// The directory holds data, and the nodes that this one was to begin a cluster with are in
+    /// one.
     #[error(
-        "it holds data of its own, and node {node} of --cluster-peers is in cluster {cluster}, which has other data; to join that cluster, \
-         choose an empty --data-dir; to begin another cluster with this data, take that cluster's nodes out of --cluster-peers"
+        "it holds data of its own, and node {node} of --cluster-peers is in cluster {cluster}, \
+         which has other data; to join that cluster, choose an empty --data-dir; to begin another \
+         cluster with this data, take that cluster's nodes out of --cluster-peers"
     )]
     TwoClusters {
         /// A member.
@@ -79,9 +88,10 @@ pub enum MemberError {
     },
     /// It has begun a cluster alone and is a member of another one.
     #[error(
-        "it belongs to cluster {own}, which this node began alone although it is a member of cluster {other}. Cluster {other} goes on, \
-         with the data from before. This directory has what clients have published here meanwhile: move it away, and start the node with \
-         an empty directory, which the other nodes fill"
+        "it belongs to cluster {own}, which this node began alone although it is a member of \
+         cluster {other}. Cluster {other} goes on, with the data from before. This directory has \
+         what clients have published here meanwhile: move it away, and start the node with an \
+         empty directory, which the other nodes fill"
     )]
     GivesWay {
         /// What it has begun.
@@ -94,8 +104,8 @@ pub enum MemberError {
     Recovering,
     /// Its cluster was recovered from another node.
     #[error(
-        "it belongs to cluster {own}, whose majority was lost, and which goes on as cluster {other}; empty the directory, start the node, \
-         and add it with `qwer-q cluster add`"
+        "it belongs to cluster {own}, whose majority was lost, and which goes on as cluster \
+         {other}; empty the directory, start the node, and add it with `qwer-q cluster add`"
     )]
     Recovered {
         /// What is in the directory.
@@ -105,8 +115,9 @@ pub enum MemberError {
     },
     /// The votes of a member are gone.
     #[error(
-        "it holds the data of a node of a cluster, but not the file {}, without which the node could vote twice. If the other nodes run, \
-         start this one with an empty directory, and they fill it. If it was the only one, or a majority is lost for good, `qwer-q cluster \
+        "it holds the data of a node of a cluster, but not the file {}, without which the node \
+         could vote twice. If the other nodes run, start this one with an empty directory, and \
+         they fill it. If it was the only one, or a majority is lost for good, `qwer-q cluster \
          recover` goes on with what is there",
         super::raft::hard_state::NAME
     )]
@@ -216,7 +227,8 @@ impl Node {
         let view = Arc::new(View::default());
         let (sender, receiver) = mpsc::unbounded_channel();
         let cluster = {
-            let (view, identity, hops) = (Arc::clone(&view), Arc::clone(&identity), Hops::new(Arc::clone(&identity)));
+            let (view, identity, hops) =
+                (Arc::clone(&view), Arc::clone(&identity), Hops::new(Arc::clone(&identity)));
             Cluster::new(move || view.status(&identity), sender).with_hops(hops)
         };
         let changes = Arc::new(tokio::sync::Mutex::new(receiver));
@@ -238,7 +250,11 @@ impl Node {
 
     /// Lets the hard state take space from `reserve` when the disk is full.
     pub(crate) fn with_reserve(self, reserve: &Arc<Reserve>) -> Node {
-        Node { files: self.files.with_reserve(Arc::clone(reserve)), reserve: Arc::clone(reserve), ..self }
+        Node {
+            files: self.files.with_reserve(Arc::clone(reserve)),
+            reserve: Arc::clone(reserve),
+            ..self
+        }
     }
 
     /// The nodes that this one has to ask before it begins a cluster.
@@ -252,13 +268,15 @@ impl Node {
             let store = Store::open(&self.data_dir.join("store"), StoreOptions::default());
             // A node whose bootstrap was interrupted has not voted yet.
             let founds = |applied_state: &AppliedState| {
-                applied_state.is_first() && applied_state.membership.membership().voter_ids().eq([self.config.node_id])
+                applied_state.is_first()
+                    && applied_state.membership.membership().voter_ids().eq([self.config.node_id])
             };
-            store
-                .and_then(|store| AppliedState::of(&store))
-                .is_ok_and(|applied_state| applied_state.is_some_and(|applied_state| !founds(&applied_state)))
+            store.and_then(|store| AppliedState::of(&store)).is_ok_and(|applied_state| {
+                applied_state.is_some_and(|applied_state| !founds(&applied_state))
+            })
         };
-        data_dir::holds_data(&self.data_dir) && (KnownMembers::of(&self.data_dir).is_some() || has_mark())
+        data_dir::holds_data(&self.data_dir)
+            && (KnownMembers::of(&self.data_dir).is_some() || has_mark())
     }
 
     /// Whether this node must ask its peers before it may bootstrap a cluster.
@@ -267,51 +285,76 @@ impl Node {
             Some(hard_state) => hard_state.cluster_id.is_some(),
             None => self.has_lost_votes(),
         };
-        Ok(self.config.bootstrap && !is_member && self.beginning.get().is_none() && !self.peers().is_empty())
+        Ok(self.config.bootstrap
+            && !is_member
+            && self.beginning.get().is_none()
+            && !self.peers().is_empty())
     }
 
     /// Begins to ask them. `wake` is called when there is an outcome.
     pub(crate) fn ask(&self, wake: impl Fn() + Send + 'static) -> std::io::Result<BootstrapProbe> {
         let view = Arc::clone(&self.view);
-        let shows = move |waits| *view.waits.lock().unwrap_or_else(PoisonError::into_inner) = Some(waits);
-        BootstrapProbe::begin(Arc::clone(&self.identity), self.peers(), self.listener.try_clone()?, shows, wake)
+        let shows =
+            move |waits| *view.waits.lock().unwrap_or_else(PoisonError::into_inner) = Some(waits);
+        BootstrapProbe::begin(
+            Arc::clone(&self.identity),
+            self.peers(),
+            self.listener.try_clone()?,
+            shows,
+            wake,
+        )
     }
 
     /// Records the outcome.
     pub(crate) fn asked(&self, outcome: BootstrapDecision) {
         *self.view.waits.lock().unwrap_or_else(PoisonError::into_inner) = None;
         if let BootstrapDecision::Joins { node, cluster } = &outcome {
-            tracing::info!(node, cluster, "there is a cluster already, so this node does not begin one");
+            tracing::info!(
+                node,
+                cluster,
+                "there is a cluster already, so this node does not begin one"
+            );
         }
         // The peers are asked only once.
         let _ = self.beginning.set(outcome);
     }
 
-    /// Finishes interrupted work in the directories, and returns the hard state. `None`: the node must bootstrap a cluster.
+    /// Finishes interrupted work in the directories, and returns the hard state. `None`: the node
+    /// must bootstrap a cluster.
     pub(crate) fn prepare(&self) -> Result<Option<HardState>, MemberError> {
         data_dir::settle(&self.data_dir, &self.files)?;
         let found = HardState::load(&self.files)?;
         if let Some(hard_state) = &found {
             if hard_state.node_id != self.config.node_id {
-                return Err(MemberError::OtherNode { found: hard_state.node_id, wanted: self.config.node_id });
+                return Err(MemberError::OtherNode {
+                    found: hard_state.node_id,
+                    wanted: self.config.node_id,
+                });
             }
             let own = hard_state.cluster_id.clone().unwrap_or_default();
             match hard_state.gives_way_to.clone() {
                 None => {}
-                Some(Successor::Elected(other)) => return Err(MemberError::GivesWay { own, other }),
-                Some(Successor::Recovered(other)) => return Err(MemberError::Recovered { own, other }),
+                Some(Successor::Elected(other)) => {
+                    return Err(MemberError::GivesWay { own, other });
+                }
+                Some(Successor::Recovered(other)) => {
+                    return Err(MemberError::Recovered { own, other });
+                }
             }
             if hard_state.is_recovering {
                 return Err(MemberError::Recovering);
             }
         }
-        let begins = self.config.bootstrap && !matches!(self.beginning.get(), Some(BootstrapDecision::Joins { .. }));
+        let begins = self.config.bootstrap
+            && !matches!(self.beginning.get(), Some(BootstrapDecision::Joins { .. }));
         match found {
             Some(hard_state) if hard_state.cluster_id.is_some() || !begins => Ok(Some(hard_state)),
             None if self.has_lost_votes() => Err(MemberError::NoVotes),
             _ if begins => Ok(None),
             _ if data_dir::holds_data(&self.data_dir) => match self.beginning.get().cloned() {
-                Some(BootstrapDecision::Joins { node, cluster }) => Err(MemberError::TwoClusters { node, cluster }),
+                Some(BootstrapDecision::Joins { node, cluster }) => {
+                    Err(MemberError::TwoClusters { node, cluster })
+                }
                 Some(BootstrapDecision::Begins) | None => Err(MemberError::Alone),
             },
             _ => {
@@ -322,7 +365,8 @@ impl Node {
         }
     }
 
-    /// The applied state of a new cluster with only this node, after the journal's record `applied`.
+    /// The applied state of a new cluster with only this node, after the journal's record
+    /// `applied`.
     pub(crate) fn first_mark(&self, applied: Applied) -> AppliedState {
         let last = founding(applied);
         let members = BTreeMap::from([(self.config.node_id, self.identity.address.clone())]);
@@ -330,7 +374,8 @@ impl Node {
         AppliedState { last: Some(last), membership: StoredMembership::new(Some(last), membership) }
     }
 
-    /// Ends the bootstrap by saving the hard state. The store must have the first applied state already.
+    /// Ends the bootstrap by saving the hard state. The store must have the first applied state
+    /// already.
     pub(crate) fn begin(&self, applied: Applied) -> Result<HardState, MemberError> {
         let cluster_id = format!("{:032x}", rand::random::<u128>());
         let hard_state = HardState {
@@ -341,14 +386,27 @@ impl Node {
             ..HardState::new(self.config.node_id)
         };
         hard_state.save(&self.files)?;
-        KnownMembers::alone(&hard_state).save(&self.data_dir).map_err(|error| MemberError::HardState(Box::new(error)))?;
-        tracing::info!(cluster = hard_state.cluster_id, node = hard_state.node_id, "a cluster begins with this node");
+        KnownMembers::alone(&hard_state)
+            .save(&self.data_dir)
+            .map_err(|error| MemberError::HardState(Box::new(error)))?;
+        tracing::info!(
+            cluster = hard_state.cluster_id,
+            node = hard_state.node_id,
+            "a cluster begins with this node"
+        );
         Ok(hard_state)
     }
 
-    /// Moves damaged files aside, so that the node copies everything from its peers. The only node of a cluster keeps its files.
-    pub(crate) fn heal(&self, mut hard_state: HardState, damage: &dyn std::error::Error) -> Result<HardState, MemberError> {
-        if KnownMembers::of(&self.data_dir).is_some_and(|known| known.belongs_to(&hard_state) && known.is_alone()) {
+    /// Moves damaged files aside, so that the node copies everything from its peers. The only node
+    /// of a cluster keeps its files.
+    pub(crate) fn heal(
+        &self,
+        mut hard_state: HardState,
+        damage: &dyn std::error::Error,
+    ) -> Result<HardState, MemberError> {
+        if KnownMembers::of(&self.data_dir)
+            .is_some_and(|known| known.belongs_to(&hard_state) && known.is_alone())
+        {
             return Err(MemberError::OnlyCopy(chain(damage)));
         }
         hard_state.lose_log();
@@ -358,13 +416,14 @@ impl Node {
         tracing::error!(
             damage = %chain(damage),
             kept = %place.display(),
-            "THIS NODE'S FILES ARE DAMAGED. They were moved aside, and the node copies everything from the other nodes. It does not vote \
-             before that"
+            "THIS NODE'S FILES ARE DAMAGED. They were moved aside, and the node copies everything \
+             from the other nodes. It does not vote before that"
         );
         Ok(hard_state)
     }
 
-    /// Starts Raft on what the shard has opened. `wake` tells the shard to look for committed entries.
+    /// Starts Raft on what the shard has opened. `wake` tells the shard to look for committed
+    /// entries.
     pub(crate) fn start(
         &self,
         hard_state: HardState,
@@ -372,11 +431,16 @@ impl Node {
         wake: impl Fn() + Send + Sync + 'static,
     ) -> Result<Link, MemberError> {
         let Opened { store, journal, last } = opened;
-        let applied_state = AppliedState::of(&store).map_err(|error| MemberError::HardState(Box::new(error)))?.unwrap_or_default();
-        let last = last.map_or(applied_state.last.max(hard_state.purged), |(term, index)| Some(super::raft::record::log_id(term, index)));
+        let applied_state = AppliedState::of(&store)
+            .map_err(|error| MemberError::HardState(Box::new(error)))?
+            .unwrap_or_default();
+        let last = last.map_or(applied_state.last.max(hard_state.purged), |(term, index)| {
+            Some(super::raft::record::log_id(term, index))
+        });
         if hard_state.cluster_id.is_none() {
             tracing::info!(
-                "this node waits until it is added to a cluster: `qwer-q cluster add {}=HOST:PORT` at the leader",
+                "this node waits until it is added to a cluster: `qwer-q cluster add \
+                 {}=HOST:PORT` at the leader",
                 hard_state.node_id
             );
         }
@@ -406,8 +470,22 @@ impl Node {
         let (started, raft) = std::sync::mpsc::channel();
         let run = move || task.run(listener, machine, &started, stopped);
         let thread = std::thread::Builder::new().name("raft".to_owned()).spawn(run).map_err(io)?;
-        let raft = raft.recv().map_err(|_| MemberError::Raft("its thread has ended".to_owned()))?.map_err(MemberError::Raft)?;
-        Ok(Link { raft, log, queue, lease, flags, applied_state, segment: 0, answers: Vec::new(), stop: Some(stop), thread: Some(thread) })
+        let raft = raft
+            .recv()
+            .map_err(|_| MemberError::Raft("its thread has ended".to_owned()))?
+            .map_err(MemberError::Raft)?;
+        Ok(Link {
+            raft,
+            log,
+            queue,
+            lease,
+            flags,
+            applied_state,
+            segment: 0,
+            answers: Vec::new(),
+            stop: Some(stop),
+            thread: Some(thread),
+        })
     }
 }
 
@@ -444,15 +522,30 @@ impl Task {
             Err(error) => return drop(started.send(Err(error.to_string()))),
         };
         runtime.block_on(async {
-            let dialler = Dialler { identity: Arc::clone(&self.identity), log: self.log.clone(), lease: Arc::clone(&self.lease) };
+            let dialler = Dialler {
+                identity: Arc::clone(&self.identity),
+                log: self.log.clone(),
+                lease: Arc::clone(&self.lease),
+            };
             let settings = Arc::new(config(&self.name));
-            let raft = openraft::Raft::new(self.identity.node_id, settings, dialler, self.log.clone(), machine).await;
+            let raft = openraft::Raft::new(
+                self.identity.node_id,
+                settings,
+                dialler,
+                self.log.clone(),
+                machine,
+            )
+            .await;
             let raft = match raft {
                 Ok(raft) => raft,
                 Err(error) => return drop(started.send(Err(chain(&error)))),
             };
-            let running =
-                Running { metrics: raft.metrics(), log: self.log.clone(), lease: Arc::clone(&self.lease), flags: Arc::clone(&self.flags) };
+            let running = Running {
+                metrics: raft.metrics(),
+                log: self.log.clone(),
+                lease: Arc::clone(&self.lease),
+                flags: Arc::clone(&self.flags),
+            };
             *self.view.lock() = Some(running);
             let _ = started.send(Ok(raft.clone()));
             self.run_background_tasks(listener, &raft, stopped).await;
@@ -463,8 +556,15 @@ impl Task {
     }
 
     /// Everything but Raft itself, until the node stops.
-    async fn run_background_tasks(&self, listener: TcpListener, raft: &openraft::Raft<Raft>, stopped: oneshot::Receiver<()>) {
-        let listener = listener.set_nonblocking(true).and_then(|()| tokio::net::TcpListener::from_std(listener));
+    async fn run_background_tasks(
+        &self,
+        listener: TcpListener,
+        raft: &openraft::Raft<Raft>,
+        stopped: oneshot::Receiver<()>,
+    ) {
+        let listener = listener
+            .set_nonblocking(true)
+            .and_then(|()| tokio::net::TcpListener::from_std(listener));
         let listener = match listener {
             Ok(listener) => listener,
             Err(error) => {
@@ -521,15 +621,26 @@ impl Task {
                 heartbeats.beat(),
                 watch.follow(raft),
                 election::watch(raft, &self.log, &self.flags, &self.lease, |id, address, last| {
-                    let (identity, cluster) = (Arc::clone(&self.identity), self.log.hard_state().cluster_id);
+                    let (identity, cluster) =
+                        (Arc::clone(&self.identity), self.log.hard_state().cluster_id);
                     async move { pre_vote(&identity, cluster, id, &address.raft, last).await.ok() }
                 }),
                 async {
                     let mut recovered_as = self.identity.recovered_as.subscribe();
-                    let cluster = recovered_as.wait_for(Option::is_some).await.ok().and_then(|cluster| cluster.clone());
+                    let cluster = recovered_as
+                        .wait_for(Option::is_some)
+                        .await
+                        .ok()
+                        .and_then(|cluster| cluster.clone());
                     if let Some(cluster) = cluster {
                         // A log that has failed ends the node as well.
-                        let _ = superseded::supersede(&self.log, &self.flags, &self.queue, Successor::Recovered(cluster)).await;
+                        let _ = superseded::supersede(
+                            &self.log,
+                            &self.flags,
+                            &self.queue,
+                            Successor::Recovered(cluster),
+                        )
+                        .await;
                     }
                 },
                 async {
@@ -563,14 +674,18 @@ impl View {
         let node_id = identity.node_id;
         let running = self.lock().clone();
         let waits = self.waits.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        let Some(Running { metrics, log, lease, flags }) = running else { return unknown(node_id, waits.as_ref()) };
+        let Some(Running { metrics, log, lease, flags }) = running else {
+            return unknown(node_id, waits.as_ref());
+        };
         let metrics = metrics.borrow().clone();
         let hard_state = log.hard_state();
         let now = Moment::now();
         let state = State::of(&log, &flags, &lease);
         let serves = state.rights().serves && flags.serving.load(Ordering::Acquire) != 0;
         // One that is not heard any more is not named: clients would wait for it.
-        let leader = metrics.current_leader.filter(|leader| if *leader == node_id { serves } else { election::has_recent_leader(&flags) });
+        let leader = metrics.current_leader.filter(|leader| {
+            if *leader == node_id { serves } else { election::has_recent_leader(&flags) }
+        });
         let last_log_index = metrics.last_log_index.map_or(0, |index| index + 1);
         let membership = metrics.membership_config.membership();
         let voters = super::membership::voters::shown(membership);
@@ -583,12 +698,21 @@ impl View {
         };
         let member = |(id, address): (&u64, &Address)| {
             let voter = voters.contains(id);
-            let matched = metrics.replication.as_ref().filter(|_| serves).and_then(|nodes| nodes.get(id)).copied().flatten();
+            let matched = metrics
+                .replication
+                .as_ref()
+                .filter(|_| serves)
+                .and_then(|nodes| nodes.get(id))
+                .copied()
+                .flatten();
             let matched_index = match *id == node_id && serves {
                 true => Some(last_log_index),
                 false => matched.map(|matched| matched.index + 1),
             };
-            let contact = lease.last_contact(*id).filter(|_| serves && *id != node_id).map(|at| now.since(at));
+            let contact = lease
+                .last_contact(*id)
+                .filter(|_| serves && *id != node_id)
+                .map(|at| now.since(at));
             Member {
                 id: *id,
                 raft_address: address.raft.clone(),
@@ -606,9 +730,18 @@ impl View {
                 },
                 matched_index,
                 lag: matched_index.map(|matched| last_log_index.saturating_sub(matched)),
-                last_contact_ms: contact.map(|contact| u64::try_from(contact.as_millis()).unwrap_or(u64::MAX)),
-                missing_bytes: if *id == node_id { flags.missing_bytes.load(Ordering::Acquire) } else { lease.missing_bytes(*id) },
-                format: if *id == node_id { Some(Format::NEWEST.0) } else { identity.formats.of(*id) },
+                last_contact_ms: contact
+                    .map(|contact| u64::try_from(contact.as_millis()).unwrap_or(u64::MAX)),
+                missing_bytes: if *id == node_id {
+                    flags.missing_bytes.load(Ordering::Acquire)
+                } else {
+                    lease.missing_bytes(*id)
+                },
+                format: if *id == node_id {
+                    Some(Format::NEWEST.0)
+                } else {
+                    identity.formats.of(*id)
+                },
             }
         };
         let applied_index = flags.applied.load(Ordering::Acquire);
@@ -620,7 +753,8 @@ impl View {
             leader,
             last_log_index,
             last_log_term: log.last().map_or(0, |last| last.leader_id.term),
-            committed_index: applied_index.max(metrics.last_applied.map_or(0, |last| last.index + 1)),
+            committed_index: applied_index
+                .max(metrics.last_applied.map_or(0, |last| last.index + 1)),
             applied_index,
             announced: flags.announced(),
             is_current: serves || flags.readiness.is_current(),

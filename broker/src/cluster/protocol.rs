@@ -50,7 +50,8 @@ impl Member {
 }
 
 impl Cluster {
-    /// Carries out a change that the caller has the right for; it may take as long as a node needs to copy everything.
+    /// Carries out a change that the caller has the right for; it may take as long as a node needs
+    /// to copy everything.
     ///
     /// # Errors
     /// The error for the client.
@@ -75,7 +76,8 @@ pub(crate) fn change(change: wire::ClusterChange) -> Result<Change, wire::Error>
         Some(Wire::Add(node)) => add(node.id, node.raft_address),
         Some(Wire::Remove(id)) => Ok(Change::Remove { id }),
         Some(Wire::Transfer(id)) => Ok(Change::Transfer { id }),
-        None => Err(ErrorCode::InvalidArgument.with("CLUSTER_CHANGE says neither add nor remove nor transfer")),
+        None => Err(ErrorCode::InvalidArgument
+            .with("CLUSTER_CHANGE says neither add nor remove nor transfer")),
     }
 }
 
@@ -85,16 +87,25 @@ pub(crate) fn change(change: wire::ClusterChange) -> Result<Change, wire::Error>
 /// `invalid-argument`
 fn add(id: u64, raft_address: String) -> Result<Change, wire::Error> {
     if id == 0 {
-        return Err(ErrorCode::InvalidArgument.with("node numbers begin with 1; use the --cluster-node-id of the node"));
+        return Err(ErrorCode::InvalidArgument
+            .with("node numbers begin with 1; use the --cluster-node-id of the node"));
     }
     if raft_address.contains(['@', '?']) {
-        return Err(ErrorCode::InvalidArgument.with("the address of a node has no user, password or query; write HOST:PORT"));
+        return Err(ErrorCode::InvalidArgument
+            .with("the address of a node has no user, password or query; write HOST:PORT"));
     }
-    let is_host = |host: &str| (1..=HOST_BYTES_MAX).contains(&host.len()) && host.bytes().all(|byte| byte.is_ascii_graphic());
-    let is_port = |port: &str| port.len() <= "65535".len() && port.parse::<u16>().is_ok_and(|port| port != 0);
+    let is_host = |host: &str| {
+        (1..=HOST_BYTES_MAX).contains(&host.len())
+            && host.bytes().all(|byte| byte.is_ascii_graphic())
+    };
+    let is_port =
+        |port: &str| port.len() <= "65535".len() && port.parse::<u16>().is_ok_and(|port| port != 0);
     if !raft_address.rsplit_once(':').is_some_and(|(host, port)| is_host(host) && is_port(port)) {
         let raft_address = excerpt(&raft_address);
-        let text = format!("`{raft_address}` is not HOST:PORT; give the address of the node for other nodes, such as 10.0.0.4:9878");
+        let text = format!(
+            "`{raft_address}` is not HOST:PORT; give the address of the node for other nodes, \
+             such as 10.0.0.4:9878"
+        );
         return Err(ErrorCode::InvalidArgument.with(text));
     }
     Ok(Change::Add { id, raft_address })
@@ -102,7 +113,8 @@ fn add(id: u64, raft_address: String) -> Result<Change, wire::Error> {
 
 /// The answer of a standalone broker to each cluster request.
 pub fn runs_alone() -> wire::Error {
-    ErrorCode::Unsupported.with("this broker runs alone; start it with --cluster-node-id, see docs/clustering.md")
+    ErrorCode::Unsupported
+        .with("this broker runs alone; start it with --cluster-node-id, see docs/clustering.md")
 }
 
 impl From<ClusterError> for wire::Error {
@@ -125,7 +137,10 @@ mod tests {
             let node = wire::ClusterNode { id, raft_address: address.to_owned() };
             change(wire::ClusterChange { change: Some(wire::cluster_change::Change::Add(node)) })
         };
-        assert_eq!(add(4, "[::1]:9878").unwrap(), Change::Add { id: 4, raft_address: "[::1]:9878".to_owned() });
+        assert_eq!(
+            add(4, "[::1]:9878").unwrap(),
+            Change::Add { id: 4, raft_address: "[::1]:9878".to_owned() }
+        );
         for (id, address) in [
             (0, "a:1"),
             (4, ""),
@@ -137,7 +152,11 @@ mod tests {
             (4, "a\nb:1"),
             (4, &format!("{}:1", "a".repeat(256))),
         ] {
-            assert_eq!(add(id, address).unwrap_err().known_code(), Some(ErrorCode::InvalidArgument), "{id} {address}");
+            assert_eq!(
+                add(id, address).unwrap_err().known_code(),
+                Some(ErrorCode::InvalidArgument),
+                "{id} {address}"
+            );
         }
         assert!(change(wire::ClusterChange::default()).is_err());
     }

@@ -1,5 +1,5 @@
-//! The states of a node, and what it may do in each. Votes, campaigns, answers to leaders, `/readyz`, `cluster status` and
-//! docs/clustering.md follow this table.
+//! The states of a node, and what it may do in each. Votes, campaigns, answers to leaders,
+//! `/readyz`, `cluster status` and docs/clustering.md follow this table.
 
 use std::sync::atomic::Ordering;
 
@@ -15,7 +15,8 @@ use crate::files::Files;
 pub enum State {
     /// It was elected, and holds the lease.
     Leading,
-    /// It has just started, and has heard no leader yet. A leader's lease may still depend on it: `raft/lease.rs`.
+    /// It has just started, and has heard no leader yet. A leader's lease may still depend on it:
+    /// `raft/lease.rs`.
     Starting,
     /// It hears a leader.
     Following,

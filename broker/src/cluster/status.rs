@@ -1,6 +1,8 @@
-//! What the rest of the broker sees of the cluster: its status as plain values, and [`Cluster`], the handle for asking and changing it.
+//! What the rest of the broker sees of the cluster: its status as plain values, and [`Cluster`],
+//! the handle for asking and changing it.
 //!
-//! It names no type of Raft. The other side of the handle is `node.rs`, or a test that calls [`Cluster::new`].
+//! It names no type of Raft. The other side of the handle is `node.rs`, or a test that calls
+//! [`Cluster::new`].
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -60,7 +62,8 @@ pub struct ClusterStatus {
     pub leader: Option<u64>,
     /// The last entry of this node's log.
     pub last_log_index: u64,
-    /// The term of that entry. It says which of two logs is newer, which the node's own term does not.
+    /// The term of that entry. It says which of two logs is newer, which the node's own term does
+    /// not.
     pub last_log_term: u64,
     /// The last entry that it knows to be committed.
     pub committed_index: u64,
@@ -105,11 +108,13 @@ pub struct Member {
     pub matched_index: Option<u64>,
     /// Entries that it is behind the leader's log; only the leader knows.
     pub lag: Option<u64>,
-    /// The time since its last answer to the leader, or since the election if there was none. Only the leader knows.
+    /// The time since its last answer to the leader, or since the election if there was none. Only
+    /// the leader knows.
     pub last_contact_ms: Option<u64>,
     /// The newest format of stored data that it reads, as far as the answering node has heard.
     pub format: Option<u8>,
-    /// The bytes that its disk lacks to catch up; 0: none. Only the node itself and the leader know.
+    /// The bytes that its disk lacks to catch up; 0: none. Only the node itself and the leader
+    /// know.
     pub missing_bytes: u64,
 }
 
@@ -123,9 +128,19 @@ impl Member {
 impl ClusterStatus {
     /// What the node is, or waits for, as users read it.
     pub fn state_text(&self) -> Option<String> {
-        let own = self.members.iter().find(|member| member.id == self.node_id && member.missing_bytes > 0);
-        let lacks = own.map(|own| format!("cannot catch up: its disk needs {} more room", crate::quantity::bytes(own.missing_bytes)));
-        lacks.or_else(|| self.waits.clone()).or_else(|| self.state.map(|state| state.name().to_owned()))
+        let own = self
+            .members
+            .iter()
+            .find(|member| member.id == self.node_id && member.missing_bytes > 0);
+        let lacks = own.map(|own| {
+            format!(
+                "cannot catch up: its disk needs {} more room",
+                crate::quantity::bytes(own.missing_bytes)
+            )
+        });
+        lacks
+            .or_else(|| self.waits.clone())
+            .or_else(|| self.state.map(|state| state.name().to_owned()))
     }
 
     /// The member that leads, if it is known.
@@ -134,13 +149,13 @@ impl ClusterStatus {
         self.members.iter().find(|member| member.id == leader)
     }
 
-    /// Refuses a change to `voters` if no majority of them answers. No node could lead afterwards, or undo the change. Call it on the
-    /// leader.
+    /// Refuses a change to `voters` if no majority of them answers. No node could lead afterwards,
+    /// or undo the change. Call it on the leader.
     pub(crate) fn check_majority(&self, voters: &BTreeSet<u64>) -> Result<(), ClusterError> {
-        let (answer, silent): (Vec<u64>, Vec<u64>) = voters
-            .iter()
-            .copied()
-            .partition(|id| *id == self.node_id || self.members.iter().any(|member| member.id == *id && member.answers()));
+        let (answer, silent): (Vec<u64>, Vec<u64>) = voters.iter().copied().partition(|id| {
+            *id == self.node_id
+                || self.members.iter().any(|member| member.id == *id && member.answers())
+        });
         if answer.len() > voters.len() / 2 {
             return Ok(());
         }
@@ -153,8 +168,9 @@ impl ClusterStatus {
             }
         };
         Err(ClusterError::Refused(format!(
-            "after that only {} of {} voting nodes would answer, which is not a majority, so no node could lead. {silent}, or first remove \
-             a node that is lost: `qwer-q cluster remove {first}`",
+            "after that only {} of {} voting nodes would answer, which is not a majority, so no \
+             node could lead. {silent}, or first remove a node that is lost: `qwer-q cluster \
+             remove {first}`",
             answer.len(),
             voters.len()
         )))
@@ -162,26 +178,40 @@ impl ClusterStatus {
 
     /// Refuses a feature whose format not every node reads. `what` names it for the user.
     pub(crate) fn check_format(&self, needed: u8, what: &str) -> Result<(), wire::Error> {
-        let Some(older) = self.members.iter().find(|member| member.format.is_none_or(|format| format < needed)) else { return Ok(()) };
+        let Some(older) =
+            self.members.iter().find(|member| member.format.is_none_or(|format| format < needed))
+        else {
+            return Ok(());
+        };
         let why = match older.format {
             Some(_) => "runs an older version, which cannot read it; update that node first",
-            None => "has not said yet whether it can read it; start that node, or remove it from the cluster",
+            None => {
+                "has not said yet whether it can read it; start that node, or remove it from the \
+                 cluster"
+            }
         };
-        Err(ErrorCode::Unsupported.with(format!("{what} is new, and node {} {why}", older.id)).detail("node", older.id))
+        Err(ErrorCode::Unsupported
+            .with(format!("{what} is new, and node {} {why}", older.id))
+            .detail("node", older.id))
     }
 
     /// The candidates for a leadership transfer: the voters that answer, by rising lag.
     pub(crate) fn successors(&self) -> Vec<u64> {
         let others = self.members.iter().filter(|member| member.voter && member.id != self.node_id);
-        let mut able: Vec<(u64, u64)> =
-            others.filter(|member| member.answers()).filter_map(|member| Some((member.lag?, member.id))).collect();
+        let mut able: Vec<(u64, u64)> = others
+            .filter(|member| member.answers())
+            .filter_map(|member| Some((member.lag?, member.id)))
+            .collect();
         able.sort_unstable();
         able.into_iter().map(|(_, id)| id).collect()
     }
 
-    /// The ERROR of a node that does not lead, with the leader's addresses as far as they are known.
+    /// The ERROR of a node that does not lead, with the leader's addresses as far as they are
+    /// known.
     pub fn not_leader(&self) -> wire::Error {
-        let leader = self.leading_member().filter(|member| member.id != self.node_id && !member.client_address.is_empty());
+        let leader = self
+            .leading_member()
+            .filter(|member| member.id != self.node_id && !member.client_address.is_empty());
         let Some(leader) = leader else {
             if let Some(waits) = &self.waits {
                 let text = format!("node {} is not in a cluster yet: {waits}", self.node_id);
@@ -189,18 +219,23 @@ impl ClusterStatus {
             }
             if self.cluster_id.is_empty() {
                 let text = format!(
-                    "node {} waits until it is added to a cluster: `qwer-q cluster add {}=HOST:PORT` at the leader, unless it is one of \
-                     its --cluster-peers",
+                    "node {} waits until it is added to a cluster: `qwer-q cluster add \
+                     {}=HOST:PORT` at the leader, unless it is one of its --cluster-peers",
                     self.node_id, self.node_id
                 );
                 return ErrorCode::NotLeader.with(text).retry_after_ms(LEADER_UNKNOWN_RETRY_MS);
             }
-            let text = "no node of the cluster leads at the moment, as far as this one knows; try again, or another node";
+            let text = "no node of the cluster leads at the moment, as far as this one knows; try \
+                again, or another node";
             return ErrorCode::NotLeader.with(text).retry_after_ms(LEADER_UNKNOWN_RETRY_MS);
         };
         let text = format!("node {} leads; connect to {}", leader.id, leader.client_address);
         let error = ErrorCode::NotLeader.with(text).detail("leader", &leader.client_address);
-        if leader.http_address.is_empty() { error } else { error.detail("leader_http", &leader.http_address) }
+        if leader.http_address.is_empty() {
+            error
+        } else {
+            error.detail("leader_http", &leader.http_address)
+        }
     }
 }
 
@@ -241,7 +276,8 @@ pub(crate) enum ClusterError {
 }
 
 /// Where changes go: to the node's task, which answers each of them.
-pub(crate) type Changes = mpsc::UnboundedSender<(Change, oneshot::Sender<Result<(), ClusterError>>)>;
+pub(crate) type Changes =
+    mpsc::UnboundedSender<(Change, oneshot::Sender<Result<(), ClusterError>>)>;
 
 /// The cluster, for whoever shows or changes it. Clones are cheap.
 #[derive(Clone)]
@@ -260,7 +296,10 @@ impl std::fmt::Debug for Cluster {
 
 impl Cluster {
     /// A handle. `status` is called on any thread and does not block.
-    pub(crate) fn new(status: impl Fn() -> ClusterStatus + Send + Sync + 'static, changes: Changes) -> Cluster {
+    pub(crate) fn new(
+        status: impl Fn() -> ClusterStatus + Send + Sync + 'static,
+        changes: Changes,
+    ) -> Cluster {
         Cluster { status: Arc::new(status), changes, hops: None }
     }
 
@@ -274,7 +313,8 @@ impl Cluster {
         (self.status)()
     }
 
-    /// Adds a node: as a learner first, which votes once it has caught up. Its addresses for clients are learnt from itself.
+    /// Adds a node: as a learner first, which votes once it has caught up. Its addresses for
+    /// clients are learnt from itself.
     ///
     /// # Errors
     /// [`ClusterError`]. If a node was only half added, a second call continues.
@@ -298,7 +338,8 @@ impl Cluster {
         self.change(Change::Transfer { id }).await
     }
 
-    /// Transfers the leadership before a stop, if possible. Otherwise the followers would wait for an election timeout.
+    /// Transfers the leadership before a stop, if possible. Otherwise the followers would wait for
+    /// an election timeout.
     pub(crate) async fn hand_over(&self) {
         let status = self.status();
         if status.role != Role::Leader {
@@ -308,15 +349,20 @@ impl Cluster {
             match self.transfer(successor).await {
                 Ok(()) => return,
                 // Nothing has happened yet; another one may take over.
-                Err(ClusterError::Refused(reason)) => tracing::info!(node = successor, reason, "a node cannot become the leader"),
-                Err(error) => return tracing::warn!(%error, "this node stops, and has not handed over"),
+                Err(ClusterError::Refused(reason)) => {
+                    tracing::info!(node = successor, reason, "a node cannot become the leader")
+                }
+                Err(error) => {
+                    return tracing::warn!(%error, "this node stops, and has not handed over");
+                }
             }
         }
     }
 
     async fn change(&self, change: Change) -> Result<(), ClusterError> {
         let (answer, answered) = oneshot::channel();
-        let stopping = || ClusterError::Unfinished("the node is stopping; ask another one".to_owned());
+        let stopping =
+            || ClusterError::Unfinished("the node is stopping; ask another one".to_owned());
         self.changes.send((change, answer)).map_err(|_| stopping())?;
         answered.await.map_err(|_| stopping())?
     }
@@ -393,7 +439,9 @@ mod tests {
         let mut status = status(Some(1), "");
         let third = Member { id: 3, last_contact_ms: Some(20), ..status.members[1].clone() };
         status.members.push(third);
-        let refused = |status: &ClusterStatus, voters: &[u64]| status.check_majority(&voters.iter().copied().collect()).err();
+        let refused = |status: &ClusterStatus, voters: &[u64]| {
+            status.check_majority(&voters.iter().copied().collect()).err()
+        };
         assert_eq!(refused(&status, &[1, 3]), None);
         assert_eq!(refused(&status, &[1, 2, 3]), None);
         let error = refused(&status, &[1, 2]).expect("node 2 does not answer").to_string();
@@ -408,16 +456,26 @@ mod tests {
         assert!(status.check_format(1, "the option").is_ok());
         status.members[0].format = Some(2);
         let older = status.check_format(2, "the option").unwrap_err();
-        assert_eq!((older.known_code(), older.details["node"].as_str()), (Some(ErrorCode::Unsupported), "2"));
+        assert_eq!(
+            (older.known_code(), older.details["node"].as_str()),
+            (Some(ErrorCode::Unsupported), "2")
+        );
         status.members[1].format = None;
-        assert!(status.check_format(2, "the option").unwrap_err().message.contains("node 2 has not said yet"));
+        assert!(
+            status
+                .check_format(2, "the option")
+                .unwrap_err()
+                .message
+                .contains("node 2 has not said yet")
+        );
         status.members[1].format = Some(3);
         assert!(status.check_format(2, "the option").is_ok());
     }
 
     #[test]
     fn without_a_leader_clients_hear_when_to_ask_again() {
-        let alone = ClusterStatus { cluster_id: String::new(), members: Vec::new(), ..status(None, "") };
+        let alone =
+            ClusterStatus { cluster_id: String::new(), members: Vec::new(), ..status(None, "") };
         assert!(alone.not_leader().message.contains("`qwer-q cluster add 1=HOST:PORT`"));
         for leader in [None, Some(1), Some(9)] {
             let error = status(leader, "").not_leader();

@@ -1,8 +1,9 @@
-//! The batch that a turn collects, in one of two forms: records for this broker's own journal, or, in a cluster, one proposal whose entries
-//! become durable, are committed and are applied together.
+//! The batch that a turn collects, in one of two forms: records for this broker's own journal, or,
+//! in a cluster, one proposal whose entries become durable, are committed and are applied together.
 //!
-//! A proposal is `term u64 | serial u64`, then per entry `kind u8 | length u32 | payload`, little-endian. The term is the one in which the
-//! leader admitted the entries. Raft may append a proposal in a later term of the same node, and then it is not valid.
+//! A proposal is `term u64 | serial u64`, then per entry `kind u8 | length u32 | payload`,
+//! little-endian. The term is the one in which the leader admitted the entries. Raft may append a
+//! proposal in a later term of the same node, and then it is not valid.
 
 use bytes::{Buf, Bytes};
 
@@ -68,7 +69,8 @@ impl Draft {
             Draft::Records(batch) => batch.end_record(),
             Draft::Proposal { buffer, open } => {
                 let start = open.take().expect("an entry was begun");
-                let length = u32::try_from(buffer.len() - start - ENTRY_HEAD).expect("a batch is smaller than 4 GiB");
+                let length = u32::try_from(buffer.len() - start - ENTRY_HEAD)
+                    .expect("a batch is smaller than 4 GiB");
                 buffer[start + 1..start + ENTRY_HEAD].copy_from_slice(&length.to_le_bytes());
             }
         }
@@ -119,12 +121,15 @@ impl Turn {
         Some(Turn { term, serial, rest, length: bytes.len() })
     }
 
-    /// The next entry: its kind, where its payload begins in the proposal, and the payload. `None` in it: it does not decode.
+    /// The next entry: its kind, where its payload begins in the proposal, and the payload. `None`
+    /// in it: it does not decode.
     pub(crate) fn next_entry(&mut self) -> Option<Option<(u8, usize, Bytes)>> {
         if self.rest.is_empty() {
             return None;
         }
-        let (Ok(kind), Ok(length)) = (self.rest.try_get_u8(), self.rest.try_get_u32_le()) else { return Some(None) };
+        let (Ok(kind), Ok(length)) = (self.rest.try_get_u8(), self.rest.try_get_u32_le()) else {
+            return Some(None);
+        };
         let at = self.length - self.rest.len();
         let whole = length as usize <= self.rest.len();
         Some(whole.then(|| (kind, at, self.rest.split_to(length as usize))))

@@ -1,7 +1,8 @@
 //! Everything that can be read of a data directory, and what cannot.
 //!
-//! The store's rows (`stored.rs`) and the journal above them (`replay.rs`) make a state, as a start makes it. `losses.rs` says what that
-//! state lacks. The store's file holds several commits, and this module chooses the one that loses least. It writes nothing.
+//! The store's rows (`stored.rs`) and the journal above them (`replay.rs`) make a state, as a start
+//! makes it. `losses.rs` says what that state lacks. The store's file holds several commits, and
+//! this module chooses the one that loses least. It writes nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -53,7 +54,8 @@ pub(super) struct Known {
 #[derive(Clone, Copy)]
 struct Score {
     is_inventory_lost: bool,
-    /// Records of the journal that are missing, and then findings that lose something. Fewer are better.
+    /// Records of the journal that are missing, and then findings that lose something. Fewer are
+    /// better.
     losses: (u64, usize),
     sound_messages: u64,
 }
@@ -63,8 +65,8 @@ impl Score {
         self.losses == (0, 0)
     }
 
-    /// An old commit may have more messages, because it has those that were settled since. So that number counts only if the inventory is
-    /// lost.
+    /// An old commit may have more messages, because it has those that were settled since. So that
+    /// number counts only if the inventory is lost.
     fn beats(self, other: Score) -> bool {
         self.is_whole()
             || if other.is_inventory_lost {
@@ -76,8 +78,9 @@ impl Score {
 }
 
 impl Examination {
-    /// Examines the directory as of the commit that LMDB would use. If that loses something, another commit may lose less: the journal goes
-    /// back further, unless its segments have been used again.
+    /// Examines the directory as of the commit that LMDB would use. If that loses something,
+    /// another commit may lose less: the journal goes back further, unless its segments have been
+    /// used again.
     pub(super) fn of(data_dir: &Path) -> Result<Examination, DoctorError> {
         let store_dir = data_dir.join("store");
         let mut commits = StoreSalvage::commits(&store_dir).map_err(on(&store_dir))?.into_iter();
@@ -87,13 +90,18 @@ impl Examination {
         if first.worth().is_whole() {
             return Ok(first);
         }
-        let known = Known { reached: first.store.head().applied.unwrap_or_default().index, has_journal: first.store.head().has_journal };
+        let known = Known {
+            reached: first.store.head().applied.unwrap_or_default().index,
+            has_journal: first.store.head().has_journal,
+        };
         let (mut best, mut passed_over) = (first, None);
         let found = StoreSalvage::search(&store_dir).map_err(on(&store_dir))?;
         for commit in commits.chain(found).chain([Commit::NONE]).filter(|commit| *commit != usual) {
             let store = open(commit)?;
-            // An older commit from which the journal does not go on loses more, unless next to nothing is left.
-            let is_older = store.head().applied.is_some_and(|applied| applied.index < known.reached);
+            // An older commit from which the journal does not go on loses more, unless next to
+            // nothing is left.
+            let is_older =
+                store.head().applied.is_some_and(|applied| applied.index < known.reached);
             if is_older && !store.is_continued() && !best.is_inventory_lost {
                 continue;
             }
@@ -112,7 +120,12 @@ impl Examination {
     }
 
     /// The directory as of a commit.
-    fn at(data_dir: &Path, commit: Commit, store: StoreSalvage, known: Known) -> Result<Examination, DoctorError> {
+    fn at(
+        data_dir: &Path,
+        commit: Commit,
+        store: StoreSalvage,
+        known: Known,
+    ) -> Result<Examination, DoctorError> {
         if store.head().is_newer {
             return Err(DoctorError::Newer(data_dir.to_owned()));
         }
@@ -155,21 +168,48 @@ impl Examination {
         self.is_inventory_lost |= !is_whole;
         self.may_lack_tokens |= !is_whole;
         if self.store.is_gone() || !is_whole {
-            let what = if self.store.is_gone() { "the store is missing" } else { "nothing of the store can be read" };
-            let lost = (!is_whole).then(|| "everything that is no longer in the journal".to_owned());
-            let finding = Finding { file: Some(file.display().to_string()), what: what.to_owned(), lost, ..Finding::default() };
+            let what = if self.store.is_gone() {
+                "the store is missing"
+            } else {
+                "nothing of the store can be read"
+            };
+            let lost =
+                (!is_whole).then(|| "everything that is no longer in the journal".to_owned());
+            let finding = Finding {
+                file: Some(file.display().to_string()),
+                what: what.to_owned(),
+                lost,
+                ..Finding::default()
+            };
             self.report.findings.insert(0, finding.published(0, self.progress.first_time));
         }
     }
 
-    /// Reports the findings of the commit that LMDB would use as harmless, because this commit replaces it.
+    /// Reports the findings of the commit that LMDB would use as harmless, because this commit
+    /// replaces it.
     fn note_passed_over(&mut self, findings: Vec<Finding>, file: &Path) {
         let file = Some(file.display().to_string());
-        let own: BTreeSet<_> = self.report.findings.iter().filter(|own| own.file == file).map(|own| own.offset).collect();
-        let others = findings.into_iter().filter(|finding| finding.file == file && !own.contains(&finding.offset));
-        self.report.findings.extend(others.map(|finding| Finding { lost: None, published: None, ..finding }));
+        let own: BTreeSet<_> = self
+            .report
+            .findings
+            .iter()
+            .filter(|own| own.file == file)
+            .map(|own| own.offset)
+            .collect();
+        let others = findings
+            .into_iter()
+            .filter(|finding| finding.file == file && !own.contains(&finding.offset));
+        self.report.findings.extend(others.map(|finding| Finding {
+            lost: None,
+            published: None,
+            ..finding
+        }));
         if self.report.findings.is_empty() {
-            self.find(Finding { file, what: "the last commit is not the one that a head names".to_owned(), ..Finding::default() });
+            self.find(Finding {
+                file,
+                what: "the last commit is not the one that a head names".to_owned(),
+                ..Finding::default()
+            });
         }
     }
 
@@ -189,6 +229,8 @@ impl Examination {
     }
 
     pub(super) fn name_of(&self, id: QueueId) -> String {
-        self.state.queue(id).map_or_else(|| format!("number {}", id.0), |queue| queue.name.to_string())
+        self.state
+            .queue(id)
+            .map_or_else(|| format!("number {}", id.0), |queue| queue.name.to_string())
     }
 }

@@ -1,5 +1,6 @@
-//! Says what the state lacks after the store and the journal were read: messages, contracts, filters and tokens. It changes the state so that a
-//! broker can start with it, and stays closed if it was. It does not know how the files are laid out.
+//! Says what the state lacks after the store and the journal were read: messages, contracts,
+//! filters and tokens. It changes the state so that a broker can start with it, and stays closed if
+//! it was. It does not know how the files are laid out.
 
 use std::path::Path;
 
@@ -23,7 +24,11 @@ const THE_MESSAGE: &str = "the message; it becomes a dead letter with the reason
 const THE_RECORD: &str = "the record of a finished message";
 
 impl Examination {
-    pub(super) fn find_losses(&mut self, data_dir: &Path, stored: &Stored) -> Result<(), DoctorError> {
+    pub(super) fn find_losses(
+        &mut self,
+        data_dir: &Path,
+        stored: &Stored,
+    ) -> Result<(), DoctorError> {
         self.note_store_flaws(stored);
         self.find_damaged_records();
         self.find_missing(stored);
@@ -31,9 +36,14 @@ impl Examination {
         self.check_filters();
         self.check_tokens(data_dir, stored)?;
         self.report.queues = self.state.queue_count();
-        let known: u64 = self.state.queues().map(|queue| queue.messages().count() + queue.delayed().count()).sum();
+        let known: u64 = self
+            .state
+            .queues()
+            .map(|queue| queue.messages().count() + queue.delayed().count())
+            .sum();
         let damaged = self.damages.keys().filter(|(queue, ..)| !queue.is_records()).count() as u64;
-        self.is_inventory_lost |= stored.lost().any(|about| *about == About::Messages) && 2 * damaged > known;
+        self.is_inventory_lost |=
+            stored.lost().any(|about| *about == About::Messages) && 2 * damaged > known;
         self.report.messages = known.saturating_sub(damaged);
         Ok(())
     }
@@ -41,15 +51,31 @@ impl Examination {
     fn note_store_flaws(&mut self, stored: &Stored) {
         let index = Index::of(&self.state);
         for flaw in &stored.flaws {
-            let mut finding = Finding { file: Some(flaw.file.clone()), offset: flaw.offset, what: flaw.what.clone(), ..Finding::default() };
+            let mut finding = Finding {
+                file: Some(flaw.file.clone()),
+                offset: flaw.offset,
+                what: flaw.what.clone(),
+                ..Finding::default()
+            };
             let lost = match &flaw.about {
                 About::Message(key) => {
                     let (queue, space) = numbering(*key);
                     // It may have been settled since the checkpoint.
-                    if !flaw.mended && index.has(&self.state, *key) && !self.locations.has((queue, space), key.number) {
-                        self.lose((queue, space, key.number), finding, stored.rests.get(key).cloned().unwrap_or_default());
+                    if !flaw.mended
+                        && index.has(&self.state, *key)
+                        && !self.locations.has((queue, space), key.number)
+                    {
+                        self.lose(
+                            (queue, space, key.number),
+                            finding,
+                            stored.rests.get(key).cloned().unwrap_or_default(),
+                        );
                     } else {
-                        self.find(Finding { queue: Some(self.name_of(queue)), message: Some(key.number), ..finding });
+                        self.find(Finding {
+                            queue: Some(self.name_of(queue)),
+                            message: Some(key.number),
+                            ..finding
+                        });
                     }
                     continue;
                 }
@@ -66,21 +92,37 @@ impl Examination {
                 // The rows name them, so each one has a finding of its own.
                 About::Messages => String::new(),
                 About::Rows => {
-                    "rows with names and options of queues, groups, contracts, idempotency keys, tokens or the audit trail; the \
-                                messages of a queue without a name are in a queue named recovered-N"
+                    "rows with names and options of queues, groups, contracts, idempotency keys, \
+                     tokens or the audit trail; the messages of a queue without a name are in a \
+                     queue named recovered-N"
                         .to_owned()
                 }
-                About::Store => "how much of the journal the store has; messages may be there twice".to_owned(),
+                About::Store => "how much of the journal the store has; messages may be there \
+                    twice"
+                    .to_owned(),
             };
-            self.find(Finding { lost: Some(lost).filter(|lost| !flaw.mended && !lost.is_empty()), ..finding });
+            self.find(Finding {
+                lost: Some(lost).filter(|lost| !flaw.mended && !lost.is_empty()),
+                ..finding
+            });
         }
     }
 
     /// Records a message that becomes a dead letter.
-    fn lose(&mut self, (queue, space, number): (QueueId, Space, u64), finding: Finding, rest: Vec<u8>) {
+    fn lose(
+        &mut self,
+        (queue, space, number): (QueueId, Space, u64),
+        finding: Finding,
+        rest: Vec<u8>,
+    ) {
         self.damages.insert((queue, space, number), Damage { what: finding.what.clone(), rest });
         let lost = if queue.is_records() { THE_RECORD } else { THE_MESSAGE };
-        self.find(Finding { queue: Some(self.name_of(queue)), message: Some(number), lost: Some(lost.to_owned()), ..finding });
+        self.find(Finding {
+            queue: Some(self.name_of(queue)),
+            message: Some(number),
+            lost: Some(lost.to_owned()),
+            ..finding
+        });
     }
 
     /// Messages in records that fail their checksums.
@@ -91,10 +133,18 @@ impl Examination {
             bytes.resize(location.len as usize, 0);
             let position = Position { segment: location.segment, offset: location.offset };
             if journal.read_into(position, &mut bytes).is_err() || !location.is_of(&bytes) {
-                let (file, offset) = (journal.path_of(location.segment).map(str::to_owned), Some(location.offset.into()));
-                let what = "a message is in a record of the journal that fails its checksum".to_owned();
+                let (file, offset) = (
+                    journal.path_of(location.segment).map(str::to_owned),
+                    Some(location.offset.into()),
+                );
+                let what =
+                    "a message is in a record of the journal that fails its checksum".to_owned();
                 let finding = Finding { file, offset, what, ..Finding::default() };
-                damaged.push(((queue, space, number), finding, bytes[..bytes.len().min(ID_BYTES)].to_vec()));
+                damaged.push((
+                    (queue, space, number),
+                    finding,
+                    bytes[..bytes.len().min(ID_BYTES)].to_vec(),
+                ));
             }
         }
         damaged.sort_by_key(|(place, ..)| *place);
@@ -105,10 +155,14 @@ impl Examination {
     fn find_missing(&mut self, stored: &Stored) {
         let mut missing = Vec::new();
         for queue in self.state.queues_and_records() {
-            let live = std::iter::successors(queue.messages().next_at(0), |seq| queue.messages().next_at(seq + 1));
+            let live = std::iter::successors(queue.messages().next_at(0), |seq| {
+                queue.messages().next_at(seq + 1)
+            });
             let delayed = queue.delayed().iter().map(|(key, _)| (Space::Delayed, key.number));
             for (space, number) in live.map(|seq| (Space::Live, seq)).chain(delayed) {
-                if !self.locations.has((queue.id, space), number) && !stored.has((queue.id, space), number) {
+                if !self.locations.has((queue.id, space), number)
+                    && !stored.has((queue.id, space), number)
+                {
                     missing.push((queue.id, space, number));
                 }
             }
@@ -124,24 +178,36 @@ impl Examination {
         let defect = |queue: &Queue| {
             let schemas = queue.schemas();
             let versions = schemas.versions();
-            let has_all = versions.iter().all(|record| schemas.version(record.version) == Some(record));
+            let has_all =
+                versions.iter().all(|record| schemas.version(record.version) == Some(record));
             if !versions.is_empty() && (!has_all || schemas.active().is_none()) {
                 return Some("a version of the contract is lost".to_owned());
             }
             let defect = |record: &SchemaRecord| {
-                Some(format!("version {} of the contract does not compile: {}", record.version, self.defect_of(record)?))
+                Some(format!(
+                    "version {} of the contract does not compile: {}",
+                    record.version,
+                    self.defect_of(record)?
+                ))
             };
             versions.iter().find_map(|record| defect(record))
         };
-        let broken: Vec<_> = self.state.queues().filter_map(|queue| Some((queue.id, defect(queue)?))).collect();
+        let broken: Vec<_> =
+            self.state.queues().filter_map(|queue| Some((queue.id, defect(queue)?))).collect();
         for (queue, what) in broken {
             let lost = Some("all versions of the contract; register it again".to_owned());
-            self.find(Finding { queue: Some(self.name_of(queue)), what, lost, ..Finding::default() });
+            self.find(Finding {
+                queue: Some(self.name_of(queue)),
+                what,
+                lost,
+                ..Finding::default()
+            });
             self.decide(Body::SchemaDeleted { queue });
         }
     }
 
-    /// A lost record may have set a filter, and a filter needs its contract. Both decide which messages a group gets, and which ones go.
+    /// A lost record may have set a filter, and a filter needs its contract. Both decide which
+    /// messages a group gets, and which ones go.
     fn check_filters(&mut self) {
         if self.state.format() < Format::VALUES {
             return;
@@ -151,11 +217,13 @@ impl Examination {
             let owner = self.state.queue_named(queue.source_name().unwrap_or(&queue.name));
             let has_contract = owner.is_some_and(|owner| owner.schemas().active().is_some());
             for group in queue.groups().values() {
-                let (name, filter) = (&group.name, group.filter().map(|filter| excerpt(&filter.expression)));
+                let (name, filter) =
+                    (&group.name, group.filter().map(|filter| excerpt(&filter.expression)));
                 let (what, lost) = match filter {
                     Some(_) if !has_contract && self.report.findings.iter().any(|finding| finding.lost.is_some()) => (
                         format!("the filter of group `{name}` has no contract"),
-                        "the effect of the filter; the group gets all messages until you register the contract".to_owned(),
+                        "the effect of the filter; the group gets all messages until you register \
+                         the contract".to_owned(),
                     ),
                     _ if !has_contract || !self.progress.only_adds => continue,
                     filter => (
@@ -163,7 +231,12 @@ impl Examination {
                         format!("any such change; check that its filter is right: {}", filter.as_deref().unwrap_or("none")),
                     ),
                 };
-                findings.push(Finding { queue: Some(queue.name.to_string()), what, lost: Some(lost), ..Finding::default() });
+                findings.push(Finding {
+                    queue: Some(queue.name.to_string()),
+                    what,
+                    lost: Some(lost),
+                    ..Finding::default()
+                });
             }
         }
         findings.into_iter().for_each(|finding| self.find(finding));
@@ -174,20 +247,31 @@ impl Examination {
             return Some("a file of it is lost".to_owned());
         }
         let files = record.files.iter().filter_map(|hash| self.state.schema_file(hash));
-        let set = qwerq_contracts::descriptor_set(&files.map(|file| bytes::Bytes::copy_from_slice(&file.bytes)).collect::<Vec<_>>());
-        Contract::restore(&set, &record.message_type, qwerq_contracts::Answer::stored(record)).err().map(|error| error.to_string())
+        let set = qwerq_contracts::descriptor_set(
+            &files.map(|file| bytes::Bytes::copy_from_slice(&file.bytes)).collect::<Vec<_>>(),
+        );
+        Contract::restore(&set, &record.message_type, qwerq_contracts::Answer::stored(record))
+            .err()
+            .map(|error| error.to_string())
     }
 
-    /// A broker without tokens lets everybody in. So one that has lost all its tokens gets a token that nobody can present.
+    /// A broker without tokens lets everybody in. So one that has lost all its tokens gets a token
+    /// that nobody can present.
     fn check_tokens(&mut self, data_dir: &Path, stored: &Stored) -> Result<(), DoctorError> {
-        let lost_row = |is_such: fn(&[u8]) -> bool| stored.lost().any(|about| matches!(about, About::Row(key) if is_such(key)));
+        let lost_row = |is_such: fn(&[u8]) -> bool| {
+            stored.lost().any(|about| matches!(about, About::Row(key) if is_such(key)))
+        };
         let may_be_token = |key: &[u8]| !matches!(key.first(), Some(b'A' | b'Q' | b'F' | b'S'));
-        if !self.may_lack_tokens && !lost_row(may_be_token) && !stored.lost().any(|about| *about == About::Rows) {
+        if !self.may_lack_tokens
+            && !lost_row(may_be_token)
+            && !stored.lost().any(|about| *about == About::Rows)
+        {
             return Ok(());
         }
         let lost = if self.state.tokens().next().is_some() {
-            "tokens may be missing, and a token that was revoked or rotated may be valid again. Check `qwer-q token list`. If no admin can \
-             get in, start the broker with --auth-token"
+            "tokens may be missing, and a token that was revoked or rotated may be valid again. \
+             Check `qwer-q token list`. If no admin can get in, start the broker with \
+             --auth-token"
                 .to_owned()
         } else if lost_row(|key| key.starts_with(b"T")) || self.has_had_tokens(data_dir)? {
             self.decide(Body::Token { name: LOCK_TOKEN.to_owned(), facts: Some(Vec::new()) });
@@ -202,11 +286,16 @@ impl Examination {
 
     /// Older versions leave no mark, but the audit trail or the journal may still tell.
     fn has_had_tokens(&self, data_dir: &Path) -> Result<bool, DoctorError> {
-        let is_creation =
-            |record| wire::AuditRecord::decode(record).is_ok_and(|record| record.action == "token.create" && record.outcome == "done");
-        let mut has_had = TokenMark::is_in(data_dir) || self.state.audited_before(u64::MAX).any(|(_, _, record)| is_creation(record));
+        let is_creation = |record| {
+            wire::AuditRecord::decode(record)
+                .is_ok_and(|record| record.action == "token.create" && record.outcome == "done")
+        };
+        let mut has_had = TokenMark::is_in(data_dir)
+            || self.state.audited_before(u64::MAX).any(|(_, _, record)| is_creation(record));
         if !has_had {
-            self.skim(data_dir, &mut |_, entry| has_had |= matches!(entry.body, Body::Token { .. }))?;
+            self.skim(data_dir, &mut |_, entry| {
+                has_had |= matches!(entry.body, Body::Token { .. })
+            })?;
         }
         Ok(has_had)
     }

@@ -1,7 +1,9 @@
-//! The doctor: reads a whole data directory while no broker uses it, says what is damaged and where, and makes it usable again.
+//! The doctor: reads a whole data directory while no broker uses it, says what is damaged and
+//! where, and makes it usable again.
 //!
-//! It never changes a file: a repair writes a new store and a new journal from everything that can be read, and moves the old ones aside. What is
-//! damaged is found in `examination.rs`; `rebuild.rs` writes what is left.
+//! It never changes a file: a repair writes a new store and a new journal from everything that can
+//! be read, and moves the old ones aside. What is damaged is found in `examination.rs`;
+//! `rebuild.rs` writes what is left.
 
 mod examination;
 mod losses;
@@ -31,7 +33,8 @@ pub enum DoctorError {
     #[error("a newer version wrote the data in {}; use its doctor", .0.display())]
     Newer(PathBuf),
     /// A member of a cluster gets everything from the others.
-    #[error("{} belongs to a node of a cluster: start the node, and it copies what is damaged from the others", .0.display())]
+    #[error("{} belongs to a node of a cluster: start the node, and it copies what is damaged \
+        from the others", .0.display())]
     Member(PathBuf),
     /// A broker uses the directory, or the store cannot be written.
     #[error(transparent)]
@@ -71,7 +74,8 @@ pub fn examine(data_dir: &Path) -> Result<Report, DoctorError> {
     Ok(Examination::of(data_dir)?.report)
 }
 
-/// The same, and makes the directory usable: what can be read is written anew, the old files are set aside. Does nothing when nothing is wrong.
+/// The same, and makes the directory usable: what can be read is written anew, the old files are
+/// set aside. Does nothing when nothing is wrong.
 ///
 /// # Errors
 /// [`DoctorError`]; the directory is as it was.
@@ -81,8 +85,10 @@ pub fn repair(data_dir: &Path) -> Result<Report, DoctorError> {
     if examination.report.findings.is_empty() {
         return Ok(examination.report);
     }
-    let has_others =
-        |applied_state: &AppliedState| applied_state.voter_count() > 1 || KnownMembers::of(data_dir).is_some_and(|known| !known.is_alone());
+    let has_others = |applied_state: &AppliedState| {
+        applied_state.voter_count() > 1
+            || KnownMembers::of(data_dir).is_some_and(|known| !known.is_alone())
+    };
     if examination.applied_state.as_ref().is_some_and(has_others) {
         return Err(DoctorError::Member(data_dir.to_owned()));
     }

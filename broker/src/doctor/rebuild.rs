@@ -1,6 +1,8 @@
-//! Writes a new store and a new journal from what an examination has found, and has them take the place of the old ones.
+//! Writes a new store and a new journal from what an examination has found, and has them take the
+//! place of the old ones.
 //!
-//! The store's `Builder` writes, and its `Replacement` makes the switch safe against a kill. This module does not know what is damaged.
+//! The store's `Builder` writes, and its `Replacement` makes the switch safe against a kill. This
+//! module does not know what is damaged.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -22,7 +24,11 @@ use crate::store::{Applied, Builder, Location, Payloads, Piece, Purpose, Replace
 const DEAD_LETTERS: u32 = u32::MAX;
 
 pub(super) fn rebuild(data_dir: &Path, mut found: Examination) -> Result<Report, DoctorError> {
-    let aside = if found.applied_state.is_some() { rebuild_member(data_dir, &mut found)? } else { rebuild_alone(data_dir, &mut found)? };
+    let aside = if found.applied_state.is_some() {
+        rebuild_member(data_dir, &mut found)?
+    } else {
+        rebuild_alone(data_dir, &mut found)?
+    };
     Ok(Report { set_aside: Some(aside), ..found.report })
 }
 
@@ -61,8 +67,16 @@ fn build(place: &Path, found: &mut Examination) -> Result<Store, DoctorError> {
     added?;
     let store = builder.finish(Applied::default())?;
     let mut checkpoint = checkpoint_of(&mut found.state, &mut found.locations, found.applied);
-    checkpoint.rows.extend(found.applied_state.as_ref().map(|applied_state| applied_state.through(found.applied).row()));
-    store.checkpoint(checkpoint, &Records { journal: found.journal.as_ref(), dead_letters: &dead_letters })?;
+    checkpoint.rows.extend(
+        found
+            .applied_state
+            .as_ref()
+            .map(|applied_state| applied_state.through(found.applied).row()),
+    );
+    store.checkpoint(
+        checkpoint,
+        &Records { journal: found.journal.as_ref(), dead_letters: &dead_letters },
+    )?;
     Ok(store)
 }
 
@@ -71,27 +85,44 @@ fn dead_letter(found: &mut Examination) -> Vec<u8> {
     let mut dead_letters = Vec::new();
     let (now, index) = (found.state.clock(), Index::of(&found.state));
     for ((queue, space, number), damage) in std::mem::take(&mut found.damages) {
-        let lost = if space == Space::Live { Some(Lost::Live(number)) } else { index.delayed(queue, number).map(Lost::Delayed) };
-        for step in lost.map(|lost| replacing_entries(&found.state, found.wall(now), queue, lost, &damage)).unwrap_or_default() {
+        let lost = if space == Space::Live {
+            Some(Lost::Live(number))
+        } else {
+            index.delayed(queue, number).map(Lost::Delayed)
+        };
+        for step in lost
+            .map(|lost| replacing_entries(&found.state, found.wall(now), queue, lost, &damage))
+            .unwrap_or_default()
+        {
             let start = dead_letters.len();
             let body = match step {
-                DamageEntry::Move(origin, dead_letter) if u32::try_from(start + 2 * dead_letter.stored.len()).is_ok() => {
+                DamageEntry::Move(origin, dead_letter)
+                    if u32::try_from(start + 2 * dead_letter.stored.len()).is_ok() =>
+                {
                     let mut writer = ItemWriter::begin_moved(&mut dead_letters, now, &origin);
-                    writer.item(&mut dead_letters, dead_letter.head, |out| out.extend_from_slice(&dead_letter.stored));
+                    writer.item(&mut dead_letters, dead_letter.head, |out| {
+                        out.extend_from_slice(&dead_letter.stored)
+                    });
                     Body::Moved(Moved { origin, items: writer.finish() })
                 }
                 // After 4 GiB of dead letters the broker makes the others, when their turn comes.
                 DamageEntry::Move(..) => return dead_letters,
                 DamageEntry::Remove(queue, seq) => Body::Removed { queue, seqs: vec![seq] },
             };
-            let place = Position { segment: DEAD_LETTERS, offset: u32::try_from(start).unwrap_or(u32::MAX) };
-            apply_entry(&mut found.state, &mut found.locations, now, body, |range| Location::within(place, &dead_letters[start..], range));
+            let place = Position {
+                segment: DEAD_LETTERS,
+                offset: u32::try_from(start).unwrap_or(u32::MAX),
+            };
+            apply_entry(&mut found.state, &mut found.locations, now, body, |range| {
+                Location::within(place, &dead_letters[start..], range)
+            });
         }
     }
     dead_letters
 }
 
-/// Payloads of the old journal. What cannot be read fails its checksum later, and counts as damaged.
+/// Payloads of the old journal. What cannot be read fails its checksum later, and counts as
+/// damaged.
 struct Records<'a> {
     journal: Option<&'a Salvage<DiskFiles>>,
     /// The content of the virtual segment.
@@ -102,7 +133,9 @@ impl Payloads for Records<'_> {
     fn read(&self, location: Location, out: &mut Vec<u8>) -> io::Result<()> {
         out.clear();
         if location.segment == DEAD_LETTERS {
-            out.extend_from_slice(&self.dead_letters[location.offset as usize..][..location.len as usize]);
+            out.extend_from_slice(
+                &self.dead_letters[location.offset as usize..][..location.len as usize],
+            );
             return Ok(());
         }
         out.resize(location.len as usize, 0);

@@ -1,7 +1,8 @@
 //! Applies what is left of the journal to the state of the store.
 //!
-//! Records name messages by their positions. After a missing record or a lost row these may be other messages. So from there on the replay
-//! applies additions and skips removals: a message may be delivered again, but none is lost.
+//! Records name messages by their positions. After a missing record or a lost row these may be
+//! other messages. So from there on the replay applies additions and skips removals: a message may
+//! be delivered again, but none is lost.
 
 use std::path::Path;
 
@@ -14,7 +15,9 @@ use super::{DoctorError, on};
 use crate::cluster::Leadership;
 use crate::cluster::turn::Turn;
 use crate::files::DiskFiles;
-use crate::journal::{Applied, Flaw, JournalError, Options, Position, Salvage, Salvaged, has_segments, refusal};
+use crate::journal::{
+    Applied, Flaw, JournalError, Options, Position, Salvage, Salvaged, has_segments, refusal,
+};
 use crate::shard::{CLUSTER_KINDS, apply_entry};
 use crate::store::Location;
 
@@ -65,14 +68,25 @@ impl Progress {
 }
 
 impl Examination {
-    pub(super) fn read_journal(&mut self, data_dir: &Path, known: Known) -> Result<(), DoctorError> {
+    pub(super) fn read_journal(
+        &mut self,
+        data_dir: &Path,
+        known: Known,
+    ) -> Result<(), DoctorError> {
         let directory = data_dir.join("journal");
-        let whole =
-            |what: String, lost: Option<String>| Finding { file: Some(directory.display().to_string()), what, lost, ..Finding::default() };
+        let whole = |what: String, lost: Option<String>| Finding {
+            file: Some(directory.display().to_string()),
+            what,
+            lost,
+            ..Finding::default()
+        };
         self.progress.last_time = self.wall(self.state.clock());
         if !directory.exists() || (known.has_journal && !has_segments(&directory)) {
             self.may_lack_tokens = true;
-            let finding = whole("the journal is missing".to_owned(), Some("everything since the last checkpoint".to_owned()));
+            let finding = whole(
+                "the journal is missing".to_owned(),
+                Some("everything since the last checkpoint".to_owned()),
+            );
             self.find(finding.published(self.progress.last_time, None));
             return Ok(());
         }
@@ -83,8 +97,16 @@ impl Examination {
         }
         // The lock of the store keeps brokers away from the journal, too.
         let files = DiskFiles::unlocked(&directory).map_err(on(&directory))?;
-        let options = Options { has_begun: known.has_journal, kept: self.store.head().kept.clone(), ..Options::new(id) };
-        let refusal = if self.applied_state.is_none() && !self.store.is_gone() { refusal(&files, &options, self.applied) } else { None };
+        let options = Options {
+            has_begun: known.has_journal,
+            kept: self.store.head().kept.clone(),
+            ..Options::new(id)
+        };
+        let refusal = if self.applied_state.is_none() && !self.store.is_gone() {
+            refusal(&files, &options, self.applied)
+        } else {
+            None
+        };
         let mut journal = Salvage::open(files, id)?;
         journal.walk(self.applied, known.reached, &mut |salvaged| self.replay(&salvaged))?;
         if self.progress.is_newer || matches!(refusal, Some(JournalError::Version { .. })) {
@@ -92,11 +114,16 @@ impl Examination {
         }
         match (refusal, journal.flaws()) {
             // The messages that stay in that segment are named one by one.
-            (Some(refusal @ (JournalError::KeptGone { .. } | JournalError::Cut { .. })), []) => self.find(whole(refusal.defect(), None)),
+            (Some(refusal @ (JournalError::KeptGone { .. } | JournalError::Cut { .. })), []) => {
+                self.find(whole(refusal.defect(), None))
+            }
             // The readable records are consistent, but a start expects more or different ones.
             (Some(refusal), []) => {
                 self.progress.begin_gap();
-                let lost = format!("everything that was written after record {}, if there was anything", journal.last().index);
+                let lost = format!(
+                    "everything that was written after record {}, if there was anything",
+                    journal.last().index
+                );
                 self.find(whole(refusal.defect(), Some(lost)));
             }
             _ => {}
@@ -108,21 +135,35 @@ impl Examination {
     }
 
     /// Gives `each` the sound entries of a lone broker's whole journal.
-    pub(super) fn skim(&self, data_dir: &Path, each: &mut dyn FnMut(Applied, Entry)) -> Result<(), DoctorError> {
+    pub(super) fn skim(
+        &self,
+        data_dir: &Path,
+        each: &mut dyn FnMut(Applied, Entry),
+    ) -> Result<(), DoctorError> {
         let directory = data_dir.join("journal");
         let Some(id) = self.store.head().id.filter(|_| directory.exists()) else { return Ok(()) };
-        let mut journal = Salvage::open(DiskFiles::unlocked(&directory).map_err(on(&directory))?, id)?;
-        Ok(journal.walk(Applied::default(), 0, &mut |Salvaged { record, crc, is_sound, .. }| {
-            if let Some(entry) = Entry::decode(record.kind, record.payload).ok().filter(|_| is_sound) {
-                each(Applied { term: record.term, index: record.index, crc }, entry);
-            }
-        })?)
+        let mut journal =
+            Salvage::open(DiskFiles::unlocked(&directory).map_err(on(&directory))?, id)?;
+        Ok(journal.walk(
+            Applied::default(),
+            0,
+            &mut |Salvaged { record, crc, is_sound, .. }| {
+                if let Some(entry) =
+                    Entry::decode(record.kind, record.payload).ok().filter(|_| is_sound)
+                {
+                    each(Applied { term: record.term, index: record.index, crc }, entry);
+                }
+            },
+        )?)
     }
 
-    /// Estimates the last applied record of a store that has lost it: the last one before the time of its rows.
+    /// Estimates the last applied record of a store that has lost it: the last one before the time
+    /// of its rows.
     fn guess_applied(&self, data_dir: &Path) -> Result<Applied, DoctorError> {
         let mut applied = Applied::default();
-        self.skim(data_dir, &mut |at, entry| applied = if entry.now < self.state.clock() { at } else { applied })?;
+        self.skim(data_dir, &mut |at, entry| {
+            applied = if entry.now < self.state.clock() { at } else { applied }
+        })?;
         Ok(applied)
     }
 
@@ -131,29 +172,50 @@ impl Examination {
             self.progress.lost_records += lost;
             let lost = match (*lost, *may_be_more) {
                 (0, false) => None,
-                (0, true) => Some("everything after that place; it is not known how much".to_owned()),
-                (lost, _) => Some(format!("{lost} records of the journal, with the messages and acknowledgements in them")),
+                (0, true) => {
+                    Some("everything after that place; it is not known how much".to_owned())
+                }
+                (lost, _) => Some(format!(
+                    "{lost} records of the journal, with the messages and acknowledgements in them"
+                )),
             };
-            self.find(Finding { file: Some(file.clone()), offset: Some(*offset), what: what.clone(), lost, ..Finding::default() });
+            self.find(Finding {
+                file: Some(file.clone()),
+                offset: Some(*offset),
+                what: what.clone(),
+                lost,
+                ..Finding::default()
+            });
         }
-        if self.progress.lost_records > self.progress.skipped || flaws.iter().any(|flaw| flaw.may_be_more) {
+        if self.progress.lost_records > self.progress.skipped
+            || flaws.iter().any(|flaw| flaw.may_be_more)
+        {
             self.progress.begin_gap();
         }
         let Progress { undecoded, passed_over, .. } = self.progress;
         if undecoded > 0 {
             let what = format!("{undecoded} damaged records of the journal cannot be understood");
-            self.find(Finding { what, lost: Some("the messages and acknowledgements in them".to_owned()), ..Finding::default() });
+            self.find(Finding {
+                what,
+                lost: Some("the messages and acknowledgements in them".to_owned()),
+                ..Finding::default()
+            });
         }
         for (from, to) in std::mem::take(&mut self.progress.gaps) {
             self.may_lack_tokens = true;
             let lost = Some("the messages and changes in it".to_owned());
-            self.find(Finding { what: "the journal has a gap".to_owned(), lost, ..Finding::default() }.published(from, to));
+            self.find(
+                Finding { what: "the journal has a gap".to_owned(), lost, ..Finding::default() }
+                    .published(from, to),
+            );
         }
         if passed_over > 0 {
             let what = format!(
-                "later records that acknowledge or remove messages are ignored, because positions are uncertain ({passed_over} in all)"
+                "later records that acknowledge or remove messages are ignored, because positions \
+                 are uncertain ({passed_over} in all)"
             );
-            let lost = "these acknowledgements: their messages may be delivered again, and later messages may have other positions";
+            let lost = "these acknowledgements: their messages may be delivered again, and later \
+                messages may have other positions";
             self.find(Finding { what, lost: Some(lost.to_owned()), ..Finding::default() });
         }
     }
@@ -171,7 +233,11 @@ impl Examination {
             return;
         };
         // A damaged record must not change the members.
-        let turn = match if salvaged.is_sound { applied_state.follow(&record) } else { applied_state.clone().follow(&record) } {
+        let turn = match if salvaged.is_sound {
+            applied_state.follow(&record)
+        } else {
+            applied_state.clone().follow(&record)
+        } {
             Ok(None) if salvaged.is_sound => return,
             Ok(Some(bytes)) => Turn::read(&bytes),
             Ok(None) | Err(_) => None,
@@ -185,8 +251,14 @@ impl Examination {
         }
         while let Some(next) = turn.next_entry() {
             let Some((kind, at, payload)) = next else { return self.progress.cannot_decode() };
-            let offset = record.position.offset + u32::try_from(at).expect("a record fits a segment");
-            self.replay_entry(kind, &payload, Position { offset, ..record.position }, salvaged.is_sound);
+            let offset =
+                record.position.offset + u32::try_from(at).expect("a record fits a segment");
+            self.replay_entry(
+                kind,
+                &payload,
+                Position { offset, ..record.position },
+                salvaged.is_sound,
+            );
         }
     }
 
@@ -194,13 +266,19 @@ impl Examination {
     fn replay_entry(&mut self, kind: u8, payload: &[u8], position: Position, is_sound: bool) {
         let (now, mut body) = match Entry::decode(kind, payload) {
             Ok(Entry { now, body }) if is_sound => (now, body),
-            // Its messages become dead letters and keep their positions. Nothing else of a damaged record can be believed.
+            // Its messages become dead letters and keep their positions. Nothing else of a damaged
+            // record can be believed.
             Ok(Entry { body: Body::Publish(mut publish), .. }) if self.is_plausible(&publish) => {
-                publish.items.iter_mut().for_each(|item| (item.dedup, item.delay_key) = (None, None));
+                publish
+                    .items
+                    .iter_mut()
+                    .for_each(|item| (item.dedup, item.delay_key) = (None, None));
                 (self.state.clock(), Body::Publish(publish))
             }
             found => {
-                self.progress.is_newer |= is_sound && kind < CLUSTER_KINDS && matches!(found, Err(DecodeError::Newer { .. }));
+                self.progress.is_newer |= is_sound
+                    && kind < CLUSTER_KINDS
+                    && matches!(found, Err(DecodeError::Newer { .. }));
                 return self.progress.cannot_decode();
             }
         };
@@ -219,16 +297,21 @@ impl Examination {
             let Finished { endings, dead_letters, mut records } = *finished;
             records.retain(|record| !record.stored.is_empty());
             if !records.is_empty() {
-                let records = Body::Publish(Publish { queue: endings.queue.records(), items: records });
+                let records =
+                    Body::Publish(Publish { queue: endings.queue.records(), items: records });
                 self.apply_salvaged(now, records, payload, position, is_sound);
             }
             if dead_letters.is_empty() {
                 self.progress.passed_over += 1;
                 return;
             }
-            body = Body::Moved(Moved { origin: Origin::Invalid { queue: endings.queue, count: dead_letters.len() }, items: dead_letters });
+            body = Body::Moved(Moved {
+                origin: Origin::Invalid { queue: endings.queue, count: dead_letters.len() },
+                items: dead_letters,
+            });
         }
-        let body = if self.progress.only_adds { what_it_adds(body, &self.state) } else { Some(body) };
+        let body =
+            if self.progress.only_adds { what_it_adds(body, &self.state) } else { Some(body) };
         let Some(body) = body else {
             self.progress.passed_over += 1;
             return;
@@ -237,10 +320,19 @@ impl Examination {
     }
 
     /// Applies an entry, or a part of it, and makes its queue if that is lost.
-    fn apply_salvaged(&mut self, now: Millis, body: Body, payload: &[u8], position: Position, is_sound: bool) {
+    fn apply_salvaged(
+        &mut self,
+        now: Millis,
+        body: Body,
+        payload: &[u8],
+        position: Position,
+        is_sound: bool,
+    ) {
         match &body {
             Body::Publish(Publish { queue, .. }) => self.state.adopt_queue(now, *queue),
-            Body::Moved(Moved { origin: Origin::Invalid { queue, .. }, .. }) if self.progress.only_adds => {
+            Body::Moved(Moved { origin: Origin::Invalid { queue, .. }, .. })
+                if self.progress.only_adds =>
+            {
                 self.state.adopt_queue(now, *queue)
             }
             _ => {}
@@ -254,7 +346,8 @@ impl Examination {
 
     /// Whether a damaged record still says how many messages it had, and of which queue.
     fn is_plausible(&self, publish: &Publish) -> bool {
-        self.state.queue(publish.queue).is_some() && publish.items.iter().all(|item| (item.size as usize) < item.stored.len())
+        self.state.queue(publish.queue).is_some()
+            && publish.items.iter().all(|item| (item.size as usize) < item.stored.len())
     }
 }
 
@@ -262,20 +355,32 @@ impl Examination {
 fn what_it_adds(body: Body, state: &State) -> Option<Body> {
     match body {
         Body::Moved(Moved { origin, items }) => Some(match origin {
-            Origin::Due { queue, .. } | Origin::Redriven { to: queue, .. } => Body::Publish(Publish { queue, items }),
+            Origin::Due { queue, .. } | Origin::Redriven { to: queue, .. } => {
+                Body::Publish(Publish { queue, items })
+            }
             Origin::Scheduled(mut run) => {
-                // The schedule goes on after this run even if earlier runs are lost. The message stays even if the schedule is lost.
-                run.after = run.after.map(|after| state.schedules().get(&run.key).map_or(after, |schedule| schedule.progress.through));
+                // The schedule goes on after this run even if earlier runs are lost. The message
+                // stays even if the schedule is lost.
+                run.after = run.after.map(|after| {
+                    state
+                        .schedules()
+                        .get(&run.key)
+                        .map_or(after, |schedule| schedule.progress.through)
+                });
                 match state.accepts_run(&run) {
                     true => Body::Moved(Moved { origin: Origin::Scheduled(run), items }),
                     false => Body::Publish(Publish { queue: run.key.0, items }),
                 }
             }
-            Origin::Failed { queue, .. } | Origin::Invalid { queue, .. } | Origin::PartsFailed { queue, .. } => {
+            Origin::Failed { queue, .. }
+            | Origin::Invalid { queue, .. }
+            | Origin::PartsFailed { queue, .. } => {
                 Body::Moved(Moved { origin: Origin::Invalid { queue, count: items.len() }, items })
             }
         }),
-        Body::GroupCreated { queue, group, name, .. } => Some(Body::GroupCreated { queue, group, name, floor: 0 }),
+        Body::GroupCreated { queue, group, name, .. } => {
+            Some(Body::GroupCreated { queue, group, name, floor: 0 })
+        }
         Body::Settle(_)
         | Body::FilteredOut(_)
         | Body::Rerouted(_)

@@ -1,5 +1,5 @@
-//! Makes a state of what is left of the store. Messages whose rows are lost are taken in again, because a message says most of what its
-//! row did.
+//! Makes a state of what is left of the store. Messages whose rows are lost are taken in again,
+//! because a message says most of what its row did.
 //!
 //! It does not know the journal. `losses.rs` reports the flaws that are found here.
 
@@ -12,7 +12,10 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use prost::Message as _;
 use qwerq_core::record::Record;
 use qwerq_core::stored::key_hash;
-use qwerq_core::{Body, DecodeError, DelayedKey, Facts, Format, Millis, Priority, Properties, QueueId, Space, State};
+use qwerq_core::{
+    Body, DecodeError, DelayedKey, Facts, Format, Millis, Priority, Properties, QueueId, Space,
+    State,
+};
 use qwerq_proto::wire;
 
 use super::examination::Examination;
@@ -60,7 +63,14 @@ pub(super) struct Index(BTreeMap<(QueueId, u64), DelayedKey>);
 
 impl Index {
     pub(super) fn of(state: &State) -> Index {
-        Index(state.queues().flat_map(|queue| queue.delayed().iter().map(|(key, _)| ((queue.id, key.number), key))).collect())
+        Index(
+            state
+                .queues()
+                .flat_map(|queue| {
+                    queue.delayed().iter().map(|(key, _)| ((queue.id, key.number), key))
+                })
+                .collect(),
+        )
     }
 
     pub(super) fn delayed(&self, queue: QueueId, number: u64) -> Option<DelayedKey> {
@@ -69,7 +79,9 @@ impl Index {
 
     pub(super) fn has(&self, state: &State, key: MessageKey) -> bool {
         match numbering(key) {
-            (queue, Space::Live) => state.queue(queue).is_some_and(|queue| queue.messages().get(key.number).is_some()),
+            (queue, Space::Live) => {
+                state.queue(queue).is_some_and(|queue| queue.messages().get(key.number).is_some())
+            }
             (queue, Space::Delayed) => self.delayed(queue, key.number).is_some(),
         }
     }
@@ -97,10 +109,12 @@ impl Examination {
         if self.applied_state.is_none() && KnownMembers::of(data_dir).is_some() {
             self.applied_state = Some(AppliedState::default());
         }
-        let lacks_rows =
-            stored.lost().any(|about| matches!(about, About::Rows) || matches!(about, About::Row(key) if gives_positions(key)));
+        let lacks_rows = stored.lost().any(|about| {
+            matches!(about, About::Rows) || matches!(about, About::Row(key) if gives_positions(key))
+        });
         let lacks_rows = !self.load(data_dir)? || lacks_rows;
-        // Mending settles what no row names, so the messages of lost rows must be taken in before it.
+        // Mending settles what no row names, so the messages of lost rows must be taken in before
+        // it.
         if !lacks_rows {
             self.state.mend();
         }
@@ -118,7 +132,8 @@ impl Examination {
     fn load(&mut self, data_dir: &Path) -> Result<bool, DoctorError> {
         let mut unreadable = Vec::new();
         // The queues come first, so that a made-up name is not that of a later queue.
-        let (queues, others): (Vec<_>, Vec<_>) = self.rows.iter().partition(|(key, _)| matches!(part_of(key), Some((_, 0))));
+        let (queues, others): (Vec<_>, Vec<_>) =
+            self.rows.iter().partition(|(key, _)| matches!(part_of(key), Some((_, 0))));
         for (key, value) in queues.into_iter().chain(others) {
             if let Some((queue, 1..)) = part_of(key) {
                 self.state.adopt_queue(now(), queue);
@@ -126,25 +141,40 @@ impl Examination {
             match self.state.load(key, value) {
                 // The row that notes the format may be lost.
                 Ok(()) => self.state.uses(Format::of_row(key, value)),
-                Err(DecodeError::Newer { .. }) => return Err(DoctorError::Newer(data_dir.to_owned())),
+                Err(DecodeError::Newer { .. }) => {
+                    return Err(DoctorError::Newer(data_dir.to_owned()));
+                }
                 Err(error) => unreadable.push((key.clone(), error)),
             }
         }
         for (key, error) in &unreadable {
             self.rows.remove(key);
             let (queue, lost) = self.name_of_row(key);
-            self.find(Finding { queue, what: format!("a row cannot be read: {error}"), lost: Some(lost), ..Finding::default() });
+            self.find(Finding {
+                queue,
+                what: format!("a row cannot be read: {error}"),
+                lost: Some(lost),
+                ..Finding::default()
+            });
         }
         Ok(unreadable.is_empty())
     }
 
-    /// Takes in the messages that no row names, if rows are lost, or if they are newer than the rows. Says whether there were any.
+    /// Takes in the messages that no row names, if rows are lost, or if they are newer than the
+    /// rows. Says whether there were any.
     fn adopt(&mut self, stored: &Stored, lacks_rows: bool) -> io::Result<bool> {
         let state = &self.state;
         let is_newer = |(queue, space), number| {
-            state.queue(queue).is_some_and(|queue| number >= if space == Space::Live { queue.next_seq() } else { queue.next_delayed() })
+            state.queue(queue).is_some_and(|queue| {
+                number >= if space == Space::Live { queue.next_seq() } else { queue.next_delayed() }
+            })
         };
-        if !lacks_rows && !stored.numbers.iter().any(|(at, runs)| runs.last().is_some_and(|run| is_newer(*at, run.end - 1))) {
+        if !lacks_rows
+            && !stored
+                .numbers
+                .iter()
+                .any(|(at, runs)| runs.last().is_some_and(|run| is_newer(*at, run.end - 1)))
+        {
             return Ok(false);
         }
         let (index, mut found) = (Index::of(state), BTreeMap::<_, Vec<_>>::new());
@@ -155,7 +185,11 @@ impl Examination {
                 Piece::Damaged(key, _) => (key, &[][..]),
             };
             if !index.has(state, key) && (lacks_rows || is_newer(numbering(key), key.number)) {
-                let facts = if QueueId(key.queue).is_records() { facts_of_record(bytes) } else { facts_of(bytes) };
+                let facts = if QueueId(key.queue).is_records() {
+                    facts_of_record(bytes)
+                } else {
+                    facts_of(bytes)
+                };
                 found.entry(numbering(key)).or_default().push((key.number, facts));
             }
         })?;
@@ -163,38 +197,60 @@ impl Examination {
         for ((queue, space), messages) in found {
             self.state.adopt_queue(now(), queue);
             let (what, lost) = match space {
-                Space::Live if queue.is_records() => ("records", "nothing else; the records are kept"),
+                Space::Live if queue.is_records() => {
+                    ("records", "nothing else; the records are kept")
+                }
                 Space::Live => ("messages", "their times to live; the messages are kept"),
-                Space::Delayed => ("delayed messages", "their delays and times to live; the messages are delivered at once"),
+                Space::Delayed => (
+                    "delayed messages",
+                    "their delays and times to live; the messages are delivered at once",
+                ),
             };
             let what = format!("the rows of stored {what} are lost ({} in all)", messages.len());
-            self.find(Finding { queue: Some(self.name_of(queue)), what, lost: Some(lost.to_owned()), ..Finding::default() });
+            self.find(Finding {
+                queue: Some(self.name_of(queue)),
+                what,
+                lost: Some(lost.to_owned()),
+                ..Finding::default()
+            });
             match space {
                 Space::Live => self.state.adopt_messages(queue, messages),
-                Space::Delayed => messages.into_iter().for_each(|(number, facts)| self.state.adopt_delayed(queue, number, facts)),
+                Space::Delayed => messages
+                    .into_iter()
+                    .for_each(|(number, facts)| self.state.adopt_delayed(queue, number, facts)),
             }
         }
         self.state.mend();
         Ok(has_found)
     }
 
-    /// The queue of a row and what the row is, for people; its format is documented in the core's `row.rs`.
+    /// The queue of a row and what the row is, for people; its format is documented in the core's
+    /// `row.rs`.
     pub(super) fn name_of_row(&self, key: &[u8]) -> (Option<String>, String) {
         let what = match (key.first(), part_of(key)) {
             (Some(b'A'), _) => "the number of the format, which is found again",
             (Some(b'S'), _) => "counters, which are counted again",
-            (Some(b'F'), _) => "a file of a contract, a known client, a list of handled messages, or a record of the audit trail",
+            (Some(b'F'), _) => {
+                "a file of a contract, a known client, a list of handled messages, or a record of \
+                 the audit trail"
+            }
             (Some(b'T'), _) => "a token, which is no longer valid; create it again",
             (_, Some((queue, _))) if queue.is_records() => "a list of records, which is restored",
-            (_, Some((_, 0))) => "the name and the options of a queue; its messages are in a queue named recovered-N",
+            (_, Some((_, 0))) => {
+                "the name and the options of a queue; its messages are in a queue named \
+                 recovered-N"
+            }
             (_, Some((_, 1 | 30))) => "a part of the queue's contract",
             (_, Some((_, 2))) => {
-                "a consumer group and what it had acknowledged; if it had a filter, create it again before a consumer does"
+                "a consumer group and what it had acknowledged; if it had a filter, create it \
+                 again before a consumer does"
             }
             (_, Some((_, 3))) => "times to live of up to 1,024 messages; the rest is restored",
             (_, Some((_, 4 | 6))) => "idempotency keys",
             (_, Some((_, 5))) => "the delay and the delay key of a message",
-            (_, Some((_, 7))) => "a pause, the own options of a group, or exceptions for lanes; set them again",
+            (_, Some((_, 7))) => {
+                "a pause, the own options of a group, or exceptions for lanes; set them again"
+            }
             (_, Some((_, 10))) => "a schedule; create it again",
             (_, Some((_, 11))) => "the counts of a schedule, and its times that have waited",
             _ => "a row whose key cannot be read",
@@ -211,20 +267,31 @@ fn part_of(key: &[u8]) -> Option<(QueueId, u8)> {
 
 /// Whether later records of the journal may mean other messages without this row.
 fn gives_positions(key: &[u8]) -> bool {
-    !matches!((key.first(), part_of(key)), (Some(b'A' | b'F' | b'T'), _) | (_, Some((_, 1 | 4 | 6 | 7 | 30))))
+    !matches!(
+        (key.first(), part_of(key)),
+        (Some(b'A' | b'F' | b'T'), _) | (_, Some((_, 1 | 4 | 6 | 7 | 30)))
+    )
 }
 
 /// What the state keeps of a message, from its stored form. When it expires is not in there.
 fn facts_of(stored: &[u8]) -> Facts {
     let message = wire::Delivered::decode(stored).unwrap_or_default();
-    let headers = message.headers.iter().map(|header| header.name.len() + header.value.len()).sum::<usize>();
-    let size =
-        u32::try_from(message.payload.len() + headers + qwerq_core::stored::split_attachment(stored).0.len()).unwrap_or(u32::MAX - 1);
+    let headers =
+        message.headers.iter().map(|header| header.name.len() + header.value.len()).sum::<usize>();
+    let size = u32::try_from(
+        message.payload.len() + headers + qwerq_core::stored::split_attachment(stored).0.len(),
+    )
+    .unwrap_or(u32::MAX - 1);
     let at = if stored.is_empty() { now() } else { message.published_at_ms };
     let priority = message.priority.and_then(Priority::new).unwrap_or(Priority::DEFAULT);
     Facts {
         size,
-        properties: Properties { key: key_hash(&message.ordering_key), lane: key_hash(&message.lane), priority, ..Properties::PLAIN },
+        properties: Properties {
+            key: key_hash(&message.ordering_key),
+            lane: key_hash(&message.lane),
+            priority,
+            ..Properties::PLAIN
+        },
         at,
     }
 }
@@ -239,5 +306,7 @@ fn facts_of_record(stored: &[u8]) -> Facts {
 }
 
 fn now() -> Millis {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| u64::try_from(since.as_millis()).unwrap_or(0))
+    SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .map_or(0, |since| u64::try_from(since.as_millis()).unwrap_or(0))
 }

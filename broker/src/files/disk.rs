@@ -1,7 +1,7 @@
 //! [`Files`] over a real directory: `pread`, `pwrite`, `fdatasync`.
 //!
-//! The directory is locked for as long as a clone lives, so that two brokers never write one journal.
-//! The journal decides what a failure means.
+//! The directory is locked for as long as a clone lives, so that two brokers never write one
+//! journal. The journal decides what a failure means.
 
 use std::fs::{self, OpenOptions, TryLockError};
 use std::io;
@@ -29,14 +29,18 @@ struct Directory {
 }
 
 impl DiskFiles {
-    /// Opens `path`, creating it and what is missing above it, and locks it against other processes.
+    /// Opens `path`, creating it and what is missing above it, and locks it against other
+    /// processes.
     pub fn open(path: &Path) -> io::Result<DiskFiles> {
         create_durably(path)?;
         let handle = fs::File::open(path)?;
         match handle.try_lock() {
             Ok(()) => {}
             Err(TryLockError::WouldBlock) => {
-                return Err(io::Error::new(io::ErrorKind::ResourceBusy, format!("{} is in use by another process", path.display())));
+                return Err(io::Error::new(
+                    io::ErrorKind::ResourceBusy,
+                    format!("{} is in use by another process", path.display()),
+                ));
             }
             Err(TryLockError::Error(error)) => return Err(error),
         }
@@ -78,7 +82,8 @@ impl DiskFiles {
     }
 }
 
-/// Creates a directory so that it survives a power loss: a new name is durable only once its parent is synced.
+/// Creates a directory so that it survives a power loss: a new name is durable only once its parent
+/// is synced.
 fn create_durably(path: &Path) -> io::Result<()> {
     if path.is_dir() {
         return Ok(());
@@ -117,7 +122,9 @@ impl Files for DiskFiles {
     }
 
     fn create(&self, name: &str) -> io::Result<DiskFile> {
-        let file = self.reserve.write(0, || OpenOptions::new().read(true).write(true).create_new(true).open(self.path(name)))?;
+        let file = self.reserve.write(0, || {
+            OpenOptions::new().read(true).write(true).create_new(true).open(self.path(name))
+        })?;
         Ok(self.file(file))
     }
 

@@ -1,8 +1,8 @@
 //! The seam between the journal and the disk: every file operation that durability rests on.
 //!
-//! Owns the two traits and the real implementation ([`DiskFiles`]). It knows names inside one directory
-//! and nothing of what the files hold. The crash simulation (`broker/tests/journal/`) implements the same
-//! traits over memory and forgets, tears or flips what was not synced.
+//! Owns the two traits and the real implementation ([`DiskFiles`]). It knows names inside one
+//! directory and nothing of what the files hold. The crash simulation (`broker/tests/journal/`)
+//! implements the same traits over memory and forgets, tears or flips what was not synced.
 
 mod disk;
 mod read_only;
@@ -34,7 +34,8 @@ pub trait Files: Clone + Send + Sync + 'static {
     /// The names in the directory, in no particular order.
     fn list(&self) -> io::Result<Vec<String>>;
 
-    /// Creates an empty file that must not exist yet. Its name is durable only after [`Files::sync_dir`].
+    /// Creates an empty file that must not exist yet. Its name is durable only after
+    /// [`Files::sync_dir`].
     fn create(&self, name: &str) -> io::Result<Self::File>;
 
     /// Opens an existing file for reading and writing.
@@ -55,23 +56,26 @@ pub trait Files: Clone + Send + Sync + 'static {
 
 /// An open file. All methods take `&self`: a reader and the writer share one handle.
 pub trait File: Send + Sync + 'static {
-    /// Reads at `offset` into the whole of `buffer`; returns fewer bytes only at the end of the file.
+    /// Reads at `offset` into the whole of `buffer`; returns fewer bytes only at the end of the
+    /// file.
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<usize>;
 
-    /// Writes all of `bytes` at `offset`, growing the file if needed. Durable only after [`File::sync_data`].
+    /// Writes all of `bytes` at `offset`, growing the file if needed. Durable only after
+    /// [`File::sync_data`].
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()>;
 
-    /// The same for bytes that nothing needs: on a full disk it fails at once, and takes nothing from a [`Reserve`].
+    /// The same for bytes that nothing needs: on a full disk it fails at once, and takes nothing
+    /// from a [`Reserve`].
     fn write_if_room(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         self.write_at(offset, bytes)
     }
 
-    /// Makes everything written so far durable, the file's length included. After a failure nothing is known
-    /// about what was written: the caller must stop.
+    /// Makes everything written so far durable, the file's length included. After a failure nothing
+    /// is known about what was written: the caller must stop.
     fn sync_data(&self) -> io::Result<()>;
 
-    /// Asks the system to forget its cached copy of what is synced, so that the next read shows what the
-    /// disk holds. After a failed sync the cache may show bytes that never arrived there.
+    /// Asks the system to forget its cached copy of what is synced, so that the next read shows
+    /// what the disk holds. After a failed sync the cache may show bytes that never arrived there.
     fn forget_cache(&self) -> io::Result<()>;
 
     /// Length in bytes.

@@ -1,7 +1,7 @@
 //! [`Reserve`]: the ballast file `reserve` in the data directory. It shrinks in small steps when the disk is full.
 //!
-//! So a broker starts, acknowledges and purges with 0 bytes free, whoever has filled the disk. It does not know what is written.
-//! `store/capacity.rs` says which writes stop long before that.
+//! So a broker starts, acknowledges and purges with 0 bytes free, whoever has filled the disk. It
+//! does not know what is written. `store/capacity.rs` says which writes stop long before that.
 
 use std::fs::{self, OpenOptions};
 use std::io;
@@ -15,7 +15,8 @@ use rustix::fs::{FallocateFlags, fallocate, statvfs};
 
 const NAME: &str = "reserve";
 
-/// Its size: more than a segment of the journal, so that the journal can reuse one before the reserve is used up.
+/// Its size: more than a segment of the journal, so that the journal can reuse one before the
+/// reserve is used up.
 const BYTES_MAX: u64 = 32 << 20;
 
 /// It takes at most one in this many bytes of a small disk.
@@ -47,7 +48,10 @@ impl Reserve {
     /// The free bytes of the disk, and the size that the file should have.
     fn disk(&self) -> Option<(u64, u64)> {
         let disk = statvfs(self.data_dir.as_ref()?).ok()?;
-        Some((disk.f_bavail * disk.f_frsize, (disk.f_blocks * disk.f_frsize / PART_OF_DISK).min(BYTES_MAX)))
+        Some((
+            disk.f_bavail * disk.f_frsize,
+            (disk.f_blocks * disk.f_frsize / PART_OF_DISK).min(BYTES_MAX),
+        ))
     }
 
     fn path(&self) -> Option<PathBuf> {
@@ -56,26 +60,37 @@ impl Reserve {
 
     /// What the file takes on the disk. A copy of it may be sparse.
     fn bytes(&self) -> u64 {
-        self.path().and_then(|path| fs::metadata(path).ok()).map_or(0, |file| file.len().min(file.blocks() * 512))
+        self.path()
+            .and_then(|path| fs::metadata(path).ok())
+            .map_or(0, |file| file.len().min(file.blocks() * 512))
     }
 
-    /// Gives the file its size, as far as the disk has room. Call it only while the directory is locked.
+    /// Gives the file its size, as far as the disk has room. Call it only while the directory is
+    /// locked.
     pub(crate) fn refill(&self) {
         let _alone = self.resizing.lock().unwrap_or_else(PoisonError::into_inner);
-        let (Some(path), Some((free, size)), bytes) = (self.path(), self.disk(), self.bytes()) else { return };
+        let (Some(path), Some((free, size)), bytes) = (self.path(), self.disk(), self.bytes())
+        else {
+            return;
+        };
         let wanted = size.min(bytes + free.saturating_sub(LEFT_FREE_BYTES));
         if wanted > bytes {
             let file = OpenOptions::new().write(true).create(true).truncate(false).open(path);
-            if let Err(error) = file.and_then(|file| Ok(fallocate(&file, FallocateFlags::empty(), 0, wanted)?)) {
+            if let Err(error) =
+                file.and_then(|file| Ok(fallocate(&file, FallocateFlags::empty(), 0, wanted)?))
+            {
                 tracing::debug!(%error, "the reserve file does not get its size");
             }
         }
     }
 
-    /// Frees `bytes`, but keeps `quarters_kept` quarters of the size. Returns whether it has freed anything.
+    /// Frees `bytes`, but keeps `quarters_kept` quarters of the size. Returns whether it has freed
+    /// anything.
     fn give_up(&self, bytes: u64, quarters_kept: u64) -> bool {
         let _alone = self.resizing.lock().unwrap_or_else(PoisonError::into_inner);
-        let (Some(path), Some((_, size)), had) = (self.path(), self.disk(), self.bytes()) else { return false };
+        let (Some(path), Some((_, size)), had) = (self.path(), self.disk(), self.bytes()) else {
+            return false;
+        };
         let left = had.saturating_sub(bytes).max(size / 4 * quarters_kept);
         let shorten = |file: fs::File| file.set_len(left).and_then(|()| file.sync_all());
         left < had && OpenOptions::new().write(true).open(path).and_then(shorten).is_ok()
@@ -88,14 +103,18 @@ impl Reserve {
         }
     }
 
-    /// Makes room for a transaction of the store, and says whether it could. The last quarter stays for the journal.
+    /// Makes room for a transaction of the store, and says whether it could. The last quarter stays
+    /// for the journal.
     pub(crate) fn make_room_for_store(&self) -> bool {
         self.give_up(4 * STEP_BYTES, 1)
     }
 
-    /// Whether a follower may take entries of so many bytes. Half of the reserve stays for its checkpoints, votes and starts.
+    /// Whether a follower may take entries of so many bytes. Half of the reserve stays for its
+    /// checkpoints, votes and starts.
     pub(crate) fn has_room_to_follow(&self, bytes: u64) -> bool {
-        self.disk().is_none_or(|(free, size)| free + self.bytes().saturating_sub(size / 2) >= bytes + STEP_BYTES)
+        self.disk().is_none_or(|(free, size)| {
+            free + self.bytes().saturating_sub(size / 2) >= bytes + STEP_BYTES
+        })
     }
 
     /// The broker stops: a write that finds no room fails from now on.
@@ -103,8 +122,13 @@ impl Reserve {
         self.is_stopping.store(true, Ordering::Relaxed);
     }
 
-    /// Runs a write of about `bytes` that can be repeated. On a full disk it gets room from the reserve, or else waits for room.
-    pub(super) fn write<T>(&self, bytes: usize, mut write: impl FnMut() -> io::Result<T>) -> io::Result<T> {
+    /// Runs a write of about `bytes` that can be repeated. On a full disk it gets room from the
+    /// reserve, or else waits for room.
+    pub(super) fn write<T>(
+        &self,
+        bytes: usize,
+        mut write: impl FnMut() -> io::Result<T>,
+    ) -> io::Result<T> {
         let mut has_waited = false;
         loop {
             let error = match write() {
@@ -118,7 +142,8 @@ impl Reserve {
                 return Err(error);
             }
             if !std::mem::replace(&mut has_waited, true) {
-                tracing::error!(%error, "THE DISK IS FULL, and the reserve file is used up: clients wait until you free some space");
+                tracing::error!(%error, "THE DISK IS FULL, and the reserve file is used up: \
+                    clients wait until you free some space");
             }
             std::thread::sleep(RETRY);
         }

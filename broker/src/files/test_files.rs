@@ -1,5 +1,5 @@
-//! What stands in for [`DiskFiles`] in unit tests: a real directory, or one on the simulated disk of the journal's tests, so that a shard and
-//! its cluster can run on either.
+//! What stands in for [`DiskFiles`] in unit tests: a real directory, or one on the simulated disk
+//! of the journal's tests, so that a shard and its cluster can run on either.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -37,7 +37,10 @@ impl DiskFiles {
     /// Opens a real one, unless it was put on a simulated disk.
     pub fn open(path: &Path) -> io::Result<DiskFiles> {
         let simulated = SIMULATED.lock().unwrap_or_else(PoisonError::into_inner).get(path).cloned();
-        simulated.map_or_else(|| disk::DiskFiles::open(path).map(DiskFiles::Real), |files| Ok(files.into()))
+        simulated.map_or_else(
+            || disk::DiskFiles::open(path).map(DiskFiles::Real),
+            |files| Ok(files.into()),
+        )
     }
 
     /// Opens a real one without its lock.

@@ -1,7 +1,9 @@
-//! [`Broker`], the handle by which a front end reaches the broker: sessions for requests, and read-only views.
+//! [`Broker`], the handle by which a front end reaches the broker: sessions for requests, and
+//! read-only views.
 //!
-//! A view that takes a [`Caller`] shows only what that caller may see. With the other views the front end checks the rights itself. This
-//! module knows no protocol of a front end. Read on in `local.rs`.
+//! A view that takes a [`Caller`] shows only what that caller may see. With the other views the
+//! front end checks the rights itself. This module knows no protocol of a front end. Read on in
+//! `local.rs`.
 
 use std::future::Future;
 use std::net::IpAddr;
@@ -49,11 +51,19 @@ impl Broker {
         LocalSession::open(self.clone(), caller, client)
     }
 
-    /// Speaks the binary protocol over a WebSocket. `upgraded` gives the stream after the handshake, or `None` if the handshake failed.
-    /// `socket` is the TCP socket beneath it. `held` is dropped when the connection ends.
+    /// Speaks the binary protocol over a WebSocket. `upgraded` gives the stream after the
+    /// handshake, or `None` if the handshake failed. `socket` is the TCP socket beneath it. `held`
+    /// is dropped when the connection ends.
     ///
-    /// It is not generic, so that the code for messages is compiled in this crate, which is optimised for them.
-    pub fn serve_websocket(&self, peer: String, socket: Option<RawFd>, upgraded: Task<Option<Box<dyn Stream>>>, held: Box<dyn Send>) {
+    /// It is not generic, so that the code for messages is compiled in this crate, which is
+    /// optimised for them.
+    pub fn serve_websocket(
+        &self,
+        peer: String,
+        socket: Option<RawFd>,
+        upgraded: Task<Option<Box<dyn Stream>>>,
+        held: Box<dyn Send>,
+    ) {
         let (shared, stop) = (Arc::clone(&self.shared), self.shared.draining.subscribe());
         self.shared.websockets.spawn(async move {
             if let Some(stream) = upgraded.await {
@@ -63,29 +73,48 @@ impl Broker {
         });
     }
 
-    /// Changes the members or the leader of the cluster. It may take as long as a new node needs to copy all data.
+    /// Changes the members or the leader of the cluster. It may take as long as a new node needs to
+    /// copy all data.
     ///
     /// # Errors
-    /// The broker runs alone, the change is invalid, `caller` is no admin, or the cluster refuses the change or does not finish it.
-    pub async fn change_cluster(&self, caller: &Arc<Caller>, change: wire::cluster_change::Change) -> Result<(), wire::Error> {
+    /// The broker runs alone, the change is invalid, `caller` is no admin, or the cluster refuses
+    /// the change or does not finish it.
+    pub async fn change_cluster(
+        &self,
+        caller: &Arc<Caller>,
+        change: wire::cluster_change::Change,
+    ) -> Result<(), wire::Error> {
         let change = wire::ClusterChange { change: Some(change) };
         self.demand(caller, action_of_change(&change), Right::Admin, "")?;
         let (shared, caller) = (Arc::clone(&self.shared), Arc::clone(caller));
         // A task of its own writes the audit record even if the client leaves.
-        let changed = tokio::spawn(async move { cluster::carry_out(&shared, caller, change).await }).await;
-        changed.unwrap_or_else(|_| Err(ErrorCode::Internal.with("the change was interrupted; see `qwer-q cluster status`")))
+        let changed =
+            tokio::spawn(async move { cluster::carry_out(&shared, caller, change).await }).await;
+        changed.unwrap_or_else(|_| {
+            Err(ErrorCode::Internal.with("the change was interrupted; see `qwer-q cluster status`"))
+        })
     }
 
-    /// Checks a right for something that is no request of a session. The audit trail notes a refusal under the name `action`.
+    /// Checks a right for something that is no request of a session. The audit trail notes a
+    /// refusal under the name `action`.
     ///
     /// # Errors
     /// `forbidden`.
-    pub fn demand(&self, caller: &Caller, action: &str, right: Right, queue: &str) -> Result<(), wire::Error> {
-        caller.who.demand(right, queue).inspect_err(|error| self.shared.denied(caller, action, error))
+    pub fn demand(
+        &self,
+        caller: &Caller,
+        action: &str,
+        right: Right,
+        queue: &str,
+    ) -> Result<(), wire::Error> {
+        caller
+            .who
+            .demand(right, queue)
+            .inspect_err(|error| self.shared.denied(caller, action, error))
     }
 
-    /// Waits until this node knows every token that was created before the call. Call it before you refuse the token of `peer`, and then
-    /// look the token up again.
+    /// Waits until this node knows every token that was created before the call. Call it before you
+    /// refuse the token of `peer`, and then look the token up again.
     ///
     /// # Errors
     /// `not-leader`: this node of a cluster is empty, behind or cut off, so the token may be valid.
@@ -93,7 +122,8 @@ impl Broker {
         self.shared.learn_tokens(peer).await
     }
 
-    /// Notes in the audit trail that a client was refused because of its token or its origin. It ignores other errors.
+    /// Notes in the audit trail that a client was refused because of its token or its origin. It
+    /// ignores other errors.
     pub fn turned_away(&self, peer: &str, way: Way, error: &wire::Error) {
         self.shared.turned_away(peer, way, error);
     }
@@ -145,7 +175,8 @@ impl Broker {
         self.shared.policies.unknown(queue)
     }
 
-    /// `now` of the value rules for a message that arrives at this moment, in milliseconds since 1970.
+    /// `now` of the value rules for a message that arrives at this moment, in milliseconds
+    /// since 1970.
     #[must_use]
     pub fn arrival_ms(&self) -> u64 {
         crate::metrics::arrival_ms(std::time::Instant::now())
@@ -192,7 +223,8 @@ impl Broker {
         self.shared.stats_with_dead_letters(caller, queue).await
     }
 
-    /// The troubles of these queues, in their order. A queue's dead letters count only if its dead letter queue is among them.
+    /// The troubles of these queues, in their order. A queue's dead letters count only if its dead
+    /// letter queue is among them.
     #[must_use]
     pub fn check(&self, queues: &[QueueStats]) -> Vec<Checked> {
         self.shared.check(queues)
@@ -202,11 +234,16 @@ impl Broker {
     ///
     /// # Errors
     /// `not-leader` if another node leads. For one queue also `forbidden` and `queue-not-found`.
-    pub async fn status(&self, caller: &Caller, request: &wire::Status) -> Result<wire::StatusResponse, wire::Error> {
+    pub async fn status(
+        &self,
+        caller: &Caller,
+        request: &wire::Status,
+    ) -> Result<wire::StatusResponse, wire::Error> {
         self.shared.status(caller, request).await
     }
 
-    /// The same for all queues, for a caller that has their [figures](Broker::stats) and [checks](Broker::check) already.
+    /// The same for all queues, for a caller that has their [figures](Broker::stats) and
+    /// [checks](Broker::check) already.
     ///
     /// # Errors
     /// `draining`: the shard has ended.
@@ -220,23 +257,38 @@ impl Broker {
         self.shared.status_from(caller, stats, checked, limit).await
     }
 
-    /// For each queue its backlog in the last hour: at most 30 values, the oldest first. A queue has none if the broker keeps no history
-    /// of it, or `caller` may not see it.
+    /// For each queue its backlog in the last hour: at most 30 values, the oldest first. A queue
+    /// has none if the broker keeps no history of it, or `caller` may not see it.
     pub async fn backlog_trends(&self, caller: &Caller, mut queues: Vec<String>) -> Vec<Vec<u64>> {
-        queues.iter_mut().filter(|queue| !caller.who.may(Right::Look, queue)).for_each(String::clear);
+        queues
+            .iter_mut()
+            .filter(|queue| !caller.who.may(Right::Look, queue))
+            .for_each(String::clear);
         let count = queues.len();
-        self.shared.query(move |shard| Ok(shard.backlog_trends(&queues))).await.unwrap_or_else(|| vec![Vec::new(); count])
+        self.shared
+            .query(move |shard| Ok(shard.backlog_trends(&queues)))
+            .await
+            .unwrap_or_else(|| vec![Vec::new(); count])
     }
 
     /// The queue of each lease, or `None` for a stale lease.
     pub async fn leased_from(&self, leases: Vec<Bytes>) -> Vec<Option<Arc<str>>> {
-        self.shared.query(move |shard| Ok(leases.iter().map(|lease| shard.leased_from(lease)).collect())).await.unwrap_or_default()
+        self.shared
+            .query(move |shard| Ok(leases.iter().map(|lease| shard.leased_from(lease)).collect()))
+            .await
+            .unwrap_or_default()
     }
 
-    /// The consumers of `queue`, or of all queues, that `caller` may see. `None`: the shard has ended.
-    pub async fn consumers(&self, caller: &Caller, queue: Option<&str>) -> Option<Vec<ConsumerInfo>> {
+    /// The consumers of `queue`, or of all queues, that `caller` may see. `None`: the shard has
+    /// ended.
+    pub async fn consumers(
+        &self,
+        caller: &Caller,
+        queue: Option<&str>,
+    ) -> Option<Vec<ConsumerInfo>> {
         let queue = queue.map(str::to_owned);
-        let mut consumers = self.shared.query(move |shard| Ok(shard.consumers(queue.as_deref()))).await?;
+        let mut consumers =
+            self.shared.query(move |shard| Ok(shard.consumers(queue.as_deref()))).await?;
         consumers.retain(|consumer| caller.who.may(Right::Look, &consumer.queue));
         Some(consumers)
     }

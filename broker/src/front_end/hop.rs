@@ -1,4 +1,5 @@
-//! What a front end of a follower needs to pass requests on to the leader. `cluster/network/front_ends.rs` opens the connections.
+//! What a front end of a follower needs to pass requests on to the leader.
+//! `cluster/network/front_ends.rs` opens the connections.
 
 use std::io;
 use std::sync::Arc;
@@ -32,21 +33,37 @@ impl Broker {
     ///
     /// # Errors
     /// `Unsupported` if the leader's settings do not allow it. Other errors may pass.
-    pub async fn hop(&self, status: &ClusterStatus, leader: &Member, name: &str) -> io::Result<Hop> {
-        let hops = self.shared.cluster.as_ref().and_then(|cluster| cluster.hops.as_ref()).ok_or(io::ErrorKind::Unsupported)?;
-        let descriptor = self.shared.descriptors.try_take().ok_or_else(|| io::Error::other("this node has no free file descriptor"))?;
+    pub async fn hop(
+        &self,
+        status: &ClusterStatus,
+        leader: &Member,
+        name: &str,
+    ) -> io::Result<Hop> {
+        let hops = self
+            .shared
+            .cluster
+            .as_ref()
+            .and_then(|cluster| cluster.hops.as_ref())
+            .ok_or(io::ErrorKind::Unsupported)?;
+        let descriptor = self
+            .shared
+            .descriptors
+            .try_take()
+            .ok_or_else(|| io::Error::other("this node has no free file descriptor"))?;
         let (stream, pass) = hops.connect(&status.cluster_id, leader, name).await?;
         Ok(Hop { stream, pass, descriptor })
     }
 
-    /// Opens a connection of the binary protocol for the [`Setup`](crate::Setup). A broker that runs alone or leads serves it in this
-    /// process, as the admin's. A follower connects to its leader, which asks for a token as usual.
+    /// Opens a connection of the binary protocol for the [`Setup`](crate::Setup). A broker that
+    /// runs alone or leads serves it in this process, as the admin's. A follower connects to its
+    /// leader, which asks for a token as usual.
     ///
     /// # Errors
     /// `Unsupported` if the leader's version or settings do not allow it. Other errors may pass.
     pub async fn connect_for_setup(&self) -> io::Result<Box<dyn Stream>> {
         if let Some(status) = self.cluster_status().filter(|status| status.role != Role::Leader) {
-            let leader = status.leading_member().ok_or_else(|| io::Error::other("no node leads"))?;
+            let leader =
+                status.leading_member().ok_or_else(|| io::Error::other("no node leads"))?;
             return Ok(self.hop(&status, leader, PROTOCOL_PORT).await?.stream);
         }
         let (client, server) = tokio::io::duplex(PIPE_BYTES);
@@ -57,6 +74,10 @@ impl Broker {
     /// Whether `pass` is that of a [`Hop`] to this node.
     #[must_use]
     pub fn is_pass_of_node(&self, pass: &str) -> bool {
-        self.shared.cluster.as_ref().and_then(|cluster| cluster.hops.as_ref()).is_some_and(|hops| hops.admits(pass))
+        self.shared
+            .cluster
+            .as_ref()
+            .and_then(|cluster| cluster.hops.as_ref())
+            .is_some_and(|hops| hops.admits(pass))
     }
 }

@@ -1,7 +1,9 @@
-//! A session without a socket: a front end asks the broker through it, exactly as a client asks through its connection.
+//! A session without a socket: a front end asks the broker through it, exactly as a client asks
+//! through its connection.
 //!
-//! Requests go through `requests::handle` and come back through an outbox, so no rule of the broker is written a second time. It knows
-//! neither JSON nor paths. `local_requests.rs` has the requests that only a front end can make.
+//! Requests go through `requests::handle` and come back through an outbox, so no rule of the broker
+//! is written a second time. It knows neither JSON nor paths. `local_requests.rs` has the requests
+//! that only a front end can make.
 
 use std::future::ready;
 use std::pin::{Pin, pin};
@@ -23,7 +25,8 @@ use crate::token::Right;
 
 use super::Broker;
 
-/// A session of this process, open until it is dropped. What it asked for and did not wait to hear is cancelled then.
+/// A session of this process, open until it is dropped. What it asked for and did not wait to hear
+/// is cancelled then.
 #[derive(Debug)]
 pub struct LocalSession {
     pub(super) broker: Broker,
@@ -50,7 +53,13 @@ impl LocalSession {
             any_node: false,
         };
         shared.send(opened);
-        LocalSession { broker, client: Client::new(session, caller, name), outbox, received: BytesMut::new(), last_request: 0 }
+        LocalSession {
+            broker,
+            client: Client::new(session, caller, name),
+            outbox,
+            received: BytesMut::new(),
+            last_request: 0,
+        }
     }
 
     /// Who asks.
@@ -65,12 +74,15 @@ impl LocalSession {
         &self.broker
     }
 
-    /// Checks a right before the front end prepares a request of this opcode. The audit trail notes a refusal as one of that request.
+    /// Checks a right before the front end prepares a request of this opcode. The audit trail notes
+    /// a refusal as one of that request.
     ///
     /// # Errors
     /// `forbidden`.
     pub fn demand(&self, opcode: Opcode, right: Right, queue: &str) -> Result<(), wire::Error> {
-        self.caller().who.demand(right, queue).inspect_err(|error| self.broker.shared.denied(self.caller(), &action_of(opcode), error))
+        self.caller().who.demand(right, queue).inspect_err(|error| {
+            self.broker.shared.denied(self.caller(), &action_of(opcode), error)
+        })
     }
 
     /// The same for `consume` for at least one group of the queue.
@@ -79,7 +91,9 @@ impl LocalSession {
     /// `forbidden`.
     pub fn demand_consume(&self, opcode: Opcode, queue: &str) -> Result<(), wire::Error> {
         let demanded = self.caller().who.demand_group(queue, None);
-        demanded.inspect_err(|error| self.broker.shared.denied(self.caller(), &action_of(opcode), error))
+        demanded.inspect_err(|error| {
+            self.broker.shared.denied(self.caller(), &action_of(opcode), error)
+        })
     }
 
     /// The same for any right for the queue.
@@ -87,15 +101,25 @@ impl LocalSession {
     /// # Errors
     /// `forbidden`.
     pub fn demand_any(&self, opcode: Opcode, queue: &str) -> Result<(), wire::Error> {
-        self.caller().who.demand_any(queue).inspect_err(|error| self.broker.shared.denied(self.caller(), &action_of(opcode), error))
+        self.caller().who.demand_any(queue).inspect_err(|error| {
+            self.broker.shared.denied(self.caller(), &action_of(opcode), error)
+        })
     }
 
-    /// Notes messages for `queue` that the front end has refused itself. It ignores them unless the caller has `right` for the queue.
-    pub fn note_refusals<'a>(&self, right: Right, queue: &str, refusals: impl IntoIterator<Item = Refusal<'a>>) {
+    /// Notes messages for `queue` that the front end has refused itself. It ignores them unless the
+    /// caller has `right` for the queue.
+    pub fn note_refusals<'a>(
+        &self,
+        right: Right,
+        queue: &str,
+        refusals: impl IntoIterator<Item = Refusal<'a>>,
+    ) {
         let shared = &self.broker.shared;
         if self.caller().who.may(right, queue) {
             let exists = shared.registry.get(queue).is_some();
-            shared.metrics.note_refusals(Sent { queue, exists, sender: self.client.sender() }, refusals);
+            shared
+                .metrics
+                .note_refusals(Sent { queue, exists, sender: self.client.sender() }, refusals);
         }
     }
 
@@ -103,11 +127,17 @@ impl LocalSession {
     ///
     /// # Errors
     /// The broker's refusal.
-    pub async fn ask<O: Operation>(&mut self, _: O, request: &O::Request) -> Result<O::Reply, wire::Error> {
-        O::decode(self.ask_encoded(O::OPCODE, O::encode(request)).await?).map_err(|error| undecodable(O::OPCODE, &error))
+    pub async fn ask<O: Operation>(
+        &mut self,
+        _: O,
+        request: &O::Request,
+    ) -> Result<O::Reply, wire::Error> {
+        O::decode(self.ask_encoded(O::OPCODE, O::encode(request)).await?)
+            .map_err(|error| undecodable(O::OPCODE, &error))
     }
 
-    /// The same with the payloads of both frames. The future is boxed, so that it is compiled once and not for each operation.
+    /// The same with the payloads of both frames. The future is boxed, so that it is compiled once
+    /// and not for each operation.
     pub fn ask_encoded(
         &mut self,
         opcode: Opcode,
@@ -116,13 +146,23 @@ impl LocalSession {
         Box::pin(async move {
             let length = request.len();
             if length > MAX_FRAME_BYTES as usize {
-                let text = format!("the request has {length} bytes, at most {MAX_FRAME_BYTES} fit one frame");
-                return Err(ErrorCode::FrameTooLarge.with(text).detail("bytes", length).detail("limit", MAX_FRAME_BYTES));
+                let text = format!(
+                    "the request has {length} bytes, at most {MAX_FRAME_BYTES} fit one frame"
+                );
+                return Err(ErrorCode::FrameTooLarge
+                    .with(text)
+                    .detail("bytes", length)
+                    .detail("limit", MAX_FRAME_BYTES));
             }
-            let frame = Frame { opcode: opcode as u8, request_id: Some(self.next_request()), payload: request.into() };
+            let frame = Frame {
+                opcode: opcode as u8,
+                request_id: Some(self.next_request()),
+                payload: request.into(),
+            };
             // The front end has reserved the memory when it read the request.
             let room = MemoryPermit::none(&self.broker.shared.budget.requests);
-            requests::handle(&self.broker.shared, &self.client, frame, Some(room), Instant::now()).await?;
+            requests::handle(&self.broker.shared, &self.client, frame, Some(room), Instant::now())
+                .await?;
             Ok(self.answer(opcode).await?.payload)
         })
     }
@@ -137,44 +177,59 @@ impl LocalSession {
     pub(super) async fn answer(&mut self, opcode: Opcode) -> Result<Frame, wire::Error> {
         loop {
             let frame = self.next_frame().await?;
-            // Skips the replies to requests whose future was dropped. An error without a request id ends the session, as when this node
-            // does not lead its cluster.
-            if frame.request_id != Some(self.last_request) && !(frame.request_id.is_none() && frame.opcode == Opcode::Error as u8) {
+            // Skips the replies to requests whose future was dropped. An error without a request id
+            // ends the session, as when this node does not lead its cluster.
+            if frame.request_id != Some(self.last_request)
+                && !(frame.request_id.is_none() && frame.opcode == Opcode::Error as u8)
+            {
                 continue;
             }
             return match frame.opcode == Opcode::Error as u8 {
                 false => Ok(frame),
-                true => Err(wire::Error::decode(frame.payload)
-                    .unwrap_or_else(|_| ErrorCode::Internal.with(format!("the refusal of {} cannot be read", opcode.name())))),
+                true => Err(wire::Error::decode(frame.payload).unwrap_or_else(|_| {
+                    ErrorCode::Internal
+                        .with(format!("the refusal of {} cannot be read", opcode.name()))
+                })),
             };
         }
     }
 
     async fn next_frame(&mut self) -> Result<Frame, wire::Error> {
-        // Answers are as large as the broker makes them; the limit is there for peers that are not trusted.
+        // Answers are as large as the broker makes them; the limit is there for peers that are not
+        // trusted.
         let decoder = FrameDecoder::new(u32::MAX);
         loop {
             let decoded = decoder.decode(&mut self.received);
-            match decoded.map_err(|error| ErrorCode::Internal.with(format!("the broker's answer is broken: {error}")))? {
+            match decoded.map_err(|error| {
+                ErrorCode::Internal.with(format!("the broker's answer is broken: {error}"))
+            })? {
                 Some(frame) => return Ok(frame),
                 None => match self.outbox.take(Vec::new()).await {
                     Some(frames) => {
                         if let Some(cluster) = &self.broker.shared.cluster
-                            && timeout(QUORUM_TIMEOUT, self.outbox.fenced(pin!(ready(())))).await != Ok(Some(()))
+                            && timeout(QUORUM_TIMEOUT, self.outbox.fenced(pin!(ready(())))).await
+                                != Ok(Some(()))
                         {
                             return Err(cluster.status().not_leader());
                         }
                         self.received.extend_from_slice(&frames);
                         self.outbox.wrote(frames.len());
                     }
-                    None => return Err(ErrorCode::Draining.with("the broker is shutting down; repeat the request when it is back")),
+                    None => {
+                        return Err(ErrorCode::Draining.with(
+                            "the broker is shutting down; repeat the request when it is back",
+                        ));
+                    }
                 },
             }
         }
     }
 }
 
-pub(super) fn decode_answer<Answer: Message + Default>(opcode: Opcode, payload: Bytes) -> Result<Answer, wire::Error> {
+pub(super) fn decode_answer<Answer: Message + Default>(
+    opcode: Opcode,
+    payload: Bytes,
+) -> Result<Answer, wire::Error> {
     Answer::decode(payload).map_err(|error| undecodable(opcode, &error))
 }
 

@@ -1,7 +1,9 @@
-//! What only a front end can ask for: labels of a new queue, attachments of deliveries, receipts, and moves between any two queues.
+//! What only a front end can ask for: labels of a new queue, attachments of deliveries, receipts,
+//! and moves between any two queues.
 //!
-//! Each request passes the check of rights, and is answered through the session's outbox, as those of the protocol are. None creates a
-//! queue by the way. `session/local.rs` has their types and rights, and docs/adr/0060 the reasons.
+//! Each request passes the check of rights, and is answered through the session's outbox, as those
+//! of the protocol are. None creates a queue by the way. `session/local.rs` has their types and
+//! rights, and docs/adr/0060 the reasons.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -16,9 +18,14 @@ use qwerq_proto::{ErrorCode, Opcode, wire};
 use crate::limits::{ATTACHMENT_BYTES_MAX, ITEM_MEMORY_BYTES, MESSAGE_BYTES_MAX};
 use crate::net::requests;
 use crate::policies::QueueView;
-use crate::session::local::{self, LocalRequest, MoveStep, QueueChange, QueueNames, Receive, ReceivedFields, Redeem};
+use crate::session::local::{
+    self, LocalRequest, MoveStep, QueueChange, QueueNames, Receive, ReceivedFields, Redeem,
+};
 use crate::session::{Caller, Claim, MemoryPermit, Requester, action_of};
-use crate::shard::{ATTEMPTS, CONTRACT_QUEUE, Command, FIRST_FAILED_AT, PublishCommand, REDEEMED, SOURCE_QUEUE, WithReceipts};
+use crate::shard::{
+    ATTEMPTS, CONTRACT_QUEUE, Command, FIRST_FAILED_AT, PublishCommand, REDEEMED, SOURCE_QUEUE,
+    WithReceipts,
+};
 use crate::timestamp;
 use crate::token::Right;
 
@@ -54,18 +61,29 @@ struct Encoded {
 impl Received {
     fn decode(encoded: Bytes) -> Result<Received, wire::Error> {
         let mut message: wire::Delivered = decode_answer(Opcode::Fetch, encoded.clone())?;
-        let ReceivedFields { attachment, first_delivered_at_ms } = decode_answer(Opcode::Fetch, encoded)?;
+        let ReceivedFields { attachment, first_delivered_at_ms } =
+            decode_answer(Opcode::Fetch, encoded)?;
         let receipt = std::mem::take(&mut message.lease_id);
-        let header = |name| message.headers.iter().find(|header| header.name == name).map(|header| header.value.as_str());
+        let header = |name| {
+            message
+                .headers
+                .iter()
+                .find(|header| header.name == name)
+                .map(|header| header.value.as_str())
+        };
         let earlier: u32 = header(ATTEMPTS).and_then(|count| count.parse().ok()).unwrap_or(0);
-        let before = header(FIRST_FAILED_AT).filter(|_| earlier > 0).and_then(|at| timestamp::parse_ms(at).ok());
+        let before = header(FIRST_FAILED_AT)
+            .filter(|_| earlier > 0)
+            .and_then(|at| timestamp::parse_ms(at).ok());
         Ok(Received {
             receipt,
             attachment,
             first_delivered_at_ms: before.unwrap_or(first_delivered_at_ms),
             deliveries: message.attempt.saturating_add(earlier),
             source_queue: header(SOURCE_QUEUE).map(str::to_owned),
-            contract_queue: header(CONTRACT_QUEUE).or_else(|| header(SOURCE_QUEUE)).map(str::to_owned),
+            contract_queue: header(CONTRACT_QUEUE)
+                .or_else(|| header(SOURCE_QUEUE))
+                .map(str::to_owned),
             message,
         })
     }
@@ -83,7 +101,8 @@ impl Drop for CancelOnDrop {
 }
 
 impl LocalSession {
-    /// Creates a queue without a group. It needs `manage`, and `publish` for a dead letter queue that it names.
+    /// Creates a queue without a group. It needs `manage`, and `publish` for a dead letter queue
+    /// that it names.
     ///
     /// # Errors
     /// Those of QUEUE_CREATE. `queue-exists` whatever options the queue has.
@@ -91,7 +110,8 @@ impl LocalSession {
         self.request(Opcode::QueueCreate, LocalRequest::Create(Box::new(change))).await
     }
 
-    /// Changes options and labels of a queue, with the same rights. A longer time to live also reaches the stored messages.
+    /// Changes options and labels of a queue, with the same rights. A longer time to live also
+    /// reaches the stored messages.
     ///
     /// # Errors
     /// Those of QUEUE_UPDATE.
@@ -101,14 +121,16 @@ impl LocalSession {
 
     /// PUBLISH to a queue that exists. An item may have an attachment without the right `manage`.
     ///
-    /// An attachment stays with its message, and only [`LocalSession::receive`] and a dump give it out. It counts toward `max_bytes`, but not
-    /// toward `max_message_bytes`. A redrive with another payload drops it.
+    /// An attachment stays with its message, and only [`LocalSession::receive`] and a dump give it
+    /// out. It counts toward `max_bytes`, but not toward `max_message_bytes`. A redrive with
+    /// another payload drops it.
     ///
-    /// `violations` names the items, by their index, that the front end could not convert by the contract. The queue treats them as
-    /// payloads that break it.
+    /// `violations` names the items, by their index, that the front end could not convert by the
+    /// contract. The queue treats them as payloads that break it.
     ///
     /// # Errors
-    /// Those of PUBLISH. If the queue does not exist, the result of each item is `queue-not-found`, and so is the error.
+    /// Those of PUBLISH. If the queue does not exist, the result of each item is `queue-not-found`,
+    /// and so is the error.
     pub async fn publish_existing(
         &mut self,
         publish: wire::Publish,
@@ -119,20 +141,32 @@ impl LocalSession {
         let requester = self.permit(Opcode::Publish, claim)?;
         let (items, bytes) = (publish.items.len(), publish.encoded_len());
         check_count("messages", items, qwerq_proto::PUBLISH_ITEMS_MAX)?;
-        if bytes > MESSAGE_BYTES_MAX as usize || publish.items.iter().any(|item| item.attachment.len() > ATTACHMENT_BYTES_MAX) {
-            let text = format!("the messages have {bytes} bytes with their attachments; send fewer or smaller ones");
+        if bytes > MESSAGE_BYTES_MAX as usize
+            || publish.items.iter().any(|item| item.attachment.len() > ATTACHMENT_BYTES_MAX)
+        {
+            let text = format!(
+                "the messages have {bytes} bytes with their attachments; send fewer or smaller \
+                 ones"
+            );
             return Err(ErrorCode::MessageTooLarge.with(text));
         }
         let shared = &self.broker.shared;
         let mut place = self.client.enter_window(bytes as u64)?;
         // The front end has reserved the memory when it read the request.
-        place.keep(MemoryPermit::none(&shared.budget.requests), bytes as u64 + items as u64 * ITEM_MEMORY_BYTES);
+        place.keep(
+            MemoryPermit::none(&shared.budget.requests),
+            bytes as u64 + items as u64 * ITEM_MEMORY_BYTES,
+        );
         let mut command = PublishCommand::new(requester, publish, Some(place), Instant::now());
         (command.may_create, command.violations) = (false, violations);
         requests::hand_over(shared, &self.client, command).await;
-        let ack: wire::PublishAck = decode_answer(Opcode::Publish, self.answer(Opcode::Publish).await?.payload)?;
+        let ack: wire::PublishAck =
+            decode_answer(Opcode::Publish, self.answer(Opcode::Publish).await?.payload)?;
         let refusal = ack.results.first().and_then(|result| result.error.as_ref());
-        refusal.filter(|error| error.known_code() == Some(ErrorCode::QueueNotFound)).cloned().map_or(Ok(ack), Err)
+        refusal
+            .filter(|error| error.known_code() == Some(ErrorCode::QueueNotFound))
+            .cloned()
+            .map_or(Ok(ack), Err)
     }
 
     /// Leases messages, and creates the group as FETCH does. Dropping the future ends the wait.
@@ -140,20 +174,38 @@ impl LocalSession {
     /// # Errors
     /// Those of FETCH.
     pub async fn receive(&mut self, receive: Receive) -> Result<Vec<Received>, wire::Error> {
-        let requester = self.permit(Opcode::Fetch, local::consuming(&receive.queue, &receive.group))?;
+        let requester =
+            self.permit(Opcode::Fetch, local::consuming(&receive.queue, &receive.group))?;
         let Receive { queue, group, max, wait_ms, visibility_timeout_ms, runs } = receive;
         check_count("messages", max as usize, KEY_BATCH_MAX)?;
         let with = WithReceipts { runs, hides_nothing: visibility_timeout_ms == Some(0) };
         let visibility_timeout_ms = visibility_timeout_ms.unwrap_or(0);
-        let fetch = wire::Fetch { queue, group, max, wait_ms, visibility_timeout_ms, detached: true, ..wire::Fetch::default() };
+        let fetch = wire::Fetch {
+            queue,
+            group,
+            max,
+            wait_ms,
+            visibility_timeout_ms,
+            detached: true,
+            ..wire::Fetch::default()
+        };
         self.broker.shared.send(Command::Receive(requester, Box::new(fetch), with));
-        let mut waiting = CancelOnDrop((wait_ms > 0).then(|| self.broker.clone()), requester.session, requester.request_id.unwrap_or(0));
+        let mut waiting = CancelOnDrop(
+            (wait_ms > 0).then(|| self.broker.clone()),
+            requester.session,
+            requester.request_id.unwrap_or(0),
+        );
         let answer = self.answer(Opcode::Fetch).await;
         waiting.0 = None;
-        decode_answer::<Encoded>(Opcode::Fetch, answer?.payload)?.messages.into_iter().map(Received::decode).collect()
+        decode_answer::<Encoded>(Opcode::Fetch, answer?.payload)?
+            .messages
+            .into_iter()
+            .map(Received::decode)
+            .collect()
     }
 
-    /// Gives one outcome for each receipt, when the changes are durable. It needs `consume` for the group.
+    /// Gives one outcome for each receipt, when the changes are durable. It needs `consume` for the
+    /// group.
     ///
     /// # Errors
     /// `forbidden`, `queue-not-found`, and those of every request.
@@ -163,7 +215,8 @@ impl LocalSession {
         Ok(outcomes.into_iter().map(|outcome| REDEEMED[usize::from(outcome)]).collect())
     }
 
-    /// Moves some messages. It needs `manage` for their queue, and `publish` for each destination, whose time to live begins anew.
+    /// Moves some messages. It needs `manage` for their queue, and `publish` for each destination,
+    /// whose time to live begins anew.
     ///
     /// # Errors
     /// Those of REDRIVE.
@@ -172,7 +225,11 @@ impl LocalSession {
     }
 
     /// `like` is the request of the protocol under whose name the audit trail notes a refusal.
-    async fn request<Answer: Message + Default>(&mut self, like: Opcode, request: LocalRequest) -> Result<Answer, wire::Error> {
+    async fn request<Answer: Message + Default>(
+        &mut self,
+        like: Opcode,
+        request: LocalRequest,
+    ) -> Result<Answer, wire::Error> {
         let requester = self.permit(like, request.claim())?;
         self.broker.shared.send(Command::Local(requester, Box::new(request)));
         decode_answer(like, self.answer(like).await?.payload)
@@ -180,7 +237,9 @@ impl LocalSession {
 
     fn permit(&mut self, like: Opcode, claim: Claim<'_>) -> Result<Requester, wire::Error> {
         let place = (self.client.session, Some(self.next_request()));
-        self.caller().permit(place, claim).inspect_err(|error| self.broker.shared.denied(self.caller(), &action_of(like), error))
+        self.caller()
+            .permit(place, claim)
+            .inspect_err(|error| self.broker.shared.denied(self.caller(), &action_of(like), error))
     }
 }
 
@@ -188,11 +247,13 @@ fn check_count(what: &str, count: usize, max: usize) -> Result<(), wire::Error> 
     if count <= max {
         return Ok(());
     }
-    Err(ErrorCode::InvalidArgument.with(format!("the request is about {count} {what}; ask for at most {max} at once")))
+    Err(ErrorCode::InvalidArgument
+        .with(format!("the request is about {count} {what}; ask for at most {max} at once")))
 }
 
 impl Broker {
-    /// The options and labels of a queue. After the first call it does not ask the shard until the queue changes. It checks no right.
+    /// The options and labels of a queue. After the first call it does not ask the shard until the
+    /// queue changes. It checks no right.
     pub async fn queue(&self, name: &str) -> Option<Arc<QueueView>> {
         if let Some(view) = self.shared.policies.views.get(name) {
             return Some(view);
@@ -207,7 +268,11 @@ impl Broker {
         let mut names = Vec::new();
         while names.len() < limit {
             let next = wanted.clone();
-            let page = self.shared.query(move |shard| Ok(shard.queue_names(&next))).await.unwrap_or_default();
+            let page = self
+                .shared
+                .query(move |shard| Ok(shard.queue_names(&next)))
+                .await
+                .unwrap_or_default();
             let Some(last) = page.last() else { break };
             wanted.after = last.to_string();
             names.extend(page.into_iter().filter(|name| caller.who.knows(name)));

@@ -1,9 +1,11 @@
-//! What a front end sees of the broker. A front end is a crate that serves another protocol on a port of its own, such as `qwerq-http`.
+//! What a front end sees of the broker. A front end is a crate that serves another protocol on a
+//! port of its own, such as `qwerq-http`.
 //!
-//! The program passes its [`FrontEnd`]s to [`serve`](crate::serve()). Each one gets a [`Port`] for its connections, and a [`Broker`] for
-//! sessions and read-only views. Besides this module it may use the plain values of `config`, `metrics`, `quantity`, `queue_options`,
-//! `timestamp`, `token` and `troubles`. It never sees the shard, its commands, the journal or the store. Read on in `handle.rs` and
-//! `local.rs`.
+//! The program passes its [`FrontEnd`]s to [`serve`](crate::serve()). Each one gets a [`Port`] for
+//! its connections, and a [`Broker`] for sessions and read-only views. Besides this module it may
+//! use the plain values of `config`, `metrics`, `quantity`, `queue_options`, `timestamp`, `token`
+//! and `troubles`. It never sees the shard, its commands, the journal or the store. Read on in
+//! `handle.rs` and `local.rs`.
 
 mod handle;
 mod hop;
@@ -19,8 +21,9 @@ use tokio::net::TcpListener;
 pub use crate::accept::{Accepted, Acceptor, Descriptors};
 pub use crate::cluster::{ClusterStatus, Member, Role, State as NodeState, runs_alone};
 pub use crate::limits::{
-    ALLOWANCE_BYTES, ATTACHMENT_BYTES_MAX, ENTRY_MEMORY_BYTES, HEADER_BYTES_MAX, HEARTBEAT, PROGRESS_BYTES, PUBLISH_HEADERS_MAX,
-    PUBLISH_WINDOW_BYTES, PUBLISH_WINDOW_REQUESTS, STALL_TIMEOUT,
+    ALLOWANCE_BYTES, ATTACHMENT_BYTES_MAX, ENTRY_MEMORY_BYTES, HEADER_BYTES_MAX, HEARTBEAT,
+    PROGRESS_BYTES, PUBLISH_HEADERS_MAX, PUBLISH_WINDOW_BYTES, PUBLISH_WINDOW_REQUESTS,
+    STALL_TIMEOUT,
 };
 pub use crate::net::{ConnectionInfo, Phase};
 pub use crate::policies::QueueView;
@@ -39,7 +42,8 @@ pub use qwerq_core::options::Labels;
 pub use stand_in::StandIn;
 pub(crate) use threads::Threads;
 
-/// The name of the front end that serves REST. The nodes of a cluster tell each other its port, so that they can redirect to the leader.
+/// The name of the front end that serves REST. The nodes of a cluster tell each other its port, so
+/// that they can redirect to the leader.
 pub const HTTP: &str = "http";
 
 /// A protocol that the broker serves on a port of its own.
@@ -50,9 +54,11 @@ pub struct FrontEnd {
     pub port: u16,
     /// The flag that sets the port, for the error when the port is in use.
     pub flag: &'static str,
-    /// Makes the task that serves the port. The broker calls it while it still reads its data, and runs the task on threads of their own.
+    /// Makes the task that serves the port. The broker calls it while it still reads its data, and
+    /// runs the task on threads of their own.
     ///
-    /// After [`Port::stop`] the task should answer the requests in progress, and end. The broker waits only a short time for that.
+    /// After [`Port::stop`] the task should answer the requests in progress, and end. The broker
+    /// waits only a short time for that.
     pub serve: Box<dyn FnOnce(Port, Broker) -> Task + Send>,
 }
 

@@ -21,7 +21,11 @@ impl StandIn {
             for command in inbox {
                 if let Command::Query(query) = command {
                     let in_flight = queues.iter().map(|queue| queue.in_flight).sum();
-                    query.answer_with(Stats { queues: queues.clone(), in_flight, ..Stats::default() });
+                    query.answer_with(Stats {
+                        queues: queues.clone(),
+                        in_flight,
+                        ..Stats::default()
+                    });
                 }
             }
         });

@@ -1,4 +1,5 @@
-//! The threads of a front end. JSON of a large payload takes long, and clients of the binary protocol must not wait for it.
+//! The threads of a front end. JSON of a large payload takes long, and clients of the binary
+//! protocol must not wait for it.
 
 use std::io;
 use std::sync::Arc;
@@ -13,7 +14,8 @@ use crate::net::Shared;
 
 const THREADS: usize = 2;
 
-/// Tasks that a thread runs before it polls its sockets again. Tasks may be long, and a probe must not wait for many of them.
+/// Tasks that a thread runs before it polls its sockets again. Tasks may be long, and a probe must
+/// not wait for many of them.
 const EVENT_INTERVAL: u32 = 2;
 
 /// A runtime for one front end. Dropping it ends its tasks without waiting for them.
@@ -22,18 +24,33 @@ pub(crate) struct Threads(Option<Runtime>);
 impl Threads {
     pub(crate) fn start(name: &str) -> io::Result<Threads> {
         let mut builder = Builder::new_multi_thread();
-        builder.enable_all().thread_name(name).worker_threads(THREADS).event_interval(EVENT_INTERVAL);
+        builder
+            .enable_all()
+            .thread_name(name)
+            .worker_threads(THREADS)
+            .event_interval(EVENT_INTERVAL);
         Ok(Threads(Some(builder.build()?)))
     }
 
     /// Runs a front end on these threads.
-    pub(crate) fn run(&self, front_end: FrontEnd, listener: TcpListener, shared: &Arc<Shared>, stop: Task) -> io::Result<JoinHandle<()>> {
+    pub(crate) fn run(
+        &self,
+        front_end: FrontEnd,
+        listener: TcpListener,
+        shared: &Arc<Shared>,
+        stop: Task,
+    ) -> io::Result<JoinHandle<()>> {
         let runtime = self.0.as_ref().expect("only drop takes it");
         // A socket must be registered with the runtime that waits for it.
         let _inside = runtime.enter();
         let listener = TcpListener::from_std(listener.into_std()?)?;
-        let port =
-            Port { listener, descriptors: shared.descriptors.clone(), tls: shared.tls.clone(), budget: Arc::clone(&shared.budget), stop };
+        let port = Port {
+            listener,
+            descriptors: shared.descriptors.clone(),
+            tls: shared.tls.clone(),
+            budget: Arc::clone(&shared.budget),
+            stop,
+        };
         Ok(runtime.spawn((front_end.serve)(port, Broker::new(Arc::clone(shared)))))
     }
 }

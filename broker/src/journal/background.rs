@@ -1,7 +1,8 @@
 //! [`Background`]: throttles background writes to the journal's disk.
 //!
-//! A sync waits for all earlier writes to the disk. So spare segments and checkpoints are written in small synced pieces, with pauses while
-//! the work is ahead of schedule. It is due when the journal has grown by a given size.
+//! A sync waits for all earlier writes to the disk. So spare segments and checkpoints are written
+//! in small synced pieces, with pauses while the work is ahead of schedule. It is due when the
+//! journal has grown by a given size.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -40,11 +41,20 @@ pub struct Background {
 }
 
 impl Background {
-    /// Begins work of so many bytes, which is to be done when the journal has grown by `due_after` bytes.
+    /// Begins work of so many bytes, which is to be done when the journal has grown by `due_after`
+    /// bytes.
     pub fn begin(self: &Arc<Background>, work: BackgroundWork, bytes: u64, due_after: u64) -> Pace {
         self.under_way[work as usize].store(true, Ordering::Relaxed);
         let began_at = self.grown.load(Ordering::Relaxed);
-        Pace { background: Arc::clone(self), work, bytes, due_after, began_at, written: 0, paused_at: 0 }
+        Pace {
+            background: Arc::clone(self),
+            work,
+            bytes,
+            due_after,
+            began_at,
+            written: 0,
+            paused_at: 0,
+        }
     }
 
     /// Whether such work is under way.
@@ -97,13 +107,18 @@ impl Pace {
     /// Whether the work is ahead of schedule, and the journal is still open.
     fn is_ahead(&self) -> bool {
         let (done, wanted) = self.progress();
-        done > wanted && self.written < self.bytes && !self.background.is_over.load(Ordering::Relaxed)
+        done > wanted
+            && self.written < self.bytes
+            && !self.background.is_over.load(Ordering::Relaxed)
     }
 
     /// How much is done, and how much of it must be by now, in the same unit.
     fn progress(&self) -> (u128, u128) {
         let grown = self.background.grown.load(Ordering::Relaxed) - self.began_at;
-        (u128::from(self.written) * u128::from(self.due_after), u128::from(grown) * u128::from(self.bytes))
+        (
+            u128::from(self.written) * u128::from(self.due_after),
+            u128::from(grown) * u128::from(self.bytes),
+        )
     }
 }
 
@@ -122,11 +137,24 @@ mod tests {
         let background = Arc::new(Background::default());
         background.grew(77);
         let mut pace = background.begin(BackgroundWork::Spare, 1_000, 100);
-        assert!(background.has(BackgroundWork::Spare) && !background.has(BackgroundWork::Checkpoint));
-        for (written, grown, is_ahead) in [(100, 0, true), (0, 9, true), (0, 1, false), (400, 0, true), (0, 90, false), (500, 0, false)] {
+        assert!(
+            background.has(BackgroundWork::Spare) && !background.has(BackgroundWork::Checkpoint)
+        );
+        for (written, grown, is_ahead) in [
+            (100, 0, true),
+            (0, 9, true),
+            (0, 1, false),
+            (400, 0, true),
+            (0, 90, false),
+            (500, 0, false),
+        ] {
             pace.written += written;
             background.grew(grown);
-            assert_eq!(pace.is_ahead(), is_ahead, "{written} B more, {grown} B more of the journal");
+            assert_eq!(
+                pace.is_ahead(),
+                is_ahead,
+                "{written} B more, {grown} B more of the journal"
+            );
             assert!(!is_ahead || pace.piece_bytes() == PIECE_BYTES);
         }
         background.grew(1);
@@ -137,7 +165,8 @@ mod tests {
 
     #[test]
     fn pauses_follow_bytes_and_not_writes() {
-        let mut pace = Arc::new(Background::default()).begin(BackgroundWork::Checkpoint, 1 << 30, 1 << 30);
+        let mut pace =
+            Arc::new(Background::default()).begin(BackgroundWork::Checkpoint, 1 << 30, 1 << 30);
         (0..PIECE_BYTES / 128 - 1).for_each(|_| pace.wrote(128));
         assert_eq!(pace.paused_at, 0);
         pace.wrote(128);

@@ -1,11 +1,12 @@
 //! A batch: the records that one write call and one sync make durable together.
 //!
-//! It owns the buffer that the caller encodes into, and the header with which recovery recognises and checks a batch at any offset.
+//! It owns the buffer that the caller encodes into, and the header with which recovery recognises
+//! and checks a batch at any offset.
 //!
-//! Header, 64 bytes, little-endian: `magic u32 | crc u32 | segment u32 | length u32 | number u64 | synced u64 |
-//! first index u64 | previous term u64 | records u32 | previous crc u32 | last crc u32 | 0 u32`. Its CRC also covers
-//! the store's id and the header's own offset, so that a copy elsewhere (in a payload, say) is none. Batches
-//! start at multiples of eight bytes.
+//! Header, 64 bytes, little-endian: `magic u32 | crc u32 | segment u32 | length u32 | number u64 |
+//! synced u64 | first index u64 | previous term u64 | records u32 | previous crc u32 | last crc
+//! u32 | 0 u32`. Its CRC also covers the store's id and the header's own offset, so that a copy
+//! elsewhere (in a payload, say) is none. Batches start at multiples of eight bytes.
 
 use super::layout::{put, u32_at, u64_at};
 use super::record::{self, Applied, Position, RECORD_HEADER, Record};
@@ -47,7 +48,8 @@ impl Batch {
         self.open = Some(record::begin(&mut self.buffer, term, kind));
     }
 
-    /// The bytes so far. Append only: an offset in here, plus [`Appended::base`](super::Appended), is an offset in the segment.
+    /// The bytes so far. Append only: an offset in here, plus [`Appended::base`](super::Appended),
+    /// is an offset in the segment.
     pub fn buffer(&mut self) -> &mut Vec<u8> {
         &mut self.buffer
     }
@@ -161,7 +163,9 @@ impl BatchHeader {
     /// Reads the header at `offset` of a segment, or `None` when what is there is not one.
     pub(super) fn decode(bytes: &[u8], store_id: u128, offset: u32) -> Option<BatchHeader> {
         let bytes = bytes.get(..BATCH_HEADER)?;
-        if u32_at(bytes, 0) != MAGIC || u32_at(bytes, 4) != header_crc(store_id, offset, &bytes[8..]) {
+        if u32_at(bytes, 0) != MAGIC
+            || u32_at(bytes, 4) != header_crc(store_id, offset, &bytes[8..])
+        {
             return None;
         }
         Some(BatchHeader {
@@ -170,7 +174,11 @@ impl BatchHeader {
             number: u64_at(bytes, 16),
             synced: u64_at(bytes, 24),
             records: u32_at(bytes, 48),
-            previous: Applied { term: u64_at(bytes, 40), index: u64_at(bytes, 32).checked_sub(1)?, crc: u32_at(bytes, 52) },
+            previous: Applied {
+                term: u64_at(bytes, 40),
+                index: u64_at(bytes, 32).checked_sub(1)?,
+                crc: u32_at(bytes, 52),
+            },
             last_crc: u32_at(bytes, 56),
         })
     }
@@ -206,7 +214,9 @@ impl<'a> WholeBatch<'a> {
             at = raw.end;
         }
         let padding = bytes.get(at..)?;
-        let whole = last.crc == header.last_crc && padding.len() < ALIGN && padding.iter().all(|byte| *byte == 0);
+        let whole = last.crc == header.last_crc
+            && padding.len() < ALIGN
+            && padding.iter().all(|byte| *byte == 0);
         whole.then_some(WholeBatch { header, offset, bytes, last })
     }
 

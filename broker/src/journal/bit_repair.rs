@@ -1,6 +1,7 @@
 //! Corrects a single flipped bit in a header or a record.
 //!
-//! The checksum chain verifies the result, so a corrected record is as certain as an intact one. A torn write cannot be corrected.
+//! The checksum chain verifies the result, so a corrected record is as certain as an intact one. A
+//! torn write cannot be corrected.
 
 use super::batch::{ALIGN, BATCH_HEADER, BatchHeader, MAGIC, WholeBatch, header_crc};
 use super::layout::{put, u32_at};
@@ -39,9 +40,14 @@ pub(super) fn header(bytes: &[u8], store_id: u128, offset: u32) -> Option<(Batch
     BatchHeader::decode(&mended, store_id, offset).map(|header| (header, State::Mended))
 }
 
-/// Reads the record at `start`, which follows one with the checksum `previous`, and corrects it in `batch` if it can. `None`: its end is
-/// unknown.
-pub(super) fn record(batch: &mut [u8], start: usize, previous: u32, last_crc: u32) -> Option<(Raw, State)> {
+/// Reads the record at `start`, which follows one with the checksum `previous`, and corrects it in
+/// `batch` if it can. `None`: its end is unknown.
+pub(super) fn record(
+    batch: &mut [u8],
+    start: usize,
+    previous: u32,
+    last_crc: u32,
+) -> Option<(Raw, State)> {
     if let Some(raw) = record::parse(batch, start, previous) {
         return Some((raw, State::Whole));
     }
@@ -71,7 +77,8 @@ pub(super) fn record(batch: &mut [u8], start: usize, previous: u32, last_crc: u3
     }
     put(batch, from, &length.to_le_bytes());
     // The next record confirms the length.
-    let ends = raw.end <= batch.len() && (raw.crc == last_crc || record::parse(batch, raw.end, raw.crc).is_some());
+    let ends = raw.end <= batch.len()
+        && (raw.crc == last_crc || record::parse(batch, raw.end, raw.crc).is_some());
     ends.then_some((raw, State::Damaged))
 }
 
@@ -85,8 +92,9 @@ pub(super) struct IntactTail {
     pub(super) records: u64,
 }
 
-/// Looks behind `from` for records that lead to the end of the batch. Each is checked with the checksum of the record before it, so the
-/// first header that is found proves the records behind it, but not its own.
+/// Looks behind `from` for records that lead to the end of the batch. Each is checked with the
+/// checksum of the record before it, so the first header that is found proves the records behind
+/// it, but not its own.
 pub(super) fn rest(batch: &[u8], from: usize, last_crc: u32) -> Option<IntactTail> {
     // Payloads may look like headers. They must not make the search take long.
     let mut bytes_left = 16 * batch.len();
@@ -119,7 +127,11 @@ pub(super) fn batch(bytes: &mut [u8], header: &BatchHeader, store_id: u128, offs
             _ => return false,
         }
     }
-    let Some(padding) = bytes.get_mut(at..).filter(|padding| last == header.last_crc && padding.len() < ALIGN) else { return false };
+    let Some(padding) =
+        bytes.get_mut(at..).filter(|padding| last == header.last_crc && padding.len() < ALIGN)
+    else {
+        return false;
+    };
     padding.fill(0);
     header.encode(store_id, offset, bytes);
     WholeBatch::check(*header, offset, bytes).is_some()

@@ -1,11 +1,13 @@
-//! The end mark: a file beside the segments that records how far the journal was synced, and whether it was closed cleanly.
+//! The end mark: a file beside the segments that records how far the journal was synced, and
+//! whether it was closed cleanly.
 //!
-//! A missing segment or an unreadable last batch leaves a valid chain that ends too early. The mark detects that. It names only synced
-//! writes, so a torn tail is never taken for damage. Older brokers ignore the file. Their writes have higher numbers, so the mark stays a
-//! valid lower bound.
+//! A missing segment or an unreadable last batch leaves a valid chain that ends too early. The mark
+//! detects that. It names only synced writes, so a torn tail is never taken for damage. Older
+//! brokers ignore the file. Their writes have higher numbers, so the mark stays a valid lower
+//! bound.
 //!
-//! The file has two places of 512 bytes that are written in turn: `magic [8] | crc u32 | closed u32 | store id u128 | turn u64 | number u64 |
-//! index u64`, little-endian.
+//! The file has two places of 512 bytes that are written in turn: `magic [8] | crc u32 | closed
+//! u32 | store id u128 | turn u64 | number u64 | index u64`, little-endian.
 
 use crate::files::{File, Files};
 
@@ -37,7 +39,10 @@ pub(super) struct EndMark<H> {
 
 impl<H: File> EndMark<H> {
     /// Opens the file, and reads the newest valid mark of this store.
-    pub(super) fn open<F: Files<File = H>>(files: &F, store_id: u128) -> std::io::Result<(EndMark<H>, Option<End>)> {
+    pub(super) fn open<F: Files<File = H>>(
+        files: &F,
+        store_id: u128,
+    ) -> std::io::Result<(EndMark<H>, Option<End>)> {
         let file = match files.open(NAME) {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
                 let file = files.create(NAME)?;
@@ -47,11 +52,17 @@ impl<H: File> EndMark<H> {
             file => file?,
         };
         let newest = read(&file, store_id)?;
-        Ok((EndMark { store_id, file, turn: newest.map_or(0, |(turn, _)| turn) }, newest.map(|(_, end)| end)))
+        Ok((
+            EndMark { store_id, file, turn: newest.map_or(0, |(turn, _)| turn) },
+            newest.map(|(_, end)| end),
+        ))
     }
 
     /// Reads the mark, and creates nothing.
-    pub(super) fn look<F: Files<File = H>>(files: &F, store_id: u128) -> std::io::Result<Option<End>> {
+    pub(super) fn look<F: Files<File = H>>(
+        files: &F,
+        store_id: u128,
+    ) -> std::io::Result<Option<End>> {
         match files.open(NAME) {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
             file => Ok(read(&file?, store_id)?.map(|(_, end)| end)),
@@ -86,8 +97,10 @@ fn read<H: File>(file: &H, store_id: u128) -> std::io::Result<Option<(u64, End)>
 }
 
 fn decode(place: &[u8], store_id: u128) -> Option<(u64, End)> {
-    let is_whole =
-        place.starts_with(MAGIC) && u32_at(place, 8) == crc32c::crc32c(&place[12..USED]) && place[16..32] == store_id.to_le_bytes();
-    let end = End { closed: u32_at(place, 12) != 0, number: u64_at(place, 40), index: u64_at(place, 48) };
+    let is_whole = place.starts_with(MAGIC)
+        && u32_at(place, 8) == crc32c::crc32c(&place[12..USED])
+        && place[16..32] == store_id.to_le_bytes();
+    let end =
+        End { closed: u32_at(place, 12) != 0, number: u64_at(place, 40), index: u64_at(place, 48) };
     is_whole.then_some((u64_at(place, 32), end))
 }

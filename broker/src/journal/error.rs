@@ -1,6 +1,7 @@
 //! What can go wrong with the journal. All of it is a fault: the process stops, nothing is retried.
 //!
-//! Every error names the file, where in it, and what to do next. docs/errors/ explains them to operators.
+//! Every error names the file, where in it, and what to do next. docs/errors/ explains them to
+//! operators.
 
 use std::io;
 
@@ -8,8 +9,9 @@ use std::io;
 pub type ReplayError = Box<dyn std::error::Error + Send + Sync>;
 
 /// What an operator does about damage.
-const NEXT: &str = "Nothing was changed. `qwer-q doctor --data-dir DIR` says what is lost, and with `--repair` it repairs the directory, \
-                    so that the broker starts; or restore the whole data directory from a copy";
+const NEXT: &str = "Nothing was changed. `qwer-q doctor --data-dir DIR` says what is lost, and \
+    with `--repair` it repairs the directory, so that the broker starts; or restore the whole \
+    data directory from a copy";
 
 /// A journal that cannot go on, or that refuses to start.
 #[derive(Debug, thiserror::Error)]
@@ -25,12 +27,17 @@ pub enum JournalError {
         source: io::Error,
     },
     /// An earlier write or sync failed, so nothing is known about the end of the journal.
-    #[error("an earlier write or sync of the journal failed; restart the broker to recover what is on disk")]
-    Poisoned,
-    /// A whole batch follows a broken one that was already on disk when it was written: not a torn tail.
     #[error(
-        "{file} is corrupt at byte {offset}: {defect}, but {proof_file} holds a later write at byte {proof_offset} \
-         that was made after this one was on disk. The records up to {kept} are whole. {NEXT}"
+        "an earlier write or sync of the journal failed; restart the broker to recover what is on \
+         disk"
+    )]
+    Poisoned,
+    /// A whole batch follows a broken one that was already on disk when it was written: not a torn
+    /// tail.
+    #[error(
+        "{file} is corrupt at byte {offset}: {defect}, but {proof_file} holds a later write at \
+         byte {proof_offset} that was made after this one was on disk. The records up to {kept} \
+         are whole. {NEXT}"
     )]
     Corrupt {
         /// Path of the broken file.
@@ -58,8 +65,8 @@ pub enum JournalError {
     },
     /// The journal ends before what had been on the disk.
     #[error(
-        "the journal ends in {file} at byte {offset} with record {kept} ({defect}), but it had reached record {reached}. \
-         {NEXT}"
+        "the journal ends in {file} at byte {offset} with record {kept} ({defect}), but it had \
+         reached record {reached}. {NEXT}"
     )]
     EndsEarly {
         /// Path of the segment where it ends.
@@ -74,7 +81,10 @@ pub enum JournalError {
         reached: u64,
     },
     /// All segments are missing.
-    #[error("{directory} holds no segment that can be read, but the journal had reached record {reached}. {NEXT}")]
+    #[error(
+        "{directory} holds no segment that can be read, but the journal had reached record \
+         {reached}. {NEXT}"
+    )]
     Gone {
         /// Path of the journal.
         directory: String,
@@ -83,8 +93,8 @@ pub enum JournalError {
     },
     /// The directory is empty, although the store has had a journal.
     #[error(
-        "{directory} is empty, and this store has had a journal there: what was written since the last checkpoint is missing. \
-         {NEXT}"
+        "{directory} is empty, and this store has had a journal there: what was written since the \
+         last checkpoint is missing. {NEXT}"
     )]
     Missing {
         /// Path of the journal.
@@ -111,8 +121,8 @@ pub enum JournalError {
     },
     /// The segment was written for another store.
     #[error(
-        "{file} belongs to another store ({found:032x}, this one is {expected:032x}): a journal and a store were \
-         mixed. Put back the directory that belongs to this store"
+        "{file} belongs to another store ({found:032x}, this one is {expected:032x}): a journal \
+         and a store were mixed. Put back the directory that belongs to this store"
     )]
     Foreign {
         /// Path of the file.
@@ -123,7 +133,10 @@ pub enum JournalError {
         expected: u128,
     },
     /// The segment was written by another format version.
-    #[error("{file} has journal format {found}; this broker reads {expected}. Start the broker that wrote it")]
+    #[error(
+        "{file} has journal format {found}; this broker reads {expected}. Start the broker that \
+         wrote it"
+    )]
     Version {
         /// Path of the file.
         file: String,
@@ -134,8 +147,8 @@ pub enum JournalError {
     },
     /// The store holds more than the journal does, or something else.
     #[error(
-        "the store has applied records up to index {applied}, but the journal in {directory} {state}. \
-         One of them was replaced or lost. {NEXT}"
+        "the store has applied records up to index {applied}, but the journal in {directory} \
+         {state}. One of them was replaced or lost. {NEXT}"
     )]
     Behind {
         /// Index that the store's checkpoint holds.
@@ -146,7 +159,10 @@ pub enum JournalError {
         state: String,
     },
     /// The batch is larger than a segment.
-    #[error("a batch of {bytes} bytes does not fit a journal segment ({capacity} bytes free when empty)")]
+    #[error(
+        "a batch of {bytes} bytes does not fit a journal segment ({capacity} bytes free when \
+         empty)"
+    )]
     TooLarge {
         /// Bytes of the batch.
         bytes: usize,
@@ -178,7 +194,9 @@ impl JournalError {
     #[must_use]
     pub fn defect(&self) -> String {
         let text = self.to_string();
-        text.strip_suffix(NEXT).map_or(text.as_str(), |defect| defect.trim_end_matches([' ', '.'])).to_owned()
+        text.strip_suffix(NEXT)
+            .map_or(text.as_str(), |defect| defect.trim_end_matches([' ', '.']))
+            .to_owned()
     }
 
     /// Whether data is damaged or lost, and not just inaccessible.

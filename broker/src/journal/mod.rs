@@ -1,14 +1,16 @@
 //! The journal: where what the broker accepts becomes durable, one write and one sync a batch.
 //!
-//! It stores opaque records in order, chained by checksum, in segments that are reused once a checkpoint covers
-//! them. It knows nothing of queues, of the store or of tokio: it is synchronous, owned by one thread, and
-//! group commit happens because the next batch collects while [`Journal::append`] blocks. In a cluster the same files
-//! are the Raft log. All file operations go through `files/`. Opening one is `recovery.rs`; the layouts are in
-//! `segment.rs`, `batch.rs` and `record.rs`.
+//! It stores opaque records in order, chained by checksum, in segments that are reused once a
+//! checkpoint covers them. It knows nothing of queues, of the store or of tokio: it is synchronous,
+//! owned by one thread, and group commit happens because the next batch collects while
+//! [`Journal::append`] blocks. In a cluster the same files are the Raft log. All file operations go
+//! through `files/`. Opening one is `recovery.rs`; the layouts are in `segment.rs`, `batch.rs` and
+//! `record.rs`.
 //!
-//! Invariants: a batch is acknowledged only after it and all before it were synced (`Durability::Fsync`); a segment is
-//! reused only when a checkpoint covers it and nobody reads it; after a failed write or sync nothing is
-//! written or acknowledged any more; disk sectors that are not being written keep their bytes at a power loss.
+//! Invariants: a batch is acknowledged only after it and all before it were synced
+//! (`Durability::Fsync`); a segment is reused only when a checkpoint covers it and nobody reads it;
+//! after a failed write or sync nothing is written or acknowledged any more; disk sectors that are
+//! not being written keep their bytes at a power loss.
 
 mod background;
 mod batch;
@@ -61,7 +63,8 @@ pub(crate) use segment::{has_segments, is_its_file};
 use slow::{CommitTimes, SlowCommits};
 use sync::{Handles, Unsynced};
 
-/// Where batches are larger on average, the next segment is not written in advance: it would cost more than it saves their syncs.
+/// Where batches are larger on average, the next segment is not written in advance: it would cost
+/// more than it saves their syncs.
 const LARGE_BATCH_BYTES: u64 = 128 << 10;
 
 /// The journal of one shard.
@@ -107,7 +110,8 @@ pub struct LastShutdown {
     pub in_order: Option<bool>,
     /// Recovery has corrected one bit of the last write.
     pub mended: bool,
-    /// The unreadable bytes after its end. They were never acknowledged, unless the disk has damaged them.
+    /// The unreadable bytes after its end. They were never acknowledged, unless the disk has
+    /// damaged them.
     pub unread: Option<TornTail>,
 }
 
@@ -147,8 +151,9 @@ impl Appended {
 impl<F: Files> Journal<F> {
     /// Opens the journal, or creates it when the directory is empty and the store is new.
     ///
-    /// Everything is checked before anything is handed out or changed: a torn tail is cut, corruption refuses
-    /// the start. Then `replay` gets the records above `after`, what the store's last checkpoint holds, in order.
+    /// Everything is checked before anything is handed out or changed: a torn tail is cut,
+    /// corruption refuses the start. Then `replay` gets the records above `after`, what the store's
+    /// last checkpoint holds, in order.
     ///
     /// # Panics
     /// When `options.segment_bytes` is no multiple of eight or holds no batch.
@@ -158,7 +163,11 @@ impl<F: Files> Journal<F> {
         after: Applied,
         replay: &mut dyn FnMut(Record<'_>) -> Result<(), ReplayError>,
     ) -> Result<Journal<F>, JournalError> {
-        assert!(segment::is_valid_size(options.segment_bytes), "segments of {} bytes are not possible", options.segment_bytes);
+        assert!(
+            segment::is_valid_size(options.segment_bytes),
+            "segments of {} bytes are not possible",
+            options.segment_bytes
+        );
         let recovered = recovery::recover(&files, &options, after)?;
         let newest = recovered.live.back().expect("recovery leaves a segment");
         // The journal works without an end mark.
@@ -201,10 +210,12 @@ impl<F: Files> Journal<F> {
         Ok(journal)
     }
 
-    /// Writes a batch, and syncs it with [`Durability::Fsync`]. After an error of the system every call fails.
+    /// Writes a batch, and syncs it with [`Durability::Fsync`]. After an error of the system every
+    /// call fails.
     ///
     /// # Panics
-    /// When the batch is empty, its last record was not ended, or a batch that was written ahead has not arrived.
+    /// When the batch is empty, its last record was not ended, or a batch that was written ahead
+    /// has not arrived.
     pub fn append(&mut self, batch: Batch) -> Result<Appended, JournalError> {
         self.shared.healthy()?;
         assert!(self.ahead.is_empty(), "what was written ahead arrives first");
@@ -215,8 +226,8 @@ impl<F: Files> Journal<F> {
         Ok(appended)
     }
 
-    /// Writes a batch that survives the end of the process, but not yet a power loss. The sync of any later batch covers it, and so does
-    /// [`Journal::sync_deferred`].
+    /// Writes a batch that survives the end of the process, but not yet a power loss. The sync of
+    /// any later batch covers it, and so does [`Journal::sync_deferred`].
     ///
     /// # Panics
     /// As [`Journal::append`].
@@ -230,7 +241,8 @@ impl<F: Files> Journal<F> {
         Ok(appended)
     }
 
-    /// Syncs what [`Journal::append_deferred`] has written, unless the sync of a later batch covers it.
+    /// Syncs what [`Journal::append_deferred`] has written, unless the sync of a later batch covers
+    /// it.
     pub fn sync_deferred(&mut self) -> Result<(), JournalError> {
         if self.deferred > self.synced && self.ahead.is_empty() {
             self.shared.healthy()?;
@@ -239,23 +251,39 @@ impl<F: Files> Journal<F> {
         Ok(())
     }
 
-    /// Writes a batch, and returns its sync for any thread to run. Several such syncs may overlap. The batch is durable once
-    /// [`Journal::arrived`] was called for it and for all earlier ones.
+    /// Writes a batch, and returns its sync for any thread to run. Several such syncs may overlap.
+    /// The batch is durable once [`Journal::arrived`] was called for it and for all earlier ones.
     ///
     /// # Panics
     /// When the batch is empty or its last record was not ended.
-    pub fn append_ahead(&mut self, batch: Batch) -> Result<(Appended, PipelinedSync<F::File>), JournalError> {
+    pub fn append_ahead(
+        &mut self,
+        batch: Batch,
+    ) -> Result<(Appended, PipelinedSync<F::File>), JournalError> {
         let mut took = self.make_room(&batch)?;
         let bytes = batch.len();
         let (appended, file) = self.poisoning(|journal| {
             let slot = &journal.current.slot;
             // Opened before the write, because only such a handle reports that the write failed.
-            let file = journal.files.open(&slot.name).map_err(|error| io_error(&slot.path, "open", error))?;
+            let file = journal
+                .files
+                .open(&slot.name)
+                .map_err(|error| io_error(&slot.path, "open", error))?;
             Ok((journal.write(batch, false, &mut took)?, file))
         })?;
         self.ahead.push_back(self.number);
         let synced = Synced { last: self.last, number: self.number };
-        Ok((appended, PipelinedSync { shared: Arc::clone(&self.shared), segment: Arc::clone(&self.current), file, synced, took, bytes }))
+        Ok((
+            appended,
+            PipelinedSync {
+                shared: Arc::clone(&self.shared),
+                segment: Arc::clone(&self.current),
+                file,
+                synced,
+                took,
+                bytes,
+            },
+        ))
     }
 
     /// Records that a pipelined batch is synced.
@@ -264,7 +292,11 @@ impl<F: Files> Journal<F> {
     /// When an earlier batch is still pending: recovery would find neither.
     pub fn arrived(&mut self, arrived: PipelinedSyncDone) {
         let PipelinedSyncDone { synced, took, bytes } = arrived;
-        assert_eq!(self.ahead.pop_front(), Some(synced.number), "batches arrive in the order in which they were written");
+        assert_eq!(
+            self.ahead.pop_front(),
+            Some(synced.number),
+            "batches arrive in the order in which they were written"
+        );
         self.slow.note(took, bytes, &self.background);
         self.note_synced(synced);
     }
@@ -289,7 +321,12 @@ impl<F: Files> Journal<F> {
         Ok(took)
     }
 
-    fn write(&mut self, batch: Batch, sync: bool, took: &mut CommitTimes) -> Result<Appended, JournalError> {
+    fn write(
+        &mut self,
+        batch: Batch,
+        sync: bool,
+        took: &mut CommitTimes,
+    ) -> Result<Appended, JournalError> {
         let base = self.end;
         let place = BatchPlacement {
             store_id: self.options.store_id,
@@ -314,7 +351,14 @@ impl<F: Files> Journal<F> {
             live.grew(first_index, last.index, base);
         }
         self.batches = (self.batches.0 + 1, self.batches.1 + buffer.len() as u64);
-        Ok(Appended { first_index, last_index: last.index, segment: self.current.number, base, buffer: Bytes::from(buffer), synced: sync })
+        Ok(Appended {
+            first_index,
+            last_index: last.index,
+            segment: self.current.number,
+            base,
+            buffer: Bytes::from(buffer),
+            synced: sync,
+        })
     }
 
     /// Syncs everything, and writes the end mark of a clean close.
@@ -324,7 +368,8 @@ impl<F: Files> Journal<F> {
         self.poisoning(Self::sync_current)?;
         self.mark(true);
         if let Some(Err(error)) = self.mark.as_ref().map(EndMark::sync) {
-            tracing::warn!(%error, "the end of the journal could not be marked; the next start will treat this stop as a crash");
+            tracing::warn!(%error, "the end of the journal could not be marked; the next start \
+                will treat this stop as a crash");
         }
         Ok(())
     }
@@ -359,7 +404,10 @@ impl<F: Files> Journal<F> {
 
     /// What the segments take on the disk, spares included.
     pub fn disk_bytes(&self) -> u64 {
-        let segments = self.shared.live().len() + self.shared.kept.count() + self.retired.len() + self.spares.len();
+        let segments = self.shared.live().len()
+            + self.shared.kept.count()
+            + self.retired.len()
+            + self.spares.len();
         segments as u64 * u64::from(self.options.segment_bytes)
     }
 
@@ -373,14 +421,17 @@ impl<F: Files> Journal<F> {
         Arc::clone(&self.background)
     }
 
-    /// A sync of all that was appended so far, to be run on any thread; `None` when all of it is synced.
+    /// A sync of all that was appended so far, to be run on any thread; `None` when all of it is
+    /// synced.
     pub fn sync_job(&self, syncer: Syncer) -> Option<SyncJob<F::File>> {
         if self.synced == self.number {
             return None;
         }
         let former = self.unsynced.iter().map(|(_, segment)| segment);
-        let with_handle =
-            |segment: &Arc<Segment<F::File>>| Unsynced { segment: Arc::clone(segment), handle: self.handles.of(syncer, segment.number) };
+        let with_handle = |segment: &Arc<Segment<F::File>>| Unsynced {
+            segment: Arc::clone(segment),
+            handle: self.handles.of(syncer, segment.number),
+        };
         Some(SyncJob {
             shared: Arc::clone(&self.shared),
             segments: former.chain([&self.current]).map(with_handle).collect(),
@@ -395,22 +446,28 @@ impl<F: Files> Journal<F> {
         self.close_synced_handles();
     }
 
-    /// Gives the syncers their handles of the current segment, in the modes in which they have work.
+    /// Gives the syncers their handles of the current segment, in the modes in which they have
+    /// work.
     fn open_handles(&mut self) -> Result<(), JournalError> {
         self.close_synced_handles();
         match self.options.durability {
             Durability::Fsync => Ok(()),
-            Durability::Interval | Durability::None => self.handles.open(&self.files, &self.current),
+            Durability::Interval | Durability::None => {
+                self.handles.open(&self.files, &self.current)
+            }
         }
     }
 
     fn close_synced_handles(&mut self) {
-        self.handles.close_before(self.unsynced.first().map_or(self.current.number, |(_, segment)| segment.number));
+        self.handles.close_before(
+            self.unsynced.first().map_or(self.current.number, |(_, segment)| segment.number),
+        );
     }
 
-    /// Lets segments be reused whose records are all at or below `index`, but for those in `kept`, which the store has messages in. Call it
-    /// only after the checkpoint that says so is durable. Segments that are held or being synced wait for that to end. The next checkpoint is
-    /// expected to cover as many.
+    /// Lets segments be reused whose records are all at or below `index`, but for those in `kept`,
+    /// which the store has messages in. Call it only after the checkpoint that says so is durable.
+    /// Segments that are held or being synced wait for that to end. The next checkpoint is expected
+    /// to cover as many.
     pub fn recycle_through(&mut self, index: u64, kept: &BTreeSet<u32>) {
         let mut covered = 0;
         {
@@ -430,7 +487,8 @@ impl<F: Files> Journal<F> {
         self.reclaim();
     }
 
-    /// The next segment to be written in advance, once the current one is half full and no spare is there.
+    /// The next segment to be written in advance, once the current one is half full and no spare is
+    /// there.
     pub fn wants_spare(&mut self) -> Option<SpareJob<F>> {
         let is_early = self.end < self.options.segment_bytes / 2;
         if is_early || self.spare != SpareRequest::NotYet {
@@ -444,15 +502,25 @@ impl<F: Files> Journal<F> {
         let segment_bytes = self.options.segment_bytes;
         // The spare is due long before the segment is full, so that it is ready for a burst.
         let due_after = (segment_bytes - self.end) / 2;
-        let pace = self.background.begin(BackgroundWork::Spare, segment_bytes.into(), due_after.into());
+        let pace =
+            self.background.begin(BackgroundWork::Spare, segment_bytes.into(), due_after.into());
         let (batches, bytes) = self.batches;
         let is_written = bytes <= batches * LARGE_BATCH_BYTES;
-        Some(SpareJob { files: self.files.clone(), slot: self.take_slot_id(), segment_bytes, is_written, pace })
+        Some(SpareJob {
+            files: self.files.clone(),
+            slot: self.take_slot_id(),
+            segment_bytes,
+            is_written,
+            pace,
+        })
     }
 
-    /// Takes what a [`SpareJob`] made. Its failure is handed back for the caller to log: the journal goes on and
-    /// asks again in the next segment.
-    pub fn add_spare(&mut self, outcome: Result<Spare<F::File>, JournalError>) -> Result<(), JournalError> {
+    /// Takes what a [`SpareJob`] made. Its failure is handed back for the caller to log: the
+    /// journal goes on and asks again in the next segment.
+    pub fn add_spare(
+        &mut self,
+        outcome: Result<Spare<F::File>, JournalError>,
+    ) -> Result<(), JournalError> {
         self.spare = SpareRequest::Answered;
         self.spares.push(outcome?.slot);
         Ok(())
@@ -466,8 +534,8 @@ impl<F: Files> Journal<F> {
         }
     }
 
-    /// Removes the records from `index` on, durably; the next append gets that index. It must not be below the
-    /// first index held.
+    /// Removes the records from `index` on, durably; the next append gets that index. It must not
+    /// be below the first index held.
     pub fn truncate_from(&mut self, index: u64) -> Result<(), JournalError> {
         self.shared.healthy()?;
         if index > self.last.index {
@@ -483,7 +551,8 @@ impl<F: Files> Journal<F> {
         })
     }
 
-    /// Forgets all records, durably, and goes on after `last`: for a store that was replaced by a snapshot.
+    /// Forgets all records, durably, and goes on after `last`: for a store that was replaced by a
+    /// snapshot.
     pub fn restart_after(&mut self, last: Applied) -> Result<(), JournalError> {
         self.shared.healthy()?;
         self.poisoning(|journal| {
@@ -522,8 +591,8 @@ impl<F: Files> Journal<F> {
             file_bytes: self.options.segment_bytes,
         };
         slot.write(0, &header.encode(self.options.store_id))?;
-        // A batch behind a header that is not on the disk would be out of recovery's sight after a crash, and could
-        // come back once the same header is written again.
+        // A batch behind a header that is not on the disk would be out of recovery's sight after a
+        // crash, and could come back once the same header is written again.
         slot.sync()?;
         if self.synced == self.number {
             self.synced = header.number;
@@ -579,7 +648,10 @@ impl<F: Files> Journal<F> {
         id
     }
 
-    fn poisoning<T>(&mut self, run: impl FnOnce(&mut Self) -> Result<T, JournalError>) -> Result<T, JournalError> {
+    fn poisoning<T>(
+        &mut self,
+        run: impl FnOnce(&mut Self) -> Result<T, JournalError>,
+    ) -> Result<T, JournalError> {
         let result = run(self);
         self.shared.or_poison(result)
     }

@@ -22,21 +22,25 @@ pub enum Durability {
 /// Set-up of a journal.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// Id of the store that this journal belongs to; the caller made it up once, at random, and keeps it.
+    /// Id of the store that this journal belongs to; the caller made it up once, at random, and
+    /// keeps it.
     pub store_id: u128,
     /// Size of a segment in bytes, a multiple of eight.
     pub segment_bytes: u32,
     /// When appends are synced.
     pub durability: Durability,
-    /// The oldest index that must stay readable after opening; `None`: what follows the store's checkpoint.
+    /// The oldest index that must stay readable after opening; `None`: what follows the store's
+    /// checkpoint.
     pub keep_from: Option<u64>,
     /// Numbers of older segments that the store has messages in.
     pub kept: BTreeSet<u32>,
-    /// What an empty directory begins after; `None`: an empty directory is a new journal's, or a lost one.
+    /// What an empty directory begins after; `None`: an empty directory is a new journal's, or a
+    /// lost one.
     pub begins_after: Option<Applied>,
     /// The store has had a journal, so an empty directory is a lost one's.
     pub has_begun: bool,
-    /// Written segments kept for reuse, unless the last checkpoint covered more; further ones are removed.
+    /// Written segments kept for reuse, unless the last checkpoint covered more; further ones are
+    /// removed.
     pub spares_max: usize,
     /// Counts the commits that the disk was slow to take.
     pub slow_commits: Arc<Counter>,

@@ -1,6 +1,8 @@
-//! Pinned segments: a checkpoint covers them, but the store refers to messages in them. So they are not reused.
+//! Pinned segments: a checkpoint covers them, but the store refers to messages in them. So they are
+//! not reused.
 //!
-//! There may be thousands, so a file is open only while it is read. The store decides which segments are pinned, and calls them `kept`.
+//! There may be thousands, so a file is open only while it is read. The store decides which
+//! segments are pinned, and calls them `kept`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -35,14 +37,20 @@ impl PinnedFile {
         &self.path
     }
 
-    pub(super) fn open<H>(&self, open: &impl Fn(&str) -> io::Result<H>) -> Result<Slot<H>, JournalError> {
+    pub(super) fn open<H>(
+        &self,
+        open: &impl Fn(&str) -> io::Result<H>,
+    ) -> Result<Slot<H>, JournalError> {
         let file = open(&self.name).map_err(|error| io_error(&self.path, "open", error))?;
         Ok(Slot { id: self.id, name: self.name.clone(), path: self.path.clone(), file })
     }
 }
 
 impl<H: File> PinnedSegments<H> {
-    pub(super) fn new(files: BTreeMap<u32, PinnedFile>, open: impl Fn(&str) -> io::Result<H> + Send + Sync + 'static) -> PinnedSegments<H> {
+    pub(super) fn new(
+        files: BTreeMap<u32, PinnedFile>,
+        open: impl Fn(&str) -> io::Result<H> + Send + Sync + 'static,
+    ) -> PinnedSegments<H> {
         let files = files.into_iter().map(|(number, file)| (number, Arc::new(file))).collect();
         PinnedSegments { open: Box::new(open), files: RwLock::new(files) }
     }
@@ -66,7 +74,12 @@ impl<H: File> PinnedSegments<H> {
     }
 
     /// Fills `buffer` with the bytes at `offset` of a segment. `None`: it is not kept.
-    pub(super) fn read_into(&self, number: u32, offset: u32, buffer: &mut [u8]) -> Option<Result<(), JournalError>> {
+    pub(super) fn read_into(
+        &self,
+        number: u32,
+        offset: u32,
+        buffer: &mut [u8],
+    ) -> Option<Result<(), JournalError>> {
         // It is not reused while this lives.
         let file = Arc::clone(self.files().get(&number)?);
         Some(file.open(&self.open).and_then(|slot| slot.read_into(offset, buffer)))
@@ -75,8 +88,9 @@ impl<H: File> PinnedSegments<H> {
     /// Unpins the segments that are not in `wanted`, unless they are being read.
     pub(super) fn release(&self, wanted: &BTreeSet<u32>) -> Vec<Slot<H>> {
         let mut files = self.files_mut();
-        let unread =
-            |(number, file): (&u32, &Arc<PinnedFile>)| (!wanted.contains(number) && Arc::strong_count(file) == 1).then_some(*number);
+        let unread = |(number, file): (&u32, &Arc<PinnedFile>)| {
+            (!wanted.contains(number) && Arc::strong_count(file) == 1).then_some(*number)
+        };
         let free: Vec<u32> = files.iter().filter_map(unread).collect();
         // A file that cannot be opened is found, and offered again, at the next start.
         free.into_iter().filter_map(|number| files.remove(&number)?.open(&self.open).ok()).collect()

@@ -1,7 +1,8 @@
 //! Reads the journal beside its writer, from any thread: bytes at a position, or records by index.
 //!
-//! Owns the list of segments that both sides share. A segment that a reader holds is not reused; one that was
-//! recycled is not found any more, so a stale position never yields another segment's bytes.
+//! Owns the list of segments that both sides share. A segment that a reader holds is not reused;
+//! one that was recycled is not found any more, so a stale position never yields another segment's
+//! bytes.
 
 use std::collections::VecDeque;
 use std::ops::{ControlFlow, RangeInclusive};
@@ -26,11 +27,16 @@ pub(super) struct Shared<H> {
 }
 
 impl<H> Shared<H> {
-    pub(super) fn new(store_id: u128, live: VecDeque<LiveSegment<H>>, kept: PinnedSegments<H>) -> Shared<H> {
+    pub(super) fn new(
+        store_id: u128,
+        live: VecDeque<LiveSegment<H>>,
+        kept: PinnedSegments<H>,
+    ) -> Shared<H> {
         Shared { store_id, live: RwLock::new(live), kept, poisoned: AtomicBool::new(false) }
     }
 
-    // Nothing that holds the lock can leave the list half changed, so a panic elsewhere does not spoil it.
+    // Nothing that holds the lock can leave the list half changed, so a panic elsewhere does not
+    // spoil it.
     pub(super) fn live(&self) -> RwLockReadGuard<'_, VecDeque<LiveSegment<H>>> {
         self.live.read().unwrap_or_else(PoisonError::into_inner)
     }
@@ -87,13 +93,16 @@ impl<H: File> Reader<H> {
         Reader { shared }
     }
 
-    /// Fills `buffer` with the bytes at `position`. They are what was appended; no checksum covers part of a record.
+    /// Fills `buffer` with the bytes at `position`. They are what was appended; no checksum covers
+    /// part of a record.
     pub fn read_into(&self, position: Position, buffer: &mut [u8]) -> Result<(), JournalError> {
         let Position { segment, offset } = position;
         if let Some(hold) = self.hold(segment) {
             return hold.read_into(offset, buffer);
         }
-        let missing = |bytes: usize| self.missing(format!("{bytes} bytes at byte {offset} of segment {segment}"));
+        let missing = |bytes: usize| {
+            self.missing(format!("{bytes} bytes at byte {offset} of segment {segment}"))
+        };
         let bytes = buffer.len();
         self.shared.kept.read_into(segment, offset, buffer).unwrap_or_else(|| Err(missing(bytes)))
     }
@@ -125,19 +134,26 @@ impl<H: File> Reader<H> {
         (first.min(last + 1), last)
     }
 
-    /// The last index before the last `segments` segments. A log that keeps that many may be purged up to it.
+    /// The last index before the last `segments` segments. A log that keeps that many may be purged
+    /// up to it.
     pub fn last_before(&self, segments: usize) -> u64 {
         let live = self.shared.live();
         let first_kept = live.len().saturating_sub(segments);
         live.get(first_kept).or(live.front()).map_or(0, |live| live.previous.index)
     }
 
-    /// Visits the records of an index range in order until `visit` breaks. Each is checked against its CRC again.
-    pub fn records(&self, range: RangeInclusive<u64>, mut visit: impl FnMut(Record<'_>) -> ControlFlow<()>) -> Result<(), JournalError> {
+    /// Visits the records of an index range in order until `visit` breaks. Each is checked against
+    /// its CRC again.
+    pub fn records(
+        &self,
+        range: RangeInclusive<u64>,
+        mut visit: impl FnMut(Record<'_>) -> ControlFlow<()>,
+    ) -> Result<(), JournalError> {
         self.chained(range, |record, _| Ok(visit(record)))
     }
 
-    /// Term and CRC of the record at `index`, which may be the one before the first held: what a checkpoint that ends there keeps.
+    /// Term and CRC of the record at `index`, which may be the one before the first held: what a
+    /// checkpoint that ends there keeps.
     pub fn applied(&self, index: u64) -> Result<Applied, JournalError> {
         let before = self.shared.live().front().map(|front| front.previous);
         if let Some(previous) = before.filter(|previous| previous.index == index) {
@@ -162,8 +178,10 @@ impl<H: File> Reader<H> {
             let last = last.min(end);
             let mut scan = Scan::new(&segment.slot.file, self.shared.store_id);
             while next <= last {
-                let batch =
-                    scan.batch_at(offset).map_err(|error| segment.slot.read_failed(error))?.map_err(|defect| JournalError::Misplaced {
+                let batch = scan
+                    .batch_at(offset)
+                    .map_err(|error| segment.slot.read_failed(error))?
+                    .map_err(|defect| JournalError::Misplaced {
                         file: segment.slot.path.clone(),
                         defect: format!("{defect} at byte {offset}, where record {next} was"),
                     })?;
@@ -186,7 +204,8 @@ impl<H: File> Reader<H> {
     fn locate(&self, index: u64) -> Result<(Arc<Segment<H>>, u32, u64), JournalError> {
         let found = {
             let live = self.shared.live();
-            let holder = live.iter().find(|live| live.previous.index < index && index <= live.last_index);
+            let holder =
+                live.iter().find(|live| live.previous.index < index && index <= live.last_index);
             holder.and_then(|live| {
                 let offset = live.offset_before(index)?;
                 debug_assert!(offset as usize >= SEGMENT_HEADER);

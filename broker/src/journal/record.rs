@@ -1,8 +1,9 @@
 //! One record: its place, its layout, and the chain that ties it to the record before it.
 //!
-//! Layout, little-endian: `crc u32 | payload length u32 | term u64 | kind u8 | payload`. The CRC covers the
-//! previous record's CRC and everything after the field itself. The index is not stored: the batch states that
-//! of its first record (`batch.rs`), and the chain fixes the order. What a payload means is the caller's.
+//! Layout, little-endian: `crc u32 | payload length u32 | term u64 | kind u8 | payload`. The CRC
+//! covers the previous record's CRC and everything after the field itself. The index is not stored:
+//! the batch states that of its first record (`batch.rs`), and the chain fixes the order. What a
+//! payload means is the caller's.
 
 use super::layout::{put, u32_at, u64_at};
 
@@ -12,7 +13,8 @@ const LENGTH: usize = 4;
 const TERM: usize = 8;
 const KIND: usize = 16;
 
-/// Where bytes of a record are: the number of a segment (not of a file, which is reused) and a byte offset in it.
+/// Where bytes of a record are: the number of a segment (not of a file, which is reused) and a byte
+/// offset in it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Position {
     /// Number of the segment.
@@ -36,7 +38,8 @@ pub struct Record<'a> {
     pub payload: &'a [u8],
 }
 
-/// Identifies a record and, through the chain, everything before it. The default stands before the first record.
+/// Identifies a record and, through the chain, everything before it. The default stands before the
+/// first record.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Applied {
     /// Term of the record.

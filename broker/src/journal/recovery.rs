@@ -1,9 +1,11 @@
-//! Opening a journal: which files hold it, where it ends, and whether that end is a torn tail or corruption.
+//! Opening a journal: which files hold it, where it ends, and whether that end is a torn tail or
+//! corruption.
 //!
-//! Everything is read and checked before anything is changed. The journal goes on from segment to segment as
-//! long as the chain does, and ends at the first batch that breaks it. If a later write proves that the broken
-//! one had been on disk, the start is refused; otherwise the rest was never acknowledged and is made unreadable,
-//! so that it cannot come back. The rules are in docs/architecture.md.
+//! Everything is read and checked before anything is changed. The journal goes on from segment to
+//! segment as long as the chain does, and ends at the first batch that breaks it. If a later write
+//! proves that the broken one had been on disk, the start is refused; otherwise the rest was never
+//! acknowledged and is made unreadable, so that it cannot come back. The rules are in
+//! docs/architecture.md.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -16,7 +18,10 @@ use super::end_mark::{End, EndMark};
 use super::pinned::PinnedFile;
 use super::record::Applied;
 use super::scan::{Defect, Scan};
-use super::segment::{HEADER_END, LiveSegment, ParsedHeader, SEGMENT_HEADER, Segment, SegmentHeader, Slot, VERSION_READ, io_error};
+use super::segment::{
+    HEADER_END, LiveSegment, ParsedHeader, SEGMENT_HEADER, Segment, SegmentHeader, Slot,
+    VERSION_READ, io_error,
+};
 use super::torn_tail::{self, Expected, TornTail};
 use super::{JournalError, LastShutdown, Options};
 
@@ -48,11 +53,16 @@ struct Found<H> {
     next_slot: u32,
 }
 
-pub(super) fn recover<F: Files>(files: &F, options: &Options, after: Applied) -> Result<Recovered<F::File>, JournalError> {
+pub(super) fn recover<F: Files>(
+    files: &F,
+    options: &Options,
+    after: Applied,
+) -> Result<Recovered<F::File>, JournalError> {
     let wanted = after.index + 1;
     let wanted = options.keep_from.map_or(wanted, |keep| keep.min(wanted));
     let found = find(files, options, wanted)?;
-    let mark = EndMark::look(files, options.store_id).map_err(|error| io_error(&files.display("end"), "read", error))?;
+    let mark = EndMark::look(files, options.store_id)
+        .map_err(|error| io_error(&files.display("end"), "read", error))?;
     if found.headed.is_empty() {
         return create(files, options, after, found, mark);
     }
@@ -101,13 +111,19 @@ pub fn refusal<F: Files>(files: &F, options: &Options, after: Applied) -> Option
     }
 }
 
-/// Opens all slots and reads their headers from the disk itself. Records are needed from the index `wanted` on.
-fn find<F: Files>(files: &F, options: &Options, wanted: u64) -> Result<Found<F::File>, JournalError> {
+/// Opens all slots and reads their headers from the disk itself. Records are needed from the index
+/// `wanted` on.
+fn find<F: Files>(
+    files: &F,
+    options: &Options,
+    wanted: u64,
+) -> Result<Found<F::File>, JournalError> {
     let directory = |operation| move |error| io_error(&files.display(""), operation, error);
     // A file that a killed process created may have no durable name yet.
     files.sync_dir().map_err(directory("sync"))?;
     let names = files.list().map_err(directory("list"))?;
-    let mut found = Found { headed: Vec::new(), kept: BTreeMap::new(), damaged: Vec::new(), next_slot: 1 };
+    let mut found =
+        Found { headed: Vec::new(), kept: BTreeMap::new(), damaged: Vec::new(), next_slot: 1 };
     let mut kept = Vec::new();
     for name in names {
         let Some(id) = Slot::<F::File>::id_of(&name) else {
@@ -117,8 +133,8 @@ fn find<F: Files>(files: &F, options: &Options, wanted: u64) -> Result<Found<F::
         let path = files.display(&name);
         let file = files.open(&name).map_err(|error| io_error(&path, "open", error))?;
         let slot = Slot { id, name, path, file };
-        // A killed process leaves bytes that the system has and the disk does not; a failed sync leaves bytes
-        // that never will be there. What counts is what the disk holds.
+        // A killed process leaves bytes that the system has and the disk does not; a failed sync
+        // leaves bytes that never will be there. What counts is what the disk holds.
         slot.sync()?;
         let forgotten = slot.file.forget_cache();
         forgotten.map_err(|error| slot.read_failed(error))?;
@@ -140,10 +156,20 @@ fn find<F: Files>(files: &F, options: &Options, wanted: u64) -> Result<Found<F::
         }
     }
     let headers = found.headed.iter().map(|(header, _)| header).chain(&kept);
-    let first_needed = headers.filter(|header| header.first_index() <= wanted).map(|header| header.segment).max().unwrap_or(0);
+    let first_needed = headers
+        .filter(|header| header.first_index() <= wanted)
+        .map(|header| header.segment)
+        .max()
+        .unwrap_or(0);
     for header in kept.into_iter().filter(|header| header.segment >= first_needed) {
         let file = found.kept.remove(&header.segment).expect("it was found above");
-        found.headed.push((header, Arc::new(Segment { number: header.segment, slot: file.open(&|name| files.open(name))? })));
+        found.headed.push((
+            header,
+            Arc::new(Segment {
+                number: header.segment,
+                slot: file.open(&|name| files.open(name))?,
+            }),
+        ));
     }
     found.headed.sort_by_key(|(header, _)| header.segment);
     found.damaged.sort_by_key(|slot| slot.id);
@@ -157,19 +183,34 @@ fn find<F: Files>(files: &F, options: &Options, wanted: u64) -> Result<Found<F::
 }
 
 fn twins(file: &str, twin: &str, segment: u32) -> JournalError {
-    JournalError::Misplaced { file: file.to_owned(), defect: format!("{twin} claims segment {segment} as well") }
+    JournalError::Misplaced {
+        file: file.to_owned(),
+        defect: format!("{twin} claims segment {segment} as well"),
+    }
 }
 
 /// Refuses the start when a pinned segment is missing.
-fn refuse_gone<F: Files>(files: &F, options: &Options, found: &Found<F::File>) -> Result<(), JournalError> {
-    let is_there = |number: &u32| found.kept.contains_key(number) || found.headed.iter().any(|(header, _)| header.segment == *number);
+fn refuse_gone<F: Files>(
+    files: &F,
+    options: &Options,
+    found: &Found<F::File>,
+) -> Result<(), JournalError> {
+    let is_there = |number: &u32| {
+        found.kept.contains_key(number)
+            || found.headed.iter().any(|(header, _)| header.segment == *number)
+    };
     match options.kept.iter().find(|number| !is_there(number)) {
-        Some(segment) => Err(JournalError::KeptGone { directory: files.display(""), segment: *segment }),
+        Some(segment) => {
+            Err(JournalError::KeptGone { directory: files.display(""), segment: *segment })
+        }
         None => Ok(()),
     }
 }
 
-fn header_of<H: File>(slot: &Slot<H>, options: &Options) -> Result<Option<SegmentHeader>, JournalError> {
+fn header_of<H: File>(
+    slot: &Slot<H>,
+    options: &Options,
+) -> Result<Option<SegmentHeader>, JournalError> {
     let mut bytes = [0; SEGMENT_HEADER];
     let read = slot.file.read_at(0, &mut bytes);
     if read.map_err(|error| slot.read_failed(error))? < SEGMENT_HEADER {
@@ -178,8 +219,14 @@ fn header_of<H: File>(slot: &Slot<H>, options: &Options) -> Result<Option<Segmen
     match SegmentHeader::decode(&bytes, options.store_id) {
         ParsedHeader::Whole(header) => Ok(Some(header)),
         ParsedHeader::Damaged => Ok(None),
-        ParsedHeader::Foreign(found) => Err(JournalError::Foreign { file: slot.path.clone(), found, expected: options.store_id }),
-        ParsedHeader::Version(found) => Err(JournalError::Version { file: slot.path.clone(), found, expected: VERSION_READ }),
+        ParsedHeader::Foreign(found) => Err(JournalError::Foreign {
+            file: slot.path.clone(),
+            found,
+            expected: options.store_id,
+        }),
+        ParsedHeader::Version(found) => {
+            Err(JournalError::Version { file: slot.path.clone(), found, expected: VERSION_READ })
+        }
     }
 }
 
@@ -195,7 +242,13 @@ fn create<F: Files>(
     if after != begins_after {
         return Err(behind(files, after, "holds no segment".to_owned()));
     }
-    let none = Walk { live: VecDeque::new(), end: 0, last: Applied::default(), number: 0, defect: "there is no segment header" };
+    let none = Walk {
+        live: VecDeque::new(),
+        end: 0,
+        last: Applied::default(),
+        number: 0,
+        defect: "there is no segment header",
+    };
     refuse_corruption(options, &found, 0, &none)?;
     if let Some(End { index: reached, .. }) = mark.filter(|mark| mark.index > begins_after.index) {
         return Err(JournalError::Gone { directory: files.display(""), reached });
@@ -260,7 +313,13 @@ fn walk<F: Files>(
     };
     let (first, _) = &segments[0];
     check(first.previous)?;
-    let mut walk = Walk { live: VecDeque::new(), end: 0, last: first.previous, number: first.number - 1, defect: "" };
+    let mut walk = Walk {
+        live: VecDeque::new(),
+        end: 0,
+        last: first.previous,
+        number: first.number - 1,
+        defect: "",
+    };
     for (header, segment) in segments {
         if !walk.is_followed_by(header) {
             break;
@@ -276,11 +335,15 @@ fn walk<F: Files>(
         let mut live = LiveSegment::new(Arc::clone(segment), header.previous);
         let mut scan = Scan::new(&segment.slot.file, options.store_id);
         walk.defect = loop {
-            let batch = match scan.batch_at(walk.end).map_err(|error| segment.slot.read_failed(error))? {
-                Ok(batch) => batch,
-                Err(defect) => break defect,
-            };
-            if batch.header.segment != header.segment || batch.header.number != walk.number + 1 || batch.header.previous != walk.last {
+            let batch =
+                match scan.batch_at(walk.end).map_err(|error| segment.slot.read_failed(error))? {
+                    Ok(batch) => batch,
+                    Err(defect) => break defect,
+                };
+            if batch.header.segment != header.segment
+                || batch.header.number != walk.number + 1
+                || batch.header.previous != walk.last
+            {
                 break "the batch does not continue the one before it";
             }
             if batch.header.previous.index < after.index && after.index <= batch.last.index {
@@ -307,7 +370,11 @@ impl<H> Walk<H> {
     }
 
     /// The segments that the walk did not reach.
-    fn rest<'a>(&self, found: &'a Found<H>, start: usize) -> impl Iterator<Item = &'a HeadedSegment<H>> + use<'a, H> {
+    fn rest<'a>(
+        &self,
+        found: &'a Found<H>,
+        start: usize,
+    ) -> impl Iterator<Item = &'a HeadedSegment<H>> + use<'a, H> {
         found.headed.iter().skip(start + self.live.len())
     }
 }
@@ -316,7 +383,11 @@ impl<H> Walk<H> {
 fn refuse_truncated<H: File>(header: &SegmentHeader, slot: &Slot<H>) -> Result<(), JournalError> {
     let length = slot.file.len().map_err(|error| slot.read_failed(error))?;
     if length < u64::from(header.file_bytes) {
-        return Err(JournalError::Cut { file: slot.path.clone(), length, expected: header.file_bytes });
+        return Err(JournalError::Cut {
+            file: slot.path.clone(),
+            length,
+            expected: header.file_bytes,
+        });
     }
     Ok(())
 }
@@ -333,16 +404,28 @@ fn refuse_early_end<H>(walk: &Walk<H>, mark: &End) -> Result<(), JournalError> {
     })
 }
 
-/// Corrects the write after the end, if exactly one bit of it is wrong. It was written in full, and may have been acknowledged.
+/// Corrects the write after the end, if exactly one bit of it is wrong. It was written in full, and
+/// may have been acknowledged.
 fn repair_last_write<H: File>(options: &Options, walk: &Walk<H>) -> Result<bool, JournalError> {
     let Some(tail) = walk.live.back() else { return Ok(false) };
     let slot = &tail.segment.slot;
     let mut head = [0; BATCH_HEADER];
-    let read = slot.file.read_at(u64::from(walk.end), &mut head).map_err(|error| slot.read_failed(error))?;
-    let header = bit_repair::header(&head[..read], options.store_id, walk.end).map(|(header, _)| header);
-    let Some(header) = header.filter(|header| header.number == walk.number + 1 && header.previous == walk.last) else { return Ok(false) };
+    let read = slot
+        .file
+        .read_at(u64::from(walk.end), &mut head)
+        .map_err(|error| slot.read_failed(error))?;
+    let header =
+        bit_repair::header(&head[..read], options.store_id, walk.end).map(|(header, _)| header);
+    let Some(header) =
+        header.filter(|header| header.number == walk.number + 1 && header.previous == walk.last)
+    else {
+        return Ok(false);
+    };
     let mut bytes = vec![0; header.length as usize];
-    let read = slot.file.read_at(u64::from(walk.end), &mut bytes).map_err(|error| slot.read_failed(error))?;
+    let read = slot
+        .file
+        .read_at(u64::from(walk.end), &mut bytes)
+        .map_err(|error| slot.read_failed(error))?;
     if read < bytes.len() || !bit_repair::batch(&mut bytes, &header, options.store_id, walk.end) {
         return Ok(false);
     }
@@ -352,14 +435,24 @@ fn repair_last_write<H: File>(options: &Options, walk: &Walk<H>) -> Result<bool,
 }
 
 /// Reads the torn tail, if there is one.
-fn read_torn_tail<H: File>(options: &Options, walk: &Walk<H>) -> Result<Option<TornTail>, JournalError> {
+fn read_torn_tail<H: File>(
+    options: &Options,
+    walk: &Walk<H>,
+) -> Result<Option<TornTail>, JournalError> {
     let Some(tail) = walk.live.back() else { return Ok(None) };
-    let expected = Expected { segment: tail.segment.number, number: walk.number + 1, previous: walk.last };
+    let expected =
+        Expected { segment: tail.segment.number, number: walk.number + 1, previous: walk.last };
     torn_tail::at_end(&tail.segment.slot, options.store_id, walk.end, &expected)
 }
 
-/// Refuses the start when a later write proves that the journal was synced beyond the end of the walk.
-fn refuse_corruption<H: File>(options: &Options, found: &Found<H>, start: usize, walk: &Walk<H>) -> Result<(), JournalError> {
+/// Refuses the start when a later write proves that the journal was synced beyond the end of the
+/// walk.
+fn refuse_corruption<H: File>(
+    options: &Options,
+    found: &Found<H>,
+    start: usize,
+    walk: &Walk<H>,
+) -> Result<(), JournalError> {
     let corrupt = |slot: &Slot<H>, offset, defect, proof: &Slot<H>, proof_offset| {
         Err(JournalError::Corrupt {
             file: slot.path.clone(),
@@ -394,22 +487,38 @@ fn refuse_corruption<H: File>(options: &Options, found: &Found<H>, start: usize,
     Ok(())
 }
 
-/// Where, from `offset` on, there is a batch that was written when a write above `number` was known to be synced.
-fn proof<H: File>(slot: &Slot<H>, options: &Options, offset: u32, number: u64) -> Result<Option<u32>, JournalError> {
+/// Where, from `offset` on, there is a batch that was written when a write above `number` was known
+/// to be synced.
+fn proof<H: File>(
+    slot: &Slot<H>,
+    options: &Options,
+    offset: u32,
+    number: u64,
+) -> Result<Option<u32>, JournalError> {
     let headers = headers_above(slot, options, offset, number)?;
     let proves = |(_, header): &&(u32, BatchHeader)| header.synced > number;
     Ok(headers.iter().find(proves).map(|(place, _)| *place))
 }
 
-fn headers_above<H: File>(slot: &Slot<H>, options: &Options, offset: u32, number: u64) -> Result<Vec<(u32, BatchHeader)>, JournalError> {
+fn headers_above<H: File>(
+    slot: &Slot<H>,
+    options: &Options,
+    offset: u32,
+    number: u64,
+) -> Result<Vec<(u32, BatchHeader)>, JournalError> {
     let mut scan = Scan::new(&slot.file, options.store_id);
     let headers = scan.headers_above(offset, number);
     headers.map_err(|error| slot.read_failed(error))
 }
 
-/// Overwrites the headers of what was written after the end and never acknowledged. The chain alone would
-/// reject it, unless what is appended now is the same to the byte.
-fn erase_unacknowledged<H: File>(options: &Options, found: &Found<H>, start: usize, walk: &Walk<H>) -> Result<(), JournalError> {
+/// Overwrites the headers of what was written after the end and never acknowledged. The chain alone
+/// would reject it, unless what is appended now is the same to the byte.
+fn erase_unacknowledged<H: File>(
+    options: &Options,
+    found: &Found<H>,
+    start: usize,
+    walk: &Walk<H>,
+) -> Result<(), JournalError> {
     let tail = walk.live.back().expect("the walk has seen a segment");
     wipe_batches(&tail.segment.slot, options, walk.end, walk.number)?;
     // From the last one down: a gap must not make the rest look like a continuation.
@@ -422,7 +531,12 @@ fn erase_unacknowledged<H: File>(options: &Options, found: &Found<H>, start: usi
     Ok(())
 }
 
-fn wipe_batches<H: File>(slot: &Slot<H>, options: &Options, offset: u32, number: u64) -> Result<(), JournalError> {
+fn wipe_batches<H: File>(
+    slot: &Slot<H>,
+    options: &Options,
+    offset: u32,
+    number: u64,
+) -> Result<(), JournalError> {
     let dead = headers_above(slot, options, offset, number)?;
     for (offset, _) in &dead {
         slot.write(*offset, &[0; BATCH_HEADER])?;
@@ -434,7 +548,12 @@ fn wipe_batches<H: File>(slot: &Slot<H>, options: &Options, offset: u32, number:
 }
 
 /// Sorts the files into live segments, pinned segments and spares.
-fn keep<H>(options: &Options, found: Found<H>, walk: Walk<H>, ending: LastShutdown) -> Recovered<H> {
+fn keep<H>(
+    options: &Options,
+    found: Found<H>,
+    walk: Walk<H>,
+    ending: LastShutdown,
+) -> Recovered<H> {
     let Found { headed, mut kept, damaged: mut spares, next_slot } = found;
     for (_, segment) in headed {
         // The live ones are held by the walk, too.
@@ -444,7 +563,16 @@ fn keep<H>(options: &Options, found: Found<H>, walk: Walk<H>, ending: LastShutdo
             false => spares.push(slot),
         }
     }
-    Recovered { live: walk.live, end: walk.end, last: walk.last, number: walk.number, spares, kept, next_slot, ending }
+    Recovered {
+        live: walk.live,
+        end: walk.end,
+        last: walk.last,
+        number: walk.number,
+        spares,
+        kept,
+        next_slot,
+        ending,
+    }
 }
 
 fn behind<F: Files>(files: &F, after: Applied, state: String) -> JournalError {

@@ -1,6 +1,8 @@
-//! Reads as much as possible of a corrupt journal for `qwer-q doctor`, and changes nothing. A start refuses such a journal (`recovery.rs`).
+//! Reads as much as possible of a corrupt journal for `qwer-q doctor`, and changes nothing. A start
+//! refuses such a journal (`recovery.rs`).
 //!
-//! After a gap it continues at the next valid header, and reports how many records are missing. The caller decides what that means.
+//! After a gap it continues at the next valid header, and reports how many records are missing. The
+//! caller decides what that means.
 
 use std::io;
 
@@ -14,7 +16,9 @@ use super::end_mark::{End, EndMark};
 use super::layout::{put, u32_at};
 use super::record::{Applied, Position, Record};
 use super::scan::Scan;
-use super::segment::{HEADER_END, ParsedHeader, SEGMENT_HEADER, SegmentHeader, Slot, header_crc, io_error};
+use super::segment::{
+    HEADER_END, ParsedHeader, SEGMENT_HEADER, SegmentHeader, Slot, header_crc, io_error,
+};
 use super::torn_tail::{self, Expected};
 
 /// A damage in the journal.
@@ -62,9 +66,18 @@ impl<F: Files> Salvage<F> {
     /// # Errors
     /// When the system refuses to read them.
     pub fn open(files: F, store_id: u128) -> Result<Salvage<F>, JournalError> {
-        let mut salvage =
-            Salvage { files, store_id, segments: Vec::new(), mended: Vec::new(), flaws: Vec::new(), last: Applied::default() };
-        let mut names = salvage.files.list().map_err(|error| io_error(&salvage.files.display(""), "list", error))?;
+        let mut salvage = Salvage {
+            files,
+            store_id,
+            segments: Vec::new(),
+            mended: Vec::new(),
+            flaws: Vec::new(),
+            last: Applied::default(),
+        };
+        let mut names = salvage
+            .files
+            .list()
+            .map_err(|error| io_error(&salvage.files.display(""), "list", error))?;
         names.sort();
         for name in names {
             let Some(id) = Slot::<F::File>::id_of(&name) else { continue };
@@ -80,25 +93,37 @@ impl<F: Files> Salvage<F> {
         Ok(salvage)
     }
 
-    /// The header of a segment; of a damaged one what its first readable batch says. `None`: the file holds nothing of this journal.
+    /// The header of a segment; of a damaged one what its first readable batch says. `None`: the
+    /// file holds nothing of this journal.
     fn header_of(&mut self, slot: &Slot<F::File>) -> Result<Option<SegmentHeader>, JournalError> {
         let mut head = [0; SEGMENT_HEADER];
         let read = slot.file.read_at(0, &mut head).map_err(|error| slot.read_failed(error))?;
         match SegmentHeader::decode(&head, self.store_id) {
             ParsedHeader::Whole(header) => return Ok(Some(header)),
             ParsedHeader::Foreign(found) => {
-                self.flaw(slot, 0, format!("it belongs to another store ({found:032x}), so nothing of it is used"), 0);
+                self.flaw(
+                    slot,
+                    0,
+                    format!("it belongs to another store ({found:032x}), so nothing of it is used"),
+                    0,
+                );
                 self.may_be_more();
                 return Ok(None);
             }
             ParsedHeader::Version(found) => {
-                self.flaw(slot, 0, format!("it has journal format {found}, which a newer version wrote"), 0);
+                self.flaw(
+                    slot,
+                    0,
+                    format!("it has journal format {found}, which a newer version wrote"),
+                    0,
+                );
                 return Ok(None);
             }
             ParsedHeader::Damaged if read < SEGMENT_HEADER => return Ok(None),
             ParsedHeader::Damaged => {}
         }
-        // A start wipes the header of a segment that it does not need. If this one is needed, the walk or a start says so.
+        // A start wipes the header of a segment that it does not need. If this one is needed, the
+        // walk or a start says so.
         let is_wiped = head.iter().all(|byte| *byte == 0);
         mend_segment_header(&mut head);
         if let ParsedHeader::Whole(header) = SegmentHeader::decode(&head, self.store_id) {
@@ -106,30 +131,57 @@ impl<F: Files> Salvage<F> {
             return Ok(Some(header));
         }
         // The file may still have batches of the segment that it was before.
-        let batches = Scan::new(&slot.file, self.store_id).headers_above(HEADER_END, 0).map_err(|error| slot.read_failed(error))?;
+        let batches = Scan::new(&slot.file, self.store_id)
+            .headers_above(HEADER_END, 0)
+            .map_err(|error| slot.read_failed(error))?;
         let newest = batches.iter().map(|(_, batch)| batch.segment).max();
-        let Some((_, first)) = batches.iter().find(|(_, batch)| Some(batch.segment) == newest) else { return Ok(None) };
+        let Some((_, first)) = batches.iter().find(|(_, batch)| Some(batch.segment) == newest)
+        else {
+            return Ok(None);
+        };
         if !is_wiped {
             self.flaw(slot, 0, "the segment's header is damaged".to_owned(), 0);
         }
         let (number, previous) = (first.number - 1, first.previous);
-        Ok(Some(SegmentHeader { segment: first.segment, cut: false, number, synced: 0, previous, file_bytes: 0 }))
+        Ok(Some(SegmentHeader {
+            segment: first.segment,
+            cut: false,
+            number,
+            synced: 0,
+            previous,
+            file_bytes: 0,
+        }))
     }
 
-    /// Passes the readable records above `after` to `each`, in order. Record `known` is known to have existed.
+    /// Passes the readable records above `after` to `each`, in order. Record `known` is known to
+    /// have existed.
     ///
     /// # Errors
     /// When the system refuses to read them.
-    pub fn walk(&mut self, after: Applied, known: u64, each: &mut dyn FnMut(Salvaged<'_>)) -> Result<(), JournalError> {
-        let mark = EndMark::look(&self.files, self.store_id).map_err(|error| io_error(&self.files.display("end"), "read", error))?;
+    pub fn walk(
+        &mut self,
+        after: Applied,
+        known: u64,
+        each: &mut dyn FnMut(Salvaged<'_>),
+    ) -> Result<(), JournalError> {
+        let mark = EndMark::look(&self.files, self.store_id)
+            .map_err(|error| io_error(&self.files.display("end"), "read", error))?;
         let segments = std::mem::take(&mut self.segments);
-        let start = segments.iter().rposition(|(header, _)| header.first_index() <= after.index + 1).unwrap_or_default();
+        let start = segments
+            .iter()
+            .rposition(|(header, _)| header.first_index() <= after.index + 1)
+            .unwrap_or_default();
         let mut walk = Walk { after, each, last: after, reached: 0, number: 0, missing: 0 };
         let mut former: Option<(&Slot<F::File>, u32)> = None;
         for (header, slot) in &segments[start..] {
             let length = slot.file.len().map_err(|error| slot.read_failed(error))?;
             if length < u64::from(header.file_bytes) {
-                self.flaw(slot, length, format!("the file is cut short: it had {} bytes", header.file_bytes), 0);
+                self.flaw(
+                    slot,
+                    length,
+                    format!("the file is cut short: it had {} bytes", header.file_bytes),
+                    0,
+                );
                 self.may_be_more();
             }
             if header.number < walk.number {
@@ -138,7 +190,12 @@ impl<F: Files> Salvage<F> {
             let (place, offset) = former.unwrap_or((slot, 0));
             let lost = walk.skip_to(header.previous);
             if lost > 0 {
-                self.flaw(place, u64::from(offset), "a part of the journal is missing after this place".to_owned(), lost);
+                self.flaw(
+                    place,
+                    u64::from(offset),
+                    "a part of the journal is missing after this place".to_owned(),
+                    lost,
+                );
             }
             walk.number = header.number;
             walk.reached = header.previous.index;
@@ -146,9 +203,11 @@ impl<F: Files> Salvage<F> {
             former = Some((slot, end));
         }
         if let (Some((slot, end)), Some((header, _))) = (former, segments.last()) {
-            let expected = Expected { segment: header.segment, number: walk.number + 1, previous: walk.last };
+            let expected =
+                Expected { segment: header.segment, number: walk.number + 1, previous: walk.last };
             if torn_tail::at_end(slot, self.store_id, end, &expected)?.is_some() {
-                let what = "the last write cannot be read: a kill or a power loss has cut it off, or the disk has damaged it";
+                let what = "the last write cannot be read: a kill or a power loss has cut it off, \
+                    or the disk has damaged it";
                 self.flaw(slot, u64::from(end), what.to_owned(), 0);
                 self.may_be_more();
             }
@@ -158,7 +217,10 @@ impl<F: Files> Salvage<F> {
         let reached = mark.map_or(0, |End { index, .. }| index).max(known);
         if reached > last.index || walk.reached < after.index {
             let had = reached.max(after.index);
-            let what = format!("the journal ends with record {}, and had reached record {had}", walk.reached);
+            let what = format!(
+                "the journal ends with record {}, and had reached record {had}",
+                walk.reached
+            );
             let (file, offset) = match former {
                 Some((slot, end)) => (slot.path.clone(), u64::from(end)),
                 None => (self.files.display(""), 0),
@@ -173,40 +235,77 @@ impl<F: Files> Salvage<F> {
     }
 
     /// Follows one segment; returns where it ends.
-    fn segment(&mut self, header: &SegmentHeader, slot: &Slot<F::File>, walk: &mut Walk<'_>) -> Result<u32, JournalError> {
+    fn segment(
+        &mut self,
+        header: &SegmentHeader,
+        slot: &Slot<F::File>,
+        walk: &mut Walk<'_>,
+    ) -> Result<u32, JournalError> {
         let mut offset = HEADER_END;
         loop {
             let mut head = [0; BATCH_HEADER];
-            let read = slot.file.read_at(u64::from(offset), &mut head).map_err(|error| slot.read_failed(error))?;
+            let read = slot
+                .file
+                .read_at(u64::from(offset), &mut head)
+                .map_err(|error| slot.read_failed(error))?;
             let found = bit_repair::header(&head[..read], self.store_id, offset);
-            let next = found.filter(|(found, _)| found.segment == header.segment && found.number == walk.number + 1);
+            let next = found.filter(|(found, _)| {
+                found.segment == header.segment && found.number == walk.number + 1
+            });
             if let Some((batch, state)) = next {
                 if state == State::Mended {
-                    self.flaw(slot, u64::from(offset), "one bit of a batch's header is wrong".to_owned(), 0);
+                    self.flaw(
+                        slot,
+                        u64::from(offset),
+                        "one bit of a batch's header is wrong".to_owned(),
+                        0,
+                    );
                 }
                 self.batch(slot, offset, &batch, walk)?;
                 offset += batch.length;
                 continue;
             }
             let mut scan = Scan::new(&slot.file, self.store_id);
-            let later = scan.headers_above(offset, walk.number).map_err(|error| slot.read_failed(error))?;
-            let Some((place, batch)) = later.into_iter().find(|(_, batch)| batch.segment == header.segment) else { return Ok(offset) };
+            let later =
+                scan.headers_above(offset, walk.number).map_err(|error| slot.read_failed(error))?;
+            let Some((place, batch)) =
+                later.into_iter().find(|(_, batch)| batch.segment == header.segment)
+            else {
+                return Ok(offset);
+            };
             let lost = walk.skip_to(batch.previous);
-            self.flaw(slot, u64::from(offset), format!("nothing can be read up to byte {place}"), lost);
+            self.flaw(
+                slot,
+                u64::from(offset),
+                format!("nothing can be read up to byte {place}"),
+                lost,
+            );
             (offset, walk.number) = (place, batch.number - 1);
         }
     }
 
-    fn batch(&mut self, slot: &Slot<F::File>, offset: u32, header: &BatchHeader, walk: &mut Walk<'_>) -> Result<(), JournalError> {
+    fn batch(
+        &mut self,
+        slot: &Slot<F::File>,
+        offset: u32,
+        header: &BatchHeader,
+        walk: &mut Walk<'_>,
+    ) -> Result<(), JournalError> {
         let mut bytes = vec![0; header.length as usize];
-        let read = slot.file.read_at(u64::from(offset), &mut bytes).map_err(|error| slot.read_failed(error))?;
+        let read = slot
+            .file
+            .read_at(u64::from(offset), &mut bytes)
+            .map_err(|error| slot.read_failed(error))?;
         bytes.truncate(read);
         let (mut at, mut last) = (BATCH_HEADER, header.previous);
-        let (mut index, end) = (header.first_index(), header.previous.index + u64::from(header.records));
+        let (mut index, end) =
+            (header.first_index(), header.previous.index + u64::from(header.records));
         while index <= end {
             let place = u64::from(offset) + at as u64;
-            let Some((raw, state)) = bit_repair::record(&mut bytes, at, last.crc, header.last_crc) else {
-                let rest = bit_repair::rest(&bytes, at, header.last_crc).filter(|rest| rest.records <= end - index);
+            let Some((raw, state)) = bit_repair::record(&mut bytes, at, last.crc, header.last_crc)
+            else {
+                let rest = bit_repair::rest(&bytes, at, header.last_crc)
+                    .filter(|rest| rest.records <= end - index);
                 let lost = walk.lost(index - 1, end - rest.map_or(0, |rest| rest.records));
                 self.flaw(slot, place, "a part of a batch cannot be read".to_owned(), lost);
                 walk.missing += lost;
@@ -214,23 +313,38 @@ impl<F: Files> Salvage<F> {
                 (at, last.crc, index) = (rest.start, rest.previous, end + 1 - rest.records);
                 continue;
             };
-            let position =
-                |at: usize| Position { segment: header.segment, offset: offset + u32::try_from(at).expect("a batch fits a segment") };
+            let position = |at: usize| Position {
+                segment: header.segment,
+                offset: offset + u32::try_from(at).expect("a batch fits a segment"),
+            };
             match state {
                 State::Whole => {}
                 State::Mended => {
                     self.flaw(slot, place, format!("one bit of record {index} is wrong"), 0);
                     self.mended.push((position(at), bytes[at..raw.end].to_vec()));
                 }
-                State::Damaged => self.flaw(slot, place, format!("record {index} fails its checksum"), 0),
+                State::Damaged => {
+                    self.flaw(slot, place, format!("record {index} fails its checksum"), 0)
+                }
             }
             last = Applied { term: raw.term, index, crc: raw.crc };
             if index == walk.after.index && last != walk.after {
-                self.flaw(slot, place, format!("record {index} is not the one that the store has applied"), 0);
+                self.flaw(
+                    slot,
+                    place,
+                    format!("record {index} is not the one that the store has applied"),
+                    0,
+                );
             }
             if index > walk.after.index {
                 let payload = &bytes[raw.start..raw.end];
-                let record = Record { index, term: raw.term, kind: raw.kind, position: position(raw.start), payload };
+                let record = Record {
+                    index,
+                    term: raw.term,
+                    kind: raw.kind,
+                    position: position(raw.start),
+                    payload,
+                };
                 (walk.each)(Salvaged {
                     record,
                     crc: raw.crc,
@@ -268,8 +382,11 @@ impl<F: Files> Salvage<F> {
 
     /// Whether no segment is missing from the one with the record after `after` to the newest one.
     pub fn has_segments_after(&self, after: Applied) -> bool {
-        let start = self.segments.iter().rposition(|(header, _)| header.first_index() <= after.index + 1);
-        start.is_some_and(|start| self.segments[start..].windows(2).all(|pair| pair[0].0.segment + 1 == pair[1].0.segment))
+        let start =
+            self.segments.iter().rposition(|(header, _)| header.first_index() <= after.index + 1);
+        start.is_some_and(|start| {
+            self.segments[start..].windows(2).all(|pair| pair[0].0.segment + 1 == pair[1].0.segment)
+        })
     }
 
     /// The file of a segment; `None`: it is not there.
@@ -278,7 +395,10 @@ impl<F: Files> Salvage<F> {
     }
 
     fn slot_of(&self, segment: u32) -> Option<&Slot<F::File>> {
-        self.segments.binary_search_by_key(&segment, |(header, _)| header.segment).ok().map(|at| &self.segments[at].1)
+        self.segments
+            .binary_search_by_key(&segment, |(header, _)| header.segment)
+            .ok()
+            .map(|at| &self.segments[at].1)
     }
 
     /// The last record that was found.
@@ -352,7 +472,9 @@ impl Walk<'_> {
 fn mend_segment_header(head: &mut [u8; SEGMENT_HEADER]) {
     let crc = header_crc(head);
     match flipped_bit(u32_at(head, 12), crc, SEGMENT_HEADER - 12) {
-        Some(Flipped::Data { byte, mask }) => head[if byte < 4 { 8 + byte } else { 12 + byte }] ^= mask,
+        Some(Flipped::Data { byte, mask }) => {
+            head[if byte < 4 { 8 + byte } else { 12 + byte }] ^= mask
+        }
         Some(Flipped::Checksum) => put(head, 12, &crc.to_le_bytes()),
         None => {}
     }

@@ -1,4 +1,5 @@
-//! Reads batches out of a segment's file through a window, one after the other or wherever they are.
+//! Reads batches out of a segment's file through a window, one after the other or wherever they
+//! are.
 //!
 //! It reports what it finds. Recovery decides what that means for the journal.
 
@@ -64,8 +65,13 @@ impl<'a, H: File> Scan<'a, H> {
         Ok(whole.ok_or("the records of a batch do not match their checksums"))
     }
 
-    /// All batch headers at or after `offset` whose number is above `number`, whatever is between them.
-    pub(super) fn headers_above(&mut self, mut offset: u32, number: u64) -> io::Result<Vec<(u32, BatchHeader)>> {
+    /// All batch headers at or after `offset` whose number is above `number`, whatever is between
+    /// them.
+    pub(super) fn headers_above(
+        &mut self,
+        mut offset: u32,
+        number: u64,
+    ) -> io::Result<Vec<(u32, BatchHeader)>> {
         let store_id = self.store_id;
         let mut found = Vec::new();
         loop {

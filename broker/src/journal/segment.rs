@@ -1,12 +1,15 @@
-//! A segment: one numbered stretch of the journal, in a file that earlier segments may have used before it.
+//! A segment: one numbered stretch of the journal, in a file that earlier segments may have used
+//! before it.
 //!
-//! Owns the header, which names the store, the segment and the record before its first; a header also re-chains
-//! the journal after a cut. Files are slots (`0003.seg`) whose name says nothing about the segment in them, so that
-//! reuse renames nothing and needs no directory sync. Recovery (`recovery.rs`) puts them in order.
+//! Owns the header, which names the store, the segment and the record before its first; a header
+//! also re-chains the journal after a cut. Files are slots (`0003.seg`) whose name says nothing
+//! about the segment in them, so that reuse renames nothing and needs no directory sync. Recovery
+//! (`recovery.rs`) puts them in order.
 //!
-//! Header, 512 bytes, little-endian: `magic [8] | version u32 | crc u32 | store id u128 | segment u32 | cut u32 |
-//! number u64 | synced u64 | first index u64 | previous term u64 | previous crc u32 | file bytes u32 | 0`. Brokers before the end mark
-//! (`end_mark.rs`) wrote no length and let files grow.
+//! Header, 512 bytes, little-endian: `magic [8] | version u32 | crc u32 | store id u128 | segment
+//! u32 | cut u32 | number u64 | synced u64 | first index u64 | previous term u64 | previous crc
+//! u32 | file bytes u32 | 0`. Brokers before the end mark (`end_mark.rs`) wrote no length and let
+//! files grow.
 
 use std::ffi::OsStr;
 use std::io;
@@ -35,7 +38,8 @@ const USED: usize = 80;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct SegmentHeader {
     pub(super) segment: u32,
-    /// Whether the journal was cut here: `previous` is then not the last record of the segment before.
+    /// Whether the journal was cut here: `previous` is then not the last record of the segment
+    /// before.
     pub(super) cut: bool,
     /// Number of this write; segment headers and batches count in one sequence.
     pub(super) number: u64,
@@ -95,7 +99,11 @@ impl SegmentHeader {
             cut: u32_at(bytes, 36) != 0,
             number: u64_at(bytes, 40),
             synced: u64_at(bytes, 48),
-            previous: Applied { term: u64_at(bytes, 64), index: previous_index, crc: u32_at(bytes, 72) },
+            previous: Applied {
+                term: u64_at(bytes, 64),
+                index: previous_index,
+                crc: u32_at(bytes, 72),
+            },
             file_bytes: u32_at(bytes, 76),
         })
     }
@@ -136,7 +144,9 @@ pub(crate) fn is_its_file(name: &OsStr) -> bool {
 
 /// Whether a directory holds segments of a journal, whole or damaged.
 pub(crate) fn has_segments(directory: &Path) -> bool {
-    std::fs::read_dir(directory).is_ok_and(|mut files| files.any(|file| file.is_ok_and(|file| is_segment(&file.file_name()))))
+    std::fs::read_dir(directory).is_ok_and(|mut files| {
+        files.any(|file| file.is_ok_and(|file| is_segment(&file.file_name())))
+    })
 }
 
 /// An open file that segments live in, one after the other.
@@ -161,8 +171,9 @@ impl<H> Slot<H> {
 }
 
 impl<H: File> Slot<H> {
-    /// Creates the file and writes so many zeros to it: overwriting written blocks is what makes a sync cheap
-    /// (`fallocate` does not help). With a pace it is synced in pieces. All of it is durable afterwards.
+    /// Creates the file and writes so many zeros to it: overwriting written blocks is what makes a
+    /// sync cheap (`fallocate` does not help). With a pace it is synced in pieces. All of it is
+    /// durable afterwards.
     pub(super) fn create<F: Files<File = H>>(
         files: &F,
         id: u32,
@@ -190,7 +201,8 @@ impl<H: File> Slot<H> {
 }
 
 impl<H: File> Slot<H> {
-    /// Extends the file durably, and sparsely, to at least this length. So recovery can detect a truncated file.
+    /// Extends the file durably, and sparsely, to at least this length. So recovery can detect a
+    /// truncated file.
     pub(super) fn lengthen(&self, bytes: u32) -> Result<(), JournalError> {
         let length = self.file.len().map_err(|error| self.read_failed(error))?;
         if length >= u64::from(bytes) {
@@ -204,7 +216,9 @@ impl<H: File> Slot<H> {
         const ZEROS: &[u8] = &[0; 64 << 10];
         range.clone().step_by(ZEROS.len()).try_for_each(|at| {
             let count = ZEROS.len().min((range.end - at) as usize);
-            self.file.write_if_room(at.into(), &ZEROS[..count]).map_err(|error| io_error(&self.path, "write", error))
+            self.file
+                .write_if_room(at.into(), &ZEROS[..count])
+                .map_err(|error| io_error(&self.path, "write", error))
         })
     }
 
@@ -220,7 +234,10 @@ impl<H: File> Slot<H> {
 
     /// Fills `buffer` with the bytes at `offset`.
     pub(super) fn read_into(&self, offset: u32, buffer: &mut [u8]) -> Result<(), JournalError> {
-        let read = self.file.read_at(u64::from(offset), buffer).map_err(|error| self.read_failed(error))?;
+        let read = self
+            .file
+            .read_at(u64::from(offset), buffer)
+            .map_err(|error| self.read_failed(error))?;
         if read < buffer.len() {
             let defect = format!("it ends before byte {offset} + {}", buffer.len());
             return Err(JournalError::Misplaced { file: self.path.clone(), defect });
@@ -251,7 +268,8 @@ pub(super) struct LiveSegment<H> {
     pub(super) segment: Arc<Segment<H>>,
     /// The record before its first.
     pub(super) previous: Applied,
-    /// Last record of this segment that was not cut off; at most `previous.index` when there is none.
+    /// Last record of this segment that was not cut off; at most `previous.index` when there is
+    /// none.
     pub(super) last_index: u64,
     /// The index of the first record and the offset of some batches, in order.
     sparse_index: Vec<(u64, u32)>,
@@ -309,7 +327,9 @@ mod tests {
             file_bytes: 4_096,
         };
         let bytes = header.encode(5);
-        let ParsedHeader::Whole(read) = SegmentHeader::decode(&bytes, 5) else { panic!("a header that was just written is whole") };
+        let ParsedHeader::Whole(read) = SegmentHeader::decode(&bytes, 5) else {
+            panic!("a header that was just written is whole")
+        };
         assert_eq!(read, header);
         assert!(matches!(SegmentHeader::decode(&bytes, 6), ParsedHeader::Foreign(5)));
         for bit in 0..SEGMENT_HEADER * 8 {

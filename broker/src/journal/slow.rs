@@ -71,8 +71,16 @@ mod tests {
         let mut slow = SlowCommits::new(Arc::clone(&counter));
         let part = SLOW / 2;
         for _ in 0..5 {
-            slow.note(CommitTimes { sync: part, ..CommitTimes::default() }, 1, &Background::default());
-            slow.note(CommitTimes { segment: part, write: Duration::ZERO, sync: part }, 1, &Background::default());
+            slow.note(
+                CommitTimes { sync: part, ..CommitTimes::default() },
+                1,
+                &Background::default(),
+            );
+            slow.note(
+                CommitTimes { segment: part, write: Duration::ZERO, sync: part },
+                1,
+                &Background::default(),
+            );
         }
         assert_eq!((counter.get(), slow.unlogged), (5, 4));
     }

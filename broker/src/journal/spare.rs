@@ -1,6 +1,8 @@
-//! Spares: files for the next segments. Most are written in full, so that the syncs of small batches are cheap.
+//! Spares: files for the next segments. Most are written in full, so that the syncs of small
+//! batches are cheap.
 //!
-//! Writing one takes a while, so the journal returns the work as a job for another thread. A spare holds no data.
+//! Writing one takes a while, so the journal returns the work as a job for another thread. A spare
+//! holds no data.
 
 use crate::files::Files;
 
@@ -32,7 +34,8 @@ impl<F: Files> SpareJob<F> {
         match created.and_then(|slot| slot.lengthen(self.segment_bytes).map(|()| slot)) {
             Ok(slot) => Ok(Spare { slot }),
             Err(error) => {
-                // The disk may be full: give back what it took. The first error is the one that matters.
+                // The disk may be full: give back what it took. The first error is the one that
+                // matters.
                 let _ = self.files.remove(&Slot::<F::File>::file_name(self.slot));
                 Err(error)
             }

@@ -1,7 +1,8 @@
 //! Makes what was appended so far durable from another thread, while appends go on.
 //!
-//! Used at intervals in the modes that do not sync each append, and before every checkpoint in all modes. The two may run at once,
-//! and beside the last sync of the journal itself. Linux reports a failed write once for each handle, so each of them has its own.
+//! Used at intervals in the modes that do not sync each append, and before every checkpoint in all
+//! modes. The two may run at once, and beside the last sync of the journal itself. Linux reports a
+//! failed write once for each handle, so each of them has its own.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -30,9 +31,19 @@ impl<H> Handles<H> {
         Handles(BTreeMap::new())
     }
 
-    /// Call it before the segment's first unsynced write: a handle does not hear of a failure that was reported before it was opened.
-    pub(super) fn open(&mut self, files: &impl Files<File = H>, segment: &Segment<H>) -> Result<(), JournalError> {
-        let open = || files.open(&segment.slot.name).map(Arc::new).map_err(|error| io_error(&segment.slot.path, "open", error));
+    /// Call it before the segment's first unsynced write: a handle does not hear of a failure that
+    /// was reported before it was opened.
+    pub(super) fn open(
+        &mut self,
+        files: &impl Files<File = H>,
+        segment: &Segment<H>,
+    ) -> Result<(), JournalError> {
+        let open = || {
+            files
+                .open(&segment.slot.name)
+                .map(Arc::new)
+                .map_err(|error| io_error(&segment.slot.path, "open", error))
+        };
         self.0.insert(segment.number, [open()?, open()?]);
         Ok(())
     }
@@ -60,7 +71,8 @@ pub(super) struct Unsynced<H> {
     pub(super) handle: Option<Arc<H>>,
 }
 
-/// Proof that a [`SyncJob`] has run; hand it to [`Journal::note_synced`](super::Journal::note_synced).
+/// Proof that a [`SyncJob`] has run; hand it to
+/// [`Journal::note_synced`](super::Journal::note_synced).
 #[derive(Clone, Copy, Debug)]
 pub struct Synced {
     /// The last record that is durable for certain.
@@ -74,7 +86,8 @@ impl<H: File> SyncJob<H> {
         for Unsynced { segment, handle } in &self.segments {
             self.shared.healthy()?;
             let synced = handle.as_deref().unwrap_or(&segment.slot.file).sync_data();
-            self.shared.or_poison(synced.map_err(|error| io_error(&segment.slot.path, "sync", error)))?;
+            self.shared
+                .or_poison(synced.map_err(|error| io_error(&segment.slot.path, "sync", error)))?;
         }
         Ok(self.synced)
     }

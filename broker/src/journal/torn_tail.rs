@@ -1,5 +1,5 @@
-//! The unreadable bytes after the end of a journal that was not closed cleanly. A torn write and a damaged one look alike, so the caller
-//! logs what they may have been.
+//! The unreadable bytes after the end of a journal that was not closed cleanly. A torn write and a
+//! damaged one look alike, so the caller logs what they may have been.
 
 use crate::files::File;
 
@@ -24,7 +24,8 @@ pub struct TornTail {
     pub offset: u32,
     /// Kind and payload of its records before the first damaged one.
     pub records: Vec<(u8, Vec<u8>)>,
-    /// Bytes from the first damaged record on. Its length may be wrong, so the later records cannot be found.
+    /// Bytes from the first damaged record on. Its length may be wrong, so the later records cannot
+    /// be found.
     pub unreadable_bytes: usize,
 }
 
@@ -35,21 +36,33 @@ pub(super) struct Expected {
     pub(super) previous: Applied,
 }
 
-/// Reads what is left of the batch that was to follow at `offset`; `None` when none was written there.
-pub(super) fn at_end<H: File>(slot: &Slot<H>, store_id: u128, offset: u32, expected: &Expected) -> Result<Option<TornTail>, JournalError> {
+/// Reads what is left of the batch that was to follow at `offset`; `None` when none was written
+/// there.
+pub(super) fn at_end<H: File>(
+    slot: &Slot<H>,
+    store_id: u128,
+    offset: u32,
+    expected: &Expected,
+) -> Result<Option<TornTail>, JournalError> {
     let mut head = [0; BATCH_HEADER];
-    let read = slot.file.read_at(u64::from(offset), &mut head).map_err(|error| slot.read_failed(error))?;
+    let read =
+        slot.file.read_at(u64::from(offset), &mut head).map_err(|error| slot.read_failed(error))?;
     if read < BATCH_HEADER {
         return Ok(None);
     }
-    let whole = BatchHeader::decode(&head, store_id, offset).filter(|header| header.number == expected.number);
+    let whole = BatchHeader::decode(&head, store_id, offset)
+        .filter(|header| header.number == expected.number);
     if whole.is_none() && fields_alike(&head, expected) < FIELDS_ALIKE {
         return Ok(None);
     }
     let length = whole.map_or(u32_at(&head, 12), |header| header.length) as usize;
     // A damaged header may state too small a length. The records then show how far the batch goes.
-    let mut bytes = vec![0; if whole.is_some() { length.clamp(BATCH_HEADER, BYTES_MAX) } else { BYTES_MAX }];
-    let read = slot.file.read_at(u64::from(offset), &mut bytes).map_err(|error| slot.read_failed(error))?;
+    let mut bytes =
+        vec![0; if whole.is_some() { length.clamp(BATCH_HEADER, BYTES_MAX) } else { BYTES_MAX }];
+    let read = slot
+        .file
+        .read_at(u64::from(offset), &mut bytes)
+        .map_err(|error| slot.read_failed(error))?;
     bytes.truncate(read);
     let (mut records, mut at, mut crc) = (Vec::new(), BATCH_HEADER, expected.previous.crc);
     while let Some(raw) = record::parse(&bytes, at, crc) {
@@ -57,7 +70,12 @@ pub(super) fn at_end<H: File>(slot: &Slot<H>, store_id: u128, offset: u32, expec
         (at, crc) = (raw.end, raw.crc);
     }
     let end = if whole.is_some() { length } else { length.min(read) };
-    Ok(Some(TornTail { file: slot.path.clone(), offset, records, unreadable_bytes: end.saturating_sub(at) }))
+    Ok(Some(TornTail {
+        file: slot.path.clone(),
+        offset,
+        records,
+        unreadable_bytes: end.saturating_sub(at),
+    }))
 }
 
 /// How many fields of a header with a wrong checksum have the expected value.

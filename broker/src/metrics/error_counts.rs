@@ -10,10 +10,12 @@ use super::instrument::Counter;
 /// Queues with a count of their own. Further ones share one.
 pub(super) const QUEUES_MAX: usize = 1_000;
 
-/// Stands for all queues that are not told apart. No queue has this name: names begin with a letter or a digit.
+/// Stands for all queues that are not told apart. No queue has this name: names begin with a letter
+/// or a digit.
 pub(super) const OTHER: &str = "_other";
 
-/// Holds the counts of deleted queues, so that sums over all queues never decrease. It has no series of its own.
+/// Holds the counts of deleted queues, so that sums over all queues never decrease. It has no
+/// series of its own.
 pub const DELETED_QUEUES: &str = "_deleted";
 
 /// Counts of refusals by code.
@@ -31,7 +33,9 @@ impl Default for ErrorCounts {
 
 impl ErrorCounts {
     pub(super) fn add(&self, code: ErrorCode) {
-        let at = ErrorCode::ALL.binary_search_by_key(&(code as u32), |code| *code as u32).expect("every code is in the list");
+        let at = ErrorCode::ALL
+            .binary_search_by_key(&(code as u32), |code| *code as u32)
+            .expect("every code is in the list");
         self.counts[at].add(1);
     }
 
@@ -41,7 +45,8 @@ impl ErrorCounts {
     }
 }
 
-/// Counts of payloads that were not accepted because of a contract, by queue and code. A lock, since only what is refused comes here.
+/// Counts of payloads that were not accepted because of a contract, by queue and code. A lock,
+/// since only what is refused comes here.
 #[derive(Debug, Default)]
 pub(super) struct Violations {
     queues: Mutex<BTreeMap<Excerpt, BTreeMap<&'static str, u64>>>,
@@ -53,7 +58,11 @@ impl Violations {
         // A panic cannot leave a count half written.
         let mut queues = self.queues.lock().unwrap_or_else(PoisonError::into_inner);
         let queue = excerpt(queue);
-        let queue = if queues.len() < QUEUES_MAX || queues.contains_key(&queue) { queue } else { OTHER.into() };
+        let queue = if queues.len() < QUEUES_MAX || queues.contains_key(&queue) {
+            queue
+        } else {
+            OTHER.into()
+        };
         *queues.entry(queue).or_default().entry(code.name()).or_default() += 1;
     }
 

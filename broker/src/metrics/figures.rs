@@ -1,4 +1,5 @@
-//! The current values of the broker. Each request reads them from the shard, so that they cannot drift.
+//! The current values of the broker. Each request reads them from the shard, so that they cannot
+//! drift.
 
 use std::sync::Arc;
 
@@ -95,7 +96,8 @@ impl Stats {
             return;
         }
         let sum = |of: fn(&QueueStats) -> u64| self.queues.iter().map(of).sum();
-        (self.in_flight, self.consumers) = (sum(|queue| queue.in_flight), sum(|queue| queue.consumers));
+        (self.in_flight, self.consumers) =
+            (sum(|queue| queue.in_flight), sum(|queue| queue.consumers));
         (self.groups, self.lag) = (sum(|queue| queue.group_count), sum(|queue| queue.lag));
         (self.credit, self.are_some_hidden) = (0, true);
     }
@@ -114,7 +116,8 @@ pub struct QueueStats {
     pub depth: u64,
     /// Payloads and headers of those, in bytes.
     pub bytes: u64,
-    /// What waits for a group: of a queue its depth, of a stream what the group that is furthest behind has not settled.
+    /// What waits for a group: of a queue its depth, of a stream what the group that is furthest
+    /// behind has not settled.
     pub backlog: u64,
     /// Could be delivered now.
     pub ready: u64,
@@ -144,11 +147,14 @@ pub struct QueueStats {
     pub settlement_ms: u64,
     /// The same without the time that they waited in a consumer's prefetch.
     pub handler_ms: u64,
-    /// Messages of a queue that has no group, since nobody has ever consumed it. Delayed messages do not count.
+    /// Messages of a queue that has no group, since nobody has ever consumed it. Delayed messages
+    /// do not count.
     pub unclaimed: u64,
-    /// For how long the oldest message has waited for a group that has consumers; of several groups the longest.
+    /// For how long the oldest message has waited for a group that has consumers; of several groups
+    /// the longest.
     pub behind_ms: u64,
-    /// How long the oldest message has waited that a group, or a first group, has not got. `None`: none waits.
+    /// How long the oldest message has waited that a group, or a first group, has not got. `None`:
+    /// none waits.
     pub oldest_wait_ms: Option<u64>,
     /// An operator has paused the whole queue.
     pub is_paused: bool,
@@ -205,7 +211,8 @@ impl QueueStats {
         self.takes_dead_letters || self.is_dlq()
     }
 
-    /// Whether it is unused as a queue of messages. If its contract has a reply type, it is then there for calls.
+    /// Whether it is unused as a queue of messages. If its contract has a reply type, it is then
+    /// there for calls.
     #[must_use]
     pub fn has_no_messages(&self) -> bool {
         self.depth == 0 && self.activity.published == 0 && self.consumers == 0
@@ -225,7 +232,8 @@ pub struct Activity {
     pub failed: u64,
     /// Became dead letters.
     pub dead_lettered: u64,
-    /// Ended without the record that it keeps, because the disk was full or the message was damaged.
+    /// Ended without the record that it keeps, because the disk was full or the message was
+    /// damaged.
     pub records_missed: u64,
     /// Their records were deleted early to free disk space.
     pub records_evicted: Occurrences,
@@ -258,7 +266,11 @@ impl Occurrences {
 
     pub(crate) fn add(&mut self, count: u64, now: u64) {
         if count > 0 {
-            *self = Occurrences { count: self.count + count, first_at: if self.count == 0 { now } else { self.first_at }, last_at: now };
+            *self = Occurrences {
+                count: self.count + count,
+                first_at: if self.count == 0 { now } else { self.first_at },
+                last_at: now,
+            };
         }
     }
 
@@ -304,10 +316,15 @@ pub struct GroupFigures {
 }
 
 impl GroupFigures {
-    /// How far consumers are behind. Without any the group is not behind, but unattended. A pause or a limit is not their fault.
-    /// A consumer that fetches shows only by its leases while it works.
+    /// How far consumers are behind. Without any the group is not behind, but unattended. A pause
+    /// or a limit is not their fault. A consumer that fetches shows only by its leases while it
+    /// works.
     #[must_use]
     pub fn behind_ms(&self) -> u64 {
-        if self.consumers + self.in_flight == 0 || self.is_paused || self.is_at_limit { 0 } else { self.waiting_ms }
+        if self.consumers + self.in_flight == 0 || self.is_paused || self.is_at_limit {
+            0
+        } else {
+            self.waiting_ms
+        }
     }
 }

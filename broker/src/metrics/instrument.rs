@@ -1,4 +1,5 @@
-//! Counters, gauges and histograms of relaxed atomics, and a thread-local tally that is flushed into a histogram.
+//! Counters, gauges and histograms of relaxed atomics, and a thread-local tally that is flushed
+//! into a histogram.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -59,7 +60,11 @@ pub struct Histogram {
 impl Histogram {
     /// An empty histogram with these upper bounds, inclusive and ascending.
     pub fn new(bounds: &'static [u64]) -> Histogram {
-        Histogram { bounds, buckets: (0..=bounds.len()).map(|_| AtomicU64::new(0)).collect(), sum: AtomicU64::new(0) }
+        Histogram {
+            bounds,
+            buckets: (0..=bounds.len()).map(|_| AtomicU64::new(0)).collect(),
+            sum: AtomicU64::new(0),
+        }
     }
 
     /// Counts one value, in the histogram's unit.
@@ -87,7 +92,12 @@ impl Histogram {
     /// An empty tally for this histogram.
     #[must_use]
     pub fn tally(&self) -> Tally {
-        Tally { bounds: self.bounds, buckets: vec![0; self.buckets.len()].into(), sum: 0, is_empty: true }
+        Tally {
+            bounds: self.bounds,
+            buckets: vec![0; self.buckets.len()].into(),
+            sum: 0,
+            is_empty: true,
+        }
     }
 }
 

@@ -1,8 +1,10 @@
 //! The broker's metrics.
 //!
-//! Counters are relaxed atomics that a shard adds to once per turn; nothing on the way of a message takes a lock or allocates. What is a
-//! property of the moment, such as a queue's depth, is not counted here but asked of the shards at each scrape ([`Stats`]), so that it
-//! cannot drift from the truth. How any of it is shown is not known here: that is `qwerq-http`'s. Read on in `instrument.rs`.
+//! Counters are relaxed atomics that a shard adds to once per turn; nothing on the way of a message
+//! takes a lock or allocates. What is a property of the moment, such as a queue's depth, is not
+//! counted here but asked of the shards at each scrape ([`Stats`]), so that it cannot drift from
+//! the truth. How any of it is shown is not known here: that is `qwerq-http`'s. Read on in
+//! `instrument.rs`.
 
 mod call_outcome;
 mod denied;
@@ -116,7 +118,8 @@ pub struct Metrics {
     pub tls_handshakes_failed: Counter,
     /// New certificates that could not be used.
     pub tls_reloads_failed: Counter,
-    /// When the certificates for clients and for nodes expire, in seconds since 1970; 0: there is none.
+    /// When the certificates for clients and for nodes expire, in seconds since 1970; 0: there is
+    /// none.
     pub tls_valid_until: [Gauge; 2],
     /// When they became valid, likewise.
     pub tls_valid_from: [Gauge; 2],
@@ -138,12 +141,21 @@ pub struct Metrics {
 impl Default for Metrics {
     fn default() -> Metrics {
         const ENTRIES: &[u64] = &[1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 1_024, 4_096];
-        const BYTES: &[u64] = &[256, 1 << 10, 4 << 10, 16 << 10, 64 << 10, 256 << 10, 1 << 20, 4 << 20];
-        const SYNC_US: &[u64] = &[50, 100, 200, 400, 800, 1_600, 3_200, 6_400, 12_800, 25_600, 51_200, 102_400, 1_000_000];
-        const PUBLISH_US: &[u64] =
-            &[50, 100, 200, 400, 800, 1_600, 3_200, 6_400, 12_800, 25_600, 51_200, 102_400, 204_800, 1_000_000, 5_000_000];
-        const DELIVER_MS: &[u64] = &[1, 2, 5, 10, 25, 50, 100, 250, 500, 1_000, 5_000, 10_000, 60_000, 600_000, 3_600_000];
-        const CHECKPOINT_US: &[u64] = &[10_000, 25_000, 50_000, 100_000, 250_000, 500_000, 1_000_000, 2_500_000, 5_000_000, 10_000_000];
+        const BYTES: &[u64] =
+            &[256, 1 << 10, 4 << 10, 16 << 10, 64 << 10, 256 << 10, 1 << 20, 4 << 20];
+        const SYNC_US: &[u64] = &[
+            50, 100, 200, 400, 800, 1_600, 3_200, 6_400, 12_800, 25_600, 51_200, 102_400, 1_000_000,
+        ];
+        const PUBLISH_US: &[u64] = &[
+            50, 100, 200, 400, 800, 1_600, 3_200, 6_400, 12_800, 25_600, 51_200, 102_400, 204_800,
+            1_000_000, 5_000_000,
+        ];
+        const DELIVER_MS: &[u64] =
+            &[1, 2, 5, 10, 25, 50, 100, 250, 500, 1_000, 5_000, 10_000, 60_000, 600_000, 3_600_000];
+        const CHECKPOINT_US: &[u64] = &[
+            10_000, 25_000, 50_000, 100_000, 250_000, 500_000, 1_000_000, 2_500_000, 5_000_000,
+            10_000_000,
+        ];
         Metrics {
             published: Counter::default(),
             duplicates: Counter::default(),
@@ -236,7 +248,8 @@ impl Metrics {
         self.errors.all()
     }
 
-    /// Calls `each` with a queue, a code and how many of the queue's payloads a contract refused with it.
+    /// Calls `each` with a queue, a code and how many of the queue's payloads a contract refused
+    /// with it.
     pub fn violations(&self, each: impl FnMut(&str, &str, u64)) {
         self.violations.each(each);
     }
@@ -270,9 +283,14 @@ impl Metrics {
 
 /// The last refusals of each queue.
 impl Metrics {
-    /// Notes the messages of one request that were refused, became dead letters, or only got a warning. Their sender must have a right for
-    /// the queue. It takes a lock, so call it once for a request, and only if there is something to note.
-    pub fn note_refusals<'a>(&self, sent: Sent<'_>, refusals: impl IntoIterator<Item = Refusal<'a>>) {
+    /// Notes the messages of one request that were refused, became dead letters, or only got a
+    /// warning. Their sender must have a right for the queue. It takes a lock, so call it once for
+    /// a request, and only if there is something to note.
+    pub fn note_refusals<'a>(
+        &self,
+        sent: Sent<'_>,
+        refusals: impl IntoIterator<Item = Refusal<'a>>,
+    ) {
         self.refusals.note(now_ms(), sent, refusals);
     }
 
@@ -282,13 +300,15 @@ impl Metrics {
         self.refusals.of(queue)
     }
 
-    /// The same for all queues, but only the rows whose last message came at `since_ms` or later. Some names may be of no queue.
+    /// The same for all queues, but only the rows whose last message came at `since_ms` or later.
+    /// Some names may be of no queue.
     #[must_use]
     pub fn refusals_since(&self, since_ms: u64) -> HashMap<String, Vec<wire::Refusal>> {
         self.refusals.since(since_ms)
     }
 
-    /// How many messages each queue has refused in the last ten minutes. Queues that have refused none are left out.
+    /// How many messages each queue has refused in the last ten minutes. Queues that have refused
+    /// none are left out.
     #[must_use]
     pub fn publishes_refused_lately(&self) -> HashMap<String, u64> {
         self.refusals.refused_lately(now_ms())
@@ -302,7 +322,8 @@ impl Metrics {
         self.rule_warnings.forget(queue);
     }
 
-    /// Forgets the refusals of queues that another leader has deleted. `created_at` says when a queue was created, if it exists.
+    /// Forgets the refusals of queues that another leader has deleted. `created_at` says when a
+    /// queue was created, if it exists.
     pub(crate) fn forget_refusals_of_deleted(&self, created_at: impl Fn(&str) -> Option<u64>) {
         self.refusals.forget_deleted(created_at);
     }
@@ -310,12 +331,15 @@ impl Metrics {
 
 /// What the shard's wall clock shows, in milliseconds since 1970.
 pub(crate) fn now_ms() -> u64 {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().saturating_sub(past::behind());
+    let now = SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .unwrap_or_default()
+        .saturating_sub(past::behind());
     u64::try_from(now.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// The same at the time when a message was `received`, as `now` of its value rules. It is rounded up, so that it is not before a time
-/// that the publisher has just read.
+/// The same at the time when a message was `received`, as `now` of its value rules. It is rounded
+/// up, so that it is not before a time that the publisher has just read.
 pub(crate) fn arrival_ms(received: Instant) -> u64 {
     let waited_ms = u64::try_from(received.elapsed().as_millis()).unwrap_or(u64::MAX);
     now_ms().saturating_sub(waited_ms) + 1

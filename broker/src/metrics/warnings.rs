@@ -1,7 +1,8 @@
-//! Counts messages that the broker accepts with a warning, and writes the warning to the log now and then.
+//! Counts messages that the broker accepts with a warning, and writes the warning to the log now
+//! and then.
 //!
-//! Such a message breaks a value rule, or its client was generated from a contract that the queue does not have. This module decides
-//! neither: the registry does.
+//! Such a message breaks a value rule, or its client was generated from a contract that the queue
+//! does not have. This module decides neither: the registry does.
 
 use std::collections::BTreeMap;
 use std::sync::{LazyLock, Mutex, PoisonError};
@@ -19,8 +20,8 @@ const WARN_AGAIN: Duration = Duration::from_secs(600);
 /// What the list of refusals says about messages with an unknown contract.
 static UNKNOWN_CONTRACT: LazyLock<wire::Error> = LazyLock::new(|| {
     ErrorCode::ContractUnknown.with(
-        "the client was generated from a contract that this queue does not have, so others may misread its messages; register that \
-         contract with `qwer-q contract register`",
+        "the client was generated from a contract that this queue does not have, so others may \
+         misread its messages; register that contract with `qwer-q contract register`",
     )
 });
 
@@ -35,11 +36,13 @@ struct Seen {
 }
 
 impl Warnings {
-    /// Counts messages. `queue` is a valid name. Returns the count so far if it is time for a line in the log.
+    /// Counts messages. `queue` is a valid name. Returns the count so far if it is time for a line
+    /// in the log.
     fn add(&self, queue: &str, messages: u64) -> Option<u64> {
         // A panic cannot leave a count half written.
         let mut queues = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let key = if queues.len() < QUEUES_MAX || queues.contains_key(queue) { queue } else { OTHER };
+        let key =
+            if queues.len() < QUEUES_MAX || queues.contains_key(queue) { queue } else { OTHER };
         let so_far = match queues.get_mut(key) {
             Some(seen) if seen.warned.elapsed() < WARN_AGAIN => {
                 seen.messages += messages;
@@ -56,7 +59,10 @@ impl Warnings {
     pub(super) fn forget(&self, queue: &str) {
         let mut queues = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(seen) = queues.remove(queue) {
-            queues.entry(DELETED_QUEUES.to_owned()).or_insert(Seen { messages: 0, ..seen }).messages += seen.messages;
+            queues
+                .entry(DELETED_QUEUES.to_owned())
+                .or_insert(Seen { messages: 0, ..seen })
+                .messages += seen.messages;
         }
     }
 
@@ -69,21 +75,27 @@ impl Warnings {
 }
 
 impl Metrics {
-    /// Notes and counts accepted messages of a client whose contract the queue does not have. `payload` is that of one of them.
+    /// Notes and counts accepted messages of a client whose contract the queue does not have.
+    /// `payload` is that of one of them.
     pub(crate) fn note_unknown_contract(&self, sent: Sent<'_>, payload: &[u8], messages: u64) {
         if let Some(so_far) = self.unknown_contracts.add(sent.queue, messages) {
             tracing::warn!(
                 queue = sent.queue,
                 client = &*excerpt(sent.sender.client),
                 messages = so_far,
-                "a client was generated from a contract that this queue does not have, so others may misread its messages; register that \
-                 contract with `qwer-q contract register`, or refuse such clients with --schema-mode strict"
+                "a client was generated from a contract that this queue does not have, so others \
+                 may misread its messages; register that contract with `qwer-q contract \
+                 register`, or refuse such clients with --schema-mode strict"
             );
         }
-        self.note_refusals(sent, [Refusal { outcome: Outcome::Accepted, error: &UNKNOWN_CONTRACT, payload, messages }]);
+        self.note_refusals(
+            sent,
+            [Refusal { outcome: Outcome::Accepted, error: &UNKNOWN_CONTRACT, payload, messages }],
+        );
     }
 
-    /// Notes and counts the accepted messages of one request that break a value rule: each with its violation and its payload.
+    /// Notes and counts the accepted messages of one request that break a value rule: each with its
+    /// violation and its payload.
     pub(crate) fn note_broken_rules(&self, sent: Sent<'_>, broken: &[(&wire::Error, &[u8])]) {
         let Some((first, _)) = broken.first() else { return };
         if let Some(so_far) = self.rule_warnings.add(sent.queue, broken.len() as u64) {
@@ -94,9 +106,13 @@ impl Metrics {
                 field = &*excerpt(&field_of(detail("path"))),
                 rule = &*excerpt(detail("rule")),
                 messages = so_far,
-                "a message breaks a value rule and was accepted; see `qwer-q queue refusals`, or refuse such messages with --rules enforce"
+                "a message breaks a value rule and was accepted; see `qwer-q queue refusals`, or \
+                 refuse such messages with --rules enforce"
             );
         }
-        self.note_refusals(sent, broken.iter().map(|(error, payload)| Refusal::of(Outcome::Accepted, error, payload)));
+        self.note_refusals(
+            sent,
+            broken.iter().map(|(error, payload)| Refusal::of(Outcome::Accepted, error, payload)),
+        );
     }
 }

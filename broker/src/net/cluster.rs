@@ -19,7 +19,12 @@ pub(super) fn status(shared: &Shared, requester: Requester) {
 }
 
 /// Answers CLUSTER_CHANGE when it is done; the connection goes on meanwhile.
-pub(super) fn change(shared: &Arc<Shared>, requester: Requester, caller: &Arc<Caller>, change: wire::ClusterChange) {
+pub(super) fn change(
+    shared: &Arc<Shared>,
+    requester: Requester,
+    caller: &Arc<Caller>,
+    change: wire::ClusterChange,
+) {
     let (shared, caller) = (Arc::clone(shared), Arc::clone(caller));
     tokio::spawn(async move {
         let done = carry_out(&shared, caller, change).await.map(|()| wire::Done::default());
@@ -27,14 +32,21 @@ pub(super) fn change(shared: &Arc<Shared>, requester: Requester, caller: &Arc<Ca
     });
 }
 
-/// Makes a change, and notes it or its refusal in the audit trail. It must run to its end, because the change goes on in any case.
-pub(crate) async fn carry_out(shared: &Shared, caller: Arc<Caller>, change: wire::ClusterChange) -> Result<(), wire::Error> {
+/// Makes a change, and notes it or its refusal in the audit trail. It must run to its end, because
+/// the change goes on in any case.
+pub(crate) async fn carry_out(
+    shared: &Shared,
+    caller: Arc<Caller>,
+    change: wire::ClusterChange,
+) -> Result<(), wire::Error> {
     let cluster = shared.cluster.as_ref().ok_or_else(cluster::runs_alone)?;
     let action = action_of_change(&change);
     let outcome = async {
         let change = cluster::change(change)?;
         let member = match &change {
-            cluster::Change::Add { id, raft_address } => Some(format!("node {id} at {raft_address}")),
+            cluster::Change::Add { id, raft_address } => {
+                Some(format!("node {id} at {raft_address}"))
+            }
             cluster::Change::Remove { id } => Some(format!("node {id}")),
             // The members stay the same, and this node can write no record afterwards.
             cluster::Change::Transfer { .. } => None,
@@ -43,7 +55,11 @@ pub(crate) async fn carry_out(shared: &Shared, caller: Arc<Caller>, change: wire
     };
     match outcome.await {
         Ok(Some(subject)) => {
-            let record = wire::AuditRecord { action: action.to_owned(), subject, ..wire::AuditRecord::default() };
+            let record = wire::AuditRecord {
+                action: action.to_owned(),
+                subject,
+                ..wire::AuditRecord::default()
+            };
             shared.send(Command::Audited(caller, Box::new(record)));
         }
         Ok(None) => {}

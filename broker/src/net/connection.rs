@@ -1,5 +1,5 @@
-//! One connection: a task that reads frames and one that writes them, over any transport. After a protocol error the broker sends one ERROR
-//! and closes the connection.
+//! One connection: a task that reads frames and one that writes them, over any transport. After a
+//! protocol error the broker sends one ERROR and closes the connection.
 
 use std::future::{Future, pending, poll_fn};
 use std::io;
@@ -14,7 +14,8 @@ use bytes::BytesMut;
 use prost::Message;
 use qwerq_core::SessionId;
 use qwerq_proto::{
-    ErrorCode, Excerpt, Frame, FrameDecoder, FrameError, MAX_FRAME_BYTES, MAX_FRAME_BYTES_BEFORE_HELLO, Opcode, encode_frame, wire,
+    ErrorCode, Excerpt, Frame, FrameDecoder, FrameError, MAX_FRAME_BYTES,
+    MAX_FRAME_BYTES_BEFORE_HELLO, Opcode, encode_frame, wire,
 };
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
@@ -31,7 +32,9 @@ use crate::tls::{self, Tls};
 use crate::token::Who;
 
 use super::requests::Client;
-use super::transport::{CloseReason, Disconnect, Sink, SocketSink, Source, StreamSink, StreamSource};
+use super::transport::{
+    CloseReason, Disconnect, Sink, SocketSink, Source, StreamSink, StreamSource,
+};
 use super::{Shared, hello, requests, stopped, websocket};
 
 /// How much is read at once.
@@ -40,17 +43,23 @@ const READ_BYTES: usize = 128 << 10;
 /// How often the reader tells the shard that the connection is alive.
 const LIVENESS_INTERVAL: Duration = Duration::from_secs(1);
 
-/// After the broker has not read from a connection for this long, it keeps that connection's leases from expiring.
+/// After the broker has not read from a connection for this long, it keeps that connection's leases
+/// from expiring.
 const SHORT_WAIT: Duration = Duration::from_millis(100);
 
-/// How often to check whether a stalled client holds memory that others need, and whether a token has expired.
+/// How often to check whether a stalled client holds memory that others need, and whether a token
+/// has expired.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// How long a peer may take to read the last frames.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Serves one client until either side ends it.
-pub(super) async fn serve(accepted: Accepted, shared: Arc<Shared>, stop: watch::Receiver<Option<Instant>>) {
+pub(super) async fn serve(
+    accepted: Accepted,
+    shared: Arc<Shared>,
+    stop: watch::Receiver<Option<Instant>>,
+) {
     let Accepted { socket, address: peer, descriptor } = accepted;
     // Both ends batch their writes, so Nagle's algorithm would only add latency.
     if let Err(error) = socket.set_nodelay(true) {
@@ -66,15 +75,34 @@ pub(super) async fn serve(accepted: Accepted, shared: Arc<Shared>, stop: watch::
     drop((connection, descriptor));
 }
 
-async fn serve_plain(socket: TcpStream, shared: &Arc<Shared>, stop: watch::Receiver<Option<Instant>>, peer: &str) {
+async fn serve_plain(
+    socket: TcpStream,
+    shared: &Arc<Shared>,
+    stop: watch::Receiver<Option<Instant>>,
+    peer: &str,
+) {
     let outbox = shared.new_outbox();
     outbox.set_socket(Some(socket.as_raw_fd()));
     let (read, write) = socket.into_split();
-    run_session(StreamSource(read), SocketSink::new(write, &outbox), outbox, shared, stop, (peer, Way::Protocol)).await;
+    run_session(
+        StreamSource(read),
+        SocketSink::new(write, &outbox),
+        outbox,
+        shared,
+        stop,
+        (peer, Way::Protocol),
+    )
+    .await;
 }
 
 /// Serves a TLS client, or a plain one if TLS is optional.
-async fn serve_either(socket: TcpStream, tls: &Tls, shared: &Arc<Shared>, stop: watch::Receiver<Option<Instant>>, peer: &str) {
+async fn serve_either(
+    socket: TcpStream,
+    tls: &Tls,
+    shared: &Arc<Shared>,
+    stop: watch::Receiver<Option<Instant>>,
+    peer: &str,
+) {
     let until = Instant::now() + HELLO_TIMEOUT;
     let error = match tls::is_spoken(&socket, until).await {
         Ok(true) => {
@@ -83,14 +111,23 @@ async fn serve_either(socket: TcpStream, tls: &Tls, shared: &Arc<Shared>, stop: 
             match tls.accept(socket, until).await {
                 Ok(stream) => {
                     let (read, write) = tokio::io::split(stream);
-                    run_session(StreamSource(read), StreamSink(write), outbox, shared, stop, (peer, Way::Protocol)).await;
+                    run_session(
+                        StreamSource(read),
+                        StreamSink(write),
+                        outbox,
+                        shared,
+                        stop,
+                        (peer, Way::Protocol),
+                    )
+                    .await;
                 }
                 Err(error) => tracing::debug!(%peer, %error, "a TLS handshake failed"),
             }
             return;
         }
         Ok(false) if tls.is_optional() => return serve_plain(socket, shared, stop, peer).await,
-        Ok(false) => ErrorCode::TlsRequired.with("this broker speaks TLS only; connect to qwerqs://HOST:PORT"),
+        Ok(false) => ErrorCode::TlsRequired
+            .with("this broker speaks TLS only; connect to qwerqs://HOST:PORT"),
         Err(error) if error.kind() == io::ErrorKind::TimedOut => hello_timeout(),
         Err(_) => return,
     };
@@ -128,7 +165,15 @@ pub(crate) async fn serve_websocket(
 /// Serves the set-up of this process, which is the admin without a token.
 pub(crate) async fn serve_setup(stream: tokio::io::DuplexStream, shared: Arc<Shared>) {
     let ((read, write), stop) = (tokio::io::split(stream), shared.draining.subscribe());
-    run_session(StreamSource(read), StreamSink(write), shared.new_outbox(), &shared, stop, ("this process", Way::Setup)).await;
+    run_session(
+        StreamSource(read),
+        StreamSink(write),
+        shared.new_outbox(),
+        &shared,
+        stop,
+        ("this process", Way::Setup),
+    )
+    .await;
 }
 
 /// Speaks the protocol over any transport.
@@ -206,7 +251,8 @@ async fn run_session(
             refused = true;
         }
     }
-    // The writer ends by itself when the outbox is drained or the socket gone, unless the peer does not read.
+    // The writer ends by itself when the outbox is drained or the socket gone, unless the peer does
+    // not read.
     if !writer.is_finished() && timeout(FLUSH_TIMEOUT, &mut writer).await.is_err() {
         writer.abort();
     }
@@ -215,16 +261,20 @@ async fn run_session(
     }
 }
 
-/// Drains the socket for a moment. Closing it with unread bytes sends a TCP reset, and the peer would lose the error.
+/// Drains the socket for a moment. Closing it with unread bytes sends a TCP reset, and the peer
+/// would lose the error.
 async fn linger(source: &mut impl Source) {
     const LINGER_TIMEOUT: Duration = Duration::from_secs(1);
     // The connection ends in any case.
     let _ = timeout(LINGER_TIMEOUT, source.discard(1 << 20)).await;
 }
 
-/// Completes when the token of an `any-node` client expires or is revoked. The shard closes the other connections, but a follower's shard
-/// does not know this one's token.
-fn token_expiry(any_node: bool, caller: &Arc<Caller>) -> Pin<Box<dyn Future<Output = wire::Error> + Send>> {
+/// Completes when the token of an `any-node` client expires or is revoked. The shard closes the
+/// other connections, but a follower's shard does not know this one's token.
+fn token_expiry(
+    any_node: bool,
+    caller: &Arc<Caller>,
+) -> Pin<Box<dyn Future<Output = wire::Error> + Send>> {
     if !any_node {
         // A box of size zero does not allocate.
         return Box::pin(pending());
@@ -262,7 +312,9 @@ async fn handshake(
     let decoder = FrameDecoder::new(MAX_FRAME_BYTES_BEFORE_HELLO);
     let first = async {
         loop {
-            if let Some(frame) = decoder.decode(buffer).map_err(|error| Disconnect::protocol(frame_error(&error)))? {
+            if let Some(frame) =
+                decoder.decode(buffer).map_err(|error| Disconnect::protocol(frame_error(&error)))?
+            {
                 return Ok(frame);
             }
             source.read(buffer).await?;
@@ -277,13 +329,20 @@ async fn handshake(
         return Err(Disconnect::protocol(ErrorCode::HelloRequired.with(text)));
     }
     let hello = wire::Hello::decode(payload).map_err(|error| {
-        Disconnect::protocol(ErrorCode::MalformedMessage.with(format!("HELLO does not decode as qwerq.v1.Hello: {error}")))
+        Disconnect::protocol(
+            ErrorCode::MalformedMessage
+                .with(format!("HELLO does not decode as qwerq.v1.Hello: {error}")),
+        )
     })?;
     let address = peer.parse().ok().map(|peer: SocketAddr| peer.ip());
-    let is_wrong_token = |error: &wire::Error| error.known_code() == Some(ErrorCode::Unauthorized) && !hello.token.is_empty();
+    let is_wrong_token = |error: &wire::Error| {
+        error.known_code() == Some(ErrorCode::Unauthorized) && !hello.token.is_empty()
+    };
     let mut checked = hello::check(shared, session, &hello, way);
     if checked.as_ref().is_err_and(is_wrong_token) {
-        checked = Box::pin(shared.learn_tokens(address)).await.and_then(|()| hello::check(shared, session, &hello, way));
+        checked = Box::pin(shared.learn_tokens(address))
+            .await
+            .and_then(|()| hello::check(shared, session, &hello, way));
     }
     let (who, ack) = match checked {
         Ok(checked) => checked,
@@ -295,8 +354,20 @@ async fn handshake(
         }
     };
     let wire::Hello { client_name, client_version, client_language, .. } = &hello;
-    tracing::debug!(session = ack.session, client_name, client_version, client_language, "a client has connected");
-    Ok(Handshake { request_id, who, client: hello.client_name.into(), client_version: hello.client_version.into(), ack })
+    tracing::debug!(
+        session = ack.session,
+        client_name,
+        client_version,
+        client_language,
+        "a client has connected"
+    );
+    Ok(Handshake {
+        request_id,
+        who,
+        client: hello.client_name.into(),
+        client_version: hello.client_version.into(),
+        ack,
+    })
 }
 
 /// The reading side of a connection that has said HELLO.
@@ -313,7 +384,8 @@ struct Reader<'a> {
     unhandled: Unhandled,
 }
 
-/// Counts the requests that the shard has not handled yet, so that a fast client cannot fill the memory with them.
+/// Counts the requests that the shard has not handled yet, so that a fast client cannot fill the
+/// memory with them.
 #[derive(Default)]
 struct Unhandled {
     requests: usize,
@@ -358,11 +430,16 @@ impl Reader<'_> {
             // The clock is read once for all frames of one read.
             let now = Instant::now();
             let mut was_large = false;
-            while let Some(frame) = self.decoder.decode(&mut buffer).map_err(|error| Disconnect::protocol(frame_error(&error)))? {
+            while let Some(frame) = self
+                .decoder
+                .decode(&mut buffer)
+                .map_err(|error| Disconnect::protocol(frame_error(&error)))?
+            {
                 let room = self.partial.take().map(|partial| partial.room);
                 was_large |= room.is_some();
                 let needs_mark = self.unhandled.sent(&frame);
-                let handled = requests::handle(self.shared, &self.client, frame, room, now.into_std());
+                let handled =
+                    requests::handle(self.shared, &self.client, frame, room, now.into_std());
                 self.pause_reading(handled).await?.map_err(Disconnect::protocol)?;
                 if needs_mark {
                     self.let_shard_catch_up().await?;
@@ -378,12 +455,19 @@ impl Reader<'_> {
             }
             let missing = self.decoder.missing(&buffer);
             // A header alone reserves no memory: the client must send a part of the frame first.
-            if missing > READ_BYTES && self.partial.is_none() && buffer.len() as u64 >= PROGRESS_BYTES {
+            if missing > READ_BYTES
+                && self.partial.is_none()
+                && buffer.len() as u64 >= PROGRESS_BYTES
+            {
                 let whole = (buffer.len() + missing) as u64;
                 let room = self.pause_reading(self.shared.budget.requests.take(whole)).await?;
                 self.partial = Some(PartialFrame { room, moved: (Instant::now(), buffer.len()) });
             }
-            buffer.reserve(if self.partial.is_some() { missing.max(READ_BYTES) } else { READ_BYTES });
+            buffer.reserve(if self.partial.is_some() {
+                missing.max(READ_BYTES)
+            } else {
+                READ_BYTES
+            });
             let until = draining.unwrap_or_else(|| Instant::now() + SILENCE);
             let got = tokio::select! {
                 biased;
@@ -402,7 +486,11 @@ impl Reader<'_> {
                 Ok(read) => read?,
                 Err(_) if draining.is_some() => return Ok(()),
                 Err(_) => {
-                    let text = format!("nothing was heard for {} s; send a heartbeat every {} s", SILENCE.as_secs(), HEARTBEAT.as_secs());
+                    let text = format!(
+                        "nothing was heard for {} s; send a heartbeat every {} s",
+                        SILENCE.as_secs(),
+                        HEARTBEAT.as_secs()
+                    );
                     return Err(Disconnect::protocol(ErrorCode::HeartbeatLost.with(text)));
                 }
             }
@@ -412,7 +500,11 @@ impl Reader<'_> {
     /// Waits until the shard reaches the last mark, and sets the next one.
     async fn let_shard_catch_up(&mut self) -> Result<(), Disconnect> {
         let (passed, mark) = oneshot::channel();
-        let last = std::mem::replace(&mut self.unhandled, Unhandled { mark: Some(mark), ..Unhandled::default() }).mark;
+        let last = std::mem::replace(
+            &mut self.unhandled,
+            Unhandled { mark: Some(mark), ..Unhandled::default() },
+        )
+        .mark;
         self.shared.send(Command::Mark(Some(self.client.session), passed));
         if let Some(last) = last {
             // The shard drops the sender when it reaches the mark, and when it ends.
@@ -421,12 +513,13 @@ impl Reader<'_> {
         Ok(())
     }
 
-    /// Stops reading until `wait` completes. Heartbeats cannot arrive meanwhile, so the client's leases do not expire, and it times out
-    /// only if it does not read either.
+    /// Stops reading until `wait` completes. Heartbeats cannot arrive meanwhile, so the client's
+    /// leases do not expire, and it times out only if it does not read either.
     async fn pause_reading<T>(&self, wait: impl Future<Output = T>) -> Result<T, Disconnect> {
         let mut wait = pin!(wait);
         // Most futures are ready at once, and need no timer.
-        if let Poll::Ready(done) = poll_fn(|context| Poll::Ready(wait.as_mut().poll(context))).await {
+        if let Poll::Ready(done) = poll_fn(|context| Poll::Ready(wait.as_mut().poll(context))).await
+        {
             return Ok(done);
         }
         if let Ok(done) = timeout(SHORT_WAIT, &mut wait).await {
@@ -437,7 +530,10 @@ impl Reader<'_> {
             match timeout(LIVENESS_INTERVAL, &mut wait).await {
                 Ok(done) => break Ok(done),
                 Err(_) if self.outbox.is_stalled(SILENCE) => {
-                    let text = format!("the answers to earlier requests were not read for {} s", SILENCE.as_secs());
+                    let text = format!(
+                        "the answers to earlier requests were not read for {} s",
+                        SILENCE.as_secs()
+                    );
                     break Err(Disconnect::protocol(ErrorCode::HeartbeatLost.with(text)));
                 }
                 Err(_) => {}
@@ -466,7 +562,9 @@ impl Reader<'_> {
 fn frame_error(error: &FrameError) -> wire::Error {
     let detailed = error.code().with(error.to_string());
     match error {
-        FrameError::TooLarge { length, limit, .. } => detailed.detail("bytes", length).detail("limit", limit),
+        FrameError::TooLarge { length, limit, .. } => {
+            detailed.detail("bytes", length).detail("limit", limit)
+        }
         _ => detailed,
     }
 }
@@ -484,7 +582,10 @@ async fn read_on(
             partial.moved = (Instant::now(), buffer.len());
         }
         if partial.moved.0.elapsed() >= STALL_TIMEOUT && budget.requests.is_wanted() {
-            let text = format!("{} bytes of a frame came, the rest does not, and others wait for the memory", buffer.len());
+            let text = format!(
+                "{} bytes of a frame came, the rest does not, and others wait for the memory",
+                buffer.len()
+            );
             return Err(Disconnect::protocol(ErrorCode::HeartbeatLost.with(text)));
         }
         if let Ok(read) = timeout(CHECK_INTERVAL, source.read(buffer)).await {
@@ -510,7 +611,8 @@ impl Writer {
         let mut spare = Vec::new();
         let mut said = Instant::now();
         loop {
-            let taken = timeout_at(said + HEARTBEAT, self.outbox.take(std::mem::take(&mut spare))).await;
+            let taken =
+                timeout_at(said + HEARTBEAT, self.outbox.take(std::mem::take(&mut spare))).await;
             let (frames, wrote) = match taken {
                 Ok(Some(frames)) => (frames, true),
                 Ok(None) => break,
@@ -524,7 +626,8 @@ impl Writer {
                 }
             };
             if self.write(&mut sink, &frames, wrote).await.is_err() {
-                // The write may have stopped within a frame, so the client would misread a close frame.
+                // The write may have stopped within a frame, so the client would misread a close
+                // frame.
                 return;
             }
             // A pong of the transport does not count as a heartbeat.
@@ -538,8 +641,8 @@ impl Writer {
         sink.close(close_reason.get().unwrap_or(&CloseReason::Left)).await;
     }
 
-    /// Writes frames. `taken`: they come from the outbox. It fails if this node has lost its leadership, or if the client does not read
-    /// while others need the memory.
+    /// Writes frames. `taken`: they come from the outbox. It fails if this node has lost its
+    /// leadership, or if the client does not read while others need the memory.
     async fn write(&self, sink: &mut impl Sink, frames: &[u8], taken: bool) -> io::Result<()> {
         let wrote = |bytes| {
             if taken && self.outbox.wrote(bytes) {
@@ -557,7 +660,8 @@ impl Writer {
             if self.outbox.is_in_the_way() {
                 tracing::warn!(
                     session = self.session.0,
-                    "a client does not read, and others need the memory; the broker closes its connection"
+                    "a client does not read, and others need the memory; the broker closes its \
+                     connection"
                 );
                 return Err(io::ErrorKind::TimedOut.into());
             }
@@ -582,7 +686,13 @@ mod tests {
 
     fn shared() -> (Arc<Shared>, Receiver<Command>) {
         let (commands, inbox) = channel();
-        (Arc::new(Shared::in_tests(crate::Config::in_tests(std::path::Path::new("nowhere")), commands)), inbox)
+        (
+            Arc::new(Shared::in_tests(
+                crate::Config::in_tests(std::path::Path::new("nowhere")),
+                commands,
+            )),
+            inbox,
+        )
     }
 
     async fn next(client: &mut DuplexStream, buffer: &mut BytesMut) -> Option<Frame> {
@@ -604,21 +714,44 @@ mod tests {
         let (read, write) = tokio::io::split(server);
         let (_running, stop) = watch::channel(None);
         let served = tokio::spawn(async move {
-            run_session(StreamSource(read), StreamSink(write), Arc::default(), &shared, stop, ("a test", Way::Protocol)).await
+            run_session(
+                StreamSource(read),
+                StreamSink(write),
+                Arc::default(),
+                &shared,
+                stop,
+                ("a test", Way::Protocol),
+            )
+            .await
         });
         let mut hello = Vec::new();
-        encode_frame(&mut hello, Opcode::Hello, Some(5), &wire::Hello { min_protocol: 1, max_protocol: 1, ..wire::Hello::default() });
+        encode_frame(
+            &mut hello,
+            Opcode::Hello,
+            Some(5),
+            &wire::Hello { min_protocol: 1, max_protocol: 1, ..wire::Hello::default() },
+        );
         client.write_all(&hello).await.expect("a pipe");
         let mut buffer = BytesMut::new();
         let ack = next(&mut client, &mut buffer).await.expect("HELLO_ACK");
         assert_eq!((ack.opcode, ack.request_id), (Opcode::HelloAck as u8, Some(5)));
         let greeted = Instant::now();
         let beat = next(&mut client, &mut buffer).await.expect("a heartbeat");
-        assert_eq!((beat.opcode, greeted.elapsed().as_secs()), (Opcode::Heartbeat as u8, HEARTBEAT.as_secs()));
+        assert_eq!(
+            (beat.opcode, greeted.elapsed().as_secs()),
+            (Opcode::Heartbeat as u8, HEARTBEAT.as_secs())
+        );
         served.await.expect("the connection ends");
-        assert!((SILENCE..SILENCE + FLUSH_TIMEOUT + Duration::from_secs(2)).contains(&greeted.elapsed()), "{:?}", greeted.elapsed());
+        assert!(
+            (SILENCE..SILENCE + FLUSH_TIMEOUT + Duration::from_secs(2))
+                .contains(&greeted.elapsed()),
+            "{:?}",
+            greeted.elapsed()
+        );
         assert!(matches!(inbox.recv(), Ok(Command::Opened { .. })));
-        let Ok(Command::Reply { frames, .. }) = inbox.recv() else { panic!("the error goes behind earlier replies") };
+        let Ok(Command::Reply { frames, .. }) = inbox.recv() else {
+            panic!("the error goes behind earlier replies")
+        };
         let error = wire::Error::decode(&frames[6..]).expect("an ERROR");
         assert_eq!(error.name, "heartbeat-lost");
         assert!(matches!(inbox.recv(), Ok(Command::Closed { graceful: false, .. })));
@@ -631,10 +764,23 @@ mod tests {
         let (read, write) = tokio::io::split(server);
         let (stopping, stop) = watch::channel(None);
         let served = tokio::spawn(async move {
-            run_session(StreamSource(read), StreamSink(write), Arc::default(), &shared, stop, ("a test", Way::Protocol)).await
+            run_session(
+                StreamSource(read),
+                StreamSink(write),
+                Arc::default(),
+                &shared,
+                stop,
+                ("a test", Way::Protocol),
+            )
+            .await
         });
         let mut hello = Vec::new();
-        encode_frame(&mut hello, Opcode::Hello, Some(5), &wire::Hello { min_protocol: 1, max_protocol: 1, ..wire::Hello::default() });
+        encode_frame(
+            &mut hello,
+            Opcode::Hello,
+            Some(5),
+            &wire::Hello { min_protocol: 1, max_protocol: 1, ..wire::Hello::default() },
+        );
         client.write_all(&hello).await.expect("a pipe");
         let mut buffer = BytesMut::new();
         next(&mut client, &mut buffer).await.expect("HELLO_ACK");
@@ -656,7 +802,15 @@ mod tests {
         let (read, write) = tokio::io::split(server);
         let (_running, stop) = watch::channel(None);
         let served = tokio::spawn(async move {
-            run_session(StreamSource(read), StreamSink(write), Arc::default(), &shared, stop, ("a test", Way::Protocol)).await
+            run_session(
+                StreamSource(read),
+                StreamSink(write),
+                Arc::default(),
+                &shared,
+                stop,
+                ("a test", Way::Protocol),
+            )
+            .await
         });
         let connected = Instant::now();
         let frame = next(&mut client, &mut BytesMut::new()).await.expect("an ERROR");
@@ -674,10 +828,23 @@ mod tests {
         let shared = Arc::clone(shared);
         tokio::spawn(async move {
             let (_running, stop) = watch::channel(None);
-            run_session(StreamSource(read), StreamSink(write), shared.new_outbox(), &shared, stop, ("a test", Way::Protocol)).await;
+            run_session(
+                StreamSource(read),
+                StreamSink(write),
+                shared.new_outbox(),
+                &shared,
+                stop,
+                ("a test", Way::Protocol),
+            )
+            .await;
         });
         let mut hello = Vec::new();
-        encode_frame(&mut hello, Opcode::Hello, Some(5), &wire::Hello { min_protocol: 1, max_protocol: 1, ..wire::Hello::default() });
+        encode_frame(
+            &mut hello,
+            Opcode::Hello,
+            Some(5),
+            &wire::Hello { min_protocol: 1, max_protocol: 1, ..wire::Hello::default() },
+        );
         client.write_all(&hello).await.expect("a pipe");
         let mut buffer = BytesMut::new();
         next(&mut client, &mut buffer).await.expect("HELLO_ACK");
@@ -697,15 +864,21 @@ mod tests {
             Opcode::Find,
             Opcode::MessageStatus,
         ];
-        for (opcode, payload) in others.map(|opcode| (opcode, Vec::new())).into_iter().chain([(Opcode::Fetch, fetch)]) {
+        for (opcode, payload) in
+            others.map(|opcode| (opcode, Vec::new())).into_iter().chain([(Opcode::Fetch, fetch)])
+        {
             let (shared, inbox) = shared();
             let (mut client, mut buffer) = greeted(&shared).await;
             let mut frame = Vec::new();
             qwerq_proto::encode_payload_frame(&mut frame, opcode, None, &payload);
             client.write_all(&frame).await.expect("a pipe");
             while next(&mut client, &mut buffer).await.is_some() {}
-            let reply = inbox.try_iter().find_map(|command| if let Command::Reply { frames, .. } = command { Some(frames) } else { None });
-            let error = wire::Error::decode(&reply.expect("a reply")[qwerq_proto::FRAME_HEADER_BYTES..]).expect("an ERROR");
+            let reply = inbox.try_iter().find_map(|command| {
+                if let Command::Reply { frames, .. } = command { Some(frames) } else { None }
+            });
+            let error =
+                wire::Error::decode(&reply.expect("a reply")[qwerq_proto::FRAME_HEADER_BYTES..])
+                    .expect("an ERROR");
             assert_eq!(error.name, "correlation-required", "{}", opcode.name());
         }
     }
@@ -716,23 +889,35 @@ mod tests {
         let (mut client, _) = greeted(&shared).await;
         let others = shared.budget.requests.take(1 << 40).await;
         let publish = |bytes: usize| {
-            let item = wire::PublishItem { payload: vec![7; bytes].into(), ..wire::PublishItem::default() };
+            let item = wire::PublishItem {
+                payload: vec![7; bytes].into(),
+                ..wire::PublishItem::default()
+            };
             let mut frame = Vec::new();
-            let publish = wire::Publish { queue: "orders".to_owned(), items: vec![item], ..wire::Publish::default() };
+            let publish = wire::Publish {
+                queue: "orders".to_owned(),
+                items: vec![item],
+                ..wire::Publish::default()
+            };
             encode_frame(&mut frame, Opcode::Publish, None, &publish);
             frame
         };
         client.write_all(&publish(100)).await.expect("a pipe");
-        let sending = tokio::spawn(async move { client.write_all(&publish(1 << 20)).await.map(|()| client) });
+        let sending =
+            tokio::spawn(async move { client.write_all(&publish(1 << 20)).await.map(|()| client) });
         tokio::time::sleep(2 * SILENCE).await;
         assert!(matches!(inbox.try_recv(), Ok(Command::Opened { .. })));
         assert!(matches!(inbox.try_recv(), Ok(Command::Publish(_))), "a small one never waits");
-        assert!(matches!(inbox.try_recv(), Ok(Command::Unheard(_))), "leases do not run out meanwhile");
+        assert!(
+            matches!(inbox.try_recv(), Ok(Command::Unheard(_))),
+            "leases do not run out meanwhile"
+        );
         assert!(inbox.try_recv().is_err() && !sending.is_finished());
         drop(others);
         let _client = sending.await.expect("it runs").expect("it is read");
         tokio::time::sleep(Duration::from_millis(1)).await;
-        let mut heard = inbox.try_iter().filter(|command| !matches!(command, Command::Heartbeat(_)));
+        let mut heard =
+            inbox.try_iter().filter(|command| !matches!(command, Command::Heartbeat(_)));
         assert!(matches!(heard.next(), Some(Command::Listening(_))));
         assert!(matches!(heard.next(), Some(Command::Publish(_))));
     }
@@ -750,14 +935,19 @@ mod tests {
         // Nobody has needed it until now.
         let _room = shared.budget.requests.take(1 << 40).await;
         let error = next(&mut client, &mut buffer).await;
-        assert!(error.is_none_or(|frame| frame.opcode == Opcode::Heartbeat as u8), "nobody plays the shard, which passes the error on");
+        assert!(
+            error.is_none_or(|frame| frame.opcode == Opcode::Heartbeat as u8),
+            "nobody plays the shard, which passes the error on"
+        );
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_client_that_does_not_read_is_ended_when_others_need_the_memory() {
         let (shared, inbox) = shared();
         let (mut client, _) = greeted(&shared).await;
-        let Ok(Command::Opened { outbox, .. }) = inbox.recv() else { panic!("a connection opens first") };
+        let Ok(Command::Opened { outbox, .. }) = inbox.recv() else {
+            panic!("a connection opens first")
+        };
         outbox.append(|out| out.resize(1 << 20, 0));
         outbox.wake();
         tokio::time::sleep(2 * STALL_TIMEOUT).await;

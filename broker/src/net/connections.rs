@@ -1,4 +1,5 @@
-//! The list of connections, for operators. A connection adds itself after HELLO. The path of a message does not use the list.
+//! The list of connections, for operators. A connection adds itself after HELLO. The path of a
+//! message does not use the list.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -40,8 +41,18 @@ impl Connections {
         self.lock().values().cloned().collect()
     }
 
-    pub(super) fn enter(self: &Arc<Connections>, session: SessionId, peer: &str, client: &str) -> Entry {
-        let info = ConnectionInfo { session, peer: peer.to_owned(), client: client.to_owned(), since: SystemTime::now() - past::behind() };
+    pub(super) fn enter(
+        self: &Arc<Connections>,
+        session: SessionId,
+        peer: &str,
+        client: &str,
+    ) -> Entry {
+        let info = ConnectionInfo {
+            session,
+            peer: peer.to_owned(),
+            client: client.to_owned(),
+            since: SystemTime::now() - past::behind(),
+        };
         self.lock().insert(session, info);
         Entry { connections: Arc::clone(self), session }
     }

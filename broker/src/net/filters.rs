@@ -1,7 +1,8 @@
-//! Compiles filters on other threads before the shard needs them, so that an expression with large patterns holds up only its own
-//! connection.
+//! Compiles filters on other threads before the shard needs them, so that an expression with large
+//! patterns holds up only its own connection.
 //!
-//! It answers no request. The shard finds the result, an error too, and checks the request as a whole.
+//! It answers no request. The shard finds the result, an error too, and checks the request as a
+//! whole.
 
 use std::sync::Arc;
 
@@ -18,16 +19,21 @@ pub(super) fn expressions_of(operation: &Operation) -> Vec<&str> {
     let (own, groups): (&str, &[wire::GroupUpdate]) = match operation {
         Operation::Peek(peek) => (&peek.filter, &[]),
         Operation::RecordList(list) => (&list.filter, &[]),
-        Operation::DeadLetters(wanted) | Operation::DeadLettersByError(wanted) | Operation::DeadLettersPurge(wanted) => {
-            (&wanted.filter, &[])
-        }
+        Operation::DeadLetters(wanted)
+        | Operation::DeadLettersByError(wanted)
+        | Operation::DeadLettersPurge(wanted) => (&wanted.filter, &[]),
         Operation::MessagesPurge(purge) => (&purge.filter, &[]),
-        Operation::Redrive(redrive) => (redrive.letters.as_ref().map_or("", |wanted| &wanted.filter), &[]),
-        Operation::Control(control) if let Some(Change::Update(changes)) = &control.change => (changes.filter(), &control.others),
+        Operation::Redrive(redrive) => {
+            (redrive.letters.as_ref().map_or("", |wanted| &wanted.filter), &[])
+        }
+        Operation::Control(control) if let Some(Change::Update(changes)) = &control.change => {
+            (changes.filter(), &control.others)
+        }
         Operation::ChangePreview(change) => ("", &change.groups),
         _ => ("", &[]),
     };
-    let of_groups = groups.iter().filter_map(|group| group.update.as_ref()).map(wire::OptionChanges::filter);
+    let of_groups =
+        groups.iter().filter_map(|group| group.update.as_ref()).map(wire::OptionChanges::filter);
     std::iter::once(own).chain(of_groups).filter(|expression| !expression.is_empty()).collect()
 }
 
@@ -39,12 +45,16 @@ pub(super) async fn compile(shared: &Shared, queue: &str, expression: &str) {
     let Some(version) = version_for(&shared.registry, queue) else { return };
     if shared.registry.compiled_filter(&version.contract, expression).is_none() {
         let (registry, expression) = (Arc::clone(&shared.registry), expression.to_owned());
-        drop(tokio::task::spawn_blocking(move || registry.filter(&version.contract, &expression)).await);
+        drop(
+            tokio::task::spawn_blocking(move || registry.filter(&version.contract, &expression))
+                .await,
+        );
     }
 }
 
-/// Gives the shard a command with a filter, and returns when the shard has come past it. Each such command may evaluate a costly
-/// expression. If a connection could send many at once, the commands of other clients would wait behind all of them.
+/// Gives the shard a command with a filter, and returns when the shard has come past it. Each such
+/// command may evaluate a costly expression. If a connection could send many at once, the commands
+/// of other clients would wait behind all of them.
 pub(super) async fn send_and_wait(shared: &Shared, command: Command) {
     let (mark, passed) = oneshot::channel();
     let session = command.session();
@@ -55,16 +65,26 @@ pub(super) async fn send_and_wait(shared: &Shared, command: Command) {
 }
 
 /// Compiles the filters of a queue's groups under a contract that is to become its active one.
-pub(super) async fn errors_under(shared: &Shared, queue: &str, contract: &Contract) -> Arc<FilterErrors> {
+pub(super) async fn errors_under(
+    shared: &Shared,
+    queue: &str,
+    contract: &Contract,
+) -> Arc<FilterErrors> {
     let name = queue.to_owned();
-    let expressions = shared.query(move |shard| Ok(shard.filters_of(&name))).await.unwrap_or_default();
+    let expressions =
+        shared.query(move |shard| Ok(shard.filters_of(&name))).await.unwrap_or_default();
     if expressions.is_empty() {
         return Arc::default();
     }
     let (contract, active) = (contract.clone(), version_for(&shared.registry, queue));
     let compile = move || -> FilterErrors {
         let active = active.as_ref().map(|version| &version.contract);
-        expressions.into_iter().map(|expression| (Arc::clone(&expression), contract.filter_error_after(active, &expression))).collect()
+        expressions
+            .into_iter()
+            .map(|expression| {
+                (Arc::clone(&expression), contract.filter_error_after(active, &expression))
+            })
+            .collect()
     };
     Arc::new(tokio::task::spawn_blocking(compile).await.unwrap_or_default())
 }

@@ -21,13 +21,20 @@ const CLUSTER: &str = "cluster";
 ///
 /// # Errors
 /// The ERROR after which the connection closes.
-pub(super) fn check(shared: &Shared, session: SessionId, hello: &wire::Hello, way: Way) -> Result<(Who, wire::HelloAck), wire::Error> {
-    let who = if way == Way::Setup { Some(Who::Admin) } else { shared.tokens.whose(&hello.token)? };
+pub(super) fn check(
+    shared: &Shared,
+    session: SessionId,
+    hello: &wire::Hello,
+    way: Way,
+) -> Result<(Who, wire::HelloAck), wire::Error> {
+    let who =
+        if way == Way::Setup { Some(Who::Admin) } else { shared.tokens.whose(&hello.token)? };
     let Some(who) = who else {
         let text = if hello.token.is_empty() {
             "the broker needs a token; set --auth-token or QWERQ_AUTH_TOKEN"
         } else if hello.token.contains(char::is_whitespace) {
-            "the broker does not know this token, which has a blank or a line end in it; check --auth-token or QWERQ_AUTH_TOKEN"
+            "the broker does not know this token, which has a blank or a line end in it; check \
+             --auth-token or QWERQ_AUTH_TOKEN"
         } else {
             "the broker does not know this token; check --auth-token or QWERQ_AUTH_TOKEN"
         };
@@ -36,7 +43,8 @@ pub(super) fn check(shared: &Shared, session: SessionId, hello: &wire::Hello, wa
     if hello.min_protocol > PROTOCOL_VERSION || hello.max_protocol < PROTOCOL_VERSION {
         return Err(ErrorCode::VersionUnsupported
             .with(format!(
-                "the client speaks protocol {} to {}, the broker {PROTOCOL_VERSION}; update the older one",
+                "the client speaks protocol {} to {}, the broker {PROTOCOL_VERSION}; update the \
+                 older one",
                 hello.min_protocol, hello.max_protocol
             ))
             .detail("broker_protocol", PROTOCOL_VERSION));
@@ -48,9 +56,11 @@ pub(super) fn check(shared: &Shared, session: SessionId, hello: &wire::Hello, wa
         if status.role != Role::Leader {
             return Err(status.not_leader());
         }
-        // A node accepts connections during its set-up, so that operators can ask about the cluster.
+        // A node accepts connections during its set-up, so that operators can ask about the
+        // cluster.
         if way != Way::Setup && shared.lifecycle.phase() == Phase::Starting {
-            return Err(ErrorCode::Starting.with("the broker applies the file of --apply; try again in a moment"));
+            return Err(ErrorCode::Starting
+                .with("the broker applies the file of --apply; try again in a moment"));
         }
     }
     let ack = wire::HelloAck {
@@ -81,7 +91,11 @@ pub(super) fn is_any_node(ack: &wire::HelloAck) -> bool {
 fn granted(shared: &Shared, asked: &[String]) -> Vec<String> {
     let is_asked = |name: &str| asked.iter().any(|asked| asked == name);
     let events = [SCHEMA_EVENTS].into_iter().filter(|name| is_asked(name));
-    let of_requests = Feature::ALL.into_iter().filter(|feature| is_asked(feature.requested_as().name())).map(Feature::name);
-    let of_cluster = [CLUSTER, ANY_NODE].into_iter().filter(|name| shared.cluster.is_some() && is_asked(name));
+    let of_requests = Feature::ALL
+        .into_iter()
+        .filter(|feature| is_asked(feature.requested_as().name()))
+        .map(Feature::name);
+    let of_cluster =
+        [CLUSTER, ANY_NODE].into_iter().filter(|name| shared.cluster.is_some() && is_asked(name));
     events.chain(of_requests).chain(of_cluster).map(str::to_owned).collect()
 }

@@ -1,7 +1,8 @@
 //! Client sockets, and the only place that touches them: accept, HELLO, frames in, frames out.
 //!
-//! A connection decodes, authorises and validates requests, and sends them to the shard as commands, in order. Replies come back through
-//! the connection's outbox. Read on in `connection.rs`, then `requests.rs`.
+//! A connection decodes, authorises and validates requests, and sends them to the shard as
+//! commands, in order. Replies come back through the connection's outbox. Read on in
+//! `connection.rs`, then `requests.rs`.
 
 pub(crate) mod cluster;
 pub(crate) mod connection;
@@ -89,7 +90,10 @@ pub(crate) struct Shared {
 impl Shared {
     /// What connections of a broker share.
     #[must_use]
-    #[expect(clippy::too_many_arguments, reason = "each is a part of the broker, put together in one place")]
+    #[expect(
+        clippy::too_many_arguments,
+        reason = "each is a part of the broker, put together in one place"
+    )]
     pub(crate) fn new(
         config: Arc<Config>,
         metrics: Arc<Metrics>,
@@ -104,7 +108,9 @@ impl Shared {
     ) -> Shared {
         let budget = Arc::new(Budget::new(config.memory_budget));
         let to_shard = shard.clone();
-        metrics.denials.wake_by(move || drop(to_shard.send(Command::Mark(None, oneshot::channel().0))));
+        metrics
+            .denials
+            .wake_by(move || drop(to_shard.send(Command::Mark(None, oneshot::channel().0))));
         metrics.denials.hide(config.auth_token.clone().unwrap_or_default());
         Shared {
             config,
@@ -131,33 +137,60 @@ impl Shared {
     pub(crate) fn in_tests(config: Config, shard: Sender<Command>) -> Shared {
         let (metrics, registry) = (Arc::new(Metrics::new()), Arc::new(Registry::new()));
         let policies = Arc::new(Policies::new(config.schema_mode));
-        let calls = Arc::new(Calls::new(Arc::clone(&registry), Arc::clone(&policies), Arc::clone(&metrics), 1 << 20));
+        let calls = Arc::new(Calls::new(
+            Arc::clone(&registry),
+            Arc::clone(&policies),
+            Arc::clone(&metrics),
+            1 << 20,
+        ));
         let tokens = Tokens::in_tests(config.auth_token.as_ref().map(|token| token.expose()));
-        Shared::new(Arc::new(config), metrics, registry, policies, calls, tokens, None, None, None, shard)
+        Shared::new(
+            Arc::new(config),
+            metrics,
+            registry,
+            policies,
+            calls,
+            tokens,
+            None,
+            None,
+            None,
+            shard,
+        )
     }
 
-    /// Notes in the audit trail that a client was kept out because of its token or its origin. It ignores other errors.
+    /// Notes in the audit trail that a client was kept out because of its token or its origin. It
+    /// ignores other errors.
     pub(crate) fn turned_away(&self, peer: &str, way: Way, error: &wire::Error) {
         if !matches!(error.known_code(), Some(ErrorCode::Unauthorized | ErrorCode::OriginRefused)) {
             return;
         }
         let caller = Caller { who: Who::Anybody(Arc::default()), peer: peer.into(), way };
         // The error names a token that has expired.
-        self.note_denied(Denied { who: detail(error, "token"), action: "connect".into(), ..denied_to(&caller) }, error);
+        self.note_denied(
+            Denied { who: detail(error, "token"), action: "connect".into(), ..denied_to(&caller) },
+            error,
+        );
     }
 
     /// Notes in the audit trail that a caller was refused an action.
     pub(crate) fn denied(&self, caller: &Caller, action: &str, error: &wire::Error) {
-        self.note_denied(Denied { action: action.into(), queue: detail(error, "queue"), ..denied_to(caller) }, error);
+        self.note_denied(
+            Denied { action: action.into(), queue: detail(error, "queue"), ..denied_to(caller) },
+            error,
+        );
     }
 
     fn note_denied(&self, denied: Denied, error: &wire::Error) {
         let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        self.metrics.denials.note(u64::try_from(since.as_millis()).unwrap_or(u64::MAX), denied, error);
+        self.metrics.denials.note(
+            u64::try_from(since.as_millis()).unwrap_or(u64::MAX),
+            denied,
+            error,
+        );
     }
 
-    /// Waits until this node knows every token that was created before the call. Call it before you refuse a token, and then look the token
-    /// up again.
+    /// Waits until this node knows every token that was created before the call. Call it before you
+    /// refuse a token, and then look the token up again.
     ///
     /// # Errors
     /// `not-leader`: this node cannot know them.
@@ -168,7 +201,8 @@ impl Shared {
             self.tokens.refuse(peer).await;
             return Err(error);
         }
-        // The shard may still be applying the last entry that it has taken. It drops the mark afterwards.
+        // The shard may still be applying the last entry that it has taken. It drops the mark
+        // afterwards.
         let (mark, passed) = oneshot::channel();
         self.send(Command::Mark(None, mark));
         timeout(CATCH_UP_TIMEOUT, passed).await.map(drop).map_err(|_| cluster.status().not_leader())
@@ -182,7 +216,8 @@ impl Shared {
         SessionId(self.next_session.fetch_add(1, Ordering::Relaxed))
     }
 
-    /// Hands a command to the shard. When the shard is gone the process is ending, and so is every connection.
+    /// Hands a command to the shard. When the shard is gone the process is ending, and so is every
+    /// connection.
     pub(crate) fn send(&self, command: Command) {
         let _ = self.shard.send(command);
     }
@@ -193,15 +228,25 @@ fn detail(error: &wire::Error, name: &str) -> Excerpt {
     error.details.get(name).map_or("", String::as_str).into()
 }
 
-/// Serves clients until `stop` gives a deadline. Each client then gets GOAWAY, and may finish its requests until then.
+/// Serves clients until `stop` gives a deadline. Each client then gets GOAWAY, and may finish its
+/// requests until then.
 ///
-/// It is not `async`: such a function is compiled where it is awaited, and that crate is not optimised for messages (docs/adr/0029).
+/// It is not `async`: such a function is compiled where it is awaited, and that crate is not
+/// optimised for messages (docs/adr/0029).
 #[inline(never)]
-pub(crate) fn start(listener: TcpListener, shared: Arc<Shared>, stop: watch::Receiver<Option<Instant>>) -> JoinHandle<()> {
+pub(crate) fn start(
+    listener: TcpListener,
+    shared: Arc<Shared>,
+    stop: watch::Receiver<Option<Instant>>,
+) -> JoinHandle<()> {
     tokio::spawn(serve(listener, shared, stop))
 }
 
-async fn serve(listener: TcpListener, shared: Arc<Shared>, mut stop: watch::Receiver<Option<Instant>>) {
+async fn serve(
+    listener: TcpListener,
+    shared: Arc<Shared>,
+    mut stop: watch::Receiver<Option<Instant>>,
+) {
     let mut connections = JoinSet::new();
     let for_connections = stop.clone();
     let mut entrance = Acceptor::new(&listener, "clients", Some(shared.descriptors.clone()));
@@ -221,7 +266,8 @@ async fn serve(listener: TcpListener, shared: Arc<Shared>, mut stop: watch::Rece
     shared.websockets.wait().await;
 }
 
-/// Completes when the broker shuts down, with the deadline for connections. If the sender is gone, the deadline is now.
+/// Completes when the broker shuts down, with the deadline for connections. If the sender is gone,
+/// the deadline is now.
 pub(crate) async fn stopped(stop: &mut watch::Receiver<Option<Instant>>) -> Instant {
     let until = stop.wait_for(Option::is_some).await;
     until.ok().and_then(|until| *until).unwrap_or_else(Instant::now)

@@ -24,6 +24,7 @@ impl Lifecycle {
     }
 
     pub(crate) fn phase(&self) -> Phase {
-        [Phase::Starting, Phase::Ready, Phase::Draining][usize::from(self.0.load(Ordering::Acquire))]
+        [Phase::Starting, Phase::Ready, Phase::Draining]
+            [usize::from(self.0.load(Ordering::Acquire))]
     }
 }

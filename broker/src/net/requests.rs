@@ -1,6 +1,8 @@
-//! From a frame to a command: decode the message that the opcode demands, check payloads, hand it to the shard.
+//! From a frame to a command: decode the message that the opcode demands, check payloads, hand it
+//! to the shard.
 //!
-//! This module does not know which right a request needs. Read on in `session/request.rs`, which makes the requests of their table.
+//! This module does not know which right a request needs. Read on in `session/request.rs`, which
+//! makes the requests of their table.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -8,16 +10,24 @@ use std::time::Instant;
 use prost::{DecodeError, Message};
 use qwerq_core::SessionId;
 use qwerq_core::options::UnknownWord;
-use qwerq_proto::{ErrorCode, Excerpt, Frame, Opcode, PROGRESS_TEXT_BYTES_MAX, encode_frame, excerpt, op, secret, wire};
+use qwerq_proto::{
+    ErrorCode, Excerpt, Frame, Opcode, PROGRESS_TEXT_BYTES_MAX, encode_frame, excerpt, op, secret,
+    wire,
+};
 use tokio::sync::oneshot;
 
-use crate::limits::{ALLOWANCE_BYTES, ENTRY_MEMORY_BYTES, ITEM_MEMORY_BYTES, PUBLISH_WINDOW_BYTES, PUBLISH_WINDOW_REQUESTS};
+use crate::limits::{
+    ALLOWANCE_BYTES, ENTRY_MEMORY_BYTES, ITEM_MEMORY_BYTES, PUBLISH_WINDOW_BYTES,
+    PUBLISH_WINDOW_REQUESTS,
+};
 use crate::metrics::Sender;
 use crate::session::{
-    Caller, Claim, Encoded, MemoryPermit, Operation, PublishPermit, Request, Requester, Window, action_of, lists, publish,
+    Caller, Claim, Encoded, MemoryPermit, Operation, PublishPermit, Request, Requester, Window,
+    action_of, lists, publish,
 };
 use crate::shard::{
-    ActivateCommand, Check, Command, FieldLanes, FilterErrors, Protected, PublishCommand, RegisterCommand, Traced, compare, for_each_item,
+    ActivateCommand, Check, Command, FieldLanes, FilterErrors, Protected, PublishCommand,
+    RegisterCommand, Traced, compare, for_each_item,
 };
 use crate::traces::{Context, TRACEPARENT};
 use qwerq_contracts::compatibility::Candidate;
@@ -44,7 +54,13 @@ pub(crate) struct Client {
 
 impl Client {
     pub(crate) fn new(session: SessionId, caller: Arc<Caller>, name: &str) -> Client {
-        Client { session, caller, window: Arc::default(), name: excerpt(&secret::hidden(name)), time_slice: TimeSlice::default() }
+        Client {
+            session,
+            caller,
+            window: Arc::default(),
+            name: excerpt(&secret::hidden(name)),
+            time_slice: TimeSlice::default(),
+        }
     }
 
     /// Counts a publish of so many bytes in its window.
@@ -52,7 +68,8 @@ impl Client {
     pub(crate) fn enter_window(&self, bytes: u64) -> Result<PublishPermit, wire::Error> {
         self.window.enter(bytes, PUBLISH_WINDOW_REQUESTS, u64::from(PUBLISH_WINDOW_BYTES)).ok_or_else(|| {
             let text = format!(
-                "more than {PUBLISH_WINDOW_REQUESTS} requests or {PUBLISH_WINDOW_BYTES} bytes are unanswered; wait for PUBLISH_ACKs"
+                "more than {PUBLISH_WINDOW_REQUESTS} requests or {PUBLISH_WINDOW_BYTES} bytes are \
+                 unanswered; wait for PUBLISH_ACKs"
             );
             ErrorCode::Overloaded.with(text).retry_after_ms(10)
         })
@@ -88,7 +105,8 @@ struct Incoming<'a> {
 }
 
 impl Incoming<'_> {
-    /// Decodes a request, and checks that its caller may make it and that it has a request id if it needs one.
+    /// Decodes a request, and checks that its caller may make it and that it has a request id if it
+    /// needs one.
     #[inline]
     fn read<M>(self, request: Encoded<M>) -> Result<(Requester, M), Refused> {
         let (requester, message) = self.permit((request.decode)(request.payload), request.claim)?;
@@ -100,7 +118,11 @@ impl Incoming<'_> {
 
     /// Checks that a request was decoded, and that its caller may make it.
     #[inline]
-    fn permit<M>(self, decoded: Result<M, DecodeError>, claim: fn(&M) -> Claim<'_>) -> Result<(Requester, M), Refused> {
+    fn permit<M>(
+        self,
+        decoded: Result<M, DecodeError>,
+        claim: fn(&M) -> Claim<'_>,
+    ) -> Result<(Requester, M), Refused> {
         let message = decoded.map_err(|error| self.malformed(&error))?;
         let claim = claim(&message);
         match self.client.caller.permit((self.client.session, self.request_id), claim) {
@@ -109,27 +131,36 @@ impl Incoming<'_> {
         }
     }
 
-    /// Notes in the audit trail that the token does not allow the request. A token that has ended also ends the connection.
+    /// Notes in the audit trail that the token does not allow the request. A token that has ended
+    /// also ends the connection.
     #[cold]
     fn denied(self, action: Option<&str>, error: wire::Error) -> Refused {
         self.shared.denied(&self.client.caller, action.unwrap_or(&action_of(self.opcode)), &error);
-        if error.known_code() == Some(ErrorCode::Unauthorized) { Refused::Connection(error) } else { Refused::Request(error) }
+        if error.known_code() == Some(ErrorCode::Unauthorized) {
+            Refused::Connection(error)
+        } else {
+            Refused::Request(error)
+        }
     }
 
     #[cold]
     fn without_id(self) -> wire::Error {
         let name = self.opcode.name();
-        ErrorCode::CorrelationRequired.with(format!("this {name} may wait, so it must carry a request id; set the flag CORRELATED"))
+        ErrorCode::CorrelationRequired.with(format!(
+            "this {name} may wait, so it must carry a request id; set the flag CORRELATED"
+        ))
     }
 
     fn malformed(self, error: &DecodeError) -> wire::Error {
         let name = self.opcode.name();
-        ErrorCode::MalformedMessage.with(format!("the payload of {name} does not decode: {error}")).detail("opcode", name)
+        ErrorCode::MalformedMessage
+            .with(format!("the payload of {name} does not decode: {error}"))
+            .detail("opcode", name)
     }
 }
 
-/// Handles one frame. `room` is the memory that is reserved for a large frame. It waits while there is no memory for a publish or for a
-/// large reply.
+/// Handles one frame. `room` is the memory that is reserved for a large frame. It waits while there
+/// is no memory for a publish or for a large reply.
 ///
 /// # Errors
 /// The protocol error after which the connection closes. Everything else is answered as a reply.
@@ -160,22 +191,31 @@ async fn carry_out(
 ) -> Result<(), Refused> {
     let Some(opcode) = Opcode::from_u8(frame.opcode) else {
         let text = format!("opcode {:#04x} is unknown to this broker", frame.opcode);
-        return Err(Refused::Request(ErrorCode::Unsupported.with(text).detail("opcode", frame.opcode)));
+        return Err(Refused::Request(
+            ErrorCode::Unsupported.with(text).detail("opcode", frame.opcode),
+        ));
     };
     let (session, payload) = (client.session, frame.payload);
     let incoming = Incoming { shared, client, opcode, request_id: frame.request_id };
     lists::check(opcode, &payload).map_err(Refused::Request)?;
-    // Requests and replies pass from one connection to another at once, and wait there until they are read.
-    if matches!(opcode, Opcode::Call | Opcode::CallResponse) && payload.len() as u64 > ALLOWANCE_BYTES {
+    // Requests and replies pass from one connection to another at once, and wait there until they
+    // are read.
+    if matches!(opcode, Opcode::Call | Opcode::CallResponse)
+        && payload.len() as u64 > ALLOWANCE_BYTES
+    {
         shared.budget.answers.until_not_full().await;
     }
     let Some(request) = Request::of(opcode, payload) else {
         let text = format!("{} is not a request", opcode.name());
-        return Err(Refused::Request(ErrorCode::Unsupported.with(text).detail("opcode", opcode as u8)));
+        return Err(Refused::Request(
+            ErrorCode::Unsupported.with(text).detail("opcode", opcode as u8),
+        ));
     };
     // No `_` arm: a new row of the table must get a handler.
     let command = match request {
-        Request::Publish(request) => return publish(shared, incoming, request, room, received).await,
+        Request::Publish(request) => {
+            return publish(shared, incoming, request, room, received).await;
+        }
         Request::Heartbeat(_) => Command::Heartbeat(session),
         Request::Ack(request)
         | Request::Nack(request)
@@ -187,20 +227,31 @@ async fn carry_out(
         }
         Request::Progress(request) => {
             let (requester, progress) = incoming.read(request)?;
-            let text = progress.text[..progress.text.floor_char_boundary(PROGRESS_TEXT_BYTES_MAX)].to_owned();
+            let text = progress.text[..progress.text.floor_char_boundary(PROGRESS_TEXT_BYTES_MAX)]
+                .to_owned();
             Command::Progress(requester, Box::new(wire::Progress { text, ..progress }))
         }
         Request::Call(request) => {
             let (requester, call) = incoming.read(request)?;
             let began = Instant::now();
-            shared.calls.call(requester.session, requester.request_id.expect("a CALL needs an id"), client.sender(), call);
+            shared.calls.call(
+                requester.session,
+                requester.request_id.expect("a CALL needs an id"),
+                client.sender(),
+                call,
+            );
             client.time_slice.worked_since(began).await;
             return Ok(());
         }
         Request::CallResponse(request) => {
             let (requester, response) = incoming.read(request)?;
             let began = Instant::now();
-            shared.calls.respond(requester.session, requester.request_id, client.sender(), response);
+            shared.calls.respond(
+                requester.session,
+                requester.request_id,
+                client.sender(),
+                response,
+            );
             client.time_slice.worked_since(began).await;
             return Ok(());
         }
@@ -250,7 +301,9 @@ async fn carry_out(
             return Ok(());
         }
         Request::Hello(_) => {
-            return Err(ErrorCode::HelloRequired.with("HELLO is the first frame of a connection, and only the first").into());
+            return Err(ErrorCode::HelloRequired
+                .with("HELLO is the first frame of a connection, and only the first")
+                .into());
         }
         Request::Operation(request) => {
             let (requester, operation) = incoming.read(request)?;
@@ -273,8 +326,13 @@ async fn carry_out(
     Ok(())
 }
 
-/// Sends a request whose reply may be large, and waits until the reply is made. Later requests of this connection wait too.
-async fn wait_for_large_reply(shared: &Shared, requester: Requester, operation: Box<Operation>) -> Result<(), Refused> {
+/// Sends a request whose reply may be large, and waits until the reply is made. Later requests of
+/// this connection wait too.
+async fn wait_for_large_reply(
+    shared: &Shared,
+    requester: Requester,
+    operation: Box<Operation>,
+) -> Result<(), Refused> {
     let (taken, made) = oneshot::channel();
     shared.send(Command::LargeReply(requester, operation, taken));
     // The shard drops the sender when the answer is made, and when it ends.
@@ -282,14 +340,25 @@ async fn wait_for_large_reply(shared: &Shared, requester: Requester, operation: 
     Ok(())
 }
 
-/// Answers STATUS. What follows on this connection waits for it, so a client has one in progress at most.
-async fn answer_status(shared: &Arc<Shared>, requester: Requester, caller: &Caller, status: wire::Status) {
+/// Answers STATUS. What follows on this connection waits for it, so a client has one in progress at
+/// most.
+async fn answer_status(
+    shared: &Arc<Shared>,
+    requester: Requester,
+    caller: &Caller,
+    status: wire::Status,
+) {
     shared.budget.answers.until_not_full().await;
     reply(shared, op::Status, requester, &shared.status(caller, &status).await);
 }
 
 /// Sends the reply or the error of a request that the connection has handled itself.
-pub(super) fn reply<O: op::Operation>(shared: &Shared, _: O, requester: Requester, handled: &Result<O::Reply, wire::Error>) {
+pub(super) fn reply<O: op::Operation>(
+    shared: &Shared,
+    _: O,
+    requester: Requester,
+    handled: &Result<O::Reply, wire::Error>,
+) {
     let to = (requester.session, requester.request_id);
     match handled {
         Ok(message) => answer(shared, to, O::REPLY, message),
@@ -298,7 +367,12 @@ pub(super) fn reply<O: op::Operation>(shared: &Shared, _: O, requester: Requeste
 }
 
 /// Replies through the shard, so that the replies stay in order.
-fn answer(shared: &Shared, (session, request_id): (SessionId, Option<u32>), opcode: Opcode, message: &impl Message) {
+fn answer(
+    shared: &Shared,
+    (session, request_id): (SessionId, Option<u32>),
+    opcode: Opcode,
+    message: &impl Message,
+) {
     let mut frames = Vec::new();
     encode_frame(&mut frames, opcode, request_id, message);
     shared.send(Command::Reply { session, frames });
@@ -322,8 +396,14 @@ async fn publish(
         Some(room) => place.keep(room, memory),
         None => place.take_room(&shared.budget.requests, memory).await,
     }
-    let (requester, publish) = incoming.permit(publish::decode(request.payload, items), request.claim)?;
-    hand_over(shared, incoming.client, PublishCommand::new(requester, publish, Some(place), received)).await;
+    let (requester, publish) =
+        incoming.permit(publish::decode(request.payload, items), request.claim)?;
+    hand_over(
+        shared,
+        incoming.client,
+        PublishCommand::new(requester, publish, Some(place), received),
+    )
+    .await;
     Ok(())
 }
 
@@ -338,11 +418,13 @@ pub(crate) async fn hand_over(shared: &Shared, client: &Client, mut command: Box
     if let Some(contract) = shared.registry.get(&command.publish.queue)
         && let Err(error) = check(shared, client, &contract, &mut command).await
     {
-        command.violations = for_each_item(&error).take(command.publish.items.len()).enumerate().collect();
+        command.violations =
+            for_each_item(&error).take(command.publish.items.len()).enumerate().collect();
     }
     if !known.is_empty() {
         // What a front end has found in JSON says more than what the check finds in the same bytes.
-        let merged: std::collections::BTreeMap<_, _> = std::mem::take(&mut command.violations).into_iter().chain(known).collect();
+        let merged: std::collections::BTreeMap<_, _> =
+            std::mem::take(&mut command.violations).into_iter().chain(known).collect();
         command.violations = merged.into_iter().collect();
     }
     if let (Some(began), true) = (checking, command.schema_version != 0) {
@@ -366,8 +448,14 @@ fn traced(items: &[wire::PublishItem]) -> Vec<Traced> {
     items.iter().enumerate().filter_map(traced).collect()
 }
 
-/// Validates payloads against the version that the publisher declares, or the active one. Then it reads their lanes.
-async fn check(shared: &Shared, client: &Client, contract: &QueueContract, command: &mut PublishCommand) -> Result<(), wire::Error> {
+/// Validates payloads against the version that the publisher declares, or the active one. Then it
+/// reads their lanes.
+async fn check(
+    shared: &Shared,
+    client: &Client,
+    contract: &QueueContract,
+    command: &mut PublishCommand,
+) -> Result<(), wire::Error> {
     let queue = &command.publish.queue;
     let policy = shared.policies.of(queue);
     let unknown = policy.unknown();
@@ -376,7 +464,8 @@ async fn check(shared: &Shared, client: &Client, contract: &QueueContract, comma
     let Some(version) = choice.version else { return Ok(()) };
     command.schema_version = version.version;
     if contract.ruling().is_some() {
-        rules::check((&shared.budget, &client.time_slice), (contract, &version), unknown, command).await;
+        rules::check((&shared.budget, &client.time_slice), (contract, &version), unknown, command)
+            .await;
     } else {
         for (at, item) in command.publish.items.iter().enumerate() {
             if let Err(violation) = version.contract.validate(&item.payload, unknown) {
@@ -386,12 +475,18 @@ async fn check(shared: &Shared, client: &Client, contract: &QueueContract, comma
     }
     if let Some(path) = policy.lane_by {
         let payloads = command.publish.items.iter().map(|item| &item.payload[..]);
-        command.lanes = contract.lanes(version.version, &path, payloads).map(|lanes| FieldLanes { path, lanes });
+        command.lanes = contract
+            .lanes(version.version, &path, payloads)
+            .map(|lanes| FieldLanes { path, lanes });
     }
     Ok(())
 }
 
-async fn register_schema(shared: &Arc<Shared>, requester: Requester, register: wire::SchemaRegister) -> Result<(), Refused> {
+async fn register_schema(
+    shared: &Arc<Shared>,
+    requester: Requester,
+    register: wire::SchemaRegister,
+) -> Result<(), Refused> {
     let wire::SchemaRegister {
         queue,
         descriptor_set,
@@ -405,40 +500,84 @@ async fn register_schema(shared: &Arc<Shared>, requester: Requester, register: w
         rules,
     } = register;
     let protected = Protected::of_request(&compatibility_for)?;
-    let rules = Some(rules).filter(|word| !word.is_empty()).map(|word| excerpt(&word).parse()).transpose();
-    let rules = rules.map_err(|error: UnknownWord| Refused::Request(ErrorCode::InvalidArgument.with(error.to_string())))?;
+    let rules =
+        Some(rules).filter(|word| !word.is_empty()).map(|word| excerpt(&word).parse()).transpose();
+    let rules = rules.map_err(|error: UnknownWord| {
+        Refused::Request(ErrorCode::InvalidArgument.with(error.to_string()))
+    })?;
     if let Some(long) = sources.iter().find(|source| source.path.len() > PATH_BYTES_MAX) {
-        let text = format!("the path `{}` has {} bytes; shorten it to at most {PATH_BYTES_MAX}", excerpt(&long.path), long.path.len());
+        let text = format!(
+            "the path `{}` has {} bytes; shorten it to at most {PATH_BYTES_MAX}",
+            excerpt(&long.path),
+            long.path.len()
+        );
         return Err(Refused::Request(ErrorCode::InvalidArgument.with(text)));
     }
     if !reply_type.is_empty() && !result_type.is_empty() {
-        let text = "a contract has a reply type or a result type, not both; use a reply for calls, and a result for stored messages";
+        let text = "a contract has a reply type or a result type, not both; use a reply for \
+            calls, and a result for stored messages";
         return Err(Refused::Request(ErrorCode::InvalidArgument.with(text)));
     }
-    let compile = move || Contract::compile(&descriptor_set, &message_type, Answer::of(&reply_type, &result_type));
+    let compile = move || {
+        Contract::compile(&descriptor_set, &message_type, Answer::of(&reply_type, &result_type))
+    };
     // A large contract takes a while to compile, and must not block other connections.
-    let contract = blocking(compile).await.unwrap_or_else(|| Err(ErrorCode::SchemaInvalid.with("the descriptor set cannot be compiled")));
+    let contract = blocking(compile).await.unwrap_or_else(|| {
+        Err(ErrorCode::SchemaInvalid.with("the descriptor set cannot be compiled"))
+    });
     let (contract, sources) = (Arc::new(contract.map_err(Refused::Request)?), Arc::new(sources));
     let own = Candidate::of(0, &contract);
     let command = |check| {
-        let (queue, contract, sources) = (queue.clone(), Arc::clone(&contract), Arc::clone(&sources));
-        Command::Register(Box::new(RegisterCommand { requester, queue, contract, sources, force, dry_run, rules, protected, check }))
+        let (queue, contract, sources) =
+            (queue.clone(), Arc::clone(&contract), Arc::clone(&sources));
+        Command::Register(Box::new(RegisterCommand {
+            requester,
+            queue,
+            contract,
+            sources,
+            force,
+            dry_run,
+            rules,
+            protected,
+            check,
+        }))
     };
-    compare_versions(shared, Some(own), filters::errors_under(shared, &queue, &contract).await, command).await
+    compare_versions(
+        shared,
+        Some(own),
+        filters::errors_under(shared, &queue, &contract).await,
+        command,
+    )
+    .await
 }
 
-async fn activate_schema(shared: &Arc<Shared>, requester: Requester, select: wire::SchemaSelect) -> Result<(), Refused> {
+async fn activate_schema(
+    shared: &Arc<Shared>,
+    requester: Requester,
+    select: wire::SchemaSelect,
+) -> Result<(), Refused> {
     let protected = Protected::of_request(&select.compatibility_for)?;
-    let command = |check| Command::SchemaActivate(Box::new(ActivateCommand { requester, select: select.clone(), protected, check }));
-    let filters = match shared.registry.get(&select.queue).and_then(|contract| contract.version(select.version).cloned()) {
+    let command = |check| {
+        Command::SchemaActivate(Box::new(ActivateCommand {
+            requester,
+            select: select.clone(),
+            protected,
+            check,
+        }))
+    };
+    let filters = match shared
+        .registry
+        .get(&select.queue)
+        .and_then(|contract| contract.version(select.version).cloned())
+    {
         Some(version) => filters::errors_under(shared, &select.queue, &version.contract).await,
         None => Arc::default(),
     };
     compare_versions(shared, None, filters, command).await
 }
 
-/// Sends a command, compares the versions that the shard asks for, and sends the command again with the verdict. It repeats this if
-/// another version became active meanwhile.
+/// Sends a command, compares the versions that the shard asks for, and sends the command again with
+/// the verdict. It repeats this if another version became active meanwhile.
 async fn compare_versions(
     shared: &Arc<Shared>,
     own: Option<Candidate>,
@@ -449,18 +588,29 @@ async fn compare_versions(
     let mut verdict = None;
     loop {
         let (wanted, answer) = oneshot::channel();
-        shared.send(command(Check { verdict, wanted: Some(wanted), filters: Arc::clone(&filters) }));
+        shared.send(command(Check {
+            verdict,
+            wanted: Some(wanted),
+            filters: Arc::clone(&filters),
+        }));
         // The shard has replied, or has ended.
         let Ok(comparison) = answer.await else { return Ok(()) };
         let own = Arc::clone(&own);
         let compared = blocking(move || compare(&comparison, own.as_ref().as_ref())).await;
-        verdict =
-            Some(compared.unwrap_or_else(|| Err(ErrorCode::Internal.with("the versions cannot be compared"))).map_err(Refused::Request)?);
+        verdict = Some(
+            compared
+                .unwrap_or_else(|| Err(ErrorCode::Internal.with("the versions cannot be compared")))
+                .map_err(Refused::Request)?,
+        );
     }
 }
 
 /// Compiles or compares contracts on a blocking thread. `None`: it has panicked.
-async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T, SchemaError> + Send + 'static) -> Option<Result<T, wire::Error>> {
-    let done = tokio::task::spawn_blocking(work).await.inspect_err(|panic| tracing::error!(%panic, "a contract made the compiler panic"));
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, SchemaError> + Send + 'static,
+) -> Option<Result<T, wire::Error>> {
+    let done = tokio::task::spawn_blocking(work)
+        .await
+        .inspect_err(|panic| tracing::error!(%panic, "a contract made the compiler panic"));
     Some(done.ok()?.map_err(|error| error.code().with(error.to_string())))
 }

@@ -1,7 +1,8 @@
-//! Evaluates the value rules for a publish on its connection's task, in slices, so that other connections get their turn.
+//! Evaluates the value rules for a publish on its connection's task, in slices, so that other
+//! connections get their turn.
 //!
-//! The engine bounds the work for one message, but a frame has up to 65,536 of them. This module does not know what a rule is.
-//! `shard/publish/rules.rs` takes the result.
+//! The engine bounds the work for one message, but a frame has up to 65,536 of them. This module
+//! does not know what a rule is. `shard/publish/rules.rs` takes the result.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
@@ -19,15 +20,18 @@ use crate::shard::PublishCommand;
 /// How long a connection checks payloads before it yields.
 const SLICE: Duration = Duration::from_millis(1);
 
-/// When the errors of a publish have so many bytes, the further ones name only their first broken rule.
+/// When the errors of a publish have so many bytes, the further ones name only their first broken
+/// rule.
 const ALL_RULES_BYTES: usize = 1 << 20;
 
-/// The nanoseconds that a connection has checked payloads since it last yielded. Many small frames add up too.
+/// The nanoseconds that a connection has checked payloads since it last yielded. Many small frames
+/// add up too.
 #[derive(Debug, Default)]
 pub(super) struct TimeSlice(AtomicU32);
 
 impl TimeSlice {
-    /// Counts the time since `began`, and yields if the slice is used up. Returns when the next piece of work begins.
+    /// Counts the time since `began`, and yields if the slice is used up. Returns when the next
+    /// piece of work begins.
     pub(super) async fn worked_since(&self, began: Instant) -> Instant {
         let now = Instant::now();
         let spent = now - began + Duration::from_nanos(self.0.load(Ordering::Relaxed).into());
@@ -53,18 +57,30 @@ pub(super) async fn check(
     let (mut now, mut gives_way, mut error_bytes) = (began, false, 0);
     command.rules.enforced_by = contract.enforced().cloned();
     for (at, item) in command.publish.items.iter().enumerate() {
-        gives_way = gives_way || (holds_memory && now - began >= STALL_TIMEOUT && budget.has_waiting_request());
+        gives_way = gives_way
+            || (holds_memory && now - began >= STALL_TIMEOUT && budget.has_waiting_request());
         let checked = match gives_way {
             false => offload(version.contract.fingerprint(), &item.payload, || {
-                contract.check(version, Side::Message, &item.payload, unknown, now_ms).map_err(|error| {
-                    if error_bytes < ALL_RULES_BYTES { contract.with_all_rules(Side::Message, &item.payload, now_ms, error) } else { error }
-                })
+                contract.check(version, Side::Message, &item.payload, unknown, now_ms).map_err(
+                    |error| {
+                        if error_bytes < ALL_RULES_BYTES {
+                            contract.with_all_rules(Side::Message, &item.payload, now_ms, error)
+                        } else {
+                            error
+                        }
+                    },
+                )
             }),
             true if contract.enforced().is_some() => {
-                let text = "the value rules take long for this publish, and other clients wait for its memory; send fewer messages at once";
+                let text = "the value rules take long for this publish, and other clients wait \
+                    for its memory; send fewer messages at once";
                 Err(ErrorCode::Overloaded.with(text).retry_after_ms(100))
             }
-            true => version.contract.validate(&item.payload, unknown).map(|()| None).map_err(|broken| broken.to_error(version.version)),
+            true => version
+                .contract
+                .validate(&item.payload, unknown)
+                .map(|()| None)
+                .map_err(|broken| broken.to_error(version.version)),
         };
         match checked {
             Ok(warning) => command.rules.warnings.extend(warning.map(|warning| (at, warning))),

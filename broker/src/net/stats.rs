@@ -16,11 +16,13 @@ impl Shared {
         stats
     }
 
-    /// The figures of all queues. The shard reports a part of the queues in each turn, so that it is never busy for long.
+    /// The figures of all queues. The shard reports a part of the queues in each turn, so that it
+    /// is never busy for long.
     pub(crate) async fn whole_stats(&self, groups_of: GroupsOf) -> Stats {
         let mut stats = self.stats_after(groups_of, Arc::from("")).await;
         while stats.is_partial {
-            let last = stats.queues.last().map_or_else(|| Arc::from(""), |queue| Arc::clone(&queue.name));
+            let last =
+                stats.queues.last().map_or_else(|| Arc::from(""), |queue| Arc::clone(&queue.name));
             stats.append(self.stats_after(groups_of, last).await);
         }
         stats
@@ -40,7 +42,10 @@ impl Shared {
     }
 
     /// Runs `read` on the shard's thread. `None`: the shard has ended.
-    pub(crate) async fn query<T: Send + 'static>(&self, read: impl FnOnce(&mut Shard) -> Result<T, Fault> + Send + 'static) -> Option<T> {
+    pub(crate) async fn query<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&mut Shard) -> Result<T, Fault> + Send + 'static,
+    ) -> Option<T> {
         let (command, answer) = Query::of(read);
         self.send(command);
         answer.await.ok()

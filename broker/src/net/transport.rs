@@ -1,7 +1,7 @@
 //! The traits that let a connection speak the same protocol over TCP and over WebSocket.
 //!
-//! A transport reads bytes and writes whole frames, and does not interpret them. TCP is below, WebSocket in `websocket/`. Read on in
-//! `connection.rs`, which uses both ends.
+//! A transport reads bytes and writes whole frames, and does not interpret them. TCP is below,
+//! WebSocket in `websocket/`. Read on in `connection.rs`, which uses both ends.
 
 use std::future::{Future, poll_fn};
 use std::io;
@@ -43,8 +43,12 @@ pub(super) enum CloseReason {
 
 /// Where a connection's bytes come from.
 pub(super) trait Source: Send {
-    /// Appends what arrives next to `buffer`: at least one byte, or it is an [`Disconnect`]. Dropping the future loses nothing.
-    fn read(&mut self, buffer: &mut BytesMut) -> impl Future<Output = Result<(), Disconnect>> + Send;
+    /// Appends what arrives next to `buffer`: at least one byte, or it is an [`Disconnect`].
+    /// Dropping the future loses nothing.
+    fn read(
+        &mut self,
+        buffer: &mut BytesMut,
+    ) -> impl Future<Output = Result<(), Disconnect>> + Send;
 
     /// Reads and drops at most `bytes`, until the peer has closed.
     fn discard(&mut self, bytes: u64) -> impl Future<Output = ()> + Send;
@@ -52,9 +56,13 @@ pub(super) trait Source: Send {
 
 /// Where a connection's frames go.
 pub(super) trait Sink: Send + 'static {
-    /// Writes whole frames, and calls `wrote` for each part that the kernel has taken. Without frames it still writes the transport's
-    /// control frames.
-    fn write(&mut self, frames: &[u8], wrote: &(impl Fn(usize) + Sync)) -> impl Future<Output = io::Result<()>> + Send;
+    /// Writes whole frames, and calls `wrote` for each part that the kernel has taken. Without
+    /// frames it still writes the transport's control frames.
+    fn write(
+        &mut self,
+        frames: &[u8],
+        wrote: &(impl Fn(usize) + Sync),
+    ) -> impl Future<Output = io::Result<()>> + Send;
 
     /// Closes the writing side, and ignores errors.
     fn close(&mut self, close_reason: &CloseReason) -> impl Future<Output = ()> + Send;
@@ -118,7 +126,11 @@ impl DirectWrite for OwnedWriteHalf {
 }
 
 impl Sink for SocketSink {
-    async fn write(&mut self, mut frames: &[u8], wrote: &(impl Fn(usize) + Sync)) -> io::Result<()> {
+    async fn write(
+        &mut self,
+        mut frames: &[u8],
+        wrote: &(impl Fn(usize) + Sync),
+    ) -> io::Result<()> {
         let socket: &TcpStream = (*self.0).as_ref();
         while !frames.is_empty() {
             poll_fn(|context| socket.poll_write_ready(context)).await?;

@@ -1,6 +1,8 @@
-//! The options by which connection tasks read a queue's payloads: whether the queue is strict, and which field gives the lane.
+//! The options by which connection tasks read a queue's payloads: whether the queue is strict, and
+//! which field gives the lane.
 //!
-//! It is a copy of what the state says. It knows no contract: those are in the registry. `views.rs` has whole options for front ends.
+//! It is a copy of what the state says. It knows no contract: those are in the registry. `views.rs`
+//! has whole options for front ends.
 
 mod views;
 
@@ -48,7 +50,11 @@ impl Policies {
     /// All queues have this mode.
     #[must_use]
     pub fn new(mode: SchemaMode) -> Policies {
-        Policies { default: Policy { mode, lane_by: None }, exceptions: ArcSwap::default(), views: Views::default() }
+        Policies {
+            default: Policy { mode, lane_by: None },
+            exceptions: ArcSwap::default(),
+            views: Views::default(),
+        }
     }
 
     /// A queue's policy.
@@ -80,7 +86,10 @@ impl Policies {
         self.views.forget(queue);
         let policy = Policy {
             mode: options.and_then(|options| options.schema_mode).unwrap_or(self.default.mode),
-            lane_by: options.map(|options| options.lane_by.as_str()).filter(|path| !path.is_empty()).map(Arc::from),
+            lane_by: options
+                .map(|options| options.lane_by.as_str())
+                .filter(|path| !path.is_empty())
+                .map(Arc::from),
         };
         if self.of(queue) == policy {
             return;
@@ -99,7 +108,8 @@ impl Policies {
 /// The error of a strict queue that has no contract.
 pub(crate) fn contract_required(queue: &str) -> wire::Error {
     let text = format!(
-        "queue `{queue}` has no contract and the mode is strict; register one: qwer-q contract register -q {queue} -p FILE -m TYPE"
+        "queue `{queue}` has no contract and the mode is strict; register one: qwer-q contract \
+         register -q {queue} -p FILE -m TYPE"
     );
     ErrorCode::ContractRequired.with(text).detail("queue", queue)
 }

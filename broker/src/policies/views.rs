@@ -1,6 +1,8 @@
-//! The options and labels of the queues that front ends have asked for, so that a request need not ask the shard for them.
+//! The options and labels of the queues that front ends have asked for, so that a request need not
+//! ask the shard for them.
 //!
-//! Only the shard adds and forgets views, and only while it leads. It forgets one before it answers the request that changed the queue.
+//! Only the shard adds and forgets views, and only while it leads. It forgets one before it answers
+//! the request that changed the queue.
 
 use std::collections::HashMap;
 use std::sync::{Arc, PoisonError, RwLock};

@@ -1,4 +1,5 @@
-//! What a restore changes in the data of a backup: the schedules, if the operator asks for that, and a record in the audit trail.
+//! What a restore changes in the data of a backup: the schedules, if the operator asks for that,
+//! and a record in the audit trail.
 
 use prost::Message;
 use qwerq_core::schedule::{CATCH_UP_MAX, Change, Key, Missed, Schedule, Times};
@@ -47,22 +48,39 @@ pub struct DueSchedule {
 }
 
 fn running(state: &State) -> impl Iterator<Item = (&Key, &Schedule)> {
-    state.queues().flat_map(|queue| state.schedules().of(queue.id, "")).filter(|(_, schedule)| !schedule.is_paused)
+    state
+        .queues()
+        .flat_map(|queue| state.schedules().of(queue.id, ""))
+        .filter(|(_, schedule)| !schedule.is_paused)
 }
 
 /// The schedules that are not paused, and have times between their last one and `wall`.
 pub(super) fn due(state: &State, wall: Millis) -> Vec<DueSchedule> {
     let due = |((queue, name), schedule): (&Key, &Schedule)| {
-        let times = Some(times_of(schedule)?.count(schedule.progress.through, schedule.definition.jitter.due_through(wall)))
-            .filter(|times| *times > 0)?;
-        let messages = if schedule.definition.missed == Missed::All { times.min(CATCH_UP_MAX) } else { 1 };
-        Some(DueSchedule { queue: state.queue(*queue)?.name.to_string(), name: name.to_string(), times, messages })
+        let times = Some(
+            times_of(schedule)?
+                .count(schedule.progress.through, schedule.definition.jitter.due_through(wall)),
+        )
+        .filter(|times| *times > 0)?;
+        let messages =
+            if schedule.definition.missed == Missed::All { times.min(CATCH_UP_MAX) } else { 1 };
+        Some(DueSchedule {
+            queue: state.queue(*queue)?.name.to_string(),
+            name: name.to_string(),
+            times,
+            messages,
+        })
     };
     running(state).filter_map(due).collect()
 }
 
 /// The rows that change. `state` has all rows of the backup.
-pub(super) fn rows(mut state: State, manifest: &Manifest, schedules: Schedules, wall: Millis) -> Vec<RowChange> {
+pub(super) fn rows(
+    mut state: State,
+    manifest: &Manifest,
+    schedules: Schedules,
+    wall: Millis,
+) -> Vec<RowChange> {
     state.loaded();
     let change = |(key, schedule): (&Key, &Schedule)| {
         let change = match schedules {
@@ -90,7 +108,11 @@ fn record(manifest: &Manifest, schedules: Schedules, wall: Millis) -> wire::Audi
         ("schedules", Some(schedules.word().to_owned())),
     ];
     let value = |(name, after): (&str, Option<String>)| {
-        Some(wire::AuditValue { name: name.to_owned(), before: String::new(), after: excerpt(&after?).into() })
+        Some(wire::AuditValue {
+            name: name.to_owned(),
+            before: String::new(),
+            after: excerpt(&after?).into(),
+        })
     };
     wire::AuditRecord {
         at_ms: wall,

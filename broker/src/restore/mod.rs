@@ -1,6 +1,7 @@
 //! What a backup holds, and the data directory that is made of it. No broker runs meanwhile.
 //!
-//! This module knows neither the bytes of the file (`backup/`) nor how new files take their place (`store/replacement.rs`).
+//! This module knows neither the bytes of the file (`backup/`) nor how new files take their place
+//! (`store/replacement.rs`).
 
 mod amendments;
 
@@ -18,14 +19,19 @@ use crate::limits::SEGMENT_BYTES;
 use crate::metrics::now_ms;
 use crate::quantity::bytes;
 use crate::shard::logical_now;
-use crate::store::{self, Applied, Builder, Checkpoint, Footprint, MessageKey, NoJournal, Piece, Purpose, Replacement, StoreError};
+use crate::store::{
+    self, Applied, Builder, Checkpoint, Footprint, MessageKey, NoJournal, Piece, Purpose,
+    Replacement, StoreError,
+};
 
 pub use amendments::{DueSchedule, Schedules};
 
-/// What a data directory takes besides its rows and messages: the first segment of the journal, and the store's own pages.
+/// What a data directory takes besides its rows and messages: the first segment of the journal, and
+/// the store's own pages.
 const BASE_BYTES: u64 = SEGMENT_BYTES as u64 + (2 << 20);
 
-/// What the store has for each message besides its payload and headers, at least: its id, its time and its place in a block.
+/// What the store has for each message besides its payload and headers, at least: its id, its time
+/// and its place in a block.
 const MESSAGE_BYTES_MIN: u64 = 35;
 
 /// Why a backup cannot be checked or restored.
@@ -35,10 +41,14 @@ pub enum RestoreError {
     #[error(transparent)]
     File(#[from] ReadError),
     /// The file is whole, and has data that this version does not know.
-    #[error("this version cannot read the data in the backup ({0}); use the version of the broker that wrote it")]
+    #[error(
+        "this version cannot read the data in the backup ({0}); use the version of the broker \
+         that wrote it"
+    )]
     Unreadable(#[from] DecodeError),
     /// The directory is not free.
-    #[error("{} has the data of a broker; restore into an empty directory, or stop that broker and move its data away", .0.display())]
+    #[error("{} has the data of a broker; restore into an empty directory, or stop that broker \
+        and move its data away", .0.display())]
     Occupied(PathBuf),
     /// The disk is too small.
     #[error("the restored data takes {}, and the disk has {} free", bytes(*needed), bytes(*free))]
@@ -66,7 +76,8 @@ pub struct Contents {
     pub due_schedules: Vec<DueSchedule>,
     /// Stored tokens.
     pub tokens: usize,
-    /// Messages that a broker would let expire if it started now: by their time to live, or by the `max_age` of their stream.
+    /// Messages that a broker would let expire if it started now: by their time to live, or by the
+    /// `max_age` of their stream.
     pub expiring: u64,
     /// Messages that were damaged in the broker's store. After a restore they become dead letters.
     pub damaged: Vec<DamagedMessages>,
@@ -85,7 +96,8 @@ pub struct DamagedMessages {
     pub last: u64,
 }
 
-/// Reads a whole backup, and changes nothing. `progress` is told now and then how many messages were read.
+/// Reads a whole backup, and changes nothing. `progress` is told now and then how many messages
+/// were read.
 ///
 /// # Errors
 /// [`RestoreError`]
@@ -96,10 +108,15 @@ pub fn check(backup: Backup<impl Read>, progress: &dyn Fn(u64)) -> Result<Conten
 /// What the data directory of a backup takes at least. Only [`check`] knows the rest.
 #[must_use]
 pub fn least_disk_bytes(manifest: &Manifest) -> u64 {
-    manifest.messages.saturating_mul(MESSAGE_BYTES_MIN).saturating_add(manifest.bytes).saturating_add(BASE_BYTES)
+    manifest
+        .messages
+        .saturating_mul(MESSAGE_BYTES_MIN)
+        .saturating_add(manifest.bytes)
+        .saturating_add(BASE_BYTES)
 }
 
-/// A restore that has begun. No broker starts on its directory until a restore has ended, whatever fails from now on.
+/// A restore that has begun. No broker starts on its directory until a restore has ended, whatever
+/// fails from now on.
 pub struct Restore {
     replacement: Replacement,
     /// What the disk had free at the beginning, in bytes.
@@ -125,11 +142,13 @@ impl Restore {
         }
         let lock = store::lock(&data_dir.join("store"))?;
         let has_store = !store::has_nothing(&data_dir.join("store").join(store::FILE));
-        if has_store || has_segments(&data_dir.join("journal")) || cluster::has_node_files(data_dir) {
+        if has_store || has_segments(&data_dir.join("journal")) || cluster::has_node_files(data_dir)
+        {
             return Err(RestoreError::Occupied(data_dir.to_owned()));
         }
         let replacement = Replacement::begin(data_dir, Purpose::Restore)?;
-        let free = rustix::fs::statvfs(data_dir).map_or(u64::MAX, |disk| disk.f_bavail.saturating_mul(disk.f_frsize));
+        let free = rustix::fs::statvfs(data_dir)
+            .map_or(u64::MAX, |disk| disk.f_bavail.saturating_mul(disk.f_frsize));
         Ok(Restore { replacement, free, _lock: Box::new(lock) })
     }
 
@@ -138,23 +157,35 @@ impl Restore {
     /// # Errors
     /// [`RestoreError::NoRoom`]
     pub fn check_room(&self, needed: u64) -> Result<(), RestoreError> {
-        if needed > self.free { Err(RestoreError::NoRoom { needed, free: self.free }) } else { Ok(()) }
+        if needed > self.free {
+            Err(RestoreError::NoRoom { needed, free: self.free })
+        } else {
+            Ok(())
+        }
     }
 
-    /// Makes the directory that of a broker that runs alone and has this data. If the data does not fit, the rest of the backup is only
-    /// read, so that the error names the whole size.
+    /// Makes the directory that of a broker that runs alone and has this data. If the data does not
+    /// fit, the rest of the backup is only read, so that the error names the whole size.
     ///
     /// # Errors
     /// [`RestoreError`]
-    pub fn fill(self, backup: Backup<impl Read>, schedules: Schedules, progress: &dyn Fn(u64)) -> Result<Contents, RestoreError> {
+    pub fn fill(
+        self,
+        backup: Backup<impl Read>,
+        schedules: Schedules,
+        progress: &dyn Fn(u64),
+    ) -> Result<Contents, RestoreError> {
         let may_fit = least_disk_bytes(&backup.manifest) <= self.free;
-        let mut builder = may_fit.then(|| Builder::begin(&self.replacement.store_dir())).transpose()?;
-        let (contents, state) = read(backup, progress, |piece| match builder.as_mut().map(|builder| builder.add(piece)) {
-            Some(Err(StoreError::Full { .. })) => {
-                builder = None;
-                Ok(())
+        let mut builder =
+            may_fit.then(|| Builder::begin(&self.replacement.store_dir())).transpose()?;
+        let (contents, state) = read(backup, progress, |piece| {
+            match builder.as_mut().map(|builder| builder.add(piece)) {
+                Some(Err(StoreError::Full { .. })) => {
+                    builder = None;
+                    Ok(())
+                }
+                added => added.unwrap_or(Ok(())),
             }
-            added => added.unwrap_or(Ok(())),
         })?;
         let no_room = || RestoreError::NoRoom { needed: contents.disk_bytes, free: self.free };
         let builder = builder.ok_or_else(no_room)?;
@@ -165,7 +196,11 @@ impl Restore {
             Ok(store)
         });
         let store = built.map_err(|error| match error {
-            StoreError::Full { .. } | StoreError::NewJournal(_) if contents.disk_bytes > self.free => no_room(),
+            StoreError::Full { .. } | StoreError::NewJournal(_)
+                if contents.disk_bytes > self.free =>
+            {
+                no_room()
+            }
             error => error.into(),
         })?;
         self.replacement.commit(store, None)?;
@@ -222,7 +257,9 @@ impl Sound {
     }
 
     fn has(&self, key: MessageKey) -> bool {
-        self.0.get(self.0.partition_point(|run| run.end <= key)).is_some_and(|run| run.contains(&key))
+        self.0
+            .get(self.0.partition_point(|run| run.end <= key))
+            .is_some_and(|run| run.contains(&key))
     }
 }
 
@@ -231,10 +268,16 @@ fn positions(queue: &Queue) -> impl Iterator<Item = u64> {
 }
 
 fn expiring(queue: &Queue, now: u64) -> u64 {
-    let age = Some(queue.options.max_age_ms).filter(|age| *age != 0 && queue.options.mode == qwerq_core::options::Mode::Stream);
+    let age = Some(queue.options.max_age_ms)
+        .filter(|age| *age != 0 && queue.options.mode == qwerq_core::options::Mode::Stream);
     let stored = positions(queue).filter_map(|seq| queue.messages().get(seq));
-    let stored = stored.filter(|facts| facts.is_expired(now) || age.is_some_and(|age| facts.at.saturating_add(age) <= now));
-    let due = queue.delayed().due(now).filter(|(_, message)| (1..=now).contains(&message.properties.expires_at));
+    let stored = stored.filter(|facts| {
+        facts.is_expired(now) || age.is_some_and(|age| facts.at.saturating_add(age) <= now)
+    });
+    let due = queue
+        .delayed()
+        .due(now)
+        .filter(|(_, message)| (1..=now).contains(&message.properties.expires_at));
     (stored.count() + due.count()) as u64
 }
 
@@ -243,11 +286,19 @@ fn damaged(queue: &Queue, sound: &Sound) -> Vec<DamagedMessages> {
     let live = positions(queue).map(|seq| (MessageKey::LIVE, seq));
     let delayed = queue.delayed().iter().map(|(key, _)| (MessageKey::DELAYED, key.number));
     let mut runs: Vec<DamagedMessages> = Vec::new();
-    for (space, number) in live.chain(delayed).filter(|&(space, number)| !sound.has(MessageKey { queue: queue.id.0, space, number })) {
+    for (space, number) in live
+        .chain(delayed)
+        .filter(|&(space, number)| !sound.has(MessageKey { queue: queue.id.0, space, number }))
+    {
         let delayed = space == MessageKey::DELAYED;
         match runs.last_mut() {
             Some(run) if run.delayed == delayed && run.last + 1 == number => run.last = number,
-            _ => runs.push(DamagedMessages { queue: queue.name.to_string(), delayed, first: number, last: number }),
+            _ => runs.push(DamagedMessages {
+                queue: queue.name.to_string(),
+                delayed,
+                first: number,
+                last: number,
+            }),
         }
     }
     runs
@@ -269,10 +320,19 @@ mod tests {
         for key in OPTIONAL.into_iter().chain([&b"C"[..]]) {
             builder.add(Piece::Row(key, b"of a later format")).unwrap();
         }
-        builder.add(Piece::Message(MessageKey { queue: 0, space: 0, number: 4 }, b"a message")).unwrap();
+        builder
+            .add(Piece::Message(MessageKey { queue: 0, space: 0, number: 4 }, b"a message"))
+            .unwrap();
         let snapshot = builder.finish(Applied::default()).unwrap().snapshot().unwrap();
-        let manifest =
-            Manifest { format: 1, created_at_ms: 5, broker_version: "1".to_owned(), cluster_id: None, queues: 0, messages: 1, bytes: 9 };
+        let manifest = Manifest {
+            format: 1,
+            created_at_ms: 5,
+            broker_version: "1".to_owned(),
+            cluster_id: None,
+            queues: 0,
+            messages: 1,
+            bytes: 9,
+        };
         let mut file = Vec::new();
         let end = backup::write(&manifest, &snapshot, |record| {
             file.extend(record);
@@ -288,8 +348,14 @@ mod tests {
     #[test]
     fn optional_rows_pass_through_a_backup_and_the_row_of_a_cluster_does_not() {
         let home = tempfile::tempdir().unwrap();
-        Restore::begin(home.path()).unwrap().fill(Backup::open(&file()[..]).unwrap(), Schedules::CatchUp, &|_| {}).unwrap();
-        let snapshot = Store::open(&home.path().join("store"), StoreOptions::default()).unwrap().snapshot().unwrap();
+        Restore::begin(home.path())
+            .unwrap()
+            .fill(Backup::open(&file()[..]).unwrap(), Schedules::CatchUp, &|_| {})
+            .unwrap();
+        let snapshot = Store::open(&home.path().join("store"), StoreOptions::default())
+            .unwrap()
+            .snapshot()
+            .unwrap();
         for key in OPTIONAL {
             assert_eq!(snapshot.row(key).unwrap(), Some(&b"of a later format"[..]));
         }
@@ -308,6 +374,9 @@ mod tests {
             assert!(checked(&changed).unwrap_err().to_string().contains("at byte"), "byte {at}");
         }
         let twice = checked(&file.repeat(2)).unwrap_err().to_string();
-        assert_eq!(twice, format!("it is damaged at byte {}: other bytes follow the end record", file.len()));
+        assert_eq!(
+            twice,
+            format!("it is damaged at byte {}: other bytes follow the end record", file.len())
+        );
     }
 }

@@ -31,7 +31,9 @@ use qwerq_contracts::registry::Registry;
 #[derive(Debug, thiserror::Error)]
 pub enum ServeError {
     /// A port cannot be bound.
-    #[error("cannot listen on {address}; is another broker running? Choose another port with {flag}")]
+    #[error(
+        "cannot listen on {address}; is another broker running? Choose another port with {flag}"
+    )]
     Listen {
         /// The address.
         address: SocketAddr,
@@ -89,7 +91,8 @@ impl Addresses {
     }
 }
 
-/// What must be done before clients are served, by [`Broker::connect_for_setup`]. It says whether it has succeeded.
+/// What must be done before clients are served, by [`Broker::connect_for_setup`]. It says whether
+/// it has succeeded.
 pub type Setup<'a> = Box<dyn FnOnce(Broker) -> Boxed<'a, bool> + 'a>;
 
 type Boxed<'a, T> = Pin<Box<dyn Future<Output = T> + 'a>>;
@@ -107,9 +110,11 @@ pub async fn serve(
     serve_after(None, config, front_ends, on_ready, stop).await
 }
 
-/// Like [`serve`], but the broker is ready only after `setup`. If that fails, the broker stops in order.
+/// Like [`serve`], but the broker is ready only after `setup`. If that fails, the broker stops in
+/// order.
 ///
-/// A node of a cluster calls `on_ready` before the set-up, which needs a leader: the other nodes may start only after that call.
+/// A node of a cluster calls `on_ready` before the set-up, which needs a leader: the other nodes
+/// may start only after that call.
 ///
 /// # Errors
 /// As [`serve`].
@@ -123,7 +128,8 @@ pub async fn serve_after<'a>(
     boxed(setup, config, front_ends, Box::new(on_ready), Box::pin(stop)).await
 }
 
-/// A plain function, so that the broker's tasks are compiled once, and with the optimisation of this crate.
+/// A plain function, so that the broker's tasks are compiled once, and with the optimisation of
+/// this crate.
 #[inline(never)]
 fn boxed<'a>(
     setup: Option<Setup<'a>>,
@@ -147,14 +153,27 @@ async fn serve_until_stopped(
     let registry = Arc::new(Registry::new());
     let policies = Arc::new(Policies::new(config.schema_mode));
     let max_message_bytes = config.queue_defaults.max_message_bytes;
-    let calls = Arc::new(Calls::new(Arc::clone(&registry), Arc::clone(&policies), Arc::clone(&metrics), max_message_bytes));
-    let tokens = Arc::new(Tokens::new(config.auth_token.as_ref().map(|token| token.expose()), config.tokens.clone()));
-    let protect = |files: Option<TlsConfig>, peers| files.map(|files| Tls::start(files, peers, Arc::clone(&metrics))).transpose();
+    let calls = Arc::new(Calls::new(
+        Arc::clone(&registry),
+        Arc::clone(&policies),
+        Arc::clone(&metrics),
+        max_message_bytes,
+    ));
+    let tokens = Arc::new(Tokens::new(
+        config.auth_token.as_ref().map(|token| token.expose()),
+        config.tokens.clone(),
+    ));
+    let protect = |files: Option<TlsConfig>, peers| {
+        files.map(|files| Tls::start(files, peers, Arc::clone(&metrics))).transpose()
+    };
     let tls = protect(config.tls.clone(), Peers::Clients)?;
-    let tls_of_nodes = protect(config.cluster.as_ref().and_then(|cluster| cluster.tls.clone()), Peers::Nodes)?;
-    // The ports are taken before recovery, so that a second broker fails at once; they answer when it is done.
+    let tls_of_nodes =
+        protect(config.cluster.as_ref().and_then(|cluster| cluster.tls.clone()), Peers::Nodes)?;
+    // The ports are taken before recovery, so that a second broker fails at once; they answer when
+    // it is done.
     let broker_listener = listen(SocketAddr::new(config.bind, config.port), "--port").await?;
-    let mut addresses = Addresses { broker: address_of(&broker_listener)?, front_ends: Vec::new(), cluster: None };
+    let mut addresses =
+        Addresses { broker: address_of(&broker_listener)?, front_ends: Vec::new(), cluster: None };
     let mut listeners = Vec::new();
     for front_end in &front_ends {
         let listener = listen(SocketAddr::new(config.bind, front_end.port), front_end.flag).await?;
@@ -164,15 +183,30 @@ async fn serve_until_stopped(
 
     let (commands, inbox) = std::sync::mpsc::channel();
     let (stop_sender, stop_receiver) = watch::channel(None);
-    let tracer = config.otlp_endpoint.clone().map(|endpoint| Tracer::start(endpoint, Arc::clone(&metrics)));
+    let tracer =
+        config.otlp_endpoint.clone().map(|endpoint| Tracer::start(endpoint, Arc::clone(&metrics)));
     let reserve = Arc::new(Reserve::of(&config.data_dir));
     let (node, cluster) = match &config.cluster {
         Some(cluster) => {
             let listener = listen(cluster.bind, "--cluster-bind").await?;
             addresses.cluster = Some(address_of(&listener)?);
-            let ports = addresses.front_ends.iter().map(|(name, address)| ((*name).to_owned(), address.port()));
-            let offered = FrontEnds::new(ports.chain([(PROTOCOL_PORT.to_owned(), addresses.broker.port())]).collect(), tls.clone());
-            let (node, cluster) = become_node(&config, cluster, listener, tls_of_nodes.clone(), &addresses, offered, &metrics)?;
+            let ports = addresses
+                .front_ends
+                .iter()
+                .map(|(name, address)| ((*name).to_owned(), address.port()));
+            let offered = FrontEnds::new(
+                ports.chain([(PROTOCOL_PORT.to_owned(), addresses.broker.port())]).collect(),
+                tls.clone(),
+            );
+            let (node, cluster) = become_node(
+                &config,
+                cluster,
+                listener,
+                tls_of_nodes.clone(),
+                &addresses,
+                offered,
+                &metrics,
+            )?;
             (Some(Arc::new(node.with_reserve(&reserve))), Some(cluster))
         }
         None => (None, None),
@@ -189,7 +223,8 @@ async fn serve_until_stopped(
         cluster.clone(),
         commands.clone(),
     ));
-    let threads: Result<Vec<Threads>, _> = front_ends.iter().map(|front_end| Threads::start(front_end.name)).collect();
+    let threads: Result<Vec<Threads>, _> =
+        front_ends.iter().map(|front_end| Threads::start(front_end.name)).collect();
     let threads = threads.map_err(|_| ServeError::Lost { what: "threads for HTTP" })?;
     let parts = Parts {
         config: Arc::clone(&config),
@@ -206,7 +241,8 @@ async fn serve_until_stopped(
         cluster: cluster.clone(),
     };
     let starting = tokio::task::spawn_blocking(move || Started::start(parts, inbox));
-    // Front ends start while recovery waits for the disk. They answer at once, so that probes can tell a slow start from a hung process.
+    // Front ends start while recovery waits for the disk. They answer at once, so that probes can
+    // tell a slow start from a hung process.
     let mut serving = Vec::new();
     for ((front_end, listener), threads) in front_ends.into_iter().zip(listeners).zip(&threads) {
         let task = threads.run(front_end, listener, &shared, stopped(stop_receiver.clone()));
@@ -215,13 +251,17 @@ async fn serve_until_stopped(
     let started = tokio::select! {
         started = starting => started,
         () = &mut stop => {
-            // Recovery may take longer than an engine waits, and ends with the process as it would with a kill.
+            // Recovery may take longer than an engine waits, and ends with the process as it would
+            // with a kill.
             reserve.stop_waiting();
-            tracing::info!("stopping before the stored data was read; the next start reads it from the beginning");
+            tracing::info!("stopping before the stored data was read; the next start reads it \
+                from the beginning");
             return Ok(());
         }
     };
-    let shard = started.map_err(|_| ServeError::Lost { what: "starting thread" })?.map_err(|error| not_started(&config, error))?;
+    let shard = started
+        .map_err(|_| ServeError::Lost { what: "starting thread" })?
+        .map_err(|error| not_started(&config, error))?;
     let (ended, shard_ended) = oneshot::channel();
     let run = move || {
         // The receiver is gone only when the process is ending.
@@ -240,8 +280,9 @@ async fn serve_until_stopped(
     if !config.bind.is_loopback() && tokens.are_none() {
         tracing::warn!(
             bind = %config.bind,
-            "THE BROKER IS OPEN: everybody who reaches this address can read, write and delete every queue; set --auth-token-file or \
-             QWERQ_AUTH_TOKEN, or make tokens with `qwer-q token create`"
+            "THE BROKER IS OPEN: everybody who reaches this address can read, write and delete \
+             every queue; set --auth-token-file or QWERQ_AUTH_TOKEN, or make tokens with `qwer-q \
+             token create`"
         );
     }
     let mut connections = None;
@@ -270,7 +311,9 @@ async fn serve_until_stopped(
             _ = timeout(HAND_OVER, cluster.hand_over()) => {}
         }
     }
-    tracing::info!("stopping: the broker takes no new connections, and finishes what is in progress");
+    tracing::info!(
+        "stopping: the broker takes no new connections, and finishes what is in progress"
+    );
     calls.drain();
     let goaway = Instant::now();
     let until = (told + DRAIN).max(goaway + DRAIN_MIN);
@@ -297,7 +340,8 @@ async fn serve_until_stopped(
             let _ = task.await;
         }
     };
-    let answered = timeout_at((goaway + FRONT_END_DRAIN).max(Instant::now() + LAST_ANSWERS), served);
+    let answered =
+        timeout_at((goaway + FRONT_END_DRAIN).max(Instant::now() + LAST_ANSWERS), served);
     let history = outcome.as_mut().ok().and_then(|ended| ended.as_mut().ok()?.take());
     let ((), _, ()) = tokio::join!(flushed, answered, save(history));
     match outcome {
@@ -306,8 +350,13 @@ async fn serve_until_stopped(
     }
 }
 
-/// Runs the set-up, and calls `open` when the port of the binary protocol is to accept. Says whether the broker is ready.
-async fn become_ready(setup: Option<Setup<'_>>, shared: &Arc<net::Shared>, open: impl FnOnce()) -> bool {
+/// Runs the set-up, and calls `open` when the port of the binary protocol is to accept. Says
+/// whether the broker is ready.
+async fn become_ready(
+    setup: Option<Setup<'_>>,
+    shared: &Arc<net::Shared>,
+    open: impl FnOnce(),
+) -> bool {
     let mut open = Some(open);
     if let Some(setup) = setup {
         if let Some(open) = open.take_if(|_| shared.cluster.is_some()) {
@@ -333,7 +382,9 @@ async fn save(history: Option<Unsaved>) {
         drop(saving);
     });
     if thread.is_err() || timeout(LAST_ANSWERS, saved).await.is_err() {
-        tracing::warn!("the broker stops before it has saved the history of figures; no message is affected");
+        tracing::warn!(
+            "the broker stops before it has saved the history of figures; no message is affected"
+        );
     }
 }
 
@@ -343,7 +394,9 @@ fn run_shard(started: Started) -> Result<Option<Unsaved>, Fault> {
     loop {
         ended = match ended {
             Ended::Stopped(history) => return Ok(history),
-            Ended::Replaced(parts, commands) => Shard::start(parts, commands).map_err(|error| Fault::Restart(Box::new(error)))?.run()?,
+            Ended::Replaced(parts, commands) => Shard::start(parts, commands)
+                .map_err(|error| Fault::Restart(Box::new(error)))?
+                .run()?,
         };
     }
 }
@@ -360,15 +413,32 @@ fn become_node(
 ) -> Result<(Node, Cluster), ServeError> {
     let lost = || ServeError::Lost { what: "listening socket" };
     let port = ports.cluster.ok_or_else(lost)?.port();
-    let http = ports.front_end(HTTP).ok_or(ServeError::Lost { what: "HTTP port, which a node of a cluster needs" })?;
+    let http = ports
+        .front_end(HTTP)
+        .ok_or(ServeError::Lost { what: "HTTP port, which a node of a cluster needs" })?;
     let listener = listener.into_std().map_err(|_| lost())?;
     let address = cluster.address(port, ports.broker.port(), http.port());
-    tracing::info!(node = cluster.node_id, raft = address.raft, client = address.client, http = address.http, "a node of a cluster");
+    tracing::info!(
+        node = cluster.node_id,
+        raft = address.raft,
+        client = address.client,
+        http = address.http,
+        "a node of a cluster"
+    );
     let endpoints = Endpoints { listener, address, front_ends };
-    let node = Node::new(cluster.clone(), &config.data_dir, config.auth_token.clone(), tls, endpoints, Arc::clone(metrics));
+    let node = Node::new(
+        cluster.clone(),
+        &config.data_dir,
+        config.auth_token.clone(),
+        tls,
+        endpoints,
+        Arc::clone(metrics),
+    );
     node.map_err(|source| ServeError::Start {
         directory: cluster.dir.clone(),
-        source: Box::new(Fault::Io { action: "opening the cluster's directory".to_owned(), source }.into()),
+        source: Box::new(
+            Fault::Io { action: "opening the cluster's directory".to_owned(), source }.into(),
+        ),
     })
 }
 
@@ -380,7 +450,10 @@ fn not_started(config: &Config, error: StartError) -> ServeError {
     }
 }
 
-fn failed(config: &Config, outcome: Result<Result<Option<Unsaved>, Fault>, oneshot::error::RecvError>) -> ServeError {
+fn failed(
+    config: &Config,
+    outcome: Result<Result<Option<Unsaved>, Fault>, oneshot::error::RecvError>,
+) -> ServeError {
     match outcome {
         Ok(Err(Fault::Restart(source))) => not_started(config, *source),
         Ok(Err(fault)) => ServeError::Fault(Box::new(fault)),

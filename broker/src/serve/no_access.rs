@@ -1,5 +1,5 @@
-//! Explains a permission error in the data directory. The error names one file, but the usual cause is the owner of all of them, for
-//! example after a change of a container's user.
+//! Explains a permission error in the data directory. The error names one file, but the usual cause
+//! is the owner of all of them, for example after a change of a container's user.
 
 use std::io;
 use std::os::unix::fs::MetadataExt;
@@ -24,11 +24,16 @@ impl NoAccess {
     /// `None`: the error has another cause, or there is no such directory yet.
     pub(super) fn of(directory: &Path, error: &StartError) -> Option<NoAccess> {
         let (path, source) = match error {
-            StartError::Store(StoreError::NotWritable { path, source, .. } | StoreError::Io { path, source, .. }) => (path.clone(), source),
+            StartError::Store(
+                StoreError::NotWritable { path, source, .. } | StoreError::Io { path, source, .. },
+            ) => (path.clone(), source),
             StartError::Journal(JournalError::Io { file, source, .. }) => (file.into(), source),
             _ => return None,
         };
-        let is_refusal = matches!(source.kind(), io::ErrorKind::PermissionDenied | io::ErrorKind::ReadOnlyFilesystem);
+        let is_refusal = matches!(
+            source.kind(),
+            io::ErrorKind::PermissionDenied | io::ErrorKind::ReadOnlyFilesystem
+        );
         if !is_refusal || !directory.is_dir() {
             return None;
         }
@@ -36,9 +41,13 @@ impl NoAccess {
         let remedy = match source.kind() {
             io::ErrorKind::ReadOnlyFilesystem => "mount that file system for writing".to_owned(),
             _ if has_other_owner(directory, uid) => {
-                format!("make that user the owner of the whole data directory (chown -R {uid} {shown})")
+                format!(
+                    "make that user the owner of the whole data directory (chown -R {uid} {shown})"
+                )
             }
-            _ => format!("let its owner read and write the whole data directory (chmod -R u+rwX {shown})"),
+            _ => format!(
+                "let its owner read and write the whole data directory (chmod -R u+rwX {shown})"
+            ),
         };
         Some(NoAccess { uid, path, why: source.to_string(), remedy })
     }
@@ -48,5 +57,11 @@ impl NoAccess {
 fn has_other_owner(path: &Path, uid: u32) -> bool {
     let is_other = path.symlink_metadata().is_ok_and(|metadata| metadata.uid() != uid);
     // What cannot be listed tells by its own owner.
-    is_other || path.read_dir().into_iter().flatten().flatten().any(|entry| has_other_owner(&entry.path(), uid))
+    is_other
+        || path
+            .read_dir()
+            .into_iter()
+            .flatten()
+            .flatten()
+            .any(|entry| has_other_owner(&entry.path(), uid))
 }

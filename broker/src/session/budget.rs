@@ -1,8 +1,9 @@
 //! The memory budget for requests that are not stored yet, and for replies that are not read yet.
 //!
-//! Each connection has an allowance (`ALLOWANCE_BYTES`), so that small requests never wait. Memory beyond it comes from a pool that all
-//! connections share. A request waits for a permit, and a reply is begun only while its pool is not full. A stalled connection closes
-//! itself when others need its memory; see `net/connection.rs`.
+//! Each connection has an allowance (`ALLOWANCE_BYTES`), so that small requests never wait. Memory
+//! beyond it comes from a pool that all connections share. A request waits for a permit, and a
+//! reply is begun only while its pool is not full. A stalled connection closes itself when others
+//! need its memory; see `net/connection.rs`.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
@@ -21,18 +22,24 @@ const LOOK_AGAIN: Duration = Duration::from_millis(10);
 pub struct Budget {
     /// Requests that are being read or were not answered yet.
     pub(crate) requests: Arc<Pool>,
-    /// The requests in the shard's inbox. The others wait outside, so that a small request has few before it.
+    /// The requests in the shard's inbox. The others wait outside, so that a small request has few
+    /// before it.
     pub(crate) at_shard: Arc<Pool>,
     /// Answers and deliveries that were not read yet.
     pub(crate) answers: Arc<Pool>,
 }
 
 impl Budget {
-    /// Pools that hold about `bytes` together. An answer is made whole once it is begun, so a part is left for those.
+    /// Pools that hold about `bytes` together. An answer is made whole once it is begun, so a part
+    /// is left for those.
     #[must_use]
     pub fn new(bytes: u64) -> Budget {
         let pool = |bytes| Arc::new(Pool::new(bytes));
-        Budget { requests: pool(bytes / 2), at_shard: pool(AT_SHARD_BYTES), answers: pool(bytes / 4) }
+        Budget {
+            requests: pool(bytes / 2),
+            at_shard: pool(AT_SHARD_BYTES),
+            answers: pool(bytes / 4),
+        }
     }
 
     /// Takes memory for a request. It waits in line until there is enough.
@@ -75,10 +82,17 @@ pub(crate) struct Pool {
 
 impl Pool {
     fn new(limit: u64) -> Pool {
-        Pool { limit: signed(limit), used: AtomicI64::new(0), line: Mutex::new(()), wanted: AtomicBool::new(false), room: Notify::new() }
+        Pool {
+            limit: signed(limit),
+            used: AtomicI64::new(0),
+            line: Mutex::new(()),
+            wanted: AtomicBool::new(false),
+            room: Notify::new(),
+        }
     }
 
-    /// Reserves memory, and waits in FIFO order until there is enough. A request that is larger than the pool gets all of it.
+    /// Reserves memory, and waits in FIFO order until there is enough. A request that is larger
+    /// than the pool gets all of it.
     pub(crate) async fn take(self: &Arc<Pool>, bytes: u64) -> MemoryPermit {
         if self.is_wanted() || !self.try_take(bytes) {
             let _first = self.line.lock().await;
@@ -91,7 +105,10 @@ impl Pool {
     }
 
     fn try_take(&self, bytes: u64) -> bool {
-        let taken = |used: i64| (used <= 0 || used.saturating_add(signed(bytes)) <= self.limit).then(|| used.saturating_add(signed(bytes)));
+        let taken = |used: i64| {
+            (used <= 0 || used.saturating_add(signed(bytes)) <= self.limit)
+                .then(|| used.saturating_add(signed(bytes)))
+        };
         self.used.fetch_update(Ordering::SeqCst, Ordering::SeqCst, taken).is_ok()
     }
 
@@ -158,7 +175,8 @@ impl MemoryPermit {
         self.bytes -= less;
     }
 
-    /// Reserves more, and waits while the pool is over its limit. It bypasses the queue, because the waiters may wait for this permit.
+    /// Reserves more, and waits while the pool is over its limit. It bypasses the queue, because
+    /// the waiters may wait for this permit.
     pub async fn take_more(&mut self, bytes: u64) {
         while self.pool.used.load(Ordering::SeqCst) > self.pool.limit.max(signed(self.bytes)) {
             sleep(LOOK_AGAIN).await;

@@ -53,6 +53,10 @@ impl fmt::Display for Caller {
 impl Caller {
     /// A caller with all rights.
     pub(crate) fn in_tests() -> Arc<Caller> {
-        Arc::new(Caller { who: Who::Anybody(Arc::default()), peer: "a test".into(), way: Way::Protocol })
+        Arc::new(Caller {
+            who: Who::Anybody(Arc::default()),
+            peer: "a test".into(),
+            way: Way::Protocol,
+        })
     }
 }

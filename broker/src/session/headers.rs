@@ -13,7 +13,8 @@ pub(crate) fn check_headers(headers: &[wire::Header]) -> Result<(), wire::Error>
         return Ok(());
     }
     if headers.len() > HEADERS_MAX {
-        return Err(ErrorCode::InvalidHeader.with(format!("{} headers, at most {HEADERS_MAX} are allowed", headers.len())));
+        return Err(ErrorCode::InvalidHeader
+            .with(format!("{} headers, at most {HEADERS_MAX} are allowed", headers.len())));
     }
     let mut bytes = 0;
     for (at, header) in headers.iter().enumerate() {
@@ -23,18 +24,25 @@ pub(crate) fn check_headers(headers: &[wire::Header]) -> Result<(), wire::Error>
         }
         if header.name.starts_with(RESERVED_HEADER) {
             return Err(ErrorCode::InvalidHeader
-                .with(format!("header `{}`: names that start with `qwerq-` are the broker's", excerpt(&header.name)))
+                .with(format!(
+                    "header `{}`: names that start with `qwerq-` are the broker's",
+                    excerpt(&header.name)
+                ))
                 .detail("header", &header.name));
         }
         // There are few enough to compare each with each.
         if headers[..at].iter().any(|other| other.name == header.name) {
             return Err(ErrorCode::InvalidHeader
-                .with(format!("header `{}` is given twice; a message has one value for each name", excerpt(&header.name)))
+                .with(format!(
+                    "header `{}` is given twice; a message has one value for each name",
+                    excerpt(&header.name)
+                ))
                 .detail("header", &header.name));
         }
     }
     if bytes > HEADER_BYTES_MAX {
-        return Err(ErrorCode::InvalidHeader.with(format!("headers of {bytes} bytes, at most {HEADER_BYTES_MAX} are allowed")));
+        return Err(ErrorCode::InvalidHeader
+            .with(format!("headers of {bytes} bytes, at most {HEADER_BYTES_MAX} are allowed")));
     }
     Ok(())
 }
@@ -44,7 +52,13 @@ mod tests {
     use super::*;
 
     fn headers_of(headers: &[(&str, &str)]) -> Vec<wire::Header> {
-        headers.iter().map(|(name, value)| wire::Header { name: (*name).to_owned(), value: (*value).to_owned() }).collect()
+        headers
+            .iter()
+            .map(|(name, value)| wire::Header {
+                name: (*name).to_owned(),
+                value: (*value).to_owned(),
+            })
+            .collect()
     }
 
     #[test]

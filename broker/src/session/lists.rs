@@ -1,8 +1,9 @@
-//! The lists that requests can have, and their limits. The broker counts a list before it decodes it, because an entry of two bytes in a
-//! frame takes up to some hundred in memory.
+//! The lists that requests can have, and their limits. The broker counts a list before it decodes
+//! it, because an entry of two bytes in a frame takes up to some hundred in memory.
 //!
-//! It does not know what an entry means: stricter rules stand beside the code that uses a list. A new list of a request needs a row in
-//! [`check`]. tests/http/bounds/ sends every list of wire.proto with millions of entries.
+//! It does not know what an entry means: stricter rules stand beside the code that uses a list. A
+//! new list of a request needs a row in [`check`]. tests/http/bounds/ sends every list of
+//! wire.proto with millions of entries.
 
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 use qwerq_proto::{ErrorCode, LEASE_ID_BYTES, MAX_FRAME_BYTES, Opcode, wire};
@@ -31,7 +32,11 @@ impl List {
     const HEADERS: List = List { name: "headers", path: &[2, 2], max: PUBLISH_HEADERS_MAX };
 
     /// As many as a frame can hold of real ones, because clients renew all their leases at once.
-    const LEASES: List = List { name: "lease ids", path: &[1], max: MAX_FRAME_BYTES as usize / (LEASE_ID_BYTES + ENTRY_BYTES_MIN) };
+    const LEASES: List = List {
+        name: "lease ids",
+        path: &[1],
+        max: MAX_FRAME_BYTES as usize / (LEASE_ID_BYTES + ENTRY_BYTES_MIN),
+    };
 
     const fn of(name: &'static str, path: &'static [u32]) -> List {
         List { name, path, max: LIST_ENTRIES_MAX }
@@ -43,7 +48,10 @@ impl List {
         match entries {
             entries if entries <= max => Ok(entries),
             entries => {
-                let text = format!("{entries} {name}, at most {max} fit one {}; send fewer", opcode.name());
+                let text = format!(
+                    "{entries} {name}, at most {max} fit one {}; send fewer",
+                    opcode.name()
+                );
                 Err(ErrorCode::InvalidArgument.with(text).detail("limit", max))
             }
         }
@@ -57,22 +65,39 @@ impl List {
 #[inline]
 pub(crate) fn check(opcode: Opcode, request: &[u8]) -> Result<(), wire::Error> {
     let lists: &[List] = match opcode {
-        Opcode::Ack | Opcode::Nack | Opcode::Reject | Opcode::Release | Opcode::ExtendVisibility => &[List::LEASES],
+        Opcode::Ack
+        | Opcode::Nack
+        | Opcode::Reject
+        | Opcode::Release
+        | Opcode::ExtendVisibility => &[List::LEASES],
         Opcode::Consume => const { &[List::of("fields", &[11, 1])] },
         Opcode::Fetch => const { &[List::of("fields", &[9, 1])] },
         Opcode::Call => const { &[List::of("headers", &[3])] },
         Opcode::Control => {
-            const { &[List::of("names of options", &[6, 2]), List::of("groups", &[8]), List::of("names of options", &[8, 2, 2])] }
+            const {
+                &[
+                    List::of("names of options", &[6, 2]),
+                    List::of("groups", &[8]),
+                    List::of("names of options", &[8, 2, 2]),
+                ]
+            }
         }
-        Opcode::ChangePreview => const { &[List::of("groups", &[2]), List::of("names of options", &[2, 2, 2])] },
-        Opcode::CallResponse => const { &[List::of("headers", &[3]), List::of("details", &[4, 4])] },
+        Opcode::ChangePreview => {
+            const { &[List::of("groups", &[2]), List::of("names of options", &[2, 2, 2])] }
+        }
+        Opcode::CallResponse => {
+            const { &[List::of("headers", &[3]), List::of("details", &[4, 4])] }
+        }
         Opcode::SchemaRegister => const { &[List::of("source files", &[5])] },
         Opcode::ScheduleCreate | Opcode::ScheduleUpdate => const { &[List::of("headers", &[8])] },
-        Opcode::QueueUpdate => const { &[List::of("labels", &[3]), List::of("names of labels", &[4])] },
+        Opcode::QueueUpdate => {
+            const { &[List::of("labels", &[3]), List::of("names of labels", &[4])] }
+        }
         Opcode::TokenCreate => const { &[List::of("rights", &[2])] },
         _ => &[],
     };
-    let mut may_be_too_long = lists.iter().filter(|list| request.len() > list.max * ENTRY_BYTES_MIN);
+    let mut may_be_too_long =
+        lists.iter().filter(|list| request.len() > list.max * ENTRY_BYTES_MIN);
     may_be_too_long.try_for_each(|list| list.limit(opcode, entries(request, list.path)).map(drop))
 }
 
@@ -108,7 +133,11 @@ fn each_entry(mut message: &[u8], wanted: u32, mut visit: impl FnMut(&[u8])) {
         } else {
             match decode_key(&mut message) {
                 Ok((field, WireType::LengthDelimited)) => field,
-                Ok((field, other)) if skip_field(other, field, &mut message, DecodeContext::default()).is_ok() => continue,
+                Ok((field, other))
+                    if skip_field(other, field, &mut message, DecodeContext::default()).is_ok() =>
+                {
+                    continue;
+                }
                 _ => return,
             }
         };
@@ -125,7 +154,9 @@ fn each_entry(mut message: &[u8], wanted: u32, mut visit: impl FnMut(&[u8])) {
 pub(super) fn delimited(mut bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     match *bytes {
         [length @ ..0x80, ref rest @ ..] => rest.split_at_checked(length.into()),
-        [low, high @ ..0x80, ref rest @ ..] => rest.split_at_checked(usize::from(low & 0x7f) | usize::from(high) << 7),
+        [low, high @ ..0x80, ref rest @ ..] => {
+            rest.split_at_checked(usize::from(low & 0x7f) | usize::from(high) << 7)
+        }
         _ => {
             let length = usize::try_from(decode_varint(&mut bytes).ok()?).ok()?;
             bytes.split_at_checked(length)
@@ -142,13 +173,26 @@ mod tests {
     #[test]
     fn entries_are_counted_without_decoding_them_and_unknown_fields_hide_none() {
         let headers = vec![wire::Header::default(); 3];
-        let item = wire::PublishItem { payload: vec![7; 200].into(), headers, ttl_ms: Some(300), ..wire::PublishItem::default() };
-        let publish = wire::Publish { queue: "orders".to_owned(), items: vec![item; 300], atomic: true, contract: vec![1; 32].into() };
+        let item = wire::PublishItem {
+            payload: vec![7; 200].into(),
+            headers,
+            ttl_ms: Some(300),
+            ..wire::PublishItem::default()
+        };
+        let publish = wire::Publish {
+            queue: "orders".to_owned(),
+            items: vec![item; 300],
+            atomic: true,
+            contract: vec![1; 32].into(),
+        };
         // Field 15 as a number of 32 bits, and as a group.
         let unknown = [0x7d, 0xff, 0xff, 0xff, 0xff, 0x7b, 0x12, 0, 0x7c];
         let encoded = [&unknown[..], &publish.encode_to_vec()].concat();
         assert_eq!(wire::Publish::decode(&*encoded).unwrap(), publish);
-        assert_eq!([List::ITEMS, List::HEADERS].map(|list| entries(&encoded, list.path)), [300, 900]);
+        assert_eq!(
+            [List::ITEMS, List::HEADERS].map(|list| entries(&encoded, list.path)),
+            [300, 900]
+        );
         assert_eq!(of_publish(&encoded), Ok((300, 900)));
         assert!(entries(&encoded[..encoded.len() / 2], List::ITEMS.path) < 300);
         assert_eq!(entries(&[0xff; 40], List::ITEMS.path), 0);

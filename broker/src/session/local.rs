@@ -1,6 +1,8 @@
-//! The requests that only a front end can make, and the right that each one needs. The protocol has no frames for them.
+//! The requests that only a front end can make, and the right that each one needs. The protocol has
+//! no frames for them.
 //!
-//! This module does not know what they do. `front_end/local_requests.rs` sends them, and says what comes back.
+//! This module does not know what they do. `front_end/local_requests.rs` sends them, and says what
+//! comes back.
 
 use bytes::Bytes;
 use qwerq_core::dispatch::Redemption;
@@ -22,7 +24,8 @@ pub struct QueueChange {
     pub labels: Vec<(String, Option<String>)>,
 }
 
-/// A fetch whose messages come with receipts and attachments. It takes a suspect as it takes other messages.
+/// A fetch whose messages come with receipts and attachments. It takes a suspect as it takes other
+/// messages.
 #[derive(Debug, Clone, Default)]
 pub struct Receive {
     /// The queue or stream. It must exist.
@@ -35,7 +38,8 @@ pub struct Receive {
     pub wait_ms: u64,
     /// `None`: as the options say. 0: the delivery counts, and the message is ready again at once.
     pub visibility_timeout_ms: Option<u64>,
-    /// Take several messages of one ordering key, in order. The key waits until all of them are settled or have come back.
+    /// Take several messages of one ordering key, in order. The key waits until all of them are
+    /// settled or have come back.
     pub runs: bool,
 }
 
@@ -52,8 +56,8 @@ pub struct Redeem {
     pub receipts: Vec<(Bytes, Redemption)>,
 }
 
-/// One step of moving the messages of a queue to other queues. Each message moves in one durable step, and its attempts begin at 1.
-/// A message that a consumer holds or has hidden stays.
+/// One step of moving the messages of a queue to other queues. Each message moves in one durable
+/// step, and its attempts begin at 1. A message that a consumer holds or has hidden stays.
 #[derive(Debug, Clone, Default)]
 pub struct MoveStep {
     /// The queue that has them.
@@ -102,16 +106,25 @@ impl LocalRequest {
             }
             LocalRequest::Redeem(redeem) => consuming(&redeem.queue, &redeem.group),
             // Only the shard knows the sources of dead letters, so it checks the right for those.
-            LocalRequest::Move(step) => {
-                Claim { besides: (!step.to.is_empty()).then_some((Right::Publish, &step.to)), ..claim(Right::Manage, &step.from) }
-            }
+            LocalRequest::Move(step) => Claim {
+                besides: (!step.to.is_empty()).then_some((Right::Publish, &step.to)),
+                ..claim(Right::Manage, &step.from)
+            },
         }
     }
 }
 
 /// The claim of a right for a whole queue.
 pub(crate) fn claim(right: Right, queue: &str) -> Claim<'_> {
-    Claim { need: Need::Right(right), queue, group: None, besides: None, items: &[], subscription: None, action: None }
+    Claim {
+        need: Need::Right(right),
+        queue,
+        group: None,
+        besides: None,
+        items: &[],
+        subscription: None,
+        action: None,
+    }
 }
 
 /// The claim of a consumer.
@@ -119,7 +132,8 @@ pub(crate) fn consuming<'a>(queue: &'a str, group: &'a str) -> Claim<'a> {
     Claim { group: Some(named_or_default(group)), ..claim(Right::Consume, queue) }
 }
 
-/// What a message in the FETCHED of a [`Receive`] has besides the fields of `Delivered`. Its `lease_id` is the receipt.
+/// What a message in the FETCHED of a [`Receive`] has besides the fields of `Delivered`. Its
+/// `lease_id` is the receipt.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct ReceivedFields {
     #[prost(bytes = "bytes", tag = "14")]

@@ -1,14 +1,17 @@
-//! Keeps costly value rules from holding up the other connections of a thread. It does not know what a rule is.
+//! Keeps costly value rules from holding up the other connections of a thread. It does not know
+//! what a rule is.
 
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::{Duration, Instant};
 
 use tokio::runtime::{Handle, RuntimeFlavor};
 
-/// The engine allows a payload steps in proportion to its size. Below this size they take about 10 ms at most.
+/// The engine allows a payload steps in proportion to its size. Below this size they take about 10
+/// ms at most.
 const LARGE_BYTES: usize = 8 << 10;
 
-/// Below this size they take about half a millisecond at most, and the clock would cost more than most rules.
+/// Below this size they take about half a millisecond at most, and the clock would cost more than
+/// most rules.
 const SMALL_BYTES: usize = 256;
 
 /// The time from which an evaluation is costly.
@@ -17,13 +20,18 @@ const COSTLY: Duration = Duration::from_micros(500);
 /// Cheap evaluations after which the rules of a contract count as cheap again.
 const CHEAP_IN_A_ROW: u16 = 64;
 
-/// How many more evaluations are offloaded, by the first byte of the contract's fingerprint. All connections share this, since one may
-/// carry only one message. Contracts that share a byte are only offloaded more often.
+/// How many more evaluations are offloaded, by the first byte of the contract's fingerprint. All
+/// connections share this, since one may carry only one message. Contracts that share a byte are
+/// only offloaded more often.
 static LEFT: [AtomicU16; 256] = [const { AtomicU16::new(0) }; 256];
 
-/// Evaluates the rules of a contract for a payload. If they were costly a short time ago, or the payload is large, another thread takes
-/// over the other tasks of this one meanwhile.
-pub(crate) fn offload<T>(fingerprint: &[u8; 32], payload: &[u8], evaluate: impl FnOnce() -> T) -> T {
+/// Evaluates the rules of a contract for a payload. If they were costly a short time ago, or the
+/// payload is large, another thread takes over the other tasks of this one meanwhile.
+pub(crate) fn offload<T>(
+    fingerprint: &[u8; 32],
+    payload: &[u8],
+    evaluate: impl FnOnce() -> T,
+) -> T {
     if payload.len() < SMALL_BYTES {
         return evaluate();
     }
@@ -39,6 +47,13 @@ pub(crate) fn offload<T>(fingerprint: &[u8; 32], payload: &[u8], evaluate: impl 
         }
         outcome
     };
-    let has_other_threads = || Handle::try_current().is_ok_and(|runtime| runtime.runtime_flavor() == RuntimeFlavor::MultiThread);
-    if (had > 0 || payload.len() >= LARGE_BYTES) && has_other_threads() { tokio::task::block_in_place(timed) } else { timed() }
+    let has_other_threads = || {
+        Handle::try_current()
+            .is_ok_and(|runtime| runtime.runtime_flavor() == RuntimeFlavor::MultiThread)
+    };
+    if (had > 0 || payload.len() >= LARGE_BYTES) && has_other_threads() {
+        tokio::task::block_in_place(timed)
+    } else {
+        timed()
+    }
 }

@@ -1,8 +1,9 @@
-//! The bytes that wait for a connection's writer. The shard appends whole frames and wakes the writer once a turn. If the writer is idle,
-//! a short answer goes to the socket without it, which saves a step between threads.
+//! The bytes that wait for a connection's writer. The shard appends whole frames and wakes the
+//! writer once a turn. If the writer is idle, a short answer goes to the socket without it, which
+//! saves a step between threads.
 //!
-//! It tracks how much the client has read. A client that does not read gets no further deliveries, and the broker stops reading from it.
-//! Its connection is closed when others need the memory.
+//! It tracks how much the client has read. A client that does not read gets no further deliveries,
+//! and the broker stops reading from it. Its connection is closed when others need the memory.
 
 use std::future::poll_fn;
 use std::os::fd::RawFd;
@@ -15,7 +16,8 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use crate::limits::{
-    ALLOWANCE_BYTES, ANSWER_BYTES_MAX, BACKLOG_BYTES_MAX, DELIVERED_BYTES_MAX, OUTBOX_BYTES_MAX, PROGRESS_BYTES, STALL_TIMEOUT,
+    ALLOWANCE_BYTES, ANSWER_BYTES_MAX, BACKLOG_BYTES_MAX, DELIVERED_BYTES_MAX, OUTBOX_BYTES_MAX,
+    PROGRESS_BYTES, STALL_TIMEOUT,
 };
 use crate::system::unacknowledged_bytes;
 
@@ -23,7 +25,8 @@ use super::budget::Pool;
 
 /// A socket that any thread can write to.
 pub(crate) trait DirectWrite: Send + Sync {
-    /// Writes what the system takes without waiting, and says how much that was. An error is left for the writer to find.
+    /// Writes what the system takes without waiting, and says how much that was. An error is left
+    /// for the writer to find.
     fn write_now(&self, bytes: &[u8]) -> usize;
 }
 
@@ -85,7 +88,9 @@ impl Inner {
 
     /// Whether the writer has had frames to write, and has made no progress for `patience`.
     fn is_stalled(&self, patience: Duration) -> bool {
-        (self.taken > 0 || self.writes_own) && self.unread() > 0 && self.moved.0.elapsed() >= patience
+        (self.taken > 0 || self.writes_own)
+            && self.unread() > 0
+            && self.moved.0.elapsed() >= patience
     }
 }
 
@@ -109,11 +114,18 @@ impl Outbox {
             wrote_directly: None,
             socket: None,
         };
-        Outbox { inner: Mutex::new(inner), filled: Notify::new(), read: Notify::new(), pool: Arc::clone(pool), fence: OnceLock::new() }
+        Outbox {
+            inner: Mutex::new(inner),
+            filled: Notify::new(),
+            read: Notify::new(),
+            pool: Arc::clone(pool),
+            fence: OnceLock::new(),
+        }
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        // A panic while appending leaves a partial frame at worst, and that connection is broken anyway.
+        // A panic while appending leaves a partial frame at worst, and that connection is broken
+        // anyway.
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -130,7 +142,8 @@ impl Outbox {
         self.add(|inner| &mut inner.buffer, write)
     }
 
-    /// The same for frames that do not leave before [`Outbox::release`], even if the writer is at work.
+    /// The same for frames that do not leave before [`Outbox::release`], even if the writer is at
+    /// work.
     pub(crate) fn hold(&self, write: impl FnOnce(&mut Vec<u8>)) -> u64 {
         self.add(|inner| &mut inner.held, write)
     }
@@ -151,17 +164,26 @@ impl Outbox {
         self.wake();
     }
 
-    /// Lets released frames leave only while `fence` is open. A connection ends with its leadership, so it has one fence.
+    /// Lets released frames leave only while `fence` is open. A connection ends with its
+    /// leadership, so it has one fence.
     pub(crate) fn set_fence(&self, fence: impl Fence + 'static) {
         self.fence.get_or_init(|| Box::new(fence));
     }
 
-    /// Runs `write`, which sends frames that were taken, and checks the fence each time it goes on. Much time can pass between a release
-    /// and a write: the process is paused, or the client reads slowly. `None`: the frames must never leave.
+    /// Runs `write`, which sends frames that were taken, and checks the fence each time it goes on.
+    /// Much time can pass between a release and a write: the process is paused, or the client reads
+    /// slowly. `None`: the frames must never leave.
     pub(crate) async fn fenced<W: Future>(&self, mut write: Pin<&mut W>) -> Option<W::Output> {
         const LOOK_AGAIN: Duration = Duration::from_millis(20);
         loop {
-            let done = poll_fn(|context| if self.may_write() { write.as_mut().poll(context).map(Some) } else { Poll::Ready(None) }).await;
+            let done = poll_fn(|context| {
+                if self.may_write() {
+                    write.as_mut().poll(context).map(Some)
+                } else {
+                    Poll::Ready(None)
+                }
+            })
+            .await;
             if done.is_some() || self.lock().closed {
                 return done;
             }
@@ -186,7 +208,11 @@ impl Outbox {
         self.count(before, &inner);
     }
 
-    fn add(&self, place: impl Fn(&mut Inner) -> &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>)) -> u64 {
+    fn add(
+        &self,
+        place: impl Fn(&mut Inner) -> &mut Vec<u8>,
+        write: impl FnOnce(&mut Vec<u8>),
+    ) -> u64 {
         let mut inner = self.lock();
         if inner.closed {
             return 0;
@@ -195,7 +221,10 @@ impl Outbox {
         write(place(&mut inner));
         inner.appended += (place(&mut inner).len() - length) as u64;
         if inner.memory() > OUTBOX_BYTES_MAX as u64 {
-            tracing::warn!(bytes = inner.memory(), "a client does not read its answers; the broker closes its connection");
+            tracing::warn!(
+                bytes = inner.memory(),
+                "a client does not read its answers; the broker closes its connection"
+            );
             inner.give_up();
         }
         self.count(before, &inner);
@@ -212,7 +241,8 @@ impl Outbox {
         self.lock().socket = socket;
     }
 
-    /// How many of the appended bytes the peer has received. It is a little too low where TLS or WebSocket add bytes of their own.
+    /// How many of the appended bytes the peer has received. It is a little too low where TLS or
+    /// WebSocket add bytes of their own.
     pub(crate) fn received(&self) -> u64 {
         let inner = self.lock();
         // The descriptor of a closed connection may belong to another one.
@@ -226,7 +256,8 @@ impl Outbox {
         self.lock().unread()
     }
 
-    /// Whether the client is so far behind that it should get no deliveries for now. If so, [`Outbox::wrote`] says when it has caught up.
+    /// Whether the client is so far behind that it should get no deliveries for now. If so,
+    /// [`Outbox::wrote`] says when it has caught up.
     pub(crate) fn falls_behind(&self) -> bool {
         let mut inner = self.lock();
         let bound = if self.pool.is_full() { ALLOWANCE_BYTES } else { DELIVERED_BYTES_MAX };
@@ -237,7 +268,8 @@ impl Outbox {
         falls_behind
     }
 
-    /// Whether the client has read what it had got when this was first asked, or when it fell behind. If not, [`Outbox::wrote`] says when.
+    /// Whether the client has read what it had got when this was first asked, or when it fell
+    /// behind. If not, [`Outbox::wrote`] says when.
     pub(crate) fn has_read(&self) -> bool {
         let mut inner = self.lock();
         let mark = inner.awaited.unwrap_or(inner.appended);
@@ -245,11 +277,13 @@ impl Outbox {
         inner.awaited.is_none()
     }
 
-    /// Whether an answer of so many bytes may be made now: its client has read the last ones, and there is memory for more.
+    /// Whether an answer of so many bytes may be made now: its client has read the last ones, and
+    /// there is memory for more.
     pub(crate) fn takes_answer(&self, bytes: u64) -> bool {
         let inner = self.lock();
         let unread = inner.unread();
-        // HTTP puts several answers together. It keeps the memory of the last one until it has the next, so it cannot wait for that.
+        // HTTP puts several answers together. It keeps the memory of the last one until it has the
+        // next, so it cannot wait for that.
         let goes_on = inner.taken > 0 && unread == 0;
         drop(inner);
         let has_read = unread == 0 || unread + bytes <= ANSWER_BYTES_MAX;
@@ -279,19 +313,26 @@ impl Outbox {
         self.lock().is_stalled(patience)
     }
 
-    /// Whether the connection should end, since its client does not read and others need the memory.
+    /// Whether the connection should end, since its client does not read and others need the
+    /// memory.
     pub(crate) fn is_in_the_way(&self) -> bool {
         let inner = self.lock();
-        inner.given_up || (self.pool.is_full() && charged(inner.memory()) > 0 && inner.is_stalled(STALL_TIMEOUT))
+        inner.given_up
+            || (self.pool.is_full()
+                && charged(inner.memory()) > 0
+                && inner.is_stalled(STALL_TIMEOUT))
     }
 
     /// Reserves the socket for a heartbeat, if nothing was written after `since`.
     ///
     /// # Errors
-    /// The time of a later direct write. That may have ended in the middle of a frame, and no heartbeat is due yet.
+    /// The time of a later direct write. That may have ended in the middle of a frame, and no
+    /// heartbeat is due yet.
     pub(crate) fn begin_own(&self, since: Instant) -> Result<(), Instant> {
         let mut inner = self.lock();
-        if let Some(later) = inner.wrote_directly.take().filter(|at| *at >= since || !inner.buffer.is_empty()) {
+        if let Some(later) =
+            inner.wrote_directly.take().filter(|at| *at >= since || !inner.buffer.is_empty())
+        {
             return Err(later);
         }
         inner.writes_own = true;
@@ -311,7 +352,8 @@ impl Outbox {
         self.lock().direct = Some(socket);
     }
 
-    /// Writes a few waiting bytes on the caller's thread if the writer is idle. Wakes the writer for everything else.
+    /// Writes a few waiting bytes on the caller's thread if the writer is idle. Wakes the writer
+    /// for everything else.
     pub(crate) fn send_now(&self) {
         let mut inner = self.lock();
         // Up to the allowance nothing counts in the pool, and nobody waits for the client to read.
@@ -334,7 +376,8 @@ impl Outbox {
         self.wake();
     }
 
-    /// Counts written bytes. Returns whether the client has caught up with the position that the shard waits for.
+    /// Counts written bytes. Returns whether the client has caught up with the position that the
+    /// shard waits for.
     pub(crate) fn wrote(&self, bytes: usize) -> bool {
         let mut inner = self.lock();
         inner.written += bytes as u64;
@@ -364,8 +407,8 @@ impl Outbox {
         self.filled.notify_one();
     }
 
-    /// Waits for frames and takes them all, leaving `spare`'s memory in their place; none after a nudge. What was taken before is written.
-    /// `None`: closed, and everything was taken.
+    /// Waits for frames and takes them all, leaving `spare`'s memory in their place; none after a
+    /// nudge. What was taken before is written. `None`: closed, and everything was taken.
     pub async fn take(&self, mut spare: Vec<u8>) -> Option<Vec<u8>> {
         spare.clear();
         loop {
@@ -427,9 +470,14 @@ impl Drop for Outbox {
     }
 }
 
-/// The bytes that count in the pool: none within the allowance, and then in steps, so that most frames do not touch the pool.
+/// The bytes that count in the pool: none within the allowance, and then in steps, so that most
+/// frames do not touch the pool.
 fn charged(memory: u64) -> i64 {
-    if memory <= ALLOWANCE_BYTES { 0 } else { i64::try_from(memory.next_multiple_of(PROGRESS_BYTES)).unwrap_or(i64::MAX) }
+    if memory <= ALLOWANCE_BYTES {
+        0
+    } else {
+        i64::try_from(memory.next_multiple_of(PROGRESS_BYTES)).unwrap_or(i64::MAX)
+    }
 }
 
 #[cfg(test)]

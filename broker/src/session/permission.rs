@@ -1,7 +1,8 @@
 //! The check of rights that every request passes, from a client of the protocol and from HTTP.
 //!
-//! The shard takes a request only with a [`Requester`], and only this check makes one. It does not know the requests: `request.rs` makes
-//! the [`Claim`] of each. docs/security.md has a table of the rights, which a test compares with the broker.
+//! The shard takes a request only with a [`Requester`], and only this check makes one. It does not
+//! know the requests: `request.rs` makes the [`Claim`] of each. docs/security.md has a table of the
+//! rights, which a test compares with the broker.
 
 use qwerq_core::SessionId;
 use qwerq_proto::wire;
@@ -35,7 +36,8 @@ pub enum Need {
     Known,
     /// Any right for the queue.
     Any,
-    /// `publish`, `call` or `look` for the queue: the rights of those who may ask what has become of a message.
+    /// `publish`, `call` or `look` for the queue: the rights of those who may ask what has become
+    /// of a message.
     Outcome,
     /// This right for the queue; `admin` is for no queue.
     Right(Right),
@@ -52,7 +54,8 @@ pub struct Claim<'a> {
     pub(super) group: Option<&'a str>,
     /// Another queue that it touches, and the right that this needs.
     pub(super) besides: Option<(Right, &'a str)>,
-    /// The items that it publishes. A part among them needs `publish` for the queue of its waiting message too.
+    /// The items that it publishes. A part among them needs `publish` for the queue of its waiting
+    /// message too.
     pub(crate) items: &'a [wire::PublishItem],
     /// The subscription that it names, which its refusal names too.
     pub(super) subscription: Option<u32>,
@@ -65,23 +68,36 @@ impl Caller {
     ///
     /// # Errors
     /// `forbidden` without the right, `unauthorized` when the token has ended.
-    pub fn permit(&self, (session, request_id): (SessionId, Option<u32>), claim: Claim<'_>) -> Result<Requester, wire::Error> {
+    pub fn permit(
+        &self,
+        (session, request_id): (SessionId, Option<u32>),
+        claim: Claim<'_>,
+    ) -> Result<Requester, wire::Error> {
         self.who.check()?;
-        self.demand(claim).map_err(|error| wire::Error { subscription: claim.subscription, ..error })?;
+        self.demand(claim)
+            .map_err(|error| wire::Error { subscription: claim.subscription, ..error })?;
         Ok(Requester { session, request_id, _permitted: Permitted })
     }
 
-    fn demand(&self, Claim { need, queue, group, besides, items, .. }: Claim<'_>) -> Result<(), wire::Error> {
+    fn demand(
+        &self,
+        Claim { need, queue, group, besides, items, .. }: Claim<'_>,
+    ) -> Result<(), wire::Error> {
         match need {
-            Need::Right(Right::Consume) if group.is_some() => self.who.demand_group(queue, group)?,
+            Need::Right(Right::Consume) if group.is_some() => {
+                self.who.demand_group(queue, group)?
+            }
             Need::Right(right) => self.who.demand(right, queue)?,
             Need::Any => self.who.demand_any(queue)?,
-            Need::Outcome if self.who.may(Right::Call, queue) || self.who.may(Right::Look, queue) => {}
+            Need::Outcome
+                if self.who.may(Right::Call, queue) || self.who.may(Right::Look, queue) => {}
             Need::Outcome => self.who.demand(Right::Publish, queue)?,
             Need::Known if !queue.is_empty() => self.who.demand_any(queue)?,
             Need::Nothing | Need::Seen(_) | Need::Known => {}
         }
-        for part in items.iter().filter_map(|item| item.part.as_ref()).filter(|part| !part.queue.is_empty()) {
+        for part in
+            items.iter().filter_map(|item| item.part.as_ref()).filter(|part| !part.queue.is_empty())
+        {
             self.who.demand(Right::Publish, &part.queue)?;
         }
         match besides {

@@ -1,6 +1,8 @@
-//! Decodes a PUBLISH as prost does, only faster: it allocates the list of items once, and takes each payload as a slice of the frame.
+//! Decodes a PUBLISH as prost does, only faster: it allocates the list of items once, and takes
+//! each payload as a slice of the frame.
 //!
-//! It knows two fields. prost reads all others, and says what is wrong with a request that does not decode.
+//! It knows two fields. prost reads all others, and says what is wrong with a request that does not
+//! decode.
 
 use bytes::Bytes;
 use prost::encoding::{DecodeContext, decode_key, skip_field};
@@ -22,7 +24,8 @@ pub(crate) fn decode(request: Bytes, items: usize) -> Result<Publish, DecodeErro
 
 /// `None`: it is malformed, or encoded as no library does it.
 fn decode_usual(request: &Bytes, count: usize) -> Option<Publish> {
-    let (mut publish, mut items, mut rest) = (Publish::default(), Vec::with_capacity(count), &request[..]);
+    let (mut publish, mut items, mut rest) =
+        (Publish::default(), Vec::with_capacity(count), &request[..]);
     while !rest.is_empty() {
         if let [ITEM, after @ ..] = rest {
             let mut fields;
@@ -56,12 +59,33 @@ mod tests {
     #[test]
     fn any_request_is_read_as_prost_reads_it() {
         let headers = vec![Header { name: "a".to_owned(), value: "1".to_owned() }];
-        let full = PublishItem { payload: "x".into(), headers, ordering_key: "k".to_owned(), priority: Some(0), ..PublishItem::default() };
-        let items = vec![PublishItem { payload: vec![7; 130].into(), ..PublishItem::default() }, PublishItem::default(), full];
-        let usual = Publish { queue: "orders".to_owned(), items, atomic: true, contract: vec![1; 4].into() }.encode_to_vec();
+        let full = PublishItem {
+            payload: "x".into(),
+            headers,
+            ordering_key: "k".to_owned(),
+            priority: Some(0),
+            ..PublishItem::default()
+        };
+        let items = vec![
+            PublishItem { payload: vec![7; 130].into(), ..PublishItem::default() },
+            PublishItem::default(),
+            full,
+        ];
+        let usual = Publish {
+            queue: "orders".to_owned(),
+            items,
+            atomic: true,
+            contract: vec![1; 4].into(),
+        }
+        .encode_to_vec();
         assert!(decode_usual(&usual.clone().into(), 3).is_some());
         // An item with two payloads, an item whose tag takes two bytes, and an unknown group.
-        let odd: [&[u8]; 4] = [&[], &[ITEM, 6, PAYLOAD, 1, 1, PAYLOAD, 1, 2], &[ITEM | 0x80, 0, 0], &[0x7b, ITEM, 0, 0x7c]];
+        let odd: [&[u8]; 4] = [
+            &[],
+            &[ITEM, 6, PAYLOAD, 1, 1, PAYLOAD, 1, 2],
+            &[ITEM | 0x80, 0, 0],
+            &[0x7b, ITEM, 0, 0x7c],
+        ];
         for request in odd.map(|odd| [odd, &usual].concat()) {
             let cut = (0..=request.len()).map(|end| request[..end].to_vec());
             let flipped = (0..request.len() * 8).map(|bit| {
@@ -70,7 +94,11 @@ mod tests {
                 flipped
             });
             for request in cut.chain(flipped).map(Bytes::from) {
-                assert_eq!(decode(request.clone(), 3), Publish::decode(request.clone()), "{request:?}");
+                assert_eq!(
+                    decode(request.clone(), 3),
+                    Publish::decode(request.clone()),
+                    "{request:?}"
+                );
             }
         }
     }

@@ -1,7 +1,8 @@
-//! The requests as types, made of the table in `proto/src/opcode/table.rs`: the message, the claim and the audit name of each.
+//! The requests as types, made of the table in `proto/src/opcode/table.rs`: the message, the claim
+//! and the audit name of each.
 //!
-//! This module does not know what a request does. `net/requests.rs` matches every [`Request`], and the shard matches every [`Operation`],
-//! so a row without a handler does not compile.
+//! This module does not know what a request does. `net/requests.rs` matches every [`Request`], and
+//! the shard matches every [`Operation`], so a row without a handler does not compile.
 
 use bytes::Bytes;
 use prost::{DecodeError, Message};
@@ -133,7 +134,8 @@ macro_rules! requests {
             }
         }
 
-        /// What the audit trail calls a request that was refused: its audit name, or else the name of its opcode, such as `queue.info`.
+        /// What the audit trail calls a request that was refused: its audit name, or else the name
+        /// of its opcode, such as `queue.info`.
         pub(crate) fn action_of(opcode: Opcode) -> String {
             match opcode {
                 $($(Opcode::$request => $action.to_owned(),)?)*
@@ -171,9 +173,11 @@ impl Operation {
     }
 }
 
-/// A responder needs `serve` instead of `consume`, and a tail needs `consume` for the whole queue. A refusal names the subscription.
+/// A responder needs `serve` instead of `consume`, and a tail needs `consume` for the whole queue.
+/// A refusal names the subscription.
 fn subscription<'a>(consume: &'a wire::Consume, claim: Claim<'a>) -> Claim<'a> {
-    let need = if consume.role() == wire::Role::Serve { Need::Right(Right::Serve) } else { claim.need };
+    let need =
+        if consume.role() == wire::Role::Serve { Need::Right(Right::Serve) } else { claim.need };
     let group = (consume.role() == wire::Role::Consume).then(|| named_or_default(&consume.group));
     Claim { need, group, subscription: Some(consume.subscription), ..claim }
 }
@@ -188,14 +192,20 @@ fn committing<'a>(commit: &'a wire::CommitOffset, claim: Claim<'a>) -> Claim<'a>
     Claim { group: Some(&commit.group), ..claim }
 }
 
-/// On a stream no name means no group. Only the shard knows the mode, so it checks that case (`shard/delivery/group_rights.rs`).
+/// On a stream no name means no group. Only the shard knows the mode, so it checks that case
+/// (`shard/delivery/group_rights.rs`).
 pub(super) fn named_or_default(group: &str) -> &str {
     if group.is_empty() { DEFAULT_GROUP } else { group }
 }
 
-/// An attachment names the sender and has the body that SQS consumers get, and no contract checks it. So it needs `manage` too.
+/// An attachment names the sender and has the body that SQS consumers get, and no contract checks
+/// it. So it needs `manage` too.
 fn with_attachments<'a>(publish: &'a wire::Publish, claim: Claim<'a>) -> Claim<'a> {
-    let besides = publish.items.iter().any(|item| !item.attachment.is_empty()).then_some((Right::Manage, claim.queue));
+    let besides = publish
+        .items
+        .iter()
+        .any(|item| !item.attachment.is_empty())
+        .then_some((Right::Manage, claim.queue));
     Claim { besides, items: &publish.items, ..claim }
 }
 
@@ -204,9 +214,18 @@ fn publishing<'a, M>(_: &'a M, claim: Claim<'a>) -> Claim<'a> {
     Claim { besides: Some((Right::Publish, claim.queue)), ..claim }
 }
 
-/// A queue publishes to the dead letter queue that it names, so whoever names one needs `publish` for it.
-pub(super) fn with_options<'a>(options: Option<&'a wire::QueueOptions>, claim: Claim<'a>) -> Claim<'a> {
-    Claim { besides: options.and_then(queue_option::dead_letter_queue).map(|target| (Right::Publish, target)), ..claim }
+/// A queue publishes to the dead letter queue that it names, so whoever names one needs `publish`
+/// for it.
+pub(super) fn with_options<'a>(
+    options: Option<&'a wire::QueueOptions>,
+    claim: Claim<'a>,
+) -> Claim<'a> {
+    Claim {
+        besides: options
+            .and_then(queue_option::dead_letter_queue)
+            .map(|target| (Right::Publish, target)),
+        ..claim
+    }
 }
 
 fn creating<'a>(create: &'a wire::QueueCreate, claim: Claim<'a>) -> Claim<'a> {
@@ -219,7 +238,10 @@ fn updating<'a>(update: &'a wire::QueueUpdate, claim: Claim<'a>) -> Claim<'a> {
 
 /// A request about one queue is refused without the right. One about all queues leaves some out.
 fn of_one_queue<'a, M>(_: &'a M, claim: Claim<'a>) -> Claim<'a> {
-    Claim { need: if claim.queue.is_empty() { claim.need } else { Need::Right(Right::Look) }, ..claim }
+    Claim {
+        need: if claim.queue.is_empty() { claim.need } else { Need::Right(Right::Look) },
+        ..claim
+    }
 }
 
 /// A dry run would have changed nothing.
@@ -261,8 +283,13 @@ pub(crate) fn action_of_control(control: &wire::Control) -> &'static str {
     }
 }
 
-/// A redrive is about the queue of its dead letters. It needs `publish` for another queue that it sends them to.
+/// A redrive is about the queue of its dead letters. It needs `publish` for another queue that it
+/// sends them to.
 fn redrive<'a>(redrive: &'a wire::Redrive, claim: Claim<'a>) -> Claim<'a> {
     let queue = redrive.letters.as_ref().map_or("", |letters| &letters.queue);
-    Claim { queue, besides: (!redrive.to.is_empty()).then_some((Right::Publish, &redrive.to)), ..claim }
+    Claim {
+        queue,
+        besides: (!redrive.to.is_empty()).then_some((Right::Publish, &redrive.to)),
+        ..claim
+    }
 }

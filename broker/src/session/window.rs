@@ -12,16 +12,28 @@ use super::budget::{MemoryPermit, Pool};
 pub struct Window {
     requests: AtomicU32,
     bytes: AtomicU64,
-    /// The memory of publishes that fit into the connection's allowance, and so have no permit of the pool.
+    /// The memory of publishes that fit into the connection's allowance, and so have no permit of
+    /// the pool.
     in_allowance: AtomicU64,
 }
 
 impl Window {
     /// Admits a publish. `None`: the window is full. A single publish always fits.
-    pub fn enter(self: &Arc<Window>, bytes: u64, requests_max: u32, bytes_max: u64) -> Option<PublishPermit> {
+    pub fn enter(
+        self: &Arc<Window>,
+        bytes: u64,
+        requests_max: u32,
+        bytes_max: u64,
+    ) -> Option<PublishPermit> {
         let requests = self.requests.fetch_add(1, Ordering::AcqRel);
         let before = self.bytes.fetch_add(bytes, Ordering::AcqRel);
-        let place = PublishPermit { window: Arc::clone(self), bytes, in_allowance: 0, room: None, turn: None };
+        let place = PublishPermit {
+            window: Arc::clone(self),
+            bytes,
+            in_allowance: 0,
+            room: None,
+            turn: None,
+        };
         let fits = requests == 0 || (requests < requests_max && before + bytes <= bytes_max);
         fits.then_some(place)
     }
@@ -51,7 +63,8 @@ impl PublishPermit {
         self.room.is_none()
     }
 
-    /// Keeps the permit of the publish's frame, and grows it to `memory` bytes. A small publish needs none.
+    /// Keeps the permit of the publish's frame, and grows it to `memory` bytes. A small publish
+    /// needs none.
     pub(crate) fn keep(&mut self, mut room: MemoryPermit, memory: u64) {
         if memory <= ALLOWANCE_BYTES {
             return;
@@ -60,7 +73,8 @@ impl PublishPermit {
         self.room = Some(room);
     }
 
-    /// Reserves memory for the publish. It waits for the pool, unless the publish fits into the allowance.
+    /// Reserves memory for the publish. It waits for the pool, unless the publish fits into the
+    /// allowance.
     pub(crate) async fn take_room(&mut self, pool: &Arc<Pool>, memory: u64) {
         let before = self.window.in_allowance.fetch_add(memory, Ordering::AcqRel);
         if before + memory <= ALLOWANCE_BYTES {

@@ -1,8 +1,10 @@
-//! The two clocks of a shard. The core counts in logical time. Logical time never goes back, includes the time that the machine sleeps, and
-//! ignores steps of the wall clock. So a wrong wall clock ends no lease and lets no message expire. Users give and see wall-clock times.
+//! The two clocks of a shard. The core counts in logical time. Logical time never goes back,
+//! includes the time that the machine sleeps, and ignores steps of the wall clock. So a wrong wall
+//! clock ends no lease and lets no message expire. Users give and see wall-clock times.
 //!
-//! The clock records each change of the offset between the two, so that it can convert in both directions. The state stores the offsets for
-//! the next run of the broker, and for the next leader.
+//! The clock records each change of the offset between the two, so that it can convert in both
+//! directions. The state stores the offsets for the next run of the broker, and for the next
+//! leader.
 
 use std::time::Duration;
 
@@ -12,10 +14,12 @@ use super::Shard;
 use crate::runtime;
 use crate::system::past;
 
-/// A smaller change of the offset is no step. Reading two clocks takes less, and a gradual correction moves both clocks.
+/// A smaller change of the offset is no step. Reading two clocks takes less, and a gradual
+/// correction moves both clocks.
 const STEP_MS: u64 = 100;
 
-/// A wait does not count the time that the machine sleeps, so the shard reads the logical clock at least this often.
+/// A wait does not count the time that the machine sleeps, so the shard reads the logical clock at
+/// least this often.
 const LOOK_AGAIN: Duration = Duration::from_secs(1);
 
 /// Gives `now`.
@@ -24,7 +28,8 @@ pub(super) struct Clock {
     /// What the steady clock showed at `base`.
     started: Duration,
     base: Millis,
-    /// By logical time: from then on the wall clock was so many milliseconds ahead. There is one for each time.
+    /// By logical time: from then on the wall clock was so many milliseconds ahead. There is one
+    /// for each time.
     ahead: Vec<(Millis, i64)>,
 }
 
@@ -37,8 +42,9 @@ impl Clock {
     fn starting(recorded: Millis, known: &[(Millis, i64)], wall: Millis) -> Clock {
         let ahead: Vec<_> = [(0, 0)].iter().chain(known).copied().collect();
         let last = ahead.last().expect("there is the first").1;
-        // A clock that was set back may be correct again, or this may be another node. Logical time must not jump by that difference. Every
-        // time of this run is later than all times of earlier runs, because message ids depend on that.
+        // A clock that was set back may be correct again, or this may be another node. Logical time
+        // must not jump by that difference. Every time of this run is later than all times of
+        // earlier runs, because message ids depend on that.
         let base = wall.saturating_add_signed(-last.max(0)).max(recorded + 1);
         Clock { started: runtime::steady(), base, ahead }
     }
@@ -66,7 +72,11 @@ impl Clock {
     /// When the wall clock first showed a time, or a later one.
     pub(super) fn since(&self, wall: Millis) -> Millis {
         let ends = self.ahead.iter().skip(1).map(|(since, _)| *since).chain([Millis::MAX]);
-        let mut shown = self.ahead.iter().zip(ends).map(|((since, ahead), end)| (wall.saturating_add_signed(-ahead).max(*since), end));
+        let mut shown = self
+            .ahead
+            .iter()
+            .zip(ends)
+            .map(|((since, ahead), end)| (wall.saturating_add_signed(-ahead).max(*since), end));
         shown.find(|(at, end)| at < end).map_or(Millis::MAX, |(at, _)| at)
     }
 
@@ -154,7 +164,10 @@ mod tests {
         assert_eq!(next.base, later + 7, "the next run goes on with the same distance");
         // What was shown is found again; what never was is where the clock was set.
         for clock in [clock, next] {
-            assert_eq!((clock.since(first), clock.since(later + HOUR), clock.since(first + HOUR / 2)), (first, later, later));
+            assert_eq!(
+                (clock.since(first), clock.since(later + HOUR), clock.since(first + HOUR / 2)),
+                (first, later, later)
+            );
         }
     }
 
@@ -162,7 +175,10 @@ mod tests {
     fn a_clock_that_is_set_back_hides_nothing() {
         let (set, now) = (10 * HOUR, 10 * HOUR + 500);
         let clock = Clock::starting(now, &[(set, -HOUR.cast_signed())], now - HOUR + 5);
-        assert_eq!((clock.base, clock.since(9 * HOUR + 1), clock.since(set - 1)), (now + 1, 9 * HOUR + 1, set - 1));
+        assert_eq!(
+            (clock.base, clock.since(9 * HOUR + 1), clock.since(set - 1)),
+            (now + 1, 9 * HOUR + 1, set - 1)
+        );
         assert_eq!(clock.since(set + 7), set + 7 + HOUR, "the clock will show it in an hour");
         // It is right again, or another node's is.
         assert_eq!(Clock::starting(now, &[(set, -HOUR.cast_signed())], now + 5).base, now + 5);
@@ -189,17 +205,33 @@ mod tests {
         assert_eq!(stepped.shard.state.wall_clock().len(), steps + 1, "it was set once");
         stepped.publish(3, "orders", message(None));
         while stepped.turn() {}
-        let frames = stepped.frames().await.into_iter().filter(|frame| frame.opcode == Opcode::Message as u8);
-        let delivered: Vec<_> = frames.flat_map(|frame| wire::Deliver::decode(frame.payload).expect("a MESSAGE").messages).collect();
-        assert!(delivered.iter().map(|message| (message.seq, message.attempt)).eq([(0, 1), (1, 1)]), "{delivered:?}");
+        let frames = stepped
+            .frames()
+            .await
+            .into_iter()
+            .filter(|frame| frame.opcode == Opcode::Message as u8);
+        let delivered: Vec<_> = frames
+            .flat_map(|frame| wire::Deliver::decode(frame.payload).expect("a MESSAGE").messages)
+            .collect();
+        assert!(
+            delivered.iter().map(|message| (message.seq, message.attempt)).eq([(0, 1), (1, 1)]),
+            "{delivered:?}"
+        );
         let wall = wall_clock();
-        assert!(delivered.iter().all(|message| wall.abs_diff(message.published_at_ms) < HOUR / 2), "{delivered:?}");
+        assert!(
+            delivered.iter().all(|message| wall.abs_diff(message.published_at_ms) < HOUR / 2),
+            "{delivered:?}"
+        );
         let now = stepped.shard.clock.now();
         let due = stepped.shard.state.next_due().expect("one is delayed");
         assert!(due > now + HOUR / 2 && due <= now + HOUR, "due in {} ms", due - now);
         drop(stepped);
         // The next run goes on from there.
         let shard = Stepped::start(data.path()).shard;
-        assert!(shard.clock.now() > now && shard.state.next_due() == Some(due) && shard.clock.wall().abs_diff(wall) < HOUR / 2);
+        assert!(
+            shard.clock.now() > now
+                && shard.state.next_due() == Some(due)
+                && shard.clock.wall().abs_diff(wall) < HOUR / 2
+        );
     }
 }

@@ -1,4 +1,5 @@
-//! What connections and HTTP ask of a shard. Commands of one connection are handled in the order in which it sent them.
+//! What connections and HTTP ask of a shard. Commands of one connection are handled in the order in
+//! which it sent them.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -165,7 +166,9 @@ impl Protected {
         match word {
             "" | "everybody" => Ok(Protected::Everybody),
             "known-clients" => Ok(Protected::KnownClients),
-            _ => Err(ErrorCode::InvalidArgument.with(format!("compatibility is for `everybody` or for `known-clients`, not for `{word}`"))),
+            _ => Err(ErrorCode::InvalidArgument.with(format!(
+                "compatibility is for `everybody` or for `known-clients`, not for `{word}`"
+            ))),
         }
     }
 }
@@ -178,7 +181,8 @@ pub type FilterErrors = std::collections::HashMap<Arc<str>, Option<FilterConflic
 pub struct Check {
     /// The result of the comparison, if there was one.
     pub verdict: Option<Verdict>,
-    /// The shard sends here what the connection must compare first. If it drops the sender instead, it has answered the request.
+    /// The shard sends here what the connection must compare first. If it drops the sender instead,
+    /// it has answered the request.
     pub wanted: Option<oneshot::Sender<Box<Compare>>>,
     /// The filters that the connection has compiled under the version.
     pub filters: Arc<FilterErrors>,
@@ -218,20 +222,22 @@ pub enum Command {
     Closed {
         /// The connection.
         session: SessionId,
-        /// The broker closed it, so its leases do not count as attempts. A client that leaves in order has unsubscribed before. The shard
-        /// cannot tell it from a client that was killed.
+        /// The broker closed it, so its leases do not count as attempts. A client that leaves in
+        /// order has unsubscribed before. The shard cannot tell it from a client that was killed.
         graceful: bool,
     },
     /// The client has sent or read something.
     Heartbeat(SessionId),
-    /// The broker does not read from the connection for now, since there is no room for what it sends or asks for.
+    /// The broker does not read from the connection for now, since there is no room for what it
+    /// sends or asks for.
     Unheard(SessionId),
     /// The broker reads from it again.
     Listening(SessionId),
-    /// The shard drops the sender when it reaches this command. So a connection learns that its earlier commands are handled. The mark of
-    /// a session waits behind that session's commands.
+    /// The shard drops the sender when it reaches this command. So a connection learns that its
+    /// earlier commands are handled. The mark of a session waits behind that session's commands.
     Mark(Option<SessionId>, oneshot::Sender<()>),
-    /// A request whose answer may be large. It waits until there is room for the answer; when the answer is made, the sender is dropped.
+    /// A request whose answer may be large. It waits until there is room for the answer; when the
+    /// answer is made, the sender is dropped.
     LargeReply(Requester, Box<Operation>, oneshot::Sender<()>),
     /// A frame that the connection has made itself and that must keep its place among the replies.
     Reply {
@@ -350,12 +356,17 @@ impl Command {
         }
     }
 
-    /// Whether it must keep its place behind what its connection sent before: publishes, cancels, and what is answered in order.
+    /// Whether it must keep its place behind what its connection sent before: publishes, cancels,
+    /// and what is answered in order.
     #[must_use]
     pub fn is_in_order(&self) -> bool {
         match self {
             Command::Publish(_) | Command::Reply { .. } => true,
-            Command::Operation(_, operation) if matches!(**operation, Operation::CancelDelayed(_)) => true,
+            Command::Operation(_, operation)
+                if matches!(**operation, Operation::CancelDelayed(_)) =>
+            {
+                true
+            }
             other => other.requester().is_some_and(|requester| requester.request_id.is_none()),
         }
     }
@@ -384,7 +395,8 @@ pub struct ConsumerInfo {
     pub in_flight: u32,
     /// A lease of it expired, so it gets nothing until its connection shows a sign of life.
     pub silent: bool,
-    /// The mean time from delivery to settlement of its recent messages. `None`: it has settled none.
+    /// The mean time from delivery to settlement of its recent messages. `None`: it has settled
+    /// none.
     pub settlement_ms: Option<u64>,
     /// The same without the wait in its prefetch: the estimated time of its handler.
     pub handler_ms: Option<u64>,

@@ -1,4 +1,5 @@
-//! Why a shard stops. The current batch is not acknowledged. The process logs the error and exits non-zero.
+//! Why a shard stops. The current batch is not acknowledged. The process logs the error and exits
+//! non-zero.
 
 use crate::journal::JournalError;
 use crate::store::StoreError;
@@ -13,7 +14,9 @@ pub enum Fault {
     #[error("the store failed")]
     Store(#[from] StoreError),
     /// A stored contract does not compile any more.
-    #[error("the stored contract of queue `{queue}`, version {version}, does not compile: {reason}")]
+    #[error(
+        "the stored contract of queue `{queue}`, version {version}, does not compile: {reason}"
+    )]
     Contract {
         /// The queue.
         queue: String,
@@ -32,8 +35,8 @@ pub enum Fault {
     },
     /// A stored message is damaged on the disk of the node that leads. The other nodes have it.
     #[error(
-        "message {seq} of queue `{queue}` is damaged on this node's disk ({damage}); another node leads now. Check the disk, and replace this node: \
-         docs/clustering.md"
+        "message {seq} of queue `{queue}` is damaged on this node's disk ({damage}); another node \
+         leads now. Check the disk, and replace this node: docs/clustering.md"
     )]
     Damaged {
         /// The queue.
@@ -47,12 +50,16 @@ pub enum Fault {
     #[error("this node's part of the cluster failed; the log says how")]
     Cluster,
     /// A committed entry does not decode.
-    #[error("entry {index} of the cluster's log does not decode; a newer version may have written it: run the same version on all nodes")]
+    #[error(
+        "entry {index} of the cluster's log does not decode; a newer version may have written it: \
+         run the same version on all nodes"
+    )]
     Unreadable {
         /// Its index.
         index: u64,
     },
-    /// The shard cannot start again: after a snapshot from the cluster, or after the other nodes have said whether a cluster exists.
+    /// The shard cannot start again: after a snapshot from the cluster, or after the other nodes
+    /// have said whether a cluster exists.
     #[error("the node cannot go on with its data directory")]
     Restart(#[source] Box<super::StartError>),
     /// This node does not lead any more. The shard handles this itself, so no caller sees it.

@@ -1,7 +1,7 @@
 //! [`FindField`]: the value by which a queue's messages are found. It is in the field that `find_by` names, or else it is the ordering key.
 //!
-//! Whoever stores a message takes its hashes from here, and `admin/find/` verifies a candidate with the same code. A message without the
-//! field is never refused.
+//! Whoever stores a message takes its hashes from here, and `admin/find/` verifies a candidate with
+//! the same code. A message without the field is never refused.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -22,13 +22,18 @@ impl FindField {
     pub(super) fn of(parts: &Parts, queue: &Queue) -> FindField {
         let path = queue.options.find_by.as_str();
         let contract = if path.is_empty() { None } else { parts.registry.get(&queue.name) };
-        FindField(contract.filter(|contract| contract.active().is_some()).map(|contract| (path.into(), contract)))
+        FindField(
+            contract
+                .filter(|contract| contract.active().is_some())
+                .map(|contract| (path.into(), contract)),
+        )
     }
 
     /// The same if the queue hashes its new messages. Other queues keep their old format.
     #[inline]
     pub(super) fn if_hashing(parts: &Parts, queue: &Queue) -> Option<FindField> {
-        (queue.keeps_records() || !queue.options.find_by.is_empty()).then(|| FindField::of(parts, queue))
+        (queue.keeps_records() || !queue.options.find_by.is_empty())
+            .then(|| FindField::of(parts, queue))
     }
 
     /// Its path. Empty: the ordering key is the value.
@@ -36,10 +41,17 @@ impl FindField {
         self.0.as_ref().map_or("", |(path, _)| path)
     }
 
-    /// What a payload has in the field if a person means `text`, such as the number of an enum's value. `None`: no payload has that.
+    /// What a payload has in the field if a person means `text`, such as the number of an enum's
+    /// value. `None`: no payload has that.
     pub(super) fn value_named(&self, text: &str) -> Option<String> {
         let (path, contract) = self.0.as_ref()?;
-        contract.active()?.contract.lane_field(path).ok()?.lane_named(text).filter(|value| !value.is_empty())
+        contract
+            .active()?
+            .contract
+            .lane_field(path)
+            .ok()?
+            .lane_named(text)
+            .filter(|value| !value.is_empty())
     }
 
     /// The value in a payload that `version` has accepted. `None`: it has none.
@@ -49,7 +61,11 @@ impl FindField {
     }
 
     /// The value in a stored message or a record, which has these hashes.
-    pub(super) fn value_in<'a>(&self, fields: Fields<'a>, hashes: FindHashes) -> Option<Cow<'a, str>> {
+    pub(super) fn value_in<'a>(
+        &self,
+        fields: Fields<'a>,
+        hashes: FindHashes,
+    ) -> Option<Cow<'a, str>> {
         self.0.as_ref()?;
         match fields.find_value() {
             "" => self.read(fields.schema_version(), fields.payload().0).map(Cow::Owned),
@@ -59,13 +75,30 @@ impl FindField {
 
     /// The hashes of a new message.
     #[inline]
-    pub(super) fn hashes(&self, id: MessageId, version: u32, payload: &[u8], ordering_key: &str) -> FindHashes {
-        FindHashes::of(id, self.source(), self.read(version, payload).as_deref().unwrap_or(ordering_key))
+    pub(super) fn hashes(
+        &self,
+        id: MessageId,
+        version: u32,
+        payload: &[u8],
+        ordering_key: &str,
+    ) -> FindHashes {
+        FindHashes::of(
+            id,
+            self.source(),
+            self.read(version, payload).as_deref().unwrap_or(ordering_key),
+        )
     }
 
     fn hashes_of(&self, stored: &[u8]) -> FindHashes {
         let fields = Fields::of(stored);
-        let hashes = |id| self.hashes(MessageId(id), fields.schema_version(), fields.payload().0, fields.ordering_key());
+        let hashes = |id| {
+            self.hashes(
+                MessageId(id),
+                fields.schema_version(),
+                fields.payload().0,
+                fields.ordering_key(),
+            )
+        };
         fields.id().map_or(FindHashes::NONE, hashes)
     }
 }
@@ -75,16 +108,25 @@ pub(super) fn hashes_in(parts: &Parts, queue: &Queue, stored: &[u8]) -> FindHash
     FindField::if_hashing(parts, queue).map_or(FindHashes::NONE, |field| field.hashes_of(stored))
 }
 
-/// The hashes of the record of a message that has the hashes `known`. A record that leaves out the payload gets the value itself.
+/// The hashes of the record of a message that has the hashes `known`. A record that leaves out the
+/// payload gets the value itself.
 #[inline]
-pub(super) fn complete_record(parts: &Parts, queue: &Queue, known: FindHashes, message: &[u8], record: &mut Vec<u8>) -> FindHashes {
+pub(super) fn complete_record(
+    parts: &Parts,
+    queue: &Queue,
+    known: FindHashes,
+    message: &[u8],
+    record: &mut Vec<u8>,
+) -> FindHashes {
     if message.len() <= record::PAYLOAD_BYTES_MAX && known.are_from(&queue.options.find_by) {
         return known;
     }
     let (field, fields) = (FindField::of(parts, queue), Fields::of(message));
     let payload = fields.payload().0;
     if payload.len() > record::PAYLOAD_BYTES_MAX
-        && let Some(value) = field.read(fields.schema_version(), payload).filter(|value| value.len() <= FIND_VALUE_BYTES_MAX)
+        && let Some(value) = field
+            .read(fields.schema_version(), payload)
+            .filter(|value| value.len() <= FIND_VALUE_BYTES_MAX)
     {
         stored::find_value(record, &value);
     }

@@ -1,6 +1,8 @@
-//! Whether the shard may store something in a new format, and how it records the first use. In a cluster it may only if every node reads it.
+//! Whether the shard may store something in a new format, and how it records the first use. In a
+//! cluster it may only if every node reads it.
 //!
-//! The leader asks before the first use. The state then has the format, so a later leader does not need to hear from every node.
+//! The leader asks before the first use. The state then has the format, so a later leader does not
+//! need to hear from every node.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -13,12 +15,17 @@ use super::{Command, Parts, Shard};
 use crate::store::Store;
 
 impl Shard {
-    /// Tells the store and the cluster which format the state needs. The reply to the first use waits for the store: the doctor of an older
-    /// version would take the entry for damage, unless the store says that it is too new.
+    /// Tells the store and the cluster which format the state needs. The reply to the first use
+    /// waits for the store: the doctor of an older version would take the entry for damage, unless
+    /// the store says that it is too new.
     pub(super) fn note_format(&mut self) {
         let format = self.state.format();
         if let Some(in_cluster) = &self.in_cluster {
-            in_cluster.link.set_format(if self.state.tokens().len() > 0 { format.max(Format::TOKENS) } else { format });
+            in_cluster.link.set_format(if self.state.tokens().len() > 0 {
+                format.max(Format::TOKENS)
+            } else {
+                format
+            });
         }
         if format <= self.format_note.format {
             return;
@@ -48,12 +55,15 @@ impl Shard {
         }
     }
 
-    /// Remembers which format the connection whose command is carried out has asked for. Only such connections wait for a note.
+    /// Remembers which format the connection whose command is carried out has asked for. Only such
+    /// connections wait for a note.
     pub(super) fn note_first_use(&mut self) {
         let format = Format(self.parts.checked_format.load(Ordering::Relaxed));
         if format > Format::FIRST {
             self.parts.checked_format.store(0, Ordering::Relaxed);
-            if let Some(session) = self.leader.admin.asking.and_then(|session| self.sessions.get_mut(session)) {
+            if let Some(session) =
+                self.leader.admin.asking.and_then(|session| self.sessions.get_mut(session))
+            {
                 session.format = session.format.max(format);
             }
         }
@@ -63,7 +73,10 @@ impl Shard {
     #[cfg(test)]
     pub(super) fn await_format_notes(&mut self) {
         if !self.format_note.threads.is_empty() {
-            self.format_note.threads.drain(..).for_each(|thread| thread.join().expect("it does not panic"));
+            self.format_note
+                .threads
+                .drain(..)
+                .for_each(|thread| thread.join().expect("it does not panic"));
             self.format_noted(self.format_note.format);
             self.sessions.flush();
         }
@@ -80,7 +93,8 @@ impl Shard {
 pub(super) struct Note {
     /// The newest one.
     format: Format,
-    /// The threads that write notes: one for each format at most. The store's write lock may be a checkpoint's.
+    /// The threads that write notes: one for each format at most. The store's write lock may be a
+    /// checkpoint's.
     threads: Vec<JoinHandle<()>>,
 }
 
@@ -93,22 +107,36 @@ impl Drop for Note {
 
 fn write_note(store: &Store, format: Format) {
     if let Err(error) = store.note_format(format) {
-        tracing::warn!(%error, "the store cannot note its new format before the next checkpoint; run no older version on it");
+        tracing::warn!(%error, "the store cannot note its new format before the next checkpoint; \
+            run no older version on it");
     }
 }
 
 /// Refuses a feature of flow control that a node cannot read. `what` names it for the user.
-pub(super) fn check_flow_control(parts: &Parts, state: &State, what: &str) -> Result<(), wire::Error> {
+pub(super) fn check_flow_control(
+    parts: &Parts,
+    state: &State,
+    what: &str,
+) -> Result<(), wire::Error> {
     check(parts, state, Format::FLOW_CONTROL, what)
 }
 
 /// Refuses options that a node cannot read.
-pub(super) fn check_options(parts: &Parts, state: &State, options: &QueueOptions) -> Result<(), wire::Error> {
+pub(super) fn check_options(
+    parts: &Parts,
+    state: &State,
+    options: &QueueOptions,
+) -> Result<(), wire::Error> {
     check(parts, state, options.format(), "one of these options")
 }
 
 /// Refuses a format that a node cannot read. `what` names the feature for the user.
-pub(super) fn check(parts: &Parts, state: &State, format: Format, what: &str) -> Result<(), wire::Error> {
+pub(super) fn check(
+    parts: &Parts,
+    state: &State,
+    format: Format,
+    what: &str,
+) -> Result<(), wire::Error> {
     parts.checked_format.fetch_max(format.0, Ordering::Relaxed);
     match &parts.cluster {
         Some(cluster) if format > state.format() => cluster.status().check_format(format.0, what),

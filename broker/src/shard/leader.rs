@@ -1,6 +1,8 @@
-//! All that ends with a leadership: leases, replies that were not sent, and requests in progress. `Shard::depose` drops it as a whole.
+//! All that ends with a leadership: leases, replies that were not sent, and requests in progress.
+//! `Shard::depose` drops it as a whole.
 //!
-//! Nothing here is durable. A follower has an empty one, and a single broker leads until it stops. Read on in `replication/mod.rs`.
+//! Nothing here is durable. A follower has an empty one, and a single broker leads until it stops.
+//! Read on in `replication/mod.rs`.
 
 use std::time::Instant;
 
@@ -36,7 +38,8 @@ pub(super) struct Leader {
     pub(super) stuck_sets: StuckSets,
     pub(super) pipeline: Pipeline,
     pub(super) replies: Vec<Reply>,
-    /// For each entry that is applied but not answered yet: the sequence of its first message, or 0 if it is no Publish.
+    /// For each entry that is applied but not answered yet: the sequence of its first message, or 0
+    /// if it is no Publish.
     pub(super) first_seqs: Vec<u64>,
     /// Since when the batch holds acks that nothing waits for.
     pub(super) acks_held_since: Option<Instant>,

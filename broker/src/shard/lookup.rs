@@ -1,4 +1,5 @@
-//! Finds what a request names: a queue, a group, or a position. If it does not exist, the error tells the client what to do.
+//! Finds what a request names: a queue, a group, or a position. If it does not exist, the error
+//! tells the client what to do.
 //!
 //! It only reads the state. Administration and delivery both use it.
 
@@ -18,17 +19,27 @@ pub(super) fn queue_of<'a>(state: &'a State, name: &str) -> Result<&'a Queue, wi
 pub(crate) fn queue_not_found(name: &str) -> wire::Error {
     let name = excerpt(name);
     ErrorCode::QueueNotFound
-        .with(format!("there is no queue `{name}`; create it with `qwer-q queue create {name}`, or see `qwer-q queue list`"))
+        .with(format!(
+            "there is no queue `{name}`; create it with `qwer-q queue create {name}`, \
+            or see `qwer-q queue list`"
+        ))
         .detail("queue", name)
 }
 
 /// A queue and one of its groups by name, or the error that the requester gets.
-pub(super) fn group_of<'a>(state: &'a State, queue: &str, group: &str) -> Result<(&'a Queue, GroupId), wire::Error> {
+pub(super) fn group_of<'a>(
+    state: &'a State,
+    queue: &str,
+    group: &str,
+) -> Result<(&'a Queue, GroupId), wire::Error> {
     let queue = queue_of(state, queue)?;
     let found = queue.group(group).ok_or_else(|| {
         let group = excerpt(group);
         ErrorCode::GroupNotFound
-            .with(format!("queue `{0}` has no group `{group}`; see `qwer-q group list -q {0}`", queue.name))
+            .with(format!(
+                "queue `{0}` has no group `{group}`; see `qwer-q group list -q {0}`",
+                queue.name
+            ))
             .detail("queue", &queue.name)
     })?;
     Ok((queue, found.id))
@@ -40,7 +51,9 @@ pub(super) fn start_of(queue: &Queue, clock: &Clock, start: Option<&wire::StartA
         None | Some(At::Beginning(_)) => queue.first_seq(),
         Some(At::End(_)) => queue.next_seq(),
         Some(At::Offset(offset)) => offset.min(queue.next_seq()),
-        Some(At::TimeMs(time)) => queue.messages().first_since(clock.since(time)).unwrap_or(queue.next_seq()),
+        Some(At::TimeMs(time)) => {
+            queue.messages().first_since(clock.since(time)).unwrap_or(queue.next_seq())
+        }
     }
 }
 
@@ -49,16 +62,23 @@ pub(super) fn stored_from(queue: &Queue, from: Seq) -> impl Iterator<Item = Seq>
     std::iter::successors(queue.messages().next_at(from), |seq| queue.messages().next_at(seq + 1))
 }
 
-/// The positions and sizes of the messages that a PEEK without a filter shows. It shows the first one whatever its size.
-pub(super) fn peeked<'a>(queue: &'a Queue, clock: &Clock, peek: &wire::Peek) -> impl Iterator<Item = (Seq, usize)> + use<'a> {
-    let from = peek.start_at.as_ref().map_or(peek.from_seq, |start| start_of(queue, clock, Some(start)));
+/// The positions and sizes of the messages that a PEEK without a filter shows. It shows the first
+/// one whatever its size.
+pub(super) fn peeked<'a>(
+    queue: &'a Queue,
+    clock: &Clock,
+    peek: &wire::Peek,
+) -> impl Iterator<Item = (Seq, usize)> + use<'a> {
+    let from =
+        peek.start_at.as_ref().map_or(peek.from_seq, |start| start_of(queue, clock, Some(start)));
     let seqs = stored_from(queue, from).take((peek.max as usize).clamp(1, LISTED_MAX));
     let mut bytes = 0;
-    seqs.map(|seq| (seq, queue.messages().get(seq).map_or(0, |facts| facts.size as usize))).take_while(move |(_, size)| {
-        let is_first = bytes == 0;
-        bytes += (*size).max(1);
-        is_first || bytes <= LISTED_BYTES_MAX
-    })
+    seqs.map(|seq| (seq, queue.messages().get(seq).map_or(0, |facts| facts.size as usize)))
+        .take_while(move |(_, size)| {
+            let is_first = bytes == 0;
+            bytes += (*size).max(1);
+            is_first || bytes <= LISTED_BYTES_MAX
+        })
 }
 
 /// Checks the name of a queue that a client is about to create.
@@ -67,7 +87,10 @@ pub(super) fn check_new_queue(given: &str) -> Result<(), wire::Error> {
     match given.strip_suffix(name::DLQ_SUFFIX) {
         None => Ok(()),
         Some(source) => Err(ErrorCode::ReservedQueue
-            .with(format!("`{given}`: names that end in `.dlq` are for dead letters; use `{source}` or another name"))
+            .with(format!(
+                "`{given}`: names that end in `.dlq` are for dead letters; use \
+                `{source}` or another name"
+            ))
             .detail("queue", given)),
     }
 }
@@ -78,6 +101,8 @@ pub(super) fn check_name(what: &str, given: &str) -> Result<(), wire::Error> {
         return Ok(());
     }
     let given = &*excerpt(given);
-    Err(ErrorCode::InvalidName
-        .with(format!("{given:?} is not a {what} name: a name has 1 to 251 of A-Z a-z 0-9 . _ -, and does not begin with `.`, `_` or `-`")))
+    Err(ErrorCode::InvalidName.with(format!(
+        "{given:?} is not a {what} name: a name has 1 to 251 of A-Z a-z 0-9 . _ -, \
+            and does not begin with `.`, `_` or `-`"
+    )))
 }

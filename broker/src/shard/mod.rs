@@ -1,12 +1,14 @@
 //! A shard: one state, one dispatch, one journal, one store, and the thread that owns them.
 //!
-//! The thread works in turns: take what has arrived, admit it into a batch, commit the batch with one sync, apply it, answer, deliver.
-//! While it waits for the disk, connections collect the next batch; that is the whole of group commit. If a batch is large or the disk is slow, the
-//! turn does not wait for the commit (`commit/pipeline/mod.rs`). Nothing leaves the shard before the commit of what it depends on. It
-//! never waits for a socket: frames go into outboxes.
+//! The thread works in turns: take what has arrived, admit it into a batch, commit the batch with
+//! one sync, apply it, answer, deliver. While it waits for the disk, connections collect the next
+//! batch; that is the whole of group commit. If a batch is large or the disk is slow, the turn does
+//! not wait for the commit (`commit/pipeline/mod.rs`). Nothing leaves the shard before the commit
+//! of what it depends on. It never waits for a socket: frames go into outboxes.
 //!
-//! Read on in `turn` below. A message then passes through `publish/`, `commit/` and `delivery/`. A command that cannot run yet waits in
-//! `waiting.rs`, and a long request becomes a job (`jobs/`). docs/architecture.md lists all folders.
+//! Read on in `turn` below. A message then passes through `publish/`, `commit/` and `delivery/`. A
+//! command that cannot run yet waits in `waiting.rs`, and a long request becomes a job (`jobs/`).
+//! docs/architecture.md lists all folders.
 
 mod admin;
 mod clock;
@@ -54,8 +56,8 @@ pub use admin::contracts::compatibility::compare;
 pub use admin::schedules::preview;
 pub(crate) use clock::logical_now;
 pub use command::{
-    ActivateCommand, Check, Command, Compare, ConsumerInfo, FieldLanes, FilterErrors, Protected, PublishCommand, RegisterCommand,
-    RulesChecked, Traced, WithReceipts,
+    ActivateCommand, Check, Command, Compare, ConsumerInfo, FieldLanes, FilterErrors, Protected,
+    PublishCommand, RegisterCommand, RulesChecked, Traced, WithReceipts,
 };
 pub(crate) use commit::apply::apply_entry;
 pub(crate) use connections::reply::for_each_item;
@@ -103,7 +105,8 @@ const TURN_TIME: Duration = Duration::from_millis(20);
 
 /// One shard.
 pub struct Shard {
-    /// What it shares with the rest of the broker. A shard that replaces this one starts with the same parts.
+    /// What it shares with the rest of the broker. A shard that replaces this one starts with the
+    /// same parts.
     parts: Parts,
     store: Arc<Store>,
     commands: Receiver<Command>,
@@ -158,7 +161,8 @@ impl Shard {
             }
             watch(&self);
         }
-        // Everything before the stop is committed. Publishes that wait for a checkpoint get no reply, so they were never acknowledged.
+        // Everything before the stop is committed. Publishes that wait for a checkpoint get no
+        // reply, so they were never acknowledged.
         if let Some(journal) = self.log.journal() {
             journal.close()?;
         }
@@ -230,17 +234,28 @@ impl Shard {
         for _ in 1..COMMANDS_PER_TURN {
             let ends_batch = match self.in_cluster {
                 Some(_) => Pipeline::has_half_a_window(self.leader.pending.messages, patience),
-                None => self.leader.pipeline.ends_batch(worked, self.leader.pending.messages, patience),
+                None => {
+                    self.leader.pipeline.ends_batch(worked, self.leader.pending.messages, patience)
+                }
             };
-            if self.stopping || self.log.bytes() >= BATCH_BYTES_SOFT_MAX || worked >= TURN_TIME || ends_batch {
+            if self.stopping
+                || self.log.bytes() >= BATCH_BYTES_SOFT_MAX
+                || worked >= TURN_TIME
+                || ends_batch
+            {
                 return Ok(true);
             }
             let next = match self.commands.try_recv() {
                 Ok(command) => Some(command),
                 Err(_) => {
-                    let left = until.map_or(Duration::ZERO, |until| until.saturating_duration_since(began));
+                    let left = until
+                        .map_or(Duration::ZERO, |until| until.saturating_duration_since(began));
                     let left = left.max(self.leader.pipeline.until_next());
-                    let next = if left.is_zero() || self.log.is_empty() { None } else { runtime::receive(&self.commands, Some(left)) };
+                    let next = if left.is_zero() || self.log.is_empty() {
+                        None
+                    } else {
+                        runtime::receive(&self.commands, Some(left))
+                    };
                     // Waiting does not count as work.
                     began = runtime::now();
                     next
@@ -288,7 +303,15 @@ impl Shard {
 
     fn carry_out(&mut self, command: Command) -> Result<(), Fault> {
         match command {
-            Command::Opened { session, outbox, caller, client, client_version, schema_events, any_node: _ } => {
+            Command::Opened {
+                session,
+                outbox,
+                caller,
+                client,
+                client_version,
+                schema_events,
+                any_node: _,
+            } => {
                 // The audit trail and the known clients store the name.
                 let client = qwerq_proto::excerpt(&qwerq_proto::secret::hidden(&client));
                 self.leader.admin.clients.opened(session, &client, &client_version);
@@ -298,28 +321,44 @@ impl Shard {
             Command::Heartbeat(_) | Command::Mark(..) => {}
             Command::Unheard(session) => self.leader.dispatch.stop_listening(session),
             Command::Listening(session) => self.leader.dispatch.listen(self.clock.now(), session),
-            Command::LargeReply(requester, operation, taken) => self.reply_when_room(requester, operation, taken)?,
-            Command::Reply { session, frames } => self.leader.replies.push(Reply::Frames { session, bytes: frames }),
+            Command::LargeReply(requester, operation, taken) => {
+                self.reply_when_room(requester, operation, taken)?
+            }
+            Command::Reply { session, frames } => {
+                self.leader.replies.push(Reply::Frames { session, bytes: frames })
+            }
             Command::Publish(command) => self.publish(*command)?,
             Command::Consume(requester, consume) => self.consume(requester, &consume)?,
             Command::Fetch(requester, fetch) => self.fetch(requester, &fetch, None),
-            Command::Receive(requester, fetch, with) => self.receive_with_receipts(requester, &fetch, with)?,
+            Command::Receive(requester, fetch, with) => {
+                self.receive_with_receipts(requester, &fetch, with)?
+            }
             Command::Local(requester, request) => self.carry_out_local(requester, &request)?,
             Command::Cancel(session, cancel) => self.cancel(session, cancel),
             Command::Credit(session, credit) => self.credit(session, &credit),
-            Command::Unsubscribe(requester, unsubscribe) => self.unsubscribe(requester, &unsubscribe),
+            Command::Unsubscribe(requester, unsubscribe) => {
+                self.unsubscribe(requester, &unsubscribe)
+            }
             Command::Settle(requester, opcode, settle) => self.settle(requester, opcode, &settle),
             Command::Progress(requester, progress) => self.progress(requester, &progress),
             Command::Operation(requester, operation) => self.operate(requester, &operation)?,
-            Command::Audited(caller, record) => self.admin().record_outside_change(&caller, *record),
-            Command::Register(command) => self.change_contract(command.requester, |shard| shard.admin().schema_register(*command))?,
-            Command::SchemaActivate(command) => self.change_contract(command.requester, |shard| shard.admin().schema_activate(*command))?,
+            Command::Audited(caller, record) => {
+                self.admin().record_outside_change(&caller, *record)
+            }
+            Command::Register(command) => self.change_contract(command.requester, |shard| {
+                shard.admin().schema_register(*command)
+            })?,
+            Command::SchemaActivate(command) => self
+                .change_contract(command.requester, |shard| {
+                    shard.admin().schema_activate(*command)
+                })?,
             Command::Query(query) => query.answer(self)?,
             Command::Spare(outcome) => {
                 if let Some(journal) = self.log.journal()
                     && let Err(error) = journal.add_spare(outcome)
                 {
-                    tracing::warn!(%error, "no spare journal segment; the next one is written when it is needed");
+                    tracing::warn!(%error, "no spare journal segment; the next one is written \
+                        when it is needed");
                 }
             }
             Command::Synced(outcome, checkpoint) => self.synced(outcome?, checkpoint),

@@ -1,7 +1,9 @@
-//! The handler of each operation: a request that the shard gets as it is. A handler returns its reply or its error, and the frame is made
-//! here. A `deferred` handler works in steps, or writes stored messages into its frame without decoding them, so it replies by itself.
+//! The handler of each operation: a request that the shard gets as it is. A handler returns its
+//! reply or its error, and the frame is made here. A `deferred` handler works in steps, or writes
+//! stored messages into its frame without decoding them, so it replies by itself.
 //!
-//! The connection has decoded the request and checked its right, by its row in `proto/src/opcode/table.rs`. Read on in `admin/`.
+//! The connection has decoded the request and checked its right, by its row in
+//! `proto/src/opcode/table.rs`. Read on in `admin/`.
 
 use prost::Message;
 use qwerq_core::dispatch::Intervention;
@@ -27,8 +29,13 @@ macro_rules! handle {
 }
 
 impl Shard {
-    /// Carries out an operation and replies. An operation with a large reply may run again, so it must change nothing.
-    pub(super) fn operate(&mut self, requester: Requester, operation: &Operation) -> Result<(), Fault> {
+    /// Carries out an operation and replies. An operation with a large reply may run again, so it
+    /// must change nothing.
+    pub(super) fn operate(
+        &mut self,
+        requester: Requester,
+        operation: &Operation,
+    ) -> Result<(), Fault> {
         let succeeded = handle!(self, requester, operation, {
             QueueCreate(create) => self.admin().queue_create(requester, create),
             QueueUpdate(update) => self.admin().queue_update(update),
@@ -103,7 +110,11 @@ impl Shard {
     }
 
     /// Carries out a request that only a front end can make, and replies.
-    pub(super) fn carry_out_local(&mut self, requester: Requester, request: &LocalRequest) -> Result<(), Fault> {
+    pub(super) fn carry_out_local(
+        &mut self,
+        requester: Requester,
+        request: &LocalRequest,
+    ) -> Result<(), Fault> {
         let handled = match request {
             LocalRequest::Create(change) => self.admin().create_with_labels(change),
             LocalRequest::Update(change) => self.admin().update_with_labels(change),
@@ -126,8 +137,14 @@ impl Shard {
         self.respond(requester, Opcode::SchemaResponse, handled).map(drop)
     }
 
-    /// Queues the frame for what a handler has returned: its reply under `opcode`, or ERROR. Returns whether it was a reply.
-    fn respond(&mut self, requester: Requester, opcode: Opcode, handled: Handled<impl Message>) -> Result<bool, Fault> {
+    /// Queues the frame for what a handler has returned: its reply under `opcode`, or ERROR.
+    /// Returns whether it was a reply.
+    fn respond(
+        &mut self,
+        requester: Requester,
+        opcode: Opcode,
+        handled: Handled<impl Message>,
+    ) -> Result<bool, Fault> {
         let (frame, succeeded) = match handled {
             Ok(message) => (reply::frame(requester, opcode, &message), true),
             Err(NoReply::Refused(error)) => (reply::error(requester, &error), false),

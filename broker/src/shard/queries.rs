@@ -1,5 +1,5 @@
-//! Queries: what metrics, STATUS and front ends read from the shard. A query belongs to no session, changes no durable state, and is answered
-//! at once, also by a follower. The caller checks rights.
+//! Queries: what metrics, STATUS and front ends read from the shard. A query belongs to no session,
+//! changes no durable state, and is answered at once, also by a follower. The caller checks rights.
 
 use std::any::Any;
 use std::sync::Arc;
@@ -56,7 +56,8 @@ impl Query {
     }
 }
 
-/// What a query may call, besides [`Shard::stats`], [`Shard::consumers`] and [`Shard::backlog_trends`].
+/// What a query may call, besides [`Shard::stats`], [`Shard::consumers`] and
+/// [`Shard::backlog_trends`].
 impl Shard {
     /// The figures of one queue.
     pub(crate) fn stats_of(&self, queue: &str) -> Option<QueueStats> {
@@ -75,7 +76,10 @@ impl Shard {
     }
 
     /// The causes and remedies of troubles. Each trouble comes with the name of its queue.
-    pub(crate) fn causes(&mut self, troubles: &[(Arc<str>, Trouble)]) -> Result<Vec<wire::Trouble>, Fault> {
+    pub(crate) fn causes(
+        &mut self,
+        troubles: &[(Arc<str>, Trouble)],
+    ) -> Result<Vec<wire::Trouble>, Fault> {
         self.admin().causes(troubles)
     }
 

@@ -13,11 +13,16 @@ pub(super) struct TaskThread {
 }
 
 impl TaskThread {
-    /// Queues a task. Starts a thread called `name` if there is none yet, or if an earlier task has panicked.
+    /// Queues a task. Starts a thread called `name` if there is none yet, or if an earlier task has
+    /// panicked.
     ///
     /// # Errors
     /// When the thread cannot be started.
-    pub(super) fn run(&mut self, name: &str, task: impl FnOnce() + Send + 'static) -> io::Result<()> {
+    pub(super) fn run(
+        &mut self,
+        name: &str,
+        task: impl FnOnce() + Send + 'static,
+    ) -> io::Result<()> {
         let mut task: Task = Box::new(task);
         if let Some(tasks) = &self.tasks {
             match tasks.send(task) {
@@ -27,7 +32,9 @@ impl TaskThread {
         }
 
         let (tasks, inbox) = channel();
-        thread::Builder::new().name(name.to_owned()).spawn(move || std::iter::once(task).chain(inbox).for_each(|task| task()))?;
+        thread::Builder::new()
+            .name(name.to_owned())
+            .spawn(move || std::iter::once(task).chain(inbox).for_each(|task| task()))?;
         self.tasks = Some(tasks);
         Ok(())
     }

@@ -1,4 +1,5 @@
-//! The shard with commands and outboxes, without sockets: requests that are as large as their limits allow.
+//! The shard with commands and outboxes, without sockets: requests that are as large as their
+//! limits allow.
 
 use std::path::Path;
 use std::sync::mpsc::{Sender, channel};
@@ -44,7 +45,12 @@ fn shard_with(config: Config) -> (Shard, Sender<Command>) {
     let (commands, inbox) = channel();
     let parts = Parts {
         config: Arc::new(config),
-        calls: Arc::new(Calls::new(Arc::clone(&registry), Arc::clone(&policies), Arc::clone(&metrics), 1 << 20)),
+        calls: Arc::new(Calls::new(
+            Arc::clone(&registry),
+            Arc::clone(&policies),
+            Arc::clone(&metrics),
+            1 << 20,
+        )),
         metrics,
         registry,
         policies,
@@ -97,8 +103,17 @@ impl Stepped {
 
     /// Publishes one payload as request `number`.
     pub(super) fn publish(&self, number: u32, queue: &str, item: wire::PublishItem) {
-        let publish = wire::Publish { queue: queue.to_owned(), items: vec![item], ..wire::Publish::default() };
-        self.send(Command::Publish(PublishCommand::new(Requester::in_tests(CLIENT.session, Some(number)), publish, None, Instant::now())));
+        let publish = wire::Publish {
+            queue: queue.to_owned(),
+            items: vec![item],
+            ..wire::Publish::default()
+        };
+        self.send(Command::Publish(PublishCommand::new(
+            Requester::in_tests(CLIENT.session, Some(number)),
+            publish,
+            None,
+            Instant::now(),
+        )));
     }
 
     /// Takes a turn, which waits for nothing; whether there is more to do at once.
@@ -114,7 +129,8 @@ impl Stepped {
         self.outbox.wrote(taken.len());
         let mut bytes = BytesMut::from(&taken[..]);
         let decoder = FrameDecoder::new(MAX_FRAME_BYTES);
-        std::iter::from_fn(|| decoder.decode(&mut bytes).expect("a frame that clients take")).collect()
+        std::iter::from_fn(|| decoder.decode(&mut bytes).expect("a frame that clients take"))
+            .collect()
     }
 
     /// Whether nothing was sent to the client.
@@ -129,7 +145,13 @@ impl Scene {
         let (shard, commands) = shard_in(data.path());
         let (end, ended) = oneshot::channel();
         std::thread::spawn(move || drop(end.send(shard.run().map(drop))));
-        let scene = Scene { commands, outbox: Arc::default(), received: BytesMut::new(), ended, _data: data };
+        let scene = Scene {
+            commands,
+            outbox: Arc::default(),
+            received: BytesMut::new(),
+            ended,
+            _data: data,
+        };
         scene.send(Command::Opened {
             session: CLIENT.session,
             outbox: Arc::clone(&scene.outbox),
@@ -146,15 +168,23 @@ impl Scene {
         self.commands.send(command).expect("the shard runs");
     }
 
-    /// The next frame, which a client can read. Deliveries come at any time, and are passed over unless they are meant.
+    /// The next frame, which a client can read. Deliveries come at any time, and are passed over
+    /// unless they are meant.
     async fn answer<Answer: Message + Default>(&mut self, opcode: Opcode) -> Answer {
         loop {
-            let frame = FrameDecoder::new(MAX_FRAME_BYTES).decode(&mut self.received).expect("a frame that clients take");
+            let frame = FrameDecoder::new(MAX_FRAME_BYTES)
+                .decode(&mut self.received)
+                .expect("a frame that clients take");
             if let Some(frame) = frame {
                 if frame.opcode == Opcode::Message as u8 && opcode != Opcode::Message {
                     continue;
                 }
-                assert_eq!(frame.opcode, opcode as u8, "{:?}", wire::Error::decode(frame.payload.clone()));
+                assert_eq!(
+                    frame.opcode,
+                    opcode as u8,
+                    "{:?}",
+                    wire::Error::decode(frame.payload.clone())
+                );
                 return Answer::decode(frame.payload).expect("the answer that was asked for");
             }
             tokio::select! {
@@ -178,23 +208,50 @@ impl Scene {
     }
 
     async fn create(&mut self, queue: &str, options: wire::QueueOptions) {
-        self.send(Command::operation(CLIENT, Operation::QueueCreate(wire::QueueCreate { name: queue.to_owned(), options: Some(options) })));
+        self.send(Command::operation(
+            CLIENT,
+            Operation::QueueCreate(wire::QueueCreate {
+                name: queue.to_owned(),
+                options: Some(options),
+            }),
+        ));
         let _: wire::QueueInfo = self.answer(Opcode::QueueInfoResponse).await;
     }
 
-    async fn publish(&mut self, publish: wire::Publish, violations: Vec<(usize, wire::Error)>) -> Vec<wire::PublishResult> {
-        assert!(publish.encoded_len() <= MAX_FRAME_BYTES as usize, "a client cannot send {} bytes", publish.encoded_len());
+    async fn publish(
+        &mut self,
+        publish: wire::Publish,
+        violations: Vec<(usize, wire::Error)>,
+    ) -> Vec<wire::PublishResult> {
+        assert!(
+            publish.encoded_len() <= MAX_FRAME_BYTES as usize,
+            "a client cannot send {} bytes",
+            publish.encoded_len()
+        );
         let unchecked = *PublishCommand::new(CLIENT, publish, None, Instant::now());
-        let command = PublishCommand { schema_version: u32::from(!violations.is_empty()), violations, ..unchecked };
+        let command = PublishCommand {
+            schema_version: u32::from(!violations.is_empty()),
+            violations,
+            ..unchecked
+        };
         self.send(Command::Publish(Box::new(command)));
         self.answer::<wire::PublishAck>(Opcode::PublishAck).await.results
     }
 
     async fn publish_payloads(&mut self, queue: &str, sizes: &[usize]) {
         for size in sizes {
-            let item = wire::PublishItem { payload: vec![7; *size].into(), ..wire::PublishItem::default() };
-            let results =
-                self.publish(wire::Publish { queue: queue.to_owned(), items: vec![item], ..wire::Publish::default() }, Vec::new());
+            let item = wire::PublishItem {
+                payload: vec![7; *size].into(),
+                ..wire::PublishItem::default()
+            };
+            let results = self.publish(
+                wire::Publish {
+                    queue: queue.to_owned(),
+                    items: vec![item],
+                    ..wire::Publish::default()
+                },
+                Vec::new(),
+            );
             assert_eq!(results.await[0].error, None);
         }
     }
@@ -202,10 +259,14 @@ impl Scene {
 
 /// Options of a queue that takes the largest messages that there can be.
 fn roomy() -> wire::QueueOptions {
-    wire::QueueOptions { max_message_bytes: Some(u64::from(MESSAGE_BYTES_MAX)), ..wire::QueueOptions::default() }
+    wire::QueueOptions {
+        max_message_bytes: Some(u64::from(MESSAGE_BYTES_MAX)),
+        ..wire::QueueOptions::default()
+    }
 }
 
-/// As many messages as a PUBLISH takes, with all that makes them longer in the journal than in the frame.
+/// As many messages as a PUBLISH takes, with all that makes them longer in the journal than in the
+/// frame.
 fn many(atomic: bool) -> wire::Publish {
     let item = |number: usize| wire::PublishItem {
         payload: vec![7; 239].into(),
@@ -213,20 +274,34 @@ fn many(atomic: bool) -> wire::Publish {
         idempotency_key: format!("{number}"),
         ..wire::PublishItem::default()
     };
-    wire::Publish { queue: "orders".to_owned(), items: (0..PUBLISH_ITEMS_MAX).map(item).collect(), atomic, ..wire::Publish::default() }
+    wire::Publish {
+        queue: "orders".to_owned(),
+        items: (0..PUBLISH_ITEMS_MAX).map(item).collect(),
+        atomic,
+        ..wire::Publish::default()
+    }
 }
 
 #[tokio::test]
 async fn the_most_messages_of_a_publish_are_stored() {
     let mut scene = Scene::start();
-    let late = wire::QueueOptions { delay_ms: Some(60_000), message_ttl_ms: Some(1 << 60), ..wire::QueueOptions::default() };
+    let late = wire::QueueOptions {
+        delay_ms: Some(60_000),
+        message_ttl_ms: Some(1 << 60),
+        ..wire::QueueOptions::default()
+    };
     scene.create("orders", late).await;
     // What is atomic is written at once, and so much does not fit.
     let results = scene.publish(many(true), Vec::new()).await;
-    let refused = |result: &wire::PublishResult| result.error.as_ref().is_some_and(|error| error.message.contains("not as atomic"));
+    let refused = |result: &wire::PublishResult| {
+        result.error.as_ref().is_some_and(|error| error.message.contains("not as atomic"))
+    };
     assert!(results.iter().take(1_000).all(refused), "{:?}", results[0]);
     let results = scene.publish(many(false), Vec::new()).await;
-    assert_eq!(results.iter().filter(|result| result.error.is_none() && !result.duplicate).count(), PUBLISH_ITEMS_MAX);
+    assert_eq!(
+        results.iter().filter(|result| result.error.is_none() && !result.duplicate).count(),
+        PUBLISH_ITEMS_MAX
+    );
     let results = scene.publish(many(false), Vec::new()).await;
     assert_eq!(results.iter().filter(|result| result.duplicate).count(), PUBLISH_ITEMS_MAX);
 }
@@ -234,18 +309,38 @@ async fn the_most_messages_of_a_publish_are_stored() {
 #[tokio::test]
 async fn messages_of_a_publish_that_takes_several_batches_have_their_own_positions() {
     let mut scene = Scene::start();
-    scene.create("orders", wire::QueueOptions { message_ttl_ms: Some(1 << 60), ..wire::QueueOptions::default() }).await;
+    scene
+        .create(
+            "orders",
+            wire::QueueOptions { message_ttl_ms: Some(1 << 60), ..wire::QueueOptions::default() },
+        )
+        .await;
     let results = scene.publish(many(false), Vec::new()).await;
-    assert!(results.iter().zip(0..).all(|(result, seq)| result.seq == Some(seq)), "{:?}", results[0]);
+    assert!(
+        results.iter().zip(0..).all(|(result, seq)| result.seq == Some(seq)),
+        "{:?}",
+        results[0]
+    );
 }
 
 #[tokio::test]
 async fn the_most_messages_that_break_a_contract_become_dead_letters() {
     let mut scene = Scene::start();
-    scene.create("orders", wire::QueueOptions { on_invalid: Some("dlq".to_owned()), ..wire::QueueOptions::default() }).await;
-    let text =
-        "field `lines[0].total_cents` (int64) has wire type 2 (length-delimited) instead of 0 (varint), at byte 5 of a shop.v1.Order";
-    let error = ErrorCode::SchemaViolation.with(text).detail("path", "lines[0].total_cents").detail("type", "shop.v1.Order");
+    scene
+        .create(
+            "orders",
+            wire::QueueOptions {
+                on_invalid: Some("dlq".to_owned()),
+                ..wire::QueueOptions::default()
+            },
+        )
+        .await;
+    let text = "field `lines[0].total_cents` (int64) has wire type 2 (length-delimited) instead \
+        of 0 (varint), at byte 5 of a shop.v1.Order";
+    let error = ErrorCode::SchemaViolation
+        .with(text)
+        .detail("path", "lines[0].total_cents")
+        .detail("type", "shop.v1.Order");
     let violations = (0..PUBLISH_ITEMS_MAX).map(|at| (at, error.clone())).collect();
     let results = scene.publish(many(false), violations).await;
     assert_eq!(results.iter().filter(|result| result.dead_lettered).count(), PUBLISH_ITEMS_MAX);
@@ -258,12 +353,24 @@ async fn large_messages_are_delivered_looked_at_and_redriven_in_frames_that_clie
     let sizes = [200 << 10, MESSAGE_BYTES_MAX as usize, 7 << 20, MESSAGE_BYTES_MAX as usize];
     scene.publish_payloads("orders", &sizes).await;
 
-    scene.send(Command::operation(CLIENT, Operation::Peek(wire::Peek { queue: "orders".to_owned(), max: 10, ..wire::Peek::default() })));
+    scene.send(Command::operation(
+        CLIENT,
+        Operation::Peek(wire::Peek {
+            queue: "orders".to_owned(),
+            max: 10,
+            ..wire::Peek::default()
+        }),
+    ));
     let peeked: wire::Fetched = scene.answer(Opcode::Fetched).await;
     assert!(!peeked.messages.is_empty());
 
-    let consume =
-        wire::Consume { queue: "orders".to_owned(), subscription: 1, prefetch: 10, prefetch_bytes: 1 << 30, ..wire::Consume::default() };
+    let consume = wire::Consume {
+        queue: "orders".to_owned(),
+        subscription: 1,
+        prefetch: 10,
+        prefetch_bytes: 1 << 30,
+        ..wire::Consume::default()
+    };
     scene.send(Command::Consume(CLIENT, Box::new(consume)));
     let _: wire::ConsumeAck = scene.answer(Opcode::ConsumeAck).await;
     let mut leases: Vec<Bytes> = Vec::new();
@@ -271,11 +378,16 @@ async fn large_messages_are_delivered_looked_at_and_redriven_in_frames_that_clie
         let delivered: wire::Deliver = scene.answer(Opcode::Message).await;
         leases.extend(delivered.messages.into_iter().map(|message| message.lease_id));
     }
-    scene.send(Command::Settle(CLIENT, Opcode::Reject, wire::Settle { lease_ids: leases, confirm: true, ..wire::Settle::default() }));
+    scene.send(Command::Settle(
+        CLIENT,
+        Opcode::Reject,
+        wire::Settle { lease_ids: leases, confirm: true, ..wire::Settle::default() },
+    ));
     let settled: wire::Settled = scene.answer(Opcode::Settled).await;
     assert_eq!(settled.settled as usize, sizes.len());
 
-    let mut dead_letters = wire::DeadLetters { queue: "orders".to_owned(), ..wire::DeadLetters::default() };
+    let mut dead_letters =
+        wire::DeadLetters { queue: "orders".to_owned(), ..wire::DeadLetters::default() };
     let mut listed = 0;
     loop {
         scene.send(Command::operation(CLIENT, Operation::DeadLetters(dead_letters.clone())));
@@ -291,7 +403,10 @@ async fn large_messages_are_delivered_looked_at_and_redriven_in_frames_that_clie
     loop {
         scene.send(Command::operation(
             CLIENT,
-            Operation::Redrive(wire::Redrive { letters: Some(dead_letters.clone()), ..wire::Redrive::default() }),
+            Operation::Redrive(wire::Redrive {
+                letters: Some(dead_letters.clone()),
+                ..wire::Redrive::default()
+            }),
         ));
         let page: wire::Redriven = scene.answer(Opcode::Redriven).await;
         redriven += page.redriven;
@@ -310,7 +425,8 @@ async fn the_next_large_answer_waits_until_the_last_one_is_read() {
     let mut made = Vec::new();
     for _ in 0..4 {
         let (taken, is_made) = oneshot::channel();
-        let peek = Operation::Peek(wire::Peek { queue: "orders".to_owned(), ..wire::Peek::default() });
+        let peek =
+            Operation::Peek(wire::Peek { queue: "orders".to_owned(), ..wire::Peek::default() });
         scene.send(Command::LargeReply(CLIENT, Box::new(peek), taken));
         made.push(is_made);
     }
@@ -328,7 +444,10 @@ async fn the_next_large_answer_waits_until_the_last_one_is_read() {
         any_node: false,
     });
     for _ in 0..10 {
-        scene.send(Command::operation(other, Operation::QueueInfo(wire::QueueName { name: "orders".to_owned() })));
+        scene.send(Command::operation(
+            other,
+            Operation::QueueInfo(wire::QueueName { name: "orders".to_owned() }),
+        ));
         outbox.take(Vec::new()).await.expect("an open connection");
     }
     let unread = scene.outbox.waiting_bytes();
@@ -353,7 +472,12 @@ async fn a_consumer_that_reads_nothing_is_not_sent_more_and_more() {
     };
     scene.create("orders", retries).await;
     scene.publish_payloads("orders", &[MESSAGE; 2]).await;
-    let consume = wire::Consume { queue: "orders".to_owned(), subscription: 1, prefetch: 2, ..wire::Consume::default() };
+    let consume = wire::Consume {
+        queue: "orders".to_owned(),
+        subscription: 1,
+        prefetch: 2,
+        ..wire::Consume::default()
+    };
     scene.send(Command::Consume(CLIENT, Box::new(consume)));
     let _: wire::ConsumeAck = scene.answer(Opcode::ConsumeAck).await;
     // It says that it lives until its leases have expired, and goes on with that.
@@ -369,7 +493,8 @@ async fn a_consumer_that_reads_nothing_is_not_sent_more_and_more() {
     let mut attempts = 0;
     while attempts < 2 {
         let delivered: wire::Deliver = scene.answer(Opcode::Message).await;
-        attempts = delivered.messages.iter().map(|message| message.attempt).max().unwrap_or_default();
+        attempts =
+            delivered.messages.iter().map(|message| message.attempt).max().unwrap_or_default();
     }
 }
 
@@ -379,19 +504,33 @@ async fn a_turn_delivers_only_so_much_however_many_consumers_wait_for_it() {
     let data = tempfile::tempdir().expect("a folder");
     let mut stepped = Stepped::start(data.path());
     for number in 0..4 {
-        stepped.publish(number, "orders", wire::PublishItem { payload: vec![7; MESSAGE].into(), ..wire::PublishItem::default() });
+        stepped.publish(
+            number,
+            "orders",
+            wire::PublishItem { payload: vec![7; MESSAGE].into(), ..wire::PublishItem::default() },
+        );
     }
     while stepped.turn() {}
     stepped.frames().await;
     for subscription in 0..10 {
         let group = format!("group-{subscription}");
-        let consume = wire::Consume { subscription, queue: "orders".to_owned(), group, ..wire::Consume::default() };
+        let consume = wire::Consume {
+            subscription,
+            queue: "orders".to_owned(),
+            group,
+            ..wire::Consume::default()
+        };
         stepped.send(Command::Consume(CLIENT, Box::new(consume)));
     }
     let mut messages = 0;
     while messages < 40 {
         let goes_on = stepped.turn();
-        let delivered: Vec<_> = stepped.frames().await.into_iter().filter(|frame| frame.opcode == Opcode::Message as u8).collect();
+        let delivered: Vec<_> = stepped
+            .frames()
+            .await
+            .into_iter()
+            .filter(|frame| frame.opcode == Opcode::Message as u8)
+            .collect();
         assert!(delivered.len() <= 5, "{} messages of 1 MiB in one turn", delivered.len());
         messages += delivered.len();
         assert!(goes_on || messages == 40, "the next turn comes at once");

@@ -1,7 +1,9 @@
-//! The table of timers: everything that makes the shard take a turn although no command has arrived.
+//! The table of timers: everything that makes the shard take a turn although no command has
+//! arrived.
 //!
-//! A row says when a timer is due, and what the turn does for it. The state behind a timer stays with its subject. To add a timer, add a
-//! row to [`TIMERS`]. Times come from `runtime.rs`, so the simulation controls them.
+//! A row says when a timer is due, and what the turn does for it. The state behind a timer stays
+//! with its subject. To add a timer, add a row to [`TIMERS`]. Times come from `runtime.rs`, so the
+//! simulation controls them.
 
 use std::time::Duration;
 
@@ -26,7 +28,8 @@ enum Due {
     In(Duration),
 }
 
-/// What a turn does for a timer. Every turn calls the function, so the function itself checks what is due.
+/// What a turn does for a timer. Every turn calls the function, so the function itself checks what
+/// is due.
 enum Action {
     /// Nothing but the turn itself.
     Wake,
@@ -43,7 +46,8 @@ enum Action {
 pub(super) enum Stage {
     /// Before the shard waits for commands.
     Start,
-    /// After the commands and before the commit, at this logical time. Entries that a timer adds go into this turn's batch.
+    /// After the commands and before the commit, at this logical time. Entries that a timer adds go
+    /// into this turn's batch.
     Batch(Millis),
     /// After the deliveries. A follower's turn has only this stage.
     End,
@@ -79,19 +83,32 @@ const TIMERS: &[Timer] = &[
         action: Action::Start(|shard| Ok(shard.retry_large_replies())),
     },
     // A job has steps left.
-    Timer { due: |shard| (!shard.leader.jobs.is_empty()).then_some(Due::Now), action: Action::Start(Shard::run_jobs) },
+    Timer {
+        due: |shard| (!shard.leader.jobs.is_empty()).then_some(Due::Now),
+        action: Action::Start(Shard::run_jobs),
+    },
     // Records are to be evicted.
-    Timer { due: |shard| shard.leader.eviction.has_work().then_some(Due::Now), action: Action::Start(Shard::evict_records) },
+    Timer {
+        due: |shard| shard.leader.eviction.has_work().then_some(Due::Now),
+        action: Action::Start(Shard::evict_records),
+    },
     // The last turn has postponed fetches, or one waits until its group is sorted.
     Timer {
-        due: |shard| (shard.leader.fetches.are_postponed() || shard.leader.waiting.has(Reason::Sorting)).then_some(Due::Now),
+        due: |shard| {
+            (shard.leader.fetches.are_postponed() || shard.leader.waiting.has(Reason::Sorting))
+                .then_some(Due::Now)
+        },
         action: Action::Start(|shard| {
             shard.leader.replies.extend(shard.leader.fetches.take_postponed());
             shard.resume(Reason::Sorting)
         }),
     },
-    // Deliveries are in transit. It runs before the next timer, which would let their leases expire.
-    Timer { due: |shard| shard.leader.transits.next_check.map(Due::At), action: Action::Batch(|shard, now| Ok(shard.check_transits(now))) },
+    // Deliveries are in transit. It runs before the next timer, which would let their leases
+    // expire.
+    Timer {
+        due: |shard| shard.leader.transits.next_check.map(Due::At),
+        action: Action::Batch(|shard, now| Ok(shard.check_transits(now))),
+    },
     // A deadline of the core's dispatch: a lease, a backoff, a time to live, or retention.
     Timer {
         due: |shard| shard.leader.dispatch.next_deadline().map(Due::At),
@@ -127,7 +144,11 @@ const TIMERS: &[Timer] = &[
     Timer {
         // While a batch moves due messages, its commit wakes the shard.
         due: |shard| {
-            let due = shard.leader.more_due.then_some(Due::Now).or_else(|| shard.state.next_due().map(Due::At));
+            let due = shard
+                .leader
+                .more_due
+                .then_some(Due::Now)
+                .or_else(|| shard.state.next_due().map(Due::At));
             due.filter(|_| !shard.leader.pipeline.moves_due() && shard.has_room_for(Write::Move))
         },
         action: Action::Batch(Shard::fall_due),
@@ -138,37 +159,65 @@ const TIMERS: &[Timer] = &[
         action: Action::Batch(|shard, now| Ok(shard.leader.stuck_sets.step(&shard.state, now))),
     },
     // A schedule is due, or tries its queue again.
-    Timer { due: |shard| shard.next_schedule().map(Due::At), action: Action::Batch(|shard, _| Ok(shard.run_schedules())) },
+    Timer {
+        due: |shard| shard.next_schedule().map(Due::At),
+        action: Action::Batch(|shard, _| Ok(shard.run_schedules())),
+    },
     // A backup may send its next part, or has to end.
-    Timer { due: |shard| shard.leader.backups.until_due().map(Due::In), action: Action::Batch(|shard, _| Ok(shard.serve_backup())) },
+    Timer {
+        due: |shard| shard.leader.backups.until_due().map(Due::In),
+        action: Action::Batch(|shard, _| Ok(shard.serve_backup())),
+    },
     // The last turn has left messages that it could deliver.
     Timer { due: |shard| shard.leader.frames.has_more.then_some(Due::Now), action: Action::Wake },
     // Acks have waited long enough for the sync of another entry.
     Timer { due: |shard| shard.until_acks_are_due().map(Due::In), action: Action::Wake },
     // The journal is to be synced, in the durability mode `interval` or for a lease.
-    Timer { due: |shard| shard.syncs.until_due(shard.parts.config.durability).map(Due::In), action: Action::End(Shard::sync_if_due) },
+    Timer {
+        due: |shard| shard.syncs.until_due(shard.parts.config.durability).map(Due::In),
+        action: Action::End(Shard::sync_if_due),
+    },
     // A checkpoint is to begin.
-    Timer { due: |shard| shard.checkpoints.until_due().map(Due::In), action: Action::End(Shard::checkpoint_if_due) },
+    Timer {
+        due: |shard| shard.checkpoints.until_due().map(Due::In),
+        action: Action::End(Shard::checkpoint_if_due),
+    },
     // A token expires.
-    Timer { due: |shard| shard.parts.tokens.until_next_end().map(Due::In), action: Action::End(|shard| Ok(shard.admin().expire_tokens())) },
+    Timer {
+        due: |shard| shard.parts.tokens.until_next_end().map(Due::In),
+        action: Action::End(|shard| Ok(shard.admin().expire_tokens())),
+    },
     // The first token was created, or the last one revoked, and the data directory is to say so.
     Timer {
         due: |shard| shard.token_mark.is_stale(&shard.state).then_some(Due::Now),
         action: Action::End(|shard| Ok(shard.token_mark.follow(&shard.state))),
     },
     // The free space is to be checked.
-    Timer { due: |shard| shard.until_space_check().map(Due::In), action: Action::End(Shard::check_space_if_due) },
+    Timer {
+        due: |shard| shard.until_space_check().map(Due::In),
+        action: Action::End(Shard::check_space_if_due),
+    },
     // A step of the history ends, or its pass through the queues goes on.
     Timer {
-        due: |shard| shard.until_history_due().map(|time| if time.is_zero() { Due::Now } else { Due::In(time) }),
+        due: |shard| {
+            shard
+                .until_history_due()
+                .map(|time| if time.is_zero() { Due::Now } else { Due::In(time) })
+        },
         action: Action::End(|shard| Ok(shard.keep_history())),
     },
     // A leader with proposals in flight checks that a quorum still follows it.
-    Timer { due: |shard| shard.leader.pipeline.oldest_proposal().map(|_| Due::In(LEADER_HEARTBEAT)), action: Action::Wake },
+    Timer {
+        due: |shard| shard.leader.pipeline.oldest_proposal().map(|_| Due::In(LEADER_HEARTBEAT)),
+        action: Action::Wake,
+    },
     // A follower has left committed entries to apply.
     Timer { due: |shard| shard.has_entries_left().then_some(Due::Now), action: Action::Wake },
     // A node that was elected checks whether it may begin to serve.
-    Timer { due: |shard| shard.is_elected_but_follows().then_some(Due::In(LEASE_POLL_INTERVAL)), action: Action::Wake },
+    Timer {
+        due: |shard| shard.is_elected_but_follows().then_some(Due::In(LEASE_POLL_INTERVAL)),
+        action: Action::Wake,
+    },
 ];
 
 impl Shard {
@@ -177,7 +226,8 @@ impl Shard {
         let follows = self.follows();
         let (mut at, mut after) = (None, None);
         for Timer { due, action } in TIMERS {
-            // A follower does not run these stages. Their timers would stay due, and it would never rest.
+            // A follower does not run these stages. Their timers would stay due, and it would never
+            // rest.
             if follows && matches!(action, Action::Start(_) | Action::Batch(_)) {
                 continue;
             }
@@ -227,11 +277,21 @@ mod tests {
             other => panic!("a checkpoint is to come, and no work is left: {other:?}"),
         };
         stepped.shard.checkpoints.hurry(Duration::from_secs(5));
-        assert!(waits(&stepped) <= Duration::from_secs(5), "the checkpoint comes before the known clients");
+        assert!(
+            waits(&stepped) <= Duration::from_secs(5),
+            "the checkpoint comes before the known clients"
+        );
 
-        stepped.publish(2, "orders", wire::PublishItem { delay_ms: Some(3_600_000), ..wire::PublishItem::default() });
+        stepped.publish(
+            2,
+            "orders",
+            wire::PublishItem { delay_ms: Some(3_600_000), ..wire::PublishItem::default() },
+        );
         while stepped.turn() {}
-        assert!(waits(&stepped) <= Duration::from_secs(1), "the shard reads the logical clock each second while a message is delayed");
+        assert!(
+            waits(&stepped) <= Duration::from_secs(1),
+            "the shard reads the logical clock each second while a message is delayed"
+        );
 
         stepped.shard.leader.more_due = true;
         assert_eq!(stepped.shard.next_timeout(), Timeout::Busy);

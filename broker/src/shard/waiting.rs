@@ -1,6 +1,8 @@
-//! Commands that cannot run yet. Each session has one queue of them, so its commands keep their order. Other sessions go on.
+//! Commands that cannot run yet. Each session has one queue of them, so its commands keep their
+//! order. Other sessions go on.
 //!
-//! [`Reason`] lists why a command waits. Whoever removes a reason calls [`Shard::resume`], and the commands are handled again from the start.
+//! [`Reason`] lists why a command waits. Whoever removes a reason calls [`Shard::resume`], and the
+//! commands are handled again from the start.
 
 use std::collections::BTreeMap;
 
@@ -13,14 +15,16 @@ use super::{Command, Fault, Shard};
 /// What a command waits for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Reason {
-    /// The end of a checkpoint (`storage/checkpoint.rs`). Only commands that are [in order](Command::is_in_order) wait for it, so acks
-    /// pass. It sorts first: a session that has this reason and another one queues such commands for this one.
+    /// The end of a checkpoint (`storage/checkpoint.rs`). Only commands that are [in
+    /// order](Command::is_in_order) wait for it, so acks pass. It sorts first: a session that has
+    /// this reason and another one queues such commands for this one.
     Checkpoint,
     /// The commit of a new queue or group (`publish/new_queues.rs`).
     Creation,
     /// Messages of this queue that are being read from the disk (`storage/cold_reads.rs`).
     Disk(QueueId),
-    /// The next step of dispatch, which is sorting the group of a FETCH without a request id (`delivery/fetch.rs`).
+    /// The next step of dispatch, which is sorting the group of a FETCH without a request id
+    /// (`delivery/fetch.rs`).
     Sorting,
     /// This session's turn in the queue of jobs (`jobs/pages.rs`).
     Job(SessionId),
@@ -80,17 +84,28 @@ impl Waiting {
             self.by_reason.entry(reason).or_default().push(session);
         }
         if matches!(command, Command::Closed { .. }) && reason == Reason::Job(session) {
-            queue.commands.iter_mut().filter(|queued| queued.reason == reason).for_each(|queued| pages::cancel(&mut queued.command));
+            queue
+                .commands
+                .iter_mut()
+                .filter(|queued| queued.reason == reason)
+                .for_each(|queued| pages::cancel(&mut queued.command));
         }
         self.arrivals += 1;
-        queue.commands.push(Queued { command, has_made_group: self.has_made_group, reason, arrival: self.arrivals });
+        queue.commands.push(Queued {
+            command,
+            has_made_group: self.has_made_group,
+            reason,
+            arrival: self.arrivals,
+        });
     }
 
-    /// Removes the commands that wait for this reason, and returns them in the order of their arrival.
+    /// Removes the commands that wait for this reason, and returns them in the order of their
+    /// arrival.
     pub(super) fn take(&mut self, reason: Reason) -> Vec<Queued> {
         let mut taken = Vec::new();
         for session in self.by_reason.remove(&reason).unwrap_or_default() {
-            let queue = self.sessions.get_mut(&session).expect("a session with a reason has a queue");
+            let queue =
+                self.sessions.get_mut(&session).expect("a session with a reason has a queue");
             taken.extend(queue.commands.extract_if(.., |queued| queued.reason == reason));
             queue.reasons.retain(|other| *other != reason);
             if queue.reasons.is_empty() {
@@ -120,7 +135,11 @@ impl Shard {
 
     /// Handles the commands that have waited for this reason. Some may wait again.
     pub(super) fn resume(&mut self, reason: Reason) -> Result<(), Fault> {
-        self.leader.waiting.take(reason).into_iter().try_for_each(|queued| self.handle_again(queued))
+        self.leader
+            .waiting
+            .take(reason)
+            .into_iter()
+            .try_for_each(|queued| self.handle_again(queued))
     }
 
     pub(super) fn handle_again(&mut self, queued: Queued) -> Result<(), Fault> {

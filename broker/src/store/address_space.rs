@@ -1,7 +1,8 @@
-//! How much of a process's address space the store's map takes: what was asked for, or as much as there is room for.
+//! How much of a process's address space the store's map takes: what was asked for, or as much as
+//! there is room for.
 //!
-//! 64 bits are not always 47 to work with: kernels of small arm64 machines have 39, and `ulimit -v` may leave less. LMDB raises a map that is
-//! too small for its file by itself.
+//! 64 bits are not always 47 to work with: kernels of small arm64 machines have 39, and `ulimit -v`
+//! may leave less. LMDB raises a map that is too small for its file by itself.
 
 use rustix::process::{Resource, getrlimit};
 
@@ -9,16 +10,26 @@ use rustix::process::{Resource, getrlimit};
 const LEAST: usize = 64 << 20;
 
 /// Opens something that maps `wanted` bytes, or else the most that works.
-pub(super) fn largest<T>(wanted: usize, mut open: impl FnMut(usize) -> heed::Result<T>) -> heed::Result<T> {
+pub(super) fn largest<T>(
+    wanted: usize,
+    mut open: impl FnMut(usize) -> heed::Result<T>,
+) -> heed::Result<T> {
     // The rest of the process needs room, too.
     let allowed = getrlimit(Resource::As).current.and_then(|bytes| usize::try_from(bytes / 2).ok());
     let mut bytes = allowed.map_or(wanted, |allowed| wanted.min(rounded(allowed)));
     loop {
         match open(bytes) {
-            Err(heed::Error::Io(error)) if error.raw_os_error() == Some(NO_MEMORY) && bytes / 2 >= LEAST => bytes = rounded(bytes / 2),
+            Err(heed::Error::Io(error))
+                if error.raw_os_error() == Some(NO_MEMORY) && bytes / 2 >= LEAST =>
+            {
+                bytes = rounded(bytes / 2)
+            }
             opened => {
                 if bytes < wanted && opened.is_ok() {
-                    tracing::info!(mib = bytes >> 20, "this process has little address space, which limits the size of the store");
+                    tracing::info!(
+                        mib = bytes >> 20,
+                        "this process has little address space, which limits the size of the store"
+                    );
                 }
                 return opened;
             }
@@ -42,7 +53,11 @@ mod tests {
         let mut tried = Vec::new();
         let opened = largest(1 << 40, |bytes| {
             tried.push(bytes);
-            if bytes > 300 << 30 { Err(std::io::Error::from_raw_os_error(NO_MEMORY).into()) } else { Ok(bytes) }
+            if bytes > 300 << 30 {
+                Err(std::io::Error::from_raw_os_error(NO_MEMORY).into())
+            } else {
+                Ok(bytes)
+            }
         });
         assert_eq!(opened.unwrap(), 256 << 30);
         assert_eq!(tried, [1 << 40, 512 << 30, 256 << 30]);

@@ -6,7 +6,8 @@
 //! little-endian; `end` counts from the start of the payloads, and a number without a message is
 //! a gap of no bytes. Each checksum covers the key too, so that a misplaced value is caught.
 //!
-//! Large messages may stay in the journal (`pinned.rs`). A block of these has their locations instead, and a flag in `count`.
+//! Large messages may stay in the journal (`pinned.rs`). A block of these has their locations
+//! instead, and a flag in `count`.
 
 use std::borrow::Cow;
 
@@ -51,7 +52,13 @@ pub(super) struct BlockBuilder {
 impl BlockBuilder {
     pub(super) fn new() -> Self {
         let first = MessageKey { queue: 0, space: 0, number: 0 };
-        Self { first, count: 0, has_locations: false, table: Vec::new(), payloads: Vec::with_capacity(BLOCK_BYTES) }
+        Self {
+            first,
+            count: 0,
+            has_locations: false,
+            table: Vec::new(),
+            payloads: Vec::with_capacity(BLOCK_BYTES),
+        }
     }
 
     /// Whether `key` with a payload of this length belongs into the block as it stands: it
@@ -60,7 +67,8 @@ impl BlockBuilder {
         self.fits_as(false, key, payload_bytes)
     }
 
-    /// Whether the block should take `key` although it is full, because much of its last page would stay unused.
+    /// Whether the block should take `key` although it is full, because much of its last page would
+    /// stay unused.
     pub(super) fn wants_more(&self, key: MessageKey) -> bool {
         !self.has_locations && self.gap_before(key).is_some() && is_wasteful(self.value_bytes())
     }
@@ -77,7 +85,8 @@ impl BlockBuilder {
         };
         let entries = usize::try_from(gap + 1).expect("a gap is short") * ENTRY;
         let bytes = self.value_bytes() + entries + payload_bytes;
-        self.count == 0 || (self.has_locations == locations && bytes <= BLOCK_BYTES && gap <= GAP_MAX)
+        self.count == 0
+            || (self.has_locations == locations && bytes <= BLOCK_BYTES && gap <= GAP_MAX)
     }
 
     /// Adds a message, which must fit, see [`fits`](Self::fits).
@@ -85,8 +94,9 @@ impl BlockBuilder {
         self.push_with(key, payload, checksum(key, payload));
     }
 
-    /// The same for a payload that was read from the journal. It keeps the checksum that it was written with, so it need not be checked
-    /// here: damage is found, and one flipped bit is corrected, when the message is read.
+    /// The same for a payload that was read from the journal. It keeps the checksum that it was
+    /// written with, so it need not be checked here: damage is found, and one flipped bit is
+    /// corrected, when the message is read.
     pub(super) fn push_unchecked(&mut self, key: MessageKey, payload: &[u8], crc: u32) {
         let of_key = checksum(key, &[]);
         // The CRC is linear, so a payload's own difference from its checksum carries over.
@@ -192,24 +202,34 @@ pub(super) struct Block<'a> {
 }
 
 impl<'a> Block<'a> {
-    /// Checks the head, and corrects one flipped bit in it. Each message is checked when it is read.
+    /// Checks the head, and corrects one flipped bit in it. Each message is checked when it is
+    /// read.
     pub(super) fn parse(first: MessageKey, value: &'a [u8]) -> Result<Self, StoreError> {
         let corrupt = || StoreError::CorruptBlock(first);
         let (count, rest) = value.split_first_chunk::<4>().ok_or_else(corrupt)?;
         let (crc, rest) = rest.split_first_chunk::<4>().ok_or_else(corrupt)?;
         let (stored, computed) = (u32::from_le_bytes(*crc), checksum(first, count));
         let is_mended = stored != computed;
-        let count = if is_mended { corrected(count, stored, computed).and_then(|count| count.try_into().ok()) } else { Some(*count) };
+        let count = if is_mended {
+            corrected(count, stored, computed).and_then(|count| count.try_into().ok())
+        } else {
+            Some(*count)
+        };
         let count = u32::from_le_bytes(count.ok_or_else(corrupt)?);
         let (count, has_locations) = (count & !HAS_LOCATIONS, count & HAS_LOCATIONS != 0);
         let table_bytes = usize::try_from(count).ok().and_then(|count| count.checked_mul(ENTRY));
-        let (table, payloads) = table_bytes.and_then(|bytes| rest.split_at_checked(bytes)).ok_or_else(corrupt)?;
+        let (table, payloads) =
+            table_bytes.and_then(|bytes| rest.split_at_checked(bytes)).ok_or_else(corrupt)?;
         Ok(Self { first, count, has_locations, is_mended, table, payloads })
     }
 
     /// Whether the head is as it was written, and the value ends where the last message does.
     pub(super) fn is_whole(&self) -> bool {
-        !self.is_mended && self.count.checked_sub(1).is_some_and(|last| self.entry(last).1 as usize == self.payloads.len())
+        !self.is_mended
+            && self
+                .count
+                .checked_sub(1)
+                .is_some_and(|last| self.entry(last).1 as usize == self.payloads.len())
     }
 
     pub(super) fn first(&self) -> MessageKey {
@@ -221,14 +241,16 @@ impl<'a> Block<'a> {
         self.has_locations
     }
 
-    /// The location of each number that it covers. An unreadable entry counts as a gap. Empty if the block has the payloads itself.
+    /// The location of each number that it covers. An unreadable entry counts as a gap. Empty if
+    /// the block has the payloads itself.
     pub(super) fn locations(&self) -> Vec<Location> {
         self.locations_from(self.first.number).collect()
     }
 
     /// The same from a number of the block on.
     pub(super) fn locations_from(&self, number: u64) -> impl Iterator<Item = Location> {
-        let place = |number| self.get(number).ok().flatten().and_then(|place| Location::from_bytes(&place));
+        let place =
+            |number| self.get(number).ok().flatten().and_then(|place| Location::from_bytes(&place));
         let numbers = if self.has_locations { number..self.end() } else { 0..0 };
         numbers.map(move |number| place(number).unwrap_or(Location::GAP))
     }
@@ -253,10 +275,13 @@ impl<'a> Block<'a> {
         self.payloads.len()
     }
 
-    /// Reads a byte of each page, which brings the block from the disk into memory. Returns its bytes.
+    /// Reads a byte of each page, which brings the block from the disk into memory. Returns its
+    /// bytes.
     pub(super) fn touch(&self) -> usize {
         for part in [self.table, self.payloads] {
-            std::hint::black_box(part.iter().step_by(4096).chain(part.last()).fold(0, |all, byte| all ^ byte));
+            std::hint::black_box(
+                part.iter().step_by(4096).chain(part.last()).fold(0, |all, byte| all ^ byte),
+            );
         }
         HEAD + self.table.len() + self.payloads.len()
     }
@@ -267,7 +292,8 @@ impl<'a> Block<'a> {
         usize::try_from(end.saturating_sub(start)).expect("usize holds a u32")
     }
 
-    /// The message with this number, or its place, as it was written; `None` for a gap or a number outside the block.
+    /// The message with this number, or its place, as it was written; `None` for a gap or a number
+    /// outside the block.
     pub(super) fn get(&self, number: u64) -> Result<Option<Cow<'a, [u8]>>, StoreError> {
         let Some(index) = self.index(number) else {
             return Ok(None);
@@ -275,13 +301,14 @@ impl<'a> Block<'a> {
         let key = self.first.at(number);
         let payload = self.sound(index).ok_or(StoreError::CorruptMessage(key))?;
         if matches!(payload, Cow::Owned(_)) {
-            tracing::warn!(stored = %key, "one bit of a message in the store was wrong, and is corrected. Check the disk");
+            tracing::warn!(stored = %key, "one bit of a message in the store was wrong, and is \
+                corrected. Check the disk");
         }
         Ok((!payload.is_empty()).then_some(payload))
     }
 
-    /// A message by its place in the block; a gap has no bytes. It is borrowed if it passes its checksum, and a copy if one flipped bit was
-    /// corrected. `None`: more is wrong.
+    /// A message by its place in the block; a gap has no bytes. It is borrowed if it passes its
+    /// checksum, and a copy if one flipped bit was corrected. `None`: more is wrong.
     pub(super) fn sound(&self, index: u32) -> Option<Cow<'a, [u8]>> {
         let key = self.first.at(self.first.number + u64::from(index));
         let (start, end, stored) = self.entry(index);
@@ -291,8 +318,12 @@ impl<'a> Block<'a> {
             return Some(payload.into());
         }
         // The bit may be in the table, where one message ends and the next one begins.
-        let bounds = (0..u32::BITS).flat_map(|bit| [(start ^ 1 << bit, end), (start, end ^ 1 << bit)]);
-        let in_payload = || part((start, end)).and_then(|payload| corrected(payload, stored, checksum(key, payload)));
+        let bounds =
+            (0..u32::BITS).flat_map(|bit| [(start ^ 1 << bit, end), (start, end ^ 1 << bit)]);
+        let in_payload = || {
+            part((start, end))
+                .and_then(|payload| corrected(payload, stored, checksum(key, payload)))
+        };
         bounds.filter_map(part).find(passes).map(<[u8]>::to_vec).or_else(in_payload).map(Cow::Owned)
     }
 

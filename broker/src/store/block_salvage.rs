@@ -27,7 +27,11 @@ pub(super) struct BlockEntry<'a> {
 }
 
 /// Passes the messages of a block to `each`. `false`: the block's head is unreadable.
-pub(super) fn read_block(first: MessageKey, value: &[u8], each: &mut dyn FnMut(BlockEntry<'_>)) -> bool {
+pub(super) fn read_block(
+    first: MessageKey,
+    value: &[u8],
+    each: &mut dyn FnMut(BlockEntry<'_>),
+) -> bool {
     let Some(block) = parse(first, value) else { return false };
     for index in 0..block.count() {
         let key = block.first().at(block.first().number + u64::from(index));
@@ -38,7 +42,13 @@ pub(super) fn read_block(first: MessageKey, value: &[u8], each: &mut dyn FnMut(B
             Some(Cow::Owned(payload)) => (payload.as_slice(), Some(Damaged::OneBit)),
             None => (block.remains(key.number).unwrap_or_default(), Some(Damaged::More)),
         };
-        each(BlockEntry { key, payload, is_location: block.has_locations(), at: block.offset_of(index), damaged });
+        each(BlockEntry {
+            key,
+            payload,
+            is_location: block.has_locations(),
+            at: block.offset_of(index),
+            damaged,
+        });
     }
     true
 }
@@ -50,5 +60,7 @@ pub(super) fn parse(first: MessageKey, value: &[u8]) -> Option<Block<'_>> {
         key[bit / 8] ^= 1 << (bit % 8);
         Block::parse(MessageKey::from_bytes(&key)?, value).ok().filter(Block::is_whole)
     };
-    Block::parse(first, value).ok().or_else(|| (0..8 * MessageKey::BYTES).find_map(with_bit_flipped))
+    Block::parse(first, value)
+        .ok()
+        .or_else(|| (0..8 * MessageKey::BYTES).find_map(with_bit_flipped))
 }

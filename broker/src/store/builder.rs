@@ -1,7 +1,8 @@
 //! [`Builder`]: the one builder of a whole store. Snapshots from other nodes, restores, repairs and compaction write through it.
 //!
-//! It takes [`Piece`]s and does not know where they come from. No message of its store stays in a journal, so only the rows decide
-//! its format. `replacement.rs` puts such a store in the place of another one.
+//! It takes [`Piece`]s and does not know where they come from. No message of its store stays in a
+//! journal, so only the rows decide its format. `replacement.rs` puts such a store in the place of
+//! another one.
 
 use std::path::Path;
 
@@ -32,7 +33,14 @@ impl Builder {
     /// When the directory cannot be written, or LMDB fails.
     pub fn begin(dir: &Path) -> Result<Builder, StoreError> {
         let environment = Environment::open(dir, StoreOptions::default())?;
-        Ok(Builder { environment, rows: Vec::new(), blocks: Vec::new(), open: BlockBuilder::new(), pending_bytes: 0, last: None })
+        Ok(Builder {
+            environment,
+            rows: Vec::new(),
+            blocks: Vec::new(),
+            open: BlockBuilder::new(),
+            pending_bytes: 0,
+            last: None,
+        })
     }
 
     /// Gives the store the id of an existing journal, so that it can go on with that journal.
@@ -50,7 +58,8 @@ impl Builder {
         self.last.is_none_or(|last| last < key) && key.number < u64::MAX
     }
 
-    /// Adds a piece. Rows may come at any time and in any order, and the last value of a key counts. A damaged message stays damaged.
+    /// Adds a piece. Rows may come at any time and in any order, and the last value of a key
+    /// counts. A damaged message stays damaged.
     ///
     /// # Errors
     /// When a message is [out of order](Self::takes), when space runs out, or when LMDB fails.
@@ -81,12 +90,17 @@ impl Builder {
         Ok(Store::on(self.environment, StoreOptions::default()))
     }
 
-    fn block_for(&mut self, key: MessageKey, payload_bytes: usize) -> Result<&mut BlockBuilder, StoreError> {
+    fn block_for(
+        &mut self,
+        key: MessageKey,
+        payload_bytes: usize,
+    ) -> Result<&mut BlockBuilder, StoreError> {
         if !self.takes(key) {
             return Err(StoreError::OutOfOrder(key));
         }
         self.last = Some(key);
-        // Messages of 16 KiB would each leave a fifth of their pages unused, and not fit the disk whose journal held them.
+        // Messages of 16 KiB would each leave a fifth of their pages unused, and not fit the disk
+        // whose journal held them.
         if !self.open.fits(key, payload_bytes) && !self.open.wants_more(key) {
             self.close_block();
         }
@@ -105,7 +119,8 @@ impl Builder {
         let environment = &self.environment;
         let mut txn = environment.write()?;
         for (key, value) in self.rows.drain(..) {
-            put_sealed(environment.rows, &mut txn, &key, &value).map_err(|error| environment.fail(error))?;
+            put_sealed(environment.rows, &mut txn, &key, &value)
+                .map_err(|error| environment.fail(error))?;
         }
         for block in self.blocks.drain(..) {
             put_block(environment, &mut txn, &block)?;

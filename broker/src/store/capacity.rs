@@ -1,7 +1,8 @@
 //! [`Capacity`]: how much the store can still take, and the reserve that publishes may not touch.
 //!
-//! On a full map LMDB cannot even delete, so the shard refuses publishes while the reserve is untouched. Dead letters may take a quarter
-//! of it, and messages that move a half. The rest belongs to acks and deletes.
+//! On a full map LMDB cannot even delete, so the shard refuses publishes while the reserve is
+//! untouched. Dead letters may take a quarter of it, and messages that move a half. The rest
+//! belongs to acks and deletes.
 
 use heed::RoTxn;
 use serde::{Deserialize, Serialize};
@@ -24,7 +25,8 @@ pub enum Write {
     Publish = 1,
     /// A dead letter. Each group makes its own copy of a message.
     DeadLetter,
-    /// A delayed message that is due, or a redrive. The copy replaces the message, and lets consumers take it.
+    /// A delayed message that is due, or a redrive. The copy replaces the message, and lets
+    /// consumers take it.
     Move,
 }
 
@@ -41,7 +43,10 @@ impl Shortage {
 
     /// The worst kind of write that `lacks_room`.
     pub fn find(lacks_room: impl Fn(Write) -> bool) -> Shortage {
-        [Write::Move, Write::DeadLetter, Write::Publish].into_iter().find(|write| lacks_room(*write)).map_or(Shortage(0), Shortage::of)
+        [Write::Move, Write::DeadLetter, Write::Publish]
+            .into_iter()
+            .find(|write| lacks_room(*write))
+            .map_or(Shortage(0), Shortage::of)
     }
 
     /// Whether this kind has no room.
@@ -75,8 +80,9 @@ pub struct Capacity {
     pub map_used: u64,
     /// What the map can grow to.
     pub map_bytes: u64,
-    /// What this user may still write on the disk. Free pages of the store do not count: the journal cannot use them, and neither can the
-    /// store while a snapshot is read. `free_pages.rs` gives them back to the disk.
+    /// What this user may still write on the disk. Free pages of the store do not count: the
+    /// journal cannot use them, and neither can the store while a snapshot is read. `free_pages.rs`
+    /// gives them back to the disk.
     pub disk_free: u64,
     /// Size of the disk.
     pub disk_bytes: u64,
@@ -99,7 +105,8 @@ impl Capacity {
         })
     }
 
-    /// Whether publishes must be refused. `coming` bytes are in the journal, and the store must still take them over.
+    /// Whether publishes must be refused. `coming` bytes are in the journal, and the store must
+    /// still take them over.
     #[must_use]
     pub fn is_low(&self, coming: u64) -> bool {
         !self.takes(Write::Publish, coming)
@@ -114,7 +121,8 @@ impl Capacity {
             Write::Move => 2,
         };
         let needed = |whole| (reserve(whole) / 4 * quarters).saturating_add(coming);
-        self.map_bytes.saturating_sub(self.map_used) >= needed(self.map_bytes) && self.disk_free >= needed(self.disk_bytes)
+        self.map_bytes.saturating_sub(self.map_used) >= needed(self.map_bytes)
+            && self.disk_free >= needed(self.disk_bytes)
     }
 
     /// What has no room while `coming` bytes are on their way to the store.
@@ -123,20 +131,23 @@ impl Capacity {
         Shortage::find(|write| !self.takes(write, coming))
     }
 
-    /// The bytes to free so that publishes have headroom above the reserve: half of the reserve, and at most one generation.
+    /// The bytes to free so that publishes have headroom above the reserve: half of the reserve,
+    /// and at most one generation.
     #[must_use]
     pub fn missing_headroom(&self, coming: u64) -> u64 {
         let missing = |whole: u64, free: u64| {
             let headroom = (reserve(whole) / 2).min(GENERATION_BYTES as u64);
             (reserve(whole) + headroom).saturating_add(coming).saturating_sub(free)
         };
-        missing(self.map_bytes, self.map_bytes.saturating_sub(self.map_used)).max(missing(self.disk_bytes, self.disk_free))
+        missing(self.map_bytes, self.map_bytes.saturating_sub(self.map_used))
+            .max(missing(self.disk_bytes, self.disk_free))
     }
 
     /// Whether less than twice the reserve is left.
     #[must_use]
     pub fn is_nearly_low(&self) -> bool {
-        self.map_bytes.saturating_sub(self.map_used) < 2 * reserve(self.map_bytes) || self.disk_free < 2 * reserve(self.disk_bytes)
+        self.map_bytes.saturating_sub(self.map_used) < 2 * reserve(self.map_bytes)
+            || self.disk_free < 2 * reserve(self.disk_bytes)
     }
 }
 
@@ -167,10 +178,18 @@ mod tests {
     #[test]
     fn either_limit_makes_room_low() {
         const GIB: u64 = 1024 * 1024 * 1024;
-        let ample = Capacity { map_used: GIB, map_bytes: 100 * GIB, disk_free: 50 * GIB, disk_bytes: 100 * GIB };
+        let ample = Capacity {
+            map_used: GIB,
+            map_bytes: 100 * GIB,
+            disk_free: 50 * GIB,
+            disk_bytes: 100 * GIB,
+        };
         assert!(!ample.is_low(0));
         assert!(Capacity { map_used: 100 * GIB - 1, ..ample }.is_low(0));
         assert!(Capacity { disk_free: GIB - 1, ..ample }.is_low(0));
-        assert!(!ample.is_low(49 * GIB) && ample.is_low(50 * GIB), "what is in the journal needs room, too");
+        assert!(
+            !ample.is_low(49 * GIB) && ample.is_low(50 * GIB),
+            "what is in the journal needs room, too"
+        );
     }
 }

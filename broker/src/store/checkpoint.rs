@@ -55,7 +55,8 @@ pub struct Checkpoint {
     pub dropped_queues: Vec<u32>,
     /// The last journal entry that this checkpoint includes.
     pub applied: Applied,
-    /// The segment that the journal writes to; large messages may stay in it and in those before it. `None`: all are copied.
+    /// The segment that the journal writes to; large messages may stay in it and in those before
+    /// it. `None`: all are copied.
     pub open_segment: Option<u32>,
 }
 
@@ -76,7 +77,8 @@ pub struct Checkpointed {
     pub kept: BTreeSet<u32>,
 }
 
-/// Writes a checkpoint; on return it is durable. After a failure the store is as before, and the same checkpoint may be tried again.
+/// Writes a checkpoint; on return it is durable. After a failure the store is as before, and the
+/// same checkpoint may be tried again.
 pub(super) fn write(
     environment: &Environment,
     checkpoint: &mut Checkpoint,
@@ -95,7 +97,11 @@ pub(super) fn write(
     checkpoint.messages.sort_unstable_by_key(|run| run.first);
     let staying = match is_full {
         true => PinPlan::all(checkpoint),
-        false => PinPlan::choose(checkpoint, &environment.kept_segments(&txn)?, environment.segment_bytes),
+        false => PinPlan::choose(
+            checkpoint,
+            &environment.kept_segments(&txn)?,
+            environment.segment_bytes,
+        ),
     };
     let mut adder = BlockWriter::new(environment, chunk_bytes, staying);
     txn = adder.add(txn, &checkpoint.messages, payloads)?;
@@ -114,12 +120,17 @@ pub(super) fn write(
     environment.put_applied(&mut txn, checkpoint.applied)?;
     environment.put_oldest_format(&mut txn)?;
     environment.commit(txn)?;
-    match environment.give_back_sparse(checkpoint.open_segment.unwrap_or_default(), payloads, chunk_bytes) {
+    match environment.give_back_sparse(
+        checkpoint.open_segment.unwrap_or_default(),
+        payloads,
+        chunk_bytes,
+    ) {
         // The next checkpoint tries again. What was to be copied stays where it is.
         Err(StoreError::Full { .. }) => {}
         given_back => given_back?,
     }
-    // LMDB writes the page that makes a commit valid with `O_DSYNC`. The journal's segments are free for reuse once it is on the disk.
+    // LMDB writes the page that makes a commit valid with `O_DSYNC`. The journal's segments are
+    // free for reuse once it is on the disk.
     if !WRITES_THROUGH {
         environment.env.force_sync().map_err(|error| environment.fail(error))?;
     }
@@ -133,9 +144,14 @@ pub(super) fn write(
     Ok(done)
 }
 
-/// Leaves the store as it is in the middle of a checkpoint: the messages are committed, and nothing else is.
+/// Leaves the store as it is in the middle of a checkpoint: the messages are committed, and nothing
+/// else is.
 #[cfg(test)]
-pub(super) fn write_unfinished(environment: &Environment, runs: &[MessageRange], payloads: &dyn Payloads) -> Result<(), StoreError> {
+pub(super) fn write_unfinished(
+    environment: &Environment,
+    runs: &[MessageRange],
+    payloads: &dyn Payloads,
+) -> Result<(), StoreError> {
     let mut adder = BlockWriter::new(environment, usize::MAX, PinPlan::default());
     let txn = adder.add(environment.write()?, runs, payloads)?;
     adder.commit_chunk(txn).map(drop)
@@ -158,11 +174,24 @@ struct BlockWriter<'a> {
 impl<'a> BlockWriter<'a> {
     fn new(environment: &'a Environment, chunk_bytes: usize, staying: PinPlan) -> Self {
         let (block, done) = (BlockBuilder::new(), Checkpointed::default());
-        Self { environment, chunk_bytes, pending_bytes: 0, pending: Vec::new(), block, staying, done }
+        Self {
+            environment,
+            chunk_bytes,
+            pending_bytes: 0,
+            pending: Vec::new(),
+            block,
+            staying,
+            done,
+        }
     }
 
     /// Returns the transaction that is open at the end.
-    fn add(&mut self, mut txn: RwTxn<'a>, runs: &[MessageRange], payloads: &dyn Payloads) -> Result<RwTxn<'a>, StoreError> {
+    fn add(
+        &mut self,
+        mut txn: RwTxn<'a>,
+        runs: &[MessageRange],
+        payloads: &dyn Payloads,
+    ) -> Result<RwTxn<'a>, StoreError> {
         let mut reader = SpanReader::new(payloads);
         for run in runs {
             let mut key = run.first;
@@ -189,7 +218,11 @@ impl<'a> BlockWriter<'a> {
         self.close_block(txn, payloads)
     }
 
-    fn close_block(&mut self, mut txn: RwTxn<'a>, payloads: &dyn Payloads) -> Result<RwTxn<'a>, StoreError> {
+    fn close_block(
+        &mut self,
+        mut txn: RwTxn<'a>,
+        payloads: &dyn Payloads,
+    ) -> Result<RwTxn<'a>, StoreError> {
         if self.block.is_empty() {
             return Ok(txn);
         }
@@ -222,7 +255,11 @@ impl<'a> BlockWriter<'a> {
 }
 
 /// Writes a block, replacing one of the same first number.
-pub(super) fn put_block(environment: &Environment, txn: &mut RwTxn<'_>, block: &BlockBuilder) -> Result<(), StoreError> {
+pub(super) fn put_block(
+    environment: &Environment,
+    txn: &mut RwTxn<'_>,
+    block: &BlockBuilder,
+) -> Result<(), StoreError> {
     let (head, table, payloads) = block.value();
     let key = block.first().to_bytes();
     environment
@@ -236,7 +273,10 @@ pub(super) fn put_block(environment: &Environment, txn: &mut RwTxn<'_>, block: &
 }
 
 /// Removes what a checkpoint that never ended has left.
-pub(super) fn sweep_unfinished(environment: &Environment, txn: &mut RwTxn<'_>) -> Result<bool, StoreError> {
+pub(super) fn sweep_unfinished(
+    environment: &Environment,
+    txn: &mut RwTxn<'_>,
+) -> Result<bool, StoreError> {
     let fail = |error| environment.fail(error);
     let mut swept = false;
     while let Some((first, last)) = environment.unfinished.first(txn).map_err(fail)? {
@@ -252,7 +292,11 @@ pub(super) fn sweep_unfinished(environment: &Environment, txn: &mut RwTxn<'_>) -
     Ok(swept)
 }
 
-fn drop_queue(environment: &Environment, txn: &mut RwTxn<'_>, queue: u32) -> Result<(), StoreError> {
+fn drop_queue(
+    environment: &Environment,
+    txn: &mut RwTxn<'_>,
+    queue: u32,
+) -> Result<(), StoreError> {
     for table in [environment.messages, environment.removed] {
         delete_prefix(table, txn, &queue.to_be_bytes()).map_err(|e| environment.fail(e))?;
     }
@@ -260,15 +304,24 @@ fn drop_queue(environment: &Environment, txn: &mut RwTxn<'_>, queue: u32) -> Res
 }
 
 /// Returns the bytes written.
-fn change_row(environment: &Environment, txn: &mut RwTxn<'_>, change: &RowChange) -> Result<u64, StoreError> {
+fn change_row(
+    environment: &Environment,
+    txn: &mut RwTxn<'_>,
+    change: &RowChange,
+) -> Result<u64, StoreError> {
     let rows = environment.rows;
     let bytes = match change {
-        RowChange::Put { key, value } => put_sealed(rows, txn, key, value).map(|()| key.len() + value.len()),
+        RowChange::Put { key, value } => {
+            put_sealed(rows, txn, key, value).map(|()| key.len() + value.len())
+        }
         RowChange::Delete { key } => rows.delete(txn, key).map(|_| 0),
         RowChange::DeletePrefix { prefix } => delete_prefix(rows, txn, prefix).map(|()| 0),
-        RowChange::DeleteRange { keys } => {
-            rows.delete_range(txn, &(Bound::Included(&keys.start()[..]), Bound::Included(&keys.end()[..]))).map(|_| 0)
-        }
+        RowChange::DeleteRange { keys } => rows
+            .delete_range(
+                txn,
+                &(Bound::Included(&keys.start()[..]), Bound::Included(&keys.end()[..])),
+            )
+            .map(|_| 0),
     };
     let bytes = bytes.map_err(|error| environment.fail(error))?;
     Ok(u64::try_from(bytes).expect("a length fits"))

@@ -24,7 +24,8 @@ pub type WhenDone = Box<dyn FnOnce(Result<Checkpointed, StoreError>) + Send>;
 /// How often a checkpoint is tried again on a full disk.
 const FULL_DISK_RETRY: Duration = Duration::from_secs(1);
 
-/// How often the free pages are looked at between checkpoints: others may fill the disk, or a snapshot may end.
+/// How often the free pages are looked at between checkpoints: others may fill the disk, or a
+/// snapshot may end.
 const FREE_PAGES_LOOK: Duration = Duration::from_secs(2);
 
 struct Job {
@@ -37,10 +38,10 @@ struct Job {
 #[error("a checkpoint is already waiting")]
 pub struct CheckpointPending(pub Box<Checkpoint>);
 
-/// Writes checkpoints one after the other on a thread of its own. Dropping it abandons the one
-/// that runs and the one that waits: the store is then as after a crash, and nothing is lost, since
-/// what they would have taken over is in the journal. A stop must not take as long as a checkpoint on
-/// a slow disk.
+/// Writes checkpoints one after the other on a thread of its own. Dropping it abandons the one that
+/// runs and the one that waits: the store is then as after a crash, and nothing is lost, since what
+/// they would have taken over is in the journal. A stop must not take as long as a checkpoint on a
+/// slow disk.
 #[derive(Debug)]
 pub struct Checkpointer {
     jobs: Option<SyncSender<Job>>,
@@ -93,7 +94,11 @@ impl Checkpointer {
     ///
     /// # Errors
     /// When the thread cannot be started.
-    pub fn start(store: Arc<Store>, payloads: impl Payloads + Send + 'static, background: Arc<Background>) -> Result<Self, StoreError> {
+    pub fn start(
+        store: Arc<Store>,
+        payloads: impl Payloads + Send + 'static,
+        background: Arc<Background>,
+    ) -> Result<Self, StoreError> {
         let path = store.dir().to_owned();
         let (jobs, inbox) = mpsc::sync_channel::<Job>(1);
         let abandoned = Arc::new(AtomicBool::new(false));
@@ -103,7 +108,9 @@ impl Checkpointer {
         let run = move || {
             yield_to_the_shard();
             let mut free_pages = FreePages::default();
-            while let Some(Job { mut checkpoint, when_done }) = next_job(&inbox, &store, &mut free_pages) {
+            while let Some(Job { mut checkpoint, when_done }) =
+                next_job(&inbox, &store, &mut free_pages)
+            {
                 let pace = RefCell::new(begin(&background, &checkpoint));
                 let payloads = Paced { payloads: &payloads, abandoned: &is_abandoned, pace };
                 let written = write(&store, &mut checkpoint, &payloads, &waits);
@@ -113,7 +120,11 @@ impl Checkpointer {
             }
         };
         let thread = thread::Builder::new().name("checkpoint".to_owned()).spawn(run);
-        let thread = thread.map_err(|source| StoreError::Io { action: "start the checkpoint thread of", path, source })?;
+        let thread = thread.map_err(|source| StoreError::Io {
+            action: "start the checkpoint thread of",
+            path,
+            source,
+        })?;
         Ok(Self {
             jobs: Some(jobs),
             thread: Some(thread),
@@ -126,9 +137,17 @@ impl Checkpointer {
 
     /// A checkpointer that writes synchronously in `submit`.
     #[cfg(test)]
-    pub(crate) fn at_once(write: impl Fn(Checkpoint) -> Result<Checkpointed, StoreError> + Send + Sync + 'static) -> Self {
+    pub(crate) fn at_once(
+        write: impl Fn(Checkpoint) -> Result<Checkpointed, StoreError> + Send + Sync + 'static,
+    ) -> Self {
         let at_once = AtOnce(Some(Box::new(write)));
-        Self { jobs: None, thread: None, abandoned: Arc::default(), waits_for_room: Arc::default(), at_once }
+        Self {
+            jobs: None,
+            thread: None,
+            abandoned: Arc::default(),
+            waits_for_room: Arc::default(),
+            at_once,
+        }
     }
 
     /// Whether a simulation runs it, which has no threads.
@@ -158,7 +177,11 @@ impl Checkpointer {
     ///
     /// # Panics
     /// When a former `when_done` panicked and took the thread down.
-    pub fn submit(&self, checkpoint: Checkpoint, when_done: WhenDone) -> Result<(), CheckpointPending> {
+    pub fn submit(
+        &self,
+        checkpoint: Checkpoint,
+        when_done: WhenDone,
+    ) -> Result<(), CheckpointPending> {
         #[cfg(test)]
         if let Some(write) = &self.at_once.0 {
             when_done(write(checkpoint));
@@ -173,7 +196,8 @@ impl Checkpointer {
     }
 }
 
-/// Waits for the next checkpoint, and meanwhile gives free pages back to the disk. `None`: the checkpointer was dropped.
+/// Waits for the next checkpoint, and meanwhile gives free pages back to the disk. `None`: the
+/// checkpointer was dropped.
 fn next_job(inbox: &Receiver<Job>, store: &Store, free_pages: &mut FreePages) -> Option<Job> {
     loop {
         let mut next = Err(RecvTimeoutError::Timeout);
@@ -195,12 +219,14 @@ fn next_job(inbox: &Receiver<Job>, store: &Store, free_pages: &mut FreePages) ->
 fn begin(background: &Arc<Background>, checkpoint: &Checkpoint) -> Pace {
     let locations = checkpoint.messages.iter().flat_map(|run| &run.locations);
     // Large messages may stay in the journal.
-    let copied = locations.filter(|location| location.len < LARGE_BYTES || checkpoint.open_segment.is_none());
+    let copied = locations
+        .filter(|location| location.len < LARGE_BYTES || checkpoint.open_segment.is_none());
     let bytes = copied.map(|location| u64::from(location.len)).sum();
     background.begin(BackgroundWork::Checkpoint, bytes, GENERATION_BYTES as u64 / 2)
 }
 
-/// Writes a checkpoint. On a full disk it leaves the messages in the journal, then uses the reserve file, and then waits for room.
+/// Writes a checkpoint. On a full disk it leaves the messages in the journal, then uses the reserve
+/// file, and then waits for room.
 fn write<P: Payloads>(
     store: &Store,
     checkpoint: &mut Checkpoint,
@@ -214,7 +240,8 @@ fn write<P: Payloads>(
             Err(StoreError::Full { .. }) if store.reserve.make_room_for_store() => {}
             Err(error @ StoreError::Full { .. }) if !payloads.abandoned.load(Ordering::Relaxed) => {
                 if !waits.swap(true, Ordering::Relaxed) {
-                    tracing::error!(%error, "THE DISK IS FULL: a checkpoint waits for space, and the broker refuses publishes");
+                    tracing::error!(%error, "THE DISK IS FULL: a checkpoint waits for space, and \
+                        the broker refuses publishes");
                 }
                 thread::park_timeout(FULL_DISK_RETRY);
             }
@@ -223,7 +250,8 @@ fn write<P: Payloads>(
     }
 }
 
-/// Lowers this thread's priority: on a single core the shard must not wait for the end of a time slice when its sync returns.
+/// Lowers this thread's priority: on a single core the shard must not wait for the end of a time
+/// slice when its sync returns.
 fn yield_to_the_shard() {
     const NICE: i32 = 10;
     if let Err(error) = rustix::process::nice(NICE) {

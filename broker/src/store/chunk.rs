@@ -29,7 +29,11 @@ pub struct BrokenChunk;
 impl Chunk {
     /// Adds a piece. Returns the bytes if that has filled the chunk, and begins the next one.
     pub fn put(&mut self, piece: Piece<'_>) -> Option<Vec<u8>> {
-        let length = |bytes: &[u8]| u32::try_from(bytes.len()).expect("rows and messages are smaller than 4 GiB").to_le_bytes();
+        let length = |bytes: &[u8]| {
+            u32::try_from(bytes.len())
+                .expect("rows and messages are smaller than 4 GiB")
+                .to_le_bytes()
+        };
         let bytes = &mut self.0;
         if bytes.is_empty() {
             bytes.reserve(SNAPSHOT_CHUNK_BYTES + (64 << 10));
@@ -37,7 +41,9 @@ impl Chunk {
         let mut put = |parts: &[&[u8]]| parts.iter().for_each(|part| bytes.extend_from_slice(part));
         match piece {
             Piece::Row(key, value) => put(&[&[ROW], &length(key), &length(value), key, value]),
-            Piece::Message(key, payload) => put(&[&[MESSAGE], &key.to_bytes(), &length(payload), payload]),
+            Piece::Message(key, payload) => {
+                put(&[&[MESSAGE], &key.to_bytes(), &length(payload), payload])
+            }
             Piece::Damaged(key, rest) => put(&[&[DAMAGED], &key.to_bytes(), &length(rest), rest]),
         }
         (bytes.len() >= SNAPSHOT_CHUNK_BYTES).then(|| std::mem::take(bytes))

@@ -1,7 +1,9 @@
-//! Compaction: a store that nobody writes to is copied without its free pages, and the copy takes its place.
+//! Compaction: a store that nobody writes to is copied without its free pages, and the copy takes
+//! its place.
 //!
-//! `snapshot.rs` reads, `builder.rs` writes, and `replacement.rs` makes the switch safe against a kill. This module does not know what the
-//! journal holds: the caller says whether the journal is still needed.
+//! `snapshot.rs` reads, `builder.rs` writes, and `replacement.rs` makes the switch safe against a
+//! kill. This module does not know what the journal holds: the caller says whether the journal is
+//! still needed.
 
 use std::fs;
 use std::path::Path;
@@ -43,7 +45,8 @@ impl Store {
         Ok(self.room()?.map_used + kept)
     }
 
-    /// Whether a start should compact the store. Where holes have given the room back already, a long copy gains nothing.
+    /// Whether a start should compact the store. Where holes have given the room back already, a
+    /// long copy gains nothing.
     pub(crate) fn is_mostly_empty(&self) -> Result<bool, StoreError> {
         let copy = self.copy_bytes()?;
         let length = fs::metadata(self.dir().join(FILE)).map_or(0, |file| file.len());
@@ -51,12 +54,14 @@ impl Store {
         Ok(taken.saturating_sub(self.room()?.map_used) >= copy.max(WORTH_BYTES))
     }
 
-    /// Replaces the store of `data_dir`, which is this one, by a compact copy in the first format of tables. With `keeps_journal` the copy
-    /// goes on with the old journal. Otherwise this store must include all of the journal, and an empty one replaces it. Afterwards, also
-    /// after an error, drop this store, call [`Replacement::settle`], and open the store again.
+    /// Replaces the store of `data_dir`, which is this one, by a compact copy in the first format
+    /// of tables. With `keeps_journal` the copy goes on with the old journal. Otherwise this store
+    /// must include all of the journal, and an empty one replaces it. Afterwards, also after an
+    /// error, drop this store, call [`Replacement::settle`], and open the store again.
     ///
     /// # Errors
-    /// When the disk has no room for the copy, when something is damaged, or when the system refuses. Nothing is lost.
+    /// When the disk has no room for the copy, when something is damaged, or when the system
+    /// refuses. Nothing is lost.
     pub(crate) fn compact(
         &self,
         data_dir: &Path,
@@ -68,7 +73,11 @@ impl Store {
         // A large message does not fill its last page.
         let needed = copy + copy / 4 + u64::from(SEGMENT_BYTES);
         if free < needed {
-            let detail = format!("a compact copy needs {} MiB, and {} MiB are free", needed >> 20, free >> 20);
+            let detail = format!(
+                "a compact copy needs {} MiB, and {} MiB are free",
+                needed >> 20,
+                free >> 20
+            );
             return Err(StoreError::Full { path: self.dir().to_owned(), detail });
         }
         let snapshot = self.snapshot()?.beside(journal);

@@ -1,6 +1,7 @@
 //! [`DirLock`]: one process per data directory.
 //!
-//! The lock is an `flock`, so it ends with its process. The file's text only names the holder in the error of a second process.
+//! The lock is an `flock`, so it ends with its process. The file's text only names the holder in
+//! the error of a second process.
 
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, Read as _, Seek as _, Write as _};
@@ -17,7 +18,8 @@ pub(super) struct DirLock {
 impl DirLock {
     /// Creates the directory if there is none, and takes it.
     pub(super) fn take(dir: &Path) -> Result<Self, StoreError> {
-        fs::create_dir_all(dir).map_err(|source| denied(existing(dir), "create a directory in", source))?;
+        fs::create_dir_all(dir)
+            .map_err(|source| denied(existing(dir), "create a directory in", source))?;
         let path = dir.join("lock");
         let mut file = OpenOptions::new()
             .read(true)
@@ -102,11 +104,17 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let missing = dir.path().join("not/there");
         assert_eq!(existing(&missing), dir.path());
-        for (kind, names_uid) in
-            [(io::ErrorKind::PermissionDenied, true), (io::ErrorKind::ReadOnlyFilesystem, true), (io::ErrorKind::NotFound, false)]
-        {
+        for (kind, names_uid) in [
+            (io::ErrorKind::PermissionDenied, true),
+            (io::ErrorKind::ReadOnlyFilesystem, true),
+            (io::ErrorKind::NotFound, false),
+        ] {
             let refusal = denied(dir.path(), "lock", kind.into()).to_string();
-            let start = format!("uid {} cannot write to {}", rustix::process::geteuid().as_raw(), dir.path().display());
+            let start = format!(
+                "uid {} cannot write to {}",
+                rustix::process::geteuid().as_raw(),
+                dir.path().display()
+            );
             assert_eq!(refusal.starts_with(&start), names_uid, "{refusal}");
         }
     }

@@ -40,10 +40,14 @@ use crate::files::wait;
 pub(crate) const FILE: &str = "data.mdb";
 
 /// The newest format that this program reads, as `meta` stores it.
-pub(super) const NEWEST_FORMAT: u32 =
-    if Format::NEWEST.0 > Format::KEPT_BY_NODE.0 { Format::NEWEST.0 } else { Format::KEPT_BY_NODE.0 } as u32;
+pub(super) const NEWEST_FORMAT: u32 = if Format::NEWEST.0 > Format::KEPT_BY_NODE.0 {
+    Format::NEWEST.0
+} else {
+    Format::KEPT_BY_NODE.0
+} as u32;
 
-/// The key of a row that only the store of a cluster's node has. The core's rows begin with other letters.
+/// The key of a row that only the store of a cluster's node has. The core's rows begin with other
+/// letters.
 pub(crate) const NODE_ROW: &[u8] = b"C";
 
 pub(super) type Table = Database<'static, Bytes, Bytes>;
@@ -85,7 +89,8 @@ pub(super) struct Environment {
     pub(super) segment_bytes: u32,
     /// Every read transaction must begin here.
     pub(super) readers: Readers,
-    /// Held by whoever waits for the write lock. LMDB's lock is not fair: a checkpoint would take it again at once after each commit.
+    /// Held by whoever waits for the write lock. LMDB's lock is not fair: a checkpoint would take
+    /// it again at once after each commit.
     next_writer: Mutex<()>,
     // Released last: the environment is closed by then.
     _lock: DirLock,
@@ -100,7 +105,11 @@ impl Environment {
         let env = address_space::largest(map_bytes, |map_bytes| {
             let mut options = EnvOpenOptions::new().read_txn_without_tls();
             options.map_size(map_bytes).max_dbs(8).max_readers(READERS_MAX);
-            #[expect(unsafe_code, reason = "the map is sound while nobody else changes the file; the lock sees to that")]
+            #[expect(
+                unsafe_code,
+                reason = "the map is sound while nobody else changes the file; the lock sees to \
+                    that"
+            )]
             unsafe {
                 options.open(dir)
             }
@@ -111,7 +120,14 @@ impl Environment {
         let txn = env.write_txn().map_err(fail)?;
         let tables = env.create_databases_and_commit(txn, |opener, txn| {
             let mut table = |name| opener.create_database::<Bytes, Bytes>(txn, Some(name));
-            let tables = [table(META)?, table(ROWS)?, table(MESSAGES)?, table(REMOVED)?, table(UNFINISHED)?, table(KEPT)?];
+            let tables = [
+                table(META)?,
+                table(ROWS)?,
+                table(MESSAGES)?,
+                table(REMOVED)?,
+                table(UNFINISHED)?,
+                table(KEPT)?,
+            ];
             let [meta, ..] = tables;
             if meta.get(txn, FORMAT_KEY)?.is_none() {
                 sync_dirs(dir)?;
@@ -122,8 +138,10 @@ impl Environment {
             }
             Ok(CommitOrAbort::<_, ()>::Commit(tables))
         });
-        let [meta, rows, messages, removed, unfinished, kept] = tables.map_err(fail)?.unwrap_commit();
-        let (dir, store_id, readers, view) = (dir.to_owned(), [0; 16], Readers::default(), View::default());
+        let [meta, rows, messages, removed, unfinished, kept] =
+            tables.map_err(fail)?.unwrap_commit();
+        let (dir, store_id, readers, view) =
+            (dir.to_owned(), [0; 16], Readers::default(), View::default());
         let mut environment = Self {
             view,
             env,
@@ -160,7 +178,11 @@ impl Environment {
         self.meta(txn, APPLIED_KEY).map(applied_from)
     }
 
-    pub(super) fn put_applied(&self, txn: &mut RwTxn<'_>, applied: Applied) -> Result<(), StoreError> {
+    pub(super) fn put_applied(
+        &self,
+        txn: &mut RwTxn<'_>,
+        applied: Applied,
+    ) -> Result<(), StoreError> {
         put_sealed(self.meta, txn, APPLIED_KEY, &applied_bytes(applied)).map_err(|e| self.fail(e))
     }
 
@@ -175,7 +197,8 @@ impl Environment {
     /// Makes this the store of an existing journal.
     pub(super) fn adopt_journal(&mut self, store_id: [u8; 16]) -> Result<(), StoreError> {
         let mut txn = self.write()?;
-        put_sealed(self.meta, &mut txn, STORE_ID_KEY, &store_id).map_err(|error| self.fail(error))?;
+        put_sealed(self.meta, &mut txn, STORE_ID_KEY, &store_id)
+            .map_err(|error| self.fail(error))?;
         self.put_journal(&mut txn)?;
         self.commit(txn)?;
         self.store_id = store_id;
@@ -184,26 +207,41 @@ impl Environment {
 
     /// The format of the data, apart from [`Format::KEPT_BY_NODE`].
     pub(super) fn format(&self, txn: &RoTxn<'_>) -> Result<u32, StoreError> {
-        self.meta(txn, if self.has_format_besides(txn)? { FORMAT_BESIDES_KEY } else { FORMAT_KEY }).map(u32::from_le_bytes)
+        self.meta(txn, if self.has_format_besides(txn)? { FORMAT_BESIDES_KEY } else { FORMAT_KEY })
+            .map(u32::from_le_bytes)
     }
 
     fn has_format_besides(&self, txn: &RoTxn<'_>) -> Result<bool, StoreError> {
-        self.meta.get(txn, FORMAT_BESIDES_KEY).map(|row| row.is_some()).map_err(|error| self.fail(error))
+        self.meta
+            .get(txn, FORMAT_BESIDES_KEY)
+            .map(|row| row.is_some())
+            .map_err(|error| self.fail(error))
     }
 
     /// Whether this is the store of a cluster's node, and has messages in the journal.
     fn is_kept_by_node(&self, txn: &RoTxn<'_>) -> Result<bool, StoreError> {
         let fail = |error| self.fail(error);
-        Ok(!self.kept.is_empty(txn).map_err(fail)? && self.rows.get(txn, NODE_ROW).map_err(fail)?.is_some())
+        Ok(!self.kept.is_empty(txn).map_err(fail)?
+            && self.rows.get(txn, NODE_ROW).map_err(fail)?.is_some())
     }
 
-    /// Stores the oldest format that holds the data, so that older versions can read it. From format 4 on the number never falls, because
-    /// it also covers the journal.
+    /// Stores the oldest format that holds the data, so that older versions can read it. From
+    /// format 4 on the number never falls, because it also covers the journal.
     pub(super) fn put_oldest_format(&self, txn: &mut RwTxn<'_>) -> Result<(), StoreError> {
         let fail = |error| self.fail(error);
-        let of_tables = if self.kept.is_empty(txn).map_err(fail)? { Format::FIRST } else { Format::KEPT_MESSAGES };
-        let row = self.rows.get(txn, Format::ROW).map_err(fail)?.and_then(|sealed| unseal(Format::ROW, sealed));
-        let oldest = u32::from(row.and_then(<[u8]>::first).map_or(of_tables.0, |of_rows| of_tables.0.max(*of_rows)));
+        let of_tables = if self.kept.is_empty(txn).map_err(fail)? {
+            Format::FIRST
+        } else {
+            Format::KEPT_MESSAGES
+        };
+        let row = self
+            .rows
+            .get(txn, Format::ROW)
+            .map_err(fail)?
+            .and_then(|sealed| unseal(Format::ROW, sealed));
+        let oldest = u32::from(
+            row.and_then(<[u8]>::first).map_or(of_tables.0, |of_rows| of_tables.0.max(*of_rows)),
+        );
         let found = self.format(txn)?;
         if oldest > found || oldest < found && found < u32::from(Format::FLOW_CONTROL.0) {
             self.put_format(txn, oldest)?;
@@ -213,8 +251,13 @@ impl Environment {
         Ok(())
     }
 
-    /// Stores a format. While a node leaves messages in the journal, older programs find [`Format::KEPT_BY_NODE`] instead.
-    pub(super) fn put_format(&self, txn: &mut RwTxn<'_>, mut format: u32) -> Result<(), StoreError> {
+    /// Stores a format. While a node leaves messages in the journal, older programs find
+    /// [`Format::KEPT_BY_NODE`] instead.
+    pub(super) fn put_format(
+        &self,
+        txn: &mut RwTxn<'_>,
+        mut format: u32,
+    ) -> Result<(), StoreError> {
         let fail = |error| self.fail(error);
         if self.is_kept_by_node(txn)? {
             put_sealed(self.meta, txn, FORMAT_BESIDES_KEY, &format.to_le_bytes()).map_err(fail)?;
@@ -244,7 +287,8 @@ impl Environment {
         self.env.write_txn().map_err(|error| self.fail(error))
     }
 
-    /// Makes a transaction durable. LMDB syncs twice for that: what was written, and the page that makes it valid.
+    /// Makes a transaction durable. LMDB syncs twice for that: what was written, and the page that
+    /// makes it valid.
     pub(super) fn commit(&self, txn: RwTxn<'_>) -> Result<(), StoreError> {
         wait(2 * self.sync_delay);
         let committed = txn.commit();
@@ -256,18 +300,23 @@ impl Environment {
         lmdb_error(&self.dir, error)
     }
 
-    pub(super) fn meta<const N: usize>(&self, txn: &RoTxn<'_>, key: &'static [u8]) -> Result<[u8; N], StoreError> {
+    pub(super) fn meta<const N: usize>(
+        &self,
+        txn: &RoTxn<'_>,
+        key: &'static [u8],
+    ) -> Result<[u8; N], StoreError> {
         read_meta(&self.dir, self.meta, txn, key)
     }
 }
 
-/// Whether LMDB's file is missing or empty: a copy to a full disk and a power loss leave empty ones.
+/// Whether LMDB's file is missing or empty: a copy to a full disk and a power loss leave empty
+/// ones.
 pub(crate) fn has_nothing(file: &Path) -> bool {
     std::fs::metadata(file).map_or(true, |file| file.len() == 0)
 }
 
-/// Makes the entries of new files and directories durable: LMDB syncs contents only. A journal whose store has vanished could not be told from
-/// somebody else's.
+/// Makes the entries of new files and directories durable: LMDB syncs contents only. A journal
+/// whose store has vanished could not be told from somebody else's.
 fn sync_dirs(dir: &Path) -> io::Result<()> {
     File::open(dir)?.sync_all()?;
     for above in dir.canonicalize()?.ancestors().skip(1).take(2) {
@@ -294,7 +343,9 @@ fn refuse_newer(dir: &Path, env: &Env<WithoutTls>) -> Result<(), StoreError> {
     let fail = |error| lmdb_error(dir, error);
     let txn = env.read_txn().map_err(fail)?;
     let meta: Option<Table> = env
-        .open_databases_and_commit(txn, |opener, txn| opener.open_database(txn, Some(META)).map(CommitOrAbort::<_, ()>::Commit))
+        .open_databases_and_commit(txn, |opener, txn| {
+            opener.open_database(txn, Some(META)).map(CommitOrAbort::<_, ()>::Commit)
+        })
         .map_err(fail)?
         .unwrap_commit();
     let Some(meta) = meta else {
@@ -303,12 +354,21 @@ fn refuse_newer(dir: &Path, env: &Env<WithoutTls>) -> Result<(), StoreError> {
     let txn = env.read_txn().map_err(fail)?;
     let found = u32::from_le_bytes(read_meta(dir, meta, &txn, FORMAT_KEY)?);
     if found > NEWEST_FORMAT {
-        return Err(StoreError::NewerFormat { path: dir.to_owned(), found, supported: NEWEST_FORMAT });
+        return Err(StoreError::NewerFormat {
+            path: dir.to_owned(),
+            found,
+            supported: NEWEST_FORMAT,
+        });
     }
     Ok(())
 }
 
-fn read_meta<const N: usize>(dir: &Path, meta: Table, txn: &RoTxn<'_>, key: &'static [u8]) -> Result<[u8; N], StoreError> {
+fn read_meta<const N: usize>(
+    dir: &Path,
+    meta: Table,
+    txn: &RoTxn<'_>,
+    key: &'static [u8],
+) -> Result<[u8; N], StoreError> {
     let sealed = meta.get(txn, key).map_err(|error| lmdb_error(dir, error))?;
     sealed
         .and_then(|sealed| unseal(key, sealed))
@@ -337,7 +397,12 @@ pub(super) fn applied_from(bytes: [u8; APPLIED_BYTES]) -> Applied {
 }
 
 /// Writes a value followed by its checksum.
-pub(super) fn put_sealed(table: Database<'_, Bytes, Bytes>, txn: &mut RwTxn<'_>, key: &[u8], value: &[u8]) -> heed::Result<()> {
+pub(super) fn put_sealed(
+    table: Database<'_, Bytes, Bytes>,
+    txn: &mut RwTxn<'_>,
+    key: &[u8],
+    value: &[u8],
+) -> heed::Result<()> {
     use io::Write as _;
     let crc = crc32c::crc32c_append(crc32c::crc32c(key), value);
     table.put_reserved(txn, key, value.len() + 4, |space| {
@@ -366,8 +431,11 @@ fn lmdb_error(dir: &Path, error: heed::Error) -> StoreError {
 
 fn is_no_space(dir: &Path, error: &io::Error) -> bool {
     const NEXT_TO_NOTHING: u64 = 1024 * 1024;
-    // LMDB reports a write that the disk had no room for as an I/O error, when a part of it did fit.
+    // LMDB reports a write that the disk had no room for as an I/O error, when a part of it did
+    // fit.
     let cut_short = error.raw_os_error() == Some(rustix::io::Errno::IO.raw_os_error());
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
-        || cut_short && rustix::fs::statvfs(dir).is_ok_and(|disk| disk.f_bavail * disk.f_frsize < NEXT_TO_NOTHING)
+        || cut_short
+            && rustix::fs::statvfs(dir)
+                .is_ok_and(|disk| disk.f_bavail * disk.f_frsize < NEXT_TO_NOTHING)
 }

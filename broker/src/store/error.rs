@@ -13,7 +13,8 @@ use super::{Location, MessageKey};
 #[derive(Debug, thiserror::Error)]
 pub enum StoreError {
     /// Another process has the data directory open.
-    #[error("the data directory {path} is in use by {holder}; stop it, or choose another --data-dir", path = path.display())]
+    #[error("the data directory {path} is in use by {holder}; stop it, or choose another \
+        --data-dir", path = path.display())]
     InUse {
         /// The data directory.
         path: PathBuf,
@@ -21,7 +22,8 @@ pub enum StoreError {
         holder: String,
     },
     /// This user may not write to the data directory.
-    #[error("uid {uid} cannot write to {path} ({source}); make that user its owner (chown -R {uid} {path}), or choose another --data-dir", path = path.display())]
+    #[error("uid {uid} cannot write to {path} ({source}); make that user its owner (chown -R \
+        {uid} {path}), or choose another --data-dir", path = path.display())]
     NotWritable {
         /// The file or directory that cannot be written.
         path: PathBuf,
@@ -31,7 +33,8 @@ pub enum StoreError {
         source: io::Error,
     },
     /// A newer program wrote this store.
-    #[error("the store in {path} has format {found}, this program knows up to {supported}; start the newer version again", path = path.display())]
+    #[error("the store in {path} has format {found}, this program knows up to {supported}; start \
+        the newer version again", path = path.display())]
     NewerFormat {
         /// The data directory.
         path: PathBuf,
@@ -55,7 +58,8 @@ pub enum StoreError {
         path: PathBuf,
     },
     /// A restore into the data directory has not ended.
-    #[error("a restore into {} is unfinished; run `qwer-q restore` again, or empty the directory to start without data", path.display())]
+    #[error("a restore into {} is unfinished; run `qwer-q restore` again, or empty the directory \
+        to start without data", path.display())]
     UnfinishedRestore {
         /// The data directory.
         path: PathBuf,
@@ -70,11 +74,15 @@ pub enum StoreError {
     #[error("{0} is corrupt in the store; `qwer-q doctor --data-dir DIR` says what else is")]
     CorruptMessage(MessageKey),
     /// The head of a block fails its checksum, so the offsets of its messages are unknown.
-    #[error("{0} is corrupt in the store, with the messages around it; `qwer-q doctor --data-dir DIR` says what else is")]
+    #[error(
+        "{0} is corrupt in the store, with the messages around it; `qwer-q doctor --data-dir DIR` \
+         says what else is"
+    )]
     CorruptBlock(MessageKey),
     /// A stored row fails its checksum.
     #[error(
-        "the row {} is corrupt in the store's table {table}, in store/data.mdb; `qwer-q doctor --data-dir DIR` says what is lost",
+        "the row {} is corrupt in the store's table {table}, in store/data.mdb; `qwer-q doctor \
+         --data-dir DIR` says what is lost",
         shown_key(key)
     )]
     CorruptRow {
@@ -92,7 +100,8 @@ pub enum StoreError {
         source: Box<dyn std::error::Error + Send + Sync>,
     },
     /// The map or the disk has no space left.
-    #[error("no space left for the store in {path}: {detail}; free some disk space, then start again", path = path.display())]
+    #[error("no space left for the store in {path}: {detail}; free some disk space, then start \
+        again", path = path.display())]
     Full {
         /// The data directory.
         path: PathBuf,
@@ -140,7 +149,9 @@ impl StoreError {
             | StoreError::UnreadableRow { .. } => true,
             // LMDB's error messages for a corrupt file.
             StoreError::Lmdb { message, .. } => {
-                ["MDB_CORRUPTED", "MDB_INVALID", "MDB_PAGE_NOTFOUND", "MDB_VERSION_MISMATCH"].iter().any(|word| message.contains(word))
+                ["MDB_CORRUPTED", "MDB_INVALID", "MDB_PAGE_NOTFOUND", "MDB_VERSION_MISMATCH"]
+                    .iter()
+                    .any(|word| message.contains(word))
             }
             StoreError::InUse { .. }
             | StoreError::NotWritable { .. }
@@ -159,8 +170,8 @@ impl StoreError {
 fn next_step(file: &Path) -> String {
     let data_dir = file.parent().and_then(Path::parent).unwrap_or(Path::new("DIR"));
     format!(
-        "`qwer-q doctor --data-dir {}` says what is lost, and with `--repair` it repairs the directory, so that the broker starts; or \
-         restore the whole data directory from a copy",
+        "`qwer-q doctor --data-dir {}` says what is lost, and with `--repair` it repairs the \
+         directory, so that the broker starts; or restore the whole data directory from a copy",
         data_dir.display()
     )
 }

@@ -25,7 +25,10 @@ impl Footprint {
             Piece::Message(key, bytes) | Piece::Damaged(key, bytes) => (key, bytes.len()),
         };
         let grown = self.open.and_then(|(last, bytes)| {
-            let step = key.number.checked_sub(last.number).filter(|step| last.is_beside(key) && *step <= GAP_MAX + 1)?;
+            let step = key
+                .number
+                .checked_sub(last.number)
+                .filter(|step| last.is_beside(key) && *step <= GAP_MAX + 1)?;
             let grown = bytes + usize::try_from(step).ok()? * ENTRY + length;
             (grown <= BLOCK_BYTES || is_wasteful(bytes)).then_some(grown)
         });
@@ -45,5 +48,9 @@ impl Footprint {
 /// The pages of a table may be half empty.
 fn in_table(key_bytes: usize, value_bytes: usize) -> u64 {
     let node = key_bytes + NODE_BYTES;
-    (if node + value_bytes <= INLINE_BYTES_MAX { 2 * (node + value_bytes) } else { 2 * node + paged(value_bytes) }) as u64
+    (if node + value_bytes <= INLINE_BYTES_MAX {
+        2 * (node + value_bytes)
+    } else {
+        2 * node + paged(value_bytes)
+    }) as u64
 }

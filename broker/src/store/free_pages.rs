@@ -1,7 +1,8 @@
 //! [`FreePages`]: gives the free pages of LMDB's file back to the disk while the broker runs, by punching holes.
 //!
-//! LMDB never shrinks its file, and never reads a free page before it has written it again. So a hole changes nothing that it sees, at
-//! whatever moment the process ends. This module does not know why pages are free. `compaction.rs` makes the file shorter, too.
+//! LMDB never shrinks its file, and never reads a free page before it has written it again. So a
+//! hole changes nothing that it sees, at whatever moment the process ends. This module does not
+//! know why pages are free. `compaction.rs` makes the file shorter, too.
 
 use std::fs::{self, OpenOptions};
 use std::os::unix::fs::MetadataExt;
@@ -27,20 +28,30 @@ const LOOKS: (usize, Duration) = (200, Duration::from_millis(1));
 /// What is remembered between two looks at the free pages.
 #[derive(Default)]
 pub(super) struct FreePages {
-    /// Free bytes that took room on the disk after the last attempt. Only more than that is worth another one.
+    /// Free bytes that took room on the disk after the last attempt. Only more than that is worth
+    /// another one.
     left: u64,
 }
 
 impl FreePages {
-    /// Gives free pages back if the store is mostly empty, or the disk is nearly full. `is_idle_for` waits so long, and says whether the
-    /// thread has nothing else to do. A failure costs only room, so it is logged.
-    pub(super) fn give_back(&mut self, store: &Store, is_idle_for: &mut dyn FnMut(Duration) -> bool) {
+    /// Gives free pages back if the store is mostly empty, or the disk is nearly full.
+    /// `is_idle_for` waits so long, and says whether the thread has nothing else to do. A failure
+    /// costs only room, so it is logged.
+    pub(super) fn give_back(
+        &mut self,
+        store: &Store,
+        is_idle_for: &mut dyn FnMut(Duration) -> bool,
+    ) {
         let environment = &*store.environment;
         // The shard measures the room too, and ends if that fails.
         let Ok(room) = Capacity::measure(environment) else { return };
         let free = allocated(environment).saturating_sub(room.map_used);
         self.left = self.left.min(free);
-        let worth = if room.is_low(GENERATION_BYTES_MAX as u64) { 2 * CUSHION_BYTES } else { WORKING_BYTES.max(room.map_used) };
+        let worth = if room.is_low(GENERATION_BYTES_MAX as u64) {
+            2 * CUSHION_BYTES
+        } else {
+            WORKING_BYTES.max(room.map_used)
+        };
         if free - self.left < worth {
             return;
         }
@@ -48,15 +59,22 @@ impl FreePages {
         let left = allocated(environment).saturating_sub(room.map_used);
         match punched {
             Ok(false) | Err(StoreError::Full { .. }) => return,
-            Ok(true) => tracing::info!(bytes = free.saturating_sub(left), "the store has given free pages back to the disk"),
-            Err(error) => tracing::warn!(%error, "the store keeps its free pages; `qwer-q compact` gives them back to the disk"),
+            Ok(true) => tracing::info!(
+                bytes = free.saturating_sub(left),
+                "the store has given free pages back to the disk"
+            ),
+            Err(error) => {
+                tracing::warn!(%error, "the store keeps its free pages; `qwer-q compact` gives \
+                    them back to the disk")
+            }
         }
         self.left = left;
     }
 }
 
 impl Store {
-    /// The bytes of free pages that are about to return to a nearly full disk. A few more than the cushion are not worth an attempt.
+    /// The bytes of free pages that are about to return to a nearly full disk. A few more than the
+    /// cushion are not worth an attempt.
     pub(crate) fn releasable_bytes(&self, room: &Capacity) -> u64 {
         let free = allocated(&self.environment).saturating_sub(room.map_used);
         if free < 4 * CUSHION_BYTES { 0 } else { free - CUSHION_BYTES }
@@ -68,14 +86,22 @@ pub(super) fn allocated(environment: &Environment) -> u64 {
     fs::metadata(environment.dir().join(FILE)).map_or(0, |file| file.blocks() * 512)
 }
 
-/// Punches the holes. `false`: a reader or a checkpoint has interrupted it, and it must be tried again.
-fn punch(environment: &Environment, is_idle_for: &mut dyn FnMut(Duration) -> bool) -> Result<bool, StoreError> {
-    let mut has_no_readers =
-        || (0..LOOKS.0).take_while(|_| is_idle_for(LOOKS.1)).any(|_| environment.view.close(|| environment.readers.are_none()));
+/// Punches the holes. `false`: a reader or a checkpoint has interrupted it, and it must be tried
+/// again.
+fn punch(
+    environment: &Environment,
+    is_idle_for: &mut dyn FnMut(Duration) -> bool,
+) -> Result<bool, StoreError> {
+    let mut has_no_readers = || {
+        (0..LOOKS.0)
+            .take_while(|_| is_idle_for(LOOKS.1))
+            .any(|_| environment.view.close(|| environment.readers.are_none()))
+    };
     if !has_no_readers() {
         return Ok(false);
     }
-    // The older meta page still uses what the last checkpoint has freed. Another commit replaces that page.
+    // The older meta page still uses what the last checkpoint has freed. Another commit replaces
+    // that page.
     let mut txn = environment.write()?;
     let applied = environment.applied(&txn)?;
     environment.put_applied(&mut txn, applied)?;
@@ -107,7 +133,9 @@ fn punch(environment: &Environment, is_idle_for: &mut dyn FnMut(Duration) -> boo
 #[cfg(all(test, target_os = "linux", not(feature = "portable")))]
 mod tests {
     use super::*;
-    use crate::store::{Applied, Builder, Checkpoint, MessageKey, NoJournal, Piece, RemovedRange, StoreOptions};
+    use crate::store::{
+        Applied, Builder, Checkpoint, MessageKey, NoJournal, Piece, RemovedRange, StoreOptions,
+    };
 
     const MESSAGES: u64 = 180;
 
@@ -123,10 +151,13 @@ mod tests {
     fn free_pages_go_back_to_the_disk_when_no_snapshot_needs_them() {
         let dir = tempfile::tempdir().unwrap();
         let mut builder = Builder::begin(dir.path()).unwrap();
-        (0..MESSAGES).for_each(|number| builder.add(Piece::Message(key(number), &payload(number))).unwrap());
+        (0..MESSAGES)
+            .for_each(|number| builder.add(Piece::Message(key(number), &payload(number))).unwrap());
         let store = builder.finish(Applied::default()).unwrap();
         let snapshot = store.snapshot().unwrap();
-        let removed = [1..90, 91..MESSAGES - 1].map(|numbers| RemovedRange { queue: 1, space: MessageKey::LIVE, numbers }).into();
+        let removed = [1..90, 91..MESSAGES - 1]
+            .map(|numbers| RemovedRange { queue: 1, space: MessageKey::LIVE, numbers })
+            .into();
         store.checkpoint(Checkpoint { removed, ..Checkpoint::default() }, &NoJournal).unwrap();
 
         let mut free_pages = FreePages::default();
@@ -140,11 +171,18 @@ mod tests {
 
         drop(snapshot);
         free_pages.give_back(&store, &mut |_| true);
-        assert!(allocated(&store.environment) < 32 << 20, "{} bytes", allocated(&store.environment));
+        assert!(
+            allocated(&store.environment) < 32 << 20,
+            "{} bytes",
+            allocated(&store.environment)
+        );
         drop(store);
         let store = Store::open(dir.path(), StoreOptions::default()).unwrap();
         for number in [0, 90, MESSAGES - 1] {
-            assert!(store.reader().read(key(number)).unwrap() == Some(payload(number)), "message {number}");
+            assert!(
+                store.reader().read(key(number)).unwrap() == Some(payload(number)),
+                "message {number}"
+            );
         }
     }
 }

@@ -29,7 +29,9 @@ impl Location {
     /// Four little-endian numbers.
     pub(super) fn to_bytes(self) -> [u8; Self::BYTES] {
         let mut bytes = [0; Self::BYTES];
-        for (place, field) in bytes.chunks_exact_mut(4).zip([self.segment, self.offset, self.len, self.crc]) {
+        for (place, field) in
+            bytes.chunks_exact_mut(4).zip([self.segment, self.offset, self.len, self.crc])
+        {
             place.copy_from_slice(&field.to_le_bytes());
         }
         bytes
@@ -46,7 +48,12 @@ impl Location {
     #[must_use]
     pub fn within(start: Position, record: &[u8], part: &Range<u32>) -> Self {
         let bytes = &record[part.start as usize..part.end as usize];
-        Self { segment: start.segment, offset: start.offset + part.start, len: part.end - part.start, crc: crc32c::crc32c(bytes) }
+        Self {
+            segment: start.segment,
+            offset: start.offset + part.start,
+            len: part.end - part.start,
+            crc: crc32c::crc32c(bytes),
+        }
     }
 
     /// Whether these bytes match the checksum.
@@ -55,7 +62,8 @@ impl Location {
         crc32c::crc32c(payload) == self.crc
     }
 
-    /// The payload as it was written, from the bytes that were read here. One flipped bit is corrected. `None`: more is wrong.
+    /// The payload as it was written, from the bytes that were read here. One flipped bit is
+    /// corrected. `None`: more is wrong.
     #[must_use]
     pub fn sound(self, read: &[u8]) -> Option<Cow<'_, [u8]>> {
         let crc = crc32c::crc32c(read);

@@ -39,7 +39,11 @@ impl MessageKey {
     pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
         let (queue, rest) = bytes.split_first_chunk()?;
         let (space, number) = rest.split_first()?;
-        Some(Self { queue: u32::from_be_bytes(*queue), space: *space, number: u64::from_be_bytes(number.try_into().ok()?) })
+        Some(Self {
+            queue: u32::from_be_bytes(*queue),
+            space: *space,
+            number: u64::from_be_bytes(number.try_into().ok()?),
+        })
     }
 
     /// The same queue and space with another number.

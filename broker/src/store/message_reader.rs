@@ -1,13 +1,15 @@
 //! [`MessageReader`] reads one message after the other, in any order.
 //!
-//! It checks only the message that is asked for, and does not copy it. Messages that stay in the journal cost a system call, so it reads
-//! ahead there, but only as many as it has just read in order. It does not know which messages are removed.
+//! It checks only the message that is asked for, and does not copy it. Messages that stay in the
+//! journal cost a system call, so it reads ahead there, but only as many as it has just read in
+//! order. It does not know which messages are removed.
 
 use super::block::Block;
 use super::payloads::{Span, SpanReader};
 use super::{Location, MessageKey, StoreError, StoreReader};
 
-/// A message follows the one before if its number is at most so much higher. Those in between are mostly settled.
+/// A message follows the one before if its number is at most so much higher. Those in between are
+/// mostly settled.
 const STEP_MAX: u64 = 16;
 
 /// Messages that are read ahead in the journal at most.
@@ -47,13 +49,21 @@ impl MessageReader {
         self.store.environment.touch_together(keys);
     }
 
-    /// Calls `each` with a message. `None`: the store does not have it. A removed message may still be found. `each` must be quick and
-    /// must not use the store.
+    /// Calls `each` with a message. `None`: the store does not have it. A removed message may still
+    /// be found. `each` must be quick and must not use the store.
     ///
     /// # Errors
     /// When the message or its block fails its checksum, or when the journal or LMDB fails.
-    pub fn with<T>(&mut self, key: MessageKey, each: impl FnOnce(&[u8]) -> T) -> Result<Option<T>, StoreError> {
-        let step = self.last.replace(key).filter(|last| last.is_beside(key)).and_then(|last| key.number.checked_sub(last.number));
+    pub fn with<T>(
+        &mut self,
+        key: MessageKey,
+        each: impl FnOnce(&[u8]) -> T,
+    ) -> Result<Option<T>, StoreError> {
+        let step = self
+            .last
+            .replace(key)
+            .filter(|last| last.is_beside(key))
+            .and_then(|last| key.number.checked_sub(last.number));
         self.in_order = match step {
             Some(0) => self.in_order,
             Some(1..=STEP_MAX) => AHEAD_MAX.min(self.in_order + 1),
@@ -62,9 +72,14 @@ impl MessageReader {
         let (span, ahead, journal) = (&mut self.span, self.in_order, &*self.store.journal);
         let read = |block: &Block<'_>| -> Result<Option<T>, StoreError> {
             let Some(entry) = block.get(key.number)? else { return Ok(None) };
-            let Some(place) = Location::from_bytes(&entry).filter(|_| block.has_locations()) else { return Ok(Some(each(&entry))) };
+            let Some(place) = Location::from_bytes(&entry).filter(|_| block.has_locations()) else {
+                return Ok(Some(each(&entry)));
+            };
             let ahead = if span.holds(place) { 0 } else { ahead };
-            let upcoming: Vec<_> = [place].into_iter().chain(block.locations_from(key.number + 1).take(ahead)).collect();
+            let upcoming: Vec<_> = [place]
+                .into_iter()
+                .chain(block.locations_from(key.number + 1).take(ahead))
+                .collect();
             let mut reader = SpanReader::resume(journal, std::mem::take(span));
             let read = each(&reader.read_sound(key, &upcoming)?);
             *span = reader.into_span();

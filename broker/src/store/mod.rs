@@ -1,11 +1,11 @@
 //! The store: what must outlive the journal, in LMDB.
 //!
-//! It holds the core's rows, which it does not understand, and the messages that were still
-//! there at a checkpoint. It knows nothing of queues beyond their ids, of consumers or of time,
-//! and it alone names heed. Durability comes from the journal; a checkpoint only moves what it
-//! holds here, so that its segments can be recycled.
-//! Read on in `environment.rs` (what is on disk) and `checkpoint.rs` (how it gets there). `snapshot.rs` reads a whole store, and
-//! `builder.rs` writes one.
+//! It holds the core's rows, which it does not understand, and the messages that were still there
+//! at a checkpoint. It knows nothing of queues beyond their ids, of consumers or of time, and it
+//! alone names heed. Durability comes from the journal; a checkpoint only moves what it holds here,
+//! so that its segments can be recycled. Read on in `environment.rs` (what is on disk) and
+//! `checkpoint.rs` (how it gets there). `snapshot.rs` reads a whole store, and `builder.rs` writes
+//! one.
 
 mod address_space;
 mod block;
@@ -83,7 +83,10 @@ pub fn lock(dir: &Path) -> Result<impl Sized + use<>, StoreError> {
 }
 
 /// Repeats a write that finds the disk full, for as long as the reserve gives room.
-fn with_room<T>(reserve: &Reserve, mut write: impl FnMut() -> Result<T, StoreError>) -> Result<T, StoreError> {
+fn with_room<T>(
+    reserve: &Reserve,
+    mut write: impl FnMut() -> Result<T, StoreError>,
+) -> Result<T, StoreError> {
     loop {
         match write() {
             Err(StoreError::Full { .. }) if reserve.make_room_for_store() => {}
@@ -122,9 +125,15 @@ impl Store {
         Ok(Self::on(environment, options))
     }
 
-    /// The same for a broker: on a full disk the store gets room from `reserve`, now and for its checkpoints.
-    pub(crate) fn open_with_reserve(dir: &Path, options: StoreOptions, reserve: &Arc<Reserve>) -> Result<Self, StoreError> {
-        with_room(reserve, || Store::open(dir, options)).map(|store| Store { reserve: Arc::clone(reserve), ..store })
+    /// The same for a broker: on a full disk the store gets room from `reserve`, now and for its
+    /// checkpoints.
+    pub(crate) fn open_with_reserve(
+        dir: &Path,
+        options: StoreOptions,
+        reserve: &Arc<Reserve>,
+    ) -> Result<Self, StoreError> {
+        with_room(reserve, || Store::open(dir, options))
+            .map(|store| Store { reserve: Arc::clone(reserve), ..store })
     }
 
     fn on(environment: Environment, options: StoreOptions) -> Self {
@@ -177,8 +186,9 @@ impl Store {
         self.environment.commit(txn)
     }
 
-    /// Notes that the journal beside the store has entries of this format. From then on older versions refuse the directory, and so do their
-    /// doctors. If the store has an older number, the call waits for the running transaction of a checkpoint.
+    /// Notes that the journal beside the store has entries of this format. From then on older
+    /// versions refuse the directory, and so do their doctors. If the store has an older number,
+    /// the call waits for the running transaction of a checkpoint.
     ///
     /// # Errors
     /// When LMDB fails.
@@ -199,11 +209,14 @@ impl Store {
     /// # Errors
     /// When LMDB fails.
     pub fn stored_format(&self) -> Result<Format, StoreError> {
-        let number = u32::from_le_bytes(self.environment.meta(&*self.environment.read()?, environment::FORMAT_KEY)?);
+        let number = u32::from_le_bytes(
+            self.environment.meta(&*self.environment.read()?, environment::FORMAT_KEY)?,
+        );
         Ok(u8::try_from(number).map_or(Format::NEWEST, Format))
     }
 
-    /// The format that a version must read to open the store. It leaves out [`Format::KEPT_BY_NODE`], which ends with those messages.
+    /// The format that a version must read to open the store. It leaves out
+    /// [`Format::KEPT_BY_NODE`], which ends with those messages.
     ///
     /// # Errors
     /// When the record of it is corrupt.
@@ -234,13 +247,19 @@ impl Store {
     ///
     /// # Errors
     /// When a row fails its checksum, when `each` refuses one, or when LMDB fails.
-    pub fn load<E>(&self, mut each: impl FnMut(&[u8], &[u8]) -> Result<(), E>) -> Result<(), StoreError>
+    pub fn load<E>(
+        &self,
+        mut each: impl FnMut(&[u8], &[u8]) -> Result<(), E>,
+    ) -> Result<(), StoreError>
     where
         E: Into<Box<dyn std::error::Error + Send + Sync>>,
     {
         let txn = self.environment.read()?;
         reader::scan_rows(&self.environment, &txn, |key, value| {
-            each(key, value).map(|()| true).map_err(|reason| StoreError::UnreadableRow { key: key.to_owned(), source: reason.into() })
+            each(key, value).map(|()| true).map_err(|reason| StoreError::UnreadableRow {
+                key: key.to_owned(),
+                source: reason.into(),
+            })
         })
     }
 
@@ -250,16 +269,27 @@ impl Store {
     /// # Errors
     /// When a payload cannot be read, when space runs out, or when LMDB fails. The store is then
     /// as before the call, but the generation is not saved: the process must end.
-    pub fn checkpoint(&self, mut checkpoint: Checkpoint, payloads: &dyn Payloads) -> Result<Checkpointed, StoreError> {
+    pub fn checkpoint(
+        &self,
+        mut checkpoint: Checkpoint,
+        payloads: &dyn Payloads,
+    ) -> Result<Checkpointed, StoreError> {
         self.try_checkpoint(&mut checkpoint, payloads, false)
     }
 
-    /// The same for one that may have to be tried again. With `is_full` all messages stay in the journal.
-    fn try_checkpoint(&self, checkpoint: &mut Checkpoint, payloads: &dyn Payloads, is_full: bool) -> Result<Checkpointed, StoreError> {
+    /// The same for one that may have to be tried again. With `is_full` all messages stay in the
+    /// journal.
+    fn try_checkpoint(
+        &self,
+        checkpoint: &mut Checkpoint,
+        payloads: &dyn Payloads,
+        is_full: bool,
+    ) -> Result<Checkpointed, StoreError> {
         checkpoint::write(&self.environment, checkpoint, payloads, self.chunk_bytes, is_full)
     }
 
-    /// A reader for other threads. It does not find messages that stay in the journal, see [`StoreReader::beside`].
+    /// A reader for other threads. It does not find messages that stay in the journal, see
+    /// [`StoreReader::beside`].
     #[must_use]
     pub fn reader(&self) -> StoreReader {
         StoreReader::new(Arc::clone(&self.environment))
@@ -287,7 +317,11 @@ impl Store {
 
     /// Does the first half of a checkpoint.
     #[cfg(test)]
-    pub(crate) fn simulate_unfinished(&self, checkpoint: &Checkpoint, payloads: &dyn Payloads) -> Result<(), StoreError> {
+    pub(crate) fn simulate_unfinished(
+        &self,
+        checkpoint: &Checkpoint,
+        payloads: &dyn Payloads,
+    ) -> Result<(), StoreError> {
         checkpoint::write_unfinished(&self.environment, &checkpoint.messages, payloads)
     }
 

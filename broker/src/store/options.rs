@@ -13,7 +13,8 @@ pub struct StoreOptions {
     /// Bytes of messages that a checkpoint writes at most in one durable transaction, which holds
     /// them in memory until it commits.
     pub chunk_bytes: usize,
-    /// How much longer each sync takes than the disk needs: a measurement of slow disks asks for it.
+    /// How much longer each sync takes than the disk needs: a measurement of slow disks asks for
+    /// it.
     pub sync_delay: Duration,
     /// Size of the segments of the journal beside it.
     pub segment_bytes: u32,
@@ -21,6 +22,11 @@ pub struct StoreOptions {
 
 impl Default for StoreOptions {
     fn default() -> Self {
-        Self { map_bytes: 1 << 40, chunk_bytes: 1 << 20, sync_delay: Duration::ZERO, segment_bytes: SEGMENT_BYTES }
+        Self {
+            map_bytes: 1 << 40,
+            chunk_bytes: 1 << 20,
+            sync_delay: Duration::ZERO,
+            segment_bytes: SEGMENT_BYTES,
+        }
     }
 }

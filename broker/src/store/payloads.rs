@@ -17,7 +17,8 @@ pub trait Payloads {
     /// When the segment is gone, shorter, or cannot be read.
     fn read(&self, location: Location, out: &mut Vec<u8>) -> io::Result<()>;
 
-    /// Bytes of messages that the next transaction may bring to the disk, at most `most`: others may wait for the same disk.
+    /// Bytes of messages that the next transaction may bring to the disk, at most `most`: others
+    /// may wait for the same disk.
     fn at_once(&self, most: usize) -> usize {
         most
     }
@@ -45,7 +46,9 @@ pub(super) struct Span {
 
 impl Span {
     pub(super) fn holds(&self, wanted: Location) -> bool {
-        wanted.segment == self.location.segment && wanted.offset >= self.location.offset && wanted.end() <= self.location.end()
+        wanted.segment == self.location.segment
+            && wanted.offset >= self.location.offset
+            && wanted.end() <= self.location.end()
     }
 }
 
@@ -70,20 +73,27 @@ impl<'a> SpanReader<'a> {
         if !self.span.holds(wanted) {
             let span = span_of(upcoming);
             let expected = usize::try_from(span.len).expect("usize holds a u32");
-            let read = self.payloads.read(span, &mut self.span.bytes).and_then(|()| match self.span.bytes.len() {
-                bytes if bytes == expected => Ok(()),
-                bytes => Err(io::Error::other(format!("{bytes} bytes came instead"))),
+            let read = self.payloads.read(span, &mut self.span.bytes).and_then(|()| {
+                match self.span.bytes.len() {
+                    bytes if bytes == expected => Ok(()),
+                    bytes => Err(io::Error::other(format!("{bytes} bytes came instead"))),
+                }
             });
             read.map_err(|source| StoreError::Payload { location: span, source })?;
             self.span.location = span;
         }
-        let start = usize::try_from(wanted.offset - self.span.location.offset).expect("usize holds a u32");
+        let start =
+            usize::try_from(wanted.offset - self.span.location.offset).expect("usize holds a u32");
         let len = usize::try_from(wanted.len).expect("usize holds a u32");
         Ok(&self.span.bytes[start..start + len])
     }
 
     /// The same for one that must be as it was written.
-    pub(super) fn read_sound(&mut self, key: MessageKey, upcoming: &[Location]) -> Result<Cow<'_, [u8]>, StoreError> {
+    pub(super) fn read_sound(
+        &mut self,
+        key: MessageKey,
+        upcoming: &[Location],
+    ) -> Result<Cow<'_, [u8]>, StoreError> {
         let wanted = upcoming.first().copied().unwrap_or(Location::GAP);
         if wanted.is_of(self.read(upcoming)?) {
             return self.read(upcoming).map(Cow::Borrowed);
@@ -128,7 +138,9 @@ mod tests {
         fn read(&self, location: Location, out: &mut Vec<u8>) -> io::Result<()> {
             self.0.borrow_mut().push(location);
             out.clear();
-            out.extend((location.offset..).take(location.len as usize).map(|at| at.to_le_bytes()[0]));
+            out.extend(
+                (location.offset..).take(location.len as usize).map(|at| at.to_le_bytes()[0]),
+            );
             Ok(())
         }
     }

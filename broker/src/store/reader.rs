@@ -1,7 +1,7 @@
 //! [`StoreReader`] reads messages in short transactions.
 //!
-//! An open read transaction keeps LMDB from reusing pages, so a reader's ends with the call. `message_reader.rs` reads the messages for
-//! deliveries, and `snapshot.rs` reads a whole store.
+//! An open read transaction keeps LMDB from reusing pages, so a reader's ends with the call.
+//! `message_reader.rs` reads the messages for deliveries, and `snapshot.rs` reads a whole store.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -48,8 +48,15 @@ impl StoreReader {
     /// When the message fails its checksum, or LMDB fails.
     pub fn read(&self, key: MessageKey) -> Result<Option<Vec<u8>>, StoreError> {
         let txn = self.environment.read()?;
-        let Some(block) = self.environment.block_from(&txn, key)?.filter(|block| block.covers(key)) else { return Ok(None) };
-        if self.environment.removed_of(&txn, &block)?.is_some_and(|bits| is_removed(bits, index_of(&block, key.number))) {
+        let Some(block) = self.environment.block_from(&txn, key)?.filter(|block| block.covers(key))
+        else {
+            return Ok(None);
+        };
+        if self
+            .environment
+            .removed_of(&txn, &block)?
+            .is_some_and(|bits| is_removed(bits, index_of(&block, key.number)))
+        {
             return Ok(None);
         }
         MessageReader::new(self.clone()).with(key, <[u8]>::to_vec)
@@ -63,41 +70,60 @@ impl StoreReader {
         let txn = self.environment.read()?;
         match self.environment.block_from(&txn, key) {
             Ok(Some(block)) if block.has_locations() => {
-                let location = block.get(key.number).ok().flatten().and_then(|place| Location::from_bytes(&place));
+                let location = block
+                    .get(key.number)
+                    .ok()
+                    .flatten()
+                    .and_then(|place| Location::from_bytes(&place));
                 let mut bytes = Vec::new();
                 // An unreadable message has no bytes.
-                let is_read = location.is_some_and(|location| self.journal.read(location, &mut bytes).is_ok());
+                let is_read = location
+                    .is_some_and(|location| self.journal.read(location, &mut bytes).is_ok());
                 Ok(if is_read { bytes } else { Vec::new() })
             }
-            Ok(block) => Ok(block.and_then(|block| block.remains(key.number)).map(<[u8]>::to_vec).unwrap_or_default()),
+            Ok(block) => Ok(block
+                .and_then(|block| block.remains(key.number))
+                .map(<[u8]>::to_vec)
+                .unwrap_or_default()),
             Err(StoreError::CorruptBlock(_)) => Ok(Vec::new()),
             Err(error) => Err(error),
         }
     }
 
-    /// Has the system read about `bytes_max` of one queue's messages from the disk, from `from.number` on, and checks none of them. Returns
-    /// the numbers that it has covered, which include `from.number`, and their bytes.
+    /// Has the system read about `bytes_max` of one queue's messages from the disk, from
+    /// `from.number` on, and checks none of them. Returns the numbers that it has covered, which
+    /// include `from.number`, and their bytes.
     ///
     /// # Errors
     /// When a block is damaged, or the journal or LMDB fails.
-    pub fn prefetch(&self, from: MessageKey, bytes_max: usize) -> Result<(Range<u64>, usize), StoreError> {
+    pub fn prefetch(
+        &self,
+        from: MessageKey,
+        bytes_max: usize,
+    ) -> Result<(Range<u64>, usize), StoreError> {
         let txn = self.environment.read()?;
         let mut journal = SpanReader::new(&*self.journal);
         // A number takes 8 bytes of a block or more, so this ends only the way over wide gaps.
         let far = from.number + bytes_max as u64 / 8;
         let (mut start, mut next, mut bytes) = (from.number, from.number, 0);
         while bytes < bytes_max
-            && let Some(block) = self.environment.block_from(&txn, from.at(next))?.filter(|block| block.first().number <= far)
+            && let Some(block) = self
+                .environment
+                .block_from(&txn, from.at(next))?
+                .filter(|block| block.first().number <= far)
         {
             if !block.has_locations() {
-                (start, next, bytes) = (start.min(block.first().number), block.end(), bytes + block.touch());
+                (start, next, bytes) =
+                    (start.min(block.first().number), block.end(), bytes + block.touch());
                 continue;
             }
             let removed = self.environment.removed_of(&txn, &block)?;
             let mut locations = Vec::new();
             next = next.max(block.first().number);
             for place in block.locations_from(next) {
-                if place.len > 0 && !removed.is_some_and(|bits| is_removed(bits, index_of(&block, next))) {
+                if place.len > 0
+                    && !removed.is_some_and(|bits| is_removed(bits, index_of(&block, next)))
+                {
                     locations.push(place);
                     bytes += place.len as usize;
                 }

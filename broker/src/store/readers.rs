@@ -23,7 +23,10 @@ struct Counted(Arc<AtomicUsize>);
 
 impl Readers {
     /// Counts a transaction from before `begin` opens it.
-    pub(super) fn begin<'a>(&self, begin: impl FnOnce() -> heed::Result<RoTxn<'a, WithoutTls>>) -> heed::Result<Reading<'a>> {
+    pub(super) fn begin<'a>(
+        &self,
+        begin: impl FnOnce() -> heed::Result<RoTxn<'a, WithoutTls>>,
+    ) -> heed::Result<Reading<'a>> {
         self.0.fetch_add(1, Ordering::SeqCst);
         let counted = Counted(Arc::clone(&self.0));
         fence(Ordering::SeqCst);

@@ -18,7 +18,8 @@ use super::{Location, MessageKey, StoreError};
 /// A block is rewritten when fewer than one in this many of its bytes are in use.
 const SPARSE: usize = 4;
 
-/// Bytes of messages that a checkpoint rewrites at that share. Its last transaction holds them in memory.
+/// Bytes of messages that a checkpoint rewrites at that share. Its last transaction holds them in
+/// memory.
 const REWRITTEN_BYTES: usize = 8 << 20;
 
 /// What replaces [`SPARSE`] after so many bytes.
@@ -51,21 +52,28 @@ impl<'a, 'txn> Removal<'a, 'txn> {
         Self { environment, txn, open: None, in_journal: BTreeMap::new(), rewritten_bytes: 0 }
     }
 
-    /// Removes the messages of these runs, which may overlap. Returns how much that was of what stays in the journal.
-    pub(super) fn remove(mut self, runs: &mut [RemovedRange]) -> Result<BTreeMap<PinKey, u64>, StoreError> {
+    /// Removes the messages of these runs, which may overlap. Returns how much that was of what
+    /// stays in the journal.
+    pub(super) fn remove(
+        mut self,
+        runs: &mut [RemovedRange],
+    ) -> Result<BTreeMap<PinKey, u64>, StoreError> {
         runs.sort_unstable_by_key(|run| (run.queue, run.space, run.numbers.start));
         for run in runs {
-            let mut key = MessageKey { queue: run.queue, space: run.space, number: run.numbers.start };
+            let mut key =
+                MessageKey { queue: run.queue, space: run.space, number: run.numbers.start };
             while key.number < run.numbers.end {
                 let block = match self.block_at(key) {
                     // Its messages are unknown, so the block stays until its queue is dropped.
-                    Err(StoreError::CorruptBlock(_)) => match self.environment.block_behind(self.txn, key)? {
-                        Some(next) if next.is_beside(key) => {
-                            key = next;
-                            continue;
+                    Err(StoreError::CorruptBlock(_)) => {
+                        match self.environment.block_behind(self.txn, key)? {
+                            Some(next) if next.is_beside(key) => {
+                                key = next;
+                                continue;
+                            }
+                            _ => break,
                         }
-                        _ => break,
-                    },
+                    }
                     block => block?,
                 };
                 let Some(block) = block else { break };
@@ -78,7 +86,8 @@ impl<'a, 'txn> Removal<'a, 'txn> {
                 block.changed |= block.removed.set(block.first.number, from..to);
                 key.number = block.end;
                 for location in in_journal {
-                    *self.in_journal.entry(PinKey::of(location.segment, key)).or_default() += u64::from(location.len);
+                    *self.in_journal.entry(PinKey::of(location.segment, key)).or_default() +=
+                        u64::from(location.len);
                 }
             }
         }
@@ -125,7 +134,10 @@ impl<'a, 'txn> Removal<'a, 'txn> {
             return Ok(());
         }
         let block = environment.block_from(self.txn, open.first)?.expect("the block was just read");
-        let left: usize = (0..block.count()).filter(|index| !open.removed.holds(*index)).map(|index| block.len_at(index)).sum();
+        let left: usize = (0..block.count())
+            .filter(|index| !open.removed.holds(*index))
+            .map(|index| block.len_at(index))
+            .sum();
         let sparse = if self.rewritten_bytes < REWRITTEN_BYTES { SPARSE } else { NEARLY_EMPTY };
         if block.payload_bytes() < SMALL || left * sparse >= block.payload_bytes() {
             return put_sealed(environment.removed, self.txn, &key, &open.removed.0).map_err(fail);
@@ -144,8 +156,13 @@ impl OpenBlock {
     /// Where those of `numbers` are in the journal that are not removed yet.
     fn in_journal(&self, numbers: std::ops::Range<u64>) -> Vec<Location> {
         let numbers = if self.locations.is_empty() { 0..0 } else { numbers };
-        let indexes = numbers.map(|number| u32::try_from(number - self.first.number).expect("a number inside the block"));
-        indexes.filter(|index| !self.removed.holds(*index)).map(|index| self.locations[index as usize]).collect()
+        let indexes = numbers.map(|number| {
+            u32::try_from(number - self.first.number).expect("a number inside the block")
+        });
+        indexes
+            .filter(|index| !self.removed.holds(*index))
+            .map(|index| self.locations[index as usize])
+            .collect()
     }
 }
 
@@ -176,7 +193,10 @@ impl RemovedMap {
         let bytes = usize::try_from(block.count().div_ceil(8)).expect("usize holds a u32");
         let mut map = Self(vec![0; bytes]);
         // A flipped bit can make a message look like a gap.
-        let is_gap = |index: &u32| block.len_at(*index) == 0 && block.sound(*index).is_none_or(|payload| payload.is_empty());
+        let is_gap = |index: &u32| {
+            block.len_at(*index) == 0
+                && block.sound(*index).is_none_or(|payload| payload.is_empty())
+        };
         for index in (0..block.count()).filter(is_gap) {
             map.set_index(index);
         }
@@ -217,7 +237,11 @@ pub(super) fn is_removed(bits: &[u8], index: u32) -> bool {
 
 impl Environment {
     /// The block that holds `key`, or else the first one behind it of the same numbering.
-    pub(super) fn block_from<'txn>(&self, txn: &'txn heed::RoTxn<'_>, key: MessageKey) -> Result<Option<Block<'txn>>, StoreError> {
+    pub(super) fn block_from<'txn>(
+        &self,
+        txn: &'txn heed::RoTxn<'_>,
+        key: MessageKey,
+    ) -> Result<Option<Block<'txn>>, StoreError> {
         let fail = |error| self.fail(error);
         let bytes = key.to_bytes();
         let before = self.messages.get_lower_than_or_equal_to(txn, &bytes).map_err(fail)?;
@@ -229,14 +253,25 @@ impl Environment {
     }
 
     /// The key of the next block, of whatever numbering.
-    pub(super) fn block_behind(&self, txn: &heed::RoTxn<'_>, key: MessageKey) -> Result<Option<MessageKey>, StoreError> {
-        let behind = self.messages.get_greater_than(txn, &key.to_bytes()).map_err(|error| self.fail(error))?;
+    pub(super) fn block_behind(
+        &self,
+        txn: &heed::RoTxn<'_>,
+        key: MessageKey,
+    ) -> Result<Option<MessageKey>, StoreError> {
+        let behind = self
+            .messages
+            .get_greater_than(txn, &key.to_bytes())
+            .map_err(|error| self.fail(error))?;
         Ok(behind.and_then(|(first, _)| MessageKey::from_bytes(first)))
     }
 
-    /// The bitmap of a block's removed messages. `None`: there is none, or it is damaged. That is harmless: no removed message is asked
-    /// for.
-    pub(super) fn removed_of<'txn>(&self, txn: &'txn heed::RoTxn<'_>, block: &Block<'_>) -> Result<Option<&'txn [u8]>, StoreError> {
+    /// The bitmap of a block's removed messages. `None`: there is none, or it is damaged. That is
+    /// harmless: no removed message is asked for.
+    pub(super) fn removed_of<'txn>(
+        &self,
+        txn: &'txn heed::RoTxn<'_>,
+        block: &Block<'_>,
+    ) -> Result<Option<&'txn [u8]>, StoreError> {
         let key = block.first().to_bytes();
         let sealed = self.removed.get(txn, &key).map_err(|error| self.fail(error))?;
         let bytes = usize::try_from(block.count().div_ceil(8)).expect("usize holds a u32");
@@ -244,7 +279,10 @@ impl Environment {
     }
 }
 
-fn parse_beside<'txn>(key: MessageKey, found: Option<(&'txn [u8], &'txn [u8])>) -> Result<Option<Block<'txn>>, StoreError> {
+fn parse_beside<'txn>(
+    key: MessageKey,
+    found: Option<(&'txn [u8], &'txn [u8])>,
+) -> Result<Option<Block<'txn>>, StoreError> {
     let Some((first, value)) = found else {
         return Ok(None);
     };

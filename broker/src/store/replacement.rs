@@ -1,9 +1,11 @@
 //! [`Replacement`]: new files for a data directory. They are built in a folder of it, and then take the place of the old ones.
 //!
-//! The file `complete` in that folder says that the new files are whole. They count once the old `store/data.mdb` is out of its place, and
-//! whoever opens the directory next finishes the switch. So a kill at any moment leaves the old data or the new data, also for an older
-//! version. Only that file and the journal's files change: the lock stays held, a node keeps its identity and its vote, and other files
-//! stay where they are. This module does not know what the files hold; `builder.rs` writes them.
+//! The file `complete` in that folder says that the new files are whole. They count once the old
+//! `store/data.mdb` is out of its place, and whoever opens the directory next finishes the switch.
+//! So a kill at any moment leaves the old data or the new data, also for an older version. Only
+//! that file and the journal's files change: the lock stays held, a node keeps its identity and its
+//! vote, and other files stay where they are. This module does not know what the files hold;
+//! `builder.rs` writes them.
 
 use std::fs;
 use std::io;
@@ -15,7 +17,8 @@ use super::{FILE, Store, StoreError, has_nothing};
 use crate::files::DiskFiles;
 use crate::journal::{self, Journal};
 
-/// Marker file: the new files are complete. Its text names the folder for the old ones. Without a text they are deleted.
+/// Marker file: the new files are complete. Its text names the folder for the old ones. Without a
+/// text they are deleted.
 const COMPLETE: &str = "complete";
 const INCOMPLETE: &str = "complete.new";
 
@@ -30,7 +33,8 @@ const REPLACED: &str = "replaced";
 pub enum Purpose {
     /// A repair or a compaction. If it does not end, the old files are as they were.
     Rebuild,
-    /// A restore. If it does not end, no broker starts on the directory: it would serve empty queues.
+    /// A restore. If it does not end, no broker starts on the directory: it would serve empty
+    /// queues.
     Restore,
 }
 
@@ -52,10 +56,12 @@ pub struct Replacement {
 }
 
 impl Replacement {
-    /// Finishes or forgets what a killed process has left. Call it before anything of a data directory is opened or locked.
+    /// Finishes or forgets what a killed process has left. Call it before anything of a data
+    /// directory is opened or locked.
     ///
     /// # Errors
-    /// When a restore is unfinished, when another process is still at work, or when the system refuses.
+    /// When a restore is unfinished, when another process is still at work, or when the system
+    /// refuses.
     pub fn settle(data_dir: &Path) -> Result<(), StoreError> {
         for purpose in [Purpose::Rebuild, Purpose::Restore] {
             let folder = purpose.folder(data_dir);
@@ -66,7 +72,8 @@ impl Replacement {
             let has_store = |dir: &Path| !has_nothing(&dir.join("store").join(FILE));
             // An older version may have used a store that is still in its place.
             if folder.join(COMPLETE).exists() && !(has_store(data_dir) && has_store(&folder)) {
-                switch(data_dir, &folder).map_err(|source| denied(&folder, "move the new files out of", source))?;
+                switch(data_dir, &folder)
+                    .map_err(|source| denied(&folder, "move the new files out of", source))?;
             } else if purpose == Purpose::Restore && !has_store(data_dir) {
                 return Err(StoreError::UnfinishedRestore { path: data_dir.to_owned() });
             } else {
@@ -76,15 +83,21 @@ impl Replacement {
         Ok(())
     }
 
-    /// Makes the empty folder. The caller has called [`settle`](Self::settle), and holds the lock of the store until the replacement has
-    /// ended: by an open [`Store`], or by [`lock`](super::lock).
+    /// Makes the empty folder. The caller has called [`settle`](Self::settle), and holds the lock
+    /// of the store until the replacement has ended: by an open [`Store`], or by
+    /// [`lock`](super::lock).
     ///
     /// # Errors
     /// When the system refuses, or the old files are on another mount than the data directory.
     pub fn begin(data_dir: &Path, purpose: Purpose) -> Result<Replacement, StoreError> {
         let folder = purpose.folder(data_dir);
-        if let Some(old) = ["store", "journal"].into_iter().map(|name| data_dir.join(name)).find(|old| is_on_other_mount(old, data_dir)) {
-            let why = "it is on another mount than the data directory; copy the data into one directory, and run the command there";
+        if let Some(old) = ["store", "journal"]
+            .into_iter()
+            .map(|name| data_dir.join(name))
+            .find(|old| is_on_other_mount(old, data_dir))
+        {
+            let why = "it is on another mount than the data directory; copy the data into one \
+                directory, and run the command there";
             return Err(denied(&old, "replace the files in", io::Error::other(why)));
         }
         let replacement = Replacement { data_dir: data_dir.to_owned(), purpose, folder };
@@ -109,7 +122,8 @@ impl Replacement {
         self.folder.join("store")
     }
 
-    /// Adds an empty journal that begins after the last checkpoint of the new store. Without this call the old journal stays.
+    /// Adds an empty journal that begins after the last checkpoint of the new store. Without this
+    /// call the old journal stays.
     ///
     /// # Errors
     /// When the journal or the store cannot be written.
@@ -117,8 +131,9 @@ impl Replacement {
         begin_journal(&self.folder.join("journal"), store)
     }
 
-    /// Closes the new store and puts the new files in place. The old ones move to the folder `aside` of the data directory, or are deleted.
-    /// An old [`Store`] that is still open must not be used afterwards.
+    /// Closes the new store and puts the new files in place. The old ones move to the folder
+    /// `aside` of the data directory, or are deleted. An old [`Store`] that is still open must not
+    /// be used afterwards.
     ///
     /// # Errors
     /// When the system refuses. [`settle`](Self::settle) then leaves the old files or the new ones.
@@ -145,7 +160,9 @@ impl Replacement {
         let unnamed = self.folder.join(INCOMPLETE);
         fs::write(&unnamed, aside.unwrap_or_default())?;
         // These folders need the same owner.
-        ["store", "journal"].into_iter().try_for_each(|name| fs::create_dir_all(self.folder.join(REPLACED).join(name)))?;
+        ["store", "journal"]
+            .into_iter()
+            .try_for_each(|name| fs::create_dir_all(self.folder.join(REPLACED).join(name)))?;
         self.give_to_owner()?;
         sync(&unnamed)?;
         sync(&self.store_dir())?;
@@ -172,7 +189,8 @@ pub(crate) fn begin_journal(dir: &Path, store: &Store) -> Result<(), StoreError>
     let applied = store.applied()?;
     let mut options = journal::Options::new(u128::from_be_bytes(store.store_id()));
     options.begins_after = Some(applied);
-    let closed = Journal::open(files, options, applied, &mut |_| Ok(())).and_then(|mut journal| journal.close());
+    let closed = Journal::open(files, options, applied, &mut |_| Ok(()))
+        .and_then(|mut journal| journal.close());
     closed.map_err(|error| StoreError::NewJournal(Box::new(error)))?;
     store.note_journal()
 }
@@ -189,8 +207,10 @@ fn switch(data_dir: &Path, folder: &Path) -> io::Result<()> {
         }
         rename(&new, &old)?;
     }
-    // An old journal's folder stays, with its permissions and with other files in it. It may also be a link.
-    let (new, next, old) = (folder.join("journal"), folder.join(NEXT_JOURNAL), data_dir.join("journal"));
+    // An old journal's folder stays, with its permissions and with other files in it. It may also
+    // be a link.
+    let (new, next, old) =
+        (folder.join("journal"), folder.join(NEXT_JOURNAL), data_dir.join("journal"));
     if new.exists() && old.exists() {
         move_journal(&old, &aside.join("journal"))?;
         rename(&new, &next)?;
@@ -207,18 +227,24 @@ fn switch(data_dir: &Path, folder: &Path) -> io::Result<()> {
 /// Moves the files of a journal to another folder.
 fn move_journal(from: &Path, to: &Path) -> io::Result<()> {
     fs::create_dir_all(to)?;
-    let names = fs::read_dir(from)?.map(|file| Ok(file?.file_name())).collect::<io::Result<Vec<_>>>()?;
-    names.iter().filter(|name| journal::is_its_file(name)).try_for_each(|name| fs::rename(from.join(name), to.join(name)))?;
+    let names =
+        fs::read_dir(from)?.map(|file| Ok(file?.file_name())).collect::<io::Result<Vec<_>>>()?;
+    names
+        .iter()
+        .filter(|name| journal::is_its_file(name))
+        .try_for_each(|name| fs::rename(from.join(name), to.join(name)))?;
     sync(to).and_then(|()| sync(from))
 }
 
 /// Whether no file can be renamed from one folder to the other.
 fn is_on_other_mount(folder: &Path, other: &Path) -> bool {
-    // Two mounts of one file system have the same device. Linux compares the mounts before it looks for the file.
+    // Two mounts of one file system have the same device. Linux compares the mounts before it looks
+    // for the file.
     const NO_FILE: &str = ".qwerq-no-such-file";
     let device = |path: &Path| fs::metadata(path).ok().map(|found| found.dev());
     device(folder).is_some_and(|found| Some(found) != device(other))
-        || fs::rename(other.join(NO_FILE), folder.join(NO_FILE)).is_err_and(|error| error.kind() == io::ErrorKind::CrossesDevices)
+        || fs::rename(other.join(NO_FILE), folder.join(NO_FILE))
+            .is_err_and(|error| error.kind() == io::ErrorKind::CrossesDevices)
 }
 
 /// Renames, and syncs the directories on both sides.
@@ -236,20 +262,29 @@ fn unless(kind: io::ErrorKind, outcome: io::Result<()>) -> io::Result<()> {
     outcome.or_else(|error| if error.kind() == kind { Ok(()) } else { Err(error) })
 }
 
-/// Deletes what a replacement has put into its folder. A user may have other files there, such as the backup itself.
+/// Deletes what a replacement has put into its folder. A user may have other files there, such as
+/// the backup itself.
 fn empty(folder: &Path) -> io::Result<()> {
     // The marks go first. With a mark, a part of the new files would count as all of them.
     for mark in [COMPLETE, INCOMPLETE] {
-        unless(io::ErrorKind::NotFound, fs::remove_file(folder.join(mark)).and_then(|()| sync(folder)))?;
+        unless(
+            io::ErrorKind::NotFound,
+            fs::remove_file(folder.join(mark)).and_then(|()| sync(folder)),
+        )?;
     }
     let names = ["store", "journal", NEXT_JOURNAL, REPLACED];
-    names.into_iter().try_for_each(|name| unless(io::ErrorKind::NotFound, fs::remove_dir_all(folder.join(name))))
+    names
+        .into_iter()
+        .try_for_each(|name| unless(io::ErrorKind::NotFound, fs::remove_dir_all(folder.join(name))))
 }
 
 /// The same, and removes the folder if nothing else is in it.
 fn discard(folder: &Path) -> io::Result<()> {
     empty(folder)?;
-    unless(io::ErrorKind::NotFound, unless(io::ErrorKind::DirectoryNotEmpty, fs::remove_dir(folder)))
+    unless(
+        io::ErrorKind::NotFound,
+        unless(io::ErrorKind::DirectoryNotEmpty, fs::remove_dir(folder)),
+    )
 }
 
 /// Gives a file, or a folder with all that is in it, to the owner of another file.
@@ -280,7 +315,13 @@ mod tests {
     fn value(dir: &Path) -> Vec<u8> {
         let store = Store::open(&dir.join("store"), StoreOptions::default()).unwrap();
         let options = journal::Options::new(u128::from_be_bytes(store.store_id()));
-        Journal::open(DiskFiles::open(&dir.join("journal")).unwrap(), options, store.applied().unwrap(), &mut |_| Ok(())).unwrap();
+        Journal::open(
+            DiskFiles::open(&dir.join("journal")).unwrap(),
+            options,
+            store.applied().unwrap(),
+            &mut |_| Ok(()),
+        )
+        .unwrap();
         store.snapshot().unwrap().row(b"row").unwrap().unwrap().to_vec()
     }
 
@@ -306,14 +347,19 @@ mod tests {
                 replacement.complete(Some("aside")).unwrap();
                 fs::create_dir_all(dir.join("aside/store")).unwrap();
                 fs::create_dir_all(dir.join("aside/journal")).unwrap();
-                moves[..done].iter().for_each(|(from, to)| fs::rename(dir.join(from), dir.join(to)).unwrap());
+                moves[..done]
+                    .iter()
+                    .for_each(|(from, to)| fs::rename(dir.join(from), dir.join(to)).unwrap());
             }
             std::mem::forget(replacement);
             Replacement::settle(dir).unwrap();
             let is_new = done > Some(0);
             assert_eq!(value(dir), if is_new { b"new" } else { b"old" }, "{done:?}");
             assert!(!is_new || value(&dir.join("aside")) == b"old", "{done:?}");
-            assert!(!dir.join("rebuilding").exists() && !dir.join("restoring").exists(), "{done:?}");
+            assert!(
+                !dir.join("rebuilding").exists() && !dir.join("restoring").exists(),
+                "{done:?}"
+            );
         }
     }
 
@@ -322,7 +368,10 @@ mod tests {
         let home = tempfile::tempdir().unwrap();
         let (replacement, store) = build(home.path(), Purpose::Restore, b"first");
         drop((store, replacement));
-        assert!(matches!(Replacement::settle(home.path()), Err(StoreError::UnfinishedRestore { .. })));
+        assert!(matches!(
+            Replacement::settle(home.path()),
+            Err(StoreError::UnfinishedRestore { .. })
+        ));
         let (replacement, store) = build(home.path(), Purpose::Restore, b"second");
         replacement.commit(store, None).unwrap();
         Replacement::settle(home.path()).unwrap();

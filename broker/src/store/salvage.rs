@@ -1,6 +1,8 @@
-//! Reads as much as possible of a store without LMDB, for `qwer-q doctor`. It corrects a flipped bit wherever a checksum locates it.
+//! Reads as much as possible of a store without LMDB, for `qwer-q doctor`. It corrects a flipped
+//! bit wherever a checksum locates it.
 //!
-//! `pages/` finds the entries, and this module knows what their values are. It does not know what a row means.
+//! `pages/` finds the entries, and this module knows what their values are. It does not know what a
+//! row means.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -9,8 +11,8 @@ use std::path::{Path, PathBuf};
 use super::block::Block;
 use super::block_salvage::{self, BlockEntry, Damaged, read_block};
 use super::environment::{
-    APPLIED_KEY, FILE, FORMAT_BESIDES_KEY, FORMAT_KEY, JOURNAL_KEY, KEPT, MESSAGES, META, NEWEST_FORMAT, REMOVED, ROWS, STORE_ID_KEY,
-    UNFINISHED, applied_from, unseal,
+    APPLIED_KEY, FILE, FORMAT_BESIDES_KEY, FORMAT_KEY, JOURNAL_KEY, KEPT, MESSAGES, META,
+    NEWEST_FORMAT, REMOVED, ROWS, STORE_ID_KEY, UNFINISHED, applied_from, unseal,
 };
 use super::pages::{self, Classifier, Commit, Entry, PageFile, Remains};
 use super::removal::is_removed;
@@ -103,19 +105,23 @@ impl StoreSalvage {
         PageFile::open(&dir.join(FILE))?.map_or(Ok(Vec::new()), |file| file.commits())
     }
 
-    /// Scans a damaged file for commits that no meta page names. Returns those that include most of the journal. An intact file is not
-    /// scanned.
+    /// Scans a damaged file for commits that no meta page names. Returns those that include most of
+    /// the journal. An intact file is not scanned.
     ///
     /// # Errors
     /// When the system refuses to read the file.
     pub fn search(dir: &Path) -> io::Result<Vec<Commit>> {
         let path = dir.join(FILE);
-        let (Some(file), Some(_)) = (PageFile::open(&path)?, pages::check(&path)?) else { return Ok(Vec::new()) };
+        let (Some(file), Some(_)) = (PageFile::open(&path)?, pages::check(&path)?) else {
+            return Ok(Vec::new());
+        };
         let mut found = Vec::new();
         file.search(&mut |commit, meta| {
             for entry in meta.iter().filter(|entry| entry.key == APPLIED_KEY) {
                 let sealed = file.value(entry)?;
-                let applied = unseal(&entry.key, &sealed).and_then(|value| value.try_into().ok()).map(applied_from);
+                let applied = unseal(&entry.key, &sealed)
+                    .and_then(|value| value.try_into().ok())
+                    .map(applied_from);
                 found.extend(applied.map(|applied| (applied.index, commit)));
             }
             Ok(())
@@ -130,12 +136,19 @@ impl StoreSalvage {
     /// When the system refuses to read the file.
     pub fn open(dir: &Path, commit: Commit) -> io::Result<StoreSalvage> {
         let file = PageFile::open(&dir.join(FILE))?;
-        let remains = file.as_ref().map(|file| Remains::of(file, commit, Classifier { table: table_of })).transpose()?.unwrap_or_default();
+        let remains = file
+            .as_ref()
+            .map(|file| Remains::of(file, commit, Classifier { table: table_of }))
+            .transpose()?
+            .unwrap_or_default();
         let mut salvage = StoreSalvage {
             dir: dir.to_owned(),
             file,
             remains,
-            head: StoreHead { applied: (commit == Commit::NONE).then(Applied::default), ..StoreHead::default() },
+            head: StoreHead {
+                applied: (commit == Commit::NONE).then(Applied::default),
+                ..StoreHead::default()
+            },
             removed: BTreeMap::new(),
             unfinished: BTreeMap::new(),
             journal: None,
@@ -147,7 +160,8 @@ impl StoreSalvage {
                 Some(MESSAGES) => About::Messages,
                 _ => About::Store,
             };
-            // What is removed is known from the rows as well, and what stays in the journal from the blocks.
+            // What is removed is known from the rows as well, and what stays in the journal from
+            // the blocks.
             let mended = !matches!(defect.table, Some(ROWS | MESSAGES | META));
             salvage.flaws.push(salvage.flaw(defect.offset, &defect.what, about, mended));
         }
@@ -163,7 +177,12 @@ impl StoreSalvage {
             if salvage.head.id.is_none() {
                 salvage.head.id = journal::store_of(&files).map_err(io::Error::other)?;
             }
-            salvage.journal = salvage.head.id.map(|id| journal::Salvage::open(files, id)).transpose().map_err(io::Error::other)?;
+            salvage.journal = salvage
+                .head
+                .id
+                .map(|id| journal::Salvage::open(files, id))
+                .transpose()
+                .map_err(io::Error::other)?;
         }
         Ok(salvage)
     }
@@ -172,19 +191,34 @@ impl StoreSalvage {
     fn note(&mut self, table: &str, entry: &Entry) -> io::Result<()> {
         let value = self.value(entry)?;
         if table == UNFINISHED {
-            self.unfinished.extend(MessageKey::from_bytes(&entry.key).zip(value.try_into().ok().map(u64::from_le_bytes)));
+            self.unfinished.extend(
+                MessageKey::from_bytes(&entry.key)
+                    .zip(value.try_into().ok().map(u64::from_le_bytes)),
+            );
             return Ok(());
         }
         let row = unsealed(&entry.key, &value);
         if row.as_ref().is_none_or(|row| row.mended) {
             let what = format!("a row of the table `{table}` fails its checksum");
-            self.flaws.push(self.flaw(entry.offset, &what, About::Store, table != META || row.is_some()));
+            self.flaws.push(self.flaw(
+                entry.offset,
+                &what,
+                About::Store,
+                table != META || row.is_some(),
+            ));
         }
         let Some(row) = row else { return Ok(()) };
         match (table, row.key.as_slice()) {
             (REMOVED, _) => drop(self.removed.insert(row.key, row.value)),
-            (KEPT, key) => self.head.kept.extend(key.first_chunk().map(|segment| u32::from_be_bytes(*segment))),
-            (_, FORMAT_KEY) => self.head.is_newer = row.value.try_into().is_ok_and(|format| u32::from_le_bytes(format) > NEWEST_FORMAT),
+            (KEPT, key) => {
+                self.head.kept.extend(key.first_chunk().map(|segment| u32::from_be_bytes(*segment)))
+            }
+            (_, FORMAT_KEY) => {
+                self.head.is_newer = row
+                    .value
+                    .try_into()
+                    .is_ok_and(|format| u32::from_le_bytes(format) > NEWEST_FORMAT)
+            }
             (_, STORE_ID_KEY) => self.head.id = row.value.try_into().ok().map(u128::from_be_bytes),
             (_, JOURNAL_KEY) => self.head.has_journal = true,
             (_, APPLIED_KEY) => self.head.applied = row.value.try_into().ok().map(applied_from),
@@ -202,7 +236,10 @@ impl StoreSalvage {
     /// Whether the journal has every segment from the store's last checkpoint on.
     #[must_use]
     pub fn is_continued(&self) -> bool {
-        self.journal.as_ref().zip(self.head.applied).is_some_and(|(journal, applied)| journal.has_segments_after(applied))
+        self.journal
+            .as_ref()
+            .zip(self.head.applied)
+            .is_some_and(|(journal, applied)| journal.has_segments_after(applied))
     }
 
     /// The store's metadata.
@@ -211,7 +248,8 @@ impl StoreSalvage {
         &self.head
     }
 
-    /// Gives `each` all rows and then all messages that are there, the messages in key order. Returns what is wrong.
+    /// Gives `each` all rows and then all messages that are there, the messages in key order.
+    /// Returns what is wrong.
     ///
     /// # Errors
     /// When the system refuses to read the file.
@@ -221,16 +259,35 @@ impl StoreSalvage {
             match unsealed(&entry.key, &self.value(entry)?) {
                 Some(row) => {
                     each(Piece::Row(&row.key, &row.value));
-                    flaws.extend(row.mended.then(|| self.flaw(entry.offset, "one bit of a row is wrong", About::Row(row.key), true)));
+                    flaws.extend(row.mended.then(|| {
+                        self.flaw(
+                            entry.offset,
+                            "one bit of a row is wrong",
+                            About::Row(row.key),
+                            true,
+                        )
+                    }));
                 }
-                None => flaws.push(self.flaw(entry.offset, "a row fails its checksum", About::Row(entry.key.clone()), false)),
+                None => flaws.push(self.flaw(
+                    entry.offset,
+                    "a row fails its checksum",
+                    About::Row(entry.key.clone()),
+                    false,
+                )),
             }
         }
         let mut last = None;
         for entry in self.remains.entries(MESSAGES) {
             let value = self.value(entry)?;
-            let Some(block) = MessageKey::from_bytes(&entry.key).and_then(|first| block_salvage::parse(first, &value)) else {
-                flaws.push(self.flaw(entry.offset, "a block of messages cannot be read", About::Messages, false));
+            let Some(block) = MessageKey::from_bytes(&entry.key)
+                .and_then(|first| block_salvage::parse(first, &value))
+            else {
+                flaws.push(self.flaw(
+                    entry.offset,
+                    "a block of messages cannot be read",
+                    About::Messages,
+                    false,
+                ));
                 continue;
             };
             let (first, flawed) = (block.first(), flaws.len());
@@ -238,29 +295,49 @@ impl StoreSalvage {
             read_block(first, &value, &mut |found| {
                 let index = u32::try_from(found.key.number - first.number).unwrap_or(u32::MAX);
                 // Blocks of old pages may overlap.
-                if last < Some(found.key) && !is_removed(removed, index) && !self.is_unfinished(found.key) {
+                if last < Some(found.key)
+                    && !is_removed(removed, index)
+                    && !self.is_unfinished(found.key)
+                {
                     last = Some(found.key);
                     flaws.extend(self.message(entry, found, each));
                 }
             });
             if flaws.len() == flawed && (first.to_bytes()[..] != entry.key || !block.is_whole()) {
-                flaws.push(self.flaw(entry.offset, "the head of a block of messages is damaged", About::Store, true));
+                flaws.push(self.flaw(
+                    entry.offset,
+                    "the head of a block of messages is damaged",
+                    About::Store,
+                    true,
+                ));
             }
         }
         Ok(flaws)
     }
 
     fn is_unfinished(&self, key: MessageKey) -> bool {
-        self.unfinished.range(..=key).next_back().is_some_and(|(first, last)| key <= first.at(*last))
+        self.unfinished
+            .range(..=key)
+            .next_back()
+            .is_some_and(|(first, last)| key <= first.at(*last))
     }
 
     /// Gives `each` a message of a block; returns what is wrong with it.
-    fn message(&self, entry: &Entry, found: BlockEntry<'_>, each: &mut dyn FnMut(Piece<'_>)) -> Option<StoreFlaw> {
+    fn message(
+        &self,
+        entry: &Entry,
+        found: BlockEntry<'_>,
+        each: &mut dyn FnMut(Piece<'_>),
+    ) -> Option<StoreFlaw> {
         let mended = found.damaged != Some(Damaged::More);
         let what = if mended { ONE_BIT } else { FAILS };
-        let flaw = found.damaged.map(|_| self.flaw(entry.offset + found.at as u64, what, About::Message(found.key), mended));
+        let flaw = found.damaged.map(|_| {
+            self.flaw(entry.offset + found.at as u64, what, About::Message(found.key), mended)
+        });
         match Location::from_bytes(found.payload) {
-            Some(location) if found.is_location && mended => return self.in_journal(found.key, location, each).or(flaw),
+            Some(location) if found.is_location && mended => {
+                return self.in_journal(found.key, location, each).or(flaw);
+            }
             _ if found.is_location => each(Piece::Damaged(found.key, &[])),
             _ if mended => each(Piece::Message(found.key, found.payload)),
             _ => each(Piece::Damaged(found.key, found.payload)),
@@ -269,16 +346,31 @@ impl StoreSalvage {
     }
 
     /// The same for a message that stays in the journal.
-    fn in_journal(&self, key: MessageKey, location: Location, each: &mut dyn FnMut(Piece<'_>)) -> Option<StoreFlaw> {
+    fn in_journal(
+        &self,
+        key: MessageKey,
+        location: Location,
+        each: &mut dyn FnMut(Piece<'_>),
+    ) -> Option<StoreFlaw> {
         let Location { segment, offset, len, crc: stored } = location;
         let about = About::Message(key);
-        let Some((journal, path)) = self.journal.as_ref().and_then(|journal| Some((journal, journal.path_of(segment)?))) else {
+        let Some((journal, path)) =
+            self.journal.as_ref().and_then(|journal| Some((journal, journal.path_of(segment)?)))
+        else {
             each(Piece::Damaged(key, &[]));
-            let (file, what) = (self.dir.with_file_name("journal").display().to_string(), format!("segment {segment} is missing"));
+            let (file, what) = (
+                self.dir.with_file_name("journal").display().to_string(),
+                format!("segment {segment} is missing"),
+            );
             return Some(StoreFlaw { file, offset: None, what, about, mended: false });
         };
-        let flaw =
-            |what: &str, mended| StoreFlaw { file: path.to_owned(), offset: Some(offset.into()), what: what.to_owned(), about, mended };
+        let flaw = |what: &str, mended| StoreFlaw {
+            file: path.to_owned(),
+            offset: Some(offset.into()),
+            what: what.to_owned(),
+            about,
+            mended,
+        };
         let mut payload = vec![0; len as usize];
         if journal.read_into(Position { segment, offset }, &mut payload).is_err() {
             each(Piece::Damaged(key, &[]));
@@ -290,7 +382,11 @@ impl StoreSalvage {
             return None;
         }
         let mended = corrected(&payload, stored, computed);
-        each(mended.as_ref().map_or(Piece::Damaged(key, &payload), |payload| Piece::Message(key, payload)));
+        each(
+            mended
+                .as_ref()
+                .map_or(Piece::Damaged(key, &payload), |payload| Piece::Message(key, payload)),
+        );
         Some(if mended.is_some() { flaw(ONE_BIT, true) } else { flaw(FAILS, false) })
     }
 
@@ -299,23 +395,31 @@ impl StoreSalvage {
     }
 
     fn flaw(&self, offset: u64, what: &str, about: About, mended: bool) -> StoreFlaw {
-        StoreFlaw { file: self.dir.join(FILE).display().to_string(), offset: Some(offset), what: what.to_owned(), about, mended }
+        StoreFlaw {
+            file: self.dir.join(FILE).display().to_string(),
+            offset: Some(offset),
+            what: what.to_owned(),
+            about,
+            mended,
+        }
     }
 }
 
 const ONE_BIT: &str = "one bit of a message is wrong";
 const FAILS: &str = "a message fails its checksum";
 
-/// The table that an entry is a sound one of. Without the value the key decides. The core's rows begin with a letter, and all other keys
-/// with the highest byte of a small number.
+/// The table that an entry is a sound one of. Without the value the key decides. The core's rows
+/// begin with a letter, and all other keys with the highest byte of a small number.
 fn table_of(key: &[u8], value: Option<&[u8]>) -> Option<&'static str> {
-    // The keys of LMDB's list of free pages are numbers, whose first byte may be a letter. Only a checksum tells them from ours.
+    // The keys of LMDB's list of free pages are numbers, whose first byte may be a letter. Only a
+    // checksum tells them from ours.
     if value.is_none() && key.len() == size_of::<u64>() {
         return None;
     }
     let is_sealed = value.is_none_or(|value| unseal(key, value).is_some());
     if key.first()?.is_ascii_alphabetic() {
-        let is_meta = [FORMAT_KEY, FORMAT_BESIDES_KEY, STORE_ID_KEY, APPLIED_KEY, JOURNAL_KEY].contains(&key);
+        let is_meta =
+            [FORMAT_KEY, FORMAT_BESIDES_KEY, STORE_ID_KEY, APPLIED_KEY, JOURNAL_KEY].contains(&key);
         return is_sealed.then_some(if is_meta { META } else { ROWS });
     }
     match (MessageKey::from_bytes(key), value) {
@@ -323,7 +427,9 @@ fn table_of(key: &[u8], value: Option<&[u8]>) -> Option<&'static str> {
         (Some(_), None) => Some(MESSAGES),
         (Some(_), Some(_)) if is_sealed => Some(REMOVED),
         (Some(_), Some(value)) if value.len() == 8 => Some(UNFINISHED),
-        (Some(first), Some(value)) => Block::parse(first, value).is_ok_and(|block| block.is_whole()).then_some(MESSAGES),
+        (Some(first), Some(value)) => {
+            Block::parse(first, value).is_ok_and(|block| block.is_whole()).then_some(MESSAGES)
+        }
     }
 }
 
@@ -368,7 +474,12 @@ mod tests {
     fn free_many_pages(dir: &Path) {
         std::fs::create_dir(dir).unwrap();
         let mut builder = Builder::begin(dir).unwrap();
-        builder.add(Piece::Message(MessageKey { queue: 1, space: MessageKey::LIVE, number: 0 }, &vec![7; 8 << 20])).unwrap();
+        builder
+            .add(Piece::Message(
+                MessageKey { queue: 1, space: MessageKey::LIVE, number: 0 },
+                &vec![7; 8 << 20],
+            ))
+            .unwrap();
         let store = builder.finish(Applied::default()).unwrap();
         while store.environment.env.info().last_txn_id < usize::from(b'A') {
             let mut txn = store.environment.write().unwrap();

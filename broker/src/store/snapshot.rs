@@ -1,7 +1,8 @@
 //! [`Snapshot`]: the one reader of a whole store. Snapshots for other nodes, backups and compaction read through it.
 //!
-//! It gives what the last finished checkpoint has left, as [`Piece`]s. It does not know where they go: `builder.rs` makes a store of them,
-//! and `chunk.rs` makes bytes. `salvage.rs` gives the same pieces of a file that LMDB cannot open.
+//! It gives what the last finished checkpoint has left, as [`Piece`]s. It does not know where they
+//! go: `builder.rs` makes a store of them, and `chunk.rs` makes bytes. `salvage.rs` gives the same
+//! pieces of a file that LMDB cannot open.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,7 +29,8 @@ impl Snapshot {
         Ok(Self { txn, environment, journal: Box::new(NoJournal) })
     }
 
-    /// The same with the journal, from which it reads messages that stay there. The journal must keep their segments meanwhile.
+    /// The same with the journal, from which it reads messages that stay there. The journal must
+    /// keep their segments meanwhile.
     #[must_use]
     pub fn beside(self, journal: impl Payloads + Send + Sync + 'static) -> Snapshot {
         Snapshot { journal: Box::new(journal), ..self }
@@ -44,7 +46,8 @@ impl Snapshot {
 
     /// About the bytes of a store that is built from it.
     pub(crate) fn store_bytes(&self) -> Result<u64, StoreError> {
-        Ok(self.environment.used_bytes(&self.txn)? + self.environment.kept_segments(&self.txn)?.values().sum::<u64>())
+        Ok(self.environment.used_bytes(&self.txn)?
+            + self.environment.kept_segments(&self.txn)?.values().sum::<u64>())
     }
 
     /// The value of one row.
@@ -52,17 +55,25 @@ impl Snapshot {
     /// # Errors
     /// When the row fails its checksum, or LMDB fails.
     pub fn row(&self, key: &[u8]) -> Result<Option<&[u8]>, StoreError> {
-        let sealed = self.environment.rows.get(&self.txn, key).map_err(|error| self.environment.fail(error))?;
+        let sealed = self
+            .environment
+            .rows
+            .get(&self.txn, key)
+            .map_err(|error| self.environment.fail(error))?;
         let corrupt = || StoreError::CorruptRow { table: "rows", key: key.to_owned() };
         sealed.map(|sealed| unseal(key, sealed).ok_or_else(corrupt)).transpose()
     }
 
-    /// Gives `each` all rows and then all messages, both in key order, until it fails. One flipped bit in a message is corrected. A message
-    /// with worse damage comes as [`Piece::Damaged`]. If the head of a block is damaged, only its first number comes, without bytes.
+    /// Gives `each` all rows and then all messages, both in key order, until it fails. One flipped
+    /// bit in a message is corrected. A message with worse damage comes as [`Piece::Damaged`]. If
+    /// the head of a block is damaged, only its first number comes, without bytes.
     ///
     /// # Errors
     /// When `each` fails, when a row fails its checksum, or when the journal or LMDB fails.
-    pub fn read<E: From<StoreError>>(&self, mut each: impl FnMut(Piece<'_>) -> Result<(), E>) -> Result<(), E> {
+    pub fn read<E: From<StoreError>>(
+        &self,
+        mut each: impl FnMut(Piece<'_>) -> Result<(), E>,
+    ) -> Result<(), E> {
         let mut outcome = Ok(());
         scan_rows(&self.environment, &self.txn, |key, value| {
             outcome = each(Piece::Row(key, value));
@@ -75,8 +86,10 @@ impl Snapshot {
         let mut journal = SpanReader::new(&*self.journal);
         for block in self.environment.messages.iter(&self.txn).map_err(fail)? {
             let (key, value) = block.map_err(fail)?;
-            let first = MessageKey::from_bytes(key).ok_or_else(|| StoreError::CorruptRow { table: "messages", key: key.to_owned() })?;
-            let is_unfinished = unfinished.range(..=first).next_back().is_some_and(|(_, last)| first <= *last);
+            let first = MessageKey::from_bytes(key)
+                .ok_or_else(|| StoreError::CorruptRow { table: "messages", key: key.to_owned() })?;
+            let is_unfinished =
+                unfinished.range(..=first).next_back().is_some_and(|(_, last)| first <= *last);
             if !is_unfinished {
                 self.read_block(first, value, &mut journal, &mut each)?;
             }
@@ -84,13 +97,18 @@ impl Snapshot {
         Ok(())
     }
 
-    /// The first and last keys of what a running checkpoint has written. No row names these messages yet.
+    /// The first and last keys of what a running checkpoint has written. No row names these
+    /// messages yet.
     fn unfinished(&self) -> Result<BTreeMap<MessageKey, MessageKey>, StoreError> {
         let fail = |error| self.environment.fail(error);
         let range = |row: heed::Result<(&[u8], &[u8])>| {
             let (key, last) = row.map_err(fail)?;
-            let range = MessageKey::from_bytes(key).zip(last.try_into().ok().map(u64::from_le_bytes));
-            let (first, last) = range.ok_or_else(|| StoreError::CorruptRow { table: "unfinished", key: key.to_owned() })?;
+            let range =
+                MessageKey::from_bytes(key).zip(last.try_into().ok().map(u64::from_le_bytes));
+            let (first, last) = range.ok_or_else(|| StoreError::CorruptRow {
+                table: "unfinished",
+                key: key.to_owned(),
+            })?;
             Ok((first, first.at(last)))
         };
         self.environment.unfinished.iter(&self.txn).map_err(fail)?.map(range).collect()
@@ -104,18 +122,27 @@ impl Snapshot {
         each: &mut impl FnMut(Piece<'_>) -> Result<(), E>,
     ) -> Result<(), E> {
         let key = first.to_bytes();
-        let removed = self.environment.removed.get(&self.txn, &key).map_err(|error| self.environment.fail(error))?;
+        let removed = self
+            .environment
+            .removed
+            .get(&self.txn, &key)
+            .map_err(|error| self.environment.fail(error))?;
         let removed = removed.and_then(|sealed| unseal(&key, sealed)).unwrap_or_default();
         let (mut outcome, mut keys, mut locations) = (Ok(()), Vec::new(), Vec::new());
         let is_read = read_block(first, value, &mut |found| {
-            let index = u32::try_from(found.key.number.wrapping_sub(first.number)).unwrap_or(u32::MAX);
+            let index =
+                u32::try_from(found.key.number.wrapping_sub(first.number)).unwrap_or(u32::MAX);
             if outcome.is_err() || is_removed(removed, index) {
                 return;
             }
             let is_sound = found.damaged != Some(Damaged::More);
             if found.is_location {
                 keys.push(found.key);
-                locations.push(Location::from_bytes(found.payload).filter(|_| is_sound).unwrap_or(Location::GAP));
+                locations.push(
+                    Location::from_bytes(found.payload)
+                        .filter(|_| is_sound)
+                        .unwrap_or(Location::GAP),
+                );
             } else if is_sound {
                 outcome = each(Piece::Message(found.key, found.payload));
             } else {
@@ -126,7 +153,9 @@ impl Snapshot {
         if !is_read {
             return each(Piece::Damaged(first, &[]));
         }
-        keys.into_iter().enumerate().try_for_each(|(at, key)| read_kept(key, &locations[at..], journal, each))
+        keys.into_iter()
+            .enumerate()
+            .try_for_each(|(at, key)| read_kept(key, &locations[at..], journal, each))
     }
 }
 

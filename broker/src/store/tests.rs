@@ -16,7 +16,12 @@ impl Segment {
     fn append(&mut self, payload: &[u8]) -> Location {
         let offset = u32::try_from(self.0.len()).unwrap();
         self.0.extend_from_slice(payload);
-        Location { segment: 1, offset, len: u32::try_from(payload.len()).unwrap(), crc: crc32c::crc32c(payload) }
+        Location {
+            segment: 1,
+            offset,
+            len: u32::try_from(payload.len()).unwrap(),
+            crc: crc32c::crc32c(payload),
+        }
     }
 }
 
@@ -83,7 +88,9 @@ fn messages_in(snapshot: &Snapshot) -> BTreeMap<MessageKey, Vec<u8>> {
     let read = snapshot.read(|piece| {
         match piece {
             Piece::Row(..) => {}
-            Piece::Message(key, bytes) => assert_eq!(all.insert(key, bytes.to_vec()), None, "{key} is given once"),
+            Piece::Message(key, bytes) => {
+                assert_eq!(all.insert(key, bytes.to_vec()), None, "{key} is given once")
+            }
             Piece::Damaged(key, _) => panic!("{key} is damaged"),
         }
         Ok::<_, StoreError>(())
@@ -107,7 +114,8 @@ fn an_empty_directory_stays_small() {
     let store = open(dir.path());
     assert_eq!(store.applied().unwrap(), Applied::default());
     assert!(rows_of(&store).is_empty() && messages(&store).is_empty());
-    let bytes: u64 = std::fs::read_dir(dir.path()).unwrap().map(|f| f.unwrap().metadata().unwrap().len()).sum();
+    let bytes: u64 =
+        std::fs::read_dir(dir.path()).unwrap().map(|f| f.unwrap().metadata().unwrap().len()).sum();
     assert!(bytes < 256 * 1024, "{bytes} bytes, by apparent size");
 }
 
@@ -175,9 +183,13 @@ fn removed_messages_are_gone_and_their_neighbours_stay() {
     for (name, ranges, left) in [
         ("nothing", vec![], (0..1000).collect::<Vec<_>>()),
         ("the first", vec![(0, 1)], (1..1000).collect()),
-        ("some in a block", vec![(10, 12), (14, 15)], { (0..10).chain(12..14).chain(15..1000).collect() }),
+        ("some in a block", vec![(10, 12), (14, 15)], {
+            (0..10).chain(12..14).chain(15..1000).collect()
+        }),
         ("across blocks", vec![(50, 900)], (0..50).chain(900..1000).collect()),
-        ("overlapping, out of order", vec![(300, 400), (100, 350), (120, 130)], { (0..100).chain(400..1000).collect() }),
+        ("overlapping, out of order", vec![(300, 400), (100, 350), (120, 130)], {
+            (0..100).chain(400..1000).collect()
+        }),
         ("most of a block", vec![(1, 80)], [0].into_iter().chain(80..1000).collect()),
         ("all but one", vec![(0, 500), (501, 5000)], vec![500]),
         ("all", vec![(0, u64::MAX)], vec![]),
@@ -186,7 +198,8 @@ fn removed_messages_are_gone_and_their_neighbours_stay() {
         let dir = tempfile::tempdir().unwrap();
         let mut segment = Segment::default();
         let store = open(dir.path());
-        let around = [run(&mut segment, live(1, 0), &[300; 9]), run(&mut segment, live(3, 0), &[9])];
+        let around =
+            [run(&mut segment, live(1, 0), &[300; 9]), run(&mut segment, live(3, 0), &[9])];
         let messages = [run(&mut segment, live(2, 0), &[300; 1000])];
         let messages = messages.into_iter().chain(around).collect();
         store.checkpoint(Checkpoint { messages, ..Checkpoint::default() }, &segment).unwrap();
@@ -234,12 +247,19 @@ fn messages_are_read_in_any_order_and_as_of_the_last_checkpoint() {
     let mut segment = Segment::default();
     let store = open(dir.path());
     let mut reader = MessageReader::new(store.reader());
-    let mut has = |key| reader.with(key, |bytes| assert_eq!(bytes, payload(key, 300))).unwrap().is_some();
+    let mut has =
+        |key| reader.with(key, |bytes| assert_eq!(bytes, payload(key, 300))).unwrap().is_some();
     assert!(!has(live(1, 0)));
-    let messages = vec![run(&mut segment, live(1, 0), &[300; 1_000]), run(&mut segment, live(2, 0), &[300; 10])];
+    let messages = vec![
+        run(&mut segment, live(1, 0), &[300; 1_000]),
+        run(&mut segment, live(2, 0), &[300; 10]),
+    ];
     store.checkpoint(Checkpoint { messages, ..Checkpoint::default() }, &segment).unwrap();
     for step in [1, 101, 999] {
-        assert!((0..1_000).all(|n| has(live(1, n * step % 1_000)) && has(live(2, n % 10))), "in steps of {step}");
+        assert!(
+            (0..1_000).all(|n| has(live(1, n * step % 1_000)) && has(live(2, n % 10))),
+            "in steps of {step}"
+        );
     }
     assert!(!has(live(1, 1_000)) && !has(live(2, 10)) && !has(live(3, 0)));
     // All blocks are rewritten, and later checkpoints use their pages again.
@@ -258,17 +278,24 @@ fn a_checkpoint_rewrites_a_bounded_part_of_a_backlog_that_is_sparse_everywhere()
     let dir = tempfile::tempdir().unwrap();
     let mut segment = Segment::default();
     let store = open(dir.path());
-    let messages = vec![run(&mut segment, live(1, 0), &vec![900; usize::try_from(MESSAGES).unwrap()])];
+    let messages =
+        vec![run(&mut segment, live(1, 0), &vec![900; usize::try_from(MESSAGES).unwrap()])];
     store.checkpoint(Checkpoint { messages, ..Checkpoint::default() }, &segment).unwrap();
     let used_with_one_in = |step| {
-        let removed = (0..MESSAGES / step).map(|run| removed(1, run * step + 1..(run + 1) * step)).collect();
+        let removed =
+            (0..MESSAGES / step).map(|run| removed(1, run * step + 1..(run + 1) * step)).collect();
         store.checkpoint(Checkpoint { removed, ..Checkpoint::default() }, &segment).unwrap();
         assert_eq!(numbers(&store, 1).len() as u64, MESSAGES / step);
         store.room().unwrap().map_used >> 20
     };
-    let blocks_with_removed = || store.environment.removed.len(&store.environment.read().unwrap()).unwrap();
+    let blocks_with_removed =
+        || store.environment.removed.len(&store.environment.read().unwrap()).unwrap();
     used_with_one_in(5);
-    assert!((100..1_000).contains(&blocks_with_removed()), "{} of 1,667 blocks are not rewritten", blocks_with_removed());
+    assert!(
+        (100..1_000).contains(&blocks_with_removed()),
+        "{} of 1,667 blocks are not rewritten",
+        blocks_with_removed()
+    );
     assert!(used_with_one_in(100) < 8, "a few messages do not hold the space of many");
 }
 
@@ -347,12 +374,20 @@ fn a_checkpoint_that_ends_early_leaves_nothing() {
     let broken = Broken(segment);
     let fail = |store: &Store| {
         let (messages, rows) = (vec![doomed.clone()], vec![put("a", "1")]);
-        let checkpoint = Checkpoint { messages, rows, applied: applied(2), ..Checkpoint::default() };
+        let checkpoint =
+            Checkpoint { messages, rows, applied: applied(2), ..Checkpoint::default() };
         let error = store.checkpoint(checkpoint, &broken).unwrap_err();
         assert!(error.to_string().contains("journal segment 2: the segment is gone"), "{error}");
         assert_eq!((store.applied().unwrap(), rows_of(store)), (applied(1), vec![]));
-        assert!(store.reader().read(live(1, 10)).unwrap().is_some(), "the failure came after a commit");
-        assert_eq!(numbers(store, 1), (0..10).collect::<Vec<_>>(), "a snapshot does not have what is unfinished");
+        assert!(
+            store.reader().read(live(1, 10)).unwrap().is_some(),
+            "the failure came after a commit"
+        );
+        assert_eq!(
+            numbers(store, 1),
+            (0..10).collect::<Vec<_>>(),
+            "a snapshot does not have what is unfinished"
+        );
     };
     fail(&store);
     drop(store);
@@ -377,7 +412,8 @@ fn a_flipped_byte_is_detected_and_named() {
     let flip = |text: &str| {
         let path = dir.path().join("data.mdb");
         let mut bytes = std::fs::read(&path).unwrap();
-        let found: Vec<_> = bytes.windows(text.len()).enumerate().filter(|(_, w)| *w == text.as_bytes()).collect();
+        let found: Vec<_> =
+            bytes.windows(text.len()).enumerate().filter(|(_, w)| *w == text.as_bytes()).collect();
         assert!(!found.is_empty());
         for at in found.into_iter().map(|(at, _)| at).collect::<Vec<_>>() {
             bytes[at + 3] ^= 0x11;
@@ -395,7 +431,10 @@ fn a_flipped_byte_is_detected_and_named() {
     flip("a value to be found");
     let store = open(dir.path());
     let error = store.load(|_, _| Ok::<_, String>(())).unwrap_err().to_string();
-    assert!(error.starts_with("the row 0x736f6d65206b6579 is corrupt in the store's table rows"), "{error}");
+    assert!(
+        error.starts_with("the row 0x736f6d65206b6579 is corrupt in the store's table rows"),
+        "{error}"
+    );
 }
 
 #[test]
@@ -412,13 +451,24 @@ fn what_was_damaged_before_a_checkpoint_is_damaged_after_it() {
     for number in 0..20 {
         match reader.read(live(7, number)) {
             Ok(read) => assert_eq!(read, Some(payload(live(7, number), 300)), "{number}"),
-            Err(error) => assert!(number == 5 && matches!(error, StoreError::CorruptMessage(_)), "{number}: {error}"),
+            Err(error) => assert!(
+                number == 5 && matches!(error, StoreError::CorruptMessage(_)),
+                "{number}: {error}"
+            ),
         }
     }
     assert!(reader.read(live(7, 5)).is_err());
     assert_eq!(reader.remains(live(7, 5)).unwrap().len(), 300, "what is left is kept");
     // Its neighbours may go, which writes the others anew.
-    store.checkpoint(Checkpoint { removed: vec![removed(7, 0..5), removed(7, 6..19)], ..Checkpoint::default() }, &segment).unwrap();
+    store
+        .checkpoint(
+            Checkpoint {
+                removed: vec![removed(7, 0..5), removed(7, 6..19)],
+                ..Checkpoint::default()
+            },
+            &segment,
+        )
+        .unwrap();
     assert!(reader.read(live(7, 5)).is_err() && reader.read(live(7, 19)).unwrap().is_some());
 }
 
@@ -461,7 +511,8 @@ fn a_newer_format_is_refused_untouched() {
 #[test]
 fn a_full_map_is_named_and_the_store_stays_usable() {
     let dir = tempfile::tempdir().unwrap();
-    let options = StoreOptions { map_bytes: 1 << 20, chunk_bytes: 64 * 1024, ..StoreOptions::default() };
+    let options =
+        StoreOptions { map_bytes: 1 << 20, chunk_bytes: 64 * 1024, ..StoreOptions::default() };
     let store = Store::open(dir.path(), options).unwrap();
     assert!(!store.room().unwrap().is_low(0));
     let mut segment = Segment::default();
@@ -499,7 +550,8 @@ fn the_checkpointer_takes_one_at_a_time_and_reports() {
     let mut segment = Segment::default();
     let runs: Vec<_> = (0..3).map(|n| run(&mut segment, live(1, n), &[50])).collect();
     let (open_gate, gate) = mpsc::channel();
-    let checkpointer = Checkpointer::start(Arc::clone(&store), Gate(segment, Mutex::new(gate)), Arc::default());
+    let checkpointer =
+        Checkpointer::start(Arc::clone(&store), Gate(segment, Mutex::new(gate)), Arc::default());
     let checkpointer = checkpointer.unwrap();
     let (done, results) = mpsc::channel();
     let mut refused = 0;
@@ -556,7 +608,9 @@ fn a_checkpoint_that_is_abandoned_leaves_nothing_behind() {
     let gate = Gate(Segment(segment.0.clone()), reading, Mutex::new(gone));
     let checkpointer = Checkpointer::start(Arc::clone(&store), gate, Arc::default()).unwrap();
     let (done, results) = mpsc::channel();
-    checkpointer.submit(checkpoint.clone(), Box::new(move |result| done.send(result).unwrap())).unwrap();
+    checkpointer
+        .submit(checkpoint.clone(), Box::new(move |result| done.send(result).unwrap()))
+        .unwrap();
     reads.recv().unwrap();
     checkpointer.abandon();
     go.send(()).unwrap();
@@ -579,7 +633,10 @@ fn any_sequence_of_checkpoints_gives_what_a_map_gives() {
     for seed in 0..10 {
         let mut random = StdRng::seed_from_u64(seed);
         let dir = tempfile::tempdir().unwrap();
-        let options = StoreOptions { chunk_bytes: 1 << random.random_range(14..20), ..StoreOptions::default() };
+        let options = StoreOptions {
+            chunk_bytes: 1 << random.random_range(14..20),
+            ..StoreOptions::default()
+        };
         let mut store = Store::open(dir.path(), options).unwrap();
         let mut model: BTreeMap<MessageKey, Vec<u8>> = BTreeMap::new();
         let mut next = [0; 8];
@@ -588,28 +645,36 @@ fn any_sequence_of_checkpoints_gives_what_a_map_gives() {
             let mut checkpoint = Checkpoint { applied: applied(round), ..Checkpoint::default() };
             for _ in 0..random.random_range(0..6) {
                 let index = random.random_range(0..next.len());
-                let (queue, space) = (u32::try_from(index).unwrap() / 2, u8::try_from(index % 2).unwrap());
+                let (queue, space) =
+                    (u32::try_from(index).unwrap() / 2, u8::try_from(index % 2).unwrap());
                 let number: &mut u64 = &mut next[index];
                 *number += random.random_range(0..3) * random.random_range(0..100);
                 let first = MessageKey { queue, space, number: *number };
                 let typical = 1 << random.random_range(0..13);
                 let sizes: Vec<usize> = (0..random.random_range(1..200))
-                    .map(|_| if random.random_ratio(1, 8) { 0 } else { random.random_range(1..=typical) })
+                    .map(|_| {
+                        if random.random_ratio(1, 8) { 0 } else { random.random_range(1..=typical) }
+                    })
                     .collect();
                 *number += u64::try_from(sizes.len()).unwrap();
-                model.extend((first.number..).zip(&sizes).filter(|(_, bytes)| **bytes > 0).map(|(number, bytes)| {
-                    let key = first.at(number);
-                    (key, payload(key, *bytes))
-                }));
+                model.extend((first.number..).zip(&sizes).filter(|(_, bytes)| **bytes > 0).map(
+                    |(number, bytes)| {
+                        let key = first.at(number);
+                        (key, payload(key, *bytes))
+                    },
+                ));
                 checkpoint.messages.push(run(&mut segment, first, &sizes));
             }
             for _ in 0..random.random_range(0..8) {
                 let index = random.random_range(0..next.len());
-                let (queue, space) = (u32::try_from(index).unwrap() / 2, u8::try_from(index % 2).unwrap());
+                let (queue, space) =
+                    (u32::try_from(index).unwrap() / 2, u8::try_from(index % 2).unwrap());
                 let start = random.random_range(0..=next[index]);
                 let typical = 1 << random.random_range(0..12);
                 let numbers = start..start + random.random_range(0..typical);
-                model.retain(|key, _| !(key.queue == queue && key.space == space && numbers.contains(&key.number)));
+                model.retain(|key, _| {
+                    !(key.queue == queue && key.space == space && numbers.contains(&key.number))
+                });
                 checkpoint.removed.push(RemovedRange { queue, space, numbers });
             }
             if random.random_ratio(1, 10) {
@@ -623,7 +688,12 @@ fn any_sequence_of_checkpoints_gives_what_a_map_gives() {
                 store = Store::open(dir.path(), options).unwrap();
             }
             let read = messages(&store);
-            assert!(read == model, "seed {seed}, round {round}: {} read, {} expected", read.len(), model.len());
+            assert!(
+                read == model,
+                "seed {seed}, round {round}: {} read, {} expected",
+                read.len(),
+                model.len()
+            );
             let reader = store.reader();
             for (key, bytes) in model.iter().step_by(17) {
                 assert_eq!(reader.read(*key).unwrap().as_ref(), Some(bytes), "seed {seed}, {key}");

@@ -8,7 +8,12 @@ use std::ops::Range;
 #[cfg(all(target_os = "linux", not(feature = "portable")))]
 pub(crate) fn punch_hole(file: &File, bytes: Range<u64>) -> io::Result<()> {
     use rustix::fs::{FallocateFlags, fallocate};
-    Ok(fallocate(file, FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE, bytes.start, bytes.end - bytes.start)?)
+    Ok(fallocate(
+        file,
+        FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE,
+        bytes.start,
+        bytes.end - bytes.start,
+    )?)
 }
 
 /// On other systems the room comes back when a start compacts the store.

@@ -1,7 +1,7 @@
 //! What only Linux offers, one file for each use, with a plain substitute for other systems.
 //!
-//! The feature `portable` takes the substitutes on Linux too, so that the tests can run with them. `past.rs` is the same on all
-//! systems: it shifts their clocks for the demo.
+//! The feature `portable` takes the substitutes on Linux too, so that the tests can run with them.
+//! `past.rs` is the same on all systems: it shifts their clocks for the demo.
 
 mod file_cache;
 mod file_limit;

@@ -1,4 +1,5 @@
-//! Limits and measures a socket's send queue. So the bytes that a client does not read wait in the outbox, where they are counted.
+//! Limits and measures a socket's send queue. So the bytes that a client does not read wait in the
+//! outbox, where they are counted.
 
 use std::os::fd::RawFd;
 
@@ -17,11 +18,16 @@ pub fn set_notsent_lowat(socket: &TcpStream) {
 #[cfg(not(all(target_os = "linux", not(feature = "portable"))))]
 pub fn set_notsent_lowat(_: &TcpStream) {}
 
-/// Bytes that were written to a socket and that its peer has not acknowledged. 0 if the system does not say.
+/// Bytes that were written to a socket and that its peer has not acknowledged. 0 if the system does
+/// not say.
 #[cfg(all(target_os = "linux", not(feature = "portable")))]
 pub(crate) fn unacknowledged_bytes(socket: RawFd) -> u64 {
     let mut bytes: libc::c_int = 0;
-    #[expect(unsafe_code, reason = "no crate has a safe form; the call writes one int and changes nothing, whatever the descriptor is")]
+    #[expect(
+        unsafe_code,
+        reason = "no crate has a safe form; the call writes one int and changes nothing, whatever \
+            the descriptor is"
+    )]
     let result = unsafe { libc::ioctl(socket, libc::TIOCOUTQ, &raw mut bytes) };
     if result == 0 { u64::try_from(bytes).unwrap_or(0) } else { 0 }
 }

@@ -1,7 +1,9 @@
-//! Lets the brokers of this process start in the past and catch up with the present. `qwer-q demo` uses it, so that troubles which take
-//! minutes are there within seconds. In every other process both numbers stay 0.
+//! Lets the brokers of this process start in the past and catch up with the present. `qwer-q demo`
+//! uses it, so that troubles which take minutes are there within seconds. In every other process
+//! both numbers stay 0.
 //!
-//! It moves only the clocks of `runtime.rs`. Timeouts of connections and of the disk keep the real time.
+//! It moves only the clocks of `runtime.rs`. Timeouts of connections and of the disk keep the real
+//! time.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -21,9 +23,11 @@ impl Past {
         Past(())
     }
 
-    /// Lets `wanted` pass at once, but never goes beyond the present. Gives the time that has passed.
+    /// Lets `wanted` pass at once, but never goes beyond the present. Gives the time that has
+    /// passed.
     pub fn skip(&mut self, wanted: Duration) -> Duration {
-        let ms = u64::try_from(wanted.min(behind()).as_millis()).expect("it was stored as such a number");
+        let ms = u64::try_from(wanted.min(behind()).as_millis())
+            .expect("it was stored as such a number");
         // In this order, so that both clocks are final when `behind` is zero.
         SKIPPED_MS.fetch_add(ms, Ordering::SeqCst);
         BEHIND_MS.fetch_sub(ms, Ordering::SeqCst);
@@ -43,7 +47,8 @@ pub(crate) fn behind() -> Duration {
     Duration::from_millis(BEHIND_MS.load(Ordering::Acquire))
 }
 
-/// How far the broker's steady clock is ahead of that of the system. Unit tests have a simulated clock.
+/// How far the broker's steady clock is ahead of that of the system. Unit tests have a simulated
+/// clock.
 #[cfg(not(test))]
 #[inline]
 pub(crate) fn skipped() -> Duration {

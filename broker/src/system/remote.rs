@@ -1,4 +1,5 @@
-//! Whether files are on another machine. A map of such a file may show old bytes, and its locks may not hold.
+//! Whether files are on another machine. A map of such a file may show old bytes, and its locks may
+//! not hold.
 
 use std::path::Path;
 

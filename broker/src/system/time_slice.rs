@@ -1,9 +1,10 @@
-//! How long a thread runs before another one gets its core. A thread that wakes up interrupts one with a longer slice. The slice does not
-//! change a thread's share of the core.
+//! How long a thread runs before another one gets its core. A thread that wakes up interrupts one
+//! with a longer slice. The slice does not change a thread's share of the core.
 
 use std::time::Duration;
 
-/// Asks for a time slice for this thread, which keeps its policy and priority. Linux before 6.12 ignores it.
+/// Asks for a time slice for this thread, which keeps its policy and priority. Linux before 6.12
+/// ignores it.
 #[cfg(all(target_os = "linux", not(feature = "portable")))]
 pub(crate) fn set_time_slice(slice: Duration) {
     let Ok(nice) = rustix::process::getpriority_process(None) else { return };

@@ -4,6 +4,7 @@
 #[cfg(all(target_os = "linux", not(feature = "portable")))]
 pub(crate) const WRITES_THROUGH: bool = true;
 
-/// macOS leaves the bytes in the drive's cache, which a power loss empties: `F_FULLFSYNC` must follow.
+/// macOS leaves the bytes in the drive's cache, which a power loss empties: `F_FULLFSYNC` must
+/// follow.
 #[cfg(not(all(target_os = "linux", not(feature = "portable"))))]
 pub(crate) const WRITES_THROUGH: bool = false;

@@ -1,4 +1,5 @@
-//! TLS on the broker's ports: loading and reloading certificates, and telling TLS from plain connections.
+//! TLS on the broker's ports: loading and reloading certificates, and telling TLS from plain
+//! connections.
 //!
 //! The crate `qwerq-tls` parses the files. Each port answers plain connections in its own protocol.
 
@@ -10,7 +11,9 @@ use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use arc_swap::ArcSwap;
-use qwerq_tls::{Admission, CertificateRefused, FileError, Identity, Trust, explained, server_name};
+use qwerq_tls::{
+    Admission, CertificateRefused, FileError, Identity, Trust, explained, server_name,
+};
 use rustls::{ClientConfig, ServerConfig};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
@@ -25,7 +28,8 @@ pub(crate) use pinned::{Fingerprint, connect_pinned};
 /// How often the files are checked for changes.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The first byte of a TLS connection. No frame that may come first has this opcode, and no HTTP request begins with it.
+/// The first byte of a TLS connection. No frame that may come first has this opcode, and no HTTP
+/// request begins with it.
 const HANDSHAKE: u8 = 0x16;
 
 /// How ports are protected: those for clients, or the one for nodes.
@@ -35,8 +39,9 @@ pub struct TlsConfig {
     pub certificate: PathBuf,
     /// PEM: its private key.
     pub key: PathBuf,
-    /// PEM, for nodes: the authority that signs the certificates of all nodes, which they ask each other for. `None`: a node that connects
-    /// shows none and is known by the token, and the authorities of the system vouch for the others.
+    /// PEM, for nodes: the authority that signs the certificates of all nodes, which they ask each
+    /// other for. `None`: a node that connects shows none and is known by the token, and the
+    /// authorities of the system vouch for the others.
     pub ca: Option<PathBuf>,
     /// Whether plain connections are served too.
     pub optional: bool,
@@ -100,7 +105,11 @@ impl Tls {
     ///
     /// # Errors
     /// When they cannot be used.
-    pub(crate) fn start(config: TlsConfig, peers: Peers, metrics: Arc<Metrics>) -> Result<Arc<Tls>, FileError> {
+    pub(crate) fn start(
+        config: TlsConfig,
+        peers: Peers,
+        metrics: Arc<Metrics>,
+    ) -> Result<Arc<Tls>, FileError> {
         let shown = ArcSwap::from_pointee(read(&config, peers)?);
         let tls = Tls { config, peers, shown, metrics };
         tls.announce();
@@ -114,22 +123,46 @@ impl Tls {
 
     /// The hash of the certificate that is shown now.
     pub(crate) fn fingerprint(&self) -> Fingerprint {
-        pinned::fingerprint(self.shown.load().identity.chain().first().expect("a file without a certificate is refused"))
+        pinned::fingerprint(
+            self.shown
+                .load()
+                .identity
+                .chain()
+                .first()
+                .expect("a file without a certificate is refused"),
+        )
     }
 
     /// Runs the server's handshake, with a deadline.
-    pub async fn accept<S: AsyncRead + AsyncWrite + Unpin>(&self, socket: S, until: Instant) -> io::Result<TlsStream<S>> {
+    pub async fn accept<S: AsyncRead + AsyncWrite + Unpin>(
+        &self,
+        socket: S,
+        until: Instant,
+    ) -> io::Result<TlsStream<S>> {
         let acceptor = TlsAcceptor::from(Arc::clone(&self.shown.load().server));
         let shaken = match timeout_at(until, acceptor.accept(socket)).await {
             Ok(shaken) => shaken,
-            Err(_) => Err(io::Error::new(io::ErrorKind::TimedOut, "the TLS handshake was not finished in time")),
+            Err(_) => Err(io::Error::new(
+                io::ErrorKind::TimedOut,
+                "the TLS handshake was not finished in time",
+            )),
         };
         shaken.inspect_err(|_| self.metrics.tls_handshakes_failed.add(1))
     }
 
     /// Runs the client's handshake with the node at `address`.
-    pub(crate) async fn connect(&self, address: &str, socket: TcpStream) -> io::Result<tokio_rustls::client::TlsStream<TcpStream>> {
-        let client = self.shown.load().nodes.as_ref().map(|nodes| Arc::clone(&nodes.client)).expect("nodes connect to each other");
+    pub(crate) async fn connect(
+        &self,
+        address: &str,
+        socket: TcpStream,
+    ) -> io::Result<tokio_rustls::client::TlsStream<TcpStream>> {
+        let client = self
+            .shown
+            .load()
+            .nodes
+            .as_ref()
+            .map(|nodes| Arc::clone(&nodes.client))
+            .expect("nodes connect to each other");
         TlsConnector::from(client).connect(server_name(address)?, socket).await.map_err(explained)
     }
 
@@ -141,12 +174,14 @@ impl Tls {
         }
     }
 
-    /// Reads the files again when they have changed, and when SIGHUP asks for it. Open connections live on.
+    /// Reads the files again when they have changed, and when SIGHUP asks for it. Open connections
+    /// live on.
     pub(crate) async fn keep_current(self: Arc<Tls>) {
         let mut hangup = signal(SignalKind::hangup()).ok();
         let mut used = self.contents().await;
         let mut last = used.clone();
-        // What the files have, while it is worse than what is in use. Time changes that: one begins to be valid, the other one expires.
+        // What the files have, while it is worse than what is in use. Time changes that: one begins
+        // to be valid, the other one expires.
         let mut waiting = None;
         loop {
             let asked = tokio::select! {
@@ -154,14 +189,17 @@ impl Tls {
                 Some(()) = async { hangup.as_mut()?.recv().await } => true,
             };
             let now = self.contents().await;
-            // Files that are being replaced are looked at once more: the certificate may be new and the key still the old one.
+            // Files that are being replaced are looked at once more: the certificate may be new and
+            // the key still the old one.
             let is_settled = now == last;
             last = now;
             if asked || (is_settled && last != used) {
                 used.clone_from(&last);
                 waiting = self.read_again();
             }
-            if let Some(shown) = waiting.take_if(|shown: &mut Shown| shown.may_replace(&self.shown.load())) {
+            if let Some(shown) =
+                waiting.take_if(|shown: &mut Shown| shown.may_replace(&self.shown.load()))
+            {
                 self.shown.store(Arc::new(shown));
                 self.announce();
             }
@@ -171,7 +209,10 @@ impl Tls {
     async fn contents(&self) -> Contents {
         let TlsConfig { certificate, key, ca, .. } = self.config.clone();
         let read = |path| std::fs::read(path).map_err(|error| error.to_string());
-        let contents = tokio::task::spawn_blocking(move || [certificate, key].into_iter().chain(ca).map(read).collect()).await;
+        let contents = tokio::task::spawn_blocking(move || {
+            [certificate, key].into_iter().chain(ca).map(read).collect()
+        })
+        .await;
         contents.unwrap_or_else(|error| Err(error.to_string()))
     }
 
@@ -180,7 +221,10 @@ impl Tls {
         let shown = read(&self.config, self.peers);
         let error = match &shown {
             Ok(shown) if shown.may_replace(&self.shown.load()) => None,
-            Ok(shown) => shown.identity.lapse().map(|lapse| shown.identity.unusable(format_args!("it {lapse}"))),
+            Ok(shown) => shown
+                .identity
+                .lapse()
+                .map(|lapse| shown.identity.unusable(format_args!("it {lapse}"))),
             Err(error) => Some(error.clone()),
         };
         if let Some(error) = error {
@@ -190,14 +234,23 @@ impl Tls {
         shown.ok()
     }
 
-    /// Tells the log and the metrics which certificate is in use, and what clients will dislike about it.
+    /// Tells the log and the metrics which certificate is in use, and what clients will dislike
+    /// about it.
     fn announce(&self) {
         let (shown, file) = (self.shown.load(), self.config.certificate.display());
         let identity = &shown.identity;
-        let valid_until = identity.facts.as_ref().and_then(|facts| facts.not_after.duration_since(UNIX_EPOCH).ok());
-        self.metrics.tls_valid_until[self.peers as usize].set(valid_until.map_or(0, |until| until.as_secs()));
-        let valid_from = identity.facts.as_ref().and_then(|facts| facts.not_before.duration_since(UNIX_EPOCH).ok());
-        self.metrics.tls_valid_from[self.peers as usize].set(valid_from.map_or(0, |from| from.as_secs()));
+        let valid_until = identity
+            .facts
+            .as_ref()
+            .and_then(|facts| facts.not_after.duration_since(UNIX_EPOCH).ok());
+        self.metrics.tls_valid_until[self.peers as usize]
+            .set(valid_until.map_or(0, |until| until.as_secs()));
+        let valid_from = identity
+            .facts
+            .as_ref()
+            .and_then(|facts| facts.not_before.duration_since(UNIX_EPOCH).ok());
+        self.metrics.tls_valid_from[self.peers as usize]
+            .set(valid_from.map_or(0, |from| from.as_secs()));
         tracing::info!(%file, valid_until = identity.valid_until(), to = self.peers.name(), "TLS uses this certificate");
         if let Some(lapse) = identity.lapse() {
             tracing::warn!(%file, "clients refuse the certificate: it {lapse}; {}", lapse.remedy());
@@ -205,8 +258,9 @@ impl Tls {
         if identity.facts.as_ref().is_some_and(|facts| !facts.has_names) {
             tracing::warn!(
                 %file,
-                "most clients refuse the certificate: it has no alternative names (subjectAltName), and they do not read its common name \
-                 (CN); have one signed with such names, or make one with `qwer-q cert`"
+                "most clients refuse the certificate: it has no alternative names \
+                 (subjectAltName), and they do not read its common name (CN); have one signed \
+                 with such names, or make one with `qwer-q cert`"
             );
         }
     }
@@ -223,7 +277,8 @@ pub async fn is_spoken(socket: &TcpStream, until: Instant) -> io::Result<bool> {
     }
 }
 
-/// The same of a node. A plain frame may begin with that byte too; but its third one is 0, since HELLO is short, and in TLS it is a version.
+/// The same of a node. A plain frame may begin with that byte too; but its third one is 0, since
+/// HELLO is short, and in TLS it is a version.
 pub(crate) async fn is_spoken_by_node(socket: &TcpStream, until: Instant) -> io::Result<bool> {
     /// The other bytes come with the first one, or soon after it.
     const SOON: Duration = Duration::from_millis(1);
@@ -252,7 +307,9 @@ fn read(config: &TlsConfig, peers: Peers) -> Result<Shown, FileError> {
         Some(admission) if identity.lapse().is_none() => admission.check(Some(identity.chain())),
         _ => Ok(()),
     });
-    own.map_err(|refused| identity.unusable(format_args!("other nodes would refuse it: {refused}")))?;
+    own.map_err(|refused| {
+        identity.unusable(format_args!("other nodes would refuse it: {refused}"))
+    })?;
     let nodes = Nodes { client: trust.client(Some(&identity))?, admission };
     Ok(Shown { server: identity.server(config.ca.is_some())?, nodes: Some(nodes), identity })
 }

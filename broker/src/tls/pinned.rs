@@ -1,4 +1,5 @@
-//! A TLS client that accepts exactly one certificate, which it knows by its hash. Names, dates and authorities do not matter to it.
+//! A TLS client that accepts exactly one certificate, which it knows by its hash. Names, dates and
+//! authorities do not matter to it.
 
 use std::io;
 use std::sync::Arc;
@@ -21,10 +22,17 @@ pub(super) fn fingerprint(certificate: &CertificateDer<'_>) -> Fingerprint {
 }
 
 /// Runs the client's handshake with a server that must present this certificate.
-pub(crate) async fn connect_pinned(address: &str, socket: TcpStream, certificate: Fingerprint) -> io::Result<TlsStream<TcpStream>> {
+pub(crate) async fn connect_pinned(
+    address: &str,
+    socket: TcpStream,
+    certificate: Fingerprint,
+) -> io::Result<TlsStream<TcpStream>> {
     let provider = provider();
-    let pinned = Arc::new(Pinned { certificate, algorithms: provider.signature_verification_algorithms });
-    let config = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions().map_err(io::Error::other)?;
+    let pinned =
+        Arc::new(Pinned { certificate, algorithms: provider.signature_verification_algorithms });
+    let config = ClientConfig::builder_with_provider(provider)
+        .with_safe_default_protocol_versions()
+        .map_err(io::Error::other)?;
     let config = config.dangerous().with_custom_certificate_verifier(pinned).with_no_client_auth();
     TlsConnector::from(Arc::new(config)).connect(server_name(address)?, socket).await
 }

@@ -27,8 +27,13 @@ impl Declared {
         let rights = Grants::parse(&rights)?.to_wire();
         // It is stored as created at time 0. A duration of 0 would mean that it never expires.
         let valid_ms = expires_at_ms.map_or(0, |end| end.max(1));
-        let record =
-            Record { secret_hash: checked(&secret_hash)?, rights, valid_ms, created_by: "settings".to_owned(), ..Record::default() };
+        let record = Record {
+            secret_hash: checked(&secret_hash)?,
+            rights,
+            valid_ms,
+            created_by: "settings".to_owned(),
+            ..Record::default()
+        };
         Ok(Declared { name, record })
     }
 

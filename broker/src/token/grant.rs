@@ -1,6 +1,8 @@
-//! What a token may do: rights, each for the queues of a pattern. `consume` can be limited to the groups of a second pattern.
+//! What a token may do: rights, each for the queues of a pattern. `consume` can be limited to the
+//! groups of a second pattern.
 //!
-//! Both patterns are one text, `orders:billing`. No name has a `:`, so a version that knows no groups matches no queue with it.
+//! Both patterns are one text, `orders:billing`. No name has a `:`, so a version that knows no
+//! groups matches no queue with it.
 
 use qwerq_proto::name::{self, DLQ_SUFFIX};
 use qwerq_proto::{ErrorCode, excerpt, wire};
@@ -24,12 +26,16 @@ struct Grant {
 
 impl Grant {
     fn new(right: Right, text: &str) -> Grant {
-        let (queues, groups) = text.split_once(':').map_or((text, None), |(queues, groups)| (queues, Some(groups)));
+        let (queues, groups) =
+            text.split_once(':').map_or((text, None), |(queues, groups)| (queues, Some(groups)));
         Grant { right, queues: queues.to_owned(), groups: groups.map(str::to_owned) }
     }
 
     fn to_wire(&self) -> wire::TokenRight {
-        let queues = self.groups.as_ref().map_or_else(|| self.queues.clone(), |groups| format!("{}:{groups}", self.queues));
+        let queues = self
+            .groups
+            .as_ref()
+            .map_or_else(|| self.queues.clone(), |groups| format!("{}:{groups}", self.queues));
         wire::TokenRight { right: self.right.name().to_owned(), queues }
     }
 }
@@ -45,33 +51,45 @@ impl Grants {
             return Err(refused("the token has no rights; give it at least one".to_owned()));
         }
         if rights.len() > GRANTS_MAX {
-            let text = format!("{} rights, at most {GRANTS_MAX} are possible; patterns such as `orders.*` need fewer", rights.len());
+            let text = format!(
+                "{} rights, at most {GRANTS_MAX} are possible; patterns such as `orders.*` need \
+                 fewer",
+                rights.len()
+            );
             return Err(refused(text));
         }
         let grant = |given: &wire::TokenRight| {
             let Some(right) = Right::named(&given.right) else {
                 let known = Right::ALL.map(Right::name).join(", ");
-                return Err(refused(format!("there is no right `{}`; the rights are {known}", given.right)));
+                return Err(refused(format!(
+                    "there is no right `{}`; the rights are {known}",
+                    given.right
+                )));
             };
             if right == Right::Admin {
                 return match given.queues.as_str() {
                     "" | "*" => Ok(Grant::new(right, "*")),
-                    queues => Err(refused(format!("`admin` is for all queues, not for `{queues}`; `manage` can be for some"))),
+                    queues => Err(refused(format!(
+                        "`admin` is for all queues, not for `{queues}`; `manage` can be for some"
+                    ))),
                 };
             }
             let grant = Grant::new(right, &given.queues);
             if let Some(owner) = grant.queues.strip_suffix(DLQ_SUFFIX) {
-                // The rights of the source queue apply to its dead letters, so this right would allow nothing.
+                // The rights of the source queue apply to its dead letters, so this right would
+                // allow nothing.
                 let needed = if right == Right::Look { right } else { Right::Manage };
                 return Err(refused(format!(
-                    "dead letters belong to their queue: for those in `{}` give the right `{}` for `{owner}`",
+                    "dead letters belong to their queue: for those in `{}` give the right `{}` \
+                     for `{owner}`",
                     grant.queues,
                     needed.name()
                 )));
             }
             if !is_pattern(&grant.queues) {
                 return Err(refused(format!(
-                    "`{}` is neither the name of a queue nor a pattern; in a pattern `*` stands for any characters, as in `orders.*`",
+                    "`{}` is neither the name of a queue nor a pattern; in a pattern `*` stands \
+                     for any characters, as in `orders.*`",
                     grant.queues
                 )));
             }
@@ -82,7 +100,8 @@ impl Grants {
                     grant.queues
                 ))),
                 Some(groups) if !is_pattern(groups) => Err(refused(format!(
-                    "`{}` is neither the name of a group nor a pattern; write QUEUE:GROUP, such as `orders:billing` or `orders:billing.*`",
+                    "`{}` is neither the name of a group nor a pattern; write QUEUE:GROUP, such \
+                     as `orders:billing` or `orders:billing.*`",
                     excerpt(groups)
                 ))),
                 _ => Ok(grant),
@@ -93,7 +112,9 @@ impl Grants {
 
     /// The rights of a stored token. What only a newer version understands allows nothing here.
     pub(super) fn stored(rights: &[wire::TokenRight]) -> Grants {
-        let grant = |stored: &wire::TokenRight| Some(Grant::new(Right::named(&stored.right)?, &stored.queues));
+        let grant = |stored: &wire::TokenRight| {
+            Some(Grant::new(Right::named(&stored.right)?, &stored.queues))
+        };
         Grants(rights.iter().filter_map(grant).collect())
     }
 
@@ -108,8 +129,8 @@ impl Grants {
         self.0.iter().any(|grant| grant.groups.is_some())
     }
 
-    /// Whether they allow this for a whole queue. Dead letters belong to the queue that they come from: who may look at it sees them, and who
-    /// manages it may do everything else with them.
+    /// Whether they allow this for a whole queue. Dead letters belong to the queue that they come
+    /// from: who may look at it sees them, and who manages it may do everything else with them.
     #[must_use]
     pub fn allow(&self, right: Right, queue: &str) -> bool {
         let (right, queue) = match queue.strip_suffix(DLQ_SUFFIX) {
@@ -117,13 +138,19 @@ impl Grants {
             Some(owner) => (Right::Manage, owner),
             None => (right, queue),
         };
-        self.0.iter().any(|grant| grant.groups.is_none() && grant.right.includes(right) && matches(&grant.queues, queue))
+        self.0.iter().any(|grant| {
+            grant.groups.is_none() && grant.right.includes(right) && matches(&grant.queues, queue)
+        })
     }
 
-    /// Whether they allow consuming for this group of a queue. `None`: for at least one of its groups.
+    /// Whether they allow consuming for this group of a queue. `None`: for at least one of its
+    /// groups.
     pub(super) fn allow_group(&self, queue: &str, group: Option<&str>) -> bool {
         let is_for_it = |grant: &Grant| {
-            let has_group = grant.groups.as_ref().is_some_and(|groups| group.is_none_or(|group| matches(groups, group)));
+            let has_group = grant
+                .groups
+                .as_ref()
+                .is_some_and(|groups| group.is_none_or(|group| matches(groups, group)));
             has_group && grant.right == Right::Consume && matches(&grant.queues, queue)
         };
         self.allow(Right::Consume, queue) || !name::is_dlq(queue) && self.0.iter().any(is_for_it)
@@ -131,7 +158,8 @@ impl Grants {
 
     /// The patterns of the groups of a queue to which rights are limited.
     pub(super) fn groups_of(&self, queue: &str) -> Vec<&str> {
-        let of_queue = self.0.iter().filter(|grant| !name::is_dlq(queue) && matches(&grant.queues, queue));
+        let of_queue =
+            self.0.iter().filter(|grant| !name::is_dlq(queue) && matches(&grant.queues, queue));
         of_queue.filter_map(|grant| grant.groups.as_deref()).collect()
     }
 
@@ -195,7 +223,12 @@ mod tests {
 
     #[test]
     fn a_right_is_for_the_queues_of_its_pattern_and_dead_letters_are_their_queues() {
-        let grants = Grants::parse(&[right("publish", "orders.*"), right("look", "orders.eu"), right("manage", "jobs")]).expect("rights");
+        let grants = Grants::parse(&[
+            right("publish", "orders.*"),
+            right("look", "orders.eu"),
+            right("manage", "jobs"),
+        ])
+        .expect("rights");
         for (asked, queue, allowed) in [
             (Right::Publish, "orders.eu", true),
             (Right::Publish, "orders", false),
@@ -212,15 +245,19 @@ mod tests {
         ] {
             assert_eq!(grants.allow(asked, queue), allowed, "{asked:?} {queue}");
         }
-        for (queue, allowed) in
-            [("orders.us", true), ("orders.us.dlq", false), ("orders.eu.dlq", true), ("jobs.dlq", true), ("other", false)]
-        {
+        for (queue, allowed) in [
+            ("orders.us", true),
+            ("orders.us.dlq", false),
+            ("orders.eu.dlq", true),
+            ("jobs.dlq", true),
+            ("other", false),
+        ] {
             assert_eq!(grants.allow_any(queue), allowed, "{queue}");
         }
         let admin = Grants::parse(&[right("admin", "")]).expect("a right");
-        assert!(
-            Right::ALL.into_iter().all(|right| admin.allow(right, "orders") && admin.allow(right, "orders.dlq") && admin.allow(right, ""))
-        );
+        assert!(Right::ALL.into_iter().all(|right| admin.allow(right, "orders")
+            && admin.allow(right, "orders.dlq")
+            && admin.allow(right, "")));
     }
 
     #[test]
@@ -238,7 +275,10 @@ mod tests {
             (vec![right("look", "orders:billing")], "only `consume` can be limited to a group"),
             (vec![right("admin", "*:billing")], "`manage` can be for some"),
             (vec![right("consume", "orders:")], "`` is neither the name of a group"),
-            (vec![right("consume", "orders: billing")], "` billing` is neither the name of a group"),
+            (
+                vec![right("consume", "orders: billing")],
+                "` billing` is neither the name of a group",
+            ),
             (vec![right("consume", "orders:a:b")], "`a:b` is neither the name of a group"),
             (vec![right("consume", ":billing")], "`` is neither the name of a queue"),
         ] {

@@ -1,6 +1,7 @@
 //! The valid secrets, by their hash. A change of one token takes constant time.
 //!
-//! It does not know where tokens are stored, or whether the broker needs one. Read on in `table.rs`.
+//! It does not know where tokens are stored, or whether the broker needs one. Read on in
+//! `table.rs`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,7 +15,8 @@ use super::record::Record;
 
 type Hash = [u8; 32];
 
-/// Where a token comes from. If two tokens have one secret, the first in this order counts, and then the first by name.
+/// Where a token comes from. If two tokens have one secret, the first in this order counts, and
+/// then the first by name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Source {
     Settings,
@@ -43,14 +45,23 @@ impl Known {
 
     /// The token that has this secret.
     pub(super) fn of(&self, hash: &Hash) -> Option<&Arc<Named>> {
-        self.by_hash.get(hash)?.iter().min_by_key(|(source, named)| (*source, &named.name)).map(|(_, named)| named)
+        self.by_hash
+            .get(hash)?
+            .iter()
+            .min_by_key(|(source, named)| (*source, &named.name))
+            .map(|(_, named)| named)
     }
 
-    /// Adds or updates a token. `None` removes it. This revokes each secret that it no longer has, or has with other rights.
+    /// Adds or updates a token. `None` removes it. This revokes each secret that it no longer has,
+    /// or has with other rights.
     pub(super) fn set(&mut self, name: &Arc<str>, source: Source, record: Option<&Record>) {
         let mut before = self.by_name.remove(name).unwrap_or_default();
         for (hash, named) in &before {
-            self.ends.remove(&(named.expires_at_ms.load(Ordering::Relaxed), Arc::clone(name), *hash));
+            self.ends.remove(&(
+                named.expires_at_ms.load(Ordering::Relaxed),
+                Arc::clone(name),
+                *hash,
+            ));
             let sharing = self.by_hash.entry(*hash).or_default();
             sharing.retain(|(_, other)| other.name != *name);
             if sharing.is_empty() {
@@ -59,15 +70,30 @@ impl Known {
         }
         if let Some(record) = record {
             let mut secrets: Vec<(Hash, Arc<Named>)> = Vec::new();
-            for (hash, end) in [(&record.secret_hash, record.expires_at_ms()), (&record.former_hash, Some(record.former_until_ms))] {
+            for (hash, end) in [
+                (&record.secret_hash, record.expires_at_ms()),
+                (&record.former_hash, Some(record.former_until_ms)),
+            ] {
                 let is_new = |hash: &Hash| secrets.iter().all(|(other, _)| other != hash);
-                let Some(hash) = Hash::try_from(hash.as_slice()).ok().filter(is_new) else { continue };
+                let Some(hash) = Hash::try_from(hash.as_slice()).ok().filter(is_new) else {
+                    continue;
+                };
                 let (grants, end_ms) = (Grants::stored(&record.rights), end.unwrap_or(u64::MAX));
-                let named = match before.iter().position(|(other, named)| *other == hash && named.is_same(name, &grants)) {
+                let named = match before
+                    .iter()
+                    .position(|(other, named)| *other == hash && named.is_same(name, &grants))
+                {
                     Some(at) => before.swap_remove(at).1,
                     None => {
-                        let (expires_at_ms, is_revoked) = (AtomicU64::default(), AtomicBool::default());
-                        Arc::new(Named { name: Arc::clone(name), names_groups: grants.name_groups(), grants, expires_at_ms, is_revoked })
+                        let (expires_at_ms, is_revoked) =
+                            (AtomicU64::default(), AtomicBool::default());
+                        Arc::new(Named {
+                            name: Arc::clone(name),
+                            names_groups: grants.name_groups(),
+                            grants,
+                            expires_at_ms,
+                            is_revoked,
+                        })
                     }
                 };
                 named.expires_at_ms.store(end_ms, Ordering::Relaxed);

@@ -1,8 +1,9 @@
-//! Authentication and authorisation. This is the only place that compares secrets and rights, for every interface.
+//! Authentication and authorisation. This is the only place that compares secrets and rights, for
+//! every interface.
 //!
-//! `--auth-token` is the admin's. Others have a name and rights, see `right.rs` and `grant.rs`; the shard stores them as `record.rs` says and
-//! keeps [`Tokens`] current, in which connections look them up without asking it. Which request needs which right is in
-//! `proto/src/opcode/table.rs`.
+//! `--auth-token` is the admin's. Others have a name and rights, see `right.rs` and `grant.rs`; the
+//! shard stores them as `record.rs` says and keeps [`Tokens`] current, in which connections look
+//! them up without asking it. Which request needs which right is in `proto/src/opcode/table.rs`.
 
 mod declared;
 mod grant;

@@ -16,7 +16,8 @@ pub struct Named {
     pub(super) grants: Grants,
     /// One of its rights is limited to groups. Each settlement asks for this.
     pub(super) names_groups: bool,
-    /// When it expires, in milliseconds since 1970. `u64::MAX`: never. A rotation sets it for the former secret.
+    /// When it expires, in milliseconds since 1970. `u64::MAX`: never. A rotation sets it for the
+    /// former secret.
     pub(super) expires_at_ms: AtomicU64,
     /// It was revoked, or replaced by another one.
     pub(super) is_revoked: AtomicBool,

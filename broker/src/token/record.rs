@@ -1,4 +1,5 @@
-//! What is stored of a token, and how it changes. The core keeps these bytes by the token's name and reads only their format.
+//! What is stored of a token, and how it changes. The core keeps these bytes by the token's name
+//! and reads only their format.
 
 use std::time::Duration;
 
@@ -37,7 +38,8 @@ pub struct Record {
 }
 
 impl Record {
-    /// Decodes a stored token. An unreadable one accepts no secret, but still counts as a token, so the broker keeps requiring one.
+    /// Decodes a stored token. An unreadable one accepts no secret, but still counts as a token, so
+    /// the broker keeps requiring one.
     #[must_use]
     pub fn read(facts: &[u8]) -> Record {
         let (format, content) = Format::of_token(facts);
@@ -64,7 +66,14 @@ impl Record {
         check_name(&create.name)?;
         let rights = Grants::parse(&create.rights)?.to_wire();
         let secret_hash = checked(&create.secret_hash)?;
-        Ok(Record { secret_hash, rights, created_at_ms: unix_ms(), valid_ms: create.valid_ms, created_by, ..Record::default() })
+        Ok(Record {
+            secret_hash,
+            rights,
+            created_at_ms: unix_ms(),
+            valid_ms: create.valid_ms,
+            created_by,
+            ..Record::default()
+        })
     }
 
     /// The same token with another secret.
@@ -77,14 +86,17 @@ impl Record {
         if rotate.keep_former_ms > 0 && self.former_until_ms > now {
             let left = Duration::from_secs((self.former_until_ms - now).div_ceil(1_000));
             return Err(ErrorCode::InvalidArgument.with(format!(
-                "`{}` was rotated before, and its former secret is still valid for {left:?}; a token has two secrets at most. Rotate it after \
-                 that, or without keeping a former secret, which ends both",
+                "`{}` was rotated before, and its former secret is still valid for {left:?}; a \
+                 token has two secrets at most. Rotate it after that, or without keeping a former \
+                 secret, which ends both",
                 rotate.name
             )));
         }
         // A rotation never lets a secret live longer than it would have.
-        let until = now.saturating_add(rotate.keep_former_ms).min(self.expires_at_ms().unwrap_or(u64::MAX));
-        let (former_hash, former_until_ms) = if until > now { (self.secret_hash, until) } else { (Vec::new(), 0) };
+        let until =
+            now.saturating_add(rotate.keep_former_ms).min(self.expires_at_ms().unwrap_or(u64::MAX));
+        let (former_hash, former_until_ms) =
+            if until > now { (self.secret_hash, until) } else { (Vec::new(), 0) };
         Ok(Record { secret_hash, former_hash, former_until_ms, created_at_ms: now, ..self })
     }
 
@@ -127,28 +139,36 @@ pub(super) fn check_name(name: &str) -> Result<(), wire::Error> {
         return Err(secret_as_name());
     }
     if !name::is_valid(name) {
-        let text = format!("`{name}`: a token's name has 1 to {} of A-Z a-z 0-9 . _ -", name::NAME_BYTES_MAX);
+        let text = format!(
+            "`{name}`: a token's name has 1 to {} of A-Z a-z 0-9 . _ -",
+            name::NAME_BYTES_MAX
+        );
         return Err(ErrorCode::InvalidName.with(text));
     }
     match RESERVED.contains(&name) {
-        true => Err(ErrorCode::InvalidName.with(format!("`{name}` cannot be the name of a token, because logs use it for others"))),
+        true => Err(ErrorCode::InvalidName.with(format!(
+            "`{name}` cannot be the name of a token, because logs use it for others"
+        ))),
         false => Ok(()),
     }
 }
 
 /// Lists, logs and the audit trail show names.
 pub(super) fn secret_as_name() -> wire::Error {
-    ErrorCode::InvalidName.with("a secret cannot be the name of a token; give a name such as `billing`")
+    ErrorCode::InvalidName
+        .with("a secret cannot be the name of a token; give a name such as `billing`")
 }
 
 /// Refuses what cannot be the hash of a secret.
 pub(super) fn checked(secret_hash: &[u8]) -> Result<Vec<u8>, wire::Error> {
     match secret_hash.len() {
         32 if is_hash_of_nothing(secret_hash) => Err(ErrorCode::InvalidArgument.with(
-            "the hash is that of an empty secret, which would let everybody in; was a variable not set? `qwer-q token hash` makes a secret and its hash",
+            "the hash is that of an empty secret, which would let everybody in; was a variable \
+             not set? `qwer-q token hash` makes a secret and its hash",
         )),
         32 => Ok(secret_hash.to_vec()),
-        length => Err(ErrorCode::InvalidArgument.with(format!("a secret's SHA-256 hash has 32 bytes, this one {length}"))),
+        length => Err(ErrorCode::InvalidArgument
+            .with(format!("a secret's SHA-256 hash has 32 bytes, this one {length}"))),
     }
 }
 
@@ -157,23 +177,46 @@ mod tests {
     use super::*;
 
     fn create(name: &str) -> wire::TokenCreate {
-        let rights = vec![wire::TokenRight { right: "consume".to_owned(), queues: "orders".to_owned() }];
-        wire::TokenCreate { name: name.to_owned(), rights, secret_hash: vec![7; 32].into(), valid_ms: 1_000 }
+        let rights =
+            vec![wire::TokenRight { right: "consume".to_owned(), queues: "orders".to_owned() }];
+        wire::TokenCreate {
+            name: name.to_owned(),
+            rights,
+            secret_hash: vec![7; 32].into(),
+            valid_ms: 1_000,
+        }
     }
 
     #[test]
-    fn a_token_that_was_rotated_is_valid_for_as_long_as_at_first_and_has_its_former_secret_for_a_while() {
-        let record = Record { created_at_ms: 5, ..Record::create(&create("billing"), "admin".to_owned()).expect("a token") };
+    fn a_token_that_was_rotated_is_valid_for_as_long_as_at_first_and_has_its_former_secret_for_a_while()
+     {
+        let record = Record {
+            created_at_ms: 5,
+            ..Record::create(&create("billing"), "admin".to_owned()).expect("a token")
+        };
         assert_eq!(record.expires_at_ms(), Some(1_005));
-        let rotate = |keep_former_ms| wire::TokenRotate { name: "billing".to_owned(), secret_hash: vec![8; 32].into(), keep_former_ms };
+        let rotate = |keep_former_ms| wire::TokenRotate {
+            name: "billing".to_owned(),
+            secret_hash: vec![8; 32].into(),
+            keep_former_ms,
+        };
         let rotated = record.clone().rotate(&rotate(0)).expect("a secret");
         assert!(rotated.created_at_ms > 5 && rotated.former_hash.is_empty());
         assert_eq!(rotated.expires_at_ms(), Some(rotated.created_at_ms + 1_000));
-        assert!(record.clone().rotate(&rotate(60)).expect("a secret").former_hash.is_empty(), "the former secret has expired");
+        assert!(
+            record.clone().rotate(&rotate(60)).expect("a secret").former_hash.is_empty(),
+            "the former secret has expired"
+        );
         let ending = Record { created_at_ms: unix_ms(), valid_ms: 3_600_000, ..record.clone() };
-        assert_eq!(Some(ending.clone().rotate(&rotate(u64::MAX)).expect("a secret").former_until_ms), ending.expires_at_ms());
+        assert_eq!(
+            Some(ending.clone().rotate(&rotate(u64::MAX)).expect("a secret").former_until_ms),
+            ending.expires_at_ms()
+        );
         let kept = Record { valid_ms: 0, ..record }.rotate(&rotate(60)).expect("a secret");
-        assert_eq!((&*kept.secret_hash, &*kept.former_hash, kept.former_until_ms), (&[8; 32][..], &[7; 32][..], kept.created_at_ms + 60));
+        assert_eq!(
+            (&*kept.secret_hash, &*kept.former_hash, kept.former_until_ms),
+            (&[8; 32][..], &[7; 32][..], kept.created_at_ms + 60)
+        );
         let long = Record { former_until_ms: u64::MAX, ..kept };
         let twice = long.clone().rotate(&rotate(60)).expect_err("a token has two secrets at most");
         assert!(twice.message.contains("its former secret is still valid"), "{}", twice.message);
@@ -186,14 +229,22 @@ mod tests {
             assert!(Record::create(&create(name), String::new()).is_err(), "{name}");
         }
         let short = wire::TokenCreate { secret_hash: vec![7; 20].into(), ..create("billing") };
-        assert!(Record::create(&short, String::new()).expect_err("a refusal").message.contains("32 bytes, this one 20"));
+        assert!(
+            Record::create(&short, String::new())
+                .expect_err("a refusal")
+                .message
+                .contains("32 bytes, this one 20")
+        );
     }
 
     #[test]
     fn only_a_token_for_a_group_is_stored_so_that_older_versions_cannot_read_it() {
         let plain = Record::create(&create("billing"), String::new()).expect("a token");
         assert_eq!(plain.stored(), plain.encode_to_vec());
-        let rights = vec![wire::TokenRight { right: "consume".to_owned(), queues: "orders:billing".to_owned() }];
+        let rights = vec![wire::TokenRight {
+            right: "consume".to_owned(),
+            queues: "orders:billing".to_owned(),
+        }];
         let limited = Record { rights, ..plain };
         assert!(Record::decode(&*limited.stored()).is_err());
         assert_eq!(Record::read(&limited.stored()), limited);

@@ -23,8 +23,16 @@ pub enum Right {
 
 impl Right {
     /// Every right.
-    pub const ALL: [Right; 8] =
-        [Right::Publish, Right::Consume, Right::Call, Right::Serve, Right::Look, Right::Contract, Right::Manage, Right::Admin];
+    pub const ALL: [Right; 8] = [
+        Right::Publish,
+        Right::Consume,
+        Right::Call,
+        Right::Serve,
+        Right::Look,
+        Right::Contract,
+        Right::Manage,
+        Right::Admin,
+    ];
 
     /// As it is written in requests, flags and settings.
     #[must_use]

@@ -19,10 +19,14 @@ impl Token {
     #[must_use]
     pub fn new(text: &str) -> Token {
         let joined: String = text.split(['\r', '\n']).map(str::trim).collect();
-        Token { digest: hash_of(text), joined: hash_of(if joined.is_empty() { text } else { &joined }) }
+        Token {
+            digest: hash_of(text),
+            joined: hash_of(if joined.is_empty() { text } else { &joined }),
+        }
     }
 
-    /// Whether `presented` is the token. It compares digests, so its timing reveals neither a correct prefix nor the token's length.
+    /// Whether `presented` is the token. It compares digests, so its timing reveals neither a
+    /// correct prefix nor the token's length.
     #[must_use]
     pub fn matches(&self, presented: &str) -> bool {
         let presented = hash_of(presented);
@@ -30,7 +34,8 @@ impl Token {
     }
 }
 
-/// A new secret for the token of that name. The name in it lets people tell secrets apart, and the prefix lets scanners find leaked ones.
+/// A new secret for the token of that name. The name in it lets people tell secrets apart, and the
+/// prefix lets scanners find leaked ones.
 #[must_use]
 pub fn new_secret(name: &str) -> Secret {
     let random: [u8; RANDOM_DIGITS / 2] = rand::random();
@@ -38,12 +43,14 @@ pub fn new_secret(name: &str) -> Secret {
     format!("{PREFIX}{name}_{random}").into()
 }
 
-/// Whether it is the hash of an empty text or of a line end. A script makes those of a variable that is not set.
+/// Whether it is the hash of an empty text or of a line end. A script makes those of a variable
+/// that is not set.
 pub(super) fn is_hash_of_nothing(hash: &[u8]) -> bool {
     ["", "\n", "\r\n", " \r\n", " "].into_iter().any(|nothing| hash_of(nothing) == hash)
 }
 
-/// What is kept of a secret: its SHA-256. It needs no salt, since a secret has too many random bits to be guessed.
+/// What is kept of a secret: its SHA-256. It needs no salt, since a secret has too many random bits
+/// to be guessed.
 #[must_use]
 pub fn hash_of(secret: &str) -> [u8; 32] {
     Sha256::digest(secret).into()
@@ -79,7 +86,12 @@ mod tests {
         let hash = hash_of("s3cret");
         assert_eq!(hash_in_words(&hash_to_words(&hash)), Some(hash));
         let zeros = "0".repeat(64);
-        for wrong in [String::new(), zeros.clone(), "sha256:00".to_owned(), format!("sha256:{}", zeros.replace("00", "+0"))] {
+        for wrong in [
+            String::new(),
+            zeros.clone(),
+            "sha256:00".to_owned(),
+            format!("sha256:{}", zeros.replace("00", "+0")),
+        ] {
             assert_eq!(hash_in_words(&wrong), None, "{wrong}");
         }
     }

@@ -1,4 +1,5 @@
-//! Requests that give a secret where the name of a token belongs. The audit trail keeps refusals, so they must not repeat it.
+//! Requests that give a secret where the name of a token belongs. The audit trail keeps refusals,
+//! so they must not repeat it.
 
 use qwerq_proto::{ErrorCode, secret, wire};
 
@@ -7,12 +8,18 @@ use super::table::Tokens;
 use super::who::Who;
 
 impl Tokens {
-    /// The refusal of a name that no token has. It may be a mistyped secret, so only a detail has it, which is not recorded.
+    /// The refusal of a name that no token has. It may be a mistyped secret, so only a detail has
+    /// it, which is not recorded.
     #[must_use]
     pub fn not_found(&self, name: &str) -> wire::Error {
         let text = match self.whose(name) {
-            Ok(Some(Who::Token(named))) => format!("this is the secret of the token `{}`; give its name instead", named.name),
-            _ if self.is_secret(name) => "this is a secret; give the name of its token, which `qwer-q token list` shows".to_owned(),
+            Ok(Some(Who::Token(named))) => {
+                format!("this is the secret of the token `{}`; give its name instead", named.name)
+            }
+            _ if self.is_secret(name) => {
+                "this is a secret; give the name of its token, which `qwer-q token list` shows"
+                    .to_owned()
+            }
             _ => {
                 return ErrorCode::TokenNotFound
                     .with("there is no token of this name; `qwer-q token list` shows all")

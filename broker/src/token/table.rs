@@ -77,9 +77,14 @@ impl Tokens {
     }
 
     /// Updates these tokens, after [`Tokens::load`]. `None`: the token is gone.
-    pub(crate) fn update<'a>(&self, changed: impl IntoIterator<Item = (&'a str, Option<&'a [u8]>)>) {
+    pub(crate) fn update<'a>(
+        &self,
+        changed: impl IntoIterator<Item = (&'a str, Option<&'a [u8]>)>,
+    ) {
         self.change(|known| {
-            for (name, facts) in changed.into_iter().filter(|(name, _)| self.declared(name).is_none()) {
+            for (name, facts) in
+                changed.into_iter().filter(|(name, _)| self.declared(name).is_none())
+            {
                 known.set(&name.into(), Source::Store, facts.map(Record::read).as_ref());
             }
         });
@@ -96,7 +101,8 @@ impl Tokens {
             // Anonymous sessions stay invalid even if the last token is removed.
             current.is_closed = Arc::default();
         }
-        self.next_end_ms.store(current.known.next_end_after(unix_ms()).unwrap_or(u64::MAX), Ordering::Relaxed);
+        self.next_end_ms
+            .store(current.known.next_end_after(unix_ms()).unwrap_or(u64::MAX), Ordering::Relaxed);
     }
 
     fn current(&self) -> RwLockReadGuard<'_, Current> {
@@ -137,20 +143,27 @@ impl Tokens {
     /// Authenticates a secret. `None`: no token has it.
     ///
     /// # Errors
-    /// `unauthorized` for one that has ended, `starting` while it is not known which ones there are.
+    /// `unauthorized` for one that has ended, `starting` while it is not known which ones there
+    /// are.
     pub fn whose(&self, presented: &str) -> Result<Option<Who>, wire::Error> {
         if self.admin.as_ref().is_some_and(|admin| admin.matches(presented)) {
             return Ok(Some(Who::Admin));
         }
         let current = self.current();
         if !current.is_loaded {
-            return Err(ErrorCode::Starting.with("the broker is starting; try again in a moment").retry_after_ms(1_000));
+            return Err(ErrorCode::Starting
+                .with("the broker is starting; try again in a moment")
+                .retry_after_ms(1_000));
         }
         if self.admin.is_none() && !current.is_closed.load(Ordering::Relaxed) {
             return Ok(Some(Who::Anybody(Arc::clone(&current.is_closed))));
         }
         // An older version may have stored the hash of an empty secret.
-        let Some(named) = current.known.of(&hash_of(presented)).filter(|_| !presented.trim().is_empty()) else { return Ok(None) };
+        let Some(named) =
+            current.known.of(&hash_of(presented)).filter(|_| !presented.trim().is_empty())
+        else {
+            return Ok(None);
+        };
         let who = Who::Token(Arc::clone(named));
         who.check().map(|()| Some(who))
     }
@@ -173,19 +186,25 @@ mod tests {
     use super::*;
 
     fn stored(secret: &str, queues: &str) -> Vec<u8> {
-        let rights = vec![wire::TokenRight { right: "consume".to_owned(), queues: queues.to_owned() }];
-        Record { secret_hash: hash_of(secret).to_vec(), rights, ..Record::default() }.encode_to_vec()
+        let rights =
+            vec![wire::TokenRight { right: "consume".to_owned(), queues: queues.to_owned() }];
+        Record { secret_hash: hash_of(secret).to_vec(), rights, ..Record::default() }
+            .encode_to_vec()
     }
 
     fn load(tokens: &Tokens, stored: &[(&str, Vec<u8>)]) {
-        let stored: Vec<(Arc<str>, &[u8])> = stored.iter().map(|(name, facts)| ((*name).into(), facts.as_slice())).collect();
+        let stored: Vec<(Arc<str>, &[u8])> =
+            stored.iter().map(|(name, facts)| ((*name).into(), facts.as_slice())).collect();
         tokens.load(stored.iter().map(|(name, facts)| (name, *facts)));
     }
 
     #[test]
     fn whoever_came_in_without_a_token_is_out_when_there_is_one() {
         let tokens = Tokens::new(None, Vec::new());
-        assert_eq!(tokens.whose("").expect_err("nothing is known").known_code(), Some(ErrorCode::Starting));
+        assert_eq!(
+            tokens.whose("").expect_err("nothing is known").known_code(),
+            Some(ErrorCode::Starting)
+        );
         load(&tokens, &[]);
         let anybody = tokens.whose("whatever").expect("it is loaded").expect("the broker is open");
         assert!(tokens.are_none() && anybody.check().is_ok() && anybody.is_admin());
@@ -200,16 +219,26 @@ mod tests {
     #[test]
     fn a_token_goes_on_while_it_is_the_same_and_ends_when_it_is_gone_or_another() {
         let tokens = Tokens::new(Some("the admin's"), Vec::new());
-        load(&tokens, &[("billing", stored("secret", "orders")), ("shop", stored("other", "carts"))]);
+        load(
+            &tokens,
+            &[("billing", stored("secret", "orders")), ("shop", stored("other", "carts"))],
+        );
         let whose = |secret: &str| tokens.whose(secret).expect("it is loaded");
         let (billing, shop) = (whose("secret").expect("a token"), whose("other").expect("a token"));
         assert_eq!(
-            (billing.to_string(), billing.may(Right::Consume, "orders"), billing.may(Right::Consume, "carts")),
+            (
+                billing.to_string(),
+                billing.may(Right::Consume, "orders"),
+                billing.may(Right::Consume, "carts")
+            ),
             ("billing".to_owned(), true, false)
         );
         assert_eq!(whose("the admin's").map(|who| who.to_string()), Some("admin".to_owned()));
         assert!(whose("").is_none() && whose("wrong").is_none());
-        load(&tokens, &[("billing", stored("secret", "orders")), ("shop", stored("newer", "carts"))]);
+        load(
+            &tokens,
+            &[("billing", stored("secret", "orders")), ("shop", stored("newer", "carts"))],
+        );
         assert!(billing.check().is_ok());
         assert!(shop.check().expect_err("it was rotated").message.contains("`shop` was revoked"));
         load(&tokens, &[]);
@@ -222,20 +251,31 @@ mod tests {
         let record = Record::read(&stored("first", "orders"));
         load(&tokens, &[("billing", record.encode_to_vec())]);
         let billing = tokens.whose("first").expect("it is loaded").expect("a token");
-        let rotate = |keep_former_ms| wire::TokenRotate { name: "billing".to_owned(), secret_hash: vec![8; 32].into(), keep_former_ms };
+        let rotate = |keep_former_ms| wire::TokenRotate {
+            name: "billing".to_owned(),
+            secret_hash: vec![8; 32].into(),
+            keep_former_ms,
+        };
         let rotated = record.rotate(&rotate(3_600_000)).expect("a secret");
         load(&tokens, &[("billing", rotated.encode_to_vec())]);
         assert!(billing.check().is_ok() && tokens.until_next_end().is_some());
         let over = Record { former_until_ms: 1, ..rotated };
         load(&tokens, &[("billing", over.encode_to_vec())]);
-        assert!(billing.check().expect_err("the hour is over").message.contains("`billing` has expired"));
+        assert!(
+            billing
+                .check()
+                .expect_err("the hour is over")
+                .message
+                .contains("`billing` has expired")
+        );
     }
 
     #[test]
     fn one_token_changes_without_the_others_and_a_shared_secret_has_the_rights_of_one() {
         let tokens = Tokens::new(None, Vec::new());
         load(&tokens, &[("shop", stored("shared", "carts")), ("mail", stored("own", "mails"))]);
-        let whose = |secret: &str| tokens.whose(secret).expect("it is loaded").map(|who| who.to_string());
+        let whose =
+            |secret: &str| tokens.whose(secret).expect("it is loaded").map(|who| who.to_string());
         let mail = tokens.whose("own").expect("it is loaded").expect("a token");
         tokens.update([("billing", Some(&*stored("shared", "orders")))]);
         assert_eq!(whose("shared").as_deref(), Some("billing"));
@@ -248,9 +288,16 @@ mod tests {
     #[test]
     fn a_token_whose_time_is_over_says_so() {
         let tokens = Tokens::new(None, Vec::new());
-        let record = Record { created_at_ms: 1, valid_ms: 5, ..Record::read(&stored("secret", "orders")) };
+        let record =
+            Record { created_at_ms: 1, valid_ms: 5, ..Record::read(&stored("secret", "orders")) };
         load(&tokens, &[("billing", record.encode_to_vec())]);
-        assert!(tokens.whose("secret").expect_err("it has ended").message.contains("`billing` has expired"));
+        assert!(
+            tokens
+                .whose("secret")
+                .expect_err("it has ended")
+                .message
+                .contains("`billing` has expired")
+        );
         assert_eq!(tokens.until_next_end(), None);
     }
 }

@@ -1,11 +1,13 @@
-//! Throttles wrong tokens by address: it counts and logs them, and delays each refusal a little longer. A valid token is never delayed.
+//! Throttles wrong tokens by address: it counts and logs them, and delays each refusal a little
+//! longer. A valid token is never delayed.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-/// Wrong tokens of one address that are refused at once. They may be typing errors, or services whose token has expired.
+/// Wrong tokens of one address that are refused at once. They may be typing errors, or services
+/// whose token has expired.
 const FREE: u32 = 100;
 
 /// The delay that each further wrong token adds, and the longest delay.

@@ -13,7 +13,8 @@ use super::right::Right;
 /// The identity that a token proves.
 #[derive(Debug, Clone)]
 pub enum Who {
-    /// Anonymous. The broker has no token, so everybody may do everything. The flag is set when it gets one.
+    /// Anonymous. The broker has no token, so everybody may do everything. The flag is set when it
+    /// gets one.
     Anybody(Arc<AtomicBool>),
     /// The admin's, `--auth-token`.
     Admin,
@@ -29,7 +30,10 @@ impl Who {
     pub fn check(&self) -> Result<(), wire::Error> {
         match self {
             Who::Anybody(is_closed) if is_closed.load(Ordering::Relaxed) => {
-                Err(ErrorCode::Unauthorized.with("the broker needs a token now; connect again with --auth-token or QWERQ_AUTH_TOKEN"))
+                Err(ErrorCode::Unauthorized.with(
+                    "the broker needs a token now; connect again \
+                    with --auth-token or QWERQ_AUTH_TOKEN",
+                ))
             }
             Who::Anybody(_) | Who::Admin => Ok(()),
             Who::Token(named) => named.check(),
@@ -83,10 +87,12 @@ impl Who {
         self.may(Right::Admin, "")
     }
 
-    /// Refuses what it may not do. Front ends use `Broker::demand` or `LocalSession::demand`, which note the refusal in the audit trail.
+    /// Refuses what it may not do. Front ends use `Broker::demand` or `LocalSession::demand`, which
+    /// note the refusal in the audit trail.
     ///
     /// # Errors
-    /// `forbidden`; it names the token, the right and the queue, and says nothing of whether there is such a queue.
+    /// `forbidden`; it names the token, the right and the queue, and says nothing of whether there
+    /// is such a queue.
     pub(crate) fn demand(&self, right: Right, queue: &str) -> Result<(), wire::Error> {
         match right {
             _ if self.may(right, queue) => Ok(()),
@@ -100,7 +106,11 @@ impl Who {
     /// # Errors
     /// `forbidden`.
     pub(crate) fn demand_group(&self, queue: &str, group: Option<&str>) -> Result<(), wire::Error> {
-        if self.may_consume(queue, group) { Ok(()) } else { Err(self.forbidden_group(queue, group)) }
+        if self.may_consume(queue, group) {
+            Ok(())
+        } else {
+            Err(self.forbidden_group(queue, group))
+        }
     }
 
     /// Refuses what needs any right for a queue, if it has none.
@@ -111,37 +121,54 @@ impl Who {
         if self.knows(queue) { Ok(()) } else { Err(self.forbidden("any", queue)) }
     }
 
-    /// The refusal of a consumer of `group`, or of a reader without one. It names the groups that the token is for.
+    /// The refusal of a consumer of `group`, or of a reader without one. It names the groups that
+    /// the token is for.
     fn forbidden_group(&self, queue: &str, group: Option<&str>) -> wire::Error {
         let error = self.forbidden(Right::Consume.name(), queue);
-        let own = if let Who::Token(named) = self { named.grants.groups_of(queue) } else { Vec::new() };
+        let own =
+            if let Who::Token(named) = self { named.grants.groups_of(queue) } else { Vec::new() };
         if own.is_empty() {
             return error;
         }
         let (queue, own) = (excerpt(queue), own.join("`, `"));
-        let limit = format!("the token `{self}` may consume the queue `{queue}` only for the group `{}`", excerpt(&own));
+        let limit = format!(
+            "the token `{self}` may consume the queue `{queue}` only for the group `{}`",
+            excerpt(&own)
+        );
         match group.map(excerpt) {
             Some(group) => {
-                // A consumer that names no group is refused as `default`. On a stream a right for that group would not help it.
+                // A consumer that names no group is refused as `default`. On a stream a right for
+                // that group would not help it.
                 let reader = if &*group == DEFAULT_GROUP {
                     format!(" (to read a stream without a group: --consume {queue})")
                 } else {
                     String::new()
                 };
-                let message =
-                    format!("{limit}, not for `{group}`; name a group of the token, or use a token with --consume {queue}:{group}{reader}");
+                let message = format!(
+                    "{limit}, not for `{group}`; name a group of the token, or use a token with \
+                     --consume {queue}:{group}{reader}"
+                );
                 wire::Error { message, ..error }.detail("group", group)
             }
-            None => wire::Error { message: format!("{limit}; name a group of the token, or use a token with --consume {queue}"), ..error },
+            None => wire::Error {
+                message: format!(
+                    "{limit}; name a group of the token, or use a token with --consume {queue}"
+                ),
+                ..error
+            },
         }
     }
 
     fn forbidden(&self, right: &str, queue: &str) -> wire::Error {
         let queue = excerpt(queue);
         let text = match (right, &*queue) {
-            (_, "") => format!("the token `{self}` may not do this: it does not have the right `{right}`"),
+            (_, "") => {
+                format!("the token `{self}` may not do this: it does not have the right `{right}`")
+            }
             ("any", _) => format!("the token `{self}` has no right for the queue `{queue}`"),
-            _ => format!("the token `{self}` does not have the right `{right}` for the queue `{queue}`"),
+            _ => format!(
+                "the token `{self}` does not have the right `{right}` for the queue `{queue}`"
+            ),
         };
         let error = ErrorCode::Forbidden.with(text).detail("token", self).detail("right", right);
         if queue.is_empty() { error } else { error.detail("queue", queue) }

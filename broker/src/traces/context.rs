@@ -11,14 +11,17 @@ pub(crate) struct Context {
 }
 
 impl Context {
-    /// The context of a `traceparent` whose trace is recorded; `None` when it is not, or when the text is none.
+    /// The context of a `traceparent` whose trace is recorded; `None` when it is not, or when the
+    /// text is none.
     pub(crate) fn sampled(traceparent: &str) -> Option<Context> {
         let mut parts = traceparent.trim().split('-');
         let version: [u8; 1] = lower_hex(parts.next()?)?;
-        let context = Context { trace_id: lower_hex(parts.next()?)?, span_id: lower_hex(parts.next()?)? };
+        let context =
+            Context { trace_id: lower_hex(parts.next()?)?, span_id: lower_hex(parts.next()?)? };
         let flags: [u8; 1] = lower_hex(parts.next()?)?;
         let is_whole = parts.next().is_none() || version != [0];
-        let is_valid = version != [0xff] && context.trace_id != [0; 16] && context.span_id != [0; 8];
+        let is_valid =
+            version != [0xff] && context.trace_id != [0; 16] && context.span_id != [0; 8];
         (is_whole && is_valid && flags[0] & 1 == 1).then_some(context)
     }
 }
@@ -38,7 +41,10 @@ mod tests {
     fn only_a_recorded_trace_is_joined() {
         let trace = "4bf92f3577b34da6a3ce929d0e0e4736";
         let context = Context::sampled(&format!("00-{trace}-00f067aa0ba902b7-01")).unwrap();
-        assert_eq!((context.trace_id[0], context.trace_id[15], context.span_id[1]), (0x4b, 0x36, 0xf0));
+        assert_eq!(
+            (context.trace_id[0], context.trace_id[15], context.span_id[1]),
+            (0x4b, 0x36, 0xf0)
+        );
         // A later version may say more behind.
         assert!(Context::sampled(&format!("01-{trace}-00f067aa0ba902b7-03-more")).is_some());
         for text in [

@@ -1,4 +1,5 @@
-//! Where spans go: a collector's OTLP over HTTP. It sends one request and knows nothing of spans; `export.rs` decides what follows.
+//! Where spans go: a collector's OTLP over HTTP. It sends one request and knows nothing of spans;
+//! `export.rs` decides what follows.
 
 use std::str::FromStr;
 use std::time::Duration;
@@ -40,27 +41,47 @@ impl FromStr for Endpoint {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Endpoint, String> {
-        let wrong = || format!("'{}' is not an address of a collector, such as http://localhost:{PORT_DEFAULT}", hidden_in_address(text));
+        let wrong = || {
+            format!(
+                "'{}' is not an address of a collector, such as http://localhost:{PORT_DEFAULT}",
+                hidden_in_address(text)
+            )
+        };
         if text.split('?').next().is_some_and(|address| address.contains('@')) {
-            return Err("the broker sends no user or password to a collector; run one beside the broker that adds them".to_owned());
+            return Err("the broker sends no user or password to a collector; run one beside the \
+                broker that adds them"
+                .to_owned());
         }
         let uri: Uri = text.parse().map_err(|_| wrong())?;
         if uri.scheme_str() == Some("https") {
-            return Err("the broker sends traces without TLS; give a collector at http://, on this machine or in this network".to_owned());
+            return Err(
+                "the broker sends traces without TLS; give a collector at http://, on this \
+                machine or in this network"
+                    .to_owned(),
+            );
         }
         let parts = uri.into_parts();
         let authority = parts.authority.ok_or_else(wrong)?;
         if parts.scheme.is_none_or(|scheme| scheme.as_str() != "http") {
             return Err(wrong());
         }
-        let path = parts.path_and_query.filter(|path| path != "/").unwrap_or_else(|| PathAndQuery::from_static(PATH_DEFAULT));
+        let path = parts
+            .path_and_query
+            .filter(|path| path != "/")
+            .unwrap_or_else(|| PathAndQuery::from_static(PATH_DEFAULT));
         Ok(Endpoint { authority, path })
     }
 }
 
 impl std::fmt::Display for Endpoint {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "http://{}:{}{}", self.authority.host(), self.port(), hidden_in_address(self.path.as_str()))
+        write!(
+            f,
+            "http://{}:{}{}",
+            self.authority.host(),
+            self.port(),
+            hidden_in_address(self.path.as_str())
+        )
     }
 }
 
@@ -87,7 +108,8 @@ impl NotTaken {
 }
 
 impl Endpoint {
-    /// Sends one request's bytes, and gives the body of the answer. That is empty if it cannot be read: the status has said enough.
+    /// Sends one request's bytes, and gives the body of the answer. That is empty if it cannot be
+    /// read: the status has said enough.
     pub(super) async fn send(&self, body: Bytes) -> Result<Bytes, NotTaken> {
         let until = Instant::now() + TIMEOUT;
         // The connection does the work of the request, and ends with this set.
@@ -96,21 +118,30 @@ impl Endpoint {
         let answer = asked.map_err(|_| NotTaken::no_answer("it does not answer"))??;
         let status = answer.status();
         if !status.is_success() {
-            let retry_after = answer.headers().get(header::RETRY_AFTER).and_then(|value| wait(value.to_str().ok()?, Timestamp::now()));
+            let retry_after = answer
+                .headers()
+                .get(header::RETRY_AFTER)
+                .and_then(|value| wait(value.to_str().ok()?, Timestamp::now()));
             return Err(NotTaken {
                 why: format!("it answers {status}"),
                 may_retry: matches!(status.as_u16(), 429 | 502..=504),
                 retry_after,
             });
         }
-        let body = timeout_at(until, Limited::new(answer.into_body(), ANSWER_BYTES_MAX).collect()).await;
+        let body =
+            timeout_at(until, Limited::new(answer.into_body(), ANSWER_BYTES_MAX).collect()).await;
         Ok(body.ok().and_then(Result::ok).map(Collected::to_bytes).unwrap_or_default())
     }
 
-    async fn ask(&self, body: Bytes, tasks: &mut JoinSet<hyper::Result<()>>) -> Result<Response<Incoming>, NotTaken> {
+    async fn ask(
+        &self,
+        body: Bytes,
+        tasks: &mut JoinSet<hyper::Result<()>>,
+    ) -> Result<Response<Incoming>, NotTaken> {
         let host = self.authority.host().trim_start_matches('[').trim_end_matches(']');
         let stream = TcpStream::connect((host, self.port())).await.map_err(NotTaken::no_answer)?;
-        let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(NotTaken::no_answer)?;
+        let (mut sender, connection) =
+            http1::handshake(TokioIo::new(stream)).await.map_err(NotTaken::no_answer)?;
         let request = Request::post(self.path.as_str())
             .header(header::HOST, self.authority.as_str())
             .header(header::CONTENT_TYPE, "application/x-protobuf")
@@ -147,7 +178,14 @@ mod tests {
         ] {
             assert_eq!(text.parse::<Endpoint>().unwrap().to_string(), shown);
         }
-        for text in ["", "localhost:4318", "https://collector.example", "ftp://a", "http://", "http://user@host"] {
+        for text in [
+            "",
+            "localhost:4318",
+            "https://collector.example",
+            "ftp://a",
+            "http://",
+            "http://user@host",
+        ] {
             assert!(text.parse::<Endpoint>().is_err(), "{text}");
         }
     }

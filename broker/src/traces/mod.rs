@@ -1,8 +1,11 @@
-//! Traces: spans of what the broker does for messages whose publisher records a trace, sent to a collector by OTLP over HTTP.
+//! Traces: spans of what the broker does for messages whose publisher records a trace, sent to a
+//! collector by OTLP over HTTP.
 //!
-//! Off unless `--otlp-endpoint` is set; then nobody holds a [`Tracer`], and a message costs one look at an `Option`. Which messages are
-//! traced is the publishers' choice: the flag `sampled` of `traceparent`. Nothing here waits for the collector: what it does not take in
-//! time is dropped and counted. docs/monitoring.md says what the spans mean. Read on in `span.rs`, `otlp.rs` and `export.rs`.
+//! Off unless `--otlp-endpoint` is set; then nobody holds a [`Tracer`], and a message costs one
+//! look at an `Option`. Which messages are traced is the publishers' choice: the flag `sampled` of
+//! `traceparent`. Nothing here waits for the collector: what it does not take in time is dropped
+//! and counted. docs/monitoring.md says what the spans mean. Read on in `span.rs`, `otlp.rs` and
+//! `export.rs`.
 
 mod context;
 mod endpoint;
@@ -97,8 +100,13 @@ async fn export(mut received: mpsc::Receiver<Sent>, endpoint: Endpoint, metrics:
     }
 }
 
-/// Collects spans until there are many, somebody wants them sent, or the first one has waited long enough; says whether more may come.
-async fn collect(received: &mut mpsc::Receiver<Sent>, spans: &mut Vec<Span>, waiting: &mut Vec<oneshot::Sender<()>>) -> bool {
+/// Collects spans until there are many, somebody wants them sent, or the first one has waited long
+/// enough; says whether more may come.
+async fn collect(
+    received: &mut mpsc::Receiver<Sent>,
+    spans: &mut Vec<Span>,
+    waiting: &mut Vec<oneshot::Sender<()>>,
+) -> bool {
     let mut next = received.recv().await;
     let until = Instant::now() + LINGER;
     loop {

@@ -1,6 +1,8 @@
-//! Spans as OTLP has them: the few messages of opentelemetry-proto 1.x that a trace needs, by their numbers.
+//! Spans as OTLP has them: the few messages of opentelemetry-proto 1.x that a trace needs, by their
+//! numbers.
 //!
-//! Written down here, since a span's fields are known and fixed, and the crates for it bring a second HTTP stack.
+//! Written down here, since a span's fields are known and fixed, and the crates for it bring a
+//! second HTTP stack.
 
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
@@ -132,11 +134,15 @@ pub(super) struct Epoch {
 impl Epoch {
     pub(super) fn now() -> Epoch {
         let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        Epoch { instant: Instant::now(), unix_nanos: u64::try_from(since.as_nanos()).unwrap_or(u64::MAX) }
+        Epoch {
+            instant: Instant::now(),
+            unix_nanos: u64::try_from(since.as_nanos()).unwrap_or(u64::MAX),
+        }
     }
 
-    /// Takes a new reading if the two clocks no longer agree: the machine has slept, or somebody has set the wall clock. Otherwise the
-    /// reading stays, so that the spans of one trace fit together exactly.
+    /// Takes a new reading if the two clocks no longer agree: the machine has slept, or somebody
+    /// has set the wall clock. Otherwise the reading stays, so that the spans of one trace fit
+    /// together exactly.
     pub(super) fn renew(&mut self) {
         const AGREED_NANOS: u64 = 100_000_000;
         let now = Epoch::now();
@@ -146,7 +152,8 @@ impl Epoch {
     }
 
     fn unix_nanos(&self, at: Instant) -> u64 {
-        let nanos = |duration: std::time::Duration| u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX);
+        let nanos =
+            |duration: std::time::Duration| u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX);
         match at.checked_duration_since(self.instant) {
             Some(after) => self.unix_nanos.saturating_add(nanos(after)),
             None => self.unix_nanos.saturating_sub(nanos(self.instant.duration_since(at))),
@@ -158,11 +165,23 @@ impl Epoch {
 pub(super) fn request(spans: &[Span], epoch: Epoch, instance: &str) -> Request {
     let version = env!("CARGO_PKG_VERSION");
     let resource = Resource {
-        attributes: vec![text("service.name", "qwer-q"), text("service.version", version), text("service.instance.id", instance)],
+        attributes: vec![
+            text("service.name", "qwer-q"),
+            text("service.version", version),
+            text("service.instance.id", instance),
+        ],
     };
     let scope = Scope { name: "qwer-q".to_owned(), version: version.to_owned() };
-    let scope_spans = ScopeSpans { scope: Some(scope), spans: spans.iter().map(|span| on_wire(span, epoch)).collect() };
-    Request { resource_spans: vec![ResourceSpans { resource: Some(resource), scope_spans: vec![scope_spans] }] }
+    let scope_spans = ScopeSpans {
+        scope: Some(scope),
+        spans: spans.iter().map(|span| on_wire(span, epoch)).collect(),
+    };
+    Request {
+        resource_spans: vec![ResourceSpans {
+            resource: Some(resource),
+            scope_spans: vec![scope_spans],
+        }],
+    }
 }
 
 fn on_wire(span: &Span, epoch: Epoch) -> OtlpSpan {
@@ -187,17 +206,31 @@ fn on_wire(span: &Span, epoch: Epoch) -> OtlpSpan {
         trace_id: span.parent.trace_id.to_vec(),
         span_id: span.id.to_vec(),
         parent_span_id: span.parent.span_id.to_vec(),
-        name: if span.work.names_queue() { format!("{operation} {}", span.queue) } else { operation.to_owned() },
-        kind: if matches!(span.work, Work::Validate | Work::Commit) { KIND_INTERNAL } else { KIND_SERVER },
+        name: if span.work.names_queue() {
+            format!("{operation} {}", span.queue)
+        } else {
+            operation.to_owned()
+        },
+        kind: if matches!(span.work, Work::Validate | Work::Commit) {
+            KIND_INTERNAL
+        } else {
+            KIND_SERVER
+        },
         start_time_unix_nano: epoch.unix_nanos(span.started),
         end_time_unix_nano: epoch.unix_nanos(span.ended),
         attributes,
-        status: span.error.as_ref().map(|error| Status { message: error.clone(), code: STATUS_ERROR }),
+        status: span
+            .error
+            .as_ref()
+            .map(|error| Status { message: error.clone(), code: STATUS_ERROR }),
     }
 }
 
 fn text(key: &str, value: &str) -> KeyValue {
-    KeyValue { key: key.to_owned(), value: Some(AnyValue { value: Some(Value::Text(value.to_owned())) }) }
+    KeyValue {
+        key: key.to_owned(),
+        value: Some(AnyValue { value: Some(Value::Text(value.to_owned())) }),
+    }
 }
 
 #[cfg(test)]

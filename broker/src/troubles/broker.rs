@@ -1,4 +1,5 @@
-//! The troubles of the broker itself: its disk, its cluster and its certificates. They need nothing of the shard but its figures.
+//! The troubles of the broker itself: its disk, its cluster and its certificates. They need nothing
+//! of the shard but its figures.
 
 use qwerq_core::dispatch::GRACE_MS;
 use qwerq_proto::wire;
@@ -10,16 +11,24 @@ use crate::quantity::{age, bytes, counted};
 
 const DAY_MS: u64 = 24 * 3_600_000;
 
-/// A certificate is about to expire in its last two weeks. One with a short life is renewed later, so it is in the last quarter of its life.
+/// A certificate is about to expire in its last two weeks. One with a short life is renewed later,
+/// so it is in the last quarter of its life.
 const CERTIFICATE_NOTICE_MS: u64 = 14 * DAY_MS;
 
 /// The troubles of the broker, worst first.
-pub(crate) fn of_broker(stats: &Stats, cluster: Option<&ClusterStatus>, metrics: &Metrics) -> Vec<wire::Trouble> {
+pub(crate) fn of_broker(
+    stats: &Stats,
+    cluster: Option<&ClusterStatus>,
+    metrics: &Metrics,
+) -> Vec<wire::Trouble> {
     let mut troubles = cluster.map(|cluster| of_cluster(cluster, stats.at_ms)).unwrap_or_default();
     troubles.extend(of_disk(stats));
     troubles.extend(of_evicted_records(stats));
     for (at, peers) in ["clients", "nodes"].into_iter().enumerate() {
-        let valid = (metrics.tls_valid_from[at].get().saturating_mul(1_000), metrics.tls_valid_until[at].get().saturating_mul(1_000));
+        let valid = (
+            metrics.tls_valid_from[at].get().saturating_mul(1_000),
+            metrics.tls_valid_until[at].get().saturating_mul(1_000),
+        );
         troubles.extend(of_certificate(peers, valid, stats.at_ms));
     }
     troubles.sort_by_key(|trouble| trouble.severity != "bad");
@@ -42,17 +51,30 @@ fn answers(cluster: &ClusterStatus, member: &Member) -> bool {
 fn of_cluster(cluster: &ClusterStatus, now: u64) -> Vec<wire::Trouble> {
     let show = || remedy::plain("cluster-status", "Show the nodes");
     let voters = || cluster.members.iter().filter(|member| member.voter);
-    if cluster.role != Role::Leader || voters().filter(|member| answers(cluster, member)).count() <= voters().count() / 2 {
+    if cluster.role != Role::Leader
+        || voters().filter(|member| answers(cluster, member)).count() <= voters().count() / 2
+    {
         let mut report = Report::new("no-majority", "bad");
         report.text("The cluster ").figure("serves nobody").end_title(": ");
-        report.text(format!("node {} reaches no majority of the nodes. Start the others, and check their network.", cluster.node_id));
+        report.text(format!(
+            "node {} reaches no majority of the nodes. Start the others, and check their network.",
+            cluster.node_id
+        ));
         return vec![report.detail("node", cluster.node_id).remedy(show()).finish()];
     }
     let missing = |member: &Member| {
-        let silent_ms = member.last_contact_ms.filter(|ms| member.id != cluster.node_id && *ms >= GRACE_MS)?;
+        let silent_ms =
+            member.last_contact_ms.filter(|ms| member.id != cluster.node_id && *ms >= GRACE_MS)?;
         let mut report = Report::new("node-missing", if member.voter { "bad" } else { "warn" });
-        report.text(format!("Node {} at ", member.id)).name(&member.raft_address).text(" has not answered for ").figure(age(silent_ms));
-        report.end_title(". ").text("Start it, or remove it from the cluster.").since(now.saturating_sub(silent_ms));
+        report
+            .text(format!("Node {} at ", member.id))
+            .name(&member.raft_address)
+            .text(" has not answered for ")
+            .figure(age(silent_ms));
+        report
+            .end_title(". ")
+            .text("Start it, or remove it from the cluster.")
+            .since(now.saturating_sub(silent_ms));
         Some(report.detail("node", member.id).remedy(show()).finish())
     };
     let lacks_room = |member: &Member| {
@@ -63,24 +85,50 @@ fn of_cluster(cluster: &ClusterStatus, now: u64) -> Vec<wire::Trouble> {
             .text(" cannot catch up")
             .end_title(": ")
             .text("its disk needs ");
-        report.figure(bytes(member.missing_bytes)).text(" more room. Enlarge the disk, or purge messages.");
-        report.detail("node", member.id).detail("missing_bytes", member.missing_bytes).remedy(show()).finish()
+        report
+            .figure(bytes(member.missing_bytes))
+            .text(" more room. Enlarge the disk, or purge messages.");
+        report
+            .detail("node", member.id)
+            .detail("missing_bytes", member.missing_bytes)
+            .remedy(show())
+            .finish()
     };
-    cluster.members.iter().filter_map(|member| missing(member).or_else(|| (member.missing_bytes > 0).then(|| lacks_room(member)))).collect()
+    cluster
+        .members
+        .iter()
+        .filter_map(|member| {
+            missing(member).or_else(|| (member.missing_bytes > 0).then(|| lacks_room(member)))
+        })
+        .collect()
 }
 
 fn of_disk(stats: &Stats) -> Option<wire::Trouble> {
     let (mut report, text) = match (stats.storage_full, stats.storage_nearly_full) {
-        (true, _) => (Report::new("disk-full", "bad"), "The broker refuses all publishes because its storage is full"),
-        (false, true) => (Report::new("disk-near-full", "warn"), "The broker's storage is nearly full"),
+        (true, _) => (
+            Report::new("disk-full", "bad"),
+            "The broker refuses all publishes because its storage is full",
+        ),
+        (false, true) => {
+            (Report::new("disk-near-full", "warn"), "The broker's storage is nearly full")
+        }
         (false, false) => return None,
     };
     let in_store = stats.store_bytes_max.saturating_sub(stats.store_bytes);
-    let (free, place) = if in_store < stats.disk_free_bytes { (in_store, "in the store") } else { (stats.disk_free_bytes, "on its disk") };
+    let (free, place) = if in_store < stats.disk_free_bytes {
+        (in_store, "in the store")
+    } else {
+        (stats.disk_free_bytes, "on its disk")
+    };
     report.text(text).end_title(": ").figure(bytes(free)).text(format!(" are free {place}. "));
     if stats.dead_letters_without_room > 0 {
-        let waiting = counted(stats.dead_letters_without_room, "dead letter waits", "dead letters wait");
-        report.text("At least ").figure(waiting).text(" for room. ").detail("dead_letters_waiting", stats.dead_letters_without_room);
+        let waiting =
+            counted(stats.dead_letters_without_room, "dead letter waits", "dead letters wait");
+        report
+            .text("At least ")
+            .figure(waiting)
+            .text(" for room. ")
+            .detail("dead_letters_waiting", stats.dead_letters_without_room);
     }
     if stats.has_delayed_without_room {
         report.text("Delayed messages are due and wait for room. ");
@@ -91,7 +139,12 @@ fn of_disk(stats: &Stats) -> Option<wire::Trouble> {
         report.text("; a purge with --finished erases them. ").detail("record_bytes", record_bytes);
     }
     report.text("Make room, or consume or purge the largest queues.");
-    Some(report.detail("free_bytes", free).remedy(remedy::plain("queue-list", "Show the queues")).finish())
+    Some(
+        report
+            .detail("free_bytes", free)
+            .remedy(remedy::plain("queue-list", "Show the queues"))
+            .finish(),
+    )
 }
 
 fn of_evicted_records(stats: &Stats) -> Option<wire::Trouble> {
@@ -101,9 +154,21 @@ fn of_evicted_records(stats: &Stats) -> Option<wire::Trouble> {
     }
 
     let mut report = Report::new("records-evicted", "warn");
-    report.text("The broker has evicted ").figure(counted(evicted, "record", "records")).text(" of finished messages").end_title(": ");
-    report.text("disk space was short, so it deleted the oldest ones early. Enlarge the disk, or lower --keep-finished-bytes.");
-    Some(report.detail("records_evicted", evicted).remedy(remedy::plain("queue-list", "Show the queues")).finish())
+    report
+        .text("The broker has evicted ")
+        .figure(counted(evicted, "record", "records"))
+        .text(" of finished messages")
+        .end_title(": ");
+    report.text(
+        "disk space was short, so it deleted the oldest ones early. Enlarge the disk, or \
+        lower --keep-finished-bytes.",
+    );
+    Some(
+        report
+            .detail("records_evicted", evicted)
+            .remedy(remedy::plain("queue-list", "Show the queues"))
+            .finish(),
+    )
 }
 
 fn of_certificate(peers: &str, (from, until): (u64, u64), now: u64) -> Option<wire::Trouble> {
@@ -111,13 +176,17 @@ fn of_certificate(peers: &str, (from, until): (u64, u64), now: u64) -> Option<wi
     if until == 0 || now < since {
         return None;
     }
-    let mut report = Report::new("certificate-expires", if until < now + DAY_MS { "bad" } else { "warn" });
+    let mut report =
+        Report::new("certificate-expires", if until < now + DAY_MS { "bad" } else { "warn" });
     report.text(format!("The broker's certificate for {peers} "));
     match until.checked_sub(now) {
         Some(left) => report.text("expires in ").figure(age(left)).since(since),
         None => report.text("expired ").figure(age(now - until)).text(" ago").since(until),
     };
-    report.end_title(". ").text("Replace its files; the broker reads them again by itself.").detail("valid_until_ms", until);
+    report
+        .end_title(". ")
+        .text("Replace its files; the broker reads them again by itself.")
+        .detail("valid_until_ms", until);
     Some(report.remedy(remedy::help("cert", "How to make a certificate")).finish())
 }
 
@@ -137,11 +206,18 @@ mod tests {
             (DAY_MS, 5 * HOUR_MS, Some("bad")),
         ] {
             let trouble = of_certificate("clients", (DAY_MS, DAY_MS + life), DAY_MS + life - left);
-            assert_eq!(trouble.as_ref().map(|trouble| &*trouble.severity), severity, "{left} of {life}");
+            assert_eq!(
+                trouble.as_ref().map(|trouble| &*trouble.severity),
+                severity,
+                "{left} of {life}"
+            );
         }
         assert_eq!(of_certificate("clients", (0, 0), DAY_MS), None);
         let expired = of_certificate("nodes", (0, DAY_MS), 4 * DAY_MS).expect("it has expired");
-        assert!(sentence(&expired).starts_with("The broker's certificate for nodes expired 3 days ago."));
+        assert!(
+            sentence(&expired)
+                .starts_with("The broker's certificate for nodes expired 3 days ago.")
+        );
     }
 
     #[test]
@@ -180,7 +256,10 @@ mod tests {
                 state: None,
                 members: (1..).zip(silent_ms).map(member).collect(),
             };
-            of_cluster(&cluster, DAY_MS).into_iter().map(|trouble| (trouble.kind, trouble.since_ms)).collect::<Vec<_>>()
+            of_cluster(&cluster, DAY_MS)
+                .into_iter()
+                .map(|trouble| (trouble.kind, trouble.since_ms))
+                .collect::<Vec<_>>()
         };
         assert_eq!(kinds([DAY_MS, 0, GRACE_MS - 1]), []);
         assert_eq!(kinds([0, 0, GRACE_MS]), [("node-missing".to_owned(), Some(DAY_MS - GRACE_MS))]);
@@ -189,10 +268,18 @@ mod tests {
 
     #[test]
     fn the_disk_is_a_warning_before_the_broker_refuses() {
-        let stats = Stats { disk_free_bytes: 1 << 20, store_bytes_max: 1 << 40, ..Stats::default() };
+        let stats =
+            Stats { disk_free_bytes: 1 << 20, store_bytes_max: 1 << 40, ..Stats::default() };
         assert_eq!(of_disk(&stats), None);
-        let near = of_disk(&Stats { storage_nearly_full: true, ..stats.clone() }).expect("a trouble");
-        assert!(near.severity == "warn" && sentence(&near).contains("1.0 MiB are free on its disk"), "{near:?}");
-        assert_eq!(of_disk(&Stats { storage_full: true, ..stats }).expect("a trouble").severity, "bad");
+        let near =
+            of_disk(&Stats { storage_nearly_full: true, ..stats.clone() }).expect("a trouble");
+        assert!(
+            near.severity == "warn" && sentence(&near).contains("1.0 MiB are free on its disk"),
+            "{near:?}"
+        );
+        assert_eq!(
+            of_disk(&Stats { storage_full: true, ..stats }).expect("a trouble").severity,
+            "bad"
+        );
     }
 }

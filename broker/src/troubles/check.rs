@@ -1,4 +1,5 @@
-//! Finds the troubles of queues from their figures. It asks nobody, and knows no cause. The core has found the symptoms of groups.
+//! Finds the troubles of queues from their figures. It asks nobody, and knows no cause. The core
+//! has found the symptoms of groups.
 
 use std::cmp::Reverse;
 use std::collections::{HashMap, HashSet};
@@ -39,10 +40,13 @@ impl Checked {
 /// Checks all queues, and keeps their order.
 #[must_use]
 pub fn check(queues: &[QueueStats], surroundings: &Surroundings) -> Vec<Checked> {
-    let dlq_of: HashMap<&str, &QueueStats> =
-        queues.iter().filter_map(|queue| Some((queue.name.strip_suffix(name::DLQ_SUFFIX)?, queue))).collect();
+    let dlq_of: HashMap<&str, &QueueStats> = queues
+        .iter()
+        .filter_map(|queue| Some((queue.name.strip_suffix(name::DLQ_SUFFIX)?, queue)))
+        .collect();
     // Only the queues that have dead letters are looked up by name. They are few.
-    let owners: HashSet<&str> = queues.iter().map(|queue| &*queue.name).filter(|name| dlq_of.contains_key(name)).collect();
+    let owners: HashSet<&str> =
+        queues.iter().map(|queue| &*queue.name).filter(|name| dlq_of.contains_key(name)).collect();
     let check = |queue: &QueueStats| match queue.name.strip_suffix(name::DLQ_SUFFIX) {
         Some(owner) if owners.contains(owner) => Checked { is_part: true, ..Checked::default() },
         _ => troubles(queue, dlq_of.get(&*queue.name).copied(), surroundings),
@@ -51,29 +55,52 @@ pub fn check(queues: &[QueueStats], surroundings: &Surroundings) -> Vec<Checked>
 }
 
 /// Checks one queue with its dead letter queue.
-pub(crate) fn troubles(queue: &QueueStats, dlq: Option<&QueueStats>, surroundings: &Surroundings) -> Checked {
-    #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "a share in percent, rounded before it is cut")]
+pub(crate) fn troubles(
+    queue: &QueueStats,
+    dlq: Option<&QueueStats>,
+    surroundings: &Surroundings,
+) -> Checked {
+    #[expect(
+        clippy::cast_possible_truncation,
+        clippy::cast_sign_loss,
+        reason = "a share in percent, rounded before it is cut"
+    )]
     let fill_percent = ((queue.fill * 10_000.0).round() / 100.0) as u64;
     let responders = surroundings.responders(queue);
     // The messages of a named dead letter queue wait for an operator, unless it has a group.
-    let dlq = dlq.filter(|dlq| dlq.depth > 0).or((queue.takes_dead_letters && queue.group_count == 0).then_some(queue));
+    let dlq = dlq
+        .filter(|dlq| dlq.depth > 0)
+        .or((queue.takes_dead_letters && queue.group_count == 0).then_some(queue));
     let found = [
-        dlq.filter(|dlq| dlq.depth > 0).map(|dlq| Trouble::DeadLetters { recent: dlq.arrived_lately, stored: dlq.depth }),
-        // A queue with a reply type may also be used as a plain queue, and then it needs no responder.
-        (responders == Some(0) && queue.has_no_messages() && !queue.awaits_responder).then_some(Trouble::NoResponder),
-        (queue.is_paused || queue.paused_groups > 0).then_some(Trouble::Paused((!queue.is_paused).then_some(queue.paused_groups))),
+        dlq.filter(|dlq| dlq.depth > 0)
+            .map(|dlq| Trouble::DeadLetters { recent: dlq.arrived_lately, stored: dlq.depth }),
+        // A queue with a reply type may also be used as a plain queue, and then it needs no
+        // responder.
+        (responders == Some(0) && queue.has_no_messages() && !queue.awaits_responder)
+            .then_some(Trouble::NoResponder),
+        (queue.is_paused || queue.paused_groups > 0)
+            .then_some(Trouble::Paused((!queue.is_paused).then_some(queue.paused_groups))),
         (queue.unmatched_lately > 0).then_some(Trouble::Unmatched(queue.unmatched_lately)),
         (queue.unevaluated_lately > 0).then_some(Trouble::Unevaluated(queue.unevaluated_lately)),
         // A stream that drops its oldest is meant to be full.
-        (queue.refuses && fill_percent >= NEAR_FULL_PERCENT).then_some(Trouble::NearFull(fill_percent)),
+        (queue.refuses && fill_percent >= NEAR_FULL_PERCENT)
+            .then_some(Trouble::NearFull(fill_percent)),
         // A dead letter queue without its source queue waits for an operator, not for consumers.
-        (queue.unclaimed > 0 && !queue.holds_dead_letters()).then_some(Trouble::NeverConsumed(queue.unclaimed)),
+        (queue.unclaimed > 0 && !queue.holds_dead_letters())
+            .then_some(Trouble::NeverConsumed(queue.unclaimed)),
         (queue.stuck_sets > 0).then_some(Trouble::StuckSets(queue.stuck_sets)),
-        (queue.schedule_overdue_ms >= LATE_MS).then_some(Trouble::ScheduleWaits(queue.schedule_overdue_ms)),
-        (queue.schedule_ahead_ms >= LATE_MS).then_some(Trouble::ClockSetBack(queue.schedule_ahead_ms)),
+        (queue.schedule_overdue_ms >= LATE_MS)
+            .then_some(Trouble::ScheduleWaits(queue.schedule_overdue_ms)),
+        (queue.schedule_ahead_ms >= LATE_MS)
+            .then_some(Trouble::ClockSetBack(queue.schedule_ahead_ms)),
     ];
     let of_groups = queue.symptoms.iter().map(|(group, symptom)| Trouble::Group(*group, *symptom));
-    let mut troubles: Vec<Trouble> = found.into_iter().flatten().chain(of_groups).chain(surroundings.of_publishers(queue)).collect();
+    let mut troubles: Vec<Trouble> = found
+        .into_iter()
+        .flatten()
+        .chain(of_groups)
+        .chain(surroundings.of_publishers(queue))
+        .collect();
     troubles.sort_by_key(|trouble| Reverse(trouble.weight()));
     Checked { is_part: false, dead_letters: dlq.map_or(0, |dlq| dlq.depth), troubles, responders }
 }
@@ -118,12 +145,18 @@ mod tests {
     fn each_trouble_is_seen() {
         let late = Symptom { kind: SymptomKind::Late, since: 0, age_ms: LATE_MS };
         for (queue, trouble) in [
-            (QueueStats { symptoms: vec![(GroupId(0), late)], ..queue() }, of_group(SymptomKind::Late, LATE_MS)),
+            (
+                QueueStats { symptoms: vec![(GroupId(0), late)], ..queue() },
+                of_group(SymptomKind::Late, LATE_MS),
+            ),
             (QueueStats { is_paused: true, paused_groups: 2, ..queue() }, Trouble::Paused(None)),
             (QueueStats { paused_groups: 2, ..queue() }, Trouble::Paused(Some(2))),
             (QueueStats { fill: 0.8, ..queue() }, Trouble::NearFull(80)),
             (QueueStats { unclaimed: 50, ..queue() }, Trouble::NeverConsumed(50)),
-            (QueueStats { schedule_overdue_ms: LATE_MS, ..queue() }, Trouble::ScheduleWaits(LATE_MS)),
+            (
+                QueueStats { schedule_overdue_ms: LATE_MS, ..queue() },
+                Trouble::ScheduleWaits(LATE_MS),
+            ),
             (QueueStats { schedule_ahead_ms: LATE_MS, ..queue() }, Trouble::ClockSetBack(LATE_MS)),
         ] {
             assert_eq!(found(&queue), [trouble]);
@@ -132,10 +165,18 @@ mod tests {
 
     #[test]
     fn only_a_queue_that_is_used_for_calls_needs_a_responder() {
-        let with = |responders| Surroundings::with_responders(HashMap::from([(String::new(), responders)]));
-        let used = QueueStats { activity: Activity { published: 1, ..Activity::default() }, ..QueueStats::default() };
+        let with = |responders| {
+            Surroundings::with_responders(HashMap::from([(String::new(), responders)]))
+        };
+        let used = QueueStats {
+            activity: Activity { published: 1, ..Activity::default() },
+            ..QueueStats::default()
+        };
         let restarting = QueueStats { awaits_responder: true, ..QueueStats::default() };
-        assert_eq!(troubles(&QueueStats::default(), None, &with(0)).troubles, [Trouble::NoResponder]);
+        assert_eq!(
+            troubles(&QueueStats::default(), None, &with(0)).troubles,
+            [Trouble::NoResponder]
+        );
         for (queue, responders) in [(QueueStats::default(), 1), (used, 0), (restarting, 0)] {
             assert_eq!(troubles(&queue, None, &with(responders)).troubles, []);
         }
@@ -160,17 +201,30 @@ mod tests {
             Trouble::DeadLetters { recent: 0, stored: 900 },
         ];
         assert!(worst_first.is_sorted_by_key(|trouble| Reverse(trouble.weight())));
-        assert!(worst_first.is_sorted_by_key(|trouble| trouble.severity()), "bad stands before warn");
         assert!(
-            [vec![stuck, unattended], vec![stuck], vec![unattended], vec![]].is_sorted_by(|one, other| worse_first(one, other).is_lt())
+            worst_first.is_sorted_by_key(|trouble| trouble.severity()),
+            "bad stands before warn"
+        );
+        assert!(
+            [vec![stuck, unattended], vec![stuck], vec![unattended], vec![]]
+                .is_sorted_by(|one, other| worse_first(one, other).is_lt())
         );
     }
 
     #[test]
     fn a_dead_letter_queue_is_checked_with_its_queue_or_alone() {
-        let queue = |name: &str, depth| QueueStats { name: name.into(), depth, arrived_lately: 2, ..QueueStats::default() };
-        let checked = check(&[queue("gone.dlq", 2), queue("orders", 1), queue("orders.dlq", 3)], &Surroundings::default());
-        let seen: Vec<_> = checked.iter().map(|checked| (checked.is_part, checked.dead_letters)).collect();
+        let queue = |name: &str, depth| QueueStats {
+            name: name.into(),
+            depth,
+            arrived_lately: 2,
+            ..QueueStats::default()
+        };
+        let checked = check(
+            &[queue("gone.dlq", 2), queue("orders", 1), queue("orders.dlq", 3)],
+            &Surroundings::default(),
+        );
+        let seen: Vec<_> =
+            checked.iter().map(|checked| (checked.is_part, checked.dead_letters)).collect();
         assert_eq!(seen, [(false, 0), (false, 3), (true, 0)]);
         assert_eq!(checked[1].troubles, [Trouble::DeadLetters { recent: 2, stored: 3 }]);
     }

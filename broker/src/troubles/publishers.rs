@@ -1,6 +1,8 @@
-//! What publishers do wrong, from the last refusals of a queue: which refusals still count, and the sentences about them.
+//! What publishers do wrong, from the last refusals of a queue: which refusals still count, and the
+//! sentences about them.
 //!
-//! The broker cannot see that a publisher was mended. So a refusal counts for ten minutes, unless something shows that its cause has ended.
+//! The broker cannot see that a publisher was mended. So a refusal counts for ten minutes, unless
+//! something shows that its cause has ended.
 
 use qwerq_proto::{ErrorCode, wire};
 
@@ -11,48 +13,77 @@ use crate::quantity::{age, counted};
 /// A refusal counts for so long at most.
 pub(super) const COUNTS_MS: u64 = 10 * 60_000;
 
-/// A publisher that was refused at a steady pace has stopped if it misses so many of its turns, and a minute has passed.
+/// A publisher that was refused at a steady pace has stopped if it misses so many of its turns, and
+/// a minute has passed.
 const TURNS_MISSED: u64 = 10;
 
 /// Refusals and contracts get their times from two clocks, which round differently.
 const ROUNDING_MS: u64 = 2;
 
-/// The troubles that the last refusals of a queue show. `refused` is the number of refused messages in the last ten minutes.
-pub(super) fn of_publishers(queue: &QueueStats, refusals: &[wire::Refusal], refused: u64, now: u64) -> Vec<Trouble> {
+/// The troubles that the last refusals of a queue show. `refused` is the number of refused messages
+/// in the last ten minutes.
+pub(super) fn of_publishers(
+    queue: &QueueStats,
+    refusals: &[wire::Refusal],
+    refused: u64,
+    now: u64,
+) -> Vec<Trouble> {
     let count = |kind: Trouble| rows(kind, queue, refusals, now).map(|row| row.count).sum::<u64>();
     let found = [
         (refused > 0 && count(Trouble::Refused(0)) > 0).then_some(Trouble::Refused(refused)),
-        Some(count(Trouble::InvalidMessages(0))).filter(|count| *count > 0).map(Trouble::InvalidMessages),
-        Some(count(Trouble::UnregisteredContract(0))).filter(|count| *count > 0).map(Trouble::UnregisteredContract),
+        Some(count(Trouble::InvalidMessages(0)))
+            .filter(|count| *count > 0)
+            .map(Trouble::InvalidMessages),
+        Some(count(Trouble::UnregisteredContract(0)))
+            .filter(|count| *count > 0)
+            .map(Trouble::UnregisteredContract),
     ];
     found.into_iter().flatten().collect()
 }
 
 /// The refusals that belong to a kind of trouble, and still count.
-fn rows<'a>(kind: Trouble, queue: &'a QueueStats, refusals: &'a [wire::Refusal], now: u64) -> impl Iterator<Item = &'a wire::Refusal> {
+fn rows<'a>(
+    kind: Trouble,
+    queue: &'a QueueStats,
+    refusals: &'a [wire::Refusal],
+    now: u64,
+) -> impl Iterator<Item = &'a wire::Refusal> {
     let kind_of = |row: &wire::Refusal| match row {
         _ if row.outcome == Outcome::Refused.word() => Trouble::Refused(0),
-        _ if row.outcome == Outcome::Accepted.word() && row.code == ErrorCode::ContractUnknown.name() => Trouble::UnregisteredContract(0),
+        _ if row.outcome == Outcome::Accepted.word()
+            && row.code == ErrorCode::ContractUnknown.name() =>
+        {
+            Trouble::UnregisteredContract(0)
+        }
         _ => Trouble::InvalidMessages(0),
     };
-    refusals.iter().filter(move |row| kind_of(row).kind() == kind.kind() && still_counts(row, queue, now))
+    refusals
+        .iter()
+        .filter(move |row| kind_of(row).kind() == kind.kind() && still_counts(row, queue, now))
 }
 
 fn still_counts(row: &wire::Refusal, queue: &QueueStats, now: u64) -> bool {
-    let (quiet_ms, span_ms) = (now.saturating_sub(row.last_ms), row.last_ms.saturating_sub(row.first_ms));
+    let (quiet_ms, span_ms) =
+        (now.saturating_sub(row.last_ms), row.last_ms.saturating_sub(row.first_ms));
     let is_steady = row.count > TURNS_MISSED && span_ms >= 60_000;
-    if quiet_ms >= COUNTS_MS || (is_steady && quiet_ms >= (span_ms * TURNS_MISSED / row.count).max(60_000)) {
+    if quiet_ms >= COUNTS_MS
+        || (is_steady && quiet_ms >= (span_ms * TURNS_MISSED / row.count).max(60_000))
+    {
         return false;
     }
     match &row.code {
         code if code == ErrorCode::QueueFull.name() => queue.fill >= 1.0 || quiet_ms < LATELY_MS,
-        code if code == ErrorCode::StorageFull.name() || code == ErrorCode::Overloaded.name() => quiet_ms < LATELY_MS,
-        // The queue, or its contract, is newer than the refusal. If that has not helped, the next refusal shows it.
+        code if code == ErrorCode::StorageFull.name() || code == ErrorCode::Overloaded.name() => {
+            quiet_ms < LATELY_MS
+        }
+        // The queue, or its contract, is newer than the refusal. If that has not helped, the next
+        // refusal shows it.
         _ => row.last_ms + ROUNDING_MS >= queue.contract_since_ms,
     }
 }
 
-/// Describes one of the troubles that [`of_publishers`] finds, by its most frequent refusal. `raise` raises the limit of a full queue.
+/// Describes one of the troubles that [`of_publishers`] finds, by its most frequent refusal.
+/// `raise` raises the limit of a full queue.
 pub(crate) fn describe_publishers(
     report: &mut Report,
     trouble: Trouble,
@@ -70,11 +101,25 @@ pub(crate) fn describe_publishers(
         _ if row.outcome == Outcome::DeadLettered.word() => " has dead-lettered ",
         _ => " has accepted ",
     };
-    report.text(verb).figure(counted(row.count, "message", "messages")).text(" from ").client(&row.client);
-    report.text(format!(" in {}", age(now.saturating_sub(row.first_ms)))).since(row.first_ms).end_title(": ");
-    report.detail("code", &row.code).detail("outcome", &row.outcome).detail("count", row.count).detail("last_ms", row.last_ms);
+    report
+        .text(verb)
+        .figure(counted(row.count, "message", "messages"))
+        .text(" from ")
+        .client(&row.client);
+    report
+        .text(format!(" in {}", age(now.saturating_sub(row.first_ms))))
+        .since(row.first_ms)
+        .end_title(": ");
+    report
+        .detail("code", &row.code)
+        .detail("outcome", &row.outcome)
+        .detail("count", row.count)
+        .detail("last_ms", row.last_ms);
     if let Trouble::UnregisteredContract(_) = trouble {
-        report.text("its contract is not registered, so consumers may misread them. Register it, or generate the client again.");
+        report.text(
+            "its contract is not registered, so consumers may misread them. Register it, \
+            or generate the client again.",
+        );
     } else {
         if !row.message.contains(&row.field) {
             report.text("in the field ").name(&row.field).text(", ");
@@ -93,11 +138,17 @@ pub(crate) fn describe_publishers(
     if !row.rule.is_empty() {
         report.detail("rule", &row.rule);
     }
-    let others: u64 = rows(trouble, queue, refusals, now).map(|row| row.count).sum::<u64>() - row.count;
+    let others: u64 =
+        rows(trouble, queue, refusals, now).map(|row| row.count).sum::<u64>() - row.count;
     if others > 0 {
-        report.text(format!(" Other clients or errors add {}.", counted(others, "message", "messages")));
+        report.text(format!(
+            " Other clients or errors add {}.",
+            counted(others, "message", "messages")
+        ));
     }
-    if let Some(raise) = raise.filter(|_| row.code == ErrorCode::QueueFull.name() && queue.fill >= 0.8) {
+    if let Some(raise) =
+        raise.filter(|_| row.code == ErrorCode::QueueFull.name() && queue.fill >= 0.8)
+    {
         report.remedy(raise);
     }
     report.remedy(show);
@@ -114,8 +165,20 @@ mod tests {
 
     const MINUTE: u64 = 60_000;
 
-    fn row(code: ErrorCode, outcome: Outcome, count: u64, (first_ms, last_ms): (u64, u64)) -> wire::Refusal {
-        wire::Refusal { code: code.name().to_owned(), outcome: outcome.word().to_owned(), count, first_ms, last_ms, ..Default::default() }
+    fn row(
+        code: ErrorCode,
+        outcome: Outcome,
+        count: u64,
+        (first_ms, last_ms): (u64, u64),
+    ) -> wire::Refusal {
+        wire::Refusal {
+            code: code.name().to_owned(),
+            outcome: outcome.word().to_owned(),
+            count,
+            first_ms,
+            last_ms,
+            ..Default::default()
+        }
     }
 
     #[test]
@@ -131,9 +194,16 @@ mod tests {
             (full.clone(), QueueStats { fill: 1.0, ..plain() }, 9 * MINUTE, 10 * MINUTE),
             (full, QueueStats { fill: 0.5, ..plain() }, LATELY_MS - 1, LATELY_MS),
         ] {
-            assert!(still_counts(&row, &queue, counts_at) && !still_counts(&row, &queue, has_ended_at), "{row:?}");
+            assert!(
+                still_counts(&row, &queue, counts_at) && !still_counts(&row, &queue, has_ended_at),
+                "{row:?}"
+            );
         }
-        assert!(!still_counts(&wrong(1, (0, 0)), &QueueStats { contract_since_ms: 50, ..plain() }, 60));
+        assert!(!still_counts(
+            &wrong(1, (0, 0)),
+            &QueueStats { contract_since_ms: 50, ..plain() },
+            60
+        ));
     }
 
     #[test]
@@ -144,7 +214,10 @@ mod tests {
             (ErrorCode::SchemaViolation, Outcome::Accepted, Trouble::InvalidMessages(7)),
             (ErrorCode::SchemaViolation, Outcome::DeadLettered, Trouble::InvalidMessages(7)),
         ] {
-            assert_eq!(of_publishers(&QueueStats::default(), &[row(code, outcome, 7, (0, 0))], 3, 0), [trouble]);
+            assert_eq!(
+                of_publishers(&QueueStats::default(), &[row(code, outcome, 7, (0, 0))], 3, 0),
+                [trouble]
+            );
         }
     }
 }

@@ -1,7 +1,9 @@
-//! The commands that `status` and `explain` suggest. Each one works when it is pasted into a POSIX shell.
+//! The commands that `status` and `explain` suggest. Each one works when it is pasted into a POSIX
+//! shell.
 //!
-//! Names of queues, groups and schedules need no quotes. A message is named by its position, never by its key. Only lanes and sets have
-//! names that a publisher chooses freely. No remedy deletes more than one message.
+//! Names of queues, groups and schedules need no quotes. A message is named by its position, never
+//! by its key. Only lanes and sets have names that a publisher chooses freely. No remedy deletes
+//! more than one message.
 
 use qwerq_core::Seq;
 use qwerq_core::dispatch::{Obstacle, Scope};
@@ -14,7 +16,12 @@ impl Line {
     /// `action` is the command's words, joined by dashes.
     fn new(action: &str, label: &str) -> Line {
         let command = format!("qwer-q {}", action.replace('-', " "));
-        Line(wire::Remedy { action: action.to_owned(), label: label.to_owned(), command, ..wire::Remedy::default() })
+        Line(wire::Remedy {
+            action: action.to_owned(),
+            label: label.to_owned(),
+            command,
+            ..wire::Remedy::default()
+        })
     }
 
     /// Adds a value, after `flag` unless that is empty.
@@ -42,7 +49,8 @@ impl Line {
 /// A text as one word of a POSIX shell.
 #[must_use]
 pub fn shell_word(text: &str) -> String {
-    let is_plain = !text.is_empty() && text.chars().all(|next| next.is_ascii_alphanumeric() || "-_.:@/".contains(next));
+    let is_plain = !text.is_empty()
+        && text.chars().all(|next| next.is_ascii_alphanumeric() || "-_.:@/".contains(next));
     if is_plain { text.to_owned() } else { format!("'{}'", text.replace('\'', r"'\''")) }
 }
 
@@ -77,25 +85,37 @@ pub(crate) fn message(verb: &str, queue: &str, group: &str, seq: Seq) -> wire::R
         "drop" => "Drop message",
         _ => "Show the message",
     };
-    Line::of_queue(&format!("message-{verb}"), label, queue).with("-g", "group", group).with("--seq", "seq", seq).0
+    Line::of_queue(&format!("message-{verb}"), label, queue)
+        .with("-g", "group", group)
+        .with("--seq", "seq", seq)
+        .0
 }
 
 /// `state` is `in-flight` or `retrying`.
 pub(crate) fn messages(state: &str, queue: &str, group: &str) -> wire::Remedy {
-    let label = if state == "retrying" { "Show retrying messages" } else { "Show messages in flight" };
-    Line::of_queue("message-list", label, queue).with("-g", "group", group).with("--state", "state", state).0
+    let label =
+        if state == "retrying" { "Show retrying messages" } else { "Show messages in flight" };
+    Line::of_queue("message-list", label, queue)
+        .with("-g", "group", group)
+        .with("--state", "state", state)
+        .0
 }
 
 pub(crate) fn dead_letters_by_error(queue: &str) -> wire::Remedy {
     Line::of_queue("dlq-list", "Show dead letters", queue).flag("--by-error").0
 }
 
-/// Ends the wait of a set. If its delay key cannot be typed, the command lists the delayed messages instead.
+/// Ends the wait of a set. If its delay key cannot be typed, the command lists the delayed messages
+/// instead.
 pub(crate) fn release(queue: &str, delay_key: &str) -> wire::Remedy {
     if can_be_typed(delay_key) {
-        Line::of_queue("message-release", "Stop waiting", queue).with("--delay-key", "delay_key", delay_key).0
+        Line::of_queue("message-release", "Stop waiting", queue)
+            .with("--delay-key", "delay_key", delay_key)
+            .0
     } else {
-        Line::of_queue("message-list", "Show delayed messages", queue).with("--state", "state", "delayed").0
+        Line::of_queue("message-list", "Show delayed messages", queue)
+            .with("--state", "state", "delayed")
+            .0
     }
 }
 
@@ -114,7 +134,9 @@ pub(crate) fn delete_group(queue: &str, group: &str) -> wire::Remedy {
 }
 
 pub(crate) fn keep_unmatched(queue: &str) -> wire::Remedy {
-    Line::of_queue("queue-update", "Keep them as dead letters", queue).with("--on-unmatched", "on_unmatched", "dlq").0
+    Line::of_queue("queue-update", "Keep them as dead letters", queue)
+        .with("--on-unmatched", "on_unmatched", "dlq")
+        .0
 }
 
 pub(crate) fn filters(queue: &str) -> wire::Remedy {
@@ -133,7 +155,10 @@ pub(crate) fn raise(queue: &str, option: &str, limit: u64) -> wire::Remedy {
 }
 
 pub(crate) fn schedule(queue: &str, name: &str) -> wire::Remedy {
-    Line::new("schedule-info", "Show the schedule").with("", "schedule", name).with("-q", "queue", queue).0
+    Line::new("schedule-info", "Show the schedule")
+        .with("", "schedule", name)
+        .with("-q", "queue", queue)
+        .0
 }
 
 /// Lets all schedules begin anew that wait for a clock that was set back.
@@ -141,12 +166,23 @@ pub(crate) fn update_schedules() -> wire::Remedy {
     Line::new("schedule-update", "Begin anew").flag("--all").0
 }
 
-/// What helps against the obstacle of the message `seq`, which is in `lane`. `None`: nothing needs to be done.
-pub(crate) fn of_obstacle(obstacle: &Obstacle, queue: &str, group: &str, seq: Seq, lane: &str) -> Option<wire::Remedy> {
+/// What helps against the obstacle of the message `seq`, which is in `lane`. `None`: nothing needs
+/// to be done.
+pub(crate) fn of_obstacle(
+    obstacle: &Obstacle,
+    queue: &str,
+    group: &str,
+    seq: Seq,
+    lane: &str,
+) -> Option<wire::Remedy> {
     let can_be_typed = can_be_typed(lane);
     let lanes = || of_queue("lane-list", "Show the lanes", queue);
     let line = |scope, verb: &str, label| {
-        let of_lane = || Line::new(&format!("lane-{verb}"), label).with("", "lane", lane).with("-q", "queue", queue);
+        let of_lane = || {
+            Line::new(&format!("lane-{verb}"), label)
+                .with("", "lane", lane)
+                .with("-q", "queue", queue)
+        };
         match scope {
             Scope::Queue => Some(Line::of_queue(&format!("queue-{verb}"), label, queue)),
             Scope::Group => Some(Line::of_group(&format!("group-{verb}"), label, queue, group)),
@@ -158,18 +194,28 @@ pub(crate) fn of_obstacle(obstacle: &Obstacle, queue: &str, group: &str, seq: Se
     Some(match obstacle {
         Obstacle::PausedByOperator { scope, .. } => or_lanes(line(*scope, "resume", "Resume")),
         Obstacle::AtLimit { scope, limit, .. } => or_lanes(
-            line(*scope, "update", "Raise the limit").map(|line| line.with("--max-in-flight", "max_in_flight", limit.saturating_mul(2))),
+            line(*scope, "update", "Raise the limit")
+                .map(|line| line.with("--max-in-flight", "max_in_flight", limit.saturating_mul(2))),
         ),
         Obstacle::OverRate { scope, rate, .. } => {
             let doubled = rate::format(rate.count.saturating_mul(2), rate.span_ms);
-            or_lanes(line(*scope, "update", "Raise the rate").map(|line| line.with("--rate", "rate", doubled)))
+            or_lanes(
+                line(*scope, "update", "Raise the rate")
+                    .map(|line| line.with("--rate", "rate", doubled)),
+            )
         }
         Obstacle::OtherLanes { .. } => lanes(),
-        Obstacle::KeyBlocked { by, because } => return of_obstacle(because, queue, group, *by, lane),
+        Obstacle::KeyBlocked { by, because } => {
+            return of_obstacle(because, queue, group, *by, lane);
+        }
         Obstacle::BackingOff { .. } => message("retry", queue, group, seq),
-        Obstacle::Leased { .. } | Obstacle::IsolatedSuspect { .. } => message("show", queue, group, seq),
+        Obstacle::Leased { .. } | Obstacle::IsolatedSuspect { .. } => {
+            message("show", queue, group, seq)
+        }
         Obstacle::NoConsumer => peek(queue),
-        Obstacle::NoCredit(_) | Obstacle::SilentConsumers(_) | Obstacle::LowerPriority { .. } => messages("in-flight", queue, group),
+        Obstacle::NoCredit(_) | Obstacle::SilentConsumers(_) | Obstacle::LowerPriority { .. } => {
+            messages("in-flight", queue, group)
+        }
         Obstacle::Paused { .. } => messages("retrying", queue, group),
         _ => return None,
     })

@@ -1,4 +1,5 @@
-//! [`Report`] writes one trouble for people and programs: a short title and its cause as sentences with marked parts, details, and remedies.
+//! [`Report`] writes one trouble for people and programs: a short title and its cause as sentences
+//! with marked parts, details, and remedies.
 
 use qwerq_proto::{excerpt, wire};
 
@@ -8,14 +9,18 @@ pub fn sentence(trouble: &wire::Trouble) -> String {
     trouble.phrases.iter().map(|phrase| phrase.text.as_str()).collect()
 }
 
-/// A trouble that is being written. Text from clients goes through [`Report::name`], [`Report::quote`] or [`Report::detail`], which shorten
-/// it.
+/// A trouble that is being written. Text from clients goes through [`Report::name`],
+/// [`Report::quote`] or [`Report::detail`], which shorten it.
 pub(crate) struct Report(wire::Trouble);
 
 impl Report {
     /// Begins a trouble of the broker.
     pub(crate) fn new(kind: &str, severity: &str) -> Report {
-        Report(wire::Trouble { kind: kind.to_owned(), severity: severity.to_owned(), ..wire::Trouble::default() })
+        Report(wire::Trouble {
+            kind: kind.to_owned(),
+            severity: severity.to_owned(),
+            ..wire::Trouble::default()
+        })
     }
 
     /// Begins a trouble of a queue. The first sentence begins with its name.
@@ -26,7 +31,8 @@ impl Report {
         report
     }
 
-    /// Begins a trouble of a name that no queue has. Its phrase is a plain name, because there is no page to link to.
+    /// Begins a trouble of a name that no queue has. Its phrase is a plain name, because there is
+    /// no page to link to.
     pub(crate) fn of_missing_queue(kind: &str, severity: &str, queue: &str) -> Report {
         let mut report = Report::new(kind, severity);
         queue.clone_into(&mut report.0.queue);
@@ -60,12 +66,20 @@ impl Report {
 
     /// Names a client, in the sentence and in the details.
     pub(crate) fn client(&mut self, name: &str) -> &mut Report {
-        if name.is_empty() { self.text("a client without a name") } else { self.name(name).detail("client", name) }
+        if name.is_empty() {
+            self.text("a client without a name")
+        } else {
+            self.name(name).detail("client", name)
+        }
     }
 
     /// Says where the client is that was just named, in the sentence and in the details.
     pub(crate) fn at(&mut self, address: &str) -> &mut Report {
-        if address.is_empty() { self } else { self.text(" at ").name(address).detail("address", address) }
+        if address.is_empty() {
+            self
+        } else {
+            self.text(" at ").name(address).detail("address", address)
+        }
     }
 
     /// Quotes the error of a client, in the sentence and in the details.
@@ -78,7 +92,8 @@ impl Report {
         self.text(&*excerpt(error)).detail("error", error)
     }
 
-    /// Ends the title with `punctuation`. What follows is the cause, which the dashboard shows on a line of its own.
+    /// Ends the title with `punctuation`. What follows is the cause, which the dashboard shows on a
+    /// line of its own.
     pub(crate) fn end_title(&mut self, punctuation: &str) -> &mut Report {
         self.phrase(punctuation, "title-end")
     }

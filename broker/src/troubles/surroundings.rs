@@ -1,4 +1,5 @@
-//! Facts about queues that the shard's figures do not have: their responders, and what their publishers do wrong.
+//! Facts about queues that the shard's figures do not have: their responders, and what their
+//! publishers do wrong.
 
 use std::cmp::Reverse;
 use std::collections::HashMap;
@@ -29,15 +30,24 @@ impl Surroundings {
             *responders.entry(queue).or_default() += 1;
         }
         let now = now_ms();
-        let (refused, refusals) = (metrics.publishes_refused_lately(), metrics.refusals_since(now.saturating_sub(COUNTS_MS)));
+        let (refused, refusals) = (
+            metrics.publishes_refused_lately(),
+            metrics.refusals_since(now.saturating_sub(COUNTS_MS)),
+        );
         Surroundings { registry: Arc::clone(registry), refused, refusals, now, responders }
     }
 
     /// Only what the publishers of one queue do wrong.
     pub(crate) fn of_refusals(metrics: &Metrics, queue: &str) -> Surroundings {
         let refusals = metrics.refusals_of(queue);
-        let refused = HashMap::from([(queue.to_owned(), refusals.iter().map(|row| row.count).sum())]);
-        Surroundings { refused, refusals: HashMap::from([(queue.to_owned(), refusals)]), now: now_ms(), ..Surroundings::default() }
+        let refused =
+            HashMap::from([(queue.to_owned(), refusals.iter().map(|row| row.count).sum())]);
+        Surroundings {
+            refused,
+            refusals: HashMap::from([(queue.to_owned(), refusals)]),
+            now: now_ms(),
+            ..Surroundings::default()
+        }
     }
 
     #[cfg(test)]
@@ -49,19 +59,36 @@ impl Surroundings {
     pub(super) fn responders(&self, queue: &QueueStats) -> Option<u64> {
         let can_be_called = || {
             let contract = self.registry.get(&queue.name);
-            contract.is_some_and(|contract| contract.active().is_some_and(|active| active.contract.reply_type().is_some()))
+            contract.is_some_and(|contract| {
+                contract.active().is_some_and(|active| active.contract.reply_type().is_some())
+            })
         };
-        self.responders.get(&*queue.name).copied().or_else(|| (queue.schema_version != 0 && can_be_called()).then_some(0))
+        self.responders
+            .get(&*queue.name)
+            .copied()
+            .or_else(|| (queue.schema_version != 0 && can_be_called()).then_some(0))
     }
 
     pub(super) fn of_publishers(&self, queue: &QueueStats) -> Vec<Trouble> {
         let Some(refusals) = self.refusals.get(&*queue.name) else { return Vec::new() };
-        of_publishers(queue, refusals, self.refused.get(&*queue.name).copied().unwrap_or(0), self.now)
+        of_publishers(
+            queue,
+            refusals,
+            self.refused.get(&*queue.name).copied().unwrap_or(0),
+            self.now,
+        )
     }
 
-    /// The troubles of names that publishers use and that no queue has, the worst first. `queues` are all that `is_seen`, by name.
-    pub(crate) fn of_missing(&self, queues: &[QueueStats], is_seen: impl Fn(&str) -> bool) -> Vec<wire::Trouble> {
-        let is_missing = |name: &str| queues.binary_search_by(|queue| (*queue.name).cmp(name)).is_err() && is_seen(name);
+    /// The troubles of names that publishers use and that no queue has, the worst first. `queues`
+    /// are all that `is_seen`, by name.
+    pub(crate) fn of_missing(
+        &self,
+        queues: &[QueueStats],
+        is_seen: impl Fn(&str) -> bool,
+    ) -> Vec<wire::Trouble> {
+        let is_missing = |name: &str| {
+            queues.binary_search_by(|queue| (*queue.name).cmp(name)).is_err() && is_seen(name)
+        };
         let mut found = Vec::new();
         for (name, refusals) in self.refusals.iter().filter(|(name, _)| is_missing(name)) {
             let queue = QueueStats { name: name.as_str().into(), ..QueueStats::default() };

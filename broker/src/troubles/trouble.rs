@@ -1,4 +1,5 @@
-//! The kinds of trouble that a queue can have: their names, their order, and a few words for each. `check.rs` says when each one holds.
+//! The kinds of trouble that a queue can have: their names, their order, and a few words for each.
+//! `check.rs` says when each one holds.
 
 use std::cmp::Ordering;
 
@@ -27,7 +28,8 @@ pub enum Trouble {
     Refused(u64),
     /// It has accepted so many messages of a client whose contract it does not have.
     UnregisteredContract(u64),
-    /// It has accepted so many messages that break a value rule, or made dead letters of so many that break its contract.
+    /// It has accepted so many messages that break a value rule, or made dead letters of so many
+    /// that break its contract.
     InvalidMessages(u64),
     /// It has dropped so many messages that match no group.
     Unmatched(u64),
@@ -90,17 +92,27 @@ impl Trouble {
     #[must_use]
     pub fn text(self) -> String {
         match self {
-            Trouble::DeadLetters { recent: 0, stored } => counted(stored, "dead letter", "dead letters"),
+            Trouble::DeadLetters { recent: 0, stored } => {
+                counted(stored, "dead letter", "dead letters")
+            }
             Trouble::DeadLetters { recent, stored } => {
-                format!("{}, {} in 10 s", counted(stored, "dead letter", "dead letters"), count(recent))
+                format!(
+                    "{}, {} in 10 s",
+                    counted(stored, "dead letter", "dead letters"),
+                    count(recent)
+                )
             }
             Trouble::Refused(messages) => format!("{} refused in 10 min", count(messages)),
             Trouble::UnregisteredContract(_) => "unregistered contract".to_owned(),
-            Trouble::InvalidMessages(messages) => counted(messages, "invalid message", "invalid messages"),
+            Trouble::InvalidMessages(messages) => {
+                counted(messages, "invalid message", "invalid messages")
+            }
             Trouble::Unmatched(messages) => format!("{} unmatched and dropped", count(messages)),
             Trouble::Unevaluated(messages) => format!("{} not evaluated", count(messages)),
             Trouble::Group(_, Symptom { kind, age_ms, .. }) => match kind {
-                SymptomKind::NoConsumer { waiting } => format!("no consumer, {} waiting", count(waiting)),
+                SymptomKind::NoConsumer { waiting } => {
+                    format!("no consumer, {} waiting", count(waiting))
+                }
                 SymptomKind::Hanging { .. } => format!("handler hangs for {}", age(age_ms)),
                 SymptomKind::BlockedKeys { keys, .. } => counted(keys, "key stuck", "keys stuck"),
                 SymptomKind::Failing { .. } => format!("retrying for {}", age(age_ms)),
@@ -111,7 +123,9 @@ impl Trouble {
             Trouble::Paused(None) => "paused".to_owned(),
             Trouble::Paused(Some(groups)) => counted(groups, "group paused", "groups paused"),
             Trouble::NearFull(percent) => format!("{percent}% full"),
-            Trouble::NeverConsumed(waiting) => format!("never consumed, {} waiting", count(waiting)),
+            Trouble::NeverConsumed(waiting) => {
+                format!("never consumed, {} waiting", count(waiting))
+            }
             Trouble::StuckSets(sets) => counted(sets, "set of parts stuck", "sets of parts stuck"),
             Trouble::ScheduleWaits(ms) => format!("schedule waits for {}", age(ms)),
             Trouble::ClockSetBack(ms) => format!("schedule rests for {}", age(ms)),
@@ -138,7 +152,9 @@ impl Trouble {
             Trouble::Paused(_) => (8, 0),
             Trouble::StuckSets(sets) => (6, sets),
             Trouble::NearFull(percent) => (5, percent),
-            Trouble::InvalidMessages(messages) | Trouble::Unmatched(messages) | Trouble::Unevaluated(messages) => (4, messages),
+            Trouble::InvalidMessages(messages)
+            | Trouble::Unmatched(messages)
+            | Trouble::Unevaluated(messages) => (4, messages),
             Trouble::UnregisteredContract(messages) => (3, messages),
             Trouble::ScheduleWaits(ms) | Trouble::ClockSetBack(ms) => (2, ms),
             Trouble::NeverConsumed(waiting) => (1, waiting),

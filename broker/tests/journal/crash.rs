@@ -1,4 +1,5 @@
-//! Seeded crashes: work, lose power (or the process, or a sync), recover, compare with the model, go on.
+//! Seeded crashes: work, lose power (or the process, or a sync), recover, compare with the model,
+//! go on.
 //!
 //! The store is a fake that remembers, durably, up to where it has applied the journal.
 
@@ -7,7 +8,8 @@ use std::ops::ControlFlow;
 use std::rc::Rc;
 
 use qwerq_broker::journal::{
-    Appended, Applied, Batch, Durability, Hold, Journal, JournalError, Options, PipelinedSync, PipelinedSyncDone, Position, Syncer,
+    Appended, Applied, Batch, Durability, Hold, Journal, JournalError, Options, PipelinedSync,
+    PipelinedSyncDone, Position, Syncer,
 };
 
 use crate::model::{Entry, Log, Model};
@@ -90,7 +92,11 @@ impl Drop for Run {
         if std::thread::panicking() {
             eprintln!(
                 "seed {}, life {}, {:?}, {:?}, segments of {}",
-                self.seed, self.life, self.options.durability, self.shape, self.options.segment_bytes
+                self.seed,
+                self.life,
+                self.options.durability,
+                self.shape,
+                self.options.segment_bytes
             );
         }
     }
@@ -99,7 +105,12 @@ impl Drop for Run {
 impl Run {
     fn new(seed: u64) -> Run {
         let mut rng = Rng::new(seed);
-        let durability = rng.pick(&[Durability::Fsync, Durability::Fsync, Durability::Interval, Durability::None]);
+        let durability = rng.pick(&[
+            Durability::Fsync,
+            Durability::Fsync,
+            Durability::Interval,
+            Durability::None,
+        ]);
         let options = Options {
             segment_bytes: rng.pick(&[2_048, 4_096, 8_192]),
             durability,
@@ -125,7 +136,8 @@ impl Run {
         }
     }
 
-    /// Starts, works until a failure at `step` (or a random one), and lets the machine or the process die.
+    /// Starts, works until a failure at `step` (or a random one), and lets the machine or the
+    /// process die.
     fn life(&mut self, step: Option<u64>) {
         self.life += 1;
         let how = match self.rng.percent(15) {
@@ -153,13 +165,22 @@ impl Run {
         let mut found = Vec::new();
         let mut places = BTreeMap::new();
         let mut next = self.model.checkpoint.index + 1;
-        let opened = Journal::open(self.disk.clone(), self.options.clone(), self.model.checkpoint, &mut |record| {
-            assert_eq!(record.index, next, "replay has no gaps");
-            next += 1;
-            places.insert(record.index, record.position);
-            found.push(Entry { term: record.term, kind: record.kind, payload: record.payload.to_vec() });
-            Ok(())
-        });
+        let opened = Journal::open(
+            self.disk.clone(),
+            self.options.clone(),
+            self.model.checkpoint,
+            &mut |record| {
+                assert_eq!(record.index, next, "replay has no gaps");
+                next += 1;
+                places.insert(record.index, record.position);
+                found.push(Entry {
+                    term: record.term,
+                    kind: record.kind,
+                    payload: record.payload.to_vec(),
+                });
+                Ok(())
+            },
+        );
         match opened {
             Ok(journal) => {
                 self.model.recovered(&found, self.lost_power);
@@ -235,7 +256,11 @@ impl Run {
         Ok(())
     }
 
-    fn append_ahead(&mut self, journal: &mut Journal<SimFiles>, ahead: &mut VecDeque<UnderWay>) -> Result<(), JournalError> {
+    fn append_ahead(
+        &mut self,
+        journal: &mut Journal<SimFiles>,
+        ahead: &mut VecDeque<UnderWay>,
+    ) -> Result<(), JournalError> {
         if self.options.durability != Durability::Fsync {
             return self.append(journal);
         }
@@ -247,12 +272,21 @@ impl Run {
         self.model.done(false);
         assert!(!appended.synced);
         self.note_places(&appended, &offsets);
-        ahead.push_back(UnderWay { sync: Some(sync), arrived: None, records: self.model.log().len() });
+        ahead.push_back(UnderWay {
+            sync: Some(sync),
+            arrived: None,
+            records: self.model.log().len(),
+        });
         Ok(())
     }
 
-    /// One of the syncs has run, whichever. What stands in a row from the oldest on is acknowledged.
-    fn arrive(&mut self, journal: &mut Journal<SimFiles>, ahead: &mut VecDeque<UnderWay>) -> Result<(), JournalError> {
+    /// One of the syncs has run, whichever. What stands in a row from the oldest on is
+    /// acknowledged.
+    fn arrive(
+        &mut self,
+        journal: &mut Journal<SimFiles>,
+        ahead: &mut VecDeque<UnderWay>,
+    ) -> Result<(), JournalError> {
         let mut running: Vec<_> = ahead.iter_mut().filter(|batch| batch.sync.is_some()).collect();
         if running.is_empty() {
             return Ok(());
@@ -267,7 +301,11 @@ impl Run {
         Ok(())
     }
 
-    fn arrive_all(&mut self, journal: &mut Journal<SimFiles>, ahead: &mut VecDeque<UnderWay>) -> Result<(), JournalError> {
+    fn arrive_all(
+        &mut self,
+        journal: &mut Journal<SimFiles>,
+        ahead: &mut VecDeque<UnderWay>,
+    ) -> Result<(), JournalError> {
         while !ahead.is_empty() {
             self.arrive(journal, ahead)?;
         }
@@ -286,7 +324,9 @@ impl Run {
             let mut payload = vec![0x51; bytes];
             if self.shape.is_distinct {
                 let index = journal.last().index + u64::try_from(at).unwrap();
-                for (byte, mark) in payload.iter_mut().zip(format!("life {} record {index}", self.life).bytes()) {
+                for (byte, mark) in
+                    payload.iter_mut().zip(format!("life {} record {index}", self.life).bytes())
+                {
                     *byte = mark;
                 }
             }
@@ -318,7 +358,8 @@ impl Run {
     fn checkpoint(&mut self, journal: &mut Journal<SimFiles>) -> Result<(), JournalError> {
         self.sync(journal)?;
         let applied = journal.last();
-        // The store's own commit may come long before the journal hears of it, or never be heard of.
+        // The store's own commit may come long before the journal hears of it, or never be heard
+        // of.
         self.model.checkpoint = applied;
         let (rng, log) = (&mut self.rng, self.model.log());
         self.staying.retain(|_| rng.percent(80));
@@ -373,7 +414,11 @@ impl Run {
         Ok(())
     }
 
-    fn hold(&mut self, journal: &mut Journal<SimFiles>, held: &mut Vec<Held>) -> Result<(), JournalError> {
+    fn hold(
+        &mut self,
+        journal: &mut Journal<SimFiles>,
+        held: &mut Vec<Held>,
+    ) -> Result<(), JournalError> {
         if self.rng.percent(30) {
             held.clear();
         }
@@ -391,7 +436,11 @@ impl Run {
     fn compare_staying(&self, journal: &Journal<SimFiles>) -> Result<(), JournalError> {
         let reader = journal.reader();
         self.staying.iter().try_for_each(|(position, payload)| {
-            assert_eq!(reader.read(*position, payload.len())?, *payload, "a segment with stored messages was reused");
+            assert_eq!(
+                reader.read(*position, payload.len())?,
+                *payload,
+                "a segment with stored messages was reused"
+            );
             Ok(())
         })
     }

@@ -1,6 +1,8 @@
-//! What the journal must hold: the states that a crash may leave, given what was acknowledged and synced.
+//! What the journal must hold: the states that a crash may leave, given what was acknowledged and
+//! synced.
 //!
-//! A naive list of records per state. The oldest is what a power loss must leave at least; each operation adds one.
+//! A naive list of records per state. The oldest is what a power loss must leave at least; each
+//! operation adds one.
 
 use std::rc::Rc;
 
@@ -65,7 +67,8 @@ impl Model {
 
     /// What ends with so many records is durable.
     pub(crate) fn reached(&mut self, records: usize) {
-        let durable = self.states.iter().position(|log| log.len() == records).expect("it was written");
+        let durable =
+            self.states.iter().position(|log| log.len() == records).expect("it was written");
         self.states.drain(..durable);
     }
 
@@ -78,12 +81,15 @@ impl Model {
             (false, false) => self.states.len() - 1,
         };
         let from = self.checkpointed();
-        let same = |log: &Log| log.len() == from + found.len() && log[from..].iter().zip(found).all(|(a, b)| **a == *b);
+        let same = |log: &Log| {
+            log.len() == from + found.len() && log[from..].iter().zip(found).all(|(a, b)| **a == *b)
+        };
         let allowed = &self.states[oldest..];
         let Some(state) = allowed.iter().rposition(same) else {
             let lengths: Vec<_> = allowed.iter().map(Vec::len).collect();
             panic!(
-                "the journal holds records {} to {}, none of the {} allowed states (which end at {lengths:?})",
+                "the journal holds records {} to {}, none of the {} allowed states (which end at \
+                 {lengths:?})",
                 from + 1,
                 from + found.len(),
                 allowed.len(),

@@ -6,7 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use qwerq_broker::files::{DiskFiles, File, Files};
-use qwerq_broker::journal::{Applied, Batch, Durability, Journal, JournalError, Options, Position, Syncer};
+use qwerq_broker::journal::{
+    Applied, Batch, Durability, Journal, JournalError, Options, Position, Syncer,
+};
 
 use crate::sim::{Failure, SimFiles};
 
@@ -18,7 +20,11 @@ fn options(durability: Durability) -> Options {
 }
 
 /// Opens after `after`; returns the payloads replayed, as text.
-fn open(disk: &SimFiles, options: Options, after: Applied) -> Result<(Journal<SimFiles>, Vec<String>), JournalError> {
+fn open(
+    disk: &SimFiles,
+    options: Options,
+    after: Applied,
+) -> Result<(Journal<SimFiles>, Vec<String>), JournalError> {
     let mut replayed = Vec::new();
     let journal = Journal::open(disk.clone(), options, after, &mut |record| {
         replayed.push(String::from_utf8(record.payload.to_vec())?);
@@ -90,7 +96,8 @@ fn a_batch_that_nothing_follows_is_a_torn_tail_wherever_it_is_torn() {
             };
             assert_eq!(replayed, expected, "byte {byte}");
             // It is gone for good, and the place is used again.
-            let (mut journal, _) = open(&disk, options(Durability::Fsync), Applied::default()).unwrap();
+            let (mut journal, _) =
+                open(&disk, options(Durability::Fsync), Applied::default()).unwrap();
             append(&mut journal, &["d"]);
             drop(journal);
             assert_eq!(again(&disk).unwrap().last().unwrap(), "d");
@@ -114,7 +121,8 @@ fn one_flipped_bit_of_the_last_batch_is_put_right() {
             bytes.clone_from(&contents);
             bytes[bit / 8] ^= 1 << (bit % 8);
         });
-        let (journal, replayed) = open(&disk, options(Durability::Fsync), Applied::default()).unwrap();
+        let (journal, replayed) =
+            open(&disk, options(Durability::Fsync), Applied::default()).unwrap();
         assert_eq!(replayed, ["a", "b", "c", "some more bytes"], "bit {bit}");
         assert!(journal.found().mended);
         drop(journal);
@@ -129,18 +137,34 @@ fn what_cannot_be_read_behind_the_end_is_told() {
     append(&mut journal, &["a"]);
     let last = append(&mut journal, &["b", "c"]);
     drop(journal);
-    // The batch's header has 64 bytes, with its length at byte 12. Each record has 18, and 4 bytes of padding follow.
-    for (lost, records, unreadable_bytes) in [(0..4, 2, 4), (12..16, 2, 0), (64..68, 0, 40), (82..100, 1, 22)] {
+    // The batch's header has 64 bytes, with its length at byte 12. Each record has 18, and 4 bytes
+    // of padding follow.
+    for (lost, records, unreadable_bytes) in
+        [(0..4, 2, 4), (12..16, 2, 0), (64..68, 0, 40), (82..100, 1, 22)]
+    {
         let copy = disk.contents("0001.seg");
         disk.damage("0001.seg", |bytes| bytes[last as usize..][lost.clone()].fill(0));
-        let (journal, replayed) = open(&disk, options(Durability::Fsync), Applied::default()).unwrap();
+        let (journal, replayed) =
+            open(&disk, options(Durability::Fsync), Applied::default()).unwrap();
         assert_eq!(replayed, ["a"]);
         assert_eq!(journal.found().in_order, Some(false));
         let unread = journal.found().unread.as_ref().unwrap();
-        assert_eq!((unread.file.as_str(), unread.offset), ("journal/0001.seg", last), "bytes {lost:?}");
-        assert_eq!((unread.records.len(), unread.unreadable_bytes), (records, unreadable_bytes), "bytes {lost:?}");
+        assert_eq!(
+            (unread.file.as_str(), unread.offset),
+            ("journal/0001.seg", last),
+            "bytes {lost:?}"
+        );
+        assert_eq!(
+            (unread.records.len(), unread.unreadable_bytes),
+            (records, unreadable_bytes),
+            "bytes {lost:?}"
+        );
         drop(journal);
-        assert_eq!(open(&disk, options(Durability::Fsync), Applied::default()).unwrap().0.found().unread, None, "it is told once");
+        assert_eq!(
+            open(&disk, options(Durability::Fsync), Applied::default()).unwrap().0.found().unread,
+            None,
+            "it is told once"
+        );
         disk.damage("0001.seg", |bytes| *bytes = copy);
     }
 }
@@ -159,7 +183,9 @@ fn a_journal_that_was_closed_does_not_end_earlier_the_next_time() {
     drop(journal);
     spoil(&disk, "0001.seg", last as usize + 90);
     let error = again(&disk).unwrap_err();
-    let JournalError::EndsEarly { file, offset, kept, reached, .. } = &error else { panic!("{error}") };
+    let JournalError::EndsEarly { file, offset, kept, reached, .. } = &error else {
+        panic!("{error}")
+    };
     assert_eq!((file.as_str(), *offset, *kept, *reached), ("journal/0001.seg", last, 1, 3));
     assert!(error.is_damage() && error.to_string().contains("qwer-q doctor"), "{error}");
 }
@@ -181,7 +207,10 @@ fn a_file_that_was_cut_short_refuses_the_start() {
             let error = again(&disk).unwrap_err();
             assert!(error.is_damage(), "{file}, {length} bytes: {error}");
             if length >= HEADER {
-                assert!(matches!(&error, JournalError::Cut { file: named, .. } if named.ends_with(file)), "{error}");
+                assert!(
+                    matches!(&error, JournalError::Cut { file: named, .. } if named.ends_with(file)),
+                    "{error}"
+                );
             }
             disk.damage(file, |bytes| bytes.clone_from(&whole));
         }
@@ -248,7 +277,10 @@ fn the_timer_the_checkpoint_and_the_stop_sync_through_handles_of_their_own() {
     }
     journal.close().unwrap();
     let handles = disk.synced_through();
-    assert!(handles.len() >= 9 && BTreeSet::from_iter(&handles).len() == handles.len(), "{handles:?}");
+    assert!(
+        handles.len() >= 9 && BTreeSet::from_iter(&handles).len() == handles.len(),
+        "{handles:?}"
+    );
 }
 
 #[test]
@@ -294,7 +326,10 @@ fn a_broken_segment_header_refuses_the_start() {
             match file {
                 // Without its beginning the journal begins too late.
                 "0001.seg" => assert!(matches!(error, JournalError::Behind { .. }), "{error}"),
-                _ => assert!(matches!(&error, JournalError::Corrupt { file, offset: 0, .. } if file == "journal/0002.seg"), "{error}"),
+                _ => assert!(
+                    matches!(&error, JournalError::Corrupt { file, offset: 0, .. } if file == "journal/0002.seg"),
+                    "{error}"
+                ),
             }
             flip(&disk, file, byte);
         }
@@ -318,7 +353,9 @@ fn no_flipped_bit_ever_yields_a_wrong_record() {
         disk.damage("0001.seg", |bytes| bytes.clone_from(&damaged));
         match again(&disk) {
             Ok(replayed) => assert!(all.starts_with(&replayed), "bit {bit}: {replayed:?}"),
-            Err(error) => assert!(matches!(error, JournalError::Corrupt { .. }), "bit {bit}: {error}"),
+            Err(error) => {
+                assert!(matches!(error, JournalError::Corrupt { .. }), "bit {bit}: {error}")
+            }
         }
     }
 }
@@ -410,10 +447,13 @@ fn a_refused_record_stops_the_start_and_is_named() {
     let mut journal = fresh(&disk, Durability::Fsync);
     append(&mut journal, &["a", "b"]);
     drop(journal);
-    let opened = Journal::open(disk, options(Durability::Fsync), Applied::default(), &mut |record| match record.index {
-        2 => Err("unknown kind 9".into()),
-        _ => Ok(()),
-    });
+    let opened =
+        Journal::open(disk, options(Durability::Fsync), Applied::default(), &mut |record| {
+            match record.index {
+                2 => Err("unknown kind 9".into()),
+                _ => Ok(()),
+            }
+        });
     let text = opened.err().unwrap().to_string();
     assert_eq!(text, "record 2 of the journal could not be replayed: unknown kind 9");
 }
@@ -555,7 +595,9 @@ fn segments_with_stored_messages_are_kept_until_the_store_says_otherwise() {
     let disk = SimFiles::new(0);
     let mut journal = fresh(&disk, Durability::Fsync);
     let payload = |number: usize| format!("{number:01500}");
-    let positions: Vec<_> = (0..8).map(|number| journal.append(batch(&[&payload(number)])).unwrap().position(64 + 17)).collect();
+    let positions: Vec<_> = (0..8)
+        .map(|number| journal.append(batch(&[&payload(number)])).unwrap().position(64 + 17))
+        .collect();
     let checkpoint = journal.last();
     let kept = BTreeSet::from([positions[0].segment, positions[2].segment]);
     journal.recycle_through(checkpoint.index, &kept);
@@ -580,7 +622,10 @@ fn segments_with_stored_messages_are_kept_until_the_store_says_otherwise() {
     }
     drop(journal);
     let refused = open(&disk, of(&kept), checkpoint).map(|_| ()).unwrap_err();
-    assert!(matches!(refused, JournalError::KeptGone { segment, .. } if segment == positions[0].segment), "{refused}");
+    assert!(
+        matches!(refused, JournalError::KeptGone { segment, .. } if segment == positions[0].segment),
+        "{refused}"
+    );
     open(&disk, of(&later), checkpoint).unwrap();
 }
 
@@ -589,12 +634,16 @@ fn a_log_that_is_needed_from_before_the_checkpoint_runs_through_kept_segments() 
     let disk = SimFiles::new(0);
     let mut journal = fresh(&disk, Durability::Fsync);
     let payload = |number: usize| format!("{number:01500}");
-    let positions: Vec<_> = (0..12).map(|number| journal.append(batch(&[&payload(number)])).unwrap().position(64 + 17)).collect();
+    let positions: Vec<_> = (0..12)
+        .map(|number| journal.append(batch(&[&payload(number)])).unwrap().position(64 + 17))
+        .collect();
     let checkpoint = journal.last();
     drop(journal);
 
     let kept = positions.iter().map(|position| position.segment).collect();
-    let (journal, _) = open(&disk, Options { kept, keep_from: Some(5), ..options(Durability::Fsync) }, checkpoint).unwrap();
+    let (journal, _) =
+        open(&disk, Options { kept, keep_from: Some(5), ..options(Durability::Fsync) }, checkpoint)
+            .unwrap();
     assert_eq!(journal.reader().bounds(), (5, 12));
     assert_eq!(journal.reader().read(positions[0], 1_500).unwrap(), payload(0).as_bytes());
 }

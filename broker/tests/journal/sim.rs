@@ -1,7 +1,8 @@
-//! A disk in memory that keeps, at a power loss, what was synced, and does what it likes with the rest: it drops,
-//! tears (at sectors or bytes), reorders and flips it. Deterministic for a seed.
+//! A disk in memory that keeps, at a power loss, what was synced, and does what it likes with the
+//! rest: it drops, tears (at sectors or bytes), reorders and flips it. Deterministic for a seed.
 //!
-//! Every changing operation is a step; the crash can be armed at any of them, and may then have happened in part.
+//! Every changing operation is a step; the crash can be armed at any of them, and may then have
+//! happened in part.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -25,7 +26,8 @@ pub(crate) struct SimFile {
     disk: Arc<Mutex<Disk>>,
     inode: usize,
     life: u64,
-    /// Failures that this handle has told of, or that were told of before it was opened. Each handle tells of each once, as on Linux.
+    /// Failures that this handle has told of, or that were told of before it was opened. Each
+    /// handle tells of each once, as on Linux.
     told: AtomicU64,
 }
 
@@ -57,7 +59,8 @@ struct Armed {
 pub(crate) enum Failure {
     /// The process ends there.
     Crash,
-    /// The first sync from there on fails; what it should have synced may never reach the disk, though reads show it.
+    /// The first sync from there on fails; what it should have synced may never reach the disk,
+    /// though reads show it.
     Sync,
 }
 
@@ -190,7 +193,8 @@ impl Disk {
     }
 
     fn lose_power(&mut self) {
-        // The directory is a file system's own journal: its changes reach the disk in order, up to some point.
+        // The directory is a file system's own journal: its changes reach the disk in order, up to
+        // some point.
         let changes = std::mem::take(&mut self.name_changes);
         let kept = self.rng.below(changes.len() + 1);
         for (name, inode) in changes.into_iter().take(kept) {
@@ -395,10 +399,11 @@ impl File for SimFile {
         if self.told.swap(failures, Ordering::Relaxed) < failures {
             return Err(io::Error::other("simulated I/O error"));
         }
-        let fails = disk
-            .armed
-            .as_ref()
-            .is_some_and(|armed| armed.how == Failure::Sync && disk.steps >= armed.step && !disk.inodes[self.inode].writes.is_empty());
+        let fails = disk.armed.as_ref().is_some_and(|armed| {
+            armed.how == Failure::Sync
+                && disk.steps >= armed.step
+                && !disk.inodes[self.inode].writes.is_empty()
+        });
         if fails {
             disk.armed = None;
             disk.sync_failed = true;

@@ -1,4 +1,5 @@
-//! Reads the body of a request, within the broker's memory budget. It does not know what the body says.
+//! Reads the body of a request, within the broker's memory budget. It does not know what the body
+//! says.
 
 use axum::extract::rejection::BytesRejection;
 use axum::extract::{DefaultBodyLimit, FromRequest, Request};
@@ -11,15 +12,21 @@ use super::server::Peer;
 /// Longest body of a request, in bytes: what one frame of the protocol takes.
 pub const BYTES_MAX: usize = MAX_FRAME_BYTES as usize;
 
-/// Waits for the memory that a body takes, and reads it. `entries_memory` checks the body, and says how much more memory it takes when it
-/// is parsed.
+/// Waits for the memory that a body takes, and reads it. `entries_memory` checks the body, and says
+/// how much more memory it takes when it is parsed.
 ///
 /// # Errors
-/// `unsupported` for a compressed body, `frame-too-large`, `invalid-argument` for one that is cut off, and those of `entries_memory`.
-pub async fn read(mut request: Request, entries_memory: fn(&[u8]) -> Result<u64, wire::Error>) -> Result<Bytes, wire::Error> {
+/// `unsupported` for a compressed body, `frame-too-large`, `invalid-argument` for one that is cut
+/// off, and those of `entries_memory`.
+pub async fn read(
+    mut request: Request,
+    entries_memory: fn(&[u8]) -> Result<u64, wire::Error>,
+) -> Result<Bytes, wire::Error> {
     if let Some(encoding) = encoding_of(request.headers()) {
-        let text =
-            format!("the body is compressed ({encoding}), and the broker would store it like that; send it without Content-Encoding");
+        let text = format!(
+            "the body is compressed ({encoding}), and the broker would store it like that; send \
+             it without Content-Encoding"
+        );
         return Err(ErrorCode::Unsupported.with(text));
     }
     let peer = request.extensions().get::<Peer>().cloned();
@@ -37,23 +44,30 @@ pub async fn read(mut request: Request, entries_memory: fn(&[u8]) -> Result<u64,
 
 /// The Content-Encoding of a body, if it has one.
 fn encoding_of(headers: &HeaderMap) -> Option<String> {
-    let encodings = headers.get_all(header::CONTENT_ENCODING).iter().map(|encoding| String::from_utf8_lossy(encoding.as_bytes()));
-    encodings.map(|encoding| encoding.trim().to_ascii_lowercase()).find(|encoding| !matches!(encoding.as_str(), "" | "identity"))
+    let encodings = headers
+        .get_all(header::CONTENT_ENCODING)
+        .iter()
+        .map(|encoding| String::from_utf8_lossy(encoding.as_bytes()));
+    encodings
+        .map(|encoding| encoding.trim().to_ascii_lowercase())
+        .find(|encoding| !matches!(encoding.as_str(), "" | "identity"))
 }
 
 /// The most bytes that a body can have: its declared length, or the limit.
 fn length_of(headers: &HeaderMap) -> u64 {
     let most = BYTES_MAX as u64;
     let is_chunked = headers.contains_key(header::TRANSFER_ENCODING);
-    let length = headers.get(header::CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse().ok());
+    let length =
+        headers.get(header::CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse().ok());
     if is_chunked { most } else { length.unwrap_or(0).min(most) }
 }
 
 fn unread(rejection: BytesRejection) -> wire::Error {
     match rejection.status() {
-        StatusCode::PAYLOAD_TOO_LARGE => {
-            ErrorCode::FrameTooLarge.with(format!("the body is longer than {BYTES_MAX} bytes")).detail("limit", BYTES_MAX)
-        }
-        _ => ErrorCode::InvalidArgument.with(format!("the body cannot be read: {}", rejection.body_text())),
+        StatusCode::PAYLOAD_TOO_LARGE => ErrorCode::FrameTooLarge
+            .with(format!("the body is longer than {BYTES_MAX} bytes"))
+            .detail("limit", BYTES_MAX),
+        _ => ErrorCode::InvalidArgument
+            .with(format!("the body cannot be read: {}", rejection.body_text())),
     }
 }

@@ -1,7 +1,9 @@
-//! The state of an HTTP connection: whether it is idle, the memory of its request and response, and whether the client makes progress.
+//! The state of an HTTP connection: whether it is idle, the memory of its request and response, and
+//! whether the client makes progress.
 //!
-//! Memory for a body is reserved before the body is read, and released when the response is written. A client loses its connection if it
-//! holds memory that others wait for, and neither sends nor reads.
+//! Memory for a body is reserved before the body is read, and released when the response is
+//! written. A client loses its connection if it holds memory that others wait for, and neither
+//! sends nor reads.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -14,14 +16,17 @@ use std::time::Duration;
 use axum::body::Body;
 use bytes::Bytes;
 use hyper::body::{Body as _, Frame, SizeHint};
-use qwerq_broker::front_end::{ALLOWANCE_BYTES, Budget, MemoryPermit, PROGRESS_BYTES, STALL_TIMEOUT};
+use qwerq_broker::front_end::{
+    ALLOWANCE_BYTES, Budget, MemoryPermit, PROGRESS_BYTES, STALL_TIMEOUT,
+};
 use socket2::SockRef;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::sync::Notify;
 use tokio::time::{Instant, Sleep, sleep};
 
-/// Memory that a request takes for each byte of its body: the body, what is read from it, and the frame that is made of that.
+/// Memory that a request takes for each byte of its body: the body, what is read from it, and the
+/// frame that is made of that.
 const MEMORY_PER_BYTE: u64 = 4;
 
 /// How often a stalled client is checked for holding memory that others wait for.
@@ -77,7 +82,12 @@ impl Connection {
     pub(crate) fn new(idle: &Arc<IdleConnections>, budget: &Arc<Budget>) -> Connection {
         let close = Arc::default();
         let state = State { idle: Some(idle.enter(&close)), ..State::default() };
-        Connection { idle: Arc::clone(idle), close, state: Mutex::new(state), budget: Arc::clone(budget) }
+        Connection {
+            idle: Arc::clone(idle),
+            close,
+            state: Mutex::new(state),
+            budget: Arc::clone(budget),
+        }
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -107,7 +117,8 @@ impl Connection {
         }
     }
 
-    /// Shrinks the reservation to the real length of the body, and adds the memory that its entries take when it is parsed.
+    /// Shrinks the reservation to the real length of the body, and adds the memory that its entries
+    /// take when it is parsed.
     pub(crate) async fn body_read(&self, body_bytes: u64, entries_memory: u64) {
         self.shrink_to(body_bytes.saturating_mul(MEMORY_PER_BYTE));
         let room = self.lock().request.take_if(|_| entries_memory > ALLOWANCE_BYTES);
@@ -144,7 +155,8 @@ impl Connection {
     /// Whether it keeps memory that others wait for.
     fn blocks_others(&self) -> bool {
         let state = self.lock();
-        (state.request.is_some() && self.budget.has_waiting_request()) || (state.answer.is_some() && self.budget.has_too_many_answers())
+        (state.request.is_some() && self.budget.has_waiting_request())
+            || (state.answer.is_some() && self.budget.has_too_many_answers())
     }
 }
 
@@ -187,7 +199,10 @@ impl hyper::body::Body for Answer {
     type Data = Bytes;
     type Error = axum::Error;
 
-    fn poll_frame(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
         let frame = ready!(Pin::new(&mut self.body).poll_frame(context));
         let part = |bytes: Bytes| match bytes.len() as u64 > ALLOWANCE_BYTES {
             true => Bytes::from_owner(Part { bytes, _written: Arc::clone(&self.written) }),
@@ -239,10 +254,12 @@ impl Progress {
         }
     }
 
-    /// Called while the socket is not ready. Fails when the client has stalled for too long and others need its memory.
+    /// Called while the socket is not ready. Fails when the client has stalled for too long and
+    /// others need its memory.
     fn wait(&mut self, context: &mut Context<'_>, connection: &Connection) -> Poll<io::Error> {
         let now = Instant::now();
-        // During a wait this runs at least every `POLL_INTERVAL`. So an older record belongs to an earlier wait.
+        // During a wait this runs at least every `POLL_INTERVAL`. So an older record belongs to an
+        // earlier wait.
         let stall = self.stall.take().filter(|stall| now - stall.seen < 2 * POLL_INTERVAL);
         let since = stall.as_ref().map_or(now, |stall| stall.since);
         self.stall = Some(Stall { since, seen: now, moved: stall.map_or(0, |stall| stall.moved) });
@@ -263,7 +280,11 @@ impl Socket {
         Socket { stream, connection, reading: Progress::default(), writing: Progress::default() }
     }
 
-    fn write(&mut self, context: &mut Context<'_>, write: impl Fn(&TcpStream) -> io::Result<usize>) -> Poll<io::Result<usize>> {
+    fn write(
+        &mut self,
+        context: &mut Context<'_>,
+        write: impl Fn(&TcpStream) -> io::Result<usize>,
+    ) -> Poll<io::Result<usize>> {
         loop {
             match self.stream.poll_write_ready(context) {
                 Poll::Ready(ready) => ready?,
@@ -281,13 +302,19 @@ impl Socket {
 }
 
 impl AsyncRead for Socket {
-    fn poll_read(mut self: Pin<&mut Self>, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
         let socket = &mut *self;
         loop {
             match socket.stream.poll_read_ready(context) {
                 Poll::Ready(ready) => ready?,
                 // An idle connection has its own timeout.
-                Poll::Pending if socket.connection.lock().request.is_none() => return Poll::Pending,
+                Poll::Pending if socket.connection.lock().request.is_none() => {
+                    return Poll::Pending;
+                }
                 Poll::Pending => return socket.reading.wait(context, &socket.connection).map(Err),
             }
             match socket.stream.try_read_buf(buffer) {
@@ -302,11 +329,19 @@ impl AsyncRead for Socket {
 }
 
 impl AsyncWrite for Socket {
-    fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
         self.write(context, |stream| stream.try_write(bytes))
     }
 
-    fn poll_write_vectored(mut self: Pin<&mut Self>, context: &mut Context<'_>, parts: &[io::IoSlice<'_>]) -> Poll<io::Result<usize>> {
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        parts: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
         self.write(context, |stream| stream.try_write_vectored(parts))
     }
 

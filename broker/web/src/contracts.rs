@@ -1,7 +1,8 @@
-//! A cache of the descriptors of contracts, for payloads in JSON. They are large and slow to build, so those in use are kept by
-//! fingerprint.
+//! A cache of the descriptors of contracts, for payloads in JSON. They are large and slow to build,
+//! so those in use are kept by fingerprint.
 //!
-//! A stored message names its contract version. The registry names the version for new messages, and validates their bytes.
+//! A stored message names its contract version. The registry names the version for new messages,
+//! and validates their bytes.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -45,12 +46,18 @@ pub struct TypeCache {
 }
 
 impl TypeCache {
-    /// The version of a queue's contract that new messages are checked by; `None`: it has no contract. `needed_for` is the request
-    /// that the audit trail names if the caller has no right for the queue.
+    /// The version of a queue's contract that new messages are checked by; `None`: it has no
+    /// contract. `needed_for` is the request that the audit trail names if the caller has no right
+    /// for the queue.
     ///
     /// # Errors
     /// `forbidden`, or `schema-invalid` if the types cannot be built.
-    pub async fn active(&self, session: &mut LocalSession, needed_for: Opcode, queue: &str) -> Result<Option<Typed>, wire::Error> {
+    pub async fn active(
+        &self,
+        session: &mut LocalSession,
+        needed_for: Opcode,
+        queue: &str,
+    ) -> Result<Option<Typed>, wire::Error> {
         session.demand_any(needed_for, queue)?;
         let contract = session.broker().contracts().get(queue);
         match contract.as_ref().and_then(|contract| contract.active()) {
@@ -59,27 +66,51 @@ impl TypeCache {
         }
     }
 
-    /// The contract version that a stored message was accepted under. Dead letters keep the contract of their source queue. `None`: the
-    /// message was accepted without a contract, the version no longer exists, or its types cannot be built.
-    pub async fn version(&self, session: &mut LocalSession, queue: &str, version: u32) -> Option<Typed> {
+    /// The contract version that a stored message was accepted under. Dead letters keep the
+    /// contract of their source queue. `None`: the message was accepted without a contract, the
+    /// version no longer exists, or its types cannot be built.
+    pub async fn version(
+        &self,
+        session: &mut LocalSession,
+        queue: &str,
+        version: u32,
+    ) -> Option<Typed> {
         let queue = queue.strip_suffix(name::DLQ_SUFFIX).unwrap_or(queue);
-        let contract = session.broker().contracts().get(queue).filter(|_| session.caller().who.knows(queue))?;
+        let contract = session
+            .broker()
+            .contracts()
+            .get(queue)
+            .filter(|_| session.caller().who.knows(queue))?;
         let version = contract.version(version)?;
         self.typed(session, queue, version).await.ok()
     }
 
-    async fn typed(&self, session: &mut LocalSession, queue: &str, version: &Arc<ContractVersion>) -> Result<Typed, wire::Error> {
+    async fn typed(
+        &self,
+        session: &mut LocalSession,
+        queue: &str,
+        version: &Arc<ContractVersion>,
+    ) -> Result<Typed, wire::Error> {
         let fingerprint = version.contract.fingerprint();
         let types = match self.kept(fingerprint) {
             Some(types) => types,
             None => {
-                let get = wire::SchemaGet { queue: queue.to_owned(), version: version.version, fingerprint: Bytes::new() };
+                let get = wire::SchemaGet {
+                    queue: queue.to_owned(),
+                    version: version.version,
+                    fingerprint: Bytes::new(),
+                };
                 let schema = session.ask(op::SchemaGet, &get).await?;
                 let made = tokio::task::spawn_blocking(move || types(&schema)).await;
-                let types = made.unwrap_or_else(|_| Err("the descriptor library gave up on it".to_owned())).map_err(|why| {
-                    let text = format!("the contract of `{queue}` cannot be read for JSON: {why}; publish bytes as they are instead");
-                    ErrorCode::SchemaInvalid.with(text)
-                })?;
+                let types = made
+                    .unwrap_or_else(|_| Err("the descriptor library gave up on it".to_owned()))
+                    .map_err(|why| {
+                        let text = format!(
+                            "the contract of `{queue}` cannot be read for JSON: {why}; \
+                        publish bytes as they are instead"
+                        );
+                        ErrorCode::SchemaInvalid.with(text)
+                    })?;
                 self.keep(*fingerprint, Arc::new(types))
             }
         };
@@ -87,7 +118,10 @@ impl TypeCache {
     }
 
     fn kept(&self, fingerprint: &Fingerprint) -> Option<Arc<Types>> {
-        self.lock().iter().find(|(known, _)| known == fingerprint).map(|(_, types)| Arc::clone(types))
+        self.lock()
+            .iter()
+            .find(|(known, _)| known == fingerprint)
+            .map(|(_, types)| Arc::clone(types))
     }
 
     fn keep(&self, fingerprint: Fingerprint, types: Arc<Types>) -> Arc<Types> {
@@ -118,10 +152,17 @@ impl Typed {
     ///
     /// # Errors
     /// See [`Typed::decode`].
-    pub fn decode_as(&self, descriptor: &MessageDescriptor, json: &[u8]) -> Result<Bytes, wire::Error> {
+    pub fn decode_as(
+        &self,
+        descriptor: &MessageDescriptor,
+        json: &[u8],
+    ) -> Result<Bytes, wire::Error> {
         crate::json_lists::check_payload(json)?;
-        json::decode(descriptor, json)
-            .map_err(|error| violation(&error).detail("type", descriptor.full_name()).detail("version", self.version.version))
+        json::decode(descriptor, json).map_err(|error| {
+            violation(&error)
+                .detail("type", descriptor.full_name())
+                .detail("version", self.version.version)
+        })
     }
 
     /// The fingerprint that a publisher names to be validated against this version.
@@ -138,7 +179,8 @@ fn violation(error: &JsonError) -> wire::Error {
 
 fn types(schema: &wire::SchemaResponse) -> Result<Types, String> {
     let version = schema.version.as_ref().ok_or("it has no version")?;
-    let message = message_descriptor(&schema.descriptor_set, &version.message_type).map_err(|error| error.to_string())?;
+    let message = message_descriptor(&schema.descriptor_set, &version.message_type)
+        .map_err(|error| error.to_string())?;
     let reply = message.parent_pool().get_message_by_name(&version.reply_type);
     let result = message.parent_pool().get_message_by_name(&version.result_type);
     Ok(Types { message, reply, result })

@@ -1,4 +1,5 @@
-//! Ends requests that take too long, and tells whether they may have had an effect. It knows no route and no status.
+//! Ends requests that take too long, and tells whether they may have had an effect. It knows no
+//! route and no status.
 
 use std::pin::{Pin, pin};
 use std::sync::{Arc, Weak};
@@ -24,7 +25,11 @@ pub enum Overdue {
 ///
 /// # Errors
 /// The time has passed.
-pub async fn within<F: Future>(limit: Duration, request: Request, run: impl FnOnce(Request) -> F) -> Result<F::Output, Overdue> {
+pub async fn within<F: Future>(
+    limit: Duration,
+    request: Request,
+    run: impl FnOnce(Request) -> F,
+) -> Result<F::Output, Overdue> {
     let mut unread = Weak::new();
     let request = request.map(|body| {
         if body.is_end_stream() {
@@ -41,10 +46,16 @@ pub async fn within<F: Future>(limit: Duration, request: Request, run: impl FnOn
     }
     let seconds = limit.as_secs();
     if unread.strong_count() > 0 {
-        let text = format!("the body did not arrive within {seconds} s, so nothing was done; send the request again");
+        let text = format!(
+            "the body did not arrive within {seconds} s, so nothing was done; send the request \
+             again"
+        );
         return Err(Overdue::Unread(ErrorCode::Timeout.with(text)));
     }
-    let text = format!("the broker did not finish within {seconds} s; the request may still take effect, so check before you repeat it");
+    let text = format!(
+        "the broker did not finish within {seconds} s; the request may still take effect, so \
+         check before you repeat it"
+    );
     Err(Overdue::Unfinished(ErrorCode::Timeout.with(text)))
 }
 
@@ -58,7 +69,10 @@ impl hyper::body::Body for Unread {
     type Data = Bytes;
     type Error = axum::Error;
 
-    fn poll_frame(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
         Pin::new(&mut self.body).poll_frame(context)
     }
 

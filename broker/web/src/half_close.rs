@@ -1,8 +1,10 @@
-//! Tells a client that has closed only its sending side from one that has left. Both look the same until the server writes.
+//! Tells a client that has closed only its sending side from one that has left. Both look the same
+//! until the server writes.
 //!
-//! Every response begins with the same bytes. So while a handler waits, [`Probing`] sends them early, one at a time, and leaves them out of
-//! the response later. A client that is still there reads an ordinary response. The system of one that has left resets the connection, and
-//! that ends the handler. This module knows no route. Read on in `server.rs`.
+//! Every response begins with the same bytes. So while a handler waits, [`Probing`] sends them
+//! early, one at a time, and leaves them out of the response later. A client that is still there
+//! reads an ordinary response. The system of one that has left resets the connection, and that ends
+//! the handler. This module knows no route. Read on in `server.rs`.
 
 use std::io;
 use std::pin::Pin;
@@ -17,7 +19,8 @@ use tokio::time::{Sleep, sleep};
 /// The beginning of every response, in HTTP/1.0 and 1.1.
 const PREFIX: &[u8; 7] = b"HTTP/1.";
 
-/// The pause after each of these bytes, in milliseconds. Each proxy in between needs one more byte to notice that the client has left.
+/// The pause after each of these bytes, in milliseconds. Each proxy in between needs one more byte
+/// to notice that the client has left.
 const PAUSES_MS: [u64; PREFIX.len()] = [20, 50, 200, 1_000, 5_000, 20_000, 0];
 
 /// Whether the handler of a connection waits for another client.
@@ -41,7 +44,8 @@ impl Drop for LongPollGuard<'_> {
     }
 }
 
-/// The stream of a connection. It probes when it is flushed: hyper does that after each poll of a handler, once it has nothing to write.
+/// The stream of a connection. It probes when it is flushed: hyper does that after each poll of a
+/// handler, once it has nothing to write.
 pub(crate) struct Probing<S> {
     stream: S,
     long_poll: Arc<LongPoll>,
@@ -55,7 +59,14 @@ pub(crate) struct Probing<S> {
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Probing<S> {
     pub(crate) fn new(stream: S, long_poll: Arc<LongPoll>) -> Probing<S> {
-        Probing { stream, long_poll, read_ahead: None, has_ended: false, sent_early: 0, pause: None }
+        Probing {
+            stream,
+            long_poll,
+            read_ahead: None,
+            has_ended: false,
+            sent_early: 0,
+            pause: None,
+        }
     }
 
     /// Sends the next bytes when they are due. It is ready when there is no more to do.
@@ -63,7 +74,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Probing<S> {
         if !self.has_ended && self.read_ahead.is_none() {
             let mut byte = [0];
             let mut buffer = ReadBuf::new(&mut byte);
-            // TLS reports an end without its closing alert as an error. If the connection is broken, the write says so.
+            // TLS reports an end without its closing alert as an error. If the connection is
+            // broken, the write says so.
             let _ = ready!(Pin::new(&mut self.stream).poll_read(context, &mut buffer));
             self.read_ahead = buffer.filled().first().copied();
             self.has_ended = self.read_ahead.is_none();
@@ -73,7 +85,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Probing<S> {
                 ready!(pause.as_mut().poll(context));
             }
             let next = self.sent_early;
-            self.sent_early += ready!(Pin::new(&mut self.stream).poll_write(context, &PREFIX[next..=next]))?;
+            self.sent_early +=
+                ready!(Pin::new(&mut self.stream).poll_write(context, &PREFIX[next..=next]))?;
             self.pause = Some(Box::pin(sleep(Duration::from_millis(PAUSES_MS[next]))));
         }
         Poll::Ready(Ok(()))
@@ -81,7 +94,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Probing<S> {
 }
 
 impl<S: AsyncRead + Unpin> AsyncRead for Probing<S> {
-    fn poll_read(mut self: Pin<&mut Self>, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
         match self.read_ahead.take_if(|_| buffer.remaining() > 0) {
             Some(byte) => buffer.put_slice(&[byte]),
             None => ready!(Pin::new(&mut self.stream).poll_read(context, buffer))?,
@@ -91,11 +108,19 @@ impl<S: AsyncRead + Unpin> AsyncRead for Probing<S> {
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Probing<S> {
-    fn poll_write(self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
         self.poll_write_vectored(context, &[io::IoSlice::new(bytes)])
     }
 
-    fn poll_write_vectored(mut self: Pin<&mut Self>, context: &mut Context<'_>, parts: &[io::IoSlice<'_>]) -> Poll<io::Result<usize>> {
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        parts: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
         if self.sent_early == 0 {
             return Pin::new(&mut self.stream).poll_write_vectored(context, parts);
         }

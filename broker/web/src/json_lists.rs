@@ -1,6 +1,8 @@
-//! Counts the entries of JSON before it is parsed, because an entry of two bytes in a body takes up to some hundred in memory.
+//! Counts the entries of JSON before it is parsed, because an entry of two bytes in a body takes up
+//! to some hundred in memory.
 //!
-//! It does not know the routes, and does not check that the text is JSON. A front end counts every body, so a new route needs nothing.
+//! It does not know the routes, and does not check that the text is JSON. A front end counts every
+//! body, so a new route needs nothing.
 
 use qwerq_broker::front_end::{ENTRY_MEMORY_BYTES, PUBLISH_HEADERS_MAX};
 use qwerq_proto::{ErrorCode, PUBLISH_ITEMS_MAX, wire};
@@ -8,7 +10,8 @@ use qwerq_proto::{ErrorCode, PUBLISH_ITEMS_MAX, wire};
 /// Most entries of all lists and objects in a body that is one object.
 const OBJECT_ENTRIES_MAX: usize = 100_000;
 
-/// Most entries in a body that is an array of messages, and in a payload that is converted by its contract.
+/// Most entries in a body that is an array of messages, and in a payload that is converted by its
+/// contract.
 const ENTRIES_MAX: usize = PUBLISH_HEADERS_MAX;
 
 /// Memory of a message of an array and of its result, besides its bytes.
@@ -35,7 +38,12 @@ struct Counts {
 pub fn check_body(json: &[u8]) -> Result<u64, wire::Error> {
     let Counts { elements, entries } = count(json, Some(PAYLOAD_KEY));
     at_most(elements, PUBLISH_ITEMS_MAX, "the array", "send them in several requests")?;
-    at_most(entries, if elements > 0 { ENTRIES_MAX } else { OBJECT_ENTRIES_MAX }, "the body", "send them in several requests")?;
+    at_most(
+        entries,
+        if elements > 0 { ENTRIES_MAX } else { OBJECT_ENTRIES_MAX },
+        "the body",
+        "send them in several requests",
+    )?;
     Ok(elements as u64 * MESSAGE_MEMORY_BYTES + entries as u64 * ENTRY_MEMORY_BYTES)
 }
 
@@ -51,14 +59,21 @@ pub fn check_object(json: &[u8]) -> Result<u64, wire::Error> {
 
 /// Checks a payload before its contract converts it.
 pub(crate) fn check_payload(json: &[u8]) -> Result<(), wire::Error> {
-    at_most(count(json, None).entries, ENTRIES_MAX, "the message", "send it as protobuf, with Content-Type: application/x-protobuf")
+    at_most(
+        count(json, None).entries,
+        ENTRIES_MAX,
+        "the message",
+        "send it as protobuf, with Content-Type: application/x-protobuf",
+    )
 }
 
 fn at_most(entries: usize, max: usize, what: &str, advice: &str) -> Result<(), wire::Error> {
     if entries <= max {
         return Ok(());
     }
-    Err(ErrorCode::InvalidArgument.with(format!("{what} has {entries} entries, at most {max} are possible; {advice}")).detail("limit", max))
+    Err(ErrorCode::InvalidArgument
+        .with(format!("{what} has {entries} entries, at most {max} are possible; {advice}"))
+        .detail("limit", max))
 }
 
 /// Counts everything but the values of the key `skipped`.
@@ -115,7 +130,11 @@ mod tests {
             ("\u{feff}[1, 2, \"never ends\\", 3, 3),
         ] {
             let padded = " ".repeat(UNCOUNTED_BYTES) + json;
-            assert_eq!(count(padded.as_bytes(), Some(PAYLOAD_KEY)), Counts { elements, entries }, "{json}");
+            assert_eq!(
+                count(padded.as_bytes(), Some(PAYLOAD_KEY)),
+                Counts { elements, entries },
+                "{json}"
+            );
         }
     }
 }

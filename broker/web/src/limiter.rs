@@ -1,8 +1,10 @@
-//! [`Limiter`] accepts connections, up to their limit and while there are file descriptors. It closes idle connections to free slots.
+//! [`Limiter`] accepts connections, up to their limit and while there are file descriptors. It
+//! closes idle connections to free slots.
 //!
-//! Health probes must not wait behind clients, and only its request shows that a connection is a probe. So an overflow pool takes a few
-//! connections beyond the limit. There a probe is answered, and a client waits for a slot. If the pool stays full, its clients are refused,
-//! because a probe may wait in the listen backlog. This module knows no HTTP; `server.rs` reads the requests.
+//! Health probes must not wait behind clients, and only its request shows that a connection is a
+//! probe. So an overflow pool takes a few connections beyond the limit. There a probe is answered,
+//! and a client waits for a slot. If the pool stays full, its clients are refused, because a probe
+//! may wait in the listen backlog. This module knows no HTTP; `server.rs` reads the requests.
 
 use std::net::SocketAddr;
 use std::pin::pin;
@@ -16,7 +18,8 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::connection::IdleConnections;
 
-/// How long the server waits for an idle connection to close before it tells the next one, when new connections need the slot.
+/// How long the server waits for an idle connection to close before it tells the next one, when new
+/// connections need the slot.
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// How often the server checks whether file descriptors are short.
@@ -25,10 +28,12 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Connections in the overflow pool. Their file descriptors are part of the broker's reserve.
 const OVERFLOW_SLOTS: usize = 14;
 
-/// How long connections wait in the backlog before the clients in the full overflow pool are refused.
+/// How long connections wait in the backlog before the clients in the full overflow pool are
+/// refused.
 const BACKLOG_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// How long a connection may take for its request when others wait for its slot in the overflow pool.
+/// How long a connection may take for its request when others wait for its slot in the overflow
+/// pool.
 const GRACE: Duration = Duration::from_millis(250);
 
 /// No connection is waiting to be accepted if none comes within this time.
@@ -56,7 +61,9 @@ impl Limits {
             return permits;
         }
         let slot = Arc::clone(&self.slots).acquire_owned();
-        let mut both = pin!(async { (slot.await.expect("nobody closes the semaphore"), self.descriptors.take().await) });
+        let mut both = pin!(async {
+            (slot.await.expect("nobody closes the semaphore"), self.descriptors.take().await)
+        });
         loop {
             self.idle.close_oldest();
             if let Ok(permits) = timeout(CLOSE_TIMEOUT, both.as_mut()).await {
@@ -80,7 +87,8 @@ impl Slot {
         self.inside.get().is_none()
     }
 
-    /// Waits until the connection is within the limits. `false`: it must close, because others need the overflow pool.
+    /// Waits until the connection is within the limits. `false`: it must close, because others need
+    /// the overflow pool.
     pub(crate) async fn enter(&self) -> bool {
         if self.is_overflow() {
             tokio::select! {
@@ -93,7 +101,8 @@ impl Slot {
         true
     }
 
-    /// Completes when the connection must close, because it has used up its grace period in a contended overflow pool.
+    /// Completes when the connection must close, because it has used up its grace period in a
+    /// contended overflow pool.
     pub(crate) async fn evicted(&self) {
         loop {
             if !self.is_overflow() {
@@ -113,7 +122,8 @@ impl Slot {
     }
 }
 
-/// Accepts connections. Those that get no slot wait in the system's backlog, where they cost this process nothing.
+/// Accepts connections. Those that get no slot wait in the system's backlog, where they cost this
+/// process nothing.
 pub(crate) struct Limiter<'a> {
     entrance: Acceptor<'a>,
     limits: Arc<Limits>,
@@ -167,11 +177,13 @@ impl<'a> Limiter<'a> {
             tracing::warn!(target: "qwerq_broker::http::server",
                 connections = self.connections_max,
                 of = self.clients,
-                "all HTTP connections are in use; the broker closes those without a request for new ones (--http-connections)"
+                "all HTTP connections are in use; the broker closes those without a request for \
+                 new ones (--http-connections)"
             );
             self.is_full = true;
         }
-        let (inside, overflow) = if inside.is_some() { (inside, None) } else { self.wait_for_slot().await };
+        let (inside, overflow) =
+            if inside.is_some() { (inside, None) } else { self.wait_for_slot().await };
         let Accepted { socket, address, .. } = self.next.take().expect("just accepted");
         let slot = Slot {
             inside: inside.map_or_else(OnceLock::new, OnceLock::from),
@@ -184,10 +196,18 @@ impl<'a> Limiter<'a> {
 
     async fn accept(&mut self) {
         while self.next.is_none() {
-            let usual = if self.limits.descriptors.are_short() { CLOSE_TIMEOUT } else { POLL_INTERVAL };
-            match timeout(if self.waiting_since.is_some() { EMPTY_BACKLOG_TIMEOUT } else { usual }, self.entrance.next()).await {
+            let usual =
+                if self.limits.descriptors.are_short() { CLOSE_TIMEOUT } else { POLL_INTERVAL };
+            match timeout(
+                if self.waiting_since.is_some() { EMPTY_BACKLOG_TIMEOUT } else { usual },
+                self.entrance.next(),
+            )
+            .await
+            {
                 Ok(accepted) => self.next = Some(accepted),
-                Err(_) if self.waiting_since.take().is_some() => drop(self.is_contended.send_replace(false)),
+                Err(_) if self.waiting_since.take().is_some() => {
+                    drop(self.is_contended.send_replace(false))
+                }
                 // Clients of the binary protocol need file descriptors too.
                 Err(_) if self.limits.descriptors.are_short() => self.limits.idle.close_oldest(),
                 Err(_) => {}

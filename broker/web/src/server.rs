@@ -1,4 +1,5 @@
-//! HTTP connections: their timeouts, and a graceful stop. `limiter.rs` keeps their limit. The router makes the responses.
+//! HTTP connections: their timeouts, and a graceful stop. `limiter.rs` keeps their limit. The
+//! router makes the responses.
 
 use std::net::SocketAddr;
 use std::os::fd::{AsRawFd, RawFd};
@@ -27,7 +28,8 @@ use super::connection::{Connection, Socket};
 use super::half_close::{LongPoll, Probing};
 use super::limiter::{Limiter, Slot};
 
-/// How long a client may take to send the head of its next request; a connection that is idle for so long is closed.
+/// How long a client may take to send the head of its next request; a connection that is idle for
+/// so long is closed.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// How long a client may take to send its first byte, and to finish the TLS handshake.
@@ -53,8 +55,8 @@ pub struct Site {
     pub probes: &'static [&'static str],
 }
 
-/// The sender of a request, stored as an extension of the request. A WebSocket keeps its peer until it ends, so it still counts towards the
-/// limit of connections.
+/// The sender of a request, stored as an extension of the request. A WebSocket keeps its peer until
+/// it ends, so it still counts towards the limit of connections.
 #[derive(Debug, Clone)]
 pub struct Peer {
     /// Its address and port.
@@ -91,7 +93,8 @@ impl Peer {
         self.state.reserve(body_bytes).await;
     }
 
-    /// Gives back the memory that the body did not need, after it has arrived, and takes that of its entries.
+    /// Gives back the memory that the body did not need, after it has arrived, and takes that of
+    /// its entries.
     pub(crate) async fn body_read(&self, body_bytes: usize, entries_memory: u64) {
         self.state.body_read(body_bytes as u64, entries_memory).await;
     }
@@ -101,12 +104,15 @@ impl Peer {
         self.state.waits(body_bytes as u64);
     }
 
-    /// Waits for an answer that depends on another client, unless this client leaves first. It may close its sending side meanwhile. The
-    /// request must have been read whole.
+    /// Waits for an answer that depends on another client, unless this client leaves first. It may
+    /// close its sending side meanwhile. The request must have been read whole.
     ///
     /// # Errors
     /// `cancelled`: the client has left.
-    pub async fn while_there<T>(peer: Option<&Peer>, answer: impl Future<Output = T>) -> Result<T, wire::Error> {
+    pub async fn while_there<T>(
+        peer: Option<&Peer>,
+        answer: impl Future<Output = T>,
+    ) -> Result<T, wire::Error> {
         let Some(peer) = peer else { return Ok(answer.await) };
         let _wait = peer.long_poll.begin();
         tokio::select! {
@@ -121,16 +127,27 @@ impl Peer {
 #[must_use]
 pub fn client_name(headers: &HeaderMap, unnamed: &str) -> String {
     const CHARS_MAX: usize = 64;
-    let agent = headers.get(header::USER_AGENT).and_then(|agent| agent.to_str().ok()).filter(|agent| !agent.is_empty());
+    let agent = headers
+        .get(header::USER_AGENT)
+        .and_then(|agent| agent.to_str().ok())
+        .filter(|agent| !agent.is_empty());
     agent.unwrap_or(unnamed).chars().take(CHARS_MAX).collect()
 }
 
-/// Serves HTTP to at most `connections_max` clients at a time until the port stops. Then it answers the requests in progress and returns. A
-/// client that stalls in the middle of a request can delay the return, so the broker limits its wait.
+/// Serves HTTP to at most `connections_max` clients at a time until the port stops. Then it answers
+/// the requests in progress and returns. A client that stalls in the middle of a request can delay
+/// the return, so the broker limits its wait.
 pub async fn serve(port: Port, Site { clients, router, refuse, connections_max, probes }: Site) {
     let Port { listener, descriptors, tls, budget, stop: mut shutdown } = port;
-    let mut limiter = Limiter::new(Acceptor::new(&listener, clients, None), descriptors, clients, connections_max, !probes.is_empty());
-    let refusing = Router::new().fallback(async move |headers: HeaderMap| tls_required(&headers, refuse));
+    let mut limiter = Limiter::new(
+        Acceptor::new(&listener, clients, None),
+        descriptors,
+        clients,
+        connections_max,
+        !probes.is_empty(),
+    );
+    let refusing =
+        Router::new().fallback(async move |headers: HeaderMap| tls_required(&headers, refuse));
     let (stop, stopped) = watch::channel(false);
     let mut connections = JoinSet::new();
     loop {
@@ -164,8 +181,15 @@ async fn serve_plain(peer: Peer, router: Router, stopped: watch::Receiver<bool>)
     serve_stream(peer, socket, router, stopped).await;
 }
 
-/// Serves a client that speaks TLS, or a plain client if TLS is optional. Otherwise `refusing` answers a plain client.
-async fn serve_either(mut peer: Peer, tls: Arc<Tls>, router: Router, refusing: Router, stopped: watch::Receiver<bool>) {
+/// Serves a client that speaks TLS, or a plain client if TLS is optional. Otherwise `refusing`
+/// answers a plain client.
+async fn serve_either(
+    mut peer: Peer,
+    tls: Arc<Tls>,
+    router: Router,
+    refusing: Router,
+    stopped: watch::Receiver<bool>,
+) {
     let until = Instant::now() + HANDSHAKE_TIMEOUT;
     let state = Arc::clone(&peer.state);
     let handshake = async {
@@ -187,13 +211,19 @@ async fn serve_either(mut peer: Peer, tls: Arc<Tls>, router: Router, refusing: R
         }
         Ok(None) if tls.is_optional() => serve_plain(peer, router, stopped).await,
         Ok(None) => serve_plain(peer, refusing, stopped).await,
-        Err(error) => tracing::debug!(target: "qwerq_broker::http::server", %error, "an HTTP connection could not be opened"),
+        Err(error) => {
+            tracing::debug!(target: "qwerq_broker::http::server", %error, "an HTTP connection could not be opened")
+        }
     }
 }
 
 /// The response to every plain request on a port that requires TLS.
 fn tls_required(headers: &HeaderMap, refuse: fn(&HeaderMap, wire::Error) -> Response) -> Response {
-    let mut response = refuse(headers, ErrorCode::TlsRequired.with("this port speaks TLS only; begin the address with https:// or wss://"));
+    let mut response = refuse(
+        headers,
+        ErrorCode::TlsRequired
+            .with("this port speaks TLS only; begin the address with https:// or wss://"),
+    );
     response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
     response
 }
@@ -215,11 +245,17 @@ where
             let mut response = if is_probe || peer.slot.enter().await {
                 router.call(request).await?
             } else {
-                let text = "all connections of the broker are in use; try again, or raise its --http-connections and its limit of files";
-                (peer.refuse)(request.headers(), ErrorCode::Overloaded.with(text).retry_after_ms(1_000))
+                let text = "all connections of the broker are in use; try again, or raise its \
+                    --http-connections and its limit of files";
+                (peer.refuse)(
+                    request.headers(),
+                    ErrorCode::Overloaded.with(text).retry_after_ms(1_000),
+                )
             };
             if peer.slot.is_overflow() {
-                response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
+                response
+                    .headers_mut()
+                    .insert(header::CONNECTION, HeaderValue::from_static("close"));
             }
             Ok::<_, std::convert::Infallible>(response.map(|body| peer.state.answer(body)))
         }
@@ -262,10 +298,27 @@ mod tests {
     async fn served(connections_max: usize) -> SocketAddr {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        let router = Router::new().route("/", get(|| async { "here" })).route("/", post(|body: String| async { body }));
+        let router = Router::new()
+            .route("/", get(|| async { "here" }))
+            .route("/", post(|body: String| async { body }));
         let (descriptors, budget) = (Descriptors::of_process(), Arc::new(Budget::new(64 << 20)));
-        let port = Port { listener, descriptors, tls: None, budget, stop: Box::pin(std::future::pending()) };
-        tokio::spawn(serve(port, Site { clients: "tests", router, refuse: |_, _| Response::default(), connections_max, probes: &[] }));
+        let port = Port {
+            listener,
+            descriptors,
+            tls: None,
+            budget,
+            stop: Box::pin(std::future::pending()),
+        };
+        tokio::spawn(serve(
+            port,
+            Site {
+                clients: "tests",
+                router,
+                refuse: |_, _| Response::default(),
+                connections_max,
+                probes: &[],
+            },
+        ));
         address
     }
 
@@ -277,7 +330,12 @@ mod tests {
     async fn answered(socket: &mut TcpStream) {
         let mut answer = Vec::new();
         while !answer.ends_with(b"here") {
-            assert_ne!(socket.read_buf(&mut answer).await.unwrap(), 0, "{}", String::from_utf8_lossy(&answer));
+            assert_ne!(
+                socket.read_buf(&mut answer).await.unwrap(),
+                0,
+                "{}",
+                String::from_utf8_lossy(&answer)
+            );
         }
     }
 
@@ -286,7 +344,10 @@ mod tests {
     #[tokio::test]
     async fn an_idle_connection_is_closed_when_others_need_its_slot() {
         let address = served(2).await;
-        let mut inside = [TcpStream::connect(address).await.unwrap(), TcpStream::connect(address).await.unwrap()];
+        let mut inside = [
+            TcpStream::connect(address).await.unwrap(),
+            TcpStream::connect(address).await.unwrap(),
+        ];
         for socket in &mut inside {
             send(socket, REQUEST).await;
             answered(socket).await;
@@ -304,7 +365,12 @@ mod tests {
     async fn a_connection_with_a_request_stays_until_it_is_answered() {
         let address = served(1).await;
         let mut inside = TcpStream::connect(address).await.unwrap();
-        send(&mut inside, "POST / HTTP/1.1\r\nHost: localhost\r\nContent-Length: 4\r\nExpect: 100-continue\r\n\r\n").await;
+        send(
+            &mut inside,
+            "POST / HTTP/1.1\r\nHost: localhost\r\nContent-Length: 4\r\nExpect: \
+            100-continue\r\n\r\n",
+        )
+        .await;
         // The server sends this when it begins to read the body.
         let mut go_on = [0; "HTTP/1.1 100 Continue\r\n\r\n".len()];
         inside.read_exact(&mut go_on).await.unwrap();

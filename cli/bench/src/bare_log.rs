@@ -1,6 +1,8 @@
-//! A log and nothing else: messages come over TCP, are appended to a file and synced, and are counted back to the sender.
+//! A log and nothing else: messages come over TCP, are appended to a file and synced, and are
+//! counted back to the sender.
 //!
-//! It has no queues, ids, contracts or frames, so it is the most that a broker with the same commit could reach here.
+//! It has no queues, ids, contracts or frames, so it is the most that a broker with the same commit
+//! could reach here.
 
 use std::io::{self, Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -34,22 +36,37 @@ impl Appended {
     }
 }
 
-/// Sends messages of `payload_bytes`, at most `window` of them in flight, to a log on the broker's core.
-pub(crate) fn run(cores: Cores, log: Probe, payload_bytes: usize, window: usize, until: Until) -> io::Result<Appended> {
+/// Sends messages of `payload_bytes`, at most `window` of them in flight, to a log on the broker's
+/// core.
+pub(crate) fn run(
+    cores: Cores,
+    log: Probe,
+    payload_bytes: usize,
+    window: usize,
+    until: Until,
+) -> io::Result<Appended> {
     let listener = TcpListener::bind("127.0.0.1:0")?;
     let address = listener.local_addr()?;
-    let logging = cores.on_the_brokers(|| std::thread::spawn(move || append_all(&listener.accept()?.0, log, payload_bytes)));
+    let logging = cores.on_the_brokers(|| {
+        std::thread::spawn(move || append_all(&listener.accept()?.0, log, payload_bytes))
+    });
     let stream = TcpStream::connect(address)?;
     let started = Instant::now();
     let messages = send(&stream, payload_bytes, window, until)?;
     let elapsed = started.elapsed();
     drop(stream);
-    let commits = logging.join().map_err(|_| io::Error::other("the thread of the log panicked"))??;
+    let commits =
+        logging.join().map_err(|_| io::Error::other("the thread of the log panicked"))??;
     Ok(Appended { messages, commits, elapsed })
 }
 
 /// Returns how many messages were sent, all of them acknowledged.
-fn send(mut stream: &TcpStream, payload_bytes: usize, window: usize, until: Until) -> io::Result<u64> {
+fn send(
+    mut stream: &TcpStream,
+    payload_bytes: usize,
+    window: usize,
+    until: Until,
+) -> io::Result<u64> {
     stream.set_nodelay(true)?;
     let messages = vec![0x5a; window * payload_bytes];
     let (mut sent, mut in_flight) = (0, 0);
@@ -105,10 +122,19 @@ mod tests {
         let directory = tempfile::tempdir().expect("a temporary directory");
         for (payload_bytes, window, messages) in [(16, 1, 3), (300, 64, 1_000), (5 << 20, 2, 5)] {
             let log = Probe::new(directory.path(), payload_bytes, Duration::ZERO).expect("a file");
-            let run = run(Cores::Shared, log, payload_bytes, window, Until::Messages(messages)).expect("a run");
+            let run = run(Cores::Shared, log, payload_bytes, window, Until::Messages(messages))
+                .expect("a run");
             assert_eq!(run.messages, messages);
-            assert!(run.commits > 0 && run.mean_batch() <= window as f64, "{payload_bytes} B: {} commits", run.commits);
+            assert!(
+                run.commits > 0 && run.mean_batch() <= window as f64,
+                "{payload_bytes} B: {} commits",
+                run.commits
+            );
         }
-        assert_eq!(std::fs::read_dir(directory.path()).expect("a directory").count(), 0, "the log's file is gone");
+        assert_eq!(
+            std::fs::read_dir(directory.path()).expect("a directory").count(),
+            0,
+            "the log's file is gone"
+        );
     }
 }

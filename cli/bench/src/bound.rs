@@ -1,4 +1,5 @@
-//! `--check FILE`: stated bounds on figures, as multiples of other figures of the same run, so that they hold on slow machines too.
+//! `--check FILE`: stated bounds on figures, as multiples of other figures of the same run, so that
+//! they hold on slow machines too.
 //!
 //! docs/bench-check.toml is such a file.
 
@@ -33,20 +34,23 @@ struct Bound {
 impl Bounds {
     pub(crate) fn read(path: &Path) -> Result<Bounds, Failure> {
         let shown = path.display();
-        let text =
-            qwerq_cli_support::input::text::file(path).map_err(|error| Failure::usage(format!("cannot read the bounds {shown}: {error}")))?;
-        Bounds::parse(&text).map_err(|why| Failure::usage(format!("the bounds {shown} do not read")).excerpt(why))
+        let text = qwerq_cli_support::input::text::file(path)
+            .map_err(|error| Failure::usage(format!("cannot read the bounds {shown}: {error}")))?;
+        Bounds::parse(&text)
+            .map_err(|why| Failure::usage(format!("the bounds {shown} do not read")).excerpt(why))
     }
 
     fn parse(text: &str) -> Result<Bounds, String> {
         let bounds: Bounds = toml::from_str(text).map_err(|error| error.to_string())?;
-        match bounds.bounds.iter().find(|bound| bound.at_least.is_some() == bound.at_most.is_some()) {
+        match bounds.bounds.iter().find(|bound| bound.at_least.is_some() == bound.at_most.is_some())
+        {
             Some(bound) => Err(format!("{}: give one of at_least and at_most", bound.figure)),
             None => Ok(bounds),
         }
     }
 
-    /// Every bound as a sentence, and whether all hold. A figure that was not measured breaks its bound if `all_measured`.
+    /// Every bound as a sentence, and whether all hold. A figure that was not measured breaks its
+    /// bound if `all_measured`.
     pub(crate) fn check(&self, figures: &Figures, all_measured: bool) -> (Vec<String>, bool) {
         let mut sentences = Vec::new();
         let mut hold = true;
@@ -103,8 +107,15 @@ mod tests {
         for (bound, holds) in [
             ("figure = 'latency.fsync.p50_us'\nat_most = 1000.0", true),
             ("figure = 'latency.fsync.p50_us'\nat_most = 299.0", false),
-            ("figure = 'latency.fsync.p50_us'\nat_most = 2.0\nof = 'machine.append_1.p50_us'\nplus = 100.0", true),
-            ("figure = 'latency.fsync.p50_us'\nat_least = 3.0\nof = 'machine.append_1.p50_us'", false),
+            (
+                "figure = 'latency.fsync.p50_us'\nat_most = 2.0\nof = 'machine.append_1.p50_us'\n\
+                 plus = 100.0",
+                true,
+            ),
+            (
+                "figure = 'latency.fsync.p50_us'\nat_least = 3.0\nof = 'machine.append_1.p50_us'",
+                false,
+            ),
             ("figure = 'publish.per_s'\nat_least = 1.0", false),
         ] {
             let (sentence, hold) = checked(bound);

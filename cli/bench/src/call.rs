@@ -1,4 +1,5 @@
-//! Calls: request, reply, nothing stored. One in flight for the latency, a window of them for the rate.
+//! Calls: request, reply, nothing stored. One in flight for the latency, a window of them for the
+//! rate.
 
 use std::time::{Duration, Instant};
 
@@ -31,15 +32,22 @@ impl Calls {
     }
 }
 
-/// Measures calls of one queue, with a connection each for caller and responder, which replies with what it was sent.
-pub(crate) async fn run(target: &Target, load: &Load, sample: &Sample, contract: bool) -> Result<Calls, Failure> {
+/// Measures calls of one queue, with a connection each for caller and responder, which replies with
+/// what it was sent.
+pub(crate) async fn run(
+    target: &Target,
+    load: &Load,
+    sample: &Sample,
+    contract: bool,
+) -> Result<Calls, Failure> {
     let load = Load { queues: 1, connections: 1, ..load.clone() };
     load.prepare(target, sample, contract).await?;
     let queue = load.queue_names().remove(0);
     let window = load.window.min(WINDOW_MAX);
     let (calling, serving) = (target.connect(1).await?, target.connect(1).await?);
     let concurrency = u32::try_from(window).expect("at most a thousand");
-    let mut responder = serving.serve(&queue, ServeOptions { concurrency, ..ServeOptions::default() }).await?;
+    let mut responder =
+        serving.serve(&queue, ServeOptions { concurrency, ..ServeOptions::default() }).await?;
     let answering = async {
         while let Some(call) = responder.next().await {
             let call = call?;
@@ -63,7 +71,12 @@ pub(crate) async fn run(target: &Target, load: &Load, sample: &Sample, contract:
     Ok(outcome)
 }
 
-async fn one_at_a_time(client: &Client, queue: &str, load: &Load, sample: &Sample) -> Result<Latency, Failure> {
+async fn one_at_a_time(
+    client: &Client,
+    queue: &str,
+    load: &Load,
+    sample: &Sample,
+) -> Result<Latency, Failure> {
     let mut latency = Latency::new();
     let mut pace = load.pace();
     while pace.due(1).await > 0 {
@@ -75,13 +88,20 @@ async fn one_at_a_time(client: &Client, queue: &str, load: &Load, sample: &Sampl
 }
 
 /// As many callers as the window has places, each with one call in flight.
-async fn windowed(client: &Client, queue: &str, load: &Load, sample: &Sample, window: usize) -> Result<(u64, Duration), Failure> {
+async fn windowed(
+    client: &Client,
+    queue: &str,
+    load: &Load,
+    sample: &Sample,
+    window: usize,
+) -> Result<(u64, Duration), Failure> {
     let started = Instant::now();
     let mut callers = JoinSet::new();
     // The rate is for the latency; here each caller goes as fast as replies come.
     let each = Load { connections: window, rate: None, ..load.clone() };
     for _ in 0..window {
-        let (client, queue, sample, mut pace) = (client.clone(), queue.to_owned(), sample.clone(), each.pace());
+        let (client, queue, sample, mut pace) =
+            (client.clone(), queue.to_owned(), sample.clone(), each.pace());
         callers.spawn(async move {
             while pace.due(1).await > 0 {
                 client.call(&queue, sample.message(), CALL_TIMEOUT).await?;

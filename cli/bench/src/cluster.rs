@@ -1,5 +1,5 @@
-//! Three nodes on this machine beside a broker alone: the throughput of the one as a multiple of the other's, in alternating pairs, and how
-//! long publishes stop when the leader is killed.
+//! Three nodes on this machine beside a broker alone: the throughput of the one as a multiple of
+//! the other's, in alternating pairs, and how long publishes stop when the leader is killed.
 
 use std::time::{Duration, Instant};
 
@@ -28,7 +28,12 @@ pub(crate) struct Cluster {
 }
 
 /// Measures a cluster of three beside a broker alone.
-pub(crate) async fn run(launch: &Launch, load: &Load, sample: &Sample, contract: bool) -> Result<Cluster, Failure> {
+pub(crate) async fn run(
+    launch: &Launch,
+    load: &Load,
+    sample: &Sample,
+    contract: bool,
+) -> Result<Cluster, Failure> {
     let load = pairs::short(load);
     let mut nodes = BrokerProcess::start_cluster(launch)?;
     let alone = BrokerProcess::start(launch)?;
@@ -40,8 +45,10 @@ pub(crate) async fn run(launch: &Launch, load: &Load, sample: &Sample, contract:
     for pair in 0..PAIRS {
         let mut rates = [[0.0; 2]; 2];
         for side in pairs::order(pair, [0, 1]) {
-            rates[0][side] = publish::run(&targets[side], &load, sample, contract).await?.per_second();
-            rates[1][side] = round_trip::run(&targets[side], &load, sample, contract).await?.per_second();
+            rates[0][side] =
+                publish::run(&targets[side], &load, sample, contract).await?.per_second();
+            rates[1][side] =
+                round_trip::run(&targets[side], &load, sample, contract).await?.per_second();
         }
         published.push(rates[0][1]);
         publishes.push(rates[0][1] / rates[0][0]);
@@ -60,7 +67,11 @@ pub(crate) async fn run(launch: &Launch, load: &Load, sample: &Sample, contract:
 /// Publishes one message after the other, and kills the leader meanwhile.
 async fn gap(nodes: &mut [BrokerProcess], sample: &Sample) -> Result<Duration, Failure> {
     let seeds: Vec<_> = nodes.iter().map(BrokerProcess::address).collect();
-    let client = Client::builder(seeds.join(",").as_str()).name("qwer-q bench").log_to_stderr(false).connect().await?;
+    let client = Client::builder(seeds.join(",").as_str())
+        .name("qwer-q bench")
+        .log_to_stderr(false)
+        .connect()
+        .await?;
     let publisher = client.publisher("qwerq-bench-failover");
     let (started, mut last, mut gap) = (Instant::now(), Instant::now(), Duration::ZERO);
     let mut killed = false;

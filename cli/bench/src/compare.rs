@@ -1,6 +1,7 @@
 //! `--compare`: the broker of this binary against that of an older one, in alternating pairs.
 //!
-//! The client is this binary's on both sides, so a ratio shows what the broker has gained and nothing else.
+//! The client is this binary's on both sides, so a ratio shows what the broker has gained and
+//! nothing else.
 
 use std::path::Path;
 
@@ -18,8 +19,15 @@ const SLOW_PAIRS: usize = 3;
 /// The name, the value and the unit of each figure of one run.
 type Values = Vec<(String, f64, &'static str)>;
 
-/// Runs `scenario` with this binary and with `old`. For each figure it adds the medians of both, and the median of the ratios.
-pub(crate) async fn run(bench: &Bench, scenario: Scenario, old: &Path, pairs: Option<usize>, figures: &mut Figures) -> Result<(), Failure> {
+/// Runs `scenario` with this binary and with `old`. For each figure it adds the medians of both,
+/// and the median of the ratios.
+pub(crate) async fn run(
+    bench: &Bench,
+    scenario: Scenario,
+    old: &Path,
+    pairs: Option<usize>,
+    figures: &mut Figures,
+) -> Result<(), Failure> {
     let is_slow = matches!(scenario, Scenario::Stalls | Scenario::Memory);
     let sides = [bench.launch.clone(), Launch { binary: old.to_owned(), ..bench.launch.clone() }];
     for pair in 0..pairs.unwrap_or(if is_slow { SLOW_PAIRS } else { PAIRS }) {
@@ -37,47 +45,91 @@ pub(crate) async fn run(bench: &Bench, scenario: Scenario, old: &Path, pairs: Op
     Ok(())
 }
 
-/// One run on a fresh broker. A rate takes the whole duration: a short run has one checkpoint or none, and that changes its rate by a quarter.
+/// One run on a fresh broker. A rate takes the whole duration: a short run has one checkpoint or
+/// none, and that changes its rate by a quarter.
 async fn measure(bench: &Bench, launch: &Launch, scenario: Scenario) -> Result<Values, Failure> {
-    let (load, sample, contract) = (scenario.load(&bench.load), &bench.sample, bench.contracts.contains(&true));
-    let figure = |name: &str, what: &str, value, unit| (format!("{name}.{}.{what}", contract_word(contract)), value, unit);
+    let (load, sample, contract) =
+        (scenario.load(&bench.load), &bench.sample, bench.contracts.contains(&true));
+    let figure = |name: &str, what: &str, value, unit| {
+        (format!("{name}.{}.{what}", contract_word(contract)), value, unit)
+    };
     Ok(match scenario {
         Scenario::Publish | Scenario::Validation => {
-            let run = publish::run(&bench.broker_of(launch).await?.target, &load, sample, contract).await?;
-            let p99 = load.rate.map(|_| figure("publish", "p99_us", run.latency.percentile_us(99.0), "us"));
+            let run = publish::run(&bench.broker_of(launch).await?.target, &load, sample, contract)
+                .await?;
+            let p99 = load
+                .rate
+                .map(|_| figure("publish", "p99_us", run.latency.percentile_us(99.0), "us"));
             [figure("publish", "per_s", run.per_second(), "msg/s")].into_iter().chain(p99).collect()
         }
         Scenario::Rules => {
-            let run = publish::run(&bench.broker_of(launch).await?.target, &load, &sample.with_rules()?, true).await?;
+            let run = publish::run(
+                &bench.broker_of(launch).await?.target,
+                &load,
+                &sample.with_rules()?,
+                true,
+            )
+            .await?;
             vec![("rules.enforced.per_s".to_owned(), run.per_second(), "msg/s")]
         }
         Scenario::RoundTrip | Scenario::Groups | Scenario::Keys => {
-            let run = round_trip::run(&bench.broker_of(launch).await?.target, &load, sample, contract).await?;
-            vec![figure(&super::name(scenario).replace('-', "_"), "per_s", run.per_second(), "msg/s")]
+            let run =
+                round_trip::run(&bench.broker_of(launch).await?.target, &load, sample, contract)
+                    .await?;
+            vec![figure(
+                &super::name(scenario).replace('-', "_"),
+                "per_s",
+                run.per_second(),
+                "msg/s",
+            )]
         }
         Scenario::Latency => {
-            let latency = single::run(&bench.broker_of(launch).await?.target, &short(&load), sample, contract).await?;
+            let latency = single::run(
+                &bench.broker_of(launch).await?.target,
+                &short(&load),
+                sample,
+                contract,
+            )
+            .await?;
             vec![figure("latency", "p50_us", latency.p50_us(), "us")]
         }
         Scenario::Call => {
-            let run = call::run(&bench.broker_of(launch).await?.target, &short(&load), sample, contract).await?;
-            vec![figure("call", "p50_us", run.latency.p50_us(), "us"), figure("call", "per_s", run.per_second(), "call/s")]
+            let run =
+                call::run(&bench.broker_of(launch).await?.target, &short(&load), sample, contract)
+                    .await?;
+            vec![
+                figure("call", "p50_us", run.latency.p50_us(), "us"),
+                figure("call", "per_s", run.per_second(), "call/s"),
+            ]
         }
         Scenario::Cluster => {
             // Nodes of a cluster know no other durability.
-            let nodes = BrokerProcess::start_cluster(&Launch { durability: "fsync".to_owned(), ..launch.clone() })?;
+            let nodes = BrokerProcess::start_cluster(&Launch {
+                durability: "fsync".to_owned(),
+                ..launch.clone()
+            })?;
             let leader = Target::of(&nodes[0]);
             publish::warm_up(&leader, &load, sample).await?;
-            vec![figure("cluster.publish", "per_s", publish::run(&leader, &load, sample, contract).await?.per_second(), "msg/s")]
+            vec![figure(
+                "cluster.publish",
+                "per_s",
+                publish::run(&leader, &load, sample, contract).await?.per_second(),
+                "msg/s",
+            )]
         }
         Scenario::Memory => {
-            let broker = lanes::filled(launch, sample, lanes::Layout::Plain, bench.queued_messages()).await?;
+            let broker =
+                lanes::filled(launch, sample, lanes::Layout::Plain, bench.queued_messages())
+                    .await?;
             tokio::time::sleep(lanes::UNTIL_STORED).await;
             vec![("memory.stored_file_bytes".to_owned(), broker.file_bytes()? as f64, "B")]
         }
         Scenario::Stalls => {
             let stalls = stalls::run(launch, bench.stall_sizes()).await?;
-            stalls.iter().map(|stall| (format!("stalls.{}.worst_ms", stall.during), stall.worst_ms(), "ms")).collect()
+            stalls
+                .iter()
+                .map(|stall| (format!("stalls.{}.worst_ms", stall.during), stall.worst_ms(), "ms"))
+                .collect()
         }
         Scenario::Monitoring
         | Scenario::Outage
@@ -90,9 +142,11 @@ async fn measure(bench: &Bench, launch: &Launch, scenario: Scenario) -> Result<V
         | Scenario::Records
         | Scenario::Find
         | Scenario::Sizes => {
-            let failure = Failure::usage(format!("--compare does not measure {}", super::name(scenario)));
+            let failure =
+                Failure::usage(format!("--compare does not measure {}", super::name(scenario)));
             return Err(failure.next_step(
-                "name publish, rules, round-trip, groups, keys, latency, call, cluster, memory or stalls with --scenario, and a size with --payload-bytes",
+                "name publish, rules, round-trip, groups, keys, latency, call, cluster, memory or \
+                 stalls with --scenario, and a size with --payload-bytes",
             ));
         }
     })

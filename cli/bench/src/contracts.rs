@@ -1,7 +1,8 @@
 //! Contracts: what a large one costs beside its compiler, and what many small ones cost.
 //!
-//! The large one is the largest closure of the public schemas that is one product, if `cargo xtask corpus` has downloaded it, else one of
-//! about the same size that is made here. Everything is measured from outside: the compiler is the client's, the rest is a request.
+//! The large one is the largest closure of the public schemas that is one product, if
+//! `cargo xtask corpus` has downloaded it, else one of about the same size that is made here.
+//! Everything is measured from outside: the compiler is the client's, the rest is a request.
 
 use std::fmt::Write as _;
 use std::path::PathBuf;
@@ -9,7 +10,9 @@ use std::time::{Duration, Instant};
 
 use prost::Message as _;
 use prost_reflect::prost_types::field_descriptor_proto::{Label, Type};
-use prost_reflect::prost_types::{DescriptorProto, FieldDescriptorProto, FileDescriptorProto, FileDescriptorSet};
+use prost_reflect::prost_types::{
+    DescriptorProto, FieldDescriptorProto, FileDescriptorProto, FileDescriptorSet,
+};
 use qwerq::{Client, NewSchema, SourceFile};
 use qwerq_codegen::compile::{Compiled, compile};
 
@@ -63,8 +66,13 @@ pub(crate) async fn large(launch: &Launch) -> Result<Large, Failure> {
     let (file, includes, message) = match corpus() {
         Some(corpus) => (corpus.join(FILE), vec![corpus], MESSAGE),
         None => {
-            output::note(format!("{CORPUS} is not here (`cargo xtask corpus` downloads it): the large contract is one that is made up"));
-            made = made_up().map_err(|error| Failure::failed(format!("cannot write the large contract: {error}")))?;
+            output::note(format!(
+                "{CORPUS} is not here (`cargo xtask corpus` downloads it): the large contract is \
+                 one that is made up"
+            ));
+            made = made_up().map_err(|error| {
+                Failure::failed(format!("cannot write the large contract: {error}"))
+            })?;
             (made.path().join("root.proto"), vec![made.path().to_owned()], "bench.Root")
         }
     };
@@ -72,19 +80,26 @@ pub(crate) async fn large(launch: &Launch) -> Result<Large, Failure> {
     let (mut compiling, mut registering, mut checking) = (Vec::new(), Vec::new(), Vec::new());
     for round in 0..ROUNDS {
         let began = Instant::now();
-        let compiled =
-            compile(&file, &includes).map_err(|error| Failure::failed("the large contract does not compile").excerpt(error.to_string()))?;
+        let compiled = compile(&file, &includes).map_err(|error| {
+            Failure::failed("the large contract does not compile").excerpt(error.to_string())
+        })?;
         compiling.push(began.elapsed().as_secs_f64());
         // Compiling on a slow machine takes longer than a silent connection lasts.
         let client = Target::of(&broker).connect(1).await?;
         let candidate = candidate(&compiled, &format!("large.{round}"), message);
         registering.push(seconds_of(&client, candidate.clone()).await?);
         let descriptor_set = with_another_field(&compiled.descriptor_set, message)?.into();
-        checking.push(seconds_of(&client, NewSchema { descriptor_set, dry_run: true, ..candidate }).await?);
+        checking.push(
+            seconds_of(&client, NewSchema { descriptor_set, dry_run: true, ..candidate }).await?,
+        );
         client.close().await?;
     }
     let duration = |seconds| Duration::from_secs_f64(median(seconds));
-    Ok(Large { compile: duration(compiling), register: duration(registering), check: duration(checking) })
+    Ok(Large {
+        compile: duration(compiling),
+        register: duration(registering),
+        check: duration(checking),
+    })
 }
 
 /// Registers small contracts one after the other, each different, then kills the broker.
@@ -105,7 +120,10 @@ pub(crate) async fn many(launch: &Launch) -> Result<Many, Failure> {
     let back = client.schema(&last.queue, None).await?;
     client.close().await?;
     if back.descriptor_set != last.descriptor_set {
-        return Err(Failure::failed(format!("{} came back as another contract after a kill and a restart", last.queue)));
+        return Err(Failure::failed(format!(
+            "{} came back as another contract after a kill and a restart",
+            last.queue
+        )));
     }
     Ok(Many { per_second, anonymous, files, ready_after_kill })
 }
@@ -122,7 +140,10 @@ async fn seconds_of(client: &Client, schema: NewSchema) -> Result<f64, Failure> 
 }
 
 fn candidate(compiled: &Compiled, queue: &str, message: &str) -> NewSchema {
-    let sources = compiled.sources.iter().map(|(path, text)| SourceFile { path: path.clone(), text: text.clone() });
+    let sources = compiled
+        .sources
+        .iter()
+        .map(|(path, text)| SourceFile { path: path.clone(), text: text.clone() });
     NewSchema {
         queue: queue.to_owned(),
         descriptor_set: compiled.descriptor_set.clone().into(),
@@ -134,8 +155,10 @@ fn candidate(compiled: &Compiled, queue: &str, message: &str) -> NewSchema {
 
 /// The same files with one more field in the message, so that there is something to compare.
 fn with_another_field(descriptor_set: &[u8], message: &str) -> Result<Vec<u8>, Failure> {
-    let unreadable = |why: String| Failure::failed(format!("cannot change the large contract: {why}"));
-    let mut set = FileDescriptorSet::decode(descriptor_set).map_err(|error| unreadable(error.to_string()))?;
+    let unreadable =
+        |why: String| Failure::failed(format!("cannot change the large contract: {why}"));
+    let mut set =
+        FileDescriptorSet::decode(descriptor_set).map_err(|error| unreadable(error.to_string()))?;
     let root = set.file.iter_mut().find_map(|file| {
         let name = message.strip_prefix(file.package())?.strip_prefix('.')?;
         file.message_type.iter_mut().find(|root| root.name() == name)
@@ -147,7 +170,11 @@ fn with_another_field(descriptor_set: &[u8], message: &str) -> Result<Vec<u8>, F
 }
 
 fn field(name: &str, number: i32) -> FieldDescriptorProto {
-    let mut field = FieldDescriptorProto { name: Some(name.to_owned()), number: Some(number), ..FieldDescriptorProto::default() };
+    let mut field = FieldDescriptorProto {
+        name: Some(name.to_owned()),
+        number: Some(number),
+        ..FieldDescriptorProto::default()
+    };
     field.set_label(Label::Optional);
     field.set_type(Type::Int64);
     field
@@ -157,7 +184,11 @@ fn field(name: &str, number: i32) -> FieldDescriptorProto {
 fn small(number: usize) -> NewSchema {
     let name = format!("Small{number}");
     let fields = (1..).zip(0..FIELDS).map(|(at, letter)| field(&format!("f{number}_{letter}"), at));
-    let message = DescriptorProto { name: Some(name.clone()), field: fields.collect(), ..DescriptorProto::default() };
+    let message = DescriptorProto {
+        name: Some(name.clone()),
+        field: fields.collect(),
+        ..DescriptorProto::default()
+    };
     let file = FileDescriptorProto {
         name: Some(format!("small_{number}.proto")),
         package: Some("bench".to_owned()),
@@ -187,9 +218,11 @@ fn made_up() -> std::io::Result<tempfile::TempDir> {
             let other = file.saturating_sub(1 + message % 3);
             write!(
                 text,
-                "// What number {message} is about.\nmessage M{file}N{message} {{\n  enum State {{ STATE_{file}_{message}_UNSPECIFIED = 0; STATE_{file}_{message}_READY = 1; }}\n  \
-                 string name = 1;\n  int64 at = 2;\n  State state = 3;\n  repeated string tags = 4;\n  map<string, int64> counts = 5;\n  \
-                 M{other}N{next} other = 6;\n  oneof choice {{ bytes raw = 7; double ratio = 8; }}\n}}\n",
+                "// What number {message} is about.\nmessage M{file}N{message} {{\n  enum State \
+                 {{ STATE_{file}_{message}_UNSPECIFIED = 0; STATE_{file}_{message}_READY = 1; \
+                 }}\n  string name = 1;\n  int64 at = 2;\n  State state = 3;\n  repeated string \
+                 tags = 4;\n  map<string, int64> counts = 5;\n  M{other}N{next} other = 6;\n  \
+                 oneof choice {{ bytes raw = 7; double ratio = 8; }}\n}}\n",
                 next = (message + 1) % MESSAGES,
             )
             .expect("a String takes everything");
@@ -198,7 +231,10 @@ fn made_up() -> std::io::Result<tempfile::TempDir> {
         writeln!(imports, "import \"f{file}.proto\";").expect("a String takes everything");
         writeln!(fields, "  M{file}N0 f{file} = {};", file + 1).expect("a String takes everything");
     }
-    std::fs::write(folder.path().join("root.proto"), format!("{head}{imports}message Root {{\n{fields}}}\n"))?;
+    std::fs::write(
+        folder.path().join("root.proto"),
+        format!("{head}{imports}message Root {{\n{fields}}}\n"),
+    )?;
     Ok(folder)
 }
 
@@ -210,15 +246,21 @@ mod tests {
     #[test]
     fn the_contracts_that_are_made_up_are_contracts() {
         let folder = made_up().expect("a folder");
-        let compiled = compile(&folder.path().join("root.proto"), &[folder.path().to_owned()]).expect("it compiles");
+        let compiled = compile(&folder.path().join("root.proto"), &[folder.path().to_owned()])
+            .expect("it compiles");
         assert!(Contract::compile(&compiled.descriptor_set, "bench.Root", None).is_ok());
-        let changed = with_another_field(&compiled.descriptor_set, "bench.Root").unwrap_or_else(|why| panic!("{}", why.report()));
-        let changed = Contract::compile(&changed, "bench.Root", None).expect("it is a contract still");
-        let root = Contract::compile(&compiled.descriptor_set, "bench.Root", None).expect("it is a contract");
+        let changed = with_another_field(&compiled.descriptor_set, "bench.Root")
+            .unwrap_or_else(|why| panic!("{}", why.report()));
+        let changed =
+            Contract::compile(&changed, "bench.Root", None).expect("it is a contract still");
+        let root = Contract::compile(&compiled.descriptor_set, "bench.Root", None)
+            .expect("it is a contract");
         assert_ne!(changed.fingerprint(), root.fingerprint());
         let fingerprint = |number: usize| {
             let small = small(number);
-            *Contract::compile(&small.descriptor_set, &small.message_type, None).expect("a contract").fingerprint()
+            *Contract::compile(&small.descriptor_set, &small.message_type, None)
+                .expect("a contract")
+                .fingerprint()
         };
         assert_ne!(fingerprint(1), fingerprint(2));
     }

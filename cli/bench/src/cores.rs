@@ -12,7 +12,8 @@ pub(crate) enum Cores {
 }
 
 impl Cores {
-    /// The last core that this process may use is the broker's, the first is the bench's: interrupts mostly go to the first.
+    /// The last core that this process may use is the broker's, the first is the bench's:
+    /// interrupts mostly go to the first.
     pub(crate) fn available() -> Cores {
         let allowed = allowed();
         let mut cores = allowed.iter().copied();
@@ -22,7 +23,8 @@ impl Cores {
         }
     }
 
-    /// Moves this thread to the broker's core while `work` runs (to start the broker, say), then to the bench's.
+    /// Moves this thread to the broker's core while `work` runs (to start the broker, say), then to
+    /// the bench's.
     pub(crate) fn on_the_brokers<T>(self, work: impl FnOnce() -> T) -> T {
         if let Cores::Apart { broker, .. } = self {
             pin(broker);
@@ -44,7 +46,10 @@ impl Cores {
 #[cfg(target_os = "linux")]
 fn allowed() -> Vec<usize> {
     use rustix::thread::{CpuSet, sched_getaffinity};
-    sched_getaffinity(None).map_or_else(|_| Vec::new(), |allowed| (0..CpuSet::MAX_CPU).filter(|core| allowed.is_set(*core)).collect())
+    sched_getaffinity(None).map_or_else(
+        |_| Vec::new(),
+        |allowed| (0..CpuSet::MAX_CPU).filter(|core| allowed.is_set(*core)).collect(),
+    )
 }
 
 /// Other systems do not say: nothing is pinned there.

@@ -1,4 +1,5 @@
-//! Fair turns: how long the messages of one lane wait while another lane has a large backlog and keeps all workers busy.
+//! Fair turns: how long the messages of one lane wait while another lane has a large backlog and
+//! keeps all workers busy.
 //!
 //! The workers are those of the Rust client, with no option set. `lanes.rs` makes the backlog.
 
@@ -40,14 +41,24 @@ async fn work(_message: Raw, ctx: Ctx, State(begins): State<Begins>) -> Result<(
 }
 
 /// The times from the publish to the start of its handler, for so many messages beside a backlog.
-pub(crate) async fn run(launch: &Launch, sample: &Sample, backlog: u64, messages: u64) -> Result<Latency, Failure> {
+pub(crate) async fn run(
+    launch: &Launch,
+    sample: &Sample,
+    backlog: u64,
+    messages: u64,
+) -> Result<Latency, Failure> {
     let broker = lanes::filled(launch, sample, Layout::Sorted(backlog), backlog).await?;
     sleep(lanes::UNTIL_STORED).await;
     let target = Target::of(&broker);
     let (begins, mut begun): (Begins, _) = mpsc::unbounded_channel();
     let mut workers = JoinSet::new();
     for _ in 0..WORKERS {
-        workers.spawn(App::new(target.connect(1).await?).state(begins.clone()).worker(work).run_until(std::future::pending()));
+        workers.spawn(
+            App::new(target.connect(1).await?)
+                .state(begins.clone())
+                .worker(work)
+                .run_until(std::future::pending()),
+        );
     }
     let mut next_of = async |small_lane: bool| loop {
         match timeout(PATIENCE, begun.recv()).await {
@@ -62,10 +73,15 @@ pub(crate) async fn run(launch: &Launch, sample: &Sample, backlog: u64, messages
     for _ in 0..messages {
         seconds.tick().await;
         let published = Instant::now();
-        publisher.submit_many([sample.message().lane(SMALL_LANE)]).await.await.into_iter().try_for_each(|result| result.map(drop))?;
-        let begins = timeout(PATIENCE, next_of(true))
+        publisher
+            .submit_many([sample.message().lane(SMALL_LANE)])
             .await
-            .map_err(|_| Failure::failed("a message of the small lane has waited for a minute"))??;
+            .await
+            .into_iter()
+            .try_for_each(|result| result.map(drop))?;
+        let begins = timeout(PATIENCE, next_of(true)).await.map_err(|_| {
+            Failure::failed("a message of the small lane has waited for a minute")
+        })??;
         waits.record(begins.saturating_duration_since(published));
     }
     Ok(waits)

@@ -1,4 +1,5 @@
-//! Figures: what was measured, and what it stands beside. The report for people and the lines for programs.
+//! Figures: what was measured, and what it stands beside. The report for people and the lines for
+//! programs.
 //!
 //! A figure's name is stable: bounds in a `--check` file refer to it.
 
@@ -45,8 +46,15 @@ impl Figures {
         self.add_beside(name, value, unit, &[]);
     }
 
-    /// Adds a value that is reported with its ratio to each of `others` that is measured in the same run, before or after.
-    pub(crate) fn add_beside(&mut self, name: impl Into<String>, value: f64, unit: &'static str, others: &[&str]) {
+    /// Adds a value that is reported with its ratio to each of `others` that is measured in the
+    /// same run, before or after.
+    pub(crate) fn add_beside(
+        &mut self,
+        name: impl Into<String>,
+        value: f64,
+        unit: &'static str,
+        others: &[&str],
+    ) {
         let name = name.into();
         match self.all.iter_mut().find(|figure| figure.name == name) {
             Some(figure) => figure.values.push(value),
@@ -65,7 +73,11 @@ impl Figures {
         self.all.iter().map(|measured| {
             let value = measured.value();
             let ratio = |other: &'_ String| Some(value / self.value(other)?);
-            let ratios = measured.beside.iter().filter_map(|other| Some((other.as_str(), ratio(other)?))).collect();
+            let ratios = measured
+                .beside
+                .iter()
+                .filter_map(|other| Some((other.as_str(), ratio(other)?)))
+                .collect();
             Figure { name: &measured.name, value, unit: measured.unit, ratios }
         })
     }
@@ -76,11 +88,17 @@ impl Figures {
     }
 
     pub(crate) fn print_table(&self, output: &mut Output) -> Result<(), Failure> {
-        let mut table =
-            Table::new(&["FIGURE", ">VALUE", "UNIT", "BESIDE"]).giving_way(&[("BESIDE", Way::KeepStart(16)), ("BESIDE", Way::Out)]);
+        let mut table = Table::new(&["FIGURE", ">VALUE", "UNIT", "BESIDE"])
+            .giving_way(&[("BESIDE", Way::KeepStart(16)), ("BESIDE", Way::Out)]);
         for figure in self.figures() {
-            let beside: Vec<String> = figure.ratios.iter().map(|(name, ratio)| format!("{ratio:.2} x {name}")).collect();
-            table.row(vec![figure.name.to_owned(), readable(figure.value), figure.unit.to_owned(), beside.join(", ")]);
+            let beside: Vec<String> =
+                figure.ratios.iter().map(|(name, ratio)| format!("{ratio:.2} x {name}")).collect();
+            table.row(vec![
+                figure.name.to_owned(),
+                readable(figure.value),
+                figure.unit.to_owned(),
+                beside.join(", "),
+            ]);
         }
         table.print(output)
     }

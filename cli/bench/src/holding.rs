@@ -1,4 +1,5 @@
-//! What a broker holds besides messages: the memory of queues, of connections and of consumers that have nothing to do.
+//! What a broker holds besides messages: the memory of queues, of connections and of consumers that
+//! have nothing to do.
 
 use qwerq::{ConsumeOptions, QueueOptions};
 
@@ -44,12 +45,17 @@ pub(crate) async fn run(launch: &Launch) -> Result<Holding, Failure> {
     let mut subscriptions = Vec::new();
     for (connection, client) in clients[1..].iter().enumerate() {
         for consumer in 0..CONSUMERS {
-            subscriptions.push(client.consume(&name(connection * CONSUMERS + consumer), ConsumeOptions::new()).await?);
+            subscriptions.push(
+                client
+                    .consume(&name(connection * CONSUMERS + consumer), ConsumeOptions::new())
+                    .await?,
+            );
         }
     }
     let with_consumers = broker.memory_bytes("RssAnon")?;
 
-    let each = |before: u64, after: u64, count: usize| after.saturating_sub(before) as f64 / count as f64;
+    let each =
+        |before: u64, after: u64, count: usize| after.saturating_sub(before) as f64 / count as f64;
     Ok(Holding {
         queue: each(before, with_queues, QUEUES),
         connection: each(with_queues, with_connections, CONNECTIONS),

@@ -1,6 +1,8 @@
-//! The broker under test inside this process, on a disk whose syncs take longer: `serve` has no switch for that.
+//! The broker under test inside this process, on a disk whose syncs take longer: `serve` has no
+//! switch for that.
 //!
-//! It has a runtime of its own on the broker's core. When the value goes it is stopped, and its directory is removed.
+//! It has a runtime of its own on the broker's core. When the value goes it is stopped, and its
+//! directory is removed.
 
 use std::sync::mpsc;
 use std::thread::JoinHandle;
@@ -25,14 +27,23 @@ impl InsideBroker {
     pub(crate) fn start(launch: &Launch) -> Result<InsideBroker, Failure> {
         let data = launch.data_directory()?;
         let data_dir = data.path().display().to_string();
-        let flags = [("durability", &*launch.durability), ("port", "0"), ("metrics-port", "0"), ("data-dir", &data_dir)];
+        let flags = [
+            ("durability", &*launch.durability),
+            ("port", "0"),
+            ("metrics-port", "0"),
+            ("data-dir", &data_dir),
+        ];
         let config = Config { sync_delay: launch.disk_delay, ..(launch.server.config)(&flags)? };
         let front_ends = (launch.server.front_ends)(&config);
         let (ready, is_ready) = mpsc::channel();
         let (stop, stopped) = oneshot::channel();
-        let thread = launch.cores.on_the_brokers(|| std::thread::spawn(move || run(config, front_ends, ready, stopped)));
+        let thread = launch
+            .cores
+            .on_the_brokers(|| std::thread::spawn(move || run(config, front_ends, ready, stopped)));
         match is_ready.recv() {
-            Ok(addresses) => Ok(InsideBroker { addresses, stop: Some(stop), thread: Some(thread), _data: data }),
+            Ok(addresses) => {
+                Ok(InsideBroker { addresses, stop: Some(stop), thread: Some(thread), _data: data })
+            }
             Err(mpsc::RecvError) => Err(match thread.join() {
                 Ok(Err(failure)) => failure,
                 _ => Failure::failed("the broker ended before it was ready"),
@@ -51,16 +62,27 @@ impl InsideBroker {
     }
 }
 
-fn run(config: Config, front_ends: Vec<FrontEnd>, ready: mpsc::Sender<Addresses>, stopped: oneshot::Receiver<()>) -> Result<(), Failure> {
-    let failed = |error: &dyn std::fmt::Display| Failure::failed(format!("the broker does not run: {error}"));
-    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().map_err(|error| failed(&error))?;
+fn run(
+    config: Config,
+    front_ends: Vec<FrontEnd>,
+    ready: mpsc::Sender<Addresses>,
+    stopped: oneshot::Receiver<()>,
+) -> Result<(), Failure> {
+    let failed = |error: &dyn std::fmt::Display| {
+        Failure::failed(format!("the broker does not run: {error}"))
+    };
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .enable_all()
+        .build()
+        .map_err(|error| failed(&error))?;
     let on_ready = move |addresses| {
         // Whoever waited for it may have given up.
         let _ = ready.send(addresses);
     };
     // A sender that has gone says stop as well.
     let stop = async { drop(stopped.await) };
-    let served: Result<(), ServeError> = runtime.block_on(qwerq_broker::serve(config, front_ends, on_ready, stop));
+    let served: Result<(), ServeError> =
+        runtime.block_on(qwerq_broker::serve(config, front_ends, on_ready, stop));
     runtime.shutdown_background();
     served.map_err(|error| failed(&error))
 }

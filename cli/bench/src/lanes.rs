@@ -1,6 +1,8 @@
-//! What lanes cost: the rate at which a backlog is worked off, its memory, and the time from a kill to the first delivery.
+//! What lanes cost: the rate at which a backlog is worked off, its memory, and the time from a kill
+//! to the first delivery.
 //!
-//! Each backlog has a broker of its own, and stands beside one without lanes. `fairness.rs` measures what lanes are for.
+//! Each backlog has a broker of its own, and stands beside one without lanes. `fairness.rs`
+//! measures what lanes are for.
 
 use std::time::{Duration, Instant};
 
@@ -38,7 +40,12 @@ pub(crate) enum Layout {
 }
 
 /// A broker with a backlog in [`QUEUE`].
-pub(crate) async fn filled(launch: &Launch, sample: &Sample, layout: Layout, messages: u64) -> Result<BrokerProcess, Failure> {
+pub(crate) async fn filled(
+    launch: &Launch,
+    sample: &Sample,
+    layout: Layout,
+    messages: u64,
+) -> Result<BrokerProcess, Failure> {
     let broker = BrokerProcess::start(launch)?;
     let target = Target::of(&broker);
     let client = target.connect(WINDOW).await?;
@@ -51,8 +58,14 @@ pub(crate) async fn filled(launch: &Launch, sample: &Sample, layout: Layout, mes
     let (publisher, mut receipts) = (client.publisher(QUEUE), std::collections::VecDeque::new());
     for chunk in 0..messages.div_ceil(CHUNK) {
         let end = messages.min((chunk + 1) * CHUNK);
-        receipts.push_back(publisher.submit_many((chunk * CHUNK..end).map(message).collect::<Vec<_>>()).await);
-        let open = if end == messages { 0 } else { WINDOW / usize::try_from(CHUNK).expect("a chunk is small") };
+        receipts.push_back(
+            publisher.submit_many((chunk * CHUNK..end).map(message).collect::<Vec<_>>()).await,
+        );
+        let open = if end == messages {
+            0
+        } else {
+            WINDOW / usize::try_from(CHUNK).expect("a chunk is small")
+        };
         while receipts.len() > open
             && let Some(receipt) = receipts.pop_front()
         {
@@ -63,10 +76,20 @@ pub(crate) async fn filled(launch: &Launch, sample: &Sample, layout: Layout, mes
     Ok(broker)
 }
 
-/// Messages a second at which a stored backlog is worked off: without lanes, with mixed lanes, and with one lane after the other.
-pub(crate) async fn rates(launch: &Launch, sample: &Sample, messages: u64, round: usize) -> Result<[f64; 3], Failure> {
+/// Messages a second at which a stored backlog is worked off: without lanes, with mixed lanes, and
+/// with one lane after the other.
+pub(crate) async fn rates(
+    launch: &Launch,
+    sample: &Sample,
+    messages: u64,
+    round: usize,
+) -> Result<[f64; 3], Failure> {
     let mut brokers = Vec::new();
-    for layout in [Layout::Plain, Layout::Mixed(messages.div_ceil(LANE_MESSAGES)), Layout::Sorted(LANE_MESSAGES)] {
+    for layout in [
+        Layout::Plain,
+        Layout::Mixed(messages.div_ceil(LANE_MESSAGES)),
+        Layout::Sorted(LANE_MESSAGES),
+    ] {
         brokers.push(filled(launch, sample, layout, messages).await?);
     }
     tokio::time::sleep(UNTIL_STORED).await;
@@ -91,7 +114,11 @@ pub(crate) struct Restart {
 }
 
 /// Restarts without lanes, and with many short ones.
-pub(crate) async fn restarts(launch: &Launch, sample: &Sample, messages: u64) -> Result<[Restart; 2], Failure> {
+pub(crate) async fn restarts(
+    launch: &Launch,
+    sample: &Sample,
+    messages: u64,
+) -> Result<[Restart; 2], Failure> {
     let lanes = Layout::Mixed(messages.div_ceil(SHORT_LANE_MESSAGES));
     Ok([
         restart(filled(launch, sample, Layout::Plain, messages).await?).await?,
@@ -105,6 +132,12 @@ async fn restart(mut broker: BrokerProcess) -> Result<Restart, Failure> {
     let client: Client = Target::of(&broker).connect(1).await?;
     let mut subscription = client.consume(QUEUE, ConsumeOptions::new()).await?;
     let mut batch = Vec::new();
-    subscription.next_batch(&mut batch).await.ok_or_else(|| Failure::failed("the broker delivers nothing after its restart"))??;
-    Ok(Restart { first_delivery: killed.elapsed(), anonymous_bytes: broker.memory_bytes("RssAnon").ok() })
+    subscription
+        .next_batch(&mut batch)
+        .await
+        .ok_or_else(|| Failure::failed("the broker delivers nothing after its restart"))??;
+    Ok(Restart {
+        first_delivery: killed.elapsed(),
+        anonymous_bytes: broker.memory_bytes("RssAnon").ok(),
+    })
 }

@@ -1,7 +1,7 @@
 //! Latencies in an HdrHistogram, from nanoseconds to a minute at three digits.
 //!
-//! With a rate, callers measure from the moment a message was due, not from when it was sent: a stall then shows in every message
-//! that waited for it.
+//! With a rate, callers measure from the moment a message was due, not from when it was sent: a
+//! stall then shows in every message that waited for it.
 
 use std::time::Duration;
 
@@ -14,7 +14,8 @@ pub(crate) struct Latency {
 
 impl Latency {
     pub(crate) fn new() -> Latency {
-        let nanoseconds = Histogram::new_with_bounds(1, 60_000_000_000, 3).expect("the bounds are in order and the digits at most five");
+        let nanoseconds = Histogram::new_with_bounds(1, 60_000_000_000, 3)
+            .expect("the bounds are in order and the digits at most five");
         Latency { nanoseconds }
     }
 
@@ -23,9 +24,12 @@ impl Latency {
         self.nanoseconds.saturating_record(u64::try_from(latency.as_nanos()).unwrap_or(u64::MAX));
     }
 
-    /// Records one of many that follow each other in `interval`; those that this one held up count with what they would have waited.
+    /// Records one of many that follow each other in `interval`; those that this one held up count
+    /// with what they would have waited.
     pub(crate) fn record_one_of_many(&mut self, latency: Duration, interval: Duration) {
-        let nanoseconds = |time: Duration| u64::try_from(time.as_nanos()).unwrap_or(u64::MAX).min(self.nanoseconds.high());
+        let nanoseconds = |time: Duration| {
+            u64::try_from(time.as_nanos()).unwrap_or(u64::MAX).min(self.nanoseconds.high())
+        };
         let (latency, interval) = (nanoseconds(latency), nanoseconds(interval));
         self.nanoseconds.record_correct(latency, interval).expect("it is within the bounds");
     }

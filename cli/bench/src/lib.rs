@@ -1,7 +1,8 @@
 //! `qwer-q bench`: a broker beside the machine that it runs on.
 //!
-//! This file has the flags and the order of things. What the machine can do is in `machine.rs`, what is measured in `scenario.rs`, how
-//! it is reported in `figure.rs`, what is demanded in `bound.rs`. It measures what users get: through the crate `qwerq`.
+//! This file has the flags and the order of things. What the machine can do is in `machine.rs`,
+//! what is measured in `scenario.rs`, how it is reported in `figure.rs`, what is demanded in
+//! `bound.rs`. It measures what users get: through the crate `qwerq`.
 
 // `output` keeps text from clients from acting on the terminal, and `println!` would bypass it.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
@@ -80,7 +81,8 @@ Examples:
 /// The flags of the command.
 #[derive(Debug, Args)]
 pub struct BenchArgs {
-    /// What to measure; can be repeated [default: all but bare-log, sizes, stalls, records and find]
+    /// What to measure; can be repeated [default: all but bare-log, sizes, stalls, records and
+    /// find]
     #[arg(long, value_enum)]
     scenario: Vec<Scenario>,
     /// Bytes of a message's payload
@@ -101,13 +103,15 @@ pub struct BenchArgs {
     /// Number of different ordering keys; 0 is none
     #[arg(long, value_name = "N", default_value_t = 0)]
     keys: usize,
-    /// Messages per second; latency counts from the time at which each was due [default: as fast as possible]
+    /// Messages per second; latency counts from the time at which each was due [default: as fast as
+    /// possible]
     #[arg(long, value_name = "N", value_parser = setting::count::<u32>)]
     rate: Option<u32>,
     /// How long each scenario sends
     #[arg(long, value_name = "DURATION", default_value = "3s", value_parser = duration::parse)]
     duration: Duration,
-    /// Send this number of messages instead of sending for a time. For stalls, fairness, lanes and memory: the backlog, for find: the records; everything else is in proportion
+    /// Send this number of messages instead of sending for a time. For stalls, fairness, lanes and
+    /// memory: the backlog, for find: the records; everything else is in proportion
     #[arg(long, value_name = "N", conflicts_with = "duration", value_parser = setting::count::<u64>)]
     messages: Option<u64>,
     /// Only with a contract
@@ -119,11 +123,13 @@ pub struct BenchArgs {
     /// Durability of the broker that the bench starts
     #[arg(long, value_name = "MODE", default_value = "fsync", value_parser = ["fsync", "interval", "none"])]
     durability: String,
-    /// Make each sync this much longer, as on a slower disk; the broker then runs inside this process
+    /// Make each sync this much longer, as on a slower disk; the broker then runs inside this
+    /// process
     #[arg(long, value_name = "DURATION", default_value = "0", hide_default_value = true, value_parser = duration::parse)]
     #[arg(conflicts_with_all = ["broker", "compare"])]
     disk_delay: Duration,
-    /// Folder for data directories, on the disk that you want to measure [default: the system's folder for temporary files]
+    /// Folder for data directories, on the disk that you want to measure [default: the system's
+    /// folder for temporary files]
     #[arg(long, value_name = "DIR")]
     dir: Option<PathBuf>,
     /// Print one JSON object per figure and line
@@ -144,7 +150,8 @@ pub struct BenchArgs {
     /// Token of that broker
     #[arg(long, value_name = "TOKEN", env = "QWERQ_AUTH_TOKEN", hide_env_values = true)]
     auth_token: Option<Secret>,
-    /// PEM file with the only authority that is trusted to sign that broker's certificate, instead of the system's [env: QWERQ_TLS_CA]
+    /// PEM file with the only authority that is trusted to sign that broker's certificate, instead
+    /// of the system's [env: QWERQ_TLS_CA]
     #[arg(long, value_name = "FILE")]
     tls_ca: Option<PathBuf>,
 }
@@ -166,8 +173,15 @@ pub fn run(args: BenchArgs, server: Server) -> Result<(), Failure> {
 }
 
 fn prepare(args: &BenchArgs, server: Server) -> Result<Bench, Failure> {
-    if let Some(scenario) = args.scenario.iter().find(|scenario| !args.disk_delay.is_zero() && scenario.needs_a_process()) {
-        let text = format!("--disk-delay does not measure {}: its broker must be a process of its own", name(*scenario));
+    if let Some(scenario) = args
+        .scenario
+        .iter()
+        .find(|scenario| !args.disk_delay.is_zero() && scenario.needs_a_process())
+    {
+        let text = format!(
+            "--disk-delay does not measure {}: its broker must be a process of its own",
+            name(*scenario)
+        );
         return Err(Failure::usage(text));
     }
     // Scripts that ask for JSON may treat any output on stderr as a problem.
@@ -181,13 +195,21 @@ fn prepare(args: &BenchArgs, server: Server) -> Result<Bench, Failure> {
     }
     let directory = args.dir.clone().unwrap_or_else(std::env::temp_dir);
     warn_if_in_memory(&directory);
-    let binary = std::env::current_exe().map_err(|error| Failure::failed(format!("cannot find this binary: {error}")))?;
+    let binary = std::env::current_exe()
+        .map_err(|error| Failure::failed(format!("cannot find this binary: {error}")))?;
     let until = match args.messages {
         Some(messages) => Until::Messages(messages),
         None => Until::Elapsed(args.duration),
     };
     Ok(Bench {
-        launch: Launch { binary, server, cores, directory, durability: args.durability.clone(), disk_delay: args.disk_delay },
+        launch: Launch {
+            binary,
+            server,
+            cores,
+            directory,
+            durability: args.durability.clone(),
+            disk_delay: args.disk_delay,
+        },
         given: args.broker.clone().map(|address| Target {
             address,
             http_address: None,
@@ -214,12 +236,17 @@ fn prepare(args: &BenchArgs, server: Server) -> Result<Bench, Failure> {
     })
 }
 
-/// The machine is measured before each scenario and after the last, since others may use it too; its medians count.
+/// The machine is measured before each scenario and after the last, since others may use it too;
+/// its medians count.
 fn measure(args: &BenchArgs, bench: &Bench, figures: &mut Figures) -> Result<(), Failure> {
     let progress = progress::spinner("{spinner} measuring {msg} ({elapsed})");
     bench.launch.cores.take_the_benchs();
-    let mut probe =
-        machine::Probe::new(&bench.launch.directory, bench.load.payload_bytes, bench.launch.disk_delay).map_err(machine_failure)?;
+    let mut probe = machine::Probe::new(
+        &bench.launch.directory,
+        bench.load.payload_bytes,
+        bench.launch.disk_delay,
+    )
+    .map_err(machine_failure)?;
     broker::block_on(async {
         // A scenario that is dropped ends its broker and removes its directory.
         tokio::select! {
@@ -254,19 +281,28 @@ async fn measure_all(
     measure_machine(probe, bench, figures).map_err(machine_failure)
 }
 
-/// What was asked for; a broker that runs already cannot be killed, its memory is not ours to read, where its HTTP is is not known,
-/// thousands of queues are not ours to make, and a cluster is started for itself.
+/// What was asked for; a broker that runs already cannot be killed, its memory is not ours to read,
+/// where its HTTP is is not known, thousands of queues are not ours to make, and a cluster is
+/// started for itself.
 fn scenarios(args: &BenchArgs) -> Vec<Scenario> {
     let all = match args.compare {
         Some(_) => vec![Scenario::Publish],
-        None => Scenario::value_variants().iter().copied().filter(|scenario| !scenario.is_special()).collect(),
+        None => Scenario::value_variants()
+            .iter()
+            .copied()
+            .filter(|scenario| !scenario.is_special())
+            .collect(),
     };
     let chosen = if args.scenario.is_empty() { all } else { args.scenario.clone() };
     let is_process = args.broker.is_none() && args.disk_delay.is_zero();
     chosen.into_iter().filter(|scenario| is_process || !scenario.needs_a_process()).collect()
 }
 
-fn measure_machine(probe: &mut machine::Probe, bench: &Bench, figures: &mut Figures) -> io::Result<()> {
+fn measure_machine(
+    probe: &mut machine::Probe,
+    bench: &Bench,
+    figures: &mut Figures,
+) -> io::Result<()> {
     for batch in machine::BATCHES {
         // Where the broker's journal writes from: cores differ in how soon they hear of the disk.
         let appends = bench.launch.cores.on_the_brokers(|| probe.appends(batch, MACHINE_TIME))?;
@@ -280,7 +316,11 @@ fn measure_machine(probe: &mut machine::Probe, bench: &Bench, figures: &mut Figu
 }
 
 /// With `--rate`: what a broker could reach that only writes and syncs.
-fn measure_machine_at_rate(probe: &mut machine::Probe, bench: &Bench, figures: &mut Figures) -> io::Result<()> {
+fn measure_machine_at_rate(
+    probe: &mut machine::Probe,
+    bench: &Bench,
+    figures: &mut Figures,
+) -> io::Result<()> {
     if bench.load.rate.is_some() {
         let pace = Load { connections: 1, ..bench.load.clone() }.pace();
         let latency = bench.launch.cores.on_the_brokers(|| probe.appends_when_due(pace))?;
@@ -322,7 +362,9 @@ fn warn_if_in_memory(directory: &Path) {
     let in_memory = rustix::fs::statfs(directory).is_ok_and(|status| status.f_type == TMPFS_MAGIC);
     if in_memory {
         let shown = directory.display();
-        output::note(format!("{shown} is in memory: syncs cost nothing there; name a disk by --dir"));
+        output::note(format!(
+            "{shown} is in memory: syncs cost nothing there; name a disk by --dir"
+        ));
     }
 }
 

@@ -82,7 +82,8 @@ impl Sample {
     /// A payload of `bytes` bytes, or of a few less or more where no order takes exactly as many.
     pub(crate) fn new(bytes: usize) -> Result<Sample, Failure> {
         let compiled = compile(PROTO)?;
-        let contract = JsonContract::new(&compiled, MESSAGE_TYPE).map_err(|why| cannot_compile(&why))?;
+        let contract =
+            JsonContract::new(&compiled, MESSAGE_TYPE).map_err(|why| cannot_compile(&why))?;
         let encode = |order: &str| contract.encode(order).map_err(|why| cannot_compile(&why));
         let order = match encode(&order(0))?.len() <= bytes {
             true => order,
@@ -92,7 +93,11 @@ impl Sample {
         loop {
             let payload = encode(&order(note))?;
             if payload.len() <= bytes || note == 0 {
-                return Ok(Sample { descriptor_set: compiled, payload: payload.into(), rules: None });
+                return Ok(Sample {
+                    descriptor_set: compiled,
+                    payload: payload.into(),
+                    rules: None,
+                });
             }
             note -= (payload.len() - bytes).min(note);
         }
@@ -100,7 +105,11 @@ impl Sample {
 
     /// The same payload for queues that enforce five value rules.
     pub(crate) fn with_rules(&self) -> Result<Sample, Failure> {
-        Ok(Sample { descriptor_set: compile(PROTO_WITH_RULES)?, payload: self.payload.clone(), rules: Some("enforce") })
+        Ok(Sample {
+            descriptor_set: compile(PROTO_WITH_RULES)?,
+            payload: self.payload.clone(),
+            rules: Some("enforce"),
+        })
     }
 
     pub(crate) fn message(&self) -> Message {
@@ -124,7 +133,9 @@ impl Sample {
 
 fn order(note: usize) -> String {
     let note = "x".repeat(note);
-    format!(r#"{{"id":"o-0000000001","customer":"c-4711","quantity":"2","price":9.99,"createdAt":"1796125683","note":"{note}"}}"#)
+    format!(
+        r#"{{"id":"o-0000000001","customer":"c-4711","quantity":"2","price":9.99,"createdAt":"1796125683","note":"{note}"}}"#
+    )
 }
 
 /// An order with a note and nothing else, for payloads that have no room for more.
@@ -137,7 +148,8 @@ fn compile(text: &str) -> Result<Vec<u8>, Failure> {
     let directory = tempfile::tempdir().map_err(|error| cannot_compile(&error))?;
     let path = directory.path().join("bench.proto");
     std::fs::write(&path, text).map_err(|error| cannot_compile(&error))?;
-    let compiled = qwerq_codegen::compile::compile(&path, &[]).map_err(|error| cannot_compile(&error))?;
+    let compiled =
+        qwerq_codegen::compile::compile(&path, &[]).map_err(|error| cannot_compile(&error))?;
     Ok(compiled.descriptor_set)
 }
 
@@ -152,7 +164,12 @@ impl Load {
     }
 
     /// Fresh queues, with the sample's contract if `contract`.
-    pub(crate) async fn prepare(&self, target: &Target, sample: &Sample, contract: bool) -> Result<(), Failure> {
+    pub(crate) async fn prepare(
+        &self,
+        target: &Target,
+        sample: &Sample,
+        contract: bool,
+    ) -> Result<(), Failure> {
         let client = target.connect(1).await?;
         for queue in self.queue_names() {
             target.fresh_queue(&client, &queue).await?;
@@ -210,7 +227,8 @@ pub(crate) struct Pace {
 }
 
 impl Pace {
-    /// Waits until at least one message is due and returns how many are, at most `max`; 0: the run is over. Counts them as sent.
+    /// Waits until at least one message is due and returns how many are, at most `max`; 0: the run
+    /// is over. Counts them as sent.
     pub(crate) async fn due(&mut self, max: u64) -> u64 {
         loop {
             if let Some(count) = self.take_due(max) {
@@ -221,7 +239,9 @@ impl Pace {
             if time.is_zero() {
                 yield_now().await;
             } else {
-                spawn_blocking(move || std::thread::sleep(time)).await.expect("a sleep does not panic");
+                spawn_blocking(move || std::thread::sleep(time))
+                    .await
+                    .expect("a sleep does not panic");
             }
         }
     }
@@ -255,12 +275,18 @@ impl Pace {
         (due > 0 || left == 0).then_some(count)
     }
 
-    /// The time until the next message, or a part of it. A bench that spins instead of sleeping uses up the CPU quota of a container or a
-    /// virtual machine, and then measures the pauses that follow.
+    /// The time until the next message, or a part of it. A bench that spins instead of sleeping
+    /// uses up the CPU quota of a container or a virtual machine, and then measures the pauses that
+    /// follow.
     fn sleep_time(&self) -> Duration {
-        /// A sleep may end so much too late. Where messages are far apart, the bench spins for this last part.
+        /// A sleep may end so much too late. Where messages are far apart, the bench spins for this
+        /// last part.
         const LATE: Duration = Duration::from_micros(200);
-        let spin = if self.interval.is_some_and(|interval| interval >= LATE * 5) { LATE } else { Duration::ZERO };
+        let spin = if self.interval.is_some_and(|interval| interval >= LATE * 5) {
+            LATE
+        } else {
+            Duration::ZERO
+        };
         self.due_at(self.sent).saturating_duration_since(Instant::now() + spin)
     }
 

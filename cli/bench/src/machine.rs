@@ -1,7 +1,8 @@
-//! What the machine itself can do, measured in the same run as the broker: appends with fdatasync, and a bare TCP ping-pong.
+//! What the machine itself can do, measured in the same run as the broker: appends with fdatasync,
+//! and a bare TCP ping-pong.
 //!
-//! The appends go over a file that was written before, as the journal's recycled segments were: extending a file costs the file
-//! system a second flush. Nothing here knows the broker.
+//! The appends go over a file that was written before, as the journal's recycled segments were:
+//! extending a file costs the file system a second flush. Nothing here knows the broker.
 
 use std::io::{self, Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -46,7 +47,11 @@ pub(crate) struct Probe {
 
 impl Probe {
     /// Makes the file in `directory`, which should be on the broker's disk.
-    pub(crate) fn new(directory: &Path, payload_bytes: usize, disk_delay: Duration) -> io::Result<Probe> {
+    pub(crate) fn new(
+        directory: &Path,
+        payload_bytes: usize,
+        disk_delay: Duration,
+    ) -> io::Result<Probe> {
         let file = tempfile::Builder::new().prefix("qwerq-bench-probe-").tempfile_in(directory)?;
         let block = vec![0x5a; 1 << 20];
         for offset in (0..FILE_BYTES).step_by(block.len()) {
@@ -76,14 +81,18 @@ impl Probe {
         Ok(Appends { batch, per_second: messages / (last - started).as_secs_f64(), latency })
     }
 
-    /// Appends messages when they are due, all that wait with one write and one sync. Gives the time from due to synced of each.
+    /// Appends messages when they are due, all that wait with one write and one sync. Gives the
+    /// time from due to synced of each.
     pub(crate) fn appends_when_due(&mut self, mut pace: Pace) -> io::Result<Latency> {
         let max = (LARGE_BYTES / self.payload_bytes).max(1);
         let (block, mut latency) = (vec![0x5a; max * self.payload_bytes], Latency::new());
         while let count @ 1.. = pace.due_blocking(max as u64) {
-            self.append(&block[..usize::try_from(count).expect("at most `max`") * self.payload_bytes])?;
+            self.append(
+                &block[..usize::try_from(count).expect("at most `max`") * self.payload_bytes],
+            )?;
             let synced = Instant::now();
-            (pace.sent - count..pace.sent).for_each(|n| latency.record(synced.saturating_duration_since(pace.due_at(n))));
+            (pace.sent - count..pace.sent)
+                .for_each(|n| latency.record(synced.saturating_duration_since(pace.due_at(n))));
         }
         Ok(latency)
     }
@@ -104,7 +113,11 @@ impl Probe {
 }
 
 /// Bytes a second that the disk takes in large appends, each with its sync.
-pub(crate) fn sequential_write(directory: &Path, disk_delay: Duration, time: Duration) -> io::Result<f64> {
+pub(crate) fn sequential_write(
+    directory: &Path,
+    disk_delay: Duration,
+    time: Duration,
+) -> io::Result<f64> {
     let appends = Probe::new(directory, LARGE_BYTES, disk_delay)?.appends(1, time)?;
     Ok(appends.per_second * LARGE_BYTES as f64)
 }

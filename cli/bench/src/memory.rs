@@ -1,4 +1,5 @@
-//! Memory and disk: idle, with messages queued, and how soon the broker is back after a kill with them.
+//! Memory and disk: idle, with messages queued, and how soon the broker is back after a kill with
+//! them.
 
 use std::time::Duration;
 
@@ -24,12 +25,23 @@ pub(crate) struct Memory {
 }
 
 /// Fills one queue with `messages` messages on a broker of its own.
-pub(crate) async fn run(launch: &Launch, load: &Load, sample: &Sample, messages: u64) -> Result<Memory, Failure> {
+pub(crate) async fn run(
+    launch: &Launch,
+    load: &Load,
+    sample: &Sample,
+    messages: u64,
+) -> Result<Memory, Failure> {
     let mut broker = BrokerProcess::start(launch)?;
     let idle = broker.memory_bytes("VmRSS")?;
     let empty_files = broker.file_bytes()?;
     let target = Target::of(&broker);
-    let load = Load { queues: 1, connections: 1, rate: None, until: Until::Messages(messages), ..load.clone() };
+    let load = Load {
+        queues: 1,
+        connections: 1,
+        rate: None,
+        until: Until::Messages(messages),
+        ..load.clone()
+    };
     load.prepare(&target, sample, true).await?;
     let client = target.connect(load.window).await?;
     publish::publish(&[client], &load, sample).await?;
@@ -38,7 +50,9 @@ pub(crate) async fn run(launch: &Launch, load: &Load, sample: &Sample, messages:
     let ready_after_kill = broker.crash_and_restart()?;
     let queued = depth(&Target::of(&broker), &load.queue_names()[0]).await?;
     if queued != messages {
-        return Err(Failure::failed(format!("{messages} messages were acknowledged, {queued} are there after a kill and a restart")));
+        return Err(Failure::failed(format!(
+            "{messages} messages were acknowledged, {queued} are there after a kill and a restart"
+        )));
     }
     Ok(Memory { idle, empty_files, queued, queued_anonymous, queued_files, ready_after_kill })
 }

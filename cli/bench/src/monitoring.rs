@@ -1,5 +1,5 @@
-//! What it costs to be watched: throughput beside somebody who scrapes and somebody who follows the events, throughput beside an open
-//! dashboard, and a scrape of many queues.
+//! What it costs to be watched: throughput beside somebody who scrapes and somebody who follows the
+//! events, throughput beside an open dashboard, and a scrape of many queues.
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
@@ -22,10 +22,12 @@ const QUEUES: usize = 20_000;
 /// Scrapes that are measured.
 const SCRAPES: usize = 21;
 
-/// Between two scrapes of a [`Watcher`]: thirty times as often as usual, and twice in the shortest load.
+/// Between two scrapes of a [`Watcher`]: thirty times as often as usual, and twice in the shortest
+/// load.
 const SCRAPE_PAUSE: Duration = Duration::from_millis(500);
 
-/// Between two loads of the dashboard by a [`Watcher`]: far more often than people do, and once in the shortest load.
+/// Between two loads of the dashboard by a [`Watcher`]: far more often than people do, and once in
+/// the shortest load.
 const PAGE_PAUSE: Duration = Duration::from_millis(500);
 
 /// A page of metrics of many queues.
@@ -53,7 +55,8 @@ pub(crate) async fn scrapes(launch: &Launch) -> Result<Scrapes, Failure> {
 }
 
 fn scrape(address: &str) -> Result<usize, Failure> {
-    let answer = http::get(address, "/metrics").map_err(|error| Failure::failed(format!("no metrics from http://{address}: {error}")))?;
+    let answer = http::get(address, "/metrics")
+        .map_err(|error| Failure::failed(format!("no metrics from http://{address}: {error}")))?;
     match answer.status {
         200 => Ok(answer.body.len()),
         status => Err(Failure::failed(format!("http://{address}/metrics says {status}"))),
@@ -65,7 +68,8 @@ fn scrape(address: &str) -> Result<usize, Failure> {
 pub(crate) enum Eye {
     /// A scraper of /metrics, and a program that follows all events.
     Metrics,
-    /// A browser on the dashboard's overview: it loads the page again and again, and follows the events of the queues that it shows.
+    /// A browser on the dashboard's overview: it loads the page again and again, and follows the
+    /// events of the queues that it shows.
     Dashboard,
 }
 
@@ -78,8 +82,11 @@ pub(crate) struct Watcher {
 impl Watcher {
     /// Watches the broker whose HTTP is there.
     pub(crate) fn start(address: &str, eye: Eye) -> Result<Watcher, Failure> {
-        // Once before anything is measured: an address that is wrong is said, and does not look like watching that costs nothing.
-        let events = follow(address).map_err(|error| Failure::failed(format!("no events from http://{address}: {error}")))?;
+        // Once before anything is measured: an address that is wrong is said, and does not look
+        // like watching that costs nothing.
+        let events = follow(address).map_err(|error| {
+            Failure::failed(format!("no events from http://{address}: {error}"))
+        })?;
         let stop = Arc::new(AtomicBool::new(false));
         let (stops, address) = ([Arc::clone(&stop), Arc::clone(&stop)], address.to_owned());
         let [first, second] = stops;
@@ -87,7 +94,8 @@ impl Watcher {
             Eye::Metrics => vec![
                 std::thread::spawn(move || {
                     while !first.load(Ordering::Relaxed) {
-                        // A scrape that fails costs the broker less; the run itself tells when it is gone.
+                        // A scrape that fails costs the broker less; the run itself tells when it
+                        // is gone.
                         let _ = scrape(&address);
                         std::thread::park_timeout(SCRAPE_PAUSE);
                     }
@@ -124,8 +132,10 @@ fn visit(address: &str, stop: &AtomicBool) -> std::io::Result<()> {
     let began = Instant::now();
     let page = http::get(address, "/").map_err(std::io::Error::other)?.body;
     let mut events = follow(address)?;
-    let queues: Vec<&str> = page.split("data-queue=\"").skip(1).filter_map(|rest| rest.split('"').next()).collect();
-    let watch = serde_json::json!({ "watch": { "top": 0, "queues": queues, "groups": [] } }).to_string();
+    let queues: Vec<&str> =
+        page.split("data-queue=\"").skip(1).filter_map(|rest| rest.split('"').next()).collect();
+    let watch =
+        serde_json::json!({ "watch": { "top": 0, "queues": queues, "groups": [] } }).to_string();
     events.write_all(&text_message(&watch))?;
     read_until(events, || began.elapsed() >= PAGE_PAUSE || stop.load(Ordering::Relaxed));
     Ok(())
@@ -143,12 +153,14 @@ fn read_until(mut events: TcpStream, is_over: impl Fn() -> bool) {
     }
 }
 
-/// Opens the stream of events; whoever listens need not speak WebSocket further than this, and [`text_message`].
+/// Opens the stream of events; whoever listens need not speak WebSocket further than this, and
+/// [`text_message`].
 fn follow(address: &str) -> std::io::Result<TcpStream> {
     let mut stream = TcpStream::connect(address)?;
     let handshake = format!(
-        "GET /api/v1/ws HTTP/1.1\r\nHost: {address}\r\nConnection: upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n\
-         Sec-WebSocket-Key: cXdlci1xIGJlbmNoIC0tLQ==\r\n\r\n"
+        "GET /api/v1/ws HTTP/1.1\r\nHost: {address}\r\nConnection: upgrade\r\nUpgrade: \
+         websocket\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Key: \
+         cXdlci1xIGJlbmNoIC0tLQ==\r\n\r\n"
     );
     stream.write_all(handshake.as_bytes())?;
     let mut status = [0; 12];
@@ -160,7 +172,8 @@ fn follow(address: &str) -> std::io::Result<TcpStream> {
     Ok(stream)
 }
 
-/// A client's text message: one frame of RFC 6455. Its mask is zero, which leaves the text as it is.
+/// A client's text message: one frame of RFC 6455. Its mask is zero, which leaves the text as it
+/// is.
 fn text_message(text: &str) -> Vec<u8> {
     const FINAL_TEXT: u8 = 0x81;
     const MASKED: u8 = 0x80;

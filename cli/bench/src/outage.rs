@@ -1,4 +1,5 @@
-//! A backlog after an outage: every message was nacked four times before its consumers could work again.
+//! A backlog after an outage: every message was nacked four times before its consumers could work
+//! again.
 //!
 //! The same backlog without an outage is drained beside it, so that the figure is a ratio.
 
@@ -37,8 +38,19 @@ impl Drains {
 }
 
 /// Fills a queue, drains it; fills it again, nacks everything four times, drains it.
-pub(crate) async fn run(target: &Target, load: &Load, sample: &Sample, contract: bool) -> Result<Drains, Failure> {
-    let load = Load { until: Until::Messages(MESSAGES), connections: 1, queues: 1, rate: None, ..load.clone() };
+pub(crate) async fn run(
+    target: &Target,
+    load: &Load,
+    sample: &Sample,
+    contract: bool,
+) -> Result<Drains, Failure> {
+    let load = Load {
+        until: Until::Messages(MESSAGES),
+        connections: 1,
+        queues: 1,
+        rate: None,
+        ..load.clone()
+    };
     load.prepare(target, sample, contract).await?;
     let queue = load.queue_names().remove(0);
     let client = target.connect(load.window).await?;
@@ -54,7 +66,8 @@ pub(crate) async fn run(target: &Target, load: &Load, sample: &Sample, contract:
     Ok(Drains { after_outage, fresh })
 }
 
-/// Nacks every message as often as it may be without becoming a dead letter, and leaves the last delivery of each to the next consumer.
+/// Nacks every message as often as it may be without becoming a dead letter, and leaves the last
+/// delivery of each to the next consumer.
 async fn fail(client: &Client, queue: &str) -> Result<(), Failure> {
     let all = u32::try_from(MESSAGES).expect("a few");
     let mut subscription = client.consume(queue, ConsumeOptions::new().prefetch(all)).await?;
@@ -79,7 +92,11 @@ async fn fail(client: &Client, queue: &str) -> Result<(), Failure> {
 }
 
 /// Acknowledges so many messages; gives the time that it took.
-pub(crate) async fn drain(client: &Client, queue: &str, messages: u64) -> Result<Duration, Failure> {
+pub(crate) async fn drain(
+    client: &Client,
+    queue: &str,
+    messages: u64,
+) -> Result<Duration, Failure> {
     let started = Instant::now();
     let mut subscription = client.consume(queue, ConsumeOptions::new().prefetch(PREFETCH)).await?;
     let mut left = messages;

@@ -1,4 +1,5 @@
-//! A against B in alternating pairs: noise that lasts longer than a pair hits both, and the median ignores what hits one.
+//! A against B in alternating pairs: noise that lasts longer than a pair hits both, and the median
+//! ignores what hits one.
 
 use std::time::Duration;
 

@@ -1,7 +1,9 @@
-//! The broker under test: a process of this binary (or an older one) on ports that it chooses and a directory of its own.
+//! The broker under test: a process of this binary (or an older one) on ports that it chooses and a
+//! directory of its own.
 //!
-//! It is killed and its directory removed when the value goes, however the bench ends. Nodes of a cluster have to know each other's ports
-//! before they start; they are started again if somebody takes one meanwhile.
+//! It is killed and its directory removed when the value goes, however the bench ends. Nodes of a
+//! cluster have to know each other's ports before they start; they are started again if somebody
+//! takes one meanwhile.
 
 use std::fs::{self, File};
 use std::io::Read;
@@ -28,17 +30,21 @@ pub(crate) struct Launch {
     /// Folder that the broker's directory is made in.
     pub(crate) directory: PathBuf,
     pub(crate) durability: String,
-    /// How much longer each sync takes than the disk needs. Unless it is zero, the broker runs inside this process (`inside.rs`).
+    /// How much longer each sync takes than the disk needs. Unless it is zero, the broker runs
+    /// inside this process (`inside.rs`).
     pub(crate) disk_delay: Duration,
 }
 
 impl Launch {
     /// An empty directory for a broker's data.
     pub(crate) fn data_directory(&self) -> Result<tempfile::TempDir, Failure> {
-        tempfile::Builder::new().prefix("qwerq-bench-").tempdir_in(&self.directory).map_err(|error| {
-            let directory = self.directory.display();
-            Failure::failed(format!("cannot make a data directory in {directory}: {error}")).next_step("name a writable one with --dir")
-        })
+        tempfile::Builder::new().prefix("qwerq-bench-").tempdir_in(&self.directory).map_err(
+            |error| {
+                let directory = self.directory.display();
+                Failure::failed(format!("cannot make a data directory in {directory}: {error}"))
+                    .next_step("name a writable one with --dir")
+            },
+        )
     }
 }
 
@@ -68,7 +74,10 @@ impl BrokerProcess {
     }
 
     /// The same with further flags of `serve`.
-    pub(crate) fn start_with(launch: &Launch, flags: Vec<String>) -> Result<BrokerProcess, Failure> {
+    pub(crate) fn start_with(
+        launch: &Launch,
+        flags: Vec<String>,
+    ) -> Result<BrokerProcess, Failure> {
         let mut broker = BrokerProcess::spawn(launch, flags)?;
         broker.wait_until_ready()?;
         Ok(broker)
@@ -80,7 +89,8 @@ impl BrokerProcess {
         Ok(BrokerProcess { launch: launch.clone(), child, addresses: None, data, flags })
     }
 
-    /// Starts three nodes of one cluster, of which the first leads, and waits until all of them vote.
+    /// Starts three nodes of one cluster, of which the first leads, and waits until all of them
+    /// vote.
     pub(crate) fn start_cluster(launch: &Launch) -> Result<Vec<BrokerProcess>, Failure> {
         const ATTEMPTS: usize = 5;
         for _ in 1..ATTEMPTS {
@@ -99,9 +109,14 @@ impl BrokerProcess {
         let ports = (0..NODES).map(|_| free_port()).collect::<Result<Vec<_>, _>>()?;
         for (at, port) in ports.iter().enumerate() {
             let id = at + 1;
-            let mut flags = vec![format!("--cluster-node-id={id}"), format!("--cluster-bind=127.0.0.1:{port}")];
+            let mut flags =
+                vec![format!("--cluster-node-id={id}"), format!("--cluster-bind=127.0.0.1:{port}")];
             if id == 1 {
-                let others = ports.iter().enumerate().skip(1).map(|(at, port)| format!("{}=127.0.0.1:{port}", at + 1));
+                let others = ports
+                    .iter()
+                    .enumerate()
+                    .skip(1)
+                    .map(|(at, port)| format!("{}=127.0.0.1:{port}", at + 1));
                 flags.push("--cluster-bootstrap".to_owned());
                 flags.push(format!("--cluster-peers={}", others.collect::<Vec<_>>().join(",")));
             }
@@ -112,19 +127,24 @@ impl BrokerProcess {
             for node in nodes.iter_mut() {
                 node.look()?;
             }
-            let status = nodes[0].addresses.as_ref().map(|first| http::get(&first.http, "/api/v1/cluster"));
-            if status.is_some_and(|status| status.is_ok_and(|status| voters(&status.body) == NODES)) {
+            let status =
+                nodes[0].addresses.as_ref().map(|first| http::get(&first.http, "/api/v1/cluster"));
+            if status.is_some_and(|status| status.is_ok_and(|status| voters(&status.body) == NODES))
+            {
                 break;
             }
             if started.elapsed() > START_TIMEOUT {
-                return Err(nodes[0].why_not("the nodes did not form a cluster within a minute".into()));
+                return Err(
+                    nodes[0].why_not("the nodes did not form a cluster within a minute".into())
+                );
             }
             std::thread::sleep(Duration::from_millis(20));
         }
         nodes.iter_mut().try_for_each(BrokerProcess::wait_until_ready)
     }
 
-    /// Ends the process as a crash would and starts it again on the same directory, with other ports; returns the time from start to ready.
+    /// Ends the process as a crash would and starts it again on the same directory, with other
+    /// ports; returns the time from start to ready.
     pub(crate) fn crash_and_restart(&mut self) -> Result<Duration, Failure> {
         self.kill();
         let started = Instant::now();
@@ -152,26 +172,33 @@ impl BrokerProcess {
 
     /// `127.0.0.1:port` of the SQS port.
     pub(crate) fn sqs_address(&self) -> String {
-        self.addresses.as_ref().and_then(|ready| ready.sqs.clone()).expect("it is ready, and has been started with --sqs-port")
+        self.addresses
+            .as_ref()
+            .and_then(|ready| ready.sqs.clone())
+            .expect("it is ready, and has been started with --sqs-port")
     }
 
     /// A line of /proc/PID/status in bytes, such as `VmRSS` or `RssAnon`.
     pub(crate) fn memory_bytes(&self, name: &str) -> Result<u64, Failure> {
         let path = format!("/proc/{}/status", self.child.id());
-        let text = fs::read_to_string(&path).map_err(|error| Failure::failed(format!("cannot read {path}: {error}")))?;
+        let text = fs::read_to_string(&path)
+            .map_err(|error| Failure::failed(format!("cannot read {path}: {error}")))?;
         status_bytes(&text, name).ok_or_else(|| Failure::failed(format!("{path} has no {name}")))
     }
 
     /// Bytes that the files of the data directory take on disk.
     pub(crate) fn file_bytes(&self) -> Result<u64, Failure> {
-        disk_bytes(self.data.path()).map_err(|error| Failure::failed(format!("cannot read the data directory: {error}")))
+        disk_bytes(self.data.path())
+            .map_err(|error| Failure::failed(format!("cannot read the data directory: {error}")))
     }
 
     fn wait_until_ready(&mut self) -> Result<(), Failure> {
         let started = Instant::now();
         loop {
             self.look()?;
-            let is_ready = |ready: &Addresses| http::get(&ready.http, "/readyz").is_ok_and(|answer| answer.status == 200);
+            let is_ready = |ready: &Addresses| {
+                http::get(&ready.http, "/readyz").is_ok_and(|answer| answer.status == 200)
+            };
             if self.addresses.as_ref().is_some_and(is_ready) {
                 return Ok(());
             }
@@ -188,7 +215,9 @@ impl BrokerProcess {
             return Err(self.why_not(format!("the broker ended with {status}")));
         }
         if self.addresses.is_none() {
-            self.addresses = fs::read_to_string(ready_file(self.data.path())).ok().and_then(|text| addresses(&text));
+            self.addresses = fs::read_to_string(ready_file(self.data.path()))
+                .ok()
+                .and_then(|text| addresses(&text));
         }
         Ok(())
     }
@@ -235,7 +264,8 @@ fn ready_file(data: &Path) -> PathBuf {
     data.with_extension("ready")
 }
 
-/// The addresses in `qwer-q 0.1.0 is ready: broker HOST:PORT, http HOST:PORT`, once the line is whole.
+/// The addresses in `qwer-q 0.1.0 is ready: broker HOST:PORT, http HOST:PORT`, once the line is
+/// whole.
 fn addresses(ready: &str) -> Option<Addresses> {
     let line = ready.lines().next().filter(|_| ready.contains('\n'))?;
     let after = |word: &str| line.split_once(word)?.1.split([',', ' ']).next().map(str::to_owned);
@@ -287,7 +317,8 @@ fn status_bytes(text: &str, name: &str) -> Option<u64> {
     Some(kib * 1024)
 }
 
-/// Blocks in use, not lengths: a sparse map of 1 TiB takes what was written to it. The reserve file has no data.
+/// Blocks in use, not lengths: a sparse map of 1 TiB takes what was written to it. The reserve file
+/// has no data.
 fn disk_bytes(directory: &Path) -> std::io::Result<u64> {
     use std::os::unix::fs::MetadataExt;
     let mut bytes = 0;
@@ -309,7 +340,11 @@ mod tests {
 
     #[test]
     fn a_broker_says_its_addresses_when_it_is_ready() {
-        let both = Addresses { broker: "127.0.0.1:4000".to_owned(), http: "127.0.0.1:4001".to_owned(), sqs: None };
+        let both = Addresses {
+            broker: "127.0.0.1:4000".to_owned(),
+            http: "127.0.0.1:4001".to_owned(),
+            sqs: None,
+        };
         let line = "qwer-q 0.1.0 is ready: broker 127.0.0.1:4000, http 127.0.0.1:4001";
         assert_eq!(addresses(&format!("{line}\n")), Some(both.clone()));
         assert_eq!(addresses(&format!("{line}, node 1\n")), Some(both));

@@ -1,4 +1,5 @@
-//! Publishing as fast as the window allows, or at a rate; every message is acknowledged durably before it counts.
+//! Publishing as fast as the window allows, or at a rate; every message is acknowledged durably
+//! before it counts.
 
 use std::time::{Duration, Instant};
 
@@ -20,7 +21,8 @@ const WARM_UP: Duration = Duration::from_millis(700);
 pub(crate) struct Publishes {
     pub(crate) messages: u64,
     pub(crate) elapsed: Duration,
-    /// From due to acknowledged. With a rate every message counts, without one the first of each chunk.
+    /// From due to acknowledged. With a rate every message counts, without one the first of each
+    /// chunk.
     pub(crate) latency: Latency,
     /// Messages in one durable commit, if the broker counts commits.
     pub(crate) mean_batch: Option<f64>,
@@ -33,7 +35,12 @@ impl Publishes {
 }
 
 /// Publishes to fresh queues, which are removed afterwards.
-pub(crate) async fn run(target: &Target, load: &Load, sample: &Sample, contract: bool) -> Result<Publishes, Failure> {
+pub(crate) async fn run(
+    target: &Target,
+    load: &Load,
+    sample: &Sample,
+    contract: bool,
+) -> Result<Publishes, Failure> {
     load.prepare(target, sample, contract).await?;
     let mut clients = Vec::new();
     for _ in 0..load.connections {
@@ -51,14 +58,25 @@ pub(crate) async fn run(target: &Target, load: &Load, sample: &Sample, contract:
     Ok(Publishes { elapsed, mean_batch, ..outcome })
 }
 
-/// Publishes for a moment what is then deleted, so that the journal runs over recycled segments, as it does in use.
+/// Publishes for a moment what is then deleted, so that the journal runs over recycled segments, as
+/// it does in use.
 pub(crate) async fn warm_up(target: &Target, load: &Load, sample: &Sample) -> Result<(), Failure> {
-    let load = Load { queues: 1, connections: 1, rate: None, until: Until::Elapsed(WARM_UP), ..load.clone() };
+    let load = Load {
+        queues: 1,
+        connections: 1,
+        rate: None,
+        until: Until::Elapsed(WARM_UP),
+        ..load.clone()
+    };
     run(target, &load, sample, false).await.map(drop)
 }
 
 /// Publishes over all clients at once until the load says stop and every message is acknowledged.
-pub(crate) async fn publish(clients: &[Client], load: &Load, sample: &Sample) -> Result<Publishes, Failure> {
+pub(crate) async fn publish(
+    clients: &[Client],
+    load: &Load,
+    sample: &Sample,
+) -> Result<Publishes, Failure> {
     let (sender, submitted) = mpsc::unbounded_channel();
     let queues = load.queue_names();
     let mut connections = tokio::task::JoinSet::new();
@@ -74,7 +92,8 @@ pub(crate) async fn publish(clients: &[Client], load: &Load, sample: &Sample) ->
                     return Ok(());
                 }
                 let (due, interval) = (pace.due_at(first), pace.interval());
-                let messages: Vec<_> = (first..first + count).map(|n| load.message(&sample, n)).collect();
+                let messages: Vec<_> =
+                    (first..first + count).map(|n| load.message(&sample, n)).collect();
                 let receipt = publisher.submit_many(messages).await;
                 if sender.send(Submitted { due, interval, receipt }).is_err() {
                     // The collector has met an error, which it reports.
@@ -86,7 +105,8 @@ pub(crate) async fn publish(clients: &[Client], load: &Load, sample: &Sample) ->
     drop(sender);
     let collected = collect(submitted).await;
     while let Some(ended) = connections.join_next().await {
-        let ended: Result<(), qwerq::Error> = ended.map_err(|error| Failure::failed(error.to_string()))?;
+        let ended: Result<(), qwerq::Error> =
+            ended.map_err(|error| Failure::failed(error.to_string()))?;
         ended?;
     }
     let (messages, latency) = collected?;
@@ -103,7 +123,9 @@ struct Submitted {
 }
 
 /// Waits for every receipt; one refusal ends the run, since it would be measuring refusals.
-async fn collect(mut submitted: mpsc::UnboundedReceiver<Submitted>) -> Result<(u64, Latency), Failure> {
+async fn collect(
+    mut submitted: mpsc::UnboundedReceiver<Submitted>,
+) -> Result<(u64, Latency), Failure> {
     let (mut messages, mut latency) = (0, Latency::new());
     while let Some(Submitted { due, interval, receipt }) = submitted.recv().await {
         let mut count = 0;
@@ -114,7 +136,9 @@ async fn collect(mut submitted: mpsc::UnboundedReceiver<Submitted>) -> Result<(u
         messages += u64::from(count);
         let acknowledged = Instant::now();
         match interval {
-            Some(interval) => (0..count).for_each(|n| latency.record(acknowledged.saturating_duration_since(due + interval * n))),
+            Some(interval) => (0..count).for_each(|n| {
+                latency.record(acknowledged.saturating_duration_since(due + interval * n))
+            }),
             None => latency.record(acknowledged.saturating_duration_since(due)),
         }
     }

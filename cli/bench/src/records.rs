@@ -16,7 +16,8 @@ use qwerq_cli_support::failure::Failure;
 /// Records of the scenario `find`.
 const RECORDS: u64 = 5_000_000;
 
-/// Messages that it publishes before it acknowledges them. A small backlog leaves little memory behind.
+/// Messages that it publishes before it acknowledges them. A small backlog leaves little memory
+/// behind.
 const BACKLOG: u64 = 50_000;
 
 /// Searches of each kind.
@@ -27,18 +28,27 @@ const SOUGHT: &str = "4711";
 
 /// The options that keep every record of a run.
 pub(crate) fn options() -> QueueOptions {
-    QueueOptions { keep_finished_ms: Some(86_400_000), keep_finished_bytes: Some(1 << 50), ..QueueOptions::default() }
+    QueueOptions {
+        keep_finished_ms: Some(86_400_000),
+        keep_finished_bytes: Some(1 << 50),
+        ..QueueOptions::default()
+    }
 }
 
 impl Bench {
-    /// The scenario `records`: round trips with records against those without, in alternating pairs.
+    /// The scenario `records`: round trips with records against those without, in alternating
+    /// pairs.
     pub(crate) async fn records(&self, figures: &mut Figures) -> Result<(), Failure> {
-        let (broker, contract) = (self.broker(&self.launch.durability).await?, self.contracts.contains(&true));
+        let (broker, contract) =
+            (self.broker(&self.launch.durability).await?, self.contracts.contains(&true));
         for pair in 0..pairs::PAIRS {
             let mut rates = [0.0; 2];
             for keeps_records in pairs::order(pair, [false, true]) {
                 let load = Load { keeps_records, ..pairs::short(&self.load) };
-                rates[usize::from(keeps_records)] = round_trip::run(&broker.target, &load, &self.sample, contract).await?.per_second();
+                rates[usize::from(keeps_records)] =
+                    round_trip::run(&broker.target, &load, &self.sample, contract)
+                        .await?
+                        .per_second();
             }
             figures.add("records.round_trip.per_s", rates[1], "msg/s");
             figures.add("records.round_trip_over_none", rates[1] / rates[0], "x");
@@ -46,17 +56,30 @@ impl Bench {
         Ok(())
     }
 
-    /// The scenario `find`. The memory of a record is what the second half of them adds to a broker that has just started.
+    /// The scenario `find`. The memory of a record is what the second half of them adds to a broker
+    /// that has just started.
     pub(crate) async fn find(&self, figures: &mut Figures) -> Result<(), Failure> {
         let (half, is_full) = match self.load.until {
             Until::Elapsed(_) => (RECORDS / 2, true),
             Until::Messages(records) => (records.div_ceil(2), false),
         };
-        let load = Load { queues: 1, connections: 1, keys: 0, rate: None, keeps_records: true, ..self.load.clone() };
-        let (mut broker, queue) = (BrokerProcess::start(&self.launch)?, load.queue_names().remove(0));
+        let load = Load {
+            queues: 1,
+            connections: 1,
+            keys: 0,
+            rate: None,
+            keeps_records: true,
+            ..self.load.clone()
+        };
+        let (mut broker, queue) =
+            (BrokerProcess::start(&self.launch)?, load.queue_names().remove(0));
         load.prepare(&Target::of(&broker), &self.sample, true).await?;
         let client = Target::of(&broker).connect(1).await?;
-        let id = client.publish(&queue, self.sample.message().ordering_key(SOUGHT)).await?.id.to_string();
+        let id = client
+            .publish(&queue, self.sample.message().ordering_key(SOUGHT))
+            .await?
+            .id
+            .to_string();
         outage::drain(&client, &queue, 1).await?;
         client.close().await?;
         let mut anonymous = [None; 2];
@@ -69,17 +92,28 @@ impl Bench {
             *bytes = broker.memory_bytes("RssAnon").ok();
         }
         let client = Target::of(&broker).connect(1).await?;
-        let (kept, ended) = (client.queue_info(&queue).await?.records.map_or(0, |records| records.count), 2 * half + 1);
+        let (kept, ended) = (
+            client.queue_info(&queue).await?.records.map_or(0, |records| records.count),
+            2 * half + 1,
+        );
         if kept != ended {
-            return Err(Failure::failed(format!("{ended} messages were acknowledged, and {kept} records are there after a kill")));
+            return Err(Failure::failed(format!(
+                "{ended} messages were acknowledged, and {kept} records are there after a kill"
+            )));
         }
         figures.add("find.records", kept as f64, "msg");
         if let [Some(first), Some(both)] = anonymous {
             figures.add("find.record_bytes", (both as f64 - first as f64) / half as f64, "B");
         }
-        for (name, value, hits) in [("by_id", id.as_str(), 1), ("by_value", SOUGHT, 1), ("nothing", "4712", 0)] {
+        for (name, value, hits) in
+            [("by_id", id.as_str(), 1), ("by_value", SOUGHT, 1), ("nothing", "4712", 0)]
+        {
             for _ in 0..SEARCHES {
-                figures.add(format!("find.{name}_ms"), search_ms(&client, &queue, value, hits).await?, "ms");
+                figures.add(
+                    format!("find.{name}_ms"),
+                    search_ms(&client, &queue, value, hits).await?,
+                    "ms",
+                );
             }
         }
         Ok(client.close().await?)
@@ -91,8 +125,12 @@ impl Bench {
         let mut left = messages;
         while left > 0 {
             let backlog = left.min(BACKLOG);
-            publish::publish(std::slice::from_ref(&client), &Load { until: Until::Messages(backlog), ..load.clone() }, &self.sample)
-                .await?;
+            publish::publish(
+                std::slice::from_ref(&client),
+                &Load { until: Until::Messages(backlog), ..load.clone() },
+                &self.sample,
+            )
+            .await?;
             outage::drain(&client, &queue, backlog).await?;
             left -= backlog;
         }
@@ -103,9 +141,15 @@ impl Bench {
 /// How long one FIND takes. It must have so many hits.
 async fn search_ms(client: &Client, queue: &str, value: &str, hits: usize) -> Result<f64, Failure> {
     let started = Instant::now();
-    let found = client.find(&wire::Find { queue: queue.to_owned(), value: value.to_owned(), max: 0 }).await?.messages.len();
+    let found = client
+        .find(&wire::Find { queue: queue.to_owned(), value: value.to_owned(), max: 0 })
+        .await?
+        .messages
+        .len();
     if found != hits {
-        return Err(Failure::failed(format!("`find {value}` has found {found} messages instead of {hits}")));
+        return Err(Failure::failed(format!(
+            "`find {value}` has found {found} messages instead of {hits}"
+        )));
     }
     Ok(started.elapsed().as_secs_f64() * 1e3)
 }

@@ -1,4 +1,5 @@
-//! Publish, deliver and acknowledge, all at once: each lease is settled individually, and the last of each batch of acks is confirmed.
+//! Publish, deliver and acknowledge, all at once: each lease is settled individually, and the last
+//! of each batch of acks is confirmed.
 
 use std::time::{Duration, Instant};
 
@@ -26,8 +27,14 @@ impl RoundTrips {
     }
 }
 
-/// Publishes on some connections and consumes on as many others, until what was published has been acknowledged by every group.
-pub(crate) async fn run(target: &Target, load: &Load, sample: &Sample, contract: bool) -> Result<RoundTrips, Failure> {
+/// Publishes on some connections and consumes on as many others, until what was published has been
+/// acknowledged by every group.
+pub(crate) async fn run(
+    target: &Target,
+    load: &Load,
+    sample: &Sample,
+    contract: bool,
+) -> Result<RoundTrips, Failure> {
     load.prepare(target, sample, contract).await?;
     let mut publishers = Vec::new();
     for _ in 0..load.connections {
@@ -52,7 +59,8 @@ pub(crate) async fn run(target: &Target, load: &Load, sample: &Sample, contract:
         Ok::<u64, Failure>(published.messages)
     };
     let groups = u64::try_from(load.groups).expect("a flag's number");
-    let (messages, counted) = tokio::join!(publishing, count(settled, published, groups, &mut consumers));
+    let (messages, counted) =
+        tokio::join!(publishing, count(settled, published, groups, &mut consumers));
     let messages = messages?;
     counted?;
     let elapsed = started.elapsed();
@@ -64,7 +72,8 @@ pub(crate) async fn run(target: &Target, load: &Load, sample: &Sample, contract:
     Ok(RoundTrips { messages, elapsed })
 }
 
-/// Counts settled messages until every group has settled all that were published. A consumer that ends is an error: none should.
+/// Counts settled messages until every group has settled all that were published. A consumer that
+/// ends is an error: none should.
 async fn count(
     mut settled: mpsc::UnboundedReceiver<u64>,
     mut published: tokio::sync::oneshot::Receiver<u64>,
@@ -90,7 +99,12 @@ async fn count(
 }
 
 /// Acknowledges whatever comes and says how many when that is confirmed.
-async fn consume(client: Client, queue: String, group: String, settled: mpsc::UnboundedSender<u64>) -> Result<(), Failure> {
+async fn consume(
+    client: Client,
+    queue: String,
+    group: String,
+    settled: mpsc::UnboundedSender<u64>,
+) -> Result<(), Failure> {
     let options = ConsumeOptions::new().group(group).prefetch(PREFETCH);
     let mut subscription = client.consume(&queue, options).await?;
     let (sender, mut confirmations) = mpsc::unbounded_channel::<(u64, Delivery)>();

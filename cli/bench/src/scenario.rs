@@ -1,6 +1,7 @@
 //! The scenarios by name, and the figures that each one gives.
 //!
-//! Each runs on a broker of its own, unless `--broker` names one; the measuring is in the scenario's file.
+//! Each runs on a broker of its own, unless `--broker` names one; the measuring is in the
+//! scenario's file.
 
 use std::time::Duration;
 
@@ -17,7 +18,8 @@ use crate::stalls::{self, Sizes};
 use crate::target::Target;
 use crate::{MACHINE_TIME, machine_failure};
 use crate::{
-    bare_log, call, cluster, contracts, fairness, holding, lanes, machine, memory, monitoring, outage, pairs, publish, round_trip, single,
+    bare_log, call, cluster, contracts, fairness, holding, lanes, machine, memory, monitoring,
+    outage, pairs, publish, round_trip, single,
 };
 use qwerq_cli_support::failure::Failure;
 
@@ -44,17 +46,20 @@ pub(crate) enum Scenario {
     Call,
     /// Throughput with a contract against without, in alternating pairs
     Validation,
-    /// Throughput with five enforced value rules against the same contract without rules, in alternating pairs
+    /// Throughput with five enforced value rules against the same contract without rules, in
+    /// alternating pairs
     Rules,
     /// Memory, disk and restart with messages queued; memory of queues and clients
     Memory,
-    /// Throughput while metrics and events are watched, or a dashboard is open, and a scrape of 20,000 queues
+    /// Throughput while metrics and events are watched, or a dashboard is open, and a scrape of
+    /// 20,000 queues
     Monitoring,
     /// Registering and checking a large contract beside its compiler, and 10,000 small ones
     Contracts,
     /// Three nodes on this machine beside a broker alone, and the gap when the leader is killed
     Cluster,
-    /// TLS beside plain connections, and how long a publish waits while 1,000 clients a second connect
+    /// TLS beside plain connections, and how long a publish waits while 1,000 clients a second
+    /// connect
     Tls,
     /// Send, receive and delete in batches of ten by the SQS port, beside the same by REST
     Sqs,
@@ -62,7 +67,8 @@ pub(crate) enum Scenario {
     BareLog,
     /// Publish messages of 16 B to 64 KiB, beside what the disk takes
     Sizes,
-    /// How long a publish waits while others disconnect, list, delete and so on, with 5 million messages and 100,000 queues
+    /// How long a publish waits while others disconnect, list, delete and so on, with 5 million
+    /// messages and 100,000 queues
     Stalls,
     /// Round trips with records of finished messages against those without, in alternating pairs
     Records,
@@ -73,10 +79,18 @@ pub(crate) enum Scenario {
 impl Scenario {
     /// Whether it is left out unless it is named.
     pub(crate) fn is_special(self) -> bool {
-        matches!(self, Scenario::BareLog | Scenario::Sizes | Scenario::Stalls | Scenario::Records | Scenario::Find)
+        matches!(
+            self,
+            Scenario::BareLog
+                | Scenario::Sizes
+                | Scenario::Stalls
+                | Scenario::Records
+                | Scenario::Find
+        )
     }
 
-    /// Whether it kills its broker, reads its memory or starts several: that takes a process that the bench has started.
+    /// Whether it kills its broker, reads its memory or starts several: that takes a process that
+    /// the bench has started.
     pub(crate) fn needs_a_process(self) -> bool {
         matches!(
             self,
@@ -156,11 +170,17 @@ enum Host {
 
 impl Bench {
     /// Runs one scenario and adds its figures.
-    pub(crate) async fn run(&self, scenario: Scenario, figures: &mut Figures) -> Result<(), Failure> {
+    pub(crate) async fn run(
+        &self,
+        scenario: Scenario,
+        figures: &mut Figures,
+    ) -> Result<(), Failure> {
         match scenario {
             Scenario::Publish => self.publish(figures).await,
             Scenario::RoundTrip => self.round_trip(figures).await,
-            Scenario::Groups => self.round_trip_of("groups", &scenario.load(&self.load), figures).await,
+            Scenario::Groups => {
+                self.round_trip_of("groups", &scenario.load(&self.load), figures).await
+            }
             Scenario::Keys => self.round_trip_of("keys", &scenario.load(&self.load), figures).await,
             Scenario::Outage => self.outage(figures).await,
             Scenario::Fairness => self.fairness(figures).await,
@@ -200,7 +220,8 @@ impl Bench {
             let inside = InsideBroker::start(launch)?;
             (inside.address(), inside.http_address(), Host::Inside(inside))
         };
-        let target = Target { address, http_address: Some(http_address), token: None, tls_ca: None };
+        let target =
+            Target { address, http_address: Some(http_address), token: None, tls_ca: None };
         publish::warm_up(&target, &self.load, &self.sample).await?;
         Ok(Running { target, _host: Some(host) })
     }
@@ -211,7 +232,12 @@ impl Bench {
             let broker = self.broker(&self.launch.durability).await?;
             let run = publish::run(&broker.target, &self.load, &self.sample, *contract).await?;
             let name = format!("publish.{}", contract_word(*contract));
-            figures.add_beside(format!("{name}.per_s"), run.per_second(), "msg/s", &[&machine, BARE_LOG]);
+            figures.add_beside(
+                format!("{name}.per_s"),
+                run.per_second(),
+                "msg/s",
+                &[&machine, BARE_LOG],
+            );
             if let Some(mean) = run.mean_batch {
                 figures.add(format!("{name}.mean_batch"), mean, "msg");
             }
@@ -237,12 +263,22 @@ impl Bench {
     }
 
     /// Round trips of a queue of a special kind, with a contract unless there is to be none.
-    async fn round_trip_of(&self, name: &str, load: &Load, figures: &mut Figures) -> Result<(), Failure> {
+    async fn round_trip_of(
+        &self,
+        name: &str,
+        load: &Load,
+        figures: &mut Figures,
+    ) -> Result<(), Failure> {
         let contract = self.contracts.contains(&true);
         let broker = self.broker(&self.launch.durability).await?;
         let run = round_trip::run(&broker.target, load, &self.sample, contract).await?;
         let word = contract_word(contract);
-        figures.add_beside(format!("{name}.{word}.per_s"), run.per_second(), "msg/s", &[&format!("round_trip.{word}.per_s")]);
+        figures.add_beside(
+            format!("{name}.{word}.per_s"),
+            run.per_second(),
+            "msg/s",
+            &[&format!("round_trip.{word}.per_s")],
+        );
         Ok(())
     }
 
@@ -273,7 +309,8 @@ impl Bench {
             Until::Messages(messages) => (messages, 1),
         };
         for round in 0..rounds {
-            let [plain, mixed, sorted] = lanes::rates(&self.launch, &self.sample, messages, round).await?;
+            let [plain, mixed, sorted] =
+                lanes::rates(&self.launch, &self.sample, messages, round).await?;
             figures.add("lanes.plain.per_s", plain, "msg/s");
             figures.add("lanes.mixed_over_plain", mixed / plain, "x");
             figures.add("lanes.sorted_over_plain", sorted / plain, "x");
@@ -283,8 +320,16 @@ impl Bench {
             figures.add("lanes.plain.anonymous_bytes", plain as f64, "B");
             figures.add("lanes.more_anonymous_bytes", lanes as f64 - plain as f64, "B");
         }
-        figures.add("lanes.plain.first_delivery_after_kill_ms", plain.first_delivery.as_secs_f64() * 1e3, "ms");
-        figures.add("lanes.first_delivery_after_kill_ms", lanes.first_delivery.as_secs_f64() * 1e3, "ms");
+        figures.add(
+            "lanes.plain.first_delivery_after_kill_ms",
+            plain.first_delivery.as_secs_f64() * 1e3,
+            "ms",
+        );
+        figures.add(
+            "lanes.first_delivery_after_kill_ms",
+            lanes.first_delivery.as_secs_f64() * 1e3,
+            "ms",
+        );
         Ok(())
     }
 
@@ -330,12 +375,14 @@ impl Bench {
     }
 
     async fn rules(&self, figures: &mut Figures) -> Result<(), Failure> {
-        let ratio = self.publish_ratio([(&self.sample, true), (&self.sample.with_rules()?, true)]).await?;
+        let ratio =
+            self.publish_ratio([(&self.sample, true), (&self.sample.with_rules()?, true)]).await?;
         figures.add("rules.enforced_over_none", ratio, "x");
         Ok(())
     }
 
-    /// The rate of the second side over that of the first. A side is a sample, and whether its queue has the contract.
+    /// The rate of the second side over that of the first. A side is a sample, and whether its
+    /// queue has the contract.
     async fn publish_ratio(&self, sides: [(&Sample, bool); 2]) -> Result<f64, Failure> {
         let broker = self.broker(&self.launch.durability).await?;
         let load = pairs::short(&self.load);
@@ -344,7 +391,8 @@ impl Bench {
             let mut rates = [0.0; 2];
             for side in pairs::order(pair, [0, 1]) {
                 let (sample, contract) = sides[side];
-                rates[side] = publish::run(&broker.target, &load, sample, contract).await?.per_second();
+                rates[side] =
+                    publish::run(&broker.target, &load, sample, contract).await?.per_second();
             }
             ratios.push(rates[1] / rates[0]);
         }
@@ -360,7 +408,8 @@ impl Bench {
     }
 
     async fn memory(&self, figures: &mut Figures) -> Result<(), Failure> {
-        let run = memory::run(&self.launch, &self.load, &self.sample, self.queued_messages()).await?;
+        let run =
+            memory::run(&self.launch, &self.load, &self.sample, self.queued_messages()).await?;
         figures.add("memory.idle_bytes", run.idle as f64, "B");
         figures.add("memory.empty_file_bytes", run.empty_files as f64, "B");
         figures.add("memory.queued_messages", run.queued as f64, "msg");
@@ -380,13 +429,19 @@ impl Bench {
         let broker = self.broker_of(&self.launch).await?;
         let http = broker.target.http_address.clone().expect("the bench has started it");
         let load = pairs::short(&self.load);
-        for (eye, name) in [(Eye::Metrics, "monitoring.watched_over_alone"), (Eye::Dashboard, "monitoring.dashboard_over_alone")] {
+        for (eye, name) in [
+            (Eye::Metrics, "monitoring.watched_over_alone"),
+            (Eye::Dashboard, "monitoring.dashboard_over_alone"),
+        ] {
             let mut ratios = Vec::new();
             for pair in 0..pairs::PAIRS {
                 let mut rates = [0.0; 2];
                 for watched in pairs::order(pair, [false, true]) {
                     let watcher = watched.then(|| Watcher::start(&http, eye)).transpose()?;
-                    rates[usize::from(watched)] = round_trip::run(&broker.target, &load, &self.sample, contract).await?.per_second();
+                    rates[usize::from(watched)] =
+                        round_trip::run(&broker.target, &load, &self.sample, contract)
+                            .await?
+                            .per_second();
                     drop(watcher);
                 }
                 ratios.push(rates[1] / rates[0]);
@@ -409,7 +464,12 @@ impl Bench {
         figures.add_beside("contracts.check_ms", ms(large.check), "ms", &[compile]);
         let many = contracts::many(&self.launch).await?;
         figures.add("contracts.many", contracts::MANY as f64, "");
-        figures.add_beside("contracts.many_per_s", many.per_second, "1/s", &["machine.append_1.per_s"]);
+        figures.add_beside(
+            "contracts.many_per_s",
+            many.per_second,
+            "1/s",
+            &["machine.append_1.per_s"],
+        );
         figures.add("contracts.many_anonymous_bytes", many.anonymous as f64, "B");
         figures.add("contracts.many_file_bytes", many.files as f64, "B");
         figures.add("contracts.many_ready_after_kill_ms", ms(many.ready_after_kill), "ms");
@@ -421,7 +481,12 @@ impl Bench {
         // Nodes of a cluster know no other.
         let launch = Launch { durability: "fsync".to_owned(), ..self.launch.clone() };
         let run = cluster::run(&launch, &self.load, &self.sample, contract).await?;
-        figures.add_beside("cluster.publish.per_s", run.publish, "msg/s", &[&self.machine_figure()]);
+        figures.add_beside(
+            "cluster.publish.per_s",
+            run.publish,
+            "msg/s",
+            &[&self.machine_figure()],
+        );
         figures.add("cluster.publish_over_alone", run.publish_over_alone, "x");
         figures.add("cluster.round_trip_over_alone", run.round_trip_over_alone, "x");
         figures.add("cluster.failover_gap_ms", run.gap.as_secs_f64() * 1e3, "ms");
@@ -432,9 +497,10 @@ impl Bench {
     fn bare_log(&self, figures: &mut Figures) -> Result<(), Failure> {
         let Launch { cores, directory, disk_delay, .. } = &self.launch;
         let Load { payload_bytes, window, until, .. } = self.load;
-        let run =
-            Probe::new(directory, payload_bytes, *disk_delay).and_then(|log| bare_log::run(*cores, log, payload_bytes, window, until));
-        let run = run.map_err(|error| Failure::failed(format!("cannot measure a log over TCP: {error}")))?;
+        let run = Probe::new(directory, payload_bytes, *disk_delay)
+            .and_then(|log| bare_log::run(*cores, log, payload_bytes, window, until));
+        let run = run
+            .map_err(|error| Failure::failed(format!("cannot measure a log over TCP: {error}")))?;
         figures.add_beside(BARE_LOG, run.per_second(), "msg/s", &[&self.machine_figure()]);
         figures.add("bare_log.mean_batch", run.mean_batch(), "msg");
         Ok(())
@@ -446,13 +512,21 @@ impl Bench {
         let contract = self.contracts.contains(&true);
         for bytes in SIZES {
             let Launch { directory, disk_delay, .. } = &self.launch;
-            let write = self.launch.cores.on_the_brokers(|| machine::sequential_write(directory, *disk_delay, MACHINE_TIME));
+            let write = self
+                .launch
+                .cores
+                .on_the_brokers(|| machine::sequential_write(directory, *disk_delay, MACHINE_TIME));
             figures.add(DISK, write.map_err(machine_failure)?, "B/s");
             let sample = Sample::new(bytes)?;
             let broker = self.broker(&self.launch.durability).await?;
             let run = publish::run(&broker.target, &self.load, &sample, contract).await?;
             figures.add(format!("sizes.{bytes}.per_s"), run.per_second(), "msg/s");
-            figures.add_beside(format!("sizes.{bytes}.bytes_per_s"), run.per_second() * bytes as f64, "B/s", &[DISK]);
+            figures.add_beside(
+                format!("sizes.{bytes}.bytes_per_s"),
+                run.per_second() * bytes as f64,
+                "B/s",
+                &[DISK],
+            );
         }
         Ok(())
     }
@@ -484,11 +558,19 @@ pub(crate) fn contract_word(contract: bool) -> &'static str {
     if contract { "contract" } else { "plain" }
 }
 
-/// p50, p99 and p99.9. The first stands beside the machine's figures, and with a rate the first two stand beside its appends at that rate.
+/// p50, p99 and p99.9. The first stands beside the machine's figures, and with a rate the first two
+/// stand beside its appends at that rate.
 pub(crate) fn add_latency(figures: &mut Figures, name: &str, latency: &Latency, beside: &[&str]) {
     let at_rate = ["p50_us", "p99_us"].map(|figure| format!("{}.{figure}", machine::AT_RATE));
-    let [p50, p99] = at_rate.each_ref().map(|figure| if beside.contains(&ONE_APPEND) { vec![figure.as_str()] } else { Vec::new() });
-    figures.add_beside(format!("{name}.p50_us"), latency.p50_us(), "us", &[beside, &p50[..]].concat());
+    let [p50, p99] = at_rate.each_ref().map(|figure| {
+        if beside.contains(&ONE_APPEND) { vec![figure.as_str()] } else { Vec::new() }
+    });
+    figures.add_beside(
+        format!("{name}.p50_us"),
+        latency.p50_us(),
+        "us",
+        &[beside, &p50[..]].concat(),
+    );
     figures.add_beside(format!("{name}.p99_us"), latency.percentile_us(99.0), "us", &p99);
     figures.add(format!("{name}.p999_us"), latency.percentile_us(99.9), "us");
     figures.add(format!("{name}.messages"), latency.count() as f64, "msg");

@@ -1,4 +1,5 @@
-//! One message in flight: from handing it to the publisher until the consumer has it. With a rate, from when it was due.
+//! One message in flight: from handing it to the publisher until the consumer has it. With a rate,
+//! from when it was due.
 
 use std::collections::VecDeque;
 use std::time::Instant;
@@ -10,8 +11,14 @@ use crate::load::{Load, Sample};
 use crate::target::Target;
 use qwerq_cli_support::failure::Failure;
 
-/// Measures publish to deliver on one queue with a connection each for the publisher and the consumer.
-pub(crate) async fn run(target: &Target, load: &Load, sample: &Sample, contract: bool) -> Result<Latency, Failure> {
+/// Measures publish to deliver on one queue with a connection each for the publisher and the
+/// consumer.
+pub(crate) async fn run(
+    target: &Target,
+    load: &Load,
+    sample: &Sample,
+    contract: bool,
+) -> Result<Latency, Failure> {
     let load = Load { queues: 1, connections: 1, ..load.clone() };
     load.prepare(target, sample, contract).await?;
     let queue = load.queue_names().remove(0);
@@ -29,7 +36,12 @@ pub(crate) async fn run(target: &Target, load: &Load, sample: &Sample, contract:
     Ok(latency)
 }
 
-async fn one_at_a_time(publisher: &Publisher, subscription: &mut Subscription, load: &Load, sample: &Sample) -> Result<Latency, Failure> {
+async fn one_at_a_time(
+    publisher: &Publisher,
+    subscription: &mut Subscription,
+    load: &Load,
+    sample: &Sample,
+) -> Result<Latency, Failure> {
     let mut latency = Latency::new();
     let mut pace = load.pace();
     while pace.due(1).await > 0 {
@@ -44,8 +56,14 @@ async fn one_at_a_time(publisher: &Publisher, subscription: &mut Subscription, l
     Ok(latency)
 }
 
-/// Sends when due, whether or not earlier messages have arrived: a stall shows in all that it held up.
-async fn at_a_rate(publisher: &Publisher, subscription: &mut Subscription, load: &Load, sample: &Sample) -> Result<Latency, Failure> {
+/// Sends when due, whether or not earlier messages have arrived: a stall shows in all that it held
+/// up.
+async fn at_a_rate(
+    publisher: &Publisher,
+    subscription: &mut Subscription,
+    load: &Load,
+    sample: &Sample,
+) -> Result<Latency, Failure> {
     let mut latency = Latency::new();
     let (sender, mut sent) = tokio::sync::mpsc::unbounded_channel();
     let sending = async move {

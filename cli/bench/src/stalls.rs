@@ -1,7 +1,8 @@
 //! How long a client's publish waits while somebody else makes the broker do something large.
 //!
-//! One client publishes message after message on a connection and a thread of its own. Meanwhile others disconnect, list, delete and so on,
-//! each on a broker that holds millions of messages and a hundred thousand queues. What is told is the wait of the first client.
+//! One client publishes message after message on a connection and a thread of its own. Meanwhile
+//! others disconnect, list, delete and so on, each on a broker that holds millions of messages and
+//! a hundred thousand queues. What is told is the wait of the first client.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -110,7 +111,8 @@ const GROUP: &str = "group";
 
 /// Measures every kind of stall on one broker, which is filled without syncs.
 pub(crate) async fn run(launch: &Launch, sizes: Sizes) -> Result<Vec<Stall>, Failure> {
-    let mut broker = BrokerProcess::start(&Launch { durability: "none".to_owned(), ..launch.clone() })?;
+    let mut broker =
+        BrokerProcess::start(&Launch { durability: "none".to_owned(), ..launch.clone() })?;
     let expire_at = fill(&Target::of(&broker), sizes).await?;
     broker.restart_with(&launch.durability)?;
     let target = Target::of(&broker);
@@ -122,20 +124,35 @@ pub(crate) async fn run(launch: &Launch, sizes: Sizes) -> Result<Vec<Stall>, Fai
     stalls.push(during("disconnect", &target, async { Ok(client.close().await?) }).await?);
     stalls.push(during("commit_offset", &target, commit_offsets(&target, sizes)).await?);
     stalls.push(during("reads", &target, reads(&target)).await?);
-    stalls.push(during("list", &target, async { target.connect(1).await?.list_queues().await.map(drop).map_err(Failure::from) }).await?);
+    stalls.push(
+        during("list", &target, async {
+            target.connect(1).await?.list_queues().await.map(drop).map_err(Failure::from)
+        })
+        .await?,
+    );
     stalls.push(during("explain", &target, explain(&target, sizes)).await?);
-    stalls
-        .push(during("new_queues", &target, async { use_queues(&target, sizes.queues..sizes.queues + sizes.made).await.map(drop) }).await?);
+    stalls.push(
+        during("new_queues", &target, async {
+            use_queues(&target, sizes.queues..sizes.queues + sizes.made).await.map(drop)
+        })
+        .await?,
+    );
 
     publish_bytes(&target, sizes.checkpoint_bytes).await?;
     stalls.push(during("checkpoint", &target, checkpoint(&target)).await?);
-    stalls.push(during("deletion", &target, async { Ok(target.connect(1).await?.delete_queue(STREAM).await?) }).await?);
+    stalls.push(
+        during("deletion", &target, async {
+            Ok(target.connect(1).await?.delete_queue(STREAM).await?)
+        })
+        .await?,
+    );
     drop(broker);
     stalls.extend(beside_a_trickle(launch, sizes).await?);
     Ok(stalls)
 }
 
-/// Measures on a new broker whose many queues get messages at a low rate, so that a checkpoint reads many small pieces.
+/// Measures on a new broker whose many queues get messages at a low rate, so that a checkpoint
+/// reads many small pieces.
 async fn beside_a_trickle(launch: &Launch, sizes: Sizes) -> Result<Vec<Stall>, Failure> {
     let broker = BrokerProcess::start(launch)?;
     let target = Target::of(&broker);
@@ -145,7 +162,8 @@ async fn beside_a_trickle(launch: &Launch, sizes: Sizes) -> Result<Vec<Stall>, F
         let backup = during("backup", &target, back_up(&target)).await?;
         use_queues(&target, 0..sizes.trickling).await?;
         // The backup begins a checkpoint, and the first priority comes while that runs.
-        let first_use = async { tokio::try_join!(back_up(&target), first_priority(&client)).map(drop) };
+        let first_use =
+            async { tokio::try_join!(back_up(&target), first_priority(&client)).map(drop) };
         Ok(vec![low_rate, backup, during("new_format", &target, first_use).await?])
     };
     tokio::select! {
@@ -158,7 +176,9 @@ async fn beside_a_trickle(launch: &Launch, sizes: Sizes) -> Result<Vec<Stall>, F
 async fn trickle(client: &Client, queues: u64) -> Failure {
     let mut number = 0;
     loop {
-        if let Err(error) = client.publisher(&name(number % queues)).publish(Message::new("x")).await {
+        if let Err(error) =
+            client.publisher(&name(number % queues)).publish(Message::new("x")).await
+        {
             return error.into();
         }
         number += 1;
@@ -191,21 +211,33 @@ async fn pause(time: Duration) -> Result<(), Failure> {
 /// Makes queues and messages; gives back when those that expire do so.
 async fn fill(target: &Target, sizes: Sizes) -> Result<Instant, Failure> {
     let client = target.connect(WINDOW).await?;
-    let unlimited = || QueueOptions { max_messages: Some(1 << 40), max_bytes: Some(1 << 50), ..QueueOptions::default() };
-    client.create_queue(STREAM, QueueOptions { mode: Some("stream".to_owned()), ..unlimited() }).await?;
+    let unlimited = || QueueOptions {
+        max_messages: Some(1 << 40),
+        max_bytes: Some(1 << 50),
+        ..QueueOptions::default()
+    };
+    client
+        .create_queue(STREAM, QueueOptions { mode: Some("stream".to_owned()), ..unlimited() })
+        .await?;
     client.create_group(STREAM, GROUP, StartAt::Beginning).await?;
     let began = Instant::now();
     publish(&client, STREAM, sizes.stream, || Message::new("x")).await?;
     let each = began.elapsed().div_f64(sizes.stream as f64);
 
     client.create_queue(LARGE, unlimited()).await?;
-    let payload = Bytes::from(vec![b'x'; usize::try_from(sizes.read_bytes / READ_MESSAGES).unwrap_or_default()]);
+    let payload = Bytes::from(vec![
+        b'x';
+        usize::try_from(sizes.read_bytes / READ_MESSAGES)
+            .unwrap_or_default()
+    ]);
     publish(&client, LARGE, READ_MESSAGES, || Message::new(payload.clone())).await?;
 
     let mut making = JoinSet::new();
     for number in 0..sizes.queues {
         let client = client.clone();
-        making.spawn(async move { client.create_queue(&name(number), QueueOptions::default()).await.map(drop) });
+        making.spawn(async move {
+            client.create_queue(&name(number), QueueOptions::default()).await.map(drop)
+        });
         if making.len() >= WINDOW {
             join_one(&mut making).await?;
         }
@@ -215,9 +247,13 @@ async fn fill(target: &Target, sizes: Sizes) -> Result<Instant, Failure> {
     client.create_queue(EXPIRING, unlimited()).await?;
     client.create_group(EXPIRING, GROUP, StartAt::Beginning).await?;
     // Long enough to publish all of them, and for the broker to start again with everything.
-    let time = each.mul_f64((3 * sizes.expiring + 2 * sizes.stream) as f64) + Duration::from_secs(3);
+    let time =
+        each.mul_f64((3 * sizes.expiring + 2 * sizes.stream) as f64) + Duration::from_secs(3);
     let expire_at = Instant::now() + time;
-    publish(&client, EXPIRING, sizes.expiring, || Message::new("x").ttl(expire_at.saturating_duration_since(Instant::now()))).await?;
+    publish(&client, EXPIRING, sizes.expiring, || {
+        Message::new("x").ttl(expire_at.saturating_duration_since(Instant::now()))
+    })
+    .await?;
     client.close().await?;
     Ok(expire_at)
 }
@@ -239,14 +275,21 @@ async fn join_one(tasks: &mut JoinSet<Result<(), qwerq::Error>>) -> Result<bool,
     }
 }
 
-async fn publish(client: &Client, queue: &str, count: u64, message: impl Fn() -> Message) -> Result<(), Failure> {
+async fn publish(
+    client: &Client,
+    queue: &str,
+    count: u64,
+    message: impl Fn() -> Message,
+) -> Result<(), Failure> {
     let publisher = client.publisher(queue);
     let mut receipts = std::collections::VecDeque::new();
     let mut left = count;
     while left > 0 {
         let chunk = left.min(CHUNK);
         left -= chunk;
-        receipts.push_back(publisher.submit_many((0..chunk).map(|_| message()).collect::<Vec<_>>()).await);
+        receipts.push_back(
+            publisher.submit_many((0..chunk).map(|_| message()).collect::<Vec<_>>()).await,
+        );
         if receipts.len() > WINDOW / 64 {
             acknowledged(receipts.pop_front()).await?;
         }
@@ -302,7 +345,9 @@ async fn reads(target: &Target) -> Result<(), Failure> {
     let mut reads = JoinSet::new();
     for _ in 0..READS {
         let client = client.clone();
-        reads.spawn(async move { client.peek(LARGE, 0, u32::try_from(READ_MESSAGES).expect("a few")).await.map(drop) });
+        reads.spawn(async move {
+            client.peek(LARGE, 0, u32::try_from(READ_MESSAGES).expect("a few")).await.map(drop)
+        });
     }
     while join_one(&mut reads).await? {}
     Ok(())
@@ -324,7 +369,8 @@ async fn publish_bytes(target: &Target, bytes: u64) -> Result<(), Failure> {
     const MESSAGE_BYTES: usize = 1 << 10;
     let client = target.connect(WINDOW).await?;
     let payload = Bytes::from_static(&[b'x'; MESSAGE_BYTES]);
-    publish(&client, LARGE, bytes.div_ceil(MESSAGE_BYTES as u64), || Message::new(payload.clone())).await?;
+    publish(&client, LARGE, bytes.div_ceil(MESSAGE_BYTES as u64), || Message::new(payload.clone()))
+        .await?;
     Ok(client.close().await?)
 }
 
@@ -339,8 +385,13 @@ async fn checkpoint(target: &Target) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Watches a publisher while something happens. If that fails, as with an older broker that gives up a client, it is said, and the waits count.
-async fn during(name: &'static str, target: &Target, happening: impl Future<Output = Result<(), Failure>>) -> Result<Stall, Failure> {
+/// Watches a publisher while something happens. If that fails, as with an older broker that gives
+/// up a client, it is said, and the waits count.
+async fn during(
+    name: &'static str,
+    target: &Target,
+    happening: impl Future<Output = Result<(), Failure>>,
+) -> Result<Stall, Failure> {
     let watched = Watched::start(target)?;
     if let Err(failure) = happening.await {
         output::note_lines(failure.report_at(name));
@@ -370,11 +421,17 @@ impl Watched {
 
     fn stop(self) -> Result<Latency, Failure> {
         self.stop.store(true, Ordering::Relaxed);
-        self.thread.join().unwrap_or_else(|_| Err(Failure::failed("the client that was watched panicked")))
+        self.thread
+            .join()
+            .unwrap_or_else(|_| Err(Failure::failed("the client that was watched panicked")))
     }
 }
 
-async fn watch(target: &Target, stop: &AtomicBool, began: &mpsc::Sender<()>) -> Result<Latency, Failure> {
+async fn watch(
+    target: &Target,
+    stop: &AtomicBool,
+    began: &mpsc::Sender<()>,
+) -> Result<Latency, Failure> {
     let client = target.connect(1).await?;
     let publisher = client.publisher("watched");
     publisher.publish(Message::new("x")).await?;
@@ -399,7 +456,10 @@ mod tests {
     fn sizes_keep_their_proportions() {
         assert_eq!(Sizes::of(None), Sizes::FULL);
         let small = Sizes::of(Some(50_000));
-        assert_eq!((small.stream, small.expiring, small.queues, small.used, small.made), (50_000, 20_000, 1_000, 500, 100));
+        assert_eq!(
+            (small.stream, small.expiring, small.queues, small.used, small.made),
+            (50_000, 20_000, 1_000, 500, 100)
+        );
         assert_eq!(Sizes::of(Some(1)).queues, 10);
     }
 }

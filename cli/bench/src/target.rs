@@ -24,7 +24,12 @@ pub(crate) struct Target {
 impl Target {
     /// A broker that the bench has started.
     pub(crate) fn of(broker: &BrokerProcess) -> Target {
-        Target { address: broker.address(), http_address: Some(broker.http_address()), token: None, tls_ca: None }
+        Target {
+            address: broker.address(),
+            http_address: Some(broker.http_address()),
+            token: None,
+            tls_ca: None,
+        }
     }
 
     /// A connection whose publishes are bounded by `window` messages.
@@ -46,14 +51,20 @@ impl Target {
     /// Makes an empty queue that no scenario can fill.
     pub(crate) async fn fresh_queue(&self, client: &Client, name: &str) -> Result<(), Failure> {
         self.drop_queue(client, name).await?;
-        let options = QueueOptions { max_messages: Some(1 << 40), max_bytes: Some(1 << 50), ..QueueOptions::default() };
+        let options = QueueOptions {
+            max_messages: Some(1 << 40),
+            max_bytes: Some(1 << 50),
+            ..QueueOptions::default()
+        };
         client.create_queue(name, options).await?;
         Ok(())
     }
 
     pub(crate) async fn drop_queue(&self, client: &Client, name: &str) -> Result<(), Failure> {
         match client.delete_queue(name).await {
-            Err(error) if error.code() != Some(qwerq_proto::ErrorCode::QueueNotFound) => Err(error.into()),
+            Err(error) if error.code() != Some(qwerq_proto::ErrorCode::QueueNotFound) => {
+                Err(error.into())
+            }
             _ => Ok(()),
         }
     }

@@ -1,4 +1,5 @@
-//! What TLS costs: publishing and one message in flight beside a broker without it, and how long a publish waits while others shake hands.
+//! What TLS costs: publishing and one message in flight beside a broker without it, and how long a
+//! publish waits while others shake hands.
 
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
@@ -41,7 +42,8 @@ impl Bench {
         for pair in 0..PAIRS {
             let mut rates = [0.0; 2];
             for by_tls in order(pair, [false, true]) {
-                let run = publish::run(&brokers.target(by_tls), &load, &self.sample, contract).await?;
+                let run =
+                    publish::run(&brokers.target(by_tls), &load, &self.sample, contract).await?;
                 rates[usize::from(by_tls)] = run.per_second();
             }
             ratios.push(rates[1] / rates[0]);
@@ -55,7 +57,10 @@ impl Bench {
         for pair in 0..PAIRS {
             let mut p50_us = [0.0; 2];
             for by_tls in order(pair, [false, true]) {
-                p50_us[usize::from(by_tls)] = single::run(&brokers.target(by_tls), &load, &self.sample, contract).await?.p50_us();
+                p50_us[usize::from(by_tls)] =
+                    single::run(&brokers.target(by_tls), &load, &self.sample, contract)
+                        .await?
+                        .p50_us();
             }
             more.push(p50_us[1] - p50_us[0]);
         }
@@ -68,7 +73,12 @@ impl Bench {
         figures.add("tls.handshakes.per_s", handshakes.per_second(), "1/s");
         drop(handshakes);
         figures.add("tls.publish_alone.p99_us", alone.percentile_us(99.0), "us");
-        figures.add_beside("tls.publish_beside_handshakes.p99_us", beside.percentile_us(99.0), "us", &["tls.publish_alone.p99_us"]);
+        figures.add_beside(
+            "tls.publish_beside_handshakes.p99_us",
+            beside.percentile_us(99.0),
+            "us",
+            &["tls.publish_alone.p99_us"],
+        );
         Ok(())
     }
 }
@@ -85,7 +95,8 @@ impl Brokers {
     fn start(launch: &Launch) -> Result<Brokers, Failure> {
         let folder = launch.data_directory()?;
         certify(&launch.binary, folder.path())?;
-        let flag = |name: &str, file: &str| format!("--{name}={}", folder.path().join(file).display());
+        let flag =
+            |name: &str, file: &str| format!("--{name}={}", folder.path().join(file).display());
         let flags = vec![flag("tls-cert", "localhost.pem"), flag("tls-key", "localhost.key")];
         let both = [BrokerProcess::start(launch)?, BrokerProcess::start_with(launch, flags)?];
         Ok(Brokers { both, authority: folder.path().join("ca.pem"), _folder: folder })
@@ -94,7 +105,11 @@ impl Brokers {
     fn target(&self, by_tls: bool) -> Target {
         let target = Target::of(&self.both[usize::from(by_tls)]);
         match by_tls {
-            true => Target { address: format!("qwerqs://{}", target.address), tls_ca: Some(self.authority.clone()), ..target },
+            true => Target {
+                address: format!("qwerqs://{}", target.address),
+                tls_ca: Some(self.authority.clone()),
+                ..target
+            },
             false => target,
         }
     }
@@ -106,10 +121,15 @@ impl Brokers {
 
 /// Has `qwer-q cert` make a certificate in a folder.
 fn certify(binary: &Path, folder: &Path) -> Result<(), Failure> {
-    let made = Command::new(binary).args(["cert", "--host", "localhost", "--out"]).arg(folder).stdin(Stdio::null()).output();
+    let made = Command::new(binary)
+        .args(["cert", "--host", "localhost", "--out"])
+        .arg(folder)
+        .stdin(Stdio::null())
+        .output();
     match made {
         Ok(output) if output.status.success() => Ok(()),
-        Ok(output) => Err(Failure::failed("`qwer-q cert` made no certificate").excerpt(String::from_utf8_lossy(&output.stderr).trim())),
+        Ok(output) => Err(Failure::failed("`qwer-q cert` made no certificate")
+            .excerpt(String::from_utf8_lossy(&output.stderr).trim())),
         Err(error) => Err(Failure::failed(format!("cannot start `qwer-q cert`: {error}"))),
     }
 }
@@ -142,16 +162,22 @@ struct Handshakes {
 
 impl Handshakes {
     fn begin(target: &Target) -> Result<Handshakes, Failure> {
-        let failed = |error: &dyn std::fmt::Display| Failure::failed(format!("no handshake with the broker: {error}"));
-        // The bench has a core of its own, which is to be left for the publishes: whose certificate it is does not matter here.
+        let failed = |error: &dyn std::fmt::Display| {
+            Failure::failed(format!("no handshake with the broker: {error}"))
+        };
+        // The bench has a core of its own, which is to be left for the publishes: whose certificate
+        // it is does not matter here.
         let mut config = ClientConfig::clone(&*Trust::anybody().map_err(|error| failed(&error))?);
         config.resumption = Resumption::disabled();
-        let (config, address) = (Arc::new(config), target.address.trim_start_matches("qwerqs://").to_owned());
+        let (config, address) =
+            (Arc::new(config), target.address.trim_start_matches("qwerqs://").to_owned());
         // Once before anything is measured: handshakes that fail would cost nothing.
         shake(&address, &config).map_err(|error| failed(&error))?;
-        let (began, made, stop) = (Instant::now(), Arc::new(AtomicU64::new(0)), Arc::new(AtomicBool::new(false)));
+        let (began, made, stop) =
+            (Instant::now(), Arc::new(AtomicU64::new(0)), Arc::new(AtomicBool::new(false)));
         let threads = (0..THREADS).map(|_| {
-            let (address, config, made, stop) = (address.clone(), Arc::clone(&config), Arc::clone(&made), Arc::clone(&stop));
+            let (address, config, made, stop) =
+                (address.clone(), Arc::clone(&config), Arc::clone(&made), Arc::clone(&stop));
             std::thread::spawn(move || {
                 let mut due = began;
                 while !stop.load(Ordering::Relaxed) {

@@ -1,5 +1,6 @@
-//! The connection of one of the shop's services. The shop must know that the broker has done all that it was asked before the clock skips,
-//! and the client library keeps its own timers in real time. So this is the protocol in its simplest form: send, and wait for all replies.
+//! The connection of one of the shop's services. The shop must know that the broker has done all
+//! that it was asked before the clock skips, and the client library keeps its own timers in real
+//! time. So this is the protocol in its simplest form: send, and wait for all replies.
 
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -7,7 +8,10 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use prost::Message;
-use qwerq_proto::{FLOW_CONTROL, FrameDecoder, MAX_FRAME_BYTES, Opcode, PROTOCOL_VERSION, V0_1_1, encode_frame, wire};
+use qwerq_proto::{
+    FLOW_CONTROL, FrameDecoder, MAX_FRAME_BYTES, Opcode, PROTOCOL_VERSION, V0_1_1, encode_frame,
+    wire,
+};
 
 /// How long the broker may take for a reply.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
@@ -61,9 +65,16 @@ impl Connection {
         self.stream.write_all(&std::mem::take(&mut self.unsent))?;
         let mut refusal = None;
         loop {
-            match FrameDecoder::new(MAX_FRAME_BYTES).decode(&mut self.received).map_err(io::Error::other)? {
-                Some(frame) if frame.opcode == Opcode::Message as u8 => self.inbox.extend(wire::Deliver::decode(frame.payload)?.messages),
-                Some(frame) if frame.opcode == Opcode::Recall as u8 => self.follow(&wire::Recall::decode(frame.payload)?)?,
+            match FrameDecoder::new(MAX_FRAME_BYTES)
+                .decode(&mut self.received)
+                .map_err(io::Error::other)?
+            {
+                Some(frame) if frame.opcode == Opcode::Message as u8 => {
+                    self.inbox.extend(wire::Deliver::decode(frame.payload)?.messages)
+                }
+                Some(frame) if frame.opcode == Opcode::Recall as u8 => {
+                    self.follow(&wire::Recall::decode(frame.payload)?)?
+                }
                 Some(frame) if frame.request_id.is_some() => {
                     self.unanswered = self.unanswered.saturating_sub(1);
                     if frame.opcode == Opcode::Error as u8 {
@@ -83,14 +94,19 @@ impl Connection {
         self.finish()?.map_or(Ok(()), |refusal| Err(io::Error::other(refusal.message)))
     }
 
-    /// Does what a client library does: gives back what has not begun, and forgets the leases that have ended.
+    /// Does what a client library does: gives back what has not begun, and forgets the leases that
+    /// have ended.
     fn follow(&mut self, recall: &wire::Recall) -> io::Result<()> {
-        let waiting = self.inbox.extract_if(.., |message| recall.lease_ids.contains(&message.lease_id));
+        let waiting =
+            self.inbox.extract_if(.., |message| recall.lease_ids.contains(&message.lease_id));
         let lease_ids: Vec<_> = waiting.map(|message| message.lease_id).collect();
         if !recall.ended.is_empty() {
             self.hangs_on.take_if(|lease| recall.lease_ids.contains(lease));
         } else if !lease_ids.is_empty() {
-            self.send(Opcode::Release, &wire::Settle { lease_ids, confirm: true, ..wire::Settle::default() });
+            self.send(
+                Opcode::Release,
+                &wire::Settle { lease_ids, confirm: true, ..wire::Settle::default() },
+            );
         }
         self.stream.write_all(&std::mem::take(&mut self.unsent))
     }

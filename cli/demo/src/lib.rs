@@ -1,8 +1,9 @@
 //! `qwer-q demo`: a broker on a temporary folder, with a small shop at work and in trouble.
 //!
-//! The broker is the real one, and the shop's services are clients on its port. Only the time is unusual: the broker's clock starts half an
-//! hour ago, and skips the pauses between the shop's steps until it reaches the present. `story.rs` says what happens in the shop,
-//! `shop.rs` does it, and `connection.rs` speaks the protocol.
+//! The broker is the real one, and the shop's services are clients on its port. Only the time is
+//! unusual: the broker's clock starts half an hour ago, and skips the pauses between the shop's
+//! steps until it reaches the present. `story.rs` says what happens in the shop, `shop.rs` does it,
+//! and `connection.rs` speaks the protocol.
 
 // `output` keeps text from clients from acting on the terminal, and `println!` would bypass it.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
@@ -45,7 +46,8 @@ pub struct DemoArgs {
     /// TCP port for clients; 0 takes a free one [default: 9876, or a free one if that is in use]
     #[arg(short, long, value_name = "PORT")]
     port: Option<u16>,
-    /// TCP port for the dashboard and REST; 0 takes a free one [default: 9877, or a free one if that is in use]
+    /// TCP port for the dashboard and REST; 0 takes a free one [default: 9877, or a free one if
+    /// that is in use]
     #[arg(long, value_name = "PORT")]
     metrics_port: Option<u16>,
 }
@@ -56,22 +58,38 @@ pub struct DemoArgs {
 /// The broker or the shop cannot start.
 pub fn run(args: &DemoArgs, server: Server) -> Result<(), Failure> {
     // A closed terminal must not leave the folder behind either.
-    let ending = [SignalKind::terminate(), SignalKind::interrupt(), SignalKind::quit(), SignalKind::hangup()];
+    let ending = [
+        SignalKind::terminate(),
+        SignalKind::interrupt(),
+        SignalKind::quit(),
+        SignalKind::hangup(),
+    ];
     let interruption = Interruption::by(&ending, Vec::new(), None);
     let folder = tempfile::Builder::new().prefix("qwerq-demo-").tempdir().map_err(|error| {
-        Failure::failed(format!("cannot create a temporary folder: {error}")).next_step("set TMPDIR to a folder that you may write to")
+        Failure::failed(format!("cannot create a temporary folder: {error}"))
+            .next_step("set TMPDIR to a folder that you may write to")
     })?;
-    let port = |given: Option<u16>, usual| given.unwrap_or_else(|| if is_free(usual) { usual } else { 0 }).to_string();
+    let port = |given: Option<u16>, usual| {
+        given.unwrap_or_else(|| if is_free(usual) { usual } else { 0 }).to_string()
+    };
     let (port, http_port) = (port(args.port, BROKER_PORT), port(args.metrics_port, HTTP_PORT));
     let data_dir = folder.path().display().to_string();
-    let config = (server.config)(&[("port", &*port), ("metrics-port", &http_port), ("data-dir", &data_dir), ("durability", "interval")])?;
+    let config = (server.config)(&[
+        ("port", &*port),
+        ("metrics-port", &http_port),
+        ("data-dir", &data_dir),
+        ("durability", "interval"),
+    ])?;
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
-    let runtime = runtime.map_err(|error| Failure::failed(format!("the system does not start a thread: {error}")))?;
+    let runtime = runtime
+        .map_err(|error| Failure::failed(format!("the system does not start a thread: {error}")))?;
 
     let past = Past::begin(PAST_S * 1_000);
     let (ready, is_ready) = channel();
     let (stop, stopped) = channel();
-    let mut shop = runtime.spawn_blocking(move || is_ready.recv().map_or(Ok(()), |addresses| trade(&addresses, past, &stopped)));
+    let mut shop = runtime.spawn_blocking(move || {
+        is_ready.recv().map_or(Ok(()), |addresses| trade(&addresses, past, &stopped))
+    });
     let mut traded = None;
     // The shop ends first, so that the broker has no clients to wait for.
     let ends = async {
@@ -82,7 +100,12 @@ pub fn run(args: &DemoArgs, server: Server) -> Result<(), Failure> {
         traded = shop.await.ok();
     };
     let front_ends = (server.front_ends)(&config);
-    let served = runtime.block_on(qwerq_broker::serve(config, front_ends, move |addresses| drop(ready.send(addresses)), ends));
+    let served = runtime.block_on(qwerq_broker::serve(
+        config,
+        front_ends,
+        move |addresses| drop(ready.send(addresses)),
+        ends,
+    ));
     runtime.shutdown_background();
     served.map_err(|error| chain(&error))?;
     traded.unwrap_or(Ok(()))
@@ -90,14 +113,17 @@ pub fn run(args: &DemoArgs, server: Server) -> Result<(), Failure> {
 
 fn is_free(port: u16) -> bool {
     let Ok(socket) = TcpSocket::new_v4() else { return false };
-    // On other systems this option would let the demo take connections from a broker that listens on all addresses.
-    socket.set_reuseaddr(cfg!(target_os = "linux")).is_ok() && socket.bind(SocketAddr::from((Ipv4Addr::LOCALHOST, port))).is_ok()
+    // On other systems this option would let the demo take connections from a broker that listens
+    // on all addresses.
+    socket.set_reuseaddr(cfg!(target_os = "linux")).is_ok()
+        && socket.bind(SocketAddr::from((Ipv4Addr::LOCALHOST, port))).is_ok()
 }
 
 /// Runs the shop until the sender of `stopped` is dropped.
 fn trade(addresses: &Addresses, mut past: Past, stopped: &Receiver<()>) -> Result<(), Failure> {
     let mut progress = SeedProgress::start(http_address(addresses));
-    let mut shop = Shop::open(addresses.broker).map_err(|error| Failure::failed(format!("the shop cannot open: {error}")))?;
+    let mut shop = Shop::open(addresses.broker)
+        .map_err(|error| Failure::failed(format!("the shop cannot open: {error}")))?;
     let (started, step) = (Instant::now(), Duration::from_secs(STEP_S));
     let (mut skipped, mut next) = (Duration::ZERO, Duration::ZERO);
     let mut is_announced = false;

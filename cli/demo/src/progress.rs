@@ -1,6 +1,7 @@
 //! Reports progress while the demo seeds its history.
 //!
-//! It writes to stderr, because scripts take the first line on stdout as the sign that the history is complete.
+//! It writes to stderr, because scripts take the first line on stdout as the sign that the history
+//! is complete.
 
 use std::net::SocketAddr;
 use std::time::Duration;

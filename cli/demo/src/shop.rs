@@ -1,4 +1,5 @@
-//! The services of the demo's shop: they publish and consume what `story.rs` says, one step at a time. They read no clock.
+//! The services of the demo's shop: they publish and consume what `story.rs` says, one step at a
+//! time. They read no clock.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -11,13 +12,14 @@ use qwerq_proto::{Opcode, wire};
 
 use crate::connection::Connection;
 use crate::story::{
-    BLOCKED_KEY, Habit, NEW_CONTRACT_S, ORDER, ORDER_ERRORS, ORDER_S, PAYMENT_S, QUEUES, Queue, STEP_S, WORKERS, WRONG_SCHEMA_S, Worker,
-    outage_error,
+    BLOCKED_KEY, Habit, NEW_CONTRACT_S, ORDER, ORDER_ERRORS, ORDER_S, PAYMENT_S, QUEUES, Queue,
+    STEP_S, WORKERS, WRONG_SCHEMA_S, Worker, outage_error,
 };
 
 const CONTRACTS: &str = include_str!("shop.proto");
 const CUSTOMERS: [&str; 7] = ["ada", "ben", "chen", "dara", "emil", "fatima", "gus"];
-const SKUS: [&str; 7] = ["sku-1001", "sku-2240", "sku-3377", "sku-4810", "sku-5566", "sku-7002", BLOCKED_KEY];
+const SKUS: [&str; 7] =
+    ["sku-1001", "sku-2240", "sku-3377", "sku-4810", "sku-5566", "sku-7002", BLOCKED_KEY];
 
 pub(crate) struct Shop {
     broker: SocketAddr,
@@ -46,24 +48,49 @@ impl Shop {
             let mut options = wire::QueueOptions::default();
             (queue.options)(&mut options);
             // The fields that options name must be in a contract first.
-            let fields =
-                wire::QueueOptions { lane_by: options.lane_by.take(), find_by: options.find_by.take(), ..wire::QueueOptions::default() };
-            storefront.ask(Opcode::QueueCreate, &wire::QueueCreate { name: queue.name.to_owned(), options: Some(options) })?;
+            let fields = wire::QueueOptions {
+                lane_by: options.lane_by.take(),
+                find_by: options.find_by.take(),
+                ..wire::QueueOptions::default()
+            };
+            storefront.ask(
+                Opcode::QueueCreate,
+                &wire::QueueCreate { name: queue.name.to_owned(), options: Some(options) },
+            )?;
             storefront.ask(Opcode::SchemaRegister, &for_queue(&contract, queue))?;
             if fields != wire::QueueOptions::default() {
                 storefront.ask(
                     Opcode::QueueUpdate,
-                    &wire::QueueUpdate { name: queue.name.to_owned(), options: Some(fields), ..wire::QueueUpdate::default() },
+                    &wire::QueueUpdate {
+                        name: queue.name.to_owned(),
+                        options: Some(fields),
+                        ..wire::QueueUpdate::default()
+                    },
                 )?;
             }
         }
-        let (queue, name, cron) = ("reminders".to_owned(), "open-carts".to_owned(), Some("*/10 * * * *".to_owned()));
-        storefront.ask(Opcode::ScheduleCreate, &wire::ScheduleSet { queue, name, cron, ..wire::ScheduleSet::default() })?;
-        let services = WORKERS.iter().map(|worker| Service { worker, connection: None, troubled: None }).collect();
-        Ok(Shop { broker, now_s: 0, made: 0, storefront: Some(storefront), old_till: None, services })
+        let (queue, name, cron) =
+            ("reminders".to_owned(), "open-carts".to_owned(), Some("*/10 * * * *".to_owned()));
+        storefront.ask(
+            Opcode::ScheduleCreate,
+            &wire::ScheduleSet { queue, name, cron, ..wire::ScheduleSet::default() },
+        )?;
+        let services = WORKERS
+            .iter()
+            .map(|worker| Service { worker, connection: None, troubled: None })
+            .collect();
+        Ok(Shop {
+            broker,
+            now_s: 0,
+            made: 0,
+            storefront: Some(storefront),
+            old_till: None,
+            services,
+        })
     }
 
-    /// Lets each service act once. A service that has lost its connection, as after a sleep of the machine, opens one in the next step.
+    /// Lets each service act once. A service that has lost its connection, as after a sleep of the
+    /// machine, opens one in the next step.
     pub(crate) fn step(&mut self) {
         // Slow workers finish what they got a step ago. The others handle what is published now.
         self.consume(true);
@@ -75,41 +102,66 @@ impl Shop {
     }
 
     fn consume(&mut self, slow: bool) {
-        for service in self.services.iter_mut().filter(|service| matches!(service.worker.habit, Habit::Slow) == slow) {
-            if self.now_s >= service.worker.until_s || service.work(self.broker, self.now_s).is_err() {
+        for service in self
+            .services
+            .iter_mut()
+            .filter(|service| matches!(service.worker.habit, Habit::Slow) == slow)
+        {
+            if self.now_s >= service.worker.until_s
+                || service.work(self.broker, self.now_s).is_err()
+            {
                 service.connection = None;
             }
         }
     }
 
     fn publish(&mut self) -> io::Result<()> {
-        let storefront = connected(&mut self.storefront, || Connection::open(self.broker, "storefront"))?;
+        let storefront =
+            connected(&mut self.storefront, || Connection::open(self.broker, "storefront"))?;
         if self.now_s == NEW_CONTRACT_S {
-            storefront.send(Opcode::SchemaRegister, &for_queue(&contract(&CONTRACTS.replace("// Version 2 adds: ", "")), &QUEUES[0]));
+            storefront.send(
+                Opcode::SchemaRegister,
+                &for_queue(&contract(&CONTRACTS.replace("// Version 2 adds: ", "")), &QUEUES[0]),
+            );
         }
         for (at, queue) in (0..).zip(&QUEUES) {
             // On average this is the queue's rate.
             let count = (queue.per_minute * STEP_S + scatter(self.now_s * 16 + at) % 60) / 60;
-            let numbered = |number| message(queue, &format!("{}-{number}", &queue.name[..1]), number);
+            let numbered =
+                |number| message(queue, &format!("{}-{number}", &queue.name[..1]), number);
             let mut items: Vec<_> = (self.made..self.made + count).map(numbered).collect();
             if matches!((queue.name, self.now_s), ("orders", ORDER_S) | ("payments", PAYMENT_S)) {
                 items.push(message(queue, ORDER, ORDER_S));
             }
             self.made += count;
             if !items.is_empty() {
-                storefront.send(Opcode::Publish, &wire::Publish { queue: queue.name.to_owned(), items, ..wire::Publish::default() });
+                storefront.send(
+                    Opcode::Publish,
+                    &wire::Publish {
+                        queue: queue.name.to_owned(),
+                        items,
+                        ..wire::Publish::default()
+                    },
+                );
             }
         }
         // A visitor may have deleted or limited a queue. The shop goes on with the others.
         storefront.finish()?;
         if self.now_s >= WRONG_SCHEMA_S && self.now_s.is_multiple_of(5 * STEP_S) {
             let mut payload = Vec::new();
-            for (tag, text) in [(1, format!("p-{}", self.made)), (2, "ada".to_owned()), (3, "9.90".to_owned())] {
+            for (tag, text) in
+                [(1, format!("p-{}", self.made)), (2, "ada".to_owned()), (3, "9.90".to_owned())]
+            {
                 string::encode(tag, &text, &mut payload);
             }
-            let items = vec![wire::PublishItem { payload: payload.into(), ..wire::PublishItem::default() }];
-            let old_till = connected(&mut self.old_till, || Connection::open(self.broker, "old-till"))?;
-            old_till.send(Opcode::Publish, &wire::Publish { queue: "payments".to_owned(), items, ..wire::Publish::default() });
+            let items =
+                vec![wire::PublishItem { payload: payload.into(), ..wire::PublishItem::default() }];
+            let old_till =
+                connected(&mut self.old_till, || Connection::open(self.broker, "old-till"))?;
+            old_till.send(
+                Opcode::Publish,
+                &wire::Publish { queue: "payments".to_owned(), items, ..wire::Publish::default() },
+            );
             old_till.finish()?;
         }
         Ok(())
@@ -120,7 +172,8 @@ impl Service {
     fn work(&mut self, broker: SocketAddr, now_s: u64) -> io::Result<()> {
         let worker = self.worker;
         let connection = connected(&mut self.connection, || subscribe(broker, worker))?;
-        // A handler that hangs keeps its lease, as with every client library. The reply also comes after all that was delivered so far.
+        // A handler that hangs keeps its lease, as with every client library. The reply also comes
+        // after all that was delivered so far.
         let hangs_on = Vec::from_iter(connection.hangs_on.clone());
         connection.send(Opcode::ExtendVisibility, &settle(hangs_on, String::new()));
         connection.finish()?;
@@ -131,21 +184,32 @@ impl Service {
                 match &worker.habit {
                     Habit::Bills => bill(connection, &message),
                     Habit::Hangs(from_s) if now_s >= *from_s && self.troubled.is_none() => {
-                        let (lease_id, text) = (message.lease_id.clone(), "rendering page 2 of 5".to_owned());
-                        connection.send(Opcode::Progress, &wire::Progress { lease_id, confirm: true, percent: 40, text });
+                        let (lease_id, text) =
+                            (message.lease_id.clone(), "rendering page 2 of 5".to_owned());
+                        connection.send(
+                            Opcode::Progress,
+                            &wire::Progress { lease_id, confirm: true, percent: 40, text },
+                        );
                         connection.hangs_on = Some(message.lease_id.clone());
                         self.troubled = Some(message);
                     }
                     Habit::Blocks(from_s)
                         if now_s >= *from_s
                             && message.ordering_key == BLOCKED_KEY
-                            && self.troubled.get_or_insert_with(|| message.clone()).seq == message.seq =>
+                            && self.troubled.get_or_insert_with(|| message.clone()).seq
+                                == message.seq =>
                     {
-                        connection.send(Opcode::Nack, &settle(lease, format!("warehouse HAM has no bin for {BLOCKED_KEY}")));
+                        connection.send(
+                            Opcode::Nack,
+                            &settle(lease, format!("warehouse HAM has no bin for {BLOCKED_KEY}")),
+                        );
                     }
                     Habit::Outage(time) if time.contains(&now_s) => {
                         let (error, is_final) = outage_error(message.seq);
-                        connection.send(if is_final { Opcode::Reject } else { Opcode::Nack }, &settle(lease, error));
+                        connection.send(
+                            if is_final { Opcode::Reject } else { Opcode::Nack },
+                            &settle(lease, error),
+                        );
                     }
                     _ => done.extend(lease),
                 }
@@ -163,16 +227,25 @@ impl Service {
 fn bill(connection: &mut Connection, order: &wire::Delivered) {
     let (lease, mut id, mut result) = (vec![order.lease_id.clone()], Vec::new(), Vec::new());
     string::encode(1, &ORDER.to_owned(), &mut id);
-    match (1..).zip(ORDER_ERRORS).find(|(attempt, _)| *attempt == order.attempt && order.payload.starts_with(&id)) {
+    match (1..)
+        .zip(ORDER_ERRORS)
+        .find(|(attempt, _)| *attempt == order.attempt && order.payload.starts_with(&id))
+    {
         Some((_, error)) => connection.send(Opcode::Nack, &settle(lease, error.to_owned())),
         None => {
             string::encode(1, &format!("inv-{}", 20_000 + order.seq), &mut result);
-            connection.send(Opcode::Ack, &wire::Settle { result: Some(result.into()), ..settle(lease, String::new()) });
+            connection.send(
+                Opcode::Ack,
+                &wire::Settle { result: Some(result.into()), ..settle(lease, String::new()) },
+            );
         }
     }
 }
 
-fn connected(connection: &mut Option<Connection>, open: impl FnOnce() -> io::Result<Connection>) -> io::Result<&mut Connection> {
+fn connected(
+    connection: &mut Option<Connection>,
+    open: impl FnOnce() -> io::Result<Connection>,
+) -> io::Result<&mut Connection> {
     let open = connection.take().map_or_else(open, Ok)?;
     Ok(connection.insert(open))
 }
@@ -201,8 +274,13 @@ fn settle(lease_ids: Vec<Bytes>, reason: String) -> wire::Settle {
 fn contract(text: &str) -> wire::SchemaRegister {
     let files = BTreeMap::from([("shop.proto".to_owned(), text.to_owned())]);
     let compiled = compile_texts("shop.proto", &files).expect("the shop's contracts compile");
-    let sources = compiled.sources.into_iter().map(|(path, text)| wire::SourceFile { path, text }).collect();
-    wire::SchemaRegister { descriptor_set: compiled.descriptor_set.into(), sources, ..wire::SchemaRegister::default() }
+    let sources =
+        compiled.sources.into_iter().map(|(path, text)| wire::SourceFile { path, text }).collect();
+    wire::SchemaRegister {
+        descriptor_set: compiled.descriptor_set.into(),
+        sources,
+        ..wire::SchemaRegister::default()
+    }
 }
 
 fn for_queue(contract: &wire::SchemaRegister, queue: &Queue) -> wire::SchemaRegister {

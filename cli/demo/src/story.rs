@@ -1,4 +1,5 @@
-//! What happens in the demo's shop, and when. Times are seconds since the shop opened. It knows nothing of connections.
+//! What happens in the demo's shop, and when. Times are seconds since the shop opened. It knows
+//! nothing of connections.
 
 use std::ops::Range;
 
@@ -29,7 +30,8 @@ pub(crate) const ORDER_S: u64 = 24 * MINUTE;
 pub(crate) const PAYMENT_S: u64 = ORDER_S + 40;
 
 /// Why its attempts fail.
-pub(crate) const ORDER_ERRORS: [&str; 2] = ["tax service answered 503 Service Unavailable", "timeout after 5000 ms: POST /v1/tax"];
+pub(crate) const ORDER_ERRORS: [&str; 2] =
+    ["tax service answered 503 Service Unavailable", "timeout after 5000 ms: POST /v1/tax"];
 
 const MINUTE: u64 = 60;
 const ALWAYS: u64 = u64::MAX;
@@ -53,22 +55,40 @@ pub(crate) const QUEUES: [Queue; 9] = [
         },
     },
     Queue { name: "payments", message_type: "Payment", per_minute: 40, options: keep_records },
-    Queue { name: "stock", message_type: "Reservation", per_minute: 30, options: |options| options.max_deliveries = Some(1_000) },
+    Queue {
+        name: "stock",
+        message_type: "Reservation",
+        per_minute: 30,
+        options: |options| options.max_deliveries = Some(1_000),
+    },
     Queue { name: "invoices", message_type: "Invoice", per_minute: 12, options: |_| {} },
     Queue { name: "mails", message_type: "Mail", per_minute: 54, options: |_| {} },
     Queue { name: "newsletter", message_type: "Mail", per_minute: 20, options: |_| {} },
-    Queue { name: "refunds", message_type: "Refund", per_minute: 14, options: |options| options.max_deliveries = Some(2) },
-    Queue { name: "reminders", message_type: "Mail", per_minute: 3, options: |options| options.delay_ms = Some(600_000) },
+    Queue {
+        name: "refunds",
+        message_type: "Refund",
+        per_minute: 14,
+        options: |options| options.max_deliveries = Some(2),
+    },
+    Queue {
+        name: "reminders",
+        message_type: "Mail",
+        per_minute: 3,
+        options: |options| options.delay_ms = Some(600_000),
+    },
     Queue {
         name: "visits",
         message_type: "Visit",
         per_minute: 90,
-        options: |options| (options.mode, options.max_messages) = (Some("stream".to_owned()), Some(10_000)),
+        options: |options| {
+            (options.mode, options.max_messages) = (Some("stream".to_owned()), Some(10_000))
+        },
     },
 ];
 
 fn keep_records(options: &mut QueueOptions) {
-    (options.keep_finished_ms, options.find_by) = (Some(24 * 60 * MINUTE * 1_000), Some("id".to_owned()));
+    (options.keep_finished_ms, options.find_by) =
+        (Some(24 * 60 * MINUTE * 1_000), Some("id".to_owned()));
 }
 
 /// A service that consumes.
@@ -81,15 +101,18 @@ pub(crate) struct Worker {
     pub(crate) habit: Habit,
 }
 
-/// How a worker handles its messages. Each failure is over once an operator has dealt with its messages.
+/// How a worker handles its messages. Each failure is over once an operator has dealt with its
+/// messages.
 pub(crate) enum Habit {
     /// It acknowledges each message at once.
     Healthy,
-    /// The same, with an invoice as the result. But it fails on [`ORDER`] with each of [`ORDER_ERRORS`] first.
+    /// The same, with an invoice as the result. But it fails on [`ORDER`] with each of
+    /// [`ORDER_ERRORS`] first.
     Bills,
     /// It takes a whole step for each message, one at a time.
     Slow,
-    /// It never finishes the first message that it gets from this time on, and reports once how far it is.
+    /// It never finishes the first message that it gets from this time on, and reports once how far
+    /// it is.
     Hangs(u64),
     /// It fails again and again on the first message of [`BLOCKED_KEY`] from this time on.
     Blocks(u64),
@@ -98,19 +121,80 @@ pub(crate) enum Habit {
 }
 
 pub(crate) static WORKERS: [Worker; 10] = [
-    Worker { client: "mailer-0", queue: "mails", group: "mailer", until_s: ALWAYS, habit: Habit::Slow },
-    Worker { client: "mailer-1", queue: "mails", group: "mailer", until_s: 4 * MINUTE, habit: Habit::Slow },
-    Worker { client: "billing-0", queue: "orders", group: "billing", until_s: ALWAYS, habit: Habit::Bills },
-    Worker { client: "ledger-0", queue: "payments", group: "ledger", until_s: ALWAYS, habit: Habit::Healthy },
-    Worker { client: "warehouse-0", queue: "stock", group: "warehouse", until_s: ALWAYS, habit: Habit::Blocks(9 * MINUTE) },
-    Worker { client: "pdf-0", queue: "invoices", group: "pdf", until_s: ALWAYS, habit: Habit::Hangs(20 * MINUTE + 30) },
-    Worker { client: "campaigns-0", queue: "newsletter", group: "campaigns", until_s: 13 * MINUTE, habit: Habit::Healthy },
-    Worker { client: "payouts-0", queue: "refunds", group: "payouts", until_s: ALWAYS, habit: Habit::Outage(19 * MINUTE..29 * MINUTE) },
-    Worker { client: "crm-0", queue: "reminders", group: "crm", until_s: ALWAYS, habit: Habit::Healthy },
-    Worker { client: "analytics-0", queue: "visits", group: "analytics", until_s: ALWAYS, habit: Habit::Healthy },
+    Worker {
+        client: "mailer-0",
+        queue: "mails",
+        group: "mailer",
+        until_s: ALWAYS,
+        habit: Habit::Slow,
+    },
+    Worker {
+        client: "mailer-1",
+        queue: "mails",
+        group: "mailer",
+        until_s: 4 * MINUTE,
+        habit: Habit::Slow,
+    },
+    Worker {
+        client: "billing-0",
+        queue: "orders",
+        group: "billing",
+        until_s: ALWAYS,
+        habit: Habit::Bills,
+    },
+    Worker {
+        client: "ledger-0",
+        queue: "payments",
+        group: "ledger",
+        until_s: ALWAYS,
+        habit: Habit::Healthy,
+    },
+    Worker {
+        client: "warehouse-0",
+        queue: "stock",
+        group: "warehouse",
+        until_s: ALWAYS,
+        habit: Habit::Blocks(9 * MINUTE),
+    },
+    Worker {
+        client: "pdf-0",
+        queue: "invoices",
+        group: "pdf",
+        until_s: ALWAYS,
+        habit: Habit::Hangs(20 * MINUTE + 30),
+    },
+    Worker {
+        client: "campaigns-0",
+        queue: "newsletter",
+        group: "campaigns",
+        until_s: 13 * MINUTE,
+        habit: Habit::Healthy,
+    },
+    Worker {
+        client: "payouts-0",
+        queue: "refunds",
+        group: "payouts",
+        until_s: ALWAYS,
+        habit: Habit::Outage(19 * MINUTE..29 * MINUTE),
+    },
+    Worker {
+        client: "crm-0",
+        queue: "reminders",
+        group: "crm",
+        until_s: ALWAYS,
+        habit: Habit::Healthy,
+    },
+    Worker {
+        client: "analytics-0",
+        queue: "visits",
+        group: "analytics",
+        until_s: ALWAYS,
+        habit: Habit::Healthy,
+    },
 ];
 
-/// What goes wrong with the message at `seq` during the outage. `true`: another attempt cannot help.
+/// What goes wrong with the message at `seq` during the outage. `true`: another attempt cannot
+/// help.
 pub(crate) fn outage_error(seq: u64) -> (String, bool) {
     match seq % 12 {
         0 => (format!("no such payment p-{}", 40_000 + seq * 7), true),

@@ -1,6 +1,8 @@
-//! `qwer-q outbox`: messages that a transaction of PostgreSQL has committed go to a broker. docs/adr/0066 has the reasons.
+//! `qwer-q outbox`: messages that a transaction of PostgreSQL has committed go to a broker.
+//! docs/adr/0066 has the reasons.
 //!
-//! - `tables.sql` creates the tables, and `insert.sql` is the statement by which the generated clients fill them.
+//! - `tables.sql` creates the tables, and `insert.sql` is the statement by which the generated
+//!   clients fill them.
 //! - `database/` is how a command reaches PostgreSQL.
 //! - `relay/`, `status.rs` and `retry.rs` are the commands, each with its statements.
 //!
@@ -41,7 +43,10 @@ pub struct OutboxArgs {
 #[derive(Debug, Subcommand)]
 enum OutboxCommand {
     /// Print the SQL that creates the tables
-    #[command(after_help = "Examples:\n  qwer-q outbox sql > migrations/0007_outbox.sql\n  qwer-q outbox sql | psql \"$DATABASE_URL\"")]
+    #[command(
+        after_help = "Examples:\n  qwer-q outbox sql > migrations/0007_outbox.sql\n  qwer-q \
+            outbox sql | psql \"$DATABASE_URL\""
+    )]
     Sql,
     /// Move committed rows to the broker, until Ctrl-C
     #[command(after_help = relay::EXAMPLES)]

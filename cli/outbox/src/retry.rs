@@ -54,10 +54,17 @@ pub(crate) async fn run(args: &RetryArgs) -> Result<(), Failure> {
         insert into {outbox} (queue, message_id, payload, contract, body, options)
         select queue, message_id, payload, contract, body, options from moved order by id"
     );
-    let rows = database.execute(&statement, &[(&args.queue.0, Type::TEXT), (&args.code, Type::TEXT), (&args.id, Type::INT8_ARRAY)]).await?;
+    let rows = database
+        .execute(
+            &statement,
+            &[(&args.queue.0, Type::TEXT), (&args.code, Type::TEXT), (&args.id, Type::INT8_ARRAY)],
+        )
+        .await?;
     if rows == 0 && !args.id.is_empty() {
         let failure = Failure::failed("no refused row has such an id");
-        return Err(failure.next_step(format!("`select id, queue, error from {refused}` lists them")));
+        return Err(
+            failure.next_step(format!("`select id, queue, error from {refused}` lists them"))
+        );
     }
     if args.json {
         let mut output = Output::stdout();

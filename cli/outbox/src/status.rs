@@ -1,4 +1,5 @@
-//! `qwer-q outbox status`: what the tables say. It asks neither a relay nor the broker, so it also answers when both are down.
+//! `qwer-q outbox status`: what the tables say. It asks neither a relay nor the broker, so it also
+//! answers when both are down.
 
 use std::time::Duration;
 
@@ -21,7 +22,8 @@ Examples:
   qwer-q outbox status --check --max-age 5m
   qwer-q outbox status --json | jq .waiting";
 
-const NEEDS: Needs = &[(Table::Outbox, "select"), (Table::Refused, "select"), (Table::Lease, "select")];
+const NEEDS: Needs =
+    &[(Table::Outbox, "select"), (Table::Refused, "select"), (Table::Lease, "select")];
 
 /// A check that hangs tells its monitor nothing.
 const STATEMENT_TIMEOUT: Duration = Duration::from_secs(60);
@@ -78,14 +80,20 @@ pub(crate) async fn run(args: &StatusArgs) -> Result<(), Failure> {
     if args.check && !status.troubles.is_empty() { Err(Failure::trouble()) } else { Ok(()) }
 }
 
-/// The SQL for the milliseconds since a time. It fails for no time that a row can have, not even for `infinity`.
+/// The SQL for the milliseconds since a time. It fails for no time that a row can have, not even
+/// for `infinity`.
 pub(crate) fn ms_since(time: &str) -> String {
-    format!("(least(greatest(extract(epoch from clock_timestamp()) - extract(epoch from {time}), 0), 1e10) * 1000)::bigint")
+    format!(
+        "(least(greatest(extract(epoch from clock_timestamp()) - extract(epoch from {time}), 0), \
+         1e10) * 1000)::bigint"
+    )
 }
 
 async fn read(database: &Database) -> Result<Status, Problem> {
     let Tables { outbox, refused, lease } = &database.tables;
-    let holders = database.query(&format!("select holder, held_queues from {lease} where until > now()"), &[]).await?;
+    let holders = database
+        .query(&format!("select holder, held_queues from {lease} where until > now()"), &[])
+        .await?;
     let (relay, held_queues): (Option<String>, &str) = match holders.first() {
         Some(row) => (row.try_get(0)?, row.try_get(1)?),
         None => (None, ""),
@@ -104,7 +112,9 @@ async fn read(database: &Database) -> Result<Status, Problem> {
     for row in database.query(&statement, &[]).await? {
         let (queue, waiting, oldest_ms, refused): (String, i64, Option<i64>, i64) =
             (row.try_get(0)?, row.try_get(1)?, row.try_get(2)?, row.try_get(3)?);
-        let held_by = held_queues.lines().find_map(|line| line.strip_prefix(queue.as_str())?.strip_prefix(' '));
+        let held_by = held_queues
+            .lines()
+            .find_map(|line| line.strip_prefix(queue.as_str())?.strip_prefix(' '));
         queues.push(Queue {
             held_by: held_by.filter(|_| waiting > 0).map(str::to_owned),
             queue,
@@ -127,7 +137,10 @@ async fn read(database: &Database) -> Result<Status, Problem> {
 fn troubles(status: &Status, max_age_ms: u64) -> Vec<String> {
     let mut troubles = Vec::new();
     if status.relay.is_none() {
-        troubles.push("No relay works. Start `qwer-q outbox relay`; if it runs, its log says why it waits.".to_owned());
+        troubles.push(
+            "No relay works. Start `qwer-q outbox relay`; if it runs, its log says why it waits."
+                .to_owned(),
+        );
     }
     for Queue { queue, oldest_ms, held_by, refused, last_refusal, .. } in &status.queues {
         if let Some(ms) = oldest_ms.filter(|ms| *ms > max_age_ms) {
@@ -135,7 +148,10 @@ fn troubles(status: &Status, max_age_ms: u64) -> Vec<String> {
             troubles.push(format!("A row of {queue} has waited for {}{reason}.", age(ms)));
         }
         if let Some(error) = last_refusal {
-            let (rows, step) = (counted(*refused, "refused row", "refused rows"), "Correct the cause, then run `qwer-q outbox retry`");
+            let (rows, step) = (
+                counted(*refused, "refused row", "refused rows"),
+                "Correct the cause, then run `qwer-q outbox retry`",
+            );
             troubles.push(format!("{queue} has {rows}; the last error is {error}. {step}."));
         }
     }
@@ -143,17 +159,24 @@ fn troubles(status: &Status, max_age_ms: u64) -> Vec<String> {
 }
 
 fn print(status: &Status, output: &mut Output) -> Result<(), Failure> {
-    let oldest = status.oldest_ms.map_or_else(String::new, |ms| format!(", the oldest for {}", age(ms)));
+    let oldest =
+        status.oldest_ms.map_or_else(String::new, |ms| format!(", the oldest for {}", age(ms)));
     output.line(format!("relay:   {}", status.relay.as_deref().unwrap_or("none")))?;
     output.line(format!("waiting: {}{oldest}", counted(status.waiting, "row", "rows")))?;
     output.line(format!("refused: {}", counted(status.refused, "row", "rows")))?;
     if !status.queues.is_empty() {
-        let mut table =
-            table::Table::new(&["QUEUE", ">WAITING", ">OLDEST", ">REFUSED", "HELD BY"]).giving_way(&[("HELD BY", Way::KeepStart(16))]);
+        let mut table = table::Table::new(&["QUEUE", ">WAITING", ">OLDEST", ">REFUSED", "HELD BY"])
+            .giving_way(&[("HELD BY", Way::KeepStart(16))]);
         for queue in &status.queues {
             let (oldest, held_by) = (queue.oldest_ms.map(age), queue.held_by.clone());
             let or_dash = |cell: Option<String>| cell.unwrap_or_else(|| "-".to_owned());
-            table.row(vec![queue.queue.clone(), count(queue.waiting), or_dash(oldest), count(queue.refused), or_dash(held_by)]);
+            table.row(vec![
+                queue.queue.clone(),
+                count(queue.waiting),
+                or_dash(oldest),
+                count(queue.refused),
+                or_dash(held_by),
+            ]);
         }
         output.line("")?;
         table.print(output)?;

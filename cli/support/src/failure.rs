@@ -1,7 +1,8 @@
 //! How a command ends: the exit codes, and errors printed as cause, context and next step.
 //!
-//! Commands return a [`Failure`]; only `main` prints one and turns it into an exit code. The cause, each context and the next step
-//! are one line each, whatever a client or a broker has put into them. Only [`Failure::excerpt`] takes several lines.
+//! Commands return a [`Failure`]; only `main` prints one and turns it into an exit code. The cause,
+//! each context and the next step are one line each, whatever a client or a broker has put into
+//! them. Only [`Failure::excerpt`] takes several lines.
 
 use std::io;
 use std::process::ExitCode;
@@ -23,7 +24,8 @@ pub enum Exit {
     Usage,
     /// 3: no broker was reached.
     Unreachable,
-    /// 4, of `gen verify`: the broker's contracts are not those of the lock, and compatible. Of `apply --dry-run`: something would change.
+    /// 4, of `gen verify`: the broker's contracts are not those of the lock, and compatible. Of
+    /// `apply --dry-run`: something would change.
     Differs,
     /// 4, of `status --check`: there is trouble. The command has printed it.
     Trouble,
@@ -73,7 +75,13 @@ impl Failure {
     }
 
     fn new(exit: Exit, cause: impl Into<String>) -> Failure {
-        Failure { exit, cause: cause.into(), context: Vec::new(), next_step: None, missing_queue: None }
+        Failure {
+            exit,
+            cause: cause.into(),
+            context: Vec::new(),
+            next_step: None,
+            missing_queue: None,
+        }
     }
 
     /// Writing to stdout failed; a closed pipe is not an error.
@@ -84,12 +92,19 @@ impl Failure {
         }
     }
 
-    /// The broker answered with ERROR. `queue` is what the request was about, for errors that do not say.
+    /// The broker answered with ERROR. `queue` is what the request was about, for errors that do
+    /// not say.
     pub fn refused(refusal: &Refusal, queue: Option<&str>) -> Failure {
-        // Only this error has lines of the broker's own: it lists what breaks, indented by two blanks.
+        // Only this error has lines of the broker's own: it lists what breaks, indented by two
+        // blanks.
         let is_list = refusal.known() == Some(qwerq_proto::ErrorCode::SchemaIncompatible);
-        let (cause, list) = refusal.message.split_once("\n  ").filter(|_| is_list).unwrap_or((&refusal.message, ""));
-        let mut failure = Failure::failed(format!("{}: {cause}", refusal.name)).excerpt(list.replace("\n  ", "\n"));
+        let (cause, list) = refusal
+            .message
+            .split_once("\n  ")
+            .filter(|_| is_list)
+            .unwrap_or((&refusal.message, ""));
+        let mut failure = Failure::failed(format!("{}: {cause}", refusal.name))
+            .excerpt(list.replace("\n  ", "\n"));
         let place = place_in_expression(refusal);
         failure.context.extend(place.iter().flatten().cloned());
         for (name, value) in &refusal.details {
@@ -99,7 +114,9 @@ impl Failure {
             }
         }
         // A queue for calls is there once somebody serves it.
-        if let Some(qwerq_proto::ErrorCode::QueueNotFound | qwerq_proto::ErrorCode::NoResponders) = refusal.known() {
+        if let Some(qwerq_proto::ErrorCode::QueueNotFound | qwerq_proto::ErrorCode::NoResponders) =
+            refusal.known()
+        {
             failure.missing_queue = refusal.detail("queue").or(queue).map(str::to_owned);
         }
         match next_step(refusal, queue) {
@@ -139,7 +156,12 @@ impl Failure {
     /// The same with other words in what was said.
     pub fn reworded(self, word: impl Fn(&str) -> String) -> Failure {
         let context = self.context.iter().map(|line| word(line)).collect();
-        Failure { cause: word(&self.cause), context, next_step: self.next_step.as_deref().map(&word), ..self }
+        Failure {
+            cause: word(&self.cause),
+            context,
+            next_step: self.next_step.as_deref().map(&word),
+            ..self
+        }
     }
 
     /// Says what the user can do about it.
@@ -195,12 +217,19 @@ fn place_in_expression(refusal: &Refusal) -> Option<[String; 2]> {
     /// Characters that are shown before the place, and from it on.
     const AROUND: usize = 60;
     let index = |name| refusal.detail(name)?.parse::<usize>().ok()?.checked_sub(1);
-    let (line, column) = (refusal.detail("expression")?.split('\n').nth(index("line")?)?, index("column")?);
+    let (line, column) =
+        (refusal.detail("expression")?.split('\n').nth(index("line")?)?, index("column")?);
     let skipped = column.saturating_sub(AROUND);
-    let part = |from, count| printable::line(&line.chars().skip(from).take(count).collect::<String>()).into_owned();
-    let before = format!("{}{}", if skipped > 0 { "..." } else { "" }, part(skipped, column - skipped));
+    let part = |from, count| {
+        printable::line(&line.chars().skip(from).take(count).collect::<String>()).into_owned()
+    };
+    let before =
+        format!("{}{}", if skipped > 0 { "..." } else { "" }, part(skipped, column - skipped));
     let after = if line.chars().count() > column + AROUND { "..." } else { "" };
-    Some([format!("{before}{}{after}", part(column, AROUND)), format!("{}^", " ".repeat(before.chars().count()))])
+    Some([
+        format!("{before}{}{after}", part(column, AROUND)),
+        format!("{}^", " ".repeat(before.chars().count())),
+    ])
 }
 
 /// What to do about a refusal, where the code leaves no doubt.
@@ -216,43 +245,64 @@ fn next_step(refusal: &Refusal, queue: Option<&str>) -> Option<String> {
             format!("`qwer-q dlq list -q {}` is empty until then", queue.trim_end_matches(".dlq"))
         }
         Code::QueueNotFound => {
-            format!("`qwer-q queue list` shows the queues; `qwer-q queue create {queue}` creates one")
+            format!(
+                "`qwer-q queue list` shows the queues; `qwer-q queue create {queue}` creates one"
+            )
         }
-        Code::QueueExists => format!("`qwer-q queue info {queue}` shows the options in force; `qwer-q queue update` changes them"),
+        Code::QueueExists => format!(
+            "`qwer-q queue info {queue}` shows the options in force; `qwer-q queue update` \
+             changes them"
+        ),
         Code::GroupNotFound => format!("`qwer-q group list -q {queue}` shows the groups"),
-        Code::GroupExists => format!("`qwer-q group info GROUP -q {queue}` shows where it is; `qwer-q group seek` moves it"),
+        Code::GroupExists => format!(
+            "`qwer-q group info GROUP -q {queue}` shows where it is; `qwer-q group seek` moves it"
+        ),
         Code::GroupRequired => "choose a consumer group with --group".to_owned(),
         Code::WrongMode => format!("`qwer-q queue info {queue}` shows the mode"),
         Code::QueueFull if refusal.detail("lane").is_some() => {
             format!(
-                "`qwer-q lane list {queue}` shows the largest lanes; `qwer-q queue update {queue} --lane-max-messages N` raises the limit"
+                "`qwer-q lane list {queue}` shows the largest lanes; `qwer-q queue update {queue} \
+                 --lane-max-messages N` raises the limit"
             )
         }
         Code::QueueFull => {
             let limit = refusal.detail("limit").unwrap_or("max_messages").replace('_', "-");
             format!(
-                "`qwer-q queue info {queue}` shows the backlog of each group; `qwer-q queue update {queue} --{limit} N` raises the limit"
+                "`qwer-q queue info {queue}` shows the backlog of each group; `qwer-q queue \
+                 update {queue} --{limit} N` raises the limit"
             )
         }
         Code::MessageTooLarge => {
-            format!("send a smaller message, or raise the limit with `qwer-q queue update {queue} --max-message-bytes SIZE`")
+            format!(
+                "send a smaller message, or raise the limit with `qwer-q queue update {queue} \
+                 --max-message-bytes SIZE`"
+            )
         }
         Code::DedupFull => {
-            format!("wait until older keys expire, or raise the limit with `qwer-q queue update {queue} --dedup-max-keys N`")
+            format!(
+                "wait until older keys expire, or raise the limit with `qwer-q queue update \
+                 {queue} --dedup-max-keys N`"
+            )
         }
         Code::StaleLease => "the message is delivered again; settle that delivery".to_owned(),
         Code::Unauthorized => "set the token with --auth-token or QWERQ_AUTH_TOKEN".into(),
-        Code::Forbidden => "use another token, or ask an admin to create one with that right".into(),
+        Code::Forbidden => {
+            "use another token, or ask an admin to create one with that right".into()
+        }
         Code::SchemaViolation => {
             format!("correct the payload; `qwer-q contract get -q {queue}` shows the contract")
         }
-        Code::InvalidExpression => format!("correct the expression; `qwer-q contract get -q {queue}` shows the fields"),
+        Code::InvalidExpression => {
+            format!("correct the expression; `qwer-q contract get -q {queue}` shows the fields")
+        }
         Code::ContractRequired | Code::SchemaNotFound => {
             format!("`qwer-q contract register -q {queue} -p FILE -m TYPE` gives it a contract")
         }
         Code::TypeNotFound => "give the full name with its package, such as shop.v1.Order".into(),
         Code::ReservedQueue => "publish to the queue itself; only the broker writes to .dlq".into(),
-        Code::Overloaded | Code::Draining | Code::NotLeader | Code::StorageFull => "try again later".to_owned(),
+        Code::Overloaded | Code::Draining | Code::NotLeader | Code::StorageFull => {
+            "try again later".to_owned()
+        }
         Code::Internal => "read the broker's log".to_owned(),
         code => format!("see {PAGES}{}.md", code.name()),
     };
@@ -281,30 +331,54 @@ mod tests {
 
     #[test]
     fn a_next_step_that_the_broker_names_is_not_repeated() {
-        let missing = ErrorCode::QueueNotFound.with("there is no queue `a`; see `qwer-q queue list`").detail("queue", "a");
+        let missing = ErrorCode::QueueNotFound
+            .with("there is no queue `a`; see `qwer-q queue list`")
+            .detail("queue", "a");
         let report = Failure::from(qwerq::Error::from(missing)).report();
-        assert_eq!(report, "error: queue-not-found: there is no queue `a`; see `qwer-q queue list`\n");
+        assert_eq!(
+            report,
+            "error: queue-not-found: there is no queue `a`; see `qwer-q queue list`\n"
+        );
     }
 
     #[test]
     fn only_the_list_of_what_breaks_has_lines_of_its_own() {
         let text = "a:\n  b\n    c\u{7}";
-        let report = |code: ErrorCode| Failure::from(qwerq::Error::from(code.with(text).detail("path", "x\nnext: y"))).report();
-        let (list, other) = (report(ErrorCode::SchemaIncompatible), report(ErrorCode::InvalidArgument));
-        assert!(list.starts_with("error: schema-incompatible: a:\n  b\n    c\\u0007\n  path: x\\nnext: y\n"), "{list}");
-        assert!(other.starts_with("error: invalid-argument: a:\\n  b\\n    c\\u0007\n  path: x\\nnext: y\n"), "{other}");
+        let report = |code: ErrorCode| {
+            Failure::from(qwerq::Error::from(code.with(text).detail("path", "x\nnext: y"))).report()
+        };
+        let (list, other) =
+            (report(ErrorCode::SchemaIncompatible), report(ErrorCode::InvalidArgument));
+        assert!(
+            list.starts_with(
+                "error: schema-incompatible: a:\n  b\n    c\\u0007\n  path: x\\nnext: y\n"
+            ),
+            "{list}"
+        );
+        assert!(
+            other.starts_with(
+                "error: invalid-argument: a:\\n  b\\n    c\\u0007\n  path: x\\nnext: y\n"
+            ),
+            "{other}"
+        );
     }
 
     #[test]
     fn the_caret_stands_under_the_place_in_an_expression() {
         let shown = |expression: &str, line: u32, column: usize| {
-            let error = ErrorCode::InvalidExpression.with("no").detail("expression", expression).detail("line", line);
+            let error = ErrorCode::InvalidExpression
+                .with("no")
+                .detail("expression", expression)
+                .detail("line", line);
             Failure::from(qwerq::Error::from(error.detail("column", column))).context
         };
         assert_eq!(shown("a > 1 &&\n\t\"ä\" == b", 2, 9), ["\\t\"ä\" == b", "         ^"]);
         assert_eq!(shown("a >", 1, 4), ["a >", "   ^"]);
         let (long, sixty) = ("x".repeat(300), "x".repeat(60));
-        assert_eq!(shown(&long, 1, 101), [format!("...{sixty}{sixty}..."), format!("{}^", " ".repeat(63))]);
+        assert_eq!(
+            shown(&long, 1, 101),
+            [format!("...{sixty}{sixty}..."), format!("{}^", " ".repeat(63))]
+        );
     }
 
     #[test]

@@ -5,9 +5,13 @@ use qwerq_broker::{Addresses, Config};
 
 use crate::failure::Failure;
 
-/// The warning that `serve` and `bench` print in a dev build, such as that of `cargo run`. `None` in a release build.
+/// The warning that `serve` and `bench` print in a dev build, such as that of `cargo run`. `None`
+/// in a release build.
 pub const UNOPTIMISED_WARNING: Option<&str> = if cfg!(debug_assertions) {
-    Some("this is an unoptimised build, which is many times slower; for real use, run `cargo install --locked --path .`")
+    Some(
+        "this is an unoptimised build, which is many times slower; for real use, run `cargo \
+         install --locked --path .`",
+    )
 } else {
     None
 };
@@ -15,7 +19,8 @@ pub const UNOPTIMISED_WARNING: Option<&str> = if cfg!(debug_assertions) {
 /// A flag of `serve` without its dashes, and its value.
 pub type Flag<'a> = (&'a str, &'a str);
 
-/// Sets a broker up as `serve` does. `serve` owns the flags and the list of front ends, so it makes this value.
+/// Sets a broker up as `serve` does. `serve` owns the flags and the list of front ends, so it makes
+/// this value.
 #[derive(Debug, Clone, Copy)]
 pub struct Server {
     /// The configuration that these flags give. Variables and the settings file do not count.
@@ -43,7 +48,13 @@ pub fn chain(error: &dyn std::error::Error) -> Failure {
 
 /// The line that says where a broker listens.
 pub fn ready_line(addresses: &Addresses) -> String {
-    let cluster = addresses.cluster.map(|address| format!(", cluster {address}")).unwrap_or_default();
-    let front_ends: String = addresses.front_ends.iter().map(|(name, address)| format!(", {name} {address}")).collect();
-    format!("qwer-q {} is ready: broker {}{front_ends}{cluster}", env!("CARGO_PKG_VERSION"), addresses.broker)
+    let cluster =
+        addresses.cluster.map(|address| format!(", cluster {address}")).unwrap_or_default();
+    let front_ends: String =
+        addresses.front_ends.iter().map(|(name, address)| format!(", {name} {address}")).collect();
+    format!(
+        "qwer-q {} is ready: broker {}{front_ends}{cluster}",
+        env!("CARGO_PKG_VERSION"),
+        addresses.broker
+    )
 }

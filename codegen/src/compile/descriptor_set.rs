@@ -1,6 +1,8 @@
-//! Descriptor sets that protoc or buf made: decoded, checked for their imports, and completed with the well-known files.
+//! Descriptor sets that protoc or buf made: decoded, checked for their imports, and completed with
+//! the well-known files.
 //!
-//! Editions are welcome here; what they mean is decided where descriptors are read, never by `prost_reflect`, which panics on them.
+//! Editions are welcome here; what they mean is decided where descriptors are read, never by
+//! `prost_reflect`, which panics on them.
 
 use std::collections::BTreeSet;
 
@@ -41,20 +43,27 @@ pub(super) struct CompleteSet {
     pub(super) breaches: Vec<Breach>,
 }
 
-/// Whether the bytes can be nothing but a set: they decode, and every file has a name. A text may begin with a line break, as a set does.
+/// Whether the bytes can be nothing but a set: they decode, and every file has a name. A text may
+/// begin with a line break, as a set does.
 pub(super) fn looks_like_one(bytes: &[u8]) -> bool {
     let is_name = |name: &str| !name.is_empty() && !name.contains(char::is_control);
     bytes.first() == Some(&FILE_KEY)
-        && FileDescriptorSet::decode(bytes).is_ok_and(|set| !set.file.is_empty() && set.file.iter().all(|file| is_name(file.name())))
+        && FileDescriptorSet::decode(bytes).is_ok_and(|set| {
+            !set.file.is_empty() && set.file.iter().all(|file| is_name(file.name()))
+        })
 }
 
-/// Decodes `bytes` and puts missing well-known files in front. `shown` is the file's path, for errors.
+/// Decodes `bytes` and puts missing well-known files in front. `shown` is the file's path, for
+/// errors.
 pub(super) fn complete(bytes: &[u8], shown: &str) -> Result<CompleteSet, CompileError> {
-    let refuse = |message: String, help: &str| CompileError(Diagnostic::error(message).at(shown, None).help(help));
+    let refuse = |message: String, help: &str| {
+        CompileError(Diagnostic::error(message).at(shown, None).help(help))
+    };
     let set = FileDescriptorSet::decode(bytes).map_err(|error| {
         refuse(
             format!("this is not a FileDescriptorSet: {error}"),
-            "make one with `protoc --include_imports --descriptor_set_out=FILE` or `buf build -o FILE`",
+            "make one with `protoc --include_imports --descriptor_set_out=FILE` or `buf build -o \
+             FILE`",
         )
     })?;
     if set.file.is_empty() {
@@ -74,7 +83,8 @@ pub(super) fn complete(bytes: &[u8], shown: &str) -> Result<CompleteSet, Compile
     let pool = DescriptorPool::global();
     for name in BUILT_IN {
         if missing.remove(name) {
-            let file = pool.get_file_by_name(name).expect("prost-reflect carries the well-known files");
+            let file =
+                pool.get_file_by_name(name).expect("prost-reflect carries the well-known files");
             let one = FileDescriptorSet { file: vec![file.file_descriptor_proto().clone()] };
             // A concatenation of two sets is one set: `file` is a repeated field.
             raw.extend(one.encode_to_vec());
@@ -84,14 +94,19 @@ pub(super) fn complete(bytes: &[u8], shown: &str) -> Result<CompleteSet, Compile
     if let Some(name) = missing.first() {
         return Err(refuse(
             format!("the import '{name}' is not in the descriptor set"),
-            "make it with its imports: `protoc --include_imports ...`; `buf build` does so by itself",
+            "make it with its imports: `protoc --include_imports ...`; `buf build` does so by \
+             itself",
         ));
     }
     raw.extend_from_slice(bytes);
     files.extend(set.file);
     let raw_files: Vec<Bytes> = files.iter().map(|file| file.encode_to_vec().into()).collect();
-    check_size(&raw_files).map_err(|error| refuse(error.to_string(), "split the files, or leave out what the contract does not need"))?;
-    soundness::check(&files).map_err(|what| refuse(what, "no compiler makes such descriptors; make the set again with protoc or buf"))?;
+    check_size(&raw_files).map_err(|error| {
+        refuse(error.to_string(), "split the files, or leave out what the contract does not need")
+    })?;
+    soundness::check(&files).map_err(|what| {
+        refuse(what, "no compiler makes such descriptors; make the set again with protoc or buf")
+    })?;
     // Of the bytes as they came: custom options are in there.
     let own = RawFiles::decode(raw.as_slice()).expect("it has just been decoded").file;
     // An edition that is not known here yet has no rules here either.
@@ -105,14 +120,23 @@ pub(super) fn complete(bytes: &[u8], shown: &str) -> Result<CompleteSet, Compile
 
 fn missing_imports(files: &[FileDescriptorProto]) -> BTreeSet<String> {
     let present: BTreeSet<&str> = files.iter().map(FileDescriptorProto::name).collect();
-    let mut missing: BTreeSet<String> =
-        files.iter().flat_map(|file| &file.dependency).filter(|name| !present.contains(name.as_str())).cloned().collect();
+    let mut missing: BTreeSet<String> = files
+        .iter()
+        .flat_map(|file| &file.dependency)
+        .filter(|name| !present.contains(name.as_str()))
+        .cloned()
+        .collect();
     // The built-in files that import another one.
-    if missing.contains("google/protobuf/api.proto") || missing.contains("google/protobuf/type.proto") {
-        let needed = ["any", "source_context", "type"].map(|name| format!("google/protobuf/{name}.proto"));
+    if missing.contains("google/protobuf/api.proto")
+        || missing.contains("google/protobuf/type.proto")
+    {
+        let needed =
+            ["any", "source_context", "type"].map(|name| format!("google/protobuf/{name}.proto"));
         missing.extend(needed.into_iter().filter(|name| !present.contains(name.as_str())));
     }
-    if missing.contains("google/protobuf/compiler/plugin.proto") && !present.contains("google/protobuf/descriptor.proto") {
+    if missing.contains("google/protobuf/compiler/plugin.proto")
+        && !present.contains("google/protobuf/descriptor.proto")
+    {
         missing.insert("google/protobuf/descriptor.proto".to_owned());
     }
     missing

@@ -1,7 +1,8 @@
-//! What a text in an edition says that prost's descriptors have no place for, and its way into the compiled file.
+//! What a text in an edition says that prost's descriptors have no place for, and its way into the
+//! compiled file.
 //!
-//! The parser and the library that resolves names know proto2 only, so they get such a file as proto2. `parse/editions.rs` fills an
-//! [`Edition`], and `link.rs` writes it into the result.
+//! The parser and the library that resolves names know proto2 only, so they get such a file as
+//! proto2. `parse/editions.rs` fills an [`Edition`], and `link.rs` writes it into the result.
 
 use std::collections::HashMap;
 
@@ -34,8 +35,13 @@ pub(super) struct Edition {
 }
 
 impl Edition {
-    /// Takes the option imports from the other imports, and gives their places the paths that they have then.
-    pub(super) fn take_option_imports(&self, imports: &mut Vec<String>, places: Option<&mut SourceCodeInfo>) -> Vec<String> {
+    /// Takes the option imports from the other imports, and gives their places the paths that they
+    /// have then.
+    pub(super) fn take_option_imports(
+        &self,
+        imports: &mut Vec<String>,
+        places: Option<&mut SourceCodeInfo>,
+    ) -> Vec<String> {
         let option_imports = imports.split_off(imports.len().saturating_sub(self.option_imports));
         let first = i32::try_from(imports.len()).expect("the number of imports is limited");
         for location in places.into_iter().flat_map(|places| &mut places.location) {
@@ -65,10 +71,14 @@ impl Edition {
         let mut out = Vec::with_capacity(raw.len());
         let (mut messages, mut enums) = (0.., 0..);
         for field in split(raw).expect("the library's own output decodes") {
-            let inner = |at: Option<i32>| [path, &[field.number.cast_signed(), at.unwrap_or_default()]].concat();
+            let inner = |at: Option<i32>| {
+                [path, &[field.number.cast_signed(), at.unwrap_or_default()]].concat()
+            };
             let content = match (field.number, field.content) {
                 (NESTED_MESSAGE, Some(raw)) => self.message(&inner(messages.next()), raw),
-                (NESTED_ENUM, Some(raw)) => self.with_word(&inner(enums.next()), raw.to_vec(), ENUM_VISIBILITY),
+                (NESTED_ENUM, Some(raw)) => {
+                    self.with_word(&inner(enums.next()), raw.to_vec(), ENUM_VISIBILITY)
+                }
                 _ => {
                     out.extend_from_slice(field.whole);
                     continue;
@@ -90,8 +100,12 @@ impl Edition {
 
 /// Copies the features of each map to its key and its value, as protoc does.
 pub(super) fn hand_features_to_entries(message: &mut DescriptorProto) {
-    let fields: HashMap<&str, &FieldDescriptorProto> =
-        message.field.iter().filter(|field| field.r#type.is_some()).map(|field| (field.type_name(), field)).collect();
+    let fields: HashMap<&str, &FieldDescriptorProto> = message
+        .field
+        .iter()
+        .filter(|field| field.r#type.is_some())
+        .map(|field| (field.type_name(), field))
+        .collect();
     for nested in &mut message.nested_type {
         let is_entry = nested.options.as_ref().is_some_and(|options| options.map_entry());
         let Some(map) = fields.get(nested.name()).filter(|_| is_entry) else {
@@ -99,8 +113,14 @@ pub(super) fn hand_features_to_entries(message: &mut DescriptorProto) {
             continue;
         };
         for option in map.options.iter().flat_map(|options| &options.uninterpreted_option) {
-            if option.name.first().is_some_and(|part| part.name_part == "features" && !part.is_extension) {
-                nested.field.iter_mut().for_each(|field| field.options.get_or_insert_default().uninterpreted_option.push(option.clone()));
+            if option
+                .name
+                .first()
+                .is_some_and(|part| part.name_part == "features" && !part.is_extension)
+            {
+                nested.field.iter_mut().for_each(|field| {
+                    field.options.get_or_insert_default().uninterpreted_option.push(option.clone())
+                });
             }
         }
     }

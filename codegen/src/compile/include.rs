@@ -1,4 +1,5 @@
-//! How imports are found: in the `-I` folders in their order, then beside the root file; and what a failure to find or read one says.
+//! How imports are found: in the `-I` folders in their order, then beside the root file; and what a
+//! failure to find or read one says.
 
 use std::{
     collections::BTreeSet,
@@ -31,9 +32,14 @@ pub(super) struct IncludeDirs {
 }
 
 impl IncludeDirs {
-    /// Finds the name by which imports would call `file`: relative to the first of `includes` that holds it, else its bare file name. A pipe
-    /// has none, and its imports are relative to the working directory.
-    pub(super) fn new(file: &Path, bytes: Vec<u8>, includes: &[PathBuf]) -> Result<IncludeDirs, CompileError> {
+    /// Finds the name by which imports would call `file`: relative to the first of `includes` that
+    /// holds it, else its bare file name. A pipe has none, and its imports are relative to the
+    /// working directory.
+    pub(super) fn new(
+        file: &Path,
+        bytes: Vec<u8>,
+        includes: &[PathBuf],
+    ) -> Result<IncludeDirs, CompileError> {
         let is_pipe = !file.is_file();
         let own = match file.parent() {
             Some(parent) if !parent.as_os_str().is_empty() && !is_pipe => parent.to_owned(),
@@ -44,26 +50,43 @@ impl IncludeDirs {
             return Ok(IncludeDirs::of_root(dirs, PIPE.to_owned(), file, bytes));
         }
         let bare = file.file_name().map(|name| name.to_string_lossy().into_owned());
-        let root_name = includes
-            .iter()
-            .find_map(|dir| name_in(dir, file))
-            .or(bare)
-            .ok_or_else(|| CompileError(Diagnostic::error("this is not the path of a file").at(file.display().to_string(), None)))?;
+        let root_name =
+            includes.iter().find_map(|dir| name_in(dir, file)).or(bare).ok_or_else(|| {
+                CompileError(
+                    Diagnostic::error("this is not the path of a file")
+                        .at(file.display().to_string(), None),
+                )
+            })?;
         let mut dirs = includes.to_vec();
         dirs.push(own);
         Ok(IncludeDirs::of_root(dirs, root_name, file, bytes))
     }
 
     fn of_root(dirs: Vec<PathBuf>, root_name: String, file: &Path, bytes: Vec<u8>) -> IncludeDirs {
-        IncludeDirs { dirs, root_name, root: Some((file.to_owned(), bytes)), together: Vec::new(), sources: Sources::default() }
+        IncludeDirs {
+            dirs,
+            root_name,
+            root: Some((file.to_owned(), bytes)),
+            together: Vec::new(),
+            sources: Sources::default(),
+        }
     }
 
     /// For a text that imports all of these files.
     pub(super) fn of_all(names: &[&str], includes: &[PathBuf]) -> IncludeDirs {
         let imports = names.iter().map(|name| format!("import \"{name}\";\n"));
-        let text: String = std::iter::once("syntax = \"proto3\";\n".to_owned()).chain(imports).collect();
+        let text: String =
+            std::iter::once("syntax = \"proto3\";\n".to_owned()).chain(imports).collect();
         let together = names.iter().map(|name| (*name).to_owned()).collect();
-        IncludeDirs { together, ..IncludeDirs::of_root(includes.to_vec(), ALL.to_owned(), Path::new(ALL), text.into_bytes()) }
+        IncludeDirs {
+            together,
+            ..IncludeDirs::of_root(
+                includes.to_vec(),
+                ALL.to_owned(),
+                Path::new(ALL),
+                text.into_bytes(),
+            )
+        }
     }
 
     pub(super) fn root_name(&self) -> &str {
@@ -83,7 +106,9 @@ impl Files for IncludeDirs {
             return match fs::read(&path) {
                 Ok(bytes) => self.sources.bytes(name, &path, bytes).map(Some),
                 Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
-                Err(error) => Err(Mistake::Told(Diagnostic::error(format!("cannot read it: {error}")).at(shown(&path), None))),
+                Err(error) => Err(Mistake::Told(
+                    Diagnostic::error(format!("cannot read it: {error}")).at(shown(&path), None),
+                )),
             };
         }
         Ok(None)
@@ -95,8 +120,11 @@ impl Files for IncludeDirs {
 
     /// A copy beside one of the files comes first for that file, which must then be compiled alone.
     fn takes_bundled(&self, name: &str) -> bool {
-        let folders: BTreeSet<&Path> = self.together.iter().filter_map(|file| Path::new(file).parent()).collect();
-        !folders.iter().any(|folder| self.dirs.iter().any(|dir| dir.join(folder).join(name).is_file()))
+        let folders: BTreeSet<&Path> =
+            self.together.iter().filter_map(|file| Path::new(file).parent()).collect();
+        !folders
+            .iter()
+            .any(|folder| self.dirs.iter().any(|dir| dir.join(folder).join(name).is_file()))
     }
 }
 
@@ -120,10 +148,17 @@ impl Sources {
     fn bytes(&mut self, name: &str, path: &Path, bytes: Vec<u8>) -> Result<ParsedFile, Mistake> {
         let refused = |what: &str, before: &[u8]| {
             let place = Some(line_column(before));
-            Mistake::Told(Diagnostic::error(what).at(shown(path), place).help("save it as UTF-8; protobuf has no other encoding"))
+            Mistake::Told(
+                Diagnostic::error(what)
+                    .at(shown(path), place)
+                    .help("save it as UTF-8; protobuf has no other encoding"),
+            )
         };
         // Without a mark, Western letters in UTF-16 are UTF-8 with zeros between them.
-        if matches!(bytes[..], [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [0, 1..=255, ..] | [1..=255, 0, ..]) {
+        if matches!(
+            bytes[..],
+            [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [0, 1..=255, ..] | [1..=255, 0, ..]
+        ) {
             return Err(refused("the file is UTF-16", &[]));
         }
         let text = String::from_utf8(bytes).map_err(|error| {
@@ -134,10 +169,19 @@ impl Sources {
     }
 
     /// Parses a text, which imports call `name` and the reader `path`.
-    pub(super) fn file(&mut self, name: &str, path: &Path, text: &str) -> Result<ParsedFile, Mistake> {
+    pub(super) fn file(
+        &mut self,
+        name: &str,
+        path: &Path,
+        text: &str,
+    ) -> Result<ParsedFile, Mistake> {
         // Editors on Windows leave a byte order mark, which protoc ignores and protox refuses.
         let text = text.strip_prefix('\u{feff}').unwrap_or(text);
-        self.files.push(SourceText { name: name.to_owned(), path: path.to_owned(), text: text.to_owned() });
+        self.files.push(SourceText {
+            name: name.to_owned(),
+            path: path.to_owned(),
+            text: text.to_owned(),
+        });
         let parsed = parse(name, text)?;
         self.breaches.extend(parsed.breaches);
         Ok(parsed.file)
@@ -150,11 +194,17 @@ impl Sources {
         texts
     }
 
-    /// The rules that these files break, `linked` included, with places as paths that the reader can open.
+    /// The rules that these files break, `linked` included, with places as paths that the reader
+    /// can open.
     pub(super) fn breaches(&self, linked: Vec<qwerq_contracts::Breach>) -> Vec<Breach> {
         let told = |breach: &qwerq_contracts::Breach| {
-            let path = self.files.iter().find(|file| file.name == breach.file).map(|file| shown(&file.path));
-            let diagnostic = Diagnostic::error(&breach.message).at(path.unwrap_or_else(|| breach.file.clone()), breach.place);
+            let path = self
+                .files
+                .iter()
+                .find(|file| file.name == breach.file)
+                .map(|file| shown(&file.path));
+            let diagnostic = Diagnostic::error(&breach.message)
+                .at(path.unwrap_or_else(|| breach.file.clone()), breach.place);
             Breach { file: breach.file.clone(), diagnostic }
         };
         self.breaches.iter().chain(&linked).map(told).collect()
@@ -162,12 +212,22 @@ impl Sources {
 
     /// A mistake with its place as a path that the reader can open, and what to do.
     /// `import_help` says what to do about an import that is not found.
-    pub(super) fn explain(&self, mistake: Mistake, root: &Path, import_help: impl Fn(&str) -> String) -> Diagnostic {
+    pub(super) fn explain(
+        &self,
+        mistake: Mistake,
+        root: &Path,
+        import_help: impl Fn(&str) -> String,
+    ) -> Diagnostic {
         let (file, place, message, missing, meant) = match mistake {
             Mistake::Told(diagnostic) => return diagnostic,
-            Mistake::In { file, place, message, missing, meant } => (file, place, message, missing, meant),
+            Mistake::In { file, place, message, missing, meant } => {
+                (file, place, message, missing, meant)
+            }
         };
-        let path = file.as_ref().and_then(|name| self.files.iter().find(|f| f.name == *name)).map(|f| shown(&f.path));
+        let path = file
+            .as_ref()
+            .and_then(|name| self.files.iter().find(|f| f.name == *name))
+            .map(|f| shown(&f.path));
         let help = match (&missing, &meant[..]) {
             (Some(missing), _) => Some(import_help(missing)),
             (None, [meant, ..]) => Some(format!("write `import \"{meant}\";`")),
@@ -187,8 +247,12 @@ impl Sources {
 /// Names the folder that would make the import work, if an ancestor of the root file is one.
 pub(super) fn import_help(missing: &str, includes: &[PathBuf], root: &Path) -> String {
     let absolute = fs::canonicalize(root).unwrap_or_else(|_| root.to_owned());
-    if let Some(dir) = absolute.ancestors().skip(1).find(|dir| !missing.is_empty() && dir.join(missing).is_file()) {
-        let relative = std::env::current_dir().ok().and_then(|cwd| dir.strip_prefix(cwd).ok().map(Path::to_owned));
+    if let Some(dir) =
+        absolute.ancestors().skip(1).find(|dir| !missing.is_empty() && dir.join(missing).is_file())
+    {
+        let relative = std::env::current_dir()
+            .ok()
+            .and_then(|cwd| dir.strip_prefix(cwd).ok().map(Path::to_owned));
         let dir = match relative {
             Some(relative) if relative.as_os_str().is_empty() => PathBuf::from("."),
             Some(relative) => relative,
@@ -197,8 +261,12 @@ pub(super) fn import_help(missing: &str, includes: &[PathBuf], root: &Path) -> S
         return format!("{} holds it: add `-I {}`", dir.display(), dir.display());
     }
     let searched: Vec<String> = includes.iter().map(|dir| dir.display().to_string()).collect();
-    let searched = if searched.is_empty() { String::new() } else { format!("{}, ", searched.join(", ")) };
-    format!("searched in {searched}the file's own folder; pass the folder that imports are relative to with `-I DIR`")
+    let searched =
+        if searched.is_empty() { String::new() } else { format!("{}, ", searched.join(", ")) };
+    format!(
+        "searched in {searched}the file's own folder; pass the folder that imports are relative \
+         to with `-I DIR`"
+    )
 }
 
 fn message_help(message: &str) -> Option<&'static str> {
@@ -206,20 +274,34 @@ fn message_help(message: &str) -> Option<&'static str> {
         return Some("move what both files need into a third file that both import");
     }
     if message.contains("is not defined") {
-        return Some("check the spelling and the package, and that the file which defines it is imported");
+        return Some(
+            "check the spelling and the package, and that the file which defines it is imported",
+        );
     }
     if message.contains("but found '-'") || message.contains("is not supported") {
-        return Some("if protoc accepts this file, pass the descriptor set that `protoc --include_imports --descriptor_set_out` writes");
+        return Some(
+            "if protoc accepts this file, pass the descriptor set that `protoc --include_imports \
+             --descriptor_set_out` writes",
+        );
     }
     None
 }
 
-/// The name of `file` relative to `dir`, as imports write it, compared as written first and then with links resolved.
+/// The name of `file` relative to `dir`, as imports write it, compared as written first and then
+/// with links resolved.
 fn name_in(dir: &Path, file: &Path) -> Option<String> {
-    let lexical = |path: &Path| path.components().filter(|c| *c != Component::CurDir).collect::<PathBuf>();
+    let lexical =
+        |path: &Path| path.components().filter(|c| *c != Component::CurDir).collect::<PathBuf>();
     let relative = match lexical(file).strip_prefix(lexical(dir)) {
-        Ok(relative) if !relative.components().any(|c| c == Component::ParentDir) && relative.is_relative() => relative.to_owned(),
-        _ => fs::canonicalize(file).ok()?.strip_prefix(fs::canonicalize(dir).ok()?).ok()?.to_owned(),
+        Ok(relative)
+            if !relative.components().any(|c| c == Component::ParentDir)
+                && relative.is_relative() =>
+        {
+            relative.to_owned()
+        }
+        _ => {
+            fs::canonicalize(file).ok()?.strip_prefix(fs::canonicalize(dir).ok()?).ok()?.to_owned()
+        }
     };
     let parts: Option<Vec<&str>> = relative.components().map(|c| c.as_os_str().to_str()).collect();
     parts.map(|parts| parts.join("/")).filter(|name| !name.is_empty())

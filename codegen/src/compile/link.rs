@@ -1,6 +1,7 @@
-//! Parsed files to a descriptor set: names and options are resolved by `prost-reflect`, which gets each file without what it handles in
-//! quadratic or exponential time, and that is put back afterwards: the places of definitions, and public imports.
-//! The library knows no editions either, and gets such a file as proto2.
+//! Parsed files to a descriptor set: names and options are resolved by `prost-reflect`, which gets
+//! each file without what it handles in quadratic or exponential time, and that is put back
+//! afterwards: the places of definitions, and public imports. The library knows no editions either,
+//! and gets such a file as proto2.
 
 use std::{collections::HashSet, sync::LazyLock};
 
@@ -10,7 +11,8 @@ use prost_reflect::{DescriptorError, DescriptorPool};
 use prost_types::{DescriptorProto, FileDescriptorProto, SourceCodeInfo};
 use qwerq_contracts::bundled::{DESCRIPTOR, needs_newer_descriptor, newer_descriptor};
 use qwerq_contracts::{
-    Breach, EditionFiles, SchemaError, breaches, check_size, descriptor_set, needed_imports, place, told_apart, with_names_of,
+    Breach, EditionFiles, SchemaError, breaches, check_size, descriptor_set, needed_imports, place,
+    told_apart, with_names_of,
 };
 
 use super::edition::Edition;
@@ -62,7 +64,8 @@ pub(super) struct Linked {
 
 /// `files` stand behind their imports.
 pub(super) fn link(parsed: Vec<ParsedFile>) -> Result<Linked, Mistake> {
-    let (mut files, editions): (Vec<_>, Vec<_>) = parsed.into_iter().map(|file| (file.proto, file.edition)).unzip();
+    let (mut files, editions): (Vec<_>, Vec<_>) =
+        parsed.into_iter().map(|file| (file.proto, file.edition)).unzip();
     let has_features = files.iter().any(needs_newer_descriptor);
     let is_replaced = |file: &FileDescriptorProto| has_features && file.name() == DESCRIPTOR;
     for (file, edition) in files.iter_mut().zip(&editions) {
@@ -73,7 +76,8 @@ pub(super) fn link(parsed: Vec<ParsedFile>) -> Result<Linked, Mistake> {
             file.syntax = None;
         }
     }
-    let places: Vec<Option<SourceCodeInfo>> = files.iter_mut().map(|file| file.source_code_info.take()).collect();
+    let places: Vec<Option<SourceCodeInfo>> =
+        files.iter_mut().map(|file| file.source_code_info.take()).collect();
     let raw: Vec<Bytes> = files.iter().map(|file| file.encode_to_vec().into()).collect();
     check_size(&raw).map_err(too_much)?;
     let needed = needed_imports(&raw).map_err(too_much)?;
@@ -88,21 +92,26 @@ pub(super) fn link(parsed: Vec<ParsedFile>) -> Result<Linked, Mistake> {
             file.public_dependency.clear();
             file.dependency.extend_from_slice(&needed[at]);
         }
-        pool.add_file_descriptor_proto(file).map_err(|error| refused(&error, &files[at], places[at].as_ref()))?;
+        pool.add_file_descriptor_proto(file)
+            .map_err(|error| refused(&error, &files[at], places[at].as_ref()))?;
     }
     let linked = files.into_iter().zip(places).enumerate().map(|(at, (file, places))| {
         if is_replaced(&file) {
             return newer_descriptor();
         }
-        let linked = Bytes::from(pool.get_file_by_name(file.name()).expect("it was added").encode_to_vec());
+        let linked =
+            Bytes::from(pool.get_file_by_name(file.name()).expect("it was added").encode_to_vec());
         let linked = if apart[at].is_some() { with_names_of(&linked, &raw[at]) } else { linked };
         let linked = RawFile::decode(linked).expect("the library's own output decodes");
         let places = places.map(|places| OptionPlaces::new(&pool, &file).resolved(places));
         let FileDescriptorProto { dependency, public_dependency, .. } = file;
-        let mut linked = RawFile { dependency, public_dependency, source_code_info: places, ..linked };
+        let mut linked =
+            RawFile { dependency, public_dependency, source_code_info: places, ..linked };
         if let Some(edition) = &editions[at] {
-            (linked.syntax, linked.edition) = (Some("editions".to_owned()), Some(edition.syntax.edition()));
-            linked.option_dependency = edition.take_option_imports(&mut linked.dependency, linked.source_code_info.as_mut());
+            (linked.syntax, linked.edition) =
+                (Some("editions".to_owned()), Some(edition.syntax.edition()));
+            linked.option_dependency = edition
+                .take_option_imports(&mut linked.dependency, linked.source_code_info.as_mut());
             edition.add_visibility(&mut linked.message_type, &mut linked.enum_type);
         }
         Bytes::from(linked.encode_to_vec())
@@ -115,7 +124,8 @@ pub(super) fn link(parsed: Vec<ParsedFile>) -> Result<Linked, Mistake> {
     Ok(Linked { descriptor_set: descriptor_set(&linked), breaches })
 }
 
-/// A pool that knows all features. Without a `descriptor.proto` the library would read options by its own, older one.
+/// A pool that knows all features. Without a `descriptor.proto` the library would read options by
+/// its own, older one.
 fn pool_with_features() -> DescriptorPool {
     static POOL: LazyLock<DescriptorPool> = LazyLock::new(|| {
         let mut pool = DescriptorPool::new();
@@ -125,25 +135,43 @@ fn pool_with_features() -> DescriptorPool {
     POOL.clone()
 }
 
-/// Holds the files to the rules of editions, and writes their options as protoc does. No text in an edition was ever accepted with one of
-/// `breaches`, so there each is a mistake.
-fn with_editions(linked: &[Bytes], editions: &[Option<Edition>], breaches: &[Breach]) -> Result<Vec<Bytes>, Mistake> {
-    let name = |raw: &Bytes| FileName::decode(raw.clone()).expect("the compiler's own output decodes").name;
-    let in_editions: HashSet<String> =
-        linked.iter().zip(editions).filter(|(_, edition)| edition.is_some()).map(|(raw, _)| name(raw)).collect();
+/// Holds the files to the rules of editions, and writes their options as protoc does. No text in an
+/// edition was ever accepted with one of `breaches`, so there each is a mistake.
+fn with_editions(
+    linked: &[Bytes],
+    editions: &[Option<Edition>],
+    breaches: &[Breach],
+) -> Result<Vec<Bytes>, Mistake> {
+    let name = |raw: &Bytes| {
+        FileName::decode(raw.clone()).expect("the compiler's own output decodes").name
+    };
+    let in_editions: HashSet<String> = linked
+        .iter()
+        .zip(editions)
+        .filter(|(_, edition)| edition.is_some())
+        .map(|(raw, _)| name(raw))
+        .collect();
     if let Some(breach) = breaches.iter().find(|breach| in_editions.contains(&breach.file)) {
         return Err(Mistake::of_breach(breach));
     }
-    let files = EditionFiles::link(linked).map_err(|error| breaches.first().map_or_else(|| too_much(error), Mistake::of_breach))?;
+    let files = EditionFiles::link(linked)
+        .map_err(|error| breaches.first().map_or_else(|| too_much(error), Mistake::of_breach))?;
     if let Some(breach) = files.breaches().map_err(too_much)?.first() {
         return Err(Mistake::of_breach(breach));
     }
-    // Files of proto2 and proto3 keep their options for the source, which their fingerprints have always had.
-    let strips = editions.iter().map(|edition| edition.as_ref().is_some_and(|edition| !edition.retains_options));
+    // Files of proto2 and proto3 keep their options for the source, which their fingerprints have
+    // always had.
+    let strips = editions
+        .iter()
+        .map(|edition| edition.as_ref().is_some_and(|edition| !edition.retains_options));
     Ok(strips.enumerate().map(|(at, strip)| files.encoded(at, strip)).collect())
 }
 
-fn refused(error: &DescriptorError, file: &FileDescriptorProto, places: Option<&SourceCodeInfo>) -> Mistake {
+fn refused(
+    error: &DescriptorError,
+    file: &FileDescriptorProto,
+    places: Option<&SourceCodeInfo>,
+) -> Mistake {
     let place = error.path().and_then(|path| place(places?, &written_path(file, path)));
     Mistake::in_file(file.name(), place, error.to_string())
 }
@@ -156,8 +184,10 @@ fn written_path(file: &FileDescriptorProto, path: &[i32]) -> Vec<i32> {
     for (depth, step) in path.chunks(2).enumerate() {
         let (([4, at], 0) | ([3, at], 1..)) = (step, depth) else { break };
         let Some(message) = messages.get(item(*at)) else { break };
-        if let Some(around) = around.filter(|_| message.options.as_ref().is_some_and(|options| options.map_entry()))
-            && let Some((field, _)) = (0..).zip(&around.field).find(|(_, field)| field.type_name == message.name)
+        if let Some(around) =
+            around.filter(|_| message.options.as_ref().is_some_and(|options| options.map_entry()))
+            && let Some((field, _)) =
+                (0..).zip(&around.field).find(|(_, field)| field.type_name == message.name)
         {
             return [&path[..2 * depth], &[2, field]].concat();
         }
@@ -168,7 +198,9 @@ fn written_path(file: &FileDescriptorProto, path: &[i32]) -> Vec<i32> {
 
 fn too_much(error: SchemaError) -> Mistake {
     match error {
-        SchemaError::TooMuch { file, what, max } => Mistake::in_file(&file, None, format!("{what}; the limit is {max}")),
+        SchemaError::TooMuch { file, what, max } => {
+            Mistake::in_file(&file, None, format!("{what}; the limit is {max}"))
+        }
         other => Mistake::Told(crate::diagnostic::Diagnostic::error(other.to_string())),
     }
 }

@@ -1,4 +1,5 @@
-//! A root file and all that it imports, each parsed once, imports before the files that import them.
+//! A root file and all that it imports, each parsed once, imports before the files that import
+//! them.
 
 use std::collections::{HashMap, HashSet};
 
@@ -57,7 +58,9 @@ pub(super) fn load(root: &str, files: &mut impl Files) -> Result<Vec<ParsedFile>
                 return Err(Mistake::at_import(&importer, at, ring(&way, &import)));
             }
             None if states.len() == FILES_MAX => {
-                let message = format!("with '{import}' there are more than {FILES_MAX} files, which is the limit");
+                let message = format!(
+                    "with '{import}' there are more than {FILES_MAX} files, which is the limit"
+                );
                 return Err(Mistake::at_import(file, at, message));
             }
             None => match open(&import, files)? {
@@ -72,24 +75,32 @@ pub(super) fn load(root: &str, files: &mut impl Files) -> Result<Vec<ParsedFile>
     Ok(done)
 }
 
-/// The well-known files are built in. They come first, so that a fingerprint does not depend on the version among the includes.
-/// Bundled files come last.
+/// The well-known files are built in. They come first, so that a fingerprint does not depend on the
+/// version among the includes. Bundled files come last.
 fn open(name: &str, files: &mut impl Files) -> Result<Option<ParsedFile>, Mistake> {
     if is_built_in(name) {
-        let file = DescriptorPool::global().get_file_by_name(name).expect("prost-reflect carries the well-known files");
+        let file = DescriptorPool::global()
+            .get_file_by_name(name)
+            .expect("prost-reflect carries the well-known files");
         return Ok(Some(ParsedFile { proto: file.file_descriptor_proto().clone(), edition: None }));
     }
     let opened = files.open(name).map_err(|mistake| mistake.with_meant(|meant| files.has(meant)));
     let Some(file) = opened? else { return open_bundled(name, files) };
     let mut imports = HashSet::new();
     if let Some(at) = file.proto.dependency.iter().position(|import| !imports.insert(import)) {
-        return Err(Mistake::at_import(&file.proto, at, format!("import '{}' was listed twice", file.proto.dependency[at])));
+        return Err(Mistake::at_import(
+            &file.proto,
+            at,
+            format!("import '{}' was listed twice", file.proto.dependency[at]),
+        ));
     }
     Ok(Some(file))
 }
 
 fn open_bundled(name: &str, files: &impl Files) -> Result<Option<ParsedFile>, Mistake> {
-    let Some(text) = bundled::text(name).filter(|_| files.takes_bundled(name)) else { return Ok(None) };
+    let Some(text) = bundled::text(name).filter(|_| files.takes_bundled(name)) else {
+        return Ok(None);
+    };
     let mut file = parse(name, text)?.file;
     bundled::keep_licence_only(&mut file.proto);
     Ok(Some(file))
@@ -98,7 +109,8 @@ fn open_bundled(name: &str, files: &impl Files) -> Result<Option<ParsedFile>, Mi
 fn ring(way: &[Importing], import: &str) -> String {
     /// A long way is shown by its two ends.
     const SHOWN_MAX: usize = 20;
-    let mut names: Vec<&str> = way.iter().map(|importing| importing.file.proto.name()).chain([import]).collect();
+    let mut names: Vec<&str> =
+        way.iter().map(|importing| importing.file.proto.name()).chain([import]).collect();
     if names.len() > SHOWN_MAX {
         names.splice(SHOWN_MAX / 2..names.len() - SHOWN_MAX / 2, ["..."]);
     }

@@ -22,14 +22,25 @@ pub(super) enum Mistake {
         message: String,
         /// The name of a file that was not found.
         missing: Option<String>,
-        /// Names that may have been meant, the likelier first, until one of them is known to be that of a file.
+        /// Names that may have been meant, the likelier first, until one of them is known to be
+        /// that of a file.
         meant: Vec<String>,
     },
 }
 
 impl Mistake {
-    pub(super) fn in_file(file: &str, place: Option<(usize, usize)>, message: impl Into<String>) -> Mistake {
-        Mistake::In { file: Some(file.to_owned()), place, message: message.into(), missing: None, meant: Vec::new() }
+    pub(super) fn in_file(
+        file: &str,
+        place: Option<(usize, usize)>,
+        message: impl Into<String>,
+    ) -> Mistake {
+        Mistake::In {
+            file: Some(file.to_owned()),
+            place,
+            message: message.into(),
+            missing: None,
+            meant: Vec::new(),
+        }
     }
 
     pub(super) fn of_breach(breach: &Breach) -> Mistake {
@@ -37,8 +48,14 @@ impl Mistake {
     }
 
     /// At one of the file's imports.
-    pub(super) fn at_import(file: &FileDescriptorProto, import: usize, message: impl Into<String>) -> Mistake {
-        let place = i32::try_from(import).ok().and_then(|import| place(file.source_code_info.as_ref()?, &[DEPENDENCY, import]));
+    pub(super) fn at_import(
+        file: &FileDescriptorProto,
+        import: usize,
+        message: impl Into<String>,
+    ) -> Mistake {
+        let place = i32::try_from(import)
+            .ok()
+            .and_then(|import| place(file.source_code_info.as_ref()?, &[DEPENDENCY, import]));
         Mistake::in_file(file.name(), place, message)
     }
 
@@ -46,7 +63,9 @@ impl Mistake {
     pub(super) fn missing_import(file: &FileDescriptorProto, import: usize) -> Mistake {
         let name = &file.dependency[import];
         match Mistake::at_import(file, import, format!("import '{name}' not found")) {
-            Mistake::In { file, place, message, meant, .. } => Mistake::In { file, place, message, missing: Some(name.clone()), meant },
+            Mistake::In { file, place, message, meant, .. } => {
+                Mistake::In { file, place, message, missing: Some(name.clone()), meant }
+            }
             told @ Mistake::Told(_) => told,
         }
     }
@@ -55,11 +74,17 @@ impl Mistake {
     pub(super) fn bad_import(name: &str, place: (usize, usize), import: &str) -> Mistake {
         let folder = name.rsplit_once('/').map_or("", |(folder, _)| folder);
         let import = import.replace('\\', "/");
-        let meant = [&format!("{folder}/{import}"), &import].into_iter().filter_map(|path| plain(path)).collect();
+        let meant = [&format!("{folder}/{import}"), &import]
+            .into_iter()
+            .filter_map(|path| plain(path))
+            .collect();
         Mistake::In {
             file: Some(name.to_owned()),
             place: Some(place),
-            message: format!("'{import}' is a path, and imports are names: relative to the folder that `-I` names, without `.` and `..`"),
+            message: format!(
+                "'{import}' is a path, and imports are names: relative to the folder that `-I` \
+                 names, without `.` and `..`"
+            ),
             missing: None,
             meant,
         }
@@ -81,7 +106,13 @@ impl Mistake {
 
     pub(super) fn no_root(name: &str) -> Mistake {
         let message = format!("file '{name}' is not in any include path");
-        Mistake::In { file: None, place: None, message, missing: Some(name.to_owned()), meant: Vec::new() }
+        Mistake::In {
+            file: None,
+            place: None,
+            message,
+            missing: Some(name.to_owned()),
+            meant: Vec::new(),
+        }
     }
 }
 

@@ -1,9 +1,12 @@
-//! `.proto` text, or a ready descriptor set, to the raw bytes of a FileDescriptorSet with all imports.
+//! `.proto` text, or a ready descriptor set, to the raw bytes of a FileDescriptorSet with all
+//! imports.
 //!
-//! Bytes stay raw because prost's own descriptor types drop custom options. `protox` parses each file and `prost-reflect` resolves its names
-//! and options; which files, in which order and with what of them, is decided here, because both recurse over imports. Read on in
-//! `compile/parse` (one text, as protoc reads it), `compile/load.rs` (a file and its imports), `compile/link.rs` (their names and options),
-//! `compile/edition.rs` (what editions add), `compile/include.rs` (how imports are found) and `compile/descriptor_set.rs` (what protoc and buf have made).
+//! Bytes stay raw because prost's own descriptor types drop custom options. `protox` parses each
+//! file and `prost-reflect` resolves its names and options; which files, in which order and with
+//! what of them, is decided here, because both recurse over imports. Read on in `compile/parse`
+//! (one text, as protoc reads it), `compile/load.rs` (a file and its imports), `compile/link.rs`
+//! (their names and options), `compile/edition.rs` (what editions add), `compile/include.rs` (how
+//! imports are found) and `compile/descriptor_set.rs` (what protoc and buf have made).
 
 mod descriptor_set;
 mod edition;
@@ -38,20 +41,22 @@ pub use texts::compile_texts;
 pub struct Compiled {
     /// A `google.protobuf.FileDescriptorSet`, raw, imports before the files that import them.
     pub descriptor_set: Vec<u8>,
-    /// The text of every file that was read, by the name that imports use. Empty for a ready descriptor set; files that are built in
-    /// or bundled are not listed.
+    /// The text of every file that was read, by the name that imports use. Empty for a ready
+    /// descriptor set; files that are built in or bundled are not listed.
     pub sources: Vec<(String, String)>,
-    /// The name that imports use for the root file. Of a ready descriptor set: of all files but the well-known ones.
+    /// The name that imports use for the root file. Of a ready descriptor set: of all files but the
+    /// well-known ones.
     pub roots: Vec<String>,
-    /// Full names of the root file's messages, nested ones included, in the order of the text. Of a ready descriptor set: of all files
-    /// but the well-known ones.
+    /// Full names of the root file's messages, nested ones included, in the order of the text. Of a
+    /// ready descriptor set: of all files but the well-known ones.
     pub messages: Vec<String>,
     /// Full names of the messages of imported files, well-known types included.
     pub imported_messages: Vec<String>,
     /// The root file's services.
     pub services: Vec<Service>,
-    /// Errors that forbid a new contract, though the files have a meaning: protoc refuses them, and earlier versions of this compiler did not.
-    /// What was accepted then is served as ever, so it is up to the caller whether these are errors or warnings.
+    /// Errors that forbid a new contract, though the files have a meaning: protoc refuses them, and
+    /// earlier versions of this compiler did not. What was accepted then is served as ever, so it
+    /// is up to the caller whether these are errors or warnings.
     pub breaches: Vec<Breach>,
 }
 
@@ -115,8 +120,9 @@ impl Method {
 #[error("{0}")]
 pub struct CompileError(pub Diagnostic);
 
-/// Compiles `file`, looking for imports in `includes`, then in the file's own directory. It may be a pipe. A file that is not `.proto` text
-/// is taken as a FileDescriptorSet that protoc or buf made, whatever it is called.
+/// Compiles `file`, looking for imports in `includes`, then in the file's own directory. It may be
+/// a pipe. A file that is not `.proto` text is taken as a FileDescriptorSet that protoc or buf
+/// made, whatever it is called.
 ///
 /// # Errors
 /// The first thing that is wrong, with its place and the next step.
@@ -125,7 +131,9 @@ pub fn compile(file: &Path, includes: &[PathBuf]) -> Result<Compiled, CompileErr
         CompileError(
             Diagnostic::error(format!("cannot read it: {error}"))
                 .at(file.display().to_string(), None)
-                .help("pass the path of a .proto file, or of a descriptor set made by protoc or buf"),
+                .help(
+                    "pass the path of a .proto file, or of a descriptor set made by protoc or buf",
+                ),
         )
     })?;
     if is_descriptor_set(file, &bytes) {
@@ -134,13 +142,15 @@ pub fn compile(file: &Path, includes: &[PathBuf]) -> Result<Compiled, CompileErr
     compile_text(file, bytes, includes)
 }
 
-/// Takes a FileDescriptorSet that protoc or buf made as what text compiles to; errors call it `shown`.
+/// Takes a FileDescriptorSet that protoc or buf made as what text compiles to; errors call it
+/// `shown`.
 ///
 /// # Errors
 /// What is wrong with it, and the next step.
 pub fn read_descriptor_set(bytes: &[u8], shown: &str) -> Result<Compiled, CompileError> {
     let set = descriptor_set::complete(bytes, shown)?;
-    let roots: Vec<_> = set.files.iter().filter(|f| !is_built_in(f.name())).map(|f| f.name().to_owned()).collect();
+    let roots: Vec<_> =
+        set.files.iter().filter(|f| !is_built_in(f.name())).map(|f| f.name().to_owned()).collect();
     Ok(Compiled { breaches: set.breaches, ..compiled(set.raw, Vec::new(), &set.files, roots) })
 }
 
@@ -149,7 +159,8 @@ pub(crate) fn is_built_in(name: &str) -> bool {
     BUILT_IN.contains(&name)
 }
 
-/// A small set may be text to the last byte, so its content decides; the name counts only for what is broken.
+/// A small set may be text to the last byte, so its content decides; the name counts only for what
+/// is broken.
 fn is_descriptor_set(file: &Path, bytes: &[u8]) -> bool {
     if descriptor_set::looks_like_one(bytes) {
         return true;
@@ -158,24 +169,37 @@ fn is_descriptor_set(file: &Path, bytes: &[u8]) -> bool {
         Some("proto") => false,
         Some("binpb" | "pb" | "desc" | "fds" | "protoset") => true,
         // A damaged set begins as a whole one; other bytes are text in another encoding.
-        _ => bytes.first() == Some(&descriptor_set::FILE_KEY) && std::str::from_utf8(bytes).is_err(),
+        _ => {
+            bytes.first() == Some(&descriptor_set::FILE_KEY) && std::str::from_utf8(bytes).is_err()
+        }
     }
 }
 
-fn compile_text(file: &Path, bytes: Vec<u8>, includes: &[PathBuf]) -> Result<Compiled, CompileError> {
+fn compile_text(
+    file: &Path,
+    bytes: Vec<u8>,
+    includes: &[PathBuf],
+) -> Result<Compiled, CompileError> {
     let mut dirs = IncludeDirs::new(file, bytes, includes)?;
     let root = dirs.root_name().to_owned();
     match load::load(&root, &mut dirs).and_then(link::link) {
         Ok(linked) => Ok(output(linked, dirs.sources, root)),
-        Err(mistake) => Err(CompileError(dirs.sources.explain(mistake, file, |missing| import_help(missing, includes, file)))),
+        Err(mistake) => Err(CompileError(
+            dirs.sources.explain(mistake, file, |missing| import_help(missing, includes, file)),
+        )),
     }
 }
 
-/// Compiles the files that imports call by these names, each once, looking for them and their imports in `includes` only.
+/// Compiles the files that imports call by these names, each once, looking for them and their
+/// imports in `includes` only.
 ///
 /// # Errors
-/// The name of a file that is wrong or does not go with the others, as when two define one type; it has to be compiled by itself.
-pub(crate) fn compile_together(names: &[&str], includes: &[PathBuf]) -> Result<Compiled, Option<String>> {
+/// The name of a file that is wrong or does not go with the others, as when two define one type; it
+/// has to be compiled by itself.
+pub(crate) fn compile_together(
+    names: &[&str],
+    includes: &[PathBuf],
+) -> Result<Compiled, Option<String>> {
     let file_of = |mistake| match mistake {
         Mistake::In { file, .. } => file,
         Mistake::Told(_) => None,
@@ -196,12 +220,19 @@ pub(crate) fn compile_together(names: &[&str], includes: &[PathBuf]) -> Result<C
 /// What has become of a root file.
 fn output(linked: Linked, sources: Sources, root: String) -> Compiled {
     let Linked { descriptor_set, breaches } = linked;
-    let files = FileDescriptorSet::decode(descriptor_set.as_slice()).expect("the compiler's own output decodes").file;
+    let files = FileDescriptorSet::decode(descriptor_set.as_slice())
+        .expect("the compiler's own output decodes")
+        .file;
     let breaches = sources.breaches(breaches);
     Compiled { breaches, ..compiled(descriptor_set, sources.into_texts(), &files, vec![root]) }
 }
 
-fn compiled(descriptor_set: Vec<u8>, sources: Vec<(String, String)>, files: &[FileDescriptorProto], roots: Vec<String>) -> Compiled {
+fn compiled(
+    descriptor_set: Vec<u8>,
+    sources: Vec<(String, String)>,
+    files: &[FileDescriptorProto],
+    roots: Vec<String>,
+) -> Compiled {
     let (mut messages, mut imported_messages, mut services) = (Vec::new(), Vec::new(), Vec::new());
     let is_root: HashSet<&str> = roots.iter().map(String::as_str).collect();
     for file in files {
@@ -214,7 +245,15 @@ fn compiled(descriptor_set: Vec<u8>, sources: Vec<(String, String)>, files: &[Fi
             services.extend(services_of(file));
         }
     }
-    Compiled { descriptor_set, sources, roots, messages, imported_messages, services, breaches: Vec::new() }
+    Compiled {
+        descriptor_set,
+        sources,
+        roots,
+        messages,
+        imported_messages,
+        services,
+        breaches: Vec::new(),
+    }
 }
 
 /// The services of a file.

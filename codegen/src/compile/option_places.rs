@@ -1,9 +1,12 @@
-//! Places of options: the parser notes them by their order in the text, a descriptor set by the number of the field that they set.
+//! Places of options: the parser notes them by their order in the text, a descriptor set by the
+//! number of the field that they set.
 
 use std::collections::HashMap;
 
 use prost_reflect::{DescriptorPool, Kind, MessageDescriptor};
-use prost_types::{DescriptorProto, EnumDescriptorProto, FileDescriptorProto, SourceCodeInfo, UninterpretedOption};
+use prost_types::{
+    DescriptorProto, EnumDescriptorProto, FileDescriptorProto, SourceCodeInfo, UninterpretedOption,
+};
 use qwerq_contracts::for_each_meaning;
 
 use crate::ir::qualified;
@@ -51,7 +54,9 @@ impl<'a> OptionPlaces<'a> {
     /// What an option sets: numbers of fields, and its place in a list.
     fn sets(&mut self, options: &[i32], at: i32) -> Option<Vec<i32>> {
         if !self.known.contains_key(options) {
-            let sets = written(self.file, options).map(|written| self.all_set(&written)).unwrap_or_default();
+            let sets = written(self.file, options)
+                .map(|written| self.all_set(&written))
+                .unwrap_or_default();
             self.known.insert(options.to_vec(), sets);
         }
         self.known[options].get(usize::try_from(at).ok()?).cloned()
@@ -59,7 +64,10 @@ impl<'a> OptionPlaces<'a> {
 
     fn all_set(&self, written: &Written<'_>) -> Vec<Vec<i32>> {
         let kind = format!("google.protobuf.{}", written.kind);
-        let options = self.pool.get_message_by_name(&kind).or_else(|| DescriptorPool::global().get_message_by_name(&kind));
+        let options = self
+            .pool
+            .get_message_by_name(&kind)
+            .or_else(|| DescriptorPool::global().get_message_by_name(&kind));
         let mut lengths: HashMap<Vec<i32>, i32> = HashMap::new();
         let sets = written.options.iter().map(|option| {
             let (mut numbers, mut message, mut is_list) = (Vec::new(), options.clone(), false);
@@ -116,11 +124,19 @@ fn written<'a>(file: &'a FileDescriptorProto, path: &[i32]) -> Option<Written<'a
             let scope = qualified(package, service.name());
             match *rest {
                 [3] => ("ServiceOptions", scope, &service.options.as_ref()?.uninterpreted_option),
-                [2, at, 4] => ("MethodOptions", scope, &item(&service.method, at)?.options.as_ref()?.uninterpreted_option),
+                [2, at, 4] => (
+                    "MethodOptions",
+                    scope,
+                    &item(&service.method, at)?.options.as_ref()?.uninterpreted_option,
+                ),
                 _ => return None,
             }
         }
-        [7, at, 8] => ("FieldOptions", package.to_owned(), &item(&file.extension, at)?.options.as_ref()?.uninterpreted_option),
+        [7, at, 8] => (
+            "FieldOptions",
+            package.to_owned(),
+            &item(&file.extension, at)?.options.as_ref()?.uninterpreted_option,
+        ),
         _ => return None,
     };
     Some(Written { kind, scope, options })
@@ -130,10 +146,19 @@ fn of_message<'a>(scope: &str, message: &'a DescriptorProto, path: &[i32]) -> Op
     let scope = qualified(scope, message.name());
     let (kind, options) = match *path {
         [7] => ("MessageOptions", &message.options.as_ref()?.uninterpreted_option),
-        [2, at, 8] => ("FieldOptions", &item(&message.field, at)?.options.as_ref()?.uninterpreted_option),
-        [6, at, 8] => ("FieldOptions", &item(&message.extension, at)?.options.as_ref()?.uninterpreted_option),
-        [8, at, 2] => ("OneofOptions", &item(&message.oneof_decl, at)?.options.as_ref()?.uninterpreted_option),
-        [5, at, 3] => ("ExtensionRangeOptions", &item(&message.extension_range, at)?.options.as_ref()?.uninterpreted_option),
+        [2, at, 8] => {
+            ("FieldOptions", &item(&message.field, at)?.options.as_ref()?.uninterpreted_option)
+        }
+        [6, at, 8] => {
+            ("FieldOptions", &item(&message.extension, at)?.options.as_ref()?.uninterpreted_option)
+        }
+        [8, at, 2] => {
+            ("OneofOptions", &item(&message.oneof_decl, at)?.options.as_ref()?.uninterpreted_option)
+        }
+        [5, at, 3] => (
+            "ExtensionRangeOptions",
+            &item(&message.extension_range, at)?.options.as_ref()?.uninterpreted_option,
+        ),
         [3, at, ref rest @ ..] => return of_message(&scope, item(&message.nested_type, at)?, rest),
         [4, at, ref rest @ ..] => return of_enum(&scope, item(&message.enum_type, at)?, rest),
         _ => return None,
@@ -141,10 +166,17 @@ fn of_message<'a>(scope: &str, message: &'a DescriptorProto, path: &[i32]) -> Op
     Some(Written { kind, scope, options })
 }
 
-fn of_enum<'a>(scope: &str, enumeration: &'a EnumDescriptorProto, path: &[i32]) -> Option<Written<'a>> {
+fn of_enum<'a>(
+    scope: &str,
+    enumeration: &'a EnumDescriptorProto,
+    path: &[i32],
+) -> Option<Written<'a>> {
     let (kind, options) = match *path {
         [3] => ("EnumOptions", &enumeration.options.as_ref()?.uninterpreted_option),
-        [2, at, 3] => ("EnumValueOptions", &item(&enumeration.value, at)?.options.as_ref()?.uninterpreted_option),
+        [2, at, 3] => (
+            "EnumValueOptions",
+            &item(&enumeration.value, at)?.options.as_ref()?.uninterpreted_option,
+        ),
         _ => return None,
     };
     Some(Written { kind, scope: qualified(scope, enumeration.name()), options })

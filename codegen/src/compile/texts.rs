@@ -1,4 +1,5 @@
-//! Texts that are in memory: a root file and its imports, as they come over HTTP. No folder is looked into.
+//! Texts that are in memory: a root file and its imports, as they come over HTTP. No folder is
+//! looked into.
 
 use std::{collections::BTreeMap, path::Path};
 
@@ -24,16 +25,25 @@ impl Files for Texts<'_> {
     }
 }
 
-/// Compiles the file `root` of `files`; imports are looked for among them, and among protobuf's own.
+/// Compiles the file `root` of `files`; imports are looked for among them, and among protobuf's
+/// own.
 ///
 /// # Errors
 /// The first thing that is wrong, with its place and the next step.
-pub fn compile_texts(root: &str, files: &BTreeMap<String, String>) -> Result<Compiled, CompileError> {
+pub fn compile_texts(
+    root: &str,
+    files: &BTreeMap<String, String>,
+) -> Result<Compiled, CompileError> {
     let mut texts = Texts { files, sources: Sources::default() };
     match load(root, &mut texts).and_then(link) {
         Ok(linked) => Ok(output(linked, texts.sources, root.to_owned())),
         Err(mistake) => {
-            let help = |missing: &str| format!("`{missing}` is not among the files: send it too, under the name that the import has");
+            let help = |missing: &str| {
+                format!(
+                    "`{missing}` is not among the files: send it too, under the name that the \
+                     import has"
+                )
+            };
             Err(CompileError(texts.sources.explain(mistake, Path::new(root), help)))
         }
     }
@@ -49,19 +59,32 @@ mod tests {
 
     #[test]
     fn imports_are_found_among_the_texts_and_nowhere_else() {
-        let order = "syntax = \"proto3\"; import \"shop/item.proto\"; import \"google/protobuf/timestamp.proto\"; \
-            message Order { Item item = 1; google.protobuf.Timestamp at = 2; }";
+        let order = "syntax = \"proto3\"; import \"shop/item.proto\"; import \
+            \"google/protobuf/timestamp.proto\"; message Order { Item item = 1; \
+            google.protobuf.Timestamp at = 2; }";
         let item = "syntax = \"proto3\"; message Item { string id = 1; }";
-        let compiled = compile_texts("order.proto", &files(&[("order.proto", order), ("shop/item.proto", item)])).expect("good text");
+        let compiled = compile_texts(
+            "order.proto",
+            &files(&[("order.proto", order), ("shop/item.proto", item)]),
+        )
+        .expect("good text");
         assert_eq!(compiled.messages, ["Order"]);
-        assert_eq!(compiled.sources.iter().map(|(name, _)| name.as_str()).collect::<Vec<_>>(), ["order.proto", "shop/item.proto"]);
-        let error = compile_texts("order.proto", &files(&[("order.proto", order)])).expect_err("an import is missing").to_string();
+        assert_eq!(
+            compiled.sources.iter().map(|(name, _)| name.as_str()).collect::<Vec<_>>(),
+            ["order.proto", "shop/item.proto"]
+        );
+        let error = compile_texts("order.proto", &files(&[("order.proto", order)]))
+            .expect_err("an import is missing")
+            .to_string();
         assert!(error.contains("shop/item.proto") && error.contains("send it too"), "{error}");
     }
 
     #[test]
     fn errors_have_a_place() {
-        let error = compile_texts("a.proto", &files(&[("a.proto", "syntax = \"proto3\";\nmessage A { Nothing n = 1; }")]));
+        let error = compile_texts(
+            "a.proto",
+            &files(&[("a.proto", "syntax = \"proto3\";\nmessage A { Nothing n = 1; }")]),
+        );
         let error = error.expect_err("no such type").to_string();
         assert!(error.contains("a.proto:2:"), "{error}");
     }

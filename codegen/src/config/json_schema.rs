@@ -1,6 +1,7 @@
 //! The JSON Schema of `qwerq.toml`, for editors. `docs/qwerq.schema.json` is its committed form.
 //!
-//! It describes keys and the form of values. What depends on a contract or a broker is left to `qwer-q apply`.
+//! It describes keys and the form of values. What depends on a contract or a broker is left to
+//! `qwer-q apply`.
 
 use qwerq_proto::PRIORITY_MAX;
 use qwerq_proto::controls::INHERIT;
@@ -16,7 +17,8 @@ const DURATION: &str = "(0|[0-9]+(ms|s|m|h|d))";
 pub fn json_schema() -> String {
     let text = |description: &str| json!({ "type": "string", "description": description });
     let texts = |description: &str| json!({ "type": "array", "items": { "type": "string" }, "description": description });
-    let word = |words: &[&str], description: &str| json!({ "enum": words, "description": description });
+    let word =
+        |words: &[&str], description: &str| json!({ "enum": words, "description": description });
     let output = json!({
         "type": "object",
         "additionalProperties": false,
@@ -30,19 +32,22 @@ pub fn json_schema() -> String {
             "files": {
                 "type": "object",
                 "additionalProperties": { "type": "string" },
-                "description": "Go and TypeScript: where the code of .proto files goes, or is already.",
+                "description": "Go and TypeScript: where the code of .proto files goes, or is \
+                    already.",
             },
             "queues": texts("The queues that get a client; * is any text. Default: all."),
             "subset": {
                 "type": "object",
                 "additionalProperties": { "type": "array", "items": { "type": "string" } },
-                "description": "Go, Python and TypeScript: for each queue, the fields that its consumers read.",
+                "description": "Go, Python and TypeScript: for each queue, the fields that its \
+                    consumers read.",
             },
             "runtime": word(&["copy", "package"], "Go, Python and TypeScript: where the client's runtime is."),
             "with": {
                 "type": "array",
                 "items": { "enum": ["otel", "validate"] },
-                "description": "What to add. validate: checks of value rules. otel, for Go: hooks for OpenTelemetry.",
+                "description": "What to add. validate: checks of value rules. otel, for Go: hooks \
+                    for OpenTelemetry.",
             },
         },
     });
@@ -68,19 +73,29 @@ fn section(section: Section) -> Value {
         properties.insert(key.name.to_owned(), described(shape(key.shape), key.sentence));
     }
     for (key, option) in section.options() {
-        let sentence = option.sentence_naming(|other| other.flag.unwrap_or(other.name).replace('-', "_"));
+        let sentence =
+            option.sentence_naming(|other| other.flag.unwrap_or(other.name).replace('-', "_"));
         let schema = match section {
-            Section::Queue => described(values(option), &format!("{sentence} Default: {}.", option.default)),
-            _ => described(json!({ "anyOf": [values(option), { "enum": [INHERIT] }] }), &format!("{sentence} Default: the queue's.")),
+            Section::Queue => {
+                described(values(option), &format!("{sentence} Default: {}.", option.default))
+            }
+            _ => described(
+                json!({ "anyOf": [values(option), { "enum": [INHERIT] }] }),
+                &format!("{sentence} Default: the queue's."),
+            ),
         };
         properties.insert(key, schema);
     }
-    let mut schema = json!({ "type": "object", "additionalProperties": false, "properties": properties });
+    let mut schema =
+        json!({ "type": "object", "additionalProperties": false, "properties": properties });
     let needs = |key: &str| json!({ "required": [key] });
     match section {
         Section::Queue => schema["anyOf"] = json!([needs("name"), needs("service")]),
         Section::Group => schema["required"] = json!(["name"]),
-        Section::Schedule => (schema["required"], schema["oneOf"]) = (json!(["name"]), json!([needs("cron"), needs("every")])),
+        Section::Schedule => {
+            (schema["required"], schema["oneOf"]) =
+                (json!(["name"]), json!([needs("cron"), needs("every")]))
+        }
     }
     schema
 }
@@ -98,7 +113,9 @@ fn shape(shape: Shape) -> Value {
         Shape::Priority => json!({ "type": "integer", "minimum": 0, "maximum": PRIORITY_MAX }),
         Shape::Body => json!({ "type": ["object", "string"] }),
         Shape::Headers => json!({ "type": "object", "additionalProperties": { "type": "string" } }),
-        Shape::Attributes => json!({ "type": "object", "additionalProperties": { "type": ["string", "integer", "boolean"] } }),
+        Shape::Attributes => {
+            json!({ "type": "object", "additionalProperties": { "type": ["string", "integer", "boolean"] } })
+        }
         Shape::Tables(of) => json!({ "type": "array", "items": section(of) }),
     }
 }
@@ -109,12 +126,13 @@ fn duration(pattern: &str) -> Value {
 }
 
 fn values(option: &QueueOption) -> Value {
-    let number_or =
-        |least: u8, pattern: &str| json!({ "type": ["integer", "string"], "minimum": least, "pattern": format!("^({pattern})$") });
+    let number_or = |least: u8, pattern: &str| json!({ "type": ["integer", "string"], "minimum": least, "pattern": format!("^({pattern})$") });
     let text = |pattern: &str| json!({ "type": "string", "pattern": format!("^({pattern})$") });
     match option.kind {
         ValueKind::Word(_) => json!({ "enum": option.kind.words().collect::<Vec<_>>() }),
-        ValueKind::Compatibility => text("(none|wire|wire-json|source)(,(backward|forward|full)(,(last|all))?)?"),
+        ValueKind::Compatibility => {
+            text("(none|wire|wire-json|source)(,(backward|forward|full)(,(last|all))?)?")
+        }
         ValueKind::Count => number_or(1, "[0-9]+"),
         ValueKind::CountOrNone => number_or(1, "none|[0-9]+"),
         ValueKind::Duration => duration(DURATION),

@@ -1,7 +1,8 @@
-//! The keys of `[[queue]]`, `[[queue.group]]` and `[[queue.schedule]]`. A key is a flag of the command line with `_` for `-`.
+//! The keys of `[[queue]]`, `[[queue.group]]` and `[[queue.schedule]]`. A key is a flag of the
+//! command line with `_` for `-`.
 //!
-//! The options come from the table of [`qwerq_proto::queue_option`], so a new row there is a new key. `queue.rs` reads the keys, and
-//! `json_schema.rs` describes them.
+//! The options come from the table of [`qwerq_proto::queue_option`], so a new row there is a new
+//! key. `queue.rs` reads the keys, and `json_schema.rs` describes them.
 
 use qwerq_proto::queue_option::{QueueOption, Scope};
 
@@ -35,17 +36,42 @@ pub(super) struct Key {
     pub(super) mistaken: &'static [&'static str],
 }
 
-const fn key(name: &'static str, shape: Shape, sentence: &'static str, mistaken: &'static [&'static str]) -> Key {
+const fn key(
+    name: &'static str,
+    shape: Shape,
+    sentence: &'static str,
+    mistaken: &'static [&'static str],
+) -> Key {
     Key { name, shape, sentence, mistaken }
 }
 
 const QUEUE: &[Key] = &[
-    key("name", Shape::Text, "The name of the queue. For a service: what the names of its queues have before the dot.", &[]),
-    key("message", Shape::Text, "The full name of the message type of the contract, such as shop.v1.Order.", &["type", "contract"]),
+    key(
+        "name",
+        Shape::Text,
+        "The name of the queue. For a service: what the names of its queues have before the dot.",
+        &[],
+    ),
+    key(
+        "message",
+        Shape::Text,
+        "The full name of the message type of the contract, such as shop.v1.Order.",
+        &["type", "contract"],
+    ),
     key("reply", Shape::Text, "The full name of the message type of replies to calls.", &[]),
-    key("result", Shape::Text, "The full name of the message type that a handler returns when it has processed a message.", &["returns"]),
+    key(
+        "result",
+        Shape::Text,
+        "The full name of the message type that a handler returns when it has processed a message.",
+        &["returns"],
+    ),
     key("service", Shape::Text, "The full name of a service. Each of its rpcs is a queue.", &[]),
-    key("proto", Shape::Text, "The file that defines the message or service, if several files do.", &[]),
+    key(
+        "proto",
+        Shape::Text,
+        "The file that defines the message or service, if several files do.",
+        &[],
+    ),
     key(
         "sqs_attributes",
         Shape::Attributes,
@@ -54,7 +80,12 @@ const QUEUE: &[Key] = &[
     ),
     key("sqs_tags", Shape::Attributes, "The tags of the queue in SQS.", &["tags"]),
     key("group", Shape::Tables(Section::Group), "The consumer groups of the queue.", &[]),
-    key("schedule", Shape::Tables(Section::Schedule), "The schedules of the queue.", &["schedules"]),
+    key(
+        "schedule",
+        Shape::Tables(Section::Schedule),
+        "The schedules of the queue.",
+        &["schedules"],
+    ),
 ];
 
 const GROUP: &[Key] = &[
@@ -68,36 +99,71 @@ const GROUP: &[Key] = &[
     key(
         "where",
         Shape::Text,
-        "The group gets only messages whose payload matches this CEL expression; none removes the filter.",
+        "The group gets only messages whose payload matches this CEL expression; none removes the \
+         filter.",
         &["filter"],
     ),
 ];
 
 const SCHEDULE: &[Key] = &[
     key("name", Shape::Text, "The name of the schedule.", &[]),
-    key("cron", Shape::Text, "When it runs: minute, hour, day of the month, month and day of the week; or a name such as @daily.", &[]),
+    key(
+        "cron",
+        Shape::Text,
+        "When it runs: minute, hour, day of the month, month and day of the week; or a name such \
+         as @daily.",
+        &[],
+    ),
     key("every", Shape::Duration, "It runs at this interval, which is at least 1s.", &["interval"]),
-    key("tz", Shape::Text, "The time zone, such as Europe/Berlin. Default: UTC.", &["timezone", "time_zone", "zone"]),
-    key("missed", Shape::Word(&["last", "all"]), "If several times have waited: last publishes the newest, all publishes each.", &[]),
+    key(
+        "tz",
+        Shape::Text,
+        "The time zone, such as Europe/Berlin. Default: UTC.",
+        &["timezone", "time_zone", "zone"],
+    ),
+    key(
+        "missed",
+        Shape::Word(&["last", "all"]),
+        "If several times have waited: last publishes the newest, all publishes each.",
+        &[],
+    ),
     key(
         "jitter",
         Shape::Duration,
-        "It publishes later by a fixed delay below this one, which comes from its name. Default: 0.",
+        "It publishes later by a fixed delay below this one, which comes from its name. Default: \
+         0.",
         &["spread"],
     ),
-    key("body", Shape::Body, "The message: a table, or text. Text is JSON if the queue has a contract.", &["payload", "message"]),
+    key(
+        "body",
+        Shape::Body,
+        "The message: a table, or text. Text is JSON if the queue has a contract.",
+        &["payload", "message"],
+    ),
     key("hex", Shape::Text, "The message: bytes in hexadecimal.", &[]),
     key("raw", Shape::Text, "The message: the bytes of this file.", &["file"]),
     key("headers", Shape::Headers, "The headers of the message.", &[]),
     key(
         "key",
         Shape::Text,
-        "The ordering key of the message; empty lets runs overlap. Default: the name of the schedule.",
+        "The ordering key of the message; empty lets runs overlap. Default: the name of the \
+         schedule.",
         &["ordering_key"],
     ),
     key("lane", Shape::Text, "The lane of the message, such as a tenant.", &[]),
-    key("priority", Shape::Priority, "The priority of the message, from 0 to 9; a higher one goes first. Default: 4.", &[]),
-    key("ttl", Shape::Duration, "The message expires this long after its scheduled time; 0: never. Default: the queue's message_ttl.", &[]),
+    key(
+        "priority",
+        Shape::Priority,
+        "The priority of the message, from 0 to 9; a higher one goes first. Default: 4.",
+        &[],
+    ),
+    key(
+        "ttl",
+        Shape::Duration,
+        "The message expires this long after its scheduled time; 0: never. Default: the queue's \
+         message_ttl.",
+        &[],
+    ),
 ];
 
 /// A kind of table.
@@ -134,11 +200,18 @@ impl Section {
             Section::Group => Some(Scope::Group),
             Section::Schedule => None,
         };
-        scope.into_iter().flat_map(Scope::options).filter_map(|option| Some((option.flag?.replace('-', "_"), option)))
+        scope
+            .into_iter()
+            .flat_map(Scope::options)
+            .filter_map(|option| Some((option.flag?.replace('-', "_"), option)))
     }
 
     /// All of its keys.
     pub(super) fn names(self) -> Vec<String> {
-        self.keys().iter().map(|key| key.name.to_owned()).chain(self.options().map(|(key, _)| key)).collect()
+        self.keys()
+            .iter()
+            .map(|key| key.name.to_owned())
+            .chain(self.options().map(|(key, _)| key))
+            .collect()
     }
 }

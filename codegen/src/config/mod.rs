@@ -1,6 +1,8 @@
-//! `qwerq.toml`: what to generate, from where, and the queues with their contracts, options, groups and schedules.
+//! `qwerq.toml`: what to generate, from where, and the queues with their contracts, options, groups
+//! and schedules.
 //!
-//! This file reads it and says where in it something is wrong. `queue` reads `[[queue]]`, and [`crate::folder`] finds its contract.
+//! This file reads it and says where in it something is wrong. `queue` reads `[[queue]]`, and
+//! [`crate::folder`] finds its contract.
 
 mod json_schema;
 mod keys;
@@ -71,14 +73,15 @@ pub struct OutputConfig {
     pub erasable_syntax: Option<bool>,
     /// Go: import path of `out`, when no go.mod says it.
     pub module: Option<String>,
-    /// Go and TypeScript: where the code of .proto files goes, or is already; see [`crate::contract::GoOptions::files`] and
-    /// [`crate::contract::TypeScriptOptions::files`].
+    /// Go and TypeScript: where the code of .proto files goes, or is already; see
+    /// [`crate::contract::GoOptions::files`] and [`crate::contract::TypeScriptOptions::files`].
     #[serde(default)]
     pub files: BTreeMap<String, String>,
     /// The queues that get a client, `*` for any text; empty: all.
     #[serde(default)]
     pub queues: Vec<String>,
-    /// Go, Python and TypeScript: by queue the fields that its consumers read, such as `lines.article`. Of other queues they read everything.
+    /// Go, Python and TypeScript: by queue the fields that its consumers read, such as
+    /// `lines.article`. Of other queues they read everything.
     #[serde(default)]
     pub subset: BTreeMap<String, Vec<String>>,
     /// Go, Python and TypeScript: where the client's runtime is.
@@ -132,12 +135,18 @@ impl Config {
             // A text of several lines is the same in a checkout with the line ends of Windows.
             Ok(text) => text.replace("\r\n", "\n"),
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
-            Err(error) => return Err(Diagnostic::error(format!("cannot read it: {error}")).at(shown(), None).into()),
+            Err(error) => {
+                return Err(Diagnostic::error(format!("cannot read it: {error}"))
+                    .at(shown(), None)
+                    .into());
+            }
         };
-        let lines: Vec<usize> = std::iter::once(0).chain(text.match_indices('\n').map(|(at, _)| at + 1)).collect();
+        let lines: Vec<usize> =
+            std::iter::once(0).chain(text.match_indices('\n').map(|(at, _)| at + 1)).collect();
         let wrong = |error: toml::de::Error| {
             let line_column = error.span().map(|span| line_column(&text, &lines, span.start));
-            Diagnostic { help: advice(error.message()), ..Diagnostic::error(error.message()) }.at(shown(), line_column)
+            Diagnostic { help: advice(error.message()), ..Diagnostic::error(error.message()) }
+                .at(shown(), line_column)
         };
         let mut top = DeTable::parse(&text).map_err(wrong)?;
         let mut mistakes = Vec::new();
@@ -147,7 +156,11 @@ impl Config {
             return Ok(Some(Config { path: path.to_owned(), text, lines, keys, queues }));
         }
         mistakes.sort_by_key(|mistake| mistake.at);
-        let placed = |it: table::Mistake| Diagnostic::error(it.what).at(shown(), Some(line_column(&text, &lines, it.at))).help(it.help);
+        let placed = |it: table::Mistake| {
+            Diagnostic::error(it.what)
+                .at(shown(), Some(line_column(&text, &lines, it.at)))
+                .help(it.help)
+        };
         Err(Diagnostics(mistakes.into_iter().take(MISTAKES_MAX).map(placed).collect()))
     }
 
@@ -166,8 +179,8 @@ impl Config {
         self.path.parent().unwrap_or(Path::new("")).join(path)
     }
 
-    /// The folder of .proto files, relative to the working directory; `None`: the contracts are a broker's. A `[[queue]]` with a contract
-    /// means the file's own folder.
+    /// The folder of .proto files, relative to the working directory; `None`: the contracts are a
+    /// broker's. A `[[queue]]` with a contract means the file's own folder.
     #[must_use]
     pub fn from(&self) -> Option<PathBuf> {
         match &self.keys.from {
@@ -213,29 +226,43 @@ impl Config {
         &self.queues
     }
 
-    /// The names of the declared groups, for each queue that has some. The queue may have no contract here.
+    /// The names of the declared groups, for each queue that has some. The queue may have no
+    /// contract here.
     #[must_use]
     pub fn groups(&self) -> Groups {
-        let names = |queue: &QueueConfig| queue.groups.iter().map(|group| group.name.get_ref().clone()).collect();
+        let names = |queue: &QueueConfig| {
+            queue.groups.iter().map(|group| group.name.get_ref().clone()).collect()
+        };
         let with_groups = self.queues.iter().filter(|queue| !queue.groups.is_empty());
-        with_groups.filter_map(|queue| Some((queue.name.as_ref()?.get_ref().clone(), names(queue)))).collect()
+        with_groups
+            .filter_map(|queue| Some((queue.name.as_ref()?.get_ref().clone(), names(queue))))
+            .collect()
     }
 
     /// Where a value stands in the file.
     #[must_use]
     pub fn place<T>(&self, value: &Spanned<T>) -> Place {
-        Place { file: self.path.display().to_string(), line_column: Some(line_column(&self.text, &self.lines, value.span().start)) }
+        Place {
+            file: self.path.display().to_string(),
+            line_column: Some(line_column(&self.text, &self.lines, value.span().start)),
+        }
     }
 }
 
 /// What to do about an error of the TOML parser that does not say it.
 fn advice(error: &str) -> Option<String> {
-    let is_unknown =
-        |key: &str| error.starts_with(&format!("unknown field `{key}`")) || error.starts_with(&format!("unknown field `{key}s`"));
+    let is_unknown = |key: &str| {
+        error.starts_with(&format!("unknown field `{key}`"))
+            || error.starts_with(&format!("unknown field `{key}s`"))
+    };
     match ["group", "schedule"].into_iter().find(|key| is_unknown(key)) {
         Some(key) => Some(format!("write `[[queue.{key}]]`, below its [[queue]]")),
-        None if error.starts_with("duplicate key") => Some("remove one of the two, or begin a new table between them".to_owned()),
-        None if error.contains("quote") || error.contains("number") => Some("put text in double quotes, such as \"30s\"".to_owned()),
+        None if error.starts_with("duplicate key") => {
+            Some("remove one of the two, or begin a new table between them".to_owned())
+        }
+        None if error.contains("quote") || error.contains("number") => {
+            Some("put text in double quotes, such as \"30s\"".to_owned())
+        }
         None => None,
     }
 }
@@ -245,9 +272,9 @@ fn advice(error: &str) -> Option<String> {
 pub fn matches(pattern: &str, name: &str) -> bool {
     match pattern.split_once('*') {
         None => pattern == name,
-        Some((head, rest)) => {
-            name.strip_prefix(head).is_some_and(|tail| tail.char_indices().any(|(at, _)| matches(rest, &tail[at..])) || matches(rest, ""))
-        }
+        Some((head, rest)) => name.strip_prefix(head).is_some_and(|tail| {
+            tail.char_indices().any(|(at, _)| matches(rest, &tail[at..])) || matches(rest, "")
+        }),
     }
 }
 

@@ -1,6 +1,7 @@
 //! `[[queue]]` with its groups and schedules.
 //!
-//! This checks keys, types and names. The values of options stay text: `qwer-q apply` parses them as it parses the flags of the same names.
+//! This checks keys, types and names. The values of options stay text: `qwer-q apply` parses them
+//! as it parses the flags of the same names.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,7 +19,8 @@ pub type Options = Vec<(&'static QueueOption, Spanned<String>)>;
 /// A `[[queue]]`.
 #[derive(Debug, Clone)]
 pub struct QueueConfig {
-    /// The queue's name; of a service what the names of its queues have before the dot, where that is not the service's own name.
+    /// The queue's name; of a service what the names of its queues have before the dot, where that
+    /// is not the service's own name.
     pub name: Option<Spanned<String>>,
     /// `None`: the file gives the queue no contract.
     pub carried: Option<Carried>,
@@ -67,7 +69,10 @@ pub struct GroupConfig {
 
 /// A `[[queue.schedule]]`. It has `cron` or `every`, and at most one of `body`, `hex` and `raw`.
 #[derive(Debug, Clone)]
-#[expect(missing_docs, reason = "each field is the key of the same name, which `keys.rs` describes")]
+#[expect(
+    missing_docs,
+    reason = "each field is the key of the same name, which `keys.rs` describes"
+)]
 pub struct ScheduleConfig {
     pub name: Spanned<String>,
     pub cron: Option<Spanned<String>>,
@@ -91,7 +96,11 @@ impl QueueConfig {
     #[must_use]
     pub fn has_settings(&self) -> bool {
         let has_sqs = self.sqs_attributes.is_some() || self.sqs_tags.is_some();
-        self.carried.is_none() || has_sqs || !self.options.is_empty() || !self.groups.is_empty() || !self.schedules.is_empty()
+        self.carried.is_none()
+            || has_sqs
+            || !self.options.is_empty()
+            || !self.groups.is_empty()
+            || !self.schedules.is_empty()
     }
 }
 
@@ -99,27 +108,47 @@ impl QueueConfig {
 pub(super) fn queues(list: Option<Value<'_>>, mistakes: &mut Vec<Mistake>) -> Vec<QueueConfig> {
     let queues = each(list, Section::Queue, mistakes, queue);
     // `gen push` has always accepted a queue that is named twice with nothing but contracts.
-    let single = || queues.iter().filter(|queue| !matches!(queue.carried, Some(Carried::Service(_))));
-    let set_up: BTreeSet<_> = single().filter(|queue| queue.has_settings()).filter_map(|queue| queue.name.as_ref()).collect();
-    refuse_repeated("queue", single().filter_map(|queue| queue.name.as_ref()).filter(|name| set_up.contains(name)), mistakes);
+    let single =
+        || queues.iter().filter(|queue| !matches!(queue.carried, Some(Carried::Service(_))));
+    let set_up: BTreeSet<_> = single()
+        .filter(|queue| queue.has_settings())
+        .filter_map(|queue| queue.name.as_ref())
+        .collect();
+    refuse_repeated(
+        "queue",
+        single().filter_map(|queue| queue.name.as_ref()).filter(|name| set_up.contains(name)),
+        mistakes,
+    );
     queues
 }
 
 fn queue(table: &mut Table<'_, '_>) -> Option<QueueConfig> {
-    let [has_name, has_message, has_service] = ["name", "message", "service"].map(|key| table.has(key));
+    let [has_name, has_message, has_service] =
+        ["name", "message", "service"].map(|key| table.has(key));
     let [name, message, reply, result, service, proto] =
         ["name", "message", "reply", "result", "service", "proto"].map(|key| table.text(key));
     let options = table.options();
-    let [sqs_attributes, sqs_tags] = ["sqs_attributes", "sqs_tags"].map(|key| attributes(table, key));
+    let [sqs_attributes, sqs_tags] =
+        ["sqs_attributes", "sqs_tags"].map(|key| attributes(table, key));
     let groups = each(table.take("group"), Section::Group, table.mistakes, group);
     let schedules = each(table.take("schedule"), Section::Schedule, table.mistakes, schedule);
     refuse_repeated("group", groups.iter().map(|group| &group.name), table.mistakes);
     refuse_repeated("schedule", schedules.iter().map(|schedule| &schedule.name), table.mistakes);
     let at = table.span.start;
     match (has_message, has_service) {
-        (true, true) => table.note(at, "`message` and `service` exclude each other", "remove one of them"),
-        (false, true) if reply.is_some() => table.note(at, "`service` says what its rpcs reply, so there is no `reply`", "remove `reply`"),
-        (false, true) if result.is_some() => table.note(at, "the rpcs of a `service` reply, so there is no `result`", "remove `result`"),
+        (true, true) => {
+            table.note(at, "`message` and `service` exclude each other", "remove one of them")
+        }
+        (false, true) if reply.is_some() => table.note(
+            at,
+            "`service` says what its rpcs reply, so there is no `reply`",
+            "remove `reply`",
+        ),
+        (false, true) if result.is_some() => table.note(
+            at,
+            "the rpcs of a `service` reply, so there is no `result`",
+            "remove `result`",
+        ),
         (true, false) if reply.is_some() && result.is_some() => table.note(
             at,
             "`reply` and `result` exclude each other",
@@ -136,8 +165,11 @@ fn queue(table: &mut Table<'_, '_>) -> Option<QueueConfig> {
         (_, false) if !has_name => table.missing("`name`", "add `name = \"orders\"`"),
         _ => {}
     }
-    let carried = message.map(|message| Carried::Message { message, reply, result }).or(service.map(Carried::Service));
-    let queue = QueueConfig { name, carried, proto, options, sqs_attributes, sqs_tags, groups, schedules };
+    let carried = message
+        .map(|message| Carried::Message { message, reply, result })
+        .or(service.map(Carried::Service));
+    let queue =
+        QueueConfig { name, carried, proto, options, sqs_attributes, sqs_tags, groups, schedules };
     if let Some(name) = queue.name.as_ref().filter(|_| queue.has_settings()) {
         check_name(table, "queue", name);
     }
@@ -146,25 +178,51 @@ fn queue(table: &mut Table<'_, '_>) -> Option<QueueConfig> {
 
 fn group(table: &mut Table<'_, '_>) -> Option<GroupConfig> {
     let (from, filter, options) = (table.text("from"), table.text("where"), table.options());
-    Some(GroupConfig { name: name(table, "group", "add `name = \"billing\"`")?, from, filter, options })
+    Some(GroupConfig {
+        name: name(table, "group", "add `name = \"billing\"`")?,
+        from,
+        filter,
+        options,
+    })
 }
 
 fn schedule(table: &mut Table<'_, '_>) -> Option<ScheduleConfig> {
     let count = |keys: &[&str]| keys.iter().filter(|key| table.has(key)).count();
-    let (timings, messages, at) = (count(&["cron", "every"]), count(&["body", "hex", "raw"]), table.span.start);
-    let [cron, tz, missed, hex, raw, key, lane] = ["cron", "tz", "missed", "hex", "raw", "key", "lane"].map(|key| table.text(key));
-    let [every, jitter, priority, ttl] = ["every", "jitter", "priority", "ttl"].map(|key| table.flag_value(key));
+    let (timings, messages, at) =
+        (count(&["cron", "every"]), count(&["body", "hex", "raw"]), table.span.start);
+    let [cron, tz, missed, hex, raw, key, lane] =
+        ["cron", "tz", "missed", "hex", "raw", "key", "lane"].map(|key| table.text(key));
+    let [every, jitter, priority, ttl] =
+        ["every", "jitter", "priority", "ttl"].map(|key| table.flag_value(key));
     let (body, headers) = (body(table), headers(table));
     let name = name(table, "schedule", "add `name = \"nightly\"`");
     match timings {
-        0 => table.missing("`cron` or `every`", "say when the schedule runs: `cron = \"0 3 * * *\"` or `every = \"5m\"`"),
+        0 => table.missing(
+            "`cron` or `every`",
+            "say when the schedule runs: `cron = \"0 3 * * *\"` or `every = \"5m\"`",
+        ),
         1 => {}
         _ => table.note(at, "`cron` and `every` exclude each other", "remove one of them"),
     }
     if messages > 1 {
         table.note(at, "`body`, `hex` and `raw` exclude each other", "keep one of them");
     }
-    Some(ScheduleConfig { name: name?, cron, every, tz, missed, jitter, body, hex, raw, headers, key, lane, priority, ttl })
+    Some(ScheduleConfig {
+        name: name?,
+        cron,
+        every,
+        tz,
+        missed,
+        jitter,
+        body,
+        hex,
+        raw,
+        headers,
+        key,
+        lane,
+        priority,
+        ttl,
+    })
 }
 
 /// The key `name`, which is taken last.
@@ -179,16 +237,31 @@ fn name(table: &mut Table<'_, '_>, of: &str, help: &str) -> Option<Spanned<Strin
 
 fn check_name(table: &mut Table<'_, '_>, of: &str, name: &Spanned<String>) {
     if !name::is_valid(name.get_ref()) {
-        let help = format!("use 1 to {} of A-Z a-z 0-9 . _ -, and begin with a letter or a digit", name::NAME_BYTES_MAX);
-        table.note(name.span().start, format!("`{}` cannot be the name of a {of}", excerpt(name.get_ref())), help);
+        let help = format!(
+            "use 1 to {} of A-Z a-z 0-9 . _ -, and begin with a letter or a digit",
+            name::NAME_BYTES_MAX
+        );
+        table.note(
+            name.span().start,
+            format!("`{}` cannot be the name of a {of}", excerpt(name.get_ref())),
+            help,
+        );
     }
 }
 
-fn refuse_repeated<'a>(of: &str, names: impl Iterator<Item = &'a Spanned<String>>, mistakes: &mut Vec<Mistake>) {
+fn refuse_repeated<'a>(
+    of: &str,
+    names: impl Iterator<Item = &'a Spanned<String>>,
+    mistakes: &mut Vec<Mistake>,
+) {
     let mut seen = BTreeSet::new();
     for name in names.filter(|name| !seen.insert(name.get_ref().as_str())) {
         let what = format!("the {of} `{}` is declared twice", excerpt(name.get_ref()));
-        mistakes.push(Mistake { at: name.span().start, what, help: "join the two tables, or rename one".to_owned() });
+        mistakes.push(Mistake {
+            at: name.span().start,
+            what,
+            help: "join the two tables, or rename one".to_owned(),
+        });
     }
 }
 
@@ -198,21 +271,26 @@ fn body(table: &mut Table<'_, '_>) -> Option<Spanned<String>> {
         DeValue::String(text) => text.to_string(),
         DeValue::Table(_) => json(value.get_ref()),
         _ => {
-            table.wrong_type("body", &value, "a table or text", "write `body = { id = \"close-the-day\" }`");
+            table.wrong_type(
+                "body",
+                &value,
+                "a table or text",
+                "write `body = { id = \"close-the-day\" }`",
+            );
             return None;
         }
     };
     Some(Spanned::new(value.span(), text))
 }
 
-/// A value as JSON, with the keys of tables in alphabetical order. Numbers keep their digits, so that nothing is rounded here.
+/// A value as JSON, with the keys of tables in alphabetical order. Numbers keep their digits, so
+/// that nothing is rounded here.
 fn json(value: &DeValue<'_>) -> String {
     let quoted = |text: &str| serde_json::Value::from(text).to_string();
     match value {
         DeValue::String(text) => quoted(text),
-        DeValue::Integer(number) => {
-            i128::from_str_radix(number.as_str(), number.radix()).map_or_else(|_| quoted(&number.to_string()), |number| number.to_string())
-        }
+        DeValue::Integer(number) => i128::from_str_radix(number.as_str(), number.radix())
+            .map_or_else(|_| quoted(&number.to_string()), |number| number.to_string()),
         DeValue::Float(number) => match number.as_str().trim_start_matches('+') {
             "inf" => quoted("Infinity"),
             "-inf" => quoted("-Infinity"),
@@ -221,10 +299,17 @@ fn json(value: &DeValue<'_>) -> String {
         },
         DeValue::Boolean(value) => value.to_string(),
         DeValue::Datetime(time) => quoted(&time.to_string()),
-        DeValue::Array(items) => format!("[{}]", items.iter().map(|item| json(item.get_ref())).collect::<Vec<_>>().join(",")),
+        DeValue::Array(items) => format!(
+            "[{}]",
+            items.iter().map(|item| json(item.get_ref())).collect::<Vec<_>>().join(",")
+        ),
         DeValue::Table(fields) => {
-            let sorted: BTreeMap<&str, _> = fields.iter().map(|(key, value)| (&**key.get_ref(), value.get_ref())).collect();
-            let fields: Vec<_> = sorted.into_iter().map(|(key, value)| format!("{}:{}", quoted(key), json(value))).collect();
+            let sorted: BTreeMap<&str, _> =
+                fields.iter().map(|(key, value)| (&**key.get_ref(), value.get_ref())).collect();
+            let fields: Vec<_> = sorted
+                .into_iter()
+                .map(|(key, value)| format!("{}:{}", quoted(key), json(value)))
+                .collect();
             format!("{{{}}}", fields.join(","))
         }
     }
@@ -233,7 +318,12 @@ fn json(value: &DeValue<'_>) -> String {
 fn attributes(table: &mut Table<'_, '_>, key: &str) -> Option<Spanned<BTreeMap<String, String>>> {
     let value = table.take(key)?;
     let Some(attributes) = value.get_ref().as_table() else {
-        table.wrong_type(key, &value, "a table", &format!("write `{key} = {{ Name = \"value\" }}`"));
+        table.wrong_type(
+            key,
+            &value,
+            "a table",
+            &format!("write `{key} = {{ Name = \"value\" }}`"),
+        );
         return None;
     };
     let attribute = |(name, value): (&Spanned<std::borrow::Cow<'_, str>>, &Value<'_>)| {

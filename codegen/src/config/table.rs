@@ -1,4 +1,5 @@
-//! Takes the values out of one table of `qwerq.toml`, and notes each value of a wrong type and each key that nobody took.
+//! Takes the values out of one table of `qwerq.toml`, and notes each value of a wrong type and each
+//! key that nobody took.
 //!
 //! It does not know what a value means. `queue.rs` says which keys it takes.
 
@@ -45,7 +46,10 @@ pub(super) fn each<'i, T>(
     let no_table = |at: usize| Mistake {
         at,
         what: format!("this must be a list of {} tables", section.header()),
-        help: format!("begin each with the line `{}`, with two brackets on each side", section.header()),
+        help: format!(
+            "begin each with the line `{}`, with two brackets on each side",
+            section.header()
+        ),
     };
     let at = list.span().start;
     let DeValue::Array(list) = list.into_inner() else {
@@ -71,7 +75,8 @@ impl<'i> Table<'i, '_> {
         self.mistakes.push(Mistake { at, what: what.into(), help: help.into() });
     }
 
-    /// Notes that a key is missing. Call it after taking all keys: if one is left, that one is most likely mistyped, and is the mistake.
+    /// Notes that a key is missing. Call it after taking all keys: if one is left, that one is most
+    /// likely mistyped, and is the mistake.
     pub(super) fn missing(&mut self, what: &str, help: &str) {
         if self.left.is_empty() {
             self.note(self.span.start, format!("missing field {what}"), help);
@@ -105,31 +110,50 @@ impl<'i> Table<'i, '_> {
         let value = self.take(key)?;
         let text = match value.get_ref() {
             DeValue::String(text) => Some(text.to_string()),
-            DeValue::Integer(number) => i128::from_str_radix(number.as_str(), number.radix()).ok().map(|number| number.to_string()),
+            DeValue::Integer(number) => i128::from_str_radix(number.as_str(), number.radix())
+                .ok()
+                .map(|number| number.to_string()),
             DeValue::Array(_) if key == "groups" => {
-                self.note(value.span().start, "`groups` is an option, not a list", "begin each group with the line `[[queue.group]]`");
+                self.note(
+                    value.span().start,
+                    "`groups` is an option, not a list",
+                    "begin each group with the line `[[queue.group]]`",
+                );
                 return None;
             }
             _ => None,
         };
         if text.is_none() {
-            self.wrong_type(key, &value, "text or a whole number", "write it as the flag of the same name takes it, such as 10 or \"30s\"");
+            self.wrong_type(
+                key,
+                &value,
+                "text or a whole number",
+                "write it as the flag of the same name takes it, such as 10 or \"30s\"",
+            );
         }
         text.map(|text| Spanned::new(value.span(), text))
     }
 
     /// The options of the table of options, in its order.
     pub(super) fn options(&mut self) -> Vec<(&'static QueueOption, Spanned<String>)> {
-        self.section.options().filter_map(|(key, option)| Some((option, self.flag_value(&key)?))).collect()
+        self.section
+            .options()
+            .filter_map(|(key, option)| Some((option, self.flag_value(&key)?)))
+            .collect()
     }
 
     pub(super) fn wrong_type(&mut self, key: &str, value: &Value<'_>, expected: &str, help: &str) {
-        self.note(value.span().start, format!("`{}` takes {expected}, not this {}", excerpt(key), value.get_ref().type_str()), help);
+        self.note(
+            value.span().start,
+            format!("`{}` takes {expected}, not this {}", excerpt(key), value.get_ref().type_str()),
+            help,
+        );
     }
 
     fn refuse_the_rest(mut self) {
         for (key, _) in std::mem::take(&mut self.left) {
-            let what = format!("unknown field `{}` in {}", excerpt(key.get_ref()), self.section.header());
+            let what =
+                format!("unknown field `{}` in {}", excerpt(key.get_ref()), self.section.header());
             self.note(key.span().start, what, advice(self.section, key.get_ref()));
         }
     }
@@ -142,16 +166,29 @@ fn advice(section: Section, key: &str) -> String {
     }
     match Section::ALL.into_iter().find(|other| other.names().iter().any(|name| name == key)) {
         Some(Section::Group) if key == "from" => {
-            return "put the folder of .proto files at the top of the file, or where a group begins below its [[queue.group]]".to_owned();
+            return "put the folder of .proto files at the top of the file, or where a group \
+                begins below its [[queue.group]]"
+                .to_owned();
         }
-        Some(Section::Queue) => return format!("it is a key of [[queue]]; move it above the first {}", section.header()),
-        Some(other) => return format!("it is a key of {}; put it below such a line", other.header()),
-        None if ["include", "exclude"].contains(&key) => return "move it to the top of the file, above the first table".to_owned(),
+        Some(Section::Queue) => {
+            return format!(
+                "it is a key of [[queue]]; move it above the first {}",
+                section.header()
+            );
+        }
+        Some(other) => {
+            return format!("it is a key of {}; put it below such a line", other.header());
+        }
+        None if ["include", "exclude"].contains(&key) => {
+            return "move it to the top of the file, above the first table".to_owned();
+        }
         None => {}
     }
     let names = section.names();
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
-    match get_close_matches(excerpt(key).to_string().to_lowercase().as_str(), &names, 1, ALIKE_MIN).first() {
+    match get_close_matches(excerpt(key).to_string().to_lowercase().as_str(), &names, 1, ALIKE_MIN)
+        .first()
+    {
         Some(meant) => format!("did you mean `{meant}`?"),
         None => format!("use one of {}", names.join(", ")),
     }

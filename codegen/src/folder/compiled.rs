@@ -1,6 +1,7 @@
 //! What the files of a folder compile to, and what of it belongs to one contract.
 //!
-//! A file that others import is compiled with them, once. So a contract is cut out of what was compiled: a file and all that it imports.
+//! A file that others import is compiled with them, once. So a contract is cut out of what was
+//! compiled: a file and all that it imports.
 
 use std::{
     cell::OnceCell,
@@ -34,7 +35,9 @@ pub(super) struct Descriptor {
 
 impl Descriptor {
     fn new(raw: Bytes) -> Descriptor {
-        let proto = Rc::new(FileDescriptorProto::decode(raw.clone()).expect("the compiler's own output decodes"));
+        let proto = Rc::new(
+            FileDescriptorProto::decode(raw.clone()).expect("the compiler's own output decodes"),
+        );
         let option_imports = OptionImports::decode(raw.clone()).unwrap_or_default().names.into();
         Descriptor { proto, raw, option_imports }
     }
@@ -95,10 +98,17 @@ impl Files {
         let mut files = Files::default();
         let mut known: HashMap<String, (usize, usize)> = HashMap::new();
         let mut broken: BTreeMap<usize, Diagnostic> = BTreeMap::new();
-        let texts = (0..paths.len()).filter(|at| !is_set(&paths[*at])).map(|at| names[at].as_str()).collect();
+        let texts = (0..paths.len())
+            .filter(|at| !is_set(&paths[*at]))
+            .map(|at| names[at].as_str())
+            .collect();
         // What many files import is compiled once. The others are compiled one by one below.
         if let Some(compiled) = most_together(texts, includes) {
-            let run = Run::new(files_of(&compiled.descriptor_set), compiled.sources.into_iter().collect(), |_| None);
+            let run = Run::new(
+                files_of(&compiled.descriptor_set),
+                compiled.sources.into_iter().collect(),
+                |_| None,
+            );
             known.extend(run.by_name.iter().map(|(name, place)| (name.clone(), (0, *place))));
             files.runs.push(run);
         }
@@ -106,7 +116,13 @@ impl Files {
             let (name, is_set) = (names[at].clone(), is_set(&paths[at]));
             // What another file imports was compiled with it.
             if let Some((run, place)) = known.get(&name).copied().filter(|_| !is_set) {
-                files.all.push(FolderFile { name, is_set, run, roots: vec![place], closure: OnceCell::new() });
+                files.all.push(FolderFile {
+                    name,
+                    is_set,
+                    run,
+                    roots: vec![place],
+                    closure: OnceCell::new(),
+                });
                 continue;
             }
             let compiled = match compile(&paths[at], includes) {
@@ -122,18 +138,30 @@ impl Files {
                     files.breaches.push(breach);
                 }
             }
-            let run = Run::new(files_of(&compiled.descriptor_set), compiled.sources.into_iter().collect(), |name| {
-                known.get(name).map(|(run, place)| files.runs[*run].files[*place].clone())
-            });
-            let roots = compiled.roots.iter().filter_map(|root| run.by_name.get(root).copied()).collect();
+            let run = Run::new(
+                files_of(&compiled.descriptor_set),
+                compiled.sources.into_iter().collect(),
+                |name| known.get(name).map(|(run, place)| files.runs[*run].files[*place].clone()),
+            );
+            let roots =
+                compiled.roots.iter().filter_map(|root| run.by_name.get(root).copied()).collect();
             // Imports that lie beside the run's first file are other files for other ones.
-            let is_anywhere = |name: &String| compile::is_built_in(name) || includes.iter().any(|folder| folder.join(name).is_file());
+            let is_anywhere = |name: &String| {
+                compile::is_built_in(name)
+                    || includes.iter().any(|folder| folder.join(name).is_file())
+            };
             if !is_set && run.by_name.keys().all(is_anywhere) {
                 for (name, place) in &run.by_name {
                     known.entry(name.clone()).or_insert((files.runs.len(), *place));
                 }
             }
-            files.all.push(FolderFile { name, is_set, run: files.runs.len(), roots, closure: OnceCell::new() });
+            files.all.push(FolderFile {
+                name,
+                is_set,
+                run: files.runs.len(),
+                roots,
+                closure: OnceCell::new(),
+            });
             files.runs.push(run);
         }
         files.all.sort_by(|a, b| (a.is_set, &a.name).cmp(&(b.is_set, &b.name)));
@@ -147,7 +175,10 @@ impl Files {
     }
 
     /// The files that a file of the folder is, which are several for a descriptor set.
-    pub(super) fn roots<'a>(&'a self, file: &'a FolderFile) -> impl Iterator<Item = &'a Descriptor> {
+    pub(super) fn roots<'a>(
+        &'a self,
+        file: &'a FolderFile,
+    ) -> impl Iterator<Item = &'a Descriptor> {
         file.roots.iter().map(|root| &self.runs[file.run].files[*root])
     }
 
@@ -155,7 +186,9 @@ impl Files {
     pub(super) fn everything(&self) -> impl Iterator<Item = (&FolderFile, &Descriptor)> {
         let mut seen = BTreeSet::new();
         let first = self.all.iter().filter(move |file| seen.insert(file.run));
-        first.flat_map(|file| self.runs[file.run].files.iter().map(move |descriptor| (file, descriptor)))
+        first.flat_map(|file| {
+            self.runs[file.run].files.iter().map(move |descriptor| (file, descriptor))
+        })
     }
 
     /// A file of the folder with all that it imports; a descriptor set is taken as it is.
@@ -166,7 +199,11 @@ impl Files {
     fn follow(&self, file: &FolderFile) -> Closure {
         let run = &self.runs[file.run];
         if file.is_set {
-            return Closure { files: run.files.clone(), texts: run.texts.clone(), ..Closure::default() };
+            return Closure {
+                files: run.files.clone(),
+                texts: run.texts.clone(),
+                ..Closure::default()
+            };
         }
         let (mut closure, mut seen) = (Closure::default(), BTreeSet::new());
         // A file and how many of its imports are done.
@@ -174,41 +211,70 @@ impl Files {
         seen.extend(&file.roots);
         while let Some((at, next)) = way.last_mut() {
             let descriptor = &run.files[*at];
-            if let Some(import) = descriptor.proto.dependency.iter().chain(descriptor.option_imports.iter()).nth(*next) {
+            if let Some(import) = descriptor
+                .proto
+                .dependency
+                .iter()
+                .chain(descriptor.option_imports.iter())
+                .nth(*next)
+            {
                 *next += 1;
-                way.extend(run.by_name.get(import).filter(|import| seen.insert(**import)).map(|import| (*import, 0)));
+                way.extend(
+                    run.by_name
+                        .get(import)
+                        .filter(|import| seen.insert(**import))
+                        .map(|import| (*import, 0)),
+                );
                 continue;
             }
-            closure.texts.extend(run.texts.get_key_value(descriptor.proto.name()).map(|(name, text)| (name.clone(), text.clone())));
+            closure.texts.extend(
+                run.texts
+                    .get_key_value(descriptor.proto.name())
+                    .map(|(name, text)| (name.clone(), text.clone())),
+            );
             closure.files.push(descriptor.clone());
             way.pop();
         }
-        // A contract has the descriptor.proto that it has when it is compiled alone, whatever other files of the run need.
+        // A contract has the descriptor.proto that it has when it is compiled alone, whatever other
+        // files of the run need.
         if !closure.files.iter().any(|file| needs_newer_descriptor(&file.proto))
-            && let Some(file) = closure.files.iter_mut().find(|file| file.proto.name() == DESCRIPTOR)
+            && let Some(file) =
+                closure.files.iter_mut().find(|file| file.proto.name() == DESCRIPTOR)
             && file.raw == newer_descriptor()
         {
-            *file = Descriptor::built_in(&DescriptorPool::global().get_file_by_name(DESCRIPTOR).expect("prost-reflect carries it"));
+            *file = Descriptor::built_in(
+                &DescriptorPool::global()
+                    .get_file_by_name(DESCRIPTOR)
+                    .expect("prost-reflect carries it"),
+            );
         }
         closure
     }
 }
 
 impl Run {
-    /// `known` gives a file of that name from an earlier run, so that what many import is decoded once.
-    fn new(raw: Vec<Bytes>, texts: BTreeMap<String, String>, known: impl Fn(&str) -> Option<Descriptor>) -> Run {
+    /// `known` gives a file of that name from an earlier run, so that what many import is decoded
+    /// once.
+    fn new(
+        raw: Vec<Bytes>,
+        texts: BTreeMap<String, String>,
+        known: impl Fn(&str) -> Option<Descriptor>,
+    ) -> Run {
         let descriptor = |raw: Bytes| {
-            let name = FileName::decode(raw.clone()).expect("the compiler's own output decodes").name;
+            let name =
+                FileName::decode(raw.clone()).expect("the compiler's own output decodes").name;
             known(&name).filter(|known| known.raw == raw).unwrap_or_else(|| Descriptor::new(raw))
         };
         let files: Vec<Descriptor> = raw.into_iter().map(descriptor).collect();
-        let by_name = files.iter().enumerate().map(|(at, file)| (file.proto.name().to_owned(), at)).collect();
+        let by_name =
+            files.iter().enumerate().map(|(at, file)| (file.proto.name().to_owned(), at)).collect();
         Run { files, by_name, texts }
     }
 }
 
 impl Closure {
-    /// The well-known file that defines the message, with its imports; `None`: it is no well-known message.
+    /// The well-known file that defines the message, with its imports; `None`: it is no well-known
+    /// message.
     pub(super) fn well_known(message: &str) -> Option<Closure> {
         fn add(file: &FileDescriptor, closure: &mut Closure) {
             if closure.files.iter().any(|known| known.proto.name() == file.name()) {
@@ -229,19 +295,32 @@ impl Closure {
 
     /// With the files of another one that are not here yet.
     pub(super) fn joined(&self, other: &Closure) -> Closure {
-        let mut joined = Closure { files: self.files.clone(), texts: other.texts.clone(), ..Closure::default() };
+        let mut joined =
+            Closure { files: self.files.clone(), texts: other.texts.clone(), ..Closure::default() };
         joined.texts.extend(self.texts.clone());
-        let is_new = |file: &&Descriptor| !self.files.iter().any(|known| known.proto.name() == file.proto.name());
+        let is_new = |file: &&Descriptor| {
+            !self.files.iter().any(|known| known.proto.name() == file.proto.name())
+        };
         // The files of the other one may not link with the older descriptor.proto.
-        if let Some(newer) = other.files.iter().find(|file| file.proto.name() == DESCRIPTOR && file.raw == newer_descriptor()) {
-            joined.files.iter_mut().filter(|file| file.proto.name() == DESCRIPTOR).for_each(|file| *file = newer.clone());
+        if let Some(newer) = other
+            .files
+            .iter()
+            .find(|file| file.proto.name() == DESCRIPTOR && file.raw == newer_descriptor())
+        {
+            joined
+                .files
+                .iter_mut()
+                .filter(|file| file.proto.name() == DESCRIPTOR)
+                .for_each(|file| *file = newer.clone());
         }
         joined.files.extend(other.files.iter().filter(is_new).cloned());
         joined
     }
 
     pub(super) fn descriptor_set(&self) -> Bytes {
-        self.descriptor_set.get_or_init(|| descriptor_set(self.files.iter().map(|file| file.raw.clone()))).clone()
+        self.descriptor_set
+            .get_or_init(|| descriptor_set(self.files.iter().map(|file| file.raw.clone())))
+            .clone()
     }
 }
 
@@ -297,16 +376,23 @@ pub(super) fn services(file: &FileDescriptorProto) -> Vec<Service> {
     compile::services_of(file).collect()
 }
 
-/// The places of the files, those that no other one imports first: then most files are compiled once, and not again with each that imports
-/// them. It looks at the texts only roughly, since the order changes nothing else.
+/// The places of the files, those that no other one imports first: then most files are compiled
+/// once, and not again with each that imports them. It looks at the texts only roughly, since the
+/// order changes nothing else.
 fn importers_first(paths: &[PathBuf], names: &[String]) -> Vec<usize> {
     let mut imported = BTreeSet::new();
-    for path in paths.iter().filter(|path| path.extension().is_some_and(|extension| extension == "proto")) {
+    for path in
+        paths.iter().filter(|path| path.extension().is_some_and(|extension| extension == "proto"))
+    {
         // What cannot be read is told when it is compiled.
         let text = fs::read_to_string(path).unwrap_or_default();
         for behind in text.split("import").skip(1) {
-            let quoted =
-                behind.trim_start().trim_start_matches("public").trim_start_matches("weak").trim_start_matches("option").trim_start();
+            let quoted = behind
+                .trim_start()
+                .trim_start_matches("public")
+                .trim_start_matches("weak")
+                .trim_start_matches("option")
+                .trim_start();
             if let Some(quote) = quoted.chars().next().filter(|first| matches!(first, '"' | '\''))
                 && let Some(name) = quoted[1..].split(quote).next()
             {

@@ -1,4 +1,5 @@
-//! Which files a folder has: .proto texts and descriptor sets, each once, without what editors, package managers and builds leave there.
+//! Which files a folder has: .proto texts and descriptor sets, each once, without what editors,
+//! package managers and builds leave there.
 
 use std::{
     collections::BTreeSet,
@@ -10,7 +11,11 @@ use crate::{config::matches, diagnostic::Diagnostic, lock};
 
 /// The name by which imports call a file of the folder.
 pub(super) fn name_of(dir: &Path, file: &Path) -> String {
-    let parts = file.strip_prefix(dir).unwrap_or(file).components().map(|part| part.as_os_str().to_string_lossy());
+    let parts = file
+        .strip_prefix(dir)
+        .unwrap_or(file)
+        .components()
+        .map(|part| part.as_os_str().to_string_lossy());
     parts.collect::<Vec<_>>().join("/")
 }
 
@@ -18,7 +23,8 @@ pub(super) fn name_of(dir: &Path, file: &Path) -> String {
 pub(super) fn is_excluded(name: &str, patterns: &[String]) -> bool {
     let ends = name.match_indices('/').map(|(at, _)| at).chain([name.len()]);
     let parts: Vec<&str> = ends.map(|end| &name[..end]).collect();
-    let plain = |pattern: &String| pattern.trim_start_matches("./").trim_end_matches('/').to_owned();
+    let plain =
+        |pattern: &String| pattern.trim_start_matches("./").trim_end_matches('/').to_owned();
     patterns.iter().map(plain).any(|pattern| parts.iter().any(|part| matches(&pattern, part)))
 }
 
@@ -56,9 +62,12 @@ struct Walk {
 impl Walk {
     fn folder(&mut self, dir: &Path) -> Result<(), Diagnostic> {
         let fail = |error: io::Error| refused(dir, &error);
-        let Some(path) = real(dir).map_err(fail)?.filter(|path| !self.seen.contains(path)) else { return Ok(()) };
+        let Some(path) = real(dir).map_err(fail)?.filter(|path| !self.seen.contains(path)) else {
+            return Ok(());
+        };
         self.seen.insert(path.clone());
-        let mut entries = fs::read_dir(dir).map_err(fail)?.collect::<Result<Vec<_>, _>>().map_err(fail)?;
+        let mut entries =
+            fs::read_dir(dir).map_err(fail)?.collect::<Result<Vec<_>, _>>().map_err(fail)?;
         // The last link is followed first.
         entries.sort_by_key(|entry| std::cmp::Reverse(entry.file_name()));
         for entry in entries {
@@ -91,7 +100,8 @@ fn real(path: &Path) -> io::Result<Option<PathBuf>> {
 }
 
 fn refused(path: &Path, error: &io::Error) -> Diagnostic {
-    Diagnostic::error(format!("cannot read the folder: {error}")).at(path.display().to_string(), None)
+    Diagnostic::error(format!("cannot read the folder: {error}"))
+        .at(path.display().to_string(), None)
 }
 
 fn is_schema(path: &Path) -> bool {
@@ -99,11 +109,14 @@ fn is_schema(path: &Path) -> bool {
         && path.file_name().is_some_and(|name| name != lock::DESCRIPTORS)
 }
 
-/// Whether a file or folder is passed over: what is hidden, what npm has installed, and what Cargo has built. A package may be called `target`, too.
+/// Whether a file or folder is passed over: what is hidden, what npm has installed, and what Cargo
+/// has built. A package may be called `target`, too.
 pub fn is_left_out(path: &Path) -> bool {
     let is_called = |name: &str| path.file_name().is_some_and(|file| file == name);
     let is_hidden = path.file_name().is_some_and(|name| name.to_string_lossy().starts_with('.'));
-    is_hidden || is_called("node_modules") || is_called("target") && path.join("CACHEDIR.TAG").is_file()
+    is_hidden
+        || is_called("node_modules")
+        || is_called("target") && path.join("CACHEDIR.TAG").is_file()
 }
 
 #[cfg(test)]

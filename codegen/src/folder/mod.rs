@@ -1,8 +1,11 @@
-//! A folder of .proto files, or of descriptor sets, as the source of contracts, before any broker exists.
+//! A folder of .proto files, or of descriptor sets, as the source of contracts, before any broker
+//! exists.
 //!
-//! Which queue carries which message is written in the folder's `qwerq.toml`; without one, all messages are emitted and no client is.
-//! The fingerprint is the registry's to compute, so contracts from here carry none; the command line, which knows the registry, adds it.
-//! Which files count is in `files`, what they compile to in `compiled`, and what they define more than once in `queues` and `types`.
+//! Which queue carries which message is written in the folder's `qwerq.toml`; without one, all
+//! messages are emitted and no client is. The fingerprint is the registry's to compute, so
+//! contracts from here carry none; the command line, which knows the registry, adds it. Which files
+//! count is in `files`, what they compile to in `compiled`, and what they define more than once in
+//! `queues` and `types`.
 
 mod compiled;
 mod files;
@@ -26,7 +29,8 @@ use crate::{
 use compiled::Files;
 
 /// What may be done about a file that does not compile.
-const EXCLUDE_HELP: &str = "leave out what does not belong here: `exclude = [\"old/*\"]` in qwerq.toml";
+const EXCLUDE_HELP: &str =
+    "leave out what does not belong here: `exclude = [\"old/*\"]` in qwerq.toml";
 
 /// What a folder gives: the two sources of a [`crate::contract::Request`].
 #[derive(Debug, Clone)]
@@ -47,7 +51,8 @@ pub struct Folder {
     pub breaches: Vec<Breach>,
 }
 
-/// Compiles every .proto file below `dir`, and reads every descriptor set (`.binpb`). Imports are relative to `dir`, then to `includes`.
+/// Compiles every .proto file below `dir`, and reads every descriptor set (`.binpb`). Imports are
+/// relative to `dir`, then to `includes`.
 ///
 /// # Errors
 /// Everything that is wrong in any of the files or in `qwerq.toml`, all at once.
@@ -64,8 +69,12 @@ pub fn read_with(dir: &Path, includes: &[PathBuf], config: &Config) -> Result<Fo
     let files = compile(dir, includes, config)?;
     let mut folder = contracts(&files, dir, config)?;
     let mut found = Diagnostics(files.broken.iter().cloned().map(with_exclude).collect());
-    let chosen: BTreeSet<&str> =
-        config.queues().iter().filter_map(|queue| queue.proto.as_ref()).map(|proto| normal(proto.get_ref())).collect();
+    let chosen: BTreeSet<&str> = config
+        .queues()
+        .iter()
+        .filter_map(|queue| queue.proto.as_ref())
+        .map(|proto| normal(proto.get_ref()))
+        .collect();
     folder.types = types::all(&files, &chosen, &mut found);
     if found.has_errors() {
         return Err(found);
@@ -74,15 +83,23 @@ pub fn read_with(dir: &Path, includes: &[PathBuf], config: &Config) -> Result<Fo
     Ok(Folder { warnings: found, ..folder })
 }
 
-/// Only the contracts, for outputs that hold nothing else: what no queue needs may be broken, which is a warning.
+/// Only the contracts, for outputs that hold nothing else: what no queue needs may be broken, which
+/// is a warning.
 ///
 /// # Errors
 /// What is wrong with the contracts or in `qwerq.toml`.
-pub fn read_queues(dir: &Path, includes: &[PathBuf], config: &Config) -> Result<Folder, Diagnostics> {
+pub fn read_queues(
+    dir: &Path,
+    includes: &[PathBuf],
+    config: &Config,
+) -> Result<Folder, Diagnostics> {
     let files = compile(dir, includes, config)?;
     let mut folder = contracts(&files, dir, config)?;
     let broken = files.broken.iter().cloned().map(with_exclude);
-    folder.warnings.0.extend(broken.map(|diagnostic| Diagnostic { severity: Severity::Warning, ..diagnostic }));
+    folder
+        .warnings
+        .0
+        .extend(broken.map(|diagnostic| Diagnostic { severity: Severity::Warning, ..diagnostic }));
     Ok(folder)
 }
 
@@ -103,10 +120,15 @@ fn compile(dir: &Path, includes: &[PathBuf], config: &Config) -> Result<Files, D
     let is_empty = paths.is_empty();
     paths.retain(|path| !files::is_excluded(&files::name_of(dir, path), config.excluded()));
     if paths.is_empty() {
-        let what = if is_empty { "no .proto file in this folder" } else { "`exclude` leaves out every .proto file of this folder" };
+        let what = if is_empty {
+            "no .proto file in this folder"
+        } else {
+            "`exclude` leaves out every .proto file of this folder"
+        };
         return Err(Diagnostic::error(what).at(dir.display().to_string(), None).into());
     }
-    let includes: Vec<PathBuf> = std::iter::once(dir.to_owned()).chain(includes.iter().cloned()).collect();
+    let includes: Vec<PathBuf> =
+        std::iter::once(dir.to_owned()).chain(includes.iter().cloned()).collect();
     Ok(Files::compile(dir, &paths, &includes))
 }
 

@@ -1,7 +1,9 @@
-//! Which contract a `[[queue]]` of qwerq.toml means, where the folder may define its types more than once.
+//! Which contract a `[[queue]]` of qwerq.toml means, where the folder may define its types more
+//! than once.
 //!
-//! Definitions that say the same count as one: the registry's fingerprint tells it, whatever the files are called and however they are
-//! commented. Different ones are an error that names the files, unless `proto` decides.
+//! Definitions that say the same count as one: the registry's fingerprint tells it, whatever the
+//! files are called and however they are commented. Different ones are an error that names the
+//! files, unless `proto` decides.
 
 use std::{collections::BTreeMap, rc::Rc};
 
@@ -30,14 +32,17 @@ struct Definition {
 
 impl Definition {
     fn shown(&self) -> String {
-        self.reply_file.as_ref().map_or_else(|| self.file.clone(), |reply| format!("{} with {reply}", self.file))
+        self.reply_file
+            .as_ref()
+            .map_or_else(|| self.file.clone(), |reply| format!("{} with {reply}", self.file))
     }
 }
 
 /// One queue of a definition: its name, its message, and its reply or result.
 type Rpc = (String, String, Option<String>);
 
-/// The contracts of a `[[queue]]`, which are several for a service, or none. Warnings go to `warnings`.
+/// The contracts of a `[[queue]]`, which are several for a service, or none. Warnings go to
+/// `warnings`.
 pub(super) fn contracts(
     files: &Files,
     config: &Config,
@@ -47,37 +52,59 @@ pub(super) fn contracts(
     if let Some(proto) = &queue.proto
         && !files.all.iter().any(|file| is_chosen(file, queue))
     {
-        return Err(Diagnostic { place: Some(config.place(proto)), ..Diagnostic::error(format!("the folder has no {}", proto.get_ref())) }
-            .help("write the file's path from the folder: `proto = \"shop/v1/order.proto\"`"));
+        return Err(Diagnostic {
+            place: Some(config.place(proto)),
+            ..Diagnostic::error(format!("the folder has no {}", proto.get_ref()))
+        }
+        .help("write the file's path from the folder: `proto = \"shop/v1/order.proto\"`"));
     }
     let (named, mut definitions) = match &queue.carried {
         None => return Ok(Vec::new()),
         Some(Carried::Message { message, reply, result }) => {
             (message, messages(files, config, queue, message, reply.as_ref().or(result.as_ref()))?)
         }
-        Some(Carried::Service(service)) => (service, rpcs(files, config, queue, service, warnings)?),
+        Some(Carried::Service(service)) => {
+            (service, rpcs(files, config, queue, service, warnings)?)
+        }
     };
     // Of equal ones the file counts that lies where its package says, and not its copy.
     let package = folder_of(named.get_ref());
-    let rank = |of: &Definition| (of.file.ends_with(".binpb"), folder(&of.file) != package, of.file.len());
+    let rank =
+        |of: &Definition| (of.file.ends_with(".binpb"), folder(&of.file) != package, of.file.len());
     let best = (0..definitions.len()).min_by_key(|at| rank(&definitions[*at]));
     let first = definitions.remove(best.expect("there is at least one"));
     let meaning = |of: &Definition| -> Option<Vec<(Rpc, [u8; 32])>> {
         let set = of.closure.descriptor_set();
-        let one = |rpc: &Rpc| Contract::restore(&set, &rpc.1, rpc.2.as_deref()).ok().map(|contract| (rpc.clone(), *contract.fingerprint()));
+        let one = |rpc: &Rpc| {
+            Contract::restore(&set, &rpc.1, rpc.2.as_deref())
+                .ok()
+                .map(|contract| (rpc.clone(), *contract.fingerprint()))
+        };
         of.rpcs.iter().map(one).collect()
     };
     let meant = if definitions.is_empty() { None } else { meaning(&first) };
-    if let Some(other) = definitions.iter().find(|other| meant.is_none() || meaning(other) != meant) {
-        let what = format!("{} is not the same in {} and in {}", named.get_ref(), first.shown(), other.shown());
-        let help =
-            format!("say which one counts, such as `proto = \"{}\"`, or leave the other one out with `exclude` in qwerq.toml", first.file);
-        return Err(Diagnostic { place: Some(config.place(named)), ..Diagnostic::error(what) }.help(help));
+    if let Some(other) = definitions.iter().find(|other| meant.is_none() || meaning(other) != meant)
+    {
+        let what = format!(
+            "{} is not the same in {} and in {}",
+            named.get_ref(),
+            first.shown(),
+            other.shown()
+        );
+        let help = format!(
+            "say which one counts, such as `proto = \"{}\"`, or leave the other one out with \
+             `exclude` in qwerq.toml",
+            first.file
+        );
+        return Err(
+            Diagnostic { place: Some(config.place(named)), ..Diagnostic::error(what) }.help(help)
+        );
     }
     let descriptor_set = first.closure.descriptor_set();
     let texts: Vec<(String, String)> = first.closure.texts.clone().into_iter().collect();
     let found = |(name, message_type, answer): Rpc| {
-        let (reply_type, result_type) = if has_result(queue) { (None, answer) } else { (answer, None) };
+        let (reply_type, result_type) =
+            if has_result(queue) { (None, answer) } else { (answer, None) };
         let contract = ContractSource {
             queue: name,
             version: 0,
@@ -117,19 +144,28 @@ fn messages(
     message: &Spanned<String>,
     reply: Option<&Spanned<String>>,
 ) -> Result<Vec<Definition>, Diagnostic> {
-    let defining =
-        |name: &str| -> Vec<&FolderFile> { files.all.iter().filter(|file| files.roots(file).any(|of| defines(&of.proto, name))).collect() };
+    let defining = |name: &str| -> Vec<&FolderFile> {
+        files
+            .all
+            .iter()
+            .filter(|file| files.roots(file).any(|of| defines(&of.proto, name)))
+            .collect()
+    };
     let mut found: Vec<(String, Rc<Closure>)> = defining(message.get_ref())
         .into_iter()
         .filter(|file| is_chosen(file, queue))
         .map(|file| (file.name.clone(), files.closure(file)))
         .collect();
     if found.is_empty() && queue.proto.is_none() {
-        found.extend(Closure::well_known(message.get_ref()).map(|closure| (message.get_ref().clone(), Rc::new(closure))));
+        found.extend(
+            Closure::well_known(message.get_ref())
+                .map(|closure| (message.get_ref().clone(), Rc::new(closure))),
+        );
     }
     if found.is_empty() {
-        let of =
-            queue.proto.as_ref().map_or("no file of the folder defines".to_owned(), |proto| format!("{} does not define", proto.get_ref()));
+        let of = queue.proto.as_ref().map_or("no file of the folder defines".to_owned(), |proto| {
+            format!("{} does not define", proto.get_ref())
+        });
         return Err(Diagnostic {
             place: Some(config.place(message)),
             ..Diagnostic::error(format!("{of} the message {}", message.get_ref()))
@@ -137,7 +173,8 @@ fn messages(
         .help("write the full name, package included: `message = \"shop.v1.Order\"`"));
     }
     let name = queue.name.as_ref().expect("a queue that carries a message has a name").get_ref();
-    let rpc = || (name.clone(), message.get_ref().clone(), reply.map(|reply| reply.get_ref().clone()));
+    let rpc =
+        || (name.clone(), message.get_ref().clone(), reply.map(|reply| reply.get_ref().clone()));
     let whole = |(file, closure)| Definition { file, reply_file: None, closure, rpcs: vec![rpc()] };
     let Some(reply) = reply else { return Ok(found.into_iter().map(whole).collect()) };
     let mut definitions = Vec::new();
@@ -149,14 +186,26 @@ fn messages(
         // The service that has such an rpc imports both.
         let services = files.all.iter().filter(|file| {
             let mut services = files.roots(file).flat_map(|of| services(&of.proto));
-            services.any(|service| service.methods.iter().any(|rpc| rpc.input == *message.get_ref() && rpc.output == *reply.get_ref()))
+            services.any(|service| {
+                service
+                    .methods
+                    .iter()
+                    .any(|rpc| rpc.input == *message.get_ref() && rpc.output == *reply.get_ref())
+            })
         });
-        let mut replies: Vec<(String, Rc<Closure>)> = services.map(|file| (file.name.clone(), files.closure(file))).collect();
+        let mut replies: Vec<(String, Rc<Closure>)> =
+            services.map(|file| (file.name.clone(), files.closure(file))).collect();
         if replies.is_empty() {
-            replies = defining(reply.get_ref()).into_iter().map(|file| (file.name.clone(), files.closure(file))).collect();
+            replies = defining(reply.get_ref())
+                .into_iter()
+                .map(|file| (file.name.clone(), files.closure(file)))
+                .collect();
         }
         if replies.is_empty() {
-            replies.extend(Closure::well_known(reply.get_ref()).map(|closure| (reply.get_ref().clone(), Rc::new(closure))));
+            replies.extend(
+                Closure::well_known(reply.get_ref())
+                    .map(|closure| (reply.get_ref().clone(), Rc::new(closure))),
+            );
         }
         for (other, of_reply) in replies {
             let both = Rc::new(of_reply.joined(&closure));
@@ -164,10 +213,13 @@ fn messages(
         }
     }
     if definitions.is_empty() {
-        let (key, example) = if has_result(queue) { ("result", "Invoice") } else { ("reply", "Quote") };
+        let (key, example) =
+            if has_result(queue) { ("result", "Invoice") } else { ("reply", "Quote") };
         let what = format!("no file of the folder defines the {key} type {}", reply.get_ref());
         return Err(Diagnostic { place: Some(config.place(reply)), ..Diagnostic::error(what) }
-            .help(format!("write the full name, package included: `{key} = \"shop.v1.{example}\"`")));
+            .help(format!(
+                "write the full name, package included: `{key} = \"shop.v1.{example}\"`"
+            )));
     }
     Ok(definitions)
 }
@@ -180,16 +232,24 @@ fn rpcs(
     name: &Spanned<String>,
     warnings: &mut Vec<Diagnostic>,
 ) -> Result<Vec<Definition>, Diagnostic> {
-    let placed = |diagnostic: Diagnostic| Diagnostic { place: Some(config.place(name)), ..diagnostic };
+    let placed =
+        |diagnostic: Diagnostic| Diagnostic { place: Some(config.place(name)), ..diagnostic };
     let prefix = queue.name.as_ref().map(|name| name.get_ref().as_str());
     let (mut definitions, mut streaming) = (Vec::new(), BTreeMap::new());
     for file in files.all.iter().filter(|file| is_chosen(file, queue)) {
-        let Some(service) = files.roots(file).flat_map(|of| services(&of.proto)).find(|service| service.name == *name.get_ref()) else {
+        let Some(service) = files
+            .roots(file)
+            .flat_map(|of| services(&of.proto))
+            .find(|service| service.name == *name.get_ref())
+        else {
             continue;
         };
         let queues = ServiceQueues::of(&service, prefix).map_err(placed)?;
-        streaming.extend(queues.warning(&service.name).map(|warning| (warning.message.clone(), placed(warning))));
-        let rpc = |RpcQueue { queue, message_type, reply_type }| (queue, message_type, Some(reply_type));
+        streaming.extend(
+            queues.warning(&service.name).map(|warning| (warning.message.clone(), placed(warning))),
+        );
+        let rpc =
+            |RpcQueue { queue, message_type, reply_type }| (queue, message_type, Some(reply_type));
         definitions.push(Definition {
             file: file.name.clone(),
             reply_file: None,
@@ -199,8 +259,11 @@ fn rpcs(
     }
     warnings.extend(streaming.into_values());
     if definitions.is_empty() {
-        return Err(placed(Diagnostic::error(format!("no file of the folder defines the service {}", name.get_ref())))
-            .help("write the full name, package included: `service = \"shop.v1.Pricing\"`"));
+        return Err(placed(Diagnostic::error(format!(
+            "no file of the folder defines the service {}",
+            name.get_ref()
+        )))
+        .help("write the full name, package included: `service = \"shop.v1.Pricing\"`"));
     }
     Ok(definitions)
 }

@@ -1,7 +1,8 @@
 //! All types of a folder, for outputs that hold every one, whether a queue carries it or not.
 //!
-//! Files may define a type more than once. Equal definitions are one; one that only adds to the other stands for both, with a warning; what
-//! contradicts is an error that names both files. Where a `[[queue]]` has chosen a file by `proto`, that file counts.
+//! Files may define a type more than once. Equal definitions are one; one that only adds to the
+//! other stands for both, with a warning; what contradicts is an error that names both files. Where
+//! a `[[queue]]` has chosen a file by `proto`, that file counts.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
@@ -20,7 +21,8 @@ use crate::{
 };
 
 /// What to do about two texts.
-const ONE_TEXT: &str = "make both the same, or leave out one of the files with `exclude` in qwerq.toml";
+const ONE_TEXT: &str =
+    "make both the same, or leave out one of the files with `exclude` in qwerq.toml";
 
 /// A file that is part of the output, or imported by one.
 struct Entry {
@@ -42,15 +44,25 @@ struct Types {
 }
 
 /// Every type of the files. `chosen` are the paths that qwerq.toml names by `proto`.
-pub(super) fn all(files: &Files, chosen: &BTreeSet<&str>, diagnostics: &mut Diagnostics) -> TypeSource {
+pub(super) fn all(
+    files: &Files,
+    chosen: &BTreeSet<&str>,
+    diagnostics: &mut Diagnostics,
+) -> TypeSource {
     let mut types = Types::default();
     let first = files.all.iter().filter(|file| chosen.contains(file.name.as_str()));
     let mut add = |file: &FolderFile, descriptor: Descriptor, is_chosen: bool| {
-        let shown = if file.is_set { file.name.clone() } else { descriptor.proto.name().to_owned() };
+        let shown =
+            if file.is_set { file.name.clone() } else { descriptor.proto.name().to_owned() };
         types.add(Entry { shown, is_chosen, descriptor }, diagnostics);
     };
     for file in first {
-        files.closure(file).files.iter().cloned().for_each(|descriptor| add(file, descriptor, true));
+        files
+            .closure(file)
+            .files
+            .iter()
+            .cloned()
+            .for_each(|descriptor| add(file, descriptor, true));
     }
     for (file, descriptor) in files.everything() {
         add(file, descriptor.clone(), false);
@@ -58,7 +70,8 @@ pub(super) fn all(files: &Files, chosen: &BTreeSet<&str>, diagnostics: &mut Diag
     let mut seen = HashSet::new();
     let names = files.all.iter().flat_map(|file| files.roots(file)).map(|root| root.proto.name());
     let roots = names.filter(|name| seen.insert(*name)).map(str::to_owned).collect();
-    let descriptor_set = descriptor_set(types.entries.into_iter().map(|entry| entry.descriptor.raw));
+    let descriptor_set =
+        descriptor_set(types.entries.into_iter().map(|entry| entry.descriptor.raw));
     TypeSource { roots, descriptor_set, definitions: types.definitions }
 }
 
@@ -66,7 +79,9 @@ impl Types {
     fn add(&mut self, new: Entry, diagnostics: &mut Diagnostics) {
         let name = new.descriptor.proto.name().to_owned();
         let same_name = self.by_name.get(&name).copied();
-        if same_name.is_some_and(|at| self.entries[at].descriptor.raw == new.descriptor.raw) || same_name.is_some() && is_built_in(&name) {
+        if same_name.is_some_and(|at| self.entries[at].descriptor.raw == new.descriptor.raw)
+            || same_name.is_some() && is_built_in(&name)
+        {
             return;
         }
         let place = same_name.unwrap_or(self.entries.len());
@@ -79,18 +94,30 @@ impl Types {
             if known.is_chosen {
                 continue;
             }
-            let old = definitions(&known.descriptor.proto).find(|(name, _)| *name == type_name).expect("it is defined there").1;
-            match compare((&known.descriptor.proto, old), (&new.descriptor.proto, definition), &type_name) {
+            let old = definitions(&known.descriptor.proto)
+                .find(|(name, _)| *name == type_name)
+                .expect("it is defined there")
+                .1;
+            match compare(
+                (&known.descriptor.proto, old),
+                (&new.descriptor.proto, definition),
+                &type_name,
+            ) {
                 Difference::None => {}
-                Difference::FirstAdds => diagnostics.push(older(&type_name, &new.shown, &known.shown)),
+                Difference::FirstAdds => {
+                    diagnostics.push(older(&type_name, &new.shown, &known.shown))
+                }
                 Difference::SecondAdds => {
                     diagnostics.push(older(&type_name, &known.shown, &new.shown));
                     winners.push(type_name);
                     has_newer = true;
                 }
                 Difference::Conflict(what) => diagnostics.push(
-                    Diagnostic::error(format!("{type_name} is not the same in {} and in {}: {what}", known.shown, new.shown))
-                        .help(ONE_TEXT),
+                    Diagnostic::error(format!(
+                        "{type_name} is not the same in {} and in {}: {what}",
+                        known.shown, new.shown
+                    ))
+                    .help(ONE_TEXT),
                 ),
             }
         }
@@ -102,7 +129,11 @@ impl Types {
             // Of two texts of one file the one stands that holds all of the other.
             if !linked::holds(&new.descriptor.proto, &old.descriptor.proto) {
                 if has_newer {
-                    let what = format!("{name} is not the same in {} and in {}, and neither holds all of the other", old.shown, new.shown);
+                    let what = format!(
+                        "{name} is not the same in {} and in {}, and neither holds all of the \
+                         other",
+                        old.shown, new.shown
+                    );
                     diagnostics.push(Diagnostic::error(what).help(ONE_TEXT));
                 }
                 return;
@@ -121,12 +152,17 @@ impl Types {
 }
 
 fn older(name: &str, older: &str, newer: &str) -> Diagnostic {
-    Diagnostic::warning(format!("{older} holds an older {name} than {newer}; the newer one counts")).help(ONE_TEXT)
+    Diagnostic::warning(format!("{older} holds an older {name} than {newer}; the newer one counts"))
+        .help(ONE_TEXT)
 }
 
 /// The top-level types of a file, by full name.
 fn definitions(file: &FileDescriptorProto) -> impl Iterator<Item = (String, Definition<'_>)> {
-    let messages = file.message_type.iter().map(|message| (message.name(), Definition::Message(message)));
-    let enums = file.enum_type.iter().map(|enumeration| (enumeration.name(), Definition::Enum(enumeration)));
+    let messages =
+        file.message_type.iter().map(|message| (message.name(), Definition::Message(message)));
+    let enums = file
+        .enum_type
+        .iter()
+        .map(|enumeration| (enumeration.name(), Definition::Enum(enumeration)));
     messages.chain(enums).map(|(name, definition)| (qualified(file.package(), name), definition))
 }

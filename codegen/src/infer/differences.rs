@@ -1,4 +1,5 @@
-//! What a reader of JSON gets otherwise than a sample has it, found by comparing the sample with its way through the contract.
+//! What a reader of JSON gets otherwise than a sample has it, found by comparing the sample with
+//! its way through the contract.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -38,8 +39,13 @@ impl Change {
     #[must_use]
     pub fn sentence(self) -> &'static str {
         match self {
-            Change::NumberAsText => "64-bit numbers come back as text (\"7\" for 7; int32 keeps small ones numbers)",
-            Change::Rounded => "numbers beyond 2^53 are rounded to a double (send them as strings to keep all digits)",
+            Change::NumberAsText => {
+                "64-bit numbers come back as text (\"7\" for 7; int32 keeps small ones numbers)"
+            }
+            Change::Rounded => {
+                "numbers beyond 2^53 are rounded to a double (send them as strings to keep all \
+                 digits)"
+            }
             Change::NullLeftOut => "null is left out",
             Change::EmptyLeftOut => "empty lists and maps are left out",
         }
@@ -51,7 +57,8 @@ impl Change {
 pub struct Difference {
     /// What is different.
     pub change: Change,
-    /// Keys joined by `.`, sorted. Lists and maps add nothing to a path; the empty path is the whole sample.
+    /// Keys joined by `.`, sorted. Lists and maps add nothing to a path; the empty path is the
+    /// whole sample.
     pub paths: Vec<String>,
 }
 
@@ -73,12 +80,18 @@ enum Type {
 
 impl Type {
     fn of_message(message: &MessageDescriptor) -> Type {
-        if message.package_name() == "google.protobuf" { Type::Other } else { Type::Message(message.clone()) }
+        if message.package_name() == "google.protobuf" {
+            Type::Other
+        } else {
+            Type::Message(message.clone())
+        }
     }
 
     fn of_field(field: &FieldDescriptor) -> Type {
         match field.kind().as_message() {
-            Some(entry) if field.is_map() => Type::Map(Box::new(Type::of_field(&entry.map_entry_value_field()))),
+            Some(entry) if field.is_map() => {
+                Type::Map(Box::new(Type::of_field(&entry.map_entry_value_field())))
+            }
             Some(message) => Type::of_message(message),
             None => Type::Other,
         }
@@ -90,26 +103,45 @@ impl Differences {
     ///
     /// # Errors
     /// When it differs in a way that is no [`Change`].
-    pub(super) fn compare(&mut self, message: &MessageDescriptor, sample: &Json, back: &Json) -> Result<(), String> {
+    pub(super) fn compare(
+        &mut self,
+        message: &MessageDescriptor,
+        sample: &Json,
+        back: &Json,
+    ) -> Result<(), String> {
         self.path.clear();
         self.value(&Type::of_message(message), sample, Some(back))
     }
 
     pub(super) fn into_list(self) -> Vec<Difference> {
-        self.found.into_iter().map(|(change, paths)| Difference { change, paths: paths.into_iter().collect() }).collect()
+        self.found
+            .into_iter()
+            .map(|(change, paths)| Difference { change, paths: paths.into_iter().collect() })
+            .collect()
     }
 
     fn value(&mut self, kind: &Type, sample: &Json, back: Option<&Json>) -> Result<(), String> {
         let change = match (sample, back) {
-            (Json::Object(entries), Some(Json::Object(back))) => return self.object(kind, entries, back),
-            (Json::Array(elements), Some(Json::Array(back))) if elements.len() == back.len() => {
-                return elements.iter().zip(back).try_for_each(|(element, back)| self.value(kind, element, Some(back)));
+            (Json::Object(entries), Some(Json::Object(back))) => {
+                return self.object(kind, entries, back);
             }
-            (Json::Number(number), Some(Json::String(text))) if number.to_string() == *text => Change::NumberAsText,
-            (Json::Number(number), Some(Json::Number(back))) if number.as_f64() == back.as_f64() => match is_exact(number) {
-                true => return Ok(()),
-                false => Change::Rounded,
-            },
+            (Json::Array(elements), Some(Json::Array(back))) if elements.len() == back.len() => {
+                return elements
+                    .iter()
+                    .zip(back)
+                    .try_for_each(|(element, back)| self.value(kind, element, Some(back)));
+            }
+            (Json::Number(number), Some(Json::String(text))) if number.to_string() == *text => {
+                Change::NumberAsText
+            }
+            (Json::Number(number), Some(Json::Number(back)))
+                if number.as_f64() == back.as_f64() =>
+            {
+                match is_exact(number) {
+                    true => return Ok(()),
+                    false => Change::Rounded,
+                }
+            }
             (Json::Null, None) => Change::NullLeftOut,
             (Json::Array(elements), None) if elements.is_empty() => Change::EmptyLeftOut,
             (Json::Object(entries), None) if entries.is_empty() => Change::EmptyLeftOut,
@@ -120,8 +152,14 @@ impl Differences {
         Ok(())
     }
 
-    fn object(&mut self, kind: &Type, entries: &[(String, Json)], back: &[(String, Json)]) -> Result<(), String> {
-        let back: HashMap<&str, &Json> = back.iter().map(|(key, value)| (key.as_str(), value)).collect();
+    fn object(
+        &mut self,
+        kind: &Type,
+        entries: &[(String, Json)],
+        back: &[(String, Json)],
+    ) -> Result<(), String> {
+        let back: HashMap<&str, &Json> =
+            back.iter().map(|(key, value)| (key.as_str(), value)).collect();
         for (key, value) in entries {
             let back = back.get(key.as_str()).copied();
             match kind {
@@ -139,7 +177,8 @@ impl Differences {
     }
 }
 
-/// Whether a `double` has the number for certain. An integer beyond 64 bits was rounded when it was read.
+/// Whether a `double` has the number for certain. An integer beyond 64 bits was rounded when it was
+/// read.
 fn is_exact(number: &Number) -> bool {
     number.as_f64().is_some_and(|number| number.abs() < EXACT_MAX)
 }

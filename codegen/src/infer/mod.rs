@@ -1,7 +1,8 @@
 //! A .proto from samples of JSON, for people who have no contract yet.
 //!
-//! `shape` collects what the samples have at each place, `types` chooses messages and fields for it, and `names` names them. The text then
-//! goes through the real compiler, and each sample through the real JSON mapping and validator. `differences` compares what comes back.
+//! `shape` collects what the samples have at each place, `types` chooses messages and fields for
+//! it, and `names` names them. The text then goes through the real compiler, and each sample
+//! through the real JSON mapping and validator. `differences` compares what comes back.
 
 mod differences;
 mod names;
@@ -27,7 +28,8 @@ const FILE: &str = "inferred.proto";
 pub struct Inferred {
     /// The .proto file.
     pub text: String,
-    /// The full name of the type that takes the samples: the one that was asked for, or a well-known one if no message can take them.
+    /// The full name of the type that takes the samples: the one that was asked for, or a
+    /// well-known one if no message can take them.
     pub message_type: String,
     /// The place of the first sample that is no object.
     pub first_non_object: Option<usize>,
@@ -37,7 +39,8 @@ pub struct Inferred {
     pub differences: Vec<Difference>,
 }
 
-/// Infers the message `full_name`, which [`is_message_name`], from samples that are one JSON text each.
+/// Infers the message `full_name`, which [`is_message_name`], from samples that are one JSON text
+/// each.
 ///
 /// # Errors
 /// When the compiler refuses the result, as it does if `full_name` is in a package of protobuf.
@@ -46,33 +49,47 @@ pub fn infer<S: AsRef<[u8]>>(samples: &[S], full_name: &str) -> Result<Inferred,
     for (at, sample) in samples.iter().enumerate() {
         match read(sample.as_ref()) {
             Ok(json) => {
-                first_non_object = first_non_object.or((!matches!(json, Json::Object(_))).then_some(at));
+                first_non_object =
+                    first_non_object.or((!matches!(json, Json::Object(_))).then_some(at));
                 shape.add(Shape::of(&json));
             }
             Err(why) => drop(refused.insert(at, why)),
         }
     }
     let (text, message_type) = types::file(&shape, full_name);
-    let compiled = compile_texts(FILE, &BTreeMap::from([(FILE.to_owned(), text.clone())])).map_err(|error| error.to_string())?;
+    let compiled = compile_texts(FILE, &BTreeMap::from([(FILE.to_owned(), text.clone())]))
+        .map_err(|error| error.to_string())?;
     if let Some(breach) = compiled.breaches.first() {
         return Err(breach.diagnostic.to_string());
     }
-    let contract = Contract::compile(&compiled.descriptor_set, &message_type, None).map_err(|error| error.to_string())?;
-    let message = message_descriptor(&compiled.descriptor_set, &message_type).map_err(|error| error.to_string())?;
+    let contract = Contract::compile(&compiled.descriptor_set, &message_type, None)
+        .map_err(|error| error.to_string())?;
+    let message = message_descriptor(&compiled.descriptor_set, &message_type)
+        .map_err(|error| error.to_string())?;
     let mut differences = Differences::default();
     // The samples are read again, because their trees take many times the memory of their text.
     let mut check = |sample: &[u8]| {
         let json = read(sample)?;
         let payload = json::decode_tree(&message, &json).map_err(|error| error.message)?;
         contract.validate(&payload, Unknown::Refuse).map_err(|violation| violation.message)?;
-        differences.compare(&message, &json, &json::encode(&message, &payload).map_err(|error| error.message)?)
+        differences.compare(
+            &message,
+            &json,
+            &json::encode(&message, &payload).map_err(|error| error.message)?,
+        )
     };
     for (at, sample) in samples.iter().enumerate() {
         if !refused.contains_key(&at) {
             refused.extend(check(sample.as_ref()).err().map(|why| (at, why)));
         }
     }
-    Ok(Inferred { text, message_type, first_non_object, refused: refused.into_iter().collect(), differences: differences.into_list() })
+    Ok(Inferred {
+        text,
+        message_type,
+        first_non_object,
+        refused: refused.into_iter().collect(),
+        differences: differences.into_list(),
+    })
 }
 
 fn read(sample: &[u8]) -> Result<Json, String> {
@@ -80,7 +97,10 @@ fn read(sample: &[u8]) -> Result<Json, String> {
     // Most samples have one line, and the caller says which line of its file that is.
     let json = json.map_err(|error| error.message.replace(" at line 1 column ", " at column "))?;
     match repeated_key(&json) {
-        Some(key) => Err(format!("an object has the key `{}` twice, and one of its values would be lost", excerpt(key))),
+        Some(key) => Err(format!(
+            "an object has the key `{}` twice, and one of its values would be lost",
+            excerpt(key)
+        )),
         None => Ok(json),
     }
 }
@@ -90,7 +110,9 @@ fn repeated_key(json: &Json) -> Option<&str> {
         Json::Array(elements) => elements.iter().find_map(repeated_key),
         Json::Object(entries) => {
             let mut seen = HashSet::new();
-            entries.iter().find_map(|(key, value)| if seen.insert(key) { repeated_key(value) } else { Some(key.as_str()) })
+            entries.iter().find_map(|(key, value)| {
+                if seen.insert(key) { repeated_key(value) } else { Some(key.as_str()) }
+            })
         }
         _ => None,
     }

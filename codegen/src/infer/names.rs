@@ -20,12 +20,17 @@ pub fn message_name(words: &str) -> String {
 }
 
 pub(super) fn is_identifier(name: &str) -> bool {
-    name.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_') && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
+    name.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_')
+        && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
 }
 
 /// The ASCII words of a text. `noun` stands first if they do not begin with a letter.
 fn snake_case(text: &str, noun: &str) -> String {
-    let ascii: String = text.chars().take(LENGTH_MAX).map(|c| if c.is_ascii_alphanumeric() { c } else { '_' }).collect();
+    let ascii: String = text
+        .chars()
+        .take(LENGTH_MAX)
+        .map(|c| if c.is_ascii_alphanumeric() { c } else { '_' })
+        .collect();
     match ascii.to_snake_case() {
         name if name.is_empty() => noun.to_owned(),
         name if name.starts_with(|c: char| c.is_ascii_digit()) => format!("{noun}_{name}"),
@@ -33,8 +38,8 @@ fn snake_case(text: &str, noun: &str) -> String {
     }
 }
 
-/// A field name for each key. They differ in more than their underscores, as proto3 demands. No name is the key of another field, because
-/// a reader of JSON takes a field by its name too.
+/// A field name for each key. They differ in more than their underscores, as proto3 demands. No
+/// name is the key of another field, because a reader of JSON takes a field by its name too.
 pub(super) fn fields(keys: &[&str]) -> Vec<String> {
     let all_keys: HashSet<&str> = keys.iter().copied().collect();
     let wishes: Vec<String> = keys.iter().map(|key| snake_case(key, "field")).collect();
@@ -43,8 +48,12 @@ pub(super) fn fields(keys: &[&str]) -> Vec<String> {
     order.sort_by_key(|at| wishes[*at] != keys[*at]);
     let (mut names, mut taken) = (vec![String::new(); keys.len()], HashSet::new());
     for at in order {
-        let mut tries = std::iter::once(wishes[at].clone()).chain((2..).map(|number| format!("{}_{number}", wishes[at])));
-        let is_free = |name: &String| (name == keys[at] || !all_keys.contains(name.as_str())) && taken.insert(name.replace('_', ""));
+        let mut tries = std::iter::once(wishes[at].clone())
+            .chain((2..).map(|number| format!("{}_{number}", wishes[at])));
+        let is_free = |name: &String| {
+            (name == keys[at] || !all_keys.contains(name.as_str()))
+                && taken.insert(name.replace('_', ""))
+        };
         names[at] = tries.find(is_free).expect("the counter is endless");
     }
     names

@@ -1,4 +1,5 @@
-//! What the samples have at one place: which kinds of values, and what is in their arrays and objects.
+//! What the samples have at one place: which kinds of values, and what is in their arrays and
+//! objects.
 
 use std::collections::HashMap;
 
@@ -57,9 +58,16 @@ impl Shape {
             Json::Bool(_) => Shape { bool: true, ..nothing },
             Json::String(_) => Shape { string: true, ..nothing },
             Json::Number(number) => Shape { numbers: Some(Numbers::of(number)), ..nothing },
-            Json::Array(elements) => Shape { elements: Some(Box::new(elements.iter().map(Shape::of).collect())), ..nothing },
+            Json::Array(elements) => Shape {
+                elements: Some(Box::new(elements.iter().map(Shape::of).collect())),
+                ..nothing
+            },
             Json::Object(entries) => {
-                let mut object = Object::Record(Record { objects: 1, entries: entries.len(), ..Record::default() });
+                let mut object = Object::Record(Record {
+                    objects: 1,
+                    entries: entries.len(),
+                    ..Record::default()
+                });
                 entries.iter().for_each(|(key, value)| object.add_entry(key, Shape::of(value)));
                 Shape { object: Some(Box::new(object)), ..nothing }
             }
@@ -83,7 +91,13 @@ impl Shape {
 
     /// How many kinds of values there were, beside `null`.
     pub(super) fn kinds(&self) -> usize {
-        let kinds = [self.bool, self.string, self.numbers.is_some(), self.elements.is_some(), self.object.is_some()];
+        let kinds = [
+            self.bool,
+            self.string,
+            self.numbers.is_some(),
+            self.elements.is_some(),
+            self.object.is_some(),
+        ];
         kinds.into_iter().filter(|is_there| *is_there).count()
     }
 }
@@ -103,7 +117,9 @@ impl Numbers {
 
     fn with(self, other: Numbers) -> Numbers {
         match (self, other) {
-            (Numbers::Whole(min, max), Numbers::Whole(other_min, other_max)) => Numbers::Whole(min.min(other_min), max.max(other_max)),
+            (Numbers::Whole(min, max), Numbers::Whole(other_min, other_max)) => {
+                Numbers::Whole(min.min(other_min), max.max(other_max))
+            }
             _ => Numbers::Real,
         }
     }

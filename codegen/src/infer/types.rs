@@ -1,4 +1,5 @@
-//! Shapes to the text of a .proto. Where samples leave a doubt, the type takes more, unless JSON would then come back changed.
+//! Shapes to the text of a .proto. Where samples leave a doubt, the type takes more, unless JSON
+//! would then come back changed.
 
 use std::fmt::Write as _;
 use std::ops::Range;
@@ -19,11 +20,13 @@ const FIELDS_MAX: usize = 20_000;
 /// From so many keys on, an object is a map if none of them is an identifier.
 const ODD_KEYS: usize = 10;
 
-/// From so many keys on, it is a map if its objects have on average less than one in [`RARE`] of them.
+/// From so many keys on, it is a map if its objects have on average less than one in [`RARE`] of
+/// them.
 const MANY_KEYS: usize = 100;
 const RARE: usize = 10;
 
-/// The types of integers, the best first. JSON has those of 64 bits as text. An `int32` would leave the seconds since 1970 too little room.
+/// The types of integers, the best first. JSON has those of 64 bits as text. An `int32` would leave
+/// the seconds since 1970 too little room.
 const INTEGERS: [(&str, Range<i128>); 5] = [
     ("int32", -(1 << 30)..1 << 30),
     ("uint32", 0..1 << 32),
@@ -48,8 +51,14 @@ pub(super) fn file(shape: &Shape, full_name: &str) -> (String, String) {
     };
     let mut parts = vec!["syntax = \"proto3\";\n".to_owned()];
     parts.extend((!package.is_empty()).then(|| format!("package {package};\n")));
-    parts.extend(file.has_well_known.then(|| "import \"google/protobuf/struct.proto\";\n".to_owned()));
-    parts.extend(file.messages.is_empty().then(|| format!("// No message takes the samples. Their type is {message_type}.\n")));
+    parts.extend(
+        file.has_well_known.then(|| "import \"google/protobuf/struct.proto\";\n".to_owned()),
+    );
+    parts.extend(
+        file.messages
+            .is_empty()
+            .then(|| format!("// No message takes the samples. Their type is {message_type}.\n")),
+    );
     parts.extend(file.messages);
     (parts.join("\n"), message_type.to_owned())
 }
@@ -79,7 +88,11 @@ impl File {
         let mut text = format!("message {name} {{\n");
         for ((number, field), (key, shape)) in (1..).zip(names::fields(&keys)).zip(&record.fields) {
             let kind = self.field(Place { message: name, field: &field }, shape);
-            let option = if default_json_name(&field) == *key { String::new() } else { format!(" [json_name = {}]", quoted(key)) };
+            let option = if default_json_name(&field) == *key {
+                String::new()
+            } else {
+                format!(" [json_name = {}]", quoted(key))
+            };
             writeln!(text, "  {kind} {field} = {number}{option};").expect("a string takes text");
         }
         self.messages[at] = text + "}\n";
@@ -89,7 +102,9 @@ impl File {
     fn field(&mut self, place: Place<'_>, shape: &Shape) -> String {
         match (shape.kinds(), &shape.elements, shape.object.as_deref()) {
             (1, Some(elements), _) => format!("repeated {}", self.element(place, elements)),
-            (1, _, Some(Object::Map(values))) => format!("map<string, {}>", self.element(place, values)),
+            (1, _, Some(Object::Map(values))) => {
+                format!("map<string, {}>", self.element(place, values))
+            }
             (1, _, Some(Object::Record(record))) => match values_as_map(record) {
                 Some(values) => format!("map<string, {}>", self.element(place, &values)),
                 None => self.record(place, record),
@@ -100,11 +115,14 @@ impl File {
         }
     }
 
-    /// The type of the elements of a list, or of the values of a map. It cannot be a list or a map itself, and only `Value` has a `null`.
+    /// The type of the elements of a list, or of the values of a map. It cannot be a list or a map
+    /// itself, and only `Value` has a `null`.
     fn element(&mut self, place: Place<'_>, shape: &Shape) -> String {
         match shape.object.as_deref() {
             _ if shape.null || shape.kinds() != 1 => self.well_known(VALUE).to_owned(),
-            Some(Object::Record(record)) if values_as_map(record).is_none() => self.record(place, record),
+            Some(Object::Record(record)) if values_as_map(record).is_none() => {
+                self.record(place, record)
+            }
             Some(_) => self.well_known(STRUCT).to_owned(),
             None if shape.elements.is_some() => self.well_known(LIST).to_owned(),
             None => scalar(shape).to_owned(),
@@ -127,12 +145,16 @@ impl File {
     }
 }
 
-/// The values of a record whose keys are data, such as ids or dates; `None`: its keys are the names of fields.
+/// The values of a record whose keys are data, such as ids or dates; `None`: its keys are the names
+/// of fields.
 fn values_as_map(record: &Record) -> Option<Shape> {
     let keys = record.fields.len();
-    let are_odd = keys >= ODD_KEYS && !record.fields.iter().any(|(key, _)| is_identifier(key) || is_in_other_letters(key));
-    let are_rare = keys >= MANY_KEYS && record.entries.saturating_mul(RARE) < record.objects.saturating_mul(keys);
-    let values = (are_odd || are_rare).then(|| record.fields.iter().map(|(_, shape)| shape.clone()).collect::<Shape>());
+    let are_odd = keys >= ODD_KEYS
+        && !record.fields.iter().any(|(key, _)| is_identifier(key) || is_in_other_letters(key));
+    let are_rare = keys >= MANY_KEYS
+        && record.entries.saturating_mul(RARE) < record.objects.saturating_mul(keys);
+    let values = (are_odd || are_rare)
+        .then(|| record.fields.iter().map(|(_, shape)| shape.clone()).collect::<Shape>());
     values.filter(|values| values.kinds() == 1)
 }
 
@@ -143,9 +165,10 @@ fn is_in_other_letters(key: &str) -> bool {
 
 fn scalar(shape: &Shape) -> &'static str {
     match shape.numbers {
-        Some(Numbers::Whole(min, max)) => {
-            INTEGERS.iter().find(|(_, range)| range.contains(&min) && range.contains(&max)).map_or("double", |(name, _)| name)
-        }
+        Some(Numbers::Whole(min, max)) => INTEGERS
+            .iter()
+            .find(|(_, range)| range.contains(&min) && range.contains(&max))
+            .map_or("double", |(name, _)| name),
         Some(Numbers::Real) => "double",
         None if shape.bool => "bool",
         None => "string",

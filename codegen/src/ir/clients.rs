@@ -1,4 +1,5 @@
-//! The clients of a schema, as every language starts from them: a member for each queue, and the services whose rpcs are queues.
+//! The clients of a schema, as every language starts from them: a member for each queue, and the
+//! services whose rpcs are queues.
 //!
 //! Names are in snake case; `lower/` cases them and decides how they are written.
 
@@ -69,23 +70,32 @@ impl<'s> ClientModel<'s> {
         let mut rpcs: BTreeMap<&str, Vec<ServiceRpc>> = BTreeMap::new();
         for (place, contract) in contracts.iter().enumerate() {
             if let (Some(rpc), Some(reply_type)) = (&contract.rpc, &contract.reply_type) {
-                rpcs.entry(&rpc.group).or_default().push(ServiceRpc { method: &rpc.method, member: place, reply_type });
+                rpcs.entry(&rpc.group).or_default().push(ServiceRpc {
+                    method: &rpc.method,
+                    member: place,
+                    reply_type,
+                });
             }
         }
-        let is_old = |rpcs: &[ServiceRpc]| rpcs.iter().any(|rpc| words.contains_key(queues[rpc.member]));
+        let is_old =
+            |rpcs: &[ServiceRpc]| rpcs.iter().any(|rpc| words.contains_key(queues[rpc.member]));
         let (old, new): (Vec<_>, Vec<_>) = rpcs.into_iter().partition(|(_, rpcs)| is_old(rpcs));
         let mut services = with_free_names(old, reserved, &mut names);
         names.name(&queues, &mut words);
         services.extend(with_free_names(new, reserved, &mut names));
         services.sort_by_key(|service| service.name);
         names.warn(&words, diagnostics);
-        let members = contracts.iter().map(|contract| Member { contract, words: words[contract.queue.as_str()].clone() }).collect();
+        let members = contracts
+            .iter()
+            .map(|contract| Member { contract, words: words[contract.queue.as_str()].clone() })
+            .collect();
         ClientModel { members, services, groups: Vec::new() }
     }
 
     /// The names, to be remembered.
     pub(crate) fn names(&self, reserved: Reserved) -> Vec<members::Member> {
-        let queues: Vec<&str> = self.members.iter().map(|member| member.contract.queue.as_str()).collect();
+        let queues: Vec<&str> =
+            self.members.iter().map(|member| member.contract.queue.as_str()).collect();
         let by_rule = naming::by_rule(&queues, reserved.members);
         let one = |member: &Member<'_>| members::Member {
             queue: member.contract.queue.clone(),
@@ -97,10 +107,19 @@ impl<'s> ClientModel<'s> {
 }
 
 /// A service whose name is taken is left out: its queues are members all the same.
-fn with_free_names<'s>(services: Vec<(&'s str, Vec<ServiceRpc<'s>>)>, reserved: Reserved, names: &mut Names) -> Vec<Service<'s>> {
+fn with_free_names<'s>(
+    services: Vec<(&'s str, Vec<ServiceRpc<'s>>)>,
+    reserved: Reserved,
+    names: &mut Names,
+) -> Vec<Service<'s>> {
     let mut service = |(name, rpcs): (&'s str, Vec<ServiceRpc<'s>>)| {
         let words = naming::words(name);
-        let all: Vec<String> = reserved.prefixes.iter().map(|prefix| format!("{prefix}{words}")).chain([words.clone()]).collect();
+        let all: Vec<String> = reserved
+            .prefixes
+            .iter()
+            .map(|prefix| format!("{prefix}{words}"))
+            .chain([words.clone()])
+            .collect();
         let is_free = all.iter().all(|name| names.is_free(name));
         if is_free {
             for member in &all {

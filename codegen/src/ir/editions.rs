@@ -1,8 +1,11 @@
-//! Files written in an edition, in the words of proto3: what their features say becomes labels, `optional` and packing.
+//! Files written in an edition, in the words of proto3: what their features say becomes labels,
+//! `optional` and packing.
 //!
-//! EXPLICIT presence is proto3's `optional`, LEGACY_REQUIRED is `required`, DELIMITED is a group, and the packing of every repeated field is
-//! written out. Whether an enum is open decides nothing here: generated code holds numbers. prost-build, which reads the result, takes these
-//! words as they come; `qwerq_contracts::lowered` is for a library that holds a file to all rules of its syntax.
+//! EXPLICIT presence is proto3's `optional`, LEGACY_REQUIRED is `required`, DELIMITED is a group,
+//! and the packing of every repeated field is written out. Whether an enum is open decides nothing
+//! here: generated code holds numbers. prost-build, which reads the result, takes these words as
+//! they come; `qwerq_contracts::lowered` is for a library that holds a file to all rules of its
+//! syntax.
 
 use std::collections::HashSet;
 
@@ -21,7 +24,8 @@ pub(super) fn lower(file: &mut FileDescriptorProto, raw: &Bytes) -> Result<(), S
     if file.syntax() != "editions" {
         return Ok(());
     }
-    let features = FileFeatures::read(raw.clone()).map_err(|error| format!("its features do not decode: {error}"))?;
+    let features = FileFeatures::read(raw.clone())
+        .map_err(|error| format!("its features do not decode: {error}"))?;
     if features.edition > EDITION_MAX {
         return Err(format!("its edition (number {}) is newer than this qwer-q", features.edition));
     }
@@ -34,10 +38,16 @@ pub(super) fn lower(file: &mut FileDescriptorProto, raw: &Bytes) -> Result<(), S
 }
 
 fn lower_message(message: &mut DescriptorProto, features: &MessageFeatures) {
-    let is_entry = |message: &DescriptorProto| message.options.as_ref().is_some_and(|options| options.map_entry());
+    let is_entry = |message: &DescriptorProto| {
+        message.options.as_ref().is_some_and(|options| options.map_entry())
+    };
     let in_map_entry = is_entry(message);
-    let entries: HashSet<String> =
-        message.nested_type.iter().filter(|nested| is_entry(nested)).map(|nested| nested.name().to_owned()).collect();
+    let entries: HashSet<String> = message
+        .nested_type
+        .iter()
+        .filter(|nested| is_entry(nested))
+        .map(|nested| nested.name().to_owned())
+        .collect();
     for (field, features) in message.field.iter_mut().zip(&features.fields) {
         let type_name = field.type_name().rsplit('.').next().unwrap_or_default();
         // Maps keep their own encoding, whatever the file says.
@@ -56,7 +66,12 @@ fn lower_extensions(extensions: &mut [FieldDescriptorProto], features: &[Feature
     }
 }
 
-fn lower_field(field: &mut FieldDescriptorProto, features: Features, of_map: bool, in_map_entry: bool) {
+fn lower_field(
+    field: &mut FieldDescriptorProto,
+    features: Features,
+    of_map: bool,
+    in_map_entry: bool,
+) {
     if field.r#type() == Type::Message && features.delimited && !of_map {
         field.set_type(Type::Group);
     }

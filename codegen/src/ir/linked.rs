@@ -1,9 +1,11 @@
-//! Whole files with all that they import, linked to each other, for a language whose descriptors find their imports at run time: custom
-//! options included, nothing is cut out. The one exception is the bundled `validate.proto`, where only options need it.
+//! Whole files with all that they import, linked to each other, for a language whose descriptors
+//! find their imports at run time: custom options included, nothing is cut out. The one exception
+//! is the bundled `validate.proto`, where only options need it.
 //!
-//! Two contracts may hold different texts of a file. The one that holds all of the other stands for both; where neither does, that is an
-//! error. Files of one name in different packages are different files, and get different paths. `merge` judges single types, and says
-//! what it thinks of them; this module does not repeat it.
+//! Two contracts may hold different texts of a file. The one that holds all of the other stands for
+//! both; where neither does, that is an error. Files of one name in different packages are
+//! different files, and get different paths. `merge` judges single types, and says what it thinks
+//! of them; this module does not repeat it.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -45,7 +47,8 @@ pub(crate) struct ContractFiles {
 pub(crate) struct LinkedFile {
     /// The name that imports use.
     pub(crate) name: String,
-    /// Where its output goes: the name without `.proto`, changed where another package has a file of that name.
+    /// Where its output goes: the name without `.proto`, changed where another package has a file
+    /// of that name.
     pub(crate) path: String,
     /// The FileDescriptorProto as it was compiled.
     pub(crate) raw: Bytes,
@@ -80,22 +83,39 @@ impl Linked {
         if diagnostics.has_errors() {
             return None;
         }
-        let positions: HashMap<&Key, usize> = chosen.keys().enumerate().map(|(at, key)| (key, at)).collect();
+        let positions: HashMap<&Key, usize> =
+            chosen.keys().enumerate().map(|(at, key)| (key, at)).collect();
         let at = |source: &Source, file: usize| positions[&key(&source.files[file].0)];
         let paths = paths(chosen.keys());
         let files = chosen.iter().zip(paths).map(|((_, chosen), path)| {
             let source = &sources[chosen.source];
             let (proto, raw) = &source.files[chosen.file];
             let imports = imports(source, chosen.file).map(|file| at(source, file));
-            LinkedFile { name: proto.name().to_owned(), path, raw: raw.clone(), imports: imports.collect() }
+            LinkedFile {
+                name: proto.name().to_owned(),
+                path,
+                raw: raw.clone(),
+                imports: imports.collect(),
+            }
         });
         let files = files.collect();
         let contracts = request.contracts.iter().map(|contract| {
-            let source =
-                sources.iter().find(|source| source.queue.as_deref() == Some(&contract.queue)).expect("every contract is a source");
-            let of = |name: &String| at(source, source.file_of_message(name).expect("looked up when the schema was resolved"));
-            let (reply, result) = (contract.reply_type.as_ref().map(of), contract.result_type.as_ref().map(of));
-            (contract.queue.clone(), ContractFiles { message: of(&contract.message_type), reply, result })
+            let source = sources
+                .iter()
+                .find(|source| source.queue.as_deref() == Some(&contract.queue))
+                .expect("every contract is a source");
+            let of = |name: &String| {
+                at(
+                    source,
+                    source.file_of_message(name).expect("looked up when the schema was resolved"),
+                )
+            };
+            let (reply, result) =
+                (contract.reply_type.as_ref().map(of), contract.result_type.as_ref().map(of));
+            (
+                contract.queue.clone(),
+                ContractFiles { message: of(&contract.message_type), reply, result },
+            )
         });
         Some(Linked { files, contracts: contracts.collect() })
     }
@@ -105,16 +125,23 @@ fn key(file: &FileDescriptorProto) -> Key {
     (file.name().to_owned(), file.package().to_owned())
 }
 
-/// What a file imports. The bundled `validate.proto` is left out unless the file uses its types: the rules stay in the descriptor as
-/// bytes, and protovalidate's own libraries read them with their own copy of that file.
+/// What a file imports. The bundled `validate.proto` is left out unless the file uses its types:
+/// the rules stay in the descriptor as bytes, and protovalidate's own libraries read them with
+/// their own copy of that file.
 fn imports(source: &Source, file: usize) -> impl Iterator<Item = usize> {
     let importer = &source.files[file].0;
     let is_needed = move |import: &usize| {
         let import = &source.files[*import].0;
         let is_validate = import.name() == bundled::VALIDATE && bundled::is_bundled(import);
-        !is_validate || !importer.public_dependency.is_empty() || whole::refers_to_package(importer, import.package())
+        !is_validate
+            || !importer.public_dependency.is_empty()
+            || whole::refers_to_package(importer, import.package())
     };
-    importer.dependency.iter().filter_map(|name| source.by_name.get(name).copied()).filter(is_needed)
+    importer
+        .dependency
+        .iter()
+        .filter_map(|name| source.by_name.get(name).copied())
+        .filter(is_needed)
 }
 
 /// The roots and all that they import, in no order that matters.
@@ -132,17 +159,27 @@ fn closure(source: &Source, roots: &BTreeSet<usize>) -> BTreeSet<usize> {
 /// File names become paths, and come from whoever registered the contract.
 fn check_path(source: &Source, file: usize, diagnostics: &mut Diagnostics) {
     let name = source.files[file].0.name();
-    let part_is_bad =
-        |part: &str| matches!(part, "" | "." | "..") || part.contains(|c: char| printable::is_control(c) || "\\:*?\"<>|".contains(c));
+    let part_is_bad = |part: &str| {
+        matches!(part, "" | "." | "..")
+            || part.contains(|c: char| printable::is_control(c) || "\\:*?\"<>|".contains(c))
+    };
     if name.split('/').any(part_is_bad) {
         diagnostics.push(
-            Diagnostic::error(format!("{}: {name:?} cannot be a path in the output folder", source.label))
-                .help("register the contract again with file names relative to an include folder"),
+            Diagnostic::error(format!(
+                "{}: {name:?} cannot be a path in the output folder",
+                source.label
+            ))
+            .help("register the contract again with file names relative to an include folder"),
         );
     }
 }
 
-fn choose(sources: &[Source], chosen: &mut BTreeMap<Key, Chosen>, candidate: Chosen, diagnostics: &mut Diagnostics) {
+fn choose(
+    sources: &[Source],
+    chosen: &mut BTreeMap<Key, Chosen>,
+    candidate: Chosen,
+    diagnostics: &mut Diagnostics,
+) {
     let get = |of: Chosen| &sources[of.source].files[of.file];
     let (proto, raw) = get(candidate);
     let Some(current) = chosen.get_mut(&key(proto)) else {
@@ -157,21 +194,27 @@ fn choose(sources: &[Source], chosen: &mut BTreeMap<Key, Chosen>, candidate: Cho
         *current = candidate;
         return;
     }
-    // The language's protobuf library brings its own, and two versions of descriptor.proto each have what the other lacks.
+    // The language's protobuf library brings its own, and two versions of descriptor.proto each
+    // have what the other lacks.
     if is_built_in(proto.name()) {
         return;
     }
     let (first, second) = (&sources[current.source].label, &sources[candidate.source].label);
     diagnostics.push(
-        Diagnostic::error(format!("{} is not the same in {first} and in {second}, and neither holds all of the other", proto.name()))
-            .help("register both queues from the same text, or leave one of them out of this output"),
+        Diagnostic::error(format!(
+            "{} is not the same in {first} and in {second}, and neither holds all of the other",
+            proto.name()
+        ))
+        .help("register both queues from the same text, or leave one of them out of this output"),
     );
 }
 
 /// Whether every type of `other` is in `file`, with all that it has.
 pub(crate) fn holds(file: &FileDescriptorProto, other: &FileDescriptorProto) -> bool {
-    let my_messages: HashMap<&str, _> = file.message_type.iter().map(|mine| (mine.name(), mine)).collect();
-    let my_enums: HashMap<&str, _> = file.enum_type.iter().map(|mine| (mine.name(), mine)).collect();
+    let my_messages: HashMap<&str, _> =
+        file.message_type.iter().map(|mine| (mine.name(), mine)).collect();
+    let my_enums: HashMap<&str, _> =
+        file.enum_type.iter().map(|mine| (mine.name(), mine)).collect();
     let messages = other.message_type.iter().all(|message| {
         let mine = my_messages.get(message.name());
         mine.is_some_and(|mine| merge::first_missing(mine, message, "").is_none())
@@ -180,7 +223,12 @@ pub(crate) fn holds(file: &FileDescriptorProto, other: &FileDescriptorProto) -> 
         let mine = my_enums.get(enumeration.name());
         mine.is_some_and(|mine| merge::first_missing_value(mine, enumeration, "").is_none())
     });
-    messages && enums && other.service.iter().all(|service| file.service.iter().any(|mine| mine.name() == service.name()))
+    messages
+        && enums
+        && other
+            .service
+            .iter()
+            .all(|service| file.service.iter().any(|mine| mine.name() == service.name()))
 }
 
 /// One path for each key, all different also where the file system ignores case.
@@ -188,7 +236,8 @@ fn paths<'a>(keys: impl Iterator<Item = &'a Key>) -> Vec<String> {
     let mut taken: BTreeSet<String> = BTreeSet::new();
     let free = |(name, _): &Key| {
         let stem = name.strip_suffix(".proto").unwrap_or(name);
-        let mut wishes = std::iter::once(stem.to_owned()).chain((2..).map(|n| format!("{stem}_{n}")));
+        let mut wishes =
+            std::iter::once(stem.to_owned()).chain((2..).map(|n| format!("{stem}_{n}")));
         wishes.find(|wish| taken.insert(wish.to_lowercase())).expect("the counter is endless")
     };
     keys.map(free).collect()

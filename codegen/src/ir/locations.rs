@@ -1,10 +1,14 @@
-//! Source locations of a descriptor: looked up by path, and kept right when elements are taken out of a file.
+//! Source locations of a descriptor: looked up by path, and kept right when elements are taken out
+//! of a file.
 //!
-//! A path is a list of field numbers and indices into FileDescriptorProto, as `SourceCodeInfo.Location.path` has it.
+//! A path is a list of field numbers and indices into FileDescriptorProto, as
+//! `SourceCodeInfo.Location.path` has it.
 
 use std::collections::HashMap;
 
-use prost_types::{DescriptorProto, FileDescriptorProto, SourceCodeInfo, source_code_info::Location};
+use prost_types::{
+    DescriptorProto, FileDescriptorProto, SourceCodeInfo, source_code_info::Location,
+};
 
 /// FileDescriptorProto.message_type and enum_type: the first number of a type's path.
 pub(crate) const FILE_MESSAGE: i32 = 4;
@@ -34,8 +38,9 @@ impl Locations {
         Some((line + 1, column + 1))
     }
 
-    /// Keeps the top-level messages and enums that `keep` names by index; locations move along, all others go. Every element that stays
-    /// gets exactly one location, because prost-build panics where one is missing.
+    /// Keeps the top-level messages and enums that `keep` names by index; locations move along, all
+    /// others go. Every element that stays gets exactly one location, because prost-build panics
+    /// where one is missing.
     pub(crate) fn retain(
         file: &mut FileDescriptorProto,
         mut keep_message: impl FnMut(usize) -> bool,
@@ -50,7 +55,11 @@ impl Locations {
         let mut messages = Vec::new();
         for (at, message) in std::mem::take(&mut file.message_type).into_iter().enumerate() {
             if keep_message(at) {
-                kept.message(&message, &[FILE_MESSAGE, index(at)], &[FILE_MESSAGE, index(messages.len())]);
+                kept.message(
+                    &message,
+                    &[FILE_MESSAGE, index(at)],
+                    &[FILE_MESSAGE, index(messages.len())],
+                );
                 messages.push(message);
             }
         }
@@ -90,7 +99,11 @@ impl Kept {
         }
         for (at, enumeration) in message.enum_type.iter().enumerate() {
             let step = [MESSAGE_ENUM, index(at)];
-            self.enumeration(enumeration.value.len(), &[from, &step].concat(), &[to, &step].concat());
+            self.enumeration(
+                enumeration.value.len(),
+                &[from, &step].concat(),
+                &[to, &step].concat(),
+            );
         }
     }
 

@@ -1,8 +1,9 @@
 //! Descriptor sets of many contracts to one set of files in which every type is defined once.
 //!
-//! Contracts are registered at different times, so two of them may hold different texts of a shared file. What is compared is therefore
-//! each top-level type, not the file: equal ones are one; where one only adds to the other it stands for both, with a warning; everything
-//! else is an error that names both queues. Types that no contract reaches are left out.
+//! Contracts are registered at different times, so two of them may hold different texts of a shared
+//! file. What is compared is therefore each top-level type, not the file: equal ones are one; where
+//! one only adds to the other it stands for both, with a warning; everything else is an error that
+//! names both queues. Types that no contract reaches are left out.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap, HashSet},
@@ -11,7 +12,10 @@ use std::{
 };
 
 use prost::{Message, bytes::Bytes};
-use prost_types::{DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorProto, field_descriptor_proto::Type};
+use prost_types::{
+    DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorProto,
+    field_descriptor_proto::Type,
+};
 
 use super::{Locations, ModelFile, comments, editions, qualified};
 use crate::{
@@ -32,9 +36,15 @@ struct Decoded {
 
 impl Decoded {
     /// `definitions` says where a type is that several files define.
-    fn set(&mut self, descriptor_set: &Bytes, definitions: &BTreeMap<String, String>) -> Result<Rc<Set>, String> {
-        let raws = RawFiles::decode(descriptor_set.clone()).map_err(|error| format!("the descriptor set does not decode: {error}"))?;
-        let files = raws.file.into_iter().map(|raw| self.file(raw)).collect::<Result<Vec<_>, _>>()?;
+    fn set(
+        &mut self,
+        descriptor_set: &Bytes,
+        definitions: &BTreeMap<String, String>,
+    ) -> Result<Rc<Set>, String> {
+        let raws = RawFiles::decode(descriptor_set.clone())
+            .map_err(|error| format!("the descriptor set does not decode: {error}"))?;
+        let files =
+            raws.file.into_iter().map(|raw| self.file(raw)).collect::<Result<Vec<_>, _>>()?;
         if !definitions.is_empty() {
             return Ok(Rc::new(Set::new(files, definitions)));
         }
@@ -47,7 +57,8 @@ impl Decoded {
         if let Some(file) = known.iter().find(|(_, other)| is_same(other, &raw)) {
             return Ok(file.clone());
         }
-        let mut file = FileDescriptorProto::decode(raw.clone()).map_err(|error| format!("the descriptor set does not decode: {error}"))?;
+        let mut file = FileDescriptorProto::decode(raw.clone())
+            .map_err(|error| format!("the descriptor set does not decode: {error}"))?;
         comments::clean(file.source_code_info.as_mut());
         if !is_built_in(file.name()) {
             editions::lower(&mut file, &raw).map_err(|what| format!("{}: {what}", file.name()))?;
@@ -105,7 +116,12 @@ pub(super) fn merge(request: &Request, diagnostics: &mut Diagnostics) -> Vec<Mod
     let (sources, roots) = sources(request, diagnostics);
     let mut known: HashMap<(*const Set, &BTreeSet<usize>), Rc<BTreeSet<String>>> = HashMap::new();
     let wanted = sources.iter().zip(&roots).map(|(source, files)| {
-        let reachable = || Rc::new(source.reachable(files.iter().flat_map(|file| source.by_file[*file].clone()).collect()));
+        let reachable =
+            || {
+                Rc::new(source.reachable(
+                    files.iter().flat_map(|file| source.by_file[*file].clone()).collect(),
+                ))
+            };
         Rc::clone(known.entry((Rc::as_ptr(&source.set), files)).or_insert_with(reachable))
     });
     let wanted: Vec<Rc<BTreeSet<String>>> = wanted.collect();
@@ -113,8 +129,12 @@ pub(super) fn merge(request: &Request, diagnostics: &mut Diagnostics) -> Vec<Mod
     collect(&sources, &chosen)
 }
 
-/// Every contract's descriptor set, sorted by queue, then the folder's; with each the files that are wanted whatever refers to them.
-pub(super) fn sources(request: &Request, diagnostics: &mut Diagnostics) -> (Vec<Source>, Vec<BTreeSet<usize>>) {
+/// Every contract's descriptor set, sorted by queue, then the folder's; with each the files that
+/// are wanted whatever refers to them.
+pub(super) fn sources(
+    request: &Request,
+    diagnostics: &mut Diagnostics,
+) -> (Vec<Source>, Vec<BTreeSet<usize>>) {
     let mut contracts: Vec<&ContractSource> = request.contracts.iter().collect();
     contracts.sort_by(|a, b| a.queue.cmp(&b.queue));
     let (mut sources, mut wanted, mut decoded) = (Vec::new(), Vec::new(), Decoded::default());
@@ -123,19 +143,35 @@ pub(super) fn sources(request: &Request, diagnostics: &mut Diagnostics) -> (Vec<
             0 => format!("queue {}", contract.queue),
             version => format!("queue {} (version {version})", contract.queue),
         };
-        let Some(mut source) = Source::decode(label, &contract.descriptor_set, &BTreeMap::new(), &mut decoded, diagnostics) else {
+        let Some(mut source) = Source::decode(
+            label,
+            &contract.descriptor_set,
+            &BTreeMap::new(),
+            &mut decoded,
+            diagnostics,
+        ) else {
             continue;
         };
         source.queue = Some(contract.queue.clone());
         let mut roots = BTreeSet::new();
-        for full_name in [Some(&contract.message_type), contract.reply_type.as_ref(), contract.result_type.as_ref()].into_iter().flatten() {
+        for full_name in [
+            Some(&contract.message_type),
+            contract.reply_type.as_ref(),
+            contract.result_type.as_ref(),
+        ]
+        .into_iter()
+        .flatten()
+        {
             match source.file_of_message(full_name) {
                 Some(file) => {
                     roots.insert(file);
                 }
                 None => diagnostics.push(
-                    Diagnostic::error(format!("{}: its descriptor set does not define the message {full_name}", source.label))
-                        .help("register the contract again with the file that defines it"),
+                    Diagnostic::error(format!(
+                        "{}: its descriptor set does not define the message {full_name}",
+                        source.label
+                    ))
+                    .help("register the contract again with the file that defines it"),
                 ),
             }
         }
@@ -143,7 +179,13 @@ pub(super) fn sources(request: &Request, diagnostics: &mut Diagnostics) -> (Vec<
         sources.push(source);
     }
     if let Some(types) = &request.types
-        && let Some(source) = Source::decode("the folder".to_owned(), &types.descriptor_set, &types.definitions, &mut decoded, diagnostics)
+        && let Some(source) = Source::decode(
+            "the folder".to_owned(),
+            &types.descriptor_set,
+            &types.definitions,
+            &mut decoded,
+            diagnostics,
+        )
     {
         let roots: HashSet<&str> = types.roots.iter().map(String::as_str).collect();
         let is_root = |file: &FileDescriptorProto| roots.contains(file.name());
@@ -179,7 +221,10 @@ impl Source {
 }
 
 impl Set {
-    fn new(files: Vec<(Rc<FileDescriptorProto>, Bytes)>, definitions: &BTreeMap<String, String>) -> Set {
+    fn new(
+        files: Vec<(Rc<FileDescriptorProto>, Bytes)>,
+        definitions: &BTreeMap<String, String>,
+    ) -> Set {
         let (mut types, mut by_file) = (HashMap::new(), Vec::new());
         for (file_at, (file, _)) in files.iter().enumerate() {
             let messages = file.message_type.iter().enumerate().map(|(at, m)| (m.name(), at, true));
@@ -197,7 +242,8 @@ impl Set {
             }
             by_file.push(names);
         }
-        let by_name = files.iter().enumerate().map(|(at, (file, _))| (file.name().to_owned(), at)).collect();
+        let by_name =
+            files.iter().enumerate().map(|(at, (file, _))| (file.name().to_owned(), at)).collect();
         Set { files, by_name, types, by_file }
     }
 
@@ -214,7 +260,11 @@ impl Set {
 
     fn definition(&self, at: TypeAt) -> Definition<'_> {
         let file = &self.files[at.file].0;
-        if at.message { Definition::Message(&file.message_type[at.at]) } else { Definition::Enum(&file.enum_type[at.at]) }
+        if at.message {
+            Definition::Message(&file.message_type[at.at])
+        } else {
+            Definition::Enum(&file.enum_type[at.at])
+        }
     }
 
     fn file_of_type(&self, name: &str) -> &Rc<FileDescriptorProto> {
@@ -232,7 +282,8 @@ impl Set {
         ends.map(|end| &full_name[..end]).find(|name| self.types.contains_key(*name))
     }
 
-    /// The top-level types that `roots` need, themselves included. Well-known types are the runtime's and stay out.
+    /// The top-level types that `roots` need, themselves included. Well-known types are the
+    /// runtime's and stay out.
     fn reachable(&self, roots: BTreeSet<String>) -> BTreeSet<String> {
         let mut reached = BTreeSet::new();
         let mut open: Vec<String> = roots.into_iter().collect();
@@ -244,7 +295,9 @@ impl Set {
             if let Definition::Message(message) = self.definition(at) {
                 let mut references = Vec::new();
                 collect_references(message, &mut references);
-                open.extend(references.iter().filter_map(|name| self.top_level_of(name)).map(str::to_owned));
+                open.extend(
+                    references.iter().filter_map(|name| self.top_level_of(name)).map(str::to_owned),
+                );
             }
         }
         reached
@@ -252,14 +305,24 @@ impl Set {
 }
 
 fn collect_references<'a>(message: &'a DescriptorProto, references: &mut Vec<&'a str>) {
-    references.extend(message.field.iter().filter_map(|f| f.type_name.as_deref()).map(|name| name.trim_start_matches('.')));
+    references.extend(
+        message
+            .field
+            .iter()
+            .filter_map(|f| f.type_name.as_deref())
+            .map(|name| name.trim_start_matches('.')),
+    );
     for nested in &message.nested_type {
         collect_references(nested, references);
     }
 }
 
 /// For each wanted type the source whose definition is emitted.
-fn choose(sources: &[Source], wanted: &[Rc<BTreeSet<String>>], diagnostics: &mut Diagnostics) -> BTreeMap<String, usize> {
+fn choose(
+    sources: &[Source],
+    wanted: &[Rc<BTreeSet<String>>],
+    diagnostics: &mut Diagnostics,
+) -> BTreeMap<String, usize> {
     let mut chosen: BTreeMap<String, usize> = BTreeMap::new();
     for (candidate, names) in wanted.iter().enumerate() {
         for name in names.iter() {
@@ -268,7 +331,9 @@ fn choose(sources: &[Source], wanted: &[Rc<BTreeSet<String>>], diagnostics: &mut
                 continue;
             };
             let (old, new) = (&sources[current], &sources[candidate]);
-            if Rc::ptr_eq(&old.set, &new.set) || Rc::ptr_eq(old.file_of_type(name), new.file_of_type(name)) {
+            if Rc::ptr_eq(&old.set, &new.set)
+                || Rc::ptr_eq(old.file_of_type(name), new.file_of_type(name))
+            {
                 continue;
             }
             match compare(old.file_and_definition(name), new.file_and_definition(name), name) {
@@ -279,8 +344,15 @@ fn choose(sources: &[Source], wanted: &[Rc<BTreeSet<String>>], diagnostics: &mut
                     chosen.insert(name.clone(), candidate);
                 }
                 Difference::Conflict(what) => diagnostics.push(
-                    Diagnostic::error(format!("{name} is not the same in {} and in {}: {what}", old.place_of(name), new.place_of(name)))
-                        .help("register both queues from the same text, or leave one of them out of this output"),
+                    Diagnostic::error(format!(
+                        "{name} is not the same in {} and in {}: {what}",
+                        old.place_of(name),
+                        new.place_of(name)
+                    ))
+                    .help(
+                        "register both queues from the same text, or leave one of them out \
+                            of this output",
+                    ),
                 ),
             }
         }
@@ -289,8 +361,14 @@ fn choose(sources: &[Source], wanted: &[Rc<BTreeSet<String>>], diagnostics: &mut
 }
 
 fn older_text(name: &str, older: &Source, newer: &Source) -> Diagnostic {
-    Diagnostic::warning(format!("{} holds an older {name} than {}; the newer one is emitted for both", older.label, newer.label))
-        .help(format!("register {} again from the present text", older.label.split(" (").next().unwrap_or_default()))
+    Diagnostic::warning(format!(
+        "{} holds an older {name} than {}; the newer one is emitted for both",
+        older.label, newer.label
+    ))
+    .help(format!(
+        "register {} again from the present text",
+        older.label.split(" (").next().unwrap_or_default()
+    ))
 }
 
 /// How two definitions of one type stand to each other.
@@ -303,10 +381,18 @@ pub(crate) enum Difference {
 }
 
 /// Compares two definitions of the type `name`, each with the file that it stands in.
-pub(crate) fn compare(a: (&FileDescriptorProto, Definition<'_>), b: (&FileDescriptorProto, Definition<'_>), name: &str) -> Difference {
+pub(crate) fn compare(
+    a: (&FileDescriptorProto, Definition<'_>),
+    b: (&FileDescriptorProto, Definition<'_>),
+    name: &str,
+) -> Difference {
     let ((file_a, a), (file_b, b)) = (a, b);
     if normal_syntax(file_a) != normal_syntax(file_b) {
-        return Difference::Conflict(format!("one is {}, the other {}", normal_syntax(file_a), normal_syntax(file_b)));
+        return Difference::Conflict(format!(
+            "one is {}, the other {}",
+            normal_syntax(file_a),
+            normal_syntax(file_b)
+        ));
     }
     let missing = |x: Definition<'_>, y: Definition<'_>| match (x, y) {
         (Definition::Message(x), Definition::Message(y)) => first_missing(x, y, name),
@@ -332,17 +418,25 @@ fn normal_syntax(file: &FileDescriptorProto) -> &str {
 }
 
 /// The first element of `other` that `message` lacks or has otherwise.
-pub(super) fn first_missing(message: &DescriptorProto, other: &DescriptorProto, name: &str) -> Option<String> {
-    let fields: HashMap<i32, &FieldDescriptorProto> = message.field.iter().map(|field| (field.number(), field)).collect();
+pub(super) fn first_missing(
+    message: &DescriptorProto,
+    other: &DescriptorProto,
+    name: &str,
+) -> Option<String> {
+    let fields: HashMap<i32, &FieldDescriptorProto> =
+        message.field.iter().map(|field| (field.number(), field)).collect();
     for field in &other.field {
         let path = format!("{name}.{}", field.name());
         match fields.get(&field.number()).copied() {
             Some(mine) if shape(mine, message) == shape(field, other) => {}
-            Some(mine) => return Some(format!("field {path} = {} against {}", field.number(), mine.name())),
+            Some(mine) => {
+                return Some(format!("field {path} = {} against {}", field.number(), mine.name()));
+            }
             None => return Some(format!("field {path} = {} is missing", field.number())),
         }
     }
-    let types: HashMap<&str, &DescriptorProto> = message.nested_type.iter().map(|nested| (nested.name(), nested)).collect();
+    let types: HashMap<&str, &DescriptorProto> =
+        message.nested_type.iter().map(|nested| (nested.name(), nested)).collect();
     for nested in &other.nested_type {
         let path = format!("{name}.{}", nested.name());
         match types.get(nested.name()).copied() {
@@ -354,7 +448,8 @@ pub(super) fn first_missing(message: &DescriptorProto, other: &DescriptorProto, 
             None => return Some(format!("message {path} is missing")),
         }
     }
-    let enums: HashMap<&str, &EnumDescriptorProto> = message.enum_type.iter().map(|nested| (nested.name(), nested)).collect();
+    let enums: HashMap<&str, &EnumDescriptorProto> =
+        message.enum_type.iter().map(|nested| (nested.name(), nested)).collect();
     for enumeration in &other.enum_type {
         let path = format!("{name}.{}", enumeration.name());
         match enums.get(enumeration.name()).copied() {
@@ -369,8 +464,13 @@ pub(super) fn first_missing(message: &DescriptorProto, other: &DescriptorProto, 
     None
 }
 
-pub(super) fn first_missing_value(enumeration: &EnumDescriptorProto, other: &EnumDescriptorProto, name: &str) -> Option<String> {
-    let values: HashSet<(&str, i32)> = enumeration.value.iter().map(|value| (value.name(), value.number())).collect();
+pub(super) fn first_missing_value(
+    enumeration: &EnumDescriptorProto,
+    other: &EnumDescriptorProto,
+    name: &str,
+) -> Option<String> {
+    let values: HashSet<(&str, i32)> =
+        enumeration.value.iter().map(|value| (value.name(), value.number())).collect();
     other
         .value
         .iter()
@@ -378,14 +478,26 @@ pub(super) fn first_missing_value(enumeration: &EnumDescriptorProto, other: &Enu
         .map(|v| format!("value {name}.{} = {} is missing", v.name(), v.number()))
 }
 
-/// All of a field that generated code depends on. Options that no output reads, and json_name, which compilers fill in, are left out.
-fn shape<'a>(field: &'a FieldDescriptorProto, message: &'a DescriptorProto) -> impl PartialEq + use<'a> {
-    let oneof = field.oneof_index.and_then(|at| usize::try_from(at).ok()).and_then(|at| message.oneof_decl.get(at));
+/// All of a field that generated code depends on. Options that no output reads, and json_name,
+/// which compilers fill in, are left out.
+fn shape<'a>(
+    field: &'a FieldDescriptorProto,
+    message: &'a DescriptorProto,
+) -> impl PartialEq + use<'a> {
+    let oneof = field
+        .oneof_index
+        .and_then(|at| usize::try_from(at).ok())
+        .and_then(|at| message.oneof_decl.get(at));
     let packed = field.options.as_ref().and_then(|options| options.packed);
     let kind = if field.r#type() == Type::Group { Type::Message } else { field.r#type() };
     (
         (field.name(), field.label(), kind, field.type_name.as_deref()),
-        (field.default_value.as_deref(), oneof.map(|o| o.name().to_owned()), field.proto3_optional(), packed),
+        (
+            field.default_value.as_deref(),
+            oneof.map(|o| o.name().to_owned()),
+            field.proto3_optional(),
+            packed,
+        ),
     )
 }
 
@@ -401,10 +513,16 @@ fn collect(sources: &[Source], chosen: &BTreeMap<String, usize>) -> Vec<ModelFil
         for (file_at, keep) in by_file {
             let (proto, raw) = &source.files[file_at];
             let mut proto = FileDescriptorProto::clone(proto);
-            Locations::retain(&mut proto, |at| keep.contains(&(true, at)), |at| keep.contains(&(false, at)));
+            Locations::retain(
+                &mut proto,
+                |at| keep.contains(&(true, at)),
+                |at| keep.contains(&(false, at)),
+            );
             files.push(ModelFile { proto, raw: raw.clone() });
         }
     }
-    files.sort_by(|a, b| (a.proto.package(), a.proto.name()).cmp(&(b.proto.package(), b.proto.name())));
+    files.sort_by(|a, b| {
+        (a.proto.package(), a.proto.name()).cmp(&(b.proto.package(), b.proto.name()))
+    });
     files
 }

@@ -1,7 +1,9 @@
-//! The language-neutral form of everything that is emitted: files of types, and contracts that point into them.
+//! The language-neutral form of everything that is emitted: files of types, and contracts that
+//! point into them.
 //!
-//! It is where schemas of different contracts meet, so it is where they can disagree; every disagreement is collected before anything is
-//! lowered. It knows no target language: `lower/` decides names. How files are merged is told in [`merge`].
+//! It is where schemas of different contracts meet, so it is where they can disagree; every
+//! disagreement is collected before anything is lowered. It knows no target language: `lower/`
+//! decides names. How files are merged is told in [`merge`].
 
 pub(crate) mod clients;
 pub(crate) mod comments;
@@ -35,16 +37,19 @@ pub(crate) struct Model {
     pub(crate) files: Vec<ModelFile>,
     /// Sorted by queue.
     pub(crate) contracts: Vec<QueueContract>,
-    /// Whether a client is emitted. Without contracts it is the untyped one; who asks for types alone gets none.
+    /// Whether a client is emitted. Without contracts it is the untyped one; who asks for types
+    /// alone gets none.
     pub(crate) has_client: bool,
 }
 
 /// One .proto file's part of the schema.
 #[derive(Debug, Clone)]
 pub(crate) struct ModelFile {
-    /// The types to emit, with their source locations: the file without what nothing reaches and without what another file defines.
+    /// The types to emit, with their source locations: the file without what nothing reaches and
+    /// without what another file defines.
     pub(crate) proto: FileDescriptorProto,
-    /// The whole file's FileDescriptorProto as it was compiled, custom options included; what languages with runtime reflection embed.
+    /// The whole file's FileDescriptorProto as it was compiled, custom options included; what
+    /// languages with runtime reflection embed.
     pub(crate) raw: Bytes,
 }
 
@@ -116,8 +121,11 @@ fn check_queue_names(sorted: &[&ContractSource], diagnostics: &mut Diagnostics) 
         }
         if let Some(other) = seen.insert(&contract.queue, contract.version) {
             diagnostics.push(
-                Diagnostic::error(format!("queue {} has two contracts, version {other} and version {}", contract.queue, contract.version))
-                    .help("a queue has one active contract; name each queue once"),
+                Diagnostic::error(format!(
+                    "queue {} has two contracts, version {other} and version {}",
+                    contract.queue, contract.version
+                ))
+                .help("a queue has one active contract; name each queue once"),
             );
         }
     }

@@ -1,4 +1,5 @@
-//! Which field of `google/protobuf/descriptor.proto` holds what: for work on a descriptor's bytes, where custom options survive.
+//! Which field of `google/protobuf/descriptor.proto` holds what: for work on a descriptor's bytes,
+//! where custom options survive.
 
 use qwerq_contracts::editions::Options;
 
@@ -69,7 +70,9 @@ impl Part {
 /// The options that descriptor.proto declares, beside `features`.
 fn declared(options: Options) -> &'static [u32] {
     match options {
-        Options::File => &[1, 8, 9, 10, 11, 16, 17, 18, 20, 23, 27, 31, 36, 37, 39, 40, 41, 44, 45, 999],
+        Options::File => {
+            &[1, 8, 9, 10, 11, 16, 17, 18, 20, 23, 27, 31, 36, 37, 39, 40, 41, 44, 45, 999]
+        }
         Options::Message => &[1, 2, 3, 7, 11, 999],
         Options::Field => &[1, 2, 3, 5, 6, 10, 15, 16, 17, 19, 20, 22, 999],
         Options::Oneof => &[999],

@@ -1,5 +1,6 @@
-//! Options that are for the source only: descriptor.proto marks them `retention = RETENTION_SOURCE`, and protoc-gen-go leaves them out of the
-//! descriptor that code carries. Works on wire bytes, because custom options are nowhere declared and must survive.
+//! Options that are for the source only: descriptor.proto marks them
+//! `retention = RETENTION_SOURCE`, and protoc-gen-go leaves them out of the descriptor that code
+//! carries. Works on wire bytes, because custom options are nowhere declared and must survive.
 
 use prost::encoding::{WireType, encode_key, encode_varint};
 use qwerq_contracts::editions::{Feature, Options};
@@ -53,13 +54,17 @@ mod tests {
             out.extend_from_slice(content);
             out
         };
-        // Of a message an extension range, 100 to 200, with a declaration, a verification and a custom option.
-        let range = |options: &[u8]| inside(4, &inside(5, &[&[0x08, 100, 0x10, 200, 1][..], &inside(3, options)].concat()));
+        // Of a message an extension range, 100 to 200, with a declaration, a verification and a
+        // custom option.
+        let range = |options: &[u8]| {
+            inside(4, &inside(5, &[&[0x08, 100, 0x10, 200, 1][..], &inside(3, options)].concat()))
+        };
         let custom = inside(50_000, b"kept");
         let declared = range(&[inside(2, &[0x08, 100]), vec![0x18, 0], custom.clone()].concat());
         assert_eq!(strip(&declared), range(&custom));
         // Of a file's features the naming style, beside field presence.
-        let file = |features: &[u8]| [inside(1, b"a.proto"), inside(8, &inside(50, features))].concat();
+        let file =
+            |features: &[u8]| [inside(1, b"a.proto"), inside(8, &inside(50, features))].concat();
         assert_eq!(strip(&file(&[0x08, 1, 0x38, 1, 0x40, 2])), file(&[0x08, 1]));
         assert_eq!(strip(&[0x22, 9]), [0x22, 9]);
     }

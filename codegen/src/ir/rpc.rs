@@ -1,5 +1,6 @@
-//! Which contracts are the rpcs of a service, as `schema register --service` makes them: recognised by queue and types, since a contract
-//! itself does not say. Wrong guesses are harmless: a group is a shorter way to members that exist anyway.
+//! Which contracts are the rpcs of a service, as `schema register --service` makes them: recognised
+//! by queue and types, since a contract itself does not say. Wrong guesses are harmless: a group is
+//! a shorter way to members that exist anyway.
 
 use heck::ToSnakeCase;
 use prost::Message;
@@ -30,13 +31,17 @@ pub(crate) struct Rpc {
 }
 
 impl Rpc {
-    /// The rpc that the contract is: one with the same request and reply, whose name is the end of the queue's.
+    /// The rpc that the contract is: one with the same request and reply, whose name is the end of
+    /// the queue's.
     pub(crate) fn of(contract: &ContractSource) -> Option<Rpc> {
         let reply = contract.reply_type.as_ref()?;
         let (group, method) = contract.queue.rsplit_once('.')?;
         let set = ServiceFiles::decode(contract.descriptor_set.clone()).ok()?;
-        let same = |type_name: &str, full_name: &str| type_name.trim_start_matches('.') == full_name.trim_start_matches('.');
-        let mut methods = set.file.iter().flat_map(|file| &file.service).flat_map(|service| &service.method);
+        let same = |type_name: &str, full_name: &str| {
+            type_name.trim_start_matches('.') == full_name.trim_start_matches('.')
+        };
+        let mut methods =
+            set.file.iter().flat_map(|file| &file.service).flat_map(|service| &service.method);
         let known = methods.any(|rpc| {
             rpc.name().to_snake_case() == method
                 && same(rpc.input_type(), &contract.message_type)

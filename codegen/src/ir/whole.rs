@@ -1,12 +1,15 @@
-//! Whole files, for languages whose output embeds each file's descriptor: there a type cannot be left out of its file.
+//! Whole files, for languages whose output embeds each file's descriptor: there a type cannot be
+//! left out of its file.
 //!
-//! They are the files that the merged schema takes types from, and whatever those refer to. An import that only brings options is not
-//! followed, unless these are predefined rules, which protovalidate looks up at run time. Where contracts hold different texts of a file,
-//! the one counts that `merge` chose the types from.
+//! They are the files that the merged schema takes types from, and whatever those refer to. An
+//! import that only brings options is not followed, unless these are predefined rules, which
+//! protovalidate looks up at run time. Where contracts hold different texts of a file, the one
+//! counts that `merge` chose the types from.
 //!
-//! [`super::linked`] has whole files as well, by other rules, which is why they are two: there every import is followed, since the
-//! runtime looks it up, one name may stand for files of several packages, and descriptors are left as they are; here a name is one file in
-//! all of a program, imports for options stay away, editions are lowered, and options for the source are cut out.
+//! [`super::linked`] has whole files as well, by other rules, which is why they are two: there
+//! every import is followed, since the runtime looks it up, one name may stand for files of several
+//! packages, and descriptors are left as they are; here a name is one file in all of a program,
+//! imports for options stay away, editions are lowered, and options for the source are cut out.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -30,8 +33,8 @@ const SOURCE_CODE_INFO: u32 = 9;
 pub(crate) struct WholeFile {
     /// Editions are lowered to the words of proto3.
     pub(crate) proto: FileDescriptorProto,
-    /// As it was compiled, custom options included, without source locations and options for the source; fields in the order of their
-    /// numbers.
+    /// As it was compiled, custom options included, without source locations and options for the
+    /// source; fields in the order of their numbers.
     pub(crate) descriptor: Vec<u8>,
     /// It is written in an edition.
     pub(crate) edition: bool,
@@ -42,7 +45,11 @@ pub(crate) struct WholeFile {
 }
 
 /// The files, sorted by name. What contradicts itself goes to `diagnostics`.
-pub(crate) fn files(request: &Request, schema: &Model, diagnostics: &mut Diagnostics) -> Vec<WholeFile> {
+pub(crate) fn files(
+    request: &Request,
+    schema: &Model,
+    diagnostics: &mut Diagnostics,
+) -> Vec<WholeFile> {
     let known = candidates(request);
     let mut files: BTreeMap<String, WholeFile> = BTreeMap::new();
     for (name, raws) in chosen(schema, diagnostics) {
@@ -50,18 +57,23 @@ pub(crate) fn files(request: &Request, schema: &Model, diagnostics: &mut Diagnos
     }
     let mut defines: HashMap<String, &str> = HashMap::new();
     // Where several files define a type, the one counts that it was chosen from.
-    let (chosen, others): (Vec<_>, Vec<_>) = known.iter().partition(|(name, _)| files.contains_key(*name));
+    let (chosen, others): (Vec<_>, Vec<_>) =
+        known.iter().partition(|(name, _)| files.contains_key(*name));
     for (name, (file, _)) in chosen.into_iter().chain(others) {
         for_each_type(file, |full_name| {
             defines.entry(full_name).or_insert(name);
         });
     }
     // A queue may carry a well-known type, whose file the schema does not have.
-    let carried = schema
-        .contracts
-        .iter()
-        .flat_map(|contract| std::iter::once(&contract.message_type).chain(&contract.reply_type).chain(&contract.result_type));
-    for name in carried.filter_map(|full_name| defines.get(full_name.as_str())).map(|name| (*name).to_owned()) {
+    let carried = schema.contracts.iter().flat_map(|contract| {
+        std::iter::once(&contract.message_type)
+            .chain(&contract.reply_type)
+            .chain(&contract.result_type)
+    });
+    for name in carried
+        .filter_map(|full_name| defines.get(full_name.as_str()))
+        .map(|name| (*name).to_owned())
+    {
         if !files.contains_key(&name)
             && let Some(file) = known.get(&name).and_then(|(_, raw)| read(raw, diagnostics))
         {
@@ -73,10 +85,16 @@ pub(crate) fn files(request: &Request, schema: &Model, diagnostics: &mut Diagnos
         let mut open: Vec<String> = files.keys().cloned().collect();
         while let Some(name) = open.pop() {
             let file = &files[&name].proto;
-            let rules: Vec<String> = file.dependency.iter().filter(|import| is_for_rules && rule_files.contains(import)).cloned().collect();
+            let rules: Vec<String> = file
+                .dependency
+                .iter()
+                .filter(|import| is_for_rules && rule_files.contains(import))
+                .cloned()
+                .collect();
             for needed in needs(file, &defines).into_iter().chain(rules) {
                 if !files.contains_key(&needed)
-                    && let Some(file) = known.get(&needed).and_then(|(_, raw)| read(raw, diagnostics))
+                    && let Some(file) =
+                        known.get(&needed).and_then(|(_, raw)| read(raw, diagnostics))
                 {
                     files.insert(needed.clone(), WholeFile { is_for_rules, ..file });
                     open.push(needed);
@@ -91,31 +109,46 @@ pub(crate) fn files(request: &Request, schema: &Model, diagnostics: &mut Diagnos
 fn rule_files(known: &BTreeMap<String, (FileDescriptorProto, Bytes)>) -> BTreeSet<&String> {
     fn extends_rules(extensions: &[FieldDescriptorProto], messages: &[DescriptorProto]) -> bool {
         extensions.iter().any(|extension| extension.extendee().starts_with(".buf.validate."))
-            || messages.iter().any(|message| extends_rules(&message.extension, &message.nested_type))
+            || messages
+                .iter()
+                .any(|message| extends_rules(&message.extension, &message.nested_type))
     }
-    let mut found: BTreeSet<_> =
-        known.iter().filter(|(_, (file, _))| extends_rules(&file.extension, &file.message_type)).map(|(name, _)| name).collect();
+    let mut found: BTreeSet<_> = known
+        .iter()
+        .filter(|(_, (file, _))| extends_rules(&file.extension, &file.message_type))
+        .map(|(name, _)| name)
+        .collect();
     let mut open: Vec<&String> = found.iter().copied().collect();
     while let Some(rules) = open.pop() {
-        let passers = known.iter().filter(|(_, (file, _))| public_imports(file).any(|import| import == rules));
+        let passers = known
+            .iter()
+            .filter(|(_, (file, _))| public_imports(file).any(|import| import == rules));
         open.extend(passers.map(|(name, _)| name).filter(|name| found.insert(*name)));
     }
     found
 }
 
 fn public_imports(file: &FileDescriptorProto) -> impl Iterator<Item = &String> {
-    file.public_dependency.iter().filter_map(|at| usize::try_from(*at).ok()).filter_map(|at| file.dependency.get(at))
+    file.public_dependency
+        .iter()
+        .filter_map(|at| usize::try_from(*at).ok())
+        .filter_map(|at| file.dependency.get(at))
 }
 
-/// Every file of every source, the first of a name; what does not decode was reported when the schema was resolved.
+/// Every file of every source, the first of a name; what does not decode was reported when the
+/// schema was resolved.
 fn candidates(request: &Request) -> BTreeMap<String, (FileDescriptorProto, Bytes)> {
     let mut contracts: Vec<_> = request.contracts.iter().collect();
     contracts.sort_by(|a, b| a.queue.cmp(&b.queue));
-    let sets = contracts.iter().map(|contract| &contract.descriptor_set).chain(request.types.as_ref().map(|types| &types.descriptor_set));
+    let sets = contracts
+        .iter()
+        .map(|contract| &contract.descriptor_set)
+        .chain(request.types.as_ref().map(|types| &types.descriptor_set));
     let mut known = BTreeMap::new();
     for raw in sets.filter_map(|set| RawFiles::decode(set.clone()).ok()).flat_map(|set| set.file) {
         // Most contracts hold files that others have brought already.
-        let is_known = FileName::decode(raw.clone()).is_ok_and(|file| known.contains_key(&file.name));
+        let is_known =
+            FileName::decode(raw.clone()).is_ok_and(|file| known.contains_key(&file.name));
         if !is_known && let Ok(file) = FileDescriptorProto::decode(raw.clone()) {
             known.insert(file.name().to_owned(), (file, raw));
         }
@@ -135,9 +168,11 @@ fn chosen(schema: &Model, diagnostics: &mut Diagnostics) -> BTreeMap<String, Vec
     for (name, raws) in &chosen {
         if raws.len() > 1 {
             diagnostics.push(
-                Diagnostic::error("contracts hold different texts of this file, and types of both are in use")
-                    .at(name.clone(), None)
-                    .help("register the contracts again from one text of the file"),
+                Diagnostic::error(
+                    "contracts hold different texts of this file, and types of both are in use",
+                )
+                .at(name.clone(), None)
+                .help("register the contracts again from one text of the file"),
             );
         }
     }
@@ -146,10 +181,15 @@ fn chosen(schema: &Model, diagnostics: &mut Diagnostics) -> BTreeMap<String, Vec
 
 /// A file from its bytes, which were decoded before; what contradicts itself goes to `diagnostics`.
 pub(crate) fn read(raw: &Bytes, diagnostics: &mut Diagnostics) -> Option<WholeFile> {
-    let mut proto = FileDescriptorProto::decode(raw.clone()).expect("it decoded when the schema was resolved");
+    let mut proto =
+        FileDescriptorProto::decode(raw.clone()).expect("it decoded when the schema was resolved");
     if proto.name().contains(printable::is_control) {
         let what = format!("{:?} cannot be a path in the output folder", proto.name());
-        diagnostics.push(Diagnostic::error(what).help("register the contract again with file names that have no control characters"));
+        diagnostics.push(
+            Diagnostic::error(what).help(
+                "register the contract again with file names that have no control characters",
+            ),
+        );
         return None;
     }
     comments::clean(proto.source_code_info.as_mut());
@@ -158,13 +198,21 @@ pub(crate) fn read(raw: &Bytes, diagnostics: &mut Diagnostics) -> Option<WholeFi
         diagnostics.push(Diagnostic::error(what).at(proto.name(), None));
         return None;
     }
-    Some(WholeFile { descriptor: retention::strip(&without_locations(raw)), proto, edition, built_in, is_for_rules: false })
+    Some(WholeFile {
+        descriptor: retention::strip(&without_locations(raw)),
+        proto,
+        edition,
+        built_in,
+        is_for_rules: false,
+    })
 }
 
 /// The files of all types that `file` refers to, and its public imports.
 fn needs(file: &FileDescriptorProto, defines: &HashMap<String, &str>) -> BTreeSet<String> {
     let mut needed = BTreeSet::new();
-    for_each_reference_of(file, |name| needed.extend(defines.get(name.trim_start_matches('.')).map(|file| (*file).to_owned())));
+    for_each_reference_of(file, |name| {
+        needed.extend(defines.get(name.trim_start_matches('.')).map(|file| (*file).to_owned()))
+    });
     needed.extend(public_imports(file).cloned());
     needed
 }
@@ -224,15 +272,18 @@ pub(crate) fn for_each_type(file: &FileDescriptorProto, mut each: impl FnMut(Str
     }
 }
 
-/// The file without `source_code_info`, its fields in the order of their numbers, as every protobuf library writes them.
+/// The file without `source_code_info`, its fields in the order of their numbers, as every protobuf
+/// library writes them.
 fn without_locations(raw: &[u8]) -> Vec<u8> {
     let mut fields: Vec<(u32, &[u8])> = Vec::new();
     let mut rest = raw;
     while !rest.is_empty() {
         let before = rest;
-        let (number, wire_type) = prost::encoding::decode_key(&mut rest).expect("the file was decoded before");
+        let (number, wire_type) =
+            prost::encoding::decode_key(&mut rest).expect("the file was decoded before");
         let context = prost::encoding::DecodeContext::default();
-        prost::encoding::skip_field(wire_type, number, &mut rest, context).expect("the file was decoded before");
+        prost::encoding::skip_field(wire_type, number, &mut rest, context)
+            .expect("the file was decoded before");
         fields.push((number, &before[..before.len() - rest.len()]));
     }
     fields.retain(|(number, _)| *number != SOURCE_CODE_INFO);

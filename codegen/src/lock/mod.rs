@@ -1,8 +1,10 @@
-//! `qwerq.lock` and its descriptor file: the contracts that an output was made from, committed beside the code.
+//! `qwerq.lock` and its descriptor file: the contracts that an output was made from, committed
+//! beside the code.
 //!
-//! The lock is sorted TOML with one `[[contract]]` a queue; the descriptors of all contracts are one FileDescriptorSet, each file once, source
-//! info kept because doc comments come from there (docs/adr/0012). Declared groups are comments, which older versions skip.
-//! Nothing here knows where contracts come from or what is made of them.
+//! The lock is sorted TOML with one `[[contract]]` a queue; the descriptors of all contracts are
+//! one FileDescriptorSet, each file once, source info kept because doc comments come from there
+//! (docs/adr/0012). Declared groups are comments, which older versions skip. Nothing here knows
+//! where contracts come from or what is made of them.
 
 use std::{
     collections::BTreeMap,
@@ -44,12 +46,14 @@ pub struct Lock {
     pub groups: DeclaredGroups,
 }
 
-/// The declared groups by their source. A run without a broker keeps those of the broker, and takes the others from qwerq.toml.
+/// The declared groups by their source. A run without a broker keeps those of the broker, and takes
+/// the others from qwerq.toml.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct DeclaredGroups {
     /// Each `[[queue.group]]`.
     pub of_config: Groups,
-    /// The groups of a broker's queues with `--groups declared`. They count where qwerq.toml declares none for the queue.
+    /// The groups of a broker's queues with `--groups declared`. They count where qwerq.toml
+    /// declares none for the queue.
     pub of_broker: Groups,
 }
 
@@ -63,7 +67,10 @@ impl DeclaredGroups {
     /// Reads the lines of a lock. `qwerq-macros` reads them too.
     fn read(text: &str) -> DeclaredGroups {
         let mut groups = DeclaredGroups::default();
-        for (group, queue) in text.lines().filter_map(|line| line.trim().strip_prefix("# group ")?.split_once(" of queue ")) {
+        for (group, queue) in text
+            .lines()
+            .filter_map(|line| line.trim().strip_prefix("# group ")?.split_once(" of queue "))
+        {
             let (source, queue) = match queue.strip_suffix(OF_BROKER) {
                 Some(queue) => (&mut groups.of_broker, queue),
                 None => (&mut groups.of_config, queue),
@@ -77,7 +84,9 @@ impl DeclaredGroups {
         let mut lines = String::new();
         for (queue, groups) in self.all() {
             let source = if self.of_config.contains_key(&queue) { "" } else { OF_BROKER };
-            lines.extend(groups.iter().map(|group| format!("# group {group} of queue {queue}{source}\n")));
+            lines.extend(
+                groups.iter().map(|group| format!("# group {group} of queue {queue}{source}\n")),
+            );
         }
         lines
     }
@@ -150,15 +159,21 @@ impl Lock {
         Lock { contracts, ..Lock::default() }
     }
 
-    /// Remembers what the members of an output are called; `out` is its folder as qwerq.toml names it.
+    /// Remembers what the members of an output are called; `out` is its folder as qwerq.toml names
+    /// it.
     pub fn remember(&mut self, out: &str, members: &[Member]) {
         let unusual = members.iter().filter(|member| !member.is_plain);
-        self.members.extend(unusual.map(|member| ((out.to_owned(), member.queue.clone()), member.name.clone())));
+        self.members.extend(
+            unusual.map(|member| ((out.to_owned(), member.queue.clone()), member.name.clone())),
+        );
     }
 
     /// What it remembers of the members of outputs: queue and name. `of` picks the outputs.
     pub fn members(&self, of: impl Fn(&str) -> bool) -> impl Iterator<Item = (String, String)> {
-        self.members.iter().filter(move |((out, _), _)| of(out)).map(|((_, queue), name)| (queue.clone(), name.clone()))
+        self.members
+            .iter()
+            .filter(move |((out, _), _)| of(out))
+            .map(|((_, queue), name)| (queue.clone(), name.clone()))
     }
 
     /// The contracts, sorted by queue.
@@ -170,44 +185,64 @@ impl Lock {
     /// Reads the lock of a folder; `None`: there is none.
     ///
     /// # Errors
-    /// When there is one that is damaged: edited by hand, half merged, or beside another descriptor file than its own.
+    /// When there is one that is damaged: edited by hand, half merged, or beside another descriptor
+    /// file than its own.
     pub fn read(folder: &Path) -> Result<Option<Lock>, LockError> {
         let path = folder.join(LOCK);
         let Some(bytes) = read(&path)? else { return Ok(None) };
         let broken = |what: String| LockError::Broken { path: path.clone(), what };
         let text = String::from_utf8(bytes).map_err(|_| broken("is not UTF-8".to_owned()))?;
-        let (members, groups) = (text.lines().filter_map(member).collect(), DeclaredGroups::read(&text));
+        let (members, groups) =
+            (text.lines().filter_map(member).collect(), DeclaredGroups::read(&text));
         let text: Text = toml::from_str(&text).map_err(|error: toml::de::Error| {
             // Its first line says where; the others quote the file.
-            broken(format!("{}: {}", error.to_string().lines().next().unwrap_or_default(), error.message()))
+            broken(format!(
+                "{}: {}",
+                error.to_string().lines().next().unwrap_or_default(),
+                error.message()
+            ))
         })?;
         if text.format != FORMAT {
             return Err(broken(format!(
-                "has format {}, and this version reads {FORMAT}: use the same version of qwer-q everywhere",
+                "has format {}, and this version reads {FORMAT}: use the same version of qwer-q \
+                 everywhere",
                 text.format
             )));
         }
         if text.descriptors.file != DESCRIPTORS {
-            return Err(broken(format!("names the descriptor file {:?} instead of {DESCRIPTORS:?}", text.descriptors.file)));
+            return Err(broken(format!(
+                "names the descriptor file {:?} instead of {DESCRIPTORS:?}",
+                text.descriptors.file
+            )));
         }
-        let descriptors = read(&folder.join(DESCRIPTORS))?
-            .ok_or_else(|| broken(format!("{DESCRIPTORS} is missing beside it; both files are committed together")))?;
+        let descriptors = read(&folder.join(DESCRIPTORS))?.ok_or_else(|| {
+            broken(format!("{DESCRIPTORS} is missing beside it; both files are committed together"))
+        })?;
         if hex::encode(Sha256::digest(&descriptors)) != text.descriptors.sha256 {
-            return Err(broken(format!("{DESCRIPTORS} is not the one that it was written with; both files are committed together")));
+            return Err(broken(format!(
+                "{DESCRIPTORS} is not the one that it was written with; both files are committed \
+                 together"
+            )));
         }
-        let files = Files::split(&descriptors).ok_or_else(|| broken(format!("{DESCRIPTORS} is not a FileDescriptorSet")))?;
-        let contracts = text.contract.into_iter().map(|contract| files.contract(contract).map_err(&broken));
+        let files = Files::split(&descriptors)
+            .ok_or_else(|| broken(format!("{DESCRIPTORS} is not a FileDescriptorSet")))?;
+        let contracts =
+            text.contract.into_iter().map(|contract| files.contract(contract).map_err(&broken));
         Ok(Some(Lock { members, groups, ..Lock::new(contracts.collect::<Result<_, _>>()?) }))
     }
 
-    /// What there is of an earlier run. A lock that is damaged, as a merge may leave it, has no contracts, but still says what members are called.
+    /// What there is of an earlier run. A lock that is damaged, as a merge may leave it, has no
+    /// contracts, but still says what members are called.
     #[must_use]
     pub fn of_earlier_run(folder: &Path) -> Lock {
         if let Ok(lock) = Lock::read(folder) {
             return lock.unwrap_or_default();
         }
         let text = fs::read(folder.join(LOCK)).unwrap_or_default();
-        Lock { members: String::from_utf8_lossy(&text).lines().filter_map(member).collect(), ..Lock::default() }
+        Lock {
+            members: String::from_utf8_lossy(&text).lines().filter_map(member).collect(),
+            ..Lock::default()
+        }
     }
 
     /// Writes both files where they differ; gives the names of those that were written.
@@ -240,7 +275,11 @@ impl Lock {
                 Some(there) if is_same(name, &there, &fresh) => {}
                 Some(_) if name == DESCRIPTORS => stale.push(Stale::Changed(path, String::new())),
                 Some(there) => {
-                    let diff = difference(&saved_text::plain(&there), name, &String::from_utf8_lossy(&fresh));
+                    let diff = difference(
+                        &saved_text::plain(&there),
+                        name,
+                        &String::from_utf8_lossy(&fresh),
+                    );
                     stale.push(Stale::Changed(path, diff));
                 }
             }
@@ -251,7 +290,8 @@ impl Lock {
     /// Both files: name and bytes, the lock first.
     fn files(&self) -> [(&'static str, Vec<u8>); 2] {
         let mut files = Files::default();
-        let names: Vec<Vec<String>> = self.contracts.iter().map(|contract| files.add(&contract.descriptor_set)).collect();
+        let names: Vec<Vec<String>> =
+            self.contracts.iter().map(|contract| files.add(&contract.descriptor_set)).collect();
         let descriptors = files.set.encode_to_vec();
         let text = self.text(&names, &hex::encode(Sha256::digest(&descriptors)));
         [(LOCK, text.into_bytes()), (DESCRIPTORS, descriptors)]
@@ -259,39 +299,46 @@ impl Lock {
 
     fn text(&self, files: &[Vec<String>], sha256: &str) -> String {
         let mut text = format!(
-            "# {}: the contracts that the generated code was made from.\n# Commit it together with {DESCRIPTORS}; do not edit it.\n\
-             format = {FORMAT}\nruntime = {}\n\n[descriptors]\nfile = {}\nsha256 = {}\n",
+            "# {}: the contracts that the generated code was made from.\n# Commit it together \
+             with {DESCRIPTORS}; do not edit it.\nformat = {FORMAT}\nruntime = {}\n\n\
+             [descriptors]\nfile = {}\nsha256 = {}\n",
             crate::output::MARK,
             quoted(&crate::range_since(crate::LOCK_RUNTIME_SINCE)),
             quoted(DESCRIPTORS),
             quoted(sha256),
         );
         for (contract, files) in self.contracts.iter().zip(files) {
-            let mut line = |key: &str, value: String| writeln!(text, "{key} = {value}").expect("a String takes everything");
+            let mut line = |key: &str, value: String| {
+                writeln!(text, "{key} = {value}").expect("a String takes everything")
+            };
             line("\n[[contract]]\nqueue", quoted(&contract.queue));
             line("version", contract.version.to_string());
             line("message_type", quoted(&contract.message_type));
             if let Some(reply_type) = &contract.reply_type {
                 line("reply_type", quoted(reply_type));
             }
-            // A key and no comment: an older version must refuse a contract whose fingerprint it cannot compute.
+            // A key and no comment: an older version must refuse a contract whose fingerprint it
+            // cannot compute.
             if let Some(result_type) = &contract.result_type {
                 line("result_type", quoted(result_type));
             }
             line("fingerprint", quoted(&hex::encode(contract.fingerprint)));
-            let names: String = files.iter().map(|name| format!("    {},\n", quoted(name))).collect();
+            let names: String =
+                files.iter().map(|name| format!("    {},\n", quoted(name))).collect();
             line("files", format!("[\n{names}]"));
         }
         // The rest is comments, because older versions refuse keys that they do not know.
         let groups = self.groups.lines();
         if !groups.is_empty() {
-            write!(text, "\n# The declared consumer groups:\n{groups}").expect("a String takes everything");
+            write!(text, "\n# The declared consumer groups:\n{groups}")
+                .expect("a String takes everything");
         }
         if !self.members.is_empty() {
             text.push_str("\n# Members keep the names that they had before other queues came:\n");
         }
         for ((out, queue), name) in &self.members {
-            writeln!(text, "{} in {out}", members::line(queue, name)).expect("a String takes everything");
+            writeln!(text, "{} in {out}", members::line(queue, name))
+                .expect("a String takes everything");
         }
         text
     }
@@ -308,8 +355,8 @@ impl Files {
         Some(files)
     }
 
-    /// Adds the files of one contract; gives the names by which the lock calls them, in their order. Bytes that do not decode, which no
-    /// registry gives out, are no file.
+    /// Adds the files of one contract; gives the names by which the lock calls them, in their
+    /// order. Bytes that do not decode, which no registry gives out, are no file.
     fn add(&mut self, descriptor_set: &Bytes) -> Vec<String> {
         let set = RawFiles::decode(descriptor_set.clone()).unwrap_or_default();
         set.file.into_iter().map(|file| self.key_of(file)).collect()
@@ -324,7 +371,8 @@ impl Files {
         key
     }
 
-    /// The file's name; two contracts may hold different texts of one file, and the second of them is `name~2`.
+    /// The file's name; two contracts may hold different texts of one file, and the second of them
+    /// is `name~2`.
     fn free_key(&self, name: &str) -> String {
         let numbered = (2..).map(|number| format!("{name}~{number}"));
         let mut candidates = std::iter::once(name.to_owned()).chain(numbered);
@@ -338,11 +386,13 @@ impl Files {
 
     fn contract(&self, locked: LockedContract) -> Result<ContractSource, String> {
         let of = |what: String| format!("queue {}: {what}", locked.queue);
-        let fingerprint =
-            hex::FromHex::from_hex(&locked.fingerprint).map_err(|_| of("its fingerprint is not 64 hexadecimal digits".to_owned()))?;
+        let fingerprint = hex::FromHex::from_hex(&locked.fingerprint)
+            .map_err(|_| of("its fingerprint is not 64 hexadecimal digits".to_owned()))?;
         let file = |name: &String| {
             let found = self.keys.iter().position(|key| key == name);
-            found.map(|at| self.set.file[at].clone()).ok_or_else(|| of(format!("{DESCRIPTORS} has no file {name:?}")))
+            found
+                .map(|at| self.set.file[at].clone())
+                .ok_or_else(|| of(format!("{DESCRIPTORS} has no file {name:?}")))
         };
         let set = RawFiles { file: locked.files.iter().map(file).collect::<Result<_, _>>()? };
         Ok(ContractSource {

@@ -23,7 +23,8 @@ fn contract(queue: &str, files: &[Bytes]) -> ContractSource {
 }
 
 fn lock() -> Lock {
-    let (money, old, new) = (file("money.proto", "a"), file("order.proto", "a"), file("order.proto", "b"));
+    let (money, old, new) =
+        (file("money.proto", "a"), file("order.proto", "a"), file("order.proto", "b"));
     Lock::new(vec![contract("pricing", &[money.clone(), new]), contract("orders", &[money, old])])
 }
 
@@ -50,7 +51,10 @@ fn the_lock_is_sorted_text_and_shared_files_are_stored_once() {
     let (orders, pricing) = (text.find("queue = \"orders\""), text.find("queue = \"pricing\""));
     assert!(orders.is_some() && orders < pricing, "{text}");
     assert!(text.contains("files = [\n    \"money.proto\",\n    \"order.proto\",\n]\n"), "{text}");
-    assert!(text.contains("files = [\n    \"money.proto\",\n    \"order.proto~2\",\n]\n"), "{text}");
+    assert!(
+        text.contains("files = [\n    \"money.proto\",\n    \"order.proto~2\",\n]\n"),
+        "{text}"
+    );
     let descriptors = fs::read(folder.path().join(DESCRIPTORS)).expect("is there");
     assert_eq!(RawFiles::decode(&*descriptors).expect("a set").file.len(), 3);
 }
@@ -59,7 +63,10 @@ fn the_lock_is_sorted_text_and_shared_files_are_stored_once() {
 fn without_a_lock_there_is_none() {
     let folder = tempfile::tempdir().expect("a temporary directory");
     assert!(Lock::read(folder.path()).expect("reads").is_none());
-    assert_eq!(lock().check(folder.path()).expect("reads"), [Stale::Missing(LOCK.into()), Stale::Missing(DESCRIPTORS.into())]);
+    assert_eq!(
+        lock().check(folder.path()).expect("reads"),
+        [Stale::Missing(LOCK.into()), Stale::Missing(DESCRIPTORS.into())]
+    );
 }
 
 #[test]
@@ -67,10 +74,22 @@ fn a_damaged_lock_is_refused_with_its_reason() {
     let edits: [(&str, &str, &str); 6] = [
         ("format = 1", "format = 9", "has format 9, and this version reads 1"),
         ("version = 3", "<<<<<<< HEAD", "TOML parse error at line "),
-        ("fingerprint = \"a5", "fingerprint = \"zz", "queue orders: its fingerprint is not 64 hexadecimal digits"),
-        ("\"money.proto\"", "\"monney.proto\"", "queue orders: qwerq.descriptors.binpb has no file \"monney.proto\""),
+        (
+            "fingerprint = \"a5",
+            "fingerprint = \"zz",
+            "queue orders: its fingerprint is not 64 hexadecimal digits",
+        ),
+        (
+            "\"money.proto\"",
+            "\"monney.proto\"",
+            "queue orders: qwerq.descriptors.binpb has no file \"monney.proto\"",
+        ),
         ("sha256 = \"", "sha256 = \"0", "is not the one that it was written with"),
-        ("file = \"qwerq.", "file = \"other.", "names the descriptor file \"other.descriptors.binpb\""),
+        (
+            "file = \"qwerq.",
+            "file = \"other.",
+            "names the descriptor file \"other.descriptors.binpb\"",
+        ),
     ];
     for (from, to, expected) in edits {
         let folder = written();

@@ -1,7 +1,8 @@
 //! Emitted files: written to a folder so that only what changed is touched, or compared with it.
 //!
-//! A manifest lists what we wrote, so that files which are no longer emitted go and nothing else does. Every emitted file says so in its
-//! first line; a file without that mark is never overwritten or removed.
+//! A manifest lists what we wrote, so that files which are no longer emitted go and nothing else
+//! does. Every emitted file says so in its first line; a file without that mark is never
+//! overwritten or removed.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -14,10 +15,12 @@ use similar::TextDiff;
 use crate::members::{self, Member};
 use crate::saved_text;
 
-/// The name of the manifest in the output folder: the names of members, and one path a line, sorted.
+/// The name of the manifest in the output folder: the names of members, and one path a line,
+/// sorted.
 pub const MANIFEST: &str = ".qwerq-gen";
 
-/// The file in the output folder that marks the output as generated, so that GitHub and GitLab fold it in reviews.
+/// The file in the output folder that marks the output as generated, so that GitHub and GitLab fold
+/// it in reviews.
 const ATTRIBUTES: &str = ".gitattributes";
 
 /// What it says of each file.
@@ -48,10 +51,12 @@ pub struct Output {
     pub registered: Registered,
 }
 
-/// What Go's protobuf library takes once in a program. One with two outputs that have something of it in common panics when it starts.
+/// What Go's protobuf library takes once in a program. One with two outputs that have something of
+/// it in common panics when it starts.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Registered {
-    /// .proto files, and the Go package of each as [`GoOptions::files`](crate::contract::GoOptions::files) says it.
+    /// .proto files, and the Go package of each as
+    /// [`GoOptions::files`](crate::contract::GoOptions::files) says it.
     pub files: BTreeMap<String, String>,
     /// Full names of types.
     pub types: BTreeSet<String>,
@@ -73,7 +78,8 @@ pub struct Written {
 pub enum Stale {
     /// A file is not there.
     Missing(PathBuf),
-    /// A file has another text; a unified diff from what is there to what would be, empty for one that is no text.
+    /// A file has another text; a unified diff from what is there to what would be, empty for one
+    /// that is no text.
     Changed(PathBuf, String),
     /// An earlier run wrote a file that is no longer emitted.
     Leftover(PathBuf),
@@ -84,7 +90,9 @@ impl std::fmt::Display for Stale {
         match self {
             Stale::Missing(path) => write!(f, "{}: missing", path.display()),
             Stale::Changed(path, diff) if diff.is_empty() => write!(f, "{}: stale", path.display()),
-            Stale::Changed(path, diff) => write!(f, "{}: stale\n{}", path.display(), diff.trim_end()),
+            Stale::Changed(path, diff) => {
+                write!(f, "{}: stale\n{}", path.display(), diff.trim_end())
+            }
             Stale::Leftover(path) => write!(f, "{}: no longer emitted", path.display()),
         }
     }
@@ -110,7 +118,8 @@ pub enum OutputError {
 }
 
 impl Output {
-    /// Writes what changed into `folder` and removes what an earlier run wrote and this one does not emit.
+    /// Writes what changed into `folder` and removes what an earlier run wrote and this one does
+    /// not emit.
     ///
     /// # Errors
     /// [`OutputError`]; a foreign file is found before anything is written.
@@ -120,7 +129,9 @@ impl Output {
         for file in &self.files {
             match read(&folder.join(&file.path))? {
                 Some(text) if text == file.text => result.unchanged += 1,
-                Some(text) if !is_ours(&text) => return Err(OutputError::Foreign { path: folder.join(&file.path) }),
+                Some(text) if !is_ours(&text) => {
+                    return Err(OutputError::Foreign { path: folder.join(&file.path) });
+                }
                 _ => pending.push(file),
             }
         }
@@ -130,7 +141,8 @@ impl Output {
         }
         for path in self.leftovers(folder)? {
             let full = folder.join(&path);
-            fs::remove_file(&full).map_err(|error| OutputError::Io { path: full.clone(), error })?;
+            fs::remove_file(&full)
+                .map_err(|error| OutputError::Io { path: full.clone(), error })?;
             remove_empty_folders(folder, &full);
             result.removed.push(path);
         }
@@ -143,17 +155,22 @@ impl Output {
         Ok(result)
     }
 
-    /// Names each file, because the folder may have files of the user too. It keeps lines that the user has added, and leaves a file
-    /// without the mark alone. [`Output::check`] ignores the file, so the output of an earlier release is not stale without it.
+    /// Names each file, because the folder may have files of the user too. It keeps lines that the
+    /// user has added, and leaves a file without the mark alone. [`Output::check`] ignores the
+    /// file, so the output of an earlier release is not stale without it.
     fn write_attributes(&self, folder: &Path) -> Result<(), OutputError> {
         let path = folder.join(ATTRIBUTES);
         let before = read(&path)?;
         if before.as_deref().is_some_and(|text| !is_ours(text)) {
             return Ok(());
         }
-        let names = std::iter::once(MANIFEST.to_owned()).chain(self.files.iter().map(|file| slashed(&file.path)));
+        let names = std::iter::once(MANIFEST.to_owned())
+            .chain(self.files.iter().map(|file| slashed(&file.path)));
         let ours = names.map(|name| format!("/{}{GENERATED}\n", pattern(&name)));
-        let added = before.iter().flat_map(|text| text.lines().skip(1)).filter(|line| !line.ends_with(GENERATED));
+        let added = before
+            .iter()
+            .flat_map(|text| text.lines().skip(1))
+            .filter(|line| !line.ends_with(GENERATED));
         let lines: String = ours.chain(added.map(|line| format!("{line}\n"))).collect();
         let text = format!("# {MARK}: reviews fold these files. Commit this file.\n{lines}");
         if before.as_ref() == Some(&text) { Ok(()) } else { put(&path, &text) }
@@ -168,9 +185,10 @@ impl Output {
         for file in &self.files {
             match read(&folder.join(&file.path))? {
                 None => stale.push(Stale::Missing(file.path.clone())),
-                Some(text) if text != file.text => {
-                    stale.push(Stale::Changed(file.path.clone(), difference(&text, &slashed(&file.path), &file.text)))
-                }
+                Some(text) if text != file.text => stale.push(Stale::Changed(
+                    file.path.clone(),
+                    difference(&text, &slashed(&file.path), &file.text),
+                )),
                 Some(_) => {}
             }
         }
@@ -182,7 +200,10 @@ impl Output {
         let mut paths: Vec<String> = self.files.iter().map(|file| slashed(&file.path)).collect();
         paths.sort();
         // The only place of the version: an upgrade changes no file that would else be the same.
-        let head = format!("# {MARK} {}: the files of this folder that it wrote. Commit this file.\n", env!("CARGO_PKG_VERSION"));
+        let head = format!(
+            "# {MARK} {}: the files of this folder that it wrote. Commit this file.\n",
+            env!("CARGO_PKG_VERSION")
+        );
         let members = self.members.iter().map(|member| members::line(&member.queue, &member.name));
         head + &members.chain(paths).map(|line| format!("{line}\n")).collect::<String>()
     }
@@ -192,10 +213,14 @@ impl Output {
         let manifest = read(&folder.join(MANIFEST))?.unwrap_or_default();
         let emitted: BTreeSet<String> = self.files.iter().map(|file| slashed(&file.path)).collect();
         let mut leftovers = Vec::new();
-        for line in manifest.lines().filter(|line| !line.starts_with('#') && !emitted.contains(*line)) {
+        for line in
+            manifest.lines().filter(|line| !line.starts_with('#') && !emitted.contains(*line))
+        {
             let path = PathBuf::from(line);
-            // A manifest is a text file that anybody can edit: it must not reach outside of the folder.
-            let inside = path.components().all(|part| matches!(part, Component::Normal(_))) && !line.is_empty();
+            // A manifest is a text file that anybody can edit: it must not reach outside of the
+            // folder.
+            let inside = path.components().all(|part| matches!(part, Component::Normal(_)))
+                && !line.is_empty();
             if inside && read(&folder.join(&path))?.is_some_and(|text| is_ours(&text)) {
                 leftovers.push(path);
             }
@@ -208,13 +233,25 @@ fn is_ours(text: &str) -> bool {
     text.lines().next().is_some_and(|line| line.contains(MARK))
 }
 
-/// A path as a pattern of Git. `?` stands for each byte that could have a meaning there, such as a blank or a bracket.
+/// A path as a pattern of Git. `?` stands for each byte that could have a meaning there, such as a
+/// blank or a bracket.
 fn pattern(path: &str) -> String {
-    path.bytes().map(|byte| if byte.is_ascii_alphanumeric() || b"_-./".contains(&byte) { char::from(byte) } else { '?' }).collect()
+    path.bytes()
+        .map(|byte| {
+            if byte.is_ascii_alphanumeric() || b"_-./".contains(&byte) {
+                char::from(byte)
+            } else {
+                '?'
+            }
+        })
+        .collect()
 }
 
 fn slashed(path: &Path) -> String {
-    path.components().map(|part| part.as_os_str().to_string_lossy().into_owned()).collect::<Vec<_>>().join("/")
+    path.components()
+        .map(|part| part.as_os_str().to_string_lossy().into_owned())
+        .collect::<Vec<_>>()
+        .join("/")
 }
 
 /// How the text of a file differs from what we would write.
@@ -222,14 +259,23 @@ pub(crate) fn difference(there: &str, path: &str, fresh: &str) -> String {
     if saved_text::is_utf16(there) {
         return "it is UTF-16, and compilers read UTF-8".to_owned();
     }
-    TextDiff::from_lines(there, fresh).unified_diff().context_radius(2).header(path, &format!("{path} (fresh)")).to_string()
+    TextDiff::from_lines(there, fresh)
+        .unified_diff()
+        .context_radius(2)
+        .header(path, &format!("{path} (fresh)"))
+        .to_string()
 }
 
-/// The text of a file as we write it; `None` when it is not there. What is no text reads as a foreign one.
+/// The text of a file as we write it; `None` when it is not there. What is no text reads as a
+/// foreign one.
 pub(crate) fn read(path: &Path) -> Result<Option<String>, OutputError> {
     match fs::read(path) {
         Ok(bytes) => Ok(Some(saved_text::plain(&bytes))),
-        Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => Ok(None),
+        Err(error)
+            if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) =>
+        {
+            Ok(None)
+        }
         Err(error) => Err(OutputError::Io { path: path.to_owned(), error }),
     }
 }

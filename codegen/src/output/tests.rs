@@ -3,7 +3,10 @@ use std::{fs, path::Path, time::SystemTime};
 use super::*;
 
 fn output(files: &[(&str, &str)]) -> Output {
-    let file = |(path, text): &(&str, &str)| OutputFile { path: path.into(), text: format!("// {MARK}\n{text}\n") };
+    let file = |(path, text): &(&str, &str)| OutputFile {
+        path: path.into(),
+        text: format!("// {MARK}\n{text}\n"),
+    };
     Output { files: files.iter().map(file).collect(), ..Output::default() }
 }
 
@@ -28,7 +31,10 @@ fn a_second_run_writes_nothing_and_keeps_modification_times() {
     let times = ["a/mod.rs", "mod.rs", MANIFEST].map(|name| age(&dir.path().join(name)));
     let second = output.write(dir.path()).expect("writes");
     assert_eq!(second, Written { unchanged: 2, ..Written::default() });
-    assert_eq!(times, ["a/mod.rs", "mod.rs", MANIFEST].map(|name| modified(&dir.path().join(name))));
+    assert_eq!(
+        times,
+        ["a/mod.rs", "mod.rs", MANIFEST].map(|name| modified(&dir.path().join(name)))
+    );
     assert_eq!(output.check(dir.path()).expect("readable"), []);
 }
 
@@ -45,12 +51,17 @@ fn only_what_changed_is_written() {
 #[test]
 fn stale_own_files_go_and_foreign_files_stay() {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    output(&[("old/deep/mod.rs", "old"), ("edited.rs", "x"), ("mod.rs", "root")]).write(dir.path()).expect("writes");
+    output(&[("old/deep/mod.rs", "old"), ("edited.rs", "x"), ("mod.rs", "root")])
+        .write(dir.path())
+        .expect("writes");
     fs::write(dir.path().join("mine.rs"), "fn mine() {}\n").expect("write");
     // Somebody took over a file that was ours.
     fs::write(dir.path().join("edited.rs"), "fn taken_over() {}\n").expect("write");
     let fresh = output(&[("mod.rs", "root")]);
-    assert_eq!(fresh.check(dir.path()).expect("readable"), [Stale::Leftover("old/deep/mod.rs".into())]);
+    assert_eq!(
+        fresh.check(dir.path()).expect("readable"),
+        [Stale::Leftover("old/deep/mod.rs".into())]
+    );
     let second = fresh.write(dir.path()).expect("writes");
     assert_eq!(second.removed, [PathBuf::from("old/deep/mod.rs")]);
     assert!(!dir.path().join("old").exists());
@@ -61,7 +72,8 @@ fn stale_own_files_go_and_foreign_files_stay() {
 fn a_foreign_file_is_never_overwritten() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     fs::write(dir.path().join("mod.rs"), "mod mine;\n").expect("write");
-    let error = output(&[("a.rs", "a"), ("mod.rs", "root")]).write(dir.path()).expect_err("refuses");
+    let error =
+        output(&[("a.rs", "a"), ("mod.rs", "root")]).write(dir.path()).expect_err("refuses");
     assert!(matches!(&error, OutputError::Foreign { path } if path.ends_with("mod.rs")), "{error}");
     assert!(!dir.path().join("a.rs").exists(), "nothing is written when something is refused");
 }
@@ -71,7 +83,11 @@ fn the_attributes_name_only_our_files_and_keep_what_the_user_has_written() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let path = dir.path().join(ATTRIBUTES);
     output(&[("gone.rs", "x")]).write(dir.path()).expect("writes");
-    fs::write(&path, (fs::read_to_string(&path).expect("written") + "*.png binary\n").replace('\n', "\r\n")).expect("write");
+    fs::write(
+        &path,
+        (fs::read_to_string(&path).expect("written") + "*.png binary\n").replace('\n', "\r\n"),
+    )
+    .expect("write");
     let fresh = output(&[("a b/[ä].rs", "a"), ("mod.rs", "root")]);
     fresh.write(dir.path()).expect("writes");
     insta::assert_snapshot!(fs::read_to_string(&path).expect("written"), @r"
@@ -92,7 +108,8 @@ fn a_manifest_does_not_reach_outside() {
     let (inside, outside) = (dir.path().join("out"), dir.path().join("outside.rs"));
     fs::create_dir(&inside).expect("mkdir");
     fs::write(&outside, format!("// {MARK}\n")).expect("write");
-    fs::write(inside.join(MANIFEST), format!("../outside.rs\n{}\n", outside.display())).expect("write");
+    fs::write(inside.join(MANIFEST), format!("../outside.rs\n{}\n", outside.display()))
+        .expect("write");
     output(&[("mod.rs", "root")]).write(&inside).expect("writes");
     assert!(outside.exists());
 }

@@ -1,6 +1,8 @@
-//! Many .proto files to few requests: files that may stand in one program are compiled together, so that a plugin runs once on thousands.
+//! Many .proto files to few requests: files that may stand in one program are compiled together, so
+//! that a plugin runs once on thousands.
 //!
-//! Two files may not when they have one name and another text, or define one name twice. What a file needs comes with it.
+//! Two files may not when they have one name and another text, or define one name twice. What a
+//! file needs comes with it.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -26,7 +28,8 @@ struct ProtoFile {
     name: String,
     package: String,
     raw: Bytes,
-    /// Full names of all that stands beside each other in the package: types, services, extensions, and values of enums.
+    /// Full names of all that stands beside each other in the package: types, services, extensions,
+    /// and values of enums.
     symbols: Vec<String>,
 }
 
@@ -74,12 +77,20 @@ pub(crate) struct Compiler {
 impl Compiler {
     /// # Errors
     /// What the compiler says.
-    pub(crate) fn compile(&mut self, path: &Path, includes: &[PathBuf], label: String) -> Result<Root, CompileError> {
+    pub(crate) fn compile(
+        &mut self,
+        path: &Path,
+        includes: &[PathBuf],
+        label: String,
+    ) -> Result<Root, CompileError> {
         Ok(self.root(compile(path, includes)?, label))
     }
 
     /// Compiles files on all processors; what comes of them in their order.
-    pub(crate) fn compile_all(&mut self, files: &[(PathBuf, &[PathBuf], String)]) -> Vec<Result<Root, CompileError>> {
+    pub(crate) fn compile_all(
+        &mut self,
+        files: &[(PathBuf, &[PathBuf], String)],
+    ) -> Vec<Result<Root, CompileError>> {
         let next = AtomicUsize::new(0);
         // Short, since what waits in it holds copies of all imports.
         let (compiled, arriving) = mpsc::sync_channel(16);
@@ -87,13 +98,22 @@ impl Compiler {
             for _ in 0..std::thread::available_parallelism().map_or(1, usize::from) {
                 let (compiled, next) = (compiled.clone(), &next);
                 scope.spawn(move || {
-                    while let Some((at, (path, includes, _))) = Some(next.fetch_add(1, Relaxed)).and_then(|at| Some((at, files.get(at)?))) {
-                        compiled.send((at, compile(path, includes))).expect("the other end takes all");
+                    while let Some((at, (path, includes, _))) =
+                        Some(next.fetch_add(1, Relaxed)).and_then(|at| Some((at, files.get(at)?)))
+                    {
+                        compiled
+                            .send((at, compile(path, includes)))
+                            .expect("the other end takes all");
                     }
                 });
             }
             drop(compiled);
-            arriving.iter().map(|(at, compiled)| (at, compiled.map(|compiled| self.root(compiled, files[at].2.clone())))).collect()
+            arriving
+                .iter()
+                .map(|(at, compiled)| {
+                    (at, compiled.map(|compiled| self.root(compiled, files[at].2.clone())))
+                })
+                .collect()
         });
         roots.sort_by_key(|(at, _)| *at);
         roots.into_iter().map(|(_, root)| root).collect()
@@ -126,11 +146,22 @@ impl Compiler {
 fn symbols(file: &FileDescriptorProto) -> Vec<String> {
     let messages = file.message_type.iter().map(|message| message.name());
     let enums = file.enum_type.iter().map(|enumeration| enumeration.name());
-    let values = file.enum_type.iter().flat_map(|enumeration| enumeration.value.iter().map(|value| value.name()));
+    let values = file
+        .enum_type
+        .iter()
+        .flat_map(|enumeration| enumeration.value.iter().map(|value| value.name()));
     let services = file.service.iter().map(|service| service.name());
     let extensions = file.extension.iter().map(|extension| extension.name());
     let names = messages.chain(enums).chain(values).chain(services).chain(extensions);
-    names.map(|name| if file.package().is_empty() { name.to_owned() } else { format!("{}.{name}", file.package()) }).collect()
+    names
+        .map(|name| {
+            if file.package().is_empty() {
+                name.to_owned()
+            } else {
+                format!("{}.{name}", file.package())
+            }
+        })
+        .collect()
 }
 
 /// Files that may stand in one program.
@@ -167,8 +198,12 @@ impl<'a> Batch<'a> {
         root.files.iter().all(|file| match self.files.get(file.name.as_str()) {
             Some(known) => known.raw == file.raw,
             None => {
-                let is_new = |symbol: &String| !self.symbols.contains_key(symbol.as_str()) && !self.packages.contains(symbol.as_str());
-                file.symbols.iter().all(is_new) && outer(&file.package).all(|package| !self.symbols.contains_key(package))
+                let is_new = |symbol: &String| {
+                    !self.symbols.contains_key(symbol.as_str())
+                        && !self.packages.contains(symbol.as_str())
+                };
+                file.symbols.iter().all(is_new)
+                    && outer(&file.package).all(|package| !self.symbols.contains_key(package))
             }
         })
     }
@@ -177,7 +212,9 @@ impl<'a> Batch<'a> {
         for file in &root.files {
             if self.files.insert(&file.name, file).is_none() {
                 self.order.push(file);
-                self.symbols.extend(file.symbols.iter().map(|symbol| (symbol.as_str(), file.name.as_str())));
+                self.symbols.extend(
+                    file.symbols.iter().map(|symbol| (symbol.as_str(), file.name.as_str())),
+                );
                 self.packages.extend(outer(&file.package));
             }
         }

@@ -1,6 +1,8 @@
-"""Imports the modules that the standard input names, and prints of each what it has: its names, and a digest of its descriptor.
+"""Imports the modules that the standard input names, and prints of each what it has: its names, and
+a digest of its descriptor.
 
-The argument stands before each name: the package that the modules are in, with a dot behind."""
+The argument stands before each name: the package that the modules are in, with a dot behind.
+"""
 
 import hashlib
 import importlib
@@ -10,16 +12,30 @@ import sys
 from google.protobuf import descriptor_pb2
 
 # What the texts call the tools that they use; it says nothing about messages.
-TOOLS = {"_builder", "_descriptor", "_descriptor_pool", "_getattr", "_globals", "_runtime_version", "_sym_db", "_symbol_database", "_POOL", "_find_file"}
-
+TOOLS = {
+    "_builder",
+    "_descriptor",
+    "_descriptor_pool",
+    "_getattr",
+    "_globals",
+    "_runtime_version",
+    "_sym_db",
+    "_symbol_database",
+    "_POOL",
+    "_find_file",
+}
 
 
 def without_default_json_names(messages):
-    """protoc's code has a `json_name` that the text writes out, also where it is the usual one; descriptor sets do not tell the two apart."""
+    """protoc's code has a `json_name` that the text writes out, also where it is the usual one;
+    descriptor sets do not tell the two apart.
+    """
     for message in messages:
         for field in [*message.field, *message.extension]:
             first, *others = field.name.split("_")
-            if field.json_name == first + "".join(other[:1].upper() + other[1:] for other in others):
+            if field.json_name == first + "".join(
+                other[:1].upper() + other[1:] for other in others
+            ):
                 field.ClearField("json_name")
         without_default_json_names(message.nested_type)
 

@@ -1,5 +1,6 @@
-//! protoc-gen-es decides the text of TypeScript, tsc whether it compiles. Both are pinned in sdk-templates/typescript/runtime and installed
-//! there by `npm ci`; without them tests are skipped by name, in CI they fail.
+//! protoc-gen-es decides the text of TypeScript, tsc whether it compiles. Both are pinned in
+//! sdk-templates/typescript/runtime and installed there by `npm ci`; without them tests are skipped
+//! by name, in CI they fail.
 
 use std::{
     collections::BTreeMap,
@@ -30,13 +31,20 @@ pub(crate) fn node_modules() -> Option<PathBuf> {
     if modules.join("@bufbuild/protoc-gen-es").is_dir() {
         return Some(modules.canonicalize().expect("it is there"));
     }
-    qwerq_test_support::report::skipped(&format!("protoc-gen-es and tsc are not installed: run `npm ci` in {}", runtime.display()));
+    qwerq_test_support::report::skipped(&format!(
+        "protoc-gen-es and tsc are not installed: run `npm ci` in {}",
+        runtime.display()
+    ));
     None
 }
 
 /// The request for a folder's types without clients.
 pub(crate) fn request(options: &TypeScriptOptions, types: TypeSource) -> Request {
-    Request { language: Language::TypeScript(options.clone()), contracts: Vec::new(), types: Some(types) }
+    Request {
+        language: Language::TypeScript(options.clone()),
+        contracts: Vec::new(),
+        types: Some(types),
+    }
 }
 
 /// The output without the runtime, which is committed elsewhere.
@@ -51,7 +59,8 @@ pub(crate) fn emit(request: &Request) -> Output {
 pub(crate) enum Plugin {
     /// As npm has it: its time is quadratic in the size of a file.
     AsItIs,
-    /// With what it computes again and again computed once, by es_remembers.cjs; the response is the same, and a test holds it to that.
+    /// With what it computes again and again computed once, by es_remembers.cjs; the response is
+    /// the same, and a test holds it to that.
     Remembering,
 }
 
@@ -60,7 +69,9 @@ impl Plugin {
         let mut command = Command::new("node");
         command.arg("--max-old-space-size=8192");
         if let Plugin::Remembering = self {
-            command.arg("--require").arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/support/es_remembers.cjs"));
+            command
+                .arg("--require")
+                .arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/support/es_remembers.cjs"));
         }
         command.arg(modules.join("@bufbuild/protoc-gen-es/bin/protoc-gen-es"));
         command
@@ -75,15 +86,21 @@ impl Plugin {
         is_wanted: impl Fn(&str) -> bool,
     ) -> Vec<PluginFile> {
         let files = RawFiles::decode(types.descriptor_set.clone()).expect("a descriptor set").file;
-        let names = files.iter().map(|file| FileName::decode(file.clone()).expect("a file descriptor").name);
+        let names = files
+            .iter()
+            .map(|file| FileName::decode(file.clone()).expect("a file descriptor").name);
         let file_to_generate = names.filter(|name| is_wanted(name)).collect();
-        let parameter = format!("target=ts,import_extension=js,erasable_syntax={}", options.erasable_syntax);
-        plugin::run(self.command(modules), &PluginRequest { file_to_generate, parameter, proto_file: files })
+        let parameter =
+            format!("target=ts,import_extension=js,erasable_syntax={}", options.erasable_syntax);
+        plugin::run(
+            self.command(modules),
+            &PluginRequest { file_to_generate, parameter, proto_file: files },
+        )
     }
 }
 
-/// How many files there are, and those whose text is not the plugin's: the .proto file's name and the first line that differs. All
-/// files of the set but the well-known ones are compared.
+/// How many files there are, and those whose text is not the plugin's: the .proto file's name and
+/// the first line that differs. All files of the set but the well-known ones are compared.
 pub(crate) fn compare(
     modules: &Path,
     plugin: Plugin,
@@ -91,18 +108,32 @@ pub(crate) fn compare(
     types: &TypeSource,
     output: &Output,
 ) -> (usize, Vec<(String, String)>) {
-    let ours: BTreeMap<String, &str> =
-        output.files.iter().map(|file| (file.path.to_string_lossy().into_owned(), file.text.as_str())).collect();
+    let ours: BTreeMap<String, &str> = output
+        .files
+        .iter()
+        .map(|file| (file.path.to_string_lossy().into_owned(), file.text.as_str()))
+        .collect();
     let theirs = plugin.emit(modules, options, types, |name| ours.contains_key(&output_name(name)));
     assert_eq!(theirs.len(), ours.len(), "as many files");
     let differences = theirs.iter().filter_map(|file| {
         let mine = unquoted(ours[&file.name]);
         let (mine, theirs) = (body(&mine), body(&file.content));
-        let line =
-            mine.iter().zip(&theirs).position(|(a, b)| a != b).or((mine.len() != theirs.len()).then_some(mine.len().min(theirs.len())))?;
-        let get = |lines: &[&str]| lines.get(line).map_or_else(|| "the end".to_owned(), |line| (*line).to_owned());
-        let proto = format!("{}.proto", file.name.strip_suffix("_pb.ts").expect("the plugin's names end so"));
-        Some((proto, format!("line {line} of the body is\n  {}\ninstead of\n  {}", get(&mine), get(&theirs))))
+        let line = mine
+            .iter()
+            .zip(&theirs)
+            .position(|(a, b)| a != b)
+            .or((mine.len() != theirs.len()).then_some(mine.len().min(theirs.len())))?;
+        let get = |lines: &[&str]| {
+            lines.get(line).map_or_else(|| "the end".to_owned(), |line| (*line).to_owned())
+        };
+        let proto = format!(
+            "{}.proto",
+            file.name.strip_suffix("_pb.ts").expect("the plugin's names end so")
+        );
+        Some((
+            proto,
+            format!("line {line} of the body is\n  {}\ninstead of\n  {}", get(&mine), get(&theirs)),
+        ))
     });
     (theirs.len(), differences.collect())
 }
@@ -117,7 +148,8 @@ fn body(text: &str) -> Vec<&str> {
     text.lines().filter(|line| !line.starts_with("// @generated by ")).collect()
 }
 
-/// The text with the property names that are no identifiers written bare, as the plugin does although that does not compile.
+/// The text with the property names that are no identifiers written bare, as the plugin does
+/// although that does not compile.
 fn unquoted(text: &str) -> String {
     let line = |line: &str| {
         let quoted = line.trim_start().strip_prefix('"').and_then(|rest| rest.split_once('"'));
@@ -133,16 +165,31 @@ pub(crate) fn make_project(folder: &Path, modules: &Path) {
     fs::write(folder.join("package.json"), r#"{ "type": "module" }"#).expect("writable");
 }
 
-/// tsc on all of a folder, at its strictest and with these settings besides; what it says when it refuses.
+/// tsc on all of a folder, at its strictest and with these settings besides; what it says when it
+/// refuses.
 pub(crate) fn compile(modules: &Path, project: &Path, settings: &str) -> Result<(), String> {
-    fs::write(project.join("tsconfig.json"), format!("{{ \"compilerOptions\": {{ {STRICTEST}, {settings} }} }}")).expect("writable");
+    fs::write(
+        project.join("tsconfig.json"),
+        format!("{{ \"compilerOptions\": {{ {STRICTEST}, {settings} }} }}"),
+    )
+    .expect("writable");
     let mut tsc = Command::new("node");
-    tsc.arg("--max-old-space-size=12288").arg(modules.join("typescript/bin/tsc")).arg("--project").arg(project);
+    tsc.arg("--max-old-space-size=12288")
+        .arg(modules.join("typescript/bin/tsc"))
+        .arg("--project")
+        .arg(project);
     let output = tsc.output().expect("node runs");
-    if output.status.success() { Ok(()) } else { Err(String::from_utf8_lossy(&output.stdout).into_owned()) }
+    if output.status.success() {
+        Ok(())
+    } else {
+        Err(String::from_utf8_lossy(&output.stdout).into_owned())
+    }
 }
 
 /// The request for a golden case, with default options.
 pub(crate) fn case_request(case: &Path) -> Request {
-    Request { language: Language::TypeScript(TypeScriptOptions::default()), ..super::request(&case.join("in")) }
+    Request {
+        language: Language::TypeScript(TypeScriptOptions::default()),
+        ..super::request(&case.join("in"))
+    }
 }

@@ -1,4 +1,5 @@
-//! What the tests of whole outputs share: the golden cases, and a run from a folder to files in memory.
+//! What the tests of whole outputs share: the golden cases, and a run from a folder to files in
+//! memory.
 
 #![allow(dead_code, reason = "each of the two test targets uses a part of this module")]
 
@@ -26,7 +27,10 @@ use qwerq_contracts::{Answer, StoredFiles};
 /// The folders of tests/golden, sorted.
 pub(crate) fn cases() -> Vec<PathBuf> {
     let golden = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden");
-    let mut cases: Vec<PathBuf> = fs::read_dir(golden).expect("tests/golden").map(|entry| entry.expect("entry").path()).collect();
+    let mut cases: Vec<PathBuf> = fs::read_dir(golden)
+        .expect("tests/golden")
+        .map(|entry| entry.expect("entry").path())
+        .collect();
     cases.sort();
     cases
 }
@@ -39,13 +43,18 @@ pub(crate) fn request(folder: &Path) -> Request {
 /// What a folder asks for in that language.
 pub(crate) fn request_in(language: Language, folder: &Path) -> Request {
     let is_smoke_case = folder.ends_with("golden/shop/in") || folder.ends_with("go/in");
-    let mut folder = folder::read(folder, &[]).unwrap_or_else(|diagnostics| panic!("{diagnostics}"));
+    let mut folder =
+        folder::read(folder, &[]).unwrap_or_else(|diagnostics| panic!("{diagnostics}"));
     if is_smoke_case {
-        // `qwer-q gen` adds fingerprints, and tests/smoke compares its output with the same golden trees.
+        // `qwer-q gen` adds fingerprints, and tests/smoke compares its output with the same golden
+        // trees.
         for contract in &mut folder.contracts {
-            let files = StoredFiles::of_set(contract.descriptor_set.clone()).expect("the descriptors link");
-            let answer = Answer::either(contract.reply_type.as_deref(), contract.result_type.as_deref());
-            contract.fingerprint = files.fingerprint(&contract.message_type, answer).expect("the types exist");
+            let files =
+                StoredFiles::of_set(contract.descriptor_set.clone()).expect("the descriptors link");
+            let answer =
+                Answer::either(contract.reply_type.as_deref(), contract.result_type.as_deref());
+            contract.fingerprint =
+                files.fingerprint(&contract.message_type, answer).expect("the types exist");
         }
     }
     Request { language, contracts: folder.contracts, types: Some(folder.types) }

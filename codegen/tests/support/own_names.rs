@@ -1,6 +1,8 @@
-//! The names that generated code has of its own: whatever a schema calls its things, none of these may get in their way.
+//! The names that generated code has of its own: whatever a schema calls its things, none of these
+//! may get in their way.
 //!
-//! They are read from what is generated for a small schema, so that a template that gets a new name brings it into the tests.
+//! They are read from what is generated for a small schema, so that a template that gets a new name
+//! brings it into the tests.
 
 use std::{collections::BTreeSet, fs, path::Path};
 
@@ -27,7 +29,8 @@ extend Sample { optional int32 sample_extension = 100; }
 service SampleDesk { rpc SampleCall (Sample) returns (Sample); }
 ";
 
-const QUEUES: &str = "[[queue]]\nname = \"sample\"\nmessage = \"sample.Sample\"\n\n[[queue]]\nservice = \"sample.SampleDesk\"\n";
+const QUEUES: &str = "[[queue]]\nname = \"sample\"\nmessage = \"sample.Sample\"\n\n[[queue]]\n\
+    service = \"sample.SampleDesk\"\n";
 
 /// The names in the code of all languages, without the runtimes'.
 pub(crate) fn all() -> BTreeSet<String> {
@@ -37,7 +40,8 @@ pub(crate) fn all() -> BTreeSet<String> {
     let go = Language::Go(GoOptions::of("example.com/sample"));
     let mut names = BTreeSet::new();
     for language in [Language::Rust, Language::TypeScript(TypeScriptOptions::default()), go] {
-        let output = generate(&super::request_in(language, dir.path())).unwrap_or_else(|diagnostics| panic!("{diagnostics}"));
+        let output = generate(&super::request_in(language, dir.path()))
+            .unwrap_or_else(|diagnostics| panic!("{diagnostics}"));
         for file in output.files.iter().filter(|file| !file.path.starts_with(Path::new("qwerq"))) {
             names.extend(identifiers(&file.text));
         }
@@ -65,6 +69,9 @@ fn identifiers(text: &str) -> impl Iterator<Item = String> {
     }
     code.push_str(rest);
     let is_name = |word: &&str| word.starts_with(|c: char| c.is_ascii_alphabetic());
-    let words = code.split(|c: char| !c.is_ascii_alphanumeric() && c != '_').filter(is_name).map(str::to_owned);
+    let words = code
+        .split(|c: char| !c.is_ascii_alphanumeric() && c != '_')
+        .filter(is_name)
+        .map(str::to_owned);
     words.collect::<Vec<_>>().into_iter()
 }

@@ -1,4 +1,5 @@
-//! The plugins of protoc that decide what our text must be: how they are asked. Files stay raw bytes, so that custom options survive.
+//! The plugins of protoc that decide what our text must be: how they are asked. Files stay raw
+//! bytes, so that custom options survive.
 
 use std::{
     io::Write,
@@ -51,7 +52,8 @@ pub(crate) struct FileName {
 
 /// Runs a plugin on all files at once.
 pub(crate) fn run(mut plugin: Command, request: &PluginRequest) -> Vec<PluginFile> {
-    let mut child = plugin.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("the plugin starts");
+    let mut child =
+        plugin.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("the plugin starts");
     let mut stdin = child.stdin.take().expect("piped");
     let bytes = request.encode_to_vec();
     // A plugin that fails may not read to the end; what it says is looked at below.
@@ -59,7 +61,8 @@ pub(crate) fn run(mut plugin: Command, request: &PluginRequest) -> Vec<PluginFil
     let output = child.wait_with_output().expect("the plugin ends");
     writing.join().expect("written");
     assert!(output.status.success(), "{plugin:?} failed");
-    let response = PluginResponse::decode(output.stdout.as_slice()).expect("a CodeGeneratorResponse");
+    let response =
+        PluginResponse::decode(output.stdout.as_slice()).expect("a CodeGeneratorResponse");
     assert_eq!(response.error, "", "{plugin:?}");
     response.file
 }

@@ -1,11 +1,15 @@
-//! The short form of wire.proto's descriptor, which the TypeScript runtime carries: half as long when it is compressed.
+//! The short form of wire.proto's descriptor, which the TypeScript runtime carries: half as long
+//! when it is compressed.
 //!
-//! A line for each message, `Publish queueI itemsK*PublishItem atomicH`: its name and its fields. Behind a field's name stand its type (the
-//! letter with that place in the alphabet), its number unless it follows the one before, and a mark: `*` repeated, `?` optional, `%` a map from
-//! text to text. Then the name of its message, and `|ONEOF` if it is in one. There are no enums.
+//! A line for each message, `Publish queueI itemsK*PublishItem atomicH`: its name and its fields.
+//! Behind a field's name stand its type (the letter with that place in the alphabet), its number
+//! unless it follows the one before, and a mark: `*` repeated, `?` optional, `%` a map from text to
+//! text. Then the name of its message, and `|ONEOF` if it is in one. There are no enums.
 //! `sdk-templates/typescript/runtime/src/wire_file.ts` reads it.
 
-use prost_types::{DescriptorProto, FieldDescriptorProto, FileDescriptorProto, field_descriptor_proto::Label};
+use prost_types::{
+    DescriptorProto, FieldDescriptorProto, FileDescriptorProto, field_descriptor_proto::Label,
+};
 
 /// The short form.
 ///
@@ -20,7 +24,11 @@ fn message(message: &DescriptorProto) -> String {
     let mut text = message.name().to_owned();
     let mut before = 0;
     for field in &message.field {
-        text += &format!(" {}{}", field.name(), char::from(b'@' + u8::try_from(field.r#type.expect("a type")).expect("18 types")));
+        text += &format!(
+            " {}{}",
+            field.name(),
+            char::from(b'@' + u8::try_from(field.r#type.expect("a type")).expect("18 types"))
+        );
         if field.number() != before + 1 {
             text += &field.number().to_string();
         }
@@ -35,7 +43,10 @@ fn rest(message: &DescriptorProto, field: &FieldDescriptorProto) -> String {
     match field.oneof_index {
         _ if word.starts_with(&format!("{}.", message.name())) => "%".to_owned(),
         Some(_) if field.proto3_optional() => format!("?{word}"),
-        Some(oneof) => format!("{word}|{}", message.oneof_decl[usize::try_from(oneof).expect("an index")].name()),
+        Some(oneof) => format!(
+            "{word}|{}",
+            message.oneof_decl[usize::try_from(oneof).expect("an index")].name()
+        ),
         None if field.label() == Label::Repeated => format!("*{word}"),
         None => word.to_owned(),
     }

@@ -1,10 +1,12 @@
-//! A crate whose build.rs calls the compiler, as docs/codegen.md shows it: cargo builds it, leaves it alone, and says where a schema is wrong.
+//! A crate whose build.rs calls the compiler, as docs/codegen.md shows it: cargo builds it, leaves
+//! it alone, and says where a schema is wrong.
 
 use qwerq_test_support::cargo;
 
 use std::{fs, path::Path, process::Output, time::SystemTime};
 
-const ORDER: &str = "syntax = \"proto3\";\npackage shop.v1;\n\nmessage Order {\n  string id = 1;\n}\n";
+const ORDER: &str =
+    "syntax = \"proto3\";\npackage shop.v1;\n\nmessage Order {\n  string id = 1;\n}\n";
 
 /// What docs/codegen.md shows, in a `main`.
 const BUILD: &str = r#"use std::path::Path;
@@ -48,12 +50,21 @@ fn a_build_script_generates_what_its_crate_uses() {
     assert!(!said(&again).contains("Compiling"), "nothing has changed:\n{}", said(&again));
     assert_eq!(written(user), before);
 
-    fs::write(user.join("protos/order.proto"), ORDER.replace("string id = 1;", "string id = 1;\n  string note = 2;")).expect("write");
-    fs::write(user.join("src/main.rs"), MAIN.replace("..Default::default()", "note: String::new()")).expect("write");
+    fs::write(
+        user.join("protos/order.proto"),
+        ORDER.replace("string id = 1;", "string id = 1;\n  string note = 2;"),
+    )
+    .expect("write");
+    fs::write(
+        user.join("src/main.rs"),
+        MAIN.replace("..Default::default()", "note: String::new()"),
+    )
+    .expect("write");
     let changed = cargo_run(user);
     assert!(changed.status.success(), "a new field reaches the crate:\n{}", said(&changed));
 
-    fs::write(user.join("protos/order.proto"), ORDER.replace("string id", "strin id")).expect("write");
+    fs::write(user.join("protos/order.proto"), ORDER.replace("string id", "strin id"))
+        .expect("write");
     let refused = cargo_run(user);
     assert!(!refused.status.success());
     assert!(said(&refused).contains("\n  error: protos/order.proto:5:3: "), "{}", said(&refused));
@@ -63,17 +74,23 @@ fn make_crate(user: &Path) {
     let codegen = Path::new(env!("CARGO_MANIFEST_DIR"));
     let workspace = codegen.parent().expect("the crate is in the workspace");
     // The workspace's own lockfile, so that the versions are those that are downloaded already.
-    fs::copy(workspace.join("Cargo.lock"), user.join("Cargo.lock")).expect("the lockfile is committed");
+    fs::copy(workspace.join("Cargo.lock"), user.join("Cargo.lock"))
+        .expect("the lockfile is committed");
     let runtime = workspace.join("sdk-templates/rust/runtime");
     let manifest = format!(
-        "[package]\nname = \"build-script-user\"\nversion = \"0.1.0\"\nedition = \"2024\"\n\n[dependencies]\nqwerq = {{ path = {runtime:?} }}\n\n\
-         [build-dependencies]\nqwerq-codegen = {{ path = {codegen:?} }}\n\n[workspace]\n\n[profile.dev]\ndebug = false\n"
+        "[package]\nname = \"build-script-user\"\nversion = \"0.1.0\"\nedition = \"2024\"\n\n\
+         [dependencies]\nqwerq = {{ path = {runtime:?} }}\n\n[build-dependencies]\nqwerq-codegen \
+         = {{ path = {codegen:?} }}\n\n[workspace]\n\n[profile.dev]\ndebug = false\n"
     );
     fs::write(user.join("Cargo.toml"), manifest).expect("write");
     fs::write(user.join("build.rs"), BUILD).expect("write");
     fs::create_dir(user.join("protos")).expect("mkdir");
     fs::write(user.join("protos/order.proto"), ORDER).expect("write");
-    fs::write(user.join("protos/qwerq.toml"), "[[queue]]\nname = \"orders\"\nmessage = \"shop.v1.Order\"\n").expect("write");
+    fs::write(
+        user.join("protos/qwerq.toml"),
+        "[[queue]]\nname = \"orders\"\nmessage = \"shop.v1.Order\"\n",
+    )
+    .expect("write");
     fs::create_dir(user.join("src")).expect("mkdir");
     fs::write(user.join("src/main.rs"), MAIN).expect("write");
 }
@@ -81,11 +98,18 @@ fn make_crate(user: &Path) {
 /// When the emitted files were written.
 fn written(user: &Path) -> Vec<SystemTime> {
     let files = ["mod.rs", "clients.rs", "shop/v1/mod.rs", ".qwerq-gen"];
-    files.map(|file| fs::metadata(user.join("src/queues").join(file)).and_then(|file| file.modified()).expect(file)).to_vec()
+    files
+        .map(|file| {
+            fs::metadata(user.join("src/queues").join(file))
+                .and_then(|file| file.modified())
+                .expect(file)
+        })
+        .to_vec()
 }
 
 fn cargo_run(user: &Path) -> Output {
-    // No other test builds here. In a shared folder another test's cargo can make a dependency stale between two runs of this one.
+    // No other test builds here. In a shared folder another test's cargo can make a dependency
+    // stale between two runs of this one.
     let target = Path::new(env!("CARGO_TARGET_TMPDIR")).join("build-script");
     cargo::command()
         .args(["run", "--color", "never"])

@@ -1,4 +1,5 @@
-//! The golden trees compile as modules of somebody's crate that denies every lint, against the real runtime.
+//! The golden trees compile as modules of somebody's crate that denies every lint, against the real
+//! runtime.
 
 use qwerq_test_support::cargo;
 
@@ -70,17 +71,19 @@ fn golden_trees_compile_where_every_lint_is_denied() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     fs::create_dir(dir.path().join("src")).expect("mkdir");
     // The workspace's own lockfile and profile, so that its artifacts are used again.
-    fs::copy(workspace.join("Cargo.lock"), dir.path().join("Cargo.lock")).expect("the lockfile is committed");
+    fs::copy(workspace.join("Cargo.lock"), dir.path().join("Cargo.lock"))
+        .expect("the lockfile is committed");
     let runtime = workspace.join("sdk-templates/rust/runtime");
     let manifest = format!(
-        "[package]\nname = \"user\"\nversion = \"0.1.0\"\nedition = \"2024\"\n\n[dependencies]\nqwerq = {{ path = {runtime:?} }}\n\n\
-         [workspace]\n\n[profile.dev]\ndebug = false\n"
+        "[package]\nname = \"user\"\nversion = \"0.1.0\"\nedition = \"2024\"\n\n[dependencies]\n\
+         qwerq = {{ path = {runtime:?} }}\n\n[workspace]\n\n[profile.dev]\ndebug = false\n"
     );
     fs::write(dir.path().join("Cargo.toml"), manifest).expect("write");
     let mut lib = STRICT.to_owned();
     for case in cases() {
         let name = case.file_name().expect("a name").to_string_lossy().into_owned();
-        writeln!(lib, "#[path = {:?}]\nmod {name};", case.join("out/mod.rs")).expect("a string takes text");
+        writeln!(lib, "#[path = {:?}]\nmod {name};", case.join("out/mod.rs"))
+            .expect("a string takes text");
     }
     let words = tempfile::tempdir().expect("a temporary directory");
     crate::support::words::write(words.path());
@@ -88,11 +91,18 @@ fn golden_trees_compile_where_every_lint_is_denied() {
     lib.push_str("pub mod words;\n");
     // What `gen` writes before there is a contract.
     let untyped = Request { language: Language::Rust, contracts: Vec::new(), types: None };
-    generate(&untyped).expect("nothing is wrong").write(&dir.path().join("src/untyped")).expect("writable");
+    generate(&untyped)
+        .expect("nothing is wrong")
+        .write(&dir.path().join("src/untyped"))
+        .expect("writable");
     lib.push_str("pub mod untyped;\n");
     let names = ["billing", "1st", "type", "self", "a-b", "a.b", "A_B"].map(str::to_owned);
-    let groups = ["orders", "a-b", "a.b", "type", "self", "2fa", "groups"].map(|queue| (queue.to_owned(), names.clone().into())).into();
-    let grouped = generate_with_groups(&untyped, &KnownMembers::default(), &BTreeMap::new(), &groups).expect("nothing is wrong");
+    let groups = ["orders", "a-b", "a.b", "type", "self", "2fa", "groups"]
+        .map(|queue| (queue.to_owned(), names.clone().into()))
+        .into();
+    let grouped =
+        generate_with_groups(&untyped, &KnownMembers::default(), &BTreeMap::new(), &groups)
+            .expect("nothing is wrong");
     grouped.write(&dir.path().join("src/grouped")).expect("writable");
     lib.push_str("pub mod grouped;\n");
     lib.push_str(CONVERSATION);
@@ -106,7 +116,13 @@ fn golden_trees_compile_where_every_lint_is_denied() {
 
 fn cargo(dir: &Path, arguments: &[&str]) -> Output {
     let target = Path::new(env!("CARGO_TARGET_TMPDIR")).parent().expect("target/tmp is in target");
-    cargo::command().args(arguments).current_dir(dir).env("CARGO_TARGET_DIR", target).env_remove("RUSTFLAGS").output().expect("cargo runs")
+    cargo::command()
+        .args(arguments)
+        .current_dir(dir)
+        .env("CARGO_TARGET_DIR", target)
+        .env_remove("RUSTFLAGS")
+        .output()
+        .expect("cargo runs")
 }
 
 fn assert_passes(output: &Output) {

@@ -1,4 +1,5 @@
-//! The Go output against Go's own tools: protoc-gen-go decides what the text is, gofmt how it is laid out, `go vet` whether it compiles.
+//! The Go output against Go's own tools: protoc-gen-go decides what the text is, gofmt how it is
+//! laid out, `go vet` whether it compiles.
 
 use std::fs;
 
@@ -24,7 +25,12 @@ fn messages_have_the_text_of_protoc_gen_go() {
         compared += count;
         differences.extend(found.into_iter().map(|(file, what)| format!("{file}: {what}")));
     }
-    assert!(differences.is_empty(), "{} of {compared} files differ:\n{}", differences.len(), differences.join("\n"));
+    assert!(
+        differences.is_empty(),
+        "{} of {compared} files differ:\n{}",
+        differences.len(),
+        differences.join("\n")
+    );
     println!("{compared} files have the text of protoc-gen-go");
 }
 
@@ -44,7 +50,12 @@ fn gofmt_leaves_the_output_as_it_is_and_go_vet_finds_nothing() {
     }
     for folder in folders() {
         let dir = tree(&crate::support::request_in(language(), &folder));
-        assert_eq!(gen_go::run(dir.path(), "gofmt", &["-d", "."]).as_deref(), Ok(""), "{}", folder.display());
+        assert_eq!(
+            gen_go::run(dir.path(), "gofmt", &["-d", "."]).as_deref(),
+            Ok(""),
+            "{}",
+            folder.display()
+        );
         gen_go::run(dir.path(), "go", &["vet", "./..."]).expect("it compiles");
     }
 }
@@ -78,13 +89,18 @@ fn a_file_that_only_brings_options_is_not_emitted() {
         "syntax = \"proto3\"; package note; import \"google/protobuf/descriptor.proto\";
         extend google.protobuf.FieldOptions { string note = 50001; }",
     );
-    write("line.proto", "syntax = \"proto3\"; package shop.v1; message Line { string article = 1; } message Unused {}");
+    write(
+        "line.proto",
+        "syntax = \"proto3\"; package shop.v1; message Line { string article = 1; } message \
+         Unused {}",
+    );
     write(
         "order.proto",
         "syntax = \"proto3\"; package shop.v1; import \"note.proto\"; import \"line.proto\";
         message Order { string id = 1 [(note.note) = \"kept\"]; Line line = 2; }",
     );
-    let compiled = compile(&dir.path().join("order.proto"), &[dir.path().to_owned()]).expect("it compiles");
+    let compiled =
+        compile(&dir.path().join("order.proto"), &[dir.path().to_owned()]).expect("it compiles");
     let contract = ContractSource {
         queue: "orders".to_owned(),
         version: 3,
@@ -96,15 +112,30 @@ fn a_file_that_only_brings_options_is_not_emitted() {
     };
     let request = Request { language: language(), contracts: vec![contract], types: None };
     let output = generate(&request).unwrap_or_else(|diagnostics| panic!("{diagnostics}"));
-    let messages: Vec<String> =
-        output.files.iter().map(|file| file.path.display().to_string()).filter(|path| path.ends_with(".pb.go")).collect();
+    let messages: Vec<String> = output
+        .files
+        .iter()
+        .map(|file| file.path.display().to_string())
+        .filter(|path| path.ends_with(".pb.go"))
+        .collect();
     // A file is whole: its other types come with it.
     assert_eq!(messages, ["shop/v1/line.pb.go", "shop/v1/order.pb.go"]);
-    let order = &output.files.iter().find(|file| file.path.ends_with("order.pb.go")).expect("just listed").text;
+    let order = &output
+        .files
+        .iter()
+        .find(|file| file.path.ends_with("order.pb.go"))
+        .expect("just listed")
+        .text;
     assert!(order.contains("kept") && !order.contains("_ \""), "{order}");
-    let clients = &output.files.iter().find(|file| file.path.ends_with("queues.go")).expect("the clients").text;
+    let clients = &output
+        .files
+        .iter()
+        .find(|file| file.path.ends_with("queues.go"))
+        .expect("the clients")
+        .text;
     assert!(
-        clients.contains("// Contracts: orders v3.\n") && clients.contains(&format!("Fingerprint: \"{}\"", "07".repeat(32))),
+        clients.contains("// Contracts: orders v3.\n")
+            && clients.contains(&format!("Fingerprint: \"{}\"", "07".repeat(32))),
         "{clients}"
     );
     if !go::is_missing() {

@@ -1,6 +1,8 @@
-//! Tests that run other tools on generated code, or compare our compiler with theirs: cargo, Go, tsc, Python and protoc.
+//! Tests that run other tools on generated code, or compare our compiler with theirs: cargo, Go,
+//! tsc, Python and protoc.
 //!
-//! Plain `cargo test` leaves this target out. `cargo xtask test gen --full` installs the tools and runs it.
+//! Plain `cargo test` leaves this target out. `cargo xtask test gen --full` installs the tools and
+//! runs it.
 
 mod build_script;
 mod compile;

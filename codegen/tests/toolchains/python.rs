@@ -1,4 +1,5 @@
-//! The Python output matches protoc's modules, passes mypy and pyright, and runs with every supported version of protobuf.
+//! The Python output matches protoc's modules, passes mypy and pyright, and runs with every
+//! supported version of protobuf.
 
 use std::{fs, path::Path, process::Command};
 
@@ -33,7 +34,8 @@ fn modules_have_the_names_and_descriptors_of_protocs() {
         if protos.is_empty() || folder.ends_with("nasty/in") {
             continue;
         }
-        let (ours, theirs) = (tempfile::tempdir().expect("a folder"), tempfile::tempdir().expect("a folder"));
+        let (ours, theirs) =
+            (tempfile::tempdir().expect("a folder"), tempfile::tempdir().expect("a folder"));
         let output = emit(&folder);
         python::write(&output, ours.path());
         python::protoc(&python, std::slice::from_ref(&folder), &protos, theirs.path());
@@ -52,7 +54,8 @@ fn modules_have_the_names_and_descriptors_of_protocs() {
 fn packages(project: &Path) {
     let words = tempfile::tempdir().expect("a temporary directory");
     crate::support::words::write(words.path());
-    let named = folders().into_iter().enumerate().map(|(at, folder)| (format!("package{at}"), folder));
+    let named =
+        folders().into_iter().enumerate().map(|(at, folder)| (format!("package{at}"), folder));
     for (name, folder) in named.chain([("words".to_owned(), words.path().to_owned())]) {
         let request = crate::support::request_in(Language::Python(Runtime::Package), &folder);
         let output = generate(&request).unwrap_or_else(|diagnostics| panic!("{diagnostics}"));
@@ -65,7 +68,11 @@ fn packages(project: &Path) {
 
 #[test]
 fn mypy_and_pyright_accept_the_types_in_strict_mode() {
-    let (Some(python), Some(pyright)) = (qwerq_test_support::report::python_with_protoc(), python::pyright()) else { return };
+    let (Some(python), Some(pyright)) =
+        (qwerq_test_support::report::python_with_protoc(), python::pyright())
+    else {
+        return;
+    };
     let project = tempfile::tempdir().expect("a temporary directory");
     packages(project.path());
     python::check_types(&python, &pyright, project.path()).unwrap_or_else(|said| panic!("{said}"));
@@ -74,7 +81,8 @@ fn mypy_and_pyright_accept_the_types_in_strict_mode() {
 /// A program in a folder that has outputs; what it prints.
 fn program(python: &Path, folder: &Path, text: &str) -> String {
     fs::write(folder.join("program.py"), text).expect("writable");
-    python::run(Command::new(python).arg("program.py").current_dir(folder)).unwrap_or_else(|said| panic!("{said}"))
+    python::run(Command::new(python).arg("program.py").current_dir(folder))
+        .unwrap_or_else(|said| panic!("{said}"))
 }
 
 #[test]
@@ -88,15 +96,16 @@ fn programs_run_with_the_oldest_and_the_newest_protobuf() {
         let said = program(
             &python,
             folder.path(),
-            "from queues.shop.v1.order_pb2 import Order\n\
-             order = Order(customer_id='c-1')\n\
-             print(Order.FromString(order.SerializeToString()) == order, Order.DESCRIPTOR.full_name, Order.__module__)\n",
+            "from queues.shop.v1.order_pb2 import Order\norder = Order(customer_id='c-1')\n\
+             print(Order.FromString(order.SerializeToString()) == order, \
+             Order.DESCRIPTOR.full_name, Order.__module__)\n",
         );
         assert_eq!(said, "True shop.v1.Order queues.shop.v1.order_pb2\n", "{}", python.display());
     }
 }
 
-/// Two services that have generated from one contract at different times, in one program; and one that others have generated for by protoc.
+/// Two services that have generated from one contract at different times, in one program; and one
+/// that others have generated for by protoc.
 #[test]
 fn outputs_with_different_versions_of_a_contract_work_in_one_program() {
     let Some(pythons) = python::with_each_protobuf() else { return };
@@ -110,7 +119,10 @@ fn outputs_with_different_versions_of_a_contract_work_in_one_program() {
         );
         fs::write(protos.join("order.proto"), text).expect("writable");
         let types = Request { contracts: Vec::new(), ..request(&protos) };
-        generate(&types).expect("it generates").write(&folder.path().join(package)).expect("writable");
+        generate(&types)
+            .expect("it generates")
+            .write(&folder.path().join(package))
+            .expect("writable");
     };
     output("first", "");
     output("newer", "string note = 3;");
@@ -119,22 +131,21 @@ fn outputs_with_different_versions_of_a_contract_work_in_one_program() {
         let said = program(
             &python,
             folder.path(),
-            "import datetime\n\
-             from google.protobuf.timestamp_pb2 import Timestamp\n\
-             from first import order_pb2 as first\n\
-             from newer import order_pb2 as newer\n\
-             from same import order_pb2 as same\n\
-             print(first.Order is same.Order, first.Order is newer.Order)\n\
-             order = newer.Order(id='o-1', note='n', at=datetime.datetime.fromtimestamp(7, datetime.timezone.utc))\n\
-             read = first.Order.FromString(order.SerializeToString())\n\
-             print(read.id, read.at == Timestamp(seconds=7), newer.Order.FromString(read.SerializeToString()).note)\n",
+            "import datetime\nfrom google.protobuf.timestamp_pb2 import Timestamp\nfrom first \
+             import order_pb2 as first\nfrom newer import order_pb2 as newer\nfrom same import \
+             order_pb2 as same\nprint(first.Order is same.Order, first.Order is newer.Order)\n\
+             order = newer.Order(id='o-1', note='n', at=datetime.datetime.fromtimestamp(7, \
+             datetime.timezone.utc))\nread = first.Order.FromString(order.SerializeToString())\n\
+             print(read.id, read.at == Timestamp(seconds=7), \
+             newer.Order.FromString(read.SerializeToString()).note)\n",
         );
         assert_eq!(said, "True False\no-1 True n\n", "{}", python.display());
         // The newer one has all that the others need.
         let said = program(
             &python,
             folder.path(),
-            "import newer.order_pb2, first.order_pb2\nprint(newer.order_pb2.Order is first.order_pb2.Order)\n",
+            "import newer.order_pb2, first.order_pb2\nprint(newer.order_pb2.Order is \
+             first.order_pb2.Order)\n",
         );
         assert_eq!(said, "True\n", "{}", python.display());
     }
@@ -144,17 +155,20 @@ fn outputs_with_different_versions_of_a_contract_work_in_one_program() {
 #[test]
 fn words_of_all_languages_can_be_imported() {
     let Some(python) = qwerq_test_support::report::python_with_protoc() else { return };
-    let (words, folder) = (tempfile::tempdir().expect("a folder"), tempfile::tempdir().expect("a folder"));
+    let (words, folder) =
+        (tempfile::tempdir().expect("a folder"), tempfile::tempdir().expect("a folder"));
     crate::support::words::write(words.path());
     let output = emit(words.path());
     python::write(&output, folder.path());
-    let imports: String = python::modules(&output).iter().map(|module| format!("import queues.{module}\n")).collect();
+    let imports: String =
+        python::modules(&output).iter().map(|module| format!("import queues.{module}\n")).collect();
     let said = program(
         &python,
         folder.path(),
         &format!(
             "{imports}from queues.words.messages_pb2 import class_\n\
-             print(class_.DESCRIPTOR.full_name, queues.CLASS.queue, hasattr(queues.Queues, 'connect'))\n"
+             print(class_.DESCRIPTOR.full_name, queues.CLASS.queue, hasattr(queues.Queues, \
+             'connect'))\n"
         ),
     );
     assert_eq!(said, "words.messages.class class True\n");

@@ -1,6 +1,8 @@
-//! What both sides share: the code that `qwer-q gen` made from the contracts, and where the broker is.
+//! What both sides share: the code that `qwer-q gen` made from the contracts, and where the broker
+//! is.
 //!
-//! Made by, with a broker that has the contracts (see README.md): `qwer-q gen --lang rust --out src/queues`.
+//! Made by, with a broker that has the contracts (see README.md):
+//! `qwer-q gen --lang rust --out src/queues`.
 
 pub mod queues;
 

@@ -1,4 +1,5 @@
-//! What both programs share: the code that `qwer-q gen` made from the contract, and where the broker is.
+//! What both programs share: the code that `qwer-q gen` made from the contract, and where the
+//! broker is.
 
 pub mod queues;
 

@@ -1,4 +1,6 @@
-"""Stands for a mail provider. It sends nothing, and answers each mail with a 429 first. It prints its URL."""
+"""Stands for a mail provider. It sends nothing, and answers each mail with a 429 first. It prints
+its URL.
+"""
 
 from http.server import BaseHTTPRequestHandler, HTTPServer
 

@@ -8,7 +8,10 @@ from queues import MAILS, Groups, qwerq
 from queues.shop_pb2 import Mail
 
 provider = httpx.AsyncClient(base_url=os.environ.get("MAIL_URL", ""))
-worker = qwerq.Worker(os.environ.get("QWERQ_BROKER", "localhost:9876"), on_ready=lambda: print("the mailer is ready", flush=True))
+worker = qwerq.Worker(
+    os.environ.get("QWERQ_BROKER", "localhost:9876"),
+    on_ready=lambda: print("the mailer is ready", flush=True),
+)
 
 
 @worker.handler(MAILS, group=Groups.Mails.MAILER, concurrency=8, timeout=30)
@@ -16,7 +19,9 @@ async def send(message: qwerq.Message[Mail]) -> None:
     mail = message.body
     # A message can come twice. By this key the provider sends it once.
     headers = {"Idempotency-Key": str(message.id)}
-    response = await provider.post("/mails", json={"to": mail.to, "subject": mail.subject}, headers=headers)
+    response = await provider.post(
+        "/mails", json={"to": mail.to, "subject": mail.subject}, headers=headers
+    )
     if response.status_code == 429:
         seconds = response.headers.get("Retry-After", "")
         print(f"snoozed the mail of {mail.order_id}", flush=True)

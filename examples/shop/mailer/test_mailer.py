@@ -20,8 +20,12 @@ from queues.shop_pb2 import Mail
         (httpx.Response(503), "retried", None),
     ],
 )
-def test_the_answer_decides(monkeypatch: pytest.MonkeyPatch, response: httpx.Response, settlement: str, delay: int | None) -> None:
-    provider = httpx.AsyncClient(base_url="http://provider", transport=httpx.MockTransport(lambda _: response))
+def test_the_answer_decides(
+    monkeypatch: pytest.MonkeyPatch, response: httpx.Response, settlement: str, delay: int | None
+) -> None:
+    provider = httpx.AsyncClient(
+        base_url="http://provider", transport=httpx.MockTransport(lambda _: response)
+    )
     monkeypatch.setattr(mailer, "provider", provider)
     outcome = asyncio.run(testing.handle(mailer.send, Mail(to="ada@example.com")))
     assert (outcome.settlement, outcome.delay) == (settlement, delay)

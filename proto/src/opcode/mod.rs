@@ -113,7 +113,11 @@ mod tests {
         for opcode in Opcode::ALL {
             let Some(name) = opcode.answer().split_whitespace().next() else { continue };
             let answer = Opcode::ALL.iter().find(|other| other.name() == name);
-            assert!(answer.is_some_and(|answer| answer.sender() != "client"), "{} is answered by {name}", opcode.name());
+            assert!(
+                answer.is_some_and(|answer| answer.sender() != "client"),
+                "{} is answered by {name}",
+                opcode.name()
+            );
         }
     }
 }

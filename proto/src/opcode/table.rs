@@ -1,11 +1,14 @@
-//! The one table of the protocol: a row declares an opcode, and for a request also its reply and all that is to know about it.
+//! The one table of the protocol: a row declares an opcode, and for a request also its reply and
+//! all that is to know about it.
 //!
-//! The table does not know what a request does. Macros read it: `opcode.rs` makes [`Opcode`](super::Opcode) of it, `op.rs` makes a type
-//! for each request, and the broker's `session/request.rs` makes the decoding, the check of rights and the audit names. `cargo xtask bless`
-//! writes docs/protocol.md and the opcodes of the other clients.
+//! The table does not know what a request does. Macros read it: `opcode.rs` makes
+//! [`Opcode`](super::Opcode) of it, `op.rs` makes a type for each request, and the broker's
+//! `session/request.rs` makes the decoding, the check of rights and the audit names.
+//! `cargo xtask bless` writes docs/protocol.md and the opcodes of the other clients.
 //!
-//! A row is `Variant = number, "NAME", sender, Message -> Reply { facts };`. `Message` is a type of wire.proto, and `Reply` is another row.
-//! A number is never reused. The facts of a request stand in this order:
+//! A row is `Variant = number, "NAME", sender, Message -> Reply { facts };`. `Message` is a type of
+//! wire.proto, and `Reply` is another row. A number is never reused. The facts of a request stand
+//! in this order:
 //!
 //! | fact | meaning |
 //! |---|---|
@@ -18,14 +21,15 @@
 //! | `audit` | the action in the audit trail; without it the trail records only a missing right, under the name of the opcode |
 //! | `large` | operations only: the reply may be large, so the request waits until there is memory for it |
 
-/// Gives the table to the macro `$reader`. It is for the crates of this workspace, and may change in any version.
+/// Gives the table to the macro `$reader`. It is for the crates of this workspace, and may change
+/// in any version.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! opcode_table {
     ($reader:ident) => {
         $reader! {
-            // Each of these has its own handler in the broker's `net/requests.rs`. CLUSTER_CHANGE has an audit name for each kind of
-            // change.
+            // Each of these has its own handler in the broker's `net/requests.rs`. CLUSTER_CHANGE
+            // has an audit name for each kind of change.
             requests {
                 Publish = 0x01, "PUBLISH", client, Publish -> PublishAck { needs: Right(Publish), queue: queue, also: with_attachments };
                 Consume = 0x03, "CONSUME", client, Consume -> ConsumeAck { needs: Right(Consume), queue: queue, also: subscription };

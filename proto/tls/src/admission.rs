@@ -1,7 +1,7 @@
 //! Which clients a server admits by their certificates.
 //!
-//! The handshake asks for a certificate and has its key proven, but takes any. The server checks it afterwards, so that it can say what is
-//! wrong with it in its own protocol.
+//! The handshake asks for a certificate and has its key proven, but takes any. The server checks it
+//! afterwards, so that it can say what is wrong with it in its own protocol.
 
 use std::sync::Arc;
 
@@ -34,13 +34,16 @@ impl Admission {
             return Err(CertificateRefused {
                 subject: CLIENT.to_owned(),
                 reason: "shows no certificate".to_owned(),
-                remedy: "start it with one that the same authority has signed (--tls-cluster-cert)".to_owned(),
+                remedy: "start it with one that the same authority has signed (--tls-cluster-cert)"
+                    .to_owned(),
             });
         };
         let now = UnixTime::now();
         let checked = match is_given(&self.given, certificate, now) {
             Ok(true) => return Ok(()),
-            Ok(false) => self.by_authorities.verify_client_cert(certificate, between, now).map(drop),
+            Ok(false) => {
+                self.by_authorities.verify_client_cert(certificate, between, now).map(drop)
+            }
             Err(error) => Err(error.into()),
         };
         checked.map_err(|error| CertificateRefused::because(certificate, between, CLIENT, &error))
@@ -60,7 +63,12 @@ impl ClientCertVerifier for Asking {
         &[]
     }
 
-    fn verify_client_cert(&self, _: &CertificateDer<'_>, _: &[CertificateDer<'_>], _: UnixTime) -> Result<ClientCertVerified, Error> {
+    fn verify_client_cert(
+        &self,
+        _: &CertificateDer<'_>,
+        _: &[CertificateDer<'_>],
+        _: UnixTime,
+    ) -> Result<ClientCertVerified, Error> {
         Ok(ClientCertVerified::assertion())
     }
 

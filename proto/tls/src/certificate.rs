@@ -1,6 +1,8 @@
-//! The few facts of a certificate that people are told: whose it is, who signed it, and until when it is valid.
+//! The few facts of a certificate that people are told: whose it is, who signed it, and until when
+//! it is valid.
 //!
-//! Whether it may be trusted is decided by rustls alone. What cannot be read here is left out of the sentence.
+//! Whether it may be trusted is decided by rustls alone. What cannot be read here is left out of
+//! the sentence.
 
 use std::time::SystemTime;
 
@@ -13,7 +15,8 @@ use rustls::pki_types::CertificateDer;
 /// What is told of a certificate.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Facts {
-    /// The common name of its owner, or the organisation. Many certificates have neither, but alternative names only.
+    /// The common name of its owner, or the organisation. Many certificates have neither, but
+    /// alternative names only.
     pub subject: Option<String>,
     /// The same of who signed it.
     pub issuer: Option<String>,
@@ -57,14 +60,17 @@ impl Facts {
         let issuer = value(&mut fields, SEQUENCE)?;
         let mut validity = value(&mut fields, SEQUENCE)?;
         let subject = value(&mut fields, SEQUENCE)?;
-        let extensions = std::iter::from_fn(|| next(&mut fields)).find(|(tag, _)| *tag == EXTENSIONS);
-        let mut extensions = extensions.and_then(|(_, mut list)| value(&mut list, SEQUENCE)).unwrap_or_default();
+        let extensions =
+            std::iter::from_fn(|| next(&mut fields)).find(|(tag, _)| *tag == EXTENSIONS);
+        let mut extensions =
+            extensions.and_then(|(_, mut list)| value(&mut list, SEQUENCE)).unwrap_or_default();
         Some(Facts {
             subject: name(subject),
             issuer: name(issuer),
             not_before: time(&mut validity)?,
             not_after: time(&mut validity)?,
-            has_names: std::iter::from_fn(|| value(&mut extensions, SEQUENCE)).any(|one| one.starts_with(ALTERNATIVE_NAMES)),
+            has_names: std::iter::from_fn(|| value(&mut extensions, SEQUENCE))
+                .any(|one| one.starts_with(ALTERNATIVE_NAMES)),
             subject_der: subject.to_vec(),
             issuer_der: issuer.to_vec(),
         })
@@ -81,8 +87,8 @@ impl Facts {
     }
 }
 
-/// The hash of a certificate by which a login is bound to its connection: `tls-server-end-point` of RFC 5929. `None`: the certificate's
-/// algorithm names no hash.
+/// The hash of a certificate by which a login is bound to its connection: `tls-server-end-point` of
+/// RFC 5929. `None`: the certificate's algorithm names no hash.
 #[must_use]
 pub fn end_point_hash(certificate: &CertificateDer<'_>) -> Option<Vec<u8>> {
     const OBJECT_IDENTIFIER: u8 = 0x06;
@@ -115,7 +121,9 @@ fn next<'a>(input: &mut &'a [u8]) -> Option<(u8, &'a [u8])> {
         long => {
             let (digits, rest) = rest.split_at_checked(usize::from(long & 0x7f))?;
             // Nothing that is longer fits into a handshake.
-            let length = (digits.len() <= 3).then(|| digits.iter().fold(0, |length, digit| length << 8 | usize::from(*digit)))?;
+            let length = (digits.len() <= 3).then(|| {
+                digits.iter().fold(0, |length, digit| length << 8 | usize::from(*digit))
+            })?;
             (length, rest)
         }
     };
@@ -135,7 +143,11 @@ fn name(name: &[u8]) -> Option<String> {
         let at = name.windows(kind.len()).position(|window| window == kind)?;
         let (_, text) = next(&mut &name[at + kind.len()..])?;
         // It comes from strangers and goes to terminals and logs.
-        let text: String = String::from_utf8_lossy(text).chars().filter(|c| !c.is_control()).take(NAME_CHARS_MAX).collect();
+        let text: String = String::from_utf8_lossy(text)
+            .chars()
+            .filter(|c| !c.is_control())
+            .take(NAME_CHARS_MAX)
+            .collect();
         (!text.trim().is_empty()).then_some(text)
     })
 }
@@ -151,7 +163,8 @@ fn time(input: &mut &[u8]) -> Option<SystemTime> {
         _ => return None,
     };
     let time = DateTime::strptime("%Y%m%d%H%M%SZ", format!("{century}{text}")).ok()?;
-    // The last second of 9999 says that the certificate never expires; it is later than any time that jiff has.
+    // The last second of 9999 says that the certificate never expires; it is later than any time
+    // that jiff has.
     SystemTime::try_from(TimeZone::UTC.to_timestamp(time).unwrap_or(Timestamp::MAX)).ok()
 }
 
@@ -192,7 +205,9 @@ mod tests {
 
     #[test]
     fn what_is_no_certificate_has_no_facts() {
-        for bytes in [&b""[..], b"\x30", b"\x30\x84\xff\xff\xff\xff", b"\x30\x03\x30\x01\xa0", b"\x30\x80"] {
+        for bytes in
+            [&b""[..], b"\x30", b"\x30\x84\xff\xff\xff\xff", b"\x30\x03\x30\x01\xa0", b"\x30\x80"]
+        {
             assert_eq!(Facts::of(&CertificateDer::from(bytes)), None);
         }
     }

@@ -1,4 +1,5 @@
-//! Files of certificates and keys: what is in one, and what to do about one that has something else.
+//! Files of certificates and keys: what is in one, and what to do about one that has something
+//! else.
 //!
 //! No error quotes a file, nor a name that may be the key itself. `pem.rs` finds the blocks.
 
@@ -11,17 +12,29 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
 use crate::pem::{self, Block};
 
-/// Larger files are none of certificates. A file with the authorities of a whole system has some hundred KiB.
+/// Larger files are none of certificates. A file with the authorities of a whole system has some
+/// hundred KiB.
 const BYTES_MAX: u64 = 16 << 20;
 
-/// Blocks that people take for a certificate or a key, by the end of their label, and what they are.
+/// Blocks that people take for a certificate or a key, by the end of their label, and what they
+/// are.
 const OTHER_BLOCKS: [(&str, &str); 7] = [
     ("OPENSSH PRIVATE KEY", "a key for SSH; make one for TLS, such as with `qwer-q cert`"),
     ("PRIVATE KEY", "a private key; were the two files exchanged?"),
-    ("TRUSTED CERTIFICATE", "OpenSSL's own form of a certificate; convert it with `openssl x509 -in FILE -out FILE.pem`"),
-    ("CERTIFICATE REQUEST", "a request for a certificate; give the certificate that the authority has made of it"),
+    (
+        "TRUSTED CERTIFICATE",
+        "OpenSSL's own form of a certificate; convert it with `openssl x509 -in FILE -out \
+         FILE.pem`",
+    ),
+    (
+        "CERTIFICATE REQUEST",
+        "a request for a certificate; give the certificate that the authority has made of it",
+    ),
     ("CERTIFICATE", "a certificate; name the file with the key by --tls-key"),
-    ("PKCS7", "a bundle in PKCS #7; convert it with `openssl pkcs7 -print_certs -in FILE -out FILE.pem`"),
+    (
+        "PKCS7",
+        "a bundle in PKCS #7; convert it with `openssl pkcs7 -print_certs -in FILE -out FILE.pem`",
+    ),
     ("PUBLIC KEY", "a public key; give the file of the certificate, and that of the private key"),
 ];
 
@@ -39,21 +52,27 @@ impl FileError {
     }
 }
 
-/// Whether an error may quote what was given as the name of a file with a secret. People also give the secret itself there. So the file
-/// must exist, or its first folder, or the name must end like `.pem`.
+/// Whether an error may quote what was given as the name of a file with a secret. People also give
+/// the secret itself there. So the file must exist, or its first folder, or the name must end like
+/// `.pem`.
 #[must_use]
 pub fn is_file_name(path: &Path) -> bool {
     let is_short = |end: &std::ffi::OsStr| (1..=5).contains(&end.len());
     let first = path.ancestors().filter(|part| part.parent().is_some()).last();
-    first.is_some_and(|first| first.symlink_metadata().is_ok()) || path.extension().is_some_and(is_short)
+    first.is_some_and(|first| first.symlink_metadata().is_ok())
+        || path.extension().is_some_and(is_short)
 }
 
 /// The certificates of a file, of which there is at least one.
 pub(crate) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, FileError> {
     let blocks = read(path, "certificate")?;
-    let wanted = blocks.iter().filter(|block| matches!(block.label.as_str(), "CERTIFICATE" | "X509 CERTIFICATE"));
-    let certificates: Result<Vec<_>, _> = wanted.map(|block| block.der().map(CertificateDer::from)).collect();
-    some(certificates, "certificate (-----BEGIN CERTIFICATE-----)", &blocks).map_err(|why| FileError::new(path, why))
+    let wanted = blocks
+        .iter()
+        .filter(|block| matches!(block.label.as_str(), "CERTIFICATE" | "X509 CERTIFICATE"));
+    let certificates: Result<Vec<_>, _> =
+        wanted.map(|block| block.der().map(CertificateDer::from)).collect();
+    some(certificates, "certificate (-----BEGIN CERTIFICATE-----)", &blocks)
+        .map_err(|why| FileError::new(path, why))
 }
 
 /// The private keys of a file, of which there is at least one.
@@ -64,14 +83,20 @@ pub(crate) fn keys(path: &Path) -> Result<Vec<PrivateKeyDer<'static>>, FileError
         "PRIVATE KEY" => Some(block.der().map(|der| PrivateKeyDer::Pkcs8(der.into()))),
         "RSA PRIVATE KEY" => Some(block.der().map(|der| PrivateKeyDer::Pkcs1(der.into()))),
         "EC PRIVATE KEY" => Some(block.der().map(|der| PrivateKeyDer::Sec1(der.into()))),
-        "DSA PRIVATE KEY" => Some(Err("a key of DSA is not supported; use ECDSA P-256, or RSA".to_owned())),
+        "DSA PRIVATE KEY" => {
+            Some(Err("a key of DSA is not supported; use ECDSA P-256, or RSA".to_owned()))
+        }
         _ => None,
     });
     let keys: Result<Vec<_>, _> = keys.collect();
     if keys.as_ref().is_ok_and(Vec::is_empty) && blocks.iter().any(Block::is_encrypted) {
-        return Err(FileError::new(path, "its key has a password; write one without with `openssl pkey -in FILE -out FILE.key`"));
+        return Err(FileError::new(
+            path,
+            "its key has a password; write one without with `openssl pkey -in FILE -out FILE.key`",
+        ));
     }
-    some(keys, "private key (-----BEGIN PRIVATE KEY-----)", &blocks).map_err(|why| FileError::new(path, why))
+    some(keys, "private key (-----BEGIN PRIVATE KEY-----)", &blocks)
+        .map_err(|why| FileError::new(path, why))
 }
 
 /// What was found, unless it is nothing. Then the error says what the file has instead.
@@ -79,7 +104,9 @@ fn some<T>(found: Result<Vec<T>, String>, what: &str, blocks: &[Block]) -> Resul
     if !found.as_ref().is_ok_and(Vec::is_empty) {
         return found;
     }
-    let other = blocks.iter().find_map(|block| OTHER_BLOCKS.iter().find(|(label, _)| block.label.ends_with(label)));
+    let other = blocks
+        .iter()
+        .find_map(|block| OTHER_BLOCKS.iter().find(|(label, _)| block.label.ends_with(label)));
     Err(match other {
         Some((_, instead)) => format!("it has no {what}, but {instead}"),
         None => format!("it has no {what}"),
@@ -89,28 +116,40 @@ fn some<T>(found: Result<Vec<T>, String>, what: &str, blocks: &[Block]) -> Resul
 /// The blocks of a file that is to have `what`.
 fn read(path: &Path, what: &str) -> Result<Vec<Block>, FileError> {
     let mut bytes = Vec::new();
-    if let Err(error) = File::open(path).and_then(|file| file.take(BYTES_MAX + 1).read_to_end(&mut bytes)) {
+    if let Err(error) =
+        File::open(path).and_then(|file| file.take(BYTES_MAX + 1).read_to_end(&mut bytes))
+    {
         if is_file_name(path) {
             return Err(FileError::new(path, format_args!("it cannot be read: {error}")));
         }
-        let reason = format!("no file has the name that was given ({error}); give the name of a file, not the text of the {what}");
+        let reason = format!(
+            "no file has the name that was given ({error}); give the name of a file, not the text \
+             of the {what}"
+        );
         return Err(FileError { name: format!("the file of the {what}"), reason });
     }
     if bytes.len() as u64 > BYTES_MAX {
         return Err(FileError::new(path, "it is too long for a file of certificates"));
     }
     if let Some(remedy) = binary(&bytes) {
-        return Err(FileError::new(path, format_args!("it is not PEM; convert it with `{remedy}`")));
+        return Err(FileError::new(
+            path,
+            format_args!("it is not PEM; convert it with `{remedy}`"),
+        ));
     }
     let text = pem::text(&bytes);
     let blocks = pem::blocks(&text).map_err(|why| FileError::new(path, why))?;
     // Five dashes in base64, and the start of a certificate or a key.
     match text.trim_start().as_bytes() {
         _ if !blocks.is_empty() => Ok(blocks),
-        [b'L', b'S', b'0', b't', ..] => Err(FileError::new(path, "it is PEM in base64; decode it with `base64 -d FILE > FILE.pem`")),
-        [b'M', b'I' | b'H' | b'C', ..] => {
-            Err(FileError::new(path, "it has base64 without the lines -----BEGIN and -----END; copy those two lines too"))
-        }
+        [b'L', b'S', b'0', b't', ..] => Err(FileError::new(
+            path,
+            "it is PEM in base64; decode it with `base64 -d FILE > FILE.pem`",
+        )),
+        [b'M', b'I' | b'H' | b'C', ..] => Err(FileError::new(
+            path,
+            "it has base64 without the lines -----BEGIN and -----END; copy those two lines too",
+        )),
         _ => Ok(blocks),
     }
 }
@@ -119,12 +158,15 @@ fn read(path: &Path, what: &str) -> Result<Vec<Block>, FileError> {
 fn binary(bytes: &[u8]) -> Option<&'static str> {
     // One SEQUENCE, whose length is short or has a byte that says how long it is.
     let content = match *bytes {
-        [0x30, length @ ..=0x7f, ref content @ ..] if usize::from(length) == content.len() => content,
+        [0x30, length @ ..=0x7f, ref content @ ..] if usize::from(length) == content.len() => {
+            content
+        }
         [0x30, digits @ 0x80..=0x84, ref rest @ ..] => rest.get(usize::from(digits & 0x7f)..)?,
         // A key store of Java.
         [0xfe, 0xed, 0xfe, 0xed, ..] => {
             return Some(
-                "keytool -importkeystore -srckeystore FILE -destkeystore FILE.p12 && openssl pkcs12 -in FILE.p12 -out FILE.pem -nodes",
+                "keytool -importkeystore -srckeystore FILE -destkeystore FILE.p12 && openssl \
+                 pkcs12 -in FILE.p12 -out FILE.pem -nodes",
             );
         }
         _ => return None,

@@ -1,4 +1,5 @@
-//! Who somebody is: a certificate with its chain, and its key. A broker shows it to its clients, a node to other nodes.
+//! Who somebody is: a certificate with its chain, and its key. A broker shows it to its clients, a
+//! node to other nodes.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -41,29 +42,54 @@ impl Identity {
         if signing.is_empty() {
             return Err(FileError::new(
                 key,
-                "a key of this kind or length is not supported; use ECDSA P-256, or RSA with at least 2048 bits",
+                "a key of this kind or length is not supported; use ECDSA P-256, or RSA with at \
+                 least 2048 bits",
             ));
         }
-        // The key's own certificate goes first, wherever it stands in the file. A renewal may have been appended to the old one.
-        let pairs = (0..chain.len()).filter_map(|own| Some((own, signing.iter().find(|(_, key)| is_for(&chain[own], key))?.0)));
-        let best = pairs.min_by_key(|(own, _)| Lapse::of(&chain[*own], &[], SystemTime::now()).map(|lapse| lapse.severity()));
+        // The key's own certificate goes first, wherever it stands in the file. A renewal may have
+        // been appended to the old one.
+        let pairs = (0..chain.len()).filter_map(|own| {
+            Some((own, signing.iter().find(|(_, key)| is_for(&chain[own], key))?.0))
+        });
+        let best = pairs.min_by_key(|(own, _)| {
+            Lapse::of(&chain[*own], &[], SystemTime::now()).map(|lapse| lapse.severity())
+        });
         let (own, private) = best.ok_or_else(|| match unreadable(&chain) {
-            Some((reason, remedy)) => FileError::new(certificate, format_args!("a certificate in it {reason}; {remedy}")),
-            None => FileError::new(key, format_args!("it is not the key of the certificate in {}", certificate.display())),
+            Some((reason, remedy)) => {
+                FileError::new(certificate, format_args!("a certificate in it {reason}; {remedy}"))
+            }
+            None => FileError::new(
+                key,
+                format_args!("it is not the key of the certificate in {}", certificate.display()),
+            ),
         })?;
         chain[..=own].rotate_right(1);
-        Ok(Identity { path: certificate.to_owned(), facts: Facts::of(&chain[0]), chain, key: keys.swap_remove(private) })
+        Ok(Identity {
+            path: certificate.to_owned(),
+            facts: Facts::of(&chain[0]),
+            chain,
+            key: keys.swap_remove(private),
+        })
     }
 
-    /// How a server shows it, by TLS 1.2 and 1.3. `asks`: it asks those who connect for theirs, which [`Admission`](crate::Admission) checks.
+    /// How a server shows it, by TLS 1.2 and 1.3. `asks`: it asks those who connect for theirs,
+    /// which [`Admission`](crate::Admission) checks.
     ///
     /// # Errors
     /// When rustls does not take the certificate.
     pub fn server(&self, asks: bool) -> Result<Arc<ServerConfig>, FileError> {
-        let config = ServerConfig::builder_with_provider(provider()).with_safe_default_protocol_versions();
+        let config =
+            ServerConfig::builder_with_provider(provider()).with_safe_default_protocol_versions();
         let config = config.map_err(|why| self.unusable(why))?;
-        let config = if asks { config.with_client_cert_verifier(Arc::new(Asking)) } else { config.with_no_client_auth() };
-        config.with_single_cert(self.chain.clone(), self.key.clone_key()).map(Arc::new).map_err(|why| self.unusable(why))
+        let config = if asks {
+            config.with_client_cert_verifier(Arc::new(Asking))
+        } else {
+            config.with_no_client_auth()
+        };
+        config
+            .with_single_cert(self.chain.clone(), self.key.clone_key())
+            .map(Arc::new)
+            .map_err(|why| self.unusable(why))
     }
 
     /// The error that it cannot be used, which names its file.
@@ -107,11 +133,16 @@ fn is_for(certificate: &CertificateDer<'static>, key: &Arc<dyn SigningKey>) -> b
     matches!(both, Ok(()) | Err(Error::InconsistentKeys(InconsistentKeys::Unknown)))
 }
 
-/// Why rustls cannot compare a certificate with a key, and the remedy. The root of a chain may be as old as it likes: nobody reads it here.
+/// Why rustls cannot compare a certificate with a key, and the remedy. The root of a chain may be
+/// as old as it likes: nobody reads it here.
 fn unreadable(chain: &[CertificateDer<'static>]) -> Option<(String, String)> {
-    let is_root = |one: &&CertificateDer<'static>| chain.len() > 1 && Facts::of(one).is_some_and(|facts| facts.is_self_signed());
-    chain.iter().filter(|one| !is_root(one)).find_map(|one| match ParsedCertificate::try_from(one) {
-        Err(Error::InvalidCertificate(error)) => Some(flaw(&error)),
-        _ => None,
+    let is_root = |one: &&CertificateDer<'static>| {
+        chain.len() > 1 && Facts::of(one).is_some_and(|facts| facts.is_self_signed())
+    };
+    chain.iter().filter(|one| !is_root(one)).find_map(|one| {
+        match ParsedCertificate::try_from(one) {
+            Err(Error::InvalidCertificate(error)) => Some(flaw(&error)),
+            _ => None,
+        }
     })
 }

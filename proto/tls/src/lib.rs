@@ -1,7 +1,9 @@
-//! Certificates and keys from files, what rustls is told about them, and sentences for what is wrong with them.
+//! Certificates and keys from files, what rustls is told about them, and sentences for what is
+//! wrong with them.
 //!
-//! This crate never sees a socket: brokers and clients bring their own. Read on in `identity.rs` for those who show a certificate, in
-//! `trust.rs` for clients that check one, and in `admission.rs` for servers that do.
+//! This crate never sees a socket: brokers and clients bring their own. Read on in `identity.rs`
+//! for those who show a certificate, in `trust.rs` for clients that check one, and in
+//! `admission.rs` for servers that do.
 
 mod admission;
 mod certificate;
@@ -25,11 +27,13 @@ pub use refusal::{CertificateRefused, explained};
 pub use trust::{Trust, server_name};
 pub use validity::Lapse;
 
-/// The algorithms. There is no choice of a process for us to heed: a program may use another library's.
+/// The algorithms. There is no choice of a process for us to heed: a program may use another
+/// library's.
 #[cfg(feature = "keys")]
 #[expect(
     deprecated,
-    reason = "the other provider takes minutes to build; what it has more is an exchange of keys that quantum computers cannot break"
+    reason = "the other provider takes minutes to build; what it has more is an exchange of keys \
+        that quantum computers cannot break"
 )]
 #[must_use]
 pub fn provider() -> Arc<CryptoProvider> {

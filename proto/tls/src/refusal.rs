@@ -1,4 +1,5 @@
-//! Why a certificate is not trusted, in sentences that name whose it is, the reason, and what to do.
+//! Why a certificate is not trusted, in sentences that name whose it is, the reason, and what to
+//! do.
 
 use std::io;
 use std::time::SystemTime;
@@ -13,8 +14,8 @@ use crate::validity::Lapse;
 pub(crate) const SETTINGS: &str = "--tls-ca or QWERQ_TLS_CA; between nodes --tls-cluster-ca";
 
 /// The remedy for a certificate without the names that clients read.
-const WITH_NAMES: &str =
-    "have one signed with `subjectAltName = DNS:NAME, IP:ADDRESS` (in OpenSSL by -extfile), or make one with `qwer-q cert`";
+const WITH_NAMES: &str = "have one signed with `subjectAltName = DNS:NAME, IP:ADDRESS` (in \
+    OpenSSL by -extfile), or make one with `qwer-q cert`";
 
 /// A certificate that is not trusted.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -44,7 +45,8 @@ impl CertificateRefused {
         CertificateRefused::new(certificate, between, name, &error)
     }
 
-    /// The reason of rustls, told of the certificate that `name` shows, with those `between` it and its authority.
+    /// The reason of rustls, told of the certificate that `name` shows, with those `between` it and
+    /// its authority.
     pub(crate) fn new(
         certificate: &CertificateDer<'_>,
         between: &[CertificateDer<'_>],
@@ -62,42 +64,84 @@ impl CertificateRefused {
             CertificateError::Expired
             | CertificateError::ExpiredContext { .. }
             | CertificateError::NotValidYet
-            | CertificateError::NotValidYetContext { .. } => match Lapse::of(certificate, between, SystemTime::now()) {
-                Some(lapse) => (lapse.to_string(), lapse.remedy().to_owned()),
-                None => flaw(error),
-            },
-            _ if is_self_signed && (*error == CertificateError::UnknownIssuer || is(error, "CaUsedAsEndEntity")) => (
-                "is self-signed, and is not trusted here".to_owned(),
-                format!("name the file with this certificate as the authority ({SETTINGS})"),
-            ),
+            | CertificateError::NotValidYetContext { .. } => {
+                match Lapse::of(certificate, between, SystemTime::now()) {
+                    Some(lapse) => (lapse.to_string(), lapse.remedy().to_owned()),
+                    None => flaw(error),
+                }
+            }
+            _ if is_self_signed
+                && (*error == CertificateError::UnknownIssuer
+                    || is(error, "CaUsedAsEndEntity")) =>
+            {
+                (
+                    "is self-signed, and is not trusted here".to_owned(),
+                    format!("name the file with this certificate as the authority ({SETTINGS})"),
+                )
+            }
             CertificateError::UnknownIssuer | CertificateError::BadSignature => {
-                let issuer = facts.as_ref().and_then(|facts| facts.issuer.as_deref()).unwrap_or("an authority without a name");
-                let chain = if between.is_empty() { ". If that is an intermediate one, append it to the file of --tls-cert" } else { "" };
+                let issuer = facts
+                    .as_ref()
+                    .and_then(|facts| facts.issuer.as_deref())
+                    .unwrap_or("an authority without a name");
+                let chain = if between.is_empty() {
+                    ". If that is an intermediate one, append it \
+                    to the file of --tls-cert"
+                } else {
+                    ""
+                };
                 (
                     format!("is signed by {issuer}, which is not trusted here"),
-                    format!("name the file with the certificate of the authority that signed it ({SETTINGS}){chain}"),
+                    format!(
+                        "name the file with the certificate of the authority that signed it \
+                        ({SETTINGS}){chain}"
+                    ),
                 )
             }
             CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. }
                 if facts.as_ref().is_some_and(|facts| !facts.has_names) =>
             {
-                ("has no alternative names (subjectAltName), and its common name (CN) does not count".to_owned(), WITH_NAMES.to_owned())
+                (
+                    "has no alternative names (subjectAltName), and its common name (CN) does not \
+                    count"
+                        .to_owned(),
+                    WITH_NAMES.to_owned(),
+                )
             }
-            CertificateError::NotValidForNameContext { presented, .. } if presented.iter().any(|given| plain(given) == name) => {
-                (format!("has {name} as a DNS name, and an address counts only as an IP address"), WITH_NAMES.to_owned())
+            CertificateError::NotValidForNameContext { presented, .. }
+                if presented.iter().any(|given| plain(given) == name) =>
+            {
+                (
+                    format!(
+                        "has {name} as a DNS name, and an address counts only as an IP address"
+                    ),
+                    WITH_NAMES.to_owned(),
+                )
             }
             CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. } => {
                 let reason = match error {
-                    CertificateError::NotValidForNameContext { presented, .. } if !presented.is_empty() => {
-                        format!("is for {}, not for {name}", presented.iter().map(|name| plain(name)).collect::<Vec<_>>().join(", "))
+                    CertificateError::NotValidForNameContext { presented, .. }
+                        if !presented.is_empty() =>
+                    {
+                        format!(
+                            "is for {}, not for {name}",
+                            presented.iter().map(|name| plain(name)).collect::<Vec<_>>().join(", ")
+                        )
                     }
                     _ => format!("is not for {name}"),
                 };
-                (reason, "connect to a name that it has, or say which one you expect (--tls-server-name)".to_owned())
+                (
+                    reason,
+                    "connect to a name that it has, or say which one you expect \
+                    (--tls-server-name)"
+                        .to_owned(),
+                )
             }
             CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } => (
                 "is not made for this use".to_owned(),
-                "have its authority sign one for servers and clients (serverAuth and clientAuth), such as with `qwer-q cert`".to_owned(),
+                "have its authority sign one for servers and clients (serverAuth and clientAuth), \
+                 such as with `qwer-q cert`"
+                    .to_owned(),
             ),
             other => flaw(other),
         };
@@ -109,17 +153,24 @@ impl CertificateRefused {
 pub(crate) fn flaw(error: &CertificateError) -> (String, String) {
     const ANOTHER: &str = "make a new one, such as with `qwer-q cert`";
     let (reason, remedy) = match error {
-        CertificateError::BadEncoding => ("is damaged", "copy the file again from where it was made"),
+        CertificateError::BadEncoding => {
+            ("is damaged", "copy the file again from where it was made")
+        }
         CertificateError::UnsupportedSignatureAlgorithmContext { .. }
         | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => (
             "is signed by an algorithm that is not supported, such as SHA-1 or P-521",
             "have it signed with SHA-256, by a key of RSA, P-256 or P-384",
         ),
-        _ if is(error, "UnsupportedCertVersion") => ("is of X.509 version 1, or depends on one, and TLS needs version 3", WITH_NAMES),
-        _ if is(error, "CaUsedAsEndEntity") => ("is that of an authority (CA:TRUE), not of a server", ANOTHER),
-        _ if is(error, "EndEntityUsedAsCa") => {
-            ("depends on an intermediate certificate that may not sign", "have that one signed with `basicConstraints = CA:TRUE`")
+        _ if is(error, "UnsupportedCertVersion") => {
+            ("is of X.509 version 1, or depends on one, and TLS needs version 3", WITH_NAMES)
         }
+        _ if is(error, "CaUsedAsEndEntity") => {
+            ("is that of an authority (CA:TRUE), not of a server", ANOTHER)
+        }
+        _ if is(error, "EndEntityUsedAsCa") => (
+            "depends on an intermediate certificate that may not sign",
+            "have that one signed with `basicConstraints = CA:TRUE`",
+        ),
         other => return (format!("cannot be used: {other}"), ANOTHER.to_owned()),
     };
     (reason.to_owned(), remedy.to_owned())
@@ -142,26 +193,31 @@ impl From<CertificateRefused> for Error {
     }
 }
 
-/// The error of a handshake that failed, in the words of this module. A refused certificate is a [`CertificateRefused`] inside.
+/// The error of a handshake that failed, in the words of this module. A refused certificate is a
+/// [`CertificateRefused`] inside.
 #[must_use]
 pub fn explained(error: io::Error) -> io::Error {
     let Some(cause) = error.get_ref().and_then(|cause| cause.downcast_ref::<Error>()) else {
         return match error.kind() {
             io::ErrorKind::UnexpectedEof => {
-                let text = "the connection was closed in the middle of the TLS handshake; does this port speak TLS?";
+                let text = "the connection was closed in the middle of the TLS handshake; does \
+                    this port speak TLS?";
                 io::Error::new(error.kind(), text)
             }
             _ => error,
         };
     };
     match cause {
-        Error::InvalidCertificate(CertificateError::Other(OtherError(refused))) => match refused.downcast_ref::<CertificateRefused>() {
-            Some(refused) => io::Error::new(io::ErrorKind::InvalidData, refused.clone()),
-            None => error,
-        },
+        Error::InvalidCertificate(CertificateError::Other(OtherError(refused))) => {
+            match refused.downcast_ref::<CertificateRefused>() {
+                Some(refused) => io::Error::new(io::ErrorKind::InvalidData, refused.clone()),
+                None => error,
+            }
+        }
         Error::InvalidMessage(_) => io::Error::new(
             io::ErrorKind::InvalidData,
-            "it does not speak TLS; start the broker with --tls-cert, or connect without qwerqs:// and --tls-ca",
+            "it does not speak TLS; start the broker with --tls-cert, or connect without \
+             qwerqs:// and --tls-ca",
         ),
         Error::AlertReceived(
             alert @ (AlertDescription::BadCertificate
@@ -171,7 +227,10 @@ pub fn explained(error: io::Error) -> io::Error {
             | AlertDescription::UnknownCA
             | AlertDescription::UnsupportedCertificate),
         ) => {
-            let text = format!("the other side does not take the certificate that this one shows ({alert:?}); its log says why");
+            let text = format!(
+                "the other side does not take the certificate that this one shows ({alert:?}); \
+                 its log says why"
+            );
             io::Error::new(io::ErrorKind::PermissionDenied, text)
         }
         _ => error,

@@ -1,4 +1,5 @@
-//! Whether a certificate and those between it and its authority are valid at a moment, and which of them is not.
+//! Whether a certificate and those between it and its authority are valid at a moment, and which of
+//! them is not.
 //!
 //! It looks at dates only. Whether a certificate is trusted is decided in `trust.rs`.
 
@@ -9,10 +10,12 @@ use rustls::pki_types::CertificateDer;
 
 use crate::certificate::{Facts, day};
 
-/// Why clients refuse a certificate for its dates. `Display` completes a sentence that begins with the certificate.
+/// Why clients refuse a certificate for its dates. `Display` completes a sentence that begins with
+/// the certificate.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Lapse {
-    /// The name of the intermediate certificate that is not valid; `None`: the certificate itself is not.
+    /// The name of the intermediate certificate that is not valid; `None`: the certificate itself
+    /// is not.
     intermediate: Option<String>,
     /// It has expired; otherwise it is not valid yet.
     is_over: bool,
@@ -21,8 +24,13 @@ pub struct Lapse {
 }
 
 impl Lapse {
-    /// What is wrong with the dates of a certificate at that moment, or else with those of an issuer among `between`.
-    pub(crate) fn of(certificate: &CertificateDer<'_>, between: &[CertificateDer<'_>], now: SystemTime) -> Option<Lapse> {
+    /// What is wrong with the dates of a certificate at that moment, or else with those of an
+    /// issuer among `between`.
+    pub(crate) fn of(
+        certificate: &CertificateDer<'_>,
+        between: &[CertificateDer<'_>],
+        now: SystemTime,
+    ) -> Option<Lapse> {
         let lapse = |facts: &Facts, intermediate| {
             let is_over = facts.not_after < now;
             let at = if is_over { facts.not_after } else { facts.not_before };
@@ -32,10 +40,13 @@ impl Lapse {
         if let Some(own) = lapse(&signed, None) {
             return Some(own);
         }
-        // Clients have the root themselves. Files also have certificates that nothing needs, and the old one beside its renewal.
-        let mut others: Vec<Facts> = between.iter().filter_map(Facts::of).filter(|facts| !facts.is_self_signed()).collect();
+        // Clients have the root themselves. Files also have certificates that nothing needs, and
+        // the old one beside its renewal.
+        let mut others: Vec<Facts> =
+            between.iter().filter_map(Facts::of).filter(|facts| !facts.is_self_signed()).collect();
         loop {
-            let issuers = others.iter().enumerate().filter(|(_, issuer)| signed.is_issued_by(issuer));
+            let issuers =
+                others.iter().enumerate().filter(|(_, issuer)| signed.is_issued_by(issuer));
             let (at, _) = issuers.min_by_key(|(_, issuer)| lapse(issuer, None).is_some())?;
             signed = others.swap_remove(at);
             let name = signed.subject.clone().unwrap_or_else(|| "without a name".to_owned());
@@ -45,7 +56,8 @@ impl Lapse {
         }
     }
 
-    /// How bad it is, from 1. Some clients find a way around an intermediate, and a certificate that is not valid yet will be.
+    /// How bad it is, from 1. Some clients find a way around an intermediate, and a certificate
+    /// that is not valid yet will be.
     #[must_use]
     pub fn severity(&self) -> u8 {
         match (&self.intermediate, self.is_over) {
@@ -61,7 +73,10 @@ impl Lapse {
         match (&self.intermediate, self.is_over) {
             (_, false) => "correct the clock of this machine, or wait",
             (None, true) => "renew it where the broker runs, or correct the clock of this machine",
-            (Some(_), true) => "put the current intermediate certificate of its authority into the file of --tls-cert",
+            (Some(_), true) => {
+                "put the current intermediate certificate of its authority into the file of \
+                 --tls-cert"
+            }
         }
     }
 }
@@ -71,6 +86,11 @@ impl fmt::Display for Lapse {
         if let Some(name) = &self.intermediate {
             write!(f, "depends on an intermediate certificate ({name}) that ")?;
         }
-        write!(f, "{} on {}", if self.is_over { "has expired" } else { "is not valid yet; it begins" }, day(self.at))
+        write!(
+            f,
+            "{} on {}",
+            if self.is_over { "has expired" } else { "is not valid yet; it begins" },
+            day(self.at)
+        )
     }
 }

@@ -1,4 +1,5 @@
-//! Handshakes in memory: which certificates are trusted, what is said of others, and files as people save them.
+//! Handshakes in memory: which certificates are trusted, what is said of others, and files as
+//! people save them.
 
 #![expect(clippy::unwrap_used, reason = "tests panic when something is not as expected")]
 
@@ -8,7 +9,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use qwerq_tls::{CertificateRefused, Identity, Trust, explained, server_name};
-use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, SanType, date_time_ymd};
+use rcgen::{
+    BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, SanType,
+    date_time_ymd,
+};
 use rustls::{ClientConfig, ClientConnection, Connection, ServerConfig, ServerConnection};
 use tempfile::TempDir;
 
@@ -39,21 +43,27 @@ impl Certificates {
         self.folder.path().join("ca.pem")
     }
 
-    /// What a server shows that is called `broker.test`, between two years. The key is in the same file, behind the authority and the certificate.
+    /// What a server shows that is called `broker.test`, between two years. The key is in the same
+    /// file, behind the authority and the certificate.
     fn server(&self, years: [i32; 2]) -> Arc<ServerConfig> {
         let key = KeyPair::generate().unwrap();
         let mut params = CertificateParams::new(["broker.test".to_owned()]).unwrap();
         params.distinguished_name.push(DnType::CommonName, "The Broker");
-        (params.not_before, params.not_after) = (date_time_ymd(years[0], 1, 1), date_time_ymd(years[1], 2, 3));
+        (params.not_before, params.not_after) =
+            (date_time_ymd(years[0], 1, 1), date_time_ymd(years[1], 2, 3));
         let signed = params.signed_by(&key, &self.authority).unwrap();
-        let path = self.write("both.pem", format!("{}{}{}", self.authority.pem(), signed.pem(), key.serialize_pem()).as_bytes());
+        let path = self.write(
+            "both.pem",
+            format!("{}{}{}", self.authority.pem(), signed.pem(), key.serialize_pem()).as_bytes(),
+        );
         Identity::read(&path, &path).unwrap().server(false).unwrap()
     }
 }
 
 /// Carries bytes between the two until both are content or one is not.
 fn shake(client: Arc<ClientConfig>, server: Arc<ServerConfig>, name: &str) -> io::Result<()> {
-    let mut client = Connection::from(ClientConnection::new(client, server_name(name).unwrap()).unwrap());
+    let mut client =
+        Connection::from(ClientConnection::new(client, server_name(name).unwrap()).unwrap());
     let mut server = Connection::from(ServerConnection::new(server).unwrap());
     while client.is_handshaking() || server.is_handshaking() {
         carry(&mut client, &mut server)?;
@@ -70,26 +80,39 @@ fn carry(from: &mut Connection, to: &mut Connection) -> io::Result<()> {
     let mut rest = &bytes[..];
     while !rest.is_empty() {
         to.read_tls(&mut rest)?;
-        to.process_new_packets().map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
+        to.process_new_packets()
+            .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
     }
     Ok(())
 }
 
 fn refused(client: Arc<ClientConfig>, server: Arc<ServerConfig>, name: &str) -> CertificateRefused {
     let error = explained(shake(client, server, name).expect_err("it is not trusted"));
-    error.get_ref().and_then(|cause| cause.downcast_ref::<CertificateRefused>()).unwrap_or_else(|| panic!("{error}")).clone()
+    error
+        .get_ref()
+        .and_then(|cause| cause.downcast_ref::<CertificateRefused>())
+        .unwrap_or_else(|| panic!("{error}"))
+        .clone()
 }
 
 #[test]
 fn a_certificate_is_trusted_for_its_names_and_its_time_by_those_who_know_its_authority() {
     let (own, other) = (Certificates::new(), Certificates::new());
-    let trust = |certificates: &Certificates| Trust::file(&certificates.ca()).unwrap().client(None).unwrap();
+    let trust = |certificates: &Certificates| {
+        Trust::file(&certificates.ca()).unwrap().client(None).unwrap()
+    };
     shake(trust(&own), own.server([2020, 2120]), "broker.test").unwrap();
     let subject = "the certificate that broker.test shows (The Broker)";
     for (client, years, name, said, reason) in [
         (&own, [2020, 2021], "broker.test", subject, "has expired on 2021-02-03"),
         (&own, [2110, 2120], "broker.test", subject, "is not valid yet; it begins on 2110-01-01"),
-        (&other, [2020, 2120], "broker.test", subject, "is signed by The Authority, which is not trusted here"),
+        (
+            &other,
+            [2020, 2120],
+            "broker.test",
+            subject,
+            "is signed by The Authority, which is not trusted here",
+        ),
         (
             &own,
             [2020, 2120],
@@ -112,11 +135,14 @@ fn a_certificate_that_nobody_has_signed_is_trusted_when_it_is_given() {
     let mut params = CertificateParams::new(["broker.test".to_owned()]).unwrap();
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     let path = folder.path().join("both.pem");
-    fs::write(&path, format!("{}{}", params.self_signed(&key).unwrap().pem(), key.serialize_pem())).unwrap();
+    fs::write(&path, format!("{}{}", params.self_signed(&key).unwrap().pem(), key.serialize_pem()))
+        .unwrap();
     let server = || Identity::read(&path, &path).unwrap().server(false).unwrap();
     let client = || Trust::file(&path).unwrap().client(None).unwrap();
     shake(client(), server(), "broker.test").unwrap();
-    assert!(refused(client(), server(), "elsewhere.test").reason.ends_with("not for elsewhere.test"));
+    assert!(
+        refused(client(), server(), "elsewhere.test").reason.ends_with("not for elsewhere.test")
+    );
 }
 
 #[test]
@@ -163,10 +189,26 @@ fn files_are_read_as_people_save_them() {
             &format!("damaged at line {}: the block that begins", pem.lines().count() + 2),
         ),
         ("headless.pem", &pem.as_bytes()[28..], "has no line with BEGIN"),
-        ("short.pem", [&pem[..93], &pem[158..]].concat().as_bytes(), "damaged at line 1: characters"),
-        ("disabled.pem", format!("# {}", pem.replace('\n', "\n# ")).as_bytes(), "has no certificate"),
-        ("request.pem", pem.replace("CERTIFICATE", "CERTIFICATE REQUEST").as_bytes(), "a request for a certificate"),
-        ("trusted.pem", pem.replace("CERTIFICATE", "TRUSTED CERTIFICATE").as_bytes(), "openssl x509 -in"),
+        (
+            "short.pem",
+            [&pem[..93], &pem[158..]].concat().as_bytes(),
+            "damaged at line 1: characters",
+        ),
+        (
+            "disabled.pem",
+            format!("# {}", pem.replace('\n', "\n# ")).as_bytes(),
+            "has no certificate",
+        ),
+        (
+            "request.pem",
+            pem.replace("CERTIFICATE", "CERTIFICATE REQUEST").as_bytes(),
+            "a request for a certificate",
+        ),
+        (
+            "trusted.pem",
+            pem.replace("CERTIFICATE", "TRUSTED CERTIFICATE").as_bytes(),
+            "openssl x509 -in",
+        ),
         ("bundle.p7b", pem.replace("CERTIFICATE", "PKCS7").as_bytes(), "openssl pkcs7"),
         ("secret.pem", b"LS0tLS1CRUdJTiBDRVJUSUZJQ0FURS0tLS0t", "base64 -d"),
         ("bare.pem", &pem.as_bytes()[28..93], "without the lines"),
@@ -177,7 +219,8 @@ fn files_are_read_as_people_save_them() {
     }
 }
 
-/// A certificate for `broker.test`, or for an intermediate authority, that is valid until that year.
+/// A certificate for `broker.test`, or for an intermediate authority, that is valid until that
+/// year.
 fn params(name: &str, until: i32) -> CertificateParams {
     let mut params = CertificateParams::new(["broker.test".to_owned()]).unwrap();
     params.distinguished_name.push(DnType::CommonName, name);
@@ -202,14 +245,25 @@ impl Certificates {
 #[test]
 fn a_chain_and_its_key_are_whole_in_every_form() {
     let certificates = Certificates::new();
-    let between = CertifiedIssuer::signed_by(params("Between", 2120), KeyPair::generate().unwrap(), &certificates.authority).unwrap();
+    let between = CertifiedIssuer::signed_by(
+        params("Between", 2120),
+        KeyPair::generate().unwrap(),
+        &certificates.authority,
+    )
+    .unwrap();
     let [key, old_key] = [(); 2].map(|()| KeyPair::generate().unwrap());
-    let old = params("The Broker", 2021).signed_by(&old_key, &between).unwrap().pem() + &old_key.serialize_pem();
-    let all = params("The Broker", 2120).signed_by(&key, &between).unwrap().pem() + &between.pem() + &key.serialize_pem();
+    let old = params("The Broker", 2021).signed_by(&old_key, &between).unwrap().pem()
+        + &old_key.serialize_pem();
+    let all = params("The Broker", 2120).signed_by(&key, &between).unwrap().pem()
+        + &between.pem()
+        + &key.serialize_pem();
     for text in [
         all.replace("-----\n-----", "----------"),
         all.replace('\n', "\\n"),
-        format!("{{\"pem\": \"{}\"}}", all.replace('\n', "\\r\\n").replace('/', "\\/").replace('+', "\\u002B")),
+        format!(
+            "{{\"pem\": \"{}\"}}",
+            all.replace('\n', "\\r\\n").replace('/', "\\/").replace('+', "\\u002B")
+        ),
         all.replace('\n', "\\\\n"),
         all.replace('\n', " "),
         all.replace('\n', ""),
@@ -217,11 +271,14 @@ fn a_chain_and_its_key_are_whole_in_every_form() {
         format!("tls.crt: |\n  {}", all.replace('\n', "\t\n  ")),
         all.replace('\n', "\n\u{a0}\n\u{feff}"),
         all[1..].to_owned(),
-        format!("-----BEGIN EC PARAMETERS-----\nBggqhkjOPQMBBw==\n-----END EC PARAMETERS-----\n{all}"),
+        format!(
+            "-----BEGIN EC PARAMETERS-----\nBggqhkjOPQMBBw==\n-----END EC PARAMETERS-----\n{all}"
+        ),
         format!("{old}{all}"),
     ] {
         let server = certificates.identity(&text).server(false).unwrap();
-        shake(certificates.client(), server, "broker.test").unwrap_or_else(|error| panic!("{error}: {text}"));
+        shake(certificates.client(), server, "broker.test")
+            .unwrap_or_else(|error| panic!("{error}: {text}"));
     }
 }
 
@@ -230,7 +287,8 @@ fn a_refusal_names_what_is_wrong_with_the_chain_or_the_names() {
     let certificates = Certificates::new();
     let (key, root) = (KeyPair::generate().unwrap(), &certificates.authority);
     let below = |between: CertificateParams| {
-        let between = CertifiedIssuer::signed_by(between, KeyPair::generate().unwrap(), root).unwrap();
+        let between =
+            CertifiedIssuer::signed_by(between, KeyPair::generate().unwrap(), root).unwrap();
         (params("The Broker", 2120).signed_by(&key, &between).unwrap().pem(), between.pem())
     };
     let named = |names: Vec<SanType>| {
@@ -238,13 +296,26 @@ fn a_refusal_names_what_is_wrong_with_the_chain_or_the_names() {
         params.subject_alt_names = names;
         params.signed_by(&key, root).unwrap().pem()
     };
-    let (expired, no_authority) = (below(params("Between", 2021)), below(params("No Authority", 2120)));
+    let (expired, no_authority) =
+        (below(params("Between", 2021)), below(params("No Authority", 2120)));
     for (chain, name, said) in [
-        (expired.0 + &expired.1, "broker.test", "depends on an intermediate certificate (Between) that has expired on 2021-02-03"),
+        (
+            expired.0 + &expired.1,
+            "broker.test",
+            "depends on an intermediate certificate (Between) that has expired on 2021-02-03",
+        ),
         (no_authority.0 + &no_authority.1, "broker.test", "basicConstraints = CA:TRUE"),
-        (below(params("Between", 2120)).0, "broker.test", "If that is an intermediate one, append it"),
+        (
+            below(params("Between", 2120)).0,
+            "broker.test",
+            "If that is an intermediate one, append it",
+        ),
         (named(Vec::new()), "broker.test", "its common name (CN) does not count"),
-        (named(vec![SanType::DnsName("127.0.0.1".try_into().unwrap())]), "127.0.0.1", "has 127.0.0.1 as a DNS name"),
+        (
+            named(vec![SanType::DnsName("127.0.0.1".try_into().unwrap())]),
+            "127.0.0.1",
+            "has 127.0.0.1 as a DNS name",
+        ),
         (params("Between", 2120).self_signed(&key).unwrap().pem(), "broker.test", "is self-signed"),
     ] {
         let server = certificates.identity(&(chain + &key.serialize_pem())).server(false).unwrap();

@@ -1,6 +1,7 @@
 //! The group of a consumer, and its check against the groups that the lock declares.
 //!
-//! A queue for which the lock has no groups takes every name. A consumer of raw messages needs no lock, and is checked only if it has one.
+//! A queue for which the lock has no groups takes every name. A consumer of raw messages needs no
+//! lock, and is checked only if it has one.
 
 use proc_macro2::{Literal, Span, TokenStream};
 use quote::{ToTokens, quote, quote_spanned};
@@ -27,15 +28,24 @@ impl Group {
             return mistakes.keep(name::check(text)).map(|()| Group::Text(text.clone()));
         }
         let path = arguments.path("group")?;
-        if let Some(word) = path.get_ident().filter(|word| word.to_string().starts_with(char::is_lowercase)) {
-            mistakes.on(word, format!("`group` is text in quotes or a constant: `group = \"{word}\"`"));
+        if let Some(word) =
+            path.get_ident().filter(|word| word.to_string().starts_with(char::is_lowercase))
+        {
+            mistakes
+                .on(word, format!("`group` is text in quotes or a constant: `group = \"{word}\"`"));
             return None;
         }
         Some(Group::Constant(path.clone()))
     }
 
-    /// Checks a text now. Gives the items that have the compiler check a constant, and run the macro again when the lock changes.
-    pub(crate) fn check(&self, queue: &str, schema: Option<&LitStr>, mistakes: &mut Mistakes) -> TokenStream {
+    /// Checks a text now. Gives the items that have the compiler check a constant, and run the
+    /// macro again when the lock changes.
+    pub(crate) fn check(
+        &self,
+        queue: &str,
+        schema: Option<&LitStr>,
+        mistakes: &mut Mistakes,
+    ) -> TokenStream {
         // A consumer that needs the lock has reported its error.
         let Ok(lock) = Lock::load(Span::call_site(), schema) else { return TokenStream::new() };
         let (declared, tracked) = (lock.groups(queue), lock.tracked());
@@ -45,14 +55,24 @@ impl Group {
                 let group = text.value();
                 if !declared.contains(&&*group) {
                     let hint = suggestion::hint(&group, declared.iter().copied());
-                    let new = "if the group is new, add its `[[queue.group]]` to qwerq.toml, and run `qwer-q apply` and `qwer-q gen`";
-                    mistakes.on(text, format!("no group `{group}` of queue `{queue}` in {}; {hint}\n{new}", lock.shown()));
+                    let new = "if the group is new, add its `[[queue.group]]` to qwerq.toml, and \
+                        run `qwer-q apply` and `qwer-q gen`";
+                    mistakes.on(
+                        text,
+                        format!(
+                            "no group `{group}` of queue `{queue}` in {}; {hint}\n{new}",
+                            lock.shown()
+                        ),
+                    );
                 }
                 tracked
             }
             Group::Constant(path) => {
                 let names = declared.iter().map(|group| Literal::byte_string(group.as_bytes()));
-                let what = format!("this is no group of queue `{queue}`, which has `{}`", declared.join("`, `"));
+                let what = format!(
+                    "this is no group of queue `{queue}`, which has `{}`",
+                    declared.join("`, `")
+                );
                 let assertion = quote_spanned! {path.span()=>
                     const _: () = ::core::assert!(::core::matches!(str::as_bytes(#path), #(#names)|*), "{}", #what);
                 };

@@ -1,8 +1,9 @@
 //! `#[qwerq::consumer]`: an async function becomes a worker and stays a function.
 //!
-//! The function's future gets a type that names a hidden one, and that one knows the worker; so `App::worker` finds everything by the
-//! function's name. The function itself is kept as it was, inside. Read on in `options`, `group` and `signature`; what a worker does with it all is
-//! the crate `qwerq`'s.
+//! The function's future gets a type that names a hidden one, and that one knows the worker; so
+//! `App::worker` finds everything by the function's name. The function itself is kept as it was,
+//! inside. Read on in `options`, `group` and `signature`; what a worker does with it all is the
+//! crate `qwerq`'s.
 
 mod group;
 mod options;
@@ -26,7 +27,9 @@ const DLQ_SUFFIX: &str = ".dlq";
 
 pub(crate) fn expand(arguments: TokenStream, item: TokenStream) -> TokenStream {
     let mut mistakes = Mistakes::default();
-    let Some(function) = mistakes.item::<ItemFn>(&item, "`#[qwerq::consumer]` stands above an async function") else {
+    let Some(function) =
+        mistakes.item::<ItemFn>(&item, "`#[qwerq::consumer]` stands above an async function")
+    else {
         return quote!(#mistakes #item);
     };
     let options = Options::read(arguments, &mut mistakes);
@@ -34,12 +37,19 @@ pub(crate) fn expand(arguments: TokenStream, item: TokenStream) -> TokenStream {
         return quote!(#mistakes #item);
     };
     let locked = match &options.queue {
-        Some(queue) if !signature.is_raw() => contract(queue, options.schema.as_ref(), &signature, &mut mistakes),
-        _ => Locked { returns_results: signature.returns_raw().then(|| quote!(true)), ..Locked::default() },
+        Some(queue) if !signature.is_raw() => {
+            contract(queue, options.schema.as_ref(), &signature, &mut mistakes)
+        }
+        _ => Locked {
+            returns_results: signature.returns_raw().then(|| quote!(true)),
+            ..Locked::default()
+        },
     };
-    let (worker, assertions) = (worker(&function, &options, &signature, &locked), &locked.assertions);
+    let (worker, assertions) =
+        (worker(&function, &options, &signature, &locked), &locked.assertions);
     let named = options.group.as_ref().zip(options.queue.as_ref());
-    let group = named.map(|(group, queue)| group.check(&queue.value(), options.schema.as_ref(), &mut mistakes));
+    let group = named
+        .map(|(group, queue)| group.check(&queue.value(), options.schema.as_ref(), &mut mistakes));
     quote!(#mistakes #worker #assertions #group)
 }
 
@@ -54,7 +64,12 @@ struct Locked {
     returns_results: Option<TokenStream>,
 }
 
-fn contract(queue: &LitStr, schema: Option<&LitStr>, signature: &Signature, mistakes: &mut Mistakes) -> Locked {
+fn contract(
+    queue: &LitStr,
+    schema: Option<&LitStr>,
+    signature: &Signature,
+    mistakes: &mut Mistakes,
+) -> Locked {
     let Some(lock) = mistakes.keep(Lock::load(proc_macro2::Span::call_site(), schema)) else {
         return Locked::default();
     };
@@ -68,24 +83,35 @@ fn contract(queue: &LitStr, schema: Option<&LitStr>, signature: &Signature, mist
     };
     let message = &signature.message;
     let queue_assertion = binding::assert_queue(message, &contract.queue);
-    let type_assertion = binding::assert_message_type(message, contract, "holds", &contract.message_type);
+    let type_assertion =
+        binding::assert_message_type(message, contract, "holds", &contract.message_type);
     let info = binding::consumer_info(contract, message);
     let call = if source.is_some() { TokenStream::new() } else { quote!(.contract(#info)) };
     let result_type = contract.result_type.as_ref().filter(|_| source.is_none());
-    let returns_results = result_type.map(|result_type| binding::returns_results(&signature.output, contract, result_type));
+    let returns_results = result_type
+        .map(|result_type| binding::returns_results(&signature.output, contract, result_type));
     Locked { call, assertions: quote!(#tracked #queue_assertion #type_assertion), returns_results }
 }
 
-fn worker(function: &ItemFn, options: &Options, signature: &Signature, locked: &Locked) -> TokenStream {
+fn worker(
+    function: &ItemFn,
+    options: &Options,
+    signature: &Signature,
+    locked: &Locked,
+) -> TokenStream {
     let name = &function.sig.ident;
     let vis = &function.vis;
     let consumer = format_ident!("__qwerq_consumer_{}", name.unraw());
-    let (outer, inner): (Vec<&Attribute>, Vec<&Attribute>) = function.attrs.iter().partition(|attribute| stays_outside(attribute));
-    let cfgs: Vec<&Attribute> = outer.iter().copied().filter(|attribute| attribute.path().is_ident("cfg")).collect();
+    let (outer, inner): (Vec<&Attribute>, Vec<&Attribute>) =
+        function.attrs.iter().partition(|attribute| stays_outside(attribute));
+    let cfgs: Vec<&Attribute> =
+        outer.iter().copied().filter(|attribute| attribute.path().is_ident("cfg")).collect();
 
     let Signature { message, others, output } = signature;
-    let (inputs, block, asyncness) = (&function.sig.inputs, &function.block, &function.sig.asyncness);
-    let arguments: Vec<Ident> = (0..=others.len()).map(|at| format_ident!("argument_{at}")).collect();
+    let (inputs, block, asyncness) =
+        (&function.sig.inputs, &function.block, &function.sig.asyncness);
+    let arguments: Vec<Ident> =
+        (0..=others.len()).map(|at| format_ident!("argument_{at}")).collect();
     let (first, rest) = arguments.split_first().expect("a consumer takes its message");
     let call = quote_spanned!(name.span()=> ::qwerq::worker::Handling::new(#name(#(#arguments),*)));
 
@@ -93,15 +119,23 @@ fn worker(function: &ItemFn, options: &Options, signature: &Signature, locked: &
     let path = name.unraw().to_string();
     let (options, contract) = (&options.calls, &locked.call);
     let decode = quote_spanned!(message.span()=> <#message as ::qwerq::worker::Body>::from_payload);
-    let make: Vec<TokenStream> = others.iter().map(|other| quote_spanned!(other.span()=> <#other as ::qwerq::FromCtx>::from_ctx)).collect();
-    let check: Vec<TokenStream> = others.iter().map(|other| quote_spanned!(other.span()=> <#other as ::qwerq::FromCtx>::check)).collect();
+    let make: Vec<TokenStream> = others
+        .iter()
+        .map(|other| quote_spanned!(other.span()=> <#other as ::qwerq::FromCtx>::from_ctx))
+        .collect();
+    let check: Vec<TokenStream> = others
+        .iter()
+        .map(|other| quote_spanned!(other.span()=> <#other as ::qwerq::FromCtx>::check))
+        .collect();
     // With the span of the parameter, which code at the user's span may not see.
     let ctx = quote!(ctx);
     let returned = match locked.returns_results {
         Some(_) => {
             quote_spanned!(output.span()=> <#output as ::qwerq::__private::Processed>::into_result(#name(#(#arguments),*).await, &#ctx))
         }
-        None => quote_spanned!(output.span()=> <#output as ::qwerq::__private::Returned>::into_result(#name(#(#arguments),*).await)),
+        None => {
+            quote_spanned!(output.span()=> <#output as ::qwerq::__private::Returned>::into_result(#name(#(#arguments),*).await))
+        }
     };
     let results = locked.returns_results.as_ref().map(|returns| quote!(.returns_results(#returns)));
     // On the type that is returned, since it is its error that must have a text.
@@ -155,7 +189,8 @@ fn worker(function: &ItemFn, options: &Options, signature: &Signature, locked: &
     }
 }
 
-/// Whether an attribute speaks of the function that others see. The rest, such as lints and `#[instrument]`, is for the user's own.
+/// Whether an attribute speaks of the function that others see. The rest, such as lints and
+/// `#[instrument]`, is for the user's own.
 fn stays_outside(attribute: &Attribute) -> bool {
     ["doc", "cfg", "deprecated", "must_use"].iter().any(|name| attribute.path().is_ident(name))
 }

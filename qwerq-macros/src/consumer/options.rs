@@ -1,4 +1,5 @@
-//! What the attribute of a consumer says about how it consumes, as calls on the worker that is made.
+//! What the attribute of a consumer says about how it consumes, as calls on the worker that is
+//! made.
 
 use proc_macro2::TokenStream;
 use quote::quote;
@@ -11,7 +12,8 @@ use crate::mistakes::Mistakes;
 use crate::name;
 use crate::suggestion;
 
-const TEXTS: &[&str] = &["group", "visibility_timeout", "timeout", "start_at", "undecodable", "schema"];
+const TEXTS: &[&str] =
+    &["group", "visibility_timeout", "timeout", "start_at", "undecodable", "schema"];
 
 const NUMBERS: &[&str] = &["concurrency", "prefetch"];
 
@@ -30,8 +32,10 @@ pub(crate) struct Options {
 
 impl Options {
     pub(crate) fn read(tokens: TokenStream, mistakes: &mut Mistakes) -> Options {
-        let arguments = Arguments::read_with_numbers(tokens, (TEXTS, &["group"], &[]), NUMBERS, mistakes);
-        let usage = "say which queue: `#[qwerq::consumer(\"orders.created\", group = \"billing\")]`";
+        let arguments =
+            Arguments::read_with_numbers(tokens, (TEXTS, &["group"], &[]), NUMBERS, mistakes);
+        let usage =
+            "say which queue: `#[qwerq::consumer(\"orders.created\", group = \"billing\")]`";
         let queue = arguments.required_name(usage, mistakes).cloned();
         let queue = queue.and_then(|queue| mistakes.keep(name::check(&queue).map(|()| queue)));
 
@@ -50,15 +54,22 @@ impl Options {
         if let Some(ms) = timeout.and_then(|ms| mistakes.keep(ms)) {
             calls.extend(quote!(.visibility_timeout_ms(#ms)));
         }
-        if let Some(ms) = arguments.text("timeout").and_then(|timeout| mistakes.keep(timeout_ms(timeout))) {
+        if let Some(ms) =
+            arguments.text("timeout").and_then(|timeout| mistakes.keep(timeout_ms(timeout)))
+        {
             calls.extend(quote!(.timeout_ms(#ms)));
         }
         let starts = [("beginning", quote!(Beginning)), ("end", quote!(End))];
-        if let Some(start) = arguments.text("start_at").and_then(|start| mistakes.keep(one_of(start, &starts))) {
+        if let Some(start) =
+            arguments.text("start_at").and_then(|start| mistakes.keep(one_of(start, &starts)))
+        {
             calls.extend(quote!(.start_at(::qwerq::StartAt::#start)));
         }
         let policies = [("reject", quote!(Reject)), ("nack", quote!(Nack))];
-        if let Some(policy) = arguments.text("undecodable").and_then(|policy| mistakes.keep(one_of(policy, &policies))) {
+        if let Some(policy) = arguments
+            .text("undecodable")
+            .and_then(|policy| mistakes.keep(one_of(policy, &policies)))
+        {
             calls.extend(quote!(.on_undecodable(::qwerq::worker::OnUndecodable::#policy)));
         }
         Options { queue, group, schema: arguments.text("schema").cloned(), calls }
@@ -76,7 +87,10 @@ fn visibility_timeout_ms(text: &LitStr) -> syn::Result<u64> {
 
 fn timeout_ms(text: &LitStr) -> syn::Result<u64> {
     match duration::parse_ms(&text.value()) {
-        Ok(0) => Err(syn::Error::new(text.span(), "`timeout` is at least \"1ms\"; leave it out for no limit")),
+        Ok(0) => Err(syn::Error::new(
+            text.span(),
+            "`timeout` is at least \"1ms\"; leave it out for no limit",
+        )),
         ms => ms.map_err(|what| syn::Error::new(text.span(), what)),
     }
 }

@@ -1,5 +1,6 @@
-//! What the function of a consumer looks like: which argument is the message, which are made from the delivery, what it returns. Checks the
-//! form; whether the types will do is asked of the compiler, on the user's own tokens.
+//! What the function of a consumer looks like: which argument is the message, which are made from
+//! the delivery, what it returns. Checks the form; whether the types will do is asked of the
+//! compiler, on the user's own tokens.
 
 use syn::{FnArg, ItemFn, ReturnType, Safety, Type};
 
@@ -39,7 +40,10 @@ impl Signature {
             found.on(abi, "a consumer has no ABI of its own");
         }
         if !signature.generics.params.is_empty() || signature.generics.where_clause.is_some() {
-            found.on(&signature.generics, "a consumer cannot be generic: the worker that calls it needs one message type");
+            found.on(
+                &signature.generics,
+                "a consumer cannot be generic: the worker that calls it needs one message type",
+            );
         }
         if let Some(variadic) = &signature.variadic {
             found.on(variadic, "a consumer has a fixed number of arguments");
@@ -48,14 +52,26 @@ impl Signature {
         for input in &signature.inputs {
             match input {
                 FnArg::Receiver(receiver) => {
-                    found.on(receiver, "a consumer is a free function; take what it needs as `State<T>`, given to `App::state`");
+                    found.on(
+                        receiver,
+                        "a consumer is a free function; take what it needs as \
+                        `State<T>`, given to `App::state`",
+                    );
                 }
                 FnArg::Typed(argument) => match &*argument.ty {
                     Type::Reference(reference) => {
                         let inner = code(&reference.elem);
-                        found.on(&argument.ty, format!("a consumer owns its arguments: take `{inner}`, without the reference"));
+                        found.on(
+                            &argument.ty,
+                            format!(
+                                "a consumer owns its arguments: take \
+                            `{inner}`, without the reference"
+                            ),
+                        );
                     }
-                    Type::ImplTrait(_) => found.on(&argument.ty, "a consumer cannot be generic: name the type"),
+                    Type::ImplTrait(_) => {
+                        found.on(&argument.ty, "a consumer cannot be generic: name the type")
+                    }
                     argument => types.push(argument.clone()),
                 },
             }
@@ -64,18 +80,25 @@ impl Signature {
             found.on(&signature.ident, "a consumer takes the message as its first argument");
         }
         if types.len() > ARGUMENTS_MAX {
-            let what = format!("a consumer has at most {ARGUMENTS_MAX} arguments; put several into one struct that implements `FromCtx`");
+            let what = format!(
+                "a consumer has at most {ARGUMENTS_MAX} arguments; put several into one struct \
+                 that implements `FromCtx`"
+            );
             found.on(&types[ARGUMENTS_MAX], what);
         }
         if let Some(first) = types.first()
-            && let Some(name) = last_segment(first).filter(|name| AFTER_THE_MESSAGE.contains(&name.as_str()))
+            && let Some(name) =
+                last_segment(first).filter(|name| AFTER_THE_MESSAGE.contains(&name.as_str()))
         {
             found.on(first, format!("the message comes first, then `{name}`"));
         }
         let output = match &signature.output {
             ReturnType::Type(_, output) => Some((**output).clone()),
             ReturnType::Default => {
-                found.on(&signature.ident, "a consumer says how it went: let it return `Result<(), E>`");
+                found.on(
+                    &signature.ident,
+                    "a consumer says how it went: let it return `Result<(), E>`",
+                );
                 None
             }
         };
@@ -92,7 +115,9 @@ impl Signature {
 
     /// Whether it returns `Result<Raw, E>`.
     pub(crate) fn returns_raw(&self) -> bool {
-        ok_type(&self.output).and_then(|result| last_segment(&result)).is_some_and(|name| name == "Raw")
+        ok_type(&self.output)
+            .and_then(|result| last_segment(&result))
+            .is_some_and(|name| name == "Raw")
     }
 }
 

@@ -1,8 +1,10 @@
 //! Descriptor files to [`schema`](super::schema): FileDescriptorProto, field by field.
 //!
-//! Field numbers are those of google/protobuf/descriptor.proto. Editions come as they were uploaded, so their features are followed down
-//! from the file to each field. `qwerq_contracts::editions` owns that knowledge; the macros repeat the part that types need, because they
-//! stay fast to compile without another crate. Source info and options that no Rust type shows are passed over.
+//! Field numbers are those of google/protobuf/descriptor.proto. Editions come as they were
+//! uploaded, so their features are followed down from the file to each field.
+//! `qwerq_contracts::editions` owns that knowledge; the macros repeat the part that types need,
+//! because they stay fast to compile without another crate. Source info and options that no Rust
+//! type shows are passed over.
 
 use super::schema::{Cardinality, Enum, Field, FieldType, File, Message, Scalar};
 use super::wire::{Fields, Malformed};
@@ -75,7 +77,8 @@ enum Presence {
 }
 
 impl Features {
-    /// What a file without features of its own has. Editions 998 and 999 stand for proto2 and proto3.
+    /// What a file without features of its own has. Editions 998 and 999 stand for proto2 and
+    /// proto3.
     fn of_syntax(syntax: &str, edition: i32) -> Features {
         let proto3 = syntax == "proto3" || (syntax == "editions" && edition == 999);
         let proto2 = !proto3 && (syntax != "editions" || edition == 998);
@@ -116,7 +119,9 @@ fn features_in(options: &[u8], number: u32) -> Result<Features, Malformed> {
     let mut features = Features::default();
     for field in Fields::of(options) {
         match field? {
-            (found, value) if found == number => features = features.with(Features::decode(value.bytes()?)?),
+            (found, value) if found == number => {
+                features = features.with(Features::decode(value.bytes()?)?)
+            }
             _ => {}
         }
     }
@@ -205,8 +210,16 @@ impl RawMessage {
         for field in &self.fields {
             fields.push(field.resolve(&self.oneofs, &maps, around)?);
         }
-        let is_real = |at: &usize| self.fields.iter().any(|field| field.oneof == Some(*at) && !field.proto3_optional);
-        let oneofs = self.oneofs.iter().enumerate().filter(|(at, _)| is_real(at)).map(|(_, (name, _))| name.clone()).collect();
+        let is_real = |at: &usize| {
+            self.fields.iter().any(|field| field.oneof == Some(*at) && !field.proto3_optional)
+        };
+        let oneofs = self
+            .oneofs
+            .iter()
+            .enumerate()
+            .filter(|(at, _)| is_real(at))
+            .map(|(_, (name, _))| name.clone())
+            .collect();
         file.enums.extend(self.enums.into_iter().map(|own| own.resolve(&name)));
         file.messages.push(Message { name, fields, oneofs });
         Ok(())
@@ -233,7 +246,9 @@ impl RawField {
                         }
                     }
                 }
-                (9, value) => raw.oneof = Some(usize::try_from(value.int32()?).map_err(|_| Malformed)?),
+                (9, value) => {
+                    raw.oneof = Some(usize::try_from(value.int32()?).map_err(|_| Malformed)?)
+                }
                 (17, value) => raw.proto3_optional = value.bool()?,
                 _ => {}
             }
@@ -241,12 +256,19 @@ impl RawField {
         Ok(raw)
     }
 
-    fn resolve(&self, oneofs: &[(String, Features)], maps: &[(String, RawMessage)], around: Features) -> Result<Field, Malformed> {
+    fn resolve(
+        &self,
+        oneofs: &[(String, Features)],
+        maps: &[(String, RawMessage)],
+        around: Features,
+    ) -> Result<Field, Malformed> {
         let oneof = match self.oneof {
             Some(at) if !self.proto3_optional => Some(oneofs.get(at).ok_or(Malformed)?),
             _ => None,
         };
-        let features = around.with(oneof.map_or(Features::default(), |(_, features)| *features)).with(self.features);
+        let features = around
+            .with(oneof.map_or(Features::default(), |(_, features)| *features))
+            .with(self.features);
         let type_name = self.type_name.strip_prefix('.').unwrap_or(&self.type_name);
         let entry = maps.iter().find(|(name, _)| name == type_name).map(|(_, entry)| entry);
         let kind = match entry {
@@ -259,7 +281,11 @@ impl RawField {
             (LABEL_REQUIRED, _) => Cardinality::Required,
             _ if oneof.is_some() || self.proto3_optional => Cardinality::Optional,
             (_, Some(Presence::Required)) => Cardinality::Required,
-            (_, Some(Presence::Implicit)) if !matches!(kind, FieldType::Message(_) | FieldType::Group(_)) => Cardinality::Implicit,
+            (_, Some(Presence::Implicit))
+                if !matches!(kind, FieldType::Message(_) | FieldType::Group(_)) =>
+            {
+                Cardinality::Implicit
+            }
             _ => Cardinality::Optional,
         };
         let can_be_packed = match &kind {
@@ -267,7 +293,9 @@ impl RawField {
             FieldType::Enum(_) => true,
             FieldType::Message(_) | FieldType::Group(_) | FieldType::Map(..) => false,
         };
-        let packed = cardinality == Cardinality::Repeated && can_be_packed && self.packed.or(features.packed).unwrap_or_default();
+        let packed = cardinality == Cardinality::Repeated
+            && can_be_packed
+            && self.packed.or(features.packed).unwrap_or_default();
         Ok(Field {
             name: self.name.clone(),
             number: u32::try_from(self.number).map_err(|_| Malformed)?,
@@ -294,7 +322,13 @@ impl RawField {
 impl RawMessage {
     /// The map that an entry stands for.
     fn map_kind(&self) -> Result<FieldType, Malformed> {
-        let part = |number| self.fields.iter().find(|field| field.number == number).ok_or(Malformed)?.kind(Features::default());
+        let part = |number| {
+            self.fields
+                .iter()
+                .find(|field| field.number == number)
+                .ok_or(Malformed)?
+                .kind(Features::default())
+        };
         match (part(1)?, part(2)?) {
             (FieldType::Scalar(key), value) => Ok(FieldType::Map(key, Box::new(value))),
             _ => Err(Malformed),

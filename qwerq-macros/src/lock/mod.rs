@@ -1,8 +1,10 @@
-//! `qwerq.lock` and its descriptor file, as macros see them: the contracts that a crate is held to at compile time.
+//! `qwerq.lock` and its descriptor file, as macros see them: the contracts that a crate is held to
+//! at compile time.
 //!
-//! Found from CARGO_MANIFEST_DIR upwards, or where `schema = ".."` says. No network and no .proto compiler; the reader is our own, because
-//! everybody who uses a macro compiles it. Who writes these files: `codegen/src/lock/mod.rs`; why so: docs/adr/0012. Read on in
-//! [`schema`] for what a contract says of its types.
+//! Found from CARGO_MANIFEST_DIR upwards, or where `schema = ".."` says. No network and no .proto
+//! compiler; the reader is our own, because everybody who uses a macro compiles it. Who writes
+//! these files: `codegen/src/lock/mod.rs`; why so: docs/adr/0012. Read on in [`schema`] for what a
+//! contract says of its types.
 
 mod descriptor;
 pub(crate) mod schema;
@@ -31,11 +33,12 @@ const LOCK: &str = "qwerq.lock";
 const DESCRIPTORS: &str = "qwerq.descriptors.binpb";
 
 /// What is to be done when there is no lock.
-const MAKE: &str = "`qwer-q gen` writes it, in the folder of qwerq.toml (an empty qwerq.toml takes all contracts of the broker); \
-                    commit it together with qwerq.descriptors.binpb";
+const MAKE: &str = "`qwer-q gen` writes it, in the folder of qwerq.toml (an empty qwerq.toml \
+    takes all contracts of the broker); commit it together with qwerq.descriptors.binpb";
 
 /// What is to be done when the lock is no good.
-const RESTORE: &str = "restore both files from version control, or make them anew with `qwer-q gen`";
+const RESTORE: &str =
+    "restore both files from version control, or make them anew with `qwer-q gen`";
 
 /// The contracts of a lock with their types.
 #[derive(Debug)]
@@ -61,7 +64,8 @@ pub(crate) struct LockedContract {
 }
 
 impl LockedContract {
-    /// How errors name a version of a type: `shop.v1.Order v4`. Contracts that no broker has numbered have no version to show.
+    /// How errors name a version of a type: `shop.v1.Order v4`. Contracts that no broker has
+    /// numbered have no version to show.
     pub(crate) fn versioned(&self, type_name: &str) -> String {
         match self.version {
             0 => type_name.to_owned(),
@@ -71,10 +75,12 @@ impl LockedContract {
 }
 
 impl Lock {
-    /// The lock of the crate that is being compiled, or the one that `schema` names: a lock, or its folder, relative to the crate's folder.
+    /// The lock of the crate that is being compiled, or the one that `schema` names: a lock, or its
+    /// folder, relative to the crate's folder.
     ///
     /// # Errors
-    /// On `schema` if there is one, else on `attribute`: there is no lock, or none that can be used, and what to do then.
+    /// On `schema` if there is one, else on `attribute`: there is no lock, or none that can be
+    /// used, and what to do then.
     pub(crate) fn load(attribute: Span, schema: Option<&LitStr>) -> syn::Result<Arc<Lock>> {
         let span = schema.map_or(attribute, LitStr::span);
         let root = env::var_os("CARGO_MANIFEST_DIR").map_or_else(PathBuf::new, PathBuf::from);
@@ -92,9 +98,15 @@ impl Lock {
     pub(crate) fn contract(&self, queue: &LitStr) -> syn::Result<&LockedContract> {
         let name = queue.value();
         self.contracts.iter().find(|contract| contract.queue == name).ok_or_else(|| {
-            let hint = suggestion::hint(&name, self.contracts.iter().map(|contract| &*contract.queue));
+            let hint =
+                suggestion::hint(&name, self.contracts.iter().map(|contract| &*contract.queue));
             let what = format!("no contract of queue `{name}` in {}; {hint}", self.shown());
-            syn::Error::new(queue.span(), format!("{what}\nif the queue is new, `qwer-q gen` takes its contract into the lock"))
+            syn::Error::new(
+                queue.span(),
+                format!(
+                    "{what}\nif the queue is new, `qwer-q gen` takes its contract into the lock"
+                ),
+            )
         })
     }
 
@@ -109,22 +121,36 @@ impl Lock {
     }
 
     /// A message type as a contract has it.
-    pub(crate) fn message<'l>(&'l self, contract: &'l LockedContract, name: &str) -> Option<&'l Message> {
+    pub(crate) fn message<'l>(
+        &'l self,
+        contract: &'l LockedContract,
+        name: &str,
+    ) -> Option<&'l Message> {
         self.messages(contract).find(|message| message.name == name)
     }
 
     /// Every message type of a contract.
-    pub(crate) fn messages<'l>(&'l self, contract: &'l LockedContract) -> impl Iterator<Item = &'l Message> + Clone {
+    pub(crate) fn messages<'l>(
+        &'l self,
+        contract: &'l LockedContract,
+    ) -> impl Iterator<Item = &'l Message> + Clone {
         contract.files.iter().flat_map(|at| &self.files[*at].messages)
     }
 
     /// An enum type as a contract has it.
-    pub(crate) fn enumeration<'l>(&'l self, contract: &'l LockedContract, name: &str) -> Option<&'l Enum> {
+    pub(crate) fn enumeration<'l>(
+        &'l self,
+        contract: &'l LockedContract,
+        name: &str,
+    ) -> Option<&'l Enum> {
         self.enums(contract).find(|found| found.name == name)
     }
 
     /// Every enum type of a contract.
-    pub(crate) fn enums<'l>(&'l self, contract: &'l LockedContract) -> impl Iterator<Item = &'l Enum> + Clone {
+    pub(crate) fn enums<'l>(
+        &'l self,
+        contract: &'l LockedContract,
+    ) -> impl Iterator<Item = &'l Enum> + Clone {
         contract.files.iter().flat_map(|at| &self.files[*at].enums)
     }
 
@@ -133,8 +159,9 @@ impl Lock {
         &self.place.shown
     }
 
-    /// Items that have the compiler run the macro again when the contracts change. The lock is enough: it holds the descriptors' hash, and
-    /// reading the descriptors once more for every attribute of a crate would be paid for in memory.
+    /// Items that have the compiler run the macro again when the contracts change. The lock is
+    /// enough: it holds the descriptors' hash, and reading the descriptors once more for every
+    /// attribute of a crate would be paid for in memory.
     pub(crate) fn tracked(&self) -> TokenStream {
         tracked(&self.place.path)
     }
@@ -148,22 +175,32 @@ impl Lock {
     /// Reads a lock and the descriptor file beside it.
     fn read(place: Place) -> Result<Lock, String> {
         let broken = |what: String| format!("{}: {what}\n{RESTORE}", place.shown);
-        let unreadable = |error: io::Error| format!("{} or the descriptors beside it cannot be read: {error}", place.shown);
+        let unreadable = |error: io::Error| {
+            format!("{} or the descriptors beside it cannot be read: {error}", place.shown)
+        };
         let bytes = fs::read(&place.path).map_err(unreadable)?;
         let text = String::from_utf8(bytes).map_err(|_| broken("is not UTF-8".to_owned()))?;
         let text = text::read(&text).map_err(broken)?;
         if text.descriptors != DESCRIPTORS {
-            return Err(broken(format!("names the descriptor file {:?} instead of {DESCRIPTORS:?}", text.descriptors)));
+            return Err(broken(format!(
+                "names the descriptor file {:?} instead of {DESCRIPTORS:?}",
+                text.descriptors
+            )));
         }
         let bytes = match fs::read(place.descriptors()) {
             Ok(bytes) => bytes,
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                return Err(broken(format!("{DESCRIPTORS} is missing beside it; both files are committed together")));
+                return Err(broken(format!(
+                    "{DESCRIPTORS} is missing beside it; both files are committed together"
+                )));
             }
             Err(error) => return Err(unreadable(error)),
         };
         if sha256::hex(&bytes) != text.sha256 {
-            return Err(broken(format!("{DESCRIPTORS} is not the one that it was written with; both files are committed together")));
+            return Err(broken(format!(
+                "{DESCRIPTORS} is not the one that it was written with; both files are committed \
+                 together"
+            )));
         }
         let no_descriptors = |_| broken(format!("{DESCRIPTORS} holds no descriptors"));
         let raw = descriptor::split(&bytes).map_err(no_descriptors)?;
@@ -172,14 +209,21 @@ impl Lock {
         for file in raw {
             // The second content of one name is `name~2`.
             let name = descriptor::file_name(file).map_err(no_descriptors)?;
-            let mut numbered = std::iter::once(name.clone()).chain((2..).map(|number| format!("{name}~{number}")));
-            keys.push(numbered.find(|key| !keys.contains(key)).expect("there are more numbers than files"));
+            let mut numbered =
+                std::iter::once(name.clone()).chain((2..).map(|number| format!("{name}~{number}")));
+            keys.push(
+                numbered
+                    .find(|key| !keys.contains(key))
+                    .expect("there are more numbers than files"),
+            );
             files.push(descriptor::file(file).map_err(no_descriptors)?);
         }
         let contracts = text.contracts.into_iter().map(|locked| {
             let file = |name: &String| {
                 let at = keys.iter().position(|key| key == name);
-                at.ok_or_else(|| broken(format!("queue {}: {DESCRIPTORS} has no file {name:?}", locked.queue)))
+                at.ok_or_else(|| {
+                    broken(format!("queue {}: {DESCRIPTORS} has no file {name:?}", locked.queue))
+                })
             };
             Ok(LockedContract {
                 files: locked.files.iter().map(file).collect::<Result<_, String>>()?,
@@ -191,7 +235,12 @@ impl Lock {
                 fingerprint: locked.fingerprint,
             })
         });
-        Ok(Lock { contracts: contracts.collect::<Result<_, String>>()?, place, files, groups: text.groups })
+        Ok(Lock {
+            contracts: contracts.collect::<Result<_, String>>()?,
+            place,
+            files,
+            groups: text.groups,
+        })
     }
 }
 
@@ -207,9 +256,12 @@ impl Place {
     /// The nearest lock in a folder and those above it.
     fn found(folder: &Path) -> Result<Place, String> {
         let mut candidates = folder.ancestors().map(|folder| folder.join(LOCK)).enumerate();
-        let found = candidates.find(|(_, path)| path.is_file()).map(|(up, path)| Place { path, shown: "../".repeat(up) + LOCK });
+        let found = candidates
+            .find(|(_, path)| path.is_file())
+            .map(|(up, path)| Place { path, shown: "../".repeat(up) + LOCK });
         found.ok_or_else(|| {
-            let nowhere = format!("there is no {LOCK} in {} or a folder above it", folder.display());
+            let nowhere =
+                format!("there is no {LOCK} in {} or a folder above it", folder.display());
             format!("{nowhere}\n{MAKE}\nif it lies elsewhere: `schema = \"path/to/{LOCK}\"`")
         })
     }
@@ -221,7 +273,9 @@ impl Place {
         if path.is_file() {
             return Ok(Place { path, shown: shown.to_owned() });
         }
-        Err(format!("there is no lock at {shown}; the path is relative to the folder of Cargo.toml\n{MAKE}"))
+        Err(format!(
+            "there is no lock at {shown}; the path is relative to the folder of Cargo.toml\n{MAKE}"
+        ))
     }
 
     fn descriptors(&self) -> PathBuf {
@@ -239,8 +293,8 @@ fn tracked(path: &Path) -> TokenStream {
 /// By what a file is known to be the same as before.
 type Stamp = Option<(u64, SystemTime)>;
 
-/// The lock that was read last, with the stamps that both files had before. A crate has one lock and many attributes, and the server of an
-/// IDE lives on while files change.
+/// The lock that was read last, with the stamps that both files had before. A crate has one lock
+/// and many attributes, and the server of an IDE lives on while files change.
 static LAST: Mutex<Option<([Stamp; 2], Arc<Lock>)>> = Mutex::new(None);
 
 fn cached(place: Place) -> Result<Arc<Lock>, String> {

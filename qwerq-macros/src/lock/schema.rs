@@ -1,6 +1,8 @@
-//! Messages, fields and enums as a contract says them, with every type resolved and editions told in the words of proto2 and proto3.
+//! Messages, fields and enums as a contract says them, with every type resolved and editions told
+//! in the words of proto2 and proto3.
 //!
-//! These words are also the words of errors. Where they come from is in `descriptor`; what Rust they ask for is not known here.
+//! These words are also the words of errors. Where they come from is in `descriptor`; what Rust
+//! they ask for is not known here.
 
 use std::fmt;
 

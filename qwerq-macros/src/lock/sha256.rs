@@ -1,6 +1,8 @@
-//! SHA-256 (FIPS 180-4), so that a descriptor file is known to be the one that its lock was written with.
+//! SHA-256 (FIPS 180-4), so that a descriptor file is known to be the one that its lock was written
+//! with.
 //!
-//! Written out because macros are compiled by everybody who uses them: a dependency would cost more than these lines.
+//! Written out because macros are compiled by everybody who uses them: a dependency would cost more
+//! than these lines.
 
 const ROUNDS: [u32; 64] = [
     0x428a_2f98,
@@ -69,7 +71,16 @@ const ROUNDS: [u32; 64] = [
     0xc671_78f2,
 ];
 
-const START: [u32; 8] = [0x6a09_e667, 0xbb67_ae85, 0x3c6e_f372, 0xa54f_f53a, 0x510e_527f, 0x9b05_688c, 0x1f83_d9ab, 0x5be0_cd19];
+const START: [u32; 8] = [
+    0x6a09_e667,
+    0xbb67_ae85,
+    0x3c6e_f372,
+    0xa54f_f53a,
+    0x510e_527f,
+    0x9b05_688c,
+    0x1f83_d9ab,
+    0x5be0_cd19,
+];
 
 /// The hash of `bytes` as 64 hexadecimal digits.
 pub(crate) fn hex(bytes: &[u8]) -> String {
@@ -105,7 +116,8 @@ fn compress(state: &mut [u32; 8], block: &[u8]) {
     for (round, word) in ROUNDS.iter().zip(words) {
         let sum = e.rotate_right(6) ^ e.rotate_right(11) ^ e.rotate_right(25);
         let choice = (e & f) ^ (!e & g);
-        let first = h.wrapping_add(sum).wrapping_add(choice).wrapping_add(*round).wrapping_add(word);
+        let first =
+            h.wrapping_add(sum).wrapping_add(choice).wrapping_add(*round).wrapping_add(word);
         let sum = a.rotate_right(2) ^ a.rotate_right(13) ^ a.rotate_right(22);
         let majority = (a & b) ^ (a & c) ^ (b & c);
         (h, g, f, e) = (g, f, e, d.wrapping_add(first));
@@ -132,6 +144,9 @@ mod tests {
         ] {
             assert_eq!(hex(text.as_bytes()), expected, "{text}");
         }
-        assert_eq!(hex(&[b'a'; 1_000_000]), "cdc76e5c9914fb9281a1c7e284d73e67f1809a48a497200e046d39ccc7112cd0");
+        assert_eq!(
+            hex(&[b'a'; 1_000_000]),
+            "cdc76e5c9914fb9281a1c7e284d73e67f1809a48a497200e046d39ccc7112cd0"
+        );
     }
 }

@@ -1,7 +1,8 @@
 //! The text of `qwerq.lock`: the part of TOML that `qwer-q gen` writes, and nothing more.
 //!
-//! A general TOML reader would cost everybody who compiles a macro more than this file. What is read here and written there is held
-//! together by tests on locks that `qwer-q gen` made. What the names in a lock stand for is in `lock`.
+//! A general TOML reader would cost everybody who compiles a macro more than this file. What is
+//! read here and written there is held together by tests on locks that `qwer-q gen` made. What the
+//! names in a lock stand for is in `lock`.
 
 use std::collections::BTreeMap;
 
@@ -60,7 +61,10 @@ pub(crate) fn read(text: &str) -> Result<Text, String> {
     match text.lines().find_map(|line| line.trim().strip_prefix("format = ")) {
         Some(FORMAT) => {}
         Some(other) => {
-            return Err(format!("has format {other}, and this version of qwerq reads {FORMAT}: use the same version everywhere"));
+            return Err(format!(
+                "has format {other}, and this version of qwerq reads {FORMAT}: use the same \
+                 version everywhere"
+            ));
         }
         None => return Err("says no format, so it is no lock of `qwer-q gen`".to_owned()),
     }
@@ -78,7 +82,8 @@ pub(crate) fn read(text: &str) -> Result<Text, String> {
     Ok(lock)
 }
 
-/// Queue and group, if the line declares one. It is a comment, so that older versions skip it. A comma begins a remark.
+/// Queue and group, if the line declares one. It is a comment, so that older versions skip it. A
+/// comma begins a remark.
 fn group(line: &str) -> Option<(String, String)> {
     let (group, queue) = line.trim().strip_prefix("# group ")?.split_once(" of queue ")?;
     Some((queue.split(',').next()?.to_owned(), group.to_owned()))
@@ -86,7 +91,8 @@ fn group(line: &str) -> Option<(String, String)> {
 
 /// The top, `[descriptors]`, and every `[[contract]]`.
 fn tables(text: &str) -> Result<(Table, Table, Vec<Table>), String> {
-    let (mut top, mut descriptors, mut contracts) = (Table::default(), Table::default(), Vec::new());
+    let (mut top, mut descriptors, mut contracts) =
+        (Table::default(), Table::default(), Vec::new());
     let mut lines = text.lines().enumerate().map(|(at, line)| (at + 1, line.trim()));
     // 0: the top; 1: the descriptors; 2: the last contract.
     let mut current = 0;
@@ -107,7 +113,9 @@ fn tables(text: &str) -> Result<(Table, Table, Vec<Table>), String> {
             }
             _ => {}
         }
-        let (key, rest) = line.split_once('=').ok_or_else(|| format!("line {at} is not `key = value`: {line}"))?;
+        let (key, rest) = line
+            .split_once('=')
+            .ok_or_else(|| format!("line {at} is not `key = value`: {line}"))?;
         let value = match rest.trim() {
             "[" => {
                 let mut items = Vec::new();
@@ -116,15 +124,23 @@ fn tables(text: &str) -> Result<(Table, Table, Vec<Table>), String> {
                         Some((_, "]")) => break Value::List(items),
                         Some((at, line)) => {
                             let item = line.strip_suffix(',').unwrap_or(line);
-                            items.push(string(item).ok_or_else(|| format!("line {at} is no text in quotes: {line}"))?);
+                            items.push(string(item).ok_or_else(|| {
+                                format!("line {at} is no text in quotes: {line}")
+                            })?);
                         }
-                        None => return Err(format!("the list that begins in line {at} has no end")),
+                        None => {
+                            return Err(format!("the list that begins in line {at} has no end"));
+                        }
                     }
                 }
             }
             "[]" => Value::List(Vec::new()),
-            number if !number.is_empty() && number.bytes().all(|byte| byte.is_ascii_digit()) => Value::Number(number.to_owned()),
-            quoted => Value::Text(string(quoted).ok_or_else(|| format!("line {at} is neither a number nor text in quotes: {line}"))?),
+            number if !number.is_empty() && number.bytes().all(|byte| byte.is_ascii_digit()) => {
+                Value::Number(number.to_owned())
+            }
+            quoted => Value::Text(string(quoted).ok_or_else(|| {
+                format!("line {at} is neither a number nor text in quotes: {line}")
+            })?),
         };
         let table = match current {
             0 => &mut top,
@@ -144,11 +160,23 @@ impl Table {
         let version = self.number("version")?;
         let digits = self.text("fingerprint")?;
         let locked = Locked {
-            version: version.parse().map_err(|_| format!("queue {queue}: {version} is no version"))?,
+            version: version
+                .parse()
+                .map_err(|_| format!("queue {queue}: {version} is no version"))?,
             message_type: self.text("message_type")?,
-            reply_type: self.keys.contains_key("reply_type").then(|| self.text("reply_type")).transpose()?,
-            result_type: self.keys.contains_key("result_type").then(|| self.text("result_type")).transpose()?,
-            fingerprint: unhex(&digits).ok_or_else(|| format!("queue {queue}: its fingerprint is not 64 hexadecimal digits"))?,
+            reply_type: self
+                .keys
+                .contains_key("reply_type")
+                .then(|| self.text("reply_type"))
+                .transpose()?,
+            result_type: self
+                .keys
+                .contains_key("result_type")
+                .then(|| self.text("result_type"))
+                .transpose()?,
+            fingerprint: unhex(&digits).ok_or_else(|| {
+                format!("queue {queue}: its fingerprint is not 64 hexadecimal digits")
+            })?,
             files: self.list("files")?,
             queue,
         };
@@ -178,7 +206,9 @@ impl Table {
     }
 
     fn take(&mut self, key: &str) -> Result<(usize, Value), String> {
-        self.keys.remove(key).ok_or_else(|| format!("line {}: `{key}` is missing below it", self.line.max(1)))
+        self.keys
+            .remove(key)
+            .ok_or_else(|| format!("line {}: `{key}` is missing below it", self.line.max(1)))
     }
 
     /// A key that nobody asked for means something that this version does not know.
@@ -242,12 +272,21 @@ mod tests {
         let lock = read(LOCK).unwrap();
         assert_eq!((lock.descriptors.as_str(), lock.sha256.len()), ("qwerq.descriptors.binpb", 64));
         let [orders] = &*lock.contracts else { panic!("{lock:?}") };
-        assert_eq!((orders.queue.as_str(), orders.version, orders.message_type.as_str()), ("orders", 1, "shop.v1.Order"));
-        assert_eq!((orders.reply_type.as_deref(), &orders.fingerprint[..2]), (None, [0x8d, 0x4f].as_slice()));
+        assert_eq!(
+            (orders.queue.as_str(), orders.version, orders.message_type.as_str()),
+            ("orders", 1, "shop.v1.Order")
+        );
+        assert_eq!(
+            (orders.reply_type.as_deref(), &orders.fingerprint[..2]),
+            (None, [0x8d, 0x4f].as_slice())
+        );
         assert_eq!(orders.files, ["shop/v1/order.proto"]);
         // As git leaves it on Windows.
         assert_eq!(read(&LOCK.replace('\n', "\r\n")).unwrap(), lock);
-        assert_eq!(read(include_str!("../../../examples/pricing/qwerq.lock")).unwrap().contracts.len(), 1);
+        assert_eq!(
+            read(include_str!("../../../examples/pricing/qwerq.lock")).unwrap().contracts.len(),
+            1
+        );
     }
 
     #[test]
@@ -258,12 +297,32 @@ mod tests {
             ("version = 1", "<<<<<<< HEAD", "line 12 is not `key = value`: <<<<<<< HEAD"),
             ("version = 1", "version = \"1\"", "line 12: `version` is no number"),
             ("version = 1", "version = 99999999999", "queue orders: 99999999999 is no version"),
-            ("version = 1", "version = 1\nowner = \"me\"", "line 13: `owner` is not known in [[contract]]"),
+            (
+                "version = 1",
+                "version = 1\nowner = \"me\"",
+                "line 13: `owner` is not known in [[contract]]",
+            ),
             ("version = 1", "version = 1\nversion = 1", "line 13 says `version` twice"),
-            ("message_type = \"shop.v1.Order\"\n", "", "line 10: `message_type` is missing below it"),
-            ("\"shop.v1.Order\"", "\"shop.v1.Order", "line 13 is neither a number nor text in quotes"),
-            ("fingerprint = \"8d", "fingerprint = \"zz", "queue orders: its fingerprint is not 64 hexadecimal digits"),
-            ("order.proto\",\n]\n", "order.proto\",\n", "the list that begins in line 15 has no end"),
+            (
+                "message_type = \"shop.v1.Order\"\n",
+                "",
+                "line 10: `message_type` is missing below it",
+            ),
+            (
+                "\"shop.v1.Order\"",
+                "\"shop.v1.Order",
+                "line 13 is neither a number nor text in quotes",
+            ),
+            (
+                "fingerprint = \"8d",
+                "fingerprint = \"zz",
+                "queue orders: its fingerprint is not 64 hexadecimal digits",
+            ),
+            (
+                "order.proto\",\n]\n",
+                "order.proto\",\n",
+                "the list that begins in line 15 has no end",
+            ),
         ] {
             assert!(LOCK.contains(from), "{from}");
             let error = read(&LOCK.replacen(from, to, 1)).unwrap_err();
@@ -273,9 +332,13 @@ mod tests {
 
     #[test]
     fn groups_are_read_from_comments() {
-        let lines = "# group audit of queue jobs, from the broker\r\n# group a.b of queue mails\r\n";
+        let lines =
+            "# group audit of queue jobs, from the broker\r\n# group a.b of queue mails\r\n";
         let groups = read(&format!("{lines}{LOCK}")).unwrap().groups;
-        assert_eq!(groups[..2], [("jobs".to_owned(), "audit".to_owned()), ("mails".to_owned(), "a.b".to_owned())]);
+        assert_eq!(
+            groups[..2],
+            [("jobs".to_owned(), "audit".to_owned()), ("mails".to_owned(), "a.b".to_owned())]
+        );
     }
 
     #[test]

@@ -1,8 +1,11 @@
-//! A method of a service: its name, its request, its reply. Checks the form of the signature; the types are compared with the contract by
-//! the compiler.
+//! A method of a service: its name, its request, its reply. Checks the form of the signature; the
+//! types are compared with the contract by the compiler.
 
 use syn::ext::IdentExt;
-use syn::{Attribute, FnArg, GenericArgument, Ident, Pat, PathArguments, ReceiverKind, ReturnType, TraitItemFn, Type};
+use syn::{
+    Attribute, FnArg, GenericArgument, Ident, Pat, PathArguments, ReceiverKind, ReturnType,
+    TraitItemFn, Type,
+};
 
 use crate::mistakes::Mistakes;
 
@@ -28,21 +31,36 @@ impl Method {
             found.on(&signature.fn_token, "a method of a service is async: write `async fn`");
         }
         if let Some(body) = &method.default {
-            found.on(body, "a method of a service has no body here; write it where the trait is implemented");
+            found.on(
+                body,
+                "a method of a service has no body here; write it where the trait is implemented",
+            );
         }
         if !signature.generics.params.is_empty() || signature.generics.where_clause.is_some() {
-            found.on(&signature.generics, "a method of a service cannot be generic: its contract has one request type");
+            found.on(
+                &signature.generics,
+                "a method of a service cannot be generic: its contract has one request type",
+            );
         }
         let mut inputs = signature.inputs.iter();
         let mut arguments = Vec::new();
         match inputs.next() {
-            Some(FnArg::Receiver(receiver)) if matches!(&receiver.kind, ReceiverKind::Reference(_, _, None)) => {}
-            Some(FnArg::Receiver(receiver)) => found.on(receiver, "many calls are answered at once: take `&self`"),
+            Some(FnArg::Receiver(receiver))
+                if matches!(&receiver.kind, ReceiverKind::Reference(_, _, None)) => {}
+            Some(FnArg::Receiver(receiver)) => {
+                found.on(receiver, "many calls are answered at once: take `&self`")
+            }
             Some(other) => {
                 found.on(other, "a method of a service takes `&self` first");
                 arguments.extend(argument(other));
             }
-            None => found.on(name, format!("a method of a service takes `&self` and the request: `async fn {name}(&self, request: ..)`")),
+            None => found.on(
+                name,
+                format!(
+                    "a method of a service takes `&self` and the request: \
+                `async fn {name}(&self, request: ..)`"
+                ),
+            ),
         }
         arguments.extend(inputs.filter_map(argument));
         if let Some((_, extra)) = arguments.get(2) {
@@ -51,10 +69,11 @@ impl Method {
         let mut arguments = arguments.into_iter();
         let (request, info) = (arguments.next(), arguments.next());
         match &request {
-            None if signature.receiver().is_some() => {
-                found.on(name, "a method of a service takes a request: a message, even if it is empty")
+            None if signature.receiver().is_some() => found
+                .on(name, "a method of a service takes a request: a message, even if it is empty"),
+            Some((_, reference @ Type::Reference(_))) => {
+                found.on(reference, "the request is taken by value, without the reference")
             }
-            Some((_, reference @ Type::Reference(_))) => found.on(reference, "the request is taken by value, without the reference"),
             _ => {}
         }
         let output = match &signature.output {
@@ -64,13 +83,22 @@ impl Method {
         let reply = output.as_ref().and_then(ok_type);
         match (&output, &reply) {
             (None, _) => found.on(name, "a method of a service returns `Result<Reply, Status>`"),
-            (Some(output), None) => found.on(output, "a method of a service returns `Result<Reply, Status>`"),
+            (Some(output), None) => {
+                found.on(output, "a method of a service returns `Result<Reply, Status>`")
+            }
             _ => {}
         }
         let valid = found.is_empty();
         mistakes.extend(found);
         let (request, reply, output) = (request.filter(|_| valid)?, reply?, output?);
-        Some(Method { attributes: method.attrs.clone(), name: name.clone(), request, info, reply, output })
+        Some(Method {
+            attributes: method.attrs.clone(),
+            name: name.clone(),
+            request,
+            info,
+            reply,
+            output,
+        })
     }
 
     /// The queue of its calls.
@@ -89,7 +117,9 @@ fn argument(input: &FnArg) -> Option<(Pat, Type)> {
 /// `Quote` of `Result<Quote, Status>`.
 pub(crate) fn ok_type(output: &Type) -> Option<Type> {
     let Type::Path(path) = output else { return None };
-    let PathArguments::AngleBracketed(arguments) = &path.path.segments.last()?.arguments else { return None };
+    let PathArguments::AngleBracketed(arguments) = &path.path.segments.last()?.arguments else {
+        return None;
+    };
     match arguments.args.first()? {
         GenericArgument::Type(reply) => Some(reply.clone()),
         _ => None,

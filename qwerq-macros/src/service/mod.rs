@@ -1,6 +1,8 @@
-//! `#[qwerq::service]`: a trait becomes a service, with a client that calls its methods and a server that answers them.
+//! `#[qwerq::service]`: a trait becomes a service, with a client that calls its methods and a
+//! server that answers them.
 //!
-//! Each method is a contract of its own, on the queue `<service>.<method>`. How calls travel is the crate `qwerq`'s; read on in `method`.
+//! Each method is a contract of its own, on the queue `<service>.<method>`. How calls travel is the
+//! crate `qwerq`'s; read on in `method`.
 
 mod method;
 
@@ -20,30 +22,46 @@ pub(crate) use method::ok_type;
 
 pub(crate) fn expand(tokens: TokenStream, item: TokenStream) -> TokenStream {
     let mut mistakes = Mistakes::default();
-    let Some(service) = mistakes.item::<ItemTrait>(&item, "`#[qwerq::service]` stands above a trait") else {
+    let Some(service) =
+        mistakes.item::<ItemTrait>(&item, "`#[qwerq::service]` stands above a trait")
+    else {
         return quote!(#mistakes #item);
     };
     let arguments = Arguments::read(tokens, (&["schema"], &[], &[]), &mut mistakes);
     let methods = methods(&service, &mut mistakes);
-    let name = arguments.required_name("say which service: `#[qwerq::service(\"pricing\")]`", &mut mistakes);
+    let name = arguments
+        .required_name("say which service: `#[qwerq::service(\"pricing\")]`", &mut mistakes);
     let name = name.filter(|name| mistakes.keep(name::check(name)).is_some());
     // Without a name no queue is known, and every method would be an error that says no more.
-    let lock = name.and_then(|_| mistakes.keep(Lock::load(Span::call_site(), arguments.text("schema"))));
+    let lock =
+        name.and_then(|_| mistakes.keep(Lock::load(Span::call_site(), arguments.text("schema"))));
     let name = name.map(LitStr::value).unwrap_or_default();
-    let rpcs: Vec<Rpc> = methods.into_iter().map(|method| Rpc::bind(method, &name, lock.as_deref(), &mut mistakes)).collect();
+    let rpcs: Vec<Rpc> = methods
+        .into_iter()
+        .map(|method| Rpc::bind(method, &name, lock.as_deref(), &mut mistakes))
+        .collect();
 
     let tracked = lock.map(|lock| lock.tracked());
     let assertions = rpcs.iter().map(|rpc| &rpc.assertions);
-    let (interface, client, server) = (interface(&service, &rpcs), client(&service, &name, &rpcs), server(&service, &name, &rpcs));
+    let (interface, client, server) = (
+        interface(&service, &rpcs),
+        client(&service, &name, &rpcs),
+        server(&service, &name, &rpcs),
+    );
     quote!(#mistakes #interface #client #server #tracked #(#assertions)*)
 }
 
 fn methods(service: &ItemTrait, mistakes: &mut Mistakes) -> Vec<Method> {
     if !service.generics.params.is_empty() || service.generics.where_clause.is_some() {
-        mistakes.on(&service.generics, "a service cannot be generic: its contracts have one type each");
+        mistakes
+            .on(&service.generics, "a service cannot be generic: its contracts have one type each");
     }
     if service.items.is_empty() {
-        mistakes.on(&service.ident, "a service has methods: `async fn quote(&self, request: QuoteRequest) -> Result<Quote, Status>;`");
+        mistakes.on(
+            &service.ident,
+            "a service has methods: `async fn quote(&self, request: \
+            QuoteRequest) -> Result<Quote, Status>;`",
+        );
     }
     let mut methods = Vec::new();
     for item in &service.items {
@@ -68,18 +86,39 @@ struct Rpc {
 impl Rpc {
     fn bind(method: Method, service: &str, lock: Option<&Lock>, mistakes: &mut Mistakes) -> Rpc {
         let queue = method.queue(service);
-        let unbound =
-            |method| Rpc { method, info: binding::no_contract_info(&queue), reply_type: String::new(), assertions: TokenStream::new() };
+        let unbound = |method| Rpc {
+            method,
+            info: binding::no_contract_info(&queue),
+            reply_type: String::new(),
+            assertions: TokenStream::new(),
+        };
         let Some(lock) = lock else { return unbound(method) };
-        let Some(contract) = mistakes.keep(lock.contract(&LitStr::new(&queue, method.name.span()))) else { return unbound(method) };
+        let Some(contract) = mistakes.keep(lock.contract(&LitStr::new(&queue, method.name.span())))
+        else {
+            return unbound(method);
+        };
         let Some(reply_type) = &contract.reply_type else {
-            let what = format!("the contract of queue `{queue}` has no reply type; register it as a service's, or with `--reply`");
+            let what = format!(
+                "the contract of queue `{queue}` has no reply type; register it as a service's, \
+                 or with `--reply`"
+            );
             mistakes.on(&method.name, what);
             return unbound(method);
         };
-        let request = binding::assert_message_type(&method.request.1, contract, "is called with", &contract.message_type);
-        let reply = binding::assert_message_type(&method.reply, contract, "replies with", reply_type);
-        Rpc { info: binding::contract_info(contract), reply_type: reply_type.clone(), assertions: quote!(#request #reply), method }
+        let request = binding::assert_message_type(
+            &method.request.1,
+            contract,
+            "is called with",
+            &contract.message_type,
+        );
+        let reply =
+            binding::assert_message_type(&method.reply, contract, "replies with", reply_type);
+        Rpc {
+            info: binding::contract_info(contract),
+            reply_type: reply_type.clone(),
+            assertions: quote!(#request #reply),
+            method,
+        }
     }
 }
 

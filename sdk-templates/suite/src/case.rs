@@ -1,4 +1,5 @@
-//! A case as it is written down. Only the broker's steps are read here; the client's belong to the runners.
+//! A case as it is written down. Only the broker's steps are read here; the client's belong to the
+//! runners.
 
 use serde::Deserialize;
 use serde_json::{Map, Value};

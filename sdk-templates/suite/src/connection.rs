@@ -1,4 +1,5 @@
-//! One connection of the client: frames in, frames out. Answers heartbeats by itself, and decides nothing else.
+//! One connection of the client: frames in, frames out. Answers heartbeats by itself, and decides
+//! nothing else.
 
 use std::fmt;
 use std::io::{Read, Write};
@@ -75,7 +76,12 @@ impl Connection {
     ///
     /// # Errors
     /// When the opcode's message has no such fields.
-    pub(crate) fn send(&self, opcode: Opcode, request_id: Option<u32>, fields: &Map<String, Value>) -> Result<()> {
+    pub(crate) fn send(
+        &self,
+        opcode: Opcode,
+        request_id: Option<u32>,
+        fields: &Map<String, Value>,
+    ) -> Result<()> {
         let message = json::to_message(message::descriptor(opcode), fields)?;
         write(&self.writer, opcode, request_id, &message.encode_to_vec());
         Ok(())
@@ -130,7 +136,8 @@ impl Reader {
 }
 
 fn received(frame: &qwerq_proto::Frame) -> Result<Received> {
-    let opcode = Opcode::from_u8(frame.opcode).with_context(|| format!("the client sent the unknown opcode {:#04x}", frame.opcode))?;
+    let opcode = Opcode::from_u8(frame.opcode)
+        .with_context(|| format!("the client sent the unknown opcode {:#04x}", frame.opcode))?;
     let message = DynamicMessage::decode(message::descriptor(opcode), frame.payload.clone())
         .with_context(|| format!("the client sent a {} that does not decode", opcode.name()))?;
     Ok(Received { opcode, request_id: frame.request_id, fields: json::of_message(&message) })

@@ -1,10 +1,14 @@
 //! Messages of the protocol as cases write them: fields by name, numbers as numbers, bytes as text.
 //!
-//! Ids are bytes of a fixed length, which a case writes as short text; the rest is zeros. Knows no opcode.
+//! Ids are bytes of a fixed length, which a case writes as short text; the rest is zeros. Knows no
+//! opcode.
 
 use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
-use prost_reflect::{DynamicMessage, FieldDescriptor, Kind, MapKey, MessageDescriptor, ReflectMessage, Value as Field};
+use prost_reflect::{
+    DynamicMessage, FieldDescriptor, Kind, MapKey, MessageDescriptor, ReflectMessage,
+    Value as Field,
+};
 use qwerq_proto::{LEASE_ID_BYTES, MESSAGE_ID_BYTES};
 use serde_json::{Map, Number, Value};
 
@@ -21,14 +25,20 @@ fn length(field: &FieldDescriptor) -> usize {
 ///
 /// # Errors
 /// Names the field that the message does not have, or that has another type.
-pub(crate) fn to_message(descriptor: MessageDescriptor, fields: &Map<String, Value>) -> Result<DynamicMessage> {
+pub(crate) fn to_message(
+    descriptor: MessageDescriptor,
+    fields: &Map<String, Value>,
+) -> Result<DynamicMessage> {
     let mut message = DynamicMessage::new(descriptor.clone());
     for (name, value) in fields {
-        let field = descriptor.get_field_by_name(name).with_context(|| format!("{} has no field `{name}`", descriptor.name()))?;
+        let field = descriptor
+            .get_field_by_name(name)
+            .with_context(|| format!("{} has no field `{name}`", descriptor.name()))?;
         if value.is_null() {
             continue;
         }
-        let value = to_field(&field, value).with_context(|| format!("field `{name}` of {}", descriptor.name()))?;
+        let value = to_field(&field, value)
+            .with_context(|| format!("field `{name}` of {}", descriptor.name()))?;
         message.set_field(&field, value);
     }
     Ok(message)
@@ -37,12 +47,18 @@ pub(crate) fn to_message(descriptor: MessageDescriptor, fields: &Map<String, Val
 fn to_field(field: &FieldDescriptor, value: &Value) -> Result<Field> {
     if field.is_map() {
         let entries = value.as_object().context("this is an object")?.iter();
-        let text = |value: &Value| Field::String(value.as_str().map_or_else(|| value.to_string(), str::to_owned));
-        return Ok(Field::Map(entries.map(|(key, value)| (MapKey::String(key.clone()), text(value))).collect()));
+        let text = |value: &Value| {
+            Field::String(value.as_str().map_or_else(|| value.to_string(), str::to_owned))
+        };
+        return Ok(Field::Map(
+            entries.map(|(key, value)| (MapKey::String(key.clone()), text(value))).collect(),
+        ));
     }
     if field.is_list() {
         let items = value.as_array().context("this is a list")?;
-        return Ok(Field::List(items.iter().map(|item| to_single(field, item)).collect::<Result<_>>()?));
+        return Ok(Field::List(
+            items.iter().map(|item| to_single(field, item)).collect::<Result<_>>()?,
+        ));
     }
     to_single(field, value)
 }
@@ -63,18 +79,28 @@ fn to_single(field: &FieldDescriptor, value: &Value) -> Result<Field> {
         }
         Kind::Enum(values) => {
             let name = value.as_str().context("this is a name")?;
-            Field::EnumNumber(values.get_value_by_name(name).with_context(|| format!("no value is called {name}"))?.number())
+            Field::EnumNumber(
+                values
+                    .get_value_by_name(name)
+                    .with_context(|| format!("no value is called {name}"))?
+                    .number(),
+            )
         }
-        Kind::Message(inner) => Field::Message(to_message(inner, value.as_object().context("this is an object")?)?),
+        Kind::Message(inner) => {
+            Field::Message(to_message(inner, value.as_object().context("this is an object")?)?)
+        }
         other => bail!("the protocol has no fields of type {other:?}"),
     })
 }
 
-/// Every field of a message. One that is not set has its default, or is left out where the protocol tells the two apart.
+/// Every field of a message. One that is not set has its default, or is left out where the protocol
+/// tells the two apart.
 pub(crate) fn of_message(message: &DynamicMessage) -> Map<String, Value> {
     let fields = message.descriptor();
-    let told = fields.fields().filter(|field| message.has_field(field) || !field.supports_presence());
-    told.map(|field| (field.name().to_owned(), of_field(&field, &message.get_field(&field)))).collect()
+    let told =
+        fields.fields().filter(|field| message.has_field(field) || !field.supports_presence());
+    told.map(|field| (field.name().to_owned(), of_field(&field, &message.get_field(&field))))
+        .collect()
 }
 
 fn of_field(field: &FieldDescriptor, value: &Field) -> Value {
@@ -85,14 +111,23 @@ fn of_field(field: &FieldDescriptor, value: &Field) -> Value {
         Field::String(value) => Value::String(value.clone()),
         Field::Bytes(value) => Value::String(text(value, length(field))),
         Field::EnumNumber(number) => match field.kind() {
-            Kind::Enum(values) => values.get_value(*number).map_or(Value::from(*number), |value| Value::from(value.name())),
+            Kind::Enum(values) => values
+                .get_value(*number)
+                .map_or(Value::from(*number), |value| Value::from(value.name())),
             _ => Value::from(*number),
         },
         Field::Message(value) => Value::Object(of_message(value)),
         Field::List(values) => values.iter().map(|value| of_field(field, value)).collect(),
         Field::Map(entries) => {
             let text = |value: &Field| value.as_str().unwrap_or_default().to_owned();
-            Value::Object(entries.iter().map(|(key, value)| (key.as_str().unwrap_or_default().to_owned(), text(value).into())).collect())
+            Value::Object(
+                entries
+                    .iter()
+                    .map(|(key, value)| {
+                        (key.as_str().unwrap_or_default().to_owned(), text(value).into())
+                    })
+                    .collect(),
+            )
         }
         other => Value::String(format!("{other:?}")),
     }
@@ -100,29 +135,44 @@ fn of_field(field: &FieldDescriptor, value: &Field) -> Value {
 
 /// Bytes as a case writes them; what is no text is shown in hexadecimal.
 fn text(bytes: &[u8], length: usize) -> String {
-    let end = if length == 0 { bytes.len() } else { bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1) };
+    let end = if length == 0 {
+        bytes.len()
+    } else {
+        bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1)
+    };
     match std::str::from_utf8(&bytes[..end]) {
         Ok(text) => text.to_owned(),
         Err(_) => bytes.iter().map(|byte| format!("{byte:02x}")).collect(),
     }
 }
 
-/// Whether `found` has all that `wanted` asks for. A wanted null is a field that is not set; a list must be as long; a number may be wanted
-/// as `{"at_least": N}`, a text as `{"contains": [PART, ..]}`, and a list as `{"has": ITEM}`.
+/// Whether `found` has all that `wanted` asks for. A wanted null is a field that is not set; a list
+/// must be as long; a number may be wanted as `{"at_least": N}`, a text as
+/// `{"contains": [PART, ..]}`, and a list as `{"has": ITEM}`.
 pub(crate) fn agrees(wanted: &Value, found: Option<&Value>) -> bool {
     match (wanted, found) {
         (Value::Null, None) => true,
-        (Value::Object(wanted), Some(Value::Object(found))) => wanted.iter().all(|(name, value)| agrees(value, found.get(name))),
-        (Value::Object(wanted), Some(Value::Number(found))) => {
-            wanted.get("at_least").and_then(Value::as_u64).is_some_and(|least| found.as_u64() >= Some(least))
+        (Value::Object(wanted), Some(Value::Object(found))) => {
+            wanted.iter().all(|(name, value)| agrees(value, found.get(name)))
         }
-        (Value::Object(wanted), Some(Value::String(found))) => wanted
-            .get("contains")
-            .and_then(Value::as_array)
-            .is_some_and(|parts| parts.iter().try_fold(found.as_str(), |rest, part| Some(rest.split_once(part.as_str()?)?.1)).is_some()),
-        (Value::Object(wanted), Some(Value::Array(found))) => wanted.get("has").is_some_and(|item| found.contains(item)),
+        (Value::Object(wanted), Some(Value::Number(found))) => wanted
+            .get("at_least")
+            .and_then(Value::as_u64)
+            .is_some_and(|least| found.as_u64() >= Some(least)),
+        (Value::Object(wanted), Some(Value::String(found))) => {
+            wanted.get("contains").and_then(Value::as_array).is_some_and(|parts| {
+                parts
+                    .iter()
+                    .try_fold(found.as_str(), |rest, part| Some(rest.split_once(part.as_str()?)?.1))
+                    .is_some()
+            })
+        }
+        (Value::Object(wanted), Some(Value::Array(found))) => {
+            wanted.get("has").is_some_and(|item| found.contains(item))
+        }
         (Value::Array(wanted), Some(Value::Array(found))) => {
-            wanted.len() == found.len() && wanted.iter().zip(found).all(|(wanted, found)| agrees(wanted, Some(found)))
+            wanted.len() == found.len()
+                && wanted.iter().zip(found).all(|(wanted, found)| agrees(wanted, Some(found)))
         }
         (wanted, Some(found)) => wanted == found,
         (_, None) => false,
@@ -139,12 +189,22 @@ mod tests {
     #[test]
     fn what_a_case_writes_comes_back() {
         for (opcode, fields) in [
-            ("MESSAGE", json!({"subscription": 1, "messages": [{"lease_id": "a", "seq": 7, "payload": "text"}]})),
-            ("CONSUME", json!({"queue": "orders", "role": "ROLE_SERVE", "start_at": {"offset": 0}})),
+            (
+                "MESSAGE",
+                json!({"subscription": 1, "messages": [{"lease_id": "a", "seq": 7, "payload": "text"}]}),
+            ),
+            (
+                "CONSUME",
+                json!({"queue": "orders", "role": "ROLE_SERVE", "start_at": {"offset": 0}}),
+            ),
             ("ERROR", json!({"code": 2002, "details": {"leader": "a:1"}, "subscription": 0})),
             ("ACK", json!({"lease_ids": ["a", "b"], "confirm": true})),
         ] {
-            let message = to_message(message::descriptor(message::opcode(opcode).unwrap()), fields.as_object().unwrap()).unwrap();
+            let message = to_message(
+                message::descriptor(message::opcode(opcode).unwrap()),
+                fields.as_object().unwrap(),
+            )
+            .unwrap();
             let told = Value::Object(of_message(&message));
             assert!(agrees(&fields, Some(&told)), "{fields} became {told}");
         }

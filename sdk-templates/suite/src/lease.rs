@@ -18,7 +18,10 @@ struct Lease {
 
 impl Leases {
     pub(crate) fn grant(&mut self, id: &Value, subscription: &Value) {
-        self.0.insert(id.as_str().unwrap_or_default().to_owned(), Lease { subscription: subscription.clone(), end: None });
+        self.0.insert(
+            id.as_str().unwrap_or_default().to_owned(),
+            Lease { subscription: subscription.clone(), end: None },
+        );
     }
 
     /// Takes note of what a frame says about leases.
@@ -34,7 +37,9 @@ impl Leases {
             }
             _ => return,
         };
-        for id in frame.fields["lease_ids"].as_array().into_iter().flatten().filter_map(Value::as_str) {
+        for id in
+            frame.fields["lease_ids"].as_array().into_iter().flatten().filter_map(Value::as_str)
+        {
             if let Some(lease) = self.0.get_mut(id) {
                 lease.end.get_or_insert(end);
             }

@@ -1,7 +1,9 @@
-//! `qwerq-suite CASE.json`: a broker that plays the broker's part of one case. README.md, beside this crate's manifest, has the format.
+//! `qwerq-suite CASE.json`: a broker that plays the broker's part of one case. README.md, beside
+//! this crate's manifest, has the format.
 //!
-//! It prints its address first. The client's part is played by a runner in the language of the client, which talks to this program by lines:
-//! stdout and stdin carry the words of `tell`. Read on in [`script`].
+//! It prints its address first. The client's part is played by a runner in the language of the
+//! client, which talks to this program by lines: stdout and stdin carry the words of `tell`. Read
+//! on in [`script`].
 
 mod case;
 mod connection;
@@ -31,7 +33,9 @@ fn main() -> ExitCode {
 
 fn run() -> Result<()> {
     let path = std::env::args_os().nth(1).context("usage: qwerq-suite CASE.json")?;
-    let text = std::fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
-    let case: Case = serde_json::from_str(&text).with_context(|| format!("{} is no case", path.display()))?;
+    let text = std::fs::read_to_string(&path)
+        .with_context(|| format!("cannot read {}", path.display()))?;
+    let case: Case =
+        serde_json::from_str(&text).with_context(|| format!("{} is no case", path.display()))?;
     Script::new()?.play(case.broker)
 }

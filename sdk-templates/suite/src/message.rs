@@ -14,7 +14,11 @@ struct Embedded;
 
 impl FileResolver for Embedded {
     fn open_file(&self, name: &str) -> Result<File, protox::Error> {
-        if name == FILE { File::from_source(name, TEXT) } else { Err(protox::Error::file_not_found(name)) }
+        if name == FILE {
+            File::from_source(name, TEXT)
+        } else {
+            Err(protox::Error::file_not_found(name))
+        }
     }
 }
 
@@ -32,11 +36,17 @@ fn pool() -> &'static DescriptorPool {
 /// # Errors
 /// When there is none.
 pub(crate) fn opcode(name: &str) -> Result<Opcode> {
-    Opcode::ALL.iter().copied().find(|opcode| opcode.name() == name).with_context(|| format!("the protocol has no opcode {name}"))
+    Opcode::ALL
+        .iter()
+        .copied()
+        .find(|opcode| opcode.name() == name)
+        .with_context(|| format!("the protocol has no opcode {name}"))
 }
 
 /// The message that an opcode carries.
 pub(crate) fn descriptor(opcode: Opcode) -> MessageDescriptor {
     let name = opcode.message();
-    pool().get_message_by_name(&format!("qwerq.v1.{name}")).expect("wire.proto has every message that an opcode carries")
+    pool()
+        .get_message_by_name(&format!("qwerq.v1.{name}"))
+        .expect("wire.proto has every message that an opcode carries")
 }

@@ -11,17 +11,33 @@ pub(crate) fn to(frame: &Received) -> Option<(Opcode, Map<String, Value>)> {
     let confirmed = said.get("confirm") == Some(&Value::Bool(true));
     let settled = || json!({"settled": said["lease_ids"].as_array().map_or(0, Vec::len)});
     let (opcode, fields) = match frame.opcode {
-        Opcode::Publish => (Opcode::PublishAck, json!({"durability": "DURABILITY_FSYNC", "results": results(said)})),
+        Opcode::Publish => (
+            Opcode::PublishAck,
+            json!({"durability": "DURABILITY_FSYNC", "results": results(said)}),
+        ),
         Opcode::Consume => {
-            let group = said["group"].as_str().filter(|group| !group.is_empty()).unwrap_or("default");
-            (Opcode::ConsumeAck, json!({"subscription": said["subscription"], "group": group, "visibility_timeout_ms": 60_000}))
+            let group =
+                said["group"].as_str().filter(|group| !group.is_empty()).unwrap_or("default");
+            (
+                Opcode::ConsumeAck,
+                json!({"subscription": said["subscription"], "group": group, "visibility_timeout_ms": 60_000}),
+            )
         }
-        Opcode::Ack | Opcode::Nack | Opcode::Reject | Opcode::Release if confirmed => (Opcode::Settled, settled()),
+        Opcode::Ack | Opcode::Nack | Opcode::Reject | Opcode::Release if confirmed => {
+            (Opcode::Settled, settled())
+        }
         Opcode::ExtendVisibility if confirmed => (Opcode::ExtendVisibilityAck, settled()),
-        Opcode::Unsubscribe => (Opcode::SubscriptionEnded, json!({"subscription": said["subscription"]})),
+        Opcode::Unsubscribe => {
+            (Opcode::SubscriptionEnded, json!({"subscription": said["subscription"]}))
+        }
         Opcode::Fetch => (Opcode::Fetched, json!({})),
-        Opcode::QueueInfo | Opcode::QueueCreate => (Opcode::QueueInfoResponse, json!({"name": said["name"]})),
-        Opcode::Call => (Opcode::Error, json!({"code": 2004, "name": "no-responders", "message": "nobody serves the queue"})),
+        Opcode::QueueInfo | Opcode::QueueCreate => {
+            (Opcode::QueueInfoResponse, json!({"name": said["name"]}))
+        }
+        Opcode::Call => (
+            Opcode::Error,
+            json!({"code": 2004, "name": "no-responders", "message": "nobody serves the queue"}),
+        ),
         _ if frame.request_id.is_some() => (Opcode::Done, json!({})),
         _ => return None,
     };

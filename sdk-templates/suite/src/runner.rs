@@ -1,4 +1,5 @@
-//! The runner, which plays the client's part of the case: a word on a line of its own is a `tell` of the other side.
+//! The runner, which plays the client's part of the case: a word on a line of its own is a `tell`
+//! of the other side.
 
 use std::io::{BufRead, Write};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, TryRecvError};
@@ -36,7 +37,9 @@ impl Runner {
         match self.0.recv_timeout(timeout) {
             Ok(said) => ensure!(said == word, "the client's side told `{said}`"),
             Err(RecvTimeoutError::Disconnected) => bail!("the client's steps have ended"),
-            Err(RecvTimeoutError::Timeout) => bail!("the client's side told nothing for {} s", timeout.as_secs()),
+            Err(RecvTimeoutError::Timeout) => {
+                bail!("the client's side told nothing for {} s", timeout.as_secs())
+            }
         }
         Ok(())
     }
@@ -47,11 +50,14 @@ impl Runner {
     }
 }
 
-/// Lets the handler of that payload go on. It blocks its thread, so its runner cannot read a word. It waits for a file instead.
+/// Lets the handler of that payload go on. It blocks its thread, so its runner cannot read a word.
+/// It waits for a file instead.
 ///
 /// # Errors
 /// When the file cannot be created.
 pub(crate) fn unblock(payload: &str) -> Result<()> {
-    std::fs::File::create(std::env::temp_dir().join(format!("qwerq-suite-{}-{payload}", std::process::id())))?;
+    std::fs::File::create(
+        std::env::temp_dir().join(format!("qwerq-suite-{}-{payload}", std::process::id())),
+    )?;
     Ok(())
 }

@@ -20,7 +20,8 @@ use crate::{message, reply};
 /// How long a step waits for what does not come.
 const STEP_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// How often it looks for new connections, after the last step, and whether the client's steps have ended.
+/// How often it looks for new connections, after the last step, and whether the client's steps have
+/// ended.
 const LOOK: Duration = Duration::from_millis(20);
 
 /// Connections that may wait until a step accepts them.
@@ -68,7 +69,8 @@ impl Script {
         }
         for (index, text) in steps.into_iter().enumerate() {
             let place = format!("step {} of the broker, {text}", index + 1);
-            let step: Step = serde_json::from_value(text).with_context(|| format!("{place}: README.md lists no such step"))?;
+            let step: Step = serde_json::from_value(text)
+                .with_context(|| format!("{place}: README.md lists no such step"))?;
             self.step(step, begins_offline && index == 0).with_context(|| place)?;
         }
         self.rest()
@@ -102,7 +104,11 @@ impl Script {
     fn take_connection(&mut self) -> Result<()> {
         let mut waiting = [PollFd::new(&self.listener, PollFlags::IN)];
         let timeout = Timespec { tv_sec: i64::try_from(STEP_TIMEOUT.as_secs())?, tv_nsec: 0 };
-        ensure!(poll(&mut waiting, Some(&timeout))? > 0, "nobody connected for {} s", STEP_TIMEOUT.as_secs());
+        ensure!(
+            poll(&mut waiting, Some(&timeout))? > 0,
+            "nobody connected for {} s",
+            STEP_TIMEOUT.as_secs()
+        );
         let (stream, _) = self.listener.accept()?;
         self.leases.lose();
         self.connection = Some(Connection::new(stream)?);
@@ -111,7 +117,11 @@ impl Script {
 
     fn accept(&mut self, accept: &Accept) -> Result<()> {
         self.take_connection()?;
-        self.expect(&Expect { expect: "HELLO".to_owned(), with: accept.hello.clone(), name: None })?;
+        self.expect(&Expect {
+            expect: "HELLO".to_owned(),
+            with: accept.hello.clone(),
+            name: None,
+        })?;
         self.answer_hello(accept)
     }
 
@@ -169,8 +179,8 @@ impl Script {
     }
 
     fn expect(&mut self, expect: &Expect) -> Result<()> {
-        let renewal =
-            message::opcode(&expect.expect)? == Opcode::ExtendVisibility && expect.with.get("confirm") == Some(&Value::Bool(false));
+        let renewal = message::opcode(&expect.expect)? == Opcode::ExtendVisibility
+            && expect.with.get("confirm") == Some(&Value::Bool(false));
         let frame = self.frame(renewal)?;
         ensure!(self.is_kept(expect, &frame), "the client sent {frame}");
         self.remember(expect.name.as_deref(), frame);
@@ -187,7 +197,9 @@ impl Script {
 
     fn is_kept(&self, expect: &Expect, frame: &Received) -> bool {
         let wanted = self.resolve(&Value::Object(expect.with.clone()));
-        expect.expect == frame.opcode.name() && wanted.is_ok_and(|wanted| agrees(&wanted, Some(&Value::Object(frame.fields.clone()))))
+        expect.expect == frame.opcode.name()
+            && wanted
+                .is_ok_and(|wanted| agrees(&wanted, Some(&Value::Object(frame.fields.clone()))))
     }
 
     fn remember(&mut self, name: Option<&str>, frame: Received) {
@@ -200,7 +212,9 @@ impl Script {
     fn answer(&mut self, opcode: &str, to: Option<&str>, with: Map<String, Value>) -> Result<()> {
         let opcode = message::opcode(opcode)?;
         let frame = match to {
-            Some(name) => self.named.get(name).with_context(|| format!("no frame is called {name}"))?,
+            Some(name) => {
+                self.named.get(name).with_context(|| format!("no frame is called {name}"))?
+            }
             None => self.last.as_ref().context("no frame has come")?,
         };
         let usual = match reply::to(frame) {
@@ -211,17 +225,34 @@ impl Script {
         self.send(opcode, request_id, over(Value::Object(usual), with))
     }
 
-    fn send(&mut self, opcode: Opcode, request_id: Option<u32>, fields: Map<String, Value>) -> Result<()> {
-        let Value::Object(mut fields) = self.resolve(&Value::Object(fields))? else { bail!("a message is an object") };
-        if matches!(opcode, Opcode::Message | Opcode::Call | Opcode::SubscriptionEnded) && !fields.contains_key("subscription") {
+    fn send(
+        &mut self,
+        opcode: Opcode,
+        request_id: Option<u32>,
+        fields: Map<String, Value>,
+    ) -> Result<()> {
+        let Value::Object(mut fields) = self.resolve(&Value::Object(fields))? else {
+            bail!("a message is an object")
+        };
+        if matches!(opcode, Opcode::Message | Opcode::Call | Opcode::SubscriptionEnded)
+            && !fields.contains_key("subscription")
+        {
             fields.insert("subscription".to_owned(), self.subscription.clone());
         }
-        self.connection.as_ref().context("there is no connection")?.send(opcode, request_id, &fields)
+        self.connection
+            .as_ref()
+            .context("there is no connection")?
+            .send(opcode, request_id, &fields)
     }
 
     fn deliver(&mut self, messages: Vec<Map<String, Value>>, to: Option<&str>) -> Result<()> {
         let subscription = match to {
-            Some(name) => self.named.get(name).with_context(|| format!("no frame is called {name}"))?.fields["subscription"].clone(),
+            Some(name) => self
+                .named
+                .get(name)
+                .with_context(|| format!("no frame is called {name}"))?
+                .fields["subscription"]
+                .clone(),
             None => self.subscription.clone(),
         };
         let mut delivered = Vec::new();
@@ -243,8 +274,14 @@ impl Script {
             let open = open.clone();
             match self.next(STEP_TIMEOUT)? {
                 Next::Frame(frame) => self.reply(&frame)?,
-                Next::Gone => ensure!(self.leases.end(&open).is_some(), "no step `deliver` has delivered `{open}`"),
-                Next::Silence => bail!("the client neither settled `{open}` nor closed the connection for {} s", STEP_TIMEOUT.as_secs()),
+                Next::Gone => ensure!(
+                    self.leases.end(&open).is_some(),
+                    "no step `deliver` has delivered `{open}`"
+                ),
+                Next::Silence => bail!(
+                    "the client neither settled `{open}` nor closed the connection for {} s",
+                    STEP_TIMEOUT.as_secs()
+                ),
             }
         }
         for (id, wanted) in ends {
@@ -254,7 +291,8 @@ impl Script {
         Ok(())
     }
 
-    /// Answers whatever comes until these messages have been published, in their order, in as many frames as the client likes.
+    /// Answers whatever comes until these messages have been published, in their order, in as many
+    /// frames as the client likes.
     fn publishes(&mut self, wanted: &[Value], refuse: &Map<String, Value>) -> Result<()> {
         let mut wanted = wanted.iter().enumerate();
         while wanted.len() > 0 {
@@ -266,15 +304,20 @@ impl Script {
             let items = frame.fields["items"].as_array().context("a PUBLISH has items")?;
             let mut results = Vec::new();
             for item in items {
-                let (place, wanted) = wanted.next().with_context(|| format!("the client also published {item}"))?;
-                ensure!(agrees(wanted, Some(item)), "the client published {item} instead of {wanted}");
+                let (place, wanted) =
+                    wanted.next().with_context(|| format!("the client also published {item}"))?;
+                ensure!(
+                    agrees(wanted, Some(item)),
+                    "the client published {item} instead of {wanted}"
+                );
                 let refusal = refuse.get(&place.to_string());
                 results.push(refusal.map_or_else(
                     || json!({"id": format!("message-{}", results.len()), "seq": results.len()}),
                     |error| json!({"error": error}),
                 ));
             }
-            let fields = over(json!({"durability": "DURABILITY_FSYNC", "results": results}), Map::new());
+            let fields =
+                over(json!({"durability": "DURABILITY_FSYNC", "results": results}), Map::new());
             self.send(Opcode::PublishAck, frame.request_id, fields)?;
         }
         Ok(())
@@ -294,7 +337,10 @@ impl Script {
                 Next::Frame(frame) if answers => self.reply(&frame)?,
                 Next::Frame(_) => {}
                 Next::Gone => break,
-                Next::Silence => bail!("the client did not close the connection for {} s", STEP_TIMEOUT.as_secs()),
+                Next::Silence => bail!(
+                    "the client did not close the connection for {} s",
+                    STEP_TIMEOUT.as_secs()
+                ),
             }
         }
         self.connection = None;
@@ -314,7 +360,8 @@ impl Script {
         self.leases.lose();
         // It keeps the port, which another program would get otherwise.
         let next = bind(self.address)?;
-        // The old listener must be closed before anybody knocks, hence one on a port that nobody knows in its place.
+        // The old listener must be closed before anybody knocks, hence one on a port that nobody
+        // knows in its place.
         self.listener = listen(bind("127.0.0.1:0".parse()?)?)?;
         if first {
             self.runner.tell(&self.address.to_string())?;
@@ -332,14 +379,20 @@ impl Script {
         while !self.runner.has_ended() {
             if self.connection.is_none() {
                 let mut waiting = [PollFd::new(&self.listener, PollFlags::IN)];
-                if poll(&mut waiting, Some(&Timespec { tv_sec: 0, tv_nsec: i64::from(LOOK.subsec_nanos()) }))? > 0 {
+                if poll(
+                    &mut waiting,
+                    Some(&Timespec { tv_sec: 0, tv_nsec: i64::from(LOOK.subsec_nanos()) }),
+                )? > 0
+                {
                     // A client that is closed while it reconnects leaves without a HELLO.
                     self.take_connection()?;
                 }
                 continue;
             }
             match self.next(LOOK)? {
-                Next::Frame(frame) if frame.opcode == Opcode::Hello => self.answer_hello(&Accept::default())?,
+                Next::Frame(frame) if frame.opcode == Opcode::Hello => {
+                    self.answer_hello(&Accept::default())?
+                }
                 Next::Frame(frame) => self.reply(&frame)?,
                 Next::Gone => self.connection = None,
                 Next::Silence => {}
@@ -355,9 +408,12 @@ impl Script {
                 Some(path) => self.look_up(path)?,
                 None => value.clone(),
             },
-            Value::Array(values) => values.iter().map(|value| self.resolve(value)).collect::<Result<_>>()?,
+            Value::Array(values) => {
+                values.iter().map(|value| self.resolve(value)).collect::<Result<_>>()?
+            }
             Value::Object(fields) => {
-                let resolved = fields.iter().map(|(name, value)| Ok((name.clone(), self.resolve(value)?)));
+                let resolved =
+                    fields.iter().map(|(name, value)| Ok((name.clone(), self.resolve(value)?)));
                 Value::Object(resolved.collect::<Result<_>>()?)
             }
             _ => value.clone(),
@@ -377,7 +433,8 @@ fn is_renewal(frame: &Received) -> bool {
     frame.opcode == Opcode::ExtendVisibility && frame.request_id.is_none()
 }
 
-/// A socket that has the address and does not listen yet. Several of one program can have the same address.
+/// A socket that has the address and does not listen yet. Several of one program can have the same
+/// address.
 fn bind(address: SocketAddr) -> Result<Socket> {
     let socket = Socket::new(Domain::for_address(address), Type::STREAM, None)?;
     socket.set_reuse_address(true)?;

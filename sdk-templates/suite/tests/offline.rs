@@ -11,8 +11,12 @@ use socket2::{Domain, Socket, Type};
 fn nobody_listens_on_the_port_and_nobody_else_can_have_it() {
     let case = Path::new(env!("CARGO_TARGET_TMPDIR")).join("offline.json");
     std::fs::write(&case, r#"{"about": "", "broker": [{"offline": {"until": "back"}}, {"tell": "listening"}], "client": []}"#).unwrap();
-    let mut program =
-        Command::new(env!("CARGO_BIN_EXE_qwerq-suite")).arg(&case).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+    let mut program = Command::new(env!("CARGO_BIN_EXE_qwerq-suite"))
+        .arg(&case)
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .spawn()
+        .unwrap();
     let mut words = BufReader::new(program.stdout.take().unwrap()).lines();
     let address: SocketAddr = words.next().unwrap().unwrap().parse().unwrap();
 

@@ -1,7 +1,8 @@
 //! `serve --apply`: applies qwerq.toml to the broker of this process, before that is ready.
 //!
-//! It takes the steps of `qwer-q apply`, without `--prune` and `--force`. Nobody reads its plan in time, so it also refuses a change that
-//! takes stored messages away. Each node of a cluster applies its file through the leader.
+//! It takes the steps of `qwer-q apply`, without `--prune` and `--force`. Nobody reads its plan in
+//! time, so it also refuses a change that takes stored messages away. Each node of a cluster
+//! applies its file through the leader.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -34,7 +35,8 @@ pub(crate) struct StartFile {
 
 impl StartFile {
     pub(crate) fn read(path: &Path) -> Result<StartFile, Failure> {
-        let queues = super::read(path, &mut Report::to_log(path)).map_err(|failure| stopped(failure, path))?;
+        let queues = super::read(path, &mut Report::to_log(path))
+            .map_err(|failure| stopped(failure, path))?;
         Ok(StartFile { path: path.to_owned(), queues })
     }
 
@@ -53,13 +55,23 @@ impl StartFile {
 
     async fn run(&self, broker: &Broker) -> Result<(), Failure> {
         let client = connect(broker).await?;
-        let run = Run { client: &client, compiled: Compiled::default(), forced: &[], is_dry: false, prunes: false, keeps_messages: true };
+        let run = Run {
+            client: &client,
+            compiled: Compiled::default(),
+            forced: &[],
+            is_dry: false,
+            prunes: false,
+            keeps_messages: true,
+        };
         super::apply(&run, &self.queues, &mut Report::to_log(&self.path)).await
     }
 }
 
 fn stopped(failure: Failure, path: &Path) -> Failure {
-    failure.context(format!("the broker does not start, because it cannot apply {} (--apply)", path.display()))
+    failure.context(format!(
+        "the broker does not start, because it cannot apply {} (--apply)",
+        path.display()
+    ))
 }
 
 async fn connect(broker: &Broker) -> Result<Client, Failure> {
@@ -72,19 +84,40 @@ async fn connect(broker: &Broker) -> Result<Client, Failure> {
     let mut failures = 0;
     loop {
         // The address is only a name in errors.
-        let builder = Client::builder("localhost:0").name(COMMAND_LINE).version(env!("CARGO_PKG_VERSION")).dial(dial.clone());
-        match builder.token(token).reconnect(Reconnect::never()).log_to_stderr(false).connect().await {
+        let builder = Client::builder("localhost:0")
+            .name(COMMAND_LINE)
+            .version(env!("CARGO_PKG_VERSION"))
+            .dial(dial.clone());
+        match builder
+            .token(token)
+            .reconnect(Reconnect::never())
+            .log_to_stderr(false)
+            .connect()
+            .await
+        {
             Ok(client) => return Ok(client),
             Err(error) if error.code() == Some(ErrorCode::Unauthorized) => {
-                let failure = Failure::failed("the cluster has tokens, and its leader does not know the token of this node");
+                let failure = Failure::failed(
+                    "the cluster has tokens, and its leader does not know the token of this node",
+                );
                 return Err(failure.next_step("give all nodes the same --auth-token-file"));
             }
-            Err(qwerq::Error::Connect(error)) if error.source.kind() == io::ErrorKind::Unsupported => {
-                let failure = Failure::failed(format!("this node cannot connect to its leader: {}", error.source));
-                return Err(failure.next_step("upgrade all nodes before you add --apply, and give them the same settings for TLS"));
+            Err(qwerq::Error::Connect(error))
+                if error.source.kind() == io::ErrorKind::Unsupported =>
+            {
+                let failure = Failure::failed(format!(
+                    "this node cannot connect to its leader: {}",
+                    error.source
+                ));
+                return Err(failure.next_step(
+                    "upgrade all nodes before you add --apply, and give \
+                    them the same settings for TLS",
+                ));
             }
             Err(error) if broker.cluster_status().is_none() => return Err(error.into()),
-            Err(error) if failures % LOGGED_EVERY == 0 => tracing::info!(%error, "--apply waits for the leader of the cluster"),
+            Err(error) if failures % LOGGED_EVERY == 0 => {
+                tracing::info!(%error, "--apply waits for the leader of the cluster")
+            }
             Err(_) => {}
         }
         failures += 1;
@@ -94,10 +127,17 @@ async fn connect(broker: &Broker) -> Result<Client, Failure> {
 
 /// Refuses plans that take stored messages from a queue or a group.
 pub(super) fn refuse_losses(plans: &[Plan]) -> Result<(), Failure> {
-    let mut losses = plans.iter().flat_map(|plan| plan.losses.iter().map(|loss| format!("queue {}: {loss}", plan.queue))).peekable();
+    let mut losses = plans
+        .iter()
+        .flat_map(|plan| plan.losses.iter().map(|loss| format!("queue {}: {loss}", plan.queue)))
+        .peekable();
     if losses.peek().is_none() {
         return Ok(());
     }
-    let failure = losses.fold(Failure::failed("the file would take stored messages away; nothing is changed"), Failure::context);
-    Err(failure.next_step("correct the file; or start the broker without --apply, and run `qwer-q apply`"))
+    let failure = losses.fold(
+        Failure::failed("the file would take stored messages away; nothing is changed"),
+        Failure::context,
+    );
+    Err(failure
+        .next_step("correct the file; or start the broker without --apply, and run `qwer-q apply`"))
 }

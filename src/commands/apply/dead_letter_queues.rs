@@ -1,6 +1,8 @@
-//! The option `dead_letter_queue` joins two queues, so it is judged after all plans, and it orders their steps.
+//! The option `dead_letter_queue` joins two queues, so it is judged after all plans, and it orders
+//! their steps.
 //!
-//! It changes nothing. The broker has the same rules, and also compares the versions of two contracts.
+//! It changes nothing. The broker has the same rules, and also compares the versions of two
+//! contracts.
 
 use std::collections::BTreeMap;
 
@@ -26,10 +28,19 @@ pub(super) struct Link {
 
 impl Link {
     /// Of a queue of the file, whose final options these are.
-    pub(super) fn of(wanted: &wanted::Queue, found: Option<&wire::QueueInfo>, options: &QueueOptions) -> Link {
-        let declared = wanted.contract.as_ref().map(|contract| contract.value.0.message_type.clone());
+    pub(super) fn of(
+        wanted: &wanted::Queue,
+        found: Option<&wire::QueueInfo>,
+        options: &QueueOptions,
+    ) -> Link {
+        let declared =
+            wanted.contract.as_ref().map(|contract| contract.value.0.message_type.clone());
         let message_type = declared.or_else(|| Link::found(found?).message_type);
-        Link { target: options.dead_letter_queue.clone(), is_stream: options.mode == Mode::Stream, message_type }
+        Link {
+            target: options.dead_letter_queue.clone(),
+            is_stream: options.mode == Mode::Stream,
+            message_type,
+        }
     }
 
     fn found(info: &wire::QueueInfo) -> Link {
@@ -43,10 +54,15 @@ impl Link {
 }
 
 /// Finds the dead letter queues that the broker would refuse. `plans` has one for each of `queues`.
-pub(super) async fn check(run: &Run<'_>, queues: &[wanted::Queue], plans: &[Plan]) -> Result<Mistakes, Failure> {
+pub(super) async fn check(
+    run: &Run<'_>,
+    queues: &[wanted::Queue],
+    plans: &[Plan],
+) -> Result<Mistakes, Failure> {
     let mut mistakes = Mistakes::default();
     // `None`: the queue does not exist. One that the token may not look at is left to the broker.
-    let mut links: BTreeMap<String, Option<Link>> = plans.iter().map(|plan| (plan.queue.clone(), Some(plan.link.clone()))).collect();
+    let mut links: BTreeMap<String, Option<Link>> =
+        plans.iter().map(|plan| (plan.queue.clone(), Some(plan.link.clone()))).collect();
     let mut unknown: Vec<String> = plans.iter().map(|plan| plan.link.target.clone()).collect();
     while let Some(name) = unknown.pop() {
         if name.is_empty() || links.contains_key(&name) {
@@ -61,24 +77,44 @@ pub(super) async fn check(run: &Run<'_>, queues: &[wanted::Queue], plans: &[Plan
         unknown.extend(link.iter().map(|link| link.target.clone()));
         links.insert(name, link);
     }
-    for (wanted, plan) in queues.iter().zip(plans).filter(|(_, plan)| !plan.link.target.is_empty()) {
-        let (Link { target, message_type, .. }, is_new) = (&plan.link, plan.steps.iter().any(|(phase, _)| *phase == Phase::DeadLetters));
+    for (wanted, plan) in queues.iter().zip(plans).filter(|(_, plan)| !plan.link.target.is_empty())
+    {
+        let (Link { target, message_type, .. }, is_new) =
+            (&plan.link, plan.steps.iter().any(|(phase, _)| *phase == Phase::DeadLetters));
         let next = |name: &&String| links.get(*name)?.as_ref().map(|link| &link.target);
-        let is_circle = std::iter::successors(Some(target), next).take(links.len()).any(|name| *name == plan.queue);
+        let is_circle = std::iter::successors(Some(target), next)
+            .take(links.len())
+            .any(|name| *name == plan.queue);
         let (why, help) = match &links[target] {
             None if is_new => ("there is no such queue", "declare it with `[[queue]]`"),
             Some(link) if link.is_stream && is_new => ("it is a stream", "name a queue"),
-            _ if is_circle => ("its dead letters would come back in a circle", "name another queue"),
-            Some(link) if !link.is_stream && link.message_type.is_some() && link.message_type != *message_type => {
-                ("it has another contract", "give both queues the same `message`, or name a queue without a contract")
+            _ if is_circle => {
+                ("its dead letters would come back in a circle", "name another queue")
             }
-            _ if is_new && !run.is_dry && is_forbidden(run.client.check_may_publish(target).await)? => {
+            Some(link)
+                if !link.is_stream
+                    && link.message_type.is_some()
+                    && link.message_type != *message_type =>
+            {
+                (
+                    "it has another contract",
+                    "give both queues the same `message`, or name a queue without a contract",
+                )
+            }
+            _ if is_new
+                && !run.is_dry
+                && is_forbidden(run.client.check_may_publish(target).await)? =>
+            {
                 ("the token may not publish to it", "use a token with that right")
             }
             _ => continue,
         };
         let place = wanted.place_of("dead_letter_queue").unwrap_or(&wanted.place);
-        mistakes.note(place, format!("`{target}` cannot be the dead letter queue of `{}`: {why}", plan.queue), help);
+        mistakes.note(
+            place,
+            format!("`{target}` cannot be the dead letter queue of `{}`: {why}", plan.queue),
+            help,
+        );
     }
     Ok(mistakes)
 }
@@ -93,14 +129,21 @@ fn is_forbidden(checked: Result<(), qwerq::Error>) -> Result<bool, qwerq::Error>
 /// Steps of several queues that do not depend on each other.
 pub(super) type Wave<'a> = Vec<(&'a str, &'a [(Phase, Step)])>;
 
-/// The steps of all plans in their order. A queue gets its contract before its dead letter queue does. Then the queues name their dead
-/// letter queues, from the end of each chain on, so that there is no circle in between.
+/// The steps of all plans in their order. A queue gets its contract before its dead letter queue
+/// does. Then the queues name their dead letter queues, from the end of each chain on, so that
+/// there is no circle in between.
 pub(super) fn waves(plans: &[Plan]) -> Vec<Wave<'_>> {
-    let targets: BTreeMap<&str, &str> = plans.iter().map(|plan| (plan.queue.as_str(), plan.link.target.as_str())).collect();
+    let targets: BTreeMap<&str, &str> =
+        plans.iter().map(|plan| (plan.queue.as_str(), plan.link.target.as_str())).collect();
     let (mut others, mut naming) = (BTreeMap::<_, Wave<'_>>::new(), BTreeMap::<_, Wave<'_>>::new());
     for plan in plans {
-        let chain = std::iter::successors(Some(plan.queue.as_str()), |name| targets.get(name).copied()).take(plans.len() + 1).count();
-        let (first, last) = plan.steps.split_at(plan.steps.partition_point(|(phase, _)| *phase < Phase::DeadLetters));
+        let chain =
+            std::iter::successors(Some(plan.queue.as_str()), |name| targets.get(name).copied())
+                .take(plans.len() + 1)
+                .count();
+        let (first, last) = plan
+            .steps
+            .split_at(plan.steps.partition_point(|(phase, _)| *phase < Phase::DeadLetters));
         others.entry(chain).or_default().push((&plan.queue, first));
         naming.entry(chain).or_default().push((&plan.queue, last));
     }

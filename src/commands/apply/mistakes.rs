@@ -7,10 +7,12 @@ pub(super) struct Mistakes(Vec<Diagnostic>);
 
 impl Mistakes {
     pub(super) fn note(&mut self, place: &Place, what: impl Into<String>, help: impl Into<String>) {
-        self.0.push(Diagnostic { place: Some(place.clone()), ..Diagnostic::error(what) }.help(help));
+        self.0
+            .push(Diagnostic { place: Some(place.clone()), ..Diagnostic::error(what) }.help(help));
     }
 
-    /// Notes an error of a parser or of the broker. These put their advice behind a semicolon; `otherwise` is for one that has none.
+    /// Notes an error of a parser or of the broker. These put their advice behind a semicolon;
+    /// `otherwise` is for one that has none.
     pub(super) fn note_sentence(&mut self, place: &Place, sentence: &str, otherwise: &str) {
         let (what, help) = sentence.rsplit_once("; ").unwrap_or((sentence, otherwise));
         self.note(place, what, help);

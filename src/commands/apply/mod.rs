@@ -1,7 +1,8 @@
 //! `qwer-q apply`: makes a broker match qwerq.toml.
 //!
-//! `wanted` parses the file's values. `plan` compares each queue with the broker and judges the final state, `report` prints the result,
-//! and `steps` changes the broker. The first change comes after the last judgement.
+//! `wanted` parses the file's values. `plan` compares each queue with the broker and judges the
+//! final state, `report` prints the result, and `steps` changes the broker. The first change comes
+//! after the last judgement.
 
 mod at_start;
 mod dead_letter_queues;
@@ -55,7 +56,8 @@ pub(crate) struct ApplyArgs {
     /// Change nothing; print the plan, and exit with 4 if something differs
     #[arg(long)]
     dry_run: bool,
-    /// In the declared queues, reset the options and remove the filters and schedules that the file does not name
+    /// In the declared queues, reset the options and remove the filters and schedules that the file
+    /// does not name
     #[arg(long)]
     prune: bool,
     #[command(flatten)]
@@ -73,7 +75,8 @@ pub(crate) struct ApplyArgs {
 pub(crate) fn run(args: &ApplyArgs) -> Result<(), Failure> {
     let mut report = Report::new(args);
     let queues = read(&args.config, &mut report)?;
-    args.force.check(queues.iter().filter(|queue| queue.contract.is_some()).map(|queue| &queue.name))?;
+    args.force
+        .check(queues.iter().filter(|queue| queue.contract.is_some()).map(|queue| &queue.name))?;
     broker::block_on(async {
         let client = args.broker.connect().await?;
         let run = Run {
@@ -91,21 +94,36 @@ pub(crate) fn run(args: &ApplyArgs) -> Result<(), Failure> {
 fn read(config: &Path, report: &mut Report) -> Result<Vec<wanted::Queue>, Failure> {
     let file = config.display();
     let wrong = || Failure::usage(format!("{file} is wrong; nothing is changed"));
-    let mut repository = repository::read(config).map_err(|found| report.mistakes(&found, wrong()))?;
+    let mut repository =
+        repository::read(config).map_err(|found| report.mistakes(&found, wrong()))?;
     if repository.files.iter().all(|config| config.queues().is_empty()) {
-        let what = if repository.files.is_empty() { format!("there is no {file}") } else { format!("{file} declares no queue") };
-        return Err(
-            Failure::usage(what).next_step("write `[[queue]]` and `name = \"orders\"` there, or let `qwer-q export` write the file")
-        );
+        let what = if repository.files.is_empty() {
+            format!("there is no {file}")
+        } else {
+            format!("{file} declares no queue")
+        };
+        return Err(Failure::usage(what).next_step(
+            "write `[[queue]]` and `name = \"orders\"` there, or \
+                let `qwer-q export` write the file",
+        ));
     }
-    repository.compile(|found| report.mistakes(found, Failure::failed("the contracts cannot be compiled; nothing is changed")))?;
+    repository.compile(|found| {
+        report.mistakes(
+            found,
+            Failure::failed("the contracts cannot be compiled; nothing is changed"),
+        )
+    })?;
     report.folders.clone_from(&repository.folders);
     let mut mistakes = Mistakes::default();
     let queues = wanted::queues(&repository, &mut mistakes);
     if mistakes.is_empty() { Ok(queues) } else { Err(report.mistakes(&mistakes.sorted(), wrong())) }
 }
 
-async fn apply(run: &Run<'_>, queues: &[wanted::Queue], report: &mut Report) -> Result<(), Failure> {
+async fn apply(
+    run: &Run<'_>,
+    queues: &[wanted::Queue],
+    report: &mut Report,
+) -> Result<(), Failure> {
     let (mut plans, others) = judged(run, queues, report, "nothing is changed").await?;
     report.plans(&plans, &others)?;
     let changes = match plans.iter().map(|plan| plan.changes.len()).sum() {
@@ -114,7 +132,8 @@ async fn apply(run: &Run<'_>, queues: &[wanted::Queue], report: &mut Report) -> 
         count => format!("{count} changes"),
     };
     if run.is_dry {
-        let failure = Failure::differs(format!("the broker differs from {} by {changes}", report.config));
+        let failure =
+            Failure::differs(format!("the broker differs from {} by {changes}", report.config));
         return Err(failure.next_step(if run.prunes {
             "run `qwer-q apply --prune` without --dry-run"
         } else {
@@ -124,8 +143,11 @@ async fn apply(run: &Run<'_>, queues: &[wanted::Queue], report: &mut Report) -> 
     let mut made = 1;
     while let Some((queue, error)) = first_error(run, &plans).await {
         if !steps::is_conflict(&error) || made == PLANS_MAX {
-            let failure = broker::failure(error, Some(&queue)).context(format!("queue {queue} is not as the file says yet"));
-            return Err(failure.context("the changes that were made stay, and the next `qwer-q apply` makes the rest"));
+            let failure = broker::failure(error, Some(&queue))
+                .context(format!("queue {queue} is not as the file says yet"));
+            return Err(failure.context(
+                "the changes that were made stay, and the next `qwer-q apply` makes the rest",
+            ));
         }
         plans = judged(run, queues, report, "somebody changed the broker during this run").await?.0;
         made += 1;
@@ -140,12 +162,16 @@ fn unchanged(file: &str, plans: &[Plan], others: &[String]) -> String {
     if undeclared.peek().is_none() && others.is_empty() {
         return format!("the broker matches {file}; nothing to change");
     }
-    let advice = if undeclared.any(Undeclared::can_be_pruned) { "; --prune resets options, and removes filters and schedules" } else { "" };
+    let advice = if undeclared.any(Undeclared::can_be_pruned) {
+        "; --prune resets options, and removes filters and schedules"
+    } else {
+        ""
+    };
     format!("nothing to change, but the broker has more than {file} names{advice}")
 }
 
-/// The plans of all queues and the names of the other queues, unless the broker would refuse a step. `consequence` ends the sentence of
-/// that failure.
+/// The plans of all queues and the names of the other queues, unless the broker would refuse a
+/// step. `consequence` ends the sentence of that failure.
 async fn judged(
     run: &Run<'_>,
     queues: &[wanted::Queue],
@@ -153,7 +179,10 @@ async fn judged(
     consequence: &str,
 ) -> Result<(Vec<Plan>, Vec<String>), Failure> {
     let names: BTreeSet<&str> = queues.iter().map(|queue| queue.name.as_str()).collect();
-    let mut found = setup::read(run.client, |queue| names.contains(queue.strip_suffix(name::DLQ_SUFFIX).unwrap_or(queue))).await?;
+    let mut found = setup::read(run.client, |queue| {
+        names.contains(queue.strip_suffix(name::DLQ_SUFFIX).unwrap_or(queue))
+    })
+    .await?;
     let plans = pipelined(queues.iter().map(|queue| run.plan(queue, &found))).await;
     let mut plans = plans.into_iter().collect::<Result<Vec<_>, _>>()?;
     let mut mistakes = check_room(&plans, found.schedules);
@@ -167,30 +196,47 @@ async fn judged(
         return Ok((plans, found.others));
     }
     report.breaks(&plans)?;
-    Err(report.mistakes(&mistakes.sorted(), Failure::failed(format!("the broker would refuse this; {consequence}"))))
+    Err(report.mistakes(
+        &mistakes.sorted(),
+        Failure::failed(format!("the broker would refuse this; {consequence}")),
+    ))
 }
 
 /// Checks the limits that hold for all schedules of a broker together. It has `stored` ones now.
 fn check_room(plans: &[Plan], stored: usize) -> Mistakes {
     let mut mistakes = Mistakes::default();
-    let changes = plans.iter().flat_map(|plan| &plan.changes).filter(|change| change.kind == Kind::Schedule);
+    let changes =
+        plans.iter().flat_map(|plan| &plan.changes).filter(|change| change.kind == Kind::Schedule);
     let Some(last) = changes.clone().next_back() else { return mistakes };
     let count = |action| changes.clone().filter(|change| change.action == action).count();
     if stored + count(Action::Create) > SCHEDULES_MAX + count(Action::Delete) {
-        mistakes.note(&last.place, format!("a broker has at most {SCHEDULES_MAX} schedules"), "let one message start several jobs");
+        mistakes.note(
+            &last.place,
+            format!("a broker has at most {SCHEDULES_MAX} schedules"),
+            "let one message start several jobs",
+        );
     }
     if plans.iter().map(|plan| plan.schedule_bytes).sum::<usize>() > SCHEDULES_BYTES_MAX {
-        let what = format!("the messages of all schedules may have {} together", size::format(SCHEDULES_BYTES_MAX as u64));
+        let what = format!(
+            "the messages of all schedules may have {} together",
+            size::format(SCHEDULES_BYTES_MAX as u64)
+        );
         mistakes.note(&last.place, what, "make them smaller");
     }
     mistakes
 }
 
-/// Takes the steps of all queues. Returns the first error with its queue; a conflict only if there is no other error.
+/// Takes the steps of all queues. Returns the first error with its queue; a conflict only if there
+/// is no other error.
 async fn first_error(run: &Run<'_>, plans: &[Plan]) -> Option<(String, qwerq::Error)> {
     for wave in dead_letter_queues::waves(plans) {
-        let outcomes = pipelined(wave.iter().map(|(queue, steps)| steps::take(run.client, queue, steps))).await;
-        let errors = wave.iter().zip(outcomes).filter_map(|((queue, _), outcome)| Some(((*queue).to_owned(), outcome.err()?)));
+        let outcomes =
+            pipelined(wave.iter().map(|(queue, steps)| steps::take(run.client, queue, steps)))
+                .await;
+        let errors = wave
+            .iter()
+            .zip(outcomes)
+            .filter_map(|((queue, _), outcome)| Some(((*queue).to_owned(), outcome.err()?)));
         if let Some(error) = errors.min_by_key(|(_, error)| steps::is_conflict(error)) {
             return Some(error);
         }

@@ -1,4 +1,5 @@
-//! Prints a plan and the mistakes of a file: as a diff, as JSON, and as annotations for a pull request.
+//! Prints a plan and the mistakes of a file: as a diff, as JSON, and as annotations for a pull
+//! request.
 
 use std::path::{Path, PathBuf};
 
@@ -71,7 +72,11 @@ impl Action {
 
 impl Report {
     pub(super) fn new(args: &ApplyArgs) -> Report {
-        let folder = args.config.parent().filter(|folder| *folder != Path::new("")).unwrap_or(Path::new("."));
+        let folder = args
+            .config
+            .parent()
+            .filter(|folder| *folder != Path::new(""))
+            .unwrap_or(Path::new("."));
         let annotator = args.annotations.map(|_| Annotator::new(|| repository_top(folder)));
         Report {
             output: Output::stdout(),
@@ -108,40 +113,68 @@ impl Report {
             plan.changes.iter().try_for_each(|change| self.change(&plan.queue, change))?;
         }
         for plan in plans {
-            plan.undeclared.iter().try_for_each(|undeclared| self.undeclared(&plan.queue, undeclared))?;
+            plan.undeclared
+                .iter()
+                .try_for_each(|undeclared| self.undeclared(&plan.queue, undeclared))?;
         }
         let shown = if self.is_json { others.len() } else { OTHERS_MAX };
         for queue in others.iter().take(shown) {
-            self.undeclared(queue, &Undeclared { kind: Kind::Queue, name: String::new(), key: None, guards_messages: false })?;
+            self.undeclared(
+                queue,
+                &Undeclared {
+                    kind: Kind::Queue,
+                    name: String::new(),
+                    key: None,
+                    guards_messages: false,
+                },
+            )?;
         }
         if others.len() > shown {
-            self.line(format!("? {} more queues are not in {}, and stay", others.len() - shown, self.config))?;
+            self.line(format!(
+                "? {} more queues are not in {}, and stay",
+                others.len() - shown,
+                self.config
+            ))?;
         }
         self.output.flush()
     }
 
-    fn undeclared(&mut self, queue: &str, Undeclared { kind, name, key, guards_messages }: &Undeclared) -> Result<(), Failure> {
+    fn undeclared(
+        &mut self,
+        queue: &str,
+        Undeclared { kind, name, key, guards_messages }: &Undeclared,
+    ) -> Result<(), Failure> {
         if self.is_json {
-            let mut object =
-                json!({"action": "undeclared", "kind": kind.word(), "queue": queue, "name": (!name.is_empty()).then_some(name)});
+            let mut object = json!({"action": "undeclared", "kind": kind.word(), "queue": queue, "name": (!name.is_empty()).then_some(name)});
             if let Some((key, value)) = key {
                 (object["key"], object["value"]) = (json!(key), json!(value));
             }
             return self.output.json(&object);
         }
         let key = match key {
-            Some((key, Some(value))) => format!("{key} = {} of ", Excerpt::<1_024>::from(keys::written(value))),
+            Some((key, Some(value))) => {
+                format!("{key} = {} of ", Excerpt::<1_024>::from(keys::written(value)))
+            }
             Some((key, None)) => format!("{key} of "),
             None => String::new(),
         };
-        let why = if *guards_messages { "; its default could delete messages, so only the file can reset it" } else { "" };
-        self.line(format!("? {key}{} is not in {}, and stays{why}", kind.subject(name, queue), self.config))
+        let why = if *guards_messages {
+            "; its default could delete messages, so only the file can reset it"
+        } else {
+            ""
+        };
+        self.line(format!(
+            "? {key}{} is not in {}, and stays{why}",
+            kind.subject(name, queue),
+            self.config
+        ))
     }
 
     /// Prints only the contracts that have a break, for a run that is refused.
     pub(super) fn breaks(&mut self, plans: &[Plan]) -> Result<(), Failure> {
         for plan in plans {
-            let mut broken = plan.changes.iter().filter(|change| change.findings.iter().any(is_break));
+            let mut broken =
+                plan.changes.iter().filter(|change| change.findings.iter().any(is_break));
             broken.try_for_each(|change| self.change(&plan.queue, change))?;
         }
         self.output.flush()
@@ -162,26 +195,39 @@ impl Report {
             let spot = mistake.place.as_ref().map(spot);
             // The failure is what matters if nobody reads stdout.
             if self.is_json {
-                let (line, column) = spot.as_ref().map_or((None, None), |spot| (spot.line, spot.column));
-                let (file, message, help) = (mistake.place.as_ref().map(|place| &place.file), &mistake.message, &mistake.help);
+                let (line, column) =
+                    spot.as_ref().map_or((None, None), |spot| (spot.line, spot.column));
+                let (file, message, help) = (
+                    mistake.place.as_ref().map(|place| &place.file),
+                    &mistake.message,
+                    &mistake.help,
+                );
                 let _ = self
                     .output
                     .json(&json!({"action": "error", "file": file, "line": line, "column": column, "message": message, "help": help}));
             } else if let Some(annotator) = &self.annotator {
-                let text = mistake.help.iter().fold(mistake.message.clone(), |text, help| format!("{text}\nhelp: {help}"));
+                let text = mistake
+                    .help
+                    .iter()
+                    .fold(mistake.message.clone(), |text, help| format!("{text}\nhelp: {help}"));
                 let _ = self.output.line(annotator.line("error", spot, "qwer-q apply", &text));
             }
         }
         let _ = self.output.flush();
         let more = found.0.len() - shown.0.len();
-        failure.excerpt(shown.to_string()).context(if more > 0 { format!("and {more} more") } else { String::new() })
+        failure.excerpt(shown.to_string()).context(if more > 0 {
+            format!("and {more} more")
+        } else {
+            String::new()
+        })
     }
 
     fn change(&mut self, queue: &str, change: &Change) -> Result<(), Failure> {
         if self.is_json {
             return self.output.json(&change_json(queue, change));
         }
-        let ((sign, word), subject) = (change.action.sign_and_word(), change.kind.subject(&change.name, queue));
+        let ((sign, word), subject) =
+            (change.action.sign_and_word(), change.kind.subject(&change.name, queue));
         let lines = lines(change);
         self.line(format!("{sign} {subject}"))?;
         lines.iter().try_for_each(|line| self.line(line))?;
@@ -194,17 +240,29 @@ impl Report {
         let text = if lines.is_empty() { title.clone() } else { lines.join("\n") };
         self.output.line(annotator.line("notice", Some(spot(&change.place)), &title, &text))?;
         for finding in &change.findings {
-            let find = |name: &str| self.folders.iter().map(|folder| folder.join(name)).find(|path| path.is_file());
-            let at = Spot::of_finding(&finding.new_place, find).unwrap_or_else(|| spot(&change.place));
+            let find = |name: &str| {
+                self.folders.iter().map(|folder| folder.join(name)).find(|path| path.is_file())
+            };
+            let at =
+                Spot::of_finding(&finding.new_place, find).unwrap_or_else(|| spot(&change.place));
             // A break that is not forced is also a mistake, which is the error.
-            self.output.line(annotator.line("warning", Some(at), &format!("{} ({queue})", finding.rule), &describe(finding)))?;
+            self.output.line(annotator.line(
+                "warning",
+                Some(at),
+                &format!("{} ({queue})", finding.rule),
+                &describe(finding),
+            ))?;
         }
         Ok(())
     }
 }
 
 fn spot(place: &Place) -> Spot {
-    Spot { file: PathBuf::from(&place.file), line: place.line_column.map(|at| at.0), column: place.line_column.map(|at| at.1) }
+    Spot {
+        file: PathBuf::from(&place.file),
+        line: place.line_column.map(|at| at.0),
+        column: place.line_column.map(|at| at.1),
+    }
 }
 
 /// The lines below the heading of a change.
@@ -212,16 +270,26 @@ fn lines(change: &Change) -> Vec<String> {
     let mut lines = Vec::new();
     for value in &change.values {
         for (sign, side) in [('-', &value.before), ('+', &value.after)] {
-            lines.extend(side.iter().map(|side| format!("{sign}   {} = {}", value.key, Excerpt::<1_024>::from(keys::written(side)))));
+            lines.extend(side.iter().map(|side| {
+                format!("{sign}   {} = {}", value.key, Excerpt::<1_024>::from(keys::written(side)))
+            }));
         }
     }
-    lines.extend(change.diff.lines().map(|line| format!("    {}", printable::line(line)).trim_end().to_owned()));
+    lines.extend(
+        change
+            .diff
+            .lines()
+            .map(|line| format!("    {}", printable::line(line)).trim_end().to_owned()),
+    );
     lines.extend(change.notes.iter().map(|note| format!("    note: {note}")));
     lines
 }
 
 fn change_json(queue: &str, change: &Change) -> Value {
-    let values = change.values.iter().map(|value| json!({"key": value.key, "before": value.before, "after": value.after}));
+    let values = change
+        .values
+        .iter()
+        .map(|value| json!({"key": value.key, "before": value.before, "after": value.after}));
     let (breaks, warnings) = Finding::breaks_and_warnings(change.findings.clone());
     json!({
         "action": change.action.sign_and_word().1,

@@ -1,4 +1,5 @@
-//! The requests that change one queue, and their order. Each leaves a state from which the next run can go on.
+//! The requests that change one queue, and their order. Each leaves a state from which the next run
+//! can go on.
 //!
 //! It decides nothing: `plan.rs` and its parts choose the steps.
 
@@ -9,7 +10,8 @@ use qwerq_proto::{ErrorCode, wire};
 
 use crate::broker::setup::{HOLDING_GROUP, pipelined};
 
-/// How long a group is paused at most while it has no filter. The pause ends by itself if the run is interrupted.
+/// How long a group is paused at most while it has no filter. The pause ends by itself if the run
+/// is interrupted.
 const PAUSE: Duration = Duration::from_secs(60);
 
 /// When a step is taken. The steps of one phase do not depend on each other.
@@ -28,7 +30,8 @@ pub(super) enum Phase {
     NewGroups,
     /// Existing groups, and schedules.
     Members,
-    /// Ends what `Hold` and `Clear` began, enforces value rules, and refuses groups that are not declared.
+    /// Ends what `Hold` and `Clear` began, enforces value rules, and refuses groups that are not
+    /// declared.
     Finish,
     /// Names the dead letter queue, when all queues have taken their other steps.
     DeadLetters,
@@ -58,41 +61,81 @@ pub(super) enum Step {
 }
 
 /// Takes the steps of a queue. It stops after the first phase with an error.
-pub(super) async fn take(client: &Client, queue: &str, steps: &[(Phase, Step)]) -> Result<(), qwerq::Error> {
+pub(super) async fn take(
+    client: &Client,
+    queue: &str,
+    steps: &[(Phase, Step)],
+) -> Result<(), qwerq::Error> {
     for phase in steps.chunk_by(|a, b| a.0 == b.0) {
-        pipelined(phase.iter().map(|(_, step)| step.take(client, queue))).await.into_iter().collect::<Result<(), _>>()?;
+        pipelined(phase.iter().map(|(_, step)| step.take(client, queue)))
+            .await
+            .into_iter()
+            .collect::<Result<(), _>>()?;
     }
     Ok(())
 }
 
-/// Whether somebody else has created or deleted something since the plan was made. A new plan helps then.
+/// Whether somebody else has created or deleted something since the plan was made. A new plan helps
+/// then.
 pub(super) fn is_conflict(error: &qwerq::Error) -> bool {
-    use ErrorCode::{GroupExists, GroupNotFound, QueueExists, QueueNotFound, ScheduleExists, ScheduleNotFound};
-    matches!(error.code(), Some(QueueExists | QueueNotFound | GroupExists | GroupNotFound | ScheduleExists | ScheduleNotFound))
+    use ErrorCode::{
+        GroupExists, GroupNotFound, QueueExists, QueueNotFound, ScheduleExists, ScheduleNotFound,
+    };
+    matches!(
+        error.code(),
+        Some(
+            QueueExists
+                | QueueNotFound
+                | GroupExists
+                | GroupNotFound
+                | ScheduleExists
+                | ScheduleNotFound
+        )
+    )
 }
 
 /// Checks that the broker is new enough for the steps.
-pub(super) async fn check_features(client: &Client, queue: &str, steps: &[(Phase, Step)]) -> Result<(), qwerq::Error> {
+pub(super) async fn check_features(
+    client: &Client,
+    queue: &str,
+    steps: &[(Phase, Step)],
+) -> Result<(), qwerq::Error> {
     // Filters came with value rules. Schedules and the own options of groups came with rates.
     let mut all = wire::QueueOptions::default();
     for (_, step) in steps {
         match step {
-            Step::CreateQueue(options) | Step::UpdateQueue(options) => client.check_knows_options(queue, options).await?,
-            Step::CreateGroup(_, _, changes) | Step::UpdateGroup(_, changes) if changes.filter.is_some() => all.rules = Some(String::new()),
+            Step::CreateQueue(options) | Step::UpdateQueue(options) => {
+                client.check_knows_options(queue, options).await?
+            }
+            Step::CreateGroup(_, _, changes) | Step::UpdateGroup(_, changes)
+                if changes.filter.is_some() =>
+            {
+                all.rules = Some(String::new())
+            }
             Step::CreateGroup(_, _, changes) if changes.set.is_none() => {}
-            Step::CreateGroup(..) | Step::UpdateGroup(..) | Step::CreateSchedule(_) => all.rate = Some(String::new()),
+            Step::CreateGroup(..) | Step::UpdateGroup(..) | Step::CreateSchedule(_) => {
+                all.rate = Some(String::new())
+            }
             _ => {}
         }
     }
     client.check_knows_options(queue, &all).await
 }
 
-/// Checks that the token may take the steps. The dry run of a contract has checked the right for that one.
-pub(super) async fn check_rights(client: &Client, queue: &str, steps: &[(Phase, Step)]) -> Result<(), qwerq::Error> {
+/// Checks that the token may take the steps. The dry run of a contract has checked the right for
+/// that one.
+pub(super) async fn check_rights(
+    client: &Client,
+    queue: &str,
+    steps: &[(Phase, Step)],
+) -> Result<(), qwerq::Error> {
     if steps.iter().any(|(_, step)| !matches!(step, Step::Register(_))) {
         client.check_may_manage(queue).await?;
     }
-    if steps.iter().any(|(_, step)| matches!(step, Step::CreateSchedule(_) | Step::UpdateSchedule(_))) {
+    if steps
+        .iter()
+        .any(|(_, step)| matches!(step, Step::CreateSchedule(_) | Step::UpdateSchedule(_)))
+    {
         client.check_may_publish(queue).await?;
     }
     Ok(())
@@ -106,27 +149,46 @@ impl Step {
             Step::UpdateGroup(group, changes) => (group, changes, None),
             _ => return None,
         };
-        Some(wire::GroupUpdate { group: group.clone(), update: Some((**changes).clone()), create_at })
+        Some(wire::GroupUpdate {
+            group: group.clone(),
+            update: Some((**changes).clone()),
+            create_at,
+        })
     }
 
     async fn take(&self, client: &Client, queue: &str) -> Result<(), qwerq::Error> {
         let group = |name: &str| Target::queue(queue).group(name);
         match self {
-            Step::CreateQueue(options) => client.create_queue(queue, (**options).clone()).await.map(drop),
-            Step::UpdateQueue(options) => client.update_queue(queue, (**options).clone()).await.map(drop),
-            Step::UpdateLabels(set, removed) => client.update_labels(queue, set.clone(), removed.clone()).await.map(drop),
+            Step::CreateQueue(options) => {
+                client.create_queue(queue, (**options).clone()).await.map(drop)
+            }
+            Step::UpdateQueue(options) => {
+                client.update_queue(queue, (**options).clone()).await.map(drop)
+            }
+            Step::UpdateLabels(set, removed) => {
+                client.update_labels(queue, set.clone(), removed.clone()).await.map(drop)
+            }
             Step::Register(schema) => client.register_contract(schema).await.map(drop),
             Step::Hold => client.create_group(queue, HOLDING_GROUP, StartAt::Beginning).await,
             Step::Release => client.delete_group(queue, HOLDING_GROUP).await,
-            Step::CreateGroup(name, from, changes) => match (&changes.filter, changes.set.clone()) {
-                (None, None) => client.create_group(queue, name, *from).await,
-                (None, Some(options)) => client.create_group_with(queue, name, *from, options).await,
-                (Some(filter), options) => {
-                    client.create_group_where(queue, name, filter, *from, options.unwrap_or_default()).await.map(drop)
+            Step::CreateGroup(name, from, changes) => {
+                match (&changes.filter, changes.set.clone()) {
+                    (None, None) => client.create_group(queue, name, *from).await,
+                    (None, Some(options)) => {
+                        client.create_group_with(queue, name, *from, options).await
+                    }
+                    (Some(filter), options) => client
+                        .create_group_where(queue, name, filter, *from, options.unwrap_or_default())
+                        .await
+                        .map(drop),
                 }
-            },
-            Step::UpdateGroup(name, changes) => client.update_own_options(&group(name), (**changes).clone()).await.map(drop),
-            Step::UpdateGroups(groups) => client.update_groups(queue, groups.clone()).await.map(drop),
+            }
+            Step::UpdateGroup(name, changes) => {
+                client.update_own_options(&group(name), (**changes).clone()).await.map(drop)
+            }
+            Step::UpdateGroups(groups) => {
+                client.update_groups(queue, groups.clone()).await.map(drop)
+            }
             Step::PauseGroup(name) => client.pause(&group(name), Some(PAUSE)).await.map(drop),
             Step::ResumeGroup(name) => client.resume(&group(name)).await.map(drop),
             Step::CreateSchedule(set) => client.create_schedule(set).await.map(drop),

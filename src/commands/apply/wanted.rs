@@ -88,7 +88,10 @@ impl Queue {
     }
 
     fn has_settings(&self) -> bool {
-        !self.options.is_empty() || self.sqs.is_some() || !self.groups.is_empty() || !self.schedules.is_empty()
+        !self.options.is_empty()
+            || self.sqs.is_some()
+            || !self.groups.is_empty()
+            || !self.schedules.is_empty()
     }
 }
 
@@ -98,7 +101,8 @@ pub(super) fn queues(repository: &Repository, mistakes: &mut Mistakes) -> Vec<Qu
     for (number, config) in repository.files.iter().enumerate() {
         let mut reader = Reader { config, mistakes };
         for (at, table) in config.queues().iter().enumerate() {
-            let contracts = repository.contracts.get(at).filter(|_| number + 1 == repository.files.len());
+            let contracts =
+                repository.contracts.get(at).filter(|_| number + 1 == repository.files.len());
             for queue in reader.queues(table, contracts.map_or(&[], Vec::as_slice)) {
                 let known = match positions.entry(queue.name.clone()) {
                     Entry::Occupied(position) => &mut queues[*position.get()],
@@ -109,10 +113,14 @@ pub(super) fn queues(repository: &Repository, mistakes: &mut Mistakes) -> Vec<Qu
                     }
                 };
                 // The outer file may set up a queue whose contract the inner one names.
-                if known.place.file != queue.place.file && known.contract.is_none() && !queue.has_settings() {
+                if known.place.file != queue.place.file
+                    && known.contract.is_none()
+                    && !queue.has_settings()
+                {
                     known.contract = queue.contract;
                 } else {
-                    let what = format!("the queue `{}` is also declared at {}", queue.name, known.place);
+                    let what =
+                        format!("the queue `{}` is also declared at {}", queue.name, known.place);
                     reader.mistakes.note(&queue.place, what, "join the two tables, or rename one");
                 }
             }
@@ -128,34 +136,65 @@ struct Reader<'a> {
 
 impl Reader<'_> {
     /// The queues of one table, which are several for a service.
-    fn queues(&mut self, table: &QueueConfig, contracts: &[(wire::SchemaRegister, Fingerprint)]) -> Vec<Queue> {
-        let type_name = table.carried.as_ref().map(|(Carried::Message { message: name, .. } | Carried::Service(name))| name);
-        let Some(place) = table.name.as_ref().or(type_name).map(|name| self.config.place(name)) else { return Vec::new() };
+    fn queues(
+        &mut self,
+        table: &QueueConfig,
+        contracts: &[(wire::SchemaRegister, Fingerprint)],
+    ) -> Vec<Queue> {
+        let type_name = table
+            .carried
+            .as_ref()
+            .map(|(Carried::Message { message: name, .. } | Carried::Service(name))| name);
+        let Some(place) = table.name.as_ref().or(type_name).map(|name| self.config.place(name))
+        else {
+            return Vec::new();
+        };
         let named: Vec<_> = match (type_name, &table.name) {
             (Some(type_name), _) => {
-                let given =
-                    |contract: &(wire::SchemaRegister, Fingerprint)| Given { value: contract.clone(), place: self.config.place(type_name) };
-                contracts.iter().map(|contract| (contract.0.queue.clone(), Some(given(contract)))).collect()
+                let given = |contract: &(wire::SchemaRegister, Fingerprint)| Given {
+                    value: contract.clone(),
+                    place: self.config.place(type_name),
+                };
+                contracts
+                    .iter()
+                    .map(|contract| (contract.0.queue.clone(), Some(given(contract))))
+                    .collect()
             }
             (None, name) => name.iter().map(|name| (name.get_ref().clone(), None)).collect(),
         };
         let options = self.options(&table.options, false);
         let sqs = table.sqs_attributes.as_ref().or(table.sqs_tags.as_ref()).map(|first| {
-            let [attributes, tags] =
-                [&table.sqs_attributes, &table.sqs_tags].map(|table| table.clone().map(Spanned::into_inner).unwrap_or_default());
+            let [attributes, tags] = [&table.sqs_attributes, &table.sqs_tags]
+                .map(|table| table.clone().map(Spanned::into_inner).unwrap_or_default());
             Given { value: Declared { attributes, tags }, place: self.config.place(first) }
         });
         let mut queues = Vec::new();
         for (name, contract) in named {
             if let Err(rule) = valid_name(&name) {
-                self.mistakes.note(&place, format!("`{}` cannot be the name of a queue", excerpt(&name)), rule);
+                self.mistakes.note(
+                    &place,
+                    format!("`{}` cannot be the name of a queue", excerpt(&name)),
+                    rule,
+                );
             } else if let Some(source) = name.strip_suffix(name::DLQ_SUFFIX) {
-                let help = format!("declare `{source}`; the broker creates its dead letter queue with the first dead letter");
+                let help = format!(
+                    "declare `{source}`; the broker creates its dead letter queue with the first \
+                     dead letter"
+                );
                 self.mistakes.note(&place, "names that end in `.dlq` are for dead letters", help);
             }
             let groups = table.groups.iter().map(|group| self.group(group)).collect();
-            let schedules = table.schedules.iter().map(|schedule| self.schedule(schedule)).collect();
-            queues.push(Queue { name, place: place.clone(), contract, options: options.clone(), sqs: sqs.clone(), groups, schedules });
+            let schedules =
+                table.schedules.iter().map(|schedule| self.schedule(schedule)).collect();
+            queues.push(Queue {
+                name,
+                place: place.clone(),
+                contract,
+                options: options.clone(),
+                sqs: sqs.clone(),
+                groups,
+                schedules,
+            });
         }
         queues
     }
@@ -165,12 +204,20 @@ impl Reader<'_> {
             let words: Vec<String> = option.kind.words().map(str::to_owned).collect();
             let help = match suggestion::alike(&excerpt(text.get_ref()).to_lowercase(), &words) {
                 Some(word) => format!("did you mean {word}?"),
-                None if words.is_empty() => format!("correct the value; the default is {}", option.default),
-                None => format!("write one of {}; the default is {}", words.join(", "), option.default),
+                None if words.is_empty() => {
+                    format!("correct the value; the default is {}", option.default)
+                }
+                None => {
+                    format!("write one of {}; the default is {}", words.join(", "), option.default)
+                }
             };
             let parse = |text: &str| {
                 let mut value = wire::QueueOptions::default();
-                if may_inherit && text == INHERIT { Ok(None) } else { option.set(&mut value, text).map(|()| Some(value)) }
+                if may_inherit && text == INHERIT {
+                    Ok(None)
+                } else {
+                    option.set(&mut value, text).map(|()| Some(value))
+                }
             };
             Some((*option, self.parsed(&option.key(), Some(text), &help, parse)?))
         };
@@ -180,40 +227,78 @@ impl Reader<'_> {
     fn group(&mut self, group: &GroupConfig) -> Group {
         let (name, place) = (group.name.get_ref().clone(), self.config.place(&group.name));
         if name == HOLDING_GROUP {
-            self.mistakes.note(&place, format!("`apply` itself uses the group `{name}`"), "choose another name");
+            self.mistakes.note(
+                &place,
+                format!("`apply` itself uses the group `{name}`"),
+                "choose another name",
+            );
         }
         let from = |text: &str| start_at::parse(text).map(|start| (start, text.to_owned()));
-        let from = self.parsed("from", group.from.as_ref(), "without the key, a new group gets all stored messages", from);
-        let expression = |text: &str| if text.trim() == NO_FILTER { Ok(String::new()) } else { filter::parse(text) };
+        let from = self.parsed(
+            "from",
+            group.from.as_ref(),
+            "without the key, a new group gets all stored messages",
+            from,
+        );
+        let expression = |text: &str| {
+            if text.trim() == NO_FILTER { Ok(String::new()) } else { filter::parse(text) }
+        };
         let filter = self.parsed("where", group.filter.as_ref(), "", expression);
-        Group { name, place, from: from.map(|from| from.value), filter, options: self.options(&group.options, true) }
+        Group {
+            name,
+            place,
+            from: from.map(|from| from.value),
+            filter,
+            options: self.options(&group.options, true),
+        }
     }
 
     fn schedule(&mut self, schedule: &ScheduleConfig) -> Schedule {
         use ScheduleKey as Key;
         type Parse<'a> = &'a dyn Fn(&str) -> Result<Key, String>;
         let config = self.config;
-        let raw = |path: &str| read_raw(&config.relative(path.as_ref())).map(Key::Payload).map_err(|failure| failure.sentence());
+        let raw = |path: &str| {
+            read_raw(&config.relative(path.as_ref()))
+                .map(Key::Payload)
+                .map_err(|failure| failure.sentence())
+        };
         let keys: [(&str, &Option<Spanned<String>>, &str, Parse<'_>); 12] = [
             ("cron", &schedule.cron, "", &|text| Ok(Key::Cron(text.to_owned()))),
-            ("every", &schedule.every, "write it as 30s or 5m", &|text| duration::parse_ms(text).map(Key::Every)),
+            ("every", &schedule.every, "write it as 30s or 5m", &|text| {
+                duration::parse_ms(text).map(Key::Every)
+            }),
             ("tz", &schedule.tz, "", &|text| Ok(Key::Tz(text.to_owned()))),
             ("missed", &schedule.missed, "", &|text| Ok(Key::Missed(text.to_owned()))),
-            ("jitter", &schedule.jitter, "write it as 30s or 5m", &|text| duration::parse_ms(text).map(Key::Jitter)),
+            ("jitter", &schedule.jitter, "write it as 30s or 5m", &|text| {
+                duration::parse_ms(text).map(Key::Jitter)
+            }),
             ("body", &schedule.body, "", &|text| Ok(Key::Body(text.to_owned()))),
-            ("hex", &schedule.hex, "write two digits for each byte, such as 0a03", &|text| parse_hex(text).map(|hex| Key::Payload(hex.0))),
+            ("hex", &schedule.hex, "write two digits for each byte, such as 0a03", &|text| {
+                parse_hex(text).map(|hex| Key::Payload(hex.0))
+            }),
             ("raw", &schedule.raw, "write the path from the folder of this file", &raw),
             ("key", &schedule.key, "", &|text| Ok(Key::Key(text.to_owned()))),
             ("lane", &schedule.lane, "", &|text| parse_lane(text).map(Key::Lane)),
-            ("priority", &schedule.priority, "without the key, the priority is 4", &|text| parse_priority(text).map(Key::Priority)),
-            ("ttl", &schedule.ttl, "write it as 30s or 5m", &|text| duration::parse_ms(text).map(Key::Ttl)),
+            ("priority", &schedule.priority, "without the key, the priority is 4", &|text| {
+                parse_priority(text).map(Key::Priority)
+            }),
+            ("ttl", &schedule.ttl, "write it as 30s or 5m", &|text| {
+                duration::parse_ms(text).map(Key::Ttl)
+            }),
         ];
-        let mut keys: Vec<_> =
-            keys.into_iter().filter_map(|(key, text, help, parse)| self.parsed(key, text.as_ref(), help, parse)).collect();
-        keys.extend(
-            schedule.headers.iter().map(|headers| Given { value: Key::Headers(headers.get_ref().clone()), place: config.place(headers) }),
-        );
-        Schedule { name: schedule.name.get_ref().clone(), place: config.place(&schedule.name), keys }
+        let mut keys: Vec<_> = keys
+            .into_iter()
+            .filter_map(|(key, text, help, parse)| self.parsed(key, text.as_ref(), help, parse))
+            .collect();
+        keys.extend(schedule.headers.iter().map(|headers| Given {
+            value: Key::Headers(headers.get_ref().clone()),
+            place: config.place(headers),
+        }));
+        Schedule {
+            name: schedule.name.get_ref().clone(),
+            place: config.place(&schedule.name),
+            keys,
+        }
     }
 
     /// Parses a value if it is there. `help` is for an error that has no advice of its own.
@@ -228,7 +313,11 @@ impl Reader<'_> {
         match parse(text) {
             Ok(value) => Some(Given { value, place }),
             Err(why) => {
-                self.mistakes.note_sentence(&place, &format!("{key}: {}", why.replacen(text, &excerpt(text), 1)), help);
+                self.mistakes.note_sentence(
+                    &place,
+                    &format!("{key}: {}", why.replacen(text, &excerpt(text), 1)),
+                    help,
+                );
                 None
             }
         }

@@ -1,7 +1,8 @@
 //! `qwer-q backup`: all data of a running broker or cluster, as one file.
 //!
-//! This thread asks the broker for the parts. Another one writes them and checks them as `restore --check` does, so that a slow reader does
-//! not hold up the connection. `target.rs` has the file, and `summary.rs` what both commands print.
+//! This thread asks the broker for the parts. Another one writes them and checks them as
+//! `restore --check` does, so that a slow reader does not hold up the connection. `target.rs` has
+//! the file, and `summary.rs` what both commands print.
 
 pub(super) mod summary;
 mod target;
@@ -49,7 +50,8 @@ pub(crate) fn run(args: BackupArgs) -> Result<(), Failure> {
     let (target, sink) = Target::open(&args.to)?;
     let is_stdout = target.is_stdout();
     if args.json && is_stdout {
-        return Err(Failure::usage("--json and the backup cannot both use stdout").next_step("leave out --json, or write to a file"));
+        return Err(Failure::usage("--json and the backup cannot both use stdout")
+            .next_step("leave out --json, or write to a file"));
     }
     let interrupted = interruption();
     let contents = broker::block_on(async {
@@ -67,7 +69,11 @@ pub(crate) fn run(args: BackupArgs) -> Result<(), Failure> {
         output.json(&summary::json(&contents))?;
     } else {
         summary::damaged(&contents).try_for_each(|line| output.line(line))?;
-        output.line(format!("wrote {} to {}", summary::counts(&contents.manifest), args.to.display()))?;
+        output.line(format!(
+            "wrote {} to {}",
+            summary::counts(&contents.manifest),
+            args.to.display()
+        ))?;
     }
     output.flush()
 }
@@ -76,7 +82,9 @@ async fn back_up(broker: &BrokerArgs, target: Target, sink: Sink) -> Result<Cont
     let client = broker.connect().await?;
     let (parts, received) = mpsc::channel(1);
     let (written, outcome) = oneshot::channel();
-    std::thread::spawn(move || drop(written.send(write(Copying { parts: received, part: Bytes::new(), sink }))));
+    std::thread::spawn(move || {
+        drop(written.send(write(Copying { parts: received, part: Bytes::new(), sink })))
+    });
     if let Err(failure) = fetch(&client, parts).await {
         // The writer takes its progress bar away, unless its reader has stalled.
         let _ = timeout(Duration::from_millis(500), outcome).await;
@@ -84,8 +92,12 @@ async fn back_up(broker: &BrokerArgs, target: Target, sink: Sink) -> Result<Cont
     }
     let contents = match timeout(2 * STALL_TIMEOUT, outcome).await.map_err(|_| stalled())? {
         Ok(Ok(contents)) => contents,
-        Ok(Err(RestoreError::File(ReadError::Io { source, .. }))) => return Err(target.unwritable(&source)),
-        Ok(Err(error)) => return Err(Failure::failed(format!("the broker's backup cannot be used: {error}"))),
+        Ok(Err(RestoreError::File(ReadError::Io { source, .. }))) => {
+            return Err(target.unwritable(&source));
+        }
+        Ok(Err(error)) => {
+            return Err(Failure::failed(format!("the broker's backup cannot be used: {error}")));
+        }
         Err(_) => return Err(Failure::failed("the thread that writes the backup has ended")),
     };
     target.finish()?;
@@ -101,26 +113,37 @@ async fn fetch(client: &Client, parts: mpsc::Sender<Bytes>) -> Result<(), Failur
     loop {
         let part = client.backup_part(offset).await.map_err(|error| match error.code() {
             Some(ErrorCode::Unsupported) => {
-                Failure::failed("this broker is too old to make backups").next_step("upgrade it, or stop it and copy its data directory")
+                Failure::failed("this broker is too old to make backups")
+                    .next_step("upgrade it, or stop it and copy its data directory")
             }
             Some(ErrorCode::Timeout) => stalled(),
             Some(ErrorCode::NotLeader | ErrorCode::Draining) | None => {
-                let cause = "the backup was cut off: the broker has stopped, another node leads now, or the connection is lost";
+                let cause = "the backup was cut off: the broker has stopped, another node leads \
+                    now, or the connection is lost";
                 let failure = Failure::failed(cause).next_step("run the command again");
-                if matches!(error, qwerq::Error::Closed) { failure } else { failure.context(error.to_string()) }
+                if matches!(error, qwerq::Error::Closed) {
+                    failure
+                } else {
+                    failure.context(error.to_string())
+                }
             }
             Some(_) => Failure::from(error),
         })?;
         offset += part.data.len() as u64;
-        if timeout(STALL_TIMEOUT, parts.send(part.data)).await.map_err(|_| stalled())?.is_err() || part.last {
+        if timeout(STALL_TIMEOUT, parts.send(part.data)).await.map_err(|_| stalled())?.is_err()
+            || part.last
+        {
             return Ok(());
         }
     }
 }
 
 fn stalled() -> Failure {
-    Failure::failed(format!("the backup has ended, because its reader stalled for {} s", STALL_TIMEOUT.as_secs()))
-        .next_step("write the backup to a local file, and copy it from there")
+    Failure::failed(format!(
+        "the backup has ended, because its reader stalled for {} s",
+        STALL_TIMEOUT.as_secs()
+    ))
+    .next_step("write the backup to a local file, and copy it from there")
 }
 
 fn write(parts: Copying) -> Result<Contents, RestoreError> {
@@ -139,7 +162,9 @@ struct Copying {
 impl Read for Copying {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
         while self.part.is_empty() {
-            let Some(part) = self.parts.blocking_recv() else { return self.sink.sync().map(|()| 0) };
+            let Some(part) = self.parts.blocking_recv() else {
+                return self.sink.sync().map(|()| 0);
+            };
             self.sink.write(&part)?;
             self.part = part;
         }

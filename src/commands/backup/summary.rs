@@ -11,7 +11,10 @@ use crate::output::progress;
 
 /// Counts the messages of a backup.
 pub(in crate::commands) fn bar(doing: &str, manifest: &Manifest) -> ProgressBar {
-    let bar = progress::counter(&format!("{doing} {{wide_bar}} {{human_pos}} of {{human_len}} messages, {{eta}} left"), true);
+    let bar = progress::counter(
+        &format!("{doing} {{wide_bar}} {{human_pos}} of {{human_len}} messages, {{eta}} left"),
+        true,
+    );
     bar.set_length(manifest.messages);
     bar
 }
@@ -30,13 +33,18 @@ pub(in crate::commands) fn counts(manifest: &Manifest) -> String {
 pub(in crate::commands) fn damaged(contents: &Contents) -> impl Iterator<Item = String> {
     contents.damaged.iter().map(|DamagedMessages { queue, delayed, first, last }| {
         let kind = if *delayed { "delayed message" } else { "message" };
-        let which = if first == last { format!("{kind} {first}") } else { format!("{kind}s {first} to {last}") };
+        let which = if first == last {
+            format!("{kind} {first}")
+        } else {
+            format!("{kind}s {first} to {last}")
+        };
         format!("damaged on the broker's disk: queue {queue}, {which}")
     })
 }
 
 pub(in crate::commands) fn json(contents: &Contents) -> Value {
-    let Contents { manifest, file_bytes, disk_bytes, due_schedules, tokens, expiring, damaged } = contents;
+    let Contents { manifest, file_bytes, disk_bytes, due_schedules, tokens, expiring, damaged } =
+        contents;
     json!({
         "format": manifest.format,
         "created_at": format_ms(manifest.created_at_ms),

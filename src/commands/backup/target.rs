@@ -1,4 +1,5 @@
-//! Where a backup goes. A file gets its name only when it is whole, and only its owner may read it. A pipe gets the bytes as they come.
+//! Where a backup goes. A file gets its name only when it is whole, and only its owner may read it.
+//! A pipe gets the bytes as they come.
 //!
 //! This module does not know what the bytes are.
 
@@ -12,7 +13,8 @@ use tempfile::TempPath;
 
 use crate::failure::Failure;
 
-/// Bytes after which a file is synced. One long sync at the end would hold up a broker on the same disk.
+/// Bytes after which a file is synced. One long sync at the end would hold up a broker on the same
+/// disk.
 const SYNC_BYTES: usize = 4 << 20;
 
 /// The place of a backup. Dropping it removes an unfinished file.
@@ -33,14 +35,25 @@ pub(super) struct Sink {
 impl Target {
     /// Opens `path`; `-` is stdout.
     pub(super) fn open(path: &Path) -> Result<(Target, Sink), Failure> {
-        let stdout = io::stdout().as_fd().try_clone_to_owned().map(File::from).map_err(|error| Failure::stdout(&error))?;
+        let stdout = io::stdout()
+            .as_fd()
+            .try_clone_to_owned()
+            .map(File::from)
+            .map_err(|error| Failure::stdout(&error))?;
         let found = fs::metadata(path).ok();
         let identity = |file: &fs::Metadata| (file.dev(), file.ino());
-        let names_stdout = path.starts_with("/dev") && found.as_ref().map(identity) == stdout.metadata().ok().as_ref().map(identity);
-        let mut target = Target { path: path.to_owned(), unfinished: None, is_stdout: path == Path::new("-") || names_stdout };
+        let names_stdout = path.starts_with("/dev")
+            && found.as_ref().map(identity) == stdout.metadata().ok().as_ref().map(identity);
+        let mut target = Target {
+            path: path.to_owned(),
+            unfinished: None,
+            is_stdout: path == Path::new("-") || names_stdout,
+        };
         let file = match found {
             _ if target.is_stdout => Ok(stdout),
-            _ if found.as_ref().is_some_and(fs::Metadata::is_dir) || path.as_os_str().as_encoded_bytes().ends_with(b"/") => {
+            _ if found.as_ref().is_some_and(fs::Metadata::is_dir)
+                || path.as_os_str().as_encoded_bytes().ends_with(b"/") =>
+            {
                 let example = path.join("backup.qwerq");
                 return Err(Failure::usage(format!("{} is a directory", path.display()))
                     .next_step(format!("name a file, such as {}", example.display())));
@@ -50,18 +63,25 @@ impl Target {
         };
         let file = file.map_err(|error| target.unwritable(&error))?;
         if file.is_terminal() {
-            return Err(Failure::usage("a backup is not text, so it cannot go to a terminal").next_step("name a file, or use a pipe"));
+            return Err(Failure::usage("a backup is not text, so it cannot go to a terminal")
+                .next_step("name a file, or use a pipe"));
         }
         let is_on_disk = file.metadata().is_ok_and(|file| file.is_file());
         Ok((target, Sink { file, is_on_disk, unsynced: 0 }))
     }
 
-    /// Creates a file beside the final one. If that is a link, the file that it points to is the final one.
+    /// Creates a file beside the final one. If that is a link, the file that it points to is the
+    /// final one.
     fn create(&mut self) -> io::Result<File> {
         // A link may point to a file that is not there yet.
-        let named = fs::read_link(&self.path).map_or_else(|_| self.path.clone(), |linked| self.folder().join(linked));
+        let named = fs::read_link(&self.path)
+            .map_or_else(|_| self.path.clone(), |linked| self.folder().join(linked));
         self.path = named.canonicalize().or_else(|_| std::path::absolute(&named))?;
-        let (file, name) = tempfile::Builder::new().prefix(".qwerq-backup-").suffix(".part").tempfile_in(self.folder())?.into_parts();
+        let (file, name) = tempfile::Builder::new()
+            .prefix(".qwerq-backup-")
+            .suffix(".part")
+            .tempfile_in(self.folder())?
+            .into_parts();
         self.unfinished = Some(name);
         Ok(file)
     }
@@ -84,11 +104,14 @@ impl Target {
     }
 
     pub(super) fn unwritable(&self, error: &io::Error) -> Failure {
-        let name = if self.is_stdout { "stdout".to_owned() } else { self.path.display().to_string() };
-        Failure::failed(format!("cannot write the backup to {name}: {error}")).next_step(match error.kind() {
-            io::ErrorKind::BrokenPipe => "see why the program that reads it has ended",
-            _ => "name a file in a folder that you may write to, on a disk with enough room",
-        })
+        let name =
+            if self.is_stdout { "stdout".to_owned() } else { self.path.display().to_string() };
+        Failure::failed(format!("cannot write the backup to {name}: {error}")).next_step(
+            match error.kind() {
+                io::ErrorKind::BrokenPipe => "see why the program that reads it has ended",
+                _ => "name a file in a folder that you may write to, on a disk with enough room",
+            },
+        )
     }
 }
 

@@ -39,9 +39,17 @@ pub(super) async fn run(args: AddArgs) -> Result<(), Failure> {
 /// A value parser for `ID=HOST:PORT`.
 fn node(text: &str) -> Result<(u64, String), String> {
     const FORM: &str = "write ID=HOST:PORT, such as 4=node4:9878";
-    let (id, address) = crate::broker::address::without_secret(text)?.split_once('=').ok_or(FORM)?;
-    let id = id.parse().ok().filter(|id| *id > 0).ok_or_else(|| format!("`{id}` is not the number of a node; {FORM}"))?;
-    let port = address.rsplit_once(':').filter(|(host, _)| !host.is_empty()).and_then(|(_, port)| port.parse::<u16>().ok());
+    let (id, address) =
+        crate::broker::address::without_secret(text)?.split_once('=').ok_or(FORM)?;
+    let id = id
+        .parse()
+        .ok()
+        .filter(|id| *id > 0)
+        .ok_or_else(|| format!("`{id}` is not the number of a node; {FORM}"))?;
+    let port = address
+        .rsplit_once(':')
+        .filter(|(host, _)| !host.is_empty())
+        .and_then(|(_, port)| port.parse::<u16>().ok());
     match port {
         Some(1..) => Ok((id, address.to_owned())),
         _ => Err(format!("`{address}` is not HOST:PORT; {FORM}")),
@@ -55,7 +63,9 @@ mod tests {
     #[test]
     fn a_node_is_an_id_and_an_address() {
         assert_eq!(node("4=node4:9878"), Ok((4, "node4:9878".to_owned())));
-        for wrong in ["", "4", "4=", "4=node4", "4=:9878", "4=node4:0", "0=node4:9878", "x=node4:9878"] {
+        for wrong in
+            ["", "4", "4=", "4=node4", "4=:9878", "4=node4:0", "0=node4:9878", "x=node4:9878"]
+        {
             assert!(node(wrong).unwrap_err().contains("4=node4:9878"), "{wrong}");
         }
     }

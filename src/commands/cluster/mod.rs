@@ -35,15 +35,15 @@ pub(crate) struct ClusterArgs {
 #[derive(Debug, Subcommand)]
 enum ClusterCommand {
     /// Show the nodes, which one leads, and how far the others are behind
-    #[command(after_help = "The exit code is 1 if no node leads.\n\nExamples:\n  qwer-q cluster status\n  \
-        qwer-q cluster status -b node2:9876 --local\n  qwer-q cluster status --json | jq .leader")]
+    #[command(after_help = "The exit code is 1 if no node leads.\n\nExamples:\n  qwer-q cluster \
+            status\n  qwer-q cluster status -b node2:9876 --local\n  qwer-q cluster status --json \
+            | jq .leader")]
     Status(status::StatusArgs),
     /// Add a node; it copies everything, and then it votes
-    #[command(
-        after_help = "Start the node first, with --cluster-node-id ID and without --cluster-bootstrap. If the command is interrupted, \
-        run it again.\n\nExamples:\n  qwer-q cluster add 4=node4:9878\n  \
-        qwer-q cluster add 4=node4:9878 -b node1:9876,node2:9876"
-    )]
+    #[command(after_help = "Start the node first, with --cluster-node-id ID and without \
+            --cluster-bootstrap. If the command is interrupted, run it again.\n\nExamples:\n  \
+            qwer-q cluster add 4=node4:9878\n  qwer-q cluster add 4=node4:9878 -b \
+            node1:9876,node2:9876")]
     Add(add::AddArgs),
     /// Remove a node, whether it runs or not
     #[command(after_help = "Examples:\n  qwer-q cluster remove 3\n  qwer-q cluster remove 3 --yes")]
@@ -52,9 +52,12 @@ enum ClusterCommand {
     #[command(after_help = "Examples:\n  qwer-q cluster transfer 2")]
     Transfer(transfer::TransferArgs),
     /// Continue with the data of one node when a majority is lost for good
-    #[command(after_help = "Stop the broker first. The node becomes the first node of a new cluster, with the data that it has. Then \
-        add the other nodes with empty data directories.\n\nExamples:\n  qwer-q cluster recover --data-dir /var/lib/qwerq\n  \
-        qwer-q cluster recover --cluster f01cb37e7704f73cf6e71a58ccf98225")]
+    #[command(
+        after_help = "Stop the broker first. The node becomes the first node of a new cluster, \
+            with the data that it has. Then add the other nodes with empty data directories.\n\n\
+            Examples:\n  qwer-q cluster recover --data-dir /var/lib/qwerq\n  qwer-q cluster \
+            recover --cluster f01cb37e7704f73cf6e71a58ccf98225"
+    )]
     Recover(recover::RecoverArgs),
 }
 
@@ -72,14 +75,16 @@ pub(crate) fn run(args: ClusterArgs) -> Result<(), Failure> {
 
 /// A connection to the leader, which follows it when it changes.
 async fn leader(broker: &BrokerArgs) -> Result<Client, Failure> {
-    let patience = Reconnect { attempts: Some(20), max: Duration::from_secs(1), ..Reconnect::default() };
+    let patience =
+        Reconnect { attempts: Some(20), max: Duration::from_secs(1), ..Reconnect::default() };
     Ok(broker.builder().reconnect(patience).connect().await?)
 }
 
 /// What the leader says about a change that makes no sense as things are.
 fn refused(error: qwerq::Error) -> Failure {
-    let unexplained =
-        error.refusal().is_some_and(|refusal| refusal.known() == Some(ErrorCode::InvalidArgument) && !refusal.message.contains("`qwer-q "));
+    let unexplained = error.refusal().is_some_and(|refusal| {
+        refusal.known() == Some(ErrorCode::InvalidArgument) && !refusal.message.contains("`qwer-q ")
+    });
     let failure = Failure::from(error);
     if unexplained { failure.next_step("`qwer-q cluster status` shows the nodes") } else { failure }
 }

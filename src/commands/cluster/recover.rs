@@ -27,7 +27,9 @@ pub(super) struct RecoverArgs {
 
 pub(super) fn run(args: &RecoverArgs) -> Result<(), Failure> {
     let votes = args.cluster_data_dir.as_ref().unwrap_or(&args.data_dir);
-    let recovery = Recovery::open(&args.data_dir, votes, args.cluster_node_id, args.cluster.as_deref()).map_err(|error| failure(&error))?;
+    let recovery =
+        Recovery::open(&args.data_dir, votes, args.cluster_node_id, args.cluster.as_deref())
+            .map_err(|error| failure(&error))?;
     let survivor = recovery.survivor();
     output::note_lines(warning(&survivor));
     let wanted = match &args.cluster {
@@ -43,28 +45,33 @@ pub(super) fn run(args: &RecoverArgs) -> Result<(), Failure> {
     }
     let name = recovery.finish().map_err(|error| failure(&error))?;
     say(format!(
-        "node {} is the only member of the new cluster {name}. Start it with the flags that it had, then add the other nodes with empty \
-         data directories",
+        "node {} is the only member of the new cluster {name}. Start it with the flags that it \
+         had, then add the other nodes with empty data directories",
         survivor.node_id
     ))
 }
 
 /// What may be missing, and what must not happen.
 fn warning(survivor: &Survivor) -> String {
-    let Survivor { node_id, cluster_id, others, lacks_more, last_log_term, last_log_index } = survivor;
+    let Survivor { node_id, cluster_id, others, lacks_more, last_log_term, last_log_index } =
+        survivor;
     let lacks = match lacks_more {
         true => "The node was still copying data from the others, so much may be missing.",
         false => "Data that the others acknowledged shortly before they failed may be missing.",
     };
-    let others: Vec<String> = others.iter().map(|(id, address)| format!("node {id} at {address}")).collect();
+    let others: Vec<String> =
+        others.iter().map(|(id, address)| format!("node {id} at {address}")).collect();
     let others = match &others[..] {
         [] => "It was the only member.".to_owned(),
-        others => format!("Never start these nodes again with their old data: {}.", others.join(", ")),
+        others => {
+            format!("Never start these nodes again with their old data: {}.", others.join(", "))
+        }
     };
     format!(
-        "This makes node {node_id} of cluster {cluster_id} the first node of a new cluster. {lacks}\n\
-         The last entry of its log is {last_log_index} of term {last_log_term}. If another remaining node has one of a higher term, or a \
-         higher one of the same term, recover that node instead.\n{others}"
+        "This makes node {node_id} of cluster {cluster_id} the first node of a new cluster. \
+         {lacks}\nThe last entry of its log is {last_log_index} of term {last_log_term}. If \
+         another remaining node has one of a higher term, or a higher one of the same term, \
+         recover that node instead.\n{others}"
     )
 }
 

@@ -64,29 +64,48 @@ pub(super) async fn run(args: StatusArgs) -> Result<(), Failure> {
     }
     output.flush()?;
     if status.healing {
-        output::note(format!("node {} does not vote until it has copied everything from the others", status.node_id));
+        output::note(format!(
+            "node {} does not vote until it has copied everything from the others",
+            status.node_id
+        ));
     }
     match status.leader {
         Some(_) => Ok(()),
         None if status.state.starts_with("waiting") => {
             let why = format!("node {} is not in a cluster yet: {}", status.node_id, status.state);
-            Err(Failure::failed(why).next_step("start those nodes; remove a node that is lost for good from --cluster-peers"))
+            Err(Failure::failed(why).next_step(
+                "start those nodes; remove a node that is lost for good from --cluster-peers",
+            ))
         }
-        None if status.cluster_id.is_empty() => Err(Failure::failed(format!("node {} is not in a cluster yet", status.node_id))
-            .next_step(format!("add it to a cluster: `qwer-q cluster add {}=HOST:PORT -b LEADER`", status.node_id))),
+        None if status.cluster_id.is_empty() => {
+            Err(Failure::failed(format!("node {} is not in a cluster yet", status.node_id))
+                .next_step(format!(
+                    "add it to a cluster: `qwer-q cluster add {}=HOST:PORT -b LEADER`",
+                    status.node_id
+                )))
+        }
         None => {
             // Nodes of a5a4c78 do not say what they are.
-            let state = if status.state.is_empty() { String::new() } else { format!(", which is {}", status.state) };
-            Err(Failure::failed(format!("no node leads, as far as node {} knows{state}", status.node_id)).next_step(
-                "start the other nodes, and check that they reach each other; their logs say what is wrong. A node that was removed finds \
-                 no leader. If a majority of the disks is lost for good, see `qwer-q cluster recover --help`",
+            let state = if status.state.is_empty() {
+                String::new()
+            } else {
+                format!(", which is {}", status.state)
+            };
+            Err(Failure::failed(format!(
+                "no node leads, as far as node {} knows{state}",
+                status.node_id
+            ))
+            .next_step(
+                "start the other nodes, and check that they reach each other; their logs say what \
+                 is wrong. A node that was removed finds no leader. If a majority of the disks is \
+                 lost for good, see `qwer-q cluster recover --help`",
             ))
         }
     }
 }
 
-/// What the leader says, which knows most; or else a node that knows of a leader; or else any. Asks all nodes that were given, and those that
-/// they name. `None`: nobody answers.
+/// What the leader says, which knows most; or else a node that knows of a leader; or else any. Asks
+/// all nodes that were given, and those that they name. `None`: nobody answers.
 async fn best_answer(broker: &BrokerArgs) -> Option<ClusterStatus> {
     let mut asked = BTreeSet::new();
     let mut wanted = broker.addresses();
@@ -95,7 +114,9 @@ async fn best_answer(broker: &BrokerArgs) -> Option<ClusterStatus> {
         let mut answers = JoinSet::new();
         for address in wanted {
             let client = broker.builder_for(&address).any_node();
-            answers.spawn(tokio::time::timeout(NODE_TIMEOUT, async move { client.connect().await?.cluster_status().await }));
+            answers.spawn(tokio::time::timeout(NODE_TIMEOUT, async move {
+                client.connect().await?.cluster_status().await
+            }));
             asked.insert(address);
         }
         while let Some(answer) = answers.join_next().await {
@@ -107,19 +128,28 @@ async fn best_answer(broker: &BrokerArgs) -> Option<ClusterStatus> {
                 best = Some(status);
             }
         }
-        let named = best.iter().flat_map(|status| &status.members).map(|member| member.client_address.clone());
+        let named = best
+            .iter()
+            .flat_map(|status| &status.members)
+            .map(|member| member.client_address.clone());
         wanted = named.filter(|address| !address.is_empty() && !asked.contains(address)).collect();
     }
     best
 }
 
-/// Asks each node for its version, at the addresses that were given and at those that the members have. A node that the leader does not
-/// hear is not waited for.
+/// Asks each node for its version, at the addresses that were given and at those that the members
+/// have. A node that the leader does not hear is not waited for.
 async fn ask_versions(broker: &BrokerArgs, status: &ClusterStatus) -> Versions {
     let is_heard = |member: &&ClusterMember| member.last_contact_ms.is_none_or(|ms| ms < SILENT_MS);
     let (heard, silent): (Vec<_>, Vec<_>) = status.members.iter().partition(is_heard);
-    let mut addresses: BTreeSet<String> = heard.iter().map(|member| member.client_address.clone()).chain(broker.addresses()).collect();
-    addresses.retain(|address| !address.is_empty() && silent.iter().all(|member| member.client_address != *address));
+    let mut addresses: BTreeSet<String> = heard
+        .iter()
+        .map(|member| member.client_address.clone())
+        .chain(broker.addresses())
+        .collect();
+    addresses.retain(|address| {
+        !address.is_empty() && silent.iter().all(|member| member.client_address != *address)
+    });
     let mut answers = JoinSet::new();
     for address in addresses {
         let builder = broker.builder_for(&address).any_node();
@@ -141,21 +171,38 @@ async fn ask_versions(broker: &BrokerArgs, status: &ClusterStatus) -> Versions {
     versions
 }
 
-/// What makes one answer better than another. Before a cluster begins, the node that is to begin it says what is missing; the others only wait for it.
+/// What makes one answer better than another. Before a cluster begins, the node that is to begin it
+/// says what is missing; the others only wait for it.
 fn knows(status: &ClusterStatus) -> (bool, u64, bool) {
     (status.leader.is_some(), status.term, status.state.starts_with("waiting"))
 }
 
 fn headline(status: &ClusterStatus) -> String {
-    let name = if status.cluster_id.is_empty() { "no cluster yet".to_owned() } else { format!("cluster {}", status.cluster_id) };
-    let leader = status.leader.map_or_else(|| "no leader".to_owned(), |leader| format!("node {leader} leads"));
+    let name = if status.cluster_id.is_empty() {
+        "no cluster yet".to_owned()
+    } else {
+        format!("cluster {}", status.cluster_id)
+    };
+    let leader = status
+        .leader
+        .map_or_else(|| "no leader".to_owned(), |leader| format!("node {leader} leads"));
     let format = crate::commands::status::format_clause(status.data_format, &status.oldest_release);
     format!("{name}, term {}, {leader}; seen by node {}{format}", status.term, status.node_id)
 }
 
 fn table(status: &ClusterStatus, versions: &Versions) -> Table {
     let ways = [("NODES", Way::Out), ("CLIENTS", Way::KeepStart(20)), ("LAST CONTACT", Way::Out)];
-    let mut table = Table::new(&[">NODE", "ROLE", "VOTES", "CLIENTS", "NODES", "VERSION", ">LAG", ">LAST CONTACT"]).giving_way(&ways);
+    let mut table = Table::new(&[
+        ">NODE",
+        "ROLE",
+        "VOTES",
+        "CLIENTS",
+        "NODES",
+        "VERSION",
+        ">LAG",
+        ">LAST CONTACT",
+    ])
+    .giving_way(&ways);
     for member in &status.members {
         table.row(vec![
             member.id.to_string(),

@@ -27,9 +27,15 @@ pub(super) async fn run(args: TransferArgs) -> Result<(), Failure> {
         Err(qwerq::Error::Disconnected { .. }) => {
             let leads = leader(&args.broker).await?.cluster_status().await?.leader;
             if leads != Some(args.id) {
-                let leads = leads.map_or_else(|| "no node leads".to_owned(), |leads| format!("node {leads} leads"));
-                return Err(Failure::failed(format!("node {} did not become the leader: {leads}", args.id))
-                    .next_step("its log says why; `qwer-q cluster status` shows the nodes"));
+                let leads = leads.map_or_else(
+                    || "no node leads".to_owned(),
+                    |leads| format!("node {leads} leads"),
+                );
+                return Err(Failure::failed(format!(
+                    "node {} did not become the leader: {leads}",
+                    args.id
+                ))
+                .next_step("its log says why; `qwer-q cluster status` shows the nodes"));
             }
         }
         Err(error) => return Err(refused(error)),

@@ -1,7 +1,9 @@
-//! Lines on stdout, and how far their reader has come: `consume | head -1` has shown one message, whatever lies in the pipe.
+//! Lines on stdout, and how far their reader has come: `consume | head -1` has shown one message,
+//! whatever lies in the pipe.
 //!
-//! A pipe is made so small that it has room again only when its reader has taken everything. Each line is then read by itself, and a reader that
-//! leaves has not read ahead. Files and terminals have taken what was written, and so have pipes where their size cannot be changed.
+//! A pipe is made so small that it has room again only when its reader has taken everything. Each
+//! line is then read by itself, and a reader that leaves has not read ahead. Files and terminals
+//! have taken what was written, and so have pipes where their size cannot be changed.
 
 use std::cell::Cell;
 use std::io;
@@ -17,14 +19,16 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::failure::Failure;
 
-/// So much is written to a pipe at once without waiting, if it has room. It is also the size of a small one.
+/// So much is written to a pipe at once without waiting, if it has room. It is also the size of a
+/// small one.
 const PAGE_BYTES: usize = 4096;
 
-/// After so many lines the pipe gets its old size, since to wait for the reader after each line takes time on a busy machine. Who leaves later may
-/// have read ahead, as much as it reads at once.
+/// After so many lines the pipe gets its old size, since to wait for the reader after each line
+/// takes time on a busy machine. Who leaves later may have read ahead, as much as it reads at once.
 const SINGLE_LINES: u32 = 1_000;
 
-/// How long a reader may leave a line alone before it gets the next ones: it may only read when the command has ended.
+/// How long a reader may leave a line alone before it gets the next ones: it may only read when the
+/// command has ended.
 const READER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Between two looks at what a late reader has taken.
@@ -52,13 +56,20 @@ struct Pipe {
 
 impl Lines {
     pub(super) fn new() -> Lines {
-        let is_pipe = fstat(io::stdout()).is_ok_and(|facts| FileType::from_raw_mode(facts.st_mode) == FileType::Fifo);
+        let is_pipe = fstat(io::stdout())
+            .is_ok_and(|facts| FileType::from_raw_mode(facts.st_mode) == FileType::Fifo);
         let pipe = if is_pipe { events_of_stdout() } else { None };
-        let pipe = pipe.map(|stdout| Pipe { stdout, before: size::make_small(), written_at: Instant::now(), lines: 0 });
+        let pipe = pipe.map(|stdout| Pipe {
+            stdout,
+            before: size::make_small(),
+            written_at: Instant::now(),
+            lines: 0,
+        });
         Lines { pipe, is_ending: Rc::default(), written: 0 }
     }
 
-    /// Returns when the next line or part of one may be written: the reader has taken all before it, or seems to come later. Cancel safe.
+    /// Returns when the next line or part of one may be written: the reader has taken all before
+    /// it, or seems to come later. Cancel safe.
     pub(super) async fn room(&mut self) -> Result<(), Failure> {
         let Some(pipe) = &mut self.pipe else { return Ok(()) };
         if pipe.before.is_some() && self.is_ending.get() {
@@ -131,7 +142,8 @@ impl Lines {
         self.room().await
     }
 
-    /// Returns when the reader has taken all lines, or has left some and gone, and says whether it was that. Cancel safe.
+    /// Returns when the reader has taken all lines, or has left some and gone, and says whether it
+    /// was that. Cancel safe.
     pub(super) async fn abandoned(&self) -> bool {
         while let Some(pipe) = &self.pipe
             && self.taken() < self.written
@@ -154,8 +166,9 @@ impl Lines {
     }
 }
 
-/// Waits for a reader whose last line is so old; no event says that a large pipe is empty. The pauses begin short and double, since the
-/// next message of an ordering key comes only after this one is settled.
+/// Waits for a reader whose last line is so old; no event says that a large pipe is empty. The
+/// pauses begin short and double, since the next message of an ordering key comes only after this
+/// one is settled.
 async fn pause(waited: Duration) {
     /// The timers of tokio count in milliseconds. Most readers are done sooner.
     const SHORT: Duration = Duration::from_micros(500);
@@ -169,7 +182,10 @@ async fn pause(waited: Duration) {
 
 fn events_of_stdout() -> Option<AsyncFd<io::Stdout>> {
     // SAFETY: nothing in this process closes or replaces stdout.
-    #[expect(unsafe_code, reason = "tokio has no safe way to wait for a descriptor that it does not own")]
+    #[expect(
+        unsafe_code,
+        reason = "tokio has no safe way to wait for a descriptor that it does not own"
+    )]
     let events = unsafe { AsyncFd::register_with_interest(io::stdout(), Interest::WRITABLE) };
     events.ok()
 }
@@ -177,9 +193,11 @@ fn events_of_stdout() -> Option<AsyncFd<io::Stdout>> {
 impl Pipe {
     async fn room(&self) -> Result<(), Failure> {
         loop {
-            let mut ready = self.stdout.writable().await.map_err(|error| Failure::stdout(&error))?;
+            let mut ready =
+                self.stdout.writable().await.map_err(|error| Failure::stdout(&error))?;
             // What is known may be old: the event came before the last write.
-            let now = self.events(PollFlags::OUT).map_err(|error| Failure::stdout(&error.into()))?;
+            let now =
+                self.events(PollFlags::OUT).map_err(|error| Failure::stdout(&error.into()))?;
             if now.contains(PollFlags::ERR) {
                 return Err(Failure::stdout(&io::ErrorKind::BrokenPipe.into()));
             }

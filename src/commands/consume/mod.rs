@@ -1,7 +1,9 @@
-//! `qwer-q consume`: messages to stdout, one JSON object a line, each settled once its line was read.
+//! `qwer-q consume`: messages to stdout, one JSON object a line, each settled once its line was
+//! read.
 //!
-//! How a message becomes a line is in `output/message_json.rs`, what becomes of it in `consume/settle.rs`. `printer.rs` prints and settles,
-//! `lines.rs` knows how far the reader is, and `news.rs` says what the command has made.
+//! How a message becomes a line is in `output/message_json.rs`, what becomes of it in
+//! `consume/settle.rs`. `printer.rs` prints and settles, `lines.rs` knows how far the reader is,
+//! and `news.rs` says what the command has made.
 
 mod lines;
 mod news;
@@ -31,7 +33,8 @@ const PREFETCH: u32 = 64;
 /// How long one FETCH waits when the user sets no limit.
 const FETCH_WAIT: Duration = Duration::from_secs(60);
 
-/// How long the end may take once the user wants it: the broker may hang, and so may whoever reads stdout.
+/// How long the end may take once the user wants it: the broker may hang, and so may whoever reads
+/// stdout.
 const LAST_ANSWERS: Duration = Duration::from_secs(2);
 
 /// What `--help` says below the flags.
@@ -51,7 +54,8 @@ Examples:
 #[command(mut_arg(
     "group",
     group_help(
-        "Consumer group, created if it does not exist, unless the queue has --groups declared [default: `default` for a queue, none for a stream]"
+        "Consumer group, created if it does not exist, unless the queue has --groups declared \
+         [default: `default` for a queue, none for a stream]"
     )
 ))]
 pub(crate) struct ConsumeArgs {
@@ -63,7 +67,8 @@ pub(crate) struct ConsumeArgs {
     /// Stop when no message has come for this time, such as 5s
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     wait: Option<Duration>,
-    /// Where a new group begins, or a reader of a stream without a group [default: beginning for a group, end for a reader]
+    /// Where a new group begins, or a reader of a stream without a group [default: beginning for a
+    /// group, end for a reader]
     #[arg(long, value_name = start_at::FORMS, value_parser = start_at::parse)]
     from: Option<StartAt>,
     /// Print what is published from now on, without a group and without consuming it
@@ -85,8 +90,13 @@ pub(crate) struct ConsumeArgs {
 
 pub(crate) fn run(args: ConsumeArgs) -> Result<(), Failure> {
     if args.filter.is_some() && !args.tail {
-        return Err(Failure::usage("--where needs --tail, because the consumers of a group share its messages").next_step(format!(
-            "add --tail, or give a group the filter: `qwer-q group create GROUP -q {} --where EXPRESSION`",
+        return Err(Failure::usage(
+            "--where needs --tail, because the consumers of a group share \
+            its messages",
+        )
+        .next_step(format!(
+            "add --tail, or give a group the filter: `qwer-q group create GROUP -q {} --where \
+             EXPRESSION`",
             args.target.queue
         )));
     }
@@ -95,7 +105,10 @@ pub(crate) fn run(args: ConsumeArgs) -> Result<(), Failure> {
 
 async fn consume(args: ConsumeArgs) -> Result<(), Failure> {
     let client = args.broker.builder().reconnect(args.reconnect.policy()).connect().await?;
-    let interruption = Interruption::catch_within(LAST_ANSWERS, "interrupted; the messages that were printed last may be delivered again");
+    let interruption = Interruption::catch_within(
+        LAST_ANSWERS,
+        "interrupted; the messages that were printed last may be delivered again",
+    );
     let settle = args.settle.settle();
     let before = Before::look(&client, &args).await?;
     let outcome = match &settle {
@@ -125,20 +138,25 @@ async fn subscribe(
         Some(expression) => client.tail_where(&args.target.queue, expression, options).await,
         None => client.consume(&args.target.queue, options).await,
     };
-    let mut subscription = opened.map_err(|error| broker::failure(error, Some(&args.target.queue)))?;
+    let mut subscription =
+        opened.map_err(|error| broker::failure(error, Some(&args.target.queue)))?;
     before.tell(args, subscription.group(), subscription.group_existed());
-    let outcome = match subscription.group().is_empty() && *settle != Settle::Settled(Settlement::Ack) {
-        true => Err(Failure::usage(format!("without a consumer group, a reader of {} has nothing to settle", args.target.queue))
+    let outcome =
+        match subscription.group().is_empty() && *settle != Settle::Settled(Settlement::Ack) {
+            true => Err(Failure::usage(format!(
+                "without a consumer group, a reader of {} has nothing to settle",
+                args.target.queue
+            ))
             .next_step("give a group with --group")),
-        false => {
-            let mut printer = Printer::new(client, settle);
-            let printed = print(&mut subscription, &mut printer, args, interruption).await;
-            // What is settled now makes room for nothing.
-            let _ = subscription.set_prefetch(0, 0);
-            let ended = printer.end().await;
-            printed.and(ended)
-        }
-    };
+            false => {
+                let mut printer = Printer::new(client, settle);
+                let printed = print(&mut subscription, &mut printer, args, interruption).await;
+                // What is settled now makes room for nothing.
+                let _ = subscription.set_prefetch(0, 0);
+                let ended = printer.end().await;
+                printed.and(ended)
+            }
+        };
     output::search::note_unevaluated(&subscription.unevaluated());
     // Gives back uncounted what was held and not settled.
     let _ = subscription.close().await;
@@ -176,7 +194,8 @@ async fn print(
         };
         release_beyond(left, &mut batch)?;
         left -= u64::try_from(batch.len()).expect("no more than is left");
-        // Settling makes room; what comes in it and is not wanted would be taken from other consumers for nothing.
+        // Settling makes room; what comes in it and is not wanted would be taken from other
+        // consumers for nothing.
         let mut hold = |unread: usize| {
             let wanted = prefetch(left).saturating_add(u32::try_from(unread).unwrap_or(u32::MAX));
             if std::mem::replace(&mut credit, wanted) != wanted {
@@ -198,12 +217,19 @@ async fn print(
     Ok(())
 }
 
-/// After an interrupt: who reads a pipe may do so only now, and gets what has come while its lines waited.
-async fn print_last(subscription: &mut Subscription, printer: &mut Printer<'_>, left: u64) -> Result<(), Failure> {
+/// After an interrupt: who reads a pipe may do so only now, and gets what has come while its lines
+/// waited.
+async fn print_last(
+    subscription: &mut Subscription,
+    printer: &mut Printer<'_>,
+    left: u64,
+) -> Result<(), Failure> {
     if !printer.is_piped() || printer.has_cut_a_line() {
         return Ok(());
     }
-    let Some(mut batch) = next_batch(subscription, Some(Instant::now())).await? else { return Ok(()) };
+    let Some(mut batch) = next_batch(subscription, Some(Instant::now())).await? else {
+        return Ok(());
+    };
     release_beyond(left, &mut batch)?;
     printer.print(batch, &mut |_| Ok(()), std::future::ready(())).await.map(drop)
 }
@@ -214,8 +240,12 @@ fn release_beyond(left: u64, batch: &mut Vec<Delivery>) -> Result<(), Failure> {
     Ok(batch.drain(wanted..).try_for_each(Delivery::release)?)
 }
 
-/// What is there, waiting for the first; none when the subscription ended or nothing came until then.
-async fn next_batch(subscription: &mut Subscription, end: Option<Instant>) -> Result<Option<Vec<Delivery>>, Failure> {
+/// What is there, waiting for the first; none when the subscription ended or nothing came until
+/// then.
+async fn next_batch(
+    subscription: &mut Subscription,
+    end: Option<Instant>,
+) -> Result<Option<Vec<Delivery>>, Failure> {
     let mut batch = Vec::new();
     let next = subscription.next_batch(&mut batch);
     let arrived = match end {
@@ -278,7 +308,8 @@ async fn fetch(
         if fetched.is_empty() && args.wait.is_some() {
             return Ok(());
         }
-        left = left.saturating_sub(u64::try_from(fetched.len()).expect("no more than was asked for"));
+        left =
+            left.saturating_sub(u64::try_from(fetched.len()).expect("no more than was asked for"));
         // Each fetch says itself how much it wants.
         let mut hold = |_| Ok(());
         if printer.print(fetched, &mut hold, interruption.happened()).await? {

@@ -1,4 +1,5 @@
-//! What `consume` has made or ignored, said on stderr: a queue whose name may be mistyped, a consumer group that stays, a `--from` without effect.
+//! What `consume` has made or ignored, said on stderr: a queue whose name may be mistyped, a
+//! consumer group that stays, a `--from` without effect.
 
 use std::io::{self, IsTerminal};
 
@@ -31,14 +32,17 @@ impl Before {
         }
         match client.queue_info(&args.target.queue).await {
             Ok(queue) => {
-                before.is_stream = queue.options.is_some_and(|options| options.mode.as_deref() == Some("stream"));
+                before.is_stream =
+                    queue.options.is_some_and(|options| options.mode.as_deref() == Some("stream"));
                 before.groups = Some(queue.groups.into_iter().map(|group| group.name).collect());
             }
             Err(error) if error.code() == Some(ErrorCode::QueueNotFound) => {
-                let names: Vec<String> = client.list_queues().await?.into_iter().map(|queue| queue.name).collect();
+                let names: Vec<String> =
+                    client.list_queues().await?.into_iter().map(|queue| queue.name).collect();
                 before.meant = suggestion::alike(&args.target.queue, &names);
             }
-            // Whoever may consume need not be allowed to look: then there is nothing to compare with.
+            // Whoever may consume need not be allowed to look: then there is nothing to compare
+            // with.
             Err(error) if error.code() == Some(ErrorCode::Forbidden) => before.is_terminal = false,
             Err(error) => return Err(error.into()),
         }
@@ -49,23 +53,28 @@ impl Before {
         self.groups.iter().flatten().any(|group| group == name)
     }
 
-    /// Says what is new, now that the command consumes in `group`, which is empty for a reader without one.
+    /// Says what is new, now that the command consumes in `group`, which is empty for a reader
+    /// without one.
     pub(super) fn tell(&self, args: &ConsumeArgs, group: &str, group_existed: bool) {
         let queue = &args.target.queue;
         if args.from.is_some() && group_existed {
             output::note(format!(
-                "note: the group {group} exists and continues where it was, so --from has no effect; \
-                 `qwer-q group seek {group} -q {queue} --from ...` moves it"
+                "note: the group {group} exists and continues where it was, so --from has no \
+                 effect; `qwer-q group seek {group} -q {queue} --from ...` moves it"
             ));
         }
         if !self.is_terminal {
             return;
         }
         if self.groups.is_none() {
-            let meant = self.meant.as_ref().map(|meant| format!(" Did you mean {meant}?")).unwrap_or_default();
+            let meant = self
+                .meant
+                .as_ref()
+                .map(|meant| format!(" Did you mean {meant}?"))
+                .unwrap_or_default();
             output::note(format!(
-                "note: there was no queue {queue}, so it was created.{meant} `qwer-q queue list` shows the queues, \
-                 `qwer-q queue delete {queue}` removes it"
+                "note: there was no queue {queue}, so it was created.{meant} `qwer-q queue list` \
+                 shows the queues, `qwer-q queue delete {queue}` removes it"
             ));
         } else if !group.is_empty() && !group_existed {
             let kept = match self.is_stream {

@@ -1,4 +1,5 @@
-//! Prints messages, and settles each once the reader of its line has it. What the reader did not want goes back when it has gone.
+//! Prints messages, and settles each once the reader of its line has it. What the reader did not
+//! want goes back when it has gone.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -12,7 +13,8 @@ use crate::failure::Failure;
 use crate::output;
 use crate::output::message_json::MessageLines;
 
-/// How long a reader may take for the last lines before the command ends, or for its own end when both were interrupted.
+/// How long a reader may take for the last lines before the command ends, or for its own end when
+/// both were interrupted.
 const LAST_LINE: Duration = Duration::from_millis(300);
 
 /// How long the last lines may take once the user wants the end.
@@ -36,11 +38,19 @@ pub(super) struct Printer<'a> {
 impl<'a> Printer<'a> {
     pub(super) fn new(client: &'a Client, settle: &'a Settle) -> Printer<'a> {
         let (contracts, lines) = (MessageLines::default(), Lines::new());
-        Printer { client, settle, contracts, lines, next: VecDeque::new(), printed: VecDeque::new() }
+        Printer {
+            client,
+            settle,
+            contracts,
+            lines,
+            next: VecDeque::new(),
+            printed: VecDeque::new(),
+        }
     }
 
-    /// Prints messages; whether the user has wanted the end meanwhile. Then somebody may read only once the command has ended, so that the
-    /// messages are printed all the same, as far as there is room.
+    /// Prints messages; whether the user has wanted the end meanwhile. Then somebody may read only
+    /// once the command has ended, so that the messages are printed all the same, as far as there
+    /// is room.
     pub(super) async fn print(
         &mut self,
         batch: Vec<Delivery>,
@@ -74,7 +84,8 @@ impl<'a> Printer<'a> {
         loop {
             match timeout(LOOK, self.lines.room()).await {
                 Ok(room) => break room?,
-                // A slow reader holds up the next line, but not the settlement of those that it has.
+                // A slow reader holds up the next line, but not the settlement of those that it
+                // has.
                 Err(_) => self.settle_read(hold).await?,
             }
         }
@@ -99,8 +110,8 @@ impl<'a> Printer<'a> {
         !self.printed.is_empty()
     }
 
-    /// Unsettled messages that a late reader holds up who has taken so many bytes. It may be one that reads when the command has ended, so others must
-    /// come all the same.
+    /// Unsettled messages that a late reader holds up who has taken so many bytes. It may be one
+    /// that reads when the command has ended, so others must come all the same.
     pub(super) fn held_up(&self, taken: u64) -> usize {
         if self.lines.is_read_late() { self.printed.len() - self.printed_before(taken) } else { 0 }
     }
@@ -117,7 +128,8 @@ impl<'a> Printer<'a> {
         self.settle_up_to(taken).await
     }
 
-    /// Settles what was read, and what lies in a pipe that somebody may still read. The rest goes back, as if it had not been delivered.
+    /// Settles what was read, and what lies in a pipe that somebody may still read. The rest goes
+    /// back, as if it had not been delivered.
     pub(super) async fn end(mut self) -> Result<(), Failure> {
         let is_abandoned = timeout(LAST_LINE, self.lines.abandoned()).await.unwrap_or(false);
         let read = if is_abandoned { self.lines.taken() } else { self.lines.written() };
@@ -138,7 +150,8 @@ impl<'a> Printer<'a> {
 
     async fn settle_up_to(&mut self, byte: u64) -> Result<(), Failure> {
         let count = self.printed_before(byte);
-        let read: Vec<Delivery> = self.printed.drain(..count).map(|(_, delivery)| delivery).collect();
+        let read: Vec<Delivery> =
+            self.printed.drain(..count).map(|(_, delivery)| delivery).collect();
         match self.settle {
             Settle::Settled(settlement) => settle(self.client, read, settlement).await,
             Settle::Left => Ok(()),
@@ -147,9 +160,15 @@ impl<'a> Printer<'a> {
 }
 
 /// Returns when the broker has confirmed all of them. What has no lease needs no settlement.
-async fn settle(client: &Client, batch: Vec<Delivery>, settlement: &Settlement) -> Result<(), Failure> {
-    let (seqs, leases): (Vec<u64>, Vec<LeaseId>) =
-        batch.iter().filter_map(|delivery| delivery.lease_id().map(|lease| (delivery.seq, *lease))).unzip();
+async fn settle(
+    client: &Client,
+    batch: Vec<Delivery>,
+    settlement: &Settlement,
+) -> Result<(), Failure> {
+    let (seqs, leases): (Vec<u64>, Vec<LeaseId>) = batch
+        .iter()
+        .filter_map(|delivery| delivery.lease_id().map(|lease| (delivery.seq, *lease)))
+        .unzip();
     if leases.is_empty() {
         return Ok(());
     }
@@ -159,11 +178,17 @@ async fn settle(client: &Client, batch: Vec<Delivery>, settlement: &Settlement) 
             Ok(()) => {}
             // At least once: it is printed again when it comes again.
             Err(error) if error.code() == Some(ErrorCode::StaleLease) || error.is_retryable() => {
-                output::note(format!("note: the message at position {seq} was not {} and is delivered again: {error}", past(settlement)));
+                output::note(format!(
+                    "note: the message at position {seq} was not {} and is delivered again: \
+                     {error}",
+                    past(settlement)
+                ));
             }
             Err(error) => {
-                return Err(Failure::from(error)
-                    .context(format!("the message at position {seq} was not {} and is delivered again", past(settlement))));
+                return Err(Failure::from(error).context(format!(
+                    "the message at position {seq} was not {} and is delivered again",
+                    past(settlement)
+                )));
             }
         }
     }

@@ -1,4 +1,5 @@
-//! What `consume` does with each message once its line was read: acknowledges it, or something else that was asked for.
+//! What `consume` does with each message once its line was read: acknowledges it, or something else
+//! that was asked for.
 
 use std::time::Duration;
 
@@ -18,10 +19,12 @@ pub(crate) struct SettleArgs {
     /// With --nack: retry it after this time; 0 is at once
     #[arg(long, value_name = "DURATION", requires = "nack", value_parser = duration::parse)]
     delay: Option<Duration>,
-    /// Reject it for this reason. It becomes a dead letter, unless the queue has another --on-failure
+    /// Reject it for this reason. It becomes a dead letter, unless the queue has another
+    /// --on-failure
     #[arg(long, value_name = "REASON", group = "settlement")]
     reject: Option<String>,
-    /// Do not settle it. It is delivered again after its visibility timeout; its line has the lease_id
+    /// Do not settle it. It is delivered again after its visibility timeout; its line has the
+    /// lease_id
     #[arg(long, group = "settlement")]
     leave: bool,
 }
@@ -39,7 +42,9 @@ impl SettleArgs {
     pub(crate) fn settle(&self) -> Settle {
         match (&self.reject, self.nack, self.leave) {
             (Some(reason), _, _) => Settle::Settled(Settlement::Reject { reason: reason.clone() }),
-            (None, true, _) => Settle::Settled(Settlement::Nack { delay: self.delay, reason: String::new() }),
+            (None, true, _) => {
+                Settle::Settled(Settlement::Nack { delay: self.delay, reason: String::new() })
+            }
             (None, false, true) => Settle::Left,
             (None, false, false) => Settle::Settled(Settlement::Ack),
         }

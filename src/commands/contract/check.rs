@@ -27,7 +27,8 @@ pub(super) struct CheckArgs {
     /// Full name of the type that a handler returns with its ack
     #[arg(long, value_name = "TYPE", conflicts_with = "reply")]
     result: Option<String>,
-    /// Also check this number of the newest stored messages and dead letters against the new version
+    /// Also check this number of the newest stored messages and dead letters against the new
+    /// version
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     last: Option<u32>,
     #[command(flatten)]
@@ -42,13 +43,23 @@ pub(super) struct CheckArgs {
 pub(super) async fn run(args: CheckArgs) -> Result<(), Failure> {
     let candidate = wire::SchemaRegister {
         dry_run: true,
-        ..args.file.message(&args.queue, &args.message, args.reply.as_deref(), args.result.as_deref())?
+        ..args.file.message(
+            &args.queue,
+            &args.message,
+            args.reply.as_deref(),
+            args.result.as_deref(),
+        )?
     };
     let client = args.broker.connect().await?;
-    let checked =
-        args.protected.register(&client, candidate.clone(), None).await.map_err(|error| broker::failure(error, Some(&args.queue)))?;
+    let checked = args
+        .protected
+        .register(&client, candidate.clone(), None)
+        .await
+        .map_err(|error| broker::failure(error, Some(&args.queue)))?;
     let shadow = match args.last {
-        Some(last) => Some(shadow::run(&client, &candidate, last, checked.rules == "enforce").await?),
+        Some(last) => {
+            Some(shadow::run(&client, &candidate, last, checked.rules == "enforce").await?)
+        }
         None => None,
     };
     let mut output = Output::stdout();
@@ -73,31 +84,73 @@ pub(super) async fn run(args: CheckArgs) -> Result<(), Failure> {
                 (true, false) => "known clients",
                 (true, true) => "known clients, of which there are none",
             };
-            output.line(format!("{}: allowed by {rule}; it would be version {}, {news}", version.queue, version.version))?;
+            output.line(format!(
+                "{}: allowed by {rule}; it would be version {}, {news}",
+                version.queue, version.version
+            ))?;
         }
     }
     output.flush()?;
     let refused_messages = shadow.map_or(0, |shadow| shadow.refused());
     match (checked.refused, refused_messages) {
-        (true, _) if let Some(first) = checked.findings.iter().find(|finding| finding.rule == LANE_RULE) => {
-            Err(Failure::failed(format!("the candidate lacks the field `{}`, which gives the lane", first.path)).next_step(&first.instead))
+        (true, _)
+            if let Some(first) =
+                checked.findings.iter().find(|finding| finding.rule == LANE_RULE) =>
+        {
+            Err(Failure::failed(format!(
+                "the candidate lacks the field `{}`, which gives the lane",
+                first.path
+            ))
+            .next_step(&first.instead))
         }
-        (true, _) if let Some(first) = checked.findings.iter().find(|finding| finding.rule == FIND_RULE) => {
-            Err(Failure::failed(format!("the candidate lacks the field `{}` of --find-by", first.path)).next_step(&first.instead))
+        (true, _)
+            if let Some(first) =
+                checked.findings.iter().find(|finding| finding.rule == FIND_RULE) =>
+        {
+            Err(Failure::failed(format!(
+                "the candidate lacks the field `{}` of --find-by",
+                first.path
+            ))
+            .next_step(&first.instead))
         }
-        (true, _) if let Some(first) = checked.findings.iter().find(|finding| finding.rule == SCHEDULE_RULE) => {
-            Err(Failure::failed(format!("the candidate refuses the message of {}", first.path)).next_step(&first.instead))
+        (true, _)
+            if let Some(first) =
+                checked.findings.iter().find(|finding| finding.rule == SCHEDULE_RULE) =>
+        {
+            Err(Failure::failed(format!("the candidate refuses the message of {}", first.path))
+                .next_step(&first.instead))
         }
-        (true, _) if let Some(first) = checked.findings.iter().find(|finding| finding.rule == FILTER_RULE) => {
-            Err(Failure::failed(format!("the candidate breaks the filter of {}", first.path)).next_step(&first.instead))
+        (true, _)
+            if let Some(first) =
+                checked.findings.iter().find(|finding| finding.rule == FILTER_RULE) =>
+        {
+            Err(Failure::failed(format!("the candidate breaks the filter of {}", first.path))
+                .next_step(&first.instead))
         }
-        (true, _) if let Some(first) = checked.findings.iter().find(|finding| finding.rule == DEAD_LETTER_RULE) => {
-            Err(Failure::failed(format!("the candidate is another contract than that of {}", first.path)).next_step(&first.instead))
+        (true, _)
+            if let Some(first) =
+                checked.findings.iter().find(|finding| finding.rule == DEAD_LETTER_RULE) =>
+        {
+            Err(Failure::failed(format!(
+                "the candidate is another contract than that of {}",
+                first.path
+            ))
+            .next_step(&first.instead))
         }
-        (true, _) => Err(Failure::failed(format!("the candidate breaks {}", finding::broken(&checked)))
-            .next_step("change it as `instead` says, or register it with --force if nobody is left to break")),
+        (true, _) => {
+            Err(Failure::failed(format!("the candidate breaks {}", finding::broken(&checked)))
+                .next_step(
+                    "change it as `instead` says, or register it with --force if nobody is \
+                left to break",
+                ))
+        }
         (false, 0) => Ok(()),
-        (false, refused) => Err(Failure::failed(format!("{refused} of the stored messages would be refused"))
-            .next_step("consumers with the new version must be able to handle them; otherwise remove them first")),
+        (false, refused) => {
+            Err(Failure::failed(format!("{refused} of the stored messages would be refused"))
+                .next_step(
+                    "consumers with the new version must be able to handle them; otherwise \
+                remove them first",
+                ))
+        }
     }
 }

@@ -24,10 +24,15 @@ pub(super) struct ClientsArgs {
 
 pub(super) async fn run(args: ClientsArgs) -> Result<(), Failure> {
     let client = args.broker.connect().await?;
-    let clients = client.schema_clients(&args.queue).await.map_err(|error| broker::failure(error, Some(&args.queue)))?;
+    let clients = client
+        .schema_clients(&args.queue)
+        .await
+        .map_err(|error| broker::failure(error, Some(&args.queue)))?;
     let mut output = Output::stdout();
     if args.json {
-        clients.into_iter().try_for_each(|client| output.json(&json::SchemaClient::from(client)))?;
+        clients
+            .into_iter()
+            .try_for_each(|client| output.json(&json::SchemaClient::from(client)))?;
     } else {
         client_table(&clients).print(&mut output)?;
     }
@@ -42,7 +47,9 @@ fn client_table(clients: &[SchemaClient]) -> Table {
         ("LAST SEEN", Way::Out),
         ("CLIENT", Way::KeepStart(12)),
     ];
-    let mut table = Table::new(&["CLIENT", "ROLE", "GROUP", "VERSION", "CONNECTED", "LAST SEEN", "READS"]).giving_way(&ways);
+    let mut table =
+        Table::new(&["CLIENT", "ROLE", "GROUP", "VERSION", "CONNECTED", "LAST SEEN", "READS"])
+            .giving_way(&ways);
     for client in clients {
         table.row(vec![
             client.client.clone(),

@@ -17,6 +17,9 @@ pub(super) struct DeleteArgs {
 
 pub(super) async fn run(args: DeleteArgs) -> Result<(), Failure> {
     let client = args.broker.connect().await?;
-    client.delete_schema(&args.queue).await.map_err(|error| broker::failure(error, Some(&args.queue)))?;
+    client
+        .delete_schema(&args.queue)
+        .await
+        .map_err(|error| broker::failure(error, Some(&args.queue)))?;
     say(format!("{}: the contract is deleted", args.queue))
 }

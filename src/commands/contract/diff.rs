@@ -1,4 +1,5 @@
-//! `contract diff`: what changed between two versions: the texts, and what that breaks at which level.
+//! `contract diff`: what changed between two versions: the texts, and what that breaks at which
+//! level.
 
 use clap::Args;
 use qwerq::{Client, Schema, SourceFile};
@@ -22,7 +23,8 @@ pub(super) struct DiffArgs {
     /// Later version [default: the active one]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     to: Option<u32>,
-    /// Print one JSON object: the changes that break at some level, and the differences of the texts
+    /// Print one JSON object: the changes that break at some level, and the differences of the
+    /// texts
     #[arg(long)]
     json: bool,
     #[command(flatten)]
@@ -62,26 +64,39 @@ async fn fetch(client: &Client, queue: &str, version: Option<u32>) -> Result<Sch
 
 fn linked(schema: &Schema) -> Result<Version, Failure> {
     let answer = Answer::of(&schema.version.reply_type, &schema.version.result_type);
-    Version::compile(&schema.descriptor_set, &schema.version.message_type, answer)
-        .map_err(|error| Failure::failed(format!("cannot read version {}: {error}", schema.version.version)))
+    Version::compile(&schema.descriptor_set, &schema.version.message_type, answer).map_err(
+        |error| Failure::failed(format!("cannot read version {}: {error}", schema.version.version)),
+    )
 }
 
 fn print_texts(from: &Schema, to: &Schema, output: &mut Output) -> Result<(), Failure> {
-    let mut diffs = file_diffs((&from.sources, from.version.version), (&to.sources, to.version.version)).into_iter();
+    let mut diffs =
+        file_diffs((&from.sources, from.version.version), (&to.sources, to.version.version))
+            .into_iter();
     diffs.try_for_each(|diff| output.lines(&diff))
 }
 
 /// How the texts of two versions differ, file by file, as `diff -u` shows it.
 pub(crate) fn file_diffs(from: (&[SourceFile], u32), to: (&[SourceFile], u32)) -> Vec<String> {
-    let heads = |path: &str| [from.1, to.1].map(|version| format!("{} (version {version})", printable::line(path)));
+    let heads = |path: &str| {
+        [from.1, to.1].map(|version| format!("{} (version {version})", printable::line(path)))
+    };
     TextChange::between(from.0, to.0, &heads).into_iter().map(|change| change.diff).collect()
 }
 
 fn change_words(change: &Change) -> String {
-    let side = |name: &str, layer: Option<Layer>| layer.map(|layer| format!("{name} at {}", level(layer)));
+    let side =
+        |name: &str, layer: Option<Layer>| layer.map(|layer| format!("{name} at {}", level(layer)));
     let sides: Vec<_> =
-        [side("new readers", change.breaks.backward), side("old readers", change.breaks.forward)].into_iter().flatten().collect();
-    let otherwise = if change.rule == Rule::ValueRuleStricter { "publishers, if the queue enforces its rules" } else { "nobody for sure" };
+        [side("new readers", change.breaks.backward), side("old readers", change.breaks.forward)]
+            .into_iter()
+            .flatten()
+            .collect();
+    let otherwise = if change.rule == Rule::ValueRuleStricter {
+        "publishers, if the queue enforces its rules"
+    } else {
+        "nobody for sure"
+    };
     let sides = if sides.is_empty() { otherwise.to_owned() } else { sides.join(", ") };
     format!("{}: {} [{}] breaks {sides}", change.path, change.rule.what(), change.rule)
 }

@@ -52,7 +52,9 @@ pub(super) fn verdict(schema: &Schema) -> Verdict {
 /// What a refused candidate breaks, in a few words.
 pub(super) fn broken(checked: &Schema) -> String {
     match checked.findings.iter().find(|finding| is_break(finding)) {
-        Some(first) if is_stricter_rule(first) => "publishers, because the queue enforces its value rules".to_owned(),
+        Some(first) if is_stricter_rule(first) => {
+            "publishers, because the queue enforces its value rules".to_owned()
+        }
         Some(_) => format!("the rule {}", checked.compatibility),
         None => "clients that the broker knows".to_owned(),
     }

@@ -38,13 +38,20 @@ enum Format {
 
 pub(super) async fn run(args: GetArgs) -> Result<(), Failure> {
     let client = args.broker.connect().await?;
-    let schema = client.schema(&args.queue, args.version).await.map_err(|error| broker::failure(error, Some(&args.queue)))?;
+    let schema = client
+        .schema(&args.queue, args.version)
+        .await
+        .map_err(|error| broker::failure(error, Some(&args.queue)))?;
     let mut output = Output::stdout();
     match (&args.output, args.format) {
         (Some(folder), _) => write_files(&texts(&schema)?, folder, &mut output)?,
         (None, Format::Proto) => print_files(&shown(texts(&schema)?), &mut output)?,
         (None, Format::Descriptor) => output.bytes(&schema.descriptor_set)?,
-        (None, Format::Json) => output.json(&json::Schema::new(schema.version, &schema.descriptor_set, schema.sources))?,
+        (None, Format::Json) => output.json(&json::Schema::new(
+            schema.version,
+            &schema.descriptor_set,
+            schema.sources,
+        ))?,
     }
     output.flush()
 }
@@ -55,8 +62,11 @@ fn texts(schema: &Schema) -> Result<Vec<SourceFile>, Failure> {
         return Ok(schema.sources.clone());
     }
     proto_text::print(&schema.descriptor_set).map_err(|why| {
-        Failure::failed(format!("the contract was registered from descriptors, and they cannot be written as text: {why}"))
-            .next_step("use --format descriptor or --format json")
+        Failure::failed(format!(
+            "the contract was registered from descriptors, and they cannot be \
+            written as text: {why}"
+        ))
+        .next_step("use --format descriptor or --format json")
     })
 }
 
@@ -64,7 +74,10 @@ fn texts(schema: &Schema) -> Result<Vec<SourceFile>, Failure> {
 fn shown(files: Vec<SourceFile>) -> Vec<SourceFile> {
     let (shown, hidden): (Vec<_>, Vec<_>) = files.into_iter().partition(bundled::is_shown);
     for file in hidden {
-        output::note(format!("the contract's own copy of {} is not printed; `--output DIR` writes it", file.path));
+        output::note(format!(
+            "the contract's own copy of {} is not printed; `--output DIR` writes it",
+            file.path
+        ));
     }
     shown
 }
@@ -83,15 +96,24 @@ fn print_files(files: &[SourceFile], output: &mut Output) -> Result<(), Failure>
 
 fn write_files(files: &[SourceFile], folder: &Path, output: &mut Output) -> Result<(), Failure> {
     for file in files {
-        // The names come from whoever registered the contract; none of them may lead out of the folder.
+        // The names come from whoever registered the contract; none of them may lead out of the
+        // folder.
         let relative = Path::new(&file.path);
         if !relative.components().all(|part| matches!(part, Component::Normal(_))) {
-            return Err(Failure::failed(format!("the contract has a file named `{}`, which is not a path inside a folder", file.path))
-                .next_step("use --format json, which has the text too"));
+            return Err(Failure::failed(format!(
+                "the contract has a file named `{}`, which is not a path inside a folder",
+                file.path
+            ))
+            .next_step("use --format json, which has the text too"));
         }
         let path = folder.join(relative);
-        let written = path.parent().map_or(Ok(()), std::fs::create_dir_all).and_then(|()| std::fs::write(&path, &file.text));
-        written.map_err(|error| Failure::failed(format!("cannot write {}: {error}", path.display())))?;
+        let written = path
+            .parent()
+            .map_or(Ok(()), std::fs::create_dir_all)
+            .and_then(|()| std::fs::write(&path, &file.text));
+        written.map_err(|error| {
+            Failure::failed(format!("cannot write {}: {error}", path.display()))
+        })?;
         output.line(path.display().to_string())?;
     }
     Ok(())

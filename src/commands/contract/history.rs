@@ -23,7 +23,10 @@ pub(super) async fn run(args: HistoryArgs) -> Result<(), Failure> {
     let client = args.broker.connect().await?;
     let versions = client.schema_versions(&args.queue).await?;
     if versions.is_empty() {
-        client.schema(&args.queue, None).await.map_err(|error| broker::failure(error, Some(&args.queue)))?;
+        client
+            .schema(&args.queue, None)
+            .await
+            .map_err(|error| broker::failure(error, Some(&args.queue)))?;
     }
     version::print(&versions, args.json)
 }

@@ -1,7 +1,8 @@
 //! `qwer-q contract`: contracts and their versions, one file a verb.
 //!
-//! `.proto` files are compiled here, by `qwerq-codegen`; the broker gets descriptors and keeps the text beside them. What is shared:
-//! `source` is the candidate on the command line, `finding` what a compatibility check found, `version` how versions are shown.
+//! `.proto` files are compiled here, by `qwerq-codegen`; the broker gets descriptors and keeps the
+//! text beside them. What is shared: `source` is the candidate on the command line, `finding` what
+//! a compatibility check found, `version` how versions are shown.
 
 mod breaking;
 mod check;
@@ -53,15 +54,16 @@ pub(crate) struct ContractArgs {
 #[derive(Debug, Subcommand)]
 enum ContractCommand {
     /// Register a message type as the contract of a queue, or a service with one queue per rpc
-    #[command(after_help = "Examples:\n  qwer-q contract register orders -p shop.proto -m shop.v1.Order\n  \
-        qwer-q contract register orders -p shop/v1/order.proto -m shop.v1.Order -I .\n  \
-        qwer-q contract register quotes -p shop.proto -m shop.Ask --reply shop.Quote\n  \
-        qwer-q contract register jobs -p shop.proto -m shop.Job --result shop.Report\n  \
-        qwer-q contract register -p shop.proto --service shop.Pricing")]
+    #[command(after_help = "Examples:\n  qwer-q contract register orders -p shop.proto -m \
+            shop.v1.Order\n  qwer-q contract register orders -p shop/v1/order.proto -m \
+            shop.v1.Order -I .\n  qwer-q contract register quotes -p shop.proto -m shop.Ask \
+            --reply shop.Quote\n  qwer-q contract register jobs -p shop.proto -m shop.Job \
+            --result shop.Report\n  qwer-q contract register -p shop.proto --service shop.Pricing")]
     Register(register::RegisterArgs),
     /// Print a .proto that takes samples of JSON, from a queue or a file; nothing is registered
-    #[command(after_help = "Examples:\n  qwer-q contract infer -q orders -m shop.v1.Order > order.proto\n  \
-        qwer-q contract infer orders.jsonl\n  jq -c .order events.jsonl | qwer-q contract infer -m Order")]
+    #[command(after_help = "Examples:\n  qwer-q contract infer -q orders -m shop.v1.Order > \
+            order.proto\n  qwer-q contract infer orders.jsonl\n  jq -c .order events.jsonl | \
+            qwer-q contract infer -m Order")]
     Infer(infer::InferArgs),
     /// List the contracts of all queues, or all versions of one contract
     #[command(after_help = "Examples:\n  qwer-q contract list\n  qwer-q contract list orders\n  \
@@ -74,27 +76,37 @@ enum ContractCommand {
         qwer-q contract get orders --output proto/")]
     Get(get::GetArgs),
     /// List all versions of a queue's contract
-    #[command(after_help = "Examples:\n  qwer-q contract history orders\n  qwer-q contract history orders --json")]
+    #[command(
+        after_help = "Examples:\n  qwer-q contract history orders\n  qwer-q contract history \
+            orders --json"
+    )]
     History(history::HistoryArgs),
     /// Show what a new version would break, without registering it
-    #[command(after_help = "Examples:\n  qwer-q contract check orders -p shop.proto -m shop.v1.Order\n  \
+    #[command(
+        after_help = "Examples:\n  qwer-q contract check orders -p shop.proto -m shop.v1.Order\n  \
         qwer-q contract check orders -p shop.proto -m shop.v1.Order --last 1000\n  \
         qwer-q contract check orders -p shop.proto -m shop.v1.Order --json\n\n\
-        Exit code: 0 allowed, 1 refused.")]
+        Exit code: 0 allowed, 1 refused."
+    )]
     Check(check::CheckArgs),
-    /// Show what the contracts of this repository break, compared with a git ref, a folder or a lock. This needs no broker
-    #[command(after_help = "Exit code: 0 nothing breaks, 1 something does, 2 they cannot be compared.\n\n\
-        Examples:\n  qwer-q contract breaking --against main\n  qwer-q contract breaking --against HEAD^ --annotations github\n  \
-        qwer-q contract breaking --against v1.4 --compatibility source\n  \
-        qwer-q contract breaking --against old/qwerq.lock\n  qwer-q contract breaking --from proto --against main")]
+    /// Show what the contracts of this repository break, compared with a git ref, a folder or a
+    /// lock. This needs no broker
+    #[command(after_help = "Exit code: 0 nothing breaks, 1 something does, 2 they cannot be \
+            compared.\n\nExamples:\n  qwer-q contract breaking --against main\n  qwer-q contract \
+            breaking --against HEAD^ --annotations github\n  qwer-q contract breaking --against \
+            v1.4 --compatibility source\n  qwer-q contract breaking --against old/qwerq.lock\n  \
+            qwer-q contract breaking --from proto --against main")]
     Breaking(breaking::BreakingArgs),
     /// Check whether a queue would accept a message, without publishing it
     #[command(after_help = "Examples:\n  qwer-q contract validate orders '{\"id\":\"o-1\"}'\n  \
-        qwer-q contract validate orders --hex 0a036f2d31\n  qwer-q contract validate orders --raw message.bin\n\n\
-        Exit code: 0 accepted, 1 refused.")]
+        qwer-q contract validate orders --hex 0a036f2d31\n  qwer-q contract validate orders --raw \
+        message.bin\n\nExit code: 0 accepted, 1 refused.")]
     Validate(validate::ValidateArgs),
     /// Show what changed between two versions
-    #[command(after_help = "Examples:\n  qwer-q contract diff orders --from 1 --to 2\n  qwer-q contract diff orders --from 1")]
+    #[command(
+        after_help = "Examples:\n  qwer-q contract diff orders --from 1 --to 2\n  qwer-q contract \
+            diff orders --from 1"
+    )]
     Diff(diff::DiffArgs),
     /// Make an earlier version the active one again
     #[command(after_help = "Examples:\n  qwer-q contract rollback orders --version 1")]
@@ -107,7 +119,10 @@ enum ContractCommand {
     #[command(after_help = "Examples:\n  qwer-q contract delete orders")]
     Delete(delete::DeleteArgs),
     /// Show which clients publish to a queue and consume from it, and their versions
-    #[command(after_help = "Examples:\n  qwer-q contract clients orders\n  qwer-q contract clients orders --json")]
+    #[command(
+        after_help = "Examples:\n  qwer-q contract clients orders\n  qwer-q contract clients \
+            orders --json"
+    )]
     Clients(clients::ClientsArgs),
 }
 

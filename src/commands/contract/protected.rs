@@ -9,7 +9,8 @@ use crate::output::Output;
 
 #[derive(Debug, Clone, Copy, Args)]
 pub(super) struct ProtectedArgs {
-    /// Which breaks are refused: all that the queue's rule forbids, or only those that hit a client of the last 30 days
+    /// Which breaks are refused: all that the queue's rule forbids, or only those that hit a client
+    /// of the last 30 days
     #[arg(long, value_enum, value_name = "WHOM", default_value_t)]
     compatibility_for: Protected,
 }
@@ -22,14 +23,35 @@ enum Protected {
 }
 
 impl ProtectedArgs {
-    pub(super) async fn register(self, client: &Client, schema: SchemaRegister, rules: Option<&str>) -> Result<Schema, Error> {
-        let compatibility_for = if self.compatibility_for == Protected::KnownClients { "known-clients" } else { "" }.to_owned();
-        client.register_contract(&SchemaRegister { compatibility_for, rules: rules.unwrap_or_default().to_owned(), ..schema }).await
+    pub(super) async fn register(
+        self,
+        client: &Client,
+        schema: SchemaRegister,
+        rules: Option<&str>,
+    ) -> Result<Schema, Error> {
+        let compatibility_for =
+            if self.compatibility_for == Protected::KnownClients { "known-clients" } else { "" }
+                .to_owned();
+        client
+            .register_contract(&SchemaRegister {
+                compatibility_for,
+                rules: rules.unwrap_or_default().to_owned(),
+                ..schema
+            })
+            .await
     }
 
-    pub(super) async fn activate(self, client: &Client, queue: &str, version: u32, force: bool) -> Result<Schema, Error> {
+    pub(super) async fn activate(
+        self,
+        client: &Client,
+        queue: &str,
+        version: u32,
+        force: bool,
+    ) -> Result<Schema, Error> {
         match self.compatibility_for {
-            Protected::KnownClients if !force => client.activate_schema_for_known_clients(queue, version).await,
+            Protected::KnownClients if !force => {
+                client.activate_schema_for_known_clients(queue, version).await
+            }
             _ => client.activate_schema(queue, version, force).await,
         }
     }
@@ -38,10 +60,17 @@ impl ProtectedArgs {
 /// Says on whose word a version was allowed, or why the queue's rule decided.
 pub(super) fn print(checked: &Schema, output: &mut Output) -> Result<(), Failure> {
     if !checked.trusted.is_empty() {
-        output.line(format!("{} refuses it; no known client breaks: {}", checked.compatibility, checked.trusted.join(", ")))?;
+        output.line(format!(
+            "{} refuses it; no known client breaks: {}",
+            checked.compatibility,
+            checked.trusted.join(", ")
+        ))?;
     }
     if !checked.untrusted_because.is_empty() {
-        output.line(format!("{} decides, not the known clients: {}", checked.compatibility, checked.untrusted_because))?;
+        output.line(format!(
+            "{} decides, not the known clients: {}",
+            checked.compatibility, checked.untrusted_because
+        ))?;
     }
     Ok(())
 }

@@ -1,4 +1,5 @@
-//! `contract register`: a candidate becomes a queue's contract, or a service the contracts of several.
+//! `contract register`: a candidate becomes a queue's contract, or a service the contracts of
+//! several.
 
 use clap::Args;
 use qwerq::{Client, ErrorCode, Schema};
@@ -24,17 +25,19 @@ pub(super) struct RegisterArgs {
     /// Full name of the reply type, for a queue that can be called
     #[arg(long, value_name = "TYPE")]
     reply: Option<String>,
-    /// Full name of the type that a handler returns with its ack; the queue keeps results with --keep-finished
+    /// Full name of the type that a handler returns with its ack; the queue keeps results with
+    /// --keep-finished
     #[arg(long, value_name = "TYPE", conflicts_with = "reply")]
     result: Option<String>,
-    /// Full name of a service, such as shop.Pricing. Each rpc becomes the contract of a queue that can be called, such as
-    /// pricing.get_quote; QUEUE replaces `pricing`
+    /// Full name of a service, such as shop.Pricing. Each rpc becomes the contract of a queue that
+    /// can be called, such as pricing.get_quote; QUEUE replaces `pricing`
     #[arg(long, value_name = "SERVICE", conflicts_with_all = ["message", "reply", "result"])]
     service: Option<String>,
     /// Register the contract although it breaks the compatibility rule
     #[arg(long)]
     force: bool,
-    /// Set what the queue does with a payload that breaks a value rule: accept it, accept and report it, or refuse it
+    /// Set what the queue does with a payload that breaks a value rule: accept it, accept and
+    /// report it, or refuse it
     #[arg(long, value_name = "MODE", value_parser = ["off", "warn", "enforce"])]
     rules: Option<String>,
     #[command(flatten)]
@@ -65,8 +68,14 @@ pub(super) async fn run(args: RegisterArgs) -> Result<(), Failure> {
                 let incompatible = error.code() == Some(ErrorCode::SchemaIncompatible);
                 let failure = broker::failure(error, Some(&candidate.queue));
                 if args.json && incompatible {
-                    let checked =
-                        args.protected.register(&client, SchemaRegister { dry_run: true, force: false, ..candidate }, rules).await?;
+                    let checked = args
+                        .protected
+                        .register(
+                            &client,
+                            SchemaRegister { dry_run: true, force: false, ..candidate },
+                            rules,
+                        )
+                        .await?;
                     output.json(&finding::verdict(&checked))?;
                 }
                 output.flush()?;
@@ -81,14 +90,25 @@ pub(super) async fn run(args: RegisterArgs) -> Result<(), Failure> {
 fn candidates(args: &RegisterArgs) -> Result<Vec<SchemaRegister>, Failure> {
     match (&args.service, &args.queue.0, &args.message) {
         (Some(service), prefix, _) => args.file.service(service, prefix.as_deref()),
-        (None, Some(queue), Some(message)) => Ok(vec![args.file.message(queue, message, args.reply.as_deref(), args.result.as_deref())?]),
-        (None, None, _) => Err(Failure::usage("the queue is missing").next_step("write `qwer-q contract register QUEUE -p FILE -m TYPE`")),
+        (None, Some(queue), Some(message)) => Ok(vec![args.file.message(
+            queue,
+            message,
+            args.reply.as_deref(),
+            args.result.as_deref(),
+        )?]),
+        (None, None, _) => Err(Failure::usage("the queue is missing")
+            .next_step("write `qwer-q contract register QUEUE -p FILE -m TYPE`")),
         (None, _, None) => unreachable!("clap requires it without --service"),
     }
 }
 
-/// A service is registered as a whole or not at all: what the broker would refuse is found before the first rpc is registered.
-async fn check_all(client: &Client, candidates: &[SchemaRegister], args: &RegisterArgs) -> Result<(), Failure> {
+/// A service is registered as a whole or not at all: what the broker would refuse is found before
+/// the first rpc is registered.
+async fn check_all(
+    client: &Client,
+    candidates: &[SchemaRegister],
+    args: &RegisterArgs,
+) -> Result<(), Failure> {
     let (mut output, force) = (Output::stdout(), args.force);
     for candidate in candidates {
         let dry_run = SchemaRegister { dry_run: true, force, ..candidate.clone() };
@@ -97,17 +117,30 @@ async fn check_all(client: &Client, candidates: &[SchemaRegister], args: &Regist
         if checked.refused && !force {
             finding::print(&checked.findings, &mut output)?;
             output.flush()?;
-            return Err(Failure::failed(format!("the contract of {} would break {}", candidate.queue, finding::broken(&checked)))
-                .next_step("nothing is registered; change it as `instead` says, or register it with --force if nobody is left to break"));
+            return Err(Failure::failed(format!(
+                "the contract of {} would break {}",
+                candidate.queue,
+                finding::broken(&checked)
+            ))
+            .next_step(
+                "nothing is registered; change it as `instead` says, or register it \
+                    with --force if nobody is left to break",
+            ));
         }
     }
     Ok(())
 }
 
-/// A file that breaks a rule gives no new contract; one that the broker has already can be registered again.
-async fn refuse_new(client: &Client, candidates: &[SchemaRegister], refusal: Failure) -> Result<(), Failure> {
+/// A file that breaks a rule gives no new contract; one that the broker has already can be
+/// registered again.
+async fn refuse_new(
+    client: &Client,
+    candidates: &[SchemaRegister],
+    refusal: Failure,
+) -> Result<(), Failure> {
     for candidate in candidates {
-        let checked = client.register_contract(&SchemaRegister { dry_run: true, ..candidate.clone() }).await;
+        let checked =
+            client.register_contract(&SchemaRegister { dry_run: true, ..candidate.clone() }).await;
         let is_known = match checked {
             Ok(checked) => checked.existed,
             Err(error) if error.code() == Some(ErrorCode::SchemaInvalid) => false,
@@ -126,7 +159,10 @@ fn say(registered: &Schema, json: bool, output: &mut Output) -> Result<(), Failu
     }
     let version = &registered.version;
     let news = if registered.existed { "known before, now active" } else { "new" };
-    output.line(format!("{}: {} is version {} ({news})", version.queue, version.message_type, version.version))?;
+    output.line(format!(
+        "{}: {} is version {} ({news})",
+        version.queue, version.message_type, version.version
+    ))?;
     finding::print(&registered.findings, output)?;
     protected::print(registered, output)?;
     registered.notes.iter().try_for_each(|note| output.line(format!("note: {note}")))?;

@@ -20,6 +20,12 @@ pub(super) struct RetireArgs {
 
 pub(super) async fn run(args: RetireArgs) -> Result<(), Failure> {
     let client = args.broker.connect().await?;
-    let retired = client.retire_schema(&args.queue, args.version).await.map_err(|error| broker::failure(error, Some(&args.queue)))?;
-    say(format!("{}: version {} is retired; its publishers are refused", retired.version.queue, retired.version.version))
+    let retired = client
+        .retire_schema(&args.queue, args.version)
+        .await
+        .map_err(|error| broker::failure(error, Some(&args.queue)))?;
+    say(format!(
+        "{}: version {} is retired; its publishers are refused",
+        retired.version.queue, retired.version.version
+    ))
 }

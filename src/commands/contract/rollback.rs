@@ -33,7 +33,8 @@ pub(super) async fn run(args: RollbackArgs) -> Result<(), Failure> {
         .await
         .map_err(|error| broker::failure(error, Some(&args.queue)))?;
     let mut output = Output::stdout();
-    output.line(format!("{}: version {} is active", active.version.queue, active.version.version))?;
+    output
+        .line(format!("{}: version {} is active", active.version.queue, active.version.version))?;
     finding::print(&active.findings, &mut output)?;
     protected::print(&active, &mut output)?;
     value_rules::print(&active, &mut output)?;

@@ -1,7 +1,7 @@
 //! `contract register --service`: a contract for each rpc of a service, each on a queue of its own.
 //!
-//! It finds the service; how its rpcs become queues is in `qwerq_codegen::service`, and registering is the caller's, which is the command or
-//! the broker's REST.
+//! It finds the service; how its rpcs become queues is in `qwerq_codegen::service`, and registering
+//! is the caller's, which is the command or the broker's REST.
 
 use qwerq_codegen::compile::{Compiled, Service};
 use qwerq_codegen::diagnostic::Diagnostic;
@@ -22,7 +22,11 @@ pub(crate) fn contracts(
         error.help.into_iter().fold(failure, Failure::next_step)
     })?;
     let warning = queues.warning(&service.name);
-    let contract = |RpcQueue { queue, message_type, reply_type }| RpcContract { queue, message_type, reply_type };
+    let contract = |RpcQueue { queue, message_type, reply_type }| RpcContract {
+        queue,
+        message_type,
+        reply_type,
+    };
     Ok((queues.rpcs.into_iter().map(contract).collect(), warning))
 }
 
@@ -46,7 +50,10 @@ mod tests {
 
     fn compiled(rpcs: &str) -> Compiled {
         let mut file = tempfile::Builder::new().suffix(".proto").tempfile().expect("a file");
-        let text = format!("syntax = \"proto3\"; package shop.v1; message A {{}} message B {{}} service PricingDesk {{ {rpcs} }}");
+        let text = format!(
+            "syntax = \"proto3\"; package shop.v1; message A {{}} message B {{}} service \
+             PricingDesk {{ {rpcs} }}"
+        );
         file.write_all(text.as_bytes()).expect("written text");
         qwerq_codegen::compile::compile(file.path(), &[]).expect("good text")
     }
@@ -60,7 +67,13 @@ mod tests {
             reply_type: format!("shop.v1.{reply}"),
         };
         let (found, _) = contracts(&compiled, "shop.v1.PricingDesk", None).expect("two");
-        assert_eq!(found, [contract("pricing_desk.get_quote", "A", "B"), contract("pricing_desk.list2", "B", "A")]);
+        assert_eq!(
+            found,
+            [
+                contract("pricing_desk.get_quote", "A", "B"),
+                contract("pricing_desk.list2", "B", "A")
+            ]
+        );
         let (found, _) = contracts(&compiled, "shop.v1.PricingDesk", Some("eu.desk")).expect("two");
         assert_eq!(found[0].queue, "eu.desk.get_quote");
     }
@@ -69,7 +82,10 @@ mod tests {
     fn an_rpc_that_streams_takes_no_other_with_it() {
         let compiled = compiled("rpc Get (A) returns (B); rpc Watch (A) returns (stream B);");
         let (found, warning) = contracts(&compiled, "shop.v1.PricingDesk", None).expect("one");
-        assert_eq!(found.iter().map(|contract| contract.queue.as_str()).collect::<Vec<_>>(), ["pricing_desk.get"]);
+        assert_eq!(
+            found.iter().map(|contract| contract.queue.as_str()).collect::<Vec<_>>(),
+            ["pricing_desk.get"]
+        );
         assert!(warning.expect("it is told").message.contains("rpc Watch of shop.v1.PricingDesk"));
     }
 
@@ -78,7 +94,11 @@ mod tests {
         for (rpcs, service, says) in [
             ("rpc Get (A) returns (stream B);", "shop.v1.PricingDesk", "Get"),
             ("rpc Get (A) returns (B);", "shop.v1.Pricing", "shop.v1.PricingDesk"),
-            ("rpc GetIt (A) returns (B); rpc get_it (A) returns (B);", "shop.v1.PricingDesk", "get_it"),
+            (
+                "rpc GetIt (A) returns (B); rpc get_it (A) returns (B);",
+                "shop.v1.PricingDesk",
+                "get_it",
+            ),
             ("", "shop.v1.PricingDesk", "no rpcs"),
         ] {
             let report = contracts(&compiled(rpcs), service, None).expect_err(rpcs).report();

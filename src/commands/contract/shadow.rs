@@ -1,4 +1,5 @@
-//! The shadow check: a candidate checks stored messages and dead letters, before anybody depends on it.
+//! The shadow check: a candidate checks stored messages and dead letters, before anybody depends on
+//! it.
 
 use qwerq::{Client, Peeked};
 use qwerq_contracts::{Answer, Contract, Unknown, Violation, ViolationKind};
@@ -36,11 +37,20 @@ struct Refused {
     violation: Violation,
 }
 
-/// Checks the newest `last` messages of the queue and of its dead letter queue. `enforces`: the queue refuses what breaks a value rule.
-pub(super) async fn run(client: &Client, candidate: &SchemaRegister, last: u32, enforces: bool) -> Result<Shadow, Failure> {
-    let contract =
-        Contract::compile(&candidate.descriptor_set, &candidate.message_type, Answer::of(&candidate.reply_type, &candidate.result_type))
-            .map_err(|error| Failure::failed(error.to_string()))?;
+/// Checks the newest `last` messages of the queue and of its dead letter queue. `enforces`: the
+/// queue refuses what breaks a value rule.
+pub(super) async fn run(
+    client: &Client,
+    candidate: &SchemaRegister,
+    last: u32,
+    enforces: bool,
+) -> Result<Shadow, Failure> {
+    let contract = Contract::compile(
+        &candidate.descriptor_set,
+        &candidate.message_type,
+        Answer::of(&candidate.reply_type, &candidate.result_type),
+    )
+    .map_err(|error| Failure::failed(error.to_string()))?;
     let mut queues = Vec::new();
     for queue in [candidate.queue.clone(), format!("{}{}", candidate.queue, name::DLQ_SUFFIX)] {
         if let Some(checked) = check(client, &contract, queue, last, enforces).await? {
@@ -51,15 +61,23 @@ pub(super) async fn run(client: &Client, candidate: &SchemaRegister, last: u32, 
 }
 
 /// `None`: there is no such queue.
-async fn check(client: &Client, contract: &Contract, queue: String, last: u32, enforces: bool) -> Result<Option<Checked>, Failure> {
+async fn check(
+    client: &Client,
+    contract: &Contract,
+    queue: String,
+    last: u32,
+    enforces: bool,
+) -> Result<Option<Checked>, Failure> {
     let info = match client.queue_info(&queue).await {
         Ok(info) => info,
         Err(error) if error.code() == Some(ErrorCode::QueueNotFound) => return Ok(None),
         Err(error) => return Err(broker::failure(error, Some(&queue))),
     };
-    let strict = info.options.and_then(|options| options.schema_mode).is_some_and(|mode| mode == "strict");
+    let strict =
+        info.options.and_then(|options| options.schema_mode).is_some_and(|mode| mode == "strict");
     let unknown = if strict { Unknown::Refuse } else { Unknown::Accept };
-    let mut checked = Checked { queue, messages: 0, refused: Vec::new(), breaking_rules: Vec::new() };
+    let mut checked =
+        Checked { queue, messages: 0, refused: Vec::new(), breaking_rules: Vec::new() };
     let mut from = newest(client, &checked.queue, (info.first_seq, info.next_seq), last).await?;
     while from < info.next_seq {
         let messages = peek(client, &checked.queue, from).await?;
@@ -67,9 +85,16 @@ async fn check(client: &Client, contract: &Contract, queue: String, last: u32, e
         for message in messages.iter().filter(|message| message.seq < info.next_seq) {
             checked.messages += 1;
             // `now` is when the message arrived.
-            let Err(violation) = contract.validate_with_rules(&message.payload, unknown, now_ms(message.published_at)) else { continue };
+            let Err(violation) = contract.validate_with_rules(
+                &message.payload,
+                unknown,
+                now_ms(message.published_at),
+            ) else {
+                continue;
+            };
             let is_rule = violation.kind == ViolationKind::Rule;
-            let found = Refused { seq: message.seq, schema_version: message.schema_version, violation };
+            let found =
+                Refused { seq: message.seq, schema_version: message.schema_version, violation };
             checked.breaking_rules.extend(is_rule.then(|| found.clone()));
             checked.refused.extend((enforces || !is_rule).then_some(found));
         }
@@ -78,8 +103,14 @@ async fn check(client: &Client, contract: &Contract, queue: String, last: u32, e
     Ok(Some(checked))
 }
 
-/// The position of the first of the newest `last` messages; there may be gaps between them, so it is looked for further and further back.
-async fn newest(client: &Client, queue: &str, (first_seq, next_seq): (u64, u64), last: u32) -> Result<u64, Failure> {
+/// The position of the first of the newest `last` messages; there may be gaps between them, so it
+/// is looked for further and further back.
+async fn newest(
+    client: &Client,
+    queue: &str,
+    (first_seq, next_seq): (u64, u64),
+    last: u32,
+) -> Result<u64, Failure> {
     let wanted = usize::try_from(last).expect("32 bits fit");
     let mut span = u64::from(last);
     loop {
@@ -111,16 +142,31 @@ impl Shadow {
 
     pub(super) fn print(&self, output: &mut Output) -> Result<(), Failure> {
         for queue in &self.queues {
-            let others = queue.refused.iter().filter(|refused| refused.violation.kind != ViolationKind::Rule);
+            let others = queue
+                .refused
+                .iter()
+                .filter(|refused| refused.violation.kind != ViolationKind::Rule);
             for refused in others.chain(&queue.breaking_rules) {
-                let (seq, version, violation) = (refused.seq, refused.schema_version, &refused.violation);
-                output.line(format!("stored: {} position {seq}, accepted under version {version}: {violation}", queue.queue))?;
+                let (seq, version, violation) =
+                    (refused.seq, refused.schema_version, &refused.violation);
+                output.line(format!(
+                    "stored: {} position {seq}, accepted under version {version}: {violation}",
+                    queue.queue
+                ))?;
             }
             if self.has_rules {
                 let count = queue.breaking_rules.len();
-                output.line(format!("stored: {}: {count} of {} messages would break a value rule", queue.queue, queue.messages))?;
+                output.line(format!(
+                    "stored: {}: {count} of {} messages would break a value rule",
+                    queue.queue, queue.messages
+                ))?;
             }
-            output.line(format!("stored: {}: {} of {} messages would be refused", queue.queue, queue.refused.len(), queue.messages))?;
+            output.line(format!(
+                "stored: {}: {} of {} messages would be refused",
+                queue.queue,
+                queue.refused.len(),
+                queue.messages
+            ))?;
         }
         Ok(())
     }

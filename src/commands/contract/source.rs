@@ -29,7 +29,8 @@ pub(super) struct FileArgs {
 
 impl FileArgs {
     fn compile(&self) -> Result<Compiled, Failure> {
-        let compiled = compile(&self.proto, &self.includes).map_err(|error| self.failure(error.to_string()))?;
+        let compiled = compile(&self.proto, &self.includes)
+            .map_err(|error| self.failure(error.to_string()))?;
         self.breaches.get_or_init(|| compiled.breaches.clone());
         Ok(compiled)
     }
@@ -38,9 +39,11 @@ impl FileArgs {
         Failure::failed(format!("{} does not compile", self.proto.display())).excerpt(why)
     }
 
-    /// What forbids the compiled file as a new contract. The broker finds most of it too, but it sees no text.
+    /// What forbids the compiled file as a new contract. The broker finds most of it too, but it
+    /// sees no text.
     pub(super) fn refusal(&self) -> Option<Failure> {
-        let breaches: Vec<String> = self.breaches.get()?.iter().map(|breach| breach.diagnostic.to_string()).collect();
+        let breaches: Vec<String> =
+            self.breaches.get()?.iter().map(|breach| breach.diagnostic.to_string()).collect();
         (!breaches.is_empty()).then(|| self.failure(breaches.join("\n")))
     }
 
@@ -55,20 +58,28 @@ impl FileArgs {
         let compiled = self.compile()?;
         for name in [Some(message_type), reply, result].into_iter().flatten() {
             if !compiled.has_message(name) {
-                let failure = Failure::failed(format!("{} has no message `{name}`", self.proto.display()));
+                let failure =
+                    Failure::failed(format!("{} has no message `{name}`", self.proto.display()));
                 return Err(failure.next_step(match compiled.messages.join(", ") {
-                    none if none.is_empty() => "it defines no message at all; is it the right file?".to_owned(),
+                    none if none.is_empty() => {
+                        "it defines no message at all; is it the right file?".to_owned()
+                    }
                     messages => format!("it has {messages}"),
                 }));
             }
         }
         let (queue, message_type) = (queue.to_owned(), message_type.to_owned());
-        let [reply_type, result_type] = [reply, result].map(|name| name.unwrap_or_default().to_owned());
+        let [reply_type, result_type] =
+            [reply, result].map(|name| name.unwrap_or_default().to_owned());
         Ok(SchemaRegister { queue, message_type, reply_type, result_type, ..schema(&compiled) })
     }
 
     /// The rpcs of the file's service as the contracts of queues of their own.
-    pub(super) fn service(&self, name: &str, prefix: Option<&str>) -> Result<Vec<SchemaRegister>, Failure> {
+    pub(super) fn service(
+        &self,
+        name: &str,
+        prefix: Option<&str>,
+    ) -> Result<Vec<SchemaRegister>, Failure> {
         let compiled = self.compile()?;
         let of = |contract: RpcContract| SchemaRegister {
             queue: contract.queue,
@@ -86,6 +97,13 @@ impl FileArgs {
 
 /// What all contracts of a file have in common.
 fn schema(compiled: &Compiled) -> SchemaRegister {
-    let sources = compiled.sources.iter().map(|(path, text)| SourceFile { path: path.clone(), text: text.clone() });
-    SchemaRegister { descriptor_set: compiled.descriptor_set.clone().into(), sources: sources.collect(), ..SchemaRegister::default() }
+    let sources = compiled
+        .sources
+        .iter()
+        .map(|(path, text)| SourceFile { path: path.clone(), text: text.clone() });
+    SchemaRegister {
+        descriptor_set: compiled.descriptor_set.clone().into(),
+        sources: sources.collect(),
+        ..SchemaRegister::default()
+    }
 }

@@ -1,6 +1,7 @@
 //! `contract validate`: would the queue accept this message?
 //!
-//! The broker's own validator checks, here, by the version and the options that the queue has now; nothing is published.
+//! The broker's own validator checks, here, by the version and the options that the queue has now;
+//! nothing is published.
 
 use std::path::PathBuf;
 use std::time::SystemTime;
@@ -55,24 +56,35 @@ pub(super) async fn run(args: ValidateArgs) -> Result<(), Failure> {
     let client = args.broker.connect().await?;
     let refused = |error| broker::failure(error, Some(&args.target.queue));
     let schema = client.schema(&args.target.queue, args.version).await.map_err(refused)?;
-    let options = client.queue_info(&args.target.queue).await.map_err(refused)?.options.unwrap_or_default();
-    let unknown = if options.schema_mode.as_deref() == Some("strict") { Unknown::Refuse } else { Unknown::Accept };
+    let options =
+        client.queue_info(&args.target.queue).await.map_err(refused)?.options.unwrap_or_default();
+    let unknown = if options.schema_mode.as_deref() == Some("strict") {
+        Unknown::Refuse
+    } else {
+        Unknown::Accept
+    };
     let (set, version) = (&schema.descriptor_set, &schema.version);
     let contract = restore(&schema)?;
     // The value rules of the active version hold for the publishers of every version.
-    let active = if version.active { None } else { Some(client.schema(&args.target.queue, None).await.map_err(refused)?) };
+    let active = if version.active {
+        None
+    } else {
+        Some(client.schema(&args.target.queue, None).await.map_err(refused)?)
+    };
     let (ruling, ruling_version) = match &active {
         Some(active) => (restore(active)?, active.version.version),
         None => (contract.clone(), version.version),
     };
     let payload = match message {
         Message::Json(json) => {
-            let contract = contract::JsonContract::new(set, &version.message_type).map_err(Failure::failed)?;
+            let contract =
+                contract::JsonContract::new(set, &version.message_type).map_err(Failure::failed)?;
             contract.encode(json).map_err(Failure::failed)?
         }
         Message::Bytes(bytes) => bytes,
     };
-    let mut verdict = contract.validate(&payload, unknown).map_err(|violation| (violation, version.version));
+    let mut verdict =
+        contract.validate(&payload, unknown).map_err(|violation| (violation, version.version));
     let broken = match ruling.validate(&payload, Unknown::Accept) {
         _ if verdict.is_err() || ruling.value_rules().count() == 0 => Vec::new(),
         Ok(()) => ruling.rule_violations(&payload, now_ms(SystemTime::now())),
@@ -99,24 +111,35 @@ pub(super) async fn run(args: ValidateArgs) -> Result<(), Failure> {
     }
     match verdict {
         Err((violation, version)) => {
-            let failure = Failure::failed(format!("schema-violation: {violation} (contract version {version})"))
-                .context(format!("path: {}", violation.path))
-                .context(if violation.detail.is_some() {
-                    format!("rule: {}", violation.rule)
-                } else {
-                    format!("offset: {}", violation.offset)
-                });
+            let failure = Failure::failed(format!(
+                "schema-violation: {violation} (contract version {version})"
+            ))
+            .context(format!("path: {}", violation.path))
+            .context(if violation.detail.is_some() {
+                format!("rule: {}", violation.rule)
+            } else {
+                format!("offset: {}", violation.offset)
+            });
             let others = broken.iter().skip(1).map(|other| format!("also: {other}"));
             let failure = others.fold(failure, Failure::context);
-            Err(failure.next_step(format!("correct the message; `qwer-q contract get -q {}` shows the contract", args.target.queue)))
+            Err(failure.next_step(format!(
+                "correct the message; `qwer-q contract get -q {}` shows the contract",
+                args.target.queue
+            )))
         }
         Ok(()) if args.json => Ok(()),
         Ok(()) => {
             let mut output = Output::stdout();
-            output.line(format!("{}: accepted as {} by version {}", args.target.queue, version.message_type, version.version))?;
+            output.line(format!(
+                "{}: accepted as {} by version {}",
+                args.target.queue, version.message_type, version.version
+            ))?;
             broken.iter().try_for_each(|violation| output.line(format!("warning: {violation}")))?;
             if !broken.is_empty() {
-                output.line(format!("  to refuse such a message: qwer-q queue update {} --rules enforce", args.target.queue))?;
+                output.line(format!(
+                    "  to refuse such a message: qwer-q queue update {} --rules enforce",
+                    args.target.queue
+                ))?;
             }
             output.flush()
         }
@@ -124,8 +147,9 @@ pub(super) async fn run(args: ValidateArgs) -> Result<(), Failure> {
 }
 
 fn restore(schema: &Schema) -> Result<Contract, Failure> {
-    Contract::restore(&schema.descriptor_set, &schema.version.message_type, None)
-        .map_err(|error| Failure::failed(format!("cannot read the contract of {}: {error}", schema.version.queue)))
+    Contract::restore(&schema.descriptor_set, &schema.version.message_type, None).map_err(|error| {
+        Failure::failed(format!("cannot read the contract of {}: {error}", schema.version.queue))
+    })
 }
 
 /// What is checked.
@@ -141,7 +165,10 @@ impl MessageArgs {
             (None, Some(bytes), _) => Ok(Message::Bytes(bytes.0.clone())),
             (None, None, Some(path)) => read_raw(path).map(Message::Bytes),
             (None, None, None) => {
-                let next = format!("write `qwer-q contract validate {} BODY`, or give it by --hex or --raw", target.queue);
+                let next = format!(
+                    "write `qwer-q contract validate {} BODY`, or give it by --hex or --raw",
+                    target.queue
+                );
                 Err(Failure::usage("no message is given").next_step(next))
             }
         }

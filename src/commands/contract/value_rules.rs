@@ -1,4 +1,5 @@
-//! What the commands say about a contract's value rules: how many there are, which make no sense, and which a payload breaks.
+//! What the commands say about a contract's value rules: how many there are, which make no sense,
+//! and which a payload breaks.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -20,16 +21,21 @@ pub(super) fn print(schema: &Schema, output: &mut Output) -> Result<(), Failure>
     };
     output.line(match schema.rules.as_str() {
         "enforce" => format!("{queue}: {count}, enforced"),
-        "warn" => format!("{queue}: {count}; violations are accepted, and `qwer-q queue refusals {queue}` shows them"),
+        "warn" => format!(
+            "{queue}: {count}; violations are accepted, and `qwer-q queue refusals \
+            {queue}` shows them"
+        ),
         _ => format!("{queue}: {count}, which the queue does not check"),
     })?;
     if schema.rules != "enforce" {
-        output.line(format!("  to refuse violations: qwer-q queue update {queue} --rules enforce"))?;
+        output
+            .line(format!("  to refuse violations: qwer-q queue update {queue} --rules enforce"))?;
     }
     Ok(())
 }
 
 /// `now` of the rules for a message that arrives at that time. It is rounded up, as in the broker.
 pub(super) fn now_ms(arrival: SystemTime) -> u64 {
-    u64::try_from(arrival.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() + 1).unwrap_or(u64::MAX)
+    u64::try_from(arrival.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() + 1)
+        .unwrap_or(u64::MAX)
 }

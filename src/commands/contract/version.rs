@@ -12,7 +12,9 @@ use crate::output::table::{Table, Way};
 pub(super) fn print(versions: &[SchemaVersion], json: bool) -> Result<(), Failure> {
     let mut output = Output::stdout();
     if json {
-        versions.iter().try_for_each(|version| output.json(&qwerq_json::SchemaVersion::from(version.clone())))?;
+        versions.iter().try_for_each(|version| {
+            output.json(&qwerq_json::SchemaVersion::from(version.clone()))
+        })?;
     } else {
         version_table(versions).print(&mut output)?;
     }
@@ -20,7 +22,8 @@ pub(super) fn print(versions: &[SchemaVersion], json: bool) -> Result<(), Failur
 }
 
 fn version_table(versions: &[SchemaVersion]) -> Table {
-    let columns = ["QUEUE", ">VERSION", "MESSAGE", "REPLY", "STATE", "REGISTERED", "BY", "FINGERPRINT"];
+    let columns =
+        ["QUEUE", ">VERSION", "MESSAGE", "REPLY", "STATE", "REGISTERED", "BY", "FINGERPRINT"];
     let ways = [
         ("FINGERPRINT", Way::Out),
         ("BY", Way::Out),

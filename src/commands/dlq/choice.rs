@@ -23,7 +23,8 @@ use crate::output::{self, Output};
 const PAGE: u64 = 256;
 
 /// Why a message becomes a dead letter.
-const REASONS: &[&str] = &["max-deliveries", "rejected", "invalid", "expired", "damaged", "unmatched", "parts-failed"];
+const REASONS: &[&str] =
+    &["max-deliveries", "rejected", "invalid", "expired", "damaged", "unmatched", "parts-failed"];
 
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Which dead letters")]
@@ -37,7 +38,8 @@ pub(crate) struct ChoiceArgs {
     /// Only those with this reason
     #[arg(long, value_name = "max-deliveries|rejected|invalid|expired|damaged|unmatched", value_parser = |text: &str| setting::one_of(text, REASONS))]
     reason: Option<String>,
-    /// Only those with this kind of error, as `dlq list --by-error` prints it; <*> stands for any number or id
+    /// Only those with this kind of error, as `dlq list --by-error` prints it; <*> stands for any
+    /// number or id
     #[arg(long, value_name = "KIND", allow_hyphen_values = true)]
     error: Option<String>,
     /// Only those whose payload matches this CEL expression
@@ -58,10 +60,25 @@ pub(crate) struct ChoiceArgs {
 }
 
 impl ChoiceArgs {
-    /// The dead letters of a queue or one of its groups: those with `id` if it is given, and at most `count`.
-    pub(crate) fn of(target: &QueueAndGroupArgs, id: Option<MessageId>, count: Option<u64>) -> ChoiceArgs {
+    /// The dead letters of a queue or one of its groups: those with `id` if it is given, and at
+    /// most `count`.
+    pub(crate) fn of(
+        target: &QueueAndGroupArgs,
+        id: Option<MessageId>,
+        count: Option<u64>,
+    ) -> ChoiceArgs {
         let target = target.clone();
-        ChoiceArgs { target, id, count, reason: None, error: None, expression: None, since: None, until: None, means_own: false }
+        ChoiceArgs {
+            target,
+            id,
+            count,
+            reason: None,
+            error: None,
+            expression: None,
+            since: None,
+            until: None,
+            means_own: false,
+        }
     }
 
     /// The queue that the dead letters come from; naming its dead letter queue means the same.
@@ -69,11 +86,13 @@ impl ChoiceArgs {
         self.target.queue.strip_suffix(DLQ_SUFFIX).unwrap_or(&self.target.queue)
     }
 
-    /// Finds out what the name `QUEUE.dlq` means. If the broker does not say, the request itself gets the error.
+    /// Finds out what the name `QUEUE.dlq` means. If the broker does not say, the request itself
+    /// gets the error.
     pub(super) async fn resolve(&mut self, client: &Client) {
         if self.target.queue.ends_with(DLQ_SUFFIX) {
             let options = client.queue_info(self.queue()).await.ok().and_then(|info| info.options);
-            self.means_own = options.is_some_and(|options| queue_option::dead_letter_queue(&options).is_some());
+            self.means_own =
+                options.is_some_and(|options| queue_option::dead_letter_queue(&options).is_some());
         }
     }
 
@@ -86,16 +105,23 @@ impl ChoiceArgs {
         format!("{}{DLQ_SUFFIX}", self.queue())
     }
 
-    /// The queue in which the broker looks first: the one that the option `dead_letter_queue` names, or else `QUEUE.dlq`.
+    /// The queue in which the broker looks first: the one that the option `dead_letter_queue`
+    /// names, or else `QUEUE.dlq`.
     async fn holder(&self, client: &Client) -> String {
-        let options = client.queue_info(self.meant()).await.ok().and_then(|info| info.options).unwrap_or_default();
+        let options = client
+            .queue_info(self.meant())
+            .await
+            .ok()
+            .and_then(|info| info.options)
+            .unwrap_or_default();
         match queue_option::dead_letter_queue(&options) {
             Some(named) if client.queue_info(named).await.is_ok() => named.to_owned(),
             _ => self.dead_letter_queue(),
         }
     }
 
-    /// How many dead letters `QUEUE.dlq` holds, if the command is for a named dead letter queue and there are any.
+    /// How many dead letters `QUEUE.dlq` holds, if the command is for a named dead letter queue and
+    /// there are any.
     pub(super) async fn kept_in_own_dlq(&self, client: &Client) -> Option<u64> {
         let own = self.dead_letter_queue();
         if self.holder(client).await == own {
@@ -117,15 +143,27 @@ impl ChoiceArgs {
     }
 
     /// The dead letters of `filter`, narrowed by the flags that a filter has no field for.
-    pub(super) fn select<'a>(&'a self, client: &'a Client, filter: DeadLetterFilter) -> DeadLetterSelection<'a> {
+    pub(super) fn select<'a>(
+        &'a self,
+        client: &'a Client,
+        filter: DeadLetterFilter,
+    ) -> DeadLetterSelection<'a> {
         let selection = client.select_dead_letters(self.meant(), &filter);
-        self.expression.iter().fold(self.error.iter().fold(selection, DeadLetterSelection::error), DeadLetterSelection::matching)
+        self.expression.iter().fold(
+            self.error.iter().fold(selection, DeadLetterSelection::error),
+            DeadLetterSelection::matching,
+        )
     }
 
-    /// What `--json` prints of a redrive or a purge. With `--where` it has `unevaluated` also outside `searched`, as it was released.
+    /// What `--json` prints of a redrive or a purge. With `--where` it has `unevaluated` also
+    /// outside `searched`, as it was released.
     pub(super) fn json(&self, outcome: &impl Serialize, searched: Option<&Searched>) -> Value {
         match self.expression {
-            Some(_) => output::with_field(outcome, "unevaluated", searched.map_or(0, |searched| searched.unevaluated)),
+            Some(_) => output::with_field(
+                outcome,
+                "unevaluated",
+                searched.map_or(0, |searched| searched.unevaluated),
+            ),
             None => json!(outcome),
         }
     }
@@ -142,16 +180,24 @@ impl ChoiceArgs {
             ("--reason", Some(kind.reason.clone())),
             ("--error", Some(kind.error.clone())),
         ];
-        let given = flags.into_iter().filter_map(|(flag, value)| Some(format!(" {flag} {}", shell_word(&value?))));
+        let given = flags
+            .into_iter()
+            .filter_map(|(flag, value)| Some(format!(" {flag} {}", shell_word(&value?))));
         std::iter::once(self.meant().to_owned()).chain(given).collect()
     }
 
-    /// Tells a user who has found nothing, and has named a dead letter queue, how to reach what it holds.
+    /// Tells a user who has found nothing, and has named a dead letter queue, how to reach what it
+    /// holds.
     pub(super) async fn note_source(&self, client: &Client, verb: &str) {
         let queue = self.queue();
         let first = client.peek(queue, 0, 1).await.unwrap_or_default();
-        if let Some(source) = first.first().and_then(|first| first.headers.get("qwerq-source-queue")) {
-            output::note(format!("{queue} holds dead letters of other queues; name their source, as in `qwer-q dlq {verb} {source}`"));
+        if let Some(source) =
+            first.first().and_then(|first| first.headers.get("qwerq-source-queue"))
+        {
+            output::note(format!(
+                "{queue} holds dead letters of other queues; name their source, as in `qwer-q dlq \
+                 {verb} {source}`"
+            ));
         }
     }
 
@@ -179,7 +225,13 @@ pub(crate) struct DeadLetters<'a> {
 
 impl<'a> DeadLetters<'a> {
     pub(crate) fn new(choice: &'a ChoiceArgs) -> DeadLetters<'a> {
-        DeadLetters { choice, from_seq: Some(0), left: choice.count.unwrap_or(u64::MAX), holder: None, report: SearchReport::new() }
+        DeadLetters {
+            choice,
+            from_seq: Some(0),
+            left: choice.count.unwrap_or(u64::MAX),
+            holder: None,
+            report: SearchReport::new(),
+        }
     }
 
     /// Hides the progress of the search while `lines` are printed.
@@ -188,23 +240,40 @@ impl<'a> DeadLetters<'a> {
     }
 
     /// The next of them; none when there are no more. A page may be empty.
-    pub(crate) async fn next_page(&mut self, client: &Client) -> Result<Option<Vec<DeadLetter>>, Failure> {
+    pub(crate) async fn next_page(
+        &mut self,
+        client: &Client,
+    ) -> Result<Option<Vec<DeadLetter>>, Failure> {
         let Some(from_seq) = self.from_seq.filter(|_| self.left > 0) else {
             return Ok(None);
         };
         let filter = DeadLetterFilter { max: Some(self.left.min(PAGE)), ..self.choice.filter() };
-        let page = self.choice.select(client, filter).watch(&|step| self.report.step(step)).page(from_seq).await;
+        let page = self
+            .choice
+            .select(client, filter)
+            .watch(&|step| self.report.step(step))
+            .page(from_seq)
+            .await;
         let page = page.map_err(|error| broker::failure(error, Some(self.choice.queue())))?;
-        self.left = self.left.saturating_sub(u64::try_from(page.letters.len()).expect("a page is small"));
+        self.left =
+            self.left.saturating_sub(u64::try_from(page.letters.len()).expect("a page is small"));
         // A search has read beyond its last match, and must not count those dead letters twice.
-        let after_last = page.letters.last().filter(|_| self.choice.expression.is_none()).map(|last| last.seq + 1);
+        let after_last = page
+            .letters
+            .last()
+            .filter(|_| self.choice.expression.is_none())
+            .map(|last| last.seq + 1);
         self.from_seq = page.next_seq.or(after_last);
         let holder = match self.holder.take() {
             Some(holder) => holder,
             None => self.choice.holder(client).await,
         };
         let dead_letter = |mut message: Peeked| {
-            let queue = if message.seq < OWN_DLQ_BASE { holder.clone() } else { self.choice.dead_letter_queue() };
+            let queue = if message.seq < OWN_DLQ_BASE {
+                holder.clone()
+            } else {
+                self.choice.dead_letter_queue()
+            };
             message.seq %= OWN_DLQ_BASE;
             DeadLetter { queue, message }
         };

@@ -24,11 +24,26 @@ impl DeadLetter {
     }
 }
 
-/// A table of these rows. It has the columns LANE and PRIORITY only if a row has something other than the default there.
+/// A table of these rows. It has the columns LANE and PRIORITY only if a row has something other
+/// than the default there.
 pub(crate) fn table(rows: Vec<Vec<String>>) -> Table {
-    let columns = [">POSITION", "ID", "REASON", "GROUP", "LANE", ">PRIORITY", ">ATTEMPTS", "FAILED AT", "ERROR"];
+    let columns = [
+        ">POSITION",
+        "ID",
+        "REASON",
+        "GROUP",
+        "LANE",
+        ">PRIORITY",
+        ">ATTEMPTS",
+        "FAILED AT",
+        "ERROR",
+    ];
     let defaults = [("LANE", "-".to_owned()), (">PRIORITY", PRIORITY_DEFAULT.to_string())];
-    let is_unused = |at: usize| defaults.iter().any(|(name, default)| *name == columns[at] && rows.iter().all(|row| row[at] == *default));
+    let is_unused = |at: usize| {
+        defaults.iter().any(|(name, default)| {
+            *name == columns[at] && rows.iter().all(|row| row[at] == *default)
+        })
+    };
     let shown: Vec<usize> = (0..columns.len()).filter(|at| !is_unused(*at)).collect();
     let head: Vec<&str> = shown.iter().map(|at| columns[*at]).collect();
     // The id is what `--id` takes.

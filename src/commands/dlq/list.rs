@@ -11,7 +11,8 @@ use crate::output::Output;
 
 #[derive(Debug, Args)]
 pub(super) struct ListArgs {
-    /// Count them by error, with numbers and ids folded, and print the command that redrives each kind
+    /// Count them by error, with numbers and ids folded, and print the command that redrives each
+    /// kind
     #[arg(long)]
     by_error: bool,
     /// Print one JSON object per line
@@ -35,7 +36,8 @@ pub(super) async fn run(mut args: ListArgs) -> Result<(), Failure> {
     while let Some(page) = dead_letters.next_page(&client).await? {
         let letters = page.iter().map(DeadLetter::letter);
         if args.json {
-            let lines: Vec<_> = letters.map(|letter| dead_letter::json(&letter).to_string()).collect();
+            let lines: Vec<_> =
+                letters.map(|letter| dead_letter::json(&letter).to_string()).collect();
             dead_letters.print(&mut output, &lines)?;
         } else {
             rows.extend(letters.map(dead_letter::row));

@@ -1,6 +1,7 @@
 //! `qwer-q dlq`: the dead letters of a queue.
 //!
-//! One file a verb. Which dead letters are meant is in `choice.rs`, and how one is shown in `dead_letter.rs`.
+//! One file a verb. Which dead letters are meant is in `choice.rs`, and how one is shown in
+//! `dead_letter.rs`.
 
 mod by_error;
 pub(super) mod choice;
@@ -31,18 +32,25 @@ pub(crate) struct DlqArgs {
 #[derive(Debug, Subcommand)]
 enum DlqCommand {
     /// List dead letters, with reason, time and group
-    #[command(after_help = "Examples:\n  qwer-q dlq list orders\n  qwer-q dlq list orders -g billing --reason rejected --since 10m\n  \
-        qwer-q dlq list orders --where 'customer.country == \"DE\"'\n  \
-        qwer-q dlq list orders --by-error\n  qwer-q dlq list orders --json | jq -r .error")]
+    #[command(
+        after_help = "Examples:\n  qwer-q dlq list orders\n  qwer-q dlq list orders -g billing \
+            --reason rejected --since 10m\n  qwer-q dlq list orders --where 'customer.country == \
+            \"DE\"'\n  qwer-q dlq list orders --by-error\n  qwer-q dlq list orders --json | jq -r \
+            .error"
+    )]
     List(list::ListArgs),
     /// Print dead letters with their payloads, one JSON object per line
     #[command(after_help = "Examples:\n  qwer-q dlq peek orders -n 1 | jq .body\n  \
         qwer-q dlq peek orders --id 01KBM2Q8ZC3F8H4T0V5W6X7Y8Z")]
     Peek(peek::PeekArgs),
-    /// Send dead letters back to the group in which they failed, or to another queue; their attempts start again
-    #[command(after_help = "Examples:\n  qwer-q dlq redrive orders\n  qwer-q dlq redrive orders -g billing --reason max-deliveries\n  \
-        qwer-q dlq redrive orders --to orders.repaired -n 100\n  qwer-q dlq redrive orders --all-groups\n  \
-        qwer-q dlq redrive orders --error 'partner answered <*>' --rate 10/s")]
+    /// Send dead letters back to the group in which they failed, or to another queue; their
+    /// attempts start again
+    #[command(
+        after_help = "Examples:\n  qwer-q dlq redrive orders\n  qwer-q dlq redrive orders -g \
+            billing --reason max-deliveries\n  qwer-q dlq redrive orders --to orders.repaired -n \
+            100\n  qwer-q dlq redrive orders --all-groups\n  qwer-q dlq redrive orders --error \
+            'partner answered <*>' --rate 10/s"
+    )]
     Redrive(redrive::RedriveArgs),
     /// Remove dead letters for good
     #[command(after_help = "Examples:\n  qwer-q dlq purge orders --until 30d\n  \

@@ -25,7 +25,8 @@ pub(super) struct PurgeArgs {
 
 pub(super) async fn run(mut args: PurgeArgs) -> Result<(), Failure> {
     let queue = &args.choice.queue().to_owned();
-    args.confirmation.ask_people(&format!("remove {} of queue {queue} for good", args.choice.words()))?;
+    args.confirmation
+        .ask_people(&format!("remove {} of queue {queue} for good", args.choice.words()))?;
     let client = args.broker.connect().await?;
     args.choice.resolve(&client).await;
     let report = SearchReport::on(progress::spinner("{spinner} removing ({elapsed}){msg}"));
@@ -40,12 +41,19 @@ pub(super) async fn run(mut args: PurgeArgs) -> Result<(), Failure> {
     let kept = args.choice.kept_in_own_dlq(&client).await;
     let mut output = Output::stdout();
     match args.json {
-        true => output.json(&args.choice.json(&Purged { purged, kept, searched: searched.clone() }, searched.as_ref()))?,
+        true => output.json(
+            &args
+                .choice
+                .json(&Purged { purged, kept, searched: searched.clone() }, searched.as_ref()),
+        )?,
         false => output.line(format!("removed {purged} {} of {queue}", noun(purged)))?,
     }
     if let Some(kept) = kept.filter(|_| !args.json) {
         let own = args.choice.dead_letter_queue();
-        output.line(format!("kept {kept} {} in {own}; to empty that queue too, run `qwer-q dlq purge {own}`", noun(kept)))?;
+        output.line(format!(
+            "kept {kept} {} in {own}; to empty that queue too, run `qwer-q dlq purge {own}`",
+            noun(kept)
+        ))?;
     }
     output.flush()
 }

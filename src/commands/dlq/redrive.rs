@@ -55,9 +55,11 @@ pub(super) async fn run(mut args: RedriveArgs) -> Result<(), Failure> {
     let mut output = Output::stdout();
     match args.json {
         true => {
-            let refusal = done.refusal.as_ref().map(|refusal| NestedError::Text(refusal.to_string()));
+            let refusal =
+                done.refusal.as_ref().map(|refusal| NestedError::Text(refusal.to_string()));
             let (redriven, refused) = (done.redriven, done.refused);
-            let outcome = json::Redriven { redriven, refused, refusal, next: None, wait_ms: None, searched };
+            let outcome =
+                json::Redriven { redriven, refused, refusal, next: None, wait_ms: None, searched };
             output.json(&args.choice.json(&outcome, outcome.searched.as_ref()))?;
         }
         false => output.line(redriven_words(&done, queue, &to))?,
@@ -82,10 +84,15 @@ fn refused(done: &Redriven, queue: &str) -> Result<(), Failure> {
         return Ok(());
     }
     let noun = if done.refused == 1 { "dead letter stays" } else { "dead letters stay" };
-    let failure = Failure::failed(format!("{} {noun}, since the broker refused to move what it holds", done.refused));
+    let failure = Failure::failed(format!(
+        "{} {noun}, since the broker refused to move what it holds",
+        done.refused
+    ));
     let failure = match &done.refusal {
         Some(refusal) => failure.context(format!("the first: {refusal}")),
         None => failure,
     };
-    Err(failure.next_step(format!("`qwer-q dlq peek -q {queue}` shows them; purge them, or redrive them --to another queue")))
+    Err(failure.next_step(format!(
+        "`qwer-q dlq peek -q {queue}` shows them; purge them, or redrive them --to another queue"
+    )))
 }

@@ -1,4 +1,5 @@
-//! The text of an exported qwerq.toml. It does not know where the contracts are: `tree.rs` says that.
+//! The text of an exported qwerq.toml. It does not know where the contracts are: `tree.rs` says
+//! that.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +19,8 @@ use crate::input::queue_option::flags;
 use crate::input::setting::Setting;
 use crate::output::keys::{self, Keys};
 
-/// The text, and a sentence for each thing that it leaves out. `chosen` has the key `proto` of the queues that need one.
+/// The text, and a sentence for each thing that it leaves out. `chosen` has the key `proto` of the
+/// queues that need one.
 pub(super) fn text(
     queues: &BTreeMap<String, Setup>,
     contracts: &BTreeMap<String, Schema>,
@@ -32,8 +34,13 @@ pub(super) fn text(
     for (name, queue) in queues {
         if !name::is_dlq(name) {
             file.queue(name, queue, contracts.get(name), chosen.get(name));
-        } else if !queue.groups.is_empty() || !changed(&queue.options, &QueueOptions::for_dead_letters()).is_empty() {
-            file.notes.push(format!("the options and groups of {name} are left out, because only a broker creates a dead letter queue"));
+        } else if !queue.groups.is_empty()
+            || !changed(&queue.options, &QueueOptions::for_dead_letters()).is_empty()
+        {
+            file.notes.push(format!(
+                "the options and groups of {name} are left out, because only \
+                a broker creates a dead letter queue"
+            ));
         }
     }
     (file.text, file.notes)
@@ -47,16 +54,28 @@ pub(super) fn table(header: &str, name: &str, keys: Keys) -> String {
 
 /// The keys that name a contract.
 pub(super) fn contract_keys(Schema { version, .. }: &Schema, proto: Option<&String>) -> Keys {
-    let [reply, result] = [&version.reply_type, &version.result_type].map(|name| Some(name).filter(|name| !name.is_empty()));
-    let keys = [("message", Some(&version.message_type)), ("reply", reply), ("result", result), ("proto", proto)];
-    keys.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?.as_str().into()))).collect()
+    let [reply, result] = [&version.reply_type, &version.result_type]
+        .map(|name| Some(name).filter(|name| !name.is_empty()));
+    let keys = [
+        ("message", Some(&version.message_type)),
+        ("reply", reply),
+        ("result", result),
+        ("proto", proto),
+    ];
+    keys.into_iter()
+        .filter_map(|(key, value)| Some((key.to_owned(), value?.as_str().into())))
+        .collect()
 }
 
 /// The options that differ from `defaults`.
 fn changed(options: &wire::QueueOptions, defaults: &QueueOptions) -> Keys {
     let longest_wait_ms = defaults.retry_backoff_max_ms;
-    let defaults = keys::of_options(&options_on_wire(defaults, SchemaMode::Permissive), longest_wait_ms);
-    keys::of_options(options, longest_wait_ms).into_iter().filter(|key| !defaults.contains(key)).collect()
+    let defaults =
+        keys::of_options(&options_on_wire(defaults, SchemaMode::Permissive), longest_wait_ms);
+    keys::of_options(options, longest_wait_ms)
+        .into_iter()
+        .filter(|key| !defaults.contains(key))
+        .collect()
 }
 
 struct File {
@@ -73,48 +92,75 @@ impl File {
         self.text.push_str(&table(header, name, keys));
     }
 
-    fn queue(&mut self, name: &str, queue: &Setup, contract: Option<&Schema>, proto: Option<&String>) {
+    fn queue(
+        &mut self,
+        name: &str,
+        queue: &Setup,
+        contract: Option<&Schema>,
+        proto: Option<&String>,
+    ) {
         let mut keys = contract.map(|schema| contract_keys(schema, proto)).unwrap_or_default();
         keys.extend(self.options(name, &queue.options, contract.is_some()));
         keys.extend(keys::of_sqs(&Declared::of(&queue.labels, &queue.options)));
         self.add("queue", name, keys);
         for (group, own) in queue.groups.iter().filter(|(group, _)| *group != HOLDING_GROUP) {
             // A field can be called `none`, too.
-            let filter = if own.filter.trim() == NO_FILTER { format!("({NO_FILTER})") } else { own.filter.clone() };
+            let filter = if own.filter.trim() == NO_FILTER {
+                format!("({NO_FILTER})")
+            } else {
+                own.filter.clone()
+            };
             let filter = (!filter.is_empty()).then(|| ("where".to_owned(), Value::from(filter)));
             self.add(
                 "queue.group",
                 group,
-                filter.into_iter().chain(keys::of_options(&own.options, queue.options.retry_backoff_max_ms())).collect(),
+                filter
+                    .into_iter()
+                    .chain(keys::of_options(&own.options, queue.options.retry_backoff_max_ms()))
+                    .collect(),
             );
         }
         let contract = contract.filter(|_| !queue.schedules.is_empty());
-        let json = contract.and_then(|schema| JsonContract::new(&schema.descriptor_set, &schema.version.message_type).ok());
+        let json = contract.and_then(|schema| {
+            JsonContract::new(&schema.descriptor_set, &schema.version.message_type).ok()
+        });
         for (schedule, found) in &queue.schedules {
             self.add("queue.schedule", schedule, keys::of_new_schedule(&found.set, json.as_ref()));
             if found.is_paused {
-                self.notes.push(format!("schedule {schedule} of {name} is paused; on another broker it will run"));
+                self.notes.push(format!(
+                    "schedule {schedule} of {name} is paused; on another broker it will run"
+                ));
             }
         }
     }
 
     fn options(&mut self, queue: &str, options: &wire::QueueOptions, has_contract: bool) -> Keys {
-        let mode = wire::QueueOptions { mode: options.mode.clone(), ..wire::QueueOptions::default() };
+        let mode =
+            wire::QueueOptions { mode: options.mode.clone(), ..wire::QueueOptions::default() };
         let defaults = merged(&QueueOptions::default(), &mode, true).unwrap_or_default();
         let mut keys = match self.all_options {
             true => keys::of_options(options, defaults.retry_backoff_max_ms),
             // A stream has other defaults, but its mode is none of them.
-            false => changed(options, &QueueOptions { mode: QueueOptions::default().mode, ..defaults }),
+            false => {
+                changed(options, &QueueOptions { mode: QueueOptions::default().mode, ..defaults })
+            }
         };
         keys.retain(|(key, value)| {
             let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
             let why = match flags().find(|option| option.key() == *key) {
-                _ if matches!(key.as_str(), "lane_by" | "find_by") && text != "none" && !has_contract => {
+                _ if matches!(key.as_str(), "lane_by" | "find_by")
+                    && text != "none"
+                    && !has_contract =>
+                {
                     Some("the queue has no contract".to_owned())
                 }
-                option => option.and_then(|option| option.set(&mut wire::QueueOptions::default(), &text).err()),
+                option => option
+                    .and_then(|option| option.set(&mut wire::QueueOptions::default(), &text).err()),
             };
-            self.notes.extend(why.iter().map(|why| format!("`{key}` of {} is left out: {why}", named(queue, "", None))));
+            self.notes
+                .extend(why.iter().map(|why| {
+                    format!("`{key}` of {} is left out: {why}", named(queue, "", None))
+                }));
             why.is_none()
         });
         keys

@@ -1,6 +1,8 @@
-//! `qwer-q export`: writes the qwerq.toml and the .proto files that `apply` would turn into the queues of a broker.
+//! `qwer-q export`: writes the qwerq.toml and the .proto files that `apply` would turn into the
+//! queues of a broker.
 //!
-//! `file` makes the text of qwerq.toml, and `tree` the folder of contracts. Nothing is written before both are complete.
+//! `file` makes the text of qwerq.toml, and `tree` the folder of contracts. Nothing is written
+//! before both are complete.
 
 mod file;
 mod tree;
@@ -36,10 +38,12 @@ pub(crate) struct ExportArgs {
     /// Folder for qwerq.toml and proto/
     #[arg(short, long, value_name = "DIR", default_value = ".")]
     output: PathBuf,
-    /// Only this queue; * stands for any characters. Can be repeated [default: all that the token may look at]
+    /// Only this queue; * stands for any characters. Can be repeated [default: all that the token
+    /// may look at]
     #[arg(short, long = "queue", value_name = "QUEUE")]
     queues: Vec<String>,
-    /// Also write the options that have their default, for a broker that was started with other defaults
+    /// Also write the options that have their default, for a broker that was started with other
+    /// defaults
     #[arg(long)]
     all_options: bool,
     /// Replace files that exist with other content
@@ -56,17 +60,24 @@ pub(crate) fn run(args: &ExportArgs) -> Result<(), Failure> {
     let (text, notes) = file::text(&queues, &contracts, &tree.chosen, args.all_options);
     let in_folder = tree.files.into_iter().map(|(name, bytes)| (folder.join(name), bytes));
     // qwerq.toml comes last, so a folder that has it is complete.
-    let mut files: Vec<_> = in_folder.chain([(args.output.join(CONFIG), text.into_bytes())]).collect();
+    let mut files: Vec<_> =
+        in_folder.chain([(args.output.join(CONFIG), text.into_bytes())]).collect();
     files.retain(|(path, bytes)| !fs::read(path).is_ok_and(|there| there == *bytes));
-    let in_the_way: Vec<_> = files.iter().filter(|(path, _)| !args.force && path.symlink_metadata().is_ok()).collect();
+    let in_the_way: Vec<_> =
+        files.iter().filter(|(path, _)| !args.force && path.symlink_metadata().is_ok()).collect();
     if !in_the_way.is_empty() {
         let failure = Failure::failed("these files exist with other content; nothing is written");
-        let failure = in_the_way.iter().fold(failure, |failure, (path, _)| failure.context(path.display().to_string()));
-        return Err(failure.next_step("choose another folder with --output, or replace the files with --force"));
+        let failure = in_the_way
+            .iter()
+            .fold(failure, |failure, (path, _)| failure.context(path.display().to_string()));
+        return Err(failure
+            .next_step("choose another folder with --output, or replace the files with --force"));
     }
     let mut output = Output::stdout();
     for (path, bytes) in &files {
-        write(path, bytes).map_err(|error| Failure::failed(format!("cannot write {}: {error}", path.display())))?;
+        write(path, bytes).map_err(|error| {
+            Failure::failed(format!("cannot write {}: {error}", path.display()))
+        })?;
     }
     for (path, _) in &files {
         output.line(format!("wrote {}", path.strip_prefix(".").unwrap_or(path).display()))?;
@@ -80,28 +91,42 @@ pub(crate) fn run(args: &ExportArgs) -> Result<(), Failure> {
 }
 
 /// The queues, and the active contract of each that has one.
-async fn read(args: &ExportArgs) -> Result<(BTreeMap<String, Setup>, BTreeMap<String, Schema>), Failure> {
+async fn read(
+    args: &ExportArgs,
+) -> Result<(BTreeMap<String, Setup>, BTreeMap<String, Schema>), Failure> {
     let client = args.broker.connect().await?;
-    let is_wanted = |queue: &str| args.queues.is_empty() || args.queues.iter().any(|pattern| matches(pattern, queue));
-    let setup::Found { queues, defaults, .. } =
-        setup::read(&client, |queue| is_wanted(queue.strip_suffix(name::DLQ_SUFFIX).unwrap_or(queue))).await?;
+    let is_wanted = |queue: &str| {
+        args.queues.is_empty() || args.queues.iter().any(|pattern| matches(pattern, queue))
+    };
+    let setup::Found { queues, defaults, .. } = setup::read(&client, |queue| {
+        is_wanted(queue.strip_suffix(name::DLQ_SUFFIX).unwrap_or(queue))
+    })
+    .await?;
     let names = || queues.keys().filter(|queue| !name::is_dlq(queue));
     let unknown = args.queues.iter().find(|pattern| !names().any(|queue| matches(pattern, queue)));
     if unknown.is_some() || names().next().is_none() {
-        let what = unknown.map_or_else(|| "there is no queue".to_owned(), |pattern| format!("there is no queue `{pattern}`"));
+        let what = unknown.map_or_else(
+            || "there is no queue".to_owned(),
+            |pattern| format!("there is no queue `{pattern}`"),
+        );
         return Err(Failure::failed(format!("{what}; nothing is written"))
             .next_step("`qwer-q queue list` shows the queues that the token may look at"));
     }
     // CreateQueue of SQS gives a queue no backoff.
-    let is_of_sqs = |queue: &Setup| queue.info.name.ends_with(".fifo") || queue.options.retry_backoff_max_ms == Some(0);
+    let is_of_sqs = |queue: &Setup| {
+        queue.info.name.ends_with(".fifo") || queue.options.retry_backoff_max_ms == Some(0)
+    };
     if defaults.is_none() && queues.values().any(is_of_sqs) {
         note(
-            "warning: the broker is too old to give the attributes and tags of SQS, so the file lacks them; update the broker to get them",
+            "warning: the broker is too old to give the attributes and tags of SQS, so the file \
+             lacks them; update the broker to get them",
         );
     }
     let active = queues.values().filter_map(|queue| queue.info.contract.as_ref());
     let mut contracts = BTreeMap::new();
-    for schema in pipelined(active.map(|active| client.schema(&active.queue, Some(active.version)))).await {
+    for schema in
+        pipelined(active.map(|active| client.schema(&active.queue, Some(active.version)))).await
+    {
         let schema = schema?;
         contracts.insert(schema.version.queue.clone(), schema);
     }
@@ -112,7 +137,11 @@ async fn read(args: &ExportArgs) -> Result<(BTreeMap<String, Setup>, BTreeMap<St
 /// The files that `apply` would compile in a folder. One that is not there has none.
 fn names_in(folder: &Path) -> Vec<String> {
     let paths = qwerq_codegen::folder::files(folder).unwrap_or_default();
-    paths.iter().filter_map(|path| path.strip_prefix(folder).ok()).map(|name| name.to_string_lossy().into_owned()).collect()
+    paths
+        .iter()
+        .filter_map(|path| path.strip_prefix(folder).ok())
+        .map(|name| name.to_string_lossy().into_owned())
+        .collect()
 }
 
 fn write(path: &Path, bytes: &[u8]) -> std::io::Result<()> {

@@ -1,7 +1,10 @@
-//! The contracts of many queues as one folder. Queues may have different files of one name, or different messages of one name.
+//! The contracts of many queues as one folder. Queues may have different files of one name, or
+//! different messages of one name.
 //!
-//! A contract shares the folder where it can, and else gets a folder of its own. The result is compiled, and must give the fingerprints
-//! and predefined rules that the broker has. A contract whose text does not give its fingerprint is written from its descriptors, or at last as descriptors.
+//! A contract shares the folder where it can, and else gets a folder of its own. The result is
+//! compiled, and must give the fingerprints and predefined rules that the broker has. A contract
+//! whose text does not give its fingerprint is written from its descriptors, or at last as
+//! descriptors.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Component, Path};
@@ -47,35 +50,54 @@ struct Entry<'a> {
 }
 
 /// `present` has the names of the files that the folder has already.
-pub(super) fn of(contracts: &BTreeMap<String, Schema>, present: &[String]) -> Result<Tree, Failure> {
+pub(super) fn of(
+    contracts: &BTreeMap<String, Schema>,
+    present: &[String],
+) -> Result<Tree, Failure> {
     let (predefined, mut by_content) = (Predefined::default(), BTreeMap::<_, Vec<&Schema>>::new());
     for schema in contracts.values() {
-        by_content.entry((&schema.version.fingerprint, predefined.of_stored(schema))).or_default().push(schema);
+        by_content
+            .entry((&schema.version.fingerprint, predefined.of_stored(schema)))
+            .or_default()
+            .push(schema);
     }
-    let entry = |((_, rules), schemas)| Entry { schemas, rules, form: Form::Registered, files: Vec::new(), prefix: String::new() };
+    let entry = |((_, rules), schemas)| Entry {
+        schemas,
+        rules,
+        form: Form::Registered,
+        files: Vec::new(),
+        prefix: String::new(),
+    };
     let mut entries: Vec<Entry<'_>> = by_content.into_iter().map(entry).collect();
     entries.sort_by_key(|entry| &entry.schemas[0].version.queue);
     loop {
         lay_out(&mut entries);
-        // The key `proto` is needed only if files define one message in different ways. A file that is not from this export may do that.
+        // The key `proto` is needed only if files define one message in different ways. A file that
+        // is not from this export may do that.
         let plain = tree(&entries, false);
-        if present.iter().all(|name| plain.files.contains_key(name)) && check(&plain, &entries).is_ok() {
+        if present.iter().all(|name| plain.files.contains_key(name))
+            && check(&plain, &entries).is_ok()
+        {
             return Ok(plain);
         }
         let choosing = tree(&entries, true);
         let Err(why) = check(&choosing, &entries) else { return Ok(choosing) };
-        let mut texts: Vec<_> = entries.iter_mut().filter(|entry| entry.form != Form::Descriptors).collect();
+        let mut texts: Vec<_> =
+            entries.iter_mut().filter(|entry| entry.form != Form::Descriptors).collect();
         if texts.is_empty() {
-            let failure = Failure::failed("the contracts cannot be written; nothing is written").excerpt(why);
-            return Err(
-                failure.next_step("export the other queues with --queue, and this one with `qwer-q contract get --format descriptor`")
-            );
+            let failure =
+                Failure::failed("the contracts cannot be written; nothing is written").excerpt(why);
+            return Err(failure.next_step(
+                "export the other queues with --queue, and this one with \
+                    `qwer-q contract get --format descriptor`",
+            ));
         }
         let mut has_culprit = false;
         for entry in &mut texts {
             let alone = std::slice::from_ref(&**entry);
             if check(&tree(alone, true), alone).is_err() {
-                entry.form = if entry.form == Form::Registered { Form::Printed } else { Form::Descriptors };
+                entry.form =
+                    if entry.form == Form::Registered { Form::Printed } else { Form::Descriptors };
                 has_culprit = true;
             }
         }
@@ -92,14 +114,23 @@ fn lay_out(entries: &mut [Entry<'_>]) {
     for entry in entries {
         let schema = entry.schemas[0];
         let texts = entry.texts();
-        let fits =
-            |(path, bytes): &(String, Vec<u8>)| taken.get(&path.to_lowercase()).is_none_or(|there| there.0 == *path && there.1 == *bytes);
+        let fits = |(path, bytes): &(String, Vec<u8>)| {
+            taken
+                .get(&path.to_lowercase())
+                .is_none_or(|there| there.0 == *path && there.1 == *bytes)
+        };
         for attempt in 0.. {
-            let own = if attempt < 2 { schema.version.queue.clone() } else { format!("{}-{attempt}", schema.version.queue) };
+            let own = if attempt < 2 {
+                schema.version.queue.clone()
+            } else {
+                format!("{}-{attempt}", schema.version.queue)
+            };
             entry.prefix = if attempt == 0 { String::new() } else { format!("{own}/") };
             entry.files = match &texts {
                 Some(texts) => moved(texts, &entry.prefix),
-                None => vec![(format!("{}{own}.binpb", entry.prefix), schema.descriptor_set.to_vec())],
+                None => {
+                    vec![(format!("{}{own}.binpb", entry.prefix), schema.descriptor_set.to_vec())]
+                }
             };
             if entry.files.iter().all(fits) {
                 break;
@@ -113,9 +144,13 @@ impl Entry<'_> {
     /// The text of its form, or of the next form that it has. `None`: it is written as descriptors.
     fn texts(&mut self) -> Option<Vec<SourceFile>> {
         let schema = self.schemas[0];
-        // The names come from whoever registered the contract. None may lead out of the folder, or be another kind of file.
+        // The names come from whoever registered the contract. None may lead out of the folder, or
+        // be another kind of file.
         let is_safe = |file: &SourceFile| {
-            file.path.ends_with(".proto") && Path::new(&file.path).components().all(|part| matches!(part, Component::Normal(_)))
+            file.path.ends_with(".proto")
+                && Path::new(&file.path)
+                    .components()
+                    .all(|part| matches!(part, Component::Normal(_)))
         };
         if self.form == Form::Registered {
             if !schema.sources.is_empty() && schema.sources.iter().all(is_safe) {
@@ -123,7 +158,9 @@ impl Entry<'_> {
             }
             self.form = Form::Printed;
         }
-        let printed = (self.form == Form::Printed).then(|| proto_text::print(&schema.descriptor_set).ok()).flatten();
+        let printed = (self.form == Form::Printed)
+            .then(|| proto_text::print(&schema.descriptor_set).ok())
+            .flatten();
         let printed = printed.filter(|files| files.iter().all(is_safe));
         if printed.is_none() {
             self.form = Form::Descriptors;
@@ -134,11 +171,15 @@ impl Entry<'_> {
     /// The file that defines its message, unless that is a well-known one.
     fn main_file(&self) -> Option<String> {
         let schema = self.schemas[0];
-        if self.form == Form::Descriptors && !schema.version.message_type.starts_with("google.protobuf.") {
+        if self.form == Form::Descriptors
+            && !schema.version.message_type.starts_with("google.protobuf.")
+        {
             return self.files.first().map(|(path, _)| path.clone());
         }
-        let message = message_descriptor(&schema.descriptor_set, &schema.version.message_type).ok()?;
-        Some(format!("{}{}", self.prefix, message.parent_file().name())).filter(|main| self.files.iter().any(|(path, _)| path == main))
+        let message =
+            message_descriptor(&schema.descriptor_set, &schema.version.message_type).ok()?;
+        Some(format!("{}{}", self.prefix, message.parent_file().name()))
+            .filter(|main| self.files.iter().any(|(path, _)| path == main))
     }
 }
 
@@ -149,7 +190,8 @@ fn moved(files: &[SourceFile], prefix: &str) -> Vec<(String, Vec<u8>)> {
         let mut moved = String::new();
         for part in text.split_inclusive(['"', '\'']) {
             let before = moved.trim_end_matches(['"', '\'']).trim_end();
-            let is_import = ["import", "public", "weak", "option"].iter().any(|word| before.ends_with(word));
+            let is_import =
+                ["import", "public", "weak", "option"].iter().any(|word| before.ends_with(word));
             if is_import && paths.contains(part.trim_end_matches(['"', '\''])) {
                 moved.push_str(prefix);
             }
@@ -165,35 +207,57 @@ fn tree(entries: &[Entry<'_>], chooses: bool) -> Tree {
     for entry in entries {
         tree.files.extend(entry.files.iter().cloned());
         if let Some(main) = chooses.then(|| entry.main_file()).flatten() {
-            tree.chosen.extend(entry.schemas.iter().map(|schema| (schema.version.queue.clone(), main.clone())));
+            tree.chosen.extend(
+                entry.schemas.iter().map(|schema| (schema.version.queue.clone(), main.clone())),
+            );
         }
         let queue = &entry.schemas[0].version.queue;
         if entry.form == Form::Descriptors {
-            tree.notes.push(format!("the contract of {queue} is written as descriptors, because no text gives it in this folder"));
+            tree.notes.push(format!(
+                "the contract of {queue} is written as descriptors, because \
+                no text gives it in this folder"
+            ));
         } else if !entry.prefix.is_empty() {
-            tree.notes
-                .push(format!("the contract of {queue} has a folder of its own, because another queue has other files of the same names"));
+            tree.notes.push(format!(
+                "the contract of {queue} has a folder of its own, because another \
+                    queue has other files of the same names"
+            ));
         }
     }
     tree
 }
 
-/// Compiles a tree as `apply` would. The error says why it does not give the contracts of `entries`.
+/// Compiles a tree as `apply` would. The error says why it does not give the contracts of
+/// `entries`.
 fn check(tree: &Tree, entries: &[Entry<'_>]) -> Result<(), String> {
     if entries.is_empty() {
         return Ok(());
     }
-    let folder = tempfile::tempdir().map_err(|error| format!("cannot make a temporary folder: {error}"))?;
+    let folder =
+        tempfile::tempdir().map_err(|error| format!("cannot make a temporary folder: {error}"))?;
     for (path, bytes) in &tree.files {
-        super::write(&folder.path().join(path), bytes).map_err(|error| format!("cannot write {path}: {error}"))?;
+        super::write(&folder.path().join(path), bytes)
+            .map_err(|error| format!("cannot write {path}: {error}"))?;
     }
     let schemas = || entries.iter().map(|entry| entry.schemas[0]);
-    let queue = |schema: &Schema| table("queue", &schema.version.queue, contract_keys(schema, tree.chosen.get(&schema.version.queue)));
-    let config = Config::of(Path::new(CONFIG), Ok(schemas().map(queue).collect())).map_err(|found| found.to_string())?;
+    let queue = |schema: &Schema| {
+        table(
+            "queue",
+            &schema.version.queue,
+            contract_keys(schema, tree.chosen.get(&schema.version.queue)),
+        )
+    };
+    let config = Config::of(Path::new(CONFIG), Ok(schemas().map(queue).collect()))
+        .map_err(|found| found.to_string())?;
     let written = repository::identities(folder.path(), &config.unwrap_or_default())?;
     let mut pairs = entries.iter().zip(written);
-    match pairs.find(|(entry, (fingerprint, rules))| entry.schemas[0].version.fingerprint != fingerprint[..] || entry.rules != *rules) {
-        Some((entry, _)) => Err(format!("the files of {} give another contract than the broker has", entry.schemas[0].version.queue)),
+    match pairs.find(|(entry, (fingerprint, rules))| {
+        entry.schemas[0].version.fingerprint != fingerprint[..] || entry.rules != *rules
+    }) {
+        Some((entry, _)) => Err(format!(
+            "the files of {} give another contract than the broker has",
+            entry.schemas[0].version.queue
+        )),
         None => Ok(()),
     }
 }

@@ -1,6 +1,7 @@
 //! Where contracts come from: a broker, a folder of .proto files, or the lock.
 //!
-//! All three give the same thing, so that what follows does not ask. Fingerprints of a folder are computed as the registry computes them.
+//! All three give the same thing, so that what follows does not ask. Fingerprints of a folder are
+//! computed as the registry computes them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -37,7 +38,13 @@ pub(super) struct Input {
 
 impl Input {
     fn new(contracts: Vec<ContractSource>) -> Input {
-        Input { contracts, types: None, sources: BTreeMap::new(), groups: DeclaredGroups::default(), before: Lock::default() }
+        Input {
+            contracts,
+            types: None,
+            sources: BTreeMap::new(),
+            groups: DeclaredGroups::default(),
+            before: Lock::default(),
+        }
     }
 
     /// The contracts as a broker takes them.
@@ -50,7 +57,9 @@ impl Input {
                 message_type: contract.message_type.clone(),
                 reply_type: contract.reply_type.clone().unwrap_or_default(),
                 result_type: contract.result_type.clone().unwrap_or_default(),
-                sources: sources.map(|(path, text)| SourceFile { path: path.clone(), text: text.clone() }).collect(),
+                sources: sources
+                    .map(|(path, text)| SourceFile { path: path.clone(), text: text.clone() })
+                    .collect(),
                 ..SchemaRegister::default()
             }
         };
@@ -58,14 +67,21 @@ impl Input {
     }
 }
 
-/// The active contract and the declared groups of every queue that is wanted. `known` has the groups that an earlier run has seen.
-pub(super) async fn of_broker(broker: &BrokerArgs, wants: impl Fn(&str) -> bool, known: &Groups) -> Result<Input, Failure> {
+/// The active contract and the declared groups of every queue that is wanted. `known` has the
+/// groups that an earlier run has seen.
+pub(super) async fn of_broker(
+    broker: &BrokerArgs,
+    wants: impl Fn(&str) -> bool,
+    known: &Groups,
+) -> Result<Input, Failure> {
     let client = broker.connect().await?;
     let mut contracts = Vec::new();
-    for version in client.list_schemas().await?.into_iter().filter(|version| wants(&version.queue)) {
+    for version in client.list_schemas().await?.into_iter().filter(|version| wants(&version.queue))
+    {
         let schema = client.schema(&version.queue, Some(version.version)).await?;
-        let fingerprint = <[u8; 32]>::try_from(&*version.fingerprint)
-            .map_err(|_| Failure::failed(format!("the fingerprint of {} is not 32 bytes long", version.queue)))?;
+        let fingerprint = <[u8; 32]>::try_from(&*version.fingerprint).map_err(|_| {
+            Failure::failed(format!("the fingerprint of {} is not 32 bytes long", version.queue))
+        })?;
         contracts.push(ContractSource {
             queue: version.queue,
             version: version.version,
@@ -81,22 +97,39 @@ pub(super) async fn of_broker(broker: &BrokerArgs, wants: impl Fn(&str) -> bool,
     let mut of_broker = Groups::new();
     for (queue, groups) in known {
         // A queue with a contract exists, so the token may not look at it.
-        if contracts.iter().any(|contract| contract.queue == *queue) && !queues.iter().any(|listed| listed.name == *queue) {
-            output::note(format!("note: the token has no right `look` for {queue}, so its groups stay as qwerq.lock has them"));
+        if contracts.iter().any(|contract| contract.queue == *queue)
+            && !queues.iter().any(|listed| listed.name == *queue)
+        {
+            output::note(format!(
+                "note: the token has no right `look` for {queue}, so its groups stay as \
+                 qwerq.lock has them"
+            ));
             of_broker.insert(queue.clone(), groups.clone());
         }
     }
-    // On other queues every consumer creates its group, so their groups come and go, and may be mistyped.
-    let declared = queues.into_iter().filter(|queue| queue.options.as_ref().is_some_and(|options| options.groups() == "declared"));
+    // On other queues every consumer creates its group, so their groups come and go, and may be
+    // mistyped.
+    let declared = queues.into_iter().filter(|queue| {
+        queue.options.as_ref().is_some_and(|options| options.groups() == "declared")
+    });
     for queue in declared.filter(|queue| wants(&queue.name) && !queue.groups.is_empty()) {
         of_broker.insert(queue.name, queue.groups.into_iter().map(|group| group.name).collect());
     }
-    Ok(Input { groups: DeclaredGroups { of_broker, ..DeclaredGroups::default() }, ..Input::new(contracts) })
+    Ok(Input {
+        groups: DeclaredGroups { of_broker, ..DeclaredGroups::default() },
+        ..Input::new(contracts)
+    })
 }
 
-/// What a folder of .proto files says, with all of its types if some output holds them. Version numbers are those that `known` has for the
-/// same content, else 0.
-pub(super) fn of_folder(dir: &Path, includes: &[PathBuf], queues: &Config, all_types: bool, known: &Lock) -> Result<Input, Failure> {
+/// What a folder of .proto files says, with all of its types if some output holds them. Version
+/// numbers are those that `known` has for the same content, else 0.
+pub(super) fn of_folder(
+    dir: &Path,
+    includes: &[PathBuf],
+    queues: &Config,
+    all_types: bool,
+    known: &Lock,
+) -> Result<Input, Failure> {
     let read = if all_types { folder::read_with } else { folder::read_queues };
     of_compiled(read(dir, includes, queues).map_err(|found| failure(&found))?, all_types, known)
 }
@@ -109,7 +142,10 @@ pub(super) fn of_compiled(folder: Folder, all_types: bool, known: &Lock) -> Resu
     for contract in &mut contracts {
         let compiled = linked.files(contract)?;
         contract.fingerprint = fingerprint(compiled, contract)?;
-        let recorded = known.contracts().iter().find(|old| old.queue == contract.queue && old.fingerprint == contract.fingerprint);
+        let recorded = known
+            .contracts()
+            .iter()
+            .find(|old| old.queue == contract.queue && old.fingerprint == contract.fingerprint);
         contract.version = recorded.map_or(0, |old| old.version);
         let files = if recorded.is_some() { &mut known_files } else { &mut new_files };
         files.extend(compiled.names().map(str::to_owned));
@@ -129,7 +165,12 @@ pub(super) fn of_compiled(folder: Folder, all_types: bool, known: &Lock) -> Resu
         return Err(failure(&Diagnostics(refused)));
     }
     let groups = DeclaredGroups { of_config: folder.groups, ..DeclaredGroups::default() };
-    Ok(Input { types: all_types.then_some(folder.types), sources: folder.sources, groups, ..Input::new(contracts) })
+    Ok(Input {
+        types: all_types.then_some(folder.types),
+        sources: folder.sources,
+        groups,
+        ..Input::new(contracts)
+    })
 }
 
 /// What the lock says, after making sure that nobody has edited it.
@@ -137,8 +178,13 @@ pub(super) fn of_lock(lock: &Lock) -> Result<Input, Failure> {
     let mut linked = Linked::default();
     for contract in lock.contracts() {
         if fingerprint(linked.files(contract)?, contract)? != contract.fingerprint {
-            let failure = Failure::failed(format!("qwerq.lock: the fingerprint of {} is not that of its descriptors", contract.queue));
-            return Err(failure.next_step("restore qwerq.lock from version control, or write it again with `qwer-q gen`"));
+            let failure = Failure::failed(format!(
+                "qwerq.lock: the fingerprint of {} is not that of its descriptors",
+                contract.queue
+            ));
+            return Err(failure.next_step(
+                "restore qwerq.lock from version control, or write it again with `qwer-q gen`",
+            ));
         }
     }
     Ok(Input { groups: lock.groups.clone(), ..Input::new(lock.contracts().to_vec()) })
@@ -159,10 +205,16 @@ impl Linked {
         let set = &contract.descriptor_set;
         let known = self.0.entry(set.len()).or_default();
         // Queues whose messages are in one file share the bytes.
-        let at = match known.iter().position(|(other, _)| other.as_ptr() == set.as_ptr() || other == set) {
+        let at = match known
+            .iter()
+            .position(|(other, _)| other.as_ptr() == set.as_ptr() || other == set)
+        {
             Some(at) => at,
             None => {
-                known.push((set.clone(), StoredFiles::of_set(set.clone()).map_err(|error| refused(contract, &error))?));
+                known.push((
+                    set.clone(),
+                    StoredFiles::of_set(set.clone()).map_err(|error| refused(contract, &error))?,
+                ));
                 known.len() - 1
             }
         };
@@ -171,7 +223,10 @@ impl Linked {
 }
 
 fn fingerprint(files: &StoredFiles, contract: &ContractSource) -> Result<[u8; 32], Failure> {
-    let answer = qwerq_contracts::Answer::either(contract.reply_type.as_deref(), contract.result_type.as_deref());
+    let answer = qwerq_contracts::Answer::either(
+        contract.reply_type.as_deref(),
+        contract.result_type.as_deref(),
+    );
     files.fingerprint(&contract.message_type, answer).map_err(|error| refused(contract, &error))
 }
 
@@ -188,17 +243,25 @@ mod tests {
     #[test]
     fn a_contract_that_protoc_refuses_stays_where_the_lock_has_it() {
         let folder = tempfile::tempdir().expect("a temporary directory");
-        let write = |name: &str, text: &str| fs::write(folder.path().join(name), text).expect("it can be written");
+        let write = |name: &str, text: &str| {
+            fs::write(folder.path().join(name), text).expect("it can be written")
+        };
         write("m.proto", "syntax = \"proto3\";\nmessage M {\n  reserved 1 to 5, 3;\n}\n");
         write("qwerq.toml", "[[queue]]\nname = \"orders\"\nmessage = \"M\"\n");
-        let config = Config::read(&folder.path().join("qwerq.toml")).expect("it is right").expect("it is there");
-        let refused = of_folder(folder.path(), &[], &config, true, &Lock::default()).expect_err("it is new");
+        let config = Config::read(&folder.path().join("qwerq.toml"))
+            .expect("it is right")
+            .expect("it is there");
+        let refused =
+            of_folder(folder.path(), &[], &config, true, &Lock::default()).expect_err("it is new");
         assert!(format!("{refused:?}").contains("m.proto:3:20"), "{refused:?}");
 
-        let mut contracts = folder::read_with(folder.path(), &[], &config).expect("it has a meaning").contracts;
+        let mut contracts =
+            folder::read_with(folder.path(), &[], &config).expect("it has a meaning").contracts;
         contracts[0].fingerprint =
-            fingerprint(Linked::default().files(&contracts[0]).expect("it links"), &contracts[0]).expect("it has a meaning");
-        let served = of_folder(folder.path(), &[], &config, true, &Lock::new(contracts)).expect("the lock has it");
+            fingerprint(Linked::default().files(&contracts[0]).expect("it links"), &contracts[0])
+                .expect("it has a meaning");
+        let served = of_folder(folder.path(), &[], &config, true, &Lock::new(contracts))
+            .expect("the lock has it");
         assert_eq!(served.contracts.len(), 1);
     }
 }

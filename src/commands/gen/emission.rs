@@ -34,14 +34,26 @@ impl Emission {
         let mut lock = Lock::new(contracts.contracts.clone());
         lock.groups = contracts.groups.clone();
         for target in &plan.targets {
-            let groups: Groups = contracts.groups.all().into_iter().filter(|(queue, _)| target.wants(queue)).collect();
+            let groups: Groups = contracts
+                .groups
+                .all()
+                .into_iter()
+                .filter(|(queue, _)| target.wants(queue))
+                .collect();
             let request = request(target, contracts, &groups)?;
             let known = known_members(plan, target, &contracts.before)?;
-            let generated = qwerq_codegen::generate_with_rules(&request, &known, &target.subset, &groups, target.validates);
+            let generated = qwerq_codegen::generate_with_rules(
+                &request,
+                &known,
+                &target.subset,
+                &groups,
+                target.validates,
+            );
             let mut generated = generated.map_err(|found| failure(&found))?;
             lock.remember(&plan.name_of(target), &generated.members);
             if request.contracts.is_empty() && request.types.is_none() {
-                // A folder without contracts is one whose contracts were removed; a pattern that fits nothing is mistyped.
+                // A folder without contracts is one whose contracts were removed; a pattern that
+                // fits nothing is mistyped.
                 let is_mistake = plan.asks_broker() || !target.queues.is_empty();
                 if is_mistake && has_types(&contracts.before, target, &generated)? {
                     return Err(types_would_go(plan, target));
@@ -65,8 +77,15 @@ impl Emission {
         let (mut written, mut removed, mut unchanged) = (0, 0, 0);
         for (out, generated) in &self.outputs {
             let done = generated.write(out).map_err(|error| Failure::failed(error.to_string()))?;
-            for (verb, files) in [("wrote", &done.written), ("removed", &done.removed)].into_iter().filter(|(_, files)| !files.is_empty()) {
-                output.line(format!("{verb} {} in {}", counted(files.len() as u64, "file", "files"), out.display()))?;
+            for (verb, files) in [("wrote", &done.written), ("removed", &done.removed)]
+                .into_iter()
+                .filter(|(_, files)| !files.is_empty())
+            {
+                output.line(format!(
+                    "{verb} {} in {}",
+                    counted(files.len() as u64, "file", "files"),
+                    out.display()
+                ))?;
             }
             written += done.written.len();
             removed += done.removed.len();
@@ -101,7 +120,8 @@ impl Emission {
         let mut output = Output::stdout();
         let found = self.stale_lock()?;
         match (&self.lock, found.is_empty()) {
-            (Some((folder, _)), true) => output.line(format!("{} is up to date", shown(folder, qwerq_codegen::lock::LOCK)))?,
+            (Some((folder, _)), true) => output
+                .line(format!("{} is up to date", shown(folder, qwerq_codegen::lock::LOCK)))?,
             (Some(_), false) => stale.push(("qwerq.lock".to_owned(), found)),
             (None, _) => {}
         }
@@ -119,9 +139,16 @@ impl Emission {
             [one] => Failure::failed(format!("{one} is stale")),
             several => Failure::failed(format!("{} are stale", several.join(" and "))),
         };
-        let failure = stale.iter().flat_map(|(_, found)| found).map(Stale::to_string).fold(failure, Failure::excerpt);
+        let failure = stale
+            .iter()
+            .flat_map(|(_, found)| found)
+            .map(Stale::to_string)
+            .fold(failure, Failure::excerpt);
         Err(failure.next_step(match (&self.lock, self.schema_first) {
-            (Some(_), false) => "run `qwer-q gen --locked` (or `qwer-q gen`, if the contracts are newer), and commit what it writes",
+            (Some(_), false) => {
+                "run `qwer-q gen --locked` (or `qwer-q gen`, if the contracts are \
+                newer), and commit what it writes"
+            }
             _ => "run the same command without --check, and commit what it writes",
         }))
     }
@@ -139,10 +166,20 @@ impl Emission {
         }
         for (folder, one) in &stale {
             match one {
-                Stale::Missing(path) => output.line(format!("would write {}", shown(folder, path)))?,
-                Stale::Leftover(path) => output.line(format!("would remove {}", shown(folder, path)))?,
-                Stale::Changed(path, diff) if diff.is_empty() => output.line(format!("would change {}", shown(folder, path)))?,
-                Stale::Changed(path, diff) => output.lines(&format!("would change {}\n{}", shown(folder, path), diff.trim_end()))?,
+                Stale::Missing(path) => {
+                    output.line(format!("would write {}", shown(folder, path)))?
+                }
+                Stale::Leftover(path) => {
+                    output.line(format!("would remove {}", shown(folder, path)))?
+                }
+                Stale::Changed(path, diff) if diff.is_empty() => {
+                    output.line(format!("would change {}", shown(folder, path)))?
+                }
+                Stale::Changed(path, diff) => output.lines(&format!(
+                    "would change {}\n{}",
+                    shown(folder, path),
+                    diff.trim_end()
+                ))?,
             }
         }
         if stale.is_empty() {
@@ -159,16 +196,24 @@ impl Emission {
     }
 }
 
-/// What the output's members are called: the lock says it, or else the output's manifest, or else the contracts that the lock had.
+/// What the output's members are called: the lock says it, or else the output's manifest, or else
+/// the contracts that the lock had.
 fn known_members(plan: &Plan, target: &Target, before: &Lock) -> Result<KnownMembers, Failure> {
-    let mut known = KnownMembers::read(&target.out).map_err(|error| Failure::failed(error.to_string()))?;
+    let mut known =
+        KnownMembers::read(&target.out).map_err(|error| Failure::failed(error.to_string()))?;
     let name = plan.name_of(target);
     let remembered: Vec<_> = before.members(|out| out == name).collect();
     if known.names.is_empty() {
-        known.queues = before.contracts().iter().map(|contract| contract.queue.clone()).filter(|queue| target.wants(queue)).collect();
+        known.queues = before
+            .contracts()
+            .iter()
+            .map(|contract| contract.queue.clone())
+            .filter(|queue| target.wants(queue))
+            .collect();
         if remembered.is_empty() {
             // The output may have been in another folder.
-            let outputs: BTreeSet<String> = plan.targets.iter().map(|target| plan.name_of(target)).collect();
+            let outputs: BTreeSet<String> =
+                plan.targets.iter().map(|target| plan.name_of(target)).collect();
             known.names.extend(before.members(|out| !outputs.contains(out)));
         }
     }
@@ -176,16 +221,29 @@ fn known_members(plan: &Plan, target: &Target, before: &Lock) -> Result<KnownMem
     Ok(known)
 }
 
-/// What the compiler is asked for. An output of some queues has what they reach, one of all queues every type of a folder.
+/// What the compiler is asked for. An output of some queues has what they reach, one of all queues
+/// every type of a folder.
 fn request(target: &Target, contracts: &Input, groups: &Groups) -> Result<Request, Failure> {
-    let queues: Vec<&str> = contracts.contracts.iter().map(|contract| contract.queue.as_str()).collect();
-    let known: Vec<&str> = queues.iter().copied().chain(groups.keys().map(String::as_str)).collect();
+    let queues: Vec<&str> =
+        contracts.contracts.iter().map(|contract| contract.queue.as_str()).collect();
+    let known: Vec<&str> =
+        queues.iter().copied().chain(groups.keys().map(String::as_str)).collect();
     if let Some(missing) = target.missing(&known) {
-        let failure = Failure::failed(format!("{}: there is no contract of the queue {missing}", target.out.display()));
-        return Err(failure.next_step("register one, or remove the queue from `queues` in qwerq.toml"));
+        let failure = Failure::failed(format!(
+            "{}: there is no contract of the queue {missing}",
+            target.out.display()
+        ));
+        return Err(
+            failure.next_step("register one, or remove the queue from `queues` in qwerq.toml")
+        );
     }
-    if let Some(unknown) = target.subset.keys().find(|queue| !queues.contains(&queue.as_str()) || !target.wants(queue)) {
-        let failure = Failure::failed(format!("{}: `subset` names the queue {unknown}, which has no client here", target.out.display()));
+    if let Some(unknown) =
+        target.subset.keys().find(|queue| !queues.contains(&queue.as_str()) || !target.wants(queue))
+    {
+        let failure = Failure::failed(format!(
+            "{}: `subset` names the queue {unknown}, which has no client here",
+            target.out.display()
+        ));
         return Err(failure.next_step("correct its name in qwerq.toml"));
     }
     for contract in &contracts.contracts {
@@ -193,7 +251,12 @@ fn request(target: &Target, contracts: &Input, groups: &Groups) -> Result<Reques
             check_subset(contract, fields)?;
         }
     }
-    let wanted: Vec<_> = contracts.contracts.iter().filter(|contract| target.wants(&contract.queue)).cloned().collect();
+    let wanted: Vec<_> = contracts
+        .contracts
+        .iter()
+        .filter(|contract| target.wants(&contract.queue))
+        .cloned()
+        .collect();
     let types = contracts.types.clone().filter(|_| target.queues.is_empty());
     Ok(Request { language: target.language.clone(), contracts: wanted, types })
 }
@@ -208,25 +271,38 @@ fn no_contract(target: &Target) -> String {
 
 fn untyped(target: &Target) -> String {
     let (why, out) = (no_contract(target), target.out.display());
-    format!("note: {why}, so the client in {out} is untyped; register a contract with `qwer-q contract register`, and run this again")
+    format!(
+        "note: {why}, so the client in {out} is untyped; register a contract with `qwer-q \
+         contract register`, and run this again"
+    )
 }
 
-/// Whether the target was generated from contracts before: the lock has one for it, or its folder has files that an untyped client has not.
+/// Whether the target was generated from contracts before: the lock has one for it, or its folder
+/// has files that an untyped client has not.
 fn has_types(before: &Lock, target: &Target, untyped: &Generated) -> Result<bool, Failure> {
     if before.contracts().iter().any(|contract| target.wants(&contract.queue)) {
         return Ok(true);
     }
     let found = untyped.check(&target.out).map_err(|error| Failure::failed(error.to_string()))?;
     // Files of the runtime come and go with versions of qwer-q.
-    Ok(found.iter().any(|stale| matches!(stale, Stale::Leftover(path) if !path.starts_with("qwerq"))))
+    Ok(found
+        .iter()
+        .any(|stale| matches!(stale, Stale::Leftover(path) if !path.starts_with("qwerq"))))
 }
 
-/// Few wish to have no types any more: a pattern that fits nothing is mistyped, and a broker without contracts is the wrong one, or has lost its
-/// directory.
+/// Few wish to have no types any more: a pattern that fits nothing is mistyped, and a broker
+/// without contracts is the wrong one, or has lost its directory.
 fn types_would_go(plan: &Plan, target: &Target) -> Failure {
     let out = target.out.display();
-    let failure = Failure::failed(format!("{}, and the client in {out} has types, so nothing was changed", no_contract(target)));
-    let lock = if plan.keeps_lock { format!(" and {}", shown(&plan.folder, qwerq_codegen::lock::LOCK)) } else { String::new() };
+    let failure = Failure::failed(format!(
+        "{}, and the client in {out} has types, so nothing was changed",
+        no_contract(target)
+    ));
+    let lock = if plan.keeps_lock {
+        format!(" and {}", shown(&plan.folder, qwerq_codegen::lock::LOCK))
+    } else {
+        String::new()
+    };
     let mistake = match plan.asks_broker() {
         true => "check that --broker is the right one, or register the contracts there again",
         false => "correct `queues` of this [[output]]",
@@ -235,15 +311,26 @@ fn types_would_go(plan: &Plan, target: &Target) -> Failure {
 }
 
 fn shown(folder: &Path, name: impl AsRef<Path>) -> String {
-    if folder == Path::new(".") { name.as_ref().display().to_string() } else { folder.join(name).display().to_string() }
+    if folder == Path::new(".") {
+        name.as_ref().display().to_string()
+    } else {
+        folder.join(name).display().to_string()
+    }
 }
 
 /// The broker takes whoever names a field that is not there for a reader of everything.
 fn check_subset(contract: &ContractSource, fields: &[String]) -> Result<(), Failure> {
     let ContractSource { queue, message_type, .. } = contract;
     let version = Version::compile(&contract.descriptor_set, message_type, None);
-    let version = version.map_err(|error| Failure::failed(format!("the contract of {queue} cannot be read: {error}")))?;
+    let version = version.map_err(|error| {
+        Failure::failed(format!("the contract of {queue} cannot be read: {error}"))
+    })?;
     let Some(unknown) = version.unknown_field(fields) else { return Ok(()) };
-    let failure = Failure::failed(format!("`subset` of {queue} names `{unknown}`, which leads to no field of {message_type}"));
-    Err(failure.next_step("write it as the .proto file does, with a dot before a field of a field, such as `lines.article`"))
+    let failure = Failure::failed(format!(
+        "`subset` of {queue} names `{unknown}`, which leads to no field of {message_type}"
+    ));
+    Err(failure.next_step(
+        "write it as the .proto file does, with a dot before a field of a \
+        field, such as `lines.article`",
+    ))
 }

@@ -1,7 +1,9 @@
 //! `qwer-q gen`: contracts in, typed clients out.
 //!
-//! The compiler is `qwerq-codegen`; here it is said what it works on. `plan` reads flags or qwerq.toml, `contracts` brings the contracts of a
-//! broker, a folder or the lock, `emission` writes, compares or previews, `one_program` warns of outputs that exclude each other, `unnamed` of code that is no output; `verify`, `push` and `proto_tree` are commands of their own.
+//! The compiler is `qwerq-codegen`; here it is said what it works on. `plan` reads flags or
+//! qwerq.toml, `contracts` brings the contracts of a broker, a folder or the lock, `emission`
+//! writes, compares or previews, `one_program` warns of outputs that exclude each other, `unnamed`
+//! of code that is no output; `verify`, `push` and `proto_tree` are commands of their own.
 //! `repository` brings the same contracts to `apply`.
 
 mod contracts;
@@ -58,13 +60,20 @@ pub(crate) struct GenArgs {
 #[derive(Debug, Subcommand)]
 enum GenCommand {
     /// Compare qwerq.lock with the broker's contracts
-    #[command(after_help = "Exit codes: 0 the same, 1 failed, 2 wrong usage, 3 cannot reach the broker, \
-        4 they differ and are compatible, 5 they differ and break the code that was made from the lock.\n\n\
-        Examples:\n  qwer-q gen verify\n  qwer-q gen verify --config web/qwerq.toml --broker queue.example")]
+    #[command(
+        after_help = "Exit codes: 0 the same, 1 failed, 2 wrong usage, 3 cannot reach the broker, \
+            4 they differ and are compatible, 5 they differ and break the code that was made from \
+            the lock.\n\nExamples:\n  qwer-q gen verify\n  qwer-q gen verify --config \
+            web/qwerq.toml --broker queue.example"
+    )]
     Verify(verify::VerifyArgs),
-    /// Register the contracts of the folder that qwerq.toml names. If one breaks its queue's rule, none is registered
-    #[command(after_help = "Exit codes: 0 registered or allowed, 1 failed or refused, 2 wrong usage, 3 cannot reach the broker.\n\n\
-        Examples:\n  qwer-q gen push --check     # for CI: would the broker allow it?\n  qwer-q gen push\n  qwer-q gen push --force orders")]
+    /// Register the contracts of the folder that qwerq.toml names. If one breaks its queue's rule,
+    /// none is registered
+    #[command(
+        after_help = "Exit codes: 0 registered or allowed, 1 failed or refused, 2 wrong usage, 3 \
+            cannot reach the broker.\n\nExamples:\n  qwer-q gen push --check     # for CI: would \
+            the broker allow it?\n  qwer-q gen push\n  qwer-q gen push --force orders"
+    )]
     Push(push::PushArgs),
 }
 
@@ -76,26 +85,31 @@ struct RunArgs {
     /// Folder for the output; files that gen did not write stay
     #[arg(long, value_name = "DIR", requires = "lang")]
     out: Option<PathBuf>,
-    /// Folder of .proto files to use instead of a broker's contracts; its qwerq.toml names the queues
+    /// Folder of .proto files to use instead of a broker's contracts; its qwerq.toml names the
+    /// queues
     #[arg(long, value_name = "DIR", requires = "lang")]
     from: Option<PathBuf>,
     /// Folder to search for imports of --from; can be repeated
     #[arg(short = 'I', long = "include", value_name = "DIR", requires = "from")]
     includes: Vec<PathBuf>,
-    /// TypeScript: the suffix of imports: js for Node and bundlers, ts for Deno, Bun and type stripping, none for bundlers that need it
-    /// [default: that of the existing output; else js, or none in a Next.js project]
+    /// TypeScript: the suffix of imports: js for Node and bundlers, ts for Deno, Bun and type
+    /// stripping, none for bundlers that need it [default: that of the existing output; else js, or
+    /// none in a Next.js project]
     #[arg(long, value_enum, value_name = "SUFFIX")]
     import_suffix: Option<Suffix>,
-    /// TypeScript: write enums as constant objects, so that Node runs the files without a compiler; with --import-suffix ts
+    /// TypeScript: write enums as constant objects, so that Node runs the files without a compiler;
+    /// with --import-suffix ts
     #[arg(long)]
     erasable_syntax: bool,
     /// Go: import path of --out [default: from the go.mod in or above that folder]
     #[arg(long, value_name = "PATH")]
     go_module: Option<String>,
-    /// Go, Python, TypeScript: where the client's runtime is: copy: in the output; package: in a package that the program depends on
+    /// Go, Python, TypeScript: where the client's runtime is: copy: in the output; package: in a
+    /// package that the program depends on
     #[arg(long, value_enum, value_name = "WHERE", requires = "lang")]
     runtime: Option<RuntimeName>,
-    /// What to add: validate checks value rules before a publish; otel gives Go hooks with OpenTelemetry traces and metrics
+    /// What to add: validate checks value rules before a publish; otel gives Go hooks with
+    /// OpenTelemetry traces and metrics
     #[arg(long, value_enum, value_name = "ADDITION", requires = "lang")]
     with: Vec<AdditionName>,
     #[command(flatten)]
@@ -103,13 +117,15 @@ struct RunArgs {
     /// Use the contracts in qwerq.lock, without a broker; fail if the file would change
     #[arg(long, conflicts_with = "from")]
     locked: bool,
-    /// Write nothing; fail with a diff if the output is out of date. With qwerq.toml this needs no broker
+    /// Write nothing; fail with a diff if the output is out of date. With qwerq.toml this needs no
+    /// broker
     #[arg(long)]
     check: bool,
     /// Write nothing; show what would be written and removed
     #[arg(long, conflicts_with = "check")]
     dry_run: bool,
-    /// Generate again whenever qwerq.toml, a .proto file or a contract of the broker changes, until Ctrl-C
+    /// Generate again whenever qwerq.toml, a .proto file or a contract of the broker changes, until
+    /// Ctrl-C
     #[arg(long, conflicts_with_all = ["check", "dry_run", "emit_proto", "locked", "lang"])]
     watch: bool,
     /// Only write the contracts as .proto files into this folder, without their comments
@@ -137,12 +153,20 @@ pub(crate) struct ForceArgs {
 
 impl ForceArgs {
     /// Refuses a name that is none of the queues with a contract.
-    pub(crate) fn check<'a>(&self, with_contract: impl Iterator<Item = &'a String>) -> Result<(), Failure> {
+    pub(crate) fn check<'a>(
+        &self,
+        with_contract: impl Iterator<Item = &'a String>,
+    ) -> Result<(), Failure> {
         let known: Vec<String> = with_contract.cloned().collect();
-        let Some(unknown) = self.queues.iter().find(|queue| !known.contains(queue)) else { return Ok(()) };
-        let step = suggestion::alike(unknown, &known)
-            .map_or_else(|| "name a queue that has `message`".to_owned(), |name| format!("did you mean {name}?"));
-        Err(Failure::usage(format!("--force: the file gives no queue `{unknown}` a contract")).next_step(step))
+        let Some(unknown) = self.queues.iter().find(|queue| !known.contains(queue)) else {
+            return Ok(());
+        };
+        let step = suggestion::alike(unknown, &known).map_or_else(
+            || "name a queue that has `message`".to_owned(),
+            |name| format!("did you mean {name}?"),
+        );
+        Err(Failure::usage(format!("--force: the file gives no queue `{unknown}` a contract"))
+            .next_step(step))
     }
 }
 

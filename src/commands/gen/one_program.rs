@@ -1,30 +1,53 @@
-//! Outputs that cannot be in one program. Go's protobuf library takes each .proto file and each type once; a program that brings one twice panics
-//! when it starts.
+//! Outputs that cannot be in one program. Go's protobuf library takes each .proto file and each
+//! type once; a program that brings one twice panics when it starts.
 
 use std::path::{Path, PathBuf};
 
 use qwerq_codegen::diagnostic::{Diagnostic, Diagnostics};
 use qwerq_codegen::output::Output;
 
-/// A warning for each pair of Go outputs that have a file or a type in common. Outputs of different modules are in different programs.
+/// A warning for each pair of Go outputs that have a file or a type in common. Outputs of different
+/// modules are in different programs.
 pub(super) fn clashes(outputs: &[(PathBuf, Output)]) -> Diagnostics {
-    let go: Vec<_> = outputs.iter().filter(|(_, output)| !output.registered.files.is_empty()).collect();
+    let go: Vec<_> =
+        outputs.iter().filter(|(_, output)| !output.registered.files.is_empty()).collect();
     let mut found = Diagnostics::default();
     for (at, (first, one)) in go.iter().enumerate() {
-        for (second, other) in go[at + 1..].iter().filter(|(second, _)| module_folder(first) == module_folder(second)) {
+        for (second, other) in
+            go[at + 1..].iter().filter(|(second, _)| module_folder(first) == module_folder(second))
+        {
             let (first, second) = (first.display(), second.display());
-            let files: Vec<_> = one.registered.files.iter().filter(|(file, _)| other.registered.files.contains_key(*file)).collect();
+            let files: Vec<_> = one
+                .registered
+                .files
+                .iter()
+                .filter(|(file, _)| other.registered.files.contains_key(*file))
+                .collect();
             let warning = if let Some((file, package)) = files.first() {
-                let more = if files.len() == 1 { String::new() } else { format!(" and {} more", files.len() - 1) };
-                Diagnostic::warning(format!("a Go program with both {first} and {second} panics when it starts: both have {file}{more}")).help(
-                    format!(
-                        "use them in different programs, or have {second} import what {first} has: `files = {{ {file:?} = {package:?} }}` in its \
-                         [[output]]"
-                    ),
+                let more = if files.len() == 1 {
+                    String::new()
+                } else {
+                    format!(" and {} more", files.len() - 1)
+                };
+                Diagnostic::warning(format!(
+                    "a Go program with both {first} and {second} panics \
+                    when it starts: both have {file}{more}"
+                ))
+                .help(format!(
+                    "use them in different programs, or have {second} import what {first} \
+                         has: `files = {{ {file:?} = {package:?} }}` in its [[output]]"
+                ))
+            } else if let Some(name) =
+                one.registered.types.intersection(&other.registered.types).next()
+            {
+                Diagnostic::warning(format!(
+                    "a Go program with both {first} and {second} panics \
+                    when it starts: both define {name}"
+                ))
+                .help(
+                    "use them in different programs, or define it in one file that both \
+                        import",
                 )
-            } else if let Some(name) = one.registered.types.intersection(&other.registered.types).next() {
-                Diagnostic::warning(format!("a Go program with both {first} and {second} panics when it starts: both define {name}"))
-                    .help("use them in different programs, or define it in one file that both import")
             } else {
                 continue;
             };

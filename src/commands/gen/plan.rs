@@ -1,4 +1,5 @@
-//! What a run is about: which outputs, from which contracts, beside which lock. Flags say it, or qwerq.toml.
+//! What a run is about: which outputs, from which contracts, beside which lock. Flags say it, or
+//! qwerq.toml.
 
 use std::collections::BTreeSet;
 use std::path::{Component, Path, PathBuf};
@@ -40,10 +41,20 @@ impl Plan {
         if let (Some(lang), Some(out)) = (args.lang, &args.out) {
             let source = match &args.from {
                 _ if args.locked => Source::Lock,
-                Some(dir) => Source::Folder { dir: dir.clone(), includes: args.includes.clone(), queues: Box::new(queues_of(dir)?) },
+                Some(dir) => Source::Folder {
+                    dir: dir.clone(),
+                    includes: args.includes.clone(),
+                    queues: Box::new(queues_of(dir)?),
+                },
                 None => Source::Broker,
             };
-            return Ok(Plan { targets: vec![Target::of_flags(args, lang, out)?], source, groups: None, folder, keeps_lock: false });
+            return Ok(Plan {
+                targets: vec![Target::of_flags(args, lang, out)?],
+                source,
+                groups: None,
+                folder,
+                keeps_lock: false,
+            });
         }
         if let Some(config) = read(&args.config.config)? {
             return Plan::of_config(&config, args.locked || args.check);
@@ -57,27 +68,45 @@ impl Plan {
 
     /// What qwerq.toml asks for; `offline` when no broker may be asked.
     pub(super) fn of_config(config: &Config, offline: bool) -> Result<Plan, Failure> {
-        let targets = config.outputs().iter().map(|output| Target::of_config(config, output)).collect::<Result<Vec<_>, _>>()?;
+        let targets = config
+            .outputs()
+            .iter()
+            .map(|output| Target::of_config(config, output))
+            .collect::<Result<Vec<_>, _>>()?;
         let mut folders = BTreeSet::new();
         if let Some(twice) = targets.iter().find(|target| !folders.insert(place(&target.out))) {
-            let failure = Failure::usage(format!("two [[output]] write to {}", twice.out.display()));
+            let failure =
+                Failure::usage(format!("two [[output]] write to {}", twice.out.display()));
             return Err(failure.next_step("give each its own `out`"));
         }
         let source = match config.from() {
             Some(dir) => {
-                let queues = if config.names_queues() { config.clone() } else { queues_of(&dir)?.excluding(config.excluded()) };
+                let queues = if config.names_queues() {
+                    config.clone()
+                } else {
+                    queues_of(&dir)?.excluding(config.excluded())
+                };
                 Source::Folder { dir, includes: config.includes(), queues: Box::new(queues) }
             }
             None if offline => Source::Lock,
             None => Source::Broker,
         };
-        Ok(Plan { targets, source, groups: Some(config.groups()), folder: config.folder().to_owned(), keeps_lock: true })
+        Ok(Plan {
+            targets,
+            source,
+            groups: Some(config.groups()),
+            folder: config.folder().to_owned(),
+            keeps_lock: true,
+        })
     }
 
     /// What the lock calls an output: its folder, from that of the lock.
     pub(super) fn name_of(&self, target: &Target) -> String {
         let out = target.out.strip_prefix(&self.folder).unwrap_or(&target.out);
-        out.components().map(|part| part.as_os_str().to_string_lossy()).collect::<Vec<_>>().join("/")
+        out.components()
+            .map(|part| part.as_os_str().to_string_lossy())
+            .collect::<Vec<_>>()
+            .join("/")
     }
 
     /// Whether the contracts are those of a folder of .proto files.
@@ -98,7 +127,12 @@ impl Plan {
                 input.groups.of_config.clear();
             }
             for (queue, groups) in groups {
-                input.groups.of_config.entry(queue.clone()).or_default().extend(groups.iter().cloned());
+                input
+                    .groups
+                    .of_config
+                    .entry(queue.clone())
+                    .or_default()
+                    .extend(groups.iter().cloned());
             }
         }
         Ok(input)
@@ -109,16 +143,20 @@ impl Plan {
             let lock = self.lock()?;
             return Ok(Input { before: lock.clone(), ..contracts::of_lock(&lock)? });
         }
-        // A damaged lock knows no version numbers; what is written replaces it, and `--check` shows the difference.
-        let before = if self.keeps_lock { Lock::of_earlier_run(&self.folder) } else { Lock::default() };
+        // A damaged lock knows no version numbers; what is written replaces it, and `--check` shows
+        // the difference.
+        let before =
+            if self.keeps_lock { Lock::of_earlier_run(&self.folder) } else { Lock::default() };
         let contracts = match &self.source {
             Source::Folder { dir, includes, queues } => {
                 let all_types = self.targets.iter().any(|target| target.queues.is_empty());
                 contracts::of_folder(dir, includes, queues, all_types, &before)?
             }
-            Source::Broker | Source::Lock => {
-                broker::block_on(contracts::of_broker(broker, |queue| self.wants(queue), &before.groups.of_broker))?
-            }
+            Source::Broker | Source::Lock => broker::block_on(contracts::of_broker(
+                broker,
+                |queue| self.wants(queue),
+                &before.groups.of_broker,
+            ))?,
         };
         Ok(Input { before, ..contracts })
     }
@@ -126,8 +164,11 @@ impl Plan {
     /// The files besides qwerq.toml that the contracts are made from; `None`: they are a broker's.
     pub(super) fn proto_files(&self) -> Option<Vec<PathBuf>> {
         let Source::Folder { dir, includes, .. } = &self.source else { return None };
-        // A folder that cannot be listed is an error of the run that follows, not of looking for changes.
-        let listed = std::iter::once(dir).chain(includes).filter_map(|dir| qwerq_codegen::folder::files(dir).ok());
+        // A folder that cannot be listed is an error of the run that follows, not of looking for
+        // changes.
+        let listed = std::iter::once(dir)
+            .chain(includes)
+            .filter_map(|dir| qwerq_codegen::folder::files(dir).ok());
         Some(listed.flatten().chain([dir.join(CONFIG)]).collect())
     }
 
@@ -167,12 +208,16 @@ pub(super) fn lock_failure(error: &LockError) -> Failure {
     let failure = Failure::failed(error.to_string());
     match error {
         LockError::Io { .. } => failure,
-        LockError::Broken { .. } => failure.next_step("restore both files from version control, or write them again with `qwer-q gen`"),
+        LockError::Broken { .. } => failure.next_step(
+            "restore both files from version control, or write them again with `qwer-q gen`",
+        ),
     }
 }
 
 fn read(path: &Path) -> Result<Option<Config>, Failure> {
-    Config::of(path, text::file(path)).map_err(|found| Failure::usage(format!("{} is wrong", path.display())).excerpt(found.to_string()))
+    Config::of(path, text::file(path)).map_err(|found| {
+        Failure::usage(format!("{} is wrong", path.display())).excerpt(found.to_string())
+    })
 }
 
 fn queues_of(dir: &Path) -> Result<Config, Failure> {
@@ -182,7 +227,10 @@ fn queues_of(dir: &Path) -> Result<Config, Failure> {
 
 fn no_config(path: &Path) -> Failure {
     Failure::usage(format!("there is no {}, so nothing says what to generate", path.display()))
-        .next_step("give --lang and --out, or write a qwerq.toml with `[[output]]`, `lang = \"rust\"` and `out = \"src/queues\"`")
+        .next_step(
+            "give --lang and --out, or write a qwerq.toml with `[[output]]`, `lang = \
+            \"rust\"` and `out = \"src/queues\"`",
+        )
 }
 
 fn folder_of(config: &Path) -> PathBuf {

@@ -35,13 +35,20 @@ pub(super) struct PushArgs {
 pub(super) fn run(args: &PushArgs) -> Result<(), Failure> {
     let plan = Plan::of_config(&plan::config(&args.config.config)?, true)?;
     if !plan.is_schema_first() {
-        let failure = Failure::usage(format!("{} names no folder of .proto files", args.config.config.display()));
-        return Err(failure.next_step("set `from = \"proto\"`, and give each queue its message with `[[queue]]`"));
+        let failure = Failure::usage(format!(
+            "{} names no folder of .proto files",
+            args.config.config.display()
+        ));
+        return Err(failure.next_step(
+            "set `from = \"proto\"`, and give each queue its message with `[[queue]]`",
+        ));
     }
     let mut contracts = plan.contracts(&args.broker)?;
     args.force.check(contracts.contracts.iter().map(|contract| &contract.queue))?;
-    let forced =
-        |candidate: wire::SchemaRegister| wire::SchemaRegister { force: args.force.queues.contains(&candidate.queue), ..candidate };
+    let forced = |candidate: wire::SchemaRegister| wire::SchemaRegister {
+        force: args.force.queues.contains(&candidate.queue),
+        ..candidate
+    };
     let candidates = contracts.candidates().into_iter().map(forced).collect();
     let files = repository::read(&args.config.config).map_err(|found| failure(&found))?.files;
     let registered = broker::block_on(push(args, candidates, &files))?;
@@ -56,12 +63,18 @@ pub(super) fn run(args: &PushArgs) -> Result<(), Failure> {
 }
 
 /// Checks all, then registers all.
-async fn push(args: &PushArgs, candidates: Vec<wire::SchemaRegister>, files: &[Config]) -> Result<Vec<Schema>, Failure> {
+async fn push(
+    args: &PushArgs,
+    candidates: Vec<wire::SchemaRegister>,
+    files: &[Config],
+) -> Result<Vec<Schema>, Failure> {
     let client = args.broker.connect().await?;
     let mut output = Output::stdout();
     let (mut refused, mut allowed) = (Vec::new(), Vec::new());
     for candidate in &candidates {
-        let checked = client.register_contract(&wire::SchemaRegister { dry_run: true, ..candidate.clone() }).await;
+        let checked = client
+            .register_contract(&wire::SchemaRegister { dry_run: true, ..candidate.clone() })
+            .await;
         let checked = checked.map_err(|error| broker::failure(error, Some(&candidate.queue)))?;
         if checked.refused && !candidate.force {
             print_findings(&checked.findings, &mut output)?;
@@ -71,8 +84,14 @@ async fn push(args: &PushArgs, candidates: Vec<wire::SchemaRegister>, files: &[C
     }
     if !refused.is_empty() {
         output.flush()?;
-        let failure = refused.into_iter().fold(Failure::failed("the broker would refuse it; nothing is registered"), Failure::context);
-        return Err(failure.next_step("change it as `instead` says, or name the queue with `--force QUEUE` if nobody is left to break"));
+        let failure = refused.into_iter().fold(
+            Failure::failed("the broker would refuse it; nothing is registered"),
+            Failure::context,
+        );
+        return Err(failure.next_step(
+            "change it as `instead` says, or name the queue with \
+            `--force QUEUE` if nobody is left to break",
+        ));
     }
     if !args.check {
         create_streams(&client, &allowed, files).await?;
@@ -80,8 +99,14 @@ async fn push(args: &PushArgs, candidates: Vec<wire::SchemaRegister>, files: &[C
     let registered = if args.check { allowed } else { register(&client, candidates).await? };
     for schema in &registered {
         let version = &schema.version;
-        let (verb, news) = (if args.check { "would be" } else { "is" }, if schema.existed { "known" } else { "new" });
-        output.line(format!("{}: {} {verb} version {} ({news})", version.queue, version.message_type, version.version))?;
+        let (verb, news) = (
+            if args.check { "would be" } else { "is" },
+            if schema.existed { "known" } else { "new" },
+        );
+        output.line(format!(
+            "{}: {} {verb} version {} ({news})",
+            version.queue, version.message_type, version.version
+        ))?;
         print_findings(&schema.findings, &mut output)?;
     }
     output.flush()?;
@@ -89,29 +114,56 @@ async fn push(args: &PushArgs, candidates: Vec<wire::SchemaRegister>, files: &[C
     Ok(registered)
 }
 
-/// A first contract would create its queue with the broker's default mode, and a mode never changes. So this creates the streams first.
-async fn create_streams(client: &qwerq::Client, checked: &[Schema], files: &[Config]) -> Result<(), Failure> {
+/// A first contract would create its queue with the broker's default mode, and a mode never
+/// changes. So this creates the streams first.
+async fn create_streams(
+    client: &qwerq::Client,
+    checked: &[Schema],
+    files: &[Config],
+) -> Result<(), Failure> {
     for schema in checked.iter().filter(|schema| !schema.existed && schema.version.version == 1) {
         let queue = schema.version.queue.as_str();
         if is_stream(files, queue) && client.queue_info(queue).await.is_err() {
-            let options = wire::QueueOptions { mode: Some(STREAM.to_owned()), ..wire::QueueOptions::default() };
-            let why = format!("{queue} must be created as a stream before it gets its first contract; nothing is registered");
-            client.create_queue(queue, options).await.map_err(|error| broker::failure(error, Some(queue)).context(why))?;
+            let options = wire::QueueOptions {
+                mode: Some(STREAM.to_owned()),
+                ..wire::QueueOptions::default()
+            };
+            let why = format!(
+                "{queue} must be created as a stream before it gets its first contract; nothing \
+                 is registered"
+            );
+            client
+                .create_queue(queue, options)
+                .await
+                .map_err(|error| broker::failure(error, Some(queue)).context(why))?;
         }
     }
     Ok(())
 }
 
 fn is_stream(files: &[Config], queue: &str) -> bool {
-    let tables = files.iter().flat_map(Config::queues).filter(|table| table.name.as_ref().is_some_and(|name| name.get_ref() == queue));
-    tables.flat_map(|table| &table.options).any(|(option, value)| option.name == "mode" && value.get_ref() == STREAM)
+    let tables = files
+        .iter()
+        .flat_map(Config::queues)
+        .filter(|table| table.name.as_ref().is_some_and(|name| name.get_ref() == queue));
+    tables
+        .flat_map(|table| &table.options)
+        .any(|(option, value)| option.name == "mode" && value.get_ref() == STREAM)
 }
 
-async fn register(client: &qwerq::Client, candidates: Vec<wire::SchemaRegister>) -> Result<Vec<Schema>, Failure> {
+async fn register(
+    client: &qwerq::Client,
+    candidates: Vec<wire::SchemaRegister>,
+) -> Result<Vec<Schema>, Failure> {
     let mut registered = Vec::with_capacity(candidates.len());
     for candidate in candidates {
         let queue = candidate.queue.clone();
-        registered.push(client.register_contract(&candidate).await.map_err(|error| broker::failure(error, Some(&queue)))?);
+        registered.push(
+            client
+                .register_contract(&candidate)
+                .await
+                .map_err(|error| broker::failure(error, Some(&queue)))?,
+        );
     }
     Ok(registered)
 }

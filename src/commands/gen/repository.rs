@@ -1,4 +1,5 @@
-//! The queues that a repository declares, each with its compiled contract, for `apply` and `export`.
+//! The queues that a repository declares, each with its compiled contract, for `apply` and
+//! `export`.
 
 use std::path::{Path, PathBuf};
 
@@ -31,36 +32,57 @@ pub(crate) fn read(path: &Path) -> Result<Repository, Diagnostics> {
     let Some(config) = read(path)? else { return Ok(repository) };
     repository.folders = config.from().into_iter().chain(config.includes()).collect();
     let inner = config.from().map(|dir| dir.join(CONFIG));
-    let inner = inner.filter(|inner| !config.names_queues() && plan::place(inner) != plan::place(path));
-    let inner = inner.map(|inner| read(&inner)).transpose()?.flatten().map(|inner| inner.excluding(config.excluded()));
+    let inner =
+        inner.filter(|inner| !config.names_queues() && plan::place(inner) != plan::place(path));
+    let inner = inner
+        .map(|inner| read(&inner))
+        .transpose()?
+        .flatten()
+        .map(|inner| inner.excluding(config.excluded()));
     repository.files = std::iter::once(config).chain(inner).collect();
     Ok(repository)
 }
 
 impl Repository {
     /// Finds the contracts. `wrong` makes the failure of what the compiler says.
-    pub(crate) fn compile(&mut self, wrong: impl FnOnce(&Diagnostics) -> Failure) -> Result<(), Failure> {
-        let (Some(config), Some(queues)) = (self.files.first(), self.files.last()) else { return Ok(()) };
+    pub(crate) fn compile(
+        &mut self,
+        wrong: impl FnOnce(&Diagnostics) -> Failure,
+    ) -> Result<(), Failure> {
+        let (Some(config), Some(queues)) = (self.files.first(), self.files.last()) else {
+            return Ok(());
+        };
         self.contracts = vec![Vec::new(); queues.queues().len()];
-        let Some((dir, includes)) = self.folders.split_first().filter(|_| queues.names_queues()) else { return Ok(()) };
+        let Some((dir, includes)) = self.folders.split_first().filter(|_| queues.names_queues())
+        else {
+            return Ok(());
+        };
         let compiled = folder::read_queues(dir, includes, queues).map_err(|found| wrong(&found))?;
         let tables = compiled.tables.clone();
-        let input = contracts::of_compiled(compiled, false, &Lock::of_earlier_run(config.folder()))?;
-        for ((candidate, contract), table) in input.candidates().into_iter().zip(&input.contracts).zip(tables) {
+        let input =
+            contracts::of_compiled(compiled, false, &Lock::of_earlier_run(config.folder()))?;
+        for ((candidate, contract), table) in
+            input.candidates().into_iter().zip(&input.contracts).zip(tables)
+        {
             self.contracts[table].push((candidate, contract.fingerprint));
         }
         Ok(())
     }
 }
 
-/// The fingerprint and the predefined rules of each contract that `config` names in `dir`, in its order. It prints nothing.
+/// The fingerprint and the predefined rules of each contract that `config` names in `dir`, in its
+/// order. It prints nothing.
 pub(crate) fn identities(dir: &Path, config: &Config) -> Result<Vec<(Fingerprint, Rules)>, String> {
     let compiled = folder::read_queues(dir, &[], config).map_err(|found| found.to_string())?;
-    let fingerprints = contracts::fingerprints(&compiled.contracts).map_err(|failure| failure.sentence())?;
+    let fingerprints =
+        contracts::fingerprints(&compiled.contracts).map_err(|failure| failure.sentence())?;
     let predefined = Predefined::default();
-    let rules = compiled
-        .contracts
-        .iter()
-        .map(|of| predefined.of(&of.descriptor_set, &of.message_type, Answer::either(of.reply_type.as_deref(), of.result_type.as_deref())));
+    let rules = compiled.contracts.iter().map(|of| {
+        predefined.of(
+            &of.descriptor_set,
+            &of.message_type,
+            Answer::either(of.reply_type.as_deref(), of.result_type.as_deref()),
+        )
+    });
     Ok(fingerprints.into_iter().zip(rules).collect())
 }

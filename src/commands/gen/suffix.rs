@@ -1,6 +1,7 @@
 //! The suffix of TypeScript's imports, where neither a flag nor qwerq.toml names one.
 //!
-//! Node needs `.js`, and most bundlers find `order.ts` by that name. Next.js does not, unless its project resolves modules as Node does.
+//! Node needs `.js`, and most bundlers find `order.ts` by that name. Next.js does not, unless its
+//! project resolves modules as Node does.
 
 use std::path::Path;
 
@@ -8,12 +9,14 @@ use qwerq_codegen::contract::ImportSuffix;
 
 use crate::input::text;
 
-/// The suffix for an output in that folder. An existing output keeps its suffix, because a build may depend on it.
+/// The suffix for an output in that folder. An existing output keeps its suffix, because a build
+/// may depend on it.
 pub(super) fn default_for(out: &Path) -> ImportSuffix {
     of_existing_output(out).unwrap_or_else(|| of_project(out))
 }
 
-/// Reads the suffix from the import of `queues.ts` in `index.ts`. A formatter may have changed the quotes.
+/// Reads the suffix from the import of `queues.ts` in `index.ts`. A formatter may have changed the
+/// quotes.
 fn of_existing_output(out: &Path) -> Option<ImportSuffix> {
     let index = text::file(&out.join("index.ts")).ok()?;
     index.split(['"', '\'']).find_map(|specifier| match specifier {
@@ -26,7 +29,9 @@ fn of_existing_output(out: &Path) -> Option<ImportSuffix> {
 
 fn of_project(out: &Path) -> ImportSuffix {
     let Ok(out) = std::path::absolute(out) else { return ImportSuffix::Js };
-    let project = out.ancestors().find(|folder| folder.join("package.json").is_file() || folder.join("tsconfig.json").is_file());
+    let project = out.ancestors().find(|folder| {
+        folder.join("package.json").is_file() || folder.join("tsconfig.json").is_file()
+    });
     match project {
         Some(project) if uses_next(project) && !resolves_as_node(project) => ImportSuffix::None,
         _ => ImportSuffix::Js,
@@ -34,15 +39,23 @@ fn of_project(out: &Path) -> ImportSuffix {
 }
 
 fn uses_next(project: &Path) -> bool {
-    let has_config = ["js", "mjs", "ts", "mts"].iter().any(|extension| project.join(format!("next.config.{extension}")).is_file());
+    let has_config = ["js", "mjs", "ts", "mts"]
+        .iter()
+        .any(|extension| project.join(format!("next.config.{extension}")).is_file());
     let package = text::file(&project.join("package.json")).unwrap_or_default();
     let package: serde_json::Value = serde_json::from_str(&package).unwrap_or_default();
-    has_config || package.pointer("/dependencies/next").is_some() || package.pointer("/devDependencies/next").is_some()
+    has_config
+        || package.pointer("/dependencies/next").is_some()
+        || package.pointer("/devDependencies/next").is_some()
 }
 
 /// tsconfig.json may have comments, so it is no JSON.
 fn resolves_as_node(project: &Path) -> bool {
     let config = text::file(&project.join("tsconfig.json")).unwrap_or_default().to_lowercase();
     let mut code = config.lines().filter_map(|line| line.split("//").next());
-    code.any(|line| ["\"nodenext\"", "\"node16\"", "\"node18\"", "\"node20\""].iter().any(|name| line.contains(*name)))
+    code.any(|line| {
+        ["\"nodenext\"", "\"node16\"", "\"node18\"", "\"node20\""]
+            .iter()
+            .any(|name| line.contains(*name))
+    })
 }

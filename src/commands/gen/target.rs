@@ -1,4 +1,5 @@
-//! What is generated: a folder of code in one language, as flags or one `[[output]]` of qwerq.toml ask for it.
+//! What is generated: a folder of code in one language, as flags or one `[[output]]` of qwerq.toml
+//! ask for it.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -81,26 +82,39 @@ impl Target {
             Lang::Go => Language::Go(GoOptions {
                 runtime: runtime.unwrap_or_default(),
                 otel,
-                ..GoOptions::of(go_module(args.go_module.as_ref(), out, "give the import path with --go-module")?)
+                ..GoOptions::of(go_module(
+                    args.go_module.as_ref(),
+                    out,
+                    "give the import path with --go-module",
+                )?)
             }),
             Lang::Python => Language::Python(runtime.unwrap_or_default()),
             Lang::Rust => Language::Rust,
             Lang::TypeScript => Language::TypeScript(TypeScriptOptions {
-                import_suffix: args.import_suffix.map_or_else(|| suffix::default_for(out), ImportSuffix::from),
+                import_suffix: args
+                    .import_suffix
+                    .map_or_else(|| suffix::default_for(out), ImportSuffix::from),
                 erasable_syntax: args.erasable_syntax,
                 files: BTreeMap::new(),
                 runtime: runtime.unwrap_or_default(),
             }),
         };
         let validates = args.with.contains(&AdditionName::Validate);
-        Ok(Target { language, out: out.to_owned(), queues: Vec::new(), subset: BTreeMap::new(), validates })
+        Ok(Target {
+            language,
+            out: out.to_owned(),
+            queues: Vec::new(),
+            subset: BTreeMap::new(),
+            validates,
+        })
     }
 
     /// What one `[[output]]` asks for.
     pub(super) fn of_config(config: &Config, output: &OutputConfig) -> Result<Target, Failure> {
         let out = config.relative(&output.out);
         let foreign = |key: &str, lang: &str| {
-            Failure::usage(format!("{}: `{key}` is for lang = \"{lang}\"", out.display())).next_step("remove it from this [[output]]")
+            Failure::usage(format!("{}: `{key}` is for lang = \"{lang}\"", out.display()))
+                .next_step("remove it from this [[output]]")
         };
         if output.module.is_some() && output.lang != LanguageName::Go {
             return Err(foreign("module", "go"));
@@ -109,8 +123,13 @@ impl Target {
             return Err(foreign("files", "go\" and \"typescript"));
         }
         if !output.subset.is_empty() && output.lang == LanguageName::Rust {
-            let failure = Failure::usage(format!("{}: `subset` is for lang = \"go\", \"python\" and \"typescript\"", out.display()));
-            return Err(failure.next_step("in Rust say `subset` on a type of your own: `#[qwerq::queue(\"orders\", subset)]`"));
+            let failure = Failure::usage(format!(
+                "{}: `subset` is for lang = \"go\", \"python\" and \"typescript\"",
+                out.display()
+            ));
+            return Err(failure.next_step(
+                "in Rust say `subset` on a type of your own: `#[qwerq::queue(\"orders\", subset)]`",
+            ));
         }
         if output.import_suffix.is_some() && output.lang != LanguageName::TypeScript {
             return Err(foreign("import_suffix", "typescript"));
@@ -125,7 +144,11 @@ impl Target {
                 files: output.files.clone(),
                 runtime: output.runtime.unwrap_or_default(),
                 otel,
-                ..GoOptions::of(go_module(output.module.as_ref(), &out, "give the import path as `module` in [[output]]")?)
+                ..GoOptions::of(go_module(
+                    output.module.as_ref(),
+                    &out,
+                    "give the import path as `module` in [[output]]",
+                )?)
             }),
             LanguageName::Python => Language::Python(output.runtime.unwrap_or_default()),
             LanguageName::Rust => Language::Rust,
@@ -137,7 +160,13 @@ impl Target {
             }),
         };
         let validates = output.with.contains(&Addition::Validate);
-        Ok(Target { language, out, queues: output.queues.clone(), subset: output.subset.clone(), validates })
+        Ok(Target {
+            language,
+            out,
+            queues: output.queues.clone(),
+            subset: output.subset.clone(),
+            validates,
+        })
     }
 
     /// Whether the queue gets a client.
@@ -147,7 +176,10 @@ impl Target {
 
     /// A queue that is asked for by its whole name and is not among these.
     pub(super) fn missing<'a>(&'a self, queues: &[&str]) -> Option<&'a str> {
-        self.queues.iter().map(String::as_str).find(|pattern| !pattern.contains('*') && !queues.contains(pattern))
+        self.queues
+            .iter()
+            .map(String::as_str)
+            .find(|pattern| !pattern.contains('*') && !queues.contains(pattern))
     }
 }
 
@@ -160,18 +192,28 @@ fn language_name(lang: Lang) -> LanguageName {
     }
 }
 
-/// Refuses a place of the runtime that the language does not have, and additions to a runtime that is not there.
-fn check_runtime(out: &Path, lang: LanguageName, runtime: Option<Runtime>, otel: bool) -> Result<(), Failure> {
-    let refuse = |what: &str, next: &str| Err(Failure::usage(format!("{}: {what}", out.display())).next_step(next));
+/// Refuses a place of the runtime that the language does not have, and additions to a runtime that
+/// is not there.
+fn check_runtime(
+    out: &Path,
+    lang: LanguageName,
+    runtime: Option<Runtime>,
+    otel: bool,
+) -> Result<(), Failure> {
+    let refuse = |what: &str, next: &str| {
+        Err(Failure::usage(format!("{}: {what}", out.display())).next_step(next))
+    };
     match lang {
-        LanguageName::Rust if runtime.is_some() => {
-            refuse("`runtime` is for Go, Python and TypeScript", "leave it out: in Rust the runtime is the crate `qwerq`")
-        }
+        LanguageName::Rust if runtime.is_some() => refuse(
+            "`runtime` is for Go, Python and TypeScript",
+            "leave it out: in Rust the runtime is the crate `qwerq`",
+        ),
         LanguageName::Python | LanguageName::Rust | LanguageName::TypeScript if otel => {
             refuse("`otel` in `with` is for Go", "leave it out")
         }
         LanguageName::Go if otel && runtime.unwrap_or_default() == Runtime::Package => refuse(
-            "`otel` in `with` adds to a runtime that is part of the output, and here it is a package",
+            "`otel` in `with` adds to a runtime that is part of the output, and here it is a \
+             package",
             "leave it out, and import the package for OpenTelemetry that is beside the runtime's",
         ),
         _ => Ok(()),
@@ -183,13 +225,26 @@ fn go_module(given: Option<&String>, out: &Path, otherwise: &str) -> Result<Stri
     if let Some(module) = given {
         return Ok(module.clone());
     }
-    let out = std::path::absolute(out).map_err(|error| Failure::failed(format!("{}: {error}", out.display())))?;
+    let out = std::path::absolute(out)
+        .map_err(|error| Failure::failed(format!("{}: {error}", out.display())))?;
     for folder in out.ancestors() {
         let Ok(text) = text::file(&folder.join("go.mod")) else { continue };
-        let Some(module) = text.lines().find_map(|line| line.trim().strip_prefix("module ")) else { break };
-        let below = out.strip_prefix(folder).unwrap_or(Path::new("")).components().map(|part| part.as_os_str().to_string_lossy());
-        return Ok(std::iter::once(module.trim().trim_matches('"').into()).chain(below).collect::<Vec<_>>().join("/"));
+        let Some(module) = text.lines().find_map(|line| line.trim().strip_prefix("module ")) else {
+            break;
+        };
+        let below = out
+            .strip_prefix(folder)
+            .unwrap_or(Path::new(""))
+            .components()
+            .map(|part| part.as_os_str().to_string_lossy());
+        return Ok(std::iter::once(module.trim().trim_matches('"').into())
+            .chain(below)
+            .collect::<Vec<_>>()
+            .join("/"));
     }
-    let failure = Failure::failed(format!("no go.mod in or above {} says what its import path is", out.display()));
+    let failure = Failure::failed(format!(
+        "no go.mod in or above {} says what its import path is",
+        out.display()
+    ));
     Err(failure.next_step(format!("run `go mod init` first, or {otherwise}")))
 }

@@ -1,7 +1,8 @@
-//! Warns of a program that publishes to an outbox and does not check the value rules of its contract.
+//! Warns of a program that publishes to an outbox and does not check the value rules of its
+//! contract.
 //!
-//! All generated code has an outbox, so only the program's sources tell whether it uses one. They are read only if a contract has rules
-//! and the output lacks `validate`.
+//! All generated code has an outbox, so only the program's sources tell whether it uses one. They
+//! are read only if a contract has rules and the output lacks `validate`.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fs;
@@ -15,7 +16,8 @@ use qwerq_codegen::output::MANIFEST;
 
 use super::target::Target;
 
-/// The search ends after so many files and folders. It begins with those that are nearest to the top of the project.
+/// The search ends after so many files and folders. It begins with those that are nearest to the
+/// top of the project.
 const ENTRIES_MAX: usize = 20_000;
 
 /// It reads so much of a file.
@@ -25,7 +27,11 @@ const FILE_BYTES_MAX: u64 = 1 << 20;
 const FOREIGN: [&str; 6] = ["node_modules", "site-packages", "vendor", "target", "build", "dist"];
 
 /// A warning for each queue with rules whose outbox the target's project uses.
-pub(super) fn warnings(target: &Target, contracts: &[ContractSource], members: &[Member]) -> Diagnostics {
+pub(super) fn warnings(
+    target: &Target,
+    contracts: &[ContractSource],
+    members: &[Member],
+) -> Diagnostics {
     let mut warnings = Diagnostics::default();
     if target.validates || !contracts.iter().any(ContractSource::has_value_rules) {
         return warnings;
@@ -34,34 +40,60 @@ pub(super) fn warnings(target: &Target, contracts: &[ContractSource], members: &
     for Member { queue, name, .. } in members {
         let Some((file, line)) = used.get(&letters(name)) else { continue };
         if contracts.iter().any(|contract| contract.queue == *queue && contract.has_value_rules()) {
-            let what =
-                format!("the outbox of {queue} does not check value rules, so a wrong message is committed before the broker sees it");
-            let advice = format!("add `with = [\"validate\"]` to the [[output]] of {}, or give --with validate", target.out.display());
-            warnings.push(Diagnostic::warning(what).at(file.display().to_string(), Some((*line, 1))).help(advice));
+            let what = format!(
+                "the outbox of {queue} does not check value rules, so a wrong message is \
+                 committed before the broker sees it"
+            );
+            let advice = format!(
+                "add `with = [\"validate\"]` to the [[output]] of {}, or give --with validate",
+                target.out.display()
+            );
+            warnings.push(
+                Diagnostic::warning(what)
+                    .at(file.display().to_string(), Some((*line, 1)))
+                    .help(advice),
+            );
         }
     }
     warnings
 }
 
-/// By the letters of a member: a file and a line that publish to its outbox. What cannot be read is left out.
+/// By the letters of a member: a file and a line that publish to its outbox. What cannot be read is
+/// left out.
 fn uses_in_project(target: &Target) -> BTreeMap<String, (PathBuf, usize)> {
     let (manifests, extensions): (&[&str], &[&str]) = match target.language {
         Language::Go(_) => (&["go.mod"], &["go"]),
         Language::Python(_) => (&["pyproject.toml", "requirements.txt", "manage.py"], &["py"]),
         Language::Rust => (&["Cargo.toml"], &["rs"]),
-        Language::TypeScript(_) => (&["package.json", "deno.json"], &["ts", "tsx", "mts", "cts", "js", "mjs", "cjs"]),
+        Language::TypeScript(_) => {
+            (&["package.json", "deno.json"], &["ts", "tsx", "mts", "cts", "js", "mjs", "cjs"])
+        }
     };
-    let (mut folders, mut used, mut room) = (VecDeque::from([project(&target.out, manifests)]), BTreeMap::new(), ENTRIES_MAX);
+    let (mut folders, mut used, mut room) =
+        (VecDeque::from([project(&target.out, manifests)]), BTreeMap::new(), ENTRIES_MAX);
     while let Some(folder) = folders.pop_front().filter(|_| room > 0) {
-        let mut entries: Vec<_> = fs::read_dir(Path::new(".").join(&folder)).into_iter().flatten().flatten().take(room).collect();
+        let mut entries: Vec<_> = fs::read_dir(Path::new(".").join(&folder))
+            .into_iter()
+            .flatten()
+            .flatten()
+            .take(room)
+            .collect();
         entries.sort_by_key(fs::DirEntry::file_name);
         room -= entries.len();
         for entry in entries {
             let (name, Ok(kind)) = (entry.file_name(), entry.file_type()) else { continue };
             let (path, name) = (folder.join(&name), name.to_string_lossy());
-            if kind.is_dir() && !name.starts_with('.') && !FOREIGN.contains(&name.as_ref()) && !path.join(MANIFEST).exists() {
+            if kind.is_dir()
+                && !name.starts_with('.')
+                && !FOREIGN.contains(&name.as_ref())
+                && !path.join(MANIFEST).exists()
+            {
                 folders.push_back(path);
-            } else if kind.is_file() && path.extension().is_some_and(|own| extensions.iter().any(|extension| own == *extension)) {
+            } else if kind.is_file()
+                && path
+                    .extension()
+                    .is_some_and(|own| extensions.iter().any(|extension| own == *extension))
+            {
                 for (member, line) in uses(&beginning(&path)) {
                     used.entry(member).or_insert_with(|| (path.clone(), line));
                 }
@@ -71,16 +103,19 @@ fn uses_in_project(target: &Target) -> BTreeMap<String, (PathBuf, usize)> {
     used
 }
 
-/// The nearest folder above the output that has a manifest, or else the one that holds the output. An empty path is the working directory.
+/// The nearest folder above the output that has a manifest, or else the one that holds the output.
+/// An empty path is the working directory.
 fn project(out: &Path, manifests: &[&str]) -> PathBuf {
     let above = || out.ancestors().skip(1);
-    let found = above().find(|folder| manifests.iter().any(|manifest| folder.join(manifest).exists()));
+    let found =
+        above().find(|folder| manifests.iter().any(|manifest| folder.join(manifest).exists()));
     found.or_else(|| above().next()).unwrap_or(out).to_owned()
 }
 
 fn beginning(file: &Path) -> String {
     let mut bytes = Vec::new();
-    let read = fs::File::open(file).and_then(|file| file.take(FILE_BYTES_MAX).read_to_end(&mut bytes));
+    let read =
+        fs::File::open(file).and_then(|file| file.take(FILE_BYTES_MAX).read_to_end(&mut bytes));
     read.map(|_| String::from_utf8_lossy(&bytes).into_owned()).unwrap_or_default()
 }
 
@@ -93,15 +128,23 @@ fn uses(source: &str) -> Vec<(String, usize)> {
         counted = at;
         let (member, rest) = next_name(source[at + "outbox".len()..].trim_start_matches('_'))?;
         let (method, _) = next_name(rest)?;
-        (method.starts_with("publish") || matches!(method, "row" | "rows" | "row_with")).then(|| (letters(member), line))
+        (method.starts_with("publish") || matches!(method, "row" | "rows" | "row_with"))
+            .then(|| (letters(member), line))
     };
     source.match_indices("outbox").filter_map(used).collect()
 }
 
 /// The name after the next dot, and what follows it.
 fn next_name(text: &str) -> Option<(&str, &str)> {
-    let text = text.trim_start_matches("()").trim_start().strip_prefix('.')?.trim_start().trim_start_matches("r#");
-    Some(text.split_at(text.find(|c: char| !c.is_ascii_alphanumeric() && c != '_').unwrap_or(text.len())))
+    let text = text
+        .trim_start_matches("()")
+        .trim_start()
+        .strip_prefix('.')?
+        .trim_start()
+        .trim_start_matches("r#");
+    Some(text.split_at(
+        text.find(|c: char| !c.is_ascii_alphanumeric() && c != '_').unwrap_or(text.len()),
+    ))
 }
 
 /// What the forms of a member's name have in common in all languages.
@@ -119,13 +162,18 @@ mod tests {
             ("await outbox.ordersCreated.publish(client, order)", Some(1)),
             ("\nqueues.outbox.orders_created.publish_all(session, orders)", Some(2)),
             ("queues.Outbox.OrdersCreated.Publish(ctx, qwerq.Tx(tx.Exec), order)", Some(1)),
-            ("// outbox\r\nlet row = queues::outbox()\r\n    .orders_created()\r\n    .row(&order)?;", Some(2)),
+            (
+                "// outbox\r\nlet row = queues::outbox()\r\n    .orders_created()\r\n    \
+                 .row(&order)?;",
+                Some(2),
+            ),
             ("await queues.outbox.publish(order)", None),
             ("select * from outbox.orders_created where é", None),
             ("outbox", None),
         ];
         for (source, line) in cases {
-            let expected: Vec<_> = line.map(|line| ("orderscreated".to_owned(), line)).into_iter().collect();
+            let expected: Vec<_> =
+                line.map(|line| ("orderscreated".to_owned(), line)).into_iter().collect();
             assert_eq!(uses(source), expected, "{source}");
         }
     }

@@ -1,4 +1,5 @@
-//! Generated code that no `[[output]]` of qwerq.toml names: `--check` does not compare it, and nobody would notice that it is stale.
+//! Generated code that no `[[output]]` of qwerq.toml names: `--check` does not compare it, and
+//! nobody would notice that it is stale.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -19,7 +20,8 @@ pub(super) fn warn(plan: &Plan) {
     found.sort();
     for out in found.iter().filter(|out| !named.contains(&place(out))) {
         output::note(format!(
-            "warning: {} has generated code, and no [[output]] of {CONFIG} names it, so it was not checked",
+            "warning: {} has generated code, and no [[output]] of {CONFIG} names it, so it was \
+             not checked",
             out.strip_prefix(".").unwrap_or(out).display()
         ));
     }

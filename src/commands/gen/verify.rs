@@ -1,6 +1,8 @@
-//! `gen verify`: are the contracts of the lock those of the broker, and if not, does the code that was made from the lock still work?
+//! `gen verify`: are the contracts of the lock those of the broker, and if not, does the code that
+//! was made from the lock still work?
 //!
-//! Checked is here, not by the broker: code publishes and consumes, so both directions count, whatever direction the queue's rule has.
+//! Checked is here, not by the broker: code publishes and consumes, so both directions count,
+//! whatever direction the queue's rule has.
 
 use std::collections::BTreeMap;
 
@@ -54,14 +56,22 @@ struct Checked {
     standing: Standing,
     what: String,
     findings: Vec<SchemaFinding>,
-    /// The version of the lock's contract as the broker numbers it, and the active one; none where there is no such.
+    /// The version of the lock's contract as the broker numbers it, and the active one; none where
+    /// there is no such.
     locked: Option<u32>,
     active: Option<u32>,
 }
 
 impl Checked {
     fn new(queue: &str, standing: Standing, what: impl Into<String>) -> Checked {
-        Checked { queue: queue.to_owned(), standing, what: what.into(), findings: Vec::new(), locked: None, active: None }
+        Checked {
+            queue: queue.to_owned(),
+            standing,
+            what: what.into(),
+            findings: Vec::new(),
+            locked: None,
+            active: None,
+        }
     }
 
     fn json(&self) -> serde_json::Value {
@@ -95,28 +105,42 @@ pub(super) fn run(args: &VerifyArgs) -> Result<(), Failure> {
     let pushes = plan.is_schema_first();
     match checked.iter().map(|one| one.standing).max().unwrap_or(Standing::Same) {
         Standing::Same => Ok(()),
-        Standing::Compatible => {
-            Err(Failure::differs("the broker's contracts are not those of qwerq.lock; they are compatible").next_step(if pushes {
-                "register the repository's with `qwer-q gen push`, or bring the broker's into the repository"
-            } else {
-                "run `qwer-q gen`, and commit what it writes"
-            }))
-        }
-        Standing::Breaking => {
-            Err(Failure::breaks("the broker's contracts break the code that was made from qwerq.lock").next_step(if pushes {
-                "`qwer-q gen push --check` says whether the repository's may be registered; else bring the broker's into the repository, and \
-                 deploy the code that is made from them"
-            } else {
-                "run `qwer-q gen`, correct what no longer compiles, and deploy it"
-            }))
-        }
+        Standing::Compatible => Err(Failure::differs(
+            "the broker's contracts are not those of qwerq.lock; they are \
+                compatible",
+        )
+        .next_step(if pushes {
+            "register the repository's with `qwer-q gen push`, or bring the broker's into the \
+                 repository"
+        } else {
+            "run `qwer-q gen`, and commit what it writes"
+        })),
+        Standing::Breaking => Err(Failure::breaks(
+            "the broker's contracts break the code that was made from \
+                qwerq.lock",
+        )
+        .next_step(if pushes {
+            "`qwer-q gen push --check` says whether the repository's may be registered; else \
+                 bring the broker's into the repository, and deploy the code that is made from \
+                 them"
+        } else {
+            "run `qwer-q gen`, correct what no longer compiles, and deploy it"
+        })),
     }
 }
 
-async fn check_all(args: &VerifyArgs, plan: &Plan, locked: &[ContractSource]) -> Result<Vec<Checked>, Failure> {
+async fn check_all(
+    args: &VerifyArgs,
+    plan: &Plan,
+    locked: &[ContractSource],
+) -> Result<Vec<Checked>, Failure> {
     let client = args.broker.connect().await?;
-    let active: BTreeMap<String, SchemaVersion> =
-        client.list_schemas().await?.into_iter().map(|version| (version.queue.clone(), version)).collect();
+    let active: BTreeMap<String, SchemaVersion> = client
+        .list_schemas()
+        .await?
+        .into_iter()
+        .map(|version| (version.queue.clone(), version))
+        .collect();
     let mut checked = Vec::new();
     for contract in locked {
         checked.push(match active.get(&contract.queue) {
@@ -124,13 +148,19 @@ async fn check_all(args: &VerifyArgs, plan: &Plan, locked: &[ContractSource]) ->
             Some(version) if version.fingerprint == contract.fingerprint[..] => {
                 let number = Some(version.version);
                 let what = format!("the same, version {}", version.version);
-                Checked { locked: number, active: number, ..Checked::new(&contract.queue, Standing::Same, what) }
+                Checked {
+                    locked: number,
+                    active: number,
+                    ..Checked::new(&contract.queue, Standing::Same, what)
+                }
             }
             Some(version) => check(&client, contract, version).await?,
         });
     }
     if !plan.is_schema_first() {
-        let unlocked = active.keys().filter(|queue| plan.wants(queue) && !locked.iter().any(|contract| contract.queue == **queue));
+        let unlocked = active.keys().filter(|queue| {
+            plan.wants(queue) && !locked.iter().any(|contract| contract.queue == **queue)
+        });
         checked.extend(unlocked.map(|queue| Checked {
             active: Some(active[queue].version),
             ..Checked::new(queue, Standing::Compatible, "not in the lock yet")
@@ -146,13 +176,20 @@ fn missing(contract: &ContractSource) -> Checked {
         0 => Checked::new(&contract.queue, Standing::Compatible, "not registered yet"),
         version => {
             let what = format!("the broker has no contract, the lock has version {version}");
-            Checked { locked: Some(version), ..Checked::new(&contract.queue, Standing::Breaking, what) }
+            Checked {
+                locked: Some(version),
+                ..Checked::new(&contract.queue, Standing::Breaking, what)
+            }
         }
     }
 }
 
 /// Compares two contracts that are not the same.
-async fn check(client: &Client, locked: &ContractSource, active: &SchemaVersion) -> Result<Checked, Failure> {
+async fn check(
+    client: &Client,
+    locked: &ContractSource,
+    active: &SchemaVersion,
+) -> Result<Checked, Failure> {
     let queue = &locked.queue;
     let refused = |error| broker::failure(error, Some(queue));
     let number = match client.schema_by_fingerprint(queue, &locked.fingerprint).await {
@@ -164,32 +201,51 @@ async fn check(client: &Client, locked: &ContractSource, active: &SchemaVersion)
     let options = client.queue_info(queue).await.map_err(refused)?.options.unwrap_or_default();
     let rule = rule(options.compatibility.as_deref());
     let answer = Answer::of(&active.reply_type, &active.result_type);
-    let theirs = candidate(queue, active.version, &schema.descriptor_set, &active.message_type, answer)?;
+    let theirs =
+        candidate(queue, active.version, &schema.descriptor_set, &active.message_type, answer)?;
     let known = number.unwrap_or(locked.version);
     let answer = Answer::either(locked.reply_type.as_deref(), locked.result_type.as_deref());
     let ours = candidate(queue, known, &locked.descriptor_set, &locked.message_type, answer)?;
     // A content that the broker has never seen is the newer one: what it adds was not removed.
     let (new, old) = if number.is_some() { (theirs, ours) } else { (ours, theirs) };
     let before = old.version;
-    let verdict = Verdict::check(&new, &[old], &[]).map_err(|error| Failure::failed(format!("{queue}: cannot compare: {error}")))?;
+    let verdict = Verdict::check(&new, &[old], &[])
+        .map_err(|error| Failure::failed(format!("{queue}: cannot compare: {error}")))?;
     let findings = verdict.findings(&[before], rule);
     let breaks = findings.iter().any(is_break);
-    let here = number.map_or_else(|| "a content that is not registered".to_owned(), |number| format!("version {number}"));
+    let here = number.map_or_else(
+        || "a content that is not registered".to_owned(),
+        |number| format!("version {number}"),
+    );
     let standing = if breaks { Standing::Breaking } else { Standing::Compatible };
-    let what = format!("the lock has {here}, the broker version {}: {}", active.version, standing.name());
-    Ok(Checked { findings, locked: number, active: Some(active.version), ..Checked::new(queue, standing, what) })
+    let what =
+        format!("the lock has {here}, the broker version {}: {}", active.version, standing.name());
+    Ok(Checked {
+        findings,
+        locked: number,
+        active: Some(active.version),
+        ..Checked::new(queue, standing, what)
+    })
 }
 
-/// The queue's level in both directions; a queue that allows everything is checked as by default, since code breaks all the same.
+/// The queue's level in both directions; a queue that allows everything is checked as by default,
+/// since code breaks all the same.
 fn rule(of_queue: Option<&str>) -> Compatibility {
     let level = of_queue.and_then(|text| text.parse::<Compatibility>().ok()).map(|rule| rule.level);
     let level = level.filter(|level| *level != Level::None).unwrap_or(Level::WireJson);
     Compatibility { level, direction: Direction::Full, against: Against::Last }
 }
 
-fn candidate(queue: &str, version: u32, set: &[u8], message_type: &str, answer: Answer<'_>) -> Result<Candidate, Failure> {
-    let contract = Contract::restore(set, message_type, answer)
-        .map_err(|error| Failure::failed(format!("{queue}: cannot read version {version}: {error}")))?;
+fn candidate(
+    queue: &str,
+    version: u32,
+    set: &[u8],
+    message_type: &str,
+    answer: Answer<'_>,
+) -> Result<Candidate, Failure> {
+    let contract = Contract::restore(set, message_type, answer).map_err(|error| {
+        Failure::failed(format!("{queue}: cannot read version {version}: {error}"))
+    })?;
     Ok(Candidate::of(version, &contract))
 }
 

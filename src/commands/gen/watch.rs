@@ -1,7 +1,8 @@
 //! `gen --watch`: generates again when something that the output is made from has changed.
 //!
-//! Files and the registry are looked at in turns: a look is cheap, works on every file system, and also sees a queue that was deleted, of
-//! which SCHEMA_CHANGED says nothing. What goes wrong in a run is reported, and the next change is waited for.
+//! Files and the registry are looked at in turns: a look is cheap, works on every file system, and
+//! also sees a queue that was deleted, of which SCHEMA_CHANGED says nothing. What goes wrong in a
+//! run is reported, and the next change is waited for.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
@@ -32,7 +33,8 @@ pub(super) fn run(args: &RunArgs) -> Result<(), Failure> {
         plan::config(&args.config.config)?;
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.map_err(|error| Failure::failed(format!("cannot start the runtime: {error}")))?;
+    let runtime =
+        runtime.map_err(|error| Failure::failed(format!("cannot start the runtime: {error}")))?;
     let (mut client, mut last) = (None, None);
     loop {
         let seen = runtime.block_on(look(args, &mut client));
@@ -68,7 +70,8 @@ async fn ask(args: &RunArgs, client: &mut Option<Client>) -> Result<Vec<(String,
         Some(connected) => connected,
         None => args.broker.connect().await.map_err(|failure| failure.report())?,
     };
-    let listed = connected.list_schemas().await.map_err(|error| broker::failure(error, None).report())?;
+    let listed =
+        connected.list_schemas().await.map_err(|error| broker::failure(error, None).report())?;
     *client = Some(connected);
     Ok(listed.into_iter().map(|version| (version.queue, version.version)).collect())
 }

@@ -1,4 +1,5 @@
-//! What `group delete` and `group seek` share: `--dry-run`, and the counts of messages. They never ask, because scripts use them.
+//! What `group delete` and `group seek` share: `--dry-run`, and the counts of messages. They never
+//! ask, because scripts use them.
 
 use clap::Args;
 use qwerq::{ErrorCode, GroupChange, GroupEffect};
@@ -17,7 +18,11 @@ pub(super) struct ChangeArgs {
     broker: BrokerArgs,
 }
 
-pub(super) async fn run(name: &GroupOfQueueArgs, change: GroupChange, args: ChangeArgs) -> Result<(), Failure> {
+pub(super) async fn run(
+    name: &GroupOfQueueArgs,
+    change: GroupChange,
+    args: ChangeArgs,
+) -> Result<(), Failure> {
     let (queue, group) = name.names();
     let client = args.broker.connect().await?;
     let effect = match args.dry_run {
@@ -25,10 +30,12 @@ pub(super) async fn run(name: &GroupOfQueueArgs, change: GroupChange, args: Chan
         false => client.change_group(queue, group, change).await,
     };
     let effect = effect.map_err(|error| match error.code() {
-        Some(ErrorCode::Unsupported) if args.dry_run => {
-            Failure::failed("unsupported: this broker is too old for --dry-run; nothing has changed")
-                .next_step(format!("`qwer-q group info {group} -q {queue}` shows the backlog of the group"))
-        }
+        Some(ErrorCode::Unsupported) if args.dry_run => Failure::failed(
+            "unsupported: this broker is too old for --dry-run; nothing has changed",
+        )
+        .next_step(format!(
+            "`qwer-q group info {group} -q {queue}` shows the backlog of the group"
+        )),
         _ => broker::failure(error, Some(queue)),
     })?;
     let outcome = match (change, args.dry_run) {
@@ -42,8 +49,13 @@ pub(super) async fn run(name: &GroupOfQueueArgs, change: GroupChange, args: Chan
 }
 
 fn counts(effect: GroupEffect, dry_run: bool) -> String {
-    let messages = |count: u64| if count == 1 { "1 message".to_owned() } else { format!("{count} messages") };
-    let [drops, removes, gets] = if dry_run { ["would drop", "would remove", "would get"] } else { ["drops", "removes", "gets"] };
+    let messages =
+        |count: u64| if count == 1 { "1 message".to_owned() } else { format!("{count} messages") };
+    let [drops, removes, gets] = if dry_run {
+        ["would drop", "would remove", "would get"]
+    } else {
+        ["drops", "removes", "gets"]
+    };
     let mut text = format!("it {drops} {} that it has not settled", messages(effect.dropped));
     if effect.repeated > 0 {
         text.push_str(&format!(", and {gets} {} again", messages(effect.repeated)));

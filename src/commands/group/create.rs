@@ -19,7 +19,8 @@ pub(super) struct CreateArgs {
     /// Where it begins
     #[arg(long, value_name = start_at::FORMS, value_parser = start_at::parse, default_value = "beginning")]
     from: StartAt,
-    /// It gets only messages whose payload matches this CEL expression; the others are settled for it
+    /// It gets only messages whose payload matches this CEL expression; the others are settled for
+    /// it
     #[arg(long = "where", value_name = "EXPRESSION", value_parser = filter::parse)]
     filter: Option<String>,
     #[command(flatten)]
@@ -33,16 +34,24 @@ pub(super) async fn run(args: CreateArgs) -> Result<(), Failure> {
     let client = args.broker.connect().await?;
     let mut counts = Vec::new();
     if args.filter.is_some() {
-        let changes = wire::OptionChanges { filter: args.filter.clone(), ..wire::OptionChanges::default() };
-        counts = preview::counts(&client, preview::of_group(queue, group, changes, Some(args.from.into()))).await;
+        let changes =
+            wire::OptionChanges { filter: args.filter.clone(), ..wire::OptionChanges::default() };
+        counts = preview::counts(
+            &client,
+            preview::of_group(queue, group, changes, Some(args.from.into())),
+        )
+        .await;
     }
     // Brokers of every version create a group without options.
     let created = match (&args.filter, args.options.0.set) {
         (None, None) => client.create_group(queue, group, args.from).await.map(|()| Vec::new()),
-        (None, Some(options)) => client.create_group_with(queue, group, args.from, options).await.map(|()| Vec::new()),
-        (Some(filter), options) => {
-            client.create_group_where(queue, group, filter, args.from, options.unwrap_or_default()).await.map(|reply| reply.notes)
+        (None, Some(options)) => {
+            client.create_group_with(queue, group, args.from, options).await.map(|()| Vec::new())
         }
+        (Some(filter), options) => client
+            .create_group_where(queue, group, filter, args.from, options.unwrap_or_default())
+            .await
+            .map(|reply| reply.notes),
     };
     let notes = match created {
         Ok(notes) => notes,

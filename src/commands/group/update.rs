@@ -15,7 +15,8 @@ use crate::input::own_options::OwnOptionArgs;
 pub(super) struct UpdateArgs {
     #[command(flatten)]
     name: GroupOfQueueArgs,
-    /// It gets only messages whose payload matches this CEL expression, also of those that wait; `none` removes the filter
+    /// It gets only messages whose payload matches this CEL expression, also of those that wait;
+    /// `none` removes the filter
     #[arg(long = "where", value_name = "EXPRESSION|none", value_parser = filter::parse_change)]
     filter: Option<String>,
     #[command(flatten)]
@@ -33,7 +34,8 @@ pub(super) async fn run(mut args: UpdateArgs) -> Result<(), Failure> {
     let changes = args.options.required()?;
     if args.dry_run {
         let change = preview::of_group(queue, group, changes, None);
-        return preview::dry_run(&args.broker.connect().await?, &named(queue, group, None), change).await;
+        return preview::dry_run(&args.broker.connect().await?, &named(queue, group, None), change)
+            .await;
     }
     control::run(&args.broker, queue, Some(group), None, Change::Update(Box::new(changes))).await
 }

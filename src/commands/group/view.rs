@@ -29,10 +29,20 @@ pub(crate) fn all(queue: &QueueInfo, controls: &Controls) -> Vec<Group> {
     queue.groups.iter().map(group).collect()
 }
 
-/// Groups in a table, for people. It has columns for pauses and options only if a group has a pause, a limit, a filter or an own
-/// option.
+/// Groups in a table, for people. It has columns for pauses and options only if a group has a
+/// pause, a limit, a filter or an own option.
 pub(crate) fn table(groups: &[Group]) -> Table {
-    let columns = ["GROUP", ">POSITION", ">BACKLOG", ">IN FLIGHT", ">RETRYING", ">CONSUMERS", ">BLOCKED KEYS", "PAUSED", "OPTIONS"];
+    let columns = [
+        "GROUP",
+        ">POSITION",
+        ">BACKLOG",
+        ">IN FLIGHT",
+        ">RETRYING",
+        ">CONSUMERS",
+        ">BLOCKED KEYS",
+        "PAUSED",
+        "OPTIONS",
+    ];
     let ways = [
         ("GROUP", Way::KeepStart(20)),
         ("BLOCKED KEYS", Way::Out),
@@ -43,12 +53,20 @@ pub(crate) fn table(groups: &[Group]) -> Table {
         ("PAUSED", Way::KeepStart(12)),
     ];
     let options = |Group { in_force, filter, .. }: &Group| {
-        let filter = filter.iter().map(|set| format!("where {}{}", set.filter, if set.filter_error.is_empty() { "" } else { " (broken)" }));
+        let filter = filter.iter().map(|set| {
+            format!(
+                "where {}{}",
+                set.filter,
+                if set.filter_error.is_empty() { "" } else { " (broken)" }
+            )
+        });
         summary(&in_force.options, &in_force.own).into_iter().chain(filter).collect::<Vec<_>>()
     };
-    let is_plain = groups.iter().all(|group| group.in_force.pauses.is_empty() && options(group).is_empty());
+    let is_plain =
+        groups.iter().all(|group| group.in_force.pauses.is_empty() && options(group).is_empty());
     let left_out = if is_plain { 2 } else { 0 };
-    let mut table = Table::new(&columns[..columns.len() - left_out]).giving_way(&ways[..ways.len() - left_out]);
+    let mut table =
+        Table::new(&columns[..columns.len() - left_out]).giving_way(&ways[..ways.len() - left_out]);
     for whole @ Group { info: group, in_force, .. } in groups {
         let cells = [
             group.name.clone(),
@@ -73,9 +91,14 @@ pub(super) fn print(group: &Group, output: &mut Output) -> Result<(), Failure> {
         output.line("")?;
         output.line(format!("where        {filter}"))?;
         output.line(format!("filtered     {filtered} (did not match, and were settled)"))?;
-        output.line(format!("unevaluated  {unevaluated} (could not be evaluated; the group gets them)"))?;
+        output.line(format!(
+            "unevaluated  {unevaluated} (could not be evaluated; the group gets them)"
+        ))?;
         if !filter_error.is_empty() {
-            output.line(format!("warning      the filter does not compile, so the group gets all messages: {filter_error}"))?;
+            output.line(format!(
+                "warning      the filter does not compile, so the group gets all \
+                messages: {filter_error}"
+            ))?;
         }
     }
     let own = Scope::Group.options().filter(|option| group.in_force.own.contains(&option.name));

@@ -13,7 +13,10 @@ use crate::output::table::{Table, Way, age};
 use crate::output::{Output, with_field};
 
 #[derive(Debug, Args)]
-#[command(mut_arg("group", group_help("Count for this consumer group; without it for all groups")))]
+#[command(mut_arg(
+    "group",
+    group_help("Count for this consumer group; without it for all groups")
+))]
 pub(super) struct ListArgs {
     #[command(flatten)]
     target: QueueAndGroupArgs,
@@ -35,7 +38,9 @@ pub(super) async fn run(args: ListArgs) -> Result<(), Failure> {
     };
     let mut output = Output::stdout();
     if args.json {
-        lanes.lanes.iter().try_for_each(|lane| output.json(&with_field(&Lane::from(lane.clone()), "total_lanes", lanes.total)))?;
+        lanes.lanes.iter().try_for_each(|lane| {
+            output.json(&with_field(&Lane::from(lane.clone()), "total_lanes", lanes.total))
+        })?;
     } else {
         table(&lanes).print(&mut output)?;
         output.line("")?;
@@ -46,8 +51,14 @@ pub(super) async fn run(args: ListArgs) -> Result<(), Failure> {
 }
 
 fn table(lanes: &Lanes) -> Table {
-    let ways = [("LANE", Way::KeepStart(24)), ("LIMITS", Way::KeepStart(16)), ("PAUSED", Way::KeepStart(12)), ("LANE", Way::KeepStart(12))];
-    let mut table = Table::new(&["LANE", ">WAITING", ">IN FLIGHT", ">OLDEST", "PAUSED", "LIMITS"]).giving_way(&ways);
+    let ways = [
+        ("LANE", Way::KeepStart(24)),
+        ("LIMITS", Way::KeepStart(16)),
+        ("PAUSED", Way::KeepStart(12)),
+        ("LANE", Way::KeepStart(12)),
+    ];
+    let mut table = Table::new(&["LANE", ">WAITING", ">IN FLIGHT", ">OLDEST", "PAUSED", "LIMITS"])
+        .giving_way(&ways);
     for lane in &lanes.lanes {
         table.row(vec![
             lane_name(&lane.name).into_owned(),
@@ -64,6 +75,7 @@ fn table(lanes: &Lanes) -> Table {
 fn footer(lanes: &Lanes) -> String {
     let (shown, total) = (lanes.lanes.len() as u64, lanes.total);
     let part = if shown < total { format!("{shown} of ") } else { String::new() };
-    let group = if lanes.group.is_empty() { String::new() } else { format!(" for group {}", lanes.group) };
+    let group =
+        if lanes.group.is_empty() { String::new() } else { format!(" for group {}", lanes.group) };
     format!("{part}{total} {}{group}", if total == 1 { "lane" } else { "lanes" })
 }

@@ -28,15 +28,24 @@ pub(crate) struct LaneArgs {
 #[derive(Debug, Subcommand)]
 enum LaneCommand {
     /// List the largest lanes of a queue, and those with an exception or a pause
-    #[command(after_help = "Examples:\n  qwer-q lane list mails\n  qwer-q lane list mails -g sender -n 100 --json | jq .waiting")]
+    #[command(
+        after_help = "Examples:\n  qwer-q lane list mails\n  qwer-q lane list mails -g sender -n \
+            100 --json | jq .waiting"
+    )]
     List(list::ListArgs),
-    /// Give one lane other limits than all lanes have. `none` is no limit, and `inherit` removes the exception
-    #[command(after_help = "Examples:\n  qwer-q lane update acme -q mails --max-in-flight 20 --rate 50/s\n  \
-        qwer-q lane update acme -q mails -g sender --rate none\n  \
-        qwer-q lane update acme -q mails --max-in-flight inherit --rate inherit")]
+    /// Give one lane other limits than all lanes have. `none` is no limit, and `inherit` removes
+    /// the exception
+    #[command(
+        after_help = "Examples:\n  qwer-q lane update acme -q mails --max-in-flight 20 --rate \
+            50/s\n  qwer-q lane update acme -q mails -g sender --rate none\n  qwer-q lane update \
+            acme -q mails --max-in-flight inherit --rate inherit"
+    )]
     Update(update::UpdateArgs),
     /// Stop the deliveries of one lane. Other lanes go on
-    #[command(after_help = "Examples:\n  qwer-q lane pause acme -q mails\n  qwer-q lane pause '' -q mails -g sender --for 1h")]
+    #[command(
+        after_help = "Examples:\n  qwer-q lane pause acme -q mails\n  qwer-q lane pause '' -q \
+            mails -g sender --for 1h"
+    )]
     Pause(pause::PauseArgs),
     /// End the pause of a lane. Give --group if the pause had it
     #[command(after_help = "Examples:\n  qwer-q lane resume acme -q mails")]

@@ -11,7 +11,15 @@ use crate::input::confirmation::ConfirmationArgs;
 use crate::output::Output;
 
 /// The causes of `explain` for which a message that is due is not delivered now.
-const WAITS: &[&str] = &["no-consumer", "no-credit", "silent-consumers", "paused-by-operator", "at-limit", "over-rate", "isolated-suspect"];
+const WAITS: &[&str] = &[
+    "no-consumer",
+    "no-credit",
+    "silent-consumers",
+    "paused-by-operator",
+    "at-limit",
+    "over-rate",
+    "isolated-suspect",
+];
 
 #[derive(Debug, Args)]
 pub(super) struct ChangeArgs {
@@ -46,22 +54,37 @@ pub(super) async fn retry(args: ChangeArgs) -> Result<(), Failure> {
     let (queue, group) = (&*args.name.target.queue, args.group());
     args.check(&client, client.retry_message(queue, group, seq).await).await?;
     // The retry is done, so a failure of this request is none of the command.
-    let explain = Explain { queue: queue.to_owned(), group: group.to_owned(), seq: Some(seq), ..Explain::default() };
+    let explain = Explain {
+        queue: queue.to_owned(),
+        group: group.to_owned(),
+        seq: Some(seq),
+        ..Explain::default()
+    };
     let explanations = client.explain(explain).await.unwrap_or_default().into_iter();
-    let notes: Vec<_> = explanations.filter(|found| WAITS.contains(&found.cause.as_str())).map(|found| found.text).collect();
+    let notes: Vec<_> = explanations
+        .filter(|found| WAITS.contains(&found.cause.as_str()))
+        .map(|found| found.text)
+        .collect();
     args.print("retry", seq, &format!("{} is due now", args.words(seq)), &notes)
 }
 
 pub(super) async fn reject(RejectArgs { change: args, reason }: RejectArgs) -> Result<(), Failure> {
     let (client, seq) = args.find().await?;
-    args.check(&client, client.reject_message(&args.name.target.queue, args.group(), seq, &reason.unwrap_or_default()).await).await?;
+    args.check(
+        &client,
+        client
+            .reject_message(&args.name.target.queue, args.group(), seq, &reason.unwrap_or_default())
+            .await,
+    )
+    .await?;
     args.print("reject", seq, &format!("{} is a dead letter now", args.words(seq)), &[])
 }
 
 pub(super) async fn drop(DropArgs { change: args, confirmation }: DropArgs) -> Result<(), Failure> {
     let (client, seq) = args.find().await?;
     confirmation.ask_people(&format!("drop {} unhandled", args.words(seq)))?;
-    args.check(&client, client.drop_message(&args.name.target.queue, args.group(), seq).await).await?;
+    args.check(&client, client.drop_message(&args.name.target.queue, args.group(), seq).await)
+        .await?;
     args.print("drop", seq, &format!("dropped {}", args.words(seq)), &[])
 }
 
@@ -76,17 +99,32 @@ impl ChangeArgs {
         let client = self.broker.connect().await?;
         let seq = match self.name.seq {
             Some(seq) => seq,
-            None => explained(self.name.get(&client).await, &client, &self.name.target).await?.message.seq,
+            None => {
+                explained(self.name.get(&client).await, &client, &self.name.target)
+                    .await?
+                    .message
+                    .seq
+            }
         };
         Ok((client, seq))
     }
 
-    async fn check(&self, client: &Client, outcome: Result<(), qwerq::Error>) -> Result<(), Failure> {
+    async fn check(
+        &self,
+        client: &Client,
+        outcome: Result<(), qwerq::Error>,
+    ) -> Result<(), Failure> {
         explained(outcome, client, &self.name.target).await
     }
 
     fn words(&self, seq: u64) -> String {
-        let group = self.name.target.group.as_ref().map(|group| format!(" for group {group}")).unwrap_or_default();
+        let group = self
+            .name
+            .target
+            .group
+            .as_ref()
+            .map(|group| format!(" for group {group}"))
+            .unwrap_or_default();
         format!("message {seq} of {}{group}", self.name.target.queue)
     }
 

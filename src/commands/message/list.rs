@@ -26,17 +26,22 @@ const PAGE: u32 = 1_000;
 /// Messages whose states are asked for at the same time.
 const ASKED_AT_ONCE: u32 = 32;
 
-const STATES: &[&str] = &["delayed", "waiting", "in-flight", "retrying", "snoozed", "dead", "finished"];
+const STATES: &[&str] =
+    &["delayed", "waiting", "in-flight", "retrying", "snoozed", "dead", "finished"];
 
 /// Finished messages that are listed without `--count`. A queue may have millions.
 const FINISHED: u32 = 100;
 
 #[derive(Debug, Args)]
-#[command(mut_arg("group", group_help("Only those of this consumer group; delayed messages are the same for all groups")))]
+#[command(mut_arg(
+    "group",
+    group_help("Only those of this consumer group; delayed messages are the same for all groups")
+))]
 pub(super) struct ListArgs {
     #[command(flatten)]
     target: QueueAndGroupArgs,
-    /// delayed, waiting, in-flight, retrying, snoozed, dead or finished [default: in-flight, retrying and snoozed]
+    /// delayed, waiting, in-flight, retrying, snoozed, dead or finished [default: in-flight,
+    /// retrying and snoozed]
     #[arg(long, value_name = "STATE", value_parser = |text: &str| setting::one_of(text, STATES))]
     state: Option<String>,
     /// Only finished messages whose payload matches this CEL expression
@@ -45,7 +50,8 @@ pub(super) struct ListArgs {
     /// Only finished messages that were acknowledged, dead-lettered, dropped or expired
     #[arg(long, value_name = "OUTCOME", value_parser = |text: &str| setting::one_of(text, &outcome::ALL))]
     outcome: Option<String>,
-    /// At most this number: the oldest ones, and of finished messages the newest [default: all; 100 finished ones]
+    /// At most this number: the oldest ones, and of finished messages the newest [default: all; 100
+    /// finished ones]
     #[arg(short = 'n', long, value_name = "N", value_parser = setting::count::<u32>)]
     count: Option<u32>,
     /// Print one JSON object per line
@@ -66,11 +72,19 @@ struct Listing<Row> {
 
 impl<Row> Listing<Row> {
     fn new(args: &ListArgs) -> Listing<Row> {
-        Listing { output: Output::stdout(), rows: (!args.json).then(Vec::new), left: args.count.unwrap_or(u32::MAX) }
+        Listing {
+            output: Output::stdout(),
+            rows: (!args.json).then(Vec::new),
+            left: args.count.unwrap_or(u32::MAX),
+        }
     }
 
     /// Ignores a message beyond the count.
-    fn add<Object: Serialize>(&mut self, row: Row, object: impl FnOnce(Row) -> Object) -> Result<(), Failure> {
+    fn add<Object: Serialize>(
+        &mut self,
+        row: Row,
+        object: impl FnOnce(Row) -> Object,
+    ) -> Result<(), Failure> {
         let Some(left) = self.left.checked_sub(1) else { return Ok(()) };
         self.left = left;
         match &mut self.rows {
@@ -89,9 +103,12 @@ impl<Row> Listing<Row> {
 }
 
 pub(super) async fn run(args: ListArgs) -> Result<(), Failure> {
-    if (args.filter.is_some() || args.outcome.is_some()) && args.state.as_deref() != Some("finished") {
-        return Err(Failure::usage("--where and --outcome select finished messages")
-            .next_step("add `--state finished`; `qwer-q peek` and `qwer-q dlq list` search the other messages"));
+    if (args.filter.is_some() || args.outcome.is_some())
+        && args.state.as_deref() != Some("finished")
+    {
+        return Err(Failure::usage("--where and --outcome select finished messages").next_step(
+            "add `--state finished`; `qwer-q peek` and `qwer-q dlq list` search the other messages",
+        ));
     }
     let client = args.broker.connect().await?;
     match args.state.as_deref().unwrap_or_default() {
@@ -111,7 +128,9 @@ async fn attempted(client: &Client, args: &ListArgs, state: &str) -> Result<(), 
     while listing.left > 0 {
         list.max = listing.left.min(PAGE);
         let page = explained(client.list_messages(&list).await, client, &args.target).await?;
-        page.states.into_iter().try_for_each(|state| listing.add(state, json::MessageState::from))?;
+        page.states
+            .into_iter()
+            .try_for_each(|state| listing.add(state, json::MessageState::from))?;
         if page.next.is_empty() {
             break;
         }
@@ -120,27 +139,40 @@ async fn attempted(client: &Client, args: &ListArgs, state: &str) -> Result<(), 
     listing.end(|states| view::table(&states, args.target.group.is_none()))
 }
 
-/// The messages that are due, and that a group has not got yet. The broker has no list of them, so this reads the stored messages and asks
-/// for the state of each one. It ends where the queue ended at its start.
+/// The messages that are due, and that a group has not got yet. The broker has no list of them, so
+/// this reads the stored messages and asks for the state of each one. It ends where the queue ended
+/// at its start.
 async fn waiting(client: &Client, args: &ListArgs) -> Result<(), Failure> {
     let (queue, group) = (&args.target.queue, args.target.group.as_deref());
     let info = explained(client.queue_info(queue).await, client, &args.target).await?;
-    let floor = info.groups.iter().filter(|known| group.is_none_or(|group| known.name == group)).map(|known| known.ack_floor).min();
+    let floor = info
+        .groups
+        .iter()
+        .filter(|known| group.is_none_or(|group| known.name == group))
+        .map(|known| known.ack_floor)
+        .min();
     if let (Some(group), None) = (group, floor) {
         return Err(suggestion::no_group(queue, group, &info.groups));
     }
     let (mut listing, mut from) = (Listing::new(args), floor.unwrap_or_default());
     while listing.left > 0 && from < info.next_seq {
-        let page = explained(client.peek(queue, from, ASKED_AT_ONCE).await, client, &args.target).await?;
+        let page =
+            explained(client.peek(queue, from, ASKED_AT_ONCE).await, client, &args.target).await?;
         let Some(last) = page.last() else { break };
         from = last.seq + 1;
-        for found in join_all(page.iter().map(|message| client.message(queue, group, message.seq))).await {
+        for found in
+            join_all(page.iter().map(|message| client.message(queue, group, message.seq))).await
+        {
             if found.as_ref().is_err_and(|error| error.code() == Some(ErrorCode::MessageNotFound)) {
                 // It was settled meanwhile.
                 continue;
             }
             let found = explained(found, client, &args.target).await?;
-            let states = if found.states.is_empty() { vec![waiting_for_a_group(&found.message)] } else { found.states };
+            let states = if found.states.is_empty() {
+                vec![waiting_for_a_group(&found.message)]
+            } else {
+                found.states
+            };
             let mut waiting = states.into_iter().filter(|state| state.state == "waiting");
             waiting.try_for_each(|state| listing.add(state, json::MessageState::from))?;
         }
@@ -163,9 +195,17 @@ fn waiting_for_a_group(message: &Peeked) -> MessageState {
 async fn delayed(client: &Client, args: &ListArgs) -> Result<(), Failure> {
     let (queue, mut listing, mut after) = (&args.target.queue, Listing::new(args), None::<String>);
     while listing.left > 0 {
-        let page = explained(client.peek_delayed(queue, after.as_deref(), listing.left.min(PAGE)).await, client, &args.target).await?;
+        let page = explained(
+            client.peek_delayed(queue, after.as_deref(), listing.left.min(PAGE)).await,
+            client,
+            &args.target,
+        )
+        .await?;
         for message in &page.messages {
-            let row = DelayedMessage { payload: Payload::default(), ..delayed_object(queue, message, None) };
+            let row = DelayedMessage {
+                payload: Payload::default(),
+                ..delayed_object(queue, message, None)
+            };
             listing.add(row, |row| with_field(&row, "state", "delayed"))?;
         }
         after = page.next;
@@ -181,7 +221,9 @@ async fn dead(client: &Client, args: &ListArgs) -> Result<(), Failure> {
     let (mut dead_letters, mut listing) = (DeadLetters::new(&choice), Listing::new(args));
     while let Some(page) = dead_letters.next_page(client).await? {
         for found in page {
-            listing.add(found.letter(), |letter| with_field(&dead_letter::json(&letter), "state", "dead"))?;
+            listing.add(found.letter(), |letter| {
+                with_field(&dead_letter::json(&letter), "state", "dead")
+            })?;
         }
     }
     listing.end(|letters| dead_letter::table(letters.into_iter().map(dead_letter::row).collect()))
@@ -189,10 +231,18 @@ async fn dead(client: &Client, args: &ListArgs) -> Result<(), Failure> {
 
 async fn finished(client: &Client, args: &ListArgs) -> Result<(), Failure> {
     let queue = &args.target.queue;
-    let [group, outcome, filter] = [&args.target.group, &args.outcome, &args.filter].map(|given| given.clone().unwrap_or_default());
-    let list = wire::RecordList { queue: queue.clone(), group, outcome, filter, ..wire::RecordList::default() };
+    let [group, outcome, filter] = [&args.target.group, &args.outcome, &args.filter]
+        .map(|given| given.clone().unwrap_or_default());
+    let list = wire::RecordList {
+        queue: queue.clone(),
+        group,
+        outcome,
+        filter,
+        ..wire::RecordList::default()
+    };
     let mut pages = RecordPages::new(list, args.count.unwrap_or(FINISHED).into());
-    let (mut output, mut contracts, mut rows) = (Output::stdout(), MessageLines::default(), Vec::new());
+    let (mut output, mut contracts, mut rows) =
+        (Output::stdout(), MessageLines::default(), Vec::new());
     while let Some(records) = pages.next_page(client).await? {
         if !args.json {
             rows.extend(records);

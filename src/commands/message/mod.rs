@@ -31,11 +31,15 @@ pub(crate) struct MessageArgs {
 
 #[derive(Debug, Subcommand)]
 enum MessageCommand {
-    /// List the messages in a state: delayed, waiting, in flight, retrying, snoozed, dead or finished
-    #[command(after_help = "Times are in UTC.\n\nExamples:\n  qwer-q message list orders -g billing --state in-flight\n  \
-        qwer-q message list orders --state waiting -n 20\n  qwer-q message list orders --state dead\n  \
-        qwer-q message list orders --state finished --where 'total_cents > 10000'\n  \
-        qwer-q message list orders --state retrying --json | jq -r .last_error")]
+    /// List the messages in a state: delayed, waiting, in flight, retrying, snoozed, dead or
+    /// finished
+    #[command(
+        after_help = "Times are in UTC.\n\nExamples:\n  qwer-q message list orders -g billing \
+            --state in-flight\n  qwer-q message list orders --state waiting -n 20\n  qwer-q \
+            message list orders --state dead\n  qwer-q message list orders --state finished \
+            --where 'total_cents > 10000'\n  qwer-q message list orders --state retrying --json | \
+            jq -r .last_error"
+    )]
     List(list::ListArgs),
     /// Show one message in any state, with its payload, its failed attempts and its result
     #[command(after_help = "Examples:\n  qwer-q message show orders -g billing --seq 1200\n  \
@@ -43,20 +47,26 @@ enum MessageCommand {
         qwer-q message show reminders --delay-key order-17")]
     Show(show::ShowArgs),
     /// Retry a message now. It stays the first one of its ordering key
-    #[command(after_help = "A running attempt ends and counts. The broker cannot stop its handler.\n\n\
-        Examples:\n  qwer-q message retry orders -g billing --seq 1200")]
+    #[command(
+        after_help = "A running attempt ends and counts. The broker cannot stop its handler.\n\n\
+        Examples:\n  qwer-q message retry orders -g billing --seq 1200"
+    )]
     Retry(change::ChangeArgs),
-    /// Reject a message: it becomes a dead letter of one group. The next one of its ordering key follows
+    /// Reject a message: it becomes a dead letter of one group. The next one of its ordering key
+    /// follows
     #[command(after_help = "Examples:\n  qwer-q message reject orders -g billing --seq 1200\n  \
         qwer-q message reject orders -g billing --seq 7 --reason 'no such customer'")]
     Reject(change::RejectArgs),
-    /// Drop a message: one group settles it without handling it. The next one of its ordering key follows
+    /// Drop a message: one group settles it without handling it. The next one of its ordering key
+    /// follows
     #[command(after_help = "`message reject` keeps the message as a dead letter instead.\n\n\
         Examples:\n  qwer-q message drop orders -g billing --seq 1200")]
     Drop(change::DropArgs),
     /// Release a message that waits for parts, as its deadline would
-    #[command(after_help = "Parts that have not ended count as missing. A message that requires success becomes a dead letter.\n\n\
-        Examples:\n  qwer-q message release reports --delay-key may")]
+    #[command(
+        after_help = "Parts that have not ended count as missing. A message that requires success \
+            becomes a dead letter.\n\nExamples:\n  qwer-q message release reports --delay-key may"
+    )]
     Release(release::ReleaseArgs),
 }
 
@@ -76,7 +86,10 @@ pub(crate) fn run(args: MessageArgs) -> Result<(), Failure> {
 /// One message.
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("message").required(true)))]
-#[command(mut_arg("group", group_help("Consumer group; a change needs it if the queue has several")))]
+#[command(mut_arg(
+    "group",
+    group_help("Consumer group; a change needs it if the queue has several")
+))]
 struct NameArgs {
     #[command(flatten)]
     target: QueueAndGroupArgs,
@@ -94,17 +107,25 @@ impl NameArgs {
         let (queue, group) = (&self.target.queue, self.target.group.as_deref());
         match self.id {
             Some(id) => client.message_by_id(queue, group, id).await,
-            None => client.message(queue, group, self.seq.expect("clap demands it or the id")).await,
+            None => {
+                client.message(queue, group, self.seq.expect("clap demands it or the id")).await
+            }
         }
     }
 }
 
 /// The outcome of a request. A failure names the group that may have been meant.
-async fn explained<T>(outcome: Result<T, qwerq::Error>, client: &Client, target: &QueueAndGroupArgs) -> Result<T, Failure> {
+async fn explained<T>(
+    outcome: Result<T, qwerq::Error>,
+    client: &Client,
+    target: &QueueAndGroupArgs,
+) -> Result<T, Failure> {
     let (queue, group) = (target.queue.as_str(), target.group.as_deref());
     match outcome {
         Ok(done) => Ok(done),
-        Err(error) if error.code() == Some(ErrorCode::GroupNotFound) => Err(control::failure(client, error, queue, group).await),
+        Err(error) if error.code() == Some(ErrorCode::GroupNotFound) => {
+            Err(control::failure(client, error, queue, group).await)
+        }
         Err(error) => Err(broker::failure(error, Some(queue))),
     }
 }

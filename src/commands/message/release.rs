@@ -26,14 +26,25 @@ pub(super) struct ReleaseArgs {
 pub(super) async fn run(args: ReleaseArgs) -> Result<(), Failure> {
     let client = args.broker.connect().await?;
     let queue = &*args.queue;
-    let parts = client.release_set(queue, &args.delay_key).await.map_err(|error| broker::failure(error, Some(queue)))?;
+    let parts = client
+        .release_set(queue, &args.delay_key)
+        .await
+        .map_err(|error| broker::failure(error, Some(queue)))?;
 
     let mut output = Output::stdout();
     if args.json {
         output.json(&Released::from(&parts))?;
     } else {
-        let state = if parts.is_unmet() { "a dead letter now, because it requires all parts to succeed" } else { "due now" };
-        output.line(format!("the message `{}` of {queue} is {state}: {}", args.delay_key, parts.summary()))?;
+        let state = if parts.is_unmet() {
+            "a dead letter now, because it requires all parts to succeed"
+        } else {
+            "due now"
+        };
+        output.line(format!(
+            "the message `{}` of {queue} is {state}: {}",
+            args.delay_key,
+            parts.summary()
+        ))?;
     }
     output.flush()
 }

@@ -1,4 +1,5 @@
-//! `qwer-q message show`. It looks among the stored messages, the dead letters, the records, and the delayed messages.
+//! `qwer-q message show`. It looks among the stored messages, the dead letters, the records, and
+//! the delayed messages.
 
 use clap::Args;
 use qwerq::{Client, ErrorCode, MessageId, MessageInfo, MessageState, StoredMessage};
@@ -32,7 +33,8 @@ pub(super) struct ShowArgs {
     /// The delayed message with this delay key
     #[arg(long, value_name = "KEY", group = "message", value_parser = parse_delay_key)]
     delay_key: Option<String>,
-    /// Print one JSON object: the message as `peek` prints it, `groups`, `dead_letters` and `records`
+    /// Print one JSON object: the message as `peek` prints it, `groups`, `dead_letters` and
+    /// `records`
     #[arg(long)]
     json: bool,
     #[command(flatten)]
@@ -58,13 +60,17 @@ pub(super) async fn run(args: ShowArgs) -> Result<(), Failure> {
         None => find(&client, &args.name).await?,
     };
     if args.json {
-        // The line is not parsed again, because a body may be nested deeper than a JSON parser reads.
+        // The line is not parsed again, because a body may be nested deeper than a JSON parser
+        // reads.
         let fields = line.strip_suffix('}').expect("a message is an object");
         let groups = json!(groups.into_iter().map(json::MessageState::from).collect::<Vec<_>>());
         let dead_letters: Value = dead_letters.iter().map(dead_letter::json).collect();
         let records: Vec<_> = records.iter().map(|(_, object)| object).collect();
-        let records = serde_json::to_string(&records).expect("strings and numbers always serialise");
-        output.bytes_line(format!("{fields},\"groups\":{groups},\"dead_letters\":{dead_letters},\"records\":{records}}}"))?;
+        let records =
+            serde_json::to_string(&records).expect("strings and numbers always serialise");
+        output.bytes_line(format!(
+            "{fields},\"groups\":{groups},\"dead_letters\":{dead_letters},\"records\":{records}}}"
+        ))?;
         return output.flush();
     }
     output.line(&line)?;
@@ -72,7 +78,8 @@ pub(super) async fn run(args: ShowArgs) -> Result<(), Failure> {
         output.line("")?;
         output.line(sentence)?;
     }
-    let is_dead_in = |group: &str| dead_letters.iter().any(|letter| letter.group.as_deref() == Some(group));
+    let is_dead_in =
+        |group: &str| dead_letters.iter().any(|letter| letter.group.as_deref() == Some(group));
     for (record, object) in &records {
         // The sentence of its dead letter has said how it ended.
         if record.outcome != outcome::DEAD_LETTERED || !is_dead_in(&record.group) {
@@ -86,8 +93,11 @@ pub(super) async fn run(args: ShowArgs) -> Result<(), Failure> {
             view::failures(&record.failures).print(&mut output)?;
         }
     }
-    let has_ended_in = |group: &str| is_dead_in(group) || records.iter().any(|(record, _)| record.group == group);
-    for state in groups.iter().filter(|state| state.state != "settled" || !has_ended_in(&state.group)) {
+    let has_ended_in =
+        |group: &str| is_dead_in(group) || records.iter().any(|(record, _)| record.group == group);
+    for state in
+        groups.iter().filter(|state| state.state != "settled" || !has_ended_in(&state.group))
+    {
         output.line("")?;
         output.line(view::sentence(state))?;
         if !state.failures.is_empty() {
@@ -103,12 +113,33 @@ async fn find(client: &Client, name: &NameArgs) -> Result<Shown, Failure> {
         Ok(MessageInfo { message, states, .. }) => {
             // A group that has made a dead letter of it has settled it.
             let is_settled = states.iter().any(|state| state.state == "settled");
-            let dead = if is_settled { dead_letters(client, target, Some(message.id), Some(message.seq)).await? } else { Vec::new() };
+            let dead = if is_settled {
+                dead_letters(client, target, Some(message.id), Some(message.seq)).await?
+            } else {
+                Vec::new()
+            };
             let line = lines.peeked_line(client, &target.queue, &message).await?;
-            let records = if is_settled { records(client, target, Some(message.id), Some(message.seq)).await? } else { Vec::new() };
-            return Ok(Shown { line, delay: None, groups: states, dead_letters: dead.iter().map(DeadLetter::letter).collect(), records });
+            let records = if is_settled {
+                records(client, target, Some(message.id), Some(message.seq)).await?
+            } else {
+                Vec::new()
+            };
+            return Ok(Shown {
+                line,
+                delay: None,
+                groups: states,
+                dead_letters: dead.iter().map(DeadLetter::letter).collect(),
+                records,
+            });
         }
-        Err(error) if matches!(error.code(), Some(ErrorCode::MessageNotFound | ErrorCode::Unsupported)) => error,
+        Err(error)
+            if matches!(
+                error.code(),
+                Some(ErrorCode::MessageNotFound | ErrorCode::Unsupported)
+            ) =>
+        {
+            error
+        }
         Err(error) => return explained(Err(error), client, target).await,
     };
     let is_old_broker = error.code() == Some(ErrorCode::Unsupported);
@@ -116,10 +147,22 @@ async fn find(client: &Client, name: &NameArgs) -> Result<Shown, Failure> {
         return Ok(Shown { line, ..Shown::default() });
     }
     let dead = dead_letters(client, target, name.id, name.seq).await?;
-    let records = if is_old_broker { Vec::new() } else { records(client, target, name.id, name.seq).await? };
+    let records =
+        if is_old_broker { Vec::new() } else { records(client, target, name.id, name.seq).await? };
     if let Some(newest) = dead.last() {
-        let line = lines.peeked_line(client, &ChoiceArgs::of(target, None, None).dead_letter_queue(), &newest.message).await?;
-        return Ok(Shown { line, dead_letters: dead.iter().map(DeadLetter::letter).collect(), records, ..Shown::default() });
+        let line = lines
+            .peeked_line(
+                client,
+                &ChoiceArgs::of(target, None, None).dead_letter_queue(),
+                &newest.message,
+            )
+            .await?;
+        return Ok(Shown {
+            line,
+            dead_letters: dead.iter().map(DeadLetter::letter).collect(),
+            records,
+            ..Shown::default()
+        });
     }
     if let Some(id) = name.id.filter(|_| !is_old_broker)
         && let Some(found) = delayed_by_id(client, target, id).await?
@@ -130,8 +173,15 @@ async fn find(client: &Client, name: &NameArgs) -> Result<Shown, Failure> {
         let line = lines.recorded_line(client, &target.queue, newest).await?;
         return Ok(Shown { line, records, ..Shown::default() });
     }
-    let which = name.id.map_or_else(|| format!("at position {}", name.seq.unwrap_or_default()), |id| format!("with the id {id}"));
-    let failure = not_found(&target.queue, &format!("message or dead letter {which}"), "it may be settled, expired or cancelled");
+    let which = name.id.map_or_else(
+        || format!("at position {}", name.seq.unwrap_or_default()),
+        |id| format!("with the id {id}"),
+    );
+    let failure = not_found(
+        &target.queue,
+        &format!("message or dead letter {which}"),
+        "it may be settled, expired or cancelled",
+    );
     Err(failure.context(if is_old_broker { String::new() } else { reach(client, name).await? }))
 }
 
@@ -140,14 +190,18 @@ async fn reach(client: &Client, name: &NameArgs) -> Result<String, Failure> {
     let queue = &name.target.queue;
     let info = explained(client.queue_info(queue).await, client, &name.target).await?;
     Ok(match info.records {
-        None if qwerq_proto::name::is_dlq(queue) || info.options.as_ref().is_some_and(|options| options.mode() == "stream") => {
+        None if qwerq_proto::name::is_dlq(queue)
+            || info.options.as_ref().is_some_and(|options| options.mode() == "stream") =>
+        {
             String::new()
         }
         None => Findings::advice(queue),
         Some(records) if name.id.is_none() && records.count > RECORDS_READ => {
             format!("--seq looks among the newest {RECORDS_READ} records, and --id among all")
         }
-        Some(wire::RecordsInfo { oldest_ms: Some(ms), .. }) => format!("its records reach back to {} UTC", time::to_the_second(ms)),
+        Some(wire::RecordsInfo { oldest_ms: Some(ms), .. }) => {
+            format!("its records reach back to {} UTC", time::to_the_second(ms))
+        }
         Some(_) => "it has no record yet".to_owned(),
     })
 }
@@ -164,17 +218,29 @@ async fn records(
         return Ok(Vec::new());
     }
     let is_meant = |record: &wire::Tracked| {
-        let is_it =
-            |message: &wire::Delivered| id.is_none_or(|id| message.id == id.as_bytes()[..]) && seq.is_none_or(|seq| message.seq == seq);
-        let is_of_group = record.group.is_empty() || target.group.as_ref().is_none_or(|group| *group == record.group);
+        let is_it = |message: &wire::Delivered| {
+            id.is_none_or(|id| message.id == id.as_bytes()[..])
+                && seq.is_none_or(|seq| message.seq == seq)
+        };
+        let is_of_group = record.group.is_empty()
+            || target.group.as_ref().is_none_or(|group| *group == record.group);
         record.record.is_some() && is_of_group && record.message.as_ref().is_some_and(is_it)
     };
     let mut found = Vec::new();
     if let Some(id) = id {
         let find = wire::Find { queue: queue.clone(), value: id.to_string(), max: PAGE };
-        found.extend(explained(client.find(&find).await, client, target).await?.messages.into_iter().filter(is_meant));
+        found.extend(
+            explained(client.find(&find).await, client, target)
+                .await?
+                .messages
+                .into_iter()
+                .filter(is_meant),
+        );
     } else {
-        let mut pages = RecordPages::new(wire::RecordList { queue: queue.clone(), ..wire::RecordList::default() }, RECORDS_READ);
+        let mut pages = RecordPages::new(
+            wire::RecordList { queue: queue.clone(), ..wire::RecordList::default() },
+            RECORDS_READ,
+        );
         while let Some(page) = pages.next_page(client).await? {
             found.extend(page.into_iter().filter(is_meant));
         }
@@ -189,7 +255,8 @@ async fn records(
 }
 
 fn not_found(queue: &str, what: &str, why: &str) -> Failure {
-    let failure = Failure::failed(format!("message-not-found: queue `{queue}` has no {what}")).context(why);
+    let failure =
+        Failure::failed(format!("message-not-found: queue `{queue}` has no {what}")).context(why);
     failure.next_step(format!("`qwer-q message list {queue} --state STATE` lists its messages"))
 }
 
@@ -197,8 +264,15 @@ fn not_found(queue: &str, what: &str, why: &str) -> Failure {
 async fn peeked_line(client: &Client, name: &NameArgs) -> Result<Option<String>, Failure> {
     let (queue, mut from) = (&name.target.queue, name.seq.unwrap_or_default());
     loop {
-        let page = explained(client.peek(queue, from, if name.seq.is_some() { 1 } else { PAGE }).await, client, &name.target).await?;
-        if let Some(found) = page.iter().find(|message| Some(message.id) == name.id || Some(message.seq) == name.seq) {
+        let page = explained(
+            client.peek(queue, from, if name.seq.is_some() { 1 } else { PAGE }).await,
+            client,
+            &name.target,
+        )
+        .await?;
+        if let Some(found) =
+            page.iter().find(|message| Some(message.id) == name.id || Some(message.seq) == name.seq)
+        {
             return MessageLines::default().peeked_line(client, queue, found).await.map(Some);
         }
         let Some(last) = page.last().filter(|_| name.seq.is_none()) else { return Ok(None) };
@@ -215,7 +289,10 @@ async fn dead_letters(
 ) -> Result<Vec<DeadLetter>, Failure> {
     let choice = ChoiceArgs::of(target, id, None);
     // The name of a dead letter queue would select the dead letters of its source.
-    let is_meant = |letter: Letter| letter.source_queue.as_ref() == Some(&target.queue) && (seq.is_none() || letter.source_seq == seq);
+    let is_meant = |letter: Letter| {
+        letter.source_queue.as_ref() == Some(&target.queue)
+            && (seq.is_none() || letter.source_seq == seq)
+    };
     let (mut pages, mut found) = (DeadLetters::new(&choice), Vec::new());
     while let Some(page) = pages.next_page(client).await? {
         found.extend(page.into_iter().filter(|dead_letter| is_meant(dead_letter.letter())));
@@ -223,10 +300,19 @@ async fn dead_letters(
     Ok(found)
 }
 
-async fn delayed_by_id(client: &Client, target: &QueueAndGroupArgs, id: MessageId) -> Result<Option<StoredMessage>, Failure> {
+async fn delayed_by_id(
+    client: &Client,
+    target: &QueueAndGroupArgs,
+    id: MessageId,
+) -> Result<Option<StoredMessage>, Failure> {
     let mut after = None::<String>;
     loop {
-        let page = explained(client.peek_delayed(&target.queue, after.as_deref(), PAGE).await, client, target).await?;
+        let page = explained(
+            client.peek_delayed(&target.queue, after.as_deref(), PAGE).await,
+            client,
+            target,
+        )
+        .await?;
         let found = page.messages.into_iter().find(|delayed| delayed.message.id == id);
         if found.is_some() || page.next.is_none() {
             return Ok(found);
@@ -235,14 +321,26 @@ async fn delayed_by_id(client: &Client, target: &QueueAndGroupArgs, id: MessageI
     }
 }
 
-async fn by_delay_key(client: &Client, target: &QueueAndGroupArgs, key: &str) -> Result<Shown, Failure> {
+async fn by_delay_key(
+    client: &Client,
+    target: &QueueAndGroupArgs,
+    key: &str,
+) -> Result<Shown, Failure> {
     match explained(client.peek_delay_key(&target.queue, key).await, client, target).await? {
         Some(found) => shown_delayed(client, &target.queue, &found).await,
-        None => Err(not_found(&target.queue, &format!("delayed message with the delay key `{key}`"), "it may be due, or cancelled")),
+        None => Err(not_found(
+            &target.queue,
+            &format!("delayed message with the delay key `{key}`"),
+            "it may be due, or cancelled",
+        )),
     }
 }
 
-async fn shown_delayed(client: &Client, queue: &str, delayed: &StoredMessage) -> Result<Shown, Failure> {
+async fn shown_delayed(
+    client: &Client,
+    queue: &str,
+    delayed: &StoredMessage,
+) -> Result<Shown, Failure> {
     let line = MessageLines::default().delayed_line(client, queue, delayed).await?;
     Ok(Shown { line, delay: view::delayed_sentence(delayed), ..Shown::default() })
 }

@@ -21,7 +21,9 @@ fn cell(text: &str) -> String {
 
 /// The first `chars` characters of a text, and dots if it has more.
 pub(in crate::commands) fn cut(text: &str, chars: usize) -> String {
-    text.char_indices().nth(chars).map_or_else(|| text.to_owned(), |(end, _)| format!("{}...", text[..end].trim_end()))
+    text.char_indices()
+        .nth(chars)
+        .map_or_else(|| text.to_owned(), |(end, _)| format!("{}...", text[..end].trim_end()))
 }
 
 fn progress(state: &MessageState) -> Option<Progress> {
@@ -35,7 +37,17 @@ fn with_age(ms: u64) -> String {
 
 /// A row for each message. Only `with_groups` it has the column GROUP.
 pub(super) fn table(states: &[MessageState], with_groups: bool) -> Table {
-    let columns = ["GROUP", ">POSITION", "KEY", "STATE", ">ATTEMPT", "CONSUMER", "HELD SINCE", "NEXT ATTEMPT", "LAST ERROR"];
+    let columns = [
+        "GROUP",
+        ">POSITION",
+        "KEY",
+        "STATE",
+        ">ATTEMPT",
+        "CONSUMER",
+        "HELD SINCE",
+        "NEXT ATTEMPT",
+        "LAST ERROR",
+    ];
     let ways = [
         ("LAST ERROR", Way::KeepStart(24)),
         ("STATE", Way::Out),
@@ -52,7 +64,10 @@ pub(super) fn table(states: &[MessageState], with_groups: bool) -> Table {
             state.group.clone(),
             state.seq.to_string(),
             cell(&state.ordering_key),
-            state.percent.map_or_else(|| state.state.clone(), |percent| format!("{} {percent}%", state.state)),
+            state.percent.map_or_else(
+                || state.state.clone(),
+                |percent| format!("{} {percent}%", state.state),
+            ),
             state.attempt.to_string(),
             cell(&state.consumer),
             state.held_since_ms.map_or_else(|| "-".to_owned(), with_age),
@@ -65,9 +80,15 @@ pub(super) fn table(states: &[MessageState], with_groups: bool) -> Table {
 }
 
 pub(super) fn waiting_table(states: &[MessageState]) -> Table {
-    let mut table = Table::new(&["GROUP", ">POSITION", "ID", "KEY"]).giving_way(&[("KEY", Way::KeepStart(12))]);
+    let mut table =
+        Table::new(&["GROUP", ">POSITION", "ID", "KEY"]).giving_way(&[("KEY", Way::KeepStart(12))]);
     for state in states {
-        table.row(vec![cell(&state.group), state.seq.to_string(), id_text(&state.id), cell(&state.ordering_key)]);
+        table.row(vec![
+            cell(&state.group),
+            state.seq.to_string(),
+            id_text(&state.id),
+            cell(&state.ordering_key),
+        ]);
     }
     table
 }
@@ -75,11 +96,21 @@ pub(super) fn waiting_table(states: &[MessageState]) -> Table {
 pub(super) fn delayed_table(messages: Vec<DelayedMessage>) -> Table {
     let ways = [("KEY", Way::KeepStart(12)), ("DELAY KEY", Way::KeepStart(12))];
     let has_parts = messages.iter().any(|message| message.parts.is_some());
-    let heads: &[_] = if has_parts { &["ID", "DUE AT", "DELAY KEY", "KEY", "PARTS ENDED"] } else { &["ID", "DUE AT", "DELAY KEY", "KEY"] };
+    let heads: &[_] = if has_parts {
+        &["ID", "DUE AT", "DELAY KEY", "KEY", "PARTS ENDED"]
+    } else {
+        &["ID", "DUE AT", "DELAY KEY", "KEY"]
+    };
     let mut table = Table::new(heads).giving_way(&ways);
     for DelayedMessage { id, due_at, delay_key, ordering_key, parts, .. } in messages {
-        let mut row = vec![id, due_at, cell(&delay_key.unwrap_or_default()), cell(&ordering_key.unwrap_or_default())];
-        let ended = parts.map(|parts| format!("{} of {}", parts.count - parts.missing, parts.count));
+        let mut row = vec![
+            id,
+            due_at,
+            cell(&delay_key.unwrap_or_default()),
+            cell(&ordering_key.unwrap_or_default()),
+        ];
+        let ended =
+            parts.map(|parts| format!("{} of {}", parts.count - parts.missing, parts.count));
         row.extend(has_parts.then(|| cell(&ended.unwrap_or_default())));
         table.row(row);
     }
@@ -87,8 +118,15 @@ pub(super) fn delayed_table(messages: Vec<DelayedMessage>) -> Table {
 }
 
 pub(super) fn finished_table(records: &[Tracked]) -> Table {
-    let columns = ["ENDED", "GROUP", ">POSITION", "ID", "KEY", "OUTCOME", ">ATTEMPTS", "CONSUMER", "ERROR"];
-    let ways = [("ERROR", Way::KeepStart(24)), ("KEY", Way::Out), ("CONSUMER", Way::Out), ("POSITION", Way::Out), ("ERROR", Way::Out)];
+    let columns =
+        ["ENDED", "GROUP", ">POSITION", "ID", "KEY", "OUTCOME", ">ATTEMPTS", "CONSUMER", "ERROR"];
+    let ways = [
+        ("ERROR", Way::KeepStart(24)),
+        ("KEY", Way::Out),
+        ("CONSUMER", Way::Out),
+        ("POSITION", Way::Out),
+        ("ERROR", Way::Out),
+    ];
     let mut table = Table::new(&columns).giving_way(&ways);
     for record in records {
         let Some(message) = &record.message else { continue };
@@ -110,25 +148,40 @@ pub(super) fn finished_table(records: &[Tracked]) -> Table {
 /// `group billing: finished at TIME: acknowledged by billing-0 in attempt 3`.
 pub(super) fn finished_sentence(record: &Tracked) -> String {
     let group = given(&record.group).map(|group| format!("group {group}: ")).unwrap_or_default();
-    format!("{group}finished at {} UTC: {}", time::to_the_second(record.ended_at_ms()), Event::last(record).text)
+    format!(
+        "{group}finished at {} UTC: {}",
+        time::to_the_second(record.ended_at_ms()),
+        Event::last(record).text
+    )
 }
 
 /// What a delayed message waits for.
 pub(super) fn delayed_sentence(delayed: &StoredMessage) -> Option<String> {
     let due_at = time::format(delayed.due_at?);
     Some(match (&delayed.parts, delayed.latest_due_at) {
-        (Some(parts), _) => format!("delayed: {}; due when all have ended, or at {due_at}", parts.summary()),
-        (None, Some(latest)) => format!("delayed, due at {due_at}; a replacement is due at {} at the latest", time::format(latest)),
+        (Some(parts), _) => {
+            format!("delayed: {}; due when all have ended, or at {due_at}", parts.summary())
+        }
+        (None, Some(latest)) => format!(
+            "delayed, due at {due_at}; a replacement is due at {} at the latest",
+            time::format(latest)
+        ),
         (None, None) => format!("delayed, due at {due_at}"),
     })
 }
 
 /// `group billing: dead since TIME (rejected): no such customer`.
 pub(super) fn dead_sentence(letter: &Letter) -> String {
-    let part =
-        |before: &str, text: &Option<String>, after: &str| text.as_ref().map(|text| format!("{before}{text}{after}")).unwrap_or_default();
-    let (group, since) = (part("group ", &letter.group, ": "), part(" since ", &letter.failed_at, ""));
-    format!("{group}dead{since}{}{}", part(" (", &letter.reason, ")"), part(": ", &letter.error, ""))
+    let part = |before: &str, text: &Option<String>, after: &str| {
+        text.as_ref().map(|text| format!("{before}{text}{after}")).unwrap_or_default()
+    };
+    let (group, since) =
+        (part("group ", &letter.group, ": "), part(" since ", &letter.failed_at, ""));
+    format!(
+        "{group}dead{since}{}{}",
+        part(" (", &letter.reason, ")"),
+        part(": ", &letter.error, "")
+    )
 }
 
 pub(super) fn sentence(state: &MessageState) -> String {
@@ -136,15 +189,25 @@ pub(super) fn sentence(state: &MessageState) -> String {
     match (state.held_since_ms, state.next_try_ms) {
         (Some(since), _) => {
             let consumer = given(&state.consumer).unwrap_or("a consumer without a name");
-            let address = given(&state.consumer_address).map(|address| format!(", at {address}")).unwrap_or_default();
-            let waits = if state.waits_in_client { "; it waits there, and has not begun" } else { "" };
-            let progress = progress(state).map(|progress| format!("; it is at {}", progress.words())).unwrap_or_default();
+            let address = given(&state.consumer_address)
+                .map(|address| format!(", at {address}"))
+                .unwrap_or_default();
+            let waits =
+                if state.waits_in_client { "; it waits there, and has not begun" } else { "" };
+            let progress = progress(state)
+                .map(|progress| format!("; it is at {}", progress.words()))
+                .unwrap_or_default();
             format!(
-                "group {group}: in-flight, attempt {attempt} is held by {consumer} since {} UTC{address}{waits}{progress}",
+                "group {group}: in-flight, attempt {attempt} is held by {consumer} since {} \
+                 UTC{address}{waits}{progress}",
                 time::to_the_second(since)
             )
         }
-        (None, Some(next)) => format!("group {group}: {}, attempt {attempt} is due at {} UTC", state.state, time::to_the_second(next)),
+        (None, Some(next)) => format!(
+            "group {group}: {}, attempt {attempt} is due at {} UTC",
+            state.state,
+            time::to_the_second(next)
+        ),
         (None, None) => format!("group {group}: {}", state.state),
     }
 }
@@ -153,7 +216,13 @@ pub(super) fn failures(failures: &[FailedAttempt]) -> Table {
     let mut table = Table::new(&[">ATTEMPT", "FAILED AT", "CONSUMER", "HOW", "ERROR"]);
     for failed in failures {
         let at = time::to_the_second(failed.at_ms);
-        table.row(vec![failed.attempt.to_string(), at, cell(&failed.consumer), failed.how.clone(), cell(&failed.error)]);
+        table.row(vec![
+            failed.attempt.to_string(),
+            at,
+            cell(&failed.consumer),
+            failed.how.clone(),
+            cell(&failed.error),
+        ]);
     }
     table
 }

@@ -1,4 +1,5 @@
-//! A warning for `peek | publish` and `queue dump | publish`: such lines describe messages, and `publish` takes each one for a payload.
+//! A warning for `peek | publish` and `queue dump | publish`: such lines describe messages, and
+//! `publish` takes each one for a payload.
 //!
 //! It refuses nothing, because somebody may want to store these lines.
 
@@ -14,8 +15,9 @@ pub(super) fn warn_once(line: &str) {
     FIRST_LINE.call_once(|| {
         if is_envelope(line) {
             output::note(
-                "warning: the input looks like the output of `peek`, `consume` or `queue dump`, and each whole line becomes a payload. \
-                 To move messages, use `qwer-q queue dump QUEUE | qwer-q queue load QUEUE`",
+                "warning: the input looks like the output of `peek`, `consume` or `queue dump`, \
+                 and each whole line becomes a payload. To move messages, use `qwer-q queue dump \
+                 QUEUE | qwer-q queue load QUEUE`",
             );
         }
     });
@@ -26,5 +28,6 @@ fn is_envelope(line: &str) -> bool {
         return false;
     }
     let object: Map<String, Value> = serde_json::from_str(line).unwrap_or_default();
-    object.contains_key("qwerq_dump") || ["id", "queue", "headers", "published_at"].iter().all(|key| object.contains_key(*key))
+    object.contains_key("qwerq_dump")
+        || ["id", "queue", "headers", "published_at"].iter().all(|key| object.contains_key(*key))
 }

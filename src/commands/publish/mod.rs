@@ -1,8 +1,8 @@
 //! `qwer-q publish`: JSON lines from stdin, one text, or bytes as they are.
 //!
-//! Lines are read, encoded, sent and reported at the same time; a refused one does not stop the others, unless all or none were asked for,
-//! and a broker that restarts is waited for.
-//! What a payload means is `broker/contract.rs`'s business, how a result reads `publish/receipt.rs`'s.
+//! Lines are read, encoded, sent and reported at the same time; a refused one does not stop the
+//! others, unless all or none were asked for, and a broker that restarts is waited for. What a
+//! payload means is `broker/contract.rs`'s business, how a result reads `publish/receipt.rs`'s.
 
 mod envelopes;
 mod receipt;
@@ -15,7 +15,9 @@ use std::time::{Duration, SystemTime};
 
 use clap::Args;
 use indicatif::ProgressBar;
-use qwerq::{Client, Error, ErrorCode, Message, PublishOptions, Published, Publisher, Receipt, Reconnect};
+use qwerq::{
+    Client, Error, ErrorCode, Message, PublishOptions, Published, Publisher, Receipt, Reconnect,
+};
 use qwerq_proto::{MAX_FRAME_BYTES, PUBLISH_ITEMS_MAX, duration, size};
 use tokio::sync::mpsc;
 
@@ -57,7 +59,8 @@ Examples:
 pub(crate) struct PublishArgs {
     #[command(flatten)]
     target: QueueAndBodyArgs,
-    /// One message: JSON if the queue has a contract, else plain text [default: one message per line of stdin]
+    /// One message: JSON if the queue has a contract, else plain text [default: one message per
+    /// line of stdin]
     #[arg(long, value_name = "TEXT", group = "source", value_parser = text::argument)]
     body: Option<String>,
     /// One message: bytes in hexadecimal, sent as they are; '' is zero bytes
@@ -72,13 +75,15 @@ pub(crate) struct PublishArgs {
     /// Ordering key of every message. Messages with the same key are delivered one after the other
     #[arg(long, value_name = "KEY")]
     key: Option<String>,
-    /// Lane of every message, such as a tenant. Lanes take turns. A queue with --lane-by takes the lane from the message instead
+    /// Lane of every message, such as a tenant. Lanes take turns. A queue with --lane-by takes the
+    /// lane from the message instead
     #[arg(long, value_name = "NAME", value_parser = parse_lane)]
     lane: Option<String>,
     /// Priority of every message, from 0 to 9. A higher one is delivered first [default: 4]
     #[arg(long, value_name = "N", allow_negative_numbers = true, value_parser = parse_priority)]
     priority: Option<u8>,
-    /// Idempotency key. If the queue has had a message with this key within its dedup window, the message is not stored again
+    /// Idempotency key. If the queue has had a message with this key within its dedup window, the
+    /// message is not stored again
     #[arg(long, value_name = "KEY")]
     idempotency_key: Option<String>,
     /// Deliver after this time
@@ -87,19 +92,21 @@ pub(crate) struct PublishArgs {
     /// Deliver at this time, such as 2026-12-24T18:00:00Z
     #[arg(long, value_name = "TIME", value_parser = time::parse)]
     deliver_at: Option<SystemTime>,
-    /// Name of a delayed message. It replaces the delayed message with the same key, and `qwer-q cancel` removes it
+    /// Name of a delayed message. It replaces the delayed message with the same key, and
+    /// `qwer-q cancel` removes it
     #[arg(long, value_name = "KEY", value_parser = parse_delay_key)]
     delay_key: Option<String>,
     #[command(flatten)]
     ties: TieArgs,
-    /// Time after which the message expires if nobody has consumed it; it starts when the message can be delivered [default: the queue's
-    /// message_ttl]
+    /// Time after which the message expires if nobody has consumed it; it starts when the message
+    /// can be delivered [default: the queue's message_ttl]
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     ttl: Option<Duration>,
     /// Store either all messages or none
     #[arg(long)]
     atomic: bool,
-    /// Print one JSON object per message: id, seq, duplicate, durability, version; with --delay-key also replaced
+    /// Print one JSON object per message: id, seq, duplicate, durability, version; with --delay-key
+    /// also replaced
     #[arg(long)]
     json: bool,
     #[command(flatten)]
@@ -126,7 +133,9 @@ async fn publish(args: PublishArgs) -> Result<(), Failure> {
         ("--unique-key", &args.ties.unique_key),
     ] {
         if key.as_deref() == Some("") {
-            output::note(format!("warning: {flag} is empty, so messages are published without a key"));
+            output::note(format!(
+                "warning: {flag} is empty, so messages are published without a key"
+            ));
         }
     }
     let one = match (&args.hex, &args.raw) {
@@ -134,14 +143,20 @@ async fn publish(args: PublishArgs) -> Result<(), Failure> {
         (None, Some(path)) => Some(read_raw(path)?),
         (None, None) => None,
     };
-    // What reads stdin may live long enough to see its broker restart; one message is tried once, unless there are nodes to choose from: then
-    // it would be lost or stored for all that its sender knows, only because another node leads now.
+    // What reads stdin may live long enough to see its broker restart; one message is tried once,
+    // unless there are nodes to choose from: then it would be lost or stored for all that its
+    // sender knows, only because another node leads now.
     let body = args.target.body(&args.body);
     let reads_stdin = one.is_none() && body.is_none();
     if !reads_stdin && args.ties.lacks_index() {
-        return Err(Failure::usage("a single part needs its index").next_step("add --part N, where the first part is 0"));
+        return Err(Failure::usage("a single part needs its index")
+            .next_step("add --part N, where the first part is 0"));
     }
-    let reconnect = if reads_stdin || args.broker.is_a_list() { args.reconnect.policy() } else { Reconnect::never() };
+    let reconnect = if reads_stdin || args.broker.is_a_list() {
+        args.reconnect.policy()
+    } else {
+        Reconnect::never()
+    };
     let client = args.broker.builder().reconnect(reconnect).connect().await?;
     let outcome = match (one, body) {
         (Some(payload), _) => publish_one(&client, &args, payload).await,
@@ -171,14 +186,22 @@ async fn publish_one(client: &Client, args: &PublishArgs, payload: Vec<u8>) -> R
     }
     output.flush()?;
     // A name that was mistyped makes a queue, too.
-    if published.seq == Some(0) && published.schema_version == 0 && !published.duplicate && io::stderr().is_terminal() {
+    if published.seq == Some(0)
+        && published.schema_version == 0
+        && !published.duplicate
+        && io::stderr().is_terminal()
+    {
         let queue = &args.target.queue;
-        output::note(format!("this is the first message of `{queue}`, which has no contract; `qwer-q queue list` shows the queues"));
+        output::note(format!(
+            "this is the first message of `{queue}`, which has no contract; `qwer-q queue list` \
+             shows the queues"
+        ));
     }
     Ok(())
 }
 
-/// Three parts at once: a thread reads stdin, this task encodes and sends, another reports in the order of the lines.
+/// Three parts at once: a thread reads stdin, this task encodes and sends, another reports in the
+/// order of the lines.
 async fn publish_lines(client: &Client, args: &PublishArgs) -> Result<(), Failure> {
     let encoder = Encoder::fetch(client, &args.target.queue).await?;
     let publisher = client.publisher(&args.target.queue);
@@ -223,10 +246,14 @@ async fn send_lines(
     let mut before = 0_u32;
     while let Some(Line { number, text, room }) = lines.recv().await {
         let submitted = match encoder.line(text) {
-            Ok(payload) => publisher.submit(message(args, payload, before)).await.map_or_else(Submitted::NotTaken, Submitted::Sent),
+            Ok(payload) => publisher
+                .submit(message(args, payload, before))
+                .await
+                .map_or_else(Submitted::NotTaken, Submitted::Sent),
             Err(failure) => Submitted::Unfit(failure),
         };
-        // A line that is refused keeps its index, so that the same file with that line corrected has the same parts.
+        // A line that is refused keeps its index, so that the same file with that line corrected
+        // has the same parts.
         before = before.saturating_add(1);
         if attempts.send(Attempt { line: number, submitted, room }).await.is_err() {
             // The report has ended early, so nobody wants more.
@@ -235,13 +262,19 @@ async fn send_lines(
     }
 }
 
-/// Says of every line that was not published why, and in the end how many there were. A broker that is gone for good ends it.
-async fn report_attempts(mut attempts: mpsc::Receiver<Attempt>, args: &PublishArgs) -> Result<(), Failure> {
+/// Says of every line that was not published why, and in the end how many there were. A broker that
+/// is gone for good ends it.
+async fn report_attempts(
+    mut attempts: mpsc::Receiver<Attempt>,
+    args: &PublishArgs,
+) -> Result<(), Failure> {
     let mut output = Output::stdout();
-    let progress = progress::counter("{spinner} {human_pos} messages, {per_sec}", !io::stdin().is_terminal());
+    let progress =
+        progress::counter("{spinner} {human_pos} messages, {per_sec}", !io::stdin().is_terminal());
     // Whoever types wants to know of each line.
     let told_max = if io::stdin().is_terminal() { usize::MAX } else { REASON_TOLD_MAX };
-    let (mut tally, mut refusals, mut unknown) = (Tally::default(), Refusals::new(told_max), Unknown::default());
+    let (mut tally, mut refusals, mut unknown) =
+        (Tally::default(), Refusals::new(told_max), Unknown::default());
     while let Some(Attempt { line, submitted, room: _room }) = attempts.recv().await {
         let outcome = match submitted {
             Submitted::Sent(receipt) => receipt.await,
@@ -262,14 +295,22 @@ async fn report_attempts(mut attempts: mpsc::Receiver<Attempt>, args: &PublishAr
                 }
             }
             Err(error) if error.refusal().is_some() => {
-                report_refusal(&progress, &mut refusals, line, &broker::failure(error, Some(&args.target.queue)));
+                report_refusal(
+                    &progress,
+                    &mut refusals,
+                    line,
+                    &broker::failure(error, Some(&args.target.queue)),
+                );
             }
-            // The client is on its way back to the broker, and the lines behind this one wait for that.
+            // The client is on its way back to the broker, and the lines behind this one wait for
+            // that.
             Err(Error::Disconnected { maybe_stored: true }) => {
                 unknown.count += 1;
                 let is_first = unknown.lines.add(line);
                 if is_first && !args.reconnect.is_never() {
-                    progress.suspend(|| output::note("note: the connection to the broker was lost; trying again"));
+                    progress.suspend(|| {
+                        output::note("note: the connection to the broker was lost; trying again")
+                    });
                 }
             }
             Err(error) => {
@@ -289,10 +330,14 @@ async fn report_attempts(mut attempts: mpsc::Receiver<Attempt>, args: &PublishAr
     output.flush()?;
     match (refusals.count, unknown.count) {
         (0, 0) => Ok(()),
-        (0, _) => Err(unknown.add_to(Failure::failed("the connection was lost before the broker had answered for all messages"))),
+        (0, _) => Err(unknown.add_to(Failure::failed(
+            "the connection was lost before the broker had answered for all messages",
+        ))),
         (refused, _) => {
             let total = tally.published + refused + unknown.count;
-            Err(unknown.add_to(Failure::failed(format!("{refused} of {total} messages were not published"))))
+            Err(unknown.add_to(Failure::failed(format!(
+                "{refused} of {total} messages were not published"
+            ))))
         }
     }
 }
@@ -301,14 +346,15 @@ async fn report_attempts(mut attempts: mpsc::Receiver<Attempt>, args: &PublishAr
 fn gone(error: Error, args: &PublishArgs) -> Failure {
     match error {
         // It has given up between two lines, or before a line was sent that it had taken.
-        Error::Closed | Error::Disconnected { .. } => {
-            args.broker.unreachable("the connection to the broker was lost, and it did not come back")
-        }
+        Error::Closed | Error::Disconnected { .. } => args
+            .broker
+            .unreachable("the connection to the broker was lost, and it did not come back"),
         error => error.into(),
     }
 }
 
-/// Lines that were on their way when a connection was lost. Sent again they might be stored twice, so it is said which they are.
+/// Lines that were on their way when a connection was lost. Sent again they might be stored twice,
+/// so it is said which they are.
 #[derive(Debug, Default)]
 struct Unknown {
     count: u64,
@@ -322,13 +368,15 @@ impl Unknown {
             return failure;
         }
         failure.context(format!(
-            "{}: the connection was lost before the broker answered, so it is unknown whether they are stored",
+            "{}: the connection was lost before the broker answered, so it is unknown whether \
+             they are stored",
             self.lines.words()
         ))
     }
 }
 
-/// Nothing is sent before the last line is read, and nothing at all when one of them does not fit the contract.
+/// Nothing is sent before the last line is read, and nothing at all when one of them does not fit
+/// the contract.
 async fn publish_all_or_none(client: &Client, args: &PublishArgs) -> Result<(), Failure> {
     let encoder = Encoder::fetch(client, &args.target.queue).await?;
     let mut lines = reading::texts(io::stdin(), encoder.form(), encoder.bytes_max());
@@ -342,17 +390,25 @@ async fn publish_all_or_none(client: &Client, args: &PublishArgs) -> Result<(), 
                     refusals.rest().into_iter().for_each(output::note_lines);
                     let most = size::format(u64::from(MAX_FRAME_BYTES));
                     return Err(Failure::failed(format!(
-                        "message-too-large: the lines up to {number} have more than {most}, the most that can be published at once"
+                        "message-too-large: the lines up to {number} have more than {most}, the \
+                         most that can be published at once"
                     ))
                     .next_step("publish fewer messages at once, or leave out --atomic"));
                 }
                 if places.len() == PUBLISH_ITEMS_MAX {
                     refusals.rest().into_iter().for_each(output::note_lines);
-                    return Err(Failure::failed(format!("--atomic takes at most {PUBLISH_ITEMS_MAX} messages, and there are more lines"))
-                        .next_step("publish less at once, or without --atomic"));
+                    return Err(Failure::failed(format!(
+                        "--atomic takes at most \
+                        {PUBLISH_ITEMS_MAX} messages, and there are more lines"
+                    ))
+                    .next_step("publish less at once, or without --atomic"));
                 }
                 places.push(number);
-                messages.push(message(args, payload, u32::try_from(messages.len()).expect("it was compared with the limit")));
+                messages.push(message(
+                    args,
+                    payload,
+                    u32::try_from(messages.len()).expect("it was compared with the limit"),
+                ));
             }
             Err(failure) => refusals.add(number, &failure).into_iter().for_each(output::note_lines),
         }
@@ -361,11 +417,16 @@ async fn publish_all_or_none(client: &Client, args: &PublishArgs) -> Result<(), 
         return Err(none_of(&refusals, messages.len() as u64 + refusals.count));
     }
     let submitted = client.publisher(&args.target.queue).submit_atomic(messages).await;
-    let results = submitted.map_err(|error| broker::failure(error, Some(&args.target.queue)))?.await;
+    let results =
+        submitted.map_err(|error| broker::failure(error, Some(&args.target.queue)))?.await;
     report_all_or_none(&places, results, args)
 }
 
-fn report_all_or_none(places: &[u64], results: Vec<Result<Published, qwerq::Error>>, args: &PublishArgs) -> Result<(), Failure> {
+fn report_all_or_none(
+    places: &[u64],
+    results: Vec<Result<Published, qwerq::Error>>,
+    args: &PublishArgs,
+) -> Result<(), Failure> {
     let total = results.len();
     let (mut stored, mut refusals) = (Vec::with_capacity(total), Refusals::new(1));
     for (line, result) in places.iter().zip(results) {
@@ -399,8 +460,11 @@ fn report_all_or_none(places: &[u64], results: Vec<Result<Published, qwerq::Erro
 
 fn none_of(refusals: &Refusals, total: u64) -> Failure {
     refusals.rest().into_iter().for_each(output::note_lines);
-    Failure::failed(format!("none of {total} messages was published, because {} of them cannot be", refusals.count))
-        .next_step("correct these, or publish the others without --atomic")
+    Failure::failed(format!(
+        "none of {total} messages was published, because {} of them cannot be",
+        refusals.count
+    ))
+    .next_step("correct these, or publish the others without --atomic")
 }
 
 fn report_refusal(progress: &ProgressBar, refusals: &mut Refusals, line: u64, failure: &Failure) {
@@ -479,12 +543,14 @@ mod tests {
     fn lines_of_unknown_fate_are_told_by_their_ranges() {
         let mut unknown = Unknown::default();
         assert_eq!(unknown.add_to(Failure::failed("x")), Failure::failed("x"));
-        let firsts: Vec<bool> = [3, 4, 5, 9].into_iter().map(|line| unknown.lines.add(line)).collect();
+        let firsts: Vec<bool> =
+            [3, 4, 5, 9].into_iter().map(|line| unknown.lines.add(line)).collect();
         assert_eq!(firsts, [true, false, false, true]);
         let report = unknown.add_to(Failure::failed("x")).report();
         assert_eq!(
             report,
-            "error: x\n  lines 3 to 5, line 9: the connection was lost before the broker answered, so it is unknown whether they are stored\n"
+            "error: x\n  lines 3 to 5, line 9: the connection was lost before the broker \
+             answered, so it is unknown whether they are stored\n"
         );
     }
 
@@ -492,9 +558,12 @@ mod tests {
     fn without_a_contract_the_text_is_the_payload() {
         assert_eq!(Encoder(None).payload("{not json"), Ok(b"{not json".to_vec()));
         let file = tempfile::Builder::new().suffix(".proto").tempfile().expect("a file");
-        std::fs::write(file.path(), "syntax = \"proto3\"; message A { bool b = 1; }").expect("written text");
+        std::fs::write(file.path(), "syntax = \"proto3\"; message A { bool b = 1; }")
+            .expect("written text");
         let compiled = qwerq_codegen::compile::compile(file.path(), &[]).expect("good text");
-        let encoder = Encoder(Some(JsonContract::new(&compiled.descriptor_set, "A").expect("a message of that name")));
+        let encoder = Encoder(Some(
+            JsonContract::new(&compiled.descriptor_set, "A").expect("a message of that name"),
+        ));
         assert_eq!(encoder.payload(r#"{"b": true}"#), Ok(vec![0x08, 0x01]));
         assert!(encoder.payload("{not json").is_err());
     }

@@ -15,7 +15,10 @@ pub(crate) fn object(published: &Published, has_delay_key: bool) -> json::Publis
         late: published.late.then_some(true),
         durability: durability_word(published.durability),
         version: Some(published.schema_version).filter(|version| *version > 0),
-        dead_lettered: published.dead_lettered.as_ref().map(|violation| NestedError::Text(violation.message.clone())),
+        dead_lettered: published
+            .dead_lettered
+            .as_ref()
+            .map(|violation| NestedError::Text(violation.message.clone())),
     }
 }
 
@@ -23,16 +26,26 @@ pub(crate) fn object(published: &Published, has_delay_key: bool) -> json::Publis
 pub(crate) fn words(published: &Published, known_by: &str) -> String {
     let durability = durability_word(published.durability);
     if let Some(violation) = &published.dead_lettered {
-        return format!("{} went to the dead letter queue ({durability}): {}", published.id, violation.message);
+        return format!(
+            "{} went to the dead letter queue ({durability}): {}",
+            published.id, violation.message
+        );
     }
     let place = match published.seq {
         Some(seq) => format!("position {seq}"),
         None => "delayed".to_owned(),
     };
     match published.duplicate {
-        true => format!("{} was published before ({place}, {durability}): {known_by} is known", published.id),
+        true => format!(
+            "{} was published before ({place}, {durability}): {known_by} is known",
+            published.id
+        ),
         false if published.replaced => {
-            format!("published {} ({place}, {durability}); it replaced the message with the same delay key", published.id)
+            format!(
+                "published {} ({place}, {durability}); it replaced the message with the same \
+                 delay key",
+                published.id
+            )
         }
         false => format!("published {} ({place}, {durability})", published.id),
     }
@@ -81,9 +94,19 @@ mod tests {
         for (published, duplicates, dead_lettered, words) in [
             (1, 0, 0, "published 1 message"),
             (3, 1, 0, "published 3 messages, 1 of them known by the idempotency key"),
-            (9, 2, 3, "published 9 messages, 2 of them known by the idempotency key, 3 of them to the dead letter queue"),
+            (
+                9,
+                2,
+                3,
+                "published 9 messages, 2 of them known by the idempotency key, 3 of them to the \
+                 dead letter queue",
+            ),
         ] {
-            assert_eq!(Tally { published, duplicates, replaced: 0, dead_lettered }.words("the idempotency key"), words);
+            assert_eq!(
+                Tally { published, duplicates, replaced: 0, dead_lettered }
+                    .words("the idempotency key"),
+                words
+            );
         }
     }
 }

@@ -1,4 +1,5 @@
-//! What is said of lines that were not published: each reason in full, but not once a line when thousands have the same.
+//! What is said of lines that were not published: each reason in full, but not once a line when
+//! thousands have the same.
 
 use std::collections::HashMap;
 
@@ -45,7 +46,8 @@ impl Refusals {
             }
             None => {
                 if self.reasons.len() < REASONS_MAX {
-                    self.reasons.insert(key, Reason { first: line, told: 1, more: Ranges::default() });
+                    self.reasons
+                        .insert(key, Reason { first: line, told: 1, more: Ranges::default() });
                 }
                 report()
             }
@@ -54,9 +56,15 @@ impl Refusals {
 
     /// What is to be said in the end: the lines that had a reason which was told before.
     pub(super) fn rest(&self) -> Vec<String> {
-        let mut reasons: Vec<&Reason> = self.reasons.values().filter(|reason| !reason.more.is_empty()).collect();
+        let mut reasons: Vec<&Reason> =
+            self.reasons.values().filter(|reason| !reason.more.is_empty()).collect();
         reasons.sort_by_key(|reason| reason.first);
-        reasons.iter().map(|reason| format!("error: {}: the same as line {}", reason.more.words(), reason.first)).collect()
+        reasons
+            .iter()
+            .map(|reason| {
+                format!("error: {}: the same as line {}", reason.more.words(), reason.first)
+            })
+            .collect()
     }
 }
 
@@ -90,10 +98,14 @@ impl Ranges {
 
     /// Such as `lines 3 to 5, line 9`, and behind the tenth of these ` and 70 more up to line 200`.
     pub(super) fn words(&self) -> String {
-        let range = |(first, last): &(u64, u64)| if first == last { format!("line {first}") } else { format!("lines {first} to {last}") };
+        let range = |(first, last): &(u64, u64)| {
+            if first == last { format!("line {first}") } else { format!("lines {first} to {last}") }
+        };
         let first = self.first.iter().map(range).collect::<Vec<_>>().join(", ");
         match self.last {
-            Some(last) if self.more > 0 => format!("{first} and {} more up to line {last}", self.more),
+            Some(last) if self.more > 0 => {
+                format!("{first} and {} more up to line {last}", self.more)
+            }
             _ => first,
         }
     }
@@ -106,10 +118,16 @@ mod tests {
     #[test]
     fn a_reason_is_told_so_many_times_and_its_other_lines_by_their_ranges() {
         let mut refusals = Refusals::new(2);
-        let told: Vec<u64> = [1, 2, 3, 4, 7].into_iter().filter(|line| refusals.add(*line, &Failure::failed("x")).is_some()).collect();
+        let told: Vec<u64> = [1, 2, 3, 4, 7]
+            .into_iter()
+            .filter(|line| refusals.add(*line, &Failure::failed("x")).is_some())
+            .collect();
         assert_eq!(told, [1, 2]);
         assert_eq!(refusals.add(5, &Failure::failed("y")).as_deref(), Some("error: line 5: y"));
-        assert_eq!((refusals.count, refusals.rest()), (6, vec!["error: lines 3 to 4, line 7: the same as line 1".to_owned()]));
+        assert_eq!(
+            (refusals.count, refusals.rest()),
+            (6, vec!["error: lines 3 to 4, line 7: the same as line 1".to_owned()])
+        );
     }
 
     #[test]
@@ -117,7 +135,8 @@ mod tests {
         let mut ranges = Ranges::default();
         assert!((1..=10).all(|number| ranges.add(2 * number)));
         assert!(!ranges.add(21), "the tenth range goes on");
-        let first = "line 2, line 4, line 6, line 8, line 10, line 12, line 14, line 16, line 18, lines 20 to 21";
+        let first = "line 2, line 4, line 6, line 8, line 10, line 12, line 14, line 16, line 18, \
+            lines 20 to 21";
         assert_eq!(ranges.words(), first);
         assert_eq!([23, 24, 99].map(|line| ranges.add(line)), [true, false, true]);
         assert_eq!(ranges.words(), format!("{first} and 3 more up to line 99"));

@@ -1,4 +1,5 @@
-//! The flags of `publish` that relate a message to others: a longest delay, a unique key, and sets of parts.
+//! The flags of `publish` that relate a message to others: a longest delay, a unique key, and sets
+//! of parts.
 
 use std::time::Duration;
 
@@ -29,7 +30,8 @@ pub(super) struct TieArgs {
     /// Publish parts of the message that waits in this queue under this delay key
     #[arg(long, value_name = "QUEUE/KEY", value_parser = parse_part_of)]
     part_of: Option<(String, String)>,
-    /// Index of the part, from 0. Further messages of stdin get the next ones [default for stdin: 0]
+    /// Index of the part, from 0. Further messages of stdin get the next ones [default for stdin:
+    /// 0]
     #[arg(long, value_name = "N", requires = "part_of")]
     part: Option<u32>,
 }
@@ -63,10 +65,17 @@ impl TieArgs {
         }
         if let Some(count) = self.parts {
             let group = self.parts_group.clone().unwrap_or_default();
-            options = options.raw_parts(wire::Parts { count, group, require_success: self.require_success, ..wire::Parts::default() });
+            options = options.raw_parts(wire::Parts {
+                count,
+                group,
+                require_success: self.require_success,
+                ..wire::Parts::default()
+            });
         }
         match &self.part_of {
-            Some((queue, key)) => options.part_of(queue, key, self.part.unwrap_or(0).saturating_add(before), None),
+            Some((queue, key)) => {
+                options.part_of(queue, key, self.part.unwrap_or(0).saturating_add(before), None)
+            }
             None => options,
         }
     }

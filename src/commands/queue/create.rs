@@ -27,7 +27,8 @@ pub(super) async fn run(args: CreateArgs) -> Result<(), Failure> {
     say(format!("queue {name} is ready"))?;
     match queue.options.as_ref().and_then(|options| options.lane_by.as_deref()) {
         Some(path) if path != "none" && queue.contract.is_none() => say(format!(
-            "it takes messages when it has a contract with the field {path}: qwer-q contract register -q {name} -p FILE -m TYPE"
+            "it takes messages when it has a contract with the field {path}: qwer-q contract \
+             register -q {name} -p FILE -m TYPE"
         )),
         _ => Ok(()),
     }

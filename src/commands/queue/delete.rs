@@ -25,14 +25,22 @@ pub(super) async fn run(args: DeleteArgs) -> Result<(), Failure> {
     let DestroyArgs { queue, confirmation, broker } = args.destroy;
     let name = &*queue;
     let including = if args.with_dead_letters { ", and its dead letters" } else { "" };
-    confirmation.ask(&format!("delete queue {name} with its messages, records, groups, schedules and contract{including}"))?;
+    confirmation.ask(&format!(
+        "delete queue {name} with its messages, records, groups, schedules and contract{including}"
+    ))?;
     let client = broker.connect().await?;
     let dlq = format!("{name}.dlq");
-    let dlq = if name::is_dlq(name) { None } else { dead_letters(&client, &dlq).await?.map(|count| (dlq, count)) };
+    let dlq = if name::is_dlq(name) {
+        None
+    } else {
+        dead_letters(&client, &dlq).await?.map(|count| (dlq, count))
+    };
     let (mut deleted, mut kept) = (vec![name], Vec::new());
     match client.delete_queue(name).await {
         // An earlier call may have got no further than the queue itself.
-        Err(error) if args.with_dead_letters && dlq.is_some() && is_missing(&error) => deleted.clear(),
+        Err(error) if args.with_dead_letters && dlq.is_some() && is_missing(&error) => {
+            deleted.clear()
+        }
         outcome => outcome?,
     }
     if let Some((dlq, _)) = &dlq {
@@ -53,7 +61,9 @@ pub(super) async fn run(args: DeleteArgs) -> Result<(), Failure> {
     }
     if let Some((dlq, count)) = dlq.filter(|_| !args.with_dead_letters) {
         let noun = if count == 1 { "dead letter" } else { "dead letters" };
-        output.line(format!("queue {dlq} stays, with {count} {noun}; `qwer-q queue delete {dlq}` deletes it"))?;
+        output.line(format!(
+            "queue {dlq} stays, with {count} {noun}; `qwer-q queue delete {dlq}` deletes it"
+        ))?;
     }
     output.flush()
 }

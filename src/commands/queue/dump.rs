@@ -1,4 +1,5 @@
-//! `qwer-q queue dump`: the messages of a queue to stdout, page by page. `dump_file.rs` has the format, and `load.rs` reads it.
+//! `qwer-q queue dump`: the messages of a queue to stdout, page by page. `dump_file.rs` has the
+//! format, and `load.rs` reads it.
 
 use std::collections::HashSet;
 
@@ -27,7 +28,10 @@ Examples:
   qwer-q queue dump orders -b old:9876 | qwer-q queue load orders -b new:9876";
 
 #[derive(Debug, Args)]
-#[command(mut_arg("group", group_help("Leave out the messages that this consumer group has settled")))]
+#[command(mut_arg(
+    "group",
+    group_help("Leave out the messages that this consumer group has settled")
+))]
 pub(super) struct DumpArgs {
     #[command(flatten)]
     target: QueueAndGroupArgs,
@@ -36,22 +40,34 @@ pub(super) struct DumpArgs {
 }
 
 pub(super) async fn run(args: DumpArgs) -> Result<(), Failure> {
-    let (client, queue, group) = (args.broker.connect().await?, &*args.target.queue, args.target.group.as_deref());
+    let (client, queue, group) =
+        (args.broker.connect().await?, &*args.target.queue, args.target.group.as_deref());
     let failure = |error| broker::failure(error, Some(queue));
     let info = client.queue_info(queue).await.map_err(failure)?;
-    let mut file = DumpFile { count: 0, progress: progress::counter("{spinner} {human_pos} messages, {per_sec}", true) };
+    let mut file = DumpFile {
+        count: 0,
+        progress: progress::counter("{spinner} {human_pos} messages, {per_sec}", true),
+    };
     let mut warnings = match client.dump(queue, group, None).await {
         Ok(first) => file.copy(&client, queue, group, first).await?,
-        Err(error) if error.code() == Some(ErrorCode::Unsupported) => file.copy_from_older(&client, &info, group).await?,
+        Err(error) if error.code() == Some(ErrorCode::Unsupported) => {
+            file.copy_from_older(&client, &info, group).await?
+        }
         Err(error) => return Err(failure(error)),
     };
     write_line(&End { end_of_dump: file.count }).await?;
     file.progress.finish_and_clear();
     let is_stream = info.options.as_ref().is_some_and(|options| options.mode() == "stream");
     let stored = info.depth - info.delayed;
-    if let Some(ahead) = info.groups.iter().find(|other| other.lag < stored).filter(|_| group.is_none() && !is_stream) {
+    if let Some(ahead) = info
+        .groups
+        .iter()
+        .find(|other| other.lag < stored)
+        .filter(|_| group.is_none() && !is_stream)
+    {
         warnings.push(format!(
-            "the group {} has settled {} of the dump, and would get that again after a load; --group leaves out what a group has settled",
+            "the group {} has settled {} of the dump, and would get that again after a load; \
+             --group leaves out what a group has settled",
             ahead.name,
             messages(stored - ahead.lag)
         ));
@@ -67,40 +83,73 @@ struct DumpFile {
 }
 
 impl DumpFile {
-    async fn copy(&mut self, client: &Client, queue: &str, group: Option<&str>, mut page: StoredPage) -> Result<Vec<String>, Failure> {
+    async fn copy(
+        &mut self,
+        client: &Client,
+        queue: &str,
+        group: Option<&str>,
+        mut page: StoredPage,
+    ) -> Result<Vec<String>, Failure> {
         write_line(&Head::new(queue, Vec::new())).await?;
         let mut sets = Sets::default();
         loop {
-            let messages = sets.in_order(client, queue, page.messages).await.map_err(|error| cut(error, queue))?;
+            let messages = sets
+                .in_order(client, queue, page.messages)
+                .await
+                .map_err(|error| cut(error, queue))?;
             self.add(messages.into_iter().map(Entry::of_stored)).await?;
             let Some(next) = page.next else { break };
-            page = client.dump(queue, group, Some(&next)).await.map_err(|error| cut(error, queue))?;
+            page =
+                client.dump(queue, group, Some(&next)).await.map_err(|error| cut(error, queue))?;
         }
-        let later = format!("the dump lacks {} that came into the queue while it ran", messages(page.later));
+        let later = format!(
+            "the dump lacks {} that came into the queue while it ran",
+            messages(page.later)
+        );
         Ok((page.later > 0).then_some(later).into_iter().collect())
     }
 
     /// An older broker has only PEEK. That shows neither delayed messages nor times to live.
-    async fn copy_from_older(&mut self, client: &Client, info: &QueueInfo, group: Option<&str>) -> Result<Vec<String>, Failure> {
+    async fn copy_from_older(
+        &mut self,
+        client: &Client,
+        info: &QueueInfo,
+        group: Option<&str>,
+    ) -> Result<Vec<String>, Failure> {
         let queue = &info.name;
-        let mut missing = Vec::from_iter((info.delayed > 0).then(|| format!("the delayed messages ({})", info.delayed)));
+        let mut missing = Vec::from_iter(
+            (info.delayed > 0).then(|| format!("the delayed messages ({})", info.delayed)),
+        );
         missing.push("the times to live".to_owned());
-        let mut warnings =
-            vec![format!("the broker is too old for a whole dump. This one lacks {}. Update the broker to get all", missing.join(" and "))];
+        let mut warnings = vec![format!(
+            "the broker is too old for a whole dump. This one lacks {}. Update the broker to get \
+             all",
+            missing.join(" and ")
+        )];
         let mut from_seq = 0;
         if let Some(name) = group {
             let lost = || {
                 Failure::failed(format!("queue `{queue}` has no group `{name}`"))
                     .next_step(format!("`qwer-q group list -q {queue}` shows the groups"))
             };
-            from_seq = info.groups.iter().find(|group| group.name == name).ok_or_else(lost)?.ack_floor;
-            warnings.push(format!("the dump begins at the first message that {name} has not settled; {name} may have settled later ones"));
+            from_seq =
+                info.groups.iter().find(|group| group.name == name).ok_or_else(lost)?.ack_floor;
+            warnings.push(format!(
+                "the dump begins at the first message that {name} has not \
+                settled; {name} may have settled later ones"
+            ));
         }
         write_line(&Head::new(queue, missing)).await?;
         while from_seq < info.next_seq {
-            let page = client.peek(queue, from_seq, PAGE).await.map_err(|error| cut(error, queue))?;
+            let page =
+                client.peek(queue, from_seq, PAGE).await.map_err(|error| cut(error, queue))?;
             from_seq = page.last().map_or(info.next_seq, |last| last.seq + 1);
-            self.add(page.into_iter().filter(|message| message.seq < info.next_seq).map(|message| Entry::new(message, None, None))).await?;
+            self.add(
+                page.into_iter()
+                    .filter(|message| message.seq < info.next_seq)
+                    .map(|message| Entry::new(message, None, None)),
+            )
+            .await?;
         }
         Ok(warnings)
     }
@@ -116,8 +165,9 @@ impl DumpFile {
     }
 }
 
-/// The messages of the dumped queue that wait for parts in the same queue, by id and delay key. A load binds a part only to a message that
-/// is there, so the dump has such a message before its first part.
+/// The messages of the dumped queue that wait for parts in the same queue, by id and delay key. A
+/// load binds a part only to a message that is there, so the dump has such a message before its
+/// first part.
 #[derive(Default)]
 struct Sets {
     /// Those that the dump has, or that a part has named.
@@ -127,9 +177,20 @@ struct Sets {
 }
 
 impl Sets {
-    /// The messages of a page, with those that wait for them, and without those that the dump has already.
-    async fn in_order(&mut self, client: &Client, queue: &str, page: Vec<StoredMessage>) -> Result<Vec<StoredMessage>, qwerq::Error> {
-        let name = |stored: &StoredMessage| (stored.message.id.as_bytes().to_vec(), stored.message.delay_key.clone().unwrap_or_default());
+    /// The messages of a page, with those that wait for them, and without those that the dump has
+    /// already.
+    async fn in_order(
+        &mut self,
+        client: &Client,
+        queue: &str,
+        page: Vec<StoredMessage>,
+    ) -> Result<Vec<StoredMessage>, qwerq::Error> {
+        let name = |stored: &StoredMessage| {
+            (
+                stored.message.id.as_bytes().to_vec(),
+                stored.message.delay_key.clone().unwrap_or_default(),
+            )
+        };
         let mut ordered = Vec::with_capacity(page.len());
         for stored in page {
             if stored.due_at.is_some() && self.early.remove(&name(&stored)) {
@@ -144,7 +205,13 @@ impl Sets {
                 if !self.known.insert(named.clone()) {
                     break;
                 }
-                let Some(waiting) = client.peek_delay_key(queue, &named.1).await?.filter(|waiting| name(waiting) == named) else { break };
+                let Some(waiting) = client
+                    .peek_delay_key(queue, &named.1)
+                    .await?
+                    .filter(|waiting| name(waiting) == named)
+                else {
+                    break;
+                };
                 self.early.insert(named);
                 ordered.insert(at, waiting);
             }
@@ -170,5 +237,7 @@ async fn write(text: String) -> Result<(), Failure> {
 }
 
 fn cut(error: qwerq::Error, queue: &str) -> Failure {
-    broker::failure(error, Some(queue)).context("the dump is not whole, and has no end mark").next_step("make the dump again")
+    broker::failure(error, Some(queue))
+        .context("the dump is not whole, and has no end mark")
+        .next_step("make the dump again")
 }

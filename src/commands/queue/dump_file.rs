@@ -1,7 +1,8 @@
-//! The file of `queue dump` and `queue load`: a head, one line of JSON for each message, and an end mark with their number.
+//! The file of `queue dump` and `queue load`: a head, one line of JSON for each message, and an end
+//! mark with their number.
 //!
-//! It is written in ASCII, so that a shell which converts its text changes no key. This module knows no broker. docs/moving.md has the
-//! format.
+//! It is written in ASCII, so that a shell which converts its text changes no key. This module
+//! knows no broker. docs/moving.md has the format.
 
 use std::io;
 use std::time::SystemTime;
@@ -20,7 +21,8 @@ use crate::input::time;
 /// The version of the format.
 const VERSION: u64 = 1;
 
-/// The header that has a message's attachment in base64. An older version leaves out such a header with a warning, and would refuse a new key.
+/// The header that has a message's attachment in base64. An older version leaves out such a header
+/// with a warning, and would refuse a new key.
 const ATTACHMENT_HEADER: &str = "qwerq-sqs";
 
 /// The first line.
@@ -37,7 +39,12 @@ pub(super) struct Head {
 
 impl Head {
     pub(super) fn new(queue: &str, missing: Vec<String>) -> Head {
-        Head { qwerq_dump: VERSION, queue: queue.to_owned(), dumped_at: time::format(SystemTime::now()), missing }
+        Head {
+            qwerq_dump: VERSION,
+            queue: queue.to_owned(),
+            dumped_at: time::format(SystemTime::now()),
+            missing,
+        }
     }
 }
 
@@ -80,7 +87,8 @@ pub(super) struct Entry {
     payload_base64: String,
 }
 
-/// A message that was read. Its options have no time to live yet, because that counts from the publish.
+/// A message that was read. Its options have no time to live yet, because that counts from the
+/// publish.
 pub(super) struct Dumped {
     pub(super) message: Message,
     pub(super) expires_at: Option<SystemTime>,
@@ -90,11 +98,19 @@ pub(super) struct Dumped {
 }
 
 impl Entry {
-    pub(super) fn new(message: Peeked, due_at: Option<SystemTime>, expires_at: Option<SystemTime>) -> Entry {
+    pub(super) fn new(
+        message: Peeked,
+        due_at: Option<SystemTime>,
+        expires_at: Option<SystemTime>,
+    ) -> Entry {
         Entry {
             id: message.id.to_string(),
             published_at: time::format(message.published_at),
-            headers: message.headers.iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
+            headers: message
+                .headers
+                .iter()
+                .map(|(name, value)| (name.to_owned(), value.to_owned()))
+                .collect(),
             ordering_key: message.ordering_key,
             lane: message.lane,
             priority: Some(message.priority).filter(|priority| *priority != PRIORITY_DEFAULT),
@@ -113,20 +129,28 @@ impl Entry {
             latest_due_at: stored.latest_due_at.map(time::format),
             parts: stored.parts.map(DumpedParts::new),
             part: stored.part.map(DumpedPart::new),
-            ..Entry::new(stored.message, stored.due_at, stored.expires_at).with_attachment(&stored.attachment)
+            ..Entry::new(stored.message, stored.due_at, stored.expires_at)
+                .with_attachment(&stored.attachment)
         }
     }
 
     fn with_attachment(mut self, attachment: &[u8]) -> Entry {
-        self.headers.extend((!attachment.is_empty()).then(|| (ATTACHMENT_HEADER.to_owned(), BASE64.encode(attachment))));
+        self.headers.extend(
+            (!attachment.is_empty())
+                .then(|| (ATTACHMENT_HEADER.to_owned(), BASE64.encode(attachment))),
+        );
         self
     }
 
     /// `keeps` chooses the headers by their names.
     fn read(mut self, keeps: &mut dyn FnMut(&str) -> bool) -> Result<Dumped, String> {
+        let attachment = self
+            .headers
+            .iter()
+            .position(|(name, _)| name == ATTACHMENT_HEADER)
+            .map(|at| BASE64.decode(self.headers.remove(at).1));
         let attachment =
-            self.headers.iter().position(|(name, _)| name == ATTACHMENT_HEADER).map(|at| BASE64.decode(self.headers.remove(at).1));
-        let attachment = attachment.transpose().map_err(|error| format!("{ATTACHMENT_HEADER}: {error}"))?;
+            attachment.transpose().map_err(|error| format!("{ATTACHMENT_HEADER}: {error}"))?;
         let at = |text: Option<String>| text.map(|text| time::parse(&text)).transpose();
         let ended = dump_ties::take_headers(&mut self.headers)?;
         // A message whose parts have ended during the dump is listed with its deadline.
@@ -153,7 +177,9 @@ impl Entry {
         if let Some(part) = self.part {
             options = options.raw_part(part.read()?);
         }
-        let payload = BASE64.decode(&self.payload_base64).map_err(|error| format!("payload_base64: {error}"))?;
+        let payload = BASE64
+            .decode(&self.payload_base64)
+            .map_err(|error| format!("payload_base64: {error}"))?;
         Ok(Dumped {
             message: Message::new(payload).with(options),
             expires_at: at(self.expires_at)?,
@@ -197,21 +223,31 @@ pub(super) struct Reader {
 
 impl Reader {
     /// Reads a line that is not blank. `keeps` chooses the headers by their names.
-    pub(super) fn read(&mut self, number: u64, text: io::Result<String>, keeps: &mut dyn FnMut(&str) -> bool) -> Result<Read, Failure> {
+    pub(super) fn read(
+        &mut self,
+        number: u64,
+        text: io::Result<String>,
+        keeps: &mut dyn FnMut(&str) -> bool,
+    ) -> Result<Read, Failure> {
         self.line = number;
         let wrong = |why: &str| {
             Failure::failed(format!("line {number} of the dump cannot be read: {}", excerpt(why)))
                 .next_step("correct the line, or make the dump again")
         };
         let text = text.map_err(|error| match number {
-            1 => wrong(&error.to_string()).next_step("if the file is compressed, unpack it: `gzip -dc FILE | qwer-q queue load QUEUE`"),
+            1 => wrong(&error.to_string()).next_step(
+                "if the file is compressed, unpack it: `gzip -dc FILE | qwer-q queue load QUEUE`",
+            ),
             _ => wrong(&error.to_string()),
         })?;
         let Some(count) = &mut self.open else { return self.begin(&text) };
         let error = match serde_json::from_str::<Entry>(&text) {
             Ok(entry) => {
                 *count += 1;
-                return entry.read(keeps).map(|dumped| Read::Message(Box::new(dumped))).map_err(|why| wrong(&why));
+                return entry
+                    .read(keeps)
+                    .map(|dumped| Read::Message(Box::new(dumped)))
+                    .map_err(|why| wrong(&why));
             }
             Err(error) => error,
         };
@@ -220,10 +256,14 @@ impl Reader {
                 self.open = None;
                 Ok(Read::End)
             }
-            Ok(End { end_of_dump }) => {
-                Err(Failure::failed(format!("the end mark in line {number} counts {end_of_dump} messages, but the dump has {count}"))
-                    .next_step("make the dump again; if you have added or removed lines on purpose, correct `end_of_dump`"))
-            }
+            Ok(End { end_of_dump }) => Err(Failure::failed(format!(
+                "the end mark in line {number} counts {end_of_dump} \
+                    messages, but the dump has {count}"
+            ))
+            .next_step(
+                "make the dump again; if you have added or removed lines on \
+                        purpose, correct `end_of_dump`",
+            )),
             Err(_) if error.is_eof() || text.contains("\"qwerq_dump\"") => Err(self.cut()),
             // The position is always in line 1 of this text.
             Err(_) => Err(wrong(&error.to_string().replace(" at line 1 column", " at column"))),
@@ -232,40 +272,59 @@ impl Reader {
 
     fn begin(&mut self, text: &str) -> Result<Read, Failure> {
         // A list must not pass for a head.
-        match serde_json::from_str(text).and_then(|object: Map<String, Value>| serde_json::from_value::<Head>(object.into())) {
+        match serde_json::from_str(text)
+            .and_then(|object: Map<String, Value>| serde_json::from_value::<Head>(object.into()))
+        {
             Ok(head @ Head { qwerq_dump: VERSION, .. }) => {
                 self.open = Some(0);
                 Ok(Read::Head(head))
             }
             found @ (Ok(Head { qwerq_dump: 0, .. }) | Err(_)) => {
-                let why = found.err().map(|error| excerpt(&error.to_string()).to_string()).unwrap_or_default();
+                let why = found
+                    .err()
+                    .map(|error| excerpt(&error.to_string()).to_string())
+                    .unwrap_or_default();
                 let next = match text.trim_start().as_bytes() {
-                    bytes if bytes.contains(&b'\r') => "its lines end in CR alone; save it with LF or CRLF",
+                    bytes if bytes.contains(&b'\r') => {
+                        "its lines end in CR alone; save it with LF or CRLF"
+                    }
                     [b'{'] => "each line is one object; `jq -c .` writes the file so",
                     [b'[', ..] => "each line is one object; `jq -c '.[]'` writes the file so",
-                    [b'{', ..] => "make the file with `qwer-q queue dump QUEUE`; `qwer-q publish` takes lines that are payloads",
-                    _ => "give the file as `qwer-q queue dump QUEUE` wrote it: not compressed, and without lines from stderr",
+                    [b'{', ..] => {
+                        "make the file with `qwer-q queue dump QUEUE`; `qwer-q publish` takes \
+                         lines that are payloads"
+                    }
+                    _ => {
+                        "give the file as `qwer-q queue dump QUEUE` wrote it: not compressed, and \
+                         without lines from stderr"
+                    }
                 };
-                Err(Failure::failed(format!("line {} is not the head of a dump", self.line)).context(why).next_step(next))
+                Err(Failure::failed(format!("line {} is not the head of a dump", self.line))
+                    .context(why)
+                    .next_step(next))
             }
-            Ok(Head { qwerq_dump, .. }) => {
-                Err(Failure::failed(format!("the dump has format {qwerq_dump}, and this version reads format {VERSION}"))
-                    .next_step("load it with the version of qwer-q that wrote it"))
-            }
+            Ok(Head { qwerq_dump, .. }) => Err(Failure::failed(format!(
+                "the dump has format {qwerq_dump}, and this version reads format {VERSION}"
+            ))
+            .next_step("load it with the version of qwer-q that wrote it")),
         }
     }
 
     /// The input has ended.
     pub(super) fn finish(&self) -> Result<(), Failure> {
         match (self.line, self.open) {
-            (0, _) => Err(Failure::failed("the input is empty").next_step("give the output of `qwer-q queue dump QUEUE` on stdin")),
+            (0, _) => Err(Failure::failed("the input is empty")
+                .next_step("give the output of `qwer-q queue dump QUEUE` on stdin")),
             (_, Some(_)) => Err(self.cut()),
             (_, None) => Ok(()),
         }
     }
 
     fn cut(&self) -> Failure {
-        Failure::failed(format!("the dump is cut off at line {}: its end mark is missing", self.line))
-            .next_step("copy the file again, or make the dump again")
+        Failure::failed(format!(
+            "the dump is cut off at line {}: its end mark is missing",
+            self.line
+        ))
+        .next_step("copy the file again, or make the dump again")
     }
 }

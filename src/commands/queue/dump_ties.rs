@@ -4,7 +4,9 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use qwerq::MessageId;
 use qwerq_json::id_text;
-use qwerq_proto::parts::{ACKNOWLEDGED_HEADER, COUNT_HEADER, FAILED_HEADER, MISSING_HEADER, PARTS_MAX};
+use qwerq_proto::parts::{
+    ACKNOWLEDGED_HEADER, COUNT_HEADER, FAILED_HEADER, MISSING_HEADER, PARTS_MAX,
+};
 use qwerq_proto::wire;
 use serde::{Deserialize, Serialize};
 
@@ -32,8 +34,12 @@ impl DumpedParts {
     }
 
     pub(super) fn read(self) -> Result<wire::Parts, String> {
-        let ended = BASE64.decode(self.ended_base64).map_err(|error| format!("ended_base64: {error}"))?;
-        Ok(wire::Parts { require_success: self.require_success, ..restored(self.count, self.group, ended) })
+        let ended =
+            BASE64.decode(self.ended_base64).map_err(|error| format!("ended_base64: {error}"))?;
+        Ok(wire::Parts {
+            require_success: self.require_success,
+            ..restored(self.count, self.group, ended)
+        })
     }
 }
 
@@ -51,18 +57,37 @@ pub(super) struct DumpedPart {
 
 impl DumpedPart {
     pub(super) fn new(part: wire::Part) -> DumpedPart {
-        DumpedPart { id: id_text(&part.id), queue: part.queue, delay_key: part.delay_key, index: part.index }
+        DumpedPart {
+            id: id_text(&part.id),
+            queue: part.queue,
+            delay_key: part.delay_key,
+            index: part.index,
+        }
     }
 
     pub(super) fn read(self) -> Result<wire::Part, String> {
-        let id: MessageId = self.id.parse().map_err(|error| format!("id of the waiting message: {error}"))?;
-        Ok(wire::Part { queue: self.queue, delay_key: self.delay_key, index: self.index, id: id.as_bytes().to_vec().into() })
+        let id: MessageId =
+            self.id.parse().map_err(|error| format!("id of the waiting message: {error}"))?;
+        Ok(wire::Part {
+            queue: self.queue,
+            delay_key: self.delay_key,
+            index: self.index,
+            id: id.as_bytes().to_vec().into(),
+        })
     }
 }
 
-/// Takes out the headers of a message whose wait is over. Gives the parts of which the broker makes these headers again.
-pub(super) fn take_headers(headers: &mut Vec<(String, String)>) -> Result<Option<wire::Parts>, String> {
-    let mut take = |wanted: &str| headers.iter().position(|(name, _)| name == wanted).map(|at| headers.remove(at).1.parse::<u32>().ok());
+/// Takes out the headers of a message whose wait is over. Gives the parts of which the broker makes
+/// these headers again.
+pub(super) fn take_headers(
+    headers: &mut Vec<(String, String)>,
+) -> Result<Option<wire::Parts>, String> {
+    let mut take = |wanted: &str| {
+        headers
+            .iter()
+            .position(|(name, _)| name == wanted)
+            .map(|at| headers.remove(at).1.parse::<u32>().ok())
+    };
     match [COUNT_HEADER, ACKNOWLEDGED_HEADER, FAILED_HEADER, MISSING_HEADER].map(&mut take) {
         [None, None, None, None] => Ok(None),
         [Some(Some(count)), Some(Some(acknowledged)), Some(Some(failed)), _]
@@ -70,15 +95,24 @@ pub(super) fn take_headers(headers: &mut Vec<(String, String)>) -> Result<Option
         {
             let mut ended = vec![0; count.div_ceil(4) as usize];
             for index in 0..acknowledged + failed {
-                ended[index as usize / 4] |= (1 + u8::from(index >= acknowledged)) << (index % 4 * 2);
+                ended[index as usize / 4] |=
+                    (1 + u8::from(index >= acknowledged)) << (index % 4 * 2);
             }
             Ok(Some(restored(count, String::new(), ended)))
         }
-        _ => Err(format!("the headers {COUNT_HEADER}, {ACKNOWLEDGED_HEADER} and {FAILED_HEADER} do not fit each other")),
+        _ => Err(format!(
+            "the headers {COUNT_HEADER}, {ACKNOWLEDGED_HEADER} and {FAILED_HEADER} do not fit \
+             each other"
+        )),
     }
 }
 
 /// By an `ended` that is not empty, the broker tells a restored set from a new one.
 fn restored(count: u32, group: String, ended: Vec<u8>) -> wire::Parts {
-    wire::Parts { count, group, ended: if ended.is_empty() { vec![0] } else { ended }.into(), require_success: false }
+    wire::Parts {
+        count,
+        group,
+        ended: if ended.is_empty() { vec![0] } else { ended }.into(),
+        require_success: false,
+    }
 }

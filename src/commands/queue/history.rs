@@ -48,28 +48,40 @@ pub(super) async fn run(args: HistoryArgs) -> Result<(), Failure> {
     }
     if history.steps.is_empty() {
         let step = duration::format_ms(history.step_ms);
-        output::note(format!("no step of {step} has ended yet, or this is not one of the 500 queues whose history the broker keeps"));
+        output::note(format!(
+            "no step of {step} has ended yet, or this is not one of the 500 queues whose history \
+             the broker keeps"
+        ));
     } else {
         table(&history).print(&mut output)?;
         output.line("")?;
     }
     for mark in &history.marks {
-        let queue = if mark.queue.is_empty() || args.queue.0.is_some() { String::new() } else { format!("{}: ", mark.queue) };
+        let queue = if mark.queue.is_empty() || args.queue.0.is_some() {
+            String::new()
+        } else {
+            format!("{}: ", mark.queue)
+        };
         output.line(format!("{}  {queue}{}", timestamp::format_ms(mark.at_ms), mark.text))?;
     }
     output.flush()
 }
 
 fn table(history: &HistoryResponse) -> Table {
-    let mut table = Table::new(&["UNTIL", ">BACKLOG", ">OLDEST WAIT", ">IN/S", ">OUT/S", ">FAILED/S"]);
+    let mut table =
+        Table::new(&["UNTIL", ">BACKLOG", ">OLDEST WAIT", ">IN/S", ">OUT/S", ">FAILED/S"]);
     let runs = history.steps.chunk_by(|step, next| next.at_ms - step.at_ms <= history.step_ms);
     for steps in runs.flat_map(|run| run.rchunks(history.steps.len().div_ceil(ROWS)).rev()) {
         let most = |of: fn(&HistoryStep) -> u64| steps.iter().map(of).max().unwrap_or(0);
-        let rate = |of: fn(&HistoryStep) -> u64| per_second(steps.iter().map(of).sum(), steps.len() as u64 * history.step_ms);
+        let rate = |of: fn(&HistoryStep) -> u64| {
+            per_second(steps.iter().map(of).sum(), steps.len() as u64 * history.step_ms)
+        };
         table.row(vec![
             timestamp::format_ms(most(|step| step.at_ms)),
             most(|step| step.backlog).to_string(),
-            Some(most(|step| step.oldest_wait_ms)).filter(|ms| *ms > 0).map_or_else(|| "-".to_owned(), age),
+            Some(most(|step| step.oldest_wait_ms))
+                .filter(|ms| *ms > 0)
+                .map_or_else(|| "-".to_owned(), age),
             rate(|step| step.published),
             rate(|step| step.acked),
             rate(|step| step.failed),

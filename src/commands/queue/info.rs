@@ -22,7 +22,8 @@ pub(super) struct InfoArgs {
 
 pub(super) async fn run(args: InfoArgs) -> Result<(), Failure> {
     let client = args.broker.connect().await?;
-    let (queue, controls) = (client.queue_info(&args.queue).await?, client.controls(&args.queue).await?);
+    let (queue, controls) =
+        (client.queue_info(&args.queue).await?, client.controls(&args.queue).await?);
     let mut output = Output::stdout();
     if args.json {
         output.json(&Queue::new(queue, controls))?;

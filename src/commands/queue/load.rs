@@ -1,7 +1,9 @@
-//! `qwer-q queue load`: publishes the messages of a dump in their order. `dump_file.rs` reads the lines.
+//! `qwer-q queue load`: publishes the messages of a dump in their order. `dump_file.rs` reads the
+//! lines.
 //!
-//! One atomic publish is under way at a time, and the first refusal ends the load. So the queue always has a beginning of the dump, and
-//! `--skip` goes on behind it. Idempotency keys cover a load that could not say how far it came.
+//! One atomic publish is under way at a time, and the first refusal ends the load. So the queue
+//! always has a beginning of the dump, and `--skip` goes on behind it. Idempotency keys cover a
+//! load that could not say how far it came.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -65,18 +67,29 @@ pub(super) struct LoadArgs {
 pub(super) async fn run(args: LoadArgs) -> Result<(), Failure> {
     let queue = &*args.queue;
     if name::is_dlq(queue) {
-        return Err(Failure::failed(format!("`{queue}` holds dead letters, and only the broker writes to it"))
-            .next_step("load the dead letters into their queue to try them again, or into a new queue to keep them"));
+        return Err(Failure::failed(format!(
+            "`{queue}` holds dead letters, and only the broker \
+            writes to it"
+        ))
+        .next_step(
+            "load the dead letters into their queue to try them again, or into a new \
+                queue to keep them",
+        ));
     }
     if io::stdin().is_terminal() {
-        return Err(Failure::usage("the dump must come on stdin").next_step(format!("qwer-q queue load {queue} < FILE")));
+        return Err(Failure::usage("the dump must come on stdin")
+            .next_step(format!("qwer-q queue load {queue} < FILE")));
     }
     check_file().map_err(|failure| failure.context("nothing was loaded"))?;
     let client = args.broker.builder().reconnect(args.reconnect.policy()).connect().await?;
     // The queue may be new, and the token may only be allowed to publish.
     let info = client.queue_info(queue).await;
-    let may_have_delayed = info.as_ref().map_or_else(|error| error.code() != Some(ErrorCode::QueueNotFound), |info| info.delayed > 0);
-    let keys_max = info.ok().and_then(|info| info.options?.dedup_max_keys).unwrap_or(DEDUP_MAX_KEYS);
+    let may_have_delayed = info.as_ref().map_or_else(
+        |error| error.code() != Some(ErrorCode::QueueNotFound),
+        |info| info.delayed > 0,
+    );
+    let keys_max =
+        info.ok().and_then(|info| info.options?.dedup_max_keys).unwrap_or(DEDUP_MAX_KEYS);
     let mut load = Load {
         publisher: client.publisher(queue),
         batch: Vec::new(),
@@ -93,11 +106,15 @@ pub(super) async fn run(args: LoadArgs) -> Result<(), Failure> {
     load.progress.finish_and_clear();
     if !load.broker_headers.is_empty() {
         let names = Vec::from_iter(load.broker_headers).join(", ");
-        output::note(format!("warning: only a broker sets these headers, so the loaded messages do not have them: {names}"));
+        output::note(format!(
+            "warning: only a broker sets these headers, so the loaded messages do not have them: \
+             {names}"
+        ));
     }
     if load.counts.late > 0 {
         output::note(format!(
-            "warning: no message waits for the parts among the loaded messages ({}); load the queue of the waiting message first",
+            "warning: no message waits for the parts among the loaded messages ({}); load the \
+             queue of the waiting message first",
             load.counts.late
         ));
     }
@@ -118,7 +135,9 @@ fn check_file() -> Result<(), Failure> {
         return Ok(());
     }
     let (start, mut reader) = (file.stream_position().map_err(unreadable)?, Reader::default());
-    for (number, line) in (1..).zip(text::Lines::new(file.try_clone().map_err(unreadable)?, text::JSON_BYTES_MAX)) {
+    for (number, line) in
+        (1..).zip(text::Lines::new(file.try_clone().map_err(unreadable)?, text::JSON_BYTES_MAX))
+    {
         if !line.as_ref().is_ok_and(|line| line.trim().is_empty()) {
             reader.read(number, line, &mut |_| false)?;
         }
@@ -161,7 +180,11 @@ impl Counts {
             (self.replaced, "in place of a delayed message with the same delay key"),
             (self.dead_lettered, "to the dead letter queue"),
         ];
-        let others: String = others.iter().filter(|(count, _)| *count > 0).map(|(count, what)| format!("; {count} {what}")).collect();
+        let others: String = others
+            .iter()
+            .filter(|(count, _)| *count > 0)
+            .map(|(count, what)| format!("; {count} {what}"))
+            .collect();
         format!("loaded {} into queue {queue}{others}", messages(self.loaded))
     }
 }
@@ -175,7 +198,8 @@ struct Load {
     done: u64,
     /// Messages up to this one get an idempotency key.
     keyed_through: u64,
-    /// Whether the queue has delayed messages from this load or from before it, as far as the token can tell.
+    /// Whether the queue has delayed messages from this load or from before it, as far as the token
+    /// can tell.
     may_have_delayed: bool,
     /// Whether the broker takes attachments from this token. `None`: no message has had one yet.
     takes_attachments: Option<bool>,
@@ -214,18 +238,28 @@ impl Load {
                 Read::Head(head) => {
                     knows_ttl = head.missing.is_empty();
                     if !knows_ttl {
-                        output::note(format!("warning: the dump is from an older broker, and lacks {}", head.missing.join(" and ")));
+                        output::note(format!(
+                            "warning: the dump is from an older broker, and lacks {}",
+                            head.missing.join(" and ")
+                        ));
                     }
                 }
                 Read::Message(mut dumped) => {
-                    // The key of a message that was due is free, so it must not replace one that waits.
+                    // The key of a message that was due is free, so it must not replace one that
+                    // waits.
                     let options = &mut dumped.message.options;
                     self.may_have_delayed |= options.deliver_at.is_some();
-                    if self.may_have_delayed && options.deliver_at.is_none() && options.get_delay_key().is_some() {
+                    if self.may_have_delayed
+                        && options.deliver_at.is_none()
+                        && options.get_delay_key().is_some()
+                    {
                         *options = std::mem::take(options).delay_key("");
                     }
                     if let Some(attachment) = dumped.attachment.take()
-                        && self.takes_attachments().await.map_err(|failure| self.stopped(failure))?
+                        && self
+                            .takes_attachments()
+                            .await
+                            .map_err(|failure| self.stopped(failure))?
                     {
                         *options = std::mem::take(options).attachment(attachment.into());
                     }
@@ -243,8 +277,11 @@ impl Load {
         }
         reader.finish().map_err(|failure| self.unreadable(failure))?;
         match number < skip {
-            true => Err(Failure::usage(format!("--skip is {skip}, but the dump has only {}", messages(number)))
-                .next_step("check that it is the same dump")),
+            true => Err(Failure::usage(format!(
+                "--skip is {skip}, but the dump has only {}",
+                messages(number)
+            ))
+            .next_step("check that it is the same dump")),
             false => Ok(()),
         }
     }
@@ -258,17 +295,20 @@ impl Load {
         let advice = match self.publisher.client().check_may_publish_attachments(queue).await {
             Ok(()) => return Ok(*self.takes_attachments.insert(true)),
             Err(error) if error.code() == Some(ErrorCode::Unsupported) => "update the broker",
-            Err(error) if error.code() == Some(ErrorCode::Forbidden) => "use a token with the right `manage`",
+            Err(error) if error.code() == Some(ErrorCode::Forbidden) => {
+                "use a token with the right `manage`"
+            }
             Err(error) => return Err(broker::failure(error, Some(queue))),
         };
         output::note(format!(
-            "warning: the loaded messages lose what only SQS consumers get, such as binary attributes and the types of attributes; \
-             to keep it, {advice}"
+            "warning: the loaded messages lose what only SQS consumers get, such as binary \
+             attributes and the types of attributes; to keep it, {advice}"
         ));
         Ok(*self.takes_attachments.insert(false))
     }
 
-    /// Publishes the batch. After a refusal it tries smaller parts, until it has found the message that is refused.
+    /// Publishes the batch. After a refusal it tries smaller parts, until it has found the message
+    /// that is refused.
     async fn send_batch(&mut self) -> Result<(), Failure> {
         let batch = std::mem::take(&mut self.batch);
         let (mut rest, mut size) = (&batch[..], BATCH_MESSAGES);
@@ -276,12 +316,20 @@ impl Load {
             let is_keyed = first <= self.keyed_through;
             if !is_keyed && self.counts.duplicates > 0 && self.counts.loaded == 0 {
                 return Err(Failure::failed(format!(
-                    "an earlier load has stored the first {}; the queue does not remember how many more",
+                    "an earlier load has stored the first {}; the queue does not remember how \
+                     many more",
                     messages(self.done)
                 ))
-                .next_step("go on with the --skip that the earlier load printed, or load into a new queue"));
+                .next_step(
+                    "go on with the --skip that the earlier load printed, or load into a \
+                    new queue",
+                ));
             }
-            let length = rest.iter().take(size).take_while(|(number, _)| !is_keyed || *number <= self.keyed_through).count();
+            let length = rest
+                .iter()
+                .take(size)
+                .take_while(|(number, _)| !is_keyed || *number <= self.keyed_through)
+                .count();
             let (part, last) = (&rest[..length], rest[length - 1].0);
             match self.publish(part, is_keyed).await {
                 Ok(results) => {
@@ -289,9 +337,13 @@ impl Load {
                     (self.done, rest, size) = (last, &rest[length..], 2 * length);
                     self.progress.set_position(last);
                 }
-                Err(error) if error.maybe_stored() => return Err(self.unanswered(error, part, is_keyed)),
+                Err(error) if error.maybe_stored() => {
+                    return Err(self.unanswered(error, part, is_keyed));
+                }
                 Err(Error::Refused(_)) if length > 1 => size = length / 2,
-                Err(error) if is_keyed && error.code() == Some(ErrorCode::DedupFull) => self.keyed_through = first - 1,
+                Err(error) if is_keyed && error.code() == Some(ErrorCode::DedupFull) => {
+                    self.keyed_through = first - 1
+                }
                 Err(error) => {
                     self.done = first - 1;
                     return Err(self.refused(error, &part[0].1));
@@ -301,14 +353,19 @@ impl Load {
         Ok(())
     }
 
-    async fn publish(&self, part: &[(u64, Message)], is_keyed: bool) -> Result<Vec<Published>, Error> {
+    async fn publish(
+        &self,
+        part: &[(u64, Message)],
+        is_keyed: bool,
+    ) -> Result<Vec<Published>, Error> {
         let messages = part.iter().map(|(number, message)| match is_keyed {
             // Ids need not be unique, so the key has the number too.
             true => message.clone().idempotency_key(format!("load:{}:{number}", id_of(message))),
             false => message.clone(),
         });
         match part.len() {
-            // Only a publish that is not atomic can become a dead letter, in a queue with `--on-invalid dlq`.
+            // Only a publish that is not atomic can become a dead letter, in a queue with
+            // `--on-invalid dlq`.
             1 => self.publisher.publish_batch(messages).await.into_iter().collect(),
             _ => self.publisher.publish_atomic(messages).await,
         }
@@ -324,23 +381,44 @@ impl Load {
     fn unreadable(&self, failure: Failure) -> Failure {
         match self.done {
             0 => failure.context("nothing was loaded"),
-            _ => self.stopped(failure).context("that number fits only this dump; a new dump may have other messages"),
+            _ => self
+                .stopped(failure)
+                .context("that number fits only this dump; a new dump may have other messages"),
         }
     }
 
     fn refused(&self, error: Error, message: &Message) -> Failure {
         let (number, is_refusal) = (self.done + 1, matches!(error, Error::Refused(_)));
         let failure = broker::failure(error, Some(self.publisher.queue()));
-        let failure = self.stopped(failure.context(format!("not loaded: message {number} of the dump, with the id {}", id_of(message))));
-        if is_refusal { failure.context(format!("to leave that message out, use --skip {number}")) } else { failure }
+        let failure = self.stopped(failure.context(format!(
+            "not loaded: message {number} of the dump, with the id {}",
+            id_of(message)
+        )));
+        if is_refusal {
+            failure.context(format!("to leave that message out, use --skip {number}"))
+        } else {
+            failure
+        }
     }
 
     /// The broker has stored all of `part`, or none of it.
     fn unanswered(&self, error: Error, part: &[(u64, Message)], is_keyed: bool) -> Failure {
-        let ((last, message), queue) = (part.last().expect("a part is not empty"), self.publisher.queue());
-        let unknown = format!("the broker did not answer for messages {} to {last}; it has stored all of them or none", part[0].0);
-        let check = format!("if `qwer-q explain {queue} --id {}` finds the last of them, use --skip {last} instead", id_of(message));
-        let check = if is_keyed { format!("within the queue's dedup window that stores nothing twice; later, {check}") } else { check };
+        let ((last, message), queue) =
+            (part.last().expect("a part is not empty"), self.publisher.queue());
+        let unknown = format!(
+            "the broker did not answer for messages {} to {last}; it has stored all of them or \
+             none",
+            part[0].0
+        );
+        let check = format!(
+            "if `qwer-q explain {queue} --id {}` finds the last of them, use --skip {last} instead",
+            id_of(message)
+        );
+        let check = if is_keyed {
+            format!("within the queue's dedup window that stores nothing twice; later, {check}")
+        } else {
+            check
+        };
         self.stopped(broker::failure(error, Some(queue)).context(unknown)).context(check)
     }
 }
@@ -349,15 +427,23 @@ fn id_of(message: &Message) -> qwerq::MessageId {
     message.options.id.expect("each message of a dump has its id")
 }
 
-/// The message with the delay and the time to live that keep its times, whatever the queue's defaults are. `None`: it has expired.
-fn timed(Dumped { mut message, expires_at, latest_due_at, .. }: Dumped, knows_ttl: bool, now: SystemTime) -> Option<Message> {
+/// The message with the delay and the time to live that keep its times, whatever the queue's
+/// defaults are. `None`: it has expired.
+fn timed(
+    Dumped { mut message, expires_at, latest_due_at, .. }: Dumped,
+    knows_ttl: bool,
+    now: SystemTime,
+) -> Option<Message> {
     let options = &mut message.options;
     if let Some(latest) = latest_due_at.filter(|_| options.get_parts().is_none()) {
-        *options = std::mem::take(options).max_delay(latest.duration_since(now).unwrap_or_default());
+        *options =
+            std::mem::take(options).max_delay(latest.duration_since(now).unwrap_or_default());
     }
     options.delay = options.deliver_at.is_none().then_some(Duration::ZERO);
     options.ttl = match expires_at {
-        Some(expires_at) => Some(expires_at.duration_since(options.deliver_at.map_or(now, |due| due.max(now))).ok()?),
+        Some(expires_at) => Some(
+            expires_at.duration_since(options.deliver_at.map_or(now, |due| due.max(now))).ok()?,
+        ),
         // 0 means for ever.
         None => knows_ttl.then_some(Duration::ZERO),
     };

@@ -1,7 +1,7 @@
 //! `qwer-q queue`: queues, their options and how full they are.
 //!
-//! One file a verb. How a queue is shown is in `view.rs`, and the file of `dump` and `load` in `dump_file.rs`. Its options are in
-//! `input/queue_option.rs`.
+//! One file a verb. How a queue is shown is in `view.rs`, and the file of `dump` and `load` in
+//! `dump_file.rs`. Its options are in `input/queue_option.rs`.
 
 mod create;
 mod delete;
@@ -43,7 +43,9 @@ pub(crate) struct QueueArgs {
 #[derive(Debug, Subcommand)]
 enum QueueCommand {
     /// List all queues, with their consumers and the wait of their oldest message
-    #[command(after_help = "Examples:\n  qwer-q queue list\n  qwer-q queue list --json | jq -r .name")]
+    #[command(
+        after_help = "Examples:\n  qwer-q queue list\n  qwer-q queue list --json | jq -r .name"
+    )]
     List(list::ListArgs),
     /// Create a queue; it is no error if the queue exists with the same options
     #[command(after_help = "Examples:\n  qwer-q queue create orders\n  \
@@ -56,16 +58,25 @@ enum QueueCommand {
         qwer-q queue update jobs --visibility-timeout 2m --on-failure drop")]
     Update(update::UpdateArgs),
     /// Show a queue's options, backlog and consumer groups
-    #[command(after_help = "Examples:\n  qwer-q queue info orders\n  qwer-q queue info orders --json | jq .in_flight")]
+    #[command(
+        after_help = "Examples:\n  qwer-q queue info orders\n  qwer-q queue info orders --json | \
+            jq .in_flight"
+    )]
     Info(info::InfoArgs),
     /// Show who has sent messages that a queue refused, and what was wrong with them
-    #[command(after_help = "Examples:\n  qwer-q queue refusals orders\n  qwer-q queue refusals orders --json | jq -r .client")]
+    #[command(
+        after_help = "Examples:\n  qwer-q queue refusals orders\n  qwer-q queue refusals orders \
+            --json | jq -r .client"
+    )]
     Refusals(refusals::RefusalsArgs),
     /// Show the backlog, the oldest wait and the rates of the last hour or week
     #[command(after_help = history::EXAMPLES)]
     History(history::HistoryArgs),
-    /// Stop the deliveries to all groups. Publishes go on, and consumers keep the messages that they have
-    #[command(after_help = "Examples:\n  qwer-q queue pause orders\n  qwer-q queue pause orders --for 1h")]
+    /// Stop the deliveries to all groups. Publishes go on, and consumers keep the messages that
+    /// they have
+    #[command(
+        after_help = "Examples:\n  qwer-q queue pause orders\n  qwer-q queue pause orders --for 1h"
+    )]
     Pause(pause::PauseArgs),
     /// End the pause of a queue. Groups and lanes keep their own pauses
     #[command(after_help = "Examples:\n  qwer-q queue resume orders")]
@@ -76,13 +87,18 @@ enum QueueCommand {
     /// Publish the messages of a `queue dump` from stdin, with their ids, headers, keys and times
     #[command(after_help = load::EXAMPLES)]
     Load(load::LoadArgs),
-    /// Remove all or some messages of a queue, with delayed and leased ones; groups, options and contract stay
-    #[command(after_help = "Examples:\n  qwer-q queue purge orders\n  qwer-q queue purge orders --yes      # in a script\n  \
-        qwer-q queue purge mails --lane acme --dry-run\n  qwer-q queue purge orders --finished")]
+    /// Remove all or some messages of a queue, with delayed and leased ones; groups, options and
+    /// contract stay
+    #[command(after_help = "Examples:\n  qwer-q queue purge orders\n  qwer-q queue purge orders \
+            --yes      # in a script\n  qwer-q queue purge mails --lane acme --dry-run\n  qwer-q \
+            queue purge orders --finished")]
     Purge(purge::PurgeArgs),
-    /// Delete a queue with its messages, records, groups, schedules and contract; its dead letters stay in QUEUE.dlq
-    #[command(after_help = "Examples:\n  qwer-q queue delete orders\n  qwer-q queue delete orders --yes     # in a script\n  \
-        qwer-q queue delete orders --with-dead-letters")]
+    /// Delete a queue with its messages, records, groups, schedules and contract; its dead letters
+    /// stay in QUEUE.dlq
+    #[command(
+        after_help = "Examples:\n  qwer-q queue delete orders\n  qwer-q queue delete orders \
+            --yes     # in a script\n  qwer-q queue delete orders --with-dead-letters"
+    )]
     Delete(delete::DeleteArgs),
 }
 
@@ -114,7 +130,10 @@ fn messages(count: u64) -> String {
 fn warn_of_age(queue: &QueueInfo, given: bool) {
     let is_stream = queue.options.as_ref().is_some_and(|options| options.mode() == "stream");
     if given && !is_stream {
-        output::note("warning: --max-age holds for streams only; --message-ttl lets the messages of a queue expire");
+        output::note(
+            "warning: --max-age holds for streams only; --message-ttl lets the messages of a \
+             queue expire",
+        );
     }
 }
 

@@ -13,7 +13,8 @@ use crate::output::{progress, say};
 
 #[derive(Debug, Args)]
 pub(super) struct PurgeArgs {
-    /// Erase the records of its finished messages instead, with their results; --lane and --where select some of them
+    /// Erase the records of its finished messages instead, with their results; --lane and --where
+    /// select some of them
     #[arg(long)]
     finished: bool,
     #[command(flatten)]
@@ -52,16 +53,26 @@ pub(super) async fn run(args: PurgeArgs) -> Result<(), Failure> {
     say(format!("removed {} from queue {name}", messages(removed)))
 }
 
-async fn some(PurgeArgs { selection: Selection { lane, expression }, dry_run, destroy, finished }: PurgeArgs) -> Result<(), Failure> {
+async fn some(
+    PurgeArgs { selection: Selection { lane, expression }, dry_run, destroy, finished }: PurgeArgs,
+) -> Result<(), Failure> {
     let name = &*destroy.queue;
     if !dry_run {
-        let action = if finished { "erase the selected records" } else { "remove the selected messages" };
+        let action =
+            if finished { "erase the selected records" } else { "remove the selected messages" };
         destroy.confirmation.ask(&format!("{action} of queue {name}, which --dry-run counts"))?;
     }
     let client = destroy.broker.connect().await?;
-    let purge =
-        wire::MessagesPurge { queue: name.to_owned(), lane, filter: expression.unwrap_or_default(), dry_run, cursor: None, finished };
-    let (report, mut removed) = (SearchReport::on(progress::spinner("{spinner} searching ({elapsed}){msg}")), 0);
+    let purge = wire::MessagesPurge {
+        queue: name.to_owned(),
+        lane,
+        filter: expression.unwrap_or_default(),
+        dry_run,
+        cursor: None,
+        finished,
+    };
+    let (report, mut removed) =
+        (SearchReport::on(progress::spinner("{spinner} searching ({elapsed}){msg}")), 0);
     let watch = |step: &wire::MessagesPurged| {
         removed += step.messages;
         step.searched.iter().for_each(|searched| report.step(searched));
@@ -70,9 +81,17 @@ async fn some(PurgeArgs { selection: Selection { lane, expression }, dry_run, de
     drop(report);
     if outcome.is_ok() || removed > 0 && !dry_run {
         say(if finished {
-            format!("{} {} of queue {name}", if dry_run { "would erase" } else { "erased" }, counted(removed, "record", "records"))
+            format!(
+                "{} {} of queue {name}",
+                if dry_run { "would erase" } else { "erased" },
+                counted(removed, "record", "records")
+            )
         } else {
-            format!("{} {} from queue {name}", if dry_run { "would remove" } else { "removed" }, messages(removed))
+            format!(
+                "{} {} from queue {name}",
+                if dry_run { "would remove" } else { "removed" },
+                messages(removed)
+            )
         })?;
     }
     outcome.map(drop).map_err(|error| broker::failure(error, Some(name)))

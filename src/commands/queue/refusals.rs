@@ -40,9 +40,16 @@ pub(super) async fn run(args: RefusalsArgs) -> Result<(), Failure> {
 
 /// The lines of one refusal. An error and a payload are too long for a table.
 fn paragraph(refusal: &Refusal) -> Vec<String> {
-    let part = |before: &str, text: &str| if text.is_empty() { String::new() } else { format!("{before}{text}") };
+    let part = |before: &str, text: &str| {
+        if text.is_empty() { String::new() } else { format!("{before}{text}") }
+    };
     let client = if refusal.client.is_empty() { "(no name)" } else { &refusal.client };
-    let cause = format!("{}{}{}", refusal.code, part(" at field ", &refusal.field), part(", rule ", &refusal.rule));
+    let cause = format!(
+        "{}{}{}",
+        refusal.code,
+        part(" at field ", &refusal.field),
+        part(", rule ", &refusal.rule)
+    );
     vec![
         format!("{} {}: {cause}", messages(refusal.count), refusal.outcome),
         format!("  client   {client}{}", part(" from ", &refusal.from)),

@@ -27,18 +27,25 @@ pub(super) struct UpdateArgs {
 pub(super) async fn run(args: UpdateArgs) -> Result<(), Failure> {
     let changes = *args.changes.0.0;
     if changes == QueueOptions::default() {
-        return Err(
-            Failure::usage("there is no option, so nothing would change").next_step("`qwer-q queue update --help` lists the options")
-        );
+        return Err(Failure::usage("there is no option, so nothing would change")
+            .next_step("`qwer-q queue update --help` lists the options"));
     }
     let is_aged = changes.max_age_ms.is_some_and(|age| age > 0);
     let client = args.broker.connect().await?;
-    let change = wire::ChangePreview { queue: args.queue.to_string(), options: Some(changes.clone()), ..wire::ChangePreview::default() };
+    let change = wire::ChangePreview {
+        queue: args.queue.to_string(),
+        options: Some(changes.clone()),
+        ..wire::ChangePreview::default()
+    };
     if args.dry_run {
         return preview::dry_run(&client, &format!("queue {}", change.queue), change).await;
     }
     let erased = preview::erased_records(&client, &change).await;
-    let counts = if change_effect::may_remove(&changes) { preview::counts(&client, change).await } else { Vec::new() };
+    let counts = if change_effect::may_remove(&changes) {
+        preview::counts(&client, change).await
+    } else {
+        Vec::new()
+    };
     let queue = client.update_queue(&args.queue, changes.clone()).await?;
     super::warn_of_age(&queue, is_aged);
     say(format!("queue {} is updated", queue.name))?;

@@ -22,9 +22,21 @@ pub(crate) fn table(queues: &[(QueueInfo, Controls)]) -> Table {
         ("MODE", Way::Out),
         ("CONTRACT", Way::Out),
     ];
-    let columns =
-        ["QUEUE", "MODE", ">BACKLOG", ">BYTES", ">IN FLIGHT", ">DELAYED", ">GROUPS", "CONTRACT", ">CONSUMERS", ">OLDEST WAIT", "PAUSED"];
-    let shown = columns.len() - usize::from(queues.iter().all(|(_, controls)| controls.pause.is_none()));
+    let columns = [
+        "QUEUE",
+        "MODE",
+        ">BACKLOG",
+        ">BYTES",
+        ">IN FLIGHT",
+        ">DELAYED",
+        ">GROUPS",
+        "CONTRACT",
+        ">CONSUMERS",
+        ">OLDEST WAIT",
+        "PAUSED",
+    ];
+    let shown =
+        columns.len() - usize::from(queues.iter().all(|(_, controls)| controls.pause.is_none()));
     let mut table = Table::new(&columns[..shown]).giving_way(&ways);
     for (queue, controls) in queues {
         let mode = queue.options.as_ref().and_then(|options| options.mode.clone());
@@ -47,7 +59,11 @@ pub(crate) fn table(queues: &[(QueueInfo, Controls)]) -> Table {
 }
 
 /// One queue for people: its facts and options, then its groups.
-pub(crate) fn print(queue: &QueueInfo, controls: &Controls, output: &mut Output) -> Result<(), Failure> {
+pub(crate) fn print(
+    queue: &QueueInfo,
+    controls: &Controls,
+    output: &mut Output,
+) -> Result<(), Failure> {
     let with_result = |version: &SchemaVersion| match version.result_type.as_str() {
         "" => contract_words(version),
         result => format!("{}, with the result {result}", contract_words(version)),
@@ -57,7 +73,13 @@ pub(crate) fn print(queue: &QueueInfo, controls: &Controls, output: &mut Output)
         ("queue", queue.name.clone()),
         ("contract", contract),
         ("created_at", timestamp::format_ms(queue.created_at_ms)),
-        ("paused", controls.pause.as_ref().map_or_else(|| "no".to_owned(), |pause| timestamp::until(pause.until_ms))),
+        (
+            "paused",
+            controls
+                .pause
+                .as_ref()
+                .map_or_else(|| "no".to_owned(), |pause| timestamp::until(pause.until_ms)),
+        ),
         ("backlog", queue.depth.to_string()),
         ("bytes", size::format(queue.bytes)),
         ("ready", queue.ready.to_string()),
@@ -70,8 +92,12 @@ pub(crate) fn print(queue: &QueueInfo, controls: &Controls, output: &mut Output)
         ("next_position", queue.next_seq.to_string()),
     ];
     let mut table = Table::new(&["FACT", "VALUE"]);
-    let unmatched = (queue.unmatched > 0).then(|| ("unmatched", format!("{} ({} dropped)", queue.unmatched, queue.unmatched_dropped)));
-    for (name, value) in facts.into_iter().chain(unmatched).chain(queue.records.into_iter().flat_map(records)) {
+    let unmatched = (queue.unmatched > 0).then(|| {
+        ("unmatched", format!("{} ({} dropped)", queue.unmatched, queue.unmatched_dropped))
+    });
+    for (name, value) in
+        facts.into_iter().chain(unmatched).chain(queue.records.into_iter().flat_map(records))
+    {
         table.row(vec![name.to_owned(), value]);
     }
     for (name, value) in queue.options.as_ref().map(queue_option::shown).unwrap_or_default() {
@@ -93,7 +119,9 @@ fn records(records: RecordsInfo) -> impl Iterator<Item = (&'static str, String)>
         ("records_bytes", size::format(records.bytes)),
         ("records_since", records.oldest_ms.map_or_else(|| "-".to_owned(), reach)),
     ];
-    facts.into_iter().chain((records.missed > 0).then(|| ("records_missed", records.missed.to_string())))
+    facts
+        .into_iter()
+        .chain((records.missed > 0).then(|| ("records_missed", records.missed.to_string())))
 }
 
 /// The consumers of all its groups.

@@ -22,10 +22,18 @@ pub(super) struct ListArgs {
 
 pub(super) async fn run(args: ListArgs) -> Result<(), Failure> {
     let queue = args.queue.0.as_deref();
-    let schedules = args.broker.connect().await?.list_schedules(queue).await.map_err(|error| broker::failure(error, queue))?;
+    let schedules = args
+        .broker
+        .connect()
+        .await?
+        .list_schedules(queue)
+        .await
+        .map_err(|error| broker::failure(error, queue))?;
     let mut output = Output::stdout();
     match args.json {
-        true => schedules.into_iter().try_for_each(|schedule| output.json(&Schedule::new(schedule, None)))?,
+        true => schedules
+            .into_iter()
+            .try_for_each(|schedule| output.json(&Schedule::new(schedule, None)))?,
         false => view::table(&schedules).print(&mut output)?,
     }
     output.flush()

@@ -1,7 +1,7 @@
 //! `qwer-q schedule`: messages that the broker publishes at set times.
 //!
-//! `set.rs` has `create` and `update`, and `control.rs` the verbs that only name a schedule. How a schedule is shown is in `view.rs`. The
-//! broker checks expressions and zones, and finds the times.
+//! `set.rs` has `create` and `update`, and `control.rs` the verbs that only name a schedule. How a
+//! schedule is shown is in `view.rs`. The broker checks expressions and zones, and finds the times.
 
 mod control;
 mod info;
@@ -47,15 +47,20 @@ enum ScheduleCommand {
     #[command(group(ArgGroup::new("needs_times").args(["cron", "every"]).required(true)))]
     #[command(group(ArgGroup::new("needs_message").args(["body", "hex", "raw"]).required(true)))]
     Create(Box<set::CreateArgs>),
-    /// Change a schedule; what you leave out stays. It begins anew if its times change, or if the broker's clock was set back
+    /// Change a schedule; what you leave out stays. It begins anew if its times change, or if the
+    /// broker's clock was set back
     #[command(after_help = UPDATE_EXAMPLES)]
     Update(Box<set::UpdateArgs>),
     /// List the schedules of a queue, or of all queues
-    #[command(after_help = "Examples:\n  qwer-q schedule list\n  qwer-q schedule list reports --json | jq -r .name")]
+    #[command(
+        after_help = "Examples:\n  qwer-q schedule list\n  qwer-q schedule list reports --json | \
+            jq -r .name"
+    )]
     List(list::ListArgs),
     /// Show a schedule's next times, its last run, and the times that it has missed
     #[command(
-        after_help = "Examples:\n  qwer-q schedule info nightly -q reports\n  qwer-q schedule info nightly -q reports --json | jq .next"
+        after_help = "Examples:\n  qwer-q schedule info nightly -q reports\n  qwer-q schedule \
+            info nightly -q reports --json | jq .next"
     )]
     Info(NameArgs),
     /// Pause a schedule. Its times are dropped until it is resumed

@@ -33,7 +33,8 @@ pub(super) struct UpdateArgs {
     /// Queue or stream
     #[arg(short, long, value_name = "QUEUE", value_parser = valid_name, required_unless_present = "all")]
     queue: Option<String>,
-    /// Let each schedule begin anew that waits for a clock that was set back; with -q only those of one queue
+    /// Let each schedule begin anew that waits for a clock that was set back; with -q only those of
+    /// one queue
     #[arg(long, conflicts_with_all = ["name", "Settings"])]
     all: bool,
     /// Print one JSON object for each schedule
@@ -45,7 +46,8 @@ pub(super) struct UpdateArgs {
 
 #[derive(Debug, Args)]
 struct Settings {
-    /// When it runs: minute, hour, day of the month, month and day of the week, such as '0 3 * * MON-FRI'; or a name such as @daily
+    /// When it runs: minute, hour, day of the month, month and day of the week, such as '0 3 * *
+    /// MON-FRI'; or a name such as @daily
     #[arg(long, value_name = "EXPRESSION", conflicts_with = "every")]
     cron: Option<String>,
     /// Run at this interval, counted from now; at least 1s
@@ -54,11 +56,12 @@ struct Settings {
     /// Time zone, such as Europe/Berlin [default: UTC]
     #[arg(long, value_name = "ZONE")]
     tz: Option<String>,
-    /// If several times have waited: `last` publishes the newest, and waits until the previous message is settled; `all` publishes each, at
-    /// most 1,000 [default: last]
+    /// If several times have waited: `last` publishes the newest, and waits until the previous
+    /// message is settled; `all` publishes each, at most 1,000 [default: last]
     #[arg(long, value_name = "last|all", value_parser = ["last", "all"], hide_possible_values = true)]
     missed: Option<String>,
-    /// Publish later by a fixed delay below this one. It comes from the name, so schedules with the same times are spread [default: 0]
+    /// Publish later by a fixed delay below this one. It comes from the name, so schedules with the
+    /// same times are spread [default: 0]
     #[arg(long, value_name = "DURATION", value_parser = duration::parse_ms)]
     jitter: Option<u64>,
     /// The message: JSON if the queue has a contract, else plain text
@@ -85,44 +88,62 @@ struct Settings {
     /// Priority of the message, from 0 to 9; a higher one goes first [default: 4]
     #[arg(long, value_name = "N", value_parser = parse_priority)]
     priority: Option<u8>,
-    /// Time after which the message expires if nobody has consumed it; it starts at the scheduled time [default: the queue's message_ttl]
+    /// Time after which the message expires if nobody has consumed it; it starts at the scheduled
+    /// time [default: the queue's message_ttl]
     #[arg(long, value_name = "DURATION", value_parser = duration::parse_ms)]
     ttl: Option<u64>,
 }
 
 pub(super) async fn create(CreateArgs { settings, schedule }: CreateArgs) -> Result<(), Failure> {
     let client = schedule.broker.connect().await?;
-    let info = client.create_schedule(&request(&client, &settings, &schedule).await?).await.map_err(|error| schedule.failure(error))?;
+    let info = client
+        .create_schedule(&request(&client, &settings, &schedule).await?)
+        .await
+        .map_err(|error| schedule.failure(error))?;
     warn(&info);
     view::report(schedule.json, &info, "is ready")
 }
 
-pub(super) async fn update(UpdateArgs { settings, name, queue, all, json, broker }: UpdateArgs) -> Result<(), Failure> {
+pub(super) async fn update(
+    UpdateArgs { settings, name, queue, all, json, broker }: UpdateArgs,
+) -> Result<(), Failure> {
     let client = broker.connect().await?;
     if all {
         return begin_anew(&client, queue.as_deref(), json).await;
     }
     let (name, queue) = name.zip(queue).expect("both are required without --all");
     let schedule = NameArgs { name, queue, json, broker };
-    let info = client.update_schedule(&request(&client, &settings, &schedule).await?).await.map_err(|error| schedule.failure(error))?;
+    let info = client
+        .update_schedule(&request(&client, &settings, &schedule).await?)
+        .await
+        .map_err(|error| schedule.failure(error))?;
     warn(&info);
     view::report(json, &info, "is updated")
 }
 
-/// Updates each schedule that waits for the clock. One that the broker refuses does not stop the others.
+/// Updates each schedule that waits for the clock. One that the broker refuses does not stop the
+/// others.
 async fn begin_anew(client: &Client, queue: Option<&str>, json: bool) -> Result<(), Failure> {
-    let mut waiting = client.list_schedules(queue).await.map_err(|error| broker::failure(error, queue))?;
+    let mut waiting =
+        client.list_schedules(queue).await.map_err(|error| broker::failure(error, queue))?;
     waiting.retain(|info| info.cause == "clock-set-back");
     if waiting.is_empty() {
         output::note("no schedule waits for a clock that was set back, so nothing is changed");
     }
     let mut refused = 0;
     for wire::ScheduleInfo { queue, name, .. } in &waiting {
-        let set = wire::ScheduleSet { queue: queue.clone(), name: name.clone(), ..wire::ScheduleSet::default() };
+        let set = wire::ScheduleSet {
+            queue: queue.clone(),
+            name: name.clone(),
+            ..wire::ScheduleSet::default()
+        };
         match client.update_schedule(&set).await {
             Ok(info) => view::report(json, &info, "begins anew")?,
             Err(error @ qwerq::Error::Refused(_)) => {
-                output::note(format!("schedule {name} of {queue} still waits: {}", broker::failure(error, Some(queue)).sentence()));
+                output::note(format!(
+                    "schedule {name} of {queue} still waits: {}",
+                    broker::failure(error, Some(queue)).sentence()
+                ));
                 refused += 1;
             }
             Err(error) => return Err(broker::failure(error, Some(queue))),
@@ -130,8 +151,11 @@ async fn begin_anew(client: &Client, queue: Option<&str>, json: bool) -> Result<
     }
     match refused {
         0 => Ok(()),
-        _ => Err(Failure::failed(format!("the broker has refused {refused} of {} updates", waiting.len()))
-            .next_step("remove the causes above, and run the command again")),
+        _ => Err(Failure::failed(format!(
+            "the broker has refused {refused} of {} updates",
+            waiting.len()
+        ))
+        .next_step("remove the causes above, and run the command again")),
     }
 }
 
@@ -141,12 +165,18 @@ fn warn(info: &wire::ScheduleInfo) {
     }
 }
 
-async fn request(client: &Client, args: &Settings, schedule: &NameArgs) -> Result<wire::ScheduleSet, Failure> {
+async fn request(
+    client: &Client,
+    args: &Settings,
+    schedule: &NameArgs,
+) -> Result<wire::ScheduleSet, Failure> {
     let payload = match (&args.body, &args.hex, &args.raw) {
-        (Some(text), ..) => Some(match JsonContract::fetch(client, &schedule.queue, None).await? {
-            Some(contract) => contract.encode(text).map_err(Failure::failed)?,
-            None => text.as_bytes().to_vec(),
-        }),
+        (Some(text), ..) => {
+            Some(match JsonContract::fetch(client, &schedule.queue, None).await? {
+                Some(contract) => contract.encode(text).map_err(Failure::failed)?,
+                None => text.as_bytes().to_vec(),
+            })
+        }
         (_, Some(bytes), _) => Some(bytes.0.clone()),
         (.., path) => path.as_deref().map(read_raw).transpose()?,
     };
@@ -159,7 +189,11 @@ async fn request(client: &Client, args: &Settings, schedule: &NameArgs) -> Resul
         missed: args.missed.clone(),
         jitter_ms: args.jitter,
         payload: payload.map(Into::into),
-        headers: args.headers.iter().map(|(name, value)| wire::Header { name: name.clone(), value: value.clone() }).collect(),
+        headers: args
+            .headers
+            .iter()
+            .map(|(name, value)| wire::Header { name: name.clone(), value: value.clone() })
+            .collect(),
         replaces_headers: args.no_headers,
         ordering_key: args.key.clone(),
         lane: args.lane.clone(),

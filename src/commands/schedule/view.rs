@@ -8,11 +8,15 @@ use crate::failure::Failure;
 use crate::output::Output;
 use crate::output::table::{Table, Way};
 
-/// Says what a command has done to a schedule, such as `is paused`, and when the schedule runs next.
+/// Says what a command has done to a schedule, such as `is paused`, and when the schedule runs
+/// next.
 pub(super) fn report(as_json: bool, info: &ScheduleInfo, done: &str) -> Result<(), Failure> {
     let next = match info.next.first() {
         Some(time) => format!("; its next time is {}", time.local),
-        None if info.paused => format!("; it has no next time until `qwer-q schedule resume {} -q {}`", info.name, info.queue),
+        None if info.paused => format!(
+            "; it has no next time until `qwer-q schedule resume {} -q {}`",
+            info.name, info.queue
+        ),
         None => String::new(),
     };
     let mut output = Output::stdout();
@@ -26,7 +30,13 @@ pub(super) fn report(as_json: bool, info: &ScheduleInfo, done: &str) -> Result<(
 /// Schedules in a table, for people.
 pub(super) fn table(schedules: &[ScheduleInfo]) -> Table {
     let columns = ["QUEUE", "SCHEDULE", "TIMES", "TZ", "STATE", "NEXT", ">RUNS", ">MISSED"];
-    let ways = [("RUNS", Way::Out), ("TZ", Way::Out), ("QUEUE", Way::KeepStart(16)), ("SCHEDULE", Way::KeepStart(16)), ("NEXT", Way::Out)];
+    let ways = [
+        ("RUNS", Way::Out),
+        ("TZ", Way::Out),
+        ("QUEUE", Way::KeepStart(16)),
+        ("SCHEDULE", Way::KeepStart(16)),
+        ("NEXT", Way::Out),
+    ];
     let mut table = Table::new(&columns).giving_way(&ways);
     for info in schedules {
         table.row(vec![
@@ -45,7 +55,11 @@ pub(super) fn table(schedules: &[ScheduleInfo]) -> Table {
 
 /// Its cron expression or interval.
 pub(super) fn times(info: &ScheduleInfo) -> String {
-    if info.cron.is_empty() { format!("every {}", duration::format_ms(info.every_ms)) } else { info.cron.clone() }
+    if info.cron.is_empty() {
+        format!("every {}", duration::format_ms(info.every_ms))
+    } else {
+        info.cron.clone()
+    }
 }
 
 /// Whether it runs, in a word.

@@ -1,4 +1,5 @@
-//! The admin's token as people have it in a file or a variable, and what is odd about one. No message here quotes the token.
+//! The admin's token as people have it in a file or a variable, and what is odd about one. No
+//! message here quotes the token.
 //!
 //! `sources.rs` decides which source counts.
 
@@ -28,35 +29,51 @@ pub(super) fn parse(text: &str) -> Result<Secret, String> {
 pub(super) fn read(path: &Path) -> Result<Secret, Failure> {
     let shown = path.display();
     let mut bytes = Vec::new();
-    let read = File::open(path).and_then(|file| file.take(FILE_BYTES_MAX as u64 + 1).read_to_end(&mut bytes));
+    let read = File::open(path)
+        .and_then(|file| file.take(FILE_BYTES_MAX as u64 + 1).read_to_end(&mut bytes));
     read.map_err(|error| match qwerq_tls::is_file_name(path) {
         true => Failure::usage(format!("cannot read the token file {shown}: {error}")),
-        false => Failure::usage(format!("cannot read the token file: {error}"))
-            .next_step("give --auth-token-file the name of a file; the token itself belongs in QWERQ_AUTH_TOKEN"),
+        false => Failure::usage(format!("cannot read the token file: {error}")).next_step(
+            "give --auth-token-file the name of a file; the token itself belongs in \
+                QWERQ_AUTH_TOKEN",
+        ),
     })?;
     let token = match bytes.len() > FILE_BYTES_MAX {
         true => Err("it is longer than 64 KiB".to_owned()),
-        false => text::all(&bytes[..], usize::MAX).map_err(|_| "it is not text".to_owned()).and_then(|text| parse(&text)),
+        false => text::all(&bytes[..], usize::MAX)
+            .map_err(|_| "it is not text".to_owned())
+            .and_then(|text| parse(&text)),
     };
     token.map_err(|why| {
-        Failure::usage(format!("token file {shown}: {why}")).next_step("make one with `head -c 32 /dev/urandom | base64 > FILE`")
+        Failure::usage(format!("token file {shown}: {why}"))
+            .next_step("make one with `head -c 32 /dev/urandom | base64 > FILE`")
     })
 }
 
-/// Why clients may be refused although they have this token. It stays valid as it is, because running clients present it so.
+/// Why clients may be refused although they have this token. It stays valid as it is, because
+/// running clients present it so.
 pub(super) fn warning(token: &Secret) -> Option<&'static str> {
     let token = token.expose();
-    let is_quoted = ['"', '\''].into_iter().any(|quote| token.trim().starts_with(quote) && token.trim().ends_with(quote));
+    let is_quoted = ['"', '\'']
+        .into_iter()
+        .any(|quote| token.trim().starts_with(quote) && token.trim().ends_with(quote));
     Some(if token.len() > PRESENTED_BYTES_MAX {
         "the token is too long for clients to send it; use one of less than 3,000 characters"
     } else if token.contains(['\r', '\n']) {
-        "the token has several lines, and all of them count; over HTTP, send them joined into one line"
+        "the token has several lines, and all of them count; over HTTP, send them joined into one \
+         line"
     } else if is_quoted {
-        "the token has quotes around it, and they count as a part of it; remove them unless clients send them too"
-    } else if token.starts_with("QWERQ_AUTH_TOKEN=") || token.starts_with("export ") || token.starts_with("Bearer ") {
-        "the token begins with the name of a variable or with `Bearer`, which counts as a part of it; give the token alone"
+        "the token has quotes around it, and they count as a part of it; remove them unless \
+         clients send them too"
+    } else if token.starts_with("QWERQ_AUTH_TOKEN=")
+        || token.starts_with("export ")
+        || token.starts_with("Bearer ")
+    {
+        "the token begins with the name of a variable or with `Bearer`, which counts as a part of \
+         it; give the token alone"
     } else if token.trim().contains(|c: char| c.is_control() || !c.is_ascii()) {
-        "the token has characters that are not printable ASCII, which some clients cannot send; make one with `head -c 32 /dev/urandom | base64`"
+        "the token has characters that are not printable ASCII, which some clients cannot send; \
+         make one with `head -c 32 /dev/urandom | base64`"
     } else {
         return None;
     })

@@ -1,4 +1,5 @@
-//! How much memory this process may use: what its control group says, of either version, or else what the machine has; and that it keeps to it.
+//! How much memory this process may use: what its control group says, of either version, or else
+//! what the machine has; and that it keeps to it.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -8,15 +9,21 @@ use qwerq_broker::BUDGET_BYTES;
 /// Where control groups are mounted.
 const GROUPS: &str = "/sys/fs/cgroup";
 
-/// Bytes for requests and answers in progress, unless a setting says otherwise: an eighth of the memory, within bounds.
+/// Bytes for requests and answers in progress, unless a setting says otherwise: an eighth of the
+/// memory, within bounds.
 pub(super) fn budget() -> u64 {
-    let limit = limit_of_groups(&fs::read_to_string("/proc/self/cgroup").unwrap_or_default(), Path::new(GROUPS));
+    let limit = limit_of_groups(
+        &fs::read_to_string("/proc/self/cgroup").unwrap_or_default(),
+        Path::new(GROUPS),
+    );
     let memory = limit.into_iter().chain(memory_of_machine()).min();
-    memory.map_or(*BUDGET_BYTES.start(), |bytes| (bytes / 8).clamp(*BUDGET_BYTES.start(), *BUDGET_BYTES.end()))
+    memory.map_or(*BUDGET_BYTES.start(), |bytes| {
+        (bytes / 8).clamp(*BUDGET_BYTES.start(), *BUDGET_BYTES.end())
+    })
 }
 
-/// Has the allocator give large buffers back to the system as soon as they are free. It would keep them for the next ones by default, and more
-/// of them with each thread.
+/// Has the allocator give large buffers back to the system as soon as they are free. It would keep
+/// them for the next ones by default, and more of them with each thread.
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
 #[expect(unsafe_code, reason = "the call has no preconditions and takes the allocator's own locks")]
 pub(super) fn keep_no_large_buffers() {
@@ -34,13 +41,15 @@ pub(super) fn keep_no_large_buffers() {
 #[cfg(not(all(target_os = "linux", target_env = "gnu")))]
 pub(super) fn keep_no_large_buffers() {}
 
-/// The lowest limit of the control groups that a process is in; `membership` is its `/proc/PID/cgroup`.
+/// The lowest limit of the control groups that a process is in; `membership` is its
+/// `/proc/PID/cgroup`.
 fn limit_of_groups(membership: &str, mounted: &Path) -> Option<u64> {
     let limits = membership.lines().filter_map(|line| {
         let mut parts = line.splitn(3, ':').skip(1);
         let (controllers, group) = (parts.next()?, parts.next()?);
         if controllers.is_empty() {
-            return lowest(mounted, group, "memory.max").or_else(|| lowest(&mounted.join("unified"), group, "memory.max"));
+            return lowest(mounted, group, "memory.max")
+                .or_else(|| lowest(&mounted.join("unified"), group, "memory.max"));
         }
         let has_memory = controllers.split(',').any(|controller| controller == "memory");
         has_memory.then(|| lowest(&mounted.join("memory"), group, "memory.limit_in_bytes"))?
@@ -48,11 +57,13 @@ fn limit_of_groups(membership: &str, mounted: &Path) -> Option<u64> {
     limits.min()
 }
 
-/// The lowest limit of a group and those around it. In a container the path may be one of the host; then only the outermost group is there.
+/// The lowest limit of a group and those around it. In a container the path may be one of the host;
+/// then only the outermost group is there.
 fn lowest(mounted: &Path, group: &str, file: &str) -> Option<u64> {
     let group = PathBuf::from(group.trim_start_matches('/'));
     // "max" is no number, and no limit.
-    let limit = |group: &Path| fs::read_to_string(mounted.join(group).join(file)).ok()?.trim().parse().ok();
+    let limit =
+        |group: &Path| fs::read_to_string(mounted.join(group).join(file)).ok()?.trim().parse().ok();
     group.ancestors().filter_map(limit).min()
 }
 

@@ -1,7 +1,7 @@
 //! `qwer-q serve`: settings in, a running broker out.
 //!
-//! What can be set is in `settings.rs`, where values come from in `sources.rs`; the broker itself is the crate `qwerq-broker`,
-//! and its other ports the crates `qwerq-http` and `qwerq-sqs`.
+//! What can be set is in `settings.rs`, where values come from in `sources.rs`; the broker itself
+//! is the crate `qwerq-broker`, and its other ports the crates `qwerq-http` and `qwerq-sqs`.
 
 mod admin_token;
 mod declared;
@@ -63,16 +63,19 @@ impl std::fmt::Debug for ServeArgs {
 
 impl Args for ServeArgs {
     fn augment_args(command: Command) -> Command {
-        let config = Arg::new("config")
-            .long("config")
-            .value_name("FILE")
-            .help("TOML file with settings. The keys are the flags with _ instead of -, such as data_dir = \"/data\" [env: QWERQ_CONFIG]");
+        let config = Arg::new("config").long("config").value_name("FILE").help(
+            "TOML file with settings. The keys are the flags with _ instead of -, such as \
+                data_dir = \"/data\" [env: QWERQ_CONFIG]",
+        );
         command
             .args(BROKER_SETTINGS.iter().map(|setting| setting.argument(true)))
             .arg(config)
             .next_help_heading("Defaults for new queues")
             // `config` says why `--lane-by` is no default.
-            .args(queue_default_settings().map(|option| option.argument(true).hide(option.kind == ValueKind::FieldPath)))
+            .args(
+                queue_default_settings()
+                    .map(|option| option.argument(true).hide(option.kind == ValueKind::FieldPath)),
+            )
     }
 
     fn augment_args_for_update(command: Command) -> Command {
@@ -119,7 +122,8 @@ fn start(settings: Settings, log: &Log) -> Result<(), Failure> {
     let config = config(settings, log.dropped())?;
     let interruption = interruption();
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
-    let runtime = runtime.map_err(|error| Failure::failed(format!("the system does not start a thread: {error}")))?;
+    let runtime = runtime
+        .map_err(|error| Failure::failed(format!("the system does not start a thread: {error}")))?;
     let front_ends = front_ends(&config);
     let stop = async {
         interruption.happened().await;
@@ -135,25 +139,33 @@ fn start(settings: Settings, log: &Log) -> Result<(), Failure> {
             })
         })
     });
-    let served = runtime.block_on(qwerq_broker::serve_after(setup, config, front_ends, announce, stop));
-    // A connection may still wait for a slow peer; nothing of it matters once the broker is drained.
+    let served =
+        runtime.block_on(qwerq_broker::serve_after(setup, config, front_ends, announce, stop));
+    // A connection may still wait for a slow peer; nothing of it matters once the broker is
+    // drained.
     runtime.shutdown_background();
     served.map_err(|error| chain(&error)).and(applied)
 }
 
 /// The protocols that a broker serves besides the binary one.
 fn front_ends(config: &Config) -> Vec<FrontEnd> {
-    let http = qwerq_http::front_end(config.http_port, Arc::new(ProtoCompiler), qwerq_dashboard::dashboard());
+    let http = qwerq_http::front_end(
+        config.http_port,
+        Arc::new(ProtoCompiler),
+        qwerq_dashboard::dashboard(),
+    );
     std::iter::once(http).chain(config.sqs_port.map(qwerq_sqs::front_end)).collect()
 }
 
-/// SIGTERM, SIGQUIT and Ctrl-C drain the broker. Other signals that end a process by default, such as that of a closed terminal, do not.
+/// SIGTERM, SIGQUIT and Ctrl-C drain the broker. Other signals that end a process by default, such
+/// as that of a closed terminal, do not.
 fn interruption() -> Interruption {
     let ending = [SignalKind::terminate(), SignalKind::interrupt(), SignalKind::quit()];
     let noted: Vec<(SignalKind, fn())> = vec![
         (SignalKind::hangup(), || {
             tracing::info!(
-                "SIGHUP: the broker reads the certificate of --tls-cert again. It reads other settings only at the start. SIGTERM stops it"
+                "SIGHUP: the broker reads the certificate of --tls-cert again. It reads other \
+                 settings only at the start. SIGTERM stops it"
             );
         }),
         (SignalKind::user_defined1(), || tracing::info!("SIGUSR1 has no effect")),
@@ -163,16 +175,19 @@ fn interruption() -> Interruption {
 }
 
 fn announce(addresses: qwerq_broker::Addresses) {
-    // The one line on stdout, once all ports answer. A closed pipe is not an error, and one that nobody reads holds nobody up.
+    // The one line on stdout, once all ports answer. A closed pipe is not an error, and one that
+    // nobody reads holds nobody up.
     let line = ready_line(&addresses) + "\n";
     let say = move || drop(std::io::stdout().write_all(line.as_bytes()));
     drop(std::thread::Builder::new().name("ready line".to_owned()).spawn(say));
-    // A node of a cluster says so before there is a leader. Otherwise nodes that are started one after the other would wait for ever.
+    // A node of a cluster says so before there is a leader. Otherwise nodes that are started one
+    // after the other would wait for ever.
     systemd::notify("READY=1");
     give_back_memory();
 }
 
-/// Gives back to the system what only the start needed, such as the description of the REST routes; the allocator would keep it.
+/// Gives back to the system what only the start needed, such as the description of the REST routes;
+/// the allocator would keep it.
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
 #[expect(unsafe_code, reason = "the call has no preconditions and takes the allocator's own locks")]
 fn give_back_memory() {
@@ -194,11 +209,22 @@ fn config_of(flags: &[(&str, &str)]) -> Result<Config, Failure> {
 
 fn config(settings: Settings, log_lines_dropped: Arc<AtomicU64>) -> Result<Config, Failure> {
     let (tls, cluster) = (tls(&settings)?, cluster(&settings)?);
-    let defaults = qwerq_broker::queue_options::merged(&QueueOptions::default(), &settings.queue_defaults, false);
-    let fields = defaults.as_ref().ok().map(|defaults| [("--lane-by", &defaults.lane_by), ("--find-by", &defaults.find_by)]);
-    if let Some((flag, _)) = fields.and_then(|fields| fields.into_iter().find(|(_, path)| !path.is_empty())) {
-        return Err(Failure::usage(format!("{flag} names a field of one contract, so it is no default for all queues"))
-            .next_step(format!("set it for each queue: `qwer-q queue update QUEUE {flag} FIELD`")));
+    let defaults = qwerq_broker::queue_options::merged(
+        &QueueOptions::default(),
+        &settings.queue_defaults,
+        false,
+    );
+    let fields = defaults
+        .as_ref()
+        .ok()
+        .map(|defaults| [("--lane-by", &defaults.lane_by), ("--find-by", &defaults.find_by)]);
+    if let Some((flag, _)) =
+        fields.and_then(|fields| fields.into_iter().find(|(_, path)| !path.is_empty()))
+    {
+        return Err(Failure::usage(format!(
+            "{flag} names a field of one contract, so it is no default for all queues"
+        ))
+        .next_step(format!("set it for each queue: `qwer-q queue update QUEUE {flag} FIELD`")));
     }
     Ok(Config {
         bind: settings.bind,
@@ -235,13 +261,16 @@ fn config(settings: Settings, log_lines_dropped: Arc<AtomicU64>) -> Result<Confi
     })
 }
 
-/// Tests force a way of committing, so that what they cover does not depend on the speed of the disk. It is no setting for users.
+/// Tests force a way of committing, so that what they cover does not depend on the speed of the
+/// disk. It is no setting for users.
 fn commits() -> Result<Commits, Failure> {
     match std::env::var("QWERQ_TEST_COMMITS").unwrap_or_default().as_str() {
         "" => Ok(Commits::Automatic),
         "inline" => Ok(Commits::Inline),
         "overlapped" => Ok(Commits::Overlapped),
-        other => Err(Failure::usage(format!("QWERQ_TEST_COMMITS is `inline` or `overlapped`, not `{other}`"))),
+        other => Err(Failure::usage(format!(
+            "QWERQ_TEST_COMMITS is `inline` or `overlapped`, not `{other}`"
+        ))),
     }
 }
 
@@ -250,8 +279,10 @@ fn tls(settings: &Settings) -> Result<Option<TlsConfig>, Failure> {
         let is_optional = settings.tls_is_optional && settings.tls_cluster_cert.is_none();
         let given = [("--tls-key", settings.tls_key.is_some()), ("--tls optional", is_optional)];
         return match given.into_iter().find(|(_, given)| *given) {
-            Some((flag, _)) => Err(Failure::usage(format!("{flag} needs --tls-cert; without a certificate the broker cannot use TLS"))
-                .next_step("see docs/security.md")),
+            Some((flag, _)) => Err(Failure::usage(format!(
+                "{flag} needs --tls-cert; without a certificate the broker cannot use TLS"
+            ))
+            .next_step("see docs/security.md")),
             None => Ok(None),
         };
     };
@@ -262,7 +293,8 @@ fn tls(settings: &Settings) -> Result<Option<TlsConfig>, Failure> {
 /// What a node shows to others: a certificate of its own, or that for clients.
 fn tls_of_nodes(settings: &Settings) -> Result<Option<TlsConfig>, Failure> {
     if let (Some(_), None) = (&settings.tls_cluster_key, &settings.tls_cluster_cert) {
-        let text = "--tls-cluster-key needs --tls-cluster-cert, the certificate that the key is for";
+        let text =
+            "--tls-cluster-key needs --tls-cluster-cert, the certificate that the key is for";
         return Err(Failure::usage(text).next_step("see docs/security.md"));
     }
     let own = settings.tls_cluster_cert.clone().map(|certificate| TlsConfig {
@@ -273,7 +305,8 @@ fn tls_of_nodes(settings: &Settings) -> Result<Option<TlsConfig>, Failure> {
     });
     match (own.or(tls(settings)?), settings.tls_cluster_ca.clone()) {
         (None, Some(_)) => {
-            let text = "--tls-cluster-ca needs --tls-cert or --tls-cluster-cert; without a certificate the node cannot use TLS";
+            let text = "--tls-cluster-ca needs --tls-cert or --tls-cluster-cert; without a \
+                certificate the node cannot use TLS";
             Err(Failure::usage(text).next_step("see docs/security.md"))
         }
         (tls, ca) => Ok(tls.map(|tls| TlsConfig { ca, ..tls })),
@@ -293,20 +326,22 @@ fn cluster(settings: &Settings) -> Result<Option<ClusterConfig>, Failure> {
             ("--tls-cluster-key", settings.tls_cluster_key.is_some()),
         ];
         return match given.into_iter().find(|(_, given)| *given) {
-            Some((flag, _)) => {
-                Err(Failure::usage(format!("{flag} needs --cluster-node-id; without it the broker is not part of a cluster"))
-                    .next_step("see docs/clustering.md"))
-            }
+            Some((flag, _)) => Err(Failure::usage(format!(
+                "{flag} needs --cluster-node-id; without it the broker is not part of a cluster"
+            ))
+            .next_step("see docs/clustering.md")),
             None => Ok(None),
         };
     };
     if settings.durability != DurabilityMode::Fsync {
-        let text = "a node of a cluster needs --durability fsync, because what it acknowledges to other nodes must survive a power loss";
+        let text = "a node of a cluster needs --durability fsync, because what it acknowledges to \
+            other nodes must survive a power loss";
         return Err(Failure::usage(text));
     }
     if settings.cluster_advertise.is_none() && settings.cluster_bind.ip().is_unspecified() {
         let text = format!(
-            "other nodes cannot connect to {}; set --cluster-advertise to an address that they can reach",
+            "other nodes cannot connect to {}; set --cluster-advertise to an address that they \
+             can reach",
             settings.cluster_bind.ip()
         );
         return Err(Failure::usage(text).next_step("on one machine: --cluster-bind 127.0.0.1:9878"));
@@ -322,30 +357,38 @@ fn cluster(settings: &Settings) -> Result<Option<ClusterConfig>, Failure> {
     }))
 }
 
-/// Where a broker with this process's variables answers HTTP: the address, if they or their settings file name one, and the port.
+/// Where a broker with this process's variables answers HTTP: the address, if they or their
+/// settings file name one, and the port.
 pub(crate) fn http_of_variables() -> Result<(Option<IpAddr>, u16), Failure> {
     let mut sources = Sources::new(BTreeMap::new(), own_variables()?);
     sources.read_file()?;
     sources.http()
 }
 
-/// A value that is not text is refused. If it counted as not set, a broker with such a token would be open.
+/// A value that is not text is refused. If it counted as not set, a broker with such a token would
+/// be open.
 fn own_variables() -> Result<BTreeMap<String, String>, Failure> {
-    let named = std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value)));
+    let named =
+        std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value)));
     let as_text = |(name, value): (String, std::ffi::OsString)| match value.into_string() {
         Ok(value) => Ok((name, value)),
-        Err(_) => Err(Failure::usage(format!("{name} is not UTF-8")).next_step("give it a value that is text")),
+        Err(_) => Err(Failure::usage(format!("{name} is not UTF-8"))
+            .next_step("give it a value that is text")),
     };
     named.filter(|(name, _)| name.starts_with("QWERQ_")).map(as_text).collect()
 }
 
 fn warn_if_cluster_is_open(settings: &Settings) {
-    let nodes_are_known = settings.auth_token.is_some() || (settings.tls_cluster_ca.is_some() && !settings.tls_is_optional);
-    if settings.cluster_node_id.is_some() && !settings.cluster_bind.ip().is_loopback() && !nodes_are_known {
+    let nodes_are_known = settings.auth_token.is_some()
+        || (settings.tls_cluster_ca.is_some() && !settings.tls_is_optional);
+    if settings.cluster_node_id.is_some()
+        && !settings.cluster_bind.ip().is_loopback()
+        && !nodes_are_known
+    {
         tracing::warn!(
             bind = %settings.cluster_bind,
-            "THE CLUSTER'S PORT IS OPEN: everybody who reaches this address can act as a node and change all data; set the same \
-             --auth-token-file on all nodes"
+            "THE CLUSTER'S PORT IS OPEN: everybody who reaches this address can act as a node and \
+             change all data; set the same --auth-token-file on all nodes"
         );
     }
 }
@@ -360,15 +403,30 @@ mod tests {
         assert!(cluster(&alone).is_ok_and(|cluster| cluster.is_none()));
         let address = || "127.0.0.1:9878".to_owned();
         let given = [
-            ("--cluster-bind", Settings { cluster_bind: ([127, 0, 0, 1], 9878).into(), ..Settings::default() }),
-            ("--cluster-advertise", Settings { cluster_advertise: Some(address()), ..Settings::default() }),
-            ("--cluster-peers", Settings { cluster_peers: vec![(2, address())], ..Settings::default() }),
-            ("--cluster-data-dir", Settings { cluster_data_dir: Some("votes".into()), ..Settings::default() }),
+            (
+                "--cluster-bind",
+                Settings { cluster_bind: ([127, 0, 0, 1], 9878).into(), ..Settings::default() },
+            ),
+            (
+                "--cluster-advertise",
+                Settings { cluster_advertise: Some(address()), ..Settings::default() },
+            ),
+            (
+                "--cluster-peers",
+                Settings { cluster_peers: vec![(2, address())], ..Settings::default() },
+            ),
+            (
+                "--cluster-data-dir",
+                Settings { cluster_data_dir: Some("votes".into()), ..Settings::default() },
+            ),
             ("--cluster-bootstrap", Settings { cluster_bootstrap: true, ..Settings::default() }),
         ];
         for (flag, settings) in given {
             let Err(failure) = cluster(&settings) else { panic!("{flag} is taken") };
-            assert!(format!("{failure:?}").contains(&format!("{flag} needs --cluster-node-id")), "{failure:?}");
+            assert!(
+                format!("{failure:?}").contains(&format!("{flag} needs --cluster-node-id")),
+                "{failure:?}"
+            );
         }
     }
 }

@@ -1,4 +1,5 @@
-//! The compiler of .proto text that the broker is given for what comes over HTTP: the same that `contract register` uses.
+//! The compiler of .proto text that the broker is given for what comes over HTTP: the same that
+//! `contract register` uses.
 
 use std::collections::BTreeMap;
 
@@ -8,14 +9,18 @@ use qwerq_proto::wire::SourceFile;
 
 use crate::commands::contract::service_contracts;
 
-/// Most words and signs of all files. The compiler takes some hundred bytes for each, and the descriptors of more hardly fit a frame.
+/// Most words and signs of all files. The compiler takes some hundred bytes for each, and the
+/// descriptors of more hardly fit a frame.
 const WORDS_MAX: usize = 1_000_000;
 
 /// Compiles text that is small enough.
 fn compile(root: &str, files: &BTreeMap<String, String>) -> Result<Compiled, String> {
     let words: usize = files.values().map(|text| words(text.as_bytes())).sum();
     if words > WORDS_MAX {
-        return Err(format!("the files have {words} words and signs, and the limit is {WORDS_MAX}; send fewer files, or a descriptor set"));
+        return Err(format!(
+            "the files have {words} words and signs, and the limit is {WORDS_MAX}; send fewer \
+             files, or a descriptor set"
+        ));
     }
     compile_texts(root, files).map_err(|error| error.to_string())
 }
@@ -27,7 +32,9 @@ fn words(mut text: &[u8]) -> usize {
     while let [first, rest @ ..] = text {
         let (counted, length) = match (first, rest) {
             (b'/', [b'/', ..]) => (0, rest.iter().position(|byte| *byte == b'\n')),
-            (b'/', [b'*', comment @ ..]) => (0, comment.windows(2).position(|pair| pair == b"*/").map(|at| at + 3)),
+            (b'/', [b'*', comment @ ..]) => {
+                (0, comment.windows(2).position(|pair| pair == b"*/").map(|at| at + 3))
+            }
             (b'"' | b'\'', _) => {
                 let mut is_escaped = false;
                 let ends = |byte: &u8| {
@@ -47,7 +54,8 @@ fn words(mut text: &[u8]) -> usize {
 }
 
 fn text(compiled: Compiled) -> CompiledText {
-    let sources = compiled.sources.into_iter().map(|(path, text)| SourceFile { path, text }).collect();
+    let sources =
+        compiled.sources.into_iter().map(|(path, text)| SourceFile { path, text }).collect();
     CompiledText { descriptor_set: compiled.descriptor_set, sources, messages: compiled.messages }
 }
 
@@ -56,16 +64,32 @@ fn text(compiled: Compiled) -> CompiledText {
 pub(super) struct ProtoCompiler;
 
 impl ProtoText for ProtoCompiler {
-    fn compile(&self, root: &str, files: &BTreeMap<String, String>) -> Result<CompiledText, String> {
+    fn compile(
+        &self,
+        root: &str,
+        files: &BTreeMap<String, String>,
+    ) -> Result<CompiledText, String> {
         compile(root, files).map(text)
     }
 
-    fn service(&self, definition: &Definition, service: &str, prefix: Option<&str>) -> Result<CompiledService, String> {
+    fn service(
+        &self,
+        definition: &Definition,
+        service: &str,
+        prefix: Option<&str>,
+    ) -> Result<CompiledService, String> {
         let compiled = match definition {
             Definition::Text { root, files } => compile(root, files)?,
-            Definition::Descriptors(set) => read_descriptor_set(set, "the descriptor set").map_err(|error| error.to_string())?,
+            Definition::Descriptors(set) => {
+                read_descriptor_set(set, "the descriptor set").map_err(|error| error.to_string())?
+            }
         };
-        let (contracts, left_out) = service_contracts(&compiled, service, prefix).map_err(|failure| failure.sentence())?;
-        Ok(CompiledService { text: text(compiled), contracts, warnings: left_out.iter().map(ToString::to_string).collect() })
+        let (contracts, left_out) =
+            service_contracts(&compiled, service, prefix).map_err(|failure| failure.sentence())?;
+        Ok(CompiledService {
+            text: text(compiled),
+            contracts,
+            warnings: left_out.iter().map(ToString::to_string).collect(),
+        })
     }
 }

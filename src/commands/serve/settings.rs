@@ -1,6 +1,7 @@
 //! What `serve` can be told: one table of settings, and the plain values that they become.
 //!
-//! It does not know where a value came from (that is `sources.rs`), nor what the broker does with it.
+//! It does not know where a value came from (that is `sources.rs`), nor what the broker does with
+//! it.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
@@ -137,7 +138,10 @@ impl Default for Settings {
             clients_known_after: Duration::from_secs(30 * 24 * 60 * 60),
             otlp_endpoint: None,
             cluster_node_id: None,
-            cluster_bind: SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), qwerq_proto::CLUSTER_PORT),
+            cluster_bind: SocketAddr::new(
+                IpAddr::V4(Ipv4Addr::UNSPECIFIED),
+                qwerq_proto::CLUSTER_PORT,
+            ),
             cluster_advertise: None,
             cluster_peers: Vec::new(),
             cluster_data_dir: None,
@@ -216,8 +220,8 @@ pub(crate) const BROKER_SETTINGS: &[BrokerSetting] = &[
         short: None,
         placeholder: "FILE",
         default: "",
-        doc: "Apply this qwerq.toml at each start, as `qwer-q apply` does. The broker is ready afterwards. It does not start if the file is \
-              wrong, or would remove stored messages.",
+        doc: "Apply this qwerq.toml at each start, as `qwer-q apply` does. The broker is ready \
+            afterwards. It does not start if the file is wrong, or would remove stored messages.",
         set: |s, text| store(&mut s.apply, path(text).map(Some)),
     },
     BrokerSetting {
@@ -241,7 +245,8 @@ pub(crate) const BROKER_SETTINGS: &[BrokerSetting] = &[
         short: None,
         placeholder: "permissive|strict",
         default: "permissive",
-        doc: "strict: every queue needs a contract, and payloads may have only the fields of the contract.",
+        doc: "strict: every queue needs a contract, and payloads may have only the fields of the \
+            contract.",
         set: |s, text| store(&mut s.schema_mode, schema_mode(text)),
     },
     BrokerSetting {
@@ -249,7 +254,8 @@ pub(crate) const BROKER_SETTINGS: &[BrokerSetting] = &[
         short: None,
         placeholder: "DURATION",
         default: "0, off",
-        doc: "Wait this long for more publishes before each commit. This raises throughput and latency.",
+        doc: "Wait this long for more publishes before each commit. This raises throughput and \
+            latency.",
         set: |s, text| store(&mut s.batch_interval, duration::parse(text)),
     },
     BrokerSetting {
@@ -257,8 +263,8 @@ pub(crate) const BROKER_SETTINGS: &[BrokerSetting] = &[
         short: None,
         placeholder: "TOKEN",
         default: "",
-        doc: "The admin token. Clients must send it, or a token of their own. Prefer the file or the variable: other users of this machine \
-              can see the command line.",
+        doc: "The admin token. Clients must send it, or a token of their own. Prefer the file or \
+            the variable: other users of this machine can see the command line.",
         set: |s, text| store(&mut s.auth_token, admin_token::parse(text).map(Some)),
     },
     BrokerSetting {
@@ -274,8 +280,8 @@ pub(crate) const BROKER_SETTINGS: &[BrokerSetting] = &[
         short: None,
         placeholder: "FILE",
         default: "",
-        doc: "PEM file with the broker's certificate, and those between it and its authority. All ports then use TLS. The broker reads the \
-              file again when it changes.",
+        doc: "PEM file with the broker's certificate, and those between it and its authority. All \
+            ports then use TLS. The broker reads the file again when it changes.",
         set: |s, text| store(&mut s.tls_cert, path(text).map(Some)),
     },
     BrokerSetting {
@@ -291,17 +297,24 @@ pub(crate) const BROKER_SETTINGS: &[BrokerSetting] = &[
         short: None,
         placeholder: "required|optional",
         default: "required",
-        doc: "optional: the broker also serves clients without TLS. Use it while you change the clients to TLS.",
-        set: |s, text| store(&mut s.tls_is_optional, one_of(text, &["required", "optional"]).map(|t| t == "optional")),
+        doc: "optional: the broker also serves clients without TLS. Use it while you change the \
+            clients to TLS.",
+        set: |s, text| {
+            store(
+                &mut s.tls_is_optional,
+                one_of(text, &["required", "optional"]).map(|t| t == "optional"),
+            )
+        },
     },
     BrokerSetting {
         flag: "durability",
         short: None,
         placeholder: "fsync|interval|none",
         default: "fsync",
-        doc: "When the broker acknowledges a publish. fsync: after the sync to disk. interval: after the write, with a sync every \
-              --fsync-interval. none: after the write; the system decides when it syncs. A killed process loses nothing in any mode. A \
-              power loss loses what was not synced.",
+        doc: "When the broker acknowledges a publish. fsync: after the sync to disk. interval: \
+            after the write, with a sync every --fsync-interval. none: after the write; the \
+            system decides when it syncs. A killed process loses nothing in any mode. A power \
+            loss loses what was not synced.",
         set: |s, text| store(&mut s.durability, durability(text)),
     },
     BrokerSetting {
@@ -318,15 +331,23 @@ pub(crate) const BROKER_SETTINGS: &[BrokerSetting] = &[
         placeholder: "true|false",
         default: "true",
         doc: "Whether the first publish or consume creates the queue.",
-        set: |s, text| store(&mut s.auto_create, one_of(text, &["true", "false"]).map(|t| t == "true")),
+        set: |s, text| {
+            store(&mut s.auto_create, one_of(text, &["true", "false"]).map(|t| t == "true"))
+        },
     },
     BrokerSetting {
         flag: "allowed-hosts",
         short: None,
         placeholder: "HOST[,HOST...]",
         default: "",
-        doc: "Host names by which HTTP can be used without a token, besides addresses and localhost.",
-        set: |s, text| store(&mut s.allowed_hosts, addresses(text).map(|hosts| hosts.iter().map(|host| host_name(host)).collect())),
+        doc: "Host names by which HTTP can be used without a token, besides addresses and \
+            localhost.",
+        set: |s, text| {
+            store(
+                &mut s.allowed_hosts,
+                addresses(text).map(|hosts| hosts.iter().map(|host| host_name(host)).collect()),
+            )
+        },
     },
     BrokerSetting {
         flag: "allowed-origins",
@@ -334,14 +355,20 @@ pub(crate) const BROKER_SETTINGS: &[BrokerSetting] = &[
         placeholder: "ORIGIN[,ORIGIN...]",
         default: "",
         doc: "Other sites whose pages may use HTTP and WebSocket.",
-        set: |s, text| store(&mut s.allowed_origins, addresses(text).map(|origins| origins.into_iter().flat_map(with_scheme).collect())),
+        set: |s, text| {
+            store(
+                &mut s.allowed_origins,
+                addresses(text).map(|origins| origins.into_iter().flat_map(with_scheme).collect()),
+            )
+        },
     },
     BrokerSetting {
         flag: "metrics-per-queue",
         short: None,
         placeholder: "auto|true|false",
         default: "auto",
-        doc: "Whether /metrics has figures for each queue and group, or only sums. auto: for each, up to 1,000 queues.",
+        doc: "Whether /metrics has figures for each queue and group, or only sums. auto: for \
+            each, up to 1,000 queues.",
         set: |s, text| store(&mut s.metrics_per_queue, metrics_per_queue(text)),
     },
     BrokerSetting {
@@ -349,7 +376,8 @@ pub(crate) const BROKER_SETTINGS: &[BrokerSetting] = &[
         short: None,
         placeholder: "NUMBER",
         default: "4096",
-        doc: "Most HTTP connections at a time, with WebSockets. For further ones the broker closes connections that have no request.",
+        doc: "Most HTTP connections at a time, with WebSockets. For further ones the broker \
+            closes connections that have no request.",
         set: |s, text| store(&mut s.http_connections, connections(text)),
     },
     BrokerSetting {
@@ -357,8 +385,8 @@ pub(crate) const BROKER_SETTINGS: &[BrokerSetting] = &[
         short: None,
         placeholder: "auto|SIZE",
         default: "auto",
-        doc: "Memory for requests and answers in progress, such as 64MiB. auto: an eighth of the memory that the process may use, from \
-              32MiB to 256MiB.",
+        doc: "Memory for requests and answers in progress, such as 64MiB. auto: an eighth of the \
+            memory that the process may use, from 32MiB to 256MiB.",
         set: |s, text| store(&mut s.memory_budget, memory_budget(text)),
     },
     BrokerSetting {
@@ -366,8 +394,8 @@ pub(crate) const BROKER_SETTINGS: &[BrokerSetting] = &[
         short: None,
         placeholder: "DURATION",
         default: "30d",
-        doc: "How long the broker must have recorded its clients before `contract register --compatibility-for known-clients` uses the \
-              records.",
+        doc: "How long the broker must have recorded its clients before `contract register \
+            --compatibility-for known-clients` uses the records.",
         set: |s, text| store(&mut s.clients_known_after, duration::parse(text)),
     },
     BrokerSetting {
@@ -375,8 +403,8 @@ pub(crate) const BROKER_SETTINGS: &[BrokerSetting] = &[
         short: None,
         placeholder: "URL",
         default: "",
-        doc: "Collector for OpenTelemetry traces (OTLP over HTTP), such as http://localhost:4318. The broker traces only messages whose \
-              header traceparent has the flag `sampled`.",
+        doc: "Collector for OpenTelemetry traces (OTLP over HTTP), such as http://localhost:4318. \
+            The broker traces only messages whose header traceparent has the flag `sampled`.",
         set: |s, text| store(&mut s.otlp_endpoint, text.parse().map(Some)),
     },
     BrokerSetting {
@@ -384,7 +412,8 @@ pub(crate) const BROKER_SETTINGS: &[BrokerSetting] = &[
         short: None,
         placeholder: "NUMBER",
         default: "",
-        doc: "Run as a node of a cluster, with this number. Each node has its own number. See docs/clustering.md.",
+        doc: "Run as a node of a cluster, with this number. Each node has its own number. See \
+            docs/clustering.md.",
         set: |s, text| store(&mut s.cluster_node_id, count(text).map(Some)),
     },
     BrokerSetting {
@@ -400,8 +429,8 @@ pub(crate) const BROKER_SETTINGS: &[BrokerSetting] = &[
         short: None,
         placeholder: "HOST[:PORT]",
         default: "",
-        doc: "Address by which other nodes reach this one. Clients are sent to the same host. Needed unless --cluster-bind is a single \
-              address.",
+        doc: "Address by which other nodes reach this one. Clients are sent to the same host. \
+            Needed unless --cluster-bind is a single address.",
         set: |s, text| store(&mut s.cluster_advertise, advertised(text).map(Some)),
     },
     BrokerSetting {
@@ -409,7 +438,8 @@ pub(crate) const BROKER_SETTINGS: &[BrokerSetting] = &[
         short: None,
         placeholder: "ID=HOST:PORT[,...]",
         default: "",
-        doc: "Other nodes and their addresses. With --cluster-bootstrap the cluster begins when all of them answer, and adds them.",
+        doc: "Other nodes and their addresses. With --cluster-bootstrap the cluster begins when \
+            all of them answer, and adds them.",
         set: |s, text| store(&mut s.cluster_peers, peers(text)),
     },
     BrokerSetting {
@@ -425,17 +455,20 @@ pub(crate) const BROKER_SETTINGS: &[BrokerSetting] = &[
         short: None,
         placeholder: "true|false",
         default: "false",
-        doc: "Begin a cluster with this node and its data, unless a node of --cluster-peers is in one. A node that is in a cluster ignores \
-              this flag.",
-        set: |s, text| store(&mut s.cluster_bootstrap, one_of(text, &["true", "false"]).map(|t| t == "true")),
+        doc: "Begin a cluster with this node and its data, unless a node of --cluster-peers is in \
+            one. A node that is in a cluster ignores this flag.",
+        set: |s, text| {
+            store(&mut s.cluster_bootstrap, one_of(text, &["true", "false"]).map(|t| t == "true"))
+        },
     },
     BrokerSetting {
         flag: "tls-cluster-ca",
         short: None,
         placeholder: "FILE",
         default: "",
-        doc: "PEM file with the authority that signed the certificates of all nodes. Two nodes that connect then check each other's \
-              certificate. Without it only the node that connects checks the other one, by the system's authorities.",
+        doc: "PEM file with the authority that signed the certificates of all nodes. Two nodes \
+            that connect then check each other's certificate. Without it only the node that \
+            connects checks the other one, by the system's authorities.",
         set: |s, text| store(&mut s.tls_cluster_ca, path(text).map(Some)),
     },
     BrokerSetting {
@@ -456,7 +489,8 @@ pub(crate) const BROKER_SETTINGS: &[BrokerSetting] = &[
     },
 ];
 
-/// The queue options that `serve` takes as defaults for new queues: all but `schema-mode`, which is the broker's own.
+/// The queue options that `serve` takes as defaults for new queues: all but `schema-mode`, which is
+/// the broker's own.
 pub(crate) fn queue_default_settings() -> impl Iterator<Item = &'static QueueOption> {
     // As a default the dead letter queue would also name itself.
     let defaults = queue_option::flags().filter(|option| option.name != "dead_letter_queue");
@@ -474,7 +508,9 @@ fn port(text: &str) -> Result<u16, String> {
 
 fn path(text: &str) -> Result<PathBuf, String> {
     if text.contains("-----BEGIN") {
-        return Err("this is the text of a key or a certificate; write it into a file, and give the name of the file".to_owned());
+        return Err("this is the text of a key or a certificate; write it into a file, and give \
+            the name of the file"
+            .to_owned());
     }
     if text.is_empty() { Err("the path is empty".to_owned()) } else { Ok(PathBuf::from(text)) }
 }
@@ -487,7 +523,8 @@ fn address(text: &str) -> Result<IpAddr, String> {
 }
 
 fn socket_address(text: &str) -> Result<SocketAddr, String> {
-    text.parse().map_err(|_| format!("'{text}' is not an address with a port, such as 0.0.0.0:9878"))
+    text.parse()
+        .map_err(|_| format!("'{text}' is not an address with a port, such as 0.0.0.0:9878"))
 }
 
 fn advertised(text: &str) -> Result<String, String> {
@@ -526,7 +563,10 @@ fn durability(text: &str) -> Result<DurabilityMode, String> {
 }
 
 fn connections(text: &str) -> Result<usize, String> {
-    text.parse().ok().filter(|number| *number > 0).ok_or_else(|| format!("'{text}' is not a number of connections; the smallest is 1"))
+    text.parse()
+        .ok()
+        .filter(|number| *number > 0)
+        .ok_or_else(|| format!("'{text}' is not a number of connections; the smallest is 1"))
 }
 
 fn memory_budget(text: &str) -> Result<Option<u64>, String> {
@@ -536,7 +576,10 @@ fn memory_budget(text: &str) -> Result<Option<u64>, String> {
     let least = *qwerq_broker::BUDGET_BYTES.start();
     match size::parse(text)? {
         bytes if bytes >= least => Ok(Some(bytes)),
-        _ => Err(format!("'{text}' is too little: the largest message needs {}", size::format(least))),
+        _ => Err(format!(
+            "'{text}' is too little: the largest message needs {}",
+            size::format(least)
+        )),
     }
 }
 
@@ -549,7 +592,9 @@ fn metrics_per_queue(text: &str) -> Result<Option<bool>, String> {
 
 fn fsync_interval(text: &str) -> Result<Duration, String> {
     match duration::parse(text)? {
-        Duration::ZERO => Err("it must be longer than 0; to sync each write, use --durability fsync".into()),
+        Duration::ZERO => {
+            Err("it must be longer than 0; to sync each write, use --durability fsync".into())
+        }
         interval => Ok(interval),
     }
 }
@@ -559,18 +604,31 @@ fn host_name(text: &str) -> String {
     let host = text.split_once("://").map_or(text, |(_, rest)| rest);
     let host = host.split('/').next().unwrap_or_default();
     match host.rsplit_once(':') {
-        Some((name, port)) if !name.contains(':') && port.bytes().all(|byte| byte.is_ascii_digit()) => name.to_owned(),
+        Some((name, port))
+            if !name.contains(':') && port.bytes().all(|byte| byte.is_ascii_digit()) =>
+        {
+            name.to_owned()
+        }
         _ => host.to_owned(),
     }
 }
 
 /// An origin as browsers send it. One without a scheme is meant with both.
 fn with_scheme(origin: String) -> Vec<String> {
-    if origin.contains("://") { vec![origin] } else { ["https", "http"].map(|scheme| format!("{scheme}://{origin}")).to_vec() }
+    if origin.contains("://") {
+        vec![origin]
+    } else {
+        ["https", "http"].map(|scheme| format!("{scheme}://{origin}")).to_vec()
+    }
 }
 
 fn addresses(text: &str) -> Result<Vec<String>, String> {
-    Ok(without_secret(text)?.split(',').map(str::trim).filter(|part| !part.is_empty()).map(str::to_owned).collect())
+    Ok(without_secret(text)?
+        .split(',')
+        .map(str::trim)
+        .filter(|part| !part.is_empty())
+        .map(str::to_owned)
+        .collect())
 }
 
 #[cfg(test)]
@@ -609,11 +667,15 @@ mod tests {
             ("allowed-hosts", "a.example, http://b.example,c.example:9877,https://d.example:9877/"),
             ("allowed-origins", "https://a.example:8443,b.example"),
         ] {
-            let setting = BROKER_SETTINGS.iter().find(|setting| setting.flag == flag).expect("a known flag");
+            let setting =
+                BROKER_SETTINGS.iter().find(|setting| setting.flag == flag).expect("a known flag");
             (setting.set)(&mut settings, text).expect("good values");
         }
         assert_eq!(settings.allowed_hosts, ["a.example", "b.example", "c.example", "d.example"]);
-        assert_eq!(settings.allowed_origins, ["https://a.example:8443", "https://b.example", "http://b.example"]);
+        assert_eq!(
+            settings.allowed_origins,
+            ["https://a.example:8443", "https://b.example", "http://b.example"]
+        );
     }
 
     #[test]

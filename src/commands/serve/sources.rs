@@ -1,6 +1,8 @@
-//! Where the values of `serve`'s settings come from: flags win over `QWERQ_*` variables, variables over the file of `--config`.
+//! Where the values of `serve`'s settings come from: flags win over `QWERQ_*` variables, variables
+//! over the file of `--config`.
 //!
-//! Every value is text here; `settings.rs` gives it a meaning. Nothing here reads the process's environment: it is an argument.
+//! Every value is text here; `settings.rs` gives it a meaning. Nothing here reads the process's
+//! environment: it is an argument.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -18,7 +20,8 @@ use crate::input::text;
 /// The tables of the file that are no values.
 const TOKENS: &str = "token";
 
-/// Names the data directory if no source does. The unit for systemd sets it, so that a settings file still wins.
+/// Names the data directory if no source does. The unit for systemd sets it, so that a settings
+/// file still wins.
 const DEFAULT_DATA_DIR: &str = "QWERQ_DEFAULT_DATA_DIR";
 
 /// Text values by flag, by variable and by key. One may be the token, so it has no `Debug`.
@@ -48,18 +51,25 @@ enum Source {
 
 impl Sources {
     /// Nothing from a file yet.
-    pub(crate) fn new(flags: BTreeMap<String, String>, environment: BTreeMap<String, String>) -> Sources {
+    pub(crate) fn new(
+        flags: BTreeMap<String, String>,
+        environment: BTreeMap<String, String>,
+    ) -> Sources {
         Sources { flags, environment, ..Sources::default() }
     }
 
     /// Reads the settings file that `--config` or `QWERQ_CONFIG` names, if one does.
     pub(crate) fn read_file(&mut self) -> Result<(), Failure> {
-        let named = self.flags.get("config").or_else(|| self.environment.get("QWERQ_CONFIG").filter(|name| !name.is_empty()));
+        let named = self
+            .flags
+            .get("config")
+            .or_else(|| self.environment.get("QWERQ_CONFIG").filter(|name| !name.is_empty()));
         let Some(name) = named.cloned() else {
             return Ok(());
         };
-        let text =
-            text::file(Path::new(&name)).map_err(|error| Failure::usage(format!("cannot read the settings file {name}: {error}")))?;
+        let text = text::file(Path::new(&name)).map_err(|error| {
+            Failure::usage(format!("cannot read the settings file {name}: {error}"))
+        })?;
         self.add_file(&name, &text)
     }
 
@@ -67,24 +77,32 @@ impl Sources {
         // The parser's own report quotes the line, which may have the token.
         let invalid = |error: toml::de::Error| {
             let at = error.span().map_or(0, |span| span.start);
-            let column = text.get(..at).unwrap_or_default().chars().rev().take_while(|c| *c != '\n').count() + 1;
+            let column =
+                text.get(..at).unwrap_or_default().chars().rev().take_while(|c| *c != '\n').count()
+                    + 1;
             let failure = Failure::usage(format!("the settings file {name} is not valid TOML"));
             failure
-                .context(format!("line {}, column {column}: {}", declared::line_at(text, at), error.message()))
+                .context(format!(
+                    "line {}, column {column}: {}",
+                    declared::line_at(text, at),
+                    error.message()
+                ))
                 .next_step("correct that line")
         };
         let table: toml::Table = text.parse().map_err(invalid)?;
         let known = known_keys();
         if let Some(tables) = DeTable::parse(text).map_err(invalid)?.get_ref().get(TOKENS) {
-            self.tokens = declared::tokens(text, tables, &known).map_err(|why| Failure::usage(format!("{name}: {why}")))?;
+            self.tokens = declared::tokens(text, tables, &known)
+                .map_err(|why| Failure::usage(format!("{name}: {why}")))?;
         }
         for (key, value) in table.into_iter().filter(|(key, _)| key != TOKENS) {
             if !known.contains(&key) {
-                return Err(
-                    Failure::usage(format!("{name}: no setting is named `{key}`")).next_step(format!("the keys are {}", known.join(", ")))
-                );
+                return Err(Failure::usage(format!("{name}: no setting is named `{key}`"))
+                    .next_step(format!("the keys are {}", known.join(", "))));
             }
-            let text = plain(&value).ok_or_else(|| Failure::usage(format!("{name}: `{key}` is a table, not a value")))?;
+            let text = plain(&value).ok_or_else(|| {
+                Failure::usage(format!("{name}: `{key}` is a table, not a value"))
+            })?;
             self.file.insert(key, text);
         }
         self.file_name = name.to_owned();
@@ -95,7 +113,9 @@ impl Sources {
     pub(crate) fn settings(&mut self) -> Result<Settings, Failure> {
         self.drop_injected_ports();
         let mut settings = Settings::default();
-        if let Some(default) = self.environment.get(DEFAULT_DATA_DIR).filter(|path| !path.is_empty()) {
+        if let Some(default) =
+            self.environment.get(DEFAULT_DATA_DIR).filter(|path| !path.is_empty())
+        {
             settings.data_dir = default.into();
         }
         for setting in BROKER_SETTINGS {
@@ -105,7 +125,8 @@ impl Sources {
             self.apply(option, &mut settings.queue_defaults)?;
         }
         self.choose_token(&mut settings)?;
-        self.warnings.extend(settings.auth_token.as_ref().and_then(admin_token::warning).map(str::to_owned));
+        self.warnings
+            .extend(settings.auth_token.as_ref().and_then(admin_token::warning).map(str::to_owned));
         settings.tokens.clone_from(&self.tokens);
         Ok(settings)
     }
@@ -115,7 +136,10 @@ impl Sources {
         self.drop_injected_ports();
         let mut settings = Settings::default();
         let mut is_bound = false;
-        for setting in BROKER_SETTINGS.iter().filter(|setting| matches!(setting.flag(), "bind" | "metrics-port")) {
+        for setting in BROKER_SETTINGS
+            .iter()
+            .filter(|setting| matches!(setting.flag(), "bind" | "metrics-port"))
+        {
             self.apply(setting, &mut settings)?;
             is_bound |= setting.flag() == "bind" && self.find(setting).is_some();
         }
@@ -136,7 +160,8 @@ impl Sources {
         })
     }
 
-    /// The strongest source's value. An empty variable counts as not set, as compose files leave them.
+    /// The strongest source's value. An empty variable counts as not set, as compose files leave
+    /// them.
     fn find(&self, setting: &impl Setting) -> Option<(Source, &str)> {
         let flag = self.flags.get(setting.flag()).map(|text| (Source::Flag, text));
         let variable = self.environment.get(&setting.variable()).filter(|text| !text.is_empty());
@@ -150,12 +175,16 @@ impl Sources {
         for variable in ["QWERQ_PORT", "QWERQ_METRICS_PORT", "QWERQ_SQS_PORT"] {
             if self.environment.get(variable).is_some_and(|value| value.starts_with("tcp://")) {
                 self.environment.remove(variable);
-                self.warnings.push(format!("{variable} starts with tcp://, so Kubernetes has set it for a service; the broker ignores it"));
+                self.warnings.push(format!(
+                    "{variable} starts with tcp://, so Kubernetes has set \
+                    it for a service; the broker ignores it"
+                ));
             }
         }
     }
 
-    /// A token and a token file from the same source contradict each other; otherwise the stronger source decides.
+    /// A token and a token file from the same source contradict each other; otherwise the stronger
+    /// source decides.
     fn choose_token(&self, settings: &mut Settings) -> Result<(), Failure> {
         let strength = |flag| {
             let setting = BROKER_SETTINGS.iter().find(|setting| setting.flag() == flag);
@@ -163,7 +192,8 @@ impl Sources {
         };
         let (token, file) = (strength("auth-token"), strength("auth-token-file"));
         if token.is_some() && token == file {
-            return Err(Failure::usage("both auth-token and auth-token-file are set").next_step("keep one of them"));
+            return Err(Failure::usage("both auth-token and auth-token-file are set")
+                .next_step("keep one of them"));
         }
         if let Some(path) = settings.auth_token_file.as_deref().filter(|_| file > token) {
             settings.auth_token = Some(admin_token::read(path)?);
@@ -212,8 +242,15 @@ mod tests {
     #[test]
     fn flags_win_over_variables_and_variables_over_the_file() {
         let file = "port = 1\nmetrics_port = 1\ndurability = 'none'\nmax_messages = 1";
-        let environment = [("QWERQ_PORT", "2"), ("QWERQ_METRICS_PORT", "2"), ("QWERQ_MAX_MESSAGES", "2"), ("QWERQ_SCHEMA_MODE", "")];
-        let settings = sources(&[("port", "3"), ("max-messages", "3")], &environment, file).settings().expect("good values");
+        let environment = [
+            ("QWERQ_PORT", "2"),
+            ("QWERQ_METRICS_PORT", "2"),
+            ("QWERQ_MAX_MESSAGES", "2"),
+            ("QWERQ_SCHEMA_MODE", ""),
+        ];
+        let settings = sources(&[("port", "3"), ("max-messages", "3")], &environment, file)
+            .settings()
+            .expect("good values");
         assert_eq!((settings.port, settings.metrics_port), (3, 2));
         assert_eq!(settings.durability, DurabilityMode::None);
         assert_eq!(settings.schema_mode, SchemaMode::Permissive);
@@ -233,11 +270,16 @@ mod tests {
 
     #[test]
     fn where_http_listens_follows_from_variables_and_file() {
-        let of = |environment: &[(&str, &str)], file| sources(&[], environment, file).http().expect("good values");
+        let of = |environment: &[(&str, &str)], file| {
+            sources(&[], environment, file).http().expect("good values")
+        };
         assert_eq!(of(&[], ""), (None, 9877));
         assert_eq!(of(&[("QWERQ_METRICS_PORT", "tcp://10.0.0.1:9877")], ""), (None, 9877));
         let bound = Some("127.0.0.2".parse().expect("an address"));
-        assert_eq!(of(&[("QWERQ_BIND", "127.0.0.2"), ("QWERQ_METRICS_PORT", "80")], "bind = '::'"), (bound, 80));
+        assert_eq!(
+            of(&[("QWERQ_BIND", "127.0.0.2"), ("QWERQ_METRICS_PORT", "80")], "bind = '::'"),
+            (bound, 80)
+        );
         assert_eq!(of(&[], "bind = '127.0.0.2'\nmetrics_port = 80"), (bound, 80));
     }
 
@@ -268,9 +310,13 @@ mod tests {
         let path = directory.path().join("token");
         std::fs::write(&path, "from-file\n").expect("a written file");
         let path = path.to_str().expect("an ASCII path");
-        let both = sources(&[("auth-token-file", path)], &[("QWERQ_AUTH_TOKEN", "variable")], "").settings().expect("the flag wins");
+        let both = sources(&[("auth-token-file", path)], &[("QWERQ_AUTH_TOKEN", "variable")], "")
+            .settings()
+            .expect("the flag wins");
         assert_eq!(both.auth_token, Some("from-file".into()));
-        let token = sources(&[("auth-token", "flag")], &[("QWERQ_AUTH_TOKEN_FILE", path)], "").settings().expect("the flag wins");
+        let token = sources(&[("auth-token", "flag")], &[("QWERQ_AUTH_TOKEN_FILE", path)], "")
+            .settings()
+            .expect("the flag wins");
         assert_eq!(token.auth_token, Some("flag".into()));
         let flags = [("auth-token", "a"), ("auth-token-file", path)];
         assert!(sources(&flags, &[], "").settings().is_err());

@@ -1,4 +1,5 @@
-//! Tells systemd how the broker is doing, for a unit with `Type=notify`. `sd_notify(3)` describes the protocol.
+//! Tells systemd how the broker is doing, for a unit with `Type=notify`. `sd_notify(3)` describes
+//! the protocol.
 
 use std::ffi::OsStr;
 use std::io;
@@ -8,11 +9,15 @@ use std::time::Duration;
 /// How long a notice waits while the socket's queue is full.
 const SEND_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Sends a notice such as `READY=1`, if systemd has asked for notices. The broker goes on if that fails.
+/// Sends a notice such as `READY=1`, if systemd has asked for notices. The broker goes on if that
+/// fails.
 pub(super) fn notify(notice: &str) {
-    let Some(socket) = std::env::var_os("NOTIFY_SOCKET").filter(|socket| !socket.is_empty()) else { return };
+    let Some(socket) = std::env::var_os("NOTIFY_SOCKET").filter(|socket| !socket.is_empty()) else {
+        return;
+    };
     if let Err(error) = send(&socket, notice) {
-        tracing::warn!(?socket, %error, "cannot send {notice} to systemd; check that the broker may use the socket of NOTIFY_SOCKET");
+        tracing::warn!(?socket, %error, "cannot send {notice} to systemd; check that the broker \
+            may use the socket of NOTIFY_SOCKET");
     }
 }
 

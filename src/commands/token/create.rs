@@ -45,13 +45,16 @@ pub(super) struct CreateArgs {
 
 /// A value parser for how long something is valid.
 pub(super) fn length(text: &str) -> Result<Duration, String> {
-    duration::parse(text).and_then(|length| if length.is_zero() { Err("it must be longer than 0".to_owned()) } else { Ok(length) })
+    duration::parse(text).and_then(|length| {
+        if length.is_zero() { Err("it must be longer than 0".to_owned()) } else { Ok(length) }
+    })
 }
 
 pub(super) async fn run(args: CreateArgs) -> Result<(), Failure> {
     let rights = args.rights.rights();
     if rights.is_empty() {
-        return Err(Failure::usage("the token would have no rights").next_step("give it a right, such as --consume orders, or --admin"));
+        return Err(Failure::usage("the token would have no rights")
+            .next_step("give it a right, such as --consume orders, or --admin"));
     }
     let client = args.broker.connect().await?;
     let is_first = client.list_tokens().await?.open;
@@ -61,7 +64,10 @@ pub(super) async fn run(args: CreateArgs) -> Result<(), Failure> {
     let secret = token::new_secret(&args.name);
     client.create_token(&args.name, rights, token::hash_of(secret.expose()), args.expires).await?;
     if is_first && args.expires.is_some() {
-        output::note("note: this is the only admin token. Create another one before it expires; after that nobody can manage the broker");
+        output::note(
+            "note: this is the only admin token. Create another one before it expires; after that \
+             nobody can manage the broker",
+        );
     }
     view::say_secret(&args.name, &secret, args.json)
 }

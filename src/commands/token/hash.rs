@@ -32,7 +32,9 @@ pub(super) struct HashArgs {
 
 pub(super) fn run(args: HashArgs) -> Result<(), Failure> {
     if secrets::hidden(&args.name) != args.name {
-        let failure = Failure::usage("this command takes the name of a token, not a secret; it makes a new secret");
+        let failure = Failure::usage(
+            "this command takes the name of a token, not a secret; it makes a new secret",
+        );
         return Err(failure.next_step("give a name, such as `qwer-q token hash billing`"));
     }
     let secret = token::new_secret(&args.name);

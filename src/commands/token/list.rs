@@ -20,13 +20,18 @@ pub(super) async fn run(args: ListArgs) -> Result<(), Failure> {
     let list = args.broker.connect().await?.list_tokens().await?;
     let mut output = Output::stdout();
     if args.json {
-        list.tokens.iter().try_for_each(|token| output.json(&qwerq_json::Token::from(token.clone())))?;
+        list.tokens
+            .iter()
+            .try_for_each(|token| output.json(&qwerq_json::Token::from(token.clone())))?;
     } else {
         view::table(&list.tokens).print(&mut output)?;
     }
     output.flush()?;
     if list.open {
-        output::note("note: the broker has no token, so everybody may do everything; `qwer-q token create NAME --admin` changes that");
+        output::note(
+            "note: the broker has no token, so everybody may do everything; `qwer-q token create \
+             NAME --admin` changes that",
+        );
     }
     Ok(())
 }

@@ -1,6 +1,7 @@
 //! `qwer-q token`: who may come in, and what each may do.
 //!
-//! One file a verb. The secret is made here; the broker gets its hash. How a token is shown is in `view.rs`.
+//! One file a verb. The secret is made here; the broker gets its hash. How a token is shown is in
+//! `view.rs`.
 
 mod create;
 mod hash;
@@ -36,19 +37,27 @@ enum TokenCommand {
     #[command(after_help = create::EXAMPLES)]
     Create(create::CreateArgs),
     /// List all tokens
-    #[command(after_help = "Examples:\n  qwer-q token list\n  qwer-q token list --json | jq -r .name")]
+    #[command(
+        after_help = "Examples:\n  qwer-q token list\n  qwer-q token list --json | jq -r .name"
+    )]
     List(list::ListArgs),
     /// Show what a token may do
     #[command(after_help = "Examples:\n  qwer-q token show billing")]
     Show(show::ShowArgs),
     /// Give a token a new secret and print it once
-    #[command(after_help = "Examples:\n  qwer-q token rotate billing\n  qwer-q token rotate billing --keep-former 1h")]
+    #[command(
+        after_help = "Examples:\n  qwer-q token rotate billing\n  qwer-q token rotate billing \
+            --keep-former 1h"
+    )]
     Rotate(rotate::RotateArgs),
     /// Create a secret and its hash, for a [[token]] table in the settings of `serve`
     #[command(after_help = hash::EXAMPLES)]
     Hash(hash::HashArgs),
     /// Revoke a token; its connections end at once
-    #[command(after_help = "Examples:\n  qwer-q token revoke billing\n  qwer-q token revoke billing --yes    # in a script")]
+    #[command(
+        after_help = "Examples:\n  qwer-q token revoke billing\n  qwer-q token revoke billing \
+            --yes    # in a script"
+    )]
     Revoke(revoke::RevokeArgs),
 }
 
@@ -68,6 +77,8 @@ pub(crate) fn run(args: TokenArgs) -> Result<(), Failure> {
 /// One of the broker's tokens. The error does not quote the name, which may be a secret.
 async fn named(client: &Client, name: &str) -> Result<Token, Failure> {
     let found = client.list_tokens().await?.tokens.into_iter().find(|token| token.name == name);
-    found
-        .ok_or_else(|| Failure::failed("token-not-found: there is no token of this name").next_step("`qwer-q token list` shows all tokens"))
+    found.ok_or_else(|| {
+        Failure::failed("token-not-found: there is no token of this name")
+            .next_step("`qwer-q token list` shows all tokens")
+    })
 }

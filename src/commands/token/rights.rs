@@ -45,7 +45,9 @@ impl RightsArgs {
             ("manage", self.manage),
             ("admin", admin),
         ];
-        let rights = given.into_iter().flat_map(|(right, queues)| queues.into_iter().map(move |queues| (right, queues)));
+        let rights = given
+            .into_iter()
+            .flat_map(|(right, queues)| queues.into_iter().map(move |queues| (right, queues)));
         rights.map(|(right, queues)| TokenRight { right: right.to_owned(), queues }).collect()
     }
 }

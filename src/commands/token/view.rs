@@ -13,10 +13,17 @@ use crate::output::{self, Output};
 
 /// Tokens in a table, for people.
 pub(super) fn table(tokens: &[Token]) -> Table {
-    let ways = [("MADE BY", Way::Out), ("MADE", Way::Out), ("RIGHTS", Way::KeepStart(20)), ("TOKEN", Way::KeepStart(12))];
-    let mut table = Table::new(&["TOKEN", "RIGHTS", "EXPIRES", "MADE", "MADE BY"]).giving_way(&ways);
+    let ways = [
+        ("MADE BY", Way::Out),
+        ("MADE", Way::Out),
+        ("RIGHTS", Way::KeepStart(20)),
+        ("TOKEN", Way::KeepStart(12)),
+    ];
+    let mut table =
+        Table::new(&["TOKEN", "RIGHTS", "EXPIRES", "MADE", "MADE BY"]).giving_way(&ways);
     for token in tokens {
-        let rights: Vec<String> = token.rights.iter().map(|right| in_words(&right.right, &right.queues)).collect();
+        let rights: Vec<String> =
+            token.rights.iter().map(|right| in_words(&right.right, &right.queues)).collect();
         table.row(vec![
             token.name.clone(),
             rights.join(", "),
@@ -54,12 +61,15 @@ fn expires(token: &Token) -> String {
 pub(super) fn say_secret(name: &str, secret: &Secret, as_json: bool) -> Result<(), Failure> {
     let mut output = Output::stdout();
     match as_json {
-        true => output.json(&json::Secret { name: name.to_owned(), secret: secret.expose().to_owned() })?,
+        true => output
+            .json(&json::Secret { name: name.to_owned(), secret: secret.expose().to_owned() })?,
         false => output.line(secret.expose())?,
     }
     output.flush()?;
     if io::stderr().is_terminal() {
-        output::note(format!("note: this is the secret of the token {name}; it is not shown again"));
+        output::note(format!(
+            "note: this is the secret of the token {name}; it is not shown again"
+        ));
     }
     Ok(())
 }

@@ -13,7 +13,11 @@ use crate::support::relay::outbox_command;
 pub(super) fn fails(url: &str, exit: i32, args: &[&str]) -> String {
     let output = outbox_command(url, args).env("QWERQ_METRICS_PORT", "0").finish();
     let said = stdout(&output) + &stderr(&output);
-    assert!(output.status.code() == Some(exit) && !said.contains(PASSWORD), "{args:?}: {}: {said}", output.status);
+    assert!(
+        output.status.code() == Some(exit) && !said.contains(PASSWORD),
+        "{args:?}: {}: {said}",
+        output.status
+    );
     said
 }
 
@@ -24,20 +28,36 @@ fn status_shows_what_waits_and_retry_sends_refused_rows_again() {
     scene.insert("a", &["ok", "large", "larger", "largest"]);
     scene.postgres.sql("update qwerq_outbox set created_at = now() - interval '1 hour'");
     let url = scene.postgres.url();
-    contains_all(&fails(&url, 4, &["status", "--check"]), &["waiting: 4 rows", "No relay works", "A row of a has waited for"]);
+    contains_all(
+        &fails(&url, 4, &["status", "--check"]),
+        &["waiting: 4 rows", "No relay works", "A row of a has waited for"],
+    );
     assert!(!fails(&url, 0, &["status", "--max-age", "2h"]).contains("has waited"));
 
     let relay = scene.relay();
     scene.until_left(&relay, 0);
-    contains_all(&fails(&url, 4, &["status", "--check"]), &["a has 3 refused rows", "message-too-large", "qwer-q outbox retry"]);
+    contains_all(
+        &fails(&url, 4, &["status", "--check"]),
+        &["a has 3 refused rows", "message-too-large", "qwer-q outbox retry"],
+    );
     let status = scene.status();
-    assert_eq!(json!([status["waiting"], status["oldest_ms"], status["refused"], status["queues"][0]["queue"]]), json!([0, null, 3, "a"]));
+    assert_eq!(
+        json!([
+            status["waiting"],
+            status["oldest_ms"],
+            status["refused"],
+            status["queues"][0]["queue"]
+        ]),
+        json!([0, null, 3, "a"])
+    );
 
     let retry = |args: &[&str]| fails(&url, 0, &[&["retry"], args].concat());
     // The cause is still there.
     assert_eq!(retry(&["--json"]), "{\"retried\":3}\n");
     scene.until_left(&relay, 0);
-    let ids = scene.postgres.sql("select replace(message_id::text, '-', '') from qwerq_outbox_refused order by id");
+    let ids = scene
+        .postgres
+        .sql("select replace(message_id::text, '-', '') from qwerq_outbox_refused order by id");
     scene.tell("queue update a --max-message-bytes 100");
     for other in [&["b"][..], &["--code", "invalid-name"]] {
         assert_eq!(retry(other), "moved 0 refused rows back to the outbox\n");
@@ -45,10 +65,14 @@ fn status_shows_what_waits_and_retry_sends_refused_rows_again() {
     contains_all(&fails(&url, 1, &["retry", "--id", "999"]), &["no refused row"]);
     let first = scene.postgres.sql("select min(id) from qwerq_outbox_refused");
     assert_eq!(retry(&["--id", &first]), "moved 1 refused row back to the outbox\n");
-    assert_eq!(retry(&["a", "--code", "message-too-large"]), "moved 2 refused rows back to the outbox\n");
+    assert_eq!(
+        retry(&["a", "--code", "message-too-large"]),
+        "moved 2 refused rows back to the outbox\n"
+    );
     scene.until_left(&relay, 0);
     assert_eq!(scene.texts("a"), ["ok", "large", "larger", "largest"]);
-    let arrived: Vec<String> = scene.messages("a")[1..].iter().map(|message| hex::encode(message.id.0)).collect();
+    let arrived: Vec<String> =
+        scene.messages("a")[1..].iter().map(|message| hex::encode(message.id.0)).collect();
     assert_eq!(arrived.join("\n"), ids);
     relay.until("all is well", || scene.run(&["status", "--check"]).status.success());
 }
@@ -58,10 +82,19 @@ fn each_thing_that_the_database_lacks_is_named_with_what_to_do() {
     let Some(postgres) = Postgres::empty() else { return };
     let url = postgres.url();
     for command in ["relay", "status", "retry"] {
-        contains_all(&fails(&url, 1, &[command]), &["finds no table qwerq_outbox", "qwer-q outbox sql", "--schema"]);
-        contains_all(&fails(&url.replace(PASSWORD, &format!("{PASSWORD}0")), 1, &[command]), &["password authentication failed", "next: "]);
+        contains_all(
+            &fails(&url, 1, &[command]),
+            &["finds no table qwerq_outbox", "qwer-q outbox sql", "--schema"],
+        );
+        contains_all(
+            &fails(&url.replace(PASSWORD, &format!("{PASSWORD}0")), 1, &[command]),
+            &["password authentication failed", "next: "],
+        );
     }
-    contains_all(&fails(&format!("{url}s"), 1, &["relay"]), &["\"shops\" does not exist", "name of the database"]);
+    contains_all(
+        &fails(&format!("{url}s"), 1, &["relay"]),
+        &["\"shops\" does not exist", "name of the database"],
+    );
     contains_all(&fails(&url.replace(&format!(":{PASSWORD}"), ""), 1, &["relay"]), &["PGPASSWORD"]);
 
     let tables = fails(&url, 0, &["sql"]);
@@ -70,12 +103,15 @@ fn each_thing_that_the_database_lacks_is_named_with_what_to_do() {
     let clerk = url.replace("//shop", "//clerk");
     contains_all(&fails(&clerk, 1, &["status"]), &["grant select on qwerq_outbox to clerk;"]);
     postgres.sql("grant select, update on qwerq_outbox to clerk");
-    let grants = "grant delete on qwerq_outbox to clerk; grant insert on qwerq_outbox_refused to clerk; \
-        grant select, insert, update on qwerq_outbox_lease to clerk;";
+    let grants = "grant delete on qwerq_outbox to clerk; grant insert on qwerq_outbox_refused to \
+        clerk; grant select, insert, update on qwerq_outbox_lease to clerk;";
     contains_all(&fails(&clerk, 1, &["relay"]), &[grants]);
     postgres.sql("alter table qwerq_outbox enable row level security");
     for command in ["relay", "status"] {
-        contains_all(&fails(&clerk, 1, &[command]), &["row security", "alter role clerk bypassrls"]);
+        contains_all(
+            &fails(&clerk, 1, &[command]),
+            &["row security", "alter role clerk bypassrls"],
+        );
     }
 }
 
@@ -91,12 +127,25 @@ fn a_relay_with_the_least_rights_works_in_another_schema_and_notices_row_securit
         qwerq_outbox::TABLES
     ));
     let outbox = r#""My shop".qwerq_outbox"#;
-    let relay = scene.relay_at(&(scene.postgres.url().replace("//shop", "//clerk") + "?schema=My%20shop&connection_limit=1&colour=red"));
+    let relay = scene.relay_at(
+        &(scene.postgres.url().replace("//shop", "//clerk")
+            + "?schema=My%20shop&connection_limit=1&colour=red"),
+    );
     relay.until("the rows have left", || scene.postgres.count(outbox) == 0);
-    contains_all(&fails(&scene.postgres.url(), 0, &["status", "--schema", "My shop"]), &["refused: 1 row"]);
-    assert!(relay.log().contains("`colour`") && !relay.log().contains("connection_limit"), "{}", relay.log());
+    contains_all(
+        &fails(&scene.postgres.url(), 0, &["status", "--schema", "My shop"]),
+        &["refused: 1 row"],
+    );
+    assert!(
+        relay.log().contains("`colour`") && !relay.log().contains("connection_limit"),
+        "{}",
+        relay.log()
+    );
 
-    scene.postgres.sql(&format!("alter table {outbox} enable row level security; insert into {outbox} (queue, payload) values ('a', '2')"));
+    scene.postgres.sql(&format!(
+        "alter table {outbox} enable row level security; insert into \
+        {outbox} (queue, payload) values ('a', '2')"
+    ));
     relay.until_says("alter role clerk bypassrls");
     assert_eq!(relay.get("/readyz").0, 503);
     scene.postgres.sql("alter role clerk bypassrls");

@@ -18,54 +18,92 @@ fn each_sslmode_checks_what_it_promises() {
     let Some(mut scene) = Scene::new() else { return };
     let (url, ours, other) = (scene.postgres.url(), Certificates::new(), Certificates::new());
     let (ca, other_ca) = (ours.text("ca.pem"), other.text("ca.pem"));
-    let status = |url: &str, query: &str, exit: i32| fails(&format!("{url}?{query}"), exit, &["status"]);
+    let status =
+        |url: &str, query: &str, exit: i32| fails(&format!("{url}?{query}"), exit, &["status"]);
     for mode in ["disable", "allow", "prefer"] {
         status(&url, &format!("sslmode={mode}"), 0);
     }
     for mode in ["require", "verify-ca", "verify-full"] {
-        contains_all(&status(&url, &format!("sslmode={mode}&sslrootcert={ca}"), 1), &["does not support TLS"]);
+        contains_all(
+            &status(&url, &format!("sslmode={mode}&sslrootcert={ca}"), 1),
+            &["does not support TLS"],
+        );
     }
     contains_all(&status(&url, "channel_binding=require", 1), &["channel binding"]);
 
-    let copy = |name: &str| scene.postgres.write(name, &fs::read_to_string(ours.path(name)).expect("a file")).display().to_string();
-    let rules = scene.postgres.write("rules", "local all all trust\nhostssl all all all scram-sha-256\n");
+    let copy = |name: &str| {
+        scene
+            .postgres
+            .write(name, &fs::read_to_string(ours.path(name)).expect("a file"))
+            .display()
+            .to_string()
+    };
+    let rules =
+        scene.postgres.write("rules", "local all all trust\nhostssl all all all scram-sha-256\n");
     let settings = [
         format!("ssl_cert_file={}", copy("broker.test.pem")),
         format!("ssl_key_file={}", copy("broker.test.key")),
         format!("hba_file={}", rules.display()),
     ];
     scene.postgres.restart(&["ssl=on", &settings[0], &settings[1], &settings[2]]);
-    for query in ["sslmode=allow", "", "sslmode=require", "sslmode=require&channel_binding=require"] {
+    for query in ["sslmode=allow", "", "sslmode=require", "sslmode=require&channel_binding=require"]
+    {
         status(&url, query, 0);
     }
     contains_all(&status(&url, "sslmode=disable", 1), &["no encryption", "sslmode"]);
     for mode in ["require", "verify-ca", "verify-full"] {
         status(&url, &format!("sslmode={mode}&sslrootcert={ca}"), 0);
-        contains_all(&status(&url, &format!("sslmode={mode}&sslrootcert={other_ca}"), 1), &["not trusted", "sslrootcert"]);
+        contains_all(
+            &status(&url, &format!("sslmode={mode}&sslrootcert={other_ca}"), 1),
+            &["not trusted", "sslrootcert"],
+        );
     }
-    contains_all(&status(&url, "sslmode=verify-full&sslrootcert=/nowhere/ca.pem", 2), &["/nowhere/ca.pem"]);
+    contains_all(
+        &status(&url, "sslmode=verify-full&sslrootcert=/nowhere/ca.pem", 2),
+        &["/nowhere/ca.pem"],
+    );
 
     // The certificate does not name this address.
     let (port, listen) = (scene.postgres.port(), "listen_addresses=127.0.0.1,127.0.0.2");
     scene.postgres.restart(&[
         listen,
-        &format!("ssl_ca_file={}", scene.postgres.write("ca.pem", &fs::read_to_string(&ca).expect("a file")).display()),
+        &format!(
+            "ssl_ca_file={}",
+            scene.postgres.write("ca.pem", &fs::read_to_string(&ca).expect("a file")).display()
+        ),
     ]);
     let unnamed = url_at(port).replace("127.0.0.1", "127.0.0.2");
     status(&unnamed, &format!("sslmode=verify-ca&sslrootcert={ca}"), 0);
-    contains_all(&status(&unnamed, &format!("sslmode=verify-ca&sslrootcert={other_ca}"), 1), &["not trusted"]);
-    contains_all(&status(&unnamed, &format!("sslmode=verify-full&sslrootcert={ca}"), 1), &["not for 127.0.0.2"]);
+    contains_all(
+        &status(&unnamed, &format!("sslmode=verify-ca&sslrootcert={other_ca}"), 1),
+        &["not trusted"],
+    );
+    contains_all(
+        &status(&unnamed, &format!("sslmode=verify-full&sslrootcert={ca}"), 1),
+        &["not for 127.0.0.2"],
+    );
 
-    scene.postgres.write("rules", "local all all trust\nhostssl all all all scram-sha-256 clientcert=verify-ca\n");
+    scene.postgres.write(
+        "rules",
+        "local all all trust\nhostssl all all all scram-sha-256 clientcert=verify-ca\n",
+    );
     scene.postgres.restart(&[]);
     let query = format!("sslmode=verify-full&sslrootcert={ca}");
     contains_all(&status(&url, &query, 1), &["client certificate"]);
     scene.insert("a", &["1"]);
-    let own = format!("sslcert={}&sslkey={}", ours.text("broker.test.pem"), ours.text("broker.test.key"));
+    let own =
+        format!("sslcert={}&sslkey={}", ours.text("broker.test.pem"), ours.text("broker.test.key"));
     scene.until_left(&scene.relay_at(&format!("{url}?{query}&{own}")), 0);
     assert_numbers(&scene.texts("a"), 1);
     // A socket has no TLS.
-    status("postgres:///shop", &format!("user=shop&port={port}&sslmode=require&host={}", scene.postgres.socket_folder().display()), 0);
+    status(
+        "postgres:///shop",
+        &format!(
+            "user=shop&port={port}&sslmode=require&host={}",
+            scene.postgres.socket_folder().display()
+        ),
+        0,
+    );
 }
 
 #[test]
@@ -78,7 +116,10 @@ fn all_commands_work_behind_pgbouncer_in_transaction_mode() {
     scene.until_left(&relays[0], 0);
     contains_all(&fails(&url, 4, &["status", "--check"]), &["refused: 1 row"]);
     contains_all(&fails(&url, 0, &["retry"]), &["moved 1"]);
-    contains_all(&fails(&url.replace(PASSWORD, "wrong"), 1, &["relay"]), &["check the user, the password"]);
+    contains_all(
+        &fails(&url.replace(PASSWORD, "wrong"), 1, &["relay"]),
+        &["check the user, the password"],
+    );
     scene.postgres.restart(&[]);
     scene.insert("a", &["1201"]);
     scene.until_left(&relays[0], 0);
@@ -92,7 +133,10 @@ fn a_relay_outlasts_a_database_that_is_down_silent_locked_or_read_only() {
     link.lead_to(([127, 0, 0, 1], scene.postgres.port()).into());
     let url = url_at(link.address.port()) + "?connect_timeout=2";
     scene.postgres.kill();
-    contains_all(&fails(&scene.postgres.url(), 3, &["status"]), &["cannot reach the database", &format!(":{}", scene.postgres.port())]);
+    contains_all(
+        &fails(&scene.postgres.url(), 3, &["status"]),
+        &["cannot reach the database", &format!(":{}", scene.postgres.port())],
+    );
     let mut relay = scene.relay_at(&url);
     relay.until_says("cannot reach the database");
     assert_eq!(relay.get("/readyz"), (503, "no connection to the database\n".to_owned()));
@@ -107,7 +151,9 @@ fn a_relay_outlasts_a_database_that_is_down_silent_locked_or_read_only() {
     let (locker, before) = (scene.session(), silences(&relay));
     locker.run("begin; lock qwerq_outbox_lease");
     relay.until("a statement has taken too long", || silences(&relay) > before);
-    relay.until("no statement is left behind", || scene.postgres.count("pg_locks where not granted") == 0);
+    relay.until("no statement is left behind", || {
+        scene.postgres.count("pg_locks where not granted") == 0
+    });
     locker.run("commit");
     scene.insert("a", &["2"]);
     scene.until_left(&relay, 0);
@@ -141,14 +187,20 @@ fn a_token_needs_only_the_right_to_publish_and_a_wrong_one_ends_the_start() {
         command
     };
     let refused = command().args(["--metrics-port", "0", "--auth-token", "not-the-token"]).finish();
-    assert!(refused.status.code() == Some(1) && String::from_utf8_lossy(&refused.stderr).contains("unauthorized"), "{refused:?}");
+    assert!(
+        refused.status.code() == Some(1)
+            && String::from_utf8_lossy(&refused.stderr).contains("unauthorized"),
+        "{refused:?}"
+    );
 
     assert!(broker.run(&["queue", "create", "a"]).status.success());
     broker.limit(&["--publish", "a"]);
     postgres.sql(&(insert_numbers("a", 2) + &insert_numbers("b", 1)));
     let relay = Relay::start_by(&mut command());
     relay.until_says("forbidden");
-    relay.until("only the other queue's row waits", || postgres.sql("select queue from qwerq_outbox") == "b");
+    relay.until("only the other queue's row waits", || {
+        postgres.sql("select queue from qwerq_outbox") == "b"
+    });
     assert_eq!(postgres.count("qwerq_outbox_refused"), 0);
 }
 
@@ -162,7 +214,14 @@ fn rows_reach_a_cluster_once_and_in_order_when_its_leader_dies() {
     nodes.kill(nodes.leader());
     postgres.sql("insert into qwerq_outbox (queue, body) values ('a', '6001')");
     relay.until("all rows have left", || postgres.count("qwerq_outbox") == 0);
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
+    let runtime =
+        tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     let arrived = runtime.block_on(messages(&nodes.seeds(), "a"));
-    assert_numbers(&arrived.iter().map(|message| String::from_utf8_lossy(&message.payload).into_owned()).collect::<Vec<_>>(), 6_001);
+    assert_numbers(
+        &arrived
+            .iter()
+            .map(|message| String::from_utf8_lossy(&message.payload).into_owned())
+            .collect::<Vec<_>>(),
+        6_001,
+    );
 }

@@ -1,6 +1,8 @@
-//! The outbox under load: 16 writers with kills of relay, broker and database; large backlogs; and the benchmark.
+//! The outbox under load: 16 writers with kills of relay, broker and database; large backlogs; and
+//! the benchmark.
 //!
-//! `QWERQ_OUTBOX_TRANSACTIONS` replaces the 100,000 transactions of the largest test, and scales the others.
+//! `QWERQ_OUTBOX_TRANSACTIONS` replaces the 100,000 transactions of the largest test, and scales
+//! the others.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,10 +27,12 @@ const WRITERS: usize = 16;
 const ACCOUNTS: u64 = 200;
 
 fn transactions() -> u64 {
-    std::env::var("QWERQ_OUTBOX_TRANSACTIONS").map_or(100_000, |count| count.parse().expect("a number of transactions"))
+    std::env::var("QWERQ_OUTBOX_TRANSACTIONS")
+        .map_or(100_000, |count| count.parse().expect("a number of transactions"))
 }
 
-/// Writers that update an account and publish its new version. They roll a tenth of their transactions back, and outlast a crash.
+/// Writers that update an account and publish its new version. They roll a tenth of their
+/// transactions back, and outlast a crash.
 struct Writers {
     /// A permit for each transaction that may begin.
     allowed: Arc<Semaphore>,
@@ -40,11 +44,18 @@ impl Writers {
     /// An account's messages go to the queue that `queue`, an expression of its `id`, names.
     fn start(scene: &Scene, queue: &'static str) -> Writers {
         scene.postgres.sql(&format!(
-            "create table account (id int primary key, version int); insert into account select generate_series(0, {ACCOUNTS} - 1), 0"
+            "create table account (id int primary key, version int); insert into account select \
+             generate_series(0, {ACCOUNTS} - 1), 0"
         ));
-        let (allowed, begun, ended) = (Arc::new(Semaphore::new(0)), Arc::new(AtomicU64::new(0)), Arc::new(AtomicU64::new(0)));
+        let (allowed, begun, ended) =
+            (Arc::new(Semaphore::new(0)), Arc::new(AtomicU64::new(0)), Arc::new(AtomicU64::new(0)));
         let writer = |_| {
-            let (url, allowed, begun, ended) = (scene.postgres.url(), Arc::clone(&allowed), Arc::clone(&begun), Arc::clone(&ended));
+            let (url, allowed, begun, ended) = (
+                scene.postgres.url(),
+                Arc::clone(&allowed),
+                Arc::clone(&begun),
+                Arc::clone(&ended),
+            );
             scene.runtime.spawn(async move {
                 let mut client = connect_again(&url).await;
                 while let Ok(permit) = allowed.acquire().await {
@@ -95,31 +106,55 @@ impl Scene {
     /// Waits until no row of `table` is left, which a `where` may follow.
     fn until_drained(&self, table: &str) {
         let all = self.postgres.count(table);
-        until_count("rows have left the outbox", all, || all.saturating_sub(self.postgres.count(table)));
+        until_count("rows have left the outbox", all, || {
+            all.saturating_sub(self.postgres.count(table))
+        });
     }
 
-    /// Each account's messages are its committed versions: each once, and in order. Returns their number.
+    /// Each account's messages are its committed versions: each once, and in order. Returns their
+    /// number.
     fn check_accounts(&self, queues: &[&str]) -> u64 {
         let mut versions: BTreeMap<u64, u64> = (0..ACCOUNTS).map(|id| (id, 0)).collect();
         for message in queues.iter().flat_map(|queue| self.messages(queue)) {
-            let id: u64 = message.ordering_key.as_deref().and_then(|key| key.parse().ok()).expect("an account");
+            let id: u64 = message
+                .ordering_key
+                .as_deref()
+                .and_then(|key| key.parse().ok())
+                .expect("an account");
             let version = versions.get_mut(&id).expect("an account");
             *version += 1;
-            assert_eq!(message.payload, format!("{version} commit"), "account {id}, position {}", message.seq);
+            assert_eq!(
+                message.payload,
+                format!("{version} commit"),
+                "account {id}, position {}",
+                message.seq
+            );
         }
         let arrived: Vec<String> = versions.values().map(u64::to_string).collect();
-        assert_eq!(arrived.join("\n"), self.postgres.sql("select version from account order by id"));
+        assert_eq!(
+            arrived.join("\n"),
+            self.postgres.sql("select version from account order by id")
+        );
         assert_eq!(self.postgres.count("qwerq_outbox_refused"), 0);
         versions.values().sum()
     }
 
-    /// Lets the writers work while the relays, the broker and the database are killed in turn. One relay is behind PgBouncer.
-    fn write_with_kills(&mut self, pooler: &PgBouncer, writers: &Writers, transactions: u64, kills: u64) -> [Relay; 2] {
+    /// Lets the writers work while the relays, the broker and the database are killed in turn. One
+    /// relay is behind PgBouncer.
+    fn write_with_kills(
+        &mut self,
+        pooler: &PgBouncer,
+        writers: &Writers,
+        transactions: u64,
+        kills: u64,
+    ) -> [Relay; 2] {
         let urls = [self.postgres.url(), pooler.url()];
         let mut relays = urls.each_ref().map(|url| self.relay_at(url));
         let share = transactions.div_ceil(kills);
         for kill in 0..kills {
-            let sent = |relays: &[Relay; 2]| relays.each_ref().map(|relay| relay.metric("sent_rows_total"));
+            let sent = |relays: &[Relay; 2]| {
+                relays.each_ref().map(|relay| relay.metric("sent_rows_total"))
+            };
             // Each kill meets a relay at work, and writers at work.
             let before = sent(&relays);
             writers.allow(share / 2);
@@ -162,7 +197,9 @@ fn the_same_holds_with_ten_keys_a_full_queue_and_a_backlog_under_an_old_snapshot
     let Some(pooler) = PgBouncer::before(&scene.postgres) else { return };
     scene.tell("queue create full --max-messages 50");
     // It keeps all dead rows, and outlasts a crash.
-    scene.postgres.sql("begin isolation level repeatable read; select txid_current(); prepare transaction 'old'");
+    scene.postgres.sql(
+        "begin isolation level repeatable read; select txid_current(); prepare transaction 'old'",
+    );
     scene.postgres.sql(&insert_numbers("backlog", transactions() / 2));
     let writers = Writers::start(&scene, "case id % 4 when 0 then 'full' else 'healthy' end");
     let _relays = scene.write_with_kills(&pooler, &writers, transactions() / 5, 4);
@@ -178,12 +215,20 @@ fn the_same_holds_with_ten_keys_a_full_queue_and_a_backlog_under_an_old_snapshot
 fn a_backlog_is_read_once_although_the_statistics_say_that_the_table_is_empty() {
     let Some(scene) = Scene::new() else { return };
     let rows = transactions() / 2;
-    scene.postgres.sql("alter table qwerq_outbox set (autovacuum_enabled = false); analyze qwerq_outbox");
+    scene
+        .postgres
+        .sql("alter table qwerq_outbox set (autovacuum_enabled = false); analyze qwerq_outbox");
     scene.postgres.sql(&insert_numbers("a", rows));
     let mut relay = scene.relay();
-    until_count("rows were sent", rows, || format!("{:.0}", relay.metric("sent_rows_total")).parse().expect("a number"));
+    until_count("rows were sent", rows, || {
+        format!("{:.0}", relay.metric("sent_rows_total")).parse().expect("a number")
+    });
     assert!(relay.terminate().success());
-    let figure = |sum: &str| scene.postgres.sql(&format!("select {sum} from pg_stat_user_tables where relname = 'qwerq_outbox'"));
+    let figure = |sum: &str| {
+        scene
+            .postgres
+            .sql(&format!("select {sum} from pg_stat_user_tables where relname = 'qwerq_outbox'"))
+    };
     until("the server has counted", || figure("n_tup_del") == rows.to_string());
     let read: u64 = figure("seq_tup_read + idx_tup_fetch").parse().expect("a number");
     assert!(read < 10 * rows, "{read} rows were read for {rows}");
@@ -191,7 +236,8 @@ fn a_backlog_is_read_once_although_the_statistics_say_that_the_table_is_empty() 
 
 /// The most memory that a process has had, in bytes.
 fn peak_bytes(relay: &Relay) -> u64 {
-    let status = std::fs::read_to_string(format!("/proc/{}/status", relay.pid())).expect("the relay runs");
+    let status =
+        std::fs::read_to_string(format!("/proc/{}/status", relay.pid())).expect("the relay runs");
     let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).expect("Linux says it");
     line.trim().trim_end_matches(" kB").parse::<u64>().expect("a number") << 10
 }
@@ -204,16 +250,18 @@ fn large_rows_go_in_small_batches() {
     scene.until_left(&relay, 0);
     let before = peak_bytes(&relay);
     // The database stores each in a hundredth of its size.
-    scene
-        .postgres
-        .sql(&format!("insert into qwerq_outbox (queue, body) select 'a', to_json(repeat('x', 1048570)) from generate_series(1, {rows})"));
+    scene.postgres.sql(&format!(
+        "insert into qwerq_outbox (queue, body) select 'a', to_json(repeat('x', \
+            1048570)) from generate_series(1, {rows})"
+    ));
     scene.until_drained("qwerq_outbox");
     assert_eq!(scene.broker.metric("qwerq_queue_depth{queue=\"a\"}"), (rows + 1) as f64);
     let grown = peak_bytes(&relay) - before;
     assert!(grown < 48 << 20, "{grown} bytes for {rows} rows of 1 MiB");
 }
 
-/// Prints the figures of docs/performance.md. It asserts those that do not depend on the speed of the machine.
+/// Prints the figures of docs/performance.md. It asserts those that do not depend on the speed of
+/// the machine.
 #[test]
 fn benchmark() {
     let Some(mut scene) = Scene::new() else { return };
@@ -240,7 +288,8 @@ fn benchmark() {
         std::thread::sleep(Duration::from_millis(20));
         format!("{:.0}", relay.metric("sent_rows_total") - sent).parse().expect("a number")
     });
-    let (relay_rate, large_peak) = (rows as f64 / began.elapsed().as_secs_f64(), peak_bytes(&relay));
+    let (relay_rate, large_peak) =
+        (rows as f64 / began.elapsed().as_secs_f64(), peak_bytes(&relay));
 
     // Autovacuum would do this within a minute.
     scene.postgres.sql("vacuum qwerq_outbox");
@@ -248,8 +297,9 @@ fn benchmark() {
     latencies.sort_unstable();
     let (p50, p99) = (latencies[latencies.len() / 2], latencies[latencies.len() * 99 / 100]);
     say(&format!(
-        "commit to delivery: p50 {p50:.1?} (target: 30 ms), p99 {p99:.1?}\n{WRITERS} writers: {write_rate:.0} rows/s; the relay: \
-         {relay_rate:.0} rows/s\nmemory of the relay: {} MiB after a backlog of {written} rows, {} MiB after one of {rows}",
+        "commit to delivery: p50 {p50:.1?} (target: 30 ms), p99 {p99:.1?}\n{WRITERS} writers: \
+         {write_rate:.0} rows/s; the relay: {relay_rate:.0} rows/s\nmemory of the relay: {} MiB \
+         after a backlog of {written} rows, {} MiB after one of {rows}",
         small_peak >> 20,
         large_peak >> 20
     ));
@@ -261,17 +311,24 @@ fn benchmark() {
 async fn latencies(scene: &Scene) -> Vec<Duration> {
     let database = connect(&scene.postgres.url()).await.expect("the database runs");
     let broker = Client::connect(scene.broker.broker()).await.expect("the broker runs");
-    let mut consumer = broker.consume("latency", ConsumeOptions::new()).await.expect("it creates the queue");
+    let mut consumer =
+        broker.consume("latency", ConsumeOptions::new()).await.expect("it creates the queue");
     let mut latencies = Vec::new();
     for number in 0..200 {
         // Commits come at any moment between two polls.
         tokio::time::sleep(Duration::from_millis(number * 7 % 20)).await;
-        database.batch_execute(&format!("begin; {}", insert("latency", &["x"]))).await.expect("the database runs");
+        database
+            .batch_execute(&format!("begin; {}", insert("latency", &["x"])))
+            .await
+            .expect("the database runs");
         let began = Instant::now();
         database.batch_execute("commit").await.expect("the database runs");
         let delivery = awaited("the message arrives", consumer.next()).await;
         latencies.push(began.elapsed());
-        delivery.expect("the subscription is open").and_then(qwerq::Delivery::ack).expect("a message");
+        delivery
+            .expect("the subscription is open")
+            .and_then(qwerq::Delivery::ack)
+            .expect("a message");
     }
     latencies
 }

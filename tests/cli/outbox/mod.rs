@@ -1,4 +1,5 @@
-//! `qwer-q outbox` with a real PostgreSQL. Rows are inserted by SQL here; the generated outboxes are tested in `tests/clients/outbox`.
+//! `qwer-q outbox` with a real PostgreSQL. Rows are inserted by SQL here; the generated outboxes
+//! are tested in `tests/clients/outbox`.
 
 // `sql`, `status` and `retry`, and what is said about a database that cannot be used.
 mod commands;
@@ -41,8 +42,17 @@ impl Scene {
 
     /// With flags of the broker.
     fn with(flags: &[&str]) -> Option<Scene> {
-        let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().expect("a runtime");
-        let scene = Scene { postgres: Postgres::start()?, broker: Broker::start(flags), link: Link::new(), runtime };
+        let runtime = tokio::runtime::Builder::new_multi_thread()
+            .worker_threads(1)
+            .enable_all()
+            .build()
+            .expect("a runtime");
+        let scene = Scene {
+            postgres: Postgres::start()?,
+            broker: Broker::start(flags),
+            link: Link::new(),
+            runtime,
+        };
         scene.link.lead_to(scene.broker.address);
         Some(scene)
     }
@@ -88,12 +98,17 @@ impl Scene {
     /// Waits until the outbox has so many rows.
     #[track_caller]
     fn until_left(&self, relay: &Relay, rows: u64) {
-        relay.until(&format!("the outbox has {rows} rows"), || self.postgres.count("qwerq_outbox") == rows);
+        relay.until(&format!("the outbox has {rows} rows"), || {
+            self.postgres.count("qwerq_outbox") == rows
+        });
     }
 
     /// The payloads in a queue, as text.
     fn texts(&self, queue: &str) -> Vec<String> {
-        self.messages(queue).iter().map(|message| String::from_utf8_lossy(&message.payload).into_owned()).collect()
+        self.messages(queue)
+            .iter()
+            .map(|message| String::from_utf8_lossy(&message.payload).into_owned())
+            .collect()
     }
 
     fn messages(&self, queue: &str) -> Vec<Peeked> {
@@ -102,7 +117,13 @@ impl Scene {
 
     /// A connection that can keep a transaction open.
     fn session(&self) -> Session<'_> {
-        Session { runtime: &self.runtime, client: self.runtime.block_on(connect(&self.postgres.url())).expect("the database runs") }
+        Session {
+            runtime: &self.runtime,
+            client: self
+                .runtime
+                .block_on(connect(&self.postgres.url()))
+                .expect("the database runs"),
+        }
     }
 }
 
@@ -114,7 +135,9 @@ struct Session<'a> {
 impl Session<'_> {
     #[track_caller]
     fn run(&self, statements: &str) {
-        self.runtime.block_on(self.client.batch_execute(statements)).expect("the statements are right");
+        self.runtime
+            .block_on(self.client.batch_execute(statements))
+            .expect("the statements are right");
     }
 }
 
@@ -129,7 +152,10 @@ async fn messages(brokers: &str, queue: &str) -> Vec<Peeked> {
     let client = Client::connect(brokers).await.expect("the broker runs");
     let mut messages: Vec<Peeked> = Vec::new();
     loop {
-        let page = client.peek(queue, messages.last().map_or(0, |last| last.seq + 1), 1_000).await.expect("the queue exists");
+        let page = client
+            .peek(queue, messages.last().map_or(0, |last| last.seq + 1), 1_000)
+            .await
+            .expect("the queue exists");
         if page.is_empty() {
             return messages;
         }
@@ -139,13 +165,17 @@ async fn messages(brokers: &str, queue: &str) -> Vec<Peeked> {
 
 /// The statement that inserts a row for each payload.
 fn insert(queue: &str, payloads: &[&str]) -> String {
-    let rows: Vec<String> = payloads.iter().map(|payload| format!("('{queue}', '{payload}')")).collect();
+    let rows: Vec<String> =
+        payloads.iter().map(|payload| format!("('{queue}', '{payload}')")).collect();
     format!("insert into qwerq_outbox (queue, payload) values {};", rows.join(", "))
 }
 
 /// The statement that inserts the numbers from 1 to `count`.
 fn insert_numbers(queue: &str, count: u64) -> String {
-    format!("insert into qwerq_outbox (queue, body) select '{queue}', to_json(n) from generate_series(1, {count}) n;")
+    format!(
+        "insert into qwerq_outbox (queue, body) select '{queue}', to_json(n) from \
+         generate_series(1, {count}) n;"
+    )
 }
 
 #[track_caller]

@@ -30,8 +30,10 @@ fn writers_that_lock_the_business_row_first_keep_their_order_whoever_began_first
     let Some(scene) = Scene::new() else { return };
     scene.postgres.sql("create table account (version int); insert into account values (0)");
     let (first, second) = (scene.session(), scene.session());
-    let publish = "insert into qwerq_outbox (queue, body) select 'a', to_json(version) from account";
-    // An earlier start, a lower transaction id and earlier rows of its session give the second writer no earlier place.
+    let publish =
+        "insert into qwerq_outbox (queue, body) select 'a', to_json(version) from account";
+    // An earlier start, a lower transaction id and earlier rows of its session give the second
+    // writer no earlier place.
     second.run(&format!("{publish} where false; {}", insert("other", &["x"])));
     second.run("begin; select txid_current()");
     for writer in [&first, &second] {
@@ -72,7 +74,11 @@ fn a_row_that_was_published_and_not_deleted_is_stored_once_through_crashes_of_al
     assert_numbers(&scene.texts("a"), 500);
     scene.crash_broker();
     scene.postgres.restart(&[]);
-    assert_eq!(scene.postgres.count("qwerq_outbox where sent_as is not null"), 500, "the claim has waited for the disk");
+    assert_eq!(
+        scene.postgres.count("qwerq_outbox where sent_as is not null"),
+        500,
+        "the claim has waited for the disk"
+    );
     scene.postgres.sql("drop trigger keep on qwerq_outbox");
     scene.until_left(&scene.relay(), 0);
     assert_numbers(&scene.texts("a"), 700);
@@ -96,24 +102,40 @@ fn nothing_depends_on_the_ids_before_a_restore() {
         "insert into qwerq_outbox_lease values (true, 'gone', now() + '1 day', '')
         on conflict (only_row) do update set holder = 'gone', until = excluded.until",
     );
-    assert_eq!(scene.postgres.sql("insert into qwerq_outbox (queue, payload) values ('a', '4') returning id"), "1");
+    assert_eq!(
+        scene
+            .postgres
+            .sql("insert into qwerq_outbox (queue, payload) values ('a', '4') returning id"),
+        "1"
+    );
     scene.until_left(&relay, 0);
-    relay.until("it has the lease again", || scene.postgres.count("qwerq_outbox_lease where holder = 'gone'") == 0);
+    relay.until("it has the lease again", || {
+        scene.postgres.count("qwerq_outbox_lease where holder = 'gone'") == 0
+    });
     assert_numbers(&scene.texts("a"), 4);
 }
 
 #[test]
 fn one_relay_works_and_the_next_takes_over_at_once_after_a_clean_stop() {
     let Some(scene) = Scene::new() else { return };
-    let start = |lease: &str| Relay::start(&scene.postgres.url(), &scene.broker.broker(), &["--lease", lease]);
+    let start = |lease: &str| {
+        Relay::start(&scene.postgres.url(), &scene.broker.broker(), &["--lease", lease])
+    };
     let mut first = start("1m");
     first.until_says("this relay works");
     let second = start("1s");
     second.until_says("stands by");
     scene.insert("a", &["1"]);
     first.until("it has sent the row", || first.metric("sent_rows_total") == 1.0);
-    assert_eq!((first.metric("working"), second.metric("working"), second.get("/readyz").0), (1.0, 0.0, 200));
-    assert!(scene.status()["relay"].as_str().is_some_and(|name| name.contains(&format!("process {} ", first.pid()))));
+    assert_eq!(
+        (first.metric("working"), second.metric("working"), second.get("/readyz").0),
+        (1.0, 0.0, 200)
+    );
+    assert!(
+        scene.status()["relay"]
+            .as_str()
+            .is_some_and(|name| name.contains(&format!("process {} ", first.pid())))
+    );
     assert!(first.terminate().success());
     assert_eq!(scene.postgres.count("qwerq_outbox_lease where until > now() + '2s'"), 0);
     scene.insert("a", &["2"]);
@@ -139,13 +161,16 @@ fn a_relay_that_was_frozen_is_replaced_and_stands_by_when_it_wakes() {
 #[test]
 fn a_relay_that_cannot_reach_the_broker_leaves_the_work_to_one_that_can() {
     let Some(scene) = Scene::new() else { return };
-    let first = Relay::start(&scene.postgres.url(), &scene.link.address.to_string(), &["--lease", "1m"]);
+    let first =
+        Relay::start(&scene.postgres.url(), &scene.link.address.to_string(), &["--lease", "1m"]);
     first.until_says("this relay works");
     let second = Relay::start(&scene.postgres.url(), &scene.broker.broker(), &["--lease", "1s"]);
     // It ends the connections, and no new one passes.
     scene.link.lead_to(second.http);
     scene.link.mend();
-    first.until("it is not ready", || first.get("/readyz") == (503, "no connection to the broker\n".to_owned()));
+    first.until("it is not ready", || {
+        first.get("/readyz") == (503, "no connection to the broker\n".to_owned())
+    });
     assert_eq!(first.get("/healthz").0, 200);
     scene.insert("a", &["1"]);
     scene.until_left(&second, 0);

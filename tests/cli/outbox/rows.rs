@@ -12,15 +12,21 @@ impl Scene {
     fn register(&self, queue: &str, fields: &str) -> String {
         let folder = tempfile::tempdir().expect("a temporary directory");
         let file = folder.path().join("order.proto");
-        std::fs::write(&file, format!("syntax = \"proto3\"; message Order {{ {fields} }}")).expect("a file");
-        done(&self.broker, &["contract", "register", queue, "-p", file.to_str().expect("UTF-8"), "-m", "Order"]);
-        let schema = async { Client::connect(self.broker.broker()).await?.schema(queue, None).await };
+        std::fs::write(&file, format!("syntax = \"proto3\"; message Order {{ {fields} }}"))
+            .expect("a file");
+        done(
+            &self.broker,
+            &["contract", "register", queue, "-p", file.to_str().expect("UTF-8"), "-m", "Order"],
+        );
+        let schema =
+            async { Client::connect(self.broker.broker()).await?.schema(queue, None).await };
         hex::encode(self.runtime.block_on(schema).expect("it is registered").version.fingerprint)
     }
 
     /// The error codes of the refused rows.
     fn refused(&self) -> String {
-        self.postgres.sql("select string_agg(error_code, ' ' order by id) from qwerq_outbox_refused")
+        self.postgres
+            .sql("select string_agg(error_code, ' ' order by id) from qwerq_outbox_refused")
     }
 }
 
@@ -41,17 +47,31 @@ fn a_row_has_the_options_of_a_publish() {
     assert_eq!(scene.refused(), "");
     assert_eq!(scene.texts("a"), ["all", "once", "unique", ""]);
     let all = &scene.messages("a")[0];
-    assert_eq!((all.id, all.headers.get("to"), all.ordering_key.as_deref()), (MessageId([7; 16]), Some("Zoë"), Some("k")));
+    assert_eq!(
+        (all.id, all.headers.get("to"), all.ordering_key.as_deref()),
+        (MessageId([7; 16]), Some("Zoë"), Some("k"))
+    );
     assert_eq!((all.lane.as_deref(), all.priority), (Some("eu"), 9));
 
-    let delayed = async { Client::connect(scene.broker.broker()).await?.peek_delayed("a", None, 10).await };
+    let delayed =
+        async { Client::connect(scene.broker.broker()).await?.peek_delayed("a", None, 10).await };
     let delayed = scene.runtime.block_on(delayed).expect("the queue exists").messages;
-    assert_eq!(delayed.iter().map(|stored| &stored.message.payload).collect::<Vec<_>>(), ["debounced", "text", "number"]);
-    let seconds = |from: SystemTime, to: Option<SystemTime>| to.and_then(|to| to.duration_since(from).ok()).as_ref().map(Duration::as_secs);
+    assert_eq!(
+        delayed.iter().map(|stored| &stored.message.payload).collect::<Vec<_>>(),
+        ["debounced", "text", "number"]
+    );
+    let seconds = |from: SystemTime, to: Option<SystemTime>| {
+        to.and_then(|to| to.duration_since(from).ok()).as_ref().map(Duration::as_secs)
+    };
     let (debounced, due) = (&delayed[0], delayed[0].due_at.expect("it is delayed"));
-    assert!(seconds(debounced.message.published_at, Some(due)).is_some_and(|seconds| (3_600..=7_200).contains(&seconds)), "{debounced:?}");
+    assert!(
+        seconds(debounced.message.published_at, Some(due))
+            .is_some_and(|seconds| (3_600..=7_200).contains(&seconds)),
+        "{debounced:?}"
+    );
     assert_eq!(seconds(due, debounced.expires_at), Some(60));
-    let times = [&delayed[1], &delayed[2]].map(|stored| seconds(SystemTime::UNIX_EPOCH, stored.due_at).map(|at| (at + 5) / 10));
+    let times = [&delayed[1], &delayed[2]]
+        .map(|stored| seconds(SystemTime::UNIX_EPOCH, stored.due_at).map(|at| (at + 5) / 10));
     assert_eq!(times, [Some(410_244_480), Some(410_244_490)]);
 }
 
@@ -67,7 +87,9 @@ fn a_trigger_publishes_json_by_the_contract_that_is_active_then() {
         insert into orders values ('a')",
     );
     scene.until_left(&relay, 0);
-    for (fields, order) in [("string id = 1;", "'b'"), ("string id = 1; int32 cents = 2;", "'c', 7")] {
+    for (fields, order) in
+        [("string id = 1;", "'b'"), ("string id = 1; int32 cents = 2;", "'c', 7")]
+    {
         scene.register("orders", fields);
         scene.postgres.sql(&format!("insert into orders values ({order})"));
         scene.until_left(&relay, 0);
@@ -86,32 +108,55 @@ fn a_row_that_is_refused_for_good_moves_aside_and_holds_up_no_other() {
         (r"'a', '\x0801', null, null, null".to_owned(), "schema-violation"),
         (r#"'a', null, '{"idd": "x"}', null, null"#.to_owned(), "schema-violation"),
         (r#"'a', null, to_json('{"id": "x"}'::text), null, null"#.to_owned(), "schema-violation"),
-        ("'a', null, json_build_object('id', repeat('x', 2000)), null, null".to_owned(), "message-too-large"),
-        ("'a', null, json_build_object('id', repeat('x', 600)), null, null".to_owned(), "queue-full"),
+        (
+            "'a', null, json_build_object('id', repeat('x', 2000)), null, null".to_owned(),
+            "message-too-large",
+        ),
+        (
+            "'a', null, json_build_object('id', repeat('x', 600)), null, null".to_owned(),
+            "queue-full",
+        ),
         ("'a', repeat('x', 17000000)::bytea, null, null, null".to_owned(), "message-too-large"),
         ("'a', repeat('x', 34000000)::bytea, null, null, null".to_owned(), "message-too-large"),
         (format!(r"'a', '', null, '\x{retired}', null"), "version-retired"),
         (r"'a', '', null, '\x01', null".to_owned(), "invalid-argument"),
         (r#"'a', '', null, null, '{"order\u0000ing": "€"}'"#.to_owned(), "invalid-argument"),
         (r#"'a', '', null, null, '{"priority": 10}'"#.to_owned(), "invalid-argument"),
-        (r#"'a', '', null, null, '{"delay_ms": 1, "deliver_at_ms": 1}'"#.to_owned(), "invalid-argument"),
+        (
+            r#"'a', '', null, null, '{"delay_ms": 1, "deliver_at_ms": 1}'"#.to_owned(),
+            "invalid-argument",
+        ),
         (r#"'a', '', null, null, '{"headers": {"qwerq-x": "y"}}'"#.to_owned(), "invalid-header"),
         ("'a.dlq', '', null, null, null".to_owned(), "reserved-queue"),
         ("'', '', null, null, null".to_owned(), "invalid-name"),
         (r"E'a''; \\ \n\x1b[2J', '', null, null, null".to_owned(), "invalid-name"),
     ];
     let good = |number: usize| format!(r"('a', '\x10{number:02x}', null, '\x{active}', null)");
-    let rows: Vec<String> = cases.iter().zip(1..).map(|((row, _), number)| format!("({row}), {}", good(number))).collect();
-    scene.postgres.sql(&format!("insert into qwerq_outbox (queue, payload, body, contract, options) values {}", rows.join(", ")));
+    let rows: Vec<String> = cases
+        .iter()
+        .zip(1..)
+        .map(|((row, _), number)| format!("({row}), {}", good(number)))
+        .collect();
+    scene.postgres.sql(&format!(
+        "insert into qwerq_outbox (queue, payload, body, contract, options) values {}",
+        rows.join(", ")
+    ));
     let relay = scene.relay();
     scene.until_left(&relay, 0);
     assert_eq!(scene.refused(), cases.each_ref().map(|(_, code)| *code).join(" "));
-    let numbers: Vec<usize> = scene.messages("a").iter().map(|message| message.payload[1].into()).collect();
+    let numbers: Vec<usize> =
+        scene.messages("a").iter().map(|message| message.payload[1].into()).collect();
     assert_eq!(numbers, (1..=cases.len()).collect::<Vec<_>>());
-    contains_all(&scene.postgres.sql("select error from qwerq_outbox_refused"), &["idd", "twice", "`ordering_key`", "priority is 10"]);
+    contains_all(
+        &scene.postgres.sql("select error from qwerq_outbox_refused"),
+        &["idd", "twice", "`ordering_key`", "priority is 10"],
+    );
     relay.until("it counts them", || relay.metric("refused_rows_total") == cases.len() as f64);
     let shown = relay.log() + &stdout(&scene.run(&["status"]));
-    assert!(shown.contains("moved to qwerq_outbox_refused") && !shown.contains(['\x1b', '\0']), "{shown}");
+    assert!(
+        shown.contains("moved to qwerq_outbox_refused") && !shown.contains(['\x1b', '\0']),
+        "{shown}"
+    );
 }
 
 #[test]
@@ -137,18 +182,28 @@ fn a_queue_that_keeps_invalid_messages_gets_them_as_dead_letters() {
     scene.insert("a", &[r"\x0a0131", r"\x0801", r"\x0a0132"]);
     scene.until_left(&scene.relay(), 0);
     assert_eq!(scene.texts("a"), ["\n\x011", "\n\x012"]);
-    assert_eq!((scene.texts("a.dlq"), scene.refused()), (vec!["\x08\x01".to_owned()], String::new()));
+    assert_eq!(
+        (scene.texts("a.dlq"), scene.refused()),
+        (vec!["\x08\x01".to_owned()], String::new())
+    );
 }
 
 #[test]
 fn a_queue_that_takes_no_messages_holds_up_only_its_own_rows_and_none_overtakes() {
     let Some(scene) = Scene::new() else { return };
-    for create in ["bytes --max-bytes 10", "count --max-messages 3", "lane --lane-max-messages 1", "strict --schema-mode strict"] {
+    for create in [
+        "bytes --max-bytes 10",
+        "count --max-messages 3",
+        "lane --lane-max-messages 1",
+        "strict --schema-mode strict",
+    ] {
         scene.tell(&format!("queue create {create}"));
     }
     // The last one would fit.
     scene.insert("bytes", &["first", "too large", "small"]);
-    scene.postgres.sql(&["count", "lane", "other"].map(|queue| insert_numbers(queue, 1_200)).concat());
+    scene
+        .postgres
+        .sql(&["count", "lane", "other"].map(|queue| insert_numbers(queue, 1_200)).concat());
     scene.insert("strict", &[""]);
     let relay = scene.relay();
     scene.until_left(&relay, 2 + 1_197 + 1_199 + 1);
@@ -158,7 +213,9 @@ fn a_queue_that_takes_no_messages_holds_up_only_its_own_rows_and_none_overtakes(
     relay.until("the status says why", || scene.status()["queues"][3]["held_by"].is_string());
     contains_all(&stdout(&scene.run(&["status"])), &["queue-full", "contract-required"]);
 
-    for update in ["bytes --max-bytes 100", "count --max-messages 2000", "lane --lane-max-messages 2000"] {
+    for update in
+        ["bytes --max-bytes 100", "count --max-messages 2000", "lane --lane-max-messages 2000"]
+    {
         scene.tell(&format!("queue update {update}"));
     }
     scene.register("strict", "string id = 1;");

@@ -1,7 +1,9 @@
-//! Generated outboxes with real drivers, a real PostgreSQL and the relay. The programs are in `tests/data/outbox`, and `rust.rs` is Rust's.
+//! Generated outboxes with real drivers, a real PostgreSQL and the relay. The programs are in
+//! `tests/data/outbox`, and `rust.rs` is Rust's.
 //!
-//! With each driver a program commits one order and prints `committed DRIVER ID`. It also publishes an order that breaks two rules, one that
-//! is rolled back, and some outside of a transaction. None of these may arrive. Then it commits one batch, which has the other options.
+//! With each driver a program commits one order and prints `committed DRIVER ID`. It also publishes
+//! an order that breaks two rules, one that is rolled back, and some outside of a transaction. None
+//! of these may arrive. Then it commits one batch, which has the other options.
 
 #[allow(dead_code, unreachable_pub, reason = "generated, and the program uses a part of it")]
 mod queues;
@@ -45,30 +47,49 @@ struct Shop {
 
 impl Shop {
     fn open() -> Option<Shop> {
-        let shop = Shop { postgres: Postgres::start()?, broker: Broker::start(&[]), project: Project::new("") };
+        let shop = Shop {
+            postgres: Postgres::start()?,
+            broker: Broker::start(&[]),
+            project: Project::new(""),
+        };
         copy_sources(Path::new(DATA), shop.project.folder.path());
         shop.project.ends(0, &shop.broker.broker(), &["push", "--config", "proto/qwerq.toml"]);
         Some(shop)
     }
 
     fn generate(&self, lang: &str, out: &str) {
-        self.project.ok(&self.broker.broker(), &["--lang", lang, "--out", out, "--with", "validate"]);
+        self.project
+            .ok(&self.broker.broker(), &["--lang", lang, "--out", out, "--with", "validate"]);
     }
 
     /// Runs a program in a folder of the project, and gives its stdout.
     fn run(&self, folder: &str, command: &mut Command) -> String {
-        let ended = command.current_dir(self.project.path(folder)).env("DATABASE_URL", self.postgres.url()).finish();
+        let ended = command
+            .current_dir(self.project.path(folder))
+            .env("DATABASE_URL", self.postgres.url())
+            .finish();
         assert!(ended.status.success(), "{}{}", stdout(&ended), stderr(&ended));
         stdout(&ended)
     }
 
-    /// Starts the relay. The broker must get the order of each of so many drivers, and no other one.
+    /// Starts the relay. The broker must get the order of each of so many drivers, and no other
+    /// one.
     async fn expect(&self, printed: &str, drivers: usize) {
-        let committed = printed.lines().filter_map(|line| line.strip_prefix("committed ")?.split_once(' '));
-        let committed: BTreeMap<String, String> = committed.map(|(driver, id)| (driver.to_owned(), id.to_owned())).collect();
+        let committed =
+            printed.lines().filter_map(|line| line.strip_prefix("committed ")?.split_once(' '));
+        let committed: BTreeMap<String, String> =
+            committed.map(|(driver, id)| (driver.to_owned(), id.to_owned())).collect();
         assert_eq!(committed.len(), drivers, "{printed}");
-        assert_eq!(self.postgres.sql("select options::jsonb from qwerq_outbox where queue = 'outbox' order by id"), BATCH);
-        assert_eq!(self.postgres.count("qwerq_outbox where queue = 'orders' and options ->> 'ttl_ms' = '3600000'"), drivers as u64);
+        assert_eq!(
+            self.postgres
+                .sql("select options::jsonb from qwerq_outbox where queue = 'outbox' order by id"),
+            BATCH
+        );
+        assert_eq!(
+            self.postgres
+                .count("qwerq_outbox where queue = 'orders' and options ->> 'ttl_ms' = '3600000'"),
+            drivers as u64
+        );
         assert_eq!(self.postgres.count("qwerq_outbox"), drivers as u64 + 3);
 
         let _relay = Relay::start(&self.postgres.url(), &self.broker.broker(), &[]);
@@ -76,10 +97,20 @@ impl Shop {
         assert_eq!(self.postgres.sql("select error from qwerq_outbox_refused"), "");
         let client = Client::connect(self.broker.broker()).await.expect("the broker is there");
         let mut arrived = BTreeMap::new();
-        for delivery in client.fetch("orders", FetchOptions { max: 100, ..FetchOptions::default() }).await.expect("the queue exists") {
+        for delivery in client
+            .fetch("orders", FetchOptions { max: 100, ..FetchOptions::default() })
+            .await
+            .expect("the queue exists")
+        {
             let order = Order::decode(delivery.payload.clone()).expect("an order");
-            assert_eq!((delivery.headers.get("note"), delivery.ordering_key.as_ref()), (Some(NOTE), Some(&order.id)));
-            assert_eq!((delivery.lane.as_deref(), delivery.priority, delivery.schema_version), (Some("eu"), 7, 1));
+            assert_eq!(
+                (delivery.headers.get("note"), delivery.ordering_key.as_ref()),
+                (Some(NOTE), Some(&order.id))
+            );
+            assert_eq!(
+                (delivery.lane.as_deref(), delivery.priority, delivery.schema_version),
+                (Some("eu"), 7, 1)
+            );
             arrived.insert(order.id, delivery.id.to_string());
         }
         assert_eq!(arrived, committed);
@@ -90,7 +121,8 @@ impl Shop {
 async fn typescript_with_pg_postgres_js_and_drizzle() {
     let Some(modules) = installed(Path::new(DATA).join("typescript/node_modules")) else { return };
     let Some(shop) = Shop::open() else { return };
-    std::os::unix::fs::symlink(&modules, shop.project.path("typescript/node_modules")).expect("a link");
+    std::os::unix::fs::symlink(&modules, shop.project.path("typescript/node_modules"))
+        .expect("a link");
     shop.generate("typescript", "typescript/src/queues");
     shop.run("typescript", Command::new("node").arg(modules.join("typescript/bin/tsc")));
     shop.expect(&shop.run("typescript", Command::new("node").arg("build/drivers.js")), 5).await;
@@ -112,7 +144,11 @@ async fn go_with_database_sql_and_pgx() {
     let Some(shop) = Shop::open() else { return };
     shop.generate("go", "go/queues");
     assert_eq!(shop.run("go", Command::new("gofmt").args(["-l", "queues/queues.go"])), "");
-    shop.expect(&shop.run("go", Command::new("go").args(["test", "-v", "-vet=off", "-count=1", "."])), 2).await;
+    shop.expect(
+        &shop.run("go", Command::new("go").args(["test", "-v", "-vet=off", "-count=1", "."])),
+        2,
+    )
+    .await;
 }
 
 #[tokio::test]

@@ -1,4 +1,5 @@
-//! The program in Rust. `queues` is generated from `tests/data/outbox` with `validate`, so it needs the hook.
+//! The program in Rust. `queues` is generated from `tests/data/outbox` with `validate`, so it needs
+//! the hook.
 
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -11,7 +12,10 @@ use super::queues::{connect, outbox};
 
 impl ValueRules for Order {
     fn broken_rules(&self) -> Vec<BrokenRule> {
-        (self.total_cents <= 0).then(|| BrokenRule::new("total_cents", "int64.gt", "must be greater than 0")).into_iter().collect()
+        (self.total_cents <= 0)
+            .then(|| BrokenRule::new("total_cents", "int64.gt", "must be greater than 0"))
+            .into_iter()
+            .collect()
     }
 }
 
@@ -30,14 +34,21 @@ async fn execute(transaction: &Transaction<'_>, row: &OutboxInsert) {
 
 /// Does what the other programs do, and gives what they print.
 pub(super) async fn publish(url: &str, broker: &str) -> String {
-    let (mut database, connection) = tokio_postgres::connect(url, NoTls).await.expect("the database is there");
+    let (mut database, connection) =
+        tokio_postgres::connect(url, NoTls).await.expect("the database is there");
     tokio::spawn(connection);
     let hour = Duration::from_secs(3_600);
 
     let transaction = database.transaction().await.expect("it begins");
     breaks_rules(&outbox().orders().row(&order("wrong", 0)).expect_err("it costs nothing"));
-    let options = PublishOptions::new().header("note", NOTE).ordering_key("tokio-postgres").lane("eu").priority(7).ttl(hour);
-    let row = outbox().orders().row_with(&order("tokio-postgres", 1), options).expect("it is valid");
+    let options = PublishOptions::new()
+        .header("note", NOTE)
+        .ordering_key("tokio-postgres")
+        .lane("eu")
+        .priority(7)
+        .ttl(hour);
+    let row =
+        outbox().orders().row_with(&order("tokio-postgres", 1), options).expect("it is valid");
     execute(&transaction, &row).await;
     let empty = Outbox::default();
     let batch = [
@@ -45,17 +56,31 @@ pub(super) async fn publish(url: &str, broker: &str) -> String {
         (&empty, PublishOptions::new().unique_key("u")),
         (&empty, PublishOptions::new().deliver_at(UNIX_EPOCH + Duration::from_secs(1))),
     ];
-    execute(&transaction, &outbox().outbox().rows(batch, &PublishOptions::new().idempotency_key("once")).expect("they are valid")).await;
+    execute(
+        &transaction,
+        &outbox()
+            .outbox()
+            .rows(batch, &PublishOptions::new().idempotency_key("once"))
+            .expect("they are valid"),
+    )
+    .await;
     transaction.commit().await.expect("it commits");
 
     let transaction = database.transaction().await.expect("it begins");
-    execute(&transaction, &outbox().orders().row(&order("rolled back", 1)).expect("it is valid")).await;
+    execute(&transaction, &outbox().orders().row(&order("rolled back", 1)).expect("it is valid"))
+        .await;
     transaction.rollback().await.expect("it rolls back");
 
     // The queue only warns of broken rules, so these refusals are the client's.
-    let (orders, wrong) = (connect(broker).await.expect("the broker is there").orders(), order("wrong", 0));
+    let (orders, wrong) =
+        (connect(broker).await.expect("the broker is there").orders(), order("wrong", 0));
     breaks_rules(&orders.publish(&wrong).await.expect_err("the hook is asked"));
     breaks_rules(orders.publish_all([&wrong]).await.expect_err("the hook is asked").first().1);
-    breaks_rules(&orders.publish_atomic([&order("beside a wrong one", 1), &wrong]).await.expect_err("the hook is asked"));
+    breaks_rules(
+        &orders
+            .publish_atomic([&order("beside a wrong one", 1), &wrong])
+            .await
+            .expect_err("the hook is asked"),
+    );
     format!("committed tokio-postgres {}", row.ids()[0])
 }

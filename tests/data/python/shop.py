@@ -1,4 +1,6 @@
-"""One program does with generated code what a service does: publish, consume, work, serve, call, and the same without asyncio."""
+"""One program does with generated code what a service does: publish, consume, work, serve, call,
+and the same without asyncio.
+"""
 
 import asyncio
 import os
@@ -19,7 +21,10 @@ class Pricing:
 
 
 async def publish_and_consume(q: queues.Queues) -> None:
-    orders = [Order(id=f"o-{number}", tags=["new"], counts={"tea": number}, card="1234") for number in range(3)]
+    orders = [
+        Order(id=f"o-{number}", tags=["new"], counts={"tea": number}, card="1234")
+        for number in range(3)
+    ]
     published = await q.orders.publish_all(orders, ordering_key="ada")
     assert [one.seq for one in published] == [0, 1, 2]
     seen = list[Order]()

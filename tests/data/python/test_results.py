@@ -1,4 +1,6 @@
-"""Status, progress, results, unique keys and parts with generated code and a real broker. Run by tests/clients/results.rs."""
+"""Status, progress, results, unique keys and parts with generated code and a real broker. Run by
+tests/clients/results.rs.
+"""
 
 import asyncio
 import os
@@ -58,10 +60,17 @@ def test_a_blocking_client_sees_the_progress_of_a_worker_and_then_the_typed_resu
     working.join()
     with sync.connect(ADDRESS) as q:
         status = q.reports.status(str(id))
-        assert (status.state, status.outcome, status.attempt, status.result) == ("finished", "acknowledged", 1, Report(orders=7))
+        assert (status.state, status.outcome, status.attempt, status.result) == (
+            "finished",
+            "acknowledged",
+            1,
+            Report(orders=7),
+        )
 
 
-def test_a_wait_tells_an_empty_result_from_none_and_fails_with_the_error_of_the_dead_letter() -> None:
+def test_a_wait_tells_an_empty_result_from_none_and_fails_with_the_error_of_the_dead_letter() -> (
+    None
+):
     async def report(message: qwerq.Message[ReportRequest]) -> Report | None:
         if message.body.month == "bad":
             raise qwerq.Reject("no such month")
@@ -70,7 +79,9 @@ def test_a_wait_tells_an_empty_result_from_none_and_fails_with_the_error_of_the_
     async def main() -> None:
         async with queues.connect(ADDRESS) as q:
             handling = q.reports.process(report)
-            empty, none, bad = await q.reports.publish_all(ReportRequest(month=month) for month in ("empty", "none", "bad"))
+            empty, none, bad = await q.reports.publish_all(
+                ReportRequest(month=month) for month in ("empty", "none", "bad")
+            )
             assert await q.reports.wait(empty.id, PATIENCE) == Report()
             assert await q.reports.wait(none.id, PATIENCE) is None
             with pytest.raises(qwerq.RefusedError, match="message-failed: .*no such month"):
@@ -80,10 +91,14 @@ def test_a_wait_tells_an_empty_result_from_none_and_fails_with_the_error_of_the_
     asyncio.run(main())
 
 
-def test_a_result_that_breaks_the_contract_is_a_dead_letter_and_the_log_says_so(caplog: pytest.LogCaptureFixture) -> None:
+def test_a_result_that_breaks_the_contract_is_a_dead_letter_and_the_log_says_so(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
     with sync.connect(ADDRESS) as q:
         # Field 1, `orders`, as a text.
-        working = threading.Thread(target=lambda: q.client.queue("reports").process(lambda _: b"\x0a\x01A"), daemon=True)
+        working = threading.Thread(
+            target=lambda: q.client.queue("reports").process(lambda _: b"\x0a\x01A"), daemon=True
+        )
         working.start()
         with pytest.raises(qwerq.RefusedError, match="message-failed: .*orders"):
             q.reports.wait(q.reports.publish(ReportRequest()).id, PATIENCE)
@@ -94,7 +109,9 @@ def test_a_result_that_breaks_the_contract_is_a_dead_letter_and_the_log_says_so(
 def test_a_result_that_is_too_large_is_a_dead_letter_whatever_on_failure_says() -> None:
     async def main() -> None:
         async with qwerq.connect(ADDRESS) as client:
-            await client.admin.create_queue("stubborn", keep_finished=60, on_failure="retry-forever")
+            await client.admin.create_queue(
+                "stubborn", keep_finished=60, on_failure="retry-forever"
+            )
             queue = client.queue("stubborn")
             handling = queue.process(lambda _: bytes(20 << 20))
             with pytest.raises(qwerq.RefusedError, match="message-failed: .*return at most 65536"):
@@ -127,7 +144,9 @@ def test_a_wait_never_hangs_on_a_message_that_cannot_finish() -> None:
 
 def test_a_status_is_about_one_group() -> None:
     with qwerq.SyncClient(ADDRESS) as client:
-        client.admin.create_queue("grouped", keep_finished=60, keep_finished_bytes=1 << 26, find_by="none")
+        client.admin.create_queue(
+            "grouped", keep_finished=60, keep_finished_bytes=1 << 26, find_by="none"
+        )
         for group in "ab":
             client.admin.create_group("grouped", group)
         queue = client.queue("grouped")
@@ -154,16 +173,34 @@ def test_a_unique_key_is_queued_once_and_the_longest_delay_holds() -> None:
 def test_a_message_follows_its_parts_and_counts_them_also_after_a_repeated_call() -> None:
     with sync.connect(ADDRESS) as q:
         orders, request = [Order(id=id) for id in "abc"], ReportRequest(month="march")
-        first, again = (q.orders.publish_parts(orders, q.reports, request, deadline=3600, delay_key="march", idempotency_key="march") for _ in range(2))
-        assert (again.waiting.id, [part.duplicate for part in again.parts]) == (first.waiting.id, [True] * 3)
+        first, again = (
+            q.orders.publish_parts(
+                orders,
+                q.reports,
+                request,
+                deadline=3600,
+                delay_key="march",
+                idempotency_key="march",
+            )
+            for _ in range(2)
+        )
+        assert (again.waiting.id, [part.duplicate for part in again.parts]) == (
+            first.waiting.id,
+            [True] * 3,
+        )
         for part in q.orders.fetch(10):
             assert part.parts is None
             assert q.reports.status(first.waiting.id).state == "delayed"
             part.reject_confirmed("no") if part.body.id == "b" else part.ack_confirmed()
         [report] = q.reports.fetch(wait=PATIENCE)
-        assert (report.body, report.parts) == (request, qwerq.PartCounts(count=3, acknowledged=2, failed=1, missing=0))
+        assert (report.body, report.parts) == (
+            request,
+            qwerq.PartCounts(count=3, acknowledged=2, failed=1, missing=0),
+        )
         report.ack()
-        assert q.orders.publish(Order(), part=qwerq.Part("march", 0, "reports", first.waiting.id)).late
+        assert q.orders.publish(
+            Order(), part=qwerq.Part("march", 0, "reports", first.waiting.id)
+        ).late
 
 
 def test_a_repeat_needs_no_key_and_a_set_can_require_success() -> None:
@@ -171,7 +208,14 @@ def test_a_repeat_needs_no_key_and_a_set_can_require_success() -> None:
         pages = q.client.queue("strict-pages")
 
         def publish(*rows: bytes) -> qwerq.PublishedParts:
-            return pages.publish_parts(rows, q.reports, ReportRequest(), deadline=3600, delay_key="strict", require_success=True)
+            return pages.publish_parts(
+                rows,
+                q.reports,
+                ReportRequest(),
+                deadline=3600,
+                delay_key="strict",
+                require_success=True,
+            )
 
         waiting, _ = publish(b"a", b"b")
         pages.fetch(1)[0].ack_confirmed()

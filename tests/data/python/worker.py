@@ -1,5 +1,6 @@
-"""Handles orders until SIGTERM and says what it does with each, and when: "works o-1 TIME", then "acked o-1 TIME" once the broker has confirmed
-that. Run by tests/clients/disturbances.rs."""
+"""Handles orders until SIGTERM and says what it does with each, and when: "works o-1 TIME", then
+"acked o-1 TIME" once the broker has confirmed that. Run by tests/clients/disturbances.rs.
+"""
 
 import os
 import time

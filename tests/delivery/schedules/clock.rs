@@ -1,4 +1,5 @@
-//! Schedules while days pass. A small library sets the wall clock of the broker's process, always to a time far from the next run.
+//! Schedules while days pass. A small library sets the wall clock of the broker's process, always
+//! to a time far from the next run.
 
 use std::fs;
 use std::process::Command;
@@ -21,32 +22,48 @@ struct Clock(TempDir);
 impl Clock {
     /// Sets it to noon of a day, in UTC.
     fn set(&self, day: &str) {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).expect("a time").as_secs().cast_signed();
+        let now =
+            SystemTime::now().duration_since(UNIX_EPOCH).expect("a time").as_secs().cast_signed();
         let noon = (parse_ms(&format!("{day}T12:00:00Z")).expect("a day") / 1_000).cast_signed();
         let (next, ahead) = (self.0.path().join("next"), self.0.path().join("ahead"));
-        fs::write(&next, (noon - now).to_string()).and_then(|()| fs::rename(&next, ahead)).expect("writable");
+        fs::write(&next, (noon - now).to_string())
+            .and_then(|()| fs::rename(&next, ahead))
+            .expect("writable");
     }
 }
 
-/// A broker at noon of a day, with a queue that has these options, and its schedule for 02:30 in Berlin.
+/// A broker at noon of a day, with a queue that has these options, and its schedule for 02:30 in
+/// Berlin.
 fn nightly(day: &str, options: &[&str], flags: &[&str]) -> (Broker, Clock) {
     let clock = Clock(tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a directory"));
-    let [library, ahead] = ["clock.so", "ahead"].map(|name| clock.0.path().join(name).display().to_string());
+    let [library, ahead] =
+        ["clock.so", "ahead"].map(|name| clock.0.path().join(name).display().to_string());
     let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/wall_clock.c");
     let compiled = Command::new("cc").args(["-shared", "-fPIC", source, "-o", &library]).finish();
     assert!(compiled.status.success(), "{compiled:?}");
     clock.set(day);
     let broker = Broker::start_with(&[], &[("LD_PRELOAD", &library), ("WALL_CLOCK_AHEAD", &ahead)]);
     done(&broker, &[&["queue", "create", "jobs"], options].concat());
-    done(&broker, &tick("create", &[&["--cron", "30 2 * * *", "--tz", "Europe/Berlin", "--body", "{}"], flags].concat()));
+    done(
+        &broker,
+        &tick(
+            "create",
+            &[&["--cron", "30 2 * * *", "--tz", "Europe/Berlin", "--body", "{}"], flags].concat(),
+        ),
+    );
     (broker, clock)
 }
 
-/// Waits until the schedule has published so many messages. Gives the time of each stored one, and how many it has missed.
+/// Waits until the schedule has published so many messages. Gives the time of each stored one, and
+/// how many it has missed.
 fn runs(broker: &Broker, count: u64) -> Vec<String> {
     until("the schedule has run", || info(broker)["runs"].as_u64() >= Some(count));
     let told = |message| {
-        format!("{} {}", &header(message, "qwerq-scheduled-for").expect("a time")[..16], header(message, "qwerq-missed").unwrap_or("-"))
+        format!(
+            "{} {}",
+            &header(message, "qwerq-scheduled-for").expect("a time")[..16],
+            header(message, "qwerq-missed").unwrap_or("-")
+        )
     };
     stored(broker).iter().map(told).collect()
 }
@@ -86,8 +103,14 @@ fn after_an_outage_the_newest_time_runs_and_counts_the_others() {
     assert_eq!(broker.metric("qwerq_schedule_missed_total{queue=\"jobs\"}").to_string(), "364");
     broker.kill();
     broker.restart();
-    assert_eq!(info(&broker)["missed_times"], json!({"total": 364, "down": 364, "refused": 0, "unsettled": 0}));
-    contains_all(&done(&broker, &tick("info", &[])), &["364 because the broker was down", "2028-01-01T02:30:00+01:00, published at"]);
+    assert_eq!(
+        info(&broker)["missed_times"],
+        json!({"total": 364, "down": 364, "refused": 0, "unsettled": 0})
+    );
+    contains_all(
+        &done(&broker, &tick("info", &[])),
+        &["364 because the broker was down", "2028-01-01T02:30:00+01:00, published at"],
+    );
     assert_eq!(runs(&broker, 1).len(), 1);
 }
 
@@ -97,7 +120,10 @@ fn missed_all_publishes_the_newest_thousand() {
     clock.set("2030-01-01");
     assert_eq!(runs(&broker, 1_000)[..2], ["2027-04-08T00:30 96", "2027-04-09T00:30 -"]);
     let info = info(&broker);
-    assert_eq!(json!([info["runs"], info["waiting"], info["last_run"]["scheduled_for"]]), json!([1_000, 0, "2030-01-01T02:30:00+01:00"]));
+    assert_eq!(
+        json!([info["runs"], info["waiting"], info["last_run"]["scheduled_for"]]),
+        json!([1_000, 0, "2030-01-01T02:30:00+01:00"])
+    );
 }
 
 #[test]
@@ -112,7 +138,10 @@ fn times_wait_until_one_group_has_settled_the_previous_message_but_not_in_a_stre
     assert_eq!(broker.metric("qwerq_schedules_waiting{queue=\"jobs\"}").to_string(), "1");
     assert!(broker.run(&["consume", "jobs", "-g", "awake", "-n", "1"]).status.success());
     assert_eq!(runs(&broker, 2), ["2027-01-02T01:30 -", "2027-01-05T01:30 2"]);
-    assert_eq!(json!([info(&broker)["missed_times"]["unsettled"], info(&broker)["cause"]]), json!([2, null]));
+    assert_eq!(
+        json!([info(&broker)["missed_times"]["unsettled"], info(&broker)["cause"]]),
+        json!([2, null])
+    );
 
     let (broker, clock) = nightly("2027-01-01", &["--mode", "stream"], &[]);
     for (count, day) in [(1, "2027-01-02"), (2, "2027-01-03")] {
@@ -144,7 +173,10 @@ fn the_times_of_a_pause_are_dropped() {
     contains_all(&done(&broker, &tick("resume", &[])), &["2027-01-05T02:30:00+01:00"]);
     clock.set("2027-01-05");
     assert_eq!(runs(&broker, 1), ["2027-01-05T01:30 -"]);
-    assert_eq!(json!([info(&broker)["dropped"], info(&broker)["missed_times"]["total"]]), json!([3, 0]));
+    assert_eq!(
+        json!([info(&broker)["dropped"], info(&broker)["missed_times"]["total"]]),
+        json!([3, 0])
+    );
 }
 
 #[test]
@@ -168,11 +200,15 @@ fn a_schedule_waits_for_a_clock_that_was_set_back_until_an_update() {
 #[test]
 fn status_and_the_metrics_show_a_clock_that_was_set_back_and_one_command_mends_all_schedules() {
     let (broker, clock) = nightly("2027-01-01", &["--mode", "stream"], &[]);
-    let waiting = |queue| broker.metric(&format!("qwerq_schedules_waiting{{queue=\"{queue}\"}}")).to_string();
+    let waiting =
+        |queue| broker.metric(&format!("qwerq_schedules_waiting{{queue=\"{queue}\"}}")).to_string();
     clock.set("2027-01-25");
     runs(&broker, 1);
     for name in ["new", "paused"] {
-        done(&broker, &["schedule", "create", name, "-q", "other", "--every", "7d", "--body", "{}"]);
+        done(
+            &broker,
+            &["schedule", "create", name, "-q", "other", "--every", "7d", "--body", "{}"],
+        );
     }
     done(&broker, &["schedule", "pause", "paused", "-q", "other"]);
     clock.set("2027-01-01");
@@ -182,12 +218,21 @@ fn status_and_the_metrics_show_a_clock_that_was_set_back_and_one_command_mends_a
     let status = || stdout(&broker.run(&["status", "--json"]));
     contains_all(&status(), &["clock-set-back", "tick", "qwer-q schedule update --all"]);
 
-    contains_all(&fails(&broker, 2, &["schedule", "update", "--all", "--every", "1h"]), &["--all", "--every"]);
+    contains_all(
+        &fails(&broker, 2, &["schedule", "update", "--all", "--every", "1h"]),
+        &["--all", "--every"],
+    );
     contains_all(&fails(&broker, 2, &["schedule", "update", "tick"]), &["--queue"]);
     let mended = json_lines(&broker, &["schedule", "update", "--all", "--json"]);
-    let mended: Vec<_> = mended.iter().map(|info| json!([info["name"], info["paused"], info["cause"]])).collect();
-    assert_eq!(json!(mended), json!([["tick", false, null], ["new", false, null], ["paused", true, null]]));
-    until("all is mended", || [waiting("jobs"), waiting("other")] == ["0", "0"] && !status().contains("clock-set-back"));
+    let mended: Vec<_> =
+        mended.iter().map(|info| json!([info["name"], info["paused"], info["cause"]])).collect();
+    assert_eq!(
+        json!(mended),
+        json!([["tick", false, null], ["new", false, null], ["paused", true, null]])
+    );
+    until("all is mended", || {
+        [waiting("jobs"), waiting("other")] == ["0", "0"] && !status().contains("clock-set-back")
+    });
     contains_all(&stderr(&broker.run(&["schedule", "update", "--all"])), &["nothing is changed"]);
     clock.set("2027-01-02");
     assert_eq!(runs(&broker, 2)[1], "2027-01-02T01:30 -");
@@ -199,14 +244,25 @@ fn the_verdict_of_a_filter_is_no_finished_run() {
     let proto = clock.0.path().join("job.proto");
     fs::write(&proto, "syntax = \"proto3\"; message Job { string region = 1; }").expect("writable");
     done(&broker, &tick("update", &["--hex", ""]));
-    assert!(broker.run(&["schema", "register", "jobs", "-p", &proto.display().to_string(), "-m", "Job"]).status.success());
+    assert!(
+        broker
+            .run(&["schema", "register", "jobs", "-p", &proto.display().to_string(), "-m", "Job"])
+            .status
+            .success()
+    );
     done(&broker, &tick("update", &["--body", r#"{"region": "EU"}"#]));
-    for group in [&["asleep"][..], &["eu", "--where", "region == 'EU'"], &["us", "--where", "region == 'US'"]] {
+    for group in [
+        &["asleep"][..],
+        &["eu", "--where", "region == 'EU'"],
+        &["us", "--where", "region == 'US'"],
+    ] {
         assert!(broker.run(&[&["group", "create", "-q", "jobs"], group].concat()).status.success());
     }
     clock.set("2027-01-02");
     runs(&broker, 1);
-    until("the filter has judged", || json_lines(&broker, &["group", "info", "us", "-q", "jobs", "--json"])[0]["filtered"] == 1);
+    until("the filter has judged", || {
+        json_lines(&broker, &["group", "info", "us", "-q", "jobs", "--json"])[0]["filtered"] == 1
+    });
     clock.set("2027-01-04");
     until_cause(&broker, "unsettled");
     assert!(broker.run(&["consume", "jobs", "-g", "eu", "-n", "1"]).status.success());
@@ -219,7 +275,10 @@ fn the_verdict_of_a_filter_is_no_finished_run() {
         clock.set(day);
         broker.restart();
         runs(&broker, 3);
-        until("the filter has judged", || json_lines(&broker, &["group", "info", "us", "-q", "jobs", "--json"])[0]["filtered"] == 3);
+        until("the filter has judged", || {
+            json_lines(&broker, &["group", "info", "us", "-q", "jobs", "--json"])[0]["filtered"]
+                == 3
+        });
     }
     until_cause(&broker, "unsettled");
     assert_eq!(info(&broker)["runs"], 3);

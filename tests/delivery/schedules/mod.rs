@@ -27,7 +27,10 @@ fn stored(broker: &Broker) -> Vec<wire::Delivered> {
 }
 
 fn scheduled_for(message: &wire::Delivered) -> u64 {
-    qwerq_broker::timestamp::parse_ms(header(message, "qwerq-scheduled-for").expect("it has its time")).expect("a time")
+    qwerq_broker::timestamp::parse_ms(
+        header(message, "qwerq-scheduled-for").expect("it has its time"),
+    )
+    .expect("a time")
 }
 
 #[test]
@@ -39,24 +42,52 @@ fn an_interval_publishes_each_of_its_times_with_the_options_of_a_publish() {
     done(&broker, &tick("delete", &[]));
     let messages = stored(&broker);
     for (number, message) in (0..).zip(&messages) {
-        assert_eq!(scheduled_for(message), scheduled_for(&messages[0]) + number * 1_000, "it does not drift");
+        assert_eq!(
+            scheduled_for(message),
+            scheduled_for(&messages[0]) + number * 1_000,
+            "it does not drift"
+        );
         assert!(message.published_at_ms >= scheduled_for(message), "it is not early");
-        let options = (&message.payload[..], header(message, "source"), &*message.ordering_key, &*message.lane, message.priority);
+        let options = (
+            &message.payload[..],
+            header(message, "source"),
+            &*message.ordering_key,
+            &*message.lane,
+            message.priority,
+        );
         assert_eq!(options, (&b"ping"[..], Some("timer"), "tick", "acme", Some(7)));
     }
-    assert_eq!(broker.metric("qwerq_schedule_runs_total{queue=\"jobs\"}").to_string(), messages.len().to_string());
-    contains_all(&fails(&broker, 1, &tick("info", &[])), &["schedule-not-found", "qwer-q schedule list -q jobs"]);
+    assert_eq!(
+        broker.metric("qwerq_schedule_runs_total{queue=\"jobs\"}").to_string(),
+        messages.len().to_string()
+    );
+    contains_all(
+        &fails(&broker, 1, &tick("info", &[])),
+        &["schedule-not-found", "qwer-q schedule list -q jobs"],
+    );
 }
 
 #[test]
 fn creating_the_same_schedule_again_changes_nothing_and_an_update_keeps_the_rest() {
     let broker = Broker::start(&[]);
-    done(&broker, &tick("create", &["--every", "7d", "--body", "hunter2", "-H", "a=1", "-H", "b=2"]));
+    done(
+        &broker,
+        &tick("create", &["--every", "7d", "--body", "hunter2", "-H", "a=1", "-H", "b=2"]),
+    );
     let first = info(&broker);
-    done(&broker, &tick("create", &["--every", "168h", "--tz", "utc", "--body", "hunter2", "-H", "b=2", "-H", "a=1"]));
+    done(
+        &broker,
+        &tick(
+            "create",
+            &["--every", "168h", "--tz", "utc", "--body", "hunter2", "-H", "b=2", "-H", "a=1"],
+        ),
+    );
     assert_eq!(info(&broker), first, "a deployment does not move the times");
     let refusal = fails(&broker, 1, &tick("create", &["--every", "7d", "--body", "hunter3"]));
-    contains_all(&refusal, &["schedule-exists", "payload, headers", "qwer-q schedule update tick -q jobs"]);
+    contains_all(
+        &refusal,
+        &["schedule-exists", "payload, headers", "qwer-q schedule update tick -q jobs"],
+    );
 
     done(&broker, &tick("update", &["--body", "hunter3", "--key", ""]));
     let updated = info(&broker);
@@ -66,21 +97,33 @@ fn creating_the_same_schedule_again_changes_nothing_and_an_update_keeps_the_rest
         json!([message["payload_text"], message["headers"], message["ordering_key"]]),
         json!(["hunter3", {"a": "1", "b": "2"}, null])
     );
-    done(&broker, &tick("update", &["--cron", " 0  3 29 feb *", "--tz", "europe/berlin", "--no-headers"]));
+    done(
+        &broker,
+        &tick("update", &["--cron", " 0  3 29 feb *", "--tz", "europe/berlin", "--no-headers"]),
+    );
     let updated = info(&broker);
-    let changed = json!([updated["cron"], updated["every_ms"], updated["tz"], updated["message"]["headers"]]);
+    let changed =
+        json!([updated["cron"], updated["every_ms"], updated["tz"], updated["message"]["headers"]]);
     assert_eq!(changed, json!(["0 3 29 feb *", null, "Europe/Berlin", {}]));
     assert_eq!(done(&broker, &tick("info", &[])).matches("-02-29T03:00:00+01:00").count(), 5);
 
     done(&broker, &tick("pause", &[]));
-    contains_all(&done(&broker, &tick("update", &[])), &["no next time until `qwer-q schedule resume tick -q jobs`"]);
+    contains_all(
+        &done(&broker, &tick("update", &[])),
+        &["no next time until `qwer-q schedule resume tick -q jobs`"],
+    );
     contains_all(&fails(&broker, 2, &["queue", "delete", "jobs"]), &["schedules"]);
     for verb in ["pause", "run", "resume", "delete"] {
         done(&broker, &tick(verb, &[]));
     }
     let trail = json_lines(&broker, &["audit", "--json"]);
-    let changes = trail.iter().rev().filter(|record| record["subject"] == "tick").map(|record| record["action"].to_string());
-    let expected = ["create", "update", "update", "pause", "run", "resume", "delete"].map(|verb| format!("\"schedule.{verb}\""));
+    let changes = trail
+        .iter()
+        .rev()
+        .filter(|record| record["subject"] == "tick")
+        .map(|record| record["action"].to_string());
+    let expected = ["create", "update", "update", "pause", "run", "resume", "delete"]
+        .map(|verb| format!("\"schedule.{verb}\""));
     assert_eq!(changes.collect::<Vec<_>>(), expected);
     assert!(!json!(trail).to_string().contains("hunter"), "the trail has no body");
 }
@@ -96,16 +139,32 @@ fn a_wrong_schedule_is_refused_with_the_reason_and_creates_no_queue() {
         (&["--every", "999ms"], "at least 1s"),
         (&["--every", "1h", "-H", "qwerq-missed=3"], "invalid-header"),
     ] {
-        contains_all(&fails(&broker, 1, &tick("create", &[flags, &["--body", "{}"]].concat())), &[says]);
+        contains_all(
+            &fails(&broker, 1, &tick("create", &[flags, &["--body", "{}"]].concat())),
+            &[says],
+        );
     }
     contains_all(&fails(&broker, 2, &tick("create", &["--body", "{}"])), &["--cron", "--every"]);
     contains_all(&fails(&broker, 2, &tick("create", &["--every", "1h"])), &["--body"]);
-    contains_all(&fails(&broker, 1, &["schedule", "create", "tick", "-q", "jobs.dlq", "--every", "1h", "--body", ""]), &["reserved-queue"]);
+    contains_all(
+        &fails(
+            &broker,
+            1,
+            &["schedule", "create", "tick", "-q", "jobs.dlq", "--every", "1h", "--body", ""],
+        ),
+        &["reserved-queue"],
+    );
     assert_eq!(done(&broker, &["queue", "list", "--json"]), "");
 
     done(&broker, &["queue", "create", "jobs", "--mode", "stream", "--max-message-bytes", "100"]);
-    contains_all(&fails(&broker, 1, &tick("create", &["--every", "1h", "--body", "", "--priority", "9"])), &["wrong-mode"]);
-    contains_all(&fails(&broker, 1, &tick("create", &["--every", "1h", "--body", &"x".repeat(90)])), &["message-too-large"]);
+    contains_all(
+        &fails(&broker, 1, &tick("create", &["--every", "1h", "--body", "", "--priority", "9"])),
+        &["wrong-mode"],
+    );
+    contains_all(
+        &fails(&broker, 1, &tick("create", &["--every", "1h", "--body", &"x".repeat(90)])),
+        &["message-too-large"],
+    );
 }
 
 #[test]
@@ -132,7 +191,11 @@ fn an_expression_that_other_schedulers_read_differently_gets_a_warning_with_the_
     ] {
         let updated = broker.run(&tick("update", &["--cron", &format!("0 9 {days}")]));
         assert!(updated.status.success(), "{updated:?}");
-        assert_eq!([stderr(&updated).contains("warning"), info(&broker)["warning"].is_string()], [is_warned; 2], "{days}");
+        assert_eq!(
+            [stderr(&updated).contains("warning"), info(&broker)["warning"].is_string()],
+            [is_warned; 2],
+            "{days}"
+        );
     }
 }
 
@@ -141,11 +204,19 @@ fn the_contract_checks_the_message_and_a_new_version_must_accept_it() {
     let (broker, folder) = (Broker::start(&[]), tempfile::tempdir().expect("a folder"));
     let [loose, strict] = [("loose", "optional"), ("strict", "required")].map(|(name, label)| {
         let file = folder.path().join(format!("{name}.proto"));
-        fs::write(&file, format!("syntax = \"proto2\"; message Job {{ optional string tenant = 1; {label} int32 size = 2; }}"))
-            .expect("writable");
+        fs::write(
+            &file,
+            format!(
+                "syntax = \"proto2\"; message Job {{ optional string tenant = 1; \
+            {label} int32 size = 2; }}"
+            ),
+        )
+        .expect("writable");
         file.display().to_string()
     });
-    let schema = |verb, file: &str, flags: &[&str]| broker.run(&[&["schema", verb, "jobs", "-p", file, "-m", "Job"], flags].concat());
+    let schema = |verb, file: &str, flags: &[&str]| {
+        broker.run(&[&["schema", verb, "jobs", "-p", file, "-m", "Job"], flags].concat())
+    };
     let is_refused = |output: std::process::Output| {
         contains_all(&(stdout(&output) + &stderr(&output)), &["schedule tick"]);
         assert_eq!(output.status.code(), Some(1));
@@ -154,9 +225,18 @@ fn the_contract_checks_the_message_and_a_new_version_must_accept_it() {
     is_refused(schema("register", &loose, &[]));
     done(&broker, &tick("delete", &[]));
 
-    assert!(schema("register", &strict, &[]).status.success() && schema("register", &loose, &["--force"]).status.success());
-    contains_all(&fails(&broker, 1, &tick("create", &["--every", "7d", "--body", "{\"tenent\": \"acme\"}"])), &["tenent"]);
-    contains_all(&fails(&broker, 1, &tick("create", &["--every", "7d", "--hex", "ff"])), &["schema-violation"]);
+    assert!(
+        schema("register", &strict, &[]).status.success()
+            && schema("register", &loose, &["--force"]).status.success()
+    );
+    contains_all(
+        &fails(&broker, 1, &tick("create", &["--every", "7d", "--body", "{\"tenent\": \"acme\"}"])),
+        &["tenent"],
+    );
+    contains_all(
+        &fails(&broker, 1, &tick("create", &["--every", "7d", "--hex", "ff"])),
+        &["schema-violation"],
+    );
     done(&broker, &tick("create", &["--every", "7d", "--body", "{\"tenant\": \"acme\"}"]));
     assert_eq!(info(&broker)["message"]["body"], json!({"tenant": "acme"}));
     is_refused(schema("check", &strict, &[]));
@@ -166,7 +246,12 @@ fn the_contract_checks_the_message_and_a_new_version_must_accept_it() {
 
     done(&broker, &["queue", "update", "jobs", "--lane-by", "tenant"]);
     done(&broker, &tick("run", &[]));
-    assert!(stored(&broker).iter().map(|message| (&*message.lane, message.schema_version)).eq([("acme", 2)]));
+    assert!(
+        stored(&broker)
+            .iter()
+            .map(|message| (&*message.lane, message.schema_version))
+            .eq([("acme", 2)])
+    );
     done(&broker, &tick("update", &["--body", "{\"size\": 1}"]));
     assert!(schema("register", &strict, &["--force"]).status.success());
 }
@@ -181,7 +266,10 @@ fn a_dead_letter_and_its_redrive_keep_the_scheduled_time() {
     let first = worker.take_one();
     assert_eq!(header(&first, "qwerq-reason"), None, "clients know a dead letter by this header");
     worker.settle(Opcode::Reject, &first, wire::Settle::default());
-    assert_eq!(scheduled_for(&Raw::hello(broker.address).letters("jobs")[0]), scheduled_for(&first));
+    assert_eq!(
+        scheduled_for(&Raw::hello(broker.address).letters("jobs")[0]),
+        scheduled_for(&first)
+    );
     assert!(broker.run(&["dlq", "redrive", "jobs"]).status.success());
     assert_eq!(worker.take_one().headers, first.headers);
 }
@@ -190,14 +278,29 @@ fn a_dead_letter_and_its_redrive_keep_the_scheduled_time() {
 fn a_list_has_all_pages_and_a_schedule_goes_with_its_queue() {
     let broker = Broker::start(&["--durability", "none"]);
     let mut raw = Raw::hello(broker.address);
-    let all: Vec<_> = ["a", "b"].into_iter().flat_map(|queue| (100..310).map(move |name| (queue.to_owned(), name.to_string()))).collect();
+    let all: Vec<_> = ["a", "b"]
+        .into_iter()
+        .flat_map(|queue| (100..310).map(move |name| (queue.to_owned(), name.to_string())))
+        .collect();
     for (queue, name) in all.iter().cloned() {
-        let set = wire::ScheduleSet { queue, name, every_ms: Some(86_400_000), ..wire::ScheduleSet::default() };
-        let _: wire::ScheduleInfo = raw.ask(Opcode::ScheduleCreate, &set, Opcode::ScheduleInfoResponse);
+        let set = wire::ScheduleSet {
+            queue,
+            name,
+            every_ms: Some(86_400_000),
+            ..wire::ScheduleSet::default()
+        };
+        let _: wire::ScheduleInfo =
+            raw.ask(Opcode::ScheduleCreate, &set, Opcode::ScheduleInfoResponse);
     }
     let listed = |flags: &[&str]| -> Vec<_> {
-        let names = |line: Value| serde_json::from_value::<(String, String)>(json!([line["queue"], line["name"]])).expect("names");
-        json_lines(&broker, &[&["schedule", "list", "--json"], flags].concat()).into_iter().map(names).collect()
+        let names = |line: Value| {
+            serde_json::from_value::<(String, String)>(json!([line["queue"], line["name"]]))
+                .expect("names")
+        };
+        json_lines(&broker, &[&["schedule", "list", "--json"], flags].concat())
+            .into_iter()
+            .map(names)
+            .collect()
     };
     assert_eq!((&listed(&[])[..], &listed(&["b"])[..]), (&all[..], &all[210..]));
     done(&broker, &["queue", "purge", "b", "--yes"]);
@@ -210,25 +313,64 @@ fn a_list_has_all_pages_and_a_schedule_goes_with_its_queue() {
 fn a_jitter_delays_each_time_by_what_the_name_gives_and_the_header_keeps_the_time() {
     let mut broker = Broker::start(&[]);
     let next = |broker: &Broker, name: &str| {
-        done(broker, &["schedule", "create", name, "-q", "jobs", "--cron", "0 9 29 2 *", "--jitter", "10m", "--body", "x"]);
+        done(
+            broker,
+            &[
+                "schedule",
+                "create",
+                name,
+                "-q",
+                "jobs",
+                "--cron",
+                "0 9 29 2 *",
+                "--jitter",
+                "10m",
+                "--body",
+                "x",
+            ],
+        );
         let request = wire::ScheduleName { queue: "jobs".to_owned(), name: name.to_owned() };
-        Raw::hello(broker.address).ask::<wire::ScheduleInfo>(Opcode::ScheduleInfo, &request, Opcode::ScheduleInfoResponse).next[0].at_ms
+        Raw::hello(broker.address)
+            .ask::<wire::ScheduleInfo>(Opcode::ScheduleInfo, &request, Opcode::ScheduleInfoResponse)
+            .next[0]
+            .at_ms
     };
-    let delays = |broker: &Broker| ["report-1", "report-2", "report-3"].map(|name| next(broker, name) % 3_600_000);
+    let delays = |broker: &Broker| {
+        ["report-1", "report-2", "report-3"].map(|name| next(broker, name) % 3_600_000)
+    };
     let first = delays(&broker);
     assert!(first.iter().all(|delay| *delay < 600_000), "{first:?}");
-    assert!(first[0].abs_diff(first[1]) > 1_000 && first[1].abs_diff(first[2]) > 1_000, "{first:?}");
+    assert!(
+        first[0].abs_diff(first[1]) > 1_000 && first[1].abs_diff(first[2]) > 1_000,
+        "{first:?}"
+    );
     broker.kill();
     broker.restart();
     assert_eq!(delays(&broker), first);
 
-    contains_all(&fails(&broker, 1, &tick("create", &["--cron", "0,5 9 * * *", "--jitter", "6m", "--body", "x"])), &["at most 5m"]);
-    done(&broker, &tick("create", &["--every", "1s", "--jitter", "1s", "--missed", "all", "--body", "x"]));
+    contains_all(
+        &fails(
+            &broker,
+            1,
+            &tick("create", &["--cron", "0,5 9 * * *", "--jitter", "6m", "--body", "x"]),
+        ),
+        &["at most 5m"],
+    );
+    done(
+        &broker,
+        &tick("create", &["--every", "1s", "--jitter", "1s", "--missed", "all", "--body", "x"]),
+    );
     let delay = qwerq_core::schedule::Jitter::new(1_000, "jobs", "tick").delay_ms;
     until("two times have come", || stored(&broker).len() >= 2);
     let messages = stored(&broker);
     assert_eq!(scheduled_for(&messages[1]), scheduled_for(&messages[0]) + 1_000);
-    assert!(delay > 100 && messages.iter().all(|message| message.published_at_ms >= scheduled_for(message) + delay), "{delay}");
+    assert!(
+        delay > 100
+            && messages
+                .iter()
+                .all(|message| message.published_at_ms >= scheduled_for(message) + delay),
+        "{delay}"
+    );
     done(&broker, &tick("update", &["--jitter", "0s"]));
     assert_eq!(info(&broker)["jitter_ms"], 0);
 }

@@ -1,5 +1,6 @@
-//! A client that makes, fills, purges and deletes queues, and waits for no answer before the next request. The broker must do what it is told in
-//! order: after a crash the queues are as they were after one of the requests, and after none before the last one that was answered.
+//! A client that makes, fills, purges and deletes queues, and waits for no answer before the next
+//! request. The broker must do what it is told in order: after a crash the queues are as they were
+//! after one of the requests, and after none before the last one that was answered.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
@@ -58,7 +59,9 @@ impl Step {
             Step::NewGroup { queue, group } => {
                 contents.entry(queue.clone()).or_default().groups.insert(group.clone());
             }
-            Step::EndGroup { queue, group } => drop(contents.entry(queue.clone()).or_default().groups.remove(group)),
+            Step::EndGroup { queue, group } => {
+                drop(contents.entry(queue.clone()).or_default().groups.remove(group))
+            }
             Step::Purge { queue } => contents.entry(queue.clone()).or_default().messages.clear(),
             Step::Delete { queue } => drop(contents.remove(queue)),
         }
@@ -69,16 +72,31 @@ impl Step {
         let named = |name: &str| wire::QueueName { name: name.to_owned() };
         match self {
             Step::Publish { queue, first, count } => {
-                let item = |number| wire::PublishItem { payload: payload(client, number), ..wire::PublishItem::default() };
+                let item = |number| wire::PublishItem {
+                    payload: payload(client, number),
+                    ..wire::PublishItem::default()
+                };
                 let items = (*first..first + count).map(item).collect();
-                raw.offer(Opcode::Publish, None, &wire::Publish { queue: queue.clone(), items, ..wire::Publish::default() })
+                raw.offer(
+                    Opcode::Publish,
+                    None,
+                    &wire::Publish { queue: queue.clone(), items, ..wire::Publish::default() },
+                )
             }
             Step::NewGroup { queue, group } => {
                 let start_at = Some(wire::StartAt { at: Some(At::Beginning(true)) });
-                raw.offer(Opcode::GroupCreate, None, &wire::GroupRequest { queue: queue.clone(), group: group.clone(), start_at })
+                raw.offer(
+                    Opcode::GroupCreate,
+                    None,
+                    &wire::GroupRequest { queue: queue.clone(), group: group.clone(), start_at },
+                )
             }
             Step::EndGroup { queue, group } => {
-                let request = wire::GroupRequest { queue: queue.clone(), group: group.clone(), ..wire::GroupRequest::default() };
+                let request = wire::GroupRequest {
+                    queue: queue.clone(),
+                    group: group.clone(),
+                    ..wire::GroupRequest::default()
+                };
                 raw.offer(Opcode::GroupDelete, None, &request)
             }
             Step::Purge { queue } => raw.offer(Opcode::QueuePurge, None, &named(queue)),
@@ -136,7 +154,11 @@ impl History {
             7..10 => {
                 let group = format!("group-{}", self.rng.below(3));
                 let is_there = self.latest[&queue].groups.contains(&group);
-                if is_there { Step::EndGroup { queue, group } } else { Step::NewGroup { queue, group } }
+                if is_there {
+                    Step::EndGroup { queue, group }
+                } else {
+                    Step::NewGroup { queue, group }
+                }
             }
             _ => self.publish(queue),
         }
@@ -175,21 +197,31 @@ impl History {
                 Step::NewGroup { .. } | Step::EndGroup { .. } | Step::Delete { .. } => Opcode::Done,
             };
             if frame.opcode != answer as u8 {
-                panic!("{step:?} is answered by {:?}, {:?}", Opcode::from_u8(frame.opcode), wire::Error::decode(frame.payload));
+                panic!(
+                    "{step:?} is answered by {:?}, {:?}",
+                    Opcode::from_u8(frame.opcode),
+                    wire::Error::decode(frame.payload)
+                );
             }
             if let Ok(ack) = wire::PublishAck::decode(frame.payload)
                 && answer == Opcode::PublishAck
             {
-                assert!(ack.results.iter().all(|result| result.error.is_none()), "{:?}", ack.results);
+                assert!(
+                    ack.results.iter().all(|result| result.error.is_none()),
+                    "{:?}",
+                    ack.results
+                );
             }
             step.apply(&mut self.known);
             answered.fetch_add(1, Ordering::Relaxed);
         }
     }
 
-    /// After a crash: the queues are as they were after one of the requests. The client goes on from there.
+    /// After a crash: the queues are as they were after one of the requests. The client goes on
+    /// from there.
     pub(crate) fn check(&mut self, address: SocketAddr) {
-        let names: BTreeSet<String> = self.known.keys().chain(self.unanswered.iter().map(Step::queue)).cloned().collect();
+        let names: BTreeSet<String> =
+            self.known.keys().chain(self.unanswered.iter().map(Step::queue)).cloned().collect();
         let found = self.read(address, &names);
         let mut expected = self.known.clone();
         let mut steps = self.unanswered.drain(..);
@@ -197,7 +229,8 @@ impl History {
             let Some(step) = steps.next() else {
                 drop(steps);
                 panic!(
-                    "client {}: the queues are not as they were after any request since the last answer.\nthen: {:?}\nnow: {found:?}",
+                    "client {}: the queues are not as they were after any request since the last \
+                     answer.\nthen: {:?}\nnow: {found:?}",
                     self.client, self.known
                 );
             };
@@ -219,8 +252,18 @@ impl History {
                 continue;
             }
             let info = wire::QueueInfo::decode(frame.payload).expect("what a queue is");
-            let messages = raw.stored(name).iter().map(|message| number(self.client, &message.payload)).collect();
-            contents.insert(name.clone(), Queue { messages, groups: info.groups.into_iter().map(|group| group.name).collect() });
+            let messages = raw
+                .stored(name)
+                .iter()
+                .map(|message| number(self.client, &message.payload))
+                .collect();
+            contents.insert(
+                name.clone(),
+                Queue {
+                    messages,
+                    groups: info.groups.into_iter().map(|group| group.name).collect(),
+                },
+            );
         }
         contents
     }
@@ -229,5 +272,7 @@ impl History {
 /// A queue that holds nothing may be there or not: it is made in a step of its own.
 fn are_alike(one: &Contents, other: &Contents) -> bool {
     let empty = Queue::default();
-    one.keys().chain(other.keys()).all(|name| one.get(name).unwrap_or(&empty) == other.get(name).unwrap_or(&empty))
+    one.keys()
+        .chain(other.keys())
+        .all(|name| one.get(name).unwrap_or(&empty) == other.get(name).unwrap_or(&empty))
 }

@@ -1,6 +1,7 @@
 //! Load on a broker by clients that know what must hold, and a broker that dies under it.
 //!
-//! What a client knows stands in the test, outside the broker: every answer that it got, and every request whose outcome it does not know.
+//! What a client knows stands in the test, outside the broker: every answer that it got, and every
+//! request whose outcome it does not know.
 
 mod history;
 mod orders;
@@ -39,7 +40,12 @@ impl Load {
     }
 
     /// Lets all clients work until, at a random moment, `crash` ends the broker.
-    pub(crate) fn until_crash(&mut self, broker: &mut Broker, rng: &mut Rng, crash: impl FnOnce(&mut Broker)) {
+    pub(crate) fn until_crash(
+        &mut self,
+        broker: &mut Broker,
+        rng: &mut Rng,
+        crash: impl FnOnce(&mut Broker),
+    ) {
         let moment = 1 + rng.below(ANSWERS_MAX) as u64;
         let backlog = rng.pick(&[50, 500, 5_000]);
         let answered = AtomicU64::new(0);
@@ -58,7 +64,10 @@ impl Load {
             let mut wait = Wait::default();
             let mut goes_on = true;
             // One that has found a mistake has ended.
-            while goes_on && answered.load(Ordering::Relaxed) < moment && !clients.iter().any(|client| client.is_finished()) {
+            while goes_on
+                && answered.load(Ordering::Relaxed) < moment
+                && !clients.iter().any(|client| client.is_finished())
+            {
                 goes_on = wait.goes_on(answered.load(Ordering::Relaxed));
             }
             crash(broker);

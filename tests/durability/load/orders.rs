@@ -1,5 +1,6 @@
-//! A client that publishes to one queue and consumes from it in two groups: with and without ordering keys and idempotency keys, now and later,
-//! with acks, nacks and releases. It knows of each message what must become of it.
+//! A client that publishes to one queue and consumes from it in two groups: with and without
+//! ordering keys and idempotency keys, now and later, with acks, nacks and releases. It knows of
+//! each message what must become of it.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::SocketAddr;
@@ -90,9 +91,19 @@ impl Orders {
     pub(crate) fn new(client: u64, seed: u64, address: SocketAddr) -> Orders {
         let queue = format!("orders-{client}");
         let mut raw = Raw::hello(address);
-        raw.create(&queue, wire::QueueOptions { on_failure: Some("retry-forever".to_owned()), ..wire::QueueOptions::default() });
+        raw.create(
+            &queue,
+            wire::QueueOptions {
+                on_failure: Some("retry-forever".to_owned()),
+                ..wire::QueueOptions::default()
+            },
+        );
         for group in GROUPS {
-            let request = wire::GroupRequest { queue: queue.clone(), group: group.to_owned(), ..wire::GroupRequest::default() };
+            let request = wire::GroupRequest {
+                queue: queue.clone(),
+                group: group.to_owned(),
+                ..wire::GroupRequest::default()
+            };
             let _: wire::Done = raw.ask(Opcode::GroupCreate, &request, Opcode::Done);
         }
         Orders {
@@ -113,13 +124,20 @@ impl Orders {
     }
 
     fn new_batch(&mut self) -> Batch {
-        let (first, count) = (self.orders.len() as u64, 1 + self.rng.below(MESSAGES_PER_PUBLISH) as u64);
+        let (first, count) =
+            (self.orders.len() as u64, 1 + self.rng.below(MESSAGES_PER_PUBLISH) as u64);
         let delay_ms = self.rng.percent(10).then(|| 1 + self.rng.below(DELAY_MS) as u64);
         let due = delay_ms.map(|delay| SystemTime::now() + Duration::from_millis(delay));
         for _ in 0..count {
             // What is delayed takes its place when it falls due, whatever its key is.
             let key = if delay_ms.is_some() { 0 } else { self.rng.below(KEYS) };
-            self.orders.push(Order { key, due, is_acknowledged: false, seq: None, fates: [Fate::Open; 2] });
+            self.orders.push(Order {
+                key,
+                due,
+                is_acknowledged: false,
+                seq: None,
+                fates: [Fate::Open; 2],
+            });
         }
         Batch { first, count, delay_ms, is_idempotent: self.rng.percent(40) }
     }
@@ -130,17 +148,28 @@ impl Orders {
             wire::PublishItem {
                 payload: payload(self.client, number),
                 ordering_key: if key == 0 { String::new() } else { format!("key-{key}") },
-                idempotency_key: if batch.is_idempotent { format!("{number}") } else { String::new() },
+                idempotency_key: if batch.is_idempotent {
+                    format!("{number}")
+                } else {
+                    String::new()
+                },
                 delay_ms: batch.delay_ms,
                 ..wire::PublishItem::default()
             }
         };
         let items = (batch.first..batch.first + batch.count).map(item).collect();
-        let publish = wire::Publish { queue: self.queue.clone(), items, ..wire::Publish::default() };
+        let publish =
+            wire::Publish { queue: self.queue.clone(), items, ..wire::Publish::default() };
         self.request(raw, Opcode::Publish, &publish, Request::Publish(batch))
     }
 
-    fn request(&mut self, raw: &mut Raw, opcode: Opcode, message: &impl prost::Message, request: Request) -> bool {
+    fn request(
+        &mut self,
+        raw: &mut Raw,
+        opcode: Opcode,
+        message: &impl prost::Message,
+        request: Request,
+    ) -> bool {
         self.requests.insert(self.next_request, request);
         self.next_request += 1;
         raw.offer(opcode, Some(self.next_request - 1), message)
@@ -151,7 +180,9 @@ impl Orders {
         self.begin(raw);
         loop {
             let is_publish = |request: &&Request| matches!(request, Request::Publish(_));
-            while self.owed.len() < backlog && self.requests.values().filter(is_publish).count() < UNANSWERED {
+            while self.owed.len() < backlog
+                && self.requests.values().filter(is_publish).count() < UNANSWERED
+            {
                 let batch = self.new_batch();
                 if !self.publish(raw, batch) {
                     break;
@@ -195,7 +226,9 @@ impl Orders {
         for request in std::mem::take(&mut self.requests).into_values() {
             match request {
                 Request::Publish(batch) if batch.is_idempotent => self.again.push(batch),
-                Request::Ack { group, numbers } => numbers.iter().for_each(|number| self.order(*number).fates[group] = Fate::Doubtful),
+                Request::Ack { group, numbers } => numbers
+                    .iter()
+                    .for_each(|number| self.order(*number).fates[group] = Fate::Doubtful),
                 Request::Publish(_) | Request::GiveBack => {}
             }
         }
@@ -204,7 +237,12 @@ impl Orders {
     /// Takes what the broker says next; `false`: it is gone.
     fn step(&mut self, raw: &mut Raw) -> bool {
         let Some(frame) = raw.next() else { return false };
-        let mut answers = || frame.request_id.and_then(|id| self.requests.remove(&id)).expect("an answer answers something");
+        let mut answers = || {
+            frame
+                .request_id
+                .and_then(|id| self.requests.remove(&id))
+                .expect("an answer answers something")
+        };
         match Opcode::from_u8(frame.opcode) {
             Some(Opcode::ConsumeAck | Opcode::GoAway) => {}
             Some(Opcode::Message) => {
@@ -212,7 +250,9 @@ impl Orders {
                 self.take(raw, deliver);
             }
             Some(Opcode::PublishAck) => {
-                let Request::Publish(batch) = answers() else { panic!("a PUBLISH_ACK answers a publish") };
+                let Request::Publish(batch) = answers() else {
+                    panic!("a PUBLISH_ACK answers a publish")
+                };
                 let ack = wire::PublishAck::decode(frame.payload).expect("a PUBLISH_ACK");
                 self.published(&batch, &ack.results);
             }
@@ -220,7 +260,9 @@ impl Orders {
                 let settled = wire::Settled::decode(frame.payload).expect("a SETTLED");
                 assert_eq!(settled.refused, [], "nothing that is settled in time is refused");
                 if let Request::Ack { group, numbers } = answers() {
-                    numbers.iter().for_each(|number| self.order(*number).fates[group] = Fate::Settled);
+                    numbers
+                        .iter()
+                        .for_each(|number| self.order(*number).fates[group] = Fate::Settled);
                 }
             }
             other => panic!("{other:?} is not expected: {:?}", wire::Error::decode(frame.payload)),
@@ -239,7 +281,10 @@ impl Orders {
             *is_acknowledged = true;
             let (key, fates) = (*key, *fates);
             for group in (0..GROUPS.len()).filter(|group| fates[*group] == Fate::Open) {
-                assert!(key == 0 || number >= self.reached[group][key], "order {number} was overtaken by a later one of its key");
+                assert!(
+                    key == 0 || number >= self.reached[group][key],
+                    "order {number} was overtaken by a later one of its key"
+                );
                 self.owed.insert((group, key, number));
             }
         }
@@ -290,18 +335,32 @@ impl Orders {
                     self.owed.insert((group, key, number));
                 }
             }
-            Fate::Acked | Fate::Settled => panic!("order {number} came back to {} after its ack: {:?}", GROUPS[group], fates[group]),
+            Fate::Acked | Fate::Settled => panic!(
+                "order {number} came back to {} after its ack: {:?}",
+                GROUPS[group], fates[group]
+            ),
         }
-        assert!(due.is_none_or(|due| SystemTime::now() + CLOCKS >= due), "order {number} came before it was due");
+        assert!(
+            due.is_none_or(|due| SystemTime::now() + CLOCKS >= due),
+            "order {number} came before it was due"
+        );
         if key > 0 {
-            assert!(number >= self.reached[group][key], "order {number} came behind a later one of its key");
+            assert!(
+                number >= self.reached[group][key],
+                "order {number} came behind a later one of its key"
+            );
             let earlier = self.owed.range((group, key, 0)..(group, key, number)).next();
-            assert_eq!(earlier, None, "order {number} came to {} before an earlier one of its key", GROUPS[group]);
+            assert_eq!(
+                earlier, None,
+                "order {number} came to {} before an earlier one of its key",
+                GROUPS[group]
+            );
             self.reached[group][key] = number;
         }
     }
 
-    /// After a crash: all that the broker has acknowledged and nobody has acked is there, once; what everybody has acked is not.
+    /// After a crash: all that the broker has acknowledged and nobody has acked is there, once;
+    /// what everybody has acked is not.
     pub(crate) fn check(&mut self, address: SocketAddr) {
         let mut raw = Raw::hello(address);
         let delayed = raw.info(&self.queue).delayed;
@@ -309,12 +368,32 @@ impl Orders {
         for message in raw.stored(&self.queue) {
             let number = number(self.client, &message.payload);
             self.is_at(number, message.seq);
-            assert!(self.order(number).fates != [Fate::Settled; 2], "order {number} is there after everybody has acked it");
+            assert!(
+                self.order(number).fates != [Fate::Settled; 2],
+                "order {number} is there after everybody has acked it"
+            );
             assert_eq!(stored.insert(number, message.seq), None, "order {number} is there twice");
         }
-        let missing: BTreeSet<u64> = self.owed.iter().map(|(_, _, number)| *number).filter(|number| !stored.contains_key(number)).collect();
-        let gone: Vec<_> = missing.iter().filter(|number| self.orders[usize::try_from(**number).expect("counted")].due.is_none()).collect();
-        assert!(gone.is_empty(), "{} acknowledged orders are gone, of {} that should be there: {gone:?}", gone.len(), self.owed.len());
-        assert!(missing.len() as u64 <= delayed, "{} delayed orders are gone: {delayed} are left of {missing:?}", missing.len());
+        let missing: BTreeSet<u64> = self
+            .owed
+            .iter()
+            .map(|(_, _, number)| *number)
+            .filter(|number| !stored.contains_key(number))
+            .collect();
+        let gone: Vec<_> = missing
+            .iter()
+            .filter(|number| self.orders[usize::try_from(**number).expect("counted")].due.is_none())
+            .collect();
+        assert!(
+            gone.is_empty(),
+            "{} acknowledged orders are gone, of {} that should be there: {gone:?}",
+            gone.len(),
+            self.owed.len()
+        );
+        assert!(
+            missing.len() as u64 <= delayed,
+            "{} delayed orders are gone: {delayed} are left of {missing:?}",
+            missing.len()
+        );
     }
 }

@@ -11,7 +11,13 @@ const HEAD: usize = 16;
 pub(crate) fn payload(client: u64, number: u64) -> Bytes {
     let mut rng = Rng::new(client << 48 | number);
     let words = if rng.percent(5) { rng.below(8_000) } else { rng.below(200) };
-    [client.to_be_bytes().to_vec(), number.to_be_bytes().to_vec(), rng.next().to_be_bytes().repeat(words)].concat().into()
+    [
+        client.to_be_bytes().to_vec(),
+        number.to_be_bytes().to_vec(),
+        rng.next().to_be_bytes().repeat(words),
+    ]
+    .concat()
+    .into()
 }
 
 /// The number of a client's message.
@@ -19,6 +25,9 @@ pub(crate) fn payload(client: u64, number: u64) -> Bytes {
 pub(crate) fn number(client: u64, found: &[u8]) -> u64 {
     assert!(found.len() >= HEAD, "a payload of {} bytes was never published", found.len());
     let number = u64::from_be_bytes(found[8..HEAD].try_into().expect("eight bytes"));
-    assert!(found == payload(client, number), "a payload of client {client}, perhaps message {number}, has changed");
+    assert!(
+        found == payload(client, number),
+        "a payload of client {client}, perhaps message {number}, has changed"
+    );
     number
 }

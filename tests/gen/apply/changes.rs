@@ -26,9 +26,10 @@ body = { id = "close-the-day" }
 #[test]
 fn the_plan_is_a_diff_and_a_second_run_changes_nothing() {
     let (broker, project) = (Broker::start(&[]), shop(FILE));
-    let plan = "+ queue orders\n+   max_deliveries = 10\n+   lane_by = \"customer.id\"\n+ contract of orders\n+   message = \"shop.v1.Order\"\n\
-                + group billing of orders\n+   rate = \"100/s\"\n\
-                + schedule nightly of orders\n+   cron = \"0 3 * * *\"\n+   body = { id = \"close-the-day\" }\n";
+    let plan = "+ queue orders\n+   max_deliveries = 10\n+   lane_by = \"customer.id\"\n+ \
+        contract of orders\n+   message = \"shop.v1.Order\"\n+ group billing of orders\n+   rate \
+        = \"100/s\"\n+ schedule nightly of orders\n+   cron = \"0 3 * * *\"\n+   body = { id = \
+        \"close-the-day\" }\n";
     assert!(ends(4, &broker, &project, &["apply", "--dry-run"]).starts_with(plan));
     assert_eq!(setup(&broker).len(), 0);
     assert_eq!(apply(&broker, &project, &[]), format!("{plan}made 4 changes\n"));
@@ -38,7 +39,8 @@ fn the_plan_is_a_diff_and_a_second_run_changes_nothing() {
 
     project.edit("qwerq.toml", "= 10\n", "= 12\n");
     project.edit("qwerq.toml", "\"100/s\"", "\"inherit\"");
-    let plan = "~ queue orders\n-   max_deliveries = 10\n+   max_deliveries = 12\n~ group billing of orders\n-   rate = \"100/s\"\n";
+    let plan = "~ queue orders\n-   max_deliveries = 10\n+   max_deliveries = 12\n~ group billing \
+        of orders\n-   rate = \"100/s\"\n";
     assert_eq!(apply(&broker, &project, &[]), format!("{plan}made 2 changes\n"));
 }
 
@@ -46,18 +48,25 @@ fn the_plan_is_a_diff_and_a_second_run_changes_nothing() {
 fn other_spellings_of_a_value_are_no_difference() {
     let file = |options: &str, group: &str, schedule: &str| {
         let queue = "[[queue]]\nname = \"orders\"\nmessage = \"shop.v1.Order\"";
-        format!("{queue}\n{options}\n[[queue.group]]\nname = \"g\"\n{group}\n[[queue.schedule]]\nname = \"s\"\n{schedule}\n")
+        format!(
+            "{queue}\n{options}\n[[queue.group]]\nname = \"g\"\n{group}\n[[queue.schedule]]\nname \
+             = \"s\"\n{schedule}\n"
+        )
     };
     let first = file(
-        "visibility_timeout = \"2m\"\nmax_bytes = \"1MiB\"\ncompatibility = \"wire,full,last\"\nlane_by = \"id\"\ndelay = \"none\"",
+        "visibility_timeout = \"2m\"\nmax_bytes = \"1MiB\"\ncompatibility = \"wire,full,last\"\n\
+         lane_by = \"id\"\ndelay = \"none\"",
         "rate = \"100/s\"\nwhere = '''total_cents > 1\n  && id != \"\"'''",
-        "cron = \"0 3 * * *\"\ntz = \"Europe/Berlin\"\nheaders = { a = \"1\", b = \"2\" }\nbody = { id = \"x\", total_cents = 5, tags = { a = \"1\", b = \"2\" } }",
+        "cron = \"0 3 * * *\"\ntz = \"Europe/Berlin\"\nheaders = { a = \"1\", b = \"2\" }\nbody = \
+         { id = \"x\", total_cents = 5, tags = { a = \"1\", b = \"2\" } }",
     );
     let second = file(
-        "visibility_timeout = \"120000ms\"\nmax_bytes = 1_048_576\ncompatibility = \"wire\"\nlane_by = \" id \"\ndelay = 0",
+        "visibility_timeout = \"120000ms\"\nmax_bytes = 1_048_576\ncompatibility = \"wire\"\n\
+         lane_by = \" id \"\ndelay = 0",
         "rate = \"100 / 1000ms\"\nwhere = '''total_cents > 1\n  && id != \"\"'''",
-        "cron = \" 0  3 * * * \"\ntz = \"europe/berlin\"\nheaders = { b = \"2\", a = \"1\" }\npriority = 4\nkey = \"s\"\n\
-         body = '{\"tags\": {\"b\": \"2\", \"a\": \"1\"}, \"totalCents\": \"5\", \"id\": \"x\"}'",
+        "cron = \" 0  3 * * * \"\ntz = \"europe/berlin\"\nheaders = { b = \"2\", a = \"1\" }\n\
+         priority = 4\nkey = \"s\"\nbody = '{\"tags\": {\"b\": \"2\", \"a\": \"1\"}, \
+         \"totalCents\": \"5\", \"id\": \"x\"}'",
     );
     let (broker, project) = (Broker::start(&[]), shop(&first));
     apply(&broker, &project, &[]);
@@ -67,8 +76,13 @@ fn other_spellings_of_a_value_are_no_difference() {
 
 #[test]
 fn pauses_positions_times_and_what_the_file_does_not_name_stay() {
-    let (broker, project) =
-        (Broker::start(&[]), shop(&format!("{FILE}\n[[queue.schedule]]\nname = \"often\"\nevery = \"1d\"\nbody = {{ id = \"a\" }}\n")));
+    let (broker, project) = (
+        Broker::start(&[]),
+        shop(&format!(
+            "{FILE}\n[[queue.schedule]]\nname = \"often\"\nevery = \"1d\"\nbody = {{ id = \"a\" \
+             }}\n"
+        )),
+    );
     apply(&broker, &project, &[]);
     for command in [
         "publish orders {\"id\":\"o-1\"}",
@@ -85,60 +99,98 @@ fn pauses_positions_times_and_what_the_file_does_not_name_stay() {
     ] {
         assert!(broker.run(&command.split(' ').collect::<Vec<_>>()).status.success(), "{command}");
     }
-    let one = |command: &str| json_lines(&broker, &command.split(' ').chain(["--json"]).collect::<Vec<_>>()).remove(0);
+    let one = |command: &str| {
+        json_lines(&broker, &command.split(' ').chain(["--json"]).collect::<Vec<_>>()).remove(0)
+    };
     let next = one("schedule info often -q orders")["next"].clone();
-    for (from, to) in [("= 10\n", "= 11\n"), ("100/s\"", "5/s\"\nfrom = \"beginning\""), ("close-the-day", "other"), ("\"a\"", "\"b\"")] {
+    for (from, to) in [
+        ("= 10\n", "= 11\n"),
+        ("100/s\"", "5/s\"\nfrom = \"beginning\""),
+        ("close-the-day", "other"),
+        ("\"a\"", "\"b\""),
+    ] {
         project.edit("qwerq.toml", from, to);
     }
     let said = apply(&broker, &project, &[]);
     contains_all(
         &said,
-        &["? group biling of orders is not in qwerq.toml", "? schedule old of orders is not in qwerq.toml", "made 4 changes"],
+        &[
+            "? group biling of orders is not in qwerq.toml",
+            "? schedule old of orders is not in qwerq.toml",
+            "made 4 changes",
+        ],
     );
     contains_all(
         &said,
-        &["? queue theirs is", "? max_messages = 7 of queue", "? max_deliveries = 2 of group", "? priority = 9 of schedule"],
+        &[
+            "? queue theirs is",
+            "? max_messages = 7 of queue",
+            "? max_deliveries = 2 of group",
+            "? priority = 9 of schedule",
+        ],
     );
     assert!(!said.contains("close-the-day"), "{said}");
     let all = setup(&broker);
     contains_all(&all["queue orders"], &["max_messages: Some(7)", "max_deliveries: Some(11)"]);
     contains_all(&all["group billing of orders"], &["max_deliveries: Some(2)", "5/s"]);
     contains_all(&all["schedule nightly of orders"], &["priority: Some(9)", "other"]);
-    assert!(["queue theirs", "group biling of orders", "schedule old of orders"].iter().all(|name| all.contains_key(*name)));
+    assert!(
+        ["queue theirs", "group biling of orders", "schedule old of orders"]
+            .iter()
+            .all(|name| all.contains_key(*name))
+    );
     assert!(next.is_array() && one("schedule info often -q orders")["next"] == next);
     assert_eq!(one("schedule info nightly -q orders")["paused"], true);
     assert_eq!(one("group info billing -q orders")["ack_floor"], 1);
     let resumed = broker.run(&["queue", "resume", "orders"]);
-    contains_all(&String::from_utf8_lossy(&[resumed.stdout, resumed.stderr].concat()), &["group billing of orders is still paused"]);
+    contains_all(
+        &String::from_utf8_lossy(&[resumed.stdout, resumed.stderr].concat()),
+        &["group billing of orders is still paused"],
+    );
 }
 
 #[test]
 fn programs_and_pull_requests_get_changes_and_mistakes_with_their_lines() {
     let (broker, project) = (Broker::start(&[]), shop(FILE));
     let objects = |exit| -> Vec<Value> {
-        ends(exit, &broker, &project, &["apply", "--dry-run", "--json"]).lines().map_while(|line| serde_json::from_str(line).ok()).collect()
+        ends(exit, &broker, &project, &["apply", "--dry-run", "--json"])
+            .lines()
+            .map_while(|line| serde_json::from_str(line).ok())
+            .collect()
     };
     let group = json!({
         "action": "create", "kind": "group", "queue": "orders", "name": "billing", "file": "qwerq.toml", "line": 8,
         "values": [{"key": "rate", "before": null, "after": "100/s"}], "breaks": [], "warnings": [], "notes": [],
     });
     assert_eq!((objects(4).len(), &objects(4)[2]), (4, &group));
-    let annotated = |exit| ends(exit, &broker, &project, &["apply", "--dry-run", "--annotations", "github"]);
-    contains_all(&annotated(4), &["\n::notice file=qwerq.toml,line=8,col=8,title=create group billing of orders::+   rate = \"100/s\"\n"]);
+    let annotated =
+        |exit| ends(exit, &broker, &project, &["apply", "--dry-run", "--annotations", "github"]);
+    contains_all(
+        &annotated(4),
+        &["\n::notice file=qwerq.toml,line=8,col=8,title=create group billing of orders::+   \
+             rate = \"100/s\"\n"],
+    );
     apply(&broker, &project, &[]);
     assert_eq!(objects(0).len(), 0);
     project.edit("order.proto", "int64 total_cents", "string total_cents");
     contains_all(
         &annotated(1),
-        &["::warning file=order.proto,line=8,col=3,title=field-type-incompatible", "::error file=qwerq.toml,line=3,"],
+        &[
+            "::warning file=order.proto,line=8,col=3,title=field-type-incompatible",
+            "::error file=qwerq.toml,line=3,",
+        ],
     );
     project.edit("qwerq.toml", "max_deliveries", "max_delivery");
-    assert_eq!((&objects(2)[0]["line"], &objects(2)[0]["help"]), (&json!(4), &json!("did you mean `max_deliveries`?")));
+    assert_eq!(
+        (&objects(2)[0]["line"], &objects(2)[0]["help"]),
+        (&json!(4), &json!("did you mean `max_deliveries`?"))
+    );
 }
 
 #[test]
 fn a_break_needs_force_for_its_own_queue() {
-    let file = "[[queue]]\nname = \"a\"\nmessage = \"shop.v1.Order\"\n[[queue]]\nname = \"orders\"\nmessage = \"shop.v1.Order\"\n";
+    let file = "[[queue]]\nname = \"a\"\nmessage = \"shop.v1.Order\"\n[[queue]]\nname = \
+        \"orders\"\nmessage = \"shop.v1.Order\"\n";
     for command in [&["apply"][..], &["gen", "push"]] {
         let (broker, project) = (Broker::start(&[]), shop(file));
         let run = |exit, flags: &[&str]| ends(exit, &broker, &project, &[command, flags].concat());
@@ -156,23 +208,33 @@ fn a_break_needs_force_for_its_own_queue() {
 
 #[test]
 fn the_rule_of_the_file_judges_the_contract_of_the_file() {
-    let file = "[[queue]]\nname = \"orders\"\nmessage = \"shop.v1.Order\"\ncompatibility = \"none\"\n";
+    let file =
+        "[[queue]]\nname = \"orders\"\nmessage = \"shop.v1.Order\"\ncompatibility = \"none\"\n";
     let (broker, project, earlier) = (Broker::start(&[]), shop(file), shop(file));
     apply(&broker, &project, &[]);
     project.edit("order.proto", "int64 total_cents", "string total_cents");
     let against = earlier.folder.path().to_str().expect("a path in UTF-8");
     ends(0, &broker, &project, &["schema", "breaking", "--against", against]);
-    ends(1, &broker, &project, &["schema", "breaking", "--against", against, "--compatibility", "wire"]);
+    ends(
+        1,
+        &broker,
+        &project,
+        &["schema", "breaking", "--against", against, "--compatibility", "wire"],
+    );
     project.edit("qwerq.toml", "none", "wire");
     contains_all(&ends(1, &broker, &project, &["apply"]), &["breaks the rule wire,full,last"]);
     apply(&broker, &project, &["--force", "orders"]);
-    contains_all(&apply(&broker, &earlier, &[]), &["version 1 becomes active again", "-  string total_cents", "+  int64 total_cents"]);
+    contains_all(
+        &apply(&broker, &earlier, &[]),
+        &["version 1 becomes active again", "-  string total_cents", "+  int64 total_cents"],
+    );
 }
 
 #[test]
 fn a_repository_declares_its_group_on_the_queue_of_another_one() {
     let (broker, theirs) = (Broker::start(&[]), shop(FILE));
-    let file = "[[output]]\nlang = \"rust\"\nout = \"queues\"\n[[queue]]\nname = \"orders\"\n[[queue.group]]\nname = \"large\"\nwhere = \"total_cents > 100\"\n";
+    let file = "[[output]]\nlang = \"rust\"\nout = \"queues\"\n[[queue]]\nname = \"orders\"\n\
+        [[queue.group]]\nname = \"large\"\nwhere = \"total_cents > 100\"\n";
     let ours = Project::new(file);
     apply(&broker, &theirs, &[]);
     contains_all(&apply(&broker, &ours, &[]), &["made 1 change\n"]);
@@ -185,20 +247,32 @@ fn a_repository_declares_its_group_on_the_queue_of_another_one() {
 #[test]
 fn services_queues_without_contracts_and_an_inner_file_work_with_apply_and_gen() {
     let project = Project::new(
-        "from = \"proto\"\n[[output]]\nlang = \"rust\"\nout = \"queues\"\n\
-         [[queue]]\nname = \"events\"\nmode = \"stream\"\n[[queue]]\nname = \"orders\"\n[[queue.group]]\nname = \"billing\"\n",
+        "from = \"proto\"\n[[output]]\nlang = \"rust\"\nout = \"queues\"\n[[queue]]\nname = \
+         \"events\"\nmode = \"stream\"\n[[queue]]\nname = \"orders\"\n[[queue.group]]\nname = \
+         \"billing\"\n",
     );
-    project.write("proto/order.proto", &(order("") + "service Desk { rpc Ask(Order) returns (Order); rpc Tell(Order) returns (Order); }"));
+    project.write(
+        "proto/order.proto",
+        &(order("")
+            + "service Desk { rpc Ask(Order) returns (Order); rpc Tell(Order) returns (Order); }"),
+    );
     project.write(
         "proto/qwerq.toml",
-        "[[queue]]\nname = \"orders\"\nmessage = \"shop.v1.Order\"\n[[queue]]\nservice = \"shop.v1.Desk\"\nmax_deliveries = 2\n",
+        "[[queue]]\nname = \"orders\"\nmessage = \"shop.v1.Order\"\n[[queue]]\nservice = \
+         \"shop.v1.Desk\"\nmax_deliveries = 2\n",
     );
     let broker = Broker::start(&[]);
     apply(&broker, &project, &[]);
     let all = setup(&broker);
     assert_eq!(
         Vec::from_iter(all.keys()),
-        ["group billing of orders", "queue desk.ask", "queue desk.tell", "queue events", "queue orders"]
+        [
+            "group billing of orders",
+            "queue desk.ask",
+            "queue desk.tell",
+            "queue events",
+            "queue orders"
+        ]
     );
     contains_all(&all["queue desk.tell"], &["max_deliveries: Some(2)", "shop.v1.Order"]);
     contains_all(&all["queue orders"], &["shop.v1.Order"]);
@@ -209,11 +283,19 @@ fn services_queues_without_contracts_and_an_inner_file_work_with_apply_and_gen()
 
 #[test]
 fn a_missing_right_is_found_before_the_first_change_and_a_dry_run_only_looks() {
-    let (broker, project) = (Broker::protected(&[]), shop(&format!("[[queue]]\nname = \"first\"\n{FILE}")));
-    for rights in ["--look * --contract *", "--manage first --publish * --contract *", "--manage * --publish *", "--manage * --contract *"]
-    {
+    let (broker, project) =
+        (Broker::protected(&[]), shop(&format!("[[queue]]\nname = \"first\"\n{FILE}")));
+    for rights in [
+        "--look * --contract *",
+        "--manage first --publish * --contract *",
+        "--manage * --publish *",
+        "--manage * --contract *",
+    ] {
         broker.limit(&rights.split(' ').collect::<Vec<_>>());
-        contains_all(&ends(1, &broker, &project, &["apply"]), &["nothing is changed", "qwerq.toml:4:8: ", "help: use a token"]);
+        contains_all(
+            &ends(1, &broker, &project, &["apply"]),
+            &["nothing is changed", "qwerq.toml:4:8: ", "help: use a token"],
+        );
         assert_eq!(done(&broker, &["queue", "list", "--json"]), "", "{rights:?}");
     }
     broker.limit(&["--manage", "*", "--publish", "orders", "--contract", "orders"]);
@@ -221,44 +303,72 @@ fn a_missing_right_is_found_before_the_first_change_and_a_dry_run_only_looks() {
     broker.limit(&["--look", "orders"]);
     project.write("qwerq.toml", FILE);
     project.edit("order.proto", "int64 total_cents", "string total_cents");
-    contains_all(&ends(1, &broker, &project, &["apply", "--dry-run"]), &["field-type-incompatible"]);
+    contains_all(
+        &ends(1, &broker, &project, &["apply", "--dry-run"]),
+        &["field-type-incompatible"],
+    );
     ends(0, &broker, &project, &["export", "-o", "seen"]);
-    assert!(project.read("seen/qwerq.toml").contains("orders") && !project.read("seen/qwerq.toml").contains("first"));
+    assert!(
+        project.read("seen/qwerq.toml").contains("orders")
+            && !project.read("seen/qwerq.toml").contains("first")
+    );
 }
 
 #[test]
 fn a_thousand_queues_with_three_groups_each_are_applied() {
     let queue = |number| {
-        let groups = "[[queue.group]]\nname = \"a\"\n[[queue.group]]\nname = \"b\"\n[[queue.group]]\nname = \"c\"\nrate = \"9/s\"\n";
+        let groups = "[[queue.group]]\nname = \"a\"\n[[queue.group]]\nname = \"b\"\n\
+            [[queue.group]]\nname = \"c\"\nrate = \"9/s\"\n";
         format!("[[queue]]\nname = \"q{number}\"\nmax_deliveries = 3\n{groups}")
     };
-    let (broker, project) = (Broker::start(&[]), Project::new(&(0..1_000).map(queue).collect::<String>()));
+    let (broker, project) =
+        (Broker::start(&[]), Project::new(&(0..1_000).map(queue).collect::<String>()));
     assert!(apply(&broker, &project, &[]).ends_with("made 4000 changes\n"));
     assert_eq!(setup(&broker).len(), 4_000);
 }
 
 #[test]
 fn the_plan_names_an_expiry_and_a_filter_that_make_a_group_miss_messages() {
-    let file = "[[queue]]\nname = \"orders\"\nmessage = \"shop.v1.Order\"\ngroup_expiry = \"1h\"\n[[queue.group]]\nname = \"large\"\n";
-    let (broker, project) = (Broker::start(&[]), shop(&format!("{file}where = \"total_cents > 100\"\n")));
-    contains_all(&apply(&broker, &project, &[]), &["note: group_expiry deletes the group after 1h without a consumer"]);
+    let file = "[[queue]]\nname = \"orders\"\nmessage = \"shop.v1.Order\"\ngroup_expiry = \"1h\"\n\
+        [[queue.group]]\nname = \"large\"\n";
+    let (broker, project) =
+        (Broker::start(&[]), shop(&format!("{file}where = \"total_cents > 100\"\n")));
+    contains_all(
+        &apply(&broker, &project, &[]),
+        &["note: group_expiry deletes the group after 1h without a consumer"],
+    );
     project.write("qwerq.toml", file);
-    contains_all(&apply(&broker, &project, &[]), &["? filter of group large of orders is not in qwerq.toml, and stays"]);
+    contains_all(
+        &apply(&broker, &project, &[]),
+        &["? filter of group large of orders is not in qwerq.toml, and stays"],
+    );
     project.write("qwerq.toml", &format!("{file}where = \"none\"\n"));
-    assert_eq!(apply(&broker, &project, &[]), "~ group large of orders\n-   where = \"total_cents > 100\"\nmade 1 change\n");
+    assert_eq!(
+        apply(&broker, &project, &[]),
+        "~ group large of orders\n-   where = \"total_cents > 100\"\nmade 1 change\n"
+    );
 }
 
 #[test]
 fn prune_resets_what_was_taken_out_of_the_file_and_deletes_no_message() {
-    let bare = "[[queue]]\nname = \"orders\"\nmessage = \"shop.v1.Order\"\n[[queue.group]]\nname = \"billing\"\n";
-    let file = FILE.replace("rate =", "where = \"id != ''\"\nrate =").replace("lane_by", "on_expiry = \"dlq\"\nlane_by");
+    let bare = "[[queue]]\nname = \"orders\"\nmessage = \"shop.v1.Order\"\n[[queue.group]]\nname \
+        = \"billing\"\n";
+    let file = FILE
+        .replace("rate =", "where = \"id != ''\"\nrate =")
+        .replace("lane_by", "on_expiry = \"dlq\"\nlane_by");
     let (broker, fresh, project) = (Broker::start(&[]), Broker::start(&[]), shop(&file));
     apply(&broker, &project, &[]);
     done(&broker, &["publish", "orders", r#"{"id":"o-1"}"#]);
     project.write("qwerq.toml", bare);
-    contains_all(&apply(&broker, &project, &[]), &["? lane_by = ", "? rate = ", "? filter of", "? schedule nightly", "--prune"]);
+    contains_all(
+        &apply(&broker, &project, &[]),
+        &["? lane_by = ", "? rate = ", "? filter of", "? schedule nightly", "--prune"],
+    );
     ends(4, &broker, &project, &["apply", "--prune", "--dry-run"]);
-    contains_all(&apply(&broker, &project, &["--prune"]), &["- schedule nightly", "? on_expiry = ", "could delete messages"]);
+    contains_all(
+        &apply(&broker, &project, &["--prune"]),
+        &["- schedule nightly", "? on_expiry = ", "could delete messages"],
+    );
     done(&broker, &["consume", "orders", "-g", "billing", "-n", "1"]);
     apply(&broker, &project, &["--prune"]);
     apply(&fresh, &project, &[]);

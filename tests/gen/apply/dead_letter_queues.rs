@@ -8,15 +8,28 @@ const TYPED: &str = "message = \"shop.v1.Order\"";
 
 /// A file with these queues, each with its dead letter queue and another line.
 fn file(queues: &[(&str, &str, &str)]) -> String {
-    queues.iter().map(|(name, target, more)| format!("[[queue]]\nname = \"{name}\"\ndead_letter_queue = \"{target}\"\n{more}\n")).collect()
+    queues
+        .iter()
+        .map(|(name, target, more)| {
+            format!("[[queue]]\nname = \"{name}\"\ndead_letter_queue = \"{target}\"\n{more}\n")
+        })
+        .collect()
 }
 
 #[test]
 fn a_chain_is_created_gets_its_contracts_and_is_turned_around_in_one_run_each() {
     let broker = Broker::start(&[]);
     apply(&broker, &shop(&file(&[("a", "b", ""), ("b", "c", ""), ("c", "none", "")])), &[]);
-    apply(&broker, &shop(&file(&[("c", "none", TYPED), ("b", "c", TYPED), ("a", "b", TYPED)])), &[]);
-    let said = apply(&broker, &shop(&file(&[("c", "b", TYPED), ("b", "a", TYPED), ("a", "none", TYPED)])), &[]);
+    apply(
+        &broker,
+        &shop(&file(&[("c", "none", TYPED), ("b", "c", TYPED), ("a", "b", TYPED)])),
+        &[],
+    );
+    let said = apply(
+        &broker,
+        &shop(&file(&[("c", "b", TYPED), ("b", "a", TYPED), ("a", "none", TYPED)])),
+        &[],
+    );
     contains_all(&said, &["dead_letter_queue"]);
     contains_all(&export_and_compare(&broker).0.read("qwerq.toml"), &["dead_letter_queue = \"a\""]);
 }
@@ -31,7 +44,10 @@ fn a_target_that_the_broker_would_refuse_is_a_mistake_and_nothing_is_changed() {
         (&[("a", "b", ""), ("b", "a", "")], "circle"),
         (&[("a", "b", ""), ("b", "none", TYPED)], "another contract"),
     ] {
-        contains_all(&ends(1, &broker, &shop(&file(queues)), &["apply"]), &[says, "qwerq.toml:3", "nothing is changed"]);
+        contains_all(
+            &ends(1, &broker, &shop(&file(queues)), &["apply"]),
+            &[says, "qwerq.toml:3", "nothing is changed"],
+        );
     }
     assert!(!broker.run(&["queue", "info", "a"]).status.success());
 }

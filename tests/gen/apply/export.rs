@@ -10,45 +10,85 @@ use crate::support::project::{Project, broker_with_examples};
 #[test]
 fn contracts_with_the_same_names_and_other_content_stay_apart() {
     let broker = broker_with_examples("example");
-    for (queue, amount, file) in [("a", "int64", "order"), ("b", "string", "order"), ("c", "bytes", "other"), ("d", "int64", "order")] {
-        let project = Project::new(&format!("[[queue]]\nname = \"{queue}\"\nmessage = \"x.Order\"\nreply = \"x.Money\"\n"));
+    for (queue, amount, file) in [
+        ("a", "int64", "order"),
+        ("b", "string", "order"),
+        ("c", "bytes", "other"),
+        ("d", "int64", "order"),
+    ] {
+        let project = Project::new(&format!(
+            "[[queue]]\nname = \"{queue}\"\nmessage = \"x.Order\"\nreply = \"x.Money\"\n"
+        ));
         project.write(
             &format!("x/{file}.proto"),
-            "syntax = \"proto3\"; package x;\nimport \"x/money.proto\";\n// Kept.\nmessage Order { Money m = 1; }",
+            "syntax = \"proto3\"; package x;\nimport \"x/money.proto\";\n// Kept.\nmessage Order \
+             { Money m = 1; }",
         );
-        project.write("x/money.proto", &format!("syntax = \"proto3\"; package x; message Money {{ {amount} amount = 1; }}"));
+        project.write(
+            "x/money.proto",
+            &format!("syntax = \"proto3\"; package x; message Money {{ {amount} amount = 1; }}"),
+        );
         apply(&broker, &project, &[]);
     }
     let (export, said) = export_and_compare(&broker);
     contains_all(&said, &["the contract of b has a folder of its own"]);
-    contains_all(&export.read("proto/b/x/order.proto"), &["import \"b/x/money.proto\";", "// Kept."]);
+    contains_all(
+        &export.read("proto/b/x/order.proto"),
+        &["import \"b/x/money.proto\";", "// Kept."],
+    );
     assert!(!said.contains("binpb"), "{said}");
 }
 
 #[test]
 fn text_that_is_missing_wrong_or_outside_of_the_folder_is_written_anew() {
     let (broker, project) = (Broker::start(&[]), Project::new(""));
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
-    for (queue, path) in
-        [("none", None), ("wrong", Some("wrong.proto")), ("outside", Some("../../outside.proto")), ("script", Some("build.rs"))]
-    {
-        project.write("m.proto", &format!("syntax = \"proto3\"; package {queue}; message M {{ string id = 1; }}"));
-        let descriptor_set = qwerq_codegen::compile::compile(&project.path("m.proto"), &[]).expect("good text").descriptor_set.into();
+    let runtime =
+        tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
+    for (queue, path) in [
+        ("none", None),
+        ("wrong", Some("wrong.proto")),
+        ("outside", Some("../../outside.proto")),
+        ("script", Some("build.rs")),
+    ] {
+        project.write(
+            "m.proto",
+            &format!("syntax = \"proto3\"; package {queue}; message M {{ string id = 1; }}"),
+        );
+        let descriptor_set = qwerq_codegen::compile::compile(&project.path("m.proto"), &[])
+            .expect("good text")
+            .descriptor_set
+            .into();
         let text = format!("syntax = \"proto3\"; package {queue}; message M {{}}");
         let sources = Vec::from_iter(path.map(|path| SourceFile { path: path.to_owned(), text }));
-        let schema =
-            NewSchema { queue: queue.to_owned(), descriptor_set, message_type: format!("{queue}.M"), sources, ..NewSchema::default() };
-        runtime.block_on(async { Client::connect(broker.broker()).await?.register_schema(schema).await }).expect("it is registered");
+        let schema = NewSchema {
+            queue: queue.to_owned(),
+            descriptor_set,
+            message_type: format!("{queue}.M"),
+            sources,
+            ..NewSchema::default()
+        };
+        runtime
+            .block_on(async {
+                Client::connect(broker.broker()).await?.register_schema(schema).await
+            })
+            .expect("it is registered");
     }
-    project.write("qwerq.toml", "[[queue]]\nname = \"empty\"\nmessage = \"google.protobuf.Empty\"\n");
+    project
+        .write("qwerq.toml", "[[queue]]\nname = \"empty\"\nmessage = \"google.protobuf.Empty\"\n");
     apply(&broker, &project, &[]);
     let (_, said) = export_and_compare(&broker);
-    assert!(!said.contains("..") && !said.contains("build.rs") && said.contains("wrote proto/wrong/m.proto"), "{said}");
+    assert!(
+        !said.contains("..")
+            && !said.contains("build.rs")
+            && said.contains("wrote proto/wrong/m.proto"),
+        "{said}"
+    );
 }
 
 #[test]
 fn odd_messages_of_schedules_keep_their_bytes() {
-    let (broker, project) = (Broker::start(&[]), shop("[[queue]]\nname = \"typed\"\nmessage = \"shop.v1.Order\"\n"));
+    let (broker, project) =
+        (Broker::start(&[]), shop("[[queue]]\nname = \"typed\"\nmessage = \"shop.v1.Order\"\n"));
     apply(&broker, &project, &[]);
     let odd = "a \"b\" 'c' \\ \r\n\t\u{1b}[2J\u{202e}\u{feff}\u{7f} ü ''' \"\"\"";
     let header = format!("a.b={odd}");
@@ -60,11 +100,17 @@ fn odd_messages_of_schedules_keep_their_bytes() {
         ("typed", &["--body", r#"{"id": "a", "totalCents": 5, "customer": {}}"#]),
     ];
     for (number, (queue, flags)) in messages.into_iter().enumerate() {
-        let created = broker.run(&[&["schedule", "create", &format!("s{number}"), "-q", queue, "--every", "1d"], flags].concat());
+        let created = broker.run(
+            &[&["schedule", "create", &format!("s{number}"), "-q", queue, "--every", "1d"], flags]
+                .concat(),
+        );
         assert!(created.status.success(), "{created:?}");
     }
     let file = export_and_compare(&broker).0.read("qwerq.toml");
-    contains_all(&file, &["hex = \"ff00fe\"", "body = { customer = {}, id = \"a\", totalCents = \"5\" }"]);
+    contains_all(
+        &file,
+        &["hex = \"ff00fe\"", "body = { customer = {}, id = \"a\", totalCents = \"5\" }"],
+    );
     assert!(!file.contains(['\r', '\u{1b}', '\u{202e}']), "{file}");
 }
 
@@ -85,13 +131,17 @@ fn dead_letter_queues_and_pauses_are_left_out_with_a_note() {
     contains_all(&said, &["jobs.dlq are left out", "schedule s of jobs is paused"]);
     assert_eq!(
         export.read("qwerq.toml"),
-        "[[queue]]\nname = \"jobs\"\n\n[[queue.group]]\nname = \"default\"\n\n[[queue.schedule]]\nname = \"s\"\nevery = \"1d\"\n"
+        "[[queue]]\nname = \"jobs\"\n\n[[queue.group]]\nname = \"default\"\n\n[[queue.schedule]]\n\
+         name = \"s\"\nevery = \"1d\"\n"
     );
 }
 
 #[test]
 fn the_defaults_of_both_brokers_do_not_change_the_options() {
-    let (broker, other) = (Broker::start(&["--max-deliveries", "9"]), Broker::start(&["--delay", "1s", "--schema-mode", "strict"]));
+    let (broker, other) = (
+        Broker::start(&["--max-deliveries", "9"]),
+        Broker::start(&["--delay", "1s", "--schema-mode", "strict"]),
+    );
     done(&broker, &["queue", "create", "jobs"]);
     done(&broker, &["queue", "create", "events", "--mode", "stream", "--on-full", "reject"]);
     let (export, _) = export_and_compare(&broker);
@@ -104,19 +154,35 @@ fn the_defaults_of_both_brokers_do_not_change_the_options() {
 fn files_with_other_content_stay_unless_it_is_forced() {
     let (broker, project) = (broker_with_examples("orders"), Project::new("# ours\n"));
     let before = project.files();
-    contains_all(&ends(1, &broker, &project, &["export"]), &["qwerq.toml", "nothing is written", "--force"]);
-    contains_all(&ends(1, &broker, &project, &["export", "--force", "-q", "order"]), &["there is no queue `order`"]);
+    contains_all(
+        &ends(1, &broker, &project, &["export"]),
+        &["qwerq.toml", "nothing is written", "--force"],
+    );
+    contains_all(
+        &ends(1, &broker, &project, &["export", "--force", "-q", "order"]),
+        &["there is no queue `order`"],
+    );
     assert_eq!(project.files(), before);
     ends(0, &broker, &project, &["export", "--force", "-q", "ord*"]);
-    assert_eq!(project.read("qwerq.toml"), "from = \"proto\"\n\n[[queue]]\nname = \"orders\"\nmessage = \"shop.v1.Order\"\n");
-    assert_eq!(ends(0, &broker, &project, &["export", "-q", "orders"]), "the files are up to date\n");
+    assert_eq!(
+        project.read("qwerq.toml"),
+        "from = \"proto\"\n\n[[queue]]\nname = \"orders\"\nmessage = \"shop.v1.Order\"\n"
+    );
+    assert_eq!(
+        ends(0, &broker, &project, &["export", "-q", "orders"]),
+        "the files are up to date\n"
+    );
 }
 
 #[test]
 fn a_file_of_an_earlier_export_does_not_hide_the_active_contract() {
-    let (broker, project) = (Broker::start(&[]), shop("[[queue]]\nname = \"orders\"\nmessage = \"shop.v1.Order\"\n"));
+    let (broker, project) =
+        (Broker::start(&[]), shop("[[queue]]\nname = \"orders\"\nmessage = \"shop.v1.Order\"\n"));
     apply(&broker, &project, &[]);
-    project.write("copy/proto/old.proto", "syntax = \"proto3\"; package shop.v1; message Order { int64 id = 1; }");
+    project.write(
+        "copy/proto/old.proto",
+        "syntax = \"proto3\"; package shop.v1; message Order { int64 id = 1; }",
+    );
     ends(0, &broker, &project, &["export", "-o", "copy"]);
     contains_all(&project.read("copy/qwerq.toml"), &["proto = \"order.proto\""]);
     ends(0, &broker, &project, &["apply", "--dry-run", "--config", "copy/qwerq.toml"]);
@@ -133,13 +199,18 @@ fn export_and_apply_see_the_expression_of_a_predefined_rule() {
     };
     let broker = Broker::start(&[]);
     for (queue, rules) in [("a", "enforce"), ("b", "warn")] {
-        let project = Project::new(&format!("[[queue]]\nname = \"{queue}\"\nmessage = \"Item\"\nrules = \"{rules}\"\n"));
+        let project = Project::new(&format!(
+            "[[queue]]\nname = \"{queue}\"\nmessage = \"Item\"\nrules = \"{rules}\"\n"
+        ));
         project.write("item.proto", &item(&format!("this == '{queue}'")));
         ends(0, &broker, &project, &["apply"]);
         project.write("item.proto", &item(&format!("this=='{queue}'")));
         ends(0, &broker, &project, &["apply", "--dry-run"]);
         project.write("item.proto", &item("this == 'other'"));
-        contains_all(&ends(1, &broker, &project, &["apply"]), &["(ours) has another expression", "another field number"]);
+        contains_all(
+            &ends(1, &broker, &project, &["apply"]),
+            &["(ours) has another expression", "another field number"],
+        );
     }
     let export = Project { folder: tempfile::tempdir().expect("a temporary directory") };
     ends(0, &broker, &export, &["export"]);

@@ -33,8 +33,14 @@ const CASES: &[(&[&str], &str)] = &[
     (&["[[queue]]\nname = \"there\"\n", "mode = \"stream\""], "cannot become a stream"),
     (&["[[queue]]\n", "name = \"there.dlq\""], "declare `there`"),
     (&["[[queue]]\n", "name = \"good\""], "declared twice"),
-    (&[TYPED, "[[queue]]\nmessage = \"shop.v1.Order\"\n", "name = \"typed\""], "also declared at qwerq.toml:6:8"),
-    (&["[[queue]]\nmessage = \"shop.v1.Order\"\n", "name = \"a b\""], "cannot be the name of a queue"),
+    (
+        &[TYPED, "[[queue]]\nmessage = \"shop.v1.Order\"\n", "name = \"typed\""],
+        "also declared at qwerq.toml:6:8",
+    ),
+    (
+        &["[[queue]]\nmessage = \"shop.v1.Order\"\n", "name = \"a b\""],
+        "cannot be the name of a queue",
+    ),
     (&[PLAIN, "message = \"Order\""], "write the full name"),
     (&[PLAIN, "[[queue.group]]\n", "name = \"qwer-q.apply\""], "choose another name"),
     (&[PLAIN, GROUP, "from = \"start\""], "beginning, end"),
@@ -52,12 +58,18 @@ const CASES: &[(&[&str], &str)] = &[
     (&[PLAIN, DAILY, "hex = \"0g\""], "two digits"),
     (&[PLAIN, DAILY, "raw = \"missing.bin\""], "cannot read"),
     (&[PLAIN, DAILY, "headers = { qwerq-missed = \"1\" }"], "qwerq-"),
-    (&[PLAIN, "max_message_bytes = 80\n", DAILY, "body = \"twenty bytes or more.\""], "raise `max_message_bytes`"),
+    (
+        &[PLAIN, "max_message_bytes = 80\n", DAILY, "body = \"twenty bytes or more.\""],
+        "raise `max_message_bytes`",
+    ),
     (&[PLAIN, "schema_mode = \"strict\"\n", DAILY, "body = \"a\""], "need a contract"),
     (&[STREAM, DAILY, "priority = 9"], "delivers in order"),
     (&[TYPED, DAILY, "body = { idd = \"a\" }"], "idd"),
     (&[TYPED, DAILY, "hex = \"0a\""], "would refuse the message"),
-    (&[TYPED, "rules = \"enforce\"\n", DAILY, "body = { total_cents = 1 }"], "would refuse the message"),
+    (
+        &[TYPED, "rules = \"enforce\"\n", DAILY, "body = { total_cents = 1 }"],
+        "would refuse the message",
+    ),
 ];
 
 #[test]
@@ -70,8 +82,19 @@ fn each_mistake_has_its_line_and_advice_and_changes_nothing() {
         project.write("qwerq.toml", &file);
         let output = super::command(&broker, &project, &["apply"]).output().expect("it runs");
         let said = String::from_utf8_lossy(&output.stderr);
-        assert!(matches!(output.status.code(), Some(1 | 2)) && output.stdout.is_empty(), "{file}{output:?}");
-        contains_all(&said, &["nothing is changed", &format!("error: qwerq.toml:{}:", file.lines().count()), "help: ", expected]);
+        assert!(
+            matches!(output.status.code(), Some(1 | 2)) && output.stdout.is_empty(),
+            "{file}{output:?}"
+        );
+        contains_all(
+            &said,
+            &[
+                "nothing is changed",
+                &format!("error: qwerq.toml:{}:", file.lines().count()),
+                "help: ",
+                expected,
+            ],
+        );
         assert_eq!(said.matches("error: qwerq.toml:").count(), 1, "{said}");
     }
     assert_eq!(trail(&broker), before);
@@ -92,13 +115,22 @@ fn what_the_file_does_not_name_can_forbid_a_contract_even_with_force() {
     project.edit("order.proto", "Customer customer = 2;\n  int64 total_cents", "string total");
     let before = trail(&broker);
     let said = ends(1, &broker, &project, &["apply", "--force", "typed"]);
-    contains_all(&said, &["qwerq.toml:3:11: ", "takes its lanes from `customer.id`", "filter of group large of typed", "its schedule `s`"]);
+    contains_all(
+        &said,
+        &[
+            "qwerq.toml:3:11: ",
+            "takes its lanes from `customer.id`",
+            "filter of group large of typed",
+            "its schedule `s`",
+        ],
+    );
     assert_eq!(trail(&broker), before);
 }
 
 #[test]
 fn a_filter_that_would_misread_stored_messages_waits_for_an_empty_queue() {
-    let (broker, project) = (Broker::start(&[]), shop(&format!("{TYPED}{GROUP}where = \"total_cents > 1\"\n")));
+    let (broker, project) =
+        (Broker::start(&[]), shop(&format!("{TYPED}{GROUP}where = \"total_cents > 1\"\n")));
     apply(&broker, &project, &[]);
     done(&broker, &["publish", "typed", r#"{"id": "a", "totalCents": 5}"#]);
     project.edit("order.proto", "int64 total_cents", "sint64 total_cents");

@@ -1,4 +1,5 @@
-//! `qwer-q apply` and `qwer-q export` with a real broker. What a broker has is read here with the client, not with these commands.
+//! `qwer-q apply` and `qwer-q export` with a real broker. What a broker has is read here with the
+//! client, not with these commands.
 
 // Plans, a second run, flags, rights, and many queues.
 mod changes;
@@ -25,9 +26,10 @@ use crate::support::child::Finish;
 use crate::support::cli::{done, stderr, stdout};
 use crate::support::project::Project;
 
-const ORDER: &str = "syntax = \"proto3\";\npackage shop.v1;\nimport \"buf/validate/validate.proto\";\n\nmessage Order {\n  \
-    string id = 1 [(buf.validate.field).string.min_len = 1];\n  Customer customer = 2;\n  int64 total_cents = 3;\n  \
-    map<string, string> tags = 4;\n}\n\nmessage Customer {\n  string id = 1;\n}\n";
+const ORDER: &str = "syntax = \"proto3\";\npackage shop.v1;\nimport \
+    \"buf/validate/validate.proto\";\n\nmessage Order {\n  string id = 1 \
+    [(buf.validate.field).string.min_len = 1];\n  Customer customer = 2;\n  int64 total_cents = \
+    3;\n  map<string, string> tags = 4;\n}\n\nmessage Customer {\n  string id = 1;\n}\n";
 
 /// A repository with `shop.v1.Order`.
 fn shop(config: &str) -> Project {
@@ -59,10 +61,14 @@ fn apply(broker: &Broker, project: &Project, flags: &[&str]) -> String {
     said
 }
 
-/// Exports a broker, applies the result to an empty one, and compares both. Returns the export and what it has said.
+/// Exports a broker, applies the result to an empty one, and compares both. Returns the export and
+/// what it has said.
 #[track_caller]
 fn export_and_compare(broker: &Broker) -> (Project, String) {
-    let (project, empty) = (Project { folder: tempfile::tempdir().expect("a temporary directory") }, Broker::start(&[]));
+    let (project, empty) = (
+        Project { folder: tempfile::tempdir().expect("a temporary directory") },
+        Broker::start(&[]),
+    );
     let said = ends(0, broker, &project, &["export"]);
     apply(&empty, &project, &[]);
     assert_eq!(setup(&empty), setup(broker), "{}", project.read("qwerq.toml"));
@@ -72,15 +78,26 @@ fn export_and_compare(broker: &Broker) -> (Project, String) {
 
 /// The options, active contracts, groups and schedules of a broker, without dead letter queues.
 fn setup(broker: &Broker) -> BTreeMap<String, String> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
+    let runtime =
+        tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     runtime.block_on(async {
         let client = Client::connect(broker.broker()).await.expect("the broker is there");
         let mut all = BTreeMap::new();
         for (queue, controls) in client.list_queues_with_controls().await.expect("a list") {
-            let contract = queue.contract.map(|version| (version.message_type, version.reply_type, version.fingerprint));
-            all.insert(format!("queue {}", queue.name), format!("{:?} {contract:?}", queue.options));
+            let contract = queue
+                .contract
+                .map(|version| (version.message_type, version.reply_type, version.fingerprint));
+            all.insert(
+                format!("queue {}", queue.name),
+                format!("{:?} {contract:?}", queue.options),
+            );
             for group in queue.groups {
-                let own = controls.groups.iter().find(|own| own.name == group.name).cloned().unwrap_or_default();
+                let own = controls
+                    .groups
+                    .iter()
+                    .find(|own| own.name == group.name)
+                    .cloned()
+                    .unwrap_or_default();
                 all.insert(
                     format!("group {} of {}", group.name, queue.name),
                     format!("{:?} {:?}", own.options.unwrap_or_default(), own.filter),
@@ -91,7 +108,10 @@ fn setup(broker: &Broker) -> BTreeMap<String, String> {
             let it = client.schedule_info(&listed.queue, &listed.name).await.expect("it is there");
             let mut message = it.message.expect("it has one");
             message.headers.sort_by(|a, b| a.name.cmp(&b.name));
-            all.insert(format!("schedule {} of {}", it.name, it.queue), format!("{:?}", (it.cron, it.every_ms, it.tz, it.missed, message)));
+            all.insert(
+                format!("schedule {} of {}", it.name, it.queue),
+                format!("{:?}", (it.cron, it.every_ms, it.tz, it.missed, message)),
+            );
         }
         all.retain(|name, _| !name.ends_with(".dlq"));
         all

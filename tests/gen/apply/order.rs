@@ -1,4 +1,5 @@
-//! The order of the steps. A run that ends after any request is finished by the next one, and loses no message.
+//! The order of the steps. A run that ends after any request is finished by the next one, and loses
+//! no message.
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
@@ -14,17 +15,27 @@ use crate::support::cli::{contains_all, done, json_lines};
 use crate::support::patience::until;
 use crate::support::project::Project;
 
-/// Leads one connection to a broker, and ends it before the request that would begin change number `changes + 1`.
+/// Leads one connection to a broker, and ends it before the request that would begin change number
+/// `changes + 1`.
 fn ending_after(changes: usize, broker: SocketAddr) -> (String, thread::JoinHandle<()>) {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let address = listener.local_addr().expect("it has one").to_string();
-    let reading = [Opcode::Hello, Opcode::Heartbeat, Opcode::QueueList, Opcode::ScheduleList, Opcode::ScheduleInfo, Opcode::SchemaGet];
+    let reading = [
+        Opcode::Hello,
+        Opcode::Heartbeat,
+        Opcode::QueueList,
+        Opcode::ScheduleList,
+        Opcode::ScheduleInfo,
+        Opcode::SchemaGet,
+    ];
     let pass = move || -> io::Result<()> {
         let (mut client, mut broker) = (listener.accept()?.0, TcpStream::connect(broker)?);
         drop(listener);
         client.set_nodelay(true).and(broker.set_nodelay(true))?;
         let (mut replies, mut back) = (broker.try_clone()?, client.try_clone()?);
-        let replying = thread::spawn(move || (io::copy(&mut replies, &mut back), back.shutdown(Shutdown::Both)));
+        let replying = thread::spawn(move || {
+            (io::copy(&mut replies, &mut back), back.shutdown(Shutdown::Both))
+        });
         let (mut header, mut passed) = ([0; FRAME_HEADER_BYTES], 0);
         while client.read_exact(&mut header).is_ok() {
             passed += usize::from(!reading.iter().any(|opcode| *opcode as u8 == header[0]));
@@ -32,7 +43,9 @@ fn ending_after(changes: usize, broker: SocketAddr) -> (String, thread::JoinHand
                 break;
             }
             let mut frame = header.to_vec();
-            (&client).take(u32::from_be_bytes([header[2], header[3], header[4], header[5]]).into()).read_to_end(&mut frame)?;
+            (&client)
+                .take(u32::from_be_bytes([header[2], header[3], header[4], header[5]]).into())
+                .read_to_end(&mut frame)?;
             broker.write_all(&frame)?;
         }
         broker.shutdown(Shutdown::Write)?;
@@ -42,14 +55,20 @@ fn ending_after(changes: usize, broker: SocketAddr) -> (String, thread::JoinHand
     (address, thread::spawn(move || drop(pass())))
 }
 
-/// Interrupts a run after each number of requests, each time on a new queue that `prepare` makes, and lets another run finish. A
-/// whole run has `at_least` requests.
-fn interrupt_everywhere(broker: &Broker, at_least: usize, prepare: impl Fn(&str) -> Project, check: impl Fn(&str)) {
+/// Interrupts a run after each number of requests, each time on a new queue that `prepare` makes,
+/// and lets another run finish. A whole run has `at_least` requests.
+fn interrupt_everywhere(
+    broker: &Broker,
+    at_least: usize,
+    prepare: impl Fn(&str) -> Project,
+    check: impl Fn(&str),
+) {
     for requests in 0.. {
         let queue = format!("q{requests}");
         let project = prepare(&queue);
         let (address, link) = ending_after(requests, broker.address);
-        let first = command(broker, &project, &["apply", "--force", &queue, "--broker", &address]).finish();
+        let first =
+            command(broker, &project, &["apply", "--force", &queue, "--broker", &address]).finish();
         link.join().expect("the link ends");
         apply(broker, &project, &["--force", &queue]);
         check(&queue);
@@ -59,8 +78,10 @@ fn interrupt_everywhere(broker: &Broker, at_least: usize, prepare: impl Fn(&str)
     }
 }
 
-const OLD: &str = "syntax = \"proto3\"; message M { string tenant = 1; int64 cents = 2; string id = 3; }";
-const NEW: &str = "syntax = \"proto3\"; message M { string id = 3; string account = 4; string note = 2; }";
+const OLD: &str =
+    "syntax = \"proto3\"; message M { string tenant = 1; int64 cents = 2; string id = 3; }";
+const NEW: &str =
+    "syntax = \"proto3\"; message M { string id = 3; string account = 4; string note = 2; }";
 
 fn project(proto: &str, file: &str) -> Project {
     let project = Project::new(file);
@@ -71,8 +92,8 @@ fn project(proto: &str, file: &str) -> Project {
 /// A queue whose lanes, filters and schedules use the fields `lane` and `other`.
 fn using(queue: &str, lane: &str, other: &str, value: &str) -> String {
     format!(
-        "[[queue]]\nname = \"{queue}\"\nmessage = \"M\"\nschema_mode = \"strict\"\nlane_by = \"{lane}\"\n\
-         [[queue.group]]\nname = \"g\"\nwhere = \"{other} == {value}\"\n\
+        "[[queue]]\nname = \"{queue}\"\nmessage = \"M\"\nschema_mode = \"strict\"\nlane_by = \
+         \"{lane}\"\n[[queue.group]]\nname = \"g\"\nwhere = \"{other} == {value}\"\n\
          [[queue.schedule]]\nname = \"s\"\nevery = \"1d\"\nbody = {{ {other} = {value} }}\n"
     )
 }
@@ -95,8 +116,14 @@ fn the_old_lane_field_filter_and_body_make_way_for_a_contract_that_the_new_ones_
 
     let project = prepare("kept");
     done(&broker, &["schedule", "pause", "s", "-q", "kept"]);
-    contains_all(&apply(&broker, &project, &["--force", "kept"]), &["the group is paused for the moment", "deleted and created again"]);
-    assert_eq!(json_lines(&broker, &["schedule", "info", "s", "-q", "kept", "--json"])[0]["paused"], true);
+    contains_all(
+        &apply(&broker, &project, &["--force", "kept"]),
+        &["the group is paused for the moment", "deleted and created again"],
+    );
+    assert_eq!(
+        json_lines(&broker, &["schedule", "info", "s", "-q", "kept", "--json"])[0]["paused"],
+        true
+    );
     assert_eq!(json_lines(&broker, &["group", "list", "-q", "kept", "--json"])[0]["paused"], false);
 }
 
@@ -104,17 +131,24 @@ fn the_old_lane_field_filter_and_body_make_way_for_a_contract_that_the_new_ones_
 fn a_schedule_is_updated_in_place_if_both_contracts_accept_its_new_message() {
     let broker = Broker::start(&[]);
     apply(&broker, &project(OLD, &using("q", "tenant", "cents", "1")), &[]);
-    let next = || json_lines(&broker, &["schedule", "info", "s", "-q", "q", "--json"])[0]["next"].clone();
+    let next =
+        || json_lines(&broker, &["schedule", "info", "s", "-q", "q", "--json"])[0]["next"].clone();
     let before = next();
-    assert!(!apply(&broker, &project(NEW, &using("q", "id", "id", "'a'")), &["--force", "q"]).contains("note: the group is paused"));
+    assert!(
+        !apply(&broker, &project(NEW, &using("q", "id", "id", "'a'")), &["--force", "q"])
+            .contains("note: the group is paused")
+    );
     assert_eq!(next(), before);
 }
 
 #[test]
 fn value_rules_are_enforced_after_the_schedules_keep_them_and_end_before_they_do_not() {
     let file = |rules: &str, id: &str| {
-        let queue = format!("[[queue]]\nname = \"q\"\nmessage = \"shop.v1.Order\"\nrules = \"{rules}\"\n");
-        shop(&format!("{queue}[[queue.schedule]]\nname = \"s\"\nevery = \"1d\"\nbody = {{ id = \"{id}\" }}\n"))
+        let queue =
+            format!("[[queue]]\nname = \"q\"\nmessage = \"shop.v1.Order\"\nrules = \"{rules}\"\n");
+        shop(&format!(
+            "{queue}[[queue.schedule]]\nname = \"s\"\nevery = \"1d\"\nbody = {{ id = \"{id}\" }}\n"
+        ))
     };
     let broker = Broker::start(&[]);
     for (rules, id) in [("warn", ""), ("enforce", "a"), ("off", "")] {
@@ -130,13 +164,25 @@ fn the_first_groups_of_a_queue_miss_no_message_that_waits() {
         let project = project(OLD, &head);
         ends(0, &broker, &project, &["apply"]);
         done(&broker, &["publish", queue, r#"{"tenant": "us"}"#]);
-        let group = |name| format!("[[queue.group]]\nname = \"{name}\"\nwhere = \"tenant == '{name}'\"\n");
-        project.write("qwerq.toml", &format!("{head}[[queue.group]]\nname = \"late\"\nfrom = \"end\"\n{}{}", group("eu"), group("us")));
+        let group =
+            |name| format!("[[queue.group]]\nname = \"{name}\"\nwhere = \"tenant == '{name}'\"\n");
+        project.write(
+            "qwerq.toml",
+            &format!(
+                "{head}[[queue.group]]\nname = \"late\"\nfrom = \"end\"\n{}{}",
+                group("eu"),
+                group("us")
+            ),
+        );
         project
     };
     let check = |queue: &str| {
-        let lags =
-            || json_lines(&broker, &["group", "list", "-q", queue, "--json"]).iter().map(|it| it["lag"].as_u64()).collect::<Vec<_>>();
+        let lags = || {
+            json_lines(&broker, &["group", "list", "-q", queue, "--json"])
+                .iter()
+                .map(|it| it["lag"].as_u64())
+                .collect::<Vec<_>>()
+        };
         until("the filter of eu has settled the message", || lags()[0] == Some(0));
         assert_eq!(lags(), [Some(0), Some(0), Some(1)], "{queue}");
     };
@@ -146,9 +192,21 @@ fn the_first_groups_of_a_queue_miss_no_message_that_waits() {
 
 #[test]
 fn runs_at_the_same_time_all_succeed() {
-    let queue = |number| using(&format!("q{number}"), "tenant", "cents", "1") + "[[queue.group]]\nname = \"all\"\n";
-    let (broker, alone, project) = (Broker::start(&[]), Broker::start(&[]), project(OLD, &(0..20).map(queue).collect::<String>()));
-    let start = |_| command(&broker, &project, &["apply"]).stdout(Stdio::null()).stderr(Stdio::piped()).spawn().expect("it starts");
+    let queue = |number| {
+        using(&format!("q{number}"), "tenant", "cents", "1") + "[[queue.group]]\nname = \"all\"\n"
+    };
+    let (broker, alone, project) = (
+        Broker::start(&[]),
+        Broker::start(&[]),
+        project(OLD, &(0..20).map(queue).collect::<String>()),
+    );
+    let start = |_| {
+        command(&broker, &project, &["apply"])
+            .stdout(Stdio::null())
+            .stderr(Stdio::piped())
+            .spawn()
+            .expect("it starts")
+    };
     for run in (0..3).map(start).collect::<Vec<_>>() {
         let output = run.wait_with_output().expect("it ends");
         assert!(output.status.success(), "{output:?}");
@@ -159,10 +217,16 @@ fn runs_at_the_same_time_all_succeed() {
 
 #[test]
 fn gen_push_creates_a_declared_stream_as_a_stream_or_not_at_all() {
-    let (broker, project) = (Broker::protected(&[]), project(OLD, "[[queue]]\nname = \"events\"\nmessage = \"M\"\nmode = \"stream\"\n"));
+    let (broker, project) = (
+        Broker::protected(&[]),
+        project(OLD, "[[queue]]\nname = \"events\"\nmessage = \"M\"\nmode = \"stream\"\n"),
+    );
     broker.limit(&["--contract", "*", "--look", "*"]);
     ends(0, &broker, &project, &["gen", "push", "--check"]);
-    contains_all(&ends(1, &broker, &project, &["gen", "push"]), &["`manage`", "must be created as a stream"]);
+    contains_all(
+        &ends(1, &broker, &project, &["gen", "push"]),
+        &["`manage`", "must be created as a stream"],
+    );
     assert_eq!(done(&broker, &["queue", "list", "--json"]), "");
     broker.limit(&["--contract", "*", "--manage", "*"]);
     ends(0, &broker, &project, &["gen", "push"]);
@@ -171,8 +235,12 @@ fn gen_push_creates_a_declared_stream_as_a_stream_or_not_at_all() {
 
 #[test]
 fn a_queue_refuses_new_groups_only_after_the_declared_ones_exist() {
-    let (broker, project) =
-        (Broker::start(&[]), Project::new("[[queue]]\nname = \"q\"\ngroups = \"declared\"\n[[queue.group]]\nname = \"g\"\n"));
+    let (broker, project) = (
+        Broker::start(&[]),
+        Project::new(
+            "[[queue]]\nname = \"q\"\ngroups = \"declared\"\n[[queue.group]]\nname = \"g\"\n",
+        ),
+    );
     done(&broker, &["queue", "create", "q"]);
     apply(&broker, &project, &[]);
     let newest_first = json_lines(&broker, &["audit", "--json"]);
@@ -184,8 +252,10 @@ fn a_queue_refuses_new_groups_only_after_the_declared_ones_exist() {
 
 #[test]
 fn groups_that_all_begin_later_leave_the_older_messages_in_the_queue() {
-    let groups = "[[queue.group]]\nname = \"a\"\nfrom = \"end\"\n[[queue.group]]\nname = \"b\"\nfrom = \"offset=1\"\n";
-    let (broker, project) = (Broker::start(&[]), Project::new(&format!("[[queue]]\nname = \"q\"\n{groups}")));
+    let groups = "[[queue.group]]\nname = \"a\"\nfrom = \"end\"\n[[queue.group]]\nname = \"b\"\n\
+        from = \"offset=1\"\n";
+    let (broker, project) =
+        (Broker::start(&[]), Project::new(&format!("[[queue]]\nname = \"q\"\n{groups}")));
     for payload in ["first", "second"] {
         done(&broker, &["publish", "q", payload]);
     }

@@ -37,20 +37,29 @@ impl Writer {
 
     fn options(&mut self, scope: Scope, is_stream: bool) {
         let is_free = |option: &&QueueOption| {
-            let is_for_queues = option.name.starts_with("lane_") || option.name == "keep_finished_ms";
-            !(["mode", "lane_by", "schema_mode"].contains(&option.name) || is_stream && is_for_queues)
+            let is_for_queues =
+                option.name.starts_with("lane_") || option.name == "keep_finished_ms";
+            !(["mode", "lane_by", "schema_mode"].contains(&option.name)
+                || is_stream && is_for_queues)
         };
-        for (option, flag) in scope.options().filter(is_free).filter_map(|option| Some((option, option.flag?))) {
-            let words: Vec<String> = option.kind.words().map(|word| format!("\"{word}\"")).collect();
+        for (option, flag) in
+            scope.options().filter(is_free).filter_map(|option| Some((option, option.flag?)))
+        {
+            let words: Vec<String> =
+                option.kind.words().map(|word| format!("\"{word}\"")).collect();
             let mut values: Vec<&str> = match option.kind {
                 ValueKind::Word(_) => words.iter().map(String::as_str).collect(),
-                ValueKind::Compatibility => vec!["'none'", "'wire'", "'source,forward'", "'wire-json,backward,all'"],
+                ValueKind::Compatibility => {
+                    vec!["'none'", "'wire'", "'source,forward'", "'wire-json,backward,all'"]
+                }
                 ValueKind::Count => vec!["1", "5", "1_000", "'7'"],
                 ValueKind::CountOrNone => vec!["1", "1000000", "'none'"],
                 ValueKind::Duration => vec!["0", "'300s'", "'2h'"],
                 ValueKind::DurationAboveZero => vec!["'1500ms'", "'60s'", "'24h'"],
                 ValueKind::DurationOrNone => vec!["0", "'none'", "'600s'", "'7d'"],
-                ValueKind::Backoff => vec!["'none'", "'2s'", "'5m'", "'0..5s'", "'1s..60s'", "'100ms..2h'"],
+                ValueKind::Backoff => {
+                    vec!["'none'", "'2s'", "'5m'", "'0..5s'", "'1s..60s'", "'100ms..2h'"]
+                }
                 ValueKind::Size => vec!["5000", "'1024KiB'", "'2MiB'"],
                 ValueKind::Rate => vec!["'none'", "'100/1s'", "'5/m'", "'3/10s'"],
                 ValueKind::FieldPath | ValueKind::QueueName => vec!["'none'"],
@@ -60,9 +69,11 @@ impl Writer {
         }
     }
 
-    /// The number decides the mode and whether it has a contract. Its lanes, filters and messages use a field of this version only.
+    /// The number decides the mode and whether it has a contract. Its lanes, filters and messages
+    /// use a field of this version only.
     fn queue(&mut self, number: u32, version: usize) {
-        let (is_stream, is_typed, field) = (number.is_multiple_of(3), number % 4 != 1, format!("f{version}"));
+        let (is_stream, is_typed, field) =
+            (number.is_multiple_of(3), number % 4 != 1, format!("f{version}"));
         self.table("queue", &format!("q.{number}"));
         self.key("mode", &[if is_stream { "'stream'" } else { "'queue'" }]);
         if is_typed {
@@ -74,11 +85,18 @@ impl Writer {
             self.key("lane_by", &["'none'", "'id'", &format!("'{field}'")]);
         }
         self.options(Scope::Queue, is_stream);
-        for name in ["a", "b", "c"].into_iter().take(number as usize % 4 + usize::from(number > 4)) {
+        for name in ["a", "b", "c"].into_iter().take(number as usize % 4 + usize::from(number > 4))
+        {
             self.table("queue.group", name);
-            self.sometimes("from", &["'beginning'", "'end'", "'offset=0'", "'time=2026-01-01T00:00:00Z'"]);
+            self.sometimes(
+                "from",
+                &["'beginning'", "'end'", "'offset=0'", "'time=2026-01-01T00:00:00Z'"],
+            );
             if is_typed {
-                self.key("where", &["'none'", "\" id == 'a' \"", &format!("'''{field} != \"\"\n&& true'''")]);
+                self.key(
+                    "where",
+                    &["'none'", "\" id == 'a' \"", &format!("'''{field} != \"\"\n&& true'''")],
+                );
             }
             self.options(Scope::Group, is_stream);
         }
@@ -94,9 +112,15 @@ impl Writer {
             false => self.key("every", &["'24h'", "'90m'"]),
         }
         match (field, self.one_in(3)) {
-            (Some(field), false) => {
-                self.key("body", &["{}", "{ id = 'a' }", &format!("{{ {field} = 'x' }}"), &format!("'{{\"{field}\": \"y\"}}'")])
-            }
+            (Some(field), false) => self.key(
+                "body",
+                &[
+                    "{}",
+                    "{ id = 'a' }",
+                    &format!("{{ {field} = 'x' }}"),
+                    &format!("'{{\"{field}\": \"y\"}}'"),
+                ],
+            ),
             (Some(_), true) => self.key("hex", &["''", "'0a0162'"]),
             (None, false) => self.key("body", &["'text'", "{ a = [1, 2.5] }", "\"two\\nlines\""]),
             (None, true) => self.key("hex", &["'ff 00'"]),
@@ -115,11 +139,16 @@ impl Writer {
 }
 
 fn check(seed: u64) {
-    let (broker, project, mut writer) = (Broker::start(&[]), Project::new(""), Writer { rng: Rng::new(seed), lines: Vec::new() });
-    for (version, kind) in ["string f0 = 2", "string f1 = 3", "string f2 = 4; int64 n = 2"].into_iter().enumerate() {
+    let (broker, project, mut writer) =
+        (Broker::start(&[]), Project::new(""), Writer { rng: Rng::new(seed), lines: Vec::new() });
+    for (version, kind) in
+        ["string f0 = 2", "string f1 = 3", "string f2 = 4; int64 n = 2"].into_iter().enumerate()
+    {
         project.write(
             &format!("v{version}.proto"),
-            &format!("syntax = \"proto3\"; package v{version}; message M {{ string id = 1; {kind}; }}"),
+            &format!(
+                "syntax = \"proto3\"; package v{version}; message M {{ string id = 1; {kind}; }}"
+            ),
         );
     }
     // Each file meets what the one before has left.
@@ -136,8 +165,12 @@ fn check(seed: u64) {
         let (mut wrong, before) = (writer.lines.clone(), trail(&broker));
         let keys: Vec<usize> = (0..wrong.len()).filter(|at| wrong[*at].contains(" = ")).collect();
         let at = writer.rng.pick(&keys);
-        let (key, value) = writer.lines[at].split_once(" = ").map(|(key, value)| (key.to_owned(), value.to_owned())).expect("it is a key");
-        wrong[at] = if writer.one_in(2) { format!("{key}x = {value}") } else { format!("{key} = 1.5") };
+        let (key, value) = writer.lines[at]
+            .split_once(" = ")
+            .map(|(key, value)| (key.to_owned(), value.to_owned()))
+            .expect("it is a key");
+        wrong[at] =
+            if writer.one_in(2) { format!("{key}x = {value}") } else { format!("{key} = 1.5") };
         project.write("qwerq.toml", &wrong.join("\n"));
         let line = wrong[..at].iter().map(|text| text.lines().count()).sum::<usize>() + 1;
         let refused = command(&broker, &project, &[&["apply"], &force[..]].concat()).finish();
@@ -147,14 +180,18 @@ fn check(seed: u64) {
         project.write("qwerq.toml", &writer.lines.join("\n"));
         ends(4, &broker, &project, &[&["apply", "--dry-run"], &force[..]].concat());
         apply(&broker, &project, &force);
-        assert_eq!(setup(&broker).len(), writer.lines.iter().filter(|line| line.starts_with("[[")).count());
+        assert_eq!(
+            setup(&broker).len(),
+            writer.lines.iter().filter(|line| line.starts_with("[[")).count()
+        );
     }
     export_and_compare(&broker);
 }
 
 #[test]
 fn after_apply_nothing_differs_and_an_export_gives_the_same_on_an_empty_broker() {
-    let seeds = std::env::var("QWERQ_SEED").map_or(0..6, |seed| seed.parse().map(|seed: u64| seed..seed + 1).expect("a number"));
+    let seeds = std::env::var("QWERQ_SEED")
+        .map_or(0..6, |seed| seed.parse().map(|seed: u64| seed..seed + 1).expect("a number"));
     for seed in seeds {
         println!("QWERQ_SEED={seed}");
         check(seed);

@@ -20,7 +20,10 @@ fn records_and_results_are_applied_and_exported() {
     let (broker, project) = (Broker::start(&[]), shop(FILE));
     // The field can only be named after the contract.
     done(&broker, &["queue", "create", "orders"]);
-    contains_all(&apply(&broker, &project, &[]), &["result = \"shop.v1.Customer\"", "find_by = \"customer.id\""]);
+    contains_all(
+        &apply(&broker, &project, &[]),
+        &["result = \"shop.v1.Customer\"", "find_by = \"customer.id\""],
+    );
     let exported = export_and_compare(&broker).0.read("qwerq.toml");
     contains_all(&exported, &FILE.lines().skip(2).collect::<Vec<_>>());
     project.edit("qwerq.toml", "customer.id", "customer.di");
@@ -34,8 +37,14 @@ fn a_plan_says_that_it_erases_records_and_prune_erases_none() {
     done(&broker, &["publish", "orders", r#"{"id":"a"}"#]);
     done(&broker, &["consume", "orders", "-n", "1"]);
     project.edit("qwerq.toml", "\"7d\"", "\"none\"");
-    contains_all(&ends(4, &broker, &project, &["apply", "--dry-run"]), &["erases the queue's 1 record"]);
+    contains_all(
+        &ends(4, &broker, &project, &["apply", "--dry-run"]),
+        &["erases the queue's 1 record"],
+    );
     project.edit("qwerq.toml", "keep_finished = \"none\"\n", "");
-    contains_all(&apply(&broker, &project, &["--prune"]), &["keep_finished = \"7d\"", "only the file can reset it"]);
+    contains_all(
+        &apply(&broker, &project, &["--prune"]),
+        &["keep_finished = \"7d\"", "only the file can reset it"],
+    );
     assert_eq!(json_lines(&broker, &["peek", "orders", "--finished"]).len(), 1);
 }

@@ -1,8 +1,10 @@
-//! What comes from outside is bounded. Every request of the protocol and every route is sent with each text empty, at its limits, far too
-//! long and full of control characters, and with each list far too long; once with the right and once without it.
+//! What comes from outside is bounded. Every request of the protocol and every route is sent with
+//! each text empty, at its limits, far too long and full of control characters, and with each list
+//! far too long; once with the right and once without it.
 //!
-//! The requests come from the table of opcodes and wire.proto (`protocol.rs`), and from the OpenAPI document (`rest.rs`). So a new request
-//! or field is covered by itself. `limits.rs` has the single cases at the limits. `QWERQ_SEED` chooses the order and the control characters.
+//! The requests come from the table of opcodes and wire.proto (`protocol.rs`), and from the OpenAPI
+//! document (`rest.rs`). So a new request or field is covered by itself. `limits.rs` has the single
+//! cases at the limits. `QWERQ_SEED` chooses the order and the control characters.
 
 mod limits;
 mod protocol;
@@ -65,51 +67,88 @@ fn shuffle<T>(items: &mut [T], random: &mut impl Rng) {
 
 /// The most memory that the broker has had so far.
 fn peak_bytes(broker: &Broker) -> u64 {
-    let status = std::fs::read_to_string(format!("/proc/{}/status", broker.pid())).expect("the broker runs");
-    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).expect("the broker runs");
+    let status =
+        std::fs::read_to_string(format!("/proc/{}/status", broker.pid())).expect("the broker runs");
+    let line =
+        status.lines().find_map(|line| line.strip_prefix("VmHWM:")).expect("the broker runs");
     line.trim().trim_end_matches(" kB").parse::<u64>().expect("a number") << 10
 }
 
-/// Leaves the text wherever the broker keeps one: as a client's name, a key, a header, and the reason of a dead letter. Returns the client,
-/// which holds a lease.
+/// Leaves the text wherever the broker keeps one: as a client's name, a key, a header, and the
+/// reason of a dead letter. Returns the client, which holds a lease.
 fn leave_marks(broker: &Broker, text: &str) -> Raw {
     let mut raw = Raw::connect(broker.address);
     let (client_name, client_version) = (text.to_owned(), text.to_owned());
     let hello = wire::Hello { client_name, client_version, ..protocol::hello(ADMIN) };
     let _: wire::HelloAck = raw.ask(Opcode::Hello, &hello, Opcode::HelloAck);
-    let _: wire::SchemaResponse = raw.ask(Opcode::SchemaRegister, &protocol::contract("marked"), Opcode::SchemaResponse);
+    let _: wire::SchemaResponse =
+        raw.ask(Opcode::SchemaRegister, &protocol::contract("marked"), Opcode::SchemaResponse);
     let headers = vec![wire::Header { name: text.to_owned(), value: text.to_owned() }];
-    let (queue, name, ordering_key) = ("marked".to_owned(), "marked".to_owned(), Some(text.to_owned()));
-    let schedule =
-        wire::ScheduleSet { queue, name, ordering_key, headers: headers.clone(), every_ms: Some(86_400_000), ..Default::default() };
-    let _: wire::ScheduleInfo = raw.ask(Opcode::ScheduleCreate, &schedule, Opcode::ScheduleInfoResponse);
-    let item = wire::PublishItem { headers, ordering_key: text.to_owned(), lane: text.to_owned(), ..wire::PublishItem::default() };
-    raw.publish(&wire::Publish { queue: "marked".to_owned(), items: vec![item; 3], ..wire::Publish::default() });
+    let (queue, name, ordering_key) =
+        ("marked".to_owned(), "marked".to_owned(), Some(text.to_owned()));
+    let schedule = wire::ScheduleSet {
+        queue,
+        name,
+        ordering_key,
+        headers: headers.clone(),
+        every_ms: Some(86_400_000),
+        ..Default::default()
+    };
+    let _: wire::ScheduleInfo =
+        raw.ask(Opcode::ScheduleCreate, &schedule, Opcode::ScheduleInfoResponse);
+    let item = wire::PublishItem {
+        headers,
+        ordering_key: text.to_owned(),
+        lane: text.to_owned(),
+        ..wire::PublishItem::default()
+    };
+    raw.publish(&wire::Publish {
+        queue: "marked".to_owned(),
+        items: vec![item; 3],
+        ..wire::Publish::default()
+    });
     let reads = Some(wire::Reads { fields: vec![text.to_owned()] });
-    raw.consume_as(&wire::Consume { subscription: 1, queue: "marked".to_owned(), prefetch: 1, reads, ..wire::Consume::default() });
+    raw.consume_as(&wire::Consume {
+        subscription: 1,
+        queue: "marked".to_owned(),
+        prefetch: 1,
+        reads,
+        ..wire::Consume::default()
+    });
     let first = raw.take_one();
-    raw.settle(Opcode::Reject, &first, wire::Settle { reason: text.to_owned(), ..wire::Settle::default() });
+    raw.settle(
+        Opcode::Reject,
+        &first,
+        wire::Settle { reason: text.to_owned(), ..wire::Settle::default() },
+    );
     raw
 }
 
 /// Tries one of every `step` cases.
 fn every_field_is_bounded(huge_bytes: usize, step: usize) {
-    let seed: u64 = std::env::var("QWERQ_SEED").map_or(1, |seed| seed.parse().expect("QWERQ_SEED is a number"));
+    let seed: u64 =
+        std::env::var("QWERQ_SEED").map_or(1, |seed| seed.parse().expect("QWERQ_SEED is a number"));
     let mut random = TestRng::from_seed(RngAlgorithm::ChaCha, &seed.to_le_bytes().repeat(4));
     let mut control: Vec<char> = ('\0'..='\u{9f}').filter(|c| c.is_control()).collect();
     shuffle(&mut control, &mut random);
     let control = format!("a\u{1b}[2J\n{FORGED}{}", String::from_iter(control));
 
     let budget = BUDGET_BYTES.to_string();
-    // glibc keeps freed buffers in an arena for each thread. With one arena the figure does not depend on the number of cores.
+    // glibc keeps freed buffers in an arena for each thread. With one arena the figure does not
+    // depend on the number of cores.
     let environment = [("QWERQ_AUTH_TOKEN", ADMIN), ("MALLOC_ARENA_MAX", "1")];
-    let mut broker = Broker::start_with(&["--durability", "none", "--memory-budget", &budget], &environment);
+    let mut broker =
+        Broker::start_with(&["--durability", "none", "--memory-budget", &budget], &environment);
     let stranger = token(&broker, "stranger", &[("publish", "others")]);
     let texts = Texts::new(huge_bytes, &control);
     let mut cases = protocol::cases(&texts);
     let of_protocol = cases.len();
     cases.extend(rest::cases(&broker, &texts));
-    assert!(of_protocol > 400 && cases.len() - of_protocol > 800, "{of_protocol} of {} cases are of the protocol", cases.len());
+    assert!(
+        of_protocol > 400 && cases.len() - of_protocol > 800,
+        "{of_protocol} of {} cases are of the protocol",
+        cases.len()
+    );
     shuffle(&mut cases, &mut random);
 
     let before = peak_bytes(&broker);
@@ -118,13 +157,24 @@ fn every_field_is_bounded(huge_bytes: usize, step: usize) {
         for (who, secret) in [("with the right", ADMIN), ("without the right", &stranger)] {
             let refusal_bytes = send(&broker, secret);
             assert!(broker.is_running(), "seed {seed}: the broker has ended at {name}, {who}");
-            assert!(refusal_bytes <= ERROR_BYTES_MAX, "seed {seed}: {name}, {who}, is refused in {refusal_bytes} bytes");
+            assert!(
+                refusal_bytes <= ERROR_BYTES_MAX,
+                "seed {seed}: {name}, {who}, is refused in {refusal_bytes} bytes"
+            );
             let grown = peak_bytes(&broker) - before;
-            assert!(grown <= BUDGET_BYTES, "seed {seed}: the broker has {} MiB more after {name}, {who}", grown >> 20);
+            assert!(
+                grown <= BUDGET_BYTES,
+                "seed {seed}: the broker has {} MiB more after {name}, {who}",
+                grown >> 20
+            );
         }
     }
 
-    println!("{} cases; the broker has {} MiB more", cases.len(), (peak_bytes(&broker) - before) >> 20);
+    println!(
+        "{} cases; the broker has {} MiB more",
+        cases.len(),
+        (peak_bytes(&broker) - before) >> 20
+    );
     protocol::set_scene(&broker);
     let client = leave_marks(&broker, &control);
     for command in [
@@ -148,10 +198,17 @@ fn every_field_is_bounded(huge_bytes: usize, step: usize) {
         "explain marked",
         "explain marked --seq 2",
     ] {
-        let output = broker.command(&command.split(' ').collect::<Vec<_>>()).env("QWERQ_AUTH_TOKEN", ADMIN).finish();
+        let output = broker
+            .command(&command.split(' ').collect::<Vec<_>>())
+            .env("QWERQ_AUTH_TOKEN", ADMIN)
+            .finish();
         let said = stdout(&output) + &stderr(&output);
         assert!(output.status.success(), "seed {seed}: `{command}` fails: {said}");
-        let is_wrong = |line: &&str| line.starts_with(FORGED) || line.contains(char::is_control) || line.len() > ERROR_BYTES_MAX;
+        let is_wrong = |line: &&str| {
+            line.starts_with(FORGED)
+                || line.contains(char::is_control)
+                || line.len() > ERROR_BYTES_MAX
+        };
         assert_eq!(said.split('\n').find(is_wrong), None, "seed {seed}: `{command}`");
     }
     drop(client);

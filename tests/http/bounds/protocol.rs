@@ -1,4 +1,5 @@
-//! The cases of the protocol: each opcode that a client sends, with each text and each list that its message has in wire.proto.
+//! The cases of the protocol: each opcode that a client sends, with each text and each list that
+//! its message has in wire.proto.
 
 use std::path::Path;
 use std::sync::LazyLock;
@@ -34,20 +35,43 @@ pub(super) fn contract(queue: &str) -> wire::SchemaRegister {
         descriptor_set(&file)
     });
     let (queue, message_type) = (queue.to_owned(), "Order".to_owned());
-    wire::SchemaRegister { queue, descriptor_set: SET.clone().into(), message_type, ..wire::SchemaRegister::default() }
+    wire::SchemaRegister {
+        queue,
+        descriptor_set: SET.clone().into(),
+        message_type,
+        ..wire::SchemaRegister::default()
+    }
 }
 
 pub(super) fn hello(secret: &str) -> wire::Hello {
-    wire::Hello { min_protocol: 1, max_protocol: 1, token: secret.to_owned(), ..wire::Hello::default() }
+    wire::Hello {
+        min_protocol: 1,
+        max_protocol: 1,
+        token: secret.to_owned(),
+        ..wire::Hello::default()
+    }
 }
 
-/// Makes what most requests need, and what the last one may have deleted: the queue `orders` with a contract, a group and a message.
+/// Makes what most requests need, and what the last one may have deleted: the queue `orders` with a
+/// contract, a group and a message.
 pub(super) fn set_scene(broker: &Broker) {
     let mut raw = connected(broker, ADMIN);
     let (queue, group) = ("orders".to_owned(), "billing".to_owned());
     raw.send(Opcode::SchemaRegister, Some(1), &contract(&queue));
-    raw.send(Opcode::GroupCreate, Some(2), &wire::GroupRequest { queue: queue.clone(), group, start_at: None });
-    raw.send(Opcode::Publish, Some(3), &wire::Publish { queue, items: vec![wire::PublishItem::default()], ..wire::Publish::default() });
+    raw.send(
+        Opcode::GroupCreate,
+        Some(2),
+        &wire::GroupRequest { queue: queue.clone(), group, start_at: None },
+    );
+    raw.send(
+        Opcode::Publish,
+        Some(3),
+        &wire::Publish {
+            queue,
+            items: vec![wire::PublishItem::default()],
+            ..wire::Publish::default()
+        },
+    );
     answer(&mut raw, 3).expect("an admin may publish");
 }
 
@@ -61,7 +85,12 @@ fn places(message: &MessageDescriptor) -> Vec<(Vec<FieldDescriptor>, bool)> {
             _ => Vec::new(),
         };
         let list = (field.is_list() || field.is_map()).then(|| (Vec::new(), true));
-        found.extend(inner.into_iter().chain(list).map(|(path, is_list)| ([vec![field.clone()], path].concat(), is_list)));
+        found.extend(
+            inner
+                .into_iter()
+                .chain(list)
+                .map(|(path, is_list)| ([vec![field.clone()], path].concat(), is_list)),
+        );
     }
     found
 }
@@ -72,11 +101,18 @@ fn put(out: &mut Vec<u8>, field: &FieldDescriptor, bytes: &[u8]) {
     out.extend_from_slice(bytes);
 }
 
-/// A message with something odd at the end of `path`. The other fields have values with which the request gets as far as it can.
-fn encode(message: &MessageDescriptor, path: &[FieldDescriptor], odd: Odd<'_>, secret: &str) -> Vec<u8> {
+/// A message with something odd at the end of `path`. The other fields have values with which the
+/// request gets as far as it can.
+fn encode(
+    message: &MessageDescriptor,
+    path: &[FieldDescriptor],
+    odd: Odd<'_>,
+    secret: &str,
+) -> Vec<u8> {
     let mut out = Vec::new();
     for field in message.fields() {
-        let further = path.split_first().filter(|(first, _)| **first == field).map(|(_, further)| further);
+        let further =
+            path.split_first().filter(|(first, _)| **first == field).map(|(_, further)| further);
         match (further, odd, field.kind(), field.name()) {
             (Some([]), Odd::Text(text), ..) => put(&mut out, &field, text.as_bytes()),
             (Some([]), Odd::List(entries), ..) => {
@@ -84,8 +120,12 @@ fn encode(message: &MessageDescriptor, path: &[FieldDescriptor], odd: Odd<'_>, s
                 put(&mut entry, &field, b"");
                 out.extend_from_slice(&entry.repeat(entries));
             }
-            (Some(further), _, Kind::Message(inner), _) => put(&mut out, &field, &encode(&inner, further, odd, secret)),
-            (.., Kind::Message(inner), "items" | "letters" | "rights") => put(&mut out, &field, &encode(&inner, &[], odd, secret)),
+            (Some(further), _, Kind::Message(inner), _) => {
+                put(&mut out, &field, &encode(&inner, further, odd, secret))
+            }
+            (.., Kind::Message(inner), "items" | "letters" | "rights") => {
+                put(&mut out, &field, &encode(&inner, &[], odd, secret))
+            }
             (.., Kind::String, "queue" | "name" | "queues") => put(&mut out, &field, b"orders"),
             (.., "group") => put(&mut out, &field, b"billing"),
             (.., "right") => put(&mut out, &field, b"look"),
@@ -94,17 +134,26 @@ fn encode(message: &MessageDescriptor, path: &[FieldDescriptor], odd: Odd<'_>, s
             (.., "descriptor_set") => put(&mut out, &field, &contract("").descriptor_set),
             (.., "message_type") => put(&mut out, &field, b"Order"),
             (.., "cron") => put(&mut out, &field, b"@yearly"),
-            (.., "seq") if message.name() == "MessageName" => prost::encoding::uint32::encode(field.number(), &1, &mut out),
-            (.., "confirm" | "min_protocol" | "max_protocol") => prost::encoding::uint32::encode(field.number(), &1, &mut out),
+            (.., "seq") if message.name() == "MessageName" => {
+                prost::encoding::uint32::encode(field.number(), &1, &mut out)
+            }
+            (.., "confirm" | "min_protocol" | "max_protocol") => {
+                prost::encoding::uint32::encode(field.number(), &1, &mut out)
+            }
             _ => {}
         }
     }
     out
 }
 
-/// Sends a request on a connection of its own, and waits until the broker has dealt with it. Returns the length of the longest refusal.
+/// Sends a request on a connection of its own, and waits until the broker has dealt with it.
+/// Returns the length of the longest refusal.
 fn send(broker: &Broker, secret: &str, opcode: Opcode, payload: &[u8]) -> usize {
-    let mut raw = if opcode == Opcode::Hello { Raw::connect(broker.address) } else { connected(broker, secret) };
+    let mut raw = if opcode == Opcode::Hello {
+        Raw::connect(broker.address)
+    } else {
+        connected(broker, secret)
+    };
     let mut frame = Vec::new();
     encode_payload_frame(&mut frame, opcode, Some(1), payload);
     // The broker may close the connection at any time.
@@ -115,7 +164,8 @@ fn send(broker: &Broker, secret: &str, opcode: Opcode, payload: &[u8]) -> usize 
         let bytes = match Opcode::from_u8(frame.opcode) {
             Some(Opcode::Error) => frame.payload.len(),
             Some(Opcode::PublishAck) => {
-                let results = wire::PublishAck::decode(frame.payload).expect("a PUBLISH_ACK").results;
+                let results =
+                    wire::PublishAck::decode(frame.payload).expect("a PUBLISH_ACK").results;
                 results.iter().map(Message::encoded_len).max().unwrap_or(0)
             }
             _ => 0,
@@ -126,20 +176,30 @@ fn send(broker: &Broker, secret: &str, opcode: Opcode, payload: &[u8]) -> usize 
 }
 
 pub(super) fn cases(texts: &Texts) -> Vec<Case<'_>> {
-    let set = descriptor_set(&Path::new(env!("CARGO_MANIFEST_DIR")).join("proto/proto/qwerq/v1/wire.proto"));
+    let set = descriptor_set(
+        &Path::new(env!("CARGO_MANIFEST_DIR")).join("proto/proto/qwerq/v1/wire.proto"),
+    );
     let pool = DescriptorPool::decode(&*set).expect("descriptors hold together");
     let mut cases = Vec::new();
     for opcode in Opcode::ALL.iter().copied().filter(|opcode| opcode.sender() != "broker") {
-        let message = pool.get_message_by_name(&format!("qwerq.v1.{}", opcode.message())).expect("wire.proto has it");
+        let message = pool
+            .get_message_by_name(&format!("qwerq.v1.{}", opcode.message()))
+            .expect("wire.proto has it");
         for (path, is_list) in places(&message) {
             let odds: Vec<_> = match is_list {
                 true => vec![("a huge list", Odd::List(texts.huge_bytes / 2))],
                 false => texts.all.iter().map(|(what, text)| (*what, Odd::Text(text))).collect(),
             };
             for (what, odd) in odds {
-                let name = format!("{} {}: {what}", opcode.name(), path.iter().map(FieldDescriptor::name).collect::<Vec<_>>().join("."));
+                let name = format!(
+                    "{} {}: {what}",
+                    opcode.name(),
+                    path.iter().map(FieldDescriptor::name).collect::<Vec<_>>().join(".")
+                );
                 let (message, path) = (message.clone(), path.clone());
-                let send = move |broker: &Broker, secret: &str| send(broker, secret, opcode, &encode(&message, &path, odd, secret));
+                let send = move |broker: &Broker, secret: &str| {
+                    send(broker, secret, opcode, &encode(&message, &path, odd, secret))
+                };
                 cases.push(Case { name, send: Box::new(send) });
             }
         }

@@ -1,4 +1,5 @@
-//! The cases of HTTP: each route of the OpenAPI document, with each parameter, and with each text and each list of its body.
+//! The cases of HTTP: each route of the OpenAPI document, with each parameter, and with each text
+//! and each list of its body.
 
 use std::rc::Rc;
 
@@ -24,7 +25,9 @@ fn forms<'a>(document: &'a Value, schema: &'a Value) -> Vec<&'a Value> {
         return forms(document, document.pointer(&name[1..]).expect("the document has it"));
     }
     match ["oneOf", "anyOf", "allOf"].iter().find_map(|key| schema[key].as_array()) {
-        Some(alternatives) => alternatives.iter().flat_map(|schema| forms(document, schema)).collect(),
+        Some(alternatives) => {
+            alternatives.iter().flat_map(|schema| forms(document, schema)).collect()
+        }
         None => vec![schema],
     }
 }
@@ -48,10 +51,16 @@ fn usual(document: &Value, schema: &Value, name: &str) -> Value {
         "lease_id" => json!("00"),
         "lease_ids" => json!(["00"]),
         _ if is(schema, "object") => {
-            let is_required = |name: &str| schema["required"].as_array().is_some_and(|required| required.contains(&json!(name)));
+            let is_required = |name: &str| {
+                schema["required"]
+                    .as_array()
+                    .is_some_and(|required| required.contains(&json!(name)))
+            };
             let properties = schema["properties"].as_object().into_iter().flatten();
-            let given =
-                properties.filter(|(name, _)| is_required(name) || ["payload_text", "files", "queues", "cron"].contains(&name.as_str()));
+            let given = properties.filter(|(name, _)| {
+                is_required(name)
+                    || ["payload_text", "files", "queues", "cron"].contains(&name.as_str())
+            });
             given.map(|(name, schema)| (name.clone(), usual(document, schema, name))).collect()
         }
         _ if is(schema, "array") => json!([usual(document, &schema["items"], "")]),
@@ -66,7 +75,8 @@ fn templates(document: &Value, schema: &Value) -> Vec<Value> {
     for form in forms(document, schema) {
         if let Some(properties) = form["properties"].as_object() {
             for (name, property) in properties {
-                let mut object: Map<String, Value> = usual(document, form, "").as_object().cloned().unwrap_or_default();
+                let mut object: Map<String, Value> =
+                    usual(document, form, "").as_object().cloned().unwrap_or_default();
                 if name == "body" || name.ends_with("_base64") {
                     // These fields exclude each other.
                     object.retain(|other, _| !["payload_text", "files"].contains(&other.as_str()));
@@ -92,21 +102,38 @@ fn templates(document: &Value, schema: &Value) -> Vec<Value> {
 }
 
 fn percent_encoded(text: &str) -> String {
-    text.bytes().map(|byte| if byte.is_ascii_alphanumeric() { char::from(byte).to_string() } else { format!("%{byte:02X}") }).collect()
+    text.bytes()
+        .map(|byte| {
+            if byte.is_ascii_alphanumeric() {
+                char::from(byte).to_string()
+            } else {
+                format!("%{byte:02X}")
+            }
+        })
+        .collect()
 }
 
 /// The target and the further headers of a request in which the parameter `odd` has another value.
-fn head(document: &Value, path: &str, parameters: &[Value], odd: Option<(&Value, &str)>) -> (String, Vec<(String, String)>) {
+fn head(
+    document: &Value,
+    path: &str,
+    parameters: &[Value],
+    odd: Option<(&Value, &str)>,
+) -> (String, Vec<(String, String)>) {
     let (mut target, mut query, mut headers) = (path.to_owned(), Vec::new(), Vec::new());
     for parameter in parameters {
         let name = parameter["name"].as_str().expect("a name");
         let value = match odd.filter(|(odd, _)| *odd == parameter) {
             Some((_, text)) => text.to_owned(),
-            None if parameter["required"] == true => usual(document, &parameter["schema"], name).to_string().replace('"', ""),
+            None if parameter["required"] == true => {
+                usual(document, &parameter["schema"], name).to_string().replace('"', "")
+            }
             None => continue,
         };
         match parameter["in"].as_str() {
-            Some("path") => target = target.replace(&format!("{{{name}}}"), &percent_encoded(&value)),
+            Some("path") => {
+                target = target.replace(&format!("{{{name}}}"), &percent_encoded(&value))
+            }
             Some("query") => query.push(format!("{name}={}", percent_encoded(&value))),
             _ => headers.push((name.to_owned(), json!({"ordering_key": value}).to_string())),
         }
@@ -115,21 +142,37 @@ fn head(document: &Value, path: &str, parameters: &[Value], odd: Option<(&Value,
 }
 
 /// Returns the length of the refusal. Of an array that is the first message's.
-fn send(broker: &Broker, secret: &str, method: &str, (target, further): &(String, Vec<(String, String)>), body: &str) -> usize {
+fn send(
+    broker: &Broker,
+    secret: &str,
+    method: &str,
+    (target, further): &(String, Vec<(String, String)>),
+    body: &str,
+) -> usize {
     let bearer = format!("Bearer {secret}");
-    let content_type = if further.is_empty() { "application/json" } else { "application/octet-stream" };
+    let content_type =
+        if further.is_empty() { "application/json" } else { "application/octet-stream" };
     let mut headers = vec![("authorization", bearer.as_str()), ("content-type", content_type)];
     headers.extend(further.iter().map(|(name, value)| (name.as_str(), value.as_str())));
     let answer = ask(broker.http, method, target, &headers, body.as_bytes());
     assert!(answer.status < 500, "{method} {target}: {}", answer.text());
-    if answer.header("content-type") == Some("application/problem+json") { answer.body.len() } else { 0 }
+    if answer.header("content-type") == Some("application/problem+json") {
+        answer.body.len()
+    } else {
+        0
+    }
 }
 
 pub(super) fn cases<'a>(broker: &Broker, texts: &'a Texts) -> Vec<Case<'a>> {
     let document = request(broker, ADMIN, "GET", "/api/v1/openapi.json", &Value::Null).ok();
-    let repeated = |entry: &str| format!("{}{entry}", format!("{entry},").repeat(texts.huge_bytes / (entry.len() + 1)));
-    let mut fillings: Vec<(&str, &str, Rc<str>)> =
-        texts.all.iter().map(|(what, text)| (TEXT, *what, json!(text).to_string().into())).collect();
+    let repeated = |entry: &str| {
+        format!("{}{entry}", format!("{entry},").repeat(texts.huge_bytes / (entry.len() + 1)))
+    };
+    let mut fillings: Vec<(&str, &str, Rc<str>)> = texts
+        .all
+        .iter()
+        .map(|(what, text)| (TEXT, *what, json!(text).to_string().into()))
+        .collect();
     fillings.push((LIST, "a huge list", format!("[{}]", repeated("\"\"")).into()));
     fillings.push((OBJECTS, "a huge list", format!("[{}]", repeated("{}")).into()));
     fillings.push((MAP, "a huge map", format!("{{{}}}", repeated("\"\":\"\"")).into()));
@@ -139,21 +182,45 @@ pub(super) fn cases<'a>(broker: &Broker, texts: &'a Texts) -> Vec<Case<'a>> {
             let method: Rc<str> = method.to_uppercase().into();
             let parameters = operation["parameters"].as_array().map_or(&[][..], Vec::as_slice);
             let schema = operation.pointer("/requestBody/content/application~1json/schema");
-            let body = schema.map_or_else(String::new, |schema| usual(&document, schema, "").to_string());
-            for (parameter, (what, text)) in parameters.iter().flat_map(|parameter| texts.all.iter().map(move |text| (parameter, text))) {
-                let head = head(&document, path, parameters, Some((parameter, &text[..text.len().min(HEAD_TEXT_BYTES_MAX)])));
-                let (name, method, body) = (format!("{method} {path} {}: {what}", parameter["name"]), Rc::clone(&method), body.clone());
-                cases.push(Case { name, send: Box::new(move |broker, secret| send(broker, secret, &method, &head, &body)) });
+            let body =
+                schema.map_or_else(String::new, |schema| usual(&document, schema, "").to_string());
+            for (parameter, (what, text)) in parameters
+                .iter()
+                .flat_map(|parameter| texts.all.iter().map(move |text| (parameter, text)))
+            {
+                let head = head(
+                    &document,
+                    path,
+                    parameters,
+                    Some((parameter, &text[..text.len().min(HEAD_TEXT_BYTES_MAX)])),
+                );
+                let (name, method, body) = (
+                    format!("{method} {path} {}: {what}", parameter["name"]),
+                    Rc::clone(&method),
+                    body.clone(),
+                );
+                cases.push(Case {
+                    name,
+                    send: Box::new(move |broker, secret| {
+                        send(broker, secret, &method, &head, &body)
+                    }),
+                });
             }
             for template in schema.map(|schema| templates(&document, schema)).unwrap_or_default() {
                 for (placeholder, what, filling) in &fillings {
                     let template = template.to_string();
-                    let Some((before, after)) = template.split_once(&format!("\"{placeholder}\"")) else { continue };
-                    let (before, after, filling) = (before.to_owned(), after.to_owned(), Rc::clone(filling));
-                    let (name, method) = (format!("{method} {path} {template}: {what}"), Rc::clone(&method));
+                    let Some((before, after)) = template.split_once(&format!("\"{placeholder}\""))
+                    else {
+                        continue;
+                    };
+                    let (before, after, filling) =
+                        (before.to_owned(), after.to_owned(), Rc::clone(filling));
+                    let (name, method) =
+                        (format!("{method} {path} {template}: {what}"), Rc::clone(&method));
                     let head = head(&document, path, parameters, None);
-                    let send =
-                        move |broker: &Broker, secret: &str| send(broker, secret, &method, &head, &[&before, &*filling, &after].concat());
+                    let send = move |broker: &Broker, secret: &str| {
+                        send(broker, secret, &method, &head, &[&before, &*filling, &after].concat())
+                    };
                     cases.push(Case { name, send: Box::new(send) });
                 }
             }

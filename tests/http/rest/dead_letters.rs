@@ -9,11 +9,27 @@ use crate::support::broker::Broker;
 fn rejected(broker: &Broker, queue: &str, count: usize) -> Vec<Value> {
     let batch: Vec<_> = (0..count).map(|n| json!({"payload_text": n.to_string()})).collect();
     post(broker, &format!("/api/v1/queues/{queue}/messages"), &json!(batch)).ok();
-    let fetched = post(broker, &format!("/api/v1/queues/{queue}/fetch"), &json!({"max": count, "group": "billing"})).ok();
-    let leases: Vec<_> = fetched["messages"].as_array().expect("a list").iter().map(|message| message["lease_id"].clone()).collect();
+    let fetched = post(
+        broker,
+        &format!("/api/v1/queues/{queue}/fetch"),
+        &json!({"max": count, "group": "billing"}),
+    )
+    .ok();
+    let leases: Vec<_> = fetched["messages"]
+        .as_array()
+        .expect("a list")
+        .iter()
+        .map(|message| message["lease_id"].clone())
+        .collect();
     let reject = json!({"lease_ids": leases, "reason": "no such customer"});
-    assert_eq!(post(broker, &format!("/api/v1/queues/{queue}/reject"), &reject).ok()["settled"], count);
-    get(broker, &format!("/api/v1/queues/{queue}/dlq")).ok()["letters"].as_array().expect("a list").clone()
+    assert_eq!(
+        post(broker, &format!("/api/v1/queues/{queue}/reject"), &reject).ok()["settled"],
+        count
+    );
+    get(broker, &format!("/api/v1/queues/{queue}/dlq")).ok()["letters"]
+        .as_array()
+        .expect("a list")
+        .clone()
 }
 
 #[test]
@@ -45,13 +61,28 @@ fn one_some_or_all_letters_go_back() {
     let broker = Broker::start(&[]);
     let letters = rejected(&broker, "q", 5);
     let one = json!({"ids": [letters[3]["id"]]});
-    assert_eq!(post(&broker, "/api/v1/queues/q/dlq/redrive", &one).ok(), json!({"redriven": 1, "refused": 0, "refusal": null}));
-    assert_eq!(post(&broker, "/api/v1/queues/q/dlq/redrive", &json!({"max": 2})).ok()["redriven"], 2);
+    assert_eq!(
+        post(&broker, "/api/v1/queues/q/dlq/redrive", &one).ok(),
+        json!({"redriven": 1, "refused": 0, "refusal": null})
+    );
+    assert_eq!(
+        post(&broker, "/api/v1/queues/q/dlq/redrive", &json!({"max": 2})).ok()["redriven"],
+        2
+    );
     send(&broker, "PUT", "/api/v1/queues/other", &json!({})).ok();
-    assert_eq!(post(&broker, "/api/v1/queues/q/dlq/redrive", &json!({"reason": "rejected", "to": "other"})).ok()["redriven"], 2);
+    assert_eq!(
+        post(
+            &broker,
+            "/api/v1/queues/q/dlq/redrive",
+            &json!({"reason": "rejected", "to": "other"})
+        )
+        .ok()["redriven"],
+        2
+    );
     assert_eq!(get(&broker, "/api/v1/queues/other").ok()["depth"], 2);
     assert_eq!(get(&broker, "/api/v1/queues/q.dlq").ok()["depth"], 0);
-    let again = post(&broker, "/api/v1/queues/q/fetch", &json!({"max": 10, "group": "billing"})).ok();
+    let again =
+        post(&broker, "/api/v1/queues/q/fetch", &json!({"max": 10, "group": "billing"})).ok();
     assert_eq!(again["messages"].as_array().map(Vec::len), Some(3));
 }
 
@@ -61,41 +92,75 @@ fn a_letter_goes_back_with_another_payload_that_keeps_the_contract() {
     super::register_order(&broker, "orders");
     post(&broker, "/api/v1/queues/orders/messages", &json!({"body": {"id": "o-1"}})).ok();
     let fetched = post(&broker, "/api/v1/queues/orders/fetch", &json!({"group": "billing"})).ok();
-    post(&broker, "/api/v1/queues/orders/reject", &json!({"lease_ids": [fetched["messages"][0]["lease_id"]], "reason": "no"})).ok();
+    post(
+        &broker,
+        "/api/v1/queues/orders/reject",
+        &json!({"lease_ids": [fetched["messages"][0]["lease_id"]], "reason": "no"}),
+    )
+    .ok();
     let id = fetched["messages"][0]["id"].clone();
     let redrive = |request| post(&broker, "/api/v1/queues/orders/dlq/redrive", &request);
     let refused = redrive(json!({"ids": [id], "body": {"id": 5}})).problem(422, "schema-violation");
     assert_eq!(refused["details"]["path"], "id");
     let broken = redrive(json!({"ids": [id], "payload_base64": "CgU="})).ok();
-    assert_eq!((&broken["refused"], &broken["refusal"]["details"]["path"]), (&json!(1), &json!("id")));
+    assert_eq!(
+        (&broken["refused"], &broken["refusal"]["details"]["path"]),
+        (&json!(1), &json!("id"))
+    );
     redrive(json!({"body": {"id": "o-2"}})).problem(400, "invalid-argument");
     assert_eq!(redrive(json!({"ids": [id], "body": {"id": "o-2"}})).ok()["redriven"], 1);
     let again = post(&broker, "/api/v1/queues/orders/fetch", &json!({"group": "billing"})).ok();
-    assert_eq!((&again["messages"][0]["body"], &again["messages"][0]["id"]), (&json!({"id": "o-2"}), &id));
+    assert_eq!(
+        (&again["messages"][0]["body"], &again["messages"][0]["id"]),
+        (&json!({"id": "o-2"}), &id)
+    );
 }
 
 #[test]
 fn one_some_or_all_letters_are_removed() {
     let broker = Broker::start(&[]);
     let letters = rejected(&broker, "q", 4);
-    assert_eq!(post(&broker, "/api/v1/queues/q/dlq/purge", &json!({"ids": [letters[0]["id"]]})).ok(), json!({"purged": 1}));
-    assert_eq!(post(&broker, "/api/v1/queues/q/dlq/purge", &json!({"ids": []})).ok(), json!({"purged": 0}));
-    assert_eq!(post(&broker, "/api/v1/queues/q/dlq/purge", &json!({"max": 1})).ok(), json!({"purged": 1}));
+    assert_eq!(
+        post(&broker, "/api/v1/queues/q/dlq/purge", &json!({"ids": [letters[0]["id"]]})).ok(),
+        json!({"purged": 1})
+    );
+    assert_eq!(
+        post(&broker, "/api/v1/queues/q/dlq/purge", &json!({"ids": []})).ok(),
+        json!({"purged": 0})
+    );
+    assert_eq!(
+        post(&broker, "/api/v1/queues/q/dlq/purge", &json!({"max": 1})).ok(),
+        json!({"purged": 1})
+    );
     assert_eq!(post(&broker, "/api/v1/queues/q/dlq/purge", &json!({})).ok(), json!({"purged": 2}));
-    post(&broker, "/api/v1/queues/q/dlq/purge", &json!({"ids": ["nothing"]})).problem(400, "invalid-argument");
+    post(&broker, "/api/v1/queues/q/dlq/purge", &json!({"ids": ["nothing"]}))
+        .problem(400, "invalid-argument");
 }
 
 #[test]
 fn letters_are_counted_and_selected_by_error() {
     let broker = Broker::start(&[]);
     let letters = rejected(&broker, "q", 3);
-    let (error, first_at, last_at) = ("no such customer", &letters[0]["failed_at"], &letters[2]["failed_at"]);
+    let (error, first_at, last_at) =
+        ("no such customer", &letters[0]["failed_at"], &letters[2]["failed_at"]);
     let kind = json!({"reason": "rejected", "error": error, "example": error, "count": 3, "first_at": first_at, "last_at": last_at});
-    assert_eq!(get(&broker, "/api/v1/queues/q/dlq/by-error").ok(), json!({"kinds": [kind], "others": 0}));
+    assert_eq!(
+        get(&broker, "/api/v1/queues/q/dlq/by-error").ok(),
+        json!({"kinds": [kind], "others": 0})
+    );
     assert_eq!(get(&broker, "/api/v1/queues/q/dlq?error=other").ok()["letters"], json!([]));
-    assert_eq!(post(&broker, "/api/v1/queues/q/dlq/purge", &json!({"error": "other"})).ok(), json!({"purged": 0}));
-    assert_eq!(post(&broker, "/api/v1/queues/q/dlq/redrive", &json!({"error": "other"})).ok()["redriven"], 0);
-    assert_eq!(post(&broker, "/api/v1/queues/q/dlq/redrive", &json!({"error": error})).ok()["redriven"], 3);
+    assert_eq!(
+        post(&broker, "/api/v1/queues/q/dlq/purge", &json!({"error": "other"})).ok(),
+        json!({"purged": 0})
+    );
+    assert_eq!(
+        post(&broker, "/api/v1/queues/q/dlq/redrive", &json!({"error": "other"})).ok()["redriven"],
+        0
+    );
+    assert_eq!(
+        post(&broker, "/api/v1/queues/q/dlq/redrive", &json!({"error": error})).ok()["redriven"],
+        3
+    );
 }
 
 #[test]
@@ -104,13 +169,28 @@ fn a_slow_redrive_says_where_and_when_to_go_on() {
     rejected(&broker, "q", 4);
     let redrive = |request| post(&broker, "/api/v1/queues/q/dlq/redrive", &request);
     let first = redrive(json!({"rate": "1/m"})).ok();
-    assert!(first["redriven"] == 1 && first["wait_ms"].as_u64().is_some_and(|ms| ms <= 60_000), "{first}");
+    assert!(
+        first["redriven"] == 1 && first["wait_ms"].as_u64().is_some_and(|ms| ms <= 60_000),
+        "{first}"
+    );
     // The redriven message fails again, and is none of this redrive's.
     let fetched = post(&broker, "/api/v1/queues/q/fetch", &json!({"group": "billing"})).ok();
-    post(&broker, "/api/v1/queues/q/reject", &json!({"lease_ids": [fetched["messages"][0]["lease_id"]]})).ok();
-    assert_eq!(redrive(json!({"rate": "20/s", "after": first["next"]})).ok(), json!({"redriven": 3, "refused": 0, "refusal": null}));
-    for wrong in [json!({"rate": "fast"}), json!({"after": "1-4"}), json!({"rate": "1/s", "after": "x"}), json!({"rate": "1/s", "ids": []})]
-    {
+    post(
+        &broker,
+        "/api/v1/queues/q/reject",
+        &json!({"lease_ids": [fetched["messages"][0]["lease_id"]]}),
+    )
+    .ok();
+    assert_eq!(
+        redrive(json!({"rate": "20/s", "after": first["next"]})).ok(),
+        json!({"redriven": 3, "refused": 0, "refusal": null})
+    );
+    for wrong in [
+        json!({"rate": "fast"}),
+        json!({"after": "1-4"}),
+        json!({"rate": "1/s", "after": "x"}),
+        json!({"rate": "1/s", "ids": []}),
+    ] {
         redrive(wrong).problem(400, "invalid-argument");
     }
     assert_eq!(get(&broker, "/api/v1/queues/q.dlq").ok()["depth"], 1);

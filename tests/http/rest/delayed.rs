@@ -11,26 +11,48 @@ fn delayed_messages_are_listed_by_due_time_and_cancelled_by_key_or_id() {
     let broker = Broker::start(&[]);
     register_order(&broker, "orders");
     for (id, days) in [("<b>late", 3), ("early", 1), ("middle", 2)] {
-        post(&broker, "/api/v1/queues/orders/messages", &json!({"body": {"id": id}, "delay_key": id, "delay_ms": days * 86_400_000})).ok();
+        post(
+            &broker,
+            "/api/v1/queues/orders/messages",
+            &json!({"body": {"id": id}, "delay_key": id, "delay_ms": days * 86_400_000}),
+        )
+        .ok();
     }
     let list = |query: &str| get(&broker, &format!("/api/v1/queues/orders/delayed?{query}"));
     let first = list("limit=2").ok();
-    let second = list(&format!("after={}", first["next"].as_str().expect("there is a next page"))).ok();
-    let (early, middle, late) = (&first["messages"][0], &first["messages"][1], &second["messages"][0]);
-    assert_eq!([&early["body"]["id"], &middle["delay_key"], &late["delay_key"]], ["early", "middle", "<b>late"]);
-    assert!(early["due_at"].as_str() < late["due_at"].as_str() && second["next"].is_null(), "{first} {second}");
+    let second =
+        list(&format!("after={}", first["next"].as_str().expect("there is a next page"))).ok();
+    let (early, middle, late) =
+        (&first["messages"][0], &first["messages"][1], &second["messages"][0]);
+    assert_eq!(
+        [&early["body"]["id"], &middle["delay_key"], &late["delay_key"]],
+        ["early", "middle", "<b>late"]
+    );
+    assert!(
+        early["due_at"].as_str() < late["due_at"].as_str() && second["next"].is_null(),
+        "{first} {second}"
+    );
     assert_eq!(list("delay_key=middle").ok()["messages"], json!([middle]));
     list("after=yesterday").problem(400, "invalid-argument");
 
     let page = get(&broker, "/queues/orders/delayed");
     contains_all(
         page.text(),
-        &["<span>Delayed</span> <b>3</b>", "delay key early", "Cancel message", early["id"].as_str().expect("an id")],
+        &[
+            "<span>Delayed</span> <b>3</b>",
+            "delay key early",
+            "Cancel message",
+            early["id"].as_str().expect("an id"),
+        ],
     );
     assert!(!page.text().contains("<b>late"));
 
     let cancel = |body| post(&broker, "/api/v1/queues/orders/delayed/cancel", &body);
-    for (body, removed) in [(json!({"delay_key": "early"}), true), (json!({"id": early["id"]}), false), (json!({"id": late["id"]}), true)] {
+    for (body, removed) in [
+        (json!({"delay_key": "early"}), true),
+        (json!({"id": early["id"]}), false),
+        (json!({"id": late["id"]}), true),
+    ] {
         assert_eq!(cancel(body).ok(), json!({"removed": removed}));
     }
     cancel(json!({})).problem(400, "invalid-argument");

@@ -1,4 +1,5 @@
-//! Clients that others' tools generate from `/api/v1/openapi.json`: each is type-checked and publishes a message.
+//! Clients that others' tools generate from `/api/v1/openapi.json`: each is type-checked and
+//! publishes a message.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -30,33 +31,57 @@ fn project(broker: &Broker, files: &[&str]) -> TempDir {
 fn run(project: &TempDir, program: &Path, arguments: &[&str]) {
     // The generator of Python clients runs another tool that lies beside it.
     let beside = program.parent().into_iter().map(Path::to_owned);
-    let path = std::env::join_paths(beside.chain(std::env::split_paths(&std::env::var_os("PATH").unwrap_or_default())));
+    let path = std::env::join_paths(
+        beside.chain(std::env::split_paths(&std::env::var_os("PATH").unwrap_or_default())),
+    );
     let mut command = Command::new(program);
-    command.args(arguments).env("PATH", path.expect("a path without colons")).current_dir(project.path());
+    command
+        .args(arguments)
+        .env("PATH", path.expect("a path without colons"))
+        .current_dir(project.path());
     let done = command.output().unwrap_or_else(|error| panic!("{}: {error}", program.display()));
-    let said = format!("{}{}", String::from_utf8_lossy(&done.stdout), String::from_utf8_lossy(&done.stderr));
+    let said = format!(
+        "{}{}",
+        String::from_utf8_lossy(&done.stdout),
+        String::from_utf8_lossy(&done.stderr)
+    );
     assert!(done.status.success(), "{command:?}: {said}");
 }
 
 fn has_published(broker: &Broker, id: &str) {
     let page = get(broker, "/api/v1/queues/orders/messages").ok();
     let stored = &page["messages"][0];
-    assert_eq!((&stored["body"], &stored["ordering_key"]), (&json!({"id": id}), &json!("customer-7")), "{page}");
+    assert_eq!(
+        (&stored["body"], &stored["ordering_key"]),
+        (&json!({"id": id}), &json!("customer-7")),
+        "{page}"
+    );
 }
 
 #[test]
 fn openapi_typescript_makes_a_client_that_compiles_and_publishes() {
     let modules = tools().join("node_modules");
-    let Some(_) = tool(modules.join("openapi-typescript"), "run `npm ci` in tests/http/openapi") else { return };
+    let Some(_) = tool(modules.join("openapi-typescript"), "run `npm ci` in tests/http/openapi")
+    else {
+        return;
+    };
     let broker = Broker::start(&[]);
     register_order(&broker, "orders");
     let project = project(&broker, &["publish.ts"]);
     std::os::unix::fs::symlink(&modules, project.path().join("node_modules")).expect("a link");
     fs::write(project.path().join("package.json"), r#"{ "type": "module" }"#).expect("writable");
     let node = Path::new("node");
-    run(&project, node, &["node_modules/openapi-typescript/bin/cli.js", "openapi.json", "--output", "api.ts"]);
+    run(
+        &project,
+        node,
+        &["node_modules/openapi-typescript/bin/cli.js", "openapi.json", "--output", "api.ts"],
+    );
     let checks = ["--strict", "--target", "es2022", "--module", "nodenext"];
-    run(&project, node, &[&["node_modules/typescript/bin/tsc"], &checks[..], &["publish.ts"]].concat());
+    run(
+        &project,
+        node,
+        &[&["node_modules/typescript/bin/tsc"], &checks[..], &["publish.ts"]].concat(),
+    );
     run(&project, node, &["publish.js", &format!("http://{}", broker.http)]);
     has_published(&broker, "typescript");
 }
@@ -64,11 +89,19 @@ fn openapi_typescript_makes_a_client_that_compiles_and_publishes() {
 #[test]
 fn openapi_python_client_makes_a_client_that_type_checks_and_publishes() {
     let python = super::documents::python();
-    let Some(generator) = tool(python.join("openapi-python-client"), "run `cargo xtask test http --full`") else { return };
+    let Some(generator) =
+        tool(python.join("openapi-python-client"), "run `cargo xtask test http --full`")
+    else {
+        return;
+    };
     let broker = Broker::start(&[]);
     register_order(&broker, "orders");
     let project = project(&broker, &["publish.py", "mypy.ini"]);
-    run(&project, &generator, &["generate", "--path", "openapi.json", "--meta", "none", "--output-path", "generated"]);
+    run(
+        &project,
+        &generator,
+        &["generate", "--path", "openapi.json", "--meta", "none", "--output-path", "generated"],
+    );
     run(&project, &python.join("mypy"), &["publish.py", "generated"]);
     run(&project, &python.join("python"), &["publish.py", &format!("http://{}", broker.http)]);
     has_published(&broker, "python");

@@ -1,4 +1,5 @@
-//! The history of figures, for REST and the command line. Hours and weeks are tested in `broker/src/shard/history/tests.rs`.
+//! The history of figures, for REST and the command line. Hours and weeks are tested in
+//! `broker/src/shard/history/tests.rs`.
 
 use std::fs;
 
@@ -18,7 +19,8 @@ fn list<'a>(history: &'a Value, name: &str) -> &'a [Value] {
 
 /// The published, acknowledged and failed messages of all steps.
 fn counts(history: &Value) -> [u64; 3] {
-    ["published", "acked", "failed"].map(|figure| list(history, "steps").iter().filter_map(|step| step[figure].as_u64()).sum())
+    ["published", "acked", "failed"]
+        .map(|figure| list(history, "steps").iter().filter_map(|step| step[figure].as_u64()).sum())
 }
 
 fn marks(history: &Value) -> Value {
@@ -31,10 +33,19 @@ fn figures_and_marks_outlive_a_restart_and_end_with_their_queue() {
     register_order(&broker, "orders");
     let mut billing = named(&broker, "billing-0\n");
     billing.publish_payloads("orders", &[&b""[..]; 5]);
-    let fetch = wire::Fetch { queue: "orders".to_owned(), group: "billing".to_owned(), max: 2, ..wire::Fetch::default() };
+    let fetch = wire::Fetch {
+        queue: "orders".to_owned(),
+        group: "billing".to_owned(),
+        max: 2,
+        ..wire::Fetch::default()
+    };
     let fetched: wire::Fetched = billing.ask(Opcode::Fetch, &fetch, Opcode::Fetched);
     billing.ack(&fetched.messages[0]);
-    let nack = wire::Settle { lease_ids: vec![fetched.messages[1].lease_id.clone()], confirm: true, ..wire::Settle::default() };
+    let nack = wire::Settle {
+        lease_ids: vec![fetched.messages[1].lease_id.clone()],
+        confirm: true,
+        ..wire::Settle::default()
+    };
     billing.ask::<wire::Settled>(Opcode::Nack, &nack, Opcode::Settled);
     billing.consume("orders", "billing", 1);
     billing.take_one();
@@ -46,36 +57,88 @@ fn figures_and_marks_outlive_a_restart_and_end_with_their_queue() {
     broker.restart();
     until("the step has ended", || counts(&history(&broker)) == [5, 1, 2]);
     let of_queue = history(&broker);
-    assert_eq!(marks(&of_queue), json!([["start", null], ["contract", "orders"], ["consumer-lost", "orders"], ["start", null]]));
+    assert_eq!(
+        marks(&of_queue),
+        json!([
+            ["start", null],
+            ["contract", "orders"],
+            ["consumer-lost", "orders"],
+            ["start", null]
+        ])
+    );
     let last = list(&of_queue, "steps").last().expect("a step");
     assert!(last["backlog"] == 4 && last["oldest_wait_ms"].as_u64() > Some(0), "{last}");
     let printed = json_lines(&broker, &["queue", "history", "orders", "--json"]).remove(0);
-    assert!(list(&printed, "steps").starts_with(list(&of_queue, "steps")) && printed["marks"] == of_queue["marks"], "{printed}");
+    assert!(
+        list(&printed, "steps").starts_with(list(&of_queue, "steps"))
+            && printed["marks"] == of_queue["marks"],
+        "{printed}"
+    );
     let table = done(&broker, &["queue", "history", "--last", "5m"]);
-    contains_all(&table, &["BACKLOG  OLDEST WAIT  IN/S", "orders: contract version 1 became active", r"lost its consumer billing-0"]);
-    contains_all(&fails(&broker, 1, &["queue", "history", "orders", "--last", "8d"]), &["goes back 7d, not 8d"]);
+    contains_all(
+        &table,
+        &[
+            "BACKLOG  OLDEST WAIT  IN/S",
+            "orders: contract version 1 became active",
+            r"lost its consumer billing-0",
+        ],
+    );
+    contains_all(
+        &fails(&broker, 1, &["queue", "history", "orders", "--last", "8d"]),
+        &["goes back 7d, not 8d"],
+    );
     assert_eq!(get(&broker, "/api/v1/history?span_ms=3600001").ok()["step_ms"], 600_000);
 
     assert_eq!(send(&broker, "DELETE", "/api/v1/queues/orders", &json!({})).status, 204);
     get(&broker, "/api/v1/queues/orders/history").problem(404, "queue-not-found");
     done(&broker, &["queue", "create", "orders"]);
-    assert_eq!((counts(&history(&broker)), marks(&history(&broker))), ([0; 3], json!([["start", null], ["start", null]])));
-    assert_eq!(counts(&get(&broker, "/api/v1/history").ok()), [5, 1, 2], "the sums keep what has happened");
+    assert_eq!(
+        (counts(&history(&broker)), marks(&history(&broker))),
+        ([0; 3], json!([["start", null], ["start", null]]))
+    );
+    assert_eq!(
+        counts(&get(&broker, "/api/v1/history").ok()),
+        [5, 1, 2],
+        "the sums keep what has happened"
+    );
 }
 
 #[test]
 fn a_token_gets_the_sums_and_marks_of_its_own_queues() {
     let broker = rights::start();
     for (queue, messages) in [("orders", 1), ("orders.eu", 2), ("salaries", 4)] {
-        request(&broker, ADMIN, "POST", &format!("/api/v1/schemas/{queue}"), &json!({"files": {"order.proto": CONTRACT}})).ok();
-        request(&broker, ADMIN, "POST", &format!("/api/v1/queues/{queue}/messages"), &json!(vec![json!({"body": {}}); messages])).ok();
+        request(
+            &broker,
+            ADMIN,
+            "POST",
+            &format!("/api/v1/schemas/{queue}"),
+            &json!({"files": {"order.proto": CONTRACT}}),
+        )
+        .ok();
+        request(
+            &broker,
+            ADMIN,
+            "POST",
+            &format!("/api/v1/queues/{queue}/messages"),
+            &json!(vec![json!({"body": {}}); messages]),
+        )
+        .ok();
     }
-    let (own, blind) = (token(&broker, "own", &[("look", "orders*")]), token(&broker, "blind", &[("publish", "*")]));
+    let (own, blind) = (
+        token(&broker, "own", &[("look", "orders*")]),
+        token(&broker, "blind", &[("publish", "*")]),
+    );
     let ask = |secret: &str, path: &str| request(&broker, secret, "GET", path, &Value::Null);
     until("the step has ended", || counts(&ask(ADMIN, "/api/v1/history").ok())[0] == 7);
     let seen = ask(&own, "/api/v1/history").ok();
-    assert_eq!((counts(&seen)[0], &list(&seen, "steps").last().expect("a step")["backlog"]), (3, &json!(3)));
-    assert_eq!(marks(&seen), json!([["start", null], ["contract", "orders"], ["contract", "orders.eu"]]));
+    assert_eq!(
+        (counts(&seen)[0], &list(&seen, "steps").last().expect("a step")["backlog"]),
+        (3, &json!(3))
+    );
+    assert_eq!(
+        marks(&seen),
+        json!([["start", null], ["contract", "orders"], ["contract", "orders.eu"]])
+    );
     ask(&own, "/api/v1/queues/salaries/history").problem(403, "forbidden");
     assert_eq!(ask(&blind, "/api/v1/history").ok()["steps"], json!([]));
 }
@@ -84,7 +147,8 @@ fn a_token_gets_the_sums_and_marks_of_its_own_queues() {
 fn a_file_that_is_cut_damaged_or_newer_is_ignored() {
     let mut broker = Broker::start(&[]);
     let file = broker.data().join("history");
-    let spoil: [fn(&mut Vec<u8>); 3] = [|bytes| bytes.truncate(30), |bytes| bytes[12] ^= 1, |bytes| bytes[8] += 1];
+    let spoil: [fn(&mut Vec<u8>); 3] =
+        [|bytes| bytes.truncate(30), |bytes| bytes[12] ^= 1, |bytes| bytes[8] += 1];
     for spoil in spoil {
         assert_eq!(broker.terminate().code(), Some(0));
         let mut bytes = fs::read(&file).expect("the stop has written it");

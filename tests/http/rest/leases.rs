@@ -25,17 +25,32 @@ fn lease(message: &Value) -> Value {
 fn a_lease_is_acknowledged_once_by_whoever_has_its_id() {
     let broker = Broker::start(&[]);
     register_order(&broker, "q");
-    post(&broker, "/api/v1/queues/q/messages", &json!([{"body": {"id": "a"}}, {"body": {"id": "b"}}])).ok();
+    post(
+        &broker,
+        "/api/v1/queues/q/messages",
+        &json!([{"body": {"id": "a"}}, {"body": {"id": "b"}}]),
+    )
+    .ok();
     let messages = fetch(&broker, &json!({"max": 10}));
     assert_eq!(messages.len(), 2);
-    assert_eq!((&messages[0]["body"], &messages[0]["attempt"], &messages[0]["lease_ms"]), (&json!({"id": "a"}), &json!(1), &json!(30_000)));
+    assert_eq!(
+        (&messages[0]["body"], &messages[0]["attempt"], &messages[0]["lease_ms"]),
+        (&json!({"id": "a"}), &json!(1), &json!(30_000))
+    );
     assert_eq!(fetch(&broker, &json!({})), [] as [Value; 0]);
-    assert_eq!(post(&broker, "/api/v1/queues/q/ack", &lease(&messages[0])).ok(), json!({"settled": 1, "refused": []}));
-    let stale = post(&broker, "/api/v1/queues/q/ack", &lease(&messages[0])).problem(409, "stale-lease");
+    assert_eq!(
+        post(&broker, "/api/v1/queues/q/ack", &lease(&messages[0])).ok(),
+        json!({"settled": 1, "refused": []})
+    );
+    let stale =
+        post(&broker, "/api/v1/queues/q/ack", &lease(&messages[0])).problem(409, "stale-lease");
     assert_eq!(stale["details"]["lease_id"], messages[0]["lease_id"]);
     let both = json!({"lease_ids": [messages[0]["lease_id"], messages[1]["lease_id"]]});
     let answer = post(&broker, "/api/v1/queues/q/ack", &both).ok();
-    assert_eq!((&answer["settled"], &answer["refused"][0]["error"]["code"]), (&json!(1), &json!("stale-lease")));
+    assert_eq!(
+        (&answer["settled"], &answer["refused"][0]["error"]["code"]),
+        (&json!(1), &json!("stale-lease"))
+    );
     assert_eq!(get(&broker, "/api/v1/queues/q").ok()["depth"], 0);
 }
 
@@ -43,11 +58,13 @@ fn a_lease_is_acknowledged_once_by_whoever_has_its_id() {
 fn a_lease_is_settled_by_the_path_of_its_own_queue() {
     let broker = Broker::start(&[]);
     for queue in ["q", "other"] {
-        post(&broker, &format!("/api/v1/queues/{queue}/messages"), &json!({"payload_text": "a"})).ok();
+        post(&broker, &format!("/api/v1/queues/{queue}/messages"), &json!({"payload_text": "a"}))
+            .ok();
     }
     let message = fetch(&broker, &json!({})).remove(0);
     for verb in ["ack", "nack", "reject", "release", "extend"] {
-        let refused = post(&broker, &format!("/api/v1/queues/other/{verb}"), &lease(&message)).problem(409, "stale-lease");
+        let refused = post(&broker, &format!("/api/v1/queues/other/{verb}"), &lease(&message))
+            .problem(409, "stale-lease");
         assert_eq!(refused["detail"], "the lease is of another queue than `other`", "{verb}");
     }
     assert_eq!(post(&broker, "/api/v1/queues/q/ack", &lease(&message)).ok()["settled"], 1);
@@ -66,7 +83,11 @@ fn nack_release_extend_and_reject_do_what_their_names_say() {
     let mut with_result = lease(&second);
     with_result["result"] = json!({"payload_text": "done"});
     let refused = post(&broker, "/api/v1/queues/q/release", &with_result);
-    assert!(refused.status == 400 && refused.text().contains("a release takes no result"), "{}", refused.text());
+    assert!(
+        refused.status == 400 && refused.text().contains("a release takes no result"),
+        "{}",
+        refused.text()
+    );
     assert_eq!(post(&broker, "/api/v1/queues/q/release", &lease(&second)).ok()["settled"], 1);
     let third = fetch(&broker, &json!({"wait_ms": 10_000})).remove(0);
     assert_eq!(third["attempt"], 2, "a release counts no attempt");
@@ -77,7 +98,10 @@ fn nack_release_extend_and_reject_do_what_their_names_say() {
     reject["reason"] = json!("no such customer");
     assert_eq!(post(&broker, "/api/v1/queues/q/reject", &reject).ok()["settled"], 1);
     let letters = get(&broker, "/api/v1/queues/q/dlq").ok();
-    assert_eq!((&letters["letters"][0]["reason"], &letters["letters"][0]["error"]), (&json!("rejected"), &json!("no such customer")));
+    assert_eq!(
+        (&letters["letters"][0]["reason"], &letters["letters"][0]["error"]),
+        (&json!("rejected"), &json!("no such customer"))
+    );
 }
 
 #[test]
@@ -99,7 +123,8 @@ fn a_client_that_leaves_while_it_waits_takes_nothing() {
 /// A request for a fetch that waits.
 fn waiting_fetch() -> String {
     let body = r#"{"wait_ms": 60000}"#;
-    let head = "POST /api/v1/queues/q/fetch HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\nContent-Length:";
+    let head = "POST /api/v1/queues/q/fetch HTTP/1.1\r\nHost: localhost\r\nContent-Type: \
+        application/json\r\nContent-Length:";
     format!("{head} {}\r\n\r\n{body}", body.len())
 }
 
@@ -116,10 +141,13 @@ fn answer_after_publish(broker: &Broker, mut client: impl Read) -> String {
 fn a_client_that_has_closed_its_sending_side_gets_what_its_fetch_waits_for() {
     let certificates = Certificates::new();
     let flags = certificates.flags();
-    let broker = Broker::start(&[flags.iter().map(String::as_str).collect(), vec!["--tls", "optional"]].concat());
+    let broker = Broker::start(
+        &[flags.iter().map(String::as_str).collect(), vec!["--tls", "optional"]].concat(),
+    );
     for is_encrypted in [false, true] {
         let socket = connect(broker.http);
-        let patient = Patient::new("the fetch is answered", socket.try_clone().expect("a descriptor"));
+        let patient =
+            Patient::new("the fetch is answered", socket.try_clone().expect("a descriptor"));
         let mut client: Box<dyn Read> = if is_encrypted {
             let mut client = certificates.speak(patient);
             client.write_all(waiting_fetch().as_bytes()).expect("the broker reads");
@@ -135,7 +163,11 @@ fn a_client_that_has_closed_its_sending_side_gets_what_its_fetch_waits_for() {
         let mut first = [0];
         client.read_exact(&mut first).expect("the broker probes");
         let answer = answer_after_publish(&broker, first.chain(client));
-        assert!(answer.starts_with("HTTP/1.1 200 OK\r\n") && answer.contains(r#""payload_text":"work""#), "{answer}");
+        assert!(
+            answer.starts_with("HTTP/1.1 200 OK\r\n")
+                && answer.contains(r#""payload_text":"work""#),
+            "{answer}"
+        );
     }
 }
 
@@ -145,9 +177,14 @@ fn a_request_behind_a_waiting_fetch_is_answered() {
     let mut client = connect(broker.http);
     client.write_all(waiting_fetch().as_bytes()).expect("the broker reads");
     until("the fetch waits", || broker.metric("qwerq_consumers") > 0.0);
-    client.write_all(b"GET /healthz HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n").expect("the broker reads");
+    client
+        .write_all(b"GET /healthz HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")
+        .expect("the broker reads");
     let answer = answer_after_publish(&broker, Patient::new("both are answered", client));
-    assert!(answer.matches("HTTP/1.1 200 OK\r\n").count() == 2 && answer.ends_with("ok\n"), "{answer}");
+    assert!(
+        answer.matches("HTTP/1.1 200 OK\r\n").count() == 2 && answer.ends_with("ok\n"),
+        "{answer}"
+    );
 }
 
 #[test]
@@ -162,7 +199,8 @@ fn a_fetch_waits_for_what_comes_and_gives_raw_payloads() {
     post(&broker, "/api/v1/queues/q/messages", &json!({"payload_text": "hello"})).ok();
     let answer = waiting.join().expect("the fetch is answered");
     assert_eq!((answer.status, &*answer.body), (200, &b"hello"[..]));
-    let about: Value = serde_json::from_str(answer.header("qwerq-message").expect("the rest")).expect("JSON");
+    let about: Value =
+        serde_json::from_str(answer.header("qwerq-message").expect("the rest")).expect("JSON");
     assert_eq!(post(&broker, "/api/v1/queues/q/ack", &lease(&about)).ok()["settled"], 1);
     let headers = [super::JSON, ("accept", "application/octet-stream")];
     assert_eq!(ask(http, "POST", "/api/v1/queues/q/fetch", &headers, b"{}").status, 204);
@@ -174,10 +212,14 @@ fn what_cannot_be_fetched_or_settled_is_said() {
     send(&broker, "PUT", "/api/v1/queues/q", &json!({})).ok();
     post(&broker, "/api/v1/queues/q/fetch", &json!({"max": 0})).problem(400, "invalid-argument");
     post(&broker, "/api/v1/queues/q/fetch", &json!({"max": 1001})).problem(400, "invalid-argument");
-    post(&broker, "/api/v1/queues/q/fetch", &json!({"wait_ms": 60_001})).problem(400, "invalid-argument");
-    post(&broker, "/api/v1/queues/q/ack", &json!({"lease_ids": ["xyz"]})).problem(400, "invalid-argument");
-    post(&broker, "/api/v1/queues/q/ack", &json!({"lease_ids": ["ab"]})).problem(409, "stale-lease");
-    post(&broker, "/api/v1/queues/nothing/ack", &json!({"lease_ids": []})).problem(404, "queue-not-found");
+    post(&broker, "/api/v1/queues/q/fetch", &json!({"wait_ms": 60_001}))
+        .problem(400, "invalid-argument");
+    post(&broker, "/api/v1/queues/q/ack", &json!({"lease_ids": ["xyz"]}))
+        .problem(400, "invalid-argument");
+    post(&broker, "/api/v1/queues/q/ack", &json!({"lease_ids": ["ab"]}))
+        .problem(409, "stale-lease");
+    post(&broker, "/api/v1/queues/nothing/ack", &json!({"lease_ids": []}))
+        .problem(404, "queue-not-found");
     send(&broker, "PUT", "/api/v1/queues/log", &json!({"mode": "stream"})).ok();
     post(&broker, "/api/v1/queues/log/fetch", &json!({})).problem(400, "group-required");
 }
@@ -190,12 +232,15 @@ fn whoever_waits_over_http_leaves_room_for_large_publishes() {
     let waiting = [(); 5].map(|()| {
         let mut socket = connect(broker.http);
         // Some clients send JSON in chunks, without saying how long it is.
-        let head =
-            "POST /api/v1/queues/q/fetch HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\nTransfer-Encoding: chunked";
-        write!(socket, "{head}\r\n\r\n{:x}\r\n{body}\r\n0\r\n\r\n", body.len()).expect("the broker reads");
+        let head = "POST /api/v1/queues/q/fetch HTTP/1.1\r\nHost: localhost\r\nContent-Type: \
+             application/json\r\nTransfer-Encoding: chunked";
+        write!(socket, "{head}\r\n\r\n{:x}\r\n{body}\r\n0\r\n\r\n", body.len())
+            .expect("the broker reads");
         socket
     });
-    until("one of them has the message", || get(&broker, "/api/v1/queues/q").ok()["groups"][0]["in_flight"] == 1);
+    until("one of them has the message", || {
+        get(&broker, "/api/v1/queues/q").ok()["groups"][0]["in_flight"] == 1
+    });
     let published = Raw::hello(broker.address).publish_payloads("others", &[&[7; 1_000_000]]);
     assert!(published.iter().all(|result| result.error.is_none()));
     drop(waiting);

@@ -16,7 +16,10 @@ fn json_becomes_the_contracts_payload_and_comes_back_as_json() {
     let body = json!({"id": "o-1", "quantity": 2, "state": "STATE_PAID", "placedAt": "2026-12-01T08:00:00Z", "signature": "AQI="});
     let message = json!({"body": body, "headers": {"source": "web"}, "ordering_key": "c-7"});
     let published = post(&broker, "/api/v1/queues/orders/messages", &message).ok();
-    assert_eq!((&published["seq"], &published["version"], &published["durability"]), (&json!(0), &json!(1), &json!("fsync")));
+    assert_eq!(
+        (&published["seq"], &published["version"], &published["durability"]),
+        (&json!(0), &json!(1), &json!("fsync"))
+    );
     let page = get(&broker, "/api/v1/queues/orders/messages").ok();
     let stored = &page["messages"][0];
     let mut expected = body.clone();
@@ -38,11 +41,23 @@ fn json_becomes_the_contracts_payload_and_comes_back_as_json() {
 fn json_that_breaks_the_contract_is_refused_with_its_field() {
     let broker = Broker::start(&[]);
     register_order(&broker, "orders");
-    let refused = post(&broker, "/api/v1/queues/orders/messages", &json!({"body": {"quantity": "many"}})).problem(422, "schema-violation");
-    assert_eq!((&refused["details"]["path"], &refused["details"]["type"]), (&json!("quantity"), &json!("shop.v1.Order")), "{refused}");
-    let unknown = post(&broker, "/api/v1/queues/orders/messages", &json!({"body": {"colour": "red"}})).problem(422, "schema-violation");
-    assert!(unknown["detail"].as_str().is_some_and(|detail| detail.contains("colour")), "{unknown}");
-    let raw = ask(broker.http, "POST", "/api/v1/queues/orders/messages", &[RAW], b"\x08\x01").problem(422, "schema-violation");
+    let refused =
+        post(&broker, "/api/v1/queues/orders/messages", &json!({"body": {"quantity": "many"}}))
+            .problem(422, "schema-violation");
+    assert_eq!(
+        (&refused["details"]["path"], &refused["details"]["type"]),
+        (&json!("quantity"), &json!("shop.v1.Order")),
+        "{refused}"
+    );
+    let unknown =
+        post(&broker, "/api/v1/queues/orders/messages", &json!({"body": {"colour": "red"}}))
+            .problem(422, "schema-violation");
+    assert!(
+        unknown["detail"].as_str().is_some_and(|detail| detail.contains("colour")),
+        "{unknown}"
+    );
+    let raw = ask(broker.http, "POST", "/api/v1/queues/orders/messages", &[RAW], b"\x08\x01")
+        .problem(422, "schema-violation");
     assert_eq!((&raw["details"]["path"], &raw["details"]["version"]), (&json!("id"), &json!("1")));
     assert_eq!(get(&broker, "/api/v1/queues/orders").ok()["depth"], 0);
 }
@@ -55,15 +70,23 @@ fn one_bad_message_of_an_array_does_not_hold_up_the_others_unless_it_is_atomic()
     let answer = post(&broker, "/api/v1/queues/orders/messages", &batch).ok();
     assert_eq!((&answer["published"], &answer["refused"]), (&json!(2), &json!(2)));
     let results = answer["results"].as_array().expect("a list");
-    let words: Vec<_> = results.iter().map(|result| result["seq"].as_u64().map_or(result["error"]["code"].clone(), Value::from)).collect();
+    let words: Vec<_> = results
+        .iter()
+        .map(|result| result["seq"].as_u64().map_or(result["error"]["code"].clone(), Value::from))
+        .collect();
     assert_eq!(words, [json!(0), json!("schema-violation"), json!("schema-violation"), json!(1)]);
-    let refused = post(&broker, "/api/v1/queues/orders/messages?atomic=true", &batch).problem(422, "schema-violation");
+    let refused = post(&broker, "/api/v1/queues/orders/messages?atomic=true", &batch)
+        .problem(422, "schema-violation");
     assert_eq!(refused["details"]["index"], "1");
     let late = json!([{"body": {"id": "a"}}, {"payload_base64": "CAE="}]);
-    let refused = post(&broker, "/api/v1/queues/orders/messages?atomic=true", &late).problem(422, "schema-violation");
+    let refused = post(&broker, "/api/v1/queues/orders/messages?atomic=true", &late)
+        .problem(422, "schema-violation");
     assert_eq!(refused["details"]["index"], "1");
     assert_eq!(get(&broker, "/api/v1/queues/orders").ok()["depth"], 2);
-    assert_eq!(post(&broker, "/api/v1/queues/orders/messages", &json!([])).ok(), json!({"published": 0, "refused": 0, "results": []}));
+    assert_eq!(
+        post(&broker, "/api/v1/queues/orders/messages", &json!([])).ok(),
+        json!({"published": 0, "refused": 0, "results": []})
+    );
 }
 
 #[test]
@@ -72,7 +95,12 @@ fn without_a_contract_json_text_and_bytes_are_the_payload() {
     let messages = json!([{"body": {"n": 1}}, {"payload_text": "hello"}, {"payload_base64": "/w=="}, {"payload_text": ""}]);
     post(&broker, "/api/v1/queues/plain/messages", &messages).ok();
     let page = get(&broker, "/api/v1/queues/plain/messages").ok();
-    let texts: Vec<_> = page["messages"].as_array().expect("a list").iter().map(|message| message["payload_text"].clone()).collect();
+    let texts: Vec<_> = page["messages"]
+        .as_array()
+        .expect("a list")
+        .iter()
+        .map(|message| message["payload_text"].clone())
+        .collect();
     assert_eq!(texts, [json!("{\"n\":1}"), json!("hello"), json!(null), json!("")]);
     assert_eq!(page["messages"][2]["payload_base64"], "/w==");
     let both = json!({"payload_text": "a", "payload_base64": "YQ=="});
@@ -94,7 +122,10 @@ fn a_forgotten_body_is_refused_and_an_empty_payload_that_is_meant_is_taken() {
         ];
         for message in &forgotten {
             let refused = post(&broker, &path, message).problem(400, "invalid-argument");
-            assert!(refused["detail"].as_str().is_some_and(|detail| detail.contains("`body`")), "{message}: {refused}");
+            assert!(
+                refused["detail"].as_str().is_some_and(|detail| detail.contains("`body`")),
+                "{message}: {refused}"
+            );
         }
         let meant = json!([{"payload_text": ""}, {"payload_base64": ""}, {"body": {}}, {"body": null, "payload_text": ""}, {}]);
         let answer = post(&broker, &path, &meant).ok();
@@ -121,10 +152,18 @@ fn an_array_of_which_nothing_is_stored_is_answered_with_the_status_of_its_messag
         ("small", json!([large, large]), 413),
     ] {
         let answer = post(&broker, &format!("/api/v1/queues/{queue}/messages"), &messages);
-        assert_eq!((answer.status, answer.header("content-type")), (status, Some("application/json")), "{messages}");
+        assert_eq!(
+            (answer.status, answer.header("content-type")),
+            (status, Some("application/json")),
+            "{messages}"
+        );
         let told: Value = serde_json::from_slice(&answer.body).expect("JSON");
         let count = messages.as_array().map(Vec::len);
-        assert_eq!((told["published"].as_u64(), told["results"].as_array().map(Vec::len)), (Some(0), count), "{told}");
+        assert_eq!(
+            (told["published"].as_u64(), told["results"].as_array().map(Vec::len)),
+            (Some(0), count),
+            "{told}"
+        );
     }
     assert_eq!(get(&broker, "/api/v1/queues/orders").ok()["depth"], 0);
 }
@@ -133,16 +172,27 @@ fn an_array_of_which_nothing_is_stored_is_answered_with_the_status_of_its_messag
 fn json_is_taken_as_editors_and_shells_save_it_or_its_encoding_is_named() {
     let broker = Broker::start(&[]);
     register_order(&broker, "orders");
-    let publish = |body: &[u8]| ask(broker.http, "POST", "/api/v1/queues/orders/messages", &[super::JSON], body);
+    let publish = |body: &[u8]| {
+        ask(broker.http, "POST", "/api/v1/queues/orders/messages", &[super::JSON], body)
+    };
     let message = r#"{"body": {"id": "Jürgen"}}"#;
     publish(format!("\u{feff}{message}\r\n").as_bytes()).ok();
     publish(format!("\u{feff}\r\n[{message},\r\n{message}]").as_bytes()).ok();
     assert_eq!(get(&broker, "/api/v1/queues/orders").ok()["depth"], 3);
-    let utf16 = format!("\u{feff}{message}").encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>();
-    let latin1 = message.chars().map(|letter| u8::try_from(u32::from(letter)).expect("Latin-1")).collect::<Vec<_>>();
-    for (body, named) in [(&utf16[..], "UTF-16"), (&utf16[2..], "UTF-16"), (&latin1, "not in UTF-8")] {
+    let utf16 =
+        format!("\u{feff}{message}").encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>();
+    let latin1 = message
+        .chars()
+        .map(|letter| u8::try_from(u32::from(letter)).expect("Latin-1"))
+        .collect::<Vec<_>>();
+    for (body, named) in
+        [(&utf16[..], "UTF-16"), (&utf16[2..], "UTF-16"), (&latin1, "not in UTF-8")]
+    {
         let refused = publish(body).problem(400, "invalid-argument");
-        assert!(refused["detail"].as_str().is_some_and(|detail| detail.contains(named)), "{refused}");
+        assert!(
+            refused["detail"].as_str().is_some_and(|detail| detail.contains(named)),
+            "{refused}"
+        );
     }
     assert_eq!(get(&broker, "/api/v1/queues/orders").ok()["depth"], 3);
 }
@@ -152,18 +202,40 @@ fn raw_payloads_go_in_and_out_byte_for_byte() {
     let broker = Broker::start(&[]);
     register_order(&broker, "orders");
     let about = ("qwerq-message", r#"{"headers": {"Name": "J\u00fcrgen"}, "ordering_key": "k"}"#);
-    ask(broker.http, "POST", "/api/v1/queues/orders/messages", &[RAW, about], b"\x0a\x03o-1\x10\x02").ok();
+    ask(
+        broker.http,
+        "POST",
+        "/api/v1/queues/orders/messages",
+        &[RAW, about],
+        b"\x0a\x03o-1\x10\x02",
+    )
+    .ok();
     for accept in ["application/x-protobuf", "application/octet-stream"] {
-        let answer = ask(broker.http, "GET", "/api/v1/queues/orders/messages", &[("accept", accept)], b"");
-        assert_eq!((answer.status, answer.header("content-type")), (200, Some("application/x-protobuf")));
+        let answer =
+            ask(broker.http, "GET", "/api/v1/queues/orders/messages", &[("accept", accept)], b"");
+        assert_eq!(
+            (answer.status, answer.header("content-type")),
+            (200, Some("application/x-protobuf"))
+        );
         assert_eq!(answer.body, b"\x0a\x03o-1\x10\x02");
-        let about: Value = serde_json::from_str(answer.header("qwerq-message").expect("the rest")).expect("JSON");
-        assert_eq!((&about["headers"]["Name"], &about["ordering_key"], &about["seq"]), (&json!("Jürgen"), &json!("k"), &json!(0)));
+        let about: Value =
+            serde_json::from_str(answer.header("qwerq-message").expect("the rest")).expect("JSON");
+        assert_eq!(
+            (&about["headers"]["Name"], &about["ordering_key"], &about["seq"]),
+            (&json!("Jürgen"), &json!("k"), &json!(0))
+        );
     }
-    let none = ask(broker.http, "GET", "/api/v1/queues/orders/messages?from_seq=1", &[("accept", "application/x-protobuf")], b"");
+    let none = ask(
+        broker.http,
+        "GET",
+        "/api/v1/queues/orders/messages?from_seq=1",
+        &[("accept", "application/x-protobuf")],
+        b"",
+    );
     assert_eq!((none.status, none.body.len()), (204, 0));
     let twice = ("qwerq-message", r#"{"payload_text": "x"}"#);
-    ask(broker.http, "POST", "/api/v1/queues/orders/messages", &[RAW, twice], b"").problem(400, "invalid-argument");
+    ask(broker.http, "POST", "/api/v1/queues/orders/messages", &[RAW, twice], b"")
+        .problem(400, "invalid-argument");
 }
 
 #[test]
@@ -175,19 +247,32 @@ fn messages_are_looked_through_in_pages_and_by_filter() {
     let published = post(&broker, "/api/v1/queues/q/messages", &json!(messages)).ok();
     let texts = |query: &str| {
         let page = get(&broker, &format!("/api/v1/queues/q/messages?{query}")).ok();
-        let texts: Vec<_> =
-            page["messages"].as_array().expect("a list").iter().map(|m| m["payload_text"].as_str().map(str::to_owned)).collect();
-        (texts.into_iter().map(|text| text.expect("text")).collect::<Vec<_>>(), page["next"].clone())
+        let texts: Vec<_> = page["messages"]
+            .as_array()
+            .expect("a list")
+            .iter()
+            .map(|m| m["payload_text"].as_str().map(str::to_owned))
+            .collect();
+        (
+            texts.into_iter().map(|text| text.expect("text")).collect::<Vec<_>>(),
+            page["next"].clone(),
+        )
     };
     assert_eq!(texts("").0.len(), 20);
     assert_eq!(texts("limit=2&from_seq=10"), (vec!["10".to_owned(), "11".to_owned()], json!(12)));
     assert_eq!(texts("ordering_key=k-3").0, ["3", "10", "17", "24", "31", "38", "45"]);
-    assert_eq!(texts("ordering_key=k-3&header=parity=0&limit=2"), (vec!["10".to_owned(), "24".to_owned()], json!(25)));
+    assert_eq!(
+        texts("ordering_key=k-3&header=parity=0&limit=2"),
+        (vec!["10".to_owned(), "24".to_owned()], json!(25))
+    );
     assert_eq!(texts("header=parity&from_seq=48").0, ["48", "49"]);
     assert_eq!(texts("header=nothing"), (vec![], json!(null)));
     let id = published["results"][30]["id"].as_str().expect("an id");
     assert_eq!(texts(&format!("id={id}")).0, ["30"]);
-    assert_eq!(texts("since=2000-01-01T00:00:00Z&until=2001-01-01T00:00:00Z").0, Vec::<String>::new());
+    assert_eq!(
+        texts("since=2000-01-01T00:00:00Z&until=2001-01-01T00:00:00Z").0,
+        Vec::<String>::new()
+    );
     get(&broker, "/api/v1/queues/q/messages?id=7").problem(400, "invalid-argument");
     get(&broker, "/api/v1/queues/q/messages?since=yesterday").problem(400, "invalid-argument");
     get(&broker, "/api/v1/queues/nothing/messages").problem(404, "queue-not-found");
@@ -199,11 +284,22 @@ fn a_known_idempotency_key_stores_nothing_and_delays_have_no_position() {
     let keyed = json!({"payload_text": "a", "idempotency_key": "k"});
     let first = post(&broker, "/api/v1/queues/q/messages", &keyed).ok();
     let second = post(&broker, "/api/v1/queues/q/messages", &keyed).ok();
-    assert_eq!((&first["duplicate"], &second["duplicate"], &second["id"]), (&json!(false), &json!(true), &first["id"]));
-    let delayed = post(&broker, "/api/v1/queues/q/messages", &json!({"payload_text": "b", "delay_ms": 3_600_000})).ok();
+    assert_eq!(
+        (&first["duplicate"], &second["duplicate"], &second["id"]),
+        (&json!(false), &json!(true), &first["id"])
+    );
+    let delayed = post(
+        &broker,
+        "/api/v1/queues/q/messages",
+        &json!({"payload_text": "b", "delay_ms": 3_600_000}),
+    )
+    .ok();
     assert_eq!(delayed["seq"], json!(null));
     let later = json!({"payload_text": "c", "deliver_at": "2999-01-01T00:00:00Z", "id": "01KBCS6XTW0000000000000001"});
-    assert_eq!(post(&broker, "/api/v1/queues/q/messages", &later).ok()["id"], "01KBCS6XTW0000000000000001");
+    assert_eq!(
+        post(&broker, "/api/v1/queues/q/messages", &later).ok()["id"],
+        "01KBCS6XTW0000000000000001"
+    );
     assert_eq!(get(&broker, "/api/v1/queues/q").ok()["delayed"], 2);
 }
 
@@ -212,10 +308,12 @@ fn a_message_that_is_too_large_and_a_body_that_is_say_their_limits() {
     let broker = Broker::start(&[]);
     send(&broker, "PUT", "/api/v1/queues/small", &json!({"max_message_bytes": 10})).ok();
     let large = json!({"payload_text": "x".repeat(11)});
-    let refused = post(&broker, "/api/v1/queues/small/messages", &large).problem(413, "message-too-large");
+    let refused =
+        post(&broker, "/api/v1/queues/small/messages", &large).problem(413, "message-too-large");
     assert_eq!(refused["details"]["limit"], "10");
     let body = vec![b' '; (16 << 20) + 1];
-    ask(broker.http, "POST", "/api/v1/queues/small/messages", &[super::JSON], &body).problem(413, "frame-too-large");
+    ask(broker.http, "POST", "/api/v1/queues/small/messages", &[super::JSON], &body)
+        .problem(413, "frame-too-large");
 }
 
 #[test]
@@ -226,7 +324,12 @@ fn a_stream_is_read_from_a_place() {
     post(&broker, "/api/v1/queues/log/messages", &json!(batch)).ok();
     let read = |query: &str| {
         let page = get(&broker, &format!("/api/v1/streams/log/messages?{query}")).ok();
-        let texts: Vec<_> = page["messages"].as_array().expect("a list").iter().map(|message| message["payload_text"].clone()).collect();
+        let texts: Vec<_> = page["messages"]
+            .as_array()
+            .expect("a list")
+            .iter()
+            .map(|message| message["payload_text"].clone())
+            .collect();
         (json!(texts), page["next"].clone())
     };
     assert_eq!(read(""), (json!(["0", "1", "2", "3", "4"]), json!(5)));
@@ -242,7 +345,15 @@ fn a_stream_is_read_from_a_place() {
 #[test]
 fn a_body_that_is_packed_is_refused_and_not_stored_like_that() {
     let broker = Broker::start(&[]);
-    let publish = |encoding| ask(broker.http, "POST", "/api/v1/queues/plain/messages", &[RAW, ("content-encoding", encoding)], b"a");
+    let publish = |encoding| {
+        ask(
+            broker.http,
+            "POST",
+            "/api/v1/queues/plain/messages",
+            &[RAW, ("content-encoding", encoding)],
+            b"a",
+        )
+    };
     let refused = publish("GZIP").problem(415, "unsupported");
     assert!(refused["detail"].as_str().is_some_and(|detail| detail.contains("gzip")), "{refused}");
     publish("identity").ok();
@@ -251,10 +362,13 @@ fn a_body_that_is_packed_is_refused_and_not_stored_like_that() {
 #[test]
 fn a_header_that_is_given_twice_is_refused() {
     let broker = Broker::start(&[]);
-    let twice = br#"{"payload_text": "a", "headers": {"tenant": "eu", "trace": "1", "tenant": "us"}}"#;
+    let twice =
+        br#"{"payload_text": "a", "headers": {"tenant": "eu", "trace": "1", "tenant": "us"}}"#;
     let json = ("content-type", "application/json");
-    let refused = ask(broker.http, "POST", "/api/v1/queues/plain/messages", &[json], twice).problem(400, "invalid-header");
+    let refused = ask(broker.http, "POST", "/api/v1/queues/plain/messages", &[json], twice)
+        .problem(400, "invalid-header");
     assert_eq!(refused["details"]["header"], "tenant");
     let raw = ("qwerq-message", r#"{"headers": {"tenant": "eu", "tenant": "us"}}"#);
-    ask(broker.http, "POST", "/api/v1/queues/plain/messages", &[RAW, raw], b"a").problem(400, "invalid-header");
+    ask(broker.http, "POST", "/api/v1/queues/plain/messages", &[RAW, raw], b"a")
+        .problem(400, "invalid-header");
 }

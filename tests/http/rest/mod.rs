@@ -1,4 +1,5 @@
-//! HTTP from outside, as curl, browsers and tools have it: every noun of REST, who may ask, and the documents that describe it.
+//! HTTP from outside, as curl, browsers and tools have it: every noun of REST, who may ask, and the
+//! documents that describe it.
 
 mod access;
 mod calls;

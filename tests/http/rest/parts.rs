@@ -10,20 +10,41 @@ use crate::support::http::ask;
 #[test]
 fn a_set_is_published_and_says_how_many_parts_have_ended() {
     let broker = Broker::start(&[]);
-    let publish = |queue: &str, message| post(&broker, &format!("/api/v1/queues/{queue}/messages"), &message);
-    let id = publish("reports", json!({"body": 1, "delay_key": "may", "delay_ms": 86_400_000, "parts": {"count": 3}})).ok()["id"].clone();
+    let publish =
+        |queue: &str, message| post(&broker, &format!("/api/v1/queues/{queue}/messages"), &message);
+    let id = publish(
+        "reports",
+        json!({"body": 1, "delay_key": "may", "delay_ms": 86_400_000, "parts": {"count": 3}}),
+    )
+    .ok()["id"]
+        .clone();
     let part = |key: &str, index: u32| json!({"body": index, "part": {"queue": "reports", "delay_key": key, "index": index, "id": id}});
-    assert_eq!(publish("pages", json!([part("may", 0), part("may", 1), part("may", 2)])).ok()["published"], 3);
+    assert_eq!(
+        publish("pages", json!([part("may", 0), part("may", 1), part("may", 2)])).ok()["published"],
+        3
+    );
     assert_eq!(publish("pages", part("june", 0)).ok()["late"], true);
     publish("pages", part("may", 3)).problem(400, "invalid-argument");
     done(&broker, &["consume", "pages", "-n", "2"]);
     let waiting = get(&broker, "/api/v1/queues/reports/delayed").ok();
-    assert_eq!(waiting["messages"][0]["parts"], json!({"count": 3, "acknowledged": 2, "failed": 0, "missing": 1}));
+    assert_eq!(
+        waiting["messages"][0]["parts"],
+        json!({"count": 3, "acknowledged": 2, "failed": 0, "missing": 1})
+    );
     contains_all(get(&broker, "/queues/reports/delayed").text(), &["2 of 3 parts have ended"]);
 
-    let twice = publish("jobs", json!([{"body": 1, "unique_key": "7"}, {"body": 2, "unique_key": "7"}])).ok();
-    assert_eq!([&twice["results"][0]["duplicate"], &twice["results"][1]["duplicate"]], [false, true]);
-    publish("edits", json!({"body": 1, "delay_key": "doc", "delay_ms": 86_400_000, "max_delay_ms": 3_600_000})).ok();
+    let twice =
+        publish("jobs", json!([{"body": 1, "unique_key": "7"}, {"body": 2, "unique_key": "7"}]))
+            .ok();
+    assert_eq!(
+        [&twice["results"][0]["duplicate"], &twice["results"][1]["duplicate"]],
+        [false, true]
+    );
+    publish(
+        "edits",
+        json!({"body": 1, "delay_key": "doc", "delay_ms": 86_400_000, "max_delay_ms": 3_600_000}),
+    )
+    .ok();
     let edits = get(&broker, "/api/v1/queues/edits/delayed").ok();
     assert_eq!(edits["messages"][0]["due_at"], edits["messages"][0]["latest_due_at"]);
 }
@@ -33,17 +54,40 @@ fn a_part_needs_both_rights_also_beside_a_message_that_breaks_the_contract() {
     let broker = Broker::start(&[]);
     register_order(&broker, "pages");
     done(&broker, &["queue", "update", "pages", "--on-invalid", "dlq"]);
-    done(&broker, &["publish", "reports", "may", "--delay", "1d", "--delay-key", "may", "--parts", "1"]);
-    let part = |body| json!({"body": body, "part": {"queue": "reports", "delay_key": "may", "index": 0}});
+    done(
+        &broker,
+        &["publish", "reports", "may", "--delay", "1d", "--delay-key", "may", "--parts", "1"],
+    );
+    let part =
+        |body| json!({"body": body, "part": {"queue": "reports", "delay_key": "may", "index": 0}});
     let invalid = post(&broker, "/api/v1/queues/pages/messages", &part(json!({"nothing": 1})));
-    assert_eq!(invalid.json()["code"], "schema-violation", "as a dead letter it would leave its set waiting");
+    assert_eq!(
+        invalid.json()["code"],
+        "schema-violation",
+        "as a dead letter it would leave its set waiting"
+    );
 
-    let create = |args: &[&str]| String::from_utf8(broker.run(args).stdout).expect("a secret is text").trim().to_owned();
+    let create = |args: &[&str]| {
+        String::from_utf8(broker.run(args).stdout).expect("a secret is text").trim().to_owned()
+    };
     let admin = create(&["token", "create", "root", "--admin", "--yes"]);
-    let bearer = format!("Bearer {}", create(&["token", "create", "pages", "--publish", "pages", "--auth-token", &admin]));
-    for body in [json!([part(json!({"id": "1"}))]), json!([part(json!({"id": "1"})), {"body": {"nothing": 1}}])] {
+    let bearer = format!(
+        "Bearer {}",
+        create(&["token", "create", "pages", "--publish", "pages", "--auth-token", &admin])
+    );
+    for body in [
+        json!([part(json!({"id": "1"}))]),
+        json!([part(json!({"id": "1"})), {"body": {"nothing": 1}}]),
+    ] {
         let headers = [JSON, ("authorization", &bearer)];
-        ask(broker.http, "POST", "/api/v1/queues/pages/messages", &headers, body.to_string().as_bytes()).problem(403, "forbidden");
+        ask(
+            broker.http,
+            "POST",
+            "/api/v1/queues/pages/messages",
+            &headers,
+            body.to_string().as_bytes(),
+        )
+        .problem(403, "forbidden");
     }
 }
 
@@ -53,14 +97,23 @@ fn a_released_set_that_requires_success_becomes_a_dead_letter() {
     let waiting = json!({"body": 1, "delay_key": "may", "delay_ms": 86_400_000, "parts": {"count": 1, "require_success": true}});
     post(&broker, "/api/v1/queues/reports/messages", &waiting).ok();
     let part = |body: u32| {
-        post(&broker, "/api/v1/queues/pages/messages", &json!({"body": body, "part": {"queue": "reports", "delay_key": "may", "index": 0}}))
+        post(
+            &broker,
+            "/api/v1/queues/pages/messages",
+            &json!({"body": body, "part": {"queue": "reports", "delay_key": "may", "index": 0}}),
+        )
     };
     assert_eq!([&part(1).ok()["duplicate"], &part(1).ok()["duplicate"]], [false, true]);
     part(2).problem(400, "invalid-argument");
 
-    let release = || post(&broker, "/api/v1/queues/reports/delayed/release", &json!({"delay_key": "may"}));
-    let parts = json!({"count": 1, "acknowledged": 0, "failed": 0, "missing": 1, "require_success": true});
+    let release =
+        || post(&broker, "/api/v1/queues/reports/delayed/release", &json!({"delay_key": "may"}));
+    let parts =
+        json!({"count": 1, "acknowledged": 0, "failed": 0, "missing": 1, "require_success": true});
     assert_eq!(release().ok(), json!({"parts": parts, "dead_lettered": true}));
-    assert_eq!(get(&broker, "/api/v1/queues/reports/dlq").ok()["letters"][0]["reason"], "parts-failed");
+    assert_eq!(
+        get(&broker, "/api/v1/queues/reports/dlq").ok()["letters"][0]["reason"],
+        "parts-failed"
+    );
     release().problem(404, "message-not-found");
 }

@@ -1,4 +1,6 @@
-"""`jobs.py LIBRARY PORT SECONDS`: publishes jobs for so long, handles them all, and prints both rates."""
+"""`jobs.py LIBRARY PORT SECONDS`: publishes jobs for so long, handles them all, and prints both
+rates.
+"""
 
 import asyncio
 import sys
@@ -65,7 +67,8 @@ def measure_dramatiq(port: int, seconds: float) -> None:
     worker = dramatiq.Worker(broker, worker_threads=AT_ONCE)
     worker.start()
     done.wait()
-    # This waits for the acks. A stop also waits until each idle thread has woken up, so it does not count.
+    # This waits for the acks. A stop also waits until each idle thread has woken up, so it does not
+    # count.
     worker.work_queue.join()
     report(jobs, began, published)
     worker.stop()

@@ -1,4 +1,5 @@
-//! The chart: a panel of bars for each load. It brings its own background, so it is readable on a page of any colour.
+//! The chart: a panel of bars for each load. It brings its own background, so it is readable on a
+//! page of any colour.
 
 use crate::brokers::Peer;
 use crate::load::{Figure, LOADS};
@@ -34,17 +35,27 @@ pub fn draw(columns: &[Column]) -> String {
 
 fn panel(columns: &[Column], load: usize) -> String {
     let figures: Vec<Figure> = columns.iter().map(|column| column.median(load)).collect();
-    let length = |figure: &Figure| Some(figure.values()[1]).filter(|value| value.is_finite()).unwrap_or(0.0);
+    let length =
+        |figure: &Figure| Some(figure.values()[1]).filter(|value| value.is_finite()).unwrap_or(0.0);
     let longest = figures.iter().map(length).fold(f64::MIN_POSITIVE, f64::max);
-    let note =
-        if matches!(figures[0], Figure::Latency { .. }) { r#"<tspan class="soft" dx="6">(bar: p99, less is better)</tspan>"# } else { "" };
+    let note = if matches!(figures[0], Figure::Latency { .. }) {
+        r#"<tspan class="soft" dx="6">(bar: p99, less is better)</tspan>"#
+    } else {
+        ""
+    };
     let (left, top) = (20 + load % 2 * PANEL_WIDTH, 82 + load / 2 * PANEL_HEIGHT);
-    let mut svg =
-        format!("<g transform=\"translate({left} {top})\">\n<text><tspan class=\"bold\">{}</tspan>{note}</text>\n", LOADS[load].name);
+    let mut svg = format!(
+        "<g transform=\"translate({left} {top})\">\n<text><tspan \
+         class=\"bold\">{}</tspan>{note}</text>\n",
+        LOADS[load].name
+    );
     for (row, (Column { peer, .. }, figure)) in columns.iter().zip(&figures).enumerate() {
         let (y, bar) = (10 + row * 22, length(figure) / longest * BAR_LENGTH_MAX);
-        let (baseline, end, class) = (y + 13, 82.0 + bar, if *peer == Peer::QwerQ { "ours" } else { "peer" });
-        svg += &format!(r#"<text y="{baseline}">{peer}</text><rect class="{class}" x="76" y="{y}" width="{bar:.1}" height="16"/>"#);
+        let (baseline, end, class) =
+            (y + 13, 82.0 + bar, if *peer == Peer::QwerQ { "ours" } else { "peer" });
+        svg += &format!(
+            r#"<text y="{baseline}">{peer}</text><rect class="{class}" x="76" y="{y}" width="{bar:.1}" height="16"/>"#
+        );
         svg += &format!("<text x=\"{end:.1}\" y=\"{baseline}\">{figure}</text>\n");
     }
     svg + "</g>\n"

@@ -1,4 +1,5 @@
-//! The loads. They are the same for every broker, and each ends with a check of the broker's own count.
+//! The loads. They are the same for every broker, and each ends with a check of the broker's own
+//! count.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -56,17 +57,38 @@ impl Kind {
 pub const LOADS: [Load; 7] = [
     Load { name: "publish, 1 in flight", kind: Kind::Publish, window: 1, payload_bytes: 256 },
     Load { name: "publish, 256 in flight", kind: Kind::Publish, window: 256, payload_bytes: 256 },
-    Load { name: "publish, 1,024 in flight", kind: Kind::Publish, window: 1_024, payload_bytes: 256 },
-    Load { name: "publish, deliver, acknowledge", kind: Kind::RoundTrip, window: 1_024, payload_bytes: 256 },
+    Load {
+        name: "publish, 1,024 in flight",
+        kind: Kind::Publish,
+        window: 1_024,
+        payload_bytes: 256,
+    },
+    Load {
+        name: "publish, deliver, acknowledge",
+        kind: Kind::RoundTrip,
+        window: 1_024,
+        payload_bytes: 256,
+    },
     Load { name: "publish of 4 KiB", kind: Kind::Publish, window: 1_024, payload_bytes: 4_096 },
-    Load { name: "p50 / p99 at 20,000 a second", kind: Kind::Latency(20_000), window: 1_024, payload_bytes: 256 },
-    Load { name: "to delivery at 1,000 a second", kind: Kind::Delivery(1_000), window: 1_024, payload_bytes: 256 },
+    Load {
+        name: "p50 / p99 at 20,000 a second",
+        kind: Kind::Latency(20_000),
+        window: 1_024,
+        payload_bytes: 256,
+    },
+    Load {
+        name: "to delivery at 1,000 a second",
+        kind: Kind::Delivery(1_000),
+        window: 1_024,
+        payload_bytes: 256,
+    },
 ];
 
 #[derive(Clone, Copy)]
 pub enum Figure {
     PerSecond(f64),
-    /// Milliseconds from due to acknowledged or delivered. Infinite if the broker did not keep up with the rate.
+    /// Milliseconds from due to acknowledged or delivered. Infinite if the broker did not keep up
+    /// with the rate.
     Latency {
         p50: f64,
         p99: f64,
@@ -90,23 +112,36 @@ struct Order {
     note: String,
 }
 
-/// A batch: the numbers of its messages, and how long after the start it was acknowledged or delivered.
+/// A batch: the numbers of its messages, and how long after the start it was acknowledged or
+/// delivered.
 type Acknowledged = (Range<u32>, Duration);
 
 /// Warms the broker on `port` up, and returns a figure for each of [`LOADS`].
 ///
-/// `plan` has the number of batches in flight that suits this broker, for each load. The first round fills it.
-pub async fn run_all<B: Broker>(port: u16, duration: Duration, plan: &mut Vec<u32>) -> Result<Vec<Figure>> {
+/// `plan` has the number of batches in flight that suits this broker, for each load. The first
+/// round fills it.
+pub async fn run_all<B: Broker>(
+    port: u16,
+    duration: Duration,
+    plan: &mut Vec<u32>,
+) -> Result<Vec<Figure>> {
     LOADS[2].run_in_time::<B>(port, 4, WARM_UP).await.context("warming up")?;
     let mut figures = Vec::new();
-    // The latencies come first: a broker may still be freeing the files of a large backlog when the next load begins.
+    // The latencies come first: a broker may still be freeing the files of a large backlog when the
+    // next load begins.
     let [rates @ .., latency, delivery] = &LOADS;
     for (index, load) in [latency, delivery].into_iter().chain(rates).enumerate() {
         if plan.len() == index {
             plan.push(load.best_batches::<B>(port).await.context(load.name)?);
         }
-        let (figure, busy) = load.run_in_time::<B>(port, plan[index], duration).await.context(load.name)?;
-        eprintln!("  {:<30} {figure:>16}   batches in flight: {:<4} client's core: {:.0}% busy", load.name, plan[index], busy * 100.0);
+        let (figure, busy) =
+            load.run_in_time::<B>(port, plan[index], duration).await.context(load.name)?;
+        eprintln!(
+            "  {:<30} {figure:>16}   batches in flight: {:<4} client's core: {:.0}% busy",
+            load.name,
+            plan[index],
+            busy * 100.0
+        );
         figures.push(figure);
     }
     figures.rotate_left(2);
@@ -114,8 +149,9 @@ pub async fn run_all<B: Broker>(port: u16, duration: Duration, plan: &mut Vec<u3
 }
 
 impl Load {
-    /// Few large batches need few syncs, and many small ones keep client and server busy together. Which is better depends on the broker
-    /// and on the disk, so each broker gets what it does best with.
+    /// Few large batches need few syncs, and many small ones keep client and server busy together.
+    /// Which is better depends on the broker and on the disk, so each broker gets what it does best
+    /// with.
     async fn best_batches<B: Broker>(&self, port: u16) -> Result<u32> {
         let candidates: &[u32] = match self.kind {
             _ if self.window == 1 => return Ok(1),
@@ -135,14 +171,26 @@ impl Load {
         Ok(best.0)
     }
 
-    async fn run_in_time<B: Broker>(&self, port: u16, batches: u32, duration: Duration) -> Result<(Figure, f64)> {
+    async fn run_in_time<B: Broker>(
+        &self,
+        port: u16,
+        batches: u32,
+        duration: Duration,
+    ) -> Result<(Figure, f64)> {
         // What an earlier load has written must not slow this one.
         rustix::fs::sync();
-        tokio::time::timeout(duration + TIMEOUT, self.run::<B>(port, batches, duration)).await.context("the broker does not answer")?
+        tokio::time::timeout(duration + TIMEOUT, self.run::<B>(port, batches, duration))
+            .await
+            .context("the broker does not answer")?
     }
 
     /// The figure, and the part of the time in which the client worked.
-    async fn run<B: Broker>(&self, port: u16, batches: u32, duration: Duration) -> Result<(Figure, f64)> {
+    async fn run<B: Broker>(
+        &self,
+        port: u16,
+        batches: u32,
+        duration: Duration,
+    ) -> Result<(Figure, f64)> {
         let (publisher, consumer) = (B::connect(port).await?, B::connect(port).await?);
         publisher.create_queue().await?;
         let (started, worked) = (Instant::now(), processor_seconds());
@@ -157,13 +205,27 @@ impl Load {
         expect_backlog(&publisher, if self.kind.has_consumer() { 0 } else { messages }).await?;
         publisher.delete_queue().await?;
         publisher.close().await?;
-        Ok((self.kind.rate().map_or(Figure::PerSecond(messages as f64 / seconds), |rate| latency(&acknowledged, rate, duration)), busy))
+        Ok((
+            self.kind.rate().map_or(Figure::PerSecond(messages as f64 / seconds), |rate| {
+                latency(&acknowledged, rate, duration)
+            }),
+            busy,
+        ))
     }
 
     /// Sends for `duration` with at most `batches` in flight, and waits until all is acknowledged.
-    async fn publish<B: Broker>(&self, broker: &B, batches: u32, started: Instant, duration: Duration) -> Result<Vec<Acknowledged>> {
+    async fn publish<B: Broker>(
+        &self,
+        broker: &B,
+        batches: u32,
+        started: Instant,
+        duration: Duration,
+    ) -> Result<Vec<Acknowledged>> {
         let payload = self.payload();
-        let (window, places) = (Arc::new(Semaphore::new(self.window as usize)), Arc::new(Semaphore::new(batches as usize)));
+        let (window, places) = (
+            Arc::new(Semaphore::new(self.window as usize)),
+            Arc::new(Semaphore::new(batches as usize)),
+        );
         let (mut receipts, mut acknowledged) = (JoinSet::new(), Vec::new());
         let mut sent = 0;
         while started.elapsed() < duration {
@@ -191,23 +253,36 @@ impl Load {
         Ok(acknowledged)
     }
 
-    /// Publishes while `consumer` consumes, and waits until it has settled each message. Returns the batches as they were delivered.
-    async fn round_trip<B: Broker>(&self, publisher: &B, consumer: &B, batches: u32, duration: Duration) -> Result<Vec<Acknowledged>> {
+    /// Publishes while `consumer` consumes, and waits until it has settled each message. Returns
+    /// the batches as they were delivered.
+    async fn round_trip<B: Broker>(
+        &self,
+        publisher: &B,
+        consumer: &B,
+        batches: u32,
+        duration: Duration,
+    ) -> Result<Vec<Acknowledged>> {
         let (sender, mut confirmations) = mpsc::unbounded_channel();
         let started = Instant::now();
         let consuming = consumer.consume(|count, receipt: Receipt| {
-            sender.send((count, started.elapsed(), tokio::spawn(receipt))).expect("the receiver lives as long as the consumer");
+            sender
+                .send((count, started.elapsed(), tokio::spawn(receipt)))
+                .expect("the receiver lives as long as the consumer");
         });
         let publishing = async {
             let published = count(&self.publish(publisher, batches, started, duration).await?);
             let (mut delivered, mut settled) = (Vec::new(), 0);
             while settled < published {
-                let (count, at, receipt) = confirmations.recv().await.expect("the sender lives as long as the publisher");
+                let (count, at, receipt) =
+                    confirmations.recv().await.expect("the sender lives as long as the publisher");
                 receipt.await??;
                 delivered.push((settled as u32..(settled + count) as u32, at));
                 settled += count;
             }
-            ensure!(settled == published, "{published} messages were published, and {settled} delivered");
+            ensure!(
+                settled == published,
+                "{published} messages were published, and {settled} delivered"
+            );
             Ok(delivered)
         };
         tokio::select! {
@@ -217,8 +292,10 @@ impl Load {
     }
 
     fn payload(&self) -> Bytes {
-        let (id, customer, note) = ("o-0000000001".into(), "c-4711".into(), "x".repeat(self.payload_bytes));
-        let mut order = Order { id, customer, quantity: 2, price: 9.99, created_at: 1_796_125_683, note };
+        let (id, customer, note) =
+            ("o-0000000001".into(), "c-4711".into(), "x".repeat(self.payload_bytes));
+        let mut order =
+            Order { id, customer, quantity: 2, price: 9.99, created_at: 1_796_125_683, note };
         order.note.truncate(2 * self.payload_bytes - order.encoded_len());
         assert_eq!(order.encoded_len(), self.payload_bytes);
         order.encode_to_vec().into()
@@ -234,7 +311,8 @@ fn due(number: u32, rate: u32) -> Duration {
     Duration::from_secs(1) * number / rate
 }
 
-/// Waits until message `next` is due, and returns how many are. A thread sleeps, because the timers of tokio count in milliseconds.
+/// Waits until message `next` is due, and returns how many are. A thread sleeps, because the timers
+/// of tokio count in milliseconds.
 async fn wait_until_due(started: Instant, rate: u32, next: u32) -> Result<u32> {
     if let Some(left) = due(next, rate).checked_sub(started.elapsed()) {
         spawn_blocking(move || std::thread::sleep(left)).await?;
@@ -242,10 +320,15 @@ async fn wait_until_due(started: Instant, rate: u32, next: u32) -> Result<u32> {
     Ok(((started.elapsed().as_secs_f64() * f64::from(rate)) as u32).saturating_sub(next) + 1)
 }
 
-/// Each message counts from the time at which it was due, so a stall shows in all that waited for it.
+/// Each message counts from the time at which it was due, so a stall shows in all that waited for
+/// it.
 fn latency(batches: &[Acknowledged], rate: u32, duration: Duration) -> Figure {
-    let mut waits: Vec<_> =
-        batches.iter().flat_map(|(numbers, at)| numbers.clone().map(|number| at.saturating_sub(due(number, rate)))).collect();
+    let mut waits: Vec<_> = batches
+        .iter()
+        .flat_map(|(numbers, at)| {
+            numbers.clone().map(|number| at.saturating_sub(due(number, rate)))
+        })
+        .collect();
     if (waits.len() as f64) < 0.9 * f64::from(rate) * duration.as_secs_f64() {
         return Figure::Latency { p50: f64::INFINITY, p99: f64::INFINITY };
     }
@@ -262,7 +345,10 @@ async fn expect_backlog(broker: &impl Broker, expected: usize) -> Result<()> {
         if backlog == expected {
             return Ok(());
         }
-        ensure!(started.elapsed() < Duration::from_secs(10), "the queue has {backlog} unsettled messages instead of {expected}");
+        ensure!(
+            started.elapsed() < Duration::from_secs(10),
+            "the queue has {backlog} unsettled messages instead of {expected}"
+        );
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
 }

@@ -1,4 +1,5 @@
-//! The machine: which cores server and client get, and the description that stands beside the figures.
+//! The machine: which cores server and client get, and the description that stands beside the
+//! figures.
 
 use std::io::Write;
 use std::path::Path;
@@ -22,7 +23,9 @@ impl Cores {
     pub fn available() -> Result<Cores> {
         let allowed = sched_getaffinity(None)?;
         let mut cores = (0..CpuSet::MAX_CPU).filter(|core| allowed.is_set(*core));
-        let (Some(client), Some(server)) = (cores.next(), cores.next_back()) else { bail!("the comparison needs two cores") };
+        let (Some(client), Some(server)) = (cores.next(), cores.next_back()) else {
+            bail!("the comparison needs two cores")
+        };
         Ok(Cores { client, server })
     }
 }
@@ -41,12 +44,19 @@ pub async fn describe(folder: &Path) -> Result<String> {
     let cores = processors.lines().filter(|line| line.starts_with("processor")).count();
     let kind = if processors.contains(" hypervisor") { "virtual cores" } else { "cores" };
     let memory = std::fs::read_to_string("/proc/meminfo")?;
-    let kibibytes: f64 = field(&memory, "MemTotal").context("/proc/meminfo has no total")?.trim_end_matches(" kB").parse()?;
+    let kibibytes: f64 = field(&memory, "MemTotal")
+        .context("/proc/meminfo has no total")?
+        .trim_end_matches(" kB")
+        .parse()?;
     let kernel = std::fs::read_to_string("/proc/sys/kernel/osrelease")?;
     let kernel = kernel.trim().split('-').next().unwrap_or_default();
     let df = output(Command::new("df").arg("--output=fstype").arg(folder)).await?;
     let file_system = df.lines().last().unwrap_or_default();
-    ensure!(file_system != "tmpfs", "{} is in memory, where a sync does nothing: set CARGO_TARGET_DIR to a disk", folder.display());
+    ensure!(
+        file_system != "tmpfs",
+        "{} is in memory, where a sync does nothing: set CARGO_TARGET_DIR to a disk",
+        folder.display()
+    );
     let (gibibytes, syncs) = (kibibytes / f64::from(1 << 20), rounded(syncs_per_second(folder)?));
     Ok(format!(
         "{model}, {cores} {kind}, {gibibytes:.0} GiB, Linux {kernel}, {file_system}.\n\

@@ -1,7 +1,8 @@
-//! `cargo xtask peers`: the same loads against QWER-Q, Redis, NATS and RabbitMQ, in turns. It runs on Linux.
+//! `cargo xtask peers`: the same loads against QWER-Q, Redis, NATS and RabbitMQ, in turns. It runs
+//! on Linux.
 //!
-//! [`load`] measures and knows no broker. [`brokers`] says how each is installed, started and used. [`jobs`] compares libraries for jobs.
-//! [`report`] writes the figures down.
+//! [`load`] measures and knows no broker. [`brokers`] says how each is installed, started and used.
+//! [`jobs`] compares libraries for jobs. [`report`] writes the figures down.
 
 mod brokers;
 #[path = "../../../tests/support/cargo.rs"]
@@ -28,7 +29,8 @@ use crate::report::Column;
 
 /// Measures QWER-Q beside other brokers, and renews the table in docs/performance.md and its chart.
 ///
-/// The first run installs the servers into target/peers. That needs micromamba, Go 1.26, npm and Python 3.
+/// The first run installs the servers into target/peers. That needs micromamba, Go 1.26, npm and
+/// Python 3.
 #[derive(Parser)]
 #[command(bin_name = "cargo xtask peers")]
 struct Args {
@@ -41,14 +43,18 @@ struct Args {
     /// How often each load runs; the median counts
     #[arg(long, value_name = "N", default_value = "3")]
     rounds: NonZeroUsize,
-    /// Measure only these, and leave the docs as they are. Jobs are measured if qwer-q and redis are among them
+    /// Measure only these, and leave the docs as they are. Jobs are measured if qwer-q and redis
+    /// are among them
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     only: Vec<Peer>,
 }
 
 fn duration(text: &str) -> Result<Duration> {
     let duration = humantime::parse_duration(text)?;
-    anyhow::ensure!((100..=60_000).contains(&duration.as_millis()), "give a duration from 100ms to 60s");
+    anyhow::ensure!(
+        (100..=60_000).contains(&duration.as_millis()),
+        "give a duration from 100ms to 60s"
+    );
     Ok(duration)
 }
 
@@ -69,16 +75,32 @@ async fn main() -> Result<()> {
 }
 
 async fn compare(args: &Args) -> Result<()> {
-    let setup = Setup { home: target_dir().join("peers"), cores: Cores::available()?, duration: args.duration };
+    let setup = Setup {
+        home: target_dir().join("peers"),
+        cores: Cores::available()?,
+        duration: args.duration,
+    };
     let mut columns = Vec::new();
-    for peer in Peer::ALL.into_iter().filter(|peer| args.only.is_empty() || args.only.contains(peer)) {
-        let installed =
-            peer.install(&setup.home.join("servers"), args.binary.as_deref()).await.with_context(|| format!("cannot install {peer}"))?;
+    for peer in
+        Peer::ALL.into_iter().filter(|peer| args.only.is_empty() || args.only.contains(peer))
+    {
+        let installed = peer
+            .install(&setup.home.join("servers"), args.binary.as_deref())
+            .await
+            .with_context(|| format!("cannot install {peer}"))?;
         columns.push(Column { peer, installed, plan: Vec::new(), rounds: Vec::new() });
     }
-    let program = |peer| columns.iter().find(|column| column.peer == peer).map(|column| column.installed.program.clone());
+    let program = |peer| {
+        columns
+            .iter()
+            .find(|column| column.peer == peer)
+            .map(|column| column.installed.program.clone())
+    };
     let for_jobs = match program(Peer::QwerQ).zip(program(Peer::Redis)) {
-        Some(servers) => Some((servers, jobs::install(&setup.home).await.context("cannot install the libraries for jobs")?)),
+        Some(servers) => Some((
+            servers,
+            jobs::install(&setup.home).await.context("cannot install the libraries for jobs")?,
+        )),
         None => None,
     };
     let machine = machine::describe(&setup.home).await?;
@@ -88,11 +110,17 @@ async fn compare(args: &Args) -> Result<()> {
             let index = (round + turn) % columns.len();
             let Column { peer, installed, plan, rounds } = &mut columns[index];
             eprintln!("round {} of {}: {peer}", round + 1, args.rounds);
-            rounds.push(peer.measure(&installed.program, &setup, plan).await.with_context(|| format!("{peer} failed"))?);
+            rounds.push(
+                peer.measure(&installed.program, &setup, plan)
+                    .await
+                    .with_context(|| format!("{peer} failed"))?,
+            );
         }
     }
     let jobs = match for_jobs {
-        Some(((qwer_q, redis), languages)) => Some(jobs::compare(&languages, &qwer_q, &redis, &setup, args.rounds.get()).await?),
+        Some(((qwer_q, redis), languages)) => {
+            Some(jobs::compare(&languages, &qwer_q, &redis, &setup, args.rounds.get()).await?)
+        }
         None => None,
     };
     let section = report::section(&columns, jobs.as_deref(), &machine, args.duration);

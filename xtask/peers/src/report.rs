@@ -24,7 +24,9 @@ pub struct Column {
 
 impl Column {
     pub fn median(&self, load: usize) -> Figure {
-        let [first, last] = [0, 1].map(|index| median(self.rounds.iter().map(|round| round[load].values()[index]).collect()));
+        let [first, last] = [0, 1].map(|index| {
+            median(self.rounds.iter().map(|round| round[load].values()[index]).collect())
+        });
         match self.rounds[0][load] {
             Figure::PerSecond(_) => Figure::PerSecond(first),
             Figure::Latency { .. } => Figure::Latency { p50: first, p99: last },
@@ -68,11 +70,17 @@ pub fn rounded(value: f64) -> String {
 }
 
 /// The table with its versions, that of the jobs, and the machine, in Markdown.
-pub fn section(columns: &[Column], jobs: Option<&str>, machine: &str, duration: Duration) -> String {
+pub fn section(
+    columns: &[Column],
+    jobs: Option<&str>,
+    machine: &str,
+    duration: Duration,
+) -> String {
     let row = |name: &str, cell: &dyn Fn(&Column) -> String| {
         format!("| {name} | {} |\n", columns.iter().map(cell).collect::<Vec<_>>().join(" | "))
     };
-    let mut text = row("messages a second", &|column| format!("{} {}", column.peer, column.installed.version));
+    let mut text =
+        row("messages a second", &|column| format!("{} {}", column.peer, column.installed.version));
     text += &format!("|---|{}\n", "--:|".repeat(columns.len()));
     for (index, load) in LOADS.iter().enumerate() {
         text += &row(load.name, &|column| column.median(index).to_string());
@@ -80,19 +88,26 @@ pub fn section(columns: &[Column], jobs: Option<&str>, machine: &str, duration: 
     text += &row("client library", &|column| library(column.peer.library()));
     text.extend(jobs.map(|table| format!("\n{table}")));
     let (rounds, duration) = (columns[0].rounds.len(), humantime::format_duration(duration));
-    text + &format!("\nEach figure is the median of `--rounds {rounds}` with `--duration {duration}`.\nThe machine: {machine}\n")
+    text + &format!(
+        "\nEach figure is the median of `--rounds {rounds}` with `--duration {duration}`.\nThe \
+         machine: {machine}\n"
+    )
 }
 
 /// A crate with the version that is compiled in.
 fn library(name: &str) -> String {
-    let (_, rest) = include_str!("../Cargo.lock").split_once(&format!("name = \"{name}\"\nversion = \"")).expect("it is a dependency");
+    let (_, rest) = include_str!("../Cargo.lock")
+        .split_once(&format!("name = \"{name}\"\nversion = \""))
+        .expect("it is a dependency");
     format!("{name} {}", rest.split('"').next().unwrap_or_default())
 }
 
 /// Puts `section` between the two marks in `page`.
 pub fn renew(page: &Path, section: &str) -> Result<()> {
     let text = std::fs::read_to_string(page)?;
-    let parts = text.split_once(BEGIN).and_then(|(before, rest)| Some((before, rest.split_once(END)?.1)));
-    let (before, after) = parts.with_context(|| format!("{} needs these two lines:\n{BEGIN}{END}", page.display()))?;
+    let parts =
+        text.split_once(BEGIN).and_then(|(before, rest)| Some((before, rest.split_once(END)?.1)));
+    let (before, after) = parts
+        .with_context(|| format!("{} needs these two lines:\n{BEGIN}{END}", page.display()))?;
     Ok(std::fs::write(page, format!("{before}{BEGIN}\n{section}\n{END}{after}"))?)
 }

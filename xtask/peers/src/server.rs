@@ -24,7 +24,8 @@ pub struct Server {
 }
 
 impl Server {
-    /// Starts `program` on the server's core, waits until it is ready, and leaves this thread on the client's core.
+    /// Starts `program` on the server's core, waits until it is ready, and leaves this thread on
+    /// the client's core.
     pub async fn start<B: Broker>(program: &Path, parent: &Path, cores: Cores) -> Result<Server> {
         let folder = tempfile::Builder::new().prefix("data-").tempdir_in(parent)?;
         let ports = free_ports()?;
@@ -32,20 +33,26 @@ impl Server {
         let mut command = B::server(program, folder.path(), ports)?;
         command.process_group(0).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
         pin(cores.server)?;
-        let child = command.spawn().with_context(|| format!("cannot start {}", program.display()))?;
+        let child =
+            command.spawn().with_context(|| format!("cannot start {}", program.display()))?;
         let mut server = Server { port: ports[0], child, folder };
         pin(cores.client)?;
         let started = Instant::now();
         while !server.output().contains(B::READY) {
             ensure!(server.child.try_wait()?.is_none(), "the server ended:\n{}", server.output());
-            ensure!(started.elapsed() < START_TIMEOUT, "the server did not get ready:\n{}", server.output());
+            ensure!(
+                started.elapsed() < START_TIMEOUT,
+                "the server did not get ready:\n{}",
+                server.output()
+            );
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
         Ok(server)
     }
 
     fn output(&self) -> String {
-        String::from_utf8_lossy(&fs::read(self.folder.path().join("output")).unwrap_or_default()).into_owned()
+        String::from_utf8_lossy(&fs::read(self.folder.path().join("output")).unwrap_or_default())
+            .into_owned()
     }
 }
 
@@ -75,7 +82,10 @@ fn free_ports() -> Result<[u16; 3]> {
 pub async fn output(command: &mut tokio::process::Command) -> Result<String> {
     let program = command.as_std().get_program().display().to_string();
     let child = command.kill_on_drop(true).stdin(Stdio::null()).stdout(Stdio::piped()).spawn();
-    let ended = child.with_context(|| format!("cannot run `{program}`: is it installed?"))?.wait_with_output().await?;
+    let ended = child
+        .with_context(|| format!("cannot run `{program}`: is it installed?"))?
+        .wait_with_output()
+        .await?;
     let text = String::from_utf8_lossy(&ended.stdout).into_owned();
     ensure!(ended.status.success(), "`{program}` failed ({}) {text}", ended.status);
     Ok(text)

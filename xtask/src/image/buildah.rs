@@ -1,4 +1,5 @@
-//! Buildah with a storage of its own under `target/`: images are built, mounted and described by it, without a daemon.
+//! Buildah with a storage of its own under `target/`: images are built, mounted and described by
+//! it, without a daemon.
 //!
 //! It runs commands and reads their output; what an image is for is decided elsewhere.
 
@@ -65,8 +66,12 @@ impl Buildah {
     /// Builds the Dockerfile of the workspace; `options` are further ones of `buildah build`.
     pub(super) fn build(&self, tag: &str, options: &[String]) -> Result<()> {
         let mut command = self.command("bud");
-        // Docker's format is the one that knows health checks. Public images are neither there nor wanted: --pull-never.
-        command.args(["--isolation", "chroot", "--pull-never", "--format", "docker", "--tag", tag]).args(options).arg(root());
+        // Docker's format is the one that knows health checks. Public images are neither there nor
+        // wanted: --pull-never.
+        command
+            .args(["--isolation", "chroot", "--pull-never", "--format", "docker", "--tag", tag])
+            .args(options)
+            .arg(root());
         succeed(&mut command)
     }
 
@@ -87,7 +92,8 @@ impl Buildah {
     /// How the image wants to be started.
     pub(super) fn config(&self, tag: &str) -> Result<Config> {
         let json = self.output("inspect", &["--type", "image", tag])?;
-        let inspected: Inspected = serde_json::from_str(&json).context("`buildah inspect` says something else")?;
+        let inspected: Inspected =
+            serde_json::from_str(&json).context("`buildah inspect` says something else")?;
         Ok(inspected.docker.config)
     }
 
@@ -95,7 +101,10 @@ impl Buildah {
     pub(super) fn bytes(&self, tag: &str) -> Result<u64> {
         let json = self.output("images", &["--json", tag])?;
         let images: Vec<serde_json::Value> = serde_json::from_str(&json)?;
-        let size = images.first().and_then(|image| image["size"].as_str()).context("`buildah images` says no size")?;
+        let size = images
+            .first()
+            .and_then(|image| image["size"].as_str())
+            .context("`buildah images` says no size")?;
         let (number, unit) = size.split_once(' ').context("a size is a number and a unit")?;
         let unit = match unit {
             "KB" => 1e3,
@@ -103,7 +112,10 @@ impl Buildah {
             "GB" => 1e9,
             _ => 1.0,
         };
-        #[expect(clippy::cast_possible_truncation, reason = "a size of an image fits, and fractions of a byte are noise")]
+        #[expect(
+            clippy::cast_possible_truncation,
+            reason = "a size of an image fits, and fractions of a byte are noise"
+        )]
         Ok((number.parse::<f64>()? * unit) as u64)
     }
 
@@ -129,8 +141,14 @@ impl Buildah {
 
     fn output(&self, subcommand: &str, arguments: &[&str]) -> Result<String> {
         let mut command = self.command(subcommand);
-        let output = command.args(arguments).stdin(Stdio::null()).stderr(Stdio::inherit()).output()?;
-        ensure!(output.status.success(), "`buildah {subcommand} {}` failed: {}", arguments.join(" "), output.status);
+        let output =
+            command.args(arguments).stdin(Stdio::null()).stderr(Stdio::inherit()).output()?;
+        ensure!(
+            output.status.success(),
+            "`buildah {subcommand} {}` failed: {}",
+            arguments.join(" "),
+            output.status
+        );
         Ok(String::from_utf8(output.stdout)?.trim().to_owned())
     }
 
@@ -145,7 +163,8 @@ impl Buildah {
     }
 }
 
-/// Whether the system mounts an overlay on this folder. Inside a container it often does not, since the folder is on one already.
+/// Whether the system mounts an overlay on this folder. Inside a container it often does not, since
+/// the folder is on one already.
 pub(super) fn has_overlay(folder: &Path) -> Result<bool> {
     let probe = folder.join("probe");
     for part in ["lower", "upper", "work", "merged"] {
@@ -153,7 +172,9 @@ pub(super) fn has_overlay(folder: &Path) -> Result<bool> {
     }
     let parts = "lowerdir=lower,upperdir=upper,workdir=work";
     let mut mount = Command::new("unshare");
-    mount.args(["--mount", "mount", "-t", "overlay", "overlay", "-o", parts, "merged"]).current_dir(&probe);
+    mount
+        .args(["--mount", "mount", "-t", "overlay", "overlay", "-o", parts, "merged"])
+        .current_dir(&probe);
     let mounted = mount.stdin(Stdio::null()).stderr(Stdio::null()).status()?.success();
     fs::remove_dir_all(&probe)?;
     Ok(mounted)

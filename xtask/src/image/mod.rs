@@ -1,7 +1,9 @@
-//! `cargo xtask image`: builds the container image from the Dockerfile, without a container engine, and tries what it promises.
+//! `cargo xtask image`: builds the container image from the Dockerfile, without a container engine,
+//! and tries what it promises.
 //!
-//! By default the build stage is left out and its result, the static binary, is made here; `--full` runs it too, over a stand-in for the
-//! public Rust image. Nothing else differs from `docker build`. What is tried is in [`trial`]; docs/testing.md says what stands in for what.
+//! By default the build stage is left out and its result, the static binary, is made here; `--full`
+//! runs it too, over a stand-in for the public Rust image. Nothing else differs from
+//! `docker build`. What is tried is in [`trial`]; docs/testing.md says what stands in for what.
 
 mod base;
 mod buildah;
@@ -31,10 +33,12 @@ pub(crate) struct Args {
     /// Runs the build stage of the Dockerfile too.
     #[arg(long)]
     full: bool,
-    /// Cargo's profile: by default what the Dockerfile says with `--full`, and `release`, which is there from the tests, without.
+    /// Cargo's profile: by default what the Dockerfile says with `--full`, and `release`, which is
+    /// there from the tests, without.
     #[arg(long)]
     profile: Option<String>,
-    /// How buildah stores layers: `vfs` copies every file for each; with `--full` it is `overlay` where the system has that.
+    /// How buildah stores layers: `vfs` copies every file for each; with `--full` it is `overlay`
+    /// where the system has that.
     #[arg(long)]
     storage_driver: Option<String>,
 }
@@ -56,7 +60,8 @@ pub(crate) fn run_task(args: &Args) -> Result<()> {
     }
 }
 
-/// The same as one of the tests: each promise counts as one. Without the tools it is skipped by name, in CI that is an error.
+/// The same as one of the tests: each promise counts as one. Without the tools it is skipped by
+/// name, in CI that is an error.
 ///
 /// # Errors
 /// As [`run_task`].
@@ -88,13 +93,23 @@ fn build_and_try(buildah: &Buildah, args: &Args, tally: &mut Tally, began: Insta
         true => {
             base::stand_in(buildah, &folder())?;
             let registry = cargo_home()?.join("registry");
-            let profile = args.profile.iter().flat_map(|profile| ["--build-arg".to_owned(), format!("PROFILE={profile}")]);
+            let profile = args
+                .profile
+                .iter()
+                .flat_map(|profile| ["--build-arg".to_owned(), format!("PROFILE={profile}")]);
             // Layers are kept, so that a second run has the dependencies already.
-            ["--layers".to_owned(), "--volume".to_owned(), mounted(&registry)].into_iter().chain(profile).collect()
+            ["--layers".to_owned(), "--volume".to_owned(), mounted(&registry)]
+                .into_iter()
+                .chain(profile)
+                .collect()
         }
         false => {
             let binary = binary(args.profile.as_deref().unwrap_or("release"))?;
-            ["--build-context".to_owned(), format!("build={}", build_stage(&binary, &folder())?.display())].to_vec()
+            [
+                "--build-context".to_owned(),
+                format!("build={}", build_stage(&binary, &folder())?.display()),
+            ]
+            .to_vec()
         }
     };
     buildah.build(&args.tag, &options)?;
@@ -120,8 +135,12 @@ fn missing(args: &Args) -> Option<String> {
 /// The binary as the Dockerfile links it.
 pub(crate) fn binary(profile: &str) -> Result<PathBuf> {
     let cargo = ["rustc", "--profile", profile, "--package", "qwer-q", "--bin", "qwer-q", "--"];
-    let arguments = [cargo.as_slice(), &["-C", "target-feature=+crt-static", "-C", "strip=symbols"]].concat();
-    ensure!(Step::cargo("static binary", &arguments).run()? == Outcome::Passed, "the binary cannot be linked statically");
+    let arguments =
+        [cargo.as_slice(), &["-C", "target-feature=+crt-static", "-C", "strip=symbols"]].concat();
+    ensure!(
+        Step::cargo("static binary", &arguments).run()? == Outcome::Passed,
+        "the binary cannot be linked statically"
+    );
     let built = target_dir().join(if profile == "dev" { "debug" } else { profile }).join("qwer-q");
     // Cargo puts another one in its place when the tests are built again.
     let kept = folder().join("qwer-q");

@@ -1,5 +1,6 @@
-//! What the image promises, tried in the order in which an operator meets it: it starts as its user, is healthy, takes and gives messages,
-//! stops in time under load, has kept everything when it starts again, and says in one line that it cannot write.
+//! What the image promises, tried in the order in which an operator meets it: it starts as its
+//! user, is healthy, takes and gives messages, stops in time under load, has kept everything when
+//! it starts again, and says in one line that it cannot write.
 
 use std::collections::HashSet;
 use std::io::{BufRead, BufReader, Write};
@@ -25,14 +26,15 @@ const STOP_MAX: Duration = Duration::from_secs(10);
 /// Where the image has its binary, from its root.
 const BINARY: &str = "usr/local/bin/qwer-q";
 
-/// Tries the image named `tag`; each promise that is kept counts as a test that passed. Its binary is the client too: it is static, so it
-/// runs outside as well.
+/// Tries the image named `tag`; each promise that is kept counts as a test that passed. Its binary
+/// is the client too: it is static, so it runs outside as well.
 pub(super) fn run(buildah: &Buildah, tag: &str, tally: &mut Tally) -> Result<()> {
     let config = buildah.config(tag)?;
     let (container, root) = buildah.container(tag)?;
     let client = root.join(BINARY);
     let image = Image { root, config };
-    let mut trial = Trial { image: &image, client: &client, log: folder().join("broker.log"), tally };
+    let mut trial =
+        Trial { image: &image, client: &client, log: folder().join("broker.log"), tally };
     let tried = trial.run();
     buildah.remove(&container)?;
     #[expect(clippy::cast_precision_loss, reason = "a size in MB")]
@@ -54,20 +56,31 @@ impl Trial<'_> {
 
         let volume = self.image.volume(&folder().join("volume"))?;
         let first = self.image.start(&volume, Access::ReadWrite, &self.log)?;
-        self.kept("it starts as PID 1 of its user", starts_as_its_user(&first, &self.image.config))?;
+        self.kept(
+            "it starts as PID 1 of its user",
+            starts_as_its_user(&first, &self.image.config),
+        )?;
         self.kept("its health check finds it healthy", is_healthy(&first, &self.image.config))?;
         self.kept("it takes a message and gives it back", self.takes_and_gives(&first))?;
-        output_of(&mut first.client(self.client, &["publish", "-q", "kept", "--body", "still here"])?)?;
+        output_of(
+            &mut first.client(self.client, &["publish", "-q", "kept", "--body", "still here"])?,
+        )?;
         let receipts = self.stop_under_load(first);
         let receipts = self.kept("it stops under load, with 0, in less than 10 s", receipts)?;
 
-        let second = self.kept("it starts again, with a read-only root", self.image.start(&volume, Access::ReadOnly, &self.log))?;
+        let second = self.kept(
+            "it starts again, with a read-only root",
+            self.image.start(&volume, Access::ReadOnly, &self.log),
+        )?;
         self.kept("nothing acknowledged is lost", self.has_all(&second, &receipts))?;
         self.kept("a message from before is there after the start", self.has_kept(&second))?;
         let (status, _) = second.stop(STOP_MAX)?;
         ensure!(status.success(), "the second container ended with {status}");
 
-        self.kept("a volume of root is refused in one line with user and path", self.refuses_a_volume_of_root())
+        self.kept(
+            "a volume of root is refused in one line with user and path",
+            self.refuses_a_volume_of_root(),
+        )
     }
 
     /// Counts and prints a promise that was kept.
@@ -79,22 +92,35 @@ impl Trial<'_> {
     }
 
     fn takes_and_gives(&self, container: &Container) -> Result<()> {
-        output_of(&mut container.client(self.client, &["publish", "-q", "first", "--body", "hello"])?)?;
-        let consumed = output_of(&mut container.client(self.client, &["consume", "-q", "first", "-n", "1"])?)?;
+        output_of(
+            &mut container.client(self.client, &["publish", "-q", "first", "--body", "hello"])?,
+        )?;
+        let consumed =
+            output_of(&mut container.client(self.client, &["consume", "-q", "first", "-n", "1"])?)?;
         // Without a contract a payload is printed in base64.
         ensure!(consumed.contains("\"aGVsbG8=\""), "{consumed}");
         Ok(())
     }
 
-    /// Tells the broker to stop while a client publishes without end; the ids that the client was told.
+    /// Tells the broker to stop while a client publishes without end; the ids that the client was
+    /// told.
     fn stop_under_load(&self, container: Container) -> Result<HashSet<String>> {
-        let mut load = Load::start(&mut container.client(self.client, &["publish", "-q", "load", "--json"])?)?;
+        let mut load =
+            Load::start(&mut container.client(self.client, &["publish", "-q", "load", "--json"])?)?;
         let mut receipts: HashSet<String> = load.receipts.iter().take(RECEIPTS_MIN).collect();
-        ensure!(receipts.len() == RECEIPTS_MIN, "the publisher ended after {} receipts", receipts.len());
+        ensure!(
+            receipts.len() == RECEIPTS_MIN,
+            "the publisher ended after {} receipts",
+            receipts.len()
+        );
         let (status, took) = container.stop(STOP_MAX)?;
         receipts.extend(load.end()?);
         ensure!(status.code() == Some(0), "it ended with {status}");
-        println!("    {} messages were acknowledged, the stop took {:.2} s", receipts.len(), took.as_secs_f64());
+        println!(
+            "    {} messages were acknowledged, the stop took {:.2} s",
+            receipts.len(),
+            took.as_secs_f64()
+        );
         Ok(receipts)
     }
 
@@ -108,7 +134,9 @@ impl Trial<'_> {
     }
 
     fn has_kept(&self, container: &Container) -> Result<()> {
-        let consumed = output_of(&mut container.client(self.client, &["consume", "-q", "kept", "--wait", "2s"])?)?;
+        let consumed = output_of(
+            &mut container.client(self.client, &["consume", "-q", "kept", "--wait", "2s"])?,
+        )?;
         ensure!(consumed.lines().count() == 1, "{consumed:?}");
         Ok(())
     }
@@ -130,25 +158,36 @@ impl Trial<'_> {
 
 fn check(config: &Config) -> Result<()> {
     let user = config.user.split(':').next().unwrap_or_default();
-    ensure!(user.parse::<u32>().is_ok_and(|uid| uid != 0), "the user is {:?}, not a number other than 0", config.user);
+    ensure!(
+        user.parse::<u32>().is_ok_and(|uid| uid != 0),
+        "the user is {:?}, not a number other than 0",
+        config.user
+    );
     ensure!(config.volumes.contains_key("/data"), "/data is no volume");
     for port in ["9876/tcp", "9877/tcp", "9878/tcp", "9324/tcp"] {
         ensure!(config.exposed_ports.contains_key(port), "{port} is not exposed");
     }
     for label in ["title", "description", "version", "source", "licenses"] {
-        ensure!(config.labels.contains_key(&format!("org.opencontainers.image.{label}")), "there is no label {label}");
+        ensure!(
+            config.labels.contains_key(&format!("org.opencontainers.image.{label}")),
+            "there is no label {label}"
+        );
     }
     Ok(())
 }
 
 fn starts_as_its_user(container: &Container, config: &Config) -> Result<()> {
     let (pid, uid) = container.identity()?;
-    ensure!(pid == "1" && config.user.split(':').next() == Some(&uid), "it is process {pid} of user {uid}");
+    ensure!(
+        pid == "1" && config.user.split(':').next() == Some(&uid),
+        "it is process {pid} of user {uid}"
+    );
     Ok(())
 }
 
 fn is_healthy(container: &Container, config: &Config) -> Result<()> {
-    let (kind, words) = config.healthcheck.test.split_first().context("there is no health check")?;
+    let (kind, words) =
+        config.healthcheck.test.split_first().context("there is no health check")?;
     ensure!(kind == "CMD", "a health check of kind {kind} needs a shell");
     output_of(&mut container.exec(words)?).map(drop)
 }
@@ -167,7 +206,8 @@ struct Load {
 
 impl Load {
     fn start(command: &mut Command) -> Result<Load> {
-        let mut publisher = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn()?;
+        let mut publisher =
+            command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn()?;
         let stdin = publisher.stdin.take().expect("stdin is piped");
         let stdout = BufReader::new(publisher.stdout.take().expect("stdout is piped"));
         std::thread::spawn(move || feed(stdin));
@@ -180,7 +220,8 @@ impl Load {
         Ok(Load { publisher, receipts })
     }
 
-    /// The receipts that are left. The publisher is ended: without its broker it would say of every further message that it failed.
+    /// The receipts that are left. The publisher is ended: without its broker it would say of every
+    /// further message that it failed.
     fn end(&mut self) -> Result<Vec<String>> {
         self.publisher.kill()?;
         let left = self.receipts.iter().collect();

@@ -20,7 +20,8 @@ pub(super) fn pack(platform: &Platform, binary: &Path, folder: &Path) -> Result<
     let name = name(platform);
     let content = name.trim_end_matches(".tar.gz");
     let staged = empty_folder(folder.join(content))?;
-    fs::copy(binary, staged.join("qwer-q")).with_context(|| format!("copying {}", binary.display()))?;
+    fs::copy(binary, staged.join("qwer-q"))
+        .with_context(|| format!("copying {}", binary.display()))?;
     copy_from_root(&["LICENSE", "README.md", "CHANGELOG.md"], &staged)?;
     let outcome = Step::new("archive", "tar", &["-czf", &name, content]).directory(folder).run()?;
     ensure!(outcome == Outcome::Passed, "{name} cannot be packed");

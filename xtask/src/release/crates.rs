@@ -10,12 +10,17 @@ use crate::step::{Outcome, Step};
 
 /// The names of all crates that are published.
 pub(super) fn published(workspace: &Path) -> Result<Vec<String>> {
-    let asked = crate::cargo::command().args(["metadata", "--no-deps", "--format-version", "1"]).current_dir(workspace).output()?;
-    let metadata: Value = serde_json::from_slice(&asked.stdout)
-        .with_context(|| format!("`cargo metadata` fails: {}", String::from_utf8_lossy(&asked.stderr)))?;
+    let asked = crate::cargo::command()
+        .args(["metadata", "--no-deps", "--format-version", "1"])
+        .current_dir(workspace)
+        .output()?;
+    let metadata: Value = serde_json::from_slice(&asked.stdout).with_context(|| {
+        format!("`cargo metadata` fails: {}", String::from_utf8_lossy(&asked.stderr))
+    })?;
     let crates = metadata["packages"].as_array().context("`cargo metadata` names no packages")?;
     // `publish = false` is an empty list of registries.
-    let published = crates.iter().filter(|package| !package["publish"].as_array().is_some_and(Vec::is_empty));
+    let published =
+        crates.iter().filter(|package| !package["publish"].as_array().is_some_and(Vec::is_empty));
     Ok(published.filter_map(|package| package["name"].as_str()).map(str::to_owned).collect())
 }
 
@@ -26,12 +31,18 @@ pub(super) fn index_path(name: &str) -> String {
 
 /// Whether such a list, with a line of JSON for each version, has ours.
 pub(super) fn lists_this_version(list: &str) -> bool {
-    list.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok()).any(|entry| entry["vers"] == VERSION)
+    list.lines()
+        .filter_map(|line| serde_json::from_str::<Value>(line).ok())
+        .any(|entry| entry["vers"] == VERSION)
 }
 
 /// Packs all crates that are published. They are not compiled again: the tests have done that.
 pub(super) fn pack() -> Result<()> {
-    let outcome = Step::cargo("crates", &["publish", "--workspace", "--dry-run", "--no-verify", "--allow-dirty"]).run()?;
+    let outcome = Step::cargo(
+        "crates",
+        &["publish", "--workspace", "--dry-run", "--no-verify", "--allow-dirty"],
+    )
+    .run()?;
     ensure!(outcome == Outcome::Passed, "the crates cannot be packed");
     Ok(())
 }

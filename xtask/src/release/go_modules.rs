@@ -1,4 +1,5 @@
-//! The Go modules. They have no registry: Go finds a version of a module in a subfolder by the tag `FOLDER/vVERSION`.
+//! The Go modules. They have no registry: Go finds a version of a module in a subfolder by the tag
+//! `FOLDER/vVERSION`.
 
 use std::fs;
 use std::path::Path;
@@ -9,18 +10,24 @@ use anyhow::{Result, ensure};
 use super::VERSION;
 use crate::go::{OTEL, RUNTIME};
 
-/// Checks that the hooks need this version of the runtime. Their `replace` hides another version here, but does not count for users.
+/// Checks that the hooks need this version of the runtime. Their `replace` hides another version
+/// here, but does not count for users.
 pub(super) fn check(workspace: &Path) -> Result<()> {
     let required = format!("/{RUNTIME} v{VERSION}");
     let module = fs::read_to_string(workspace.join(OTEL).join("go.mod"))?;
-    ensure!(module.lines().any(|line| line.ends_with(&required)), "{OTEL}/go.mod must require the runtime at v{VERSION}");
+    ensure!(
+        module.lines().any(|line| line.ends_with(&required)),
+        "{OTEL}/go.mod must require the runtime at v{VERSION}"
+    );
     Ok(())
 }
 
-/// Pushes both tags or none. Git leaves a tag alone that names this commit, and refuses to move one that names another.
+/// Pushes both tags or none. Git leaves a tag alone that names this commit, and refuses to move one
+/// that names another.
 pub(super) fn push_tags(workspace: &Path) -> Command {
     let mut git = Command::new("git");
-    git.args(["push", "--atomic", "origin"]).args([RUNTIME, OTEL].map(|folder| format!("HEAD:refs/tags/{folder}/v{VERSION}")));
+    git.args(["push", "--atomic", "origin"])
+        .args([RUNTIME, OTEL].map(|folder| format!("HEAD:refs/tags/{folder}/v{VERSION}")));
     git.current_dir(workspace);
     git
 }

@@ -1,7 +1,9 @@
-//! `cargo xtask release`: packs the binary for this machine's platform, tries the packages, and publishes those of all platforms.
+//! `cargo xtask release`: packs the binary for this machine's platform, tries the packages, and
+//! publishes those of all platforms.
 //!
-//! `.github/workflows/release.yml` calls it: `pack` on a machine of each platform, then `publish` on one. `--dry-run` does on one machine
-//! all that it can, and uploads nothing. This module knows the order; each kind of package has a file of its own.
+//! `.github/workflows/release.yml` calls it: `pack` on a machine of each platform, then `publish`
+//! on one. `--dry-run` does on one machine all that it can, and uploads nothing. This module knows
+//! the order; each kind of package has a file of its own.
 
 mod archive;
 mod crates;
@@ -29,14 +31,16 @@ use platform::Platform;
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// What the registries say about the command.
-const ABOUT: &str = "The typed message queue QWER-Q in one binary: broker, schema registry, compiler of typed clients, and tools.";
+const ABOUT: &str = "The typed message queue QWER-Q in one binary: broker, schema registry, \
+    compiler of typed clients, and tools.";
 
 /// Arguments of `release`.
 #[derive(clap::Args)]
 pub(crate) struct Args {
     #[command(subcommand)]
     part: Option<Part>,
-    /// Packs what this machine can, installs the packages into empty projects, and shows what would be published.
+    /// Packs what this machine can, installs the packages into empty projects, and shows what would
+    /// be published.
     #[arg(long)]
     dry_run: bool,
     /// Cargo's profile for the binary.
@@ -51,7 +55,8 @@ pub(crate) struct Args {
 enum Part {
     /// Builds the binary for this machine's platform and packs it, into target/packages.
     Pack,
-    /// Publishes the packages of all platforms, which are in target/packages, and the crates, the Go modules and the image.
+    /// Publishes the packages of all platforms, which are in target/packages, and the crates, the
+    /// Go modules and the image.
     Publish {
         /// Publishes only to these destinations.
         #[arg(long, value_delimiter = ',')]
@@ -108,17 +113,25 @@ pub(crate) fn build_for_tests() -> Result<PathBuf> {
 }
 
 fn build_with_shared_libraries(profile: &str) -> Result<PathBuf> {
-    let outcome = Step::cargo("binary", &["build", "--profile", profile, "--package", "qwer-q", "--bin", "qwer-q"]).run()?;
+    let outcome = Step::cargo(
+        "binary",
+        &["build", "--profile", profile, "--package", "qwer-q", "--bin", "qwer-q"],
+    )
+    .run()?;
     ensure!(outcome == Outcome::Passed, "the binary cannot be built");
     Ok(target_dir().join(profile).join("qwer-q"))
 }
 
-/// Everything that holds this platform's binary. Returns the packages' files, of which no other platform packs one of the same name.
+/// Everything that holds this platform's binary. Returns the packages' files, of which no other
+/// platform packs one of the same name.
 fn pack(binary: &Path, folder: &Path) -> Result<Vec<PathBuf>> {
     let platform = Platform::here()?;
     fs::create_dir_all(folder).with_context(|| format!("creating {}", folder.display()))?;
-    let files =
-        vec![archive::pack(platform, binary, folder)?, npm::pack_binary(platform, binary, folder)?, wheel::pack(platform, binary, folder)?];
+    let files = vec![
+        archive::pack(platform, binary, folder)?,
+        npm::pack_binary(platform, binary, folder)?,
+        wheel::pack(platform, binary, folder)?,
+    ];
     for file in &files {
         println!("packed {}", file.display());
     }
@@ -137,7 +150,8 @@ fn empty_folder(path: PathBuf) -> Result<PathBuf> {
 /// Copies files of the workspace's root, such as the licence.
 fn copy_from_root(names: &[&str], folder: &Path) -> Result<()> {
     for name in names {
-        fs::copy(root().join(name), folder.join(name)).with_context(|| format!("copying {name}"))?;
+        fs::copy(root().join(name), folder.join(name))
+            .with_context(|| format!("copying {name}"))?;
     }
     Ok(())
 }

@@ -1,6 +1,7 @@
 //! Tries that the static binary loads none of the host's name modules (`src/name_lookup.rs`).
 //!
-//! The binary runs in a mount namespace whose `/etc/nsswitch.conf` names a module that ends whoever loads it.
+//! The binary runs in a mount namespace whose `/etc/nsswitch.conf` names a module that ends whoever
+//! loads it.
 
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
@@ -13,7 +14,8 @@ use anyhow::{Result, ensure};
 /// Only the namespace's `/etc/hosts` has this name.
 const HOST: &str = "broker.qwerq.test";
 
-const MODULE: &str = "#include <unistd.h>\n__attribute__((constructor)) static void loaded(void) { _exit(86); }\n";
+const MODULE: &str =
+    "#include <unistd.h>\n__attribute__((constructor)) static void loaded(void) { _exit(86); }\n";
 
 const ENTER: &str = r#"mount --bind hosts /etc/hosts && mount --bind nsswitch.conf /etc/nsswitch.conf && LD_LIBRARY_PATH=$PWD exec "$@""#;
 
@@ -27,23 +29,42 @@ pub(super) fn are_not_loaded(binary: &Path, folder: &Path) -> Result<()> {
     fs::write(folder.join("module.c"), MODULE)?;
     fs::write(folder.join("hosts"), format!("127.0.0.1 {HOST}\n"))?;
     fs::write(folder.join("nsswitch.conf"), "hosts: fatal files\n")?;
-    let compiled = Command::new("cc").args(["-shared", "-fPIC", "-o", "libnss_fatal.so.2", "module.c"]).current_dir(folder).status()?;
+    let compiled = Command::new("cc")
+        .args(["-shared", "-fPIC", "-o", "libnss_fatal.so.2", "module.c"])
+        .current_dir(folder)
+        .status()?;
     ensure!(compiled.success(), "the module cannot be compiled");
     let run = |words: &[&str], address: &str| -> Result<Output> {
-        Ok(unshare().args(["sh", "-c", ENTER, "sh"]).args(words).env("QWERQ_HEALTH_ADDRESS", address).current_dir(folder).output()?)
+        Ok(unshare()
+            .args(["sh", "-c", ENTER, "sh"])
+            .args(words)
+            .env("QWERQ_HEALTH_ADDRESS", address)
+            .current_dir(folder)
+            .output()?)
     };
     let control = run(&["getent", "hosts", HOST], "")?;
-    ensure!(control.status.code() == Some(86), "other programs do not load the module either: {control:?}");
+    ensure!(
+        control.status.code() == Some(86),
+        "other programs do not load the module either: {control:?}"
+    );
 
     let listener = TcpListener::bind("127.0.0.1:0")?;
     let address = format!("{HOST}:{}", listener.local_addr()?.port());
     std::thread::spawn(move || {
         let (mut stream, _) = listener.accept()?;
-        BufReader::new(&stream).lines().map_while(Result::ok).take_while(|line| !line.is_empty()).for_each(drop);
+        BufReader::new(&stream)
+            .lines()
+            .map_while(Result::ok)
+            .take_while(|line| !line.is_empty())
+            .for_each(drop);
         stream.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 5\r\nConnection: close\r\n\r\nready")
     });
     let asked = run(&[&binary.canonicalize()?.to_string_lossy(), "health"], &address)?;
-    ensure!(asked.status.success(), "the binary has not reached {address}; exit code 86 means that it has loaded the module: {asked:?}");
+    ensure!(
+        asked.status.success(),
+        "the binary has not reached {address}; exit code 86 means that it has loaded the module: \
+         {asked:?}"
+    );
     Ok(())
 }
 

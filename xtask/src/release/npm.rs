@@ -1,5 +1,5 @@
-//! The packages on npm: `qwerq-cli` has the command, and one package for each platform has the binary. npm installs the one that fits.
-//! `qwerq` is the TypeScript client's runtime.
+//! The packages on npm: `qwerq-cli` has the command, and one package for each platform has the
+//! binary. npm installs the one that fits. `qwerq` is the TypeScript client's runtime.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -42,7 +42,8 @@ pub(super) fn pack_binary(platform: &Platform, binary: &Path, folder: &Path) -> 
     let name = name(platform);
     let (os, cpu) = platform.node;
     let staged = empty_folder(folder.join(&name))?;
-    fs::copy(binary, staged.join("qwer-q")).with_context(|| format!("copying {}", binary.display()))?;
+    fs::copy(binary, staged.join("qwer-q"))
+        .with_context(|| format!("copying {}", binary.display()))?;
     let about = format!("The binary of {COMMAND} for {os} on {cpu}.");
     pack(&name, &about, json!({ "os": [os], "cpu": [cpu], "files": ["qwer-q"] }), staged, folder)
 }
@@ -51,7 +52,8 @@ pub(super) fn pack_binary(platform: &Platform, binary: &Path, folder: &Path) -> 
 pub(super) fn pack_command(folder: &Path) -> Result<PathBuf> {
     let staged = empty_folder(folder.join(COMMAND))?;
     fs::write(staged.join("run.js"), RUN)?;
-    let binaries: Value = PLATFORMS.iter().map(|platform| (name(platform), Value::from(VERSION))).collect();
+    let binaries: Value =
+        PLATFORMS.iter().map(|platform| (name(platform), Value::from(VERSION))).collect();
     let more = json!({
         "bin": { COMMAND: "run.js", "qwer-q": "run.js" },
         "engines": { "node": ">=18" },
@@ -65,9 +67,15 @@ pub(super) fn pack_command(folder: &Path) -> Result<PathBuf> {
 pub(super) fn pack_runtime(folder: &Path) -> Result<PathBuf> {
     typescript::install()?;
     let arguments = ["pack", "--silent", "--pack-destination", &folder.to_string_lossy()];
-    let outcome = Step::new("npm package", "npm", &arguments).directory(&root().join("sdk-templates/typescript/runtime")).run()?;
+    let outcome = Step::new("npm package", "npm", &arguments)
+        .directory(&root().join("sdk-templates/typescript/runtime"))
+        .run()?;
     let packed = folder.join(file(RUNTIME));
-    ensure!(outcome == Outcome::Passed && packed.is_file(), "{} cannot be packed; does its package.json have this version?", file(RUNTIME));
+    ensure!(
+        outcome == Outcome::Passed && packed.is_file(),
+        "{} cannot be packed; does its package.json have this version?",
+        file(RUNTIME)
+    );
     Ok(packed)
 }
 

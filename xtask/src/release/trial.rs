@@ -1,5 +1,6 @@
-//! What the packages promise: each is installed from its file into an empty project outside of the clone. There it generates
-//! a client, and a typed message passes through its broker. `tests/clients` tries the packages of the TypeScript, Go and Rust clients.
+//! What the packages promise: each is installed from its file into an empty project outside of the
+//! clone. There it generates a client, and a typed message passes through its broker.
+//! `tests/clients` tries the packages of the TypeScript, Go and Rust clients.
 
 use std::fs;
 use std::io::{BufRead, BufReader};
@@ -17,7 +18,8 @@ use crate::python;
 use crate::step::{in_ci, is_installed, output_of};
 use crate::tally::Tally;
 
-const CONTRACT: &str = "syntax = \"proto3\";\npackage shop.v1;\n\nmessage Order {\n  string id = 1;\n}\n";
+const CONTRACT: &str =
+    "syntax = \"proto3\";\npackage shop.v1;\n\nmessage Order {\n  string id = 1;\n}\n";
 const QUEUES: &str = "[[queue]]\nname = \"orders\"\nmessage = \"shop.v1.Order\"\n";
 
 /// Publishes an order with the generated client, and prints the id of the order that it consumes.
@@ -36,7 +38,8 @@ with sync.connect(sys.argv[1]) as queues:
 /// A broker that has not started or stopped after this time never will.
 const PATIENCE: Duration = Duration::from_secs(120);
 
-/// Packs the binary and tries each package. Without npm or Python it is skipped by name; in CI that is an error.
+/// Packs the binary and tries each package. Without npm or Python it is skipped by name; in CI that
+/// is an error.
 pub(super) fn run(binary: &Path, tally: &mut Tally) -> Result<()> {
     if let Some(tool) = ["npm", "python3", "tar"].into_iter().find(|tool| !is_installed(tool)) {
         ensure!(!in_ci(), "the packages cannot be tried: `{tool}` is not installed");
@@ -45,10 +48,13 @@ pub(super) fn run(binary: &Path, tally: &mut Tally) -> Result<()> {
         return Ok(());
     }
     let packed = pack(binary, &folder())?;
-    let [archive, npm_binary, wheel] = packed.as_slice() else { unreachable!("pack makes three packages") };
+    let [archive, npm_binary, wheel] = packed.as_slice() else {
+        unreachable!("pack makes three packages")
+    };
     let npm_command = &npm::pack_command(&folder())?;
     let outside = tempfile::tempdir()?;
-    let [unpacked, node, python] = ["archive", "npm", "wheel"].map(|name| project(outside.path().join(name)));
+    let [unpacked, node, python] =
+        ["archive", "npm", "wheel"].map(|name| project(outside.path().join(name)));
     let (unpacked, node, python) = (unpacked?, node?, python?);
     for (name, trial) in [
         ("the archive runs where it is unpacked", from_archive(&unpacked, archive)),
@@ -74,16 +80,23 @@ fn without_name_modules(binary: &Path, tally: &mut Tally) -> Result<()> {
         tally.skip("`unshare --mount` fails".to_owned());
         return Ok(());
     }
-    name_modules::are_not_loaded(binary, &empty_folder(folder().join("trial/names"))?).context(NAME)?;
+    name_modules::are_not_loaded(binary, &empty_folder(folder().join("trial/names"))?)
+        .context(NAME)?;
     println!("ok: {NAME}");
     tally.passed += 1;
     Ok(())
 }
 
 fn from_archive(project: &Path, archive: &Path) -> Result<()> {
-    let sums = archive.with_file_name(format!("{}.sha256", archive::name(super::Platform::here()?)));
+    let sums =
+        archive.with_file_name(format!("{}.sha256", archive::name(super::Platform::here()?)));
     output_of(Command::new("sha256sum").arg("--check").arg(sums).current_dir(folder()))?;
-    output_of(Command::new("tar").args(["--strip-components=1", "-xzf"]).arg(archive).current_dir(project))?;
+    output_of(
+        Command::new("tar")
+            .args(["--strip-components=1", "-xzf"])
+            .arg(archive)
+            .current_dir(project),
+    )?;
     works(project, || Command::new(project.join("qwer-q")))
 }
 
@@ -98,10 +111,14 @@ fn from_npm(project: &Path, binary: &Path, command: &Path) -> Result<()> {
     })
 }
 
-/// SIGUSR2 ends neither process. After SIGQUIT the broker stops in order, and the command ends with its exit code.
+/// SIGUSR2 ends neither process. After SIGQUIT the broker stops in order, and the command ends with
+/// its exit code.
 fn passes_signals_on(project: &Path) -> Result<()> {
-    let (broker, mut node) = Broker::start(Command::new(project.join("node_modules/.bin/qwer-q")), project)?;
-    output_of(Command::new("sh").args(["-c", &format!("kill -USR2 {0} && kill -QUIT {0}", node.id())]))?;
+    let (broker, mut node) =
+        Broker::start(Command::new(project.join("node_modules/.bin/qwer-q")), project)?;
+    output_of(
+        Command::new("sh").args(["-c", &format!("kill -USR2 {0} && kill -QUIT {0}", node.id())]),
+    )?;
     let status = with_patience(move || node.wait()).context("the command has not ended")??;
     ensure!(status.success(), "the command has ended with {status}");
     ensure!(!broker.kill(), "the broker has outlived the command");
@@ -118,11 +135,15 @@ fn from_wheel(project: &Path, wheel: &Path) -> Result<()> {
 fn with_python_client(project: &Path) -> Result<()> {
     output_of(pip_install(project).arg(wheel::pack_runtime(&folder())?).arg(python::PROTOBUF))?;
     let command = || Command::new(project.join("venv/bin/qwer-q"));
-    let generate = ["gen", "--lang", "python", "--runtime", "package", "--from", "proto", "--out", "queues"];
+    let generate =
+        ["gen", "--lang", "python", "--runtime", "package", "--from", "proto", "--out", "queues"];
     output_of(command().args(generate).current_dir(project))?;
     let (broker, _) = Broker::start(command(), project)?;
-    let printed =
-        output_of(Command::new(project.join("venv/bin/python")).args(["-c", PYTHON_PROGRAM, &broker.address]).current_dir(project))?;
+    let printed = output_of(
+        Command::new(project.join("venv/bin/python"))
+            .args(["-c", PYTHON_PROGRAM, &broker.address])
+            .current_dir(project),
+    )?;
     ensure!(printed == "o-2\n", "the program has printed {printed:?}");
     Ok(())
 }
@@ -141,18 +162,28 @@ fn project(project: PathBuf) -> Result<PathBuf> {
     Ok(project)
 }
 
-/// The command tells its version and writes a typed client. Its broker delivers an order, and refuses other bytes.
+/// The command tells its version and writes a typed client. Its broker delivers an order, and
+/// refuses other bytes.
 fn works(project: &Path, command: impl Fn() -> Command) -> Result<()> {
     let version = output_of(command().arg("--version").current_dir(project))?;
     ensure!(version.contains(VERSION), "`--version` says {version:?}");
-    output_of(command().args(["gen", "--lang", "typescript", "--from", "proto", "--out", "typescript"]).current_dir(project))?;
+    output_of(
+        command()
+            .args(["gen", "--lang", "typescript", "--from", "proto", "--out", "typescript"])
+            .current_dir(project),
+    )?;
     let queues = fs::read_to_string(project.join("typescript/queues.ts"))?;
     ensure!(queues.contains("Order"), "queues.ts does not know the contract");
 
     let (broker, _) = Broker::start(command(), project)?;
-    let ask = |words: &[&str]| output_of(command().args(words).env("QWERQ_BROKER", &broker.address).current_dir(project));
+    let ask = |words: &[&str]| {
+        output_of(command().args(words).env("QWERQ_BROKER", &broker.address).current_dir(project))
+    };
     let wrong = ask(&["publish", "orders", "--hex", "0801"]);
-    ensure!(wrong.as_ref().is_err_and(|error| error.to_string().contains("schema-violation")), "a wrong message gives {wrong:?}");
+    ensure!(
+        wrong.as_ref().is_err_and(|error| error.to_string().contains("schema-violation")),
+        "a wrong message gives {wrong:?}"
+    );
     ask(&["publish", "orders", r#"{"id": "o-1"}"#])?;
     let consumed = ask(&["consume", "orders", "-n", "1", "--wait", "20s"])?;
     ensure!(consumed.contains(r#"{"id":"o-1"}"#), "`consume` has printed {consumed:?}");
@@ -172,21 +203,42 @@ impl Broker {
     fn start(mut command: Command, project: &Path) -> Result<(Broker, Child)> {
         let data = tempfile::tempdir()?;
         command
-            .args(["serve", "--port", "0", "--metrics-port", "0", "--apply", "proto/qwerq.toml", "--data-dir"])
+            .args([
+                "serve",
+                "--port",
+                "0",
+                "--metrics-port",
+                "0",
+                "--apply",
+                "proto/qwerq.toml",
+                "--data-dir",
+            ])
             .arg(data.path().join("data"));
-        command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(fs::File::create(data.path().join("log"))?);
+        command
+            .stdin(Stdio::null())
+            .stdout(Stdio::piped())
+            .stderr(fs::File::create(data.path().join("log"))?);
         let mut process = command.current_dir(project).process_group(0).spawn()?;
         let mut broker = Broker { group: process.id(), address: String::new(), data };
-        let mut lines = BufReader::new(process.stdout.take().expect("stdout is piped")).lines().map_while(Result::ok);
-        let address = move || lines.find_map(|line| Some(line.split_once("is ready: broker ")?.1.split(',').next()?.to_owned()));
+        let mut lines = BufReader::new(process.stdout.take().expect("stdout is piped"))
+            .lines()
+            .map_while(Result::ok);
+        let address = move || {
+            lines.find_map(|line| {
+                Some(line.split_once("is ready: broker ")?.1.split(',').next()?.to_owned())
+            })
+        };
         let log = || fs::read_to_string(broker.data.path().join("log")).unwrap_or_default();
-        broker.address = with_patience(address).flatten().with_context(|| format!("the broker is not ready: {}", log()))?;
+        broker.address = with_patience(address)
+            .flatten()
+            .with_context(|| format!("the broker is not ready: {}", log()))?;
         Ok((broker, process))
     }
 
     /// Returns whether a process of the group was left.
     fn kill(&self) -> bool {
-        output_of(Command::new("sh").args(["-c", &format!("kill -s KILL -- -{}", self.group)])).is_ok()
+        output_of(Command::new("sh").args(["-c", &format!("kill -s KILL -- -{}", self.group)]))
+            .is_ok()
     }
 }
 

@@ -1,4 +1,5 @@
-//! Runs the tools that talk to registries, and waits when a registry limits its rate. It does not know what is published.
+//! Runs the tools that talk to registries, and waits when a registry limits its rate. It does not
+//! know what is published.
 
 use std::ffi::OsString;
 use std::fmt;
@@ -8,7 +9,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 
-/// The registry of crates takes five new crates at once, and then one in ten minutes. So eleven new crates need about 60 pauses.
+/// The registry of crates takes five new crates at once, and then one in ten minutes. So eleven new
+/// crates need about 60 pauses.
 const PAUSE: Duration = Duration::from_secs(60);
 pub(super) const PAUSES_MAX: u32 = 120;
 
@@ -44,7 +46,9 @@ impl Uploader {
     pub(super) fn retry_while_limited(&self, publish: impl Fn() -> Result<()>) -> Result<()> {
         for pause in 1..=PAUSES_MAX {
             match publish() {
-                Err(error) if error.is::<Limited>() => println!("{error}; pause {pause} of at most {PAUSES_MAX}, for {:?}", self.pause),
+                Err(error) if error.is::<Limited>() => {
+                    println!("{error}; pause {pause} of at most {PAUSES_MAX}, for {:?}", self.pause)
+                }
                 done => return done,
             }
             std::thread::sleep(self.pause);
@@ -62,11 +66,16 @@ impl Uploader {
         }
         println!("==> {line}");
         let (mut reader, writer) = io::pipe()?;
-        // twine reports a 429 on stdout. npm reports it on stderr, and asks for a second factor only if its stdout is a terminal.
+        // twine reports a 429 on stdout. npm reports it on stderr, and asks for a second factor
+        // only if its stdout is a terminal.
         if command.get_program() != "npm" {
             command.stdout(writer.try_clone()?);
         }
-        let mut child = command.envs(self.environment.clone()).stderr(writer).spawn().with_context(|| format!("starting `{line}`"))?;
+        let mut child = command
+            .envs(self.environment.clone())
+            .stderr(writer)
+            .spawn()
+            .with_context(|| format!("starting `{line}`"))?;
         // The pipe ends only when the command has let go of it too.
         command.stdout(io::stdout()).stderr(io::stderr());
         let (mut output, mut chunk) = (Vec::new(), [0; 4096]);
@@ -87,18 +96,32 @@ impl Uploader {
         if self.dry_run {
             return None;
         }
-        let answer = command.envs(self.environment.clone()).output().ok().filter(|answer| answer.status.success())?;
+        let answer = command
+            .envs(self.environment.clone())
+            .output()
+            .ok()
+            .filter(|answer| answer.status.success())?;
         Some(String::from_utf8_lossy(&answer.stdout).into_owned())
     }
 
-    /// What a registry has at an address; empty for 404. Another status is an error, because it does not say that something is missing.
+    /// What a registry has at an address; empty for 404. Another status is an error, because it
+    /// does not say that something is missing.
     pub(super) fn get(&self, url: &str) -> Result<String> {
         if self.dry_run {
             return Ok(String::new());
         }
         let mut curl = Command::new("curl");
-        curl.args(["--silent", "--location", "--max-time", "60", "--write-out", "\n%{http_code}", url]);
-        let answer = self.ask(&mut curl).with_context(|| format!("curl gets no answer from {url}"))?;
+        curl.args([
+            "--silent",
+            "--location",
+            "--max-time",
+            "60",
+            "--write-out",
+            "\n%{http_code}",
+            url,
+        ]);
+        let answer =
+            self.ask(&mut curl).with_context(|| format!("curl gets no answer from {url}"))?;
         match answer.rsplit_once('\n').unwrap_or_default() {
             (body, "200") => Ok(body.to_owned()),
             (_, "404") => Ok(String::new()),

@@ -1,4 +1,5 @@
-//! The packages on PyPI: `qwerq-cli` has a wheel for each platform, with the binary in it. `qwerq` is the Python client's runtime.
+//! The packages on PyPI: `qwerq-cli` has a wheel for each platform, with the binary in it. `qwerq`
+//! is the Python client's runtime.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -40,10 +41,23 @@ pub(super) fn runtime_file() -> String {
 pub(super) fn pack_runtime(folder: &Path) -> Result<PathBuf> {
     python::install_for_clients()?;
     let into = folder.to_string_lossy();
-    let arguments = ["wheel", "--quiet", "--no-index", "--no-deps", "--no-build-isolation", "-w", &into, "sdk-templates/python/runtime"];
+    let arguments = [
+        "wheel",
+        "--quiet",
+        "--no-index",
+        "--no-deps",
+        "--no-build-isolation",
+        "-w",
+        &into,
+        "sdk-templates/python/runtime",
+    ];
     let outcome = Step::new("wheel", &python::tool("pip").to_string_lossy(), &arguments).run()?;
     let packed = folder.join(runtime_file());
-    ensure!(outcome == Outcome::Passed && packed.is_file(), "{} cannot be packed; does its version.py have this version?", runtime_file());
+    ensure!(
+        outcome == Outcome::Passed && packed.is_file(),
+        "{} cannot be packed; does its version.py have this version?",
+        runtime_file()
+    );
     Ok(packed)
 }
 
@@ -55,14 +69,18 @@ pub(super) fn pack(platform: &Platform, binary: &Path, folder: &Path) -> Result<
     fs::create_dir(&module)?;
     fs::write(module.join("__init__.py"), RUN)?;
     fs::write(module.join("__main__.py"), "from . import main\n\nmain()\n")?;
-    fs::copy(binary, module.join("qwer-q")).with_context(|| format!("copying {}", binary.display()))?;
+    fs::copy(binary, module.join("qwer-q"))
+        .with_context(|| format!("copying {}", binary.display()))?;
     fs::set_permissions(module.join("qwer-q"), fs::Permissions::from_mode(0o755))?;
 
     let about = staged.join(format!("qwerq_cli-{VERSION}.dist-info"));
     fs::create_dir_all(about.join("licenses"))?;
     copy_from_root(&["LICENSE"], &about.join("licenses"))?;
     fs::write(about.join("METADATA"), metadata()?)?;
-    fs::write(about.join("entry_points.txt"), "[console_scripts]\nqwer-q = qwerq_cli:main\nqwerq-cli = qwerq_cli:main\n")?;
+    fs::write(
+        about.join("entry_points.txt"),
+        "[console_scripts]\nqwer-q = qwerq_cli:main\nqwerq-cli = qwerq_cli:main\n",
+    )?;
     let mut wheel = "Wheel-Version: 1.0\nGenerator: qwer-q\nRoot-Is-Purelib: false\n".to_owned();
     for tag in platform.wheel {
         writeln!(wheel, "Tag: py3-none-{tag}")?;
@@ -82,8 +100,9 @@ fn metadata() -> Result<String> {
     let (license, repository) = (env!("CARGO_PKG_LICENSE"), env!("CARGO_PKG_REPOSITORY"));
     let readme = fs::read_to_string(root().join("README.md"))?;
     Ok(format!(
-        "Metadata-Version: 2.4\nName: {COMMAND}\nVersion: {VERSION}\nSummary: {ABOUT}\nLicense-Expression: {license}\n\
-         License-File: LICENSE\nProject-URL: Repository, {repository}\nRequires-Python: >=3.8\n\
-         Description-Content-Type: text/markdown\n\n{readme}"
+        "Metadata-Version: 2.4\nName: {COMMAND}\nVersion: {VERSION}\nSummary: {ABOUT}\n\
+         License-Expression: {license}\nLicense-File: LICENSE\nProject-URL: Repository, \
+         {repository}\nRequires-Python: >=3.8\nDescription-Content-Type: \
+         text/markdown\n\n{readme}"
     ))
 }

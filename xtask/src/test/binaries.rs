@@ -1,4 +1,5 @@
-//! The test binaries of the workspace, and the tests in them. One build with one set of features makes all of them.
+//! The test binaries of the workspace, and the tests in them. One build with one set of features
+//! makes all of them.
 //!
 //! It does not choose tests. Each test runs in a process of its own, as cargo would start it.
 
@@ -13,8 +14,10 @@ use serde::Deserialize;
 use super::sources;
 use crate::step::Step;
 
-/// The variable with the folders of shared libraries. The tests of macros link Rust's standard library dynamically.
-const LIBRARY_PATH: &str = if cfg!(target_os = "macos") { "DYLD_FALLBACK_LIBRARY_PATH" } else { "LD_LIBRARY_PATH" };
+/// The variable with the folders of shared libraries. The tests of macros link Rust's standard
+/// library dynamically.
+const LIBRARY_PATH: &str =
+    if cfg!(target_os = "macos") { "DYLD_FALLBACK_LIBRARY_PATH" } else { "LD_LIBRARY_PATH" };
 
 /// A test binary.
 pub(super) struct Binary {
@@ -50,8 +53,11 @@ impl Test {
 
 impl Binary {
     fn step(&self, name: &str, arguments: &[&str]) -> Step {
-        let step = Step::new(name, &self.executable.to_string_lossy(), arguments).directory(&self.folder);
-        step.env("CARGO_MANIFEST_DIR", &self.folder).env("CARGO_PKG_NAME", &self.package).env(LIBRARY_PATH, &self.libraries)
+        let step =
+            Step::new(name, &self.executable.to_string_lossy(), arguments).directory(&self.folder);
+        step.env("CARGO_MANIFEST_DIR", &self.folder)
+            .env("CARGO_PKG_NAME", &self.package)
+            .env(LIBRARY_PATH, &self.libraries)
     }
 }
 
@@ -78,16 +84,20 @@ struct Profile {
     test: bool,
 }
 
-/// Builds the targets that each list of cargo arguments selects, and lists their tests. If two lists select a target, the first build is used.
+/// Builds the targets that each list of cargo arguments selects, and lists their tests. If two
+/// lists select a target, the first build is used.
 ///
-/// The binaries take turns in the result, so that tests that wait run beside tests that compute, and no long test begins last.
+/// The binaries take turns in the result, so that tests that wait run beside tests that compute,
+/// and no long test begins last.
 ///
 /// # Errors
 /// When the build fails, a test binary has no tests, or a file has tests that no binary runs.
 pub(super) fn build(selections: &[&[&str]]) -> Result<Vec<Test>> {
     let mut messages = String::new();
     for targets in selections {
-        let arguments = [&["build", "--workspace", "--message-format", "json-render-diagnostics"], *targets].concat();
+        let arguments =
+            [&["build", "--workspace", "--message-format", "json-render-diagnostics"], *targets]
+                .concat();
         messages += &Step::cargo("build", &arguments).stdout()?;
     }
     let artifacts = messages.lines().filter_map(|line| serde_json::from_str::<Artifact>(line).ok());
@@ -102,11 +112,31 @@ pub(super) fn build(selections: &[&[&str]]) -> Result<Vec<Test>> {
         let folder = manifest_path.parent().context("a manifest is in a folder")?.to_owned();
         let package = package_name(&package_id).to_owned();
         let runs_by_default = target.test && default_members.contains(&package_id);
-        let binary = Arc::new(Binary { package, name: target.name, runs_by_default, executable, folder, libraries: libraries.clone() });
+        let binary = Arc::new(Binary {
+            package,
+            name: target.name,
+            runs_by_default,
+            executable,
+            folder,
+            libraries: libraries.clone(),
+        });
         let listed = binary.step(&binary.name, &["--list", "--format", "terse"]).stdout()?;
-        let paths: Vec<String> = listed.lines().filter_map(|line| line.strip_suffix(": test")).map(str::to_owned).collect();
-        ensure!(!paths.is_empty(), "{} has no tests: add one, or set `test = false` for its target", target.src_path.display());
-        tests.extend(paths.iter().map(|path| Test { binary: Arc::clone(&binary), path: path.clone() }).enumerate());
+        let paths: Vec<String> = listed
+            .lines()
+            .filter_map(|line| line.strip_suffix(": test"))
+            .map(str::to_owned)
+            .collect();
+        ensure!(
+            !paths.is_empty(),
+            "{} has no tests: add one, or set `test = false` for its target",
+            target.src_path.display()
+        );
+        tests.extend(
+            paths
+                .iter()
+                .map(|path| Test { binary: Arc::clone(&binary), path: path.clone() })
+                .enumerate(),
+        );
         roots.push((target.src_path, paths));
     }
     sources::check(&roots)?;
@@ -116,21 +146,29 @@ pub(super) fn build(selections: &[&[&str]]) -> Result<Vec<Test>> {
 
 /// The package IDs of the workspace's `default-members`.
 fn default_members() -> Result<Vec<String>> {
-    let metadata = Step::cargo("metadata", &["metadata", "--no-deps", "--format-version", "1"]).stdout()?;
+    let metadata =
+        Step::cargo("metadata", &["metadata", "--no-deps", "--format-version", "1"]).stdout()?;
     let mut metadata: serde_json::Value = serde_json::from_str(&metadata)?;
     Ok(serde_json::from_value(metadata["workspace_default_members"].take())?)
 }
 
-/// The name in `path+file:///broker#qwerq-broker@0.1.0`. Cargo leaves it out if the folder has that name: `path+file:///xtask#0.1.0`.
+/// The name in `path+file:///broker#qwerq-broker@0.1.0`. Cargo leaves it out if the folder has that
+/// name: `path+file:///xtask#0.1.0`.
 fn package_name(id: &str) -> &str {
     let (folder, rest) = id.rsplit_once('#').unwrap_or((id, ""));
-    rest.split_once('@').map_or_else(|| folder.rsplit('/').next().unwrap_or(folder), |(name, _)| name)
+    rest.split_once('@')
+        .map_or_else(|| folder.rsplit('/').next().unwrap_or(folder), |(name, _)| name)
 }
 
 fn libraries() -> Result<OsString> {
-    let printed = Command::new("rustc").args(["--print", "target-libdir"]).output().context("starting rustc")?.stdout;
+    let printed = Command::new("rustc")
+        .args(["--print", "target-libdir"])
+        .output()
+        .context("starting rustc")?
+        .stdout;
     let standard = Path::new(std::str::from_utf8(&printed)?.trim()).to_owned();
-    let others = std::env::var_os(LIBRARY_PATH).map(|folders| std::env::split_paths(&folders).collect::<Vec<_>>());
+    let others = std::env::var_os(LIBRARY_PATH)
+        .map(|folders| std::env::split_paths(&folders).collect::<Vec<_>>());
     Ok(std::env::join_paths([standard].into_iter().chain(others.unwrap_or_default()))?)
 }
 
@@ -143,13 +181,19 @@ mod tests {
     #[test]
     fn cargo_run_enables_the_features_that_the_tests_need() {
         let features = |arguments: &[&str]| -> BTreeSet<String> {
-            let tree = Step::cargo("tree", &["tree", "--prefix", "none", "--format", "{p} {f}"]).args(arguments).stdout().unwrap();
+            let tree = Step::cargo("tree", &["tree", "--prefix", "none", "--format", "{p} {f}"])
+                .args(arguments)
+                .stdout()
+                .unwrap();
             tree.lines().map(|line| line.trim_end_matches(" (*)").to_owned()).collect()
         };
         let for_run = features(&["--edges", "normal,build"]);
         let for_tests = features(&["--workspace"]);
         let rebuilt: Vec<_> = for_run.difference(&for_tests).collect();
-        assert!(rebuilt.is_empty(), "tests enable further features of {rebuilt:?}; add them to tests/features/Cargo.toml");
+        assert!(
+            rebuilt.is_empty(),
+            "tests enable further features of {rebuilt:?}; add them to tests/features/Cargo.toml"
+        );
     }
 
     #[test]

@@ -1,6 +1,8 @@
-//! `cargo xtask test`: builds the workspace once, runs the chosen suites, and ends with one line `N passed, N failed, N skipped`.
+//! `cargo xtask test`: builds the workspace once, runs the chosen suites, and ends with one line
+//! `N passed, N failed, N skipped`.
 //!
-//! [`binaries`] builds and lists the tests, [`suites`] and [`crate::areas`] choose among them, [`pool`] runs them, and [`report`] sums up.
+//! [`binaries`] builds and lists the tests, [`suites`] and [`crate::areas`] choose among them,
+//! [`pool`] runs them, and [`report`] sums up.
 
 mod binaries;
 mod pool;
@@ -25,7 +27,8 @@ use report::Report;
 use suites::Slow;
 pub(crate) use suites::Suite;
 
-/// The areas whose brokers commit in each way. Left alone, a broker chooses by the speed of its disk.
+/// The areas whose brokers commit in each way. Left alone, a broker chooses by the speed of its
+/// disk.
 const AREAS_IN_EACH_MODE: [&str; 2] = ["delivery", "durability"];
 
 /// The values of `QWERQ_TEST_COMMITS`.
@@ -43,7 +46,13 @@ pub(crate) struct Args {
     #[arg(long)]
     full: bool,
     /// Runs these suites, separated by commas.
-    #[arg(long, value_name = "SUITES", value_delimiter = ',', default_value = "quick,standard", conflicts_with = "full")]
+    #[arg(
+        long,
+        value_name = "SUITES",
+        value_delimiter = ',',
+        default_value = "quick,standard",
+        conflicts_with = "full"
+    )]
     only: Vec<Suite>,
 }
 
@@ -57,7 +66,10 @@ impl Args {
     }
 
     fn wants(&self, test: &Test) -> bool {
-        let is_in_area = self.area.is_none() || self.areas().any(|area| area.has(&test.binary.package, &test.binary.name, &test.path));
+        let is_in_area = self.area.is_none()
+            || self
+                .areas()
+                .any(|area| area.has(&test.binary.package, &test.binary.name, &test.path));
         is_in_area && self.filter.as_ref().is_none_or(|filter| test.name().contains(filter))
     }
 
@@ -84,9 +96,14 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     }
     if args.has(Suite::Standard) {
         let cluster = tests.iter().filter(|test| test.name() == simulate::CLUSTER_TEST);
-        steps.extend(cluster.map(|test| simulate::with_seeds(test.step(" (more seeds)"), simulate::STANDARD_CLUSTER_SEEDS)));
+        steps.extend(cluster.map(|test| {
+            simulate::with_seeds(test.step(" (more seeds)"), simulate::STANDARD_CLUSTER_SEEDS)
+        }));
     }
-    for suite in [Suite::Database, Suite::Standard, Suite::Quick].into_iter().filter(|suite| args.has(*suite)) {
+    for suite in [Suite::Database, Suite::Standard, Suite::Quick]
+        .into_iter()
+        .filter(|suite| args.has(*suite))
+    {
         steps.extend(in_suite(&tests, suite).iter().flat_map(|test| steps_of(test, None)));
     }
     if args.has(Suite::Quick) && args.has_all_of("docs") {
@@ -105,33 +122,49 @@ pub(crate) fn run(args: &Args) -> Result<()> {
         let steps = load_steps(&tests, &mut report)?;
         pool::run(steps, &mut report);
         if args.area.is_none() {
-            report.add(trial("image", |tally| image::run(&image::Args::default(), tally).map(drop)));
+            report
+                .add(trial("image", |tally| image::run(&image::Args::default(), tally).map(drop)));
             report.add(trial("packages", release::test));
         }
     }
     report.finish()
 }
 
-/// Builds the tests, and meanwhile installs their tools. Returns the tests, and the names of the needs that could not be installed.
+/// Builds the tests, and meanwhile installs their tools. Returns the tests, and the names of the
+/// needs that could not be installed.
 fn build_and_install(args: &Args, report: &mut Report) -> Result<(Vec<Test>, Vec<String>)> {
     let is_needed = |need: &&Need| need.suites.iter().any(|suite| args.has(*suite));
-    let mut needs: Vec<&Need> = args.areas().flat_map(|area| area.needs).filter(is_needed).collect();
+    let mut needs: Vec<&Need> =
+        args.areas().flat_map(|area| area.needs).filter(is_needed).collect();
     needs.sort_by_key(|need| need.name);
     needs.dedup_by_key(|need| need.name);
 
     // `--tests` leaves out targets with `test = false`, and `--test '*'` leaves out unit tests.
-    let build = || binaries::build(&[&[simulate::OPTIMISED_CORE, "--test", "simulation"], &["--bins", "--tests"], &["--test", "*"]]);
+    let build = || {
+        binaries::build(&[
+            &[simulate::OPTIMISED_CORE, "--test", "simulation"],
+            &["--bins", "--tests"],
+            &["--test", "*"],
+        ])
+    };
     let (tests, installed) = thread::scope(|scope| {
-        let installing = scope.spawn(|| needs.iter().map(|need| prepare(need.name, need.install).0).collect::<Vec<Ran>>());
+        let installing = scope.spawn(|| {
+            needs.iter().map(|need| prepare(need.name, need.install).0).collect::<Vec<Ran>>()
+        });
         (report.time("build", build), installing.join().expect("an installation does not panic"))
     });
 
-    let unavailable = installed.iter().filter(|ran| ran.outcome != Outcome::Passed).map(|ran| ran.name.clone()).collect();
+    let unavailable = installed
+        .iter()
+        .filter(|ran| ran.outcome != Outcome::Passed)
+        .map(|ran| ran.name.clone())
+        .collect();
     installed.into_iter().for_each(|ran| report.add(ran));
     Ok((tests?, unavailable))
 }
 
-/// Fetches or builds something that tests need. An error is a failure in CI, and a named skip elsewhere, for example without network.
+/// Fetches or builds something that tests need. An error is a failure in CI, and a named skip
+/// elsewhere, for example without network.
 fn prepare<T>(name: &str, run: impl FnOnce() -> Result<T>) -> (Ran, Option<T>) {
     let mut prepared = None;
     let mut ran = trial(name, |_| run().map(|value| prepared = Some(value)));
@@ -154,7 +187,8 @@ fn client_steps(args: &Args, unavailable: &[String], report: &mut Report) -> Vec
         steps.extend(OTHER_LANGUAGES.iter().map(|client| client.step(root(), &[], unavailable)));
     }
     if args.has_all_of("clients") && args.has(Suite::Compat) {
-        let (mut ran, prepared) = prepare("client tests of the last release", last_release::ClientTests::check_out);
+        let (mut ran, prepared) =
+            prepare("client tests of the last release", last_release::ClientTests::check_out);
         if let Some(released) = prepared {
             released.exclusions().for_each(|exclusion| ran.tally.skip(exclusion));
             steps.extend(released.steps(unavailable));
@@ -166,7 +200,8 @@ fn client_steps(args: &Args, unavailable: &[String], report: &mut Report) -> Vec
 
 /// The tests that run the binary of the last release.
 fn upgrade_steps(tests: &[&Test], report: &mut Report) -> Vec<Step> {
-    let mut steps: Vec<Step> = in_suite(tests, Suite::Compat).iter().flat_map(|test| steps_of(test, None)).collect();
+    let mut steps: Vec<Step> =
+        in_suite(tests, Suite::Compat).iter().flat_map(|test| steps_of(test, None)).collect();
     if !steps.is_empty() {
         let (ran, binary) = prepare("binary of the last release", last_release::binary);
         report.add(ran);
@@ -195,11 +230,14 @@ fn slow_steps(args: &Args, tests: &[&Test], report: &mut Report) -> Result<Vec<S
     let mut steps: Vec<Step> = slow.iter().flat_map(|test| steps_of(test, None)).collect();
     for (name, seeds) in simulate::NEW_SEEDS {
         let simulations = tests.iter().filter(|test| test.name() == name);
-        steps.extend(simulations.map(|test| simulate::with_new_seeds(test.step(" (new seeds)"), seeds)));
+        steps.extend(
+            simulations.map(|test| simulate::with_new_seeds(test.step(" (new seeds)"), seeds)),
+        );
     }
     if args.has_all_of("durability") {
         // The same journal and store, with the substitutes for the system calls that macOS lacks.
-        let portable = ["--features", "qwerq-broker/portable", "--test", "journal", "--test", "store_kill"];
+        let portable =
+            ["--features", "qwerq-broker/portable", "--test", "journal", "--test", "store_kill"];
         let portable = report.time("portable build", || binaries::build(&[&portable]))?;
         steps.extend(portable.iter().map(|test| test.step(" (portable)")));
     }
@@ -209,19 +247,26 @@ fn slow_steps(args: &Args, tests: &[&Test], report: &mut Report) -> Result<Vec<S
 /// The steps that run a test, with another `qwer-q` than that of the build if there is one.
 fn steps_of(test: &Test, binary: Option<&Path>) -> Vec<Step> {
     let steps = match AREAS_IN_EACH_MODE.contains(&test.binary.name.as_str()) {
-        true => COMMIT_MODES.iter().map(|mode| test.step(&format!(" ({mode})")).env("QWERQ_TEST_COMMITS", mode)).collect(),
+        true => COMMIT_MODES
+            .iter()
+            .map(|mode| test.step(&format!(" ({mode})")).env("QWERQ_TEST_COMMITS", mode))
+            .collect(),
         false => vec![test.step("")],
     };
-    let with_binary = |step: Step| binary.into_iter().fold(step, |step, binary| step.env("QWERQ_TEST_BINARY", binary));
+    let with_binary = |step: Step| {
+        binary.into_iter().fold(step, |step, binary| step.env("QWERQ_TEST_BINARY", binary))
+    };
     steps.into_iter().map(with_built_programs).map(with_binary).collect()
 }
 
-/// Tells a test that the scripted broker and the examples are built. Without this it would run cargo.
+/// Tells a test that the scripted broker and the examples are built. Without this it would run
+/// cargo.
 fn with_built_programs(step: Step) -> Step {
     step.env("QWERQ_SUITE", target_dir().join("debug/qwerq-suite")).env("QWERQ_EXAMPLES_BUILT", "1")
 }
 
-/// Runs something that is no test runner. It counts its own tests, and an error counts as one that failed.
+/// Runs something that is no test runner. It counts its own tests, and an error counts as one that
+/// failed.
 fn trial(name: &str, run: impl FnOnce(&mut Tally) -> Result<()>) -> Ran {
     let (began, mut tally) = (Instant::now(), Tally::default());
     let (outcome, output) = match run(&mut tally) {
@@ -241,8 +286,14 @@ pub(crate) fn cargo_test(name: &str, arguments: &[&str]) -> Step {
 ///
 /// # Errors
 /// When the release build fails.
-pub(crate) fn under_load(name: &str, area: &str, test: &str, binary: Option<&Path>) -> Result<Step> {
+pub(crate) fn under_load(
+    name: &str,
+    area: &str,
+    test: &str,
+    binary: Option<&Path>,
+) -> Result<Step> {
     let binary = binary.map_or_else(release::build_for_tests, |binary| Ok(binary.to_owned()))?;
     ensure!(binary.is_file(), "there is no {}", binary.display());
-    Ok(cargo_test(name, &["--test", area, "--", "--nocapture", "--exact", test]).env("QWERQ_TEST_BINARY", binary.canonicalize()?))
+    Ok(cargo_test(name, &["--test", area, "--", "--nocapture", "--exact", test])
+        .env("QWERQ_TEST_BINARY", binary.canonicalize()?))
 }

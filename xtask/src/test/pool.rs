@@ -7,7 +7,8 @@ use std::thread;
 use super::report::Report;
 use crate::step::Step;
 
-/// Steps at a time for each core. Tests of real brokers wait for timers and syncs about half of their time.
+/// Steps at a time for each core. Tests of real brokers wait for timers and syncs about half of
+/// their time.
 const STEPS_PER_CORE: usize = 2;
 
 /// Runs the steps, and reports each when it ends.
@@ -16,8 +17,12 @@ pub(super) fn run(steps: Vec<Step>, report: &mut Report) {
     let next = || waiting.lock().expect("taking a step does not panic").next();
     let (sender, ended) = channel();
     thread::scope(|scope| {
-        for sender in vec![sender; STEPS_PER_CORE * thread::available_parallelism().map_or(1, usize::from)] {
-            scope.spawn(move || std::iter::from_fn(next).try_for_each(|step| sender.send(step.run_tests())));
+        for sender in
+            vec![sender; STEPS_PER_CORE * thread::available_parallelism().map_or(1, usize::from)]
+        {
+            scope.spawn(move || {
+                std::iter::from_fn(next).try_for_each(|step| sender.send(step.run_tests()))
+            });
         }
         ended.into_iter().for_each(|ran| report.add(ran));
     });

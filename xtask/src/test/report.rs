@@ -1,4 +1,5 @@
-//! What a run prints: a line for each step, the output of those that fail, and in the end the slowest, the skipped and the failed ones.
+//! What a run prints: a line for each step, the output of those that fail, and in the end the
+//! slowest, the skipped and the failed ones.
 
 use std::cmp::Reverse;
 use std::fmt::Write as _;
@@ -24,7 +25,13 @@ pub(super) struct Report {
 
 impl Report {
     pub(super) fn new() -> Report {
-        Report { began: Instant::now(), tally: Tally::default(), times: Vec::new(), skips: Vec::new(), failed: Vec::new() }
+        Report {
+            began: Instant::now(),
+            tally: Tally::default(),
+            times: Vec::new(),
+            skips: Vec::new(),
+            failed: Vec::new(),
+        }
     }
 
     /// Notes how long something takes that the tests need.
@@ -60,22 +67,35 @@ impl Report {
     pub(super) fn finish(mut self) -> Result<()> {
         print!("{}", self.summary());
         ensure!(self.failed.is_empty(), "the steps that are named above failed");
-        ensure!(self.tally.passed + self.tally.skipped > 0, "no test in these suites has such a name; --full runs all suites");
+        ensure!(
+            self.tally.passed + self.tally.skipped > 0,
+            "no test in these suites has such a name; --full runs all suites"
+        );
         Ok(())
     }
 
     fn summary(&mut self) -> String {
         self.times.sort_by_key(|(took, _)| Reverse(*took));
-        let slowest = self.times.iter().take(SLOWEST).map(|(took, name)| format!("{:6.1} s  {name}", took.as_secs_f64()));
+        let slowest = self
+            .times
+            .iter()
+            .take(SLOWEST)
+            .map(|(took, name)| format!("{:6.1} s  {name}", took.as_secs_f64()));
         let slowest: Vec<String> = slowest.collect();
         let title = format!("The slowest steps of {} s", self.began.elapsed().as_secs());
         let mut text = String::new();
-        for (title, lines) in [(title.as_str(), &slowest), ("Skipped", &self.skips), ("Failed", &self.failed)] {
+        for (title, lines) in
+            [(title.as_str(), &slowest), ("Skipped", &self.skips), ("Failed", &self.failed)]
+        {
             if !lines.is_empty() {
-                writeln!(text, "\n{title}:\n  {}", lines.join("\n  ")).expect("a string takes text");
+                writeln!(text, "\n{title}:\n  {}", lines.join("\n  "))
+                    .expect("a string takes text");
             }
         }
-        format!("{text}\n{} passed, {} failed, {} skipped\n", self.tally.passed, self.tally.failed, self.tally.skipped)
+        format!(
+            "{text}\n{} passed, {} failed, {} skipped\n",
+            self.tally.passed, self.tally.failed, self.tally.skipped
+        )
     }
 }
 
@@ -87,11 +107,21 @@ mod tests {
     fn the_end_names_the_slowest_steps_and_what_was_skipped_and_why() {
         let passed = "test result: ok. 1 passed; 0 failed; 0 ignored";
         let mut report = Report::new();
-        for (name, seconds, output) in [("quick", 1, passed.to_owned()), ("browser", 2, format!("Skipped: no Chromium\n{passed}"))] {
+        for (name, seconds, output) in [
+            ("quick", 1, passed.to_owned()),
+            ("browser", 2, format!("Skipped: no Chromium\n{passed}")),
+        ] {
             let (tally, took) = (Tally::of(&output), Duration::from_secs(seconds));
-            report.add(Ran { name: name.to_owned(), outcome: Outcome::Passed, tally, output, took });
+            report.add(Ran {
+                name: name.to_owned(),
+                outcome: Outcome::Passed,
+                tally,
+                output,
+                took,
+            });
         }
-        let end = "2.0 s  browser\n     1.0 s  quick\n\nSkipped:\n  browser: no Chromium\n\n1 passed, 0 failed, 1 skipped\n";
+        let end = "2.0 s  browser\n     1.0 s  quick\n\nSkipped:\n  browser: no Chromium\n\n1 \
+            passed, 0 failed, 1 skipped\n";
         let summary = report.summary();
         assert!(summary.ends_with(end), "{summary}");
     }

@@ -1,6 +1,7 @@
 //! Assigns every Rust test to exactly one suite.
 //!
-//! The manifests decide what plain `cargo test` runs. The table in this file sorts the remaining tests.
+//! The manifests decide what plain `cargo test` runs. The table in this file sorts the remaining
+//! tests.
 
 use anyhow::{Result, ensure};
 
@@ -64,7 +65,8 @@ pub(super) enum Slow {
     LastRelease,
 }
 
-/// The beginnings of the names of slow tests. A name is that of the test binary, its modules and its function.
+/// The beginnings of the names of slow tests. A name is that of the test binary, its modules and
+/// its function.
 const SLOW: &[(Slow, &[&str])] = &[
     (
         Slow::Load,
@@ -94,11 +96,26 @@ const SLOW: &[(Slow, &[&str])] = &[
     ),
     (Slow::LastRelease, &["cluster::upgrade::", "durability::stored::an_older_version_opens"]),
     (Slow::Failures, &["cluster::together::"]),
-    (Slow::Packages, &["clients::go_module::", "clients::rust_crate::", "clients::typescript::the_packed_runtime_"]),
+    (
+        Slow::Packages,
+        &[
+            "clients::go_module::",
+            "clients::rust_crate::",
+            "clients::typescript::the_packed_runtime_",
+        ],
+    ),
     (Slow::WebServer, &["clients::python_web::"]),
     (Slow::Database, &["cli::outbox::", "clients::outbox::", "docs::shop::"]),
     (Slow::Sdk, &["sqs::sdks::"]),
-    (Slow::Shipping, &["docs::chart::", "docs::several_clusters::", "docs::systemd::", "xtask::release::publish::tests::a_release_"]),
+    (
+        Slow::Shipping,
+        &[
+            "docs::chart::",
+            "docs::several_clusters::",
+            "docs::systemd::",
+            "xtask::release::publish::tests::a_release_",
+        ],
+    ),
     (
         Slow::Corpus,
         &[
@@ -144,17 +161,33 @@ const SLOW: &[(Slow, &[&str])] = &[
 /// The reason that the table gives for a test, if it lists the test.
 pub(super) fn slow(test: &Test) -> Option<Slow> {
     let name = test.name();
-    SLOW.iter().find(|(_, beginnings)| beginnings.iter().any(|beginning| name.starts_with(beginning))).map(|(slow, _)| *slow)
+    SLOW.iter()
+        .find(|(_, beginnings)| beginnings.iter().any(|beginning| name.starts_with(beginning)))
+        .map(|(slow, _)| *slow)
 }
 
-/// Checks the table. Otherwise a slow test that was renamed or moved would end up in a faster suite unnoticed.
+/// Checks the table. Otherwise a slow test that was renamed or moved would end up in a faster suite
+/// unnoticed.
 pub(super) fn check(tests: &[Test]) -> Result<()> {
     let names: Vec<String> = tests.iter().map(Test::name).collect();
-    let listed = SLOW.iter().flat_map(|(_, beginnings)| *beginnings).copied().chain(crate::simulate::NEW_SEEDS.map(|(name, _)| name));
-    let stale: Vec<&str> = listed.filter(|beginning| !names.iter().any(|name| name.starts_with(beginning))).collect();
-    ensure!(stale.is_empty(), "xtask/src/test/suites.rs or simulate.rs names tests that do not exist: {}", stale.join(", "));
+    let listed = SLOW
+        .iter()
+        .flat_map(|(_, beginnings)| *beginnings)
+        .copied()
+        .chain(crate::simulate::NEW_SEEDS.map(|(name, _)| name));
+    let stale: Vec<&str> =
+        listed.filter(|beginning| !names.iter().any(|name| name.starts_with(beginning))).collect();
+    ensure!(
+        stale.is_empty(),
+        "xtask/src/test/suites.rs or simulate.rs names tests that do not exist: {}",
+        stale.join(", ")
+    );
 
-    let misplaced: Vec<String> = tests.iter().filter(|test| test.binary.runs_by_default && slow(test).is_some()).map(Test::name).collect();
+    let misplaced: Vec<String> = tests
+        .iter()
+        .filter(|test| test.binary.runs_by_default && slow(test).is_some())
+        .map(Test::name)
+        .collect();
     ensure!(
         misplaced.is_empty(),
         "`cargo test` runs these slow tests; move them to a target with `test = false`: {}",

@@ -1,5 +1,6 @@
-//! Compiles whatever text libFuzzer thinks of as a filter, and runs it on the bytes after the first NUL.
-//! `broker/contracts/tests/expressions/fuzz.rs` does the same from seeds, without a nightly compiler.
+//! Compiles whatever text libFuzzer thinks of as a filter, and runs it on the bytes after the first
+//! NUL. `broker/contracts/tests/expressions/fuzz.rs` does the same from seeds, without a nightly
+//! compiler.
 
 #![no_main]
 

@@ -1,4 +1,5 @@
-//! Registers whatever bytes libFuzzer thinks of. `broker/contracts/tests/registration` does the same from seeds, without a nightly compiler.
+//! Registers whatever bytes libFuzzer thinks of. `broker/contracts/tests/registration` does the
+//! same from seeds, without a nightly compiler.
 
 #![no_main]
 

@@ -1,7 +1,8 @@
-//! Checks that two programs, compiled for two versions of a contract, give the same results on the old version's payloads.
+//! Checks that two programs, compiled for two versions of a contract, give the same results on the
+//! old version's payloads.
 //!
-//! It walks both programs in lockstep. They no longer contain spelling or the names of fields and variables. `values/difference.rs`
-//! compares the fields that they read.
+//! It walks both programs in lockstep. They no longer contain spelling or the names of fields and
+//! variables. `values/difference.rs` compares the fields that they read.
 
 use super::{
     program::{Constant, Loop, LoopKind, Node, Program},
@@ -11,11 +12,17 @@ use crate::raw_fields::{RawFields, RawValue};
 use crate::values::difference::{Alike, Use, Versions};
 
 /// The error for programs that differ in themselves, and not only in the fields that they read.
-pub(crate) const OTHER_MEANING: &str = "a name or a constant of the expression means something else";
+pub(crate) const OTHER_MEANING: &str =
+    "a name or a constant of the expression means something else";
 
 impl Program {
-    /// Checks that `new` gives the same result. The caller compares `this`, for the use that is returned.
-    pub(crate) fn means_the_same(&self, new: &Program, versions: &mut Versions<'_>) -> Result<Use, String> {
+    /// Checks that `new` gives the same result. The caller compares `this`, for the use that is
+    /// returned.
+    pub(crate) fn means_the_same(
+        &self,
+        new: &Program,
+        versions: &mut Versions<'_>,
+    ) -> Result<Use, String> {
         let mut walk = EquivalenceWalk::new(versions);
         walk.node(&self.root, &new.root, Use::Compares).and_then(|()| walk.end())
     }
@@ -34,8 +41,13 @@ impl Program {
 pub(crate) struct Condition<'p>(&'p Node);
 
 impl Condition<'_> {
-    /// Checks that `new` accepts the same values. The caller compares `this`, for the use that is returned.
-    pub(crate) fn accepts_the_same(self, new: Condition<'_>, versions: &mut Versions<'_>) -> Result<Use, String> {
+    /// Checks that `new` accepts the same values. The caller compares `this`, for the use that is
+    /// returned.
+    pub(crate) fn accepts_the_same(
+        self,
+        new: Condition<'_>,
+        versions: &mut Versions<'_>,
+    ) -> Result<Use, String> {
         let mut walk = EquivalenceWalk::new(versions);
         walk.verdict(self.0, new.0).and_then(|()| walk.end())
     }
@@ -46,13 +58,19 @@ struct EquivalenceWalk<'w, 't> {
     this: Use,
     /// How the variables of the loops are used, the outermost first.
     locals: Vec<Use>,
-    /// Two constants differ. The walk continues, because a changed field may give a more precise reason.
+    /// Two constants differ. The walk continues, because a changed field may give a more precise
+    /// reason.
     has_other_constant: bool,
 }
 
 impl<'w, 't> EquivalenceWalk<'w, 't> {
     fn new(versions: &'w mut Versions<'t>) -> EquivalenceWalk<'w, 't> {
-        EquivalenceWalk { versions, this: Use::Selects, locals: Vec::new(), has_other_constant: false }
+        EquivalenceWalk {
+            versions,
+            this: Use::Selects,
+            locals: Vec::new(),
+            has_other_constant: false,
+        }
     }
 
     fn end(&self) -> Result<Use, String> {
@@ -62,7 +80,11 @@ impl<'w, 't> EquivalenceWalk<'w, 't> {
     /// Compares the results of two rules. Any non-empty string is a violation, whatever its text.
     fn verdict(&mut self, old: &Node, new: &Node) -> Alike {
         match (old, new) {
-            (Node::Constant(Constant::String(old)), Node::Constant(Constant::String(new))) if old.is_empty() == new.is_empty() => Ok(()),
+            (Node::Constant(Constant::String(old)), Node::Constant(Constant::String(new)))
+                if old.is_empty() == new.is_empty() =>
+            {
+                Ok(())
+            }
             (Node::Conditional(old), Node::Conditional(new)) => {
                 self.node(&old[0], &new[0], Use::Compares)?;
                 self.verdict(&old[1], &new[1]).and_then(|()| self.verdict(&old[2], &new[2]))
@@ -89,39 +111,63 @@ impl<'w, 't> EquivalenceWalk<'w, 't> {
                 self.locals[*old] = self.locals[*old].max(used);
                 Ok(())
             }
-            (Node::Field(old, before), Node::Field(new, after)) => self.field(old, new, [*before, *after], used),
-            (Node::HasField(old, before), Node::HasField(new, after)) => {
-                self.field(old, new, [*before, *after], Use::Selects).and_then(|()| self.versions.presence([*before, *after]))
+            (Node::Field(old, before), Node::Field(new, after)) => {
+                self.field(old, new, [*before, *after], used)
             }
-            (Node::Member(old, before), Node::Member(new, after)) | (Node::HasMember(old, before), Node::HasMember(new, after)) => {
+            (Node::HasField(old, before), Node::HasField(new, after)) => self
+                .field(old, new, [*before, *after], Use::Selects)
+                .and_then(|()| self.versions.presence([*before, *after])),
+            (Node::Member(old, before), Node::Member(new, after))
+            | (Node::HasMember(old, before), Node::HasMember(new, after)) => {
                 // A name that is computed at run time can select any field.
-                self.node(old, new, if matches!(**before, Node::Constant(_)) { used } else { Use::Calculates })?;
+                self.node(
+                    old,
+                    new,
+                    if matches!(**before, Node::Constant(_)) { used } else { Use::Calculates },
+                )?;
                 self.node(before, after, Use::Compares)
             }
             (Node::Index(old, before), Node::Index(new, after)) => {
                 self.node(old, new, used).and_then(|()| self.node(before, after, Use::Compares))
             }
-            (Node::List(old), Node::List(new)) | (Node::Map(old), Node::Map(new)) => self.all(old, new, used.max(Use::Compares)),
-            (Node::Not(old), Node::Not(new)) | (Node::Negate(old), Node::Negate(new)) => self.node(old, new, Use::Calculates),
-            (Node::Logic { decides: a, operands: old }, Node::Logic { decides: b, operands: new }) if a == b => {
-                self.all(old, new, Use::Compares)
+            (Node::List(old), Node::List(new)) | (Node::Map(old), Node::Map(new)) => {
+                self.all(old, new, used.max(Use::Compares))
             }
-            (Node::Conditional(old), Node::Conditional(new)) => self.all(&**old, &**new, used.max(Use::Compares)),
+            (Node::Not(old), Node::Not(new)) | (Node::Negate(old), Node::Negate(new)) => {
+                self.node(old, new, Use::Calculates)
+            }
+            (
+                Node::Logic { decides: a, operands: old },
+                Node::Logic { decides: b, operands: new },
+            ) if a == b => self.all(old, new, Use::Compares),
+            (Node::Conditional(old), Node::Conditional(new)) => {
+                self.all(&**old, &**new, used.max(Use::Compares))
+            }
             (Node::Compare(a, left, right), Node::Compare(b, new_left, new_right)) if a == b => {
-                self.node(left, new_left, Use::Compares).and_then(|()| self.node(right, new_right, Use::Compares))
+                self.node(left, new_left, Use::Compares)
+                    .and_then(|()| self.node(right, new_right, Use::Compares))
             }
             (Node::In(left, right), Node::In(new_left, new_right)) => {
                 // A constant is never a message, so `in` compares it only with keys or scalars.
-                let searches = if matches!(**left, Node::Constant(_)) { Use::Selects } else { Use::Compares };
-                self.node(left, new_left, Use::Compares).and_then(|()| self.node(right, new_right, searches))
+                let searches =
+                    if matches!(**left, Node::Constant(_)) { Use::Selects } else { Use::Compares };
+                self.node(left, new_left, Use::Compares)
+                    .and_then(|()| self.node(right, new_right, searches))
             }
-            (Node::Arithmetic(a, left, right), Node::Arithmetic(b, new_left, new_right)) if a == b => {
-                self.node(left, new_left, Use::Calculates).and_then(|()| self.node(right, new_right, Use::Calculates))
+            (Node::Arithmetic(a, left, right), Node::Arithmetic(b, new_left, new_right))
+                if a == b =>
+            {
+                self.node(left, new_left, Use::Calculates)
+                    .and_then(|()| self.node(right, new_right, Use::Calculates))
             }
-            (Node::Call(a, old), Node::Call(b, new)) if a == b => {
-                self.all(old, new, if *a == Function::Size { Use::Selects } else { Use::Calculates })
+            (Node::Call(a, old), Node::Call(b, new)) if a == b => self.all(
+                old,
+                new,
+                if *a == Function::Size { Use::Selects } else { Use::Calculates },
+            ),
+            (Node::Matches(old, a), Node::Matches(new, b)) if a.text() == b.text() => {
+                self.node(old, new, Use::Compares)
             }
-            (Node::Matches(old, a), Node::Matches(new, b)) if a.text() == b.text() => self.node(old, new, Use::Compares),
             (Node::Loop(old), Node::Loop(new)) => self.each(old, new, used),
             _ => Err(OTHER_MEANING.to_owned()),
         }
@@ -135,11 +181,18 @@ impl<'w, 't> EquivalenceWalk<'w, 't> {
     }
 
     fn field(&mut self, old: &Node, new: &Node, fields: [u32; 2], used: Use) -> Alike {
-        // This is `rule` of a predefined rule. The rules beside it do not matter, and neither does its number.
-        if let (Node::Constant(Constant::Message(_, old)), Node::Constant(Constant::Message(_, new))) = (old, new) {
+        // This is `rule` of a predefined rule. The rules beside it do not matter, and neither does
+        // its number.
+        if let (
+            Node::Constant(Constant::Message(_, old)),
+            Node::Constant(Constant::Message(_, new)),
+        ) = (old, new)
+        {
             self.versions.charge(old.len() + new.len())?;
-            let (before, after) = (self.versions.old.field(fields[0]), self.versions.new.field(fields[1]));
-            self.has_other_constant |= before.kind != after.kind || !occurrences(old, before.number).eq(occurrences(new, after.number));
+            let (before, after) =
+                (self.versions.old.field(fields[0]), self.versions.new.field(fields[1]));
+            self.has_other_constant |= before.kind != after.kind
+                || !occurrences(old, before.number).eq(occurrences(new, after.number));
             return Ok(());
         }
         self.node(old, new, Use::Selects).and_then(|()| self.versions.field(fields, used))
@@ -150,7 +203,9 @@ impl<'w, 't> EquivalenceWalk<'w, 't> {
         self.node(&old.condition, &new.condition, Use::Compares)?;
         match (&old.kind, &new.kind) {
             (LoopKind::Collect(old), LoopKind::Collect(new)) => self.node(old, new, used)?,
-            (LoopKind::All, LoopKind::All) | (LoopKind::Exists, LoopKind::Exists) | (LoopKind::ExistsOne, LoopKind::ExistsOne) => {}
+            (LoopKind::All, LoopKind::All)
+            | (LoopKind::Exists, LoopKind::Exists)
+            | (LoopKind::ExistsOne, LoopKind::ExistsOne) => {}
             _ => return Err(OTHER_MEANING.to_owned()),
         }
         let of_elements = self.locals.pop().expect("the loop has added its variable");

@@ -43,7 +43,10 @@ impl Diagnostic {
         self.maybe_suggest(Some(suggestion.into()))
     }
 
-    pub(super) fn maybe_suggest(mut self: Box<Self>, suggestion: Option<String>) -> Box<Diagnostic> {
+    pub(super) fn maybe_suggest(
+        mut self: Box<Self>,
+        suggestion: Option<String>,
+    ) -> Box<Diagnostic> {
         self.suggestion = suggestion;
         self
     }
@@ -61,14 +64,19 @@ impl Diagnostic {
     }
 }
 
-/// Sanitizes a client's text for an error: truncates it to `chars_max` characters, and escapes control characters.
+/// Sanitizes a client's text for an error: truncates it to `chars_max` characters, and escapes
+/// control characters.
 pub(crate) fn printable(text: &str, chars_max: usize) -> String {
     let mut shown = String::new();
     for (count, c) in text.chars().enumerate() {
         match c {
             _ if count == chars_max => return shown + "…",
             // The ranges are Unicode's line separators and bidirectional controls.
-            c if c.is_control() || matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}') => shown.extend(c.escape_default()),
+            c if c.is_control()
+                || matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}') =>
+            {
+                shown.extend(c.escape_default())
+            }
             c => shown.push(c),
         }
     }

@@ -1,4 +1,5 @@
-//! Runs a program on a payload. Each node takes a step, and each operation takes more for the bytes and elements that it touches.
+//! Runs a program on a payload. Each node takes a step, and each operation takes more for the bytes
+//! and elements that it touches.
 
 use std::{cmp::Ordering, rc::Rc};
 
@@ -22,17 +23,41 @@ const NO_SUCH_KEY: EvaluationError = EvaluationError::Failed("a map does not hav
 impl Program {
     /// The value of the expression. `now` is in nanoseconds since 1970.
     #[inline]
-    pub(crate) fn evaluate<'a>(&'a self, reader: &mut Reader<'a>, this: &Value<'a>, now: i128) -> Evaluated<Value<'a>> {
+    pub(crate) fn evaluate<'a>(
+        &'a self,
+        reader: &mut Reader<'a>,
+        this: &Value<'a>,
+        now: i128,
+    ) -> Evaluated<Value<'a>> {
         reader.steps.charge(self.memos)?;
-        Evaluator { reader, this, now, locals: Vec::new(), bindings: 0, memos: vec![None; self.memos] }.value(&self.root)
+        Evaluator {
+            reader,
+            this,
+            now,
+            locals: Vec::new(),
+            bindings: 0,
+            memos: vec![None; self.memos],
+        }
+        .value(&self.root)
     }
 }
 
 /// The value of a node that has no variables, if it is a scalar.
-pub(super) fn evaluate_constant(tables: &Tables, node: &Node, steps: &mut Steps) -> Evaluated<Option<Constant>> {
+pub(super) fn evaluate_constant(
+    tables: &Tables,
+    node: &Node,
+    steps: &mut Steps,
+) -> Evaluated<Option<Constant>> {
     let mut reader = Reader { tables, steps: Steps::new(steps.left()) };
-    let value =
-        Evaluator { reader: &mut reader, this: &Value::Null, now: 0, locals: Vec::new(), bindings: 0, memos: Vec::new() }.value(node);
+    let value = Evaluator {
+        reader: &mut reader,
+        this: &Value::Null,
+        now: 0,
+        locals: Vec::new(),
+        bindings: 0,
+        memos: Vec::new(),
+    }
+    .value(node);
     *steps = reader.steps;
     let value = value?;
     steps.allocate(value.bytes().map_or(0, <[u8]>::len))?;
@@ -68,9 +93,15 @@ impl<'a> Evaluator<'_, 'a> {
             Node::Map(entries) => self.map(entries),
             Node::Not(operand) => self.truth(operand).map(|truth| Value::Bool(!truth)),
             Node::Negate(operand) => self.value(operand).and_then(|operand| negate(&operand)),
-            Node::Logic { decides, operands } => decide(*decides, operands.iter().map(|operand| self.truth(operand))),
-            Node::Conditional(parts) => self.truth(&parts[0]).and_then(|truth| self.value(&parts[if truth { 1 } else { 2 }])),
-            Node::Compare(comparison, left, right) => self.compare(*comparison, left, right).map(Value::Bool),
+            Node::Logic { decides, operands } => {
+                decide(*decides, operands.iter().map(|operand| self.truth(operand)))
+            }
+            Node::Conditional(parts) => self
+                .truth(&parts[0])
+                .and_then(|truth| self.value(&parts[if truth { 1 } else { 2 }])),
+            Node::Compare(comparison, left, right) => {
+                self.compare(*comparison, left, right).map(Value::Bool)
+            }
             Node::In(element, collection) => self.is_in(element, collection).map(Value::Bool),
             Node::Arithmetic(operation, left, right) => self.arithmetic(*operation, left, right),
             Node::Call(function, operands) => self.call(*function, operands),
@@ -91,10 +122,14 @@ impl<'a> Evaluator<'_, 'a> {
 
     fn field(&mut self, target: &'a Node, field: u32, tests: bool) -> Evaluated<Value<'a>> {
         match self.value(target)? {
-            Value::Message(message) if self.reader.tables.field_range(message.index).contains(&field) => match tests {
-                true => self.reader.has(&message, field).map(Value::Bool),
-                false => self.reader.field(&message, field),
-            },
+            Value::Message(message)
+                if self.reader.tables.field_range(message.index).contains(&field) =>
+            {
+                match tests {
+                    true => self.reader.has(&message, field).map(Value::Bool),
+                    false => self.reader.field(&message, field),
+                }
+            }
             _ => Err(WRONG_TYPE),
         }
     }
@@ -108,8 +143,14 @@ impl<'a> Evaluator<'_, 'a> {
             (Value::Message(message), Value::String(name)) => {
                 let tables = self.reader.tables;
                 self.reader.steps.charge(tables.field_range(message.index).len())?;
-                let field = tables.field_named(message.index, &name).ok_or(EvaluationError::Failed("a message does not have the field"))?;
-                if tests { self.reader.has(&message, field).map(Value::Bool) } else { self.reader.field(&message, field) }
+                let field = tables
+                    .field_named(message.index, &name)
+                    .ok_or(EvaluationError::Failed("a message does not have the field"))?;
+                if tests {
+                    self.reader.has(&message, field).map(Value::Bool)
+                } else {
+                    self.reader.field(&message, field)
+                }
             }
             _ => Err(WRONG_TYPE),
         }
@@ -117,7 +158,9 @@ impl<'a> Evaluator<'_, 'a> {
 
     fn memoized(&mut self, memo: usize, loops: usize, node: &'a Node) -> Evaluated<Value<'a>> {
         let binding = loops.checked_sub(1).map_or(0, |local| self.locals[local].1);
-        if let Some((value, _)) = self.memos[memo].as_ref().filter(|(_, holds_for)| *holds_for == binding) {
+        if let Some((value, _)) =
+            self.memos[memo].as_ref().filter(|(_, holds_for)| *holds_for == binding)
+        {
             return Ok(value.clone());
         }
         let value = self.value(node)?;
@@ -127,9 +170,13 @@ impl<'a> Evaluator<'_, 'a> {
 
     fn index(&mut self, target: &'a Node, index: &'a Node) -> Evaluated<Value<'a>> {
         match (self.value(target)?, self.value(index)?) {
-            (Value::Map(entries), key) => look_up(&entries, &key, &mut self.reader.steps)?.cloned().ok_or(NO_SUCH_KEY),
+            (Value::Map(entries), key) => {
+                look_up(&entries, &key, &mut self.reader.steps)?.cloned().ok_or(NO_SUCH_KEY)
+            }
             (Value::List(elements), index) => {
-                let element = usize::try_from(index.whole().ok_or(WRONG_TYPE)?).ok().and_then(|index| elements.get(index));
+                let element = usize::try_from(index.whole().ok_or(WRONG_TYPE)?)
+                    .ok()
+                    .and_then(|index| elements.get(index));
                 element.cloned().ok_or(EvaluationError::Failed("a list does not have the index"))
             }
             _ => Err(WRONG_TYPE),
@@ -137,11 +184,18 @@ impl<'a> Evaluator<'_, 'a> {
     }
 
     fn map(&mut self, nodes: &'a [Node]) -> Evaluated<Value<'a>> {
-        let mut entries: Vec<_> = self.values(nodes)?.chunks(2).map(|entry| (entry[0].clone(), entry[1].clone())).collect();
+        let mut entries: Vec<_> = self
+            .values(nodes)?
+            .chunks(2)
+            .map(|entry| (entry[0].clone(), entry[1].clone()))
+            .collect();
         if entries.iter().any(|(key, _)| key.key().is_none()) {
             return Err(WRONG_TYPE);
         }
-        self.reader.steps.sort(entries.len(), entries.iter().filter_map(|(key, _)| key.bytes()).map(<[u8]>::len).sum())?;
+        self.reader.steps.sort(
+            entries.len(),
+            entries.iter().filter_map(|(key, _)| key.bytes()).map(<[u8]>::len).sum(),
+        )?;
         entries.sort_by(|(a, _), (b, _)| a.key().cmp(&b.key()));
         if entries.windows(2).any(|pair| pair[0].0.key() == pair[1].0.key()) {
             return Err(EvaluationError::Failed("a map has a key twice"));
@@ -149,7 +203,12 @@ impl<'a> Evaluator<'_, 'a> {
         Ok(Value::Map(Rc::new(entries)))
     }
 
-    fn compare(&mut self, comparison: Comparison, left: &'a Node, right: &'a Node) -> Evaluated<bool> {
+    fn compare(
+        &mut self,
+        comparison: Comparison,
+        left: &'a Node,
+        right: &'a Node,
+    ) -> Evaluated<bool> {
         let (left, right) = (self.value(left)?, self.value(right)?);
         let holds = match comparison {
             Comparison::Equal => return self.reader.equal(&left, &right),
@@ -178,9 +237,15 @@ impl<'a> Evaluator<'_, 'a> {
             }
             return Ok(false);
         }
-        self.reader.steps.charge(if let Node::List(nodes) = collection { nodes.len() } else { 0 })?;
+        self.reader.steps.charge(if let Node::List(nodes) = collection {
+            nodes.len()
+        } else {
+            0
+        })?;
         match self.value(collection)? {
-            Value::Map(entries) => Ok(look_up(&entries, &element, &mut self.reader.steps)?.is_some()),
+            Value::Map(entries) => {
+                Ok(look_up(&entries, &element, &mut self.reader.steps)?.is_some())
+            }
             Value::List(candidates) => candidates
                 .iter()
                 .map(|candidate| self.reader.equal(&element, candidate))
@@ -190,7 +255,12 @@ impl<'a> Evaluator<'_, 'a> {
         }
     }
 
-    fn arithmetic(&mut self, operation: Arithmetic, left: &'a Node, right: &'a Node) -> Evaluated<Value<'a>> {
+    fn arithmetic(
+        &mut self,
+        operation: Arithmetic,
+        left: &'a Node,
+        right: &'a Node,
+    ) -> Evaluated<Value<'a>> {
         calculate(operation, &self.value(left)?, &self.value(right)?, &mut self.reader.steps)
     }
 
@@ -217,10 +287,15 @@ impl<'a> Evaluator<'_, 'a> {
         let elements = elements.iter().chain(entries.iter().map(|(key, _)| key));
         self.locals.push((Value::Null, 0));
         let result = match &each.kind {
-            LoopKind::All => decide(false, elements.map(|element| self.holds_for(element, &each.condition))),
-            LoopKind::Exists => decide(true, elements.map(|element| self.holds_for(element, &each.condition))),
+            LoopKind::All => {
+                decide(false, elements.map(|element| self.holds_for(element, &each.condition)))
+            }
+            LoopKind::Exists => {
+                decide(true, elements.map(|element| self.holds_for(element, &each.condition)))
+            }
             LoopKind::ExistsOne => {
-                let matches = elements.map(|element| self.holds_for(element, &each.condition).map(usize::from));
+                let matches = elements
+                    .map(|element| self.holds_for(element, &each.condition).map(usize::from));
                 matches.sum::<Evaluated<usize>>().map(|count| Value::Bool(count == 1))
             }
             LoopKind::Collect(result) => self.collect(elements, &each.condition, result),
@@ -229,7 +304,12 @@ impl<'a> Evaluator<'_, 'a> {
         result
     }
 
-    fn collect<'v>(&mut self, elements: impl Iterator<Item = &'v Value<'a>>, condition: &'a Node, result: &'a Node) -> Evaluated<Value<'a>>
+    fn collect<'v>(
+        &mut self,
+        elements: impl Iterator<Item = &'v Value<'a>>,
+        condition: &'a Node,
+        result: &'a Node,
+    ) -> Evaluated<Value<'a>>
     where
         'a: 'v,
     {
@@ -248,14 +328,19 @@ impl<'a> Evaluator<'_, 'a> {
     fn holds_for(&mut self, element: &Value<'a>, condition: &'a Node) -> Evaluated<bool> {
         self.reader.steps.charge(1)?;
         self.bindings += 1;
-        *self.locals.last_mut().expect("the loop has added its variable") = (element.clone(), self.bindings);
+        *self.locals.last_mut().expect("the loop has added its variable") =
+            (element.clone(), self.bindings);
         self.truth(condition)
     }
 }
 
-/// CEL's commutative `||` and `&&`: an operand that decides the result overrides an error in any other operand.
+/// CEL's commutative `||` and `&&`: an operand that decides the result overrides an error in any
+/// other operand.
 #[inline]
-fn decide<'a>(decides: bool, operands: impl Iterator<Item = Evaluated<bool>>) -> Evaluated<Value<'a>> {
+fn decide<'a>(
+    decides: bool,
+    operands: impl Iterator<Item = Evaluated<bool>>,
+) -> Evaluated<Value<'a>> {
     let mut failure = None;
     for operand in operands {
         match operand {

@@ -1,4 +1,5 @@
-//! Values as text: `string(value)`, `"...".format([values])`, and the values in the messages of standard rules.
+//! Values as text: `string(value)`, `"...".format([values])`, and the values in the messages of
+//! standard rules.
 
 use super::{
     functions::WRONG_TYPE,
@@ -11,7 +12,8 @@ use crate::values::{
     value::{TOO_DEEP, Value},
 };
 
-const BROKEN: EvaluationError = EvaluationError::Failed("the text of `format` does not fit its values");
+const BROKEN: EvaluationError =
+    EvaluationError::Failed("the text of `format` does not fit its values");
 
 /// Most digits after the point.
 const PRECISION_MAX: usize = 100;
@@ -27,8 +29,16 @@ pub(super) fn format(template: &str, values: &[Value<'_>], steps: &mut Steps) ->
         out.push_str(text);
         let (precision, clause) = match clause.strip_prefix('.') {
             Some(clause) => {
-                let (digits, clause) = clause.split_at(clause.bytes().take_while(u8::is_ascii_digit).count());
-                (digits.parse().ok().filter(|precision| *precision <= PRECISION_MAX).ok_or(BROKEN)?, clause)
+                let (digits, clause) =
+                    clause.split_at(clause.bytes().take_while(u8::is_ascii_digit).count());
+                (
+                    digits
+                        .parse()
+                        .ok()
+                        .filter(|precision| *precision <= PRECISION_MAX)
+                        .ok_or(BROKEN)?,
+                    clause,
+                )
             }
             None => (6, clause),
         };
@@ -100,7 +110,11 @@ fn write(out: &mut String, value: &Value<'_>, levels: u32, steps: &mut Steps) ->
 /// A value for one of the verbs `d`, `f`, `e`, `x`, `X`, `o` and `b`.
 fn number(verb: char, precision: usize, value: &Value<'_>) -> Evaluated<String> {
     let whole = if matches!(value, Value::Double(_)) { None } else { value.whole() };
-    let real = if let Value::Double(number) = value { Some(*number) } else { whole.map(|whole| whole as f64) };
+    let real = if let Value::Double(number) = value {
+        Some(*number)
+    } else {
+        whole.map(|whole| whole as f64)
+    };
     let sign = if whole.is_some_and(i128::is_negative) { "-" } else { "" };
     Ok(match (verb, whole.map(i128::unsigned_abs), real, value) {
         ('d', Some(size), ..) => format!("{sign}{size}"),

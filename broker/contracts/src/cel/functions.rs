@@ -16,28 +16,45 @@ use crate::values::{
     value::{SECOND, Shared, Value},
 };
 
-pub(super) const WRONG_TYPE: EvaluationError = EvaluationError::Failed("a value has the wrong type for its operation");
-pub(super) const OVERFLOW: EvaluationError = EvaluationError::Failed("a number or a time is out of range");
-const NOT_CONVERTIBLE: EvaluationError = EvaluationError::Failed("a string cannot be converted to the type");
+pub(super) const WRONG_TYPE: EvaluationError =
+    EvaluationError::Failed("a value has the wrong type for its operation");
+pub(super) const OVERFLOW: EvaluationError =
+    EvaluationError::Failed("a number or a time is out of range");
+const NOT_CONVERTIBLE: EvaluationError =
+    EvaluationError::Failed("a string cannot be converted to the type");
 
-pub(super) fn call<'a>(function: Function, operands: &[Value<'a>], reader: &mut Reader<'a>) -> Evaluated<Value<'a>> {
+pub(super) fn call<'a>(
+    function: Function,
+    operands: &[Value<'a>],
+    reader: &mut Reader<'a>,
+) -> Evaluated<Value<'a>> {
     let steps = &mut reader.steps;
     match (function, operands) {
-        (Function::Size, [Value::String(text)]) => steps.compare(text.len()).map(|()| size(text.chars().count())),
+        (Function::Size, [Value::String(text)]) => {
+            steps.compare(text.len()).map(|()| size(text.chars().count()))
+        }
         (Function::Size, [Value::Bytes(bytes)]) => Ok(size(bytes.len())),
         (Function::Size, [Value::List(elements)]) => Ok(size(elements.len())),
         (Function::Size, [Value::Map(entries)]) => Ok(size(entries.len())),
-        (Function::Matches, [Value::String(text), Value::String(pattern)]) => match Pattern::for_one_use(pattern, steps) {
-            Ok(pattern) => pattern.is_match(text.as_bytes(), steps).map(Value::Bool),
-            Err(_) => steps.charge(1).and(Err(EvaluationError::Failed("a pattern is not valid"))),
-        },
+        (Function::Matches, [Value::String(text), Value::String(pattern)]) => {
+            match Pattern::for_one_use(pattern, steps) {
+                Ok(pattern) => pattern.is_match(text.as_bytes(), steps).map(Value::Bool),
+                Err(_) => {
+                    steps.charge(1).and(Err(EvaluationError::Failed("a pattern is not valid")))
+                }
+            }
+        }
         (Function::Unique, [Value::List(elements)]) => is_unique(elements, steps).map(Value::Bool),
         (Function::IsNan, [Value::Double(number)]) => Ok(Value::Bool(number.is_nan())),
-        (Function::IsInf, [Value::Double(number)] | [Value::Double(number), Value::Int(0)]) => Ok(Value::Bool(number.is_infinite())),
+        (Function::IsInf, [Value::Double(number)] | [Value::Double(number), Value::Int(0)]) => {
+            Ok(Value::Bool(number.is_infinite()))
+        }
         (Function::IsInf, [Value::Double(number), Value::Int(sign)]) => {
             Ok(Value::Bool(number.is_infinite() && (*sign > 0) == (*number > 0.0)))
         }
-        (Function::Format, [Value::String(template), Value::List(values)]) => Value::text(&format(template, values, steps)?, steps),
+        (Function::Format, [Value::String(template), Value::List(values)]) => {
+            Value::text(&format(template, values, steps)?, steps)
+        }
         (Function::TypeOf, [value]) => Ok(Value::Type(type_name(value, reader))),
         (Function::Convert(conversion), [value]) => convert(conversion, value, steps),
         (Function::Text(function), _) => strings::call(function, operands, steps),
@@ -70,9 +87,13 @@ pub(crate) fn is_unique(elements: &[Value<'_>], steps: &mut Steps) -> Evaluated<
     if elements.iter().any(|element| rank(element).is_none()) {
         return Err(WRONG_TYPE);
     }
-    let order = |a: &&Value<'_>, b: &&Value<'_>| rank(a).cmp(&rank(b)).then_with(|| a.order(b).flatten().unwrap_or(Ordering::Equal));
-    let mut sorted: Vec<&Value<'_>> =
-        elements.iter().filter(|element| !matches!(element, Value::Double(number) if number.is_nan())).collect();
+    let order = |a: &&Value<'_>, b: &&Value<'_>| {
+        rank(a).cmp(&rank(b)).then_with(|| a.order(b).flatten().unwrap_or(Ordering::Equal))
+    };
+    let mut sorted: Vec<&Value<'_>> = elements
+        .iter()
+        .filter(|element| !matches!(element, Value::Double(number) if number.is_nan()))
+        .collect();
     sorted.sort_unstable_by(order);
     Ok(sorted.windows(2).all(|pair| order(&pair[0], &pair[1]).is_ne()))
 }
@@ -84,12 +105,18 @@ fn has_format(format: TextFormat, text: &[u8], options: &[Value<'_>]) -> Evaluat
         (TextFormat::Ip, []) => address::is_ip(text, 0),
         (TextFormat::Ip, [Value::Int(version)]) => address::is_ip(text, *version),
         (TextFormat::IpPrefix, []) => address::is_ip_prefix(text, 0, false),
-        (TextFormat::IpPrefix, [Value::Int(version)]) => address::is_ip_prefix(text, *version, false),
+        (TextFormat::IpPrefix, [Value::Int(version)]) => {
+            address::is_ip_prefix(text, *version, false)
+        }
         (TextFormat::IpPrefix, [Value::Bool(strict)]) => address::is_ip_prefix(text, 0, *strict),
-        (TextFormat::IpPrefix, [Value::Int(version), Value::Bool(strict)]) => address::is_ip_prefix(text, *version, *strict),
+        (TextFormat::IpPrefix, [Value::Int(version), Value::Bool(strict)]) => {
+            address::is_ip_prefix(text, *version, *strict)
+        }
         (TextFormat::Uri, []) => uri::is_uri(text),
         (TextFormat::UriRef, []) => uri::is_uri_reference(text),
-        (TextFormat::HostAndPort, [Value::Bool(port_required)]) => address::is_host_and_port(text, *port_required),
+        (TextFormat::HostAndPort, [Value::Bool(port_required)]) => {
+            address::is_host_and_port(text, *port_required)
+        }
         _ => return Err(WRONG_TYPE),
     })
 }
@@ -112,7 +139,11 @@ fn type_name<'a>(value: &Value<'a>, reader: &Reader<'a>) -> &'a str {
     }
 }
 
-fn convert<'a>(conversion: Conversion, value: &Value<'a>, steps: &mut Steps) -> Evaluated<Value<'a>> {
+fn convert<'a>(
+    conversion: Conversion,
+    value: &Value<'a>,
+    steps: &mut Steps,
+) -> Evaluated<Value<'a>> {
     match (conversion, value) {
         (Conversion::Dyn, _)
         | (Conversion::Bool, Value::Bool(_))
@@ -121,20 +152,34 @@ fn convert<'a>(conversion: Conversion, value: &Value<'a>, steps: &mut Steps) -> 
         | (Conversion::Bytes, Value::Bytes(_))
         | (Conversion::Timestamp, Value::Timestamp(_))
         | (Conversion::Duration, Value::Duration(_)) => Ok(value.clone()),
-        (Conversion::Bytes, Value::String(Shared::Borrowed(text))) => Ok(Value::Bytes(Shared::Borrowed(text.as_bytes()))),
-        (Conversion::Bytes, Value::String(Shared::Owned(text))) => Ok(Value::Bytes(Shared::Owned(text.clone().into()))),
-        (_, Value::String(text)) => steps.charge(8 + text.len()).and_then(|()| parse(conversion, text).ok_or(NOT_CONVERTIBLE)),
+        (Conversion::Bytes, Value::String(Shared::Borrowed(text))) => {
+            Ok(Value::Bytes(Shared::Borrowed(text.as_bytes())))
+        }
+        (Conversion::Bytes, Value::String(Shared::Owned(text))) => {
+            Ok(Value::Bytes(Shared::Owned(text.clone().into())))
+        }
+        (_, Value::String(text)) => steps
+            .charge(8 + text.len())
+            .and_then(|()| parse(conversion, text).ok_or(NOT_CONVERTIBLE)),
         (Conversion::String, Value::Bytes(bytes)) => {
             steps.compare(bytes.len())?;
             Value::text(std::str::from_utf8(bytes).map_err(|_| NOT_UTF8)?, steps)
         }
-        (Conversion::String, Value::Null | Value::List(_) | Value::Map(_) | Value::Type(_)) => Err(WRONG_TYPE),
+        (Conversion::String, Value::Null | Value::List(_) | Value::Map(_) | Value::Type(_)) => {
+            Err(WRONG_TYPE)
+        }
         (Conversion::String, _) => Value::text(&text_of(value, steps)?, steps),
-        (Conversion::Int, Value::Timestamp(nanos)) => nanos.div_euclid(SECOND).try_into().map(Value::Int).map_err(|_| OVERFLOW),
+        (Conversion::Int, Value::Timestamp(nanos)) => {
+            nanos.div_euclid(SECOND).try_into().map(Value::Int).map_err(|_| OVERFLOW)
+        }
         (Conversion::Int, _) => truncated(value)?.try_into().map(Value::Int).map_err(|_| OVERFLOW),
-        (Conversion::Uint, _) => truncated(value)?.try_into().map(Value::Uint).map_err(|_| OVERFLOW),
+        (Conversion::Uint, _) => {
+            truncated(value)?.try_into().map(Value::Uint).map_err(|_| OVERFLOW)
+        }
         (Conversion::Double, _) => Ok(Value::Double(value.whole().ok_or(WRONG_TYPE)? as f64)),
-        (Conversion::Timestamp, Value::Int(seconds)) => time::timestamp(i128::from(*seconds) * SECOND),
+        (Conversion::Timestamp, Value::Int(seconds)) => {
+            time::timestamp(i128::from(*seconds) * SECOND)
+        }
         _ => Err(WRONG_TYPE),
     }
 }
@@ -149,7 +194,9 @@ fn truncated(value: &Value<'_>) -> Evaluated<i128> {
 fn parse<'a>(conversion: Conversion, text: &str) -> Option<Value<'a>> {
     match (conversion, text) {
         (Conversion::Bool, "true" | "True" | "TRUE" | "t" | "T" | "1") => Some(Value::Bool(true)),
-        (Conversion::Bool, "false" | "False" | "FALSE" | "f" | "F" | "0") => Some(Value::Bool(false)),
+        (Conversion::Bool, "false" | "False" | "FALSE" | "f" | "F" | "0") => {
+            Some(Value::Bool(false))
+        }
         (Conversion::Int, _) => text.parse().ok().map(Value::Int),
         (Conversion::Uint, _) => text.parse().ok().map(Value::Uint),
         (Conversion::Double, _) => text.parse().ok().map(Value::Double),

@@ -1,7 +1,9 @@
-//! Finds the reads of a map's key or a list's index that make a filter fail when the key or the element is missing.
+//! Finds the reads of a map's key or a list's index that make a filter fail when the key or the
+//! element is missing.
 //!
-//! For each lookup it assumes that the key is missing, and evaluates the expression abstractly. A guard is a test that then decides the
-//! result, such as `"tenant" in labels &&`. The type checker reports which nodes are lookups.
+//! For each lookup it assumes that the key is missing, and evaluates the expression abstractly. A
+//! guard is a test that then decides the result, such as `"tenant" in labels &&`. The type checker
+//! reports which nodes are lookups.
 
 use std::cmp::Ordering;
 
@@ -51,7 +53,11 @@ pub(super) fn unguarded(root: &Syntax<'_>, lookups: &[Lookup]) -> Vec<String> {
     let (mut pending, mut seen, mut warnings) = (vec![root], Vec::<&Syntax<'_>>::new(), Vec::new());
     while let Some(part) = pending.pop().filter(|_| warnings.len() < WARNINGS_MAX) {
         pending.extend(part.parts.iter().rev());
-        let (Some(lookup), Some((target, key))) = (lookups.iter().find(|lookup| lookup.at == part.at), member(part)) else { continue };
+        let (Some(lookup), Some((target, key))) =
+            (lookups.iter().find(|lookup| lookup.at == part.at), member(part))
+        else {
+            continue;
+        };
         let missing = Missing { target, key, is_list: lookup.is_list };
         if !missing.is_possible() || seen.iter().any(|other| same(other, part)) {
             continue;
@@ -84,9 +90,11 @@ impl<'s> Missing<'s> {
             None => ("element", format!("size({}) > {key}", self.target)),
         };
         let [read, guard, condition] =
-            [read.to_string(), guard, condition.beside("&&").to_string()].map(|text| printable(&text, QUOTED_MAX));
+            [read.to_string(), guard, condition.beside("&&").to_string()]
+                .map(|text| printable(&text, QUOTED_MAX));
         format!(
-            "`{read}` cannot be evaluated without that {what}, so a group gets every message that lacks it; write `{guard} && {condition}`"
+            "`{read}` cannot be evaluated without that {what}, so a group gets every message that \
+             lacks it; write `{guard} && {condition}`"
         )
     }
 
@@ -110,9 +118,16 @@ impl<'s> Missing<'s> {
                 outcome => outcome,
             },
             (Form::Operator(symbol @ ("&&" | "||")), operands) => {
-                let (decides, outcomes) = (*symbol == "||", operands.iter().map(|operand| self.condition(operand)).collect::<Vec<_>>());
-                let count =
-                    |wanted: bool| outcomes.iter().filter(|outcome| matches!(outcome, Outcome::Is(truth) if *truth == wanted)).count();
+                let (decides, outcomes) = (
+                    *symbol == "||",
+                    operands.iter().map(|operand| self.condition(operand)).collect::<Vec<_>>(),
+                );
+                let count = |wanted: bool| {
+                    outcomes
+                        .iter()
+                        .filter(|outcome| matches!(outcome, Outcome::Is(truth) if *truth == wanted))
+                        .count()
+                };
                 match (count(decides), count(!decides)) {
                     (1.., _) => Outcome::Is(decides),
                     (_, others) if others == outcomes.len() => Outcome::Is(!decides),
@@ -124,16 +139,28 @@ impl<'s> Missing<'s> {
                 outcome => first_failure([outcome, self.outcome(then), self.outcome(otherwise)]),
             },
             (Form::Literal(Constant::Bool(truth)), _) => Outcome::Is(*truth),
-            (Form::Operator(symbol @ ("==" | "!=")), [left, right]) => match (self.outcome(left), self.outcome(right)) {
-                (Outcome::Is(left), Outcome::Is(right)) => Outcome::Is((left == right) == (*symbol == "==")),
-                (left, right) => first_failure([left, right]),
-            },
-            (Form::Method(name), [range, variable, body @ ..]) if MACROS.contains(name) => self.of_loop(name, range, variable, body),
+            (Form::Operator(symbol @ ("==" | "!=")), [left, right]) => {
+                match (self.outcome(left), self.outcome(right)) {
+                    (Outcome::Is(left), Outcome::Is(right)) => {
+                        Outcome::Is((left == right) == (*symbol == "=="))
+                    }
+                    (left, right) => first_failure([left, right]),
+                }
+            }
+            (Form::Method(name), [range, variable, body @ ..]) if MACROS.contains(name) => {
+                self.of_loop(name, range, variable, body)
+            }
             (_, parts) => first_failure(parts.iter().map(|part| self.outcome(part))),
         }
     }
 
-    fn of_loop(&self, name: &str, range: &'s Syntax<'s>, variable: &Syntax<'_>, body: &'s [Syntax<'s>]) -> Outcome<'s> {
+    fn of_loop(
+        &self,
+        name: &str,
+        range: &'s Syntax<'s>,
+        variable: &Syntax<'_>,
+        body: &'s [Syntax<'s>],
+    ) -> Outcome<'s> {
         let of_range = self.outcome(range);
         if matches!(of_range, Outcome::Fails(_)) || self.skips(range, variable) {
             return first_failure([of_range]);
@@ -144,46 +171,61 @@ impl<'s> Missing<'s> {
                 ("all", Outcome::Is(false)) => Outcome::Is(false),
                 ("exists", Outcome::Is(true)) => Outcome::Is(true),
                 (_, Outcome::Is(false)) => Outcome::Unknown,
-                (_, outcome) => first_failure(result.iter().map(|result| self.outcome(result)).chain([outcome])),
+                (_, outcome) => {
+                    first_failure(result.iter().map(|result| self.outcome(result)).chain([outcome]))
+                }
             },
             (_, []) => Outcome::Unknown,
         }
     }
 
-    /// Whether a loop never sees the missing key: it iterates the map's own keys, or a range that a guard has filtered.
+    /// Whether a loop never sees the missing key: it iterates the map's own keys, or a range that a
+    /// guard has filtered.
     fn skips(&self, range: &'s Syntax<'s>, variable: &Syntax<'_>) -> bool {
         match (&range.form, range.parts.as_slice()) {
-            (Form::Method("filter"), [inner, _, condition]) => self.denies(condition) || self.skips(inner, variable),
-            _ => !self.is_list && same(range, self.target) && same_key(self.key, Key::Other(variable)),
+            (Form::Method("filter"), [inner, _, condition]) => {
+                self.denies(condition) || self.skips(inner, variable)
+            }
+            _ => {
+                !self.is_list
+                    && same(range, self.target)
+                    && same_key(self.key, Key::Other(variable))
+            }
         }
     }
 
-    /// Whether a condition is a guard, or an `&&` that contains one. It does not descend into loops, to avoid repeated walks.
+    /// Whether a condition is a guard, or an `&&` that contains one. It does not descend into
+    /// loops, to avoid repeated walks.
     fn denies(&self, condition: &Syntax<'_>) -> bool {
         self.tested(condition) == Some(false)
-            || condition.form == Form::Operator("&&") && condition.parts.iter().any(|part| self.denies(part))
+            || condition.form == Form::Operator("&&")
+                && condition.parts.iter().any(|part| self.denies(part))
     }
 
     fn is_read(&self, syntax: &Syntax<'_>) -> bool {
-        member(syntax).is_some_and(|(target, key)| same_key(key, self.key) && same(target, self.target))
+        member(syntax)
+            .is_some_and(|(target, key)| same_key(key, self.key) && same(target, self.target))
     }
 
     /// The result of a subexpression that tests for the key, or tests the size of the list.
     fn tested(&self, syntax: &Syntax<'_>) -> Option<bool> {
         match (&syntax.form, syntax.parts.as_slice()) {
-            (Form::Function("has"), [field]) => {
-                (self.is_read(field) || self.size_max() == Some(0) && same(field, self.target)).then_some(false)
-            }
+            (Form::Function("has"), [field]) => (self.is_read(field)
+                || self.size_max() == Some(0) && same(field, self.target))
+            .then_some(false),
             (Form::Operator("in"), [key, map]) if !self.is_list => {
                 (same_key(key_of(key), self.key) && same(map, self.target)).then_some(false)
             }
             (Form::Operator(symbol @ ("==" | "!=" | "<" | "<=" | ">" | ">=")), [left, right]) => {
-                let reversed = || Some(self.orders(right, left)?.into_iter().map(Ordering::reverse).collect());
-                let mut results = self.orders(left, right).or_else(reversed)?.into_iter().map(|order| match order {
-                    Ordering::Less => matches!(*symbol, "!=" | "<" | "<="),
-                    Ordering::Equal => matches!(*symbol, "==" | "<=" | ">="),
-                    Ordering::Greater => matches!(*symbol, "!=" | ">" | ">="),
-                });
+                let reversed =
+                    || Some(self.orders(right, left)?.into_iter().map(Ordering::reverse).collect());
+                let mut results = self.orders(left, right).or_else(reversed)?.into_iter().map(
+                    |order| match order {
+                        Ordering::Less => matches!(*symbol, "!=" | "<" | "<="),
+                        Ordering::Equal => matches!(*symbol, "==" | "<=" | ">="),
+                        Ordering::Greater => matches!(*symbol, "!=" | ">" | ">="),
+                    },
+                );
                 let first = results.next()?;
                 results.all(|result| result == first).then_some(first)
             }
@@ -191,23 +233,34 @@ impl<'s> Missing<'s> {
         }
     }
 
-    /// The possible orderings of the list's size and `other`. `None`: `size` is not the list's size, or nothing is known.
+    /// The possible orderings of the list's size and `other`. `None`: `size` is not the list's
+    /// size, or nothing is known.
     fn orders(&self, size: &Syntax<'_>, other: &Syntax<'_>) -> Option<Vec<Ordering>> {
-        if self.size_max() == Some(0) && other.form == Form::List && other.parts.is_empty() && same(size, self.target) {
+        if self.size_max() == Some(0)
+            && other.form == Form::List
+            && other.parts.is_empty()
+            && same(size, self.target)
+        {
             return Some(vec![Ordering::Equal]);
         }
         match (self.size_max(), whole(other)) {
             _ if !self.is_list || !self.is_size(size) => None,
-            (Some(max), Some(number)) => Some([0, number.clamp(0, max), max].map(|size| size.cmp(&number)).into()),
-            _ => same_key(self.key, Key::Other(other)).then(|| vec![Ordering::Less, Ordering::Equal]),
+            (Some(max), Some(number)) => {
+                Some([0, number.clamp(0, max), max].map(|size| size.cmp(&number)).into())
+            }
+            _ => {
+                same_key(self.key, Key::Other(other)).then(|| vec![Ordering::Less, Ordering::Equal])
+            }
         }
     }
 
     fn is_size(&self, syntax: &Syntax<'_>) -> bool {
-        matches!(syntax.form, Form::Function("size") | Form::Method("size")) && syntax.parts.first().is_some_and(|of| same(of, self.target))
+        matches!(syntax.form, Form::Function("size") | Form::Method("size"))
+            && syntax.parts.first().is_some_and(|of| same(of, self.target))
     }
 
-    /// The largest size of a list for which an index such as `2` or `size(lines) - 1` is out of range.
+    /// The largest size of a list for which an index such as `2` or `size(lines) - 1` is out of
+    /// range.
     fn size_max(&self) -> Option<i128> {
         let (Key::Other(index), true) = (self.key, self.is_list) else { return None };
         let max = match (&index.form, index.parts.as_slice()) {
@@ -219,7 +272,10 @@ impl<'s> Missing<'s> {
 }
 
 fn first_failure<'s>(outcomes: impl IntoIterator<Item = Outcome<'s>>) -> Outcome<'s> {
-    outcomes.into_iter().find(|outcome| matches!(outcome, Outcome::Fails(_))).unwrap_or(Outcome::Unknown)
+    outcomes
+        .into_iter()
+        .find(|outcome| matches!(outcome, Outcome::Fails(_)))
+        .unwrap_or(Outcome::Unknown)
 }
 
 /// The target and the key of `a.b`, `a["b"]` and `getField(a, "b")`.
@@ -232,7 +288,11 @@ fn member<'s>(syntax: &'s Syntax<'s>) -> Option<(&'s Syntax<'s>, Key<'s>)> {
 }
 
 fn key_of<'s>(syntax: &'s Syntax<'s>) -> Key<'s> {
-    if let Form::Literal(Constant::String(text)) = &syntax.form { Key::Text(text) } else { Key::Other(syntax) }
+    if let Form::Literal(Constant::String(text)) = &syntax.form {
+        Key::Text(text)
+    } else {
+        Key::Other(syntax)
+    }
 }
 
 fn whole(syntax: &Syntax<'_>) -> Option<i128> {
@@ -250,6 +310,10 @@ fn same_key(a: Key<'_>, b: Key<'_>) -> bool {
 fn same(a: &Syntax<'_>, b: &Syntax<'_>) -> bool {
     match (member(a), member(b)) {
         (Some((a, a_key)), Some((b, b_key))) => same_key(a_key, b_key) && same(a, b),
-        _ => a.form == b.form && a.parts.len() == b.parts.len() && a.parts.iter().zip(&b.parts).all(|(a, b)| same(a, b)),
+        _ => {
+            a.form == b.form
+                && a.parts.len() == b.parts.len()
+                && a.parts.iter().zip(&b.parts).all(|(a, b)| same(a, b))
+        }
     }
 }

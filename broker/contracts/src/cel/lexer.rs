@@ -18,8 +18,10 @@ pub(super) enum Token<'t> {
 }
 
 /// The longer ones come first.
-const SYMBOLS: [&str; 24] =
-    ["==", "!=", "<=", ">=", "&&", "||", "<", ">", "!", "+", "-", "*", "/", "%", "?", ":", ".", ",", "(", ")", "[", "]", "{", "}"];
+const SYMBOLS: [&str; 24] = [
+    "==", "!=", "<=", ">=", "&&", "||", "<", ">", "!", "+", "-", "*", "/", "%", "?", ":", ".", ",",
+    "(", ")", "[", "]", "{", "}",
+];
 
 /// Operators of other languages, each with a hint at its CEL equivalent.
 const FOREIGN: [(&str, &str); 9] = [
@@ -60,7 +62,9 @@ fn token(rest: &str, first: char, at: usize) -> Compiled<(Token<'_>, usize)> {
         return number(rest, at);
     }
     let word = &rest[..word_bytes(rest)];
-    if rest[word.len()..].starts_with(['"', '\'']) && matches!(word.to_ascii_lowercase().as_str(), "" | "r" | "b" | "br" | "rb") {
+    if rest[word.len()..].starts_with(['"', '\''])
+        && matches!(word.to_ascii_lowercase().as_str(), "" | "r" | "b" | "br" | "rb")
+    {
         return string(rest, word, at);
     }
     if !word.is_empty() {
@@ -73,20 +77,30 @@ fn token(rest: &str, first: char, at: usize) -> Compiled<(Token<'_>, usize)> {
         return Ok((token, word.len()));
     }
     if first == '`' {
-        let (name, _) = rest[1..].split_once('`').ok_or_else(|| diagnostic(at, "the name in backticks does not end"))?;
+        let (name, _) = rest[1..]
+            .split_once('`')
+            .ok_or_else(|| diagnostic(at, "the name in backticks does not end"))?;
         return Ok((Token::Quoted(name), name.len() + 2));
     }
     // `a ?.5 : 1.0` is a conditional, not the operator `?.`.
-    if let Some((foreign, advice)) = FOREIGN.iter().find(|(foreign, _)| rest.starts_with(foreign) && !(first == '?' && is_digit_at(2))) {
+    if let Some((foreign, advice)) = FOREIGN
+        .iter()
+        .find(|(foreign, _)| rest.starts_with(foreign) && !(first == '?' && is_digit_at(2)))
+    {
         return Err(diagnostic(at, format!("there is no operator `{foreign}`")).suggest(*advice));
     }
     if let Some(symbol) = SYMBOLS.iter().find(|symbol| rest.starts_with(**symbol)) {
         return Ok((Token::Symbol(symbol), symbol.len()));
     }
     Err(match first {
-        '=' | '&' | '|' => diagnostic(at, format!("there is no operator `{first}`")).suggest(format!("write `{first}{first}`")),
-        '“' | '”' | '„' | '‘' | '’' => diagnostic(at, format!("`{first}` is a typographic quote")).suggest("write `\"`"),
-        _ => diagnostic(at, format!("the character `{}` has no meaning here", first.escape_debug())),
+        '=' | '&' | '|' => diagnostic(at, format!("there is no operator `{first}`"))
+            .suggest(format!("write `{first}{first}`")),
+        '“' | '”' | '„' | '‘' | '’' => {
+            diagnostic(at, format!("`{first}` is a typographic quote")).suggest("write `\"`")
+        }
+        _ => {
+            diagnostic(at, format!("the character `{}` has no meaning here", first.escape_debug()))
+        }
     })
 }
 
@@ -96,8 +110,11 @@ fn word_bytes(text: &str) -> usize {
 
 fn number(rest: &str, at: usize) -> Compiled<(Token<'_>, usize)> {
     let is_hex = rest.starts_with("0x") || rest.starts_with("0X");
-    let continues =
-        |end: usize, with: &[char]| rest[end..].strip_prefix(with).is_some_and(|next| next.starts_with(|c: char| c.is_ascii_digit()));
+    let continues = |end: usize, with: &[char]| {
+        rest[end..]
+            .strip_prefix(with)
+            .is_some_and(|next| next.starts_with(|c: char| c.is_ascii_digit()))
+    };
     let mut end = word_bytes(rest);
     if !is_hex && continues(end, &['.']) {
         end += 1 + word_bytes(&rest[end + 1..]);
@@ -108,24 +125,39 @@ fn number(rest: &str, at: usize) -> Compiled<(Token<'_>, usize)> {
     let text = &rest[..end];
     let (digits, radix) = if is_hex { (&text[2..], 16) } else { (text, 10) };
     let token = match digits.strip_suffix(['u', 'U']) {
-        Some(digits) => u64::from_str_radix(digits, radix).ok().map(|number| Token::Literal(Constant::Uint(number))),
-        None if is_hex || !text.contains(['.', 'e', 'E']) => u64::from_str_radix(digits, radix).ok().map(Token::Int),
-        None => text.parse().ok().filter(|number: &f64| number.is_finite()).map(|number| Token::Literal(Constant::Double(number))),
+        Some(digits) => u64::from_str_radix(digits, radix)
+            .ok()
+            .map(|number| Token::Literal(Constant::Uint(number))),
+        None if is_hex || !text.contains(['.', 'e', 'E']) => {
+            u64::from_str_radix(digits, radix).ok().map(Token::Int)
+        }
+        None => text
+            .parse()
+            .ok()
+            .filter(|number: &f64| number.is_finite())
+            .map(|number| Token::Literal(Constant::Double(number))),
     };
     let advice = super::time::parse_duration(text).map(|_| format!("write `duration(\"{text}\")`"));
-    Ok((token.ok_or_else(|| diagnostic(at, format!("`{text}` is not a number of 64 bits")).maybe_suggest(advice))?, end))
+    Ok((
+        token.ok_or_else(|| {
+            diagnostic(at, format!("`{text}` is not a number of 64 bits")).maybe_suggest(advice)
+        })?,
+        end,
+    ))
 }
 
 fn string<'t>(rest: &str, prefix: &str, at: usize) -> Compiled<(Token<'t>, usize)> {
     let (is_raw, is_bytes) = (prefix.contains(['r', 'R']), prefix.contains(['b', 'B']));
     let opened = &rest[prefix.len()..];
-    let quote = &opened[..if opened.starts_with("\"\"\"") || opened.starts_with("'''") { 3 } else { 1 }];
+    let quote =
+        &opened[..if opened.starts_with("\"\"\"") || opened.starts_with("'''") { 3 } else { 1 }];
     let (mut content, mut end) = (Vec::new(), prefix.len() + quote.len());
     while !rest.as_bytes()[end..].starts_with(quote.as_bytes()) {
         match rest.as_bytes().get(end) {
             Some(b'\\') if !is_raw => {
                 let broken = || {
-                    diagnostic(at + end, "this escape does not exist").suggest("write `\\\\` for a backslash, or `r\"...\"` for a pattern")
+                    diagnostic(at + end, "this escape does not exist")
+                        .suggest("write `\\\\` for a backslash, or `r\"...\"` for a pattern")
                 };
                 end += 1 + escape(&rest[end + 1..], is_bytes, &mut content).ok_or_else(broken)?;
             }
@@ -133,10 +165,17 @@ fn string<'t>(rest: &str, prefix: &str, at: usize) -> Compiled<(Token<'t>, usize
                 content.push(byte);
                 end += 1;
             }
-            _ => return Err(diagnostic(at, "the string does not end").suggest(format!("close it with `{quote}`"))),
+            _ => {
+                return Err(diagnostic(at, "the string does not end")
+                    .suggest(format!("close it with `{quote}`")));
+            }
         }
     }
-    let constant = if is_bytes { Constant::Bytes(content.into()) } else { Constant::String(String::from_utf8_lossy(&content).into()) };
+    let constant = if is_bytes {
+        Constant::Bytes(content.into())
+    } else {
+        Constant::String(String::from_utf8_lossy(&content).into())
+    };
     Ok((Token::Literal(constant), end + quote.len()))
 }
 
@@ -155,7 +194,10 @@ fn escape(text: &str, is_bytes: bool, content: &mut Vec<u8>) -> Option<usize> {
             return Some(1);
         }
     };
-    let number = text.get(digits.clone())?.chars().try_fold(0, |number, c| Some(number * radix + c.to_digit(radix)?))?;
+    let number = text
+        .get(digits.clone())?
+        .chars()
+        .try_fold(0, |number, c| Some(number * radix + c.to_digit(radix)?))?;
     if is_bytes {
         content.push(u8::try_from(number).ok()?);
     } else {

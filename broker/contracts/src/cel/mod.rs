@@ -1,8 +1,10 @@
 //! CEL, the language of filters and of custom value rules (docs/expressions.md, docs/adr/0051).
 //!
-//! `lexer` and `parser` build a syntax tree. `check` types it against the contract, and lowers it to a `Program`. `evaluate` runs that on
-//! wire bytes, with `arithmetic`, `functions`, `strings`, `time` and `format`. `guards` finds lookups that can fail, `cost` estimates
-//! nested loops, and `equivalence` compares two programs. `print` formats a tree. This module does not depend on rules or queues.
+//! `lexer` and `parser` build a syntax tree. `check` types it against the contract, and lowers it
+//! to a `Program`. `evaluate` runs that on wire bytes, with `arithmetic`, `functions`, `strings`,
+//! `time` and `format`. `guards` finds lookups that can fail, `cost` estimates nested loops, and
+//! `equivalence` compares two programs. `print` formats a tree. This module does not depend on
+//! rules or queues.
 
 mod arithmetic;
 pub(crate) mod check;

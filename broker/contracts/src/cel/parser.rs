@@ -1,4 +1,5 @@
-//! Parses tokens into a syntax tree of at most `DEPTH_MAX` levels. It resolves no names and no types.
+//! Parses tokens into a syntax tree of at most `DEPTH_MAX` levels. It resolves no names and no
+//! types.
 
 use super::{
     DEPTH_MAX, EXPRESSION_BYTES_MAX,
@@ -35,11 +36,18 @@ pub(super) enum Form<'t> {
 }
 
 /// The binary operators by precedence, the lowest first.
-pub(super) const PRECEDENCE: [&[&str]; 5] = [&["||"], &["&&"], &["==", "!=", "<", "<=", ">", ">=", "in"], &["+", "-"], &["*", "/", "%"]];
+pub(super) const PRECEDENCE: [&[&str]; 5] =
+    [&["||"], &["&&"], &["==", "!=", "<", "<=", ">", ">=", "in"], &["+", "-"], &["*", "/", "%"]];
 
 pub(super) fn parse(text: &str) -> Compiled<Syntax<'_>> {
     if text.len() > EXPRESSION_BYTES_MAX {
-        return Err(diagnostic(0, format!("the expression has {} bytes, and the limit is {EXPRESSION_BYTES_MAX}", text.len())));
+        return Err(diagnostic(
+            0,
+            format!(
+                "the expression has {} bytes, and the limit is {EXPRESSION_BYTES_MAX}",
+                text.len()
+            ),
+        ));
     }
     let mut parser = Parser { tokens: tokens(text)?, next: 0, open: 0 };
     let syntax = parser.expression()?;
@@ -74,12 +82,20 @@ impl<'t> Parser<'t> {
     fn operators(&mut self, weakest: usize) -> Compiled<Syntax<'t>> {
         let mut left = self.unary()?;
         while let Token::Symbol(symbol) = *self.peek()
-            && let Some(level) = PRECEDENCE.iter().position(|level| level.contains(&symbol)).filter(|level| *level >= weakest)
+            && let Some(level) = PRECEDENCE
+                .iter()
+                .position(|level| level.contains(&symbol))
+                .filter(|level| *level >= weakest)
         {
             let at = self.at();
             self.next += 1;
             let right = self.operators(level + 1)?;
-            let mut parts = if matches!(symbol, "&&" | "||") && left.form == Form::Operator(symbol) { left.parts } else { vec![left] };
+            let mut parts = if matches!(symbol, "&&" | "||") && left.form == Form::Operator(symbol)
+            {
+                left.parts
+            } else {
+                vec![left]
+            };
             parts.push(right);
             left = node(at, Form::Operator(symbol), parts)?;
         }
@@ -89,7 +105,8 @@ impl<'t> Parser<'t> {
     fn unary(&mut self) -> Compiled<Syntax<'t>> {
         let mut signs = Vec::new();
         while let Token::Symbol(sign @ ("!" | "-")) = *self.peek() {
-            // The minus sign is part of an integer literal, because the magnitude of `i64::MIN` does not fit into an int.
+            // The minus sign is part of an integer literal, because the magnitude of `i64::MIN`
+            // does not fit into an int.
             if sign == "-" && matches!(self.tokens[self.next + 1].1, Token::Int(_)) {
                 break;
             }
@@ -97,7 +114,10 @@ impl<'t> Parser<'t> {
             self.next += 1;
         }
         let operand = self.member()?;
-        signs.into_iter().rev().try_fold(operand, |operand, (at, form)| node(at, form, vec![operand]))
+        signs
+            .into_iter()
+            .rev()
+            .try_fold(operand, |operand, (at, form)| node(at, form, vec![operand]))
     }
 
     fn member(&mut self) -> Compiled<Syntax<'t>> {
@@ -109,7 +129,9 @@ impl<'t> Parser<'t> {
                 self.expect("]")?;
             } else if self.take(".") {
                 let at = self.at();
-                let (Token::Name(name) | Token::Quoted(name)) = *self.peek() else { return Err(self.unexpected("the name of a field")) };
+                let (Token::Name(name) | Token::Quoted(name)) = *self.peek() else {
+                    return Err(self.unexpected("the name of a field"));
+                };
                 self.next += 1;
                 target = match self.take("(") {
                     true => node(at, Form::Method(name), self.list(vec![target], ")")?)?,
@@ -124,17 +146,28 @@ impl<'t> Parser<'t> {
     fn primary(&mut self) -> Compiled<Syntax<'t>> {
         let at = self.at();
         // A leading dot marks a fully qualified name.
-        if *self.peek() == Token::Symbol(".") && matches!(self.tokens[self.next + 1].1, Token::Name(_)) {
+        if *self.peek() == Token::Symbol(".")
+            && matches!(self.tokens[self.next + 1].1, Token::Name(_))
+        {
             self.next += 1;
         }
         let is_negative = self.take("-");
         let token = self.peek().clone();
-        if !matches!(token, Token::Name(_) | Token::Quoted(_) | Token::Int(_) | Token::Literal(_) | Token::Symbol("(" | "[" | "{")) {
+        if !matches!(
+            token,
+            Token::Name(_)
+                | Token::Quoted(_)
+                | Token::Int(_)
+                | Token::Literal(_)
+                | Token::Symbol("(" | "[" | "{")
+        ) {
             return Err(self.unexpected("a value"));
         }
         self.next += 1;
         let (form, parts) = match token {
-            Token::Name(name) if self.take("(") => (Form::Function(name), self.list(Vec::new(), ")")?),
+            Token::Name(name) if self.take("(") => {
+                (Form::Function(name), self.list(Vec::new(), ")")?)
+            }
             Token::Name(name) | Token::Quoted(name) => (Form::Name(name), Vec::new()),
             Token::Int(number) => (Form::Literal(int(at, number, is_negative)?), Vec::new()),
             Token::Literal(constant) => (Form::Literal(constant), Vec::new()),
@@ -183,12 +216,15 @@ impl<'t> Parser<'t> {
 
     fn unexpected(&self, expected: &str) -> Box<Diagnostic> {
         let (found, word) = match self.peek() {
-            Token::Name(word) | Token::Quoted(word) => (format!("`{word}`"), word.to_ascii_lowercase()),
+            Token::Name(word) | Token::Quoted(word) => {
+                (format!("`{word}`"), word.to_ascii_lowercase())
+            }
             Token::Symbol(symbol) => (format!("`{symbol}`"), (*symbol).to_owned()),
             Token::Int(_) | Token::Literal(_) => ("a value".to_owned(), String::new()),
             Token::End => ("the end".to_owned(), String::new()),
         };
-        let follows_not = self.next > 0 && matches!(self.tokens[self.next - 1].1, Token::Name("not" | "NOT"));
+        let follows_not =
+            self.next > 0 && matches!(self.tokens[self.next - 1].1, Token::Name("not" | "NOT"));
         let advice = match word.as_str() {
             _ if follows_not => Some("write `!`, as in `!(a == b)`"),
             "and" => Some("write `&&`"),
@@ -197,21 +233,24 @@ impl<'t> Parser<'t> {
             "in" if expected == "an operator" => Some("write `in`, as in `a in [1, 2]`"),
             "in" => Some("put a field that is called `in` in backticks"),
             "is" => Some("write `==`, or test a field with `has(field)`"),
-            "like" | "contains" | "matches" => Some("write `text.contains(\"part\")` or `text.matches(\"pattern\")`"),
+            "like" | "contains" | "matches" => {
+                Some("write `text.contains(\"part\")` or `text.matches(\"pattern\")`")
+            }
             "," => Some("a list has brackets, as in `a in [1, 2]`"),
             "{" => Some("an expression cannot create a message; compare its fields"),
             _ => None,
         };
-        diagnostic(self.at(), format!("expected {expected}, but found {found}")).maybe_suggest(advice.map(str::to_owned))
+        diagnostic(self.at(), format!("expected {expected}, but found {found}"))
+            .maybe_suggest(advice.map(str::to_owned))
     }
 }
 
 fn int(at: usize, number: u64, is_negative: bool) -> Compiled<Constant> {
     let signed = if is_negative { -i128::from(number) } else { i128::from(number) };
     let advice = || (!is_negative).then(|| format!("write `{number}u` for a uint"));
-    i64::try_from(signed)
-        .map(Constant::Int)
-        .map_err(|_| diagnostic(at, format!("{signed} does not fit into an int")).maybe_suggest(advice()))
+    i64::try_from(signed).map(Constant::Int).map_err(|_| {
+        diagnostic(at, format!("{signed} does not fit into an int")).maybe_suggest(advice())
+    })
 }
 
 fn node<'t>(at: usize, form: Form<'t>, parts: Vec<Syntax<'t>>) -> Compiled<Syntax<'t>> {

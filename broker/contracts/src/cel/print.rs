@@ -50,7 +50,9 @@ impl Display for Syntax<'_> {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let parts = self.parts.as_slice();
         let target = || Operand(&parts[0], TIGHTEST);
-        let listed = |parts: &[Syntax<'_>]| parts.iter().map(Syntax::to_string).collect::<Vec<_>>().join(", ");
+        let listed = |parts: &[Syntax<'_>]| {
+            parts.iter().map(Syntax::to_string).collect::<Vec<_>>().join(", ")
+        };
         match &self.form {
             Form::Literal(constant) => f.write_str(&literal(constant)),
             Form::Name(name) => f.write_str(&spelled(name)),
@@ -60,22 +62,39 @@ impl Display for Syntax<'_> {
             Form::Method(name) => write!(f, "{}.{name}({})", target(), listed(&parts[1..])),
             Form::List => write!(f, "[{}]", listed(parts)),
             Form::Map => {
-                write!(f, "{{{}}}", parts.chunks(2).map(|entry| format!("{}: {}", entry[0], entry[1])).collect::<Vec<_>>().join(", "))
+                write!(
+                    f,
+                    "{{{}}}",
+                    parts
+                        .chunks(2)
+                        .map(|entry| format!("{}: {}", entry[0], entry[1]))
+                        .collect::<Vec<_>>()
+                        .join(", ")
+                )
             }
             Form::Not => write!(f, "!{}", Operand(&parts[0], SIGN)),
             Form::Negate => write!(f, "-{}", Operand(&parts[0], SIGN)),
             Form::Operator(symbol) => {
                 Operand(&parts[0], precedence(symbol)).fmt(f)?;
-                parts[1..].iter().try_for_each(|part| write!(f, " {symbol} {}", part.beside(symbol)))
+                parts[1..]
+                    .iter()
+                    .try_for_each(|part| write!(f, " {symbol} {}", part.beside(symbol)))
             }
-            Form::Conditional => write!(f, "{} ? {} : {}", Operand(&parts[0], 1), Operand(&parts[1], 1), parts[2]),
+            Form::Conditional => {
+                write!(f, "{} ? {} : {}", Operand(&parts[0], 1), Operand(&parts[1], 1), parts[2])
+            }
         }
     }
 }
 
 fn spelled(name: &str) -> String {
-    let is_word = name.starts_with(|c: char| !c.is_ascii_digit()) && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
-    if is_word && !["true", "false", "null", "in"].contains(&name) { name.to_owned() } else { format!("`{name}`") }
+    let is_word = name.starts_with(|c: char| !c.is_ascii_digit())
+        && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
+    if is_word && !["true", "false", "null", "in"].contains(&name) {
+        name.to_owned()
+    } else {
+        format!("`{name}`")
+    }
 }
 
 fn literal(constant: &Constant) -> String {

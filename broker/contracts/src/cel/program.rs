@@ -1,4 +1,5 @@
-//! A type-checked expression: names are resolved to fields, constants are folded, patterns are compiled.
+//! A type-checked expression: names are resolved to fields, constants are folded, patterns are
+//! compiled.
 
 use bytes::Bytes;
 
@@ -30,7 +31,8 @@ pub(super) enum Node {
     /// A map lookup, or a field of a message whose type is known only at run time.
     Member(Box<Node>, Box<Node>),
     HasMember(Box<Node>, Box<Node>),
-    /// A loop-invariant field read, whose value is cached. It depends on the variables of `loops` outer loops.
+    /// A loop-invariant field read, whose value is cached. It depends on the variables of `loops`
+    /// outer loops.
     Memoized {
         memo: usize,
         loops: usize,
@@ -69,7 +71,8 @@ pub(super) enum LoopKind {
     All,
     Exists,
     ExistsOne,
-    /// `map` and `filter`: the list of what this node gives for each element that meets the condition.
+    /// `map` and `filter`: the list of what this node gives for each element that meets the
+    /// condition.
     Collect(Node),
 }
 

@@ -96,11 +96,21 @@ pub(super) struct Signature {
 /// Most operands of a function.
 pub(super) const OPERANDS_MAX: usize = 4;
 
-const fn function(name: &'static str, function: Function, operands: &'static str, result: &'static str) -> Signature {
+const fn function(
+    name: &'static str,
+    function: Function,
+    operands: &'static str,
+    result: &'static str,
+) -> Signature {
     Signature { name, function, style: Style::Function, operands, result }
 }
 
-const fn method(name: &'static str, function: Function, operands: &'static str, result: &'static str) -> Signature {
+const fn method(
+    name: &'static str,
+    function: Function,
+    operands: &'static str,
+    result: &'static str,
+) -> Signature {
     Signature { name, function, style: Style::Method, operands, result }
 }
 
@@ -108,32 +118,83 @@ const OF_DATE: &str = "timestamp|timestamp string";
 const OF_TIME: &str = "timestamp|timestamp string|duration";
 
 pub(super) const SIGNATURES: &[Signature] = &[
-    Signature { style: Style::Both, ..method("size", Function::Size, "string|bytes|list|map", "int") },
-    Signature { style: Style::Both, ..method("matches", Function::Matches, "string string", "bool") },
+    Signature {
+        style: Style::Both,
+        ..method("size", Function::Size, "string|bytes|list|map", "int")
+    },
+    Signature {
+        style: Style::Both,
+        ..method("matches", Function::Matches, "string string", "bool")
+    },
     function("type", Function::TypeOf, "dyn", "type"),
     function("dyn", Function::Convert(Conversion::Dyn), "dyn", "dyn"),
     function("bool", Function::Convert(Conversion::Bool), "bool|string", "bool"),
     function("int", Function::Convert(Conversion::Int), "int|uint|double|string|timestamp", "int"),
     function("uint", Function::Convert(Conversion::Uint), "int|uint|double|string", "uint"),
     function("double", Function::Convert(Conversion::Double), "int|uint|double|string", "double"),
-    function("string", Function::Convert(Conversion::String), "bool|int|uint|double|string|bytes|timestamp|duration", "string"),
+    function(
+        "string",
+        Function::Convert(Conversion::String),
+        "bool|int|uint|double|string|bytes|timestamp|duration",
+        "string",
+    ),
     function("bytes", Function::Convert(Conversion::Bytes), "string|bytes", "bytes"),
-    function("timestamp", Function::Convert(Conversion::Timestamp), "string|int|timestamp", "timestamp"),
+    function(
+        "timestamp",
+        Function::Convert(Conversion::Timestamp),
+        "string|int|timestamp",
+        "timestamp",
+    ),
     function("duration", Function::Convert(Conversion::Duration), "string|duration", "duration"),
     function("strings.quote", Function::Text(TextFunction::Quote), "string", "string"),
     method("contains", Function::Text(TextFunction::Contains), "string string|bytes bytes", "bool"),
-    method("startsWith", Function::Text(TextFunction::StartsWith), "string string|bytes bytes", "bool"),
+    method(
+        "startsWith",
+        Function::Text(TextFunction::StartsWith),
+        "string string|bytes bytes",
+        "bool",
+    ),
     method("endsWith", Function::Text(TextFunction::EndsWith), "string string|bytes bytes", "bool"),
     method("charAt", Function::Text(TextFunction::CharAt), "string int", "string"),
-    method("indexOf", Function::Text(TextFunction::IndexOf), "string string|string string int", "int"),
-    method("lastIndexOf", Function::Text(TextFunction::LastIndexOf), "string string|string string int", "int"),
+    method(
+        "indexOf",
+        Function::Text(TextFunction::IndexOf),
+        "string string|string string int",
+        "int",
+    ),
+    method(
+        "lastIndexOf",
+        Function::Text(TextFunction::LastIndexOf),
+        "string string|string string int",
+        "int",
+    ),
     method("lowerAscii", Function::Text(TextFunction::LowerAscii), "string", "string"),
     method("upperAscii", Function::Text(TextFunction::UpperAscii), "string", "string"),
-    method("replace", Function::Text(TextFunction::Replace), "string string string|string string string int", "string"),
-    method("split", Function::Text(TextFunction::Split), "string string|string string int", "list(string)"),
-    method("substring", Function::Text(TextFunction::Substring), "string int|string int int", "string"),
+    method(
+        "replace",
+        Function::Text(TextFunction::Replace),
+        "string string string|string string string int",
+        "string",
+    ),
+    method(
+        "split",
+        Function::Text(TextFunction::Split),
+        "string string|string string int",
+        "list(string)",
+    ),
+    method(
+        "substring",
+        Function::Text(TextFunction::Substring),
+        "string int|string int int",
+        "string",
+    ),
     method("trim", Function::Text(TextFunction::Trim), "string", "string"),
-    method("join", Function::Text(TextFunction::Join), "list(string)|list(string) string", "string"),
+    method(
+        "join",
+        Function::Text(TextFunction::Join),
+        "list(string)|list(string) string",
+        "string",
+    ),
     method("reverse", Function::Text(TextFunction::Reverse), "string", "string"),
     method("format", Function::Format, "string list", "string"),
     method("unique", Function::Unique, "list(scalar)", "bool"),
@@ -142,7 +203,12 @@ pub(super) const SIGNATURES: &[Signature] = &[
     method("isEmail", Function::Is(TextFormat::Email), "string", "bool"),
     method("isHostname", Function::Is(TextFormat::Hostname), "string", "bool"),
     method("isIp", Function::Is(TextFormat::Ip), "string|string int", "bool"),
-    method("isIpPrefix", Function::Is(TextFormat::IpPrefix), "string|string int|string bool|string int bool", "bool"),
+    method(
+        "isIpPrefix",
+        Function::Is(TextFormat::IpPrefix),
+        "string|string int|string bool|string int bool",
+        "bool",
+    ),
     method("isUri", Function::Is(TextFormat::Uri), "string", "bool"),
     method("isUriRef", Function::Is(TextFormat::UriRef), "string", "bool"),
     method("isHostAndPort", Function::Is(TextFormat::HostAndPort), "string bool", "bool"),
@@ -161,7 +227,8 @@ pub(super) const SIGNATURES: &[Signature] = &[
 impl Signature {
     pub(super) fn takes(&self, operands: &[&Type]) -> bool {
         self.operands.split('|').any(|way| {
-            way.split(' ').count() == operands.len() && way.split(' ').zip(operands).all(|(wanted, operand)| is_a(operand, wanted))
+            way.split(' ').count() == operands.len()
+                && way.split(' ').zip(operands).all(|(wanted, operand)| is_a(operand, wanted))
         })
     }
 
@@ -175,7 +242,9 @@ impl Signature {
             let operands: Vec<&str> = way.split(' ').collect();
             match self.style {
                 Style::Function => format!("`{}({})`", self.name, operands.join(", ")),
-                Style::Method | Style::Both => format!("`{}.{}({})`", operands[0], self.name, operands[1..].join(", ")),
+                Style::Method | Style::Both => {
+                    format!("`{}.{}({})`", operands[0], self.name, operands[1..].join(", "))
+                }
             }
         };
         self.operands.split('|').map(call).collect::<Vec<_>>().join(" or ")
@@ -186,7 +255,9 @@ fn is_a(operand: &Type, wanted: &str) -> bool {
     match (operand, wanted) {
         (_, "dyn") | (Type::Dyn, _) | (Type::List(_), "list") | (Type::Map(..), "map") => true,
         (Type::List(element), "list(string)") => element.fits(&Type::String),
-        (Type::List(element), "list(scalar)") => !matches!(**element, Type::List(_) | Type::Map(..) | Type::Message(_)),
+        (Type::List(element), "list(scalar)") => {
+            !matches!(**element, Type::List(_) | Type::Map(..) | Type::Message(_))
+        }
         _ => *operand.plain() == named(wanted),
     }
 }

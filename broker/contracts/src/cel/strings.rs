@@ -1,4 +1,5 @@
-//! The functions of strings: those of CEL itself, and those of its strings extension. Positions count characters, not bytes.
+//! The functions of strings: those of CEL itself, and those of its strings extension. Positions
+//! count characters, not bytes.
 
 use memchr::memmem;
 
@@ -8,22 +9,34 @@ use super::{
 };
 use crate::values::{Evaluated, EvaluationError, steps::Steps, value::Value};
 
-const OUT_OF_RANGE: EvaluationError = EvaluationError::Failed("a string does not have the position");
+const OUT_OF_RANGE: EvaluationError =
+    EvaluationError::Failed("a string does not have the position");
 
-pub(super) fn call<'a>(function: TextFunction, operands: &[Value<'a>], steps: &mut Steps) -> Evaluated<Value<'a>> {
+pub(super) fn call<'a>(
+    function: TextFunction,
+    operands: &[Value<'a>],
+    steps: &mut Steps,
+) -> Evaluated<Value<'a>> {
     match (function, operands) {
-        (TextFunction::Contains | TextFunction::StartsWith | TextFunction::EndsWith, [whole, part]) => {
+        (
+            TextFunction::Contains | TextFunction::StartsWith | TextFunction::EndsWith,
+            [whole, part],
+        ) => {
             let (whole, part) = whole.bytes().zip(part.bytes()).ok_or(WRONG_TYPE)?;
             Ok(Value::Bool(match function {
-                TextFunction::Contains => {
-                    steps.charge(4 + whole.len() / 4 + part.len() / 2).map(|()| memmem::find(whole, part).is_some())?
+                TextFunction::Contains => steps
+                    .charge(4 + whole.len() / 4 + part.len() / 2)
+                    .map(|()| memmem::find(whole, part).is_some())?,
+                TextFunction::StartsWith => {
+                    steps.compare(part.len()).map(|()| whole.starts_with(part))?
                 }
-                TextFunction::StartsWith => steps.compare(part.len()).map(|()| whole.starts_with(part))?,
                 _ => steps.compare(part.len()).map(|()| whole.ends_with(part))?,
             }))
         }
         (TextFunction::Join, [Value::List(parts)]) => join(parts, "", steps),
-        (TextFunction::Join, [Value::List(parts), Value::String(separator)]) => join(parts, separator, steps),
+        (TextFunction::Join, [Value::List(parts), Value::String(separator)]) => {
+            join(parts, separator, steps)
+        }
         (_, [Value::String(text), rest @ ..]) => {
             steps.inspect(operands.iter().filter_map(Value::bytes).map(<[u8]>::len).sum())?;
             of_text(function, text, rest, steps)
@@ -32,8 +45,15 @@ pub(super) fn call<'a>(function: TextFunction, operands: &[Value<'a>], steps: &m
     }
 }
 
-fn of_text<'a>(function: TextFunction, text: &str, operands: &[Value<'a>], steps: &mut Steps) -> Evaluated<Value<'a>> {
-    let position = |found: Option<usize>| Ok(found.map_or(Value::Int(-1), |at| size(text[..at].chars().count())));
+fn of_text<'a>(
+    function: TextFunction,
+    text: &str,
+    operands: &[Value<'a>],
+    steps: &mut Steps,
+) -> Evaluated<Value<'a>> {
+    let position = |found: Option<usize>| {
+        Ok(found.map_or(Value::Int(-1), |at| size(text[..at].chars().count())))
+    };
     match (function, operands) {
         (TextFunction::CharAt, [Value::Int(at)]) => {
             let rest = &text[offset(text, *at)?..];
@@ -45,9 +65,9 @@ fn of_text<'a>(function: TextFunction, text: &str, operands: &[Value<'a>], steps
             position(text[from..].find(&**part).map(|at| from + at))
         }
         (TextFunction::LastIndexOf, [Value::String(part)]) => position(text.rfind(&**part)),
-        (TextFunction::LastIndexOf, [Value::String(part), Value::Int(last)]) => {
-            position(text[..text.floor_char_boundary(offset(text, *last)? + part.len())].rfind(&**part))
-        }
+        (TextFunction::LastIndexOf, [Value::String(part), Value::Int(last)]) => position(
+            text[..text.floor_char_boundary(offset(text, *last)? + part.len())].rfind(&**part),
+        ),
         (TextFunction::LowerAscii, []) => Value::text(&text.to_ascii_lowercase(), steps),
         (TextFunction::UpperAscii, []) => Value::text(&text.to_ascii_uppercase(), steps),
         (TextFunction::Replace, [Value::String(old), Value::String(new), limit @ ..]) => {
@@ -55,11 +75,16 @@ fn of_text<'a>(function: TextFunction, text: &str, operands: &[Value<'a>], steps
             steps.charge(count.saturating_mul(2 + new.len() / 2))?;
             Value::text(&text.replacen(&**old, new, count), steps)
         }
-        (TextFunction::Split, [Value::String(separator), limit @ ..]) => split(text, separator, limit_of(limit)?, steps),
-        (TextFunction::Substring, [Value::Int(from)]) => Value::text(&text[offset(text, *from)?..], steps),
-        (TextFunction::Substring, [Value::Int(from), Value::Int(to)]) => {
-            Value::text(text.get(offset(text, *from)?..offset(text, *to)?).ok_or(OUT_OF_RANGE)?, steps)
+        (TextFunction::Split, [Value::String(separator), limit @ ..]) => {
+            split(text, separator, limit_of(limit)?, steps)
         }
+        (TextFunction::Substring, [Value::Int(from)]) => {
+            Value::text(&text[offset(text, *from)?..], steps)
+        }
+        (TextFunction::Substring, [Value::Int(from), Value::Int(to)]) => Value::text(
+            text.get(offset(text, *from)?..offset(text, *to)?).ok_or(OUT_OF_RANGE)?,
+            steps,
+        ),
         (TextFunction::Trim, []) => Value::text(text.trim(), steps),
         (TextFunction::Reverse, []) => Value::text(&text.chars().rev().collect::<String>(), steps),
         (TextFunction::Quote, []) => Value::text(&quoted(text), steps),
@@ -87,7 +112,14 @@ fn split<'a>(text: &str, separator: &str, limit: usize, steps: &mut Steps) -> Ev
     let parts: Evaluated<Vec<_>> = if separator.is_empty() {
         // Each character is a part, and the last part has the rest.
         let starts = text.char_indices().take(limit).enumerate();
-        starts.map(|(count, (at, c))| if count + 1 == limit { &text[at..] } else { &text[at..at + c.len_utf8()] }).map(part).collect()
+        starts
+            .map(
+                |(count, (at, c))| {
+                    if count + 1 == limit { &text[at..] } else { &text[at..at + c.len_utf8()] }
+                },
+            )
+            .map(part)
+            .collect()
     } else {
         text.splitn(limit, separator).map(part).collect()
     };

@@ -1,4 +1,5 @@
-//! Timestamps and durations in expressions: their range, their text, and their parts. Both are numbers of nanoseconds.
+//! Timestamps and durations in expressions: their range, their text, and their parts. Both are
+//! numbers of nanoseconds.
 
 use jiff::{Timestamp, tz::TimeZoneDatabase};
 
@@ -6,7 +7,9 @@ use super::{
     functions::{OVERFLOW, WRONG_TYPE},
     signatures::TimePart,
 };
-use crate::json::time::{DURATION_SECONDS_MAX, SECONDS_PER_DAY, TIMESTAMP_SECONDS, Time, date, days, zone_seconds};
+use crate::json::time::{
+    DURATION_SECONDS_MAX, SECONDS_PER_DAY, TIMESTAMP_SECONDS, Time, date, days, zone_seconds,
+};
 use crate::values::{
     Evaluated, EvaluationError,
     steps::Steps,
@@ -16,20 +19,34 @@ use crate::values::{
 /// Steps for finding a time zone by its name.
 const ZONE_STEPS: usize = 100;
 
-const UNITS: [(&str, i128); 7] =
-    [("ns", 1), ("us", 1_000), ("µs", 1_000), ("ms", 1_000_000), ("s", SECOND), ("m", 60 * SECOND), ("h", 3_600 * SECOND)];
+const UNITS: [(&str, i128); 7] = [
+    ("ns", 1),
+    ("us", 1_000),
+    ("µs", 1_000),
+    ("ms", 1_000_000),
+    ("s", SECOND),
+    ("m", 60 * SECOND),
+    ("h", 3_600 * SECOND),
+];
 
 pub(super) fn timestamp<'a>(nanos: i128) -> Evaluated<Value<'a>> {
     seconds_of(nanos).map(|_| Value::Timestamp(nanos))
 }
 
 pub(super) fn duration<'a>(nanos: i128) -> Evaluated<Value<'a>> {
-    if nanos.abs() / SECOND <= DURATION_SECONDS_MAX.into() { Ok(Value::Duration(nanos)) } else { Err(OVERFLOW) }
+    if nanos.abs() / SECOND <= DURATION_SECONDS_MAX.into() {
+        Ok(Value::Duration(nanos))
+    } else {
+        Err(OVERFLOW)
+    }
 }
 
 /// The whole seconds of a timestamp of the years 1 to 9999.
 fn seconds_of(nanos: i128) -> Evaluated<i64> {
-    i64::try_from(nanos.div_euclid(SECOND)).ok().filter(|seconds| TIMESTAMP_SECONDS.contains(seconds)).ok_or(OVERFLOW)
+    i64::try_from(nanos.div_euclid(SECOND))
+        .ok()
+        .filter(|seconds| TIMESTAMP_SECONDS.contains(seconds))
+        .ok_or(OVERFLOW)
 }
 
 pub(super) fn parse_timestamp(text: &str) -> Option<i128> {
@@ -38,7 +55,9 @@ pub(super) fn parse_timestamp(text: &str) -> Option<i128> {
 
 /// Numbers with units, such as `1h30m` or `-0.5s`.
 pub(super) fn parse_duration(text: &str) -> Option<i128> {
-    let (sign, mut rest) = text.strip_prefix('-').map_or((1, text.strip_prefix('+').unwrap_or(text)), |rest| (-1, rest));
+    let (sign, mut rest) = text
+        .strip_prefix('-')
+        .map_or((1, text.strip_prefix('+').unwrap_or(text)), |rest| (-1, rest));
     if rest == "0" {
         return Some(0);
     }
@@ -49,7 +68,9 @@ pub(super) fn parse_duration(text: &str) -> Option<i128> {
         let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
         let fraction = &fraction[..fraction.len().min(18)];
         let digits: i128 = [whole, fraction].concat().parse().ok()?;
-        nanos = nanos.checked_add(digits.checked_mul(*unit)? / 10i128.pow(u32::try_from(fraction.len()).ok()?))?;
+        nanos = nanos.checked_add(
+            digits.checked_mul(*unit)? / 10i128.pow(u32::try_from(fraction.len()).ok()?),
+        )?;
         rest = &after[name.len()..];
         if rest.is_empty() {
             return duration(nanos).is_ok().then_some(sign * nanos);
@@ -58,12 +79,18 @@ pub(super) fn parse_duration(text: &str) -> Option<i128> {
 }
 
 pub(super) fn timestamp_text(nanos: i128) -> Evaluated<String> {
-    let whole = Time { seconds: seconds_of(nanos)?, nanos: 0 }.timestamp_text().map_err(|_| OVERFLOW)?;
+    let whole =
+        Time { seconds: seconds_of(nanos)?, nanos: 0 }.timestamp_text().map_err(|_| OVERFLOW)?;
     Ok(format!("{}{}Z", whole.trim_end_matches('Z'), fraction(nanos.rem_euclid(SECOND))))
 }
 
 pub(super) fn duration_text(nanos: i128) -> String {
-    format!("{}{}{}s", if nanos < 0 { "-" } else { "" }, nanos.abs() / SECOND, fraction(nanos.abs() % SECOND))
+    format!(
+        "{}{}{}s",
+        if nanos < 0 { "-" } else { "" },
+        nanos.abs() / SECOND,
+        fraction(nanos.abs() % SECOND)
+    )
 }
 
 fn fraction(nanos: i128) -> String {
@@ -74,21 +101,35 @@ pub(super) fn is_zone(zone: &str) -> bool {
     offset(zone, 0).is_some()
 }
 
-/// A zone's UTC offset in seconds at a given time. The time zone database is compiled in, so all nodes agree.
+/// A zone's UTC offset in seconds at a given time. The time zone database is compiled in, so all
+/// nodes agree.
 fn offset(zone: &str, seconds: i64) -> Option<i64> {
     zone_seconds(zone).or_else(|| {
         let zone = TimeZoneDatabase::bundled().get(zone).ok()?;
-        Some(zone.to_offset(Timestamp::from_second(seconds).unwrap_or(Timestamp::MAX)).seconds().into())
+        Some(
+            zone.to_offset(Timestamp::from_second(seconds).unwrap_or(Timestamp::MAX))
+                .seconds()
+                .into(),
+        )
     })
 }
 
-pub(super) fn part<'a>(part: TimePart, operands: &[Value<'a>], steps: &mut Steps) -> Evaluated<Value<'a>> {
+pub(super) fn part<'a>(
+    part: TimePart,
+    operands: &[Value<'a>],
+    steps: &mut Steps,
+) -> Evaluated<Value<'a>> {
     steps.charge(4)?;
     let number = match operands {
         [Value::Timestamp(nanos)] => of_timestamp(part, *nanos, 0)?,
         [Value::Timestamp(nanos), Value::String(zone)] => {
             steps.charge(ZONE_STEPS + zone.len())?;
-            of_timestamp(part, *nanos, offset(zone, seconds_of(*nanos)?).ok_or(EvaluationError::Failed("a time zone does not exist"))?)?
+            of_timestamp(
+                part,
+                *nanos,
+                offset(zone, seconds_of(*nanos)?)
+                    .ok_or(EvaluationError::Failed("a time zone does not exist"))?,
+            )?
         }
         [Value::Duration(nanos)] => match part {
             TimePart::Hours => nanos / (3_600 * SECOND),
@@ -104,7 +145,8 @@ pub(super) fn part<'a>(part: TimePart, operands: &[Value<'a>], steps: &mut Steps
 
 fn of_timestamp(part: TimePart, nanos: i128, offset: i64) -> Evaluated<i128> {
     let seconds = seconds_of(nanos)? + offset;
-    let (day_number, second) = (seconds.div_euclid(SECONDS_PER_DAY), seconds.rem_euclid(SECONDS_PER_DAY));
+    let (day_number, second) =
+        (seconds.div_euclid(SECONDS_PER_DAY), seconds.rem_euclid(SECONDS_PER_DAY));
     let (year, month, day) = date(day_number);
     Ok(i128::from(match part {
         TimePart::FullYear => year,

@@ -89,7 +89,9 @@ impl Type {
         match (self, other) {
             (Type::Dyn, _) | (_, Type::Dyn) => true,
             (Type::List(a), Type::List(b)) => a.is_comparable(b),
-            (Type::Map(a_key, a), Type::Map(b_key, b)) => a_key.is_comparable(b_key) && a.is_comparable(b),
+            (Type::Map(a_key, a), Type::Map(b_key, b)) => {
+                a_key.is_comparable(b_key) && a.is_comparable(b)
+            }
             (a, b) => a == b || a.is_number() && b.is_number(),
         }
     }
@@ -128,7 +130,9 @@ impl Type {
             Type::Enum(index) => &tables.declarations.enums[*index as usize].full_name,
             Type::Message(index) => tables.message_name(*index),
             Type::List(element) => return format!("list({})", element.name(tables)),
-            Type::Map(key, value) => return format!("map({}, {})", key.name(tables), value.name(tables)),
+            Type::Map(key, value) => {
+                return format!("map({}, {})", key.name(tables), value.name(tables));
+            }
         }
         .to_owned()
     }

@@ -1,10 +1,12 @@
-//! One change between two versions: the rule, where, before and after, and at which level it breaks which side.
+//! One change between two versions: the rule, where, before and after, and at which level it breaks
+//! which side.
 
 use qwerq_core::options::{Direction, Level};
 
 use super::rule::Rule;
 
-/// The layer that a change breaks, the lowest first. A break at one layer implies a break at all higher ones.
+/// The layer that a change breaks, the lowest first. A break at one layer implies a break at all
+/// higher ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Layer {
     /// Binary payloads.
@@ -58,7 +60,10 @@ impl Breaks {
     /// Combines two results, keeping the lowest layer for each side.
     pub(super) fn with(self, other: Breaks) -> Breaks {
         let lowest = |a: Option<Layer>, b: Option<Layer>| a.into_iter().chain(b).min();
-        Breaks { backward: lowest(self.backward, other.backward), forward: lowest(self.forward, other.forward) }
+        Breaks {
+            backward: lowest(self.backward, other.backward),
+            forward: lowest(self.forward, other.forward),
+        }
     }
 }
 
@@ -67,7 +72,8 @@ impl Breaks {
 pub struct Change {
     /// Which rule.
     pub rule: Rule,
-    /// The full name of the field, enum value or type. It is the name in the old version, unless the definition was added.
+    /// The full name of the field, enum value or type. It is the name in the old version, unless
+    /// the definition was added.
     pub path: String,
     /// The declaration as it was; empty when there was none.
     pub before: String,
@@ -85,7 +91,9 @@ impl Change {
     /// Whether it is about a message as a whole: what was added to it, or may be added now.
     pub(super) fn is_about_message(&self) -> bool {
         match self.rule {
-            Rule::ReservedNumberReleased | Rule::ReservedNameReleased | Rule::ExtensionRangeRemoved => true,
+            Rule::ReservedNumberReleased
+            | Rule::ReservedNameReleased
+            | Rule::ExtensionRangeRemoved => true,
             Rule::RequiredAdded => self.before.is_empty(),
             _ => false,
         }
@@ -93,6 +101,12 @@ impl Change {
 
     /// Whether readers of the old version no longer get the value.
     pub(super) fn takes_value(&self) -> bool {
-        matches!(self.rule, Rule::FieldNumberNotReserved | Rule::FieldNameNotReserved | Rule::FieldRemoved | Rule::FieldRenumbered)
+        matches!(
+            self.rule,
+            Rule::FieldNumberNotReserved
+                | Rule::FieldNameNotReserved
+                | Rule::FieldRemoved
+                | Rule::FieldRenumbered
+        )
     }
 }

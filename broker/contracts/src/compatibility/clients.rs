@@ -1,10 +1,12 @@
-//! Which clients a change breaks, in words: breaks `billing` 1.4 (reads `total_cents`, last seen 2 h ago); `search` does not read it.
+//! Which clients a change breaks, in words: breaks `billing` 1.4 (reads `total_cents`, last seen 2
+//! h ago); `search` does not read it.
 
 use qwerq_proto::wire;
 
 /// Describes the clients of a finding. `None`: it has no known client.
 pub(super) fn describe(finding: &wire::SchemaFinding) -> Option<String> {
-    let (mut hit, others): (Vec<_>, Vec<_>) = finding.clients.iter().partition(|client| client.breaks);
+    let (mut hit, others): (Vec<_>, Vec<_>) =
+        finding.clients.iter().partition(|client| client.breaks);
     let mut parts = Vec::new();
     if !hit.is_empty() {
         let further = match finding.further_clients {
@@ -12,14 +14,17 @@ pub(super) fn describe(finding: &wire::SchemaFinding) -> Option<String> {
             more => format!(" and {more} more"),
         };
         // A client that consumes for several groups is listed once, with its most recent activity.
-        let who = |client: &wire::FindingClient| (client.client.clone(), client.client_version.clone(), client.reads.clone());
+        let who = |client: &wire::FindingClient| {
+            (client.client.clone(), client.client_version.clone(), client.reads.clone())
+        };
         hit.sort_by_key(|client| (who(client), !client.connected, client.unseen_ms));
         hit.dedup_by_key(|client| who(client));
         let hit: Vec<String> = hit.into_iter().map(broken).collect();
         parts.push(format!("breaks {}{further}", hit.join(", ")));
     }
     if !others.is_empty() {
-        let mut names: Vec<String> = others.iter().map(|client| format!("`{}`", client.client)).collect();
+        let mut names: Vec<String> =
+            others.iter().map(|client| format!("`{}`", client.client)).collect();
         names.dedup();
         let verb = if names.len() == 1 { "does" } else { "do" };
         parts.push(format!("{} {verb} not read it", listed(&names)));
@@ -28,9 +33,21 @@ pub(super) fn describe(finding: &wire::SchemaFinding) -> Option<String> {
 }
 
 fn broken(client: &wire::FindingClient) -> String {
-    let version = if client.client_version.is_empty() { String::new() } else { format!(" {}", client.client_version) };
-    let reads = if client.reads.is_empty() { "reads everything".to_owned() } else { format!("reads `{}`", client.reads) };
-    let seen = if client.connected { "connected".to_owned() } else { format!("last seen {} ago", ago(client.unseen_ms)) };
+    let version = if client.client_version.is_empty() {
+        String::new()
+    } else {
+        format!(" {}", client.client_version)
+    };
+    let reads = if client.reads.is_empty() {
+        "reads everything".to_owned()
+    } else {
+        format!("reads `{}`", client.reads)
+    };
+    let seen = if client.connected {
+        "connected".to_owned()
+    } else {
+        format!("last seen {} ago", ago(client.unseen_ms))
+    };
     format!("`{}`{version} ({reads}, {seen})", client.client)
 }
 
@@ -61,24 +78,40 @@ mod tests {
 
     #[test]
     fn clients_are_told_apart_by_whether_they_read_it() {
-        let client = |name: &str, breaks| wire::FindingClient { client: name.to_owned(), breaks, ..wire::FindingClient::default() };
+        let client = |name: &str, breaks| wire::FindingClient {
+            client: name.to_owned(),
+            breaks,
+            ..wire::FindingClient::default()
+        };
         let billing = wire::FindingClient {
             client_version: "1.4".to_owned(),
             reads: "total_cents".to_owned(),
             unseen_ms: 2 * 60 * 60 * 1_000 + 5,
             ..client("billing", true)
         };
-        let said = |clients: Vec<wire::FindingClient>| describe(&wire::SchemaFinding { clients, ..wire::SchemaFinding::default() });
+        let said = |clients: Vec<wire::FindingClient>| {
+            describe(&wire::SchemaFinding { clients, ..wire::SchemaFinding::default() })
+        };
         assert_eq!(
             said(vec![billing, client("search", false), client("mailer", false)]).as_deref(),
-            Some("breaks `billing` 1.4 (reads `total_cents`, last seen 2 h ago); `search` and `mailer` do not read it")
+            Some(
+                "breaks `billing` 1.4 (reads `total_cents`, last seen 2 h ago); `search` and \
+                 `mailer` do not read it"
+            )
         );
         let old = wire::FindingClient { unseen_ms: 26 * 60 * 60 * 1_000, ..client("audit", true) };
         let here = wire::FindingClient { connected: true, ..client("desk", true) };
-        let expected = "breaks `audit` (reads everything, last seen 1 day ago), `desk` (reads everything, connected)";
+        let expected = "breaks `audit` (reads everything, last seen 1 day ago), `desk` (reads \
+            everything, connected)";
         let earlier = wire::FindingClient { unseen_ms: 5, ..client("desk", true) };
-        assert_eq!(said(vec![old.clone(), earlier, here.clone(), old, here]).as_deref(), Some(expected));
-        assert_eq!(said(vec![client("search", false)]).as_deref(), Some("`search` does not read it"));
+        assert_eq!(
+            said(vec![old.clone(), earlier, here.clone(), old, here]).as_deref(),
+            Some(expected)
+        );
+        assert_eq!(
+            said(vec![client("search", false)]).as_deref(),
+            Some("`search` does not read it")
+        );
         assert_eq!(said(Vec::new()), None);
     }
 }

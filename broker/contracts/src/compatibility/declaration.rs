@@ -1,4 +1,5 @@
-//! Formats a field's declaration approximately as in the .proto source: `repeated shop.Line lines = 3`.
+//! Formats a field's declaration approximately as in the .proto source:
+//! `repeated shop.Line lines = 3`.
 
 use super::oneof;
 use crate::descriptors::schema::{Field, FieldType, Label, LinkedFiles, Message};
@@ -14,7 +15,8 @@ pub(super) fn field(schema: &LinkedFiles, message: &Message, field: &Field) -> S
     let mut options = Vec::new();
     if let Some(default) = &field.default {
         options.push(match field.kind {
-            // A string default is escaped to keep the declaration on one line. A bytes default is escaped already.
+            // A string default is escaped to keep the declaration on one line. A bytes default is
+            // escaped already.
             FieldType::String => format!("default = {default:?}"),
             FieldType::Bytes => format!("default = \"{default}\""),
             _ => format!("default = {default}"),
@@ -39,7 +41,11 @@ fn label(schema: &LinkedFiles, message: &Message, field: &Field) -> &'static str
         Label::Required => "required ",
         Label::Optional => {
             let proto2 = schema.file(message.file).syntax == Syntax::Proto2;
-            if field.proto3_optional || (proto2 && field.oneof.is_none() && !message.map_entry) { "optional " } else { "" }
+            if field.proto3_optional || (proto2 && field.oneof.is_none() && !message.map_entry) {
+                "optional "
+            } else {
+                ""
+            }
         }
     }
 }

@@ -32,7 +32,12 @@ impl<'a> NewEnum<'a> {
     fn new(enumeration: &'a Enum) -> NewEnum<'a> {
         NewEnum {
             enumeration,
-            numbers: enumeration.values.iter().rev().map(|value| (value.name.as_str(), value.number)).collect(),
+            numbers: enumeration
+                .values
+                .iter()
+                .rev()
+                .map(|value| (value.name.as_str(), value.number))
+                .collect(),
             reserved_numbers: Numbers::of_enum(&enumeration.reserved_ranges),
             reserved_names: enumeration.reserved_names.iter().map(String::as_str).collect(),
         }
@@ -50,25 +55,54 @@ pub(super) fn compare(walk: &mut SchemaWalk<'_>, old: u32, new: u32) {
     }
     let symbols = Symbols { old: old.full_name.as_str(), new: new.full_name.as_str() };
     if old.closed != new.closed {
-        let word = |enumeration: &Enum| if enumeration.closed { "closed" } else { "open" }.to_owned();
+        let word =
+            |enumeration: &Enum| if enumeration.closed { "closed" } else { "open" }.to_owned();
         let declarations = ChangeText { before: word(old), after: word(new) };
-        walk.add(Rule::EnumOpennessChanged, &old.full_name, declarations, Breaks::both(Layer::Source), symbols);
+        walk.add(
+            Rule::EnumOpennessChanged,
+            &old.full_name,
+            declarations,
+            Breaks::both(Layer::Source),
+            symbols,
+        );
     }
     if old.closed {
         for (&number, names) in after.iter().filter(|(number, _)| !before.contains_key(number)) {
             let path = format!("{}.{}", new.full_name, names[0]);
             let added = ChangeText { before: String::new(), after: declaration(names[0], number) };
-            walk.add(Rule::ClosedEnumValueAdded, &path, added, Breaks::NOTHING, Symbols { old: &old.full_name, new: &path });
+            walk.add(
+                Rule::ClosedEnumValueAdded,
+                &path,
+                added,
+                Breaks::NOTHING,
+                Symbols { old: &old.full_name, new: &path },
+            );
         }
     }
     let released = Numbers::of_enum(&old.reserved_ranges).minus(&newer.reserved_numbers);
     if !released.is_empty() {
-        let declarations = ChangeText { before: format!("reserved {released}"), after: String::new() };
-        walk.add(Rule::ReservedNumberReleased, &old.full_name, declarations, Breaks::both(Layer::Wire), symbols);
+        let declarations =
+            ChangeText { before: format!("reserved {released}"), after: String::new() };
+        walk.add(
+            Rule::ReservedNumberReleased,
+            &old.full_name,
+            declarations,
+            Breaks::both(Layer::Wire),
+            symbols,
+        );
     }
-    for name in old.reserved_names.iter().filter(|name| !newer.reserved_names.contains(name.as_str())) {
-        let declarations = ChangeText { before: format!("reserved \"{name}\""), after: String::new() };
-        walk.add(Rule::ReservedNameReleased, &old.full_name, declarations, Breaks::both(Layer::Json), symbols);
+    for name in
+        old.reserved_names.iter().filter(|name| !newer.reserved_names.contains(name.as_str()))
+    {
+        let declarations =
+            ChangeText { before: format!("reserved \"{name}\""), after: String::new() };
+        walk.add(
+            Rule::ReservedNameReleased,
+            &old.full_name,
+            declarations,
+            Breaks::both(Layer::Json),
+            symbols,
+        );
     }
 }
 
@@ -77,7 +111,14 @@ fn declaration(name: &str, number: i32) -> String {
 }
 
 /// Compares the names of a number that both versions have. JSON readers depend on the names.
-fn same_number(walk: &mut SchemaWalk<'_>, old: &Enum, newer: &NewEnum<'_>, number: i32, before: &[&str], after: &[&str]) {
+fn same_number(
+    walk: &mut SchemaWalk<'_>,
+    old: &Enum,
+    newer: &NewEnum<'_>,
+    number: i32,
+    before: &[&str],
+    after: &[&str],
+) {
     let new = newer.enumeration;
     let still_there: HashSet<&str> = after.iter().copied().collect();
     let mut gone = false;
@@ -91,15 +132,31 @@ fn same_number(walk: &mut SchemaWalk<'_>, old: &Enum, newer: &NewEnum<'_>, numbe
         };
         let new_symbol = format!("{}.{}", new.full_name, moved.map_or(after[0], |_| name));
         let declarations = ChangeText { before: declaration(name, number), after: now };
-        walk.add(rule, &path, declarations, Breaks::both(layer), Symbols { old: &path, new: &new_symbol });
+        walk.add(
+            rule,
+            &path,
+            declarations,
+            Breaks::both(layer),
+            Symbols { old: &path, new: &new_symbol },
+        );
     }
     if !gone && !before.contains(&after[0]) {
-        // New writers emit a JSON name that old readers do not know. New readers still accept the old name.
+        // New writers emit a JSON name that old readers do not know. New readers still accept the
+        // old name.
         let path = format!("{}.{}", old.full_name, before[0]);
         let new_symbol = format!("{}.{}", new.full_name, after[0]);
         let breaks = Breaks { backward: None, forward: Some(Layer::Json) };
-        let declarations = ChangeText { before: declaration(before[0], number), after: declaration(after[0], number) };
-        walk.add(Rule::EnumValueRenamed, &path, declarations, breaks, Symbols { old: &path, new: &new_symbol });
+        let declarations = ChangeText {
+            before: declaration(before[0], number),
+            after: declaration(after[0], number),
+        };
+        walk.add(
+            Rule::EnumValueRenamed,
+            &path,
+            declarations,
+            breaks,
+            Symbols { old: &path, new: &new_symbol },
+        );
     }
 }
 
@@ -117,7 +174,14 @@ fn removed(walk: &mut SchemaWalk<'_>, old: &Enum, newer: &NewEnum<'_>, number: i
         (None, true, true) => (Rule::EnumValueRemoved, Layer::Source),
     };
     let after = moved.map(|number| declaration(name, *number)).unwrap_or_default();
-    let new_symbol = moved.map_or_else(|| new.full_name.clone(), |_| format!("{}.{name}", new.full_name));
+    let new_symbol =
+        moved.map_or_else(|| new.full_name.clone(), |_| format!("{}.{name}", new.full_name));
     let declarations = ChangeText { before: declaration(name, number), after };
-    walk.add(rule, &path, declarations, Breaks::both(layer), Symbols { old: &path, new: &new_symbol });
+    walk.add(
+        rule,
+        &path,
+        declarations,
+        Breaks::both(layer),
+        Symbols { old: &path, new: &new_symbol },
+    );
 }

@@ -11,16 +11,20 @@ use crate::descriptors::schema::{Field, FieldType, Label, LinkedFiles, Message};
 use crate::editions::Presence;
 use crate::raw_fields::varint;
 
-/// New readers reject old messages that lack the field. Old readers are affected only in generated code.
-pub(super) const REQUIRED_ADDED: Breaks = Breaks { backward: Some(Layer::Wire), forward: Some(Layer::Source) };
+/// New readers reject old messages that lack the field. Old readers are affected only in generated
+/// code.
+pub(super) const REQUIRED_ADDED: Breaks =
+    Breaks { backward: Some(Layer::Wire), forward: Some(Layer::Source) };
 
 /// Old readers refuse what new writers may leave out.
-pub(super) const REQUIRED_REMOVED: Breaks = Breaks { backward: Some(Layer::Source), forward: Some(Layer::Wire) };
+pub(super) const REQUIRED_REMOVED: Breaks =
+    Breaks { backward: Some(Layer::Source), forward: Some(Layer::Wire) };
 
 /// `jstype` in FieldOptions.
 const JSTYPE_OPTION: u32 = 6;
 
-/// Full name of the message plus the field; an extension in brackets. The key and the value of a map are the map's field.
+/// Full name of the message plus the field; an extension in brackets. The key and the value of a
+/// map are the map's field.
 pub(super) fn path(schema: &LinkedFiles, message: &Message, field: &Field) -> String {
     if message.map_entry {
         return symbol(schema, message);
@@ -31,9 +35,14 @@ pub(super) fn path(schema: &LinkedFiles, message: &Message, field: &Field) -> St
     }
 }
 
-/// A message's name in the .proto source: its full name, or for a map entry the name of the map field.
+/// A message's name in the .proto source: its full name, or for a map entry the name of the map
+/// field.
 pub(super) fn symbol(schema: &LinkedFiles, message: &Message) -> String {
-    let parent = message.full_name.rsplit_once('.').and_then(|(parent, _)| schema.find_message(parent)).filter(|_| message.map_entry);
+    let parent = message
+        .full_name
+        .rsplit_once('.')
+        .and_then(|(parent, _)| schema.find_message(parent))
+        .filter(|_| message.map_entry);
     let is_entry = |kind| matches!(kind, FieldType::Message(target) if schema.message(target).full_name == message.full_name);
     let map = parent.map(|parent| schema.message(parent)).and_then(|parent| {
         let field = parent.fields.iter().find(|field| is_entry(field.kind))?;
@@ -52,7 +61,9 @@ enum Cardinality {
 
 fn cardinality(schema: &LinkedFiles, field: &Field) -> Cardinality {
     match (field.label, field.kind) {
-        (Label::Repeated, FieldType::Message(target)) if schema.message(target).map_entry => Cardinality::Map,
+        (Label::Repeated, FieldType::Message(target)) if schema.message(target).map_entry => {
+            Cardinality::Map
+        }
         (Label::Repeated, _) => Cardinality::Repeated,
         _ => Cardinality::Singular,
     }
@@ -83,12 +94,31 @@ impl FieldPair<'_> {
             before: declaration::field(walk.old, self.old, self.before),
             after: declaration::field(walk.new, self.new.message, self.after),
         };
-        walk.add(rule, &self.path, declarations, breaks, Symbols { old: &self.path, new: &self.new_symbol });
+        walk.add(
+            rule,
+            &self.path,
+            declarations,
+            breaks,
+            Symbols { old: &self.path, new: &self.new_symbol },
+        );
     }
 }
 
-pub(super) fn compare(walk: &mut SchemaWalk<'_>, old: &Message, new: &NewMessage<'_>, before: &Field, after: &Field) {
-    let pair = FieldPair { old, new, before, after, path: path(walk.old, old, before), new_symbol: path(walk.new, new.message, after) };
+pub(super) fn compare(
+    walk: &mut SchemaWalk<'_>,
+    old: &Message,
+    new: &NewMessage<'_>,
+    before: &Field,
+    after: &Field,
+) {
+    let pair = FieldPair {
+        old,
+        new,
+        before,
+        after,
+        path: path(walk.old, old, before),
+        new_symbol: path(walk.new, new.message, after),
+    };
     if names(walk, &pair) {
         // The name moved to another number. That finding supersedes other changes of this number.
         return;
@@ -123,7 +153,13 @@ fn names(walk: &mut SchemaWalk<'_>, pair: &FieldPair<'_>) -> bool {
                 after: declaration::field(walk.new, pair.new.message, moved),
             };
             let symbol = path(walk.new, pair.new.message, moved);
-            walk.add(Rule::FieldRenumbered, &pair.path, declarations, Breaks::both(Layer::Wire), Symbols { old: &pair.path, new: &symbol });
+            walk.add(
+                Rule::FieldRenumbered,
+                &pair.path,
+                declarations,
+                Breaks::both(Layer::Wire),
+                Symbols { old: &pair.path, new: &symbol },
+            );
             return true;
         }
         pair.add(walk, Rule::FieldRenamed, Breaks::both(Layer::Json));
@@ -135,12 +171,18 @@ fn names(walk: &mut SchemaWalk<'_>, pair: &FieldPair<'_>) -> bool {
 
 fn json_name(field: &Field) -> String {
     // The JSON name of an extension is its full name in brackets, whatever the descriptor says.
-    field.json_name.clone().filter(|_| !field.name.contains('.')).unwrap_or_else(|| default_json_name(&field.name))
+    field
+        .json_name
+        .clone()
+        .filter(|_| !field.name.contains('.'))
+        .unwrap_or_else(|| default_json_name(&field.name))
 }
 
 fn requirement(walk: &mut SchemaWalk<'_>, pair: &FieldPair<'_>) {
     match (pair.before.label, pair.after.label) {
-        (Label::Required, Label::Optional) => pair.add(walk, Rule::RequiredRemoved, REQUIRED_REMOVED),
+        (Label::Required, Label::Optional) => {
+            pair.add(walk, Rule::RequiredRemoved, REQUIRED_REMOVED)
+        }
         (Label::Optional, Label::Required) => pair.add(walk, Rule::RequiredAdded, REQUIRED_ADDED),
         (Label::Optional, Label::Optional) => {
             let in_oneof = |message, field| oneof::of(message, field).is_some();
@@ -158,19 +200,32 @@ fn requirement(walk: &mut SchemaWalk<'_>, pair: &FieldPair<'_>) {
 
 fn types(walk: &mut SchemaWalk<'_>, pair: &FieldPair<'_>, before: FieldType, after: FieldType) {
     match (before, after) {
-        (FieldType::Message(old), FieldType::Message(new)) if walk.old_message(old).map_entry && walk.new_message(new).map_entry => {
+        (FieldType::Message(old), FieldType::Message(new))
+            if walk.old_message(old).map_entry && walk.new_message(new).map_entry =>
+        {
             // Changes of key and value are reported on the map field.
             let kind = |entry: &Message, number| entry.field(number).map(|field| field.kind);
             let (old, new) = (walk.old_message(old), walk.new_message(new));
-            for (before, after) in [1, 2].into_iter().filter_map(|number| kind(old, number).zip(kind(new, number))) {
+            for (before, after) in
+                [1, 2].into_iter().filter_map(|number| kind(old, number).zip(kind(new, number)))
+            {
                 types(walk, pair, before, after);
             }
         }
-        (FieldType::Message(old), FieldType::Message(new)) | (FieldType::Group(old), FieldType::Group(new)) => {
-            walk.pair(Pair::Messages(old, new), &pair.path, Symbols { old: &pair.path, new: &pair.new_symbol });
+        (FieldType::Message(old), FieldType::Message(new))
+        | (FieldType::Group(old), FieldType::Group(new)) => {
+            walk.pair(
+                Pair::Messages(old, new),
+                &pair.path,
+                Symbols { old: &pair.path, new: &pair.new_symbol },
+            );
         }
         (FieldType::Enum(old), FieldType::Enum(new)) => {
-            walk.pair(Pair::Enums(old, new), &pair.path, Symbols { old: &pair.path, new: &pair.new_symbol });
+            walk.pair(
+                Pair::Enums(old, new),
+                &pair.path,
+                Symbols { old: &pair.path, new: &pair.new_symbol },
+            );
         }
         _ => {
             if let Some((rule, breaks)) = scalar::type_change(before, after) {
@@ -184,10 +239,16 @@ fn types(walk: &mut SchemaWalk<'_>, pair: &FieldPair<'_>, before: FieldType, aft
 }
 
 fn default(walk: &mut SchemaWalk<'_>, pair: &FieldPair<'_>) {
-    let value = |field: &Field| field.default.as_deref().map(|text| canonical_default(field.kind, text));
+    let value =
+        |field: &Field| field.default.as_deref().map(|text| canonical_default(field.kind, text));
     let (before, after) = (value(pair.before), value(pair.after));
-    let same_type = std::mem::discriminant(&pair.before.kind) == std::mem::discriminant(&pair.after.kind);
-    if same_type && before != after && pair.before.label == Label::Optional && pair.after.label == Label::Optional {
+    let same_type =
+        std::mem::discriminant(&pair.before.kind) == std::mem::discriminant(&pair.after.kind);
+    if same_type
+        && before != after
+        && pair.before.label == Label::Optional
+        && pair.after.label == Label::Optional
+    {
         pair.add(walk, Rule::DefaultChanged, Breaks::both(Layer::Wire));
     }
 }

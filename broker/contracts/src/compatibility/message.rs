@@ -53,7 +53,10 @@ pub(super) fn compare(walk: &mut SchemaWalk<'_>, old: u32, new: u32) {
     for (number, after) in after.iter().filter(|(_, field)| field.label == Label::Required) {
         if !before.contains_key(number) {
             let path = field::path(walk.new, new, after);
-            let declarations = ChangeText { before: String::new(), after: declaration::field(walk.new, new, after) };
+            let declarations = ChangeText {
+                before: String::new(),
+                after: declaration::field(walk.new, new, after),
+            };
             let symbols = Symbols { old: &field::symbol(walk.old, old), new: &path };
             walk.add(Rule::RequiredAdded, &path, declarations, field::REQUIRED_ADDED, symbols);
         }
@@ -66,7 +69,13 @@ pub(super) fn compare(walk: &mut SchemaWalk<'_>, old: u32, new: u32) {
         let word = |message: &Message| format!("message_set_wire_format = {}", set(message));
         let breaks = Breaks::both(Layer::Wire);
         let declarations = ChangeText { before: word(old), after: word(new) };
-        walk.add(Rule::MessageSetChanged, &old.full_name, declarations, breaks, Symbols { old: &old.full_name, new: &new.full_name });
+        walk.add(
+            Rule::MessageSetChanged,
+            &old.full_name,
+            declarations,
+            breaks,
+            Symbols { old: &old.full_name, new: &new.full_name },
+        );
     }
 }
 
@@ -89,13 +98,27 @@ fn removed(walk: &mut SchemaWalk<'_>, old: &Message, newer: &NewMessage<'_>, fie
         (None, true, false) => (Rule::FieldNameNotReserved, Layer::Json),
         (None, true, true) => (Rule::FieldRemoved, Layer::Source),
     };
-    let after = renumbered.map(|other| declaration::field(walk.new, new, other)).unwrap_or_default();
-    let new_symbol = renumbered.map_or_else(|| field::symbol(walk.new, new), |other| field::path(walk.new, new, other));
+    let after =
+        renumbered.map(|other| declaration::field(walk.new, new, other)).unwrap_or_default();
+    let new_symbol = renumbered
+        .map_or_else(|| field::symbol(walk.new, new), |other| field::path(walk.new, new, other));
     if field.label == Label::Required {
         let declarations = ChangeText { before: before.clone(), after: after.clone() };
-        walk.add(Rule::RequiredRemoved, &path, declarations, field::REQUIRED_REMOVED, Symbols { old: &path, new: &new_symbol });
+        walk.add(
+            Rule::RequiredRemoved,
+            &path,
+            declarations,
+            field::REQUIRED_REMOVED,
+            Symbols { old: &path, new: &new_symbol },
+        );
     }
-    walk.add(rule, &path, ChangeText { before, after }, Breaks::both(layer), Symbols { old: &path, new: &new_symbol });
+    walk.add(
+        rule,
+        &path,
+        ChangeText { before, after },
+        Breaks::both(layer),
+        Symbols { old: &path, new: &new_symbol },
+    );
 }
 
 fn reservations(walk: &mut SchemaWalk<'_>, old: &Message, newer: &NewMessage<'_>) {
@@ -103,17 +126,41 @@ fn reservations(walk: &mut SchemaWalk<'_>, old: &Message, newer: &NewMessage<'_>
     let symbols = Symbols { old: old.full_name.as_str(), new: new.full_name.as_str() };
     let released = Numbers::of_message(&old.reserved_ranges).minus(&newer.reserved_numbers);
     if !released.is_empty() {
-        let declarations = ChangeText { before: format!("reserved {released}"), after: String::new() };
-        walk.add(Rule::ReservedNumberReleased, &old.full_name, declarations, Breaks::both(Layer::Wire), symbols);
+        let declarations =
+            ChangeText { before: format!("reserved {released}"), after: String::new() };
+        walk.add(
+            Rule::ReservedNumberReleased,
+            &old.full_name,
+            declarations,
+            Breaks::both(Layer::Wire),
+            symbols,
+        );
     }
-    for name in old.reserved_names.iter().filter(|name| !newer.reserved_names.contains(name.as_str())) {
-        let declarations = ChangeText { before: format!("reserved \"{name}\""), after: String::new() };
-        walk.add(Rule::ReservedNameReleased, &old.full_name, declarations, Breaks::both(Layer::Json), symbols);
+    for name in
+        old.reserved_names.iter().filter(|name| !newer.reserved_names.contains(name.as_str()))
+    {
+        let declarations =
+            ChangeText { before: format!("reserved \"{name}\""), after: String::new() };
+        walk.add(
+            Rule::ReservedNameReleased,
+            &old.full_name,
+            declarations,
+            Breaks::both(Layer::Json),
+            symbols,
+        );
     }
-    let gone = Numbers::of_message(&old.extension_ranges).minus(&Numbers::of_message(&new.extension_ranges));
+    let gone = Numbers::of_message(&old.extension_ranges)
+        .minus(&Numbers::of_message(&new.extension_ranges));
     if !gone.is_empty() {
-        let declarations = ChangeText { before: format!("extensions {gone}"), after: String::new() };
-        walk.add(Rule::ExtensionRangeRemoved, &old.full_name, declarations, Breaks::both(Layer::Source), symbols);
+        let declarations =
+            ChangeText { before: format!("extensions {gone}"), after: String::new() };
+        walk.add(
+            Rule::ExtensionRangeRemoved,
+            &old.full_name,
+            declarations,
+            Breaks::both(Layer::Source),
+            symbols,
+        );
     }
 }
 
@@ -137,7 +184,10 @@ const OWN_JSON: [&str; 15] = [
 ];
 
 fn has_own_json(message: &Message) -> bool {
-    message.full_name.strip_prefix("google.protobuf.").is_some_and(|name| name == "Value" || OWN_JSON.contains(&name))
+    message
+        .full_name
+        .strip_prefix("google.protobuf.")
+        .is_some_and(|name| name == "Value" || OWN_JSON.contains(&name))
 }
 
 fn json_form(walk: &mut SchemaWalk<'_>, old: &Message, new: &Message) {

@@ -1,9 +1,11 @@
 //! Compatibility: what differs between two versions of a contract, and whom it breaks.
 //!
-//! Pure functions over linked descriptor sets. `walk` pairs the types that the two contracts reach. `message`, `field`, `oneof` and
-//! `enumeration` compare a pair, and `stricter` compares its value rules. `scalar` has the table of type changes, `source_locations` finds
-//! source lines, and `reads` finds the affected clients. `verdict` applies a queue's compatibility rule to the changes; the broker decides
-//! what to do about a break. docs/compatibility.md is the reference of the rules.
+//! Pure functions over linked descriptor sets. `walk` pairs the types that the two contracts reach.
+//! `message`, `field`, `oneof` and `enumeration` compare a pair, and `stricter` compares its value
+//! rules. `scalar` has the table of type changes, `source_locations` finds source lines, and
+//! `reads` finds the affected clients. `verdict` applies a queue's compatibility rule to the
+//! changes; the broker decides what to do about a break. docs/compatibility.md is the reference of
+//! the rules.
 
 mod change;
 mod clients;
@@ -54,7 +56,11 @@ impl Version {
     ///
     /// # Errors
     /// As [`crate::Contract::compile`].
-    pub fn compile<'a>(descriptor_set: &[u8], message_type: &str, answer: impl Into<Answer<'a>>) -> Result<Version, SchemaError> {
+    pub fn compile<'a>(
+        descriptor_set: &[u8],
+        message_type: &str,
+        answer: impl Into<Answer<'a>>,
+    ) -> Result<Version, SchemaError> {
         Version::link(split(Bytes::copy_from_slice(descriptor_set))?, message_type, answer)
     }
 
@@ -62,12 +68,23 @@ impl Version {
     ///
     /// # Errors
     /// As [`crate::Contract::compile`].
-    pub fn link<'a>(raw_files: Vec<Bytes>, message_type: &str, answer: impl Into<Answer<'a>>) -> Result<Version, SchemaError> {
+    pub fn link<'a>(
+        raw_files: Vec<Bytes>,
+        message_type: &str,
+        answer: impl Into<Answer<'a>>,
+    ) -> Result<Version, SchemaError> {
         let schema = link::link(&raw_files)?;
         let message = find_message(&schema, message_type)?;
         let answer: Answer<'_> = answer.into();
         let reply = answer.name().map(|name| find_message(&schema, name)).transpose()?;
-        Ok(Version { raw_files, schema, message, reply, has_result: answer.is_result(), rules: OnceLock::new() })
+        Ok(Version {
+            raw_files,
+            schema,
+            message,
+            reply,
+            has_result: answer.is_result(),
+            rules: OnceLock::new(),
+        })
     }
 
     fn rules(&self) -> &RulesOfVersion {
@@ -82,7 +99,8 @@ impl Version {
     }
 }
 
-/// Everything that changed from `old` to `new` and may break somebody, in the order of the old declarations.
+/// Everything that changed from `old` to `new` and may break somebody, in the order of the old
+/// declarations.
 ///
 /// # Errors
 /// [`SchemaError::TooMuch`], when their types refer to each other in too many ways.
@@ -97,7 +115,8 @@ impl Change {
         places.of(&self.old_symbol)
     }
 
-    /// The source location in the new version. For a removed definition, that of the enclosing type.
+    /// The source location in the new version. For a removed definition, that of the enclosing
+    /// type.
     #[must_use]
     pub fn new_place(&self, places: &SourceLocations) -> Option<SourceLocation> {
         places.of(&self.new_symbol)

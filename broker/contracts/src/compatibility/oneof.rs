@@ -1,6 +1,7 @@
 //! Compares which fields of a message exclude each other.
 //!
-//! Oneof names are not on the wire, so only which fields may be set together matters. Synthetic oneofs are ignored.
+//! Oneof names are not on the wire, so only which fields may be set together matters. Synthetic
+//! oneofs are ignored.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -46,10 +47,15 @@ pub(super) fn compare(walk: &mut SchemaWalk<'_>, old: &Message, new: &Message) {
     for (at, each) in shared.iter().enumerate() {
         let path = field::path(walk.old, old, each.before);
         let new_symbol = field::path(walk.new, new, each.after);
-        let declarations =
-            || ChangeText { before: declaration::field(walk.old, old, each.before), after: declaration::field(walk.new, new, each.after) };
+        let declarations = || ChangeText {
+            before: declaration::field(walk.old, old, each.before),
+            after: declaration::field(walk.new, new, each.after),
+        };
         let (rule, breaks) = if joined.contains(&at) {
-            (Rule::OneofJoined, Breaks { backward: Some(Layer::Wire), forward: Some(Layer::Source) })
+            (
+                Rule::OneofJoined,
+                Breaks { backward: Some(Layer::Wire), forward: Some(Layer::Source) },
+            )
         } else if left.contains(&at) {
             (Rule::OneofLeft, Breaks { backward: Some(Layer::Source), forward: Some(Layer::Wire) })
         } else if oneof_before(each) != oneof_after(each) {
@@ -62,8 +68,9 @@ pub(super) fn compare(walk: &mut SchemaWalk<'_>, old: &Message, new: &Message) {
     }
 }
 
-/// Groups the fields by their oneof in `here`, and returns those whose oneof in `there` differs from that of the rest of their group. If no
-/// member of a group has a oneof in `there`, it returns the whole group.
+/// Groups the fields by their oneof in `here`, and returns those whose oneof in `there` differs
+/// from that of the rest of their group. If no member of a group has a oneof in `there`, it returns
+/// the whole group.
 fn strays<'a>(
     shared: &[Shared<'a>],
     here: impl Fn(&Shared<'a>) -> Option<&'a str>,
@@ -85,11 +92,16 @@ fn strays<'a>(
             Some(name)
         } else {
             // The oneof with the most members. The lowest name breaks a tie.
-            origins.iter().max_by_key(|(name, count)| (**count, std::cmp::Reverse(**name))).map(|(name, _)| *name)
+            origins
+                .iter()
+                .max_by_key(|(name, count)| (**count, std::cmp::Reverse(**name)))
+                .map(|(name, _)| *name)
         };
         let together = home.is_some() && members.iter().all(|at| there(&shared[*at]) == home);
         if !together && members.len() > 1 {
-            strays.extend(members.into_iter().filter(|at| home.is_none() || there(&shared[*at]) != home));
+            strays.extend(
+                members.into_iter().filter(|at| home.is_none() || there(&shared[*at]) != home),
+            );
         }
     }
     strays

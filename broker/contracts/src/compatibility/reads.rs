@@ -1,7 +1,7 @@
 //! What a client reads of a contract, and which changes it notices.
 //!
-//! A client declares field paths, and a path includes all fields below it. Changes are named by their declaration, so the paths are
-//! resolved through the types of the client's contract version.
+//! A client declares field paths, and a path includes all fields below it. Changes are named by
+//! their declaration, so the paths are resolved through the types of the client's contract version.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -44,7 +44,10 @@ impl Part {
             (Part::All, _) => {}
             (part, []) => *part = Part::All,
             (Part::Some(parts), [first, rest @ ..]) => {
-                parts.entry((*first).to_owned()).or_insert_with(|| Part::Some(BTreeMap::new())).add(rest);
+                parts
+                    .entry((*first).to_owned())
+                    .or_insert_with(|| Part::Some(BTreeMap::new()))
+                    .add(rest);
             }
         }
     }
@@ -93,17 +96,33 @@ impl Read {
         let mut whole = Vec::new();
         match part {
             Part::Some(parts)
-                if parts.keys().all(|name| schema.message(root).all_fields().any(|field| is_called(schema, root, field, name))) =>
+                if parts.keys().all(|name| {
+                    schema
+                        .message(root)
+                        .all_fields()
+                        .any(|field| is_called(schema, root, field, name))
+                }) =>
             {
                 let message = schema.message(root);
                 self.declare(message.full_name.clone(), false);
                 for (name, below) in parts {
-                    for field in message.all_fields().filter(|field| is_called(schema, root, field, name)) {
-                        self.declare(field::path(schema, message, field), matches!(below, Part::All));
+                    for field in
+                        message.all_fields().filter(|field| is_called(schema, root, field, name))
+                    {
+                        self.declare(
+                            field::path(schema, message, field),
+                            matches!(below, Part::All),
+                        );
                         match (value_of(schema, field.kind), below) {
-                            (FieldType::Message(target) | FieldType::Group(target), Part::All) => whole.push(target),
-                            (FieldType::Message(target) | FieldType::Group(target), below) => self.message(schema, target, below),
-                            (FieldType::Enum(target), _) => drop(self.enums.insert(schema.enumeration(target).full_name.clone())),
+                            (FieldType::Message(target) | FieldType::Group(target), Part::All) => {
+                                whole.push(target)
+                            }
+                            (FieldType::Message(target) | FieldType::Group(target), below) => {
+                                self.message(schema, target, below)
+                            }
+                            (FieldType::Enum(target), _) => drop(
+                                self.enums.insert(schema.enumeration(target).full_name.clone()),
+                            ),
                             _ => {}
                         }
                     }
@@ -125,7 +144,9 @@ impl Read {
             self.declare(field::path(schema, message, field), true);
             match field.kind {
                 FieldType::Message(target) | FieldType::Group(target) => below.push(target),
-                FieldType::Enum(target) => drop(self.enums.insert(schema.enumeration(target).full_name.clone())),
+                FieldType::Enum(target) => {
+                    drop(self.enums.insert(schema.enumeration(target).full_name.clone()))
+                }
                 _ => {}
             }
         }
@@ -139,8 +160,10 @@ impl Read {
     pub(super) fn notices(&self, change: &Change) -> bool {
         let symbol = change.old_symbol.as_str();
         if let Some(&whole) = self.declared.get(symbol) {
-            // A renamed or replaced type is also reported by field. A change to a whole message affects only clients that read all of it.
-            let by_parts = matches!(change.rule, Rule::TypeRenamed | Rule::MessageTypeReplaced) || change.is_about_message();
+            // A renamed or replaced type is also reported by field. A change to a whole message
+            // affects only clients that read all of it.
+            let by_parts = matches!(change.rule, Rule::TypeRenamed | Rule::MessageTypeReplaced)
+                || change.is_about_message();
             return whole || !by_parts;
         }
         let parent = symbol.rsplit_once('.').map_or("", |(parent, _)| parent);
@@ -151,12 +174,15 @@ impl Read {
 /// The value type of a map. Any other type is returned unchanged.
 fn value_of(schema: &LinkedFiles, kind: FieldType) -> FieldType {
     match kind {
-        FieldType::Message(target) if schema.message(target).map_entry => schema.message(target).field(2).map_or(kind, |value| value.kind),
+        FieldType::Message(target) if schema.message(target).map_entry => {
+            schema.message(target).field(2).map_or(kind, |value| value.kind)
+        }
         _ => kind,
     }
 }
 
-/// Whether `name` is the field's name, its JSON (and TypeScript) name, its extension name in brackets, or the name of its oneof.
+/// Whether `name` is the field's name, its JSON (and TypeScript) name, its extension name in
+/// brackets, or the name of its oneof.
 fn is_called(schema: &LinkedFiles, message: u32, field: &Field, name: &str) -> bool {
     let bare = name.strip_prefix('[').and_then(|name| name.strip_suffix(']')).unwrap_or(name);
     let is_json_name = || match &field.json_name {
@@ -169,19 +195,25 @@ fn is_called(schema: &LinkedFiles, message: u32, field: &Field, name: &str) -> b
 /// Whether a path leads to a field.
 fn leads(schema: &LinkedFiles, message: u32, steps: &[&str]) -> bool {
     let [first, below @ ..] = steps else { return true };
-    schema.message(message).all_fields().filter(|field| is_called(schema, message, field, first)).any(|field| {
-        match value_of(schema, field.kind) {
+    schema
+        .message(message)
+        .all_fields()
+        .filter(|field| is_called(schema, message, field, first))
+        .any(|field| match value_of(schema, field.kind) {
             FieldType::Message(target) | FieldType::Group(target) => leads(schema, target, below),
             _ => below.is_empty(),
-        }
-    })
+        })
 }
 
 impl Version {
-    /// The first path that resolves to no field of the message. A client that declares it is assumed to read everything.
+    /// The first path that resolves to no field of the message. A client that declares it is
+    /// assumed to read everything.
     #[must_use]
     pub fn unknown_field<'a>(&self, paths: &'a [String]) -> Option<&'a str> {
-        paths.iter().map(String::as_str).find(|path| !leads(&self.schema, self.message, &steps(path)))
+        paths
+            .iter()
+            .map(String::as_str)
+            .find(|path| !leads(&self.schema, self.message, &steps(path)))
     }
 }
 
@@ -194,10 +226,13 @@ mod tests {
 
     #[test]
     fn a_path_has_the_names_of_the_contract_or_those_of_json() {
-        let text =
-            "syntax = \"proto3\";\nmessage M {\n  int64 total_cents = 1;\n  map<string, M> parts = 2;\n  oneof by { M own = 3; }\n}\n";
-        let file: FileDescriptorProto = protox::file::File::from_source("m.proto", text).expect("it parses").into();
-        let version = Version::compile(&FileDescriptorSet { file: vec![file] }.encode_to_vec(), "M", None).expect("it compiles");
+        let text = "syntax = \"proto3\";\nmessage M {\n  int64 total_cents = 1;\n  map<string, M> \
+            parts = 2;\n  oneof by { M own = 3; }\n}\n";
+        let file: FileDescriptorProto =
+            protox::file::File::from_source("m.proto", text).expect("it parses").into();
+        let version =
+            Version::compile(&FileDescriptorSet { file: vec![file] }.encode_to_vec(), "M", None)
+                .expect("it compiles");
         for (path, is_known) in [
             ("total_cents", true),
             ("totalCents", true),

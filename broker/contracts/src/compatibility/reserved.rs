@@ -1,4 +1,5 @@
-//! Sets of numbers as ranges: what is reserved, what is open to extensions, and what one version lacks of the other's.
+//! Sets of numbers as ranges: what is reserved, what is open to extensions, and what one version
+//! lacks of the other's.
 
 use std::fmt;
 
@@ -11,12 +12,16 @@ pub(super) struct Numbers(Vec<(i64, i64)>);
 impl Numbers {
     /// Ranges of a message: the end is exclusive.
     pub(super) fn of_message(ranges: &[Range]) -> Numbers {
-        Numbers::new(ranges.iter().map(|range| (i64::from(range.start), i64::from(range.end) - 1)).collect())
+        Numbers::new(
+            ranges.iter().map(|range| (i64::from(range.start), i64::from(range.end) - 1)).collect(),
+        )
     }
 
     /// Ranges of an enum: the end is inclusive.
     pub(super) fn of_enum(ranges: &[Range]) -> Numbers {
-        Numbers::new(ranges.iter().map(|range| (i64::from(range.start), i64::from(range.end))).collect())
+        Numbers::new(
+            ranges.iter().map(|range| (i64::from(range.start), i64::from(range.end))).collect(),
+        )
     }
 
     fn new(mut ranges: Vec<(i64, i64)>) -> Numbers {

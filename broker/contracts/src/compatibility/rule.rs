@@ -1,6 +1,7 @@
 //! The rules of compatibility: one stable id each, what it is about, and what to do instead.
 //!
-//! docs/compatibility.md has a section for every id; broker/contracts/tests/compatibility compares the two.
+//! docs/compatibility.md has a section for every id; broker/contracts/tests/compatibility compares
+//! the two.
 
 use std::fmt;
 
@@ -148,14 +149,21 @@ rules! {
         "bring the readers up to date before anybody writes the value";
     ValueRuleStricter = "value-rule-stricter",
         "A value rule is new or stricter, so it can refuse what publishers send today.",
-        "bring the publishers up to date first, and look for violations with `--rules warn` or `contract check --last N`";
+        "bring the publishers up to date first, and look for violations with `--rules warn` or \
+         `contract check --last N`";
 }
 
 impl Rule {
     /// Whether no level refuses it.
     #[must_use]
     pub fn is_warning(self) -> bool {
-        matches!(self, Rule::StringBecameBytes | Rule::IntegerNarrowed | Rule::ClosedEnumValueAdded | Rule::ValueRuleStricter)
+        matches!(
+            self,
+            Rule::StringBecameBytes
+                | Rule::IntegerNarrowed
+                | Rule::ClosedEnumValueAdded
+                | Rule::ValueRuleStricter
+        )
     }
 }
 

@@ -1,4 +1,5 @@
-//! What a change of a field's type does: which types read each other's bytes, and which write the same JSON.
+//! What a change of a field's type does: which types read each other's bytes, and which write the
+//! same JSON.
 //!
 //! Source: the table of docs/compatibility.md. Message and enum types by name are not decided here.
 
@@ -37,9 +38,12 @@ enum JsonForm {
 
 fn wire_group(kind: FieldType) -> WireGroup {
     match kind {
-        FieldType::Int32 | FieldType::Uint32 | FieldType::Int64 | FieldType::Uint64 | FieldType::Bool | FieldType::Enum(_) => {
-            WireGroup::Varint
-        }
+        FieldType::Int32
+        | FieldType::Uint32
+        | FieldType::Int64
+        | FieldType::Uint64
+        | FieldType::Bool
+        | FieldType::Enum(_) => WireGroup::Varint,
         FieldType::Sint32 | FieldType::Sint64 => WireGroup::Zigzag,
         FieldType::Fixed32 | FieldType::Sfixed32 => WireGroup::Fixed32,
         FieldType::Fixed64 | FieldType::Sfixed64 => WireGroup::Fixed64,
@@ -53,8 +57,16 @@ fn wire_group(kind: FieldType) -> WireGroup {
 
 fn json_form(kind: FieldType) -> JsonForm {
     match kind {
-        FieldType::Int32 | FieldType::Uint32 | FieldType::Sint32 | FieldType::Fixed32 | FieldType::Sfixed32 => JsonForm::Number32,
-        FieldType::Int64 | FieldType::Uint64 | FieldType::Sint64 | FieldType::Fixed64 | FieldType::Sfixed64 => JsonForm::Text64,
+        FieldType::Int32
+        | FieldType::Uint32
+        | FieldType::Sint32
+        | FieldType::Fixed32
+        | FieldType::Sfixed32 => JsonForm::Number32,
+        FieldType::Int64
+        | FieldType::Uint64
+        | FieldType::Sint64
+        | FieldType::Fixed64
+        | FieldType::Sfixed64 => JsonForm::Text64,
         FieldType::Float | FieldType::Double => JsonForm::Float,
         FieldType::Bool => JsonForm::Bool,
         FieldType::Enum(_) => JsonForm::Name,
@@ -68,7 +80,8 @@ fn same_kind(old: FieldType, new: FieldType) -> bool {
     std::mem::discriminant(&old) == std::mem::discriminant(&new)
 }
 
-/// The rule that a change of type falls under and whom it breaks; `None` when the type is of the same kind.
+/// The rule that a change of type falls under and whom it breaks; `None` when the type is of the
+/// same kind.
 pub(super) fn type_change(old: FieldType, new: FieldType) -> Option<(Rule, Breaks)> {
     if same_kind(old, new) {
         return None;
@@ -78,10 +91,13 @@ pub(super) fn type_change(old: FieldType, new: FieldType) -> Option<(Rule, Break
     }
     Some(match (old, new) {
         // Old bytes need not be valid UTF-8, but a new string is always valid as bytes.
-        (FieldType::Bytes, FieldType::String) => {
-            (Rule::FieldTypeIncompatible, Breaks { backward: Some(Layer::Wire), forward: Some(Layer::Json) })
+        (FieldType::Bytes, FieldType::String) => (
+            Rule::FieldTypeIncompatible,
+            Breaks { backward: Some(Layer::Wire), forward: Some(Layer::Json) },
+        ),
+        _ if json_form(old) != json_form(new) => {
+            (Rule::FieldJsonIncompatible, Breaks::both(Layer::Json))
         }
-        _ if json_form(old) != json_form(new) => (Rule::FieldJsonIncompatible, Breaks::both(Layer::Json)),
         _ => (Rule::FieldTypeChanged, Breaks::both(Layer::Source)),
     })
 }
@@ -143,7 +159,10 @@ mod tests {
 
     #[test]
     fn what_is_read_but_not_whole_is_warned_of() {
-        assert_eq!(type_warning(FieldType::String, FieldType::Bytes), Some(Rule::StringBecameBytes));
+        assert_eq!(
+            type_warning(FieldType::String, FieldType::Bytes),
+            Some(Rule::StringBecameBytes)
+        );
         assert_eq!(type_warning(FieldType::Int32, FieldType::Int64), Some(Rule::IntegerNarrowed));
         assert_eq!(type_warning(FieldType::Int32, FieldType::Uint32), None);
         assert_eq!(type_warning(FieldType::Fixed32, FieldType::Fixed64), None);

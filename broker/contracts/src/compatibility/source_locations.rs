@@ -1,13 +1,16 @@
 //! The source locations of definitions, from the `source_code_info` of a descriptor set.
 //!
-//! It is read only when there is something to report. A set that was made without locations gives file names alone.
+//! It is read only when there is something to report. A set that was made without locations gives
+//! file names alone.
 
 use std::collections::HashMap;
 use std::fmt;
 
 use bytes::Bytes;
 use prost::Message as _;
-use prost_types::{DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorProto};
+use prost_types::{
+    DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorProto,
+};
 
 /// A position in a .proto file. Lines and columns start at 1.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -28,7 +31,8 @@ impl fmt::Display for SourceLocation {
     }
 }
 
-/// The source locations of all messages, fields, extensions, enums and enum values of a descriptor set.
+/// The source locations of all messages, fields, extensions, enums and enum values of a descriptor
+/// set.
 #[derive(Debug, Default)]
 pub struct SourceLocations {
     files: Vec<String>,
@@ -53,7 +57,13 @@ impl SourceLocations {
             if let Ok(file) = FileDescriptorProto::decode(raw.as_ref()) {
                 let number = places.files.len();
                 places.files.push(file.name().to_owned());
-                FileWalk { places: &mut places, file: number, locations: locations(&file), path: Vec::new() }.file(&file);
+                FileWalk {
+                    places: &mut places,
+                    file: number,
+                    locations: locations(&file),
+                    path: Vec::new(),
+                }
+                .file(&file);
             }
         }
         places
@@ -73,7 +83,9 @@ fn locations(file: &FileDescriptorProto) -> HashMap<&[i32], (u32, u32)> {
         if let [line, column, ..] = location.span[..]
             && let (Ok(line), Ok(column)) = (u32::try_from(line), u32::try_from(column))
         {
-            found.entry(location.path.as_slice()).or_insert((line.saturating_add(1), column.saturating_add(1)));
+            found
+                .entry(location.path.as_slice())
+                .or_insert((line.saturating_add(1), column.saturating_add(1)));
         }
     }
     found
@@ -90,23 +102,37 @@ impl FileWalk<'_> {
     fn file(&mut self, file: &FileDescriptorProto) {
         let package = file.package();
         self.each(FILE_MESSAGE, &file.message_type, |walk, message| walk.message(package, message));
-        self.each(FILE_ENUM, &file.enum_type, |walk, enumeration| walk.enumeration(package, enumeration));
-        self.each(FILE_EXTENSION, &file.extension, |walk, extension| walk.extension(package, extension));
+        self.each(FILE_ENUM, &file.enum_type, |walk, enumeration| {
+            walk.enumeration(package, enumeration)
+        });
+        self.each(FILE_EXTENSION, &file.extension, |walk, extension| {
+            walk.extension(package, extension)
+        });
     }
 
     fn message(&mut self, scope: &str, message: &DescriptorProto) {
         let full_name = join(scope, message.name());
         self.note(full_name.clone());
-        self.each(MESSAGE_FIELD, &message.field, |walk, field| walk.note(join(&full_name, field.name())));
-        self.each(MESSAGE_NESTED, &message.nested_type, |walk, nested| walk.message(&full_name, nested));
-        self.each(MESSAGE_ENUM, &message.enum_type, |walk, enumeration| walk.enumeration(&full_name, enumeration));
-        self.each(MESSAGE_EXTENSION, &message.extension, |walk, extension| walk.extension(&full_name, extension));
+        self.each(MESSAGE_FIELD, &message.field, |walk, field| {
+            walk.note(join(&full_name, field.name()))
+        });
+        self.each(MESSAGE_NESTED, &message.nested_type, |walk, nested| {
+            walk.message(&full_name, nested)
+        });
+        self.each(MESSAGE_ENUM, &message.enum_type, |walk, enumeration| {
+            walk.enumeration(&full_name, enumeration)
+        });
+        self.each(MESSAGE_EXTENSION, &message.extension, |walk, extension| {
+            walk.extension(&full_name, extension)
+        });
     }
 
     fn enumeration(&mut self, scope: &str, enumeration: &EnumDescriptorProto) {
         let full_name = join(scope, enumeration.name());
         self.note(full_name.clone());
-        self.each(ENUM_VALUE, &enumeration.value, |walk, value| walk.note(join(&full_name, value.name())));
+        self.each(ENUM_VALUE, &enumeration.value, |walk, value| {
+            walk.note(join(&full_name, value.name()))
+        });
     }
 
     fn extension(&mut self, scope: &str, extension: &FieldDescriptorProto) {

@@ -1,7 +1,9 @@
-//! Finds the value rules of a new version that can refuse a payload which the old version's rules accept.
+//! Finds the value rules of a new version that can refuse a payload which the old version's rules
+//! accept.
 //!
-//! Bounds, lengths, constants and lists are compared by the values that they let pass. A pattern counts as stricter whenever its text is
-//! new. `stated_rules.rs` reads these rules. `value_rules/stricter.rs` compares the rest as it is compiled: expressions, oneofs, and what
+//! Bounds, lengths, constants and lists are compared by the values that they let pass. A pattern
+//! counts as stricter whenever its text is new. `stated_rules.rs` reads these rules.
+//! `value_rules/stricter.rs` compares the rest as it is compiled: expressions, oneofs, and what
 //! each rule reads. The broker decides whether a finding refuses the version.
 
 use std::collections::BTreeMap;
@@ -28,37 +30,62 @@ const WIDER: [(&str, &[&str]); 5] = [
     ("ip", &["ipv4", "ipv6"]),
     ("address", &["hostname", "ip", "ipv4", "ipv6"]),
     ("uri_ref", &["uri"]),
-    ("ip_with_prefixlen", &["ipv4_with_prefixlen", "ipv6_with_prefixlen", "ip_prefix", "ipv4_prefix", "ipv6_prefix"]),
+    (
+        "ip_with_prefixlen",
+        &["ipv4_with_prefixlen", "ipv6_with_prefixlen", "ip_prefix", "ipv4_prefix", "ipv6_prefix"],
+    ),
     ("ip_prefix", &["ipv4_prefix", "ipv6_prefix"]),
 ];
 
 /// Rules that every zero value satisfies, other than those of a [`measure`].
-const KEPT_BY_ZERO: [&str; 7] = ["ignore", "unique", "finite", "defined_only", "not_contains", "uri_ref", "strict"];
+const KEPT_BY_ZERO: [&str; 7] =
+    ["ignore", "unique", "finite", "defined_only", "not_contains", "uri_ref", "strict"];
 
 /// Compares the rules of two messages, of their oneofs and of their fields.
 pub(super) fn compare(walk: &mut SchemaWalk<'_>, old: &Message, new: &Message) {
-    let (Some(compiled), names) = (&mut walk.rules, [&*old.full_name, &*new.full_name]) else { return };
-    let (own, groups, mut fields) = (compiled.own(names), compiled.groups(names), compiled.fields(names));
+    let (Some(compiled), names) = (&mut walk.rules, [&*old.full_name, &*new.full_name]) else {
+        return;
+    };
+    let (own, groups, mut fields) =
+        (compiled.own(names), compiled.groups(names), compiled.fields(names));
     let skips = [compiled.old.skips_unset(names[0]), compiled.new.skips_unset(names[1])];
-    let of_message = |schema, message: &Message| in_force(stated(schema, "MessageRules", &message.options));
+    let of_message =
+        |schema, message: &Message| in_force(stated(schema, "MessageRules", &message.options));
     let (before, after) = (of_message(walk.old, old), of_message(walk.new, new));
     let of_group = |StricterGroup { oneof, why }| match oneof {
-        Some(name) => (format!("{}.{name}", new.full_name), (String::new(), with_reason("required = true".to_owned(), why))),
+        Some(name) => (
+            format!("{}.{name}", new.full_name),
+            (String::new(), with_reason("required = true".to_owned(), why)),
+        ),
         None => (old.full_name.clone(), texts(&before, &after, |rule| rule.name == "oneof", why)),
     };
-    let own = own.map(|found| (old.full_name.clone(), worded(found, &before, &after, is_expression)));
+    let own =
+        own.map(|found| (old.full_name.clone(), worded(found, &before, &after, is_expression)));
     for (path, (old_text, new_text)) in own.into_iter().chain(groups.into_iter().map(of_group)) {
         let declarations = ChangeText { before: old_text, after: new_text };
-        walk.add(Rule::ValueRuleStricter, &path, declarations, Breaks::NOTHING, Symbols { old: &old.full_name, new: &new.full_name });
+        walk.add(
+            Rule::ValueRuleStricter,
+            &path,
+            declarations,
+            Breaks::NOTHING,
+            Symbols { old: &old.full_name, new: &new.full_name },
+        );
     }
-    let by_number: BTreeMap<u32, &Field> = old.all_fields().map(|field| (field.number, field)).collect();
+    let by_number: BTreeMap<u32, &Field> =
+        old.all_fields().map(|field| (field.number, field)).collect();
     for after in new.all_fields() {
-        let (rules, compiled) = (in_force(stated(walk.new, "FieldRules", &after.options)), fields.remove(&after.number));
+        let (rules, compiled) = (
+            in_force(stated(walk.new, "FieldRules", &after.options)),
+            fields.remove(&after.number),
+        );
         if rules.is_empty() && compiled.is_none() {
             continue;
         }
-        let skips = |side: usize, field: &Field| skips[side].get(&field.number).copied().unwrap_or_else(|| field::has_presence(field));
-        let (before, new_symbol) = (by_number.get(&after.number), field::path(walk.new, new, after));
+        let skips = |side: usize, field: &Field| {
+            skips[side].get(&field.number).copied().unwrap_or_else(|| field::has_presence(field))
+        };
+        let (before, new_symbol) =
+            (by_number.get(&after.number), field::path(walk.new, new, after));
         let found = match before {
             Some(before) => {
                 let old_rules = in_force(stated(walk.old, "FieldRules", &before.options));
@@ -66,11 +93,18 @@ pub(super) fn compare(walk: &mut SchemaWalk<'_>, old: &Message, new: &Message) {
             }
             None => of_added_field(skips(1, after), &rules),
         };
-        let path = before.map_or_else(|| new_symbol.clone(), |before| field::path(walk.old, old, before));
+        let path =
+            before.map_or_else(|| new_symbol.clone(), |before| field::path(walk.old, old, before));
         for (old_text, new_text) in found {
             let old_symbol = if before.is_some() { &path } else { &old.full_name };
             let declarations = ChangeText { before: old_text, after: new_text };
-            walk.add(Rule::ValueRuleStricter, &path, declarations, Breaks::NOTHING, Symbols { old: old_symbol, new: &new_symbol });
+            walk.add(
+                Rule::ValueRuleStricter,
+                &path,
+                declarations,
+                Breaks::NOTHING,
+                Symbols { old: old_symbol, new: &new_symbol },
+            );
         }
     }
 }
@@ -80,16 +114,28 @@ fn is_expression(rule: &Stated) -> bool {
     matches!(&*rule.name, "cel" | "cel_expression") || rule.name.starts_with('(')
 }
 
-/// The old and the new text of a finding in the compiled rules. `can_read` chooses the rules whose reading may have changed.
-fn worded(found: Stricter, old: &[Stated], new: &[Stated], can_read: fn(&Stated) -> bool) -> (String, String) {
+/// The old and the new text of a finding in the compiled rules. `can_read` chooses the rules whose
+/// reading may have changed.
+fn worded(
+    found: Stricter,
+    old: &[Stated],
+    new: &[Stated],
+    can_read: fn(&Stated) -> bool,
+) -> (String, String) {
     match found {
         Stricter::Expression => texts(old, new, is_expression, None),
         Stricter::Reading(why) => texts(old, new, can_read, Some(why)),
     }
 }
 
-fn texts(old: &[Stated], new: &[Stated], is_shown: fn(&Stated) -> bool, why: Option<String>) -> (String, String) {
-    let [before, after] = [old, new].map(|rules| text(&rules.iter().filter(|rule| is_shown(rule)).collect::<Vec<_>>()));
+fn texts(
+    old: &[Stated],
+    new: &[Stated],
+    is_shown: fn(&Stated) -> bool,
+    why: Option<String>,
+) -> (String, String) {
+    let [before, after] = [old, new]
+        .map(|rules| text(&rules.iter().filter(|rule| is_shown(rule)).collect::<Vec<_>>()));
     (before, with_reason(after, why))
 }
 
@@ -103,9 +149,14 @@ fn with_reason(rules: String, why: Option<String>) -> String {
 
 /// Leaves out examples, rules that are switched off, and all that `ignore` always skips.
 fn in_force(mut rules: Vec<Stated>) -> Vec<Stated> {
-    let ignored: Vec<String> = rules.iter().filter(|rule| is(rule, "ignore", &ALWAYS)).map(|rule| rule.scope.clone()).collect();
+    let ignored: Vec<String> = rules
+        .iter()
+        .filter(|rule| is(rule, "ignore", &ALWAYS))
+        .map(|rule| rule.scope.clone())
+        .collect();
     rules.retain(|rule| {
-        let is_off = rule.values.values().all(|shown| shown == "false") && !matches!(&*rule.name, "const" | "strict");
+        let is_off = rule.values.values().all(|shown| shown == "false")
+            && !matches!(&*rule.name, "const" | "strict");
         let is_ignored = ignored.iter().any(|scope| rule.scope.starts_with(scope));
         !is_ignored && rule.name != "example" && !(is_off && rule.expressions.is_empty())
     });
@@ -116,17 +167,32 @@ fn is(rule: &Stated, name: &str, value: &Value) -> bool {
     rule.name == name && rule.values.contains_key(value)
 }
 
-/// Whether the rules of a scope skip what a payload leaves out. `own` says that of the field itself.
+/// Whether the rules of a scope skip what a payload leaves out. `own` says that of the field
+/// itself.
 fn skips_unset(own: bool, rules: &[Stated], scope: &str) -> bool {
-    if scope.is_empty() { own } else { rules.iter().any(|rule| rule.scope == scope && is(rule, "ignore", &IF_ZERO_VALUE)) }
+    if scope.is_empty() {
+        own
+    } else {
+        rules.iter().any(|rule| rule.scope == scope && is(rule, "ignore", &IF_ZERO_VALUE))
+    }
 }
 
-/// Compares the rules of a field that both versions have. `old_skips` and `new_skips`: the rules skip it when it is not set.
-fn of_changed_field(old: &[Stated], old_skips: bool, new: &[Stated], new_skips: bool, compiled: Option<Stricter>) -> Vec<(String, String)> {
+/// Compares the rules of a field that both versions have. `old_skips` and `new_skips`: the rules
+/// skip it when it is not set.
+fn of_changed_field(
+    old: &[Stated],
+    old_skips: bool,
+    new: &[Stated],
+    new_skips: bool,
+    compiled: Option<Stricter>,
+) -> Vec<(String, String)> {
     let mut found = stricter(old, new);
     found.extend(compiled.map(|compiled| worded(compiled, old, new, |_| true)));
-    let is_exposed =
-        |rule: &&Stated| skips_unset(old_skips, old, &rule.scope) && !skips_unset(new_skips, new, &rule.scope) && refuses_zero(rule, new);
+    let is_exposed = |rule: &&Stated| {
+        skips_unset(old_skips, old, &rule.scope)
+            && !skips_unset(new_skips, new, &rule.scope)
+            && refuses_zero(rule, new)
+    };
     let exposed: Vec<&Stated> = new.iter().filter(is_exposed).collect();
     if found.is_empty() && !exposed.is_empty() {
         found.push((format!("{}, if the value is set", text(&exposed)), text(&exposed)));
@@ -134,9 +200,13 @@ fn of_changed_field(old: &[Stated], old_skips: bool, new: &[Stated], new_skips: 
     found
 }
 
-/// Publishers of the old version never set the field. With `is_skipped`, only `required` applies to it then.
+/// Publishers of the old version never set the field. With `is_skipped`, only `required` applies to
+/// it then.
 fn of_added_field(is_skipped: bool, rules: &[Stated]) -> Vec<(String, String)> {
-    let refuses = |rule: &&Stated| rule.scope.is_empty() && (rule.name == "required" || (!is_skipped && refuses_zero(rule, rules)));
+    let refuses = |rule: &&Stated| {
+        rule.scope.is_empty()
+            && (rule.name == "required" || (!is_skipped && refuses_zero(rule, rules)))
+    };
     let refusing: Vec<&Stated> = rules.iter().filter(refuses).collect();
     Vec::from_iter((!refusing.is_empty()).then(|| (String::new(), text(&refusing))))
 }
@@ -145,7 +215,11 @@ fn refuses_zero(rule: &Stated, all: &[Stated]) -> bool {
     if measure(&rule.name).is_none() {
         return !KEPT_BY_ZERO.contains(&&*rule.name);
     }
-    let zero = if matches!(rule.values.keys().next(), Some(Value::Bytes(_))) { Value::Bytes(Vec::new()) } else { Value::Number(0) };
+    let zero = if matches!(rule.values.keys().next(), Some(Value::Bytes(_))) {
+        Value::Bytes(Vec::new())
+    } else {
+        Value::Number(0)
+    };
     !accepts(&all.iter().filter(|other| subject(other) == subject(rule)).collect::<Vec<_>>(), &zero)
 }
 
@@ -153,22 +227,33 @@ fn refuses_zero(rule: &Stated, all: &[Stated]) -> bool {
 fn stricter(old: &[Stated], new: &[Stated]) -> Vec<(String, String)> {
     let mut subjects: BTreeMap<(&str, &str), [Vec<&Stated>; 2]> = BTreeMap::new();
     for (side, rules) in [old, new].into_iter().enumerate() {
-        rules.iter().filter(|rule| !is_expression(rule)).for_each(|rule| subjects.entry(subject(rule)).or_default()[side].push(rule));
+        rules
+            .iter()
+            .filter(|rule| !is_expression(rule))
+            .for_each(|rule| subjects.entry(subject(rule)).or_default()[side].push(rule));
     }
-    let has = |rules: &[Stated], scope: &str, name: &str| rules.iter().any(|rule| rule.scope == scope && rule.name == name);
+    let has = |rules: &[Stated], scope: &str, name: &str| {
+        rules.iter().any(|rule| rule.scope == scope && rule.name == name)
+    };
     let is_lax = |rules: &[&Stated]| rules.iter().any(|rule| is(rule, "strict", &FALSE));
     let stricter = subjects.into_iter().filter(|((scope, about), [before, after])| match *about {
         "ignore" | "ignore_empty" | "skipped" => false,
         "strict" => is_lax(before) && !is_lax(after) && has(new, scope, "well_known_regex"),
         _ if after.is_empty() => false,
         _ if measure(&after[0].name).is_some() => narrows(before, after),
-        _ if WIDER.iter().any(|(wide, narrow)| wide == about && narrow.iter().any(|name| has(old, scope, name))) => false,
+        _ if WIDER.iter().any(|(wide, narrow)| {
+            wide == about && narrow.iter().any(|name| has(old, scope, name))
+        }) =>
+        {
+            false
+        }
         _ => !after.iter().all(|rule| follows_from(rule, before)),
     });
     stricter.map(|(_, [before, after])| (text(&before), text(&after))).collect()
 }
 
-/// Rules with the same subject are compared together. The type is no part of it, so `int32.gt` is compared with `int64.gt`.
+/// Rules with the same subject are compared together. The type is no part of it, so `int32.gt` is
+/// compared with `int64.gt`.
 fn subject(rule: &Stated) -> (&str, &str) {
     (&rule.scope, measure(&rule.name).unwrap_or(&rule.name))
 }
@@ -185,13 +270,16 @@ fn measure(name: &str) -> Option<&'static str> {
     })
 }
 
-/// Whether some value passes the old rules and not the new ones. Verdicts change only at the rules' own values, so it is enough to try
-/// these and their neighbours.
+/// Whether some value passes the old rules and not the new ones. Verdicts change only at the rules'
+/// own values, so it is enough to try these and their neighbours.
 fn narrows(old: &[&Stated], new: &[&Stated]) -> bool {
     let is_unsigned = new.iter().any(|rule| rule.is_unsigned || rule.name == "within");
     let values = || old.iter().chain(new).flat_map(|rule| rule.values.keys());
     let tried = values().flat_map(|value| match value {
-        Value::Number(number) => (number - 1..=number + 1).filter(|near| !is_unsigned || *near >= 0).map(Value::Number).collect(),
+        Value::Number(number) => (number - 1..=number + 1)
+            .filter(|near| !is_unsigned || *near >= 0)
+            .map(Value::Number)
+            .collect(),
         Value::Bytes(bytes) => vec![value.clone(), Value::Bytes([bytes, &[0xff][..]].concat())],
     });
     tried.into_iter().any(|value| accepts(old, &value) && !accepts(new, &value))
@@ -205,29 +293,44 @@ fn accepts(rules: &[&Stated], value: &Value) -> bool {
         match &*rule.name {
             "gt" => lower = Some((bound, value > bound)),
             "lt" => upper = Some((bound, value < bound)),
-            "gte" | "min_len" | "min_bytes" | "min_items" | "min_pairs" => lower = Some((bound, value >= bound)),
-            "lte" | "max_len" | "max_bytes" | "max_items" | "max_pairs" | "within" => upper = Some((bound, value <= bound)),
+            "gte" | "min_len" | "min_bytes" | "min_items" | "min_pairs" => {
+                lower = Some((bound, value >= bound))
+            }
+            "lte" | "max_len" | "max_bytes" | "max_items" | "max_pairs" | "within" => {
+                upper = Some((bound, value <= bound))
+            }
             name if rule.values.contains_key(value) == (name == "not_in") => return false,
             _ => {}
         }
     }
     match (lower, upper) {
         // An upper bound below the lower one asks for a value outside of the range.
-        (Some((low, is_above)), Some((high, is_below))) if high < low && measure(&rules[0].name) == Some("value") => is_above || is_below,
+        (Some((low, is_above)), Some((high, is_below)))
+            if high < low && measure(&rules[0].name) == Some("value") =>
+        {
+            is_above || is_below
+        }
         _ => lower.into_iter().chain(upper).all(|(_, holds)| holds),
     }
 }
 
 /// Whether the `old` rules of a subject imply this rule.
 fn follows_from(rule: &Stated, old: &[&Stated]) -> bool {
-    let contains = |whole: &[u8], part: &[u8]| String::from_utf8_lossy(whole).contains(&*String::from_utf8_lossy(part));
-    let follows = |new: &Value, before: &Stated| match (&*rule.name, before.values.keys().next(), new) {
-        ("prefix", Some(Value::Bytes(old)), Value::Bytes(new)) => old.starts_with(new),
-        ("suffix", Some(Value::Bytes(old)), Value::Bytes(new)) => old.ends_with(new),
-        ("contains", Some(Value::Bytes(old)), Value::Bytes(new)) if str::from_utf8(new).is_ok() => contains(old, new),
-        ("not_contains", Some(Value::Bytes(old)), Value::Bytes(new)) => contains(new, old),
-        _ => before.values.contains_key(new),
+    let contains = |whole: &[u8], part: &[u8]| {
+        String::from_utf8_lossy(whole).contains(&*String::from_utf8_lossy(part))
     };
+    let follows =
+        |new: &Value, before: &Stated| match (&*rule.name, before.values.keys().next(), new) {
+            ("prefix", Some(Value::Bytes(old)), Value::Bytes(new)) => old.starts_with(new),
+            ("suffix", Some(Value::Bytes(old)), Value::Bytes(new)) => old.ends_with(new),
+            ("contains", Some(Value::Bytes(old)), Value::Bytes(new))
+                if str::from_utf8(new).is_ok() =>
+            {
+                contains(old, new)
+            }
+            ("not_contains", Some(Value::Bytes(old)), Value::Bytes(new)) => contains(new, old),
+            _ => before.values.contains_key(new),
+        };
     rule.values.keys().all(|new| old.iter().any(|before| follows(new, before)))
 }
 
@@ -235,7 +338,11 @@ fn follows_from(rule: &Stated, old: &[&Stated]) -> bool {
 fn text(rules: &[&Stated]) -> String {
     let one = |rule: &&Stated| {
         let values = rule.values.values().map(String::as_str).collect::<Vec<_>>().join(", ");
-        let values = if rule.values.len() > 1 || rule.name.ends_with("in") { format!("[{values}]") } else { values };
+        let values = if rule.values.len() > 1 || rule.name.ends_with("in") {
+            format!("[{values}]")
+        } else {
+            values
+        };
         let expressions: String = rule.expressions.iter().map(|cel| format!(" ({cel})")).collect();
         String::from(excerpt(&format!("{} = {values}{expressions}", rule.id)))
     };

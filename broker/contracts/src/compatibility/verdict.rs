@@ -1,6 +1,8 @@
-//! What a candidate version would break in each existing version, with source locations, and which breaks a queue's rule refuses.
+//! What a candidate version would break in each existing version, with source locations, and which
+//! breaks a queue's rule refuses.
 //!
-//! A verdict is computed off the shard's thread, because large contracts are slow. The shard then queries it for the current versions.
+//! A verdict is computed off the shard's thread, because large contracts are slow. The shard then
+//! queries it for the current versions.
 
 use std::collections::BTreeMap;
 
@@ -42,7 +44,11 @@ impl Candidate {
     }
 
     fn link(&self) -> Result<Version, SchemaError> {
-        Version::link(self.files.clone(), &self.message_type, Answer::either(self.reply_type.as_deref(), self.result_type.as_deref()))
+        Version::link(
+            self.files.clone(),
+            &self.message_type,
+            Answer::either(self.reply_type.as_deref(), self.result_type.as_deref()),
+        )
     }
 }
 
@@ -63,11 +69,16 @@ pub struct Verdict {
 }
 
 impl Verdict {
-    /// Compares a candidate with `bases`, and finds the changes that affect each reader. Readers of other versions are skipped.
+    /// Compares a candidate with `bases`, and finds the changes that affect each reader. Readers of
+    /// other versions are skipped.
     ///
     /// # Errors
     /// When one of them does not link, or as [`compare`].
-    pub fn check(candidate: &Candidate, bases: &[Candidate], readers: &[Reader]) -> Result<Verdict, SchemaError> {
+    pub fn check(
+        candidate: &Candidate,
+        bases: &[Candidate],
+        readers: &[Reader],
+    ) -> Result<Verdict, SchemaError> {
         let new = candidate.link()?;
         let mut new_places = None;
         let (mut compared, mut noticed) = (Vec::with_capacity(bases.len()), BTreeMap::new());
@@ -97,31 +108,45 @@ impl Verdict {
     /// Whether it was compared with all of these versions, and for all of these readers.
     #[must_use]
     pub fn covers(&self, versions: &[u32], readers: &[Reader]) -> bool {
-        let compared = versions.iter().all(|version| self.compared.iter().any(|(compared, _)| compared == version));
+        let compared = versions
+            .iter()
+            .all(|version| self.compared.iter().any(|(compared, _)| compared == version));
         compared && readers.iter().all(|reader| self.noticed.contains_key(reader))
     }
 
-    /// The findings that break a reader: changes to fields that it reads, if `rule` forbids them or they remove the value.
+    /// The findings that break a reader: changes to fields that it reads, if `rule` forbids them or
+    /// they remove the value.
     #[must_use]
     pub fn breaks(&self, reader: &Reader, rule: Compatibility) -> Vec<wire::SchemaFinding> {
-        let found = self.compared.iter().find(|(version, _)| *version == reader.version).map(|(_, found)| found);
-        let (Some(found), Some(places)) = (found, self.noticed.get(reader)) else { return Vec::new() };
+        let found = self
+            .compared
+            .iter()
+            .find(|(version, _)| *version == reader.version)
+            .map(|(_, found)| found);
+        let (Some(found), Some(places)) = (found, self.noticed.get(reader)) else {
+            return Vec::new();
+        };
         let breaks = places.iter().map(|at| &found[*at]).filter(|finding| {
             let change = &finding.change;
             change.breaks.refused(rule.level, rule.direction)
-                || (change.takes_value() && rule.level != Level::None && rule.direction != Direction::Backward)
+                || (change.takes_value()
+                    && rule.level != Level::None
+                    && rule.direction != Direction::Backward)
         });
         breaks.map(|finding| finding.told(rule, reader.version)).collect()
     }
 
-    /// The findings under `rule` against `versions`: breaks first, then warnings. Each change is reported once, for the first version that
-    /// shows it.
+    /// The findings under `rule` against `versions`: breaks first, then warnings. Each change is
+    /// reported once, for the first version that shows it.
     #[must_use]
     pub fn findings(&self, versions: &[u32], rule: Compatibility) -> Vec<wire::SchemaFinding> {
         let mut told = std::collections::HashSet::new();
         let mut findings = Vec::new();
         for version in versions {
-            let Some((_, found)) = self.compared.iter().find(|(compared, _)| compared == version) else { continue };
+            let Some((_, found)) = self.compared.iter().find(|(compared, _)| compared == version)
+            else {
+                continue;
+            };
             for finding in found {
                 let change = &finding.change;
                 if let Some(said) = finding.reported(rule, *version)
@@ -148,7 +173,9 @@ impl Finding {
         let (backward, forward) = change.breaks.sides(rule.level);
         let breaks_new_readers = backward && rule.direction != Direction::Forward;
         let breaks_old_readers = forward && rule.direction != Direction::Backward;
-        let place = |place: &Option<SourceLocation>| place.as_ref().map(SourceLocation::to_string).unwrap_or_default();
+        let place = |place: &Option<SourceLocation>| {
+            place.as_ref().map(SourceLocation::to_string).unwrap_or_default()
+        };
         wire::SchemaFinding {
             rule: change.rule.id().to_owned(),
             path: change.path.clone(),
@@ -179,21 +206,30 @@ pub fn is_stricter_rule(finding: &wire::SchemaFinding) -> bool {
     finding.rule == Rule::ValueRuleStricter.id()
 }
 
-/// A finding as people read it, on several lines. Names of clients and files cannot add lines to it.
+/// A finding as people read it, on several lines. Names of clients and files cannot add lines to
+/// it.
 #[must_use]
 pub fn describe(finding: &wire::SchemaFinding) -> String {
-    let or = |text: &str, otherwise: &str| if text.is_empty() { otherwise.to_owned() } else { text.to_owned() };
+    let or = |text: &str, otherwise: &str| {
+        if text.is_empty() { otherwise.to_owned() } else { text.to_owned() }
+    };
     let at = |place: &str| if place.is_empty() { String::new() } else { format!("  ({place})") };
     let breaks = match (finding.breaks_new_readers, finding.breaks_old_readers) {
         _ if is_stricter_rule(finding) => "publishers, if the queue enforces its rules",
         (true, true) => "new readers of old messages, old readers of new messages",
         (true, false) => "new readers of old messages",
         (false, true) => "old readers of new messages",
-        (false, false) if finding.clients.iter().any(|client| client.breaks) => "clients that read it",
+        (false, false) if finding.clients.iter().any(|client| client.breaks) => {
+            "clients that read it"
+        }
         (false, false) => "nobody for sure",
     };
     // A version that no broker has numbered is 0.
-    let version = if finding.version == 0 { "before".to_owned() } else { format!("version {}", finding.version) };
+    let version = if finding.version == 0 {
+        "before".to_owned()
+    } else {
+        format!("version {}", finding.version)
+    };
     let mut lines = vec![
         format!("{}: {} [{}]", finding.path, finding.what, finding.rule),
         format!("{version}: {}{}", or(&finding.before, "nothing"), at(&finding.old_place)),

@@ -1,6 +1,8 @@
-//! Pairs the types of two versions, from the roots through every field, and collects the changes of each pair.
+//! Pairs the types of two versions, from the roots through every field, and collects the changes of
+//! each pair.
 //!
-//! Types are paired by the field that refers to them, because type names are not on the wire. Each pair is compared once.
+//! Types are paired by the field that refers to them, because type names are not on the wire. Each
+//! pair is compared once.
 
 use std::collections::{HashMap, HashSet};
 
@@ -34,7 +36,8 @@ pub(super) struct Symbols<'a> {
 /// What a comparison finds, in order.
 enum Finding {
     Change(Change),
-    /// The type's name changed. The changes inside the pair decide whether it counts as renamed or as replaced.
+    /// The type's name changed. The changes inside the pair decide whether it counts as renamed or
+    /// as replaced.
     Renamed {
         change: Change,
         pair: usize,
@@ -60,8 +63,8 @@ pub(super) struct SchemaWalk<'a> {
     current: usize,
 }
 
-/// The most fields and values that a comparison visits. Each pair of types counts as ten more, for its memory. Two cycles of types can
-/// produce as many pairs as the product of their lengths.
+/// The most fields and values that a comparison visits. Each pair of types counts as ten more, for
+/// its memory. Two cycles of types can produce as many pairs as the product of their lengths.
 const COMPARED_MAX: usize = 5_000_000;
 
 pub(super) fn walk(old: &Version, new: &Version) -> Result<Vec<Change>, SchemaError> {
@@ -79,12 +82,19 @@ pub(super) fn walk(old: &Version, new: &Version) -> Result<Vec<Change>, SchemaEr
     match (old.reply, new.reply) {
         (Some(before), Some(after)) if old.has_result == new.has_result => walk.root(before, after),
         (Some(reply), _) => {
-            let rule = if old.has_result { Rule::ResultTypeRemoved } else { Rule::ReplyTypeRemoved };
+            let rule =
+                if old.has_result { Rule::ResultTypeRemoved } else { Rule::ReplyTypeRemoved };
             let name = &old.schema.message(reply).full_name;
             let after = String::new();
             let root = &new.schema.message(new.message).full_name;
             let declarations = ChangeText { before: name.clone(), after };
-            walk.add(rule, name, declarations, Breaks::both(Layer::Wire), Symbols { old: name, new: root });
+            walk.add(
+                rule,
+                name,
+                declarations,
+                Breaks::both(Layer::Wire),
+                Symbols { old: name, new: root },
+            );
         }
         (None, _) => {}
     }
@@ -96,8 +106,14 @@ pub(super) fn walk(old: &Version, new: &Version) -> Result<Vec<Change>, SchemaEr
         compared += walk.size(pair);
         if compared > COMPARED_MAX {
             let file = new.schema.file(new.schema.message(new.message).file).name.clone();
-            let what = "its types refer to each other in so many ways that they cannot be compared with another version".to_owned();
-            return Err(SchemaError::TooMuch { file, what, max: format!("{COMPARED_MAX} fields and values") });
+            let what = "its types refer to each other in so many ways that they cannot be \
+                compared with another version"
+                .to_owned();
+            return Err(SchemaError::TooMuch {
+                file,
+                what,
+                max: format!("{COMPARED_MAX} fields and values"),
+            });
         }
         match pair {
             Pair::Messages(old, new) => message::compare(&mut walk, old, new),
@@ -127,17 +143,27 @@ impl<'a> SchemaWalk<'a> {
     /// What a pair counts towards `COMPARED_MAX`.
     fn size(&self, pair: Pair) -> usize {
         match pair {
-            Pair::Messages(old, new) => 10 + self.old.message(old).all_fields().count() + self.new.message(new).all_fields().count(),
-            Pair::Enums(old, new) => 10 + self.old.enumeration(old).values.len() + self.new.enumeration(new).values.len(),
+            Pair::Messages(old, new) => {
+                10 + self.old.message(old).all_fields().count()
+                    + self.new.message(new).all_fields().count()
+            }
+            Pair::Enums(old, new) => {
+                10 + self.old.enumeration(old).values.len() + self.new.enumeration(new).values.len()
+            }
         }
     }
 
     fn root(&mut self, old: u32, new: u32) {
         let path = self.old.message(old).full_name.clone();
-        self.pair(Pair::Messages(old, new), &path, Symbols { old: &path, new: &self.new.message(new).full_name });
+        self.pair(
+            Pair::Messages(old, new),
+            &path,
+            Symbols { old: &path, new: &self.new.message(new).full_name },
+        );
     }
 
-    /// Schedules a pair for comparison, once. `path` names the field that refers to it, and `symbols` that field in both versions.
+    /// Schedules a pair for comparison, once. `path` names the field that refers to it, and
+    /// `symbols` that field in both versions.
     pub(super) fn pair(&mut self, pair: Pair, path: &str, symbols: Symbols<'_>) {
         let node = *self.numbers.entry(pair).or_insert_with(|| {
             self.pairs.push(pair);
@@ -146,8 +172,12 @@ impl<'a> SchemaWalk<'a> {
         });
         self.nodes[self.current].children.push(node);
         let (before, after) = match pair {
-            Pair::Messages(old, new) => (&self.old.message(old).full_name, &self.new.message(new).full_name),
-            Pair::Enums(old, new) => (&self.old.enumeration(old).full_name, &self.new.enumeration(new).full_name),
+            Pair::Messages(old, new) => {
+                (&self.old.message(old).full_name, &self.new.message(new).full_name)
+            }
+            Pair::Enums(old, new) => {
+                (&self.old.enumeration(old).full_name, &self.new.enumeration(new).full_name)
+            }
         };
         if before == after {
             return;
@@ -165,10 +195,18 @@ impl<'a> SchemaWalk<'a> {
     }
 
     /// Records a change.
-    pub(super) fn add(&mut self, rule: Rule, path: &str, declarations: ChangeText, breaks: Breaks, symbols: Symbols<'_>) {
+    pub(super) fn add(
+        &mut self,
+        rule: Rule,
+        path: &str,
+        declarations: ChangeText,
+        breaks: Breaks,
+        symbols: Symbols<'_>,
+    ) {
         let ChangeText { before, after } = declarations;
         let (old_symbol, new_symbol) = (symbols.old.to_owned(), symbols.new.to_owned());
-        let change = Change { rule, path: path.to_owned(), before, after, breaks, old_symbol, new_symbol };
+        let change =
+            Change { rule, path: path.to_owned(), before, after, breaks, old_symbol, new_symbol };
         self.nodes[self.current].findings.push(Finding::Change(change));
     }
 
@@ -180,9 +218,16 @@ impl<'a> SchemaWalk<'a> {
             for finding in &node.findings {
                 let change = match finding {
                     Finding::Change(change) => change.clone(),
-                    Finding::Renamed { change, pair } => self.check_rename(change, *pair, below[*pair]),
+                    Finding::Renamed { change, pair } => {
+                        self.check_rename(change, *pair, below[*pair])
+                    }
                 };
-                if seen.insert((change.rule, change.path.clone(), change.before.clone(), change.after.clone())) {
+                if seen.insert((
+                    change.rule,
+                    change.path.clone(),
+                    change.before.clone(),
+                    change.after.clone(),
+                )) {
                     changes.push(change);
                 }
             }
@@ -190,9 +235,13 @@ impl<'a> SchemaWalk<'a> {
         changes
     }
 
-    /// A type with a new name counts as renamed if nothing inside it breaks payloads, and as replaced otherwise.
+    /// A type with a new name counts as renamed if nothing inside it breaks payloads, and as
+    /// replaced otherwise.
     fn check_rename(&self, renamed: &Change, pair: usize, below: Breaks) -> Change {
-        let payloads = [below.backward, below.forward].into_iter().flatten().any(|layer| layer < Layer::Source);
+        let payloads = [below.backward, below.forward]
+            .into_iter()
+            .flatten()
+            .any(|layer| layer < Layer::Source);
         let is_message = matches!(self.pairs[pair - 1], Pair::Messages(..));
         let rule = if payloads && is_message { Rule::MessageTypeReplaced } else { renamed.rule };
         let breaks = if payloads { below.with(renamed.breaks) } else { renamed.breaks };
@@ -212,8 +261,10 @@ impl<'a> SchemaWalk<'a> {
             })
         });
         let mut below: Vec<Breaks> = own.collect();
-        // A fixed-point iteration. Breaks only grow and there are three layers, so each node is visited a few times at most.
-        let mut grown: Vec<usize> = (0..below.len()).filter(|node| below[*node] != Breaks::NOTHING).collect();
+        // A fixed-point iteration. Breaks only grow and there are three layers, so each node is
+        // visited a few times at most.
+        let mut grown: Vec<usize> =
+            (0..below.len()).filter(|node| below[*node] != Breaks::NOTHING).collect();
         while let Some(node) = grown.pop() {
             for &parent in &parents[node] {
                 let all = below[parent].with(below[node]);

@@ -1,7 +1,9 @@
-//! Files of which some are written in an edition, linked with a `descriptor.proto` that declares all features.
+//! Files of which some are written in an edition, linked with a `descriptor.proto` that declares
+//! all features.
 //!
-//! The .proto compiler uses it to check the rules of editions (`rules/editions`), and to encode options as protoc does. `proto_text` uses
-//! it to find the options that protoc has stripped from a file.
+//! The .proto compiler uses it to check the rules of editions (`rules/editions`), and to encode
+//! options as protoc does. `proto_text` uses it to find the options that protoc has stripped from a
+//! file.
 
 use std::collections::HashMap;
 
@@ -34,7 +36,8 @@ pub(super) const DEPTH_MAX: u32 = 210;
 /// The files of one contract, imports included.
 #[derive(Debug)]
 pub struct EditionFiles {
-    /// In the order in which they came. The newer `descriptor.proto` replaces theirs, or is the last.
+    /// In the order in which they came. The newer `descriptor.proto` replaces theirs, or is the
+    /// last.
     pub(crate) raw_files: Vec<Bytes>,
     pub(crate) schema: LinkedFiles,
     /// By the index of a message and the number of its field or extension.
@@ -70,7 +73,10 @@ impl Support {
             RawValue::Bytes(support) if field.number == number => Some(support),
             _ => None,
         });
-        support.map_or_else(Support::default, |support| Support { introduced: varint(support, 1), removed: varint(support, 4) })
+        support.map_or_else(Support::default, |support| Support {
+            introduced: varint(support, 1),
+            removed: varint(support, 4),
+        })
     }
 }
 
@@ -80,14 +86,19 @@ impl Declared {
             RawValue::Varint(target @ ..64) if option.number == TARGETS => Some(1 << target),
             _ => None,
         });
-        let is_plain = field.label == Label::Optional && field.oneof.is_none() && !field.extension && !message.map_entry;
+        let is_plain = field.label == Label::Optional
+            && field.oneof.is_none()
+            && !field.extension
+            && !message.map_entry;
         Declared {
             name: field.name.clone(),
             kind: field.kind,
             targets: targets.fold(0, |all, target: u64| all | target),
             support: Support::read(&field.options, FIELD_SUPPORT),
             is_for_the_source: varint(&field.options, RETENTION) == Some(RETENTION_SOURCE),
-            is_implicit: is_plain && field.features.presence == Presence::Implicit && schema.file(message.file).syntax.is_edition(),
+            is_implicit: is_plain
+                && field.features.presence == Presence::Implicit
+                && schema.file(message.file).syntax.is_edition(),
         }
     }
 }
@@ -98,8 +109,11 @@ impl EditionFiles {
     /// # Errors
     /// When they do not link.
     pub fn link(raw_files: &[Bytes]) -> Result<EditionFiles, SchemaError> {
-        let is_descriptor =
-            |raw: &Bytes| RawFields::new(raw).any(|field| field.number == NAME && field.value == RawValue::Bytes(DESCRIPTOR.as_bytes()));
+        let is_descriptor = |raw: &Bytes| {
+            RawFields::new(raw).any(|field| {
+                field.number == NAME && field.value == RawValue::Bytes(DESCRIPTOR.as_bytes())
+            })
+        };
         let mut raw_files = raw_files.to_vec();
         match raw_files.iter().position(is_descriptor) {
             Some(at) => raw_files[at] = newer_descriptor(),
@@ -108,16 +122,25 @@ impl EditionFiles {
         let schema = link(&raw_files)?;
         let (mut declared, mut values) = (HashMap::new(), HashMap::new());
         for (at, message) in (0..).zip(&schema.messages) {
-            declared.extend(message.all_fields().map(|field| ((at, field.number), Declared::new(&schema, message, field))));
+            declared.extend(
+                message
+                    .all_fields()
+                    .map(|field| ((at, field.number), Declared::new(&schema, message, field))),
+            );
         }
         for (at, enumeration) in (0..).zip(&schema.enums) {
             let with_options = enumeration.values.iter().filter(|value| !value.options.is_empty());
-            values.extend(with_options.map(|value| ((at, value.number), Support::read(&value.options, VALUE_SUPPORT))));
+            values.extend(
+                with_options.map(|value| {
+                    ((at, value.number), Support::read(&value.options, VALUE_SUPPORT))
+                }),
+            );
         }
         Ok(EditionFiles { raw_files, schema, declared, values })
     }
 
-    /// The rules of editions that the files break. The files must still have their `RETENTION_SOURCE` options.
+    /// The rules of editions that the files break. The files must still have their
+    /// `RETENTION_SOURCE` options.
     ///
     /// # Errors
     /// Bytes that do not decode as files.
@@ -125,11 +148,14 @@ impl EditionFiles {
         editions::check(self).map(|report| report.breaches)
     }
 
-    /// The file at index `at`, with its options encoded as their features require. `strip` omits `RETENTION_SOURCE` options, as protoc does
-    /// when it writes a descriptor set.
+    /// The file at index `at`, with its options encoded as their features require. `strip` omits
+    /// `RETENTION_SOURCE` options, as protoc does when it writes a descriptor set.
     #[must_use]
     pub fn encoded(&self, at: usize, strip: bool) -> Bytes {
-        let file = self.schema.find_message("google.protobuf.FileDescriptorProto").expect("descriptor.proto is among the files");
+        let file = self
+            .schema
+            .find_message("google.protobuf.FileDescriptorProto")
+            .expect("descriptor.proto is among the files");
         self.message(file, &self.raw_files[at], strip, DEPTH_MAX).into()
     }
 
@@ -143,7 +169,11 @@ impl EditionFiles {
     }
 
     pub(super) fn support_of_value(&self, enumeration: u32, number: u64) -> Support {
-        i32::try_from(number).ok().and_then(|number| self.values.get(&(enumeration, number))).copied().unwrap_or_default()
+        i32::try_from(number)
+            .ok()
+            .and_then(|number| self.values.get(&(enumeration, number)))
+            .copied()
+            .unwrap_or_default()
     }
 
     fn message(&self, message: u32, bytes: &[u8], strip: bool, depth: u32) -> Vec<u8> {
@@ -151,19 +181,27 @@ impl EditionFiles {
         for field in RawFields::new(bytes) {
             // Source locations are most of a file's bytes, and contain no options.
             let is_places = depth == DEPTH_MAX && field.number == SOURCE_CODE_INFO;
-            let Some(declared) = self.declared(message, field.number).filter(|_| depth > 0 && !is_places) else {
+            let Some(declared) =
+                self.declared(message, field.number).filter(|_| depth > 0 && !is_places)
+            else {
                 put(&mut out, field.number, field.value);
                 continue;
             };
             match (declared.kind, field.value) {
                 _ if strip && declared.is_for_the_source => {}
                 (FieldType::Group(inner), RawValue::Bytes(content) | RawValue::Group(content)) => {
-                    put(&mut out, field.number, RawValue::Group(&self.message(inner, content, strip, depth - 1)));
+                    put(
+                        &mut out,
+                        field.number,
+                        RawValue::Group(&self.message(inner, content, strip, depth - 1)),
+                    );
                 }
                 (FieldType::Message(inner), RawValue::Bytes(content)) => {
                     let encoded = self.message(inner, content, strip, depth - 1);
                     let is_emptied = encoded.is_empty() && !content.is_empty();
-                    if !is_emptied || Options::named(&self.schema.message(inner).full_name).is_none() {
+                    if !is_emptied
+                        || Options::named(&self.schema.message(inner).full_name).is_none()
+                    {
                         put(&mut out, field.number, RawValue::Bytes(&encoded));
                     }
                 }

@@ -1,4 +1,5 @@
-//! Why a descriptor set cannot become a contract. Every error names the file or symbol and what to do next.
+//! Why a descriptor set cannot become a contract. Every error names the file or symbol and what to
+//! do next.
 
 use qwerq_proto::error::ErrorCode;
 
@@ -22,7 +23,10 @@ pub enum SchemaError {
         file: String,
     },
     /// A file that another one imports is not in the set.
-    #[error("`{file}` imports `{import}`, which is not in the descriptor set; send it with all its imports (protoc: --include_imports)")]
+    #[error(
+        "`{file}` imports `{import}`, which is not in the descriptor set; send it with all its \
+         imports (protoc: --include_imports)"
+    )]
     MissingImport {
         /// The importing file.
         file: String,
@@ -30,7 +34,10 @@ pub enum SchemaError {
         import: String,
     },
     /// An import cycle.
-    #[error("`{file}` imports itself through other files; move what they share into a file that both import")]
+    #[error(
+        "`{file}` imports itself through other files; move what they share into a file that both \
+         import"
+    )]
     ImportRing {
         /// One file of the cycle.
         file: String,
@@ -76,7 +83,10 @@ pub enum SchemaError {
         reason: String,
     },
     /// A syntax or edition that this version does not know.
-    #[error("`{file}` is written in {syntax}, which this version does not know; it reads proto2, proto3 and editions 2023 and 2024")]
+    #[error(
+        "`{file}` is written in {syntax}, which this version does not know; it reads proto2, \
+         proto3 and editions 2023 and 2024"
+    )]
     Unsupported {
         /// The file.
         file: String,
@@ -114,7 +124,9 @@ impl SchemaError {
     #[must_use]
     pub fn code(&self) -> ErrorCode {
         match self {
-            SchemaError::TypeNotFound { .. } | SchemaError::NotAMessage { .. } => ErrorCode::TypeNotFound,
+            SchemaError::TypeNotFound { .. } | SchemaError::NotAMessage { .. } => {
+                ErrorCode::TypeNotFound
+            }
             SchemaError::NotADescriptorSet { .. }
             | SchemaError::Empty
             | SchemaError::DuplicateFile { .. }

@@ -29,8 +29,8 @@ const SUGGESTIONS_MAX: usize = 3;
 /// How many names are compared for it: each costs the product of two lengths.
 const COMPARED_MAX: usize = 20_000;
 
-/// The messages that the name may have meant: the same short name in any package, then close spellings, then, when
-/// nothing is close, the first messages that are not protobuf's own.
+/// The messages that the name may have meant: the same short name in any package, then close
+/// spellings, then, when nothing is close, the first messages that are not protobuf's own.
 fn suggestions(schema: &LinkedFiles, name: &str) -> Vec<String> {
     let short = |name: &str| name.rsplit('.').next().unwrap_or_default().to_lowercase();
     let wanted = short(name);
@@ -42,7 +42,10 @@ fn suggestions(schema: &LinkedFiles, name: &str) -> Vec<String> {
         .map(|message| {
             let full_name = message.full_name.as_str();
             let short_distance = distance(&wanted, &short(full_name));
-            (short_distance.min(distance(&name.to_lowercase(), &full_name.to_lowercase())), full_name)
+            (
+                short_distance.min(distance(&name.to_lowercase(), &full_name.to_lowercase())),
+                full_name,
+            )
         })
         .collect();
     ranked.sort_by_key(|(distance, _)| *distance);

@@ -1,7 +1,8 @@
 //! Which files a file sees through `import public`, and which of them it needs.
 //!
-//! `prost-reflect` follows public imports in exponential time, and loops forever on a cycle. So they are removed before it sees a file, and
-//! replaced by direct imports of the files that are needed.
+//! `prost-reflect` follows public imports in exponential time, and loops forever on a cycle. So
+//! they are removed before it sees a file, and replaced by direct imports of the files that are
+//! needed.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -9,7 +10,9 @@ use bytes::Bytes;
 use prost::Message as _;
 
 use super::{error::SchemaError, link::join, not_a_set};
-use crate::descriptor_proto::{FieldDescriptor, FileDescriptor, MessageDescriptor, ServiceWithMethods};
+use crate::descriptor_proto::{
+    FieldDescriptor, FileDescriptor, MessageDescriptor, ServiceWithMethods,
+};
 use crate::raw_fields::{RawFields, RawValue, flag};
 
 /// Number of `public_dependency` in a file.
@@ -18,7 +21,8 @@ const PUBLIC_DEPENDENCY: u32 = 10;
 /// The number of `uninterpreted_option` in every options message.
 pub(crate) const UNINTERPRETED_OPTION: u32 = 999;
 
-/// A file with the fields that only this module decodes. The linker skips them, because stored contracts may have them malformed.
+/// A file with the fields that only this module decodes. The linker skips them, because stored
+/// contracts may have them malformed.
 struct File {
     descriptor: FileDescriptor,
     public_dependency: Vec<i32>,
@@ -36,30 +40,50 @@ struct Rest {
 impl File {
     fn read(raw: &Bytes) -> Result<File, SchemaError> {
         let Rest { service, public_dependency } = Rest::decode(raw.clone()).map_err(not_a_set)?;
-        Ok(File { descriptor: FileDescriptor::decode(raw.clone()).map_err(not_a_set)?, public_dependency, service })
+        Ok(File {
+            descriptor: FileDescriptor::decode(raw.clone()).map_err(not_a_set)?,
+            public_dependency,
+            service,
+        })
     }
 }
 
-/// For each raw file, the files that it needs but does not import directly. `None`: no file has a public import.
+/// For each raw file, the files that it needs but does not import directly. `None`: no file has a
+/// public import.
 ///
 /// # Errors
 /// On a cycle of public imports, and for bytes that do not decode as a file.
 pub fn needed_imports(raw_files: &[Bytes]) -> Result<Option<Vec<Vec<String>>>, SchemaError> {
-    if !raw_files.iter().any(|raw| RawFields::new(raw).any(|field| field.number == PUBLIC_DEPENDENCY)) {
+    if !raw_files
+        .iter()
+        .any(|raw| RawFields::new(raw).any(|field| field.number == PUBLIC_DEPENDENCY))
+    {
         return Ok(None);
     }
     let files = raw_files.iter().map(File::read).collect::<Result<Vec<_>, _>>()?;
     let needed = needed(&files)?.into_iter();
-    Ok(Some(needed.map(|needed| needed.into_iter().map(|file| files[file].descriptor.name.clone()).collect()).collect()))
+    Ok(Some(
+        needed
+            .map(|needed| {
+                needed.into_iter().map(|file| files[file].descriptor.name.clone()).collect()
+            })
+            .collect(),
+    ))
 }
 
 fn needed(files: &[File]) -> Result<Vec<Vec<usize>>, SchemaError> {
-    let indices: HashMap<&str, usize> = files.iter().enumerate().map(|(at, file)| (file.descriptor.name.as_str(), at)).collect();
+    let indices: HashMap<&str, usize> =
+        files.iter().enumerate().map(|(at, file)| (file.descriptor.name.as_str(), at)).collect();
     let public = files.iter().map(|file| public_imports(file, &indices)).collect::<Vec<_>>();
     let reexports = reexports(files, &public)?;
     let definitions = definitions(files);
     let needed = files.iter().enumerate().map(|(at, file)| {
-        let imports: BTreeSet<usize> = file.descriptor.dependency.iter().filter_map(|name| indices.get(name.as_str()).copied()).collect();
+        let imports: BTreeSet<usize> = file
+            .descriptor
+            .dependency
+            .iter()
+            .filter_map(|name| indices.get(name.as_str()).copied())
+            .collect();
         let mut far = BTreeSet::new();
         let mut seen: Option<Set> = None;
         References {
@@ -72,7 +96,10 @@ fn needed(files: &[File]) -> Result<Vec<Vec<usize>>, SchemaError> {
                     }
                     let seen = seen.get_or_insert_with(|| {
                         let mut seen = Set::new(files.len());
-                        imports.iter().filter_map(|import| reexports[*import].as_ref()).for_each(|more| seen.add_all(more));
+                        imports
+                            .iter()
+                            .filter_map(|import| reexports[*import].as_ref())
+                            .for_each(|more| seen.add_all(more));
                         seen
                     });
                     if seen.has(definer) {
@@ -88,7 +115,10 @@ fn needed(files: &[File]) -> Result<Vec<Vec<usize>>, SchemaError> {
 }
 
 fn public_imports(file: &File, indices: &HashMap<&str, usize>) -> Vec<usize> {
-    let names = file.public_dependency.iter().filter_map(|at| file.descriptor.dependency.get(usize::try_from(*at).ok()?));
+    let names = file
+        .public_dependency
+        .iter()
+        .filter_map(|at| file.descriptor.dependency.get(usize::try_from(*at).ok()?));
     names.filter_map(|name| indices.get(name.as_str()).copied()).collect()
 }
 
@@ -113,7 +143,8 @@ impl Set {
     }
 }
 
-/// For each file, the files that it re-exports transitively through `import public`. `None`: it has no public import.
+/// For each file, the files that it re-exports transitively through `import public`. `None`: it has
+/// no public import.
 fn reexports(files: &[File], public: &[Vec<usize>]) -> Result<Vec<Option<Set>>, SchemaError> {
     let mut reexports: Vec<Option<Set>> = files.iter().map(|_| None).collect();
     let mut state = vec![State::New; files.len()];
@@ -129,7 +160,11 @@ fn reexports(files: &[File], public: &[Vec<usize>]) -> Result<Vec<Option<Set>>, 
                     state[file] = State::Open;
                     match state[import] {
                         State::New => way.push((import, 0)),
-                        State::Open => return Err(SchemaError::ImportRing { file: files[file].descriptor.name.clone() }),
+                        State::Open => {
+                            return Err(SchemaError::ImportRing {
+                                file: files[file].descriptor.name.clone(),
+                            });
+                        }
                         State::Done => {}
                     }
                 }
@@ -160,17 +195,30 @@ enum State {
 
 /// Messages, enums and extensions by full name, with the file that defines each.
 fn definitions(files: &[File]) -> HashMap<String, usize> {
-    fn nested(names: &mut HashMap<String, usize>, at: usize, scope: &str, message: &MessageDescriptor) {
+    fn nested(
+        names: &mut HashMap<String, usize>,
+        at: usize,
+        scope: &str,
+        message: &MessageDescriptor,
+    ) {
         let name = join(scope, &message.name);
         message.nested_type.iter().for_each(|inner| nested(names, at, &name, inner));
-        let others = message.enum_type.iter().map(|inner| &inner.name).chain(message.extension.iter().map(|inner| &inner.name));
+        let others = message
+            .enum_type
+            .iter()
+            .map(|inner| &inner.name)
+            .chain(message.extension.iter().map(|inner| &inner.name));
         names.extend(others.map(|inner| (join(&name, inner), at)));
         names.insert(name, at);
     }
     let mut names = HashMap::new();
     for (at, file) in files.iter().map(|file| &file.descriptor).enumerate() {
         file.message_type.iter().for_each(|message| nested(&mut names, at, &file.package, message));
-        let others = file.enum_type.iter().map(|inner| &inner.name).chain(file.extension.iter().map(|inner| &inner.name));
+        let others = file
+            .enum_type
+            .iter()
+            .map(|inner| &inner.name)
+            .chain(file.extension.iter().map(|inner| &inner.name));
         names.extend(others.map(|inner| (join(&file.package, inner), at)));
     }
     names
@@ -229,7 +277,8 @@ impl<F: FnMut(&str, &str)> References<'_, F> {
     }
 
     fn field(&mut self, scope: &str, field: &FieldDescriptor) {
-        for name in [&field.type_name, &field.extendee].into_iter().filter(|name| !name.is_empty()) {
+        for name in [&field.type_name, &field.extendee].into_iter().filter(|name| !name.is_empty())
+        {
             (self.each)(scope, name);
         }
         self.options(scope, &field.options);
@@ -242,10 +291,11 @@ impl<F: FnMut(&str, &str)> References<'_, F> {
                 // NamePart: the name, and whether it is an extension's.
                 if let (2, RawValue::Bytes(part)) = (part.number, part.value)
                     && flag(part, 2)
-                    && let Some(name) = RawFields::new(part).find_map(|field| match (field.number, field.value) {
-                        (1, RawValue::Bytes(name)) => std::str::from_utf8(name).ok(),
-                        _ => None,
-                    })
+                    && let Some(name) =
+                        RawFields::new(part).find_map(|field| match (field.number, field.value) {
+                            (1, RawValue::Bytes(name)) => std::str::from_utf8(name).ok(),
+                            _ => None,
+                        })
                 {
                     (self.each)(scope, name);
                 }
@@ -268,8 +318,13 @@ mod tests {
 
     fn file(name: &str, imports: &[&str], public_dependency: &[i32], refers_to: &str) -> File {
         let stem = name.trim_end_matches(".proto").to_owned();
-        let field = FieldDescriptor { name: "f".to_owned(), type_name: refers_to.to_owned(), ..FieldDescriptor::default() };
-        let message = MessageDescriptor { name: stem, field: vec![field], ..MessageDescriptor::default() };
+        let field = FieldDescriptor {
+            name: "f".to_owned(),
+            type_name: refers_to.to_owned(),
+            ..FieldDescriptor::default()
+        };
+        let message =
+            MessageDescriptor { name: stem, field: vec![field], ..MessageDescriptor::default() };
         let descriptor = FileDescriptor {
             name: name.to_owned(),
             package: "p".to_owned(),
@@ -295,7 +350,8 @@ mod tests {
 
     #[test]
     fn a_ring_of_public_imports_is_refused() {
-        let ring = [file("A.proto", &["B.proto"], &[0], "B"), file("B.proto", &["A.proto"], &[0], "A")];
+        let ring =
+            [file("A.proto", &["B.proto"], &[0], "B"), file("B.proto", &["A.proto"], &[0], "A")];
         assert!(matches!(needed(&ring), Err(SchemaError::ImportRing { .. })));
         let own = [file("A.proto", &["A.proto"], &[0], "A")];
         assert!(matches!(needed(&own), Err(SchemaError::ImportRing { .. })));

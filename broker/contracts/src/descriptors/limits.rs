@@ -1,8 +1,8 @@
 //! Size limits for a new contract. They bound the CPU time and the memory of a registration.
 //!
-//! The limits lie far above the largest public schemas. Contracts that are stored already are not measured. What is counted here are the
-//! things whose cost grows faster than the contract does, in our code or in `prost-reflect`; all else is linear, and bounded by the size of
-//! a frame.
+//! The limits lie far above the largest public schemas. Contracts that are stored already are not
+//! measured. What is counted here are the things whose cost grows faster than the contract does, in
+//! our code or in `prost-reflect`; all else is linear, and bounded by the size of a frame.
 
 use std::collections::HashMap;
 
@@ -20,13 +20,15 @@ use crate::raw_fields::{RawField, RawFields, RawValue};
 /// Most files of a contract.
 pub const FILES_MAX: usize = 16_384;
 
-/// Most messages, fields, enums, values, imports, reservations and uninterpreted options of a contract, all together.
+/// Most messages, fields, enums, values, imports, reservations and uninterpreted options of a
+/// contract, all together.
 const DEFINITIONS_MAX: u64 = 1_000_000;
 
 /// Longest full name of a definition, and longest name of a file, in bytes.
 const NAME_BYTES_MAX: usize = 4_096;
 
-/// Most bytes of all full names together, each with the name of its file: libraries keep them several times.
+/// Most bytes of all full names together, each with the name of its file: libraries keep them
+/// several times.
 const NAMES_BYTES_MAX: u64 = 128 << 20;
 
 /// How deep the value of an option may nest; protobuf's own libraries read no deeper.
@@ -35,16 +37,19 @@ const OPTION_DEPTH_MAX: usize = 100;
 /// How deep messages nest at most when they are decoded.
 const NESTING_MAX: u32 = 100;
 
-/// Most comparisons of a number with a range, a default with a value, or a location with an option. `prost-reflect` searches linearly.
+/// Most comparisons of a number with a range, a default with a value, or a location with an option.
+/// `prost-reflect` searches linearly.
 const COMPARISONS_MAX: u64 = 100_000_000;
 
-/// Most custom options times the definitions that there are for their kind: `prost-reflect` looks through all of them for each option.
+/// Most custom options times the definitions that there are for their kind: `prost-reflect` looks
+/// through all of them for each option.
 const OPTION_LOOKUPS_MAX: u64 = 100_000_000;
 
 /// Custom options have numbers from here on.
 const CUSTOM_OPTIONS: u32 = 1_000;
 
-/// Most bytes of file options in the canonical form, which repeats them for each message and enum of the file.
+/// Most bytes of file options in the canonical form, which repeats them for each message and enum
+/// of the file.
 const REPEATED_OPTIONS_BYTES_MAX: u64 = 256 << 20;
 
 /// Measures the raw files of a new contract.
@@ -61,15 +66,26 @@ pub fn check_size(raw_files: &[Bytes]) -> Result<(), SchemaError> {
     let mut counted = Size::default();
     for raw in raw_files {
         counted.definitions += definitions(raw, Part::File, NESTING_MAX);
-        counted.check().map_err(|(what, max)| SchemaError::TooMuch { file: name_of(raw), what, max })?;
+        counted.check().map_err(|(what, max)| SchemaError::TooMuch {
+            file: name_of(raw),
+            what,
+            max,
+        })?;
     }
-    let files = raw_files.iter().map(|raw| FileDescriptor::decode(raw.clone()).map_err(not_a_set)).collect::<Result<Vec<_>, _>>()?;
+    let files = raw_files
+        .iter()
+        .map(|raw| FileDescriptor::decode(raw.clone()).map_err(not_a_set))
+        .collect::<Result<Vec<_>, _>>()?;
     let mut size = Size::default();
     for file in &files {
         size.note_types(file);
     }
     for (file, raw) in files.iter().zip(raw_files) {
-        size.file(file, raw).map_err(|(what, max)| SchemaError::TooMuch { file: shortened(&file.name), what, max })?;
+        size.file(file, raw).map_err(|(what, max)| SchemaError::TooMuch {
+            file: shortened(&file.name),
+            what,
+            max,
+        })?;
     }
     Ok(())
 }
@@ -89,7 +105,8 @@ enum Part {
     Message,
     Enum,
     Service,
-    /// A field, a value, a method, a oneof or a range of extensions, with the number of its options.
+    /// A field, a value, a method, a oneof or a range of extensions, with the number of its
+    /// options.
     Member(u32),
     Options,
     /// An option that is not interpreted.
@@ -108,14 +125,22 @@ fn definitions(raw: &[u8], part: Part, depth: u32) -> u64 {
             (Part::Message, 5) | (Part::Enum, 2) => (1, Part::Member(3)),
             (Part::Message, 8) => (1, Part::Member(2)),
             (Part::Service, 2) => (1, Part::Member(4)),
-            (Part::File, 8) | (Part::Message, 7) | (Part::Enum | Part::Service, 3) => (0, Part::Options),
+            (Part::File, 8) | (Part::Message, 7) | (Part::Enum | Part::Service, 3) => {
+                (0, Part::Options)
+            }
             (Part::Member(options), number) if number == options => (0, Part::Options),
             (Part::Options, UNINTERPRETED_OPTION) => (1, Part::Option),
             // Imports, reservations, and the parts of an option's name.
-            (Part::File, 3) | (Part::Message, 9 | 10) | (Part::Enum, 4 | 5) | (Part::Option, 2) => return 1,
+            (Part::File, 3) | (Part::Message, 9 | 10) | (Part::Enum, 4 | 5) | (Part::Option, 2) => {
+                return 1;
+            }
             _ => return 0,
         };
-        own + if let RawValue::Bytes(raw) = field.value { definitions(raw, inner, depth) } else { 0 }
+        own + if let RawValue::Bytes(raw) = field.value {
+            definitions(raw, inner, depth)
+        } else {
+            0
+        }
     };
     RawFields::new(raw).map(count).sum()
 }
@@ -185,7 +210,8 @@ impl<'a> Size<'a> {
         // Each prefix of a package name is a symbol, so their total length is quadratic.
         let parts = file.package.matches('.').count() as u64;
         self.names_bytes += parts * file.package.len() as u64 / 2;
-        self.repeated_options_bytes += self.types * file.options.iter().map(|part| part.len() as u64).sum::<u64>();
+        self.repeated_options_bytes +=
+            self.types * file.options.iter().map(|part| part.len() as u64).sum::<u64>();
         self.comparisons += self.uninterpreted * locations(raw);
         self.check()
     }
@@ -217,10 +243,12 @@ impl<'a> Size<'a> {
     fn field(&mut self, scope: usize, field: &FieldDescriptor) -> Result<(), TooMuch> {
         self.name(scope, &field.name)?;
         if !field.extendee.is_empty() {
-            self.comparisons += self.ranges.get(short(&field.extendee)).copied().unwrap_or_default();
+            self.comparisons +=
+                self.ranges.get(short(&field.extendee)).copied().unwrap_or_default();
         }
         if field.default_value.is_some() && !field.type_name.is_empty() {
-            self.comparisons += self.values.get(short(&field.type_name)).copied().unwrap_or_default();
+            self.comparisons +=
+                self.values.get(short(&field.type_name)).copied().unwrap_or_default();
         }
         self.options("FieldOptions", &field.options)
     }
@@ -247,7 +275,10 @@ impl<'a> Size<'a> {
     fn name(&mut self, scope: usize, name: &str) -> Result<usize, TooMuch> {
         let bytes = scope + 1 + name.len();
         if bytes > NAME_BYTES_MAX {
-            return Err((format!("the name `{}` has {bytes} bytes with its scope", shortened(name)), format!("{NAME_BYTES_MAX} bytes")));
+            return Err((
+                format!("the name `{}` has {bytes} bytes with its scope", shortened(name)),
+                format!("{NAME_BYTES_MAX} bytes"),
+            ));
         }
         self.definitions += 1;
         self.names_bytes += bytes as u64 + self.file_name;
@@ -256,8 +287,13 @@ impl<'a> Size<'a> {
 
     fn options(&mut self, kind: &str, parts: &[Bytes]) -> Result<(), TooMuch> {
         if let Some(definitions) = self.extensions.get(kind) {
-            let is_custom = |number: u32| number >= CUSTOM_OPTIONS || number == UNINTERPRETED_OPTION;
-            let custom = parts.iter().flat_map(|part| RawFields::new(part)).filter(|field| is_custom(field.number)).count();
+            let is_custom =
+                |number: u32| number >= CUSTOM_OPTIONS || number == UNINTERPRETED_OPTION;
+            let custom = parts
+                .iter()
+                .flat_map(|part| RawFields::new(part))
+                .filter(|field| is_custom(field.number))
+                .count();
             self.option_lookups += definitions * custom as u64;
         }
         for option in parts.iter().flat_map(|part| uninterpreted(part)) {
@@ -273,10 +309,22 @@ impl<'a> Size<'a> {
 
     fn check(&self) -> Result<(), TooMuch> {
         let limits = [
-            (self.option_lookups, OPTION_LOOKUPS_MAX, "pairs of a custom option and a definition of one"),
-            (self.definitions, DEFINITIONS_MAX, "messages, fields, enums, values, imports and other definitions"),
+            (
+                self.option_lookups,
+                OPTION_LOOKUPS_MAX,
+                "pairs of a custom option and a definition of one",
+            ),
+            (
+                self.definitions,
+                DEFINITIONS_MAX,
+                "messages, fields, enums, values, imports and other definitions",
+            ),
             (self.names_bytes, NAMES_BYTES_MAX, "bytes of full names and the names of their files"),
-            (self.comparisons, COMPARISONS_MAX, "pairs of a number and a range, a default and a value, or an option and a place"),
+            (
+                self.comparisons,
+                COMPARISONS_MAX,
+                "pairs of a number and a range, a default and a value, or an option and a place",
+            ),
             (
                 self.repeated_options_bytes,
                 REPEATED_OPTIONS_BYTES_MAX,
@@ -284,7 +332,9 @@ impl<'a> Size<'a> {
             ),
         ];
         match limits.into_iter().find(|(size, max, _)| size > max) {
-            Some((size, max, what)) => Err((format!("up to here the contract has {size} {what}"), max.to_string())),
+            Some((size, max, what)) => {
+                Err((format!("up to here the contract has {size} {what}"), max.to_string()))
+            }
             None => Ok(()),
         }
     }
@@ -307,7 +357,10 @@ pub(super) fn check_depth(text: &[u8]) -> Result<(), (String, String)> {
             (None, _) => {}
         }
         if depth > OPTION_DEPTH_MAX {
-            return Err(("the value of an option nests deeper than can be read".to_owned(), format!("{OPTION_DEPTH_MAX} levels")));
+            return Err((
+                "the value of an option nests deeper than can be read".to_owned(),
+                format!("{OPTION_DEPTH_MAX} levels"),
+            ));
         }
     }
     Ok(())
@@ -333,5 +386,9 @@ fn locations(raw: &[u8]) -> u64 {
 /// A name as errors show it.
 fn shortened(name: &str) -> String {
     const CHARS_MAX: usize = 200;
-    if name.chars().count() <= CHARS_MAX { name.to_owned() } else { name.chars().take(CHARS_MAX).chain("...".chars()).collect() }
+    if name.chars().count() <= CHARS_MAX {
+        name.to_owned()
+    } else {
+        name.chars().take(CHARS_MAX).chain("...".chars()).collect()
+    }
 }

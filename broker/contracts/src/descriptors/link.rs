@@ -1,6 +1,8 @@
-//! Links a descriptor set: decodes the files, collects every symbol, and resolves every type name. An error names the file and the symbol.
+//! Links a descriptor set: decodes the files, collects every symbol, and resolves every type name.
+//! An error names the file and the symbol.
 //!
-//! It never panics on any input. `prost-reflect` does, for example on editions, so it is not used for this.
+//! It never panics on any input. `prost-reflect` does, for example on editions, so it is not used
+//! for this.
 
 use std::collections::{HashMap, HashSet, hash_map::Entry};
 
@@ -10,7 +12,10 @@ use prost::Message as _;
 use super::{
     error::SchemaError,
     not_a_set,
-    schema::{Enum, EnumValue, Field, FieldType, Label, LinkedFile, LinkedFiles, Message, Oneof, Symbol, SymbolKind},
+    schema::{
+        Enum, EnumValue, Field, FieldType, Label, LinkedFile, LinkedFiles, Message, Oneof, Symbol,
+        SymbolKind,
+    },
 };
 use crate::descriptor_proto::{EnumDescriptor, FieldDescriptor, FileDescriptor, MessageDescriptor};
 use crate::editions::{Features, Options, Presence, Syntax};
@@ -21,7 +26,10 @@ const FIELD_NUMBER_MAX: i32 = (1 << 29) - 1;
 
 /// Links the files of a descriptor set.
 pub(crate) fn link(raw_files: &[Bytes]) -> Result<LinkedFiles, SchemaError> {
-    let files = raw_files.iter().map(|raw| FileDescriptor::decode(raw.clone()).map_err(not_a_set)).collect::<Result<Vec<_>, _>>()?;
+    let files = raw_files
+        .iter()
+        .map(|raw| FileDescriptor::decode(raw.clone()).map_err(not_a_set))
+        .collect::<Result<Vec<_>, _>>()?;
     check_imports(&files)?;
     let mut linker = Linker::default();
     for (index, file) in files.iter().enumerate() {
@@ -38,8 +46,12 @@ fn check_imports(files: &[FileDescriptor]) -> Result<(), SchemaError> {
         }
     }
     for file in files {
-        if let Some(import) = file.dependency.iter().find(|import| !names.contains(import.as_str())) {
-            return Err(SchemaError::MissingImport { file: file.name.clone(), import: import.clone() });
+        if let Some(import) = file.dependency.iter().find(|import| !names.contains(import.as_str()))
+        {
+            return Err(SchemaError::MissingImport {
+                file: file.name.clone(),
+                import: import.clone(),
+            });
         }
     }
     Ok(())
@@ -71,7 +83,12 @@ impl<'a> Linker<'a> {
         let syntax = syntax_of(file)?;
         let options = joined(&file.options);
         let features = syntax.features().overridden(&options, Options::File);
-        self.files.push(LinkedFile { name: file.name.clone(), package: file.package.clone(), syntax, options });
+        self.files.push(LinkedFile {
+            name: file.name.clone(),
+            package: file.package.clone(),
+            syntax,
+            options,
+        });
         if !file.package.is_empty() {
             let mut scope = String::new();
             for part in file.package.split('.') {
@@ -93,14 +110,31 @@ impl<'a> Linker<'a> {
         Ok(())
     }
 
-    fn collect_message(&mut self, file: u32, scope: &str, features: Features, message: &'a MessageDescriptor) -> Result<(), SchemaError> {
-        let full_name = self.define(file, scope, &message.name, SymbolKind::Message(to_u32(self.messages.len())))?;
+    fn collect_message(
+        &mut self,
+        file: u32,
+        scope: &str,
+        features: Features,
+        message: &'a MessageDescriptor,
+    ) -> Result<(), SchemaError> {
+        let full_name = self.define(
+            file,
+            scope,
+            &message.name,
+            SymbolKind::Message(to_u32(self.messages.len())),
+        )?;
         let options = joined(&message.options);
         let features = features.overridden(&options, Options::Message);
         if flag(&options, 7) {
             self.map_entries.insert(to_u32(self.messages.len()));
         }
-        self.messages.push(Collected { descriptor: message, full_name: full_name.clone(), file, features, options });
+        self.messages.push(Collected {
+            descriptor: message,
+            full_name: full_name.clone(),
+            file,
+            features,
+            options,
+        });
         for nested in &message.nested_type {
             self.collect_message(file, &full_name, features, nested)?;
         }
@@ -113,15 +147,32 @@ impl<'a> Linker<'a> {
         Ok(())
     }
 
-    fn collect_enum(&mut self, file: u32, scope: &str, features: Features, enumeration: &'a EnumDescriptor) -> Result<(), SchemaError> {
-        let full_name = self.define(file, scope, &enumeration.name, SymbolKind::Enum(to_u32(self.enums.len())))?;
+    fn collect_enum(
+        &mut self,
+        file: u32,
+        scope: &str,
+        features: Features,
+        enumeration: &'a EnumDescriptor,
+    ) -> Result<(), SchemaError> {
+        let full_name = self.define(
+            file,
+            scope,
+            &enumeration.name,
+            SymbolKind::Enum(to_u32(self.enums.len())),
+        )?;
         let options = joined(&enumeration.options);
         let features = features.overridden(&options, Options::Enum);
         self.enums.push(Collected { descriptor: enumeration, full_name, file, features, options });
         Ok(())
     }
 
-    fn collect_extension(&mut self, file: u32, scope: &str, features: Features, extension: &'a FieldDescriptor) -> Result<(), SchemaError> {
+    fn collect_extension(
+        &mut self,
+        file: u32,
+        scope: &str,
+        features: Features,
+        extension: &'a FieldDescriptor,
+    ) -> Result<(), SchemaError> {
         self.define(file, scope, &extension.name, SymbolKind::Extension)?;
         self.extensions.push(Collected {
             descriptor: extension,
@@ -134,14 +185,21 @@ impl<'a> Linker<'a> {
     }
 
     /// Adds a definition to the symbol table, and returns its full name.
-    fn define(&mut self, file: u32, scope: &str, name: &str, kind: SymbolKind) -> Result<String, SchemaError> {
+    fn define(
+        &mut self,
+        file: u32,
+        scope: &str,
+        name: &str,
+        kind: SymbolKind,
+    ) -> Result<String, SchemaError> {
         let full_name = join(scope, name);
         self.check_name(file, &full_name, name)?;
         match self.symbols.entry(full_name.clone()) {
             Entry::Vacant(vacant) => {
                 vacant.insert(Symbol { file, kind });
             }
-            Entry::Occupied(occupied) if kind == SymbolKind::Package && occupied.get().kind == SymbolKind::Package => {}
+            Entry::Occupied(occupied)
+                if kind == SymbolKind::Package && occupied.get().kind == SymbolKind::Package => {}
             Entry::Occupied(occupied) => {
                 return Err(SchemaError::DuplicateSymbol {
                     symbol: full_name,
@@ -154,8 +212,16 @@ impl<'a> Linker<'a> {
     }
 
     fn link(self) -> Result<LinkedFiles, SchemaError> {
-        let enums = self.enums.iter().map(|collected| self.enumeration(collected)).collect::<Result<Vec<_>, _>>()?;
-        let mut messages = self.messages.iter().map(|collected| self.message(collected)).collect::<Result<Vec<_>, _>>()?;
+        let enums = self
+            .enums
+            .iter()
+            .map(|collected| self.enumeration(collected))
+            .collect::<Result<Vec<_>, _>>()?;
+        let mut messages = self
+            .messages
+            .iter()
+            .map(|collected| self.message(collected))
+            .collect::<Result<Vec<_>, _>>()?;
         let mut extended = HashMap::new();
         for collected in &self.extensions {
             self.extend(&mut messages, &mut extended, collected)?;
@@ -168,14 +234,22 @@ impl<'a> Linker<'a> {
     fn enumeration(&self, collected: &Collected<'_, EnumDescriptor>) -> Result<Enum, SchemaError> {
         let descriptor = collected.descriptor;
         if descriptor.value.is_empty() {
-            return Err(self.invalid(collected.file, &collected.full_name, "an enum has at least one value"));
+            return Err(self.invalid(
+                collected.file,
+                &collected.full_name,
+                "an enum has at least one value",
+            ));
         }
         let values = descriptor
             .value
             .iter()
             .map(|value| {
                 self.check_name(collected.file, &collected.full_name, &value.name)?;
-                Ok(EnumValue { name: value.name.clone(), number: value.number, options: joined(&value.options) })
+                Ok(EnumValue {
+                    name: value.name.clone(),
+                    number: value.number,
+                    options: joined(&value.options),
+                })
             })
             .collect::<Result<Vec<_>, _>>()?;
         Ok(Enum {
@@ -189,7 +263,10 @@ impl<'a> Linker<'a> {
         })
     }
 
-    fn message(&self, collected: &Collected<'_, MessageDescriptor>) -> Result<Message, SchemaError> {
+    fn message(
+        &self,
+        collected: &Collected<'_, MessageDescriptor>,
+    ) -> Result<Message, SchemaError> {
         let descriptor = collected.descriptor;
         let map_entry = flag(&collected.options, 7);
         let mut message = Message {
@@ -206,7 +283,11 @@ impl<'a> Linker<'a> {
         };
         for oneof in &descriptor.oneof_decl {
             self.check_name(collected.file, &collected.full_name, &oneof.name)?;
-            message.oneofs.push(Oneof { name: oneof.name.clone(), synthetic: false, options: joined(&oneof.options) });
+            message.oneofs.push(Oneof {
+                name: oneof.name.clone(),
+                synthetic: false,
+                options: joined(&oneof.options),
+            });
         }
         let mut names = HashSet::new();
         let mut numbers = HashSet::new();
@@ -215,15 +296,19 @@ impl<'a> Linker<'a> {
                 file: collected.file,
                 scope: &collected.full_name,
                 symbol: join(&collected.full_name, &field.name),
-                // A oneof's features are not inherited: protoc refuses them, and stored contracts that have some must keep their
-                // fingerprint.
+                // A oneof's features are not inherited: protoc refuses them, and stored contracts
+                // that have some must keep their fingerprint.
                 features: collected.features,
                 in_map_entry: map_entry,
                 number_max: FIELD_NUMBER_MAX,
             };
             let linked = self.field(&site, field, field.name.clone())?;
             if !names.insert(&field.name) {
-                return Err(self.invalid(site.file, &site.symbol, "the message has two fields of this name"));
+                return Err(self.invalid(
+                    site.file,
+                    &site.symbol,
+                    "the message has two fields of this name",
+                ));
             }
             if !numbers.insert(linked.number) {
                 let reason = format!("the message has two fields of the number {}", linked.number);
@@ -232,12 +317,20 @@ impl<'a> Linker<'a> {
             if let Some(oneof) = linked.oneof {
                 match message.oneofs.get_mut(oneof as usize) {
                     None => {
-                        return Err(self.invalid(site.file, &site.symbol, "its oneof does not exist"));
+                        return Err(self.invalid(
+                            site.file,
+                            &site.symbol,
+                            "its oneof does not exist",
+                        ));
                     }
                     Some(oneof) => oneof.synthetic |= linked.proto3_optional,
                 }
                 if linked.label != Label::Optional {
-                    return Err(self.invalid(site.file, &site.symbol, "a member of a oneof is optional"));
+                    return Err(self.invalid(
+                        site.file,
+                        &site.symbol,
+                        "a member of a oneof is optional",
+                    ));
                 }
             }
             message.fields.push(linked);
@@ -254,9 +347,15 @@ impl<'a> Linker<'a> {
         let field = collected.descriptor;
         let full_name = join(&collected.full_name, &field.name);
         let (index, extendee) = match self.resolve(&collected.full_name, &field.extendee) {
-            Some(Symbol { kind: SymbolKind::Message(index), .. }) => (index, &mut messages[index as usize]),
+            Some(Symbol { kind: SymbolKind::Message(index), .. }) => {
+                (index, &mut messages[index as usize])
+            }
             Some(_) => {
-                return Err(self.invalid(collected.file, &full_name, "only messages can be extended"));
+                return Err(self.invalid(
+                    collected.file,
+                    &full_name,
+                    "only messages can be extended",
+                ));
             }
             None => return Err(self.unknown_type(collected.file, &full_name, &field.extendee)),
         };
@@ -271,21 +370,36 @@ impl<'a> Linker<'a> {
         };
         let linked = self.field(&site, field, full_name)?;
         if !extended.is_open(field.number) {
-            let reason = format!("`{}` has no extension range for the number {}", extendee.full_name, field.number);
+            let reason = format!(
+                "`{}` has no extension range for the number {}",
+                extendee.full_name, field.number
+            );
             return Err(self.invalid(site.file, &site.symbol, &reason));
         }
         if !extended.numbers.insert(linked.number) {
-            let reason = format!("`{}` already has a field of the number {}", extendee.full_name, linked.number);
+            let reason = format!(
+                "`{}` already has a field of the number {}",
+                extendee.full_name, linked.number
+            );
             return Err(self.invalid(site.file, &site.symbol, &reason));
         }
         if linked.label == Label::Required || linked.oneof.is_some() {
-            return Err(self.invalid(site.file, &site.symbol, "an extension is optional or repeated"));
+            return Err(self.invalid(
+                site.file,
+                &site.symbol,
+                "an extension is optional or repeated",
+            ));
         }
         extendee.extensions.push(Field { extension: true, ..linked });
         Ok(())
     }
 
-    fn field(&self, site: &FieldSite<'_>, field: &FieldDescriptor, name: String) -> Result<Field, SchemaError> {
+    fn field(
+        &self,
+        site: &FieldSite<'_>,
+        field: &FieldDescriptor,
+        name: String,
+    ) -> Result<Field, SchemaError> {
         self.check_name(site.file, &site.symbol, &field.name)?;
         if !(1..=site.number_max).contains(&field.number) {
             let reason = format!("the number {} is not in 1 to {}", field.number, site.number_max);
@@ -294,7 +408,8 @@ impl<'a> Linker<'a> {
         let options = joined(&field.options);
         let features = site.features.overridden(&options, Options::Field);
         let label = match field.label {
-            // Members of oneofs, map entries and extensions are never required, whatever their scope's default is.
+            // Members of oneofs, map entries and extensions are never required, whatever their
+            // scope's default is.
             0 | 1
                 if features.presence == Presence::Required
                     && !site.in_map_entry
@@ -307,7 +422,11 @@ impl<'a> Linker<'a> {
             2 => Label::Required,
             3 => Label::Repeated,
             other => {
-                return Err(self.invalid(site.file, &site.symbol, &format!("there is no label {other}")));
+                return Err(self.invalid(
+                    site.file,
+                    &site.symbol,
+                    &format!("there is no label {other}"),
+                ));
             }
         };
         let mut kind = self.kind(site, field)?;
@@ -318,10 +437,13 @@ impl<'a> Linker<'a> {
         {
             kind = FieldType::Group(target);
         }
-        let oneof = match field.oneof_index {
-            None => None,
-            Some(index) => Some(u32::try_from(index).map_err(|_| self.invalid(site.file, &site.symbol, "its oneof does not exist"))?),
-        };
+        let oneof =
+            match field.oneof_index {
+                None => None,
+                Some(index) => Some(u32::try_from(index).map_err(|_| {
+                    self.invalid(site.file, &site.symbol, "its oneof does not exist")
+                })?),
+            };
         Ok(Field {
             name,
             number: field.number.unsigned_abs(),
@@ -337,9 +459,15 @@ impl<'a> Linker<'a> {
         })
     }
 
-    fn kind(&self, site: &FieldSite<'_>, field: &FieldDescriptor) -> Result<FieldType, SchemaError> {
+    fn kind(
+        &self,
+        site: &FieldSite<'_>,
+        field: &FieldDescriptor,
+    ) -> Result<FieldType, SchemaError> {
         let target = || match self.resolve(site.scope, &field.type_name) {
-            Some(Symbol { kind: kind @ (SymbolKind::Message(_) | SymbolKind::Enum(_)), .. }) => Ok(kind),
+            Some(Symbol {
+                kind: kind @ (SymbolKind::Message(_) | SymbolKind::Enum(_)), ..
+            }) => Ok(kind),
             Some(_) => {
                 let reason = format!("`{}` is not a message or enum", field.type_name);
                 Err(self.invalid(site.file, &site.symbol, &reason))
@@ -368,17 +496,23 @@ impl<'a> Linker<'a> {
                 (10, SymbolKind::Message(index)) => FieldType::Group(index),
                 (0 | 14, SymbolKind::Enum(index)) => FieldType::Enum(index),
                 _ => {
-                    let reason = format!("`{}` is not of the kind that the field says", field.type_name);
+                    let reason =
+                        format!("`{}` is not of the kind that the field says", field.type_name);
                     return Err(self.invalid(site.file, &site.symbol, &reason));
                 }
             },
             other => {
-                return Err(self.invalid(site.file, &site.symbol, &format!("there is no type {other}")));
+                return Err(self.invalid(
+                    site.file,
+                    &site.symbol,
+                    &format!("there is no type {other}"),
+                ));
             }
         })
     }
 
-    /// Resolves a fully qualified name such as `.a.b.C` directly, and a relative name from the innermost scope outwards.
+    /// Resolves a fully qualified name such as `.a.b.C` directly, and a relative name from the
+    /// innermost scope outwards.
     fn resolve(&self, scope: &str, name: &str) -> Option<Symbol> {
         if let Some(absolute) = name.strip_prefix('.') {
             return self.symbols.get(absolute).copied();
@@ -403,7 +537,11 @@ impl<'a> Linker<'a> {
     }
 
     fn invalid(&self, file: u32, symbol: &str, reason: &str) -> SchemaError {
-        SchemaError::Invalid { file: self.files[file as usize].name.clone(), symbol: symbol.to_owned(), reason: reason.to_owned() }
+        SchemaError::Invalid {
+            file: self.files[file as usize].name.clone(),
+            symbol: symbol.to_owned(),
+            reason: reason.to_owned(),
+        }
     }
 
     fn unknown_type(&self, file: u32, symbol: &str, name: &str) -> SchemaError {
@@ -427,7 +565,8 @@ struct Extended {
 
 impl Extended {
     fn new(message: &Message) -> Extended {
-        let mut ranges: Vec<(i32, i32)> = message.extension_ranges.iter().map(|range| (range.start, range.end)).collect();
+        let mut ranges: Vec<(i32, i32)> =
+            message.extension_ranges.iter().map(|range| (range.start, range.end)).collect();
         ranges.retain(|(start, end)| start < end);
         ranges.sort_unstable();
         let mut open: Vec<(i32, i32)> = Vec::with_capacity(ranges.len());
@@ -437,7 +576,11 @@ impl Extended {
                 _ => open.push((start, end)),
             }
         }
-        Extended { message_set: flag(&message.options, 1), numbers: message.fields.iter().map(|field| field.number).collect(), open }
+        Extended {
+            message_set: flag(&message.options, 1),
+            numbers: message.fields.iter().map(|field| field.number).collect(),
+            open,
+        }
     }
 
     fn is_open(&self, number: i32) -> bool {
@@ -493,7 +636,11 @@ fn check_maps(schema: &LinkedFiles) -> Result<(), SchemaError> {
                     && !matches!(value.kind, FieldType::Message(target) if schema.message(target).map_entry)
             });
             if !key_is_scalar || !value_is_singular || message.all_fields().count() != 2 {
-                return Err(invalid(message, &message.full_name, "a map entry has a scalar key and a value"));
+                return Err(invalid(
+                    message,
+                    &message.full_name,
+                    "a map entry has a scalar key and a value",
+                ));
             }
         }
         for field in message.all_fields() {
@@ -502,7 +649,11 @@ fn check_maps(schema: &LinkedFiles) -> Result<(), SchemaError> {
                 && (field.label != Label::Repeated || matches!(field.kind, FieldType::Group(_)))
             {
                 let symbol = format!("{}.{}", message.full_name, field.name);
-                return Err(invalid(message, &symbol, "a map field is a repeated field of its entries"));
+                return Err(invalid(
+                    message,
+                    &symbol,
+                    "a map field is a repeated field of its entries",
+                ));
             }
         }
     }
@@ -511,7 +662,9 @@ fn check_maps(schema: &LinkedFiles) -> Result<(), SchemaError> {
 
 pub(crate) fn is_identifier(name: &str) -> bool {
     let bytes = name.as_bytes();
-    !bytes.is_empty() && !bytes[0].is_ascii_digit() && bytes.iter().all(|byte| byte.is_ascii_alphanumeric() || *byte == b'_')
+    !bytes.is_empty()
+        && !bytes[0].is_ascii_digit()
+        && bytes.iter().all(|byte| byte.is_ascii_alphanumeric() || *byte == b'_')
 }
 
 pub(crate) fn join(scope: &str, name: &str) -> String {

@@ -1,8 +1,11 @@
-//! Descriptor sets: splits them into files, links them, and lowers them for libraries without editions.
+//! Descriptor sets: splits them into files, links them, and lowers them for libraries without
+//! editions.
 //!
-//! `link` resolves every name and builds the `schema`; `error` has its errors. `lowered` translates editions to proto2 and proto3, and
-//! `pool` builds a `prost-reflect` pool. `rules` and `limits` have the extra checks for new contracts. `imports` resolves public imports.
-//! `edition_files` supports compiling .proto text in editions. Files are kept as raw bytes, so that custom options survive.
+//! `link` resolves every name and builds the `schema`; `error` has its errors. `lowered` translates
+//! editions to proto2 and proto3, and `pool` builds a `prost-reflect` pool. `rules` and `limits`
+//! have the extra checks for new contracts. `imports` resolves public imports. `edition_files`
+//! supports compiling .proto text in editions. Files are kept as raw bytes, so that custom options
+//! survive.
 
 pub(crate) mod edition_files;
 pub(crate) mod error;

@@ -1,8 +1,8 @@
-//! Field names that conflict in `prost-reflect` but are legal in protobuf: `user_id` and `userId` in proto2, `fooBar` and `FOO_BAR` in
-//! proto3.
+//! Field names that conflict in `prost-reflect` but are legal in protobuf: `user_id` and `userId`
+//! in proto2, `fooBar` and `FOO_BAR` in proto3.
 //!
-//! The library gets such a file with distinct JSON names and as proto2, where it does not compare field names. Stored and exported files
-//! keep the original names.
+//! The library gets such a file with distinct JSON names and as proto2, where it does not compare
+//! field names. Stored and exported files keep the original names.
 
 use std::collections::HashSet;
 
@@ -28,7 +28,11 @@ pub(crate) fn has_name_conflict(file: &FileDescriptor) -> bool {
     while let Some(message) = stack.pop() {
         let (mut names, mut json_names) = (HashSet::new(), HashSet::new());
         let letters = |field: &FieldDescriptor| field.name.replace('_', "").to_ascii_lowercase();
-        if message.field.iter().any(|field| !names.insert(letters(field)) || !json_names.insert(json_name(field))) {
+        if message
+            .field
+            .iter()
+            .any(|field| !names.insert(letters(field)) || !json_names.insert(json_name(field)))
+        {
             return true;
         }
         stack.extend(&message.nested_type);
@@ -46,11 +50,13 @@ pub fn told_apart(raw_file: &Bytes) -> Option<Bytes> {
     Some(joined(out))
 }
 
-/// Undoes [`told_apart`] on a linked raw file: restores the syntax and the JSON names of `original`.
+/// Undoes [`told_apart`] on a linked raw file: restores the syntax and the JSON names of
+/// `original`.
 #[must_use]
 pub fn with_names_of(raw_file: &Bytes, original: &Bytes) -> Bytes {
     let Ok(file) = FileDescriptor::decode(original.clone()) else { return raw_file.clone() };
-    let mut out = rewritten(raw_file, &file, &|message| message.field.iter().map(json_name).collect());
+    let mut out =
+        rewritten(raw_file, &file, &|message| message.field.iter().map(json_name).collect());
     if !file.syntax.is_empty() {
         let mut syntax = Vec::new();
         put(&mut syntax, SYNTAX, RawValue::Bytes(file.syntax.as_bytes()));
@@ -67,19 +73,31 @@ fn json_name(field: &FieldDescriptor) -> String {
     field.json_name.clone().unwrap_or_else(|| default_json_name(&field.name))
 }
 
-/// Unique JSON names for a message's fields. Fields whose JSON names conflict use their .proto names.
+/// Unique JSON names for a message's fields. Fields whose JSON names conflict use their .proto
+/// names.
 fn names_apart(message: &MessageDescriptor) -> Vec<String> {
     let names: Vec<String> = message.field.iter().map(json_name).collect();
     let mut seen = HashSet::new();
     let twice: HashSet<&String> = names.iter().filter(|name| !seen.insert(*name)).collect();
-    let own = |(field, name): (&FieldDescriptor, &String)| if twice.contains(name) { field.name.clone() } else { name.clone() };
+    let own = |(field, name): (&FieldDescriptor, &String)| {
+        if twice.contains(name) { field.name.clone() } else { name.clone() }
+    };
     let apart: Vec<String> = message.field.iter().zip(&names).map(own).collect();
     let mut seen = HashSet::new();
-    if apart.iter().all(|name| seen.insert(name)) { apart } else { message.field.iter().map(|field| field.name.clone()).collect() }
+    if apart.iter().all(|name| seen.insert(name)) {
+        apart
+    } else {
+        message.field.iter().map(|field| field.name.clone()).collect()
+    }
 }
 
-/// The fields of a raw file, encoded one by one; `names` gives the names in JSON of a message's fields.
-fn rewritten(raw: &[u8], file: &FileDescriptor, names: &dyn Fn(&MessageDescriptor) -> Vec<String>) -> Vec<(u32, Vec<u8>)> {
+/// The fields of a raw file, encoded one by one; `names` gives the names in JSON of a message's
+/// fields.
+fn rewritten(
+    raw: &[u8],
+    file: &FileDescriptor,
+    names: &dyn Fn(&MessageDescriptor) -> Vec<String>,
+) -> Vec<(u32, Vec<u8>)> {
     let mut messages = file.message_type.iter();
     let rewrite = |field: crate::raw_fields::RawField<'_>| {
         let mut out = Vec::new();
@@ -94,14 +112,21 @@ fn rewritten(raw: &[u8], file: &FileDescriptor, names: &dyn Fn(&MessageDescripto
     RawFields::new(raw).map(rewrite).collect()
 }
 
-fn renamed(raw: &[u8], message: &MessageDescriptor, names: &dyn Fn(&MessageDescriptor) -> Vec<String>) -> Vec<u8> {
+fn renamed(
+    raw: &[u8],
+    message: &MessageDescriptor,
+    names: &dyn Fn(&MessageDescriptor) -> Vec<String>,
+) -> Vec<u8> {
     let mut out = Vec::with_capacity(raw.len());
-    let (mut names_of_fields, mut nested) = (names(message).into_iter(), message.nested_type.iter());
+    let (mut names_of_fields, mut nested) =
+        (names(message).into_iter(), message.nested_type.iter());
     for field in RawFields::new(raw) {
         match (field.number, field.value) {
             (FIELD, RawValue::Bytes(raw)) if let Some(name) = names_of_fields.next() => {
                 let mut field = Vec::with_capacity(raw.len());
-                RawFields::new(raw).filter(|part| part.number != JSON_NAME).for_each(|part| put(&mut field, part.number, part.value));
+                RawFields::new(raw)
+                    .filter(|part| part.number != JSON_NAME)
+                    .for_each(|part| put(&mut field, part.number, part.value));
                 put(&mut field, JSON_NAME, RawValue::Bytes(name.as_bytes()));
                 put(&mut out, FIELD, RawValue::Bytes(&field));
             }

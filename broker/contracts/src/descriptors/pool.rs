@@ -1,11 +1,15 @@
-//! Descriptors as `prost-reflect` has them, for JSON and for options. It knows no editions, so it gets the lowered form.
+//! Descriptors as `prost-reflect` has them, for JSON and for options. It knows no editions, so it
+//! gets the lowered form.
 
 use std::panic;
 
 use bytes::Bytes;
 use prost_reflect::{DescriptorPool, MessageDescriptor};
 
-use super::{descriptor_set, error::SchemaError, imports::needed_imports, lowered::lowered, name_conflicts::told_apart, split};
+use super::{
+    descriptor_set, error::SchemaError, imports::needed_imports, lowered::lowered,
+    name_conflicts::told_apart, split,
+};
 use crate::raw_fields::{RawFields, RawValue, put};
 
 /// Why `prost-reflect` has no descriptors of a set, or not the one that was asked for.
@@ -22,7 +26,8 @@ pub enum PoolError {
     NoMessage(String),
 }
 
-/// The descriptors of a `google.protobuf.FileDescriptorSet` that holds all imports. They are large and slow to make.
+/// The descriptors of a `google.protobuf.FileDescriptorSet` that holds all imports. They are large
+/// and slow to make.
 ///
 /// # Errors
 /// A set that does not link, or that the library refuses.
@@ -30,8 +35,8 @@ pub fn descriptor_pool(descriptor_set: &[u8]) -> Result<DescriptorPool, PoolErro
     pool(&split(lowered(descriptor_set)?.into())?, true)
 }
 
-/// Checks that `prost-reflect` accepts files that use no editions. Source locations are removed first, because it searches them linearly
-/// for each error.
+/// Checks that `prost-reflect` accepts files that use no editions. Source locations are removed
+/// first, because it searches them linearly for each error.
 pub(crate) fn check<'a>(raw_files: impl Iterator<Item = &'a Bytes>) -> Result<(), PoolError> {
     pool(&raw_files.cloned().collect::<Vec<_>>(), false).map(drop)
 }
@@ -50,8 +55,8 @@ const DEPENDENCY: u32 = 3;
 const SOURCE_CODE_INFO: u32 = 9;
 const PUBLIC_DEPENDENCY: u32 = 10;
 
-/// Prepares the set for `prost-reflect`: renames conflicting fields, replaces public imports, and drops source locations unless
-/// `with_places`.
+/// Prepares the set for `prost-reflect`: renames conflicting fields, replaces public imports, and
+/// drops source locations unless `with_places`.
 fn prepared(raw_files: &[Bytes], with_places: bool) -> Result<Vec<u8>, SchemaError> {
     let needed = needed_imports(raw_files)?;
     let files: Vec<Bytes> = raw_files
@@ -62,7 +67,8 @@ fn prepared(raw_files: &[Bytes], with_places: bool) -> Result<Vec<u8>, SchemaErr
             let file = apart.as_ref().unwrap_or(file);
             let mut out = Vec::with_capacity(file.len());
             for field in RawFields::new(file) {
-                let left_out = field.number == PUBLIC_DEPENDENCY || field.number == SOURCE_CODE_INFO && !with_places;
+                let left_out = field.number == PUBLIC_DEPENDENCY
+                    || field.number == SOURCE_CODE_INFO && !with_places;
                 if !left_out {
                     put(&mut out, field.number, field.value);
                 }
@@ -80,6 +86,11 @@ fn prepared(raw_files: &[Bytes], with_places: bool) -> Result<Vec<u8>, SchemaErr
 ///
 /// # Errors
 /// As [`descriptor_pool`], and when the set does not have it.
-pub fn message_descriptor(descriptor_set: &[u8], full_name: &str) -> Result<MessageDescriptor, PoolError> {
-    descriptor_pool(descriptor_set)?.get_message_by_name(full_name).ok_or_else(|| PoolError::NoMessage(full_name.to_owned()))
+pub fn message_descriptor(
+    descriptor_set: &[u8],
+    full_name: &str,
+) -> Result<MessageDescriptor, PoolError> {
+    descriptor_pool(descriptor_set)?
+        .get_message_by_name(full_name)
+        .ok_or_else(|| PoolError::NoMessage(full_name.to_owned()))
 }

@@ -1,7 +1,9 @@
-//! The linked form of a descriptor set: messages and enums by index, every type name resolved, features decided.
+//! The linked form of a descriptor set: messages and enums by index, every type name resolved,
+//! features decided.
 //!
 //! `link.rs` makes it; the validator's tables and the fingerprint are compiled from it. It lives
-//! while a contract is compiled or compared and is then dropped: what stays in memory are the tables.
+//! while a contract is compiled or compared and is then dropped: what stays in memory are the
+//! tables.
 
 use std::collections::HashMap;
 
@@ -134,7 +136,8 @@ pub(crate) struct EnumValue {
     pub(crate) options: Bytes,
 }
 
-/// The messages and enums that some messages reach through their fields and extensions, themselves included.
+/// The messages and enums that some messages reach through their fields and extensions, themselves
+/// included.
 #[derive(Debug)]
 pub(crate) struct Closure {
     /// The roots come first, in their own order.
@@ -256,6 +259,9 @@ impl FieldType {
 
     /// Whether a repeated field of this type may be packed.
     pub(crate) fn packable(self) -> bool {
-        !matches!(self, FieldType::String | FieldType::Bytes | FieldType::Message(_) | FieldType::Group(_))
+        !matches!(
+            self,
+            FieldType::String | FieldType::Bytes | FieldType::Message(_) | FieldType::Group(_)
+        )
     }
 }

@@ -1,4 +1,5 @@
-//! Editions features: their names, their values, and their inheritance from file, message and oneof to a field.
+//! Editions features: their names, their values, and their inheritance from file, message and oneof
+//! to a field.
 //!
 //! Unknown or malformed bytes are skipped, as everywhere in options.
 
@@ -18,22 +19,38 @@ pub struct Feature {
     pub name: &'static str,
     /// It has `RETENTION_SOURCE`, so runtime descriptors omit it.
     pub for_the_source: bool,
-    /// The value names by number. 0 is never written, and an empty name marks a number that was never released.
+    /// The value names by number. 0 is never written, and an empty name marks a number that was
+    /// never released.
     values: &'static [&'static str],
 }
 
 /// By number, from 1.
 const FEATURES: [Feature; 8] = [
-    at_run_time("field_presence", &["FIELD_PRESENCE_UNKNOWN", "EXPLICIT", "IMPLICIT", "LEGACY_REQUIRED"]),
+    at_run_time(
+        "field_presence",
+        &["FIELD_PRESENCE_UNKNOWN", "EXPLICIT", "IMPLICIT", "LEGACY_REQUIRED"],
+    ),
     at_run_time("enum_type", &["ENUM_TYPE_UNKNOWN", "OPEN", "CLOSED"]),
-    at_run_time("repeated_field_encoding", &["REPEATED_FIELD_ENCODING_UNKNOWN", "PACKED", "EXPANDED"]),
+    at_run_time(
+        "repeated_field_encoding",
+        &["REPEATED_FIELD_ENCODING_UNKNOWN", "PACKED", "EXPANDED"],
+    ),
     at_run_time("utf8_validation", &["UTF8_VALIDATION_UNKNOWN", "", "VERIFY", "NONE"]),
     at_run_time("message_encoding", &["MESSAGE_ENCODING_UNKNOWN", "LENGTH_PREFIXED", "DELIMITED"]),
     at_run_time("json_format", &["JSON_FORMAT_UNKNOWN", "ALLOW", "LEGACY_BEST_EFFORT"]),
-    for_the_source("enforce_naming_style", &["ENFORCE_NAMING_STYLE_UNKNOWN", "STYLE2024", "STYLE_LEGACY", "STYLE2026"]),
+    for_the_source(
+        "enforce_naming_style",
+        &["ENFORCE_NAMING_STYLE_UNKNOWN", "STYLE2024", "STYLE_LEGACY", "STYLE2026"],
+    ),
     for_the_source(
         "default_symbol_visibility",
-        &["DEFAULT_SYMBOL_VISIBILITY_UNKNOWN", "EXPORT_ALL", "EXPORT_TOP_LEVEL", "LOCAL_ALL", "STRICT"],
+        &[
+            "DEFAULT_SYMBOL_VISIBILITY_UNKNOWN",
+            "EXPORT_ALL",
+            "EXPORT_TOP_LEVEL",
+            "LOCAL_ALL",
+            "STRICT",
+        ],
     ),
 ];
 
@@ -62,15 +79,19 @@ impl Feature {
 /// Number, name and value of each known feature that a FeatureSet sets, in wire order.
 fn set_in(feature_set: &[u8]) -> impl Iterator<Item = (u32, &'static str, &'static str)> {
     RawFields::new(feature_set).filter_map(|field| match field.value {
-        RawValue::Varint(value) => Feature::of(field.number).and_then(|of| Some((field.number, of.name, of.value(value)?))),
+        RawValue::Varint(value) => {
+            Feature::of(field.number).and_then(|of| Some((field.number, of.name, of.value(value)?)))
+        }
         _ => None,
     })
 }
 
-/// Name and value of each known feature that a FeatureSet sets, in the order of their numbers; the last value of each counts.
+/// Name and value of each known feature that a FeatureSet sets, in the order of their numbers; the
+/// last value of each counts.
 #[must_use]
 pub fn settings(feature_set: &[u8]) -> Vec<(&'static str, &'static str)> {
-    let by_number: BTreeMap<_, _> = set_in(feature_set).map(|(number, name, value)| (number, (name, value))).collect();
+    let by_number: BTreeMap<_, _> =
+        set_in(feature_set).map(|(number, name, value)| (number, (name, value))).collect();
     by_number.into_values().collect()
 }
 
@@ -166,7 +187,11 @@ impl FileFeatures {
         Ok(FileFeatures {
             edition: file.edition,
             extensions: of_extensions(features, &file.extension),
-            messages: file.message_type.iter().map(|message| of_message(features, message)).collect(),
+            messages: file
+                .message_type
+                .iter()
+                .map(|message| of_message(features, message))
+                .collect(),
         })
     }
 }
@@ -174,8 +199,10 @@ impl FileFeatures {
 fn of_message(around: Features, message: &MessageDescriptor) -> MessageFeatures {
     let features = around.overridden(&joined(&message.options), Options::Message);
     let fields = message.field.iter().map(|field| {
-        let oneof = field.oneof_index.and_then(|at| message.oneof_decl.get(usize::try_from(at).ok()?));
-        let around = oneof.map_or(features, |oneof| features.overridden(&joined(&oneof.options), Options::Oneof));
+        let oneof =
+            field.oneof_index.and_then(|at| message.oneof_decl.get(usize::try_from(at).ok()?));
+        let around = oneof
+            .map_or(features, |oneof| features.overridden(&joined(&oneof.options), Options::Oneof));
         around.overridden(&joined(&field.options), Options::Field)
     });
     MessageFeatures {
@@ -186,7 +213,10 @@ fn of_message(around: Features, message: &MessageDescriptor) -> MessageFeatures 
 }
 
 fn of_extensions(around: Features, extensions: &[FieldDescriptor]) -> Vec<Features> {
-    extensions.iter().map(|extension| around.overridden(&joined(&extension.options), Options::Field)).collect()
+    extensions
+        .iter()
+        .map(|extension| around.overridden(&joined(&extension.options), Options::Field))
+        .collect()
 }
 
 #[cfg(test)]
@@ -200,12 +230,16 @@ mod tests {
         let features = Syntax::Edition2023.features().overridden(&options, Options::Field);
         assert_eq!(features.presence, Presence::Required);
         assert!(features.delimited && features.packed && !features.closed_enums);
-        assert_eq!(Syntax::Edition2023.features().overridden(&options, Options::File), Syntax::Edition2023.features());
+        assert_eq!(
+            Syntax::Edition2023.features().overridden(&options, Options::File),
+            Syntax::Edition2023.features()
+        );
     }
 
     #[test]
     fn features_have_names_and_the_last_value_counts() {
-        // json_format: LEGACY_BEST_EFFORT, enum_type: OPEN, enum_type: CLOSED, utf8_validation: 1, and a feature of the number 9.
+        // json_format: LEGACY_BEST_EFFORT, enum_type: OPEN, enum_type: CLOSED, utf8_validation: 1,
+        // and a feature of the number 9.
         assert_eq!(
             settings(&[0x30, 2, 0x10, 1, 0x10, 2, 0x20, 1, 0x48, 1]),
             [("enum_type", "CLOSED"), ("json_format", "LEGACY_BEST_EFFORT")]

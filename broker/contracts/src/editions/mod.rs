@@ -1,8 +1,10 @@
-//! Protobuf's syntaxes and editions: their numbers, what each means by default, and the features that override it.
+//! Protobuf's syntaxes and editions: their numbers, what each means by default, and the features
+//! that override it.
 //!
-//! The numbers are those of `google/protobuf/descriptor.proto` of protobuf 35. All code that reads descriptors uses this module, except the
-//! macros of the crate `qwerq`, which have a small reader that compiles faster. `features` has the features and their inheritance,
-//! `visibility` the new syntax of edition 2024, and `style` its naming style.
+//! The numbers are those of `google/protobuf/descriptor.proto` of protobuf 35. All code that reads
+//! descriptors uses this module, except the macros of the crate `qwerq`, which have a small reader
+//! that compiles faster. `features` has the features and their inheritance, `visibility` the new
+//! syntax of edition 2024, and `style` its naming style.
 
 mod features;
 pub(crate) mod style;
@@ -15,7 +17,8 @@ pub(crate) use self::{features::own_feature, visibility::Additions};
 /// The newest `google.protobuf.Edition` that is known here: 2024.
 pub const EDITION_MAX: i32 = 1001;
 
-/// A comment with which a file in an edition keeps its options of `RETENTION_SOURCE`, as with `protoc --retain_options` and `buf build`.
+/// A comment with which a file in an edition keeps its options of `RETENTION_SOURCE`, as with
+/// `protoc --retain_options` and `buf build`.
 pub const RETAIN_OPTIONS: &str = "// qwer-q: retain_options";
 
 /// The syntax or edition of a file.
@@ -75,11 +78,23 @@ impl Syntax {
     /// The default features.
     #[must_use]
     pub fn features(self) -> Features {
-        let proto2 = Features { presence: Presence::Explicit, closed_enums: true, packed: false, delimited: false };
+        let proto2 = Features {
+            presence: Presence::Explicit,
+            closed_enums: true,
+            packed: false,
+            delimited: false,
+        };
         match self {
             Syntax::Proto2 => proto2,
-            Syntax::Proto3 => Features { presence: Presence::Implicit, closed_enums: false, packed: true, ..proto2 },
-            Syntax::Edition2023 | Syntax::Edition2024 => Features { closed_enums: false, packed: true, ..proto2 },
+            Syntax::Proto3 => Features {
+                presence: Presence::Implicit,
+                closed_enums: false,
+                packed: true,
+                ..proto2
+            },
+            Syntax::Edition2023 | Syntax::Edition2024 => {
+                Features { closed_enums: false, packed: true, ..proto2 }
+            }
         }
     }
 }

@@ -1,4 +1,5 @@
-//! The forms of names that edition 2024 demands, unless `features.enforce_naming_style` is `STYLE_LEGACY`.
+//! The forms of names that edition 2024 demands, unless `features.enforce_naming_style` is
+//! `STYLE_LEGACY`.
 
 /// How one kind of definition is named.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -18,10 +19,16 @@ impl Style {
             Style::Lower => u8::is_ascii_lowercase,
         };
         let begins_with_letter = |word: &str| word.as_bytes().first().is_some_and(is_letter);
-        let is_word = |word: &str| word.bytes().all(|byte| is_letter(&byte) || byte.is_ascii_digit() || byte == b'.');
+        let is_word = |word: &str| {
+            word.bytes().all(|byte| is_letter(&byte) || byte.is_ascii_digit() || byte == b'.')
+        };
         match self {
-            Style::Title => begins_with_letter(name) && name.bytes().all(|byte| byte.is_ascii_alphanumeric()),
-            Style::Lower | Style::Upper => name.split('_').all(|word| begins_with_letter(word) && is_word(word)),
+            Style::Title => {
+                begins_with_letter(name) && name.bytes().all(|byte| byte.is_ascii_alphanumeric())
+            }
+            Style::Lower | Style::Upper => {
+                name.split('_').all(|word| begins_with_letter(word) && is_word(word))
+            }
         }
     }
 

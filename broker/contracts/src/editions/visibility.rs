@@ -62,17 +62,25 @@ impl Additions {
     /// Reads a raw FileDescriptorProto.
     pub(crate) fn read(raw_file: &[u8]) -> Result<Additions, DecodeError> {
         let file = File::decode(raw_file)?;
-        let mut additions = Additions { option_imports: file.option_imports, visibility: HashMap::new() };
+        let mut additions =
+            Additions { option_imports: file.option_imports, visibility: HashMap::new() };
         additions.add(&file.package, &file.messages, &file.enums);
         Ok(additions)
     }
 
     fn add(&mut self, scope: &str, messages: &[MessageType], enums: &[EnumType]) {
-        let types = messages.iter().map(|own| (&own.name, own.visibility)).chain(enums.iter().map(|own| (&own.name, own.visibility)));
+        let types = messages
+            .iter()
+            .map(|own| (&own.name, own.visibility))
+            .chain(enums.iter().map(|own| (&own.name, own.visibility)));
         for (name, number) in types {
-            let visibility = [Visibility::Local, Visibility::Export].into_iter().find(|known| *known as i32 == number);
+            let visibility = [Visibility::Local, Visibility::Export]
+                .into_iter()
+                .find(|known| *known as i32 == number);
             self.visibility.extend(visibility.map(|visibility| (join(scope, name), visibility)));
         }
-        messages.iter().for_each(|message| self.add(&join(scope, &message.name), &message.messages, &message.enums));
+        messages.iter().for_each(|message| {
+            self.add(&join(scope, &message.name), &message.messages, &message.enums)
+        });
     }
 }

@@ -1,4 +1,5 @@
-//! Host names, IP addresses, their prefixes, and ports. A `version` is 4, 6, or 0 for both; any other matches nothing.
+//! Host names, IP addresses, their prefixes, and ports. A `version` is 4, 6, or 0 for both; any
+//! other matches nothing.
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 
@@ -8,7 +9,9 @@ use super::alphanumeric_or;
 pub(crate) fn is_hostname(text: &[u8]) -> bool {
     let name = text.strip_suffix(b".").unwrap_or(text);
     let mut labels = name.rsplit(|byte| *byte == b'.');
-    name.len() <= 253 && labels.next().is_some_and(|last| is_label(last) && !last.iter().all(u8::is_ascii_digit)) && labels.all(is_label)
+    name.len() <= 253
+        && labels.next().is_some_and(|last| is_label(last) && !last.iter().all(u8::is_ascii_digit))
+        && labels.all(is_label)
 }
 
 /// One part of a host name.
@@ -37,7 +40,9 @@ pub(crate) fn is_ip_prefix(text: &[u8], version: i64, strict: bool) -> bool {
         (_, Some(address), 0 | 6) => (address.to_bits(), 128),
         _ => return false,
     };
-    decimal(length).is_some_and(|length| length <= width && (!strict || bits.checked_shl(length).unwrap_or(0) == 0))
+    decimal(length).is_some_and(|length| {
+        length <= width && (!strict || bits.checked_shl(length).unwrap_or(0) == 0)
+    })
 }
 
 /// A host name, an address of version 4, or one of version 6 in brackets; then a colon and a port.
@@ -46,11 +51,17 @@ pub(crate) fn is_host_and_port(text: &[u8], port_required: bool) -> bool {
         let Some(end) = text.iter().rposition(|byte| *byte == b']') else { return false };
         (is_ip(&text[1..end], 6), &text[end + 1..])
     } else {
-        let (host, rest) = text.split_at(text.iter().position(|byte| *byte == b':').unwrap_or(text.len()));
+        let (host, rest) =
+            text.split_at(text.iter().position(|byte| *byte == b':').unwrap_or(text.len()));
         (is_hostname(host) || is_ip(host, 4), rest)
     };
     let is_port = |port| decimal(port).is_some_and(|port| port <= 65_535);
-    is_host && if rest.is_empty() { !port_required } else { rest.strip_prefix(b":").is_some_and(is_port) }
+    is_host
+        && if rest.is_empty() {
+            !port_required
+        } else {
+            rest.strip_prefix(b":").is_some_and(is_port)
+        }
 }
 
 fn v4(text: &[u8]) -> Option<Ipv4Addr> {
@@ -63,7 +74,9 @@ pub(super) fn v6(text: &[u8]) -> Option<Ipv6Addr> {
 
 /// Up to five digits, without a sign or a leading zero.
 fn decimal(text: &[u8]) -> Option<u32> {
-    let is_plain = (1..=5).contains(&text.len()) && text.iter().all(u8::is_ascii_digit) && (text[0] != b'0' || text.len() == 1);
+    let is_plain = (1..=5).contains(&text.len())
+        && text.iter().all(u8::is_ascii_digit)
+        && (text[0] != b'0' || text.len() == 1);
     is_plain.then(|| text.iter().fold(0, |number, digit| number * 10 + u32::from(digit - b'0')))
 }
 

@@ -1,4 +1,5 @@
-//! The formats of text that protovalidate knows, as its validate.proto defines them. Each check reads its text a few times at most.
+//! The formats of text that protovalidate knows, as its validate.proto defines them. Each check
+//! reads its text a few times at most.
 
 pub(crate) mod address;
 pub(crate) mod uri;
@@ -9,7 +10,10 @@ use self::address::is_label;
 pub(crate) fn is_email(text: &[u8]) -> bool {
     const LOCAL: [bool; 256] = alphanumeric_or(b".!#$%&'*+/=?^_`{|}~-");
     let local = text.iter().take_while(|byte| LOCAL[usize::from(**byte)]).count();
-    local > 0 && text[local..].strip_prefix(b"@").is_some_and(|domain| domain.split(|byte| *byte == b'.').all(is_label))
+    local > 0
+        && text[local..]
+            .strip_prefix(b"@")
+            .is_some_and(|domain| domain.split(|byte| *byte == b'.').all(is_label))
 }
 
 pub(crate) fn is_uuid(text: &[u8]) -> bool {
@@ -22,18 +26,23 @@ pub(crate) fn is_trimmed_uuid(text: &[u8]) -> bool {
 }
 
 pub(crate) fn is_ulid(text: &[u8]) -> bool {
-    let is_digit = |byte: &u8| byte.is_ascii_alphanumeric() && !matches!(byte.to_ascii_uppercase(), b'I' | b'L' | b'O' | b'U');
+    let is_digit = |byte: &u8| {
+        byte.is_ascii_alphanumeric()
+            && !matches!(byte.to_ascii_uppercase(), b'I' | b'L' | b'O' | b'U')
+    };
     text.len() == 26 && matches!(text[0], b'0'..=b'7') && text.iter().all(is_digit)
 }
 
 /// A name such as `shop.v1.Order`.
 pub(crate) fn is_protobuf_name(text: &[u8]) -> bool {
     text.split(|byte| *byte == b'.').all(|part| {
-        part.first().is_some_and(|first| !first.is_ascii_digit()) && part.iter().all(|byte| byte.is_ascii_alphanumeric() || *byte == b'_')
+        part.first().is_some_and(|first| !first.is_ascii_digit())
+            && part.iter().all(|byte| byte.is_ascii_alphanumeric() || *byte == b'_')
     })
 }
 
-/// The name of an HTTP header. The comma is in it because the pattern in validate.proto has the range `+-.`.
+/// The name of an HTTP header. The comma is in it because the pattern in validate.proto has the
+/// range `+-.`.
 pub(crate) fn is_header_name(text: &[u8]) -> bool {
     const NAME: [bool; 256] = alphanumeric_or(b"!#$%&'*+,-.^_|~`");
     let name = text.strip_prefix(b":").unwrap_or(text);
@@ -49,9 +58,14 @@ pub(crate) fn is_loose_header(text: &[u8]) -> bool {
     !text.iter().any(|byte| matches!(byte, 0 | b'\n' | b'\r'))
 }
 
-/// Without a branch for each byte, which random digits would mispredict. The text has fewer than 256 bytes.
+/// Without a branch for each byte, which random digits would mispredict. The text has fewer than
+/// 256 bytes.
 fn hex_digits(text: &[u8]) -> u8 {
-    text.iter().map(|byte| u8::from(byte.wrapping_sub(b'0') < 10) | u8::from((byte | 0x20).wrapping_sub(b'a') < 6)).sum()
+    text.iter()
+        .map(|byte| {
+            u8::from(byte.wrapping_sub(b'0') < 10) | u8::from((byte | 0x20).wrapping_sub(b'a') < 6)
+        })
+        .sum()
 }
 
 /// For each byte, whether it is a letter or a digit of ASCII, or one of `others`.

@@ -9,12 +9,15 @@ const SCHEME: [bool; 256] = alphanumeric_or(b"+-.");
 const UNRESERVED: [bool; 256] = alphanumeric_or(b"-._~");
 const HOST: [bool; 256] = alphanumeric_or(b"-._~!$&'()*+,;=");
 const USER: [bool; 256] = alphanumeric_or(b"-._~!$&'()*+,;=:");
-/// A path, a query and a fragment have the same characters, once the first `?` and the first `#` have divided them.
+/// A path, a query and a fragment have the same characters, once the first `?` and the first `#`
+/// have divided them.
 const PATH: [bool; 256] = alphanumeric_or(b"-._~!$&'()*+,;=:@/?");
 
 pub(crate) fn is_uri(text: &[u8]) -> bool {
     split_once(text, b':').is_some_and(|(scheme, rest)| {
-        scheme.first().is_some_and(u8::is_ascii_alphabetic) && scheme.iter().all(|byte| SCHEME[usize::from(*byte)]) && follows_scheme(rest)
+        scheme.first().is_some_and(u8::is_ascii_alphabetic)
+            && scheme.iter().all(|byte| SCHEME[usize::from(*byte)])
+            && follows_scheme(rest)
     })
 }
 
@@ -30,7 +33,9 @@ fn follows_scheme(text: &[u8]) -> bool {
     let (mut path, fragment) = split_once(text, b'#').unwrap_or((text, b""));
     if let Some(rest) = path.strip_prefix(b"//") {
         let authority;
-        (authority, path) = rest.split_at(rest.iter().position(|byte| matches!(byte, b'/' | b'?')).unwrap_or(rest.len()));
+        (authority, path) = rest.split_at(
+            rest.iter().position(|byte| matches!(byte, b'/' | b'?')).unwrap_or(rest.len()),
+        );
         if !is_authority(authority) {
             return false;
         }
@@ -41,24 +46,34 @@ fn follows_scheme(text: &[u8]) -> bool {
 fn is_authority(text: &[u8]) -> bool {
     let (user, rest) = split_once(text, b'@').unwrap_or((b"", text));
     let (is_host, port) = match rest.strip_prefix(b"[") {
-        Some(rest) => split_once(rest, b']').map_or((false, rest), |(address, port)| (is_ip_literal(address), port)),
+        Some(rest) => split_once(rest, b']')
+            .map_or((false, rest), |(address, port)| (is_ip_literal(address), port)),
         None => {
-            let (host, port) = rest.split_at(rest.iter().position(|byte| *byte == b':').unwrap_or(rest.len()));
+            let (host, port) =
+                rest.split_at(rest.iter().position(|byte| *byte == b':').unwrap_or(rest.len()));
             (is_encoded_text(host, &HOST), port)
         }
     };
-    let is_port = port.is_empty() || port.strip_prefix(b":").is_some_and(|digits| digits.iter().all(u8::is_ascii_digit));
+    let is_port = port.is_empty()
+        || port.strip_prefix(b":").is_some_and(|digits| digits.iter().all(u8::is_ascii_digit));
     is_encoded(user, &USER) && is_host && is_port
 }
 
 fn is_ip_literal(text: &[u8]) -> bool {
-    if let Some((version, address)) = text.strip_prefix(b"v").and_then(|future| split_once(future, b'.')) {
+    if let Some((version, address)) =
+        text.strip_prefix(b"v").and_then(|future| split_once(future, b'.'))
+    {
         let is_version = !version.is_empty() && version.iter().all(u8::is_ascii_hexdigit);
-        return is_version && !address.is_empty() && address.iter().all(|byte| USER[usize::from(*byte)]);
+        return is_version
+            && !address.is_empty()
+            && address.iter().all(|byte| USER[usize::from(*byte)]);
     }
     match split_once(text, b'%') {
         Some((address, zone)) => {
-            v6(address).is_some() && zone.strip_prefix(b"25").is_some_and(|zone| !zone.is_empty() && is_encoded_text(zone, &UNRESERVED))
+            v6(address).is_some()
+                && zone
+                    .strip_prefix(b"25")
+                    .is_some_and(|zone| !zone.is_empty() && is_encoded_text(zone, &UNRESERVED))
         }
         None => v6(text).is_some(),
     }

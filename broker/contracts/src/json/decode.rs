@@ -1,4 +1,5 @@
-//! JSON to a payload, written straight to the wire: fields in the order of their numbers, entries of maps in the order of their keys.
+//! JSON to a payload, written straight to the wire: fields in the order of their numbers, entries
+//! of maps in the order of their keys.
 //!
 //! `null` stands for a field that is not there, except where it is a value of its own.
 
@@ -26,20 +27,34 @@ const NAMED_MAX: usize = 12;
 const TYPE: &str = "@type";
 
 /// The bytes of a message, which is the `depth`th from the root.
-pub(super) fn message(descriptor: &MessageDescriptor, json: &Json, depth: usize) -> Result<Vec<u8>, JsonError> {
+pub(super) fn message(
+    descriptor: &MessageDescriptor,
+    json: &Json,
+    depth: usize,
+) -> Result<Vec<u8>, JsonError> {
     if depth > DEPTH_MAX {
         return Err(JsonError::new(format!("more than {DEPTH_MAX} messages inside each other")));
     }
     match WellKnown::of(descriptor) {
-        None => regular(descriptor, object(json, || format!("an object, a {}", descriptor.full_name()))?, depth),
+        None => regular(
+            descriptor,
+            object(json, || format!("an object, a {}", descriptor.full_name()))?,
+            depth,
+        ),
         Some(WellKnown::Any) => any(descriptor, json, depth),
         Some(WellKnown::Timestamp) => {
             let what = "a time such as \"2026-01-31T09:30:00Z\"";
-            time(Time::timestamp(text(json).map_err(|_| expected(what, json))?).ok_or_else(|| expected(what, json))?)
+            time(
+                Time::timestamp(text(json).map_err(|_| expected(what, json))?)
+                    .ok_or_else(|| expected(what, json))?,
+            )
         }
         Some(WellKnown::Duration) => {
             let what = "a duration such as \"1.5s\"";
-            time(Time::duration(text(json).map_err(|_| expected(what, json))?).ok_or_else(|| expected(what, json))?)
+            time(
+                Time::duration(text(json).map_err(|_| expected(what, json))?)
+                    .ok_or_else(|| expected(what, json))?,
+            )
         }
         Some(WellKnown::FieldMask) => mask(json),
         Some(WellKnown::Struct) => structure(descriptor, json, depth),
@@ -76,11 +91,16 @@ fn regular<'a>(
         if !given.insert(field.number) {
             return Err(JsonError::new("the field is given twice").under(key));
         }
-        let Some(encoded) = encoded(&field, json, depth).map_err(|error| error.under(key))? else { continue };
+        let Some(encoded) = encoded(&field, json, depth).map_err(|error| error.under(key))? else {
+            continue;
+        };
         if let Some(oneof) = &field.oneof
             && let Some(other) = oneofs.insert(oneof.clone(), key)
         {
-            return Err(JsonError::new(format!("`{other}` is given too, and of the oneof `{oneof}` only one may be")).under(key));
+            return Err(JsonError::new(format!(
+                "`{other}` is given too, and of the oneof `{oneof}` only one may be"
+            ))
+            .under(key));
         }
         fields.put(field.number, encoded);
     }
@@ -88,7 +108,8 @@ fn regular<'a>(
 }
 
 fn unknown(descriptor: &MessageDescriptor) -> JsonError {
-    let mut names: Vec<String> = descriptor.fields().take(NAMED_MAX + 1).map(|field| field.json_name().to_owned()).collect();
+    let mut names: Vec<String> =
+        descriptor.fields().take(NAMED_MAX + 1).map(|field| field.json_name().to_owned()).collect();
     if names.len() > NAMED_MAX {
         names[NAMED_MAX] = "others".to_owned();
     }
@@ -98,7 +119,8 @@ fn unknown(descriptor: &MessageDescriptor) -> JsonError {
 
 /// Encodes a field with its tags. `None`: the field is absent.
 fn encoded(field: &Field, json: &Json, depth: usize) -> Result<Option<Vec<u8>>, JsonError> {
-    let null_is_a_value = field.shape == Shape::Single && (WellKnown::takes_null(&field.kind) || scalar::is_null_value(&field.kind));
+    let null_is_a_value = field.shape == Shape::Single
+        && (WellKnown::takes_null(&field.kind) || scalar::is_null_value(&field.kind));
     if *json == Json::Null && !null_is_a_value {
         return Ok(None);
     }
@@ -116,7 +138,14 @@ fn single(field: &Field, json: &Json, depth: usize) -> Result<Option<Vec<u8>>, J
 }
 
 /// Writes tag and value, and returns whether the value is its type's default.
-fn put(number: u32, kind: &Kind, group: bool, json: &Json, depth: usize, out: &mut Vec<u8>) -> Result<bool, JsonError> {
+fn put(
+    number: u32,
+    kind: &Kind,
+    group: bool,
+    json: &Json,
+    depth: usize,
+    out: &mut Vec<u8>,
+) -> Result<bool, JsonError> {
     match kind {
         Kind::Message(descriptor) => {
             let content = message(descriptor, json, depth + 1)?;
@@ -142,7 +171,10 @@ fn list(field: &Field, packed: bool, json: &Json, depth: usize) -> Result<Vec<u8
     let mut out = Vec::new();
     for (index, element) in array(json)?.iter().enumerate() {
         if *element == Json::Null && !WellKnown::takes_null(&field.kind) {
-            return Err(JsonError::new("expected a value, found null: lists have no unset elements").at(index));
+            return Err(JsonError::new(
+                "expected a value, found null: lists have no unset elements",
+            )
+            .at(index));
         }
         let done = match packed {
             true => scalar::put(&field.kind, element, &mut out),
@@ -159,11 +191,15 @@ fn list(field: &Field, packed: bool, json: &Json, depth: usize) -> Result<Vec<u8
 }
 
 fn map(field: &Field, json: &Json, depth: usize) -> Result<Vec<u8>, JsonError> {
-    let Kind::Message(entry) = &field.kind else { return Err(JsonError::new("the map has no entries")) };
-    let (key_kind, value_kind) = (entry.map_entry_key_field().kind(), entry.map_entry_value_field().kind());
+    let Kind::Message(entry) = &field.kind else {
+        return Err(JsonError::new("the map has no entries"));
+    };
+    let (key_kind, value_kind) =
+        (entry.map_entry_key_field().kind(), entry.map_entry_value_field().kind());
     let mut entries: BTreeMap<MapKey, Vec<u8>> = BTreeMap::new();
     for (key, json) in object(json, || "an object, a map".to_owned())? {
-        let (key, encoded) = map_entry(&key_kind, key, &value_kind, json, depth).map_err(|error| error.at(key))?;
+        let (key, encoded) =
+            map_entry(&key_kind, key, &value_kind, json, depth).map_err(|error| error.at(key))?;
         let shown = scalar::shown_map_key(&key);
         if entries.insert(key, encoded).is_some() {
             return Err(JsonError::new("the key is given twice").at(shown));
@@ -175,7 +211,13 @@ fn map(field: &Field, json: &Json, depth: usize) -> Result<Vec<u8>, JsonError> {
 }
 
 /// Key and value of a map's entry: both are written, defaults too.
-fn map_entry(key_kind: &Kind, key: &str, value_kind: &Kind, json: &Json, depth: usize) -> Result<(MapKey, Vec<u8>), JsonError> {
+fn map_entry(
+    key_kind: &Kind,
+    key: &str,
+    value_kind: &Kind,
+    json: &Json,
+    depth: usize,
+) -> Result<(MapKey, Vec<u8>), JsonError> {
     let key = scalar::map_key(key_kind, key)?;
     if *json == Json::Null && !WellKnown::takes_null(value_kind) {
         return Err(JsonError::new("expected a value, found null: maps have no unset values"));
@@ -198,7 +240,9 @@ fn time(time: Time) -> Result<Vec<u8>, JsonError> {
 }
 
 fn mask(json: &Json) -> Result<Vec<u8>, JsonError> {
-    let Json::String(paths) = json else { return Err(expected("field paths, joined by commas", json)) };
+    let Json::String(paths) = json else {
+        return Err(expected("field paths, joined by commas", json));
+    };
     let mut out = Vec::new();
     for path in paths.split(',').filter(|_| !paths.is_empty()) {
         put_bytes(1, field_mask::snake_case(path)?.as_bytes(), &mut out);
@@ -206,7 +250,8 @@ fn mask(json: &Json) -> Result<Vec<u8>, JsonError> {
     Ok(out)
 }
 
-/// `{"@type": "prefix/full.Name", ...fields}`, or with one field `value` for a type that has a form of its own.
+/// `{"@type": "prefix/full.Name", ...fields}`, or with one field `value` for a type that has a form
+/// of its own.
 fn any(descriptor: &MessageDescriptor, json: &Json, depth: usize) -> Result<Vec<u8>, JsonError> {
     let entries = object(json, || format!("an object with {TYPE:?}"))?;
     if entries.is_empty() {
@@ -214,7 +259,9 @@ fn any(descriptor: &MessageDescriptor, json: &Json, depth: usize) -> Result<Vec<
     }
     let mut types = entries.iter().filter(|(key, _)| key == TYPE);
     let (Some((_, type_url)), None) = (types.next(), types.next()) else {
-        return Err(JsonError::new(format!("expected {TYPE:?} once, with a URL that ends in the type's full name")));
+        return Err(JsonError::new(format!(
+            "expected {TYPE:?} once, with a URL that ends in the type's full name"
+        )));
     };
     let type_url = text(type_url).map_err(|error| error.under(TYPE))?;
     let inner = any_type(descriptor, type_url).map_err(|error| error.under(TYPE))?;
@@ -224,10 +271,17 @@ fn any(descriptor: &MessageDescriptor, json: &Json, depth: usize) -> Result<Vec<
         Some(_) => {
             let mut values = rest();
             let (Some((key, value)), None) = (values.next(), values.next()) else {
-                return Err(JsonError::new(format!("expected one more key, \"value\", which is a {}", inner.full_name())));
+                return Err(JsonError::new(format!(
+                    "expected one more key, \"value\", which is a {}",
+                    inner.full_name()
+                )));
             };
             if key != "value" {
-                return Err(JsonError::new(format!("expected \"value\", which is a {}", inner.full_name())).under(key));
+                return Err(JsonError::new(format!(
+                    "expected \"value\", which is a {}",
+                    inner.full_name()
+                ))
+                .under(key));
             }
             message(&inner, value, depth + 1).map_err(|error| error.under(key))?
         }
@@ -242,20 +296,32 @@ fn any(descriptor: &MessageDescriptor, json: &Json, depth: usize) -> Result<Vec<
 }
 
 /// The type that an `Any` holds: one of the contract's own files.
-pub(super) fn any_type(descriptor: &MessageDescriptor, type_url: &str) -> Result<MessageDescriptor, JsonError> {
+pub(super) fn any_type(
+    descriptor: &MessageDescriptor,
+    type_url: &str,
+) -> Result<MessageDescriptor, JsonError> {
     let name = type_url.rsplit('/').next().unwrap_or_default();
     descriptor.parent_pool().get_message_by_name(name).ok_or_else(|| {
-        JsonError::new(format!("the contract's files have no message {name:?}, which {type_url:?} names; import the file that has it"))
+        JsonError::new(format!(
+            "the contract's files have no message {name:?}, which {type_url:?} \
+            names; import the file that has it"
+        ))
     })
 }
 
-/// The message type of a field of `Struct`, `Value` or `ListValue`. `WellKnown::of` has checked that the field exists.
+/// The message type of a field of `Struct`, `Value` or `ListValue`. `WellKnown::of` has checked
+/// that the field exists.
 fn inner(descriptor: &MessageDescriptor, number: u32) -> Result<MessageDescriptor, JsonError> {
     let kind = descriptor.get_field(number).map(|field| field.kind());
-    kind.and_then(|kind| kind.as_message().cloned()).ok_or_else(|| JsonError::new(format!("{} is not what it was", descriptor.full_name())))
+    kind.and_then(|kind| kind.as_message().cloned())
+        .ok_or_else(|| JsonError::new(format!("{} is not what it was", descriptor.full_name())))
 }
 
-fn structure(descriptor: &MessageDescriptor, json: &Json, depth: usize) -> Result<Vec<u8>, JsonError> {
+fn structure(
+    descriptor: &MessageDescriptor,
+    json: &Json,
+    depth: usize,
+) -> Result<Vec<u8>, JsonError> {
     let entry = inner(descriptor, 1)?;
     let values = inner(&entry, 2)?;
     let mut entries: BTreeMap<&str, Vec<u8>> = BTreeMap::new();
@@ -273,11 +339,19 @@ fn structure(descriptor: &MessageDescriptor, json: &Json, depth: usize) -> Resul
     Ok(out)
 }
 
-fn list_value(descriptor: &MessageDescriptor, json: &Json, depth: usize) -> Result<Vec<u8>, JsonError> {
+fn list_value(
+    descriptor: &MessageDescriptor,
+    json: &Json,
+    depth: usize,
+) -> Result<Vec<u8>, JsonError> {
     let values = inner(descriptor, 1)?;
     let mut out = Vec::new();
     for (index, element) in array(json)?.iter().enumerate() {
-        put_bytes(1, &message(&values, element, depth + 1).map_err(|error| error.at(index))?, &mut out);
+        put_bytes(
+            1,
+            &message(&values, element, depth + 1).map_err(|error| error.at(index))?,
+            &mut out,
+        );
     }
     Ok(out)
 }
@@ -291,14 +365,20 @@ fn value(descriptor: &MessageDescriptor, json: &Json, depth: usize) -> Result<Ve
         Json::Number(number) => put_double(2, number.as_f64().unwrap_or_default(), &mut out),
         Json::String(text) => put_bytes(3, text.as_bytes(), &mut out),
         Json::Bool(value) => put_varint(4, u64::from(*value), &mut out),
-        Json::Object(_) => put_bytes(5, &message(&inner(descriptor, 5)?, json, depth + 1)?, &mut out),
-        Json::Array(_) => put_bytes(6, &message(&inner(descriptor, 6)?, json, depth + 1)?, &mut out),
+        Json::Object(_) => {
+            put_bytes(5, &message(&inner(descriptor, 5)?, json, depth + 1)?, &mut out)
+        }
+        Json::Array(_) => {
+            put_bytes(6, &message(&inner(descriptor, 6)?, json, depth + 1)?, &mut out)
+        }
     }
     Ok(out)
 }
 
 fn wrapper(descriptor: &MessageDescriptor, json: &Json) -> Result<Vec<u8>, JsonError> {
-    let field = descriptor.get_field(1).ok_or_else(|| JsonError::new(format!("{} is not what it was", descriptor.full_name())))?;
+    let field = descriptor
+        .get_field(1)
+        .ok_or_else(|| JsonError::new(format!("{} is not what it was", descriptor.full_name())))?;
     // It holds a scalar, so how deep it is does not matter.
     Ok(single(&Field::of(&field), json, 0)?.unwrap_or_default())
 }

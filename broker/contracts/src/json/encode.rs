@@ -1,4 +1,5 @@
-//! A payload to JSON: fields in the order of their numbers, entries of maps in the order of their keys.
+//! A payload to JSON: fields in the order of their numbers, entries of maps in the order of their
+//! keys.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -12,12 +13,22 @@ use super::tree::Json;
 use super::well_known::WellKnown;
 use super::{field_mask, scalar};
 
-/// The maximum nesting depth of messages. It is twice a payload's limit, because an `Any` can hold another payload.
+/// The maximum nesting depth of messages. It is twice a payload's limit, because an `Any` can hold
+/// another payload.
 const DEPTH_MAX: usize = 200;
 
-pub(super) fn payload(descriptor: &MessageDescriptor, payload: &[u8], depth: usize) -> Result<Json, JsonError> {
+pub(super) fn payload(
+    descriptor: &MessageDescriptor,
+    payload: &[u8],
+    depth: usize,
+) -> Result<Json, JsonError> {
     let decoded = DynamicMessage::decode(descriptor.clone(), payload);
-    message(&decoded.map_err(|error| JsonError::new(format!("not a {}: {error}", descriptor.full_name())))?, depth)
+    message(
+        &decoded.map_err(|error| {
+            JsonError::new(format!("not a {}: {error}", descriptor.full_name()))
+        })?,
+        depth,
+    )
 }
 
 /// A message, which is the `depth`th from the root.
@@ -43,15 +54,19 @@ fn entries(message: &DynamicMessage, depth: usize) -> Result<Vec<(String, Json)>
     let descriptor = message.descriptor();
     let mut by_number: BTreeMap<u32, (String, Json)> = BTreeMap::new();
     let fields = message.fields().map(|(field, value)| (Field::of(&field), value));
-    let extensions = message.extensions().map(|(extension, value)| (Field::of_extension(&extension), value));
+    let extensions =
+        message.extensions().map(|(extension, value)| (Field::of_extension(&extension), value));
     for (field, value) in fields.chain(extensions) {
-        let json = field_json(&field, value, depth).map_err(|error| error.under(&field.json_name))?;
+        let json =
+            field_json(&field, value, depth).map_err(|error| error.under(&field.json_name))?;
         if let Some(json) = json {
             by_number.insert(field.number, (field.json_name, json));
         }
     }
     // `prost-reflect` treats -0.0 as zero, and therefore as unset.
-    for field in descriptor.fields().filter(|field| matches!(field.kind(), Kind::Double | Kind::Float) && !field.supports_presence()) {
+    for field in descriptor.fields().filter(|field| {
+        matches!(field.kind(), Kind::Double | Kind::Float) && !field.supports_presence()
+    }) {
         let minus_zero = match message.get_field(&field).as_ref() {
             Value::F32(value) => *value == 0.0 && value.is_sign_negative(),
             Value::F64(value) => *value == 0.0 && value.is_sign_negative(),
@@ -79,7 +94,11 @@ fn field_json(field: &Field, value: &Value, depth: usize) -> Result<Option<Json>
     }
 }
 
-fn map(field: &Field, entries: &HashMap<MapKey, Value>, depth: usize) -> Result<Option<Json>, JsonError> {
+fn map(
+    field: &Field,
+    entries: &HashMap<MapKey, Value>,
+    depth: usize,
+) -> Result<Option<Json>, JsonError> {
     let Kind::Message(entry) = &field.kind else { return Ok(None) };
     let kind = entry.map_entry_value_field().kind();
     let sorted: BTreeMap<&MapKey, &Value> = entries.iter().collect();
@@ -101,7 +120,8 @@ fn one(kind: &Kind, value: &Value, depth: usize) -> Result<Option<Json>, JsonErr
 }
 
 fn time(message: &DynamicMessage) -> Time {
-    let seconds = message.get_field_by_number(1).and_then(|value| value.as_i64()).unwrap_or_default();
+    let seconds =
+        message.get_field_by_number(1).and_then(|value| value.as_i64()).unwrap_or_default();
     let nanos = message.get_field_by_number(2).and_then(|value| value.as_i32()).unwrap_or_default();
     Time { seconds, nanos }
 }
@@ -109,7 +129,11 @@ fn time(message: &DynamicMessage) -> Time {
 fn mask(message: &DynamicMessage) -> Result<Json, JsonError> {
     let paths = message.get_field_by_number(1);
     let paths = paths.as_ref().and_then(|value| value.as_list()).unwrap_or_default();
-    let camel: Vec<String> = paths.iter().filter_map(Value::as_str).map(field_mask::camel_case).collect::<Result<_, _>>()?;
+    let camel: Vec<String> = paths
+        .iter()
+        .filter_map(Value::as_str)
+        .map(field_mask::camel_case)
+        .collect::<Result<_, _>>()?;
     Ok(Json::String(camel.join(",")))
 }
 
@@ -132,7 +156,9 @@ fn any(message: &DynamicMessage, depth: usize) -> Result<Json, JsonError> {
 
 fn structure(message: &DynamicMessage, depth: usize) -> Result<Json, JsonError> {
     let fields = message.get_field_by_number(1);
-    let Some(entries) = fields.as_ref().and_then(|value| value.as_map()) else { return Ok(Json::Object(Vec::new())) };
+    let Some(entries) = fields.as_ref().and_then(|value| value.as_map()) else {
+        return Ok(Json::Object(Vec::new()));
+    };
     let sorted: BTreeMap<&MapKey, &Value> = entries.iter().collect();
     let mut object = Vec::with_capacity(sorted.len());
     for (key, inner) in sorted {
@@ -146,15 +172,21 @@ fn list_value(message: &DynamicMessage, depth: usize) -> Result<Json, JsonError>
     let values = message.get_field_by_number(1);
     let values = values.as_ref().and_then(|value| value.as_list()).unwrap_or_default();
     let elements = values.iter().filter_map(Value::as_message).enumerate();
-    elements.map(|(index, element)| value(element, depth + 1).map_err(|error| error.at(index))).collect::<Result<_, _>>().map(Json::Array)
+    elements
+        .map(|(index, element)| value(element, depth + 1).map_err(|error| error.at(index)))
+        .collect::<Result<_, _>>()
+        .map(Json::Array)
 }
 
 /// Converts a `google.protobuf.Value`. One with no member set becomes null.
 fn value(message: &DynamicMessage, depth: usize) -> Result<Json, JsonError> {
     let Some((_, set)) = message.fields().next() else { return Ok(Json::Null) };
     Ok(match set {
-        Value::F64(number) => Json::finite(*number)
-            .ok_or_else(|| JsonError::new(format!("{number} in a google.protobuf.Value has no JSON form: it would be read as text")))?,
+        Value::F64(number) => Json::finite(*number).ok_or_else(|| {
+            JsonError::new(format!(
+                "{number} in a google.protobuf.Value has no JSON form: it would be read as text"
+            ))
+        })?,
         Value::String(text) => Json::string(text.as_str()),
         Value::Bool(value) => Json::Bool(*value),
         Value::Message(inner) => self::message(inner, depth + 1)?,

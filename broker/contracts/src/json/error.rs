@@ -5,7 +5,8 @@ use std::fmt;
 /// The first thing in a JSON text or a payload that the mapping cannot take.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct JsonError {
-    /// The place in the JSON: keys joined by `.`, `[i]` for elements of lists from 0, `[key]` for values of maps. Empty at the top.
+    /// The place in the JSON: keys joined by `.`, `[i]` for elements of lists from 0, `[key]` for
+    /// values of maps. Empty at the top.
     pub path: String,
     /// One sentence, without the path: what was expected, and what was found.
     pub message: String,
@@ -49,7 +50,11 @@ mod tests {
 
     #[test]
     fn a_path_grows_from_the_inside() {
-        let error = JsonError::new("expected an integer").under("units").under("price").at(3).under("lines");
+        let error = JsonError::new("expected an integer")
+            .under("units")
+            .under("price")
+            .at(3)
+            .under("lines");
         assert_eq!(error.to_string(), "lines[3].price.units: expected an integer");
         assert_eq!(JsonError::new("no").at(0).at(1).path, "[1][0]");
         assert_eq!(JsonError::new("no").to_string(), "no");

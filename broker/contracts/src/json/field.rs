@@ -29,7 +29,10 @@ impl Field {
     /// The field of this JSON name, original name or, in brackets, full name of an extension.
     pub(super) fn find(message: &MessageDescriptor, key: &str) -> Option<Field> {
         let field = message.get_field_by_json_name(key).or_else(|| message.get_field_by_name(key));
-        field.as_ref().map(Field::of).or_else(|| message.get_extension_by_json_name(key).as_ref().map(Field::of_extension))
+        field
+            .as_ref()
+            .map(Field::of)
+            .or_else(|| message.get_extension_by_json_name(key).as_ref().map(Field::of_extension))
     }
 
     pub(super) fn of(field: &FieldDescriptor) -> Field {

@@ -4,7 +4,8 @@ use super::error::JsonError;
 
 /// Converts a path to camelCase. It refuses a path that would not round-trip.
 pub(super) fn camel_case(path: &str) -> Result<String, JsonError> {
-    let refused = |why| Err(JsonError::new(format!("the field mask {path:?} has no JSON form: {why}")));
+    let refused =
+        |why| Err(JsonError::new(format!("the field mask {path:?} has no JSON form: {why}")));
     let mut camel = String::with_capacity(path.len());
     let mut after_underscore = false;
     for letter in path.chars() {
@@ -27,7 +28,11 @@ pub(super) fn snake_case(path: &str) -> Result<String, JsonError> {
     let mut snake = String::with_capacity(path.len() + 4);
     for letter in path.chars() {
         match letter {
-            '_' => return Err(JsonError::new(format!("expected field paths in camelCase, found {path:?}, which has a `_`"))),
+            '_' => {
+                return Err(JsonError::new(format!(
+                    "expected field paths in camelCase, found {path:?}, which has a `_`"
+                )));
+            }
             letter if letter.is_uppercase() => {
                 snake.push('_');
                 snake.extend(letter.to_lowercase());
@@ -44,7 +49,8 @@ mod tests {
 
     #[test]
     fn paths_go_both_ways_or_are_refused() {
-        for (snake, camel) in [("foo_bar.baz", "fooBar.baz"), ("a", "a"), ("", ""), ("a1_b", "a1B")] {
+        for (snake, camel) in [("foo_bar.baz", "fooBar.baz"), ("a", "a"), ("", ""), ("a1_b", "a1B")]
+        {
             assert_eq!(camel_case(snake).as_deref(), Ok(camel));
             assert_eq!(snake_case(camel).as_deref(), Ok(snake));
         }

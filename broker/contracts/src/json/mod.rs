@@ -1,8 +1,9 @@
-//! Messages as JSON: protobuf's JSON mapping, both ways, for whoever has no generated code (REST, dashboard, command line).
+//! Messages as JSON: protobuf's JSON mapping, both ways, for whoever has no generated code (REST,
+//! dashboard, command line).
 //!
-//! It does not validate payloads (`registry` does), so the output of `decode` may lack a required field. `tests/json` compares it with
-//! Python's implementation; docs/json.md says where the two differ and why. Start at `decode` (JSON to payload) and `encode` (payload to
-//! JSON).
+//! It does not validate payloads (`registry` does), so the output of `decode` may lack a required
+//! field. `tests/json` compares it with Python's implementation; docs/json.md says where the two
+//! differ and why. Start at `decode` (JSON to payload) and `encode` (payload to JSON).
 
 mod decode;
 mod encode;
@@ -24,7 +25,8 @@ pub use self::{error::JsonError, tree::Json};
 /// The payload that this JSON text describes.
 ///
 /// # Errors
-/// Text that is not JSON, or not one of this type; fields that the type does not have are errors, since they would be lost.
+/// Text that is not JSON, or not one of this type; fields that the type does not have are errors,
+/// since they would be lost.
 pub fn decode(descriptor: &MessageDescriptor, text: &[u8]) -> Result<Bytes, JsonError> {
     decode_tree(descriptor, &Json::parse(text)?)
 }
@@ -40,8 +42,9 @@ pub fn decode_tree(descriptor: &MessageDescriptor, json: &Json) -> Result<Bytes,
 /// A payload as JSON. Fields that the contract does not know are left out.
 ///
 /// # Errors
-/// A payload that is not one of this type, and the few that JSON cannot hold: a time outside of the years 1 to 9999, an `Any` of a
-/// type that the contract does not have, a field mask that is not in snake_case, NaN in a `Value`.
+/// A payload that is not one of this type, and the few that JSON cannot hold: a time outside of the
+/// years 1 to 9999, an `Any` of a type that the contract does not have, a field mask that is not in
+/// snake_case, NaN in a `Value`.
 pub fn encode(descriptor: &MessageDescriptor, payload: &[u8]) -> Result<Json, JsonError> {
     encode::payload(descriptor, payload, 1)
 }

@@ -1,7 +1,8 @@
 //! Numbers, text, bytes and enums: from JSON to the bytes of a value, and from a value to JSON.
 //!
-//! What JSON has no literal for is text: integers of 64 bits, NaN and the infinities, bytes as base64. Reading is more generous than
-//! writing: numbers may be text, integers may be written like `1.0` or `1e3`, base64 may be of either alphabet, padded or not.
+//! What JSON has no literal for is text: integers of 64 bits, NaN and the infinities, bytes as
+//! base64. Reading is more generous than writing: numbers may be text, integers may be written like
+//! `1.0` or `1e3`, base64 may be of either alphabet, padded or not.
 
 use base64::Engine as _;
 use base64::alphabet;
@@ -15,13 +16,16 @@ use super::tree::Json;
 /// Padding is optional, and the unused bits of the last character are ignored.
 const BASE64: GeneralPurpose = GeneralPurpose::new(
     &alphabet::STANDARD,
-    GeneralPurposeConfig::new().with_decode_allow_trailing_bits(true).with_decode_padding_mode(DecodePaddingMode::Indifferent),
+    GeneralPurposeConfig::new()
+        .with_decode_allow_trailing_bits(true)
+        .with_decode_padding_mode(DecodePaddingMode::Indifferent),
 );
 
 /// The enum whose only value is `null`.
 const NULL_VALUE: &str = "google.protobuf.NullValue";
 
-/// Writes a value without its tag, and returns whether it is its type's default. A proto2 field's own default may differ.
+/// Writes a value without its tag, and returns whether it is its type's default. A proto2 field's
+/// own default may differ.
 pub(super) fn put(kind: &Kind, json: &Json, out: &mut Vec<u8>) -> Result<bool, JsonError> {
     match kind {
         Kind::Double => {
@@ -77,10 +81,18 @@ pub(super) fn map_key(kind: &Kind, key: &str) -> Result<MapKey, JsonError> {
         Kind::Bool => match key {
             "true" => MapKey::Bool(true),
             "false" => MapKey::Bool(false),
-            _ => return Err(JsonError::new(format!("expected the key to be \"true\" or \"false\", found {key:?}"))),
+            _ => {
+                return Err(JsonError::new(format!(
+                    "expected the key to be \"true\" or \"false\", found {key:?}"
+                )));
+            }
         },
-        Kind::Int32 | Kind::Sint32 | Kind::Sfixed32 => MapKey::I32(i32::try_from(whole()?).expect(fits)),
-        Kind::Int64 | Kind::Sint64 | Kind::Sfixed64 => MapKey::I64(i64::try_from(whole()?).expect(fits)),
+        Kind::Int32 | Kind::Sint32 | Kind::Sfixed32 => {
+            MapKey::I32(i32::try_from(whole()?).expect(fits))
+        }
+        Kind::Int64 | Kind::Sint64 | Kind::Sfixed64 => {
+            MapKey::I64(i64::try_from(whole()?).expect(fits))
+        }
         Kind::Uint32 | Kind::Fixed32 => MapKey::U32(u32::try_from(whole()?).expect(fits)),
         Kind::Uint64 | Kind::Fixed64 => MapKey::U64(u64::try_from(whole()?).expect(fits)),
         _ => MapKey::String(key.to_owned()),
@@ -111,7 +123,8 @@ pub(super) fn shown_map_key(key: &MapKey) -> String {
     }
 }
 
-/// A value as JSON. `None`: a number that a closed enum does not have, which therefore counts as an unknown field.
+/// A value as JSON. `None`: a number that a closed enum does not have, which therefore counts as an
+/// unknown field.
 pub(super) fn json(kind: &Kind, value: &Value) -> Option<Json> {
     Some(match (value, kind) {
         (Value::Bool(value), _) => Json::Bool(*value),
@@ -120,17 +133,23 @@ pub(super) fn json(kind: &Kind, value: &Value) -> Option<Json> {
         (Value::I64(value), _) => Json::string(value.to_string()),
         (Value::U64(value), _) => Json::string(value.to_string()),
         // Takes the shortest decimal that round-trips as an `f32`, so that 0.1 is written as 0.1.
-        (Value::F32(value), _) if value.is_finite() => float_json(value.to_string().parse().unwrap_or_else(|_| f64::from(*value))),
+        (Value::F32(value), _) if value.is_finite() => {
+            float_json(value.to_string().parse().unwrap_or_else(|_| f64::from(*value)))
+        }
         (Value::F32(value), _) => float_json(f64::from(*value)),
         (Value::F64(value), _) => float_json(*value),
         (Value::String(text), _) => Json::string(text.as_str()),
         (Value::Bytes(bytes), _) => Json::String(general_purpose::STANDARD.encode(bytes)),
-        (Value::EnumNumber(_), Kind::Enum(descriptor)) if descriptor.full_name() == NULL_VALUE => Json::Null,
-        (Value::EnumNumber(number), Kind::Enum(descriptor)) => match first_of_number(descriptor, *number) {
-            Some(name) => Json::String(name),
-            None if is_closed(descriptor) => return None,
-            None => Json::Number((*number).into()),
-        },
+        (Value::EnumNumber(_), Kind::Enum(descriptor)) if descriptor.full_name() == NULL_VALUE => {
+            Json::Null
+        }
+        (Value::EnumNumber(number), Kind::Enum(descriptor)) => {
+            match first_of_number(descriptor, *number) {
+                Some(name) => Json::String(name),
+                None if is_closed(descriptor) => return None,
+                None => Json::Number((*number).into()),
+            }
+        }
         _ => return None,
     })
 }
@@ -200,7 +219,10 @@ fn float(json: &Json, what: &str) -> Result<f64, JsonError> {
 
 /// The nearest `f32`, if there is one that is finite.
 fn single(value: f64, json: &Json) -> Result<f32, JsonError> {
-    #[expect(clippy::cast_possible_truncation, reason = "rounding to the nearest is what the type asks for")]
+    #[expect(
+        clippy::cast_possible_truncation,
+        reason = "rounding to the nearest is what the type asks for"
+    )]
     let single = value as f32;
     match single.is_infinite() && value.is_finite() {
         true => Err(expected("a number of 32 bits", json)),
@@ -210,7 +232,8 @@ fn single(value: f64, json: &Json) -> Result<f32, JsonError> {
 
 /// Text as a finite number; words such as `inf` are none.
 fn decimal(text: &str) -> Option<f64> {
-    let digits = text.bytes().all(|letter| matches!(letter, b'0'..=b'9' | b'+' | b'-' | b'.' | b'e' | b'E'));
+    let digits =
+        text.bytes().all(|letter| matches!(letter, b'0'..=b'9' | b'+' | b'-' | b'.' | b'e' | b'E'));
     text.parse().ok().filter(|number: &f64| digits && number.is_finite())
 }
 
@@ -227,26 +250,38 @@ fn integer(kind: &Kind, json: &Json) -> Result<i128, JsonError> {
             .as_i64()
             .map(i128::from)
             .or_else(|| number.as_u64().map(i128::from))
-            // An integer just below `i64::MIN` was rounded to it when parsed, so that value is excluded.
+            // An integer just below `i64::MIN` was rounded to it when parsed, so that value is
+            // excluded.
             .or_else(|| number.as_f64().filter(|number| *number > i64::MIN as f64).and_then(whole)),
         Json::String(text) => text.parse().ok().or_else(|| decimal(text).and_then(whole)),
         _ => None,
     };
-    number.filter(|number| (min..=max).contains(number)).ok_or_else(|| expected(&format!("an integer from {min} to {max}"), json))
+    number
+        .filter(|number| (min..=max).contains(number))
+        .ok_or_else(|| expected(&format!("an integer from {min} to {max}"), json))
 }
 
 /// A number without a fraction, as an integer.
 fn whole(number: f64) -> Option<i128> {
-    #[expect(clippy::cast_possible_truncation, reason = "the cast saturates beyond every range that is checked after it")]
+    #[expect(
+        clippy::cast_possible_truncation,
+        reason = "the cast saturates beyond every range that is checked after it"
+    )]
     (number.fract() == 0.0).then_some(number as i128)
 }
 
 fn put_integer(kind: &Kind, number: i128, out: &mut Vec<u8>) {
-    #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "the range was checked: these are the two's complement")]
+    #[expect(
+        clippy::cast_possible_truncation,
+        clippy::cast_sign_loss,
+        reason = "the range was checked: these are the two's complement"
+    )]
     let low = number as u64;
     let signed = low.cast_signed();
     match kind {
-        Kind::Sint32 | Kind::Sint64 => encode_varint(((signed << 1) ^ (signed >> 63)).cast_unsigned(), out),
+        Kind::Sint32 | Kind::Sint64 => {
+            encode_varint(((signed << 1) ^ (signed >> 63)).cast_unsigned(), out)
+        }
         Kind::Fixed32 | Kind::Sfixed32 => out.extend_from_slice(&low.to_le_bytes()[..4]),
         Kind::Fixed64 | Kind::Sfixed64 => out.extend_from_slice(&low.to_le_bytes()),
         _ => encode_varint(low, out),
@@ -326,7 +361,9 @@ mod tests {
 
     #[test]
     fn base64_is_read_in_both_alphabets_with_and_without_padding() {
-        for (text, expected) in [("-_", &[0xfb_u8][..]), ("+/A=", &[0xfb, 0xf0]), ("-_A", &[0xfb, 0xf0]), ("", &[])] {
+        for (text, expected) in
+            [("-_", &[0xfb_u8][..]), ("+/A=", &[0xfb, 0xf0]), ("-_A", &[0xfb, 0xf0]), ("", &[])]
+        {
             assert_eq!(bytes(&Json::string(text)).as_deref(), Ok(expected), "{text}");
         }
         for text in ["a", "a$==", "YQ\n==", "YQ=a"] {

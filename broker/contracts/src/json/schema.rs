@@ -1,15 +1,21 @@
-//! JSON Schema (draft 7) of protobuf's JSON: what a message of a contract looks like, for documents and tools.
+//! JSON Schema (draft 7) of protobuf's JSON: what a message of a contract looks like, for documents
+//! and tools.
 //!
-//! It describes what comes out and what may go in. It does not replace `decode`, which is exact: names as in the .proto file go in too, and
-//! what JSON Schema cannot say, such as one field of a oneof at most, is not in it.
+//! It describes what comes out and what may go in. It does not replace `decode`, which is exact:
+//! names as in the .proto file go in too, and what JSON Schema cannot say, such as one field of a
+//! oneof at most, is not in it.
 
 use std::collections::BTreeMap;
 
 use prost_reflect::{Cardinality, EnumDescriptor, FieldDescriptor, Kind, MessageDescriptor};
 use serde_json::{Map, Value, json};
 
-/// Schemas of a message and all that it holds, by full name. `reference` writes how one refers to another.
-pub fn schemas(root: &MessageDescriptor, reference: &dyn Fn(&str) -> String) -> BTreeMap<String, Value> {
+/// Schemas of a message and all that it holds, by full name. `reference` writes how one refers to
+/// another.
+pub fn schemas(
+    root: &MessageDescriptor,
+    reference: &dyn Fn(&str) -> String,
+) -> BTreeMap<String, Value> {
     let mut schemas = BTreeMap::new();
     let mut stack = vec![root.clone()];
     while let Some(message) = stack.pop() {
@@ -36,10 +42,13 @@ impl Writer<'_> {
         for field in message.fields() {
             properties.insert(field.json_name().to_owned(), self.field(&field));
         }
-        let mut schema = json!({ "type": "object", "title": message.full_name(), "properties": properties });
-        let required: Vec<_> = message.fields().filter(|field| field.cardinality() == Cardinality::Required).collect();
+        let mut schema =
+            json!({ "type": "object", "title": message.full_name(), "properties": properties });
+        let required: Vec<_> =
+            message.fields().filter(|field| field.cardinality() == Cardinality::Required).collect();
         if !required.is_empty() {
-            schema["required"] = required.iter().map(|field| Value::from(field.json_name())).collect();
+            schema["required"] =
+                required.iter().map(|field| Value::from(field.json_name())).collect();
         }
         schema
     }
@@ -59,11 +68,17 @@ impl Writer<'_> {
             Kind::Bool => json!({ "type": "boolean" }),
             Kind::String => json!({ "type": "string" }),
             Kind::Bytes => json!({ "type": "string", "contentEncoding": "base64" }),
-            Kind::Int32 | Kind::Sint32 | Kind::Sfixed32 => json!({ "type": "integer", "minimum": i32::MIN, "maximum": i32::MAX }),
-            Kind::Uint32 | Kind::Fixed32 => json!({ "type": "integer", "minimum": 0, "maximum": u32::MAX }),
+            Kind::Int32 | Kind::Sint32 | Kind::Sfixed32 => {
+                json!({ "type": "integer", "minimum": i32::MIN, "maximum": i32::MAX })
+            }
+            Kind::Uint32 | Kind::Fixed32 => {
+                json!({ "type": "integer", "minimum": 0, "maximum": u32::MAX })
+            }
             Kind::Int64 | Kind::Sint64 | Kind::Sfixed64 => integer_of_64_bits("^-?[0-9]+$"),
             Kind::Uint64 | Kind::Fixed64 => integer_of_64_bits("^[0-9]+$"),
-            Kind::Float | Kind::Double => json!({ "type": ["number", "string"], "description": "or NaN, Infinity, -Infinity" }),
+            Kind::Float | Kind::Double => {
+                json!({ "type": ["number", "string"], "description": "or NaN, Infinity, -Infinity" })
+            }
             Kind::Enum(values) => enumeration(values),
             Kind::Message(message) => match well_known(message) {
                 Some(schema) => schema,
@@ -122,7 +137,8 @@ mod tests {
         let name = file.path().file_name().unwrap().to_str().unwrap().to_owned();
         let set = protox::compile([&name], [file.path().parent().unwrap()]).unwrap();
         let pool = prost_reflect::DescriptorPool::from_file_descriptor_set(set).unwrap();
-        let schemas = schemas(&pool.get_message_by_name("Node").unwrap(), &|name| format!("#/{name}"));
+        let schemas =
+            schemas(&pool.get_message_by_name("Node").unwrap(), &|name| format!("#/{name}"));
         let expected = json!({
             "type": "object",
             "title": "Node",

@@ -1,11 +1,13 @@
 //! Timestamps and durations as text: `1970-01-01T00:00:00.000000001Z`, `-3.100s`.
 //!
-//! Written with 0, 3, 6 or 9 digits of a second's fraction; read with up to 9, timestamps in any time zone.
+//! Written with 0, 3, 6 or 9 digits of a second's fraction; read with up to 9, timestamps in any
+//! time zone.
 
 use super::error::JsonError;
 
 /// The start of year 1 and the end of year 9999, in seconds since 1970.
-pub(crate) const TIMESTAMP_SECONDS: std::ops::RangeInclusive<i64> = -62_135_596_800..=253_402_300_799;
+pub(crate) const TIMESTAMP_SECONDS: std::ops::RangeInclusive<i64> =
+    -62_135_596_800..=253_402_300_799;
 
 /// 10,000 years.
 pub(crate) const DURATION_SECONDS_MAX: i64 = 315_576_000_000;
@@ -22,9 +24,13 @@ pub(crate) struct Time {
 impl Time {
     pub(crate) fn timestamp_text(self) -> Result<String, JsonError> {
         if !TIMESTAMP_SECONDS.contains(&self.seconds) || !(0..1_000_000_000).contains(&self.nanos) {
-            return Err(self.refused("timestamp", "it is outside of the years 1 to 9999, or its nanos are not from 0 to 999999999"));
+            return Err(self.refused(
+                "timestamp",
+                "it is outside of the years 1 to 9999, or its nanos are not from 0 to 999999999",
+            ));
         }
-        let (days, second) = (self.seconds.div_euclid(SECONDS_PER_DAY), self.seconds.rem_euclid(SECONDS_PER_DAY));
+        let (days, second) =
+            (self.seconds.div_euclid(SECONDS_PER_DAY), self.seconds.rem_euclid(SECONDS_PER_DAY));
         let (year, month, day) = date(days);
         let (hour, minute, second) = (second / 3_600, second / 60 % 60, second % 60);
         let fraction = fraction(self.nanos.unsigned_abs());
@@ -33,19 +39,28 @@ impl Time {
 
     pub(super) fn duration_text(self) -> Result<String, JsonError> {
         if !self.is_duration() {
-            return Err(self.refused("duration", "it is over 10,000 years, its nanos are over 999999999, or their signs differ"));
+            return Err(self.refused(
+                "duration",
+                "it is over 10,000 years, its nanos are over 999999999, or their signs differ",
+            ));
         }
         let sign = if self.seconds < 0 || self.nanos < 0 { "-" } else { "" };
         Ok(format!("{sign}{}{}s", self.seconds.unsigned_abs(), fraction(self.nanos.unsigned_abs())))
     }
 
     fn is_duration(self) -> bool {
-        let same_sign = self.seconds == 0 || self.nanos == 0 || (self.seconds < 0) == (self.nanos < 0);
-        self.seconds.unsigned_abs() <= DURATION_SECONDS_MAX.unsigned_abs() && self.nanos.unsigned_abs() < 1_000_000_000 && same_sign
+        let same_sign =
+            self.seconds == 0 || self.nanos == 0 || (self.seconds < 0) == (self.nanos < 0);
+        self.seconds.unsigned_abs() <= DURATION_SECONDS_MAX.unsigned_abs()
+            && self.nanos.unsigned_abs() < 1_000_000_000
+            && same_sign
     }
 
     fn refused(self, what: &str, why: &str) -> JsonError {
-        JsonError::new(format!("the {what} of {} s and {} ns has no JSON form: {why}", self.seconds, self.nanos))
+        JsonError::new(format!(
+            "the {what} of {} s and {} ns has no JSON form: {why}",
+            self.seconds, self.nanos
+        ))
     }
 
     /// RFC 3339, upper-case, with a time zone, up to 9 digits of a fraction.
@@ -56,8 +71,10 @@ impl Time {
         if separators.iter().any(|(at, separator)| parts[*at] != *separator) {
             return None;
         }
-        let (year, month, day) = (digits(&local[0..4])?, digits(&local[5..7])?, digits(&local[8..10])?);
-        let (hour, minute, second) = (digits(&local[11..13])?, digits(&local[14..16])?, digits(&local[17..19])?);
+        let (year, month, day) =
+            (digits(&local[0..4])?, digits(&local[5..7])?, digits(&local[8..10])?);
+        let (hour, minute, second) =
+            (digits(&local[11..13])?, digits(&local[14..16])?, digits(&local[17..19])?);
         let days = days(year, month, day)?;
         if hour > 23 || minute > 59 || second > 59 {
             return None;
@@ -69,7 +86,8 @@ impl Time {
             }
             None => (0, rest),
         };
-        let seconds = days * SECONDS_PER_DAY + hour * 3_600 + minute * 60 + second - zone_seconds(zone)?;
+        let seconds =
+            days * SECONDS_PER_DAY + hour * 3_600 + minute * 60 + second - zone_seconds(zone)?;
         TIMESTAMP_SECONDS.contains(&seconds).then_some(Time { seconds, nanos })
     }
 
@@ -85,14 +103,19 @@ impl Time {
             None => (number, 0),
         };
         let seconds = digits(whole)?;
-        let time = if negative { Time { seconds: -seconds, nanos: -nanos } } else { Time { seconds, nanos } };
+        let time = if negative {
+            Time { seconds: -seconds, nanos: -nanos }
+        } else {
+            Time { seconds, nanos }
+        };
         time.is_duration().then_some(time)
     }
 }
 
 /// Parses up to 18 ASCII digits, which cannot overflow.
 fn digits(text: &str) -> Option<i64> {
-    let good = !text.is_empty() && text.len() <= 18 && text.bytes().all(|letter| letter.is_ascii_digit());
+    let good =
+        !text.is_empty() && text.len() <= 18 && text.bytes().all(|letter| letter.is_ascii_digit());
     good.then(|| text.parse().ok()).flatten()
 }
 
@@ -111,7 +134,8 @@ pub(crate) fn zone_seconds(zone: &str) -> Option<i64> {
         Some(offset) => (1, offset),
         None => (-1, zone.strip_prefix('-')?),
     };
-    let (hours, minutes) = offset.split_once(':').filter(|(hours, minutes)| hours.len() == 2 && minutes.len() == 2)?;
+    let (hours, minutes) =
+        offset.split_once(':').filter(|(hours, minutes)| hours.len() == 2 && minutes.len() == 2)?;
     let (hours, minutes) = (digits(hours)?, digits(minutes)?);
     (hours <= 23 && minutes <= 59).then_some(sign * (hours * 3_600 + minutes * 60))
 }
@@ -126,13 +150,14 @@ fn fraction(nanos: u32) -> String {
     }
 }
 
-/// Days since 1970 as year, month and day, in the Gregorian calendar for all times. Howard Hinnant, "chrono-Compatible Low-Level Date
-/// Algorithms".
+/// Days since 1970 as year, month and day, in the Gregorian calendar for all times. Howard Hinnant,
+/// "chrono-Compatible Low-Level Date Algorithms".
 pub(crate) fn date(days: i64) -> (i64, i64, i64) {
     // Years begin in March here, so that the leap day is the last one.
     let days = days + 719_468;
     let (era, day_of_era) = (days.div_euclid(146_097), days.rem_euclid(146_097));
-    let year_of_era = (day_of_era - day_of_era / 1_460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
+    let year_of_era =
+        (day_of_era - day_of_era / 1_460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
     let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
     let month = (5 * day_of_year + 2) / 153;
     let day = day_of_year - (153 * month + 2) / 5 + 1;
@@ -142,10 +167,13 @@ pub(crate) fn date(days: i64) -> (i64, i64, i64) {
 
 /// The reverse of `date`; `None` for a day that the calendar does not have.
 pub(crate) fn days(year: i64, month: i64, day: i64) -> Option<i64> {
-    let (march_year, march_month) = if month > 2 { (year, month - 3) } else { (year - 1, month + 9) };
+    let (march_year, march_month) =
+        if month > 2 { (year, month - 3) } else { (year - 1, month + 9) };
     let (era, year_of_era) = (march_year.div_euclid(400), march_year.rem_euclid(400));
     let day_of_year = (153 * march_month + 2) / 5 + day - 1;
-    let days = era * 146_097 + year_of_era * 365 + year_of_era / 4 - year_of_era / 100 + day_of_year - 719_468;
+    let days = era * 146_097 + year_of_era * 365 + year_of_era / 4 - year_of_era / 100
+        + day_of_year
+        - 719_468;
     (date(days) == (year, month, day)).then_some(days)
 }
 
@@ -165,7 +193,10 @@ mod tests {
             assert_eq!(Time::timestamp(text), Some(Time { seconds, nanos }));
             assert_eq!(Time { seconds, nanos }.timestamp_text().as_deref(), Ok(text));
         }
-        assert_eq!(Time::timestamp("1970-01-01T01:30:00.5+01:30"), Some(Time { seconds: 0, nanos: 500_000_000 }));
+        assert_eq!(
+            Time::timestamp("1970-01-01T01:30:00.5+01:30"),
+            Some(Time { seconds: 0, nanos: 500_000_000 })
+        );
     }
 
     #[test]
@@ -211,7 +242,20 @@ mod tests {
             assert_eq!(Time::duration(text), Some(Time { seconds, nanos }));
             assert_eq!(Time { seconds, nanos }.duration_text().as_deref(), Ok(text));
         }
-        for text in ["", "s", "1", "1S", "1.s", ".5s", "--1s", "+1s", "1.1234567891s", "315576000001s", "99999999999999999999s", "1.-5s"] {
+        for text in [
+            "",
+            "s",
+            "1",
+            "1S",
+            "1.s",
+            ".5s",
+            "--1s",
+            "+1s",
+            "1.1234567891s",
+            "315576000001s",
+            "99999999999999999999s",
+            "1.-5s",
+        ] {
             assert_eq!(Time::duration(text), None, "{text}");
         }
         assert!(Time { seconds: 1, nanos: -1 }.duration_text().is_err());

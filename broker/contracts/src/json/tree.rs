@@ -1,4 +1,5 @@
-//! A JSON text as a tree that keeps what the mapping has to see: the order of keys, and keys that are given twice.
+//! A JSON text as a tree that keeps what the mapping has to see: the order of keys, and keys that
+//! are given twice.
 
 use std::fmt;
 
@@ -8,7 +9,8 @@ use serde_json::Number;
 
 use super::error::JsonError;
 
-/// Levels of arrays and objects. A message may be 100 levels deep, and a level of messages takes two of these in a list or a map.
+/// Levels of arrays and objects. A message may be 100 levels deep, and a level of messages takes
+/// two of these in a list or a map.
 const DEPTH_MAX: usize = 202;
 
 /// Characters of a text that an error repeats.
@@ -40,7 +42,8 @@ impl Json {
         let mut deserializer = serde_json::Deserializer::from_slice(text);
         // `Level` has a limit of its own.
         deserializer.disable_recursion_limit();
-        let parsed = Json::deserialize(&mut deserializer).and_then(|json| deserializer.end().map(|()| json));
+        let parsed =
+            Json::deserialize(&mut deserializer).and_then(|json| deserializer.end().map(|()| json));
         parsed.map_err(|error| JsonError::new(format!("not JSON: {error}")))
     }
 
@@ -77,7 +80,10 @@ impl From<Json> for serde_json::Value {
             Json::Number(number) => serde_json::Value::Number(number),
             Json::String(text) => text.into(),
             Json::Array(elements) => elements.into_iter().map(serde_json::Value::from).collect(),
-            Json::Object(entries) => entries.into_iter().map(|(key, value)| (key, serde_json::Value::from(value))).collect(),
+            Json::Object(entries) => entries
+                .into_iter()
+                .map(|(key, value)| (key, serde_json::Value::from(value)))
+                .collect(),
         }
     }
 }
@@ -96,7 +102,9 @@ impl Serialize for Json {
             Json::Number(number) => number.serialize(serializer),
             Json::String(text) => serializer.serialize_str(text),
             Json::Array(elements) => serializer.collect_seq(elements),
-            Json::Object(entries) => serializer.collect_map(entries.iter().map(|(key, value)| (key, value))),
+            Json::Object(entries) => {
+                serializer.collect_map(entries.iter().map(|(key, value)| (key, value)))
+            }
         }
     }
 }
@@ -115,7 +123,9 @@ impl Level {
     fn below<E: de::Error>(self) -> Result<Level, E> {
         match self.0 < DEPTH_MAX {
             true => Ok(Level(self.0 + 1)),
-            false => Err(E::custom(format!("more than {DEPTH_MAX} arrays and objects inside each other"))),
+            false => Err(E::custom(format!(
+                "more than {DEPTH_MAX} arrays and objects inside each other"
+            ))),
         }
     }
 }
@@ -196,7 +206,18 @@ mod tests {
     fn what_is_not_json_or_too_deep_is_refused() {
         let deep = |levels: usize| format!("{}{}", "[".repeat(levels), "]".repeat(levels));
         assert!(Json::parse(deep(DEPTH_MAX).as_bytes()).is_ok());
-        for text in ["", "{", "{} {}", "[1,]", "NaN", "1e999", "\"\\ud800\"", "\u{feff}1", &deep(DEPTH_MAX + 1), &deep(100_000)] {
+        for text in [
+            "",
+            "{",
+            "{} {}",
+            "[1,]",
+            "NaN",
+            "1e999",
+            "\"\\ud800\"",
+            "\u{feff}1",
+            &deep(DEPTH_MAX + 1),
+            &deep(100_000),
+        ] {
             let message = Json::parse(text.as_bytes()).expect_err(text).message;
             assert!(message.starts_with("not JSON: "), "{message}");
         }

@@ -17,7 +17,8 @@ pub(super) enum WellKnown {
 }
 
 impl WellKnown {
-    /// Recognizes a type by its full name and its fields. A user may have defined a different type with the same name.
+    /// Recognizes a type by its full name and its fields. A user may have defined a different type
+    /// with the same name.
     pub(super) fn of(message: &MessageDescriptor) -> Option<WellKnown> {
         let name = message.full_name().strip_prefix("google.protobuf.")?;
         let known = match name {
@@ -28,8 +29,8 @@ impl WellKnown {
             "Struct" => WellKnown::Struct,
             "Value" => WellKnown::Value,
             "ListValue" => WellKnown::ListValue,
-            "DoubleValue" | "FloatValue" | "Int64Value" | "UInt64Value" | "Int32Value" | "UInt32Value" | "BoolValue" | "StringValue"
-            | "BytesValue" => WellKnown::Wrapper,
+            "DoubleValue" | "FloatValue" | "Int64Value" | "UInt64Value" | "Int32Value"
+            | "UInt32Value" | "BoolValue" | "StringValue" | "BytesValue" => WellKnown::Wrapper,
             _ => return None,
         };
         known.has_its_fields(message).then_some(known)
@@ -38,22 +39,32 @@ impl WellKnown {
     fn has_its_fields(self, message: &MessageDescriptor) -> bool {
         let kind = |number| message.get_field(number).map(|field| field.kind());
         let is = |number, scalar: Kind| kind(number) == Some(scalar);
-        let refers = |number, name: &str| kind(number).and_then(|kind| kind.as_message().map(|m| m.full_name() == name)) == Some(true);
+        let refers = |number, name: &str| {
+            kind(number).and_then(|kind| kind.as_message().map(|m| m.full_name() == name))
+                == Some(true)
+        };
         let repeats = |number| message.get_field(number).is_some_and(|field| field.is_list());
         match self {
             WellKnown::Any => is(1, Kind::String) && is(2, Kind::Bytes),
             WellKnown::Timestamp | WellKnown::Duration => is(1, Kind::Int64) && is(2, Kind::Int32),
             WellKnown::FieldMask => is(1, Kind::String) && repeats(1),
             WellKnown::Struct => {
-                message.get_field(1).is_some_and(|field| field.is_map()) && refers(1, "google.protobuf.Struct.FieldsEntry")
+                message.get_field(1).is_some_and(|field| field.is_map())
+                    && refers(1, "google.protobuf.Struct.FieldsEntry")
             }
             WellKnown::Value => {
                 let number = kind(1).is_some_and(|kind| kind.as_enum().is_some());
                 let scalars = is(2, Kind::Double) && is(3, Kind::String) && is(4, Kind::Bool);
-                number && scalars && refers(5, "google.protobuf.Struct") && refers(6, "google.protobuf.ListValue")
+                number
+                    && scalars
+                    && refers(5, "google.protobuf.Struct")
+                    && refers(6, "google.protobuf.ListValue")
             }
             WellKnown::ListValue => refers(1, "google.protobuf.Value") && repeats(1),
-            WellKnown::Wrapper => kind(1).is_some_and(|kind| !matches!(kind, Kind::Message(_) | Kind::Enum(_))) && !repeats(1),
+            WellKnown::Wrapper => {
+                kind(1).is_some_and(|kind| !matches!(kind, Kind::Message(_) | Kind::Enum(_)))
+                    && !repeats(1)
+            }
         }
     }
 

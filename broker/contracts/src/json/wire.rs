@@ -1,4 +1,5 @@
-//! Writes a message's fields in the order of their numbers, whatever order they came in, so that one JSON object has one payload.
+//! Writes a message's fields in the order of their numbers, whatever order they came in, so that
+//! one JSON object has one payload.
 
 use std::collections::BTreeMap;
 

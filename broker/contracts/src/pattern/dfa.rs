@@ -1,4 +1,5 @@
-//! A DFA for ASCII text, built by subset construction. Each row is a set of NFA states, and each column an equivalence class of bytes.
+//! A DFA for ASCII text, built by subset construction. Each row is a set of NFA states, and each
+//! column an equivalence class of bytes.
 
 use std::collections::HashMap;
 
@@ -17,13 +18,15 @@ const MATCHED: u16 = 0;
 pub(super) struct Dfa {
     /// The column of each byte.
     columns: [u8; 128],
-    /// The rows one after the other. A cell has the offset of the next row. The last cell of a row is for the end of the text.
+    /// The rows one after the other. A cell has the offset of the next row. The last cell of a row
+    /// is for the end of the text.
     cells: Box<[u16]>,
     width: u16,
 }
 
 impl Dfa {
-    /// `None` if the table would be too large, or if the pattern has an assertion other than the start or the end of the text.
+    /// `None` if the table would be too large, or if the pattern has an assertion other than the
+    /// start or the end of the text.
     pub(super) fn of(nfa: &Nfa, steps: &mut Steps) -> Evaluated<Option<Dfa>> {
         if nfa.states.iter().any(|state| matches!(state, State::Look { look, .. } if !matches!(look, Look::Start | Look::End))) {
             return Ok(None);
@@ -38,7 +41,8 @@ impl Dfa {
         steps.charge(128 * (8 + nfa.classes.len())).ok()?;
         let (mut columns, mut examples, mut known) = ([0; 128], Vec::new(), HashMap::new());
         for byte in 0..128u8 {
-            let classes: Vec<bool> = nfa.classes.iter().map(|ranges| contains(ranges, byte.into())).collect();
+            let classes: Vec<bool> =
+                nfa.classes.iter().map(|ranges| contains(ranges, byte.into())).collect();
             let column = *known.entry(classes).or_insert_with(|| {
                 examples.push(Some(char::from(byte)));
                 examples.len() - 1
@@ -76,7 +80,9 @@ impl Dfa {
     /// The text must be ASCII.
     #[inline]
     pub(super) fn is_match(&self, text: &[u8]) -> bool {
-        let next = |row: u16, byte: &u8| self.cells[usize::from(row) + usize::from(self.columns[usize::from(byte & 0x7f)])];
+        let next = |row: u16, byte: &u8| {
+            self.cells[usize::from(row) + usize::from(self.columns[usize::from(byte & 0x7f)])]
+        };
         let row = text.iter().fold(self.width, next);
         self.cells[usize::from(row) + usize::from(self.width) - 1] == MATCHED
     }

@@ -1,7 +1,8 @@
 //! Regular expressions in the syntax of RE2, whose work is counted in steps (docs/adr/0051).
 //!
-//! `syntax` parses a pattern with `regex-syntax`. `nfa` matches any text, in steps that grow with the text times the pattern at most.
-//! `dfa` is a table for ASCII text, which most patterns get: it takes one lookup for each byte.
+//! `syntax` parses a pattern with `regex-syntax`. `nfa` matches any text, in steps that grow with
+//! the text times the pattern at most. `dfa` is a table for ASCII text, which most patterns get: it
+//! takes one lookup for each byte.
 
 mod dfa;
 mod nfa;
@@ -32,9 +33,16 @@ impl Pattern {
     /// Compiles a pattern without the table.
     pub(crate) fn for_one_use(text: &str, steps: &mut Steps) -> Result<Pattern, String> {
         if text.len() > PATTERN_BYTES_MAX {
-            return Err(format!("it has {} bytes, and the limit is {PATTERN_BYTES_MAX}", text.len()));
+            return Err(format!(
+                "it has {} bytes, and the limit is {PATTERN_BYTES_MAX}",
+                text.len()
+            ));
         }
-        Ok(Pattern { text: Box::default(), nfa: Nfa::of(&syntax::parse(text, steps)?, steps)?, dfa: None })
+        Ok(Pattern {
+            text: Box::default(),
+            nfa: Nfa::of(&syntax::parse(text, steps)?, steps)?,
+            dfa: None,
+        })
     }
 
     pub(crate) fn text(&self) -> &str {

@@ -1,6 +1,8 @@
-//! An NFA over characters (Thompson's construction). A search follows all paths at once, without backtracking.
+//! An NFA over characters (Thompson's construction). A search follows all paths at once, without
+//! backtracking.
 //!
-//! A class is one state however large it is, so `\pL{1,100}` is small. Nothing is captured: the only question is whether a text matches.
+//! A class is one state however large it is, so `\pL{1,100}` is small. Nothing is captured: the
+//! only question is whether a text matches.
 
 use std::collections::HashMap;
 
@@ -55,7 +57,12 @@ impl Nfa {
     }
 
     pub(super) fn search(&self) -> Search {
-        Search { pending: Vec::new(), waiting: Vec::new(), visited: vec![0; self.states.len()], round: 0 }
+        Search {
+            pending: Vec::new(),
+            waiting: Vec::new(),
+            visited: vec![0; self.states.len()],
+            round: 0,
+        }
     }
 
     pub(super) fn is_match(&self, text: &str, steps: &mut Steps) -> Evaluated<bool> {
@@ -73,8 +80,14 @@ impl Nfa {
         }
     }
 
-    /// Returns whether a match ends at the position. If not, `pending` becomes the states after the next character.
-    pub(super) fn advance(&self, search: &mut Search, position: Position, steps: &mut Steps) -> Evaluated<bool> {
+    /// Returns whether a match ends at the position. If not, `pending` becomes the states after the
+    /// next character.
+    pub(super) fn advance(
+        &self,
+        search: &mut Search,
+        position: Position,
+        steps: &mut Steps,
+    ) -> Evaluated<bool> {
         search.round += 1;
         search.waiting.clear();
         // A match may begin anywhere.
@@ -87,12 +100,20 @@ impl Nfa {
             match self.states[state] {
                 State::Match => return Ok(true),
                 State::Class { class, next } => search.waiting.push((class, next)),
-                State::Look { look, next } => search.pending.extend(position.has(look).then_some(next)),
+                State::Look { look, next } => {
+                    search.pending.extend(position.has(look).then_some(next))
+                }
                 State::Either(first, second) => search.pending.extend([first, second]),
             }
         }
         if let Some(c) = position.after {
-            search.pending.extend(search.waiting.iter().filter(|(class, _)| contains(&self.classes[*class], c)).map(|(_, next)| *next));
+            search.pending.extend(
+                search
+                    .waiting
+                    .iter()
+                    .filter(|(class, _)| contains(&self.classes[*class], c))
+                    .map(|(_, next)| *next),
+            );
         }
         Ok(false)
     }
@@ -130,21 +151,30 @@ impl Builder<'_> {
         self.steps.charge(4).map_err(|_| too_costly())?;
         match hir.kind() {
             HirKind::Empty => Ok(next),
-            HirKind::Literal(literal) => {
-                String::from_utf8_lossy(&literal.0).chars().rev().try_fold(next, |next, c| self.class(vec![(c, c)], next))
+            HirKind::Literal(literal) => String::from_utf8_lossy(&literal.0)
+                .chars()
+                .rev()
+                .try_fold(next, |next, c| self.class(vec![(c, c)], next)),
+            HirKind::Class(Class::Unicode(class)) => {
+                self.class(class.iter().map(|range| (range.start(), range.end())).collect(), next)
             }
-            HirKind::Class(Class::Unicode(class)) => self.class(class.iter().map(|range| (range.start(), range.end())).collect(), next),
-            HirKind::Class(Class::Bytes(class)) => {
-                self.class(class.iter().map(|range| (range.start().into(), range.end().into())).collect(), next)
-            }
+            HirKind::Class(Class::Bytes(class)) => self.class(
+                class.iter().map(|range| (range.start().into(), range.end().into())).collect(),
+                next,
+            ),
             HirKind::Look(look) => self.add(State::Look { look: *look, next }),
             HirKind::Capture(capture) => self.before(&capture.sub, next),
-            HirKind::Concat(parts) => parts.iter().rev().try_fold(next, |next, part| self.before(part, next)),
+            HirKind::Concat(parts) => {
+                parts.iter().rev().try_fold(next, |next, part| self.before(part, next))
+            }
             HirKind::Alternation(choices) => {
                 let mut first = None;
                 for choice in choices {
                     let choice = self.before(choice, next)?;
-                    first = Some(first.map_or(Ok(choice), |others| self.add(State::Either(choice, others)))?);
+                    first =
+                        Some(first.map_or(Ok(choice), |others| {
+                            self.add(State::Either(choice, others))
+                        })?);
                 }
                 Ok(first.unwrap_or(next))
             }
@@ -176,7 +206,9 @@ impl Builder<'_> {
 
     fn add(&mut self, state: State) -> Result<usize, String> {
         if self.nfa.states.len() == STATES_MAX {
-            return Err(format!("it has more than {STATES_MAX} states when its repetitions are written out"));
+            return Err(format!(
+                "it has more than {STATES_MAX} states when its repetitions are written out"
+            ));
         }
         self.steps.hold(2).map_err(|_| too_costly())?;
         self.nfa.states.push(state);

@@ -1,7 +1,8 @@
-//! Parses a pattern of RE2. `regex-syntax` reads nearly the same language, so this file rewrites the differences.
+//! Parses a pattern of RE2. `regex-syntax` reads nearly the same language, so this file rewrites
+//! the differences.
 //!
-//! In RE2, `\d`, `\s`, `\w` and `\b` know only ASCII, `\Q..\E` quotes, a class has no operators and no classes in it, and a brace that
-//! begins no repetition is a character.
+//! In RE2, `\d`, `\s`, `\w` and `\b` know only ASCII, `\Q..\E` quotes, a class has no operators and
+//! no classes in it, and a brace that begins no repetition is a character.
 
 use regex_syntax::{ParserBuilder, hir::Hir};
 
@@ -15,7 +16,8 @@ const NESTING_MAX: u32 = 50;
 const BYTE_STEPS: usize = 100;
 const UNICODE_CLASS_STEPS: usize = 20_000;
 
-/// Steps for a class that ignores case: the parser folds each of its characters. A class is wide if it may reach beyond `NEAR_MAX`.
+/// Steps for a class that ignores case: the parser folds each of its characters. A class is wide if
+/// it may reach beyond `NEAR_MAX`.
 const FOLDED_CLASS_STEPS: usize = 10_000;
 const FOLDED_WIDE_CLASS_STEPS: usize = 4_000_000;
 const NEAR_MAX: char = '\u{52f}';
@@ -25,14 +27,21 @@ pub(super) fn parse(pattern: &str, steps: &mut Steps) -> Result<Hir, String> {
     while let Some(c) = rewriter.take() {
         rewriter.outside_class(c);
     }
-    let folding = rewriter.wide_classes.saturating_mul(FOLDED_WIDE_CLASS_STEPS).saturating_add(rewriter.classes * FOLDED_CLASS_STEPS);
+    let folding = rewriter
+        .wide_classes
+        .saturating_mul(FOLDED_WIDE_CLASS_STEPS)
+        .saturating_add(rewriter.classes * FOLDED_CLASS_STEPS);
     let cost = (10 + pattern.len()) * BYTE_STEPS + rewriter.unicode_classes * UNICODE_CLASS_STEPS;
-    steps.charge(cost.saturating_add(if rewriter.ignores_case { folding } else { 0 })).map_err(|_| too_costly())?;
-    ParserBuilder::new().nest_limit(NESTING_MAX).octal(true).build().parse(&rewriter.out).map_err(|error| match error {
-        regex_syntax::Error::Parse(error) => error.kind().to_string(),
-        regex_syntax::Error::Translate(error) => error.kind().to_string(),
-        _ => "it is no regular expression".to_owned(),
-    })
+    steps
+        .charge(cost.saturating_add(if rewriter.ignores_case { folding } else { 0 }))
+        .map_err(|_| too_costly())?;
+    ParserBuilder::new().nest_limit(NESTING_MAX).octal(true).build().parse(&rewriter.out).map_err(
+        |error| match error {
+            regex_syntax::Error::Parse(error) => error.kind().to_string(),
+            regex_syntax::Error::Translate(error) => error.kind().to_string(),
+            _ => "it is no regular expression".to_owned(),
+        },
+    )
 }
 
 #[derive(Default)]
@@ -71,15 +80,25 @@ impl Rewriter<'_> {
             },
             '[' => self.class(),
             '{' => {
-                let counts = self.rest.find(|c: char| !c.is_ascii_digit() && c != ',').filter(|end| self.rest[*end..].starts_with('}'));
-                let repeats = counts.is_some() && self.rest.starts_with(|c: char| c.is_ascii_digit());
+                let counts = self
+                    .rest
+                    .find(|c: char| !c.is_ascii_digit() && c != ',')
+                    .filter(|end| self.rest[*end..].starts_with('}'));
+                let repeats =
+                    counts.is_some() && self.rest.starts_with(|c: char| c.is_ascii_digit());
                 self.out.push_str(if repeats { "{" } else { "\\{" });
             }
             '(' => {
-                let flags = self.rest.strip_prefix('?').unwrap_or_default().chars().take_while(|c| c.is_ascii_alphabetic() || *c == '-');
+                let flags = self
+                    .rest
+                    .strip_prefix('?')
+                    .unwrap_or_default()
+                    .chars()
+                    .take_while(|c| c.is_ascii_alphabetic() || *c == '-');
                 let flags: String = flags.collect();
                 self.ignores_case |= flags.contains('i');
-                // RE2 has no flags for comments, for bytes and for CRLF. The parser refuses the flag `!`.
+                // RE2 has no flags for comments, for bytes and for CRLF. The parser refuses the
+                // flag `!`.
                 self.out.push_str(if flags.contains(['x', 'u', 'R']) { "(?!" } else { "(" });
             }
             c => self.out.push(c),
@@ -102,19 +121,25 @@ impl Rewriter<'_> {
             {
                 self.out.push('[');
                 self.copy(end + ":".len() + ":]".len());
-            } else if !self.class_member(c) && self.rest.starts_with('-') && !self.rest.starts_with("-]") {
+            } else if !self.class_member(c)
+                && self.rest.starts_with('-')
+                && !self.rest.starts_with("-]")
+            {
                 self.copy(1);
                 self.take().map(|end| self.class_member(end));
             }
         }
         let class = &self.out[begin + 1..];
-        let reaches_far = class.split('-').skip(1).any(|end| end.starts_with(|c: char| c > NEAR_MAX));
+        let reaches_far =
+            class.split('-').skip(1).any(|end| end.starts_with(|c: char| c > NEAR_MAX));
         self.classes += 1;
-        let is_wide = reaches_far || ["-\\x{", "-\\u", "-\\U", "[^", "[:^"].iter().any(|wide| class.contains(wide));
+        let is_wide = reaches_far
+            || ["-\\x{", "-\\u", "-\\U", "[^", "[:^"].iter().any(|wide| class.contains(wide));
         self.wide_classes += usize::from(is_wide || self.wide_classes > wide_before);
     }
 
-    /// Writes one member of a class. Returns whether it is a class itself, and so cannot begin a range.
+    /// Writes one member of a class. Returns whether it is a class itself, and so cannot begin a
+    /// range.
     fn class_member(&mut self, c: char) -> bool {
         if c != '\\' {
             regex_syntax::escape_into(c.encode_utf8(&mut [0; 4]), &mut self.out);
@@ -136,7 +161,8 @@ impl Rewriter<'_> {
             Some('<') => "<",
             Some('>') => ">",
             Some(kind @ ('p' | 'P')) => return self.unicode_class(kind),
-            // The parser refuses `\1`, but not as an octal number. In RE2 it would be a back reference, which does not exist.
+            // The parser refuses `\1`, but not as an octal number. In RE2 it would be a back
+            // reference, which does not exist.
             Some('1'..='9') if !self.rest.starts_with(|c: char| c.is_digit(8)) => "\\k",
             other => {
                 self.out.push('\\');

@@ -1,4 +1,5 @@
-//! Values of options as .proto text writes them: literals, names of enum values, and messages in text format.
+//! Values of options as .proto text writes them: literals, names of enum values, and messages in
+//! text format.
 
 use std::collections::{HashMap, HashSet};
 use std::fmt::Write as _;
@@ -17,11 +18,15 @@ impl Constants<'_> {
     pub(super) fn settings(self, options: &DynamicMessage) -> Vec<(String, String)> {
         let mut settings = Vec::new();
         for (field, value) in options.fields() {
-            elements(value).into_iter().for_each(|value| settings.push((field.name().to_owned(), self.constant(&field.kind(), &value))));
+            elements(value).into_iter().for_each(|value| {
+                settings.push((field.name().to_owned(), self.constant(&field.kind(), &value)))
+            });
         }
         for (extension, value) in options.extensions() {
             let name = format!("({})", extension.full_name());
-            elements(value).into_iter().for_each(|value| settings.push((name.clone(), self.constant(&extension.kind(), &value))));
+            elements(value).into_iter().for_each(|value| {
+                settings.push((name.clone(), self.constant(&extension.kind(), &value)))
+            });
         }
         settings
     }
@@ -37,10 +42,12 @@ impl Constants<'_> {
             Value::F64(value) => float(*value, &value.to_string()),
             Value::String(text) => quoted(text.as_bytes()),
             Value::Bytes(bytes) => quoted(bytes),
-            Value::EnumNumber(number) => match kind.as_enum().and_then(|values| values.get_value(*number)) {
-                Some(value) => value.name().to_owned(),
-                None => number.to_string(),
-            },
+            Value::EnumNumber(number) => {
+                match kind.as_enum().and_then(|values| values.get_value(*number)) {
+                    Some(value) => value.name().to_owned(),
+                    None => number.to_string(),
+                }
+            }
             Value::Message(message) => format!("{{ {} }}", self.text(message)),
             // An option is not a map itself, and lists are written element by element.
             Value::List(_) | Value::Map(_) => String::new(),
@@ -53,34 +60,48 @@ impl Constants<'_> {
         for (field, value) in message.fields() {
             match value {
                 Value::Map(entries) => parts.extend(self.map_entries(&field, entries)),
-                value => parts.extend(
-                    elements(value).iter().map(|value| format!("{}: {}", self.field_name(&field), self.constant(&field.kind(), value))),
-                ),
+                value => parts.extend(elements(value).iter().map(|value| {
+                    format!("{}: {}", self.field_name(&field), self.constant(&field.kind(), value))
+                })),
             }
         }
         for (extension, value) in message.extensions() {
             let name = extension.full_name();
-            parts.extend(elements(value).iter().map(|value| format!("[{name}]: {}", self.constant(&extension.kind(), value))));
+            parts.extend(
+                elements(value)
+                    .iter()
+                    .map(|value| format!("[{name}]: {}", self.constant(&extension.kind(), value))),
+            );
         }
         parts.join(", ")
     }
 
-    /// A group goes by the name of its type. A delimited field of an edition, which is a group when it is lowered, does not.
+    /// A group goes by the name of its type. A delimited field of an edition, which is a group when
+    /// it is lowered, does not.
     fn field_name(self, field: &FieldDescriptor) -> String {
         match field.kind() {
-            Kind::Message(group) if field.is_group() && !self.in_editions.contains(field.parent_file().name()) => group.name().to_owned(),
+            Kind::Message(group)
+                if field.is_group() && !self.in_editions.contains(field.parent_file().name()) =>
+            {
+                group.name().to_owned()
+            }
             _ => field.name().to_owned(),
         }
     }
 
     fn map_entries(self, field: &FieldDescriptor, entries: &HashMap<MapKey, Value>) -> Vec<String> {
         let Kind::Message(entry) = field.kind() else { return Vec::new() };
-        let (key_kind, value_kind) = (entry.map_entry_key_field().kind(), entry.map_entry_value_field().kind());
+        let (key_kind, value_kind) =
+            (entry.map_entry_key_field().kind(), entry.map_entry_value_field().kind());
         let mut said: Vec<String> = entries
             .iter()
             .map(|(key, value)| {
                 let key = self.constant(&key_kind, &Value::from(key.clone()));
-                format!("{}: {{ key: {key}, value: {} }}", field.name(), self.constant(&value_kind, value))
+                format!(
+                    "{}: {{ key: {key}, value: {} }}",
+                    field.name(),
+                    self.constant(&value_kind, value)
+                )
             })
             .collect();
         said.sort();
@@ -115,7 +136,8 @@ pub(crate) fn quoted(bytes: &[u8]) -> String {
             b'\r' => text.push_str("\\r"),
             b'\t' => text.push_str("\\t"),
             0x20..0x7f => text.push(char::from(*byte)),
-            // Always three octal digits, so that a following digit does not become part of the escape.
+            // Always three octal digits, so that a following digit does not become part of the
+            // escape.
             other => write!(text, "\\{other:03o}").expect("a String takes everything"),
         }
     }

@@ -1,8 +1,9 @@
 //! The features of editions that text must have so that it compiles to the same descriptors again.
 //!
-//! protoc strips `RETENTION_SOURCE` features from a descriptor set, but keeps the `features` message that held them. Where names or imports
-//! need such a feature, it is restored in the text, and the compiler strips it again. `buf build` keeps these features; the text then
-//! starts with the `retain_options` comment.
+//! protoc strips `RETENTION_SOURCE` features from a descriptor set, but keeps the `features`
+//! message that held them. Where names or imports need such a feature, it is restored in the text,
+//! and the compiler strips it again. `buf build` keeps these features; the text then starts with
+//! the `retain_options` comment.
 
 use prost_reflect::{DynamicMessage, ReflectMessage as _, Value};
 
@@ -26,7 +27,8 @@ pub(super) struct SourceFeatures {
 
 impl SourceFeatures {
     pub(super) fn new(files: &EditionFiles, report: &Report, at: usize) -> SourceFeatures {
-        let is_retained = files.schema.files[at].syntax.is_edition() && files.has_source_options(at);
+        let is_retained =
+            files.schema.files[at].syntax.is_edition() && files.has_source_options(at);
         SourceFeatures {
             is_retained,
             needs_legacy_style: !is_retained && report.unstyled.contains(&at),
@@ -46,10 +48,16 @@ impl SourceFeatures {
         }
         if let Some(Value::Message(features)) = options.get_field_by_name_mut("features") {
             if let Some(unknown) = features.unknown_fields().next() {
-                return Err(format!("they set the feature {}, which none of their files declares", unknown.number()));
+                return Err(format!(
+                    "they set the feature {}, which none of their files declares",
+                    unknown.number()
+                ));
             }
-            let mut set =
-                |name: &str, value: i32| features.try_set_field_by_name(name, Value::EnumNumber(value)).map_err(|error| error.to_string());
+            let mut set = |name: &str, value: i32| {
+                features
+                    .try_set_field_by_name(name, Value::EnumNumber(value))
+                    .map_err(|error| error.to_string())
+            };
             if self.needs_legacy_style {
                 set("enforce_naming_style", STYLE_LEGACY)?;
                 // Everything in the file inherits a file-level feature.

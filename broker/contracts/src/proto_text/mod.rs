@@ -1,7 +1,9 @@
-//! Prints descriptors as .proto text, for contracts that came without source. protoc compiles the text to the same descriptors.
+//! Prints descriptors as .proto text, for contracts that came without source. protoc compiles the
+//! text to the same descriptors.
 //!
-//! The text has no comments, and uses fully qualified type names. Options are read with `prost-reflect`, which gets files in editions in
-//! lowered form. The structure is read from the original descriptors.
+//! The text has no comments, and uses fully qualified type names. Options are read with
+//! `prost-reflect`, which gets files in editions in lowered form. The structure is read from the
+//! original descriptors.
 
 mod constant;
 mod features;
@@ -13,7 +15,9 @@ use bytes::Bytes;
 use prost::Message as _;
 use prost_reflect::{DescriptorPool, DynamicMessage, ExtensionDescriptor};
 use prost_types::field_descriptor_proto::{Label, Type};
-use prost_types::{DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorProto};
+use prost_types::{
+    DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorProto,
+};
 use qwerq_proto::wire::SourceFile;
 
 use self::constant::Constants;
@@ -24,26 +28,44 @@ use crate::bundled::{self, is_bundled, needs_newer_descriptor};
 use crate::canonical::default_json_name;
 use crate::descriptor_pool;
 use crate::descriptor_proto::{FileDescriptor, Range};
-use crate::descriptors::{edition_files::EditionFiles, link::is_identifier, rules::editions, split};
+use crate::descriptors::{
+    edition_files::EditionFiles, link::is_identifier, rules::editions, split,
+};
 use crate::editions::{Additions, Options, RETAIN_OPTIONS, Syntax, Visibility};
 use crate::raw_fields::joined;
 
 /// The highest field number, which .proto text calls `max`.
 const FIELD_NUMBER_MAX: i32 = (1 << 29) - 1;
 
-/// The files of a descriptor set, without those that every compiler brings with it and those that are bundled.
+/// The files of a descriptor set, without those that every compiler brings with it and those that
+/// are bundled.
 ///
 /// # Errors
 /// When the set does not link, or has something that .proto text cannot express.
 pub fn print(descriptor_set: &[u8]) -> Result<Vec<SourceFile>, String> {
     let raw_files = split(Bytes::copy_from_slice(descriptor_set)).map_err(text)?;
-    let files = raw_files.iter().map(|raw| FileDescriptorProto::decode(raw.clone())).collect::<Result<Vec<_>, _>>().map_err(text)?;
+    let files = raw_files
+        .iter()
+        .map(|raw| FileDescriptorProto::decode(raw.clone()))
+        .collect::<Result<Vec<_>, _>>()
+        .map_err(text)?;
     let has_editions = files.iter().any(needs_newer_descriptor);
-    let editions = has_editions.then(|| EditionFiles::link(&raw_files)).transpose().map_err(text)?;
+    let editions =
+        has_editions.then(|| EditionFiles::link(&raw_files)).transpose().map_err(text)?;
     let report = editions.as_ref().map(editions::check).transpose().map_err(text)?;
-    let pool = descriptor_pool(&crate::descriptor_set(editions.as_ref().map_or(&raw_files, |all| &all.raw_files))).map_err(text)?;
-    let extensions = pool.all_extensions().map(|extension| (extension.full_name().to_owned(), extension)).collect();
-    let in_editions = files.iter().filter(|file| file.syntax() == "editions").map(FileDescriptorProto::name).collect();
+    let pool = descriptor_pool(&crate::descriptor_set(
+        editions.as_ref().map_or(&raw_files, |all| &all.raw_files),
+    ))
+    .map_err(text)?;
+    let extensions = pool
+        .all_extensions()
+        .map(|extension| (extension.full_name().to_owned(), extension))
+        .collect();
+    let in_editions = files
+        .iter()
+        .filter(|file| file.syntax() == "editions")
+        .map(FileDescriptorProto::name)
+        .collect();
     let mut texts = Vec::new();
     for (at, (file, raw)) in files.iter().zip(&raw_files).enumerate() {
         if is_of_protobuf(file.name()) || is_bundled(file) {
@@ -60,7 +82,11 @@ pub fn print(descriptor_set: &[u8]) -> Result<Vec<SourceFile>, String> {
             out: String::new(),
             depth: 0,
             syntax,
-            additions: if syntax == Syntax::Edition2024 { Additions::read(raw).map_err(text)? } else { Additions::default() },
+            additions: if syntax == Syntax::Edition2024 {
+                Additions::read(raw).map_err(text)?
+            } else {
+                Additions::default()
+            },
             ranges: ranges(&whole),
             source_features: editions
                 .as_ref()
@@ -80,7 +106,9 @@ pub fn print(descriptor_set: &[u8]) -> Result<Vec<SourceFile>, String> {
 
 /// Whether every compiler has the file.
 fn is_of_protobuf(name: &str) -> bool {
-    name.starts_with("google/protobuf/") && (bundled::text(name).is_some() || DescriptorPool::global().get_file_by_name(name).is_some())
+    name.starts_with("google/protobuf/")
+        && (bundled::text(name).is_some()
+            || DescriptorPool::global().get_file_by_name(name).is_some())
 }
 
 fn text(error: impl ToString) -> String {
@@ -98,7 +126,11 @@ fn syntax(file: &FileDescriptor) -> Result<Syntax, String> {
 /// The ranges of extensions, by the full name of their message.
 fn ranges(file: &FileDescriptor) -> HashMap<String, &[Range]> {
     let mut ranges = HashMap::new();
-    let mut stack: Vec<_> = file.message_type.iter().map(|message| (join(&file.package, &message.name), message)).collect();
+    let mut stack: Vec<_> = file
+        .message_type
+        .iter()
+        .map(|message| (join(&file.package, &message.name), message))
+        .collect();
     while let Some((name, message)) = stack.pop() {
         stack.extend(message.nested_type.iter().map(|nested| (join(&name, &nested.name), nested)));
         ranges.insert(name, message.extension_range.as_slice());
@@ -176,8 +208,16 @@ impl Writer<'_> {
                 writer.options(&descriptor.options(), &[]);
                 for method in descriptor.methods() {
                     // The pool checks all other names.
-                    if method.name().is_empty() || !method.name().bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_') {
-                        writer.unwritable = Some(format!("a method of `{name}` has the name {:?}, which is no identifier", method.name()));
+                    if method.name().is_empty()
+                        || !method
+                            .name()
+                            .bytes()
+                            .all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
+                    {
+                        writer.unwritable = Some(format!(
+                            "a method of `{name}` has the name {:?}, which is no identifier",
+                            method.name()
+                        ));
                     }
                     let stream = |streams| if streams { "stream " } else { "" };
                     let head = format!(
@@ -196,7 +236,9 @@ impl Writer<'_> {
 
     fn message(&mut self, scope: &str, message: &DescriptorProto) {
         let name = join(scope, message.name());
-        self.block(&format!("{}message {}", self.visibility(&name), message.name()), |writer| writer.body(&name, message));
+        self.block(&format!("{}message {}", self.visibility(&name), message.name()), |writer| {
+            writer.body(&name, message)
+        });
     }
 
     /// The visibility keyword of a type, with a trailing space.
@@ -210,22 +252,37 @@ impl Writer<'_> {
 
     fn extension_range(&mut self, range: &Range) {
         let name = Options::ExtensionRange.full_name();
-        let kind = self.pool.get_message_by_name(name).or_else(|| DescriptorPool::global().get_message_by_name(name));
-        match DynamicMessage::decode(kind.expect("prost-reflect carries descriptor.proto"), joined(&range.options)) {
+        let kind = self
+            .pool
+            .get_message_by_name(name)
+            .or_else(|| DescriptorPool::global().get_message_by_name(name));
+        match DynamicMessage::decode(
+            kind.expect("prost-reflect carries descriptor.proto"),
+            joined(&range.options),
+        ) {
             Ok(options) => {
                 let options = in_brackets(&self.settings(&options));
-                self.line(&format!("extensions {}{options};", span(range.start, range.end.saturating_sub(1), FIELD_NUMBER_MAX)));
+                self.line(&format!(
+                    "extensions {}{options};",
+                    span(range.start, range.end.saturating_sub(1), FIELD_NUMBER_MAX)
+                ));
             }
-            Err(error) => self.unwritable = Some(format!("the options of a range of extensions cannot be read: {error}")),
+            Err(error) => {
+                self.unwritable =
+                    Some(format!("the options of a range of extensions cannot be read: {error}"))
+            }
         }
     }
 
     fn body(&mut self, name: &str, message: &DescriptorProto) {
-        let descriptor = self.pool.get_message_by_name(name).expect("the pool holds the messages of its files");
+        let descriptor =
+            self.pool.get_message_by_name(name).expect("the pool holds the messages of its files");
         self.options(&descriptor.options(), &["map_entry"]);
         let mut nested = Nested::new(name, &message.nested_type);
         let options = |field: &FieldDescriptorProto| {
-            descriptor.get_field(u32::try_from(field.number()).expect("a field number")).map(|field| field.options())
+            descriptor
+                .get_field(u32::try_from(field.number()).expect("a field number"))
+                .map(|field| field.options())
         };
         let mut members: BTreeMap<i32, Vec<&FieldDescriptorProto>> = BTreeMap::new();
         for field in &message.field {
@@ -239,11 +296,16 @@ impl Writer<'_> {
                     // The whole oneof is printed at the position of its first member.
                     let Some(members) = members.remove(&index) else { continue };
                     let oneof = &oneofs[usize::try_from(index).expect("an index")];
-                    // Nested types that precede a member's group type must be printed before the oneof.
-                    members.iter().for_each(|member| self.before_own_type(name, member, &mut nested));
+                    // Nested types that precede a member's group type must be printed before the
+                    // oneof.
+                    members
+                        .iter()
+                        .for_each(|member| self.before_own_type(name, member, &mut nested));
                     self.block(&format!("oneof {}", oneof.name()), |writer| {
                         writer.options(&oneof.options(), &[]);
-                        members.iter().for_each(|member| writer.field(name, member, options(member), &mut nested, true));
+                        members.iter().for_each(|member| {
+                            writer.field(name, member, options(member), &mut nested, true)
+                        });
                     });
                 }
             }
@@ -252,8 +314,17 @@ impl Writer<'_> {
         self.extensions(name, &message.extension, &mut nested, &groups);
         nested.rest().for_each(|nested| self.message(name, nested));
         message.enum_type.iter().for_each(|enumeration| self.enumeration(name, enumeration));
-        self.ranges.get(name).copied().unwrap_or_default().iter().for_each(|range| self.extension_range(range));
-        let ranges: Vec<_> = message.reserved_range.iter().map(|range| span(range.start(), range.end() - 1, FIELD_NUMBER_MAX)).collect();
+        self.ranges
+            .get(name)
+            .copied()
+            .unwrap_or_default()
+            .iter()
+            .for_each(|range| self.extension_range(range));
+        let ranges: Vec<_> = message
+            .reserved_range
+            .iter()
+            .map(|range| span(range.start(), range.end() - 1, FIELD_NUMBER_MAX))
+            .collect();
         self.reserved(&ranges, &message.reserved_name);
     }
 
@@ -262,18 +333,30 @@ impl Writer<'_> {
             self.line(&format!("reserved {};", ranges.join(", ")));
         }
         if !names.is_empty() {
-            if let Some(name) = names.iter().find(|name| self.syntax.is_edition() && !is_identifier(name)) {
+            if let Some(name) =
+                names.iter().find(|name| self.syntax.is_edition() && !is_identifier(name))
+            {
                 self.unwritable = Some(format!("the reserved name {name:?} is no identifier"));
             }
             // Editions write reserved names as identifiers, not as strings.
-            let written = |name: &String| if self.syntax.is_edition() { name.clone() } else { quoted(name.as_bytes()) };
+            let written = |name: &String| {
+                if self.syntax.is_edition() { name.clone() } else { quoted(name.as_bytes()) }
+            };
             let names: Vec<_> = names.iter().map(written).collect();
             self.line(&format!("reserved {};", names.join(", ")));
         }
     }
 
-    fn before_own_type(&mut self, scope: &str, field: &FieldDescriptorProto, nested: &mut Nested<'_>) {
-        nested.take_before_own_type(field).into_iter().for_each(|nested| self.message(scope, nested));
+    fn before_own_type(
+        &mut self,
+        scope: &str,
+        field: &FieldDescriptorProto,
+        nested: &mut Nested<'_>,
+    ) {
+        nested
+            .take_before_own_type(field)
+            .into_iter()
+            .for_each(|nested| self.message(scope, nested));
     }
 
     fn field(
@@ -302,41 +385,74 @@ impl Writer<'_> {
         match (map, own) {
             (Some(entry), _) => {
                 let (key, value) = (type_name(&entry.field[0]), type_name(&entry.field[1]));
-                self.line(&format!("map<{key}, {value}> {} = {}{brackets};", field.name(), field.number()));
+                self.line(&format!(
+                    "map<{key}, {value}> {} = {}{brackets};",
+                    field.name(),
+                    field.number()
+                ));
             }
             (None, Some(group)) if field.r#type() == Type::Group => {
                 let head = format!("{label}group {} = {}{brackets}", group.name(), field.number());
                 self.block(&head, |writer| writer.body(&join(scope, group.name()), group));
             }
-            _ => self.line(&format!("{label}{} {} = {}{brackets};", type_name(field), field.name(), field.number())),
+            _ => self.line(&format!(
+                "{label}{} {} = {}{brackets};",
+                type_name(field),
+                field.name(),
+                field.number()
+            )),
         }
     }
 
-    fn extensions(&mut self, scope: &str, extensions: &[FieldDescriptorProto], nested: &mut Nested<'_>, groups: &BTreeSet<String>) {
+    fn extensions(
+        &mut self,
+        scope: &str,
+        extensions: &[FieldDescriptorProto],
+        nested: &mut Nested<'_>,
+        groups: &BTreeSet<String>,
+    ) {
         for extension in extensions {
             if groups.contains(extension.type_name()) {
                 self.before_own_type(scope, extension, nested);
             }
             let name = join(scope, extension.name());
             let options = self.extensions.get(&name).map(|known| known.options());
-            self.block(&format!("extend {}", extension.extendee()), |writer| writer.field(scope, extension, options, nested, false));
+            self.block(&format!("extend {}", extension.extendee()), |writer| {
+                writer.field(scope, extension, options, nested, false)
+            });
         }
     }
 
     fn enumeration(&mut self, scope: &str, enumeration: &EnumDescriptorProto) {
-        let descriptor = self.pool.get_enum_by_name(&join(scope, enumeration.name())).expect("the pool holds the enums of its files");
-        self.block(&format!("{}enum {}", self.visibility(descriptor.full_name()), enumeration.name()), |writer| {
-            writer.options(&descriptor.options(), &[]);
-            // Aliases share a number, so values are matched by name.
-            let by_name: HashMap<String, _> = descriptor.values().map(|known| (known.name().to_owned(), known)).collect();
-            for (value, known) in enumeration.value.iter().zip(descriptor.values()) {
-                let known = by_name.get(value.name()).cloned().unwrap_or(known);
-                let options = writer.settings(&known.options());
-                writer.line(&format!("{} = {}{};", value.name(), value.number(), in_brackets(&options)));
-            }
-            let ranges: Vec<_> = enumeration.reserved_range.iter().map(|range| span(range.start(), range.end(), i32::MAX)).collect();
-            writer.reserved(&ranges, &enumeration.reserved_name);
-        });
+        let descriptor = self
+            .pool
+            .get_enum_by_name(&join(scope, enumeration.name()))
+            .expect("the pool holds the enums of its files");
+        self.block(
+            &format!("{}enum {}", self.visibility(descriptor.full_name()), enumeration.name()),
+            |writer| {
+                writer.options(&descriptor.options(), &[]);
+                // Aliases share a number, so values are matched by name.
+                let by_name: HashMap<String, _> =
+                    descriptor.values().map(|known| (known.name().to_owned(), known)).collect();
+                for (value, known) in enumeration.value.iter().zip(descriptor.values()) {
+                    let known = by_name.get(value.name()).cloned().unwrap_or(known);
+                    let options = writer.settings(&known.options());
+                    writer.line(&format!(
+                        "{} = {}{};",
+                        value.name(),
+                        value.number(),
+                        in_brackets(&options)
+                    ));
+                }
+                let ranges: Vec<_> = enumeration
+                    .reserved_range
+                    .iter()
+                    .map(|range| span(range.start(), range.end(), i32::MAX))
+                    .collect();
+                writer.reserved(&ranges, &enumeration.reserved_name);
+            },
+        );
     }
 
     /// Every option that is set, features among them.
@@ -344,7 +460,8 @@ impl Writer<'_> {
         if !self.syntax.is_edition() {
             return self.constants.settings(options);
         }
-        let completed = self.source_features.completed(options).map_err(|why| self.unwritable = Some(why));
+        let completed =
+            self.source_features.completed(options).map_err(|why| self.unwritable = Some(why));
         let mut settings = self.constants.settings(completed.as_ref().unwrap_or(options));
         // Lowering added `packed`. Editions use a feature for it.
         settings.retain(|(name, _)| name != "packed");
@@ -365,7 +482,11 @@ fn is_entry(message: &DescriptorProto) -> bool {
 }
 
 fn groups(extensions: &[FieldDescriptorProto]) -> BTreeSet<String> {
-    extensions.iter().filter(|extension| extension.r#type() == Type::Group).map(|extension| extension.type_name().to_owned()).collect()
+    extensions
+        .iter()
+        .filter(|extension| extension.r#type() == Type::Group)
+        .map(|extension| extension.type_name().to_owned())
+        .collect()
 }
 
 fn join(scope: &str, name: &str) -> String {
@@ -403,7 +524,10 @@ fn brackets(field: &FieldDescriptorProto, options: Vec<(String, String)>) -> Str
             },
         ));
     }
-    if let Some(json_name) = field.json_name.as_deref().filter(|name| field.extendee.is_none() && *name != default_json_name(field.name()))
+    if let Some(json_name) = field
+        .json_name
+        .as_deref()
+        .filter(|name| field.extendee.is_none() && *name != default_json_name(field.name()))
     {
         all.push(("json_name".to_owned(), quoted(json_name.as_bytes())));
     }
@@ -414,6 +538,13 @@ fn brackets(field: &FieldDescriptorProto, options: Vec<(String, String)>) -> Str
 fn in_brackets(settings: &[(String, String)]) -> String {
     match settings.is_empty() {
         true => String::new(),
-        false => format!(" [{}]", settings.iter().map(|(name, value)| format!("{name} = {value}")).collect::<Vec<_>>().join(", ")),
+        false => format!(
+            " [{}]",
+            settings
+                .iter()
+                .map(|(name, value)| format!("{name} = {value}"))
+                .collect::<Vec<_>>()
+                .join(", ")
+        ),
     }
 }

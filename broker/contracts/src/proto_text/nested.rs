@@ -1,5 +1,5 @@
-//! The types inside of a message or file that are still to be written: entries of maps and groups are written with their field, the others
-//! in their order.
+//! The types inside of a message or file that are still to be written: entries of maps and groups
+//! are written with their field, the others in their order.
 
 use std::collections::HashMap;
 
@@ -19,7 +19,8 @@ pub(super) struct Nested<'a> {
 
 impl<'a> Nested<'a> {
     pub(super) fn new(scope: &str, types: &'a [DescriptorProto]) -> Nested<'a> {
-        let places = types.iter().enumerate().map(|(at, nested)| (join(scope, nested.name()), at)).collect();
+        let places =
+            types.iter().enumerate().map(|(at, nested)| (join(scope, nested.name()), at)).collect();
         Nested { waiting: types.iter().map(Some).collect(), next: 0, places }
     }
 
@@ -30,17 +31,26 @@ impl<'a> Nested<'a> {
         (field.r#type() == Type::Group || is_entry(nested)).then_some(at)
     }
 
-    /// Takes the types that precede the field's inline type. Writing them first preserves the declaration order.
-    pub(super) fn take_before_own_type(&mut self, field: &FieldDescriptorProto) -> Vec<&'a DescriptorProto> {
+    /// Takes the types that precede the field's inline type. Writing them first preserves the
+    /// declaration order.
+    pub(super) fn take_before_own_type(
+        &mut self,
+        field: &FieldDescriptorProto,
+    ) -> Vec<&'a DescriptorProto> {
         let Some(at) = self.own_type(field).filter(|at| *at > self.next) else { return Vec::new() };
-        let before = self.waiting[self.next..at].iter_mut().filter(|nested| nested.is_some_and(|nested| !is_entry(nested)));
+        let before = self.waiting[self.next..at]
+            .iter_mut()
+            .filter(|nested| nested.is_some_and(|nested| !is_entry(nested)));
         let before = before.filter_map(Option::take).collect();
         self.next = at;
         before
     }
 
     /// Takes the type that is written with the field, if there is one.
-    pub(super) fn take_own_type(&mut self, field: &FieldDescriptorProto) -> Option<&'a DescriptorProto> {
+    pub(super) fn take_own_type(
+        &mut self,
+        field: &FieldDescriptorProto,
+    ) -> Option<&'a DescriptorProto> {
         self.own_type(field).and_then(|at| self.waiting[at].take())
     }
 

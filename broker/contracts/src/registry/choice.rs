@@ -1,4 +1,5 @@
-//! Chooses the contract version that validates a client's payloads: the one that the client was generated from, else the active one.
+//! Chooses the contract version that validates a client's payloads: the one that the client was
+//! generated from, else the active one.
 
 use std::sync::Arc;
 
@@ -12,12 +13,14 @@ use crate::Unknown;
 pub struct Choice {
     /// None: the contract has been deleted.
     pub version: Option<Arc<ContractVersion>>,
-    /// The client declared a fingerprint that the queue does not know; the active version checks in its place.
+    /// The client declared a fingerprint that the queue does not know; the active version checks in
+    /// its place.
     pub is_unknown: bool,
 }
 
 impl QueueContract {
-    /// Whether a client declares a fingerprint that no version has, although the queue has an active one.
+    /// Whether a client declares a fingerprint that no version has, although the queue has an
+    /// active one.
     #[must_use]
     pub fn is_unknown(&self, declared: &[u8]) -> bool {
         !declared.is_empty() && self.active().is_some() && self.by_fingerprint(declared).is_none()
@@ -27,7 +30,12 @@ impl QueueContract {
     ///
     /// # Errors
     /// `version-retired`; in strict mode `contract-unknown`.
-    pub fn choose(&self, queue: &str, declared: &[u8], unknown: Unknown) -> Result<Choice, wire::Error> {
+    pub fn choose(
+        &self,
+        queue: &str,
+        declared: &[u8],
+        unknown: Unknown,
+    ) -> Result<Choice, wire::Error> {
         let known = self.by_fingerprint(declared);
         let is_unknown = known.is_none() && self.is_unknown(declared);
         if is_unknown && unknown == Unknown::Refuse {
@@ -43,16 +51,16 @@ impl QueueContract {
 
 fn contract_unknown(queue: &str) -> wire::Error {
     let text = format!(
-        "queue `{queue}` does not know the contract that the client was generated from; register it: \
-         qwer-q contract register -q {queue} -p FILE -m TYPE"
+        "queue `{queue}` does not know the contract that the client was generated from; register \
+         it: qwer-q contract register -q {queue} -p FILE -m TYPE"
     );
     ErrorCode::ContractUnknown.with(text).detail("queue", queue)
 }
 
 fn version_retired(queue: &str, version: u32) -> wire::Error {
     let text = format!(
-        "version {version} of the contract of `{queue}`, which the client was generated from, has been retired; \
-         generate it again: qwer-q gen"
+        "version {version} of the contract of `{queue}`, which the client was generated from, has \
+         been retired; generate it again: qwer-q gen"
     );
     ErrorCode::VersionRetired.with(text).detail("queue", queue).detail("version", version)
 }

@@ -1,5 +1,6 @@
-//! A cache of recently compiled filters. A connection compiles a request's filter on another thread, and the shard then finds it here.
-//! A search sends its expression with each step, and it is compiled once.
+//! A cache of recently compiled filters. A connection compiles a request's filter on another
+//! thread, and the shard then finds it here. A search sends its expression with each step, and it
+//! is compiled once.
 
 use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -25,9 +26,15 @@ impl RecentFilters {
 impl Registry {
     /// The cached result of [`Registry::filter`], if there is one.
     #[must_use]
-    pub fn compiled_filter(&self, contract: &Contract, expression: &str) -> Option<Result<Filter, ExpressionError>> {
+    pub fn compiled_filter(
+        &self,
+        contract: &Contract,
+        expression: &str,
+    ) -> Option<Result<Filter, ExpressionError>> {
         let recent = self.filters.lock();
-        let found = recent.iter().find(|(fingerprint, known, _)| fingerprint == contract.fingerprint() && known == expression);
+        let found = recent.iter().find(|(fingerprint, known, _)| {
+            fingerprint == contract.fingerprint() && known == expression
+        });
         found.map(|(_, _, compiled)| compiled.clone())
     }
 
@@ -41,7 +48,11 @@ impl Registry {
             if expression.len() <= EXPRESSION_BYTES_MAX {
                 let mut recent = self.filters.lock();
                 recent.truncate(KEPT_MAX - 1);
-                recent.push_front((*contract.fingerprint(), expression.to_owned(), compiled.clone()));
+                recent.push_front((
+                    *contract.fingerprint(),
+                    expression.to_owned(),
+                    compiled.clone(),
+                ));
             }
             compiled
         })

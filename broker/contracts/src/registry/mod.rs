@@ -1,7 +1,8 @@
 //! The compiled contracts of all queues, as connection tasks read them: a lookup takes no lock.
 //!
-//! It is a cache of what the core's state says. Which content is which version, and which version is active, is decided
-//! there; this module only holds the result, and shares tables between contracts of one fingerprint.
+//! It is a cache of what the core's state says. Which content is which version, and which version
+//! is active, is decided there; this module only holds the result, and shares tables between
+//! contracts of one fingerprint.
 
 mod choice;
 mod filters;
@@ -83,9 +84,15 @@ impl QueueContract {
         self.retired.contains(&version)
     }
 
-    /// The lanes of payloads that `version` has accepted, from the field `path`. An older version may lack the field, or have another
-    /// name for it: then the payloads are read as a consumer of the active version reads them. `None`: that lacks the field, too.
-    pub fn lanes<'a>(&self, version: u32, path: &str, payloads: impl Iterator<Item = &'a [u8]>) -> Option<Vec<String>> {
+    /// The lanes of payloads that `version` has accepted, from the field `path`. An older version
+    /// may lack the field, or have another name for it: then the payloads are read as a consumer of
+    /// the active version reads them. `None`: that lacks the field, too.
+    pub fn lanes<'a>(
+        &self,
+        version: u32,
+        path: &str,
+        payloads: impl Iterator<Item = &'a [u8]>,
+    ) -> Option<Vec<String>> {
         let field = self.field(version, path)?;
         Some(payloads.map(|payload| field.lane(payload)).collect())
     }
@@ -93,7 +100,10 @@ impl QueueContract {
     /// The field `path` in `version`, or else in the active one.
     #[must_use]
     pub fn field<'a>(&'a self, version: u32, path: &'a str) -> Option<LaneField<'a>> {
-        self.version(version).into_iter().chain(self.active()).find_map(|version| version.contract.lane_field(path).ok())
+        self.version(version)
+            .into_iter()
+            .chain(self.active())
+            .find_map(|version| version.contract.lane_field(path).ok())
     }
 
     /// All versions, by number.
@@ -105,7 +115,11 @@ impl QueueContract {
 
 impl Default for Registry {
     fn default() -> Registry {
-        Registry { shards: (0..SHARDS).map(|_| ArcSwap::default()).collect(), tables: Mutex::default(), filters: Default::default() }
+        Registry {
+            shards: (0..SHARDS).map(|_| ArcSwap::default()).collect(),
+            tables: Mutex::default(),
+            filters: Default::default(),
+        }
     }
 }
 
@@ -128,9 +142,15 @@ impl Registry {
         self.shards.iter().for_each(|shard| shard.store(Arc::default()));
     }
 
-    /// Adds or replaces a version of a queue's contract and, with `active`, makes it the active one. Returns what
-    /// the queue has now.
-    pub fn install(&self, queue: &str, version: u32, mut contract: Contract, active: bool) -> Arc<QueueContract> {
+    /// Adds or replaces a version of a queue's contract and, with `active`, makes it the active
+    /// one. Returns what the queue has now.
+    pub fn install(
+        &self,
+        queue: &str,
+        version: u32,
+        mut contract: Contract,
+        active: bool,
+    ) -> Arc<QueueContract> {
         let mut tables = self.lock();
         share(&mut tables, &mut contract);
         self.update(queue, |queue| {
@@ -198,7 +218,8 @@ impl Registry {
     fn update(&self, queue: &str, change: impl FnOnce(&mut QueueContract)) -> Arc<QueueContract> {
         let shard = self.shard(queue);
         let mut next = Shard::clone(&shard.load());
-        let mut contracts = next.get(queue).map(|known| QueueContract::clone(known)).unwrap_or_default();
+        let mut contracts =
+            next.get(queue).map(|known| QueueContract::clone(known)).unwrap_or_default();
         change(&mut contracts);
         let contracts = Arc::new(contracts);
         next.insert(queue.to_owned(), Arc::clone(&contracts));

@@ -1,5 +1,6 @@
-//! What a queue's option `rules` makes of a payload. The value rules of the active version hold for every client, whichever version it
-//! was generated from: otherwise a new rule would not reach the publishers that exist already.
+//! What a queue's option `rules` makes of a payload. The value rules of the active version hold for
+//! every client, whichever version it was generated from: otherwise a new rule would not reach the
+//! publishers that exist already.
 
 use std::sync::Arc;
 
@@ -35,7 +36,9 @@ impl QueueContract {
     /// The version whose value rules the queue evaluates. `None`: it evaluates none.
     #[must_use]
     pub fn ruling(&self) -> Option<&Arc<ContractVersion>> {
-        self.active().filter(|active| self.rules() != Rules::Off && active.contract.value_rules().count() > 0)
+        self.active().filter(|active| {
+            self.rules() != Rules::Off && active.contract.value_rules().count() > 0
+        })
     }
 
     /// The same, if the queue refuses what breaks them.
@@ -44,8 +47,8 @@ impl QueueContract {
         self.ruling().filter(|_| self.rules() == Rules::Enforce)
     }
 
-    /// Checks the wire format against `version`, and the value rules of the active version. With `rules = warn` it returns the violation as
-    /// `Ok`.
+    /// Checks the wire format against `version`, and the value rules of the active version. With
+    /// `rules = warn` it returns the violation as `Ok`.
     ///
     /// # Errors
     /// `schema-violation`.
@@ -76,18 +79,28 @@ impl QueueContract {
         };
         let Err(violation) = checked else { return Ok(None) };
         let error = violation.to_error(active.version);
-        // If the active version cannot parse another version's payload, the rules cannot be checked. That counts as a rule violation.
+        // If the active version cannot parse another version's payload, the rules cannot be
+        // checked. That counts as a rule violation.
         let is_about_rules = !is_active || violation.kind == ViolationKind::Rule;
         if is_about_rules && self.rules() == Rules::Warn { Ok(Some(error)) } else { Err(error) }
     }
 
-    /// Adds the other rules that a payload breaks to the error that [`QueueContract::check`] gave for it. That takes a second walk.
+    /// Adds the other rules that a payload breaks to the error that [`QueueContract::check`] gave
+    /// for it. That takes a second walk.
     #[cold]
     #[must_use]
-    pub fn with_all_rules(&self, side: Side, payload: &[u8], now_ms: u64, mut error: wire::Error) -> wire::Error {
+    pub fn with_all_rules(
+        &self,
+        side: Side,
+        payload: &[u8],
+        now_ms: u64,
+        mut error: wire::Error,
+    ) -> wire::Error {
         // A walk that has run out of steps would find nothing more.
-        let may_break_more =
-            error.details.get("rule_message").is_some_and(|said| !said.ends_with(&EvaluationError::TooManySteps.to_string()));
+        let may_break_more = error
+            .details
+            .get("rule_message")
+            .is_some_and(|said| !said.ends_with(&EvaluationError::TooManySteps.to_string()));
         let Some(active) = self.ruling().filter(|_| may_break_more) else { return error };
         let broken = match side {
             Side::Message => active.contract.rule_violations(payload, now_ms),
@@ -100,7 +113,10 @@ impl QueueContract {
             error = error
                 .detail(&format!("path.{number}"), &violation.path)
                 .detail(&format!("rule.{number}"), &violation.rule)
-                .detail(&format!("rule_message.{number}"), violation.detail.as_ref().map_or("", |detail| detail.message.as_str()));
+                .detail(
+                    &format!("rule_message.{number}"),
+                    violation.detail.as_ref().map_or("", |detail| detail.message.as_str()),
+                );
         }
         if broken.len() > 1 { error.detail("broken_rules", broken.len()) } else { error }
     }

@@ -1,9 +1,11 @@
-//! The slow path, for a payload that the fast walk cannot accept. It finds the first violation with its path and offset. There may be none,
-//! because the parts of a split message can supply each other's required fields.
+//! The slow path, for a payload that the fast walk cannot accept. It finds the first violation with
+//! its path and offset. There may be none, because the parts of a split message can supply each
+//! other's required fields.
 //!
-//! It keeps the merged state that the rules speak of (occurrences of repeated fields, oneof members, required fields
-//! of singular messages in several parts) and reads only the cold half of the tables. A wire violation goes before a
-//! missing required field, which can only be checked when everything has been read.
+//! It keeps the merged state that the rules speak of (occurrences of repeated fields, oneof
+//! members, required fields of singular messages in several parts) and reads only the cold half of
+//! the tables. A wire violation goes before a missing required field, which can only be checked
+//! when everything has been read.
 
 use std::collections::BTreeMap;
 
@@ -18,16 +20,27 @@ use crate::descriptors::schema::Label;
 const KEY_CHARS_MAX: usize = 64;
 
 /// Checks a payload as a message of that index. `strict` refuses what the tables do not know.
-pub(crate) fn explain(tables: &Tables, message: u32, strict: bool, payload: &[u8]) -> Result<(), Violation> {
+pub(crate) fn explain(
+    tables: &Tables,
+    message: u32,
+    strict: bool,
+    payload: &[u8],
+) -> Result<(), Violation> {
     let mut walk = ExactWalk { tables, payload, strict, path: Vec::new() };
     let mut root = MessageState::default();
-    let found = match walk.fields(&mut root, message, Span { at: 0, end: payload.len() }, None, LEVELS_MAX) {
-        Err(broken) => Some((broken, walk.path.clone())),
-        Ok(_) => walk.missing(message, root).map(|missing| {
-            let broken = WireError { kind: ViolationKind::Required, offset: missing.offset, what: "is required and missing".to_owned() };
-            (broken, missing.path.into_iter().rev().collect())
-        }),
-    };
+    let found =
+        match walk.fields(&mut root, message, Span { at: 0, end: payload.len() }, None, LEVELS_MAX)
+        {
+            Err(broken) => Some((broken, walk.path.clone())),
+            Ok(_) => walk.missing(message, root).map(|missing| {
+                let broken = WireError {
+                    kind: ViolationKind::Required,
+                    offset: missing.offset,
+                    what: "is required and missing".to_owned(),
+                };
+                (broken, missing.path.into_iter().rev().collect())
+            }),
+        };
     match found {
         None => Ok(()),
         Some((broken, path)) => Err(walk.violation(message, broken, &path)),
@@ -101,8 +114,16 @@ struct Missing {
 }
 
 impl ExactWalk<'_> {
-    /// Reads a message's fields to the end of `span`, or past the end tag of `group`; returns where it stopped.
-    fn fields(&mut self, node: &mut MessageState, message: u32, span: Span, group: Option<Group>, levels: u32) -> Result<usize, WireError> {
+    /// Reads a message's fields to the end of `span`, or past the end tag of `group`; returns where
+    /// it stopped.
+    fn fields(
+        &mut self,
+        node: &mut MessageState,
+        message: u32,
+        span: Span,
+        group: Option<Group>,
+        levels: u32,
+    ) -> Result<usize, WireError> {
         let mut at = span.at;
         while at < span.end {
             let tag_at = at;
@@ -125,17 +146,20 @@ impl ExactWalk<'_> {
         node.end = at;
         match group {
             None => Ok(at),
-            Some(group) => {
-                Err(WireError { kind: ViolationKind::Group, offset: group.tag_at, what: "is a group that never ends".to_owned() })
-            }
+            Some(group) => Err(WireError {
+                kind: ViolationKind::Group,
+                offset: group.tag_at,
+                what: "is a group that never ends".to_owned(),
+            }),
         }
     }
 
     /// Counts an occurrence, and returns its path segment.
     fn step(&self, node: &mut MessageState, index: u32) -> PathSegment {
         let field = self.tables.field(index);
-        let counted =
-            field.label == Label::Repeated && !field.map && matches!(field.kind, FieldKind::String | FieldKind::Message | FieldKind::Group);
+        let counted = field.label == Label::Repeated
+            && !field.map
+            && matches!(field.kind, FieldKind::String | FieldKind::Message | FieldKind::Group);
         if !counted {
             return PathSegment::Field(index);
         }
@@ -144,8 +168,17 @@ impl ExactWalk<'_> {
         PathSegment::Element(index, *count - 1)
     }
 
-    /// Reads one occurrence of a known field, whose segment is already on the path. Returns the offset of its end.
-    fn known(&mut self, node: &mut MessageState, index: u32, tag: Tag, tag_at: usize, span: Span, levels: u32) -> Result<usize, WireError> {
+    /// Reads one occurrence of a known field, whose segment is already on the path. Returns the
+    /// offset of its end.
+    fn known(
+        &mut self,
+        node: &mut MessageState,
+        index: u32,
+        tag: Tag,
+        tag_at: usize,
+        span: Span,
+        levels: u32,
+    ) -> Result<usize, WireError> {
         let tables = self.tables;
         let field = tables.field(index);
         if field.label == Label::Required && !node.present.contains(&index) {
@@ -184,7 +217,10 @@ impl ExactWalk<'_> {
                     return Err(WireError {
                         kind: ViolationKind::Utf8,
                         offset: tag_at,
-                        what: format!("is not UTF-8 from byte {} of the payload on", value.at + error.valid_up_to()),
+                        what: format!(
+                            "is not UTF-8 from byte {} of the payload on",
+                            value.at + error.valid_up_to()
+                        ),
                     });
                 }
                 Ok(at)
@@ -220,7 +256,14 @@ impl ExactWalk<'_> {
     }
 
     /// Reads a part of a singular message, or an element, into its node.
-    fn message(&mut self, node: &mut MessageState, index: u32, span: Span, group: Option<Group>, levels: u32) -> Result<usize, WireError> {
+    fn message(
+        &mut self,
+        node: &mut MessageState,
+        index: u32,
+        span: Span,
+        group: Option<Group>,
+        levels: u32,
+    ) -> Result<usize, WireError> {
         let field = self.tables.field(index);
         if field.label != Label::Repeated {
             let child = node.children.entry(index).or_default();
@@ -229,14 +272,21 @@ impl ExactWalk<'_> {
         let mut element = MessageState::default();
         let at = self.fields(&mut element, field.target, span, group, levels)?;
         if let Some(missing) = self.missing(field.target, element) {
-            let missing = missing.below(*self.path.last().expect("the element's step is on the path"));
+            let missing =
+                missing.below(*self.path.last().expect("the element's step is on the path"));
             node.missing = earlier(node.missing.take(), Some(missing));
         }
         Ok(at)
     }
 
     /// Reads a map entry. The path ends at the map for everything but the value.
-    fn entry(&mut self, node: &mut MessageState, index: u32, span: Span, levels: u32) -> Result<(), WireError> {
+    fn entry(
+        &mut self,
+        node: &mut MessageState,
+        index: u32,
+        span: Span,
+        levels: u32,
+    ) -> Result<(), WireError> {
         let tables = self.tables;
         let message = tables.field(index).target;
         let mut entry = MessageState::default();
@@ -254,7 +304,9 @@ impl ExactWalk<'_> {
                     at = self.unknown(tag, tag_at, rest, levels)?;
                     self.path.pop();
                 }
-                Some(key) if tag.number == 1 => at = self.known(&mut entry, key, tag, tag_at, rest, levels)?,
+                Some(key) if tag.number == 1 => {
+                    at = self.known(&mut entry, key, tag, tag_at, rest, levels)?
+                }
                 Some(value) => {
                     let map = self.path.pop();
                     self.path.push(PathSegment::Value(index, span));
@@ -276,7 +328,9 @@ impl ExactWalk<'_> {
         if missing.is_some() || !node.missing_values.is_empty() {
             let key = (index, self.key(message, span));
             match missing {
-                Some(missing) => node.missing_values.insert(key, missing.below(PathSegment::Value(index, span))),
+                Some(missing) => {
+                    node.missing_values.insert(key, missing.below(PathSegment::Value(index, span)))
+                }
                 None => node.missing_values.remove(&key),
             };
         }
@@ -291,7 +345,13 @@ impl ExactWalk<'_> {
         Ok(())
     }
 
-    fn scalar(&self, field: &FieldInfo, at: &mut usize, end: usize, tag_at: usize) -> Result<(), WireError> {
+    fn scalar(
+        &self,
+        field: &FieldInfo,
+        at: &mut usize,
+        end: usize,
+        tag_at: usize,
+    ) -> Result<(), WireError> {
         match field.kind.wire() {
             0 => {
                 let value = self.varint(at, end, tag_at)?;
@@ -301,7 +361,9 @@ impl ExactWalk<'_> {
                         return Err(WireError {
                             kind: ViolationKind::UnknownEnumNumber,
                             offset: tag_at,
-                            what: format!("has the number {number}, which its enum does not define"),
+                            what: format!(
+                                "has the number {number}, which its enum does not define"
+                            ),
                         });
                     }
                 }
@@ -313,7 +375,13 @@ impl ExactWalk<'_> {
     }
 
     /// Skips an unknown field, whose segment is already on the path.
-    fn unknown(&mut self, tag: Tag, tag_at: usize, span: Span, levels: u32) -> Result<usize, WireError> {
+    fn unknown(
+        &mut self,
+        tag: Tag,
+        tag_at: usize,
+        span: Span,
+        levels: u32,
+    ) -> Result<usize, WireError> {
         if self.strict {
             return Err(WireError {
                 kind: ViolationKind::UnknownField,
@@ -359,11 +427,17 @@ impl ExactWalk<'_> {
 
     fn tag(&self, at: &mut usize, end: usize) -> Result<Tag, WireError> {
         let tag_at = *at;
-        let broken = |what: &str| WireError { kind: ViolationKind::Tag, offset: tag_at, what: what.to_owned() };
+        let broken = |what: &str| WireError {
+            kind: ViolationKind::Tag,
+            offset: tag_at,
+            what: what.to_owned(),
+        };
         let tag = match self.short_varint(at, end) {
             Ok(tag) => tag,
             Err(VarintError::Cut) => return Err(broken("has a tag that is cut")),
-            Err(VarintError::Long) => return Err(broken("has a tag over five bytes or above 2^32-1")),
+            Err(VarintError::Long) => {
+                return Err(broken("has a tag over five bytes or above 2^32-1"));
+            }
         };
         let (number, wire) = (tag >> 3, (tag & 7) as u8);
         match wire {
@@ -379,7 +453,10 @@ impl ExactWalk<'_> {
         let len = match self.short_varint(at, end) {
             Ok(len) if len <= LENGTH_MAX => len as usize,
             Ok(_) | Err(VarintError::Long) => {
-                return Err(broken(ViolationKind::Length, "has a length over five bytes or above 2^31-1"));
+                return Err(broken(
+                    ViolationKind::Length,
+                    "has a length over five bytes or above 2^31-1",
+                ));
             }
             Err(VarintError::Cut) => {
                 return Err(broken(ViolationKind::Truncated, "ends inside its length"));
@@ -412,7 +489,11 @@ impl ExactWalk<'_> {
         let mut value = 0u64;
         for i in 0..10 {
             let Some(byte) = self.payload[..end].get(*at) else {
-                return Err(WireError { kind: ViolationKind::Truncated, offset: tag_at, what: "ends inside a varint".to_owned() });
+                return Err(WireError {
+                    kind: ViolationKind::Truncated,
+                    offset: tag_at,
+                    what: "ends inside a varint".to_owned(),
+                });
             };
             *at += 1;
             value |= u64::from(byte & 0x7f) << (7 * i);
@@ -420,10 +501,15 @@ impl ExactWalk<'_> {
                 return Ok(value);
             }
         }
-        Err(WireError { kind: ViolationKind::Varint, offset: tag_at, what: "has a varint over ten bytes".to_owned() })
+        Err(WireError {
+            kind: ViolationKind::Varint,
+            offset: tag_at,
+            what: "has a varint over ten bytes".to_owned(),
+        })
     }
 
-    /// The first missing required field of a message that was read completely. Inner messages come first, because they end earlier.
+    /// The first missing required field of a message that was read completely. Inner messages come
+    /// first, because they end earlier.
     fn missing(&self, message: u32, node: MessageState) -> Option<Missing> {
         if !self.tables.info(message).checked {
             return None;
@@ -436,11 +522,13 @@ impl ExactWalk<'_> {
             let missing = self.missing(self.tables.field(index).target, child);
             found = earlier(found, missing.map(|missing| missing.below(PathSegment::Field(index))));
         }
-        let own = self
-            .tables
-            .field_range(message)
-            .find(|index| self.tables.field(*index).label == Label::Required && !node.present.contains(index));
-        earlier(found, own.map(|index| Missing { offset: node.end, path: vec![PathSegment::Field(index)] }))
+        let own = self.tables.field_range(message).find(|index| {
+            self.tables.field(*index).label == Label::Required && !node.present.contains(index)
+        });
+        earlier(
+            found,
+            own.map(|index| Missing { offset: node.end, path: vec![PathSegment::Field(index)] }),
+        )
     }
 
     /// The key of a map entry as text: the last one in the entry, or the default.
@@ -487,16 +575,22 @@ impl ExactWalk<'_> {
             0 => self.varint(&mut at, span.end, 0).unwrap_or_default(),
             1 | 5 => bytes.iter().rev().fold(0, |value, byte| value << 8 | u64::from(*byte)),
             _ => {
-                let text = self.delimited(&mut at, span.end, 0).map(|span| &self.payload[span.at..span.end]);
+                let text = self
+                    .delimited(&mut at, span.end, 0)
+                    .map(|span| &self.payload[span.at..span.end]);
                 return String::from_utf8_lossy(text.unwrap_or_default()).into_owned();
             }
         };
         let zigzag = |value: u64| (value >> 1) as i64 ^ -((value & 1) as i64);
         match kind {
             FieldKind::Varint(VarintKind::Bool) => (value != 0).to_string(),
-            FieldKind::Varint(VarintKind::Int32) | FieldKind::Fixed32 { signed: true } => (value as i32).to_string(),
+            FieldKind::Varint(VarintKind::Int32) | FieldKind::Fixed32 { signed: true } => {
+                (value as i32).to_string()
+            }
             FieldKind::Varint(VarintKind::Uint32) => (value as u32).to_string(),
-            FieldKind::Varint(VarintKind::Int64) | FieldKind::Fixed64 { signed: true } => (value as i64).to_string(),
+            FieldKind::Varint(VarintKind::Int64) | FieldKind::Fixed64 { signed: true } => {
+                (value as i64).to_string()
+            }
             FieldKind::Varint(VarintKind::Sint32) => zigzag(u64::from(value as u32)).to_string(),
             FieldKind::Varint(VarintKind::Sint64) => zigzag(value).to_string(),
             _ => value.to_string(),
@@ -511,18 +605,29 @@ impl ExactWalk<'_> {
             Some(_) if broken.kind == ViolationKind::Tag => format!("what is inside `{path_text}`"),
             Some(PathSegment::Unknown(_)) => format!("field `{path_text}`"),
             Some(PathSegment::Field(index) | PathSegment::Element(index, _)) => {
-                format!("field `{path_text}` ({})", self.tables.type_name(self.tables.field(*index)))
+                format!(
+                    "field `{path_text}` ({})",
+                    self.tables.type_name(self.tables.field(*index))
+                )
             }
             Some(PathSegment::Value(index, _)) => {
                 let entry = self.tables.field(*index).target;
-                let value = self.tables.find_field(entry, 2).expect("linked map entries have a value");
+                let value =
+                    self.tables.find_field(entry, 2).expect("linked map entries have a value");
                 format!("field `{path_text}` ({})", self.tables.type_name(self.tables.field(value)))
             }
         };
-        let article = if message_type.starts_with(['a', 'e', 'i', 'o', 'A', 'E', 'I', 'O']) { "an" } else { "a" };
+        let article = if message_type.starts_with(['a', 'e', 'i', 'o', 'A', 'E', 'I', 'O']) {
+            "an"
+        } else {
+            "a"
+        };
         Violation {
             kind: broken.kind,
-            message: format!("{subject} {}, at byte {} of {article} {message_type}", broken.what, broken.offset),
+            message: format!(
+                "{subject} {}, at byte {} of {article} {message_type}",
+                broken.what, broken.offset
+            ),
             path: path_text,
             offset: broken.offset,
             message_type,
@@ -539,7 +644,9 @@ impl ExactWalk<'_> {
             }
             match step {
                 PathSegment::Unknown(number) => text.push_str(&number.to_string()),
-                PathSegment::Field(index) => text.push_str(self.tables.field_name(self.tables.field(*index))),
+                PathSegment::Field(index) => {
+                    text.push_str(self.tables.field_name(self.tables.field(*index)))
+                }
                 PathSegment::Element(index, element) => {
                     text.push_str(self.tables.field_name(self.tables.field(*index)));
                     text.push_str(&format!("[{element}]"));
@@ -578,7 +685,9 @@ impl Missing {
 /// The one with the lower offset. `former` wins a tie.
 fn earlier(former: Option<Missing>, latter: Option<Missing>) -> Option<Missing> {
     match (former, latter) {
-        (Some(former), Some(latter)) => Some(if latter.offset < former.offset { latter } else { former }),
+        (Some(former), Some(latter)) => {
+            Some(if latter.offset < former.offset { latter } else { former })
+        }
         (former, latter) => former.or(latter),
     }
 }
@@ -603,7 +712,11 @@ fn end_group(tag: Tag, tag_at: usize, group: Option<Group>) -> Result<(), WireEr
 fn advance(at: &mut usize, end: usize, len: usize, tag_at: usize) -> Result<(), WireError> {
     let left = end - *at;
     if len > left {
-        return Err(WireError { kind: ViolationKind::Truncated, offset: tag_at, what: format!("needs {len} bytes where {left} are left") });
+        return Err(WireError {
+            kind: ViolationKind::Truncated,
+            offset: tag_at,
+            what: format!("needs {len} bytes where {left} are left"),
+        });
     }
     *at += len;
     Ok(())

@@ -1,7 +1,7 @@
 //! The validator's fast walk: wire bytes against tables, no allocation, no path, no offset.
 //!
-//! It only decides whether a payload is certainly valid. A violation, or a message part without its required fields, makes the caller fall
-//! back to the slow `exact.rs`.
+//! It only decides whether a payload is certainly valid. A violation, or a message part without its
+//! required fields, makes the caller fall back to the slow `exact.rs`.
 
 use super::tables::{Shape, Slot, Tables};
 
@@ -15,7 +15,8 @@ pub(crate) const LENGTH_MAX: u32 = i32::MAX.unsigned_abs();
 #[derive(Debug)]
 pub(crate) struct Inconclusive;
 
-/// Whether the payload is certainly a valid message of that index. With `STRICT`, unknown fields and enum numbers give `false`.
+/// Whether the payload is certainly a valid message of that index. With `STRICT`, unknown fields
+/// and enum numbers give `false`.
 #[inline]
 pub(crate) fn is_valid<const STRICT: bool>(tables: &Tables, message: u32, payload: &[u8]) -> bool {
     WireWalk::<STRICT> { tables }.fields(message, payload, NO_GROUP, LEVELS_MAX).is_ok()
@@ -29,8 +30,15 @@ pub(crate) struct WireWalk<'t, const STRICT: bool> {
 }
 
 impl<const STRICT: bool> WireWalk<'_, STRICT> {
-    /// Walks a message's fields: to the end of `s`, or past the end tag of `group`. Returns what follows.
-    pub(crate) fn fields<'a>(&self, message: u32, mut s: &'a [u8], group: u32, levels: u32) -> Result<&'a [u8], Inconclusive> {
+    /// Walks a message's fields: to the end of `s`, or past the end tag of `group`. Returns what
+    /// follows.
+    pub(crate) fn fields<'a>(
+        &self,
+        message: u32,
+        mut s: &'a [u8],
+        group: u32,
+        levels: u32,
+    ) -> Result<&'a [u8], Inconclusive> {
         let message = &self.tables.messages[message as usize];
         let dense = self.tables.dense_of(message);
         let mut seen = 0u64;
@@ -76,7 +84,13 @@ impl<const STRICT: bool> WireWalk<'_, STRICT> {
 
     /// Walks one value whose tag has the wire type of its field. Returns what follows.
     #[inline(always)]
-    pub(crate) fn value<'a>(&self, slot: Slot, number: u32, s: &'a [u8], levels: u32) -> Result<&'a [u8], Inconclusive> {
+    pub(crate) fn value<'a>(
+        &self,
+        slot: Slot,
+        number: u32,
+        s: &'a [u8],
+        levels: u32,
+    ) -> Result<&'a [u8], Inconclusive> {
         Ok(match slot.shape {
             Shape::Varint => skip_varint(s)?,
             Shape::Enum => self.enumeration(slot, s)?,
@@ -92,10 +106,17 @@ impl<const STRICT: bool> WireWalk<'_, STRICT> {
             Shape::Bytes => delimited(s)?.1,
             Shape::Message => {
                 let (value, rest) = delimited(s)?;
-                self.fields(slot.target, value, NO_GROUP, levels.checked_sub(1).ok_or(Inconclusive)?)?;
+                self.fields(
+                    slot.target,
+                    value,
+                    NO_GROUP,
+                    levels.checked_sub(1).ok_or(Inconclusive)?,
+                )?;
                 rest
             }
-            Shape::Group => self.fields(slot.target, s, number, levels.checked_sub(1).ok_or(Inconclusive)?)?,
+            Shape::Group => {
+                self.fields(slot.target, s, number, levels.checked_sub(1).ok_or(Inconclusive)?)?
+            }
             Shape::Absent => return Err(Inconclusive),
         })
     }
@@ -104,7 +125,11 @@ impl<const STRICT: bool> WireWalk<'_, STRICT> {
     fn enumeration<'a>(&self, slot: Slot, s: &'a [u8]) -> Result<&'a [u8], Inconclusive> {
         if STRICT {
             let (number, rest) = varint(s)?;
-            if self.tables.enum_has(slot.target, enum_number(number)) { Ok(rest) } else { Err(Inconclusive) }
+            if self.tables.enum_has(slot.target, enum_number(number)) {
+                Ok(rest)
+            } else {
+                Err(Inconclusive)
+            }
         } else {
             skip_varint(s)
         }
@@ -191,7 +216,8 @@ fn short_varint(s: &[u8]) -> Result<(u32, &[u8]), Inconclusive> {
 pub(crate) fn delimited(s: &[u8]) -> Result<(&[u8], &[u8]), Inconclusive> {
     let (&first, rest) = s.split_first().ok_or(Inconclusive)?;
     let (len, rest) = if first < 0x80 { (u32::from(first), rest) } else { short_varint(s)? };
-    // A length above the limit is also above any payload's size on a 64-bit machine, save one of 2 GiB.
+    // A length above the limit is also above any payload's size on a 64-bit machine, save one of 2
+    // GiB.
     if len > LENGTH_MAX {
         return Err(Inconclusive);
     }

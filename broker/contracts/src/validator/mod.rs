@@ -1,7 +1,8 @@
 //! Checks payloads: wire bytes against the tables of a contract.
 //!
-//! `fast` walks every payload. Only if it cannot accept one does `exact` walk it again to find the violation. Each reads its own half of
-//! `tables`, so tests can compare them as independent implementations.
+//! `fast` walks every payload. Only if it cannot accept one does `exact` walk it again to find the
+//! violation. Each reads its own half of `tables`, so tests can compare them as independent
+//! implementations.
 
 pub(crate) mod exact;
 pub(crate) mod fast;
@@ -21,7 +22,12 @@ pub enum Unknown {
 
 /// Checks a payload as the message of that index.
 #[inline]
-pub(crate) fn check(tables: &Tables, message: u32, payload: &[u8], unknown: Unknown) -> Result<(), Violation> {
+pub(crate) fn check(
+    tables: &Tables,
+    message: u32,
+    payload: &[u8],
+    unknown: Unknown,
+) -> Result<(), Violation> {
     let valid = match unknown {
         Unknown::Accept => is_valid::<false>(tables, message, payload),
         Unknown::Refuse => is_valid::<true>(tables, message, payload),

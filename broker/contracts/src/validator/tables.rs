@@ -1,8 +1,10 @@
-//! The validator's tables, compiled from a linked schema: everything by index in flat arrays, messages shared.
+//! The validator's tables, compiled from a linked schema: everything by index in flat arrays,
+//! messages shared.
 //!
-//! Two halves. The hot one (`MessageTable`, `Slot`) is what `fast.rs` reads for every field of every payload: 8 bytes
-//! a field, found by number. The cold one (`MessageInfo`, `FieldInfo`) holds names and declarations for `exact.rs`,
-//! which reads only that half, so that each checks the other.
+//! Two halves. The hot one (`MessageTable`, `Slot`) is what `fast.rs` reads for every field of
+//! every payload: 8 bytes a field, found by number. The cold one (`MessageInfo`, `FieldInfo`) holds
+//! names and declarations for `exact.rs`, which reads only that half, so that each checks the
+//! other.
 
 use std::{collections::HashMap, ops::Range};
 
@@ -44,7 +46,8 @@ pub(crate) struct Slot {
     pub(crate) shape: Shape,
     /// The wire type of one value; `WIRE_NONE` when the number is not a field.
     pub(crate) wire: u8,
-    /// The bit that an occurrence sets in the bitset of its message: below `BIT_WIDE` for required fields.
+    /// The bit that an occurrence sets in the bitset of its message: below `BIT_WIDE` for required
+    /// fields.
     pub(crate) bit: u8,
     /// Whether values may come packed.
     pub(crate) packable: bool,
@@ -69,13 +72,15 @@ pub(crate) enum Shape {
 
 /// `Slot::wire` of a number that is no field: no tag has it.
 const WIRE_NONE: u8 = 0xff;
-/// No field sets this bit. A message with more required fields than bits needs it, and so always takes the exact walk.
+/// No field sets this bit. A message with more required fields than bits needs it, and so always
+/// takes the exact walk.
 const BIT_WIDE: u8 = 62;
 /// Set by every field that is not required, needed by no message.
 const BIT_OTHER: u8 = 63;
 
 impl Slot {
-    pub(crate) const ABSENT: Slot = Slot { shape: Shape::Absent, wire: WIRE_NONE, bit: BIT_OTHER, packable: false, target: 0 };
+    pub(crate) const ABSENT: Slot =
+        Slot { shape: Shape::Absent, wire: WIRE_NONE, bit: BIT_OTHER, packable: false, target: 0 };
 }
 
 /// The ranges of an enum's numbers in `Tables::enum_ranges`.
@@ -149,11 +154,13 @@ pub(crate) enum VarintKind {
 }
 
 impl Tables {
-    /// Compiles what `roots` reach. The first root is message 0, the others follow in order, equal ones once.
+    /// Compiles what `roots` reach. The first root is message 0, the others follow in order, equal
+    /// ones once.
     pub(crate) fn compile(schema: &LinkedFiles, roots: &[u32]) -> Tables {
         let closure = schema.closure(roots);
-        let index_of =
-            |indices: &[u32]| -> HashMap<u32, u32> { indices.iter().enumerate().map(|(new, old)| (*old, to_u32(new))).collect() };
+        let index_of = |indices: &[u32]| -> HashMap<u32, u32> {
+            indices.iter().enumerate().map(|(new, old)| (*old, to_u32(new))).collect()
+        };
         let mut compiler = Compiler {
             schema,
             required: schema.messages.iter().map(has_required).collect(),
@@ -166,7 +173,11 @@ impl Tables {
             text: String::new(),
         };
         let checked = checked(schema, &closure.messages, &compiler.message_index);
-        let enums = closure.enums.iter().map(|index| compiler.enumeration(schema.enumeration(*index))).collect();
+        let enums = closure
+            .enums
+            .iter()
+            .map(|index| compiler.enumeration(schema.enumeration(*index)))
+            .collect();
         let mut messages = Vec::with_capacity(closure.messages.len());
         let mut infos = Vec::with_capacity(closure.messages.len());
         for (index, checked) in closure.messages.iter().zip(checked) {
@@ -324,7 +335,10 @@ impl FieldKind {
     }
 
     pub(crate) fn packable(self) -> bool {
-        !matches!(self, FieldKind::String | FieldKind::Bytes | FieldKind::Message | FieldKind::Group)
+        !matches!(
+            self,
+            FieldKind::String | FieldKind::Bytes | FieldKind::Message | FieldKind::Group
+        )
     }
 }
 
@@ -358,8 +372,12 @@ impl Compiler<'_> {
     }
 
     fn message(&mut self, message: &Message, checked: bool) -> (MessageTable, MessageInfo) {
-        let mut fields: Vec<(&Field, bool)> =
-            message.fields.iter().map(|field| (field, false)).chain(message.extensions.iter().map(|field| (field, true))).collect();
+        let mut fields: Vec<(&Field, bool)> = message
+            .fields
+            .iter()
+            .map(|field| (field, false))
+            .chain(message.extensions.iter().map(|field| (field, true)))
+            .collect();
         fields.sort_unstable_by_key(|(field, _)| field.number);
 
         let mut need = 0u64;
@@ -369,7 +387,8 @@ impl Compiler<'_> {
         for (field, extension) in fields {
             let info = self.field(message, field, extension);
             // A map entry without a value has a default one, which lacks its own required fields.
-            let required = field.label == Label::Required || message.map_entry && field.number == 2 && self.has_required(field.kind);
+            let required = field.label == Label::Required
+                || message.map_entry && field.number == 2 && self.has_required(field.kind);
             let bit = if !required {
                 BIT_OTHER
             } else if next_bit < BIT_WIDE {
@@ -392,7 +411,12 @@ impl Compiler<'_> {
             slots.push((info.number, slot));
             self.fields.push(info);
         }
-        let info = MessageInfo { name: self.intern(&message.full_name), fields_start, fields_len: to_u32(slots.len()), checked };
+        let info = MessageInfo {
+            name: self.intern(&message.full_name),
+            fields_start,
+            fields_len: to_u32(slots.len()),
+            checked,
+        };
 
         let dense_len = dense_len(slots.iter().map(|(number, _)| *number));
         let dense_count = slots.partition_point(|(number, _)| *number < dense_len);
@@ -414,7 +438,11 @@ impl Compiler<'_> {
     }
 
     fn field(&mut self, message: &Message, field: &Field, extension: bool) -> FieldInfo {
-        let name = if extension { self.intern(&format!("[{}]", field.name)) } else { self.intern(&field.name) };
+        let name = if extension {
+            self.intern(&format!("[{}]", field.name))
+        } else {
+            self.intern(&field.name)
+        };
         let (kind, target) = match field.kind {
             FieldType::Int32 => (FieldKind::Varint(VarintKind::Int32), 0),
             FieldType::Int64 => (FieldKind::Varint(VarintKind::Int64), 0),
@@ -491,7 +519,8 @@ fn checked(schema: &LinkedFiles, messages: &[u32], index: &HashMap<u32, u32>) ->
     checked
 }
 
-/// The length of the dense table. It covers all field numbers below 32, and higher ones while a quarter of its slots is used.
+/// The length of the dense table. It covers all field numbers below 32, and higher ones while a
+/// quarter of its slots is used.
 fn dense_len(numbers: impl Iterator<Item = u32>) -> u32 {
     let mut len = 0;
     for (count, number) in numbers.enumerate() {
@@ -531,9 +560,14 @@ mod tests {
 
     #[test]
     fn dense_part_ends_where_numbers_get_rare() {
-        for (numbers, len) in
-            [(vec![], 0), (vec![1, 2, 3], 4), (vec![31], 32), (vec![1, 536_870_911], 2), (vec![1, 2, 1000], 3), ((1..=100).collect(), 101)]
-        {
+        for (numbers, len) in [
+            (vec![], 0),
+            (vec![1, 2, 3], 4),
+            (vec![31], 32),
+            (vec![1, 536_870_911], 2),
+            (vec![1, 2, 1000], 3),
+            ((1..=100).collect(), 101),
+        ] {
             assert_eq!(dense_len(numbers.iter().copied()), len, "{numbers:?}");
         }
     }

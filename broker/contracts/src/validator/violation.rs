@@ -9,16 +9,19 @@ use qwerq_proto::{error::ErrorCode, wire};
 pub struct Violation {
     /// Which rule is broken.
     pub kind: ViolationKind,
-    /// The field: names joined by `.`, `[i]` for elements of repeated messages and strings, `[key]` for map values, a
-    /// number for an unknown field, `[full.name]` for an extension. Empty when the root message itself is broken.
-    /// A value rule has the path of protovalidate: every element has an index, and a key that is a string has quotes.
+    /// The field: names joined by `.`, `[i]` for elements of repeated messages and strings, `[key]`
+    /// for map values, a number for an unknown field, `[full.name]` for an extension. Empty when
+    /// the root message itself is broken. A value rule has the path of protovalidate: every element
+    /// has an index, and a key that is a string has quotes.
     pub path: String,
-    /// From the start of the payload, the first byte of the tag of the field that breaks, or of the broken tag; for a
-    /// missing required field, the end of the message that lacks it; 0 for a value rule.
+    /// From the start of the payload, the first byte of the tag of the field that breaks, or of the
+    /// broken tag; for a missing required field, the end of the message that lacks it; 0 for a
+    /// value rule.
     pub offset: usize,
     /// The payload's message type, by full name.
     pub message_type: String,
-    /// One sentence with path, offset and type in it; for a value rule, with path, id and the rule's message.
+    /// One sentence with path, offset and type in it; for a value rule, with path, id and the
+    /// rule's message.
     pub message: String,
     /// The id of the value rule, such as `string.email`. Empty for the other kinds.
     pub rule: String,
@@ -31,7 +34,8 @@ pub struct Violation {
 pub struct RuleDetail {
     /// The rule's own message, such as `must be greater than 0`.
     pub message: String,
-    /// Where the rule stands in the options of its field, such as `repeated.items.string.min_len`. Empty for a message or a oneof.
+    /// Where the rule stands in the options of its field, such as `repeated.items.string.min_len`.
+    /// Empty for a message or a oneof.
     pub rule_path: String,
     /// Whether the key at the end of the path breaks the rule, and not its value.
     pub for_key: bool,
@@ -64,7 +68,8 @@ macro_rules! kinds {
 }
 
 kinds! {
-    Tag = "tag", "A tag is cut, over five bytes, above 2^32-1, has field number 0 or wire type 6 or 7.";
+    Tag = "tag", "A tag is cut, over five bytes, above 2^32-1, has field number 0 or wire type 6 \
+        or 7.";
     Varint = "varint", "A varint value is over ten bytes.";
     Length = "length", "A length is over five bytes or above 2^31-1.";
     Truncated = "truncated", "A value or length ends past its container.";
@@ -101,7 +106,9 @@ impl Violation {
             .detail("violation", self.kind)
             .detail("path", &self.path);
         let error = match &self.detail {
-            Some(detail) => error.detail("rule", &self.rule).detail("rule_message", &detail.message),
+            Some(detail) => {
+                error.detail("rule", &self.rule).detail("rule_message", &detail.message)
+            }
             None => error.detail("offset", self.offset),
         };
         error.detail("type", &self.message_type).detail("version", version)

@@ -1,4 +1,5 @@
-//! The exact walk over the rules: it merges each field as a decoder would, evaluates its rules, and reports each violation with its path.
+//! The exact walk over the rules: it merges each field as a decoder would, evaluates its rules, and
+//! reports each violation with its path.
 //!
 //! The wire format of the payload has been checked, so its messages nest 100 levels at most.
 
@@ -17,7 +18,8 @@ use crate::values::{
     value::Value,
 };
 
-/// With more fields than this to check, a message's occurrences are sorted once instead of scanned for each field.
+/// With more fields than this to check, a message's occurrences are sorted once instead of scanned
+/// for each field.
 const SEARCHED_MAX: usize = 16;
 
 pub(super) struct RuleChecker<'a> {
@@ -38,13 +40,26 @@ type RuleResult = Result<(), Halt>;
 
 impl<'a> RuleChecker<'a> {
     #[inline]
-    pub(super) fn new(rules: &'a Compiled, root: u32, now_ms: u64, violations_max: usize) -> RuleChecker<'a> {
-        let report = Report { tables: &rules.tables, root, path: Vec::new(), violations: Vec::new(), violations_max };
+    pub(super) fn new(
+        rules: &'a Compiled,
+        root: u32,
+        now_ms: u64,
+        violations_max: usize,
+    ) -> RuleChecker<'a> {
+        let report = Report {
+            tables: &rules.tables,
+            root,
+            path: Vec::new(),
+            violations: Vec::new(),
+            violations_max,
+        };
         RuleChecker { rules, now: i128::from(now_ms) * 1_000_000, report }
     }
 
     pub(super) fn payload(mut self, reader: &mut Reader<'a>, payload: &'a [u8]) -> Vec<Violation> {
-        if let Err(Halt::Failed(error)) = self.message(reader, &Message::new(self.report.root, payload)) {
+        if let Err(Halt::Failed(error)) =
+            self.message(reader, &Message::new(self.report.root, payload))
+        {
             // The walk ends here anyway, so the result is ignored.
             drop(self.report.unevaluated(&Label::new("steps", "", ""), error));
         }
@@ -54,10 +69,13 @@ impl<'a> RuleChecker<'a> {
     pub(super) fn message(&mut self, reader: &mut Reader<'a>, message: &Message<'a>) -> RuleResult {
         let Some(rules) = &self.rules.messages[message.index as usize] else { return Ok(()) };
         self.own_expressions(reader, &rules.own, message)?;
-        let searches = rules.fields.len() + rules.groups.iter().map(|group| group.members.len()).sum::<usize>();
+        let searches = rules.fields.len()
+            + rules.groups.iter().map(|group| group.members.len()).sum::<usize>();
         reader.steps.charge(searches)?;
         let sorted = if searches > SEARCHED_MAX { Some(reader.sorted(message)?) } else { None };
-        let narrowed = |index: u32| sorted.as_ref().map_or_else(|| message.clone(), |sorted| sorted.narrowed_to(index));
+        let narrowed = |index: u32| {
+            sorted.as_ref().map_or_else(|| message.clone(), |sorted| sorted.narrowed_to(index))
+        };
         for group in &rules.groups {
             let mut set = 0;
             for &member in &group.members {
@@ -66,12 +84,18 @@ impl<'a> RuleChecker<'a> {
             self.group(group, set)?;
         }
         for field in &rules.fields {
-            self.at(RuleSegment::Field(field.index), |checker| checker.field(reader, field, &narrowed(field.index)))?;
+            self.at(RuleSegment::Field(field.index), |checker| {
+                checker.field(reader, field, &narrowed(field.index))
+            })?;
         }
         Ok(())
     }
 
-    fn at(&mut self, segment: RuleSegment<'a>, check: impl FnOnce(&mut Self) -> RuleResult) -> RuleResult {
+    fn at(
+        &mut self,
+        segment: RuleSegment<'a>,
+        check: impl FnOnce(&mut Self) -> RuleResult,
+    ) -> RuleResult {
         self.report.path.push(segment);
         check(self)?;
         self.report.path.pop();
@@ -84,24 +108,46 @@ impl<'a> RuleChecker<'a> {
         }
         if let Some(name) = &group.oneof {
             return self.at(RuleSegment::Oneof(name), |checker| {
-                checker.report.broken(&Label::new("required", "", ""), "exactly one field is required in oneof")
+                checker.report.broken(
+                    &Label::new("required", "", ""),
+                    "exactly one field is required in oneof",
+                )
             });
         }
         let tables = &self.rules.tables;
-        let names = group.members.iter().take(100).map(|member| tables.field_name(tables.field(*member))).collect::<Vec<_>>().join(", ");
-        let message = if set == 0 { format!("one of {names} must be set") } else { format!("only one of {names} can be set") };
+        let names = group
+            .members
+            .iter()
+            .take(100)
+            .map(|member| tables.field_name(tables.field(*member)))
+            .collect::<Vec<_>>()
+            .join(", ");
+        let message = if set == 0 {
+            format!("one of {names} must be set")
+        } else {
+            format!("only one of {names} can be set")
+        };
         self.report.broken(&Label::new("message.oneof", "", ""), &message)
     }
 
-    fn field(&mut self, reader: &mut Reader<'a>, rules: &'a FieldRules, message: &Message<'a>) -> RuleResult {
+    fn field(
+        &mut self,
+        reader: &mut Reader<'a>,
+        rules: &'a FieldRules,
+        message: &Message<'a>,
+    ) -> RuleResult {
         let (index, tables) = (rules.index, reader.tables);
         let field = tables.field(index);
         let count = if field.is_repeated() { reader.count(message, index)? } else { 0 };
         let single = if field.is_repeated() { None } else { reader.single(message, index)? };
-        let is_set =
-            count > 0 || single.as_ref().is_some_and(|value| tables.declarations.has_presence(index) || !value.is_zero(field.kind));
+        let is_set = count > 0
+            || single.as_ref().is_some_and(|value| {
+                tables.declarations.has_presence(index) || !value.is_zero(field.kind)
+            });
         if !is_set && rules.required {
-            return self.report.broken(&Label::new("required", "required", ""), "value is required");
+            return self
+                .report
+                .broken(&Label::new("required", "required", ""), "value is required");
         }
         if !is_set && rules.only_if_set {
             return Ok(());
@@ -114,10 +160,19 @@ impl<'a> RuleChecker<'a> {
         if rules.keys.is_empty() && rules.items.is_empty() && rules.inner.is_none() {
             return Ok(());
         }
-        if field.map { self.entries(reader, rules, message) } else { self.elements(reader, rules, message) }
+        if field.map {
+            self.entries(reader, rules, message)
+        } else {
+            self.elements(reader, rules, message)
+        }
     }
 
-    fn elements(&mut self, reader: &mut Reader<'a>, rules: &'a FieldRules, message: &Message<'a>) -> RuleResult {
+    fn elements(
+        &mut self,
+        reader: &mut Reader<'a>,
+        rules: &'a FieldRules,
+        message: &Message<'a>,
+    ) -> RuleResult {
         let mut position = 0;
         reader.elements(message, rules.index, |reader, element| {
             position += 1;
@@ -127,12 +182,21 @@ impl<'a> RuleChecker<'a> {
         })
     }
 
-    fn entries(&mut self, reader: &mut Reader<'a>, rules: &'a FieldRules, message: &Message<'a>) -> RuleResult {
+    fn entries(
+        &mut self,
+        reader: &mut Reader<'a>,
+        rules: &'a FieldRules,
+        message: &Message<'a>,
+    ) -> RuleResult {
         let (key_index, value_index) = entry_fields(reader.tables, rules.index);
         for (key, value) in reader.entries(message, rules.index)? {
             let shown = Key::of(reader.tables.field(key_index).kind, &key);
-            self.at(RuleSegment::Key(shown), |checker| checker.value(reader, &rules.keys, key_index, &key))?;
-            self.at(RuleSegment::Value(shown), |checker| checker.value_and_inner(reader, &rules.items, rules.inner, value_index, value))?;
+            self.at(RuleSegment::Key(shown), |checker| {
+                checker.value(reader, &rules.keys, key_index, &key)
+            })?;
+            self.at(RuleSegment::Value(shown), |checker| {
+                checker.value_and_inner(reader, &rules.items, rules.inner, value_index, value)
+            })?;
         }
         Ok(())
     }
@@ -153,7 +217,13 @@ impl<'a> RuleChecker<'a> {
     }
 
     /// Checks one value of a field, but not the fields of a nested message.
-    pub(super) fn value(&mut self, reader: &mut Reader<'a>, checks: &'a Checks, index: u32, value: &Stored<'a>) -> RuleResult {
+    pub(super) fn value(
+        &mut self,
+        reader: &mut Reader<'a>,
+        checks: &'a Checks,
+        index: u32,
+        value: &Stored<'a>,
+    ) -> RuleResult {
         if checks.ignores_zero && value.is_zero(reader.tables.field(index).kind) {
             return Ok(());
         }
@@ -190,7 +260,12 @@ impl<'a> RuleChecker<'a> {
         self.expressions(reader, checks, |reader| reader.field(message, index))
     }
 
-    pub(super) fn own_expressions(&mut self, reader: &mut Reader<'a>, checks: &'a Checks, message: &Message<'a>) -> RuleResult {
+    pub(super) fn own_expressions(
+        &mut self,
+        reader: &mut Reader<'a>,
+        checks: &'a Checks,
+        message: &Message<'a>,
+    ) -> RuleResult {
         self.expressions(reader, checks, |reader| reader.message(message.clone()))
     }
 
@@ -205,11 +280,18 @@ impl<'a> RuleChecker<'a> {
         }
         let this = this(reader);
         for (program, label) in &checks.expressions {
-            match this.as_ref().map_err(|error| *error).and_then(|this| program.evaluate(reader, this, self.now)) {
+            match this
+                .as_ref()
+                .map_err(|error| *error)
+                .and_then(|this| program.evaluate(reader, this, self.now))
+            {
                 Ok(Value::Bool(passes)) => self.verdict(label, Ok(passes))?,
                 Ok(Value::String(message)) if message.is_empty() => {}
                 Ok(Value::String(message)) => self.report.broken(label, &message)?,
-                Ok(_) => self.report.unevaluated(label, EvaluationError::Failed("the result is neither a bool nor a string"))?,
+                Ok(_) => self.report.unevaluated(
+                    label,
+                    EvaluationError::Failed("the result is neither a bool nor a string"),
+                )?,
                 Err(error) => self.report.unevaluated(label, error)?,
             }
         }
@@ -224,13 +306,24 @@ impl<'a> RuleChecker<'a> {
         }
     }
 
-    fn passes(&self, reader: &mut Reader<'a>, test: &Test, subject: &Subject<'a>) -> Evaluated<bool> {
+    fn passes(
+        &self,
+        reader: &mut Reader<'a>,
+        test: &Test,
+        subject: &Subject<'a>,
+    ) -> Evaluated<bool> {
         match (test, subject) {
-            (Test::Number(test), Subject::Number(number)) => Ok(test.passes(*number, reader.tables, self.now)),
+            (Test::Number(test), Subject::Number(number)) => {
+                Ok(test.passes(*number, reader.tables, self.now))
+            }
             (Test::Text(test), Subject::Text(text)) => test.passes(text, &mut reader.steps),
-            (Test::PathsEqual(expected), Subject::Paths(paths)) => Ok(expected.iter().map(|path| &**path).eq(paths.iter().copied())),
+            (Test::PathsEqual(expected), Subject::Paths(paths)) => {
+                Ok(expected.iter().map(|path| &**path).eq(paths.iter().copied()))
+            }
             (Test::PathsWithin { paths: list, wanted }, Subject::Paths(paths)) => {
-                let mut verdicts = paths.iter().map(|path| is_within(list, path, &mut reader.steps).map(|is| is == *wanted));
+                let mut verdicts = paths
+                    .iter()
+                    .map(|path| is_within(list, path, &mut reader.steps).map(|is| is == *wanted));
                 verdicts.find(|verdict| *verdict != Ok(true)).unwrap_or(Ok(true))
             }
             _ => Err(EvaluationError::Malformed),
@@ -240,15 +333,21 @@ impl<'a> RuleChecker<'a> {
 
 fn subject<'a>(reader: &mut Reader<'a>, index: u32, value: &Stored<'a>) -> Evaluated<Subject<'a>> {
     let message = match value {
-        Stored::Number(bits) => return Ok(Subject::Number(ordinal(reader.tables.field(index).kind, *bits))),
+        Stored::Number(bits) => {
+            return Ok(Subject::Number(ordinal(reader.tables.field(index).kind, *bits)));
+        }
         Stored::Bytes(text) => return Ok(Subject::Text(text)),
         Stored::Message(message) => message,
     };
     let first = reader.tables.field_range(message.index).start;
     match reader.tables.declarations.well_known(message.index) {
-        WellKnown::Timestamp | WellKnown::Duration => reader.nanoseconds(message).map(Subject::Number),
+        WellKnown::Timestamp | WellKnown::Duration => {
+            reader.nanoseconds(message).map(Subject::Number)
+        }
         // The rules of `Any` are about its type URL.
-        WellKnown::Wrapper | WellKnown::Any => reader.single_or_default(message, first).and_then(|value| subject(reader, first, &value)),
+        WellKnown::Wrapper | WellKnown::Any => reader
+            .single_or_default(message, first)
+            .and_then(|value| subject(reader, first, &value)),
         WellKnown::FieldMask => {
             let mut paths = Vec::new();
             reader.elements(message, first, |reader, path| {

@@ -1,7 +1,9 @@
-//! The fast walk for a contract with rules: it checks the wire format and the rules in one pass, and standard rules allocate nothing.
+//! The fast walk for a contract with rules: it checks the wire format and the rules in one pass,
+//! and standard rules allocate nothing.
 //!
-//! It only decides whether a payload is certainly valid. A broken rule, or a field that would have to be merged, makes the caller fall back
-//! to the exact walk. Parts of a payload without rules go to the validator's own fast walk.
+//! It only decides whether a payload is certainly valid. A broken rule, or a field that would have
+//! to be merged, makes the caller fall back to the exact walk. Parts of a payload without rules go
+//! to the validator's own fast walk.
 
 use super::{
     Compiled,
@@ -11,7 +13,10 @@ use super::{
     standard::{Test, ordinal},
 };
 use crate::validator::{
-    fast::{Inconclusive, LEVELS_MAX, NO_GROUP, WireWalk, delimited, enum_number, is_utf8, long_tag, skip_unknown},
+    fast::{
+        Inconclusive, LEVELS_MAX, NO_GROUP, WireWalk, delimited, enum_number, is_utf8, long_tag,
+        skip_unknown,
+    },
     tables::{Shape, Slot},
 };
 use crate::values::{
@@ -20,11 +25,22 @@ use crate::values::{
 };
 
 #[inline]
-pub(super) fn is_valid<const STRICT: bool>(rules: &Compiled, message: u32, payload: &[u8], now_ms: u64) -> bool {
+pub(super) fn is_valid<const STRICT: bool>(
+    rules: &Compiled,
+    message: u32,
+    payload: &[u8],
+    now_ms: u64,
+) -> bool {
     let Some(plan) = &rules.plans[message as usize] else {
-        return WireWalk::<STRICT> { tables: &rules.tables }.fields(message, payload, NO_GROUP, LEVELS_MAX).is_ok();
+        return WireWalk::<STRICT> { tables: &rules.tables }
+            .fields(message, payload, NO_GROUP, LEVELS_MAX)
+            .is_ok();
     };
-    let mut walk = RuleWalk::<STRICT> { rules, reader: rules.reader(payload), checker: RuleChecker::new(rules, message, now_ms, 0) };
+    let mut walk = RuleWalk::<STRICT> {
+        rules,
+        reader: rules.reader(payload),
+        checker: RuleChecker::new(rules, message, now_ms, 0),
+    };
     walk.fields(plan, payload, NO_GROUP, LEVELS_MAX).is_ok()
 }
 
@@ -44,8 +60,15 @@ struct Seen {
 }
 
 impl<'a, const STRICT: bool> RuleWalk<'a, STRICT> {
-    /// Walks a message's fields: to the end of `s`, or past the end tag of `group`. Returns what follows.
-    fn fields(&mut self, plan: &'a Plan, all: &'a [u8], group: u32, levels: u32) -> Result<&'a [u8], Inconclusive> {
+    /// Walks a message's fields: to the end of `s`, or past the end tag of `group`. Returns what
+    /// follows.
+    fn fields(
+        &mut self,
+        plan: &'a Plan,
+        all: &'a [u8],
+        group: u32,
+        levels: u32,
+    ) -> Result<&'a [u8], Inconclusive> {
         let tables = self.reader.tables;
         let message = &tables.messages[plan.message as usize];
         let dense = tables.dense_of(message);
@@ -59,7 +82,10 @@ impl<'a, const STRICT: bool> RuleWalk<'a, STRICT> {
                 _ => long_tag(s)?,
             };
             let number = tag >> 3;
-            let slot = dense.get(number as usize).copied().unwrap_or_else(|| tables.sparse_slot(message, number));
+            let slot = dense
+                .get(number as usize)
+                .copied()
+                .unwrap_or_else(|| tables.sparse_slot(message, number));
             if u32::from(slot.wire) == tag & 7 {
                 present |= 1 << slot.bit;
                 s = match plan.watch(number) {
@@ -111,7 +137,14 @@ impl<'a, const STRICT: bool> RuleWalk<'a, STRICT> {
                 }
                 self.text(watch, seen, text).map(|()| rest)
             }
-            Shape::Message | Shape::Group => self.message(watch, seen, slot, number, s, levels.checked_sub(1).ok_or(Inconclusive)?),
+            Shape::Message | Shape::Group => self.message(
+                watch,
+                seen,
+                slot,
+                number,
+                s,
+                levels.checked_sub(1).ok_or(Inconclusive)?,
+            ),
             _ => {
                 let bits = take_number(watch.kind, &mut s).ok_or(Inconclusive)?;
                 self.number(watch, seen, slot, bits).map(|()| s)
@@ -119,7 +152,13 @@ impl<'a, const STRICT: bool> RuleWalk<'a, STRICT> {
         }
     }
 
-    fn packed(&mut self, watch: Option<&'a Watch>, seen: &mut Seen, slot: Slot, mut run: &'a [u8]) -> Result<(), Inconclusive> {
+    fn packed(
+        &mut self,
+        watch: Option<&'a Watch>,
+        seen: &mut Seen,
+        slot: Slot,
+        mut run: &'a [u8],
+    ) -> Result<(), Inconclusive> {
         let Some(watch) = watch else { return self.wire().packed(slot, run) };
         while !run.is_empty() {
             let bits = take_number(watch.kind, &mut run).ok_or(Inconclusive)?;
@@ -129,9 +168,18 @@ impl<'a, const STRICT: bool> RuleWalk<'a, STRICT> {
     }
 
     #[inline]
-    fn number(&mut self, watch: &'a Watch, seen: &mut Seen, slot: Slot, bits: u64) -> Result<(), Inconclusive> {
+    fn number(
+        &mut self,
+        watch: &'a Watch,
+        seen: &mut Seen,
+        slot: Slot,
+        bits: u64,
+    ) -> Result<(), Inconclusive> {
         let tables = self.reader.tables;
-        if slot.shape == Shape::Enum && (STRICT || watch.is_closed_enum) && !tables.enum_has(slot.target, enum_number(bits)) {
+        if slot.shape == Shape::Enum
+            && (STRICT || watch.is_closed_enum)
+            && !tables.enum_has(slot.target, enum_number(bits))
+        {
             return Err(Inconclusive);
         }
         if !seen.note(watch, integer(watch.kind, bits) == 0)? {
@@ -141,12 +189,18 @@ impl<'a, const STRICT: bool> RuleWalk<'a, STRICT> {
             return self.evaluate_value(watch, &Stored::Number(bits));
         }
         let (number, now) = (ordinal(watch.kind, bits), self.checker.now);
-        let passes = |test: &Test| matches!(test, Test::Number(test) if test.passes(number, tables, now));
+        let passes =
+            |test: &Test| matches!(test, Test::Number(test) if test.passes(number, tables, now));
         if watch.checks.tests.iter().all(passes) { Ok(()) } else { Err(Inconclusive) }
     }
 
     #[inline]
-    fn text(&mut self, watch: &'a Watch, seen: &mut Seen, text: &'a [u8]) -> Result<(), Inconclusive> {
+    fn text(
+        &mut self,
+        watch: &'a Watch,
+        seen: &mut Seen,
+        text: &'a [u8],
+    ) -> Result<(), Inconclusive> {
         if !seen.note(watch, text.is_empty())? {
             return Ok(());
         }
@@ -191,7 +245,8 @@ impl<'a, const STRICT: bool> RuleWalk<'a, STRICT> {
         Ok(self.checker.value(&mut self.reader, &watch.checks, watch.index, value)?)
     }
 
-    /// Runs the checks that need the whole message. If the message has a later part, that part forces the exact walk.
+    /// Runs the checks that need the whole message. If the message has a later part, that part
+    /// forces the exact walk.
     #[inline(never)]
     fn finish(&mut self, plan: &'a Plan, seen: &Seen, body: &'a [u8]) -> Result<(), Inconclusive> {
         let message = Message::new(plan.message, body);
@@ -199,7 +254,9 @@ impl<'a, const STRICT: bool> RuleWalk<'a, STRICT> {
             return Ok(self.checker.message(&mut self.reader, &message)?);
         }
         self.reader.steps.charge(plan.groups.len() + plan.collections.len())?;
-        if plan.groups.iter().any(|(members, required)| !(u32::from(*required)..=1).contains(&(seen.set & members).count_ones())) {
+        if plan.groups.iter().any(|(members, required)| {
+            !(u32::from(*required)..=1).contains(&(seen.set & members).count_ones())
+        }) {
             return Err(Inconclusive);
         }
         let mut absent = plan.defaults & !seen.occurred;
@@ -208,14 +265,26 @@ impl<'a, const STRICT: bool> RuleWalk<'a, STRICT> {
             self.evaluate_value(watch, &self.reader.default(watch.index))?;
             absent &= absent - 1;
         }
-        for collection in plan.collections.iter().filter(|collection| !collection.only_if_set || seen.set & collection.bit != 0) {
+        for collection in plan
+            .collections
+            .iter()
+            .filter(|collection| !collection.only_if_set || seen.set & collection.bit != 0)
+        {
             let count = match collection.counter {
                 Some(counter) => seen.counts[counter] as usize,
                 None => self.reader.count(&message, collection.index)?,
             };
-            self.checker.collection(&mut self.reader, &collection.checks, &message, collection.index, count)?;
+            self.checker.collection(
+                &mut self.reader,
+                &collection.checks,
+                &message,
+                collection.index,
+                count,
+            )?;
         }
-        plan.own.iter().try_for_each(|own| Ok(self.checker.own_expressions(&mut self.reader, own, &message)?))
+        plan.own.iter().try_for_each(|own| {
+            Ok(self.checker.own_expressions(&mut self.reader, own, &message)?)
+        })
     }
 }
 

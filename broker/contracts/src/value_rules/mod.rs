@@ -1,9 +1,11 @@
-//! The value rules of a contract: the options of protovalidate, compiled, and the verdict on a payload.
+//! The value rules of a contract: the options of protovalidate, compiled, and the verdict on a
+//! payload.
 //!
-//! `compile` reads the options into the `model`; `standard` has the tests of the standard rules. `fast` checks the wire format and the
-//! rules in one walk. If it cannot accept a payload, the validator checks the wire format, and `exact` merges the message and lists its
-//! violations. `stricter` compares two versions, and `warnings` builds warnings for the contract's author. This module does not know
-//! whether a queue enforces its rules.
+//! `compile` reads the options into the `model`; `standard` has the tests of the standard rules.
+//! `fast` checks the wire format and the rules in one walk. If it cannot accept a payload, the
+//! validator checks the wire format, and `exact` merges the message and lists its violations.
+//! `stricter` compares two versions, and `warnings` builds warnings for the contract's author. This
+//! module does not know whether a queue enforces its rules.
 
 mod compile;
 mod exact;
@@ -44,7 +46,8 @@ pub struct ValueRules {
 
 #[derive(Debug)]
 struct Compiled {
-    /// The rules have the indices of these tables. Another contract of the same fingerprint may number its types differently.
+    /// The rules have the indices of these tables. Another contract of the same fingerprint may
+    /// number its types differently.
     tables: Arc<Tables>,
     /// By message. `None`: neither it nor a message in it has rules.
     messages: Vec<Option<MessageRules>>,
@@ -52,7 +55,8 @@ struct Compiled {
     plans: Vec<Option<Plan>>,
 }
 
-/// A rule that cannot be evaluated for any payload, and is left out. Its texts are short, and have no control characters.
+/// A rule that cannot be evaluated for any payload, and is left out. Its texts are short, and have
+/// no control characters.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SenselessRule {
     /// The import path of its file.
@@ -74,19 +78,32 @@ impl fmt::Display for SenselessRule {
 }
 
 impl ValueRules {
-    /// Compiles the rules of the types that `roots` reach. It never fails: invalid rules are left out.
-    pub(crate) fn of(schema: &LinkedFiles, raw_files: &[Bytes], roots: &[u32], tables: &Arc<Tables>) -> Arc<ValueRules> {
+    /// Compiles the rules of the types that `roots` reach. It never fails: invalid rules are left
+    /// out.
+    pub(crate) fn of(
+        schema: &LinkedFiles,
+        raw_files: &[Bytes],
+        roots: &[u32],
+        tables: &Arc<Tables>,
+    ) -> Arc<ValueRules> {
         static NONE: LazyLock<Arc<ValueRules>> = LazyLock::new(Arc::default);
-        let (rules, older) = (compile::compile(schema, raw_files, roots, tables), warnings::of_older_rules(schema, roots));
+        let (rules, older) = (
+            compile::compile(schema, raw_files, roots, tables),
+            warnings::of_older_rules(schema, roots),
+        );
         if rules.is_none() && older.is_none() {
             return Arc::clone(&NONE);
         }
         let rules = rules.unwrap_or_default();
-        let warnings = older.into_iter().chain(rules.compiled.iter().flat_map(warnings::of_nested_loops)).collect();
+        let warnings = older
+            .into_iter()
+            .chain(rules.compiled.iter().flat_map(warnings::of_nested_loops))
+            .collect();
         Arc::new(ValueRules { warnings, ..rules })
     }
 
-    /// How many rules are evaluated. Each option that can refuse a value counts once, wherever its type is used.
+    /// How many rules are evaluated. Each option that can refuse a value counts once, wherever its
+    /// type is used.
     #[must_use]
     pub fn count(&self) -> usize {
         self.count
@@ -98,23 +115,31 @@ impl ValueRules {
         &self.senseless
     }
 
-    /// Sentences about rules of protoc-gen-validate, which are not evaluated, and about rules that can run out of steps on a valid payload.
-    /// They have no control characters.
+    /// Sentences about rules of protoc-gen-validate, which are not evaluated, and about rules that
+    /// can run out of steps on a valid payload. They have no control characters.
     #[must_use]
     pub fn warnings(&self) -> &[String] {
         &self.warnings
     }
 
-    /// Whether other files with the same fingerprint can give other rules: the fingerprint lacks the expressions of predefined rules,
-    /// and the source locations of invalid ones.
+    /// Whether other files with the same fingerprint can give other rules: the fingerprint lacks
+    /// the expressions of predefined rules, and the source locations of invalid ones.
     #[must_use]
     pub fn depends_on_files(&self) -> bool {
         self.depends_on_files
     }
 
-    /// Checks the wire format of the message with that index, then its rules. `tables` are those of the contract.
+    /// Checks the wire format of the message with that index, then its rules. `tables` are those of
+    /// the contract.
     #[inline]
-    pub(crate) fn check(&self, tables: &Tables, message: u32, payload: &[u8], unknown: Unknown, now_ms: u64) -> Result<(), Violation> {
+    pub(crate) fn check(
+        &self,
+        tables: &Tables,
+        message: u32,
+        payload: &[u8],
+        unknown: Unknown,
+        now_ms: u64,
+    ) -> Result<(), Violation> {
         if self.compiled.is_some() && self.certainly_hold(message, payload, unknown, now_ms) {
             return Ok(());
         }
@@ -124,7 +149,13 @@ impl ValueRules {
 
     /// The verdict of the fast walk. It has none for a contract without rules.
     #[inline]
-    pub(crate) fn certainly_hold(&self, message: u32, payload: &[u8], unknown: Unknown, now_ms: u64) -> bool {
+    pub(crate) fn certainly_hold(
+        &self,
+        message: u32,
+        payload: &[u8],
+        unknown: Unknown,
+        now_ms: u64,
+    ) -> bool {
         self.compiled.as_ref().is_some_and(|rules| match unknown {
             Unknown::Accept => fast::is_valid::<false>(rules, message, payload, now_ms),
             Unknown::Refuse => fast::is_valid::<true>(rules, message, payload, now_ms),
@@ -132,7 +163,12 @@ impl ValueRules {
     }
 
     /// All violations, by the exact walk alone. If the wire format is broken, that is the only one.
-    pub(crate) fn violations(&self, tables: &Tables, payload: &[u8], now_ms: u64) -> Vec<Violation> {
+    pub(crate) fn violations(
+        &self,
+        tables: &Tables,
+        payload: &[u8],
+        now_ms: u64,
+    ) -> Vec<Violation> {
         match check(tables, 0, payload, Unknown::Accept) {
             Ok(()) => self.broken(0, payload, now_ms, VIOLATIONS_MAX),
             Err(violation) => vec![violation],
@@ -141,9 +177,16 @@ impl ValueRules {
 
     /// The first rules that a payload breaks. Its wire format must be valid.
     #[inline]
-    pub(crate) fn broken(&self, message: u32, payload: &[u8], now_ms: u64, violations_max: usize) -> Vec<Violation> {
+    pub(crate) fn broken(
+        &self,
+        message: u32,
+        payload: &[u8],
+        now_ms: u64,
+        violations_max: usize,
+    ) -> Vec<Violation> {
         let Some(rules) = &self.compiled else { return Vec::new() };
-        RuleChecker::new(rules, message, now_ms, violations_max).payload(&mut rules.reader(payload), payload)
+        RuleChecker::new(rules, message, now_ms, violations_max)
+            .payload(&mut rules.reader(payload), payload)
     }
 }
 

@@ -30,7 +30,8 @@ pub(super) struct FieldRules {
     /// The field in the tables.
     pub(super) index: u32,
     pub(super) required: bool,
-    /// Whether the rules apply only to a field that is set. Otherwise they also check its default, or the empty list.
+    /// Whether the rules apply only to a field that is set. Otherwise they also check its default,
+    /// or the empty list.
     pub(super) only_if_set: bool,
     /// For the value of a singular field, or for a list or a map as a whole.
     pub(super) whole: Arc<Checks>,
@@ -79,7 +80,8 @@ impl Label {
     const ID_CHARS_MAX: usize = 200;
 
     pub(super) fn new(id: &str, path: &str, message: &str) -> Label {
-        let (id, path) = (printable(id, Label::ID_CHARS_MAX), printable(path, Label::MESSAGE_CHARS_MAX));
+        let (id, path) =
+            (printable(id, Label::ID_CHARS_MAX), printable(path, Label::MESSAGE_CHARS_MAX));
         Label { id, path, message: printable(message, Label::MESSAGE_CHARS_MAX) }
     }
 }

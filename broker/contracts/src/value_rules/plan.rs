@@ -1,4 +1,5 @@
-//! The rules of a message, laid out for the fast walk. Each field that it must inspect has a `Watch`, and one bit in the plan's bitsets.
+//! The rules of a message, laid out for the fast walk. Each field that it must inspect has a
+//! `Watch`, and one bit in the plan's bitsets.
 
 use std::sync::Arc;
 
@@ -18,7 +19,8 @@ const GROUPS_MAX: usize = 16;
 /// Fields with lower numbers are found in a table.
 const DENSE_MAX: u32 = 128;
 
-/// How many lists of a message are counted on the way. The last counter takes all other occurrences, and is never read.
+/// How many lists of a message are counted on the way. The last counter takes all other
+/// occurrences, and is never read.
 pub(super) const COUNTERS: usize = 8;
 
 #[derive(Debug, Default)]
@@ -47,7 +49,8 @@ pub(super) struct Plan {
 #[derive(Debug)]
 pub(super) struct Watch {
     pub(super) bit: u64,
-    /// The watches that this field would replace or merge with. If one has already occurred, the exact walk is needed.
+    /// The watches that this field would replace or merge with. If one has already occurred, the
+    /// exact walk is needed.
     pub(super) conflicts: u64,
     number: u32,
     /// The field in the tables.
@@ -96,18 +99,29 @@ impl Plan {
         match self.dense.get(number as usize) {
             Some(at) => at.map(|at| &self.watches[usize::from(at)]),
             None if number < DENSE_MAX => None,
-            None => self.watches.binary_search_by_key(&number, |watch| watch.number).ok().map(|at| &self.watches[at]),
+            None => self
+                .watches
+                .binary_search_by_key(&number, |watch| watch.number)
+                .ok()
+                .map(|at| &self.watches[at]),
         }
     }
 
-    fn of_message(tables: &Tables, message: u32, rules: &MessageRules, entry_plan: &mut impl FnMut(&FieldRules) -> usize) -> Plan {
+    fn of_message(
+        tables: &Tables,
+        message: u32,
+        rules: &MessageRules,
+        entry_plan: &mut impl FnMut(&FieldRules) -> usize,
+    ) -> Plan {
         let members = rules.groups.iter().flat_map(|group| group.members.iter().copied());
-        let mut watched: Vec<u32> = rules.fields.iter().map(|field| field.index).chain(members).collect();
-        let mut oneofs: Vec<u32> = watched.iter().filter_map(|index| tables.field(*index).oneof).collect();
+        let mut watched: Vec<u32> =
+            rules.fields.iter().map(|field| field.index).chain(members).collect();
+        let mut oneofs: Vec<u32> =
+            watched.iter().filter_map(|index| tables.field(*index).oneof).collect();
         oneofs.sort_unstable();
-        watched.extend(
-            tables.field_range(message).filter(|index| tables.field(*index).oneof.is_some_and(|of| oneofs.binary_search(&of).is_ok())),
-        );
+        watched.extend(tables.field_range(message).filter(|index| {
+            tables.field(*index).oneof.is_some_and(|of| oneofs.binary_search(&of).is_ok())
+        }));
         watched.sort_unstable();
         watched.dedup();
         if watched.len() > WATCHES_MAX || rules.groups.len() > GROUPS_MAX {
@@ -117,24 +131,32 @@ impl Plan {
         let position = |index: u32| watched.partition_point(|other| *other < index);
         plan.own = Some(Arc::clone(&rules.own)).filter(|own| !own.is_empty());
         for group in &rules.groups {
-            plan.groups.push((group.members.iter().map(|member| 1u64 << position(*member)).sum(), group.required));
+            plan.groups.push((
+                group.members.iter().map(|member| 1u64 << position(*member)).sum(),
+                group.required,
+            ));
         }
         for field in &rules.fields {
             let at = position(field.index);
             plan.required |= u64::from(field.required) << at;
-            plan.watches[at].inner =
-                if tables.field(field.index).map { Some(entry_plan(field)) } else { field.inner.map(|inner| inner as usize) };
+            plan.watches[at].inner = if tables.field(field.index).map {
+                Some(entry_plan(field))
+            } else {
+                field.inner.map(|inner| inner as usize)
+            };
             if tables.field(field.index).is_repeated() {
                 plan.collection(tables, at, field);
             } else {
                 plan.single(tables, at, &field.whole, field.only_if_set);
             }
         }
-        plan.has_more = !plan.groups.is_empty() || !plan.collections.is_empty() || plan.own.is_some();
+        plan.has_more =
+            !plan.groups.is_empty() || !plan.collections.is_empty() || plan.own.is_some();
         plan
     }
 
-    /// The plan for a map's entries. It checks all of them, so it also covers those that survive when a key occurs twice.
+    /// The plan for a map's entries. It checks all of them, so it also covers those that survive
+    /// when a key occurs twice.
     fn of_entry(tables: &Tables, field: &FieldRules) -> Plan {
         let (key, value) = entry_fields(tables, field.index);
         let mut plan = Plan::watching(tables, tables.field(field.index).target, &[key, value]);
@@ -153,17 +175,23 @@ impl Plan {
         let no_checks = Arc::<Checks>::default();
         for (at, &index) in (0u8..).zip(watched) {
             let field = tables.field(index);
-            let is_rival =
-                |other: u32| other == index && !field.is_repeated() || field.oneof.is_some() && tables.field(other).oneof == field.oneof;
+            let is_rival = |other: u32| {
+                other == index && !field.is_repeated()
+                    || field.oneof.is_some() && tables.field(other).oneof == field.oneof
+            };
             plan.watches.push(Watch {
                 bit: 1 << at,
-                conflicts: (0..).zip(watched).map(|(at, other): (u32, _)| u64::from(is_rival(*other)) << at).sum(),
+                conflicts: (0..)
+                    .zip(watched)
+                    .map(|(at, other): (u32, _)| u64::from(is_rival(*other)) << at)
+                    .sum(),
                 number: field.number,
                 index,
                 kind: field.kind,
                 zero_is_unset: !field.is_repeated() && !tables.declarations.has_presence(index),
                 zero_passes: false,
-                is_closed_enum: field.kind == FieldKind::Enum && tables.declarations.enums[field.target as usize].closed,
+                is_closed_enum: field.kind == FieldKind::Enum
+                    && tables.declarations.enums[field.target as usize].closed,
                 counter: COUNTERS - 1,
                 checks: Arc::clone(&no_checks),
                 inner: None,
@@ -196,10 +224,18 @@ impl Plan {
         // A map may have fewer keys than entries. That matters only if it needs more than one.
         let needs_count_only = |test: &Test| matches!(test, Test::Number(NumberTest::Between(min, _)) if !is_map || *min <= 1);
         let counter = Some(self.collections.len()).filter(|counter| *counter < COUNTERS - 1);
-        let counter = counter.filter(|_| field.whole.expressions.is_empty() && field.whole.tests.iter().all(needs_count_only));
+        let counter = counter.filter(|_| {
+            field.whole.expressions.is_empty() && field.whole.tests.iter().all(needs_count_only)
+        });
         watch.counter = counter.unwrap_or(COUNTERS - 1);
         let checks = Arc::clone(&field.whole);
-        self.collections.push(Collection { bit: watch.bit, index: field.index, only_if_set: field.only_if_set, counter, checks });
+        self.collections.push(Collection {
+            bit: watch.bit,
+            index: field.index,
+            only_if_set: field.only_if_set,
+            counter,
+            checks,
+        });
     }
 }
 
@@ -208,7 +244,9 @@ fn default_passes(tables: &Tables, watch: &Watch) -> bool {
     let mut reader = Reader { tables, steps: Steps::new(100) };
     let default = reader.default(watch.index);
     let passes = |test: &Test| match (test, &default) {
-        (Test::Number(test), Stored::Number(bits)) => test.passes(ordinal(watch.kind, *bits), tables, 0),
+        (Test::Number(test), Stored::Number(bits)) => {
+            test.passes(ordinal(watch.kind, *bits), tables, 0)
+        }
         (Test::Text(test), Stored::Bytes(text)) => test.passes(text, &mut reader.steps) == Ok(true),
         _ => false,
     };

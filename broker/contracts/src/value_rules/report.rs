@@ -1,4 +1,5 @@
-//! Collects the rules that a payload breaks, with the field paths of protovalidate: `lines[2].sku`, `labels["env"]`.
+//! Collects the rules that a payload breaks, with the field paths of protovalidate: `lines[2].sku`,
+//! `labels["env"]`.
 
 use super::model::Label;
 use crate::cel::error::printable;
@@ -54,8 +55,13 @@ impl Report<'_> {
         self.add(label, message, false)
     }
 
-    /// A rule without a verdict counts as broken, so that nobody gets past a rule by making it fail.
-    pub(super) fn unevaluated(&mut self, label: &Label, error: EvaluationError) -> Result<(), Halt> {
+    /// A rule without a verdict counts as broken, so that nobody gets past a rule by making it
+    /// fail.
+    pub(super) fn unevaluated(
+        &mut self,
+        label: &Label,
+        error: EvaluationError,
+    ) -> Result<(), Halt> {
         self.add(label, &format!("cannot be evaluated: {error}"), true)?;
         if error == EvaluationError::TooManySteps { Err(Halt::Enough) } else { Ok(()) }
     }
@@ -70,7 +76,11 @@ impl Report<'_> {
                 Some(RuleSegment::Oneof(_)) => format!("oneof `{path}`"),
                 Some(_) => format!("field `{path}`"),
             };
-            let rule = if label.id.is_empty() { "a rule".to_owned() } else { format!("the rule `{}`", label.id) };
+            let rule = if label.id.is_empty() {
+                "a rule".to_owned()
+            } else {
+                format!("the rule `{}`", label.id)
+            };
             self.violations.push(Violation {
                 kind: ViolationKind::Rule,
                 message: format!("{subject} breaks {rule}: {message}"),
@@ -78,7 +88,12 @@ impl Report<'_> {
                 offset: 0,
                 message_type: self.tables.message_name(self.root).to_owned(),
                 rule: label.id.clone(),
-                detail: Some(Box::new(RuleDetail { message, rule_path: label.path.clone(), for_key, unevaluated })),
+                detail: Some(Box::new(RuleDetail {
+                    message,
+                    rule_path: label.path.clone(),
+                    for_key,
+                    unevaluated,
+                })),
             });
         }
         if self.violations.len() < self.violations_max { Ok(()) } else { Err(Halt::Enough) }
@@ -90,15 +105,24 @@ impl Report<'_> {
             let dot = if text.is_empty() { "" } else { "." };
             text += &match *step {
                 _ if text.len() > PATH_CHARS_MAX => break,
-                RuleSegment::Field(index) => format!("{dot}{}", self.tables.field_name(self.tables.field(index))),
+                RuleSegment::Field(index) => {
+                    format!("{dot}{}", self.tables.field_name(self.tables.field(index)))
+                }
                 RuleSegment::Oneof(name) => format!("{dot}{name}"),
                 RuleSegment::Element(index) => format!("[{index}]"),
                 RuleSegment::Key(key) | RuleSegment::Value(key) => match key {
                     Key::Bool(key) => format!("[{key}]"),
                     Key::Number(key) => format!("[{key}]"),
                     Key::Text(key) => {
-                        let key = String::from_utf8_lossy(&key[..key.len().min(4 * (KEY_CHARS_MAX + 1))]);
-                        format!("[\"{}\"]", printable(&key.replace('\\', "\\\\").replace('"', "\\\""), KEY_CHARS_MAX))
+                        let key =
+                            String::from_utf8_lossy(&key[..key.len().min(4 * (KEY_CHARS_MAX + 1))]);
+                        format!(
+                            "[\"{}\"]",
+                            printable(
+                                &key.replace('\\', "\\\\").replace('"', "\\\""),
+                                KEY_CHARS_MAX
+                            )
+                        )
                     }
                 },
             };

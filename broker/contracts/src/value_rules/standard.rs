@@ -1,4 +1,5 @@
-//! What the standard rules test. Numbers, times and counts all become one kind of number, so a few tests serve all types.
+//! What the standard rules test. Numbers, times and counts all become one kind of number, so a few
+//! tests serve all types.
 
 use std::sync::Arc;
 
@@ -25,7 +26,8 @@ pub(super) enum Test {
     Text(TextTest),
     /// The paths of a field mask are these.
     PathsEqual(Vec<Box<[u8]>>),
-    /// Each path is one of these ordered ones or lies below one; or, without `wanted`, no path does.
+    /// Each path is one of these ordered ones or lies below one; or, without `wanted`, no path
+    /// does.
     PathsWithin {
         paths: Vec<Box<[u8]>>,
         wanted: bool,
@@ -90,21 +92,25 @@ impl NumberTest {
             NumberTest::Between(low, high) => (*low..=*high).contains(&number),
             NumberTest::Outside(low, high) => number != NAN && (number >= *low || number <= *high),
             NumberTest::Listed { list, wanted } => list.binary_search(&number).is_ok() == *wanted,
-            NumberTest::Defined(index) => i32::try_from(number).is_ok_and(|number| tables.enum_has(*index, number)),
+            NumberTest::Defined(index) => {
+                i32::try_from(number).is_ok_and(|number| tables.enum_has(*index, number))
+            }
             NumberTest::FromNow(low, high) => (*low..=*high).contains(&(number - now)),
         }
     }
 }
 
 impl TextTest {
-    /// Only a pattern takes steps. The other tests read the text a few times at most, and a field has each of them once.
+    /// Only a pattern takes steps. The other tests read the text a few times at most, and a field
+    /// has each of them once.
     #[inline]
     pub(super) fn passes(&self, text: &[u8], steps: &mut Steps) -> Evaluated<bool> {
         Ok(match self {
             // A character has one to four bytes, so the length often decides.
             TextTest::Chars(min, max) => {
                 text.len().div_ceil(4) >= *min && text.len() <= *max
-                    || (*min..=*max).contains(&text.iter().filter(|byte| *byte & 0xc0 != 0x80).count())
+                    || (*min..=*max)
+                        .contains(&text.iter().filter(|byte| *byte & 0xc0 != 0x80).count())
             }
             TextTest::Bytes(min, max) => (*min..=*max).contains(&text.len()),
             TextTest::Listed { list, wanted } => is_listed(list, text) == *wanted,

@@ -1,7 +1,9 @@
-//! Finds where the compiled rules of a new version refuse more than those of an old one, apart from the values of standard rules.
+//! Finds where the compiled rules of a new version refuse more than those of an old one, apart from
+//! the values of standard rules.
 //!
-//! That happens through an expression, through what a rule reads, and through the messages that the rules now reach.
-//! `compatibility/stricter.rs` pairs the messages, compares the values of standard rules, and words the findings.
+//! That happens through an expression, through what a rule reads, and through the messages that the
+//! rules now reach. `compatibility/stricter.rs` pairs the messages, compares the values of standard
+//! rules, and words the findings.
 
 use std::collections::HashMap;
 use std::ops::RangeInclusive;
@@ -58,8 +60,12 @@ impl RulesOfVersion {
     pub(crate) fn of(schema: &LinkedFiles, raw_files: &[Bytes], roots: &[u32]) -> RulesOfVersion {
         let tables = Arc::new(Tables::compile(schema, roots));
         let rules = ValueRules::of(schema, raw_files, roots, &tables);
-        let tables = rules.compiled.as_ref().map_or(tables, |compiled| Arc::clone(&compiled.tables));
-        let indices = (0..).zip(&tables.messages).map(|(index, _)| (tables.message_name(index).to_owned(), index)).collect();
+        let tables =
+            rules.compiled.as_ref().map_or(tables, |compiled| Arc::clone(&compiled.tables));
+        let indices = (0..)
+            .zip(&tables.messages)
+            .map(|(index, _)| (tables.message_name(index).to_owned(), index))
+            .collect();
         RulesOfVersion { rules, tables, indices }
     }
 
@@ -73,7 +79,8 @@ impl RulesOfVersion {
         fields.map(|rules| (self.tables.field(rules.index).number, rules)).collect()
     }
 
-    /// For each field of a message that has rules, by number: whether they skip it when it is not set.
+    /// For each field of a message that has rules, by number: whether they skip it when it is not
+    /// set.
     pub(crate) fn skips_unset(&self, message: &str) -> HashMap<u32, bool> {
         let fields = self.indices.get(message).map(|index| self.fields(*index)).unwrap_or_default();
         fields.into_iter().map(|(number, rules)| (number, rules.only_if_set)).collect()
@@ -95,7 +102,9 @@ impl<'r> RuleComparison<'r> {
     pub(crate) fn own(&mut self, names: [&str; 2]) -> Option<Stricter> {
         let (messages, new) = self.pair(names)?;
         let old = self.old.message(messages[0]).map(|rules| &*rules.own);
-        self.expressions(old, &new.own, |versions, used| if used > Use::Selects { versions.message(messages, used) } else { Ok(()) })
+        self.expressions(old, &new.own, |versions, used| {
+            if used > Use::Selects { versions.message(messages, used) } else { Ok(()) }
+        })
     }
 
     /// Compares the fields that both messages have. The keys are their numbers.
@@ -110,18 +119,26 @@ impl<'r> RuleComparison<'r> {
         compared.collect()
     }
 
-    fn field(&mut self, old_index: u32, old: Option<&FieldRules>, new: &FieldRules) -> Option<Stricter> {
-        let (fields, (old_tables, new_tables)) = ([old_index, new.index], (self.versions.old, self.versions.new));
+    fn field(
+        &mut self,
+        old_index: u32,
+        old: Option<&FieldRules>,
+        new: &FieldRules,
+    ) -> Option<Stricter> {
+        let (fields, (old_tables, new_tables)) =
+            ([old_index, new.index], (self.versions.old, self.versions.new));
         let (before, after) = (old_tables.field(old_index), new_tables.field(new.index));
         let (keys, elements) = match before.map && after.map {
             true => {
-                let (old, new) = (entry_fields(old_tables, old_index), entry_fields(new_tables, new.index));
+                let (old, new) =
+                    (entry_fields(old_tables, old_index), entry_fields(new_tables, new.index));
                 ([old.0, new.0], [old.1, new.1])
             }
             false => (fields, fields),
         };
-        let [old_whole, old_keys, old_items] =
-            old.map_or([None; 3], |old| [&old.whole, &old.keys, &old.items].map(|checks| Some(&**checks)));
+        let [old_whole, old_keys, old_items] = old.map_or([None; 3], |old| {
+            [&old.whole, &old.keys, &old.items].map(|checks| Some(&**checks))
+        });
         if new.required
             && old.is_some_and(|old| old.required)
             && old_tables.declarations.has_presence(old_index)
@@ -130,22 +147,34 @@ impl<'r> RuleComparison<'r> {
             return Some(Stricter::Reading(why));
         }
         let within = numbers_within(if before.is_repeated() { old_items } else { old_whole });
-        let whole = |versions: &mut Versions<'_>, used| versions.value(fields, used, within.clone());
+        let whole =
+            |versions: &mut Versions<'_>, used| versions.value(fields, used, within.clone());
         let found = (self.checks(old_whole, &new.whole, fields, new.required, whole))
             .or_else(|| {
-                self.checks(old_keys, &new.keys, keys, false, |versions, used| versions.element(keys, used, numbers_within(old_keys)))
+                self.checks(old_keys, &new.keys, keys, false, |versions, used| {
+                    versions.element(keys, used, numbers_within(old_keys))
+                })
             })
             .or_else(|| {
-                self.checks(old_items, &new.items, elements, false, |versions, used| versions.element(elements, used, within.clone()))
+                self.checks(old_items, &new.items, elements, false, |versions, used| {
+                    versions.element(elements, used, within.clone())
+                })
             });
         // If the old type has no rules, the comparison of the two types finds the new ones.
         let element = old_tables.field(elements[0]);
-        let was_skipped = !element.is_message() || self.old.message(element.target).is_some() && old.is_none_or(|old| old.inner.is_none());
+        let was_skipped = !element.is_message()
+            || self.old.message(element.target).is_some()
+                && old.is_none_or(|old| old.inner.is_none());
         let reached = new.inner.filter(|_| was_skipped).map(|inner| new_tables.message_name(inner));
-        found.or_else(|| reached.map(|name| Stricter::Reading(format!("the rules of {name} now hold for this field"))))
+        found.or_else(|| {
+            reached.map(|name| {
+                Stricter::Reading(format!("the rules of {name} now hold for this field"))
+            })
+        })
     }
 
-    /// Compares the rules for one value, which `value` compares. Rules that are new need no reason, because their values differ.
+    /// Compares the rules for one value, which `value` compares. Rules that are new need no reason,
+    /// because their values differ.
     fn checks(
         &mut self,
         old: Option<&Checks>,
@@ -155,32 +184,53 @@ impl<'r> RuleComparison<'r> {
         value: impl Fn(&mut Versions<'_>, Use) -> Alike,
     ) -> Option<Stricter> {
         let defined = |checks: &Checks| {
-            checks.tests.iter().find_map(|test| if let Test::Number(NumberTest::Defined(index)) = test { Some(*index) } else { None })
+            checks.tests.iter().find_map(|test| {
+                if let Test::Number(NumberTest::Defined(index)) = test {
+                    Some(*index)
+                } else {
+                    None
+                }
+            })
         };
         if let Some((before, after)) = old.and_then(defined).zip(defined(new))
             && let Some(lost) = self.versions.lost_value([before, after])
         {
             return Some(Stricter::Reading(format!("the enum loses the value `{lost}`")));
         }
-        // `required` alone asks only whether the field is there, and a closed enum decides that by its values.
-        let is_read = !new.tests.is_empty() || is_required && self.versions.new.field(fields[1]).kind == FieldKind::Enum;
+        // `required` alone asks only whether the field is there, and a closed enum decides that by
+        // its values.
+        let is_read = !new.tests.is_empty()
+            || is_required && self.versions.new.field(fields[1]).kind == FieldKind::Enum;
         match old.filter(|_| is_read).map(|_| value(&mut self.versions, Use::Selects)) {
             Some(Err(why)) => Some(Stricter::Reading(why)),
             _ => self.expressions(old, new, value),
         }
     }
 
-    /// Each conjunct of the new expressions must equal one of the old. `this` compares the value that they check.
-    fn expressions(&mut self, old: Option<&Checks>, new: &Checks, this: impl Fn(&mut Versions<'_>, Use) -> Alike) -> Option<Stricter> {
-        'new: for (condition, label) in
-            new.expressions.iter().flat_map(|(program, label)| program.conditions().map(move |part| (part, label)))
+    /// Each conjunct of the new expressions must equal one of the old. `this` compares the value
+    /// that they check.
+    fn expressions(
+        &mut self,
+        old: Option<&Checks>,
+        new: &Checks,
+        this: impl Fn(&mut Versions<'_>, Use) -> Alike,
+    ) -> Option<Stricter> {
+        'new: for (condition, label) in new
+            .expressions
+            .iter()
+            .flat_map(|(program, label)| program.conditions().map(move |part| (part, label)))
         {
             let mut found = Stricter::Expression;
             for (program, old_label) in old.iter().flat_map(|old| &old.expressions) {
                 for before in program.conditions() {
-                    match before.accepts_the_same(condition, &mut self.versions).and_then(|used| this(&mut self.versions, used)) {
+                    match before
+                        .accepts_the_same(condition, &mut self.versions)
+                        .and_then(|used| this(&mut self.versions, used))
+                    {
                         Ok(()) => continue 'new,
-                        Err(why) if why != OTHER_MEANING && old_label.id == label.id => found = Stricter::Reading(why),
+                        Err(why) if why != OTHER_MEANING && old_label.id == label.id => {
+                            found = Stricter::Reading(why)
+                        }
                         Err(_) => {}
                     }
                 }
@@ -201,23 +251,42 @@ impl<'r> RuleComparison<'r> {
         new.groups.iter().filter_map(stricter).collect()
     }
 
-    fn group(&mut self, old_message: u32, old: &[Group], new: &Group) -> Result<(), Option<String>> {
+    fn group(
+        &mut self,
+        old_message: u32,
+        old: &[Group],
+        new: &Group,
+    ) -> Result<(), Option<String>> {
         let (old_tables, new_tables) = (self.versions.old, self.versions.new);
-        self.versions.charge(old.iter().map(|group| group.members.len() + new.members.len()).sum())?;
+        self.versions
+            .charge(old.iter().map(|group| group.members.len() + new.members.len()).sum())?;
         // Maps the old index of each member that old payloads can have to its new index.
-        let paired = |member: &u32| Some((old_tables.find_field(old_message, new_tables.field(*member).number)?, *member));
+        let paired = |member: &u32| {
+            Some((old_tables.find_field(old_message, new_tables.field(*member).number)?, *member))
+        };
         let members: HashMap<u32, u32> = new.members.iter().filter_map(paired).collect();
-        let shared = |group: &Group| group.members.iter().filter(|member| members.contains_key(member)).count();
+        let shared = |group: &Group| {
+            group.members.iter().filter(|member| members.contains_key(member)).count()
+        };
         let mut oneofs = members.keys().map(|member| old_tables.field(*member).oneof);
-        let were_one_oneof = oneofs.next().is_none_or(|first| oneofs.all(|oneof| oneof.is_some() && oneof == first));
-        if new.oneof.is_none() && !were_one_oneof && !old.iter().any(|group| shared(group) == members.len()) {
+        let were_one_oneof =
+            oneofs.next().is_none_or(|first| oneofs.all(|oneof| oneof.is_some() && oneof == first));
+        if new.oneof.is_none()
+            && !were_one_oneof
+            && !old.iter().any(|group| shared(group) == members.len())
+        {
             return Err(None);
         }
         if !new.required {
             return Ok(());
         }
-        let before = old.iter().find(|group| group.required && shared(group) == group.members.len()).ok_or(None)?;
-        for &member in before.members.iter().filter(|member| old_tables.declarations.has_presence(**member)) {
+        let before = old
+            .iter()
+            .find(|group| group.required && shared(group) == group.members.len())
+            .ok_or(None)?;
+        for &member in
+            before.members.iter().filter(|member| old_tables.declarations.has_presence(**member))
+        {
             self.versions.presence([member, members[&member]])?;
             if new_tables.field(members[&member]).kind == FieldKind::Enum {
                 self.versions.element([member, members[&member]], Use::Selects, ANY_NUMBER)?;

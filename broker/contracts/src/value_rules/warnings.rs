@@ -1,4 +1,5 @@
-//! Warnings about valid rules: those that the broker does not check, and those that can run out of steps.
+//! Warnings about valid rules: those that the broker does not check, and those that can run out of
+//! steps.
 
 use std::collections::HashMap;
 
@@ -15,7 +16,8 @@ use crate::values::steps::STEPS_BASE;
 /// The most fields that a warning names, and the most rules that get a warning.
 const NAMED_MAX: usize = 20;
 
-/// The number of `validate.rules` on a field and of `validate.required` on a oneof, which belong to protoc-gen-validate.
+/// The number of `validate.rules` on a field and of `validate.required` on a oneof, which belong to
+/// protoc-gen-validate.
 const OLDER_RULES: u32 = 1071;
 
 /// Names the fields and oneofs that have rules of protoc-gen-validate.
@@ -24,17 +26,24 @@ pub(super) fn of_older_rules(schema: &LinkedFiles, roots: &[u32]) -> Option<Stri
     schema.find_message("validate.FieldRules")?;
     let mut names = Vec::new();
     for message in schema.closure(roots).messages.into_iter().map(|index| schema.message(index)) {
-        let fields = message.all_fields().filter(|field| RawFields::new(&field.options).any(|option| option.number == OLDER_RULES));
+        let fields = message.all_fields().filter(|field| {
+            RawFields::new(&field.options).any(|option| option.number == OLDER_RULES)
+        });
         let oneofs = message.oneofs.iter().filter(|oneof| flag(&oneof.options, OLDER_RULES));
         let own = fields.map(|field| &field.name).chain(oneofs.map(|oneof| &oneof.name));
         names.extend(own.map(|name| (&message.full_name, name)));
     }
-    let mut named: Vec<String> = names.iter().take(NAMED_MAX).map(|(message, name)| printable(&format!("{message}.{name}"), 200)).collect();
-    named.extend((names.len() > NAMED_MAX).then(|| format!("and {} more", names.len() - NAMED_MAX)));
+    let mut named: Vec<String> = names
+        .iter()
+        .take(NAMED_MAX)
+        .map(|(message, name)| printable(&format!("{message}.{name}"), 200))
+        .collect();
+    named
+        .extend((names.len() > NAMED_MAX).then(|| format!("and {} more", names.len() - NAMED_MAX)));
     (!named.is_empty()).then(|| {
         format!(
-            "the broker does not check the rules of protoc-gen-validate on {}; write them as rules of protovalidate, such as \
-             `(buf.validate.field).string.min_len`",
+            "the broker does not check the rules of protoc-gen-validate on {}; write them as \
+             rules of protovalidate, such as `(buf.validate.field).string.min_len`",
             named.join(", ")
         )
     })
@@ -43,22 +52,37 @@ pub(super) fn of_older_rules(schema: &LinkedFiles, roots: &[u32]) -> Option<Stri
 /// Warns of expressions with nested loops, unless rules keep their lists short.
 pub(super) fn of_nested_loops(compiled: &Compiled) -> Vec<String> {
     let tables = &*compiled.tables;
-    let messages = || (0..).zip(&compiled.messages).filter_map(|(index, rules)| Some((tables.message_name(index), rules.as_ref()?)));
-    let longest: HashMap<u32, u64> =
-        messages().flat_map(|(_, rules)| &rules.fields).filter_map(|field| Some((field.index, elements_max(field)?))).collect();
+    let messages = || {
+        (0..)
+            .zip(&compiled.messages)
+            .filter_map(|(index, rules)| Some((tables.message_name(index), rules.as_ref()?)))
+    };
+    let longest: HashMap<u32, u64> = messages()
+        .flat_map(|(_, rules)| &rules.fields)
+        .filter_map(|field| Some((field.index, elements_max(field)?)))
+        .collect();
     let collection = |field: Option<u32>| Collection {
         is_map: field.is_some_and(|field| tables.field(field).map),
-        max: field.filter(|field| tables.field(*field).is_repeated()).and_then(|field| longest.get(&field).copied()),
+        max: field
+            .filter(|field| tables.field(*field).is_repeated())
+            .and_then(|field| longest.get(&field).copied()),
     };
     let mut warnings = Vec::new();
     // `this` is the field whose whole value the checks apply to.
     let mut look_at = |checks: &Checks, this: Option<u32>, place: &dyn Fn() -> String| {
         for (program, label) in &checks.expressions {
-            if warnings.len() < NAMED_MAX && program.nested_steps(&|field| collection(field.or(this))) > STEPS_BASE {
-                let rule = if label.id.is_empty() { "a rule".to_owned() } else { format!("the rule `{}`", label.id) };
+            if warnings.len() < NAMED_MAX
+                && program.nested_steps(&|field| collection(field.or(this))) > STEPS_BASE
+            {
+                let rule = if label.id.is_empty() {
+                    "a rule".to_owned()
+                } else {
+                    format!("the rule `{}`", label.id)
+                };
                 warnings.push(format!(
-                    "{}: {rule} has a loop in a loop, so a valid message with a long list can run out of steps and count as a violation; \
-                     use one loop, as in `this.map(x, x.id).unique()`, or set a small `max_items`",
+                    "{}: {rule} has a loop in a loop, so a valid message with a long list can run \
+                     out of steps and count as a violation; use one loop, as in `this.map(x, \
+                     x.id).unique()`, or set a small `max_items`",
                     printable(&place(), 200)
                 ));
             }
@@ -69,7 +93,9 @@ pub(super) fn of_nested_loops(compiled: &Compiled) -> Vec<String> {
         for field in &rules.fields {
             let place = || format!("{message}.{}", tables.field_name(tables.field(field.index)));
             look_at(&field.whole, Some(field.index), &place);
-            [&field.keys, &field.items].into_iter().for_each(|checks| look_at(checks, None, &place));
+            [&field.keys, &field.items]
+                .into_iter()
+                .for_each(|checks| look_at(checks, None, &place));
         }
     }
     warnings
@@ -77,6 +103,12 @@ pub(super) fn of_nested_loops(compiled: &Compiled) -> Vec<String> {
 
 /// `max_items` or `max_pairs`, if the field is a list or a map.
 fn elements_max(field: &FieldRules) -> Option<u64> {
-    let max = |test: &Test| if let Test::Number(NumberTest::Between(_, max)) = test { u64::try_from(*max).ok() } else { None };
+    let max = |test: &Test| {
+        if let Test::Number(NumberTest::Between(_, max)) = test {
+            u64::try_from(*max).ok()
+        } else {
+            None
+        }
+    };
     field.whole.tests.iter().filter_map(max).min()
 }

@@ -31,14 +31,21 @@ impl<'a> Reader<'a> {
         self.message_within(message, LEVELS_MAX)
     }
 
-    fn field_within(&mut self, message: &Message<'a>, index: u32, levels: u32) -> Evaluated<Value<'a>> {
+    fn field_within(
+        &mut self,
+        message: &Message<'a>,
+        index: u32,
+        levels: u32,
+    ) -> Evaluated<Value<'a>> {
         let field = self.tables.field(index);
         if field.is_repeated() {
             return self.collection(message, index, levels);
         }
         let stored = match self.single(message, index)? {
             Some(stored) => stored,
-            None if field.is_message() && self.tables.declarations.well_known(field.target) == WellKnown::Wrapper => {
+            None if field.is_message()
+                && self.tables.declarations.well_known(field.target) == WellKnown::Wrapper =>
+            {
                 return Ok(Value::Null);
             }
             None => self.default(index),
@@ -46,13 +53,21 @@ impl<'a> Reader<'a> {
         self.value_within(index, stored, levels)
     }
 
-    fn collection(&mut self, message: &Message<'a>, index: u32, levels: u32) -> Evaluated<Value<'a>> {
+    fn collection(
+        &mut self,
+        message: &Message<'a>,
+        index: u32,
+        levels: u32,
+    ) -> Evaluated<Value<'a>> {
         self.steps.hold(1)?;
         if self.tables.field(index).map {
             let (key_index, value_index) = entry_fields(self.tables, index);
             let mut entries = Vec::new();
             for (key, value) in self.entries(message, index)? {
-                entries.push((self.value_within(key_index, key, levels)?, self.value_within(value_index, value, levels)?));
+                entries.push((
+                    self.value_within(key_index, key, levels)?,
+                    self.value_within(value_index, value, levels)?,
+                ));
             }
             return Ok(Value::Map(Rc::new(entries)));
         }
@@ -66,14 +81,23 @@ impl<'a> Reader<'a> {
     }
 
     #[inline]
-    fn value_within(&mut self, index: u32, stored: Stored<'a>, levels: u32) -> Evaluated<Value<'a>> {
+    fn value_within(
+        &mut self,
+        index: u32,
+        stored: Stored<'a>,
+        levels: u32,
+    ) -> Evaluated<Value<'a>> {
         let kind = self.tables.field(index).kind;
         match stored {
             Stored::Number(bits) => Ok(number(kind, bits)),
-            Stored::Bytes(bytes) if kind == FieldKind::Bytes => Ok(Value::Bytes(Shared::Borrowed(bytes))),
+            Stored::Bytes(bytes) if kind == FieldKind::Bytes => {
+                Ok(Value::Bytes(Shared::Borrowed(bytes)))
+            }
             Stored::Bytes(bytes) => {
                 self.steps.compare(bytes.len())?;
-                Ok(Value::String(Shared::Borrowed(std::str::from_utf8(bytes).map_err(|_| EvaluationError::Malformed)?)))
+                Ok(Value::String(Shared::Borrowed(
+                    std::str::from_utf8(bytes).map_err(|_| EvaluationError::Malformed)?,
+                )))
             }
             Stored::Message(message) => self.message_within(message, levels),
         }
@@ -86,7 +110,9 @@ impl<'a> Reader<'a> {
             WellKnown::No | WellKnown::Any | WellKnown::FieldMask => Ok(Value::Message(message)),
             WellKnown::Timestamp => Ok(Value::Timestamp(self.nanoseconds(&message)?)),
             WellKnown::Duration => Ok(Value::Duration(self.nanoseconds(&message)?)),
-            WellKnown::Wrapper | WellKnown::Struct | WellKnown::ListValue => self.field_within(&message, fields.start, below?),
+            WellKnown::Wrapper | WellKnown::Struct | WellKnown::ListValue => {
+                self.field_within(&message, fields.start, below?)
+            }
             WellKnown::Value => {
                 // The first member of its oneof is `null_value`.
                 for index in fields.skip(1) {
@@ -101,7 +127,10 @@ impl<'a> Reader<'a> {
 }
 
 #[inline]
-#[expect(clippy::cast_possible_truncation, reason = "the number came from 64 bits of the same sign")]
+#[expect(
+    clippy::cast_possible_truncation,
+    reason = "the number came from 64 bits of the same sign"
+)]
 pub(crate) fn number<'a>(kind: FieldKind, bits: u64) -> Value<'a> {
     match kind {
         FieldKind::Float | FieldKind::Double => Value::Double(real(kind, bits)),

@@ -1,6 +1,8 @@
-//! What a reader of values needs to know of a contract's types, and the validator does not: presence, defaults, the names in enums.
+//! What a reader of values needs to know of a contract's types, and the validator does not:
+//! presence, defaults, the names in enums.
 //!
-//! It has the indices of the validator's tables. All that it holds is part of the fingerprint, so it is shared with them.
+//! It has the indices of the validator's tables. All that it holds is part of the fingerprint, so
+//! it is shared with them.
 
 use super::reader::Stored;
 use crate::canonical::{canonical_default, default_json_name};
@@ -32,7 +34,8 @@ pub(crate) struct EnumDeclaration {
     pub(crate) full_name: Box<str>,
     /// Whether a number without a name is an unknown field.
     pub(crate) closed: bool,
-    /// The names of the values, with a space between two. One text is much smaller than one for each value.
+    /// The names of the values, with a space between two. One text is much smaller than one for
+    /// each value.
     names: Box<str>,
     numbers: Box<[i32]>,
 }
@@ -62,21 +65,37 @@ impl Declarations {
                 let index = presence.len();
                 presence.push(has_presence(field));
                 defaults.extend(default_of(schema, field).map(|default| (index, default)));
-                let chosen = field.json_name.as_deref().filter(|name| !field.extension && *name != default_json_name(&field.name));
+                let chosen = field
+                    .json_name
+                    .as_deref()
+                    .filter(|name| !field.extension && *name != default_json_name(&field.name));
                 json_names.extend(chosen.map(|name| (index, name.into())));
             }
         }
-        let enums = closure.enums.iter().map(|index| schema.enumeration(*index)).map(|enumeration| EnumDeclaration {
-            full_name: enumeration.full_name.as_str().into(),
-            closed: enumeration.closed,
-            names: enumeration.values.iter().map(|value| value.name.as_str()).collect::<Vec<_>>().join(" ").into(),
-            numbers: enumeration.values.iter().map(|value| value.number).collect(),
-        });
+        let enums =
+            closure.enums.iter().map(|index| schema.enumeration(*index)).map(|enumeration| {
+                EnumDeclaration {
+                    full_name: enumeration.full_name.as_str().into(),
+                    closed: enumeration.closed,
+                    names: enumeration
+                        .values
+                        .iter()
+                        .map(|value| value.name.as_str())
+                        .collect::<Vec<_>>()
+                        .join(" ")
+                        .into(),
+                    numbers: enumeration.values.iter().map(|value| value.number).collect(),
+                }
+            });
         Declarations {
             presence: presence.into(),
             defaults: defaults.into(),
             json_names: json_names.into(),
-            well_known: closure.messages.iter().map(|index| well_known(schema, schema.message(*index))).collect(),
+            well_known: closure
+                .messages
+                .iter()
+                .map(|index| well_known(schema, schema.message(*index)))
+                .collect(),
             enums: enums.collect(),
         }
     }
@@ -96,7 +115,8 @@ impl Declarations {
     }
 
     pub(crate) fn chosen_json_name(&self, field: u32) -> Option<&str> {
-        let at = self.json_names.binary_search_by_key(&(field as usize), |(field, _)| *field).ok()?;
+        let at =
+            self.json_names.binary_search_by_key(&(field as usize), |(field, _)| *field).ok()?;
         Some(&self.json_names[at].1)
     }
 
@@ -106,8 +126,17 @@ impl Declarations {
     }
 
     pub(crate) fn heap_bytes(&self) -> usize {
-        let enums = self.enums.iter().map(|each| size_of_val(each) + each.full_name.len() + each.names.len() + size_of_val(&*each.numbers));
-        self.presence.len() + size_of_val(&*self.defaults) + size_of_val(&*self.json_names) + self.well_known.len() + enums.sum::<usize>()
+        let enums = self.enums.iter().map(|each| {
+            size_of_val(each)
+                + each.full_name.len()
+                + each.names.len()
+                + size_of_val(&*each.numbers)
+        });
+        self.presence.len()
+            + size_of_val(&*self.defaults)
+            + size_of_val(&*self.json_names)
+            + self.well_known.len()
+            + enums.sum::<usize>()
     }
 }
 
@@ -125,7 +154,10 @@ impl EnumDeclaration {
 fn has_presence(field: &Field) -> bool {
     let is_message = matches!(field.kind, FieldType::Message(_) | FieldType::Group(_));
     field.label != Label::Repeated
-        && (is_message || field.extension || field.oneof.is_some() || field.features.presence != Presence::Implicit)
+        && (is_message
+            || field.extension
+            || field.oneof.is_some()
+            || field.features.presence != Presence::Implicit)
 }
 
 fn default_of(schema: &LinkedFiles, field: &Field) -> Option<DefaultValue> {
@@ -133,25 +165,37 @@ fn default_of(schema: &LinkedFiles, field: &Field) -> Option<DefaultValue> {
     let number = match field.kind {
         FieldType::Enum(index) => {
             let enumeration = schema.enumeration(index);
-            let named = text.and_then(|text| enumeration.values.iter().find(|value| value.name == text));
+            let named =
+                text.and_then(|text| enumeration.values.iter().find(|value| value.name == text));
             let value = named.or(enumeration.values.first().filter(|_| enumeration.closed))?;
             i64::from(value.number).cast_unsigned()
         }
-        FieldType::String | FieldType::Bytes => return Some(DefaultValue::Bytes(canonical_default(field.kind, text?).into())),
+        FieldType::String | FieldType::Bytes => {
+            return Some(DefaultValue::Bytes(canonical_default(field.kind, text?).into()));
+        }
         FieldType::Double => text?.parse::<f64>().ok()?.to_bits(),
         FieldType::Float => u64::from(text?.parse::<f32>().ok()?.to_bits()),
         FieldType::Bool => u64::from(text? == "true"),
-        FieldType::Uint32 | FieldType::Uint64 | FieldType::Fixed32 | FieldType::Fixed64 => text?.parse().ok()?,
-        FieldType::Int32 | FieldType::Int64 | FieldType::Sfixed32 | FieldType::Sfixed64 => text?.parse::<i64>().ok()?.cast_unsigned(),
-        FieldType::Sint32 | FieldType::Sint64 => text?.parse::<i64>().ok().map(|number| (number << 1) ^ (number >> 63))?.cast_unsigned(),
+        FieldType::Uint32 | FieldType::Uint64 | FieldType::Fixed32 | FieldType::Fixed64 => {
+            text?.parse().ok()?
+        }
+        FieldType::Int32 | FieldType::Int64 | FieldType::Sfixed32 | FieldType::Sfixed64 => {
+            text?.parse::<i64>().ok()?.cast_unsigned()
+        }
+        FieldType::Sint32 | FieldType::Sint64 => {
+            text?.parse::<i64>().ok().map(|number| (number << 1) ^ (number >> 63))?.cast_unsigned()
+        }
         FieldType::Message(_) | FieldType::Group(_) => return None,
     };
     (number != 0).then_some(DefaultValue::Number(number))
 }
 
-/// A contract can bring its own `google.protobuf.Timestamp`. It counts only if it has the fields of the real one.
+/// A contract can bring its own `google.protobuf.Timestamp`. It counts only if it has the fields of
+/// the real one.
 fn well_known(schema: &LinkedFiles, message: &Message) -> WellKnown {
-    let Some(name) = message.full_name.strip_prefix("google.protobuf.") else { return WellKnown::No };
+    let Some(name) = message.full_name.strip_prefix("google.protobuf.") else {
+        return WellKnown::No;
+    };
     let (kind, expected): (WellKnown, &[&str]) = match name {
         "Timestamp" => (WellKnown::Timestamp, &["int64", "int32"]),
         "Duration" => (WellKnown::Duration, &["int64", "int32"]),
@@ -177,6 +221,8 @@ fn well_known(schema: &LinkedFiles, message: &Message) -> WellKnown {
         (kind, _) => kind.name().to_owned(),
     };
     let fits = message.all_fields().count() == expected.len()
-        && (1..).zip(expected).all(|(number, expected)| message.field(number).is_some_and(|field| spelling(field) == *expected));
+        && (1..).zip(expected).all(|(number, expected)| {
+            message.field(number).is_some_and(|field| spelling(field) == *expected)
+        });
     if fits { kind } else { WellKnown::No }
 }

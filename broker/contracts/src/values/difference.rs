@@ -1,7 +1,7 @@
 //! Whether a field of a new version reads the payloads of an old version as the old field did.
 //!
-//! It compares all that `reader` and `convert` take from a declaration. It knows no expression and no rule: `cel/equivalence.rs` and
-//! `value_rules/stricter.rs` say which fields matter.
+//! It compares all that `reader` and `convert` take from a declaration. It knows no expression and
+//! no rule: `cel/equivalence.rs` and `value_rules/stricter.rs` say which fields matter.
 
 use std::collections::{HashMap, HashSet};
 use std::ops::RangeInclusive;
@@ -55,7 +55,12 @@ impl<'t> Versions<'t> {
     pub(crate) fn field(&mut self, fields: [u32; 2], used: Use) -> Alike {
         let (old, new) = (self.old.field(fields[0]), self.new.field(fields[1]));
         if old.number != new.number {
-            return Err(format!("the number of field `{}` changes from {} to {}", self.name(fields), old.number, new.number));
+            return Err(format!(
+                "the number of field `{}` changes from {} to {}",
+                self.name(fields),
+                old.number,
+                new.number
+            ));
         }
         self.value(fields, used, ANY_NUMBER)?;
         if default(self.old, fields[0]) != default(self.new, fields[1]) && !new.is_repeated() {
@@ -66,15 +71,30 @@ impl<'t> Versions<'t> {
 
     /// Compares what `has` says of a field.
     pub(crate) fn presence(&self, fields: [u32; 2]) -> Alike {
-        match (self.old.declarations.has_presence(fields[0]), self.new.declarations.has_presence(fields[1])) {
-            (true, false) => Err(format!("field `{}` loses its presence, and a zero no longer counts as set", self.name(fields))),
-            (false, true) => Err(format!("field `{}` gains presence, and a zero can count as set", self.name(fields))),
+        match (
+            self.old.declarations.has_presence(fields[0]),
+            self.new.declarations.has_presence(fields[1]),
+        ) {
+            (true, false) => Err(format!(
+                "field `{}` loses its presence, and a zero no longer counts as set",
+                self.name(fields)
+            )),
+            (false, true) => Err(format!(
+                "field `{}` gains presence, and a zero can count as set",
+                self.name(fields)
+            )),
             _ => Ok(()),
         }
     }
 
-    /// Compares the value of a field that is set: a single one, a list or a map. Old payloads have only numbers `within` that range.
-    pub(crate) fn value(&mut self, fields: [u32; 2], used: Use, within: RangeInclusive<i128>) -> Alike {
+    /// Compares the value of a field that is set: a single one, a list or a map. Old payloads have
+    /// only numbers `within` that range.
+    pub(crate) fn value(
+        &mut self,
+        fields: [u32; 2],
+        used: Use,
+        within: RangeInclusive<i128>,
+    ) -> Alike {
         let shape = |field: &FieldInfo| match (field.map, field.is_repeated()) {
             (true, _) => "a map",
             (false, true) => "a list",
@@ -82,47 +102,74 @@ impl<'t> Versions<'t> {
         };
         let (old, new) = (self.old.field(fields[0]), self.new.field(fields[1]));
         if shape(old) != shape(new) {
-            return Err(format!("field `{}` changes from {} to {}", self.name(fields), shape(old), shape(new)));
+            return Err(format!(
+                "field `{}` changes from {} to {}",
+                self.name(fields),
+                shape(old),
+                shape(new)
+            ));
         }
         if !old.map {
             return self.element(fields, used, within);
         }
         let (old, new) = (entry_fields(self.old, fields[0]), entry_fields(self.new, fields[1]));
-        let entries = self.element([old.0, new.0], used, ANY_NUMBER).and_then(|()| self.element([old.1, new.1], used, within));
+        let entries = self
+            .element([old.0, new.0], used, ANY_NUMBER)
+            .and_then(|()| self.element([old.1, new.1], used, within));
         entries.map_err(|why| format!("in the map `{}`, {why}", self.name(fields)))
     }
 
     /// Compares one occurrence of a field.
-    pub(crate) fn element(&mut self, fields: [u32; 2], used: Use, within: RangeInclusive<i128>) -> Alike {
+    pub(crate) fn element(
+        &mut self,
+        fields: [u32; 2],
+        used: Use,
+        within: RangeInclusive<i128>,
+    ) -> Alike {
         let (old, new) = (self.old.field(fields[0]), self.new.field(fields[1]));
-        let keeps_numbers = numbers(old.kind).zip(numbers(new.kind)).is_some_and(|((old_form, had), (new_form, has))| {
-            old_form == new_form && has.start() <= had.start().max(within.start()) && had.end().min(within.end()) <= has.end()
-        });
-        let keeps_sign = std::mem::discriminant(&number(old.kind, 0)) == std::mem::discriminant(&number(new.kind, 0));
-        let well_known = |tables: &Tables, field: &FieldInfo| field.is_message().then(|| tables.declarations.well_known(field.target));
-        let is_closed =
-            |tables: &Tables, field: &FieldInfo| field.kind == FieldKind::Enum && tables.declarations.enums[field.target as usize].closed;
+        let keeps_numbers = numbers(old.kind).zip(numbers(new.kind)).is_some_and(
+            |((old_form, had), (new_form, has))| {
+                old_form == new_form
+                    && has.start() <= had.start().max(within.start())
+                    && had.end().min(within.end()) <= has.end()
+            },
+        );
+        let keeps_sign = std::mem::discriminant(&number(old.kind, 0))
+            == std::mem::discriminant(&number(new.kind, 0));
+        let well_known = |tables: &Tables, field: &FieldInfo| {
+            field.is_message().then(|| tables.declarations.well_known(field.target))
+        };
+        let is_closed = |tables: &Tables, field: &FieldInfo| {
+            field.kind == FieldKind::Enum && tables.declarations.enums[field.target as usize].closed
+        };
         let fits = old.kind == new.kind || keeps_numbers && (keeps_sign || used < Use::Calculates);
         if !fits || well_known(self.old, old) != well_known(self.new, new) {
             let (before, after) = (self.old.type_name(old), self.new.type_name(new));
-            return Err(format!("the type of field `{}` changes from {before} to {after}", self.name(fields)));
+            return Err(format!(
+                "the type of field `{}` changes from {before} to {after}",
+                self.name(fields)
+            ));
         }
         match (old.kind, new.kind) {
-            _ if is_closed(self.new, new) && !is_closed(self.old, old) => {
-                Err(format!("the enum of field `{}` is closed now, and a number without a name is no value", self.name(fields)))
-            }
-            (FieldKind::Enum, FieldKind::Enum) => {
-                self.enumeration([old.target, new.target]).map_err(|why| why.replace('#', self.name(fields)))
-            }
+            _ if is_closed(self.new, new) && !is_closed(self.old, old) => Err(format!(
+                "the enum of field `{}` is closed now, and a number without a name is no value",
+                self.name(fields)
+            )),
+            (FieldKind::Enum, FieldKind::Enum) => self
+                .enumeration([old.target, new.target])
+                .map_err(|why| why.replace('#', self.name(fields))),
             // A well-known type is compared as a whole, because it converts to one value.
-            _ if old.is_message() && (used > Use::Selects || well_known(self.old, old) != Some(WellKnown::No)) => {
+            _ if old.is_message()
+                && (used > Use::Selects || well_known(self.old, old) != Some(WellKnown::No)) =>
+            {
                 self.message([old.target, new.target], used)
             }
             _ => Ok(()),
         }
     }
 
-    /// Compares all fields of two messages, and of the messages in them. Old payloads lack a field that is new.
+    /// Compares all fields of two messages, and of the messages in them. Old payloads lack a field
+    /// that is new.
     pub(crate) fn message(&mut self, messages: [u32; 2], used: Use) -> Alike {
         let (mut pending, mut seen) = (vec![messages], HashSet::from([messages]));
         while let Some([old_message, new_message]) = pending.pop() {
@@ -130,16 +177,26 @@ impl<'t> Versions<'t> {
                 self.charge(20)?;
                 let old = self.old.field(old_index);
                 let new_index = self.new.find_field(new_message, old.number);
-                let new_index = new_index.ok_or_else(|| format!("field `{}` is removed", self.old.field_name(old)))?;
+                let new_index = new_index
+                    .ok_or_else(|| format!("field `{}` is removed", self.old.field_name(old)))?;
                 let (fields, new) = ([old_index, new_index], self.new.field(new_index));
                 // A function can take a field by its name.
                 if used == Use::Calculates && self.old.field_name(old) != self.name(fields) {
-                    return Err(format!("field `{}` is now called `{}`", self.old.field_name(old), self.name(fields)));
+                    return Err(format!(
+                        "field `{}` is now called `{}`",
+                        self.old.field_name(old),
+                        self.name(fields)
+                    ));
                 }
                 self.presence(fields)?;
-                if old.is_message() && old.kind == new.kind && old.is_repeated() == new.is_repeated() {
+                if old.is_message()
+                    && old.kind == new.kind
+                    && old.is_repeated() == new.is_repeated()
+                {
                     self.rivals(fields)?;
-                    pending.extend(seen.insert([old.target, new.target]).then_some([old.target, new.target]));
+                    pending.extend(
+                        seen.insert([old.target, new.target]).then_some([old.target, new.target]),
+                    );
                 } else {
                     self.field(fields, used)?;
                 }
@@ -150,7 +207,10 @@ impl<'t> Versions<'t> {
 
     /// A value of the old enum whose number the new one does not name.
     pub(crate) fn lost_value(&self, [old, new]: [u32; 2]) -> Option<&'t str> {
-        self.old.declarations.enums[old as usize].values().find(|(_, number)| !self.new.enum_has(new, *number)).map(|(name, _)| name)
+        self.old.declarations.enums[old as usize]
+            .values()
+            .find(|(_, number)| !self.new.enum_has(new, *number))
+            .map(|(name, _)| name)
     }
 
     /// In the error, `#` stands for the name of the field.
@@ -158,35 +218,52 @@ impl<'t> Versions<'t> {
         if let Some(known) = self.enums.get(&enums) {
             return known.clone();
         }
-        let (old, new) = (&self.old.declarations.enums[enums[0] as usize], &self.new.declarations.enums[enums[1] as usize]);
+        let (old, new) = (
+            &self.old.declarations.enums[enums[0] as usize],
+            &self.new.declarations.enums[enums[1] as usize],
+        );
         self.charge(old.name_bytes() + new.name_bytes())?;
         let numbers: HashMap<&str, i32> = old.values().collect();
-        let moved = new.values().find(|(value, number)| numbers.get(value).is_some_and(|former| former != number));
+        let moved = new
+            .values()
+            .find(|(value, number)| numbers.get(value).is_some_and(|former| former != number));
         let alike = match (moved, self.lost_value(enums).filter(|_| new.closed)) {
-            (Some((value, _)), _) => Err(format!("the value `{value}` of field `#` gets another number")),
-            (None, Some(value)) => Err(format!("the closed enum of field `#` loses the value `{value}`")),
+            (Some((value, _)), _) => {
+                Err(format!("the value `{value}` of field `#` gets another number"))
+            }
+            (None, Some(value)) => {
+                Err(format!("the closed enum of field `#` loses the value `{value}`"))
+            }
             (None, None) => Ok(()),
         };
         self.enums.insert(enums, alike.clone());
         alike
     }
 
-    /// Setting a oneof member clears the others. So an old payload loses data if two fields that it could both set now share a oneof.
+    /// Setting a oneof member clears the others. So an old payload loses data if two fields that it
+    /// could both set now share a oneof.
     fn rivals(&mut self, fields: [u32; 2]) -> Alike {
         let (old, new) = (self.old.field(fields[0]), self.new.field(fields[1]));
         if new.oneof.is_none() {
             return Ok(());
         }
-        let (old_message, members) = (self.old.message_of(fields[0]), self.new.field_range(self.new.message_of(fields[1])));
+        let (old_message, members) =
+            (self.old.message_of(fields[0]), self.new.field_range(self.new.message_of(fields[1])));
         self.charge(members.len())?;
-        let mut rivals = members.map(|index| self.new.field(index)).filter(|rival| rival.oneof == new.oneof && rival.number != new.number);
+        let mut rivals = members
+            .map(|index| self.new.field(index))
+            .filter(|rival| rival.oneof == new.oneof && rival.number != new.number);
         let stood_beside = |rival: &&FieldInfo| {
-            self.old
-                .find_field(old_message, rival.number)
-                .is_some_and(|index| old.oneof.is_none() || self.old.field(index).oneof != old.oneof)
+            self.old.find_field(old_message, rival.number).is_some_and(|index| {
+                old.oneof.is_none() || self.old.field(index).oneof != old.oneof
+            })
         };
         match rivals.find(stood_beside) {
-            Some(rival) => Err(format!("field `{}` now shares a oneof with `{}`", self.name(fields), self.new.field_name(rival))),
+            Some(rival) => Err(format!(
+                "field `{}` now shares a oneof with `{}`",
+                self.name(fields),
+                self.new.field_name(rival)
+            )),
             None => Ok(()),
         }
     }
@@ -207,7 +284,9 @@ fn default(tables: &Tables, index: u32) -> (i128, &[u8]) {
 
 /// How a type of whole numbers is encoded, and which numbers it has.
 fn numbers(kind: FieldKind) -> Option<(&'static str, RangeInclusive<i128>)> {
-    let of = |bits: u32, signed: bool| if signed { -(1 << (bits - 1))..=(1 << (bits - 1)) - 1 } else { 0..=(1 << bits) - 1 };
+    let of = |bits: u32, signed: bool| {
+        if signed { -(1 << (bits - 1))..=(1 << (bits - 1)) - 1 } else { 0..=(1 << bits) - 1 }
+    };
     Some(match kind {
         FieldKind::Varint(VarintKind::Int32) | FieldKind::Enum => ("varint", of(32, true)),
         FieldKind::Varint(VarintKind::Int64) => ("varint", of(64, true)),

@@ -1,8 +1,9 @@
 //! Reads the values in a payload lazily from its wire bytes.
 //!
-//! `reader` finds a field and merges its occurrences as protobuf does. `value` has the values of expressions, and `convert` makes them of
-//! fields. `declarations` has what the validator's tables lack for this. `difference` compares how two versions read a field. All work is
-//! counted in `steps`. This module knows no expression and no rule.
+//! `reader` finds a field and merges its occurrences as protobuf does. `value` has the values of
+//! expressions, and `convert` makes them of fields. `declarations` has what the validator's tables
+//! lack for this. `difference` compares how two versions read a field. All work is counted in
+//! `steps`. This module knows no expression and no rule.
 
 pub(crate) mod convert;
 pub(crate) mod declarations;

@@ -1,7 +1,8 @@
 //! Finds the fields of a message in its wire bytes, with the result that a decoder would have.
 //!
-//! The last occurrence of a singular field wins. The occurrences of a singular message are merged. A member of a oneof removes the member
-//! before it. A map keeps the last entry of a key. A number that a closed enum does not name is no value. The bytes need not be valid.
+//! The last occurrence of a singular field wins. The occurrences of a singular message are merged.
+//! A member of a oneof removes the member before it. A map keeps the last entry of a key. A number
+//! that a closed enum does not name is no value. The bytes need not be valid.
 
 use std::{rc::Rc, slice};
 
@@ -75,7 +76,8 @@ impl<'a> Message<'a> {
 }
 
 impl Stored<'_> {
-    /// Whether a scalar is what a field without presence does not write. For a float that is `0.0`, but not `-0.0`.
+    /// Whether a scalar is what a field without presence does not write. For a float that is `0.0`,
+    /// but not `-0.0`.
     #[inline]
     pub(crate) fn is_zero(&self, kind: FieldKind) -> bool {
         match self {
@@ -105,15 +107,28 @@ impl<'a> Reader<'a> {
                     return Err(EvaluationError::Malformed.into());
                 };
                 // A group has no length, so its fields were read to find its end.
-                self.steps.charge(if let RawValue::Group(body) = field.value { 1 + body.len() / 2 } else { 1 })?;
-                each(self, field.number, field.value, &before[..before.len() - fields.rest().len()])?;
+                self.steps.charge(if let RawValue::Group(body) = field.value {
+                    1 + body.len() / 2
+                } else {
+                    1
+                })?;
+                each(
+                    self,
+                    field.number,
+                    field.value,
+                    &before[..before.len() - fields.rest().len()],
+                )?;
             }
         }
         Ok(())
     }
 
     /// The value of a singular field, if the message has one.
-    pub(crate) fn single(&mut self, message: &Message<'a>, index: u32) -> Evaluated<Option<Stored<'a>>> {
+    pub(crate) fn single(
+        &mut self,
+        message: &Message<'a>,
+        index: u32,
+    ) -> Evaluated<Option<Stored<'a>>> {
         let tables = self.tables;
         let field = tables.field(index);
         let mut found = None;
@@ -129,7 +144,8 @@ impl<'a> Reader<'a> {
                 }
             } else if field.oneof.is_some()
                 && found.is_some()
-                && let Some(rival) = tables.find_field(message.index, number).map(|index| tables.field(index))
+                && let Some(rival) =
+                    tables.find_field(message.index, number).map(|index| tables.field(index))
                 && rival.oneof == field.oneof
                 && !is_unnamed(tables, rival, &stored(rival, raw)?)
             {
@@ -141,7 +157,11 @@ impl<'a> Reader<'a> {
     }
 
     /// The value of a singular field, or its default.
-    pub(crate) fn single_or_default(&mut self, message: &Message<'a>, index: u32) -> Evaluated<Stored<'a>> {
+    pub(crate) fn single_or_default(
+        &mut self,
+        message: &Message<'a>,
+        index: u32,
+    ) -> Evaluated<Stored<'a>> {
         Ok(self.single(message, index)?.unwrap_or_else(|| self.default(index)))
     }
 
@@ -149,8 +169,12 @@ impl<'a> Reader<'a> {
     pub(crate) fn default(&self, index: u32) -> Stored<'a> {
         let field = self.tables.field(index);
         match field.kind {
-            FieldKind::Message | FieldKind::Group => Stored::Message(Message::new(field.target, &[])),
-            FieldKind::String | FieldKind::Bytes => self.tables.declarations.default(index).unwrap_or(Stored::Bytes(&[])),
+            FieldKind::Message | FieldKind::Group => {
+                Stored::Message(Message::new(field.target, &[]))
+            }
+            FieldKind::String | FieldKind::Bytes => {
+                self.tables.declarations.default(index).unwrap_or(Stored::Bytes(&[]))
+            }
             _ => self.tables.declarations.default(index).unwrap_or(Stored::Number(0)),
         }
     }
@@ -164,13 +188,20 @@ impl<'a> Reader<'a> {
     ) -> Result<(), E> {
         let tables = self.tables;
         let field = tables.field(index);
-        let mut each = |reader: &mut Self, element| if is_unnamed(tables, field, &element) { Ok(()) } else { each(reader, element) };
+        let mut each = |reader: &mut Self, element| {
+            if is_unnamed(tables, field, &element) { Ok(()) } else { each(reader, element) }
+        };
         self.scan(message, |reader, number, raw, _| match raw {
             _ if number != field.number => Ok(()),
             RawValue::Bytes(mut run) if field.kind.packable() => {
                 while !run.is_empty() {
                     reader.steps.charge(1)?;
-                    each(reader, Stored::Number(take_number(field.kind, &mut run).ok_or(EvaluationError::Malformed)?))?;
+                    each(
+                        reader,
+                        Stored::Number(
+                            take_number(field.kind, &mut run).ok_or(EvaluationError::Malformed)?,
+                        ),
+                    )?;
                 }
                 Ok(())
             }
@@ -179,7 +210,11 @@ impl<'a> Reader<'a> {
     }
 
     /// The keys and values of a map, ordered by key.
-    pub(crate) fn entries(&mut self, message: &Message<'a>, index: u32) -> Evaluated<Vec<(Stored<'a>, Stored<'a>)>> {
+    pub(crate) fn entries(
+        &mut self,
+        message: &Message<'a>,
+        index: u32,
+    ) -> Evaluated<Vec<(Stored<'a>, Stored<'a>)>> {
         let tables = self.tables;
         let (key_index, value_index) = entry_fields(tables, index);
         let (key_kind, value_field) = (tables.field(key_index).kind, tables.field(value_index));
@@ -189,7 +224,10 @@ impl<'a> Reader<'a> {
             let key = reader.single_or_default(&entry, key_index)?;
             let value = reader.single(&entry, value_index)?;
             // An entry whose value a closed enum does not name is an unknown field as a whole.
-            if value.is_none() && value_field.kind == FieldKind::Enum && reader.mentions(&entry, value_field.number)? {
+            if value.is_none()
+                && value_field.kind == FieldKind::Enum
+                && reader.mentions(&entry, value_field.number)?
+            {
                 return Ok(());
             }
             reader.steps.hold(2)?;
@@ -224,7 +262,9 @@ impl<'a> Reader<'a> {
         if field.is_repeated() {
             return Ok(self.count(message, index)? > 0);
         }
-        Ok(self.single(message, index)?.is_some_and(|value| self.tables.declarations.has_presence(index) || !value.is_zero(field.kind)))
+        Ok(self.single(message, index)?.is_some_and(|value| {
+            self.tables.declarations.has_presence(index) || !value.is_zero(field.kind)
+        }))
     }
 
     /// Seconds and nanoseconds of a `Timestamp` or a `Duration` together, in nanoseconds.
@@ -255,7 +295,9 @@ impl<'a> Reader<'a> {
 impl<'a> Key<'a> {
     pub(crate) fn of(kind: FieldKind, key: &Stored<'a>) -> Key<'a> {
         match key {
-            Stored::Number(number) if kind == FieldKind::Varint(VarintKind::Bool) => Key::Bool(*number != 0),
+            Stored::Number(number) if kind == FieldKind::Varint(VarintKind::Bool) => {
+                Key::Bool(*number != 0)
+            }
             Stored::Number(number) => Key::Number(integer(kind, *number)),
             Stored::Bytes(text) => Key::Text(text),
             Stored::Message(_) => unreachable!("the linker refuses a map whose key is a message"),
@@ -271,12 +313,19 @@ pub(crate) fn entry_fields(tables: &Tables, map: u32) -> (u32, u32) {
 
 /// What a stored number means. A float gives its bits.
 #[inline]
-#[expect(clippy::cast_possible_truncation, reason = "a 32-bit field has the low bits of its varint")]
+#[expect(
+    clippy::cast_possible_truncation,
+    reason = "a 32-bit field has the low bits of its varint"
+)]
 pub(crate) fn integer(kind: FieldKind, number: u64) -> i128 {
     let zigzag = |number: u64| (number >> 1).cast_signed() ^ -(number & 1).cast_signed();
     match kind {
-        FieldKind::Varint(VarintKind::Int32) | FieldKind::Enum | FieldKind::Fixed32 { signed: true } => (number as i32).into(),
-        FieldKind::Varint(VarintKind::Int64) | FieldKind::Fixed64 { signed: true } => number.cast_signed().into(),
+        FieldKind::Varint(VarintKind::Int32)
+        | FieldKind::Enum
+        | FieldKind::Fixed32 { signed: true } => (number as i32).into(),
+        FieldKind::Varint(VarintKind::Int64) | FieldKind::Fixed64 { signed: true } => {
+            number.cast_signed().into()
+        }
         FieldKind::Varint(VarintKind::Uint32) => (number as u32).into(),
         FieldKind::Varint(VarintKind::Sint32) => zigzag(number & 0xffff_ffff).into(),
         FieldKind::Varint(VarintKind::Sint64) => zigzag(number).into(),
@@ -297,7 +346,9 @@ pub(crate) fn real(kind: FieldKind, bits: u64) -> f64 {
 pub(crate) fn take_number(kind: FieldKind, bytes: &mut &[u8]) -> Option<u64> {
     let (number, rest) = match kind.wire() {
         1 => bytes.split_first_chunk().map(|(bits, rest)| (u64::from_le_bytes(*bits), rest))?,
-        5 => bytes.split_first_chunk().map(|(bits, rest)| (u32::from_le_bytes(*bits).into(), rest))?,
+        5 => bytes
+            .split_first_chunk()
+            .map(|(bits, rest)| (u32::from_le_bytes(*bits).into(), rest))?,
         _ => return take_varint(bytes),
     };
     *bytes = rest;
@@ -307,11 +358,18 @@ pub(crate) fn take_number(kind: FieldKind, bytes: &mut &[u8]) -> Option<u64> {
 #[inline]
 fn stored<'a>(field: &FieldInfo, raw: RawValue<'a>) -> Evaluated<Stored<'a>> {
     Ok(match (raw, field.kind) {
-        (RawValue::Varint(number), FieldKind::Varint(_) | FieldKind::Enum) => Stored::Number(number),
-        (RawValue::Fixed64(bits), FieldKind::Fixed64 { .. } | FieldKind::Double) => Stored::Number(u64::from_le_bytes(bits)),
-        (RawValue::Fixed32(bits), FieldKind::Fixed32 { .. } | FieldKind::Float) => Stored::Number(u32::from_le_bytes(bits).into()),
+        (RawValue::Varint(number), FieldKind::Varint(_) | FieldKind::Enum) => {
+            Stored::Number(number)
+        }
+        (RawValue::Fixed64(bits), FieldKind::Fixed64 { .. } | FieldKind::Double) => {
+            Stored::Number(u64::from_le_bytes(bits))
+        }
+        (RawValue::Fixed32(bits), FieldKind::Fixed32 { .. } | FieldKind::Float) => {
+            Stored::Number(u32::from_le_bytes(bits).into())
+        }
         (RawValue::Bytes(bytes), FieldKind::String | FieldKind::Bytes) => Stored::Bytes(bytes),
-        (RawValue::Bytes(bytes), FieldKind::Message) | (RawValue::Group(bytes), FieldKind::Group) => {
+        (RawValue::Bytes(bytes), FieldKind::Message)
+        | (RawValue::Group(bytes), FieldKind::Group) => {
             Stored::Message(Message::new(field.target, bytes))
         }
         _ => return Err(EvaluationError::Malformed),

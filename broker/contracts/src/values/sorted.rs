@@ -1,4 +1,5 @@
-//! The occurrences in a message, sorted by field. With them, reading many fields does not take a search through the message for each.
+//! The occurrences in a message, sorted by field. With them, reading many fields does not take a
+//! search through the message for each.
 
 use super::{
     Evaluated,
@@ -24,7 +25,9 @@ impl<'a> Reader<'a> {
     pub(crate) fn sorted(&mut self, message: &Message<'a>) -> Evaluated<Sorted<'a>> {
         let (tables, mut occurrences) = (self.tables, Vec::new());
         self.scan(message, |reader, number, _, bytes| {
-            occurrences.extend(tables.find_field(message.index, number).map(|index| (owner(tables, index), bytes)));
+            occurrences.extend(
+                tables.find_field(message.index, number).map(|index| (owner(tables, index), bytes)),
+            );
             reader.steps.charge(6)
         })?;
         // An encoder writes the fields in order, and then there is nothing to sort.
@@ -42,7 +45,10 @@ impl<'a> Sorted<'a> {
         let wanted = owner(self.tables, index);
         let from = self.occurrences.partition_point(|(owner, _)| *owner < wanted);
         let mut message = Message::new(self.message, &[]);
-        self.occurrences[from..].iter().take_while(|(owner, _)| *owner == wanted).for_each(|(_, bytes)| message.add(bytes));
+        self.occurrences[from..]
+            .iter()
+            .take_while(|(owner, _)| *owner == wanted)
+            .for_each(|(_, bytes)| message.add(bytes));
         message
     }
 }

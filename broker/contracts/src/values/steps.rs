@@ -1,6 +1,8 @@
-//! The cost budget, in steps, that bounds the work and the memory for one payload or for compiling expressions.
+//! The cost budget, in steps, that bounds the work and the memory for one payload or for compiling
+//! expressions.
 //!
-//! A step is some nanoseconds of work, or a few bytes of memory. Steps are counted and not timed, so every node comes to the same result.
+//! A step is some nanoseconds of work, or a few bytes of memory. Steps are counted and not timed,
+//! so every node comes to the same result.
 
 use super::{Evaluated, EvaluationError};
 

@@ -1,6 +1,7 @@
 //! The values of expressions, and when two are equal or in order.
 //!
-//! Texts and messages borrow from the payload or from the expression, so a comparison of two fields allocates nothing.
+//! Texts and messages borrow from the payload or from the expression, so a comparison of two fields
+//! allocates nothing.
 
 use std::{cmp::Ordering, ops::Deref, rc::Rc};
 
@@ -14,7 +15,8 @@ use crate::validator::fast::LEVELS_MAX;
 /// A second in nanoseconds.
 pub(crate) const SECOND: i128 = 1_000_000_000;
 
-pub(crate) const TOO_DEEP: EvaluationError = EvaluationError::Failed("a value is nested more than 100 levels deep");
+pub(crate) const TOO_DEEP: EvaluationError =
+    EvaluationError::Failed("a value is nested more than 100 levels deep");
 
 #[derive(Debug, Clone)]
 pub(crate) enum Value<'a> {
@@ -87,7 +89,10 @@ impl<'a> Value<'a> {
     }
 
     /// An int, a uint, or a double without a fraction.
-    #[expect(clippy::cast_possible_truncation, reason = "the double is whole, and one beyond i128 equals no int")]
+    #[expect(
+        clippy::cast_possible_truncation,
+        reason = "the double is whole, and one beyond i128 equals no int"
+    )]
     pub(crate) fn whole(&self) -> Option<i128> {
         match *self {
             Value::Int(number) => Some(number.into()),
@@ -106,7 +111,8 @@ impl<'a> Value<'a> {
         }
     }
 
-    /// The order of two values. The inner `None` is for NaN, the outer one for types that have no order.
+    /// The order of two values. The inner `None` is for NaN, the outer one for types that have no
+    /// order.
     #[inline]
     pub(crate) fn order(&self, other: &Value<'_>) -> Option<Option<Ordering>> {
         Some(Some(match (self, other) {
@@ -114,9 +120,12 @@ impl<'a> Value<'a> {
             (Value::String(a), Value::String(b)) => (**a).cmp(&**b),
             (Value::Bytes(a), Value::Bytes(b)) => (**a).cmp(&**b),
             (Value::Bool(a), Value::Bool(b)) => a.cmp(b),
-            (Value::Timestamp(a), Value::Timestamp(b)) | (Value::Duration(a), Value::Duration(b)) => a.cmp(b),
+            (Value::Timestamp(a), Value::Timestamp(b))
+            | (Value::Duration(a), Value::Duration(b)) => a.cmp(b),
             (Value::Double(a), Value::Double(b)) => return Some(a.partial_cmp(b)),
-            (Value::Double(a), b) => return Some(order_with_double(b.whole()?, *a).map(Ordering::reverse)),
+            (Value::Double(a), b) => {
+                return Some(order_with_double(b.whole()?, *a).map(Ordering::reverse));
+            }
             (a, Value::Double(b)) => return Some(order_with_double(a.whole()?, *b)),
             (a, b) => a.whole()?.cmp(&b.whole()?),
         }))
@@ -124,12 +133,19 @@ impl<'a> Value<'a> {
 }
 
 /// Compares exactly: not every 64-bit number is a double.
-#[expect(clippy::cast_possible_truncation, reason = "the cast saturates far beyond 64 bits, and the fraction is compared next")]
+#[expect(
+    clippy::cast_possible_truncation,
+    reason = "the cast saturates far beyond 64 bits, and the fraction is compared next"
+)]
 fn order_with_double(whole: i128, double: f64) -> Option<Ordering> {
     if double.is_nan() {
         return None;
     }
-    Some(whole.cmp(&(double as i128)).then(0.0.partial_cmp(&double.fract()).unwrap_or(Ordering::Equal)))
+    Some(
+        whole
+            .cmp(&(double as i128))
+            .then(0.0.partial_cmp(&double.fract()).unwrap_or(Ordering::Equal)),
+    )
 }
 
 /// The value of a key in the entries of a map.
@@ -139,34 +155,49 @@ pub(crate) fn look_up<'v, 'a>(
     steps: &mut Steps,
 ) -> Evaluated<Option<&'v Value<'a>>> {
     let Some(wanted) = key.key() else { return Ok(None) };
-    steps.charge((1 + key.bytes().map_or(0, <[u8]>::len) / 16) * (entries.len().max(1).ilog2() as usize + 1))?;
-    Ok(entries.binary_search_by(|(key, _)| key.key().cmp(&Some(wanted))).ok().map(|at| &entries[at].1))
+    steps.charge(
+        (1 + key.bytes().map_or(0, <[u8]>::len) / 16) * (entries.len().max(1).ilog2() as usize + 1),
+    )?;
+    Ok(entries
+        .binary_search_by(|(key, _)| key.key().cmp(&Some(wanted)))
+        .ok()
+        .map(|at| &entries[at].1))
 }
 
 impl<'a> Reader<'a> {
-    /// CEL's `==`. Numbers are equal by value, whatever their types. Other values of different types are not equal.
+    /// CEL's `==`. Numbers are equal by value, whatever their types. Other values of different
+    /// types are not equal.
     #[inline]
     pub(crate) fn equal(&mut self, a: &Value<'a>, b: &Value<'a>) -> Evaluated<bool> {
         self.equal_within(a, b, LEVELS_MAX)
     }
 
     fn equal_within(&mut self, a: &Value<'a>, b: &Value<'a>, levels: u32) -> Evaluated<bool> {
-        self.steps.charge(1 + a.bytes().zip(b.bytes()).map_or(0, |(a, b)| a.len().min(b.len())) / 16)?;
+        self.steps
+            .charge(1 + a.bytes().zip(b.bytes()).map_or(0, |(a, b)| a.len().min(b.len())) / 16)?;
         let below = levels.checked_sub(1).ok_or(TOO_DEEP);
         match (a, b) {
             (Value::Null, Value::Null) => Ok(true),
             (Value::Type(a), Value::Type(b)) => Ok(a == b),
-            (Value::List(a), Value::List(b)) => Ok(a.len() == b.len() && self.all_equal(a.iter().zip(b.iter()), below?)?),
+            (Value::List(a), Value::List(b)) => {
+                Ok(a.len() == b.len() && self.all_equal(a.iter().zip(b.iter()), below?)?)
+            }
             (Value::Map(a), Value::Map(b)) => {
                 let pairs = a.iter().zip(b.iter()).flat_map(|(a, b)| [(&a.0, &b.0), (&a.1, &b.1)]);
                 Ok(a.len() == b.len() && self.all_equal(pairs, below?)?)
             }
-            (Value::Message(a), Value::Message(b)) => Ok(a.index == b.index && self.messages_equal(a, b, below?)?),
+            (Value::Message(a), Value::Message(b)) => {
+                Ok(a.index == b.index && self.messages_equal(a, b, below?)?)
+            }
             _ => Ok(a.order(b) == Some(Some(Ordering::Equal))),
         }
     }
 
-    fn all_equal<'v>(&mut self, pairs: impl Iterator<Item = (&'v Value<'a>, &'v Value<'a>)>, levels: u32) -> Evaluated<bool>
+    fn all_equal<'v>(
+        &mut self,
+        pairs: impl Iterator<Item = (&'v Value<'a>, &'v Value<'a>)>,
+        levels: u32,
+    ) -> Evaluated<bool>
     where
         'a: 'v,
     {

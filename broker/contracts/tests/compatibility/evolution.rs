@@ -1,4 +1,5 @@
-//! tests/data/evolution: every case has its verdict at every level, with the path, and every refusal names a rule.
+//! tests/data/evolution: every case has its verdict at every level, with the path, and every
+//! refusal names a rule.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -19,12 +20,16 @@ struct Case {
     path: Option<String>,
 }
 
-/// The root file is `order.proto`; a version without the type holds one message, which takes the queue.
+/// The root file is `order.proto`; a version without the type holds one message, which takes the
+/// queue.
 fn version(files: &BTreeMap<String, String>, message_type: &str) -> Version {
-    let mut sources: Vec<(&str, &str)> = files.iter().map(|(name, text)| (name.as_str(), text.as_str())).collect();
+    let mut sources: Vec<(&str, &str)> =
+        files.iter().map(|(name, text)| (name.as_str(), text.as_str())).collect();
     sources.sort_by_key(|(name, _)| *name == "order.proto");
     let set = compile_sources(&sources);
-    Version::compile(&set, message_type, None).or_else(|_| Version::compile(&set, "shop.Other", None)).expect("the case compiles")
+    Version::compile(&set, message_type, None)
+        .or_else(|_| Version::compile(&set, "shop.Other", None))
+        .expect("the case compiles")
 }
 
 #[test]
@@ -33,13 +38,19 @@ fn every_case_has_its_verdict_and_path_at_every_level() {
     let cases: Vec<Case> = serde_json::from_str(&std::fs::read_to_string(file).unwrap()).unwrap();
     let mut failures = Vec::new();
     for case in &cases {
-        let changes = compare(&version(&case.old, &case.r#type), &version(&case.new, &case.r#type)).expect("small types");
+        let changes = compare(&version(&case.old, &case.r#type), &version(&case.new, &case.r#type))
+            .expect("small types");
         for (level, expected) in &case.expect {
             let level_word: Level = level.parse().unwrap();
-            let breaks: Vec<_> = changes.iter().filter(|change| change.breaks.refused(level_word, Direction::Full)).collect();
+            let breaks: Vec<_> = changes
+                .iter()
+                .filter(|change| change.breaks.refused(level_word, Direction::Full))
+                .collect();
             let good = match expected.as_str() {
                 "allow" => breaks.is_empty(),
-                "refuse" => breaks.first().is_some_and(|first| case.path.as_ref().is_none_or(|path| first.path == *path)),
+                "refuse" => breaks
+                    .first()
+                    .is_some_and(|first| case.path.as_ref().is_none_or(|path| first.path == *path)),
                 other => panic!("{other} is no verdict"),
             };
             if !good {

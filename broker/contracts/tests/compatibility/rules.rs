@@ -8,13 +8,20 @@ use crate::compile::compile_sources;
 
 fn version(text: &str, reply: Option<&str>) -> Version {
     let (syntax, body) = text.split_once(": ").expect("a syntax and a body");
-    let text = format!("syntax = \"{syntax}\"; package s; import \"google/protobuf/timestamp.proto\"; {body}");
-    Version::compile(&compile_sources(&[("s.proto", &text)]), "s.M", reply).unwrap_or_else(|error| panic!("{text}: {error}"))
+    let text = format!(
+        "syntax = \"{syntax}\"; package s; import \"google/protobuf/timestamp.proto\"; {body}"
+    );
+    Version::compile(&compile_sources(&[("s.proto", &text)]), "s.M", reply)
+        .unwrap_or_else(|error| panic!("{text}: {error}"))
 }
 
 /// Rule, path and sides, such as `field-renamed s.M.a json/json`.
 fn changes(old: &str, new: &str) -> Vec<String> {
-    compare(&version(old, None), &version(new, None)).expect("small types").iter().map(said).collect()
+    compare(&version(old, None), &version(new, None))
+        .expect("small types")
+        .iter()
+        .map(said)
+        .collect()
 }
 
 fn said(change: &qwerq_contracts::compatibility::Change) -> String {
@@ -24,32 +31,74 @@ fn said(change: &qwerq_contracts::compatibility::Change) -> String {
         Some(Layer::Json) => "json",
         Some(Layer::Source) => "source",
     };
-    format!("{} {} {}/{}", change.rule, change.path, side(change.breaks.backward), side(change.breaks.forward))
+    format!(
+        "{} {} {}/{}",
+        change.rule,
+        change.path,
+        side(change.breaks.backward),
+        side(change.breaks.forward)
+    )
 }
 
 const P2_ENUM: &str = "proto2: enum E { A = 0; B = 1; } message M { optional E e = 1; }";
 
 /// Old, new, and what is said of it.
 const CASES: &[(&str, &str, &[&str])] = &[
-    ("proto3: message M { int32 a = 1; }", "proto3: message M { reserved \"a\"; }", &["field-number-not-reserved s.M.a wire/wire"]),
-    ("proto3: message M { int32 a = 1; }", "proto3: message M { reserved 1; }", &["field-name-not-reserved s.M.a json/json"]),
-    ("proto3: message M { int32 a = 1; }", "proto3: message M { reserved 1; reserved \"a\"; }", &["field-removed s.M.a source/source"]),
-    ("proto3: message M { int32 a = 1; }", "proto3: message M { int32 a = 2; }", &["field-renumbered s.M.a wire/wire"]),
-    ("proto3: message M { int32 a = 1; }", "proto3: message M { reserved 1; int32 a = 2; }", &["field-renumbered s.M.a json/json"]),
+    (
+        "proto3: message M { int32 a = 1; }",
+        "proto3: message M { reserved \"a\"; }",
+        &["field-number-not-reserved s.M.a wire/wire"],
+    ),
+    (
+        "proto3: message M { int32 a = 1; }",
+        "proto3: message M { reserved 1; }",
+        &["field-name-not-reserved s.M.a json/json"],
+    ),
+    (
+        "proto3: message M { int32 a = 1; }",
+        "proto3: message M { reserved 1; reserved \"a\"; }",
+        &["field-removed s.M.a source/source"],
+    ),
+    (
+        "proto3: message M { int32 a = 1; }",
+        "proto3: message M { int32 a = 2; }",
+        &["field-renumbered s.M.a wire/wire"],
+    ),
+    (
+        "proto3: message M { int32 a = 1; }",
+        "proto3: message M { reserved 1; int32 a = 2; }",
+        &["field-renumbered s.M.a json/json"],
+    ),
     (
         "proto3: message M { int32 a = 1; int32 b = 2; }",
         "proto3: message M { int32 b = 1; int32 a = 2; }",
         &["field-renumbered s.M.a wire/wire", "field-renumbered s.M.b wire/wire"],
     ),
-    ("proto3: message M { int32 a = 1; }", "proto3: message M { int32 b = 1; }", &["field-renamed s.M.a json/json"]),
+    (
+        "proto3: message M { int32 a = 1; }",
+        "proto3: message M { int32 b = 1; }",
+        &["field-renamed s.M.a json/json"],
+    ),
     (
         "proto3: message M { int32 a_b = 1; }",
         "proto3: message M { int32 a_b = 1 [json_name = \"x\"]; }",
         &["json-name-changed s.M.a_b json/json"],
     ),
-    ("proto3: message M { int32 a_b = 1; }", "proto3: message M { int32 a_b = 1 [json_name = \"aB\"]; }", &[]),
-    ("proto3: message M { int32 a = 1; }", "proto3: message M { sint32 a = 1; }", &["field-type-incompatible s.M.a wire/wire"]),
-    ("proto3: message M { bytes a = 1; }", "proto3: message M { string a = 1; }", &["field-type-incompatible s.M.a wire/json"]),
+    (
+        "proto3: message M { int32 a_b = 1; }",
+        "proto3: message M { int32 a_b = 1 [json_name = \"aB\"]; }",
+        &[],
+    ),
+    (
+        "proto3: message M { int32 a = 1; }",
+        "proto3: message M { sint32 a = 1; }",
+        &["field-type-incompatible s.M.a wire/wire"],
+    ),
+    (
+        "proto3: message M { bytes a = 1; }",
+        "proto3: message M { string a = 1; }",
+        &["field-type-incompatible s.M.a wire/json"],
+    ),
     (
         "proto3: message M { string a = 1; }",
         "proto3: message M { bytes a = 1; }",
@@ -60,8 +109,16 @@ const CASES: &[(&str, &str, &[&str])] = &[
         "proto3: message M { int64 a = 1; }",
         &["field-json-incompatible s.M.a json/json", "integer-narrowed s.M.a -/-"],
     ),
-    ("proto3: message M { int32 a = 1; }", "proto3: message M { uint32 a = 1; }", &["field-type-changed s.M.a source/source"]),
-    ("proto3: message M { int32 a = 1; }", "proto3: message M { repeated int32 a = 1; }", &["field-cardinality-changed s.M.a wire/wire"]),
+    (
+        "proto3: message M { int32 a = 1; }",
+        "proto3: message M { uint32 a = 1; }",
+        &["field-type-changed s.M.a source/source"],
+    ),
+    (
+        "proto3: message M { int32 a = 1; }",
+        "proto3: message M { repeated int32 a = 1; }",
+        &["field-cardinality-changed s.M.a wire/wire"],
+    ),
     (
         "proto3: message M { map<string, int32> a = 1; }",
         "proto3: message M { message P { string key = 1; int32 value = 2; } repeated P a = 1; }",
@@ -80,12 +137,32 @@ const CASES: &[(&str, &str, &[&str])] = &[
     (
         "proto3: message M { map<string, int32> a = 1; }",
         "proto3: message M { message P { string key = 1; string value = 2; } repeated P a = 1; }",
-        &["field-cardinality-changed s.M.a json/json", "message-type-replaced s.M.a wire/wire", "field-type-incompatible s.M.a wire/wire"],
+        &[
+            "field-cardinality-changed s.M.a json/json",
+            "message-type-replaced s.M.a wire/wire",
+            "field-type-incompatible s.M.a wire/wire",
+        ],
     ),
-    ("proto3: message M { int32 a = 1; }", "proto3: message M { optional int32 a = 1; }", &["presence-changed s.M.a source/source"]),
-    ("proto2: message M { optional int32 a = 1; }", "proto2: message M { required int32 a = 1; }", &["required-added s.M.a wire/source"]),
-    ("proto2: message M { }", "proto2: message M { required int32 a = 1; }", &["required-added s.M.a wire/source"]),
-    ("proto2: message M { required int32 a = 1; }", "proto2: message M { optional int32 a = 1; }", &["required-removed s.M.a source/wire"]),
+    (
+        "proto3: message M { int32 a = 1; }",
+        "proto3: message M { optional int32 a = 1; }",
+        &["presence-changed s.M.a source/source"],
+    ),
+    (
+        "proto2: message M { optional int32 a = 1; }",
+        "proto2: message M { required int32 a = 1; }",
+        &["required-added s.M.a wire/source"],
+    ),
+    (
+        "proto2: message M { }",
+        "proto2: message M { required int32 a = 1; }",
+        &["required-added s.M.a wire/source"],
+    ),
+    (
+        "proto2: message M { required int32 a = 1; }",
+        "proto2: message M { optional int32 a = 1; }",
+        &["required-removed s.M.a source/wire"],
+    ),
     (
         "proto2: message M { required int32 a = 1; }",
         "proto2: message M { reserved 1; reserved \"a\"; }",
@@ -139,7 +216,10 @@ const CASES: &[(&str, &str, &[&str])] = &[
     (
         "proto3: message M { google.protobuf.Timestamp a = 1; }",
         "proto3: message T { int64 seconds = 1; int32 nanos = 2; } message M { T a = 1; }",
-        &["message-type-replaced s.M.a json/json", "json-form-changed google.protobuf.Timestamp json/json"],
+        &[
+            "message-type-replaced s.M.a json/json",
+            "json-form-changed google.protobuf.Timestamp json/json",
+        ],
     ),
     (
         "proto3: enum E { A = 0; B = 1; } message M { E e = 1; }",
@@ -177,7 +257,8 @@ const CASES: &[(&str, &str, &[&str])] = &[
         &[],
     ),
     (
-        "proto3: enum E { A = 0; reserved 1; reserved \"B\"; } message M { E e = 1; reserved 5 to 7; reserved \"x\"; }",
+        "proto3: enum E { A = 0; reserved 1; reserved \"B\"; } message M { E e = 1; reserved 5 to \
+         7; reserved \"x\"; }",
         "proto3: enum E { A = 0; B = 1; } message M { E e = 1; reserved 5; int32 x = 6; }",
         &[
             "reserved-number-released s.M wire/wire",
@@ -211,8 +292,16 @@ const CASES: &[(&str, &str, &[&str])] = &[
         "proto3: message M { int64 a = 1 [jstype = JS_STRING]; }",
         &["jstype-changed s.M.a source/source"],
     ),
-    (P2_ENUM, "proto2: enum E { A = 0; B = 1; C = 2; } message M { optional E e = 1; }", &["closed-enum-value-added s.E.C -/-"]),
-    (P2_ENUM, "proto3: enum E { A = 0; B = 1; } message M { optional E e = 1; }", &["enum-openness-changed s.E source/source"]),
+    (
+        P2_ENUM,
+        "proto2: enum E { A = 0; B = 1; C = 2; } message M { optional E e = 1; }",
+        &["closed-enum-value-added s.E.C -/-"],
+    ),
+    (
+        P2_ENUM,
+        "proto3: enum E { A = 0; B = 1; } message M { optional E e = 1; }",
+        &["enum-openness-changed s.E source/source"],
+    ),
 ];
 
 #[test]
@@ -225,12 +314,19 @@ fn every_rule_says_where_and_whom_it_breaks() {
         if changes != *expected {
             failures.push(format!("{old}\n  -> {new}\n  {changes:#?}"));
         }
-        assert_eq!(self::changes(old, old), Vec::<String>::new(), "{old} is compatible with itself");
+        assert_eq!(
+            self::changes(old, old),
+            Vec::<String>::new(),
+            "{old} is compatible with itself"
+        );
     }
     assert!(failures.is_empty(), "{}", failures.join("\n"));
     // These have tests of their own.
     let apart = [Rule::ReplyTypeRemoved, Rule::ResultTypeRemoved, Rule::ValueRuleStricter];
-    let unseen: Vec<_> = Rule::ALL.iter().filter(|rule| !seen.contains(rule.id()) && !apart.contains(rule)).collect();
+    let unseen: Vec<_> = Rule::ALL
+        .iter()
+        .filter(|rule| !seen.contains(rule.id()) && !apart.contains(rule))
+        .collect();
     assert!(unseen.is_empty(), "no case for {unseen:?}");
 }
 
@@ -246,10 +342,15 @@ fn a_contract_that_loses_its_reply_type_cannot_be_called() {
 #[test]
 fn a_result_type_may_come_but_neither_go_nor_become_a_reply_type() {
     use qwerq_contracts::Answer;
-    let set = compile_sources(&[("s.proto", "syntax = \"proto3\"; package s; message M { int32 a = 1; } message R { int32 b = 1; }")]);
-    let [plain, called, with_result] =
-        [Answer::None, Answer::Reply("s.R"), Answer::Result("s.R")].map(|answer| Version::compile(&set, "s.M", answer).unwrap());
-    let changes = |old: &Version, new: &Version| compare(old, new).expect("small types").iter().map(said).collect::<Vec<_>>();
+    let set = compile_sources(&[(
+        "s.proto",
+        "syntax = \"proto3\"; package s; message M { int32 a = 1; } message R { int32 b = 1; }",
+    )]);
+    let [plain, called, with_result] = [Answer::None, Answer::Reply("s.R"), Answer::Result("s.R")]
+        .map(|answer| Version::compile(&set, "s.M", answer).unwrap());
+    let changes = |old: &Version, new: &Version| {
+        compare(old, new).expect("small types").iter().map(said).collect::<Vec<_>>()
+    };
     assert_eq!(changes(&plain, &with_result), Vec::<String>::new());
     assert_eq!(changes(&with_result, &plain), ["result-type-removed s.R wire/wire"]);
     assert_eq!(changes(&with_result, &called), ["result-type-removed s.R wire/wire"]);
@@ -258,15 +359,24 @@ fn a_result_type_may_come_but_neither_go_nor_become_a_reply_type() {
 
 #[test]
 fn a_change_is_placed_in_both_files() {
-    let old = "syntax = \"proto3\";\npackage s;\nmessage M {\n  int32 a = 1;\n  int32 gone = 2;\n}\n";
+    let old =
+        "syntax = \"proto3\";\npackage s;\nmessage M {\n  int32 a = 1;\n  int32 gone = 2;\n}\n";
     let new = "syntax = \"proto3\";\npackage s;\n\nmessage M {\n  string a = 1;\n}\n";
-    let version = |name: &str, text: &str| Version::compile(&compile_sources(&[(name, text)]), "s.M", None).unwrap();
+    let version = |name: &str, text: &str| {
+        Version::compile(&compile_sources(&[(name, text)]), "s.M", None).unwrap()
+    };
     let (old, new) = (version("old.proto", old), version("new.proto", new));
     let (old_places, new_places) = (old.places(), new.places());
     let places: Vec<_> = compare(&old, &new)
         .expect("small types")
         .iter()
-        .map(|change| format!("{} {}", change.old_place(&old_places).unwrap(), change.new_place(&new_places).unwrap()))
+        .map(|change| {
+            format!(
+                "{} {}",
+                change.old_place(&old_places).unwrap(),
+                change.new_place(&new_places).unwrap()
+            )
+        })
         .collect();
     // What is gone has its message's place in the new file.
     assert_eq!(places, ["old.proto:4:3 new.proto:5:3", "old.proto:5:3 new.proto:4:1"]);
@@ -274,28 +384,48 @@ fn a_change_is_placed_in_both_files() {
 
 #[test]
 fn a_maps_value_is_told_with_the_declaration_and_the_place_of_the_map() {
-    let text = |value: &str| format!("syntax = \"proto3\";\npackage s;\nmessage M {{\n  map<string, {value}> prices = 3;\n}}\n");
-    let version = |value: &str| Version::compile(&compile_sources(&[("s.proto", &text(value))]), "s.M", None).unwrap();
+    let text = |value: &str| {
+        format!(
+            "syntax = \"proto3\";\npackage s;\nmessage M {{\n  map<string, {value}> prices = \
+             3;\n}}\n"
+        )
+    };
+    let version = |value: &str| {
+        Version::compile(&compile_sources(&[("s.proto", &text(value))]), "s.M", None).unwrap()
+    };
     let (old, new) = (version("int32"), version("string"));
     let changes = compare(&old, &new).expect("small types");
     let [change] = &changes[..] else { panic!("{changes:?}") };
-    assert_eq!((&*change.before, &*change.after), ("map<string, int32> prices = 3", "map<string, string> prices = 3"));
+    assert_eq!(
+        (&*change.before, &*change.after),
+        ("map<string, int32> prices = 3", "map<string, string> prices = 3")
+    );
     assert_eq!(change.new_place(&new.places()).unwrap().to_string(), "s.proto:4:3");
 }
 
 #[test]
 fn every_rule_has_its_section_in_the_reference() {
     let page = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/compatibility.md");
-    let text = std::fs::read_to_string(page).expect("docs/compatibility.md is there").replace("\r\n", "\n");
+    let text = std::fs::read_to_string(page)
+        .expect("docs/compatibility.md is there")
+        .replace("\r\n", "\n");
     let (_, rules) = text.split_once("\n## The rules\n").expect("a chapter of rules");
     let sections: Vec<&str> = rules.split("\n### ").skip(1).collect();
-    let named: BTreeSet<&str> = sections.iter().filter_map(|section| section.lines().next()).collect();
+    let named: BTreeSet<&str> =
+        sections.iter().filter_map(|section| section.lines().next()).collect();
     let ids: BTreeSet<&str> = Rule::ALL.iter().map(|rule| rule.id()).collect();
     assert_eq!(named, ids, "a section for every rule and no other");
     for rule in Rule::ALL {
-        let section = sections.iter().find(|section| section.lines().next() == Some(rule.id())).expect("just compared");
+        let section = sections
+            .iter()
+            .find(|section| section.lines().next() == Some(rule.id()))
+            .expect("just compared");
         assert!(section.contains(rule.what()), "{rule}: the section says: {}", rule.what());
-        assert!(section.contains(&format!("Instead: {}.", rule.instead())), "{rule}: Instead: {}.", rule.instead());
+        assert!(
+            section.contains(&format!("Instead: {}.", rule.instead())),
+            "{rule}: Instead: {}.",
+            rule.instead()
+        );
         assert_eq!(section.contains("Breaks nobody at any level."), rule.is_warning(), "{rule}");
     }
 }

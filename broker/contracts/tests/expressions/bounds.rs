@@ -23,21 +23,35 @@ fn length_and_depth_are_limited() {
         ("[1].all(x, ", "gift", ")"),
         ("gift in [", "gift", "]"),
     ] {
-        let nested = |depth: usize| format!("{}{middle}{}", before.repeat(depth), after.repeat(depth));
-        let deepest = (1..).take_while(|depth| ORDER.filter(&nested(*depth)).is_ok()).last().unwrap();
+        let nested =
+            |depth: usize| format!("{}{middle}{}", before.repeat(depth), after.repeat(depth));
+        let deepest =
+            (1..).take_while(|depth| ORDER.filter(&nested(*depth)).is_ok()).last().unwrap();
         assert!((24..50).contains(&deepest), "{before} {deepest}");
         assert!(judge(&nested(deepest), &[]).is_ok());
         assert!(refusal(&nested(250)).contains("more than 50 levels"));
     }
-    assert!(refusal(&format!("[1]{} == []", ".map(x, [[[[x]]]])".repeat(30))).contains("more than 50 levels"));
+    assert!(
+        refusal(&format!("[1]{} == []", ".map(x, [[[[x]]]])".repeat(30)))
+            .contains("more than 50 levels")
+    );
 }
 
 #[test]
 fn a_pattern_is_limited_in_size_and_in_the_work_to_compile_it() {
     assert!(refusal("note.matches('(a{1000}){1000}')").contains("more than 10000 states"));
-    assert!(refusal("note.matches('((((){1000}){1000}){1000}){4000000000}a{4000000000}')").contains("the pattern is not valid"));
-    assert!(refusal(&format!("note.matches(r'(?i){}')", r"[\x00-\x{10ffff}]".repeat(100))).contains("too many steps"));
-    assert!(refusal(&format!("note.matches('{}')", "(".repeat(2_000) + &")".repeat(2_000))).contains("the pattern is not valid"));
+    assert!(
+        refusal("note.matches('((((){1000}){1000}){1000}){4000000000}a{4000000000}')")
+            .contains("the pattern is not valid")
+    );
+    assert!(
+        refusal(&format!("note.matches(r'(?i){}')", r"[\x00-\x{10ffff}]".repeat(100)))
+            .contains("too many steps")
+    );
+    assert!(
+        refusal(&format!("note.matches('{}')", "(".repeat(2_000) + &")".repeat(2_000)))
+            .contains("the pattern is not valid")
+    );
 }
 
 #[test]
@@ -65,10 +79,21 @@ fn work_that_multiplies_runs_out_of_steps() {
 
 #[test]
 fn a_filter_takes_a_million_steps_at_most_however_large_the_payload_is() {
-    let payload = [delimited(20, &vec![b'a'; 7 << 20]), delimited(14, &[2; 10_000]), order(r#"{"totalCents": "5"}"#)].concat();
-    assert_eq!(judge("total_cents == 5 && note.startsWith('aa') && 1 in sizes", &payload), Ok(true));
+    let payload = [
+        delimited(20, &vec![b'a'; 7 << 20]),
+        delimited(14, &[2; 10_000]),
+        order(r#"{"totalCents": "5"}"#),
+    ]
+    .concat();
+    assert_eq!(
+        judge("total_cents == 5 && note.startsWith('aa') && 1 in sizes", &payload),
+        Ok(true)
+    );
     let mut steps = 0;
-    let verdict = ORDER.filter("sizes.all(a, sizes.all(b, a == b))").unwrap().matches_counting(&payload, 0, &mut steps);
+    let verdict = ORDER
+        .filter("sizes.all(a, sizes.all(b, a == b))")
+        .unwrap()
+        .matches_counting(&payload, 0, &mut steps);
     assert_eq!((verdict, steps), (Err(EvaluationError::TooManySteps), 1_000_000));
 }
 
@@ -76,7 +101,13 @@ fn a_filter_takes_a_million_steps_at_most_however_large_the_payload_is() {
 fn a_loop_reads_the_fields_around_it_once() {
     let line = order(r#"{"lines": [{"sku": "a", "currency": "EUR"}]}"#);
     let payload = [line.repeat(10_000), order(r#"{"Curr": "EUR"}"#)].concat();
-    assert_eq!(judge("lines.all(l, l.currency == currency && lines.size() > 1 && !has(customer.id))", &payload), Ok(true));
+    assert_eq!(
+        judge(
+            "lines.all(l, l.currency == currency && lines.size() > 1 && !has(customer.id))",
+            &payload
+        ),
+        Ok(true)
+    );
 }
 
 #[test]
@@ -86,6 +117,9 @@ fn a_payload_that_nests_without_end_is_an_error() {
     let extra = delimited(9, &delimited(1, &[delimited(1, b"k"), delimited(2, &value)].concat()));
     let parents = (0..2_000).fold(Vec::new(), |parent, _| delimited(18, &parent));
     for (expression, payload) in [("has(extra.k)", extra), ("parent == parent", parents)] {
-        assert!(matches!(judge(expression, &payload), Err(EvaluationError::Failed(why)) if why.contains("100 levels")), "{expression}");
+        assert!(
+            matches!(judge(expression, &payload), Err(EvaluationError::Failed(why)) if why.contains("100 levels")),
+            "{expression}"
+        );
     }
 }

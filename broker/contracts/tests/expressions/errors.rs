@@ -4,9 +4,19 @@ use super::ORDER;
 
 /// The expression, the column, a part of the message, and a part of the suggestion.
 pub(super) const MISTAKES: &[(&str, u32, &str, &str)] = &[
-    ("customer.contry == 'DE'", 10, "shop.v1.Customer has no field `contry`", "did you mean `country`?"),
+    (
+        "customer.contry == 'DE'",
+        10,
+        "shop.v1.Customer has no field `contry`",
+        "did you mean `country`?",
+    ),
     ("totl_cents > 1", 1, "has no field `totl_cents`", "did you mean `total_cents`?"),
-    ("totalCents > 1", 1, "has no field `totalCents`", "did you mean `total_cents`? An expression uses the names of the .proto"),
+    (
+        "totalCents > 1",
+        1,
+        "has no field `totalCents`",
+        "did you mean `total_cents`? An expression uses the names of the .proto",
+    ),
     ("Curr == 'EUR'", 1, "has no field `Curr`", "`currency`"),
     ("country == 'DE'", 1, "has no field `country`", "`customer.country`"),
     ("customer.xyz == 1", 10, "has no field `xyz`", "its fields are country, id, tags"),
@@ -22,7 +32,12 @@ pub(super) const MISTAKES: &[(&str, u32, &str, &str)] = &[
     ("note == “a”", 9, "typographic", "\""),
     ("note == 'a", 9, "does not end", "close it"),
     ("note.matches('\\d')", 15, "escape", "r\"...\""),
-    ("total_cents > '100'", 15, "`total_cents` has the type int, and cannot be compared with string", "write `100` without quotes"),
+    (
+        "total_cents > '100'",
+        15,
+        "`total_cents` has the type int, and cannot be compared with string",
+        "write `100` without quotes",
+    ),
     ("note == 7", 9, "has the type string", "write `\"7\"`"),
     ("signature == 'a'", 14, "has the type bytes", "b\"a\""),
     ("customer == null", 13, "cannot be compared with null", "!has(customer)"),
@@ -41,7 +56,12 @@ pub(super) const MISTAKES: &[(&str, u32, &str, &str)] = &[
     ("customer.tags.contains('a')", 15, "no function `list(string).contains(string)`", "in list"),
     ("'a' in note", 5, "needs a list or a map", "contains"),
     ("note.startswith('a')", 6, "no function `startswith`", "startsWith"),
-    ("total_cents.startsWith('a')", 13, "no function `int.startsWith(string)`", "`string.startsWith(string)`"),
+    (
+        "total_cents.startsWith('a')",
+        13,
+        "no function `int.startsWith(string)`",
+        "`string.startsWith(string)`",
+    ),
     ("price * total_cents > 1", 7, "does not take double and int", "double("),
     ("total_cents", 1, "must be true or false", "total_cents != 0"),
     ("gift && customer", 9, "expected true or false", "has(customer)"),
@@ -56,19 +76,33 @@ fn a_mistake_has_its_place_and_a_suggestion() {
     for &(expression, column, message, suggestion) in MISTAKES {
         let error = ORDER.filter(expression).expect_err(expression);
         let suggests = error.suggestion.as_deref().unwrap_or_default().contains(suggestion);
-        if (error.line, error.column) != (1, column) || !error.message.contains(message) || !suggests {
+        if (error.line, error.column) != (1, column)
+            || !error.message.contains(message)
+            || !suggests
+        {
             wrong.push(format!("{expression}: {error}"));
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
     let error = ORDER.filter("gift &&\n  nots == ''").unwrap_err();
-    assert_eq!(error.to_string(), "shop.v1.Order has no field `nots` (line 2, column 3); did you mean `note`?");
+    assert_eq!(
+        error.to_string(),
+        "shop.v1.Order has no field `nots` (line 2, column 3); did you mean `note`?"
+    );
 }
 
 #[test]
 fn an_error_is_short_and_cannot_act_on_a_terminal() {
-    for expression in ["status == '\\x1b[2J\\n\\u202e'".to_owned(), "`\x1b[2J`".to_owned(), "\x1b".to_owned(), "a".repeat(4_000)] {
+    for expression in [
+        "status == '\\x1b[2J\\n\\u202e'".to_owned(),
+        "`\x1b[2J`".to_owned(),
+        "\x1b".to_owned(),
+        "a".repeat(4_000),
+    ] {
         let text = ORDER.filter(&expression).unwrap_err().to_string();
-        assert!(text.len() < 1_000 && !text.contains(|c: char| c.is_control() || c == '\u{202e}'), "{text:?}");
+        assert!(
+            text.len() < 1_000 && !text.contains(|c: char| c.is_control() || c == '\u{202e}'),
+            "{text:?}"
+        );
     }
 }

@@ -1,7 +1,9 @@
-//! Expressions come from anybody, so no text may make the parser, the checker or the evaluator panic or hang: seeded mutations of the
-//! expressions of the other tests, on payloads that are mutated too.
+//! Expressions come from anybody, so no text may make the parser, the checker or the evaluator
+//! panic or hang: seeded mutations of the expressions of the other tests, on payloads that are
+//! mutated too.
 //!
-//! `cargo xtask fuzz --expressions 600` runs for ten minutes; `broker/contracts/fuzz` has the same target for cargo-fuzz.
+//! `cargo xtask fuzz --expressions 600` runs for ten minutes; `broker/contracts/fuzz` has the same
+//! target for cargo-fuzz.
 
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::{Duration, Instant};
@@ -29,21 +31,29 @@ const PIECES: &str = r#"( ) [ ] { } . , ? : ! - + * / % == != < >= && || in ' " 
 
 #[test]
 fn no_mutated_expression_panics_or_hangs() {
-    let number = |name: &str| env::var(name).ok().map(|text| text.parse::<u64>().expect("it is a number"));
+    let number =
+        |name: &str| env::var(name).ok().map(|text| text.parse::<u64>().expect("it is a number"));
     let seed = number("QWERQ_FUZZ_SEED").unwrap_or(SEED);
-    let end = number("QWERQ_FUZZ_SECONDS").map(|seconds| Instant::now() + Duration::from_secs(seconds));
+    let end =
+        number("QWERQ_FUZZ_SECONDS").map(|seconds| Instant::now() + Duration::from_secs(seconds));
     let (tell, told) = mpsc::channel();
     // The thread has the stack that the threads of the broker have.
-    let worker = thread::Builder::new().stack_size(2 << 20).spawn(move || mutants(seed, end, &tell)).unwrap();
+    let worker = thread::Builder::new()
+        .stack_size(2 << 20)
+        .spawn(move || mutants(seed, end, &tell))
+        .unwrap();
     let mut last = String::new();
     loop {
         match told.recv_timeout(PATIENCE) {
             Ok(text) => last = text,
-            Err(RecvTimeoutError::Timeout) => panic!("seed {seed}: this expression hangs: {last:?}"),
+            Err(RecvTimeoutError::Timeout) => {
+                panic!("seed {seed}: this expression hangs: {last:?}")
+            }
             Err(RecvTimeoutError::Disconnected) => break,
         }
     }
-    let (tried, compiled) = worker.join().unwrap_or_else(|_| panic!("seed {seed}: this expression panics: {last:?}"));
+    let (tried, compiled) =
+        worker.join().unwrap_or_else(|_| panic!("seed {seed}: this expression panics: {last:?}"));
     assert!(compiled > tried / 50 && compiled < tried / 2, "{compiled} of {tried} compiled");
     if end.is_some() {
         say(&format!("{tried} expressions, of which {compiled} compiled"));
@@ -52,15 +62,25 @@ fn no_mutated_expression_panics_or_hangs() {
 
 /// Gives back how many it tried, and how many of them compiled.
 fn mutants(seed: u64, end: Option<Instant>, tell: &mpsc::Sender<String>) -> (u64, u64) {
-    let lines = meaning::FIELDS.lines().chain(meaning::LANGUAGE.lines()).flat_map(|line| line.split(" && "));
-    let patterns = [r"note.matches(r'^(a|[b-d\w]{1,3})*\pL?$')", r"card.matches(r'(?i)\b4[^\d[:alpha:]]+\Q.\E')"];
-    let seeds: Vec<String> =
-        lines.chain(MISTAKES.iter().map(|mistake| mistake.0)).chain(patterns).map(|text| text.trim().to_owned()).collect();
+    let lines = meaning::FIELDS
+        .lines()
+        .chain(meaning::LANGUAGE.lines())
+        .flat_map(|line| line.split(" && "));
+    let patterns = [
+        r"note.matches(r'^(a|[b-d\w]{1,3})*\pL?$')",
+        r"card.matches(r'(?i)\b4[^\d[:alpha:]]+\Q.\E')",
+    ];
+    let seeds: Vec<String> = lines
+        .chain(MISTAKES.iter().map(|mistake| mistake.0))
+        .chain(patterns)
+        .map(|text| text.trim().to_owned())
+        .collect();
     let (mut rng, mut population) = (Rng::new(seed), seeds.clone());
     let pieces: Vec<&str> = PIECES.split_whitespace().chain(["\n", "\0", " "]).collect();
     let (mut tried, mut compiled) = (0, 0);
     while tried < MUTANTS || end.is_some_and(|end| Instant::now() < end) {
-        // In a long run the population fills with texts that compile after most mutations. So every second mutant begins at a seed.
+        // In a long run the population fills with texts that compile after most mutations. So every
+        // second mutant begins at a seed.
         let parents = if rng.below(2) == 0 { &seeds } else { &population };
         let mut text: Vec<char> = parents[rng.below(parents.len())].chars().collect();
         for _ in 0..=rng.below(3) {
@@ -90,14 +110,26 @@ fn mutate(rng: &mut Rng, text: &mut Vec<char>, other: &str, pieces: &[&str]) {
         0 => (start..end, String::new()),
         1 => (start..start, rng.pick(pieces).to_owned()),
         2 => (start..end, rng.pick(pieces).to_owned()),
-        3 => (start..end, other.chars().skip(rng.below(other.len() + 1)).take(rng.below(30)).collect()),
-        4 => (start..start, text[start..end].iter().collect::<String>().repeat(rng.pick(&[1, 2, 48, 400]))),
-        5 => (text.len()..text.len(), format!("{}{other}", rng.pick(&[" && ", " || ", " == ", " ? true : "]))),
+        3 => (
+            start..end,
+            other.chars().skip(rng.below(other.len() + 1)).take(rng.below(30)).collect(),
+        ),
+        4 => (
+            start..start,
+            text[start..end].iter().collect::<String>().repeat(rng.pick(&[1, 2, 48, 400])),
+        ),
+        5 => (
+            text.len()..text.len(),
+            format!("{}{other}", rng.pick(&[" && ", " || ", " == ", " ? true : "])),
+        ),
         _ => {
             // Another operand of the same expression: the first word of the other one.
             let word = |c: &char| c.is_alphanumeric() || *c == '_';
             let start = start - text[..start].iter().rev().take_while(|c| word(c)).count();
-            (start..start + text[start..].iter().take_while(|c| word(c)).count(), other.chars().take_while(word).collect())
+            (
+                start..start + text[start..].iter().take_while(|c| word(c)).count(),
+                other.chars().take_while(word).collect(),
+            )
         }
     };
     text.splice(range, new.chars());

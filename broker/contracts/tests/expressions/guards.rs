@@ -3,17 +3,30 @@
 use super::{ORDER, judge};
 
 fn warnings(expression: &str) -> Vec<String> {
-    ORDER.filter(expression).unwrap_or_else(|error| panic!("{expression}: {error}")).warnings().to_vec()
+    ORDER
+        .filter(expression)
+        .unwrap_or_else(|error| panic!("{expression}: {error}"))
+        .warnings()
+        .to_vec()
 }
 
 #[test]
 fn a_read_without_a_guard_is_named_with_its_guarded_form() {
     for (expression, guarded) in [
         ("counters['views'] == 3", r#""views" in counters && counters["views"] == 3"#),
-        ("total_cents == 0 && counters.views != 3", r#""views" in counters && counters.views != 3"#),
+        (
+            "total_cents == 0 && counters.views != 3",
+            r#""views" in counters && counters.views != 3"#,
+        ),
         ("!(counters.views > 3)", r#""views" in counters && !(counters.views > 3)"#),
-        ("!('clicks' in counters) && counters.views > 3", r#""views" in counters && counters.views > 3"#),
-        ("'views' in counters || counters.views > 3", r#""views" in counters && counters.views > 3"#),
+        (
+            "!('clicks' in counters) && counters.views > 3",
+            r#""views" in counters && counters.views > 3"#,
+        ),
+        (
+            "'views' in counters || counters.views > 3",
+            r#""views" in counters && counters.views > 3"#,
+        ),
         ("counters[note + 'x'] > 0", r#"note + "x" in counters && counters[note + "x"] > 0"#),
         ("has(extra.inner.ok)", r#""inner" in extra && has(extra.inner.ok)"#),
         ("lines[0].sku == 'a'", r#"size(lines) > 0 && lines[0].sku == "a""#),
@@ -23,7 +36,10 @@ fn a_read_without_a_guard_is_named_with_its_guarded_form() {
         ("['a'].exists(k, counters[k] > 0)", "k in counters && counters[k] > 0"),
     ] {
         let found = warnings(expression);
-        assert!(matches!(&found[..], [one] if one.ends_with(&format!("write `{guarded}`"))), "{expression}: {found:?}");
+        assert!(
+            matches!(&found[..], [one] if one.ends_with(&format!("write `{guarded}`"))),
+            "{expression}: {found:?}"
+        );
         assert!(judge(expression, &[]).is_err(), "{expression}");
     }
     assert_eq!(warnings("counters.a > 0 || counters['a'] < 0 || counters.b > 0").len(), 2);

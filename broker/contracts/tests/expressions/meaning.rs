@@ -82,13 +82,21 @@ fn an_operation_without_a_result_is_an_error_and_no_verdict() {
         "created_at + duration('80000000h') > now",
         "{1: 1, 1u: 2}.size() == 2",
     ] {
-        assert!(matches!(judge(expression, &SAMPLE), Err(EvaluationError::Failed(_))), "{expression}");
+        assert!(
+            matches!(judge(expression, &SAMPLE), Err(EvaluationError::Failed(_))),
+            "{expression}"
+        );
     }
 }
 
 #[test]
 fn a_filter_says_what_it_reads() {
-    let filter = ORDER.filter("customer.country == 'DE' && lines.exists(l, l.sku == note) && has(gift) && counters.views > 1").unwrap();
+    let filter = ORDER
+        .filter(
+            "customer.country == 'DE' && lines.exists(l, l.sku == note) && \
+        has(gift) && counters.views > 1",
+        )
+        .unwrap();
     assert_eq!(filter.fields(), ["counters", "customer.country", "gift", "lines.sku", "note"]);
     assert!(!filter.uses_now());
     assert!(ORDER.filter("false && created_at < now").unwrap().uses_now());

@@ -1,4 +1,5 @@
-//! Expressions, through filters: what they mean, what their errors say, how they read wire bytes, and that their work is bounded.
+//! Expressions, through filters: what they mean, what their errors say, how they read wire bytes,
+//! and that their work is bounded.
 
 mod bounds;
 mod errors;
@@ -36,20 +37,35 @@ static SAMPLE: LazyLock<Vec<u8>> = LazyLock::new(|| {
 });
 
 fn order(text: &str) -> Vec<u8> {
-    let descriptor = ORDER.pool().expect("it has a pool").get_message_by_name("shop.v1.Order").expect("it is there");
+    let descriptor = ORDER
+        .pool()
+        .expect("it has a pool")
+        .get_message_by_name("shop.v1.Order")
+        .expect("it is there");
     json::decode(&descriptor, text.as_bytes()).expect("the JSON fits").to_vec()
 }
 
 fn judge(expression: &str, payload: &[u8]) -> Result<bool, EvaluationError> {
-    ORDER.filter(expression).unwrap_or_else(|error| panic!("{expression}: {error}")).matches(payload, NOW_MS)
+    ORDER
+        .filter(expression)
+        .unwrap_or_else(|error| panic!("{expression}: {error}"))
+        .matches(payload, NOW_MS)
 }
 
 /// Each line is an expression that holds for the payload, and whose negation does not.
 fn all_hold(lines: &str, payload: &[u8]) {
-    let holds = |line: &str, expected| ORDER.filter(line).map(|filter| filter.matches(payload, NOW_MS)) == Ok(Ok(expected));
+    let holds = |line: &str, expected| {
+        ORDER.filter(line).map(|filter| filter.matches(payload, NOW_MS)) == Ok(Ok(expected))
+    };
     let lines = lines.lines().map(str::trim).filter(|line| !line.is_empty());
     let wrong = lines.filter(|line| !holds(line, true) || !holds(&format!("!({line})"), false));
-    let wrong: Vec<_> =
-        wrong.map(|line| format!("{line}: {:?}", ORDER.filter(line).map(|filter| filter.matches(payload, NOW_MS)))).collect();
+    let wrong: Vec<_> = wrong
+        .map(|line| {
+            format!(
+                "{line}: {:?}",
+                ORDER.filter(line).map(|filter| filter.matches(payload, NOW_MS))
+            )
+        })
+        .collect();
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }

@@ -28,11 +28,18 @@ fn patterns_match_as_in_re2() {
         ("a[ab]{20}$", &["baaaaaaaaaabbbbbbbbbbb"], &["abbbbbbbbbbbbbbbbbbbbb"]),
     ] {
         // The second form is compiled for each message, and so has no table.
-        for expression in [format!("note.matches(r'{pattern}')"), format!("note.matches(card + r'{pattern}')")] {
+        for expression in
+            [format!("note.matches(r'{pattern}')"), format!("note.matches(card + r'{pattern}')")]
+        {
             for (texts, expected) in [(matching, true), (others, false)] {
                 for text in texts {
-                    let payload = [delimited(20, text.as_bytes()), delimited(12, &[0; 3_000])].concat();
-                    assert_eq!(judge(&expression, &payload), Ok(expected), "{expression} on {text:?}");
+                    let payload =
+                        [delimited(20, text.as_bytes()), delimited(12, &[0; 3_000])].concat();
+                    assert_eq!(
+                        judge(&expression, &payload),
+                        Ok(expected),
+                        "{expression} on {text:?}"
+                    );
                 }
             }
         }
@@ -41,7 +48,9 @@ fn patterns_match_as_in_re2() {
 
 #[test]
 fn what_re2_refuses_is_refused() {
-    for pattern in ["(", "[a", "a{2,1}", "*", r"(a)\1", "(?=a)", "(?x)a", r"\p{Nothing}", "\\", "[z-a]"] {
+    for pattern in
+        ["(", "[a", "a{2,1}", "*", r"(a)\1", "(?=a)", "(?x)a", r"\p{Nothing}", "\\", "[z-a]"]
+    {
         let error = ORDER.filter(&format!("note.matches(r'{pattern}')")).expect_err(pattern);
         assert!(error.message.starts_with("the pattern is not valid: "), "{error}");
     }

@@ -1,4 +1,5 @@
-//! What must hold for any text that is given as an expression. The seeded test and cargo-fuzz both call it.
+//! What must hold for any text that is given as an expression. The seeded test and cargo-fuzz both
+//! call it.
 
 use qwerq_contracts::Contract;
 
@@ -15,7 +16,8 @@ pub(crate) fn expression(contract: &Contract, text: &str, payloads: &[&[u8]]) ->
             true
         }
         Err(error) => {
-            let line = text.split('\n').nth(error.line as usize - 1).expect("the place is in the text");
+            let line =
+                text.split('\n').nth(error.line as usize - 1).expect("the place is in the text");
             assert!(error.column as usize <= line.chars().count() + 1, "the place is in the line");
             assert!(!error.to_string().contains(char::is_control), "{error:?}");
             false

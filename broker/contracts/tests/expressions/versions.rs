@@ -5,7 +5,8 @@ use qwerq_contracts::Contract;
 use super::ORDER;
 use crate::compile::compile_sources;
 
-const FILTER: &str = "customer.country == 'DE' && total_cents > 5 && status == 'PAID' && lines.exists(l, l.quantity > 1)";
+const FILTER: &str = "customer.country == 'DE' && total_cents > 5 && status == 'PAID' && \
+    lines.exists(l, l.quantity > 1)";
 
 /// Why the filter cannot go on after this change of the text.
 fn error_after(old: &str, new: &str) -> Option<String> {
@@ -20,7 +21,11 @@ fn error_after(old: &str, new: &str) -> Option<String> {
 fn a_version_may_not_change_how_a_filtered_field_is_encoded() {
     for (old, new, said) in [
         ("string country = 1;", "", "has no field `country`"),
-        ("string country = 1;", "string country = 9;", "the number of field `country` changes from 1 to 9"),
+        (
+            "string country = 1;",
+            "string country = 9;",
+            "the number of field `country` changes from 1 to 9",
+        ),
         ("Customer customer = 1;", "Customer customer = 30;", "the number of field `customer`"),
         ("uint32 quantity = 2;", "uint32 quantity = 9;", "the number of field `quantity`"),
         ("int64 total_cents", "sint64 total_cents", "from int64 to sint64"),
@@ -33,9 +38,11 @@ fn a_version_may_not_change_how_a_filtered_field_is_encoded() {
 
 #[test]
 fn a_version_may_change_what_a_filter_reads_as_before() {
-    for (old, new) in
-        [("string note = 20;", "string note = 21;"), ("uint32 quantity", "uint64 quantity"), ("PAID = 2;", "PAID = 2; SHIPPED = 3;")]
-    {
+    for (old, new) in [
+        ("string note = 20;", "string note = 21;"),
+        ("uint32 quantity", "uint64 quantity"),
+        ("PAID = 2;", "PAID = 2; SHIPPED = 3;"),
+    ] {
         assert_eq!(error_after(old, new), None, "{new}");
     }
 }
@@ -43,9 +50,14 @@ fn a_version_may_change_what_a_filter_reads_as_before() {
 #[test]
 fn a_filter_goes_on_only_if_all_that_it_reads_means_the_same() {
     let contract = |fields: &str| {
-        let (syntax, fields) = fields.strip_prefix("proto2").map_or(("proto3", fields), |fields| ("proto2", fields));
-        let text = format!("syntax = '{syntax}'; import 'google/protobuf/wrappers.proto'; message M {{ {fields} }}");
-        Contract::compile(&compile_sources(&[("m.proto", text.as_str())]), "M", None).expect("it compiles")
+        let (syntax, fields) =
+            fields.strip_prefix("proto2").map_or(("proto3", fields), |fields| ("proto2", fields));
+        let text = format!(
+            "syntax = '{syntax}'; import 'google/protobuf/wrappers.proto'; message M {{ {fields} \
+             }}"
+        );
+        Contract::compile(&compile_sources(&[("m.proto", text.as_str())]), "M", None)
+            .expect("it compiles")
     };
     for (filter, old, new, said) in [
         ("has(a)", "optional int32 a = 1;", "int32 a = 1;", Some("field `a` loses its presence")),
@@ -55,13 +67,33 @@ fn a_filter_goes_on_only_if_all_that_it_reads_means_the_same() {
         ("a < 5", "uint32 a = 1;", "int64 a = 1;", None),
         ("a - a < 5", "uint32 a = 1;", "int64 a = 1;", Some("from uint32 to int64")),
         ("size(a) > 1", "string a = 1;", "bytes a = 1;", Some("from string to bytes")),
-        ("size(a) > 1", "string a = 1;", "repeated string a = 1;", Some("from a single value to a list")),
+        (
+            "size(a) > 1",
+            "string a = 1;",
+            "repeated string a = 1;",
+            Some("from a single value to a list"),
+        ),
         ("1 in a", "map<int64, bool> a = 1;", "map<sint64, bool> a = 1;", Some("in the map `a`")),
-        ("a < 5", "google.protobuf.Int64Value a = 1;", "google.protobuf.UInt64Value a = 1;", Some("from int64 to uint64")),
-        ("a > 0", "int32 a = 1; int32 b = 2;", "oneof o { int32 a = 1; int32 b = 2; }", Some("shares a oneof with `b`")),
+        (
+            "a < 5",
+            "google.protobuf.Int64Value a = 1;",
+            "google.protobuf.UInt64Value a = 1;",
+            Some("from int64 to uint64"),
+        ),
+        (
+            "a > 0",
+            "int32 a = 1; int32 b = 2;",
+            "oneof o { int32 a = 1; int32 b = 2; }",
+            Some("shares a oneof with `b`"),
+        ),
         ("a > 0", "oneof o { int32 a = 1; }", "oneof o { int32 a = 1; int32 b = 2; }", None),
         ("a == 'B'", "enum E { A = 0; B = 1; } E a = 1;", "string a = 1;", Some("to string")),
-        ("a == B", "enum E { A = 0; B = 1; } E a = 1;", "enum E { A = 0; B = 1; C = 2; } E a = 1;", None),
+        (
+            "a == B",
+            "enum E { A = 0; B = 1; } E a = 1;",
+            "enum E { A = 0; B = 1; C = 2; } E a = 1;",
+            None,
+        ),
         ("a != A", "enum E { A = 0; B = 1; } E a = 1;", "enum E { A = 0; } E a = 1;", None),
         (
             "a != A",
@@ -69,9 +101,24 @@ fn a_filter_goes_on_only_if_all_that_it_reads_means_the_same() {
             "proto2 enum E { A = 0; } optional E a = 1;",
             Some("loses the value `B`"),
         ),
-        ("a > 0", "proto2 optional int32 a = 1 [default = 1];", "proto2 optional int32 a = 1;", Some("the default of field `a`")),
-        ("a.i > 0", "message N { int32 i = 1; bool j = 2; } N a = 1;", "message O { int32 i = 1; } O a = 1;", None),
-        ("a != b", "message N { bool j = 2; } N a = 1; N b = 2;", "message N {} N a = 1; N b = 2;", Some("field `j` is removed")),
+        (
+            "a > 0",
+            "proto2 optional int32 a = 1 [default = 1];",
+            "proto2 optional int32 a = 1;",
+            Some("the default of field `a`"),
+        ),
+        (
+            "a.i > 0",
+            "message N { int32 i = 1; bool j = 2; } N a = 1;",
+            "message O { int32 i = 1; } O a = 1;",
+            None,
+        ),
+        (
+            "a != b",
+            "message N { bool j = 2; } N a = 1; N b = 2;",
+            "message N {} N a = 1; N b = 2;",
+            Some("field `j` is removed"),
+        ),
         (
             "a.exists(x, x != b)",
             "message N { bool j = 2; } repeated N a = 1; N b = 2;",
@@ -79,12 +126,21 @@ fn a_filter_goes_on_only_if_all_that_it_reads_means_the_same() {
             Some("`j`"),
         ),
         ("a > 0 || b > 0", "int32 a = 1;", "int32 a = 1; int32 b = 2;", None),
-        ("a > 0 || b > 0", "int32 a = 1;", "int32 a = 3; int32 b = 2;", Some("the number of field `a`")),
+        (
+            "a > 0 || b > 0",
+            "int32 a = 1;",
+            "int32 a = 3; int32 b = 2;",
+            Some("the number of field `a`"),
+        ),
         ("has(this.a)", "int32 a = 1;", "int32 a = 1; M this = 2;", Some("means something else")),
     ] {
-        let error = contract(new).filter_error_after(Some(&contract(old)), filter).map(|error| error.message);
+        let error = contract(new)
+            .filter_error_after(Some(&contract(old)), filter)
+            .map(|error| error.message);
         assert!(
-            said.map_or(error.is_none(), |said| error.as_ref().is_some_and(|error| error.contains(said))),
+            said.map_or(error.is_none(), |said| error
+                .as_ref()
+                .is_some_and(|error| error.contains(said))),
             "{filter}: {new}: {error:?}"
         );
     }

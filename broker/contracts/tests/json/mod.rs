@@ -1,4 +1,5 @@
-//! The JSON mapping: error messages, limits and editions. `oracles/json` compares it with Python's protobuf.
+//! The JSON mapping: error messages, limits and editions. `oracles/json` compares it with Python's
+//! protobuf.
 
 use std::path::Path;
 
@@ -11,19 +12,44 @@ use crate::support::json::{descriptor, pool};
 fn an_error_says_where_it_is_and_what_was_expected() {
     let pool = pool();
     for (name, text, path, part) in [
-        ("mapping.Known", r#"{"tree":{"rest":[{},{"left":{"name":5}}]}}"#, "tree.rest[1].left.name", "expected a string, found 5"),
-        ("mapping.Known", r#"{"tree":{"nmae":"x"}}"#, "tree.nmae", "mapping.Tree has no such field; it has name, left, rest"),
-        ("mapping.Maps", r#"{"bools":{"true":{"number":"many"}}}"#, "bools[true].number", "-9223372036854775808 to 9223372036854775807"),
+        (
+            "mapping.Known",
+            r#"{"tree":{"rest":[{},{"left":{"name":5}}]}}"#,
+            "tree.rest[1].left.name",
+            "expected a string, found 5",
+        ),
+        (
+            "mapping.Known",
+            r#"{"tree":{"nmae":"x"}}"#,
+            "tree.nmae",
+            "mapping.Tree has no such field; it has name, left, rest",
+        ),
+        (
+            "mapping.Maps",
+            r#"{"bools":{"true":{"number":"many"}}}"#,
+            "bools[true].number",
+            "-9223372036854775808 to 9223372036854775807",
+        ),
         ("mapping.Maps", r#"{"int32s":{"x":1}}"#, "int32s[x]", "found \"x\""),
         ("mapping.Lists", r#"{"int32s":[1,null]}"#, "int32s[1]", "found null"),
         ("mapping.Names", r#"{"first":1,"second":"x"}"#, "second", "`first` is given too"),
         ("mapping.Names", r#"{"fooBar":1,"foo_bar":1}"#, "foo_bar", "given twice"),
-        ("mapping.Scalars", r#"{"fEnum":"GREEN"}"#, "fEnum", "a value of the enum mapping.Color, found \"GREEN\""),
+        (
+            "mapping.Scalars",
+            r#"{"fEnum":"GREEN"}"#,
+            "fEnum",
+            "a value of the enum mapping.Color, found \"GREEN\"",
+        ),
         ("mapping.Scalars", "[]", "", "expected an object, a mapping.Scalars, found an array"),
         ("mapping.Scalars", "{", "", "not JSON: EOF"),
         ("mapping.Known", r#"{"any":{"@type":"a/b.C"}}"#, "any.@type", "no message \"b.C\""),
         ("mapping.Known", r#"{"struct":{"a":[1,{"b":1,"b":2}]}}"#, "struct.a[1].b", "given twice"),
-        ("legacy.Old", r#"{"[legacy.steps]":["x"]}"#, "[legacy.steps][0]", "-2147483648 to 2147483647"),
+        (
+            "legacy.Old",
+            r#"{"[legacy.steps]":["x"]}"#,
+            "[legacy.steps][0]",
+            "-2147483648 to 2147483647",
+        ),
     ] {
         let error = decode(&descriptor(&pool, name), text.as_bytes()).expect_err(text);
         assert_eq!(error.path, path, "{text}");
@@ -31,7 +57,8 @@ fn an_error_says_where_it_is_and_what_was_expected() {
     }
     // The second of two timestamps has a negative number of nanoseconds.
     let payload = b"\xaa\x01\x00\xaa\x01\x0b\x10\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01";
-    let error: JsonError = encode(&descriptor(&pool, "mapping.Known"), payload).expect_err("it has no JSON form");
+    let error: JsonError =
+        encode(&descriptor(&pool, "mapping.Known"), payload).expect_err("it has no JSON form");
     assert_eq!(error.path, "timestamps[1]");
 }
 
@@ -40,11 +67,14 @@ fn messages_inside_each_other_end_at_a_hundred() {
     let pool = pool();
     let tree = descriptor(&pool, "mapping.Tree");
     let known = descriptor(&pool, "mapping.Known");
-    let nested = |levels: usize| format!("{}{}", "{\"rest\":[".repeat(levels), "]}".repeat(levels)).replace("[]", "[{}]");
+    let nested = |levels: usize| {
+        format!("{}{}", "{\"rest\":[".repeat(levels), "]}".repeat(levels)).replace("[]", "[{}]")
+    };
     let payload = decode(&tree, nested(99).as_bytes()).expect("100 messages");
     assert_eq!(encode(&tree, &payload).map(|json| json.to_string()), Ok(nested(99)));
     assert!(decode(&tree, nested(100).as_bytes()).is_err());
-    let lists = |levels: usize| format!("{{\"value\":{}{}}}", "[".repeat(levels), "]".repeat(levels));
+    let lists =
+        |levels: usize| format!("{{\"value\":{}{}}}", "[".repeat(levels), "]".repeat(levels));
     assert!(decode(&known, lists(49).as_bytes()).is_ok());
     assert!(decode(&known, lists(50).as_bytes()).is_err());
     assert!(decode(&known, lists(100_000).as_bytes()).is_err());
@@ -73,7 +103,11 @@ fn messages_inside_each_other_end_at_a_hundred() {
 fn json_reads_as_it_was_written() {
     let pool = pool();
     let scalars = descriptor(&pool, "mapping.Scalars");
-    let json = encode(&scalars, &decode(&scalars, br#"{"oDouble":1,"fInt64":"5","fBytes":"_w"}"#).expect("it fits")).expect("it fits");
+    let json = encode(
+        &scalars,
+        &decode(&scalars, br#"{"oDouble":1,"fInt64":"5","fBytes":"_w"}"#).expect("it fits"),
+    )
+    .expect("it fits");
     assert_eq!(json.to_string(), r#"{"fInt64":"5","fBytes":"/w==","oDouble":1.0}"#);
     let Json::Object(entries) = json else { panic!("it is an object") };
     assert_eq!(entries.len(), 3);
@@ -81,9 +115,12 @@ fn json_reads_as_it_was_written() {
 
 #[test]
 fn contracts_in_editions_have_json_in_their_lowered_form() {
-    let set = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/data/contracts/editions.protoc.binpb");
+    let set = Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("../../tests/data/contracts/editions.protoc.binpb");
     let set = std::fs::read(set).expect("it is there");
-    let pool = Contract::compile(&set, "ed.Doc", None).and_then(|contract| contract.pool()).expect("it is a contract");
+    let pool = Contract::compile(&set, "ed.Doc", None)
+        .and_then(|contract| contract.pool())
+        .expect("it is a contract");
     let doc = descriptor(&pool, "ed.Doc");
     let text = r#"{"id":"a","part":{"data":"eA=="},"grade":"GRADE_ONE","[ed.extra]":{"data":""}}"#;
     let payload = decode(&doc, text.as_bytes()).expect("it fits");

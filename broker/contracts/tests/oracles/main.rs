@@ -1,6 +1,8 @@
-//! Compares our results with those of reference implementations: `buf breaking`, Python's protobuf, and protovalidate.
+//! Compares our results with those of reference implementations: `buf breaking`, Python's protobuf,
+//! and protovalidate.
 //!
-//! Plain `cargo test` leaves this target out. `cargo xtask test contracts --full` installs the tools and runs it.
+//! Plain `cargo test` leaves this target out. `cargo xtask test contracts --full` installs the
+//! tools and runs it.
 
 mod buf;
 mod json;

@@ -1,4 +1,5 @@
-"""Prints the violations that protovalidate finds: one JSON list of "path id" for each line "type base64" of a file.
+"""Prints the violations that protovalidate finds: one JSON list of "path id" for each line "type
+base64" of a file.
 
 Usage: oracle.py DESCRIPTOR_SET MESSAGES
 """
@@ -29,8 +30,17 @@ def main():
     validator = protovalidate.Validator()
     for line in Path(sys.argv[2]).read_text().splitlines():
         name, payload = line.split(" ")
-        message = message_factory.GetMessageClass(pool.FindMessageTypeByName(name)).FromString(base64.b64decode(payload))
-        print(json.dumps(sorted(f"{path(each)} {each.proto.rule_id}" for each in validator.collect_violations(message))))
+        message = message_factory.GetMessageClass(pool.FindMessageTypeByName(name)).FromString(
+            base64.b64decode(payload)
+        )
+        print(
+            json.dumps(
+                sorted(
+                    f"{path(each)} {each.proto.rule_id}"
+                    for each in validator.collect_violations(message)
+                )
+            )
+        )
 
 
 main()

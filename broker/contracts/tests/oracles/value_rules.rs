@@ -18,20 +18,34 @@ const MESSAGES: usize = 10_000;
 #[test]
 fn violations_are_those_of_bufs_python_package() {
     let Some(python) = installed(in_target("python-protovalidate/bin/python")) else { return };
-    let count = env::var("QWERQ_RULES_MESSAGES").map_or(MESSAGES, |count| count.parse().expect("it is a number"));
+    let count = env::var("QWERQ_RULES_MESSAGES")
+        .map_or(MESSAGES, |count| count.parse().expect("it is a number"));
     let seed = env::var("QWERQ_RULES_SEED").map_or(1, |seed| seed.parse().expect("it is a number"));
     let messages = seeded::messages(seed, count);
 
     let folder = tempfile::tempdir().unwrap();
     let (set, input) = (folder.path().join("set.binpb"), folder.path().join("messages"));
     fs::write(&set, &*seeded::SET).unwrap();
-    fs::write(&input, messages.iter().map(|(name, payload)| format!("{name} {}\n", BASE64_STANDARD.encode(payload))).collect::<String>())
-        .unwrap();
+    fs::write(
+        &input,
+        messages
+            .iter()
+            .map(|(name, payload)| format!("{name} {}\n", BASE64_STANDARD.encode(payload)))
+            .collect::<String>(),
+    )
+    .unwrap();
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/oracles/value_rules.py");
-    let output = Command::new(python).args([script, set, input]).stderr(Stdio::inherit()).output().expect("Python runs");
+    let output = Command::new(python)
+        .args([script, set, input])
+        .stderr(Stdio::inherit())
+        .output()
+        .expect("Python runs");
     assert!(output.status.success(), "the oracle failed: {}", output.status);
-    let answers: Vec<Vec<String>> =
-        String::from_utf8(output.stdout).unwrap().lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+    let answers: Vec<Vec<String>> = String::from_utf8(output.stdout)
+        .unwrap()
+        .lines()
+        .map(|line| serde_json::from_str(line).unwrap())
+        .collect();
     assert_eq!(answers.len(), count);
 
     let mut different = Vec::new();

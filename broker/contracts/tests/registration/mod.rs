@@ -1,7 +1,8 @@
-//! Registration takes bytes from anybody, so no bytes may make it panic: seeded mutations of real descriptor sets, of which most are still
-//! messages and some are still contracts.
+//! Registration takes bytes from anybody, so no bytes may make it panic: seeded mutations of real
+//! descriptor sets, of which most are still messages and some are still contracts.
 //!
-//! `cargo xtask fuzz` runs many more; `broker/contracts/fuzz` has the same target for cargo-fuzz, which watches what code is reached.
+//! `cargo xtask fuzz` runs many more; `broker/contracts/fuzz` has the same target for cargo-fuzz,
+//! which watches what code is reached.
 
 mod mutate;
 mod target;
@@ -46,7 +47,9 @@ fn seeds() -> Vec<Vec<u8>> {
 }
 
 fn collect(folder: &Path, files: &mut Vec<PathBuf>) {
-    for entry in std::fs::read_dir(folder).unwrap_or_else(|error| panic!("{}: {error}", folder.display())) {
+    for entry in
+        std::fs::read_dir(folder).unwrap_or_else(|error| panic!("{}: {error}", folder.display()))
+    {
         let path = entry.expect("the folder can be listed").path();
         if path.is_dir() { collect(&path, files) } else { files.push(path) }
     }
@@ -58,17 +61,23 @@ fn compiled(file: &Path) -> Option<Vec<u8>> {
     resolver.add(GoogleFileResolver::new());
     resolver.add(IncludeFileResolver::new(file.parent().expect("it is in a folder").to_owned()));
     let mut compiler = Compiler::with_file_resolver(resolver);
-    compiler.include_imports(true).include_source_info(true).open_file(file.file_name()?.to_str()?).ok()?;
+    compiler
+        .include_imports(true)
+        .include_source_info(true)
+        .open_file(file.file_name()?.to_str()?)
+        .ok()?;
     Some(compiler.encode_file_descriptor_set())
 }
 
 fn number(variable: &str, otherwise: u64) -> u64 {
-    std::env::var(variable).map_or(otherwise, |text| text.parse().unwrap_or_else(|_| panic!("{variable} is a number")))
+    std::env::var(variable)
+        .map_or(otherwise, |text| text.parse().unwrap_or_else(|_| panic!("{variable} is a number")))
 }
 
 fn words(panicked: &(dyn Any + Send)) -> String {
     let text = panicked.downcast_ref::<String>().cloned();
-    text.or_else(|| panicked.downcast_ref::<&str>().map(|text| (*text).to_owned())).unwrap_or_else(|| "no words".to_owned())
+    text.or_else(|| panicked.downcast_ref::<&str>().map(|text| (*text).to_owned()))
+        .unwrap_or_else(|| "no words".to_owned())
 }
 
 #[test]
@@ -107,8 +116,20 @@ fn no_descriptor_bytes_make_registration_panic() {
         }
     }
     drop(panic::take_hook());
-    let shown: Vec<String> = failures.iter().map(|(words, bytes)| format!("{words}: {}", hex::encode(bytes))).collect();
-    assert!(failures.is_empty(), "{} of {mutants} mutants of seed {seed} panic:\n{}", failures.len(), shown.join("\n"));
-    let _ = writeln!(std::io::stdout().lock(), "{mutants} mutants of {seeds} descriptor sets: {accepted} made a contract");
-    assert!(accepted > mutants / 50, "only {accepted} of {mutants} mutants are contracts, so little was reached");
+    let shown: Vec<String> =
+        failures.iter().map(|(words, bytes)| format!("{words}: {}", hex::encode(bytes))).collect();
+    assert!(
+        failures.is_empty(),
+        "{} of {mutants} mutants of seed {seed} panic:\n{}",
+        failures.len(),
+        shown.join("\n")
+    );
+    let _ = writeln!(
+        std::io::stdout().lock(),
+        "{mutants} mutants of {seeds} descriptor sets: {accepted} made a contract"
+    );
+    assert!(
+        accepted > mutants / 50,
+        "only {accepted} of {mutants} mutants are contracts, so little was reached"
+    );
 }

@@ -1,5 +1,5 @@
-//! Mutates protobuf bytes: mostly as a tree, so that what comes out is still a message and reaches beyond the first decoder, sometimes
-//! as bytes.
+//! Mutates protobuf bytes: mostly as a tree, so that what comes out is still a message and reaches
+//! beyond the first decoder, sometimes as bytes.
 
 use prost::encoding::{WireType, decode_key, decode_varint, encode_key, encode_varint};
 
@@ -11,7 +11,8 @@ const DEPTH_MAX: usize = 12;
 /// Bytes that a mutant has at most: what grows in every round would only get slower.
 const BYTES_MAX: usize = 64 * 1024;
 
-/// Numbers that are the edge of something in a descriptor: field numbers, types, labels, indexes, editions.
+/// Numbers that are the edge of something in a descriptor: field numbers, types, labels, indexes,
+/// editions.
 const NUMBERS: &[u64] = &[
     0,
     1,
@@ -122,7 +123,11 @@ fn parse(mut bytes: &[u8], depth: usize) -> Option<Vec<Field>> {
             WireType::LengthDelimited => {
                 let length = usize::try_from(decode_varint(&mut bytes).ok()?).ok()?;
                 let content = bytes.split_off(..length)?;
-                match if depth == 0 || content.is_empty() { None } else { parse(content, depth - 1) } {
+                match if depth == 0 || content.is_empty() {
+                    None
+                } else {
+                    parse(content, depth - 1)
+                } {
                     Some(message) => Value::Message(message),
                     None => Value::Bytes(content.to_vec()),
                 }
@@ -160,13 +165,18 @@ fn encoded(fields: &[Field]) -> Vec<u8> {
 
 /// Goes down to some message of the tree and changes it.
 fn mutate_tree(rng: &mut Rng, fields: &mut Vec<Field>, donor: &[Field]) {
-    let messages: Vec<usize> = (0..fields.len()).filter(|at| matches!(fields[*at].value, Value::Message(_))).collect();
+    let messages: Vec<usize> =
+        (0..fields.len()).filter(|at| matches!(fields[*at].value, Value::Message(_))).collect();
     if !messages.is_empty() && rng.percent(80) {
         let at = rng.pick(&messages);
         let number = fields[at].number;
         if let Value::Message(inner) = &mut fields[at].value {
             // From a place of the same kind, so that parts fit.
-            let twins: Vec<&Vec<Field>> = donor.iter().filter(|part| part.number == number).filter_map(Field::message).collect();
+            let twins: Vec<&Vec<Field>> = donor
+                .iter()
+                .filter(|part| part.number == number)
+                .filter_map(Field::message)
+                .collect();
             let parts = if twins.is_empty() { &Vec::new() } else { twins[rng.below(twins.len())] };
             return mutate_tree(rng, inner, parts);
         }
@@ -219,7 +229,9 @@ fn mutate_value(rng: &mut Rng, value: &mut Value) {
                 _ => rng.pick(TEXTS).as_bytes().to_vec(),
             }
         }
-        Value::Message(_) if rng.percent(30) => *value = Value::Bytes(rng.pick(TEXTS).as_bytes().to_vec()),
+        Value::Message(_) if rng.percent(30) => {
+            *value = Value::Bytes(rng.pick(TEXTS).as_bytes().to_vec())
+        }
         Value::Message(fields) => fields.clear(),
     }
 }

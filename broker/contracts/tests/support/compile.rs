@@ -14,7 +14,8 @@ pub(crate) fn compile_file(root: &Path, file: &str) -> Vec<u8> {
 
 /// A raw descriptor set of the last of these (name, text) files and its imports.
 pub(crate) fn compile_sources(sources: &[(&str, &str)]) -> Vec<u8> {
-    let sources: Vec<(String, String)> = sources.iter().map(|(name, text)| ((*name).to_owned(), (*text).to_owned())).collect();
+    let sources: Vec<(String, String)> =
+        sources.iter().map(|(name, text)| ((*name).to_owned(), (*text).to_owned())).collect();
     let root = sources.last().expect("at least one source").0.clone();
     compile_with(Memory(sources), &root)
 }

@@ -9,7 +9,8 @@ use protox::file::{ChainFileResolver, GoogleFileResolver, IncludeFileResolver};
 pub(crate) fn pool() -> DescriptorPool {
     let mut resolver = ChainFileResolver::new();
     resolver.add(GoogleFileResolver::new());
-    resolver.add(IncludeFileResolver::new(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/json")));
+    resolver
+        .add(IncludeFileResolver::new(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/json")));
     let mut compiler = Compiler::with_file_resolver(resolver);
     compiler.include_imports(true).open_file("modern.proto").expect("it compiles");
     // Its own pool has not read all options.

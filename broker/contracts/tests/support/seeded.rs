@@ -1,4 +1,5 @@
-//! Seeded messages for `seeded.proto`, written as no encoder would: fields come twice and in any order, and messages come in parts.
+//! Seeded messages for `seeded.proto`, written as no encoder would: fields come twice and in any
+//! order, and messages come in parts.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -12,10 +13,14 @@ use super::delimited;
 use super::rules::set_of;
 
 pub(crate) static SET: LazyLock<Vec<u8>> = LazyLock::new(|| {
-    set_of(&[("legacy.proto", include_str!("../value_rules/legacy.proto")), ("seeded.proto", include_str!("../value_rules/seeded.proto"))])
+    set_of(&[
+        ("legacy.proto", include_str!("../value_rules/legacy.proto")),
+        ("seeded.proto", include_str!("../value_rules/seeded.proto")),
+    ])
 });
 
-static POOL: LazyLock<DescriptorPool> = LazyLock::new(|| DescriptorPool::decode(SET.as_slice()).expect("the compiler made it"));
+static POOL: LazyLock<DescriptorPool> =
+    LazyLock::new(|| DescriptorPool::decode(SET.as_slice()).expect("the compiler made it"));
 
 /// `All` and the types of its fields.
 pub(crate) static CONTRACTS: LazyLock<BTreeMap<String, Contract>> = LazyLock::new(|| {
@@ -23,7 +28,8 @@ pub(crate) static CONTRACTS: LazyLock<BTreeMap<String, Contract>> = LazyLock::ne
         StoredFiles::of_set(SET.clone().into()).expect("the schema has it"),
         POOL.get_message_by_name("seeded.All").expect("the schema has it"),
     );
-    let inner = all.fields().map(|field| field.kind().as_message().expect("the schema has it").clone());
+    let inner =
+        all.fields().map(|field| field.kind().as_message().expect("the schema has it").clone());
     let inner = inner.map(|message| {
         if message.is_map_entry() {
             message.map_entry_value_field().kind().as_message().expect("the schema has it").clone()
@@ -31,12 +37,20 @@ pub(crate) static CONTRACTS: LazyLock<BTreeMap<String, Contract>> = LazyLock::ne
             message
         }
     });
-    let names: Vec<String> = inner.chain([all.clone()]).map(|message| message.full_name().to_owned()).collect();
-    names.into_iter().map(|name| (name.clone(), files.contract(&name, None, [0; 32]).expect("the schema has it"))).collect()
+    let names: Vec<String> =
+        inner.chain([all.clone()]).map(|message| message.full_name().to_owned()).collect();
+    names
+        .into_iter()
+        .map(|name| {
+            (name.clone(), files.contract(&name, None, [0; 32]).expect("the schema has it"))
+        })
+        .collect()
 });
 
-const NUMBERS: [u64; 14] = [0, 0, 1, 1, 2, 2, 3, 4, 6, 100, 1 << 32, (1 << 31) + 1, u64::MAX, u64::MAX - 1];
-const REALS: [f32; 10] = [0.0, -0.0, 0.1, 1.0, 2.0, 2.5, -1.0, f32::NAN, f32::INFINITY, f32::MIN_POSITIVE];
+const NUMBERS: [u64; 14] =
+    [0, 0, 1, 1, 2, 2, 3, 4, 6, 100, 1 << 32, (1 << 31) + 1, u64::MAX, u64::MAX - 1];
+const REALS: [f32; 10] =
+    [0.0, -0.0, 0.1, 1.0, 2.0, 2.5, -1.0, f32::NAN, f32::INFINITY, f32::MIN_POSITIVE];
 const TEXTS: [&str; 17] = [
     "",
     "",
@@ -59,8 +73,12 @@ const TEXTS: [&str; 17] = [
 
 /// The type and the payload of each message of a seed.
 pub(crate) fn messages(seed: u64, count: usize) -> Vec<(&'static str, Vec<u8>)> {
-    let (mut rng, names): (_, Vec<&str>) = (Rng::new(seed), CONTRACTS.keys().map(String::as_str).collect());
-    (0..count).map(|at| names[at % names.len()]).map(|name| (name, message(&mut rng, name))).collect()
+    let (mut rng, names): (_, Vec<&str>) =
+        (Rng::new(seed), CONTRACTS.keys().map(String::as_str).collect());
+    (0..count)
+        .map(|at| names[at % names.len()])
+        .map(|name| (name, message(&mut rng, name)))
+        .collect()
 }
 
 pub(crate) fn message(rng: &mut Rng, name: &str) -> Vec<u8> {
@@ -72,8 +90,14 @@ fn fields(rng: &mut Rng, message: &MessageDescriptor, levels: usize) -> Vec<u8> 
     let mut occurrences = Vec::new();
     for field in declared.iter().filter(|field| levels > 0 || field.kind().as_message().is_none()) {
         let is_repeated = field.is_list() || field.is_map();
-        let count = match rng.percent(if message.is_map_entry() { 90 } else { (200 / declared.len()).min(70) }) {
-            true => 1 + usize::from(rng.percent(if is_repeated { 50 } else { 20 })) * (1 + rng.below(2)),
+        let count = match rng.percent(if message.is_map_entry() {
+            90
+        } else {
+            (200 / declared.len()).min(70)
+        }) {
+            true => {
+                1 + usize::from(rng.percent(if is_repeated { 50 } else { 20 })) * (1 + rng.below(2))
+            }
             false => 0,
         };
         occurrences.extend((0..count).map(|_| occurrence(rng, field, levels)));
@@ -89,12 +113,15 @@ fn fields(rng: &mut Rng, message: &MessageDescriptor, levels: usize) -> Vec<u8> 
 fn occurrence(rng: &mut Rng, field: &FieldDescriptor, levels: usize) -> Vec<u8> {
     let (number, tag) = (field.number(), |wire: u32| varint((field.number() << 3 | wire).into()));
     match field.kind() {
-        Kind::Message(inner) if field.is_group() => [tag(3), fields(rng, &inner, levels - 1), tag(4)].concat(),
+        Kind::Message(inner) if field.is_group() => {
+            [tag(3), fields(rng, &inner, levels - 1), tag(4)].concat()
+        }
         Kind::Message(inner) => delimited(number, &fields(rng, &inner, levels - 1)),
         Kind::String | Kind::Bytes => delimited(number, text(rng).as_bytes()),
-        _ if field.is_list() && rng.percent(50) => {
-            delimited(number, &(0..rng.below(3)).flat_map(|_| scalar(rng, field).1).collect::<Vec<_>>())
-        }
+        _ if field.is_list() && rng.percent(50) => delimited(
+            number,
+            &(0..rng.below(3)).flat_map(|_| scalar(rng, field).1).collect::<Vec<_>>(),
+        ),
         _ => {
             let (wire, value) = scalar(rng, field);
             [tag(wire), value].concat()
@@ -121,7 +148,8 @@ fn text(rng: &mut Rng) -> String {
     let mut text: Vec<char> = rng.pick(&TEXTS).chars().collect();
     while rng.percent(30) {
         let at = rng.below(text.len() + 1);
-        let new = rng.pick(&['a', '0', '9', 'é', '.', ':', '/', '%', '-', '@', '[', ']', ' ', '\n', '_']);
+        let new =
+            rng.pick(&['a', '0', '9', 'é', '.', ':', '/', '%', '-', '@', '[', ']', ' ', '\n', '_']);
         text.splice(at..(at + rng.below(2)).min(text.len()), Some(new).filter(|_| rng.percent(70)));
     }
     text.into_iter().collect()

@@ -19,7 +19,10 @@ struct Case {
 }
 
 fn bytes(hex: &str) -> Vec<u8> {
-    (0..hex.len()).step_by(2).map(|at| u8::from_str_radix(&hex[at..at + 2], 16).expect("hex")).collect()
+    (0..hex.len())
+        .step_by(2)
+        .map(|at| u8::from_str_radix(&hex[at..at + 2], 16).expect("hex"))
+        .collect()
 }
 
 /// A case gives the path down to the part that it is about; below a map it leaves out the key.
@@ -30,13 +33,16 @@ fn same_path(found: &str, expected: &str) -> bool {
 #[test]
 fn every_case_has_its_verdict_path_and_offset() {
     let data = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/data/validation");
-    let cases: Vec<Case> = serde_json::from_str(&std::fs::read_to_string(data.join("cases.json")).unwrap()).unwrap();
+    let cases: Vec<Case> =
+        serde_json::from_str(&std::fs::read_to_string(data.join("cases.json")).unwrap()).unwrap();
     let mut failures = Vec::new();
     for case in &cases {
         let file = if case.r#type.starts_with("t2.") { "legacy.proto" } else { "order.proto" };
         let contract = Contract::compile(&compile_file(&data, file), &case.r#type, None).unwrap();
         let payload = bytes(&case.hex);
-        for (unknown, expected) in [(Unknown::Accept, &case.permissive), (Unknown::Refuse, &case.strict)] {
+        for (unknown, expected) in
+            [(Unknown::Accept, &case.permissive), (Unknown::Refuse, &case.strict)]
+        {
             let verdict = contract.validate(&payload, unknown);
             let good = match (&verdict, expected.as_str()) {
                 (Ok(()), "accept") => true,

@@ -4,7 +4,10 @@ use std::{fs, path::PathBuf, sync::LazyLock};
 
 use proptest::prelude::*;
 use prost::Message as _;
-use prost_reflect::prost_types::{DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorProto, FileDescriptorSet};
+use prost_reflect::prost_types::{
+    DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorProto,
+    FileDescriptorSet,
+};
 use qwerq_contracts::registry::Registry;
 use qwerq_contracts::{Contract, Fingerprint, SchemaError, Unknown, descriptor_set, lowered};
 
@@ -36,9 +39,15 @@ fn an_unknown_type_is_refused_with_what_it_may_have_meant() {
     let set = compile_sources(&[("shop.proto", SHOP)]);
     let all = "did you mean one of `shop.Order`, `shop.Line`, `shop.Quote`?";
     for (name, message) in [
-        ("shop.Ordr", "the descriptor set holds no message `shop.Ordr`; did you mean `shop.Order`?"),
+        (
+            "shop.Ordr",
+            "the descriptor set holds no message `shop.Ordr`; did you mean `shop.Order`?",
+        ),
         ("Order", "the descriptor set holds no message `Order`; did you mean `shop.Order`?"),
-        ("store.Order", "the descriptor set holds no message `store.Order`; did you mean `shop.Order`?"),
+        (
+            "store.Order",
+            "the descriptor set holds no message `store.Order`; did you mean `shop.Order`?",
+        ),
         ("shop.Zebra", &format!("the descriptor set holds no message `shop.Zebra`; {all}")),
         ("shop.State", &format!("`shop.State` is an enum, not a message; {all}")),
         ("shop", &format!("`shop` is a package, not a message; {all}")),
@@ -55,12 +64,17 @@ fn an_unknown_type_is_refused_with_what_it_may_have_meant() {
 fn a_reply_type_is_judged_by_its_own_rules() {
     let set = compile_sources(&[("shop.proto", SHOP)]);
     let contract = Contract::compile(&set, "shop.Order", Some("shop.Quote")).expect("it compiles");
-    assert_eq!((contract.message_type(), contract.reply_type()), ("shop.Order", Some("shop.Quote")));
+    assert_eq!(
+        (contract.message_type(), contract.reply_type()),
+        ("shop.Order", Some("shop.Quote"))
+    );
     assert!(contract.validate(b"\x0a\x01a", Unknown::Refuse).is_ok());
-    let violation = contract.validate_reply(b"\x0a\x01a", Unknown::Refuse).expect_err("cents is an int64");
+    let violation =
+        contract.validate_reply(b"\x0a\x01a", Unknown::Refuse).expect_err("cents is an int64");
     assert_eq!(
         violation.message,
-        "field `cents` (int64) has wire type 2 (length-delimited) instead of 0 (varint), at byte 0 of a shop.Quote"
+        "field `cents` (int64) has wire type 2 (length-delimited) instead of 0 (varint), at byte \
+         0 of a shop.Quote"
     );
     let same = Contract::compile(&set, "shop.Order", Some("shop.Order")).expect("it compiles");
     assert!(same.validate_reply(b"\x0a\x01a", Unknown::Refuse).is_ok());
@@ -79,16 +93,31 @@ fn changed(change: impl FnOnce(&mut FileDescriptorProto)) -> Vec<u8> {
 
 #[test]
 fn a_set_that_does_not_hold_together_is_refused_by_name() {
-    let duplicate = |file: &mut FileDescriptorProto| file.message_type.push(file.message_type[1].clone());
-    let field = |change: fn(&mut FieldDescriptorProto)| changed(move |file| change(&mut file.message_type[0].field[1]));
+    let duplicate =
+        |file: &mut FileDescriptorProto| file.message_type.push(file.message_type[1].clone());
+    let field = |change: fn(&mut FieldDescriptorProto)| {
+        changed(move |file| change(&mut file.message_type[0].field[1]))
+    };
     let cases: Vec<(Vec<u8>, &str)> = vec![
         (vec![], "the descriptor set holds no file"),
         (b"\x0a\x05abc".to_vec(), "the bytes are not a google.protobuf.FileDescriptorSet"),
-        (changed(|file| file.dependency.push("gone.proto".into())), "`shop.proto` imports `gone.proto`"),
+        (
+            changed(|file| file.dependency.push("gone.proto".into())),
+            "`shop.proto` imports `gone.proto`",
+        ),
         (changed(duplicate), "`shop.Line` is defined in `shop.proto` and again in `shop.proto`"),
-        (field(|field| field.type_name = Some(".shop.Gone".into())), "`shop.Order.lines` in `shop.proto` refers to `shop.Gone`"),
-        (field(|field| field.type_name = Some(".shop.State".into())), "`.shop.State` is not of the kind that the field says"),
-        (field(|field| field.number = Some(1)), "`shop.Order.lines` in `shop.proto`: the message has two fields of the number 1"),
+        (
+            field(|field| field.type_name = Some(".shop.Gone".into())),
+            "`shop.Order.lines` in `shop.proto` refers to `shop.Gone`",
+        ),
+        (
+            field(|field| field.type_name = Some(".shop.State".into())),
+            "`.shop.State` is not of the kind that the field says",
+        ),
+        (
+            field(|field| field.number = Some(1)),
+            "`shop.Order.lines` in `shop.proto`: the message has two fields of the number 1",
+        ),
         (field(|field| field.number = Some(0)), "the number 0 is not in 1 to 536870911"),
         (field(|field| field.number = Some(-1)), "the number -1 is not in"),
         (field(|field| field.r#type = Some(99)), "there is no type 99"),
@@ -97,12 +126,21 @@ fn a_set_that_does_not_hold_together_is_refused_by_name() {
         (field(|field| field.name = Some("id".into())), "the message has two fields of this name"),
         (field(|field| field.name = Some("<b>".into())), "a name is a letter or `_`"),
         (field(|field| field.extendee = Some(".shop.Line".into())), ""),
-        (changed(|file| file.syntax = Some("proto9".into())), "`shop.proto` is written in syntax `proto9`"),
         (
-            changed(|file| file.enum_type.push(EnumDescriptorProto { name: Some("E".into()), ..Default::default() })),
+            changed(|file| file.syntax = Some("proto9".into())),
+            "`shop.proto` is written in syntax `proto9`",
+        ),
+        (
+            changed(|file| {
+                file.enum_type
+                    .push(EnumDescriptorProto { name: Some("E".into()), ..Default::default() })
+            }),
             "an enum has at least one value",
         ),
-        (changed(|file| file.message_type.push(DescriptorProto::default())), "a name is a letter or `_`"),
+        (
+            changed(|file| file.message_type.push(DescriptorProto::default())),
+            "a name is a letter or `_`",
+        ),
     ];
     for (set, message) in cases {
         match Contract::compile(&set, "shop.Order", None) {
@@ -121,15 +159,23 @@ fn two_files_of_one_name_are_refused_unless_they_are_one() {
     let twice = [set.as_slice(), &set].concat();
     assert_eq!(Contract::compile(&twice, "shop.Order", None).expect("it is one").files().len(), 1);
     let other = changed(|file| file.message_type.truncate(2));
-    let error = Contract::compile(&[set, other].concat(), "shop.Order", None).expect_err("they differ");
-    assert_eq!(error.to_string(), "the descriptor set holds two different files named `shop.proto`");
+    let error =
+        Contract::compile(&[set, other].concat(), "shop.Order", None).expect_err("they differ");
+    assert_eq!(
+        error.to_string(),
+        "the descriptor set holds two different files named `shop.proto`"
+    );
 }
 
 #[test]
 fn the_files_give_the_set_again() {
-    let contract = Contract::compile(&read("shop.protoc.binpb"), "shop.v1.Order", None).expect("it compiles");
+    let contract =
+        Contract::compile(&read("shop.protoc.binpb"), "shop.v1.Order", None).expect("it compiles");
     let names: Vec<&str> = contract.files().iter().map(|file| file.name.as_str()).collect();
-    assert!(names.contains(&"shop.proto") && names.contains(&"google/protobuf/timestamp.proto"), "{names:?}");
+    assert!(
+        names.contains(&"shop.proto") && names.contains(&"google/protobuf/timestamp.proto"),
+        "{names:?}"
+    );
     let again = descriptor_set(contract.files().iter().map(|file| &file.content));
     assert_eq!(again, read("shop.protoc.binpb"));
 }
@@ -151,18 +197,27 @@ fn same_content_has_the_same_fingerprint() {
         // Order, comments, line ends, names of files, what nobody reaches.
         &[(
             "other/name.proto",
-            "// A comment.\r\nsyntax = \"proto3\";\r\npackage shop;\r\nmessage Line { int32 units = 2; string sku = 1; }\r\n/* x */ message Order { repeated Line lines = 2; string id = 1 /* y */; }",
+            "// A comment.\r\nsyntax = \"proto3\";\r\npackage shop;\r\nmessage Line { int32 units \
+             = 2; string sku = 1; }\r\n/* x */ message Order { repeated Line lines = 2; string id \
+             = 1 /* y */; }",
         )],
         &[
-            ("line.proto", "syntax = 'proto3'; package shop; message Line { string sku = 1; int32 units = 2; }"),
+            (
+                "line.proto",
+                "syntax = 'proto3'; package shop; message Line { string sku = 1; int32 units = 2; \
+                 }",
+            ),
             (
                 "order.proto",
-                "syntax = 'proto3'; package shop; import 'line.proto'; message Order { string id = 1; repeated Line lines = 2; }",
+                "syntax = 'proto3'; package shop; import 'line.proto'; message Order { string id \
+                 = 1; repeated Line lines = 2; }",
             ),
         ],
         &[(
             "shop.proto",
-            "syntax = 'proto3'; package shop; message Order { string id = 1 [json_name = 'id']; repeated .shop.Line lines = 2; } message Line { string sku = 1; int32 units = 2; } message New { Order order = 1; }",
+            "syntax = 'proto3'; package shop; message Order { string id = 1 [json_name = 'id']; \
+             repeated .shop.Line lines = 2; } message Line { string sku = 1; int32 units = 2; } \
+             message New { Order order = 1; }",
         )],
     ];
     for sources in same {
@@ -200,7 +255,9 @@ fn other_content_has_another_fingerprint() {
 fn editions_are_judged_by_their_features() {
     let contracts: Vec<Contract> = ["editions.protoc.binpb", "editions.buf.binpb"]
         .iter()
-        .map(|name| Contract::compile(&read(name), "ed.Doc", None).expect("edition sets are accepted"))
+        .map(|name| {
+            Contract::compile(&read(name), "ed.Doc", None).expect("edition sets are accepted")
+        })
         .collect();
     assert_eq!(contracts[0].fingerprint(), contracts[1].fingerprint());
     let part = b"\x0a\x01x";
@@ -232,18 +289,25 @@ fn editions_are_judged_by_their_features() {
 #[test]
 fn editions_are_lowered_for_the_library() {
     for name in ["editions.protoc.binpb", "editions.buf.binpb"] {
-        let contract = Contract::compile(&read(name), "ed.Doc", None).expect("edition sets are accepted");
+        let contract =
+            Contract::compile(&read(name), "ed.Doc", None).expect("edition sets are accepted");
         let pool = contract.pool().expect("the library takes the lowered set");
         let doc = pool.get_message_by_name("ed.Doc").expect("it is there");
         let field = |name: &str| doc.get_field_by_name(name).expect("it is there");
         assert!(field("id").is_required() && field("part").is_group() && field("parts").is_group());
-        assert!(!field("plain").is_group() && !field("loose").is_packed() && field("by_name").is_map());
+        assert!(
+            !field("plain").is_group() && !field("loose").is_packed() && field("by_name").is_map()
+        );
         for seed in 0..30 {
             let payloads = payloads(&doc, seed);
             assert_eq!(contract.validate(&payloads.valid, Unknown::Refuse), Ok(()), "seed {seed}");
             for invalid in &payloads.invalid {
-                let found = contract.validate(&invalid.bytes, Unknown::Refuse).expect_err("it is broken");
-                assert_eq!((found.kind.name(), &found.path, found.offset), (invalid.kind, &invalid.path, invalid.offset));
+                let found =
+                    contract.validate(&invalid.bytes, Unknown::Refuse).expect_err("it is broken");
+                assert_eq!(
+                    (found.kind.name(), &found.path, found.offset),
+                    (invalid.kind, &invalid.path, invalid.offset)
+                );
             }
         }
     }
@@ -253,16 +317,24 @@ fn editions_are_lowered_for_the_library() {
 
 #[test]
 fn explicit_presence_becomes_optional() {
-    let contract = Contract::compile(&read("presence.protoc.binpb"), "ed.Presence", None).expect("edition sets are accepted");
+    let contract = Contract::compile(&read("presence.protoc.binpb"), "ed.Presence", None)
+        .expect("edition sets are accepted");
     let pool = contract.pool().expect("the library takes the lowered set");
     let message = pool.get_message_by_name("ed.Presence").expect("it is there");
-    for (name, presence) in [("explicit", true), ("implicit", false), ("message", true), ("member", true)] {
-        assert_eq!(message.get_field_by_name(name).expect("it is there").supports_presence(), presence, "{name}");
+    for (name, presence) in
+        [("explicit", true), ("implicit", false), ("message", true), ("member", true)]
+    {
+        assert_eq!(
+            message.get_field_by_name(name).expect("it is there").supports_presence(),
+            presence,
+            "{name}"
+        );
     }
     assert_eq!(message.oneofs().filter(|oneof| !oneof.is_synthetic()).count(), 1);
 }
 
-/// protoc refuses such options, but brokers have stored some: what the contract takes stays as it was.
+/// protoc refuses such options, but brokers have stored some: what the contract takes stays as it
+/// was.
 #[test]
 fn features_of_a_oneof_do_not_count() {
     let nested = |tag: u8, parts: &[&[u8]]| {
@@ -270,11 +342,18 @@ fn features_of_a_oneof_do_not_count() {
         [&[tag, u8::try_from(content.len()).expect("it is short")], content.as_slice()].concat()
     };
     // A n = 1, in the oneof `o`, whose features say DELIMITED.
-    let field = nested(0x12, &[&nested(0x0a, &[b"n"]), &[0x18, 1, 0x20, 1, 0x28, 11, 0x48, 0], &nested(0x32, &[b".A"])]);
-    let oneof = nested(0x42, &[&nested(0x0a, &[b"o"]), &nested(0x12, &[&nested(0x0a, &[&[0x28, 2]])])]);
+    let field = nested(
+        0x12,
+        &[&nested(0x0a, &[b"n"]), &[0x18, 1, 0x20, 1, 0x28, 11, 0x48, 0], &nested(0x32, &[b".A"])],
+    );
+    let oneof =
+        nested(0x42, &[&nested(0x0a, &[b"o"]), &nested(0x12, &[&nested(0x0a, &[&[0x28, 2]])])]);
     let message = nested(0x22, &[&nested(0x0a, &[b"A"]), &field, &oneof]);
     // Edition 2023.
-    let set = nested(0x0a, &[&nested(0x0a, &[b"a"]), &message, &nested(0x62, &[b"editions"]), &[0x70, 0xe8, 0x07]]);
+    let set = nested(
+        0x0a,
+        &[&nested(0x0a, &[b"a"]), &message, &nested(0x62, &[b"editions"]), &[0x70, 0xe8, 0x07]],
+    );
     let contract = Contract::compile(&set, "A", None).expect("it compiles");
     assert!(contract.validate(b"\x0a\x00", Unknown::Refuse).is_ok(), "`n` is no group");
 }
@@ -285,8 +364,12 @@ fn an_edition_that_is_not_known_is_refused_by_name() {
     let contract = Contract::compile(&set, "shop.Order", None).expect("it compiles");
     // Appended fields win: syntax = "editions", edition = 9999.
     let file = [&contract.files()[0].content, &b"\x62\x08editions\x70\x8f\x4e"[..]].concat().into();
-    let error = Contract::compile(&descriptor_set([&file]), "shop.Order", None).expect_err("no such edition");
-    assert!(error.to_string().starts_with("`shop.proto` is written in the edition of number 9999"), "{error}");
+    let error = Contract::compile(&descriptor_set([&file]), "shop.Order", None)
+        .expect_err("no such edition");
+    assert!(
+        error.to_string().starts_with("`shop.proto` is written in the edition of number 9999"),
+        "{error}"
+    );
 }
 
 #[test]
@@ -304,7 +387,9 @@ fn queues_with_one_fingerprint_share_tables() {
     }
     let first = registry.get("q0").expect("it is there");
     let last = registry.get("q299").expect("it is there");
-    let of = |queue: &qwerq_contracts::registry::QueueContract| queue.active().expect("active").contract.clone();
+    let of = |queue: &qwerq_contracts::registry::QueueContract| {
+        queue.active().expect("active").contract.clone()
+    };
     assert!(of(&first).shares_tables_with(&of(&last)));
     assert!(!contract().shares_tables_with(&of(&last)));
 }
@@ -331,7 +416,11 @@ fn versions_stay_and_the_active_one_moves() {
     assert_eq!(active(&registry), Some(1));
     assert!(registry.activate("q", None));
     assert_eq!(active(&registry), None);
-    assert_eq!(held.active().map(|active| active.version), Some(2), "who holds a queue's contracts keeps them");
+    assert_eq!(
+        held.active().map(|active| active.version),
+        Some(2),
+        "who holds a queue's contracts keeps them"
+    );
     assert!(registry.remove("q").is_some());
     assert!(registry.get("q").is_none() && registry.remove("q").is_none());
     assert!(!registry.activate("q", Some(1)) && registry.activate("q", None));

@@ -1,4 +1,5 @@
-//! The lane of a payload against the field that `DynamicMessage::decode` finds, and what is said of a path that gives no lane.
+//! The lane of a payload against the field that `DynamicMessage::decode` finds, and what is said of
+//! a path that gives no lane.
 
 use prost_reflect::{DynamicMessage, Kind, MessageDescriptor, Value};
 use qwerq_contracts::{Contract, Unknown};
@@ -25,7 +26,8 @@ message Mail {
 "#;
 
 fn mail() -> Contract {
-    Contract::compile(&compile_sources(&[("mail.proto", MAIL)]), "post.Mail", None).expect("it compiles")
+    Contract::compile(&compile_sources(&[("mail.proto", MAIL)]), "post.Mail", None)
+        .expect("it compiles")
 }
 
 /// Every path of singular fields, down to so many levels, and whether it gives a lane.
@@ -33,10 +35,17 @@ fn paths(message: &MessageDescriptor, levels: u32) -> Vec<(String, bool)> {
     let mut all = Vec::new();
     for field in message.fields() {
         let is_singular = !field.is_list() && !field.is_map();
-        let is_lane = !matches!(field.kind(), Kind::Message(_) | Kind::Bool | Kind::Bytes | Kind::Float | Kind::Double);
+        let is_lane = !matches!(
+            field.kind(),
+            Kind::Message(_) | Kind::Bool | Kind::Bytes | Kind::Float | Kind::Double
+        );
         all.push((field.name().to_owned(), is_singular && is_lane));
         if let (Kind::Message(inner), true) = (field.kind(), is_singular && levels > 1) {
-            all.extend(paths(&inner, levels - 1).into_iter().map(|(path, is_lane)| (format!("{}.{path}", field.name()), is_lane)));
+            all.extend(
+                paths(&inner, levels - 1)
+                    .into_iter()
+                    .map(|(path, is_lane)| (format!("{}.{path}", field.name()), is_lane)),
+            );
         }
     }
     all
@@ -70,7 +79,8 @@ fn the_lane_is_what_another_decoder_finds_in_a_message_of_several_parts() {
         });
         let parts: Vec<_> = (0..24).map(|seed| payloads(&subject.descriptor, seed).valid).collect();
         for payload in (1..=3).flat_map(|count| parts.windows(count)).map(<[Vec<u8>]>::concat) {
-            let message = DynamicMessage::decode(subject.descriptor.clone(), payload.as_slice()).expect("each part is valid");
+            let message = DynamicMessage::decode(subject.descriptor.clone(), payload.as_slice())
+                .expect("each part is valid");
             for (path, _) in &paths {
                 let lane = subject.contract.lane_field(path).expect("checked above").lane(&payload);
                 assert_eq!(lane, decoded_lane(&message, path), "{subject:?} {path} {payload:02x?}");
@@ -98,13 +108,21 @@ fn the_last_value_wins_and_absent_empty_and_zero_are_the_unnamed_lane() {
         // A field of 32 bits has the low bits.
         ("robot", b"\x48\x85\x80\x80\x80\x10", "5"),
         ("person.id", b"\x42\x03\x0a\x01a\x48\x01\x42\x02\x10\x02", ""),
-        ("route.hop", b"\x53\x09\xff\xff\xff\xff\xff\xff\xff\xff\x54\x53\x54", "18446744073709551615"),
+        (
+            "route.hop",
+            b"\x53\x09\xff\xff\xff\xff\xff\xff\xff\xff\x54\x53\x54",
+            "18446744073709551615",
+        ),
         // What an unknown group holds is not the message's.
         ("shop_id", b"\x10\x02\x7b\x10\x04\x7c", "1"),
     ];
     for (path, payload, lane) in cases {
         assert_eq!(contract.validate(payload, Unknown::Accept), Ok(()), "{payload:02x?}");
-        assert_eq!(contract.lane_field(path).expect(path).lane(payload), lane, "{path} {payload:02x?}");
+        assert_eq!(
+            contract.lane_field(path).expect(path).lane(payload),
+            lane,
+            "{path} {payload:02x?}"
+        );
     }
     let long = [b"\x0a\x85\x01\x0a\x82\x01a", "€".repeat(43).as_bytes()].concat();
     let field = contract.lane_field("customer.id").expect("a string");
@@ -117,10 +135,21 @@ fn the_last_value_wins_and_absent_empty_and_zero_are_the_unnamed_lane() {
 #[test]
 fn a_wrong_path_gets_its_cause_and_a_suggestion() {
     let contract = mail();
-    let (needs, some) = ("and a lane needs one string, integer or enum", "use a field such as `shop_id`, `robot`, `customer.id`");
+    let (needs, some) = (
+        "and a lane needs one string, integer or enum",
+        "use a field such as `shop_id`, `robot`, `customer.id`",
+    );
     for (path, cause, suggestion) in [
-        ("custmer.id", "post.Mail has no field `custmer`".to_owned(), "did you mean `customer.id`?"),
-        ("customer.ID", "post.Customer has no field `ID`".to_owned(), "did you mean `customer.id`?"),
+        (
+            "custmer.id",
+            "post.Mail has no field `custmer`".to_owned(),
+            "did you mean `customer.id`?",
+        ),
+        (
+            "customer.ID",
+            "post.Customer has no field `ID`".to_owned(),
+            "did you mean `customer.id`?",
+        ),
         ("id", "post.Mail has no field `id`".to_owned(), "did you mean `customer.id`?"),
         ("shopId", "post.Mail has no field `shopId`".to_owned(), "did you mean `shop_id`?"),
         (
@@ -129,7 +158,11 @@ fn a_wrong_path_gets_its_cause_and_a_suggestion() {
             "did you mean `customer.parent_company.id`?",
         ),
         ("tenant", "post.Mail has no field `tenant`".to_owned(), some),
-        ("customer", format!("`customer` is a message, {needs}"), "use a field such as `customer.id`, `customer.plan`"),
+        (
+            "customer",
+            format!("`customer` is a message, {needs}"),
+            "use a field such as `customer.id`, `customer.plan`",
+        ),
         ("tags", format!("`tags` is repeated, {needs}"), some),
         ("copies.value.id", format!("`copies` is a map, {needs}"), some),
         ("body", format!("`body` has the type bytes, {needs}"), some),

@@ -1,5 +1,5 @@
-//! Contracts and the validator from outside: the stated cases, an independent decoder as oracle, and payloads that
-//! know where they are broken.
+//! Contracts and the validator from outside: the stated cases, an independent decoder as oracle,
+//! and payloads that know where they are broken.
 
 mod cases;
 mod contracts;

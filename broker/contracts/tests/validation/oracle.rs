@@ -1,5 +1,5 @@
-//! The validator against `DynamicMessage::decode`, on valid, mutated and random payloads, with every difference named;
-//! and against payloads that know where they are broken.
+//! The validator against `DynamicMessage::decode`, on valid, mutated and random payloads, with
+//! every difference named; and against payloads that know where they are broken.
 
 use std::sync::LazyLock;
 
@@ -36,19 +36,31 @@ fn payloads_that_know_where_they_are_broken_are_refused_there() {
                     *kinds.entry(invalid.kind).or_insert(0) += 1;
                 }
             }
-            let decoded = DynamicMessage::decode(subject.descriptor.clone(), payloads.valid.as_slice());
+            let decoded =
+                DynamicMessage::decode(subject.descriptor.clone(), payloads.valid.as_slice());
             assert!(decoded.is_ok(), "{name} seed {seed}: {decoded:?}");
         }
     }
-    assert_eq!(kinds.keys().copied().collect::<Vec<_>>(), ["tag", "truncated", "utf8", "wire-type"]);
+    assert_eq!(
+        kinds.keys().copied().collect::<Vec<_>>(),
+        ["tag", "truncated", "utf8", "wire-type"]
+    );
 }
 
 /// Judges a payload twice and states how the two may differ.
 fn check(subject: &Subject, payload: &[u8]) {
     let ours = subject.contract.validate(payload, Unknown::Accept);
     let strict = subject.contract.validate(payload, Unknown::Refuse);
-    assert_eq!(ours, subject.contract.validate_exactly(payload, Unknown::Accept), "{subject:?} {payload:02x?}");
-    assert_eq!(strict, subject.contract.validate_exactly(payload, Unknown::Refuse), "{subject:?} {payload:02x?}");
+    assert_eq!(
+        ours,
+        subject.contract.validate_exactly(payload, Unknown::Accept),
+        "{subject:?} {payload:02x?}"
+    );
+    assert_eq!(
+        strict,
+        subject.contract.validate_exactly(payload, Unknown::Refuse),
+        "{subject:?} {payload:02x?}"
+    );
     let theirs = DynamicMessage::decode(subject.descriptor.clone(), payload);
     let good = match (&ours, &theirs) {
         (Ok(()), Ok(message)) => is_complete(message),
@@ -74,8 +86,8 @@ fn check(subject: &Subject, payload: &[u8]) {
     );
 }
 
-/// What the library refuses and we take: a tenth byte of a varint with bits that fall off, and an unknown field inside
-/// the hundredth level.
+/// What the library refuses and we take: a tenth byte of a varint with bits that fall off, and an
+/// unknown field inside the hundredth level.
 fn library_is_stricter(error: &str) -> bool {
     error.contains("invalid varint") || error.contains("recursion limit")
 }
@@ -92,7 +104,8 @@ fn we_are_stricter(violation: &Violation, payload: &[u8], message: &DynamicMessa
             let tag_len = from_tag.iter().take_while(|byte| **byte >= 0x80).count() + 1;
             six_bytes(&from_tag[tag_len..])
         }
-        // The library does not look at the wire type of a map: it takes what follows for the length of an entry.
+        // The library does not look at the wire type of a map: it takes what follows for the length
+        // of an entry.
         ViolationKind::WireType => violation.message.contains("(map) has wire type"),
         // The library does not count map entries as levels.
         ViolationKind::Depth => violation.path.contains('['),
@@ -117,11 +130,13 @@ fn value_is_complete(value: &Value) -> bool {
     }
 }
 
-/// Parts of an `old.Base` in any order and number, so that what one part lacks another may bring, drop or replace.
+/// Parts of an `old.Base` in any order and number, so that what one part lacks another may bring,
+/// drop or replace.
 fn parts_of_base() -> impl Strategy<Value = Vec<u8>> {
     fn delimited(tag: &'static [u8], content: &[u8]) -> Vec<u8> {
         let len = u8::try_from(content.len() & 0x7f).expect("seven bits");
-        [tag, &[len | 0x80, u8::try_from(content.len() >> 7).expect("small contents")], content].concat()
+        [tag, &[len | 0x80, u8::try_from(content.len() >> 7).expect("small contents")], content]
+            .concat()
     }
     fn some(pieces: impl Strategy<Value = Vec<u8>>) -> impl Strategy<Value = Vec<u8>> {
         prop::collection::vec(pieces, 0..4).prop_map(|pieces| pieces.concat())
@@ -138,10 +153,16 @@ fn parts_of_base() -> impl Strategy<Value = Vec<u8>> {
     ];
     some(scalar).prop_recursive(5, 40, 4, |inner| {
         let key = prop_oneof![Just(&b""[..]), Just(&b"\x0a\x01k"[..]), Just(&b"\x0a\x01l"[..])];
-        let entry = (key, prop::collection::vec(inner.clone(), 0..3), any::<bool>()).prop_map(|(key, values, last)| {
-            let values: Vec<u8> = values.iter().flat_map(|value| delimited(b"\x12", value)).collect();
-            delimited(b"\x5a", &if last { [&values, key].concat() } else { [key, &values].concat() })
-        });
+        let entry = (key, prop::collection::vec(inner.clone(), 0..3), any::<bool>()).prop_map(
+            |(key, values, last)| {
+                let values: Vec<u8> =
+                    values.iter().flat_map(|value| delimited(b"\x12", value)).collect();
+                delimited(
+                    b"\x5a",
+                    &if last { [&values, key].concat() } else { [key, &values].concat() },
+                )
+            },
+        );
         some(prop_oneof![
             2 => inner.clone().prop_map(|parent| delimited(b"\x12", &parent)),
             1 => inner.clone().prop_map(|left| delimited(b"\x42", &left)),

@@ -1,4 +1,5 @@
-//! Rules that the stated cases leave open: levels to the last, paths below maps, merged parts, groups, many required fields.
+//! Rules that the stated cases leave open: levels to the last, paths below maps, merged parts,
+//! groups, many required fields.
 
 use std::fmt::Write as _;
 
@@ -73,18 +74,34 @@ fn violations_are_placed_as_the_rules_say() {
     let key = |text: &[u8]| field(1, text);
     let cases: Vec<(Vec<u8>, &str, &str, usize)> = vec![
         // Elements are counted in the merged message.
-        ([sub(&field(4, b"a")), sub(&[field(4, b"b"), field(4, b"\xff")].concat())].concat(), "utf8", "m.ss[2]", 14),
+        (
+            [sub(&field(4, b"a")), sub(&[field(4, b"b"), field(4, b"\xff")].concat())].concat(),
+            "utf8",
+            "m.ss[2]",
+            14,
+        ),
         ([field(2, b""), field(2, &field(3, b"\xff"))].concat(), "utf8", "ms[1].s", 6),
         // Bytes have no index.
         ([&field(13, b"")[..], b"\x6a\x05"].concat(), "truncated", "bs", 3),
         (field(14, b"abcde"), "truncated", "fs", 0),
         (b"\x70\x01".to_vec(), "wire-type", "fs", 0),
-        // A map's key shows wherever it stands in the entry, the last one counts, and without one it is the default.
+        // A map's key shows wherever it stands in the entry, the last one counts, and without one
+        // it is the default.
         (field(5, &[key(b"k"), field(2, &field(3, b"\xff"))].concat()), "utf8", "by_s[k].s", 10),
-        (field(5, &[field(2, &field(3, b"\xff")), key(b"j"), key(b"k")].concat()), "utf8", "by_s[k].s", 6),
+        (
+            field(5, &[field(2, &field(3, b"\xff")), key(b"j"), key(b"k")].concat()),
+            "utf8",
+            "by_s[k].s",
+            6,
+        ),
         (field(5, &field(2, &field(3, b"\xff"))), "utf8", "by_s[].s", 6),
         (field(5, &[key(b"a\nb"), b"\x10\x01".to_vec()].concat()), "wire-type", "by_s[a\\nb]", 9),
-        (field(6, &[b"\x08\x03".to_vec(), field(2, &field(1, b"\xff"))].concat()), "utf8", "by_n[-2].a", 8),
+        (
+            field(6, &[b"\x08\x03".to_vec(), field(2, &field(1, b"\xff"))].concat()),
+            "utf8",
+            "by_n[-2].a",
+            8,
+        ),
         (field(7, &[b"\x08\x02".to_vec(), field(2, b"\xff")].concat()), "utf8", "by_b[true]", 5),
         // What breaks in an entry beside its value ends at the map's name.
         (field(5, &key(b"\xff")), "utf8", "by_s", 3),
@@ -109,7 +126,8 @@ fn violations_are_placed_as_the_rules_say() {
         // Extensions.
         (b"\xa2\x06\x00\xa2\x06\x01\xff".to_vec(), "utf8", "[r.xs][1]", 3),
         (b"\xa0\x06\x00".to_vec(), "wire-type", "[r.xs][0]", 0),
-        // What is required is judged when all parts are read; the innermost end comes first, then the lowest number.
+        // What is required is judged when all parts are read; the innermost end comes first, then
+        // the lowest number.
         (field(10, b""), "required", "left.a", 3),
         (field(10, &[field(1, b""), field(3, b"")].concat()), "required", "left.r.a", 9),
         ([field(10, &field(1, b"")), field(1, b"")].concat(), "required", "left.b", 6),
@@ -120,7 +138,11 @@ fn violations_are_placed_as_the_rules_say() {
     ];
     for (payload, kind, path, offset) in cases {
         let found = contract.validate(&payload, Unknown::Accept).expect_err(path);
-        assert_eq!((found.kind.name(), found.path.as_str(), found.offset), (kind, path, offset), "{found}");
+        assert_eq!(
+            (found.kind.name(), found.path.as_str(), found.offset),
+            (kind, path, offset),
+            "{found}"
+        );
     }
 }
 
@@ -143,7 +165,10 @@ fn parts_complete_each_other_and_replaced_ones_do_not_count() {
     }
     // After another member a part stands alone.
     let alone = [field(10, &a), field(11, &both), field(10, &b)].concat();
-    assert_eq!(contract.validate(&alone, Unknown::Refuse).map_err(|found| found.path), Err("left.a".to_owned()));
+    assert_eq!(
+        contract.validate(&alone, Unknown::Refuse).map_err(|found| found.path),
+        Err("left.a".to_owned())
+    );
 }
 
 #[test]
@@ -153,14 +178,24 @@ fn any_number_of_required_fields_is_judged() {
         write!(source, "required int32 f{number} = {number};").expect("strings take all");
     }
     source.push('}');
-    let contract = Contract::compile(&compile_sources(&[("wide.proto", &source)]), "Wide", None).expect("it compiles");
+    let contract = Contract::compile(&compile_sources(&[("wide.proto", &source)]), "Wide", None)
+        .expect("it compiles");
     let payload = |without: u8| -> Vec<u8> {
         let numbers = (1..=70u8).filter(|number| *number != without);
-        numbers.flat_map(|number| if number < 16 { vec![number << 3, 1] } else { vec![number << 3 | 0x80, number >> 4, 1] }).collect()
+        numbers
+            .flat_map(|number| {
+                if number < 16 {
+                    vec![number << 3, 1]
+                } else {
+                    vec![number << 3 | 0x80, number >> 4, 1]
+                }
+            })
+            .collect()
     };
     assert_eq!(contract.validate(&payload(0), Unknown::Refuse), Ok(()));
     for without in [1, 62, 63, 64, 70] {
-        let found = contract.validate(&payload(without), Unknown::Refuse).expect_err("one is missing");
+        let found =
+            contract.validate(&payload(without), Unknown::Refuse).expect_err("one is missing");
         assert_eq!((found.path, found.offset), (format!("f{without}"), payload(without).len()));
     }
 }

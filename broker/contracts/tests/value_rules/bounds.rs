@@ -1,4 +1,5 @@
-//! The work for one payload is bounded over all its rules and elements, and so is the work to compile the rules of a contract.
+//! The work for one payload is bounded over all its rules and elements, and so is the work to
+//! compile the rules of a contract.
 
 use qwerq_contracts::Unknown;
 
@@ -11,12 +12,19 @@ fn all_elements_and_rules_share_the_steps_of_their_message() {
     let rule = format!("{digits}.all(a, {digits}.all(b, this > 0))");
     let costly = contract(
         "proto3",
-        &format!(r#"message M {{ repeated int32 ns = 1 [(buf.validate.field).repeated.items.cel_expression = "{rule}"]; }}"#),
+        &format!(
+            r#"message M {{ repeated int32 ns = 1 [(buf.validate.field).repeated.items.cel_expression = "{rule}"]; }}"#
+        ),
     );
     assert_eq!(broken(&costly, &delimited(1, &[1; 5])), [""; 0]);
     let violations = costly.rule_violations(&delimited(1, &[1; 100]), NOW_MS);
     let [violation] = violations.as_slice() else { panic!("{violations:?}") };
-    assert!(violation.message.ends_with("cannot be evaluated: it takes more steps than a message of this size gets"), "{violation}");
+    assert!(
+        violation
+            .message
+            .ends_with("cannot be evaluated: it takes more steps than a message of this size gets"),
+        "{violation}"
+    );
     assert!(costly.validate_with_rules(&delimited(1, &[1; 100]), Unknown::Accept, NOW_MS).is_err());
 }
 
@@ -37,7 +45,9 @@ fn large_payloads_with_ordinary_rules_have_enough_steps() {
 
 #[test]
 fn a_message_with_hundreds_of_rules_is_judged_too() {
-    let fields: String = (1..=300).map(|n| format!("int32 f{n} = {n} [(buf.validate.field).int32.gt = 0];")).collect();
+    let fields: String = (1..=300)
+        .map(|n| format!("int32 f{n} = {n} [(buf.validate.field).int32.gt = 0];"))
+        .collect();
     let wide = contract("proto3", &format!("message M {{ {fields} }}"));
     let mut payload = Vec::new();
     (1..=300).rev().for_each(|number| prost::encoding::int32::encode(number, &1, &mut payload));
@@ -54,10 +64,13 @@ fn the_deepest_payload_is_judged_by_the_deepest_expression_and_the_report_is_bou
         option (buf.validate.message).cel_expression = "{rule}"; }}"#
     );
     let deep = contract("proto3", &text);
-    let nested = |leaf: Vec<u8>| [(0..100).fold(leaf, |inner, _| delimited(1, &inner)), delimited(3, &[0; 10_000])].concat();
+    let nested = |leaf: Vec<u8>| {
+        [(0..100).fold(leaf, |inner, _| delimited(1, &inner)), delimited(3, &[0; 10_000])].concat()
+    };
     assert_eq!(broken(&deep, &nested(Vec::new())), [""; 0]);
     assert_eq!(broken(&deep, &nested(delimited(2, b"a"))).len(), 2);
-    let many = [delimited(1, &delimited(2, b"a")).repeat(2_000), delimited(3, &[0; 100_000])].concat();
+    let many =
+        [delimited(1, &delimited(2, b"a")).repeat(2_000), delimited(3, &[0; 100_000])].concat();
     assert_eq!(broken(&deep, &many).len(), 1_000);
 }
 
@@ -65,14 +78,19 @@ fn the_deepest_payload_is_judged_by_the_deepest_expression_and_the_report_is_bou
 fn compiling_ends_when_a_contract_has_too_many_rules() {
     // One long expression is compiled again for each field that uses it.
     let rule = format!("{:4000}", "this > 0");
-    let fields: String = (1..=200).map(|n| format!("optional int32 f{n} = {n} [(buf.validate.field).int32.(long) = true];")).collect();
+    let fields: String = (1..=200)
+        .map(|n| format!("optional int32 f{n} = {n} [(buf.validate.field).int32.(long) = true];"))
+        .collect();
     let extension = format!(
         r#"extend buf.validate.Int32Rules {{ optional bool long = 1001 [(buf.validate.predefined).cel = {{ expression: "{rule}" }}]; }}"#
     );
     let contract = contract("proto2", &format!("{extension} message M {{ {fields} }}"));
     let (count, senseless) = (contract.value_rules().count(), contract.value_rules().senseless());
     assert_eq!((count + senseless.len(), count / 10), (200, 12));
-    assert!(senseless.last().unwrap().why.contains("more rules than the broker compiles"), "{senseless:?}");
+    assert!(
+        senseless.last().unwrap().why.contains("more rules than the broker compiles"),
+        "{senseless:?}"
+    );
 }
 
 #[test]
@@ -92,6 +110,10 @@ fn a_rule_has_a_warning_if_it_goes_through_one_list_for_each_element_of_another(
             repeated int32 few = 4 [(buf.validate.field).repeated.max_items = 30]; }}"
         );
         let contract = super::contract("proto3", &definitions);
-        assert_eq!((contract.value_rules().count(), contract.value_rules().warnings().len()), (2, is_nested.into()), "{expression}");
+        assert_eq!(
+            (contract.value_rules().count(), contract.value_rules().warnings().len()),
+            (2, is_nested.into()),
+            "{expression}"
+        );
     }
 }

@@ -17,8 +17,13 @@ fn the_fast_walk_accepts_nothing_that_the_exact_walks_refuse() {
             payload[at] ^= 1 << rng.below(8);
         }
         let is_valid = broken(contract, &payload).is_empty();
-        let is_strictly_valid = is_valid && contract.validate_exactly(&payload, Unknown::Refuse).is_ok();
-        assert_eq!(contract.validate_with_rules(&payload, Unknown::Refuse, NOW_MS).is_ok(), is_strictly_valid, "{name} {payload:x?}");
+        let is_strictly_valid =
+            is_valid && contract.validate_exactly(&payload, Unknown::Refuse).is_ok();
+        assert_eq!(
+            contract.validate_with_rules(&payload, Unknown::Refuse, NOW_MS).is_ok(),
+            is_strictly_valid,
+            "{name} {payload:x?}"
+        );
         *match (is_valid, contract.certainly_keeps_rules(&payload, Unknown::Accept, NOW_MS)) {
             (true, true) => &mut fast,
             (true, false) => &mut merged,

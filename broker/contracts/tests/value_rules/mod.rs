@@ -1,4 +1,5 @@
-//! Value rules: what a violation says, rules that make no sense, the bounds on their work, and the verdicts on seeded messages.
+//! Value rules: what a violation says, rules that make no sense, the bounds on their work, and the
+//! verdicts on seeded messages.
 //!
 //! `cargo xtask conformance` tests each standard rule with protovalidate's own cases.
 

@@ -1,4 +1,5 @@
-//! A rule that makes no sense is named with its file and line, and left out. The contract loads, and its other rules hold.
+//! A rule that makes no sense is named with its file and line, and left out. The contract loads,
+//! and its other rules hold.
 
 use bytes::Bytes;
 use qwerq_contracts::{Contract, Unknown, descriptor_set};
@@ -24,19 +25,31 @@ fn a_senseless_rule_has_its_file_and_line_and_is_left_out() {
         }"#,
     );
     let expected = [
-        "m.proto:11: M: the expression of the rule `this.bb == ''` is not valid: M has no field `bb` (line 1, column 6); did you mean `b`?",
+        "m.proto:11: M: the expression of the rule `this.bb == ''` is not valid: M has no field \
+         `bb` (line 1, column 6); did you mean `b`?",
         "m.proto:12: M: the rule `oneof` names the field `z`, which the message does not have",
         "m.proto:3: M.a: the rules `int64` do not apply to the type string; write `string`",
         "m.proto:5: M.b: the pattern `(` of `string.pattern` is not valid: unclosed group",
-        "m.proto:6: M.c: the expression of the rule `c` is not valid: there is no function `int.size()` (line 1, column 6); write `string.",
-        "m.proto:7: M.d: the rules `string` do not apply to a list; write `repeated`, and `repeated.items` for its elements",
-        "m.proto:8: M.e: the rules `repeated.items.int64` do not apply to the type int32; write `repeated.items.int32`",
+        "m.proto:6: M.c: the expression of the rule `c` is not valid: there is no function \
+         `int.size()` (line 1, column 6); write `string.",
+        "m.proto:7: M.d: the rules `string` do not apply to a list; write `repeated`, and \
+         `repeated.items` for its elements",
+        "m.proto:8: M.e: the rules `repeated.items.int64` do not apply to the type int32; write \
+         `repeated.items.int32`",
         "m.proto:9: M.f: `repeated.unique` does not apply to messages",
         "m.proto:10: M.g: `double.lt` is NaN",
     ];
-    let found: Vec<String> = contract.value_rules().senseless().iter().map(ToString::to_string).collect();
-    assert!(found.len() == expected.len() && found.iter().zip(expected).all(|(found, expected)| found.starts_with(expected)), "{found:#?}");
-    assert_eq!((contract.value_rules().count(), broken(&contract, &[])), (1, vec!["b string.min_len".to_owned()]));
+    let found: Vec<String> =
+        contract.value_rules().senseless().iter().map(ToString::to_string).collect();
+    assert!(
+        found.len() == expected.len()
+            && found.iter().zip(expected).all(|(found, expected)| found.starts_with(expected)),
+        "{found:#?}"
+    );
+    assert_eq!(
+        (contract.value_rules().count(), broken(&contract, &[])),
+        (1, vec!["b string.min_len".to_owned()])
+    );
 }
 
 #[test]
@@ -60,10 +73,20 @@ fn an_older_and_a_newer_validate_proto_have_their_meaning() {
           Off d = 4;
         }
         message Off { option (buf.validate.message).disabled = true; string s = 1 [(buf.validate.field).string.min_len = 1]; }"#;
-    let contract = Contract::compile(&set_of(&[("buf/validate/validate.proto", validate), ("m.proto", text)]), "M", None).unwrap();
+    let contract = Contract::compile(
+        &set_of(&[("buf/validate/validate.proto", validate), ("m.proto", text)]),
+        "M",
+        None,
+    )
+    .unwrap();
     assert_eq!(broken(&contract, b"\x22\x00"), [""; 0]);
-    assert_eq!(broken(&contract, b"\x0a\x01a\x12\x01b\x1a\x01c"), ["a string.min_len", "c string.upper"]);
-    let [unknown] = contract.value_rules().senseless() else { panic!("{:?}", contract.value_rules().senseless()) };
+    assert_eq!(
+        broken(&contract, b"\x0a\x01a\x12\x01b\x1a\x01c"),
+        ["a string.min_len", "c string.upper"]
+    );
+    let [unknown] = contract.value_rules().senseless() else {
+        panic!("{:?}", contract.value_rules().senseless())
+    };
     assert_eq!(unknown.why, "this version of the broker does not know the rule with the number 90");
 }
 
@@ -78,22 +101,39 @@ fn another_option_with_the_same_number_is_no_rule() {
 
 #[test]
 fn a_contract_loads_whatever_its_options_hold() {
-    let files: Vec<Bytes> =
-        Contract::restore(&seeded::SET, "seeded.All", None).unwrap().take_files().into_iter().map(|file| file.content).collect();
+    let files: Vec<Bytes> = Contract::restore(&seeded::SET, "seeded.All", None)
+        .unwrap()
+        .take_files()
+        .into_iter()
+        .map(|file| file.content)
+        .collect();
     let (own, imports) = files.split_last().unwrap();
     // Each option begins with this tag, and then has its length.
-    let options: Vec<usize> = (0..own.len() - 2).filter(|at| own[*at..].starts_with(&[0xba, 0x48])).collect();
+    let options: Vec<usize> =
+        (0..own.len() - 2).filter(|at| own[*at..].starts_with(&[0xba, 0x48])).collect();
     let (mut rng, mut loaded, mut senseless) = (Rng::new(1), 0, 0);
     let payloads: Vec<Vec<u8>> = (0..20).map(|_| seeded::message(&mut rng, "seeded.All")).collect();
     for _ in 0..20 {
         let mut damaged = own.to_vec();
         for &at in options.iter().filter(|at| (1..128).contains(&own[**at + 2])) {
-            damaged[at + 3 + rng.below(own[at + 2].into())] ^= u8::from(rng.percent(40)) << rng.below(8);
+            damaged[at + 3 + rng.below(own[at + 2].into())] ^=
+                u8::from(rng.percent(40)) << rng.below(8);
         }
-        let contract = Contract::restore(&descriptor_set(imports.iter().chain([&damaged.into()])), "seeded.All", None).expect("it loads");
-        (loaded, senseless) = (loaded + contract.value_rules().count(), senseless + contract.value_rules().senseless().len());
+        let contract = Contract::restore(
+            &descriptor_set(imports.iter().chain([&damaged.into()])),
+            "seeded.All",
+            None,
+        )
+        .expect("it loads");
+        (loaded, senseless) = (
+            loaded + contract.value_rules().count(),
+            senseless + contract.value_rules().senseless().len(),
+        );
         for payload in &payloads {
-            assert_eq!(broken(&contract, payload).is_empty(), contract.validate_with_rules(payload, Unknown::Accept, NOW_MS).is_ok());
+            assert_eq!(
+                broken(&contract, payload).is_empty(),
+                contract.validate_with_rules(payload, Unknown::Accept, NOW_MS).is_ok()
+            );
         }
     }
     assert!(loaded > 1_000 && senseless > 100, "{loaded} rules, {senseless} without sense");
@@ -108,6 +148,8 @@ fn a_warning_names_the_fields_with_rules_of_protoc_gen_validate() {
         message M { oneof by { option (validate.required) = true; N n = 1; } }";
     let set = super::set_of(&[("validate/validate.proto", older), ("m.proto", text)]);
     let contract = qwerq_contracts::Contract::restore(&set, "M", None).expect("it links");
-    let [warning] = contract.value_rules().warnings() else { panic!("{:?}", contract.value_rules().warnings()) };
+    let [warning] = contract.value_rules().warnings() else {
+        panic!("{:?}", contract.value_rules().warnings())
+    };
     assert!(warning.contains("protoc-gen-validate on M.by, N.id;"), "{warning}");
 }

@@ -25,10 +25,13 @@ const VALID: &str = r#"{"email": "a@b.de", "totalCents": 5}"#;
 fn a_violation_has_the_path_the_id_and_the_message_of_its_rule() {
     let order = contract("proto3", ORDER);
     assert_eq!((order.value_rules().count(), order.value_rules().senseless()), (11, &[][..]));
-    let bad =
-        r#"{"email": "a", "totalCents": 5000, "lines": [{"sku": "a", "quantity": 1}, {"quantity": 1}], "counters": {"a\"\n\u001b": 10}}"#;
+    let bad = r#"{"email": "a", "totalCents": 5000, "lines": [{"sku": "a", "quantity": 1}, {"quantity": 1}], "counters": {"a\"\n\u001b": 10}}"#;
     let bad = payload(&order, bad);
-    let messages: Vec<String> = order.rule_violations(&bad, NOW_MS).into_iter().map(|violation| violation.message).collect();
+    let messages: Vec<String> = order
+        .rule_violations(&bad, NOW_MS)
+        .into_iter()
+        .map(|violation| violation.message)
+        .collect();
     let expected = [
         "the message breaks the rule `small`: too large",
         "field `email` breaks the rule `string.email`: must be a valid email address",
@@ -39,7 +42,10 @@ fn a_violation_has_the_path_the_id_and_the_message_of_its_rule() {
     assert_eq!(messages, expected);
     assert_eq!(order.validate(&bad, Unknown::Refuse), Ok(()));
 
-    let error = order.validate_with_rules(&payload(&order, r#"{"email": "a@b.de"}"#), Unknown::Refuse, NOW_MS).unwrap_err().to_error(3);
+    let error = order
+        .validate_with_rules(&payload(&order, r#"{"email": "a@b.de"}"#), Unknown::Refuse, NOW_MS)
+        .unwrap_err()
+        .to_error(3);
     let details = ["violation", "path", "rule"].map(|name| error.details[name].as_str());
     assert_eq!(details, ["rule", "total_cents", "int64.gt"]);
 }
@@ -47,7 +53,9 @@ fn a_violation_has_the_path_the_id_and_the_message_of_its_rule() {
 #[test]
 fn the_wire_format_is_checked_before_the_rules() {
     let order = contract("proto3", ORDER);
-    let kind = |payload: &[u8], unknown| order.validate_with_rules(payload, unknown, NOW_MS).err().map(|violation| violation.kind);
+    let kind = |payload: &[u8], unknown| {
+        order.validate_with_rules(payload, unknown, NOW_MS).err().map(|violation| violation.kind)
+    };
     let unknown_field = [payload(&order, VALID), vec![0xf8, 0x07, 1]].concat();
     assert_eq!(kind(&unknown_field, Unknown::Accept), None);
     assert_eq!(kind(&unknown_field, Unknown::Refuse), Some(ViolationKind::UnknownField));
@@ -58,9 +66,13 @@ fn the_wire_format_is_checked_before_the_rules() {
 #[test]
 fn now_is_the_time_that_the_caller_gives() {
     let order = contract("proto3", ORDER);
-    let dated = [payload(&order, VALID), payload(&order, r#"{"at": "2026-01-01T00:00:00Z"}"#)].concat();
+    let dated =
+        [payload(&order, VALID), payload(&order, r#"{"at": "2026-01-01T00:00:00Z"}"#)].concat();
     assert_eq!(order.validate_with_rules(&dated, Unknown::Refuse, NOW_MS), Ok(()));
-    assert_eq!(order.validate_with_rules(&dated, Unknown::Refuse, NOW_MS - 1).unwrap_err().rule, "timestamp.lt_now");
+    assert_eq!(
+        order.validate_with_rules(&dated, Unknown::Refuse, NOW_MS - 1).unwrap_err().rule,
+        "timestamp.lt_now"
+    );
 }
 
 #[test]
@@ -77,7 +89,10 @@ fn a_rule_judges_what_a_consumer_decodes() {
         ([entry(10), entry(1)].concat(), &[]),
         ([entry(1), entry(10)].concat(), &["counters[\"k\"] int32.gte_lt"]),
         ([delimited(6, b"\x0a\x01a"), delimited(6, b"\x10\x01")].concat(), &[]),
-        ([delimited(6, b"\x0a\x01a\x10\x01"), delimited(6, b"\x0a\x00")].concat(), &["main.sku required"]),
+        (
+            [delimited(6, b"\x0a\x01a\x10\x01"), delimited(6, b"\x0a\x00")].concat(),
+            &["main.sku required"],
+        ),
     ] {
         let whole = [valid.clone(), more].concat();
         assert_eq!(broken(&order, &whole), expected);
@@ -87,23 +102,37 @@ fn a_rule_judges_what_a_consumer_decodes() {
 
 #[test]
 fn a_rule_that_cannot_be_evaluated_is_broken() {
-    let ratio = contract("proto3", r#"message M { int32 n = 1 [(buf.validate.field).cel_expression = "10 / this > 0"]; }"#);
+    let ratio = contract(
+        "proto3",
+        r#"message M { int32 n = 1 [(buf.validate.field).cel_expression = "10 / this > 0"]; }"#,
+    );
     let violation = ratio.validate_with_rules(&[], Unknown::Accept, NOW_MS).unwrap_err();
-    assert_eq!(violation.message, "field `n` breaks the rule `10 / this > 0`: cannot be evaluated: a number is divided by zero");
+    assert_eq!(
+        violation.message,
+        "field `n` breaks the rule `10 / this > 0`: cannot be evaluated: a number is divided by \
+         zero"
+    );
 }
 
 #[test]
 fn a_reply_has_the_rules_of_its_own_type() {
-    let set = set_of(&[("m.proto", &format!("syntax = 'proto3'; {HEAD} message Plain {{ int32 n = 1; }} {ORDER}"))]);
+    let set = set_of(&[(
+        "m.proto",
+        &format!("syntax = 'proto3'; {HEAD} message Plain {{ int32 n = 1; }} {ORDER}"),
+    )]);
     let call = Contract::compile(&set, "Plain", Some("Line")).unwrap();
     assert_eq!(call.validate_with_rules(&[], Unknown::Refuse, NOW_MS), Ok(()));
-    assert_eq!(call.validate_reply_with_rules(&[], Unknown::Refuse, NOW_MS).unwrap_err().path, "sku");
+    assert_eq!(
+        call.validate_reply_with_rules(&[], Unknown::Refuse, NOW_MS).unwrap_err().path,
+        "sku"
+    );
     assert_eq!(Contract::compile(&set, "Plain", None).unwrap().value_rules().count(), 0);
 }
 
 #[test]
 fn two_queues_with_one_fingerprint_keep_their_own_predefined_rules() {
-    // The second text also has its fields in another order, so its tables number the types differently.
+    // The second text also has its fields in another order, so its tables number the types
+    // differently.
     let text = |operator: &str, fields: [&str; 2]| {
         format!(
             r#"syntax = "proto2"; {HEAD}
@@ -119,9 +148,18 @@ fn two_queues_with_one_fingerprint_keep_their_own_predefined_rules() {
     let registry = Registry::new();
     for (queue, text) in [("below", text("<", [a, b])), ("above", text(">", [b, a]))] {
         let files = StoredFiles::of_set(set_of(&[("m.proto", &text)]).into()).unwrap();
-        registry.install(queue, 1, files.contract("M", None, files.fingerprint("M", None).unwrap()).unwrap(), true);
+        registry.install(
+            queue,
+            1,
+            files.contract("M", None, files.fingerprint("M", None).unwrap()).unwrap(),
+            true,
+        );
     }
-    let [below, above] = ["below", "above"].map(|queue| registry.get(queue).unwrap().active().unwrap().contract.clone());
+    let [below, above] = ["below", "above"]
+        .map(|queue| registry.get(queue).unwrap().active().unwrap().contract.clone());
     assert!(below.shares_tables_with(&above) && below.value_rules().depends_on_files());
-    assert_eq!((broken(&below, b"\x0a\x02\x08\x01"), broken(&above, b"\x0a\x02\x08\x01")), (vec![], vec!["a.n limit".to_owned()]));
+    assert_eq!(
+        (broken(&below, b"\x0a\x02\x08\x01"), broken(&above, b"\x0a\x02\x08\x01")),
+        (vec![], vec!["a.n limit".to_owned()])
+    );
 }

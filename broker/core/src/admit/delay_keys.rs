@@ -1,4 +1,5 @@
-//! Delay keys in admission: which message a publish will replace, or a cancel will remove, once all that is pending is applied.
+//! Delay keys in admission: which message a publish will replace, or a cancel will remove, once all
+//! that is pending is applied.
 //!
 //! It changes no state. `state/delays.rs` applies the entries, and must come to the same result.
 
@@ -18,7 +19,8 @@ pub(super) struct PendingDelayKeys {
     holders: FxHashMap<Box<str>, Option<(Millis, DelayedMessage)>>,
     /// The ties of those that have one.
     ties: FxHashMap<Box<str>, Holder>,
-    /// The parts that the batch publishes for the last holder of each key, by index, each with its queue.
+    /// The parts that the batch publishes for the last holder of each key, by index, each with its
+    /// queue.
     pub(super) parts: FxHashMap<Box<str>, FxHashMap<u32, (QueueId, PartIdentity)>>,
     /// The messages that the batch removes.
     pub(super) freed_messages: u64,
@@ -45,7 +47,8 @@ impl Pending {
         self.queues.entry(queue).or_default().delay_keys.ties.insert(delay_key.into(), holder);
     }
 
-    /// Notes that a delay key passes from the message `gone`, which is removed, to the message `next`, which is due at its time.
+    /// Notes that a delay key passes from the message `gone`, which is removed, to the message
+    /// `next`, which is due at its time.
     pub fn pass_delay_key(
         &mut self,
         queue: QueueId,
@@ -66,19 +69,33 @@ impl Pending {
 
     /// How many messages of a lane are replaced or cancelled.
     pub(super) fn freed_in_lane(&self, queue: QueueId, lane: u64) -> u64 {
-        self.of(queue).map(|pending| pending.delay_keys.freed_lanes.of(lane, pending.delay_keys.freed_messages)).sum()
+        self.of(queue)
+            .map(|pending| {
+                pending.delay_keys.freed_lanes.of(lane, pending.delay_keys.freed_messages)
+            })
+            .sum()
     }
 }
 
 impl Queue {
-    /// The message that holds a delay key at `now`, with all that is pending. An empty key has none.
+    /// The message that holds a delay key at `now`, with all that is pending. An empty key has
+    /// none.
     #[must_use]
     #[inline]
-    pub fn holder_of(&self, pending: &Pending, now: Millis, delay_key: &str) -> Option<DelayedMessage> {
+    pub fn holder_of(
+        &self,
+        pending: &Pending,
+        now: Millis,
+        delay_key: &str,
+    ) -> Option<DelayedMessage> {
         if delay_key.is_empty() {
             return None;
         }
-        match pending.of(self.id).rev().find_map(|pending| pending.delay_keys.holders.get(delay_key)) {
+        match pending
+            .of(self.id)
+            .rev()
+            .find_map(|pending| pending.delay_keys.holders.get(delay_key))
+        {
             Some(holder) => holder.filter(|(due, _)| *due > now).map(|(_, message)| message),
             None => self.delayed.get(self.delayed.holder(delay_key, now)?),
         }

@@ -1,4 +1,5 @@
-//! Admission: what is refused before the journal, counting what is pending. A refusal writes nothing and changes nothing.
+//! Admission: what is refused before the journal, counting what is pending. A refusal writes
+//! nothing and changes nothing.
 
 mod delay_keys;
 mod parts;
@@ -54,7 +55,8 @@ pub enum Admission {
     },
 }
 
-/// What has been admitted and is not applied yet: the batch that is being collected, and those before it that are under way to the disk.
+/// What has been admitted and is not applied yet: the batch that is being collected, and those
+/// before it that are under way to the disk.
 #[derive(Debug, Clone, Default)]
 pub struct Pending {
     queues: PendingQueues,
@@ -117,7 +119,8 @@ impl Pending {
     /// The messages that a queue has once everything is applied, and their bytes.
     #[inline]
     fn stored_after(&self, queue: &Queue) -> (u64, u64) {
-        let (mut messages, mut bytes, mut freed_messages, mut freed_bytes) = (queue.stored_messages(), queue.stored_bytes(), 0, 0);
+        let (mut messages, mut bytes, mut freed_messages, mut freed_bytes) =
+            (queue.stored_messages(), queue.stored_bytes(), 0, 0);
         let mut add = |queues: &PendingQueues| {
             if let Some(pending) = queues.get(&queue.id) {
                 (messages, bytes) = (messages + pending.messages, bytes + pending.bytes);
@@ -133,7 +136,13 @@ impl Pending {
     }
 
     /// Notes the unique key of an admitted message.
-    pub fn add_unique(&mut self, queue: QueueId, key: UniqueKey, id: MessageId, properties: Properties) {
+    pub fn add_unique(
+        &mut self,
+        queue: QueueId,
+        key: UniqueKey,
+        id: MessageId,
+        properties: Properties,
+    ) {
         self.queues.entry(queue).or_default().unique_keys.insert(key, (id, properties));
     }
 
@@ -167,12 +176,18 @@ impl Queue {
     ///
     /// # Errors
     /// The [`Rejection`] that the publisher gets.
-    pub fn admit(&self, pending: &Pending, now: Millis, message: &NewMessage<'_>) -> Result<Admission, Rejection> {
+    pub fn admit(
+        &self,
+        pending: &Pending,
+        now: Millis,
+        message: &NewMessage<'_>,
+    ) -> Result<Admission, Rejection> {
         self.admit_in_place_of(pending, now, message, None)
     }
 
-    /// The same for a message that replaces [the holder of its delay key](Queue::holder_of). It takes that one's place and bytes, so
-    /// even a queue above its limits takes it, unless it is larger.
+    /// The same for a message that replaces [the holder of its delay key](Queue::holder_of). It
+    /// takes that one's place and bytes, so even a queue above its limits takes it, unless it is
+    /// larger.
     ///
     /// # Errors
     /// The [`Rejection`] that the publisher gets.
@@ -186,30 +201,47 @@ impl Queue {
     ) -> Result<Admission, Rejection> {
         let options = &self.options;
         if message.size > u64::from(options.max_message_bytes) {
-            return Err(Rejection::MessageTooLarge { queue: self.name.to_string(), size: message.size, max: options.max_message_bytes });
+            return Err(Rejection::MessageTooLarge {
+                queue: self.name.to_string(),
+                size: message.size,
+                max: options.max_message_bytes,
+            });
         }
         if !message.idempotency_key.is_empty() {
             let retry_key = RetryKey::parse(message.idempotency_key);
             let known = match &retry_key {
                 Some(key) => self.retries.get(key, now),
-                None => self.dedup.get(message.idempotency_key, now).map(|remembered| (remembered.id, remembered.seq)),
+                None => self
+                    .dedup
+                    .get(message.idempotency_key, now)
+                    .map(|remembered| (remembered.id, remembered.seq)),
             };
             if let Some((id, seq)) = known {
                 return Ok(Admission::Duplicate { id, seq });
             }
-            if let Some(id) = pending.of(self.id).find_map(|pending| pending.id_of(message.idempotency_key, retry_key)) {
+            if let Some(id) = pending
+                .of(self.id)
+                .find_map(|pending| pending.id_of(message.idempotency_key, retry_key))
+            {
                 return Ok(Admission::DuplicateOfPending { id: *id });
             }
             let more = || pending.of(self.id).map(|pending| pending.keys.len() as u64).sum::<u64>();
             if retry_key.is_none() && self.dedup.is_full(now, more(), options.dedup_max_keys) {
-                return Err(Rejection::DedupFull { queue: self.name.to_string(), max: options.dedup_max_keys });
+                return Err(Rejection::DedupFull {
+                    queue: self.name.to_string(),
+                    max: options.dedup_max_keys,
+                });
             }
         }
         if options.lane_max_messages != 0 {
             let lane = key_hash(message.lane);
-            let coming: u64 = pending.of(self.id).map(|pending| pending.lanes.of(lane, pending.messages)).sum();
-            let messages = (self.stored_in_lane(lane) + coming).saturating_sub(pending.freed_in_lane(self.id, lane));
-            if messages >= options.lane_max_messages && replaced.is_none_or(|replaced| replaced.properties.lane != lane) {
+            let coming: u64 =
+                pending.of(self.id).map(|pending| pending.lanes.of(lane, pending.messages)).sum();
+            let messages = (self.stored_in_lane(lane) + coming)
+                .saturating_sub(pending.freed_in_lane(self.id, lane));
+            if messages >= options.lane_max_messages
+                && replaced.is_none_or(|replaced| replaced.properties.lane != lane)
+            {
                 return Err(Rejection::LaneFull {
                     queue: self.name.to_string(),
                     lane: message.lane.to_owned(),
@@ -217,15 +249,22 @@ impl Queue {
                 });
             }
         }
-        if options.on_full == OnFull::Reject && (options.max_messages != 0 || options.max_bytes != 0) {
+        if options.on_full == OnFull::Reject
+            && (options.max_messages != 0 || options.max_bytes != 0)
+        {
             let (messages, bytes) = pending.stored_after(self);
             if options.max_messages != 0 && replaced.is_none() && messages >= options.max_messages {
                 return Err(self.full("max_messages", options.max_messages, self.obstacle()));
             }
-            let more = message.size.saturating_sub(replaced.map_or(0, |replaced| replaced.size.into()));
-            if options.max_bytes != 0 && (replaced.is_none() || more > 0) && bytes + more > options.max_bytes {
+            let more =
+                message.size.saturating_sub(replaced.map_or(0, |replaced| replaced.size.into()));
+            if options.max_bytes != 0
+                && (replaced.is_none() || more > 0)
+                && bytes + more > options.max_bytes
+            {
                 let is_too_large = message.size > options.max_bytes;
-                let obstacle = if is_too_large { Obstacle::Message(message.size) } else { self.obstacle() };
+                let obstacle =
+                    if is_too_large { Obstacle::Message(message.size) } else { self.obstacle() };
                 return Err(self.full("max_bytes", options.max_bytes, obstacle));
             }
         }
@@ -250,7 +289,8 @@ impl Queue {
     #[must_use]
     pub fn is_over_limits(&self) -> bool {
         let QueueOptions { max_messages, max_bytes, .. } = self.options;
-        (max_messages != 0 && self.stored_messages() > max_messages) || (max_bytes != 0 && self.stored_bytes() > max_bytes)
+        (max_messages != 0 && self.stored_messages() > max_messages)
+            || (max_bytes != 0 && self.stored_bytes() > max_bytes)
     }
 
     fn full(&self, limit: &'static str, value: u64, obstacle: Obstacle) -> Rejection {

@@ -1,4 +1,5 @@
-//! Decides whether a part repeats one that its set already has, counting the parts of batches that are not applied yet.
+//! Decides whether a part repeats one that its set already has, counting the parts of batches that
+//! are not applied yet.
 
 use super::Pending;
 use crate::ids::{MessageId, Millis, QueueId, Seq};
@@ -37,10 +38,12 @@ impl KnownPart {
         self.status == PartStatus::Lost
     }
 
-    /// Judges another publish of this index to `queue`. `id` is the message id that the publisher has chosen, if any.
+    /// Judges another publish of this index to `queue`. `id` is the message id that the publisher
+    /// has chosen, if any.
     #[must_use]
     pub fn verdict(&self, queue: QueueId, id: Option<MessageId>, digest: u64) -> PartVerdict {
-        // A loaded dump has the ids of the originals. It moves a part or redrives it, so skipping it would lose the part.
+        // A loaded dump has the ids of the originals. It moves a part or redrives it, so skipping
+        // it would lose the part.
         let is_copy = id == Some(self.identity.id);
         match self.status {
             PartStatus::Failed | PartStatus::Lost if is_copy => PartVerdict::Store,
@@ -64,9 +67,19 @@ impl Pending {
 impl Queue {
     /// Looks up a part of `set`, which [holds](Queue::tied_holder) `delay_key` in this queue.
     #[must_use]
-    pub fn known_part(&self, state: &State, pending: &Pending, now: Millis, delay_key: &str, set: &Set, index: u32) -> Option<KnownPart> {
+    pub fn known_part(
+        &self,
+        state: &State,
+        pending: &Pending,
+        now: Millis,
+        delay_key: &str,
+        set: &Set,
+        index: u32,
+    ) -> Option<KnownPart> {
         for batch in pending.of(self.id).rev() {
-            if let Some(&(queue, identity)) = batch.delay_keys.parts.get(delay_key).and_then(|parts| parts.get(&index)) {
+            if let Some(&(queue, identity)) =
+                batch.delay_keys.parts.get(delay_key).and_then(|parts| parts.get(&index))
+            {
                 return Some(KnownPart { identity, seq: None, queue, status: PartStatus::Queued });
             }
             if batch.delay_keys.has(delay_key) {
@@ -74,7 +87,8 @@ impl Queue {
                 return None;
             }
         }
-        let (member, status) = state.member(self, self.delayed.holder(delay_key, now)?, set, index)?;
+        let (member, status) =
+            state.member(self, self.delayed.holder(delay_key, now)?, set, index)?;
         let seq = (member.place.due == 0).then_some(member.place.number);
         Some(KnownPart { identity: member.identity, seq, queue: member.queue, status })
     }

@@ -1,7 +1,8 @@
 //! [`SetRetries`]: what the leader remembers while a publisher sends a set for the second time, possibly in many requests.
 //!
-//! Comparing each part with its own index is not enough in two cases. A retry with the rows in another order must not fill the free
-//! indexes with rows that have already run. And a set may complete before its retry has ended, which deletes the roster.
+//! Comparing each part with its own index is not enough in two cases. A retry with the rows in
+//! another order must not fill the free indexes with rows that have already run. And a set may
+//! complete before its retry has ended, which deletes the roster.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -46,7 +47,8 @@ impl SetRetries {
         retry
     }
 
-    /// Notes that a session has published the waiting message of an open set again, which begins a new attempt.
+    /// Notes that a session has published the waiting message of an open set again, which begins a
+    /// new attempt.
     pub fn reopened(&mut self, now: Millis, queue: QueueId, delay_key: &str, session: SessionId) {
         self.renew(now, queue, delay_key).blocked.remove(&session);
     }
@@ -59,8 +61,17 @@ impl SetRetries {
         }
     }
 
-    /// Notes that a session has sent different content for the part at `index`, whose stored content has `digest`.
-    pub fn dispute(&mut self, now: Millis, queue: QueueId, delay_key: &str, session: SessionId, index: u32, digest: u64) {
+    /// Notes that a session has sent different content for the part at `index`, whose stored
+    /// content has `digest`.
+    pub fn dispute(
+        &mut self,
+        now: Millis,
+        queue: QueueId,
+        delay_key: &str,
+        session: SessionId,
+        index: u32,
+        digest: u64,
+    ) {
         let retry = self.renew(now, queue, delay_key);
         retry.disputed.insert((digest, index));
         if retry.blocked.len() == BLOCKED_MAX && !retry.blocked.contains(&session) {
@@ -76,9 +87,15 @@ impl SetRetries {
         }
     }
 
-    /// Returns the index of a disputed part that forbids storing a new part: the session has caused a conflict in this attempt, or the
-    /// new part has the content of the disputed one.
-    pub fn obstacle(&self, queue: QueueId, delay_key: &str, session: SessionId, digest: impl FnOnce() -> u64) -> Option<u32> {
+    /// Returns the index of a disputed part that forbids storing a new part: the session has caused
+    /// a conflict in this attempt, or the new part has the content of the disputed one.
+    pub fn obstacle(
+        &self,
+        queue: QueueId,
+        delay_key: &str,
+        session: SessionId,
+        digest: impl FnOnce() -> u64,
+    ) -> Option<u32> {
         let retry = self.retries.get(&(queue, delay_key.into()))?;
         let (_, any_index) = retry.disputed.first()?;
         if retry.blocked.contains(&session) {
@@ -91,7 +108,11 @@ impl SetRetries {
     /// Keeps the roster of a message that is about to fall due, if its set is being retried.
     pub fn close(&mut self, state: &State, queue: &Queue, waiting: DelayedKey) {
         let Some(set) = queue.ties.set(waiting) else { return };
-        let Some(retry) = self.retries.get_mut(&(queue.id, queue.delayed.delay_key(waiting).into())) else { return };
+        let Some(retry) =
+            self.retries.get_mut(&(queue.id, queue.delayed.delay_key(waiting).into()))
+        else {
+            return;
+        };
         let parts = (0..set.tally().count).filter_map(|index| {
             let (member, status) = state.member(queue, waiting, &set, index)?;
             (status != PartStatus::Lost).then_some((index, member.identity))
@@ -101,7 +122,13 @@ impl SetRetries {
 
     /// Looks up a part of the set `id`, whose message fell due during a retry.
     #[must_use]
-    pub fn closed_part(&self, queue: QueueId, delay_key: &str, id: MessageId, index: u32) -> Option<PartIdentity> {
+    pub fn closed_part(
+        &self,
+        queue: QueueId,
+        delay_key: &str,
+        id: MessageId,
+        index: u32,
+    ) -> Option<PartIdentity> {
         let (closed, parts) = self.retries.get(&(queue, delay_key.into()))?.closed.as_ref()?;
         parts.get(&index).copied().filter(|_| *closed == id)
     }

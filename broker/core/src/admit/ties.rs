@@ -1,4 +1,5 @@
-//! Ties in admission: the latest time that a replacement inherits, and the set that a publish opens, repeats or is a part of.
+//! Ties in admission: the latest time that a replacement inherits, and the set that a publish
+//! opens, repeats or is a part of.
 //!
 //! It changes no state. `state/parts.rs` applies the entries, and must come to the same result.
 
@@ -18,22 +19,31 @@ pub struct Holder {
 }
 
 impl Holder {
-    /// When a message falls due that replaces it and asks for `due`, and the latest time that this message passes on.
+    /// When a message falls due that replaces it and asks for `due`, and the latest time that this
+    /// message passes on.
     #[must_use]
     pub fn limit(&self, now: Millis, due: Millis, max_delay_ms: Option<u64>) -> (Millis, Millis) {
-        let latest = if self.latest == 0 { max_delay_ms.map_or(0, |ms| now.saturating_add(ms)) } else { self.latest };
+        let latest = if self.latest == 0 {
+            max_delay_ms.map_or(0, |ms| now.saturating_add(ms))
+        } else {
+            self.latest
+        };
         (if latest == 0 { due } else { due.min(latest) }, latest)
     }
 
     /// Its id, if a message that waits for these parts only repeats it.
     #[must_use]
     pub fn repeated_by(&self, count: u32, group: &str) -> Option<MessageId> {
-        self.set.as_ref().filter(|set| set.tally().count == count && *set.group == *group).map(|set| set.id)
+        self.set
+            .as_ref()
+            .filter(|set| set.tally().count == count && *set.group == *group)
+            .map(|set| set.id)
     }
 }
 
 impl Queue {
-    /// The same as [`Queue::holder_of`] for the tie of that message. Without a holder or a tie it is the default.
+    /// The same as [`Queue::holder_of`] for the tie of that message. Without a holder or a tie it
+    /// is the default.
     #[must_use]
     pub fn tied_holder(&self, pending: &Pending, now: Millis, delay_key: &str) -> Holder {
         let holder = match pending.of(self.id).rfind(|pending| pending.delay_keys.has(delay_key)) {
@@ -47,13 +57,15 @@ impl Queue {
         holder.unwrap_or_default()
     }
 
-    /// The messages to move at `now`: those whose time has come, and those whose parts have all ended.
+    /// The messages to move at `now`: those whose time has come, and those whose parts have all
+    /// ended.
     pub fn falling_due(&self, now: Millis) -> impl Iterator<Item = (DelayedKey, DelayedMessage)> {
         let early = self.ties.complete().iter().filter(move |key| key.due > now);
         self.delayed.due(now).chain(early.filter_map(|key| Some((*key, self.delayed.get(*key)?))))
     }
 
-    /// Notes that one of them moves. Gives it as it arrives, and how its parts have ended if it has waited for some.
+    /// Notes that one of them moves. Gives it as it arrives, and how its parts have ended if it has
+    /// waited for some.
     pub fn fall_due(
         &self,
         pending: &mut Pending,
@@ -61,13 +73,17 @@ impl Queue {
         key: DelayedKey,
         mut message: DelayedMessage,
     ) -> (DelayedMessage, Option<PartTally>) {
-        let Some(tally) = self.ties.get(key).and_then(|tie| tie.set).map(|set| set.tally()) else { return (message, None) };
+        let Some(tally) = self.ties.get(key).and_then(|tie| tie.set).map(|set| set.tally()) else {
+            return (message, None);
+        };
         message.size = message.size.saturating_sub(tally.bytes());
         if key.due > now {
             // A time to live counts from being due.
             let expires_at = &mut message.properties.expires_at;
-            *expires_at = if *expires_at == 0 { 0 } else { expires_at.saturating_sub(key.due - now).max(1) };
-            // Its time does not say that it has given up its key. If a pending entry has taken the key, the message does not move.
+            *expires_at =
+                if *expires_at == 0 { 0 } else { expires_at.saturating_sub(key.due - now).max(1) };
+            // Its time does not say that it has given up its key. If a pending entry has taken the
+            // key, the message does not move.
             let delay_key = self.delayed.delay_key(key);
             if !pending.of(self.id).any(|pending| pending.delay_keys.has(delay_key)) {
                 pending.pass_delay_key(self.id, delay_key, None, None);

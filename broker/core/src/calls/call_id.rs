@@ -2,7 +2,8 @@
 
 use std::hash::{DefaultHasher, Hasher};
 
-/// A call in flight. Numbers are never reused, so that a late reply cannot be taken for that of another call.
+/// A call in flight. Numbers are never reused, so that a late reply cannot be taken for that of
+/// another call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct CallId {
     /// Its number since the broker's start.

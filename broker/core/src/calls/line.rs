@@ -1,4 +1,5 @@
-//! A queue's line: the calls that wait while its responders are busy, and the responders that are not.
+//! A queue's line: the calls that wait while its responders are busy, and the responders that are
+//! not.
 
 use std::collections::BTreeSet;
 
@@ -24,7 +25,8 @@ pub(super) struct Line {
 impl Line {
     /// Whether a call of that size may wait. One that is alone may.
     pub(super) fn has_room(&self, bytes: u64) -> bool {
-        self.waiting.len() < LINE_CALLS_MAX && (self.waiting.is_empty() || self.waiting_bytes + bytes <= LINE_BYTES_MAX)
+        self.waiting.len() < LINE_CALLS_MAX
+            && (self.waiting.is_empty() || self.waiting_bytes + bytes <= LINE_BYTES_MAX)
     }
 
     pub(super) fn wait(&mut self, counter: u64, bytes: u64) {

@@ -1,8 +1,10 @@
-//! Request and reply: calls that wait for one answer. The state is volatile and local to one node. Time and secrets are arguments.
+//! Request and reply: calls that wait for one answer. The state is volatile and local to one node.
+//! Time and secrets are arguments.
 //!
-//! A call goes to one responder of its queue, or waits in a bounded line while all are busy. It ends exactly once: by its reply, its
-//! deadline, a cancellation, or the loss of either side. Messages for clients leave as [`Event`]s, in order. This module never reads a
-//! contract or a payload, and knows queues only by name. Read on in `line.rs` and `responder.rs`.
+//! A call goes to one responder of its queue, or waits in a bounded line while all are busy. It
+//! ends exactly once: by its reply, its deadline, a cancellation, or the loss of either side.
+//! Messages for clients leave as [`Event`]s, in order. This module never reads a contract or a
+//! payload, and knows queues only by name. Read on in `line.rs` and `responder.rs`.
 
 mod call_id;
 mod line;
@@ -23,7 +25,8 @@ pub use line::{LINE_BYTES_MAX, LINE_CALLS_MAX};
 pub use responder::{FRAME_BYTES, Serve, Serving};
 use responder::{Responder, ResponderNumber};
 
-/// The most bytes of requests that are kept while responders have them. A call beyond that cannot be given back.
+/// The most bytes of requests that are kept while responders have them. A call beyond that cannot
+/// be given back.
 pub const KEPT_BYTES_MAX: u64 = 16 << 20;
 
 /// Who asked: a connection and the request id that the reply repeats.
@@ -81,7 +84,8 @@ pub enum End {
         /// A responder had it by then.
         handed: bool,
     },
-    /// The connection of the responder that had it is gone, or the responder gave up its subscription with its calls.
+    /// The connection of the responder that had it is gone, or the responder gave up its
+    /// subscription with its calls.
     ResponderLost,
     /// The last responder left while it waited.
     NoResponders,
@@ -156,7 +160,8 @@ pub struct Calls {
     /// Queues that somebody serves.
     lines: BTreeMap<Arc<str>, Line>,
     responders: FxHashMap<ResponderNumber, Responder>,
-    /// Those that get calls. A number of the client's may be in use again while the responder before still has calls.
+    /// Those that get calls. A number of the client's may be in use again while the responder
+    /// before still has calls.
     open: BTreeMap<SubscriptionKey, ResponderNumber>,
     by_session: BTreeSet<(SessionId, ResponderNumber)>,
     events: VecDeque<Event>,
@@ -200,10 +205,15 @@ impl Calls {
     pub fn stats(&self) -> CallStats {
         let waiting: usize = self.lines.values().map(|line| line.waiting.len()).sum();
         let handed = self.calls.len() - waiting;
-        CallStats { handed: handed as u64, waiting: waiting as u64, responders: self.open.len() as u64 }
+        CallStats {
+            handed: handed as u64,
+            waiting: waiting as u64,
+            responders: self.open.len() as u64,
+        }
     }
 
-    /// Every open responder, by connection: its subscription, its queue, its bounds and the calls that it has.
+    /// Every open responder, by connection: its subscription, its queue, its bounds and the calls
+    /// that it has.
     pub fn responders(&self) -> impl Iterator<Item = (SubscriptionKey, &str, Bounds, usize)> {
         self.open.iter().map(|(key, number)| {
             let responder = &self.responders[number];
@@ -221,7 +231,12 @@ impl Calls {
     ///
     /// # Errors
     /// [`Rejection::SubscriptionExists`].
-    pub fn serve(&mut self, now: Millis, key: SubscriptionKey, serve: &Serve<'_>) -> Result<(), Rejection> {
+    pub fn serve(
+        &mut self,
+        now: Millis,
+        key: SubscriptionKey,
+        serve: &Serve<'_>,
+    ) -> Result<(), Rejection> {
         if self.open.contains_key(&key) {
             return Err(Rejection::SubscriptionExists { number: key.number });
         }
@@ -251,7 +266,8 @@ impl Calls {
         true
     }
 
-    /// Closes a responder. Returns whether there was one. With `keep_calls` it may still reply to what it has, else those calls are lost.
+    /// Closes a responder. Returns whether there was one. With `keep_calls` it may still reply to
+    /// what it has, else those calls are lost.
     pub fn unsubscribe(&mut self, key: SubscriptionKey, keep_calls: bool) -> bool {
         let Some(&number) = self.open.get(&key) else { return false };
         let queue = self.close(number);
@@ -277,14 +293,26 @@ impl Calls {
         }
         let bytes = call.request.len() as u64;
         if line.free.is_empty() && !line.has_room(bytes) {
-            return Err(NotTaken::LineFull { calls: line.waiting.len(), bytes: line.waiting_bytes });
+            return Err(NotTaken::LineFull {
+                calls: line.waiting.len(),
+                bytes: line.waiting_bytes,
+            });
         }
         let counter = self.next_call;
         self.next_call += 1;
         self.callers.insert(call.caller, counter);
         self.deadlines.insert((call.deadline, counter));
         let stage = Stage::Waiting { request: Arc::new(call.request) };
-        self.calls.insert(counter, Call { caller: call.caller, queue: Arc::clone(&queue), deadline: call.deadline, bytes, stage });
+        self.calls.insert(
+            counter,
+            Call {
+                caller: call.caller,
+                queue: Arc::clone(&queue),
+                deadline: call.deadline,
+                bytes,
+                stage,
+            },
+        );
         self.lines.get_mut(&queue).expect("found above").wait(counter, bytes);
         self.fill(now, &queue);
         Ok(())
@@ -303,7 +331,8 @@ impl Calls {
         self.responder_of(session, id).map(Responder::serving)
     }
 
-    /// Ends a call by its reply, and returns its caller. `None`: the call has ended, is unknown, or belongs to another connection.
+    /// Ends a call by its reply, and returns its caller. `None`: the call has ended, is unknown, or
+    /// belongs to another connection.
     pub fn reply(&mut self, now: Millis, session: SessionId, id: CallId) -> Option<Caller> {
         let Some(number) = self.responder_of(session, id).map(|responder| responder.number) else {
             self.heard_late(now, session);
@@ -315,10 +344,12 @@ impl Calls {
         Some(call.caller)
     }
 
-    /// Requeues a call that its responder has not begun. That responder gets no further calls until it sends CREDIT. Returns whether the
-    /// connection had the call and its request was kept.
+    /// Requeues a call that its responder has not begun. That responder gets no further calls until
+    /// it sends CREDIT. Returns whether the connection had the call and its request was kept.
     pub fn give_back(&mut self, now: Millis, session: SessionId, id: CallId) -> bool {
-        let Some(number) = self.responder_of(session, id).map(|responder| responder.number) else { return false };
+        let Some(number) = self.responder_of(session, id).map(|responder| responder.number) else {
+            return false;
+        };
         let call = self.calls.get_mut(&id.counter).expect("its responder was found by it");
         let Stage::Handed { kept: Some(request), .. } = &call.stage else { return false };
         let (queue, bytes, request) = (Arc::clone(&call.queue), call.bytes, Arc::clone(request));
@@ -348,11 +379,17 @@ impl Calls {
         }
     }
 
-    /// Handles a disconnect: the calls that the connection serves fail, and the replies to its own calls are discarded.
+    /// Handles a disconnect: the calls that the connection serves fail, and the replies to its own
+    /// calls are discarded.
     pub fn disconnect(&mut self, now: Millis, session: SessionId) {
-        let gone: Vec<_> = self.by_session.range((session, 0)..=(session, ResponderNumber::MAX)).map(|(_, number)| *number).collect();
+        let gone: Vec<_> = self
+            .by_session
+            .range((session, 0)..=(session, ResponderNumber::MAX))
+            .map(|(_, number)| *number)
+            .collect();
         // Closed first, so that nothing is handed to a connection that is gone.
-        let open = gone.iter().filter(|number| self.responders[*number].open).copied().collect::<Vec<_>>();
+        let open =
+            gone.iter().filter(|number| self.responders[*number].open).copied().collect::<Vec<_>>();
         let queues: Vec<_> = open.into_iter().map(|number| self.close(number)).collect();
         let first = Caller { session, request_id: 0 };
         let last = Caller { session, request_id: u32::MAX };
@@ -372,7 +409,8 @@ impl Calls {
     /// Hands waiting calls to responders that can take them, the oldest to the least loaded.
     fn fill(&mut self, now: Millis, queue: &Arc<str>) {
         while let Some(line) = self.lines.get_mut(queue)
-            && let (Some(&counter), Some(&(_, _, number))) = (line.waiting.first(), line.free.first())
+            && let (Some(&counter), Some(&(_, _, number))) =
+                (line.waiting.first(), line.free.first())
         {
             let call = self.calls.get_mut(&counter).expect("a waiting call is in flight");
             if call.deadline <= now {
@@ -380,7 +418,9 @@ impl Calls {
                 continue;
             }
             line.leave(counter, call.bytes);
-            let Stage::Waiting { request } = &call.stage else { unreachable!("a call in the line waits") };
+            let Stage::Waiting { request } = &call.stage else {
+                unreachable!("a call in the line waits")
+            };
             let request = Arc::clone(request);
             let (bytes, remaining_ms) = (call.bytes, call.deadline - now);
             let kept = (self.kept_bytes + bytes <= KEPT_BYTES_MAX).then(|| Arc::clone(&request));
@@ -388,7 +428,12 @@ impl Calls {
             call.stage = Stage::Handed { by: number, kept };
             let to = self.responders[&number].key;
             self.change(number, |responder| responder.take(counter, bytes));
-            self.events.push_back(Event::Handed { to, call: CallId::new(counter, self.secret), request, remaining_ms });
+            self.events.push_back(Event::Handed {
+                to,
+                call: CallId::new(counter, self.secret),
+                request,
+                remaining_ms,
+            });
         }
     }
 
@@ -408,7 +453,8 @@ impl Calls {
         queue
     }
 
-    /// Removes a call from all indexes. `note` gets the responder that had it, and the size of its request.
+    /// Removes a call from all indexes. `note` gets the responder that had it, and the size of its
+    /// request.
     fn end(&mut self, counter: u64, note: impl FnOnce(&mut Responder, u64)) -> Call {
         let call = self.calls.remove(&counter).expect("the call is in flight");
         self.callers.remove(&call.caller);
@@ -471,14 +517,19 @@ impl Calls {
         let call = self.calls.get(&id.counter)?;
         let Stage::Handed { by, .. } = call.stage else { return None };
         let responder = &self.responders[&by];
-        (id == CallId::new(id.counter, self.secret) && responder.key.session == session).then_some(responder)
+        (id == CallId::new(id.counter, self.secret) && responder.key.session == session)
+            .then_some(responder)
     }
 
     /// A late reply shows that the connection still works.
     fn heard_late(&mut self, now: Millis, session: SessionId) {
         let theirs = self.by_session.range((session, 0)..=(session, ResponderNumber::MAX));
-        let late: Vec<_> = theirs.map(|(_, number)| *number).filter(|number| self.responders[number].is_late()).collect();
-        let queues: Vec<_> = late.into_iter().map(|number| self.change(number, Responder::heard)).collect();
+        let late: Vec<_> = theirs
+            .map(|(_, number)| *number)
+            .filter(|number| self.responders[number].is_late())
+            .collect();
+        let queues: Vec<_> =
+            late.into_iter().map(|number| self.change(number, Responder::heard)).collect();
         for queue in queues {
             self.fill(now, &queue);
         }
@@ -503,33 +554,79 @@ impl Calls {
     /// Panics if the indexes contradict each other.
     pub fn check_invariants(&self) {
         for (counter, call) in self.calls.iter().collect::<BTreeMap<_, _>>() {
-            assert_eq!(self.callers.get(&call.caller), Some(counter), "a call and its caller know each other");
-            assert!(self.deadlines.contains(&(call.deadline, *counter)), "every call has a deadline");
+            assert_eq!(
+                self.callers.get(&call.caller),
+                Some(counter),
+                "a call and its caller know each other"
+            );
+            assert!(
+                self.deadlines.contains(&(call.deadline, *counter)),
+                "every call has a deadline"
+            );
             let there = match call.stage {
                 Stage::Waiting { .. } => self.lines[&call.queue].waiting.contains(counter),
                 Stage::Handed { by, .. } => self.responders[&by].calls.contains(counter),
             };
-            assert!(there, "a call waits in its queue's line or is with the responder that it was handed to");
+            assert!(
+                there,
+                "a call waits in its queue's line or is with the responder that it was handed to"
+            );
         }
-        assert_eq!((self.callers.len(), self.deadlines.len()), (self.calls.len(), self.calls.len()), "nothing outlives its call");
-        let kept = self.calls.values().filter(|call| matches!(call.stage, Stage::Handed { kept: Some(_), .. }));
-        assert_eq!(kept.map(|call| call.bytes).sum::<u64>(), self.kept_bytes, "what is kept is counted");
+        assert_eq!(
+            (self.callers.len(), self.deadlines.len()),
+            (self.calls.len(), self.calls.len()),
+            "nothing outlives its call"
+        );
+        let kept = self
+            .calls
+            .values()
+            .filter(|call| matches!(call.stage, Stage::Handed { kept: Some(_), .. }));
+        assert_eq!(
+            kept.map(|call| call.bytes).sum::<u64>(),
+            self.kept_bytes,
+            "what is kept is counted"
+        );
         let waiting: usize = self.lines.values().map(|line| line.waiting.len()).sum();
-        let with_responders: usize = self.responders.values().map(|responder| responder.calls.len()).sum();
+        let with_responders: usize =
+            self.responders.values().map(|responder| responder.calls.len()).sum();
         assert_eq!(waiting + with_responders, self.calls.len(), "no call is in two places");
-        assert_eq!(self.by_session.len(), self.responders.len(), "every responder belongs to a connection");
+        assert_eq!(
+            self.by_session.len(),
+            self.responders.len(),
+            "every responder belongs to a connection"
+        );
         for (queue, line) in &self.lines {
             let theirs = |responder: &&Responder| responder.open && responder.queue == *queue;
-            assert_eq!(self.responders.values().filter(theirs).count(), line.responders, "a line counts its open responders");
+            assert_eq!(
+                self.responders.values().filter(theirs).count(),
+                line.responders,
+                "a line counts its open responders"
+            );
             assert!(line.responders > 0, "a queue that nobody serves has no line");
-            assert!(line.waiting.is_empty() || line.free.is_empty(), "nothing waits while somebody could take it");
-            assert_eq!(line.waiting.iter().map(|counter| self.calls[counter].bytes).sum::<u64>(), line.waiting_bytes);
-            let free = self.responders.values().filter(theirs).filter(|responder| responder.is_free());
-            assert!(free.map(Responder::rank).collect::<BTreeSet<_>>() == line.free, "a line knows who could take a call");
+            assert!(
+                line.waiting.is_empty() || line.free.is_empty(),
+                "nothing waits while somebody could take it"
+            );
+            assert_eq!(
+                line.waiting.iter().map(|counter| self.calls[counter].bytes).sum::<u64>(),
+                line.waiting_bytes
+            );
+            let free =
+                self.responders.values().filter(theirs).filter(|responder| responder.is_free());
+            assert!(
+                free.map(Responder::rank).collect::<BTreeSet<_>>() == line.free,
+                "a line knows who could take a call"
+            );
         }
         for responder in self.responders.values().collect::<Vec<_>>() {
-            assert_eq!(responder.calls.iter().map(|counter| self.calls[counter].bytes).sum::<u64>(), responder.bytes);
-            assert!(responder.open || !responder.calls.is_empty(), "a closed responder is remembered for its calls only");
+            assert_eq!(
+                responder.calls.iter().map(|counter| self.calls[counter].bytes).sum::<u64>(),
+                responder.bytes
+            );
+            assert!(
+                responder.open || !responder.calls.is_empty(),
+                "a closed responder is remembered for its calls only"
+            );
         }
     }
 }

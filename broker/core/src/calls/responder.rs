@@ -49,17 +49,23 @@ pub(super) struct Responder {
     pub(super) calls: BTreeSet<u64>,
     /// Bytes of their requests.
     pub(super) bytes: u64,
-    /// Calls that timed out or were cancelled since it last answered. They take no credit, but count in its rank: a stuck responder would
-    /// otherwise look idle and attract all calls.
+    /// Calls that timed out or were cancelled since it last answered. They take no credit, but
+    /// count in its rank: a stuck responder would otherwise look idle and attract all calls.
     late: u32,
-    /// The bytes of those requests. They may still be in its socket, so they count against its bound.
+    /// The bytes of those requests. They may still be in its socket, so they count against its
+    /// bound.
     late_bytes: u64,
     /// The call that it was handed last.
     last_call: u64,
 }
 
 impl Responder {
-    pub(super) fn new(number: ResponderNumber, key: SubscriptionKey, queue: Arc<str>, serve: &Serve<'_>) -> Responder {
+    pub(super) fn new(
+        number: ResponderNumber,
+        key: SubscriptionKey,
+        queue: Arc<str>,
+        serve: &Serve<'_>,
+    ) -> Responder {
         Responder {
             number,
             key,
@@ -77,7 +83,9 @@ impl Responder {
 
     /// Whether it can take a call. One is taken even if it is larger than all the bytes.
     pub(super) fn is_free(&self) -> bool {
-        self.open && self.calls.len() < self.bounds.messages as usize && self.bytes + self.late_bytes < self.bounds.bytes
+        self.open
+            && self.calls.len() < self.bounds.messages as usize
+            && self.bytes + self.late_bytes < self.bounds.bytes
     }
 
     pub(super) fn rank(&self) -> Rank {

@@ -1,6 +1,8 @@
-//! What an operator sets on a queue or group besides the queue's options: a pause, a group's own options, and exceptions for lanes.
+//! What an operator sets on a queue or group besides the queue's options: a pause, a group's own
+//! options, and exceptions for lanes.
 //!
-//! These are settings: they know no lease and no delivery. `rules.rs` says which of them is in force, and `stored.rs` has their bytes.
+//! These are settings: they know no lease and no delivery. `rules.rs` says which of them is in
+//! force, and `stored.rs` has their bytes.
 
 mod rules;
 mod stored;

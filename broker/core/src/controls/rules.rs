@@ -1,6 +1,7 @@
 //! [`Rules`]: which option, limit and pause is in force for a group and its lanes.
 //!
-//! The narrowest setting wins: the lane in the group, the lane in the queue, the group, the queue. A pause of any of them stops deliveries.
+//! The narrowest setting wins: the lane in the group, the lane in the queue, the group, the queue.
+//! A pause of any of them stops deliveries.
 
 use std::sync::LazyLock;
 
@@ -66,22 +67,32 @@ impl Rules<'_> {
     /// The limits of the whole group.
     #[must_use]
     pub fn limits(self) -> Limits {
-        Limits { max_in_flight: self.options.max_in_flight, rate: self.options.rate, burst: self.options.burst }
-            .under(self.group.options.limits)
+        Limits {
+            max_in_flight: self.options.max_in_flight,
+            rate: self.options.rate,
+            burst: self.options.burst,
+        }
+        .under(self.group.options.limits)
     }
 
     /// The limits of a lane without an exception.
     #[must_use]
     pub fn usual_lane_limits(self) -> Limits {
-        Limits { max_in_flight: self.options.lane_max_in_flight, rate: self.options.lane_rate, burst: self.options.lane_burst }
-            .under(self.group.options.lane_limits)
+        Limits {
+            max_in_flight: self.options.lane_max_in_flight,
+            rate: self.options.lane_rate,
+            burst: self.options.lane_burst,
+        }
+        .under(self.group.options.lane_limits)
     }
 
     /// The limits of a lane, by the hash of its name.
     #[must_use]
     pub fn lane_limits(self, lane: u64) -> Limits {
-        let exceptions = [self.queue, self.group].into_iter().filter_map(|controls| controls.lanes.get(&lane));
-        exceptions.fold(self.usual_lane_limits(), |limits, exception| limits.under(exception.limits))
+        let exceptions =
+            [self.queue, self.group].into_iter().filter_map(|controls| controls.lanes.get(&lane));
+        exceptions
+            .fold(self.usual_lane_limits(), |limits, exception| limits.under(exception.limits))
     }
 
     /// The pause of the whole group: its own or the queue's, whichever ends later.
@@ -93,7 +104,8 @@ impl Rules<'_> {
     /// The pause of one lane, without that of the whole group.
     #[must_use]
     pub fn lane_pause(self, lane: u64) -> Pause {
-        let exceptions = [self.queue, self.group].into_iter().filter_map(|controls| controls.lanes.get(&lane));
+        let exceptions =
+            [self.queue, self.group].into_iter().filter_map(|controls| controls.lanes.get(&lane));
         exceptions.map(|exception| exception.pause).max().unwrap_or_default()
     }
 
@@ -121,11 +133,14 @@ impl Rules<'_> {
     /// The first and the longest delay of a retry, in milliseconds.
     #[must_use]
     pub fn retry_backoff_ms(self) -> (u64, u64) {
-        self.group.options.retry_backoff_ms.unwrap_or((self.options.retry_backoff_first_ms, self.options.retry_backoff_max_ms))
+        self.group
+            .options
+            .retry_backoff_ms
+            .unwrap_or((self.options.retry_backoff_first_ms, self.options.retry_backoff_max_ms))
     }
 
-    /// The delay before the delivery that follows `attempts` ended ones: doubling, capped, with up to a quarter less as jitter, which is
-    /// a hash so that every replica agrees.
+    /// The delay before the delivery that follows `attempts` ended ones: doubling, capped, with up
+    /// to a quarter less as jitter, which is a hash so that every replica agrees.
     #[must_use]
     pub fn backoff_ms(self, attempts: u32, jitter: u64) -> u64 {
         let (first, max) = self.retry_backoff_ms();
@@ -144,12 +159,17 @@ mod tests {
     fn backoff_doubles_to_its_maximum_less_a_quarter_of_jitter() {
         let (options, none) = (&QueueOptions::default(), &Controls::default());
         let rules = Rules { options, queue: none, group: none };
-        for (attempts, full) in [(1, 1_000), (2, 2_000), (3, 4_000), (7, 60_000), (4_000_000, 60_000)] {
+        for (attempts, full) in
+            [(1, 1_000), (2, 2_000), (3, 4_000), (7, 60_000), (4_000_000, 60_000)]
+        {
             assert_eq!(rules.backoff_ms(attempts, 0), full);
             let jittered = rules.backoff_ms(attempts, u64::MAX);
             assert!(jittered <= full && jittered >= full - full / 4, "{attempts}: {jittered}");
         }
-        let own = Controls { options: GroupOptions { retry_backoff_ms: Some((0, 0)), ..GroupOptions::default() }, ..Controls::default() };
+        let own = Controls {
+            options: GroupOptions { retry_backoff_ms: Some((0, 0)), ..GroupOptions::default() },
+            ..Controls::default()
+        };
         assert_eq!(Rules { group: &own, ..rules }.backoff_ms(3, 9), 0);
     }
 }

@@ -12,7 +12,10 @@ fn put_option<const N: usize>(out: &mut Vec<u8>, numbers: Option<[u64; N]>) {
     numbers.into_iter().flatten().for_each(|number| put_varint(out, number));
 }
 
-fn option<'a, T>(from: &mut Decoder<'a>, read: impl FnOnce(&mut Decoder<'a>) -> Result<T, DecodeError>) -> Result<Option<T>, DecodeError> {
+fn option<'a, T>(
+    from: &mut Decoder<'a>,
+    read: impl FnOnce(&mut Decoder<'a>) -> Result<T, DecodeError>,
+) -> Result<Option<T>, DecodeError> {
     (from.byte()? != 0).then(|| read(from)).transpose()
 }
 
@@ -25,8 +28,15 @@ impl OwnLimits {
     }
 
     fn encode(self, out: &mut Vec<u8>) {
-        out.push(u8::from(self.max_in_flight.is_some()) | if self.burst.is_some() { HAS_BURST } else { 0 });
-        self.burst.map(u64::from).into_iter().chain(self.max_in_flight).for_each(|number| put_varint(out, number));
+        out.push(
+            u8::from(self.max_in_flight.is_some())
+                | if self.burst.is_some() { HAS_BURST } else { 0 },
+        );
+        self.burst
+            .map(u64::from)
+            .into_iter()
+            .chain(self.max_in_flight)
+            .for_each(|number| put_varint(out, number));
         put_option(out, self.rate.map(Rate::numbers));
     }
 
@@ -48,7 +58,13 @@ impl GroupOptions {
     }
 
     fn encode(self, out: &mut Vec<u8>) {
-        let GroupOptions { limits, lane_limits, max_deliveries, retry_backoff_ms, visibility_timeout_ms } = self;
+        let GroupOptions {
+            limits,
+            lane_limits,
+            max_deliveries,
+            retry_backoff_ms,
+            visibility_timeout_ms,
+        } = self;
         limits.encode(out);
         lane_limits.encode(out);
         put_option(out, max_deliveries.map(|max| [u64::from(max)]));
@@ -75,7 +91,11 @@ impl LaneException {
     }
 
     fn decode(from: &mut Decoder<'_>) -> Result<LaneException, DecodeError> {
-        Ok(LaneException { name: from.text()?.to_owned(), limits: OwnLimits::decode(from)?, pause: Pause(from.varint()?) })
+        Ok(LaneException {
+            name: from.text()?.to_owned(),
+            limits: OwnLimits::decode(from)?,
+            pause: Pause(from.varint()?),
+        })
     }
 }
 
@@ -118,7 +138,13 @@ impl Control {
 
 impl Controls {
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
-        out.push(self.lanes.values().map(|lane| lane.limits.format()).fold(self.options.format(), Format::max).0);
+        out.push(
+            self.lanes
+                .values()
+                .map(|lane| lane.limits.format())
+                .fold(self.options.format(), Format::max)
+                .0,
+        );
         put_varint(out, self.pause.0);
         self.options.encode(out);
         put_varint(out, self.lanes.len() as u64);
@@ -128,7 +154,8 @@ impl Controls {
     pub(crate) fn decode(from: &mut Decoder<'_>) -> Result<Controls, DecodeError> {
         format::format(from, "controls version")?;
         let (pause, options) = (Pause(from.varint()?), GroupOptions::decode(from)?);
-        let lanes = (0..from.count("lanes")?).map(|_| LaneException::decode(from).map(|lane| (key_hash(&lane.name), lane)));
+        let lanes = (0..from.count("lanes")?)
+            .map(|_| LaneException::decode(from).map(|lane| (key_hash(&lane.name), lane)));
         Ok(Controls { pause, options, lanes: lanes.collect::<Result<_, _>>()? })
     }
 }

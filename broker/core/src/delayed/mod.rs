@@ -1,6 +1,8 @@
-//! A queue's delayed messages: what memory keeps of them until they fall due and get their sequence. Payloads are elsewhere.
+//! A queue's delayed messages: what memory keeps of them until they fall due and get their
+//! sequence. Payloads are elsewhere.
 //!
-//! A message takes only the bytes of the properties that it has (`delayed/packed.rs`). The rules of delay keys are in `state/delays.rs`.
+//! A message takes only the bytes of the properties that it has (`delayed/packed.rs`). The rules of
+//! delay keys are in `state/delays.rs`.
 
 pub(crate) mod packed;
 
@@ -19,7 +21,8 @@ use packed::Packed;
 pub struct DelayedKey {
     /// When it falls due.
     pub due: Millis,
-    /// Its number among the queue's delayed messages: from 0, without gaps, in order of acceptance. Payloads are found by it.
+    /// Its number among the queue's delayed messages: from 0, without gaps, in order of acceptance.
+    /// Payloads are found by it.
     pub number: u64,
 }
 
@@ -38,7 +41,8 @@ pub struct DelayedMessage {
 }
 
 impl DelayedMessage {
-    /// Appends its form in memory: the size, and unless that is all, a byte for the priority and for what follows, and the delay key.
+    /// Appends its form in memory: the size, and unless that is all, a byte for the priority and
+    /// for what follows, and the delay key.
     fn pack(self, delay_key: &str, out: &mut Vec<u8>) {
         put_varint(out, u64::from(self.size));
         if self.properties == Properties::PLAIN && delay_key.is_empty() {
@@ -46,8 +50,15 @@ impl DelayedMessage {
         }
         let Properties { key, expires_at, lane, priority, find } = self.properties;
         let numbers = [key, expires_at, lane, find.number()];
-        out.push(numbers.iter().fold(priority.number(), |marks, number| marks << 1 | u8::from(*number != 0)));
-        numbers.iter().filter(|number| **number != 0).for_each(|number| out.extend_from_slice(&number.to_le_bytes()));
+        out.push(
+            numbers
+                .iter()
+                .fold(priority.number(), |marks, number| marks << 1 | u8::from(*number != 0)),
+        );
+        numbers
+            .iter()
+            .filter(|number| **number != 0)
+            .for_each(|number| out.extend_from_slice(&number.to_le_bytes()));
         out.extend_from_slice(delay_key.as_bytes());
     }
 
@@ -56,11 +67,15 @@ impl DelayedMessage {
         const PACKED: &str = "`pack` has written it";
         let mut from = Decoder::new(bytes);
         let size = from.u32("size").expect(PACKED);
-        let Ok(marks) = from.byte() else { return (DelayedMessage { size, properties: Properties::PLAIN }, "") };
-        let [key, expires_at, lane, find] =
-            [8, 4, 2, 1].map(|bit| if marks & bit == 0 { 0 } else { u64::from_le_bytes(from.array().expect(PACKED)) });
+        let Ok(marks) = from.byte() else {
+            return (DelayedMessage { size, properties: Properties::PLAIN }, "");
+        };
+        let [key, expires_at, lane, find] = [8, 4, 2, 1].map(|bit| {
+            if marks & bit == 0 { 0 } else { u64::from_le_bytes(from.array().expect(PACKED)) }
+        });
         let priority = Priority::new(u32::from(marks >> 4)).expect(PACKED);
-        let properties = Properties { key, expires_at, lane, priority, find: FindHashes::from_number(find) };
+        let properties =
+            Properties { key, expires_at, lane, priority, find: FindHashes::from_number(find) };
         (DelayedMessage { size, properties }, std::str::from_utf8(from.rest()).expect(PACKED))
     }
 }
@@ -69,7 +84,8 @@ impl DelayedMessage {
 #[derive(Debug, Clone, Default)]
 pub struct Delayed {
     messages: Packed,
-    /// The last message that got each delay key, while it is here. It holds the key only until it is due.
+    /// The last message that got each delay key, while it is here. It holds the key only until it
+    /// is due.
     delay_keys: BTreeMap<Box<str>, DelayedKey>,
     /// Where a message is packed.
     scratch: Vec<u8>,
@@ -103,8 +119,14 @@ impl Delayed {
     }
 
     /// Those behind `key`, in the order in which they fall due; `None`: all of them.
-    pub fn behind(&self, key: Option<DelayedKey>) -> impl Iterator<Item = (DelayedKey, DelayedMessage)> {
-        let packed = self.messages.since(key.unwrap_or(DelayedKey::FIRST)).skip_while(move |(at, _)| Some(*at) == key);
+    pub fn behind(
+        &self,
+        key: Option<DelayedKey>,
+    ) -> impl Iterator<Item = (DelayedKey, DelayedMessage)> {
+        let packed = self
+            .messages
+            .since(key.unwrap_or(DelayedKey::FIRST))
+            .skip_while(move |(at, _)| Some(*at) == key);
         packed.map(|(at, bytes)| (at, DelayedMessage::unpack(bytes).0))
     }
 
@@ -130,7 +152,8 @@ impl Delayed {
         self.messages.get(key).map_or("", |bytes| DelayedMessage::unpack(bytes).1)
     }
 
-    /// The message that holds a delay key at `now`. One that is due holds none, even before it is moved.
+    /// The message that holds a delay key at `now`. One that is due holds none, even before it is
+    /// moved.
     #[must_use]
     pub fn holder(&self, delay_key: &str, now: Millis) -> Option<DelayedKey> {
         self.delay_keys.get(delay_key).copied().filter(|key| key.due > now)
@@ -143,16 +166,22 @@ impl Delayed {
         self.scratch.clear();
         message.pack(delay_key, &mut self.scratch);
         self.messages.insert(key, &self.scratch);
-        // Another message with this delay key is due already. So its row loads first, and this message gets the key then too.
+        // Another message with this delay key is due already. So its row loads first, and this
+        // message gets the key then too.
         if !delay_key.is_empty() {
             self.delay_keys.insert(delay_key.into(), key);
         }
     }
 
-    /// Gives each message the expiry that `change` makes of its due time and its expiry. Returns those that have changed.
-    pub(crate) fn change_expiries(&mut self, change: impl Fn(Millis, Millis) -> Millis) -> Vec<DelayedKey> {
-        let differs =
-            |(key, message): &(DelayedKey, DelayedMessage)| change(key.due, message.properties.expires_at) != message.properties.expires_at;
+    /// Gives each message the expiry that `change` makes of its due time and its expiry. Returns
+    /// those that have changed.
+    pub(crate) fn change_expiries(
+        &mut self,
+        change: impl Fn(Millis, Millis) -> Millis,
+    ) -> Vec<DelayedKey> {
+        let differs = |(key, message): &(DelayedKey, DelayedMessage)| {
+            change(key.due, message.properties.expires_at) != message.properties.expires_at
+        };
         let changed: Vec<_> = self.iter().filter(differs).map(|(key, _)| key).collect();
         for key in &changed {
             self.scratch.clear();
@@ -179,9 +208,12 @@ impl Delayed {
         Some(message)
     }
 
-    /// Appends the value of a message's row, and returns whether the message is there. Lane, priority and delay key need format 4.
+    /// Appends the value of a message's row, and returns whether the message is there. Lane,
+    /// priority and delay key need format 4.
     pub(crate) fn encode(&self, key: DelayedKey, out: &mut Vec<u8>) -> bool {
-        let Some((DelayedMessage { size, properties }, delay_key)) = self.messages.get(key).map(DelayedMessage::unpack) else {
+        let Some((DelayedMessage { size, properties }, delay_key)) =
+            self.messages.get(key).map(DelayedMessage::unpack)
+        else {
             return false;
         };
         let Properties { key, expires_at, lane, priority, find } = properties;
@@ -203,11 +235,20 @@ impl Delayed {
         true
     }
 
-    pub(crate) fn decode(&mut self, key: DelayedKey, from: &mut Decoder<'_>) -> Result<(), DecodeError> {
+    pub(crate) fn decode(
+        &mut self,
+        key: DelayedKey,
+        from: &mut Decoder<'_>,
+    ) -> Result<(), DecodeError> {
         let size = from.u32("message size")?;
-        let mut properties = Properties { key: u64::from_le_bytes(from.array()?), expires_at: from.varint()?, ..Properties::PLAIN };
+        let mut properties = Properties {
+            key: u64::from_le_bytes(from.array()?),
+            expires_at: from.varint()?,
+            ..Properties::PLAIN
+        };
         if !from.is_empty() {
-            (properties.lane, properties.priority) = (u64::from_le_bytes(from.array()?), Priority::decode(from)?);
+            (properties.lane, properties.priority) =
+                (u64::from_le_bytes(from.array()?), Priority::decode(from)?);
         }
         let delay_key = if from.is_empty() { "" } else { from.text()? };
         if !from.is_empty() {
@@ -233,16 +274,23 @@ mod tests {
         let old = Properties { key: 1, expires_at: 9, ..Properties::PLAIN };
         let new = Properties { lane: 2, priority: Priority::MAX, ..old };
         let first_format = [&[5][..], &1_u64.to_le_bytes(), &[9]].concat();
-        for (properties, delay_key, more) in
-            [(old, "", &[][..]), (new, "", &[2, 0, 0, 0, 0, 0, 0, 0, 9]), (old, "k", &[0, 0, 0, 0, 0, 0, 0, 0, 4, 1, b'k'])]
-        {
-            let (key, message) = (DelayedKey { due: 7, number: 0 }, DelayedMessage { size: 5, properties });
-            let (mut delayed, mut loaded, mut row) = (Delayed::default(), Delayed::default(), Vec::new());
+        for (properties, delay_key, more) in [
+            (old, "", &[][..]),
+            (new, "", &[2, 0, 0, 0, 0, 0, 0, 0, 9]),
+            (old, "k", &[0, 0, 0, 0, 0, 0, 0, 0, 4, 1, b'k']),
+        ] {
+            let (key, message) =
+                (DelayedKey { due: 7, number: 0 }, DelayedMessage { size: 5, properties });
+            let (mut delayed, mut loaded, mut row) =
+                (Delayed::default(), Delayed::default(), Vec::new());
             delayed.insert(key, message, delay_key);
             assert!(delayed.encode(key, &mut row));
             assert_eq!(row, [&first_format[..], more].concat());
             loaded.decode(key, &mut Decoder::new(&row)).unwrap();
-            assert_eq!((loaded.get(key), loaded.holder(delay_key, 6).is_some()), (Some(message), !delay_key.is_empty()));
+            assert_eq!(
+                (loaded.get(key), loaded.holder(delay_key, 6).is_some()),
+                (Some(message), !delay_key.is_empty())
+            );
         }
     }
 }

@@ -1,7 +1,8 @@
 //! [`Packed`]: a sorted map from [`DelayedKey`] to a few bytes, which takes little more memory than those bytes.
 //!
-//! Neighbours share one buffer, a block. A record in it has its key as two differences from the block's base, and then its value. This
-//! module does not know what a value means. Read on in `delayed.rs`.
+//! Neighbours share one buffer, a block. A record in it has its key as two differences from the
+//! block's base, and then its value. This module does not know what a value means. Read on in
+//! `delayed.rs`.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -9,13 +10,15 @@ use std::ops::Range;
 use super::DelayedKey;
 use crate::codec::{Decoder, put_bytes, put_varint};
 
-/// A longer block is split. A search reads half a block, and each block costs about 140 bytes besides its records.
+/// A longer block is split. A search reads half a block, and each block costs about 140 bytes
+/// besides its records.
 const BLOCK_BYTES: usize = 512;
 
 /// The map.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Packed {
-    /// No block is empty. Each one's key is at most its first record's, and above all keys of the block before it.
+    /// No block is empty. Each one's key is at most its first record's, and above all keys of the
+    /// block before it.
     blocks: BTreeMap<DelayedKey, Block>,
 }
 
@@ -60,7 +63,11 @@ impl Packed {
             let first = self.blocks.pop_first().map_or_else(|| Block::new(key), |(_, block)| block);
             self.blocks.insert(key, first);
         }
-        let (_, block) = self.blocks.range_mut(..=key).next_back().expect("the first block begins at the key or before it");
+        let (_, block) = self
+            .blocks
+            .range_mut(..=key)
+            .next_back()
+            .expect("the first block begins at the key or before it");
         block.insert(key, value);
         if block.bytes.len() > BLOCK_BYTES
             && let Some(half) = block.split()
@@ -70,7 +77,11 @@ impl Packed {
     }
 
     /// Removes an entry, and returns what `read` makes of its value.
-    pub(crate) fn remove<T>(&mut self, key: DelayedKey, read: impl FnOnce(&[u8]) -> T) -> Option<T> {
+    pub(crate) fn remove<T>(
+        &mut self,
+        key: DelayedKey,
+        read: impl FnOnce(&[u8]) -> T,
+    ) -> Option<T> {
         let (&start, block) = self.blocks.range_mut(..=key).next_back()?;
         let Record { value, place, .. } = block.find(key)?;
         let removed = read(value);
@@ -85,11 +96,17 @@ impl Packed {
 
     /// Removes the entries from `first` through `last`. It drops whole blocks without reading them.
     pub(crate) fn remove_range(&mut self, first: DelayedKey, last: DelayedKey) {
-        let inside: Vec<_> = self.blocks.range(first..=last).filter(|(_, block)| block.last <= last).map(|(start, _)| *start).collect();
+        let inside: Vec<_> = self
+            .blocks
+            .range(first..=last)
+            .filter(|(_, block)| block.last <= last)
+            .map(|(start, _)| *start)
+            .collect();
         for start in inside {
             self.blocks.remove(&start);
         }
-        let rest: Vec<_> = self.since(first).map(|(key, _)| key).take_while(|key| *key <= last).collect();
+        let rest: Vec<_> =
+            self.since(first).map(|(key, _)| key).take_while(|key| *key <= last).collect();
         for key in rest {
             self.remove(key, |_| ());
         }
@@ -107,7 +124,11 @@ impl Block {
             let start = from.at();
             let due = add_difference(self.base.due, from.varint().ok()?);
             let number = add_difference(self.base.number, from.varint().ok()?);
-            Some(Record { key: DelayedKey { due, number }, value: from.bytes().ok()?, place: start..from.at() })
+            Some(Record {
+                key: DelayedKey { due, number },
+                value: from.bytes().ok()?,
+                place: start..from.at(),
+            })
         })
     }
 
@@ -117,7 +138,11 @@ impl Block {
 
     fn insert(&mut self, key: DelayedKey, value: &[u8]) {
         // Messages with the same delay come in order, and need no search.
-        let next = if key >= self.last { None } else { self.records().find(|record| record.key > key).map(|record| record.place.start) };
+        let next = if key >= self.last {
+            None
+        } else {
+            self.records().find(|record| record.key > key).map(|record| record.place.start)
+        };
         let end = self.bytes.len();
         // A buffer that doubles would be half empty.
         if self.bytes.capacity() - end < value.len() + 16 {
@@ -131,10 +156,15 @@ impl Block {
         self.last = self.last.max(key);
     }
 
-    /// Takes off the records of the second half, unless one record reaches from the first half to the end.
+    /// Takes off the records of the second half, unless one record reaches from the first half to
+    /// the end.
     fn split(&mut self) -> Option<Block> {
-        let mut moving = self.records().skip_while(|record| record.place.start < self.bytes.len() / 2).peekable();
-        let (mut half, at) = moving.peek().map(|first| (Block::new(first.key), first.place.start))?;
+        let mut moving = self
+            .records()
+            .skip_while(|record| record.place.start < self.bytes.len() / 2)
+            .peekable();
+        let (mut half, at) =
+            moving.peek().map(|first| (Block::new(first.key), first.place.start))?;
         moving.for_each(|record| half.insert(record.key, record.value));
         self.bytes.truncate(at);
         self.bytes.shrink_to_fit();
@@ -187,11 +217,18 @@ mod tests {
     #[test]
     fn a_small_value_takes_few_bytes_in_whatever_order_it_comes() {
         const COUNT: u64 = 20_000;
-        let orders: [fn(u64) -> u64; 3] = [|number| number, |number| COUNT - number, |number| number * 7_919 % COUNT * 1_000];
+        let orders: [fn(u64) -> u64; 3] =
+            [|number| number, |number| COUNT - number, |number| number * 7_919 % COUNT * 1_000];
         for due in orders {
             let mut packed = Packed::default();
-            (0..COUNT).for_each(|number| packed.insert(DelayedKey { due: 1_800_000_000_000 + due(number), number }, &[1]));
-            let bytes: usize = packed.blocks.values().map(|block| block.bytes.capacity() + 2 * size_of::<(DelayedKey, Block)>()).sum();
+            (0..COUNT).for_each(|number| {
+                packed.insert(DelayedKey { due: 1_800_000_000_000 + due(number), number }, &[1])
+            });
+            let bytes: usize = packed
+                .blocks
+                .values()
+                .map(|block| block.bytes.capacity() + 2 * size_of::<(DelayedKey, Block)>())
+                .sum();
             assert!(bytes as u64 <= 16 * COUNT, "{bytes} bytes");
         }
     }

@@ -24,8 +24,19 @@ impl Dispatch {
                 self.retention.messages_ended(state, settle.queue);
             }
             Applied::Rerouted(Rerouted { from, to }) => {
-                self.settled(state, GroupKey { queue: from.queue, group: from.group }, from.seqs.iter().copied());
-                to.iter().for_each(|group| self.reopen(state, now, GroupKey { queue: from.queue, group: *group }, &from.seqs));
+                self.settled(
+                    state,
+                    GroupKey { queue: from.queue, group: from.group },
+                    from.seqs.iter().copied(),
+                );
+                to.iter().for_each(|group| {
+                    self.reopen(
+                        state,
+                        now,
+                        GroupKey { queue: from.queue, group: *group },
+                        &from.seqs,
+                    )
+                });
                 self.end_handover(state, from.queue);
             }
             Applied::AttemptEnded(attempt) => self.attempt_ended(state, now, attempt),
@@ -53,15 +64,26 @@ impl Dispatch {
                 self.recall_for_filter(key);
             }
             // A filter may mean something else under another version.
-            Applied::Schema(queue) => self.keys_of(*queue).into_iter().for_each(|key| self.filter_changed(state, now, key)),
+            Applied::Schema(queue) => self
+                .keys_of(*queue)
+                .into_iter()
+                .for_each(|key| self.filter_changed(state, now, key)),
             Applied::SettledThrough(queue, group) => {
                 let key = GroupKey { queue: *queue, group: *group };
-                if let Some(floor) = state.queue(*queue).and_then(|queue| queue.groups().get(group)).map(Group::ack_floor) {
+                if let Some(floor) = state
+                    .queue(*queue)
+                    .and_then(|queue| queue.groups().get(group))
+                    .map(Group::ack_floor)
+                {
                     self.floor_group(state, key, floor);
                 }
             }
-            Applied::Queue(queue) | Applied::Controlled(queue, None) => self.queue_changed(state, *queue),
-            Applied::Controlled(queue, Some(group)) => self.rules_changed(state, GroupKey { queue: *queue, group: *group }),
+            Applied::Queue(queue) | Applied::Controlled(queue, None) => {
+                self.queue_changed(state, *queue)
+            }
+            Applied::Controlled(queue, Some(group)) => {
+                self.rules_changed(state, GroupKey { queue: *queue, group: *group })
+            }
             Applied::Group(queue, group) => {
                 let key = GroupKey { queue: *queue, group: *group };
                 match Context::of(state, key, now) {
@@ -75,7 +97,10 @@ impl Dispatch {
                 self.sweeps.again(*queue);
                 self.end_handover(state, *queue);
             }
-            Applied::Cancelled { .. } | Applied::Schedule(_) | Applied::Token | Applied::Nothing => {}
+            Applied::Cancelled { .. }
+            | Applied::Schedule(_)
+            | Applied::Token
+            | Applied::Nothing => {}
         }
     }
 
@@ -99,18 +124,31 @@ impl Dispatch {
         }
         match origin {
             Origin::Failed { queue, group: Some(group), seqs } => {
-                self.settled(state, GroupKey { queue: *queue, group: *group }, seqs.iter().copied());
+                self.settled(
+                    state,
+                    GroupKey { queue: *queue, group: *group },
+                    seqs.iter().copied(),
+                );
             }
-            Origin::Failed { queue, group: None, seqs } | Origin::Redriven { from: queue, seqs, .. } => self.removed(state, *queue, seqs),
-            Origin::Due { .. } | Origin::PartsFailed { .. } | Origin::Invalid { .. } | Origin::Scheduled(_) => {}
+            Origin::Failed { queue, group: None, seqs }
+            | Origin::Redriven { from: queue, seqs, .. } => self.removed(state, *queue, seqs),
+            Origin::Due { .. }
+            | Origin::PartsFailed { .. }
+            | Origin::Invalid { .. }
+            | Origin::Scheduled(_) => {}
         }
     }
 
     /// New options or controls may change limits, pauses, and which messages are suspects.
     fn rules_changed(&mut self, state: &State, key: GroupKey) {
-        let (Some(queue), Some(live)) = (state.queue(key.queue), self.groups.get_mut(&key)) else { return };
+        let (Some(queue), Some(live)) = (state.queue(key.queue), self.groups.get_mut(&key)) else {
+            return;
+        };
         live.review();
-        let was_controlled = std::mem::replace(&mut live.is_controlled, is_controlled(queue, &queue.groups()[&key.group]));
+        let was_controlled = std::mem::replace(
+            &mut live.is_controlled,
+            is_controlled(queue, &queue.groups()[&key.group]),
+        );
         if was_controlled && !live.is_controlled {
             self.open_windows(key);
         }
@@ -144,11 +182,15 @@ impl Dispatch {
     }
 
     fn settled(&mut self, state: &State, key: GroupKey, seqs: impl Iterator<Item = Seq>) {
-        let Some(group) = state.queue(key.queue).and_then(|queue| queue.groups().get(&key.group)) else { return };
+        let Some(group) = state.queue(key.queue).and_then(|queue| queue.groups().get(&key.group))
+        else {
+            return;
+        };
         let Some(live) = self.groups.get_mut(&key) else { return };
         for seq in seqs {
             if let Some(counter) = live.leased.remove(&seq) {
-                let lease = self.leases.end(live, &mut self.subscriptions, &mut self.closed, counter);
+                let lease =
+                    self.leases.end(live, &mut self.subscriptions, &mut self.closed, counter);
                 self.leases.notify(counter, &lease, NoticeKind::Removed);
                 self.retention.lease_ended(key, live);
             } else {
@@ -175,7 +217,10 @@ impl Dispatch {
 
     fn attempt_ended(&mut self, state: &State, now: Millis, attempt: &AttemptEnded) {
         let key = GroupKey { queue: attempt.queue, group: attempt.group };
-        let Some(group) = state.queue(key.queue).and_then(|queue| queue.groups().get(&key.group)) else { return };
+        let Some(group) = state.queue(key.queue).and_then(|queue| queue.groups().get(&key.group))
+        else {
+            return;
+        };
         for ended in &attempt.ended {
             let Some(live) = self.groups.get(&key) else { return };
             if let Some(&counter) = live.leased.get(&ended.seq) {
@@ -216,9 +261,13 @@ impl Dispatch {
     }
 
     fn floor_group(&mut self, state: &State, key: GroupKey, to: Seq) {
-        let Some(group) = state.queue(key.queue).and_then(|queue| queue.groups().get(&key.group)) else { return };
+        let Some(group) = state.queue(key.queue).and_then(|queue| queue.groups().get(&key.group))
+        else {
+            return;
+        };
         let Some(live) = self.groups.get(&key) else { return };
-        let mut gone: Vec<_> = live.leased.iter().filter(|(seq, _)| **seq < to).map(|(_, counter)| *counter).collect();
+        let mut gone: Vec<_> =
+            live.leased.iter().filter(|(seq, _)| **seq < to).map(|(_, counter)| *counter).collect();
         gone.sort_unstable();
         for counter in gone {
             let lease = self.free(counter);
@@ -245,7 +294,10 @@ impl Dispatch {
             self.leases.notify(counter, &lease, NoticeKind::Sought);
         }
         self.unreserve(key);
-        let floor = state.queue(key.queue).and_then(|queue| queue.groups().get(&key.group)).map_or(0, Group::ack_floor);
+        let floor = state
+            .queue(key.queue)
+            .and_then(|queue| queue.groups().get(&key.group))
+            .map_or(0, Group::ack_floor);
         let live = self.groups.get_mut(&key).expect("looked up above");
         self.steps.retire(live);
         live.restart(floor);
@@ -277,7 +329,8 @@ impl Dispatch {
         self.retention.forget_group(key);
         self.retention.leases_gone(key.queue);
         if live.consumers > 0 {
-            let of_group = self.subscriptions.iter().filter(|(_, subscription)| subscription.group == key);
+            let of_group =
+                self.subscriptions.iter().filter(|(_, subscription)| subscription.group == key);
             for subscription in of_group.map(|(key, _)| *key).collect::<Vec<_>>() {
                 self.forget_skip(subscription);
                 self.subscriptions.remove(&subscription);

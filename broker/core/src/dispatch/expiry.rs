@@ -1,4 +1,5 @@
-//! Expiry by time to live. A sweep finds expired messages that are not leased. A leased one is checked when its lease ends.
+//! Expiry by time to live. A sweep finds expired messages that are not leased. A leased one is
+//! checked when its lease ends.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -14,8 +15,8 @@ use crate::state::State;
 /// One tick proposes at most this many expiries for a queue.
 const PER_SWEEP_MAX: usize = 1_000;
 
-/// The sweeps of one tick examine about this many messages, in all queues together. A message counts once for each group, whether or not
-/// it leads to a proposal.
+/// The sweeps of one tick examine about this many messages, in all queues together. A message
+/// counts once for each group, whether or not it leads to a proposal.
 const PER_TICK_MAX: usize = 8_192;
 
 /// The shard reads a message for its record. So many bytes of it count as one more message.
@@ -34,12 +35,14 @@ pub(crate) struct Sweeps {
     returned: VecDeque<(GroupKey, Seq)>,
     /// Messages of queues without groups whose end is proposed and not durable yet.
     leaving: FxHashSet<(QueueId, Seq)>,
-    /// While dead letters are postponed: the queues whose sweeps wait, because they would make more.
+    /// While dead letters are postponed: the queues whose sweeps wait, because they would make
+    /// more.
     held: Option<BTreeSet<QueueId>>,
 }
 
 impl Sweeps {
-    /// Schedules a sweep. `at` may be in the past: a delayed message can expire before it falls due.
+    /// Schedules a sweep. `at` may be in the past: a delayed message can expire before it falls
+    /// due.
     pub(crate) fn schedule(&mut self, queue: QueueId, at: Millis) {
         let swept = self.swept.entry(queue).or_insert(0);
         *swept = (*swept).min(at.saturating_sub(1));
@@ -104,7 +107,8 @@ impl Sweeps {
         if self.returned.is_empty() { self.by_time.first().map(|(at, _)| *at) } else { Some(0) }
     }
 
-    /// The queues to sweep at `now`, those that have waited longest first. Each costs a message at least.
+    /// The queues to sweep at `now`, those that have waited longest first. Each costs a message at
+    /// least.
     fn due(&self, now: Millis) -> Vec<(Millis, QueueId)> {
         self.by_time.iter().copied().take_while(|(at, _)| *at <= now).take(PER_TICK_MAX).collect()
     }
@@ -128,13 +132,21 @@ impl Dispatch {
             self.sweeps.next.remove(&id);
             let Some(queue) = state.queue(id) else { continue };
             match &mut self.sweeps.held {
-                Some(held) if queue.options.on_expiry == OnExpiry::Dlq && !queue.is_dlq() => _ = held.insert(id),
+                Some(held) if queue.options.on_expiry == OnExpiry::Dlq && !queue.is_dlq() => {
+                    _ = held.insert(id)
+                }
                 _ => self.sweep(queue, now, &mut budget, proposals),
             }
         }
     }
 
-    fn sweep(&mut self, queue: &Queue, now: Millis, budget: &mut usize, proposals: &mut Vec<Proposal>) {
+    fn sweep(
+        &mut self,
+        queue: &Queue,
+        now: Millis,
+        budget: &mut usize,
+        proposals: &mut Vec<Proposal>,
+    ) {
         let swept = self.sweeps.swept.get(&queue.id).copied().unwrap_or(0);
         let (from, until) = self.sweeps.parts.remove(&queue.id).unwrap_or((0, now));
         let before = proposals.len();
@@ -145,13 +157,24 @@ impl Dispatch {
                 self.sweeps.schedule(queue.id, now);
                 return;
             }
-            let read = queue.keeps_records().then(|| queue.messages().get(seq)).flatten().map_or(0, |facts| facts.size as usize);
-            *budget = budget.saturating_sub(queue.groups().len().max(1) * (1 + read / RECORDED_BYTES));
+            let read = queue
+                .keeps_records()
+                .then(|| queue.messages().get(seq))
+                .flatten()
+                .map_or(0, |facts| facts.size as usize);
+            *budget =
+                budget.saturating_sub(queue.groups().len().max(1) * (1 + read / RECORDED_BYTES));
             if queue.groups().is_empty() && self.sweeps.leaving.insert((queue.id, seq)) {
                 proposals.push(expiry_of(queue, None, seq, now));
             }
             for group in queue.groups().keys() {
-                self.expire_in_group(queue, GroupKey { queue: queue.id, group: *group }, seq, now, proposals);
+                self.expire_in_group(
+                    queue,
+                    GroupKey { queue: queue.id, group: *group },
+                    seq,
+                    now,
+                    proposals,
+                );
             }
         }
         self.sweeps.swept.insert(queue.id, until);
@@ -160,9 +183,22 @@ impl Dispatch {
         }
     }
 
-    fn expire_in_group(&mut self, queue: &Queue, key: GroupKey, seq: Seq, now: Millis, proposals: &mut Vec<Proposal>) {
-        // What does not match the group's filter must not become its dead letter. The filter reports a match that has expired.
-        if self.groups.get(&key).and_then(|live| live.filter.as_ref()).is_some_and(|filter| !filter.has_passed(seq)) {
+    fn expire_in_group(
+        &mut self,
+        queue: &Queue,
+        key: GroupKey,
+        seq: Seq,
+        now: Millis,
+        proposals: &mut Vec<Proposal>,
+    ) {
+        // What does not match the group's filter must not become its dead letter. The filter
+        // reports a match that has expired.
+        if self
+            .groups
+            .get(&key)
+            .and_then(|live| live.filter.as_ref())
+            .is_some_and(|filter| !filter.has_passed(seq))
+        {
             return;
         }
         if queue.groups().get(&key.group).is_none_or(|group| group.is_settled(seq)) {

@@ -1,7 +1,8 @@
 //! [`GroupDispatch`]: the volatile state of one group. It tracks where each message is, and which consumers have credit.
 //!
-//! An unsettled message is in one state: beyond the cursor, behind its ordering key, in its lane, leased, backing off, or a suspect.
-//! `select/` moves it towards a consumer. This file handles its return and its settlement.
+//! An unsettled message is in one state: beyond the cursor, behind its ordering key, in its lane,
+//! leased, backing off, or a suspect. `select/` moves it towards a consumer. This file handles its
+//! return and its settlement.
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -38,7 +39,8 @@ pub(crate) struct GroupDispatch {
     /// For each lane: the retry that a pull with receipts got last, and the last one of that round.
     pub(crate) rounds: FxHashMap<Slot, (PlaceInLine, PlaceInLine)>,
     pub(crate) lanes: Lanes,
-    /// The epoch and the number of the last lease before its last seek. Receipts up to that one are void.
+    /// The epoch and the number of the last lease before its last seek. Receipts up to that one are
+    /// void.
     pub(crate) sought_after: (u64, u64),
     /// How far its filter is, if it has one.
     pub(crate) filter: Option<Box<Filtering>>,
@@ -145,7 +147,8 @@ impl GroupDispatch {
         ended
     }
 
-    /// Sorts the group again after new options, which may change the limits of lanes and the set of suspects.
+    /// Sorts the group again after new options, which may change the limits of lanes and the set of
+    /// suspects.
     pub(crate) fn review(&mut self) {
         self.ready.extend(std::mem::take(&mut self.suspects).into_keys());
         self.returned = self.ready.iter().copied().collect();
@@ -194,7 +197,8 @@ impl GroupDispatch {
         if self.backing_off.is_empty() { None } else { self.backing_off.remove(&seq) }
     }
 
-    /// Passes the key of a settled message to the next unsettled one, which joins its lane. Returns how many messages it has examined.
+    /// Passes the key of a settled message to the next unsettled one, which joins its lane. Returns
+    /// how many messages it has examined.
     fn unlock_key_of(&mut self, mut seq: Seq, group: &Group) -> u64 {
         for examined in 1..=WAITERS_SKIPPED_MAX {
             let Some((next, lane)) = self.keys.pass_on(seq) else { return examined };
@@ -214,7 +218,8 @@ impl GroupDispatch {
         WAITERS_SKIPPED_MAX
     }
 
-    /// Releases the keys of settled messages until it has examined `budget` messages. Returns what is left of the budget.
+    /// Releases the keys of settled messages until it has examined `budget` messages. Returns what
+    /// is left of the budget.
     pub(crate) fn release_stale_keys(&mut self, group: &Group, mut budget: u64) -> u64 {
         while budget > 0
             && let Some(seq) = self.keys.next_stale()
@@ -224,7 +229,8 @@ impl GroupDispatch {
         budget
     }
 
-    /// Forgets all messages below `to`, which `group` has settled. Returns the retries that are void.
+    /// Forgets all messages below `to`, which `group` has settled. Returns the retries that are
+    /// void.
     pub(crate) fn forget_below(&mut self, to: Seq, group: &Group) -> Vec<(Seq, Millis)> {
         self.cursor = self.cursor.max(to);
         self.lanes.may_hold_settled = true;
@@ -247,8 +253,28 @@ impl GroupDispatch {
     /// Resets the group to `floor`, once its lanes are retired. Consumers and rate meters stay.
     pub(crate) fn restart(&mut self, floor: Seq) {
         let GroupDispatch { is_new, last_consumer, settled, .. } = *self;
-        let GroupDispatch { lanes, meter, is_controlled, wakes_at, consumers, idle_since, queued, offers, .. } = std::mem::take(self);
-        *self = GroupDispatch { lanes, meter, is_controlled, wakes_at, consumers, idle_since, queued, offers, ..GroupDispatch::new(floor) };
+        let GroupDispatch {
+            lanes,
+            meter,
+            is_controlled,
+            wakes_at,
+            consumers,
+            idle_since,
+            queued,
+            offers,
+            ..
+        } = std::mem::take(self);
+        *self = GroupDispatch {
+            lanes,
+            meter,
+            is_controlled,
+            wakes_at,
+            consumers,
+            idle_since,
+            queued,
+            offers,
+            ..GroupDispatch::new(floor)
+        };
         (self.is_new, self.last_consumer, self.settled) = (is_new, last_consumer, settled);
     }
 

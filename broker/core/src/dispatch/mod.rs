@@ -1,9 +1,11 @@
-//! The leader's volatile state: subscriptions, credit, leases, key locks and timers. It is rebuilt from [`State`].
+//! The leader's volatile state: subscriptions, credit, leases, key locks and timers. It is rebuilt
+//! from [`State`].
 //!
-//! Dispatch checks a lease and returns a [`Proposal`]. The lease stays *settling* until [`Dispatch::applied`] reports that the entry is
-//! committed. A restart or failover ends all leases that are not stored, without counting an attempt. A delivery names a subscription, and
-//! the shard maps that to a connection. Read on in `select/`, `lease/` and `applied.rs`. `consumers/` has the subscriptions, and `inspect/`
-//! the read-only queries.
+//! Dispatch checks a lease and returns a [`Proposal`]. The lease stays *settling* until
+//! [`Dispatch::applied`] reports that the entry is committed. A restart or failover ends all leases
+//! that are not stored, without counting an attempt. A delivery names a subscription, and the shard
+//! maps that to a connection. Read on in `select/`, `lease/` and `applied.rs`. `consumers/` has the
+//! subscriptions, and `inspect/` the read-only queries.
 
 mod applied;
 mod consumers;
@@ -61,8 +63,9 @@ use select::unmatched::Routing;
 use steps::StepScheduler;
 pub use unique_keys::{UniqueKey, UniqueKeys};
 
-/// Returns whether the payload of a message is in memory. If not, the message gets no lease yet, and its lane or reader waits for
-/// [`Dispatch::payloads_ready`]. Other lanes of the same priority continue, so one pass may ask for many messages.
+/// Returns whether the payload of a message is in memory. If not, the message gets no lease yet,
+/// and its lane or reader waits for [`Dispatch::payloads_ready`]. Other lanes of the same priority
+/// continue, so one pass may ask for many messages.
 pub type IsReady<'a> = &'a mut dyn FnMut(QueueId, Seq) -> bool;
 
 /// A group of a queue.
@@ -125,7 +128,8 @@ pub enum Proposal {
         /// The message, and why its delivery ended.
         ended: Ended,
     },
-    /// Deliveries with receipts begin, or get other deadlines. If the shard does not write this, a restart ends those leases.
+    /// Deliveries with receipts begin, or get other deadlines. If the shard does not write this, a
+    /// restart ends those leases.
     Leased(Box<Leased>),
     /// The message becomes a dead letter.
     DeadLetter(Box<DeadLetter>),
@@ -192,7 +196,8 @@ pub struct Dispatch {
     /// The same groups, in order.
     listed: BTreeSet<GroupKey>,
     subscriptions: BTreeMap<SubscriptionKey, Subscription>,
-    /// Closed subscriptions that still hold leases. The serial tells them from a later subscription with the same key.
+    /// Closed subscriptions that still hold leases. The serial tells them from a later subscription
+    /// with the same key.
     closed: BTreeMap<(SubscriptionKey, u64), Subscription>,
     /// How many subscriptions were ever opened. It gives each one its serial.
     opened: u64,
@@ -203,11 +208,13 @@ pub struct Dispatch {
     isolations: BTreeSet<(Millis, GroupKey)>,
     /// When consumers get messages again after a recall.
     skips: BTreeSet<(Millis, SubscriptionKey)>,
-    /// The open subscriptions of each group that follow controls, and the rates that each has seen last.
+    /// The open subscriptions of each group that follow controls, and the rates that each has seen
+    /// last.
     followers: BTreeMap<GroupKey, BTreeMap<SubscriptionKey, Option<u64>>>,
     /// Groups that may have something to deliver.
     runnable: VecDeque<GroupKey>,
-    /// Throttled subscriptions: a lease expired, or the socket is full. They get nothing until a frame arrives from their connection.
+    /// Throttled subscriptions: a lease expired, or the socket is full. They get nothing until a
+    /// frame arrives from their connection.
     silent: BTreeSet<SubscriptionKey>,
     /// Connections that the broker does not read from.
     unheard: BTreeSet<SessionId>,
@@ -227,7 +234,8 @@ impl Dispatch {
         Dispatch::beginning_at(state, secret, state.clock())
     }
 
-    /// A dispatch over what is durable, with the stored leases. `secret` makes lease ids unguessable. Each rate waits one interval from `now` on.
+    /// A dispatch over what is durable, with the stored leases. `secret` makes lease ids
+    /// unguessable. Each rate waits one interval from `now` on.
     #[must_use]
     pub fn beginning_at(state: &State, secret: u64, now: Millis) -> Dispatch {
         let mut dispatch = Dispatch {
@@ -259,7 +267,8 @@ impl Dispatch {
                 dispatch.sweeps.schedule(queue.id, next);
             }
             for group in queue.groups().values() {
-                dispatch.add_group(Context { queue, group, now }, InitialRates::new(queue, group, now));
+                dispatch
+                    .add_group(Context { queue, group, now }, InitialRates::new(queue, group, now));
             }
         }
         dispatch
@@ -269,7 +278,8 @@ impl Dispatch {
         let Context { queue, group, .. } = context;
         let key = GroupKey { queue: queue.id, group: group.id };
         let mut live = GroupDispatch::new(group.ack_floor());
-        (live.skipped, live.lanes.start, live.is_controlled) = (group.skipped(), start, is_controlled(queue, group));
+        (live.skipped, live.lanes.start, live.is_controlled) =
+            (group.skipped(), start, is_controlled(queue, group));
         for (seq, attempt) in group.attempts() {
             if let Some(facts) = queue.messages().get(*seq) {
                 let lane = live.lanes.find_or_add(facts.properties.lane, context);
@@ -294,7 +304,12 @@ impl Dispatch {
     }
 
     /// The next message that goes out now, if there is a message and a consumer with credit for it.
-    pub fn next_delivery(&mut self, state: &State, now: Millis, is_ready: IsReady<'_>) -> Option<Delivery> {
+    pub fn next_delivery(
+        &mut self,
+        state: &State,
+        now: Millis,
+        is_ready: IsReady<'_>,
+    ) -> Option<Delivery> {
         self.end_waits_for_limits(now);
         while let Some(&key) = self.runnable.front() {
             if let Some(delivery) = self.deliver_from(state, now, key, is_ready) {
@@ -318,7 +333,13 @@ impl Dispatch {
         self.readers.wake(queue);
     }
 
-    fn deliver_from(&mut self, state: &State, now: Millis, key: GroupKey, is_ready: IsReady<'_>) -> Option<Delivery> {
+    fn deliver_from(
+        &mut self,
+        state: &State,
+        now: Millis,
+        key: GroupKey,
+        is_ready: IsReady<'_>,
+    ) -> Option<Delivery> {
         let context = Context::of(state, key, now)?;
         let mut live = self.prepare(key, context)?;
         loop {
@@ -332,12 +353,14 @@ impl Dispatch {
             if let Some(delivery) = self.deliver_to(context, key, to, is_ready) {
                 return Some(delivery);
             }
-            // The message did not fit this pull or window, so its consumer is no longer offered. Try the next consumer.
+            // The message did not fit this pull or window, so its consumer is no longer offered.
+            // Try the next consumer.
             live = self.groups.get(&key).filter(|live| live.least_loaded() != Some(to))?;
         }
     }
 
-    /// Returns the group if it can deliver: it has a consumer, is sorted, and is not stopped by a group-wide limit or pause.
+    /// Returns the group if it can deliver: it has a consumer, is sorted, and is not stopped by a
+    /// group-wide limit or pause.
     #[inline]
     fn prepare(&mut self, key: GroupKey, context: Context<'_>) -> Option<&GroupDispatch> {
         let live = self.groups.get_mut(&key).filter(|live| live.consumers > 0)?;
@@ -348,7 +371,13 @@ impl Dispatch {
         self.groups.get(&key)
     }
 
-    fn deliver_to(&mut self, context: Context<'_>, key: GroupKey, to: SubscriptionKey, is_ready: IsReady<'_>) -> Option<Delivery> {
+    fn deliver_to(
+        &mut self,
+        context: Context<'_>,
+        key: GroupKey,
+        to: SubscriptionKey,
+        is_ready: IsReady<'_>,
+    ) -> Option<Delivery> {
         let live = self.groups.get_mut(&key)?;
         let subscription = self.subscriptions.get_mut(&to).expect("offered subscriptions are open");
         if live.narrow(context, to, subscription) {
@@ -358,7 +387,8 @@ impl Dispatch {
             false => live.pick(context, is_ready),
             true => live.pick_for_receipt(context, subscription, &self.leases, is_ready),
         };
-        let Some(picked) = picked.inspect_err(|_| self.steps.interrupt(key, live, context)).ok()? else {
+        let Some(picked) = picked.inspect_err(|_| self.steps.interrupt(key, live, context)).ok()?
+        else {
             let at = live.lanes.next_timer();
             self.steps.wake(key, live, at);
             return None;
@@ -371,7 +401,8 @@ impl Dispatch {
         Some(self.leases.grant(context, live, to, subscription, &picked))
     }
 
-    /// Runs the timers: lease timeouts, retries, message expiry and retention. It also begins the [next step](Dispatch::next_step).
+    /// Runs the timers: lease timeouts, retries, message expiry and retention. It also begins the
+    /// [next step](Dispatch::next_step).
     pub fn tick(&mut self, state: &State, now: Millis) -> Vec<Proposal> {
         while let Some(&(at, key, seq)) = self.retries.first().filter(|(at, ..)| *at <= now) {
             self.retries.remove(&(at, key, seq));
@@ -395,14 +426,20 @@ impl Dispatch {
             if self.keeps_batch_order(state, now, counter) {
                 continue;
             }
-            let Lease { subscription: key, serial, visibility_timeout_ms, .. } = *self.leases.get(counter).expect("it has just run out");
+            let Lease { subscription: key, serial, visibility_timeout_ms, .. } =
+                *self.leases.get(counter).expect("it has just run out");
             // A lease of 0 ms counts as a nack, not as a timeout.
             let cause = if visibility_timeout_ms == 0 { Cause::Nack } else { Cause::Expired };
             let failure = Failure { cause, now, not_before: now, error: "" };
             proposals.push(self.end_attempt(state, counter, &failure));
             let subscription = self.subscriptions.get_mut(&key);
-            if let Some(subscription) = subscription.filter(|subscription| subscription.serial == serial) {
-                let live = self.groups.get_mut(&subscription.group).expect("a subscription's group exists");
+            if let Some(subscription) =
+                subscription.filter(|subscription| subscription.serial == serial)
+            {
+                let live = self
+                    .groups
+                    .get_mut(&subscription.group)
+                    .expect("a subscription's group exists");
                 live.withdraw(key, subscription);
                 subscription.silent = true;
                 self.silent.insert(key);
@@ -422,8 +459,15 @@ impl Dispatch {
         let retry = self.retries.first().map(|(at, ..)| *at);
         let isolation = self.isolations.first().map(|(until, _)| *until);
         let skip = self.skips.first().map(|(until, _)| *until);
-        let others =
-            [lease, retry, isolation, skip, self.steps.next_deadline(), self.sweeps.next_deadline(), self.retention.next_deadline()];
+        let others = [
+            lease,
+            retry,
+            isolation,
+            skip,
+            self.steps.next_deadline(),
+            self.sweeps.next_deadline(),
+            self.retention.next_deadline(),
+        ];
         others.into_iter().flatten().chain(self.filters.next_deadline()).min()
     }
 
@@ -454,11 +498,13 @@ impl Dispatch {
         self.leases.count() as u64
     }
 
-    /// Messages that open subscriptions would take beside what they hold; waiting pulls count too, readers do not.
+    /// Messages that open subscriptions would take beside what they hold; waiting pulls count too,
+    /// readers do not.
     #[must_use]
     pub fn free_credit(&self) -> u64 {
         let able = self.subscriptions.values().filter(|subscription| subscription.is_able());
-        able.map(|subscription| u64::from(subscription.bounds.messages - subscription.unacked())).sum()
+        able.map(|subscription| u64::from(subscription.bounds.messages - subscription.unacked()))
+            .sum()
     }
 
     /// How long a group has had no consumer, since the broker started; `None`: it has one.
@@ -481,25 +527,46 @@ impl Dispatch {
         })
     }
 
-    /// Messages of a group that no consumer could have now, since they wait for another one of their ordering key.
+    /// Messages of a group that no consumer could have now, since they wait for another one of
+    /// their ordering key.
     #[must_use]
     pub fn waiting_for_keys(&self, queue: &Queue, group: &Group) -> u64 {
-        self.groups.get(&GroupKey { queue: queue.id, group: group.id }).map_or(0, |live| live.waiting_for_keys(queue, group))
+        self.groups
+            .get(&GroupKey { queue: queue.id, group: group.id })
+            .map_or(0, |live| live.waiting_for_keys(queue, group))
     }
 
     /// Since when the oldest message of a group waits for a consumer; `None`: nothing waits.
     #[must_use]
     pub fn waiting_since(&self, queue: &Queue, group: &Group) -> Option<Millis> {
-        self.groups.get(&GroupKey { queue: queue.id, group: group.id })?.oldest_waiting(queue, group).map(|facts| facts.at)
+        self.groups
+            .get(&GroupKey { queue: queue.id, group: group.id })?
+            .oldest_waiting(queue, group)
+            .map(|facts| facts.at)
     }
 
-    /// The messages that a group is likely to deliver next: the head of each open lane, then those beyond the cursor.
-    pub fn upcoming<'a>(&'a self, queue: &'a Queue, group: &'a Group) -> impl Iterator<Item = Seq> + 'a {
-        self.groups.get(&GroupKey { queue: queue.id, group: group.id }).into_iter().flat_map(|live| {
-            let heads = live.lanes.turns.slots().iter().filter_map(|slot| Some(live.lanes.next_of(*slot)?.place.seq()));
-            let unseen = std::iter::successors(Some(group.next_unsettled(live.cursor)), |seq| Some(group.next_unsettled(seq + 1)));
-            heads.chain(unseen.take_while(|seq| *seq < queue.next_seq()))
-        })
+    /// The messages that a group is likely to deliver next: the head of each open lane, then those
+    /// beyond the cursor.
+    pub fn upcoming<'a>(
+        &'a self,
+        queue: &'a Queue,
+        group: &'a Group,
+    ) -> impl Iterator<Item = Seq> + 'a {
+        self.groups.get(&GroupKey { queue: queue.id, group: group.id }).into_iter().flat_map(
+            |live| {
+                let heads = live
+                    .lanes
+                    .turns
+                    .slots()
+                    .iter()
+                    .filter_map(|slot| Some(live.lanes.next_of(*slot)?.place.seq()));
+                let unseen =
+                    std::iter::successors(Some(group.next_unsettled(live.cursor)), |seq| {
+                        Some(group.next_unsettled(seq + 1))
+                    });
+                heads.chain(unseen.take_while(|seq| *seq < queue.next_seq()))
+            },
+        )
     }
 
     /// Whether a subscription is open, a reader's included.
@@ -515,15 +582,27 @@ impl Dispatch {
     pub fn check_invariants(&self, state: &State) {
         for (counter, lease) in self.leases.iter() {
             let live = &self.groups[&lease.group];
-            assert_eq!(live.leased.get(&lease.seq), Some(&counter), "a lease and its group agree on {}", lease.seq);
+            assert_eq!(
+                live.leased.get(&lease.seq),
+                Some(&counter),
+                "a lease and its group agree on {}",
+                lease.seq
+            );
             assert!(!live.ready.contains(&lease.seq), "{} is leased and ready at once", lease.seq);
-            let group = &state.queue(lease.group.queue).expect("a leased message's queue exists").groups()[&lease.group.group];
+            let group =
+                &state.queue(lease.group.queue).expect("a leased message's queue exists").groups()
+                    [&lease.group.group];
             assert!(!group.is_settled(lease.seq), "{} is leased and settled", lease.seq);
         }
         self.leases.check_invariants();
         for key in &self.listed {
             let live = &self.groups[key];
-            live.check_invariants(live.leased.values().filter_map(|counter| self.leases.get(*counter)).map(|lease| lease.lane));
+            live.check_invariants(
+                live.leased
+                    .values()
+                    .filter_map(|counter| self.leases.get(*counter))
+                    .map(|lease| lease.lane),
+            );
         }
         for (key, subscription) in &self.subscriptions {
             assert_eq!(
@@ -531,9 +610,17 @@ impl Dispatch {
                 subscription.in_flight as usize,
                 "subscription {key:?} counts its leases"
             );
-            assert_eq!(subscription.silent, self.silent.contains(key), "silent subscriptions are listed");
+            assert_eq!(
+                subscription.silent,
+                self.silent.contains(key),
+                "silent subscriptions are listed"
+            );
             let is_offered = self.groups[&subscription.group].is_offered(*key, subscription);
-            assert_eq!(is_offered, subscription.has_credit(), "subscription {key:?} is offered while it has credit");
+            assert_eq!(
+                is_offered,
+                subscription.has_credit(),
+                "subscription {key:?} is offered while it has credit"
+            );
         }
         self.readers.check_invariants(state);
         self.check_isolations(state);
@@ -541,7 +628,10 @@ impl Dispatch {
         self.check_filters(state);
         for (key, subscription) in &self.closed {
             assert!(!subscription.is_detached(), "detached leases need nobody");
-            assert!(!subscription.leases.is_empty(), "closed subscription {key:?} still holds something");
+            assert!(
+                !subscription.leases.is_empty(),
+                "closed subscription {key:?} still holds something"
+            );
             assert_eq!(
                 self.leases.of(subscription.leases).count(),
                 subscription.in_flight as usize,

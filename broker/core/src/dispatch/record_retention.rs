@@ -1,7 +1,8 @@
-//! Which records of a queue go: those older than `keep_finished`, and the oldest ones beyond `keep_finished_bytes`.
+//! Which records of a queue go: those older than `keep_finished`, and the oldest ones beyond
+//! `keep_finished_bytes`.
 //!
-//! Each removal is an entry. So records go once a second, or a 64th of the limit at once, and an ack seldom brings a second commit.
-//! `retention.rs` decides when a stream is checked.
+//! Each removal is an entry. So records go once a second, or a 64th of the limit at once, and an
+//! ack seldom brings a second commit. `retention.rs` decides when a stream is checked.
 
 use crate::ids::{Millis, Seq};
 use crate::queue::Queue;
@@ -28,7 +29,8 @@ pub(super) fn is_over_limit(stream: &Queue) -> bool {
     stream.options.max_bytes != 0 && stream.messages().bytes() > stream.options.max_bytes
 }
 
-/// What goes at `now`, but at most `count_max` records. The stream of a queue that no longer keeps records has the age 0, and loses all.
+/// What goes at `now`, but at most `count_max` records. The stream of a queue that no longer keeps
+/// records has the age 0, and loses all.
 pub(super) fn trim(stream: &Queue, now: Millis, count_max: u64) -> Trim {
     let (records, age, first) = (stream.messages(), stream.options.max_age_ms, stream.first_seq());
     let Some(oldest) = records.get(first) else { return Trim::Nothing };
@@ -41,7 +43,9 @@ pub(super) fn trim(stream: &Queue, now: Millis, count_max: u64) -> Trim {
     if is_over_limit(stream) {
         let (mut bytes, mut seq) = (records.bytes(), first);
         // The newest record stays, whatever its size.
-        while bytes > stream.options.max_bytes - stream.options.max_bytes / FREED_PART && seq < end.min(stream.next_seq() - 1) {
+        while bytes > stream.options.max_bytes - stream.options.max_bytes / FREED_PART
+            && seq < end.min(stream.next_seq() - 1)
+        {
             bytes -= records.get(seq).map_or(0, |facts| u64::from(facts.size));
             seq += 1;
         }
@@ -50,5 +54,7 @@ pub(super) fn trim(stream: &Queue, now: Millis, count_max: u64) -> Trim {
     if to > first {
         return Trim::Below(to);
     }
-    Trim::NotBefore(oldest.at.saturating_add(age).checked_next_multiple_of(AGE_STEP_MS).unwrap_or(Millis::MAX))
+    Trim::NotBefore(
+        oldest.at.saturating_add(age).checked_next_multiple_of(AGE_STEP_MS).unwrap_or(Millis::MAX),
+    )
 }

@@ -1,7 +1,9 @@
-//! Retention: removes messages older than `max_age`, the oldest messages beyond a queue's limits, and unused groups.
+//! Retention: removes messages older than `max_age`, the oldest messages beyond a queue's limits,
+//! and unused groups.
 //!
-//! The newest messages stay, as many as the limits allow, whoever works on them. An older one that is leased stays until its lease ends,
-//! as long as the queue holds no more than twice its limits and the message is no older than twice `max_age`.
+//! The newest messages stay, as many as the limits allow, whoever works on them. An older one that
+//! is leased stays until its lease ends, as long as the queue holds no more than twice its limits
+//! and the message is no older than twice `max_age`.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -19,7 +21,8 @@ use crate::options::{Mode, OnFull, QueueOptions};
 use crate::queue::Queue;
 use crate::state::State;
 
-/// One check of a queue removes at most this many messages. The next check follows when their removal is applied.
+/// One check of a queue removes at most this many messages. The next check follows when their
+/// removal is applied.
 const PER_LOOK_MAX: usize = 10_000;
 
 /// The schedule of the retention checks.
@@ -159,16 +162,19 @@ impl Held {
         self.bytes = self.bytes.saturating_sub(u64::from(facts.size));
     }
 
-    /// Whether a queue with these options that holds so much removes its oldest message, once that is not leased.
+    /// Whether a queue with these options that holds so much removes its oldest message, once that
+    /// is not leased.
     #[must_use]
     pub fn lets_go(self, options: &QueueOptions, oldest: Facts, now: Millis) -> bool {
-        (self.messages > 1 && self.exceeds(options, 1)) || max_age(options).is_some_and(|age| oldest.at.saturating_add(age) <= now)
+        (self.messages > 1 && self.exceeds(options, 1))
+            || max_age(options).is_some_and(|age| oldest.at.saturating_add(age) <= now)
     }
 
     /// Whether it exceeds `times` times the limits of a queue with `on_full = drop-oldest`.
     fn exceeds(self, options: &QueueOptions, times: u64) -> bool {
         let over = |held: u64, max: u64| max != 0 && held > max.saturating_mul(times);
-        makes_room(options) && (over(self.messages, options.max_messages) || over(self.bytes, options.max_bytes))
+        makes_room(options)
+            && (over(self.messages, options.max_messages) || over(self.bytes, options.max_bytes))
     }
 }
 
@@ -185,8 +191,14 @@ struct Surplus {
 
 impl Dispatch {
     /// Proposes the removals that retention asks for.
-    pub(crate) fn apply_retention(&mut self, state: &State, now: Millis, proposals: &mut Vec<Proposal>) {
-        while let Some((_, id)) = self.retention.ages.first().copied().filter(|(at, _)| *at <= now) {
+    pub(crate) fn apply_retention(
+        &mut self,
+        state: &State,
+        now: Millis,
+        proposals: &mut Vec<Proposal>,
+    ) {
+        while let Some((_, id)) = self.retention.ages.first().copied().filter(|(at, _)| *at <= now)
+        {
             self.retention.forget_age(id);
             self.retention.due.insert(id);
         }
@@ -229,14 +241,20 @@ impl Dispatch {
             proposals.push(Proposal::Floor { queue: queue.id, to: last + 1 });
         }
         for seqs in between.chunks(MESSAGES_PER_ENTRY_MAX) {
-            proposals.push(Proposal::Remove { queue: queue.id, seqs: seqs.to_vec(), ending: Ending::MadeRoom });
+            proposals.push(Proposal::Remove {
+                queue: queue.id,
+                seqs: seqs.to_vec(),
+                ending: Ending::MadeRoom,
+            });
         }
     }
 
     fn surplus(&self, queue: &Queue, now: Millis) -> Surplus {
         let age = max_age(&queue.options);
-        let outlives = |facts: Facts, times: u64| Some(facts.at.saturating_add(age?.saturating_mul(times)));
-        let is_older = |facts: Facts, times: u64| outlives(facts, times).is_some_and(|until| until <= now);
+        let outlives =
+            |facts: Facts, times: u64| Some(facts.at.saturating_add(age?.saturating_mul(times)));
+        let is_older =
+            |facts: Facts, times: u64| outlives(facts, times).is_some_and(|until| until <= now);
         let mut surplus = Surplus::default();
         // What is left: `newer` than the message that is examined, and `all` in the end.
         let (mut newer, mut all) = (Held::by(queue), Held::by(queue));
@@ -291,7 +309,8 @@ impl Dispatch {
                 self.retention.idle_of.insert(key, at);
             }
         }
-        while let Some((_, key)) = self.retention.idle.first().copied().filter(|(at, _)| *at <= now) {
+        while let Some((_, key)) = self.retention.idle.first().copied().filter(|(at, _)| *at <= now)
+        {
             self.retention.forget_group(key);
             proposals.push(Proposal::DeleteGroup { group: key });
         }

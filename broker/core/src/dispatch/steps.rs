@@ -1,7 +1,7 @@
 //! [`StepScheduler`]: bounds the work of dispatch in one step, and wakes a group in the next step or when its limits allow.
 //!
-//! A step lasts from one [`Dispatch::tick`] to the next, and the shard serves clients in between. `select/eligibility.rs` spends the
-//! budget.
+//! A step lasts from one [`Dispatch::tick`] to the next, and the shard serves clients in between.
+//! `select/eligibility.rs` spends the budget.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +15,8 @@ use crate::dispatch::{Dispatch, GroupKey};
 use crate::ids::{Millis, SubscriptionKey};
 use crate::state::State;
 
-/// The messages and lanes that all groups examine in one step without delivering them. That takes a few milliseconds.
+/// The messages and lanes that all groups examine in one step without delivering them. That takes a
+/// few milliseconds.
 const LOOKS_PER_STEP: u64 = 16_384;
 
 /// The retired lanes that one step frees.
@@ -33,7 +34,8 @@ pub(crate) struct StepScheduler {
     number: u64,
     looks: u64,
     interrupted: BTreeSet<GroupKey>,
-    /// Groups in which settled messages still hold keys. Each tick releases some, also in a group without consumers.
+    /// Groups in which settled messages still hold keys. Each tick releases some, also in a group
+    /// without consumers.
     releasing: BTreeSet<GroupKey>,
     /// Large key tables that a seek or the deletion of a group has left. Each tick frees a part.
     retired: Vec<Keys>,
@@ -62,16 +64,26 @@ impl Default for StepScheduler {
 
 impl StepScheduler {
     pub(crate) fn next_deadline(&self) -> Option<Millis> {
-        if self.interrupted.is_empty() && self.releasing.is_empty() && self.retired.is_empty() && self.retired_lanes.is_empty() {
+        if self.interrupted.is_empty()
+            && self.releasing.is_empty()
+            && self.retired.is_empty()
+            && self.retired_lanes.is_empty()
+        {
             self.wakes.first().map(|(at, _)| *at)
         } else {
             Some(0)
         }
     }
 
-    /// Sorts a group, and returns whether it may deliver now. If not, it is woken when that may have changed.
+    /// Sorts a group, and returns whether it may deliver now. If not, it is woken when that may
+    /// have changed.
     #[inline]
-    pub(crate) fn prepare(&mut self, key: GroupKey, live: &mut GroupDispatch, context: Context<'_>) -> Result<bool, Interrupted> {
+    pub(crate) fn prepare(
+        &mut self,
+        key: GroupKey,
+        live: &mut GroupDispatch,
+        context: Context<'_>,
+    ) -> Result<bool, Interrupted> {
         let opens_at = live.opens_at(context);
         if opens_at > context.now {
             self.wake(key, live, opens_at);
@@ -98,16 +110,23 @@ impl StepScheduler {
         }
     }
 
-    /// Takes away the keys and lanes of a group that restarts or is deleted. The next ticks free them if they are many.
+    /// Takes away the keys and lanes of a group that restarts or is deleted. The next ticks free
+    /// them if they are many.
     pub(crate) fn retire(&mut self, live: &mut GroupDispatch) {
-        self.retired_lanes.extend(Some(live.lanes.restart()).filter(|lanes| lanes.len() > LANES_FREED_PER_STEP));
+        self.retired_lanes
+            .extend(Some(live.lanes.restart()).filter(|lanes| lanes.len() > LANES_FREED_PER_STEP));
         let mut keys = std::mem::take(&mut live.keys);
         if keys.free(LOOKS_PER_STEP) {
             self.retired.push(keys);
         }
     }
 
-    pub(crate) fn interrupt(&mut self, key: GroupKey, live: &mut GroupDispatch, context: Context<'_>) {
+    pub(crate) fn interrupt(
+        &mut self,
+        key: GroupKey,
+        live: &mut GroupDispatch,
+        context: Context<'_>,
+    ) {
         live.step.interrupted_at.get_or_insert(context.queue.next_seq());
         self.interrupted.insert(key);
     }
@@ -130,12 +149,14 @@ impl StepScheduler {
 }
 
 impl Dispatch {
-    /// Sets how many messages a step examines without delivering them, at least 1. Tests make steps short.
+    /// Sets how many messages a step examines without delivering them, at least 1. Tests make steps
+    /// short.
     pub fn set_step(&mut self, looks: u64) {
         self.steps.looks = looks.max(1);
     }
 
-    /// Begins a step: the groups that the last one interrupted continue. [`Dispatch::tick`] does this too.
+    /// Begins a step: the groups that the last one interrupted continue. [`Dispatch::tick`] does
+    /// this too.
     pub fn next_step(&mut self) {
         self.steps.number += 1;
         self.steps.resumed = self.steps.interrupted.len();
@@ -155,7 +176,11 @@ impl Dispatch {
         while budget > 0
             && let Some(key) = self.steps.releasing.pop_first()
         {
-            let (Some(context), Some(live)) = (Context::of(state, key, now), self.groups.get_mut(&key)) else { continue };
+            let (Some(context), Some(live)) =
+                (Context::of(state, key, now), self.groups.get_mut(&key))
+            else {
+                continue;
+            };
             budget = live.release_stale_keys(context.group, budget);
             self.steps.watch_stale_keys(key, live);
         }
@@ -167,17 +192,26 @@ impl Dispatch {
         !self.steps.interrupted.is_empty()
     }
 
-    /// Whether a consumer or pull has credit, and its group needs further steps to know whether there is a message for it.
+    /// Whether a consumer or pull has credit, and its group needs further steps to know whether
+    /// there is a message for it.
     pub fn is_sorting(&mut self, state: &State, now: Millis, key: SubscriptionKey) -> bool {
-        let group = self.subscriptions.get(&key).filter(|open| open.has_credit()).map(|open| open.group);
+        let group =
+            self.subscriptions.get(&key).filter(|open| open.has_credit()).map(|open| open.group);
         group.is_some_and(|group| self.sort_group(state, now, group))
     }
 
-    /// Sorts a group as far as this step allows, whether or not it has a consumer. Returns whether it needs further steps.
+    /// Sorts a group as far as this step allows, whether or not it has a consumer. Returns whether
+    /// it needs further steps.
     pub fn sort_group(&mut self, state: &State, now: Millis, key: GroupKey) -> bool {
-        let (Some(context), Some(live)) = (Context::of(state, key, now), self.groups.get_mut(&key)) else { return false };
+        let (Some(context), Some(live)) = (Context::of(state, key, now), self.groups.get_mut(&key))
+        else {
+            return false;
+        };
         match self.steps.prepare(key, live, context) {
-            Ok(true) => live.pick(context, &mut |_, _| true).inspect_err(|Interrupted| self.steps.interrupt(key, live, context)).is_err(),
+            Ok(true) => live
+                .pick(context, &mut |_, _| true)
+                .inspect_err(|Interrupted| self.steps.interrupt(key, live, context))
+                .is_err(),
             other => other.is_err(),
         }
     }

@@ -1,6 +1,7 @@
 //! [`UniqueKeys`]: for each unique key, the last message that was published with it. Only the leader's memory has them.
 //!
-//! A key is only a hint. Each publish asks whether its message still waits, so a stale key swallows nothing.
+//! A key is only a hint. Each publish asks whether its message still waits, so a stale key swallows
+//! nothing.
 
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Unbounded};
@@ -13,7 +14,8 @@ use crate::state::State;
 /// Keys that one call of [`UniqueKeys::tidy`] examines.
 const TIDIED_AT_ONCE: usize = 64;
 
-/// A hash of a unique key. The caller keys it with a secret, so that no publisher can make two keys collide.
+/// A hash of a unique key. The caller keys it with a secret, so that no publisher can make two keys
+/// collide.
 pub type UniqueKey = [u64; 2];
 
 /// The unique keys of all queues.
@@ -36,7 +38,11 @@ impl Keys {
     /// Examines the next keys, and forgets those whose messages are gone.
     fn sweep(&mut self, queue: &Queue, count: usize) {
         for _ in 0..count {
-            let next = self.messages.range((Excluded(self.swept), Unbounded)).next().or_else(|| self.messages.first_key_value());
+            let next = self
+                .messages
+                .range((Excluded(self.swept), Unbounded))
+                .next()
+                .or_else(|| self.messages.first_key_value());
             let Some((&key, &(_, seq))) = next else { return };
             self.swept = key;
             if !queue.messages().has(seq) {
@@ -60,22 +66,36 @@ impl UniqueKeys {
         self.queues.get(&queue)?.messages.get(&key).copied()
     }
 
-    /// The message that makes a publish with this key a duplicate: it is stored, has not expired, and no group has begun it.
+    /// The message that makes a publish with this key a duplicate: it is stored, has not expired,
+    /// and no group has begun it.
     #[must_use]
-    pub fn waiting(&self, dispatch: &Dispatch, queue: &Queue, now: Millis, key: UniqueKey) -> Option<(MessageId, Seq)> {
+    pub fn waiting(
+        &self,
+        dispatch: &Dispatch,
+        queue: &Queue,
+        now: Millis,
+        key: UniqueKey,
+    ) -> Option<(MessageId, Seq)> {
         let (id, seq) = self.last(queue.id, key)?;
         let is_alive = queue.messages().get(seq).is_some_and(|facts| !facts.is_expired(now));
-        (is_alive && !dispatch.has_begun(queue, seq) && !dispatch.is_leaving(queue, seq)).then_some((id, seq))
+        (is_alive && !dispatch.has_begun(queue, seq) && !dispatch.is_leaving(queue, seq))
+            .then_some((id, seq))
     }
 
     /// Frees some keys of one queue, if it has more keys than messages. Call it after each batch.
     #[inline]
     pub fn tidy(&mut self, state: &State) {
-        let after = self.tidied.and_then(|last| self.queues.range((Excluded(last), Unbounded)).next());
+        let after =
+            self.tidied.and_then(|last| self.queues.range((Excluded(last), Unbounded)).next());
         let Some((&id, _)) = after.or_else(|| self.queues.first_key_value()) else { return };
         self.tidied = Some(id);
-        match (state.queue(id).filter(|queue| queue.messages().count() > 0), self.queues.get_mut(&id)) {
-            (Some(queue), Some(keys)) if keys.messages.len() as u64 > queue.messages().count() => keys.sweep(queue, TIDIED_AT_ONCE),
+        match (
+            state.queue(id).filter(|queue| queue.messages().count() > 0),
+            self.queues.get_mut(&id),
+        ) {
+            (Some(queue), Some(keys)) if keys.messages.len() as u64 > queue.messages().count() => {
+                keys.sweep(queue, TIDIED_AT_ONCE)
+            }
             (Some(_), _) => {}
             (None, _) => drop(self.queues.remove(&id)),
         }
@@ -83,10 +103,17 @@ impl UniqueKeys {
 }
 
 impl Dispatch {
-    /// Whether a group is done with a message, and that is not durable yet. A dead letter may wait long for room, and has no lease then.
+    /// Whether a group is done with a message, and that is not durable yet. A dead letter may wait
+    /// long for room, and has no lease then.
     fn is_leaving(&self, queue: &Queue, seq: Seq) -> bool {
-        let mut groups = queue.groups().keys().filter_map(|group| self.groups.get(&GroupKey { queue: queue.id, group: *group }));
-        groups.any(|live| live.leaving.contains(&seq) || live.filter.as_ref().is_some_and(|filter| filter.has_rejected(seq)))
+        let mut groups = queue
+            .groups()
+            .keys()
+            .filter_map(|group| self.groups.get(&GroupKey { queue: queue.id, group: *group }));
+        groups.any(|live| {
+            live.leaving.contains(&seq)
+                || live.filter.as_ref().is_some_and(|filter| filter.has_rejected(seq))
+        })
     }
 
     /// Whether a group has got a message, or is done with it.

@@ -2,7 +2,10 @@
 
 use super::item::items;
 use super::moved::{optional_group, put_optional_group};
-use super::{AttemptEnded, Body, Cancelled, Cause, Ended, Entry, EntryKind, Finished, Leased, Moved, Publish, Rerouted, Settle};
+use super::{
+    AttemptEnded, Body, Cancelled, Cause, Ended, Entry, EntryKind, Finished, Leased, Moved,
+    Publish, Rerouted, Settle,
+};
 use crate::codec::{DecodeError, Decoder, put_bytes, put_varint};
 use crate::controls::Control;
 use crate::format::OPTIONAL_ENTRIES;
@@ -15,7 +18,8 @@ use crate::{audit, schedule, seen_clients};
 /// Newest format of an entry's payload.
 const VERSION: u8 = 1;
 
-/// A flag beside the cause of an ended delivery. Only a queue of [`Format::RECEIPTS`](crate::Format::RECEIPTS) has such deliveries.
+/// A flag beside the cause of an ended delivery. Only a queue of
+/// [`Format::RECEIPTS`](crate::Format::RECEIPTS) has such deliveries.
 const ENDED_HAS_BEGINNING: u8 = 0x80;
 
 pub(super) fn put_head(out: &mut Vec<u8>, now: Millis) {
@@ -23,7 +27,8 @@ pub(super) fn put_head(out: &mut Vec<u8>, now: Millis) {
     put_varint(out, now);
 }
 
-/// Sequences as a first value and zigzag differences: acks mostly come in order, so each takes a byte.
+/// Sequences as a first value and zigzag differences: acks mostly come in order, so each takes a
+/// byte.
 pub(super) fn put_seqs(out: &mut Vec<u8>, seqs: &[Seq]) {
     put_varint(out, seqs.len() as u64);
     let mut last = 0;
@@ -48,7 +53,8 @@ pub(super) fn seqs(from: &mut Decoder<'_>) -> Result<Vec<Seq>, DecodeError> {
 }
 
 impl Entry {
-    /// Appends the record payload. An entry with messages goes through [`ItemWriter`](super::ItemWriter) instead.
+    /// Appends the record payload. An entry with messages goes through
+    /// [`ItemWriter`](super::ItemWriter) instead.
     ///
     /// # Panics
     /// On [`Body::Publish`], [`Body::Moved`], [`Body::Finished`] and [`Body::Skipped`].
@@ -181,7 +187,8 @@ impl Entry {
                 put_varint(out, *to);
                 put_varint(out, *delayed_to);
             }
-            Body::Sought { queue, group, to: seq } | Body::SettledThrough { queue, group, through: seq } => {
+            Body::Sought { queue, group, to: seq }
+            | Body::SettledThrough { queue, group, through: seq } => {
                 put_varint(out, u64::from(queue.0));
                 put_varint(out, u64::from(group.0));
                 put_varint(out, *seq);
@@ -192,14 +199,17 @@ impl Entry {
     /// Reads a record's payload.
     ///
     /// # Errors
-    /// [`DecodeError`]; an unknown version or required kind means that a newer qwer-q wrote the journal, and must stop the start.
+    /// [`DecodeError`]; an unknown version or required kind means that a newer qwer-q wrote the
+    /// journal, and must stop the start.
     pub fn decode(kind: u8, payload: &[u8]) -> Result<Entry, DecodeError> {
         let from = &mut Decoder::new(payload);
         from.version("entry version", VERSION)?;
         let now = from.varint()?;
         let body = match EntryKind::from_byte(kind) {
             Some(kind) => Body::decode(kind, from)?,
-            None if OPTIONAL_ENTRIES.contains(&kind) => return Ok(Entry { now, body: Body::Skipped { kind } }),
+            None if OPTIONAL_ENTRIES.contains(&kind) => {
+                return Ok(Entry { now, body: Body::Skipped { kind } });
+            }
             None => return Err(DecodeError::Newer { what: "entry type", number: u64::from(kind) }),
         };
         from.finish()?;
@@ -212,49 +222,108 @@ impl Body {
         Ok(match kind {
             EntryKind::Epoch => Body::Epoch { epoch: from.varint()? },
             EntryKind::Publish => Body::Publish(Publish::decode(from)?),
-            EntryKind::Settle => Body::of_settlement(Settle { queue: queue(from)?, group: group(from)?, seqs: seqs(from)? }),
-            EntryKind::AttemptEnded => Body::AttemptEnded(AttemptEnded { queue: queue(from)?, group: group(from)?, ended: ended(from)? }),
-            EntryKind::Leased => Body::Leased(Leased { queue: queue(from)?, group: group(from)?, leases: StoredLease::decode_all(from)? }),
+            EntryKind::Settle => Body::of_settlement(Settle {
+                queue: queue(from)?,
+                group: group(from)?,
+                seqs: seqs(from)?,
+            }),
+            EntryKind::AttemptEnded => Body::AttemptEnded(AttemptEnded {
+                queue: queue(from)?,
+                group: group(from)?,
+                ended: ended(from)?,
+            }),
+            EntryKind::Leased => Body::Leased(Leased {
+                queue: queue(from)?,
+                group: group(from)?,
+                leases: StoredLease::decode_all(from)?,
+            }),
             EntryKind::DelayedKeysForgotten => Body::DelayedKeysForgotten {
                 queue: queue(from)?,
-                ids: (0..from.count("ids")?).map(|_| from.array().map(crate::MessageId)).collect::<Result<_, _>>()?,
+                ids: (0..from.count("ids")?)
+                    .map(|_| from.array().map(crate::MessageId))
+                    .collect::<Result<_, _>>()?,
             },
-            EntryKind::ExpiryPostponed => Body::ExpiryPostponed { queue: queue(from)?, seq: from.varint()?, expires_at: from.varint()? },
-            EntryKind::TtlExtended => Body::TtlExtended { queue: queue(from)?, ttl_ms: from.varint()? },
+            EntryKind::ExpiryPostponed => Body::ExpiryPostponed {
+                queue: queue(from)?,
+                seq: from.varint()?,
+                expires_at: from.varint()?,
+            },
+            EntryKind::TtlExtended => {
+                Body::TtlExtended { queue: queue(from)?, ttl_ms: from.varint()? }
+            }
             EntryKind::Floor => Body::Floor { queue: queue(from)?, to: from.varint()? },
-            EntryKind::QueueCreated => {
-                Body::QueueCreated { queue: queue(from)?, name: from.text()?.to_owned(), options: QueueOptions::decode(from)? }
+            EntryKind::QueueCreated => Body::QueueCreated {
+                queue: queue(from)?,
+                name: from.text()?.to_owned(),
+                options: QueueOptions::decode(from)?,
+            },
+            EntryKind::QueueUpdated => {
+                Body::QueueUpdated { queue: queue(from)?, options: QueueOptions::decode(from)? }
             }
-            EntryKind::QueueUpdated => Body::QueueUpdated { queue: queue(from)?, options: QueueOptions::decode(from)? },
             EntryKind::QueueDeleted => Body::QueueDeleted { queue: queue(from)? },
-            EntryKind::GroupCreated => {
-                Body::GroupCreated { queue: queue(from)?, group: group(from)?, name: from.text()?.to_owned(), floor: from.varint()? }
+            EntryKind::GroupCreated => Body::GroupCreated {
+                queue: queue(from)?,
+                group: group(from)?,
+                name: from.text()?.to_owned(),
+                floor: from.varint()?,
+            },
+            EntryKind::GroupDeleted => {
+                Body::GroupDeleted { queue: queue(from)?, group: group(from)? }
             }
-            EntryKind::GroupDeleted => Body::GroupDeleted { queue: queue(from)?, group: group(from)? },
             EntryKind::SchemaFile => file(from.array()?, from.bytes()?.to_vec()),
-            EntryKind::SchemaVersion => Body::SchemaVersion { queue: queue(from)?, record: SchemaRecord::decode(from)? },
-            EntryKind::SchemaActive => Body::SchemaActive { queue: queue(from)?, version: from.u32("version")? },
-            EntryKind::SchemaRetired => Body::SchemaRetired { queue: queue(from)?, version: from.u32("version")? },
+            EntryKind::SchemaVersion => {
+                Body::SchemaVersion { queue: queue(from)?, record: SchemaRecord::decode(from)? }
+            }
+            EntryKind::SchemaActive => {
+                Body::SchemaActive { queue: queue(from)?, version: from.u32("version")? }
+            }
+            EntryKind::SchemaRetired => {
+                Body::SchemaRetired { queue: queue(from)?, version: from.u32("version")? }
+            }
             EntryKind::SchemaDeleted => Body::SchemaDeleted { queue: queue(from)? },
-            EntryKind::SchemaRefreshed => Body::SchemaRefreshed { queue: queue(from)?, record: SchemaRecord::decode(from)? },
+            EntryKind::SchemaRefreshed => {
+                Body::SchemaRefreshed { queue: queue(from)?, record: SchemaRecord::decode(from)? }
+            }
             EntryKind::Token => {
-                let (name, is_there, facts) = (from.text()?.to_owned(), from.byte()? != 0, from.bytes()?.to_vec());
+                let (name, is_there, facts) =
+                    (from.text()?.to_owned(), from.byte()? != 0, from.bytes()?.to_vec());
                 Body::Token { name, facts: is_there.then_some(facts) }
             }
-            EntryKind::Controlled => {
-                Body::Controlled { queue: queue(from)?, group: optional_group(from)?, control: Control::decode(from)? }
-            }
-            EntryKind::Schedule => schedule::Change::decode(from).map(|(key, change)| Body::Schedule { key, change })?,
-            EntryKind::FilterSet => Body::FilterSet { queue: queue(from)?, group: group(from)?, expression: from.text()?.to_owned() },
-            EntryKind::FilteredOut => Body::FilteredOut(Settle { queue: queue(from)?, group: group(from)?, seqs: seqs(from)? }),
+            EntryKind::Controlled => Body::Controlled {
+                queue: queue(from)?,
+                group: optional_group(from)?,
+                control: Control::decode(from)?,
+            },
+            EntryKind::Schedule => schedule::Change::decode(from)
+                .map(|(key, change)| Body::Schedule { key, change })?,
+            EntryKind::FilterSet => Body::FilterSet {
+                queue: queue(from)?,
+                group: group(from)?,
+                expression: from.text()?.to_owned(),
+            },
+            EntryKind::FilteredOut => Body::FilteredOut(Settle {
+                queue: queue(from)?,
+                group: group(from)?,
+                seqs: seqs(from)?,
+            }),
             EntryKind::Rerouted => Body::Rerouted(Rerouted::decode(from)?),
             EntryKind::Finished => Body::Finished(Box::new(Finished::decode(from)?)),
             EntryKind::Moved => Body::Moved(Moved::decode(from)?),
             EntryKind::Removed => Body::Removed { queue: queue(from)?, seqs: seqs(from)? },
-            EntryKind::Cancelled => Body::Cancelled { queue: queue(from)?, which: Cancelled::decode(from)? },
-            EntryKind::Purged => Body::Purged { queue: queue(from)?, to: from.varint()?, delayed_to: from.varint()? },
-            EntryKind::Sought => Body::Sought { queue: queue(from)?, group: group(from)?, to: from.varint()? },
-            EntryKind::SettledThrough => Body::SettledThrough { queue: queue(from)?, group: group(from)?, through: from.varint()? },
+            EntryKind::Cancelled => {
+                Body::Cancelled { queue: queue(from)?, which: Cancelled::decode(from)? }
+            }
+            EntryKind::Purged => {
+                Body::Purged { queue: queue(from)?, to: from.varint()?, delayed_to: from.varint()? }
+            }
+            EntryKind::Sought => {
+                Body::Sought { queue: queue(from)?, group: group(from)?, to: from.varint()? }
+            }
+            EntryKind::SettledThrough => Body::SettledThrough {
+                queue: queue(from)?,
+                group: group(from)?,
+                through: from.varint()?,
+            },
         })
     }
 }
@@ -291,7 +360,12 @@ fn ended(from: &mut Decoder<'_>) -> Result<Vec<Ended>, DecodeError> {
                     0 => Cause::Nack,
                     1 => Cause::Expired,
                     2 => Cause::Disconnected,
-                    other => return Err(DecodeError::Invalid { field: "cause", value: u64::from(other) }),
+                    other => {
+                        return Err(DecodeError::Invalid {
+                            field: "cause",
+                            value: u64::from(other),
+                        });
+                    }
                 },
                 not_before: from.varint()?,
                 began_at: if cause & ENDED_HAS_BEGINNING == 0 { 0 } else { from.varint()? },
@@ -338,37 +412,81 @@ mod tests {
             Body::Leased(Leased {
                 queue: QueueId(1),
                 group: GroupId(2),
-                leases: vec![(9, StoredLease { id: (3, 4), attempt: 2, granted_at: 50, deadline: 77 })],
+                leases: vec![(
+                    9,
+                    StoredLease { id: (3, 4), attempt: 2, granted_at: 50, deadline: 77 },
+                )],
             }),
             Body::DelayedKeysForgotten { queue: QueueId(1), ids: vec![crate::MessageId([7; 16])] },
             Body::TtlExtended { queue: QueueId(1), ttl_ms: 60_000 },
             Body::ExpiryPostponed { queue: QueueId(1), seq: 7, expires_at: 60_000 },
-            Body::Settle(Settle { queue: QueueId(1), group: GroupId(2), seqs: vec![5, 6, 7, 3, u64::MAX, 0] }),
+            Body::Settle(Settle {
+                queue: QueueId(1),
+                group: GroupId(2),
+                seqs: vec![5, 6, 7, 3, u64::MAX, 0],
+            }),
             Body::AttemptEnded(AttemptEnded {
                 queue: QueueId(1),
                 group: GroupId(2),
                 ended: vec![
-                    Ended { seq: 9, attempts: 2, cause: Cause::Expired, not_before: 77, began_at: 0 },
-                    Ended { seq: 10, attempts: 1, cause: Cause::Nack, not_before: 77, began_at: 50 },
+                    Ended {
+                        seq: 9,
+                        attempts: 2,
+                        cause: Cause::Expired,
+                        not_before: 77,
+                        began_at: 0,
+                    },
+                    Ended {
+                        seq: 10,
+                        attempts: 1,
+                        cause: Cause::Nack,
+                        not_before: 77,
+                        began_at: 50,
+                    },
                 ],
             }),
             Body::Floor { queue: QueueId(1), to: 12 },
-            Body::QueueCreated { queue: QueueId(1), name: "orders".to_owned(), options: QueueOptions::default() },
+            Body::QueueCreated {
+                queue: QueueId(1),
+                name: "orders".to_owned(),
+                options: QueueOptions::default(),
+            },
             Body::QueueUpdated { queue: QueueId(1), options: QueueOptions::default() },
             Body::QueueDeleted { queue: QueueId(1) },
-            Body::GroupCreated { queue: QueueId(1), group: GroupId(4), name: "billing".to_owned(), floor: 8 },
+            Body::GroupCreated {
+                queue: QueueId(1),
+                group: GroupId(4),
+                name: "billing".to_owned(),
+                floor: 8,
+            },
             Body::GroupDeleted { queue: QueueId(1), group: GroupId(4) },
-            Body::FilterSet { queue: QueueId(1), group: GroupId(4), expression: "total > 5".to_owned() },
+            Body::FilterSet {
+                queue: QueueId(1),
+                group: GroupId(4),
+                expression: "total > 5".to_owned(),
+            },
             Body::FilteredOut(Settle { queue: QueueId(1), group: GroupId(4), seqs: vec![5, 7] }),
-            Body::Rerouted(Rerouted { from: Settle { queue: QueueId(1), group: GroupId(4), seqs: vec![5, 7] }, to: vec![GroupId(2)] }),
+            Body::Rerouted(Rerouted {
+                from: Settle { queue: QueueId(1), group: GroupId(4), seqs: vec![5, 7] },
+                to: vec![GroupId(2)],
+            }),
             Body::SchemaFile { hash: [7; 32], bytes: vec![1, 2, 3] },
             Body::SchemaActive { queue: QueueId(1), version: 2 },
             Body::SchemaRetired { queue: QueueId(1), version: 2 },
             Body::SchemaDeleted { queue: QueueId(1) },
-            Body::SchemaRefreshed { queue: QueueId(1), record: SchemaRecord::decode(&mut Decoder::new(&RECORD)).unwrap() },
+            Body::SchemaRefreshed {
+                queue: QueueId(1),
+                record: SchemaRecord::decode(&mut Decoder::new(&RECORD)).unwrap(),
+            },
             Body::Removed { queue: QueueId(1), seqs: vec![4, 9] },
-            Body::Cancelled { queue: QueueId(1), which: Cancelled::ByDelayKey("order-17".to_owned()) },
-            Body::Cancelled { queue: QueueId(1), which: Cancelled::At(DelayedKey { due: 500, number: 3 }) },
+            Body::Cancelled {
+                queue: QueueId(1),
+                which: Cancelled::ByDelayKey("order-17".to_owned()),
+            },
+            Body::Cancelled {
+                queue: QueueId(1),
+                which: Cancelled::At(DelayedKey { due: 500, number: 3 }),
+            },
             Body::Purged { queue: QueueId(1), to: 7, delayed_to: 3 },
             Body::Sought { queue: QueueId(1), group: GroupId(4), to: 5 },
             Body::SettledThrough { queue: QueueId(1), group: GroupId(4), through: 5 },
@@ -388,7 +506,10 @@ mod tests {
             entry.encode(&mut bytes);
             assert_eq!(Entry::decode(entry.body.kind(), &bytes).unwrap(), entry);
             for cut in 0..bytes.len() {
-                assert!(Entry::decode(entry.body.kind(), &bytes[..cut]).is_err(), "{entry:?} cut at {cut}");
+                assert!(
+                    Entry::decode(entry.body.kind(), &bytes[..cut]).is_err(),
+                    "{entry:?} cut at {cut}"
+                );
             }
         }
         assert!(matches!(Entry::decode(200, &[1, 0]), Err(DecodeError::Newer { .. })));
@@ -399,11 +520,19 @@ mod tests {
     fn messages_are_read_as_they_were_written() {
         let origins = [
             None,
-            Some(Origin::Due { queue: QueueId(7), keys: vec![DelayedKey { due: 5, number: 0 }, DelayedKey { due: 4, number: 9 }] }),
+            Some(Origin::Due {
+                queue: QueueId(7),
+                keys: vec![DelayedKey { due: 5, number: 0 }, DelayedKey { due: 4, number: 9 }],
+            }),
             Some(Origin::Failed { queue: QueueId(7), group: Some(GroupId(0)), seqs: vec![8, 3] }),
             Some(Origin::Failed { queue: QueueId(7), group: None, seqs: vec![8, 3] }),
             Some(Origin::Invalid { queue: QueueId(7), count: 2 }),
-            Some(Origin::Redriven { from: QueueId(8), seqs: vec![1, 2], to: QueueId(7), only: Some(GroupId(3)) }),
+            Some(Origin::Redriven {
+                from: QueueId(8),
+                seqs: vec![1, 2],
+                to: QueueId(7),
+                only: Some(GroupId(3)),
+            }),
         ];
         for origin in origins {
             let mut bytes = vec![0xee; 3];
@@ -412,13 +541,20 @@ mod tests {
                 None => ItemWriter::begin_publish(&mut bytes, 99, QueueId(7), 2),
                 Some(origin) => ItemWriter::begin_moved(&mut bytes, 99, origin),
             };
-            writer.item(&mut bytes, ItemHead { size: 3, properties: Properties::PLAIN, due: 0, dedup: None }, |out| {
-                out.extend_from_slice(b"abc")
-            });
+            writer.item(
+                &mut bytes,
+                ItemHead { size: 3, properties: Properties::PLAIN, due: 0, dedup: None },
+                |out| out.extend_from_slice(b"abc"),
+            );
             let dedup = Some(("once".to_owned(), MessageId([1; 16])));
             writer.item(
                 &mut bytes,
-                ItemHead { size: 0, properties: Properties { key: 42, expires_at: 2_000, ..Properties::PLAIN }, due: 1_000, dedup },
+                ItemHead {
+                    size: 0,
+                    properties: Properties { key: 42, expires_at: 2_000, ..Properties::PLAIN },
+                    due: 1_000,
+                    dedup,
+                },
                 |_| (),
             );
             assert_eq!(writer.positioned(), 1);

@@ -1,6 +1,8 @@
-//! The entry for endings whose outcome matters: it settles messages, and stores their dead letters and their records.
+//! The entry for endings whose outcome matters: it settles messages, and stores their dead letters
+//! and their records.
 //!
-//! A queue for which no outcome matters writes the smaller `Settle`, `Moved` and `Removed`. `state/endings.rs` applies this entry.
+//! A queue for which no outcome matters writes the smaller `Settle`, `Moved` and `Removed`.
+//! `state/endings.rs` applies this entry.
 
 use super::encoding::{put_seqs, queue, seqs};
 use super::item::{Item, items};
@@ -29,7 +31,8 @@ pub struct Finished {
     pub endings: Endings,
     /// One for each message if they are dead-lettered, and otherwise none.
     pub dead_letters: Vec<Item>,
-    /// One for each message, or none at all. An item without a stored form stands for a message that gets no record.
+    /// One for each message, or none at all. An item without a stored form stands for a message
+    /// that gets no record.
     pub records: Vec<Item>,
 }
 
@@ -43,7 +46,8 @@ impl Endings {
 }
 
 impl Finished {
-    /// The entry with these items: first the dead letters, then the records. `None`: their number does not fit the messages.
+    /// The entry with these items: first the dead letters, then the records. `None`: their number
+    /// does not fit the messages.
     #[must_use]
     pub fn new(endings: Endings, mut items: Vec<Item>) -> Option<Finished> {
         let count = endings.seqs.len();
@@ -53,7 +57,11 @@ impl Finished {
         } else {
             (Vec::new(), items)
         };
-        (records.is_empty() || records.len() == count).then_some(Finished { endings, dead_letters, records })
+        (records.is_empty() || records.len() == count).then_some(Finished {
+            endings,
+            dead_letters,
+            records,
+        })
     }
 
     /// The record of the message at an index of the entry, if it gets one.
@@ -63,9 +71,15 @@ impl Finished {
     }
 
     pub(super) fn decode(from: &mut Decoder<'_>) -> Result<Finished, DecodeError> {
-        let endings = Endings { queue: queue(from)?, group: optional_group(from)?, outcome: Outcome::decode(from)?, seqs: seqs(from)? };
+        let endings = Endings {
+            queue: queue(from)?,
+            group: optional_group(from)?,
+            outcome: Outcome::decode(from)?,
+            seqs: seqs(from)?,
+        };
         let items = items(from)?;
         let value = items.len() as u64;
-        Finished::new(endings, items).ok_or(DecodeError::Invalid { field: "items of finished messages", value })
+        Finished::new(endings, items)
+            .ok_or(DecodeError::Invalid { field: "items of finished messages", value })
     }
 }

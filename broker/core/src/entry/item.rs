@@ -1,4 +1,5 @@
-//! A message inside an entry: what the state keeps of it, and its stored form, written straight into a journal batch.
+//! A message inside an entry: what the state keeps of it, and its stored form, written straight
+//! into a journal batch.
 
 use std::ops::Range;
 
@@ -36,9 +37,11 @@ pub struct Item {
     pub stored: Range<u32>,
     /// The idempotency key, with the id that a duplicate is answered with.
     pub dedup: Option<ItemKey>,
-    /// It replaces the delayed message with this key, and holds the key itself while it is delayed. Only a publish has one.
+    /// It replaces the delayed message with this key, and holds the key itself while it is delayed.
+    /// Only a publish has one.
     pub delay_key: Option<Box<str>>,
-    /// What binds it to other messages. Only a publish has one: the state takes it along when the message moves.
+    /// What binds it to other messages. Only a publish has one: the state takes it along when the
+    /// message moves.
     pub tie: Option<Box<NewTie>>,
 }
 
@@ -47,13 +50,17 @@ pub struct Item {
 pub enum ItemKey {
     /// A user has chosen it.
     Own(Box<(String, MessageId)>),
-    /// The client has made it. In a cluster nearly every message has one, so it takes no allocation.
+    /// The client has made it. In a cluster nearly every message has one, so it takes no
+    /// allocation.
     Retry(RetryKey, MessageId),
 }
 
 impl ItemKey {
     fn new(text: impl AsRef<str> + Into<String>, id: MessageId) -> ItemKey {
-        RetryKey::parse(text.as_ref()).map_or_else(|| ItemKey::Own(Box::new((text.into(), id))), |key| ItemKey::Retry(key, id))
+        RetryKey::parse(text.as_ref()).map_or_else(
+            || ItemKey::Own(Box::new((text.into(), id))),
+            |key| ItemKey::Retry(key, id),
+        )
     }
 
     /// The key and the id, if a user has chosen the key.
@@ -66,7 +73,8 @@ impl ItemKey {
     }
 }
 
-/// What an item says of its message beside the stored form. It has no default, so that each writer names every field.
+/// What an item says of its message beside the stored form. It has no default, so that each writer
+/// names every field.
 #[derive(Debug, Clone)]
 pub struct ItemHead {
     /// Payload and headers, in bytes.
@@ -79,7 +87,8 @@ pub struct ItemHead {
     pub dedup: Option<(String, MessageId)>,
 }
 
-/// Writes a Publish, Moved or Finished entry straight into a journal batch, so that a payload is copied once.
+/// Writes a Publish, Moved or Finished entry straight into a journal batch, so that a payload is
+/// copied once.
 #[derive(Debug)]
 pub struct ItemWriter {
     start: usize,
@@ -90,14 +99,20 @@ pub struct ItemWriter {
 
 impl ItemWriter {
     /// Begins a Publish entry at the end of `out`.
-    pub fn begin_publish(out: &mut Vec<u8>, now: Millis, queue: QueueId, capacity: usize) -> ItemWriter {
+    pub fn begin_publish(
+        out: &mut Vec<u8>,
+        now: Millis,
+        queue: QueueId,
+        capacity: usize,
+    ) -> ItemWriter {
         let start = out.len();
         put_head(out, now);
         put_varint(out, u64::from(queue.0));
         ItemWriter { start, items: Vec::with_capacity(capacity), positioned: 0 }
     }
 
-    /// Begins a Moved entry at the end of `out`; it needs an item for each message that the origin names, in that order.
+    /// Begins a Moved entry at the end of `out`; it needs an item for each message that the origin
+    /// names, in that order.
     pub fn begin_moved(out: &mut Vec<u8>, now: Millis, origin: &Origin) -> ItemWriter {
         let start = out.len();
         put_head(out, now);
@@ -105,7 +120,8 @@ impl ItemWriter {
         ItemWriter { start, items: Vec::with_capacity(origin.count()), positioned: 0 }
     }
 
-    /// Begins a Finished entry at the end of `out`. [`Finished::new`](super::Finished::new) says which items it needs.
+    /// Begins a Finished entry at the end of `out`. [`Finished::new`](super::Finished::new) says
+    /// which items it needs.
     pub fn begin_finished(out: &mut Vec<u8>, now: Millis, endings: &Endings) -> ItemWriter {
         let start = out.len();
         put_head(out, now);
@@ -126,7 +142,13 @@ impl ItemWriter {
     /// # Panics
     /// As [`ItemWriter::item`].
     #[inline]
-    pub fn item_with_delay_key(&mut self, out: &mut Vec<u8>, head: ItemHead, delay_key: &str, store: impl FnOnce(&mut Vec<u8>)) {
+    pub fn item_with_delay_key(
+        &mut self,
+        out: &mut Vec<u8>,
+        head: ItemHead,
+        delay_key: &str,
+        store: impl FnOnce(&mut Vec<u8>),
+    ) {
         self.item_of_publish(out, head, delay_key, None, store);
     }
 
@@ -188,7 +210,8 @@ impl ItemWriter {
             }
             out.push(extension::MARK);
         }
-        // The stored form's length is known only once it is written, so its four bytes are filled in afterwards.
+        // The stored form's length is known only once it is written, so its four bytes are filled
+        // in afterwards.
         let length_at = out.len();
         out.extend_from_slice(&[0; 4]);
         let from = out.len();
@@ -198,7 +221,15 @@ impl ItemWriter {
         let offset = u32::try_from(from - self.start).expect("an entry is far below 4 GiB");
         self.positioned += u32::from(due == 0);
         let dedup = dedup.map(|(text, id)| ItemKey::new(text, id));
-        self.items.push(Item { size, properties, due, stored: offset..offset + length, dedup, delay_key, tie });
+        self.items.push(Item {
+            size,
+            properties,
+            due,
+            stored: offset..offset + length,
+            dedup,
+            delay_key,
+            tie,
+        });
     }
 
     /// How many items so far get a position at once.
@@ -231,8 +262,13 @@ pub(super) fn items(from: &mut Decoder<'_>) -> Result<Vec<Item>, DecodeError> {
         let due = if has(ITEM_HAS_DUE) { from.varint()? } else { 0 };
         let expires_at = if has(ITEM_HAS_EXPIRY) { from.varint()? } else { 0 };
         let lane = if has(ITEM_HAS_LANE) { u64::from_le_bytes(from.array()?) } else { 0 };
-        let priority = if has(ITEM_HAS_PRIORITY) { Priority::decode(from)? } else { Priority::DEFAULT };
-        let dedup = if has(ITEM_HAS_DEDUP) { Some(ItemKey::new(from.text()?, MessageId(from.array()?))) } else { None };
+        let priority =
+            if has(ITEM_HAS_PRIORITY) { Priority::decode(from)? } else { Priority::DEFAULT };
+        let dedup = if has(ITEM_HAS_DEDUP) {
+            Some(ItemKey::new(from.text()?, MessageId(from.array()?)))
+        } else {
+            None
+        };
         let delay_key = if has(ITEM_HAS_DELAY_KEY) { Some(from.text()?.into()) } else { None };
         let (mut find, mut tie) = (FindHashes::NONE, None);
         if has(ITEM_HAS_EXTENSIONS) {

@@ -4,7 +4,8 @@ use super::Body;
 use crate::format::stored_kinds;
 
 stored_kinds! {
-    /// The kind of an entry's record. A byte is never used again. The content of an entry may need a later format than its kind.
+    /// The kind of an entry's record. A byte is never used again. The content of an entry may need
+    /// a later format than its kind.
     pub enum EntryKind {
         Epoch = 1, since FIRST;
         Publish = 2, since FIRST;
@@ -55,7 +56,9 @@ impl Body {
         let kind = match self {
             Body::Epoch { .. } => EntryKind::Epoch,
             Body::Publish(_) => EntryKind::Publish,
-            Body::Settle(_) | Body::KeysForgotten { .. } | Body::WallClock { .. } => EntryKind::Settle,
+            Body::Settle(_) | Body::KeysForgotten { .. } | Body::WallClock { .. } => {
+                EntryKind::Settle
+            }
             Body::Finished(_) => EntryKind::Finished,
             Body::AttemptEnded(_) => EntryKind::AttemptEnded,
             Body::Floor { .. } => EntryKind::Floor,
@@ -64,7 +67,10 @@ impl Body {
             Body::QueueDeleted { .. } => EntryKind::QueueDeleted,
             Body::GroupCreated { .. } => EntryKind::GroupCreated,
             Body::GroupDeleted { .. } => EntryKind::GroupDeleted,
-            Body::SchemaFile { .. } | Body::ClientSeen { .. } | Body::ClientsWatched | Body::Audited { .. } => EntryKind::SchemaFile,
+            Body::SchemaFile { .. }
+            | Body::ClientSeen { .. }
+            | Body::ClientsWatched
+            | Body::Audited { .. } => EntryKind::SchemaFile,
             Body::SchemaVersion { .. } => EntryKind::SchemaVersion,
             Body::SchemaActive { .. } => EntryKind::SchemaActive,
             Body::Moved(_) => EntryKind::Moved,

@@ -1,7 +1,8 @@
 //! The durable entries: what the journal (or the Raft log) holds and [`crate::State::apply`] takes.
 //!
-//! An entry is one journal record: the kind is the record's kind byte, the payload starts with a format version. Every entry is bounded;
-//! bulk work is a series of entries. Credits, CALLs, metrics and leases without a receipt are never in here.
+//! An entry is one journal record: the kind is the record's kind byte, the payload starts with a
+//! format version. Every entry is bounded; bulk work is a series of entries. Credits, CALLs,
+//! metrics and leases without a receipt are never in here.
 
 mod cancelled;
 mod encoding;
@@ -83,7 +84,8 @@ pub enum Body {
     },
     /// A queue is created.
     QueueCreated {
-        /// Its number, never used before; when an entry of the same batch takes it first, the next free one.
+        /// Its number, never used before; when an entry of the same batch takes it first, the next
+        /// free one.
         queue: QueueId,
         /// Its name.
         name: String,
@@ -106,7 +108,8 @@ pub enum Body {
     GroupCreated {
         /// Which queue.
         queue: QueueId,
-        /// Its number, never used before; when an entry of the same batch takes it first, the next free one.
+        /// Its number, never used before; when an entry of the same batch takes it first, the next
+        /// free one.
         group: GroupId,
         /// Its name.
         name: String,
@@ -140,7 +143,8 @@ pub enum Body {
     },
     /// A group is done with messages that do not match its filter.
     FilteredOut(Settle),
-    /// The last group that waited for messages no longer matches them. They stay, and other groups evaluate them again.
+    /// The last group that waited for messages no longer matches them. They stay, and other groups
+    /// evaluate them again.
     Rerouted(Rerouted),
     /// A descriptor file, or the text of a source file, that contracts refer to by content.
     SchemaFile {
@@ -175,7 +179,8 @@ pub enum Body {
         /// Which queue.
         queue: QueueId,
     },
-    /// A version's files and sources are replaced by others of the same content: names, comments and text.
+    /// A version's files and sources are replaced by others of the same content: names, comments
+    /// and text.
     SchemaRefreshed {
         /// Which queue.
         queue: QueueId,
@@ -189,7 +194,8 @@ pub enum Body {
         /// What changes.
         change: schedule::Change,
     },
-    /// Messages move to where they are delivered next: they fall due, are dead-lettered or redriven.
+    /// Messages move to where they are delivered next: they fall due, are dead-lettered or
+    /// redriven.
     Moved(Moved),
     /// Messages are removed for all groups: they expired or made room.
     Removed {
@@ -232,14 +238,16 @@ pub enum Body {
         /// The last sequence that it is done with.
         through: Seq,
     },
-    /// Messages can be published again under their idempotency keys: they were purged as dead letters.
+    /// Messages can be published again under their idempotency keys: they were purged as dead
+    /// letters.
     KeysForgotten {
         /// The queue that they were in.
         queue: QueueId,
         /// Where they were.
         seqs: Vec<Seq>,
     },
-    /// The idempotency keys of delayed messages are forgotten, because a purge removes these messages.
+    /// The idempotency keys of delayed messages are forgotten, because a purge removes these
+    /// messages.
     DelayedKeysForgotten {
         /// Their queue.
         queue: QueueId,
@@ -271,12 +279,14 @@ pub enum Body {
     Audited {
         /// What it is about.
         what: Audited,
-        /// Its number, never used before; when an entry of the same batch takes it first, the next free one.
+        /// Its number, never used before; when an entry of the same batch takes it first, the next
+        /// free one.
         number: u64,
         /// The encoded record.
         record: Vec<u8>,
     },
-    /// A newer version wrote an entry of an optional kind that this one does not know. Only its time is applied.
+    /// A newer version wrote an entry of an optional kind that this one does not know. Only its
+    /// time is applied.
     Skipped {
         /// The kind byte of its record.
         kind: u8,
@@ -351,7 +361,8 @@ pub struct Ended {
     pub began_at: Millis,
 }
 
-/// The result of an entry. All replies are made from it, so nothing is confirmed before it is durable.
+/// The result of an entry. All replies are made from it, so nothing is confirmed before it is
+/// durable.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Applied {
     /// Messages have their positions.

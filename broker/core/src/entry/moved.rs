@@ -26,7 +26,8 @@ pub enum Origin {
         /// The delayed messages.
         keys: Vec<DelayedKey>,
     },
-    /// They required all of their parts to succeed, and go to the queue's dead letters instead of falling due. It needs format 10.
+    /// They required all of their parts to succeed, and go to the queue's dead letters instead of
+    /// falling due. It needs format 10.
     PartsFailed {
         /// Which queue.
         queue: QueueId,
@@ -49,7 +50,8 @@ pub enum Origin {
         /// How many.
         count: usize,
     },
-    /// Dead letters go to a queue again. If both queues are the same, a message is stored anew with a higher priority.
+    /// Dead letters go to a queue again. If both queues are the same, a message is stored anew with
+    /// a higher priority.
     Redriven {
         /// The dead letter queue.
         from: QueueId,
@@ -115,9 +117,18 @@ impl Origin {
     fn decode(from: &mut Decoder<'_>) -> Result<Origin, DecodeError> {
         Ok(match from.byte()? {
             1 => Origin::Due { queue: queue(from)?, keys: delayed_keys(from)? },
-            2 => Origin::Failed { queue: queue(from)?, group: optional_group(from)?, seqs: seqs(from)? },
+            2 => Origin::Failed {
+                queue: queue(from)?,
+                group: optional_group(from)?,
+                seqs: seqs(from)?,
+            },
             3 => Origin::Invalid { queue: queue(from)?, count: from.count("invalid messages")? },
-            4 => Origin::Redriven { from: queue(from)?, seqs: seqs(from)?, to: queue(from)?, only: optional_group(from)? },
+            4 => Origin::Redriven {
+                from: queue(from)?,
+                seqs: seqs(from)?,
+                to: queue(from)?,
+                only: optional_group(from)?,
+            },
             5 => Origin::Scheduled(Box::new(Run::decode(from)?)),
             8 => Origin::PartsFailed { queue: queue(from)?, keys: delayed_keys(from)? },
             other => return Err(DecodeError::Newer { what: "origin", number: u64::from(other) }),
@@ -144,7 +155,10 @@ impl Moved {
     pub(super) fn decode(from: &mut Decoder<'_>) -> Result<Moved, DecodeError> {
         let moved = Moved { origin: Origin::decode(from)?, items: items(from)? };
         if moved.items.len() != moved.origin.count() {
-            return Err(DecodeError::Invalid { field: "moved messages", value: moved.items.len() as u64 });
+            return Err(DecodeError::Invalid {
+                field: "moved messages",
+                value: moved.items.len() as u64,
+            });
         }
         Ok(moved)
     }

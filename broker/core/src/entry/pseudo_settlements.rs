@@ -1,5 +1,6 @@
-//! Two entries that are written as settlements of a group that no queue has. Commit a5a4c78 reads such a settlement and ignores it, so it
-//! can still open the directory and be a node of the cluster.
+//! Two entries that are written as settlements of a group that no queue has. Commit a5a4c78 reads
+//! such a settlement and ignores it, so it can still open the directory and be a node of the
+//! cluster.
 //!
 //! Add no entry here. A new entry that a reader may skip gets an optional kind: see `format.rs`.
 
@@ -16,8 +17,12 @@ impl Body {
     /// The settlement that the entry is written as; `None`: it is written as itself.
     pub(super) fn as_settlement(&self) -> Option<Settle> {
         match self {
-            Body::KeysForgotten { queue, seqs } => Some(Settle { queue: *queue, group: NOBODY, seqs: seqs.clone() }),
-            Body::WallClock { ahead_ms } => Some(Settle { queue: NOWHERE, group: NOBODY, seqs: vec![ahead_ms.cast_unsigned()] }),
+            Body::KeysForgotten { queue, seqs } => {
+                Some(Settle { queue: *queue, group: NOBODY, seqs: seqs.clone() })
+            }
+            Body::WallClock { ahead_ms } => {
+                Some(Settle { queue: NOWHERE, group: NOBODY, seqs: vec![ahead_ms.cast_unsigned()] })
+            }
             _ => None,
         }
     }
@@ -25,7 +30,9 @@ impl Body {
     /// What was written as this settlement.
     pub(super) fn of_settlement(settle: Settle) -> Body {
         match settle {
-            Settle { queue: NOWHERE, seqs, .. } => Body::WallClock { ahead_ms: seqs.first().copied().unwrap_or(0).cast_signed() },
+            Settle { queue: NOWHERE, seqs, .. } => {
+                Body::WallClock { ahead_ms: seqs.first().copied().unwrap_or(0).cast_signed() }
+            }
             Settle { queue, group: NOBODY, seqs } => Body::KeysForgotten { queue, seqs },
             settle => Body::Settle(settle),
         }

@@ -1,4 +1,5 @@
-//! Messages that go from the group whose filter no longer matches them to groups whose filters may. It needs format 9.
+//! Messages that go from the group whose filter no longer matches them to groups whose filters may.
+//! It needs format 9.
 
 use super::Settle;
 use super::encoding::{group, queue, seqs};
@@ -10,7 +11,8 @@ use crate::ids::GroupId;
 pub struct Rerouted {
     /// The group, and the messages in ascending order.
     pub from: Settle,
-    /// The groups that have not settled them from now on. None: they are dead letters, and wait for an operator.
+    /// The groups that have not settled them from now on. None: they are dead letters, and wait for
+    /// an operator.
     pub to: Vec<GroupId>,
 }
 
@@ -23,6 +25,9 @@ impl Rerouted {
 
     pub(super) fn decode(bytes: &mut Decoder<'_>) -> Result<Rerouted, DecodeError> {
         let from = Settle { queue: queue(bytes)?, group: group(bytes)?, seqs: seqs(bytes)? };
-        Ok(Rerouted { from, to: (0..bytes.count("groups")?).map(|_| group(bytes)).collect::<Result<_, _>>()? })
+        Ok(Rerouted {
+            from,
+            to: (0..bytes.count("groups")?).map(|_| group(bytes)).collect::<Result<_, _>>()?,
+        })
     }
 }

@@ -1,4 +1,5 @@
-//! The in-memory index of a queue's messages: size, time and properties, in chunks of 1,024 sequences. Payloads are in the store.
+//! The in-memory index of a queue's messages: size, time and properties, in chunks of 1,024
+//! sequences. Payloads are in the store.
 //!
 //! A plain backlog takes 1 to 8 bytes a message. `messages/chunk/mod.rs` has the columns.
 
@@ -65,7 +66,8 @@ impl Messages {
         self.bytes
     }
 
-    /// No stored message from here on has a lane or a priority. Those before it may have gone, so the value may be lower after a start.
+    /// No stored message from here on has a lane or a priority. Those before it may have gone, so
+    /// the value may be lower after a start.
     #[must_use]
     #[inline]
     pub fn plain_from(&self) -> Seq {
@@ -80,10 +82,16 @@ impl Messages {
     /// Where a chunk is, or where it would be.
     fn index(&self, number: u64) -> Result<usize, usize> {
         // Chunk numbers are mostly contiguous from one end, so the index can be computed.
-        let (Some(first), Some(last)) = (self.chunks.front(), self.chunks.back()) else { return Err(0) };
-        let found =
-            |index: u64| usize::try_from(index).ok().filter(|index| self.chunks.get(*index).is_some_and(|chunk| chunk.number == number));
-        let from_back = (self.chunks.len() as u64 - 1).wrapping_sub(last.number.wrapping_sub(number));
+        let (Some(first), Some(last)) = (self.chunks.front(), self.chunks.back()) else {
+            return Err(0);
+        };
+        let found = |index: u64| {
+            usize::try_from(index)
+                .ok()
+                .filter(|index| self.chunks.get(*index).is_some_and(|chunk| chunk.number == number))
+        };
+        let from_back =
+            (self.chunks.len() as u64 - 1).wrapping_sub(last.number.wrapping_sub(number));
         match found(from_back).or_else(|| found(number.wrapping_sub(first.number))) {
             Some(index) => Ok(index),
             None => self.chunks.binary_search_by_key(&number, |chunk| chunk.number),
@@ -141,17 +149,22 @@ impl Messages {
         Some(seq)
     }
 
-    /// The stored messages from `from` on that expire after `after` and at `now` at the latest, in order.
+    /// The stored messages from `from` on that expire after `after` and at `now` at the latest, in
+    /// order.
     pub fn expired(&self, from: Seq, after: Millis, now: Millis) -> impl Iterator<Item = Seq> {
         let first = self.index(from / CHUNK).unwrap_or_else(|next| next);
-        let may_hold = move |chunk: &&Chunk| chunk.expiry_span.is_some_and(|(earliest, latest)| earliest <= now && latest > after);
+        let may_hold = move |chunk: &&Chunk| {
+            chunk.expiry_span.is_some_and(|(earliest, latest)| earliest <= now && latest > after)
+        };
         self.chunks.range(first..).filter(may_hold).flat_map(move |chunk| {
-            let expiries = chunk.live_expiries().filter(move |(_, expiry)| *expiry > after && *expiry <= now);
+            let expiries =
+                chunk.live_expiries().filter(move |(_, expiry)| *expiry > after && *expiry <= now);
             expiries.map(move |(at, _)| chunk.number * CHUNK + at).filter(move |seq| *seq >= from)
         })
     }
 
-    /// Scans the newest chunk that has a part of `seqs`. `None`: there is none, or all its messages were admitted before `since`.
+    /// Scans the newest chunk that has a part of `seqs`. `None`: there is none, or all its messages
+    /// were admitted before `since`.
     #[must_use]
     pub fn candidates(&self, seqs: Range<Seq>, since: Millis, probe: &Probe) -> Option<Candidates> {
         let below = self.chunks.partition_point(|chunk| chunk.number * CHUNK < seqs.end);
@@ -174,7 +187,10 @@ impl Messages {
     pub(crate) fn lanes(&self, seqs: Range<Seq>) -> impl Iterator<Item = u64> {
         let (first, end) = (self.index(seqs.start / CHUNK).unwrap_or_else(|next| next), seqs.end);
         let chunks = self.chunks.range(first..).take_while(move |chunk| chunk.number * CHUNK < end);
-        chunks.flat_map(Chunk::live_lanes).filter(move |(seq, _)| seqs.contains(seq)).map(|(_, lane)| lane)
+        chunks
+            .flat_map(Chunk::live_lanes)
+            .filter(move |(seq, _)| seqs.contains(seq))
+            .map(|(_, lane)| lane)
     }
 
     /// The earliest expiry after a time; may name one whose message is gone.
@@ -183,17 +199,29 @@ impl Messages {
         let chunks = self.chunks.iter().filter_map(|chunk| match chunk.expiry_span? {
             (earliest, _) if earliest > after => Some(earliest),
             (_, latest) if latest <= after => None,
-            _ => chunk.live_expiries().map(|(_, expiry)| expiry).filter(|expiry| *expiry > after).min(),
+            _ => chunk
+                .live_expiries()
+                .map(|(_, expiry)| expiry)
+                .filter(|expiry| *expiry > after)
+                .min(),
         });
         chunks.min()
     }
 
-    /// Gives each message the expiry that `change` makes of its time and its expiry. Returns the numbers of the chunks that have changed.
-    pub(crate) fn change_expiries(&mut self, change: impl Fn(Millis, Millis) -> Millis) -> Vec<u64> {
-        self.chunks.iter_mut().filter_map(|chunk| chunk.change_expiries(&change).then_some(chunk.number)).collect()
+    /// Gives each message the expiry that `change` makes of its time and its expiry. Returns the
+    /// numbers of the chunks that have changed.
+    pub(crate) fn change_expiries(
+        &mut self,
+        change: impl Fn(Millis, Millis) -> Millis,
+    ) -> Vec<u64> {
+        self.chunks
+            .iter_mut()
+            .filter_map(|chunk| chunk.change_expiries(&change).then_some(chunk.number))
+            .collect()
     }
 
-    /// Lets a message expire no sooner than `expires_at`, where 0 is never. Returns the number of its chunk if that has changed.
+    /// Lets a message expire no sooner than `expires_at`, where 0 is never. Returns the number of
+    /// its chunk if that has changed.
     pub(crate) fn postpone_expiry(&mut self, seq: Seq, expires_at: Millis) -> Option<u64> {
         let before = self.get(seq)?.properties.expires_at;
         if before == 0 || (1..=before).contains(&expires_at) {
@@ -238,7 +266,8 @@ impl Messages {
         true
     }
 
-    /// Removes everything below `to`, and calls `gone` for each range. Whole chunks are dropped at once.
+    /// Removes everything below `to`, and calls `gone` for each range. Whole chunks are dropped at
+    /// once.
     pub(crate) fn remove_below(&mut self, to: Seq, mut gone: impl FnMut(Range<Seq>)) {
         while let Some(chunk) = self.chunks.front() {
             let first = chunk.number * CHUNK;
@@ -288,7 +317,11 @@ impl Messages {
     }
 
     /// Adds a chunk that was encoded; chunks come in ascending order.
-    pub(crate) fn decode_chunk(&mut self, number: u64, from: &mut Decoder<'_>) -> Result<(), DecodeError> {
+    pub(crate) fn decode_chunk(
+        &mut self,
+        number: u64,
+        from: &mut Decoder<'_>,
+    ) -> Result<(), DecodeError> {
         let mut chunk = Chunk::decode(number, from)?;
         self.count += chunk.live as u64;
         self.bytes += bytes_of(&chunk);
@@ -316,7 +349,14 @@ mod tests {
             let size = u32::try_from(seq % 7).unwrap();
             let key = if seq % 5 == 0 { seq + 1 } else { 0 };
             let expires_at = if seq % 3 == 0 { 9_000 + seq } else { 0 };
-            messages.push(seq, Facts { size, properties: Properties { key, expires_at, ..Properties::PLAIN }, at: 1_000 + seq / 10 });
+            messages.push(
+                seq,
+                Facts {
+                    size,
+                    properties: Properties { key, expires_at, ..Properties::PLAIN },
+                    at: 1_000 + seq / 10,
+                },
+            );
         }
         messages
     }
@@ -359,7 +399,8 @@ mod tests {
         messages.remove(2);
         let mut bytes = Vec::new();
         messages.encode_chunk(0, &mut bytes);
-        let (length, base_time, sizes, times, keys, expiries) = ([4], [0xe8, 7], [0, 6, 0, 1], [0, 0, 3, 0], [0], [0]);
+        let (length, base_time, sizes, times, keys, expiries) =
+            ([4], [0xe8, 7], [0, 6, 0, 1], [0, 0, 3, 0], [0], [0]);
         assert_eq!(bytes, [&length[..], &base_time, &sizes, &times, &keys, &expiries].concat());
     }
 
@@ -368,7 +409,14 @@ mod tests {
         const DAY: Millis = 24 * 60 * 60 * 1_000;
         let mut messages = Messages::default();
         (0..200).for_each(|day| {
-            messages.push(day, Facts { size: 1, properties: Properties { key: day % 2, ..Properties::PLAIN }, at: day * DAY })
+            messages.push(
+                day,
+                Facts {
+                    size: 1,
+                    properties: Properties { key: day % 2, ..Properties::PLAIN },
+                    at: day * DAY,
+                },
+            )
         });
         let mut bytes = Vec::new();
         messages.encode_chunk(0, &mut bytes);
@@ -376,7 +424,8 @@ mod tests {
         copy.decode_chunk(0, &mut Decoder::new(&bytes)).unwrap();
         for messages in [&mut messages, &mut copy] {
             messages.push(200, Facts { size: 1, properties: Properties::PLAIN, at: 200 * DAY });
-            assert!((0..=200).all(|day| messages.get(day).unwrap().at == day * DAY && messages.first_since(day * DAY) == Some(day)));
+            assert!((0..=200).all(|day| messages.get(day).unwrap().at == day * DAY
+                && messages.first_since(day * DAY) == Some(day)));
         }
     }
 
@@ -404,8 +453,13 @@ mod tests {
                 together.remove(seq);
                 one_by_one.remove(seq);
             }
-            let missing: Vec<_> = (150..to.max(150)).filter(|seq| together.get(*seq).is_none()).collect();
-            assert_eq!(together.gaps(150, to.max(150)).into_iter().flatten().collect::<Vec<_>>(), missing, "gaps below {to}");
+            let missing: Vec<_> =
+                (150..to.max(150)).filter(|seq| together.get(*seq).is_none()).collect();
+            assert_eq!(
+                together.gaps(150, to.max(150)).into_iter().flatten().collect::<Vec<_>>(),
+                missing,
+                "gaps below {to}"
+            );
             let mut gone = Vec::new();
             together.remove_below(to, |range| gone.extend(range));
             let expected: Vec<_> = (0..to).filter(|seq| one_by_one.remove(*seq)).collect();
@@ -423,7 +477,10 @@ mod tests {
         for seq in (0..20_000).filter(|seq| *seq != 5 && *seq != 19_999) {
             messages.remove(seq);
         }
-        assert_eq!((messages.chunks.len(), messages.next_at(6), messages.first_since(1_001)), (2, Some(19_999), Some(19_999)));
+        assert_eq!(
+            (messages.chunks.len(), messages.next_at(6), messages.first_since(1_001)),
+            (2, Some(19_999), Some(19_999))
+        );
         assert!(messages.get(9_000).is_none() && !messages.remove(9_000));
     }
 
@@ -449,16 +506,29 @@ mod tests {
         let mut messages = Messages::default();
         for seq in range {
             let priority = Priority::new(u32::try_from(seq / 7 % 10).unwrap()).unwrap();
-            let properties =
-                Properties { key: seq % 5, expires_at: seq % 3 * (9_000 + seq), lane: seq / 3 % 4, priority, ..Properties::PLAIN };
-            messages.push(seq, Facts { size: u32::try_from(seq % 300).unwrap(), properties, at: 1_000 + seq / 10 });
+            let properties = Properties {
+                key: seq % 5,
+                expires_at: seq % 3 * (9_000 + seq),
+                lane: seq / 3 % 4,
+                priority,
+                ..Properties::PLAIN
+            };
+            messages.push(
+                seq,
+                Facts { size: u32::try_from(seq % 300).unwrap(), properties, at: 1_000 + seq / 10 },
+            );
         }
         messages
     }
 
     fn reloaded(messages: &Messages) -> Messages {
         let mut copy = Messages::default();
-        for number in messages.chunks.iter().map(|chunk| chunk.number).filter(|number| messages.chunk_is_live(*number)) {
+        for number in messages
+            .chunks
+            .iter()
+            .map(|chunk| chunk.number)
+            .filter(|number| messages.chunk_is_live(*number))
+        {
             let bytes = encoded(messages, number);
             let mut from = Decoder::new(&bytes);
             copy.decode_chunk(number, &mut from).unwrap();
@@ -485,16 +555,29 @@ mod tests {
         for step in [1, 2, 6, 30, 210, 2_310] {
             let stays = |seq: &Seq| seq % step == 1 % step;
             (0..END).filter(|seq| !stays(seq)).for_each(|seq| _ = messages.remove(seq));
-            let left: Vec<_> = (100..END).filter(stays).map(|seq| (seq, whole.get(seq).unwrap())).collect();
+            let left: Vec<_> =
+                (100..END).filter(stays).map(|seq| (seq, whole.get(seq).unwrap())).collect();
             for messages in [&messages, &reloaded(&messages)] {
-                assert_eq!((0..END).filter_map(|seq| Some((seq, messages.get(seq)?))).collect::<Vec<_>>(), left, "one in {step}");
-                assert_eq!(messages.bytes(), left.iter().map(|(_, facts)| u64::from(facts.size)).sum::<u64>());
-                let expired = left.iter().filter(|(_, facts)| facts.is_expired(20_000)).map(|(seq, _)| *seq);
+                assert_eq!(
+                    (0..END).filter_map(|seq| Some((seq, messages.get(seq)?))).collect::<Vec<_>>(),
+                    left,
+                    "one in {step}"
+                );
+                assert_eq!(
+                    messages.bytes(),
+                    left.iter().map(|(_, facts)| u64::from(facts.size)).sum::<u64>()
+                );
+                let expired =
+                    left.iter().filter(|(_, facts)| facts.is_expired(20_000)).map(|(seq, _)| *seq);
                 assert!(messages.expired(0, 0, 20_000).eq(expired), "one in {step}");
                 for time in 990..1_460 {
-                    assert_eq!(messages.first_since(time), left.iter().find(|(_, facts)| facts.at >= time).map(|(seq, _)| *seq));
+                    assert_eq!(
+                        messages.first_since(time),
+                        left.iter().find(|(_, facts)| facts.at >= time).map(|(seq, _)| *seq)
+                    );
                 }
-                assert!(left.iter().all(|(seq, facts)| *seq < messages.plain_from() || !facts.properties.has_lane_or_priority()));
+                assert!(left.iter().all(|(seq, facts)| *seq < messages.plain_from()
+                    || !facts.properties.has_lane_or_priority()));
             }
         }
     }
@@ -503,7 +586,13 @@ mod tests {
     fn a_message_that_waits_keeps_no_memory_of_its_neighbours() {
         let facts = Facts {
             size: 1,
-            properties: Properties { key: 1, expires_at: 2, lane: 3, priority: Priority::MAX, ..Properties::PLAIN },
+            properties: Properties {
+                key: 1,
+                expires_at: 2,
+                lane: 3,
+                priority: Priority::MAX,
+                ..Properties::PLAIN
+            },
             at: 0,
         };
         // Its neighbours leave before the chunk is full, or afterwards.
@@ -517,7 +606,10 @@ mod tests {
                     messages.remove(gone);
                 }
             }
-            assert!(messages.chunks.iter().skip(1).all(|chunk| chunk.property_bytes() <= SPARSE_BYTES), "{lag}");
+            assert!(
+                messages.chunks.iter().skip(1).all(|chunk| chunk.property_bytes() <= SPARSE_BYTES),
+                "{lag}"
+            );
             assert!(property_bytes(&reloaded(&messages)) <= 20 * SPARSE_BYTES, "{lag}");
         }
     }
@@ -527,21 +619,41 @@ mod tests {
 
     #[test]
     fn lane_and_priority_take_nine_bytes_and_their_absence_none() {
-        for (lane, priority, bytes) in [(7, Priority::MAX, 9), (7, Priority::DEFAULT, 8), (0, Priority::MAX, 1), (0, Priority::DEFAULT, 0)]
-        {
+        for (lane, priority, bytes) in [
+            (7, Priority::MAX, 9),
+            (7, Priority::DEFAULT, 8),
+            (0, Priority::MAX, 1),
+            (0, Priority::DEFAULT, 0),
+        ] {
             let mut messages = Messages::default();
-            let facts = Facts { size: 1, properties: Properties { lane, priority, ..Properties::PLAIN }, at: 0 };
+            let facts = Facts {
+                size: 1,
+                properties: Properties { lane, priority, ..Properties::PLAIN },
+                at: 0,
+            };
             (700..2 * CHUNK).for_each(|seq| messages.push(seq, facts));
-            assert_eq!([property_bytes(&messages), property_bytes(&reloaded(&messages))], [bytes * 2_048; 2]);
+            assert_eq!(
+                [property_bytes(&messages), property_bytes(&reloaded(&messages))],
+                [bytes * 2_048; 2]
+            );
         }
     }
 
     #[test]
     fn a_chunk_has_format_4_only_while_a_message_of_it_has_a_lane_or_a_priority() {
         let (mut plain, mut messages) = (Messages::default(), Messages::default());
-        for (seq, lane, priority) in [(0, 0, Priority::DEFAULT), (1, 7, Priority::MAX), (2, 7, Priority::MAX)] {
+        for (seq, lane, priority) in
+            [(0, 0, Priority::DEFAULT), (1, 7, Priority::MAX), (2, 7, Priority::MAX)]
+        {
             plain.push(seq, Facts { size: 1, properties: Properties::PLAIN, at: 0 });
-            messages.push(seq, Facts { size: 1, properties: Properties { lane, priority, ..Properties::PLAIN }, at: 0 });
+            messages.push(
+                seq,
+                Facts {
+                    size: 1,
+                    properties: Properties { lane, priority, ..Properties::PLAIN },
+                    at: 0,
+                },
+            );
         }
         let ranges = [1, 0, 0, 0, 0, 0, 0, 0, 0, 4, 2, 7, 0, 0, 0, 0, 0, 0, 0, 9];
         assert_eq!(encoded(&messages, 0), [&encoded(&plain, 0)[..], &ranges].concat());

@@ -1,7 +1,8 @@
 //! [`Agenda`]: what each schedule waits for, and which of its times are published next.
 //!
-//! It is volatile and the leader's, like dispatch. A schedule waits in one of three ordered sets: for a time, for the settlement of its
-//! previous message, or for another try at a queue that has refused it. So a schedule that waits costs nothing, and no step visits them all.
+//! It is volatile and the leader's, like dispatch. A schedule waits in one of three ordered sets:
+//! for a time, for the settlement of its previous message, or for another try at a queue that has
+//! refused it. So a schedule that waits costs nothing, and no step visits them all.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -108,11 +109,13 @@ impl Agenda {
     /// How many schedules a queue has, and how many of them wait although they are due.
     #[must_use]
     pub fn count(&self, queue: QueueId) -> (u64, u64) {
-        of_queue(&self.slots, queue, "").fold((0, 0), |(all, waiting), (_, slot)| (all + 1, waiting + u64::from(slot.waiting.is_some())))
+        of_queue(&self.slots, queue, "").fold((0, 0), |(all, waiting), (_, slot)| {
+            (all + 1, waiting + u64::from(slot.waiting.is_some()))
+        })
     }
 
-    /// The refused schedules whose turn it is at the logical time `now`. For each, call [`Agenda::look_at`] if its queue has room, and
-    /// [`Agenda::refuse`] otherwise.
+    /// The refused schedules whose turn it is at the logical time `now`. For each, call
+    /// [`Agenda::look_at`] if its queue has room, and [`Agenda::refuse`] otherwise.
     pub fn retries(&mut self, now: Millis) -> Vec<Key> {
         if self.next_retry().is_none_or(|at| at > now) {
             return Vec::new();
@@ -121,16 +124,18 @@ impl Agenda {
         self.first_refused(RETRIES_AT_ONCE)
     }
 
-    /// Takes a schedule that is due at the wall-clock time `wall`. It is in no set until it is [planned](Agenda::plan).
+    /// Takes a schedule that is due at the wall-clock time `wall`. It is in no set until it is
+    /// [planned](Agenda::plan).
     pub fn take_due(&mut self, wall: Millis) -> Option<Key> {
         let key = self.times.first().filter(|(time, _)| *time <= wall)?.1.clone();
         self.put(&key, WaitSet::Nowhere);
         Some(key)
     }
 
-    /// The runs of a schedule that are due, at most `max`. The schedule then waits for what follows them. If one of them is not proposed,
-    /// call [`Agenda::refuse`] or [`Agenda::look_at`], and leave out the others. `takes` says whether the filter of a group takes the
-    /// schedule's message.
+    /// The runs of a schedule that are due, at most `max`. The schedule then waits for what follows
+    /// them. If one of them is not proposed, call [`Agenda::refuse`] or [`Agenda::look_at`], and
+    /// leave out the others. `takes` says whether the filter of a group takes the schedule's
+    /// message.
     pub fn plan(
         &mut self,
         state: &State,
@@ -141,11 +146,18 @@ impl Agenda {
         takes: impl FnMut(&Group) -> bool,
     ) -> Vec<Run> {
         let mut runs = Vec::new();
-        let Some(schedule) = state.schedules().get(key).filter(|schedule| !schedule.is_paused) else { return runs };
+        let Some(schedule) = state.schedules().get(key).filter(|schedule| !schedule.is_paused)
+        else {
+            return runs;
+        };
         let (mut after, missed) = (schedule.progress.through, schedule.definition.missed);
         let jitter = schedule.definition.jitter;
         let due = times.count(after, jitter.due_through(wall));
-        let previous = schedule.progress.last_run.map(|run| run.seq).filter(|_| due > 0 && missed == Missed::Last);
+        let previous = schedule
+            .progress
+            .last_run
+            .map(|run| run.seq)
+            .filter(|_| due > 0 && missed == Missed::Last);
         if let Some(seq) = previous.filter(|seq| is_unsettled(state, key.0, *seq, takes)) {
             self.put(key, WaitSet::Unsettled(seq)).waiting = Some(Blocker::Unsettled(seq));
             return runs;
@@ -162,13 +174,21 @@ impl Agenda {
                 self.put(key, WaitSet::Time(jitter.due_at(time)));
                 break;
             }
-            runs.push(Run { key: key.clone(), after: Some(after), time, at: wall, missed: skip, reason });
+            runs.push(Run {
+                key: key.clone(),
+                after: Some(after),
+                time,
+                at: wall,
+                missed: skip,
+                reason,
+            });
             (after, skip) = (time, 0);
         }
         runs
     }
 
-    /// The queue has refused a schedule's message with the words `why`. The schedule tries again later.
+    /// The queue has refused a schedule's message with the words `why`. The schedule tries again
+    /// later.
     pub fn refuse(&mut self, key: &Key, why: &str) {
         let turn = self.refused.last_key_value().map_or(0, |(last, _)| last + 1);
         self.put(key, WaitSet::Refused(turn)).waiting = Some(Blocker::Refused(why.into()));
@@ -191,25 +211,34 @@ impl Agenda {
         // No `_` arm: a new change must say whether it can end a message.
         match applied {
             Applied::Schedule(key) => match state.schedules().get(key) {
-                Some(schedule) if schedule.is_paused => self.put(key, WaitSet::Nowhere).waiting = None,
+                Some(schedule) if schedule.is_paused => {
+                    self.put(key, WaitSet::Nowhere).waiting = None
+                }
                 Some(_) => self.look_at(key),
                 None => self.forget(key),
             },
             Applied::Queue(queue) if state.queue(*queue).is_none() => {
-                let keys: Vec<_> = of_queue(&self.slots, *queue, "").map(|(key, _)| key.clone()).collect();
+                let keys: Vec<_> =
+                    of_queue(&self.slots, *queue, "").map(|(key, _)| key.clone()).collect();
                 keys.iter().for_each(|key| self.forget(key));
             }
-            Applied::Settled(settle) | Applied::FilteredOut(settle) => self.wake_among(state, settle.queue, &settle.seqs),
+            Applied::Settled(settle) | Applied::FilteredOut(settle) => {
+                self.wake_among(state, settle.queue, &settle.seqs)
+            }
             Applied::Removed { queue, seqs, .. } => self.wake_among(state, *queue, seqs),
             Applied::Moved { origin, .. } => match origin {
                 Origin::Scheduled(run) if run.after.is_some() => self.ran(&run.key),
                 // An operator's run is the previous message now.
                 Origin::Scheduled(run) => self.look_at(&run.key),
-                Origin::Failed { queue, seqs, .. } | Origin::Redriven { from: queue, seqs, .. } => self.wake_among(state, *queue, seqs),
+                Origin::Failed { queue, seqs, .. } | Origin::Redriven { from: queue, seqs, .. } => {
+                    self.wake_among(state, *queue, seqs)
+                }
                 Origin::Due { .. } | Origin::PartsFailed { .. } | Origin::Invalid { .. } => {}
             },
             Applied::Floored { queue, to, .. } => self.wake(state, *queue, 0..=*to),
-            Applied::Sought(queue, _) | Applied::Group(queue, _) | Applied::FilterSet(queue, _) => self.wake(state, *queue, 0..=Seq::MAX),
+            Applied::Sought(queue, _) | Applied::Group(queue, _) | Applied::FilterSet(queue, _) => {
+                self.wake(state, *queue, 0..=Seq::MAX)
+            }
             // Only streams have offsets, and they wait for no group.
             Applied::SettledThrough(..) => {}
             Applied::Published { .. }
@@ -226,12 +255,17 @@ impl Agenda {
 
     /// A schedule has published a time.
     fn ran(&mut self, key: &Key) {
-        let Some(slot) = self.slots.get_mut(key).filter(|slot| !matches!(slot.set, WaitSet::Refused(_))) else { return };
+        let Some(slot) =
+            self.slots.get_mut(key).filter(|slot| !matches!(slot.set, WaitSet::Refused(_)))
+        else {
+            return;
+        };
         if let Some(Blocker::Refused(_)) = slot.waiting.take() {
             // A queue has room again, so the others need not wait for their turns.
             self.first_refused(2).iter().for_each(|key| self.look_at(key));
         }
-        // If the schedule was planned while this run was being written, it waits for a message that is no longer the previous one.
+        // If the schedule was planned while this run was being written, it waits for a message that
+        // is no longer the previous one.
         if self.slots.get(key).is_some_and(|slot| matches!(slot.set, WaitSet::Unsettled(_))) {
             self.look_at(key);
         }
@@ -250,8 +284,10 @@ impl Agenda {
     /// Makes the schedules due that have waited for one of these messages, if it may have ended.
     fn wake(&mut self, state: &State, queue: QueueId, seqs: RangeInclusive<Seq>) {
         let waiting = self.unsettled.range((queue, *seqs.start())..=(queue, *seqs.end()));
-        let keys: Vec<_> =
-            waiting.filter(|((_, seq), _)| !is_unsettled(state, queue, *seq, |_| true)).map(|(_, key)| key.clone()).collect();
+        let keys: Vec<_> = waiting
+            .filter(|((_, seq), _)| !is_unsettled(state, queue, *seq, |_| true))
+            .map(|(_, key)| key.clone())
+            .collect();
         keys.iter().for_each(|key| self.look_at(key));
     }
 
@@ -279,12 +315,20 @@ impl Agenda {
     }
 }
 
-/// Whether a message is stored, and no group that takes it has settled it: the verdict of a filter is no finished run. A stream waits
-/// for no group.
-fn is_unsettled(state: &State, queue: QueueId, seq: Seq, mut takes: impl FnMut(&Group) -> bool) -> bool {
+/// Whether a message is stored, and no group that takes it has settled it: the verdict of a filter
+/// is no finished run. A stream waits for no group.
+fn is_unsettled(
+    state: &State,
+    queue: QueueId,
+    seq: Seq,
+    mut takes: impl FnMut(&Group) -> bool,
+) -> bool {
     state.queue(queue).is_some_and(|queue| {
         queue.options.mode == Mode::Queue
             && queue.messages().get(seq).is_some()
-            && !queue.groups().values().any(|group| group.is_settled(seq) && (group.filter().is_none() || takes(group)))
+            && !queue
+                .groups()
+                .values()
+                .any(|group| group.is_settled(seq) && (group.filter().is_none() || takes(group)))
     })
 }

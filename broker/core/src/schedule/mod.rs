@@ -1,7 +1,8 @@
 //! Schedules: a message that enters its queue at the times of a calendar.
 //!
-//! This module has no clock and no calendar: the times come from [`Times`], and all of them are wall-clock times. `agenda.rs` decides
-//! which times are published, `state/schedules.rs` applies the entries, and `stored.rs` has their bytes.
+//! This module has no clock and no calendar: the times come from [`Times`], and all of them are
+//! wall-clock times. `agenda.rs` decides which times are published, `state/schedules.rs` applies
+//! the entries, and `stored.rs` has their bytes.
 
 mod agenda;
 mod stored;
@@ -20,7 +21,8 @@ pub use agenda::{Agenda, Blocker};
 /// With [`Missed::All`], the most times that are published late.
 pub const CATCH_UP_MAX: u64 = 1_000;
 
-/// The clocks of two nodes may differ by this much. A clock that is further behind a schedule's last time was set back.
+/// The clocks of two nodes may differ by this much. A clock that is further behind a schedule's
+/// last time was set back.
 const CLOCK_TOLERANCE_MS: Millis = 1_000;
 
 /// A schedule's queue and name.
@@ -31,7 +33,8 @@ pub trait Times {
     /// How many times are later than `after` and not later than `through`.
     fn count(&self, after: Millis, through: Millis) -> u64;
 
-    /// The first time that is later than `after`, once `skip` such times are passed over. `None`: there is none.
+    /// The first time that is later than `after`, once `skip` such times are passed over. `None`:
+    /// there is none.
     fn next(&self, after: Millis, skip: u64) -> Option<Millis>;
 }
 
@@ -47,7 +50,8 @@ pub enum Timing {
 /// What becomes of times that could not be published when they were due.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Missed {
-    /// One message goes for the newest time. It waits until a group has settled the previous message.
+    /// One message goes for the newest time. It waits until a group has settled the previous
+    /// message.
     Last,
     /// One message goes for each time, at most for the newest [`CATCH_UP_MAX`].
     All,
@@ -85,7 +89,8 @@ impl Template {
     /// The bytes of its payload and texts.
     #[must_use]
     pub fn bytes(&self) -> usize {
-        let headers: usize = self.headers.iter().map(|(name, value)| name.len() + value.len()).sum();
+        let headers: usize =
+            self.headers.iter().map(|(name, value)| name.len() + value.len()).sum();
         self.payload.len() + headers + self.ordering_key.len() + self.lane.len()
     }
 }
@@ -103,7 +108,10 @@ impl Jitter {
     /// The jitter of the schedule with these names. It is the same on every broker.
     #[must_use]
     pub fn new(max_ms: u64, queue: &str, name: &str) -> Jitter {
-        Jitter { max_ms, delay_ms: key_hash(&format!("{queue}/{name}")).checked_rem(max_ms).unwrap_or(0) }
+        Jitter {
+            max_ms,
+            delay_ms: key_hash(&format!("{queue}/{name}")).checked_rem(max_ms).unwrap_or(0),
+        }
     }
 
     /// The newest time of its schedule that is due when the wall clock shows `wall`.
@@ -125,7 +133,8 @@ impl Jitter {
     }
 }
 
-/// What users set of a schedule. The core stores the expression and the zone as text, so a schedule loads whatever they mean.
+/// What users set of a schedule. The core stores the expression and the zone as text, so a schedule
+/// loads whatever they mean.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Definition {
     /// When it runs.
@@ -166,12 +175,14 @@ impl Reason {
     }
 }
 
-/// One message of a schedule. Its entry stores the message and advances the schedule, or does neither.
+/// One message of a schedule. Its entry stores the message and advances the schedule, or does
+/// neither.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Run {
     /// Which schedule.
     pub key: Key,
-    /// The schedule's last time, from which `missed` was counted. `None`: an operator asked for the run, and it advances nothing.
+    /// The schedule's last time, from which `missed` was counted. `None`: an operator asked for the
+    /// run, and it advances nothing.
     pub after: Option<Millis>,
     /// The time that it is for.
     pub time: Millis,
@@ -248,7 +259,10 @@ impl Change {
     /// The change that creates a schedule at the time `wall`.
     #[must_use]
     pub fn create(definition: Definition, wall: Millis) -> Change {
-        Change::Set { definition: Arc::new(definition), begins: Some(Skip { through: wall, dropped: 0 }) }
+        Change::Set {
+            definition: Arc::new(definition),
+            begins: Some(Skip { through: wall, dropped: 0 }),
+        }
     }
 }
 
@@ -261,7 +275,8 @@ pub struct Schedule {
     pub start: Millis,
     /// Whether an operator has paused it.
     pub is_paused: bool,
-    /// How far it has come. This has a row of its own, so that a run does not write the message again.
+    /// How far it has come. This has a row of its own, so that a run does not write the message
+    /// again.
     pub progress: Progress,
 }
 
@@ -272,10 +287,15 @@ impl Schedule {
         self.progress.through > wall.saturating_add(CLOCK_TOLERANCE_MS)
     }
 
-    /// The change that gives it a definition. It restarts if its times change, or if the clock was set back. `times` are those that it has
-    /// now; `None`: they are not known.
+    /// The change that gives it a definition. It restarts if its times change, or if the clock was
+    /// set back. `times` are those that it has now; `None`: they are not known.
     #[must_use]
-    pub fn update(&self, definition: Definition, times: Option<&impl Times>, wall: Millis) -> Change {
+    pub fn update(
+        &self,
+        definition: Definition,
+        times: Option<&impl Times>,
+        wall: Millis,
+    ) -> Change {
         let has_new_times = match (&self.definition.timing, &definition.timing) {
             (Timing::Every(before), Timing::Every(after)) => before != after,
             (before, after) => before != after || self.definition.zone != definition.zone,
@@ -295,7 +315,10 @@ impl Schedule {
 
     fn skip(&self, times: Option<&impl Times>, wall: Millis) -> Skip {
         let through = self.progress.through;
-        Skip { through: through.max(wall), dropped: times.map_or(0, |times| times.count(through, wall)) }
+        Skip {
+            through: through.max(wall),
+            dropped: times.map_or(0, |times| times.count(through, wall)),
+        }
     }
 }
 
@@ -327,7 +350,11 @@ impl Schedules {
     }
 
     /// The schedules of a queue whose names are behind `after`, in the order of their names.
-    pub fn of<'a>(&'a self, queue: QueueId, after: &str) -> impl Iterator<Item = (&'a Key, &'a Schedule)> + use<'a> {
+    pub fn of<'a>(
+        &'a self,
+        queue: QueueId,
+        after: &str,
+    ) -> impl Iterator<Item = (&'a Key, &'a Schedule)> + use<'a> {
         of_queue(&self.all, queue, after)
     }
 
@@ -359,7 +386,12 @@ impl Schedules {
 }
 
 /// The values of a queue whose names are behind `after`.
-fn of_queue<'a, T>(map: &'a BTreeMap<Key, T>, queue: QueueId, after: &str) -> impl Iterator<Item = (&'a Key, &'a T)> + use<'a, T> {
-    let from = (!map.is_empty()).then(|| map.range((Bound::Excluded((queue, Arc::<str>::from(after))), Bound::Unbounded)));
+fn of_queue<'a, T>(
+    map: &'a BTreeMap<Key, T>,
+    queue: QueueId,
+    after: &str,
+) -> impl Iterator<Item = (&'a Key, &'a T)> + use<'a, T> {
+    let from = (!map.is_empty())
+        .then(|| map.range((Bound::Excluded((queue, Arc::<str>::from(after))), Bound::Unbounded)));
     from.into_iter().flatten().take_while(move |(key, _)| key.0 == queue)
 }

@@ -1,8 +1,12 @@
-//! The bytes of schedules, in entries and rows. They belong to format 4, and those with a jitter to format 9.
+//! The bytes of schedules, in entries and rows. They belong to format 4, and those with a jitter to
+//! format 9.
 
 use std::sync::Arc;
 
-use super::{Change, Definition, Jitter, Key, LastRun, Missed, Progress, Reason, Run, Schedule, Skip, Template, Timing};
+use super::{
+    Change, Definition, Jitter, Key, LastRun, Missed, Progress, Reason, Run, Schedule, Skip,
+    Template, Timing,
+};
 use crate::codec::{DecodeError, Decoder, put_bytes, put_varint};
 use crate::ids::QueueId;
 use crate::properties::Priority;
@@ -37,8 +41,13 @@ fn newer(what: &'static str, number: u8) -> DecodeError {
 
 impl Definition {
     fn encode(&self, out: &mut Vec<u8>) {
-        let Definition { timing, zone, missed, jitter, message: Template { payload, headers, ordering_key, lane, priority, ttl_ms } } =
-            self;
+        let Definition {
+            timing,
+            zone,
+            missed,
+            jitter,
+            message: Template { payload, headers, ordering_key, lane, priority, ttl_ms },
+        } = self;
         match timing {
             Timing::Cron(expression) => {
                 out.push(1);
@@ -57,7 +66,9 @@ impl Definition {
         }
         put_bytes(out, payload);
         put_varint(out, headers.len() as u64);
-        for text in headers.iter().flat_map(|(name, value)| [name, value]).chain([ordering_key, lane]) {
+        for text in
+            headers.iter().flat_map(|(name, value)| [name, value]).chain([ordering_key, lane])
+        {
             put_bytes(out, text.as_bytes());
         }
         out.push(priority.number());
@@ -75,7 +86,11 @@ impl Definition {
         Ok(Definition {
             timing,
             zone,
-            jitter: if flags & HAS_JITTER == 0 { Jitter::default() } else { Jitter { max_ms: from.varint()?, delay_ms: from.varint()? } },
+            jitter: if flags & HAS_JITTER == 0 {
+                Jitter::default()
+            } else {
+                Jitter { max_ms: from.varint()?, delay_ms: from.varint()? }
+            },
             missed: match flags & !HAS_JITTER {
                 0 => Missed::Last,
                 1 => Missed::All,
@@ -83,7 +98,9 @@ impl Definition {
             },
             message: Template {
                 payload: from.bytes()?.into(),
-                headers: (0..from.count("headers")?).map(|_| Ok((text(from)?, text(from)?))).collect::<Result<_, DecodeError>>()?,
+                headers: (0..from.count("headers")?)
+                    .map(|_| Ok((text(from)?, text(from)?)))
+                    .collect::<Result<_, DecodeError>>()?,
                 ordering_key: text(from)?,
                 lane: text(from)?,
                 priority: Priority::decode(from)?,
@@ -125,7 +142,10 @@ impl Change {
     pub(crate) fn decode(from: &mut Decoder<'_>) -> Result<(Key, Change), DecodeError> {
         let key = key(from)?;
         let change = match from.byte()? {
-            1 => Change::Set { definition: Arc::new(Definition::decode(from)?), begins: Some(Skip::decode(from)?) },
+            1 => Change::Set {
+                definition: Arc::new(Definition::decode(from)?),
+                begins: Some(Skip::decode(from)?),
+            },
             2 => Change::Set { definition: Arc::new(Definition::decode(from)?), begins: None },
             3 => Change::Pause,
             4 => Change::Resume(Skip::decode(from)?),
@@ -145,7 +165,12 @@ impl Run {
     }
 
     pub(crate) fn decode(from: &mut Decoder<'_>) -> Result<Run, DecodeError> {
-        let reason = |number: u8| Reason::ALL.get(usize::from(number)).copied().ok_or(newer("reason for missed times", number));
+        let reason = |number: u8| {
+            Reason::ALL
+                .get(usize::from(number))
+                .copied()
+                .ok_or(newer("reason for missed times", number))
+        };
         Ok(Run {
             key: key(from)?,
             after: optional(from)?,
@@ -169,7 +194,12 @@ impl Schedule {
     pub(crate) fn decode(from: &mut Decoder<'_>) -> Result<Schedule, DecodeError> {
         from.version("schedule version", VERSION)?;
         let (start, is_paused) = (from.varint()?, from.byte()? != 0);
-        Ok(Schedule { start, is_paused, definition: Arc::new(Definition::decode(from)?), progress: Progress::default() })
+        Ok(Schedule {
+            start,
+            is_paused,
+            definition: Arc::new(Definition::decode(from)?),
+            progress: Progress::default(),
+        })
     }
 }
 
@@ -178,7 +208,11 @@ impl Progress {
         let Progress { through, last_run, runs, missed, dropped } = *self;
         out.push(VERSION);
         let last_run = last_run.into_iter().flat_map(|LastRun { time, at, seq }| [time, at, seq]);
-        [through, runs, dropped].into_iter().chain(missed).chain(last_run).for_each(|value| put_varint(out, value));
+        [through, runs, dropped]
+            .into_iter()
+            .chain(missed)
+            .chain(last_run)
+            .for_each(|value| put_varint(out, value));
     }
 
     pub(crate) fn decode(from: &mut Decoder<'_>) -> Result<Progress, DecodeError> {
@@ -188,7 +222,11 @@ impl Progress {
             runs: from.varint()?,
             dropped: from.varint()?,
             missed: [from.varint()?, from.varint()?, from.varint()?],
-            last_run: if from.is_empty() { None } else { Some(LastRun { time: from.varint()?, at: from.varint()?, seq: from.varint()? }) },
+            last_run: if from.is_empty() {
+                None
+            } else {
+                Some(LastRun { time: from.varint()?, at: from.varint()?, seq: from.varint()? })
+            },
         })
     }
 }

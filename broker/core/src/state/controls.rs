@@ -6,14 +6,16 @@ use crate::entry::Applied;
 use crate::ids::{GroupId, Millis, QueueId};
 
 impl State {
-    /// Forgets the pauses that have ended at `now`, so that no row needs format 4 for them. It is no entry, so only a stopped broker
-    /// that runs alone may call it.
+    /// Forgets the pauses that have ended at `now`, so that no row needs format 4 for them. It is
+    /// no entry, so only a stopped broker that runs alone may call it.
     pub fn forget_ended_pauses(&mut self, now: Millis) {
         let mut changes = Vec::new();
         for queue in self.queues() {
             for group in queue.groups.keys().copied().map(Some).chain([None]) {
-                let set = queue.controls(group).filter(|controls| **controls != Controls::default());
-                changes.extend(set.map(|controls| (queue.id, group, Control::Pause(controls.pause))));
+                let set =
+                    queue.controls(group).filter(|controls| **controls != Controls::default());
+                changes
+                    .extend(set.map(|controls| (queue.id, group, Control::Pause(controls.pause))));
             }
         }
         // Each change forgets what has ended.
@@ -22,8 +24,17 @@ impl State {
         }
     }
 
-    pub(super) fn controlled(&mut self, now: Millis, id: QueueId, group: Option<GroupId>, control: Control) -> Applied {
-        let Some(controls) = self.queues.get_mut(&id).and_then(|queue| queue.controls_mut(group)) else { return Applied::Nothing };
+    pub(super) fn controlled(
+        &mut self,
+        now: Millis,
+        id: QueueId,
+        group: Option<GroupId>,
+        control: Control,
+    ) -> Applied {
+        let Some(controls) = self.queues.get_mut(&id).and_then(|queue| queue.controls_mut(group))
+        else {
+            return Applied::Nothing;
+        };
         let format = control.format();
         controls.change(now, control);
         self.dirty.controls.insert((id, group));

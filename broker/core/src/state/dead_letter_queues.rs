@@ -1,6 +1,8 @@
-//! Which queue takes the dead letters of which: the one that the option `dead_letter_queue` names, or else `<queue>.dlq`.
+//! Which queue takes the dead letters of which: the one that the option `dead_letter_queue` names,
+//! or else `<queue>.dlq`.
 //!
-//! The option holds a name. While no queue has it, `<queue>.dlq` takes the dead letters, so none is lost. `moves.rs` moves them.
+//! The option holds a name. While no queue has it, `<queue>.dlq` takes the dead letters, so none is
+//! lost. `moves.rs` moves them.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,20 +16,30 @@ impl State {
     /// The queue that `source` names for its dead letters, if that exists. A stream takes none.
     #[must_use]
     pub fn named_dead_letter_queue(&self, source: &Queue) -> Option<&Queue> {
-        self.queue_named(&source.options.dead_letter_queue).filter(|target| target.options.mode == Mode::Queue)
+        self.queue_named(&source.options.dead_letter_queue)
+            .filter(|target| target.options.mode == Mode::Queue)
     }
 
     /// The queues that name `target` for their dead letters, in the order of their names.
     pub fn dead_letter_sources<'a>(&'a self, target: &'a str) -> impl Iterator<Item = &'a Queue> {
-        let listed = (!self.dead_letter_sources.is_empty()).then(|| self.dead_letter_sources.range((Arc::from(target), Arc::from(""))..));
-        listed.into_iter().flatten().take_while(move |(named, _)| **named == *target).filter_map(|(_, source)| self.queue_named(source))
+        let listed = (!self.dead_letter_sources.is_empty())
+            .then(|| self.dead_letter_sources.range((Arc::from(target), Arc::from(""))..));
+        listed
+            .into_iter()
+            .flatten()
+            .take_while(move |(named, _)| **named == *target)
+            .filter_map(|(_, source)| self.queue_named(source))
     }
 
     /// Whether dead letters of `source` would come back to it if it named `target`.
     #[must_use]
     pub fn closes_circle(&self, source: &str, target: &str) -> bool {
-        let next = |name: &&str| self.queue_named(name).map(|queue| queue.options.dead_letter_queue.as_str());
-        std::iter::successors(Some(target), next).take(self.dead_letter_sources.len() + 1).any(|name| name == source)
+        let next = |name: &&str| {
+            self.queue_named(name).map(|queue| queue.options.dead_letter_queue.as_str())
+        };
+        std::iter::successors(Some(target), next)
+            .take(self.dead_letter_sources.len() + 1)
+            .any(|name| name == source)
     }
 
     pub(super) fn list_dead_letter_source(&mut self, id: QueueId) {

@@ -1,7 +1,8 @@
-//! Delayed messages that come and go: they are stored, replaced under their delay key, cancelled, or taken when they fall due.
+//! Delayed messages that come and go: they are stored, replaced under their delay key, cancelled,
+//! or taken when they fall due.
 //!
-//! An entry names a delay key and not its message, because that message may be in a batch that is not applied yet. `admit/delay_keys.rs`
-//! foresees what happens here, so that the shard can answer.
+//! An entry names a delay key and not its message, because that message may be in a batch that is
+//! not applied yet. `admit/delay_keys.rs` foresees what happens here, so that the shard can answer.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +15,8 @@ use crate::options::QueueOptions;
 use crate::queue::Queue;
 
 impl State {
-    /// How many rows of delayed messages, ties and rosters the next checkpoint must write one by one.
+    /// How many rows of delayed messages, ties and rosters the next checkpoint must write one by
+    /// one.
     #[must_use]
     pub fn unsaved_delayed(&self) -> usize {
         self.dirty.delayed.len() + self.dirty.ties.len() + self.dirty.members.len()
@@ -24,12 +26,15 @@ impl State {
         self.uses(Format::V0_1_1);
         let Some(queue) = self.queues.get_mut(&id) else { return Applied::Nothing };
         let ids: BTreeSet<_> = ids.into_iter().collect();
-        let forgotten = queue.dedup.forget_of(|remembered| remembered.seq.is_none() && ids.contains(&remembered.id));
+        let forgotten = queue
+            .dedup
+            .forget_of(|remembered| remembered.seq.is_none() && ids.contains(&remembered.id));
         self.dirty.dedup.extend(forgotten.into_iter().map(|key| (id, key)));
         Applied::Nothing
     }
 
-    /// Removes all delayed messages at once, and returns how many. The caller removes all other messages of the queue.
+    /// Removes all delayed messages at once, and returns how many. The caller removes all other
+    /// messages of the queue.
     pub(super) fn drop_all_delayed(&mut self, id: QueueId) -> u64 {
         let queue = self.queues.get_mut(&id).expect("the caller has found it");
         let (Some(first), count) = (queue.delayed.first(), queue.delayed.count()) else { return 0 };
@@ -42,7 +47,8 @@ impl State {
         }
         // Their memory is freed like that of a deleted queue.
         let mut gone = Queue::new(id, queue.name.clone(), QueueOptions::default(), 0);
-        (gone.delayed, gone.stored_lanes) = (std::mem::take(&mut queue.delayed), std::mem::take(&mut queue.stored_lanes));
+        (gone.delayed, gone.stored_lanes) =
+            (std::mem::take(&mut queue.delayed), std::mem::take(&mut queue.stored_lanes));
         gone.next_delayed = count;
         self.deleted_queues.push(gone);
         self.reschedule_due(id, Some(first));
@@ -58,7 +64,9 @@ impl State {
             Cancelled::At(key) => Some(key),
         };
         let before = queue.delayed.first();
-        let Some(key) = key.filter(|key| queue.remove_delayed(*key, &mut self.dirty)) else { return Applied::Nothing };
+        let Some(key) = key.filter(|key| queue.remove_delayed(*key, &mut self.dirty)) else {
+            return Applied::Nothing;
+        };
         self.reschedule_due(id, before);
         Applied::Cancelled { queue: id, number: key.number }
     }
@@ -76,18 +84,26 @@ impl Queue {
     }
 
     /// Removes the message that holds a delay key, and returns its number.
-    pub(super) fn replace(&mut self, delay_key: &str, now: Millis, dirty: &mut Dirty) -> Option<u64> {
+    pub(super) fn replace(
+        &mut self,
+        delay_key: &str,
+        now: Millis,
+        dirty: &mut Dirty,
+    ) -> Option<u64> {
         let key = self.delayed.holder(delay_key, now)?;
         self.remove_delayed(key, dirty).then_some(key.number)
     }
 
-    /// Removes a delayed message, and returns whether it was there. Its idempotency key stays, so that a late retry does not bring it back.
+    /// Removes a delayed message, and returns whether it was there. Its idempotency key stays, so
+    /// that a late retry does not bring it back.
     pub(super) fn remove_delayed(&mut self, key: DelayedKey, dirty: &mut Dirty) -> bool {
         let is_first = self.delayed.first() == Some(key);
         let Some(message) = self.delayed.remove(key) else { return false };
         self.stored_lanes.remove(message.properties.lane);
         dirty.ties.extend(self.ties.remove(key).then_some((self.id, key)));
-        dirty.removed_rosters.extend(self.rosters.remove(key.number).then_some((self.id, key.number)));
+        dirty
+            .removed_rosters
+            .extend(self.rosters.remove(key.number).then_some((self.id, key.number)));
         if is_first {
             // However many messages fall due, one range deletes their rows.
             let through = dirty.delayed_through.entry(self.id).or_insert(key);
@@ -96,7 +112,11 @@ impl Queue {
         } else {
             dirty.delayed.insert((self.id, key));
         }
-        dirty.removed.entry((self.id, Space::Delayed)).or_default().insert(key.number..key.number + 1);
+        dirty
+            .removed
+            .entry((self.id, Space::Delayed))
+            .or_default()
+            .insert(key.number..key.number + 1);
         true
     }
 }

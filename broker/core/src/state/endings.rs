@@ -1,6 +1,7 @@
 //! Applies [`Finished`]: the one place where the state knows how a group has ended a message.
 //!
-//! The result is that of the plain entry for the same ending, so nothing else needs to know of this one. `records.rs` has the stream.
+//! The result is that of the plain entry for the same ending, so nothing else needs to know of this
+//! one. `records.rs` has the stream.
 
 use super::State;
 use crate::entry::{Applied, Endings, Finished, Moved, Origin, Settle};
@@ -10,14 +11,16 @@ use crate::interval::IntervalSet;
 use crate::record::Outcome;
 
 impl State {
-    /// Whether the end of a message must be written as [`Finished`], because something needs its outcome.
+    /// Whether the end of a message must be written as [`Finished`], because something needs its
+    /// outcome.
     #[must_use]
     #[inline]
     pub fn needs_outcome(&self, queue: QueueId, seq: Seq) -> bool {
         self.queue(queue).is_some_and(|queue| queue.keeps_records() || queue.part_at(seq).is_some())
     }
 
-    /// The indexes of those messages that end if the entry is applied now. An earlier entry may have settled or removed the others.
+    /// The indexes of those messages that end if the entry is applied now. An earlier entry may
+    /// have settled or removed the others.
     #[must_use]
     pub fn ending_now(&self, endings: &Endings) -> Vec<usize> {
         let Some(queue) = self.queue(endings.queue) else { return Vec::new() };
@@ -26,7 +29,8 @@ impl State {
             group => group.flatten(),
         };
         // Positions mostly rise, and then none is there twice.
-        let mut seen = (!endings.seqs.is_sorted_by(|seq, next| seq < next)).then(IntervalSet::default);
+        let mut seen =
+            (!endings.seqs.is_sorted_by(|seq, next| seq < next)).then(IntervalSet::default);
         let mut is_first = |seq: Seq| {
             seen.as_mut().is_none_or(|seen| {
                 let is_new = !seen.contains(seq);
@@ -34,26 +38,42 @@ impl State {
                 is_new
             })
         };
-        let is_open = |seq: Seq| queue.messages.has(seq) && group.is_none_or(|group| !group.is_settled(seq));
-        endings.seqs.iter().enumerate().filter(|(_, seq)| is_open(**seq) && is_first(**seq)).map(|(at, _)| at).collect()
+        let is_open =
+            |seq: Seq| queue.messages.has(seq) && group.is_none_or(|group| !group.is_settled(seq));
+        endings
+            .seqs
+            .iter()
+            .enumerate()
+            .filter(|(_, seq)| is_open(**seq) && is_first(**seq))
+            .map(|(at, _)| at)
+            .collect()
     }
 
     pub(super) fn finished(&mut self, now: Millis, finished: Finished) -> Applied {
         self.uses(Format::V0_1_1);
         let ending = self.ending_now(&finished.endings);
         self.ended(now, &finished, &ending);
-        let Finished { endings: Endings { queue, group, outcome, seqs }, dead_letters, records: _ } = finished;
+        let Finished { endings: Endings { queue, group, outcome, seqs }, dead_letters, records: _ } =
+            finished;
         match (outcome, group) {
-            (Outcome::DeadLettered, _) => self.moved(now, Moved { origin: Origin::Failed { queue, group, seqs }, items: dead_letters }),
+            (Outcome::DeadLettered, _) => self.moved(
+                now,
+                Moved { origin: Origin::Failed { queue, group, seqs }, items: dead_letters },
+            ),
             (_, Some(group)) => self.settle(now, Settle { queue, group, seqs }),
             (_, None) => self.removed(queue, seqs),
         }
     }
 
-    /// Does all that depends on an outcome. It sees each ending once: `ending` has the indexes of those messages of the entry that end now.
-    /// They are still stored, and their group has not settled them yet.
+    /// Does all that depends on an outcome. It sees each ending once: `ending` has the indexes of
+    /// those messages of the entry that end now. They are still stored, and their group has not
+    /// settled them yet.
     fn ended(&mut self, now: Millis, finished: &Finished, ending: &[usize]) {
         self.end_parts(&finished.endings, ending);
-        self.store_records(now, finished.endings.queue, ending.iter().filter_map(|at| finished.record(*at)));
+        self.store_records(
+            now,
+            finished.endings.queue,
+            ending.iter().filter_map(|at| finished.record(*at)),
+        );
     }
 }

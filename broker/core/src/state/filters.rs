@@ -1,7 +1,8 @@
 //! The filters of groups: how one is set, and how it settles messages.
 //!
-//! The state keeps the text of a filter and never reads it. The leader evaluates the messages (`dispatch/select/filtering.rs`) and writes
-//! the result into an entry, so all nodes agree whatever their version makes of the text.
+//! The state keeps the text of a filter and never reads it. The leader evaluates the messages
+//! (`dispatch/select/filtering.rs`) and writes the result into an entry, so all nodes agree
+//! whatever their version makes of the text.
 
 use std::ops::Bound;
 
@@ -13,20 +14,28 @@ use crate::ids::{GroupId, QueueId, Seq};
 
 impl State {
     pub(super) fn filter_set(&mut self, id: QueueId, group: GroupId, expression: &str) -> Applied {
-        let Some(found) = self.queues.get_mut(&id).and_then(|queue| queue.groups.get_mut(&group)) else { return Applied::Nothing };
+        let Some(found) = self.queues.get_mut(&id).and_then(|queue| queue.groups.get_mut(&group))
+        else {
+            return Applied::Nothing;
+        };
         let filtered = found.filter().map_or(0, |former| former.filtered);
-        found.filter = (!expression.is_empty()).then(|| GroupFilter { expression: expression.into(), filtered });
+        found.filter = (!expression.is_empty())
+            .then(|| GroupFilter { expression: expression.into(), filtered });
         self.dirty.groups.insert((id, group));
         self.uses(Format::VALUES);
         Applied::FilterSet(id, group)
     }
 
-    /// Unlike an ack, this does not show that a consumer has heard of the messages that retention removed.
+    /// Unlike an ack, this does not show that a consumer has heard of the messages that retention
+    /// removed.
     pub(super) fn filtered_out(&mut self, settle: Settle) -> Applied {
         let Some(mut settled) = self.settle_by_filter(&settle) else { return Applied::Nothing };
         let queue = &self.queues[&settle.queue];
-        // Filters run in the order of their groups. So the next group mostly shows that the messages stay, and the others need no check.
-        if let Some((_, next)) = queue.groups.range((Bound::Excluded(settle.group), Bound::Unbounded)).next() {
+        // Filters run in the order of their groups. So the next group mostly shows that the
+        // messages stay, and the others need no check.
+        if let Some((_, next)) =
+            queue.groups.range((Bound::Excluded(settle.group), Bound::Unbounded)).next()
+        {
             settled.retain(|seq| next.is_settled(*seq));
         }
         self.remove_settled(settle.queue, settled.iter().copied());
@@ -38,7 +47,8 @@ impl State {
         Applied::FilteredOut(settle)
     }
 
-    /// The messages stay, even if all groups have settled them afterwards. One that an earlier entry has taken away stays away.
+    /// The messages stay, even if all groups have settled them afterwards. One that an earlier
+    /// entry has taken away stays away.
     pub(super) fn rerouted(&mut self, Rerouted { from, mut to }: Rerouted) -> Applied {
         self.uses(Format::V0_1_1);
         let seqs = self.settle_by_filter(&from).unwrap_or_default();
@@ -47,7 +57,10 @@ impl State {
         for id in &to {
             let group = queue.groups.get_mut(id).expect("just found");
             let reopened = seqs.iter().filter(|seq| group.unsettle(**seq)).count() as u64;
-            group.filter.iter_mut().for_each(|filter| filter.filtered = filter.filtered.saturating_sub(reopened));
+            group
+                .filter
+                .iter_mut()
+                .for_each(|filter| filter.filtered = filter.filtered.saturating_sub(reopened));
             self.dirty.groups.insert((from.queue, *id));
         }
         Applied::Rerouted(Rerouted { from: Settle { seqs, ..from }, to })

@@ -1,6 +1,8 @@
-//! Keeps each queue's [`Handled`] up to date as entries are applied, and through checkpoints and restarts.
+//! Keeps each queue's [`Handled`] up to date as entries are applied, and through checkpoints and
+//! restarts.
 //!
-//! No entry's effect depends on it. Only the leader reads it, to decide what to propose, so replicas may know more or less than each other.
+//! No entry's effect depends on it. Only the leader reads it, to decide what to propose, so
+//! replicas may know more or less than each other.
 
 use std::collections::BTreeSet;
 
@@ -11,18 +13,21 @@ use crate::queue::Queue;
 use crate::row::{self, RowChange};
 
 impl State {
-    /// Whether a group is known to have acknowledged, dead-lettered, dropped or expired a stored message.
+    /// Whether a group is known to have acknowledged, dead-lettered, dropped or expired a stored
+    /// message.
     #[must_use]
     pub fn is_handled(&self, queue: QueueId, seq: Seq) -> bool {
         self.handled.get(&queue).is_some_and(|handled| handled.certainly.contains(seq))
     }
 
-    /// Whether a group may have acknowledged a stored message although [`State::is_handled`] does not report it.
+    /// Whether a group may have acknowledged a stored message although [`State::is_handled`] does
+    /// not report it.
     pub(crate) fn is_possibly_handled(&self, queue: QueueId, seq: Seq) -> bool {
         self.handled.get(&queue).is_some_and(|handled| handled.possibly.contains(seq))
     }
 
-    /// Returns `None` for a queue that needs no tracking: a stream, or a queue whose only group deletes the messages that it handles.
+    /// Returns `None` for a queue that needs no tracking: a stream, or a queue whose only group
+    /// deletes the messages that it handles.
     pub(super) fn handled_mut(&mut self, id: QueueId) -> Option<&mut Handled> {
         self.queue(id).is_some_and(Queue::is_shared).then(|| self.handled.entry(id).or_default())
     }
@@ -39,15 +44,19 @@ impl State {
         let Some(queue) = self.queue(id).filter(|queue| queue.is_shared()) else { return };
         let Some(group) = queue.groups.get(&group) else { return };
 
-        let unsettled = std::iter::successors(Some(group.ack_floor()), |seq| Some(group.next_unsettled(seq + 1)));
-        let seqs: Vec<Seq> = unsettled.take_while(|seq| *seq <= through && *seq < queue.next_seq).collect();
+        let unsettled = std::iter::successors(Some(group.ack_floor()), |seq| {
+            Some(group.next_unsettled(seq + 1))
+        });
+        let seqs: Vec<Seq> =
+            unsettled.take_while(|seq| *seq <= through && *seq < queue.next_seq).collect();
         self.note_handled(id, &seqs);
     }
 
     /// Returns the row changes for the queues whose groups have changed since the last checkpoint.
     pub(super) fn take_handled_rows(&mut self, dirty: &Dirty) -> Vec<RowChange> {
         let with_changed_groups = dirty.groups.iter().map(|(id, _)| id);
-        let changed: BTreeSet<_> = with_changed_groups.chain(&dirty.dropped).chain(&dirty.stale_handled).collect();
+        let changed: BTreeSet<_> =
+            with_changed_groups.chain(&dirty.dropped).chain(&dirty.stale_handled).collect();
         changed.into_iter().filter_map(|id| self.take_handled_row(*id)).collect()
     }
 
@@ -68,7 +77,8 @@ impl State {
         Some(row::noted(&handled::pseudo_hash(id), Some(value)))
     }
 
-    /// After loading, replaces the rows that an older release or a repair has left stale or missing.
+    /// After loading, replaces the rows that an older release or a repair has left stale or
+    /// missing.
     pub(crate) fn reconcile_handled(&mut self) {
         for (id, handled) in &mut self.handled {
             let queue = self.queues.get(id);
@@ -78,7 +88,9 @@ impl State {
             }
         }
 
-        for queue in self.names.values().map(|id| &self.queues[id]).filter(|queue| queue.is_partly_settled()) {
+        for queue in
+            self.names.values().map(|id| &self.queues[id]).filter(|queue| queue.is_partly_settled())
+        {
             self.handled.entry(queue.id).or_insert_with(|| Handled::assumed(queue));
         }
     }

@@ -1,4 +1,5 @@
-//! Stores the leases that have receipts, and notes where a message goes when its last such lease ends.
+//! Stores the leases that have receipts, and notes where a message goes when its last such lease
+//! ends.
 //!
 //! A settlement or an ended attempt removes a lease. `stored_leases.rs` has the data.
 
@@ -17,9 +18,16 @@ pub(super) struct LastLease {
 }
 
 impl State {
-    pub(super) fn leased(&mut self, now: Millis, Leased { queue, group: id, leases }: Leased) -> Applied {
+    pub(super) fn leased(
+        &mut self,
+        now: Millis,
+        Leased { queue, group: id, leases }: Leased,
+    ) -> Applied {
         self.uses(Format::V0_1_1);
-        let Some(group) = self.queues.get_mut(&queue).and_then(|queue| queue.groups.get_mut(&id)) else { return Applied::Nothing };
+        let Some(group) = self.queues.get_mut(&queue).and_then(|queue| queue.groups.get_mut(&id))
+        else {
+            return Applied::Nothing;
+        };
         for (seq, lease) in leases {
             if !group.is_settled(seq) {
                 group.leases.running.insert(seq, lease);
@@ -33,9 +41,17 @@ impl State {
     /// The stored leases of those messages of an entry that have used up their deliveries.
     pub(super) fn last_leases(&self, origin: &Origin) -> Vec<LastLease> {
         let Origin::Failed { queue, group: Some(group), seqs } = origin else { return Vec::new() };
-        let Some((queue, group)) = self.queue(*queue).and_then(|queue| Some((queue, queue.groups.get(group)?))) else { return Vec::new() };
+        let Some((queue, group)) =
+            self.queue(*queue).and_then(|queue| Some((queue, queue.groups.get(group)?)))
+        else {
+            return Vec::new();
+        };
         let last = |(index, seq): (usize, &Seq)| {
-            let lease = *group.leases.running.get(seq).filter(|lease| lease.attempt >= queue.rules(group).max_deliveries())?;
+            let lease = *group
+                .leases
+                .running
+                .get(seq)
+                .filter(|lease| lease.attempt >= queue.rules(group).max_deliveries())?;
             Some(LastLease { index, lease, arrived_at: queue.messages.get(*seq)?.at })
         };
         seqs.iter().enumerate().filter_map(last).collect()
@@ -52,10 +68,19 @@ impl State {
         first: Seq,
     ) {
         let Origin::Failed { queue, group: Some(group), seqs } = origin else { return };
-        let Some(group) = self.queues.get_mut(queue).and_then(|queue| queue.groups.get_mut(group)) else { return };
+        let Some(group) = self.queues.get_mut(queue).and_then(|queue| queue.groups.get_mut(group))
+        else {
+            return;
+        };
         for LastLease { index, lease, arrived_at } in last {
             if let Ok(offset) = taken.binary_search(&index) {
-                let moved = DeadLettered { lease: lease.id, arrived_at, moved_at: now, queue: to, seq: first + offset as u64 };
+                let moved = DeadLettered {
+                    lease: lease.id,
+                    arrived_at,
+                    moved_at: now,
+                    queue: to,
+                    seq: first + offset as u64,
+                };
                 group.leases.dead_lettered.insert(seqs[index], moved);
             }
         }

@@ -1,7 +1,8 @@
 //! The durable machine: queues, groups, contracts. It changes only by [`State::apply`].
 //!
-//! It knows no connections or files, and only the leases that have receipts. What changed since the last checkpoint is taken with [`State::take_changes`].
-//! Messages that change their place (due, dead-lettered, redriven, purged) and groups that do are in `state/moves.rs`.
+//! It knows no connections or files, and only the leases that have receipts. What changed since the
+//! last checkpoint is taken with [`State::take_changes`]. Messages that change their place (due,
+//! dead-lettered, redriven, purged) and groups that do are in `state/moves.rs`.
 
 mod controls;
 mod dead_letter_queues;
@@ -69,7 +70,8 @@ pub struct State {
     pub(crate) dues: BTreeSet<(Millis, QueueId)>,
     /// The queues with a message whose parts have all ended; follows from the queues.
     pub(crate) completed: BTreeSet<QueueId>,
-    /// The name of each named dead letter queue with that of a queue that names it; follows from the queues.
+    /// The name of each named dead letter queue with that of a queue that names it; follows from
+    /// the queues.
     dead_letter_sources: BTreeSet<(Arc<str>, Arc<str>)>,
     dirty: Dirty,
     /// Queues that were deleted, until somebody takes them.
@@ -91,7 +93,8 @@ struct Dirty {
     schedule_progress: BTreeSet<schedule::Key>,
     files: BTreeSet<[u8; 32]>,
     delayed: BTreeSet<(QueueId, DelayedKey)>,
-    /// A queue's rows of delayed messages up to this one are gone. Messages that came since then are in `delayed`.
+    /// A queue's rows of delayed messages up to this one are gone. Messages that came since then
+    /// are in `delayed`.
     delayed_through: BTreeMap<QueueId, DelayedKey>,
     ties: BTreeSet<(QueueId, DelayedKey)>,
     members: BTreeSet<(QueueId, Slot)>,
@@ -140,14 +143,15 @@ impl State {
         self.epoch
     }
 
-    /// The newest format from [`Format::FLOW_CONTROL`] on that an entry has used, or else the first. All nodes of a cluster read it:
-    /// their leader has asked them before that entry.
+    /// The newest format from [`Format::FLOW_CONTROL`] on that an entry has used, or else the
+    /// first. All nodes of a cluster read it: their leader has asked them before that entry.
     #[must_use]
     pub fn format(&self) -> Format {
         self.format
     }
 
-    /// Notes that something is stored in this format. Formats before [`Format::FLOW_CONTROL`] are not noted.
+    /// Notes that something is stored in this format. Formats before [`Format::FLOW_CONTROL`] are
+    /// not noted.
     pub fn uses(&mut self, format: Format) {
         if format > self.format && format >= Format::FLOW_CONTROL {
             (self.format, self.dirty.format) = (format, true);
@@ -156,13 +160,17 @@ impl State {
 
     /// The same for the messages of an entry.
     fn uses_items(&mut self, items: &[Item]) {
-        if self.format < Format::FLOW_CONTROL && items.iter().any(|item| item.properties.has_lane_or_priority() || item.delay_key.is_some())
+        if self.format < Format::FLOW_CONTROL
+            && items
+                .iter()
+                .any(|item| item.properties.has_lane_or_priority() || item.delay_key.is_some())
         {
             self.uses(Format::FLOW_CONTROL);
         }
     }
 
-    /// Since which logical times the wall clock was how many milliseconds ahead; before the first one it was not.
+    /// Since which logical times the wall clock was how many milliseconds ahead; before the first
+    /// one it was not.
     #[must_use]
     pub fn wall_clock(&self) -> &[(Millis, i64)] {
         self.wall.steps()
@@ -221,7 +229,9 @@ impl State {
 
     /// Those behind a name, in the same order.
     pub fn queues_after(&self, name: &str) -> impl Iterator<Item = &Queue> {
-        self.names.range::<str, _>((Bound::Excluded(name), Bound::Unbounded)).map(|(_, id)| &self.queues[id])
+        self.names
+            .range::<str, _>((Bound::Excluded(name), Bound::Unbounded))
+            .map(|(_, id)| &self.queues[id])
     }
 
     /// How many queues there are.
@@ -238,7 +248,12 @@ impl State {
 
     /// The queues in which something is due at `now`.
     pub fn due_queues(&self, now: Millis) -> impl Iterator<Item = &Queue> {
-        let by_time = self.dues.iter().take_while(move |(at, _)| *at <= now).map(|(_, id)| id).filter(|id| !self.completed.contains(id));
+        let by_time = self
+            .dues
+            .iter()
+            .take_while(move |(at, _)| *at <= now)
+            .map(|(_, id)| id)
+            .filter(|id| !self.completed.contains(id));
         by_time.chain(&self.completed).map(|id| &self.queues[id])
     }
 
@@ -260,10 +275,12 @@ impl State {
         Body::GroupCreated { queue, group: GroupId(self.next_group), name: name.to_owned(), floor }
     }
 
-    /// Applies one durable entry. Same state and same entry give the same state, on every replica; `now` travels in the entry.
+    /// Applies one durable entry. Same state and same entry give the same state, on every replica;
+    /// `now` travels in the entry.
     ///
-    /// An earlier entry of the same batch may have changed what admission saw. An entry for a deleted queue or group changes nothing. A
-    /// name that is taken keeps its owner, and a number that is taken becomes the next free one. `Applied` has the result.
+    /// An earlier entry of the same batch may have changed what admission saw. An entry for a
+    /// deleted queue or group changes nothing. A name that is taken keeps its owner, and a number
+    /// that is taken becomes the next free one. `Applied` has the result.
     pub fn apply(&mut self, entry: Entry) -> Applied {
         self.clock = self.clock.max(entry.now);
         let now = self.clock;
@@ -278,15 +295,25 @@ impl State {
             Body::AttemptEnded(attempt) => self.attempt_ended(now, attempt),
             Body::Leased(leased) => self.leased(now, leased),
             Body::TtlExtended { queue, ttl_ms } => self.ttl_extended(now, queue, ttl_ms),
-            Body::ExpiryPostponed { queue, seq, expires_at } => self.expiry_postponed(queue, seq, expires_at),
+            Body::ExpiryPostponed { queue, seq, expires_at } => {
+                self.expiry_postponed(queue, seq, expires_at)
+            }
             Body::Floor { queue, to } => self.retained(queue, to),
-            Body::QueueCreated { queue, name, options } => self.queue_created(now, queue, &name, options),
+            Body::QueueCreated { queue, name, options } => {
+                self.queue_created(now, queue, &name, options)
+            }
             Body::QueueUpdated { queue, options } => self.queue_updated(now, queue, options),
             Body::QueueDeleted { queue } => self.queue_deleted(queue),
-            Body::GroupCreated { queue, group, name, floor } => self.group_created(queue, group, name, floor),
+            Body::GroupCreated { queue, group, name, floor } => {
+                self.group_created(queue, group, name, floor)
+            }
             Body::GroupDeleted { queue, group } => self.group_deleted(queue, group),
-            Body::Controlled { queue, group, control } => self.controlled(now, queue, group, control),
-            Body::FilterSet { queue, group, expression } => self.filter_set(queue, group, &expression),
+            Body::Controlled { queue, group, control } => {
+                self.controlled(now, queue, group, control)
+            }
+            Body::FilterSet { queue, group, expression } => {
+                self.filter_set(queue, group, &expression)
+            }
             Body::FilteredOut(settle) => self.filtered_out(settle),
             Body::Rerouted(rerouted) => self.rerouted(rerouted),
             Body::SchemaFile { hash, bytes } => {
@@ -305,7 +332,9 @@ impl State {
             Body::Cancelled { queue, which } => self.cancelled(queue, which),
             Body::Purged { queue, to, delayed_to } => self.purged(queue, to, delayed_to),
             Body::Sought { queue, group, to } => self.sought(queue, group, to),
-            Body::SettledThrough { queue, group, through } => self.settled_through(queue, group, through),
+            Body::SettledThrough { queue, group, through } => {
+                self.settled_through(queue, group, through)
+            }
             Body::DelayedKeysForgotten { queue, ids } => self.delayed_keys_forgotten(queue, ids),
             Body::KeysForgotten { queue, seqs } => self.keys_forgotten(queue, seqs),
             Body::WallClock { ahead_ms } => {
@@ -360,7 +389,10 @@ impl State {
                 None
             };
             if let Some(tie) = &item.tie {
-                let place = DelayedKey { due: item.due, number: seq.unwrap_or_else(|| queue.next_delayed - 1) };
+                let place = DelayedKey {
+                    due: item.due,
+                    number: seq.unwrap_or_else(|| queue.next_delayed - 1),
+                };
                 self.tie(now, id, place, tie);
                 queue = self.queues.get_mut(&id).expect("it was just used");
             }
@@ -399,7 +431,10 @@ impl State {
                 removal.push(seq, &mut self.dirty);
             }
             // What has expired ends without a consumer.
-            if is_new && group.skipped() > 0 && queue.messages.get(seq).is_some_and(|facts| !facts.is_expired(now)) {
+            if is_new
+                && group.skipped() > 0
+                && queue.messages.get(seq).is_some_and(|facts| !facts.is_expired(now))
+            {
                 group.hear_of_skipped(seq);
             }
         }
@@ -440,10 +475,23 @@ impl State {
             group.leases.end(ended.seq);
             // A message that was only snoozed so far has not failed.
             let before = group.attempts.get(&ended.seq).filter(|before| before.ended > 0);
-            let snoozed = ended.attempts == before.map_or(0, |before| before.ended) && ended.not_before > now;
+            let snoozed =
+                ended.attempts == before.map_or(0, |before| before.ended) && ended.not_before > now;
             let suspect = ended.cause != Cause::Nack || before.is_some_and(|before| before.suspect);
-            let first_at = before.map_or(if ended.began_at == 0 { now } else { ended.began_at }, |before| before.first_at);
-            group.attempts.insert(ended.seq, Attempt { ended: ended.attempts, not_before: ended.not_before, first_at, suspect, snoozed });
+            let first_at = before
+                .map_or(if ended.began_at == 0 { now } else { ended.began_at }, |before| {
+                    before.first_at
+                });
+            group.attempts.insert(
+                ended.seq,
+                Attempt {
+                    ended: ended.attempts,
+                    not_before: ended.not_before,
+                    first_at,
+                    suspect,
+                    snoozed,
+                },
+            );
         }
         self.dirty.groups.insert((attempt.queue, attempt.group));
         Applied::AttemptEnded(attempt)
@@ -452,9 +500,15 @@ impl State {
     /// Raises the floor for retention, and records what each group has missed.
     fn retained(&mut self, id: QueueId, to: Seq) -> Applied {
         let applied = self.floor(id, to);
-        if let (Applied::Floored { to, skipped, .. }, Some(queue)) = (&applied, self.queues.get_mut(&id)) {
+        if let (Applied::Floored { to, skipped, .. }, Some(queue)) =
+            (&applied, self.queues.get_mut(&id))
+        {
             for (group, count) in skipped {
-                queue.groups.get_mut(group).expect("it has just skipped something").skip(*count, to - 1);
+                queue
+                    .groups
+                    .get_mut(group)
+                    .expect("it has just skipped something")
+                    .skip(*count, to - 1);
             }
         }
         applied
@@ -476,10 +530,22 @@ impl State {
         let before = queue.messages.count();
         queue.uncount_lanes_below(to);
         queue.messages.remove_below(to, |seqs| self.dirty.gone.insert(id, seqs));
-        Applied::Floored { queue: id, to, delayed_to: 0, messages: before - queue.messages.count(), skipped }
+        Applied::Floored {
+            queue: id,
+            to,
+            delayed_to: 0,
+            messages: before - queue.messages.count(),
+            skipped,
+        }
     }
 
-    fn queue_created(&mut self, now: Millis, id: QueueId, name: &str, options: QueueOptions) -> Applied {
+    fn queue_created(
+        &mut self,
+        now: Millis,
+        id: QueueId,
+        name: &str,
+        options: QueueOptions,
+    ) -> Applied {
         if let Some(existing) = self.names.get(name) {
             return Applied::Queue(*existing);
         }
@@ -518,12 +584,15 @@ impl State {
         if let Some(first) = queue.delayed.first() {
             self.dues.remove(&(first.due, id));
         }
-        self.drop_orphans(queue.schemas.versions.iter().flat_map(|record| record.contents().copied()).collect());
+        self.drop_orphans(
+            queue.schemas.versions.iter().flat_map(|record| record.contents().copied()).collect(),
+        );
         self.deleted_queues.push(queue);
         Applied::Queue(id)
     }
 
-    /// Takes the queues that were deleted since the last call. Dropping a large one is slow, so the caller does it on another thread.
+    /// Takes the queues that were deleted since the last call. Dropping a large one is slow, so the
+    /// caller does it on another thread.
     pub fn take_deleted_queues(&mut self) -> Vec<Queue> {
         std::mem::take(&mut self.deleted_queues)
     }
@@ -564,10 +633,19 @@ impl State {
         let Some(queue) = self.queues.get_mut(&id) else { return Applied::Nothing };
         let Some(gone) = queue.groups.remove(&group) else { return Applied::Nothing };
         queue.group_names.remove(&gone.name);
-        self.dirty.controls.extend((gone.controls != Controls::default()).then_some((id, Some(group))));
+        self.dirty
+            .controls
+            .extend((gone.controls != Controls::default()).then_some((id, Some(group))));
         // Only what all others have settled can go now.
-        let end = queue.groups.values().map(Group::settled_end).min().filter(|_| queue.options.mode == Mode::Queue).unwrap_or(0);
-        let stored = std::iter::successors(queue.messages.next_at(0), |seq| queue.messages.next_at(seq + 1));
+        let end = queue
+            .groups
+            .values()
+            .map(Group::settled_end)
+            .min()
+            .filter(|_| queue.options.mode == Mode::Queue)
+            .unwrap_or(0);
+        let stored =
+            std::iter::successors(queue.messages.next_at(0), |seq| queue.messages.next_at(seq + 1));
         let rest: Vec<Seq> = stored.take_while(|seq| *seq < end).collect();
         self.dirty.groups.insert((id, group));
         self.remove_settled(id, rest.into_iter());
@@ -640,7 +718,11 @@ impl State {
         rows.extend(dirty.format.then(|| row::format(self.format)));
         rows.extend(dirty.wall.then(|| row::wall_clock(&self.wall)));
         rows.extend(
-            self.seen_clients.take_rows().into_iter().chain(self.audit.take_rows()).map(|(pseudo_hash, row)| row::noted(&pseudo_hash, row)),
+            self.seen_clients
+                .take_rows()
+                .into_iter()
+                .chain(self.audit.take_rows())
+                .map(|(pseudo_hash, row)| row::noted(&pseudo_hash, row)),
         );
         rows.extend(self.take_handled_rows(&dirty));
         rows.extend(dirty.dropped.iter().map(|id| row::dropped(*id)));
@@ -649,26 +731,77 @@ impl State {
         rows.extend(dirty.tokens.iter().map(|name| row::token(name, self.tokens.get(name))));
         let queue = |id| self.queues.get(&id);
         rows.extend(dirty.queues.into_iter().filter_map(queue).map(row::queue));
-        rows.extend(dirty.groups.into_iter().filter_map(|(id, group)| Some(row::group(queue(id)?, group))));
-        rows.extend(dirty.controls.into_iter().filter_map(|(id, group)| Some(row::controls(queue(id)?, group))));
-        rows.extend(dirty.chunks.into_iter().filter_map(|(id, chunk)| Some(row::chunk(queue(id)?, chunk))));
-        rows.extend(dirty.dedup.into_iter().filter_map(|(id, key)| Some(row::dedup(queue(id)?, &key))));
-        rows.extend(dirty.retries.into_iter().filter_map(|(id, client)| Some(row::retries(queue(id)?, client))));
-        rows.extend(dirty.schemas.into_iter().filter_map(|(id, version)| Some(row::schema(queue(id)?, version))));
+        rows.extend(
+            dirty.groups.into_iter().filter_map(|(id, group)| Some(row::group(queue(id)?, group))),
+        );
+        rows.extend(
+            dirty
+                .controls
+                .into_iter()
+                .filter_map(|(id, group)| Some(row::controls(queue(id)?, group))),
+        );
+        rows.extend(
+            dirty.chunks.into_iter().filter_map(|(id, chunk)| Some(row::chunk(queue(id)?, chunk))),
+        );
+        rows.extend(
+            dirty.dedup.into_iter().filter_map(|(id, key)| Some(row::dedup(queue(id)?, &key))),
+        );
+        rows.extend(
+            dirty
+                .retries
+                .into_iter()
+                .filter_map(|(id, client)| Some(row::retries(queue(id)?, client))),
+        );
+        rows.extend(
+            dirty
+                .schemas
+                .into_iter()
+                .filter_map(|(id, version)| Some(row::schema(queue(id)?, version))),
+        );
         rows.extend(dirty.schema_marks.into_iter().filter_map(queue).map(row::schema_marks));
-        rows.extend(dirty.schedules.iter().filter(|key| queue(key.0).is_some()).map(|key| row::schedule(self, key)));
-        rows.extend(dirty.schedule_progress.iter().filter(|key| queue(key.0).is_some()).map(|key| row::schedule_progress(self, key)));
+        rows.extend(
+            dirty
+                .schedules
+                .iter()
+                .filter(|key| queue(key.0).is_some())
+                .map(|key| row::schedule(self, key)),
+        );
+        rows.extend(
+            dirty
+                .schedule_progress
+                .iter()
+                .filter(|key| queue(key.0).is_some())
+                .map(|key| row::schedule_progress(self, key)),
+        );
         for hash in dirty.files {
             rows.push(row::file(hash, self.files.get(&hash)));
         }
-        rows.extend(dirty.delayed_through.into_iter().filter_map(|(id, key)| Some(row::delayed_through(queue(id)?, key))));
-        rows.extend(dirty.delayed.into_iter().filter_map(|(id, key)| Some(row::delayed(queue(id)?, key))));
-        rows.extend(dirty.ties.into_iter().filter_map(|(id, place)| Some(row::tie(queue(id)?, place))));
-        rows.extend(dirty.removed_rosters.into_iter().map(|(id, set)| row::removed_roster(id, set)));
-        rows.extend(dirty.members.into_iter().filter_map(|(id, slot)| row::member(queue(id)?, slot)));
-        let ranges = |((id, space), set): ((QueueId, Space), IntervalSet)| set.iter().map(|range| (id, space, range)).collect::<Vec<_>>();
+        rows.extend(
+            dirty
+                .delayed_through
+                .into_iter()
+                .filter_map(|(id, key)| Some(row::delayed_through(queue(id)?, key))),
+        );
+        rows.extend(
+            dirty.delayed.into_iter().filter_map(|(id, key)| Some(row::delayed(queue(id)?, key))),
+        );
+        rows.extend(
+            dirty.ties.into_iter().filter_map(|(id, place)| Some(row::tie(queue(id)?, place))),
+        );
+        rows.extend(
+            dirty.removed_rosters.into_iter().map(|(id, set)| row::removed_roster(id, set)),
+        );
+        rows.extend(
+            dirty.members.into_iter().filter_map(|(id, slot)| row::member(queue(id)?, slot)),
+        );
+        let ranges = |((id, space), set): ((QueueId, Space), IntervalSet)| {
+            set.iter().map(|range| (id, space, range)).collect::<Vec<_>>()
+        };
         let live = gone.into_iter().map(|(id, seqs)| (id, Space::Live, seqs));
-        let removed = live.chain(dirty.removed.into_iter().flat_map(ranges)).filter(|(id, ..)| queue(*id).is_some()).collect();
+        let removed = live
+            .chain(dirty.removed.into_iter().flat_map(ranges))
+            .filter(|(id, ..)| queue(*id).is_some())
+            .collect();
         Changes { rows, removed, dropped: dirty.dropped }
     }
 
@@ -677,20 +810,40 @@ impl State {
     /// # Panics
     /// When one does not hold.
     pub fn check_invariants(&self) {
-        assert_eq!(self.queues_and_records().count(), self.queues.len(), "queues and their names differ");
+        assert_eq!(
+            self.queues_and_records().count(),
+            self.queues.len(),
+            "queues and their names differ"
+        );
         for queue in self.queues_and_records() {
             queue.check_invariants();
         }
         self.check_records();
-        let first_dues = self.queues().filter_map(|queue| queue.delayed.first().map(|first| (first.due, queue.id)));
-        assert_eq!(self.dues, first_dues.collect(), "the queues' first delayed messages are listed");
-        assert_eq!(self.completed, self.all_completed().collect(), "the queues with a complete set are listed");
-        assert_eq!(self.dead_letter_sources, self.all_dead_letter_sources(), "the queues that name a dead letter queue are listed");
+        let first_dues = self
+            .queues()
+            .filter_map(|queue| queue.delayed.first().map(|first| (first.due, queue.id)));
+        assert_eq!(
+            self.dues,
+            first_dues.collect(),
+            "the queues' first delayed messages are listed"
+        );
+        assert_eq!(
+            self.completed,
+            self.all_completed().collect(),
+            "the queues with a complete set are listed"
+        );
+        assert_eq!(
+            self.dead_letter_sources,
+            self.all_dead_letter_sources(),
+            "the queues that name a dead letter queue are listed"
+        );
     }
 
     /// The first delayed message of a queue may be another one than `before`.
     fn reschedule_due(&mut self, id: QueueId, before: Option<DelayedKey>) {
-        if self.completed.contains(&id) && self.queues.get(&id).is_none_or(|queue| queue.ties.complete().is_empty()) {
+        if self.completed.contains(&id)
+            && self.queues.get(&id).is_none_or(|queue| queue.ties.complete().is_empty())
+        {
             self.completed.remove(&id);
         }
         let after = self.queues.get(&id).and_then(|queue| queue.delayed.first());
@@ -721,12 +874,15 @@ impl Queue {
         seq
     }
 
-    /// Lets a group begin at `floor`. What others settled is gone; for this group it counts as settled, so that whatever it has not
-    /// settled is stored.
+    /// Lets a group begin at `floor`. What others settled is gone; for this group it counts as
+    /// settled, so that whatever it has not settled is stored.
     fn begin_group(&self, group: &mut Group, floor: Seq) {
         group.restart(floor.min(self.next_seq));
         group.raise_floor(self.messages.next_at(group.floor).unwrap_or(self.next_seq));
-        self.messages.gaps(group.floor, self.next_seq).into_iter().for_each(|gap| group.settled.insert(gap));
+        self.messages
+            .gaps(group.floor, self.next_seq)
+            .into_iter()
+            .for_each(|gap| group.settled.insert(gap));
     }
 }
 
@@ -735,12 +891,14 @@ impl Dirty {
     fn added(&mut self, id: QueueId, seqs: Range<Seq>) {
         self.queues.insert(id);
         if !seqs.is_empty() {
-            self.chunks.extend((seqs.start / CHUNK..=(seqs.end - 1) / CHUNK).map(|chunk| (id, chunk)));
+            self.chunks
+                .extend((seqs.start / CHUNK..=(seqs.end - 1) / CHUNK).map(|chunk| (id, chunk)));
         }
     }
 }
 
-/// Collects removed sequences into runs, so that the common case (acks in order) costs one insertion a batch.
+/// Collects removed sequences into runs, so that the common case (acks in order) costs one
+/// insertion a batch.
 struct Removal {
     queue: QueueId,
     seqs: Range<Seq>,

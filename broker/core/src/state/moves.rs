@@ -1,7 +1,9 @@
-//! Applies the entries that move or remove messages (due, dead letter, redrive, purge), and those that move a group (seek, offset commit).
+//! Applies the entries that move or remove messages (due, dead letter, redrive, purge), and those
+//! that move a group (seek, offset commit).
 //!
-//! A move is atomic: a message that has left its origin does not arrive. So a proposal that a purge, a group's deletion or a second redrive
-//! has overtaken neither loses nor duplicates a message.
+//! A move is atomic: a message that has left its origin does not arrive. So a proposal that a
+//! purge, a group's deletion or a second redrive has overtaken neither loses nor duplicates a
+//! message.
 
 use std::collections::BTreeSet;
 
@@ -51,7 +53,9 @@ impl State {
                 handled.possibly.insert(seqs.clone());
             }
         }
-        if let Origin::Failed { queue, seqs, .. } | Origin::Redriven { from: queue, seqs, .. } = &origin {
+        if let Origin::Failed { queue, seqs, .. } | Origin::Redriven { from: queue, seqs, .. } =
+            &origin
+        {
             self.note_handled(*queue, seqs);
         }
         self.dirty.added(to, seqs);
@@ -67,9 +71,10 @@ impl State {
             | Origin::Failed { queue, .. }
             | Origin::Invalid { queue, .. }
             | Origin::PartsFailed { queue, .. } => self.queues.contains_key(queue),
-            Origin::Redriven { to, only, .. } => {
-                self.queues.get(to).is_some_and(|queue| only.is_none_or(|only| queue.groups.contains_key(&only)))
-            }
+            Origin::Redriven { to, only, .. } => self
+                .queues
+                .get(to)
+                .is_some_and(|queue| only.is_none_or(|only| queue.groups.contains_key(&only))),
             Origin::Scheduled(run) => self.accepts_run(run),
         }
     }
@@ -79,10 +84,16 @@ impl State {
         match origin {
             Origin::Due { queue, .. } | Origin::Redriven { to: queue, .. } => *queue,
             Origin::Scheduled(run) => run.key.0,
-            Origin::Failed { queue, .. } | Origin::Invalid { queue, .. } | Origin::PartsFailed { queue, .. } => {
+            Origin::Failed { queue, .. }
+            | Origin::Invalid { queue, .. }
+            | Origin::PartsFailed { queue, .. } => {
                 // A queue with a contract holds no payload that breaks it.
-                let takes_it = |target: &&Queue| !matches!(origin, Origin::Invalid { .. }) || target.schemas.active().is_none();
-                if let Some(target) = self.named_dead_letter_queue(&self.queues[queue]).filter(takes_it) {
+                let takes_it = |target: &&Queue| {
+                    !matches!(origin, Origin::Invalid { .. }) || target.schemas.active().is_none()
+                };
+                if let Some(target) =
+                    self.named_dead_letter_queue(&self.queues[queue]).filter(takes_it)
+                {
                     return target.id;
                 }
                 let name = self.queues[queue].dlq_name();
@@ -98,9 +109,14 @@ impl State {
     /// Removes messages from their origin. Returns the indexes of those that were there.
     fn take(&mut self, origin: &Origin) -> Vec<usize> {
         match origin {
-            Origin::Due { queue, keys } | Origin::PartsFailed { queue, keys } => self.take_delayed(*queue, keys),
-            Origin::Failed { queue, group: Some(group), seqs } => self.take_of_group(*queue, *group, seqs),
-            Origin::Failed { queue, group: None, seqs } | Origin::Redriven { from: queue, seqs, .. } => self.take_of_all(*queue, seqs),
+            Origin::Due { queue, keys } | Origin::PartsFailed { queue, keys } => {
+                self.take_delayed(*queue, keys)
+            }
+            Origin::Failed { queue, group: Some(group), seqs } => {
+                self.take_of_group(*queue, *group, seqs)
+            }
+            Origin::Failed { queue, group: None, seqs }
+            | Origin::Redriven { from: queue, seqs, .. } => self.take_of_all(*queue, seqs),
             Origin::Invalid { count, .. } => (0..*count).collect(),
             Origin::Scheduled(run) => {
                 self.advance_schedule(run);
@@ -112,7 +128,8 @@ impl State {
     fn take_delayed(&mut self, id: QueueId, keys: &[DelayedKey]) -> Vec<usize> {
         let queue = self.queues.get_mut(&id).expect("the destination is this queue");
         let before = queue.delayed.first();
-        let taken = (0..keys.len()).filter(|at| queue.remove_delayed(keys[*at], &mut self.dirty)).collect();
+        let taken =
+            (0..keys.len()).filter(|at| queue.remove_delayed(keys[*at], &mut self.dirty)).collect();
         self.reschedule_due(id, before);
         taken
     }
@@ -121,7 +138,11 @@ impl State {
         let queue = self.queues.get_mut(&id).expect("its name was just looked up");
         let Some(group) = queue.groups.get_mut(&group) else { return Vec::new() };
         self.dirty.groups.insert((id, group.id));
-        let taken: Vec<_> = seqs.iter().enumerate().filter_map(|(at, seq)| group.settle(*seq).then_some(at)).collect();
+        let taken: Vec<_> = seqs
+            .iter()
+            .enumerate()
+            .filter_map(|(at, seq)| group.settle(*seq).then_some(at))
+            .collect();
         self.remove_settled(id, taken.iter().map(|at| seqs[*at]));
         taken
     }
@@ -131,7 +152,11 @@ impl State {
         let Some(queue) = self.queues.get_mut(&id) else { return Vec::new() };
         let mut removal = Removal::new(id);
         let mut taken = Vec::with_capacity(seqs.len());
-        for (at, seq) in seqs.iter().enumerate().filter(|(_, seq)| queue.stored_lanes.take(&mut queue.messages, **seq)) {
+        for (at, seq) in seqs
+            .iter()
+            .enumerate()
+            .filter(|(_, seq)| queue.stored_lanes.take(&mut queue.messages, **seq))
+        {
             taken.push(at);
             removal.push(*seq, &mut self.dirty);
             for group in queue.groups.values_mut().filter(|group| !group.is_settled(*seq)) {
@@ -146,7 +171,10 @@ impl State {
     pub(super) fn removed(&mut self, id: QueueId, seqs: Vec<Seq>) -> Applied {
         let Some(queue) = self.queues.get(&id) else { return Applied::Nothing };
         let missed = |group: &Group| -> Vec<Seq> {
-            seqs.iter().copied().filter(|seq| !group.is_settled(*seq) && queue.messages.get(*seq).is_some()).collect()
+            seqs.iter()
+                .copied()
+                .filter(|seq| !group.is_settled(*seq) && queue.messages.get(*seq).is_some())
+                .collect()
         };
         let groups = queue.groups.values().filter(|_| queue.options.mode == Mode::Stream);
         let mut missed: Vec<_> = groups.map(|group| (group.id, missed(group))).collect();
@@ -158,33 +186,49 @@ impl State {
             let group = groups.get_mut(group).expect("just listed");
             seqs.iter().for_each(|seq| group.skip(1, *seq));
         }
-        Applied::Removed { queue: id, seqs, skipped: missed.into_iter().map(|(group, seqs)| (group, seqs.len() as u64)).collect() }
+        Applied::Removed {
+            queue: id,
+            seqs,
+            skipped: missed.into_iter().map(|(group, seqs)| (group, seqs.len() as u64)).collect(),
+        }
     }
 
     pub(super) fn purged(&mut self, id: QueueId, to: Seq, delayed_to: u64) -> Applied {
         let Some(queue) = self.queues.get(&id) else { return Applied::Nothing };
-        let delayed = if to >= queue.next_seq && delayed_to >= queue.next_delayed && queue.ties.is_empty() {
-            self.drop_all_delayed(id)
-        } else {
-            let keys: Vec<_> = queue.delayed.iter().map(|(key, _)| key).filter(|key| key.number < delayed_to).collect();
-            self.take_delayed(id, &keys).len() as u64
-        };
+        let delayed =
+            if to >= queue.next_seq && delayed_to >= queue.next_delayed && queue.ties.is_empty() {
+                self.drop_all_delayed(id)
+            } else {
+                let keys: Vec<_> = queue
+                    .delayed
+                    .iter()
+                    .map(|(key, _)| key)
+                    .filter(|key| key.number < delayed_to)
+                    .collect();
+                self.take_delayed(id, &keys).len() as u64
+            };
         let none_is_delayed = self.queues[&id].delayed.count() == 0;
         self.forget_keys(id, to, none_is_delayed);
         match self.floor(id, to) {
-            Applied::Floored { queue, to, messages, .. } => {
-                Applied::Floored { queue, to, delayed_to, messages: messages + delayed, skipped: Vec::new() }
-            }
+            Applied::Floored { queue, to, messages, .. } => Applied::Floored {
+                queue,
+                to,
+                delayed_to,
+                messages: messages + delayed,
+                skipped: Vec::new(),
+            },
             other => other,
         }
     }
 
-    /// Forgets the idempotency keys of what is still there below `to` and about to go, so that it can be published again; `delayed`: also
-    /// those of delayed messages, which are gone.
+    /// Forgets the idempotency keys of what is still there below `to` and about to go, so that it
+    /// can be published again; `delayed`: also those of delayed messages, which are gone.
     fn forget_keys(&mut self, id: QueueId, to: Seq, delayed: bool) {
         let queue = self.queues.get_mut(&id).expect("the caller has just used it");
         let messages = &queue.messages;
-        let is_gone = |remembered: &Remembered| remembered.seq.map_or(delayed, |seq| seq < to && messages.get(seq).is_some());
+        let is_gone = |remembered: &Remembered| {
+            remembered.seq.map_or(delayed, |seq| seq < to && messages.get(seq).is_some())
+        };
         let forgotten = queue.dedup.forget_of(is_gone);
         self.dirty.dedup.extend(forgotten.into_iter().map(|key| (id, key)));
     }
@@ -192,7 +236,9 @@ impl State {
     pub(super) fn keys_forgotten(&mut self, id: QueueId, seqs: Vec<Seq>) -> Applied {
         let Some(queue) = self.queues.get_mut(&id) else { return Applied::Nothing };
         let seqs: BTreeSet<_> = seqs.into_iter().collect();
-        let forgotten = queue.dedup.forget_of(|remembered| remembered.seq.is_some_and(|seq| seqs.contains(&seq)));
+        let forgotten = queue
+            .dedup
+            .forget_of(|remembered| remembered.seq.is_some_and(|seq| seqs.contains(&seq)));
         self.dirty.dedup.extend(forgotten.into_iter().map(|key| (id, key)));
         Applied::Nothing
     }

@@ -1,6 +1,8 @@
-//! Sets of parts: a part is bound to its waiting message, keeps that through each move, and ends. `tie.rs` has the data.
+//! Sets of parts: a part is bound to its waiting message, keeps that through each move, and ends.
+//! `tie.rs` has the data.
 //!
-//! A set that is complete does not change its place. It is only listed as due, and the leader moves it like any other delayed message.
+//! A set that is complete does not change its place. It is only listed as due, and the leader moves
+//! it like any other delayed message.
 
 use std::ops::Range;
 
@@ -27,7 +29,13 @@ impl State {
         self.uses(new.format());
         let part = new.part.as_ref().and_then(|part| {
             let waiting = self.queue(part.queue)?.delayed.holder(&part.waiting, now)?;
-            Some(Part { queue: part.queue, waiting, index: part.index, is_dead_letter: false, identity: None })
+            Some(Part {
+                queue: part.queue,
+                waiting,
+                index: part.index,
+                is_dead_letter: false,
+                identity: None,
+            })
         });
         if let Some((part, identity)) = part.zip(new.identity()) {
             self.put_member(&part, Member { identity, queue: id, place });
@@ -42,18 +50,31 @@ impl State {
         self.completed.extend((!queue.ties.complete().is_empty()).then_some(id));
     }
 
-    /// Tells the sets of the parts among messages that end. `ending` has the indexes of those messages.
+    /// Tells the sets of the parts among messages that end. `ending` has the indexes of those
+    /// messages.
     pub(super) fn end_parts(&mut self, endings: &Endings, ending: &[usize]) {
-        let Some(queue) = self.queue(endings.queue).filter(|queue| !queue.ties.is_empty()) else { return };
-        let parts: Vec<Part> = ending.iter().filter_map(|at| queue.part_at(endings.seqs[*at])).collect();
+        let Some(queue) = self.queue(endings.queue).filter(|queue| !queue.ties.is_empty()) else {
+            return;
+        };
+        let parts: Vec<Part> =
+            ending.iter().filter_map(|at| queue.part_at(endings.seqs[*at])).collect();
         for part in parts {
             self.end_part(&part, endings.queue, endings.group, endings.outcome == Outcome::Acked);
         }
     }
 
     /// Counts a part that `group` of `queue` has ended, if that group ends the parts of its set.
-    fn end_part(&mut self, part: &Part, queue: QueueId, group: Option<GroupId>, is_acknowledged: bool) {
-        let Some(mut tie) = self.queue(part.queue).and_then(|queue| queue.ties.get(part.waiting)) else { return };
+    fn end_part(
+        &mut self,
+        part: &Part,
+        queue: QueueId,
+        group: Option<GroupId>,
+        is_acknowledged: bool,
+    ) {
+        let Some(mut tie) = self.queue(part.queue).and_then(|queue| queue.ties.get(part.waiting))
+        else {
+            return;
+        };
         let Some(set) = &mut tie.set else { return };
         let counts = self.queues[&queue].ends_parts(group, set);
         if counts && set.end(part.index, is_acknowledged) {
@@ -63,30 +84,52 @@ impl State {
 
     /// For each message that is about to move, the part that it stays. Mostly it is empty.
     ///
-    /// A dead letter stays one only if the part has failed by it. Otherwise a redrive would let a consumer end it who does other work:
-    /// that of another group, or of a named dead letter queue.
+    /// A dead letter stays one only if the part has failed by it. Otherwise a redrive would let a
+    /// consumer end it who does other work: that of another group, or of a named dead letter queue.
     pub(super) fn parts_among(&self, origin: &Origin) -> Vec<Option<Part>> {
         let (id, keys, seqs): (_, &[DelayedKey], &[Seq]) = match origin {
             Origin::Due { queue, keys } | Origin::PartsFailed { queue, keys } => (queue, keys, &[]),
-            Origin::Failed { queue, seqs, .. } | Origin::Redriven { from: queue, seqs, .. } => (queue, &[], seqs),
+            Origin::Failed { queue, seqs, .. } | Origin::Redriven { from: queue, seqs, .. } => {
+                (queue, &[], seqs)
+            }
             Origin::Invalid { .. } | Origin::Scheduled(_) => return Vec::new(),
         };
-        let Some(queue) = self.queue(*id).filter(|queue| !queue.ties.is_empty()) else { return Vec::new() };
+        let Some(queue) = self.queue(*id).filter(|queue| !queue.ties.is_empty()) else {
+            return Vec::new();
+        };
         let places = keys.iter().copied().chain(seqs.iter().copied().map(DelayedKey::of_position));
         let stays = |part: &Part| match origin {
-            Origin::Failed { group, .. } => !part.is_dead_letter && self.set_of(part).is_some_and(|set| queue.ends_parts(*group, &set)),
+            Origin::Failed { group, .. } => {
+                !part.is_dead_letter
+                    && self.set_of(part).is_some_and(|set| queue.ends_parts(*group, &set))
+            }
             _ => true,
         };
         places.map(|place| queue.ties.get(place)?.part.filter(stays)).collect()
     }
 
     /// Binds the parts among the messages that have moved to `to`, from the position `first` on.
-    pub(super) fn move_parts(&mut self, origin: &Origin, parts: &[Option<Part>], taken: &[usize], to: QueueId, first: Seq) {
+    pub(super) fn move_parts(
+        &mut self,
+        origin: &Origin,
+        parts: &[Option<Part>],
+        taken: &[usize],
+        to: QueueId,
+        first: Seq,
+    ) {
         if parts.is_empty() {
             return;
         }
-        for (part, seq) in taken.iter().zip(first..).filter_map(|(at, seq)| Some((parts[*at]?, seq))) {
-            let part = Part { is_dead_letter: matches!(origin, Origin::Failed { .. } | Origin::PartsFailed { .. }), ..part };
+        for (part, seq) in
+            taken.iter().zip(first..).filter_map(|(at, seq)| Some((parts[*at]?, seq)))
+        {
+            let part = Part {
+                is_dead_letter: matches!(
+                    origin,
+                    Origin::Failed { .. } | Origin::PartsFailed { .. }
+                ),
+                ..part
+            };
             let Some(set) = self.set_of(&part) else { continue };
             let place = DelayedKey::of_position(seq);
             self.put_tie(to, place, &Tie { latest: 0, set: None, part: Some(part) });
@@ -98,13 +141,28 @@ impl State {
         }
     }
 
-    /// Forgets the ties of the messages that were removed since the last checkpoint, and deletes their rows.
-    pub(super) fn untie_removed(&mut self, removed: &[(QueueId, Range<Seq>)], rows: &mut Vec<RowChange>) {
+    /// Forgets the ties of the messages that were removed since the last checkpoint, and deletes
+    /// their rows.
+    pub(super) fn untie_removed(
+        &mut self,
+        removed: &[(QueueId, Range<Seq>)],
+        rows: &mut Vec<RowChange>,
+    ) {
         for (id, seqs) in removed {
-            let Some(queue) = self.queues.get_mut(id).filter(|queue| !queue.ties.is_empty()) else { continue };
+            let Some(queue) = self.queues.get_mut(id).filter(|queue| !queue.ties.is_empty()) else {
+                continue;
+            };
             let places = DelayedKey::of_position(seqs.start)..DelayedKey::of_position(seqs.end);
-            let tied: Vec<_> = queue.ties.places(places.start).take_while(|place| places.contains(place)).collect();
-            rows.extend(tied.first().zip(tied.last()).map(|(first, last)| row::ties_between(*id, *first, *last)));
+            let tied: Vec<_> = queue
+                .ties
+                .places(places.start)
+                .take_while(|place| places.contains(place))
+                .collect();
+            rows.extend(
+                tied.first()
+                    .zip(tied.last())
+                    .map(|(first, last)| row::ties_between(*id, *first, *last)),
+            );
             tied.into_iter().for_each(|place| _ = queue.ties.remove(place));
         }
     }
@@ -114,7 +172,8 @@ impl State {
         self.queues().filter(|queue| !queue.ties.complete().is_empty()).map(|queue| queue.id)
     }
 
-    /// After a repair: drops the ties whose messages are lost, because a later message may get the place of a lost one.
+    /// After a repair: drops the ties whose messages are lost, because a later message may get the
+    /// place of a lost one.
     pub(super) fn mend_ties(&mut self) {
         let mut lost = Vec::new();
         for queue in self.queues() {
@@ -122,7 +181,9 @@ impl State {
                 0 => !queue.messages.has(place.number),
                 _ => queue.delayed.get(*place).is_none(),
             };
-            lost.extend(queue.ties.places(DelayedKey::FIRST).filter(is_lost).map(|place| (queue.id, place)));
+            lost.extend(
+                queue.ties.places(DelayedKey::FIRST).filter(is_lost).map(|place| (queue.id, place)),
+            );
         }
         for (id, place) in lost {
             self.queues.get_mut(&id).expect("it was just listed").ties.remove(place);
@@ -140,12 +201,21 @@ impl Queue {
     /// The group that ends the parts of a set, if the queue has it.
     pub(super) fn ending_group(&self, set: &Set) -> Option<GroupId> {
         // A group that was added later must not end the parts of a set that names none.
-        if set.group.is_empty() { self.groups.keys().next() } else { self.group_names.get(&*set.group) }.copied()
+        if set.group.is_empty() {
+            self.groups.keys().next()
+        } else {
+            self.group_names.get(&*set.group)
+        }
+        .copied()
     }
 
     /// The part that ends with the message at a position.
     #[inline]
     pub(super) fn part_at(&self, seq: Seq) -> Option<Part> {
-        if self.ties.is_empty() { None } else { self.ties.get(DelayedKey::of_position(seq))?.part.filter(|part| !part.is_dead_letter) }
+        if self.ties.is_empty() {
+            None
+        } else {
+            self.ties.get(DelayedKey::of_position(seq))?.part.filter(|part| !part.is_dead_letter)
+        }
     }
 }

@@ -1,8 +1,9 @@
 //! The hidden stream that has the [records](crate::record) of a queue.
 //!
-//! It is a [`Queue`] under the number [`QueueId::records`], so checkpoints, snapshots and backups store it like any other. It has no name
-//! by which a request could find it, and no list has it. It begins with the option `keep_finished` and ends with its queue. When the
-//! option is switched off, retention empties it (`dispatch/record_retention.rs`), and its numbers go on.
+//! It is a [`Queue`] under the number [`QueueId::records`], so checkpoints, snapshots and backups
+//! store it like any other. It has no name by which a request could find it, and no list has it. It
+//! begins with the option `keep_finished` and ends with its queue. When the option is switched off,
+//! retention empties it (`dispatch/record_retention.rs`), and its numbers go on.
 
 use super::State;
 use crate::entry::Item;
@@ -26,15 +27,18 @@ impl State {
         self.queue(queue.id.records()).filter(|_| queue.keeps_records())
     }
 
-    /// All that stores messages: each queue in the order of the names, and behind it the stream of its records.
+    /// All that stores messages: each queue in the order of the names, and behind it the stream of
+    /// its records.
     pub fn queues_and_records(&self) -> impl Iterator<Item = &Queue> {
         self.queues().flat_map(|queue| [Some(queue), self.queue(queue.id.records())]).flatten()
     }
 
-    /// Deletes the streams of those queues that no longer keep records, so that no row needs format 9 for them. It is no entry, so only a
-    /// stopped broker that runs alone may call it. Returns their numbers.
+    /// Deletes the streams of those queues that no longer keep records, so that no row needs format
+    /// 9 for them. It is no entry, so only a stopped broker that runs alone may call it. Returns
+    /// their numbers.
     pub fn forget_unused_records(&mut self) -> Vec<QueueId> {
-        let unused = self.queues().filter(|queue| !queue.keeps_records()).map(|queue| queue.id.records());
+        let unused =
+            self.queues().filter(|queue| !queue.keeps_records()).map(|queue| queue.id.records());
         let unused: Vec<_> = unused.filter(|id| self.queues.contains_key(id)).collect();
         for id in &unused {
             self.delete_records(*id);
@@ -42,9 +46,13 @@ impl State {
         unused
     }
 
-    /// Gives the stream of a queue's records the limits that the queue's options say. It makes the stream if the queue needs one.
+    /// Gives the stream of a queue's records the limits that the queue's options say. It makes the
+    /// stream if the queue needs one.
     pub(super) fn follow_record_options(&mut self, now: Millis, id: QueueId) {
-        if self.queue(id).is_some_and(|owner| owner.keeps_records() || self.queues.contains_key(&id.records())) {
+        if self
+            .queue(id)
+            .is_some_and(|owner| owner.keeps_records() || self.queues.contains_key(&id.records()))
+        {
             self.make_records(now, id);
         }
     }
@@ -62,7 +70,10 @@ impl State {
         // Only logs and reports of damage show it.
         let name = format!("{} (records)", owner.name).into();
         let id = id.records();
-        let stream = self.queues.entry(id).or_insert_with(|| Queue::new(id, "".into(), QueueOptions::default(), now));
+        let stream = self
+            .queues
+            .entry(id)
+            .or_insert_with(|| Queue::new(id, "".into(), QueueOptions::default(), now));
         (stream.name, stream.options) = (name, options);
         self.dirty.queues.insert(id);
     }
@@ -75,8 +86,17 @@ impl State {
     }
 
     /// Stores records, unless an earlier entry has switched them off.
-    pub(super) fn store_records<'a>(&mut self, now: Millis, id: QueueId, records: impl Iterator<Item = &'a Item>) {
-        let Some(stream) = self.queues.get_mut(&id.records()).filter(|stream| stream.options.max_age_ms != 0) else { return };
+    pub(super) fn store_records<'a>(
+        &mut self,
+        now: Millis,
+        id: QueueId,
+        records: impl Iterator<Item = &'a Item>,
+    ) {
+        let Some(stream) =
+            self.queues.get_mut(&id.records()).filter(|stream| stream.options.max_age_ms != 0)
+        else {
+            return;
+        };
         let first = stream.next_seq;
         for record in records {
             stream.push(now, record);
@@ -86,7 +106,9 @@ impl State {
 
     pub(super) fn check_records(&self) {
         for queue in self.queues() {
-            let limits = self.queue(queue.id.records()).map(|stream| (stream.options.max_age_ms, stream.options.max_bytes));
+            let limits = self
+                .queue(queue.id.records())
+                .map(|stream| (stream.options.max_age_ms, stream.options.max_bytes));
             let wanted = (queue.options.keep_finished_ms, queue.options.keep_finished_bytes);
             assert!(
                 limits.map_or(!queue.keeps_records(), |limits| limits == wanted),

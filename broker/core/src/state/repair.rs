@@ -1,6 +1,7 @@
 //! Makes a state consistent after rows were lost, for `qwer-q doctor --repair`.
 //!
-//! It invents as little as it can: a queue without its row gets a name and the usual options, and counters rise above everything that is there.
+//! It invents as little as it can: a queue without its row gets a name and the usual options, and
+//! counters rise above everything that is there.
 
 use std::sync::Arc;
 
@@ -19,7 +20,8 @@ const RECOVERED: &str = "recovered-";
 const RECOVERED_RECORDS_MS: u64 = 365 * 24 * 3_600_000;
 
 impl State {
-    /// Makes a queue named `recovered-N` for one whose own row is lost, unless the queue is there. Load the other queues' own rows first.
+    /// Makes a queue named `recovered-N` for one whose own row is lost, unless the queue is there.
+    /// Load the other queues' own rows first.
     pub fn adopt_queue(&mut self, now: Millis, id: QueueId) {
         if self.queues.contains_key(&id) {
             return;
@@ -32,7 +34,8 @@ impl State {
         // Its limits are not known, and it may hold more than the usual ones allow.
         let mut options = QueueOptions { max_messages: 0, max_bytes: 0, ..QueueOptions::default() };
         if let Some(stream) = self.queue(id.records()) {
-            (options.keep_finished_ms, options.keep_finished_bytes) = (stream.options.max_age_ms, stream.options.max_bytes);
+            (options.keep_finished_ms, options.keep_finished_bytes) =
+                (stream.options.max_age_ms, stream.options.max_bytes);
         }
         self.queues.insert(id, Queue::new(id, name, options, now));
         self.next_queue = self.next_queue.max(id.0.saturating_add(1));
@@ -45,7 +48,8 @@ impl State {
         let owner = self.queues.get_mut(&id).expect("it was just adopted");
         if owner.name.starts_with(RECOVERED) && !owner.keeps_records() {
             // Its limits are lost too, and without the option its records would go.
-            (owner.options.keep_finished_ms, owner.options.keep_finished_bytes) = (RECOVERED_RECORDS_MS, 0);
+            (owner.options.keep_finished_ms, owner.options.keep_finished_bytes) =
+                (RECOVERED_RECORDS_MS, 0);
             self.dirty.queues.insert(id);
         }
         self.uses(Format::V0_1_1);
@@ -60,7 +64,8 @@ impl State {
         name.into()
     }
 
-    /// Loads stored messages that no row names, except those that all groups of a queue have settled. Call [`State::mend`] afterwards.
+    /// Loads stored messages that no row names, except those that all groups of a queue have
+    /// settled. Call [`State::mend`] afterwards.
     pub fn adopt_messages(&mut self, id: QueueId, mut found: Vec<(Seq, Facts)>) {
         found.iter_mut().for_each(|(_, facts)| self.adopt_facts(id, facts));
         let Some(queue) = self.queues.get_mut(&id) else { return };
@@ -79,16 +84,22 @@ impl State {
         }
     }
 
-    /// Loads a stored delayed message that no row names. Its time was in that row, so it is due at once.
+    /// Loads a stored delayed message that no row names. Its time was in that row, so it is due at
+    /// once.
     pub fn adopt_delayed(&mut self, id: QueueId, number: u64, mut facts: Facts) {
         self.adopt_facts(id, &mut facts);
         let Some(queue) = self.queues.get_mut(&id) else { return };
         let key = DelayedKey { due: facts.at.max(1), number };
-        queue.delayed.insert(key, DelayedMessage { size: facts.size, properties: facts.properties }, "");
+        queue.delayed.insert(
+            key,
+            DelayedMessage { size: facts.size, properties: facts.properties },
+            "",
+        );
         self.dirty.delayed.insert((id, key));
     }
 
-    /// The stored form of a dead letter shows a lane and a priority, which its queue ignores. Elsewhere they need their format.
+    /// The stored form of a dead letter shows a lane and a priority, which its queue ignores.
+    /// Elsewhere they need their format.
     fn adopt_facts(&mut self, id: QueueId, facts: &mut Facts) {
         if self.queue(id).is_some_and(Queue::is_dlq) {
             facts.properties = facts.properties.of_dead_letter();
@@ -119,7 +130,11 @@ impl State {
             let queue = self.queues.get_mut(&id).expect("it was just listed");
             queue.mend();
             self.next_queue = self.next_queue.max(id.0.saturating_add(1));
-            self.next_group = queue.groups.keys().map(|group| group.0.saturating_add(1)).fold(self.next_group, u32::max);
+            self.next_group = queue
+                .groups
+                .keys()
+                .map(|group| group.0.saturating_add(1))
+                .fold(self.next_group, u32::max);
             self.dirty.queues.insert(id);
             self.dirty.groups.extend(queue.groups.keys().map(|group| (id, *group)));
             self.follow_record_options(self.clock, id);
@@ -142,10 +157,14 @@ impl Queue {
         }
         let settled = self.groups.values().map(|group| group.settled_end());
         self.next_seq = settled.fold(self.next_seq.max(self.messages.end()), Seq::max);
-        self.next_delayed = self.delayed.iter().map(|(key, _)| key.number + 1).fold(self.next_delayed, u64::max);
+        self.next_delayed =
+            self.delayed.iter().map(|(key, _)| key.number + 1).fold(self.next_delayed, u64::max);
         // Whatever a group has not settled must be stored.
         for group in self.groups.values_mut() {
-            self.messages.gaps(group.floor, self.next_seq).into_iter().for_each(|gap| group.settled.insert(gap));
+            self.messages
+                .gaps(group.floor, self.next_seq)
+                .into_iter()
+                .for_each(|gap| group.settled.insert(gap));
             group.raise_floor(group.next_unsettled(group.floor));
             group.attempts.retain(|seq, _| self.messages.get(*seq).is_some());
             group.leases.running.retain(|seq, _| self.messages.has(*seq));
@@ -169,17 +188,41 @@ mod tests {
     }
 
     fn publish_to(state: &mut State, queue: QueueId, count: usize) {
-        let item = Item { size: 1, properties: Properties::PLAIN, due: 0, stored: 0..1, dedup: None, delay_key: None, tie: None };
-        state.apply(Entry { now: 5, body: Body::Publish(Publish { queue, items: vec![item; count] }) });
+        let item = Item {
+            size: 1,
+            properties: Properties::PLAIN,
+            due: 0,
+            stored: 0..1,
+            dedup: None,
+            delay_key: None,
+            tie: None,
+        };
+        state.apply(Entry {
+            now: 5,
+            body: Body::Publish(Publish { queue, items: vec![item; count] }),
+        });
     }
 
     #[test]
     fn whichever_row_is_lost_the_records_stay_with_their_queue() {
         let mut whole = State::default();
-        whole.apply(Entry { now: 5, body: whole.create_queue("orders", QueueOptions { keep_finished_ms: 9, ..QueueOptions::default() }) });
+        whole.apply(Entry {
+            now: 5,
+            body: whole.create_queue(
+                "orders",
+                QueueOptions { keep_finished_ms: 9, ..QueueOptions::default() },
+            ),
+        });
         publish_to(&mut whole, ORDERS.records(), 3);
-        let put = |row| if let RowChange::Put { key, value } = row { Some((key, value)) } else { None };
-        let mut rows: Vec<_> = whole.take_changes().rows.into_iter().filter_map(put).filter(|(key, _)| key[0] == b'Q').collect();
+        let put =
+            |row| if let RowChange::Put { key, value } = row { Some((key, value)) } else { None };
+        let mut rows: Vec<_> = whole
+            .take_changes()
+            .rows
+            .into_iter()
+            .filter_map(put)
+            .filter(|(key, _)| key[0] == b'Q')
+            .collect();
         rows.sort();
         let [queue, stream, records] = &rows[..] else { panic!("{rows:?}") };
         for left in [&[queue][..], &[stream], &[]] {
@@ -189,8 +232,15 @@ mod tests {
             state.load(&records.0, &records.1).unwrap();
             state.mend();
             let stream = state.records(state.queue(ORDERS).unwrap()).unwrap();
-            assert_eq!((state.queue_count(), stream.messages().count(), stream.next_seq()), (1, 3, 3), "{left:?}");
-            assert!(matches!(state.create_queue("next", QueueOptions::default()), Body::QueueCreated { queue: QueueId(1), .. }));
+            assert_eq!(
+                (state.queue_count(), stream.messages().count(), stream.next_seq()),
+                (1, 3, 3),
+                "{left:?}"
+            );
+            assert!(matches!(
+                state.create_queue("next", QueueOptions::default()),
+                Body::QueueCreated { queue: QueueId(1), .. }
+            ));
         }
     }
 
@@ -200,7 +250,8 @@ mod tests {
         whole.apply(Entry { now: 5, body: whole.create_queue("orders", QueueOptions::default()) });
         whole.apply(Entry { now: 5, body: whole.create_group(ORDERS, "billing", 0) });
         publish(&mut whole, 2_500);
-        let put = |row| if let RowChange::Put { key, value } = row { Some((key, value)) } else { None };
+        let put =
+            |row| if let RowChange::Put { key, value } = row { Some((key, value)) } else { None };
         let mut rows: Vec<_> = whole.take_changes().rows.into_iter().filter_map(put).collect();
         rows.sort();
         for (lost, _) in &rows {
@@ -215,8 +266,14 @@ mod tests {
             publish(&mut state, 5);
             let queue = state.queue(ORDERS).unwrap();
             assert_eq!(queue.next_seq(), 2_505, "without {lost:?}");
-            assert!(queue.groups().values().all(|group| queue.lag(group) == queue.messages().count()), "without {lost:?}");
-            assert!(matches!(state.create_queue("next", QueueOptions::default()), Body::QueueCreated { queue: QueueId(1), .. }));
+            assert!(
+                queue.groups().values().all(|group| queue.lag(group) == queue.messages().count()),
+                "without {lost:?}"
+            );
+            assert!(matches!(
+                state.create_queue("next", QueueOptions::default()),
+                Body::QueueCreated { queue: QueueId(1), .. }
+            ));
         }
     }
 }

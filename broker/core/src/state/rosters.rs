@@ -1,6 +1,8 @@
-//! Keeps the rosters of open sets up to date, and derives the status of each part from them. `roster.rs` has the data.
+//! Keeps the rosters of open sets up to date, and derives the status of each part from them.
+//! `roster.rs` has the data.
 //!
-//! No removal updates a roster. A part counts as lost when its message is no longer where the roster expects it, whatever has removed it.
+//! No removal updates a roster. A part counts as lost when its message is no longer where the
+//! roster expects it, whatever has removed it.
 
 use std::collections::BTreeSet;
 
@@ -23,8 +25,15 @@ pub(crate) enum PartStatus {
 }
 
 impl State {
-    /// Looks up a part of the set that waits at `waiting` in `queue`. Returns `None` if the part was never published.
-    pub(crate) fn member(&self, queue: &Queue, waiting: DelayedKey, set: &Set, index: u32) -> Option<(Member, PartStatus)> {
+    /// Looks up a part of the set that waits at `waiting` in `queue`. Returns `None` if the part
+    /// was never published.
+    pub(crate) fn member(
+        &self,
+        queue: &Queue,
+        waiting: DelayedKey,
+        set: &Set,
+        index: u32,
+    ) -> Option<(Member, PartStatus)> {
         let member = queue.rosters.get(Slot { set: waiting.number, index })?;
         let part = Part { queue: queue.id, waiting, index, is_dead_letter: false, identity: None };
         let status = match set.outcome(index) {
@@ -43,7 +52,9 @@ impl State {
             return false;
         }
         let is_delayed = place.due != 0;
-        let is_settled = queue.ending_group(set).is_some_and(|group| queue.groups[&group].is_settled(place.number));
+        let is_settled = queue
+            .ending_group(set)
+            .is_some_and(|group| queue.groups[&group].is_settled(place.number));
         is_delayed || (queue.messages.has(place.number) && !is_settled)
     }
 
@@ -54,9 +65,21 @@ impl State {
         self.dirty.members.insert((part.queue, slot));
     }
 
-    /// Records that a part has moved to `place` in `queue`, unless another copy of it is still queued.
-    pub(super) fn follow_member(&mut self, part: &Part, set: &Set, queue: QueueId, place: DelayedKey) {
-        let Some(member) = self.queues[&part.queue].rosters.get(Slot { set: part.waiting.number, index: part.index }) else { return };
+    /// Records that a part has moved to `place` in `queue`, unless another copy of it is still
+    /// queued.
+    pub(super) fn follow_member(
+        &mut self,
+        part: &Part,
+        set: &Set,
+        queue: QueueId,
+        place: DelayedKey,
+    ) {
+        let Some(member) = self.queues[&part.queue]
+            .rosters
+            .get(Slot { set: part.waiting.number, index: part.index })
+        else {
+            return;
+        };
         if !part.is_dead_letter && !self.is_queued(part, set, member) {
             self.put_member(part, Member { queue, place, ..member });
         }
@@ -66,7 +89,8 @@ impl State {
     pub(super) fn mend_rosters(&mut self) {
         for id in self.names.values() {
             let Some(queue) = self.queues.get_mut(id) else { continue };
-            let waiting: BTreeSet<_> = queue.ties.places(DelayedKey::AFTER_POSITIONS).map(|place| place.number).collect();
+            let waiting: BTreeSet<_> =
+                queue.ties.places(DelayedKey::AFTER_POSITIONS).map(|place| place.number).collect();
             let lost: Vec<_> = queue.rosters.sets(0).filter(|set| !waiting.contains(set)).collect();
             for set in lost {
                 queue.rosters.remove(set);

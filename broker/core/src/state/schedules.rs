@@ -1,4 +1,5 @@
-//! Applies the entries of [schedules](crate::schedule): an operator's change, and a run. A run is a move, so `moves.rs` stores its message.
+//! Applies the entries of [schedules](crate::schedule): an operator's change, and a run. A run is a
+//! move, so `moves.rs` stores its message.
 
 use super::State;
 use crate::codec::{DecodeError, Decoder};
@@ -22,12 +23,17 @@ impl State {
         &self.schedules
     }
 
-    /// Whether a run would store its message now. It does not if its time is not newer than the schedule's last time. Nor does it if
-    /// the schedule has advanced since the run was planned, because the run would count times again.
+    /// Whether a run would store its message now. It does not if its time is not newer than the
+    /// schedule's last time. Nor does it if the schedule has advanced since the run was planned,
+    /// because the run would count times again.
     #[must_use]
     pub fn accepts_run(&self, run: &Run) -> bool {
-        let is_next = |schedule: &Schedule, after| !schedule.is_paused && schedule.progress.through == after && after < run.time;
-        self.schedules.get(&run.key).is_some_and(|schedule| run.after.is_none_or(|after| is_next(schedule, after)))
+        let is_next = |schedule: &Schedule, after| {
+            !schedule.is_paused && schedule.progress.through == after && after < run.time
+        };
+        self.schedules
+            .get(&run.key)
+            .is_some_and(|schedule| run.after.is_none_or(|after| is_next(schedule, after)))
     }
 
     /// Advances the schedule of a run that it accepts. The caller stores the message next.
@@ -46,8 +52,11 @@ impl State {
     pub(super) fn schedule_changed(&mut self, key: Key, change: Change) -> Applied {
         let known = self.schedules.remove(&key);
         let changed = match (change, known) {
-            (Change::Set { definition, begins: Some(skip) }, known) if self.queues.contains_key(&key.0) => {
-                let (is_paused, mut progress) = known.map(|known| (known.is_paused, known.progress)).unwrap_or_default();
+            (Change::Set { definition, begins: Some(skip) }, known)
+                if self.queues.contains_key(&key.0) =>
+            {
+                let (is_paused, mut progress) =
+                    known.map(|known| (known.is_paused, known.progress)).unwrap_or_default();
                 progress.skip(skip);
                 Some(Schedule { definition, start: skip.through, is_paused, progress })
             }
@@ -70,22 +79,38 @@ impl State {
         Applied::Schedule(key)
     }
 
-    /// Loads one of a schedule's two rows. Progress means nothing if the schedule's own row is lost.
-    pub(crate) fn load_schedule(&mut self, queue: QueueId, part: QueueRow, name: &[u8], from: &mut Decoder<'_>) -> Result<(), DecodeError> {
+    /// Loads one of a schedule's two rows. Progress means nothing if the schedule's own row is
+    /// lost.
+    pub(crate) fn load_schedule(
+        &mut self,
+        queue: QueueId,
+        part: QueueRow,
+        name: &[u8],
+        from: &mut Decoder<'_>,
+    ) -> Result<(), DecodeError> {
         debug_assert!(part == QueueRow::Schedule || part == QueueRow::ScheduleProgress);
         let key = (queue, std::str::from_utf8(name).map_err(|_| DecodeError::Utf8)?.into());
         if part == QueueRow::Schedule {
             self.schedules.insert(key, Schedule::decode(from)?);
-        } else if let (progress, Some(schedule)) = (Progress::decode(from)?, self.schedules.get_mut(&key)) {
+        } else if let (progress, Some(schedule)) =
+            (Progress::decode(from)?, self.schedules.get_mut(&key))
+        {
             schedule.progress = progress;
         }
         Ok(())
     }
 
-    /// A schedule whose progress is lost continues from the time of the other rows, so that it publishes no time again.
+    /// A schedule whose progress is lost continues from the time of the other rows, so that it
+    /// publishes no time again.
     pub(super) fn mend_schedules(&mut self) {
-        let wall = self.clock.saturating_add_signed(self.wall.steps().last().map_or(0, |(_, ahead)| *ahead));
-        for (key, schedule) in self.schedules.iter_mut().filter(|(_, schedule)| schedule.progress == Progress::default()) {
+        let wall = self
+            .clock
+            .saturating_add_signed(self.wall.steps().last().map_or(0, |(_, ahead)| *ahead));
+        for (key, schedule) in self
+            .schedules
+            .iter_mut()
+            .filter(|(_, schedule)| schedule.progress == Progress::default())
+        {
             schedule.progress.through = schedule.start.max(wall);
             self.dirty.schedule_progress.insert(key.clone());
         }

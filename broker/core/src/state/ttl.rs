@@ -1,4 +1,5 @@
-//! Lets the stored messages of a queue live longer. No message expires sooner by this, and none comes back that has expired.
+//! Lets the stored messages of a queue live longer. No message expires sooner by this, and none
+//! comes back that has expired.
 
 use super::State;
 use crate::entry::Applied;
@@ -10,17 +11,30 @@ impl State {
     pub(super) fn ttl_extended(&mut self, now: Millis, id: QueueId, ttl_ms: u64) -> Applied {
         self.uses(Format::V0_1_1);
         let Some(queue) = self.queues.get_mut(&id) else { return Applied::Nothing };
-        let extended =
-            |due: Millis, expires_at: Millis| if expires_at > now { expires_at.max(due.saturating_add(ttl_ms)) } else { expires_at };
-        self.dirty.chunks.extend(queue.messages.change_expiries(extended).into_iter().map(|chunk| (id, chunk)));
-        self.dirty.delayed.extend(queue.delayed.change_expiries(extended).into_iter().map(|key| (id, key)));
+        let extended = |due: Millis, expires_at: Millis| {
+            if expires_at > now { expires_at.max(due.saturating_add(ttl_ms)) } else { expires_at }
+        };
+        self.dirty
+            .chunks
+            .extend(queue.messages.change_expiries(extended).into_iter().map(|chunk| (id, chunk)));
+        self.dirty
+            .delayed
+            .extend(queue.delayed.change_expiries(extended).into_iter().map(|key| (id, key)));
         Applied::Nothing
     }
 
     /// The same for one message. The leader has checked that it had not expired.
-    pub(super) fn expiry_postponed(&mut self, id: QueueId, seq: Seq, expires_at: Millis) -> Applied {
+    pub(super) fn expiry_postponed(
+        &mut self,
+        id: QueueId,
+        seq: Seq,
+        expires_at: Millis,
+    ) -> Applied {
         self.uses(Format::V0_1_2);
-        let chunk = self.queues.get_mut(&id).and_then(|queue| queue.messages.postpone_expiry(seq, expires_at));
+        let chunk = self
+            .queues
+            .get_mut(&id)
+            .and_then(|queue| queue.messages.postpone_expiry(seq, expires_at));
         self.dirty.chunks.extend(chunk.map(|chunk| (id, chunk)));
         Applied::Nothing
     }

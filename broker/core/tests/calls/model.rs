@@ -1,6 +1,8 @@
 //! Calls without an index: lists that are searched from the front, rules that can be read off.
 
-use qwerq_core::calls::{End, FRAME_BYTES, KEPT_BYTES_MAX, LINE_BYTES_MAX, LINE_CALLS_MAX, NotTaken};
+use qwerq_core::calls::{
+    End, FRAME_BYTES, KEPT_BYTES_MAX, LINE_BYTES_MAX, LINE_CALLS_MAX, NotTaken,
+};
 use qwerq_core::dispatch::Bounds;
 use qwerq_core::{Caller, SessionId, SubscriptionKey};
 
@@ -71,9 +73,14 @@ impl Model {
             let responder = &self.responders[at];
             let room = (self.has(at).count() as u64) < u64::from(responder.bounds.messages);
             let bytes: u64 = self.has(at).map(|call| call.bytes).sum();
-            responder.open && responder.queue == queue && room && bytes + responder.late_bytes < responder.bounds.bytes
+            responder.open
+                && responder.queue == queue
+                && room
+                && bytes + responder.late_bytes < responder.bounds.bytes
         };
-        (0..self.responders.len()).filter(|at| free(*at)).min_by_key(|at| (load(*at), self.responders[*at].last_call, *at))
+        (0..self.responders.len())
+            .filter(|at| free(*at))
+            .min_by_key(|at| (load(*at), self.responders[*at].last_call, *at))
     }
 
     fn heard(&mut self, at: usize) {
@@ -90,10 +97,15 @@ impl Model {
                 continue;
             }
             let kept: u64 = self.calls.iter().filter(|call| call.kept).map(|call| call.bytes).sum();
-            let handed = self.calls.iter_mut().find(|other| other.number == call.number).expect("there");
+            let handed =
+                self.calls.iter_mut().find(|other| other.number == call.number).expect("there");
             (handed.with, handed.kept) = (Some(to), kept + call.bytes <= KEPT_BYTES_MAX);
             self.responders[to].last_call = call.number;
-            self.said.push(Said::Handed { to: self.responders[to].key, call: call.number, remaining_ms: call.deadline - now });
+            self.said.push(Said::Handed {
+                to: self.responders[to].key,
+                call: call.number,
+                remaining_ms: call.deadline - now,
+            });
         }
     }
 
@@ -115,11 +127,25 @@ impl Model {
         }
     }
 
-    pub(crate) fn serve(&mut self, now: u64, key: SubscriptionKey, queue: &'static str, bounds: Bounds) -> bool {
+    pub(crate) fn serve(
+        &mut self,
+        now: u64,
+        key: SubscriptionKey,
+        queue: &'static str,
+        bounds: Bounds,
+    ) -> bool {
         if self.open(key).is_some() {
             return false;
         }
-        self.responders.push(Responder { key, queue, bounds, open: true, late: 0, late_bytes: 0, last_call: 0 });
+        self.responders.push(Responder {
+            key,
+            queue,
+            bounds,
+            open: true,
+            late: 0,
+            late_bytes: 0,
+            last_call: 0,
+        });
         self.fill(now, queue);
         true
     }
@@ -149,20 +175,36 @@ impl Model {
         }
     }
 
-    pub(crate) fn call(&mut self, now: u64, caller: Caller, queue: &'static str, deadline: u64, bytes: u64) -> Result<u64, NotTaken> {
+    pub(crate) fn call(
+        &mut self,
+        now: u64,
+        caller: Caller,
+        queue: &'static str,
+        deadline: u64,
+        bytes: u64,
+    ) -> Result<u64, NotTaken> {
         if !self.served(queue) {
             return Err(NotTaken::NoResponders);
         }
         if self.calls.iter().any(|call| call.caller == caller) {
             return Err(NotTaken::RequestIdInUse);
         }
-        let (line, line_bytes) = (self.waiting(queue).count(), self.waiting(queue).map(|call| call.bytes).sum::<u64>());
+        let (line, line_bytes) =
+            (self.waiting(queue).count(), self.waiting(queue).map(|call| call.bytes).sum::<u64>());
         let room = line < LINE_CALLS_MAX && (line == 0 || line_bytes + bytes <= LINE_BYTES_MAX);
         if self.best(queue).is_none() && !room {
             return Err(NotTaken::LineFull { calls: line, bytes: line_bytes });
         }
         self.taken += 1;
-        self.calls.push(Call { number: self.taken, caller, queue, deadline, bytes, with: None, kept: false });
+        self.calls.push(Call {
+            number: self.taken,
+            caller,
+            queue,
+            deadline,
+            bytes,
+            with: None,
+            kept: false,
+        });
         self.fill(now, queue);
         Ok(self.taken)
     }
@@ -174,15 +216,24 @@ impl Model {
     }
 
     pub(crate) fn cancel(&mut self, now: u64, caller: Caller) -> bool {
-        let Some(number) = self.calls.iter().find(|call| call.caller == caller).map(|call| call.number) else { return false };
+        let Some(number) =
+            self.calls.iter().find(|call| call.caller == caller).map(|call| call.number)
+        else {
+            return false;
+        };
         self.abandon(now, number, End::Cancelled);
         true
     }
 
     pub(crate) fn reply(&mut self, now: u64, session: SessionId, number: u64) -> Option<Caller> {
-        let theirs = |call: &&Call| call.number == number && call.with.is_some_and(|with| self.responders[with].key.session == session);
+        let theirs = |call: &&Call| {
+            call.number == number
+                && call.with.is_some_and(|with| self.responders[with].key.session == session)
+        };
         let Some(call) = self.calls.iter().find(theirs).cloned() else {
-            let theirs: Vec<_> = (0..self.responders.len()).filter(|at| self.responders[*at].key.session == session).collect();
+            let theirs: Vec<_> = (0..self.responders.len())
+                .filter(|at| self.responders[*at].key.session == session)
+                .collect();
             theirs.iter().for_each(|at| self.heard(*at));
             theirs.iter().for_each(|at| self.fill(now, self.responders[*at].queue));
             return None;
@@ -203,7 +254,8 @@ impl Model {
             return true;
         }
         let with = call.with.expect("somebody has it");
-        let given_back = self.calls.iter_mut().find(|call| call.number == number).expect("in flight");
+        let given_back =
+            self.calls.iter_mut().find(|call| call.number == number).expect("in flight");
         (given_back.with, given_back.kept) = (None, false);
         self.responders[with].bounds.messages = 0;
         self.heard(with);
@@ -212,8 +264,14 @@ impl Model {
     }
 
     pub(crate) fn expire(&mut self, now: u64) {
-        let due =
-            |model: &Model| model.calls.iter().filter(|call| call.deadline <= now).min_by_key(|call| (call.deadline, call.number)).cloned();
+        let due = |model: &Model| {
+            model
+                .calls
+                .iter()
+                .filter(|call| call.deadline <= now)
+                .min_by_key(|call| (call.deadline, call.number))
+                .cloned()
+        };
         while let Some(call) = due(self) {
             let handed = call.with.is_some();
             self.abandon(now, call.number, End::TimedOut { handed });
@@ -221,10 +279,13 @@ impl Model {
     }
 
     pub(crate) fn disconnect(&mut self, now: u64, session: SessionId) {
-        let theirs: Vec<_> = (0..self.responders.len()).filter(|at| self.responders[*at].key.session == session).collect();
+        let theirs: Vec<_> = (0..self.responders.len())
+            .filter(|at| self.responders[*at].key.session == session)
+            .collect();
         let open: Vec<_> = theirs.iter().copied().filter(|at| self.responders[*at].open).collect();
         open.iter().for_each(|at| self.responders[*at].open = false);
-        let mut made: Vec<_> = self.calls.iter().filter(|call| call.caller.session == session).cloned().collect();
+        let mut made: Vec<_> =
+            self.calls.iter().filter(|call| call.caller.session == session).cloned().collect();
         made.sort_by_key(|call| call.caller);
         for call in made {
             self.abandon(now, call.number, End::CallerLost);
@@ -235,6 +296,9 @@ impl Model {
 
     /// Numbers of calls that responders have, with the session of each.
     pub(crate) fn held(&self) -> Vec<(SessionId, u64)> {
-        self.calls.iter().filter_map(|call| Some((self.responders[call.with?].key.session, call.number))).collect()
+        self.calls
+            .iter()
+            .filter_map(|call| Some((self.responders[call.with?].key.session, call.number)))
+            .collect()
     }
 }

@@ -1,6 +1,9 @@
 //! Each rule by itself.
 
-use qwerq_core::calls::{CallId, End, Event, FRAME_BYTES, KEPT_BYTES_MAX, LINE_BYTES_MAX, LINE_CALLS_MAX, NewCall, NotTaken, Serve};
+use qwerq_core::calls::{
+    CallId, End, Event, FRAME_BYTES, KEPT_BYTES_MAX, LINE_BYTES_MAX, LINE_CALLS_MAX, NewCall,
+    NotTaken, Serve,
+};
 use qwerq_core::dispatch::Bounds;
 use qwerq_core::{Caller, Calls, SessionId, SubscriptionKey};
 
@@ -15,7 +18,9 @@ fn served_by(prefetches: &[u32]) -> Calls {
     let mut calls = Calls::new(7);
     for (session, prefetch) in (1..).zip(prefetches) {
         let bounds = Bounds { messages: *prefetch, bytes: u64::MAX };
-        calls.serve(0, key(session), &Serve { queue: "q", bounds, contract: None }).expect("the number is free");
+        calls
+            .serve(0, key(session), &Serve { queue: "q", bounds, contract: None })
+            .expect("the number is free");
     }
     calls
 }
@@ -59,7 +64,10 @@ fn the_late_reply_to_one_call_cannot_reach_another() {
     call(&mut calls, 100, 1, 200).unwrap();
     let (_, b) = handed(&mut calls);
     assert_eq!(calls.reply(110, SessionId(1), a), None);
-    assert_eq!(calls.reply(111, SessionId(1), b), Some(Caller { session: SessionId(CALLER), request_id: 1 }));
+    assert_eq!(
+        calls.reply(111, SessionId(1), b),
+        Some(Caller { session: SessionId(CALLER), request_id: 1 })
+    );
     assert_eq!(calls.reply(112, SessionId(1), b), None, "one reply a call");
 }
 
@@ -151,7 +159,15 @@ fn the_line_is_bounded_in_bytes_too() {
     let mut calls = served_by(&[0]);
     let mut large = |request_id, bytes| {
         let caller = Caller { session: SessionId(CALLER), request_id };
-        calls.call(0, NewCall { caller, queue: "q", deadline: 100, request: vec![0; usize::try_from(bytes).unwrap()] })
+        calls.call(
+            0,
+            NewCall {
+                caller,
+                queue: "q",
+                deadline: 100,
+                request: vec![0; usize::try_from(bytes).unwrap()],
+            },
+        )
     };
     assert_eq!(large(0, LINE_BYTES_MAX), Ok(()));
     assert_eq!(large(1, 1), Err(NotTaken::LineFull { calls: 1, bytes: LINE_BYTES_MAX }));
@@ -166,7 +182,9 @@ fn a_call_past_its_deadline_never_reaches_a_responder() {
     assert!(calls.credit(50, key(1), Bounds { messages: 9, bytes: 1_000 }));
     assert_eq!(ended(&mut calls), (1, End::TimedOut { handed: false }));
     match calls.next_event() {
-        Some(Event::Handed { remaining_ms, .. }) => assert_eq!(remaining_ms, 1, "the responder sees what is left"),
+        Some(Event::Handed { remaining_ms, .. }) => {
+            assert_eq!(remaining_ms, 1, "the responder sees what is left")
+        }
         other => panic!("{other:?}"),
     }
 }
@@ -180,7 +198,11 @@ fn a_responder_that_leaves_loses_its_calls_and_the_last_one_ends_the_line() {
     let (first, _) = handed(&mut calls);
     handed(&mut calls);
     calls.disconnect(1, SessionId(first));
-    assert_eq!(ended(&mut calls), (0, End::ResponderLost), "and nobody else gets it: the work may have been done");
+    assert_eq!(
+        ended(&mut calls),
+        (0, End::ResponderLost),
+        "and nobody else gets it: the work may have been done"
+    );
     calls.disconnect(1, SessionId(2));
     assert_eq!(ended(&mut calls), (1, End::ResponderLost));
     assert_eq!(ended(&mut calls), (2, End::NoResponders));
@@ -215,7 +237,11 @@ fn a_call_that_its_responder_has_not_begun_goes_to_another_one() {
     let (second, id) = handed(&mut calls);
     assert_ne!(first, second);
     assert!(calls.give_back(1, SessionId(second), id));
-    assert_eq!(calls.next_event(), None, "whoever gives calls back gets none until it asks for more");
+    assert_eq!(
+        calls.next_event(),
+        None,
+        "whoever gives calls back gets none until it asks for more"
+    );
     assert!(calls.unsubscribe(key(first), true) && calls.unsubscribe(key(second), true));
     assert_eq!(ended(&mut calls), (1, End::NoResponders));
     calls.check_invariants();
@@ -226,7 +252,17 @@ fn a_request_that_was_too_much_to_keep_cannot_be_given_back() {
     let mut calls = served_by(&[9, 9]);
     let mut large = |request_id, bytes| {
         let caller = Caller { session: SessionId(CALLER), request_id };
-        calls.call(0, NewCall { caller, queue: "q", deadline: 100, request: vec![0; usize::try_from(bytes).unwrap()] }).unwrap();
+        calls
+            .call(
+                0,
+                NewCall {
+                    caller,
+                    queue: "q",
+                    deadline: 100,
+                    request: vec![0; usize::try_from(bytes).unwrap()],
+                },
+            )
+            .unwrap();
         handed(&mut calls)
     };
     let (first, kept) = large(0, KEPT_BYTES_MAX);
@@ -268,6 +304,9 @@ fn ten_thousand_calls_that_time_out_leave_nothing_behind() {
     }
     calls.expire(20_000);
     while calls.next_event().is_some() {}
-    assert_eq!(calls.stats(), qwerq_core::calls::CallStats { responders: 1, ..qwerq_core::calls::CallStats::default() });
+    assert_eq!(
+        calls.stats(),
+        qwerq_core::calls::CallStats { responders: 1, ..qwerq_core::calls::CallStats::default() }
+    );
     calls.check_invariants();
 }

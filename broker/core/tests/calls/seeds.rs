@@ -1,4 +1,5 @@
-//! Random histories, machine against model: the same refusals, the same events in the same order, and every call ends exactly once.
+//! Random histories, machine against model: the same refusals, the same events in the same order,
+//! and every call ends exactly once.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -52,12 +53,16 @@ impl World {
         match self.random.below(20) {
             0..=1 => {
                 let (key, queue, bounds) = (self.key(), self.queue(), self.bounds());
-                let served = self.calls.serve(now, key, &Serve { queue, bounds, contract: None }).is_ok();
+                let served =
+                    self.calls.serve(now, key, &Serve { queue, bounds, contract: None }).is_ok();
                 assert_eq!(served, self.model.serve(now, key, queue, bounds));
             }
             2 => {
                 let (key, bounds) = (self.key(), self.bounds());
-                assert_eq!(self.calls.credit(now, key, bounds), self.model.credit(now, key, bounds));
+                assert_eq!(
+                    self.calls.credit(now, key, bounds),
+                    self.model.credit(now, key, bounds)
+                );
             }
             3 => {
                 let (key, keep) = (self.key(), self.random.one_in(2));
@@ -107,11 +112,19 @@ impl World {
         };
         let Some(&id) = self.ids.get(&number) else { return };
         let forged = CallId { proof: id.proof ^ 1, ..id };
-        assert_eq!(self.calls.serving(session, forged), None, "an id that the broker never made is nobody's");
+        assert_eq!(
+            self.calls.serving(session, forged),
+            None,
+            "an id that the broker never made is nobody's"
+        );
         let replied = self.calls.reply(self.now, session, id);
         assert_eq!(replied, self.model.reply(self.now, session, number));
         if let Some(caller) = replied {
-            assert_eq!(self.waiting.remove(&caller), Some(number), "a reply reaches the caller of its own call");
+            assert_eq!(
+                self.waiting.remove(&caller),
+                Some(number),
+                "a reply reaches the caller of its own call"
+            );
         }
     }
 
@@ -127,14 +140,23 @@ impl World {
     fn compare(&mut self) {
         for said in std::mem::take(&mut self.model.said) {
             match (self.calls.next_event().expect("the machine says as much as the model"), said) {
-                (Event::Handed { to, call, remaining_ms, .. }, Said::Handed { to: to_too, call: number, remaining_ms: left }) => {
+                (
+                    Event::Handed { to, call, remaining_ms, .. },
+                    Said::Handed { to: to_too, call: number, remaining_ms: left },
+                ) => {
                     assert_eq!((to, remaining_ms), (to_too, left));
                     let before = self.ids.insert(number, call);
-                    assert!(before.is_none() || self.given_back.remove(&number), "a call is with one responder at a time");
+                    assert!(
+                        before.is_none() || self.given_back.remove(&number),
+                        "a call is with one responder at a time"
+                    );
                 }
                 (Event::Ended { caller, end, .. }, Said::Ended { caller: too, end: also }) => {
                     assert_eq!((caller, end), (too, also));
-                    assert!(self.waiting.remove(&caller).is_some(), "{end:?} ends a call that somebody waits for");
+                    assert!(
+                        self.waiting.remove(&caller).is_some(),
+                        "{end:?} ends a call that somebody waits for"
+                    );
                 }
                 (event, said) => panic!("{event:?} instead of {said:?}"),
             }
@@ -183,5 +205,8 @@ fn random_histories_go_as_the_model_says() {
         }
         ends += world.ids.len();
     }
-    assert!(ends > 10_000, "histories in which nothing happens prove nothing: {ends} calls were handed out");
+    assert!(
+        ends > 10_000,
+        "histories in which nothing happens prove nothing: {ends} calls were handed out"
+    );
 }

@@ -12,7 +12,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use qwerq_core::dispatch::{GroupKey, Obstacle, Verdict};
 use qwerq_core::entry::{Item, Publish, Settle};
 use qwerq_core::options::{Mode, OnExpiry, OnFull};
-use qwerq_core::{Body, Dispatch, Entry, GroupId, Properties, Proposal, QueueId, QueueOptions, Rate, State};
+use qwerq_core::{
+    Body, Dispatch, Entry, GroupId, Properties, Proposal, QueueId, QueueOptions, Rate, State,
+};
 
 use crate::flow::{check, check_with};
 use crate::random::Random;
@@ -20,27 +22,43 @@ use crate::scenario::Scenario;
 
 #[test]
 fn what_does_not_match_is_settled_without_a_consumer_and_leaves_when_all_groups_have_settled_it() {
-    check("filter g ac; publish a b c d; filtered; depth; lease 30s", "2 filtered, lag 2; depth 2; a; c");
-    check("group h; filter g a; publish a b; depth; lease 30s h; ack b; depth", "depth 2; a; b; depth 1");
+    check(
+        "filter g ac; publish a b c d; filtered; depth; lease 30s",
+        "2 filtered, lag 2; depth 2; a; c",
+    );
+    check(
+        "group h; filter g a; publish a b; depth; lease 30s h; ack b; depth",
+        "depth 2; a; b; depth 1",
+    );
     check("group h; filter h b; filter g a; publish a b c; depth", "depth 2");
-    check("stop g; filter g b; publish a b c; filtered; crash; filtered", "2 filtered, lag 1; 2 filtered, lag 1");
+    check(
+        "stop g; filter g b; publish a b c; filtered; crash; filtered",
+        "2 filtered, lag 1; 2 filtered, lag 1",
+    );
 }
 
 #[test]
 fn what_does_not_match_takes_no_key_no_place_and_no_part_of_a_rate() {
     check("filter g b; no ticks; publish a/k b/k; lease 30s", "b");
     check("filter g b; limit g 1; no ticks; publish a:A^9 b:A; lease 30s", "b");
-    let slow = QueueOptions { rate: Some(Rate { count: 1, span_ms: 60_000 }), ..QueueOptions::default() };
+    let slow =
+        QueueOptions { rate: Some(Rate { count: 1, span_ms: 60_000 }), ..QueueOptions::default() };
     check_with(slow, "filter g c; publish a b c; lease 30s", "c");
 }
 
 #[test]
 fn nothing_is_delivered_before_the_filter_has_judged_it() {
-    check("filter g b; verdicts 0; publish a b; lease 30s; pull 30s; why b; why; verdicts 9", "b: filtering; g: a: filtering; b");
+    check(
+        "filter g b; verdicts 0; publish a b; lease 30s; pull 30s; why b; why; verdicts 9",
+        "b: filtering; g: a: filtering; b",
+    );
     check("filter g b; disk a; publish a b; lease 30s; mark; disk", "mark; b");
     check("filter g b; verdicts 0; publish a b; crash; lease 30s; mark; verdicts 9", "mark; b");
     check("filter g b; publish a+5s b+5s; lease 30s; +5s", "b");
-    check("publish a; lease 30s; reject a; filter g b; redrive a; letters", "a; a unmatched of nobody after 0");
+    check(
+        "publish a; lease 30s; reject a; filter g b; redrive a; letters",
+        "a; a unmatched of nobody after 0",
+    );
 }
 
 #[test]
@@ -50,42 +68,82 @@ fn a_backlog_goes_by_priority_although_it_is_judged_in_steps() {
 
 #[test]
 fn a_new_filter_applies_to_messages_that_wait_and_a_consumer_may_finish_what_it_holds() {
-    check("publish a:A b:A c:A; lease 30s x1; filter g c; ack a; filtered", "a; c; 0 filtered, lag 1");
-    check("publish a/k b/k; lease 30s; filter g b; mark; nack a 0s; filtered", "a; mark; b; 0 filtered, lag 1");
+    check(
+        "publish a:A b:A c:A; lease 30s x1; filter g c; ack a; filtered",
+        "a; c; 0 filtered, lag 1",
+    );
+    check(
+        "publish a/k b/k; lease 30s; filter g b; mark; nack a 0s; filtered",
+        "a; mark; b; 0 filtered, lag 1",
+    );
     check("publish a/k b/k; lease 30s; nack a 5s; filter g b; +5s", "a; b");
     check("publish a; lease 30s; filter g b; filter g a; release a", "a; a");
-    check("publish a; lease 30s; filter g b; verdicts 0; crash; lease 30s; verdicts 9; depth", "a; depth 0");
+    check(
+        "publish a; lease 30s; filter g b; verdicts 0; crash; lease 30s; verdicts 9; depth",
+        "a; depth 0",
+    );
 }
 
 #[test]
 fn what_a_former_filter_has_judged_is_settled() {
-    check("filter g b; no ticks; publish a b; lease 30s; filter g; publish c; ticks; depth", "b; c; depth 2");
-    check("filter g b; no ticks; publish a b; lease 30s; filter g abc; publish c; ticks; depth", "b; c; depth 2");
+    check(
+        "filter g b; no ticks; publish a b; lease 30s; filter g; publish c; ticks; depth",
+        "b; c; depth 2",
+    );
+    check(
+        "filter g b; no ticks; publish a b; lease 30s; filter g abc; publish c; ticks; depth",
+        "b; c; depth 2",
+    );
 }
 
 #[test]
 fn a_seek_in_a_stream_judges_the_messages_again() {
     let stream = QueueOptions { mode: Mode::Stream, ..QueueOptions::default() };
-    check_with(stream, "filter g b; publish a b c; lease 30s; ack b; filter g ab; mark; seek g a; depth", "b; mark; a; b; depth 3");
+    check_with(
+        stream,
+        "filter g b; publish a b c; lease 30s; ack b; filter g ab; mark; seek g a; depth",
+        "b; mark; a; b; depth 3",
+    );
 }
 
 #[test]
 fn a_filter_does_not_hear_for_the_consumers_what_retention_took() {
-    let short = QueueOptions { mode: Mode::Stream, max_messages: 2, on_full: OnFull::DropOldest, ..QueueOptions::default() };
-    check_with(short, "filter g ac; publish a; publish x; publish y; publish c; crash; lease 30s", "c skipped 1");
+    let short = QueueOptions {
+        mode: Mode::Stream,
+        max_messages: 2,
+        on_full: OnFull::DropOldest,
+        ..QueueOptions::default()
+    };
+    check_with(
+        short,
+        "filter g ac; publish a; publish x; publish y; publish c; crash; lease 30s",
+        "c skipped 1",
+    );
 }
 
 #[test]
 fn only_a_match_expires_into_a_dead_letter() {
     let options = QueueOptions { on_expiry: OnExpiry::Dlq, ..QueueOptions::default() };
-    check_with(options.clone(), "filter g b; verdicts 0; publish a~1s b~1s; +2s; verdicts 9; depth q.dlq; depth", "depth 1; depth 0");
-    check_with(options, "filter g b; verdicts 0; publish a~1s b~1s; +2s; filter g; depth q.dlq", "depth 2");
+    check_with(
+        options.clone(),
+        "filter g b; verdicts 0; publish a~1s b~1s; +2s; verdicts 9; depth q.dlq; depth",
+        "depth 1; depth 0",
+    );
+    check_with(
+        options,
+        "filter g b; verdicts 0; publish a~1s b~1s; +2s; filter g; depth q.dlq",
+        "depth 2",
+    );
 }
 
 #[test]
 fn the_gaps_that_a_filter_makes_do_not_pause_its_group() {
     let few = QueueOptions { max_unsettled: 1, ..QueueOptions::default() };
-    check_with(few, "filter g ace; publish a b c d e; filtered; lease 30s", "2 filtered, lag 3; a; c; e");
+    check_with(
+        few,
+        "filter g ace; publish a b c d e; filtered; lease 30s",
+        "2 filtered, lag 3; a; c; e",
+    );
 }
 
 /// The queue 0 with the group 0, whose filter takes every second message.
@@ -111,7 +169,9 @@ impl Halved {
                 if seq % 2 == 0 { Verdict::Deliver } else { Verdict::Settle }
             });
             for proposal in self.dispatch.tick(&self.state, 1) {
-                let Proposal::FilterOut { seqs, .. } = proposal else { panic!("nothing else is due: {proposal:?}") };
+                let Proposal::FilterOut { seqs, .. } = proposal else {
+                    panic!("nothing else is due: {proposal:?}")
+                };
                 self.commit(Body::FilteredOut(Settle { queue, group, seqs }));
             }
         }
@@ -123,11 +183,25 @@ impl Halved {
 fn a_filter_rests_at_a_million_gaps_and_goes_on_when_consumers_close_them() {
     let (state, GroupKey { queue, group }) = (State::default(), Halved::KEY);
     let mut halved = Halved { dispatch: Dispatch::new(&state, 1), state };
-    halved.commit(halved.state.create_queue("q", QueueOptions { mode: Mode::Stream, ..QueueOptions::default() }));
+    halved.commit(
+        halved
+            .state
+            .create_queue("q", QueueOptions { mode: Mode::Stream, ..QueueOptions::default() }),
+    );
     halved.commit(halved.state.create_group(queue, "g", 0));
     halved.commit(Body::FilterSet { queue, group, expression: "even".to_owned() });
-    let item = Item { size: 1, properties: Properties::PLAIN, due: 0, stored: 0..1, dedup: None, delay_key: None, tie: None };
-    (0..2_010).for_each(|_| halved.commit(Body::Publish(Publish { queue, items: vec![item.clone(); 1_000] })));
+    let item = Item {
+        size: 1,
+        properties: Properties::PLAIN,
+        due: 0,
+        stored: 0..1,
+        dedup: None,
+        delay_key: None,
+        tie: None,
+    };
+    (0..2_010).for_each(|_| {
+        halved.commit(Body::Publish(Publish { queue, items: vec![item.clone(); 1_000] }))
+    });
     assert_eq!(halved.run(), 2_000_000);
     let obstacle = halved.dispatch.explain_message(&halved.state, 1, Halved::KEY, 2_000_000);
     assert_eq!(obstacle, Obstacle::Paused { intervals: 1_000_000, limit: 1_000_000 });
@@ -160,14 +234,21 @@ impl Ledger {
     fn take(&mut self, scenario: &mut Scenario, step: String) -> Vec<String> {
         scenario.take(&step);
         self.steps.push(step);
-        let names: Vec<_> =
-            scenario.seen().iter().filter_map(|seen| Some(seen.strip_prefix("deliver ")?.split(' ').next()?.to_owned())).collect();
+        let names: Vec<_> = scenario
+            .seen()
+            .iter()
+            .filter_map(|seen| Some(seen.strip_prefix("deliver ")?.split(' ').next()?.to_owned()))
+            .collect();
         for name in &names {
             assert!(self.matches(name), "{name} does not match, after: {}", self.steps.join("; "));
             let number: usize = name[1..].parse().expect("a letter and a number");
             if let key @ 1.. = self.published[number].1 {
                 let newest = self.newest.insert(key, number);
-                assert!(self.has_sought || newest <= Some(number), "{name} comes late, after: {}", self.steps.join("; "));
+                assert!(
+                    self.has_sought || newest <= Some(number),
+                    "{name} comes late, after: {}",
+                    self.steps.join("; ")
+                );
             }
             self.delivered.insert(name.clone());
         }
@@ -175,7 +256,9 @@ impl Ledger {
     }
 
     fn next_step(&mut self, random: &mut Random) -> String {
-        let one_of = |random: &mut Random, words: &[&'static str]| *random.pick(words).expect("there are some");
+        let one_of = |random: &mut Random, words: &[&'static str]| {
+            *random.pick(words).expect("there are some")
+        };
         let delivered = random.pick(&Vec::from_iter(&self.delivered)).map(|name| (*name).clone());
         match (random.below(16), delivered) {
             (0..=1, _) => {
@@ -183,19 +266,46 @@ impl Ledger {
                 self.owed = self.owed.iter().filter(|name| self.matches(name)).cloned().collect();
                 format!("filter g {}", self.filter)
             }
-            (2, _) => one_of(random, &["verdicts 0", "verdicts 1", "verdicts 3", "verdicts 99", "no ticks", "ticks", "steps 2"]).to_owned(),
-            (3, _) => one_of(random, &["crash", "drop", "close", "+1s", "+31s", "limit g 2", "limit g 0", "heard"]).to_owned(),
-            (4..=5, _) => one_of(random, &["lease 30s x1", "lease 30s x2", "pull 30s x2"]).to_owned(),
+            (2, _) => one_of(
+                random,
+                &[
+                    "verdicts 0",
+                    "verdicts 1",
+                    "verdicts 3",
+                    "verdicts 99",
+                    "no ticks",
+                    "ticks",
+                    "steps 2",
+                ],
+            )
+            .to_owned(),
+            (3, _) => one_of(
+                random,
+                &["crash", "drop", "close", "+1s", "+31s", "limit g 2", "limit g 0", "heard"],
+            )
+            .to_owned(),
+            (4..=5, _) => {
+                one_of(random, &["lease 30s x1", "lease 30s x2", "pull 30s x2"]).to_owned()
+            }
             (6, Some(_)) if random.one_in(4) => {
                 self.has_sought = true;
                 format!("seek g {}", self.published[0].0)
             }
-            (7..=11, Some(name)) => one_of(random, &["ack _", "ack _", "nack _ 0s", "nack _ 5s", "release _"]).replace('_', &name),
+            (7..=11, Some(name)) => {
+                one_of(random, &["ack _", "ack _", "nack _ 0s", "nack _ 5s", "release _"])
+                    .replace('_', &name)
+            }
             _ => {
-                let (name, key) = (format!("{}{}", one_of(random, &["a", "b", "c"]), self.published.len()), random.below(3));
+                let (name, key) = (
+                    format!("{}{}", one_of(random, &["a", "b", "c"]), self.published.len()),
+                    random.below(3),
+                );
                 self.owed.extend(self.matches(&name).then(|| name.clone()));
                 self.published.push((name.clone(), key));
-                let (turn, key) = (one_of(random, &["", "", "", ":A", "^9"]), if key == 0 { String::new() } else { format!("/{key}") });
+                let (turn, key) = (
+                    one_of(random, &["", "", "", ":A", "^9"]),
+                    if key == 0 { String::new() } else { format!("/{key}") },
+                );
                 format!("publish {name}{turn}{key}")
             }
         }
@@ -207,12 +317,26 @@ fn in_any_order_of_events_a_group_gets_all_that_matches_and_nothing_else() {
     for seed in 0..1_500 {
         let (mut random, mut ledger) = (Random::new(seed), Ledger::default());
         let mode = if seed % 3 == 0 { Mode::Stream } else { Mode::Queue };
-        let mut scenario = Scenario::new(QueueOptions { mode, max_deliveries: random.within_u32(2, 4), ..QueueOptions::default() });
+        let mut scenario = Scenario::new(QueueOptions {
+            mode,
+            max_deliveries: random.within_u32(2, 4),
+            ..QueueOptions::default()
+        });
         for _ in 0..60 {
             let step = ledger.next_step(&mut random);
             ledger.take(&mut scenario, step);
         }
-        for step in ["ticks", "verdicts 99", "steps 99", "+31s", "lease 30s", "+31s", "lease 30s", "+31s", "lease 30s"] {
+        for step in [
+            "ticks",
+            "verdicts 99",
+            "steps 99",
+            "+31s",
+            "lease 30s",
+            "+31s",
+            "lease 30s",
+            "+31s",
+            "lease 30s",
+        ] {
             let mut held = ledger.take(&mut scenario, step.to_owned());
             while let Some(name) = held.pop() {
                 held.extend(ledger.take(&mut scenario, format!("ack {name}")));
@@ -220,6 +344,10 @@ fn in_any_order_of_events_a_group_gets_all_that_matches_and_nothing_else() {
         }
         scenario.take("why");
         assert_eq!(scenario.seen(), ["g: idle"], "seed {seed}, after: {}", ledger.steps.join("; "));
-        assert!(ledger.owed.is_subset(&ledger.delivered), "seed {seed} loses a message, after: {}", ledger.steps.join("; "));
+        assert!(
+            ledger.owed.is_subset(&ledger.delivered),
+            "seed {seed} loses a message, after: {}",
+            ledger.steps.join("; ")
+        );
     }
 }

@@ -43,7 +43,10 @@ fn a_lane_that_gets_work_waits_behind_those_that_had_some() {
 
 #[test]
 fn an_old_backlog_takes_turns_as_the_unnamed_lane() {
-    check("publish a b c; lease 30s x1; publish d:A e:A f; ack a; ack b; ack d; ack c; ack e", "a; b; d; c; e; f");
+    check(
+        "publish a b c; lease 30s x1; publish d:A e:A f; ack a; ack b; ack d; ack c; ack e",
+        "a; b; d; c; e; f",
+    );
 }
 
 #[test]
@@ -55,13 +58,20 @@ fn in_a_lane_the_oldest_goes_first_and_retries_alternate_with_new_messages() {
 #[test]
 fn the_order_of_a_key_wins_over_priority_and_lane() {
     check("publish a^0/k b:B^9/k c; lease 30s; mark; ack a", "c; a; mark; b");
-    check("publish a:A/k b:B^9/k; lease 30s; nack a 5s; crash; lease 30s; mark; +5s; ack a", "a; mark; a #2; b");
+    check(
+        "publish a:A/k b:B^9/k; lease 30s; nack a 5s; crash; lease 30s; mark; +5s; ack a",
+        "a; mark; a #2; b",
+    );
 }
 
 #[test]
 fn a_lane_at_its_limit_holds_up_all_its_priorities_and_no_other_lane() {
     let one = QueueOptions { lane_max_in_flight: 1, ..QueueOptions::default() };
-    check_with(one.clone(), "publish a:A^9 b:A^9 c:A d:B^0; lease 30s; mark; ack a", "a; d; mark; b");
+    check_with(
+        one.clone(),
+        "publish a:A^9 b:A^9 c:A d:B^0; lease 30s; mark; ack a",
+        "a; d; mark; b",
+    );
     check_with(one.clone(), "limit A 2; publish a:A b:A c:A d:B e:B; lease 30s", "a; d; b");
     check_with(one, "publish a b; lease 30s; lost ack a; mark", "a; mark");
 }
@@ -73,19 +83,29 @@ fn a_retry_keeps_its_priority_and_has_no_place_in_flight_while_it_backs_off() {
 
 #[test]
 fn a_new_limit_ends_no_lease_and_holds_for_all_consumers() {
-    check("publish a b c d; lease 30s x2; limit g 1; lease 30s; ack a; mark; ack b; limit g 0", "a; b; mark; c; d");
+    check(
+        "publish a b c d; lease 30s x2; limit g 1; lease 30s; ack a; mark; ack b; limit g 0",
+        "a; b; mark; c; d",
+    );
     check("limit g 1; publish a b; lease 30s; lease 30s h", "a; a; b");
 }
 
 #[test]
 fn a_detached_lease_counts_until_it_ends_and_a_waiting_pull_wakes_then() {
-    check("limit g 1; publish a b; pull 30s x2 detached; drop; wait 30s x2; mark; ack a by 9", "a; mark; b");
+    check(
+        "limit g 1; publish a b; pull 30s x2 detached; drop; wait 30s x2; mark; ack a by 9",
+        "a; mark; b",
+    );
 }
 
 #[test]
 fn a_rate_spreads_deliveries_and_counts_repeated_ones() {
     // The interval is 505 ms, and the tolerance 10 ms.
-    check_with(rate(2, 1_000), "publish a b c; lease 30s; +495ms; mark; +1ms; +504ms; mark; +1ms", "a; mark; b; mark; c");
+    check_with(
+        rate(2, 1_000),
+        "publish a b c; lease 30s; +495ms; mark; +1ms; +504ms; mark; +1ms",
+        "a; mark; b; mark; c",
+    );
     check_with(rate(2, 1_000), "publish a; lease 30s; release a; mark; +496ms", "a; mark; a");
     check_with(rate(2, 1_000), "publish a^0 b^0; lease 30s; publish c^9; +1s", "a; c");
 }
@@ -103,8 +123,13 @@ fn lanes_take_turns_by_deliveries_while_the_rate_is_the_limit() {
 
 #[test]
 fn lanes_share_the_consumers_again_when_a_slow_lane_has_taken_the_last_one() {
-    let taken = "publish a:A b:A c:A x:B y:B z:B w:B; lease 90s x2; +496ms; ack x; +505ms; +10s; ack b";
-    check_with(rate(2, 1_000), &format!("{taken}; ack y; +496ms; ack z; +505ms"), "a; x; b; y; z; w");
+    let taken =
+        "publish a:A b:A c:A x:B y:B z:B w:B; lease 90s x2; +496ms; ack x; +505ms; +10s; ack b";
+    check_with(
+        rate(2, 1_000),
+        &format!("{taken}; ack y; +496ms; ack z; +505ms"),
+        "a; x; b; y; z; w",
+    );
 }
 
 #[test]
@@ -126,8 +151,15 @@ fn a_rate_far_above_one_a_millisecond_is_reached_and_not_exceeded() {
 
 #[test]
 fn each_lane_has_its_own_rate_also_while_it_is_empty() {
-    let options = QueueOptions { lane_rate: Some(Rate { count: 1, span_ms: 1_000 }), ..QueueOptions::default() };
-    check_with(options, "publish a:A; lease 30s; ack a; publish b:A c:B; +1s; mark; +1ms", "a; c; mark; b");
+    let options = QueueOptions {
+        lane_rate: Some(Rate { count: 1, span_ms: 1_000 }),
+        ..QueueOptions::default()
+    };
+    check_with(
+        options,
+        "publish a:A; lease 30s; ack a; publish b:A c:B; +1s; mark; +1ms",
+        "a; c; mark; b",
+    );
 }
 
 #[test]
@@ -140,22 +172,38 @@ fn a_rate_waits_one_interval_after_a_start_and_goes_on_after_a_seek() {
 fn a_burst_comes_at_once_but_not_after_a_start() {
     let options = || QueueOptions { burst: 2, ..rate(1, 1_000) };
     check_with(options(), "publish a b c d; lease 30s; roomy 1; mark; +1001ms", "a; b; c; mark; d");
-    check_with(options(), "publish a b; crash; lease 30s; roomy 1; +1010ms; mark; +1ms; mark", "mark; a; mark");
+    check_with(
+        options(),
+        "publish a b; crash; lease 30s; roomy 1; +1010ms; mark; +1ms; mark",
+        "mark; a; mark",
+    );
 }
 
 #[test]
 fn an_empty_lane_remembers_what_it_has_used_of_its_burst() {
-    let options = QueueOptions { lane_rate: Some(Rate { count: 1, span_ms: 1_000 }), lane_burst: 2, ..QueueOptions::default() };
-    check_with(options, "publish a:A; lease 30s; roomy 1; ack a; +1ms; publish b:A c:A d:A; mark; +1001ms", "a; b; c; mark; d");
+    let options = QueueOptions {
+        lane_rate: Some(Rate { count: 1, span_ms: 1_000 }),
+        lane_burst: 2,
+        ..QueueOptions::default()
+    };
+    check_with(
+        options,
+        "publish a:A; lease 30s; roomy 1; ack a; +1ms; publish b:A c:A d:A; mark; +1001ms",
+        "a; b; c; mark; d",
+    );
 }
 
 #[test]
 fn a_fetch_gets_what_the_rate_has_left_unused_but_no_more_than_a_span_allows() {
-    let steps =
-        "publish a b c d e f g h i; receive 30s 9; mark; +800ms; receive 30s 9; mark; +300ms; receive 30s 9; mark; +300ms; receive 30s 9";
+    let steps = "publish a b c d e f g h i; receive 30s 9; mark; +800ms; receive 30s 9; mark; \
+        +300ms; receive 30s 9; mark; +300ms; receive 30s 9";
     let options = QueueOptions { receipt_key: Some([1; 16]), ..rate(4, 1_000) };
     check_with(options.clone(), steps, "a; mark; b; c; d; mark; e; mark");
-    check_with(options, "publish a b c; receive 30s 1; +800ms; receive 30s 1; receive 30s 1; mark", "a; b; mark");
+    check_with(
+        options,
+        "publish a b c; receive 30s 1; +800ms; receive 30s 1; receive 30s 1; mark",
+        "a; b; mark",
+    );
 }
 
 #[test]
@@ -174,7 +222,11 @@ fn leases_and_expiry_go_on_in_a_pause() {
 #[test]
 fn a_paused_group_does_not_expire() {
     let options = QueueOptions { group_expiry_ms: 10_000, ..QueueOptions::default() };
-    check_with(options.clone(), "stop g; +99s; groups; resume g; +9s; groups; +1s; groups", "groups g; groups g; groups");
+    check_with(
+        options.clone(),
+        "stop g; +99s; groups; resume g; +9s; groups; +1s; groups",
+        "groups g; groups g; groups",
+    );
     check_with(options, "stop q 60s; +69s; groups; +1s; groups", "groups g; groups");
 }
 
@@ -182,13 +234,20 @@ fn a_paused_group_does_not_expire() {
 fn a_suspect_skips_turns_and_obeys_pauses() {
     let suspect = "deliveries 2; publish a:A^0; lease 30s; drop";
     check(&format!("{suspect}; publish b^9; lease 30s; mark; ack a"), "a; a #2; mark; b");
-    check(&format!("{suspect}; stop A; publish b; lease 30s; publish c; ack b; ack c; mark; resume A"), "a; b; c; mark; a #2");
+    check(
+        &format!(
+            "{suspect}; stop A; publish b; lease 30s; publish c; ack b; ack c; mark; resume A"
+        ),
+        "a; b; c; mark; a #2",
+    );
 }
 
 #[test]
 fn a_limit_does_not_make_a_suspect_wait_anew() {
-    // Each delivery to the other consumer uses up the rate, and so ends the reservation. No consumer is ever idle.
-    let suspect = "deliveries 2; publish b c a; lease 3s x1; extend b 90s; +2s; lease 3s x1; extend c 90s; +2s; lease 3s; drop";
+    // Each delivery to the other consumer uses up the rate, and so ends the reservation. No
+    // consumer is ever idle.
+    let suspect = "deliveries 2; publish b c a; lease 3s x1; extend b 90s; +2s; lease 3s x1; \
+        extend c 90s; +2s; lease 3s; drop";
     let mut scenario = Scenario::new(rate(1, 1_000));
     scenario.take(suspect);
     scenario.take("roomy 1; roomy 2; publish d e f g; +2s; extend d 90s; +2s; extend e 90s; +2s");
@@ -197,7 +256,10 @@ fn a_limit_does_not_make_a_suspect_wait_anew() {
 
 #[test]
 fn a_group_has_its_own_retry_rules() {
-    check("deliveries 1; group h; publish a; lease 30s; nack a; lease 30s h; nack a; letters", "a; a; a max-deliveries of g after 1");
+    check(
+        "deliveries 1; group h; publish a; lease 30s; nack a; lease 30s h; nack a; letters",
+        "a; a; a max-deliveries of g after 1",
+    );
     check("backoff 40s; publish a; lease 30s; nack a; +29s; mark; +11s", "a; mark; a #2");
 }
 
@@ -208,7 +270,8 @@ fn a_delayed_message_joins_its_lane_when_it_is_due() {
 
 #[test]
 fn drop_oldest_drops_by_position_and_a_purge_empties_the_lanes() {
-    let two = QueueOptions { max_messages: 2, on_full: OnFull::DropOldest, ..QueueOptions::default() };
+    let two =
+        QueueOptions { max_messages: 2, on_full: OnFull::DropOldest, ..QueueOptions::default() };
     check_with(two, "lease 30s x0; publish a^9 b^0; publish c:A; credit x9", "c; b");
     check("lease 30s x0; publish a:A/k b:B/k; purge; publish c:B/k; credit x9", "c");
 }
@@ -234,7 +297,10 @@ fn a_backlog_is_sorted_in_steps_before_the_first_delivery() {
 fn an_adaptive_consumer_holds_what_it_handles_or_has_just_settled() {
     let come = "lease 30s x0; adaptive; credit x3";
     check(&format!("publish a b c d; {come}"), "a; b; c");
-    check(&format!("publish a:A b c d e f; {come}; mark; ack a; mark; ack b; +100ms; ack c; mark"), "a; mark; b; mark; c; d; mark");
+    check(
+        &format!("publish a:A b c d e f; {come}; mark; ack a; mark; ack b; +100ms; ack c; mark"),
+        "a; mark; b; mark; c; d; mark",
+    );
     check(&format!("limit g 9; publish a b c d; {come}; mark; limit g 0"), "a; mark; b; c");
 }
 
@@ -247,16 +313,26 @@ fn the_figures_do_not_depend_on_sorting() {
 #[test]
 fn pauses_limits_and_turns_are_explained_with_numbers() {
     for (steps, seen) in [
-        ("publish a; stop q; why a; stop g 5s; resume q; why", "a: paused-by-operator Queue; g: a: paused-by-operator Group 5000ms"),
+        (
+            "publish a; stop q; why a; stop g 5s; resume q; why",
+            "a: paused-by-operator Queue; g: a: paused-by-operator Group 5000ms",
+        ),
         ("publish a:A; stop A; lease 30s; why", "g: a: paused-by-operator Lane"),
         ("limit g 1; publish a b; lease 30s; why b", "a; b: at-limit Group 1 of 1"),
         ("limit A 1; publish a:A b:A; lease 30s; why", "a; g: b: at-limit Lane 1 of 1"),
-        ("publish a^9 b^9 c^5 d e^0; lease 30s x1; why d; why e; why b", "a; d: lower-priority 2; e: lower-priority 3; b: no-credit"),
+        (
+            "publish a^9 b^9 c^5 d e^0; lease 30s x1; why d; why e; why b",
+            "a; d: lower-priority 2; e: lower-priority 3; b: no-credit",
+        ),
         ("publish a:A b:A c:B d; lease 30s x1; why b; why c", "a; b: other-lanes 2; c: no-credit"),
     ] {
         check(steps, seen);
     }
-    check_with(rate(1, 1_000), "publish a b; lease 30s; +1ms; why b", "a; b: over-rate Group 1000ms");
+    check_with(
+        rate(1, 1_000),
+        "publish a b; lease 30s; +1ms; why b",
+        "a; b: over-rate Group 1000ms",
+    );
 }
 
 fn rate(count: u32, span_ms: u64) -> QueueOptions {
@@ -272,5 +348,9 @@ pub(crate) fn check(steps: &str, seen: &str) {
 pub(crate) fn check_with(options: QueueOptions, steps: &str, seen: &str) {
     let mut scenario = Scenario::new(options);
     scenario.take(steps);
-    assert_eq!(scenario.seen().join("; ").replace("deliver ", "").replace(" #1", ""), seen, "after: {steps}");
+    assert_eq!(
+        scenario.seen().join("; ").replace("deliver ", "").replace(" #1", ""),
+        seen,
+        "after: {steps}"
+    );
 }

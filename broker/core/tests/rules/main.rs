@@ -1,6 +1,8 @@
-//! The broker's named rules, one line each: what is done, and what is seen. The simulation tries everything; this page tells what it means.
+//! The broker's named rules, one line each: what is done, and what is seen. The simulation tries
+//! everything; this page tells what it means.
 //!
-//! A scenario is a list of steps on one queue `q` with the group `g`, each committed before the next:
+//! A scenario is a list of steps on one queue `q` with the group `g`, each committed before the
+//! next:
 //!
 //! | step | meaning |
 //! |---|---|
@@ -46,13 +48,19 @@ use scenario::Scenario;
 
 #[test]
 fn a_message_goes_to_one_consumer_of_each_group() {
-    check("publish a b; lease 30s x1; lease 30s; lease 30s h", "deliver a #1; deliver b #1; deliver a #1; deliver b #1");
+    check(
+        "publish a b; lease 30s x1; lease 30s; lease 30s h",
+        "deliver a #1; deliver b #1; deliver a #1; deliver b #1",
+    );
 }
 
 #[test]
 fn an_expired_lease_redelivers_at_once_and_counts() {
     check("publish a; lease 30s; +31s; lease 30s", "deliver a #1; deliver a #2");
-    check("publish a; lease 30s; +29s; extend a 30s; +29s; lease 30s; +2s", "deliver a #1; deliver a #2");
+    check(
+        "publish a; lease 30s; +29s; extend a 30s; +29s; lease 30s; +2s",
+        "deliver a #1; deliver a #2",
+    );
 }
 
 #[test]
@@ -73,12 +81,18 @@ fn a_consumer_gets_nothing_after_a_recall_until_it_settles_or_a_lease_has_passed
 
 #[test]
 fn consumers_that_begin_nothing_do_not_pass_a_message_back_and_forth() {
-    check("publish a; lease 30s; lease 30s; waiting a; release a; +2s; waiting a", "deliver a #1; recall a; deliver a #1");
+    check(
+        "publish a; lease 30s; lease 30s; waiting a; release a; +2s; waiting a",
+        "deliver a #1; recall a; deliver a #1",
+    );
 }
 
 #[test]
 fn a_consumer_whose_lease_expired_gets_nothing_until_it_is_heard() {
-    check("publish a; lease 30s; +31s; publish b; heard", "deliver a #1; deliver a #2; deliver b #1");
+    check(
+        "publish a; lease 30s; +31s; publish b; heard",
+        "deliver a #1; deliver a #2; deliver b #1",
+    );
 }
 
 #[test]
@@ -91,15 +105,24 @@ fn a_consumer_that_does_not_read_gets_nothing_until_it_is_heard() {
 #[test]
 fn leases_do_not_run_out_while_the_broker_does_not_read_from_their_consumer() {
     check("publish a; lease 30s; unheard; +31s; +31s; ack a; depth", "deliver a #1; depth 0");
-    check("publish a; lease 30s; unheard; +29s; listen; +29s; +2s; lease 30s", "deliver a #1; deliver a #2");
+    check(
+        "publish a; lease 30s; unheard; +29s; listen; +29s; +2s; lease 30s",
+        "deliver a #1; deliver a #2",
+    );
     check("publish a; lease 30s; lease 30s; unheard; +31s", "deliver a #1; deliver a #2");
 }
 
 #[test]
 fn a_stale_lease_never_settles() {
-    check("publish a; lease 30s; +31s; ack a; lease 30s; ack a@1; depth", "deliver a #1; stale; deliver a #2; stale; depth 1");
+    check(
+        "publish a; lease 30s; +31s; ack a; lease 30s; ack a@1; depth",
+        "deliver a #1; stale; deliver a #2; stale; depth 1",
+    );
     check("publish a; lease 30s; ack a; ack a; depth", "deliver a #1; stale; depth 0");
-    check("publish a; lease 30s; crash; ack a; lease 30s; ack a; depth", "deliver a #1; stale; deliver a #1; depth 0");
+    check(
+        "publish a; lease 30s; crash; ack a; lease 30s; ack a; depth",
+        "deliver a #1; stale; deliver a #1; depth 0",
+    );
 }
 
 #[test]
@@ -107,7 +130,10 @@ fn a_nack_comes_back_after_its_delay_and_counts() {
     check("publish a; lease 60s; nack a 5s; +4s; +1s", "deliver a #1; deliver a #2");
     check("publish a; lease 60s; nack a 0s", "deliver a #1; deliver a #2");
     // The default backoff: one second less at most a quarter, then two.
-    check("publish a; lease 60s; nack a; +749ms; +251ms; nack a; +1499ms; +501ms", "deliver a #1; deliver a #2; deliver a #3");
+    check(
+        "publish a; lease 60s; nack a; +749ms; +251ms; nack a; +1499ms; +501ms",
+        "deliver a #1; deliver a #2; deliver a #3",
+    );
 }
 
 #[test]
@@ -117,13 +143,22 @@ fn a_release_comes_back_uncounted() {
 
 #[test]
 fn a_disconnect_counts_only_what_was_being_worked_on() {
-    check("publish a b; lease 60s; drop; lease 60s", "deliver a #1; deliver b #1; deliver a #2; deliver b #1");
-    check("publish a b; lease 60s; close; lease 60s", "deliver a #1; deliver b #1; deliver a #1; deliver b #1");
+    check(
+        "publish a b; lease 60s; drop; lease 60s",
+        "deliver a #1; deliver b #1; deliver a #2; deliver b #1",
+    );
+    check(
+        "publish a b; lease 60s; close; lease 60s",
+        "deliver a #1; deliver b #1; deliver a #1; deliver b #1",
+    );
 }
 
 #[test]
 fn a_crash_counts_nothing_and_forgets_no_attempt() {
-    check("publish a b; lease 60s; crash; lease 60s", "deliver a #1; deliver b #1; deliver a #1; deliver b #1");
+    check(
+        "publish a b; lease 60s; crash; lease 60s",
+        "deliver a #1; deliver b #1; deliver a #1; deliver b #1",
+    );
     check("publish a; lease 60s; nack a 5s; crash; lease 60s; +5s", "deliver a #1; deliver a #2");
     check("publish a; lease 60s; lost ack a; crash; lease 60s", "deliver a #1; deliver a #1");
     check("publish a; lease 60s; ack a; crash; lease 60s; depth", "deliver a #1; depth 0");
@@ -134,20 +169,30 @@ fn a_group_is_behind_by_the_oldest_message_that_neither_a_consumer_nor_a_retry_h
     check("behind; publish a; +60s; publish b; behind", "not behind; behind 60 s");
     check("publish a; +60s; publish b; lease 900s x1; +5s; behind", "deliver a #1; behind 5 s");
     check("publish a/k b/k; lease 900s; +30s; behind", "deliver a #1; behind 30 s");
-    check("publish a; lease 900s; +30s; behind; nack a 600s; +30s; behind", "deliver a #1; not behind; not behind");
+    check(
+        "publish a; lease 900s; +30s; behind; nack a 600s; +30s; behind",
+        "deliver a #1; not behind; not behind",
+    );
 }
 
 #[test]
 fn a_message_is_removed_when_every_group_has_settled_it() {
-    check("group h; publish a; lease 9s; ack a; depth; lease 9s h; ack a; depth", "deliver a #1; depth 1; deliver a #1; depth 0");
-    check("group h; publish a; lease 9s; ack a; depth; delete h; depth", "deliver a #1; depth 1; depth 0");
+    check(
+        "group h; publish a; lease 9s; ack a; depth; lease 9s h; ack a; depth",
+        "deliver a #1; depth 1; deliver a #1; depth 0",
+    );
+    check(
+        "group h; publish a; lease 9s; ack a; depth; delete h; depth",
+        "deliver a #1; depth 1; depth 0",
+    );
 }
 
 #[test]
 fn a_group_that_holds_a_lease_does_not_expire() {
     let options = || QueueOptions { group_expiry_ms: 9_000, ..QueueOptions::default() };
     for pull in ["pull 60s x1", "pull 60s x1 detached"] {
-        let steps = format!("publish a; {pull}; +50s; groups; ack a; +8999ms; groups; +1ms; groups");
+        let steps =
+            format!("publish a; {pull}; +50s; groups; ack a; +8999ms; groups; +1ms; groups");
         check_with(options(), &steps, "deliver a #1; groups g; groups g; groups");
         let steps = format!("publish a; {pull}; +60s; +8999ms; groups; +1ms; groups");
         check_with(options(), &steps, "deliver a #1; groups g; groups");
@@ -157,9 +202,18 @@ fn a_group_that_holds_a_lease_does_not_expire() {
 #[test]
 fn one_message_of_a_key_is_in_flight_and_the_next_waits_for_it() {
     check("publish a/k b/k c; lease 60s; ack a", "deliver a #1; deliver c #1; deliver b #1");
-    check("publish a/k b/k; lease 60s; nack a 5s; +5s; ack a", "deliver a #1; deliver a #2; deliver b #1");
-    check("publish a/k b/k; lease 60s; drop; lease 60s; ack a", "deliver a #1; deliver a #2; deliver b #1");
-    check("publish a/k b/k; lease 60s; nack a 5s; crash; lease 60s; +5s; ack a", "deliver a #1; deliver a #2; deliver b #1");
+    check(
+        "publish a/k b/k; lease 60s; nack a 5s; +5s; ack a",
+        "deliver a #1; deliver a #2; deliver b #1",
+    );
+    check(
+        "publish a/k b/k; lease 60s; drop; lease 60s; ack a",
+        "deliver a #1; deliver a #2; deliver b #1",
+    );
+    check(
+        "publish a/k b/k; lease 60s; nack a 5s; crash; lease 60s; +5s; ack a",
+        "deliver a #1; deliver a #2; deliver b #1",
+    );
 }
 
 #[test]
@@ -170,31 +224,48 @@ fn fresh_and_redelivered_messages_alternate() {
 
 #[test]
 fn an_idempotency_key_is_remembered_for_its_window_and_across_a_crash() {
-    check("publish a!i; publish b!i; +299s; crash; publish c!i; +1s; publish d!i; depth", "duplicate of a; duplicate of a; depth 2");
+    check(
+        "publish a!i; publish b!i; +299s; crash; publish c!i; +1s; publish d!i; depth",
+        "duplicate of a; duplicate of a; depth 2",
+    );
     check("publish a!i b!i; depth", "duplicate of a; depth 1");
 }
 
 #[test]
 fn what_is_purged_unread_can_be_published_again_and_what_was_read_cannot() {
-    check("publish a!i b!j+5s; purge; publish c!i d!j; publish e!i f!j; depth", "duplicate of c; duplicate of d; depth 2");
+    check(
+        "publish a!i b!j+5s; purge; publish c!i d!j; publish e!i f!j; depth",
+        "duplicate of c; duplicate of d; depth 2",
+    );
     check(
         "publish a!i b!j; lease 9s x1; ack a; purge; crash; publish c!i d!j; depth",
         "deliver a #1; deliver b #1; duplicate of a; depth 1",
     );
     check("publish a!i b!j+5s; +5s; seek g end; publish c!i d!j; depth", "depth 2");
-    check("publish a!i+5s; +5s; crash; lease 9s; ack a; purge; publish b!i; depth", "deliver a #1; duplicate of a; depth 0");
+    check(
+        "publish a!i+5s; +5s; crash; lease 9s; ack a; purge; publish b!i; depth",
+        "deliver a #1; duplicate of a; depth 0",
+    );
 }
 
 #[test]
 fn a_refused_publish_records_nothing() {
     let full = QueueOptions { max_messages: 1, ..QueueOptions::default() };
-    check_with(full, "publish a; publish b!i; lease 9s; ack a; publish c!i", "full; deliver a #1; deliver c #1");
+    check_with(
+        full,
+        "publish a; publish b!i; lease 9s; ack a; publish c!i",
+        "full; deliver a #1; deliver c #1",
+    );
 }
 
 #[test]
 fn keyed_publishes_are_refused_beyond_dedup_max_keys_until_the_window_has_passed() {
     let few = QueueOptions { dedup_max_keys: 1, ..QueueOptions::default() };
-    check_with(few, "publish a!i; publish b!j; publish c; +300s; publish d!j; depth", "dedup full; depth 3");
+    check_with(
+        few,
+        "publish a!i; publish b!j; publish c; +300s; publish d!j; depth",
+        "dedup full; depth 3",
+    );
 }
 
 /// The key that a client gives a publish by itself, so many numbers after its oldest open one.
@@ -207,7 +278,8 @@ fn a_publish_that_a_client_sends_again_is_stored_once_and_across_a_crash() {
     let [one, two, three] = [retry_key(1, 0), retry_key(2, 1), retry_key(3, 0)];
     check(
         &format!(
-            "publish a!{one} b!{two}; publish c!{one} d!{two}; crash; +299s; publish e!{two}; publish f!{three}; publish g!{two}; depth"
+            "publish a!{one} b!{two}; publish c!{one} d!{two}; crash; +299s; publish e!{two}; \
+             publish f!{three}; publish g!{two}; depth"
         ),
         "duplicate of a; duplicate of b; duplicate of b; depth 4",
     );
@@ -217,7 +289,11 @@ fn a_publish_that_a_client_sends_again_is_stored_once_and_across_a_crash() {
 fn keys_of_clients_do_not_count_toward_dedup_max_keys() {
     let few = QueueOptions { dedup_max_keys: 1, ..QueueOptions::default() };
     let [one, two] = [retry_key(1, 0), retry_key(2, 1)];
-    check_with(few, &format!("publish a!{one} b!{two} c!i d!j; publish e!{two}; depth"), "dedup full; duplicate of b; depth 3");
+    check_with(
+        few,
+        &format!("publish a!{one} b!{two} c!i d!j; publish e!{two}; depth"),
+        "dedup full; duplicate of b; depth 3",
+    );
 }
 
 #[test]
@@ -230,25 +306,36 @@ fn a_purge_ends_leases_retries_and_key_locks() {
 
 #[test]
 fn a_message_goes_to_the_dead_letters_after_max_deliveries() {
-    let steps = "publish a; lease 600s; nack a 0s; nack a 0s; nack a 0s; nack a 0s; nack a 0s; letters; depth";
-    let seen = "deliver a #1; deliver a #2; deliver a #3; deliver a #4; deliver a #5; a max-deliveries of g after 5; depth 0";
+    let steps = "publish a; lease 600s; nack a 0s; nack a 0s; nack a 0s; nack a 0s; nack a 0s; \
+        letters; depth";
+    let seen = "deliver a #1; deliver a #2; deliver a #3; deliver a #4; deliver a #5; a \
+        max-deliveries of g after 5; depth 0";
     check(steps, seen);
 }
 
 #[test]
 fn a_rejected_message_goes_to_the_dead_letters_at_once() {
-    check("publish a; lease 60s; reject a no such customer; letters; depth", "deliver a #1; a rejected of g after 1; depth 0");
+    check(
+        "publish a; lease 60s; reject a no such customer; letters; depth",
+        "deliver a #1; a rejected of g after 1; depth 0",
+    );
 }
 
 #[test]
 fn a_dead_letter_belongs_to_the_group_that_failed_and_the_others_keep_the_message() {
     let seen = "deliver a #1; a rejected of g after 1; depth 1; deliver a #1; depth 0";
-    check("group h; publish a; lease 60s; reject a; letters; depth; lease 60s h; ack a; depth", seen);
+    check(
+        "group h; publish a; lease 60s; reject a; letters; depth; lease 60s h; ack a; depth",
+        seen,
+    );
 }
 
 #[test]
 fn the_dead_letter_queue_appears_with_the_first_dead_letter() {
-    check("publish a; lease 60s; letters; depth q.dlq; reject a; depth q.dlq", "deliver a #1; no letters; depth 0; depth 1");
+    check(
+        "publish a; lease 60s; letters; depth q.dlq; reject a; depth q.dlq",
+        "deliver a #1; no letters; depth 0; depth 1",
+    );
     // Its message went before it could become one.
     check("publish a; lease 60s; purge; letters", "deliver a #1; no letters");
 }
@@ -261,42 +348,62 @@ fn a_dead_letter_survives_a_crash_and_is_read_like_any_message() {
 
 #[test]
 fn a_dead_letter_never_becomes_one_again() {
-    let steps = format!("publish a; lease 600s; reject a; lease 600s @q.dlq; {} reject a; +60s; depth q.dlq", "nack a 0s; ".repeat(6));
-    let deliveries: Vec<_> = (1..=8).map(|attempt| format!("deliver a #{attempt} from q.dlq")).collect();
+    let steps = format!(
+        "publish a; lease 600s; reject a; lease 600s @q.dlq; {} reject a; +60s; depth q.dlq",
+        "nack a 0s; ".repeat(6)
+    );
+    let deliveries: Vec<_> =
+        (1..=8).map(|attempt| format!("deliver a #{attempt} from q.dlq")).collect();
     check(&steps, &format!("deliver a #1; {}; depth 1", deliveries.join("; ")));
 }
 
 #[test]
 fn a_queue_drops_what_fails_when_it_says_so() {
-    let drop = QueueOptions { max_deliveries: 2, on_failure: OnFailure::Drop, ..QueueOptions::default() };
+    let drop =
+        QueueOptions { max_deliveries: 2, on_failure: OnFailure::Drop, ..QueueOptions::default() };
     let steps = "publish a b; lease 60s; nack a 0s; nack a 0s; reject b; depth; letters";
     check_with(drop, steps, "deliver a #1; deliver b #1; deliver a #2; depth 0; no letters");
 }
 
 #[test]
 fn a_queue_tries_for_ever_when_it_says_so() {
-    let forever = QueueOptions { max_deliveries: 1, on_failure: OnFailure::RetryForever, ..QueueOptions::default() };
+    let forever = QueueOptions {
+        max_deliveries: 1,
+        on_failure: OnFailure::RetryForever,
+        ..QueueOptions::default()
+    };
     let steps = "publish a; lease 60s; nack a 0s; nack a 0s; reject a; +60s; letters";
-    check_with(forever, steps, "deliver a #1; deliver a #2; deliver a #3; deliver a #4; no letters");
+    check_with(
+        forever,
+        steps,
+        "deliver a #1; deliver a #2; deliver a #3; deliver a #4; no letters",
+    );
 }
 
 #[test]
 fn an_invalid_message_is_a_dead_letter_of_nobody_and_is_redriven_to_all() {
     let seen = "a invalid; deliver a #1; deliver a #1; depth 1; depth 0";
-    check("group h; invalid a; letters; redrive a; lease 60s; lease 60s h; depth; depth q.dlq", seen);
+    check(
+        "group h; invalid a; letters; redrive a; lease 60s; lease 60s h; depth; depth q.dlq",
+        seen,
+    );
 }
 
 #[test]
 fn the_next_of_a_key_goes_when_the_head_dead_letters_expires_or_is_dropped() {
     check("publish a/k b/k; lease 60s; reject a", "deliver a #1; deliver b #1");
-    check("publish a/k~5s b/k; lease 60s x1; release a; drop; +6s; lease 60s", "deliver a #1; deliver a #1; deliver b #1");
+    check(
+        "publish a/k~5s b/k; lease 60s x1; release a; drop; +6s; lease 60s",
+        "deliver a #1; deliver a #1; deliver b #1",
+    );
     let drop = QueueOptions { on_failure: OnFailure::Drop, ..QueueOptions::default() };
     check_with(drop, "publish a/k b/k; lease 60s; reject a", "deliver a #1; deliver b #1");
 }
 
 #[test]
 fn a_redriven_dead_letter_goes_to_its_group_only_and_starts_again() {
-    let steps = "group h; publish a; lease 60s; lease 60s h; ack a; reject a@1; redrive a; letters; ack a; depth";
+    let steps = "group h; publish a; lease 60s; lease 60s h; ack a; reject a@1; redrive a; \
+        letters; ack a; depth";
     check(steps, "deliver a #1; deliver a #1; deliver a #1; no letters; depth 0");
     let steps = "publish a; lease 60s; nack a 0s; reject a; redrive a";
     check(steps, "deliver a #1; deliver a #2; deliver a #1");
@@ -310,25 +417,39 @@ fn a_redrive_to_all_groups_publishes_anew() {
 
 #[test]
 fn a_second_redrive_of_a_dead_letter_doubles_nothing() {
-    check("publish a; lease 60s; reject a; redrive a; redrive a; depth; depth q.dlq", "deliver a #1; deliver a #1; depth 1; depth 0");
-    check("publish a; lease 60s; reject a; redrive a; ack a; redrive a all; depth", "deliver a #1; deliver a #1; depth 0");
+    check(
+        "publish a; lease 60s; reject a; redrive a; redrive a; depth; depth q.dlq",
+        "deliver a #1; deliver a #1; depth 1; depth 0",
+    );
+    check(
+        "publish a; lease 60s; reject a; redrive a; ack a; redrive a all; depth",
+        "deliver a #1; deliver a #1; depth 0",
+    );
 }
 
 #[test]
 fn a_dead_letter_whose_group_is_gone_stays_where_it_is() {
-    check("group h; publish a; lease 60s h; reject a; delete h; redrive a; letters", "deliver a #1; a rejected of h after 1");
+    check(
+        "group h; publish a; lease 60s h; reject a; delete h; redrive a; letters",
+        "deliver a #1; a rejected of h after 1",
+    );
 }
 
 #[test]
 fn a_dead_letter_goes_to_another_queue_when_asked() {
     let seen = "deliver a #1; depth 1; depth 0; deliver a #1 from r";
-    check("queue r; publish a; lease 60s; reject a; redrive a to r; depth r; depth q.dlq; lease 60s @r", seen);
+    check(
+        "queue r; publish a; lease 60s; reject a; redrive a to r; depth r; depth q.dlq; lease 60s \
+         @r",
+        seen,
+    );
 }
 
 #[test]
 fn a_redrive_ignores_idempotency_keys_ttl_and_limits() {
     let narrow = QueueOptions { max_messages: 1, ..QueueOptions::default() };
-    let steps = "publish a!i~5s; lease 60s; reject a; publish b; +9s; redrive a; publish c!i; depth";
+    let steps =
+        "publish a!i~5s; lease 60s; reject a; publish b; +9s; redrive a; publish c!i; depth";
     check_with(narrow, steps, "deliver a #1; deliver b #1; deliver a #1; duplicate of a; depth 2");
 }
 
@@ -341,12 +462,18 @@ fn a_delayed_message_is_never_early_and_needs_no_traffic() {
 
 #[test]
 fn delayed_messages_come_in_the_order_in_which_they_fall_due() {
-    check("publish a+9s b+5s c+5s d; lease 60s; +9s", "deliver d #1; deliver b #1; deliver c #1; deliver a #1");
+    check(
+        "publish a+9s b+5s c+5s d; lease 60s; +9s",
+        "deliver d #1; deliver b #1; deliver c #1; deliver a #1",
+    );
 }
 
 #[test]
 fn a_delayed_message_holds_up_nobody() {
-    check("publish a/k+5s b/k; lease 60s; ack b; depth; +5s", "deliver b #1; depth 1; deliver a #1");
+    check(
+        "publish a/k+5s b/k; lease 60s; ack b; depth; +5s",
+        "deliver b #1; depth 1; deliver a #1",
+    );
 }
 
 #[test]
@@ -357,7 +484,10 @@ fn a_delayed_message_counts_toward_the_limits() {
 
 #[test]
 fn a_delayed_message_is_remembered_by_its_idempotency_key() {
-    check("publish a!i+5s; publish b!i; +5s; crash; publish c!i; depth", "duplicate of a; duplicate of a; depth 1");
+    check(
+        "publish a!i+5s; publish b!i; +5s; crash; publish c!i; depth",
+        "duplicate of a; duplicate of a; depth 1",
+    );
 }
 
 #[test]
@@ -381,8 +511,16 @@ fn ttl_counts_from_being_due() {
 #[test]
 fn an_expired_message_goes_to_the_dead_letters_when_the_queue_says_so() {
     let dead_letters = || QueueOptions { on_expiry: OnExpiry::Dlq, ..QueueOptions::default() };
-    check_with(dead_letters(), "group h; publish a~5s; +5s; letters; depth", "a expired of g after 0; a expired of h after 0; depth 0");
-    check_with(dead_letters(), "delete g; publish a~5s; +5s; letters; depth", "a expired of nobody after 0; depth 0");
+    check_with(
+        dead_letters(),
+        "group h; publish a~5s; +5s; letters; depth",
+        "a expired of g after 0; a expired of h after 0; depth 0",
+    );
+    check_with(
+        dead_letters(),
+        "delete g; publish a~5s; +5s; letters; depth",
+        "a expired of nobody after 0; depth 0",
+    );
 }
 
 #[test]
@@ -420,23 +558,37 @@ fn what_expired_while_it_was_leased_ends_for_groups_that_come_or_go_meanwhile() 
 
 #[test]
 fn a_seek_does_not_bring_back_what_has_expired() {
-    check_with(stream(), "publish a~5s b; lease 60s; ack a; ack b; +9s; seek g a", "deliver a #1; deliver b #1; deliver b #1");
+    check_with(
+        stream(),
+        "publish a~5s b; lease 60s; ack a; ack b; +9s; seek g a",
+        "deliver a #1; deliver b #1; deliver b #1",
+    );
 }
 
 fn stream() -> QueueOptions {
-    QueueOptions { mode: Mode::Stream, max_messages: 0, on_full: OnFull::DropOldest, ..QueueOptions::default() }
+    QueueOptions {
+        mode: Mode::Stream,
+        max_messages: 0,
+        on_full: OnFull::DropOldest,
+        ..QueueOptions::default()
+    }
 }
 
 #[test]
 fn a_stream_keeps_what_is_settled_and_a_seek_reads_it_again() {
-    let steps = "publish a b; lease 60s; ack a; ack b; depth; seek g b; ack b; seek g end; publish c";
+    let steps =
+        "publish a b; lease 60s; ack a; ack b; depth; seek g b; ack b; seek g end; publish c";
     check_with(stream(), steps, "deliver a #1; deliver b #1; depth 2; deliver b #1; deliver c #1");
 }
 
 #[test]
 fn a_seek_ends_leases_attempts_and_key_locks() {
     let steps = "publish a/k b/k c; lease 60s x3; nack c 5s; seek g a; ack a@1; ack a; ack b; +9s";
-    check_with(stream(), steps, "deliver a #1; deliver c #1; deliver a #1; deliver c #1; stale; deliver b #1");
+    check_with(
+        stream(),
+        steps,
+        "deliver a #1; deliver c #1; deliver a #1; deliver c #1; stale; deliver b #1",
+    );
 }
 
 #[test]
@@ -449,18 +601,38 @@ fn settling_through_an_offset_settles_all_up_to_it() {
 #[test]
 fn a_stream_drops_the_oldest_beyond_its_limits_and_says_what_was_skipped() {
     let short = || QueueOptions { max_messages: 2, ..stream() };
-    check_with(short(), "publish a b c d; depth; lease 60s", "depth 2; deliver c #1 skipped 2; deliver d #1");
+    check_with(
+        short(),
+        "publish a b c d; depth; lease 60s",
+        "depth 2; deliver c #1 skipped 2; deliver d #1",
+    );
     let narrow = QueueOptions { max_bytes: 20, ..stream() };
-    check_with(narrow, "publish a b c d; depth; lease 60s", "depth 2; deliver c #1 skipped 2; deliver d #1");
-    check_with(short(), "publish a b; lease 60s x1; ack a; publish c d e; ack b", "deliver a #1; deliver b #1; deliver d #1 skipped 1");
+    check_with(
+        narrow,
+        "publish a b c d; depth; lease 60s",
+        "depth 2; deliver c #1 skipped 2; deliver d #1",
+    );
+    check_with(
+        short(),
+        "publish a b; lease 60s x1; ack a; publish c d e; ack b",
+        "deliver a #1; deliver b #1; deliver d #1 skipped 1",
+    );
 }
 
 #[test]
 fn what_was_skipped_is_told_until_a_consumer_settles_something_behind_it() {
     let short = || QueueOptions { max_messages: 2, ..stream() };
     let seen = "deliver c #1 skipped 2; deliver c #1 skipped 2; deliver d #1; deliver d #1";
-    check_with(short(), "publish a b c d; crash; lease 60s x1; crash; lease 60s x1; ack c; crash; lease 60s x1", seen);
-    check_with(short(), "publish a b c d; seek g c; crash; lease 60s", "deliver c #1; deliver d #1");
+    check_with(
+        short(),
+        "publish a b c d; crash; lease 60s x1; crash; lease 60s x1; ack c; crash; lease 60s x1",
+        seen,
+    );
+    check_with(
+        short(),
+        "publish a b c d; seek g c; crash; lease 60s",
+        "deliver c #1; deliver d #1",
+    );
 }
 
 #[test]
@@ -468,9 +640,11 @@ fn the_newest_messages_stay_and_older_ones_while_they_are_leased() {
     let short = QueueOptions { max_messages: 2, ..stream() };
     let steps = "publish a b; lease 60s x1; publish c d; depth; ack a; depth";
     check_with(short, steps, "deliver a #1; depth 3; deliver c #1 skipped 1; depth 2");
-    let queue = QueueOptions { max_messages: 1, on_full: OnFull::DropOldest, ..QueueOptions::default() };
+    let queue =
+        QueueOptions { max_messages: 1, on_full: OnFull::DropOldest, ..QueueOptions::default() };
     check_with(queue, "publish a b c; depth; lease 60s", "depth 1; deliver c #1");
-    let queue = QueueOptions { max_messages: 1, on_full: OnFull::DropOldest, ..QueueOptions::default() };
+    let queue =
+        QueueOptions { max_messages: 1, on_full: OnFull::DropOldest, ..QueueOptions::default() };
     check_with(queue, "publish a+9s b+9s; publish c; depth; lease 60s", "depth 3; deliver c #1");
 }
 
@@ -479,8 +653,14 @@ fn leased_messages_exceed_a_limit_by_as_much_again_and_then_the_oldest_goes() {
     let last_value = || QueueOptions { max_messages: 1, ..stream() };
     let narrow = || QueueOptions { max_bytes: 10, ..stream() };
     for options in [last_value, narrow] {
-        let seen = "deliver a #1; depth 2; deliver b #1; deliver c #1 skipped 1; depth 2; stale; depth 1";
-        check_with(options(), "publish a; lease 60s x1; publish b; depth; lease 60s x1; publish c; depth; ack a; ack b; depth", seen);
+        let seen =
+            "deliver a #1; depth 2; deliver b #1; deliver c #1 skipped 1; depth 2; stale; depth 1";
+        check_with(
+            options(),
+            "publish a; lease 60s x1; publish b; depth; lease 60s x1; publish c; depth; ack a; \
+             ack b; depth",
+            seen,
+        );
     }
     let short = QueueOptions { max_age_ms: 5_000, ..stream() };
     check_with(
@@ -499,7 +679,8 @@ fn a_queue_that_refuses_again_drops_nothing() {
 #[test]
 fn a_stream_lets_go_of_what_is_older_than_max_age() {
     let short = QueueOptions { max_age_ms: 5_000, ..stream() };
-    let steps = "publish a; +3s; publish b; +1999ms; depth; +1ms; depth; lease 60s; ack b; +3s; depth";
+    let steps =
+        "publish a; +3s; publish b; +1999ms; depth; +1ms; depth; lease 60s; ack b; +3s; depth";
     check_with(short, steps, "depth 2; depth 1; deliver b #1 skipped 1; depth 0");
 }
 
@@ -507,42 +688,74 @@ fn a_stream_lets_go_of_what_is_older_than_max_age() {
 fn a_group_that_nobody_uses_goes_after_group_expiry() {
     let options = || QueueOptions { group_expiry_ms: 9_000, ..QueueOptions::default() };
     check_with(options(), "+8999ms; groups; +1ms; groups", "groups g; groups");
-    check_with(options(), "lease 60s; +60s; groups; close; +8999ms; groups; +1ms; groups", "groups g; groups g; groups");
+    check_with(
+        options(),
+        "lease 60s; +60s; groups; close; +8999ms; groups; +1ms; groups",
+        "groups g; groups g; groups",
+    );
     check_with(options(), "+8s; lease 60s; +8s; close; +8s; groups", "groups g");
     // What only that group had not settled goes with it.
-    check_with(options(), "group h; lease 60s h; publish a; ack a; depth; +9s; depth", "deliver a #1; depth 1; depth 0");
+    check_with(
+        options(),
+        "group h; lease 60s h; publish a; ack a; depth; +9s; depth",
+        "deliver a #1; depth 1; depth 0",
+    );
 }
 
 #[test]
 fn a_pull_takes_what_is_ready_up_to_its_bound_and_its_leases_run_on() {
     check("publish a b c; pull 30s x2; ack a; ack b; depth", "deliver a #1; deliver b #1; depth 1");
-    check("publish a; pull 30s x2; publish b; lease 30s; +30s; heard", "deliver a #1; deliver b #1; deliver a #2; deliver b #2");
-    check("publish a/k b/k c; pull 30s x9; pull 30s x9; ack a; pull 30s x9", "deliver a #1; deliver c #1; deliver b #1");
+    check(
+        "publish a; pull 30s x2; publish b; lease 30s; +30s; heard",
+        "deliver a #1; deliver b #1; deliver a #2; deliver b #2",
+    );
+    check(
+        "publish a/k b/k c; pull 30s x9; pull 30s x9; ack a; pull 30s x9",
+        "deliver a #1; deliver c #1; deliver b #1",
+    );
 }
 
 #[test]
 fn a_pull_that_waits_gets_what_comes_and_nothing_after_its_answer() {
-    check("wait 30s x2; publish a b c; answer; publish d; ack a; depth", "deliver a #1; deliver b #1; depth 3");
+    check(
+        "wait 30s x2; publish a b c; answer; publish d; ack a; depth",
+        "deliver a #1; deliver b #1; depth 3",
+    );
     check("wait 30s x9; answer; publish a; pull 30s x9", "deliver a #1");
     check("wait 30s x9; drop; publish a", "");
 }
 
 #[test]
 fn the_leases_of_a_pull_end_with_its_connection_unless_they_are_detached() {
-    check("publish a b; pull 30s x2; drop; lease 30s", "deliver a #1; deliver b #1; deliver a #2; deliver b #1");
-    check("publish a b; pull 30s x2; close; lease 30s", "deliver a #1; deliver b #1; deliver a #1; deliver b #1");
-    check("publish a b; pull 30s x2 detached; drop; lease 30s; +30s; pull 9s", "deliver a #1; deliver b #1; deliver a #2; deliver b #2");
+    check(
+        "publish a b; pull 30s x2; drop; lease 30s",
+        "deliver a #1; deliver b #1; deliver a #2; deliver b #1",
+    );
+    check(
+        "publish a b; pull 30s x2; close; lease 30s",
+        "deliver a #1; deliver b #1; deliver a #1; deliver b #1",
+    );
+    check(
+        "publish a b; pull 30s x2 detached; drop; lease 30s; +30s; pull 9s",
+        "deliver a #1; deliver b #1; deliver a #2; deliver b #2",
+    );
 }
 
 #[test]
 fn anybody_settles_a_detached_lease_and_only_once() {
-    check("publish a; pull 30s x1 detached; drop; lease 30s; ack a by 9; ack a by 9; depth", "deliver a #1; stale; depth 0");
+    check(
+        "publish a; pull 30s x1 detached; drop; lease 30s; ack a by 9; ack a by 9; depth",
+        "deliver a #1; stale; depth 0",
+    );
     check("publish a; pull 30s x1; ack a by 9; depth", "deliver a #1; stale; depth 1");
 }
 
 #[test]
 fn a_reader_gets_what_is_published_without_leases_and_holds_nothing_back() {
-    check("publish a; tail x9; publish b; lease 9s; ack a; ack b; depth", "read b; deliver a #1; deliver b #1; depth 0");
+    check(
+        "publish a; tail x9; publish b; lease 9s; ack a; ack b; depth",
+        "read b; deliver a #1; deliver b #1; depth 0",
+    );
     check("publish a b; read 0 x9; publish c", "read a; read b; read c");
     check("publish a; tail x9; drop; publish b", "");
 }
@@ -558,8 +771,16 @@ fn a_reader_gets_as_many_as_its_last_credit_says() {
 #[test]
 fn a_reader_of_a_stream_is_told_what_retention_took_before_it() {
     let stream = || QueueOptions { mode: Mode::Stream, ..QueueOptions::default() };
-    check_with(stream(), "publish a b c; read 0 x1; purge; publish d; credit x9", "read a; read d, 2 skipped");
-    check_with(stream(), "publish a b; lease 9s; ack a; ack b; read 0 x9", "deliver a #1; deliver b #1; read a; read b");
+    check_with(
+        stream(),
+        "publish a b c; read 0 x1; purge; publish d; credit x9",
+        "read a; read d, 2 skipped",
+    );
+    check_with(
+        stream(),
+        "publish a b; lease 9s; ack a; ack b; read 0 x9",
+        "deliver a #1; deliver b #1; read a; read b",
+    );
     check("publish a b c; read 0 x1; purge; publish d; credit x9", "read a; read d");
 }
 
@@ -577,15 +798,31 @@ fn two_deliveries() -> QueueOptions {
 fn the_last_attempt_of_a_suspect_is_delivered_alone() {
     let seen = "deliver a #1; deliver b #1; deliver c #1; deliver a #2; deliver b #1; deliver c #1";
     check_with(two_deliveries(), "publish a b c; lease 30s; drop; lease 60s; ack a", seen);
-    check_with(two_deliveries(), "publish a b; lease 30s x1; +30s; crash; +0s; lease 60s", "deliver a #1; deliver a #2");
+    check_with(
+        two_deliveries(),
+        "publish a b; lease 30s x1; +30s; crash; +0s; lease 60s",
+        "deliver a #1; deliver a #2",
+    );
 }
 
 #[test]
 fn a_message_is_no_suspect_by_a_nack_nor_before_its_last_attempt_nor_when_it_is_retried_for_ever() {
-    check_with(two_deliveries(), "publish a b; lease 60s; nack a 0s", "deliver a #1; deliver b #1; deliver a #2");
+    check_with(
+        two_deliveries(),
+        "publish a b; lease 60s; nack a 0s",
+        "deliver a #1; deliver b #1; deliver a #2",
+    );
     check("publish a b; lease 30s x1; +30s; lease 60s", "deliver a #1; deliver a #2; deliver b #1");
-    let forever = QueueOptions { max_deliveries: 2, on_failure: OnFailure::RetryForever, ..QueueOptions::default() };
-    check_with(forever, "publish a b; lease 30s x1; +30s; lease 60s", "deliver a #1; deliver a #2; deliver b #1");
+    let forever = QueueOptions {
+        max_deliveries: 2,
+        on_failure: OnFailure::RetryForever,
+        ..QueueOptions::default()
+    };
+    check_with(
+        forever,
+        "publish a b; lease 30s x1; +30s; lease 60s",
+        "deliver a #1; deliver a #2; deliver b #1",
+    );
 }
 
 #[test]
@@ -594,28 +831,51 @@ fn a_consumer_is_kept_for_a_suspect_until_it_is_idle() {
     let seen = "deliver a #1; deliver b #1";
     check_with(two_deliveries(), steps, seen);
     check_with(two_deliveries(), &format!("{steps}; ack b"), &format!("{seen}; deliver a #2"));
-    check_with(two_deliveries(), &format!("{steps}; ack b; ack a"), &format!("{seen}; deliver a #2; deliver c #1"));
+    check_with(
+        two_deliveries(),
+        &format!("{steps}; ack b; ack a"),
+        &format!("{seen}; deliver a #2; deliver c #1"),
+    );
     // An idle one that comes meanwhile takes it, and the other one goes on.
-    check_with(two_deliveries(), &format!("{steps}; lease 60s"), &format!("{seen}; deliver a #2; deliver c #1"));
+    check_with(
+        two_deliveries(),
+        &format!("{steps}; lease 60s"),
+        &format!("{seen}; deliver a #2; deliver c #1"),
+    );
 }
 
 #[test]
 fn a_suspect_waits_for_an_idle_consumer_one_visibility_timeout_at_most() {
-    let steps = "publish a; lease 30s x1; publish b; lease 90s; +30s; extend b 900s; publish c; +89s; +1s; ack a; depth";
-    check_with(two_deliveries(), steps, "deliver a #1; deliver b #1; deliver a #2; deliver c #1; depth 2");
+    let steps = "publish a; lease 30s x1; publish b; lease 90s; +30s; extend b 900s; publish c; \
+        +89s; +1s; ack a; depth";
+    check_with(
+        two_deliveries(),
+        steps,
+        "deliver a #1; deliver b #1; deliver a #2; deliver c #1; depth 2",
+    );
 }
 
 #[test]
 fn one_suspect_at_a_time_is_alone_while_others_consume() {
     let seen = "deliver a #1; deliver b #1; deliver a #2; deliver c #1; deliver d #1; deliver b #2";
-    check_with(two_deliveries(), "publish a b c d; lease 30s x2; +30s; lease 60s; lease 60s; ack a", seen);
+    check_with(
+        two_deliveries(),
+        "publish a b c d; lease 30s x2; +30s; lease 60s; lease 60s; ack a",
+        seen,
+    );
 }
 
 #[test]
 fn a_consumer_that_goes_or_pauses_is_kept_for_no_suspect() {
-    let steps = "publish a; lease 30s x1; publish b; lease 90s; +30s; publish c; close; lease 60s; ack a";
-    check_with(two_deliveries(), steps, "deliver a #1; deliver b #1; deliver a #2; deliver b #1; deliver c #1");
-    let steps = "publish a; lease 30s x1; publish b; lease 90s; +30s; publish c; credit x0; ack b; credit x9; ack a";
+    let steps =
+        "publish a; lease 30s x1; publish b; lease 90s; +30s; publish c; close; lease 60s; ack a";
+    check_with(
+        two_deliveries(),
+        steps,
+        "deliver a #1; deliver b #1; deliver a #2; deliver b #1; deliver c #1",
+    );
+    let steps = "publish a; lease 30s x1; publish b; lease 90s; +30s; publish c; credit x0; ack \
+        b; credit x9; ack a";
     check_with(two_deliveries(), steps, "deliver a #1; deliver b #1; deliver a #2; deliver c #1");
     let steps = "publish a; lease 30s x1; publish b; lease 90s; +30s; publish c; purge; publish d";
     check_with(two_deliveries(), steps, "deliver a #1; deliver b #1; deliver d #1");
@@ -634,17 +894,25 @@ fn a_pull_that_gets_a_suspect_gets_only_it() {
 
 #[test]
 fn a_consumer_that_dies_on_one_message_sends_only_that_one_to_the_dead_letters() {
-    let steps = format!("publish a b c; {}letters; lease 60s x10", "lease 60s x10; drop; ".repeat(5));
+    let steps =
+        format!("publish a b c; {}letters; lease 60s x10", "lease 60s x10; drop; ".repeat(5));
     let mut scenario = Scenario::new(QueueOptions::default());
     scenario.take(&steps);
     let seen = scenario.seen();
-    assert_eq!(seen[seen.len() - 3..], ["a max-deliveries of g after 5", "deliver b #1", "deliver c #1"], "{seen:?}");
+    assert_eq!(
+        seen[seen.len() - 3..],
+        ["a max-deliveries of g after 5", "deliver b #1", "deliver c #1"],
+        "{seen:?}"
+    );
 }
 
 #[test]
 fn a_stopped_consumer_beside_a_healthy_one_sends_nothing_to_the_dead_letters() {
     let steps = "publish a b; lease 30s; lease 60s; +30s; ack a; ack b; publish c; +300s; letters";
-    check(steps, "deliver a #1; deliver b #1; deliver a #2; deliver b #2; deliver c #1; no letters");
+    check(
+        steps,
+        "deliver a #1; deliver b #1; deliver a #2; deliver b #2; deliver c #1; no letters",
+    );
 }
 
 #[test]
@@ -657,7 +925,9 @@ fn twenty_rolling_restarts_count_nothing() {
 
 #[test]
 fn ten_messages_that_always_fail_hold_up_no_good_one() {
-    let names: Vec<_> = (0..1_010).map(|n| if n % 101 == 0 { format!("bad{n}") } else { format!("good{n}") }).collect();
+    let names: Vec<_> = (0..1_010)
+        .map(|n| if n % 101 == 0 { format!("bad{n}") } else { format!("good{n}") })
+        .collect();
     let mut scenario = Scenario::new(QueueOptions::default());
     scenario.take(&format!("publish {}; lease 600s x10", names.join(" ")));
     let (mut good, mut bad) = (0, 0);
@@ -696,7 +966,10 @@ fn a_hundred_other_keys_flow_while_one_is_held() {
     scenario.take("publish k0/k k1/k; lease 9000s x1");
     for round in 0..5 {
         let items: Vec<_> = (0..100).map(|key| format!("m{round}-{key}/{key}")).collect();
-        scenario.take(&format!("publish {}; lease 600s; drop; lease 600s; close; lease 600s", items.join(" ")));
+        scenario.take(&format!(
+            "publish {}; lease 600s; drop; lease 600s; close; lease 600s",
+            items.join(" ")
+        ));
         let mut acked = 0;
         for lease in scenario.granted().into_iter().rev().take(100) {
             assert!(lease.name.starts_with('m'), "{} waits for k0", lease.name);
@@ -718,18 +991,29 @@ fn what_is_in_the_way_of_a_message_is_told() {
         ("publish a; lease 30s; why a", "deliver a #1; a: leased"),
         ("publish a; lease 30s; lost ack a; why a", "deliver a #1; a: settling"),
         ("publish a; lease 30s; ack a; why a", "deliver a #1; a: settled"),
-        ("publish a; lease 30s; nack a 5s; why a; +5s; why a", "deliver a #1; a: backing-off; deliver a #2; a: leased"),
+        (
+            "publish a; lease 30s; nack a 5s; why a; +5s; why a",
+            "deliver a #1; a: backing-off; deliver a #2; a: leased",
+        ),
         ("publish a b; lease 30s x1; why b", "deliver a #1; b: no-credit"),
         ("publish a b; lease 30s x1; +30s; why b", "deliver a #1; b: silent-consumers"),
-        ("publish a/k b/k; lease 30s; why b; why key k", "deliver a #1; b: key-blocked by a: leased; k: a: leased"),
+        (
+            "publish a/k b/k; lease 30s; why b; why key k",
+            "deliver a #1; b: key-blocked by a: leased; k: a: leased",
+        ),
         ("publish a/k b/k; why key k; why key l", "k: a: no-consumer; l: not-found"),
     ] {
         check(steps, seen);
     }
     let few = QueueOptions { max_unsettled: 1, ..QueueOptions::default() };
-    check_with(few, "publish a b; lease 30s; ack b; publish c; why c", "deliver a #1; deliver b #1; c: paused");
+    check_with(
+        few,
+        "publish a b; lease 30s; ack b; publish c; why c",
+        "deliver a #1; deliver b #1; c: paused",
+    );
     let steps = "publish a b; lease 30s x2; +30s; lease 90s; why b; ack a; why b";
-    let seen = "deliver a #1; deliver b #1; deliver a #2; b: isolated-suspect after a; deliver b #2; b: leased";
+    let seen = "deliver a #1; deliver b #1; deliver a #2; b: isolated-suspect after a; deliver b \
+        #2; b: leased";
     check_with(two_deliveries(), steps, seen);
     let steps = "publish a; lease 30s x1; publish b; lease 90s; +30s; why a";
     check_with(two_deliveries(), steps, "deliver a #1; deliver b #1; a: isolated-suspect");
@@ -739,11 +1023,17 @@ fn what_is_in_the_way_of_a_message_is_told() {
 fn what_is_in_the_way_of_a_group_is_told() {
     for (steps, seen) in [
         ("why", "g: idle"),
-        ("publish a; why; lease 30s; why; ack a; why", "g: a: no-consumer; deliver a #1; g: a: leased; g: idle"),
+        (
+            "publish a; why; lease 30s; why; ack a; why",
+            "g: a: no-consumer; deliver a #1; g: a: leased; g: idle",
+        ),
         ("publish a b; lease 30s x1; why", "deliver a #1; g: b: no-credit"),
         ("publish a; lease 30s; nack a 5s; why", "deliver a #1; g: a: backing-off"),
         // What waits behind it is for no consumer, whether or not there is one.
-        ("publish a/k b/k; lease 30s; nack a 5s; why; close; why", "deliver a #1; g: a: backing-off; g: a: backing-off"),
+        (
+            "publish a/k b/k; lease 30s; nack a 5s; why; close; why",
+            "deliver a #1; g: a: backing-off; g: a: backing-off",
+        ),
         (
             "publish a/k; lease 30s; nack a 5s; close; publish b/k; why; publish c; why",
             "deliver a #1; g: a: backing-off; g: c: no-consumer",

@@ -1,11 +1,12 @@
-//! Large backlogs are handled in bounded steps. These tests count steps and proposals, and never measure time.
+//! Large backlogs are handled in bounded steps. These tests count steps and proposals, and never
+//! measure time.
 
 use qwerq_core::dispatch::{Bounds, GroupKey, Subscribe};
 use qwerq_core::entry::{Item, Publish, Settle};
 use qwerq_core::stored::key_hash;
 use qwerq_core::{
-    Body, Dispatch, Entry, GroupId, Millis, NewMessage, Pending, Properties, Proposal, QueueId, QueueOptions, Seq, SessionId, State,
-    SubscriptionKey,
+    Body, Dispatch, Entry, GroupId, Millis, NewMessage, Pending, Properties, Proposal, QueueId,
+    QueueOptions, Seq, SessionId, State, SubscriptionKey,
 };
 
 const KEY: GroupKey = GroupKey { queue: QueueId(0), group: GroupId(0) };
@@ -42,7 +43,15 @@ impl Core {
     }
 
     fn publish(&mut self, queue: QueueId, count: u64, properties: impl Fn(u64) -> Properties) {
-        let item = |number| Item { size: 1, properties: properties(number), due: 0, stored: 0..1, dedup: None, delay_key: None, tie: None };
+        let item = |number| Item {
+            size: 1,
+            properties: properties(number),
+            due: 0,
+            stored: 0..1,
+            dedup: None,
+            delay_key: None,
+            tie: None,
+        };
         self.commit(Body::Publish(Publish { queue, items: (0..count).map(item).collect() }));
     }
 
@@ -69,15 +78,26 @@ impl Core {
 
     fn pull(&mut self, messages: u32) -> Vec<Seq> {
         self.pulls += 1;
-        let (key, bounds) = (SubscriptionKey::pull(SessionId(1), self.pulls), Bounds { messages, bytes: u64::MAX });
-        self.dispatch.open_pull(key, &Subscribe { group: KEY, bounds, concurrency: 1, visibility_timeout_ms: 30_000 }, false);
-        let seqs = std::iter::from_fn(|| self.dispatch.pull(&self.state, self.now, key)).map(|delivery| delivery.seq).collect();
+        let (key, bounds) =
+            (SubscriptionKey::pull(SessionId(1), self.pulls), Bounds { messages, bytes: u64::MAX });
+        self.dispatch.open_pull(
+            key,
+            &Subscribe { group: KEY, bounds, concurrency: 1, visibility_timeout_ms: 30_000 },
+            false,
+        );
+        let seqs = std::iter::from_fn(|| self.dispatch.pull(&self.state, self.now, key))
+            .map(|delivery| delivery.seq)
+            .collect();
         self.dispatch.close_pull(key);
         seqs
     }
 
     fn settle(&mut self, seqs: impl IntoIterator<Item = Seq>) {
-        self.commit(Body::Settle(Settle { queue: KEY.queue, group: KEY.group, seqs: seqs.into_iter().collect() }));
+        self.commit(Body::Settle(Settle {
+            queue: KEY.queue,
+            group: KEY.group,
+            seqs: seqs.into_iter().collect(),
+        }));
     }
 
     fn waiting_for_keys(&self) -> u64 {
@@ -154,7 +174,12 @@ fn a_large_lane_is_tidied_in_steps_and_keeps_the_rest_in_order() {
 #[test]
 fn a_tick_expires_a_bounded_number_of_messages_of_all_queues_together() {
     let mut core = Core::new(100);
-    (0..100).for_each(|queue| core.publish(QueueId(queue), MANY / 100, |_| Properties { expires_at: 5, ..Properties::PLAIN }));
+    (0..100).for_each(|queue| {
+        core.publish(QueueId(queue), MANY / 100, |_| Properties {
+            expires_at: 5,
+            ..Properties::PLAIN
+        })
+    });
     core.now = 5;
     let ticks = core.ticks();
     assert!(ticks.iter().all(|proposals| proposals.len() < 10_000));
@@ -168,7 +193,8 @@ fn a_sweep_also_counts_the_messages_for_which_it_proposes_nothing() {
     core.publish(KEY.queue, MANY, |_| Properties { expires_at: 5, ..Properties::PLAIN });
     core.now = 5;
     core.ticks();
-    // A new group begins the sweep again, while all its proposals are still on their way to the disk.
+    // A new group begins the sweep again, while all its proposals are still on their way to the
+    // disk.
     core.commit(core.state.create_group(KEY.queue, "i", MANY));
     let ticks = core.ticks();
     assert!(ticks.len() as u64 >= MANY / 10_000 && ticks.iter().all(Vec::is_empty));
@@ -178,13 +204,22 @@ fn a_sweep_also_counts_the_messages_for_which_it_proposes_nothing() {
 fn a_new_lane_limit_holds_at_once_for_what_is_stored_and_not_purged() {
     for purged in [0, 10, 2_990] {
         let mut core = Core::new(1);
-        core.publish(KEY.queue, 3_000, |number| if number % 2 == 0 { in_lane(0) } else { Properties::PLAIN });
+        core.publish(KEY.queue, 3_000, |number| {
+            if number % 2 == 0 { in_lane(0) } else { Properties::PLAIN }
+        });
         core.commit(Body::Purged { queue: KEY.queue, to: purged, delayed_to: 0 });
         for (room, lane) in [(0, "a"), (1, "a"), (0, ""), (1, "")] {
-            let options = QueueOptions { lane_max_messages: (3_000 - purged) / 2 + room, ..QueueOptions::default() };
+            let options = QueueOptions {
+                lane_max_messages: (3_000 - purged) / 2 + room,
+                ..QueueOptions::default()
+            };
             core.commit(Body::QueueUpdated { queue: KEY.queue, options });
             let queue = core.state.queue(KEY.queue).expect("the test has created it");
-            let admission = queue.admit(&Pending::default(), 1, &NewMessage { size: 1, lane, idempotency_key: "" });
+            let admission = queue.admit(
+                &Pending::default(),
+                1,
+                &NewMessage { size: 1, lane, idempotency_key: "" },
+            );
             assert_eq!(admission.is_ok(), room == 1, "lane `{lane}` after a purge of {purged}");
         }
     }

@@ -1,15 +1,17 @@
-//! Seeded simulation of delay keys: publishes that replace, cancels, and messages that fall due, in batches that overlap, with crashes,
-//! checkpoints and steps of the clock. `QWERQ_SIM_SEED` runs one seed.
+//! Seeded simulation of delay keys: publishes that replace, cancels, and messages that fall due, in
+//! batches that overlap, with crashes, checkpoints and steps of the clock. `QWERQ_SIM_SEED` runs
+//! one seed.
 //!
-//! The model is a list that every request changes at once, as clients see it. The core must give the same answers before its entries are
-//! applied, and the same messages afterwards. A new leader is a start from the log, so crashes stand for changes of the leader too.
+//! The model is a list that every request changes at once, as clients see it. The core must give
+//! the same answers before its entries are applied, and the same messages afterwards. A new leader
+//! is a start from the log, so crashes stand for changes of the leader too.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use qwerq_core::entry::{Cancelled, ItemHead, ItemWriter, MOVED_KIND, Origin, PUBLISH_KIND};
 use qwerq_core::{
-    Admission, Applied, Body, DelayedMessage, Entry, MessageId, Millis, NewMessage, Pending, Properties, Queue, QueueId, QueueOptions,
-    State,
+    Admission, Applied, Body, DelayedMessage, Entry, MessageId, Millis, NewMessage, Pending,
+    Properties, Queue, QueueId, QueueOptions, State,
 };
 
 use crate::random::Random;
@@ -20,7 +22,8 @@ const QUEUE: QueueId = QueueId(0);
 const MESSAGES_MAX: u64 = 6;
 const BYTES_MAX: u64 = 150;
 
-/// A message. The hash of its ordering key is its `name`, so that the state tells which message it has.
+/// A message. The hash of its ordering key is its `name`, so that the state tells which message it
+/// has.
 #[derive(Debug, Clone, Copy)]
 struct Message {
     name: u64,
@@ -39,11 +42,16 @@ struct Model {
 
 impl Model {
     fn holder(&self, delay_key: &str, now: Millis) -> Option<Message> {
-        self.delayed.iter().copied().find(|message| !delay_key.is_empty() && message.delay_key == delay_key && message.due > now)
+        self.delayed.iter().copied().find(|message| {
+            !delay_key.is_empty() && message.delay_key == delay_key && message.due > now
+        })
     }
 
     fn remove(&mut self, name: u64) -> Option<Message> {
-        self.delayed.iter().position(|message| message.name == name).map(|at| self.delayed.remove(at))
+        self.delayed
+            .iter()
+            .position(|message| message.name == name)
+            .map(|at| self.delayed.remove(at))
     }
 
     fn check(&self, state: &State) {
@@ -51,14 +59,28 @@ impl Model {
         let queue = state.queue(QUEUE).expect("it was created");
         let mut delayed = self.delayed.clone();
         delayed.sort_by_key(|message| (message.due, message.name));
-        let stored: Vec<_> = queue.delayed().iter().map(|(key, message)| (key.due, message.properties.key)).collect();
-        assert_eq!(stored, delayed.iter().map(|message| (message.due, message.name)).collect::<Vec<_>>(), "delayed messages");
-        assert_eq!(ready(queue), self.ready.iter().map(|message| message.name).collect::<Vec<_>>(), "messages that consumers get");
+        let stored: Vec<_> = queue
+            .delayed()
+            .iter()
+            .map(|(key, message)| (key.due, message.properties.key))
+            .collect();
+        assert_eq!(
+            stored,
+            delayed.iter().map(|message| (message.due, message.name)).collect::<Vec<_>>(),
+            "delayed messages"
+        );
+        assert_eq!(
+            ready(queue),
+            self.ready.iter().map(|message| message.name).collect::<Vec<_>>(),
+            "messages that consumers get"
+        );
     }
 }
 
 fn ready(queue: &Queue) -> Vec<u64> {
-    (queue.first_seq()..queue.next_seq()).filter_map(|seq| Some(queue.messages().get(seq)?.properties.key)).collect()
+    (queue.first_seq()..queue.next_seq())
+        .filter_map(|seq| Some(queue.messages().get(seq)?.properties.key))
+        .collect()
 }
 
 /// An entry that is not durable yet.
@@ -105,8 +127,12 @@ impl World {
             names: 0,
             happened: BTreeSet::new(),
         };
-        let options =
-            QueueOptions { max_messages: MESSAGES_MAX, max_bytes: BYTES_MAX, dedup_window_ms: 1 << 40, ..QueueOptions::default() };
+        let options = QueueOptions {
+            max_messages: MESSAGES_MAX,
+            max_bytes: BYTES_MAX,
+            dedup_window_ms: 1 << 40,
+            ..QueueOptions::default()
+        };
         world.enter(world.state.create_queue("reminders", options), Vec::new());
         world.commit();
         for _ in 0..STEPS {
@@ -155,59 +181,113 @@ impl World {
         for _ in 0..self.dice.within(1, 3) {
             self.names += 1;
             let due = if self.dice.one_in(6) { 0 } else { now + self.dice.within(1, 40) };
-            let new = Message { name: self.names, size: self.dice.within_u32(0, 50), due, delay_key: self.any_delay_key() };
-            let idempotency_key = *self.dice.pick(&["", "", "", "", "", "", "1", "2"]).expect("eight");
+            let new = Message {
+                name: self.names,
+                size: self.dice.within_u32(0, 50),
+                due,
+                delay_key: self.any_delay_key(),
+            };
+            let idempotency_key =
+                *self.dice.pick(&["", "", "", "", "", "", "1", "2"]).expect("eight");
             let message = NewMessage { size: new.size.into(), idempotency_key, lane: "" };
             let replaced = self.queue().holder_of(&self.pending, now, new.delay_key);
             let expected = self.model.holder(new.delay_key, now);
-            assert_eq!(replaced.map(|old| old.properties.key), expected.map(|old| old.name), "who holds `{}`", new.delay_key);
+            assert_eq!(
+                replaced.map(|old| old.properties.key),
+                expected.map(|old| old.name),
+                "who holds `{}`",
+                new.delay_key
+            );
 
             let all = || self.model.delayed.iter().chain(&self.model.ready);
-            let (is_full, bytes) = (all().count() as u64 >= MESSAGES_MAX, all().map(|other| u64::from(other.size)).sum::<u64>());
-            let fits = (expected.is_some() || !is_full) && bytes + message.size - expected.map_or(0, |old| old.size.into()) <= BYTES_MAX;
+            let (is_full, bytes) = (
+                all().count() as u64 >= MESSAGES_MAX,
+                all().map(|other| u64::from(other.size)).sum::<u64>(),
+            );
+            let fits = (expected.is_some() || !is_full)
+                && bytes + message.size - expected.map_or(0, |old| old.size.into()) <= BYTES_MAX;
             let is_duplicate = self.model.idempotency_keys.contains(idempotency_key);
             let admission = self.queue().admit_in_place_of(&self.pending, now, &message, replaced);
-            assert_eq!((admission == Ok(Admission::New), admission.is_err()), (fits && !is_duplicate, !fits && !is_duplicate), "{new:?}");
+            assert_eq!(
+                (admission == Ok(Admission::New), admission.is_err()),
+                (fits && !is_duplicate, !fits && !is_duplicate),
+                "{new:?}"
+            );
             self.note("a duplicate replaces nothing", is_duplicate && expected.is_some());
             if admission != Ok(Admission::New) {
                 continue;
             }
             self.note("a replacement in a full queue", is_full);
             self.note("a replacement without a delay", expected.is_some() && due == 0);
-            self.note("the key of a due message is free", expected.is_none() && self.model.holder(new.delay_key, 0).is_some());
+            self.note(
+                "the key of a due message is free",
+                expected.is_none() && self.model.holder(new.delay_key, 0).is_some(),
+            );
 
-            let (id, properties) = (MessageId(u128::from(new.name).to_be_bytes()), Properties { key: new.name, ..Properties::PLAIN });
+            let (id, properties) = (
+                MessageId(u128::from(new.name).to_be_bytes()),
+                Properties { key: new.name, ..Properties::PLAIN },
+            );
             self.pending.add(self.state.queue(QUEUE).expect("it was created"), &message, id);
             if !new.delay_key.is_empty() {
-                let next = (due != 0).then_some((due, DelayedMessage { size: new.size, properties }));
+                let next =
+                    (due != 0).then_some((due, DelayedMessage { size: new.size, properties }));
                 self.pending.pass_delay_key(QUEUE, new.delay_key, replaced, next);
             }
             let dedup = (!idempotency_key.is_empty()).then(|| (idempotency_key.to_owned(), id));
             self.model.idempotency_keys.extend(dedup.is_some().then_some(idempotency_key));
-            writer.item_with_delay_key(&mut payload, ItemHead { size: new.size, properties, due, dedup }, new.delay_key, |out| out.push(0));
-            promised.extend(expected.and_then(|old| self.model.remove(old.name)).map(|old| old.name));
+            writer.item_with_delay_key(
+                &mut payload,
+                ItemHead { size: new.size, properties, due, dedup },
+                new.delay_key,
+                |out| out.push(0),
+            );
+            promised
+                .extend(expected.and_then(|old| self.model.remove(old.name)).map(|old| old.name));
             if due == 0 { self.model.ready.push(new) } else { self.model.delayed.push(new) }
         }
-        self.batch.push(Written { kind: PUBLISH_KIND, payload, after: self.model.clone(), promised });
+        self.batch.push(Written {
+            kind: PUBLISH_KIND,
+            payload,
+            after: self.model.clone(),
+            promised,
+        });
     }
 
     fn cancel(&mut self) {
         let delay_key = self.any_delay_key();
-        let (gone, expected) = (self.queue().holder_of(&self.pending, self.now, delay_key), self.model.holder(delay_key, self.now));
-        assert_eq!(gone.map(|gone| gone.properties.key), expected.map(|gone| gone.name), "what a cancel of `{delay_key}` removes");
+        let (gone, expected) = (
+            self.queue().holder_of(&self.pending, self.now, delay_key),
+            self.model.holder(delay_key, self.now),
+        );
+        assert_eq!(
+            gone.map(|gone| gone.properties.key),
+            expected.map(|gone| gone.name),
+            "what a cancel of `{delay_key}` removes"
+        );
         let Some(Message { name, .. }) = expected else { return };
-        self.note("a cancel of a pending message", self.durable.delayed.iter().all(|message| message.name != name));
+        self.note(
+            "a cancel of a pending message",
+            self.durable.delayed.iter().all(|message| message.name != name),
+        );
         self.pending.pass_delay_key(QUEUE, delay_key, gone, None);
         self.model.remove(name);
-        self.enter(Body::Cancelled { queue: QUEUE, which: Cancelled::ByDelayKey(delay_key.to_owned()) }, vec![name]);
+        self.enter(
+            Body::Cancelled { queue: QUEUE, which: Cancelled::ByDelayKey(delay_key.to_owned()) },
+            vec![name],
+        );
     }
 
     fn cancel_by_id(&mut self) {
         self.commit();
-        let waiting: Vec<_> = self.queue().delayed().iter().filter(|(key, _)| key.due > self.now).collect();
+        let waiting: Vec<_> =
+            self.queue().delayed().iter().filter(|(key, _)| key.due > self.now).collect();
         let Some((key, message)) = self.dice.pick(&waiting).copied() else { return };
         self.model.remove(message.properties.key);
-        self.enter(Body::Cancelled { queue: QUEUE, which: Cancelled::At(key) }, vec![message.properties.key]);
+        self.enter(
+            Body::Cancelled { queue: QUEUE, which: Cancelled::At(key) },
+            vec![message.properties.key],
+        );
         self.commit();
     }
 
@@ -218,13 +298,21 @@ impl World {
         let origin = Origin::Due { queue: QUEUE, keys: due.iter().map(|(key, _)| *key).collect() };
         let mut writer = ItemWriter::begin_moved(&mut payload, self.now, &origin);
         for (_, DelayedMessage { size, properties }) in due {
-            writer.item(&mut payload, ItemHead { size, properties, due: 0, dedup: None }, |out| out.push(0));
+            writer.item(&mut payload, ItemHead { size, properties, due: 0, dedup: None }, |out| {
+                out.push(0)
+            });
             let moved = self.model.remove(properties.key);
             self.note("a message falls due behind the entry that removes it", moved.is_none());
             self.model.ready.extend(moved);
         }
-        self.batch.push(Written { kind: MOVED_KIND, payload, after: self.model.clone(), promised: Vec::new() });
-        if !self.dice.one_in(5) || self.queue().delayed().iter().all(|(key, _)| key.due <= self.now) {
+        self.batch.push(Written {
+            kind: MOVED_KIND,
+            payload,
+            after: self.model.clone(),
+            promised: Vec::new(),
+        });
+        if !self.dice.one_in(5) || self.queue().delayed().iter().all(|(key, _)| key.due <= self.now)
+        {
             self.commit();
         }
     }
@@ -245,11 +333,13 @@ impl World {
     fn arrive(&mut self) {
         let Some(batch) = self.under_way.pop_front() else { return };
         for Written { kind, payload, after, promised } in batch {
-            let removed = match self.state.apply(Entry::decode(kind, &payload).expect("it was just written")) {
-                Applied::Published { replaced, .. } => replaced.len(),
-                Applied::Cancelled { .. } => 1,
-                _ => 0,
-            };
+            let removed =
+                match self.state.apply(Entry::decode(kind, &payload).expect("it was just written"))
+                {
+                    Applied::Published { replaced, .. } => replaced.len(),
+                    Applied::Cancelled { .. } => 1,
+                    _ => 0,
+                };
             assert_eq!(removed, promised.len(), "the answer says what the entry does");
             self.journal.push((kind, payload));
             self.promised.extend(promised);
@@ -268,7 +358,10 @@ impl World {
 
     fn check(&self) {
         let delivered = ready(self.queue()).into_iter().find(|name| self.promised.contains(name));
-        assert_eq!(delivered, None, "a cancel that answers removed is never followed by a delivery of that message");
+        assert_eq!(
+            delivered, None,
+            "a cancel that answers removed is never followed by a delivery of that message"
+        );
         self.durable.check(&self.state);
     }
 
@@ -277,16 +370,21 @@ impl World {
         self.journal.clear();
     }
 
-    /// Some entries have become durable, and nobody was answered. The next clock may be behind this one, or far ahead.
+    /// Some entries have become durable, and nobody was answered. The next clock may be behind this
+    /// one, or far ahead.
     fn crash(&mut self) {
-        let written: Vec<_> = self.under_way.drain(..).flatten().chain(self.batch.drain(..)).collect();
-        let durable = usize::try_from(self.dice.within(0, written.len() as u64)).expect("at most a length");
+        let written: Vec<_> =
+            self.under_way.drain(..).flatten().chain(self.batch.drain(..)).collect();
+        let durable =
+            usize::try_from(self.dice.within(0, written.len() as u64)).expect("at most a length");
         for Written { kind, payload, after, .. } in written.into_iter().take(durable) {
             self.journal.push((kind, payload));
             self.durable = after;
         }
         self.state = State::default();
-        self.rows.iter().for_each(|(key, value)| self.state.load(key, value).expect("a row that was written can be read"));
+        self.rows.iter().for_each(|(key, value)| {
+            self.state.load(key, value).expect("a row that was written can be read")
+        });
         self.state.loaded();
         for (kind, payload) in &self.journal {
             self.state.apply(Entry::decode(*kind, payload).expect("it was written"));

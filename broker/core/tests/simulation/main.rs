@@ -1,10 +1,12 @@
-//! Seeded simulation of the core: the two machines, driven as the shell drives them, against a naive model of what the broker promises.
+//! Seeded simulation of the core: the two machines, driven as the shell drives them, against a
+//! naive model of what the broker promises.
 //!
-//! A seed decides everything. `cargo xtask simulate --seed N` (`QWERQ_SIM_SEED`) replays one with its steps printed, `--seeds N`
-//! (`QWERQ_SIM_SEEDS`) sets how many are tried, from `QWERQ_SIM_FIRST_SEED` on.
-//! The rules are in `model/`; `world/` holds the shell's part: batches, the journal,
-//! checkpoints and crashes. `schedules.rs`, `delay_keys.rs`, `records.rs`, `ties/` and `receipts/` are small simulations of their own,
-//! and `together/` has all features at once. docs/testing.md says what is tried.
+//! A seed decides everything. `cargo xtask simulate --seed N` (`QWERQ_SIM_SEED`) replays one with
+//! its steps printed, `--seeds N` (`QWERQ_SIM_SEEDS`) sets how many are tried, from
+//! `QWERQ_SIM_FIRST_SEED` on. The rules are in `model/`; `world/` holds the shell's part: batches,
+//! the journal, checkpoints and crashes. `schedules.rs`, `delay_keys.rs`, `records.rs`, `ties/` and
+//! `receipts/` are small simulations of their own, and `together/` has all features at once.
+//! docs/testing.md says what is tried.
 
 mod delay_keys;
 #[expect(clippy::unwrap_used, reason = "a panic is how the model says that a rule is broken")]
@@ -32,26 +34,38 @@ use world::World;
 const SEEDS: u64 = 10_000;
 
 fn variable(name: &str) -> Option<u64> {
-    std::env::var(name).ok().map(|text| text.parse().unwrap_or_else(|_| panic!("{name} is a number, not `{text}`")))
+    std::env::var(name)
+        .ok()
+        .map(|text| text.parse().unwrap_or_else(|_| panic!("{name} is a number, not `{text}`")))
 }
 
 /// Runs a seed; gives what it panicked with.
 fn run(seed: u64, trace: bool) -> Result<world::Covered, String> {
     catch_unwind(AssertUnwindSafe(|| World::new(seed, trace).run())).map_err(|panic| {
-        panic.downcast_ref::<String>().cloned().or(panic.downcast_ref::<&str>().map(|s| s.to_string())).unwrap_or_default()
+        panic
+            .downcast_ref::<String>()
+            .cloned()
+            .or(panic.downcast_ref::<&str>().map(|s| s.to_string()))
+            .unwrap_or_default()
     })
 }
 
-/// Runs so many fixed seeds of a small simulation, and then those that the variables name. `run` returns the rare cases that have
-/// happened, and all of them must.
-fn run_small<T: Ord + Debug>(subject: &str, seeds: u64, rare_cases: usize, run: fn(u64) -> BTreeSet<T>) {
+/// Runs so many fixed seeds of a small simulation, and then those that the variables name. `run`
+/// returns the rare cases that have happened, and all of them must.
+fn run_small<T: Ord + Debug>(
+    subject: &str,
+    seeds: u64,
+    rare_cases: usize,
+    run: fn(u64) -> BTreeSet<T>,
+) {
     if let Some(seed) = variable("QWERQ_SIM_SEED") {
         run(seed);
         return;
     }
     let run = |seed| {
-        catch_unwind(|| run(seed))
-            .unwrap_or_else(|_| panic!("seed {seed} breaks a rule of {subject}; replay it with QWERQ_SIM_SEED={seed}"))
+        catch_unwind(|| run(seed)).unwrap_or_else(|_| {
+            panic!("seed {seed} breaks a rule of {subject}; replay it with QWERQ_SIM_SEED={seed}")
+        })
     };
     let first = variable("QWERQ_SIM_FIRST_SEED").unwrap_or(0);
     let further = first.max(seeds)..first + variable("QWERQ_SIM_SEEDS").unwrap_or(0);
@@ -68,8 +82,10 @@ fn the_core_keeps_its_promises_through_any_crash() {
     }
     let seeds = variable("QWERQ_SIM_SEEDS").unwrap_or(SEEDS);
     let first = variable("QWERQ_SIM_FIRST_SEED").unwrap_or(0);
-    let (next, failed, total) = (AtomicU64::new(first), Mutex::new(None::<u64>), Mutex::new(world::Covered::default()));
-    // The first failure is replayed with its trace below; until then the panics of the threads would only be noise.
+    let (next, failed, total) =
+        (AtomicU64::new(first), Mutex::new(None::<u64>), Mutex::new(world::Covered::default()));
+    // The first failure is replayed with its trace below; until then the panics of the threads
+    // would only be noise.
     let hook = std::panic::take_hook();
     std::panic::set_hook(Box::new(|_| ()));
     std::thread::scope(|scope| {
@@ -77,7 +93,9 @@ fn the_core_keeps_its_promises_through_any_crash() {
             scope.spawn(|| {
                 loop {
                     let seed = next.fetch_add(1, Ordering::Relaxed);
-                    if seed >= first + seeds || failed.lock().unwrap().is_some_and(|lower| lower < seed) {
+                    if seed >= first + seeds
+                        || failed.lock().unwrap().is_some_and(|lower| lower < seed)
+                    {
                         return;
                     }
                     match run(seed, false) {
@@ -94,7 +112,9 @@ fn the_core_keeps_its_promises_through_any_crash() {
     std::panic::set_hook(hook);
     if let Some(seed) = failed.into_inner().unwrap() {
         let outcome = run(seed, true);
-        panic!("seed {seed} breaks a rule: {outcome:?}\nreplay it: cargo xtask simulate --seed {seed}");
+        panic!(
+            "seed {seed} breaks a rule: {outcome:?}\nreplay it: cargo xtask simulate --seed {seed}"
+        );
     }
     let total = total.into_inner().unwrap();
     println!("{seeds} seeds from {first} on hold: {total:?}");

@@ -1,15 +1,18 @@
-//! Seeded simulation of records. The rule: a queue has one record for each ending by ack, dead letter, drop or expiry while the disk has
-//! room, until retention takes it. Commits overlap, and there are crashes, seeks, purges and new options. `QWERQ_SIM_SEED` runs one seed.
+//! Seeded simulation of records. The rule: a queue has one record for each ending by ack, dead
+//! letter, drop or expiry while the disk has room, until retention takes it. Commits overlap, and
+//! there are crashes, seeks, purges and new options. `QWERQ_SIM_SEED` runs one seed.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use qwerq_core::dispatch::{Bounds, Ending, GroupKey, Intervention, Subscribe};
-use qwerq_core::entry::{AttemptEnded, Endings, EntryKind, Finished, ItemHead, ItemWriter, PUBLISH_KIND};
+use qwerq_core::entry::{
+    AttemptEnded, Endings, EntryKind, Finished, ItemHead, ItemWriter, PUBLISH_KIND,
+};
 use qwerq_core::options::{OnExpiry, OnFailure};
 use qwerq_core::record::{Outcome, Record};
 use qwerq_core::{
-    Body, Dispatch, Entry, GroupId, LeaseId, Millis, Properties, Proposal, Queue, QueueId, QueueOptions, Seq, SessionId, State,
-    SubscriptionKey,
+    Body, Dispatch, Entry, GroupId, LeaseId, Millis, Properties, Proposal, Queue, QueueId,
+    QueueOptions, Seq, SessionId, State, SubscriptionKey,
 };
 
 use crate::random::Random;
@@ -59,18 +62,25 @@ impl Model {
     }
 
     fn check_removal(&self, now: Millis, to: u64) {
-        let (mut bytes, is_over) = (self.bytes(), self.keep_bytes != 0 && self.bytes() > self.keep_bytes);
+        let (mut bytes, is_over) =
+            (self.bytes(), self.keep_bytes != 0 && self.bytes() > self.keep_bytes);
         for (number, record) in self.records.range(..to) {
-            let makes_room = is_over && bytes > self.keep_bytes - self.keep_bytes / 64 && number + 1 < self.next_record;
+            let makes_room = is_over
+                && bytes > self.keep_bytes - self.keep_bytes / 64
+                && number + 1 < self.next_record;
             assert!(record.at + self.keep_ms <= now || makes_room, "{record:?} goes too early");
             bytes -= record.bytes;
         }
     }
 
     fn check_nothing_is_overdue(&self, now: Millis) {
-        let is_young = |record: &Expected| self.keep_ms != 0 && record.at + self.keep_ms + 1_000 > now;
+        let is_young =
+            |record: &Expected| self.keep_ms != 0 && record.at + self.keep_ms + 1_000 > now;
         assert!(self.records.values().all(is_young), "a record stays too long");
-        assert!(self.keep_bytes == 0 || self.bytes() <= self.keep_bytes || self.records.len() == 1, "the records exceed their limit");
+        assert!(
+            self.keep_bytes == 0 || self.bytes() <= self.keep_bytes || self.records.len() == 1,
+            "the records exceed their limit"
+        );
     }
 }
 
@@ -143,13 +153,22 @@ impl World {
         }
         world.commit_alone(Body::QueueDeleted { queue: QUEUE });
         world.checkpoint();
-        assert!(!world.rows.keys().any(|key| key.starts_with(&[b"Q", &QUEUE.records().0.to_be_bytes()[..]].concat())), "records stay");
+        assert!(
+            !world
+                .rows
+                .keys()
+                .any(|key| key.starts_with(&[b"Q", &QUEUE.records().0.to_be_bytes()[..]].concat())),
+            "records stay"
+        );
         world.happened
     }
 
     fn options(&mut self) -> QueueOptions {
         QueueOptions {
-            keep_finished_ms: *self.dice.pick(&[0, 1, 2_500, 9_000, 1 << 40, 1 << 40]).expect("there are some"),
+            keep_finished_ms: *self
+                .dice
+                .pick(&[0, 1, 2_500, 9_000, 1 << 40, 1 << 40])
+                .expect("there are some"),
             keep_finished_bytes: *self.dice.pick(&[0, 10, 200, 1 << 30]).expect("there are some"),
             max_deliveries: self.dice.within_u32(1, 3),
             retry_backoff_first_ms: 0,
@@ -172,8 +191,13 @@ impl World {
         let mut payload = Vec::new();
         let mut writer = ItemWriter::begin_publish(&mut payload, self.now, QUEUE, 3);
         for _ in 0..self.dice.within(1, 3) {
-            let expires_at = if self.dice.one_in(4) { self.now + self.dice.within(1, 2_000) } else { 0 };
-            writer.item(&mut payload, head(1, Properties { expires_at, ..Properties::PLAIN }), |out| out.push(0));
+            let expires_at =
+                if self.dice.one_in(4) { self.now + self.dice.within(1, 2_000) } else { 0 };
+            writer.item(
+                &mut payload,
+                head(1, Properties { expires_at, ..Properties::PLAIN }),
+                |out| out.push(0),
+            );
         }
         self.batch.push_back((PUBLISH_KIND, payload));
     }
@@ -183,7 +207,12 @@ impl World {
         self.tick();
         self.pulls += 1;
         let key = SubscriptionKey::pull(SESSION, self.pulls);
-        let subscribe = Subscribe { group, bounds: Bounds { messages: 3, bytes: u64::MAX }, concurrency: 1, visibility_timeout_ms: 1_500 };
+        let subscribe = Subscribe {
+            group,
+            bounds: Bounds { messages: 3, bytes: u64::MAX },
+            concurrency: 1,
+            visibility_timeout_ms: 1_500,
+        };
         self.dispatch.open_pull(key, &subscribe, true);
         while let Some(delivery) = self.dispatch.pull(&self.state, self.now, key) {
             self.leases.push(delivery.lease_id);
@@ -193,7 +222,9 @@ impl World {
 
     /// The lease may be stale.
     fn settle(&mut self) {
-        let Some(&id) = self.dice.pick(&self.leases[self.leases.len().saturating_sub(6)..]) else { return };
+        let Some(&id) = self.dice.pick(&self.leases[self.leases.len().saturating_sub(6)..]) else {
+            return;
+        };
         let proposed = match self.dice.below(4) {
             0 => self.dispatch.nack(&self.state, self.now, SESSION, id, None, ""),
             1 => self.dispatch.reject(&self.state, self.now, SESSION, id, ""),
@@ -205,8 +236,11 @@ impl World {
     fn intervene(&mut self) {
         self.commit();
         let (Some(group), Some(seq)) = (self.group(), self.message()) else { return };
-        let intervention = if self.dice.one_in(2) { Intervention::Drop } else { Intervention::Reject("") };
-        if let Ok(proposal) = self.dispatch.intervene(&self.state, self.now, group, seq, intervention) {
+        let intervention =
+            if self.dice.one_in(2) { Intervention::Drop } else { Intervention::Reject("") };
+        if let Ok(proposal) =
+            self.dispatch.intervene(&self.state, self.now, group, seq, intervention)
+        {
             self.propose(proposal);
         }
         self.commit();
@@ -222,7 +256,9 @@ impl World {
     fn administer(&mut self) {
         self.commit();
         let body = match (self.dice.below(6), self.group()) {
-            (0, _) if self.model.next_record > 0 => Body::Purged { queue: QUEUE.records(), to: self.model.next_record, delayed_to: 0 },
+            (0, _) if self.model.next_record > 0 => {
+                Body::Purged { queue: QUEUE.records(), to: self.model.next_record, delayed_to: 0 }
+            }
             (1, _) => Body::Purged { queue: QUEUE, to: self.model.next_seq, delayed_to: 0 },
             (2 | 3, Some(GroupKey { queue, group })) => Body::Sought { queue, group, to: 0 },
             _ => Body::QueueUpdated { queue: QUEUE, options: self.options() },
@@ -233,7 +269,10 @@ impl World {
     /// Only the deadlines of dispatch start a tick, so a missing timer shows.
     fn tick(&mut self) {
         if self.dispatch.next_deadline().is_some_and(|at| at <= self.now) {
-            self.dispatch.tick(&self.state, self.now).into_iter().for_each(|proposal| self.propose(proposal));
+            self.dispatch
+                .tick(&self.state, self.now)
+                .into_iter()
+                .for_each(|proposal| self.propose(proposal));
         }
     }
 
@@ -241,7 +280,9 @@ impl World {
         self.now += self.dice.within(1, 900);
         self.tick();
         if self.dice.one_in(2) {
-            while !self.batch.is_empty() || self.dispatch.next_deadline().is_some_and(|at| at <= self.now) {
+            while !self.batch.is_empty()
+                || self.dispatch.next_deadline().is_some_and(|at| at <= self.now)
+            {
                 self.commit();
                 self.tick();
             }
@@ -256,9 +297,15 @@ impl World {
             Ending::Dropped | Ending::MadeRoom => Outcome::Dropped,
         };
         match proposal {
-            Proposal::Settle { group, seq, ending } => self.finish(Some(group.group), seq, outcome(ending)),
-            Proposal::Remove { seqs, ending, .. } => seqs.into_iter().for_each(|seq| self.finish(None, seq, outcome(ending))),
-            Proposal::DeadLetter(dead_letter) => self.finish(dead_letter.group, dead_letter.seq, Outcome::DeadLettered),
+            Proposal::Settle { group, seq, ending } => {
+                self.finish(Some(group.group), seq, outcome(ending))
+            }
+            Proposal::Remove { seqs, ending, .. } => {
+                seqs.into_iter().for_each(|seq| self.finish(None, seq, outcome(ending)))
+            }
+            Proposal::DeadLetter(dead_letter) => {
+                self.finish(dead_letter.group, dead_letter.seq, Outcome::DeadLettered)
+            }
             Proposal::AttemptEnded { group: GroupKey { queue, group }, ended } => {
                 self.push(Body::AttemptEnded(AttemptEnded { queue, group, ended: vec![ended] }));
             }
@@ -275,7 +322,11 @@ impl World {
     fn finish(&mut self, group: Option<GroupId>, seq: Seq, outcome: Outcome) {
         let seqs = vec![seq; if self.dice.one_in(8) { 2 } else { 1 }];
         let (mut payload, count) = (Vec::new(), seqs.len());
-        let mut writer = ItemWriter::begin_finished(&mut payload, self.now, &Endings { queue: QUEUE, group, outcome, seqs });
+        let mut writer = ItemWriter::begin_finished(
+            &mut payload,
+            self.now,
+            &Endings { queue: QUEUE, group, outcome, seqs },
+        );
         for _ in (0..count).filter(|_| outcome == Outcome::DeadLettered) {
             writer.item(&mut payload, head(1, Properties::PLAIN), |out| out.push(0));
         }
@@ -299,7 +350,9 @@ impl World {
         }
         assert_eq!(self.state.needs_outcome(QUEUE, seq), self.model.keep_ms != 0);
         for _ in (0..count).filter(|_| self.has_room) {
-            writer.item(&mut payload, head(stored.len(), Properties::PLAIN), |out| out.extend_from_slice(&stored));
+            writer.item(&mut payload, head(stored.len(), Properties::PLAIN), |out| {
+                out.extend_from_slice(&stored)
+            });
         }
         self.batch.push_back((EntryKind::Finished.byte(), payload));
     }
@@ -345,8 +398,13 @@ impl World {
         let Endings { group, outcome, seqs, .. } = &finished.endings;
         // The shell's part: where the bytes of each number are.
         if let Some(stream) = self.stream().filter(|stream| stream.options.max_age_ms != 0) {
-            let records = self.state.ending_now(&finished.endings).into_iter().filter_map(|at| finished.record(at));
-            let bytes = records.map(|item| payload[item.stored.start as usize..item.stored.end as usize].to_vec());
+            let records = self
+                .state
+                .ending_now(&finished.endings)
+                .into_iter()
+                .filter_map(|at| finished.record(at));
+            let bytes = records
+                .map(|item| payload[item.stored.start as usize..item.stored.end as usize].to_vec());
             let numbered: Vec<_> = (stream.next_seq()..).zip(bytes).collect();
             self.stored.extend(numbered);
         }
@@ -356,7 +414,10 @@ impl World {
                 false => format!("ended before {}", at > 0),
                 true if self.model.keep_ms == 0 || bytes == 0 => "no record".to_owned(),
                 true => {
-                    self.model.records.insert(self.model.next_record, Expected { what: (*seq, name_of(*group), *outcome), at: now, bytes });
+                    self.model.records.insert(
+                        self.model.next_record,
+                        Expected { what: (*seq, name_of(*group), *outcome), at: now, bytes },
+                    );
                     self.model.next_record += 1;
                     format!("{outcome:?} {}", group.is_some())
                 }
@@ -369,7 +430,8 @@ impl World {
         let model = &mut self.model;
         match body {
             Body::QueueCreated { options, .. } | Body::QueueUpdated { options, .. } => {
-                (model.keep_ms, model.keep_bytes) = (options.keep_finished_ms, options.keep_finished_bytes);
+                (model.keep_ms, model.keep_bytes) =
+                    (options.keep_finished_ms, options.keep_finished_bytes);
             }
             Body::GroupCreated { group, .. } => _ = model.groups.insert(*group),
             Body::Publish(publish) => {
@@ -378,10 +440,14 @@ impl World {
                     model.next_seq += 1;
                 }
             }
-            Body::Floor { queue, to } | Body::Purged { queue, to, .. } if queue.is_records() => model.records = model.records.split_off(to),
+            Body::Floor { queue, to } | Body::Purged { queue, to, .. } if queue.is_records() => {
+                model.records = model.records.split_off(to)
+            }
             Body::Purged { .. } => model.messages.clear(),
             Body::Removed { seqs, .. } => model.messages.retain(|seq, _| !seqs.contains(seq)),
-            Body::Sought { group, .. } => model.messages.values_mut().for_each(|open| _ = open.insert(*group)),
+            Body::Sought { group, .. } => {
+                model.messages.values_mut().for_each(|open| _ = open.insert(*group))
+            }
             _ => {}
         }
     }
@@ -396,7 +462,9 @@ impl World {
         self.commit_some();
         self.batch.clear();
         self.state = State::default();
-        self.rows.iter().for_each(|(key, value)| self.state.load(key, value).expect("it was written"));
+        self.rows
+            .iter()
+            .for_each(|(key, value)| self.state.load(key, value).expect("it was written"));
         self.state.loaded();
         for (kind, payload) in &self.journal {
             self.state.apply(Entry::decode(*kind, payload).expect("it was written"));
@@ -412,14 +480,32 @@ impl World {
     fn check(&self) {
         self.state.check_invariants();
         self.dispatch.check_invariants(&self.state);
-        assert!(self.state.queues().all(|queue| matches!(&*queue.name, "q" | "q.dlq")), "the records are listed as a queue");
-        assert_eq!(self.state.queue(QUEUE).map(Queue::stored_messages), Some(self.model.messages.len() as u64));
-        let counts = self.stream().map_or((0, 0, 0), |stream| (stream.messages().count(), stream.messages().bytes(), stream.next_seq()));
-        assert_eq!(counts, (self.model.records.len() as u64, self.model.bytes(), self.model.next_record), "each ending has one record");
+        assert!(
+            self.state.queues().all(|queue| matches!(&*queue.name, "q" | "q.dlq")),
+            "the records are listed as a queue"
+        );
+        assert_eq!(
+            self.state.queue(QUEUE).map(Queue::stored_messages),
+            Some(self.model.messages.len() as u64)
+        );
+        let counts = self.stream().map_or((0, 0, 0), |stream| {
+            (stream.messages().count(), stream.messages().bytes(), stream.next_seq())
+        });
+        assert_eq!(
+            counts,
+            (self.model.records.len() as u64, self.model.bytes(), self.model.next_record),
+            "each ending has one record"
+        );
         for (number, expected) in &self.model.records {
-            let facts = self.stream().and_then(|stream| stream.messages().get(*number)).expect("the record is there");
+            let facts = self
+                .stream()
+                .and_then(|stream| stream.messages().get(*number))
+                .expect("the record is there");
             let record = Record::decode(&self.stored[number]).expect("it is a record");
-            assert_eq!((record.seq, record.group, record.outcome), (expected.what.0, expected.what.1.as_str(), expected.what.2));
+            assert_eq!(
+                (record.seq, record.group, record.outcome),
+                (expected.what.0, expected.what.1.as_str(), expected.what.2)
+            );
             assert_eq!((facts.at, u64::from(facts.size)), (expected.at, expected.bytes));
         }
     }

@@ -1,14 +1,20 @@
-//! Schedules, driven as the shard drives them, with crashes, new leaders and steps of the wall clock.
+//! Schedules, driven as the shard drives them, with crashes, new leaders and steps of the wall
+//! clock.
 //!
-//! The books are kept outside of the core: no time is published twice, each time is published, missed or dropped exactly once, and no
-//! schedule sleeps while it could publish. Leases do not matter here, so this world has no dispatch.
+//! The books are kept outside of the core: no time is published twice, each time is published,
+//! missed or dropped exactly once, and no schedule sleeps while it could publish. Leases do not
+//! matter here, so this world has no dispatch.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use qwerq_core::entry::{ItemHead, ItemWriter, MOVED_KIND, Origin, Settle};
 use qwerq_core::options::Mode;
-use qwerq_core::schedule::{Agenda, CATCH_UP_MAX, Change, Definition, Key, Missed, Run, Schedule, Template, Times, Timing};
-use qwerq_core::{Applied, Body, Entry, Millis, Priority, Properties, QueueId, QueueOptions, State};
+use qwerq_core::schedule::{
+    Agenda, CATCH_UP_MAX, Change, Definition, Key, Missed, Run, Schedule, Template, Times, Timing,
+};
+use qwerq_core::{
+    Applied, Body, Entry, Millis, Priority, Properties, QueueId, QueueOptions, State,
+};
 
 use crate::random::Random;
 use crate::variable;
@@ -29,7 +35,9 @@ struct Grid {
 
 impl Grid {
     fn of(schedule: &Schedule) -> Grid {
-        let Timing::Every(interval) = schedule.definition.timing else { unreachable!("the core does not read cron expressions") };
+        let Timing::Every(interval) = schedule.definition.timing else {
+            unreachable!("the core does not read cron expressions")
+        };
         Grid { start: schedule.start, interval }
     }
 
@@ -110,7 +118,9 @@ impl World {
                 let passed = self.dice.below(4_000);
                 (self.now, self.wall) = (self.now + passed, self.wall + passed);
             }
-            8 => self.wall += if self.dice.one_in(30) { 1_200_000 } else { self.dice.below(30_000) },
+            8 => {
+                self.wall += if self.dice.one_in(30) { 1_200_000 } else { self.dice.below(30_000) }
+            }
             9 => self.wall -= self.dice.below(20_000),
             10..20 => {
                 self.turn();
@@ -139,7 +149,9 @@ impl World {
         let name = *self.dice.pick(&QUEUES).expect("there are some");
         let mode = if name == "stream" { Mode::Stream } else { Mode::Queue };
         if self.state.queue_named(name).is_none() {
-            self.enter(self.state.create_queue(name, QueueOptions { mode, ..QueueOptions::default() }));
+            self.enter(
+                self.state.create_queue(name, QueueOptions { mode, ..QueueOptions::default() }),
+            );
         }
         self.state.queue_named(name).expect("it was just created").id
     }
@@ -148,14 +160,21 @@ impl World {
     fn turn(&mut self) -> bool {
         let (mut left, mut was_due) = (if self.dice.one_in(2) { 3 } else { 256 }, false);
         for key in self.agenda.retries(self.now) {
-            if self.refusing.contains(&key.0) { self.agenda.refuse(&key, "it is still full") } else { self.agenda.look_at(&key) }
+            if self.refusing.contains(&key.0) {
+                self.agenda.refuse(&key, "it is still full")
+            } else {
+                self.agenda.look_at(&key)
+            }
         }
         while left > 0
             && let Some(key) = self.agenda.take_due(self.wall)
         {
             was_due = true;
-            let schedule = self.state.schedules().get(&key).expect("only what exists is due").clone();
-            let runs = self.agenda.plan(&self.state, &key, &Grid::of(&schedule), self.wall, left, |_| true);
+            let schedule =
+                self.state.schedules().get(&key).expect("only what exists is due").clone();
+            let runs =
+                self.agenda
+                    .plan(&self.state, &key, &Grid::of(&schedule), self.wall, left, |_| true);
             left -= runs.len().max(1);
             for run in runs {
                 self.check_plan(&schedule, &run);
@@ -176,7 +195,10 @@ impl World {
 
     fn check_plan(&mut self, schedule: &Schedule, run: &Run) {
         let grid = Grid::of(schedule);
-        assert!(run.time <= self.wall && (run.time - grid.start).is_multiple_of(grid.interval), "{run:?} is for a time that is due");
+        assert!(
+            run.time <= self.wall && (run.time - grid.start).is_multiple_of(grid.interval),
+            "{run:?} is for a time that is due"
+        );
         let later = grid.count(run.time, self.wall);
         match schedule.definition.missed {
             Missed::Last => {
@@ -184,7 +206,11 @@ impl World {
                 assert!(!self.waits_for_a_group(&run.key), "{run:?} overlaps the previous message");
             }
             Missed::All if run.missed > 0 => {
-                assert_eq!(later + 1, CATCH_UP_MAX, "{run:?} misses only what is older than the newest times");
+                assert_eq!(
+                    later + 1,
+                    CATCH_UP_MAX,
+                    "{run:?} misses only what is older than the newest times"
+                );
                 self.happened.insert("too many to catch up");
             }
             Missed::All => assert!(later < CATCH_UP_MAX, "{run:?} is one of the newest times"),
@@ -192,8 +218,14 @@ impl World {
     }
 
     fn waits_for_a_group(&self, key: &Key) -> bool {
-        let (queue, schedule) = (self.state.queue(key.0).expect("it exists"), self.state.schedules().get(key).expect("it exists"));
-        let is_open = |seq| queue.messages().get(seq).is_some() && queue.groups().values().all(|group| !group.is_settled(seq));
+        let (queue, schedule) = (
+            self.state.queue(key.0).expect("it exists"),
+            self.state.schedules().get(key).expect("it exists"),
+        );
+        let is_open = |seq| {
+            queue.messages().get(seq).is_some()
+                && queue.groups().values().all(|group| !group.is_settled(seq))
+        };
         schedule.definition.missed == Missed::Last
             && &*queue.name != "stream"
             && schedule.progress.last_run.is_some_and(|run| is_open(run.seq))
@@ -203,7 +235,8 @@ impl World {
     fn propose(&mut self, origin: &Origin) {
         let mut payload = Vec::new();
         let head = ItemHead { size: 1, properties: Properties::PLAIN, due: 0, dedup: None };
-        ItemWriter::begin_moved(&mut payload, self.now, origin).item(&mut payload, head, |out| out.push(7));
+        ItemWriter::begin_moved(&mut payload, self.now, origin)
+            .item(&mut payload, head, |out| out.push(7));
         self.batch.push((MOVED_KIND, payload));
     }
 
@@ -219,7 +252,8 @@ impl World {
     fn commit(&mut self) {
         for (kind, payload) in std::mem::take(&mut self.batch) {
             let stored = |state: &State| state.queues().map(|queue| queue.next_seq()).sum::<u64>();
-            let (entry, before) = (Entry::decode(kind, &payload).expect("it was just written"), stored(&self.state));
+            let (entry, before) =
+                (Entry::decode(kind, &payload).expect("it was just written"), stored(&self.state));
             let is_run = matches!(&entry.body, Body::Moved(moved) if matches!(moved.origin, Origin::Scheduled(_)));
             let applied = self.state.apply(entry);
             if let Applied::Moved { origin: Origin::Scheduled(run), .. } = &applied {
@@ -241,7 +275,8 @@ impl World {
             return;
         }
         assert!(books.published.insert(run.time), "{run:?} publishes a time twice");
-        let is_paused = self.state.schedules().get(&run.key).is_some_and(|schedule| schedule.is_paused);
+        let is_paused =
+            self.state.schedules().get(&run.key).is_some_and(|schedule| schedule.is_paused);
         assert!(!is_paused && run.time > books.resumed, "{run:?} publishes a time of a pause");
         books.messages += 1;
         books.missed += run.missed;
@@ -256,18 +291,27 @@ impl World {
         let queue = self.state.queue(id).expect("it exists");
         let to = queue.next_seq();
         let group = self.dice.pick(&queue.groups().keys().copied().collect::<Vec<_>>()).copied();
-        let seqs: Vec<_> = (to.saturating_sub(4)..to).filter(|seq| queue.messages().get(*seq).is_some() && !self.dice.one_in(3)).collect();
+        let seqs: Vec<_> = (to.saturating_sub(4)..to)
+            .filter(|seq| queue.messages().get(*seq).is_some() && !self.dice.one_in(3))
+            .collect();
         match (self.dice.below(10), group) {
             (0, _) => self.enter(Body::Purged { queue: id, to, delayed_to: 0 }),
             (1, _) => self.enter(Body::Removed { queue: id, seqs }),
             (2, Some(group)) => self.enter(Body::Sought { queue: id, group, to }),
             (3, Some(group)) => self.enter(Body::GroupDeleted { queue: id, group }),
             (4, _) if !seqs.is_empty() => {
-                self.propose(&Origin::Failed { queue: id, group, seqs: seqs[seqs.len() - 1..].to_vec() });
+                self.propose(&Origin::Failed {
+                    queue: id,
+                    group,
+                    seqs: seqs[seqs.len() - 1..].to_vec(),
+                });
                 self.commit();
             }
             (5, _) | (_, None) => {
-                let (name, floor) = (format!("group-{}", self.dice.below(3)), if self.dice.one_in(3) { to } else { 0 });
+                let (name, floor) = (
+                    format!("group-{}", self.dice.below(3)),
+                    if self.dice.one_in(3) { to } else { 0 },
+                );
                 self.enter(self.state.create_group(id, &name, floor));
             }
             (_, Some(group)) => self.enter(Body::Settle(Settle { queue: id, group, seqs })),
@@ -310,7 +354,8 @@ impl World {
             self.late.clear();
             return self.enter(Body::Schedule { key, change: Change::create(definition, wall) });
         };
-        let (grid, books) = (Grid::of(&schedule), self.books.get_mut(&key).expect("it was created"));
+        let (grid, books) =
+            (Grid::of(&schedule), self.books.get_mut(&key).expect("it was created"));
         let change = match self.dice.below(8) {
             0 => {
                 self.books.remove(&key);
@@ -349,38 +394,60 @@ impl World {
         self.journal.clear();
     }
 
-    /// The leader ends while its batch is under way. The next one has another clock, and may still get the rest of that batch.
+    /// The leader ends while its batch is under way. The next one has another clock, and may still
+    /// get the rest of that batch.
     fn crash(&mut self) {
-        let durable = usize::try_from(self.dice.within(0, self.batch.len() as u64)).expect("at most a length");
+        let durable = usize::try_from(self.dice.within(0, self.batch.len() as u64))
+            .expect("at most a length");
         self.late = self.batch.split_off(durable);
         self.commit();
         let mut state = State::default();
-        self.rows.iter().for_each(|(key, value)| state.load(key, value).expect("a row that was written can be read"));
+        self.rows.iter().for_each(|(key, value)| {
+            state.load(key, value).expect("a row that was written can be read")
+        });
         state.loaded();
         for (kind, payload) in &self.journal {
             state.apply(Entry::decode(*kind, payload).expect("it was read before"));
         }
-        assert_eq!(state.schedules(), self.state.schedules(), "the rows and the journal have all of the schedules");
+        assert_eq!(
+            state.schedules(),
+            self.state.schedules(),
+            "the rows and the journal have all of the schedules"
+        );
         (self.agenda, self.state) = (Agenda::new(&state), state);
         self.wall = self.wall + self.dice.below(10_000) - 3_000;
     }
 
-    /// Each time up to a schedule's last one is published, missed or dropped, and only one of these.
+    /// Each time up to a schedule's last one is published, missed or dropped, and only one of
+    /// these.
     fn check_books(&self) {
-        assert_eq!(self.state.schedules().count(), self.books.len(), "deleted schedules are gone, and others are there");
+        assert_eq!(
+            self.state.schedules().count(),
+            self.books.len(),
+            "deleted schedules are gone, and others are there"
+        );
         let mut bytes = 0;
         for (key, books) in &self.books {
             let schedule = self.state.schedules().get(key).expect("it was not deleted");
             let progress = schedule.progress;
-            assert_eq!((progress.runs, progress.missed.iter().sum::<u64>()), (books.messages + books.by_hand, books.missed), "{key:?}");
+            assert_eq!(
+                (progress.runs, progress.missed.iter().sum::<u64>()),
+                (books.messages + books.by_hand, books.missed),
+                "{key:?}"
+            );
             let times = books.former_times + Grid::of(schedule).up_to(progress.through);
-            assert_eq!(books.messages + books.missed + progress.dropped, times, "{key:?}: {books:?}, {progress:?}");
+            assert_eq!(
+                books.messages + books.missed + progress.dropped,
+                times,
+                "{key:?}: {books:?}, {progress:?}"
+            );
             bytes += schedule.definition.message.bytes();
         }
         assert_eq!(self.state.schedules().bytes(), bytes);
     }
 
-    /// Once the queues take messages again, each schedule publishes all that is due, unless a rule stops it.
+    /// Once the queues take messages again, each schedule publishes all that is due, unless a rule
+    /// stops it.
     fn check_that_none_sleeps(&mut self) {
         self.refusing.clear();
         self.now += 1_000;
@@ -390,7 +457,11 @@ impl World {
         for key in self.books.keys() {
             let schedule = self.state.schedules().get(key).expect("it was not deleted");
             let due = Grid::of(schedule).count(schedule.progress.through, self.wall);
-            assert!(due == 0 || schedule.is_paused || self.waits_for_a_group(key), "{key:?} sleeps with {due} times: {:?}", self.agenda);
+            assert!(
+                due == 0 || schedule.is_paused || self.waits_for_a_group(key),
+                "{key:?} sleeps with {due} times: {:?}",
+                self.agenda
+            );
         }
     }
 }
@@ -403,13 +474,28 @@ fn a_schedule_that_is_planned_while_its_run_is_written_does_not_sleep() {
 #[test]
 fn no_time_is_published_twice_and_every_missed_time_is_counted() {
     let first = variable("QWERQ_SIM_SEED").or(variable("QWERQ_SIM_FIRST_SEED")).unwrap_or(0);
-    let seeds = if variable("QWERQ_SIM_SEED").is_some() { 1 } else { variable("QWERQ_SIM_SEEDS").unwrap_or(SEEDS) };
+    let seeds = if variable("QWERQ_SIM_SEED").is_some() {
+        1
+    } else {
+        variable("QWERQ_SIM_SEEDS").unwrap_or(SEEDS)
+    };
     let mut happened = BTreeSet::new();
     for seed in first..first + seeds {
         let outcome = std::panic::catch_unwind(|| World::run(seed));
-        let why = |panic: Box<dyn std::any::Any + Send>| panic.downcast::<String>().map(|text| *text).unwrap_or_default();
-        happened.extend(outcome.unwrap_or_else(|panic| panic!("seed {seed} breaks a rule of schedules: {}", why(panic))));
+        let why = |panic: Box<dyn std::any::Any + Send>| {
+            panic.downcast::<String>().map(|text| *text).unwrap_or_default()
+        };
+        happened.extend(outcome.unwrap_or_else(|panic| {
+            panic!("seed {seed} breaks a rule of schedules: {}", why(panic))
+        }));
     }
-    let all = ["a new beginning after a step back", "a run that was overtaken", "down", "refused", "too many to catch up", "unsettled"];
+    let all = [
+        "a new beginning after a step back",
+        "a run that was overtaken",
+        "down",
+        "refused",
+        "too many to catch up",
+        "unsettled",
+    ];
     assert!(seeds < SEEDS || happened.iter().eq(&all), "only this has happened: {happened:?}");
 }

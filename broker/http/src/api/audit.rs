@@ -48,7 +48,10 @@ pub(crate) struct AuditPage {
     get, path = "/api/v1/audit", tag = "operation", params(AuditQuery),
     responses((status = 200, description = "Records, the newest first", body = AuditPage))
 )]
-pub(crate) async fn list(Session(mut session): Session, Query(query): Query<AuditQuery>) -> Result<Json<AuditPage>, Problem> {
+pub(crate) async fn list(
+    Session(mut session): Session,
+    Query(query): Query<AuditQuery>,
+) -> Result<Json<AuditPage>, Problem> {
     const LIMIT: usize = 100;
     const LIMIT_MAX: usize = 1_000;
     let limit = limit(query.limit, LIMIT, LIMIT_MAX)?;
@@ -59,5 +62,8 @@ pub(crate) async fn list(Session(mut session): Session, Query(query): Query<Audi
         before: query.before,
     };
     let listed = session.ask(op::Audit, &audit).await?;
-    Ok(Json(AuditPage { records: listed.records.into_iter().map(AuditRecord::from).collect(), next: listed.next }))
+    Ok(Json(AuditPage {
+        records: listed.records.into_iter().map(AuditRecord::from).collect(),
+        next: listed.next,
+    }))
 }

@@ -1,6 +1,7 @@
 //! /api/v1/backup: the file of a backup as the body of one response.
 //!
-//! A failure after the first byte closes the connection without the last chunk of HTTP, so that the client sees a cut response.
+//! A failure after the first byte closes the connection without the last chunk of HTTP, so that the
+//! client sees a cut response.
 
 use std::io;
 use std::pin::Pin;
@@ -40,13 +41,19 @@ pub(crate) async fn backup(Session(mut session): Session) -> Result<Response, Pr
             let _ = sender.send(Err(io::Error::other(error.message))).await;
         }
     });
-    let headers =
-        [(header::CONTENT_TYPE, "application/octet-stream"), (header::CONTENT_DISPOSITION, "attachment; filename=\"backup.qwerq\"")];
+    let headers = [
+        (header::CONTENT_TYPE, "application/octet-stream"),
+        (header::CONTENT_DISPOSITION, "attachment; filename=\"backup.qwerq\""),
+    ];
     Ok((headers, Body::new(Parts(parts))).into_response())
 }
 
 /// Passes the parts on until the backup is whole or the client has left.
-async fn send(mut session: LocalSession, mut part: wire::BackupPart, body: &mpsc::Sender<io::Result<Bytes>>) -> Result<(), wire::Error> {
+async fn send(
+    mut session: LocalSession,
+    mut part: wire::BackupPart,
+    body: &mpsc::Sender<io::Result<Bytes>>,
+) -> Result<(), wire::Error> {
     let mut offset = 0;
     loop {
         offset += part.data.len() as u64;
@@ -69,7 +76,10 @@ impl hyper::body::Body for Parts {
     type Data = Bytes;
     type Error = io::Error;
 
-    fn poll_frame(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<io::Result<Frame<Bytes>>>> {
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<io::Result<Frame<Bytes>>>> {
         self.0.poll_recv(context).map(|part| part.map(|part| part.map(Frame::data)))
     }
 }

@@ -38,7 +38,8 @@ pub(super) fn long_poll_routes() -> OpenApiRouter<HttpState> {
     OpenApiRouter::new().routes(routes!(call))
 }
 
-/// A request. One of `body`, `payload_text` and `payload_base64` is its payload; with none of them it is empty.
+/// A request. One of `body`, `payload_text` and `payload_base64` is its payload; with none of them
+/// it is empty.
 #[derive(Debug, Default, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct CallRequest {
@@ -65,9 +66,10 @@ struct ReplyHead {
 
 /// Call
 ///
-/// The request goes to exactly one responder, and the answer is its reply. With Content-Type application/x-protobuf or
-/// application/octet-stream the body is the request's payload, and the header `qwerq-message` may hold the rest as the same JSON; with such
-/// an Accept the answer is the reply's payload.
+/// The request goes to exactly one responder, and the answer is its reply. With Content-Type
+/// application/x-protobuf or application/octet-stream the body is the request's payload, and the
+/// header `qwerq-message` may hold the rest as the same JSON; with such an Accept the answer is the
+/// reply's payload.
 #[utoipa::path(
     post, path = "/api/v1/queues/{queue}/call", tag = "calls",
     params(
@@ -92,7 +94,9 @@ pub(crate) async fn call(
     body: Result<RawBody, Problem>,
 ) -> Result<Response, Problem> {
     // What is refused here never reaches the broker, so it is recorded here.
-    let refused = |session: &LocalSession, problem: &Problem, sent: &[u8]| record_refusals(session, Right::Call, &queue, [(problem, sent)]);
+    let refused = |session: &LocalSession, problem: &Problem, sent: &[u8]| {
+        record_refusals(session, Right::Call, &queue, [(problem, sent)])
+    };
     let RawBody(body) = body.inspect_err(|problem| refused(&session, problem, &[]))?;
     session.demand(Opcode::Call, Right::Call, &queue)?;
     let is_raw = BodyKind::of(&request_headers) == Some(BodyKind::Raw);
@@ -104,39 +108,59 @@ pub(crate) async fn call(
     let request = request.inspect_err(|problem| refused(&session, problem, &body))?;
     let timeout_ms = request.timeout_ms.unwrap_or(TIMEOUT_MS);
     if timeout_ms == 0 || timeout_ms > TIMEOUT_MS_MAX {
-        return Err(Problem::new(ErrorCode::InvalidArgument, format!("timeout_ms is {timeout_ms}; it is 1 to {TIMEOUT_MS_MAX}")));
+        return Err(Problem::new(
+            ErrorCode::InvalidArgument,
+            format!("timeout_ms is {timeout_ms}; it is 1 to {TIMEOUT_MS_MAX}"),
+        ));
     }
     let typed = state.contracts.active(&mut session, Opcode::Call, &queue).await?;
     let (payload, contract) = match is_raw {
         true => (body, Bytes::new()),
         false => {
-            let (text, base64) = (request.payload_text.as_deref(), request.payload_base64.as_deref());
+            let (text, base64) =
+                (request.payload_text.as_deref(), request.payload_base64.as_deref());
             let payload = payload(request.body.as_deref(), text, base64, typed.as_ref());
             let payload = payload.inspect_err(|problem| refused(&session, problem, &body))?;
-            (payload.unwrap_or_default(), typed.as_ref().map(|typed| typed.fingerprint()).unwrap_or_default())
+            (
+                payload.unwrap_or_default(),
+                typed.as_ref().map(|typed| typed.fingerprint()).unwrap_or_default(),
+            )
         }
     };
     let headers_of_request = request.headers.into_wire();
-    let call = wire::Call { queue: queue.clone(), payload, headers: headers_of_request, timeout_ms, contract, ..wire::Call::default() };
+    let call = wire::Call {
+        queue: queue.clone(),
+        payload,
+        headers: headers_of_request,
+        timeout_ms,
+        contract,
+        ..wire::Call::default()
+    };
     if let Some(peer) = &peer {
         peer.waits(call.payload.len());
     }
-    let reply: wire::CallResponse = Peer::while_there(peer.as_deref(), session.ask(op::Call, &call)).await??;
+    let reply: wire::CallResponse =
+        Peer::while_there(peer.as_deref(), session.ask(op::Call, &call)).await??;
     if let Some(error) = reply.error {
         return Err(failed(&queue, error));
     }
     let schema_version = Some(reply.schema_version).filter(|version| *version > 0);
     if ResponseFormat::of(&request_headers) == ResponseFormat::Raw {
         let head = message_header(&ReplyHead { headers: headers(&reply.headers), schema_version })?;
-        let names = [(header::HeaderName::from_static(MESSAGE_HEADER), head), (header::CONTENT_TYPE, content_type(reply.schema_version))];
+        let names = [
+            (header::HeaderName::from_static(MESSAGE_HEADER), head),
+            (header::CONTENT_TYPE, content_type(reply.schema_version)),
+        ];
         return Ok((names, reply.payload).into_response());
     }
     let typed = match schema_version {
         Some(version) => state.contracts.version(&mut session, &queue, version).await,
         None => None,
     };
-    let payload = Payload::new(&reply.payload, typed.as_ref().and_then(|typed| typed.types.reply.as_ref()));
-    Ok(Json(CallAnswer { payload, headers: headers(&reply.headers), schema_version }).into_response())
+    let payload =
+        Payload::new(&reply.payload, typed.as_ref().and_then(|typed| typed.types.reply.as_ref()));
+    Ok(Json(CallAnswer { payload, headers: headers(&reply.headers), schema_version })
+        .into_response())
 }
 
 /// An error that the responder itself has returned as the result of the call.

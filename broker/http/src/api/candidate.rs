@@ -57,21 +57,29 @@ pub(crate) struct CandidateQuery {
     result_type: Option<String>,
     /// Of a body that is a descriptor set: register although it breaks the compatibility rule.
     force: bool,
-    /// Of a body that is a descriptor set: `known-clients` refuses only what breaks a client that the broker knows.
+    /// Of a body that is a descriptor set: `known-clients` refuses only what breaks a client that
+    /// the broker knows.
     compatibility_for: String,
-    /// Of a body that is a descriptor set: `off`, `warn` or `enforce` sets the queue's option `rules` in the same step.
+    /// Of a body that is a descriptor set: `off`, `warn` or `enforce` sets the queue's option
+    /// `rules` in the same step.
     rules: String,
 }
 
 impl CandidateQuery {
-    /// Refuses a parameter that has had no effect on `register`. Beside a JSON body, the query may only repeat the body.
+    /// Refuses a parameter that has had no effect on `register`. Beside a JSON body, the query may
+    /// only repeat the body.
     fn check_applied(&self, register: &wire::SchemaRegister) -> Result<(), Problem> {
-        let differs = |given: Option<&String>, applied: &str| given.is_some_and(|given| !given.is_empty() && given != applied);
+        let differs = |given: Option<&String>, applied: &str| {
+            given.is_some_and(|given| !given.is_empty() && given != applied)
+        };
         let parameters = [
             ("message_type", differs(self.message_type.as_ref(), &register.message_type)),
             ("reply_type", differs(self.reply_type.as_ref(), &register.reply_type)),
             ("result_type", differs(self.result_type.as_ref(), &register.result_type)),
-            ("compatibility_for", differs(Some(&self.compatibility_for), &register.compatibility_for)),
+            (
+                "compatibility_for",
+                differs(Some(&self.compatibility_for), &register.compatibility_for),
+            ),
             ("rules", differs(Some(&self.rules), &register.rules)),
             ("force", self.force && !register.force),
         ];
@@ -88,16 +96,27 @@ pub(crate) struct ProposedContract(pub(crate) wire::SchemaRegister);
 impl FromRequest<HttpState> for ProposedContract {
     type Rejection = Problem;
 
-    async fn from_request(request: Request, state: &HttpState) -> Result<ProposedContract, Problem> {
+    async fn from_request(
+        request: Request,
+        state: &HttpState,
+    ) -> Result<ProposedContract, Problem> {
         let (mut parts, body) = request.into_parts();
         let Path(queue) = Path::<String>::from_request_parts(&mut parts, state).await?;
         let Query(query) = Query::<CandidateQuery>::from_request_parts(&mut parts, state).await?;
         let kind = BodyKind::of(&parts.headers);
-        let is_check = parts.extensions.get::<MatchedPath>().is_some_and(|route| route.as_str().ends_with("/check"));
+        let is_check = parts
+            .extensions
+            .get::<MatchedPath>()
+            .is_some_and(|route| route.as_str().ends_with("/check"));
         let caller = caller(&parts)?;
         let RawBody(body) = RawBody::from_request(Request::from_parts(parts, body), state).await?;
         // The broker compiles nothing for a caller without the right.
-        state.broker.demand(&caller, if is_check { "contract.check" } else { "contract.register" }, Right::Contract, &queue)?;
+        state.broker.demand(
+            &caller,
+            if is_check { "contract.check" } else { "contract.register" },
+            Right::Contract,
+            &queue,
+        )?;
         let register = read(&state.proto_text, queue, query.clone(), kind, body).await?;
         query.check_applied(&register)?;
         Ok(ProposedContract(register))
@@ -141,15 +160,26 @@ async fn read(
             Ok(wire::SchemaRegister { descriptor_set: set.into(), ..register })
         }
         Definition::Text { root, files } => {
-            let compiled = compiling(proto_text, move |proto_text| proto_text.compile(&root, &files)).await?;
-            let message_type = if register.message_type.is_empty() { only_message(&compiled)? } else { register.message_type };
+            let compiled =
+                compiling(proto_text, move |proto_text| proto_text.compile(&root, &files)).await?;
+            let message_type = if register.message_type.is_empty() {
+                only_message(&compiled)?
+            } else {
+                register.message_type
+            };
             let descriptor_set = Bytes::from(compiled.descriptor_set);
-            Ok(wire::SchemaRegister { message_type, descriptor_set, sources: compiled.sources, ..register })
+            Ok(wire::SchemaRegister {
+                message_type,
+                descriptor_set,
+                sources: compiled.sources,
+                ..register
+            })
         }
     }
 }
 
-/// A service, each rpc of which becomes the contract of a queue: `files`, or `descriptor_set_base64`.
+/// A service, each rpc of which becomes the contract of a queue: `files`, or
+/// `descriptor_set_base64`.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ServiceCandidate {
@@ -158,13 +188,16 @@ pub(crate) struct ServiceCandidate {
     service: String,
     /// .proto text by file name, imports included; protobuf's own files are built in.
     #[serde(default)]
-    #[schema(example = json!({"pricing.proto": "syntax = \"proto3\"; package shop; message Question { string sku = 1; } message Quote { int64 cents = 1; } service Pricing { rpc GetQuote (Question) returns (Quote); }"}))]
+    #[schema(example = json!({"pricing.proto": "syntax = \"proto3\"; package shop; message \
+        Question { string sku = 1; } message Quote { int64 cents = 1; } service Pricing { rpc \
+        GetQuote (Question) returns (Quote); }"}))]
     files: BTreeMap<String, String>,
     /// Which file holds the service; not needed for one file.
     root: Option<String>,
     /// A google.protobuf.FileDescriptorSet with all imports, in base64.
     descriptor_set_base64: Option<String>,
-    /// What the queues' names begin with, instead of the service's name: `GetQuote` of `shop.Pricing` goes to `pricing.get_quote`.
+    /// What the queues' names begin with, instead of the service's name: `GetQuote` of
+    /// `shop.Pricing` goes to `pricing.get_quote`.
     queue: Option<String>,
     /// Register although it breaks the compatibility rule.
     #[serde(default)]
@@ -175,35 +208,48 @@ pub(crate) struct ServiceCandidate {
 }
 
 impl ServiceCandidate {
-    /// Returns one registration for each rpc, and warnings. Each has a copy of the sources, so they are made one at a time.
+    /// Returns one registration for each rpc, and warnings. Each has a copy of the sources, so they
+    /// are made one at a time.
     pub(crate) async fn registrations(
         self,
         proto_text: &Arc<dyn ProtoText>,
-    ) -> Result<(impl Iterator<Item = wire::SchemaRegister> + Clone + use<>, Vec<String>), Problem> {
-        let ServiceCandidate { service, files, root, descriptor_set_base64, queue, force, rules } = self;
+    ) -> Result<(impl Iterator<Item = wire::SchemaRegister> + Clone + use<>, Vec<String>), Problem>
+    {
+        let ServiceCandidate { service, files, root, descriptor_set_base64, queue, force, rules } =
+            self;
         let definition = definition(files, root, descriptor_set_base64)?;
         let CompiledService { text, contracts, warnings } =
-            compiling(proto_text, move |proto_text| proto_text.service(&definition, &service, queue.as_deref())).await?;
+            compiling(proto_text, move |proto_text| {
+                proto_text.service(&definition, &service, queue.as_deref())
+            })
+            .await?;
         let descriptor_set = Bytes::from(text.descriptor_set);
         let sources = Arc::new(text.sources);
-        let registration = move |RpcContract { queue, message_type, reply_type }| wire::SchemaRegister {
-            queue,
-            message_type,
-            reply_type,
-            descriptor_set: descriptor_set.clone(),
-            sources: sources.to_vec(),
-            force,
-            rules: rules.clone(),
-            ..wire::SchemaRegister::default()
-        };
+        let registration =
+            move |RpcContract { queue, message_type, reply_type }| wire::SchemaRegister {
+                queue,
+                message_type,
+                reply_type,
+                descriptor_set: descriptor_set.clone(),
+                sources: sources.to_vec(),
+                force,
+                rules: rules.clone(),
+                ..wire::SchemaRegister::default()
+            };
         Ok((contracts.into_iter().map(registration), warnings))
     }
 }
 
 /// Reads from a request body where its types are defined.
-fn definition(files: BTreeMap<String, String>, root: Option<String>, set: Option<String>) -> Result<Definition, Problem> {
+fn definition(
+    files: BTreeMap<String, String>,
+    root: Option<String>,
+    set: Option<String>,
+) -> Result<Definition, Problem> {
     if let (Some(base64), true) = (&set, files.is_empty()) {
-        let set = BASE64.decode(base64).map_err(|error| invalid(format!("descriptor_set_base64: {error}")))?;
+        let set = BASE64
+            .decode(base64)
+            .map_err(|error| invalid(format!("descriptor_set_base64: {error}")))?;
         return Ok(Definition::Descriptors(set));
     }
     if set.is_some() || files.is_empty() {
@@ -211,15 +257,21 @@ fn definition(files: BTreeMap<String, String>, root: Option<String>, set: Option
     }
     let root = match (root, files.len()) {
         (Some(root), _) if files.contains_key(&root) => root,
-        (Some(root), _) => return Err(invalid(format!("root is {root:?}, which is not one of the files"))),
+        (Some(root), _) => {
+            return Err(invalid(format!("root is {root:?}, which is not one of the files")));
+        }
         (None, 1) => files.keys().next().cloned().expect("there is one"),
-        (None, _) => return Err(invalid("there are several files; set `root` to the one that has the type".to_owned())),
+        (None, _) => {
+            return Err(invalid(
+                "there are several files; set `root` to the one that has the type".to_owned(),
+            ));
+        }
     };
     Ok(Definition::Text { root, files })
 }
 
-/// Runs the compiler on another thread, so that it does not block other requests. It compiles one contract at a time, because a large one
-/// takes a hundred times the memory of its text.
+/// Runs the compiler on another thread, so that it does not block other requests. It compiles one
+/// contract at a time, because a large one takes a hundred times the memory of its text.
 async fn compiling<T: Send + 'static>(
     proto_text: &Arc<dyn ProtoText>,
     work: impl FnOnce(&dyn ProtoText) -> Result<T, String> + Send + 'static,
@@ -245,12 +297,17 @@ fn only_message(compiled: &CompiledText) -> Result<String, Problem> {
     match &compiled.messages[..] {
         [only] => Ok(only.clone()),
         [] => Err(Problem::new(ErrorCode::TypeNotFound, "the file has no message")),
-        several => Err(invalid(format!("set `message_type` to one of its messages: {}", several.join(", ")))),
+        several => Err(invalid(format!(
+            "set `message_type` to one of its messages: {}",
+            several.join(", ")
+        ))),
     }
 }
 
 fn no_type() -> Problem {
-    invalid("message_type is missing: the full name of the message, such as shop.v1.Order".to_owned())
+    invalid(
+        "message_type is missing: the full name of the message, such as shop.v1.Order".to_owned(),
+    )
 }
 
 fn invalid(text: String) -> Problem {

@@ -1,4 +1,5 @@
-//! /api/v1/consumers and /api/v1/connections: the connected clients, and the messages that they hold.
+//! /api/v1/consumers and /api/v1/connections: the connected clients, and the messages that they
+//! hold.
 
 use std::sync::Arc;
 
@@ -46,9 +47,11 @@ pub struct Consumer {
     pub in_flight: u64,
     /// A lease of it expired, so it gets nothing until its connection sends a frame.
     pub silent: bool,
-    /// The mean time from delivery to settlement of its recent messages. None before its first settlement.
+    /// The mean time from delivery to settlement of its recent messages. None before its first
+    /// settlement.
     pub settlement_ms: Option<u64>,
-    /// The same without the wait in its prefetch: the estimated time of its handler for one message.
+    /// The same without the wait in its prefetch: the estimated time of its handler for one
+    /// message.
     pub handler_ms: Option<u64>,
 }
 
@@ -103,24 +106,38 @@ pub(crate) async fn consumers(
     Query(query): Query<ConsumersQuery>,
 ) -> Result<Json<Consumers>, Problem> {
     // Only the leader has consumers, so the empty list of another node would mislead.
-    if let Some(status) = state.broker.cluster_status().filter(|status| status.role != Role::Leader) {
+    if let Some(status) = state.broker.cluster_status().filter(|status| status.role != Role::Leader)
+    {
         return Err(status.not_leader().into());
     }
     Ok(Json(Consumers { consumers: all(&state, &caller, query.queue.as_deref()).await? }))
 }
 
 /// Consumers and responders of the queues that `caller` may see, or of one of them.
-pub async fn all(state: &HttpState, caller: &Caller, queue: Option<&str>) -> Result<Vec<Consumer>, Problem> {
+pub async fn all(
+    state: &HttpState,
+    caller: &Caller,
+    queue: Option<&str>,
+) -> Result<Vec<Consumer>, Problem> {
     let found = state.broker.consumers(caller, queue).await;
-    let found = found.ok_or_else(|| Problem::new(ErrorCode::Draining, "the broker is shutting down"))?;
+    let found =
+        found.ok_or_else(|| Problem::new(ErrorCode::Draining, "the broker is shutting down"))?;
     let connections = state.broker.connections();
-    let client = |session| connections.iter().find(|known| known.session == session).map_or_else(String::new, |known| known.client.clone());
-    let responders = state
-        .broker
-        .responders()
-        .into_iter()
-        .filter(|(_, of, ..)| caller.who.may(Right::Look, of) && queue.is_none_or(|queue| queue == of));
-    let responder = |(key, queue, bounds, calls): (qwerq_core::SubscriptionKey, String, qwerq_core::dispatch::Bounds, usize)| Consumer {
+    let client = |session| {
+        connections
+            .iter()
+            .find(|known| known.session == session)
+            .map_or_else(String::new, |known| known.client.clone())
+    };
+    let responders = state.broker.responders().into_iter().filter(|(_, of, ..)| {
+        caller.who.may(Right::Look, of) && queue.is_none_or(|queue| queue == of)
+    });
+    let responder = |(key, queue, bounds, calls): (
+        qwerq_core::SubscriptionKey,
+        String,
+        qwerq_core::dispatch::Bounds,
+        usize,
+    )| Consumer {
         session: key.session.0,
         client: client(key.session),
         subscription: u32::try_from(key.number).ok(),
@@ -182,7 +199,11 @@ pub(crate) async fn connections(
 ///
 /// # Errors
 /// `forbidden` unless the caller is an admin, because the list shows the clients of all queues.
-pub fn connected(state: &HttpState, caller: &Caller, consumers: &[Consumer]) -> Result<Vec<Connection>, wire::Error> {
+pub fn connected(
+    state: &HttpState,
+    caller: &Caller,
+    consumers: &[Consumer],
+) -> Result<Vec<Connection>, wire::Error> {
     state.broker.demand(caller, "connection.list", Right::Admin, "")?;
     let mut of_session = std::collections::BTreeMap::<u64, (usize, u64)>::new();
     for consumer in consumers {
@@ -197,7 +218,9 @@ pub fn connected(state: &HttpState, caller: &Caller, consumers: &[Consumer]) -> 
             session: info.session.0,
             peer: info.peer,
             client: info.client,
-            connected_at: timestamp::format_ms(u64::try_from(since.as_millis()).unwrap_or(u64::MAX)),
+            connected_at: timestamp::format_ms(
+                u64::try_from(since.as_millis()).unwrap_or(u64::MAX),
+            ),
             consumers,
             in_flight,
         }

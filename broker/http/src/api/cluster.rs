@@ -1,4 +1,5 @@
-//! /api/v1/cluster: the status of a cluster, and its changes. Every node reports the status. Only the leader makes changes.
+//! /api/v1/cluster: the status of a cluster, and its changes. Every node reports the status. Only
+//! the leader makes changes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -52,7 +53,8 @@ pub(crate) struct Transfer {
 /// Get the leader and the replication lag of each member
 #[utoipa::path(
     get, path = "/api/v1/cluster", tag = "operation",
-    responses((status = 200, description = "The cluster as this node sees it; 404: it is not in a cluster", body = Cluster))
+    responses((status = 200, description = "The cluster as this node sees it; 404: it is not in a \
+        cluster", body = Cluster))
 )]
 pub(crate) async fn status(State(state): State<HttpState>) -> Result<Json<Cluster>, Problem> {
     let status = status_of(&state)?;
@@ -70,7 +72,12 @@ pub(crate) async fn add(
     Extension(caller): Extension<Arc<Caller>>,
     JsonBody(new): JsonBody<NewMember>,
 ) -> Result<StatusCode, Problem> {
-    apply_change(&state, &caller, Change::Add(ClusterNode { id: new.id, raft_address: new.raft_address })).await
+    apply_change(
+        &state,
+        &caller,
+        Change::Add(ClusterNode { id: new.id, raft_address: new.raft_address }),
+    )
+    .await
 }
 
 /// Remove a node, whether it runs or not
@@ -100,10 +107,17 @@ pub(crate) async fn transfer(
 }
 
 fn status_of(state: &HttpState) -> Result<ClusterStatus, Problem> {
-    state.broker.cluster_status().ok_or_else(|| Problem::from(runs_alone()).with_status(StatusCode::NOT_FOUND))
+    state
+        .broker
+        .cluster_status()
+        .ok_or_else(|| Problem::from(runs_alone()).with_status(StatusCode::NOT_FOUND))
 }
 
-async fn apply_change(state: &HttpState, caller: &Arc<Caller>, change: Change) -> Result<StatusCode, Problem> {
+async fn apply_change(
+    state: &HttpState,
+    caller: &Arc<Caller>,
+    change: Change,
+) -> Result<StatusCode, Problem> {
     // A missing right is reported first, and then a missing cluster, with its own status.
     if caller.who.is_admin() {
         status_of(state)?;

@@ -29,14 +29,19 @@ use super::new_message;
 use super::peek::{STEPS_MAX, time};
 use super::searched;
 
-/// How long one request redrives at a rate. It stays below the timeouts of this server and of usual proxies.
+/// How long one request redrives at a rate. It stays below the timeouts of this server and of usual
+/// proxies.
 const PACED_TIME_MAX: Duration = Duration::from_secs(25);
 
 /// A search takes no further step when its response has so many payload bytes.
 const SEARCHED_BYTES: usize = 1 << 20;
 
 pub(super) fn routes() -> OpenApiRouter<HttpState> {
-    OpenApiRouter::new().routes(routes!(list)).routes(routes!(by_error)).routes(routes!(redrive)).routes(routes!(purge))
+    OpenApiRouter::new()
+        .routes(routes!(list))
+        .routes(routes!(by_error))
+        .routes(routes!(redrive))
+        .routes(routes!(purge))
 }
 
 /// Which dead letters, and how many.
@@ -48,9 +53,11 @@ pub(crate) struct LettersQuery {
     group: Option<String>,
     /// Only the message of this id.
     id: Option<String>,
-    /// Only for this reason: `max-deliveries`, `rejected`, `invalid`, `expired`, `damaged`, `unmatched` or `parts-failed`.
+    /// Only for this reason: `max-deliveries`, `rejected`, `invalid`, `expired`, `damaged`,
+    /// `unmatched` or `parts-failed`.
     reason: Option<String>,
-    /// Only those with this kind of error, as `by-error` gives it. `<*>` stands for any number or id.
+    /// Only those with this kind of error, as `by-error` gives it. `<*>` stands for any number or
+    /// id.
     error: Option<String>,
     /// Only those whose payload matches this CEL expression.
     #[serde(rename = "where")]
@@ -77,10 +84,12 @@ pub(crate) struct LetterChoice {
     group: Option<String>,
     /// Only the messages of these ids.
     ids: Option<Vec<String>>,
-    /// Only for this reason: `max-deliveries`, `rejected`, `invalid`, `expired`, `damaged`, `unmatched` or `parts-failed`.
+    /// Only for this reason: `max-deliveries`, `rejected`, `invalid`, `expired`, `damaged`,
+    /// `unmatched` or `parts-failed`.
     #[schema(example = "max-deliveries")]
     reason: Option<String>,
-    /// Only those with this kind of error, as `by-error` gives it. `<*>` stands for any number or id.
+    /// Only those with this kind of error, as `by-error` gives it. `<*>` stands for any number or
+    /// id.
     error: Option<String>,
     /// Only those whose payload matches this CEL expression.
     #[serde(rename = "where")]
@@ -141,19 +150,26 @@ pub(crate) async fn list(
         bytes += step.messages.iter().map(|message| message.payload.len()).sum::<usize>();
         page.messages.extend(step.messages);
         page.next_seq = step.next_seq;
-        // A step of a search may find little, so the handler takes the next one. It does the same when a list reaches `QUEUE.dlq`.
+        // A step of a search may find little, so the handler takes the next one. It does the same
+        // when a list reaches `QUEUE.dlq`.
         let continues = searched.is_some() || step.next_seq == Some(OWN_DLQ_BASE);
-        let Some(next) = step.next_seq.filter(|_| continues && page.messages.len() < limit && bytes < SEARCHED_BYTES) else {
+        let Some(next) = step
+            .next_seq
+            .filter(|_| continues && page.messages.len() < limit && bytes < SEARCHED_BYTES)
+        else {
             break;
         };
-        (letters.from_seq, letters.max) = (next, u32::try_from(limit - page.messages.len()).expect("1,000 at most"));
+        (letters.from_seq, letters.max) =
+            (next, u32::try_from(limit - page.messages.len()).expect("1,000 at most"));
     }
     let messages = decode_all(&mut session, &state.contracts, &queue, &page.messages).await;
     let holder = dead_letter_queue(&session, &queue).await;
     let own = format!("{queue}{}", name::DLQ_SUFFIX);
-    let messages = messages.into_iter().zip(&page.messages).map(|(message, delivered)| match delivered.seq.checked_sub(OWN_DLQ_BASE) {
-        Some(seq) => Message { queue: own.clone(), seq, ..message },
-        None => Message { queue: holder.clone(), ..message },
+    let messages = messages.into_iter().zip(&page.messages).map(|(message, delivered)| {
+        match delivered.seq.checked_sub(OWN_DLQ_BASE) {
+            Some(seq) => Message { queue: own.clone(), seq, ..message },
+            None => Message { queue: holder.clone(), ..message },
+        }
     });
     let full = page.messages.len() >= limit;
     let after_last = page.messages.last().filter(|_| full).map(|last| last.seq + 1);
@@ -168,9 +184,11 @@ pub(crate) async fn list(
 pub(crate) struct KindsQuery {
     /// Only of this group.
     group: Option<String>,
-    /// Only for this reason: `max-deliveries`, `rejected`, `invalid`, `expired`, `damaged`, `unmatched` or `parts-failed`.
+    /// Only for this reason: `max-deliveries`, `rejected`, `invalid`, `expired`, `damaged`,
+    /// `unmatched` or `parts-failed`.
     reason: Option<String>,
-    /// Only those with this kind of error, as `by-error` gives it. `<*>` stands for any number or id.
+    /// Only those with this kind of error, as `by-error` gives it. `<*>` stands for any number or
+    /// id.
     error: Option<String>,
     /// Only those whose payload matches this CEL expression.
     #[serde(rename = "where")]
@@ -208,8 +226,9 @@ pub(crate) async fn by_error(
     Query(KindsQuery { group, reason, error, filter, since, until }): Query<KindsQuery>,
 ) -> Result<Json<LetterKinds>, Problem> {
     let (mut tally, mut searched) = (Tally::default(), None);
-    for mut letters in (LetterChoice { group, reason, error, filter, since, until, ..LetterChoice::default() })
-        .into_wire(lookup_name(&session, queue).await)?
+    for mut letters in
+        (LetterChoice { group, reason, error, filter, since, until, ..LetterChoice::default() })
+            .into_wire(lookup_name(&session, queue).await)?
     {
         loop {
             let step = session.ask(op::DeadLettersByError, &letters).await?;
@@ -220,7 +239,11 @@ pub(crate) async fn by_error(
         }
     }
     let (kinds, others) = tally.finish();
-    Ok(Json(LetterKinds { kinds: kinds.into_iter().map(LetterKind::from).collect(), others, searched }))
+    Ok(Json(LetterKinds {
+        kinds: kinds.into_iter().map(LetterKind::from).collect(),
+        others,
+        searched,
+    }))
 }
 
 /// Which dead letters to redrive, and their target.
@@ -231,10 +254,12 @@ pub(crate) struct RedriveRequest {
     group: Option<String>,
     /// Only the messages of these ids.
     ids: Option<Vec<String>>,
-    /// Only for this reason: `max-deliveries`, `rejected`, `invalid`, `expired`, `damaged`, `unmatched` or `parts-failed`.
+    /// Only for this reason: `max-deliveries`, `rejected`, `invalid`, `expired`, `damaged`,
+    /// `unmatched` or `parts-failed`.
     #[schema(example = "max-deliveries")]
     reason: Option<String>,
-    /// Only those with this kind of error, as `by-error` gives it. `<*>` stands for any number or id.
+    /// Only those with this kind of error, as `by-error` gives it. `<*>` stands for any number or
+    /// id.
     error: Option<String>,
     /// Only those whose payload matches this CEL expression.
     #[serde(rename = "where")]
@@ -251,12 +276,14 @@ pub(crate) struct RedriveRequest {
     to: Option<String>,
     /// Publish them anew, for every group, instead of to the group in which they failed.
     all_groups: bool,
-    /// No faster than this. The request then ends after 25 s at most, with a `next` if dead letters are left. Not with `ids`.
+    /// No faster than this. The request then ends after 25 s at most, with a `next` if dead letters
+    /// are left. Not with `ids`.
     #[schema(example = "10/s")]
     rate: Option<String>,
     /// With `rate`: the `next` of the response before.
     after: Option<String>,
-    /// In place of the payload of one message, named by its id: a message in protobuf's JSON, by the contract of the queue that it goes to.
+    /// In place of the payload of one message, named by its id: a message in protobuf's JSON, by
+    /// the contract of the queue that it goes to.
     #[schema(value_type = Option<Value>)]
     body: Option<Box<RawValue>>,
     /// In place of the payload of one message, as text.
@@ -266,7 +293,8 @@ pub(crate) struct RedriveRequest {
 }
 
 impl RedriveRequest {
-    /// The payload that replaces that of the dead letters. `typed` is the contract of the queue that they go to.
+    /// The payload that replaces that of the dead letters. `typed` is the contract of the queue
+    /// that they go to.
     fn payload(&self, typed: Option<&Typed>) -> Result<Option<Bytes>, Problem> {
         let RedriveRequest { body, payload_text: text, payload_base64: base64, .. } = self;
         new_message::payload(body.as_deref(), text.as_deref(), base64.as_deref(), typed)
@@ -276,22 +304,30 @@ impl RedriveRequest {
     fn pace(&self) -> Result<Option<(Pace, Range<u64>)>, Problem> {
         let invalid = |text: &str| Problem::new(ErrorCode::InvalidArgument, text);
         let Some(rate) = &self.rate else {
-            return self.after.as_ref().map_or(Ok(None), |_| Err(invalid("`after` continues a redrive with a rate; give `rate` again")));
+            return self.after.as_ref().map_or(Ok(None), |_| {
+                Err(invalid("`after` continues a redrive with a rate; give `rate` again"))
+            });
         };
         if self.ids.is_some() {
             return Err(invalid("a redrive with a `rate` takes no `ids`; leave one of them out"));
         }
-        let range = |after: &str| after.split_once('-').and_then(|(from, end)| Some(from.parse().ok()?..end.parse().ok()?));
+        let range = |after: &str| {
+            after
+                .split_once('-')
+                .and_then(|(from, end)| Some(from.parse().ok()?..end.parse().ok()?))
+        };
         let left = self.after.as_deref().map_or(Some(0..u64::MAX), range);
-        let left = left.ok_or_else(|| invalid("`after` is not the `next` of a redrive; leave it out to begin"))?;
+        let left = left.ok_or_else(|| {
+            invalid("`after` is not the `next` of a redrive; leave it out to begin")
+        })?;
         Ok(Some((Pace::parse(rate).map_err(|why| invalid(&why))?, left)))
     }
 }
 
 /// Redrive dead letters
 ///
-/// They go back to the group in which they failed, and their attempts start again. An empty object means all of them. A single dead
-/// letter can get a new payload.
+/// They go back to the group in which they failed, and their attempts start again. An empty object
+/// means all of them. A single dead letter can get a new payload.
 #[utoipa::path(
     post, path = "/api/v1/queues/{queue}/dlq/redrive", tag = "dead letters",
     params(("queue" = String, Path, description = "The queue that they come from")), request_body = RedriveRequest,
@@ -307,10 +343,14 @@ pub(crate) async fn redrive(
     let typed = state.contracts.active(&mut session, Opcode::Redrive, &target).await?;
     let payload = request.payload(typed.as_ref())?;
     let (pace, positions) = request.pace()?.unzip();
-    let RedriveRequest { group, ids, reason, error, filter, since, until, max, to, all_groups, .. } = request;
+    let RedriveRequest {
+        group, ids, reason, error, filter, since, until, max, to, all_groups, ..
+    } = request;
     let choice = LetterChoice { group, ids, reason, error, filter, since, until, max };
-    let (mut all, mut left, deadline) = (Redriven::default(), Remaining::of(&choice), Instant::now() + PACED_TIME_MAX);
-    let (to, mut end_seq) = (to.unwrap_or_default(), positions.as_ref().map(|positions| positions.end));
+    let (mut all, mut left, deadline) =
+        (Redriven::default(), Remaining::of(&choice), Instant::now() + PACED_TIME_MAX);
+    let (to, mut end_seq) =
+        (to.unwrap_or_default(), positions.as_ref().map(|positions| positions.end));
     for mut letters in choice.into_wire(lookup_name(&session, queue).await)? {
         letters.from_seq = positions.as_ref().map_or(0, |positions| positions.start);
         let mut due = Instant::now();
@@ -318,20 +358,31 @@ pub(crate) async fn redrive(
             if let (Some(pace), Some(end)) = (pace, end_seq) {
                 if due.max(Instant::now()) > deadline {
                     all.next = Some(format!("{}-{end}", letters.from_seq));
-                    all.wait_ms = u64::try_from(due.duration_since(Instant::now()).as_millis()).ok();
+                    all.wait_ms =
+                        u64::try_from(due.duration_since(Instant::now()).as_millis()).ok();
                     break;
                 }
                 letters.max = pace.limit(letters.max);
                 sleep_until(due).await;
             }
-            let redrive = wire::Redrive { letters: Some(letters.clone()), to: to.clone(), all_groups, payload: payload.clone(), end_seq };
+            let redrive = wire::Redrive {
+                letters: Some(letters.clone()),
+                to: to.clone(),
+                all_groups,
+                payload: payload.clone(),
+                end_seq,
+            };
             let began = Instant::now();
             let done = session.ask(op::Redrive, &redrive).await?;
-            (due, end_seq) = (began + pace.map_or(Duration::ZERO, |pace| pace.time_for(done.redriven)), done.end_seq);
+            (due, end_seq) = (
+                began + pace.map_or(Duration::ZERO, |pace| pace.time_for(done.redriven)),
+                done.end_seq,
+            );
             Searched::add(&mut all.searched, done.searched);
             all.redriven += done.redriven;
             all.refused += done.refused;
-            all.refusal = all.refusal.or_else(|| done.refusal.map(|error| Problem::from(error).nested()));
+            all.refusal =
+                all.refusal.or_else(|| done.refusal.map(|error| Problem::from(error).nested()));
             left.took(done.redriven + done.refused);
             match done.next_seq {
                 Some(next) => letters.from_seq = next,
@@ -344,8 +395,8 @@ pub(crate) async fn redrive(
 
 /// Purge dead letters
 ///
-/// An empty object means all of them. If the queue has a named dead letter queue, those in `QUEUE.dlq` stay, unless `ids` or the path names
-/// them.
+/// An empty object means all of them. If the queue has a named dead letter queue, those in
+/// `QUEUE.dlq` stay, unless `ids` or the path names them.
 #[utoipa::path(
     post, path = "/api/v1/queues/{queue}/dlq/purge", tag = "dead letters",
     params(("queue" = String, Path, description = "The queue that they come from")), request_body = LetterChoice,
@@ -374,7 +425,8 @@ pub(crate) async fn purge(
     Ok(Json(Purged { purged, kept: kept_in_own_dlq(&mut session, &queue).await, searched }))
 }
 
-/// How many dead letters `QUEUE.dlq` holds, if the purge was for a named dead letter queue and the caller may see them.
+/// How many dead letters `QUEUE.dlq` holds, if the purge was for a named dead letter queue and the
+/// caller may see them.
 async fn kept_in_own_dlq(session: &mut LocalSession, queue: &str) -> Option<u64> {
     if name::is_dlq(&dead_letter_queue(session, queue).await) {
         return None;
@@ -431,17 +483,27 @@ impl Remaining {
     }
 }
 
-/// The name by which the broker finds the dead letters. `QUEUE.dlq` means the same as `QUEUE`, unless that names a dead letter queue.
+/// The name by which the broker finds the dead letters. `QUEUE.dlq` means the same as `QUEUE`,
+/// unless that names a dead letter queue.
 async fn lookup_name(session: &LocalSession, queue: String) -> String {
     let Some(source) = queue.strip_suffix(name::DLQ_SUFFIX) else { return queue };
-    let view = if session.caller().who.knows(source) { session.broker().queue(source).await } else { None };
-    if view.is_some_and(|view| queue_option::dead_letter_queue(&view.options).is_some()) { queue } else { source.to_owned() }
+    let view = if session.caller().who.knows(source) {
+        session.broker().queue(source).await
+    } else {
+        None
+    };
+    if view.is_some_and(|view| queue_option::dead_letter_queue(&view.options).is_some()) {
+        queue
+    } else {
+        source.to_owned()
+    }
 }
 
 /// The queue in which the broker looks first for the dead letters of this name.
 async fn dead_letter_queue(session: &LocalSession, queue: &str) -> String {
     let view = session.broker().queue(queue).await;
-    if let Some(named) = view.as_ref().and_then(|view| queue_option::dead_letter_queue(&view.options))
+    if let Some(named) =
+        view.as_ref().and_then(|view| queue_option::dead_letter_queue(&view.options))
         && session.broker().queue(named).await.is_some_and(|named| named.options.mode() == "queue")
     {
         return named.to_owned();

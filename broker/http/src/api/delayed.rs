@@ -1,4 +1,5 @@
-//! /api/v1/queues/{queue}/delayed: the messages that are not due yet, and cancelling or releasing one.
+//! /api/v1/queues/{queue}/delayed: the messages that are not due yet, and cancelling or releasing
+//! one.
 
 use axum::Json;
 use axum::extract::State;
@@ -16,7 +17,10 @@ use crate::problem::Problem;
 use super::message::parse_id;
 
 pub(super) fn routes() -> OpenApiRouter<HttpState> {
-    OpenApiRouter::new().routes(routes!(list_delayed)).routes(routes!(cancel_delayed)).routes(routes!(release_set))
+    OpenApiRouter::new()
+        .routes(routes!(list_delayed))
+        .routes(routes!(cancel_delayed))
+        .routes(routes!(release_set))
 }
 
 /// Which delayed messages.
@@ -55,12 +59,21 @@ pub(crate) async fn list_delayed(
 ) -> Result<Json<DelayedPage>, Problem> {
     let max = u32::try_from(limit(query.limit, 20, 1_000)?).expect("1,000 at most");
     let (after, delay_key) = (query.after.unwrap_or_default(), query.delay_key.unwrap_or_default());
-    let page = session.ask(op::PeekDelayed, &wire::PeekDelayed { queue: queue.clone(), after, max, delay_key }).await?;
+    let page = session
+        .ask(op::PeekDelayed, &wire::PeekDelayed { queue: queue.clone(), after, max, delay_key })
+        .await?;
     let (mut messages, mut known) = (Vec::with_capacity(page.messages.len()), (0, None));
     for stored in page.messages {
         let version = stored.message.as_ref().map_or(0, |message| message.schema_version);
         if known.0 != version {
-            known = (version, if version == 0 { None } else { state.contracts.version(&mut session, &queue, version).await });
+            known = (
+                version,
+                if version == 0 {
+                    None
+                } else {
+                    state.contracts.version(&mut session, &queue, version).await
+                },
+            );
         }
         let descriptor = known.1.as_ref().map(|typed| &typed.types.message);
         messages.push(DelayedMessage::new(&queue, stored, descriptor));
@@ -91,7 +104,8 @@ pub(crate) async fn cancel_delayed(
     JsonBody(cancel): JsonBody<Cancel>,
 ) -> Result<Json<Cancelled>, Problem> {
     let id = cancel.id.as_deref().map(parse_id).transpose()?.unwrap_or_default();
-    let request = wire::CancelDelayed { queue, delay_key: cancel.delay_key.unwrap_or_default(), id };
+    let request =
+        wire::CancelDelayed { queue, delay_key: cancel.delay_key.unwrap_or_default(), id };
     let cancelled = session.ask(op::CancelDelayed, &request).await?;
     Ok(Json(Cancelled { removed: cancelled.removed }))
 }
@@ -117,6 +131,8 @@ pub(crate) async fn release_set(
     Path(queue): Path<String>,
     JsonBody(release): JsonBody<SetRelease>,
 ) -> Result<Json<Released>, Problem> {
-    let parts = session.ask(op::SetRelease, &wire::SetRelease { queue, delay_key: release.delay_key }).await?;
+    let parts = session
+        .ask(op::SetRelease, &wire::SetRelease { queue, delay_key: release.delay_key })
+        .await?;
     Ok(Json(Released::from(&parts)))
 }

@@ -18,7 +18,8 @@ pub(super) fn routes() -> OpenApiRouter<HttpState> {
     OpenApiRouter::new().routes(routes!(explain))
 }
 
-/// What to explain: a message by its id or position, an ordering key, or, without any of them, what the groups wait for.
+/// What to explain: a message by its id or position, an ordering key, or, without any of them, what
+/// the groups wait for.
 #[derive(Debug, Default, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default, deny_unknown_fields)]
@@ -58,5 +59,7 @@ pub(crate) async fn explain(
         ordering_key: query.key.unwrap_or_default(),
     };
     let explained = session.ask(op::Explain, &request).await?;
-    Ok(Json(Explanations { explanations: explained.explanations.into_iter().map(Explanation::from).collect() }))
+    Ok(Json(Explanations {
+        explanations: explained.explanations.into_iter().map(Explanation::from).collect(),
+    }))
 }

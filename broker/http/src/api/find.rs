@@ -1,4 +1,5 @@
-//! /api/v1/find: messages by their id or a value, in all queues and every state. And the status of one message.
+//! /api/v1/find: messages by their id or a value, in all queues and every state. And the status of
+//! one message.
 
 use axum::Json;
 use axum::extract::State;
@@ -18,7 +19,8 @@ use super::message::{decode_tracked, parse_id};
 /// The most queues in which one request looks.
 const QUEUES_MAX: u32 = 1_000;
 
-/// A request looks in no further queue when it has found so many messages, or so many bytes of payloads and results.
+/// A request looks in no further queue when it has found so many messages, or so many bytes of
+/// payloads and results.
 const FOUND_MAX: usize = 1_000;
 const FOUND_BYTES_MAX: usize = 8 << 20;
 
@@ -31,7 +33,8 @@ pub(super) fn routes() -> OpenApiRouter<HttpState> {
 #[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct FindQuery {
-    /// The id of a message, the whole value of the field that a queue names in `find_by`, or else an ordering key.
+    /// The id of a message, the whole value of the field that a queue names in `find_by`, or else
+    /// an ordering key.
     #[param(example = "4711", min_length = 1, max_length = 1024)]
     value: String,
     /// Only in this queue. Default: all that the token may look at.
@@ -48,7 +51,8 @@ pub(crate) struct FindQuery {
 pub(crate) struct FoundMessages {
     /// One for each message and group, the oldest publish first.
     messages: Vec<TrackedMessage>,
-    /// Sentences for people. If nothing was found, they say how far back the records reach, or how to switch them on.
+    /// Sentences for people. If nothing was found, they say how far back the records reach, or how
+    /// to switch them on.
     notes: Vec<String>,
     /// There are more queues: request the next page with `after` set to this.
     next: Option<String>,
@@ -66,28 +70,41 @@ pub(crate) async fn find_messages(
 ) -> Result<Json<FoundMessages>, Problem> {
     let max = u32::try_from(limit(query.limit, 100, 1_000)?).expect("1,000 at most");
     if !(1..=FIND_VALUE_BYTES_MAX).contains(&query.value.len()) {
-        let text = format!("value has {} bytes; it has 1 to {FIND_VALUE_BYTES_MAX}", query.value.len());
+        let text =
+            format!("value has {} bytes; it has 1 to {FIND_VALUE_BYTES_MAX}", query.value.len());
         return Err(Problem::new(ErrorCode::InvalidArgument, text));
     }
     let after = query.after.unwrap_or_default();
     let (queues, mut next) = if let Some(name) = query.queue {
         (vec![session.ask(op::QueueInfo, &wire::QueueName { name }).await?], None)
     } else {
-        let list = wire::QueueList { after: after.clone(), limit: QUEUES_MAX, ..wire::QueueList::default() };
+        let list = wire::QueueList {
+            after: after.clone(),
+            limit: QUEUES_MAX,
+            ..wire::QueueList::default()
+        };
         let listed = session.ask(op::QueueList, &list).await?;
         (listed.queues, non_empty(listed.next))
     };
     let (mut findings, mut bytes) = (Findings::default(), 0);
     for (at, queue) in queues.iter().enumerate() {
         // A queue sorts before its dead letter queue, so an earlier page may have had it.
-        if !Findings::searches(&queue.name, |source| *source <= *after || queues.iter().any(|listed| listed.name == source)) {
+        if !Findings::searches(&queue.name, |source| {
+            *source <= *after || queues.iter().any(|listed| listed.name == source)
+        }) {
             continue;
         }
         if findings.count() >= FOUND_MAX || bytes >= FOUND_BYTES_MAX {
             next = Some(queues[at - 1].name.clone());
             break;
         }
-        match session.ask(op::Find, &wire::Find { queue: queue.name.clone(), value: query.value.clone(), max }).await {
+        match session
+            .ask(
+                op::Find,
+                &wire::Find { queue: queue.name.clone(), value: query.value.clone(), max },
+            )
+            .await
+        {
             Ok(found) => {
                 bytes += found.messages.iter().map(size).sum::<usize>();
                 findings.add(queue, found);
@@ -114,14 +131,15 @@ fn size(tracked: &wire::Tracked) -> usize {
 #[into_params(parameter_in = Query)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct MessageStatusQuery {
-    /// The consumer group. Default: `default` if the queue has that group, or else its oldest group.
+    /// The consumer group. Default: `default` if the queue has that group, or else its oldest
+    /// group.
     group: Option<String>,
 }
 
 /// Get the status of a message
 ///
-/// Its state, attempt and progress, and its result or error. Of several messages with the id, the newest counts. A token with only the
-/// right `publish` gets no result and no error.
+/// Its state, attempt and progress, and its result or error. Of several messages with the id, the
+/// newest counts. A token with only the right `publish` gets no result and no error.
 #[utoipa::path(
     get, path = "/api/v1/queues/{queue}/messages/{message}/status", tag = "messages",
     params(
@@ -137,8 +155,16 @@ pub(crate) async fn message_status(
     Path((queue, id)): Path<(String, String)>,
     Query(query): Query<MessageStatusQuery>,
 ) -> Result<Json<MessageStatus>, Problem> {
-    let request = wire::MessageStatus { queue, id: parse_id(&id)?, group: query.group.unwrap_or_default(), waits: false };
+    let request = wire::MessageStatus {
+        queue,
+        id: parse_id(&id)?,
+        group: query.group.unwrap_or_default(),
+        waits: false,
+    };
     let status = session.ask(op::MessageStatus, &request).await?;
     let typed = state.contracts.version(&mut session, &request.queue, status.result_version).await;
-    Ok(Json(MessageStatus::new(status, typed.as_ref().and_then(|typed| typed.types.result.as_ref()))))
+    Ok(Json(MessageStatus::new(
+        status,
+        typed.as_ref().and_then(|typed| typed.types.result.as_ref()),
+    )))
 }

@@ -52,9 +52,11 @@ pub(crate) struct FinishedQuery {
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct FinishedPage {
     messages: Vec<TrackedMessage>,
-    /// There may be more: request the next page with `before` set to this. A page may be short or empty and still have a next.
+    /// There may be more: request the next page with `before` set to this. A page may be short or
+    /// empty and still have a next.
     next: Option<u64>,
-    /// All records of the queue. Null: it keeps none; its option `keep_finished_ms` switches them on.
+    /// All records of the queue. Null: it keeps none; its option `keep_finished_ms` switches them
+    /// on.
     records: Option<Records>,
     /// Only with `where`.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -88,10 +90,12 @@ pub(crate) async fn list_finished(
     for _ in 0..STEPS_MAX {
         let step = session.ask(op::RecordList, &list).await?;
         for record in &step.records {
-            page.messages.push(decode_tracked(&mut session, &state.contracts, &list.queue, record).await);
+            page.messages
+                .push(decode_tracked(&mut session, &state.contracts, &list.queue, record).await);
         }
         Searched::add(&mut page.searched, step.searched);
-        (page.next, page.records, list.before) = (step.next, step.info.map(Records::from), step.next);
+        (page.next, page.records, list.before) =
+            (step.next, step.info.map(Records::from), step.next);
         if page.next.is_none() || !page.messages.is_empty() {
             break;
         }
@@ -101,8 +105,8 @@ pub(crate) async fn list_finished(
 
 /// Erase the records of all finished messages
 ///
-/// With their results. The queue's other messages stay, and it keeps new records as before. To erase only some records, send `finished` to
-/// `/messages/purge`.
+/// With their results. The queue's other messages stay, and it keeps new records as before. To
+/// erase only some records, send `finished` to `/messages/purge`.
 #[utoipa::path(
     post, path = "/api/v1/queues/{queue}/finished/purge", tag = "messages", params(("queue" = String, Path, description = "Its name")),
     request_body = Nothing,

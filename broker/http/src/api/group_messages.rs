@@ -1,4 +1,5 @@
-//! /api/v1/queues/{queue}/groups/{group}/messages: the messages that are in flight or retrying, and retrying, rejecting or dropping one.
+//! /api/v1/queues/{queue}/groups/{group}/messages: the messages that are in flight or retrying, and
+//! retrying, rejecting or dropping one.
 
 use axum::Json;
 use axum::extract::State;
@@ -19,7 +20,10 @@ use super::pauses::one_group;
 
 pub(super) fn routes() -> OpenApiRouter<HttpState> {
     let reading = OpenApiRouter::new().routes(routes!(list_messages)).routes(routes!(show_message));
-    reading.routes(routes!(retry_message)).routes(routes!(reject_message)).routes(routes!(drop_message))
+    reading
+        .routes(routes!(retry_message))
+        .routes(routes!(reject_message))
+        .routes(routes!(drop_message))
 }
 
 /// Which messages of a group.
@@ -51,7 +55,12 @@ pub(crate) struct MessagePath {
 
 impl MessagePath {
     fn into_wire(self) -> Result<wire::MessageName, Problem> {
-        Ok(wire::MessageName { queue: self.queue, group: one_group(self.group)?, seq: Some(self.seq), ..wire::MessageName::default() })
+        Ok(wire::MessageName {
+            queue: self.queue,
+            group: one_group(self.group)?,
+            seq: Some(self.seq),
+            ..wire::MessageName::default()
+        })
     }
 }
 
@@ -78,7 +87,10 @@ pub(crate) async fn list_messages(
     let (state, after) = (query.state.unwrap_or_default(), query.after.unwrap_or_default());
     let list = wire::MessageList { queue, group: one_group(group)?, state, after, max };
     let page = session.ask(op::MessageList, &list).await?;
-    Ok(Json(MessageStates { messages: page.states.into_iter().map(MessageState::from).collect(), next: non_empty(page.next) }))
+    Ok(Json(MessageStates {
+        messages: page.states.into_iter().map(MessageState::from).collect(),
+        next: non_empty(page.next),
+    }))
 }
 
 /// A message with its payload, and its state in a group.
@@ -101,9 +113,15 @@ pub(crate) async fn show_message(
 ) -> Result<Json<MessageInGroup>, Problem> {
     let name = path.into_wire()?;
     let mut info = session.ask(op::MessageGet, &name).await?;
-    let message = decode_all(&mut session, &state.contracts, &name.queue, info.message.as_slice()).await.pop();
-    let found = message.zip(info.states.pop()).map(|(message, state)| Json(MessageInGroup { state: state.into(), message }));
-    found.ok_or_else(|| Problem::new(ErrorCode::Internal, "the broker has answered without the message"))
+    let message = decode_all(&mut session, &state.contracts, &name.queue, info.message.as_slice())
+        .await
+        .pop();
+    let found = message
+        .zip(info.states.pop())
+        .map(|(message, state)| Json(MessageInGroup { state: state.into(), message }));
+    found.ok_or_else(|| {
+        Problem::new(ErrorCode::Internal, "the broker has answered without the message")
+    })
 }
 
 /// Retry a message now
@@ -143,8 +161,14 @@ pub(crate) async fn reject_message(
     Path(path): Path<MessagePath>,
     RawBody(body): RawBody,
 ) -> Result<StatusCode, Problem> {
-    let RejectReason { reason } = if body.is_empty() { RejectReason::default() } else { parse(&body)? };
-    session.ask(op::MessageReject, &wire::MessageName { reason: reason.unwrap_or_default(), ..path.into_wire()? }).await?;
+    let RejectReason { reason } =
+        if body.is_empty() { RejectReason::default() } else { parse(&body)? };
+    session
+        .ask(
+            op::MessageReject,
+            &wire::MessageName { reason: reason.unwrap_or_default(), ..path.into_wire()? },
+        )
+        .await?;
     Ok(StatusCode::NO_CONTENT)
 }
 

@@ -22,7 +22,8 @@ use super::pauses::{Target, control};
 use super::{searched, start_at};
 
 pub(super) fn routes() -> OpenApiRouter<HttpState> {
-    let groups = OpenApiRouter::new().routes(routes!(list)).routes(routes!(info, create, update, delete));
+    let groups =
+        OpenApiRouter::new().routes(routes!(list)).routes(routes!(info, create, update, delete));
     groups.routes(routes!(seek)).routes(routes!(preview)).routes(routes!(commit))
 }
 
@@ -50,7 +51,8 @@ pub(crate) struct NewGroup {
     from: Option<String>,
     /// Its own options, which hold from its first delivery on.
     options: Option<GroupOptions>,
-    /// It gets only messages whose payload matches this CEL expression. The others are settled for it.
+    /// It gets only messages whose payload matches this CEL expression. The others are settled for
+    /// it.
     #[serde(rename = "where")]
     #[schema(example = "customer.region == \"EU\"")]
     filter: Option<String>,
@@ -70,12 +72,19 @@ async fn groups_of(session: &mut LocalSession, name: String) -> Result<Vec<Group
     Ok(Group::all(&queue, &session.ask(op::ControlsGet, &request).await?))
 }
 
-async fn group_of(session: &mut LocalSession, queue: String, group: &str) -> Result<Json<Group>, Problem> {
-    let found = groups_of(session, queue.clone()).await?.into_iter().find(|known| known.name == group);
+async fn group_of(
+    session: &mut LocalSession,
+    queue: String,
+    group: &str,
+) -> Result<Json<Group>, Problem> {
+    let found =
+        groups_of(session, queue.clone()).await?.into_iter().find(|known| known.name == group);
     found.map(Json).ok_or_else(|| {
-        Problem::from(ErrorCode::GroupNotFound.with(format!("queue `{queue}` has no group `{group}`")))
-            .detail("queue", &queue)
-            .detail("group", group)
+        Problem::from(
+            ErrorCode::GroupNotFound.with(format!("queue `{queue}` has no group `{group}`")),
+        )
+        .detail("queue", &queue)
+        .detail("group", group)
     })
 }
 
@@ -84,7 +93,10 @@ async fn group_of(session: &mut LocalSession, queue: String, group: &str) -> Res
     get, path = "/api/v1/queues/{queue}/groups", tag = "groups", params(("queue" = String, Path, description = "Its name")),
     responses((status = 200, description = "Groups, by name", body = Groups))
 )]
-pub(crate) async fn list(Session(mut session): Session, Path(queue): Path<String>) -> Result<Json<Groups>, Problem> {
+pub(crate) async fn list(
+    Session(mut session): Session,
+    Path(queue): Path<String>,
+) -> Result<Json<Groups>, Problem> {
     let groups = groups_of(&mut session, queue).await?;
     Ok(Json(Groups { groups }))
 }
@@ -95,7 +107,10 @@ pub(crate) async fn list(Session(mut session): Session, Path(queue): Path<String
     params(("queue" = String, Path, description = "The queue"), ("group" = String, Path, description = "Its name")),
     responses((status = 200, description = "The group", body = Group))
 )]
-pub(crate) async fn info(Session(mut session): Session, Path((queue, group)): Path<(String, String)>) -> Result<Json<Group>, Problem> {
+pub(crate) async fn info(
+    Session(mut session): Session,
+    Path((queue, group)): Path<(String, String)>,
+) -> Result<Json<Group>, Problem> {
     group_of(&mut session, queue, &group).await
 }
 
@@ -115,13 +130,25 @@ pub(crate) async fn create(
 ) -> Result<Json<Group>, Problem> {
     let start_at = new.from.as_deref().map(start_at::parse).transpose()?;
     let mut changes = new.options.map(|options| options.0);
-    if new.filter.is_some() && changes.get_or_insert_default().filter.replace(searched::filter(new.filter)?).is_some() {
-        return Err(Problem::new(ErrorCode::InvalidArgument, "`where` is there twice; remove it from `options`"));
+    if new.filter.is_some()
+        && changes.get_or_insert_default().filter.replace(searched::filter(new.filter)?).is_some()
+    {
+        return Err(Problem::new(
+            ErrorCode::InvalidArgument,
+            "`where` is there twice; remove it from `options`",
+        ));
     }
     let mut notes = Vec::new();
     if let Some(changes) = changes {
-        let (change, create_at) = (Some(Change::Update(changes)), Some(start_at.unwrap_or_default()));
-        let request = wire::Control { queue: queue.clone(), group: group.clone(), change, create_at, ..wire::Control::default() };
+        let (change, create_at) =
+            (Some(Change::Update(changes)), Some(start_at.unwrap_or_default()));
+        let request = wire::Control {
+            queue: queue.clone(),
+            group: group.clone(),
+            change,
+            create_at,
+            ..wire::Control::default()
+        };
         let reply = session.ask(op::Control, &request).await?;
         notes = reply.notes;
     } else {
@@ -145,8 +172,15 @@ pub(crate) async fn update(
     Path((queue, group)): Path<(String, String)>,
     JsonBody(options): JsonBody<GroupOptions>,
 ) -> Result<Json<Group>, Problem> {
-    let Json(reply) = control(&mut session, Target::group(queue.clone(), group.clone())?, Change::Update(options.0)).await?;
-    group_of(&mut session, queue, &group).await.map(|Json(group)| Json(Group { notes: reply.notes, ..group }))
+    let Json(reply) = control(
+        &mut session,
+        Target::group(queue.clone(), group.clone())?,
+        Change::Update(options.0),
+    )
+    .await?;
+    group_of(&mut session, queue, &group)
+        .await
+        .map(|Json(group)| Json(Group { notes: reply.notes, ..group }))
 }
 
 /// Delete a group
@@ -155,13 +189,21 @@ pub(crate) async fn update(
     params(("queue" = String, Path, description = "The queue"), ("group" = String, Path, description = "Its name")),
     responses((status = 204, description = "It is deleted", headers(
         ("qwerq-dropped" = u64, description = "Messages that the group had not settled"),
-        ("qwerq-removed" = u64, description = "Messages that have left the queue, because no group waits for them any more"),
+        ("qwerq-removed" = u64, description = "Messages that have left the queue, because no \
+            group waits for them any more"),
     )))
 )]
-pub(crate) async fn delete(Session(mut session): Session, Path((queue, group)): Path<(String, String)>) -> Result<Response, Problem> {
+pub(crate) async fn delete(
+    Session(mut session): Session,
+    Path((queue, group)): Path<(String, String)>,
+) -> Result<Response, Problem> {
     let request = wire::GroupRequest { queue, group, start_at: None };
     let done = session.ask(op::GroupDelete, &request).await?;
-    Ok((StatusCode::NO_CONTENT, [("qwerq-dropped", done.dropped()), ("qwerq-removed", done.removed())]).into_response())
+    Ok((
+        StatusCode::NO_CONTENT,
+        [("qwerq-dropped", done.dropped()), ("qwerq-removed", done.removed())],
+    )
+        .into_response())
 }
 
 /// The change to preview.
@@ -169,11 +211,12 @@ pub(crate) async fn delete(Session(mut session): Session, Path((queue, group)): 
 #[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct PreviewQuery {
-    /// A seek to `beginning`, `end`, `offset=N` or `time=2026-12-01T11:48:03Z`. Without it: the deletion of the group.
+    /// A seek to `beginning`, `end`, `offset=N` or `time=2026-12-01T11:48:03Z`. Without it: the
+    /// deletion of the group.
     #[param(example = "end")]
     from: Option<String>,
-    /// A new filter, instead of a seek. `dropped` counts the group's messages that it does not match, and `removed` those that would
-    /// become dead letters.
+    /// A new filter, instead of a seek. `dropped` counts the group's messages that it does not
+    /// match, and `removed` those that would become dead letters.
     #[serde(rename = "where")]
     filter: Option<String>,
 }
@@ -194,17 +237,38 @@ pub(crate) async fn preview(
     let start_at = query.from.as_deref().map(start_at::parse).transpose()?;
     if query.filter.is_some() {
         if start_at.is_some() {
-            return Err(Problem::new(ErrorCode::InvalidArgument, "`from` and `where` are two changes; preview one at a time"));
+            return Err(Problem::new(
+                ErrorCode::InvalidArgument,
+                "`from` and `where` are two changes; preview one at a time",
+            ));
         }
-        let update = Some(wire::OptionChanges { filter: Some(searched::filter(query.filter)?), ..wire::OptionChanges::default() });
-        let mut request =
-            wire::ChangePreview { queue, groups: vec![wire::GroupUpdate { group, update, create_at: None }], ..Default::default() };
+        let update = Some(wire::OptionChanges {
+            filter: Some(searched::filter(query.filter)?),
+            ..wire::OptionChanges::default()
+        });
+        let mut request = wire::ChangePreview {
+            queue,
+            groups: vec![wire::GroupUpdate { group, update, create_at: None }],
+            ..Default::default()
+        };
         let mut effect = wire::ChangeEffect::default();
-        while change_effect::add_step(&mut effect, session.ask(op::ChangePreview, &request).await?, &mut request) {}
+        while change_effect::add_step(
+            &mut effect,
+            session.ask(op::ChangePreview, &request).await?,
+            &mut request,
+        ) {}
         let dropped = effect.losses.iter().map(|loss| loss.filtered).sum();
-        return Ok(Json(wire::Done { dropped: Some(dropped), removed: Some(effect.unmatched), repeated: Some(0) }.into()));
+        return Ok(Json(
+            wire::Done {
+                dropped: Some(dropped),
+                removed: Some(effect.unmatched),
+                repeated: Some(0),
+            }
+            .into(),
+        ));
     }
-    let done = session.ask(op::GroupPreview, &wire::GroupRequest { queue, group, start_at }).await?;
+    let done =
+        session.ask(op::GroupPreview, &wire::GroupRequest { queue, group, start_at }).await?;
     Ok(Json(done.into()))
 }
 
@@ -243,7 +307,8 @@ pub(crate) async fn commit(
 ) -> Result<Json<Group>, Problem> {
     // The response shows the group, so the right to look is checked before anything changes.
     session.demand(Opcode::CommitOffset, Right::Look, &queue)?;
-    let request = wire::CommitOffset { queue: queue.clone(), group: group.clone(), offset: commit.offset };
+    let request =
+        wire::CommitOffset { queue: queue.clone(), group: group.clone(), offset: commit.offset };
     session.ask(op::CommitOffset, &request).await?;
     group_of(&mut session, queue, &group).await
 }

@@ -22,7 +22,8 @@ pub(super) fn routes() -> OpenApiRouter<HttpState> {
 #[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct HistoryQuery {
-    /// At most a week; the default is an hour. Up to an hour a step has 10 seconds, and otherwise 10 minutes.
+    /// At most a week; the default is an hour. Up to an hour a step has 10 seconds, and otherwise
+    /// 10 minutes.
     #[param(maximum = 604800000)]
     span_ms: Option<u64>,
 }
@@ -34,13 +35,17 @@ pub(crate) struct HistoryQuery {
     get, path = "/api/v1/history", tag = "operation", params(HistoryQuery),
     responses((status = 200, description = "Steps and marks", body = History))
 )]
-pub(crate) async fn history(Session(mut session): Session, Query(query): Query<HistoryQuery>) -> Result<Json<History>, Problem> {
+pub(crate) async fn history(
+    Session(mut session): Session,
+    Query(query): Query<HistoryQuery>,
+) -> Result<Json<History>, Problem> {
     ask(&mut session, String::new(), &query).await
 }
 
 /// The history of a queue
 ///
-/// The broker keeps one for up to 500 queues, the troubled and the busiest first. For other queues there are no steps.
+/// The broker keeps one for up to 500 queues, the troubled and the busiest first. For other queues
+/// there are no steps.
 #[utoipa::path(
     get, path = "/api/v1/queues/{queue}/history", tag = "queues", params(("queue" = String, Path, description = "Its name"), HistoryQuery),
     responses((status = 200, description = "Steps and marks", body = History))
@@ -51,12 +56,21 @@ pub(crate) async fn queue_history(
     Query(query): Query<HistoryQuery>,
 ) -> Result<Json<History>, Problem> {
     if queue.is_empty() {
-        return Err(Problem::new(ErrorCode::InvalidName, "the name of the queue is empty; /api/v1/history has the sums of all queues"));
+        return Err(Problem::new(
+            ErrorCode::InvalidName,
+            "the name of the queue is empty; /api/v1/history has the sums of all queues",
+        ));
     }
     ask(&mut session, queue, &query).await
 }
 
-async fn ask(session: &mut LocalSession, queue: String, query: &HistoryQuery) -> Result<Json<History>, Problem> {
-    let found = session.ask(op::History, &wire::History { queue, span_ms: query.span_ms.unwrap_or(0) }).await?;
+async fn ask(
+    session: &mut LocalSession,
+    queue: String,
+    query: &HistoryQuery,
+) -> Result<Json<History>, Problem> {
+    let found = session
+        .ask(op::History, &wire::History { queue, span_ms: query.span_ms.unwrap_or(0) })
+        .await?;
     Ok(Json(found.into()))
 }

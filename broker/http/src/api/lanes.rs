@@ -1,6 +1,7 @@
 //! /api/v1/queues/{queue}/lanes: the largest lanes, and the exceptions and pauses of single ones.
 //!
-//! A lane's name stands in the body, because a path cannot hold every text: not the empty one, nor `..`.
+//! A lane's name stands in the body, because a path cannot hold every text: not the empty one, nor
+//! `..`.
 
 use axum::Json;
 use qwerq_json::{Lane, non_empty};
@@ -19,7 +20,10 @@ use super::own_options::LaneOptions;
 use super::pauses::{Controlled, Target, control, one_group};
 
 pub(super) fn routes() -> OpenApiRouter<HttpState> {
-    OpenApiRouter::new().routes(routes!(list, update)).routes(routes!(pause)).routes(routes!(resume))
+    OpenApiRouter::new()
+        .routes(routes!(list, update))
+        .routes(routes!(pause))
+        .routes(routes!(resume))
 }
 
 /// The largest lanes, and all with an exception or a pause.
@@ -28,7 +32,8 @@ pub(crate) struct Lanes {
     lanes: Vec<Lane>,
     /// How many lanes have messages, an exception or a pause.
     total: u64,
-    /// The group that the figures are of: the requested one, or the queue's only group; null: all groups.
+    /// The group that the figures are of: the requested one, or the queue's only group; null: all
+    /// groups.
     group: Option<String>,
     /// Sentences for people about settings that the lanes do not show.
     notes: Vec<String>,
@@ -59,7 +64,12 @@ pub(crate) async fn list(
     let limit = u32::try_from(limit(query.limit, 20, 1_000)?).expect("the limit is small");
     let request = wire::LaneList { queue, group: query.group.unwrap_or_default(), limit };
     let wire::Lanes { lanes, total, group, notes } = session.ask(op::LaneList, &request).await?;
-    Ok(Json(Lanes { lanes: lanes.into_iter().map(Lane::from).collect(), total, group: non_empty(group), notes }))
+    Ok(Json(Lanes {
+        lanes: lanes.into_iter().map(Lane::from).collect(),
+        total,
+        group: non_empty(group),
+        notes,
+    }))
 }
 
 /// The limits of one lane.
@@ -100,7 +110,11 @@ pub(crate) struct LaneResume {
 }
 
 fn target(queue: String, group: Option<String>, lane: String) -> Result<Target, Problem> {
-    Ok(Target { queue, group: group.map(one_group).transpose()?.unwrap_or_default(), lane: Some(lane) })
+    Ok(Target {
+        queue,
+        group: group.map(one_group).transpose()?.unwrap_or_default(),
+        lane: Some(lane),
+    })
 }
 
 /// Give a lane other limits than all lanes have
@@ -128,7 +142,8 @@ pub(crate) async fn pause(
     Path(queue): Path<String>,
     JsonBody(LanePause { lane, group, for_ms }): JsonBody<LanePause>,
 ) -> Result<Json<Controlled>, Problem> {
-    control(&mut session, target(queue, group, lane)?, Change::Pause(wire::PauseFor { for_ms })).await
+    control(&mut session, target(queue, group, lane)?, Change::Pause(wire::PauseFor { for_ms }))
+        .await
 }
 
 /// Resume a lane

@@ -1,5 +1,5 @@
-//! Fetching and settling messages. The lease of a fetched message does not depend on the connection. It lasts until its timeout, and any
-//! client that has its id can settle it.
+//! Fetching and settling messages. The lease of a fetched message does not depend on the
+//! connection. It lasts until its timeout, and any client that has its id can settle it.
 
 use axum::extract::{FromRequest, FromRequestParts, Request, State};
 use axum::http::HeaderMap;
@@ -30,7 +30,12 @@ use super::start_at;
 const WAIT_MS_MAX: u64 = 60_000;
 
 pub(super) fn routes() -> OpenApiRouter<HttpState> {
-    OpenApiRouter::new().routes(routes!(ack)).routes(routes!(nack)).routes(routes!(reject)).routes(routes!(release)).routes(routes!(extend))
+    OpenApiRouter::new()
+        .routes(routes!(ack))
+        .routes(routes!(nack))
+        .routes(routes!(reject))
+        .routes(routes!(release))
+        .routes(routes!(extend))
 }
 
 /// The routes that may wait for a message.
@@ -42,7 +47,8 @@ pub(super) fn long_poll_routes() -> OpenApiRouter<HttpState> {
 #[derive(Debug, Default, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct FetchRequest {
-    /// The consumer group; `default` on a queue. A new one is created, unless the queue's option `groups` is `declared`.
+    /// The consumer group; `default` on a queue. A new one is created, unless the queue's option
+    /// `groups` is `declared`.
     group: String,
     /// The most messages to return. Default: 1.
     #[schema(minimum = 1, maximum = 1000)]
@@ -52,7 +58,8 @@ pub(crate) struct FetchRequest {
     wait_ms: u64,
     /// How long the leases last. Default: the queue's visibility timeout.
     visibility_timeout_ms: u64,
-    /// Where a new group begins: `beginning`, `end`, `offset=N` or `time=2026-12-01T11:48:03Z`. Without effect on one that exists.
+    /// Where a new group begins: `beginning`, `end`, `offset=N` or `time=2026-12-01T11:48:03Z`.
+    /// Without effect on one that exists.
     #[schema(example = "beginning")]
     from: Option<String>,
 }
@@ -66,8 +73,9 @@ pub(crate) struct FetchAnswer {
 
 /// Fetch messages
 ///
-/// Each comes with a lease, which `ack`, `nack`, `reject` or `release` settles, and `extend` renews. With Accept application/x-protobuf or
-/// application/octet-stream: one payload as it is, the rest in the header `qwerq-message`.
+/// Each comes with a lease, which `ack`, `nack`, `reject` or `release` settles, and `extend`
+/// renews. With Accept application/x-protobuf or application/octet-stream: one payload as it is,
+/// the rest in the header `qwerq-message`.
 #[utoipa::path(
     post, path = "/api/v1/queues/{queue}/fetch", tag = "messages",
     params(("queue" = String, Path, description = "Its name; created if it does not exist")), request_body = FetchRequest,
@@ -89,7 +97,10 @@ pub(crate) async fn fetch(
     const MAX: u32 = 1_000;
     let format = ResponseFormat::of(&headers);
     if request.wait_ms > WAIT_MS_MAX {
-        return Err(Problem::new(ErrorCode::InvalidArgument, format!("wait_ms is {}, at most {WAIT_MS_MAX} is possible", request.wait_ms)));
+        return Err(Problem::new(
+            ErrorCode::InvalidArgument,
+            format!("wait_ms is {}, at most {WAIT_MS_MAX} is possible", request.wait_ms),
+        ));
     }
     let max = request.max.unwrap_or(1);
     if max == 0 || max > MAX || (format == ResponseFormat::Raw && max > 1) {
@@ -107,9 +118,12 @@ pub(crate) async fn fetch(
         contract: Bytes::new(),
         reads: None,
     };
-    let fetched: wire::Fetched = Peer::while_there(peer.as_deref(), session.ask(op::Fetch, &fetch)).await??;
+    let fetched: wire::Fetched =
+        Peer::while_there(peer.as_deref(), session.ask(op::Fetch, &fetch)).await??;
     let messages = match format {
-        ResponseFormat::Json => decode_all(&mut session, &state.contracts, &queue, &fetched.messages).await,
+        ResponseFormat::Json => {
+            decode_all(&mut session, &state.contracts, &queue, &fetched.messages).await
+        }
         ResponseFormat::Raw => Vec::new(),
     };
     message::answer(format, &queue, &fetched.messages, FetchAnswer { messages })
@@ -151,7 +165,8 @@ pub(crate) struct NackRequest {
     /// Where the handler failed; the dead letter has the first 4 KiB in the header `qwerq-stack`.
     #[serde(default)]
     stack: String,
-    /// Count no attempt: the message has not failed, and only comes later. `delay_ms` is then 365 days at most.
+    /// Count no attempt: the message has not failed, and only comes later. `delay_ms` is then 365
+    /// days at most.
     #[serde(default)]
     snooze: bool,
 }
@@ -179,7 +194,10 @@ pub(crate) struct RejectRequest {
 
 impl Settlement for RejectRequest {
     fn into_parts(self) -> (Vec<String>, wire::Settle) {
-        (self.lease_ids, wire::Settle { reason: self.reason, stack: self.stack, ..wire::Settle::default() })
+        (
+            self.lease_ids,
+            wire::Settle { reason: self.reason, stack: self.stack, ..wire::Settle::default() },
+        )
     }
 }
 
@@ -196,7 +214,13 @@ pub(crate) struct ExtendRequest {
 
 impl Settlement for ExtendRequest {
     fn into_parts(self) -> (Vec<String>, wire::Settle) {
-        (self.lease_ids, wire::Settle { visibility_timeout_ms: self.visibility_timeout_ms, ..wire::Settle::default() })
+        (
+            self.lease_ids,
+            wire::Settle {
+                visibility_timeout_ms: self.visibility_timeout_ms,
+                ..wire::Settle::default()
+            },
+        )
     }
 }
 
@@ -217,25 +241,36 @@ pub(crate) struct RefusedLease {
 
 /// Acknowledge messages
 ///
-/// The group has settled them durably when the response arrives. When all leases are refused, the answer is the first one's problem.
-/// A result that breaks the contract, or is too large, makes a dead letter: a retry would do the work again.
+/// The group has settled them durably when the response arrives. When all leases are refused, the
+/// answer is the first one's problem. A result that breaks the contract, or is too large, makes a
+/// dead letter: a retry would do the work again.
 #[utoipa::path(
     post, path = "/api/v1/queues/{queue}/ack", tag = "messages", params(("queue" = String, Path, description = "Its name")),
     request_body = AckRequest,
     responses((status = 200, description = "How many were settled, and the refused leases", body = SettleAnswer))
 )]
-pub(crate) async fn ack(State(state): State<HttpState>, leases: Leases<AckRequest>) -> Result<Json<SettleAnswer>, Problem> {
+pub(crate) async fn ack(
+    State(state): State<HttpState>,
+    leases: Leases<AckRequest>,
+) -> Result<Json<SettleAnswer>, Problem> {
     let Leases { mut session, queue, request: AckRequest { lease_ids, result } } = leases;
     let mut settle = wire::Settle::default();
     if let Some(result) = result {
         session.demand_consume(Opcode::Ack, &queue)?;
         if lease_ids.len() != 1 {
-            return Err(Problem::new(ErrorCode::InvalidArgument, "a result belongs to one message; give exactly one of lease_ids"));
+            return Err(Problem::new(
+                ErrorCode::InvalidArgument,
+                "a result belongs to one message; give exactly one of lease_ids",
+            ));
         }
         let typed = state.contracts.active(&mut session, Opcode::Ack, &queue).await?;
         match result.into_bytes(typed.as_ref()) {
-            Ok(bytes) => (settle.result, settle.contract) = (Some(bytes), typed.map(|typed| typed.fingerprint()).unwrap_or_default()),
-            // The broker never sees this JSON. With a reason it treats the result as it does wrong bytes.
+            Ok(bytes) => {
+                (settle.result, settle.contract) =
+                    (Some(bytes), typed.map(|typed| typed.fingerprint()).unwrap_or_default())
+            }
+            // The broker never sees this JSON. With a reason it treats the result as it does wrong
+            // bytes.
             Err(problem) if problem.code() == ErrorCode::SchemaViolation.name() => {
                 (settle.result, settle.reason) = (Some(Bytes::new()), problem.to_wire().message);
             }
@@ -247,7 +282,8 @@ pub(crate) async fn ack(State(state): State<HttpState>, leases: Leases<AckReques
 
 /// Nack messages, so that they are retried
 ///
-/// They are delivered again after the queue's retry_backoff, and count an attempt unless `snooze` is set.
+/// They are delivered again after the queue's retry_backoff, and count an attempt unless `snooze`
+/// is set.
 #[utoipa::path(
     post, path = "/api/v1/queues/{queue}/nack", tag = "messages", params(("queue" = String, Path, description = "Its name")),
     request_body = NackRequest,
@@ -280,9 +316,14 @@ pub(crate) async fn reject(leases: Leases<RejectRequest>) -> Result<Json<SettleA
 pub(crate) async fn release(leases: Leases<AckRequest>) -> Result<Json<SettleAnswer>, Problem> {
     let Leases { session, queue, request: AckRequest { lease_ids, result } } = leases;
     if result.is_some() {
-        return Err(Problem::new(ErrorCode::InvalidArgument, "a release takes no result; acknowledge the message to keep one"));
+        return Err(Problem::new(
+            ErrorCode::InvalidArgument,
+            "a release takes no result; acknowledge the message to keep one",
+        ));
     }
-    Leases { session, queue, request: (lease_ids, wire::Settle::default()) }.settle(op::Release).await
+    Leases { session, queue, request: (lease_ids, wire::Settle::default()) }
+        .settle(op::Release)
+        .await
 }
 
 /// Extend leases
@@ -309,7 +350,8 @@ impl<R: DeserializeOwned> FromRequest<HttpState> for Leases<R> {
         let (mut parts, body) = request.into_parts();
         let Session(session) = Session::from_request_parts(&mut parts, state).await?;
         let Path(queue) = Path::from_request_parts(&mut parts, state).await?;
-        let JsonBody(request) = JsonBody::from_request(Request::from_parts(parts, body), state).await?;
+        let JsonBody(request) =
+            JsonBody::from_request(Request::from_parts(parts, body), state).await?;
         Ok(Leases { session, queue, request })
     }
 }
@@ -326,12 +368,17 @@ impl<R: Settlement> Leases<R> {
             session.ask(op::QueueInfo, &wire::QueueName { name: queue.clone() }).await?;
         }
         let (leases, settle) = request.into_parts();
-        let lease_ids = leases.iter().map(|lease| lease_id(lease, "lease_ids")).collect::<Result<Vec<_>, _>>()?;
+        let lease_ids = leases
+            .iter()
+            .map(|lease| lease_id(lease, "lease_ids"))
+            .collect::<Result<Vec<_>, _>>()?;
         let queues = session.broker().leased_from(lease_ids.clone()).await;
-        let is_foreign = |at: &usize| queues.get(*at).and_then(Option::as_ref).is_some_and(|of| **of != *queue);
+        let is_foreign =
+            |at: &usize| queues.get(*at).and_then(Option::as_ref).is_some_and(|of| **of != *queue);
         let (foreign, own): (Vec<usize>, Vec<usize>) = (0..leases.len()).partition(is_foreign);
         let lease_ids = own.iter().map(|at| lease_ids[*at].clone()).collect();
-        let settled = session.ask(operation, &wire::Settle { lease_ids, confirm: true, ..settle }).await?;
+        let settled =
+            session.ask(operation, &wire::Settle { lease_ids, confirm: true, ..settle }).await?;
         let stale = settled.refused.into_iter().map(|refused| {
             let at = own[usize::try_from(refused.index).expect("32 bits fit")];
             (at, refused.error.unwrap_or_else(|| ErrorCode::StaleLease.with("the lease is stale")))
@@ -339,13 +386,16 @@ impl<R: Settlement> Leases<R> {
         let foreign = foreign.iter().map(|at| (*at, of_another_queue(&queue)));
         let mut refused: Vec<(usize, wire::Error)> = stale.chain(foreign).collect();
         refused.sort_by_key(|(at, _)| *at);
-        let mut refused = refused.into_iter().map(|(at, error)| (leases[at].clone(), Problem::from(error)));
+        let mut refused =
+            refused.into_iter().map(|(at, error)| (leases[at].clone(), Problem::from(error)));
         if settled.settled == 0
             && let Some((lease_id, problem)) = refused.next()
         {
             return Err(problem.detail("lease_id", lease_id));
         }
-        let refused = refused.map(|(lease_id, problem)| RefusedLease { lease_id, error: problem.into_body() }).collect();
+        let refused = refused
+            .map(|(lease_id, problem)| RefusedLease { lease_id, error: problem.into_body() })
+            .collect();
         Ok(Json(SettleAnswer { settled: settled.settled, refused }))
     }
 }
@@ -358,7 +408,10 @@ pub(super) fn of_another_queue(queue: &str) -> wire::Error {
 pub(super) fn lease_id(text: &str, field: &str) -> Result<Bytes, Problem> {
     hex::decode(text).map(Bytes::from).map_err(|_| {
         let text = &*excerpt(text);
-        Problem::new(ErrorCode::InvalidArgument, format!("{text:?} is not a lease id; use the hexadecimal id that fetch gave"))
-            .detail("field", field)
+        Problem::new(
+            ErrorCode::InvalidArgument,
+            format!("{text:?} is not a lease id; use the hexadecimal id that fetch gave"),
+        )
+        .detail("field", field)
     })
 }

@@ -48,7 +48,12 @@ pub(crate) async fn decode_tracked(
     let of_message = contracts.version(session, queue, version).await;
     let of_result = contracts.version(session, queue, tracked.result_version).await;
     let result_type = of_result.as_ref().and_then(|typed| typed.types.result.as_ref());
-    TrackedMessage::new(queue, tracked, of_message.as_ref().map(|typed| &typed.types.message), result_type)
+    TrackedMessage::new(
+        queue,
+        tracked,
+        of_message.as_ref().map(|typed| &typed.types.message),
+        result_type,
+    )
 }
 
 /// The form of the response that a client asks for.
@@ -61,14 +66,22 @@ pub(crate) enum ResponseFormat {
 }
 
 impl ResponseFormat {
-    /// The first supported type in the Accept header. JSON if there is no such header, or if it accepts anything.
+    /// The first supported type in the Accept header. JSON if there is no such header, or if it
+    /// accepts anything.
     pub(crate) fn of(headers: &HeaderMap) -> ResponseFormat {
-        let named = headers.get_all(header::ACCEPT).iter().filter_map(|value| value.to_str().ok()).flat_map(|value| value.split(','));
-        let essences = named.map(|range| range.split(';').next().unwrap_or_default().trim().to_ascii_lowercase());
+        let named = headers
+            .get_all(header::ACCEPT)
+            .iter()
+            .filter_map(|value| value.to_str().ok())
+            .flat_map(|value| value.split(','));
+        let essences = named
+            .map(|range| range.split(';').next().unwrap_or_default().trim().to_ascii_lowercase());
         for essence in essences {
             match essence.as_str() {
                 "application/json" | "application/*" | "*/*" => return ResponseFormat::Json,
-                "application/x-protobuf" | "application/protobuf" | "application/octet-stream" => return ResponseFormat::Raw,
+                "application/x-protobuf" | "application/protobuf" | "application/octet-stream" => {
+                    return ResponseFormat::Raw;
+                }
                 _ => {}
             }
         }
@@ -76,19 +89,27 @@ impl ResponseFormat {
     }
 }
 
-/// Responds with the raw payload of the first message, and its other fields in the header `qwerq-message`. Without a message it is 204.
+/// Responds with the raw payload of the first message, and its other fields in the header
+/// `qwerq-message`. Without a message it is 204.
 pub(crate) fn raw(queue: &str, delivered: &[wire::Delivered]) -> Result<Response, Problem> {
     let Some(first) = delivered.first() else {
         return Ok(StatusCode::NO_CONTENT.into_response());
     };
     let value = message_header(&Message::head(queue, first))?;
-    let headers = [(header::HeaderName::from_static(MESSAGE_HEADER), value), (header::CONTENT_TYPE, content_type(first.schema_version))];
+    let headers = [
+        (header::HeaderName::from_static(MESSAGE_HEADER), value),
+        (header::CONTENT_TYPE, content_type(first.schema_version)),
+    ];
     Ok((headers, first.payload.clone()).into_response())
 }
 
 /// The content type of a raw payload.
 pub(crate) fn content_type(schema_version: u32) -> HeaderValue {
-    HeaderValue::from_static(if schema_version > 0 { "application/x-protobuf" } else { "application/octet-stream" })
+    HeaderValue::from_static(if schema_version > 0 {
+        "application/x-protobuf"
+    } else {
+        "application/octet-stream"
+    })
 }
 
 /// JSON for a header: what is not ASCII is escaped.
@@ -100,16 +121,23 @@ pub(crate) fn message_header(value: &impl Serialize) -> Result<HeaderValue, Prob
             ' '..='~' => escaped.push(letter),
             other => {
                 let mut units = [0; 2];
-                other.encode_utf16(&mut units).iter().for_each(|unit| escaped.push_str(&format!("\\u{unit:04x}")));
+                other
+                    .encode_utf16(&mut units)
+                    .iter()
+                    .for_each(|unit| escaped.push_str(&format!("\\u{unit:04x}")));
             }
         }
     }
-    HeaderValue::from_str(&escaped).map_err(|_| Problem::new(ErrorCode::Internal, "the message's facts do not fit a header; ask for JSON"))
+    HeaderValue::from_str(&escaped).map_err(|_| {
+        Problem::new(ErrorCode::Internal, "the message's facts do not fit a header; ask for JSON")
+    })
 }
 
 /// Parses an id.
 pub(crate) fn parse_id(text: &str) -> Result<Bytes, Problem> {
-    let id: MessageId = text.parse().map_err(|error| Problem::new(ErrorCode::InvalidArgument, format!("{text:?}: {error}")))?;
+    let id: MessageId = text
+        .parse()
+        .map_err(|error| Problem::new(ErrorCode::InvalidArgument, format!("{text:?}: {error}")))?;
     Ok(Bytes::copy_from_slice(&id.0))
 }
 
@@ -145,7 +173,8 @@ mod tests {
             ("text/html, application/octet-stream;q=0.9, */*;q=0.1", ResponseFormat::Raw),
             ("text/html", ResponseFormat::Json),
         ] {
-            let headers = HeaderMap::from_iter([(header::ACCEPT, HeaderValue::from_static(accept))]);
+            let headers =
+                HeaderMap::from_iter([(header::ACCEPT, HeaderValue::from_static(accept))]);
             assert_eq!(ResponseFormat::of(&headers), format, "{accept}");
         }
         assert_eq!(ResponseFormat::of(&HeaderMap::new()), ResponseFormat::Json);

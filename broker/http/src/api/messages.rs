@@ -15,7 +15,9 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use crate::HttpState;
-use crate::extract::{BodyKind, OneOrMany, Path, Query, RawBody, Session, parse_element, parse_one_or_many};
+use crate::extract::{
+    BodyKind, OneOrMany, Path, Query, RawBody, Session, parse_element, parse_one_or_many,
+};
 use crate::problem::{Problem, status_of};
 
 use super::message::{self, ResponseFormat, decode_all};
@@ -24,7 +26,8 @@ use super::peek::{PeekFilter, PeekResult, peek};
 use super::refusals::record_refusals;
 use super::searched;
 
-/// If more messages of an array cannot be read, the request is refused as a whole, because each problem takes much more room than its cause.
+/// If more messages of an array cannot be read, the request is refused as a whole, because each
+/// problem takes much more room than its cause.
 const UNREADABLE_MAX: usize = 10_000;
 
 pub(super) fn routes() -> OpenApiRouter<HttpState> {
@@ -34,7 +37,10 @@ pub(super) fn routes() -> OpenApiRouter<HttpState> {
 /// One message, or an array of them.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(untagged)]
-#[expect(dead_code, reason = "its schema describes the body, which is read in two steps so that errors stay exact")]
+#[expect(
+    dead_code,
+    reason = "its schema describes the body, which is read in two steps so that errors stay exact"
+)]
 pub(crate) enum NewMessages {
     One(Box<NewMessage>),
     Many(Vec<NewMessage>),
@@ -43,7 +49,10 @@ pub(crate) enum NewMessages {
 /// The result for one message, or for an array.
 #[derive(Debug, Serialize, ToSchema)]
 #[serde(untagged)]
-#[expect(dead_code, reason = "its schema describes the answer, whose status depends on which it is")]
+#[expect(
+    dead_code,
+    reason = "its schema describes the answer, whose status depends on which it is"
+)]
 pub(crate) enum PublishAnswer {
     /// To one message.
     One(Published),
@@ -61,7 +70,8 @@ pub(crate) struct PublishedMany {
 }
 
 impl IntoResponse for PublishedMany {
-    /// If no message of an array was stored and all have the same status, the response has that status.
+    /// If no message of an array was stored and all have the same status, the response has that
+    /// status.
     fn into_response(self) -> Response {
         let mut statuses = self.results.iter().filter_map(|result| match result {
             PublishResult::Published(_) => None,
@@ -101,9 +111,11 @@ pub(crate) struct PublishQuery {
 
 /// Publish
 ///
-/// One message, or an array of them, in JSON; answered when it is durable. A message of an array that is refused does not hold up the
-/// others, unless the query says `atomic`. When all of them are refused, the status is theirs, and the body is that of a 200. With Content-Type application/x-protobuf or application/octet-stream the body is the payload of
-/// one message, and the header `qwerq-message` may hold the rest as the same JSON.
+/// One message, or an array of them, in JSON; answered when it is durable. A message of an array
+/// that is refused does not hold up the others, unless the query says `atomic`. When all of them
+/// are refused, the status is theirs, and the body is that of a 200. With Content-Type
+/// application/x-protobuf or application/octet-stream the body is the payload of one message, and
+/// the header `qwerq-message` may hold the rest as the same JSON.
 #[utoipa::path(
     post, path = "/api/v1/queues/{queue}/messages", tag = "messages",
     params(
@@ -126,20 +138,25 @@ pub(crate) async fn publish(
     body: Result<RawBody, Problem>,
 ) -> Result<Response, Problem> {
     // What is refused here never reaches the broker, so it is recorded here.
-    let refused =
-        |session: &LocalSession, problem: &Problem, sent: &[u8]| record_refusals(session, Right::Publish, &queue, [(problem, sent)]);
+    let refused = |session: &LocalSession, problem: &Problem, sent: &[u8]| {
+        record_refusals(session, Right::Publish, &queue, [(problem, sent)])
+    };
     let RawBody(body) = body.inspect_err(|problem| refused(&session, problem, &[]))?;
     session.demand(Opcode::Publish, Right::Publish, &queue)?;
     if BodyKind::of(&headers) == Some(BodyKind::Raw) {
         let item = NewMessage::of_raw(&headers).and_then(|message| message.item_with(body.clone()));
         let item = item.inspect_err(|problem| refused(&session, problem, &body))?;
-        return publish_one(&mut session, queue, item.into(), Bytes::new()).await.map(IntoResponse::into_response);
+        return publish_one(&mut session, queue, item.into(), Bytes::new())
+            .await
+            .map(IntoResponse::into_response);
     }
-    let messages = parse_one_or_many::<NewMessage>(&body).inspect_err(|problem| refused(&session, problem, &body))?;
+    let messages = parse_one_or_many::<NewMessage>(&body)
+        .inspect_err(|problem| refused(&session, problem, &body))?;
     let typed = state.contracts.active(&mut session, Opcode::Publish, &queue).await?;
     let contract = typed.as_ref().map(|typed| typed.fingerprint()).unwrap_or_default();
-    let keeps_invalid =
-        typed.is_some() && !query.atomic && state.broker.queue(&queue).await.is_some_and(|view| view.dead_letters_invalid());
+    let keeps_invalid = typed.is_some()
+        && !query.atomic
+        && state.broker.queue(&queue).await.is_some_and(|view| view.dead_letters_invalid());
     let convert = |message: NewMessage| match keeps_invalid {
         true => message.into_item_or_invalid(typed.as_ref()),
         false => message.into_item(typed.as_ref()).map(Converted::from),
@@ -159,14 +176,24 @@ pub(crate) async fn publish(
                     break;
                 }
             }
-            let wrong = items.iter().zip(&messages).filter_map(|(item, message)| Some((item.as_ref().err()?, message.get().as_bytes())));
+            let wrong = items.iter().zip(&messages).filter_map(|(item, message)| {
+                Some((item.as_ref().err()?, message.get().as_bytes()))
+            });
             record_refusals(&session, Right::Publish, &queue, wrong);
             if unreadable > UNREADABLE_MAX {
-                let (at, first) = items.into_iter().enumerate().find_map(|(at, item)| Some((at, item.err()?))).expect("there are many");
-                let text = format!("more than {UNREADABLE_MAX} messages are wrong, so none was stored; the first one");
+                let (at, first) = items
+                    .into_iter()
+                    .enumerate()
+                    .find_map(|(at, item)| Some((at, item.err()?)))
+                    .expect("there are many");
+                let text = format!(
+                    "more than {UNREADABLE_MAX} messages are wrong, so none was stored; the first \
+                     one"
+                );
                 return Err(first.after(&text).detail("index", at));
             }
-            let publish = wire::Publish { queue, items: Vec::new(), atomic: query.atomic, contract };
+            let publish =
+                wire::Publish { queue, items: Vec::new(), atomic: query.atomic, contract };
             publish_many(&mut session, publish, items).await.map(IntoResponse::into_response)
         }
     }
@@ -179,10 +206,13 @@ async fn publish_one(
     contract: Bytes,
 ) -> Result<Json<Published>, Problem> {
     let publish = wire::Publish { queue, items: vec![item], atomic: false, contract };
-    let ack = send(session, publish, violation.into_iter().map(|violation| (0, violation)).collect()).await?;
+    let ack =
+        send(session, publish, violation.into_iter().map(|violation| (0, violation)).collect())
+            .await?;
     let durability = durability_word(ack.durability());
-    let result =
-        ack.results.into_iter().next().ok_or_else(|| Problem::new(ErrorCode::Internal, "the broker said nothing of the message"))?;
+    let result = ack.results.into_iter().next().ok_or_else(|| {
+        Problem::new(ErrorCode::Internal, "the broker said nothing of the message")
+    })?;
     published(result, durability).map(Json)
 }
 
@@ -191,7 +221,11 @@ async fn send(
     publish: wire::Publish,
     violations: Vec<(usize, wire::Error)>,
 ) -> Result<wire::PublishAck, wire::Error> {
-    if violations.is_empty() { session.ask(op::Publish, &publish).await } else { session.publish_existing(publish, violations).await }
+    if violations.is_empty() {
+        session.ask(op::Publish, &publish).await
+    } else {
+        session.publish_existing(publish, violations).await
+    }
 }
 
 /// Publishes the items that are `Ok`, and collects the results of all items.
@@ -220,13 +254,20 @@ async fn publish_many(
         results = ack.results.into_iter();
     }
     let no_result = || ErrorCode::Internal.with("the broker said nothing of the message");
-    let mut all = PublishedMany { published: 0, refused: 0, results: Vec::with_capacity(refused_before.len()) };
+    let mut all = PublishedMany {
+        published: 0,
+        refused: 0,
+        results: Vec::with_capacity(refused_before.len()),
+    };
     let mut first_refusal = None;
     for (at, before) in refused_before.into_iter().enumerate() {
         let outcome = match before {
             Some(problem) => Err(problem),
             None => published(
-                results.next().unwrap_or_else(|| wire::PublishResult { error: Some(no_result()), ..Default::default() }),
+                results.next().unwrap_or_else(|| wire::PublishResult {
+                    error: Some(no_result()),
+                    ..Default::default()
+                }),
                 durability,
             ),
         };
@@ -237,7 +278,10 @@ async fn publish_many(
             }
             Err(problem) => {
                 // In an atomic publish, one refused message causes the refusal of all others.
-                if atomic && first_refusal.is_none() && problem.code() != ErrorCode::AtomicRefused.name() {
+                if atomic
+                    && first_refusal.is_none()
+                    && problem.code() != ErrorCode::AtomicRefused.name()
+                {
                     first_refusal = Some(problem.detail("index", at));
                     continue;
                 }
@@ -270,7 +314,8 @@ fn published(result: wire::PublishResult, durability: &'static str) -> Result<Pu
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct MessagePage {
     messages: Vec<Message>,
-    /// There may be more: request the next page with `from_seq` set to this. A page of a search may be empty and still have a next.
+    /// There may be more: request the next page with `from_seq` set to this. A page of a search may
+    /// be empty and still have a next.
     next: Option<u64>,
     /// Only with `where`.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -278,7 +323,12 @@ pub(crate) struct MessagePage {
 }
 
 impl MessagePage {
-    pub(crate) async fn of(session: &mut LocalSession, state: &HttpState, queue: &str, found: &PeekResult) -> MessagePage {
+    pub(crate) async fn of(
+        session: &mut LocalSession,
+        state: &HttpState,
+        queue: &str,
+        found: &PeekResult,
+    ) -> MessagePage {
         let messages = decode_all(session, &state.contracts, queue, &found.messages).await;
         MessagePage { messages, next: found.next, searched: found.searched.clone() }
     }
@@ -315,8 +365,8 @@ pub(crate) struct PeekQuery {
 
 /// Peek at stored messages
 ///
-/// Nothing is leased. With Accept application/x-protobuf or application/octet-stream: the payload of the first one, as it is, the rest in
-/// the header `qwerq-message`.
+/// Nothing is leased. With Accept application/x-protobuf or application/octet-stream: the payload
+/// of the first one, as it is, the rest in the header `qwerq-message`.
 #[utoipa::path(
     get, path = "/api/v1/queues/{queue}/messages", tag = "messages",
     params(("queue" = String, Path, description = "Its name"), PeekQuery),
@@ -335,18 +385,26 @@ pub(crate) async fn look(
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
     let format = ResponseFormat::of(&headers);
-    let filter = PeekFilter::new(query.id, query.ordering_key, query.header, query.since, query.until)?;
+    let filter =
+        PeekFilter::new(query.id, query.ordering_key, query.header, query.since, query.until)?;
     let limit = if format == ResponseFormat::Raw { Some(1) } else { query.limit };
-    let from =
-        wire::Peek { queue: queue.clone(), from_seq: query.from_seq, filter: searched::filter(query.filter)?, ..wire::Peek::default() };
+    let from = wire::Peek {
+        queue: queue.clone(),
+        from_seq: query.from_seq,
+        filter: searched::filter(query.filter)?,
+        ..wire::Peek::default()
+    };
     let mut found = peek(&mut session, from.clone(), limit, &filter).await?;
     // A raw response cannot say where a search goes on.
-    while let Some(from_seq) = found.next.filter(|_| format == ResponseFormat::Raw && found.messages.is_empty() && found.searched.is_some())
-    {
+    while let Some(from_seq) = found.next.filter(|_| {
+        format == ResponseFormat::Raw && found.messages.is_empty() && found.searched.is_some()
+    }) {
         found = peek(&mut session, wire::Peek { from_seq, ..from.clone() }, limit, &filter).await?;
     }
     match format {
         ResponseFormat::Raw => message::raw(&queue, &found.messages),
-        ResponseFormat::Json => Ok(Json(MessagePage::of(&mut session, &state, &queue, &found).await).into_response()),
+        ResponseFormat::Json => {
+            Ok(Json(MessagePage::of(&mut session, &state, &queue, &found).await).into_response())
+        }
     }
 }

@@ -1,7 +1,9 @@
-//! REST under /api/v1, with one file for each resource. Handlers convert between JSON and the protocol's messages, and know no rule of the
-//! broker. They ask through a session, and each refusal becomes a problem.
+//! REST under /api/v1, with one file for each resource. Handlers convert between JSON and the
+//! protocol's messages, and know no rule of the broker. They ask through a session, and each
+//! refusal becomes a problem.
 //!
-//! The objects that the command line prints too are in `qwerq-json`. Requests, and the pages around those objects, are here.
+//! The objects that the command line prints too are in `qwerq-json`. Requests, and the pages around
+//! those objects, are here.
 
 mod audit;
 mod backup;
@@ -47,8 +49,10 @@ use utoipa_axum::router::OpenApiRouter;
 
 use super::HttpState;
 
-/// The timeout of requests that wait for a message or a reply. It is longer than any wait that a client can ask for.
-pub(super) const LONG_POLL_TIMEOUT: Duration = Duration::from_millis(calls::TIMEOUT_MS_MAX + 30_000);
+/// The timeout of requests that wait for a message or a reply. It is longer than any wait that a
+/// client can ask for.
+pub(super) const LONG_POLL_TIMEOUT: Duration =
+    Duration::from_millis(calls::TIMEOUT_MS_MAX + 30_000);
 
 /// All REST routes that do not wait.
 pub(super) fn routes() -> OpenApiRouter<HttpState> {
@@ -84,5 +88,8 @@ pub(super) fn routes() -> OpenApiRouter<HttpState> {
 
 /// The routes that wait for a message, a reply, a checkpoint or another node.
 pub(super) fn long_poll_routes() -> OpenApiRouter<HttpState> {
-    leases::long_poll_routes().merge(calls::long_poll_routes()).merge(cluster::long_poll_routes()).merge(backup::long_poll_routes())
+    leases::long_poll_routes()
+        .merge(calls::long_poll_routes())
+        .merge(cluster::long_poll_routes())
+        .merge(backup::long_poll_routes())
 }

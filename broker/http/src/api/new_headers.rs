@@ -1,5 +1,5 @@
-//! The headers of a message or a call in JSON. They are kept as a list, so that the broker can refuse a name that occurs twice. A map would
-//! hide it.
+//! The headers of a message or a call in JSON. They are kept as a list, so that the broker can
+//! refuse a name that occurs twice. A map would hide it.
 
 use std::fmt;
 
@@ -56,8 +56,14 @@ mod tests {
 
     #[test]
     fn a_name_that_is_given_twice_is_there_twice() {
-        let headers: NewHeaders = serde_json::from_str(r#"{"b": "1", "a": "2", "b": "3"}"#).expect("headers");
-        let names: Vec<_> = headers.into_wire().into_iter().map(|header| (header.name, header.value)).collect();
-        assert_eq!(names, [("a", "2"), ("b", "1"), ("b", "3")].map(|(name, value)| (name.to_owned(), value.to_owned())));
+        let headers: NewHeaders =
+            serde_json::from_str(r#"{"b": "1", "a": "2", "b": "3"}"#).expect("headers");
+        let names: Vec<_> =
+            headers.into_wire().into_iter().map(|header| (header.name, header.value)).collect();
+        assert_eq!(
+            names,
+            [("a", "2"), ("b", "1"), ("b", "3")]
+                .map(|(name, value)| (name.to_owned(), value.to_owned()))
+        );
     }
 }

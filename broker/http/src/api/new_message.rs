@@ -22,7 +22,8 @@ use super::new_headers::NewHeaders;
 #[derive(Debug, Default, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct NewMessage {
-    /// The message in protobuf's JSON, by the queue's contract. On a queue without one the JSON itself is the payload.
+    /// The message in protobuf's JSON, by the queue's contract. On a queue without one the JSON
+    /// itself is the payload.
     #[schema(value_type = Option<Value>)]
     body: Option<Box<RawValue>>,
     /// The payload, as text.
@@ -38,7 +39,8 @@ pub(crate) struct NewMessage {
     /// A repeat within the queue's `dedup_window` is not stored again.
     #[schema(example = "order-4711")]
     idempotency_key: Option<String>,
-    /// Its lane, such as a tenant: lanes take turns. At most 128 bytes. The queue's `lane_by` overrides it.
+    /// Its lane, such as a tenant: lanes take turns. At most 128 bytes. The queue's `lane_by`
+    /// overrides it.
     #[schema(example = "acme")]
     lane: Option<String>,
     /// 0 to 9; a higher priority goes first. The default is 4.
@@ -52,13 +54,16 @@ pub(crate) struct NewMessage {
     /// Deliver it at this time.
     #[schema(format = DateTime)]
     deliver_at: Option<String>,
-    /// With a `delay_key`: it is due after so many milliseconds at the latest. Messages that replace it inherit that time.
+    /// With a `delay_key`: it is due after so many milliseconds at the latest. Messages that
+    /// replace it inherit that time.
     max_delay_ms: Option<u64>,
-    /// It is a duplicate while a message with this key waits and no group has begun it. At most 1,024 bytes.
+    /// It is a duplicate while a message with this key waits and no group has begun it. At most
+    /// 1,024 bytes.
     unique_key: Option<String>,
     /// It waits for parts. It needs a `delay_key`, and its delay is the deadline.
     parts: Option<NewParts>,
-    /// It is a part that another message waits for. The token needs the right `publish` for that queue too.
+    /// It is a part that another message waits for. The token needs the right `publish` for that
+    /// queue too.
     part: Option<NewPart>,
     /// It expires so many milliseconds after it is due.
     ttl_ms: Option<u64>,
@@ -76,7 +81,8 @@ pub(crate) struct NewParts {
     count: u32,
     /// The group that ends a part. The default is the oldest group of the part's queue.
     group: Option<String>,
-    /// Deliver the message only if all parts are acknowledged, and otherwise make it a dead letter. The default is false.
+    /// Deliver the message only if all parts are acknowledged, and otherwise make it a dead letter.
+    /// The default is false.
     require_success: Option<bool>,
 }
 
@@ -90,14 +96,20 @@ pub(crate) struct NewPart {
     delay_key: String,
     /// Which of its parts this is, from 0.
     index: u32,
-    /// Its id. If that message no longer waits, the part is stored as `late`; without the id it is refused.
+    /// Its id. If that message no longer waits, the part is stored as `late`; without the id it is
+    /// refused.
     id: Option<String>,
 }
 
 impl NewPart {
     fn into_wire(self) -> Result<Box<wire::Part>, Problem> {
         let id = self.id.as_deref().map(parse_id).transpose()?.unwrap_or_default();
-        Ok(Box::new(wire::Part { queue: self.queue.unwrap_or_default(), delay_key: self.delay_key, index: self.index, id }))
+        Ok(Box::new(wire::Part {
+            queue: self.queue.unwrap_or_default(),
+            delay_key: self.delay_key,
+            index: self.index,
+            id,
+        }))
     }
 }
 
@@ -115,7 +127,9 @@ impl From<wire::PublishItem> for Converted {
 
 /// Reads a number. The broker checks its range.
 fn priority<'de, D: Deserializer<'de>>(value: D) -> Result<Option<u32>, D::Error> {
-    Option::deserialize(value).map_err(|_| D::Error::custom("the priority is a whole number from 0 to 9, where 9 goes first"))
+    Option::deserialize(value).map_err(|_| {
+        D::Error::custom("the priority is a whole number from 0 to 9, where 9 goes first")
+    })
 }
 
 impl NewMessage {
@@ -125,24 +139,42 @@ impl NewMessage {
             return Ok(NewMessage::default());
         };
         let message: NewMessage = extract::parse(value.as_bytes())?;
-        let has_payload = message.body.is_some() || message.payload_text.is_some() || message.payload_base64.is_some();
+        let has_payload = message.body.is_some()
+            || message.payload_text.is_some()
+            || message.payload_base64.is_some();
         match has_payload {
             false => Ok(message),
-            true => Err(Problem::new(ErrorCode::InvalidArgument, format!("the body is the payload, so {MESSAGE_HEADER} has none"))),
+            true => Err(Problem::new(
+                ErrorCode::InvalidArgument,
+                format!("the body is the payload, so {MESSAGE_HEADER} has none"),
+            )),
         }
     }
 
     /// Converts it into an item of a PUBLISH, with its own payload.
     pub(crate) fn into_item(self, typed: Option<&Typed>) -> Result<wire::PublishItem, Problem> {
-        let payload = payload(self.body.as_deref(), self.payload_text.as_deref(), self.payload_base64.as_deref(), typed)?;
+        let payload = payload(
+            self.body.as_deref(),
+            self.payload_text.as_deref(),
+            self.payload_base64.as_deref(),
+            typed,
+        )?;
         let payload = payload.ok_or_else(no_payload)?;
         self.item_with(payload)
     }
 
-    /// The same for a queue that keeps invalid messages as dead letters. A `body` that breaks the contract is the payload as it is, and
-    /// comes with its violation.
+    /// The same for a queue that keeps invalid messages as dead letters. A `body` that breaks the
+    /// contract is the payload as it is, and comes with its violation.
     pub(crate) fn into_item_or_invalid(self, typed: Option<&Typed>) -> Result<Converted, Problem> {
-        match (payload(self.body.as_deref(), self.payload_text.as_deref(), self.payload_base64.as_deref(), typed), &self.body) {
+        match (
+            payload(
+                self.body.as_deref(),
+                self.payload_text.as_deref(),
+                self.payload_base64.as_deref(),
+                typed,
+            ),
+            &self.body,
+        ) {
             (Err(problem), Some(body)) if problem.code() == ErrorCode::SchemaViolation.name() => {
                 let text = Bytes::copy_from_slice(body.get().as_bytes());
                 Ok(Converted { item: self.item_with(text)?, violation: Some(problem.to_wire()) })
@@ -160,7 +192,9 @@ impl NewMessage {
             ordering_key: self.ordering_key.unwrap_or_default(),
             idempotency_key: self.idempotency_key.unwrap_or_default(),
             delay_ms: self.delay_ms,
-            deliver_at_ms: deliver_at.map_err(|why| Problem::new(ErrorCode::InvalidArgument, format!("deliver_at: {why}")))?,
+            deliver_at_ms: deliver_at.map_err(|why| {
+                Problem::new(ErrorCode::InvalidArgument, format!("deliver_at: {why}"))
+            })?,
             ttl_ms: self.ttl_ms,
             id: self.id.as_deref().map(parse_id).transpose()?.unwrap_or_default(),
             lane: self.lane.unwrap_or_default(),
@@ -191,21 +225,29 @@ pub(crate) fn payload(
 ) -> Result<Option<Bytes>, Problem> {
     let payload = match (body, text, base64, typed) {
         (None, None, None, _) => return Ok(None),
-        (Some(body), None, None, Some(typed)) => typed.decode(body.get().as_bytes()).map_err(Problem::from),
+        (Some(body), None, None, Some(typed)) => {
+            typed.decode(body.get().as_bytes()).map_err(Problem::from)
+        }
         (Some(body), None, None, None) => Ok(Bytes::copy_from_slice(body.get().as_bytes())),
         (None, Some(text), None, _) => Ok(Bytes::copy_from_slice(text.as_bytes())),
         (None, None, Some(base64), _) => {
             let bytes = BASE64.decode(base64);
-            bytes.map(Bytes::from).map_err(|error| Problem::new(ErrorCode::InvalidArgument, format!("payload_base64: {error}")))
+            bytes.map(Bytes::from).map_err(|error| {
+                Problem::new(ErrorCode::InvalidArgument, format!("payload_base64: {error}"))
+            })
         }
-        _ => Err(Problem::new(ErrorCode::InvalidArgument, "give only one of body, payload_text and payload_base64")),
+        _ => Err(Problem::new(
+            ErrorCode::InvalidArgument,
+            "give only one of body, payload_text and payload_base64",
+        )),
     };
     payload.map(Some)
 }
 
-/// The error for a message without a payload. The client has probably forgotten `body`: an empty payload must be given explicitly.
+/// The error for a message without a payload. The client has probably forgotten `body`: an empty
+/// payload must be given explicitly.
 pub(crate) fn no_payload() -> Problem {
-    let text =
-        "there is no payload: put the message into `body`, as in {\"body\": {\"id\": \"A-1\"}}; an empty payload is \"payload_text\": \"\"";
+    let text = "there is no payload: put the message into `body`, as in {\"body\": {\"id\": \
+        \"A-1\"}}; an empty payload is \"payload_text\": \"\"";
     Problem::new(ErrorCode::InvalidArgument, text)
 }

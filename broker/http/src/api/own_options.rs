@@ -1,4 +1,5 @@
-//! Changes of the options of a group or a lane in JSON. Each field takes what the same field of a queue's options takes, or `inherit`.
+//! Changes of the options of a group or a lane in JSON. Each field takes what the same field of a
+//! queue's options takes, or `inherit`.
 //!
 //! The table of [`qwerq_proto::queue_option`] says which options these are.
 
@@ -14,7 +15,9 @@ use qwerq_proto::{excerpt, wire};
 use serde::de::{Error, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use utoipa::openapi::RefOr;
-use utoipa::openapi::schema::{AdditionalProperties, ObjectBuilder, OneOfBuilder, Schema, SchemaType, Type};
+use utoipa::openapi::schema::{
+    AdditionalProperties, ObjectBuilder, OneOfBuilder, Schema, SchemaType, Type,
+};
 use utoipa::{PartialSchema, ToSchema};
 
 /// The field with the filter of a group.
@@ -51,19 +54,31 @@ impl<'de> Visitor<'de> for Object {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut fields: A) -> Result<wire::OptionChanges, A::Error> {
-        let (mut set, mut inherit, mut seen) = (wire::QueueOptions::default(), Vec::new(), Vec::new());
+        let (mut set, mut inherit, mut seen) =
+            (wire::QueueOptions::default(), Vec::new(), Vec::new());
         let mut filter = None;
         while let Some(name) = fields.next_key::<String>()? {
             if name == WHERE && self.0 == Scope::Group {
-                let expression = fields.next_value::<Option<String>>()?.filter(|expression| expression != NO_FILTER);
+                let expression = fields
+                    .next_value::<Option<String>>()?
+                    .filter(|expression| expression != NO_FILTER);
                 if filter.replace(expression.unwrap_or_default()).is_some() {
                     return Err(A::Error::duplicate_field(WHERE));
                 }
                 continue;
             }
             let Some(option) = self.0.options().find(|option| option.name == name) else {
-                let known: Vec<_> = self.0.options().map(|option| option.name).chain((self.0 == Scope::Group).then_some(WHERE)).collect();
-                return Err(A::Error::custom(format!("unknown field `{}`, expected one of {}", excerpt(&name), known.join(", "))));
+                let known: Vec<_> = self
+                    .0
+                    .options()
+                    .map(|option| option.name)
+                    .chain((self.0 == Scope::Group).then_some(WHERE))
+                    .collect();
+                return Err(A::Error::custom(format!(
+                    "unknown field `{}`, expected one of {}",
+                    excerpt(&name),
+                    known.join(", ")
+                )));
             };
             if seen.contains(&option.name) {
                 return Err(A::Error::duplicate_field(option.name));
@@ -71,16 +86,30 @@ impl<'de> Visitor<'de> for Object {
             seen.push(option.name);
             let value: &serde_json::value::RawValue = fields.next_value()?;
             let read = match option.field {
-                _ if serde_json::from_str::<String>(value.get()).is_ok_and(|word| word == INHERIT) => {
+                _ if serde_json::from_str::<String>(value.get())
+                    .is_ok_and(|word| word == INHERIT) =>
+                {
                     inherit.push(name);
                     continue;
                 }
-                Field::Text(field) => serde_json::from_str(value.get()).map(|value| *field(&mut set) = value),
-                Field::U32(field) => serde_json::from_str(value.get()).map(|value| *field(&mut set) = value),
-                Field::U64(field) => serde_json::from_str(value.get()).map(|value| *field(&mut set) = value),
+                Field::Text(field) => {
+                    serde_json::from_str(value.get()).map(|value| *field(&mut set) = value)
+                }
+                Field::U32(field) => {
+                    serde_json::from_str(value.get()).map(|value| *field(&mut set) = value)
+                }
+                Field::U64(field) => {
+                    serde_json::from_str(value.get()).map(|value| *field(&mut set) = value)
+                }
             };
-            let takes = if matches!(option.field, Field::Text(_)) { "a string such as \"100/s\"" } else { "a whole number" };
-            read.map_err(|_| A::Error::custom(format!("`{name}` takes {takes}, or \"{INHERIT}\"")))?;
+            let takes = if matches!(option.field, Field::Text(_)) {
+                "a string such as \"100/s\""
+            } else {
+                "a whole number"
+            };
+            read.map_err(|_| {
+                A::Error::custom(format!("`{name}` takes {takes}, or \"{INHERIT}\""))
+            })?;
         }
         Ok(wire::OptionChanges { set: Some(set), inherit, filter })
     }
@@ -94,22 +123,32 @@ impl<const OF_LANE: bool> ToSchema for OwnOptions<OF_LANE> {
 
 impl<const OF_LANE: bool> PartialSchema for OwnOptions<OF_LANE> {
     fn schema() -> RefOr<Schema> {
-        let defaults = given(&options_on_wire(&qwerq_core::QueueOptions::default(), SchemaMode::Permissive));
+        let defaults =
+            given(&options_on_wire(&qwerq_core::QueueOptions::default(), SchemaMode::Permissive));
         let object = ObjectBuilder::new()
-            .description(Some("Own options. One that is left out stays as it is. The value `inherit` removes an own value."))
+            .description(Some(
+                "Own options. One that is left out stays as it is. The value \
+                `inherit` removes an own value.",
+            ))
             .additional_properties(Some(AdditionalProperties::FreeForm(false)));
         let options = defaults.into_iter().filter(|(option, _)| option.scope >= Self::SCOPE);
         let object = options.fold(object, |object, (option, default)| {
             let value = option_schema(Self::SCOPE.describing(option), default);
-            let inherit = ObjectBuilder::new().schema_type(Type::String).enum_values(Some([INHERIT]));
+            let inherit =
+                ObjectBuilder::new().schema_type(Type::String).enum_values(Some([INHERIT]));
             match option.field {
                 Field::Text(_) => object.property(option.name, value),
-                Field::U32(_) | Field::U64(_) => object.property(option.name, OneOfBuilder::new().item(value).item(inherit)),
+                Field::U32(_) | Field::U64(_) => {
+                    object.property(option.name, OneOfBuilder::new().item(value).item(inherit))
+                }
             }
         });
-        let filter = ObjectBuilder::new().schema_type(SchemaType::from_iter([Type::String, Type::Null])).description(Some(
-            "The group gets only messages whose payload matches this CEL expression. `none` or null removes the filter.",
-        ));
+        let filter = ObjectBuilder::new()
+            .schema_type(SchemaType::from_iter([Type::String, Type::Null]))
+            .description(Some(
+                "The group gets only messages whose payload matches this CEL expression. `none` or \
+             null removes the filter.",
+            ));
         if OF_LANE { object } else { object.property(WHERE, filter) }.into()
     }
 }

@@ -1,4 +1,5 @@
-//! /api/v1/queues/{queue}/pause and /resume, and the same for a group. `lanes.rs` pauses lanes with the same reply.
+//! /api/v1/queues/{queue}/pause and /resume, and the same for a group. `lanes.rs` pauses lanes with
+//! the same reply.
 
 use axum::Json;
 use qwerq_broker::front_end::LocalSession;
@@ -61,7 +62,8 @@ pub(super) async fn control(
     Target { queue, group, lane }: Target,
     change: Change,
 ) -> Result<Json<Controlled>, Problem> {
-    let request = wire::Control { queue, group, lane, change: Some(change), ..wire::Control::default() };
+    let request =
+        wire::Control { queue, group, lane, change: Some(change), ..wire::Control::default() };
     let reply = session.ask(op::Control, &request).await?;
     Ok(Json(Controlled { pause: reply.pause.map(Pause::from), notes: reply.notes }))
 }
@@ -69,7 +71,10 @@ pub(super) async fn control(
 /// Refuses an empty name, which the protocol would take for all groups.
 pub(super) fn one_group(name: String) -> Result<String, Problem> {
     match name.is_empty() {
-        true => Err(Problem::new(qwerq_proto::ErrorCode::InvalidName, "the name of the group is empty; name a group")),
+        true => Err(Problem::new(
+            qwerq_proto::ErrorCode::InvalidName,
+            "the name of the group is empty; name a group",
+        )),
         false => Ok(name),
     }
 }
@@ -120,7 +125,8 @@ pub(crate) async fn pause_group(
     Path((queue, group)): Path<(String, String)>,
     JsonBody(PauseFor { for_ms }): JsonBody<PauseFor>,
 ) -> Result<Json<Controlled>, Problem> {
-    control(&mut session, Target::group(queue, group)?, Change::Pause(wire::PauseFor { for_ms })).await
+    control(&mut session, Target::group(queue, group)?, Change::Pause(wire::PauseFor { for_ms }))
+        .await
 }
 
 /// Resume a group

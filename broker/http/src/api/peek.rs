@@ -1,5 +1,5 @@
-//! Browsing stored messages page by page, by id, key, header or time. The shard applies `where`, and this module the rest. One
-//! request scans a limited number of messages.
+//! Browsing stored messages page by page, by id, key, header or time. The shard applies `where`,
+//! and this module the rest. One request scans a limited number of messages.
 
 use bytes::Bytes;
 use qwerq_broker::front_end::LocalSession;
@@ -21,7 +21,8 @@ const PAGE_MAX: usize = 1_000;
 /// The most messages that one request scans. Then the response says where to continue.
 const SCANNED_MAX: usize = 20_000;
 
-/// The most steps of a search with `where` in one request. Each takes a few milliseconds of the shard.
+/// The most steps of a search with `where` in one request. Each takes a few milliseconds of the
+/// shard.
 pub(super) const STEPS_MAX: usize = 100;
 
 /// A response ends after this many payload bytes.
@@ -73,12 +74,18 @@ impl PeekFilter {
 
     fn is_empty(&self) -> bool {
         let PeekFilter { id, ordering_key, header, since_ms, until_ms } = self;
-        id.is_none() && ordering_key.is_none() && header.is_none() && since_ms.is_none() && until_ms.is_none()
+        id.is_none()
+            && ordering_key.is_none()
+            && header.is_none()
+            && since_ms.is_none()
+            && until_ms.is_none()
     }
 
     fn matches(&self, message: &wire::Delivered) -> bool {
         let has_header = |(name, value): &(String, Option<String>)| {
-            message.headers.iter().any(|header| header.name == *name && value.as_ref().is_none_or(|value| header.value == *value))
+            message.headers.iter().any(|header| {
+                header.name == *name && value.as_ref().is_none_or(|value| header.value == *value)
+            })
         };
         self.id.as_ref().is_none_or(|id| message.id == *id)
             && self.ordering_key.as_ref().is_none_or(|key| message.ordering_key == *key)
@@ -102,12 +109,17 @@ pub(crate) async fn peek(
     filter: &PeekFilter,
 ) -> Result<PeekResult, Problem> {
     let limit = extract::limit(limit, PAGE, PAGE_MAX)?;
-    let (mut messages, mut scanned, mut bytes, mut steps, mut searched) = (Vec::new(), 0, 0, 0, None);
+    let (mut messages, mut scanned, mut bytes, mut steps, mut searched) =
+        (Vec::new(), 0, 0, 0, None);
     loop {
         let missing = u32::try_from(limit - messages.len()).expect("1,000 at most");
         from.max = if filter.is_empty() { missing } else { SEARCH_PAGE };
         let page = session.ask(op::Peek, &from).await?;
-        let next = if page.searched.is_some() { page.next_seq } else { page.messages.last().map(|last| last.seq + 1) };
+        let next = if page.searched.is_some() {
+            page.next_seq
+        } else {
+            page.messages.last().map(|last| last.seq + 1)
+        };
         steps += usize::from(page.searched.is_some());
         Searched::add(&mut searched, page.searched);
         for message in page.messages {
@@ -122,7 +134,9 @@ pub(crate) async fn peek(
             }
         }
         match next {
-            Some(next) if scanned < SCANNED_MAX && steps < STEPS_MAX => (from.from_seq, from.start_at) = (next, None),
+            Some(next) if scanned < SCANNED_MAX && steps < STEPS_MAX => {
+                (from.from_seq, from.start_at) = (next, None)
+            }
             next => return Ok(PeekResult { messages, next, searched }),
         }
     }

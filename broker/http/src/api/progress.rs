@@ -33,7 +33,8 @@ pub(crate) struct ProgressRequest {
 
 /// Report progress
 ///
-/// The status of the message has the last report until the lease ends. A report is not stored, and renews no lease.
+/// The status of the message has the last report until the lease ends. A report is not stored, and
+/// renews no lease.
 #[utoipa::path(
     post, path = "/api/v1/queues/{queue}/progress", tag = "messages", params(("queue" = String, Path, description = "Its name")),
     request_body = ProgressRequest,
@@ -46,12 +47,23 @@ pub(crate) async fn report_progress(
 ) -> Result<StatusCode, Problem> {
     session.demand_consume(Opcode::Progress, &queue)?;
     let lease_id = lease_id(&request.lease_id, "lease_id")?;
-    if session.broker().leased_from(vec![lease_id.clone()]).await.iter().flatten().any(|of| **of != *queue) {
+    if session
+        .broker()
+        .leased_from(vec![lease_id.clone()])
+        .await
+        .iter()
+        .flatten()
+        .any(|of| **of != *queue)
+    {
         return Err(of_another_queue(&queue).into());
     }
-    let progress = wire::Progress { lease_id, confirm: true, percent: request.percent, text: request.text };
+    let progress =
+        wire::Progress { lease_id, confirm: true, percent: request.percent, text: request.text };
     match session.ask(op::Progress, &progress).await?.refused.pop() {
-        Some(refused) => Err(refused.error.unwrap_or_else(|| ErrorCode::StaleLease.with("the lease is stale")).into()),
+        Some(refused) => Err(refused
+            .error
+            .unwrap_or_else(|| ErrorCode::StaleLease.with("the lease is stale"))
+            .into()),
         None => Ok(StatusCode::NO_CONTENT),
     }
 }

@@ -34,8 +34,12 @@ pub(super) fn routes() -> OpenApiRouter<HttpState> {
 }
 
 /// Asks for the controls of a queue, and makes its object.
-async fn with_controls(session: &mut LocalSession, queue: wire::QueueInfo) -> Result<Queue, Problem> {
-    let controls = session.ask(op::ControlsGet, &wire::QueueName { name: queue.name.clone() }).await?;
+async fn with_controls(
+    session: &mut LocalSession,
+    queue: wire::QueueInfo,
+) -> Result<Queue, Problem> {
+    let controls =
+        session.ask(op::ControlsGet, &wire::QueueName { name: queue.name.clone() }).await?;
     Ok(Queue::new(queue, controls))
 }
 
@@ -66,7 +70,10 @@ pub(crate) struct ListQuery {
     get, path = "/api/v1/queues", tag = "queues", params(ListQuery),
     responses((status = 200, description = "Queues and streams by name, dead letter queues among them", body = QueuePage))
 )]
-pub(crate) async fn list(Session(mut session): Session, Query(query): Query<ListQuery>) -> Result<Json<QueuePage>, Problem> {
+pub(crate) async fn list(
+    Session(mut session): Session,
+    Query(query): Query<ListQuery>,
+) -> Result<Json<QueuePage>, Problem> {
     let limit = limit(query.limit, PAGE, PAGE_MAX)?;
     let list = wire::QueueList {
         search: query.search.unwrap_or_default(),
@@ -77,7 +84,9 @@ pub(crate) async fn list(Session(mut session): Session, Query(query): Query<List
     let listed = session.ask(op::QueueList, &list).await?;
     let next = Some(listed.next).filter(|next| !next.is_empty());
     Ok(Json(QueuePage {
-        queues: paired(listed.queues, listed.controls).map(|(queue, controls)| Queue::new(queue, controls)).collect(),
+        queues: paired(listed.queues, listed.controls)
+            .map(|(queue, controls)| Queue::new(queue, controls))
+            .collect(),
         next,
     }))
 }
@@ -87,14 +96,18 @@ pub(crate) async fn list(Session(mut session): Session, Query(query): Query<List
     get, path = "/api/v1/queues/{queue}", tag = "queues", params(("queue" = String, Path, description = "Its name")),
     responses((status = 200, description = "The queue", body = Queue))
 )]
-pub(crate) async fn info(Session(mut session): Session, Path(name): Path<String>) -> Result<Json<Queue>, Problem> {
+pub(crate) async fn info(
+    Session(mut session): Session,
+    Path(name): Path<String>,
+) -> Result<Json<Queue>, Problem> {
     let queue = session.ask(op::QueueInfo, &wire::QueueName { name }).await?;
     with_controls(&mut session, queue).await.map(Json)
 }
 
 /// Create a queue
 ///
-/// One that exists with the same options is not an error. An empty object takes the broker's defaults.
+/// One that exists with the same options is not an error. An empty object takes the broker's
+/// defaults.
 #[utoipa::path(
     put, path = "/api/v1/queues/{queue}", tag = "queues", params(("queue" = String, Path, description = "Its name")),
     request_body = QueueOptions,
@@ -126,12 +139,21 @@ pub(crate) async fn update(
     let changes = wire::QueueOptions::from(options);
     let mut notes = Vec::new();
     if change_effect::may_erase_records(&changes)
-        && let Ok(before) = session.ask(op::QueueInfo, &wire::QueueName { name: name.clone() }).await
+        && let Ok(before) =
+            session.ask(op::QueueInfo, &wire::QueueName { name: name.clone() }).await
     {
         notes = change_effect::of_records(&changes, &before, SystemTime::now());
     }
-    let queue =
-        session.ask(op::QueueUpdate, &wire::QueueUpdate { name, options: Some(changes.clone()), ..wire::QueueUpdate::default() }).await?;
+    let queue = session
+        .ask(
+            op::QueueUpdate,
+            &wire::QueueUpdate {
+                name,
+                options: Some(changes.clone()),
+                ..wire::QueueUpdate::default()
+            },
+        )
+        .await?;
     notes.extend(queue_update::notes(&changes, &queue));
     Ok(Json(Queue { notes, ..with_controls(&mut session, queue).await? }))
 }
@@ -221,7 +243,14 @@ pub(crate) async fn purge_messages(
     JsonBody(PurgeChoice { lane, filter, dry_run, finished }): JsonBody<PurgeChoice>,
 ) -> Result<Json<Purged>, Problem> {
     let dry_run = dry_run.unwrap_or(false);
-    let mut purge = wire::MessagesPurge { queue: name, lane, filter: searched::filter(filter)?, dry_run, cursor: None, finished };
+    let mut purge = wire::MessagesPurge {
+        queue: name,
+        lane,
+        filter: searched::filter(filter)?,
+        dry_run,
+        cursor: None,
+        finished,
+    };
     let mut sum = Purged { purged: 0, kept: None, searched: None };
     loop {
         let step = session.ask(op::MessagesPurge, &purge).await?;

@@ -27,23 +27,33 @@ pub(crate) struct Refusals {
 
 /// The last refusals
 ///
-/// They are folded by client, code and field. The broker keeps them in memory, at most 20 for a queue.
+/// They are folded by client, code and field. The broker keeps them in memory, at most 20 for a
+/// queue.
 #[utoipa::path(
     get, path = "/api/v1/queues/{queue}/refusals", tag = "queues", params(("queue" = String, Path, description = "Its name")),
     responses((status = 200, description = "The refusals, the newest first", body = Refusals))
 )]
-pub(crate) async fn refusals(Session(mut session): Session, Path(name): Path<String>) -> Result<Json<Refusals>, Problem> {
+pub(crate) async fn refusals(
+    Session(mut session): Session,
+    Path(name): Path<String>,
+) -> Result<Json<Refusals>, Problem> {
     let found = session.ask(op::RefusalsGet, &wire::QueueName { name }).await?;
     Ok(Json(Refusals { refusals: found.refusals.into_iter().map(Refusal::from).collect() }))
 }
 
-/// Records messages that REST has refused before they reached the broker, each with the JSON that the client has sent for it.
+/// Records messages that REST has refused before they reached the broker, each with the JSON that
+/// the client has sent for it.
 pub(super) fn record_refusals<'a>(
     session: &LocalSession,
     right: Right,
     queue: &str,
     refused: impl IntoIterator<Item = (&'a Problem, &'a [u8])>,
 ) {
-    let refused: Vec<_> = refused.into_iter().map(|(problem, sent)| (problem.to_wire(), sent)).collect();
-    session.note_refusals(right, queue, refused.iter().map(|(error, sent)| metrics::Refusal::of(Outcome::Refused, error, sent)));
+    let refused: Vec<_> =
+        refused.into_iter().map(|(problem, sent)| (problem.to_wire(), sent)).collect();
+    session.note_refusals(
+        right,
+        queue,
+        refused.iter().map(|(error, sent)| metrics::Refusal::of(Outcome::Refused, error, sent)),
+    );
 }

@@ -15,7 +15,8 @@ use super::new_message::payload;
 #[derive(Debug, Default, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct NewResult {
-    /// In protobuf's JSON, by the contract's result type. Without such a type the JSON itself is the result.
+    /// In protobuf's JSON, by the contract's result type. Without such a type the JSON itself is
+    /// the result.
     #[schema(value_type = Option<Value>)]
     body: Option<Box<RawValue>>,
     /// As text.
@@ -25,14 +26,26 @@ pub(crate) struct NewResult {
 }
 
 impl NewResult {
-    /// `typed` is the active version of the queue's contract. A `body` that breaks its result type gives `schema-violation`.
+    /// `typed` is the active version of the queue's contract. A `body` that breaks its result type
+    /// gives `schema-violation`.
     pub(crate) fn into_bytes(self, typed: Option<&Typed>) -> Result<Bytes, Problem> {
-        let bytes = payload(self.body.as_deref(), self.payload_text.as_deref(), self.payload_base64.as_deref(), None)?;
-        let empty =
-            || Problem::new(ErrorCode::InvalidArgument, "the result is empty: put it into `body`, as in {\"body\": {\"pages\": 3}}");
+        let bytes = payload(
+            self.body.as_deref(),
+            self.payload_text.as_deref(),
+            self.payload_base64.as_deref(),
+            None,
+        )?;
+        let empty = || {
+            Problem::new(
+                ErrorCode::InvalidArgument,
+                "the result is empty: put it into `body`, as in {\"body\": {\"pages\": 3}}",
+            )
+        };
         let bytes = bytes.ok_or_else(empty)?;
         match typed.and_then(|typed| Some((typed, typed.types.result.as_ref()?))) {
-            Some((typed, result_type)) if self.body.is_some() => Ok(typed.decode_as(result_type, &bytes)?),
+            Some((typed, result_type)) if self.body.is_some() => {
+                Ok(typed.decode_as(result_type, &bytes)?)
+            }
             _ => Ok(bytes),
         }
     }

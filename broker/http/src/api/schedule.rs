@@ -11,7 +11,8 @@ use crate::problem::Problem;
 use super::new_headers::NewHeaders;
 use super::new_message::payload;
 
-/// The times and the message of a schedule. An absent field has its default in a new schedule, and keeps its value in an update.
+/// The times and the message of a schedule. An absent field has its default in a new schedule, and
+/// keeps its value in an update.
 #[derive(Debug, Default, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct ScheduleSettings {
@@ -23,12 +24,15 @@ pub(crate) struct ScheduleSettings {
     /// The time zone. Default: `UTC`.
     #[schema(example = "Europe/Berlin")]
     tz: Option<String>,
-    /// `last` (default): one message goes for the newest of several times that have waited. `all`: one goes for each, at most 1,000.
+    /// `last` (default): one message goes for the newest of several times that have waited. `all`:
+    /// one goes for each, at most 1,000.
     #[schema(example = "last")]
     missed: Option<String>,
-    /// Each time is published later by a fixed delay below so many milliseconds. It comes from the names of queue and schedule.
+    /// Each time is published later by a fixed delay below so many milliseconds. It comes from the
+    /// names of queue and schedule.
     jitter_ms: Option<u64>,
-    /// The message in protobuf's JSON, by the queue's contract. On a queue without one the JSON itself is the payload.
+    /// The message in protobuf's JSON, by the queue's contract. On a queue without one the JSON
+    /// itself is the payload.
     #[schema(value_type = Option<Value>)]
     body: Option<Box<RawValue>>,
     /// The payload, as text.
@@ -44,13 +48,19 @@ pub(crate) struct ScheduleSettings {
     lane: Option<String>,
     /// 0 to 9; a higher priority goes first. Default: 4.
     priority: Option<u32>,
-    /// The message expires so many milliseconds after its scheduled time. Default: the queue's `message_ttl`.
+    /// The message expires so many milliseconds after its scheduled time. Default: the queue's
+    /// `message_ttl`.
     ttl_ms: Option<u64>,
 }
 
 impl ScheduleSettings {
     /// The request. `typed` is the queue's contract.
-    pub(crate) fn into_wire(self, queue: String, name: String, typed: Option<&Typed>) -> Result<wire::ScheduleSet, Problem> {
+    pub(crate) fn into_wire(
+        self,
+        queue: String,
+        name: String,
+        typed: Option<&Typed>,
+    ) -> Result<wire::ScheduleSet, Problem> {
         let ScheduleSettings {
             cron,
             every_ms,
@@ -66,8 +76,10 @@ impl ScheduleSettings {
             priority,
             ttl_ms,
         } = self;
-        let payload = payload(body.as_deref(), payload_text.as_deref(), payload_base64.as_deref(), typed)?;
-        let (replaces_headers, headers) = (headers.is_some(), headers.unwrap_or_default().into_wire());
+        let payload =
+            payload(body.as_deref(), payload_text.as_deref(), payload_base64.as_deref(), typed)?;
+        let (replaces_headers, headers) =
+            (headers.is_some(), headers.unwrap_or_default().into_wire());
         Ok(wire::ScheduleSet {
             queue,
             name,

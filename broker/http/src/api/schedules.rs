@@ -1,4 +1,5 @@
-//! /api/v1/queues/{queue}/schedules: messages that the broker publishes at set times. `schedule.rs` has the body of a request.
+//! /api/v1/queues/{queue}/schedules: messages that the broker publishes at set times. `schedule.rs`
+//! has the body of a request.
 
 use axum::Json;
 use axum::extract::State;
@@ -20,7 +21,10 @@ use super::new_message::no_payload;
 use super::schedule::ScheduleSettings;
 
 pub(super) fn routes() -> OpenApiRouter<HttpState> {
-    let schedules = OpenApiRouter::new().routes(routes!(list_all)).routes(routes!(list)).routes(routes!(info, create, update, delete));
+    let schedules = OpenApiRouter::new()
+        .routes(routes!(list_all))
+        .routes(routes!(list))
+        .routes(routes!(info, create, update, delete));
     schedules.routes(routes!(pause)).routes(routes!(resume)).routes(routes!(run))
 }
 
@@ -44,7 +48,11 @@ pub(crate) struct SchedulesQuery {
     after: Option<String>,
 }
 
-async fn listed(session: &mut LocalSession, queue: String, query: SchedulesQuery) -> Result<Json<Schedules>, Problem> {
+async fn listed(
+    session: &mut LocalSession,
+    queue: String,
+    query: SchedulesQuery,
+) -> Result<Json<Schedules>, Problem> {
     let list = wire::ScheduleList { queue, after: query.after.unwrap_or_default() };
     let page = session.ask(op::ScheduleList, &list).await?;
     let schedules = page.schedules.into_iter().map(|info| Schedule::new(info, None)).collect();
@@ -56,7 +64,10 @@ async fn listed(session: &mut LocalSession, queue: String, query: SchedulesQuery
     get, path = "/api/v1/schedules", tag = "schedules", params(SchedulesQuery),
     responses((status = 200, description = "Schedules, by queue and name", body = Schedules))
 )]
-pub(crate) async fn list_all(Session(mut session): Session, Query(query): Query<SchedulesQuery>) -> Result<Json<Schedules>, Problem> {
+pub(crate) async fn list_all(
+    Session(mut session): Session,
+    Query(query): Query<SchedulesQuery>,
+) -> Result<Json<Schedules>, Problem> {
     listed(&mut session, String::new(), query).await
 }
 
@@ -86,7 +97,11 @@ pub(crate) async fn info(
     Path((queue, name)): Names,
 ) -> Result<Json<Schedule>, Problem> {
     let info = session.ask(op::ScheduleInfo, &wire::ScheduleName { queue, name }).await?;
-    let typed = state.contracts.active(&mut session, Opcode::ScheduleInfo, &info.queue).await.unwrap_or_default();
+    let typed = state
+        .contracts
+        .active(&mut session, Opcode::ScheduleInfo, &info.queue)
+        .await
+        .unwrap_or_default();
     Ok(Json(Schedule::new(info, typed.as_ref().map(|typed| &typed.types.message))))
 }
 
@@ -154,7 +169,10 @@ async fn set(
     params(("queue" = String, Path, description = "The queue"), ("schedule" = String, Path, description = "Its name")),
     responses((status = 204, description = "It is deleted"))
 )]
-pub(crate) async fn delete(Session(mut session): Session, Path((queue, name)): Names) -> Result<StatusCode, Problem> {
+pub(crate) async fn delete(
+    Session(mut session): Session,
+    Path((queue, name)): Names,
+) -> Result<StatusCode, Problem> {
     session.ask(op::ScheduleDelete, &wire::ScheduleName { queue, name }).await?;
     Ok(StatusCode::NO_CONTENT)
 }
@@ -168,8 +186,15 @@ pub(crate) async fn delete(Session(mut session): Session, Path((queue, name)): N
     request_body = Nothing,
     responses((status = 200, description = "The schedule", body = Schedule))
 )]
-pub(crate) async fn pause(Session(mut session): Session, Path((queue, name)): Names, NoBody: NoBody) -> Result<Json<Schedule>, Problem> {
-    Ok(Json(Schedule::new(session.ask(op::SchedulePause, &wire::ScheduleName { queue, name }).await?, None)))
+pub(crate) async fn pause(
+    Session(mut session): Session,
+    Path((queue, name)): Names,
+    NoBody: NoBody,
+) -> Result<Json<Schedule>, Problem> {
+    Ok(Json(Schedule::new(
+        session.ask(op::SchedulePause, &wire::ScheduleName { queue, name }).await?,
+        None,
+    )))
 }
 
 /// Resume a schedule
@@ -181,8 +206,15 @@ pub(crate) async fn pause(Session(mut session): Session, Path((queue, name)): Na
     request_body = Nothing,
     responses((status = 200, description = "The schedule", body = Schedule))
 )]
-pub(crate) async fn resume(Session(mut session): Session, Path((queue, name)): Names, NoBody: NoBody) -> Result<Json<Schedule>, Problem> {
-    Ok(Json(Schedule::new(session.ask(op::ScheduleResume, &wire::ScheduleName { queue, name }).await?, None)))
+pub(crate) async fn resume(
+    Session(mut session): Session,
+    Path((queue, name)): Names,
+    NoBody: NoBody,
+) -> Result<Json<Schedule>, Problem> {
+    Ok(Json(Schedule::new(
+        session.ask(op::ScheduleResume, &wire::ScheduleName { queue, name }).await?,
+        None,
+    )))
 }
 
 /// Run a schedule now
@@ -194,6 +226,13 @@ pub(crate) async fn resume(Session(mut session): Session, Path((queue, name)): N
     request_body = Nothing,
     responses((status = 200, description = "The schedule", body = Schedule))
 )]
-pub(crate) async fn run(Session(mut session): Session, Path((queue, name)): Names, NoBody: NoBody) -> Result<Json<Schedule>, Problem> {
-    Ok(Json(Schedule::new(session.ask(op::ScheduleRun, &wire::ScheduleName { queue, name }).await?, None)))
+pub(crate) async fn run(
+    Session(mut session): Session,
+    Path((queue, name)): Names,
+    NoBody: NoBody,
+) -> Result<Json<Schedule>, Problem> {
+    Ok(Json(Schedule::new(
+        session.ask(op::ScheduleRun, &wire::ScheduleName { queue, name }).await?,
+        None,
+    )))
 }

@@ -7,7 +7,9 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use qwerq_broker::front_end::LocalSession;
 use qwerq_broker::token::Right;
-use qwerq_json::{Schema, SchemaChange, SchemaClient, SchemaDiff, SchemaVersion, TextChange, Verdict};
+use qwerq_json::{
+    Schema, SchemaChange, SchemaClient, SchemaDiff, SchemaVersion, TextChange, Verdict,
+};
 use qwerq_proto::{ErrorCode, Opcode, op, wire};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
@@ -55,11 +57,16 @@ pub(crate) async fn list(Session(mut session): Session) -> Result<Json<Versions>
     get, path = "/api/v1/schemas/{queue}", tag = "schemas", params(("queue" = String, Path, description = "The queue")),
     responses((status = 200, description = "Every version, by number", body = Versions))
 )]
-pub(crate) async fn history(Session(mut session): Session, Path(queue): Path<String>) -> Result<Json<Versions>, Problem> {
+pub(crate) async fn history(
+    Session(mut session): Session,
+    Path(queue): Path<String>,
+) -> Result<Json<Versions>, Problem> {
     let of = wire::SchemaList { all_versions: true, queue: queue.clone() };
     let listed = session.ask(op::SchemaList, &of).await?;
     if listed.versions.is_empty() {
-        let error = ErrorCode::SchemaNotFound.with(format!("queue `{queue}` has no contract")).detail("queue", &queue);
+        let error = ErrorCode::SchemaNotFound
+            .with(format!("queue `{queue}` has no contract"))
+            .detail("queue", &queue);
         return Err(error.into());
     }
     Ok(Json(Versions { versions: listed.versions.into_iter().map(SchemaVersion::from).collect() }))
@@ -78,7 +85,11 @@ pub(crate) struct Registered {
 
 impl From<wire::SchemaResponse> for Registered {
     fn from(response: wire::SchemaResponse) -> Registered {
-        Registered { version: response.version.clone().unwrap_or_default().into(), existed: response.existed, verdict: response.into() }
+        Registered {
+            version: response.version.clone().unwrap_or_default().into(),
+            existed: response.existed,
+            verdict: response.into(),
+        }
     }
 }
 
@@ -114,8 +125,9 @@ pub(crate) struct ServiceRegistered {
 
 /// Register a service
 ///
-/// Each rpc that does not stream becomes the contract of a queue that can be called. It is registered as a whole or not at all: the broker checks every rpc
-/// before it registers the first one.
+/// Each rpc that does not stream becomes the contract of a queue that can be called. It is
+/// registered as a whole or not at all: the broker checks every rpc before it registers the first
+/// one.
 #[utoipa::path(
     post, path = "/api/v1/schemas", tag = "schemas", request_body = ServiceCandidate,
     responses((status = 200, description = "The versions, which are active now", body = ServiceRegistered))
@@ -125,7 +137,8 @@ pub(crate) async fn register_service(
     Session(mut session): Session,
     JsonBody(candidate): JsonBody<ServiceCandidate>,
 ) -> Result<Json<ServiceRegistered>, Problem> {
-    // The queues are not known before the service is compiled. The broker compiles nothing for a caller who has the right for none.
+    // The queues are not known before the service is compiled. The broker compiles nothing for a
+    // caller who has the right for none.
     if !session.caller().who.may_somewhere(Right::Contract) {
         session.demand(Opcode::SchemaRegister, Right::Contract, "")?;
     }
@@ -149,9 +162,11 @@ pub(crate) async fn register_service(
 /// Why a service is not registered.
 fn refused(queue: &str, checked: &wire::SchemaResponse) -> Problem {
     let breaks = checked.findings.iter().filter(|finding| is_break(finding));
-    let text: Vec<String> = breaks.map(|finding| format!("{} at {}", finding.rule, finding.path)).collect();
+    let text: Vec<String> =
+        breaks.map(|finding| format!("{} at {}", finding.rule, finding.path)).collect();
     let text = format!(
-        "nothing is registered: the contract of `{queue}` would break the rule {}: {}; POST /api/v1/schemas/{queue}/check says more",
+        "nothing is registered: the contract of `{queue}` would break the rule {}: {}; POST \
+         /api/v1/schemas/{queue}/check says more",
         checked.compatibility,
         text.join(", "),
     );
@@ -171,7 +186,10 @@ fn refused(queue: &str, checked: &wire::SchemaResponse) -> Problem {
     )),
     responses((status = 200, description = "The verdict", body = Verdict))
 )]
-pub(crate) async fn check(Session(mut session): Session, ProposedContract(register): ProposedContract) -> Result<Json<Verdict>, Problem> {
+pub(crate) async fn check(
+    Session(mut session): Session,
+    ProposedContract(register): ProposedContract,
+) -> Result<Json<Verdict>, Problem> {
     let dry_run = wire::SchemaRegister { dry_run: true, force: false, ..register };
     let response = session.ask(op::SchemaRegister, &dry_run).await?;
     Ok(Json(response.into()))
@@ -182,7 +200,10 @@ pub(crate) async fn check(Session(mut session): Session, ProposedContract(regist
     delete, path = "/api/v1/schemas/{queue}", tag = "schemas", params(("queue" = String, Path, description = "The queue")),
     responses((status = 204, description = "It is deleted"))
 )]
-pub(crate) async fn delete(Session(mut session): Session, Path(queue): Path<String>) -> Result<StatusCode, Problem> {
+pub(crate) async fn delete(
+    Session(mut session): Session,
+    Path(queue): Path<String>,
+) -> Result<StatusCode, Problem> {
     session.ask(op::SchemaDelete, &wire::QueueName { name: queue }).await?;
     Ok(StatusCode::NO_CONTENT)
 }
@@ -212,7 +233,8 @@ pub(crate) enum Format {
 
 /// Get a version of a contract
 ///
-/// As JSON, as .proto text (several files with their names between them, as comments), or as the binary FileDescriptorSet.
+/// As JSON, as .proto text (several files with their names between them, as comments), or as the
+/// binary FileDescriptorSet.
 #[utoipa::path(
     get, path = "/api/v1/schemas/{queue}/versions/{version}", tag = "schemas",
     params(
@@ -231,33 +253,49 @@ pub(crate) async fn version(
 ) -> Result<Response, Problem> {
     let schema = schema_of(&mut session, queue, number(&version)?).await?;
     match query.format {
-        Format::Json => Ok(Json(Schema::new(schema.version.unwrap_or_default(), &schema.descriptor_set, schema.sources)).into_response()),
+        Format::Json => Ok(Json(Schema::new(
+            schema.version.unwrap_or_default(),
+            &schema.descriptor_set,
+            schema.sources,
+        ))
+        .into_response()),
         Format::Proto => {
             let mut files = match schema.sources.is_empty() {
                 false => schema.sources,
                 true => proto_text::print(&schema.descriptor_set).map_err(|why| {
                     let text = format!(
-                        "the contract was registered from descriptors, and they cannot be written as text: {why}; ask for \
-                         format=descriptor"
+                        "the contract was registered from descriptors, and they cannot be written \
+                         as text: {why}; ask for format=descriptor"
                     );
                     Problem::new(ErrorCode::Unsupported, text)
                 })?,
             };
             files.retain(bundled::is_shown);
-            Ok(([(header::CONTENT_TYPE, "text/plain; charset=utf-8")], one_text(&files)).into_response())
+            Ok(([(header::CONTENT_TYPE, "text/plain; charset=utf-8")], one_text(&files))
+                .into_response())
         }
-        Format::Descriptor => Ok(([(header::CONTENT_TYPE, "application/x-protobuf")], schema.descriptor_set).into_response()),
+        Format::Descriptor => {
+            Ok(([(header::CONTENT_TYPE, "application/x-protobuf")], schema.descriptor_set)
+                .into_response())
+        }
     }
 }
 
 fn one_text(files: &[wire::SourceFile]) -> String {
     match files {
         [file] => file.text.clone(),
-        files => files.iter().map(|file| format!("// {}\n{}\n\n", file.path, file.text.trim_end())).collect(),
+        files => files
+            .iter()
+            .map(|file| format!("// {}\n{}\n\n", file.path, file.text.trim_end()))
+            .collect(),
     }
 }
 
-async fn schema_of(session: &mut LocalSession, queue: String, version: u32) -> Result<wire::SchemaResponse, Problem> {
+async fn schema_of(
+    session: &mut LocalSession,
+    queue: String,
+    version: u32,
+) -> Result<wire::SchemaResponse, Problem> {
     let get = wire::SchemaGet { queue, version, fingerprint: Bytes::new() };
     Ok(session.ask(op::SchemaGet, &get).await?)
 }
@@ -267,7 +305,10 @@ fn number(text: &str) -> Result<u32, Problem> {
     match (text, text.parse()) {
         ("active", _) => Ok(0),
         (_, Ok(number)) if number > 0 => Ok(number),
-        _ => Err(Problem::new(ErrorCode::InvalidArgument, format!("{text:?} is not a version; versions are numbers from 1, or `active`"))),
+        _ => Err(Problem::new(
+            ErrorCode::InvalidArgument,
+            format!("{text:?} is not a version; versions are numbers from 1, or `active`"),
+        )),
     }
 }
 
@@ -315,7 +356,8 @@ pub(crate) async fn retire(
     Path((queue, version)): Path<(String, String)>,
     NoBody: NoBody,
 ) -> Result<Json<SchemaVersion>, Problem> {
-    let select = wire::SchemaSelect { queue, version: number(&version)?, ..wire::SchemaSelect::default() };
+    let select =
+        wire::SchemaSelect { queue, version: number(&version)?, ..wire::SchemaSelect::default() };
     let response = session.ask(op::SchemaRetire, &select).await?;
     Ok(Json(response.version.unwrap_or_default().into()))
 }
@@ -345,15 +387,34 @@ pub(crate) async fn diff(
     Query(query): Query<DiffQuery>,
 ) -> Result<Json<SchemaDiff>, Problem> {
     let from = schema_of(&mut session, queue.clone(), at_least_one(query.from)?).await?;
-    let to = schema_of(&mut session, queue.clone(), query.to.map(at_least_one).transpose()?.unwrap_or_default()).await?;
+    let to = schema_of(
+        &mut session,
+        queue.clone(),
+        query.to.map(at_least_one).transpose()?.unwrap_or_default(),
+    )
+    .await?;
     let compared = tokio::task::spawn_blocking(move || {
         let (old, new) = (linked(&from)?, linked(&to)?);
-        let changes = compare(&old, &new).map_err(|error| Problem::new(error.code(), error.to_string()))?;
+        let changes =
+            compare(&old, &new).map_err(|error| Problem::new(error.code(), error.to_string()))?;
         let changes = changes.iter().map(SchemaChange::from).collect();
-        let number = |schema: &wire::SchemaResponse| schema.version.as_ref().map_or(0, |version| version.version);
-        Ok(SchemaDiff { queue, from: number(&from), to: number(&to), changes, texts: TextChange::all(&from.sources, &to.sources) })
+        let number = |schema: &wire::SchemaResponse| {
+            schema.version.as_ref().map_or(0, |version| version.version)
+        };
+        Ok(SchemaDiff {
+            queue,
+            from: number(&from),
+            to: number(&to),
+            changes,
+            texts: TextChange::all(&from.sources, &to.sources),
+        })
     });
-    compared.await.unwrap_or_else(|_| Err(Problem::new(ErrorCode::Internal, "the versions cannot be compared"))).map(Json)
+    compared
+        .await
+        .unwrap_or_else(|_| {
+            Err(Problem::new(ErrorCode::Internal, "the versions cannot be compared"))
+        })
+        .map(Json)
 }
 
 fn at_least_one(version: u32) -> Result<u32, Problem> {
@@ -365,8 +426,17 @@ fn at_least_one(version: u32) -> Result<u32, Problem> {
 
 fn linked(schema: &wire::SchemaResponse) -> Result<Version, Problem> {
     let version = schema.version.clone().unwrap_or_default();
-    Version::compile(&schema.descriptor_set, &version.message_type, Answer::of(&version.reply_type, &version.result_type))
-        .map_err(|error| Problem::new(ErrorCode::Internal, format!("cannot read version {}: {error}", version.version)))
+    Version::compile(
+        &schema.descriptor_set,
+        &version.message_type,
+        Answer::of(&version.reply_type, &version.result_type),
+    )
+    .map_err(|error| {
+        Problem::new(
+            ErrorCode::Internal,
+            format!("cannot read version {}: {error}", version.version),
+        )
+    })
 }
 
 /// The publishers and consumers of a queue.
@@ -380,7 +450,10 @@ pub(crate) struct SchemaClients {
     get, path = "/api/v1/schemas/{queue}/clients", tag = "schemas", params(("queue" = String, Path, description = "The queue")),
     responses((status = 200, description = "Clients, connected or gone for less than thirty days", body = SchemaClients))
 )]
-pub(crate) async fn clients(Session(mut session): Session, Path(queue): Path<String>) -> Result<Json<SchemaClients>, Problem> {
+pub(crate) async fn clients(
+    Session(mut session): Session,
+    Path(queue): Path<String>,
+) -> Result<Json<SchemaClients>, Problem> {
     let found = session.ask(op::SchemaClients, &wire::QueueName { name: queue }).await?;
     Ok(Json(SchemaClients { clients: found.clients.into_iter().map(SchemaClient::from).collect() }))
 }

@@ -6,6 +6,8 @@ use crate::problem::Problem;
 
 /// Reads one of the forms that `--from` takes on the command line.
 pub(crate) fn parse(text: &str) -> Result<wire::StartAt, Problem> {
-    let refused = |why| Problem::new(ErrorCode::InvalidArgument, format!("from: {why}")).detail("field", "from");
+    let refused = |why| {
+        Problem::new(ErrorCode::InvalidArgument, format!("from: {why}")).detail("field", "from")
+    };
     Ok(wire::StartAt { at: Some(qwerq_broker::start_at::parse(text).map_err(refused)?) })
 }

@@ -84,12 +84,16 @@ pub(crate) struct Settings {
     get, path = "/api/v1/stats", tag = "operation",
     responses((status = 200, description = "Its sizes, counters and settings", body = Stats))
 )]
-pub(crate) async fn stats(State(state): State<HttpState>, Extension(caller): Extension<Arc<Caller>>) -> Json<Stats> {
+pub(crate) async fn stats(
+    State(state): State<HttpState>,
+    Extension(caller): Extension<Arc<Caller>>,
+) -> Json<Stats> {
     let queues = state.broker.stats(&caller, GroupsOf::None).await.queues;
     let sum = |of: fn(&qwerq_broker::metrics::QueueStats) -> u64| queues.iter().map(of).sum();
     let metrics = state.broker.metrics();
     let config = state.broker.config();
-    let ms = |duration: std::time::Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
+    let ms =
+        |duration: std::time::Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
     let (durability, interval) = match config.durability {
         Durability::Fsync => ("fsync", None),
         Durability::Interval(interval) => ("interval", Some(ms(interval))),

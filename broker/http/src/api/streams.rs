@@ -1,4 +1,5 @@
-//! /api/v1/streams/{queue}/messages: reading a stream from a position, without a group and without leases.
+//! /api/v1/streams/{queue}/messages: reading a stream from a position, without a group and without
+//! leases.
 
 use axum::Json;
 use axum::extract::State;
@@ -53,14 +54,22 @@ pub(crate) async fn read(
     let start_at = query.from.as_deref().map(start_at::parse).transpose()?;
     let info = session.ask(op::QueueInfo, &wire::QueueName { name: queue.clone() }).await?;
     if info.options.and_then(|options| options.mode).as_deref() != Some("stream") {
-        let text = format!("`{queue}` is a queue, not a stream; look at it with /api/v1/queues/{queue}/messages");
+        let text = format!(
+            "`{queue}` is a queue, not a stream; look at it with /api/v1/queues/{queue}/messages"
+        );
         return Err(Problem::new(ErrorCode::WrongMode, text).detail("queue", &queue));
     }
-    let from = wire::Peek { queue: queue.clone(), start_at, filter: searched::filter(query.filter)?, ..wire::Peek::default() };
+    let from = wire::Peek {
+        queue: queue.clone(),
+        start_at,
+        filter: searched::filter(query.filter)?,
+        ..wire::Peek::default()
+    };
     let mut found = peek(&mut session, from, query.limit, &PeekFilter::default()).await?;
     // A stream grows, so a reader at its end continues from the same position.
     let after_last = found.messages.last().map(|last| last.seq + 1);
-    let reached = if found.searched.is_some() { after_last.max(Some(info.next_seq)) } else { after_last };
+    let reached =
+        if found.searched.is_some() { after_last.max(Some(info.next_seq)) } else { after_last };
     found.next = found.next.or(reached).or(Some(info.next_seq));
     Ok(Json(MessagePage::of(&mut session, &state, &queue, &found).await))
 }

@@ -16,7 +16,10 @@ use crate::extract::{JsonBody, Path, Session};
 use crate::problem::Problem;
 
 pub(super) fn routes() -> OpenApiRouter<HttpState> {
-    OpenApiRouter::new().routes(routes!(list, create)).routes(routes!(info, revoke)).routes(routes!(rotate))
+    OpenApiRouter::new()
+        .routes(routes!(list, create))
+        .routes(routes!(info, revoke))
+        .routes(routes!(rotate))
 }
 
 /// All tokens.
@@ -52,21 +55,32 @@ pub(crate) struct Rotation {
 #[utoipa::path(get, path = "/api/v1/tokens", tag = "access", responses((status = 200, description = "Tokens, by name", body = Tokens)))]
 pub(crate) async fn list(Session(mut session): Session) -> Result<Json<Tokens>, Problem> {
     let listed = listed(&mut session).await?;
-    Ok(Json(Tokens { tokens: listed.tokens.into_iter().map(Token::from).collect(), open: listed.open }))
+    Ok(Json(Tokens {
+        tokens: listed.tokens.into_iter().map(Token::from).collect(),
+        open: listed.open,
+    }))
 }
 
 /// Create a token
 ///
-/// The first one of a broker without any must have the right `admin`; from then on a request without a token is refused.
+/// The first one of a broker without any must have the right `admin`; from then on a request
+/// without a token is refused.
 #[utoipa::path(
     post, path = "/api/v1/tokens", tag = "access", request_body = NewToken,
     responses((status = 200, description = "Its secret", body = Secret))
 )]
-pub(crate) async fn create(Session(mut session): Session, JsonBody(new): JsonBody<NewToken>) -> Result<Json<Secret>, Problem> {
+pub(crate) async fn create(
+    Session(mut session): Session,
+    JsonBody(new): JsonBody<NewToken>,
+) -> Result<Json<Secret>, Problem> {
     let secret = token::new_secret(&new.name);
     let create = wire::TokenCreate {
         name: new.name.clone(),
-        rights: new.rights.into_iter().map(|right| wire::TokenRight { right: right.right, queues: right.queues }).collect(),
+        rights: new
+            .rights
+            .into_iter()
+            .map(|right| wire::TokenRight { right: right.right, queues: right.queues })
+            .collect(),
         secret_hash: token::hash_of(secret.expose()).to_vec().into(),
         valid_ms: millis("expires_in", new.expires_in)?,
     };
@@ -79,9 +93,14 @@ pub(crate) async fn create(Session(mut session): Session, JsonBody(new): JsonBod
     get, path = "/api/v1/tokens/{token}", tag = "access", params(("token" = String, Path, description = "Its name")),
     responses((status = 200, description = "The token", body = Token))
 )]
-pub(crate) async fn info(Session(mut session): Session, Path(name): Path<String>) -> Result<Json<Token>, Problem> {
+pub(crate) async fn info(
+    Session(mut session): Session,
+    Path(name): Path<String>,
+) -> Result<Json<Token>, Problem> {
     let found = listed(&mut session).await?.tokens.into_iter().find(|token| token.name == name);
-    found.map(|token| Json(token.into())).ok_or_else(|| session.broker().tokens().not_found(&name).into())
+    found
+        .map(|token| Json(token.into()))
+        .ok_or_else(|| session.broker().tokens().not_found(&name).into())
 }
 
 /// Revoke a token
@@ -91,7 +110,10 @@ pub(crate) async fn info(Session(mut session): Session, Path(name): Path<String>
     delete, path = "/api/v1/tokens/{token}", tag = "access", params(("token" = String, Path, description = "Its name")),
     responses((status = 204, description = "It is revoked"))
 )]
-pub(crate) async fn revoke(Session(mut session): Session, Path(name): Path<String>) -> Result<StatusCode, Problem> {
+pub(crate) async fn revoke(
+    Session(mut session): Session,
+    Path(name): Path<String>,
+) -> Result<StatusCode, Problem> {
     session.ask(op::TokenRevoke, &wire::TokenRevoke { name }).await?;
     Ok(StatusCode::NO_CONTENT)
 }
@@ -125,8 +147,12 @@ async fn listed(session: &mut LocalSession) -> Result<wire::TokenListResponse, P
 fn millis(field: &str, text: Option<String>) -> Result<u64, Problem> {
     let Some(text) = text else { return Ok(0) };
     match duration::parse_ms(&text) {
-        Ok(0) => Err(Problem::new(ErrorCode::InvalidArgument, format!("`{field}` is longer than 0")).detail("field", field)),
+        Ok(0) => {
+            Err(Problem::new(ErrorCode::InvalidArgument, format!("`{field}` is longer than 0"))
+                .detail("field", field))
+        }
         Ok(ms) => Ok(ms),
-        Err(error) => Err(Problem::new(ErrorCode::InvalidArgument, format!("`{field}`: {error}")).detail("field", field)),
+        Err(error) => Err(Problem::new(ErrorCode::InvalidArgument, format!("`{field}`: {error}"))
+            .detail("field", field)),
     }
 }

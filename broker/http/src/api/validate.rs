@@ -48,8 +48,9 @@ pub(crate) struct Valid {
 
 /// Check a payload
 ///
-/// By the active version and the queue's mode, as a publish would be; nothing is stored. What breaks the contract is answered as a publish
-/// is, with the field in `details.path`. `violations` lists all value rules that it breaks, also if the queue does not enforce them.
+/// By the active version and the queue's mode, as a publish would be; nothing is stored. What
+/// breaks the contract is answered as a publish is, with the field in `details.path`. `violations`
+/// lists all value rules that it breaks, also if the queue does not enforce them.
 #[utoipa::path(
     post, path = "/api/v1/schemas/{queue}/validate", tag = "schemas", params(("queue" = String, Path, description = "The queue")),
     request_body = Payload,
@@ -62,21 +63,42 @@ pub(crate) async fn validate(
     JsonBody(Payload { body, payload_text, payload_base64 }): JsonBody<Payload>,
 ) -> Result<Json<Valid>, Problem> {
     let Some(typed) = state.contracts.active(&mut session, Opcode::SchemaGet, &queue).await? else {
-        let error = ErrorCode::SchemaNotFound.with(format!("queue `{queue}` has no contract, so no payload can be checked"));
+        let error = ErrorCode::SchemaNotFound
+            .with(format!("queue `{queue}` has no contract, so no payload can be checked"));
         return Err(error.detail("queue", &queue).into());
     };
-    let payload = new_message::payload(body.as_deref(), payload_text.as_deref(), payload_base64.as_deref(), Some(&typed))?;
+    let payload = new_message::payload(
+        body.as_deref(),
+        payload_text.as_deref(),
+        payload_base64.as_deref(),
+        Some(&typed),
+    )?;
     let payload = payload.ok_or_else(new_message::no_payload)?;
     let unknown = session.broker().unknown_fields(&queue);
-    let (version, bytes, now_ms) = (typed.version.version, payload.len(), session.broker().arrival_ms());
-    typed.version.contract.validate(&payload, unknown).map_err(|violation| violation.to_error(version))?;
+    let (version, bytes, now_ms) =
+        (typed.version.version, payload.len(), session.broker().arrival_ms());
+    typed
+        .version
+        .contract
+        .validate(&payload, unknown)
+        .map_err(|violation| violation.to_error(version))?;
     // An expression can take milliseconds, and other requests go on meanwhile.
-    let broken = tokio::task::spawn_blocking(move || typed.version.contract.rule_violations(&payload, now_ms)).await;
-    let broken = broken.map_err(|_| Problem::new(ErrorCode::Internal, "the value rules cannot be evaluated"))?;
+    let broken = tokio::task::spawn_blocking(move || {
+        typed.version.contract.rule_violations(&payload, now_ms)
+    })
+    .await;
+    let broken = broken
+        .map_err(|_| Problem::new(ErrorCode::Internal, "the value rules cannot be evaluated"))?;
     let violations = broken.iter().map(RuleViolation::from).collect();
-    let enforces = session.broker().contracts().get(&queue).is_some_and(|contract| contract.rules() == Rules::Enforce);
+    let enforces = session
+        .broker()
+        .contracts()
+        .get(&queue)
+        .is_some_and(|contract| contract.rules() == Rules::Enforce);
     match broken.first() {
-        Some(first) if enforces => Err(Problem::from(first.to_error(version)).with_violations(violations)),
+        Some(first) if enforces => {
+            Err(Problem::from(first.to_error(version)).with_violations(violations))
+        }
         _ => Ok(Json(Valid { version, bytes, violations })),
     }
 }

@@ -37,14 +37,27 @@ impl Sample {
     /// The part of the sample that `who` may see.
     pub(super) fn seen_by(self: &Arc<Sample>, who: &Who) -> Arc<Sample> {
         let is_seen = |queue: &str| who.may(Right::Look, queue);
-        if self.stats.queues.iter().all(|queue| is_seen(&queue.name)) && self.changes.iter().all(|change| is_seen(&change.queue)) {
+        if self.stats.queues.iter().all(|queue| is_seen(&queue.name))
+            && self.changes.iter().all(|change| is_seen(&change.queue))
+        {
             return Arc::clone(self);
         }
-        let seen = || self.stats.queues.iter().enumerate().filter(|(_, queue)| is_seen(&queue.name)).map(|(at, _)| at);
-        let (rates, checked) = (seen().map(|at| self.rates[at]).collect(), seen().map(|at| self.checked[at].clone()).collect());
+        let seen = || {
+            self.stats
+                .queues
+                .iter()
+                .enumerate()
+                .filter(|(_, queue)| is_seen(&queue.name))
+                .map(|(at, _)| at)
+        };
+        let (rates, checked) = (
+            seen().map(|at| self.rates[at]).collect(),
+            seen().map(|at| self.checked[at].clone()).collect(),
+        );
         let mut stats = self.stats.clone();
         stats.hide(is_seen);
-        let changes = self.changes.iter().filter(|change| is_seen(&change.queue)).cloned().collect();
+        let changes =
+            self.changes.iter().filter(|change| is_seen(&change.queue)).cloned().collect();
         Arc::new(Sample { at_ms: self.at_ms, stats, rates, checked, changes })
     }
 }
@@ -121,18 +134,26 @@ struct Sampler {
 
 impl Sampler {
     fn sample(&mut self, stats: Stats, checked: Vec<Checked>, now: std::time::Instant) -> Sample {
-        let rates = self.rates.advance(now, stats.queues.iter().map(|queue| (&queue.name, queue.activity)));
+        let rates =
+            self.rates.advance(now, stats.queues.iter().map(|queue| (&queue.name, queue.activity)));
         let changes = self.changes(&stats.queues);
         Sample { at_ms: unix_ms(), stats, rates, checked, changes }
     }
 
     fn changes(&mut self, queues: &[QueueStats]) -> Vec<SchemaChange> {
-        let versions = queues.iter().filter(|queue| queue.schema_version != 0).map(|queue| (Arc::clone(&queue.name), queue.schema_version));
+        let versions = queues
+            .iter()
+            .filter(|queue| queue.schema_version != 0)
+            .map(|queue| (Arc::clone(&queue.name), queue.schema_version));
         let now: HashMap<_, _> = versions.collect();
         let Some(before) = self.versions.replace(now) else { return Vec::new() };
         let change = |queue: &QueueStats| {
             let before = before.get(&queue.name).copied().unwrap_or(0);
-            (before != queue.schema_version).then(|| SchemaChange { queue: Arc::clone(&queue.name), version: queue.schema_version, before })
+            (before != queue.schema_version).then(|| SchemaChange {
+                queue: Arc::clone(&queue.name),
+                version: queue.schema_version,
+                before,
+            })
         };
         queues.iter().filter_map(change).take(CHANGES_MAX).collect()
     }
@@ -151,7 +172,11 @@ mod tests {
     use super::*;
 
     fn stats(versions: &[(&str, u32)]) -> Stats {
-        let queue = |(name, version): &(&str, u32)| QueueStats { name: (*name).into(), schema_version: *version, ..QueueStats::default() };
+        let queue = |(name, version): &(&str, u32)| QueueStats {
+            name: (*name).into(),
+            schema_version: *version,
+            ..QueueStats::default()
+        };
         Stats { queues: versions.iter().map(queue).collect(), ..Stats::default() }
     }
 
@@ -159,11 +184,22 @@ mod tests {
     fn a_sample_tells_which_contracts_have_changed_since_the_one_before() {
         let (mut sampler, now) = (Sampler::default(), Instant::now());
         let told = |sample: Sample| -> Vec<(String, u32, u32)> {
-            sample.changes.iter().map(|change| (change.queue.to_string(), change.before, change.version)).collect()
+            sample
+                .changes
+                .iter()
+                .map(|change| (change.queue.to_string(), change.before, change.version))
+                .collect()
         };
-        assert_eq!(told(sampler.sample(stats(&[("a", 1), ("b", 0), ("c", 4)]), Vec::new(), now)), []);
-        let changed = sampler.sample(stats(&[("a", 2), ("b", 1), ("c", 4), ("d", 0)]), Vec::new(), now);
+        assert_eq!(
+            told(sampler.sample(stats(&[("a", 1), ("b", 0), ("c", 4)]), Vec::new(), now)),
+            []
+        );
+        let changed =
+            sampler.sample(stats(&[("a", 2), ("b", 1), ("c", 4), ("d", 0)]), Vec::new(), now);
         assert_eq!(told(changed), [("a".to_owned(), 1, 2), ("b".to_owned(), 0, 1)]);
-        assert_eq!(told(sampler.sample(stats(&[("a", 2), ("b", 0)]), Vec::new(), now)), [("b".to_owned(), 1, 0)]);
+        assert_eq!(
+            told(sampler.sample(stats(&[("a", 2), ("b", 0)]), Vec::new(), now)),
+            [("b".to_owned(), 1, 0)]
+        );
     }
 }

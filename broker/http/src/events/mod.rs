@@ -1,7 +1,9 @@
-//! `/api/v1/ws`: the broker's state as JSON, once a second, for the dashboard and other clients. docs/events.md is the reference.
+//! `/api/v1/ws`: the broker's state as JSON, once a second, for the dashboard and other clients.
+//! docs/events.md is the reference.
 //!
-//! One task samples the broker for all clients, and only while there are any. Each client gets only the newest sample, so a slow reader
-//! misses ticks and costs no memory. Read on in `feed.rs`, `rates.rs` and `view.rs`.
+//! One task samples the broker for all clients, and only while there are any. Each client gets only
+//! the newest sample, so a slow reader misses ticks and costs no memory. Read on in `feed.rs`,
+//! `rates.rs` and `view.rs`.
 
 mod feed;
 mod rates;
@@ -40,12 +42,14 @@ pub(super) async fn events(
     login: Option<Extension<login::LoginEnd>>,
     upgrade: WebSocketUpgrade,
 ) -> Response {
-    upgrade.max_message_size(REQUEST_BYTES_MAX).max_frame_size(REQUEST_BYTES_MAX).on_upgrade(|socket| async move {
-        // The client is gone when this returns, so there is nobody to tell about an error.
-        let _ = Watcher::new(socket, state, caller).run(login.map(|Extension(end)| end)).await;
-        // The WebSocket has counted towards the limit of connections until now.
-        drop(peer);
-    })
+    upgrade.max_message_size(REQUEST_BYTES_MAX).max_frame_size(REQUEST_BYTES_MAX).on_upgrade(
+        |socket| async move {
+            // The client is gone when this returns, so there is nobody to tell about an error.
+            let _ = Watcher::new(socket, state, caller).run(login.map(|Extension(end)| end)).await;
+            // The WebSocket has counted towards the limit of connections until now.
+            drop(peer);
+        },
+    )
 }
 
 /// The connection has ended.
@@ -109,7 +113,8 @@ impl Watcher {
 
     /// Closes the connection of a client whose token or login has ended.
     async fn refuse(&mut self) -> Result<(), Disconnected> {
-        let close = CloseFrame { code: close_code::POLICY, reason: ErrorCode::Unauthorized.name().into() };
+        let close =
+            CloseFrame { code: close_code::POLICY, reason: ErrorCode::Unauthorized.name().into() };
         self.send(Message::Close(Some(close))).await.and(Err(Disconnected))
     }
 
@@ -128,11 +133,22 @@ impl Watcher {
         self.event(&Event::Error { message }).await
     }
 
-    async fn send_sample(&mut self, sample: Option<&Arc<Sample>>, is_snapshot: bool) -> Result<(), Disconnected> {
-        let Some(sample) = sample.map(|sample| sample.seen_by(&self.caller.who)) else { return Ok(()) };
+    async fn send_sample(
+        &mut self,
+        sample: Option<&Arc<Sample>>,
+        is_snapshot: bool,
+    ) -> Result<(), Disconnected> {
+        let Some(sample) = sample.map(|sample| sample.seen_by(&self.caller.who)) else {
+            return Ok(());
+        };
         for change in &sample.changes {
             if !is_snapshot {
-                self.event(&Event::Schema { queue: &change.queue, version: change.version, before: change.before }).await?;
+                self.event(&Event::Schema {
+                    queue: &change.queue,
+                    version: change.version,
+                    before: change.before,
+                })
+                .await?;
             }
         }
         let mut groups = Vec::new();
@@ -161,7 +177,8 @@ impl Watcher {
         if self.caller.who.check().is_err() {
             return self.refuse().await;
         }
-        let text = serde_json::to_string(event).expect("an event is made of text, numbers and lists");
+        let text =
+            serde_json::to_string(event).expect("an event is made of text, numbers and lists");
         self.send(Message::Text(text.into())).await
     }
 

@@ -1,4 +1,5 @@
-//! Rates over the last ten seconds, from monotonic counters. It knows neither the broker nor who watches.
+//! Rates over the last ten seconds, from monotonic counters. It knows neither the broker nor who
+//! watches.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -27,8 +28,13 @@ pub(super) struct Rates {
 }
 
 impl Rates {
-    /// Adds the counts of a moment that is later than all earlier ones. Returns the rates in the same order.
-    pub(super) fn advance<'a>(&mut self, now: Instant, counts: impl Iterator<Item = (&'a Arc<str>, Activity)>) -> Vec<QueueRates> {
+    /// Adds the counts of a moment that is later than all earlier ones. Returns the rates in the
+    /// same order.
+    pub(super) fn advance<'a>(
+        &mut self,
+        now: Instant,
+        counts: impl Iterator<Item = (&'a Arc<str>, Activity)>,
+    ) -> Vec<QueueRates> {
         let mut before = std::mem::take(&mut self.queues);
         let known = self.times.len();
         self.times.push_back(now);
@@ -39,7 +45,9 @@ impl Rates {
         for (name, activity) in counts {
             let mut samples = before.remove(name).unwrap_or_default();
             // If a count has fallen, the queue was deleted and created again.
-            if samples.back().is_some_and(|last| last.published > activity.published || last.delivered > activity.delivered) {
+            if samples.back().is_some_and(|last| {
+                last.published > activity.published || last.delivered > activity.delivered
+            }) {
                 samples.clear();
             }
             // A new queue had counts of zero at the previous sample.
@@ -57,7 +65,9 @@ impl Rates {
     }
 
     fn rates_of(&self, samples: &VecDeque<Activity>, now: Instant) -> QueueRates {
-        let (Some(first), Some(last)) = (samples.front(), samples.back()) else { return QueueRates::default() };
+        let (Some(first), Some(last)) = (samples.front(), samples.back()) else {
+            return QueueRates::default();
+        };
         let since = self.times[self.times.len() - samples.len()];
         let seconds = now.duration_since(since).as_secs_f64();
         let rate = |count: fn(&Activity) -> u64| match seconds > 0.0 {
@@ -115,7 +125,11 @@ mod tests {
             (vec![None, None, Some(30)], 30.0),
             (vec![Some(900), Some(900), Some(4)], 4.0),
         ] {
-            assert!((rate_after(&counts) - rate).abs() < 0.01, "{counts:?}: {} instead of {rate}", rate_after(&counts));
+            assert!(
+                (rate_after(&counts) - rate).abs() < 0.01,
+                "{counts:?}: {} instead of {rate}",
+                rate_after(&counts)
+            );
         }
     }
 

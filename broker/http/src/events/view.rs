@@ -40,7 +40,12 @@ pub(super) struct Watch {
 
 impl Default for Watch {
     fn default() -> Watch {
-        Watch { top: TOP_DEFAULT, queues: BTreeSet::new(), groups: BTreeSet::new(), with_groups: Vec::new() }
+        Watch {
+            top: TOP_DEFAULT,
+            queues: BTreeSet::new(),
+            groups: BTreeSet::new(),
+            with_groups: Vec::new(),
+        }
     }
 }
 
@@ -57,12 +62,15 @@ impl Watch {
     /// # Errors
     /// What is wrong with it, in words.
     pub(super) fn parse(text: &str) -> Result<Watch, String> {
-        let request: Request = serde_json::from_str(text)
-            .map_err(|error| format!("this is not {{\"watch\": {{\"top\", \"queues\", \"groups\"}}}}: {error}"))?;
+        let request: Request = serde_json::from_str(text).map_err(|error| {
+            format!("this is not {{\"watch\": {{\"top\", \"queues\", \"groups\"}}}}: {error}")
+        })?;
         let mut watch = request.watch;
-        for (what, value, max) in
-            [("top", watch.top, TOP_MAX), ("queues", watch.queues.len(), NAMED_MAX), ("groups", watch.groups.len(), WITH_GROUPS_MAX)]
-        {
+        for (what, value, max) in [
+            ("top", watch.top, TOP_MAX),
+            ("queues", watch.queues.len(), NAMED_MAX),
+            ("groups", watch.groups.len(), WITH_GROUPS_MAX),
+        ] {
             if value > max {
                 return Err(format!("`{what}` asks for {value}, at most {max} are possible"));
             }
@@ -186,17 +194,30 @@ pub(super) struct GroupView {
 
 impl From<wire::GroupInfo> for GroupView {
     fn from(group: wire::GroupInfo) -> GroupView {
-        let wire::GroupInfo { name, ack_floor, lag, in_flight, backing_off, consumers, blocked_keys } = group;
+        let wire::GroupInfo {
+            name,
+            ack_floor,
+            lag,
+            in_flight,
+            backing_off,
+            consumers,
+            blocked_keys,
+        } = group;
         GroupView { name, ack_floor, lag, in_flight, backing_off, blocked_keys, consumers }
     }
 }
 
 impl<'a> State<'a> {
     /// What `watch` asks for of a sample; `groups` are those of the queues that it wants groups of.
-    pub(super) fn of(sample: &'a Sample, watch: &Watch, groups: Vec<(String, Vec<GroupView>)>) -> State<'a> {
+    pub(super) fn of(
+        sample: &'a Sample,
+        watch: &Watch,
+        groups: Vec<(String, Vec<GroupView>)>,
+    ) -> State<'a> {
         let queues = &sample.stats.queues;
         let mut groups: BTreeMap<String, Vec<GroupView>> = groups.into_iter().collect();
-        let (mut named, mut others): (Vec<usize>, Vec<usize>) = (0..queues.len()).partition(|at| watch.names(&queues[*at]));
+        let (mut named, mut others): (Vec<usize>, Vec<usize>) =
+            (0..queues.len()).partition(|at| watch.names(&queues[*at]));
         if watch.top < others.len() && watch.top > 0 {
             others.select_nth_unstable_by(watch.top - 1, |a, b| by_activity(sample, *a, *b));
         }
@@ -227,7 +248,11 @@ impl<'a> State<'a> {
                 groups: groups.remove(&*queue.name),
             }
         };
-        State { at_ms: sample.at_ms, totals: Totals::of(sample), queues: named.into_iter().map(view).collect() }
+        State {
+            at_ms: sample.at_ms,
+            totals: Totals::of(sample),
+            queues: named.into_iter().map(view).collect(),
+        }
     }
 }
 
@@ -238,7 +263,10 @@ fn by_activity(sample: &Sample, a: usize, b: usize) -> Ordering {
         published + delivered + acked + dead_lettered
     };
     let (left, right) = (&sample.stats.queues[a], &sample.stats.queues[b]);
-    busy(b).total_cmp(&busy(a)).then(right.depth.cmp(&left.depth)).then_with(|| left.name.cmp(&right.name))
+    busy(b)
+        .total_cmp(&busy(a))
+        .then(right.depth.cmp(&left.depth))
+        .then_with(|| left.name.cmp(&right.name))
 }
 
 impl Totals {
@@ -279,8 +307,15 @@ mod tests {
     use super::*;
 
     fn sample(queues: &[(&str, u64, f64)]) -> Sample {
-        let queue = |(name, depth, _): &(&str, u64, f64)| QueueStats { name: (*name).into(), depth: *depth, ..QueueStats::default() };
-        let rates = |(_, _, published): &(&str, u64, f64)| QueueRates { published: *published, ..QueueRates::default() };
+        let queue = |(name, depth, _): &(&str, u64, f64)| QueueStats {
+            name: (*name).into(),
+            depth: *depth,
+            ..QueueStats::default()
+        };
+        let rates = |(_, _, published): &(&str, u64, f64)| QueueRates {
+            published: *published,
+            ..QueueRates::default()
+        };
         let stats = Stats { queues: queues.iter().map(queue).collect(), ..Stats::default() };
         Sample {
             at_ms: 0,
@@ -293,12 +328,22 @@ mod tests {
 
     fn names(sample: &Sample, request: &str) -> Vec<String> {
         let watch = Watch::parse(request).unwrap();
-        State::of(sample, &watch, Vec::new()).queues.iter().map(|queue| queue.name.to_owned()).collect()
+        State::of(sample, &watch, Vec::new())
+            .queues
+            .iter()
+            .map(|queue| queue.name.to_owned())
+            .collect()
     }
 
     #[test]
     fn a_client_sees_what_it_named_and_the_busiest() {
-        let sample = sample(&[("idle", 0, 0.0), ("deep", 9, 0.0), ("busy", 1, 50.0), ("busier", 0, 70.0), ("busy.dlq", 3, 0.0)]);
+        let sample = sample(&[
+            ("idle", 0, 0.0),
+            ("deep", 9, 0.0),
+            ("busy", 1, 50.0),
+            ("busier", 0, 70.0),
+            ("busy.dlq", 3, 0.0),
+        ]);
         for (request, seen) in [
             (r#"{"watch":{"top":2}}"#, vec!["busier", "busy"]),
             (r#"{"watch":{"top":4}}"#, vec!["busier", "busy", "deep", "busy.dlq"]),
@@ -321,7 +366,10 @@ mod tests {
 
     #[test]
     fn a_wrong_request_says_what_is_wrong() {
-        let many = format!(r#"{{"watch":{{"queues":{:?}}}}}"#, (0..=NAMED_MAX).map(|n| n.to_string()).collect::<Vec<_>>());
+        let many = format!(
+            r#"{{"watch":{{"queues":{:?}}}}}"#,
+            (0..=NAMED_MAX).map(|n| n.to_string()).collect::<Vec<_>>()
+        );
         for (request, says) in [
             ("hello", "watch"),
             (r#"{"subscribe":1}"#, "subscribe"),

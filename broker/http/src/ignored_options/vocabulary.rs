@@ -1,11 +1,13 @@
-//! Classifies the names of parameters. A name is an option if any REST route takes it, so the list grows with the OpenAPI document.
+//! Classifies the names of parameters. A name is an option if any REST route takes it, so the list
+//! grows with the OpenAPI document.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use axum::http::Method;
 use serde_json::Value;
 
-/// Options that no route takes, but that users know from the command line or from other APIs. Normalized.
+/// Options that no route takes, but that users know from the command line or from other APIs.
+/// Normalized.
 const FOREIGN_OPTIONS: &[&str] = &[
     "check",
     "consumer",
@@ -77,13 +79,25 @@ impl Vocabulary {
     /// Collects the names from an OpenAPI document.
     pub(super) fn of(document: &Value) -> Vocabulary {
         let mut routes = BTreeMap::new();
-        let mut options: BTreeSet<String> = FOREIGN_OPTIONS.iter().map(|name| (*name).to_owned()).collect();
-        for (path, item) in entries(&document["paths"]).filter(|(path, _)| path.starts_with("/api/")) {
+        let mut options: BTreeSet<String> =
+            FOREIGN_OPTIONS.iter().map(|name| (*name).to_owned()).collect();
+        for (path, item) in
+            entries(&document["paths"]).filter(|(path, _)| path.starts_with("/api/"))
+        {
             for (method, operation) in entries(item) {
                 let contents = entries(&operation["requestBody"]["content"]);
-                let body = contents.flat_map(|(_, content)| properties(document, &content["schema"])).collect();
+                let body = contents
+                    .flat_map(|(_, content)| properties(document, &content["schema"]))
+                    .collect();
                 let route = Route { query: parameters(operation, "query"), body };
-                options.extend(route.query.iter().chain(&route.body).chain(&parameters(operation, "path")).map(|name| normalized(name)));
+                options.extend(
+                    route
+                        .query
+                        .iter()
+                        .chain(&route.body)
+                        .chain(&parameters(operation, "path"))
+                        .map(|name| normalized(name)),
+                );
                 routes.insert((method.clone(), path.clone()), route);
             }
         }
@@ -105,16 +119,25 @@ impl Vocabulary {
 
 /// Whether the request means the same without this parameter.
 pub(super) fn is_harmless(name: &str, value: &str) -> bool {
-    let is_cache_buster = name.bytes().all(|byte| byte.is_ascii_digit() || matches!(byte, b'_' | b'.'));
+    let is_cache_buster =
+        name.bytes().all(|byte| byte.is_ascii_digit() || matches!(byte, b'_' | b'.'));
     let normal = normalized(name);
     let is_real_run = normal == "dryrun" && (value.eq_ignore_ascii_case("false") || value == "0");
-    is_cache_buster || is_real_run || name.starts_with("utm_") || HARMLESS.contains(&normal.as_str())
+    is_cache_buster
+        || is_real_run
+        || name.starts_with("utm_")
+        || HARMLESS.contains(&normal.as_str())
 }
 
-/// Removes case, separators, an index, a unit and a plural, so that `dryRun`, `ids[0]` and `delay` match `dry_run`, `id` and `delay_ms`.
+/// Removes case, separators, an index, a unit and a plural, so that `dryRun`, `ids[0]` and `delay`
+/// match `dry_run`, `id` and `delay_ms`.
 fn normalized(name: &str) -> String {
     let base = name.split(['[', '.']).next().unwrap_or_default();
-    let letters: String = base.chars().filter(char::is_ascii_alphanumeric).map(|letter| letter.to_ascii_lowercase()).collect();
+    let letters: String = base
+        .chars()
+        .filter(char::is_ascii_alphanumeric)
+        .map(|letter| letter.to_ascii_lowercase())
+        .collect();
     letters.trim_end_matches("ms").trim_end_matches('s').to_owned()
 }
 
@@ -125,8 +148,11 @@ fn parameters(operation: &Value, place: &str) -> BTreeSet<String> {
 
 /// The top-level keys of the objects that a schema allows.
 fn properties(document: &Value, schema: &Value) -> Vec<String> {
-    let referenced = schema["$ref"].as_str().and_then(|reference| document.pointer(reference.trim_start_matches('#')));
-    let combined = ["allOf", "anyOf", "oneOf"].into_iter().flat_map(|keyword| elements(&schema[keyword]));
+    let referenced = schema["$ref"]
+        .as_str()
+        .and_then(|reference| document.pointer(reference.trim_start_matches('#')));
+    let combined =
+        ["allOf", "anyOf", "oneOf"].into_iter().flat_map(|keyword| elements(&schema[keyword]));
     let inherited = combined.chain(referenced).flat_map(|schema| properties(document, schema));
     entries(&schema["properties"]).map(|(name, _)| name.clone()).chain(inherited).collect()
 }

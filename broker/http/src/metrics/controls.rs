@@ -1,4 +1,5 @@
-//! The families about the pauses, limits and filters of groups. No family has a label for lanes, because clients choose their names.
+//! The families about the pauses, limits and filters of groups. No family has a label for lanes,
+//! because clients choose their names.
 //!
 //! `families.rs` decides whether groups are shown one by one.
 
@@ -28,7 +29,12 @@ const FAMILIES: [(&str, &str, OfGroup, Sum); 6] = [
         |group| Some(u8::from(group.is_at_limit).to_string()),
         Some(|queue| queue.limited_groups),
     ),
-    ("qwerq_group_in_flight", "Messages leased to a group.", |group| Some(group.in_flight.to_string()), Some(|queue| queue.in_flight)),
+    (
+        "qwerq_group_in_flight",
+        "Messages leased to a group.",
+        |group| Some(group.in_flight.to_string()),
+        Some(|queue| queue.in_flight),
+    ),
     (
         "qwerq_group_max_in_flight",
         "Most messages that a group may hold, if it has that limit.",
@@ -38,7 +44,12 @@ const FAMILIES: [(&str, &str, OfGroup, Sum); 6] = [
     (
         "qwerq_group_max_rate",
         "Most deliveries to a group in a second, if it has that limit.",
-        |group| group.limits.rate.map(|rate| (f64::from(rate.count) / Duration::from_millis(rate.span_ms).as_secs_f64()).to_string()),
+        |group| {
+            group.limits.rate.map(|rate| {
+                (f64::from(rate.count) / Duration::from_millis(rate.span_ms).as_secs_f64())
+                    .to_string()
+            })
+        },
         None,
     ),
     (
@@ -53,10 +64,16 @@ pub(super) fn families(page: &mut Page, stats: &Stats, is_labelled: bool) {
     for (name, help, of_group, sum) in FAMILIES {
         page.family(name, if name.ends_with("_total") { "counter" } else { "gauge" }, help);
         if let Some(sum) = sum.filter(|_| !is_labelled) {
-            page.sample(name, &[("queue", ALL), ("group", ALL)], stats.queues.iter().map(sum).sum::<u64>());
+            page.sample(
+                name,
+                &[("queue", ALL), ("group", ALL)],
+                stats.queues.iter().map(sum).sum::<u64>(),
+            );
         }
         for queue in stats.queues.iter().filter(|_| is_labelled) {
-            for (group, value) in queue.groups.iter().filter_map(|group| Some((group, of_group(group)?))) {
+            for (group, value) in
+                queue.groups.iter().filter_map(|group| Some((group, of_group(group)?)))
+            {
                 page.sample(name, &[("queue", &queue.name), ("group", &group.name)], value);
             }
         }

@@ -1,7 +1,7 @@
 //! Every family of /metrics: its name, its help text and the source of its values.
 //!
-//! A released name never changes. docs/monitoring.md, docs/grafana-dashboard.json and docs/alerts.yml use the names, and a test compares
-//! them.
+//! A released name never changes. docs/monitoring.md, docs/grafana-dashboard.json and
+//! docs/alerts.yml use the names, and a test compares them.
 
 use std::sync::atomic::Ordering;
 
@@ -18,14 +18,16 @@ pub(crate) const LABELLED_QUEUES_MAX: usize = 1_000;
 /// The same limit for groups.
 const LABELLED_GROUPS_MAX: u64 = 5_000;
 
-/// Stands for all queues, or groups, where they are not shown one by one. Nothing has this name: names begin with a letter or a digit.
+/// Stands for all queues, or groups, where they are not shown one by one. Nothing has this name:
+/// names begin with a letter or a digit.
 pub(super) const ALL: &str = "_all";
 
-/// The Prometheus text of the counters and of `stats`. `per_queue`: whether each queue and group has labels; `None`: while there
-/// are not too many.
+/// The Prometheus text of the counters and of `stats`. `per_queue`: whether each queue and group
+/// has labels; `None`: while there are not too many.
 pub(crate) fn render(metrics: &Metrics, stats: &Stats, per_queue: Option<bool>) -> String {
     let queues_labelled = per_queue.unwrap_or(stats.queues.len() <= LABELLED_QUEUES_MAX);
-    let groups_labelled = queues_labelled && per_queue.unwrap_or(stats.groups <= LABELLED_GROUPS_MAX);
+    let groups_labelled =
+        queues_labelled && per_queue.unwrap_or(stats.groups <= LABELLED_GROUPS_MAX);
     let mut page = Page::default();
     messages(&mut page, metrics, stats);
     queues(&mut page, stats, queues_labelled);
@@ -45,35 +47,102 @@ pub(crate) fn render(metrics: &Metrics, stats: &Stats, per_queue: Option<bool>) 
 }
 
 /// The same of a node of a cluster: its own families follow.
-pub(crate) fn render_node(metrics: &Metrics, stats: &Stats, per_queue: Option<bool>, status: &ClusterStatus, leaders: &Leaders) -> String {
+pub(crate) fn render_node(
+    metrics: &Metrics,
+    stats: &Stats,
+    per_queue: Option<bool>,
+    status: &ClusterStatus,
+    leaders: &Leaders,
+) -> String {
     let mut page = Page { text: render(metrics, stats, per_queue) };
     cluster::families(&mut page, status, leaders);
     page.text
 }
 
 fn messages(page: &mut Page, metrics: &Metrics, stats: &Stats) {
-    page.counter("qwerq_messages_published_total", "Messages accepted and durable.", &metrics.published);
-    page.counter("qwerq_messages_duplicate_total", "Publishes whose idempotency key was known.", &metrics.duplicates);
-    page.counter("qwerq_messages_consumed_total", "Deliveries, repeats included.", &metrics.consumed);
+    page.counter(
+        "qwerq_messages_published_total",
+        "Messages accepted and durable.",
+        &metrics.published,
+    );
+    page.counter(
+        "qwerq_messages_duplicate_total",
+        "Publishes whose idempotency key was known.",
+        &metrics.duplicates,
+    );
+    page.counter(
+        "qwerq_messages_consumed_total",
+        "Deliveries, repeats included.",
+        &metrics.consumed,
+    );
     page.counter("qwerq_messages_acked_total", "Deliveries settled by an ack.", &metrics.acked);
-    page.counter("qwerq_messages_nacked_total", "Deliveries given back by a nack.", &metrics.nacked);
-    page.counter("qwerq_messages_dead_lettered_total", "Messages that became dead letters.", &metrics.dead_lettered);
-    page.counter("qwerq_messages_redriven_total", "Dead letters that went back.", &metrics.redriven);
-    page.counter("qwerq_messages_replaced_total", "Delayed messages that a publish has replaced.", &metrics.replaced);
-    page.counter("qwerq_messages_cancelled_total", "Delayed messages that were cancelled.", &metrics.cancelled);
+    page.counter(
+        "qwerq_messages_nacked_total",
+        "Deliveries given back by a nack.",
+        &metrics.nacked,
+    );
+    page.counter(
+        "qwerq_messages_dead_lettered_total",
+        "Messages that became dead letters.",
+        &metrics.dead_lettered,
+    );
+    page.counter(
+        "qwerq_messages_redriven_total",
+        "Dead letters that went back.",
+        &metrics.redriven,
+    );
+    page.counter(
+        "qwerq_messages_replaced_total",
+        "Delayed messages that a publish has replaced.",
+        &metrics.replaced,
+    );
+    page.counter(
+        "qwerq_messages_cancelled_total",
+        "Delayed messages that were cancelled.",
+        &metrics.cancelled,
+    );
     page.counter(
         "qwerq_messages_dropped_total",
         "Messages that an operator dropped, and failed ones that their queue dropped.",
         &metrics.dropped,
     );
-    page.counter("qwerq_messages_expired_total", "Messages whose time to live passed.", &metrics.expired);
-    page.counter("qwerq_messages_filtered_total", "Messages that did not match the filter of a group.", &metrics.filtered);
-    page.counter("qwerq_messages_unevaluated_total", "Messages that the filter of a group could not evaluate.", &metrics.unevaluated);
-    page.counter("qwerq_messages_damaged_total", "Stored messages that the disk has damaged.", &metrics.damaged);
-    page.counter("qwerq_records_missed_total", "Messages that ended without their record.", &metrics.records_missed);
-    page.counter("qwerq_records_evicted_total", "Records that were deleted early to free disk space.", &metrics.records_evicted);
+    page.counter(
+        "qwerq_messages_expired_total",
+        "Messages whose time to live passed.",
+        &metrics.expired,
+    );
+    page.counter(
+        "qwerq_messages_filtered_total",
+        "Messages that did not match the filter of a group.",
+        &metrics.filtered,
+    );
+    page.counter(
+        "qwerq_messages_unevaluated_total",
+        "Messages that the filter of a group could not evaluate.",
+        &metrics.unevaluated,
+    );
+    page.counter(
+        "qwerq_messages_damaged_total",
+        "Stored messages that the disk has damaged.",
+        &metrics.damaged,
+    );
+    page.counter(
+        "qwerq_records_missed_total",
+        "Messages that ended without their record.",
+        &metrics.records_missed,
+    );
+    page.counter(
+        "qwerq_records_evicted_total",
+        "Records that were deleted early to free disk space.",
+        &metrics.records_evicted,
+    );
     page.gauge("qwerq_in_flight_count", "Messages leased to consumers.", stats.in_flight);
-    let dead_letters: u64 = stats.queues.iter().filter(|queue| queue.holds_dead_letters()).map(|queue| queue.depth).sum();
+    let dead_letters: u64 = stats
+        .queues
+        .iter()
+        .filter(|queue| queue.holds_dead_letters())
+        .map(|queue| queue.depth)
+        .sum();
     page.gauge("qwerq_dead_letters", "Messages in dead letter queues.", dead_letters);
 }
 
@@ -85,7 +154,9 @@ fn refusals(page: &mut Page, metrics: &Metrics, stats: &Stats, is_labelled: bool
     const VIOLATIONS: &str = "qwerq_validation_failures_total";
     page.family(VIOLATIONS, "counter", "Payloads that a contract refused, by queue and code.");
     if is_labelled {
-        let is_shown = |queue: &str| !stats.are_some_hidden || stats.queues.iter().any(|known| *known.name == *queue);
+        let is_shown = |queue: &str| {
+            !stats.are_some_hidden || stats.queues.iter().any(|known| *known.name == *queue)
+        };
         metrics.violations(|queue, code, count| {
             if queue != DELETED_QUEUES && is_shown(queue) {
                 page.sample(VIOLATIONS, &[("queue", queue), ("code", code)], count);
@@ -107,11 +178,17 @@ fn warnings(page: &mut Page, metrics: &Metrics, stats: &Stats, is_labelled: bool
             "Accepted messages of clients whose contract the queue does not have.",
             &metrics.unknown_contracts,
         ),
-        ("qwerq_rule_warnings_total", "Accepted messages that break a value rule of the contract.", &metrics.rule_warnings),
+        (
+            "qwerq_rule_warnings_total",
+            "Accepted messages that break a value rule of the contract.",
+            &metrics.rule_warnings,
+        ),
     ] {
         page.family(name, "counter", help);
         let mut counts = warnings.counts();
-        counts.retain(|(queue, _)| !stats.are_some_hidden || stats.queues.iter().any(|known| *known.name == **queue));
+        counts.retain(|(queue, _)| {
+            !stats.are_some_hidden || stats.queues.iter().any(|known| *known.name == **queue)
+        });
         if !is_labelled {
             counts = vec![(ALL.to_owned(), counts.iter().map(|(_, count)| count).sum())];
         }
@@ -124,21 +201,40 @@ fn warnings(page: &mut Page, metrics: &Metrics, stats: &Stats, is_labelled: bool
 /// Only queues that have filters, or have had unmatched messages, are shown.
 fn unmatched(page: &mut Page, stats: &Stats, is_labelled: bool) {
     const NAME: &str = "qwerq_messages_unmatched_total";
-    page.family(NAME, "counter", "Messages that matched the filter of no group, by what became of them.");
-    let counts = |queue: &QueueStats| [queue.activity.unmatched_dropped.count, queue.activity.unmatched_kept];
+    page.family(
+        NAME,
+        "counter",
+        "Messages that matched the filter of no group, by what became of them.",
+    );
+    let counts = |queue: &QueueStats| {
+        [queue.activity.unmatched_dropped.count, queue.activity.unmatched_kept]
+    };
     for (at, outcome) in ["dropped", "dead-letter"].into_iter().enumerate() {
-        let queues = stats.queues.iter().filter(|queue| queue.has_filters || counts(queue) != [0, 0]);
+        let queues =
+            stats.queues.iter().filter(|queue| queue.has_filters || counts(queue) != [0, 0]);
         if is_labelled {
-            queues.for_each(|queue| page.sample(NAME, &[("queue", &queue.name), ("outcome", outcome)], counts(queue)[at]));
+            queues.for_each(|queue| {
+                page.sample(
+                    NAME,
+                    &[("queue", &queue.name), ("outcome", outcome)],
+                    counts(queue)[at],
+                )
+            });
         } else {
-            page.sample(NAME, &[("queue", ALL), ("outcome", outcome)], queues.map(|queue| counts(queue)[at]).sum::<u64>());
+            page.sample(
+                NAME,
+                &[("queue", ALL), ("outcome", outcome)],
+                queues.map(|queue| counts(queue)[at]).sum::<u64>(),
+            );
         }
     }
 }
 
 /// Only queues that have schedules, or have had some, are shown.
 fn schedules(page: &mut Page, stats: &Stats, is_labelled: bool) {
-    let queues = || stats.queues.iter().filter(|queue| queue.schedules > 0 || queue.activity.schedule_runs > 0);
+    let queues = || {
+        stats.queues.iter().filter(|queue| queue.schedules > 0 || queue.activity.schedule_runs > 0)
+    };
     let mut family = |name: &str, kind: &str, help: &str, value: fn(&QueueStats) -> u64| {
         page.family(name, kind, help);
         if is_labelled {
@@ -154,8 +250,18 @@ fn schedules(page: &mut Page, stats: &Stats, is_labelled: bool) {
         "Schedules that are due and cannot publish, or that wait for a clock that was set back.",
         |queue| queue.schedules_waiting,
     );
-    family("qwerq_schedule_runs_total", "counter", "Messages that schedules have published.", |queue| queue.activity.schedule_runs);
-    family("qwerq_schedule_missed_total", "counter", "Times of schedules that got no message.", |queue| queue.activity.schedule_missed);
+    family(
+        "qwerq_schedule_runs_total",
+        "counter",
+        "Messages that schedules have published.",
+        |queue| queue.activity.schedule_runs,
+    );
+    family(
+        "qwerq_schedule_missed_total",
+        "counter",
+        "Times of schedules that got no message.",
+        |queue| queue.activity.schedule_missed,
+    );
 }
 
 fn calls(page: &mut Page, metrics: &Metrics) {
@@ -163,21 +269,45 @@ fn calls(page: &mut Page, metrics: &Metrics) {
     for outcome in CallOutcome::ALL {
         page.sample("qwerq_calls_total", &[("outcome", outcome.label())], metrics.calls(outcome));
     }
-    page.gauge("qwerq_calls_in_flight", "Calls that wait for their reply.", metrics.calls_in_flight.get());
+    page.gauge(
+        "qwerq_calls_in_flight",
+        "Calls that wait for their reply.",
+        metrics.calls_in_flight.get(),
+    );
 }
 
 fn clients(page: &mut Page, metrics: &Metrics, stats: &Stats) {
     page.family("qwerq_connections", "gauge", "Open client connections, by transport.");
     for transport in Transport::ALL {
-        page.sample("qwerq_connections", &[("transport", transport.label())], metrics.open(transport));
+        page.sample(
+            "qwerq_connections",
+            &[("transport", transport.label())],
+            metrics.open(transport),
+        );
     }
-    page.family("qwerq_connections_opened_total", "counter", "Client connections since the start, by transport.");
+    page.family(
+        "qwerq_connections_opened_total",
+        "counter",
+        "Client connections since the start, by transport.",
+    );
     for transport in Transport::ALL {
-        page.sample("qwerq_connections_opened_total", &[("transport", transport.label())], metrics.opened(transport));
+        page.sample(
+            "qwerq_connections_opened_total",
+            &[("transport", transport.label())],
+            metrics.opened(transport),
+        );
     }
     page.gauge("qwerq_consumers", "Open subscriptions and waiting fetches.", stats.consumers);
-    page.gauge("qwerq_consumer_credit", "Messages that consumers would take beside what they hold.", stats.credit);
-    page.gauge("qwerq_outbox_bytes", "Bytes of frames that clients have not read yet.", stats.outbox_bytes);
+    page.gauge(
+        "qwerq_consumer_credit",
+        "Messages that consumers would take beside what they hold.",
+        stats.credit,
+    );
+    page.gauge(
+        "qwerq_outbox_bytes",
+        "Bytes of frames that clients have not read yet.",
+        stats.outbox_bytes,
+    );
 }
 
 fn tls(page: &mut Page, metrics: &Metrics) {
@@ -189,27 +319,84 @@ fn tls(page: &mut Page, metrics: &Metrics) {
             page.sample(EXPIRY, &[("peers", peers)], valid_until);
         }
     }
-    page.counter("qwerq_tls_reload_failures_total", "New certificates that could not be used.", &metrics.tls_reloads_failed);
-    page.counter("qwerq_tls_handshake_failures_total", "TLS handshakes that came to nothing.", &metrics.tls_handshakes_failed);
+    page.counter(
+        "qwerq_tls_reload_failures_total",
+        "New certificates that could not be used.",
+        &metrics.tls_reloads_failed,
+    );
+    page.counter(
+        "qwerq_tls_handshake_failures_total",
+        "TLS handshakes that came to nothing.",
+        &metrics.tls_handshakes_failed,
+    );
 }
 
 fn latencies(page: &mut Page, metrics: &Metrics) {
-    page.histogram("qwerq_publish_seconds", "Time from a PUBLISH to its answer.", &metrics.publish_us, seconds);
+    page.histogram(
+        "qwerq_publish_seconds",
+        "Time from a PUBLISH to its answer.",
+        &metrics.publish_us,
+        seconds,
+    );
     let deliver = "Time from a message being there to its first delivery.";
     page.histogram("qwerq_deliver_seconds", deliver, &metrics.deliver_ms, seconds_of_ms);
-    page.histogram("qwerq_journal_sync_seconds", "Time of a journal write and, with fsync, its sync.", &metrics.journal_sync_us, seconds);
-    page.histogram("qwerq_journal_batch_entries", "Entries in a journal batch.", &metrics.journal_batch_entries, plain);
-    page.histogram("qwerq_journal_batch_bytes", "Bytes of a journal batch.", &metrics.journal_batch_bytes, plain);
-    page.counter("qwerq_journal_slow_commits_total", "Journal commits that took 10 ms or more.", &metrics.journal_slow_commits);
-    page.histogram("qwerq_checkpoint_seconds", "Time of a checkpoint.", &metrics.checkpoint_us, seconds);
-    page.counter("qwerq_job_steps_total", "Steps of long requests, such as explain.", &metrics.job_steps);
+    page.histogram(
+        "qwerq_journal_sync_seconds",
+        "Time of a journal write and, with fsync, its sync.",
+        &metrics.journal_sync_us,
+        seconds,
+    );
+    page.histogram(
+        "qwerq_journal_batch_entries",
+        "Entries in a journal batch.",
+        &metrics.journal_batch_entries,
+        plain,
+    );
+    page.histogram(
+        "qwerq_journal_batch_bytes",
+        "Bytes of a journal batch.",
+        &metrics.journal_batch_bytes,
+        plain,
+    );
+    page.counter(
+        "qwerq_journal_slow_commits_total",
+        "Journal commits that took 10 ms or more.",
+        &metrics.journal_slow_commits,
+    );
+    page.histogram(
+        "qwerq_checkpoint_seconds",
+        "Time of a checkpoint.",
+        &metrics.checkpoint_us,
+        seconds,
+    );
+    page.counter(
+        "qwerq_job_steps_total",
+        "Steps of long requests, such as explain.",
+        &metrics.job_steps,
+    );
 }
 
 fn process(page: &mut Page, metrics: &Metrics) {
-    page.counter("qwerq_spans_exported_total", "Spans of traces that the collector took.", &metrics.spans_exported);
-    page.counter("qwerq_spans_dropped_total", "Spans of traces that it did not take.", &metrics.spans_dropped);
-    page.family("qwerq_log_lines_dropped_total", "counter", "Lines of the log that could not be written.");
-    page.sample("qwerq_log_lines_dropped_total", &[], metrics.log_lines_dropped.load(Ordering::Relaxed));
+    page.counter(
+        "qwerq_spans_exported_total",
+        "Spans of traces that the collector took.",
+        &metrics.spans_exported,
+    );
+    page.counter(
+        "qwerq_spans_dropped_total",
+        "Spans of traces that it did not take.",
+        &metrics.spans_dropped,
+    );
+    page.family(
+        "qwerq_log_lines_dropped_total",
+        "counter",
+        "Lines of the log that could not be written.",
+    );
+    page.sample(
+        "qwerq_log_lines_dropped_total",
+        &[],
+        metrics.log_lines_dropped.load(Ordering::Relaxed),
+    );
     if let Some(bytes) = process::resident_bytes() {
         page.gauge("qwerq_memory_resident_bytes", "Memory of the process in RAM.", bytes);
     }
@@ -219,11 +406,18 @@ fn process(page: &mut Page, metrics: &Metrics) {
 }
 
 fn queues(page: &mut Page, stats: &Stats, is_labelled: bool) {
-    page.gauge("qwerq_queues", "Queues and streams, dead letter queues included.", stats.queues.len());
+    page.gauge(
+        "qwerq_queues",
+        "Queues and streams, dead letter queues included.",
+        stats.queues.len(),
+    );
     let mut family = |name: &str, help: &str, value: fn(&QueueStats) -> u64| {
         page.family(name, "gauge", help);
         if is_labelled {
-            stats.queues.iter().for_each(|queue| page.sample(name, &[("queue", &queue.name)], value(queue)));
+            stats
+                .queues
+                .iter()
+                .for_each(|queue| page.sample(name, &[("queue", &queue.name)], value(queue)));
         } else {
             page.sample(name, &[("queue", ALL)], stats.queues.iter().map(value).sum::<u64>());
         }
@@ -232,24 +426,53 @@ fn queues(page: &mut Page, stats: &Stats, is_labelled: bool) {
     family("qwerq_queue_bytes", "Bytes of those messages.", |queue| queue.bytes);
     family("qwerq_queue_ready", "Messages that could be delivered now.", |queue| queue.ready);
     family("qwerq_queue_delayed", "Messages that are not due yet.", |queue| queue.delayed);
-    family("qwerq_queue_backing_off", "Messages that wait for their next attempt.", |queue| queue.backing_off);
-    family("qwerq_queue_in_flight", "Messages leased to consumers, by queue.", |queue| queue.in_flight);
-    family("qwerq_queue_blocked_keys", "Ordering keys that wait for an earlier message.", |queue| queue.blocked_keys);
-    family("qwerq_queue_consumers", "Open subscriptions and waiting fetches, by queue.", |queue| queue.consumers);
-    family("qwerq_queue_paused", "1: an operator has paused the whole queue.", |queue| u64::from(queue.is_paused));
-    family("qwerq_queue_over_limit", "1: a dead letter queue beyond its limits.", |queue| u64::from(queue.over_limit));
+    family("qwerq_queue_backing_off", "Messages that wait for their next attempt.", |queue| {
+        queue.backing_off
+    });
+    family("qwerq_queue_in_flight", "Messages leased to consumers, by queue.", |queue| {
+        queue.in_flight
+    });
+    family(
+        "qwerq_queue_blocked_keys",
+        "Ordering keys that wait for an earlier message.",
+        |queue| queue.blocked_keys,
+    );
+    family("qwerq_queue_consumers", "Open subscriptions and waiting fetches, by queue.", |queue| {
+        queue.consumers
+    });
+    family("qwerq_queue_paused", "1: an operator has paused the whole queue.", |queue| {
+        u64::from(queue.is_paused)
+    });
+    family("qwerq_queue_over_limit", "1: a dead letter queue beyond its limits.", |queue| {
+        u64::from(queue.over_limit)
+    });
 
     let mut ratio = |name: &str, help: &str, value: fn(&QueueStats) -> f64| {
         page.family(name, "gauge", help);
         if is_labelled {
-            stats.queues.iter().for_each(|queue| page.sample(name, &[("queue", &queue.name)], rounded(value(queue))));
+            stats.queues.iter().for_each(|queue| {
+                page.sample(name, &[("queue", &queue.name)], rounded(value(queue)))
+            });
         } else {
-            page.sample(name, &[("queue", ALL)], rounded(stats.queues.iter().map(value).fold(0.0, f64::max)));
+            page.sample(
+                name,
+                &[("queue", ALL)],
+                rounded(stats.queues.iter().map(value).fold(0.0, f64::max)),
+            );
         }
     };
-    ratio("qwerq_queue_fill_ratio", "How near a queue is to its nearer limit, 1: full; of all queues, the fullest.", |queue| queue.fill);
-    let refusing = |queue: &QueueStats| if queue.refuses && !queue.is_dlq() { queue.fill } else { 0.0 };
-    ratio("qwerq_queue_refusing_fill_ratio", "The fill ratio of a queue that refuses publishes when it is full; 0 for others.", refusing);
+    ratio(
+        "qwerq_queue_fill_ratio",
+        "How near a queue is to its nearer limit, 1: full; of all queues, the fullest.",
+        |queue| queue.fill,
+    );
+    let refusing =
+        |queue: &QueueStats| if queue.refuses && !queue.is_dlq() { queue.fill } else { 0.0 };
+    ratio(
+        "qwerq_queue_refusing_fill_ratio",
+        "The fill ratio of a queue that refuses publishes when it is full; 0 for others.",
+        refusing,
+    );
 }
 
 /// Four decimals are enough for a ratio.
@@ -266,7 +489,13 @@ fn groups(page: &mut Page, stats: &Stats, is_labelled: bool) {
     if !is_labelled {
         page.sample(LAG, &[("queue", ALL), ("group", ALL)], stats.lag);
     }
-    let each = || stats.queues.iter().filter(|_| is_labelled).flat_map(|queue| queue.groups.iter().map(move |group| (&*queue.name, group)));
+    let each = || {
+        stats
+            .queues
+            .iter()
+            .filter(|_| is_labelled)
+            .flat_map(|queue| queue.groups.iter().map(move |group| (&*queue.name, group)))
+    };
     for (queue, group) in each() {
         page.sample(LAG, &[("queue", queue), ("group", &group.name)], group.lag);
     }
@@ -277,7 +506,12 @@ fn groups(page: &mut Page, stats: &Stats, is_labelled: bool) {
     for (queue, group) in each() {
         page.sample(CONSUMERS, &[("queue", queue), ("group", &group.name)], group.consumers);
     }
-    page.family(BEHIND, "gauge", "How long the oldest message waits for a group that has consumers; of all groups, the longest.");
+    page.family(
+        BEHIND,
+        "gauge",
+        "How long the oldest message waits for a group that has \
+        consumers; of all groups, the longest.",
+    );
     if !is_labelled {
         let longest = stats.queues.iter().map(|queue| queue.behind_ms).max().unwrap_or(0);
         page.sample(BEHIND, &[("queue", ALL), ("group", ALL)], longest / 1_000);
@@ -286,28 +520,56 @@ fn groups(page: &mut Page, stats: &Stats, is_labelled: bool) {
         page.sample(BEHIND, &[("queue", queue), ("group", &group.name)], group.behind_ms() / 1_000);
     }
     const SETTLEMENT: &str = "qwerq_group_settlement_seconds";
-    page.family(SETTLEMENT, "summary", "Time from a delivery to its settlement, failed attempts included.");
+    page.family(
+        SETTLEMENT,
+        "summary",
+        "Time from a delivery to its settlement, failed attempts included.",
+    );
     let mut summary = |labels: &[(&str, &str)], sum_ms: u64, count: u64| {
         page.sample(&format!("{SETTLEMENT}_sum"), labels, seconds_of_ms(sum_ms));
         page.sample(&format!("{SETTLEMENT}_count"), labels, count);
     };
     if !is_labelled {
         let sum = |of: fn(&QueueStats) -> u64| stats.queues.iter().map(of).sum();
-        summary(&[("queue", ALL), ("group", ALL)], sum(|queue| queue.settlement_ms), sum(|queue| queue.settlements));
+        summary(
+            &[("queue", ALL), ("group", ALL)],
+            sum(|queue| queue.settlement_ms),
+            sum(|queue| queue.settlements),
+        );
     }
     for (queue, group) in each() {
-        summary(&[("queue", queue), ("group", &group.name)], group.settlement_ms, group.settlements);
+        summary(
+            &[("queue", queue), ("group", &group.name)],
+            group.settlement_ms,
+            group.settlements,
+        );
     }
 }
 
 fn storage(page: &mut Page, stats: &Stats) {
     page.gauge("qwerq_journal_bytes", "What the journal takes on the disk.", stats.journal_bytes);
-    page.gauge("qwerq_journal_tail_bytes", "Bytes of the journal's last batches in memory.", stats.tail_bytes);
+    page.gauge(
+        "qwerq_journal_tail_bytes",
+        "Bytes of the journal's last batches in memory.",
+        stats.tail_bytes,
+    );
     page.gauge("qwerq_store_bytes", "What the store takes.", stats.store_bytes);
     page.gauge("qwerq_store_bytes_max", "What the store can grow to.", stats.store_bytes_max);
-    page.gauge("qwerq_disk_free_bytes", "What may still be written on the disk of the data.", stats.disk_free_bytes);
-    page.gauge("qwerq_storage_full", "1: publishes are refused since room is short.", u64::from(stats.storage_full));
-    page.gauge("qwerq_last_backup_timestamp_seconds", "When the last whole backup ended; 0: there was none.", stats.last_backup_ms / 1_000);
+    page.gauge(
+        "qwerq_disk_free_bytes",
+        "What may still be written on the disk of the data.",
+        stats.disk_free_bytes,
+    );
+    page.gauge(
+        "qwerq_storage_full",
+        "1: publishes are refused since room is short.",
+        u64::from(stats.storage_full),
+    );
+    page.gauge(
+        "qwerq_last_backup_timestamp_seconds",
+        "When the last whole backup ended; 0: there was none.",
+        stats.last_backup_ms / 1_000,
+    );
 }
 
 #[cfg(test)]
@@ -320,13 +582,29 @@ mod tests {
     }
 
     fn queue(name: &str, depth: u64) -> QueueStats {
-        let group = GroupFigures { name: "billing".into(), lag: depth, consumers: 1, ..GroupFigures::default() };
-        QueueStats { name: name.into(), depth, fill: 0.25, groups: vec![group], ..QueueStats::default() }
+        let group = GroupFigures {
+            name: "billing".into(),
+            lag: depth,
+            consumers: 1,
+            ..GroupFigures::default()
+        };
+        QueueStats {
+            name: name.into(),
+            depth,
+            fill: 0.25,
+            groups: vec![group],
+            ..QueueStats::default()
+        }
     }
 
     fn stats(queues: Vec<QueueStats>) -> Stats {
         let groups = queues.len() as u64;
-        Stats { groups, lag: queues.iter().map(|queue| queue.depth).sum(), queues, ..Stats::default() }
+        Stats {
+            groups,
+            lag: queues.iter().map(|queue| queue.depth).sum(),
+            queues,
+            ..Stats::default()
+        }
     }
 
     #[test]
@@ -339,7 +617,10 @@ mod tests {
         assert_eq!(lines(&text, "qwerq_in_flight_count"), ["qwerq_in_flight_count 0"]);
         assert_eq!(lines(&text, "# TYPE qwerq_queue_depth"), ["# TYPE qwerq_queue_depth gauge"]);
         assert!(lines(&text, "qwerq_queue_depth").is_empty());
-        assert!(lines(&text, "qwerq_refusals_total").contains(&"qwerq_refusals_total{code=\"queue-full\"} 0".to_owned()));
+        assert!(
+            lines(&text, "qwerq_refusals_total")
+                .contains(&"qwerq_refusals_total{code=\"queue-full\"} 0".to_owned())
+        );
     }
 
     #[test]
@@ -371,27 +652,53 @@ mod tests {
         assert_eq!(lines(&few, "qwerq_group_lag{").len(), 1_000);
         let many = render(&metrics, &queues(1_001), None);
         assert_eq!(lines(&many, "qwerq_queue_depth"), ["qwerq_queue_depth{queue=\"_all\"} 2002"]);
-        assert_eq!(lines(&many, "qwerq_queue_fill_ratio"), ["qwerq_queue_fill_ratio{queue=\"_all\"} 0.25"]);
-        assert_eq!(lines(&many, "qwerq_group_lag"), ["qwerq_group_lag{queue=\"_all\",group=\"_all\"} 2002"]);
-        assert_eq!(lines(&render(&metrics, &queues(1_001), Some(true)), "qwerq_queue_depth{").len(), 1_001);
-        assert_eq!(lines(&render(&metrics, &queues(2), Some(false)), "qwerq_queue_depth{").len(), 1);
+        assert_eq!(
+            lines(&many, "qwerq_queue_fill_ratio"),
+            ["qwerq_queue_fill_ratio{queue=\"_all\"} 0.25"]
+        );
+        assert_eq!(
+            lines(&many, "qwerq_group_lag"),
+            ["qwerq_group_lag{queue=\"_all\",group=\"_all\"} 2002"]
+        );
+        assert_eq!(
+            lines(&render(&metrics, &queues(1_001), Some(true)), "qwerq_queue_depth{").len(),
+            1_001
+        );
+        assert_eq!(
+            lines(&render(&metrics, &queues(2), Some(false)), "qwerq_queue_depth{").len(),
+            1
+        );
         assert!(render(&metrics, &queues(20_000), None).len() < 1_000_000);
     }
 
     #[test]
     fn a_full_stream_does_not_hide_the_fullest_queue_that_refuses() {
         let filled = |name, fill, refuses| QueueStats { fill, refuses, ..queue(name, 1) };
-        let stats = stats(vec![filled("events", 1.0, false), filled("orders", 0.95, true), filled("orders.dlq", 2.0, true)]);
+        let stats = stats(vec![
+            filled("events", 1.0, false),
+            filled("orders", 0.95, true),
+            filled("orders.dlq", 2.0, true),
+        ]);
         let values = |is_labelled| {
-            let lines = lines(&render(&Metrics::new(), &stats, Some(is_labelled)), "qwerq_queue_refusing_fill_ratio");
-            lines.iter().filter_map(|line| line.rsplit(' ').next()?.parse().ok()).collect::<Vec<f64>>()
+            let lines = lines(
+                &render(&Metrics::new(), &stats, Some(is_labelled)),
+                "qwerq_queue_refusing_fill_ratio",
+            );
+            lines
+                .iter()
+                .filter_map(|line| line.rsplit(' ').next()?.parse().ok())
+                .collect::<Vec<f64>>()
         };
         assert_eq!((values(true), values(false)), (vec![0.0, 0.95, 0.0], vec![0.95]));
     }
 
     #[test]
     fn dead_letters_are_the_depths_of_their_queues() {
-        let text = render(&Metrics::new(), &stats(vec![queue("a", 1), queue("a.dlq", 2), queue("b.dlq", 3)]), None);
+        let text = render(
+            &Metrics::new(),
+            &stats(vec![queue("a", 1), queue("a.dlq", 2), queue("b.dlq", 3)]),
+            None,
+        );
         assert_eq!(lines(&text, "qwerq_dead_letters"), ["qwerq_dead_letters 5"]);
     }
 }

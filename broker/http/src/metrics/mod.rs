@@ -1,7 +1,8 @@
 //! `/metrics`: what the broker counts and holds, as text for Prometheus.
 //!
-//! It reads [`Metrics`](qwerq_broker::metrics::Metrics) and [`Stats`](qwerq_broker::metrics::Stats) and counts nothing that a message does.
-//! docs/monitoring.md explains every name. Read on in `families.rs`.
+//! It reads [`Metrics`](qwerq_broker::metrics::Metrics) and [`Stats`](qwerq_broker::metrics::Stats)
+//! and counts nothing that a message does. docs/monitoring.md explains every name. Read on in
+//! `families.rs`.
 
 mod cluster;
 mod controls;

@@ -24,7 +24,13 @@ impl Page {
         self.sample(name, &[], value);
     }
 
-    pub(super) fn histogram(&mut self, name: &str, help: &str, histogram: &Histogram, unit: impl Fn(u64) -> String) {
+    pub(super) fn histogram(
+        &mut self,
+        name: &str,
+        help: &str,
+        histogram: &Histogram,
+        unit: impl Fn(u64) -> String,
+    ) {
         self.family(name, "histogram", help);
         let bucket = format!("{name}_bucket");
         let mut count = 0;
@@ -38,7 +44,8 @@ impl Page {
     }
 
     pub(super) fn family(&mut self, name: &str, kind: &str, help: &str) {
-        writeln!(self.text, "# HELP {name} {help}\n# TYPE {name} {kind}").expect("writing to a String cannot fail");
+        writeln!(self.text, "# HELP {name} {help}\n# TYPE {name} {kind}")
+            .expect("writing to a String cannot fail");
     }
 
     /// One line. Label values are names, versions and numbers, none of which needs escaping.
@@ -105,15 +112,26 @@ mod tests {
         page.histogram("h", "Help.", &histogram, seconds);
         assert_eq!(
             samples(&page),
-            ["h_bucket{le=\"0.0001\"} 2", "h_bucket{le=\"1.5\"} 5", "h_bucket{le=\"+Inf\"} 6", "h_sum 3.501201", "h_count 6",]
+            [
+                "h_bucket{le=\"0.0001\"} 2",
+                "h_bucket{le=\"1.5\"} 5",
+                "h_bucket{le=\"+Inf\"} 6",
+                "h_sum 3.501201",
+                "h_count 6",
+            ]
         );
     }
 
     #[test]
     fn times_read_as_seconds() {
-        for (us, text) in [(0, "0"), (50, "0.00005"), (1_000_000, "1"), (10_000_000, "10"), (1_600, "0.0016")] {
+        for (us, text) in
+            [(0, "0"), (50, "0.00005"), (1_000_000, "1"), (10_000_000, "10"), (1_600, "0.0016")]
+        {
             assert_eq!(seconds(us), text);
         }
-        assert_eq!((seconds_of_ms(1), seconds_of_ms(60_000)), ("0.001".to_owned(), "60".to_owned()));
+        assert_eq!(
+            (seconds_of_ms(1), seconds_of_ms(60_000)),
+            ("0.001".to_owned(), "60".to_owned())
+        );
     }
 }

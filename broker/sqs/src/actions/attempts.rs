@@ -1,6 +1,8 @@
-//! The last receives that had a `ReceiveRequestAttemptId`, so that a client which has lost the answer can get it again.
+//! The last receives that had a `ReceiveRequestAttemptId`, so that a client which has lost the
+//! answer can get it again.
 //!
-//! They are in memory only. A receive that is forgotten costs time and no message: its messages come again after their timeout.
+//! They are in memory only. A receive that is forgotten costs time and no message: its messages
+//! come again after their timeout.
 
 use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -13,7 +15,8 @@ use qwerq_broker::front_end::Received;
 /// How long SQS remembers a receive.
 const TTL: Duration = Duration::from_secs(300);
 
-/// The most receives, and the most bytes of their messages. Beyond that the oldest ones are forgotten.
+/// The most receives, and the most bytes of their messages. Beyond that the oldest ones are
+/// forgotten.
 const COUNT_MAX: usize = 1_000;
 const BYTES_MAX: usize = 16 << 20;
 
@@ -46,7 +49,11 @@ impl Attempts {
         if attempt.received.is_empty() {
             return;
         }
-        let bytes = attempt.received.iter().map(|received| received.message.encoded_len() + received.attachment.len()).sum();
+        let bytes = attempt
+            .received
+            .iter()
+            .map(|received| received.message.encoded_len() + received.attachment.len())
+            .sum();
         all.push_back(Cached { key, attempt: attempt.clone(), bytes, since: Instant::now() });
         let mut total: usize = all.iter().map(|cached| cached.bytes).sum();
         while total > BYTES_MAX || all.len() > COUNT_MAX {
@@ -56,7 +63,8 @@ impl Attempts {
 
     /// Forgets the receives that have given one of these receipts.
     pub(super) fn forget<'a>(&self, receipts: impl Iterator<Item = &'a Bytes> + Clone) {
-        let is_used = |received: &Received| receipts.clone().any(|receipt| *receipt == received.receipt);
+        let is_used =
+            |received: &Received| receipts.clone().any(|receipt| *receipt == received.receipt);
         self.lock().retain(|cached| !cached.attempt.received.iter().any(is_used));
     }
 

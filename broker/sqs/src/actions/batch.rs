@@ -9,20 +9,33 @@ use crate::parameter::is_word;
 const ENTRIES_MAX: usize = 10;
 
 /// Checks the number of the entries and their ids. Returns the ids.
-pub(super) fn ids<'a>(given: impl ExactSizeIterator<Item = &'a Option<String>>) -> Result<Vec<String>, Error> {
+pub(super) fn ids<'a>(
+    given: impl ExactSizeIterator<Item = &'a Option<String>>,
+) -> Result<Vec<String>, Error> {
     match given.len() {
-        0 => return Err(Kind::EmptyBatchRequest.with("There should be at least one entry in the request.")),
+        0 => {
+            return Err(
+                Kind::EmptyBatchRequest.with("There should be at least one entry in the request.")
+            );
+        }
         1..=ENTRIES_MAX => {}
-        count => return Err(Kind::TooManyEntriesInBatchRequest.with(format!("The batch has {count} entries. Send at most {ENTRIES_MAX}."))),
+        count => {
+            return Err(Kind::TooManyEntriesInBatchRequest
+                .with(format!("The batch has {count} entries. Send at most {ENTRIES_MAX}.")));
+        }
     }
     let mut ids = Vec::with_capacity(given.len());
     for id in given.map(|id| id.clone().unwrap_or_default()) {
         if !is_word(&id) {
-            let text = format!("The id `{}` must have 1 to 80 letters, digits, hyphens and underscores.", excerpt(&id));
+            let text = format!(
+                "The id `{}` must have 1 to 80 letters, digits, hyphens and underscores.",
+                excerpt(&id)
+            );
             return Err(Kind::InvalidBatchEntryId.with(text));
         }
         if ids.contains(&id) {
-            return Err(Kind::BatchEntryIdsNotDistinct.with(format!("Id {id} repeated. Give each entry its own id.")));
+            return Err(Kind::BatchEntryIdsNotDistinct
+                .with(format!("Id {id} repeated. Give each entry its own id.")));
         }
         ids.push(id);
     }
@@ -63,7 +76,12 @@ impl<T> Outcome<T> {
             match result {
                 Ok(result) => outcome.successful.push(Successful { id, result }),
                 Err(Error { kind, message }) => {
-                    outcome.failed.push(Failed { id, sender_fault: kind.is_fault_of_sender(), code: kind.code(), message });
+                    outcome.failed.push(Failed {
+                        id,
+                        sender_fault: kind.is_fault_of_sender(),
+                        code: kind.code(),
+                        message,
+                    });
                 }
             }
         }

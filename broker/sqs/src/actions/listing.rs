@@ -1,4 +1,5 @@
-//! ListQueues and ListDeadLetterSourceQueues. They list only queues for which the caller has a right, in the order of their names.
+//! ListQueues and ListDeadLetterSourceQueues. They list only queues for which the caller has a
+//! right, in the order of their names.
 
 use qwerq_broker::front_end::QueueNames;
 use qwerq_proto::name::{DLQ_SUFFIX, NAME_BYTES_MAX};
@@ -49,9 +50,15 @@ pub(super) async fn queues(call: &mut Call<'_>, mut request: Request) -> Result<
 pub(super) async fn sources(call: &mut Call<'_>, request: Request) -> Result<Sources, Error> {
     let (name, _) = call.to_read(request.queue_url.as_deref()).await?;
     if let Some(source) = name.queue.strip_suffix(DLQ_SUFFIX) {
-        let view = call.find(source).await?.filter(|view| Settings(view).dead_letter_queue().as_ref() == Some(&name.queue));
+        let view = call
+            .find(source)
+            .await?
+            .filter(|view| Settings(view).dead_letter_queue().as_ref() == Some(&name.queue));
         let known = view.filter(|_| call.session.caller().who.knows(source));
-        return Ok(Sources { queue_urls: known.map(|_| call.location.url(source)).into_iter().collect(), next_token: None });
+        return Ok(Sources {
+            queue_urls: known.map(|_| call.location.url(source)).into_iter().collect(),
+            next_token: None,
+        });
     }
     let wanted = QueueNames { dead_letter_queue: Some(name.queue), ..QueueNames::default() };
     let Queues { queue_urls, next_token } = page(call, &request, wanted).await?;
@@ -63,8 +70,11 @@ async fn page(call: &Call<'_>, request: &Request, wanted: QueueNames) -> Result<
     let after = match request.next_token.as_deref().unwrap_or_default() {
         "" => "",
         token => {
-            let after = token.strip_prefix(TOKEN_PREFIX).filter(|after| after.len() <= 2 * NAME_BYTES_MAX);
-            after.ok_or_else(|| invalid("NextToken", token, "Use the NextToken of the page before."))?
+            let after =
+                token.strip_prefix(TOKEN_PREFIX).filter(|after| after.len() <= 2 * NAME_BYTES_MAX);
+            after.ok_or_else(|| {
+                invalid("NextToken", token, "Use the NextToken of the page before.")
+            })?
         }
     };
     let limit = most.unwrap_or(PAGE_MAX) as usize;
@@ -74,5 +84,8 @@ async fn page(call: &Call<'_>, request: &Request, wanted: QueueNames) -> Result<
     let has_more = most.is_some() && names.len() > limit;
     names.truncate(limit);
     let next_token = names.last().filter(|_| has_more).map(|last| format!("{TOKEN_PREFIX}{last}"));
-    Ok(Queues { queue_urls: names.iter().map(|name| call.location.url(name)).collect(), next_token })
+    Ok(Queues {
+        queue_urls: names.iter().map(|name| call.location.url(name)).collect(),
+        next_token,
+    })
 }

@@ -1,6 +1,8 @@
-//! The actions of SQS. Each one is a function from the parameters of a request to its result, and `run` has the table of them.
+//! The actions of SQS. Each one is a function from the parameters of a request to its result, and
+//! `run` has the table of them.
 //!
-//! An action checks the caller's right before it looks for a queue, so that nobody learns of queues that are not theirs.
+//! An action checks the caller's right before it looks for a queue, so that nobody learns of queues
+//! that are not theirs.
 
 mod attempts;
 mod batch;
@@ -43,11 +45,16 @@ pub(crate) struct Call<'a> {
 }
 
 /// Carries out an action. Its parameters and its result are JSON.
-pub(crate) async fn run(call: &mut Call<'_>, action: &str, parameters: &[u8]) -> Result<Vec<u8>, Error> {
+pub(crate) async fn run(
+    call: &mut Call<'_>,
+    action: &str,
+    parameters: &[u8],
+) -> Result<Vec<u8>, Error> {
     macro_rules! table {
         ($($name:literal => $function:path,)*) => {
             match action {
-                // Boxed, so that the future of a request is not as large as that of the largest action.
+                // Boxed, so that the future of a request is not as large as that of the largest
+                // action.
                 $($name => serde_json::to_vec(&Box::pin($function(call, read(parameters)?)).await?),)*
                 _ => return Err(Kind::InvalidAction.with(format!("The action {} is not valid for this endpoint.", excerpt(action)))),
             }
@@ -88,7 +95,9 @@ pub(crate) fn only_reads(action: &str) -> bool {
 
 fn read<T: DeserializeOwned>(parameters: &[u8]) -> Result<T, Error> {
     serde_json::from_slice(parameters).map_err(|error| match error.is_data() {
-        true => Kind::InvalidParameterValue.with(format!("A parameter has the wrong type: {error}.")),
+        true => {
+            Kind::InvalidParameterValue.with(format!("A parameter has the wrong type: {error}."))
+        }
         false => Kind::Serialization.with(format!("The body is not JSON: {error}.")),
     })
 }
@@ -103,7 +112,8 @@ struct OfQueue {
 impl Call<'_> {
     /// The queue that the parameter `QueueUrl` names, or else the path.
     fn name(&self, queue_url: Option<&str>) -> Result<QueueName, Error> {
-        let url = queue_url.filter(|url| !url.is_empty()).or(Some(self.path).filter(|path| *path != "/"));
+        let url =
+            queue_url.filter(|url| !url.is_empty()).or(Some(self.path).filter(|path| *path != "/"));
         QueueName::of_url(url.ok_or_else(|| missing("QueueUrl"))?)
     }
 
@@ -112,7 +122,9 @@ impl Call<'_> {
         let broker = &self.endpoint.broker;
         match broker.queue(queue).await {
             // A shard that has ended knows no queue.
-            None if broker.phase() == Phase::Draining => Err(ErrorCode::Draining.with("the broker is shutting down; try again").into()),
+            None if broker.phase() == Phase::Draining => {
+                Err(ErrorCode::Draining.with("the broker is shutting down; try again").into())
+            }
             found => Ok(found),
         }
     }
@@ -135,7 +147,10 @@ impl Call<'_> {
         let QueueName { queue, group } = self.name(queue_url)?;
         self.session.demand(Opcode::QueueUpdate, Right::Manage, &queue)?;
         let view = self.existing(&queue).await?;
-        let of_group = format!("All groups of `{queue}` share its attributes and tags. Change them by the URL of the queue, without `~`.");
+        let of_group = format!(
+            "All groups of `{queue}` share its attributes and tags. Change them by the URL of the \
+             queue, without `~`."
+        );
         if group.is_some() { Err(Kind::UnsupportedOperation.with(of_group)) } else { Ok(view) }
     }
 

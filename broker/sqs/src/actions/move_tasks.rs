@@ -1,7 +1,8 @@
 //! StartMessageMoveTask, ListMessageMoveTasks and CancelMessageMoveTask.
 //!
-//! A task moves the messages that a dead letter queue had at its start, in steps. Each step is atomic. The tasks are in memory only: after
-//! a restart or a change of the leader, each message is in one of the two queues, and a new task moves the rest.
+//! A task moves the messages that a dead letter queue had at its start, in steps. Each step is
+//! atomic. The tasks are in memory only: after a restart or a change of the leader, each message is
+//! in one of the two queues, and a new task moves the rest.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -95,12 +96,17 @@ impl MoveTasks {
     fn add(&self, task: Task) -> Result<(), Error> {
         let mut tasks = self.lock();
         if tasks.iter().any(|other| other.is_active() && other.source == task.source) {
-            return Err(Kind::InvalidParameterValue.with("There is already a task running for this source. Wait for it, or cancel it."));
+            return Err(Kind::InvalidParameterValue.with(
+                "There is already a task running for this source. Wait for it, or cancel it.",
+            ));
         }
         if tasks.iter().filter(|task| task.is_active()).count() >= RUNNING_MAX {
-            return Err(Kind::OverLimit.with(format!("{RUNNING_MAX} tasks are running. Wait for one, or cancel one.")));
+            return Err(Kind::OverLimit
+                .with(format!("{RUNNING_MAX} tasks are running. Wait for one, or cancel one.")));
         }
-        if let Some(oldest) = tasks.iter().position(|task| !task.is_active()).filter(|_| tasks.len() >= KEPT_MAX) {
+        if let Some(oldest) =
+            tasks.iter().position(|task| !task.is_active()).filter(|_| tasks.len() >= KEPT_MAX)
+        {
             tasks.remove(oldest);
         }
         tasks.push_back(task);
@@ -144,22 +150,38 @@ pub(super) struct Cancelled {
 pub(super) async fn start(call: &mut Call<'_>, request: Request) -> Result<Started, Error> {
     let source_arn = required("SourceArn", request.source_arn)?;
     let source = queue(call, "SourceArn", &source_arn, (Opcode::Redrive, Right::Manage)).await?;
-    let rate = within("MaxNumberOfMessagesPerSecond", request.max_number_of_messages_per_second, 1..=RATE_MAX)?;
+    let rate = within(
+        "MaxNumberOfMessagesPerSecond",
+        request.max_number_of_messages_per_second,
+        1..=RATE_MAX,
+    )?;
     let from = source.clone();
     let destination_arn = request.destination_arn.filter(|arn| !arn.is_empty());
     let mut to = String::new();
     if let Some(arn) = &destination_arn {
         to = queue(call, "DestinationArn", arn, (Opcode::Redrive, Right::Publish)).await?;
-        if to == from || to.ends_with(FIFO) != from.strip_suffix(name::DLQ_SUFFIX).unwrap_or(&from).ends_with(FIFO) {
-            return Err(invalid("DestinationArn", arn, "Must be another queue of the same type as the source, FIFO or standard."));
+        if to == from
+            || to.ends_with(FIFO)
+                != from.strip_suffix(name::DLQ_SUFFIX).unwrap_or(&from).ends_with(FIFO)
+        {
+            return Err(invalid(
+                "DestinationArn",
+                arn,
+                "Must be another queue of the same type as the source, FIFO or standard.",
+            ));
         }
     }
-    let sources = QueueNames { dead_letter_queue: Some(from.clone()), limit: 1, ..QueueNames::default() };
-    if !name::is_dlq(&from) && call.endpoint.broker.queue_names(call.session.caller(), sources).await.is_empty() {
-        let text = "Source queue must be configured as a Dead Letter Queue, of a queue for which the token has a right.";
+    let sources =
+        QueueNames { dead_letter_queue: Some(from.clone()), limit: 1, ..QueueNames::default() };
+    if !name::is_dlq(&from)
+        && call.endpoint.broker.queue_names(call.session.caller(), sources).await.is_empty()
+    {
+        let text = "Source queue must be configured as a Dead Letter Queue, of a queue for which \
+            the token has a right.";
         return Err(Kind::InvalidParameterValue.with(text));
     }
-    let [visible, ..] = queue_attributes::counts(call, &QueueName { queue: from.clone(), group: None }).await?;
+    let [visible, ..] =
+        queue_attributes::counts(call, &QueueName { queue: from.clone(), group: None }).await?;
     let id = uuid(rand::random());
     let handle = Handle { task_id: id.clone(), source_arn: source_arn.clone() };
     let task_handle = BASE64.encode(serde_json::to_vec(&handle).expect("two texts are JSON"));
@@ -182,54 +204,93 @@ pub(super) async fn start(call: &mut Call<'_>, request: Request) -> Result<Start
 }
 
 pub(super) async fn list(call: &mut Call<'_>, request: Request) -> Result<Tasks, Error> {
-    let source = queue(call, "SourceArn", &required("SourceArn", request.source_arn)?, (Opcode::QueueInfo, Right::Look)).await?;
+    let source = queue(
+        call,
+        "SourceArn",
+        &required("SourceArn", request.source_arn)?,
+        (Opcode::QueueInfo, Right::Look),
+    )
+    .await?;
     let most = within("MaxResults", request.max_results, 1..=10)?.unwrap_or(1) as usize;
     let tasks = call.endpoint.move_tasks.lock();
-    Ok(Tasks { results: tasks.iter().rev().filter(|task| task.source == source).take(most).cloned().collect() })
+    Ok(Tasks {
+        results: tasks
+            .iter()
+            .rev()
+            .filter(|task| task.source == source)
+            .take(most)
+            .cloned()
+            .collect(),
+    })
 }
 
 pub(super) async fn cancel(call: &mut Call<'_>, request: Request) -> Result<Cancelled, Error> {
     let text = required("TaskHandle", request.task_handle)?;
-    let handle = BASE64.decode(&text).ok().and_then(|json| serde_json::from_slice::<Handle>(&json).ok());
-    let handle = handle.ok_or_else(|| invalid("TaskHandle", &text, "Use the handle that StartMessageMoveTask has given."))?;
-    let source = queue(call, "SourceArn", &handle.source_arn, (Opcode::Redrive, Right::Manage)).await?;
+    let handle =
+        BASE64.decode(&text).ok().and_then(|json| serde_json::from_slice::<Handle>(&json).ok());
+    let handle = handle.ok_or_else(|| {
+        invalid("TaskHandle", &text, "Use the handle that StartMessageMoveTask has given.")
+    })?;
+    let source =
+        queue(call, "SourceArn", &handle.source_arn, (Opcode::Redrive, Right::Manage)).await?;
     let cancelled = call.endpoint.move_tasks.with(&handle.task_id, |task| {
         (task.source == source && task.status == Status::Running).then(|| {
             (task.status, task.task_handle) = (Status::Cancelling, None);
-            Cancelled { approximate_number_of_messages_moved: task.approximate_number_of_messages_moved }
+            Cancelled {
+                approximate_number_of_messages_moved: task.approximate_number_of_messages_moved,
+            }
         })
     });
-    cancelled
-        .flatten()
-        .ok_or_else(|| Kind::ResourceNotFound.with("Task does not exist, or has ended. ListMessageMoveTasks shows the tasks."))
+    cancelled.flatten().ok_or_else(|| {
+        Kind::ResourceNotFound
+            .with("Task does not exist, or has ended. ListMessageMoveTasks shows the tasks.")
+    })
 }
 
 /// The queue in an ARN. It must exist.
-async fn queue(call: &Call<'_>, parameter: &str, arn: &str, (opcode, right): (Opcode, Right)) -> Result<String, Error> {
-    let queue = queue_of_arn(arn).ok_or_else(|| invalid(parameter, arn, "Must be the QueueArn of a queue."))?;
+async fn queue(
+    call: &Call<'_>,
+    parameter: &str,
+    arn: &str,
+    (opcode, right): (Opcode, Right),
+) -> Result<String, Error> {
+    let queue = queue_of_arn(arn)
+        .ok_or_else(|| invalid(parameter, arn, "Must be the QueueArn of a queue."))?;
     call.session.demand(opcode, right, &queue)?;
     match call.find(&queue).await? {
         Some(_) => Ok(queue),
-        None => {
-            Err(Kind::ResourceNotFound.with(format!("The queue `{queue}` in the parameter {parameter} does not exist. Check its name.")))
-        }
+        None => Err(Kind::ResourceNotFound.with(format!(
+            "The queue `{queue}` in the parameter {parameter} does not exist. Check its name."
+        ))),
     }
 }
 
-/// Moves messages until none is left, the task is cancelled, or a step fails. A message that is refused stays, and the task goes on.
-async fn run(endpoint: Arc<Endpoint>, mut session: LocalSession, id: String, (from, to): (String, String), rate: Option<u32>) {
+/// Moves messages until none is left, the task is cancelled, or a step fails. A message that is
+/// refused stays, and the task goes on.
+async fn run(
+    endpoint: Arc<Endpoint>,
+    mut session: LocalSession,
+    id: String,
+    (from, to): (String, String),
+    rate: Option<u32>,
+) {
     // With a rate there is one step a second. The audit trail gets a record for each.
     let (max, pause) = rate.map_or((0, Duration::ZERO), |rate| (rate, Duration::from_secs(1)));
     let (mut from_seq, mut end_seq, mut failure) = (0, None, None);
     while endpoint.move_tasks.with(&id, |task| task.status) == Some(Status::Running) {
-        let step = match session.move_messages(MoveStep { from: from.clone(), to: to.clone(), max, from_seq, end_seq }).await {
+        let step = match session
+            .move_messages(MoveStep { from: from.clone(), to: to.clone(), max, from_seq, end_seq })
+            .await
+        {
             Ok(step) => step,
             Err(error) => {
                 failure = Some(error);
                 break;
             }
         };
-        endpoint.move_tasks.with(&id, |task| task.approximate_number_of_messages_moved += step.redriven);
+        endpoint
+            .move_tasks
+            .with(&id, |task| task.approximate_number_of_messages_moved += step.redriven);
         failure = failure.or(step.refusal);
         let Some(next_seq) = step.next_seq else { break };
         (from_seq, end_seq) = (next_seq, step.end_seq);
@@ -243,7 +304,11 @@ async fn run(endpoint: Arc<Endpoint>, mut session: LocalSession, id: String, (fr
             (Status::Cancelling, _) => Status::Cancelled,
             (_, None) => Status::Completed,
             (_, Some(Error { kind, message })) => {
-                task.failure_reason = Some(if kind == Kind::QueueDoesNotExist { kind.code().to_owned() } else { message });
+                task.failure_reason = Some(if kind == Kind::QueueDoesNotExist {
+                    kind.code().to_owned()
+                } else {
+                    message
+                });
                 Status::Failed
             }
         };

@@ -1,4 +1,5 @@
-//! AddPermission and RemovePermission. They edit the attribute `Policy`, which is stored and has no effect: tokens decide who may ask.
+//! AddPermission and RemovePermission. They edit the attribute `Policy`, which is stored and has no
+//! effect: tokens decide who may ask.
 
 use qwerq_broker::front_end::QueueView;
 use serde::Deserialize;
@@ -25,14 +26,25 @@ pub(super) struct Request {
 pub(super) async fn add(call: &mut Call<'_>, request: Request) -> Result<(), Error> {
     let view = call.to_update(request.queue_url.as_deref()).await?;
     let label = required("Label", request.label)?;
-    let accounts = request.accounts.filter(|accounts| !accounts.is_empty()).ok_or_else(|| missing("AWSAccountIds"))?;
-    let actions = request.actions.filter(|actions| !actions.is_empty()).ok_or_else(|| missing("Actions"))?;
+    let accounts = request
+        .accounts
+        .filter(|accounts| !accounts.is_empty())
+        .ok_or_else(|| missing("AWSAccountIds"))?;
+    let actions =
+        request.actions.filter(|actions| !actions.is_empty()).ok_or_else(|| missing("Actions"))?;
     if actions.len() > ACTIONS_MAX {
-        return Err(Kind::OverLimit.with(format!("The permission has {} actions. Name at most {ACTIONS_MAX}.", actions.len())));
+        return Err(Kind::OverLimit.with(format!(
+            "The permission has {} actions. Name at most {ACTIONS_MAX}.",
+            actions.len()
+        )));
     }
     let (mut policy, mut statements) = read(&view);
     if !is_word(&label) {
-        return Err(invalid("Label", &label, "Must have 1 to 80 letters, digits, hyphens and underscores."));
+        return Err(invalid(
+            "Label",
+            &label,
+            "Must have 1 to 80 letters, digits, hyphens and underscores.",
+        ));
     }
     if statements.iter().any(|statement| statement["Sid"] == label) {
         return Err(invalid("Label", &label, "Already exists. Remove that permission first."));
@@ -55,13 +67,16 @@ pub(super) async fn remove(call: &mut Call<'_>, request: Request) -> Result<(), 
     let label = required("Label", request.label)?;
     let (policy, mut statements) = read(&view);
     let at = statements.iter().position(|statement| statement["Sid"] == label);
-    statements.remove(at.ok_or_else(|| invalid("Label", &label, "The attribute Policy has no statement with this Sid."))?);
+    statements.remove(at.ok_or_else(|| {
+        invalid("Label", &label, "The attribute Policy has no statement with this Sid.")
+    })?);
     write(call, &view, policy, statements).await
 }
 
 /// A queue's policy without its statements, and the statements.
 fn read(view: &QueueView) -> (Map<String, Value>, Vec<Value>) {
-    let mut policy: Map<String, Value> = serde_json::from_str(Settings(view).stored(POLICY)).unwrap_or_default();
+    let mut policy: Map<String, Value> =
+        serde_json::from_str(Settings(view).stored(POLICY)).unwrap_or_default();
     let statements = match policy.remove("Statement") {
         Some(Value::Array(statements)) => statements,
         one => one.into_iter().collect(),
@@ -70,7 +85,12 @@ fn read(view: &QueueView) -> (Map<String, Value>, Vec<Value>) {
 }
 
 /// A policy without statements is removed.
-async fn write(call: &mut Call<'_>, view: &QueueView, mut policy: Map<String, Value>, statements: Vec<Value>) -> Result<(), Error> {
+async fn write(
+    call: &mut Call<'_>,
+    view: &QueueView,
+    mut policy: Map<String, Value>,
+    statements: Vec<Value>,
+) -> Result<(), Error> {
     let is_empty = statements.is_empty();
     policy.insert("Statement".to_owned(), statements.into());
     let text = if is_empty { String::new() } else { Value::from(policy).to_string() };

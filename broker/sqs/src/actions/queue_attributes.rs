@@ -14,7 +14,11 @@ use crate::settings::{self, Attributes, REDRIVE_POLICY, Settings, Wanted};
 const ALL: &str = "All";
 const ARN: &str = "QueueArn";
 const TIMES: [&str; 2] = ["CreatedTimestamp", "LastModifiedTimestamp"];
-const COUNTS: [&str; 3] = ["ApproximateNumberOfMessages", "ApproximateNumberOfMessagesNotVisible", "ApproximateNumberOfMessagesDelayed"];
+const COUNTS: [&str; 3] = [
+    "ApproximateNumberOfMessages",
+    "ApproximateNumberOfMessagesNotVisible",
+    "ApproximateNumberOfMessagesDelayed",
+];
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
@@ -34,7 +38,12 @@ pub(super) struct Found {
 pub(super) async fn get(call: &mut Call<'_>, request: Request) -> Result<Found, Error> {
     let (name, view) = call.to_read(request.queue_url.as_deref()).await?;
     let wanted = request.attribute_names.unwrap_or_default();
-    let is_known = |name: &str| matches!(name, ALL | ARN) || TIMES.contains(&name) || COUNTS.contains(&name) || settings::is_known(name);
+    let is_known = |name: &str| {
+        matches!(name, ALL | ARN)
+            || TIMES.contains(&name)
+            || COUNTS.contains(&name)
+            || settings::is_known(name)
+    };
     if let Some(unknown) = wanted.iter().find(|name| !is_known(name)) {
         return Err(settings::unknown(unknown));
     }
@@ -43,15 +52,22 @@ pub(super) async fn get(call: &mut Call<'_>, request: Request) -> Result<Found, 
     attributes.insert(ARN.to_owned(), call.location.arn(&name));
     if COUNTS.into_iter().any(is_wanted) {
         let counts = counts(call, &name).await?;
-        attributes.extend(COUNTS.into_iter().zip(counts).map(|(name, count)| (name.to_owned(), count.to_string())));
+        attributes.extend(
+            COUNTS
+                .into_iter()
+                .zip(counts)
+                .map(|(name, count)| (name.to_owned(), count.to_string())),
+        );
     }
     attributes.retain(|name, _| is_wanted(name));
     Ok(Found { attributes })
 }
 
-/// The visible, the hidden and the delayed messages of a group. A group that does not exist yet would get all stored messages.
+/// The visible, the hidden and the delayed messages of a group. A group that does not exist yet
+/// would get all stored messages.
 pub(super) async fn counts(call: &mut Call<'_>, name: &QueueName) -> Result<[u64; 3], Error> {
-    let info = call.session.ask(op::QueueInfo, &wire::QueueName { name: name.queue.clone() }).await?;
+    let info =
+        call.session.ask(op::QueueInfo, &wire::QueueName { name: name.queue.clone() }).await?;
     let (unsettled, hidden) = match info.groups.iter().find(|group| group.name == name.group()) {
         Some(group) => (group.lag, group.in_flight + group.backing_off),
         None => (info.depth.saturating_sub(info.delayed), 0),
@@ -65,7 +81,11 @@ pub(super) async fn set(call: &mut Call<'_>, request: Request) -> Result<(), Err
 }
 
 /// Checks attributes, and changes them in one step.
-pub(super) async fn update(call: &mut Call<'_>, view: &QueueView, attributes: Attributes) -> Result<(), Error> {
+pub(super) async fn update(
+    call: &mut Call<'_>,
+    view: &QueueView,
+    attributes: Attributes,
+) -> Result<(), Error> {
     let wanted = Wanted::check(attributes, view.name.ends_with(FIFO))?;
     let mut change = QueueChange { name: view.name.to_string(), ..QueueChange::default() };
     wanted.apply(&mut change, Some(Settings(view)), call.now_ms())?;
@@ -74,14 +94,24 @@ pub(super) async fn update(call: &mut Call<'_>, view: &QueueView, attributes: At
 }
 
 /// Checks the rules that SQS has for the target of a redrive policy. The broker has more.
-pub(super) async fn check_dead_letter_queue(call: &Call<'_>, opcode: Opcode, source: &str, wanted: &Wanted) -> Result<(), Error> {
-    let Some(policy) = wanted.redrive_policy().filter(|policy| policy.queue != settings::own_dead_letter_queue(source)) else {
+pub(super) async fn check_dead_letter_queue(
+    call: &Call<'_>,
+    opcode: Opcode,
+    source: &str,
+    wanted: &Wanted,
+) -> Result<(), Error> {
+    let Some(policy) = wanted
+        .redrive_policy()
+        .filter(|policy| policy.queue != settings::own_dead_letter_queue(source))
+    else {
         return Ok(());
     };
     call.session.demand(opcode, Right::Publish, &policy.queue)?;
     let reason = match call.find(&policy.queue).await? {
         None => "Dead letter target does not exist. Create it first.",
-        Some(_) if source.ends_with(FIFO) != policy.queue.ends_with(FIFO) => "Both queues must be FIFO queues, or both standard queues.",
+        Some(_) if source.ends_with(FIFO) != policy.queue.ends_with(FIFO) => {
+            "Both queues must be FIFO queues, or both standard queues."
+        }
         Some(target) if !Settings(&target).takes_dead_letters_of(source) => {
             "The RedriveAllowPolicy of the target does not allow this queue."
         }

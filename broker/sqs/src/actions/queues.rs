@@ -11,7 +11,8 @@ use crate::names::{FIFO, QueueName};
 use crate::parameter::{Map, Scalar, invalid, is_word, required};
 use crate::settings::{self, FIFO_QUEUE, Settings, Wanted};
 
-const NAME_RULE: &str = "A new name has 1 to 80 letters, digits, hyphens and underscores, and begins with a letter or a digit. That of a FIFO queue ends in .fifo.";
+const NAME_RULE: &str = "A new name has 1 to 80 letters, digits, hyphens and underscores, and \
+    begins with a letter or a digit. That of a FIFO queue ends in .fifo.";
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
@@ -28,7 +29,8 @@ pub(super) struct Url {
     queue_url: String,
 }
 
-/// A queue that exists stays as it is, and its name need not keep the rules of SQS. `orders~billing` creates a group of such a queue.
+/// A queue that exists stays as it is, and its name need not keep the rules of SQS.
+/// `orders~billing` creates a group of such a queue.
 pub(super) async fn create(call: &mut Call<'_>, request: Request) -> Result<Url, Error> {
     let text = required("QueueName", request.queue_name)?;
     let name = QueueName::parse(&text).ok_or_else(|| invalid("QueueName", &text, NAME_RULE))?;
@@ -40,7 +42,11 @@ pub(super) async fn create(call: &mut Call<'_>, request: Request) -> Result<Url,
     }
     let existing = call.find(&name.queue).await?;
     if says_fifo.unwrap_or(existing.is_some() && name.is_fifo()) != name.is_fifo() {
-        return Err(invalid("QueueName", &text, "A FIFO queue has both the ending .fifo and the attribute FifoQueue=true."));
+        return Err(invalid(
+            "QueueName",
+            &text,
+            "A FIFO queue has both the ending .fifo and the attribute FifoQueue=true.",
+        ));
     }
     let wanted = Wanted::check(attributes, name.is_fifo())?;
     let url = Url { queue_url: call.location.url(&name) };
@@ -51,23 +57,37 @@ pub(super) async fn create(call: &mut Call<'_>, request: Request) -> Result<Url,
         }
         None => {
             let labels = tags::labels(request.tags.unwrap_or_default().0, None)?;
-            let mut change = QueueChange { name: text, options: settings::default_options(), labels };
+            let mut change =
+                QueueChange { name: text, options: settings::default_options(), labels };
             wanted.apply(&mut change, None, call.now_ms())?;
-            queue_attributes::check_dead_letter_queue(call, Opcode::QueueCreate, &name.queue, &wanted).await?;
+            queue_attributes::check_dead_letter_queue(
+                call,
+                Opcode::QueueCreate,
+                &name.queue,
+                &wanted,
+            )
+            .await?;
             match call.session.create_queue(change).await {
                 // Another client was faster.
-                Err(error) if error.known_code() == Some(ErrorCode::QueueExists) => call.existing(&name.queue).await?,
+                Err(error) if error.known_code() == Some(ErrorCode::QueueExists) => {
+                    call.existing(&name.queue).await?
+                }
                 created => return created.map(|()| url).map_err(Error::from),
             }
         }
     };
     if let Some(attribute) = Settings(&existing).first_difference(&wanted, call.location) {
         return Err(Kind::QueueNameExists.with(format!(
-            "A queue already exists with the same name and a different value for attribute {attribute}. SetQueueAttributes changes it."
+            "A queue already exists with the same name and a different value for attribute \
+             {attribute}. SetQueueAttributes changes it."
         )));
     }
     let QueueName { queue, group: Some(group) } = name else { return Ok(url) };
-    match call.session.ask(op::GroupCreate, &wire::GroupRequest { queue, group, start_at: None }).await {
+    match call
+        .session
+        .ask(op::GroupCreate, &wire::GroupRequest { queue, group, start_at: None })
+        .await
+    {
         Err(error) if error.known_code() != Some(ErrorCode::GroupExists) => Err(error.into()),
         _ => Ok(url),
     }
@@ -85,10 +105,14 @@ pub(super) async fn url(call: &mut Call<'_>, request: Request) -> Result<Url, Er
 pub(super) async fn purge(call: &mut Call<'_>, request: OfQueue) -> Result<(), Error> {
     let end = wire::StartAt { at: Some(wire::start_at::At::End(true)) };
     let purged = match call.name(request.queue_url.as_deref())? {
-        QueueName { queue, group: None } => call.session.ask(op::QueuePurge, &wire::QueueName { name: queue }).await.map(drop),
-        QueueName { queue, group: Some(group) } => {
-            call.session.ask(op::Seek, &wire::GroupRequest { queue, group, start_at: Some(end) }).await.map(drop)
+        QueueName { queue, group: None } => {
+            call.session.ask(op::QueuePurge, &wire::QueueName { name: queue }).await.map(drop)
         }
+        QueueName { queue, group: Some(group) } => call
+            .session
+            .ask(op::Seek, &wire::GroupRequest { queue, group, start_at: Some(end) })
+            .await
+            .map(drop),
     };
     purged.map_err(Error::from)
 }
@@ -101,7 +125,9 @@ pub(super) async fn delete(call: &mut Call<'_>, request: OfQueue) -> Result<(), 
             call.endpoint.move_tasks.forget(&queue);
         }
         QueueName { queue, group: Some(group) } => {
-            call.session.ask(op::GroupDelete, &wire::GroupRequest { queue, group, start_at: None }).await?;
+            call.session
+                .ask(op::GroupDelete, &wire::GroupRequest { queue, group, start_at: None })
+                .await?;
         }
     }
     Ok(())

@@ -20,7 +20,9 @@ use crate::message::attributes::Attributes;
 use crate::message::handle::Handle;
 use crate::message::{Attachment, md5, number_of, uuid};
 use crate::names::{ACCOUNT, QueueName};
-use crate::parameter::{Integer, VISIBILITY_S_MAX, WAIT_S_MAX, check_id, invalid, is_text, ms, within};
+use crate::parameter::{
+    Integer, VISIBILITY_S_MAX, WAIT_S_MAX, check_id, invalid, is_text, ms, within,
+};
 use crate::settings::Settings;
 
 /// The attribute that marks a body which is a binary payload in base64.
@@ -77,21 +79,32 @@ pub(super) async fn receive(call: &mut Call<'_>, request: Request) -> Result<Mes
     call.session.demand_consume(Opcode::Fetch, &name.queue)?;
     let view = call.existing(&name.queue).await?;
     let settings = Settings(&view);
-    let visibility_ms = within("VisibilityTimeout", request.visibility_timeout, 0..=VISIBILITY_S_MAX)?.map(ms);
+    let visibility_ms =
+        within("VisibilityTimeout", request.visibility_timeout, 0..=VISIBILITY_S_MAX)?.map(ms);
     let receive = Receive {
         queue: name.queue.clone(),
         group: name.group().to_owned(),
         max: within("MaxNumberOfMessages", request.max_number_of_messages, 1..=10)?.unwrap_or(1),
-        wait_ms: ms(within("WaitTimeSeconds", request.wait_time_seconds, 0..=WAIT_S_MAX)?.unwrap_or_else(|| settings.wait_s())),
+        wait_ms: ms(within("WaitTimeSeconds", request.wait_time_seconds, 0..=WAIT_S_MAX)?
+            .unwrap_or_else(|| settings.wait_s())),
         // Without a value the group's own option counts.
-        visibility_timeout_ms: visibility_ms.or_else(|| (settings.visibility_ms() == 0).then_some(0)),
+        visibility_timeout_ms: visibility_ms
+            .or_else(|| (settings.visibility_ms() == 0).then_some(0)),
         runs: name.is_fifo(),
     };
-    let system = [request.attribute_names, request.message_system_attribute_names].into_iter().flatten().flatten().collect();
+    let system = [request.attribute_names, request.message_system_attribute_names]
+        .into_iter()
+        .flatten()
+        .flatten()
+        .collect();
     let wanted = Wanted { system, own: request.message_attribute_names.unwrap_or_default() };
     let names = wanted.system.len() + wanted.own.len();
     if names > NAMES_MAX {
-        return Err(invalid("MessageAttributeNames", &format!("with {names} names"), "Ask for All, or for fewer names."));
+        return Err(invalid(
+            "MessageAttributeNames",
+            &format!("with {names} names"),
+            "Ask for All, or for fewer names.",
+        ));
     }
     let attempt_id = request.receive_request_attempt_id.filter(|_| name.is_fifo());
     check_id("ReceiveRequestAttemptId", attempt_id.as_deref())?;
@@ -99,7 +112,17 @@ pub(super) async fn receive(call: &mut Call<'_>, request: Request) -> Result<Mes
     let key = attempt_id.map(|id| format!("{name} {} {id}", call.session.caller().who));
     let earlier = key.as_ref().and_then(|key| call.endpoint.attempts.find(key));
     let attempt = match earlier {
-        Some(earlier) if hide_again(call, &name, &earlier, visibility_ms.unwrap_or_else(|| settings.visibility_ms())).await? => earlier,
+        Some(earlier)
+            if hide_again(
+                call,
+                &name,
+                &earlier,
+                visibility_ms.unwrap_or_else(|| settings.visibility_ms()),
+            )
+            .await? =>
+        {
+            earlier
+        }
         _ => {
             let attempt = Attempt { received: wait(call, receive).await?, at_ms: call.now_ms() };
             key.into_iter().for_each(|key| call.endpoint.attempts.keep(key, &attempt));
@@ -126,16 +149,40 @@ async fn wait(call: &mut Call<'_>, receive: Receive) -> Result<Vec<Received>, Er
     }
 }
 
-/// Begins the visibility timeout of an earlier receive anew. Returns whether all of its messages were still hidden.
-async fn hide_again(call: &mut Call<'_>, name: &QueueName, earlier: &Attempt, for_ms: u64) -> Result<bool, Error> {
-    let receipts = earlier.received.iter().map(|received| (received.receipt.clone(), Redemption::Hide { for_ms })).collect();
-    let redeem = Redeem { queue: name.queue.clone(), group: name.group().to_owned(), refuse_late: true, receipts };
+/// Begins the visibility timeout of an earlier receive anew. Returns whether all of its messages
+/// were still hidden.
+async fn hide_again(
+    call: &mut Call<'_>,
+    name: &QueueName,
+    earlier: &Attempt,
+    for_ms: u64,
+) -> Result<bool, Error> {
+    let receipts = earlier
+        .received
+        .iter()
+        .map(|received| (received.receipt.clone(), Redemption::Hide { for_ms }))
+        .collect();
+    let redeem = Redeem {
+        queue: name.queue.clone(),
+        group: name.group().to_owned(),
+        refuse_late: true,
+        receipts,
+    };
     Ok(call.session.redeem(redeem).await?.iter().all(|redeemed| matches!(redeemed, Redeemed::Done)))
 }
 
-async fn message(call: &mut Call<'_>, name: &QueueName, wanted: &Wanted, mut received: Received, received_at_ms: u64) -> Message {
+async fn message(
+    call: &mut Call<'_>,
+    name: &QueueName,
+    wanted: &Wanted,
+    mut received: Received,
+    received_at_ms: u64,
+) -> Message {
     let mut attachment = Attachment::decode(&received.attachment[..]).unwrap_or_default();
-    let mut own = Attributes::of_stored(std::mem::take(&mut received.message.headers), std::mem::take(&mut attachment.attributes));
+    let mut own = Attributes::of_stored(
+        std::mem::take(&mut received.message.headers),
+        std::mem::take(&mut attachment.attributes),
+    );
     let text = match std::mem::take(&mut attachment.text) {
         text if text.is_empty() => text_of_payload(call, &name.queue, &received).await,
         text => Some(text),
@@ -145,8 +192,14 @@ async fn message(call: &mut Call<'_>, name: &QueueName, wanted: &Wanted, mut rec
         BASE64.encode(&received.message.payload)
     });
     own.keep(&wanted.own);
-    let mut attributes = if wanted.system.is_empty() { BTreeMap::new() } else { system_attributes(call, name, &received, attachment) };
-    attributes.retain(|name, value| !value.is_empty() && wanted.system.iter().any(|wanted| wanted == "All" || wanted == name));
+    let mut attributes = if wanted.system.is_empty() {
+        BTreeMap::new()
+    } else {
+        system_attributes(call, name, &received, attachment)
+    };
+    attributes.retain(|name, value| {
+        !value.is_empty() && wanted.system.iter().any(|wanted| wanted == "All" || wanted == name)
+    });
     Message {
         message_id: uuid(number_of(&received.message.id)),
         receipt_handle: Handle { receipt: received.receipt, received_at_ms }.write(),
@@ -161,41 +214,77 @@ async fn message(call: &mut Call<'_>, name: &QueueName, wanted: &Wanted, mut rec
 /// A payload as JSON if it has a contract, or else as it is. `None`: SQS cannot carry it as text.
 async fn text_of_payload(call: &mut Call<'_>, queue: &str, received: &Received) -> Option<String> {
     let message = &received.message;
-    let plain = || std::str::from_utf8(&message.payload).ok().filter(|text| is_text(text)).map(str::to_owned);
+    let plain = || {
+        std::str::from_utf8(&message.payload).ok().filter(|text| is_text(text)).map(str::to_owned)
+    };
     if message.schema_version == 0 {
         return plain();
     }
-    // In a queue without a contract, a message that has moved has a version of another queue's contract.
-    let has_contract = call.endpoint.broker.contracts().get(queue).is_some_and(|contract| contract.active().is_some());
+    // In a queue without a contract, a message that has moved has a version of another queue's
+    // contract.
+    let has_contract = call
+        .endpoint
+        .broker
+        .contracts()
+        .get(queue)
+        .is_some_and(|contract| contract.active().is_some());
     let owner = received.contract_queue.as_deref().filter(|_| !has_contract).unwrap_or(queue);
-    let typed = call.endpoint.contracts.version(&mut call.session, owner, message.schema_version).await;
-    let Some(json) = typed.and_then(|typed| json::encode(&typed.types.message, &message.payload).ok()) else {
+    let typed =
+        call.endpoint.contracts.version(&mut call.session, owner, message.schema_version).await;
+    let Some(json) =
+        typed.and_then(|typed| json::encode(&typed.types.message, &message.payload).ok())
+    else {
         // A dead letter that REST has refused for its contract has the JSON that was sent.
         return plain().filter(|text| serde_json::from_str::<IgnoredAny>(text).is_ok());
     };
     let text = serde_json::to_string(&json).ok()?;
     // JSON escapes all other characters that SQS forbids.
-    Some(if is_text(&text) { text } else { text.replace('\u{fffe}', "\\ufffe").replace('\u{ffff}', "\\uffff") })
+    Some(if is_text(&text) {
+        text
+    } else {
+        text.replace('\u{fffe}', "\\ufffe").replace('\u{ffff}', "\\uffff")
+    })
 }
 
 /// An empty value stands for an attribute that the message does not have.
-fn system_attributes(call: &Call<'_>, name: &QueueName, received: &Received, attachment: Attachment) -> BTreeMap<&'static str, String> {
+fn system_attributes(
+    call: &Call<'_>,
+    name: &QueueName,
+    received: &Received,
+    attachment: Attachment,
+) -> BTreeMap<&'static str, String> {
     let message = &received.message;
-    let group_id =
-        [&attachment.group_id, &message.ordering_key, &message.lane].into_iter().find(|id| !id.is_empty() && is_text(id)).cloned();
-    // Every message of a FIFO queue has both ids. One that another client has published without a key is a group of its own.
+    let group_id = [&attachment.group_id, &message.ordering_key, &message.lane]
+        .into_iter()
+        .find(|id| !id.is_empty() && is_text(id))
+        .cloned();
+    // Every message of a FIFO queue has both ids. One that another client has published without a
+    // key is a group of its own.
     let own_id = name.is_fifo().then(|| uuid(number_of(&message.id)));
-    let deduplication_id =
-        Some(attachment.deduplication_id).filter(|id| !id.is_empty() && (own_id.is_none() || received.source_queue.is_none()));
+    let deduplication_id = Some(attachment.deduplication_id)
+        .filter(|id| !id.is_empty() && (own_id.is_none() || received.source_queue.is_none()));
     BTreeMap::from([
-        ("SenderId", if attachment.sender.is_empty() { ACCOUNT.to_owned() } else { attachment.sender }),
+        (
+            "SenderId",
+            if attachment.sender.is_empty() { ACCOUNT.to_owned() } else { attachment.sender },
+        ),
         ("SentTimestamp", message.published_at_ms.to_string()),
         ("ApproximateReceiveCount", received.deliveries.to_string()),
         ("ApproximateFirstReceiveTimestamp", received.first_delivered_at_ms.to_string()),
         ("MessageGroupId", group_id.or_else(|| own_id.clone()).unwrap_or_default()),
         ("MessageDeduplicationId", deduplication_id.or(own_id).unwrap_or_default()),
-        ("SequenceNumber", if name.is_fifo() { number_of(&message.id).to_string() } else { String::new() }),
+        (
+            "SequenceNumber",
+            if name.is_fifo() { number_of(&message.id).to_string() } else { String::new() },
+        ),
         (TRACE_HEADER, attachment.trace_header),
-        ("DeadLetterQueueSourceArn", received.source_queue.as_ref().map(|source| call.location.arn(source)).unwrap_or_default()),
+        (
+            "DeadLetterQueueSourceArn",
+            received
+                .source_queue
+                .as_ref()
+                .map(|source| call.location.arn(source))
+                .unwrap_or_default(),
+        ),
     ])
 }

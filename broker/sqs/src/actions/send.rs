@@ -15,7 +15,10 @@ use crate::error::{Error, Kind};
 use crate::message::attributes::{Attributes, Given};
 use crate::message::{Attachment, md5, number_of, uuid};
 use crate::names::QueueName;
-use crate::parameter::{DELAY_S_MAX, Integer, MESSAGE_BYTES_MAX, Text, check_id, invalid, is_text, missing, ms, required, within};
+use crate::parameter::{
+    DELAY_S_MAX, Integer, MESSAGE_BYTES_MAX, Text, check_id, invalid, is_text, missing, ms,
+    required, within,
+};
 use crate::settings::{CONTENT_BASED, PER_GROUP, SCOPE, Settings};
 
 /// The only system attribute that a sender can set.
@@ -41,8 +44,13 @@ pub(super) struct NewMessage {
 impl NewMessage {
     /// Its size as SQS counts it.
     fn bytes(&self) -> u64 {
-        let attributes = self.message_attributes.iter().flat_map(|given| &given.0).map(|(name, attribute)| attribute.bytes(name));
-        (self.message_body.as_ref().map_or(0, |body| body.0.len()) + attributes.sum::<usize>()) as u64
+        let attributes = self
+            .message_attributes
+            .iter()
+            .flat_map(|given| &given.0)
+            .map(|(name, attribute)| attribute.bytes(name));
+        (self.message_body.as_ref().map_or(0, |body| body.0.len()) + attributes.sum::<usize>())
+            as u64
     }
 }
 
@@ -82,12 +90,16 @@ pub(super) async fn batch(call: &mut Call<'_>, request: Batch) -> Result<Outcome
     let ids = batch::ids(messages.iter().map(|message| &message.id))?;
     let bytes: u64 = messages.iter().map(NewMessage::bytes).sum();
     if bytes > u64::from(MESSAGE_BYTES_MAX) {
-        let text = format!("Batch requests cannot be longer than {MESSAGE_BYTES_MAX} bytes. You have sent {bytes} bytes.");
+        let text = format!(
+            "Batch requests cannot be longer than {MESSAGE_BYTES_MAX} bytes. You have sent \
+             {bytes} bytes."
+        );
         return Err(Kind::BatchRequestTooLong.with(text));
     }
     // SQS refuses the whole batch for these.
     for message in messages.iter().filter(|_| name.is_fifo()) {
-        check_fifo_ids(message, Settings(&view)).map_err(|error| Kind::InvalidParameterValue.with(error.message))?;
+        check_fifo_ids(message, Settings(&view))
+            .map_err(|error| Kind::InvalidParameterValue.with(error.message))?;
     }
     Ok(Outcome::of(ids, publish(call, name, Settings(&view), messages).await?))
 }
@@ -99,28 +111,46 @@ async fn publish(
     settings: Settings<'_>,
     messages: Vec<NewMessage>,
 ) -> Result<Vec<Result<Sent, Error>>, Error> {
-    let typed = call.endpoint.contracts.active(&mut call.session, Opcode::Publish, &name.queue).await?;
+    let typed =
+        call.endpoint.contracts.active(&mut call.session, Opcode::Publish, &name.queue).await?;
     let target = Target { call, name: &name, settings, typed: typed.as_ref() };
     let (mut items, mut results, mut violations) = (Vec::new(), Vec::new(), Vec::new());
     for message in messages {
-        results.push(target.prepare(message).map(|Prepared { item, attachment, violation, sent }| {
-            violations.extend(violation.map(|violation| (items.len(), violation)));
-            items.push(wire::PublishItem { attachment: Bytes::from(attachment.encode_to_vec()), ..item });
-            sent
-        }));
+        results.push(target.prepare(message).map(
+            |Prepared { item, attachment, violation, sent }| {
+                violations.extend(violation.map(|violation| (items.len(), violation)));
+                items.push(wire::PublishItem {
+                    attachment: Bytes::from(attachment.encode_to_vec()),
+                    ..item
+                });
+                sent
+            },
+        ));
     }
     if items.is_empty() {
         return Ok(results);
     }
     let is_fifo = name.is_fifo();
     let contract = typed.as_ref().map(Typed::fingerprint).unwrap_or_default();
-    let ack = call.session.publish_existing(wire::Publish { queue: name.queue, items, atomic: false, contract }, violations).await?;
+    let ack = call
+        .session
+        .publish_existing(
+            wire::Publish { queue: name.queue, items, atomic: false, contract },
+            violations,
+        )
+        .await?;
     let mut stored = ack.results.into_iter();
-    let complete = |sent: Sent, result: Option<wire::PublishResult>| match result.ok_or_else(batch::unanswered)? {
+    let complete = |sent: Sent, result: Option<wire::PublishResult>| match result
+        .ok_or_else(batch::unanswered)?
+    {
         wire::PublishResult { error: Some(error), dead_lettered: false, .. } => Err(error.into()),
         wire::PublishResult { id, .. } => {
             let id = number_of(&id);
-            Ok(Sent { message_id: uuid(id), sequence_number: is_fifo.then(|| id.to_string()), ..sent })
+            Ok(Sent {
+                message_id: uuid(id),
+                sequence_number: is_fifo.then(|| id.to_string()),
+                ..sent
+            })
         }
     };
     Ok(results.into_iter().map(|result| complete(result?, stored.next())).collect())
@@ -131,9 +161,9 @@ fn check_fifo_ids(message: &NewMessage, settings: Settings<'_>) -> Result<(), Er
         return Err(missing("MessageGroupId"));
     }
     if message.message_deduplication_id.is_none() && settings.stored(CONTENT_BASED) != "true" {
-        return Err(
-            Kind::InvalidParameterValue.with(format!("Send a MessageDeduplicationId, or set the queue's attribute {CONTENT_BASED}."))
-        );
+        return Err(Kind::InvalidParameterValue.with(format!(
+            "Send a MessageDeduplicationId, or set the queue's attribute {CONTENT_BASED}."
+        )));
     }
     Ok(())
 }
@@ -161,14 +191,21 @@ impl Target<'_> {
         let (bytes, bytes_max) = (message.bytes(), self.settings.message_bytes_max());
         let body = required("MessageBody", message.message_body.take().map(|body| body.0))?;
         if bytes > bytes_max {
-            let text = format!("Message must be shorter than {bytes_max} bytes. With its attributes it has {bytes} bytes.");
+            let text = format!(
+                "Message must be shorter than {bytes_max} bytes. With its attributes it has \
+                 {bytes} bytes."
+            );
             return Err(Kind::InvalidParameterValue.with(text));
         }
         if !is_text(&body) {
-            return Err(Kind::InvalidMessageContents.with("The body has a character that XML does not allow. Send binary data in base64."));
+            return Err(Kind::InvalidMessageContents.with(
+                "The body has a character that XML does not allow. Send binary data in base64.",
+            ));
         }
-        let attributes = Attributes::of_request(message.message_attributes.take().unwrap_or_default())?;
-        let system_attributes = Attributes::of_request(message.message_system_attributes.take().unwrap_or_default())?;
+        let attributes =
+            Attributes::of_request(message.message_attributes.take().unwrap_or_default())?;
+        let system_attributes =
+            Attributes::of_request(message.message_system_attributes.take().unwrap_or_default())?;
         let sent = Sent {
             message_id: String::new(),
             md5_of_body: md5(body.as_bytes()),
@@ -187,7 +224,8 @@ impl Target<'_> {
             None => item.payload = body.into(),
             Some(Ok(payload)) => (item.payload, attachment.text) = (payload, body),
             Some(Err(error)) if self.settings.0.dead_letters_invalid() => {
-                (item.payload, attachment.text, violation) = (body.clone().into(), body, Some(error));
+                (item.payload, attachment.text, violation) =
+                    (body.clone().into(), body, Some(error));
             }
             Some(Err(error)) => return Err(self.refuse(error, &body)),
         }
@@ -195,8 +233,14 @@ impl Target<'_> {
     }
 
     /// What decides when a message is delivered: its delay, its group and its deduplication id.
-    fn order(&self, message: NewMessage, body: &str) -> Result<(wire::PublishItem, Attachment), Error> {
-        let not_for = |queues| format!("The request includes a parameter that is not valid for {queues} queues.");
+    fn order(
+        &self,
+        message: NewMessage,
+        body: &str,
+    ) -> Result<(wire::PublishItem, Attachment), Error> {
+        let not_for = |queues| {
+            format!("The request includes a parameter that is not valid for {queues} queues.")
+        };
         let delay_s = within("DelaySeconds", message.delay_seconds, 0..=DELAY_S_MAX)?;
         check_id("MessageGroupId", message.message_group_id.as_deref())?;
         check_id("MessageDeduplicationId", message.message_deduplication_id.as_deref())?;
@@ -205,7 +249,11 @@ impl Target<'_> {
                 return Err(invalid("MessageDeduplicationId", id, &not_for("standard")));
             }
             let group_id = message.message_group_id.unwrap_or_default();
-            let item = wire::PublishItem { delay_ms: delay_s.map(ms), lane: group_id.clone(), ..wire::PublishItem::default() };
+            let item = wire::PublishItem {
+                delay_ms: delay_s.map(ms),
+                lane: group_id.clone(),
+                ..wire::PublishItem::default()
+            };
             return Ok((item, Attachment { group_id, ..Attachment::default() }));
         }
         check_fifo_ids(&message, self.settings)?;
@@ -213,7 +261,8 @@ impl Target<'_> {
             return Err(invalid("DelaySeconds", &delay_s.to_string(), &not_for("FIFO")));
         }
         let ordering_key = message.message_group_id.unwrap_or_default();
-        let deduplication_id = message.message_deduplication_id.unwrap_or_else(|| hex::encode(Sha256::digest(body)));
+        let deduplication_id =
+            message.message_deduplication_id.unwrap_or_else(|| hex::encode(Sha256::digest(body)));
         // Neither id can have a space.
         let idempotency_key = match self.settings.stored(SCOPE) {
             PER_GROUP => format!("{ordering_key} {deduplication_id}"),
@@ -230,12 +279,15 @@ impl Target<'_> {
         match (system_attributes.len(), system_attributes.text(TRACE_HEADER).filter(fits)) {
             (0, _) => Ok(self.call.trace_id.filter(fits).unwrap_or_default().to_owned()),
             (1, Some(header)) => Ok(header.to_owned()),
-            _ => Err(Kind::InvalidParameterValue
-                .with(format!("The only system attribute is {TRACE_HEADER}, a String of at most {TRACE_HEADER_BYTES_MAX} bytes."))),
+            _ => Err(Kind::InvalidParameterValue.with(format!(
+                "The only system attribute is {TRACE_HEADER}, a String of at most \
+                    {TRACE_HEADER_BYTES_MAX} bytes."
+            ))),
         }
     }
 
-    /// A body that does not fit the contract never reaches the broker, so it is noted here among the queue's refusals.
+    /// A body that does not fit the contract never reaches the broker, so it is noted here among
+    /// the queue's refusals.
     fn refuse(&self, error: wire::Error, body: &str) -> Error {
         let refusal = Refusal::of(metrics::Outcome::Refused, &error, body.as_bytes());
         self.call.session.note_refusals(Right::Publish, &self.name.queue, [refusal]);

@@ -1,4 +1,5 @@
-//! DeleteMessage, ChangeMessageVisibility and their batches: what a client does with a receipt handle.
+//! DeleteMessage, ChangeMessageVisibility and their batches: what a client does with a receipt
+//! handle.
 
 use bytes::Bytes;
 use qwerq_broker::front_end::{Redeem, Redeemed, Redemption};
@@ -13,7 +14,8 @@ use crate::names::QueueName;
 use crate::parameter::{Integer, VISIBILITY_S_MAX, invalid, missing, ms, within};
 
 /// Libraries look for these words, to ignore the error for a message that was deleted meanwhile.
-const NOT_AVAILABLE: &str = "Message does not exist or is not available for visibility timeout change.";
+const NOT_AVAILABLE: &str =
+    "Message does not exist or is not available for visibility timeout change.";
 
 /// A request for one message, or an entry of a batch.
 #[derive(Deserialize)]
@@ -51,7 +53,10 @@ pub(super) async fn change_visibility(call: &mut Call<'_>, entry: Entry) -> Resu
     one(call, Action::ChangeVisibility(Kind::InvalidParameterValue), entry).await
 }
 
-pub(super) async fn change_visibility_batch(call: &mut Call<'_>, batch: Batch) -> Result<Outcome<()>, Error> {
+pub(super) async fn change_visibility_batch(
+    call: &mut Call<'_>,
+    batch: Batch,
+) -> Result<Outcome<()>, Error> {
     several(call, Action::ChangeVisibility(Kind::ReceiptHandleIsInvalid), batch).await
 }
 
@@ -67,17 +72,32 @@ async fn several(call: &mut Call<'_>, action: Action, batch: Batch) -> Result<Ou
     Ok(Outcome::of(ids, redeem(call, name, action, &entries).await?))
 }
 
-async fn queue(call: &Call<'_>, action: Action, queue_url: Option<&str>) -> Result<QueueName, Error> {
+async fn queue(
+    call: &Call<'_>,
+    action: Action,
+    queue_url: Option<&str>,
+) -> Result<QueueName, Error> {
     let name = call.name(queue_url)?;
-    call.session.demand_consume(if action == Action::Delete { Opcode::Ack } else { Opcode::ExtendVisibility }, &name.queue)?;
+    call.session.demand_consume(
+        if action == Action::Delete { Opcode::Ack } else { Opcode::ExtendVisibility },
+        &name.queue,
+    )?;
     call.existing(&name.queue).await?;
     Ok(name)
 }
 
 /// Gives the entries that keep the rules to the broker. Returns a result for each entry.
-async fn redeem(call: &mut Call<'_>, name: QueueName, action: Action, entries: &[Entry]) -> Result<Vec<Result<(), Error>>, Error> {
+async fn redeem(
+    call: &mut Call<'_>,
+    name: QueueName,
+    action: Action,
+    entries: &[Entry],
+) -> Result<Vec<Result<(), Error>>, Error> {
     let (now_ms, mut receipts) = (call.now_ms(), Vec::with_capacity(entries.len()));
-    let checked: Vec<_> = entries.iter().map(|entry| receipt(entry, action, now_ms).map(|receipt| receipts.push(receipt))).collect();
+    let checked: Vec<_> = entries
+        .iter()
+        .map(|entry| receipt(entry, action, now_ms).map(|receipt| receipts.push(receipt)))
+        .collect();
     if receipts.is_empty() {
         return Ok(checked);
     }
@@ -86,36 +106,49 @@ async fn redeem(call: &mut Call<'_>, name: QueueName, action: Action, entries: &
     }
     let is_fifo = name.is_fifo();
     let refuse_late = is_fifo && action == Action::Delete;
-    let redeem = Redeem { group: name.group().to_owned(), queue: name.queue, refuse_late, receipts };
+    let redeem =
+        Redeem { group: name.group().to_owned(), queue: name.queue, refuse_late, receipts };
     let mut redeemed = call.session.redeem(redeem).await?.into_iter();
     let result = |(entry, checked): (&Entry, Result<(), Error>)| {
         checked?;
         let handle = entry.receipt_handle.as_deref().unwrap_or_default();
         match (redeemed.next().ok_or_else(batch::unanswered)?, action) {
             (Redeemed::Invalid, _) => Err(handle::invalid(handle)),
-            (Redeemed::Late | Redeemed::Superseded, _) if refuse_late => {
-                Err(invalid("ReceiptHandle", handle, "The receipt handle has expired. Receive the message again."))
-            }
+            (Redeemed::Late | Redeemed::Superseded, _) if refuse_late => Err(invalid(
+                "ReceiptHandle",
+                handle,
+                "The receipt handle has expired. Receive the message again.",
+            )),
             (Redeemed::Done, _) | (_, Action::Delete) => Ok(()),
             // The later receive keeps its timeout.
             (Redeemed::Superseded, _) if !is_fifo => Ok(()),
-            (_, Action::ChangeVisibility(kind)) => Err(Error { kind, ..invalid("ReceiptHandle", handle, NOT_AVAILABLE) }),
+            (_, Action::ChangeVisibility(kind)) => {
+                Err(Error { kind, ..invalid("ReceiptHandle", handle, NOT_AVAILABLE) })
+            }
         }
     };
     Ok(entries.iter().zip(checked).map(result).collect())
 }
 
 fn receipt(entry: &Entry, action: Action, now_ms: u64) -> Result<(Bytes, Redemption), Error> {
-    let handle = entry.receipt_handle.as_deref().filter(|handle| !handle.is_empty()).ok_or_else(|| missing("ReceiptHandle"))?;
+    let handle = entry
+        .receipt_handle
+        .as_deref()
+        .filter(|handle| !handle.is_empty())
+        .ok_or_else(|| missing("ReceiptHandle"))?;
     let Handle { receipt, received_at_ms } = Handle::read(handle)?;
     if action == Action::Delete {
         return Ok((receipt, Redemption::Settle));
     }
-    let seconds =
-        within("VisibilityTimeout", entry.visibility_timeout, 0..=VISIBILITY_S_MAX)?.ok_or_else(|| missing("VisibilityTimeout"))?;
-    let left_s = u64::from(VISIBILITY_S_MAX).saturating_sub(now_ms.saturating_sub(received_at_ms) / 1_000);
+    let seconds = within("VisibilityTimeout", entry.visibility_timeout, 0..=VISIBILITY_S_MAX)?
+        .ok_or_else(|| missing("VisibilityTimeout"))?;
+    let left_s =
+        u64::from(VISIBILITY_S_MAX).saturating_sub(now_ms.saturating_sub(received_at_ms) / 1_000);
     if u64::from(seconds) > left_s {
-        let reason = format!("A receive hides a message for at most {VISIBILITY_S_MAX} seconds in total, and {left_s} are left.");
+        let reason = format!(
+            "A receive hides a message for at most {VISIBILITY_S_MAX} seconds in total, and \
+             {left_s} are left."
+        );
         return Err(invalid("VisibilityTimeout", &seconds.to_string(), &reason));
     }
     Ok((receipt, Redemption::Hide { for_ms: ms(seconds) }))

@@ -35,16 +35,32 @@ pub(super) struct Found {
 
 pub(super) async fn add(call: &mut Call<'_>, request: Request) -> Result<(), Error> {
     let view = call.to_update(request.queue_url.as_deref()).await?;
-    let tags = request.tags.map(|tags| tags.0).filter(|tags| !tags.is_empty()).ok_or_else(|| missing("Tags"))?;
-    let change = QueueChange { name: view.name.to_string(), labels: labels(tags, Some(&view))?, ..QueueChange::default() };
+    let tags = request
+        .tags
+        .map(|tags| tags.0)
+        .filter(|tags| !tags.is_empty())
+        .ok_or_else(|| missing("Tags"))?;
+    let change = QueueChange {
+        name: view.name.to_string(),
+        labels: labels(tags, Some(&view))?,
+        ..QueueChange::default()
+    };
     Ok(call.session.update_queue(change).await?)
 }
 
 pub(super) async fn remove(call: &mut Call<'_>, request: Request) -> Result<(), Error> {
     let view = call.to_update(request.queue_url.as_deref()).await?;
-    let keys = request.tag_keys.filter(|keys| !keys.is_empty()).ok_or_else(|| missing("TagKeys"))?;
-    let labels = tags_of(&view).into_keys().filter(|key| keys.contains(key)).map(|key| (format!("{PREFIX}{key}"), None)).collect();
-    Ok(call.session.update_queue(QueueChange { name: view.name.to_string(), labels, ..QueueChange::default() }).await?)
+    let keys =
+        request.tag_keys.filter(|keys| !keys.is_empty()).ok_or_else(|| missing("TagKeys"))?;
+    let labels = tags_of(&view)
+        .into_keys()
+        .filter(|key| keys.contains(key))
+        .map(|key| (format!("{PREFIX}{key}"), None))
+        .collect();
+    Ok(call
+        .session
+        .update_queue(QueueChange { name: view.name.to_string(), labels, ..QueueChange::default() })
+        .await?)
 }
 
 pub(super) async fn list(call: &mut Call<'_>, request: OfQueue) -> Result<Found, Error> {
@@ -53,21 +69,45 @@ pub(super) async fn list(call: &mut Call<'_>, request: OfQueue) -> Result<Found,
 }
 
 fn tags_of(view: &QueueView) -> Tags {
-    view.labels.iter().filter_map(|(label, value)| Some((label.strip_prefix(PREFIX)?.to_owned(), value.clone()))).collect()
+    view.labels
+        .iter()
+        .filter_map(|(label, value)| Some((label.strip_prefix(PREFIX)?.to_owned(), value.clone())))
+        .collect()
 }
 
 /// Checks tags for a queue, or for a new one. Returns the labels to set.
-pub(crate) fn labels(tags: Tags, queue: Option<&QueueView>) -> Result<Vec<(String, Option<String>)>, Error> {
-    let count = tags.len() + queue.map_or(0, |queue| tags_of(queue).keys().filter(|key| !tags.contains_key(*key)).count());
+pub(crate) fn labels(
+    tags: Tags,
+    queue: Option<&QueueView>,
+) -> Result<Vec<(String, Option<String>)>, Error> {
+    let count = tags.len()
+        + queue.map_or(0, |queue| {
+            tags_of(queue).keys().filter(|key| !tags.contains_key(*key)).count()
+        });
     if count > COUNT_MAX {
-        return Err(Kind::InvalidParameterValue.with(format!("Too many tags: the queue would have {count}. Keep at most {COUNT_MAX}.")));
+        return Err(Kind::InvalidParameterValue.with(format!(
+            "Too many tags: the queue would have {count}. Keep at most {COUNT_MAX}."
+        )));
     }
     let label = |(key, value): (String, String)| {
-        if !(1..=KEY_CHARS_MAX).contains(&key.chars().count()) || !is_text(&key) || key.to_ascii_lowercase().starts_with("aws:") {
-            return Err(invalid("Tags", &key, &format!("A key has 1 to {KEY_CHARS_MAX} characters, and does not begin with aws:.")));
+        if !(1..=KEY_CHARS_MAX).contains(&key.chars().count())
+            || !is_text(&key)
+            || key.to_ascii_lowercase().starts_with("aws:")
+        {
+            return Err(invalid(
+                "Tags",
+                &key,
+                &format!(
+                    "A key has 1 to {KEY_CHARS_MAX} characters, and does not begin with aws:."
+                ),
+            ));
         }
         if value.chars().count() > VALUE_CHARS_MAX || !is_text(&value) {
-            return Err(invalid("Tags", &value, &format!("A value is text of at most {VALUE_CHARS_MAX} characters.")));
+            return Err(invalid(
+                "Tags",
+                &value,
+                &format!("A value is text of at most {VALUE_CHARS_MAX} characters."),
+            ));
         }
         Ok((format!("{PREFIX}{key}"), Some(value)))
     };

@@ -1,4 +1,5 @@
-//! The attributes of a message: their rules, their size and MD5 as SQS counts them, and where they are stored.
+//! The attributes of a message: their rules, their size and MD5 as SQS counts them, and where they
+//! are stored.
 
 use std::collections::BTreeMap;
 
@@ -42,8 +43,14 @@ pub(crate) struct GivenAttribute {
 impl GivenAttribute {
     /// Its share of the size of a message, also if it is wrong.
     pub(crate) fn bytes(&self, name: &str) -> usize {
-        let binary = self.binary_value.as_ref().map_or(0, |base64| base64.trim_end_matches('=').len() * 3 / 4);
-        name.len() + self.data_type.as_ref().map_or(0, String::len) + self.string_value.as_ref().map_or(0, |text| text.0.len()) + binary
+        let binary = self
+            .binary_value
+            .as_ref()
+            .map_or(0, |base64| base64.trim_end_matches('=').len() * 3 / 4);
+        name.len()
+            + self.data_type.as_ref().map_or(0, String::len)
+            + self.string_value.as_ref().map_or(0, |text| text.0.len())
+            + binary
     }
 }
 
@@ -79,27 +86,41 @@ impl Attributes {
     /// Checks the attributes of a request.
     pub(crate) fn of_request(Map(given): Given) -> Result<Attributes, Error> {
         if given.len() > COUNT_MAX {
-            return Err(Kind::InvalidParameterValue.with(format!("The message has {} attributes. Send at most {COUNT_MAX}.", given.len())));
+            return Err(Kind::InvalidParameterValue.with(format!(
+                "The message has {} attributes. Send at most {COUNT_MAX}.",
+                given.len()
+            )));
         }
-        let checked = |(name, given): (String, GivenAttribute)| match check_name(&name).and_then(|()| check_value(given)) {
+        let checked = |(name, given): (String, GivenAttribute)| match check_name(&name)
+            .and_then(|()| check_value(given))
+        {
             Ok(attribute) => Ok((name, attribute)),
-            Err(rule) => Err(Kind::InvalidParameterValue.with(format!("Message attribute '{}' {rule}.", excerpt(&name)))),
+            Err(rule) => Err(Kind::InvalidParameterValue
+                .with(format!("Message attribute '{}' {rule}.", excerpt(&name)))),
         };
         given.into_iter().map(checked).collect::<Result<_, _>>().map(Attributes)
     }
 
-    /// The attributes of a stored message. It leaves out the broker's own headers, and those that SQS cannot carry.
+    /// The attributes of a stored message. It leaves out the broker's own headers, and those that
+    /// SQS cannot carry.
     pub(crate) fn of_stored(headers: Vec<wire::Header>, typed: Vec<TypedAttribute>) -> Attributes {
         let mut attributes = Attributes::default();
         for wire::Header { name, value } in headers {
-            if !name.starts_with(BROKERS_PREFIX) && !value.is_empty() && is_text(&name) && is_text(&value) {
+            if !name.starts_with(BROKERS_PREFIX)
+                && !value.is_empty()
+                && is_text(&name)
+                && is_text(&value)
+            {
                 attributes.set_text(name, value);
             }
         }
         for TypedAttribute { name, data_type, value } in typed {
             if let Some(bytes) = value {
-                let value =
-                    if data_type.starts_with(BINARY) { Value::Binary(bytes) } else { Value::Text(String::from_utf8_lossy(&bytes).into()) };
+                let value = if data_type.starts_with(BINARY) {
+                    Value::Binary(bytes)
+                } else {
+                    Value::Text(String::from_utf8_lossy(&bytes).into())
+                };
                 attributes.0.insert(name, Attribute { data_type, value });
             } else if let Some(attribute) = attributes.0.get_mut(&name) {
                 attribute.data_type = data_type;
@@ -114,7 +135,9 @@ impl Attributes {
         let mut room = HEADER_BYTES_MAX;
         for (name, Attribute { data_type, value }) in self.0 {
             match value {
-                Value::Binary(bytes) => typed.push(TypedAttribute { name, data_type, value: Some(bytes) }),
+                Value::Binary(bytes) => {
+                    typed.push(TypedAttribute { name, data_type, value: Some(bytes) })
+                }
                 Value::Text(text) if name.len() + text.len() > room => {
                     typed.push(TypedAttribute { name, data_type, value: Some(text.into()) })
                 }
@@ -145,7 +168,9 @@ impl Attributes {
     /// Keeps those that a receive asks for: by name, by `PREFIX.*`, or all.
     pub(crate) fn keep(&mut self, wanted: &[String]) {
         let fits = |wanted: &str, name: &str| {
-            matches!(wanted, "All" | "*") || wanted == name || wanted.strip_suffix(".*").is_some_and(|prefix| name.starts_with(prefix))
+            matches!(wanted, "All" | "*")
+                || wanted == name
+                || wanted.strip_suffix(".*").is_some_and(|prefix| name.starts_with(prefix))
         };
         self.0.retain(|name, _| wanted.iter().any(|wanted| fits(wanted, name)));
     }
@@ -184,33 +209,56 @@ impl Attributes {
 
 /// The error is the rule that the name breaks.
 fn check_name(name: &str) -> Result<(), &'static str> {
-    let is_allowed = |character: char| character.is_alphanumeric() || matches!(character, '_' | '-' | '.');
+    let is_allowed =
+        |character: char| character.is_alphanumeric() || matches!(character, '_' | '-' | '.');
     if !(1..=NAME_CHARS_MAX).contains(&name.chars().count()) || !name.chars().all(is_allowed) {
-        return Err("must have a name of 1 to 256 letters, digits, hyphens, underscores and periods");
+        return Err(
+            "must have a name of 1 to 256 letters, digits, hyphens, underscores and periods",
+        );
     }
     if name.split('.').any(str::is_empty) {
         return Err("must not begin or end with a period, or have two periods in a row");
     }
     let lower = name.to_ascii_lowercase();
-    if lower.starts_with("aws.") || lower.starts_with("amazon.") || name.starts_with(BROKERS_PREFIX) {
+    if lower.starts_with("aws.") || lower.starts_with("amazon.") || name.starts_with(BROKERS_PREFIX)
+    {
         return Err("must not begin with 'AWS.', 'Amazon.' or 'qwerq-'");
     }
     Ok(())
 }
 
 fn check_value(given: GivenAttribute) -> Result<Attribute, &'static str> {
-    let data_type = given.data_type.filter(|name| name.chars().count() <= NAME_CHARS_MAX && is_text(name)).unwrap_or_default();
+    let data_type = given
+        .data_type
+        .filter(|name| name.chars().count() <= NAME_CHARS_MAX && is_text(name))
+        .unwrap_or_default();
     let text = given.string_value.map(|text| text.0).filter(|text| !text.is_empty());
     let binary = given.binary_value.filter(|base64| !base64.is_empty());
     let value = match (data_type.split('.').next().unwrap_or_default(), text, binary) {
         (STRING, Some(text), None) if is_text(&text) => Value::Text(text),
-        (STRING, Some(_), None) => return Err("must have only characters that XML allows; send other data with the type 'Binary'"),
+        (STRING, Some(_), None) => {
+            return Err(
+                "must have only characters that XML allows; send other data with the type 'Binary'",
+            );
+        }
         (STRING, ..) => return Err("must contain a non-empty value of type 'String'"),
         ("Number", Some(text), None) if is_number(&text) => Value::Text(text),
-        ("Number", ..) => return Err("must contain a number of at most 38 digits, from 10^-128 to 10^126, as its StringValue"),
-        (BINARY, None, Some(base64)) => Value::Binary(BASE64.decode(base64).map_err(|_| "must have its BinaryValue in base64")?),
+        ("Number", ..) => {
+            return Err(
+                "must contain a number of at most 38 digits, from 10^-128 to 10^126, as its \
+                 StringValue",
+            );
+        }
+        (BINARY, None, Some(base64)) => {
+            Value::Binary(BASE64.decode(base64).map_err(|_| "must have its BinaryValue in base64")?)
+        }
         (BINARY, ..) => return Err("must contain a non-empty value of type 'Binary'"),
-        _ => return Err("must have a type of at most 256 characters: String, Number or Binary, with or without '.LABEL'"),
+        _ => {
+            return Err(
+                "must have a type of at most 256 characters: String, Number or Binary, with or \
+                 without '.LABEL'",
+            );
+        }
     };
     Ok(Attribute { data_type, value })
 }
@@ -218,7 +266,9 @@ fn check_value(given: GivenAttribute) -> Result<Attribute, &'static str> {
 fn is_number(text: &str) -> bool {
     const DIGITS_MAX: usize = 38;
     let mantissa = text.split(['e', 'E']).next().unwrap_or_default();
-    let digits = mantissa.trim_matches(['+', '-', '0', '.']).bytes().filter(u8::is_ascii_digit).count();
-    let is_in_range = |number: f64| (number == 0.0 && digits == 0) || (1e-128..=1e126).contains(&number.abs());
+    let digits =
+        mantissa.trim_matches(['+', '-', '0', '.']).bytes().filter(u8::is_ascii_digit).count();
+    let is_in_range =
+        |number: f64| (number == 0.0 && digits == 0) || (1e-128..=1e126).contains(&number.abs());
     digits <= DIGITS_MAX && text.parse().is_ok_and(is_in_range)
 }

@@ -1,4 +1,5 @@
-//! Receipt handles. A handle has the broker's receipt, which the broker signs, and the time of the receive.
+//! Receipt handles. A handle has the broker's receipt, which the broker signs, and the time of the
+//! receive.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -27,7 +28,10 @@ impl Handle {
             let (checked, checksum) = bytes.split_last_chunk::<CHECKSUM_BYTES>()?;
             let (receipt, time) = checked.split_last_chunk()?;
             let is_whole = Md5::digest(checked).starts_with(checksum);
-            is_whole.then(|| Handle { receipt: Bytes::copy_from_slice(receipt), received_at_ms: u64::from_be_bytes(*time) })
+            is_whole.then(|| Handle {
+                receipt: Bytes::copy_from_slice(receipt),
+                received_at_ms: u64::from_be_bytes(*time),
+            })
         };
         read().ok_or_else(|| invalid(text))
     }
@@ -42,7 +46,10 @@ impl Handle {
 
 /// The error for a text that this queue has not given as a handle.
 pub(crate) fn invalid(text: &str) -> Error {
-    let text =
-        format!("The input receipt handle \"{}\" is not a valid receipt handle. Use one that this queue URL has given.", excerpt(text));
+    let text = format!(
+        "The input receipt handle \"{}\" is not a valid receipt handle. Use one that this queue \
+         URL has given.",
+        excerpt(text)
+    );
     Kind::ReceiptHandleIsInvalid.with(text)
 }

@@ -1,6 +1,7 @@
 //! A message of SQS, and how the broker stores it.
 //!
-//! The body is the payload, and attributes with text are headers. All else is in the [`Attachment`], which only this port reads.
+//! The body is the payload, and attributes with text are headers. All else is in the
+//! [`Attachment`], which only this port reads.
 
 pub(crate) mod attributes;
 pub(crate) mod handle;
@@ -28,7 +29,8 @@ pub(crate) struct Attachment {
     pub(crate) sender: String,
 }
 
-/// The type of an attribute. Its value is here too if it is binary, or a text for which the headers have no room.
+/// The type of an attribute. Its value is here too if it is binary, or a text for which the headers
+/// have no room.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct TypedAttribute {
     #[prost(string, tag = "1")]
@@ -39,7 +41,8 @@ pub(crate) struct TypedAttribute {
     value: Option<Vec<u8>>,
 }
 
-/// The 16 bytes of a message's id as a number. The broker's ids grow, so it is also the sequence number in a FIFO queue.
+/// The 16 bytes of a message's id as a number. The broker's ids grow, so it is also the sequence
+/// number in a FIFO queue.
 pub(crate) fn number_of(id: &[u8]) -> u128 {
     id.try_into().map_or(0, u128::from_be_bytes)
 }

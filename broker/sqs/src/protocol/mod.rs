@@ -1,4 +1,5 @@
-//! The two protocols of SQS. The actions know only JSON: `form.rs` and `xml.rs` translate the older query protocol to it and from it.
+//! The two protocols of SQS. The actions know only JSON: `form.rs` and `xml.rs` translate the older
+//! query protocol to it and from it.
 
 mod form;
 mod xml;
@@ -33,11 +34,13 @@ pub(crate) enum Protocol {
 impl Protocol {
     pub(crate) fn of(headers: &HeaderMap) -> Protocol {
         let content_type = text_of(headers, header::CONTENT_TYPE.as_str()).unwrap_or_default();
-        let is_json = content_type.contains("json") || (headers.contains_key(TARGET) && !content_type.contains("form-urlencoded"));
+        let is_json = content_type.contains("json")
+            || (headers.contains_key(TARGET) && !content_type.contains("form-urlencoded"));
         if is_json { Protocol::Json } else { Protocol::Query }
     }
 
-    /// Checks the lists of a body before it is parsed, and says how much memory they take. A form has its own limit.
+    /// Checks the lists of a body before it is parsed, and says how much memory they take. A form
+    /// has its own limit.
     pub(crate) fn entries_memory(self) -> fn(&[u8]) -> Result<u64, wire::Error> {
         match self {
             Protocol::Json => json_lists::check_object,
@@ -50,9 +53,12 @@ impl Protocol {
         if self == Protocol::Query {
             return form::read(head.uri.query().unwrap_or_default(), &body);
         }
-        let action = text_of(&head.headers, TARGET).and_then(|target| target.strip_prefix("AmazonSQS."));
         let action =
-            action.ok_or_else(|| Kind::MissingAction.with("Name the action in a header, such as X-Amz-Target: AmazonSQS.ListQueues."))?;
+            text_of(&head.headers, TARGET).and_then(|target| target.strip_prefix("AmazonSQS."));
+        let action = action.ok_or_else(|| {
+            Kind::MissingAction
+                .with("Name the action in a header, such as X-Amz-Target: AmazonSQS.ListQueues.")
+        })?;
         match body.trim_ascii() {
             // PHP writes an empty object as an empty list.
             b"" | b"[]" => Ok((action.to_owned(), Bytes::from_static(b"{}"))),
@@ -79,10 +85,13 @@ impl Protocol {
             }
             Protocol::Query => xml::refusal(error, fault, request_id).into_bytes(),
         });
-        let code = HeaderValue::try_from(format!("{};{fault}", error.kind.code())).expect("codes are ASCII");
+        let code = HeaderValue::try_from(format!("{};{fault}", error.kind.code()))
+            .expect("codes are ASCII");
         response.headers_mut().insert("x-amzn-query-error", code);
         if error.kind == Kind::MethodNotAllowed {
-            response.headers_mut().insert(header::ALLOW, HeaderValue::from_static("GET, HEAD, POST"));
+            response
+                .headers_mut()
+                .insert(header::ALLOW, HeaderValue::from_static("GET, HEAD, POST"));
         }
         response
     }
@@ -91,9 +100,13 @@ impl Protocol {
         let request_id = uuid(rand::random());
         let mut response = Response::new(Body::from(body(&request_id)));
         *response.status_mut() = status;
-        let content_type = if self == Protocol::Json { "application/x-amz-json-1.0" } else { "text/xml" };
+        let content_type =
+            if self == Protocol::Json { "application/x-amz-json-1.0" } else { "text/xml" };
         response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(content_type));
-        response.headers_mut().insert("x-amzn-requestid", HeaderValue::try_from(request_id).expect("a UUID is ASCII"));
+        response.headers_mut().insert(
+            "x-amzn-requestid",
+            HeaderValue::try_from(request_id).expect("a UUID is ASCII"),
+        );
         response
     }
 }

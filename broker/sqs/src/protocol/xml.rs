@@ -1,4 +1,5 @@
-//! Turns a result of the JSON protocol into the XML of the query protocol. There a list or a map is an element that repeats.
+//! Turns a result of the JSON protocol into the XML of the query protocol. There a list or a map is
+//! an element that repeats.
 
 use serde_json::{Map, Value};
 
@@ -11,7 +12,10 @@ const NAMESPACE: &str = r#"xmlns="http://queue.amazonaws.com/doc/2012-11-05/""#;
 pub(super) fn answer(action: &str, result: Option<Vec<u8>>, request_id: &str) -> String {
     let mut xml = Xml { text: format!("{DECLARATION}<{action}Response {NAMESPACE}>"), action };
     if let Some(result) = result {
-        xml.value(&format!("{action}Result"), &serde_json::from_slice(&result).expect("an action gives JSON"));
+        xml.value(
+            &format!("{action}Result"),
+            &serde_json::from_slice(&result).expect("an action gives JSON"),
+        );
     }
     xml.element("ResponseMetadata", |xml| xml.leaf("RequestId", request_id));
     xml.text + "</" + action + "Response>"
@@ -40,7 +44,9 @@ impl Xml<'_> {
             ("Attributes", Value::Object(map)) => self.map("Attribute", "Name", map),
             ("MessageAttributes", Value::Object(map)) => self.map("MessageAttribute", "Name", map),
             ("Tags", Value::Object(map)) => self.map("Tag", "Key", map),
-            (_, Value::Object(fields)) => self.element(name, |xml| fields.iter().for_each(|(name, value)| xml.value(name, value))),
+            (_, Value::Object(fields)) => self.element(name, |xml| {
+                fields.iter().for_each(|(name, value)| xml.value(name, value))
+            }),
             (_, Value::Array(items)) => {
                 let of_action = format!("{}ResultEntry", self.action);
                 let name = match name {

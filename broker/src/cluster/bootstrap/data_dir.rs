@@ -1,7 +1,8 @@
 //! Prepares a node's data directory before anything in it is opened.
 //!
-//! A snapshot that was received is put together in `incoming/` and takes the place of `store/` and `journal/` once `incoming/complete` is
-//! there: a crash leaves the old files or the new ones. Damaged files are moved to `damaged-<seconds since 1970>/`.
+//! A snapshot that was received is put together in `incoming/` and takes the place of `store/` and
+//! `journal/` once `incoming/complete` is there: a crash leaves the old files or the new ones.
+//! Damaged files are moved to `damaged-<seconds since 1970>/`.
 
 use std::fs;
 use std::io;
@@ -50,7 +51,11 @@ pub(crate) fn begin_incoming(data_dir: &Path) -> io::Result<PathBuf> {
 /// Deletes an incomplete snapshot.
 pub(crate) fn forget_incoming(data_dir: &Path) -> io::Result<()> {
     let incoming = data_dir.join(INCOMING);
-    if incoming.exists() && !incoming.join(COMPLETE).exists() { fs::remove_dir_all(incoming) } else { Ok(()) }
+    if incoming.exists() && !incoming.join(COMPLETE).exists() {
+        fs::remove_dir_all(incoming)
+    } else {
+        Ok(())
+    }
 }
 
 /// Tells the next start to delete store and journal.
@@ -66,10 +71,12 @@ pub(crate) fn complete_incoming(data_dir: &Path) -> io::Result<()> {
     sync(&incoming.join("store"))?;
     sync(data_dir)?;
     let complete = incoming.join(COMPLETE);
-    let marked = fs::File::create(&complete).and_then(|file| file.sync_all()).and_then(|()| sync(&incoming));
+    let marked =
+        fs::File::create(&complete).and_then(|file| file.sync_all()).and_then(|()| sync(&incoming));
     if marked.is_err() && fs::remove_file(&complete).is_err() && complete.exists() {
-        // The marker exists and cannot be removed. The next start would install the snapshot, and lose all later writes to the old files.
-        // So the snapshot counts as complete, and the node restarts now.
+        // The marker exists and cannot be removed. The next start would install the snapshot, and
+        // lose all later writes to the old files. So the snapshot counts as complete, and the node
+        // restarts now.
         return Ok(());
     }
     marked
@@ -81,13 +88,15 @@ fn sync(directory: &Path) -> io::Result<()> {
 
 fn remove(path: &Path) -> Result<(), DataDirError> {
     match fs::remove_dir_all(path) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(on(path, "removing it")(error)),
+        Err(error) if error.kind() != io::ErrorKind::NotFound => {
+            Err(on(path, "removing it")(error))
+        }
         _ => Ok(()),
     }
 }
 
-/// Installs a complete snapshot in place of store and journal, or deletes an incomplete one. Every step may be repeated after a crash.
-/// `files` has the hard state.
+/// Installs a complete snapshot in place of store and journal, or deletes an incomplete one. Every
+/// step may be repeated after a crash. `files` has the hard state.
 pub(crate) fn settle(data_dir: &Path, files: &DiskFiles) -> Result<(), DataDirError> {
     let incoming = data_dir.join(INCOMING);
     if !incoming.exists() {
@@ -107,7 +116,8 @@ pub(crate) fn settle(data_dir: &Path, files: &DiskFiles) -> Result<(), DataDirEr
         return sync(data_dir).map_err(on(data_dir, "syncing it"));
     }
     if incoming.join(COMPLETE).exists() {
-        let (new, store, journal) = (incoming.join("store"), data_dir.join("store"), data_dir.join("journal"));
+        let (new, store, journal) =
+            (incoming.join("store"), data_dir.join("store"), data_dir.join("journal"));
         if new.exists() {
             remove(&store)?;
             fs::rename(&new, &store).map_err(on(&new, "moving it to its place"))?;
@@ -120,7 +130,9 @@ pub(crate) fn settle(data_dir: &Path, files: &DiskFiles) -> Result<(), DataDirEr
         // The log begins after the snapshot.
         match HardState::load(files) {
             Ok(Some(mut hard_state)) => {
-                hard_state.purged = AppliedState::of(&store)?.and_then(|applied_state| applied_state.last).or(hard_state.purged);
+                hard_state.purged = AppliedState::of(&store)?
+                    .and_then(|applied_state| applied_state.last)
+                    .or(hard_state.purged);
                 hard_state.save(files)?;
             }
             // The caller reports a missing or damaged hard state.
@@ -128,7 +140,8 @@ pub(crate) fn settle(data_dir: &Path, files: &DiskFiles) -> Result<(), DataDirEr
             Err(error) => return Err(error.into()),
         }
         sync(data_dir).map_err(on(data_dir, "syncing it"))?;
-        // The marker goes first, and durably. If a power loss brought it back, the next start would delete later writes.
+        // The marker goes first, and durably. If a power loss brought it back, the next start would
+        // delete later writes.
         let complete = incoming.join(COMPLETE);
         fs::remove_file(&complete).map_err(on(&complete, "removing it"))?;
         sync(&incoming).map_err(on(&incoming, "syncing it"))?;
@@ -140,8 +153,12 @@ pub(crate) fn settle(data_dir: &Path, files: &DiskFiles) -> Result<(), DataDirEr
 /// A name for the folder of damaged files that the data directory does not have yet.
 pub(crate) fn name_for_damaged(data_dir: &Path) -> String {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
-    let mut names = (1_u64..).map(|number| if number == 1 { format!("damaged-{now}") } else { format!("damaged-{now}-{number}") });
-    names.find(|name| !data_dir.join(name).exists()).expect("a directory has fewer entries than there are numbers")
+    let mut names = (1_u64..).map(|number| {
+        if number == 1 { format!("damaged-{now}") } else { format!("damaged-{now}-{number}") }
+    });
+    names
+        .find(|name| !data_dir.join(name).exists())
+        .expect("a directory has fewer entries than there are numbers")
 }
 
 /// Moves store and journal away, so that the node can begin empty; returns where to.
@@ -158,7 +175,8 @@ pub(crate) fn set_aside(data_dir: &Path) -> Result<PathBuf, DataDirError> {
     Ok(place)
 }
 
-/// Installs the store in the directory of [`begin_incoming`] in place of damaged files. Returns where these were moved.
+/// Installs the store in the directory of [`begin_incoming`] in place of damaged files. Returns
+/// where these were moved.
 pub(crate) fn replace_damaged(data_dir: &Path) -> Result<PathBuf, DataDirError> {
     complete_incoming(data_dir).map_err(on(data_dir, "keeping the new store"))?;
     let place = set_aside(data_dir)?;
@@ -172,7 +190,9 @@ pub(crate) fn replace_damaged(data_dir: &Path) -> Result<PathBuf, DataDirError> 
 
 /// Whether the directory has files that only a node of a cluster makes.
 pub(crate) fn has_node_files(data_dir: &Path) -> bool {
-    [hard_state::NAME, known_members::NAME, INCOMING].iter().any(|name| data_dir.join(name).exists())
+    [hard_state::NAME, known_members::NAME, INCOMING]
+        .iter()
+        .any(|name| data_dir.join(name).exists())
 }
 
 /// Whether a broker has kept its data here.

@@ -1,7 +1,8 @@
 //! Bootstrap: a node with `--cluster-bootstrap` first asks its peers whether a cluster exists.
 //!
-//! The node may have lost its disk, and must not create a second cluster. So it bootstraps only if all peers answer that they are in none.
-//! A majority is not enough: the silent node may have the only data. If several nodes have the flag, the lowest id bootstraps.
+//! The node may have lost its disk, and must not create a second cluster. So it bootstraps only if
+//! all peers answer that they are in none. A majority is not enough: the silent node may have the
+//! only data. If several nodes have the flag, the lowest id bootstraps.
 
 pub(super) mod data_dir;
 pub(super) mod recovery;
@@ -54,7 +55,8 @@ impl BootstrapWait {
     pub(crate) fn text(&self) -> String {
         match self {
             BootstrapWait::For(silent) => {
-                let nodes: Vec<String> = silent.iter().map(|(id, address)| format!("node {id} at {address}")).collect();
+                let nodes: Vec<String> =
+                    silent.iter().map(|(id, address)| format!("node {id} at {address}")).collect();
                 format!("waiting for {} to answer before a cluster begins", nodes.join(" and "))
             }
             BootstrapWait::ForTheFirst(id) => format!("waiting for node {id} to begin the cluster"),
@@ -63,11 +65,18 @@ impl BootstrapWait {
 }
 
 /// Decides from the answers so far, or says what to wait for.
-fn check(own: u64, peers: &[(u64, String)], answers: &BTreeMap<u64, Welcome>) -> Result<BootstrapDecision, BootstrapWait> {
-    if let Some((node, cluster)) = answers.iter().find_map(|(id, answer)| Some((*id, answer.cluster.clone()?))) {
+fn check(
+    own: u64,
+    peers: &[(u64, String)],
+    answers: &BTreeMap<u64, Welcome>,
+) -> Result<BootstrapDecision, BootstrapWait> {
+    if let Some((node, cluster)) =
+        answers.iter().find_map(|(id, answer)| Some((*id, answer.cluster.clone()?)))
+    {
         return Ok(BootstrapDecision::Joins { node, cluster });
     }
-    let silent: Vec<_> = peers.iter().filter(|(id, _)| !answers.contains_key(id)).cloned().collect();
+    let silent: Vec<_> =
+        peers.iter().filter(|(id, _)| !answers.contains_key(id)).cloned().collect();
     if !silent.is_empty() {
         return Err(BootstrapWait::For(silent));
     }
@@ -90,8 +99,8 @@ struct Shared {
 }
 
 impl BootstrapProbe {
-    /// Starts to ask `peers`, and answers other nodes on `listener`. It calls `shows` with what it waits for, and `wake` when it has
-    /// decided.
+    /// Starts to ask `peers`, and answers other nodes on `listener`. It calls `shows` with what it
+    /// waits for, and `wake` when it has decided.
     pub(crate) fn begin(
         identity: Arc<Identity>,
         peers: Vec<(u64, String)>,
@@ -154,7 +163,11 @@ async fn decide(
 }
 
 /// Asks until it is clear what to do.
-async fn ask(identity: &Arc<Identity>, peers: &[(u64, String)], shows: impl Fn(BootstrapWait)) -> BootstrapDecision {
+async fn ask(
+    identity: &Arc<Identity>,
+    peers: &[(u64, String)],
+    shows: impl Fn(BootstrapWait),
+) -> BootstrapDecision {
     let begun = tokio::time::Instant::now();
     let mut waited = None;
     let mut advised = false;
@@ -190,9 +203,10 @@ async fn ask(identity: &Arc<Identity>, peers: &[(u64, String)], shows: impl Fn(B
             let ids: Vec<String> = silent.iter().map(|(id, _)| id.to_string()).collect();
             tracing::warn!(
                 nodes = ids.join(","),
-                "this node does not begin a cluster while a node of --cluster-peers does not answer, because that node may have the only \
-                 data. Start that node. To begin without it, remove it from --cluster-peers and start this node again; do this only if it \
-                 has no data, or is lost for good"
+                "this node does not begin a cluster while a node of --cluster-peers does not \
+                 answer, because that node may have the only data. Start that node. To begin \
+                 without it, remove it from --cluster-peers and start this node again; do this \
+                 only if it has no data, or is lost for good"
             );
         }
         waited = Some(waits);
@@ -200,8 +214,13 @@ async fn ask(identity: &Arc<Identity>, peers: &[(u64, String)], shows: impl Fn(B
     }
 }
 
-/// Answers other nodes that this one is in no cluster. If one wants to replicate to it, a cluster exists.
-async fn answer(identity: &Arc<Identity>, listener: &tokio::net::TcpListener, found: &mpsc::UnboundedSender<BootstrapDecision>) {
+/// Answers other nodes that this one is in no cluster. If one wants to replicate to it, a cluster
+/// exists.
+async fn answer(
+    identity: &Arc<Identity>,
+    listener: &tokio::net::TcpListener,
+    found: &mpsc::UnboundedSender<BootstrapDecision>,
+) {
     let mut entrance = Acceptor::new(listener, "other nodes", None);
     let mut connections = JoinSet::new();
     loop {
@@ -230,7 +249,8 @@ async fn greet(
         return identity.refuse(&hello, peer, &refused, &mut wire).await;
     }
     if let Some(cluster) = hello.cluster.clone().filter(|_| !hello.probe) {
-        // The receiver is gone only after a decision. The other node connects again when this one is ready.
+        // The receiver is gone only after a decision. The other node connects again when this one
+        // is ready.
         let _ = found.send(BootstrapDecision::Joins { node: hello.from, cluster });
         return Ok(());
     }
@@ -258,13 +278,29 @@ mod tests {
                 },
             )
         };
-        let checked = |own, answers: &[(u64, Welcome)]| check(own, &peers, &answers.iter().cloned().collect());
-        assert_eq!(checked(1, &[says(2, None, false), says(3, None, false)]), Ok(BootstrapDecision::Begins));
-        assert_eq!(checked(1, &[says(2, None, true), says(3, None, true)]), Ok(BootstrapDecision::Begins), "the lowest number");
-        assert_eq!(checked(4, &[says(2, None, false), says(3, None, true)]), Err(BootstrapWait::ForTheFirst(3)));
+        let checked = |own, answers: &[(u64, Welcome)]| {
+            check(own, &peers, &answers.iter().cloned().collect())
+        };
+        assert_eq!(
+            checked(1, &[says(2, None, false), says(3, None, false)]),
+            Ok(BootstrapDecision::Begins)
+        );
+        assert_eq!(
+            checked(1, &[says(2, None, true), says(3, None, true)]),
+            Ok(BootstrapDecision::Begins),
+            "the lowest number"
+        );
+        assert_eq!(
+            checked(4, &[says(2, None, false), says(3, None, true)]),
+            Err(BootstrapWait::ForTheFirst(3))
+        );
         let silent = checked(1, &[says(2, None, false)]).unwrap_err();
         assert_eq!(silent.text(), "waiting for node 3 at c:1 to answer before a cluster begins");
         let joins = BootstrapDecision::Joins { node: 3, cluster: "x".to_owned() };
-        assert_eq!(checked(1, &[says(3, Some("x"), false)]), Ok(joins), "whether the others answer or not");
+        assert_eq!(
+            checked(1, &[says(3, Some("x"), false)]),
+            Ok(joins),
+            "whether the others answer or not"
+        );
     }
 }

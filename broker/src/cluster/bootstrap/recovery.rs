@@ -1,7 +1,8 @@
-//! `qwer-q cluster recover`: after the loss of a majority, makes a surviving node the only member of a new cluster.
+//! `qwer-q cluster recover`: after the loss of a majority, makes a surviving node the only member
+//! of a new cluster.
 //!
-//! It appends a membership entry with only this node. So the node elects itself at its start, and commits its whole log. The new cluster
-//! has another id, so the old nodes cannot talk to it.
+//! It appends a membership entry with only this node. So the node elects itself at its start, and
+//! commits its whole log. The new cluster has another id, so the old nodes cannot talk to it.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -26,9 +27,10 @@ pub enum RecoveryError {
     NoMember(PathBuf),
     /// The hard state is lost, and with it the node's id.
     #[error(
-        "{} is missing or damaged, so it is not known which node this was. If the node has a --cluster-data-dir, add that flag. If the \
-         file is lost, add --cluster-node-id with the number of the node, and --cluster with the name of the cluster, which is in the log \
-         of every node", .0.display()
+        "{} is missing or damaged, so it is not known which node this was. If the node has a \
+         --cluster-data-dir, add that flag. If the file is lost, add --cluster-node-id with the \
+         number of the node, and --cluster with the name of the cluster, which is in the log of \
+         every node", .0.display()
     )]
     Nameless(PathBuf),
     /// The given id is not a member's.
@@ -40,10 +42,16 @@ pub enum RecoveryError {
         members: String,
     },
     /// It has an empty disk.
-    #[error("node {0} has copied nothing from the others yet, so there is nothing to recover; use another remaining node")]
+    #[error(
+        "node {0} has copied nothing from the others yet, so there is nothing to recover; use \
+         another remaining node"
+    )]
     Empty(u64),
     /// The node is already the only member.
-    #[error("node {node} is the only member of cluster {cluster}, so there is nothing to recover: start it, and it leads")]
+    #[error(
+        "node {node} is the only member of cluster {cluster}, so there is nothing to recover: \
+         start it, and it leads"
+    )]
     Alone {
         /// The node's number.
         node: u64,
@@ -105,22 +113,29 @@ pub struct Recovery {
 }
 
 impl Recovery {
-    /// Opens a node's data directory. `cluster_dir` has its hard state. `node_id` and `cluster_id` come from the user, and are used only if
-    /// the directory has lost them.
+    /// Opens a node's data directory. `cluster_dir` has its hard state. `node_id` and `cluster_id`
+    /// come from the user, and are used only if the directory has lost them.
     ///
     /// # Errors
     /// [`RecoveryError`]; nothing was changed.
-    pub fn open(data_dir: &Path, cluster_dir: &Path, node_id: Option<u64>, cluster_id: Option<&str>) -> Result<Recovery, RecoveryError> {
+    pub fn open(
+        data_dir: &Path,
+        cluster_dir: &Path,
+        node_id: Option<u64>,
+        cluster_id: Option<&str>,
+    ) -> Result<Recovery, RecoveryError> {
         let nobody = || RecoveryError::NoMember(data_dir.to_owned());
         Replacement::settle(data_dir)?;
         if !data_dir::holds_data(data_dir) {
             return Err(nobody());
         }
         let place = data_dir.join("store");
-        let files = DiskFiles::open(cluster_dir).map_err(|source| RecoveryError::Io { path: cluster_dir.to_owned(), source })?;
+        let files = DiskFiles::open(cluster_dir)
+            .map_err(|source| RecoveryError::Io { path: cluster_dir.to_owned(), source })?;
         // Nothing may change while a broker runs. Other errors of the store are reported below.
         if place.exists()
-            && let Err(error @ StoreError::InUse { .. }) = Store::open(&place, StoreOptions::default())
+            && let Err(error @ StoreError::InUse { .. }) =
+                Store::open(&place, StoreOptions::default())
         {
             return Err(error.into());
         }
@@ -134,20 +149,29 @@ impl Recovery {
             votes => votes?,
         };
         let store = Store::open(&place, StoreOptions::default())?;
-        let Some(mut applied_state) = AppliedState::of(&store)?.filter(|_| votes.as_ref().is_none_or(|votes| votes.cluster_id.is_some()))
+        let Some(mut applied_state) = AppliedState::of(&store)?
+            .filter(|_| votes.as_ref().is_none_or(|votes| votes.cluster_id.is_some()))
         else {
             return Err(votes.map_or_else(nobody, |votes| RecoveryError::Empty(votes.node_id)));
         };
         let has_votes = votes.is_some();
         let known = || {
             let known = KnownMembers::of(data_dir).map(|known| (known.node_id, known.cluster_id));
-            let (node_id, cluster_id) = known.or_else(|| node_id.zip(cluster_id.map(str::to_owned)))?;
-            Some(HardState { cluster_id: Some(cluster_id), purged: applied_state.last, healing: None, ..HardState::new(node_id) })
+            let (node_id, cluster_id) =
+                known.or_else(|| node_id.zip(cluster_id.map(str::to_owned)))?;
+            Some(HardState {
+                cluster_id: Some(cluster_id),
+                purged: applied_state.last,
+                healing: None,
+                ..HardState::new(node_id)
+            })
         };
-        let mut hard_state =
-            votes.or_else(known).ok_or_else(|| RecoveryError::Nameless(cluster_dir.join(crate::cluster::raft::hard_state::NAME)))?;
+        let mut hard_state = votes.or_else(known).ok_or_else(|| {
+            RecoveryError::Nameless(cluster_dir.join(crate::cluster::raft::hard_state::NAME))
+        })?;
         let path = data_dir.join("journal");
-        let journal_files = DiskFiles::open(&path).map_err(|source| RecoveryError::Io { path, source })?;
+        let journal_files =
+            DiskFiles::open(&path).map_err(|source| RecoveryError::Io { path, source })?;
         let mut options = journal::Options::new(u128::from_be_bytes(store.store_id()));
         options.keep_from = hard_state.kept_from();
         options.kept = store.kept_segments()?;
@@ -161,15 +185,33 @@ impl Recovery {
         if !has_votes {
             let own = hard_state.node_id;
             if membership.get_node(&own).is_none() {
-                let members = membership.nodes().map(|(id, _)| id.to_string()).collect::<Vec<_>>().join(", ");
+                let members =
+                    membership.nodes().map(|(id, _)| id.to_string()).collect::<Vec<_>>().join(", ");
                 return Err(RecoveryError::OtherNumber { node: own, members });
             }
             // The next election must be in a later term than the last entry.
-            hard_state.vote = Some(Vote { leader_id: LeaderId { term: last.leader_id.term, voted_for: None }, committed: false });
-        } else if !hard_state.is_recovering && hard_state.gives_way_to.is_none() && membership.voter_ids().eq([hard_state.node_id]) {
-            return Err(RecoveryError::Alone { node: hard_state.node_id, cluster: hard_state.cluster_id.unwrap_or_default() });
+            hard_state.vote = Some(Vote {
+                leader_id: LeaderId { term: last.leader_id.term, voted_for: None },
+                committed: false,
+            });
+        } else if !hard_state.is_recovering
+            && hard_state.gives_way_to.is_none()
+            && membership.voter_ids().eq([hard_state.node_id])
+        {
+            return Err(RecoveryError::Alone {
+                node: hard_state.node_id,
+                cluster: hard_state.cluster_id.unwrap_or_default(),
+            });
         }
-        Ok(Recovery { data_dir: data_dir.to_owned(), files, hard_state, journal, last, membership, _store: store })
+        Ok(Recovery {
+            data_dir: data_dir.to_owned(),
+            files,
+            hard_state,
+            journal,
+            last,
+            membership,
+            _store: store,
+        })
     }
 
     /// What is left.
@@ -177,7 +219,11 @@ impl Recovery {
     pub fn survivor(&self) -> Survivor {
         let others = self.membership.nodes().filter(|(id, _)| **id != self.hard_state.node_id);
         // No other node knows the id that an interrupted recovery has chosen.
-        let lost = if self.hard_state.is_recovering { self.hard_state.recovered_from.last() } else { self.hard_state.cluster_id.as_ref() };
+        let lost = if self.hard_state.is_recovering {
+            self.hard_state.recovered_from.last()
+        } else {
+            self.hard_state.cluster_id.as_ref()
+        };
         Survivor {
             node_id: self.hard_state.node_id,
             cluster_id: lost.cloned().unwrap_or_default(),
@@ -188,8 +234,8 @@ impl Recovery {
         }
     }
 
-    /// Makes the node the only member of a new cluster, and returns the cluster's id. If this is interrupted, the node refuses to start
-    /// until the next [`Recovery`] has finished it.
+    /// Makes the node the only member of a new cluster, and returns the cluster's id. If this is
+    /// interrupted, the node refuses to start until the next [`Recovery`] has finished it.
     ///
     /// # Errors
     /// [`RecoveryError`]
@@ -211,7 +257,8 @@ impl Recovery {
         }
         let lost = self.hard_state.cluster_id.replace(format!("{:032x}", rand::random::<u128>()));
         self.hard_state.recovered_from.extend(lost);
-        (self.hard_state.healing, self.hard_state.gives_way_to, self.hard_state.invited) = (None, None, Vec::new());
+        (self.hard_state.healing, self.hard_state.gives_way_to, self.hard_state.invited) =
+            (None, None, Vec::new());
         self.hard_state.is_recovering = true;
         self.hard_state.save(&self.files)?;
         Ok(())
@@ -228,7 +275,10 @@ impl Recovery {
             self.journal.restart_after(Applied { index: before, ..Applied::default() })?;
         }
         let mut batch = Batch::new();
-        record::append(&mut batch, &Entry { log_id, payload: EntryPayload::Membership(membership) });
+        record::append(
+            &mut batch,
+            &Entry { log_id, payload: EntryPayload::Membership(membership) },
+        );
         self.journal.append(batch)?;
         self.journal.close()?;
         Ok(())

@@ -84,7 +84,9 @@ fn refused(text: impl Into<String>) -> ClusterError {
 impl MembershipManager {
     async fn change(&self, change: Change) -> Result<(), ClusterError> {
         match change {
-            Change::Add { id, raft_address } => self.add(&self.settled().await?, id, &raft_address).await,
+            Change::Add { id, raft_address } => {
+                self.add(&self.settled().await?, id, &raft_address).await
+            }
             Change::Remove { id } => self.remove(&self.settled().await?, id).await,
             Change::Transfer { id } => self.transfer(&self.leading()?, id).await,
         }
@@ -99,57 +101,79 @@ impl MembershipManager {
         }
     }
 
-    async fn add(&self, status: &ClusterStatus, id: u64, raft_address: &str) -> Result<(), ClusterError> {
+    async fn add(
+        &self,
+        status: &ClusterStatus,
+        id: u64,
+        raft_address: &str,
+    ) -> Result<(), ClusterError> {
         let known = status.members.iter().find(|member| member.id == id);
         if let Some(member) = known
             && member.raft_address != raft_address
         {
-            let text = format!("node {id} is a member already, at {}; remove it first if this is another one", member.raft_address);
+            let text = format!(
+                "node {id} is a member already, at {}; remove it first if this is another one",
+                member.raft_address
+            );
             return Err(refused(text));
         }
         if let Some(member) = known.filter(|member| member.voter) {
             return match id == status.node_id || member.answers() {
                 true => Ok(()),
                 false => Err(refused(format!(
-                    "node {id} is a member already and does not answer; start it with its data directory, or remove it and add another \
-                     node with a new number"
+                    "node {id} is a member already and does not answer; start it with its data \
+                     directory, or remove it and add another node with a new number"
                 ))),
             };
         }
         let cluster = Some(status.cluster_id.clone());
         let welcome = probe(&self.identity, cluster, id, raft_address).await.map_err(|error| {
             refused(format!(
-                "node {id} does not answer at {raft_address}: {error}; is that its --cluster-bind, and is it running with \
-                 --cluster-node-id {id}?"
+                "node {id} does not answer at {raft_address}: {error}; is that its \
+                 --cluster-bind, and is it running with --cluster-node-id {id}?"
             ))
         })?;
         let needed = self.flags.format.load(Ordering::Acquire);
         if welcome.format < needed {
             return Err(refused(format!(
-                "node {id} runs an older version, which cannot read the cluster's data (format {needed}); update that node, and add it again"
+                "node {id} runs an older version, which cannot read the cluster's data (format \
+                 {needed}); update that node, and add it again"
             )));
         }
         let address = Address { raft: raft_address.to_owned(), ..welcome.address };
-        self.raft.add_learner(id, address, false).await.map_err(|error| self.failed("the node was not added", &error))?;
+        self.raft
+            .add_learner(id, address, false)
+            .await
+            .map_err(|error| self.failed("the node was not added", &error))?;
         tracing::info!(node = id, address = raft_address, "a node was added, and copies all data");
         self.catch_up(id).await?;
         let others = status.members.iter().filter(|member| member.voter).map(|member| member.id);
-        self.save_voters(others.chain([id]).collect()).await.map_err(|error| self.failed("the node does not vote yet", &error))?;
-        voters::add(&self.raft, id).await.map_err(|error| self.failed("the node does not vote yet", &error))?;
+        self.save_voters(others.chain([id]).collect())
+            .await
+            .map_err(|error| self.failed("the node does not vote yet", &error))?;
+        voters::add(&self.raft, id)
+            .await
+            .map_err(|error| self.failed("the node does not vote yet", &error))?;
         tracing::info!(node = id, "a node has caught up and votes now");
         Ok(())
     }
 
-    /// Waits until a node has caught up. A node restarts from a snapshot, so it must also answer once more afterwards.
+    /// Waits until a node has caught up. A node restarts from a snapshot, so it must also answer
+    /// once more afterwards.
     async fn catch_up(&self, id: u64) -> Result<(), ClusterError> {
         let close = |status: &ClusterStatus| {
             let member = status.members.iter().find(|member| member.id == id);
-            member.filter(|member| member.lag.is_some_and(|lag| lag <= LAG_MAX)).and_then(|member| member.last_contact_ms)
+            member
+                .filter(|member| member.lag.is_some_and(|lag| lag <= LAG_MAX))
+                .and_then(|member| member.last_contact_ms)
         };
-        let otherwise = || format!("node {id} has not caught up yet, and does not vote; run the command again");
+        let otherwise =
+            || format!("node {id} has not caught up yet, and does not vote; run the command again");
         self.until(CATCH_UP, otherwise(), |status| close(status).is_some()).await?;
         let since = Instant::now();
-        let after = |contact_ms: u64| Duration::from_millis(contact_ms) + LEADER_HEARTBEAT < since.elapsed();
+        let after = |contact_ms: u64| {
+            Duration::from_millis(contact_ms) + LEADER_HEARTBEAT < since.elapsed()
+        };
         self.until(CATCH_UP, otherwise(), |status| close(status).is_some_and(after)).await
     }
 
@@ -158,13 +182,22 @@ impl MembershipManager {
             return Err(refused(format!("node {id} is not a member")));
         };
         if id == status.node_id {
-            return Err(refused(format!("node {id} leads; hand over to another one first: `qwer-q cluster transfer ID`")));
+            return Err(refused(format!(
+                "node {id} leads; hand over to another one first: `qwer-q cluster transfer ID`"
+            )));
         }
         if member.voter {
-            let left: BTreeSet<u64> = status.members.iter().filter(|other| other.voter && other.id != id).map(|other| other.id).collect();
+            let left: BTreeSet<u64> = status
+                .members
+                .iter()
+                .filter(|other| other.voter && other.id != id)
+                .map(|other| other.id)
+                .collect();
             self.ask_again(status, &left).await.check_majority(&left)?;
         }
-        voters::remove(&self.raft, id).await.map_err(|error| self.failed("the node may still be a member", &error))?;
+        voters::remove(&self.raft, id)
+            .await
+            .map_err(|error| self.failed("the node may still be a member", &error))?;
         self.forget_invited(id).await;
         tracing::info!(node = id, "a node was removed");
         Ok(())
@@ -174,8 +207,15 @@ impl MembershipManager {
     async fn ask_again(&self, status: &ClusterStatus, ids: &BTreeSet<u64>) -> ClusterStatus {
         let mut status = status.clone();
         let (own, cluster) = (status.node_id, Some(status.cluster_id.clone()));
-        for member in status.members.iter_mut().filter(|member| member.id != own && ids.contains(&member.id) && member.answers()) {
-            if probe(&self.identity, cluster.clone(), member.id, &member.raft_address).await.is_err() {
+        for member in status
+            .members
+            .iter_mut()
+            .filter(|member| member.id != own && ids.contains(&member.id) && member.answers())
+        {
+            if probe(&self.identity, cluster.clone(), member.id, &member.raft_address)
+                .await
+                .is_err()
+            {
                 member.last_contact_ms = None;
             }
         }
@@ -194,21 +234,29 @@ impl MembershipManager {
             return Err(refused(format!("node {id} does not vote yet, so it cannot lead")));
         }
         if !member.answers() {
-            return Err(refused(format!("node {id} does not answer, so it cannot lead; is it running?")));
+            return Err(refused(format!(
+                "node {id} does not answer, so it cannot lead; is it running?"
+            )));
         }
         if member.lag.is_none_or(|lag| lag > LAG_MAX) {
-            return Err(refused(format!("node {id} is too far behind to lead; try again when it has caught up")));
+            return Err(refused(format!(
+                "node {id} is too far behind to lead; try again when it has caught up"
+            )));
         }
         if self.lease.is_low(id) && !self.flags.low.load(Ordering::Acquire) {
             return Err(refused(format!(
-                "the disk of node {id} is almost full, so the cluster would refuse publishes if it led; free some space there first"
+                "the disk of node {id} is almost full, so the cluster would refuse publishes if \
+                 it led; free some space there first"
             )));
         }
         // It may have died a moment ago. Clients must not wait for a node that cannot take over.
         let cluster = Some(status.cluster_id.clone());
-        probe(&self.identity, cluster, id, &member.raft_address)
-            .await
-            .map_err(|error| refused(format!("node {id} does not answer at {}, so it cannot lead: {error}", member.raft_address)))?;
+        probe(&self.identity, cluster, id, &member.raft_address).await.map_err(|error| {
+            refused(format!(
+                "node {id} does not answer at {}, so it cannot lead: {error}",
+                member.raft_address
+            ))
+        })?;
         tracing::info!(node = id, "this node hands over to another leader");
         self.flags.yielding.store(true, Ordering::Release);
         self.queue.nudge();
@@ -219,17 +267,29 @@ impl MembershipManager {
         outcome
     }
 
-    /// Transfers the leadership if this node's disk has been low since `since`, and another node has space.
+    /// Transfers the leadership if this node's disk has been low since `since`, and another node
+    /// has space.
     async fn transfer_if_disk_is_low(&self, since: &mut Option<Instant>) {
-        let Some(status) = self.leading().ok().filter(|_| self.flags.low.load(Ordering::Acquire)) else {
+        let Some(status) = self.leading().ok().filter(|_| self.flags.low.load(Ordering::Acquire))
+        else {
             *since = None;
             return;
         };
         if since.get_or_insert_with(Instant::now).elapsed() < LOW_DISK_TIMEOUT {
             return;
         }
-        let Some(id) = status.successors().into_iter().find(|id| self.lease.has_ample_room(*id, Moment::now())) else { return };
-        tracing::warn!(node = id, "the disk of this node is almost full, so it refuses publishes; it hands over to a node with more space");
+        let Some(id) = status
+            .successors()
+            .into_iter()
+            .find(|id| self.lease.has_ample_room(*id, Moment::now()))
+        else {
+            return;
+        };
+        tracing::warn!(
+            node = id,
+            "the disk of this node is almost full, so it refuses publishes; it hands over to a \
+             node with more space"
+        );
         if let Err(error) = self.transfer(&status, id).await {
             tracing::warn!(node = id, %error, "this node still leads, although its disk is almost full");
             *since = Some(Instant::now() + TRANSFER_RETRY);
@@ -238,33 +298,49 @@ impl MembershipManager {
 
     async fn hand_over(&self, id: u64, address: &str) -> Result<(), ClusterError> {
         let still = || "the leader did not hand over, and still leads; try again".to_owned();
-        self.until(STEP_TIMEOUT, still(), |_| self.flags.serving.load(Ordering::Acquire) == 0).await?;
+        self.until(STEP_TIMEOUT, still(), |_| self.flags.serving.load(Ordering::Acquire) == 0)
+            .await?;
         // The new leader must have the whole log.
         self.until(STEP_TIMEOUT, still(), |_| {
             let metrics = self.raft.metrics();
             let metrics = metrics.borrow();
-            let matched = metrics.replication.as_ref().and_then(|nodes| nodes.get(&id)).copied().flatten();
+            let matched =
+                metrics.replication.as_ref().and_then(|nodes| nodes.get(&id)).copied().flatten();
             matched.map(|matched| matched.index) >= metrics.last_log_index
         })
         .await?;
         self.flags.pause_heartbeats(&self.raft, true);
         tokio::time::sleep(ELECTION_MAX + LEADER_HEARTBEAT).await;
         let cluster = self.log.hard_state().cluster_id;
-        tell_to_elect(&self.identity, cluster, id, address)
-            .await
-            .map_err(|error| ClusterError::Unfinished(format!("node {id} does not answer at {address}: {error}; this node still leads")))?;
-        self.until(STEP_TIMEOUT, format!("node {id} was not elected; see `qwer-q cluster status`"), |status| status.leader == Some(id))
-            .await
+        tell_to_elect(&self.identity, cluster, id, address).await.map_err(|error| {
+            ClusterError::Unfinished(format!(
+                "node {id} does not answer at {address}: {error}; this node still leads"
+            ))
+        })?;
+        self.until(
+            STEP_TIMEOUT,
+            format!("node {id} was not elected; see `qwer-q cluster status`"),
+            |status| status.leader == Some(id),
+        )
+        .await
     }
 
     /// Polls the status until `reached` is true.
-    async fn until(&self, time_limit: Duration, otherwise: String, reached: impl Fn(&ClusterStatus) -> bool) -> Result<(), ClusterError> {
+    async fn until(
+        &self,
+        time_limit: Duration,
+        otherwise: String,
+        reached: impl Fn(&ClusterStatus) -> bool,
+    ) -> Result<(), ClusterError> {
         let until = Instant::now() + time_limit;
         loop {
             if reached(&(self.status)()) {
                 return Ok(());
             }
-            if Instant::now() >= until || self.flags.led.load(Ordering::Acquire) == 0 && !self.flags.yielding.load(Ordering::Acquire) {
+            if Instant::now() >= until
+                || self.flags.led.load(Ordering::Acquire) == 0
+                    && !self.flags.yielding.load(Ordering::Acquire)
+            {
                 return Err(ClusterError::Unfinished(otherwise));
             }
             tokio::time::sleep(POLL_INTERVAL).await;
@@ -296,7 +372,9 @@ impl MembershipManager {
         let mut known = self.known.lock().await;
         if known.as_ref() != Some(&now) {
             let (data_dir, saved) = (self.data_dir.clone(), now.clone());
-            tokio::task::spawn_blocking(move || saved.save(&data_dir)).await.map_err(io::Error::other)??;
+            tokio::task::spawn_blocking(move || saved.save(&data_dir))
+                .await
+                .map_err(io::Error::other)??;
             *known = Some(now);
         }
         Ok(())
@@ -314,14 +392,19 @@ impl MembershipManager {
             match self.add(&status, id, &address).await {
                 Ok(()) => self.forget_invited(id).await,
                 Err(error) if said.insert(id) => {
-                    tracing::info!(node = id, address, "waiting for a node of --cluster-peers: {error}");
+                    tracing::info!(
+                        node = id,
+                        address,
+                        "waiting for a node of --cluster-peers: {error}"
+                    );
                 }
                 Err(_) => {}
             }
         }
     }
 
-    /// Finishes a joint configuration that an earlier leader has left, and returns the leader's status.
+    /// Finishes a joint configuration that an earlier leader has left, and returns the leader's
+    /// status.
     async fn settled(&self) -> Result<ClusterStatus, ClusterError> {
         self.leading()?;
         let state = "an earlier change of members is not finished yet; try again";
@@ -329,20 +412,30 @@ impl MembershipManager {
         self.leading()
     }
 
-    /// Passes to the leader the nodes that the bootstrap has named, and the new addresses of members that do not reach it.
+    /// Passes to the leader the nodes that the bootstrap has named, and the new addresses of
+    /// members that do not reach it.
     async fn delegate_to_leader(&self) {
         let status = (self.status)();
-        let Some(leader) = status.leading_member().filter(|leader| leader.id != status.node_id) else { return };
+        let Some(leader) = status.leading_member().filter(|leader| leader.id != status.node_id)
+        else {
+            return;
+        };
         let mut claimed = self.identity.addresses.recently_claimed();
         claimed.retain(|id, address| {
-            *id != leader.id && status.members.iter().any(|member| member.id == *id && member.raft_address != address.raft)
+            *id != leader.id
+                && status
+                    .members
+                    .iter()
+                    .any(|member| member.id == *id && member.raft_address != address.raft)
         });
         let left = Delegation { invited: self.log.hard_state().invited, claimed };
         if left.invited.is_empty() && left.claimed.is_empty() {
             return;
         }
         let cluster = Some(status.cluster_id.clone());
-        if let Err(error) = delegate(&self.identity, cluster, leader.id, &leader.raft_address, &left).await {
+        if let Err(error) =
+            delegate(&self.identity, cluster, leader.id, &leader.raft_address, &left).await
+        {
             return tracing::debug!(leader = leader.id, %error, "the leader does not take over the nodes to add yet");
         }
         for (id, _) in left.invited {
@@ -352,7 +445,12 @@ impl MembershipManager {
 
     async fn forget_invited(&self, id: u64) {
         if self.log.hard_state().invited.iter().any(|(invited, _)| *invited == id) {
-            let forgotten = self.log.change_hard_state(move |hard_state| hard_state.invited.retain(|(invited, _)| *invited != id)).await;
+            let forgotten = self
+                .log
+                .change_hard_state(move |hard_state| {
+                    hard_state.invited.retain(|(invited, _)| *invited != id)
+                })
+                .await;
             if let Err(error) = forgotten {
                 tracing::warn!(node = id, error = %chain(&error), "the node stays in the list of nodes to add");
             }
@@ -362,9 +460,18 @@ impl MembershipManager {
     /// Updates this node's addresses in the membership, if they have changed.
     async fn correct_own_address(&self, status: &ClusterStatus) {
         let own = &self.identity.address;
-        let Some(member) = status.members.iter().find(|member| member.id == status.node_id) else { return };
-        let raft = if self.has_moved(status, &member.raft_address).await { &own.raft } else { &member.raft_address };
-        if member.client_address == own.client && member.http_address == own.http && member.raft_address == *raft {
+        let Some(member) = status.members.iter().find(|member| member.id == status.node_id) else {
+            return;
+        };
+        let raft = if self.has_moved(status, &member.raft_address).await {
+            &own.raft
+        } else {
+            &member.raft_address
+        };
+        if member.client_address == own.client
+            && member.http_address == own.http
+            && member.raft_address == *raft
+        {
             return;
         }
         self.set_address(status.node_id, Address { raft: raft.clone(), ..own.clone() }).await;
@@ -376,7 +483,9 @@ impl MembershipManager {
         if added == own || self.identity.addresses.is_settled(added) {
             return false;
         }
-        let reaches = |address| probe(&self.identity, Some(status.cluster_id.clone()), status.node_id, address);
+        let reaches = |address| {
+            probe(&self.identity, Some(status.cluster_id.clone()), status.node_id, address)
+        };
         let has_moved = reaches(added).await.is_err() && reaches(own).await.is_ok();
         if !has_moved {
             self.identity.addresses.settles(added);
@@ -384,15 +493,27 @@ impl MembershipManager {
         has_moved
     }
 
-    /// Updates the address of each node that does not answer, and has advertised another address at which it does.
+    /// Updates the address of each node that does not answer, and has advertised another address at
+    /// which it does.
     async fn look_for_moved(&self, status: &ClusterStatus) {
-        for member in status.members.iter().filter(|member| member.id != status.node_id && !member.answers()) {
+        for member in
+            status.members.iter().filter(|member| member.id != status.node_id && !member.answers())
+        {
             let addresses = &self.identity.addresses;
-            let Some(address) = addresses.may_be_at(member.id, &member.raft_address) else { continue };
+            let Some(address) = addresses.may_be_at(member.id, &member.raft_address) else {
+                continue;
+            };
             let before = addresses.moves(member.id, Some(address.raft.clone()));
-            match probe(&self.identity, Some(status.cluster_id.clone()), member.id, &address.raft).await {
+            match probe(&self.identity, Some(status.cluster_id.clone()), member.id, &address.raft)
+                .await
+            {
                 Ok(_) => {
-                    tracing::info!(node = member.id, from = member.raft_address, to = address.raft, "a node has moved");
+                    tracing::info!(
+                        node = member.id,
+                        from = member.raft_address,
+                        to = address.raft,
+                        "a node has moved"
+                    );
                     self.set_address(member.id, address).await;
                 }
                 Err(_) => drop(addresses.moves(member.id, before)),
@@ -402,7 +523,8 @@ impl MembershipManager {
 
     async fn set_address(&self, id: u64, address: Address) {
         let nodes = BTreeMap::from([(id, address)]);
-        if let Err(error) = self.raft.change_membership(ChangeMembers::SetNodes(nodes), true).await {
+        if let Err(error) = self.raft.change_membership(ChangeMembers::SetNodes(nodes), true).await
+        {
             tracing::warn!(node = id, error = %chain(&error), "the node's new address cannot be stored");
         }
     }

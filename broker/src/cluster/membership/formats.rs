@@ -1,4 +1,5 @@
-//! The newest data format that each node reads, from its last handshake. The leader proposes nothing that a node cannot read.
+//! The newest data format that each node reads, from its last handshake. The leader proposes
+//! nothing that a node cannot read.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};

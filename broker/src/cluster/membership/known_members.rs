@@ -1,7 +1,9 @@
-//! `members.json`: a copy of the voters in the data directory. If the hard state is lost, which may be on another disk, it identifies the
-//! node. If the journal or the store is damaged, it says whether other nodes have a copy.
+//! `members.json`: a copy of the voters in the data directory. If the hard state is lost, which may
+//! be on another disk, it identifies the node. If the journal or the store is damaged, it says
+//! whether other nodes have a copy.
 //!
-//! It is written before another node gets a vote, so it never wrongly says that this node is the only one.
+//! It is written before another node gets a vote, so it never wrongly says that this node is the
+//! only one.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -54,6 +56,7 @@ impl KnownMembers {
 
     /// Whether the hard state has the same node and cluster.
     pub(crate) fn belongs_to(&self, hard_state: &HardState) -> bool {
-        self.node_id == hard_state.node_id && Some(&self.cluster_id) == hard_state.cluster_id.as_ref()
+        self.node_id == hard_state.node_id
+            && Some(&self.cluster_id) == hard_state.cluster_id.as_ref()
     }
 }

@@ -1,4 +1,5 @@
-//! Who belongs to the cluster: adding and removing nodes, and how a node rejoins after it has lost its data.
+//! Who belongs to the cluster: adding and removing nodes, and how a node rejoins after it has lost
+//! its data.
 //!
 //! Read on in `change.rs`.
 

@@ -1,11 +1,13 @@
 //! How a node with an empty disk learns the current term, before it accepts entries from a leader.
 //!
-//! The node may have followed a later leader before it lost its disk. A partitioned leader does not know that it was deposed. With the
-//! empty node it would have a majority again, and acknowledged entries of the later leader would be lost. So the node first asks the other
-//! voters for their term, and follows no leader of an earlier one. It needs answers from a majority of them, which overlaps with the
-//! majority that has elected any such leader.
+//! The node may have followed a later leader before it lost its disk. A partitioned leader does not
+//! know that it was deposed. With the empty node it would have a majority again, and acknowledged
+//! entries of the later leader would be lost. So the node first asks the other voters for their
+//! term, and follows no leader of an earlier one. It needs answers from a majority of them, which
+//! overlaps with the majority that has elected any such leader.
 //!
-//! The query is a RequestVote for term 0. No node grants it, and older versions answer it in the same way.
+//! The query is a RequestVote for term 0. No node grants it, and older versions answer it in the
+//! same way.
 
 use std::collections::BTreeSet;
 
@@ -30,8 +32,8 @@ pub(crate) fn is_term_query(request: &VoteRequest<u64>) -> bool {
     request.vote.leader_id.term == 0
 }
 
-/// Learns the lowest term in which this node may follow a leader. `led` comes from the leader's handshake; older versions do not send it.
-/// `asked` sends the query to a node. `None`: no answer.
+/// Learns the lowest term in which this node may follow a leader. `led` comes from the leader's
+/// handshake; older versions do not send it. `asked` sends the query to a node. `None`: no answer.
 ///
 /// # Errors
 /// [`RpcError::TermUnknown`] while too few of the others answer.
@@ -46,8 +48,10 @@ where
 {
     let Some(led) = led.filter(|_| log.has_no_promises()) else { return Ok(()) };
     let own = log.hard_state().node_id;
-    let others: BTreeSet<u64> = led.voters.iter().flatten().copied().filter(|id| *id != own).collect();
-    let asked = others.iter().filter_map(|id| Some((*id, asked(*id, led.members.get(id)?.clone()))));
+    let others: BTreeSet<u64> =
+        led.voters.iter().flatten().copied().filter(|id| *id != own).collect();
+    let asked =
+        others.iter().filter_map(|id| Some((*id, asked(*id, led.members.get(id)?.clone()))));
     let (mut answered, mut term, mut last) = (BTreeSet::new(), 0, None::<LogId>);
     let knows = until_enough(asked, ELECTION_MAX, |id, response: VoteResponse<u64>| {
         // A node that has never voted is empty too, and its answer does not count.
@@ -59,14 +63,19 @@ where
         led.voters.iter().all(|voters| is_majority_of_others(voters, own, &answered))
     });
     if !knows.await {
-        return Err(RpcError::TermUnknown { silent: others.difference(&answered).copied().collect() });
+        return Err(RpcError::TermUnknown {
+            silent: others.difference(&answered).copied().collect(),
+        });
     }
     let promise = Vote { leader_id: LeaderId { term, voted_for: None }, committed: false };
     let taken = raft.vote(VoteRequest::new(promise, log.last())).await?;
     if taken.vote < promise {
         return Err(RpcError::TermUnknown { silent: Vec::new() });
     }
-    tracing::info!(term, "this node is empty; the others have told it from which term on it may follow a leader");
+    tracing::info!(
+        term,
+        "this node is empty; the others have told it from which term on it may follow a leader"
+    );
     log.change_hard_state(move |hard_state| {
         if let Some(healing) = &mut hard_state.healing {
             (healing.has_no_promises, healing.last) = (false, last);
@@ -90,10 +99,19 @@ mod tests {
         for size in 2..=7_u64 {
             let voters: BTreeSet<u64> = (1..=size).collect();
             for answered in 0..1_u64 << size {
-                let answered: BTreeSet<u64> = voters.iter().copied().filter(|id| *id != 1 && answered >> (id - 1) & 1 == 1).collect();
-                // Nodes that had elected a leader together with node 1, if those that have answered were not among them.
+                let answered: BTreeSet<u64> = voters
+                    .iter()
+                    .copied()
+                    .filter(|id| *id != 1 && answered >> (id - 1) & 1 == 1)
+                    .collect();
+                // Nodes that had elected a leader together with node 1, if those that have answered
+                // were not among them.
                 let rest = voters.len() - answered.len();
-                assert_eq!(is_majority_of_others(&voters, 1, &answered), rest <= voters.len() / 2, "{size} {answered:?}");
+                assert_eq!(
+                    is_majority_of_others(&voters, 1, &answered),
+                    rest <= voters.len() / 2,
+                    "{size} {answered:?}"
+                );
             }
         }
     }

@@ -1,4 +1,5 @@
-//! Stops a node whose cluster was superseded by another one. It then refuses every start, so that clients never find two clusters.
+//! Stops a node whose cluster was superseded by another one. It then refuses every start, so that
+//! clients never find two clusters.
 
 use std::sync::atomic::Ordering;
 
@@ -9,7 +10,12 @@ use crate::cluster::raft::log::{Log, LogError};
 use crate::files::Files;
 
 /// Stops the node for good: its shard ends, and `Node::prepare` refuses each later start.
-pub(crate) async fn supersede<F: Files>(log: &Log<F>, flags: &NodeFlags, queue: &ApplyQueue, to: Successor) -> Result<(), LogError> {
+pub(crate) async fn supersede<F: Files>(
+    log: &Log<F>,
+    flags: &NodeFlags,
+    queue: &ApplyQueue,
+    to: Successor,
+) -> Result<(), LogError> {
     log.change_hard_state(move |hard_state| hard_state.gives_way_to = Some(to)).await?;
     flags.replaced.store(true, Ordering::Release);
     queue.nudge();

@@ -1,7 +1,9 @@
-//! Changes of who votes, one node at a time. Only the leader calls these, and it makes one change after the other.
+//! Changes of who votes, one node at a time. Only the leader calls these, and it makes one change
+//! after the other.
 //!
-//! A change takes two entries. After the first, the old and the new voters both count (Raft's joint configuration). A leader that fails there
-//! leaves the change to the next one, which settles it before it begins another.
+//! A change takes two entries. After the first, the old and the new voters both count (Raft's joint
+//! configuration). A leader that fails there leaves the change to the next one, which settles it
+//! before it begins another.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,8 +18,9 @@ type Error = RaftError<u64, ClientWriteError<u64, Address>>;
 
 /// Who votes once this leader has settled an interrupted change; `None` if there is none.
 ///
-/// Those are the new voters, unless the leader itself was to leave. Then the old ones stay, so a leader always votes. That is safe even if
-/// another node holds the second entry: the two sets differ by one node, so their majorities overlap.
+/// Those are the new voters, unless the leader itself was to leave. Then the old ones stay, so a
+/// leader always votes. That is safe even if another node holds the second entry: the two sets
+/// differ by one node, so their majorities overlap.
 pub(crate) fn unsettled(raft: &openraft::Raft<Raft>) -> Option<BTreeSet<u64>> {
     let (leader, membership) = {
         let metrics = raft.metrics();
@@ -28,13 +31,15 @@ pub(crate) fn unsettled(raft: &openraft::Raft<Raft>) -> Option<BTreeSet<u64>> {
     Some(if new.contains(&leader) { new } else { old }.clone())
 }
 
-/// Who counts as a voter in the cluster's status. During a change those are the old voters: nobody leads without a majority of them, so the
-/// cluster does not yet survive the loss that the new voters would.
+/// Who counts as a voter in the cluster's status. During a change those are the old voters: nobody
+/// leads without a majority of them, so the cluster does not yet survive the loss that the new
+/// voters would.
 pub(crate) fn shown(membership: &Membership) -> BTreeSet<u64> {
     membership.get_joint_config().first().cloned().unwrap_or_default()
 }
 
-/// Settles an interrupted change, if there is one. A node that loses its vote stays a member until its removal is repeated.
+/// Settles an interrupted change, if there is one. A node that loses its vote stays a member until
+/// its removal is repeated.
 pub(crate) async fn settle(raft: &openraft::Raft<Raft>) -> Result<(), Error> {
     let Some(voters) = unsettled(raft) else { return Ok(()) };
     tracing::info!(?voters, "a change of members was interrupted; these nodes vote from now on");
@@ -51,7 +56,11 @@ pub(crate) async fn add(raft: &openraft::Raft<Raft>, id: u64) -> Result<(), Erro
 pub(crate) async fn remove(raft: &openraft::Raft<Raft>, id: u64) -> Result<(), Error> {
     settle(raft).await?;
     let votes = raft.metrics().borrow().membership_config.voter_ids().any(|voter| voter == id);
-    let change = if votes { ChangeMembers::RemoveVoters([id].into()) } else { ChangeMembers::RemoveNodes([id].into()) };
+    let change = if votes {
+        ChangeMembers::RemoveVoters([id].into())
+    } else {
+        ChangeMembers::RemoveNodes([id].into())
+    };
     raft.change_membership(change, false).await.map(drop)
 }
 
@@ -62,7 +71,9 @@ mod tests {
     #[test]
     fn a_change_of_voters_shows_when_it_is_complete() {
         let (two, three) = (BTreeSet::from([1, 2]), BTreeSet::from([1, 2, 3]));
-        let shown = |configurations: &[&BTreeSet<u64>]| shown(&Membership::new(configurations.iter().copied().cloned().collect(), ()));
+        let shown = |configurations: &[&BTreeSet<u64>]| {
+            shown(&Membership::new(configurations.iter().copied().cloned().collect(), ()))
+        };
         assert_eq!(shown(&[&two, &three]), two, "nodes 2 and 3 cannot elect a leader yet");
         assert_eq!(shown(&[&three]), three);
         assert_eq!(shown(&[&three, &two]), three);

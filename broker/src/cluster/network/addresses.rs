@@ -1,4 +1,5 @@
-//! The addresses of the other nodes: those in the membership, unless `--cluster-peers` overrides them or a node has moved.
+//! The addresses of the other nodes: those in the membership, unless `--cluster-peers` overrides
+//! them or a node has moved.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -55,7 +56,8 @@ impl NodeAddresses {
         self.found().claimed.insert(node, (address, Instant::now()));
     }
 
-    /// The recently advertised addresses. A follower seldom connects to others, so these nodes are looking for a leader.
+    /// The recently advertised addresses. A follower seldom connects to others, so these nodes are
+    /// looking for a leader.
     pub(crate) fn recently_claimed(&self) -> BTreeMap<u64, Address> {
         let found = self.found();
         let of_late = found.claimed.iter().filter(|(_, (_, at))| at.elapsed() < NODE_ALIVE);
@@ -65,7 +67,12 @@ impl NodeAddresses {
     /// The address that a node has advertised, if it differs from the one in use.
     pub(crate) fn may_be_at(&self, node: u64, added: &str) -> Option<Address> {
         let known = self.of(node, added);
-        self.found().claimed.get(&node).map(|(address, _)| address).filter(|address| address.raft != known).cloned()
+        self.found()
+            .claimed
+            .get(&node)
+            .map(|(address, _)| address)
+            .filter(|address| address.raft != known)
+            .cloned()
     }
 
     /// Overrides a node's address, or with `None` removes the override. Returns the previous one.
@@ -85,7 +92,10 @@ mod tests {
     #[test]
     fn a_node_that_has_moved_is_looked_for_where_it_says() {
         let addresses = NodeAddresses::new(BTreeMap::from([(2, "given:1".to_owned())]));
-        assert_eq!((addresses.of(2, "added:1"), addresses.of(3, "added:1")), ("given:1".to_owned(), "added:1".to_owned()));
+        assert_eq!(
+            (addresses.of(2, "added:1"), addresses.of(3, "added:1")),
+            ("given:1".to_owned(), "added:1".to_owned())
+        );
         assert_eq!(addresses.may_be_at(2, "added:1"), None);
         let address = |raft: &str| Address { raft: raft.to_owned(), ..Address::default() };
         addresses.claims(2, address("given:1"));

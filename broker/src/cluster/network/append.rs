@@ -25,7 +25,9 @@ pub(crate) fn encode(request: &AppendEntriesRequest<Raft>) -> Vec<Bytes> {
             put_log_id(log_id, out);
         }
     }
-    out.put_u32_le(u32::try_from(request.entries.len()).expect("openraft bounds the entries of a request"));
+    out.put_u32_le(
+        u32::try_from(request.entries.len()).expect("openraft bounds the entries of a request"),
+    );
     let mut parts = vec![out.split().freeze()];
     for entry in &request.entries {
         let (kind, body) = record::body(entry);
@@ -111,16 +113,26 @@ mod tests {
             entries: vec![
                 Entry { log_id: id(3, 10), payload: EntryPayload::Blank },
                 Entry { log_id: id(3, 11), payload: EntryPayload::Membership(membership) },
-                Entry { log_id: id(3, 12), payload: EntryPayload::Normal(Turn::new(Bytes::from_static(b"a turn"))) },
+                Entry {
+                    log_id: id(3, 12),
+                    payload: EntryPayload::Normal(Turn::new(Bytes::from_static(b"a turn"))),
+                },
             ],
             leader_commit: None,
         };
         let parts = encode(&request);
         let EntryPayload::Normal(turn) = &request.entries[2].payload else { unreachable!() };
-        assert_eq!(parts.last().map(|part| part.as_ptr()), Some(turn.bytes.as_ptr()), "a turn is not copied");
+        assert_eq!(
+            parts.last().map(|part| part.as_ptr()),
+            Some(turn.bytes.as_ptr()),
+            "a turn is not copied"
+        );
         let mut bytes = parts.concat();
         let decoded = decode(Bytes::copy_from_slice(&bytes)).unwrap();
-        assert_eq!((decoded.vote, decoded.prev_log_id, decoded.leader_commit), (request.vote, request.prev_log_id, None));
+        assert_eq!(
+            (decoded.vote, decoded.prev_log_id, decoded.leader_commit),
+            (request.vote, request.prev_log_id, None)
+        );
         assert_eq!(decoded.entries, request.entries);
         for cut in 0..bytes.len() {
             assert!(decode(Bytes::copy_from_slice(&bytes[..cut])).is_err(), "cut at {cut}");

@@ -1,6 +1,7 @@
 //! The frames between nodes, and the connection that carries them.
 //!
-//! A frame is `length u32 | kind u8 | body`, little-endian. All bodies are JSON, except APPEND, REFUSALS and the chunks of a snapshot.
+//! A frame is `length u32 | kind u8 | body`, little-endian. All bodies are JSON, except APPEND,
+//! REFUSALS and the chunks of a snapshot.
 
 use std::collections::BTreeMap;
 use std::io::{self, IoSlice};
@@ -74,7 +75,14 @@ pub(super) struct Appended {
 
 impl Appended {
     pub(super) fn read(body: &[u8]) -> io::Result<Appended> {
-        json(body).or_else(|_| Ok(Appended { response: json(body)?, is_low: false, shortage: Shortage::default(), missing_bytes: 0 }))
+        json(body).or_else(|_| {
+            Ok(Appended {
+                response: json(body)?,
+                is_low: false,
+                shortage: Shortage::default(),
+                missing_bytes: 0,
+            })
+        })
     }
 }
 
@@ -136,11 +144,18 @@ impl Wire {
         self.stream.flush().await
     }
 
-    /// Sends a frame whose body is in parts, without copying them. Each write must make progress within `time_limit`.
-    pub(super) async fn send_parts(&mut self, kind: u8, body: &[Bytes], time_limit: Duration) -> io::Result<()> {
+    /// Sends a frame whose body is in parts, without copying them. Each write must make progress
+    /// within `time_limit`.
+    pub(super) async fn send_parts(
+        &mut self,
+        kind: u8,
+        body: &[Bytes],
+        time_limit: Duration,
+    ) -> io::Result<()> {
         let length = length(body.iter().map(Bytes::len).sum())?;
         let head = [&length[..], std::slice::from_ref(&kind)];
-        let mut parts: Vec<_> = head.into_iter().chain(body.iter().map(|part| &part[..])).map(IoSlice::new).collect();
+        let mut parts: Vec<_> =
+            head.into_iter().chain(body.iter().map(|part| &part[..])).map(IoSlice::new).collect();
         let mut rest = &mut parts[..];
         while !rest.is_empty() {
             match timeout(time_limit, self.stream.write_vectored(rest)).await?? {
@@ -153,7 +168,8 @@ impl Wire {
 
     /// The next frame. `None`: the peer has closed. It is cancel safe.
     pub(super) async fn receive(&mut self) -> io::Result<Option<(u8, Bytes)>> {
-        /// Small frames share a buffer of this size. A larger one gets its own, and at most so much of it is copied there.
+        /// Small frames share a buffer of this size. A larger one gets its own, and at most so much
+        /// of it is copied there.
         const READ_BYTES: usize = 16 << 10;
         loop {
             let mut whole = 5;
@@ -171,11 +187,18 @@ impl Wire {
                 }
             }
             if self.received.capacity() < whole {
-                let begun = std::mem::replace(&mut self.received, BytesMut::with_capacity(whole.max(READ_BYTES)));
+                let begun = std::mem::replace(
+                    &mut self.received,
+                    BytesMut::with_capacity(whole.max(READ_BYTES)),
+                );
                 self.received.extend_from_slice(&begun);
             }
             if self.stream.read_buf(&mut self.received).await? == 0 {
-                return if self.received.is_empty() { Ok(None) } else { Err(io::ErrorKind::UnexpectedEof.into()) };
+                return if self.received.is_empty() {
+                    Ok(None)
+                } else {
+                    Err(io::ErrorKind::UnexpectedEof.into())
+                };
             }
         }
     }
@@ -185,7 +208,9 @@ impl Wire {
         match self.receive().await? {
             Some((kind, body)) if kind == wanted => Ok(body),
             Some((kind::REFUSED, body)) => Err(io::Error::other(json::<Refused>(&body)?)),
-            Some((kind, _)) => Err(broken(format!("a frame of kind {kind} came instead of {wanted}"))),
+            Some((kind, _)) => {
+                Err(broken(format!("a frame of kind {kind} came instead of {wanted}")))
+            }
             None => Err(io::ErrorKind::UnexpectedEof.into()),
         }
     }
@@ -206,7 +231,9 @@ pub(super) fn end(mut frame: Vec<u8>) -> io::Result<Bytes> {
 /// The length field for a body of this size.
 fn length(body_bytes: usize) -> io::Result<[u8; 4]> {
     let length = u32::try_from(body_bytes).ok().filter(|length| *length <= NODE_FRAME_BYTES_MAX);
-    length.map(u32::to_le_bytes).ok_or_else(|| broken(format!("a frame of {body_bytes} bytes is too large")))
+    length
+        .map(u32::to_le_bytes)
+        .ok_or_else(|| broken(format!("a frame of {body_bytes} bytes is too large")))
 }
 
 pub(super) fn json<T: DeserializeOwned>(body: &[u8]) -> io::Result<T> {
@@ -222,12 +249,19 @@ mod tests {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let socket = tokio::net::TcpSocket::new_v4().unwrap();
         socket.set_send_buffer_size(8 << 10).unwrap();
-        let mut sender = Wire::new(Stream::Left(socket.connect(listener.local_addr().unwrap()).await.unwrap()));
+        let mut sender =
+            Wire::new(Stream::Left(socket.connect(listener.local_addr().unwrap()).await.unwrap()));
         let mut receiver = Wire::new(Stream::Left(listener.accept().await.unwrap().0));
         receiver.frame_bytes_max = NODE_FRAME_BYTES_MAX;
-        let part = |bytes: usize| (0..bytes).map(|at| (at % 251).to_le_bytes()[0]).collect::<Bytes>();
-        // More parts than one system call takes, empty ones, and frames that end around the end of the receiver's buffer.
-        let mut bodies = vec![(0..3_000).map(|at| part(at % 100)).collect(), vec![], vec![part(0), part(100_000), part(0)]];
+        let part =
+            |bytes: usize| (0..bytes).map(|at| (at % 251).to_le_bytes()[0]).collect::<Bytes>();
+        // More parts than one system call takes, empty ones, and frames that end around the end of
+        // the receiver's buffer.
+        let mut bodies = vec![
+            (0..3_000).map(|at| part(at % 100)).collect(),
+            vec![],
+            vec![part(0), part(100_000), part(0)],
+        ];
         bodies.extend((16_370..16_390).map(|bytes| vec![part(bytes)]));
         let send = async {
             for body in &bodies {
@@ -246,7 +280,9 @@ mod tests {
 
     #[test]
     fn the_answer_of_an_older_version_says_nothing_of_its_disk() {
-        let read = |answer: &[u8]| Appended::read(answer).map(|appended| (appended.response, appended.is_low)).unwrap();
+        let read = |answer: &[u8]| {
+            Appended::read(answer).map(|appended| (appended.response, appended.is_low)).unwrap()
+        };
         assert_eq!(read(br#""Conflict""#), (AppendEntriesResponse::Conflict, false));
         let appended = Appended {
             response: AppendEntriesResponse::HigherVote(Vote::new(3, 1)),
@@ -254,7 +290,10 @@ mod tests {
             shortage: Shortage(1),
             missing_bytes: 0,
         };
-        assert_eq!(read(&serde_json::to_vec(&appended.response).unwrap()), (AppendEntriesResponse::HigherVote(Vote::new(3, 1)), false));
+        assert_eq!(
+            read(&serde_json::to_vec(&appended.response).unwrap()),
+            (AppendEntriesResponse::HigherVote(Vote::new(3, 1)), false)
+        );
         assert_eq!(read(&serde_json::to_vec(&appended).unwrap()), (appended.response, true));
     }
 }

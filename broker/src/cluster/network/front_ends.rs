@@ -1,7 +1,9 @@
-//! How a follower reaches a front end of the leader, to pass on requests of clients that follow no redirect.
+//! How a follower reaches a front end of the leader, to pass on requests of clients that follow no
+//! redirect.
 //!
-//! A node tells its ports in WELCOME, so nothing is stored, and older nodes ignore it. It also tells the hash of its certificate for
-//! clients: the follower may know neither the authority nor the names of that one. This module knows no protocol of a front end.
+//! A node tells its ports in WELCOME, so nothing is stored, and older nodes ignore it. It also
+//! tells the hash of its certificate for clients: the follower may know neither the authority nor
+//! the names of that one. This module knows no protocol of a front end.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -39,7 +41,8 @@ pub(crate) struct FrontEnds {
     ports: BTreeMap<String, u16>,
     /// The certificate for clients.
     tls: Option<Arc<Tls>>,
-    /// A secret that only nodes learn. A front end trusts the client address in a forwarded request only with it.
+    /// A secret that only nodes learn. A front end trusts the client address in a forwarded request
+    /// only with it.
     pass: Secret,
 }
 
@@ -93,13 +96,22 @@ impl Hops {
     /// Connects to the front end `name` of `leader`. Returns the connection, and the leader's pass.
     ///
     /// # Errors
-    /// `Unsupported`: the leader does not have the port, or has it without the TLS that this node requires.
-    pub(crate) async fn connect(&self, cluster: &str, leader: &Member, name: &str) -> io::Result<(Box<dyn Stream>, Secret)> {
+    /// `Unsupported`: the leader does not have the port, or has it without the TLS that this node
+    /// requires.
+    pub(crate) async fn connect(
+        &self,
+        cluster: &str,
+        leader: &Member,
+        name: &str,
+    ) -> io::Result<(Box<dyn Stream>, Secret)> {
         let connected = async {
             let Welcome { address, front_ends: offer, .. } = self.ask(cluster, leader).await?;
             let unsupported = |why| io::Error::new(io::ErrorKind::Unsupported, why);
-            let port = offer.ports.get(name).ok_or_else(|| unsupported("it does not have this port"))?;
-            if offer.certificate.is_none() && self.identity.front_ends.tls.as_ref().is_some_and(|tls| !tls.is_optional()) {
+            let port =
+                offer.ports.get(name).ok_or_else(|| unsupported("it does not have this port"))?;
+            if offer.certificate.is_none()
+                && self.identity.front_ends.tls.as_ref().is_some_and(|tls| !tls.is_optional())
+            {
                 return Err(unsupported("it does not have TLS"));
             }
             let host = address.client.rsplit_once(':').map_or(&*address.client, |(host, _)| host);
@@ -117,10 +129,15 @@ impl Hops {
 
     async fn ask(&self, cluster: &str, leader: &Member) -> io::Result<Welcome> {
         let mut told = self.told.lock().await;
-        if let Some((_, welcome)) = told.as_ref().filter(|(at, welcome)| welcome.node_id == leader.id && at.elapsed() < FRESH) {
+        if let Some((_, welcome)) = told
+            .as_ref()
+            .filter(|(at, welcome)| welcome.node_id == leader.id && at.elapsed() < FRESH)
+        {
             return Ok(welcome.clone());
         }
-        let welcome = probe(&self.identity, Some(cluster.to_owned()), leader.id, &leader.raft_address).await?;
+        let welcome =
+            probe(&self.identity, Some(cluster.to_owned()), leader.id, &leader.raft_address)
+                .await?;
         *told = Some((Instant::now(), welcome.clone()));
         Ok(welcome)
     }

@@ -90,7 +90,8 @@ impl Identity {
         self.check_node(hello).map_err(Refused::because)?;
         match (own, hello.cluster.as_deref()) {
             (Some(own), Some(theirs)) if own != theirs => Err(Refused::because(format!(
-                "node {} belongs to cluster {theirs}, node {} to {own}; a node changes its cluster only with an empty data directory",
+                "node {} belongs to cluster {theirs}, node {} to {own}; a node changes its \
+                 cluster only with an empty data directory",
                 hello.from, self.node_id
             ))),
             _ => Ok(()),
@@ -101,35 +102,62 @@ impl Identity {
     pub(crate) fn check_node(&self, hello: &Hello) -> Result<(), String> {
         let node_id = self.node_id;
         if !self.admits(&hello.token) {
-            return Err("the token is not this cluster's; start all nodes with the same --auth-token-file".to_owned());
+            return Err(
+                "the token is not this cluster's; start all nodes with the same --auth-token-file"
+                    .to_owned(),
+            );
         }
         if hello.version != VERSION {
-            let versions =
-                format!("node {} speaks version {} of the protocol between nodes, node {node_id} {VERSION}", hello.from, hello.version);
+            let versions = format!(
+                "node {} speaks version {} of the protocol between nodes, node {node_id} {VERSION}",
+                hello.from, hello.version
+            );
             return Err(format!("{versions}; update the older one"));
         }
         if hello.to != node_id {
             return Err(format!(
-                "this is node {node_id}, not {}; check --cluster-peers and the addresses in `qwer-q cluster status`",
+                "this is node {node_id}, not {}; check --cluster-peers and the addresses in \
+                 `qwer-q cluster status`",
                 hello.to
             ));
         }
         if hello.from == node_id {
-            return Err(format!("there are two nodes {node_id}; start one of them with another --cluster-node-id"));
+            return Err(format!(
+                "there are two nodes {node_id}; start one of them with another --cluster-node-id"
+            ));
         }
         Ok(())
     }
 
     /// Sends WELCOME.
-    pub(crate) async fn welcome(&self, hello: &Hello, own: Option<String>, begins: bool, wire: &mut Wire) -> io::Result<()> {
+    pub(crate) async fn welcome(
+        &self,
+        hello: &Hello,
+        own: Option<String>,
+        begins: bool,
+        wire: &mut Wire,
+    ) -> io::Result<()> {
         self.formats.note(hello.from, hello.format);
         let (address, front_ends) = (self.address.clone(), self.front_ends.offer());
-        let welcome = Welcome { node_id: self.node_id, cluster: own, address, format: Format::NEWEST.0, begins, front_ends };
+        let welcome = Welcome {
+            node_id: self.node_id,
+            cluster: own,
+            address,
+            format: Format::NEWEST.0,
+            begins,
+            front_ends,
+        };
         wire.send_json(kind::WELCOME, &welcome).await
     }
 
     /// Sends REFUSED, and logs the reason now and then.
-    pub(crate) async fn refuse(&self, hello: &Hello, peer: SocketAddr, refused: &Refused, wire: &mut Wire) -> io::Result<()> {
+    pub(crate) async fn refuse(
+        &self,
+        hello: &Hello,
+        peer: SocketAddr,
+        refused: &Refused,
+        wire: &mut Wire,
+    ) -> io::Result<()> {
         let reason = &refused.reason;
         if self.log_throttle.allows(&format!("refused {} {} {reason}", peer.ip(), hello.from)) {
             tracing::warn!(%peer, node = hello.from, "another node is refused: {reason}");
@@ -146,9 +174,16 @@ mod tests {
 
     #[test]
     fn a_node_of_an_older_version_says_less() {
-        let hello: Hello = json(br#"{"version":1,"from":2,"to":1,"cluster":null,"token":"","probe":false}"#).expect("a HELLO of a5a4c78");
-        let welcome: Welcome = json(br#"{"node_id":2,"cluster":null,"address":{"raft":"a","client":"b","http":"c"}}"#).expect("a WELCOME");
-        assert_eq!((hello.format, hello.leads, welcome.format, welcome.begins), (1, None, 1, false));
+        let hello: Hello =
+            json(br#"{"version":1,"from":2,"to":1,"cluster":null,"token":"","probe":false}"#)
+                .expect("a HELLO of a5a4c78");
+        let welcome: Welcome =
+            json(br#"{"node_id":2,"cluster":null,"address":{"raft":"a","client":"b","http":"c"}}"#)
+                .expect("a WELCOME");
+        assert_eq!(
+            (hello.format, hello.leads, welcome.format, welcome.begins),
+            (1, None, 1, false)
+        );
     }
 
     #[test]

@@ -1,7 +1,9 @@
-//! The leader's heartbeats. They have their own connections, so that large entries cannot delay them.
+//! The leader's heartbeats. They have their own connections, so that large entries cannot delay
+//! them.
 //!
-//! A heartbeat is an AppendEntries without entries, `prev_log_id` and commit index, so nodes of every version answer it. It extends the
-//! leader's lease, and resets the followers' election timers.
+//! A heartbeat is an AppendEntries without entries, `prev_log_id` and commit index, so nodes of
+//! every version answer it. It extends the leader's lease, and resets the followers' election
+//! timers.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -53,7 +55,8 @@ impl<F: Files> Heartbeats<F> {
     pub(crate) async fn beat(self: Arc<Heartbeats<F>>) {
         let mut all: BTreeMap<u64, HeartbeatTask> = BTreeMap::new();
         loop {
-            let mut members = if self.vote().is_some() { self.lease.members() } else { BTreeMap::new() };
+            let mut members =
+                if self.vote().is_some() { self.lease.members() } else { BTreeMap::new() };
             members.remove(&self.identity.node_id);
             all.retain(|id, beats| members.get(id) == Some(&beats.address));
             for (id, address) in members {
@@ -66,10 +69,15 @@ impl<F: Files> Heartbeats<F> {
         }
     }
 
-    /// This node's committed vote as a leader. `None`: it does not lead, or has paused its heartbeats.
+    /// This node's committed vote as a leader. `None`: it does not lead, or has paused its
+    /// heartbeats.
     fn vote(&self) -> Option<Vote> {
         let own = Some(self.identity.node_id);
-        let vote = self.log.hard_state().vote.filter(|vote| vote.committed && vote.leader_id.voted_for == own);
+        let vote = self
+            .log
+            .hard_state()
+            .vote
+            .filter(|vote| vote.committed && vote.leader_id.voted_for == own);
         vote.filter(|_| !self.flags.silent.load(Ordering::Acquire))
     }
 
@@ -84,7 +92,8 @@ impl<F: Files> Heartbeats<F> {
 
     /// Sends pipelined heartbeats on one connection, until that breaks or this node stops leading.
     async fn converse(&self, node: u64, address: &str) -> io::Result<()> {
-        let mut wire = replication_wire(&self.identity, &self.log, &self.lease, node, address).await?;
+        let mut wire =
+            replication_wire(&self.identity, &self.log, &self.lease, node, address).await?;
         let mut unanswered: VecDeque<(Vote, Moment)> = VecDeque::new();
         let mut due = interval(LEADER_HEARTBEAT);
         due.set_missed_tick_behavior(MissedTickBehavior::Delay);

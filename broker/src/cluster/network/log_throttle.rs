@@ -1,4 +1,5 @@
-//! Limits repeated log lines, such as those about a node that is refused at each attempt to connect.
+//! Limits repeated log lines, such as those about a node that is refused at each attempt to
+//! connect.
 //!
 //! It writes no lines itself. Its users are in `network/`.
 

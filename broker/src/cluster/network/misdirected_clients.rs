@@ -7,7 +7,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::frames::{Wire, broken, kind};
 
-const ELSEWHERE: &str = "this port is for the nodes of a cluster; clients connect to that of --port, HTTP to that of --metrics-port";
+const ELSEWHERE: &str = "this port is for the nodes of a cluster; clients connect to that of \
+    --port, HTTP to that of --metrics-port";
 
 /// Bytes that tell a node from a client.
 const FIRST: usize = 6;
@@ -38,7 +39,8 @@ fn answer(first: &[u8; FIRST]) -> Option<Vec<u8>> {
         }
         [b'A'..=b'Z', b'A'..=b'Z', b'A'..=b'Z', ..] => {
             let length = ELSEWHERE.len() + 1;
-            let head = "HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain; charset=utf-8\r\nConnection: close\r\n";
+            let head = "HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain; charset=utf-8\r\n\
+                Connection: close\r\n";
             Some(format!("{head}Content-Length: {length}\r\n\r\n{ELSEWHERE}\n").into_bytes())
         }
         _ => None,
@@ -61,6 +63,8 @@ mod tests {
             assert!(answer(frame.first_chunk().expect("long enough")).is_none(), "{length}");
         }
         assert!(answer(b"GET / ").is_some_and(|answer| answer.starts_with(b"HTTP/1.1 400")));
-        assert!(answer(&[0x40, 1, 0, 0, 1, 90]).is_some_and(|answer| answer[0] == Opcode::Error as u8));
+        assert!(
+            answer(&[0x40, 1, 0, 0, 1, 90]).is_some_and(|answer| answer[0] == Opcode::Error as u8)
+        );
     }
 }

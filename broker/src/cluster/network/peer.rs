@@ -1,4 +1,5 @@
-//! The client side of the protocol between nodes: openraft's RPCs, probes, pre-votes and leadership transfer.
+//! The client side of the protocol between nodes: openraft's RPCs, probes, pre-votes and leadership
+//! transfer.
 
 use std::future::Future;
 use std::io;
@@ -6,9 +7,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use openraft::error::{Fatal, NetworkError, RPCError, RaftError, ReplicationClosed, StreamingError, Unreachable};
+use openraft::error::{
+    Fatal, NetworkError, RPCError, RaftError, ReplicationClosed, StreamingError, Unreachable,
+};
 use openraft::network::{Backoff, RPCOption, RaftNetwork, RaftNetworkFactory};
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse};
+use openraft::raft::{
+    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse,
+};
 use openraft::{OptionalSend, Snapshot};
 use qwerq_core::Format;
 use rand::RngExt;
@@ -17,7 +22,10 @@ use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
 use super::append;
-use super::frames::{Appended, Delegation, SnapshotEnd, SnapshotHead, SnapshotWanted, VERSION, Wire, begin, broken, end, json, kind};
+use super::frames::{
+    Appended, Delegation, SnapshotEnd, SnapshotHead, SnapshotWanted, VERSION, Wire, begin, broken,
+    end, json, kind,
+};
 use super::handshake::{Hello, Refused, Welcome};
 use super::identity::Identity;
 use crate::cluster::membership::rejoin;
@@ -33,10 +41,12 @@ use crate::limits::{NODE_FRAME_BYTES_MAX, SNAPSHOT_CHUNK_TIMEOUT};
 /// How long a connection may take to be made.
 const CONNECT: Duration = Duration::from_secs(1);
 
-/// How long a part of a request with entries may take to be sent, and then the answer, before the connection counts as lost.
+/// How long a part of a request with entries may take to be sent, and then the answer, before the
+/// connection counts as lost.
 const APPEND: Duration = Duration::from_secs(4);
 
-/// The send buffer of a replication connection. More would fill the buffers of a slow link, and delay heartbeats.
+/// The send buffer of a replication connection. More would fill the buffers of a slow link, and
+/// delay heartbeats.
 const LOG_BUFFER_BYTES: u32 = 512 << 10;
 
 /// The first and the longest backoff for an unreachable node.
@@ -83,8 +93,9 @@ pub(crate) struct Peer<F: Files> {
     in_flight: Option<InFlight>,
 }
 
-/// An APPEND in flight. openraft times out after one heartbeat interval and repeats the request, but large entries and slow disks take
-/// longer. So a task finishes the request, and the next attempt takes its answer.
+/// An APPEND in flight. openraft times out after one heartbeat interval and repeats the request,
+/// but large entries and slow disks take longer. So a task finishes the request, and the next
+/// attempt takes its answer.
 struct InFlight {
     request: RequestKey,
     sent: Moment,
@@ -122,9 +133,16 @@ pub(super) async fn dial(
     let address = address.as_str();
     let greeted = async {
         let is_for_log = matches!(purpose, Purpose::Log(_));
-        let connect = || async move { if is_for_log { connect_for_log(address).await } else { TcpStream::connect(address).await } };
+        let connect = || async move {
+            if is_for_log {
+                connect_for_log(address).await
+            } else {
+                TcpStream::connect(address).await
+            }
+        };
         let mut wire = Wire::to(identity, to, address, connect).await?;
-        let token = identity.token.as_ref().map_or_else(String::new, |token| token.expose().to_owned());
+        let token =
+            identity.token.as_ref().map_or_else(String::new, |token| token.expose().to_owned());
         let probe = matches!(purpose, Purpose::Probe);
         let leads = if let Purpose::Log(led) = purpose { Some(led) } else { None };
         let own_address = Some(identity.address.clone());
@@ -183,16 +201,28 @@ pub(super) async fn replication_wire<F: Files>(
     for (id, address) in &mut led.members {
         *address = identity.addresses.of(*id, address);
     }
-    dial(identity, log.hard_state().cluster_id, to, address, Purpose::Log(led)).await.map(|(wire, _)| wire)
+    dial(identity, log.hard_state().cluster_id, to, address, Purpose::Log(led))
+        .await
+        .map(|(wire, _)| wire)
 }
 
 /// Asks a node who it is.
-pub(crate) async fn probe(identity: &Identity, cluster: Option<String>, to: u64, address: &str) -> io::Result<Welcome> {
+pub(crate) async fn probe(
+    identity: &Identity,
+    cluster: Option<String>,
+    to: u64,
+    address: &str,
+) -> io::Result<Welcome> {
     dial(identity, cluster, to, address, Purpose::Probe).await.map(|(_, welcome)| welcome)
 }
 
 /// Tells a node to start an election now.
-pub(crate) async fn tell_to_elect(identity: &Identity, cluster: Option<String>, to: u64, address: &str) -> io::Result<()> {
+pub(crate) async fn tell_to_elect(
+    identity: &Identity,
+    cluster: Option<String>,
+    to: u64,
+    address: &str,
+) -> io::Result<()> {
     let (mut wire, _) = dial(identity, cluster, to, address, Purpose::Request).await?;
     wire.send(kind::ELECT, &[]).await?;
     let answer = timeout(CONNECT, wire.expect(kind::ELECTING)).await;
@@ -200,7 +230,13 @@ pub(crate) async fn tell_to_elect(identity: &Identity, cluster: Option<String>, 
 }
 
 /// Passes work to the leader.
-pub(crate) async fn delegate(identity: &Identity, cluster: Option<String>, to: u64, address: &str, left: &Delegation) -> io::Result<()> {
+pub(crate) async fn delegate(
+    identity: &Identity,
+    cluster: Option<String>,
+    to: u64,
+    address: &str,
+    left: &Delegation,
+) -> io::Result<()> {
     let (mut wire, _) = dial(identity, cluster, to, address, Purpose::Request).await?;
     wire.send_json(kind::LEAVE, left).await?;
     timeout(CONNECT, wire.expect(kind::LEFT)).await?.map(drop)
@@ -220,7 +256,12 @@ pub(crate) async fn pre_vote(
 }
 
 /// Asks a node for its term and last log id; see `membership/rejoin.rs`.
-pub(crate) async fn ask_vote(identity: &Identity, cluster: Option<String>, to: u64, address: &str) -> io::Result<VoteResponse<u64>> {
+pub(crate) async fn ask_vote(
+    identity: &Identity,
+    cluster: Option<String>,
+    to: u64,
+    address: &str,
+) -> io::Result<VoteResponse<u64>> {
     let (mut wire, _) = dial(identity, cluster, to, address, Purpose::Request).await?;
     wire.send_json(kind::VOTE, &rejoin::term_query()).await?;
     json(&wire.expect(kind::VOTED).await?)
@@ -231,7 +272,10 @@ impl<F: Files> Peer<F> {
     async fn replication_wire(&mut self) -> io::Result<Wire> {
         match self.wire.take() {
             Some(wire) => Ok(wire),
-            None => replication_wire(&self.identity, &self.log, &self.lease, self.target, &self.address).await,
+            None => {
+                replication_wire(&self.identity, &self.log, &self.lease, self.target, &self.address)
+                    .await
+            }
         }
     }
 
@@ -241,7 +285,9 @@ impl<F: Files> Peer<F> {
             return Ok(wire);
         }
         let cluster = self.log.hard_state().cluster_id;
-        dial(&self.identity, cluster, self.target, &self.address, Purpose::Request).await.map(|(wire, _)| wire)
+        dial(&self.identity, cluster, self.target, &self.address, Purpose::Request)
+            .await
+            .map(|(wire, _)| wire)
     }
 
     async fn ask(&mut self, frame: Vec<u8>, answer: u8) -> io::Result<Bytes> {
@@ -266,8 +312,13 @@ impl<F: Files> Peer<F> {
         Ok(body)
     }
 
-    /// Sends entries, or waits for the same request in flight. Returns when it was sent, and the answer.
-    async fn append(&mut self, request: RequestKey, parts: Vec<Bytes>) -> io::Result<(Moment, Bytes)> {
+    /// Sends entries, or waits for the same request in flight. Returns when it was sent, and the
+    /// answer.
+    async fn append(
+        &mut self,
+        request: RequestKey,
+        parts: Vec<Bytes>,
+    ) -> io::Result<(Moment, Bytes)> {
         let mut again = self.wire.is_some() || self.in_flight.is_some();
         loop {
             if let Some(in_flight) = &mut self.in_flight {
@@ -315,12 +366,20 @@ impl<F: Files> RaftNetwork<Raft> for Peer<F> {
         _: RPCOption,
     ) -> Result<AppendEntriesResponse<u64>, Failure<RaftError<u64>>> {
         if !rpc::is_whole(&request) {
-            return Err(failure(self.target, &broken("the log was not read whole, and is not sent so")));
+            return Err(failure(
+                self.target,
+                &broken("the log was not read whole, and is not sent so"),
+            ));
         }
         request.leader_commit = rpc::committed(&self.log, request.leader_commit);
-        let range = (request.vote, request.prev_log_id, request.entries.last().map(|entry| entry.log_id));
-        let answered = self.append(range, append::encode(&request)).await.and_then(|(sent, body)| Ok((sent, Appended::read(&body)?)));
-        let (sent, Appended { response, is_low, shortage, missing_bytes }) = answered.map_err(|error| failure(self.target, &error))?;
+        let range =
+            (request.vote, request.prev_log_id, request.entries.last().map(|entry| entry.log_id));
+        let answered = self
+            .append(range, append::encode(&request))
+            .await
+            .and_then(|(sent, body)| Ok((sent, Appended::read(&body)?)));
+        let (sent, Appended { response, is_low, shortage, missing_bytes }) =
+            answered.map_err(|error| failure(self.target, &error))?;
         self.lease.note_shortage(self.target, shortage, missing_bytes);
         if self.lease.notes_disk(self.target, is_low, sent) {
             tracing::warn!(
@@ -333,7 +392,11 @@ impl<F: Files> RaftNetwork<Raft> for Peer<F> {
         Ok(response)
     }
 
-    async fn vote(&mut self, request: VoteRequest<u64>, _: RPCOption) -> Result<VoteResponse<u64>, Failure<RaftError<u64>>> {
+    async fn vote(
+        &mut self,
+        request: VoteRequest<u64>,
+        _: RPCOption,
+    ) -> Result<VoteResponse<u64>, Failure<RaftError<u64>>> {
         let mut frame = Vec::new();
         begin(&mut frame, kind::VOTE);
         serde_json::to_writer(&mut frame, &request).expect("numbers");
@@ -354,7 +417,9 @@ impl<F: Files> RaftNetwork<Raft> for Peer<F> {
             through = snapshot.meta.last_log_id.map(|last| last.index),
             "a node is so far behind that it gets a snapshot"
         );
-        self.log.lagging_nodes().snapshot_started(target, next(snapshot.meta.last_log_id).saturating_sub(1));
+        self.log
+            .lagging_nodes()
+            .snapshot_started(target, next(snapshot.meta.last_log_id).saturating_sub(1));
         let log = self.log.clone();
         let outcome = tokio::select! {
             sent = self.send_snapshot(vote, snapshot) => match sent {
@@ -386,11 +451,18 @@ impl<F: Files> RaftNetwork<Raft> for Peer<F> {
 impl<F: Files> Peer<F> {
     /// Sends a snapshot in chunks; returns the other node's vote.
     async fn send_snapshot(&mut self, vote: Vote, snapshot: Snapshot<Raft>) -> io::Result<Vote> {
-        let slow = || io::Error::new(io::ErrorKind::TimedOut, "the node takes too long to receive the snapshot");
+        let slow = || {
+            io::Error::new(
+                io::ErrorKind::TimedOut,
+                "the node takes too long to receive the snapshot",
+            )
+        };
         let mut wire = self.replication_wire().await?;
         let bytes = snapshot.snapshot.0.store_bytes().map_err(io::Error::other)?;
         wire.send_json(kind::SNAPSHOT, &SnapshotHead { vote, meta: snapshot.meta, bytes }).await?;
-        let answer = timeout(SNAPSHOT_CHUNK_TIMEOUT, wire.expect(kind::SNAPSHOT_WANTED)).await.map_err(|_| slow())??;
+        let answer = timeout(SNAPSHOT_CHUNK_TIMEOUT, wire.expect(kind::SNAPSHOT_WANTED))
+            .await
+            .map_err(|_| slow())??;
         let answer: SnapshotWanted = json(&answer)?;
         if !answer.wanted {
             return Ok(answer.vote);
@@ -409,10 +481,14 @@ impl<F: Files> Peer<F> {
             frame.extend_from_slice(&chunk);
             ending.chunks += 1;
             ending.crc = crc32c::crc32c_append(ending.crc, &chunk);
-            timeout(SNAPSHOT_CHUNK_TIMEOUT, wire.send_frame(&end(frame)?)).await.map_err(|_| slow())??;
+            timeout(SNAPSHOT_CHUNK_TIMEOUT, wire.send_frame(&end(frame)?))
+                .await
+                .map_err(|_| slow())??;
         }
         wire.send_json(kind::SNAPSHOT_END, &ending).await?;
-        timeout(SNAPSHOT_CHUNK_TIMEOUT, wire.expect(kind::SNAPSHOT_TAKEN)).await.map_err(|_| slow())??;
+        timeout(SNAPSHOT_CHUNK_TIMEOUT, wire.expect(kind::SNAPSHOT_TAKEN))
+            .await
+            .map_err(|_| slow())??;
         Ok(answer.vote)
     }
 }

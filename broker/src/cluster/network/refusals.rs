@@ -1,6 +1,8 @@
-//! A node that does not lead passes the refusals that it has counted to the leader, which alone can write the audit trail.
+//! A node that does not lead passes the refusals that it has counted to the leader, which alone can
+//! write the audit trail.
 //!
-//! It does not know what a refusal means. `metrics/denied.rs` has the sums, and `server.rs` receives them.
+//! It does not know what a refusal means. `metrics/denied.rs` has the sums, and `server.rs`
+//! receives them.
 
 use std::io;
 use std::time::Duration;
@@ -18,8 +20,13 @@ use crate::cluster::status::ClusterStatus;
 /// How often the sums are passed on, and how long that may take.
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// Passes the sums on until the node stops, and once more then. A sender that is gone means a stop, too.
-pub(crate) async fn pass_on_refusals(identity: &Identity, status: impl Fn() -> ClusterStatus, mut stopped: oneshot::Receiver<()>) {
+/// Passes the sums on until the node stops, and once more then. A sender that is gone means a stop,
+/// too.
+pub(crate) async fn pass_on_refusals(
+    identity: &Identity,
+    status: impl Fn() -> ClusterStatus,
+    mut stopped: oneshot::Receiver<()>,
+) {
     loop {
         let is_last = timeout(INTERVAL, &mut stopped).await.is_ok();
         if !identity.metrics.denials.are_none() {
@@ -33,10 +40,19 @@ pub(crate) async fn pass_on_refusals(identity: &Identity, status: impl Fn() -> C
 
 async fn pass_on(identity: &Identity, status: ClusterStatus) {
     let is_other_leader = |id| Some(id) == status.leader && id != status.node_id;
-    let Some(leader) = status.members.iter().find(|member| is_other_leader(member.id)) else { return };
+    let Some(leader) = status.members.iter().find(|member| is_other_leader(member.id)) else {
+        return;
+    };
     let sums = wire::AuditRecords { records: identity.metrics.denials.take(), next: None };
     let sent = async {
-        let (mut wire, _) = dial(identity, Some(status.cluster_id.clone()), leader.id, &leader.raft_address, Purpose::Request).await?;
+        let (mut wire, _) = dial(
+            identity,
+            Some(status.cluster_id.clone()),
+            leader.id,
+            &leader.raft_address,
+            Purpose::Request,
+        )
+        .await?;
         wire.send(kind::REFUSALS, &sums.encode_to_vec()).await?;
         wire.expect(kind::REFUSALS_TAKEN).await
     };

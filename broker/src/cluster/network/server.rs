@@ -12,7 +12,9 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
-use super::frames::{Appended, Delegation, SnapshotEnd, SnapshotHead, SnapshotWanted, Wire, broken, json, kind};
+use super::frames::{
+    Appended, Delegation, SnapshotEnd, SnapshotHead, SnapshotWanted, Wire, broken, json, kind,
+};
 use super::handshake::{Hello, Refused};
 use super::identity::Identity;
 use super::peer::ask_vote;
@@ -53,7 +55,8 @@ pub(crate) struct Server<F: Files> {
     /// One snapshot is taken at a time.
     pub(crate) receiving: tokio::sync::Mutex<SnapshotSpace>,
     pub(crate) reserve: Arc<Reserve>,
-    /// Set when a snapshot has replaced this node's state. A handler holds the read lock until its answer is durable.
+    /// Set when a snapshot has replaced this node's state. A handler holds the read lock until its
+    /// answer is durable.
     pub(crate) ended: tokio::sync::RwLock<bool>,
 }
 
@@ -89,11 +92,18 @@ async fn converse<F: Files>(stream: TcpStream, peer: SocketAddr, server: Arc<Ser
 
 impl<F: Files> Server<F> {
     /// Answers HELLO, and returns it. `None`: it is refused.
-    async fn greet(&self, hello: Hello, wire: &mut Wire, peer: SocketAddr) -> io::Result<Option<Hello>> {
+    async fn greet(
+        &self,
+        hello: Hello,
+        wire: &mut Wire,
+        peer: SocketAddr,
+    ) -> io::Result<Option<Hello>> {
         let own = self.log.hard_state().cluster_id;
         if let Err(mut refused) = self.identity.check(&hello, own.as_deref()) {
             let recovered_from = self.log.hard_state().recovered_from;
-            if hello.cluster.as_ref().is_some_and(|theirs| recovered_from.contains(theirs)) && !self.is_older(&hello) {
+            if hello.cluster.as_ref().is_some_and(|theirs| recovered_from.contains(theirs))
+                && !self.is_older(&hello)
+            {
                 refused.recovered_as.clone_from(&own);
             }
             self.supersede(&hello, own).await?;
@@ -103,9 +113,14 @@ impl<F: Files> Server<F> {
         if own.is_none() && !hello.probe && hello.cluster.is_some() {
             let cluster = hello.cluster.clone();
             tracing::info!(node = hello.from, cluster, "this node is added to a cluster");
-            self.log.change_hard_state(move |hard_state| hard_state.cluster_id = cluster).await.map_err(io::Error::other)?;
+            self.log
+                .change_hard_state(move |hard_state| hard_state.cluster_id = cluster)
+                .await
+                .map_err(io::Error::other)?;
         }
-        if let Some(address) = hello.address.clone().filter(|_| own.is_some() && own == hello.cluster) {
+        if let Some(address) =
+            hello.address.clone().filter(|_| own.is_some() && own == hello.cluster)
+        {
             self.identity.addresses.claims(hello.from, address);
         }
         self.identity.welcome(&hello, own, false, wire).await?;
@@ -114,15 +129,21 @@ impl<F: Files> Server<F> {
 
     /// Whether the sender was elected before this node started.
     fn is_older(&self, hello: &Hello) -> bool {
-        hello.leads.as_ref().is_some_and(|led| Duration::from_millis(led.for_ms) > self.since.elapsed())
+        hello
+            .leads
+            .as_ref()
+            .is_some_and(|led| Duration::from_millis(led.for_ms) > self.since.elapsed())
     }
 
-    /// Stops this node if it is the only voter of its cluster, and the sender leads another cluster that lists it as a member. Then it came
-    /// back with an empty disk and `--cluster-bootstrap`, and clients must not find two clusters. A cluster from `qwer-q cluster recover`
-    /// stays, unless the old one had a leader all the time.
+    /// Stops this node if it is the only voter of its cluster, and the sender leads another cluster
+    /// that lists it as a member. Then it came back with an empty disk and `--cluster-bootstrap`,
+    /// and clients must not find two clusters. A cluster from `qwer-q cluster recover` stays,
+    /// unless the old one had a leader all the time.
     async fn supersede(&self, hello: &Hello, own: Option<String>) -> io::Result<()> {
         let node_id = self.identity.node_id;
-        let (Some(_), Some(theirs), Some(led)) = (own, &hello.cluster, &hello.leads) else { return Ok(()) };
+        let (Some(_), Some(theirs), Some(led)) = (own, &hello.cluster, &hello.leads) else {
+            return Ok(());
+        };
         let is_alone = {
             let metrics = self.raft.metrics();
             let metrics = metrics.borrow();
@@ -134,15 +155,28 @@ impl<F: Files> Server<F> {
             return Ok(());
         }
         let successor = Successor::Elected(theirs.clone());
-        superseded::supersede(&self.log, &self.flags, &self.queue, successor).await.map_err(io::Error::other)
+        superseded::supersede(&self.log, &self.flags, &self.queue, successor)
+            .await
+            .map_err(io::Error::other)
     }
 
-    async fn answer(&self, wire: &mut Wire, kind: u8, body: bytes::Bytes, hello: &Hello) -> io::Result<()> {
+    async fn answer(
+        &self,
+        wire: &mut Wire,
+        kind: u8,
+        body: bytes::Bytes,
+        hello: &Hello,
+    ) -> io::Result<()> {
         if matches!(kind, kind::APPEND | kind::SNAPSHOT) {
             let asked = |id, address: String| {
-                let (identity, cluster) = (Arc::clone(&self.identity), self.log.hard_state().cluster_id);
+                let (identity, cluster) =
+                    (Arc::clone(&self.identity), self.log.hard_state().cluster_id);
                 // The leader may have moved since it was added.
-                let claimed = hello.address.as_ref().filter(|_| id == hello.from).map_or_else(|| address.clone(), |own| own.raft.clone());
+                let claimed = hello
+                    .address
+                    .as_ref()
+                    .filter(|_| id == hello.from)
+                    .map_or_else(|| address.clone(), |own| own.raft.clone());
                 async move {
                     tokio::select! {
                         Ok(answer) = ask_vote(&identity, cluster.clone(), id, &address) => Some(answer),
@@ -168,13 +202,19 @@ impl<F: Files> Server<F> {
         }
         match kind {
             kind::APPEND => {
-                let (bytes, shortage) = (body.len() as u64, Shortage(self.flags.shortage.load(Ordering::Acquire)));
+                let (bytes, shortage) =
+                    (body.len() as u64, Shortage(self.flags.shortage.load(Ordering::Acquire)));
                 let request = append::decode(body)?;
                 let has_entries = !request.entries.is_empty();
-                if has_entries && shortage.stops(Write::Move) && !self.reserve.has_room_to_follow(bytes) {
+                if has_entries
+                    && shortage.stops(Write::Move)
+                    && !self.reserve.has_room_to_follow(bytes)
+                {
                     return Err(io::Error::other(self.lacks(SEGMENT_BYTES.into())));
                 }
-                let response = rpc::append(&self.raft, &self.log, &self.flags, request).await.map_err(io::Error::other)?;
+                let response = rpc::append(&self.raft, &self.log, &self.flags, request)
+                    .await
+                    .map_err(io::Error::other)?;
                 if has_entries && response == AppendEntriesResponse::Success {
                     self.flags.missing_bytes.store(0, Ordering::Release);
                 }
@@ -182,16 +222,28 @@ impl<F: Files> Server<F> {
                     Some(_) => {
                         let is_low = self.flags.low.load(Ordering::Acquire);
                         let missing_bytes = self.flags.missing_bytes.load(Ordering::Acquire);
-                        wire.send_json(kind::APPENDED, &Appended { response, is_low, shortage, missing_bytes }).await
+                        wire.send_json(
+                            kind::APPENDED,
+                            &Appended { response, is_low, shortage, missing_bytes },
+                        )
+                        .await
                     }
                     None => wire.send_json(kind::APPENDED, &response).await,
                 }
             }
             kind::VOTE => {
-                let response = rpc::vote(&self.raft, &self.log, &self.flags, &self.lease, json(&body)?).await.map_err(io::Error::other)?;
+                let response =
+                    rpc::vote(&self.raft, &self.log, &self.flags, &self.lease, json(&body)?)
+                        .await
+                        .map_err(io::Error::other)?;
                 wire.send_json(kind::VOTED, &response).await
             }
-            kind::ELECT if matches!(State::of(&self.log, &self.flags, &self.lease), State::Empty | State::Filling) => {
+            kind::ELECT
+                if matches!(
+                    State::of(&self.log, &self.flags, &self.lease),
+                    State::Empty | State::Filling
+                ) =>
+            {
                 Err(broken("this node does not vote before it has caught up"))
             }
             kind::ELECT => {
@@ -199,12 +251,17 @@ impl<F: Files> Server<F> {
                 rpc::elect(&self.raft, &self.flags).await.map_err(io::Error::other)?;
                 wire.send(kind::ELECTING, &[]).await
             }
-            kind::LEAVE | kind::REFUSALS if self.flags.leads().is_none() => Err(broken("this node does not lead")),
+            kind::LEAVE | kind::REFUSALS if self.flags.leads().is_none() => {
+                Err(broken("this node does not lead"))
+            }
             kind::LEAVE => {
                 let Delegation { mut invited, claimed } = json(&body)?;
-                claimed.into_iter().for_each(|(node, address)| self.identity.addresses.claims(node, address));
+                claimed
+                    .into_iter()
+                    .for_each(|(node, address)| self.identity.addresses.claims(node, address));
                 let noted = self.log.change_hard_state(move |hard_state| {
-                    invited.retain(|(id, _)| hard_state.invited.iter().all(|(known, _)| known != id));
+                    invited
+                        .retain(|(id, _)| hard_state.invited.iter().all(|(known, _)| known != id));
                     hard_state.invited.extend(invited);
                 });
                 noted.await.map_err(io::Error::other)?;
@@ -225,7 +282,11 @@ impl<F: Files> Server<F> {
     /// Records and logs that the disk needs more space to catch up. Returns the message.
     fn lacks(&self, bytes: u64) -> String {
         self.flags.missing_bytes.store(bytes, Ordering::Release);
-        let text = format!("node {} cannot catch up: its disk needs {} more room", self.identity.node_id, quantity::bytes(bytes));
+        let text = format!(
+            "node {} cannot catch up: its disk needs {} more room",
+            self.identity.node_id,
+            quantity::bytes(bytes)
+        );
         if self.identity.log_throttle.allows("no room to catch up") {
             tracing::error!("{text}. Enlarge the disk, or purge messages");
         }
@@ -233,9 +294,16 @@ impl<F: Files> Server<F> {
     }
 
     /// Takes a snapshot if this node needs it and has room for it.
-    async fn receive_snapshot(&self, wire: &mut Wire, head: &SnapshotHead, from: u64) -> io::Result<()> {
+    async fn receive_snapshot(
+        &self,
+        wire: &mut Wire,
+        head: &SnapshotHead,
+        from: u64,
+    ) -> io::Result<()> {
         let Ok(mut room) = self.receiving.try_lock() else {
-            return wire.send_json(kind::REFUSED, &Refused::because("another snapshot is being taken")).await;
+            return wire
+                .send_json(kind::REFUSED, &Refused::because("another snapshot is being taken"))
+                .await;
         };
         let vote = self.raft.metrics().borrow().vote;
         let Some(last) = head.meta.last_log_id else { return Err(broken("a snapshot of nothing")) };
@@ -244,7 +312,11 @@ impl<F: Files> Server<F> {
             match room.find(&self.data_dir, head.bytes)? {
                 Fit::Beside => self.flags.missing_bytes.store(0, Ordering::Release),
                 Fit::Instead => return self.discard_data(head.vote, last).await,
-                Fit::Lacks(bytes) => return wire.send_json(kind::REFUSED, &Refused::because(self.lacks(bytes))).await,
+                Fit::Lacks(bytes) => {
+                    return wire
+                        .send_json(kind::REFUSED, &Refused::because(self.lacks(bytes)))
+                        .await;
+                }
             }
         } else if wanted {
             return Err(io::Error::other("this node starts again"));
@@ -266,14 +338,16 @@ impl<F: Files> Server<F> {
         built
     }
 
-    /// Restarts the node without its data. The connection ends, and the leader sends the snapshot again.
+    /// Restarts the node without its data. The connection ends, and the leader sends the snapshot
+    /// again.
     async fn discard_data(&self, vote: Vote, last: LogId) -> io::Result<()> {
         let mut ended = self.ended.write().await;
         if self.wants(vote, last).await? {
             data_dir::discard_data(&self.data_dir)?;
             *ended = true;
             tracing::warn!(
-                "the leader's snapshot has no room beside this node's old data, so the node deletes that. It votes again when it has caught up"
+                "the leader's snapshot has no room beside this node's old data, so the node \
+                 deletes that. It votes again when it has caught up"
             );
             // The receiver is gone only during a stop. The next start finds the marker.
             let _ = self.replaced.send(());
@@ -282,18 +356,31 @@ impl<F: Files> Server<F> {
     }
 
     /// Builds a snapshot beside the old data, and restarts the node from it.
-    async fn build_snapshot(&self, wire: &mut Wire, head: &SnapshotHead, last: LogId) -> io::Result<()> {
+    async fn build_snapshot(
+        &self,
+        wire: &mut Wire,
+        head: &SnapshotHead,
+        last: LogId,
+    ) -> io::Result<()> {
         let directory = data_dir::begin_incoming(&self.data_dir)?;
-        let mut incoming = blocking(move || Incoming::begin(&directory).map_err(io::Error::other)).await?;
+        let mut incoming =
+            blocking(move || Incoming::begin(&directory).map_err(io::Error::other)).await?;
         let mut received = SnapshotEnd { chunks: 0, crc: 0 };
         loop {
             let received_next = tokio::time::timeout(SNAPSHOT_CHUNK_TIMEOUT, wire.receive()).await;
-            let (kind, body) = received_next.map_err(|_| io::ErrorKind::TimedOut)??.ok_or(io::ErrorKind::UnexpectedEof)?;
+            let (kind, body) = received_next
+                .map_err(|_| io::ErrorKind::TimedOut)??
+                .ok_or(io::ErrorKind::UnexpectedEof)?;
             match kind {
                 kind::CHUNK => {
-                    let (crc, chunk) = body.split_first_chunk::<4>().ok_or_else(|| broken("a chunk without its checksum"))?;
+                    let (crc, chunk) = body
+                        .split_first_chunk::<4>()
+                        .ok_or_else(|| broken("a chunk without its checksum"))?;
                     if crc32c::crc32c(chunk) != u32::from_le_bytes(*crc) {
-                        return Err(broken(format!("chunk {} of the snapshot does not match its checksum", received.chunks)));
+                        return Err(broken(format!(
+                            "chunk {} of the snapshot does not match its checksum",
+                            received.chunks
+                        )));
                     }
                     received.chunks += 1;
                     received.crc = crc32c::crc32c_append(received.crc, chunk);
@@ -311,12 +398,18 @@ impl<F: Files> Server<F> {
                     }
                     break;
                 }
-                other => return Err(broken(format!("a frame of kind {other} is not part of a snapshot"))),
+                other => {
+                    return Err(broken(format!(
+                        "a frame of kind {other} is not part of a snapshot"
+                    )));
+                }
             }
         }
-        let applied = Applied { term: last.leader_id.term, index: record::journal_index(last.index), crc: 0 };
+        let applied =
+            Applied { term: last.leader_id.term, index: record::journal_index(last.index), crc: 0 };
         blocking(move || incoming.finish(applied).map_err(io::Error::other)).await?;
-        // The lock stops all acknowledgements from here on. The node may have followed a later leader meanwhile, so it checks again.
+        // The lock stops all acknowledgements from here on. The node may have followed a later
+        // leader meanwhile, so it checks again.
         let mut ended = self.ended.write().await;
         if !self.wants(head.vote, last).await? {
             return Err(io::Error::other("the log has gone on without the snapshot"));
@@ -338,6 +431,8 @@ impl<F: Files> Server<F> {
     }
 }
 
-async fn blocking<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send + 'static) -> io::Result<T> {
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> io::Result<T> {
     tokio::task::spawn_blocking(work).await.map_err(io::Error::other)?
 }

@@ -1,4 +1,5 @@
-//! The cluster's row in the store: the last applied log id, and the membership at that entry. Each checkpoint writes it in its transaction.
+//! The cluster's row in the store: the last applied log id, and the membership at that entry. Each
+//! checkpoint writes it in its transaction.
 
 use bytes::Bytes;
 use openraft::EntryPayload;
@@ -29,7 +30,8 @@ impl AppliedState {
     /// Advances over the next record of the journal. Returns its turn, if it has one.
     pub(crate) fn follow(&mut self, record: &Record<'_>) -> Result<Option<Bytes>, InvalidEntry> {
         let log_id = record::log_id_of(record)?;
-        let payload = record::decode(log_id, record.kind, Bytes::copy_from_slice(record.payload))?.payload;
+        let payload =
+            record::decode(log_id, record.kind, Bytes::copy_from_slice(record.payload))?.payload;
         self.last = Some(log_id);
         Ok(match payload {
             EntryPayload::Blank => None,
@@ -43,7 +45,10 @@ impl AppliedState {
 
     /// The state of a store that includes everything up to `applied`.
     pub(crate) fn through(&self, applied: Applied) -> AppliedState {
-        AppliedState { last: (applied.index > 0).then(|| record::log_id(applied.term, applied.index)), membership: self.membership.clone() }
+        AppliedState {
+            last: (applied.index > 0).then(|| record::log_id(applied.term, applied.index)),
+            membership: self.membership.clone(),
+        }
     }
 
     /// Decodes the row. `None`: it is damaged.
@@ -57,7 +62,10 @@ impl AppliedState {
     }
 
     pub(crate) fn row(&self) -> RowChange {
-        RowChange::Put { key: NODE_ROW.to_vec(), value: serde_json::to_vec(self).expect("numbers and text") }
+        RowChange::Put {
+            key: NODE_ROW.to_vec(),
+            value: serde_json::to_vec(self).expect("numbers and text"),
+        }
     }
 
     /// Reads the row of a store. `None`: the store does not belong to a node of a cluster.
@@ -67,6 +75,9 @@ impl AppliedState {
 
     pub(crate) fn of_snapshot(snapshot: &Snapshot) -> Result<Option<AppliedState>, StoreError> {
         let found = snapshot.row(NODE_ROW)?.map(serde_json::from_slice).transpose();
-        found.map_err(|source| StoreError::UnreadableRow { key: NODE_ROW.to_vec(), source: source.into() })
+        found.map_err(|source| StoreError::UnreadableRow {
+            key: NODE_ROW.to_vec(),
+            source: source.into(),
+        })
     }
 }

@@ -1,4 +1,5 @@
-//! The bounded queue of committed entries from Raft to the shard. Raft waits while the shard is far behind.
+//! The bounded queue of committed entries from Raft to the shard. Raft waits while the shard is far
+//! behind.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -53,7 +54,8 @@ pub(crate) struct ApplyQueue {
 struct Inner {
     items: VecDeque<Committed>,
     bytes: usize,
-    /// The shard waits in this queue, or will poll it before it waits elsewhere. So it needs no `wake`.
+    /// The shard waits in this queue, or will poll it before it waits elsewhere. So it needs no
+    /// `wake`.
     attentive: bool,
     /// The node's state has changed, and the shard has not seen that yet.
     nudged: bool,
@@ -61,7 +63,12 @@ struct Inner {
 
 impl ApplyQueue {
     pub(crate) fn new(wake: impl Fn() + Send + Sync + 'static) -> Arc<ApplyQueue> {
-        Arc::new(ApplyQueue { inner: Mutex::default(), filled: Signal::default(), taken: Notify::new(), wake: Box::new(wake) })
+        Arc::new(ApplyQueue {
+            inner: Mutex::default(),
+            filled: Signal::default(),
+            taken: Notify::new(),
+            wake: Box::new(wake),
+        })
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
@@ -107,7 +114,8 @@ impl ApplyQueue {
         self.lock().attentive = true;
     }
 
-    /// Whether the shard may wait elsewhere. If so, the next item wakes it. If not, it has an item or a nudge to handle first.
+    /// Whether the shard may wait elsewhere. If so, the next item wakes it. If not, it has an item
+    /// or a nudge to handle first.
     pub(crate) fn may_leave(&self) -> bool {
         let mut inner = self.lock();
         inner.attentive = !inner.items.is_empty() || inner.nudged;

@@ -1,14 +1,15 @@
-//! Pre-vote and election backoff. A node campaigns only if a majority of the voters would vote for it. A voter says so if it has no recent
-//! leader, and its log is not ahead of the candidate's.
+//! Pre-vote and election backoff. A node campaigns only if a majority of the voters would vote for
+//! it. A voter says so if it has no recent leader, and its log is not ahead of the candidate's.
 //!
-//! Without the first condition, a partitioned node would keep raising its term, and depose a healthy leader when it returns. Without the
-//! second, a node with a stale log would keep voting for itself just before the better candidate asks it. openraft rejects a stale
-//! candidate without adopting its term, so the two could repeat this for ever. Pre-vote does not affect safety, and does not delay an
-//! election.
+//! Without the first condition, a partitioned node would keep raising its term, and depose a
+//! healthy leader when it returns. Without the second, a node with a stale log would keep voting
+//! for itself just before the better candidate asks it. openraft rejects a stale candidate without
+//! adopting its term, so the two could repeat this for ever. Pre-vote does not affect safety, and
+//! does not delay an election.
 //!
-//! A candidate that loses backs off for a random time that grows. openraft 0.9 draws a node's election timeout only once, so two nodes with
-//! the same timeout would split every vote. It also waits two more seconds after it has seen a longer log, so the backoff must grow beyond
-//! that.
+//! A candidate that loses backs off for a random time that grows. openraft 0.9 draws a node's
+//! election timeout only once, so two nodes with the same timeout would split every vote. It also
+//! waits two more seconds after it has seen a longer log, so the backoff must grow beyond that.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -32,10 +33,12 @@ use crate::runtime::{now, part_of};
 /// How long others may take to say whether they would vote for this node.
 const PRE_VOTE_TIMEOUT: Duration = ELECTION_MAX;
 
-/// The longest backoff for each lost campaign. It must exceed an election timeout to separate two candidates.
+/// The longest backoff for each lost campaign. It must exceed an election timeout to separate two
+/// candidates.
 const BACKOFF_MAX: Duration = ELECTION_MAX.saturating_mul(2);
 
-/// Lost campaigns that lengthen the backoff. Then it can exceed openraft's longest wait, which is three times [`ELECTION_MAX`].
+/// Lost campaigns that lengthen the backoff. Then it can exceed openraft's longest wait, which is
+/// three times [`ELECTION_MAX`].
 const LOST_MAX: u32 = 3;
 
 /// How long a node whose disk is low lets others ask for votes before it does.
@@ -49,7 +52,8 @@ pub(crate) fn has_recent_leader(flags: &NodeFlags) -> bool {
     flags.heard().is_some_and(|heard| now().saturating_duration_since(heard) < ELECTION_MAX)
 }
 
-/// Enables and disables elections for as long as it is polled. `asked` sends a pre-vote with this node's last log id. `None`: no answer.
+/// Enables and disables elections for as long as it is polled. `asked` sends a pre-vote with this
+/// node's last log id. `None`: no answer.
 pub(crate) async fn watch<F: Files, A>(
     raft: &openraft::Raft<Raft>,
     log: &Log<F>,
@@ -72,7 +76,8 @@ pub(crate) async fn watch<F: Files, A>(
         if hangs != hung {
             if hangs {
                 tracing::warn!(
-                    "this node's disk hangs: nothing was synced for {DISK_HANG_TIMEOUT:?}; the node does not lead until the disk works again"
+                    "this node's disk hangs: nothing was synced for {DISK_HANG_TIMEOUT:?}; the \
+                     node does not lead until the disk works again"
                 );
             } else {
                 tracing::info!("this node's disk works again");
@@ -87,13 +92,17 @@ pub(crate) async fn watch<F: Files, A>(
             backoff = Backoff::default();
         }
         let allowed = !hangs && state.rights().campaigns && {
-            if leaderless_since.is_none() && raft.metrics().borrow().state == ServerState::Follower {
+            if leaderless_since.is_none() && raft.metrics().borrow().state == ServerState::Follower
+            {
                 leaderless_since = Some(now());
-                tracing::info!("this node hears no leader; it asks the others whether they would vote for it");
+                tracing::info!(
+                    "this node hears no leader; it asks the others whether they would vote for it"
+                );
             }
             // Nothing can be published while a node with a low disk leads.
             let goes_last = flags.low.load(Ordering::Acquire)
-                && leaderless_since.is_some_and(|since| now().saturating_duration_since(since) < LOW_WAITS);
+                && leaderless_since
+                    .is_some_and(|since| now().saturating_duration_since(since) < LOW_WAITS);
             !goes_last && backoff.is_over(raft) && wins_pre_vote(raft, log, &asked).await
         };
         raft.runtime_config().elect(allowed);
@@ -116,7 +125,9 @@ impl DiskWatchdog {
         if synced == last || synced != self.synced {
             *self = DiskWatchdog { synced, waits_since: None };
         }
-        synced != last && now().saturating_duration_since(*self.waits_since.get_or_insert_with(now)) > DISK_HANG_TIMEOUT
+        synced != last
+            && now().saturating_duration_since(*self.waits_since.get_or_insert_with(now))
+                > DISK_HANG_TIMEOUT
     }
 }
 
@@ -139,21 +150,31 @@ impl Backoff {
         };
         if state == ServerState::Candidate && term > self.term {
             let campaigns = self.campaigns.saturating_add(1);
-            *self = Backoff { term, campaigns, until: Some(now() + part_of(BACKOFF_MAX * campaigns.min(LOST_MAX))) };
+            *self = Backoff {
+                term,
+                campaigns,
+                until: Some(now() + part_of(BACKOFF_MAX * campaigns.min(LOST_MAX))),
+            };
         }
         self.until.is_none_or(|until| now() >= until)
     }
 }
 
 /// Whether a majority would vote for this node.
-async fn wins_pre_vote<F: Files, A>(raft: &openraft::Raft<Raft>, log: &Log<F>, asked: &impl Fn(u64, Address, Option<LogId>) -> A) -> bool
+async fn wins_pre_vote<F: Files, A>(
+    raft: &openraft::Raft<Raft>,
+    log: &Log<F>,
+    asked: &impl Fn(u64, Address, Option<LogId>) -> A,
+) -> bool
 where
     A: Future<Output = Option<bool>> + Send + 'static,
 {
     let membership = Arc::clone(&raft.metrics().borrow().membership_config);
     let membership = membership.membership();
     let (own, last) = (log.hard_state().node_id, log.last());
-    let others = membership.nodes().filter(|(id, _)| **id != own && membership.get_joint_config().iter().any(|voters| voters.contains(id)));
+    let others = membership.nodes().filter(|(id, _)| {
+        **id != own && membership.get_joint_config().iter().any(|voters| voters.contains(id))
+    });
     let mut willing = BTreeSet::from([own]);
     let is_quorum = |willing: &BTreeSet<u64>| {
         let mut configurations = membership.get_joint_config().iter();
@@ -164,11 +185,15 @@ where
         return true;
     }
     // It does not wait for the remaining voters once it has a majority.
-    until_enough(others.map(|(id, address)| (*id, asked(*id, address.clone(), last))), PRE_VOTE_TIMEOUT, |id, would_vote| {
-        if would_vote {
-            willing.insert(id);
-        }
-        is_quorum(&willing)
-    })
+    until_enough(
+        others.map(|(id, address)| (*id, asked(*id, address.clone(), last))),
+        PRE_VOTE_TIMEOUT,
+        |id, would_vote| {
+            if would_vote {
+                willing.insert(id);
+            }
+            is_quorum(&willing)
+        },
+    )
     .await
 }

@@ -8,8 +8,8 @@ use openraft::AsyncRuntime;
 
 use super::types::Runtime;
 
-/// Passes each answer to `is_enough` until that returns true, and returns whether it did. Each request has `time_limit`, and gives `None`
-/// if it fails.
+/// Passes each answer to `is_enough` until that returns true, and returns whether it did. Each
+/// request has `time_limit`, and gives `None` if it fails.
 pub(crate) async fn until_enough<T, A>(
     asked: impl IntoIterator<Item = (u64, A)>,
     time_limit: Duration,

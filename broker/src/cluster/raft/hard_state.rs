@@ -1,7 +1,8 @@
-//! Raft's hard state: what a node must keep besides its log. That is its identity, its vote, and the last purged entry.
+//! Raft's hard state: what a node must keep besides its log. That is its identity, its vote, and
+//! the last purged entry.
 //!
-//! It is one small file that is replaced atomically, so a crash leaves either the old or the new state. This module does not decide when
-//! the state changes. Read on in `log.rs`.
+//! It is one small file that is replaced atomically, so a crash leaves either the old or the new
+//! state. This module does not decide when the state changes. Read on in `log.rs`.
 
 use std::io;
 
@@ -30,15 +31,18 @@ pub(crate) struct HardState {
     pub(crate) purged: Option<LogId>,
     /// Nodes that the bootstrap still has to add, each with its id and its `host:port`.
     pub(crate) invited: Vec<(u64, String)>,
-    /// Set while the node has no files yet or has lost them. The node does not vote until it has caught up.
+    /// Set while the node has no files yet or has lost them. The node does not vote until it has
+    /// caught up.
     pub(crate) healing: Option<Healing>,
     /// The cluster that has replaced this one. If it is set, the node refuses to start.
     #[serde(default)]
     pub(crate) gives_way_to: Option<Successor>,
-    /// The clusters that lost their majority, if `qwer-q cluster recover` has made this node the first node of a new cluster.
+    /// The clusters that lost their majority, if `qwer-q cluster recover` has made this node the
+    /// first node of a new cluster.
     #[serde(default)]
     pub(crate) recovered_from: Vec<String>,
-    /// `qwer-q cluster recover` was interrupted. The node does not start until that command has run again.
+    /// `qwer-q cluster recover` was interrupted. The node does not start until that command has run
+    /// again.
     #[serde(default)]
     pub(crate) is_recovering: bool,
 }
@@ -46,9 +50,11 @@ pub(crate) struct HardState {
 /// How far a node that has lost its files must catch up before it votes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Healing {
-    /// The leader's last index when this node first heard from it. `None`: it has not heard from a leader yet.
+    /// The leader's last index when this node first heard from it. `None`: it has not heard from a
+    /// leader yet.
     pub(crate) until: Option<u64>,
-    /// The node has also lost its vote, and does not know yet which leaders it may follow. See `membership/rejoin.rs`.
+    /// The node has also lost its vote, and does not know yet which leaders it may follow. See
+    /// `membership/rejoin.rs`.
     #[serde(default)]
     pub(crate) has_no_promises: bool,
     /// The last entry that the other nodes had when this node learnt which leaders it may follow.
@@ -62,7 +68,8 @@ pub(crate) struct Healing {
 pub(crate) enum Successor {
     /// This node has bootstrapped a cluster alone, while its former cluster still had a leader.
     Elected(String),
-    /// The majority was lost, and `qwer-q cluster recover` has made the new cluster from a surviving node.
+    /// The majority was lost, and `qwer-q cluster recover` has made the new cluster from a
+    /// surviving node.
     Recovered(String),
 }
 
@@ -74,17 +81,22 @@ pub(crate) enum HardStateError {
     Io { file: String, action: &'static str, source: io::Error },
     /// The file is damaged.
     #[error(
-        "{file} is damaged, and without it this node could vote twice; it cannot come back under its number. Remove it from the cluster \
-         (`qwer-q cluster remove`), empty its data directory, and start it with a new --cluster-node-id to add it again"
+        "{file} is damaged, and without it this node could vote twice; it cannot come back under \
+         its number. Remove it from the cluster (`qwer-q cluster remove`), empty its data \
+         directory, and start it with a new --cluster-node-id to add it again"
     )]
     Damaged { file: String },
     /// A newer version wrote it.
-    #[error("{file} was written by a newer version (format {found}, this one knows {VERSION}); start that version")]
+    #[error(
+        "{file} was written by a newer version (format {found}, this one knows {VERSION}); start \
+         that version"
+    )]
     Newer { file: String, found: u32 },
 }
 
 impl HardState {
-    /// The state of a node with an empty directory. The node may have voted before and lost its disk, so it must catch up before it votes.
+    /// The state of a node with an empty directory. The node may have voted before and lost its
+    /// disk, so it must catch up before it votes.
     pub(crate) fn new(node_id: u64) -> HardState {
         let healing = Some(Healing { has_no_promises: true, ..Healing::default() });
         HardState {
@@ -109,9 +121,10 @@ impl HardState {
 
     /// Keeps the vote, but forgets that it made a leader. A node does this at each start.
     ///
-    /// Otherwise openraft would let a restarted leader continue its term. That leader may have lost entries that its followers already have
-    /// (see `log.rs`), and would use their indexes for other entries of the same term. So it must win a new election. If another node was
-    /// the leader, this node cannot know whether it is still alive.
+    /// Otherwise openraft would let a restarted leader continue its term. That leader may have lost
+    /// entries that its followers already have (see `log.rs`), and would use their indexes for
+    /// other entries of the same term. So it must win a new election. If another node was the
+    /// leader, this node cannot know whether it is still alive.
     pub(crate) fn forget_leader(&mut self) {
         if let Some(vote) = &mut self.vote {
             vote.committed = false;
@@ -125,7 +138,8 @@ impl HardState {
 
     /// Reads the file; `None` when there is none.
     pub(crate) fn load<F: Files>(files: &F) -> Result<Option<HardState>, HardStateError> {
-        let io = |action| move |source| HardStateError::Io { file: files.display(NAME), action, source };
+        let io =
+            |action| move |source| HardStateError::Io { file: files.display(NAME), action, source };
         if !files.list().map_err(io("listing the directory"))?.iter().any(|name| name == NAME) {
             return Ok(None);
         }
@@ -147,14 +161,16 @@ impl HardState {
 
     /// Replaces the file; durable on return.
     pub(crate) fn save<F: Files>(&self, files: &F) -> Result<(), HardStateError> {
-        let io = |action| move |source| HardStateError::Io { file: files.display(NAME), action, source };
+        let io =
+            |action| move |source| HardStateError::Io { file: files.display(NAME), action, source };
         let json = serde_json::to_vec(self).expect("numbers and text");
         let new = format!("{NAME}.new");
         if files.list().map_err(io("listing the directory"))?.contains(&new) {
             files.remove(&new).map_err(io("removing an unfinished one"))?;
         }
         let file = files.create(&new).map_err(io("creating its successor"))?;
-        file.write_at(0, &[&checksum(&json)[..], &json].concat()).map_err(io("writing its successor"))?;
+        file.write_at(0, &[&checksum(&json)[..], &json].concat())
+            .map_err(io("writing its successor"))?;
         file.sync_data().map_err(io("syncing its successor"))?;
         files.rename(&new, NAME).map_err(io("replacing it"))?;
         files.sync_dir().map_err(io("syncing the directory"))
@@ -195,9 +211,15 @@ mod tests {
             let mut bytes = whole.clone();
             bytes[at] ^= 1;
             std::fs::write(&path, &bytes).unwrap();
-            assert!(matches!(HardState::load(&files), Err(HardStateError::Damaged { .. })), "byte {at}");
+            assert!(
+                matches!(HardState::load(&files), Err(HardStateError::Damaged { .. })),
+                "byte {at}"
+            );
             std::fs::write(&path, &whole[..at]).unwrap();
-            assert!(matches!(HardState::load(&files), Err(HardStateError::Damaged { .. })), "{at} bytes");
+            assert!(
+                matches!(HardState::load(&files), Err(HardStateError::Damaged { .. })),
+                "{at} bytes"
+            );
         }
     }
 }

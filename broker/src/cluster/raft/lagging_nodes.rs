@@ -1,7 +1,9 @@
-//! Keeps the log for followers that got a snapshot, from that snapshot on, until they have caught up.
+//! Keeps the log for followers that got a snapshot, from that snapshot on, until they have caught
+//! up.
 //!
-//! Otherwise the log could be purged during a long transfer, and a busy cluster would send one snapshot after another. A follower that
-//! makes no progress is dropped from the list, so that a dead one cannot fill the leader's disk.
+//! Otherwise the log could be purged during a long transfer, and a busy cluster would send one
+//! snapshot after another. A follower that makes no progress is dropped from the list, so that a
+//! dead one cannot fill the leader's disk.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -19,7 +21,8 @@ pub(crate) struct LaggingNodes {
 struct LaggingNode {
     /// The index of the last entry that it has, or will have.
     through: u64,
-    /// The time of its last progress. `None`: its snapshot is in flight, which has a timeout of its own.
+    /// The time of its last progress. `None`: its snapshot is in flight, which has a timeout of its
+    /// own.
     since: Option<Instant>,
 }
 
@@ -43,9 +46,14 @@ impl LaggingNodes {
         }
     }
 
-    /// The last entry that may be purged, which is `until` at most. `matched` gives each follower's match index. `None`: this node does not
-    /// lead, and keeps nothing for others.
-    pub(crate) fn purge_limit(&self, until: u64, matched: Option<&dyn Fn(u64) -> Option<u64>>, now: Instant) -> u64 {
+    /// The last entry that may be purged, which is `until` at most. `matched` gives each follower's
+    /// match index. `None`: this node does not lead, and keeps nothing for others.
+    pub(crate) fn purge_limit(
+        &self,
+        until: u64,
+        matched: Option<&dyn Fn(u64) -> Option<u64>>,
+        now: Instant,
+    ) -> u64 {
         let mut nodes = self.nodes();
         let Some(matched) = matched else {
             nodes.clear();
@@ -61,7 +69,11 @@ impl LaggingNodes {
             }
             let waits = now.saturating_duration_since(since) < CATCH_UP_TIMEOUT;
             if !waits {
-                tracing::warn!(node, "a node has made no progress since it got a snapshot; the log is no longer kept for it");
+                tracing::warn!(
+                    node,
+                    "a node has made no progress since it got a snapshot; the \
+                    log is no longer kept for it"
+                );
             }
             waits
         });
@@ -82,12 +94,27 @@ mod tests {
         let (lagging_nodes, now) = (LaggingNodes::default(), Instant::now());
         assert_eq!(lagging_nodes.purge_limit(500, Some(&nobody), now), 500);
         lagging_nodes.snapshot_started(2, 100);
-        assert_eq!(lagging_nodes.purge_limit(500, Some(&nobody), now + 10 * CATCH_UP_TIMEOUT), 100, "a transfer takes as long as it takes");
+        assert_eq!(
+            lagging_nodes.purge_limit(500, Some(&nobody), now + 10 * CATCH_UP_TIMEOUT),
+            100,
+            "a transfer takes as long as it takes"
+        );
         lagging_nodes.snapshot_ended(2, true, now);
         assert_eq!(lagging_nodes.purge_limit(600, Some(&nobody), now), 100);
-        assert_eq!(lagging_nodes.purge_limit(600, Some(&|node| (node == 2).then_some(300)), now), 300);
-        assert_eq!(lagging_nodes.purge_limit(700, Some(&|_| Some(700)), now), 700, "it has what would be kept without it");
-        assert_eq!(lagging_nodes.purge_limit(800, Some(&|_| Some(700)), now), 800, "and is like any other from then on");
+        assert_eq!(
+            lagging_nodes.purge_limit(600, Some(&|node| (node == 2).then_some(300)), now),
+            300
+        );
+        assert_eq!(
+            lagging_nodes.purge_limit(700, Some(&|_| Some(700)), now),
+            700,
+            "it has what would be kept without it"
+        );
+        assert_eq!(
+            lagging_nodes.purge_limit(800, Some(&|_| Some(700)), now),
+            800,
+            "and is like any other from then on"
+        );
     }
 
     #[test]
@@ -95,8 +122,14 @@ mod tests {
         let (lagging_nodes, now) = (LaggingNodes::default(), Instant::now());
         lagging_nodes.snapshot_started(2, 100);
         lagging_nodes.snapshot_ended(2, true, now);
-        assert_eq!(lagging_nodes.purge_limit(500, Some(&|_| Some(100)), now + CATCH_UP_TIMEOUT / 2), 100);
-        assert_eq!(lagging_nodes.purge_limit(500, Some(&|_| Some(100)), now + CATCH_UP_TIMEOUT), 500);
+        assert_eq!(
+            lagging_nodes.purge_limit(500, Some(&|_| Some(100)), now + CATCH_UP_TIMEOUT / 2),
+            100
+        );
+        assert_eq!(
+            lagging_nodes.purge_limit(500, Some(&|_| Some(100)), now + CATCH_UP_TIMEOUT),
+            500
+        );
         lagging_nodes.snapshot_started(3, 200);
         lagging_nodes.snapshot_ended(3, false, now);
         assert_eq!(lagging_nodes.purge_limit(500, Some(&nobody), now), 500);
@@ -107,6 +140,10 @@ mod tests {
         let (lagging_nodes, now) = (LaggingNodes::default(), Instant::now());
         lagging_nodes.snapshot_started(2, 100);
         assert_eq!(lagging_nodes.purge_limit(500, None, now), 500);
-        assert_eq!(lagging_nodes.purge_limit(500, Some(&nobody), now), 500, "and begins anew when it leads again");
+        assert_eq!(
+            lagging_nodes.purge_limit(500, Some(&nobody), now),
+            500,
+            "and begins anew when it leads again"
+        );
     }
 }

@@ -1,8 +1,9 @@
 //! The leader lease: the time in which no other node can have been elected.
 //!
-//! A follower refuses its vote for [`ELECTION_MAX`](crate::limits::ELECTION_MAX) after each request of its leader, and after a start. So
-//! the lease runs from the moment at which the leader sent a request that a quorum has answered. The leader always counts toward that
-//! quorum. Its clock includes the time in which its machine was suspended (`moment.rs`).
+//! A follower refuses its vote for [`ELECTION_MAX`](crate::limits::ELECTION_MAX) after each request
+//! of its leader, and after a start. So the lease runs from the moment at which the leader sent a
+//! request that a quorum has answered. The leader always counts toward that quorum. Its clock
+//! includes the time in which its machine was suspended (`moment.rs`).
 //!
 //! The answers also carry the state of each disk, because a quorum must have space for a publish.
 
@@ -17,7 +18,8 @@ use super::types::Membership;
 use crate::limits::{LEADER_LEASE, NODE_ALIVE};
 use crate::store::{Shortage, Write};
 
-/// How long a disk must not have been low before its node may take over from a leader with a low disk.
+/// How long a disk must not have been low before its node may take over from a leader with a low
+/// disk.
 const AMPLE: Duration = Duration::from_secs(30);
 
 /// The last answers of the members, from which the lease follows.
@@ -55,7 +57,8 @@ struct Disk {
     was_low: Option<Moment>,
 }
 
-/// A leader's view of its cluster. It is part of the handshake, so the names of the fields must not change.
+/// A leader's view of its cluster. It is part of the handshake, so the names of the fields must not
+/// change.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct LeaderInfo {
     /// The voters, of both configurations while they change.
@@ -83,7 +86,8 @@ impl Lease {
     pub(crate) fn set_members(&self, membership: &Membership) {
         let mut inner = self.lock();
         inner.voters.clone_from(membership.get_joint_config());
-        inner.members = membership.nodes().map(|(id, address)| (*id, address.raft.clone())).collect();
+        inner.members =
+            membership.nodes().map(|(id, address)| (*id, address.raft.clone())).collect();
     }
 
     /// Whether other nodes vote.
@@ -99,11 +103,17 @@ impl Lease {
     /// What this node reports about its cluster as a leader.
     pub(crate) fn led(&self, now: Moment) -> LeaderInfo {
         let inner = self.lock();
-        let needs_others = inner.voters.iter().any(|voters| voters.iter().any(|id| *id != self.node_id));
+        let needs_others =
+            inner.voters.iter().any(|voters| voters.iter().any(|id| *id != self.node_id));
         let has_majority = needs_others && inner.holds(self.node_id, inner.term, now);
         let led_for = inner.since.map_or(Duration::ZERO, |since| now.since(since));
         let for_ms = u64::try_from(led_for.as_millis()).unwrap_or(u64::MAX);
-        LeaderInfo { voters: inner.voters.clone(), members: inner.members.clone(), has_majority, for_ms }
+        LeaderInfo {
+            voters: inner.voters.clone(),
+            members: inner.members.clone(),
+            has_majority,
+            for_ms,
+        }
     }
 
     /// Records the answer to a request of this term that was sent at `sent`.
@@ -121,7 +131,8 @@ impl Lease {
         *last = sent.max(*last);
     }
 
-    /// Records whether a member's disk is low, from its answer to a request sent at `sent`. Returns whether that has changed.
+    /// Records whether a member's disk is low, from its answer to a request sent at `sent`. Returns
+    /// whether that has changed.
     pub(crate) fn notes_disk(&self, node: u64, is_low: bool, sent: Moment) -> bool {
         let mut inner = self.lock();
         let disk = inner.disks.entry(node).or_default();
@@ -154,14 +165,26 @@ impl Lease {
         was_low.is_none_or(|at| now.since(at) >= AMPLE)
     }
 
-    /// Whether full disks leave no quorum for this write. `own_is_low` is the state of this node's disk.
+    /// Whether full disks leave no quorum for this write. `own_is_low` is the state of this node's
+    /// disk.
     pub(crate) fn lacks_room(&self, write: Write, own_is_low: bool, now: Moment) -> bool {
         let inner = self.lock();
-        let lacks = |disk: &Disk| disk.shortage.stops(write) || disk.is_low && write == Write::Publish;
-        let is_low = |node: u64| if node == self.node_id { own_is_low } else { inner.disks.get(&node).is_some_and(lacks) };
-        let answers = |node: u64| inner.answered.get(&node).is_some_and(|sent| now.since(*sent) < NODE_ALIVE);
+        let lacks =
+            |disk: &Disk| disk.shortage.stops(write) || disk.is_low && write == Write::Publish;
+        let is_low = |node: u64| {
+            if node == self.node_id {
+                own_is_low
+            } else {
+                inner.disks.get(&node).is_some_and(lacks)
+            }
+        };
+        let answers =
+            |node: u64| inner.answered.get(&node).is_some_and(|sent| now.since(*sent) < NODE_ALIVE);
         inner.voters.iter().any(|voters| {
-            let able = voters.iter().filter(|node| !is_low(**node) && (**node == self.node_id || answers(**node))).count();
+            let able = voters
+                .iter()
+                .filter(|node| !is_low(**node) && (**node == self.node_id || answers(**node)))
+                .count();
             able <= voters.len() / 2 && voters.iter().any(|node| is_low(*node))
         })
     }
@@ -188,9 +211,12 @@ impl Inner {
             return false;
         }
         self.voters.iter().all(|voters| {
-            let others_needed = (voters.len() / 2 + 1).saturating_sub(usize::from(voters.contains(&own)));
+            let others_needed =
+                (voters.len() / 2 + 1).saturating_sub(usize::from(voters.contains(&own)));
             let fresh = |node: &&u64| {
-                **node != own && self.term == term && self.answered.get(node).is_some_and(|sent| now.since(*sent) < LEADER_LEASE)
+                **node != own
+                    && self.term == term
+                    && self.answered.get(node).is_some_and(|sent| now.since(*sent) < LEADER_LEASE)
             };
             voters.iter().filter(fresh).count() >= others_needed
         })
@@ -245,7 +271,10 @@ mod tests {
         assert_eq!(lease.last_contact(3), None);
         lease.answered(7, 2, start);
         lease.answered(7, 2, start + LEADER_LEASE);
-        assert_eq!((lease.last_contact(2), lease.last_contact(3)), (Some(start + LEADER_LEASE), Some(start)));
+        assert_eq!(
+            (lease.last_contact(2), lease.last_contact(3)),
+            (Some(start + LEADER_LEASE), Some(start))
+        );
         lease.answered(8, 3, start + LEADER_LEASE);
         assert_eq!(lease.last_contact(2), Some(start + LEADER_LEASE));
     }
@@ -254,14 +283,23 @@ mod tests {
     fn a_quorum_needs_room_when_too_few_others_have_some() {
         let lease = lease(&[&[1, 2, 3]]);
         let start = Moment::now();
-        assert!(!lease.lacks_room(Write::Publish, false, start), "that they are silent does not mean that they are low");
+        assert!(
+            !lease.lacks_room(Write::Publish, false, start),
+            "that they are silent does not mean that they are low"
+        );
         lease.answered(7, 2, start);
         lease.answered(7, 3, start);
         assert!(!lease.lacks_room(Write::Publish, true, start), "the others are a quorum");
-        assert!(lease.notes_disk(2, true, start) && !lease.notes_disk(2, true, start), "it has changed once");
+        assert!(
+            lease.notes_disk(2, true, start) && !lease.notes_disk(2, true, start),
+            "it has changed once"
+        );
         assert!(!lease.lacks_room(Write::Publish, false, start));
         assert!(lease.lacks_room(Write::Publish, true, start));
-        assert!(lease.lacks_room(Write::Publish, false, start + NODE_ALIVE), "node 3 is silent, so node 2 is needed");
+        assert!(
+            lease.lacks_room(Write::Publish, false, start + NODE_ALIVE),
+            "node 3 is silent, so node 2 is needed"
+        );
         lease.notes_disk(3, true, start);
         assert!(lease.lacks_room(Write::Publish, false, start));
         lease.notes_disk(3, false, start);

@@ -1,12 +1,13 @@
 //! The journal as Raft's log.
 //!
-//! One thread owns the journal and does group commit: entries that arrive during a sync share the next one.
-//! What is not yet applied stays in memory, from where it is replicated and applied. A leader keeps some more for its followers. Older
-//! entries are read back from the files.
+//! One thread owns the journal and does group commit: entries that arrive during a sync share the
+//! next one. What is not yet applied stays in memory, from where it is replicated and applied. A
+//! leader keeps some more for its followers. Older entries are read back from the files.
 //!
-//! A leader's own entries are reported to Raft before they are synced, so that its followers write them at the same time. Nobody is told
-//! that they are committed before this node has synced them too: the state machine waits for [`Log::synced`], and `network/` tells
-//! followers of no commit beyond it.
+//! A leader's own entries are reported to Raft before they are synced, so that its followers write
+//! them at the same time. Nobody is told that they are committed before this node has synced them
+//! too: the state machine waits for [`Log::synced`], and `network/` tells followers of no commit
+//! beyond it.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::fmt::Debug;
@@ -76,7 +77,11 @@ pub(crate) struct Log<F: Files> {
 
 impl<F: Files> Clone for Log<F> {
     fn clone(&self) -> Log<F> {
-        Log { shared: Arc::clone(&self.shared), jobs: self.jobs.clone(), reader: self.reader.clone() }
+        Log {
+            shared: Arc::clone(&self.shared),
+            jobs: self.jobs.clone(),
+            reader: self.reader.clone(),
+        }
     }
 }
 
@@ -155,10 +160,14 @@ impl Cache {
         }
     }
 
-    /// Evicts entries that are applied and synced. A leader keeps up to [`LOG_CACHE_BYTES_MAX`] of them for its followers.
+    /// Evicts entries that are applied and synced. A leader keeps up to [`LOG_CACHE_BYTES_MAX`] of
+    /// them for its followers.
     fn trim(&mut self, synced: u64) {
         let below = self.applied.min(synced);
-        let leads = self.hard_state.vote.is_some_and(|vote| vote.leader_id.voted_for == Some(self.hard_state.node_id));
+        let leads = self
+            .hard_state
+            .vote
+            .is_some_and(|vote| vote.leader_id.voted_for == Some(self.hard_state.node_id));
         let bytes_max = if leads { LOG_CACHE_BYTES_MAX } else { 0 };
         while self.bytes > bytes_max
             && let Some(entry) = self.entries.pop_front_if(|entry| entry.log_id.index < below)
@@ -175,9 +184,17 @@ pub(crate) fn next(log_id: Option<LogId>) -> u64 {
 
 impl<F: Files> Log<F> {
     /// Takes over an open journal whose last entry is `last`. What is applied ends below `applied`.
-    pub(crate) fn start(journal: Journal<F>, files: F, hard_state: HardState, last: Option<LogId>, applied: u64) -> io::Result<Log<F>> {
+    pub(crate) fn start(
+        journal: Journal<F>,
+        files: F,
+        hard_state: HardState,
+        last: Option<LogId>,
+        applied: u64,
+    ) -> io::Result<Log<F>> {
         let (log, writer, inbox) = Log::new(journal, files, hard_state, last, applied);
-        let thread = std::thread::Builder::new().name("raft log".to_owned()).spawn(move || writer.run(&inbox))?;
+        let thread = std::thread::Builder::new()
+            .name("raft log".to_owned())
+            .spawn(move || writer.run(&inbox))?;
         *log.shared.thread.lock().unwrap_or_else(PoisonError::into_inner) = Some(thread);
         Ok(log)
     }
@@ -204,8 +221,15 @@ impl<F: Files> Log<F> {
             lagging_nodes: LaggingNodes::default(),
             reuse: Reuse::new(),
         });
-        let writer =
-            Writer { journal, files, shared: Arc::clone(&shared), back: jobs.clone(), buffer: Vec::new(), spare: None, failed: false };
+        let writer = Writer {
+            journal,
+            files,
+            shared: Arc::clone(&shared),
+            back: jobs.clone(),
+            buffer: Vec::new(),
+            spare: None,
+            failed: false,
+        };
         (Log { shared, jobs, reader }, writer, inbox)
     }
 
@@ -252,7 +276,8 @@ impl<F: Files> Log<F> {
         self.shared.cache().last
     }
 
-    /// A checkpoint through the journal's record `index` is durable, and has messages in the segments `kept`.
+    /// A checkpoint through the journal's record `index` is durable, and has messages in the
+    /// segments `kept`.
     pub(crate) fn checkpointed(&self, index: u64, kept: BTreeSet<u32>) {
         self.shared.reuse.note(Covered { index, kept });
         // A thread that is gone has said so.
@@ -297,7 +322,10 @@ impl<F: Files> Log<F> {
     }
 
     /// Changes the hard state; durable on return.
-    pub(crate) async fn change_hard_state(&self, change: impl FnOnce(&mut HardState) + Send + 'static) -> Result<(), LogError> {
+    pub(crate) async fn change_hard_state(
+        &self,
+        change: impl FnOnce(&mut HardState) + Send + 'static,
+    ) -> Result<(), LogError> {
         self.job(|done| Job::Change { change: Box::new(change), done }).await
     }
 
@@ -309,7 +337,10 @@ impl<F: Files> Log<F> {
 
     /// Whether this node has proposed these entries as the current leader.
     fn are_own(&self, cache: &Cache, entries: &[Entry]) -> bool {
-        let Some(vote) = cache.hard_state.vote.filter(|vote| vote.committed && vote.leader_id.voted_for == Some(self.shared.node_id))
+        let Some(vote) = cache
+            .hard_state
+            .vote
+            .filter(|vote| vote.committed && vote.leader_id.voted_for == Some(self.shared.node_id))
         else {
             return false;
         };
@@ -335,7 +366,12 @@ impl<F: Files> Log<F> {
     }
 
     /// Entries from `start` until `end` or `bytes_max` bytes; at least one, if there is one.
-    async fn read(&self, start: u64, end: u64, bytes_max: usize) -> Result<Vec<Entry>, StorageError> {
+    async fn read(
+        &self,
+        start: u64,
+        end: u64,
+        bytes_max: usize,
+    ) -> Result<Vec<Entry>, StorageError> {
         let mut entries = Vec::new();
         let mut bytes = 0;
         let cached_from = {
@@ -343,7 +379,9 @@ impl<F: Files> Log<F> {
             let first = cache.first();
             if start >= first {
                 let skipped = usize::try_from(start - first).unwrap_or(usize::MAX);
-                for entry in cache.entries.iter().skip(skipped).take_while(|entry| entry.log_id.index < end) {
+                for entry in
+                    cache.entries.iter().skip(skipped).take_while(|entry| entry.log_id.index < end)
+                {
                     if bytes >= bytes_max {
                         break;
                     }
@@ -356,7 +394,8 @@ impl<F: Files> Log<F> {
         };
         let (reader, until) = (self.reader.clone(), end.min(cached_from));
         let read = blocking(move || read_journal(&reader, start, until, bytes_max)).await;
-        let mut entries = read.ok_or_else(|| on_read(&LogError::Stopped))?.map_err(|error| on_read(&error))?;
+        let mut entries =
+            read.ok_or_else(|| on_read(&LogError::Stopped))?.map_err(|error| on_read(&error))?;
         let so_far: usize = entries.iter().map(bytes_of).sum();
         // The cache may have evicted entries during the read.
         if so_far < bytes_max && cached_from < end {
@@ -366,7 +405,12 @@ impl<F: Files> Log<F> {
     }
 }
 
-fn read_journal<H: crate::files::File>(reader: &Reader<H>, start: u64, end: u64, bytes_max: usize) -> Result<Vec<Entry>, LogError> {
+fn read_journal<H: crate::files::File>(
+    reader: &Reader<H>,
+    start: u64,
+    end: u64,
+    bytes_max: usize,
+) -> Result<Vec<Entry>, LogError> {
     let mut entries = Vec::new();
     let mut bytes = 0;
     let mut broken = None;
@@ -426,7 +470,11 @@ impl<F: Files> RaftLogReader<Raft> for Log<F> {
         self.read(start.max(kept), end, usize::MAX).await
     }
 
-    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry>, StorageError> {
+    async fn limited_get_log_entries(
+        &mut self,
+        start: u64,
+        end: u64,
+    ) -> Result<Vec<Entry>, StorageError> {
         self.read(start, end, REPLICATED_BYTES).await
     }
 }
@@ -453,7 +501,11 @@ impl<F: Files> RaftLogStorage<Raft> for Log<F> {
         Ok(self.shared.cache().hard_state.vote)
     }
 
-    async fn append<I>(&mut self, entries: I, callback: LogFlushed<Raft>) -> Result<(), StorageError>
+    async fn append<I>(
+        &mut self,
+        entries: I,
+        callback: LogFlushed<Raft>,
+    ) -> Result<(), StorageError>
     where
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
@@ -473,11 +525,15 @@ impl<F: Files> RaftLogStorage<Raft> for Log<F> {
     }
 
     async fn truncate(&mut self, log_id: LogId) -> Result<(), StorageError> {
-        self.job(|done| Job::Truncate { index: log_id.index, done }).await.map_err(|error| on_write(&error))
+        self.job(|done| Job::Truncate { index: log_id.index, done })
+            .await
+            .map_err(|error| on_write(&error))
     }
 
     async fn purge(&mut self, log_id: LogId) -> Result<(), StorageError> {
-        self.job(|done| Job::Purge { through: log_id, done }).await.map_err(|error| on_write(&error))
+        self.job(|done| Job::Purge { through: log_id, done })
+            .await
+            .map_err(|error| on_write(&error))
     }
 }
 
@@ -513,7 +569,8 @@ impl<F: Files> Writer<F> {
         }
     }
 
-    /// Runs a job. An append takes the queued appends along. Returns the next job, if it has already been received.
+    /// Runs a job. An append takes the queued appends along. Returns the next job, if it has
+    /// already been received.
     fn work(&mut self, job: Job<F>, inbox: &Receiver<Job<F>>) -> Option<Job<F>> {
         let mut behind = None;
         match job {
@@ -532,7 +589,8 @@ impl<F: Files> Writer<F> {
             }
             Job::Spare(outcome) => {
                 if let Err(error) = self.journal.add_spare(outcome) {
-                    tracing::warn!(%error, "no spare journal segment; the next one is written when it is needed");
+                    tracing::warn!(%error, "no spare journal segment; the next one is written \
+                        when it is needed");
                 }
             }
             Job::Reuse => self.reuse(),
@@ -555,8 +613,14 @@ impl<F: Files> Writer<F> {
         self.shared.synced.send_replace(Synced::Failed);
     }
 
-    /// Writes these entries and the queued appends as one batch. Returns the next job, if it has already been received.
-    fn append(&mut self, entries: Vec<Entry>, done: Option<LogFlushed<Raft>>, inbox: &Receiver<Job<F>>) -> Option<Job<F>> {
+    /// Writes these entries and the queued appends as one batch. Returns the next job, if it has
+    /// already been received.
+    fn append(
+        &mut self,
+        entries: Vec<Entry>,
+        done: Option<LogFlushed<Raft>>,
+        inbox: &Receiver<Job<F>>,
+    ) -> Option<Job<F>> {
         let mut batch = Batch::with_buffer(std::mem::take(&mut self.buffer));
         let mut places = Vec::new();
         let mut callbacks = Vec::new();
@@ -583,16 +647,25 @@ impl<F: Files> Writer<F> {
             self.fail();
         }
         for callback in callbacks {
-            callback.log_io_completed(outcome.as_ref().map(|_| ()).map_err(|error| io::Error::other(error.to_string())));
+            callback.log_io_completed(
+                outcome.as_ref().map(|_| ()).map_err(|error| io::Error::other(error.to_string())),
+            );
         }
         behind
     }
 
     /// Adds an entry to a batch, writing what does not fit with it first.
-    fn add(&mut self, batch: &mut Batch, places: &mut Vec<(LogId, usize, super::types::Turn)>, entry: &Entry) -> Result<(), LogError> {
+    fn add(
+        &mut self,
+        batch: &mut Batch,
+        places: &mut Vec<(LogId, usize, super::types::Turn)>,
+        entry: &Entry,
+    ) -> Result<(), LogError> {
         let index = journal_index(entry.log_id.index);
         let slack = 1 << 10;
-        if !batch.is_empty() && batch.len() + bytes_of(entry) + slack > self.journal.batch_bytes_max() {
+        if !batch.is_empty()
+            && batch.len() + bytes_of(entry) + slack > self.journal.batch_bytes_max()
+        {
             self.write(std::mem::take(batch), places)?;
         }
         if batch.is_empty() && index > self.journal.last().index + 1 {
@@ -608,7 +681,11 @@ impl<F: Files> Writer<F> {
         Ok(())
     }
 
-    fn write(&mut self, batch: Batch, places: &mut Vec<(LogId, usize, super::types::Turn)>) -> Result<(), LogError> {
+    fn write(
+        &mut self,
+        batch: Batch,
+        places: &mut Vec<(LogId, usize, super::types::Turn)>,
+    ) -> Result<(), LogError> {
         if batch.is_empty() {
             return Ok(());
         }
@@ -635,10 +712,15 @@ impl<F: Files> Writer<F> {
         }
         let Some(job) = self.journal.wants_spare() else { return };
         let back = self.back.clone();
-        let spawned = std::thread::Builder::new().name("spare segment".to_owned()).spawn(move || drop(back.send(Job::Spare(job.run()))));
+        let spawned = std::thread::Builder::new()
+            .name("spare segment".to_owned())
+            .spawn(move || drop(back.send(Job::Spare(job.run()))));
         match spawned {
             Ok(thread) => self.spare = Some(thread),
-            Err(error) => tracing::warn!(%error, "no thread for a spare journal segment; the next one is written when it is needed"),
+            Err(error) => {
+                tracing::warn!(%error, "no thread for a spare journal segment; the next one is \
+                    written when it is needed")
+            }
         }
     }
 
@@ -680,7 +762,9 @@ impl<F: Files> Writer<F> {
         }
         self.change(Box::new(move |hard_state| hard_state.purged = Some(through)))?;
         let mut cache = self.shared.cache();
-        while let Some(entry) = cache.entries.pop_front_if(|entry| entry.log_id.index <= through.index) {
+        while let Some(entry) =
+            cache.entries.pop_front_if(|entry| entry.log_id.index <= through.index)
+        {
             cache.bytes -= bytes_of(&entry);
         }
         drop(cache);
@@ -691,7 +775,8 @@ impl<F: Files> Writer<F> {
     /// Lets the journal reuse the segments that neither Raft nor the store needs.
     fn reuse(&mut self) {
         let covered = self.shared.reuse.oldest();
-        let purged = self.shared.cache().hard_state.purged.map_or(0, |purged| journal_index(purged.index));
+        let purged =
+            self.shared.cache().hard_state.purged.map_or(0, |purged| journal_index(purged.index));
         if covered.index > 0 {
             self.journal.recycle_through(purged.min(covered.index), &covered.kept);
         }

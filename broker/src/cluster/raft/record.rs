@@ -1,4 +1,5 @@
-//! Raft's entries as records of the journal and as parts of a frame. Raft's index `i` is the journal's `i + 1`, whose first is 1.
+//! Raft's entries as records of the journal and as parts of a frame. Raft's index `i` is the
+//! journal's `i + 1`, whose first is 1.
 //!
 //! | kind | entry | payload |
 //! |---|---|---|
@@ -6,7 +7,8 @@
 //! | 65 | membership | JSON |
 //! | 66 | a turn of the leader's shard | the turn, see `turn.rs` |
 //!
-//! The term is the record's own. Kinds below 64 are entries of a standalone broker, and none remains after a bootstrap.
+//! The term is the record's own. Kinds below 64 are entries of a standalone broker, and none
+//! remains after a bootstrap.
 
 use bytes::Bytes;
 use openraft::{CommittedLeaderId, EntryPayload};
@@ -41,9 +43,10 @@ pub(crate) fn log_id(term: u64, journal_index: u64) -> LogId {
 pub(crate) fn body(entry: &Entry) -> (u8, Bytes) {
     match &entry.payload {
         EntryPayload::Blank => (BLANK, Bytes::new()),
-        EntryPayload::Membership(membership) => {
-            (MEMBERSHIP, Bytes::from(serde_json::to_vec(membership).expect("a membership is numbers and text")))
-        }
+        EntryPayload::Membership(membership) => (
+            MEMBERSHIP,
+            Bytes::from(serde_json::to_vec(membership).expect("a membership is numbers and text")),
+        ),
         EntryPayload::Normal(turn) => (TURN, turn.bytes.clone()),
     }
 }
@@ -69,18 +72,24 @@ pub(crate) fn log_id_of(record: &Record<'_>) -> Result<LogId, InvalidEntry> {
     let Record { index, term, kind, .. } = *record;
     match kind {
         BLANK..=TURN => Ok(log_id(term, index)),
-        _ => {
-            Err(InvalidEntry { index, kind, reason: "this kind is written by a broker that runs alone, or by a newer version".to_owned() })
-        }
+        _ => Err(InvalidEntry {
+            index,
+            kind,
+            reason: "this kind is written by a broker that runs alone, or by a newer version"
+                .to_owned(),
+        }),
     }
 }
 
 /// Reads an entry whose id is known.
 pub(crate) fn decode(log_id: LogId, kind: u8, body: Bytes) -> Result<Entry, InvalidEntry> {
-    let no_entry = |reason: String| InvalidEntry { index: journal_index(log_id.index), kind, reason };
+    let no_entry =
+        |reason: String| InvalidEntry { index: journal_index(log_id.index), kind, reason };
     let payload = match kind {
         BLANK => EntryPayload::Blank,
-        MEMBERSHIP => EntryPayload::Membership(serde_json::from_slice(&body).map_err(|error| no_entry(error.to_string()))?),
+        MEMBERSHIP => EntryPayload::Membership(
+            serde_json::from_slice(&body).map_err(|error| no_entry(error.to_string()))?,
+        ),
         TURN => EntryPayload::Normal(Turn::new(body)),
         _ => return Err(no_entry("this version does not know it".to_owned())),
     };

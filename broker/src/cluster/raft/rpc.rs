@@ -1,5 +1,5 @@
-//! What a node adds to Raft's RPCs on any transport: a commit index that is limited to what is synced, the leader lease, and the rule that
-//! a node which has lost its log does not vote.
+//! What a node adds to Raft's RPCs on any transport: a commit index that is limited to what is
+//! synced, the leader lease, and the rule that a node which has lost its log does not vote.
 
 use openraft::AsyncRuntime;
 use openraft::error::{Fatal, RaftError};
@@ -33,7 +33,10 @@ pub(crate) enum RpcError {
     #[error("this node hears a leader or has just started, so it does not ask for votes")]
     Following,
     /// The node is empty, and too few voters have told it their term.
-    #[error("this node has an empty disk, and follows no leader before a majority of the others has answered; these do not: {silent:?}")]
+    #[error(
+        "this node has an empty disk, and follows no leader before a majority of the others has \
+         answered; these do not: {silent:?}"
+    )]
     TermUnknown { silent: Vec<u64> },
 }
 
@@ -42,15 +45,21 @@ pub(crate) fn committed<F: Files>(log: &Log<F>, commit: Option<LogId>) -> Option
     log.at_most_synced(commit)
 }
 
-/// Whether a request's entries follow `prev_log_id` without a gap. A leader that cannot read its log may send a gap, and a follower that
-/// accepted it would lose entries (openraft issue 1795).
+/// Whether a request's entries follow `prev_log_id` without a gap. A leader that cannot read its
+/// log may send a gap, and a follower that accepted it would lose entries (openraft issue 1795).
 pub(crate) fn is_whole(request: &AppendEntriesRequest<Raft>) -> bool {
     let indexes = next(request.prev_log_id)..;
     request.entries.iter().zip(indexes).all(|(entry, index)| entry.log_id.index == index)
 }
 
 /// Extends the lease by a follower's answer to a request that was sent at `sent` in `term`.
-pub(crate) fn appended(lease: &Lease, term: u64, follower: u64, sent: Moment, response: &AppendEntriesResponse<u64>) {
+pub(crate) fn appended(
+    lease: &Lease,
+    term: u64,
+    follower: u64,
+    sent: Moment,
+    response: &AppendEntriesResponse<u64>,
+) {
     if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
         lease.answered(term, follower, sent);
     }
@@ -72,9 +81,13 @@ pub(crate) async fn append<F: Files>(
         flags.hear();
         if let Some(commit) = commit {
             flags.announce(commit.index + 1);
-            // A new leader knows the whole commit index only after it has committed an entry of its own term.
+            // A new leader knows the whole commit index only after it has committed an entry of its
+            // own term.
             if commit.leader_id.term == vote.leader_id.term {
-                flags.readiness.hear(commit.index + 1, flags.applied.load(std::sync::atomic::Ordering::Acquire));
+                flags.readiness.hear(
+                    commit.index + 1,
+                    flags.applied.load(std::sync::atomic::Ordering::Acquire),
+                );
             }
         }
         // A deposed leader does not get here: its commit index may be too low.
@@ -84,7 +97,12 @@ pub(crate) async fn append<F: Files>(
 }
 
 /// Whether this node would vote for another one, whose log ends with `last`.
-pub(crate) fn pre_vote<F: Files>(log: &Log<F>, flags: &NodeFlags, lease: &Lease, last: Option<LogId>) -> bool {
+pub(crate) fn pre_vote<F: Files>(
+    log: &Log<F>,
+    flags: &NodeFlags,
+    lease: &Lease,
+    last: Option<LogId>,
+) -> bool {
     State::of(log, flags, lease).rights().votes && last >= log.last()
 }
 
@@ -99,17 +117,23 @@ pub(crate) async fn vote<F: Files>(
     if rejoin::is_term_query(&request) {
         // A node that is catching up may have forgotten a later term.
         let silent = Vec::new();
-        return if log.is_healing() { Err(RpcError::TermUnknown { silent }) } else { Ok(not_granted(raft, log)) };
+        return if log.is_healing() {
+            Err(RpcError::TermUnknown { silent })
+        } else {
+            Ok(not_granted(raft, log))
+        };
     }
-    // openraft counts a leader's lease from its election, and would let it vote for another node a second later.
+    // openraft counts a leader's lease from its election, and would let it vote for another node a
+    // second later.
     if !State::of(log, flags, lease).rights().votes {
         return Ok(not_granted(raft, log));
     }
     Ok(raft.vote(request).await?)
 }
 
-/// Starts an election for a leadership transfer (TimeoutNow). The request may arrive late, when the leader serves again. A candidate votes
-/// for itself, so the node first waits for that leader's lease to end.
+/// Starts an election for a leadership transfer (TimeoutNow). The request may arrive late, when the
+/// leader serves again. A candidate votes for itself, so the node first waits for that leader's
+/// lease to end.
 pub(crate) async fn elect(raft: &openraft::Raft<Raft>, flags: &NodeFlags) -> Result<(), RpcError> {
     // The leader's last heartbeat may have arrived late, too.
     let until = now() + ELECTION_MIN;
@@ -139,13 +163,17 @@ mod tests {
         let request = |prev: Option<u64>, indexes: &[u64]| AppendEntriesRequest::<Raft> {
             vote: Vote::new_committed(3, 1),
             prev_log_id: prev.map(|index| log_id(2, index + 1)),
-            entries: indexes.iter().map(|index| Entry { log_id: log_id(3, index + 1), payload: EntryPayload::Blank }).collect(),
+            entries: indexes
+                .iter()
+                .map(|index| Entry { log_id: log_id(3, index + 1), payload: EntryPayload::Blank })
+                .collect(),
             leader_commit: None,
         };
         assert!(is_whole(&request(None, &[])));
         assert!(is_whole(&request(None, &[0, 1])));
         assert!(is_whole(&request(Some(6), &[7, 8, 9])));
-        // What was seen: the entries of a node that is far behind, as if there were none before them.
+        // What was seen: the entries of a node that is far behind, as if there were none before
+        // them.
         assert!(!is_whole(&request(None, &[7, 8, 9])));
         assert!(!is_whole(&request(Some(6), &[8, 9])));
         assert!(!is_whole(&request(Some(6), &[7, 9])));

@@ -1,7 +1,9 @@
-//! Which segments of its journal a node may reuse: those that Raft has purged and a checkpoint covers, unless large messages stay in them.
+//! Which segments of its journal a node may reuse: those that Raft has purged and a checkpoint
+//! covers, unless large messages stay in them.
 //!
-//! A snapshot may read such messages after a later checkpoint has removed them. So it pins the checkpoint that was the last one when it
-//! began, and the oldest pinned checkpoint decides. `log.rs` reuses the segments, and `store/pinned/mod.rs` decides which messages stay.
+//! A snapshot may read such messages after a later checkpoint has removed them. So it pins the
+//! checkpoint that was the last one when it began, and the oldest pinned checkpoint decides.
+//! `log.rs` reuses the segments, and `store/pinned/mod.rs` decides which messages stay.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -14,7 +16,8 @@ use crate::store::{Location, Payloads};
 /// What a durable checkpoint says of the journal. It holds for all later checkpoints, too.
 #[derive(Debug, Default)]
 pub(crate) struct Covered {
-    /// The store includes the records up to this index. 0: there has been no checkpoint since the start, and nothing is known.
+    /// The store includes the records up to this index. 0: there has been no checkpoint since the
+    /// start, and nothing is known.
     pub(crate) index: u64,
     /// The only segments up to that index that the store still needs.
     pub(crate) kept: BTreeSet<u32>,
@@ -53,7 +56,10 @@ impl Reuse {
 
     /// Pins the journal for a snapshot that is taken after this call.
     pub(crate) fn hold<H>(&self, reader: Reader<H>) -> HeldJournal<H> {
-        HeldJournal { reader, _checkpoint: Arc::clone(self.checkpoints().last().expect("there is always one")) }
+        HeldJournal {
+            reader,
+            _checkpoint: Arc::clone(self.checkpoints().last().expect("there is always one")),
+        }
     }
 }
 
@@ -66,6 +72,8 @@ pub(crate) struct HeldJournal<H> {
 impl<H: File> Payloads for HeldJournal<H> {
     fn read(&self, location: Location, out: &mut Vec<u8>) -> io::Result<()> {
         out.resize(location.len as usize, 0);
-        self.reader.read_into(Position { segment: location.segment, offset: location.offset }, out).map_err(io::Error::other)
+        self.reader
+            .read_into(Position { segment: location.segment, offset: location.offset }, out)
+            .map_err(io::Error::other)
     }
 }

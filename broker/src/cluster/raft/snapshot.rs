@@ -1,7 +1,8 @@
-//! The transfer of a snapshot. The sender cuts all rows and messages of its store into chunks. The receiver builds a store from them.
+//! The transfer of a snapshot. The sender cuts all rows and messages of its store into chunks. The
+//! receiver builds a store from them.
 //!
-//! This module knows neither sockets nor the bytes of a chunk (`store/chunk.rs`). `network/peer.rs` sends the chunks, and
-//! `network/server.rs` receives them.
+//! This module knows neither sockets nor the bytes of a chunk (`store/chunk.rs`). `network/peer.rs`
+//! sends the chunks, and `network/server.rs` receives them.
 
 use std::path::Path;
 
@@ -13,7 +14,8 @@ use crate::store::{Applied, BrokenChunk, Builder, Chunk, Piece, StoreError};
 /// Chunks that are read ahead.
 const READ_AHEAD_CHUNKS: usize = 2;
 
-/// Reads a snapshot in chunks, on a thread of its own, until it has read everything or the receiver is dropped.
+/// Reads a snapshot in chunks, on a thread of its own, until it has read everything or the receiver
+/// is dropped.
 pub(crate) fn read(snapshot: SnapshotData) -> mpsc::Receiver<Result<Vec<u8>, StoreError>> {
     let (chunks, receiver) = mpsc::channel(READ_AHEAD_CHUNKS);
     tokio::task::spawn_blocking(move || {
@@ -23,7 +25,10 @@ pub(crate) fn read(snapshot: SnapshotData) -> mpsc::Receiver<Result<Vec<u8>, Sto
 }
 
 /// Passes the chunks of a snapshot to `take`, until `take` returns false or a chunk cannot be read.
-pub(crate) fn each_chunk(snapshot: &SnapshotData, mut take: impl FnMut(Result<Vec<u8>, StoreError>) -> bool) {
+pub(crate) fn each_chunk(
+    snapshot: &SnapshotData,
+    mut take: impl FnMut(Result<Vec<u8>, StoreError>) -> bool,
+) {
     let mut chunk = Chunk::default();
     // An error of `None` means that nobody takes more.
     let read = snapshot.0.read(|piece| match piece {

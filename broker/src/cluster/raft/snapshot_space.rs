@@ -1,6 +1,8 @@
-//! Whether a snapshot fits on a node's disk: beside its old data, only in place of it, or not at all.
+//! Whether a snapshot fits on a node's disk: beside its old data, only in place of it, or not at
+//! all.
 //!
-//! The old data is not needed: a majority has committed the end of the snapshot without this node. `bootstrap/data_dir.rs` deletes it.
+//! The old data is not needed: a majority has committed the end of the snapshot without this node.
+//! `bootstrap/data_dir.rs` deletes it.
 
 use std::fs;
 use std::io;
@@ -22,7 +24,8 @@ pub(crate) enum Fit {
     Lacks(u64),
 }
 
-/// A lower bound from snapshots that did not fit. Older leaders do not announce the size of a snapshot.
+/// A lower bound from snapshots that did not fit. Older leaders do not announce the size of a
+/// snapshot.
 #[derive(Debug, Default)]
 pub(crate) struct SnapshotSpace {
     /// The bytes that were free when the last one began.
@@ -36,10 +39,17 @@ impl SnapshotSpace {
     pub(crate) fn find(&mut self, data_dir: &Path, bytes: u64) -> io::Result<Fit> {
         let disk = rustix::fs::statvfs(data_dir)?;
         let free = disk.f_bavail * disk.f_frsize;
-        let too_few = self.overflowed.filter(|(at, _)| at.elapsed() < REMEMBERED).map_or(0, |(_, free)| free);
+        let too_few =
+            self.overflowed.filter(|(at, _)| at.elapsed() < REMEMBERED).map_or(0, |(_, free)| free);
         let bytes = bytes.max(too_few);
-        let files = ["store", "journal"].into_iter().filter_map(|name| fs::read_dir(data_dir.join(name)).ok()).flatten();
-        let old = files.filter_map(|file| file.ok()?.metadata().ok()).map(|file| file.blocks() * 512).sum();
+        let files = ["store", "journal"]
+            .into_iter()
+            .filter_map(|name| fs::read_dir(data_dir.join(name)).ok())
+            .flatten();
+        let old = files
+            .filter_map(|file| file.ok()?.metadata().ok())
+            .map(|file| file.blocks() * 512)
+            .sum();
         self.free = free;
         // A large message does not fill its last page.
         Ok(fit(bytes.saturating_add(bytes / 16), free, old))

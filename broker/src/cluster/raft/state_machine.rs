@@ -1,4 +1,5 @@
-//! The shard as Raft's state machine: what is committed goes into its queue, and its checkpoints are the snapshots.
+//! The shard as Raft's state machine: what is committed goes into its queue, and its checkpoints
+//! are the snapshots.
 
 use std::sync::Arc;
 
@@ -35,17 +36,26 @@ impl<F: Files> StateMachine<F> {
         });
         match reached.await.map(|synced| *synced) {
             Ok(Synced::Through(_)) => Ok(()),
-            Ok(Synced::Failed) | Err(_) => Err(StorageIOError::apply(log_id, &LogError::Stopped).into()),
+            Ok(Synced::Failed) | Err(_) => {
+                Err(StorageIOError::apply(log_id, &LogError::Stopped).into())
+            }
         }
     }
 }
 
 /// The store as of its last checkpoint.
-fn snapshot(store: &Store, journal: impl Payloads + Send + Sync + 'static) -> Result<Snapshot, StoreError> {
+fn snapshot(
+    store: &Store,
+    journal: impl Payloads + Send + Sync + 'static,
+) -> Result<Snapshot, StoreError> {
     let view = store.snapshot()?.beside(journal);
     let applied_state = AppliedState::of_snapshot(&view)?.unwrap_or_default();
     let snapshot_id = applied_state.last.map(|last| last.to_string()).unwrap_or_default();
-    let meta = SnapshotMeta { last_log_id: applied_state.last, last_membership: applied_state.membership, snapshot_id };
+    let meta = SnapshotMeta {
+        last_log_id: applied_state.last,
+        last_membership: applied_state.membership,
+        snapshot_id,
+    };
     Ok(Snapshot { meta, snapshot: Box::new(SnapshotData(view)) })
 }
 
@@ -57,7 +67,8 @@ impl<F: Files> RaftStateMachine<Raft> for StateMachine<F> {
     type SnapshotBuilder = Builder;
 
     async fn applied_state(&mut self) -> Result<(Option<LogId>, StoredMembership), StorageError> {
-        let applied_state = AppliedState::of(&self.store).map_err(|error| on_read(&error))?.unwrap_or_default();
+        let applied_state =
+            AppliedState::of(&self.store).map_err(|error| on_read(&error))?.unwrap_or_default();
         Ok((applied_state.last, applied_state.membership))
     }
 
@@ -74,7 +85,9 @@ impl<F: Files> RaftStateMachine<Raft> for StateMachine<F> {
             let log_id = entry.log_id;
             let content = match entry.payload {
                 EntryPayload::Blank => Content::Blank,
-                EntryPayload::Membership(membership) => Content::Membership(StoredMembership::new(Some(log_id), membership)),
+                EntryPayload::Membership(membership) => {
+                    Content::Membership(StoredMembership::new(Some(log_id), membership))
+                }
                 EntryPayload::Normal(turn) => {
                     let position = *turn.position.get().expect("what is synced has its place");
                     Content::Turn(turn.bytes, position)

@@ -39,7 +39,8 @@ pub(crate) type Vote = openraft::Vote<u64>;
 
 /// Openraft's settings.
 pub(crate) fn config(cluster: &str) -> Config {
-    let millis = |duration: Duration| u64::try_from(duration.as_millis()).expect("a second or less");
+    let millis =
+        |duration: Duration| u64::try_from(duration.as_millis()).expect("a second or less");
     let config = Config {
         cluster_name: cluster.to_owned(),
         heartbeat_interval: millis(LEADER_HEARTBEAT),

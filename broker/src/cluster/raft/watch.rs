@@ -1,4 +1,5 @@
-//! Watches Raft's metrics. It passes changes of leader and membership on to the node, and triggers the purge of the log.
+//! Watches Raft's metrics. It passes changes of leader and membership on to the node, and triggers
+//! the purge of the log.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -18,7 +19,8 @@ pub(crate) struct Watch<F: Files> {
     pub(crate) lease: Arc<Lease>,
     pub(crate) flags: Arc<NodeFlags>,
     pub(crate) queue: Arc<ApplyQueue>,
-    /// Segments of the journal that stay for nodes that are behind, though a checkpoint covers them.
+    /// Segments of the journal that stay for nodes that are behind, though a checkpoint covers
+    /// them.
     pub(crate) segments_kept: usize,
 }
 
@@ -33,7 +35,8 @@ impl<F: Files> Watch<F> {
             let (failed, purge) = {
                 let now = metrics.borrow_and_update();
                 let failed = now.running_state.is_err();
-                let led = if now.state == ServerState::Leader && !failed { now.current_term } else { 0 };
+                let led =
+                    if now.state == ServerState::Leader && !failed { now.current_term } else { 0 };
                 if self.flags.led.swap(led, Ordering::AcqRel) != led {
                     self.queue.nudge();
                 }
@@ -44,19 +47,31 @@ impl<F: Files> Watch<F> {
                 if leader != Some((now.current_leader, now.current_term)) {
                     leader = Some((now.current_leader, now.current_term));
                     match now.current_leader {
-                        Some(node) => tracing::info!(leader = node, term = now.current_term, "a node leads"),
+                        Some(node) => {
+                            tracing::info!(leader = node, term = now.current_term, "a node leads")
+                        }
                         None => tracing::info!(term = now.current_term, "no node leads"),
                     }
                 }
                 // The last entry that a new checkpoint covers.
                 let covered = (now.snapshot > snapshot).then_some(now.snapshot).flatten();
                 // On a low disk a purge of messages must give their room back.
-                let segments = if self.flags.low.load(Ordering::Acquire) { self.segments_kept.min(1) } else { self.segments_kept };
-                let old = covered.and_then(|covered| Some(self.log.last_before(segments)?.min(covered.index)));
+                let segments = if self.flags.low.load(Ordering::Acquire) {
+                    self.segments_kept.min(1)
+                } else {
+                    self.segments_kept
+                };
+                let old = covered
+                    .and_then(|covered| Some(self.log.last_before(segments)?.min(covered.index)));
                 let purge = old.map(|old| {
                     let replication = now.replication.as_ref();
-                    let matched = replication.map(|nodes| |node: u64| nodes.get(&node).copied().flatten().map(|last: LogId| last.index));
-                    let matched = matched.as_ref().map(|matched| matched as &dyn Fn(u64) -> Option<u64>);
+                    let matched = replication.map(|nodes| {
+                        |node: u64| {
+                            nodes.get(&node).copied().flatten().map(|last: LogId| last.index)
+                        }
+                    });
+                    let matched =
+                        matched.as_ref().map(|matched| matched as &dyn Fn(u64) -> Option<u64>);
                     self.log.lagging_nodes().purge_limit(old, matched, clock())
                 });
                 snapshot = now.snapshot;

@@ -1,5 +1,6 @@
-//! Publishers, which send a message again under its idempotency key until somebody acknowledges it, and consumers, which work, fail, forget
-//! and come back; others ask how much there is. All look for the node that serves by asking.
+//! Publishers, which send a message again under its idempotency key until somebody acknowledges it,
+//! and consumers, which work, fail, forget and come back; others ask how much there is. All look
+//! for the node that serves by asking.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -41,7 +42,11 @@ impl Clients {
     async fn connect(&self) -> Connection {
         loop {
             if let Some(node) = self.somebody() {
-                return Connection::new(&self.net, node, self.sessions.fetch_add(1, Ordering::Relaxed));
+                return Connection::new(
+                    &self.net,
+                    node,
+                    self.sessions.fetch_add(1, Ordering::Relaxed),
+                );
             }
             sleep(up_to(20, 200)).await;
         }
@@ -51,7 +56,8 @@ impl Clients {
         !self.calm.load(Ordering::Relaxed) && dice(|rng| rng.percent(percent))
     }
 
-    /// Publishes `count` messages from number `first` on, in order; each has one of a few keys of this publisher's.
+    /// Publishes `count` messages from number `first` on, in order; each has one of a few keys of
+    /// this publisher's.
     pub(super) async fn publish(self, publisher: u64, first: u64, count: u64) {
         let mut connection = self.connect().await;
         for number in first..first + count {
@@ -61,7 +67,10 @@ impl Clients {
                 sleep(up_to(5, 120)).await;
                 connection = self.connect().await;
             }
-            self.net.ledger.note(WORLD, format!("publisher {publisher} hears that message {number} is stored"));
+            self.net.ledger.note(
+                WORLD,
+                format!("publisher {publisher} hears that message {number} is stored"),
+            );
             self.net.ledger.acknowledges(number);
             // Sometimes for so long that a leader that was cut off has nothing to find that out by.
             sleep(if self.goes_wrong(4) { up_to(1_000, 5_000) } else { up_to(0, 400) }).await;
@@ -71,7 +80,8 @@ impl Clients {
 
     /// Publishes a message, and says whether that was acknowledged.
     async fn is_stored(&self, connection: &mut Connection, number: u64, key: u64) -> bool {
-        let (lane, priority) = if self.net.ledger.has_limits() { lane_and_priority(number) } else { ("", None) };
+        let (lane, priority) =
+            if self.net.ledger.has_limits() { lane_and_priority(number) } else { ("", None) };
         let item = wire::PublishItem {
             lane: lane.to_owned(),
             priority,
@@ -80,8 +90,13 @@ impl Clients {
             idempotency_key: number.to_string(),
             ..wire::PublishItem::default()
         };
-        let publish = wire::Publish { queue: QUEUE.to_owned(), items: vec![item], ..wire::Publish::default() };
-        let command = |requester| Command::Publish(PublishCommand::new(requester, publish, None, instant()));
+        let publish = wire::Publish {
+            queue: QUEUE.to_owned(),
+            items: vec![item],
+            ..wire::Publish::default()
+        };
+        let command =
+            |requester| Command::Publish(PublishCommand::new(requester, publish, None, instant()));
         let Some(answer) = connection.ask(command).await else { return false };
         let answer = wire::PublishAck::decode(answer.payload).expect("a PUBLISH_ACK");
         if answer.results[0].duplicate {
@@ -101,7 +116,12 @@ impl Clients {
             sleep(up_to(20, 150)).await;
             // Before the first message there is no queue, which is an error.
             if connection
-                .ask(|requester| Command::operation(requester, Operation::QueueInfo(wire::QueueName { name: QUEUE.to_owned() })))
+                .ask(|requester| {
+                    Command::operation(
+                        requester,
+                        Operation::QueueInfo(wire::QueueName { name: QUEUE.to_owned() }),
+                    )
+                })
                 .await
                 .is_some()
             {
@@ -126,7 +146,11 @@ impl Clients {
                 start_at: Some(wire::StartAt { at: Some(At::Beginning(true)) }),
                 ..wire::Consume::default()
             };
-            if connection.ask(|requester| Command::Consume(requester, Box::new(consume))).await.is_some() {
+            if connection
+                .ask(|requester| Command::Consume(requester, Box::new(consume)))
+                .await
+                .is_some()
+            {
                 self.work(&mut connection).await;
             }
             drop(connection);
@@ -144,16 +168,26 @@ impl Clients {
                 continue;
             }
             self.net.ledger.limits(|limits| limits.lets_go(number));
-            let settle = |confirm| wire::Settle { lease_ids: vec![message.lease_id.clone()], confirm, ..wire::Settle::default() };
+            let settle = |confirm| wire::Settle {
+                lease_ids: vec![message.lease_id.clone()],
+                confirm,
+                ..wire::Settle::default()
+            };
             if self.goes_wrong(4) {
-                connection.tell(|requester| Command::Settle(requester, Opcode::Nack, settle(false)));
+                connection
+                    .tell(|requester| Command::Settle(requester, Opcode::Nack, settle(false)));
                 continue;
             }
             if self.goes_wrong(2) {
                 return;
             }
             self.net.ledger.asks_to_settle(number);
-            let Some(answer) = connection.ask(|requester| Command::Settle(requester, Opcode::Ack, settle(true))).await else { return };
+            let Some(answer) = connection
+                .ask(|requester| Command::Settle(requester, Opcode::Ack, settle(true)))
+                .await
+            else {
+                return;
+            };
             // One whose lease has run out comes again.
             if wire::Settled::decode(answer.payload).expect("a SETTLED").settled == 1 {
                 self.net.ledger.settles(number);

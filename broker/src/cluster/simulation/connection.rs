@@ -1,5 +1,6 @@
-//! Clients' connections: what a client sends comes to the shard as the commands that `net/` makes of it, and what the shard writes for it goes
-//! back as frames. Both keep their order. Whatever is lost on the way breaks the connection, as with TCP.
+//! Clients' connections: what a client sends comes to the shard as the commands that `net/` makes
+//! of it, and what the shard writes for it goes back as frames. Both keep their order. Whatever is
+//! lost on the way breaks the connection, as with TCP.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::pin::pin;
@@ -49,7 +50,10 @@ impl ClientPort {
 
     fn open(&self, session: SessionId, frames: UnboundedSender<Frame>) {
         let outbox: Arc<Outbox> = Arc::default();
-        self.writers.lock().unwrap().insert(session, Writer { outbox: Arc::clone(&outbox), frames });
+        self.writers
+            .lock()
+            .unwrap()
+            .insert(session, Writer { outbox: Arc::clone(&outbox), frames });
         self.put(Command::Opened {
             session,
             outbox,
@@ -69,14 +73,19 @@ impl ClientPort {
     pub(super) fn write(&self, mut see: impl FnMut(SessionId, &Frame)) {
         let mut caught_up = Vec::new();
         self.writers.lock().unwrap().retain(|session, writer| {
-            while let Poll::Ready(taken) = pin!(writer.outbox.take(Vec::new())).poll(&mut Context::from_waker(Waker::noop())) {
+            while let Poll::Ready(taken) =
+                pin!(writer.outbox.take(Vec::new())).poll(&mut Context::from_waker(Waker::noop()))
+            {
                 // Closed, and everything is written.
                 let Some(taken) = taken else { return false };
                 if writer.outbox.wrote(taken.len()) {
                     caught_up.push(*session);
                 }
                 let mut bytes = BytesMut::from(&taken[..]);
-                while let Some(frame) = FrameDecoder::new(MAX_FRAME_BYTES).decode(&mut bytes).expect("a frame that clients take") {
+                while let Some(frame) = FrameDecoder::new(MAX_FRAME_BYTES)
+                    .decode(&mut bytes)
+                    .expect("a frame that clients take")
+                {
                     see(*session, &frame);
                     // The client may have gone.
                     let _ = writer.frames.send(frame);
@@ -115,7 +124,10 @@ impl Connection {
     }
 
     /// The answer to a request. `None`: there is none, or this node does not serve.
-    pub(super) async fn ask(&mut self, command: impl FnOnce(Requester) -> Command) -> Option<Frame> {
+    pub(super) async fn ask(
+        &mut self,
+        command: impl FnOnce(Requester) -> Command,
+    ) -> Option<Frame> {
         self.requests += 1;
         let id = Some(self.requests);
         let _ = self.commands.send(command(Requester::in_tests(self.session, id)));
@@ -151,7 +163,13 @@ pub(super) fn delivered(frame: &Frame) -> Vec<wire::Delivered> {
     wire::Deliver::decode(frame.payload.clone()).expect("a MESSAGE").messages
 }
 
-async fn carry_commands(net: Net, node: u64, session: SessionId, mut sent: UnboundedReceiver<Command>, written: UnboundedSender<Frame>) {
+async fn carry_commands(
+    net: Net,
+    node: u64,
+    session: SessionId,
+    mut sent: UnboundedReceiver<Command>,
+    written: UnboundedSender<Frame>,
+) {
     let Some(door) = net.reach(node).await else { return };
     door.open(session, written);
     while let Some(command) = sent.recv().await {
@@ -166,7 +184,12 @@ async fn carry_commands(net: Net, node: u64, session: SessionId, mut sent: Unbou
     door.put(Command::Closed { session, graceful: false });
 }
 
-async fn carry_frames(net: Net, node: u64, mut written: UnboundedReceiver<Frame>, arrived: UnboundedSender<Frame>) {
+async fn carry_frames(
+    net: Net,
+    node: u64,
+    mut written: UnboundedReceiver<Frame>,
+    arrived: UnboundedSender<Frame>,
+) {
     while let Some(frame) = written.recv().await {
         let Some(delay) = net.travels(node, WORLD) else { return };
         sleep(delay).await;

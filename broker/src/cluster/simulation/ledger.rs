@@ -53,8 +53,9 @@ pub(super) struct Covered {
 }
 
 impl Covered {
-    /// What every run of many seeds must have seen. A turn that outlives its leadership is not among it: Raft takes proposals in order, so that takes
-    /// a term that is lost and won again between two of its steps. The rule for it is held by the tests of `leadership.rs`.
+    /// What every run of many seeds must have seen. A turn that outlives its leadership is not
+    /// among it: Raft takes proposals in order, so that takes a term that is lost and won again
+    /// between two of its steps. The rule for it is held by the tests of `leadership.rs`.
     fn counts(&self) -> [(&'static str, u64); 23] {
         [
             ("acknowledged", self.acknowledged),
@@ -152,11 +153,21 @@ impl Inner {
         }
         while let Some(next) = turn.next_entry() {
             let (kind, _, payload) = next.expect("it is whole");
-            let Body::Publish(publish) = Entry::decode(kind, &payload).expect("an entry").body else { continue };
+            let Body::Publish(publish) = Entry::decode(kind, &payload).expect("an entry").body
+            else {
+                continue;
+            };
             for item in publish.items {
-                let number = number_of(&payload[item.stored.end as usize - size_of::<Number>()..item.stored.end as usize]);
+                let number = number_of(
+                    &payload
+                        [item.stored.end as usize - size_of::<Number>()..item.stored.end as usize],
+                );
                 let known = *self.stored.entry(number).or_insert(log_id.index);
-                assert!(known == log_id.index, "message {number} is stored twice: by entries {known} and {}", log_id.index);
+                assert!(
+                    known == log_id.index,
+                    "message {number} is stored twice: by entries {known} and {}",
+                    log_id.index
+                );
             }
         }
     }
@@ -164,7 +175,13 @@ impl Inner {
 
 impl Ledger {
     pub(super) fn new(prints: bool, has_limits: bool) -> Ledger {
-        Ledger { inner: Arc::new(Mutex::new(Inner { limits: has_limits.then(Limits::default), ..Inner::default() })), prints }
+        Ledger {
+            inner: Arc::new(Mutex::new(Inner {
+                limits: has_limits.then(Limits::default),
+                ..Inner::default()
+            })),
+            prints,
+        }
     }
 
     /// Whether the run has lanes, priorities and limits.
@@ -228,7 +245,8 @@ impl Ledger {
         };
         assert!(
             known == (log_id, hash),
-            "node {node} applies {log_id} with checksum {hash:08x} where another one has applied {} with {:08x}",
+            "node {node} applies {log_id} with checksum {hash:08x} where another one has applied \
+             {} with {:08x}",
             known.0,
             known.1
         );
@@ -253,7 +271,10 @@ impl Ledger {
     /// A shard says something to a client.
     pub(super) fn serves(&self, node: u64) {
         let newest = self.lock().leaderships.last_key_value().map(|(term, node)| (*term, *node));
-        assert!(newest.is_some_and(|(_, newest)| newest == node), "node {node} serves, and another leadership has begun since: {newest:?}");
+        assert!(
+            newest.is_some_and(|(_, newest)| newest == node),
+            "node {node} serves, and another leadership has begun since: {newest:?}"
+        );
     }
 
     /// A publisher makes up a message.
@@ -264,7 +285,10 @@ impl Ledger {
     /// A publisher hears that its message is stored.
     pub(super) fn acknowledges(&self, number: Number) {
         let mut inner = self.lock();
-        assert!(inner.stored.contains_key(&number), "message {number} is acknowledged and not committed");
+        assert!(
+            inner.stored.contains_key(&number),
+            "message {number} is acknowledged and not committed"
+        );
         inner.covered.acknowledged += 1;
         inner.acknowledged.insert(number);
     }
@@ -273,11 +297,24 @@ impl Ledger {
     pub(super) fn delivers(&self, node: u64, number: Number) {
         let mut inner = self.lock();
         inner.covered.deliveries += 1;
-        assert!(!inner.settled.contains(&number), "node {node} delivers message {number}, whose settlement was confirmed");
+        assert!(
+            !inner.settled.contains(&number),
+            "node {node} delivers message {number}, whose settlement was confirmed"
+        );
         let key = inner.keys[&number];
-        let earlier = inner.keys.range(..number).filter(|(_, other)| **other == key).map(|(earlier, _)| *earlier);
-        let open = earlier.into_iter().find(|earlier| inner.stored.contains_key(earlier) && !inner.asked_to_settle.contains(earlier));
-        assert!(open.is_none(), "node {node} delivers message {number} before {open:?} of the same key {key}, which nobody has settled");
+        let earlier = inner
+            .keys
+            .range(..number)
+            .filter(|(_, other)| **other == key)
+            .map(|(earlier, _)| *earlier);
+        let open = earlier.into_iter().find(|earlier| {
+            inner.stored.contains_key(earlier) && !inner.asked_to_settle.contains(earlier)
+        });
+        assert!(
+            open.is_none(),
+            "node {node} delivers message {number} before {open:?} of the same key {key}, which \
+             nobody has settled"
+        );
     }
 
     /// A consumer asks to settle a message.
@@ -306,6 +343,11 @@ impl Ledger {
     /// Stored messages that no consumer has asked to settle.
     pub(super) fn undelivered(&self) -> Vec<Number> {
         let inner = self.lock();
-        inner.stored.keys().filter(|number| !inner.asked_to_settle.contains(number)).copied().collect()
+        inner
+            .stored
+            .keys()
+            .filter(|number| !inner.asked_to_settle.contains(number))
+            .copied()
+            .collect()
     }
 }

@@ -1,6 +1,8 @@
-//! Lanes, priorities and the limits of the queue, which every fourth seed has, and the rules for them.
+//! Lanes, priorities and the limits of the queue, which every fourth seed has, and the rules for
+//! them.
 //!
-//! It sees only what clients could see, and when a shard has opened leases. It knows nothing of dispatch. A broken rule is a panic.
+//! It sees only what clients could see, and when a shard has opened leases. It knows nothing of
+//! dispatch. A broken rule is a panic.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -29,7 +31,8 @@ pub(super) fn limited(options: QueueOptions) -> QueueOptions {
     }
 }
 
-/// The lane and the priority of a message. They do not depend on its ordering key, so the order of a key must win against both.
+/// The lane and the priority of a message. They do not depend on its ordering key, so the order of
+/// a key must win against both.
 pub(super) fn lane_and_priority(number: Number) -> (&'static str, Option<u32>) {
     let pick = |among: u64| usize::try_from((number + number / 1_000) % among).expect("small");
     (["large", "large", "", "large", "small"][pick(5)], [None, Some(9), Some(0)][pick(3)])
@@ -53,21 +56,35 @@ pub(super) struct Limits {
 
 impl Limits {
     /// A message leaves a node at `now`. Its lease has begun at `since` or later.
-    pub(super) fn delivers(&mut self, number: Number, message: &wire::Delivered, to: SessionId, since: Duration, now: Duration) {
+    pub(super) fn delivers(
+        &mut self,
+        number: Number,
+        message: &wire::Delivered,
+        to: SessionId,
+        since: Duration,
+        now: Duration,
+    ) {
         let (lane, priority) = lane_and_priority(number);
         assert_eq!((message.lane.as_str(), message.priority), (lane, priority), "message {number}");
         self.leases.insert(number, (to, since + at_least(LEASE_MS)));
         self.leases.retain(|_, (session, until)| now < *until && !self.closed.contains(session));
         self.deliveries.push((number, since));
-        for (scope, max_in_flight, rate) in [(None, MAX_IN_FLIGHT, RATE), (Some(lane), LANE_MAX_IN_FLIGHT, LANE_RATE)] {
-            let counts = |number: Number| scope.is_none_or(|lane| lane_and_priority(number).0 == lane);
+        for (scope, max_in_flight, rate) in
+            [(None, MAX_IN_FLIGHT, RATE), (Some(lane), LANE_MAX_IN_FLIGHT, LANE_RATE)]
+        {
+            let counts =
+                |number: Number| scope.is_none_or(|lane| lane_and_priority(number).0 == lane);
             let leased: Vec<_> = self.leases.keys().filter(|number| counts(**number)).collect();
-            assert!(leased.len() as u64 <= max_in_flight, "messages {leased:?} are in flight at once; lane: {scope:?}");
+            assert!(
+                leased.len() as u64 <= max_in_flight,
+                "messages {leased:?} are in flight at once; lane: {scope:?}"
+            );
             let mut recent = self.deliveries.iter().rev().filter(|(number, _)| counts(*number));
             if let Some((first, then)) = recent.nth(rate.count as usize) {
                 assert!(
                     now - *then >= at_least(rate.span_ms),
-                    "the deliveries from message {first} to {number} exceed {rate:?}; lane: {scope:?}"
+                    "the deliveries from message {first} to {number} exceed {rate:?}; lane: \
+                     {scope:?}"
                 );
             }
         }

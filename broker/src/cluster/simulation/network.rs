@@ -1,5 +1,6 @@
-//! The network between nodes, and between clients and nodes: it delays, loses, repeats and reorders, and its links fail in one direction or
-//! both. What travels between nodes is encoded as `network/` encodes it; what a node does with it is `rpc.rs`.
+//! The network between nodes, and between clients and nodes: it delays, loses, repeats and
+//! reorders, and its links fail in one direction or both. What travels between nodes is encoded as
+//! `network/` encodes it; what a node does with it is `rpc.rs`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
@@ -14,7 +15,9 @@ use bytes::Bytes;
 use openraft::SnapshotMeta;
 use openraft::error::{Fatal, RPCError, RaftError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{Backoff, RPCOption, RaftNetwork, RaftNetworkFactory};
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse};
+use openraft::raft::{
+    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse,
+};
 use openraft::{OptionalSend, Snapshot};
 use tokio::sync::oneshot;
 
@@ -59,13 +62,20 @@ pub(super) struct NetworkFaults {
     pub(super) delay_ms: usize,
     /// Links, by from and to, on which nothing arrives.
     pub(super) cut: BTreeSet<(u64, u64)>,
-    /// Nodes that get no answer to what they ask, since it does not arrive. They hear and answer what they are asked.
+    /// Nodes that get no answer to what they ask, since it does not arrive. They hear and answer
+    /// what they are asked.
     pub(super) mute: BTreeSet<u64>,
 }
 
 impl NetworkFaults {
     pub(super) fn fair() -> NetworkFaults {
-        NetworkFaults { loss: 0, repeats: 0, delay_ms: 2, cut: BTreeSet::new(), mute: BTreeSet::new() }
+        NetworkFaults {
+            loss: 0,
+            repeats: 0,
+            delay_ms: 2,
+            cut: BTreeSet::new(),
+            mute: BTreeSet::new(),
+        }
     }
 }
 
@@ -85,7 +95,13 @@ type Reply<A> = Pin<Box<dyn Future<Output = Option<A>> + Send>>;
 
 impl Net {
     pub(super) fn new(ledger: Ledger) -> Net {
-        Net { inner: Arc::new(Mutex::new(Inner { faults: NetworkFaults::fair(), ends: BTreeMap::new() })), ledger }
+        Net {
+            inner: Arc::new(Mutex::new(Inner {
+                faults: NetworkFaults::fair(),
+                ends: BTreeMap::new(),
+            })),
+            ledger,
+        }
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
@@ -130,7 +146,12 @@ impl Net {
     }
 
     /// Carries something to a node and runs it there. If it is lost, `arrive` is dropped.
-    fn carry(&self, from: u64, to: u64, arrive: impl FnOnce(End) -> Option<Reply<()>> + Send + 'static) {
+    fn carry(
+        &self,
+        from: u64,
+        to: u64,
+        arrive: impl FnOnce(End) -> Option<Reply<()>> + Send + 'static,
+    ) {
         let Some(delay) = self.travels(from, to) else { return };
         let net = self.clone();
         spawn_on(WORLD, async move {
@@ -151,7 +172,13 @@ impl Net {
     }
 
     /// Carries something back to whoever asked.
-    pub(super) fn carry_back<A: Send + 'static>(&self, from: u64, to: u64, answer: A, give: impl FnOnce(A) + Send + 'static) {
+    pub(super) fn carry_back<A: Send + 'static>(
+        &self,
+        from: u64,
+        to: u64,
+        answer: A,
+        give: impl FnOnce(A) + Send + 'static,
+    ) {
         let Some(delay) = self.travels(from, to) else { return };
         let net = self.clone();
         spawn_on(WORLD, async move {
@@ -163,7 +190,13 @@ impl Net {
     }
 
     /// Has a node answer something. Fails, after a while, when a message is lost on either way.
-    async fn ask<Q, A>(&self, from: u64, to: u64, request: Q, answer: fn(End, Q) -> Reply<A>) -> io::Result<A>
+    async fn ask<Q, A>(
+        &self,
+        from: u64,
+        to: u64,
+        request: Q,
+        answer: fn(End, Q) -> Reply<A>,
+    ) -> io::Result<A>
     where
         Q: Clone + Send + 'static,
         A: Send + 'static,
@@ -224,7 +257,13 @@ impl RaftNetworkFactory<Raft> for Dialler {
     type Network = Peer;
 
     async fn new_client(&mut self, target: u64, _: &Address) -> Peer {
-        Peer { node: self.node, target, net: self.net.clone(), log: self.log.clone(), lease: Arc::clone(&self.lease) }
+        Peer {
+            node: self.node,
+            target,
+            net: self.net.clone(),
+            log: self.log.clone(),
+            lease: Arc::clone(&self.lease),
+        }
     }
 }
 
@@ -270,7 +309,10 @@ impl<T> FromLeader<T> {
 }
 
 /// The answer, and whether the node's disk is low.
-fn answer_append(end: End, request: FromLeader<Bytes>) -> Reply<(AppendEntriesResponse<u64>, bool)> {
+fn answer_append(
+    end: End,
+    request: FromLeader<Bytes>,
+) -> Reply<(AppendEntriesResponse<u64>, bool)> {
     Box::pin(async move {
         request.let_learn(&end).await?;
         let request = append::decode(request.sent).expect("it comes as it was sent");
@@ -280,7 +322,9 @@ fn answer_append(end: End, request: FromLeader<Bytes>) -> Reply<(AppendEntriesRe
 }
 
 fn answer_vote(end: End, request: VoteRequest<u64>) -> Reply<VoteResponse<u64>> {
-    Box::pin(async move { rpc::vote(&end.raft, &end.log, &end.flags, &end.lease, request).await.ok() })
+    Box::pin(
+        async move { rpc::vote(&end.raft, &end.log, &end.flags, &end.lease, request).await.ok() },
+    )
 }
 
 fn answer_pre_vote(end: End, last: Option<LogId>) -> Reply<bool> {
@@ -314,7 +358,8 @@ fn answer_snapshot(end: End, request: FromLeader<SentSnapshot>) -> Reply<Vote> {
         for chunk in parcel.chunks.iter() {
             incoming.add(chunk).unwrap();
         }
-        let applied = Applied { term: last.leader_id.term, index: record::journal_index(last.index), crc: 0 };
+        let applied =
+            Applied { term: last.leader_id.term, index: record::journal_index(last.index), crc: 0 };
         incoming.finish(applied).unwrap();
         end.flags.replaced.store(true, Ordering::Release);
         end.queue.nudge();
@@ -339,8 +384,15 @@ impl RaftNetwork<Raft> for Peer {
         Ok(response)
     }
 
-    async fn vote(&mut self, request: VoteRequest<u64>, _: RPCOption) -> Result<VoteResponse<u64>, Failure> {
-        self.net.ask(self.node, self.target, request, answer_vote).await.map_err(|error| failed(&error))
+    async fn vote(
+        &mut self,
+        request: VoteRequest<u64>,
+        _: RPCOption,
+    ) -> Result<VoteResponse<u64>, Failure> {
+        self.net
+            .ask(self.node, self.target, request, answer_vote)
+            .await
+            .map_err(|error| failed(&error))
     }
 
     async fn full_snapshot(
@@ -355,10 +407,18 @@ impl RaftNetwork<Raft> for Peer {
             chunks.push(chunk.expect("the store can be read"));
             true
         });
-        self.net.ledger.note(self.node, format!("sends node {} a snapshot through {:?}", self.target, snapshot.meta.last_log_id));
+        self.net.ledger.note(
+            self.node,
+            format!(
+                "sends node {} a snapshot through {:?}",
+                self.target, snapshot.meta.last_log_id
+            ),
+        );
         let parcel = SentSnapshot { vote, meta: snapshot.meta, chunks: Arc::new(chunks) };
         drop(snapshot.snapshot);
-        self.log.lagging_nodes().snapshot_started(self.target, next(parcel.meta.last_log_id).saturating_sub(1));
+        self.log
+            .lagging_nodes()
+            .snapshot_started(self.target, next(parcel.meta.last_log_id).saturating_sub(1));
         let outcome = tokio::select! {
             biased;
             closed = cancel => Err(StreamingError::Closed(closed)),

@@ -1,5 +1,6 @@
-//! A node: its disk, which outlives it, and what runs while it is up. Starting one is what `node.rs` and `shard/start/` do with real
-//! directories: settle a snapshot, open, heal, begin where the log begins.
+//! A node: its disk, which outlives it, and what runs while it is up. Starting one is what
+//! `node.rs` and `shard/start/` do with real directories: settle a snapshot, open, heal, begin
+//! where the log begins.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -39,11 +40,17 @@ const SEGMENT_BYTES: u32 = 8 << 10;
 const BATCH_BYTES_MAX: usize = 1 << 20;
 
 fn room(is_low: bool) -> Capacity {
-    Capacity { map_used: 0, map_bytes: 1 << 40, disk_free: if is_low { 1_000 << 20 } else { 1 << 40 }, disk_bytes: 1 << 40 }
+    Capacity {
+        map_used: 0,
+        map_bytes: 1 << 40,
+        disk_free: if is_low { 1_000 << 20 } else { 1 << 40 },
+        disk_bytes: 1 << 40,
+    }
 }
 
 pub(super) fn store_options() -> StoreOptions {
-    // The store takes segments for smaller than they are, so one large message is enough to keep one.
+    // The store takes segments for smaller than they are, so one large message is enough to keep
+    // one.
     StoreOptions { map_bytes: 32 << 20, segment_bytes: 2 << 10, ..StoreOptions::default() }
 }
 
@@ -107,12 +114,19 @@ impl Node {
         let last = record::log_id(0, FOUNDING.index);
         let nodes: BTreeMap<u64, Address> = members.iter().map(|id| (*id, address(*id))).collect();
         let membership = Membership::new(vec![members.clone()], nodes);
-        let applied_state = AppliedState { last: Some(last), membership: StoredMembership::new(Some(last), membership) };
+        let applied_state = AppliedState {
+            last: Some(last),
+            membership: StoredMembership::new(Some(last), membership),
+        };
         std::fs::create_dir_all(self.dir.join("store")).unwrap();
         found(&self.dir.join("store"), &applied_state, FOUNDING);
         self.begins_after = Some(FOUNDING);
-        let hard_state =
-            HardState { cluster_id: Some("simulated".to_owned()), purged: Some(last), healing: None, ..HardState::new(self.id) };
+        let hard_state = HardState {
+            cluster_id: Some("simulated".to_owned()),
+            purged: Some(last),
+            healing: None,
+            ..HardState::new(self.id)
+        };
         hard_state.save(&self.hard_state).unwrap();
     }
 
@@ -131,14 +145,21 @@ impl Node {
         let applied = store.applied().unwrap();
         self.journal = files();
         self.begins_after = Some(applied);
-        let mut hard_state = HardState::load(&self.hard_state).unwrap().unwrap_or_else(|| HardState::new(self.id));
-        hard_state.purged = AppliedState::of(&store).unwrap().and_then(|applied_state| applied_state.last).or(hard_state.purged);
+        let mut hard_state =
+            HardState::load(&self.hard_state).unwrap().unwrap_or_else(|| HardState::new(self.id));
+        hard_state.purged = AppliedState::of(&store)
+            .unwrap()
+            .and_then(|applied_state| applied_state.last)
+            .or(hard_state.purged);
         hard_state.save(&self.hard_state).unwrap();
         self.net.ledger.note(self.id, format!("takes over a snapshot through {}", applied.index));
         self.net.ledger.count(|covered| &mut covered.snapshots);
     }
 
-    fn open(&self, hard_state: &HardState) -> Result<(Store, Journal<DiskFiles>, Option<LogId>), JournalError> {
+    fn open(
+        &self,
+        hard_state: &HardState,
+    ) -> Result<(Store, Journal<DiskFiles>, Option<LogId>), JournalError> {
         std::fs::create_dir_all(self.dir.join("store")).unwrap();
         let store = Store::open(&self.dir.join("store"), store_options()).unwrap();
         let mut options = journal::Options::new(u128::from(self.id));
@@ -149,10 +170,15 @@ impl Node {
         let written = !self.journal.list().unwrap().is_empty();
         options.begins_after = self.begins_after.filter(|_| !written);
         let mut last = None;
-        let journal = Journal::open(DiskFiles::from(self.journal.clone()), options, store.applied().unwrap(), &mut |entry| {
-            last = Some(record::log_id_of(&entry)?);
-            Ok(())
-        })?;
+        let journal = Journal::open(
+            DiskFiles::from(self.journal.clone()),
+            options,
+            store.applied().unwrap(),
+            &mut |entry| {
+                last = Some(record::log_id_of(&entry)?);
+                Ok(())
+            },
+        )?;
         Ok((store, journal, last))
     }
 
@@ -185,7 +211,8 @@ impl Node {
         let applied = next(applied_state.last);
         let healing = hard_state.healing.is_some();
         let reader = journal.reader();
-        let (log, writer) = ManualWriter::open(journal, self.hard_state.clone().into(), hard_state, last, applied);
+        let (log, writer) =
+            ManualWriter::open(journal, self.hard_state.clone().into(), hard_state, last, applied);
         let flags = Arc::new(NodeFlags::new(&log.hard_state()));
         let lease = Arc::new(Lease::new(self.id));
         let (back, commands) = channel();
@@ -199,8 +226,19 @@ impl Node {
         let machine = StateMachine::new(log.clone(), Arc::clone(&queue), Arc::clone(&store));
         let machine = Witness { node: self.id, ledger: self.net.ledger.clone(), machine };
         let parts = parts(self.id, &self.dir, back, self.net.ledger.has_limits());
-        let dialler = Dialler { node: self.id, net: self.net.clone(), log: log.clone(), lease: Arc::clone(&lease) };
-        self.net.ledger.note(self.id, format!("starts with its log through {last:?}{}", if healing { ", healing" } else { "" }));
+        let dialler = Dialler {
+            node: self.id,
+            net: self.net.clone(),
+            log: log.clone(),
+            lease: Arc::clone(&lease),
+        };
+        self.net.ledger.note(
+            self.id,
+            format!(
+                "starts with its log through {last:?}{}",
+                if healing { ", healing" } else { "" }
+            ),
+        );
         let up = Up {
             writer: Arc::new(Mutex::new(writer)),
             busy: Arc::default(),
@@ -212,7 +250,8 @@ impl Node {
         let (id, net, incoming) = (self.id, self.net.clone(), self.dir.join("incoming"));
         spawn_on(id, async move {
             let settings = Arc::new(config("simulated"));
-            let raft = match openraft::Raft::new(id, settings, dialler, log.clone(), machine).await {
+            let raft = match openraft::Raft::new(id, settings, dialler, log.clone(), machine).await
+            {
                 Ok(raft) => raft,
                 Err(error) => {
                     net.ledger.note(id, format!("does not start: {error}"));
@@ -244,10 +283,16 @@ impl Node {
             spawn_on(id, {
                 let (net, raft, log) = (net.clone(), raft.clone(), log.clone());
                 let (flags, lease) = (Arc::clone(&flags), Arc::clone(&lease));
-                async move { election::watch(&raft, &log, &flags, &lease, |to, _, last| net.clone().pre_vote(id, to, last)).await }
+                async move {
+                    election::watch(&raft, &log, &flags, &lease, |to, _, last| {
+                        net.clone().pre_vote(id, to, last)
+                    })
+                    .await
+                }
             });
             spawn_on(id, {
-                let (mut synced, flags, queue) = (log.synced(), Arc::clone(&flags), Arc::clone(&queue));
+                let (mut synced, flags, queue) =
+                    (log.synced(), Arc::clone(&flags), Arc::clone(&queue));
                 async move {
                     if synced.wait_for(|synced| *synced == Synced::Failed).await.is_ok() {
                         flags.failed.store(true, std::sync::atomic::Ordering::Release);
@@ -255,9 +300,33 @@ impl Node {
                     }
                 }
             });
-            let watched = Watched { node: id, ledger: net.ledger.clone(), flags: Arc::clone(&flags), door, shown };
-            let link = Link { raft, log, queue, lease, flags, applied_state, segment: 0, answers: Vec::new(), stop: None, thread: None };
-            let member = Member { store, journal: reader, batch_bytes_max: BATCH_BYTES_MAX, link, generation: generation(), checkpoint };
+            let watched = Watched {
+                node: id,
+                ledger: net.ledger.clone(),
+                flags: Arc::clone(&flags),
+                door,
+                shown,
+            };
+            let link = Link {
+                raft,
+                log,
+                queue,
+                lease,
+                flags,
+                applied_state,
+                segment: 0,
+                answers: Vec::new(),
+                stop: None,
+                thread: None,
+            };
+            let member = Member {
+                store,
+                journal: reader,
+                batch_bytes_max: BATCH_BYTES_MAX,
+                link,
+                generation: generation(),
+                checkpoint,
+            };
             watched.run(member, parts, commands).await;
         });
         self.up = Some(up);
@@ -295,12 +364,15 @@ impl Node {
 
     /// Flips bits of what is on the disk; says whether there is something to flip.
     pub(super) fn damage(&mut self) -> bool {
-        // Damage to a message that stays in the journal is damage to the store. A start does not find it, and the message is lost.
+        // Damage to a message that stays in the journal is damage to the store. A start does not
+        // find it, and the message is lost.
         if self.net.ledger.is_large() {
             return false;
         }
         let names: Vec<String> = self.journal.list().unwrap();
-        let Some(name) = names.iter().max_by_key(|name| self.journal.contents(name).iter().filter(|byte| **byte != 0).count()) else {
+        let Some(name) = names.iter().max_by_key(|name| {
+            self.journal.contents(name).iter().filter(|byte| **byte != 0).count()
+        }) else {
             return false;
         };
         let end = self.journal.contents(name).iter().rposition(|byte| *byte != 0).unwrap_or(0);

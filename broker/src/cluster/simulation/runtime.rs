@@ -1,7 +1,9 @@
-//! The simulation's executor: one thread, a clock that jumps from timer to timer, and nodes whose clocks run at their own pace.
+//! The simulation's executor: one thread, a clock that jumps from timer to timer, and nodes whose
+//! clocks run at their own pace.
 //!
-//! A seed says which of the tasks that can go on goes on first, so the same seed takes the same steps. Tasks belong to nodes: a node that is
-//! paused takes no steps, and one that is killed loses its tasks where they stand. It knows nothing of Raft but openraft's trait.
+//! A seed says which of the tasks that can go on goes on first, so the same seed takes the same
+//! steps. Tasks belong to nodes: a node that is paused takes no steps, and one that is killed loses
+//! its tasks where they stand. It knows nothing of Raft but openraft's trait.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -105,7 +107,9 @@ impl Drop for Ending {
 /// Ends it; what still runs is dropped.
 fn end() {
     // Tasks that go stop timers and tell other tasks, so the executor must be there but not in use.
-    let tasks = EXECUTOR.with_borrow_mut(|executor| executor.as_mut().map(|executor| std::mem::take(&mut executor.tasks)));
+    let tasks = EXECUTOR.with_borrow_mut(|executor| {
+        executor.as_mut().map(|executor| std::mem::take(&mut executor.tasks))
+    });
     drop(tasks);
     drop(EXECUTOR.take());
 }
@@ -127,7 +131,9 @@ pub(super) fn instant() -> std::time::Instant {
 
 /// The same, if this is a simulation.
 pub(crate) fn instant_here() -> Option<std::time::Instant> {
-    let show = |executor: &Executor| executor.origin + Duration::from_nanos(executor.local(executor.current, executor.now));
+    let show = |executor: &Executor| {
+        executor.origin + Duration::from_nanos(executor.local(executor.current, executor.now))
+    };
     EXECUTOR.with_borrow(|executor| executor.as_ref().map(show))
 }
 
@@ -191,12 +197,16 @@ pub(super) fn drift(node: u64, millionths: i64) {
 
 /// Stops a node where it stands, or lets it go on.
 pub(super) fn pause(node: u64, stop: bool) {
-    with(|executor| if stop { executor.paused.insert(node) } else { executor.paused.remove(&node) });
+    with(
+        |executor| if stop { executor.paused.insert(node) } else { executor.paused.remove(&node) },
+    );
 }
 
 /// Ends all of a node's tasks.
 pub(super) fn kill(node: u64) {
-    let gone: Vec<Task> = with(|executor| executor.tasks.extract_if(.., |_, task| task.node == node).map(|(_, task)| task).collect());
+    let gone: Vec<Task> = with(|executor| {
+        executor.tasks.extract_if(.., |_, task| task.node == node).map(|(_, task)| task).collect()
+    });
     drop(gone);
 }
 
@@ -374,7 +384,9 @@ impl Drop for Sleep {
     fn drop(&mut self) {
         let Some(timer) = self.timer else { return };
         // A thread that ends has no executor any more, and no timers.
-        let _ = EXECUTOR.try_with(|executor| executor.borrow_mut().as_mut().and_then(|executor| executor.timers.remove(&timer)));
+        let _ = EXECUTOR.try_with(|executor| {
+            executor.borrow_mut().as_mut().and_then(|executor| executor.timers.remove(&timer))
+        });
     }
 }
 
@@ -422,7 +434,10 @@ pub(super) fn timeout<F: Future>(duration: Duration, work: F) -> Timeout<F> {
 impl<F: Future> Future for Timeout<F> {
     type Output = Result<F::Output, Elapsed>;
 
-    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Result<F::Output, Elapsed>> {
+    fn poll(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Result<F::Output, Elapsed>> {
         if let Poll::Ready(output) = self.work.as_mut().poll(context) {
             return Poll::Ready(Ok(output));
         }
@@ -496,11 +511,17 @@ impl AsyncRuntime for Runtime {
         Sleep::until(deadline.0)
     }
 
-    fn timeout<R, F: Future<Output = R> + OptionalSend>(duration: Duration, future: F) -> Timeout<F> {
+    fn timeout<R, F: Future<Output = R> + OptionalSend>(
+        duration: Duration,
+        future: F,
+    ) -> Timeout<F> {
         timeout(duration, future)
     }
 
-    fn timeout_at<R, F: Future<Output = R> + OptionalSend>(deadline: Instant, future: F) -> Timeout<F> {
+    fn timeout_at<R, F: Future<Output = R> + OptionalSend>(
+        deadline: Instant,
+        future: F,
+    ) -> Timeout<F> {
         Timeout { work: Box::pin(future), sleep: Sleep::until(deadline.0) }
     }
 

@@ -1,5 +1,6 @@
-//! The real shard on a simulated node: its set-up, and what the simulation observes of it. Its thread has the simulation's clocks, waiting
-//! and random numbers (`system.rs`, `thread.rs`), and the node's simulated disk.
+//! The real shard on a simulated node: its set-up, and what the simulation observes of it. Its
+//! thread has the simulation's clocks, waiting and random numbers (`system.rs`, `thread.rs`), and
+//! the node's simulated disk.
 
 use std::future::poll_fn;
 use std::path::Path;
@@ -68,7 +69,12 @@ pub(super) fn parts(node: u64, dir: &Path, back: Sender<Command>, has_limits: bo
     let (changes, _) = tokio::sync::mpsc::unbounded_channel();
     Parts {
         config: Arc::new(Config { queue_defaults, ..Config::in_tests(dir) }),
-        calls: Arc::new(Calls::new(Arc::clone(&registry), Arc::clone(&policies), Arc::clone(&metrics), 1 << 20)),
+        calls: Arc::new(Calls::new(
+            Arc::clone(&registry),
+            Arc::clone(&policies),
+            Arc::clone(&metrics),
+            1 << 20,
+        )),
         metrics,
         registry,
         policies,
@@ -107,7 +113,8 @@ fn status(node_id: u64) -> ClusterStatus {
 }
 
 impl Watched {
-    /// Runs a shard until its node ends. Whenever it waits, its connections' writers send what it has let out by then.
+    /// Runs a shard until its node ends. Whenever it waits, its connections' writers send what it
+    /// has let out by then.
     pub(super) async fn run(self, member: Member, parts: Parts, commands: Receiver<Command>) {
         let (flags, shown) = (Arc::clone(&self.flags), Arc::clone(&self.shown));
         let metrics = Arc::clone(&parts.metrics);
@@ -137,12 +144,17 @@ impl Watched {
         .await;
         if let Some(fault) = ended.lock().unwrap().take() {
             self.ledger.note(self.node, format!("ends by a fault: {fault:?}"));
-            assert!(!matches!(fault, Fault::Unreadable { .. } | Fault::Damaged { .. }), "node {}: {fault}", self.node);
+            assert!(
+                !matches!(fault, Fault::Unreadable { .. } | Fault::Damaged { .. }),
+                "node {}: {fault}",
+                self.node
+            );
             self.flags.failed.store(true, Ordering::Release);
         }
     }
 
-    /// Checks changes and outgoing frames against the rules. No lease whose frame has not left began before `unsent_since`.
+    /// Checks changes and outgoing frames against the rules. No lease whose frame has not left
+    /// began before `unsent_since`.
     fn look(&self, serving: &mut Option<u64>, unsent_since: &mut Option<Duration>) {
         if let Some(term) = self.flags.leads() {
             self.ledger.leads(self.node, term);
@@ -167,9 +179,14 @@ impl Watched {
             if frame.opcode == Opcode::Message as u8 {
                 for message in delivered(frame) {
                     let number = number_of(&message.payload);
-                    self.ledger.note(self.node, format!("delivers message {number} to session {}", session.0));
+                    self.ledger.note(
+                        self.node,
+                        format!("delivers message {number} to session {}", session.0),
+                    );
                     self.ledger.delivers(self.node, number);
-                    self.ledger.limits(|limits| limits.delivers(number, &message, session, since, world_time()));
+                    self.ledger.limits(|limits| {
+                        limits.delivers(number, &message, session, since, world_time())
+                    });
                     *unsent_since = None;
                 }
             }
@@ -179,7 +196,8 @@ impl Watched {
 
 /// Whether a frame says something that a later leader may know better.
 fn is_from_the_state(frame: &Frame) -> bool {
-    let is_refusal = || wire::Error::decode(frame.payload.clone()).is_ok_and(|error| error.name == "not-leader");
+    let is_refusal =
+        || wire::Error::decode(frame.payload.clone()).is_ok_and(|error| error.name == "not-leader");
     frame.opcode != Opcode::Error as u8 || !is_refusal()
 }
 
@@ -189,32 +207,57 @@ pub(super) fn payload_of(number: Number, is_large: bool) -> Vec<u8> {
 }
 
 pub(super) fn number_of(payload: &[u8]) -> Number {
-    let number = u64::from_be_bytes(*payload.first_chunk().expect("payloads come as they were sent"));
-    assert!(payload == payload_of(number, payload.len() > size_of::<Number>()), "payloads come as they were sent");
+    let number =
+        u64::from_be_bytes(*payload.first_chunk().expect("payloads come as they were sent"));
+    assert!(
+        payload == payload_of(number, payload.len() > size_of::<Number>()),
+        "payloads come as they were sent"
+    );
     number
 }
 
 /// Writes a store with the first membership, and an empty state.
-pub(super) fn found(dir: &Path, applied_state: &applied_state::AppliedState, applied: store::Applied) {
+pub(super) fn found(
+    dir: &Path,
+    applied_state: &applied_state::AppliedState,
+    applied: store::Applied,
+) {
     let store = Store::open(dir, super::node::store_options()).unwrap();
-    store.checkpoint(Checkpoint { rows: vec![applied_state.row()], applied, ..Checkpoint::default() }, &NoJournal).unwrap();
+    store
+        .checkpoint(
+            Checkpoint { rows: vec![applied_state.row()], applied, ..Checkpoint::default() },
+            &NoJournal,
+        )
+        .unwrap();
 }
 
-/// Writes a checkpoint in two steps. A leader may take a snapshot between them, so one is taken there each time. It must be the snapshot
-/// of the last checkpoint: the receiver gets everything later from the log.
-pub(super) fn checkpoint(store: &Store, checkpoint: Checkpoint, payloads: &JournalPayloads) -> Result<Checkpointed, StoreError> {
+/// Writes a checkpoint in two steps. A leader may take a snapshot between them, so one is taken
+/// there each time. It must be the snapshot of the last checkpoint: the receiver gets everything
+/// later from the log.
+pub(super) fn checkpoint(
+    store: &Store,
+    checkpoint: Checkpoint,
+    payloads: &JournalPayloads,
+) -> Result<Checkpointed, StoreError> {
     let sent = || {
         let mut bytes = Vec::new();
-        snapshot::each_chunk(&SnapshotData(store.snapshot().unwrap().beside(JournalPayloads(payloads.0.clone()))), |chunk| {
-            bytes.extend(chunk.expect("the store can be read"));
-            true
-        });
+        snapshot::each_chunk(
+            &SnapshotData(store.snapshot().unwrap().beside(JournalPayloads(payloads.0.clone()))),
+            |chunk| {
+                bytes.extend(chunk.expect("the store can be read"));
+                true
+            },
+        );
         bytes
     };
     if !checkpoint.messages.is_empty() {
         let before = sent();
         store.simulate_unfinished(&checkpoint, payloads)?;
-        assert!(sent() == before, "a snapshot has a part of the unfinished checkpoint through entry {}", checkpoint.applied.index);
+        assert!(
+            sent() == before,
+            "a snapshot has a part of the unfinished checkpoint through entry {}",
+            checkpoint.applied.index
+        );
     }
     store.checkpoint(checkpoint, payloads)
 }
@@ -227,7 +270,8 @@ pub(super) fn generation() -> Duration {
 /// What two nodes must agree on when both have applied the same.
 fn fingerprint(state: &State) -> String {
     use std::fmt::Write as _;
-    let mut text = format!("clock {} epoch {} wall {:?}", state.clock(), state.epoch(), state.wall_clock());
+    let mut text =
+        format!("clock {} epoch {} wall {:?}", state.clock(), state.epoch(), state.wall_clock());
     for queue in state.queues_and_records() {
         let _ = write!(text, "; {} {:?} next {} messages", queue.name, queue.id, queue.next_seq());
         let mut seq = 0;
@@ -237,7 +281,8 @@ fn fingerprint(state: &State) -> String {
         }
         for (id, group) in queue.groups() {
             let _ = write!(text, " group {id:?} floor {} settled", group.ack_floor());
-            let settled = (group.ack_floor()..queue.next_seq()).filter(|seq| group.is_settled(*seq));
+            let settled =
+                (group.ack_floor()..queue.next_seq()).filter(|seq| group.is_settled(*seq));
             settled.for_each(|seq| text += &format!(" {seq}"));
             let _ = write!(text, " attempts {:?}", group.attempts());
         }

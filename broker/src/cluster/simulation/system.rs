@@ -1,5 +1,5 @@
-//! Replaces `runtime.rs` in unit tests. A simulated thread gets the simulation's clocks, random numbers and waiting; other threads get the
-//! system's.
+//! Replaces `runtime.rs` in unit tests. A simulated thread gets the simulation's clocks, random
+//! numbers and waiting; other threads get the system's.
 
 use std::sync::mpsc::Receiver;
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
@@ -25,11 +25,15 @@ pub(crate) fn since(then: Instant) -> Duration {
 }
 
 pub(crate) fn steady() -> Duration {
-    simulation::shown().unwrap_or_else(|| Duration::try_from(clock_gettime(STEADY)).unwrap_or_default())
+    simulation::shown()
+        .unwrap_or_else(|| Duration::try_from(clock_gettime(STEADY)).unwrap_or_default())
 }
 
 pub(crate) fn wall() -> Duration {
-    simulation::shown().map_or_else(|| SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default(), |shown| BEGINNING + shown)
+    simulation::shown().map_or_else(
+        || SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default(),
+        |shown| BEGINNING + shown,
+    )
 }
 
 pub(crate) fn random() -> u64 {
@@ -73,9 +77,18 @@ impl Signal {
         simulation::ring_here();
     }
 
-    pub(crate) fn wait<'a, T>(&self, lock: &'a Mutex<T>, guard: MutexGuard<'a, T>, time_limit: Duration) -> MutexGuard<'a, T> {
+    pub(crate) fn wait<'a, T>(
+        &self,
+        lock: &'a Mutex<T>,
+        guard: MutexGuard<'a, T>,
+        time_limit: Duration,
+    ) -> MutexGuard<'a, T> {
         if !thread::is_simulated() {
-            return self.0.wait_timeout(guard, time_limit).unwrap_or_else(PoisonError::into_inner).0;
+            return self
+                .0
+                .wait_timeout(guard, time_limit)
+                .unwrap_or_else(PoisonError::into_inner)
+                .0;
         }
         drop(guard);
         thread::rest(Some(time_limit.max(SHORTEST)));
@@ -84,6 +97,8 @@ impl Signal {
 }
 
 /// Runs the work inline.
-pub(crate) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Option<T> {
+pub(crate) async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Option<T> {
     std::future::ready(Some(work())).await
 }

@@ -7,18 +7,25 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use super::ledger::Covered;
 use super::world::run;
 
-/// The seeds that plain `cargo test` runs, at about a second each. `cargo xtask test` continues from here; see `xtask/src/simulate.rs`.
+/// The seeds that plain `cargo test` runs, at about a second each. `cargo xtask test` continues
+/// from here; see `xtask/src/simulate.rs`.
 const SEEDS: u64 = 4;
 
 /// So many that everything happens that may.
 const SEEDS_FOR_ALL: u64 = 500;
 
 fn variable(name: &str) -> Option<u64> {
-    std::env::var(name).ok().map(|text| text.parse().unwrap_or_else(|_| panic!("{name} is a number, not `{text}`")))
+    std::env::var(name)
+        .ok()
+        .map(|text| text.parse().unwrap_or_else(|_| panic!("{name} is a number, not `{text}`")))
 }
 
 fn said(panic: &(dyn std::any::Any + Send)) -> String {
-    panic.downcast_ref::<String>().cloned().or(panic.downcast_ref::<&str>().map(|text| (*text).to_owned())).unwrap_or_default()
+    panic
+        .downcast_ref::<String>()
+        .cloned()
+        .or(panic.downcast_ref::<&str>().map(|text| (*text).to_owned()))
+        .unwrap_or_default()
 }
 
 #[test]
@@ -30,13 +37,16 @@ fn a_cluster_keeps_its_promises_through_anything() {
     }
     let seeds = variable("QWERQ_SIM_SEEDS").unwrap_or(SEEDS);
     let first = variable("QWERQ_SIM_FIRST_SEED").unwrap_or(0);
-    let (next, failed, total) = (AtomicU64::new(first), Mutex::new(None::<(u64, String)>), Mutex::new(Covered::default()));
+    let (next, failed, total) =
+        (AtomicU64::new(first), Mutex::new(None::<(u64, String)>), Mutex::new(Covered::default()));
     std::thread::scope(|scope| {
         for _ in 0..std::thread::available_parallelism().map_or(1, usize::from).min(4) {
             scope.spawn(|| {
                 loop {
                     let seed = next.fetch_add(1, Ordering::Relaxed);
-                    if seed >= first + seeds || failed.lock().unwrap().as_ref().is_some_and(|(lower, _)| *lower < seed) {
+                    if seed >= first + seeds
+                        || failed.lock().unwrap().as_ref().is_some_and(|(lower, _)| *lower < seed)
+                    {
                         return;
                     }
                     match catch_unwind(AssertUnwindSafe(|| run(seed, false, true))) {
@@ -53,7 +63,10 @@ fn a_cluster_keeps_its_promises_through_anything() {
         }
     });
     if let Some((seed, why)) = failed.into_inner().unwrap() {
-        panic!("seed {seed} breaks a rule: {why}\nreplay it with its steps: cargo xtask simulate --cluster --seed {seed}");
+        panic!(
+            "seed {seed} breaks a rule: {why}\nreplay it with its steps: cargo xtask simulate \
+             --cluster --seed {seed}"
+        );
     }
     let total = total.into_inner().unwrap();
     println!("{seeds} seeds from {first} on hold: {total:?}");
@@ -76,6 +89,11 @@ fn the_same_seed_takes_the_same_steps() {
 #[test]
 fn without_faults_nothing_is_in_doubt() {
     let (covered, trace) = run(1, false, false);
-    assert_eq!((covered.deposed, covered.duplicates, covered.crashes), (0, 0, 0), "{}", trace.join("\n"));
+    assert_eq!(
+        (covered.deposed, covered.duplicates, covered.crashes),
+        (0, 0, 0),
+        "{}",
+        trace.join("\n")
+    );
     assert!(covered.acknowledged > 0 && covered.settled >= covered.acknowledged, "{covered:?}");
 }

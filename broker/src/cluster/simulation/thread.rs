@@ -1,5 +1,6 @@
-//! Code that waits on its thread, as a task of the simulation. It has a thread of its own, which runs only while the task is polled: the
-//! executor goes to that thread and comes back when the code waits, so that still one thing happens at a time, in the order of the seed.
+//! Code that waits on its thread, as a task of the simulation. It has a thread of its own, which
+//! runs only while the task is polled: the executor goes to that thread and comes back when the
+//! code waits, so that still one thing happens at a time, in the order of the seed.
 
 use std::any::Any;
 use std::cell::RefCell;
@@ -67,14 +68,20 @@ impl Thread {
             // Nobody waits for it if the simulation has panicked.
             let _ = seat.pauses.send(Pause { executor: runtime::hand_over(), ended: Some(ended) });
         };
-        let handle = std::thread::Builder::new().name("simulated".to_owned()).spawn(run).expect("the system has threads");
+        let handle = std::thread::Builder::new()
+            .name("simulated".to_owned())
+            .spawn(run)
+            .expect("the system has threads");
         Thread { turns, pauses, handle: Some(handle) }
     }
 
     /// Has the thread go on until it waits again; gives how it ended, if it did.
     fn go_on(&mut self, waker: Waker, ends: bool) -> Option<Result<(), Box<dyn Any + Send>>> {
-        self.turns.send(Turn { executor: runtime::hand_over(), waker, ends }).expect("the thread waits for it");
-        let Pause { executor, ended } = self.pauses.recv().expect("the thread answers, however it ends");
+        self.turns
+            .send(Turn { executor: runtime::hand_over(), waker, ends })
+            .expect("the thread waits for it");
+        let Pause { executor, ended } =
+            self.pauses.recv().expect("the thread answers, however it ends");
         runtime::take_over(executor);
         if ended.is_some() {
             let _ = self.handle.take().map(JoinHandle::join);
@@ -118,14 +125,19 @@ pub(crate) fn is_simulated() -> bool {
 fn block_on<F: Future>(future: F) -> Option<F::Output> {
     let mut future = pin!(future);
     loop {
-        let waker = SEAT.with_borrow(|seat| seat.as_ref().map(|seat| seat.waker.clone())).expect("this thread belongs to a task");
+        let waker = SEAT
+            .with_borrow(|seat| seat.as_ref().map(|seat| seat.waker.clone()))
+            .expect("this thread belongs to a task");
         if let Poll::Ready(output) = future.as_mut().poll(&mut Context::from_waker(&waker)) {
             return Some(output);
         }
         let ends = SEAT.with_borrow_mut(|seat| {
             let seat = seat.as_mut().expect("as above");
-            seat.pauses.send(Pause { executor: runtime::hand_over(), ended: None }).expect("the task waits for it");
-            let Turn { executor, waker, ends } = seat.turns.recv().expect("the task ends its thread before it goes");
+            seat.pauses
+                .send(Pause { executor: runtime::hand_over(), ended: None })
+                .expect("the task waits for it");
+            let Turn { executor, waker, ends } =
+                seat.turns.recv().expect("the task ends its thread before it goes");
             runtime::take_over(executor);
             seat.waker = waker;
             ends

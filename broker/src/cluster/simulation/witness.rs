@@ -1,11 +1,14 @@
-//! Wraps a node's state machine, and compares each committed entry with what other nodes have applied.
+//! Wraps a node's state machine, and compares each committed entry with what other nodes have
+//! applied.
 
 use openraft::storage::RaftStateMachine;
 use openraft::{EntryPayload, OptionalSend, SnapshotMeta};
 
 use super::ledger::Ledger;
 use crate::cluster::raft::state_machine::{Builder, StateMachine};
-use crate::cluster::raft::types::{Address, Entry, LogId, Raft, SnapshotData, StorageError, StoredMembership};
+use crate::cluster::raft::types::{
+    Address, Entry, LogId, Raft, SnapshotData, StorageError, StoredMembership,
+};
 use crate::files::DiskFiles;
 
 pub(super) struct Witness {
@@ -27,10 +30,15 @@ impl RaftStateMachine<Raft> for Witness {
         I::IntoIter: OptionalSend,
     {
         let entries: Vec<Entry> = entries.into_iter().collect();
-        // A leader is asked to apply what a follower has and it has not synced itself. It waits, and may lose that with its power.
+        // A leader is asked to apply what a follower has and it has not synced itself. It waits,
+        // and may lose that with its power.
         let replies = self.machine.apply(entries.clone()).await?;
         for entry in &entries {
-            let bytes = if let EntryPayload::Normal(turn) = &entry.payload { turn.bytes.clone() } else { bytes::Bytes::new() };
+            let bytes = if let EntryPayload::Normal(turn) = &entry.payload {
+                turn.bytes.clone()
+            } else {
+                bytes::Bytes::new()
+            };
             self.ledger.applies(self.node, entry.log_id, &bytes);
         }
         Ok(replies)
@@ -44,11 +52,17 @@ impl RaftStateMachine<Raft> for Witness {
         self.machine.begin_receiving_snapshot().await
     }
 
-    async fn install_snapshot(&mut self, meta: &SnapshotMeta<u64, Address>, snapshot: Box<SnapshotData>) -> Result<(), StorageError> {
+    async fn install_snapshot(
+        &mut self,
+        meta: &SnapshotMeta<u64, Address>,
+        snapshot: Box<SnapshotData>,
+    ) -> Result<(), StorageError> {
         self.machine.install_snapshot(meta, snapshot).await
     }
 
-    async fn get_current_snapshot(&mut self) -> Result<Option<openraft::Snapshot<Raft>>, StorageError> {
+    async fn get_current_snapshot(
+        &mut self,
+    ) -> Result<Option<openraft::Snapshot<Raft>>, StorageError> {
         self.machine.get_current_snapshot().await
     }
 }

@@ -33,7 +33,10 @@ async fn held(log: &mut TestLog) -> Vec<(u64, u64)> {
     let entries = log.try_get_log_entries(..).await.unwrap();
     for entry in &entries {
         let EntryPayload::Normal(turn) = &entry.payload else { panic!("{entry}") };
-        assert_eq!(turn.bytes, format!("turn {} {}", entry.log_id.leader_id.term, entry.log_id.index));
+        assert_eq!(
+            turn.bytes,
+            format!("turn {} {}", entry.log_id.leader_id.term, entry.log_id.index)
+        );
         assert!(turn.position.get().is_some(), "what is on the disk has its place");
     }
     entries.iter().map(|entry| (entry.log_id.leader_id.term, entry.log_id.index)).collect()
@@ -41,14 +44,21 @@ async fn held(log: &mut TestLog) -> Vec<(u64, u64)> {
 
 /// Purges, and keeps beside the log what a checkpoint would.
 async fn purge(path: &Path, log: &mut TestLog, term: u64, index: u64) {
-    let kept = log.journal_applied(index + 1).unwrap_or(crate::store::Applied { term, index: index + 1, crc: 0 });
+    let kept = log.journal_applied(index + 1).unwrap_or(crate::store::Applied {
+        term,
+        index: index + 1,
+        crc: 0,
+    });
     keep_purged_record(path, kept);
     log.checkpointed(index + 1, BTreeSet::new());
     log.purge(raft_id(term, index)).await.unwrap();
 }
 
 /// Runs `work` on a log, then opens it again and looks.
-fn after_restart(work: impl AsyncFnOnce(&Path, &mut TestLog), look: impl AsyncFnOnce(&mut TestLog)) {
+fn after_restart(
+    work: impl AsyncFnOnce(&Path, &mut TestLog),
+    look: impl AsyncFnOnce(&mut TestLog),
+) {
     let home = home();
     run(async {
         let mut log = open_log(home.path());
@@ -106,7 +116,10 @@ fn a_purge_survives_a_restart() {
         async |log| {
             assert_eq!(held(log).await, [(1, 7), (1, 8), (1, 9)]);
             let state = log.get_log_state().await.unwrap();
-            let expected = LogState { last_purged_log_id: Some(raft_id(1, 6)), last_log_id: Some(raft_id(1, 9)) };
+            let expected = LogState {
+                last_purged_log_id: Some(raft_id(1, 6)),
+                last_log_id: Some(raft_id(1, 9)),
+            };
             assert_eq!(state, expected);
         },
     );
@@ -135,9 +148,14 @@ fn a_purged_segment_is_reused_only_when_neither_the_store_nor_a_snapshot_has_mes
     run(async {
         let mut log = open_log(home.path());
         append(&mut log, 1, 0..1).await;
-        let EntryPayload::Normal(turn) = log.try_get_log_entries(0..1).await.unwrap().remove(0).payload else { panic!("no turn") };
+        let EntryPayload::Normal(turn) =
+            log.try_get_log_entries(0..1).await.unwrap().remove(0).payload
+        else {
+            panic!("no turn")
+        };
         let position = turn.position.get().unwrap();
-        let location = Location { segment: position.segment, offset: position.offset, len: 8, crc: 0 };
+        let location =
+            Location { segment: position.segment, offset: position.offset, len: 8, crc: 0 };
         let (mut end, mut read) = (1, Vec::new());
         // Fills more than a segment, purges it, and says whether the first turn can still be read.
         let mut is_there = async |log: &mut TestLog, kept: Option<&[u32]>| {
@@ -152,7 +170,10 @@ fn a_purged_segment_is_reused_only_when_neither_the_store_nor_a_snapshot_has_mes
         assert!(is_there(&mut log, None).await, "no checkpoint has said what it needs");
         assert!(is_there(&mut log, Some(&[location.segment])).await, "the store needs it");
         let snapshot = log.hold();
-        assert!(is_there(&mut log, Some(&[])).await && is_there(&mut log, Some(&[])).await, "the snapshot needs it");
+        assert!(
+            is_there(&mut log, Some(&[])).await && is_there(&mut log, Some(&[])).await,
+            "the snapshot needs it"
+        );
         drop(snapshot);
         assert!(!is_there(&mut log, Some(&[])).await);
         log.stop();
@@ -165,10 +186,14 @@ fn entries_that_are_not_in_memory_any_more_are_read_from_the_files_together_with
         async |_, log| append(log, 1, 0..50).await,
         async |log| {
             append(log, 2, 50..60).await;
-            let all: Vec<_> = (0..50).map(|index| (1, index)).chain((50..60).map(|index| (2, index))).collect();
+            let all: Vec<_> =
+                (0..50).map(|index| (1, index)).chain((50..60).map(|index| (2, index))).collect();
             assert_eq!(held(log).await, all);
             let some = log.try_get_log_entries(45..55).await.unwrap();
-            assert_eq!(some.iter().map(|entry| entry.log_id.index).collect::<Vec<_>>(), (45..55).collect::<Vec<_>>());
+            assert_eq!(
+                some.iter().map(|entry| entry.log_id.index).collect::<Vec<_>>(),
+                (45..55).collect::<Vec<_>>()
+            );
         },
     );
 }
@@ -182,7 +207,12 @@ fn a_leader_s_own_entries_are_reported_at_once_and_committed_only_once_they_are_
         let entry = Entry { log_id: raft_id(3, 0), payload: EntryPayload::Blank };
         log.blocking_append([entry]).await.unwrap();
         // Nothing says that the disk is that far; what is told to followers waits for it.
-        log.synced().wait_for(|synced| *synced == crate::cluster::raft::log::Synced::Through(Some(raft_id(3, 0)))).await.unwrap();
+        log.synced()
+            .wait_for(|synced| {
+                *synced == crate::cluster::raft::log::Synced::Through(Some(raft_id(3, 0)))
+            })
+            .await
+            .unwrap();
         assert_eq!(log.at_most_synced(Some(raft_id(3, 0))), Some(raft_id(3, 0)));
         assert_eq!(log.at_most_synced(Some(raft_id(3, 9))), Some(raft_id(3, 0)));
         log.stop();

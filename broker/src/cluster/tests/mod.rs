@@ -1,5 +1,5 @@
-//! The adapters on real disks: what openraft demands of storage, what the log must keep, how a snapshot takes the place of files, and
-//! how a node goes on alone.
+//! The adapters on real disks: what openraft demands of storage, what the log must keep, how a
+//! snapshot takes the place of files, and how a node goes on alone.
 
 mod log;
 mod recovery;
@@ -20,7 +20,9 @@ use crate::store::Applied;
 
 /// On the disk that the sources are on, where nothing that a killed test leaves is committed.
 fn home() -> TempDir {
-    tempfile::tempdir_in(concat!(env!("CARGO_MANIFEST_DIR"), "/../target")).or_else(|_| tempfile::tempdir()).unwrap()
+    tempfile::tempdir_in(concat!(env!("CARGO_MANIFEST_DIR"), "/../target"))
+        .or_else(|_| tempfile::tempdir())
+        .unwrap()
 }
 
 fn run(work: impl Future<Output = ()>) {
@@ -52,5 +54,9 @@ fn purged_record(path: &Path) -> Applied {
 }
 
 fn keep_purged_record(path: &Path, applied: Applied) {
-    std::fs::write(path.join("applied"), format!("{} {} {}", applied.term, applied.index, applied.crc)).unwrap();
+    std::fs::write(
+        path.join("applied"),
+        format!("{} {} {}", applied.term, applied.index, applied.crc),
+    )
+    .unwrap();
 }

@@ -1,4 +1,5 @@
-//! A node that is left of a cluster goes on alone, also when the command that makes it do so was cut short.
+//! A node that is left of a cluster goes on alone, also when the command that makes it do so was
+//! cut short.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -21,11 +22,26 @@ fn survivor(path: &Path) {
     let membership = Membership::new(vec![nodes.keys().copied().collect()], nodes);
     let applied_state = AppliedState { last, membership: StoredMembership::new(last, membership) };
     let store = Store::open(&path.join("store"), StoreOptions::default()).unwrap();
-    store.checkpoint(Checkpoint { rows: vec![applied_state.row()], applied, ..Checkpoint::default() }, &NoJournal).unwrap();
+    store
+        .checkpoint(
+            Checkpoint { rows: vec![applied_state.row()], applied, ..Checkpoint::default() },
+            &NoJournal,
+        )
+        .unwrap();
     let mut options = journal::Options::new(u128::from_be_bytes(store.store_id()));
     options.begins_after = Some(applied);
-    Journal::open(DiskFiles::open(&path.join("journal")).unwrap(), options, applied, &mut |_| Ok(())).unwrap().close().unwrap();
-    let hard_state = HardState { cluster_id: Some("lost".to_owned()), purged: last, healing: None, ..HardState::new(2) };
+    Journal::open(DiskFiles::open(&path.join("journal")).unwrap(), options, applied, &mut |_| {
+        Ok(())
+    })
+    .unwrap()
+    .close()
+    .unwrap();
+    let hard_state = HardState {
+        cluster_id: Some("lost".to_owned()),
+        purged: last,
+        healing: None,
+        ..HardState::new(2)
+    };
     hard_state.save(&DiskFiles::open(path).unwrap()).unwrap();
 }
 
@@ -43,7 +59,11 @@ fn a_node_that_has_lost_its_votes_is_recovered_by_the_names_that_its_user_knows(
     recovery.finish().unwrap();
     let hard_state = HardState::load(&DiskFiles::open(home.path()).unwrap()).unwrap().unwrap();
     assert_eq!((hard_state.node_id, hard_state.recovered_from), (2, vec!["lost".to_owned()]));
-    assert_eq!(hard_state.vote.map(|vote| vote.leader_id.term), Some(3), "what comes next is newer than its log");
+    assert_eq!(
+        hard_state.vote.map(|vote| vote.leader_id.term),
+        Some(3),
+        "what comes next is newer than its log"
+    );
 }
 
 #[test]
@@ -54,10 +74,19 @@ fn a_recovery_that_was_cut_short_goes_on_and_forgets_nothing() {
     open().unwrap().leave().unwrap();
     let again = open().unwrap();
     let left = again.survivor();
-    assert_eq!((left.cluster_id.as_str(), left.others.len()), ("lost", 2), "its user knows no other name");
+    assert_eq!(
+        (left.cluster_id.as_str(), left.others.len()),
+        ("lost", 2),
+        "its user knows no other name"
+    );
     let name = again.finish().unwrap();
     let hard_state = HardState::load(&DiskFiles::open(home.path()).unwrap()).unwrap().unwrap();
-    assert_eq!((hard_state.cluster_id, hard_state.recovered_from), (Some(name.clone()), vec!["lost".to_owned()]));
-    let Err(RecoveryError::Alone { node: 2, cluster }) = open() else { panic!("it needs nobody any more") };
+    assert_eq!(
+        (hard_state.cluster_id, hard_state.recovered_from),
+        (Some(name.clone()), vec!["lost".to_owned()])
+    );
+    let Err(RecoveryError::Alone { node: 2, cluster }) = open() else {
+        panic!("it needs nobody any more")
+    };
     assert_eq!(cluster, name);
 }

@@ -1,4 +1,5 @@
-//! A snapshot takes the place of a node's files: whole or not at all, wherever a crash comes in between.
+//! A snapshot takes the place of a node's files: whole or not at all, wherever a crash comes in
+//! between.
 
 use std::fs;
 use std::path::Path;
@@ -12,7 +13,10 @@ use crate::cluster::raft::snapshot::{self, Incoming};
 use crate::cluster::raft::types::SnapshotData;
 use crate::files::DiskFiles;
 use crate::journal::{self, Batch, Journal};
-use crate::store::{Applied, Checkpoint, Location, MessageKey, MessageRange, Payloads, RowChange, Store, StoreOptions};
+use crate::store::{
+    Applied, Checkpoint, Location, MessageKey, MessageRange, Payloads, RowChange, Store,
+    StoreOptions,
+};
 
 const NEW: Applied = Applied { term: 3, index: 40, crc: 0 };
 
@@ -38,7 +42,10 @@ fn messages() -> Vec<MessageRange> {
         let location = Location { segment, offset: 0, len, crc: 0 };
         Location { crc: crc32c::crc32c(&text(location)), ..location }
     };
-    let run = |queue, number, locations| MessageRange { first: MessageKey { queue, space: 0, number }, locations };
+    let run = |queue, number, locations| MessageRange {
+        first: MessageKey { queue, space: 0, number },
+        locations,
+    };
     vec![
         run(1, 7, vec![location(1, 30), location(2, 3 << 20), location(3, 20)]),
         run(1, 12, vec![location(4, 40)]),
@@ -47,8 +54,12 @@ fn messages() -> Vec<MessageRange> {
 }
 
 fn fill(store: &Store, rows: usize, applied: Applied) {
-    let applied_state = AppliedState { last: Some(log_id(applied.term, applied.index)), ..AppliedState::default() };
-    let row = |number: usize| RowChange::Put { key: format!("row {number:05}").into_bytes(), value: vec![b'v'; 500] };
+    let applied_state =
+        AppliedState { last: Some(log_id(applied.term, applied.index)), ..AppliedState::default() };
+    let row = |number: usize| RowChange::Put {
+        key: format!("row {number:05}").into_bytes(),
+        value: vec![b'v'; 500],
+    };
     let checkpoint = Checkpoint {
         rows: (1..rows).map(row).chain([applied_state.row()]).collect(),
         messages: messages(),
@@ -107,7 +118,11 @@ fn settle_in(path: &Path) {
 
 fn assert_new(path: &Path) {
     let hard_state = HardState::load(&DiskFiles::open(path).unwrap()).unwrap().unwrap();
-    assert_eq!(hard_state.purged, Some(log_id(NEW.term, NEW.index)), "the log begins behind the snapshot");
+    assert_eq!(
+        hard_state.purged,
+        Some(log_id(NEW.term, NEW.index)),
+        "the log begins behind the snapshot"
+    );
     let store = Store::open(&path.join("store"), StoreOptions::default()).unwrap();
     assert_eq!((store.applied().unwrap(), rows(&store)), (NEW, 5_000));
     let reader = store.reader();
@@ -152,7 +167,9 @@ fn a_crash_while_a_snapshot_takes_its_place_is_made_good_by_the_next_start() {
     type Step = fn(&Path);
     let steps: [(&str, Step); 3] = [
         ("the old store is gone", |path| fs::remove_dir_all(path.join("store")).unwrap()),
-        ("the new one is there", |path| fs::rename(path.join("incoming/store"), path.join("store")).unwrap()),
+        ("the new one is there", |path| {
+            fs::rename(path.join("incoming/store"), path.join("store")).unwrap()
+        }),
         ("the old journal is gone", |path| fs::remove_dir_all(path.join("journal")).unwrap()),
     ];
     for crash in 1..=steps.len() {

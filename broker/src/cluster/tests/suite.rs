@@ -1,5 +1,6 @@
-//! Openraft's own storage suite over the real log and the real state machine. The shard's part is played here: it takes what is committed
-//! and writes a checkpoint of each entry. Taking a snapshot in is played as `network/` and `bootstrap/data_dir.rs` do it, without the sockets.
+//! Openraft's own storage suite over the real log and the real state machine. The shard's part is
+//! played here: it takes what is committed and writes a checkpoint of each entry. Taking a snapshot
+//! in is played as `network/` and `bootstrap/data_dir.rs` do it, without the sockets.
 
 use std::sync::Arc;
 
@@ -15,7 +16,9 @@ use crate::cluster::raft::log::Log;
 use crate::cluster::raft::record::journal_index;
 use crate::cluster::raft::snapshot::{self, Incoming};
 use crate::cluster::raft::state_machine::{Builder, StateMachine};
-use crate::cluster::raft::types::{Address, Entry, LogId, Raft, SnapshotData, StorageError, StoredMembership};
+use crate::cluster::raft::types::{
+    Address, Entry, LogId, Raft, SnapshotData, StorageError, StoredMembership,
+};
 use crate::files::DiskFiles;
 use crate::store::{Applied, Checkpoint, NoJournal, Store, StoreOptions};
 
@@ -36,13 +39,23 @@ impl Played {
     fn new(log: Log<DiskFiles>, store: Arc<Store>, directory: TempDir) -> Played {
         let queue = ApplyQueue::new(|| ());
         let machine = StateMachine::new(log.clone(), Arc::clone(&queue), Arc::clone(&store));
-        Played { machine, log, queue, store, applied_state: AppliedState::default(), directory, installed: 0 }
+        Played {
+            machine,
+            log,
+            queue,
+            store,
+            applied_state: AppliedState::default(),
+            directory,
+            installed: 0,
+        }
     }
 
     fn checkpoint(&self) {
         let last = self.applied_state.last.unwrap();
-        let applied = Applied { term: last.leader_id.term, index: journal_index(last.index), crc: 0 };
-        let checkpoint = Checkpoint { rows: vec![self.applied_state.row()], applied, ..Checkpoint::default() };
+        let applied =
+            Applied { term: last.leader_id.term, index: journal_index(last.index), crc: 0 };
+        let checkpoint =
+            Checkpoint { rows: vec![self.applied_state.row()], applied, ..Checkpoint::default() };
         self.store.checkpoint(checkpoint, &NoJournal).unwrap();
     }
 }
@@ -83,7 +96,11 @@ impl RaftStateMachine<Raft> for Played {
         Ok(Box::new(SnapshotData(self.store.snapshot().unwrap())))
     }
 
-    async fn install_snapshot(&mut self, meta: &SnapshotMeta<u64, Address>, snapshot: Box<SnapshotData>) -> Result<(), StorageError> {
+    async fn install_snapshot(
+        &mut self,
+        meta: &SnapshotMeta<u64, Address>,
+        snapshot: Box<SnapshotData>,
+    ) -> Result<(), StorageError> {
         self.installed += 1;
         let path = self.directory.path().join(format!("installed-{}", self.installed));
         std::fs::create_dir(&path).unwrap();
@@ -93,14 +110,19 @@ impl RaftStateMachine<Raft> for Played {
             incoming.add(&chunk.unwrap()).unwrap();
         }
         let last = meta.last_log_id.unwrap();
-        incoming.finish(Applied { term: last.leader_id.term, index: journal_index(last.index), crc: 0 }).unwrap();
+        incoming
+            .finish(Applied { term: last.leader_id.term, index: journal_index(last.index), crc: 0 })
+            .unwrap();
         self.store = Arc::new(Store::open(&path, StoreOptions::default()).unwrap());
         self.applied_state = AppliedState::of(&self.store).unwrap().unwrap();
-        self.machine = StateMachine::new(self.log.clone(), Arc::clone(&self.queue), Arc::clone(&self.store));
+        self.machine =
+            StateMachine::new(self.log.clone(), Arc::clone(&self.queue), Arc::clone(&self.store));
         Ok(())
     }
 
-    async fn get_current_snapshot(&mut self) -> Result<Option<openraft::Snapshot<Raft>>, StorageError> {
+    async fn get_current_snapshot(
+        &mut self,
+    ) -> Result<Option<openraft::Snapshot<Raft>>, StorageError> {
         self.machine.get_current_snapshot().await
     }
 }

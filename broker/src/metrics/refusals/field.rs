@@ -1,8 +1,10 @@
-//! The field that the path of an error leads to. Indexes and map keys are left out, because they differ from message to message.
+//! The field that the path of an error leads to. Indexes and map keys are left out, because they
+//! differ from message to message.
 
 use std::borrow::Cow;
 
-/// `lines[3].price` becomes `lines.price`. Paths do not quote a map key, so a key ends at the first `]` that ends a step.
+/// `lines[3].price` becomes `lines.price`. Paths do not quote a map key, so a key ends at the first
+/// `]` that ends a step.
 pub(in crate::metrics) fn field_of(path: &str) -> Cow<'_, str> {
     if !path.contains('[') {
         return Cow::Borrowed(path);
@@ -11,7 +13,11 @@ pub(in crate::metrics) fn field_of(path: &str) -> Cow<'_, str> {
     while let Some((name, key)) = rest.split_once('[') {
         field.push_str(name);
         let ends_step = |at: &usize| matches!(key.as_bytes().get(*at), None | Some(b'.' | b'['));
-        rest = key.match_indices(']').map(|(at, _)| at + 1).find(ends_step).map_or("", |at| &key[at..]);
+        rest = key
+            .match_indices(']')
+            .map(|(at, _)| at + 1)
+            .find(ends_step)
+            .map_or("", |at| &key[at..]);
     }
     Cow::Owned(field + rest)
 }

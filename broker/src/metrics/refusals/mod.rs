@@ -1,7 +1,8 @@
-//! The last refusals of each queue: who sent the messages, what was wrong with them, and the beginning of one payload.
+//! The last refusals of each queue: who sent the messages, what was wrong with them, and the
+//! beginning of one payload.
 //!
-//! The caller has checked the sender's right for the queue. The memory is bounded, whatever clients send. Read on in `queue.rs`, which
-//! folds the refusals of one queue.
+//! The caller has checked the sender's right for the queue. The memory is bounded, whatever clients
+//! send. Read on in `queue.rs`, which folds the refusals of one queue.
 
 mod field;
 mod payload;
@@ -21,7 +22,8 @@ use queue::{Batch, OfQueue};
 /// The most queues and rows among the queues that are known to exist.
 const EXISTING: Limits = Limits { queues: 1_000, rows: 4_000 };
 
-/// The same among all other names. They have their own room, so that they cannot push out a queue that exists.
+/// The same among all other names. They have their own room, so that they cannot push out a queue
+/// that exists.
 const OTHER_NAMES: Limits = Limits { queues: 100, rows: 400 };
 
 /// The client that has sent messages.
@@ -117,7 +119,12 @@ impl Refusals {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn note<'a>(&self, now_ms: u64, sent: Sent<'_>, refusals: impl IntoIterator<Item = Refusal<'a>>) {
+    pub(super) fn note<'a>(
+        &self,
+        now_ms: u64,
+        sent: Sent<'_>,
+        refusals: impl IntoIterator<Item = Refusal<'a>>,
+    ) {
         let batch = Batch::of(now_ms, refusals);
         if batch.is_empty() || !name::is_valid(sent.queue) {
             return;
@@ -135,7 +142,8 @@ impl Refusals {
 
     pub(super) fn of(&self, queue: &str) -> Vec<wire::Refusal> {
         let tables = self.lock();
-        let found = tables.existing.queues.get(queue).or_else(|| tables.other_names.queues.get(queue));
+        let found =
+            tables.existing.queues.get(queue).or_else(|| tables.other_names.queues.get(queue));
         found.map_or_else(Vec::new, |refusals| refusals.since(0))
     }
 
@@ -143,7 +151,9 @@ impl Refusals {
     fn each<T>(&self, read: impl Fn(&OfQueue) -> Option<T>) -> HashMap<String, T> {
         let tables = self.lock();
         let queues = tables.existing.queues.iter().chain(&tables.other_names.queues);
-        queues.filter_map(|(queue, refusals)| read(refusals).map(|found| (queue.clone(), found))).collect()
+        queues
+            .filter_map(|(queue, refusals)| read(refusals).map(|found| (queue.clone(), found)))
+            .collect()
     }
 
     pub(super) fn since(&self, since_ms: u64) -> HashMap<String, Vec<wire::Refusal>> {
@@ -160,10 +170,13 @@ impl Refusals {
         tables.other_names.remove(queue);
     }
 
-    /// Forgets the queues that were deleted since their last refusal. `created_at` says when a queue was created, if it exists.
+    /// Forgets the queues that were deleted since their last refusal. `created_at` says when a
+    /// queue was created, if it exists.
     pub(super) fn forget_deleted(&self, created_at: impl Fn(&str) -> Option<u64>) {
         let table = &mut self.lock().existing;
-        table.queues.retain(|queue, refusals| created_at(queue).is_some_and(|at_ms| at_ms <= refusals.last_ms()));
+        table.queues.retain(|queue, refusals| {
+            created_at(queue).is_some_and(|at_ms| at_ms <= refusals.last_ms())
+        });
         table.rows = table.queues.values().map(OfQueue::len).sum();
     }
 }
@@ -179,11 +192,17 @@ impl Table {
         self.rows += refusals.len();
         if self.queues.len() > limits.queues {
             let others = self.queues.iter().filter(|(queue, _)| *queue != sent.queue);
-            let oldest = others.min_by_key(|(_, refusals)| refusals.last_ms()).map(|(queue, _)| queue.clone());
+            let oldest = others
+                .min_by_key(|(_, refusals)| refusals.last_ms())
+                .map(|(queue, _)| queue.clone());
             self.remove(&oldest.expect("there are many queues"));
         }
         while self.rows > limits.rows {
-            self.queues.values_mut().max_by_key(|refusals| refusals.len()).expect("there are many rows").forget_oldest();
+            self.queues
+                .values_mut()
+                .max_by_key(|refusals| refusals.len())
+                .expect("there are many rows")
+                .forget_oldest();
             self.rows -= 1;
         }
     }

@@ -1,23 +1,29 @@
-//! The kept beginning of a payload, in forms that people can read. The command line, REST and the dashboard use the same ones.
+//! The kept beginning of a payload, in forms that people can read. The command line, REST and the
+//! dashboard use the same ones.
 
 use qwerq_proto::wire;
 
-/// The beginning as text, if it is UTF-8 without control characters other than white space. A character that was cut is left out.
+/// The beginning as text, if it is UTF-8 without control characters other than white space. A
+/// character that was cut is left out.
 #[must_use]
 pub fn text_of_payload(refusal: &wire::Refusal) -> Option<&str> {
     let bytes = &refusal.payload[..];
     let text = match std::str::from_utf8(bytes) {
         Ok(text) => text,
-        Err(error) if is_cut(refusal) && error.error_len().is_none() => std::str::from_utf8(&bytes[..error.valid_up_to()]).ok()?,
+        Err(error) if is_cut(refusal) && error.error_len().is_none() => {
+            std::str::from_utf8(&bytes[..error.valid_up_to()]).ok()?
+        }
         Err(_) => return None,
     };
     (!text.contains(|c: char| c.is_control() && !matches!(c, '\n' | '\r' | '\t'))).then_some(text)
 }
 
-/// The beginning as text, or else with `\x08` for each byte that is no printable ASCII. `...` at the end says that there was more.
+/// The beginning as text, or else with `\x08` for each byte that is no printable ASCII. `...` at
+/// the end says that there was more.
 #[must_use]
 pub fn readable_payload(refusal: &wire::Refusal) -> String {
-    let shown = text_of_payload(refusal).map_or_else(|| refusal.payload.escape_ascii().to_string(), str::to_owned);
+    let shown = text_of_payload(refusal)
+        .map_or_else(|| refusal.payload.escape_ascii().to_string(), str::to_owned);
     if is_cut(refusal) { shown + "..." } else { shown }
 }
 

@@ -17,7 +17,8 @@ pub(super) const ROWS_MAX: usize = 20;
 /// How much of a payload is kept.
 pub(super) const PAYLOAD_BYTES_MAX: usize = 256;
 
-/// After this long without a refusal of its kind a row is closed. So its first time says since when the present trouble lasts.
+/// After this long without a refusal of its kind a row is closed. So its first time says since when
+/// the present trouble lasts.
 pub(super) const QUIET_MS: u64 = 3_600_000;
 
 const MINUTE_MS: u64 = 60_000;
@@ -38,18 +39,26 @@ impl<'a> Kind<'a> {
     fn of(refusal: &Refusal<'a>) -> Kind<'a> {
         let error = refusal.error;
         let detail = |name: &str| error.details.get(name).map_or("", String::as_str);
-        let short = |text: Cow<'a, str>| if text.len() > 256 { Cow::Owned(excerpt(&text).into()) } else { text };
+        let short = |text: Cow<'a, str>| {
+            if text.len() > 256 { Cow::Owned(excerpt(&text).into()) } else { text }
+        };
         let (field, rule) = (short(field_of(detail("path"))), short(detail("rule").into()));
         Kind { outcome: refusal.outcome, code: Cow::Borrowed(&error.name), field, rule }
     }
 
     fn kept(&self) -> Kind<'static> {
         let own = |text: &str| Cow::Owned(text.to_owned());
-        Kind { outcome: self.outcome, code: own(&self.code), field: own(&self.field), rule: own(&self.rule) }
+        Kind {
+            outcome: self.outcome,
+            code: own(&self.code),
+            field: own(&self.field),
+            rule: own(&self.rule),
+        }
     }
 }
 
-/// The refusals of one request, folded. Each kind keeps its first message, because later errors of a long request have no text.
+/// The refusals of one request, folded. Each kind keeps its first message, because later errors of
+/// a long request have no text.
 pub(super) struct Batch<'a> {
     at_ms: u64,
     kinds: Vec<(Kind<'a>, Refusal<'a>)>,
@@ -121,23 +130,41 @@ impl OfQueue {
                 at_ms,
                 from: sender.from.into(),
                 message: refusal.error.message.as_str().into(),
-                payload: Bytes::copy_from_slice(&refusal.payload[..refusal.payload.len().min(PAYLOAD_BYTES_MAX)]),
+                payload: Bytes::copy_from_slice(
+                    &refusal.payload[..refusal.payload.len().min(PAYLOAD_BYTES_MAX)],
+                ),
                 payload_bytes: refusal.payload.len() as u64,
             };
-            let is_open = |row: &Row| row.kind == *kind && row.client == client && at_ms.saturating_sub(row.last.at_ms) <= QUIET_MS;
+            let is_open = |row: &Row| {
+                row.kind == *kind
+                    && row.client == client
+                    && at_ms.saturating_sub(row.last.at_ms) <= QUIET_MS
+            };
             let row = match self.rows.iter().rposition(is_open).map(|at| self.rows.remove(at)) {
                 // The clock may have been set back.
-                Some(row) => Row { count: row.count + refusal.messages, first_ms: row.first_ms.min(at_ms), last, ..row },
+                Some(row) => Row {
+                    count: row.count + refusal.messages,
+                    first_ms: row.first_ms.min(at_ms),
+                    last,
+                    ..row
+                },
                 None => {
                     self.make_room(&client, kind);
-                    Row { client: client.clone(), kind: kind.kept(), count: refusal.messages, first_ms: at_ms, last }
+                    Row {
+                        client: client.clone(),
+                        kind: kind.kept(),
+                        count: refusal.messages,
+                        first_ms: at_ms,
+                        last,
+                    }
                 }
             };
             self.rows.push(row);
         }
     }
 
-    /// A client, or a kind of error, that has half of the rows gives up its oldest. So neither can push out all others.
+    /// A client, or a kind of error, that has half of the rows gives up its oldest. So neither can
+    /// push out all others.
     fn make_room(&mut self, client: &Excerpt, kind: &Kind<'_>) {
         if self.rows.len() < ROWS_MAX {
             return;
@@ -146,7 +173,8 @@ impl OfQueue {
             let are_many = self.rows.iter().filter(|row| is_alike(row)).count() >= ROWS_MAX / 2;
             self.rows.iter().position(is_alike).filter(|_| are_many)
         };
-        let at = oldest_of_many(&|row| row.client == *client).or_else(|| oldest_of_many(&|row| row.kind == *kind));
+        let at = oldest_of_many(&|row| row.client == *client)
+            .or_else(|| oldest_of_many(&|row| row.kind == *kind));
         self.rows.remove(at.unwrap_or(0));
     }
 
@@ -158,14 +186,19 @@ impl OfQueue {
         match self.minutes.back_mut() {
             Some((last, count)) if *last == minute => *count += refused,
             _ => {
-                self.minutes.retain(|(earlier, _)| *earlier < minute && earlier + LATELY_MINUTES > minute);
+                self.minutes
+                    .retain(|(earlier, _)| *earlier < minute && earlier + LATELY_MINUTES > minute);
                 self.minutes.push_back((minute, refused));
             }
         }
     }
 
     pub(super) fn refused_lately(&self, now_ms: u64) -> u64 {
-        self.minutes.iter().filter(|(minute, _)| minute + LATELY_MINUTES > now_ms / MINUTE_MS).map(|(_, count)| count).sum()
+        self.minutes
+            .iter()
+            .filter(|(minute, _)| minute + LATELY_MINUTES > now_ms / MINUTE_MS)
+            .map(|(_, count)| count)
+            .sum()
     }
 
     /// The rows whose last message came at `since_ms` or later, the newest first.

@@ -1,4 +1,5 @@
-//! The framing of RFC 6455, as far as a server needs it: headers of a client's frames in, headers of its own out.
+//! The framing of RFC 6455, as far as a server needs it: headers of a client's frames in, headers
+//! of its own out.
 //!
 //! It knows neither sockets nor what the frames carry.
 
@@ -123,10 +124,15 @@ mod tests {
             bytes[1] |= MASKED;
             bytes.extend_from_slice(&[1, 2, 3, 4]);
             for cut in 0..bytes.len() {
-                assert_eq!(take_header(&mut BytesMut::from(&bytes[..cut])), Ok(None), "{cut} of {bytes:?}");
+                assert_eq!(
+                    take_header(&mut BytesMut::from(&bytes[..cut])),
+                    Ok(None),
+                    "{cut} of {bytes:?}"
+                );
             }
             let mut raw = BytesMut::from(&bytes[..]);
-            let expected = Header { fin: true, opcode: BINARY, mask: [1, 2, 3, 4], length: length as u64 };
+            let expected =
+                Header { fin: true, opcode: BINARY, mask: [1, 2, 3, 4], length: length as u64 };
             assert_eq!(take_header(&mut raw), Ok(Some(expected)));
             assert!(raw.is_empty());
         }
@@ -154,7 +160,8 @@ mod tests {
     fn a_mask_is_taken_off_wherever_a_payload_was_cut() {
         let mask = [0x11, 0x22, 0x33, 0x44];
         let plain: Vec<u8> = (0..100).collect();
-        let masked: Vec<u8> = plain.iter().enumerate().map(|(i, byte)| byte ^ mask[i % 4]).collect();
+        let masked: Vec<u8> =
+            plain.iter().enumerate().map(|(i, byte)| byte ^ mask[i % 4]).collect();
         for cut in 0..masked.len() {
             let mut bytes = masked.clone();
             let (head, tail) = bytes.split_at_mut(cut);

@@ -1,7 +1,8 @@
 //! The protocol over WebSocket: a binary message holds whole frames.
 //!
-//! Written by hand, because libraries buffer whole messages: an unauthenticated client could make the broker hold 16 MiB. Here bytes pass
-//! through as they arrive, so the limits of frames hold as on TCP. `broker/http/src/ws.rs` has the handshake. Read on in `frame.rs`.
+//! Written by hand, because libraries buffer whole messages: an unauthenticated client could make
+//! the broker hold 16 MiB. Here bytes pass through as they arrive, so the limits of frames hold as
+//! on TCP. `broker/http/src/ws.rs` has the handshake. Read on in `frame.rs`.
 
 mod frame;
 
@@ -16,12 +17,16 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use crate::session::Outbox;
 
 use super::transport::{CloseReason, Disconnect, Sink, Source, discard};
-use frame::{BINARY, CLOSE, CONTINUATION, CONTROL_BYTES_MAX, Header, PING, PONG, TEXT, header_of, take_header, unmask};
+use frame::{
+    BINARY, CLOSE, CONTINUATION, CONTROL_BYTES_MAX, Header, PING, PONG, TEXT, header_of,
+    take_header, unmask,
+};
 
 /// How much is read at once. It grows for clients that send much.
 const READ_BYTES: [usize; 2] = [8 << 10, 64 << 10];
 
-/// Bytes after which a message is sent and the next one begun; a larger frame has a message of its own.
+/// Bytes after which a message is sent and the next one begun; a larger frame has a message of its
+/// own.
 const MESSAGE_BYTES: usize = 1 << 20;
 
 /// Close codes of RFC 6455.
@@ -32,7 +37,8 @@ const UNSUPPORTED_DATA: u16 = 1003;
 const POLICY_VIOLATION: u16 = 1008;
 const TOO_BIG: u16 = 1009;
 
-/// Both ends of a WebSocket whose handshake is done. `outbox` is the connection's: pongs go out by its writer.
+/// Both ends of a WebSocket whose handshake is done. `outbox` is the connection's: pongs go out by
+/// its writer.
 pub(super) fn transport<S>(
     stream: S,
     outbox: &Arc<Outbox>,
@@ -41,7 +47,11 @@ where
     S: AsyncRead + AsyncWrite,
 {
     let (read, write) = tokio::io::split(stream);
-    let control_frames = Arc::new(ControlFrames { pong: Mutex::new(None), close_code: AtomicU16::new(0), outbox: Arc::clone(outbox) });
+    let control_frames = Arc::new(ControlFrames {
+        pong: Mutex::new(None),
+        close_code: AtomicU16::new(0),
+        outbox: Arc::clone(outbox),
+    });
     let source = WebSocketSource {
         read,
         raw: BytesMut::new(),
@@ -131,7 +141,9 @@ impl<R> WebSocketSource<R> {
     fn pass(&mut self, buffer: &mut BytesMut) -> Result<(), Disconnect> {
         loop {
             let Some(payload) = &mut self.payload else {
-                let Some(header) = take_header(&mut self.raw).map_err(malformed)? else { return Ok(()) };
+                let Some(header) = take_header(&mut self.raw).map_err(malformed)? else {
+                    return Ok(());
+                };
                 self.begin(header)?;
                 continue;
             };
@@ -167,7 +179,9 @@ impl<R> WebSocketSource<R> {
             if fin {
                 self.in_message = false;
                 if !self.boundary.is_reached() {
-                    return Err(malformed("a frame begins in one WebSocket message and ends in another"));
+                    return Err(malformed(
+                        "a frame begins in one WebSocket message and ends in another",
+                    ));
                 }
             }
         }
@@ -177,10 +191,16 @@ impl<R> WebSocketSource<R> {
         match header.opcode {
             TEXT => {
                 self.control_frames.close_code.store(UNSUPPORTED_DATA, Ordering::Relaxed);
-                return Err(malformed("a text message carries no frames; send them in binary messages"));
+                return Err(malformed(
+                    "a text message carries no frames; send them in binary messages",
+                ));
             }
-            BINARY if self.in_message => return Err(malformed("a WebSocket message begins before the last one has ended")),
-            CONTINUATION if !self.in_message => return Err(malformed("a WebSocket message continues that has not begun")),
+            BINARY if self.in_message => {
+                return Err(malformed("a WebSocket message begins before the last one has ended"));
+            }
+            CONTINUATION if !self.in_message => {
+                return Err(malformed("a WebSocket message continues that has not begun"));
+            }
             BINARY => self.in_message = true,
             _ => {}
         }
@@ -193,7 +213,8 @@ fn malformed(text: &str) -> Disconnect {
     Disconnect::protocol(ErrorCode::MalformedFrame.with(text))
 }
 
-/// Follows the protocol's frames through a message, so that it is known whether a whole one ends there.
+/// Follows the protocol's frames through a message, so that it is known whether a whole one ends
+/// there.
 #[derive(Default)]
 struct Boundary {
     /// The frame's header, as far as it was read.
@@ -275,7 +296,12 @@ impl<W: AsyncWrite + Unpin + Send + 'static> Sink for WebSocketSink<W> {
 }
 
 impl<W: AsyncWrite + Unpin> WebSocketSink<W> {
-    async fn message(&mut self, opcode: u8, payload: &[u8], wrote: &(impl Fn(usize) + Sync)) -> io::Result<()> {
+    async fn message(
+        &mut self,
+        opcode: u8,
+        payload: &[u8],
+        wrote: &(impl Fn(usize) + Sync),
+    ) -> io::Result<()> {
         let header = header_of(opcode, payload.len());
         let mut message = Buf::chain(header.as_slice(), payload);
         while message.has_remaining() {
@@ -291,7 +317,8 @@ impl<W: AsyncWrite + Unpin> WebSocketSink<W> {
 
 /// The close code of an error's stable name.
 fn close_code(name: &str) -> u16 {
-    const POLICY: [ErrorCode; 3] = [ErrorCode::Unauthorized, ErrorCode::HelloTimeout, ErrorCode::HeartbeatLost];
+    const POLICY: [ErrorCode; 3] =
+        [ErrorCode::Unauthorized, ErrorCode::HelloTimeout, ErrorCode::HeartbeatLost];
     if name == ErrorCode::FrameTooLarge.name() {
         TOO_BIG
     } else if POLICY.iter().any(|code| code.name() == name) {
@@ -301,7 +328,8 @@ fn close_code(name: &str) -> u16 {
     }
 }
 
-/// How many bytes of `frames` the whole frames take that fit `max` bytes; the first one always does.
+/// How many bytes of `frames` the whole frames take that fit `max` bytes; the first one always
+/// does.
 fn whole_frames(frames: &[u8], max: usize) -> usize {
     let mut end = 0;
     while let Some(header) = frames[end..].first_chunk() {
@@ -367,11 +395,21 @@ mod tests {
     async fn frames_arrive_however_their_message_is_cut() {
         let frames = [frame_of(3), frame_of(0), frame_of(300)].concat();
         let whole = masked(0x82, &frames);
-        let parts = [masked(0x02, &frames[..5]), masked(0x89, b"ping"), masked(0x00, b""), masked(0x80, &frames[5..])].concat();
+        let parts = [
+            masked(0x02, &frames[..5]),
+            masked(0x89, b"ping"),
+            masked(0x00, b""),
+            masked(0x80, &frames[5..]),
+        ]
+        .concat();
         for bytes in [whole, parts] {
             for step in [1, 2, 7, 1 << 16] {
                 let (read, ending, _) = read_all(&bytes, step).await;
-                assert_eq!((read.as_slice(), ending), (frames.as_slice(), None), "in steps of {step}");
+                assert_eq!(
+                    (read.as_slice(), ending),
+                    (frames.as_slice(), None),
+                    "in steps of {step}"
+                );
             }
         }
     }

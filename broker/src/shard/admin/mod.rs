@@ -1,8 +1,9 @@
-//! Administration: operators manage queues, groups, contracts, tokens and dead letters, ask why a message does not move, and read the audit
-//! trail.
+//! Administration: operators manage queues, groups, contracts, tokens and dead letters, ask why a
+//! message does not move, and read the audit trail.
 //!
-//! These files do not see the shard. They extend [`Admin`], a view that lets them read the state, commit and reply. `view.rs` lists all that
-//! it allows. Read on there, then in `access/tokens.rs`, the shortest example.
+//! These files do not see the shard. They extend [`Admin`], a view that lets them read the state,
+//! commit and reply. `view.rs` lists all that it allows. Read on there, then in `access/tokens.rs`,
+//! the shortest example.
 
 pub(super) mod access;
 pub(super) mod clients;
@@ -37,7 +38,8 @@ use view::Admin;
 pub(super) struct AdminState {
     /// Which clients use which queues.
     pub(super) clients: Clients,
-    /// The connection whose command the shard carries out, for the audit trail. `None`: the broker acts by itself.
+    /// The connection whose command the shard carries out, for the audit trail. `None`: the broker
+    /// acts by itself.
     pub(super) asking: Option<SessionId>,
     /// How many replies the shard has sent.
     pub(super) answered: usize,
@@ -64,7 +66,8 @@ impl Admin<'_> {
         self.commit()
     }
 
-    /// Commits a change in a batch of its own. Later commands must see a change of a queue, a group or a contract.
+    /// Commits a change in a batch of its own. Later commands must see a change of a queue, a group
+    /// or a contract.
     pub(super) fn commit_alone(&mut self, body: Body) -> Result<(), Fault> {
         self.commit()?;
         self.commit_change(body)
@@ -72,6 +75,9 @@ impl Admin<'_> {
 
     /// The identity behind a request. A session that has closed gets no reply.
     fn who(&self, requester: Requester) -> Handled<&Who> {
-        self.sessions().get(requester.session).map(|session| &session.caller.who).ok_or(NoReply::Deferred)
+        self.sessions()
+            .get(requester.session)
+            .map(|session| &session.caller.who)
+            .ok_or(NoReply::Deferred)
     }
 }

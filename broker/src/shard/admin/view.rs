@@ -1,12 +1,14 @@
 //! [`Admin`]: all that administration may do with the shard. It may read the state, commit entries, and reply.
 //!
-//! This is the only file of `admin/` that sees the fields of the shard, and `broker/tests/layers.rs` checks that. It decides nothing.
+//! This is the only file of `admin/` that sees the fields of the shard, and
+//! `broker/tests/layers.rs` checks that. It decides nothing.
 
 use qwerq_core::dispatch::{GroupKey, Inapplicable, Intervention};
 use qwerq_core::entry::Origin;
 use qwerq_core::schedule::{Agenda, Run};
 use qwerq_core::{
-    Body, DelayedKey, DelayedMessage, Dispatch, MessageId, NewMessage, Queue, QueueId, Seq, SessionId, Space, State, StuckSets,
+    Body, DelayedKey, DelayedMessage, Dispatch, MessageId, NewMessage, Queue, QueueId, Seq,
+    SessionId, Space, State, StuckSets,
 };
 use qwerq_proto::{ErrorCode, wire};
 
@@ -123,13 +125,21 @@ impl Admin<'_> {
         self.shard.oldest_wait_ms(queue, self.shard.clock.now())
     }
 
-    /// How many messages the filter of a group could not evaluate, and why it does not compile, if it does not.
-    pub(super) fn filter_trouble(&self, group: qwerq_core::dispatch::GroupKey) -> (u64, Option<&wire::Error>) {
+    /// How many messages the filter of a group could not evaluate, and why it does not compile, if
+    /// it does not.
+    pub(super) fn filter_trouble(
+        &self,
+        group: qwerq_core::dispatch::GroupKey,
+    ) -> (u64, Option<&wire::Error>) {
         self.shard.leader.filters.groups.trouble(group)
     }
 
     /// Begins one step of a request with a filter.
-    pub(super) fn begin_search(&self, queue: &str, expression: &str) -> Result<Search, wire::Error> {
+    pub(super) fn begin_search(
+        &self,
+        queue: &str,
+        expression: &str,
+    ) -> Result<Search, wire::Error> {
         self.shard.begin_search(queue, expression)
     }
 
@@ -139,7 +149,12 @@ impl Admin<'_> {
     }
 
     /// Passes a stored message to `read`. `None`: the message is damaged.
-    pub(super) fn read_message<T>(&mut self, at: (QueueId, Space), number: u64, read: impl FnOnce(&[u8]) -> T) -> Result<Option<T>, Fault> {
+    pub(super) fn read_message<T>(
+        &mut self,
+        at: (QueueId, Space),
+        number: u64,
+        read: impl FnOnce(&[u8]) -> T,
+    ) -> Result<Option<T>, Fault> {
         self.shard.payloads.with_in(at, number, read)
     }
 }
@@ -160,10 +175,19 @@ impl Admin<'_> {
         self.shard.log.push(self.shard.clock.now(), body);
     }
 
-    /// Checks a message against the limits of a queue that exists, and counts it there until the commit.
-    pub(super) fn admit(&mut self, to: QueueId, message: &NewMessage<'_>, id: MessageId) -> Result<(), wire::Error> {
-        let (queue, now) = (self.shard.state.queue(to).expect("the caller has just found it"), self.clock().now());
-        queue.admit(&self.shard.leader.pending, now, message).map_err(|rejection| self.shard.refused(queue, now, &rejection))?;
+    /// Checks a message against the limits of a queue that exists, and counts it there until the
+    /// commit.
+    pub(super) fn admit(
+        &mut self,
+        to: QueueId,
+        message: &NewMessage<'_>,
+        id: MessageId,
+    ) -> Result<(), wire::Error> {
+        let (queue, now) =
+            (self.shard.state.queue(to).expect("the caller has just found it"), self.clock().now());
+        queue
+            .admit(&self.shard.leader.pending, now, message)
+            .map_err(|rejection| self.shard.refused(queue, now, &rejection))?;
         self.shard.leader.pending.add(queue, message, id);
         Ok(())
     }
@@ -181,8 +205,11 @@ impl Admin<'_> {
         intervention: Intervention<'_>,
     ) -> Result<Result<(), Inapplicable>, Fault> {
         let now = self.clock().now();
-        let proposed = self.shard.leader.dispatch.intervene(&self.shard.state, now, key, seq, intervention);
-        let outcome = proposed.map(|proposal| self.shard.propose_with(now, proposal, Remarks::error("dropped by an operator")));
+        let proposed =
+            self.shard.leader.dispatch.intervene(&self.shard.state, now, key, seq, intervention);
+        let outcome = proposed.map(|proposal| {
+            self.shard.propose_with(now, proposal, Remarks::error("dropped by an operator"))
+        });
         // The entry must stand before its audit record, or a full batch could part them.
         self.shard.write_endings()?;
         self.shard.write_dead_letters()?;
@@ -192,13 +219,22 @@ impl Admin<'_> {
     /// Adds the run of a schedule to an empty batch, unless its queue refuses the message.
     pub(super) fn push_run(&mut self, run: Run) -> Result<(), wire::Error> {
         let key = run.key.clone();
-        self.shard.publish_run(run).inspect_err(|error| self.shard.note_run(&key, Outcome::Refused, error))
+        self.shard
+            .publish_run(run)
+            .inspect_err(|error| self.shard.note_run(&key, Outcome::Refused, error))
     }
 
     /// Adds the entry that lets a delayed message fall due now.
-    pub(super) fn push_due(&mut self, queue: QueueId, key: DelayedKey, message: DelayedMessage) -> Handled<()> {
+    pub(super) fn push_due(
+        &mut self,
+        queue: QueueId,
+        key: DelayedKey,
+        message: DelayedMessage,
+    ) -> Handled<()> {
         if !self.shard.has_room_for(Write::Move) {
-            return Err(ErrorCode::StorageFull.with("the disk is full; free some space, then try again").into());
+            return Err(ErrorCode::StorageFull
+                .with("the disk is full; free some space, then try again")
+                .into());
         }
         Ok(self.shard.move_due(self.shard.clock.now(), queue, &[(key, message)])?)
     }
@@ -209,7 +245,12 @@ impl Admin<'_> {
     }
 
     /// Adds a new queue to the batch. The shard carries out `command` again after the commit.
-    pub(super) fn wait_for_queue(&mut self, command: Command, name: &str, body: Body) -> Result<(), Fault> {
+    pub(super) fn wait_for_queue(
+        &mut self,
+        command: Command,
+        name: &str,
+        body: Body,
+    ) -> Result<(), Fault> {
         self.shard.wait_for_queue(command, name, body)
     }
 
@@ -238,7 +279,11 @@ impl Admin<'_> {
     }
 
     /// Starts a job, which replies when it is done.
-    pub(super) fn start_job(&mut self, session: SessionId, job: impl Job + 'static) -> Result<(), Fault> {
+    pub(super) fn start_job(
+        &mut self,
+        session: SessionId,
+        job: impl Job + 'static,
+    ) -> Result<(), Fault> {
         self.shard.start_job(session, Box::new(job))
     }
 

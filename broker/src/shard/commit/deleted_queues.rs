@@ -1,4 +1,5 @@
-//! Frees the memory of deleted queues. For millions of messages and keys that takes seconds, so another thread does it.
+//! Frees the memory of deleted queues. For millions of messages and keys that takes seconds, so
+//! another thread does it.
 
 use std::thread;
 

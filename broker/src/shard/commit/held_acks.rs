@@ -1,6 +1,8 @@
-//! An ack that nothing waits for gets no sync of its own. It stays in the batch until a publish needs a sync, or for [`HELD_MAX`].
+//! An ack that nothing waits for gets no sync of its own. It stays in the batch until a publish
+//! needs a sync, or for [`HELD_MAX`].
 //!
-//! It is not applied meanwhile, so nobody sees what a crash could undo. Dispatch says whether a message waits for it. A cluster holds no ack.
+//! It is not applied meanwhile, so nobody sees what a crash could undo. Dispatch says whether a
+//! message waits for it. A cluster holds no ack.
 
 use std::time::Duration;
 
@@ -18,7 +20,9 @@ impl Shard {
     /// Whether the turn leaves its batch to a later one.
     pub(super) fn holds_acks(&mut self) -> bool {
         let since = self.leader.acks_held_since.take();
-        if since.is_some_and(|since| runtime::since(since) >= HELD_MAX) || !self.has_only_idle_acks() {
+        if since.is_some_and(|since| runtime::since(since) >= HELD_MAX)
+            || !self.has_only_idle_acks()
+        {
             return false;
         }
         self.leader.acks_held_since = since.or_else(|| Some(runtime::now()));
@@ -39,7 +43,9 @@ impl Shard {
             && !self.stopping
             && self.payloads.damages.is_empty()
             && self.log.settlements() < ACKS_MAX
-            && !acks.any(|(group, seqs)| self.leader.dispatch.waits_for_settlement(&self.state, group, seqs))
+            && !acks.any(|(group, seqs)| {
+                self.leader.dispatch.waits_for_settlement(&self.state, group, seqs)
+            })
     }
 }
 
@@ -54,23 +60,39 @@ mod tests {
     /// A shard with messages of one ordering key, in the turn after the first one was acknowledged.
     async fn after_an_ack(data: &std::path::Path, count: u32, confirm: bool) -> Stepped {
         let mut stepped = Stepped::start_durable(data);
-        let item = wire::PublishItem { ordering_key: "k".to_owned(), ..wire::PublishItem::default() };
+        let item =
+            wire::PublishItem { ordering_key: "k".to_owned(), ..wire::PublishItem::default() };
         (0..count).for_each(|number| stepped.publish(number, "q", item.clone()));
-        stepped.send(Command::Consume(CLIENT, Box::new(wire::Consume { queue: "q".to_owned(), ..wire::Consume::default() })));
+        stepped.send(Command::Consume(
+            CLIENT,
+            Box::new(wire::Consume { queue: "q".to_owned(), ..wire::Consume::default() }),
+        ));
         let delivered = loop {
             settle_down(&mut stepped);
-            if let Some(frame) = stepped.frames().await.into_iter().find(|frame| frame.opcode == Opcode::Message as u8) {
+            if let Some(frame) = stepped
+                .frames()
+                .await
+                .into_iter()
+                .find(|frame| frame.opcode == Opcode::Message as u8)
+            {
                 break wire::Deliver::decode(frame.payload).expect("a MESSAGE").messages.remove(0);
             }
         };
-        let settle = wire::Settle { lease_ids: vec![delivered.lease_id], confirm, ..wire::Settle::default() };
+        let settle = wire::Settle {
+            lease_ids: vec![delivered.lease_id],
+            confirm,
+            ..wire::Settle::default()
+        };
         stepped.send(Command::Settle(CLIENT, Opcode::Ack, settle));
         stepped.turn();
         stepped
     }
 
     fn settle_down(stepped: &mut Stepped) {
-        while stepped.turn() || !stepped.shard.leader.pipeline.is_empty() || !stepped.shard.log.is_empty() {}
+        while stepped.turn()
+            || !stepped.shard.leader.pipeline.is_empty()
+            || !stepped.shard.log.is_empty()
+        {}
     }
 
     fn stored(stepped: &Stepped) -> u64 {
@@ -95,7 +117,10 @@ mod tests {
     async fn an_ack_is_not_held_if_a_confirmation_or_the_next_message_of_its_key_waits() {
         for (count, confirm) in [(1, true), (2, false)] {
             let data = tempfile::tempdir().expect("a folder");
-            assert!(after_an_ack(data.path(), count, confirm).await.shard.log.is_empty(), "{count} messages");
+            assert!(
+                after_an_ack(data.path(), count, confirm).await.shard.log.is_empty(),
+                "{count} messages"
+            );
         }
     }
 }

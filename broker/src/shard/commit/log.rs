@@ -1,11 +1,11 @@
-//! The batch being collected and the journal that it goes to. Entries are written straight into the batch's buffer; acks of one group
-//! share an entry.
+//! The batch being collected and the journal that it goes to. Entries are written straight into the
+//! batch's buffer; acks of one group share an entry.
 
 use bytes::Bytes;
 use qwerq_core::dispatch::{DeadLetter, GroupKey};
 use qwerq_core::entry::{
-    AttemptEnded, Cancelled, Ended, Endings, EntryKind, Finished, ItemHead, ItemWriter, MESSAGES_PER_ENTRY_MAX, MOVED_KIND, Moved, Origin,
-    PUBLISH_KIND, Publish, Settle,
+    AttemptEnded, Cancelled, Ended, Endings, EntryKind, Finished, ItemHead, ItemWriter,
+    MESSAGES_PER_ENTRY_MAX, MOVED_KIND, Moved, Origin, PUBLISH_KIND, Publish, Settle,
 };
 use qwerq_core::{Body, Entry, Millis, Proposal, QueueId, Seq};
 use rustc_hash::FxHashMap;
@@ -30,7 +30,10 @@ pub(in crate::shard) struct Logged {
 
 impl Logged {
     pub(super) fn moves_due(&self) -> bool {
-        matches!(self.body, Body::Moved(Moved { origin: Origin::Due { .. } | Origin::PartsFailed { .. }, .. }))
+        matches!(
+            self.body,
+            Body::Moved(Moved { origin: Origin::Due { .. } | Origin::PartsFailed { .. }, .. })
+        )
     }
 }
 
@@ -124,7 +127,10 @@ impl Log {
 
     /// Whether there is nothing to commit.
     pub(in crate::shard) fn is_empty(&self) -> bool {
-        self.entries.is_empty() && self.groups.is_empty() && self.dead_letters.is_empty() && self.finishing.is_empty()
+        self.entries.is_empty()
+            && self.groups.is_empty()
+            && self.dead_letters.is_empty()
+            && self.finishing.is_empty()
     }
 
     /// Takes the dead letters that wait to be written.
@@ -151,17 +157,28 @@ impl Log {
 
     /// Settlements and ended attempts so far.
     pub(super) fn settlements(&self) -> u64 {
-        let of = |group| self.settles.get(group).map_or(0, Vec::len) + self.ended.get(group).map_or(0, Vec::len);
-        let finished = |logged: &Logged| if let Body::Finished(finished) = &logged.body { finished.endings.seqs.len() } else { 0 };
+        let of = |group| {
+            self.settles.get(group).map_or(0, Vec::len) + self.ended.get(group).map_or(0, Vec::len)
+        };
+        let finished = |logged: &Logged| {
+            if let Body::Finished(finished) = &logged.body {
+                finished.endings.seqs.len()
+            } else {
+                0
+            }
+        };
         self.groups.iter().map(of).chain(self.entries.iter().map(finished)).sum::<usize>() as u64
     }
 
     /// The settled messages of each group, if the batch has some and nothing else.
     pub(super) fn only_settlements(&self) -> Option<impl Iterator<Item = (GroupKey, &[Seq])>> {
-        let has_others = !self.entries.is_empty() || !self.dead_letters.is_empty() || !self.finishing.is_empty();
+        let has_others =
+            !self.entries.is_empty() || !self.dead_letters.is_empty() || !self.finishing.is_empty();
         let has_ended = |group| self.ended.get(group).is_some_and(|ended| !ended.is_empty());
         let is_only = !has_others && !self.groups.is_empty() && !self.groups.iter().any(has_ended);
-        is_only.then(|| self.groups.iter().filter_map(|group| Some((*group, &self.settles.get(group)?[..]))))
+        is_only.then(|| {
+            self.groups.iter().filter_map(|group| Some((*group, &self.settles.get(group)?[..])))
+        })
     }
 
     /// Whether another `bytes` fit into the batch.
@@ -189,7 +206,12 @@ impl Log {
     }
 
     /// Begins a Publish entry; [`Log::end_publish`] ends it.
-    pub(in crate::shard) fn begin_publish(&mut self, now: Millis, queue: QueueId, items: usize) -> (ItemWriter, usize) {
+    pub(in crate::shard) fn begin_publish(
+        &mut self,
+        now: Millis,
+        queue: QueueId,
+        items: usize,
+    ) -> (ItemWriter, usize) {
         self.batch.begin_entry(PUBLISH_KIND);
         let payload_at = self.batch.buffer().len();
         (ItemWriter::begin_publish(self.batch.buffer(), now, queue, items), payload_at)
@@ -201,7 +223,13 @@ impl Log {
     }
 
     /// Ends a Publish entry; one without items leaves no trace.
-    pub(in crate::shard) fn end_publish(&mut self, now: Millis, queue: QueueId, writer: ItemWriter, payload_at: usize) {
+    pub(in crate::shard) fn end_publish(
+        &mut self,
+        now: Millis,
+        queue: QueueId,
+        writer: ItemWriter,
+        payload_at: usize,
+    ) {
         if writer.is_empty() {
             self.batch.abandon_entry();
             return;
@@ -217,7 +245,12 @@ impl Log {
     }
 
     /// Adds a Moved entry, with a message for each that the origin names.
-    pub(in crate::shard) fn push_moved(&mut self, now: Millis, origin: Origin, messages: Vec<MovedMessage>) {
+    pub(in crate::shard) fn push_moved(
+        &mut self,
+        now: Millis,
+        origin: Origin,
+        messages: Vec<MovedMessage>,
+    ) {
         self.batch.begin_entry(MOVED_KIND);
         let payload_at = self.batch.buffer().len();
         let mut writer = ItemWriter::begin_moved(self.batch.buffer(), now, &origin);
@@ -228,7 +261,13 @@ impl Log {
     }
 
     /// Adds a Finished entry. If its messages are dead-lettered, it needs a dead letter for each.
-    pub(in crate::shard) fn push_finished(&mut self, now: Millis, endings: Endings, dead_letters: Vec<MovedMessage>, records: &Drafts) {
+    pub(in crate::shard) fn push_finished(
+        &mut self,
+        now: Millis,
+        endings: Endings,
+        dead_letters: Vec<MovedMessage>,
+        records: &Drafts,
+    ) {
         self.batch.begin_entry(EntryKind::Finished.byte());
         let payload_at = self.batch.buffer().len();
         let mut writer = ItemWriter::begin_finished(self.batch.buffer(), now, &endings);
@@ -242,7 +281,8 @@ impl Log {
         self.end_entry(now, Body::Finished(Box::new(finished)), payload_at);
     }
 
-    /// Ends the batch, and takes the entries out of it that do not fit. [`Log::push_overflow`] puts them into the next one.
+    /// Ends the batch, and takes the entries out of it that do not fit. [`Log::push_overflow`] puts
+    /// them into the next one.
     pub(super) fn take_overflow(&mut self, now: Millis) -> Vec<Overflow> {
         self.gather(now);
         if self.has_room(0) {
@@ -254,7 +294,10 @@ impl Log {
             let payload = whole.buffer()[logged.payload_at..logged.payload_end].to_vec();
             // A record of the audit trail stays with its change. The slack has room for it.
             let is_record = |body: &Body| matches!(body, Body::Audited { .. });
-            let stays = self.entries.last().is_none_or(|last| is_record(&logged.body) && !is_record(&last.body));
+            let stays = self
+                .entries
+                .last()
+                .is_none_or(|last| is_record(&logged.body) && !is_record(&last.body));
             if overflow.is_empty() && (stays || self.has_room(payload.len())) {
                 self.push_overflow((logged, payload));
             } else {
@@ -276,13 +319,15 @@ impl Log {
     /// Adds what dispatch proposes.
     pub(in crate::shard) fn propose(&mut self, now: Millis, proposal: Proposal) {
         match proposal {
-            Proposal::Settle { group, seq, .. } => match self.settles.get_mut(&group).filter(|seqs| !seqs.is_empty()) {
-                Some(seqs) => seqs.push(seq),
-                None => {
-                    self.note_group(group);
-                    self.settles.entry(group).or_default().push(seq);
+            Proposal::Settle { group, seq, .. } => {
+                match self.settles.get_mut(&group).filter(|seqs| !seqs.is_empty()) {
+                    Some(seqs) => seqs.push(seq),
+                    None => {
+                        self.note_group(group);
+                        self.settles.entry(group).or_default().push(seq);
+                    }
                 }
-            },
+            }
             Proposal::AttemptEnded { group, ended } => {
                 self.note_group(group);
                 self.ended.entry(group).or_default().push(ended);
@@ -295,21 +340,28 @@ impl Log {
             Proposal::DeadLetter(dead_letter) => self.dead_letters.push(*dead_letter),
             Proposal::Remove { queue, seqs, .. } => self.push(now, Body::Removed { queue, seqs }),
             Proposal::Floor { queue, to } => self.push(now, Body::Floor { queue, to }),
-            Proposal::DeleteGroup { group: GroupKey { queue, group } } => self.push(now, Body::GroupDeleted { queue, group }),
+            Proposal::DeleteGroup { group: GroupKey { queue, group } } => {
+                self.push(now, Body::GroupDeleted { queue, group })
+            }
         }
     }
 
     fn note_group(&mut self, group: GroupKey) {
-        if self.settles.get(&group).is_none_or(Vec::is_empty) && self.ended.get(&group).is_none_or(Vec::is_empty) {
+        if self.settles.get(&group).is_none_or(Vec::is_empty)
+            && self.ended.get(&group).is_none_or(Vec::is_empty)
+        {
             self.groups.push(group);
         }
     }
 
-    /// Whether the next batch may be collected before this one is applied. That is so if this one has only new and due messages, cancels by delay
-    /// key, leases, settlements, records, ended attempts, and notes that admission does not read, and need not be split.
+    /// Whether the next batch may be collected before this one is applied. That is so if this one
+    /// has only new and due messages, cancels by delay key, leases, settlements, records, ended
+    /// attempts, and notes that admission does not read, and need not be split.
     pub(super) fn may_overlap(&self) -> bool {
         let is_simple = |logged: &Logged| match &logged.body {
-            Body::Finished(finished) => finished.dead_letters.is_empty() && finished.endings.group.is_some(),
+            Body::Finished(finished) => {
+                finished.dead_letters.is_empty() && finished.endings.group.is_some()
+            }
             Body::Floor { queue, .. } => queue.is_records(),
             body => matches!(
                 body,
@@ -325,14 +377,23 @@ impl Log {
             ),
         };
         let settle_bytes = |group| {
-            let (settled, ended) = (self.settles.get(group).map_or(0, Vec::len), self.ended.get(group).map_or(0, Vec::len));
+            let (settled, ended) = (
+                self.settles.get(group).map_or(0, Vec::len),
+                self.ended.get(group).map_or(0, Vec::len),
+            );
             SETTLE_ENTRY_BYTES + settled * SETTLEMENT_BYTES + ended * ENDED_BYTES
         };
-        self.dead_letters.is_empty() && self.entries.iter().all(is_simple) && self.has_room(self.groups.iter().map(settle_bytes).sum())
+        self.dead_letters.is_empty()
+            && self.entries.iter().all(is_simple)
+            && self.has_room(self.groups.iter().map(settle_bytes).sum())
     }
 
-    /// Writes the batch; with the durability mode `fsync` it is on the disk when this returns. `None`: there was nothing to write.
-    pub(in crate::shard) fn commit(&mut self, now: Millis) -> Result<Option<Committed>, JournalError> {
+    /// Writes the batch; with the durability mode `fsync` it is on the disk when this returns.
+    /// `None`: there was nothing to write.
+    pub(in crate::shard) fn commit(
+        &mut self,
+        now: Millis,
+    ) -> Result<Option<Committed>, JournalError> {
         let Some((batch, entries)) = self.take_records(now) else { return Ok(None) };
         let appended = self.own_journal().append(batch)?;
         Ok(Some(Committed { appended, entries }))
@@ -344,9 +405,12 @@ impl Log {
         Ok(Committed { appended: self.own_journal().append_deferred(batch)?, entries })
     }
 
-    /// Writes the batch, which is not empty, without waiting for the disk. It is committed once its sync has run, and those of all batches
-    /// before it.
-    pub(super) fn write_ahead(&mut self, now: Millis) -> Result<(Committed, AheadOnDisk), JournalError> {
+    /// Writes the batch, which is not empty, without waiting for the disk. It is committed once its
+    /// sync has run, and those of all batches before it.
+    pub(super) fn write_ahead(
+        &mut self,
+        now: Millis,
+    ) -> Result<(Committed, AheadOnDisk), JournalError> {
         let (batch, entries) = self.take_records(now).expect("the batch is not empty");
         let (appended, sync) = self.own_journal().append_ahead(batch)?;
         Ok((Committed { appended, entries }, sync))
@@ -369,7 +433,12 @@ impl Log {
     }
 
     /// The batch as a proposal to the cluster. `None`: there was nothing to propose.
-    pub(in crate::shard) fn proposal(&mut self, now: Millis, term: u64, serial: u64) -> Option<(Bytes, Vec<Logged>)> {
+    pub(in crate::shard) fn proposal(
+        &mut self,
+        now: Millis,
+        term: u64,
+        serial: u64,
+    ) -> Option<(Bytes, Vec<Logged>)> {
         self.gather(now);
         if self.entries.is_empty() {
             return None;
@@ -383,7 +452,8 @@ impl Log {
     fn take_batch(&mut self) -> Draft {
         let mut memory = std::mem::take(&mut self.spare);
         if memory.capacity() == 0 {
-            // The next batch is likely to be as large as this one, and growing step by step would copy it.
+            // The next batch is likely to be as large as this one, and growing step by step would
+            // copy it.
             memory.reserve(self.batch.len().min(BATCH_BYTES_SOFT_MAX));
         }
         let next = self.batch.next(memory);
@@ -406,11 +476,25 @@ impl Log {
         for group in std::mem::take(&mut self.groups) {
             let settles = self.settles.get_mut(&group).map(std::mem::take).unwrap_or_default();
             for seqs in settles.chunks(MESSAGES_PER_ENTRY_MAX) {
-                self.push(now, Body::Settle(Settle { queue: group.queue, group: group.group, seqs: seqs.to_vec() }));
+                self.push(
+                    now,
+                    Body::Settle(Settle {
+                        queue: group.queue,
+                        group: group.group,
+                        seqs: seqs.to_vec(),
+                    }),
+                );
             }
             let ended = self.ended.get_mut(&group).map(std::mem::take).unwrap_or_default();
             for ended in ended.chunks(MESSAGES_PER_ENTRY_MAX) {
-                self.push(now, Body::AttemptEnded(AttemptEnded { queue: group.queue, group: group.group, ended: ended.to_vec() }));
+                self.push(
+                    now,
+                    Body::AttemptEnded(AttemptEnded {
+                        queue: group.queue,
+                        group: group.group,
+                        ended: ended.to_vec(),
+                    }),
+                );
             }
         }
     }
@@ -433,7 +517,11 @@ mod tests {
         let batch_bytes_max = BATCH_SLACK_BYTES + 10_000;
         let mut log = Log::proposing(batch_bytes_max);
         let change = |number| Body::SchemaFile { hash: [number; 32], bytes: vec![number; 4_000] };
-        let record = |number| Body::Audited { what: qwerq_core::Audited::Change, number, record: vec![7; 1_500] };
+        let record = |number| Body::Audited {
+            what: qwerq_core::Audited::Change,
+            number,
+            record: vec![7; 1_500],
+        };
         let bodies = || (1..=5).flat_map(|number| [change(number), record(number.into())]);
         bodies().for_each(|body| log.push(5, body));
         let mut batches = Vec::new();
@@ -441,8 +529,18 @@ mod tests {
             let overflow = log.take_overflow(5);
             let (bytes, entries) = log.proposal(5, 1, 1).expect("it is not empty");
             assert!(bytes.len() <= batch_bytes_max);
-            let read = |logged: &Logged| Entry::decode(logged.body.kind(), &bytes.slice(logged.payload_at..logged.payload_end));
-            batches.push(entries.iter().map(|logged| read(logged).expect("an entry").body).collect::<Vec<_>>());
+            let read = |logged: &Logged| {
+                Entry::decode(
+                    logged.body.kind(),
+                    &bytes.slice(logged.payload_at..logged.payload_end),
+                )
+            };
+            batches.push(
+                entries
+                    .iter()
+                    .map(|logged| read(logged).expect("an entry").body)
+                    .collect::<Vec<_>>(),
+            );
             overflow.into_iter().for_each(|entry| log.push_overflow(entry));
         }
         assert_eq!(batches.iter().map(Vec::len).collect::<Vec<_>>(), [4, 4, 2]);
@@ -453,10 +551,19 @@ mod tests {
     fn what_a_group_has_settled_stands_before_its_seek() {
         let mut log = Log::proposing(1 << 20);
         let (queue, group) = (QueueId(0), GroupId(0));
-        log.propose(5, Proposal::Settle { group: GroupKey { queue, group }, seq: 7, ending: Ending::Acked });
+        log.propose(
+            5,
+            Proposal::Settle { group: GroupKey { queue, group }, seq: 7, ending: Ending::Acked },
+        );
         log.push(5, Body::Sought { queue, group, to: 0 });
         let (_, entries) = log.proposal(5, 1, 1).expect("two entries");
         let bodies: Vec<_> = entries.into_iter().map(|logged| logged.body).collect();
-        assert_eq!(bodies, [Body::Settle(Settle { queue, group, seqs: vec![7] }), Body::Sought { queue, group, to: 0 }]);
+        assert_eq!(
+            bodies,
+            [
+                Body::Settle(Settle { queue, group, seqs: vec![7] }),
+                Body::Sought { queue, group, to: 0 }
+            ]
+        );
     }
 }

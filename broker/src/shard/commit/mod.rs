@@ -1,7 +1,8 @@
-//! The commit: the shard makes a batch durable, applies it, and sends the replies that waited for it.
+//! The commit: the shard makes a batch durable, applies it, and sends the replies that waited for
+//! it.
 //!
-//! It does not know which requests filled the batch. `log.rs` collects the batch, `pipeline.rs` overlaps commits that take long, and
-//! `apply.rs` applies one entry.
+//! It does not know which requests filled the batch. `log.rs` collects the batch, `pipeline.rs`
+//! overlaps commits that take long, and `apply.rs` applies one entry.
 
 pub(super) mod apply;
 mod deleted_queues;
@@ -30,20 +31,33 @@ impl Shard {
     }
 
     /// The same with what a record keeps of the end of a delivery.
-    pub(super) fn propose_with(&mut self, now: qwerq_core::Millis, proposal: Proposal, remarks: Remarks<'_>) {
+    pub(super) fn propose_with(
+        &mut self,
+        now: qwerq_core::Millis,
+        proposal: Proposal,
+        remarks: Remarks<'_>,
+    ) {
         match &proposal {
-            Proposal::Settle { group, ending: Ending::Acked, .. } => self.activities.of(group.queue).acked += 1,
+            Proposal::Settle { group, ending: Ending::Acked, .. } => {
+                self.activities.of(group.queue).acked += 1
+            }
             Proposal::Settle { group, ending: Ending::Dropped, .. } => {
                 self.parts.metrics.dropped.add(1);
                 self.activities.of(group.queue).failed += 1;
             }
             Proposal::AttemptEnded { group, .. } => self.activities.of(group.queue).failed += 1,
-            Proposal::DeadLetter(dead_letter) if matches!(dead_letter.reason, Reason::MaxDeliveries | Reason::Rejected) => {
+            Proposal::DeadLetter(dead_letter)
+                if matches!(dead_letter.reason, Reason::MaxDeliveries | Reason::Rejected) =>
+            {
                 self.activities.of(dead_letter.queue).failed += 1;
             }
             Proposal::Settle { ending: Ending::Expired, .. } => self.parts.metrics.expired.add(1),
-            Proposal::Remove { ending: Ending::Expired, seqs, .. } => self.parts.metrics.expired.add(seqs.len() as u64),
-            Proposal::DeadLetter(dead_letter) if dead_letter.reason == Reason::Expired => self.parts.metrics.expired.add(1),
+            Proposal::Remove { ending: Ending::Expired, seqs, .. } => {
+                self.parts.metrics.expired.add(seqs.len() as u64)
+            }
+            Proposal::DeadLetter(dead_letter) if dead_letter.reason == Reason::Expired => {
+                self.parts.metrics.expired.add(1)
+            }
             Proposal::DeadLetter(dead_letter) if dead_letter.reason == Reason::Unmatched => {
                 self.activities.of(dead_letter.queue).unmatched_kept += 1;
             }
@@ -51,7 +65,9 @@ impl Shard {
                 self.parts.metrics.filtered.add(seqs.len() as u64);
                 self.activities.of(group.queue).unmatched_dropped.add(*unmatched, now);
             }
-            Proposal::Reroute(rerouted) => self.parts.metrics.filtered.add(rerouted.from.seqs.len() as u64),
+            Proposal::Reroute(rerouted) => {
+                self.parts.metrics.filtered.add(rerouted.from.seqs.len() as u64)
+            }
             Proposal::DeleteGroup { group } => return self.admin().expire_group(*group),
             _ => {}
         }
@@ -73,7 +89,8 @@ impl Shard {
         Ok(())
     }
 
-    /// Makes room for another `bytes` in the batch. If it is too full, it is written and applied; its replies wait for the next commit.
+    /// Makes room for another `bytes` in the batch. If it is too full, it is written and applied;
+    /// its replies wait for the next commit.
     pub(super) fn make_room(&mut self, bytes: usize) -> Result<(), Fault> {
         if self.log.has_room(bytes) { Ok(()) } else { self.apply_pending() }
     }
@@ -85,7 +102,8 @@ impl Shard {
         Ok(())
     }
 
-    /// Makes what is in the batch durable and applies it; nobody is answered yet. A batch that does not fit a segment is written in parts.
+    /// Makes what is in the batch durable and applies it; nobody is answered yet. A batch that does
+    /// not fit a segment is written in parts.
     pub(super) fn write(&mut self) -> Result<(), Fault> {
         loop {
             let overflow = self.log.take_overflow(self.clock.now());
@@ -112,7 +130,8 @@ impl Shard {
         Ok(())
     }
 
-    /// Writes and applies a batch of leases without a sync. The broker must run alone, and have no batch under way.
+    /// Writes and applies a batch of leases without a sync. The broker must run alone, and have no
+    /// batch under way.
     pub(super) fn write_deferred(&mut self) -> Result<(), Fault> {
         let committed = self.log.write_deferred(self.clock.now())?;
         self.checkpoints.grew(committed.appended.buffer.len());
@@ -128,7 +147,10 @@ impl Shard {
     pub(super) fn wrote(&mut self, started: Instant, committed: Committed, messages: u64) {
         self.syncs.deferred_at = None;
         self.parts.metrics.journal_sync_us.observe_duration(runtime::since(started));
-        self.parts.metrics.journal_batch_entries.observe(messages.max(committed.entries.len() as u64));
+        self.parts
+            .metrics
+            .journal_batch_entries
+            .observe(messages.max(committed.entries.len() as u64));
         self.parts.metrics.journal_batch_bytes.observe(committed.appended.buffer.len() as u64);
         self.checkpoints.grew(committed.appended.buffer.len());
         self.space.grew(committed.appended.buffer.len());
@@ -149,9 +171,16 @@ impl Shard {
             if let Body::Finished(finished) = &logged.body {
                 self.checkpoints.published(finished.records.len() as u64);
             }
-            let (start, record) = (appended.position(logged.payload_at), &appended.buffer[logged.payload_at..]);
+            let (start, record) =
+                (appended.position(logged.payload_at), &appended.buffer[logged.payload_at..]);
             let locate = |range: &_| Location::within(start, record, range);
-            let applied = apply_entry(&mut self.state, &mut self.payloads.locations, logged.now, logged.body, locate);
+            let applied = apply_entry(
+                &mut self.state,
+                &mut self.payloads.locations,
+                logged.now,
+                logged.body,
+                locate,
+            );
             let first = match &applied {
                 Applied::Published { queue, first, replaced, .. } => {
                     self.leader.unique.stored(&self.state, *queue, *first, &logged.unique_keys);
@@ -188,7 +217,9 @@ impl Shard {
 
     fn count_moved(&mut self, origin: &Origin, count: u64) {
         match origin {
-            Origin::Failed { queue, .. } | Origin::Invalid { queue, .. } | Origin::PartsFailed { queue, .. } => {
+            Origin::Failed { queue, .. }
+            | Origin::Invalid { queue, .. }
+            | Origin::PartsFailed { queue, .. } => {
                 self.parts.metrics.dead_lettered.add(count);
                 self.activities.of(*queue).dead_lettered += count;
             }

@@ -1,6 +1,7 @@
-//! Requests whose replies may be large, such as PEEK. A turn makes a limited number of bytes of such replies, so that other clients do not
-//! wait long. A request also waits while its reply does not fit: its client has not read earlier replies, or other clients have left much
-//! unread. The broker does not read from the connection meanwhile, so no later request overtakes it.
+//! Requests whose replies may be large, such as PEEK. A turn makes a limited number of bytes of
+//! such replies, so that other clients do not wait long. A request also waits while its reply does
+//! not fit: its client has not read earlier replies, or other clients have left much unread. The
+//! broker does not read from the connection meanwhile, so no later request overtakes it.
 
 use std::time::{Duration, Instant};
 
@@ -81,13 +82,23 @@ impl Shard {
         operation: Box<Operation>,
         taken: oneshot::Sender<()>,
     ) -> Result<(), Fault> {
-        let mut request = Request { requester, operation, taken, bytes: ANSWER_BYTES_MAX, number: self.leader.large_replies.count };
+        let mut request = Request {
+            requester,
+            operation,
+            taken,
+            bytes: ANSWER_BYTES_MAX,
+            number: self.leader.large_replies.count,
+        };
         self.leader.large_replies.count += 1;
         // Usually there is room for the largest possible reply, and its size need not be estimated.
         if !self.leader.large_replies.are_enough() && self.has_room(&request) {
             return self.make(request);
         }
-        request.bytes = if let Operation::Peek(peek) = &*request.operation { self.peeked_bytes(peek) } else { 0 };
+        request.bytes = if let Operation::Peek(peek) = &*request.operation {
+            self.peeked_bytes(peek)
+        } else {
+            0
+        };
         if !self.has_room(&request) {
             self.leader.large_replies.blocked.push(request);
         } else if self.leader.large_replies.are_enough() && request.bytes > ALLOWANCE_BYTES {
@@ -107,7 +118,8 @@ impl Shard {
             let mut blocked = std::mem::take(&mut self.leader.large_replies.blocked);
             blocked.retain(|request| !request.taken.is_closed());
             blocked.sort_by_key(|request| request.number);
-            // Search from both ends alternately, because the oldest requests may belong to clients that do not read.
+            // Search from both ends alternately, because the oldest requests may belong to clients
+            // that do not read.
             let found = match self.leader.large_replies.from_the_end {
                 true => blocked.iter().rposition(|request| self.has_room(request)),
                 false => blocked.iter().position(|request| self.has_room(request)),
@@ -122,10 +134,13 @@ impl Shard {
     }
 
     fn has_room(&self, request: &Request) -> bool {
-        self.sessions.get(request.requester.session).is_none_or(|session| session.outbox.takes_answer(request.bytes))
+        self.sessions
+            .get(request.requester.session)
+            .is_none_or(|session| session.outbox.takes_answer(request.bytes))
     }
 
-    /// Makes an answer. If it turns out that there is no room for it, it is made again when there is.
+    /// Makes an answer. If it turns out that there is no room for it, it is made again when there
+    /// is.
     fn make(&mut self, mut request: Request) -> Result<(), Fault> {
         let before = self.leader.replies.len();
         self.operate(request.requester, &request.operation)?;

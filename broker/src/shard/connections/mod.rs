@@ -1,7 +1,8 @@
 //! The connections that a shard serves, and the replies that it sends them.
 //!
-//! The shard never touches a socket: it appends frames to outboxes. `sessions.rs` has the connections, `reply.rs` the replies that wait for
-//! a commit, and `large_replies.rs` the requests that wait until their reply fits.
+//! The shard never touches a socket: it appends frames to outboxes. `sessions.rs` has the
+//! connections, `reply.rs` the replies that wait for a commit, and `large_replies.rs` the requests
+//! that wait until their reply fits.
 
 pub(super) mod large_replies;
 pub(super) mod reply;
@@ -39,7 +40,8 @@ impl Shard {
                 }
                 Reply::Fetch(fetch) => self.begin_fetch(fetch)?,
                 Reply::End(session) => {
-                    // Its frames leave now and not at the end of the turn, so the lease is checked now.
+                    // Its frames leave now and not at the end of the turn, so the lease is checked
+                    // now.
                     self.confirm_leadership()?;
                     self.sessions.end(session);
                 }
@@ -64,26 +66,54 @@ impl Shard {
             match item {
                 ItemReply::Stored { id, entry, at, replaced, late } => {
                     let seq = self.leader.first_seqs[entry] + u64::from(at);
-                    reply::put_stored_result(&mut results, id, Some(seq), reply.schema_version, ResultFlag::of(replaced, late));
+                    reply::put_stored_result(
+                        &mut results,
+                        id,
+                        Some(seq),
+                        reply.schema_version,
+                        ResultFlag::of(replaced, late),
+                    );
                 }
-                ItemReply::Delayed { id, replaced, late } => {
-                    reply::put_stored_result(&mut results, id, None, reply.schema_version, ResultFlag::of(replaced, late))
-                }
+                ItemReply::Delayed { id, replaced, late } => reply::put_stored_result(
+                    &mut results,
+                    id,
+                    None,
+                    reply.schema_version,
+                    ResultFlag::of(replaced, late),
+                ),
                 ItemReply::Duplicate { id, seq } => {
                     duplicates += 1;
-                    reply::put_stored_result(&mut results, id, seq, reply.schema_version, &[ResultFlag::Duplicate]);
+                    reply::put_stored_result(
+                        &mut results,
+                        id,
+                        seq,
+                        reply.schema_version,
+                        &[ResultFlag::Duplicate],
+                    );
                 }
                 ItemReply::DuplicateOfPending { id, queue, key, unique } => {
                     duplicates += 1;
-                    let first = unique.and_then(|unique| self.leader.unique.keys.last(queue, unique)).filter(|(first, _)| *first == id);
-                    let seq = first.map(|(_, seq)| seq).or_else(|| self.state.queue(queue)?.remembered(&key));
-                    reply::put_stored_result(&mut results, id, seq, reply.schema_version, &[ResultFlag::Duplicate]);
+                    let first = unique
+                        .and_then(|unique| self.leader.unique.keys.last(queue, unique))
+                        .filter(|(first, _)| *first == id);
+                    let seq = first
+                        .map(|(_, seq)| seq)
+                        .or_else(|| self.state.queue(queue)?.remembered(&key));
+                    reply::put_stored_result(
+                        &mut results,
+                        id,
+                        seq,
+                        reply.schema_version,
+                        &[ResultFlag::Duplicate],
+                    );
                 }
                 ItemReply::Refused(error) => {
                     self.parts.metrics.refused(&error);
                     reply::put_refused_result(&mut results, *error);
                 }
-                ItemReply::DeadLettered { id, error } => reply::put_dead_lettered_result(&mut results, id, *error),
+                ItemReply::DeadLettered { id, error } => {
+                    reply::put_dead_lettered_result(&mut results, id, *error)
+                }
             }
         }
         if duplicates > 0 {
@@ -98,12 +128,19 @@ impl Shard {
         // Free the place before the reply leaves, because the client may publish again at once.
         drop(reply.place);
         self.send(reply.requester.session, |out| {
-            reply::put_publish_ack(out, reply.requester, &mut results, durability, reply.contract_unknown);
+            reply::put_publish_ack(
+                out,
+                reply.requester,
+                &mut results,
+                durability,
+                reply.contract_unknown,
+            );
         });
         self.scratch = results;
     }
 
-    /// Appends frames to a connection's outbox, if it is still there. Returns how many bytes its client has not read by then.
+    /// Appends frames to a connection's outbox, if it is still there. Returns how many bytes its
+    /// client has not read by then.
     pub(super) fn send(&mut self, id: SessionId, write: impl FnOnce(&mut Vec<u8>)) -> u64 {
         self.sessions.send(id, write)
     }
@@ -134,9 +171,12 @@ impl Shard {
         }
     }
 
-    /// Notes a sign of life. It does not count while the client has unread frames, because the client would only get more of them.
+    /// Notes a sign of life. It does not count while the client has unread frames, because the
+    /// client would only get more of them.
     pub(super) fn heard(&mut self, session: SessionId) {
-        if self.leader.dispatch.is_throttled(session) && self.sessions.get(session).is_none_or(|session| session.outbox.has_read()) {
+        if self.leader.dispatch.is_throttled(session)
+            && self.sessions.get(session).is_none_or(|session| session.outbox.has_read())
+        {
             self.leader.dispatch.heard(session);
         }
     }

@@ -1,5 +1,5 @@
-//! Replies wait for the commit of everything before them. So the broker confirms nothing before it is durable, and each connection gets its
-//! replies in the order of its requests.
+//! Replies wait for the commit of everything before them. So the broker confirms nothing before it
+//! is durable, and each connection gets its replies in the order of its requests.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -10,7 +10,9 @@ use prost::Message;
 use qwerq_core::dispatch::UniqueKey;
 use qwerq_core::stored::{field_bytes, field_varint, varint_len};
 use qwerq_core::{MessageId, Seq};
-use qwerq_proto::{ErrorCode, FrameDecoder, MAX_FRAME_BYTES, Opcode, encode_frame, encode_payload_frame, wire};
+use qwerq_proto::{
+    ErrorCode, FrameDecoder, MAX_FRAME_BYTES, Opcode, encode_frame, encode_payload_frame, wire,
+};
 
 use crate::limits::PUBLISH_ACK_LONG_BYTES;
 use crate::session::{PublishPermit, Requester};
@@ -73,8 +75,14 @@ pub(in crate::shard) enum ItemReply {
     DeadLettered { id: MessageId, error: Box<wire::Error> },
     /// Seen before; the first may have had no position yet.
     Duplicate { id: MessageId, seq: Option<Seq> },
-    /// Seen before in the same batch; its position is remembered with its idempotency key or its unique key.
-    DuplicateOfPending { id: MessageId, queue: qwerq_core::QueueId, key: String, unique: Option<UniqueKey> },
+    /// Seen before in the same batch; its position is remembered with its idempotency key or its
+    /// unique key.
+    DuplicateOfPending {
+        id: MessageId,
+        queue: qwerq_core::QueueId,
+        key: String,
+        unique: Option<UniqueKey>,
+    },
     /// Not stored.
     Refused(Box<wire::Error>),
 }
@@ -88,7 +96,8 @@ pub(in crate::shard) enum NoReply {
     Refused(wire::Error),
     /// The shard cannot go on.
     Fault(Fault),
-    /// The handler has seen to the reply itself: now, in a job, or in a second run of the request. Or the client is gone.
+    /// The handler has seen to the reply itself: now, in a job, or in a second run of the request.
+    /// Or the client is gone.
     Deferred,
 }
 
@@ -110,13 +119,27 @@ pub(in crate::shard) fn deferred<T>(outcome: Result<(), Fault>) -> Handled<T> {
     Err(NoReply::Deferred)
 }
 
-/// Encodes a reply. One that does not fit into a frame becomes an error; lists that can grow so long are cut before.
-pub(in crate::shard) fn frame(requester: Requester, opcode: Opcode, message: &impl Message) -> Reply {
+/// Encodes a reply. One that does not fit into a frame becomes an error; lists that can grow so
+/// long are cut before.
+pub(in crate::shard) fn frame(
+    requester: Requester,
+    opcode: Opcode,
+    message: &impl Message,
+) -> Reply {
     const REQUEST_ID_BYTES: usize = 4;
     let length = message.encoded_len();
     if length + REQUEST_ID_BYTES > MAX_FRAME_BYTES as usize {
-        let text = format!("the answer has {length} bytes, more than fit one frame; ask for less, such as for one queue");
-        return error(requester, &ErrorCode::InvalidArgument.with(text).detail("bytes", length).detail("limit", MAX_FRAME_BYTES));
+        let text = format!(
+            "the answer has {length} bytes, more than fit one frame; ask for less, such as for \
+             one queue"
+        );
+        return error(
+            requester,
+            &ErrorCode::InvalidArgument
+                .with(text)
+                .detail("bytes", length)
+                .detail("limit", MAX_FRAME_BYTES),
+        );
     }
     let mut bytes = Vec::with_capacity(16 + length);
     encode_frame(&mut bytes, opcode, requester.request_id, message);
@@ -158,11 +181,19 @@ impl ResultFlag {
     }
 }
 
-/// One result of a PUBLISH_ACK, appended as a field of it. Written by hand, since there is one for each message.
+/// One result of a PUBLISH_ACK, appended as a field of it. Written by hand, since there is one for
+/// each message.
 #[inline]
-pub(super) fn put_stored_result(out: &mut Vec<u8>, id: MessageId, seq: Option<Seq>, schema_version: u32, marks: &[ResultFlag]) {
+pub(super) fn put_stored_result(
+    out: &mut Vec<u8>,
+    id: MessageId,
+    seq: Option<Seq>,
+    schema_version: u32,
+    marks: &[ResultFlag],
+) {
     let seq_len = seq.map_or(0, |seq| 1 + varint_len(seq));
-    let version_len = if schema_version == 0 { 0 } else { 1 + varint_len(u64::from(schema_version)) };
+    let version_len =
+        if schema_version == 0 { 0 } else { 1 + varint_len(u64::from(schema_version)) };
     let length = 18 + seq_len + version_len + 2 * marks.len();
     out.push(1 << 3 | 2);
     qwerq_core::stored::varint(out, length as u64);
@@ -178,12 +209,14 @@ pub(super) fn put_stored_result(out: &mut Vec<u8>, id: MessageId, seq: Option<Se
     }
 }
 
-/// Shortens an item's error if earlier errors have filled the reply. The reply must fit into a frame, however many items there are.
+/// Shortens an item's error if earlier errors have filled the reply. The reply must fit into a
+/// frame, however many items there are.
 fn in_brief(out: &[u8], error: wire::Error) -> wire::Error {
     if out.len() < PUBLISH_ACK_LONG_BYTES { error } else { brief(error) }
 }
 
-/// The errors for the items of a publish that is refused as a whole. They are as short as in the reply, so they take no more memory.
+/// The errors for the items of a publish that is refused as a whole. They are as short as in the
+/// reply, so they take no more memory.
 pub(crate) fn for_each_item(error: &wire::Error) -> impl Iterator<Item = wire::Error> + use<> {
     let in_full = PUBLISH_ACK_LONG_BYTES.div_ceil(error.encoded_len());
     std::iter::repeat_n(error.clone(), in_full).chain(std::iter::repeat(brief(error.clone())))
@@ -196,7 +229,10 @@ fn brief(error: wire::Error) -> wire::Error {
 
 /// A refused item's result, appended as a field of a PUBLISH_ACK.
 pub(super) fn put_refused_result(out: &mut Vec<u8>, refused: wire::Error) {
-    let result = wire::PublishResult { error: Some(in_brief(out, refused)), ..wire::PublishResult::default() };
+    let result = wire::PublishResult {
+        error: Some(in_brief(out, refused)),
+        ..wire::PublishResult::default()
+    };
     field_bytes(out, 1, &result.encode_to_vec());
 }
 
@@ -232,7 +268,11 @@ pub(in crate::shard) fn refusal(rejection: &qwerq_core::Rejection) -> wire::Erro
     let text = rejection.to_string();
     match rejection {
         Rejection::QueueFull { queue, limit, value, obstacle } => {
-            let error = ErrorCode::QueueFull.with(text).detail("queue", queue).detail("limit", limit).detail("value", value);
+            let error = ErrorCode::QueueFull
+                .with(text)
+                .detail("queue", queue)
+                .detail("limit", limit)
+                .detail("value", value);
             match obstacle {
                 Obstacle::Group(group) => error.detail("group", group),
                 _ => error,
@@ -244,19 +284,26 @@ pub(in crate::shard) fn refusal(rejection: &qwerq_core::Rejection) -> wire::Erro
             .detail("limit", "lane_max_messages")
             .detail("value", max)
             .detail("lane", lane),
-        Rejection::MessageTooLarge { queue, size, max } => {
-            ErrorCode::MessageTooLarge.with(text).detail("queue", queue).detail("bytes", size).detail("limit", max)
+        Rejection::MessageTooLarge { queue, size, max } => ErrorCode::MessageTooLarge
+            .with(text)
+            .detail("queue", queue)
+            .detail("bytes", size)
+            .detail("limit", max),
+        Rejection::DedupFull { queue, max } => {
+            ErrorCode::DedupFull.with(text).detail("queue", queue).detail("limit", max)
         }
-        Rejection::DedupFull { queue, max } => ErrorCode::DedupFull.with(text).detail("queue", queue).detail("limit", max),
         Rejection::StaleLease { .. } => ErrorCode::StaleLease.with(text),
-        Rejection::SubscriptionExists { number } => ErrorCode::SubscriptionExists.with(text).detail("subscription", number),
+        Rejection::SubscriptionExists { number } => {
+            ErrorCode::SubscriptionExists.with(text).detail("subscription", number)
+        }
     }
 }
 
 /// A lease id from the wire.
 pub(in crate::shard) fn lease_id(bytes: &Bytes) -> Result<qwerq_core::LeaseId, wire::Error> {
-    qwerq_core::LeaseId::from_bytes(bytes)
-        .ok_or_else(|| ErrorCode::StaleLease.with(format!("a lease id has 24 bytes, this one {}", bytes.len())))
+    qwerq_core::LeaseId::from_bytes(bytes).ok_or_else(|| {
+        ErrorCode::StaleLease.with(format!("a lease id has 24 bytes, this one {}", bytes.len()))
+    })
 }
 
 #[cfg(test)]
@@ -283,7 +330,10 @@ mod tests {
             duplicate,
             ..wire::PublishResult::default()
         };
-        let refused = wire::PublishResult { error: Some(ErrorCode::QueueFull.with("full")), ..wire::PublishResult::default() };
+        let refused = wire::PublishResult {
+            error: Some(ErrorCode::QueueFull.with("full")),
+            ..wire::PublishResult::default()
+        };
         assert_eq!(ack.results, [stored(Some(300), 2, false), stored(None, 0, true), refused]);
         assert_eq!(ack.durability(), wire::Durability::Interval);
         assert!(ack.contract_unknown);
@@ -292,7 +342,10 @@ mod tests {
     #[test]
     fn errors_in_brief_are_as_short_as_the_answer_needs_them() {
         for code in ErrorCode::ALL {
-            let error = code.with("x".repeat(1_000)).detail("path", "x".repeat(1_000)).retry_after_ms(u64::MAX);
+            let error = code
+                .with("x".repeat(1_000))
+                .detail("path", "x".repeat(1_000))
+                .retry_after_ms(u64::MAX);
             let mut results = vec![0; PUBLISH_ACK_LONG_BYTES];
             put_dead_lettered_result(&mut results, MessageId([7; 16]), error);
             let added = results.len() - PUBLISH_ACK_LONG_BYTES;

@@ -1,5 +1,6 @@
-//! The sessions of a shard, and their outboxes. Frames leave once a turn. In a cluster they are held until the leader's lease is checked
-//! again, because another node may lead by the end of the turn.
+//! The sessions of a shard, and their outboxes. Frames leave once a turn. In a cluster they are
+//! held until the leader's lease is checked again, because another node may lead by the end of the
+//! turn.
 
 use std::sync::Arc;
 
@@ -10,7 +11,8 @@ use rustc_hash::FxHashMap;
 use crate::session::{Caller, Outbox};
 use crate::shard::delivery::transit::Transit;
 
-/// A turn that answers at most so many connections writes to them itself. For more, their writers work beside the next turn.
+/// A turn that answers at most so many connections writes to them itself. For more, their writers
+/// work beside the next turn.
 const DIRECT_MAX: usize = 2;
 
 /// A connection as the shard sees it.
@@ -38,17 +40,31 @@ pub(in crate::shard) struct Sessions {
     touched: Vec<SessionId>,
     /// Frames are held until [`Sessions::flush`].
     holds_frames: bool,
-    /// The format that the store has noted, and the one that it is noting. They are equal most of the time.
+    /// The format that the store has noted, and the one that it is noting. They are equal most of
+    /// the time.
     noted: Format,
     noting: Format,
 }
 
 impl Sessions {
     pub(in crate::shard) fn new(holds_frames: bool) -> Sessions {
-        Sessions { all: FxHashMap::default(), touched: Vec::new(), holds_frames, noted: Format::FIRST, noting: Format::FIRST }
+        Sessions {
+            all: FxHashMap::default(),
+            touched: Vec::new(),
+            holds_frames,
+            noted: Format::FIRST,
+            noting: Format::FIRST,
+        }
     }
 
-    pub(in crate::shard) fn open(&mut self, id: SessionId, outbox: Arc<Outbox>, caller: Arc<Caller>, client: Excerpt, schema_events: bool) {
+    pub(in crate::shard) fn open(
+        &mut self,
+        id: SessionId,
+        outbox: Arc<Outbox>,
+        caller: Arc<Caller>,
+        client: Excerpt,
+        schema_events: bool,
+    ) {
         let transit = Transit::default();
         self.all.insert(
             id,
@@ -82,12 +98,21 @@ impl Sessions {
         self.all.iter().map(|(id, session)| (*id, session))
     }
 
-    /// Appends frames to a connection's outbox, if it is still there. Returns how many bytes its client has not read by then.
+    /// Appends frames to a connection's outbox, if it is still there. Returns how many bytes its
+    /// client has not read by then.
     #[inline]
-    pub(in crate::shard) fn send(&mut self, id: SessionId, write: impl FnOnce(&mut Vec<u8>)) -> u64 {
+    pub(in crate::shard) fn send(
+        &mut self,
+        id: SessionId,
+        write: impl FnOnce(&mut Vec<u8>),
+    ) -> u64 {
         let Some(session) = self.all.get_mut(&id) else { return 0 };
         session.awaits_note |= self.noted < self.noting.min(session.format);
-        let unread = if self.holds_frames || session.awaits_note { session.outbox.hold(write) } else { session.outbox.append(write) };
+        let unread = if self.holds_frames || session.awaits_note {
+            session.outbox.hold(write)
+        } else {
+            session.outbox.append(write)
+        };
         if !session.touched {
             session.touched = true;
             self.touched.push(id);
@@ -123,7 +148,9 @@ impl Sessions {
     /// Lets those frames leave with the next flush.
     pub(in crate::shard) fn format_noted(&mut self, format: Format) {
         self.noted = self.noted.max(format);
-        for (id, session) in self.all.iter_mut().filter(|(_, session)| session.awaits_note && !session.touched) {
+        for (id, session) in
+            self.all.iter_mut().filter(|(_, session)| session.awaits_note && !session.touched)
+        {
             session.touched = true;
             self.touched.push(*id);
         }

@@ -1,4 +1,5 @@
-//! Dead letters: a message that failed moves to its queue's dead letter queue in one entry, with headers that say why.
+//! Dead letters: a message that failed moves to its queue's dead letter queue in one entry, with
+//! headers that say why.
 
 pub(super) mod damage;
 mod named;
@@ -34,9 +35,11 @@ pub(crate) const SOURCE_QUEUE: &str = "qwerq-source-queue";
 pub(crate) const ATTEMPTS: &str = "qwerq-attempts";
 /// When the first of those in that queue ended.
 pub(crate) const FIRST_FAILED_AT: &str = "qwerq-first-failed-at";
-/// The queue whose contract the payload has, if that is neither the queue that holds it nor its source.
+/// The queue whose contract the payload has, if that is neither the queue that holds it nor its
+/// source.
 pub(crate) const CONTRACT_QUEUE: &str = "qwerq-contract-queue";
-/// The group that a redrive returns it to. Absent: all groups. Empty: none, because all groups had settled the message.
+/// The group that a redrive returns it to. Absent: all groups. Empty: none, because all groups had
+/// settled the message.
 pub(super) const GROUP: &str = "qwerq-group";
 
 /// When it became a dead letter.
@@ -87,15 +90,21 @@ pub(super) fn truncated(text: &str) -> &str {
 }
 
 impl Shard {
-    /// Writes the dead letters that dispatch has proposed into the batch. Nothing was committed since, so their messages still exist. If an
-    /// earlier entry of the same batch removes one, the state skips its dead letter.
+    /// Writes the dead letters that dispatch has proposed into the batch. Nothing was committed
+    /// since, so their messages still exist. If an earlier entry of the same batch removes one, the
+    /// state skips its dead letter.
     pub(super) fn write_dead_letters(&mut self) -> Result<(), Fault> {
-        let mut by_group: BTreeMap<(QueueId, Option<GroupId>, bool), Vec<DeadLetter>> = BTreeMap::new();
+        let mut by_group: BTreeMap<(QueueId, Option<GroupId>, bool), Vec<DeadLetter>> =
+            BTreeMap::new();
         self.leader.postponed.admitted_bytes = 0;
         for dead_letter in self.log.take_dead_letters() {
             // No group has ended what no filter matches.
-            let needs_outcome = dead_letter.reason != Reason::Unmatched && self.state.needs_outcome(dead_letter.queue, dead_letter.seq);
-            by_group.entry((dead_letter.queue, dead_letter.settling_group(), needs_outcome)).or_default().push(dead_letter);
+            let needs_outcome = dead_letter.reason != Reason::Unmatched
+                && self.state.needs_outcome(dead_letter.queue, dead_letter.seq);
+            by_group
+                .entry((dead_letter.queue, dead_letter.settling_group(), needs_outcome))
+                .or_default()
+                .push(dead_letter);
         }
         for ((queue, group, needs_outcome), dead_letters) in by_group {
             let mut dead_letters = dead_letters.into_iter().peekable();
@@ -131,7 +140,12 @@ impl Shard {
         }
         self.make_room(bytes + records.bytes())?;
         if needs_outcome {
-            self.log.push_finished(now, Endings { queue, group, outcome: Outcome::DeadLettered, seqs }, messages, &records);
+            self.log.push_finished(
+                now,
+                Endings { queue, group, outcome: Outcome::DeadLettered, seqs },
+                messages,
+                &records,
+            );
         } else {
             self.log.push_moved(now, Origin::Failed { queue, group, seqs }, messages);
         }
@@ -139,17 +153,28 @@ impl Shard {
     }
 
     /// The message with its headers; none when it is gone.
-    fn make_dead_letter(&mut self, dead_letter: &DeadLetter, now: Millis) -> Result<Option<MovedMessage>, Fault> {
+    fn make_dead_letter(
+        &mut self,
+        dead_letter: &DeadLetter,
+        now: Millis,
+    ) -> Result<Option<MovedMessage>, Fault> {
         let Some(queue) = self.state.queue(dead_letter.queue) else { return Ok(None) };
         let Some(facts) = queue.messages().get(dead_letter.seq) else { return Ok(None) };
-        let Some(stored) = self.payloads.with(dead_letter.queue, dead_letter.seq, <[u8]>::to_vec)? else { return Ok(None) };
+        let Some(stored) =
+            self.payloads.with(dead_letter.queue, dead_letter.seq, <[u8]>::to_vec)?
+        else {
+            return Ok(None);
+        };
         let cause = Cause {
             reason: dead_letter.reason.word(),
             error: &dead_letter.error,
             stack: &dead_letter.stack,
             queue: &queue.name,
             seq: Some(dead_letter.seq),
-            group: dead_letter.group.and_then(|group| queue.groups().get(&group)).map(|group| group.name.as_str()),
+            group: dead_letter
+                .group
+                .and_then(|group| queue.groups().get(&group))
+                .map(|group| group.name.as_str()),
             attempts: dead_letter.attempts,
             first_at: self.clock.wall_at(dead_letter.first_at),
             now: self.clock.wall_at(now),
@@ -167,12 +192,26 @@ impl Shard {
         now: Millis,
     ) -> MovedMessage {
         let tally = set.tally();
-        let error =
-            format!("only {} of {} parts succeeded: {} failed, {} missing", tally.acknowledged, tally.count, tally.failed, tally.missing());
+        let error = format!(
+            "only {} of {} parts succeeded: {} failed, {} missing",
+            tally.acknowledged,
+            tally.count,
+            tally.failed,
+            tally.missing()
+        );
         let wall = self.clock.wall_at(now);
         let reason = Reason::PartsFailed.word();
-        let cause =
-            Cause { reason, error: &error, stack: "", queue: &queue.name, seq: None, group: None, attempts: 0, first_at: wall, now: wall };
+        let cause = Cause {
+            reason,
+            error: &error,
+            stack: "",
+            queue: &queue.name,
+            seq: None,
+            group: None,
+            attempts: 0,
+            first_at: wall,
+            now: wall,
+        };
         self.with_cause(queue, stored, message.size, message.properties, cause, now)
     }
 
@@ -190,8 +229,12 @@ impl Shard {
         let earlier = named::prepare(&mut stored, queue, target);
         cause.attempts = cause.attempts.saturating_add(earlier.attempts);
         let added = cause.append(&mut stored);
-        let size = u32::try_from((size as usize + added + earlier.added_bytes).saturating_sub(earlier.lost_bytes)).unwrap_or(u32::MAX);
-        let properties = target.map_or(properties.of_dead_letter(), |target| arriving_in(target, properties, now));
+        let size = u32::try_from(
+            (size as usize + added + earlier.added_bytes).saturating_sub(earlier.lost_bytes),
+        )
+        .unwrap_or(u32::MAX);
+        let properties = target
+            .map_or(properties.of_dead_letter(), |target| arriving_in(target, properties, now));
         MovedMessage { head: ItemHead { size, properties, due: 0, dedup: None }, stored }
     }
 }
@@ -236,7 +279,11 @@ mod tests {
         };
         let added = cause.append(&mut stored);
         let dead_letter = wire::Delivered::decode(stored.as_slice()).unwrap();
-        let headers: Vec<_> = dead_letter.headers.iter().map(|header| (header.name.as_str(), header.value.as_str())).collect();
+        let headers: Vec<_> = dead_letter
+            .headers
+            .iter()
+            .map(|header| (header.name.as_str(), header.value.as_str()))
+            .collect();
         assert_eq!(
             headers,
             [
@@ -252,10 +299,17 @@ mod tests {
                 ("qwerq-stack", "bill.py:7"),
             ]
         );
-        assert_eq!(added, headers[1..].iter().map(|(name, value)| name.len() + value.len()).sum::<usize>());
+        assert_eq!(
+            added,
+            headers[1..].iter().map(|(name, value)| name.len() + value.len()).sum::<usize>()
+        );
         assert_eq!(headers.len() - 1, DEAD_LETTER_HEADERS);
         assert_eq!(
-            (dead_letter.payload.as_ref(), dead_letter.ordering_key.as_str(), dead_letter.published_at_ms),
+            (
+                dead_letter.payload.as_ref(),
+                dead_letter.ordering_key.as_str(),
+                dead_letter.published_at_ms
+            ),
             (b"p".as_slice(), "k", 5)
         );
     }
@@ -275,6 +329,9 @@ mod tests {
             now: u64::MAX,
         };
         let added = cause.append(&mut Vec::new());
-        assert!(added > DEAD_LETTER_TEXT_BYTES_MAX && added <= DEAD_LETTER_OVERHEAD_BYTES, "{added}");
+        assert!(
+            added > DEAD_LETTER_TEXT_BYTES_MAX && added <= DEAD_LETTER_OVERHEAD_BYTES,
+            "{added}"
+        );
     }
 }

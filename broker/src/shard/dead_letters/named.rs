@@ -1,5 +1,5 @@
-//! Dead letters in a queue that the option `dead_letter_queue` names. They are ordinary messages there: they keep their lane and
-//! priority, expire, and may become dead letters again.
+//! Dead letters in a queue that the option `dead_letter_queue` names. They are ordinary messages
+//! there: they keep their lane and priority, expire, and may become dead letters again.
 //!
 //! `admin/dead_letters/target_queue.rs` decides which queues may be named.
 
@@ -27,41 +27,67 @@ pub(super) struct Earlier {
 
 /// Whether a header stays when a dead letter moves on.
 pub(in crate::shard) fn is_kept(header: &str) -> bool {
-    !header.starts_with(RESERVED_HEADER) || SCHEDULE_HEADERS.contains(&header) || PARTS_HEADERS.contains(&header)
+    !header.starts_with(RESERVED_HEADER)
+        || SCHEDULE_HEADERS.contains(&header)
+        || PARTS_HEADERS.contains(&header)
 }
 
 /// The properties of a message that moves into `queue` at `now`.
-pub(in crate::shard) fn arriving_in(queue: &Queue, properties: Properties, now: Millis) -> Properties {
+pub(in crate::shard) fn arriving_in(
+    queue: &Queue,
+    properties: Properties,
+    now: Millis,
+) -> Properties {
     let ttl_ms = queue.options.message_ttl_ms;
-    Properties { expires_at: if ttl_ms == 0 { 0 } else { now.saturating_add(ttl_ms) }, ..properties }
+    Properties {
+        expires_at: if ttl_ms == 0 { 0 } else { now.saturating_add(ttl_ms) },
+        ..properties
+    }
 }
 
 /// The queue whose contract has accepted a message of `holder`, if one has.
-pub(in crate::shard) fn contract_queue<'a>(holder: &'a Queue, message: &'a wire::Delivered) -> Option<&'a str> {
-    let header = |name| message.headers.iter().find(|header| header.name == name).map(|header| header.value.as_str());
+pub(in crate::shard) fn contract_queue<'a>(
+    holder: &'a Queue,
+    message: &'a wire::Delivered,
+) -> Option<&'a str> {
+    let header = |name| {
+        message
+            .headers
+            .iter()
+            .find(|header| header.name == name)
+            .map(|header| header.value.as_str())
+    };
     let own = holder.schemas().active().map(|_| &*holder.name);
     let is_accepted = message.schema_version != 0 && header(REASON) != Some(Reason::Invalid.word());
     header(CONTRACT_QUEUE).or(own).or_else(|| header(SOURCE_QUEUE)).filter(|_| is_accepted)
 }
 
-/// The number that a version of the contract of `from` has in that of `queue`; the active one's if `queue` lacks it. 0: there is none.
+/// The number that a version of the contract of `from` has in that of `queue`; the active one's if
+/// `queue` lacks it. 0: there is none.
 pub(in crate::shard) fn version_in(queue: &Queue, from: &Queue, version: u32) -> u32 {
     let (schemas, version) = (queue.schemas(), from.schemas().version(version));
-    version.and_then(|version| schemas.by_fingerprint(&version.fingerprint).or(schemas.active())).map_or(0, |found| found.version)
+    version
+        .and_then(|version| schemas.by_fingerprint(&version.fingerprint).or(schemas.active()))
+        .map_or(0, |found| found.version)
 }
 
-/// Makes a stored form of `source` ready for the headers of a dead letter. It loses such headers if it has them, and gets the number
-/// that its version has in the contract of `target`.
+/// Makes a stored form of `source` ready for the headers of a dead letter. It loses such headers if
+/// it has them, and gets the number that its version has in the contract of `target`.
 pub(super) fn prepare(stored: &mut Vec<u8>, source: &Queue, target: Option<&Queue>) -> Earlier {
     let target = target.filter(|target| target.schemas().active().is_some());
     let attempts = Fields::of(stored).header(ATTEMPTS).map(|count| count.parse().unwrap_or(0));
     if attempts.is_none() && target.is_none() {
         return Earlier::default();
     }
-    let message = wire::Delivered::decode(stored.as_slice()).expect("what is stored was encoded by us");
-    let schema_version = target.map_or(message.schema_version, |target| version_in(target, source, message.schema_version));
-    let (kept, lost): (Vec<_>, Vec<_>) = message.headers.iter().partition(|header| is_kept(&header.name));
-    let contract = contract_queue(source, &message).filter(|queue| target.is_none() && *queue != &*source.name);
+    let message =
+        wire::Delivered::decode(stored.as_slice()).expect("what is stored was encoded by us");
+    let schema_version = target.map_or(message.schema_version, |target| {
+        version_in(target, source, message.schema_version)
+    });
+    let (kept, lost): (Vec<_>, Vec<_>) =
+        message.headers.iter().partition(|header| is_kept(&header.name));
+    let contract = contract_queue(source, &message)
+        .filter(|queue| target.is_none() && *queue != &*source.name);
     let mut anew = Vec::with_capacity(stored.len());
     stored::attachment(&mut anew, split_attachment(stored).0);
     let content = Content {

@@ -1,6 +1,8 @@
-//! Dead letters that wait: for room on the disk, or for the next batch when many messages expire at once.
+//! Dead letters that wait: for room on the disk, or for the next batch when many messages expire at
+//! once.
 //!
-//! Their messages stay in their queues, and no consumer of the group gets them. Read on in `dispatch/lease/postponed.rs` in the core.
+//! Their messages stay in their queues, and no consumer of the group gets them. Read on in
+//! `dispatch/lease/postponed.rs` in the core.
 
 use std::collections::VecDeque;
 
@@ -16,7 +18,8 @@ use crate::store::Write;
 /// About what the headers of a dead letter take besides its error.
 const HEADER_BYTES: usize = 512;
 
-/// Memory for dead letters that wait. Beyond it their leases stay, so that their consumers get no further messages.
+/// Memory for dead letters that wait. Beyond it their leases stay, so that their consumers get no
+/// further messages.
 const MEMORY_BYTES_MAX: usize = 16 << 20;
 
 /// The dead letters that wait, the oldest first.
@@ -41,8 +44,9 @@ fn memory_bytes(dead_letter: &DeadLetter) -> usize {
 /// The error for a consumer that wants a confirmation of its reject or its last nack.
 pub(in crate::shard) fn not_written_yet() -> wire::Error {
     ErrorCode::StorageFull.with(
-        "the disk is almost full, so the message becomes a dead letter only when there is room; if the broker restarts before that, it \
-         delivers the message again. Consume or purge messages, or free some space",
+        "the disk is almost full, so the message becomes a dead letter only when there is room; \
+         if the broker restarts before that, it delivers the message again. Consume or purge \
+         messages, or free some space",
     )
 }
 
@@ -51,18 +55,26 @@ impl Shard {
     pub(in crate::shard) fn propose_dead_letter(&mut self, now: Millis, dead_letter: DeadLetter) {
         // A consumer may wait for the commit. Nobody waits for what the broker has found by itself.
         let is_awaited = matches!(dead_letter.reason, Reason::Rejected | Reason::MaxDeliveries);
-        let is_its_turn = is_awaited || self.leader.postponed.line.is_empty() && self.leader.postponed.admitted_bytes < MOVED_BYTES;
+        let is_its_turn = is_awaited
+            || self.leader.postponed.line.is_empty()
+                && self.leader.postponed.admitted_bytes < MOVED_BYTES;
         if is_its_turn && self.has_room_for(Write::DeadLetter) {
             return self.admit_to_batch(now, dead_letter);
         }
         self.leader.postponed.memory_bytes += memory_bytes(&dead_letter);
-        self.leader.dispatch.postpone(&dead_letter, self.leader.postponed.memory_bytes <= MEMORY_BYTES_MAX);
+        self.leader
+            .dispatch
+            .postpone(&dead_letter, self.leader.postponed.memory_bytes <= MEMORY_BYTES_MAX);
         self.leader.postponed.line.push_back(dead_letter);
     }
 
     fn admit_to_batch(&mut self, now: Millis, dead_letter: DeadLetter) {
-        let facts = self.state.queue(dead_letter.queue).and_then(|queue| queue.messages().get(dead_letter.seq));
-        self.leader.postponed.admitted_bytes += facts.map_or(0, |facts| facts.size as usize) + dead_letter.error.len() + HEADER_BYTES;
+        let facts = self
+            .state
+            .queue(dead_letter.queue)
+            .and_then(|queue| queue.messages().get(dead_letter.seq));
+        self.leader.postponed.admitted_bytes +=
+            facts.map_or(0, |facts| facts.size as usize) + dead_letter.error.len() + HEADER_BYTES;
         self.log.propose(now, Proposal::DeadLetter(Box::new(dead_letter)));
     }
 
@@ -74,7 +86,9 @@ impl Shard {
     /// Adds dead letters that wait to the batch, as many as one turn takes.
     pub(in crate::shard) fn resume_dead_letters(&mut self, now: Millis) {
         for _ in 0..MESSAGES_PER_ENTRY_MAX {
-            if !self.may_resume_dead_letters() || self.leader.postponed.admitted_bytes >= MOVED_BYTES {
+            if !self.may_resume_dead_letters()
+                || self.leader.postponed.admitted_bytes >= MOVED_BYTES
+            {
                 return;
             }
             let Some(dead_letter) = self.leader.postponed.line.pop_front() else { return };
@@ -91,7 +105,10 @@ impl Shard {
 
     fn is_still_due(&self, dead_letter: &DeadLetter) -> bool {
         self.leader.dispatch.is_postponed(dead_letter)
-            && self.state.queue(dead_letter.queue).is_some_and(|queue| queue.messages().has(dead_letter.seq))
+            && self
+                .state
+                .queue(dead_letter.queue)
+                .is_some_and(|queue| queue.messages().has(dead_letter.seq))
     }
 
     /// How many dead letters wait for room. More messages may have expired meanwhile.
@@ -99,6 +116,11 @@ impl Shard {
         if self.has_room_for(Write::DeadLetter) {
             return 0;
         }
-        self.leader.postponed.line.iter().filter(|dead_letter| self.is_still_due(dead_letter)).count() as u64
+        self.leader
+            .postponed
+            .line
+            .iter()
+            .filter(|dead_letter| self.is_still_due(dead_letter))
+            .count() as u64
     }
 }

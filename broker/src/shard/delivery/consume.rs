@@ -1,5 +1,6 @@
-//! Subscriptions and leases: CONSUME, CREDIT, UNSUBSCRIBE and settlements. The core's dispatch decides who gets which message. Pulls are in
-//! `fetch.rs`, subscriptions without a group in `read.rs`.
+//! Subscriptions and leases: CONSUME, CREDIT, UNSUBSCRIBE and settlements. The core's dispatch
+//! decides who gets which message. Pulls are in `fetch.rs`, subscriptions without a group in
+//! `read.rs`.
 
 use prost::Message;
 use qwerq_core::dispatch::{Bounds, GroupKey, Subscribe};
@@ -9,7 +10,10 @@ use qwerq_proto::name::DEFAULT_GROUP;
 use qwerq_proto::wire::{self, Role};
 use qwerq_proto::{ErrorCode, MAX_FRAME_BYTES, Opcode, encode_frame};
 
-use crate::limits::{DEAD_LETTER_TEXT_BYTES_MAX, PREFETCH_BYTES_DEFAULT, PREFETCH_MAX, SNOOZE_MS_MAX, VISIBILITY_TIMEOUT_MS_MAX};
+use crate::limits::{
+    DEAD_LETTER_TEXT_BYTES_MAX, PREFETCH_BYTES_DEFAULT, PREFETCH_MAX, SNOOZE_MS_MAX,
+    VISIBILITY_TIMEOUT_MS_MAX,
+};
 use crate::session::{Requester, wire_number};
 use crate::token::Right;
 
@@ -25,17 +29,30 @@ pub(super) const PREFETCH_DEFAULT: u32 = 32;
 const GROUPS_NAMED_MAX: usize = 20;
 
 impl Shard {
-    pub(in crate::shard) fn consume(&mut self, requester: Requester, consume: &wire::Consume) -> Result<(), Fault> {
+    pub(in crate::shard) fn consume(
+        &mut self,
+        requester: Requester,
+        consume: &wire::Consume,
+    ) -> Result<(), Fault> {
         if consume.role() == Role::Serve {
             return self.serve_calls(requester, consume);
         }
         match self.open_subscription(requester, consume)? {
             Ok(ack) => {
-                self.leader.frames.subscribed.extend(self.state.queue_named(&consume.queue).map(|queue| queue.id));
-                let key = SubscriptionKey { session: requester.session, number: consume.subscription.into() };
+                self.leader
+                    .frames
+                    .subscribed
+                    .extend(self.state.queue_named(&consume.queue).map(|queue| queue.id));
+                let key = SubscriptionKey {
+                    session: requester.session,
+                    number: consume.subscription.into(),
+                };
                 let end = self.state.queue_named(&consume.queue).map_or(0, Queue::next_seq);
                 if requester.request_id.is_some() && self.is_preparing(self.clock.now(), key, end) {
-                    self.leader.frames.unanswered.insert(key, (requester, self.completed(consume, ack), end));
+                    self.leader
+                        .frames
+                        .unanswered
+                        .insert(key, (requester, self.completed(consume, ack), end));
                 } else {
                     self.ack_consume(requester, consume, ack);
                 }
@@ -49,29 +66,52 @@ impl Shard {
     }
 
     /// Answers a CONSUME of any role.
-    pub(super) fn ack_consume(&mut self, requester: Requester, consume: &wire::Consume, ack: wire::ConsumeAck) {
-        self.leader.replies.push(reply::frame(requester, Opcode::ConsumeAck, &self.completed(consume, ack)));
+    pub(super) fn ack_consume(
+        &mut self,
+        requester: Requester,
+        consume: &wire::Consume,
+        ack: wire::ConsumeAck,
+    ) {
+        self.leader.replies.push(reply::frame(
+            requester,
+            Opcode::ConsumeAck,
+            &self.completed(consume, ack),
+        ));
     }
 
     fn completed(&self, consume: &wire::Consume, ack: wire::ConsumeAck) -> wire::ConsumeAck {
-        let contract_unknown = self.parts.registry.get(&consume.queue).is_some_and(|contract| contract.is_unknown(&consume.contract));
+        let contract_unknown = self
+            .parts
+            .registry
+            .get(&consume.queue)
+            .is_some_and(|contract| contract.is_unknown(&consume.contract));
         wire::ConsumeAck { contract_unknown, ..ack }
     }
 
-    /// Sends the CONSUME_ACK of a subscription that has waited for its group to sort. No other frame of it may leave before.
+    /// Sends the CONSUME_ACK of a subscription that has waited for its group to sort. No other
+    /// frame of it may leave before.
     pub(super) fn send_deferred_ack(&mut self, key: SubscriptionKey) {
         if let Some((requester, ack, _)) = self.leader.frames.unanswered.remove(&key) {
-            self.send(key.session, |out| encode_frame(out, Opcode::ConsumeAck, requester.request_id, &ack));
+            self.send(key.session, |out| {
+                encode_frame(out, Opcode::ConsumeAck, requester.request_id, &ack)
+            });
         }
     }
 
-    fn open_subscription(&mut self, requester: Requester, consume: &wire::Consume) -> Result<Result<wire::ConsumeAck, wire::Error>, Fault> {
+    fn open_subscription(
+        &mut self,
+        requester: Requester,
+        consume: &wire::Consume,
+    ) -> Result<Result<wire::ConsumeAck, wire::Error>, Fault> {
         if let Err(error) = check_consume(consume) {
             return Ok(Err(error));
         }
-        let key = SubscriptionKey { session: requester.session, number: consume.subscription.into() };
+        let key =
+            SubscriptionKey { session: requester.session, number: consume.subscription.into() };
         if self.has_subscription(key) {
-            return Ok(Err(reply::refusal(&qwerq_core::Rejection::SubscriptionExists { number: key.number })));
+            return Ok(Err(reply::refusal(&qwerq_core::Rejection::SubscriptionExists {
+                number: key.number,
+            })));
         }
         if consume.role() == Role::Tail {
             return self.open_tail(key, consume);
@@ -94,16 +134,33 @@ impl Shard {
             Err(error) => return Ok(Err(error)),
         };
         let queue = self.state.queue(group.queue).expect("just found or created");
-        let visibility_timeout_ms =
-            or_default(consume.visibility_timeout_ms, queue.rules(&queue.groups()[&group.group]).visibility_timeout_ms());
-        let subscribe =
-            Subscribe { group, bounds: bounds(consume), concurrency: or_default(consume.concurrency, 1), visibility_timeout_ms };
+        let visibility_timeout_ms = or_default(
+            consume.visibility_timeout_ms,
+            queue.rules(&queue.groups()[&group.group]).visibility_timeout_ms(),
+        );
+        let subscribe = Subscribe {
+            group,
+            bounds: bounds(consume),
+            concurrency: or_default(consume.concurrency, 1),
+            visibility_timeout_ms,
+        };
         let group = queue.groups()[&group.group].name.clone();
         let made_for = MadeFor { contract: &consume.contract, reads: consume.reads.as_ref() };
-        self.leader.admin.clients.consumed(requester.session, queue.id, &group, made_for, self.clock.now());
+        self.leader.admin.clients.consumed(
+            requester.session,
+            queue.id,
+            &group,
+            made_for,
+            self.clock.now(),
+        );
         let group_existed = !self.leader.waiting.has_made_group;
-        let ack =
-            wire::ConsumeAck { subscription: consume.subscription, group, group_existed, visibility_timeout_ms, contract_unknown: false };
+        let ack = wire::ConsumeAck {
+            subscription: consume.subscription,
+            group,
+            group_existed,
+            visibility_timeout_ms,
+            contract_unknown: false,
+        };
         let opened = self.leader.dispatch.subscribe(key, &subscribe);
         if opened.is_ok() && consume.adaptive {
             self.leader.dispatch.adapt(key);
@@ -114,25 +171,39 @@ impl Shard {
         Ok(opened.map(|()| ack).map_err(|rejection| reply::refusal(&rejection)))
     }
 
-    /// The queue that somebody consumes. If it is new, the request has waited for it (`publish/new_queues.rs`).
+    /// The queue that somebody consumes. If it is new, the request has waited for it
+    /// (`publish/new_queues.rs`).
     pub(super) fn queue_to_consume(&self, name: &str) -> Result<QueueId, wire::Error> {
-        queue_of(&self.state, name).map(|queue| queue.id).map_err(|missing| self.may_create(name).err().unwrap_or(missing))
+        queue_of(&self.state, name)
+            .map(|queue| queue.id)
+            .map_err(|missing| self.may_create(name).err().unwrap_or(missing))
     }
 
     pub(in crate::shard) fn is_stream(&self, queue: QueueId) -> bool {
         self.state.queue(queue).is_some_and(|queue| queue.options.mode == Mode::Stream)
     }
 
-    /// The group that a consumer joins. On a queue, no name is the default group. If it is new, `new_groups.rs` has created it.
-    pub(super) fn consumer_group(&self, session: SessionId, id: QueueId, given: &str) -> Result<GroupKey, wire::Error> {
+    /// The group that a consumer joins. On a queue, no name is the default group. If it is new,
+    /// `new_groups.rs` has created it.
+    pub(super) fn consumer_group(
+        &self,
+        session: SessionId,
+        id: QueueId,
+        given: &str,
+    ) -> Result<GroupKey, wire::Error> {
         let queue = self.state.queue(id).expect("just found");
         let name = if given.is_empty() { DEFAULT_GROUP } else { given };
         if let Some(group) = queue.group(name) {
             return Ok(GroupKey { queue: id, group: group.id });
         }
         if given.is_empty() && !queue.groups().is_empty() {
-            let groups = self.groups_in_words(session, queue).unwrap_or_else(|| "other groups".to_owned());
-            let text = format!("queue `{}` is consumed by {groups}; choose the group for which you consume, or use peek", queue.name);
+            let groups =
+                self.groups_in_words(session, queue).unwrap_or_else(|| "other groups".to_owned());
+            let text = format!(
+                "queue `{}` is consumed by {groups}; choose the group for which you consume, or \
+                 use peek",
+                queue.name
+            );
             return Err(ErrorCode::GroupRequired.with(text).detail("queue", &queue.name));
         }
         if queue.options.groups == Groups::Declared {
@@ -141,11 +212,17 @@ impl Shard {
         group_of(&self.state, &queue.name, name).map(|(_, group)| GroupKey { queue: id, group })
     }
 
-    /// The first groups of a queue, for an error. A token that is limited to groups sees only its own. `None`: there is none to name.
+    /// The first groups of a queue, for an error. A token that is limited to groups sees only its
+    /// own. `None`: there is none to name.
     fn groups_in_words(&self, session: SessionId, queue: &Queue) -> Option<String> {
-        let (all, limited) = (queue.groups(), self.limited_token(session).filter(|who| !who.may(Right::Consume, &queue.name)));
+        let (all, limited) = (
+            queue.groups(),
+            self.limited_token(session).filter(|who| !who.may(Right::Consume, &queue.name)),
+        );
         let first = all.values().take(GROUPS_NAMED_MAX);
-        let seen = first.filter(|group| limited.is_none_or(|who| who.may_consume(&queue.name, Some(&group.name))));
+        let seen = first.filter(|group| {
+            limited.is_none_or(|who| who.may_consume(&queue.name, Some(&group.name)))
+        });
         let mut names: Vec<_> = seen.map(|group| format!("`{}`", group.name)).collect();
         if all.len() > GROUPS_NAMED_MAX && limited.is_none() {
             names.push(format!("{} more", all.len() - GROUPS_NAMED_MAX));
@@ -155,35 +232,59 @@ impl Shard {
 
     pub(in crate::shard) fn credit(&mut self, session: SessionId, credit: &wire::Credit) {
         let key = SubscriptionKey { session, number: credit.subscription.into() };
-        let bounds =
-            Bounds { messages: credit.prefetch.min(PREFETCH_MAX), bytes: or_default(credit.prefetch_bytes, PREFETCH_BYTES_DEFAULT) };
+        let bounds = Bounds {
+            messages: credit.prefetch.min(PREFETCH_MAX),
+            bytes: or_default(credit.prefetch_bytes, PREFETCH_BYTES_DEFAULT),
+        };
         // Credit may arrive for a subscription that has just ended. That is no error.
         let _ = self.leader.dispatch.credit(key, bounds) || self.parts.calls.credit(key, bounds);
     }
 
-    pub(in crate::shard) fn unsubscribe(&mut self, requester: Requester, unsubscribe: &wire::Unsubscribe) {
-        let key = SubscriptionKey { session: requester.session, number: unsubscribe.subscription.into() };
+    pub(in crate::shard) fn unsubscribe(
+        &mut self,
+        requester: Requester,
+        unsubscribe: &wire::Unsubscribe,
+    ) {
+        let key =
+            SubscriptionKey { session: requester.session, number: unsubscribe.subscription.into() };
         let keep = unsubscribe.keep_leases;
         self.send_deferred_ack(key);
         self.mark_leaving_consumer(key);
         self.leader.filters.tails.ended(key);
-        self.leader.replies.push(if self.leader.dispatch.unsubscribe(key, keep) || self.parts.calls.unsubscribe(key, keep) {
-            let ended = wire::SubscriptionEnded { subscription: unsubscribe.subscription, reason: None };
-            reply::frame(requester, Opcode::SubscriptionEnded, &ended)
-        } else {
-            reply::error(requester, &ErrorCode::UnknownSubscription.with(format!("no subscription {} is open", key.number)))
-        });
+        self.leader.replies.push(
+            if self.leader.dispatch.unsubscribe(key, keep)
+                || self.parts.calls.unsubscribe(key, keep)
+            {
+                let ended = wire::SubscriptionEnded {
+                    subscription: unsubscribe.subscription,
+                    reason: None,
+                };
+                reply::frame(requester, Opcode::SubscriptionEnded, &ended)
+            } else {
+                reply::error(
+                    requester,
+                    &ErrorCode::UnknownSubscription
+                        .with(format!("no subscription {} is open", key.number)),
+                )
+            },
+        );
     }
 
     /// ACK, NACK, REJECT, RELEASE and EXTEND_VISIBILITY.
-    pub(in crate::shard) fn settle(&mut self, requester: Requester, opcode: Opcode, settle: &wire::Settle) {
+    pub(in crate::shard) fn settle(
+        &mut self,
+        requester: Requester,
+        opcode: Opcode,
+        settle: &wire::Settle,
+    ) {
         let now = self.clock.now();
         self.leases_named(now, requester.session, &settle.lease_ids);
         if let (Opcode::Ack, Some(result)) = (opcode, &settle.result) {
             return self.ack_with_result(now, requester, settle, result);
         }
         // Each dead letter gets a copy.
-        let reason = &settle.reason[..settle.reason.floor_char_boundary(DEAD_LETTER_TEXT_BYTES_MAX)];
+        let reason =
+            &settle.reason[..settle.reason.floor_char_boundary(DEAD_LETTER_TEXT_BYTES_MAX)];
         let stack = &settle.stack[..settle.stack.floor_char_boundary(DEAD_LETTER_TEXT_BYTES_MAX)];
         let is_snooze = opcode == Opcode::Nack && settle.snooze;
         let (mut refused, mut refused_bytes) = (Vec::new(), 0);
@@ -195,36 +296,75 @@ impl Shard {
                 }
                 if is_snooze {
                     check_snooze(settle.delay_ms)?;
-                    let snoozed = self.leader.dispatch.snooze(&self.state, now, requester.session, id, settle.delay_ms);
+                    let snoozed = self.leader.dispatch.snooze(
+                        &self.state,
+                        now,
+                        requester.session,
+                        id,
+                        settle.delay_ms,
+                    );
                     // It goes straight into the batch, because nothing counts it as a failure.
-                    return snoozed.map(|proposal| self.log.propose(now, proposal)).map_err(|rejection| reply::refusal(&rejection));
+                    return snoozed
+                        .map(|proposal| self.log.propose(now, proposal))
+                        .map_err(|rejection| reply::refusal(&rejection));
                 }
                 let outcome = match opcode {
-                    Opcode::Ack => self.leader.dispatch.ack(requester.session, id).map(Some).inspect(|_| self.traces.acking(id)),
-                    Opcode::Nack => self.leader.dispatch.nack(&self.state, now, requester.session, id, settle.delay_ms, reason).map(Some),
-                    Opcode::Reject => self.leader.dispatch.reject(&self.state, now, requester.session, id, reason).map(Some),
-                    Opcode::Release => self.leader.dispatch.release(requester.session, id).map(|()| None),
+                    Opcode::Ack => self
+                        .leader
+                        .dispatch
+                        .ack(requester.session, id)
+                        .map(Some)
+                        .inspect(|_| self.traces.acking(id)),
+                    Opcode::Nack => self
+                        .leader
+                        .dispatch
+                        .nack(&self.state, now, requester.session, id, settle.delay_ms, reason)
+                        .map(Some),
+                    Opcode::Reject => self
+                        .leader
+                        .dispatch
+                        .reject(&self.state, now, requester.session, id, reason)
+                        .map(Some),
+                    Opcode::Release => {
+                        self.leader.dispatch.release(requester.session, id).map(|()| None)
+                    }
                     _ => {
                         let length = settle.visibility_timeout_ms.min(VISIBILITY_TIMEOUT_MS_MAX);
-                        self.leader.dispatch.note_progress(now, requester.session, id, settle.waiting);
-                        self.leader.dispatch.extend(now, requester.session, id, length).map(|()| None)
+                        self.leader.dispatch.note_progress(
+                            now,
+                            requester.session,
+                            id,
+                            settle.waiting,
+                        );
+                        self.leader
+                            .dispatch
+                            .extend(now, requester.session, id, length)
+                            .map(|()| None)
                     }
                 };
-                let Some(mut proposal) = outcome.map_err(|rejection| reply::refusal(&rejection))? else { return Ok(()) };
+                let Some(mut proposal) = outcome.map_err(|rejection| reply::refusal(&rejection))?
+                else {
+                    return Ok(());
+                };
                 if let Proposal::DeadLetter(dead_letter) = &mut proposal {
                     stack.clone_into(&mut dead_letter.stack);
                 }
                 let waiting = self.leader.postponed.len();
                 self.admin().note_failure(&proposal, reason);
                 self.propose_with(now, proposal, Remarks::error(reason));
-                if self.leader.postponed.len() > waiting { Err(crate::shard::dead_letters::postponed::not_written_yet()) } else { Ok(()) }
+                if self.leader.postponed.len() > waiting {
+                    Err(crate::shard::dead_letters::postponed::not_written_yet())
+                } else {
+                    Ok(())
+                }
             });
             match outcome {
                 Ok(()) => settled += 1,
                 Err(error) => {
                     self.parts.metrics.refused(&error);
                     let index = u32::try_from(index).expect("a frame holds fewer leases");
-                    // A reply that is longer than a frame becomes an error, so it need not grow further.
+                    // A reply that is longer than a frame becomes an error, so it need not grow
+                    // further.
                     if settle.confirm && refused_bytes <= MAX_FRAME_BYTES as usize {
                         refused_bytes += error.encoded_len();
                         refused.push(wire::RefusedLease { index, error: Some(error) });
@@ -235,12 +375,22 @@ impl Shard {
         match opcode {
             Opcode::Ack => self.parts.metrics.acked.add(u64::from(settled)),
             Opcode::Nack if !is_snooze => self.parts.metrics.nacked.add(u64::from(settled)),
-            Opcode::ExtendVisibility if settle.waiting => self.recall(now, requester.session, &settle.lease_ids),
+            Opcode::ExtendVisibility if settle.waiting => {
+                self.recall(now, requester.session, &settle.lease_ids)
+            }
             _ => {}
         }
         if settle.confirm {
-            let opcode = if opcode == Opcode::ExtendVisibility { Opcode::ExtendVisibilityAck } else { Opcode::Settled };
-            self.leader.replies.push(reply::frame(requester, opcode, &wire::Settled { settled, refused }));
+            let opcode = if opcode == Opcode::ExtendVisibility {
+                Opcode::ExtendVisibilityAck
+            } else {
+                Opcode::Settled
+            };
+            self.leader.replies.push(reply::frame(
+                requester,
+                opcode,
+                &wire::Settled { settled, refused },
+            ));
         }
     }
 
@@ -248,7 +398,11 @@ impl Shard {
     pub(in crate::shard) fn end_subscriptions(&mut self) {
         for key in self.leader.dispatch.take_ended() {
             let reason = ErrorCode::GroupNotFound.with("the group or its queue was deleted");
-            if key.is_pull() { self.fail_fetch(key, &reason) } else { self.end_subscription(key, reason) }
+            if key.is_pull() {
+                self.fail_fetch(key, &reason)
+            } else {
+                self.end_subscription(key, reason)
+            }
         }
         for key in self.leader.dispatch.take_ended_readers() {
             self.end_subscription(key, ErrorCode::QueueNotFound.with("the queue was deleted"));
@@ -258,31 +412,40 @@ impl Shard {
     fn end_subscription(&mut self, key: SubscriptionKey, reason: wire::Error) {
         self.send_deferred_ack(key);
         self.leader.filters.tails.ended(key);
-        let ended = wire::SubscriptionEnded { subscription: wire_number(key), reason: Some(reason) };
+        let ended =
+            wire::SubscriptionEnded { subscription: wire_number(key), reason: Some(reason) };
         self.send(key.session, |out| encode_frame(out, Opcode::SubscriptionEnded, None, &ended));
     }
 }
 
 fn check_snooze(delay_ms: Option<u64>) -> Result<(), wire::Error> {
     delay_ms.filter(|delay_ms| *delay_ms > SNOOZE_MS_MAX).map_or(Ok(()), |delay_ms| {
-        Err(ErrorCode::InvalidArgument
-            .with(format!("the delay of the snooze is {delay_ms} ms, at most 365 days are possible; use a shorter one")))
+        Err(ErrorCode::InvalidArgument.with(format!(
+            "the delay of the snooze is {delay_ms} ms, at most 365 days are \
+                possible; use a shorter one"
+        )))
     })
 }
 
-/// The error for a consumer whose group does not exist and may not be created. `others` names the groups that it could use.
+/// The error for a consumer whose group does not exist and may not be created. `others` names the
+/// groups that it could use.
 fn not_declared(queue: &str, group: &str, others: Option<String>) -> wire::Error {
-    let choice = others.map_or_else(String::new, |others| format!("use one of its groups ({others}), or "));
+    let choice =
+        others.map_or_else(String::new, |others| format!("use one of its groups ({others}), or "));
     let text = format!(
-        "queue `{queue}` has no group `{group}`, and its groups must be declared; {choice}declare it with `[[queue.group]]` in qwerq.toml \
-         and `qwer-q apply`, or with `qwer-q group create {group} -q {queue}`"
+        "queue `{queue}` has no group `{group}`, and its groups must be declared; {choice}declare \
+         it with `[[queue.group]]` in qwerq.toml and `qwer-q apply`, or with `qwer-q group create \
+         {group} -q {queue}`"
     );
     ErrorCode::GroupNotDeclared.with(text).detail("queue", queue).detail("group", group)
 }
 
 /// The prefetch limits of a consumer, or the first credit of a reader.
 pub(in crate::shard) fn bounds(consume: &wire::Consume) -> Bounds {
-    Bounds { messages: or_default(consume.prefetch, PREFETCH_DEFAULT), bytes: or_default(consume.prefetch_bytes, PREFETCH_BYTES_DEFAULT) }
+    Bounds {
+        messages: or_default(consume.prefetch, PREFETCH_DEFAULT),
+        bytes: or_default(consume.prefetch_bytes, PREFETCH_BYTES_DEFAULT),
+    }
 }
 
 pub(super) fn or_default<T: Default + PartialEq>(given: T, default: T) -> T {
@@ -291,12 +454,16 @@ pub(super) fn or_default<T: Default + PartialEq>(given: T, default: T) -> T {
 
 pub(super) fn check_consume(consume: &wire::Consume) -> Result<(), wire::Error> {
     if consume.role() == Role::Serve {
-        return Err(ErrorCode::Unsupported.with("this broker has no CALL yet; subscribe with the role CONSUME or TAIL"));
+        return Err(ErrorCode::Unsupported
+            .with("this broker has no CALL yet; subscribe with the role CONSUME or TAIL"));
     }
     check_filter_role(consume)?;
     check_group_and_timeout(&consume.group, consume.visibility_timeout_ms)?;
     if consume.prefetch > PREFETCH_MAX {
-        return Err(ErrorCode::InvalidArgument.with(format!("prefetch is {}, at most {PREFETCH_MAX} is possible", consume.prefetch)));
+        return Err(ErrorCode::InvalidArgument.with(format!(
+            "prefetch is {}, at most {PREFETCH_MAX} is possible",
+            consume.prefetch
+        )));
     }
     Ok(())
 }
@@ -306,17 +473,23 @@ pub(super) fn check_filter_role(consume: &wire::Consume) -> Result<(), wire::Err
     if consume.filter.is_empty() || consume.role() == Role::Tail {
         return Ok(());
     }
-    Err(ErrorCode::InvalidArgument.with("only a tail has a filter of its own; give a group one with `qwer-q group create --where`"))
+    Err(ErrorCode::InvalidArgument.with(
+        "only a tail has a filter of its own; give a group one with `qwer-q group create --where`",
+    ))
 }
 
 /// Checks what CONSUME and FETCH have in common: the group's name and the visibility timeout.
-pub(super) fn check_group_and_timeout(group: &str, visibility_timeout_ms: u64) -> Result<(), wire::Error> {
+pub(super) fn check_group_and_timeout(
+    group: &str,
+    visibility_timeout_ms: u64,
+) -> Result<(), wire::Error> {
     if !group.is_empty() {
         check_name("group", group)?;
     }
     if visibility_timeout_ms > VISIBILITY_TIMEOUT_MS_MAX {
         return Err(ErrorCode::InvalidArgument.with(format!(
-            "visibility_timeout is {visibility_timeout_ms} ms, at most 12 hours are possible; a consumer that works longer extends its leases"
+            "visibility_timeout is {visibility_timeout_ms} ms, at most 12 hours are possible; a \
+             consumer that works longer extends its leases"
         )));
     }
     Ok(())

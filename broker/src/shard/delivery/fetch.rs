@@ -1,5 +1,6 @@
-//! FETCH and CANCEL. A fetch is a pull of the core that is answered once. If a message is ready, the reply keeps its place among the
-//! others. Otherwise the fetch waits until a message comes, its time is up, or the client cancels it.
+//! FETCH and CANCEL. A fetch is a pull of the core that is answered once. If a message is ready,
+//! the reply keeps its place among the others. Otherwise the fetch waits until a message comes, its
+//! time is up, or the client cancels it.
 //!
 //! The core decides which message a pull gets. `mod.rs` encodes the delivery.
 
@@ -44,7 +45,8 @@ pub(in crate::shard) struct Fetch {
     receipts: Option<WithReceipts>,
     /// Until when it waits; `None`: it does not.
     until: Option<Millis>,
-    /// The end of the queue at its first try. It waits until its group's filter has come that far, and no longer.
+    /// The end of the queue at its first try. It waits until its group's filter has come that far,
+    /// and no longer.
     end: Option<Seq>,
 }
 
@@ -95,7 +97,10 @@ impl Fetches {
     }
 
     fn of(&self, session: SessionId) -> impl Iterator<Item = (SubscriptionKey, &LongPoll)> {
-        self.waiting.range(SubscriptionKey::pull(session, 0)..).take_while(move |(key, _)| key.session == session).map(|(key, w)| (*key, w))
+        self.waiting
+            .range(SubscriptionKey::pull(session, 0)..)
+            .take_while(move |(key, _)| key.session == session)
+            .map(|(key, w)| (*key, w))
     }
 
     fn begin(&mut self, session: SessionId) -> SubscriptionKey {
@@ -105,7 +110,15 @@ impl Fetches {
 
     fn wait(&mut self, key: SubscriptionKey, fetch: &Fetch, until: Millis) {
         let for_receipts = fetch.receipts.map(|_| (fetch.subscribe.group, Vec::new()));
-        self.put_back(key, LongPoll { requester: fetch.requester, until, fetched: Deliveries::default(), for_receipts });
+        self.put_back(
+            key,
+            LongPoll {
+                requester: fetch.requester,
+                until,
+                fetched: Deliveries::default(),
+                for_receipts,
+            },
+        );
     }
 
     fn put_back(&mut self, key: SubscriptionKey, waiting: LongPoll) {
@@ -119,9 +132,14 @@ impl Fetches {
         Some(waiting)
     }
 
-    /// Keeps a delivery to a waiting fetch with receipts until that is answered. Returns whether it is one.
+    /// Keeps a delivery to a waiting fetch with receipts until that is answered. Returns whether it
+    /// is one.
     pub(super) fn keep_for_receipt(&mut self, delivery: &Delivery) -> bool {
-        let Some((_, kept)) = self.waiting.get_mut(&delivery.subscription).and_then(|waiting| waiting.for_receipts.as_mut()) else {
+        let Some((_, kept)) = self
+            .waiting
+            .get_mut(&delivery.subscription)
+            .and_then(|waiting| waiting.for_receipts.as_mut())
+        else {
             return false;
         };
         if kept.is_empty() {
@@ -133,7 +151,10 @@ impl Fetches {
 
     /// Adds a delivery to the answer of a fetch that waits.
     pub(super) fn put(&mut self, delivery: &Delivery, stored: &[u8]) {
-        let waiting = self.waiting.get_mut(&delivery.subscription).expect("an open pull is a fetch that waits");
+        let waiting = self
+            .waiting
+            .get_mut(&delivery.subscription)
+            .expect("an open pull is a fetch that waits");
         if waiting.fetched.leases.is_empty() {
             self.filled.push(delivery.subscription);
         }
@@ -147,17 +168,33 @@ fn put_fetched(fetched: &mut Deliveries, delivery: &Delivery, stored: &[u8]) {
 }
 
 impl Shard {
-    /// Whether `command` is a FETCH without a request id whose group needs further steps to sort. Its reply must keep its place among
-    /// the others and cannot be postponed, so the command itself waits.
+    /// Whether `command` is a FETCH without a request id whose group needs further steps to sort.
+    /// Its reply must keep its place among the others and cannot be postponed, so the command
+    /// itself waits.
     #[inline]
     pub(in crate::shard) fn must_sort_for(&mut self, command: &Command) -> bool {
-        let Command::Fetch(Requester { request_id: None, .. }, fetch) = command else { return false };
+        let Command::Fetch(Requester { request_id: None, .. }, fetch) = command else {
+            return false;
+        };
         let Some(queue) = self.state.queue_named(&fetch.queue) else { return false };
-        let Some(group) = queue.group(if fetch.group.is_empty() { DEFAULT_GROUP } else { &fetch.group }) else { return false };
-        self.leader.dispatch.sort_group(&self.state, self.clock.now(), GroupKey { queue: queue.id, group: group.id })
+        let Some(group) =
+            queue.group(if fetch.group.is_empty() { DEFAULT_GROUP } else { &fetch.group })
+        else {
+            return false;
+        };
+        self.leader.dispatch.sort_group(
+            &self.state,
+            self.clock.now(),
+            GroupKey { queue: queue.id, group: group.id },
+        )
     }
 
-    pub(in crate::shard) fn fetch(&mut self, requester: Requester, fetch: &wire::Fetch, receipts: Option<WithReceipts>) {
+    pub(in crate::shard) fn fetch(
+        &mut self,
+        requester: Requester,
+        fetch: &wire::Fetch,
+        receipts: Option<WithReceipts>,
+    ) {
         if fetch.detached {
             self.admin().note_detached(requester.session);
         }
@@ -168,18 +205,32 @@ impl Shard {
         self.leader.replies.push(reply);
     }
 
-    fn plan_fetch(&mut self, requester: Requester, fetch: &wire::Fetch, receipts: Option<WithReceipts>) -> Result<Fetch, wire::Error> {
+    fn plan_fetch(
+        &mut self,
+        requester: Requester,
+        fetch: &wire::Fetch,
+        receipts: Option<WithReceipts>,
+    ) -> Result<Fetch, wire::Error> {
         self.check_fetch(requester, fetch)?;
         let queue = self.queue_to_consume(&fetch.queue)?;
         if fetch.group.is_empty() && self.is_stream(queue) {
-            let text =
-                format!("`{}` is a stream; choose the group for which you fetch, or consume it without a group, or use peek", fetch.queue);
+            let text = format!(
+                "`{}` is a stream; choose the group for which you fetch, or consume it without a \
+                 group, or use peek",
+                fetch.queue
+            );
             return Err(ErrorCode::GroupRequired.with(text).detail("queue", &fetch.queue));
         }
         let group = self.consumer_group(requester.session, queue, &fetch.group)?;
         let found = self.state.queue(queue).expect("just found or created");
         let made_for = MadeFor { contract: &fetch.contract, reads: fetch.reads.as_ref() };
-        self.leader.admin.clients.consumed(requester.session, queue, &found.groups()[&group.group].name, made_for, self.clock.now());
+        self.leader.admin.clients.consumed(
+            requester.session,
+            queue,
+            &found.groups()[&group.group].name,
+            made_for,
+            self.clock.now(),
+        );
         let rules = found.rules(&found.groups()[&group.group]);
         let bounds = Bounds { messages: fetch.max.max(1), bytes: u64::from(MAX_FRAME_BYTES) };
         let visibility_timeout_ms = match receipts {
@@ -191,13 +242,21 @@ impl Shard {
         Ok(Fetch { requester, subscribe, detached: fetch.detached, receipts, until, end: None })
     }
 
-    pub(super) fn check_fetch(&self, requester: Requester, fetch: &wire::Fetch) -> Result<(), wire::Error> {
+    pub(super) fn check_fetch(
+        &self,
+        requester: Requester,
+        fetch: &wire::Fetch,
+    ) -> Result<(), wire::Error> {
         check_group_and_timeout(&fetch.group, fetch.visibility_timeout_ms)?;
         if fetch.max > FETCH_MAX {
-            return Err(ErrorCode::InvalidArgument.with(format!("max is {}, at most {FETCH_MAX} is possible", fetch.max)));
+            return Err(ErrorCode::InvalidArgument
+                .with(format!("max is {}, at most {FETCH_MAX} is possible", fetch.max)));
         }
         if fetch.wait_ms > 0 && self.leader.fetches.of(requester.session).count() >= WAITING_MAX {
-            let text = format!("{WAITING_MAX} fetches of this connection wait already; wait for one of them, or send CANCEL");
+            let text = format!(
+                "{WAITING_MAX} fetches of this connection wait already; wait for one of them, or \
+                 send CANCEL"
+            );
             return Err(ErrorCode::Overloaded.with(text).retry_after_ms(1_000));
         }
         Ok(())
@@ -215,17 +274,27 @@ impl Shard {
         if outbox.is_some_and(|outbox| outbox.is_memory_short()) {
             fetch.subscribe.bounds.bytes = fetch.subscribe.bounds.bytes.min(ALLOWANCE_BYTES);
         }
-        let end = *fetch.end.get_or_insert_with(|| self.state.queue(fetch.subscribe.group.queue).map_or(0, qwerq_core::Queue::next_seq));
+        let end = *fetch.end.get_or_insert_with(|| {
+            self.state.queue(fetch.subscribe.group.queue).map_or(0, qwerq_core::Queue::next_seq)
+        });
         let Fetch { requester, subscribe, detached, until, .. } = &fetch;
         if is_behind && !can_wait {
-            let error = ErrorCode::Overloaded.with("read the answers to earlier requests first").retry_after_ms(BEHIND_RETRY_MS);
+            let error = ErrorCode::Overloaded
+                .with("read the answers to earlier requests first")
+                .retry_after_ms(BEHIND_RETRY_MS);
             self.send(requester.session, |out| encode_frame(out, Opcode::Error, None, &error));
             return Ok(());
         }
         let key = self.leader.fetches.begin(requester.session);
-        if self.state.queue(subscribe.group.queue).is_none_or(|queue| !queue.groups().contains_key(&subscribe.group.group)) {
+        if self
+            .state
+            .queue(subscribe.group.queue)
+            .is_none_or(|queue| !queue.groups().contains_key(&subscribe.group.group))
+        {
             let error = ErrorCode::GroupNotFound.with("the group or its queue was deleted");
-            self.send(requester.session, |out| encode_frame(out, Opcode::Error, requester.request_id, &error));
+            self.send(requester.session, |out| {
+                encode_frame(out, Opcode::Error, requester.request_id, &error)
+            });
             return Ok(());
         }
         match fetch.receipts {
@@ -246,7 +315,8 @@ impl Shard {
                 self.leader.fetches.postponed.push(fetch);
                 return Ok(());
             }
-            // The command has waited until the group was sorted, so only the work of its own batch is left.
+            // The command has waited until the group was sorted, so only the work of its own batch
+            // is left.
             self.leader.dispatch.next_step();
         }
         let mut fetched = Deliveries::default();
@@ -255,7 +325,11 @@ impl Shard {
             messages += u64::from(if fetch.receipts.is_some() {
                 self.put_with_receipt(now, subscribe.group, &delivery, &mut fetched.bytes)?
             } else {
-                self.payloads.with(delivery.queue, delivery.seq, |stored| put_fetched(&mut fetched, &delivery, stored))?.is_some()
+                self.payloads
+                    .with(delivery.queue, delivery.seq, |stored| {
+                        put_fetched(&mut fetched, &delivery, stored)
+                    })?
+                    .is_some()
             });
         }
         if messages == 0 && self.leader.dispatch.is_filtering(&self.state, now, key, end) {
@@ -263,7 +337,8 @@ impl Shard {
             if can_wait {
                 self.leader.fetches.postponed.push(fetch);
             } else {
-                let text = "the filter of the group is still reading its messages; try again, or give the fetch a request id";
+                let text = "the filter of the group is still reading its messages; try again, or \
+                    give the fetch a request id";
                 let error = ErrorCode::Overloaded.with(text).retry_after_ms(BEHIND_RETRY_MS);
                 self.send(requester.session, |out| encode_frame(out, Opcode::Error, None, &error));
             }
@@ -278,12 +353,20 @@ impl Shard {
         Ok(())
     }
 
-    fn end_fetch(&mut self, now: Millis, key: SubscriptionKey, requester: Requester, fetched: &Deliveries) {
+    fn end_fetch(
+        &mut self,
+        now: Millis,
+        key: SubscriptionKey,
+        requester: Requester,
+        fetched: &Deliveries,
+    ) {
         self.leader.dispatch.close_pull(key);
         if self.leader.fetches.leased.hold(requester, &fetched.bytes) {
             return;
         }
-        self.send(requester.session, |out| encode_payload_frame(out, Opcode::Fetched, requester.request_id, &fetched.bytes));
+        self.send(requester.session, |out| {
+            encode_payload_frame(out, Opcode::Fetched, requester.request_id, &fetched.bytes)
+        });
         self.track(now, requester.session, fetched);
     }
 
@@ -294,7 +377,9 @@ impl Shard {
             if let Some((group, mut deliveries)) = waiting.for_receipts {
                 // While other fetches wait too, it was not asked again for the rest of its run.
                 let given = deliveries.len();
-                deliveries.extend(std::iter::from_fn(|| self.leader.dispatch.pull(&self.state, now, key)));
+                deliveries.extend(std::iter::from_fn(|| {
+                    self.leader.dispatch.pull(&self.state, now, key)
+                }));
                 self.parts.metrics.consumed.add((deliveries.len() - given) as u64);
                 for delivery in &deliveries {
                     self.put_with_receipt(now, group, delivery, &mut waiting.fetched.bytes)?;
@@ -307,7 +392,9 @@ impl Shard {
 
     /// Answers the fetches whose time is up.
     pub(in crate::shard) fn expire_fetches(&mut self, now: Millis) {
-        while let Some(&(_, key)) = self.leader.fetches.deadlines.first().filter(|(until, _)| *until <= now) {
+        while let Some(&(_, key)) =
+            self.leader.fetches.deadlines.first().filter(|(until, _)| *until <= now)
+        {
             let waiting = self.leader.fetches.take(key).expect("a deadline is a waiting fetch's");
             if self.leader.dispatch.is_sorting(&self.state, now, key) {
                 // Nobody knows yet whether there is a message.
@@ -322,13 +409,17 @@ impl Shard {
     pub(super) fn fail_fetch(&mut self, key: SubscriptionKey, error: &wire::Error) {
         if let Some(LongPoll { requester, .. }) = self.leader.fetches.take(key) {
             self.leader.dispatch.close_pull(key);
-            self.send(requester.session, |out| encode_frame(out, Opcode::Error, requester.request_id, error));
+            self.send(requester.session, |out| {
+                encode_frame(out, Opcode::Error, requester.request_id, error)
+            });
         }
     }
 
     /// CANCEL, as far as fetches go.
     pub(in crate::shard) fn cancel(&mut self, session: SessionId, cancel: wire::Cancel) {
-        let is_meant = |requester: &Requester| requester.session == session && requester.request_id == Some(cancel.request_id);
+        let is_meant = |requester: &Requester| {
+            requester.session == session && requester.request_id == Some(cancel.request_id)
+        };
         let cancelled = ErrorCode::Cancelled.with("the client sent CANCEL");
         for reply in self.leader.pipeline.replies().chain([&mut self.leader.replies]).flatten() {
             if let Reply::Fetch(fetch) = reply
@@ -338,12 +429,19 @@ impl Shard {
                 return;
             }
         }
-        if let Some(at) = self.leader.fetches.postponed.iter().position(|fetch| is_meant(&fetch.requester)) {
+        if let Some(at) =
+            self.leader.fetches.postponed.iter().position(|fetch| is_meant(&fetch.requester))
+        {
             let fetch = self.leader.fetches.postponed.remove(at);
             self.leader.replies.push(reply::error(fetch.requester, &cancelled));
             return;
         }
-        let meant = self.leader.fetches.of(session).find(|(_, waiting)| is_meant(&waiting.requester)).map(|(key, _)| key);
+        let meant = self
+            .leader
+            .fetches
+            .of(session)
+            .find(|(_, waiting)| is_meant(&waiting.requester))
+            .map(|(key, _)| key);
         if let Some(key) = meant {
             self.fail_fetch(key, &cancelled);
         }
@@ -352,7 +450,9 @@ impl Shard {
     /// Drops the fetches of a closed connection. Dispatch ends their pulls.
     pub(in crate::shard) fn forget_fetches(&mut self, session: SessionId) {
         for replies in self.leader.pipeline.replies().chain([&mut self.leader.replies]) {
-            replies.retain(|reply| !matches!(reply, Reply::Fetch(fetch) if fetch.requester.session == session));
+            replies.retain(
+                |reply| !matches!(reply, Reply::Fetch(fetch) if fetch.requester.session == session),
+            );
         }
         self.leader.fetches.postponed.retain(|fetch| fetch.requester.session != session);
         let keys: Vec<_> = self.leader.fetches.of(session).map(|(key, _)| key).collect();
@@ -382,8 +482,14 @@ mod tests {
         stepped.frames().await;
 
         stepped.shard.leader.dispatch.set_step(5);
-        stepped.send(Command::Fetch(CLIENT, Box::new(wire::Fetch { queue: "q".to_owned(), max: 3, ..wire::Fetch::default() })));
-        stepped.send(Command::operation(CLIENT, Operation::QueueInfo(wire::QueueName { name: "q".to_owned() })));
+        stepped.send(Command::Fetch(
+            CLIENT,
+            Box::new(wire::Fetch { queue: "q".to_owned(), max: 3, ..wire::Fetch::default() }),
+        ));
+        stepped.send(Command::operation(
+            CLIENT,
+            Operation::QueueInfo(wire::QueueName { name: "q".to_owned() }),
+        ));
         for _ in 0..5 {
             stepped.turn();
         }
@@ -392,7 +498,11 @@ mod tests {
             stepped.turn();
         }
         let frames = stepped.frames().await;
-        assert_eq!(frames[1].opcode, Opcode::QueueInfoResponse as u8, "the replies keep their order");
+        assert_eq!(
+            frames[1].opcode,
+            Opcode::QueueInfoResponse as u8,
+            "the replies keep their order"
+        );
         let fetched = wire::Fetched::decode(frames[0].payload.clone()).expect("a FETCHED");
         assert!(fetched.messages.iter().map(|message| message.seq).eq(0..3));
     }

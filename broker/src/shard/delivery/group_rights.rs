@@ -1,4 +1,5 @@
-//! The checks of a token that is limited to groups, where they need the state: the group of a lease, and the mode of a queue.
+//! The checks of a token that is limited to groups, where they need the state: the group of a
+//! lease, and the mode of a queue.
 //!
 //! The connection has checked the group that a request names (`session/permission.rs`).
 
@@ -13,28 +14,51 @@ use crate::token::{Right, Who};
 impl Shard {
     /// The token of a connection, if one of its rights is limited to groups.
     pub(super) fn limited_token(&self, session: SessionId) -> Option<&Who> {
-        self.sessions.get(session).map(|session| &session.caller.who).filter(|who| who.names_groups())
+        self.sessions
+            .get(session)
+            .map(|session| &session.caller.who)
+            .filter(|who| who.names_groups())
     }
 
-    /// Refuses a detached lease of a group for which the token may not consume. Other leases belong to their connection.
-    pub(super) fn check_lease(&self, session: SessionId, opcode: Opcode, id: LeaseId) -> Result<(), wire::Error> {
-        let (Some(key), Some(who)) = (self.leader.dispatch.group_of_detached(id), self.limited_token(session)) else { return Ok(()) };
-        let Some((queue, group)) = self.state.queue(key.queue).and_then(|queue| Some((queue, queue.groups().get(&key.group)?))) else {
+    /// Refuses a detached lease of a group for which the token may not consume. Other leases belong
+    /// to their connection.
+    pub(super) fn check_lease(
+        &self,
+        session: SessionId,
+        opcode: Opcode,
+        id: LeaseId,
+    ) -> Result<(), wire::Error> {
+        let (Some(key), Some(who)) =
+            (self.leader.dispatch.group_of_detached(id), self.limited_token(session))
+        else {
             return Ok(());
         };
-        who.demand_group(&queue.name, Some(&group.name)).inspect_err(|error| self.note_forbidden(session, opcode, &queue.name, error))
+        let Some((queue, group)) = self
+            .state
+            .queue(key.queue)
+            .and_then(|queue| Some((queue, queue.groups().get(&key.group)?)))
+        else {
+            return Ok(());
+        };
+        who.demand_group(&queue.name, Some(&group.name))
+            .inspect_err(|error| self.note_forbidden(session, opcode, &queue.name, error))
     }
 
     /// Refuses a reader without a group, unless the token may consume the whole stream.
     pub(super) fn check_reader(&self, session: SessionId, stream: &str) -> Result<(), wire::Error> {
-        let demanded = self.limited_token(session).map_or(Ok(()), |who| who.demand(Right::Consume, stream));
+        let demanded =
+            self.limited_token(session).map_or(Ok(()), |who| who.demand(Right::Consume, stream));
         demanded.inspect_err(|error| self.note_forbidden(session, Opcode::Consume, stream, error))
     }
 
     #[cold]
     fn note_forbidden(&self, session: SessionId, opcode: Opcode, queue: &str, error: &wire::Error) {
         if let Some(session) = self.sessions.get(session) {
-            let denied = Denied { action: action_of(opcode).into(), queue: queue.into(), ..denied_to(&session.caller) };
+            let denied = Denied {
+                action: action_of(opcode).into(),
+                queue: queue.into(),
+                ..denied_to(&session.caller)
+            };
             self.parts.metrics.denials.note(self.clock.wall(), denied, error);
         }
     }

@@ -1,8 +1,10 @@
-//! Deliveries: what dispatch hands out becomes MESSAGE frames. A stored message is copied into the frame as it is.
+//! Deliveries: what dispatch hands out becomes MESSAGE frames. A stored message is copied into the
+//! frame as it is.
 //!
-//! The core's dispatch decides who gets which message. `consume.rs` has subscriptions and settlements, `fetch.rs` single requests for
-//! messages, `receipts.rs` those of front ends, `read.rs` subscriptions without a group, and `serve.rs` those of responders.
-//! `transit.rs` keeps leases alive until their messages arrive, and `recalls.rs` takes messages back.
+//! The core's dispatch decides who gets which message. `consume.rs` has subscriptions and
+//! settlements, `fetch.rs` single requests for messages, `receipts.rs` those of front ends,
+//! `read.rs` subscriptions without a group, and `serve.rs` those of responders. `transit.rs` keeps
+//! leases alive until their messages arrive, and `recalls.rs` takes messages back.
 
 pub(super) mod consume;
 pub(super) mod fetch;
@@ -37,7 +39,8 @@ const DELIVERIES_PER_TURN: usize = 4_096;
 /// Messages that one turn gives readers at most.
 const READINGS_PER_TURN: usize = 1_024;
 
-/// Bytes after which a turn delivers no more, and gives readers no more: to copy much of them takes long, and others wait.
+/// Bytes after which a turn delivers no more, and gives readers no more: to copy much of them takes
+/// long, and others wait.
 const BYTES_PER_TURN: usize = 4 << 20;
 
 /// So many scattered messages are read together, if none has more than so many bytes.
@@ -67,11 +70,12 @@ pub(super) struct DeliverFrames {
     frames: FxHashMap<SubscriptionKey, Deliveries>,
     order: Vec<SubscriptionKey>,
     spare: Vec<Deliveries>,
-    /// Queues with a new subscription. They wait for no prefetch: a client that does not wait expects its first messages with CONSUME_ACK.
-    /// The request has waited for them instead (`storage/cold_reads.rs`).
+    /// Queues with a new subscription. They wait for no prefetch: a client that does not wait
+    /// expects its first messages with CONSUME_ACK. The request has waited for them instead
+    /// (`storage/cold_reads.rs`).
     pub(super) subscribed: FxHashSet<QueueId>,
-    /// For the same reason CONSUME_ACK waits while the group sorts its backlog into lanes, or its filter has found no match in that backlog,
-    /// which ends at this position.
+    /// For the same reason CONSUME_ACK waits while the group sorts its backlog into lanes, or its
+    /// filter has found no match in that backlog, which ends at this position.
     unanswered: BTreeMap<SubscriptionKey, (Requester, wire::ConsumeAck, Seq)>,
     /// The last turn stopped at a limit, or found a damaged message. The next one follows at once.
     pub(super) has_more: bool,
@@ -83,17 +87,31 @@ impl Shard {
         self.run_group_filters()?;
         self.send_notices();
         let now = self.clock.now();
-        for (key, end) in self.leader.frames.unanswered.iter().map(|(key, (_, _, end))| (*key, *end)).collect::<Vec<_>>() {
+        for (key, end) in self
+            .leader
+            .frames
+            .unanswered
+            .iter()
+            .map(|(key, (_, _, end))| (*key, *end))
+            .collect::<Vec<_>>()
+        {
             if !self.is_preparing(now, key, end) {
                 self.send_deferred_ack(key);
-                self.leader.frames.subscribed.extend(self.leader.dispatch.queue_of_subscription(key));
+                self.leader
+                    .frames
+                    .subscribed
+                    .extend(self.leader.dispatch.queue_of_subscription(key));
             }
         }
         let subscribed = std::mem::take(&mut self.leader.frames.subscribed);
         let (mut delivered, mut delivered_bytes, mut scattered) = (0, 0, Vec::new());
         while delivered < DELIVERIES_PER_TURN && delivered_bytes < BYTES_PER_TURN {
-            let is_ready = &mut |queue, seq| subscribed.contains(&queue) || self.payloads.is_ready(queue, seq);
-            let Some(delivery) = self.leader.dispatch.next_delivery(&self.state, now, is_ready) else { break };
+            let is_ready =
+                &mut |queue, seq| subscribed.contains(&queue) || self.payloads.is_ready(queue, seq);
+            let Some(delivery) = self.leader.dispatch.next_delivery(&self.state, now, is_ready)
+            else {
+                break;
+            };
             delivered += 1;
             self.latencies.delivered(&delivery, now);
             self.activities.of(delivery.queue).delivered += 1;
@@ -102,8 +120,13 @@ impl Shard {
                 continue;
             }
             scattered.push(delivery);
-            let facts = self.state.queue(delivery.queue).and_then(|queue| queue.messages().get(delivery.seq));
-            if scattered.len() == SCATTERED_MAX || facts.is_none_or(|facts| facts.size > SCATTERED_BYTES_MAX) {
+            let facts = self
+                .state
+                .queue(delivery.queue)
+                .and_then(|queue| queue.messages().get(delivery.seq));
+            if scattered.len() == SCATTERED_MAX
+                || facts.is_none_or(|facts| facts.size > SCATTERED_BYTES_MAX)
+            {
                 delivered_bytes += self.put_scattered(now, &mut scattered)?;
             }
         }
@@ -113,15 +136,19 @@ impl Shard {
         self.answer_fetches(now)?;
         let (mut read, mut read_bytes) = (0, 0);
         while read < READINGS_PER_TURN && read_bytes < BYTES_PER_TURN && !self.tails_have_enough() {
-            let is_ready = &mut |queue, seq| subscribed.contains(&queue) || self.payloads.is_ready(queue, seq);
-            let Some(reading) = self.leader.dispatch.next_reading(&self.state, is_ready) else { break };
+            let is_ready =
+                &mut |queue, seq| subscribed.contains(&queue) || self.payloads.is_ready(queue, seq);
+            let Some(reading) = self.leader.dispatch.next_reading(&self.state, is_ready) else {
+                break;
+            };
             if !self.reader_takes(&reading)? {
                 continue;
             }
             read += 1;
             self.activities.of(reading.queue).delivered += 1;
             let put = |frame: &mut Vec<u8>, stored: &[u8]| put_reading(frame, &reading, stored);
-            read_bytes += self.put_message(now, reading.subscription, reading.queue, reading.seq, None, put)?;
+            read_bytes +=
+                self.put_message(now, reading.subscription, reading.queue, reading.seq, None, put)?;
         }
         self.parts.metrics.consumed.add((delivered + read) as u64);
         let order = std::mem::take(&mut self.leader.frames.order);
@@ -136,18 +163,28 @@ impl Shard {
         self.send_notices();
         self.report_to_tails();
         let has_found_damage = !self.payloads.damages.is_empty();
-        let are_many = delivered == DELIVERIES_PER_TURN || read == READINGS_PER_TURN || self.tails_have_enough();
-        self.leader.frames.has_more = are_many || delivered_bytes.max(read_bytes) >= BYTES_PER_TURN || has_found_damage;
+        let are_many = delivered == DELIVERIES_PER_TURN
+            || read == READINGS_PER_TURN
+            || self.tails_have_enough();
+        self.leader.frames.has_more =
+            are_many || delivered_bytes.max(read_bytes) >= BYTES_PER_TURN || has_found_damage;
         Ok(())
     }
 
-    /// Whether a consumer's group needs further steps to know if there is a message for it below `end`.
+    /// Whether a consumer's group needs further steps to know if there is a message for it below
+    /// `end`.
     fn is_preparing(&mut self, now: Millis, key: SubscriptionKey, end: Seq) -> bool {
-        self.leader.dispatch.is_sorting(&self.state, now, key) || self.leader.dispatch.is_filtering(&self.state, now, key, end)
+        self.leader.dispatch.is_sorting(&self.state, now, key)
+            || self.leader.dispatch.is_filtering(&self.state, now, key, end)
     }
 
-    /// Takes deliveries whose messages are far from each other in the store, as with many lanes, and reads them together. Returns their bytes.
-    fn put_scattered(&mut self, now: Millis, deliveries: &mut Vec<Delivery>) -> Result<usize, Fault> {
+    /// Takes deliveries whose messages are far from each other in the store, as with many lanes,
+    /// and reads them together. Returns their bytes.
+    fn put_scattered(
+        &mut self,
+        now: Millis,
+        deliveries: &mut Vec<Delivery>,
+    ) -> Result<usize, Fault> {
         self.payloads.prepare(deliveries.iter().map(|delivery| (delivery.queue, delivery.seq)));
         deliveries.drain(..).map(|delivery| self.put_delivery(now, &delivery)).sum()
     }
@@ -156,21 +193,35 @@ impl Shard {
     fn put_delivery(&mut self, now: Millis, delivery: &Delivery) -> Result<usize, Fault> {
         if self.traces.are_on() {
             let (traces, state) = (&mut self.traces, &self.state);
-            let queue = || state.queue(delivery.queue).expect("a delivery comes from a queue").name.clone();
-            self.payloads.with(delivery.queue, delivery.seq, |stored| traces.delivering(queue, delivery, stored))?;
+            let queue =
+                || state.queue(delivery.queue).expect("a delivery comes from a queue").name.clone();
+            self.payloads.with(delivery.queue, delivery.seq, |stored| {
+                traces.delivering(queue, delivery, stored)
+            })?;
         }
         if delivery.subscription.is_pull() {
             let fetches = &mut self.leader.fetches;
             if !fetches.keep_for_receipt(delivery) {
-                self.payloads.with(delivery.queue, delivery.seq, |stored| fetches.put(delivery, stored))?;
+                self.payloads
+                    .with(delivery.queue, delivery.seq, |stored| fetches.put(delivery, stored))?;
             }
             return Ok(0);
         }
-        let put = |frame: &mut Vec<u8>, stored: &[u8]| put_delivered(frame, DELIVER_MESSAGES, delivery, stored);
-        self.put_message(now, delivery.subscription, delivery.queue, delivery.seq, Some(delivery.lease_id.counter), put)
+        let put = |frame: &mut Vec<u8>, stored: &[u8]| {
+            put_delivered(frame, DELIVER_MESSAGES, delivery, stored)
+        };
+        self.put_message(
+            now,
+            delivery.subscription,
+            delivery.queue,
+            delivery.seq,
+            Some(delivery.lease_id.counter),
+            put,
+        )
     }
 
-    /// Adds a message to a subscription's frame, and sends the frame when it is large. Returns the message's bytes.
+    /// Adds a message to a subscription's frame, and sends the frame when it is large. Returns the
+    /// message's bytes.
     fn put_message(
         &mut self,
         now: Millis,
@@ -195,7 +246,11 @@ impl Shard {
             let mut frame = std::mem::take(frame);
             // A message that is too large to share a frame gets the next one.
             let is_alone = frame.bytes.len() + REPORT_BEGUN_BYTES > MAX_FRAME_BYTES as usize;
-            let (alone, its_lease) = if is_alone { (frame.bytes.split_off(before), frame.leases.pop()) } else { (Vec::new(), None) };
+            let (alone, its_lease) = if is_alone {
+                (frame.bytes.split_off(before), frame.leases.pop())
+            } else {
+                (Vec::new(), None)
+            };
             self.send_frame(now, key, frame);
             let mut next = self.leader.frames.spare.pop().unwrap_or_default();
             begin_frame(&mut next.bytes, key);
@@ -213,13 +268,17 @@ impl Shard {
             if self.leader.dispatch.wants_reports(key) {
                 field_varint(&mut frame.bytes, DELIVER_REPORT_BEGUN, 1);
             }
-            let unread = self.send(key.session, |out| encode_payload_frame(out, Opcode::Message, None, &frame.bytes));
+            let unread = self.send(key.session, |out| {
+                encode_payload_frame(out, Opcode::Message, None, &frame.bytes)
+            });
             self.track(now, key.session, &frame);
             if unread > ALLOWANCE_BYTES {
                 self.throttle_if_behind(key.session);
             }
         }
-        if frame.bytes.capacity() <= 2 * DELIVER_BYTES && self.leader.frames.spare.len() < SPARE_FRAMES_MAX {
+        if frame.bytes.capacity() <= 2 * DELIVER_BYTES
+            && self.leader.frames.spare.len() < SPARE_FRAMES_MAX
+        {
             frame.bytes.clear();
             frame.leases.clear();
             self.leader.frames.spare.push(frame);
@@ -228,7 +287,9 @@ impl Shard {
 
     pub(super) fn peek(&mut self, requester: Requester, peek: &wire::Peek) -> Result<(), Fault> {
         let (id, seqs) = match queue_of(&self.state, &peek.queue) {
-            Ok(queue) => (queue.id, peeked(queue, &self.clock, peek).map(|(seq, _)| seq).collect::<Vec<_>>()),
+            Ok(queue) => {
+                (queue.id, peeked(queue, &self.clock, peek).map(|(seq, _)| seq).collect::<Vec<_>>())
+            }
             Err(error) => {
                 self.leader.replies.push(reply::error(requester, &error));
                 return Ok(());
@@ -250,12 +311,21 @@ fn begin_frame(frame: &mut Vec<u8>, key: SubscriptionKey) {
     field_varint(frame, 1, key.number);
 }
 
-/// Appends one `Delivered` as the given field of its frame's message: the delivery's own fields, then the stored message.
+/// Appends one `Delivered` as the given field of its frame's message: the delivery's own fields,
+/// then the stored message.
 pub(super) fn put_delivered(frame: &mut Vec<u8>, field: u8, delivery: &Delivery, stored: &[u8]) {
     let (_, stored) = split_attachment(stored);
     let skipped_len = if delivery.skipped == 0 { 0 } else { 1 + varint_len(delivery.skipped) };
     let attempt_len = varint_len(u64::from(delivery.attempt));
-    let own = 2 + LEASE_ID_BYTES + 1 + varint_len(delivery.seq) + 1 + attempt_len + skipped_len + 1 + varint_len(delivery.lease_ms);
+    let own = 2
+        + LEASE_ID_BYTES
+        + 1
+        + varint_len(delivery.seq)
+        + 1
+        + attempt_len
+        + skipped_len
+        + 1
+        + varint_len(delivery.lease_ms);
     frame.push(field << 3 | 2);
     varint(frame, (own + stored.len()) as u64);
     field_bytes(frame, 1, &delivery.lease_id.to_bytes());
@@ -304,8 +374,16 @@ mod tests {
     fn a_delivery_written_by_hand_is_what_prost_reads() {
         let key = SubscriptionKey { session: SessionId(1), number: 300 };
         let lease_id = LeaseId { epoch: 1, counter: 2, secret: 3 };
-        let delivery =
-            Delivery { subscription: key, lease_id, queue: QueueId(0), seq: 0, attempt: 2, skipped: 12, lease_ms: 30_000, at: 0 };
+        let delivery = Delivery {
+            subscription: key,
+            lease_id,
+            queue: QueueId(0),
+            seq: 0,
+            attempt: 2,
+            skipped: 12,
+            lease_ms: 30_000,
+            at: 0,
+        };
         let content = Content {
             id: MessageId([9; 16]),
             published_at: 1_700_000_000_000,
@@ -321,9 +399,16 @@ mod tests {
         content.encode(&mut stored);
         begin_frame(&mut frame, key);
         put_delivered(&mut frame, DELIVER_MESSAGES, &delivery, &stored);
-        put_reading(&mut frame, &Reading { subscription: key, queue: QueueId(0), seq: 7, skipped: 300 }, &stored);
+        put_reading(
+            &mut frame,
+            &Reading { subscription: key, queue: QueueId(0), seq: 7, skipped: 300 },
+            &stored,
+        );
         let deliver = wire::Deliver::decode(frame.as_slice()).unwrap();
-        let header = |name: &str, value: &str| wire::Header { name: name.to_owned(), value: value.to_owned() };
+        let header = |name: &str, value: &str| wire::Header {
+            name: name.to_owned(),
+            value: value.to_owned(),
+        };
         let expected = wire::Delivered {
             lease_id: lease_id.to_bytes().to_vec().into(),
             seq: 0,
@@ -340,7 +425,22 @@ mod tests {
             delay_key: "d".to_owned(),
             payload: "payload".into(),
         };
-        let read = wire::Delivered { lease_id: Bytes::new(), seq: 7, attempt: 1, skipped: 300, lease_ms: 0, ..expected.clone() };
-        assert_eq!(deliver, wire::Deliver { subscription: 300, messages: vec![expected, read], searched: None, report_begun: false });
+        let read = wire::Delivered {
+            lease_id: Bytes::new(),
+            seq: 7,
+            attempt: 1,
+            skipped: 300,
+            lease_ms: 0,
+            ..expected.clone()
+        };
+        assert_eq!(
+            deliver,
+            wire::Deliver {
+                subscription: 300,
+                messages: vec![expected, read],
+                searched: None,
+                report_begun: false
+            }
+        );
     }
 }

@@ -1,7 +1,8 @@
-//! Creates the groups that CONSUME, FETCH and GROUP_CREATE name. Requests that follow each other share one commit, so a thousand new groups
-//! cost other clients one sync, not a thousand.
+//! Creates the groups that CONSUME, FETCH and GROUP_CREATE name. Requests that follow each other
+//! share one commit, so a thousand new groups cost other clients one sync, not a thousand.
 //!
-//! It answers no request. `publish/new_queues.rs` lets the requests wait until the turn's batch is committed, and then carries them out.
+//! It answers no request. `publish/new_queues.rs` lets the requests wait until the turn's batch is
+//! committed, and then carries them out.
 
 use qwerq_core::options::Groups;
 use qwerq_core::{Body, Queue};
@@ -33,16 +34,22 @@ pub(in crate::shard) enum Missing<'a> {
 
 fn named(command: &Command) -> Option<Named<'_>> {
     match command {
-        Command::Consume(_, consume) if consume.role() == Role::Consume => {
-            Some(Named { queue: &consume.queue, group: &consume.group, start_at: consume.start_at.as_ref() })
-        }
-        Command::Fetch(_, fetch) | Command::Receive(_, fetch, _) => {
-            Some(Named { queue: &fetch.queue, group: &fetch.group, start_at: fetch.start_at.as_ref() })
-        }
+        Command::Consume(_, consume) if consume.role() == Role::Consume => Some(Named {
+            queue: &consume.queue,
+            group: &consume.group,
+            start_at: consume.start_at.as_ref(),
+        }),
+        Command::Fetch(_, fetch) | Command::Receive(_, fetch, _) => Some(Named {
+            queue: &fetch.queue,
+            group: &fetch.group,
+            start_at: fetch.start_at.as_ref(),
+        }),
         Command::Operation(_, operation) => match &**operation {
-            Operation::GroupCreate(create) => {
-                Some(Named { queue: &create.queue, group: &create.group, start_at: create.start_at.as_ref() })
-            }
+            Operation::GroupCreate(create) => Some(Named {
+                queue: &create.queue,
+                group: &create.group,
+                start_at: create.start_at.as_ref(),
+            }),
             _ => None,
         },
         _ => None,
@@ -50,45 +57,66 @@ fn named(command: &Command) -> Option<Named<'_>> {
 }
 
 impl Shard {
-    /// The queue or the group that the broker must create for a command. `None`: there is none, or the command is refused anyway.
+    /// The queue or the group that the broker must create for a command. `None`: there is none, or
+    /// the command is refused anyway.
     pub(in crate::shard) fn missing<'a>(&'a self, command: &'a Command) -> Option<Missing<'a>> {
         let Named { queue, group, start_at } = named(command)?;
         let is_consumer = !matches!(command, Command::Operation(..));
         let missing = match self.state.queue_named(queue) {
-            None if is_consumer && !matches!(command, Command::Receive(..)) && self.may_create(queue).is_ok() => Missing::Queue(queue),
+            None if is_consumer
+                && !matches!(command, Command::Receive(..))
+                && self.may_create(queue).is_ok() =>
+            {
+                Missing::Queue(queue)
+            }
             Some(queue) if is_consumer && queue.options.groups == Groups::Declared => return None,
-            Some(queue) if group.is_empty() && queue.groups().is_empty() && !self.is_stream(queue.id) => {
+            Some(queue)
+                if group.is_empty() && queue.groups().is_empty() && !self.is_stream(queue.id) =>
+            {
                 Missing::Group(queue, DEFAULT_GROUP, start_at)
             }
-            Some(queue) if !group.is_empty() && queue.group(group).is_none() => Missing::Group(queue, group, start_at),
+            Some(queue) if !group.is_empty() && queue.group(group).is_none() => {
+                Missing::Group(queue, group, start_at)
+            }
             _ => return None,
         };
         let is_valid = match command {
             Command::Consume(requester, consume) => {
-                let key = qwerq_core::SubscriptionKey { session: requester.session, number: consume.subscription.into() };
-                check_consume(consume).is_ok() && self.check_result_type(consume).is_ok() && !self.has_subscription(key)
+                let key = qwerq_core::SubscriptionKey {
+                    session: requester.session,
+                    number: consume.subscription.into(),
+                };
+                check_consume(consume).is_ok()
+                    && self.check_result_type(consume).is_ok()
+                    && !self.has_subscription(key)
             }
-            Command::Fetch(requester, fetch) | Command::Receive(requester, fetch, _) => self.check_fetch(*requester, fetch).is_ok(),
+            Command::Fetch(requester, fetch) | Command::Receive(requester, fetch, _) => {
+                self.check_fetch(*requester, fetch).is_ok()
+            }
             _ => check_name("group", group).is_ok(),
         };
         // The audit record needs the caller, so a connection that has ended creates nothing.
         (is_valid && self.sessions.get(command.session()?).is_some()).then_some(missing)
     }
 
-    /// Creates the groups of the first of these commands, as long as they cannot affect each other. Returns how many commands
-    /// can run now: 0 if the first one needs no new group.
-    pub(in crate::shard) fn create_groups(&mut self, commands: &mut [Queued]) -> Result<usize, Fault> {
+    /// Creates the groups of the first of these commands, as long as they cannot affect each other.
+    /// Returns how many commands can run now: 0 if the first one needs no new group.
+    pub(in crate::shard) fn create_groups(
+        &mut self,
+        commands: &mut [Queued],
+    ) -> Result<usize, Fault> {
         let is_next = |command| self.leader.waiting.ahead_of(command).is_none();
-        if !commands
-            .first()
-            .is_some_and(|first| is_next(&first.command) && matches!(self.missing(&first.command), Some(Missing::Group(..))))
-        {
+        if !commands.first().is_some_and(|first| {
+            is_next(&first.command)
+                && matches!(self.missing(&first.command), Some(Missing::Group(..)))
+        }) {
             return Ok(0);
         }
         // A group that starts at the end starts behind what was published before it.
         self.commit()?;
         let (mut prepared, mut made) = (0, 0);
-        let (mut queues, mut groups, mut subscriptions) = (FxHashSet::default(), FxHashSet::default(), FxHashSet::default());
+        let (mut queues, mut groups, mut subscriptions) =
+            (FxHashSet::default(), FxHashSet::default(), FxHashSet::default());
         for Queued { command, has_made_group, .. } in commands {
             let command = &*command;
             let Some(session) = command.session() else { break };
@@ -97,7 +125,10 @@ impl Shard {
                 break;
             }
             let Some(Named { queue: queue_name, group: given, .. }) = named(command) else {
-                if !matches!(command, Command::Credit(..) | Command::Heartbeat(_) | Command::Mark(..)) {
+                if !matches!(
+                    command,
+                    Command::Credit(..) | Command::Heartbeat(_) | Command::Mark(..)
+                ) {
                     break;
                 }
                 prepared += 1;
@@ -105,17 +136,24 @@ impl Shard {
             };
             let Some(Missing::Group(queue, name, start_at)) = self.missing(command) else {
                 let name = if given.is_empty() { DEFAULT_GROUP } else { given };
-                if self.state.queue_named(queue_name).is_none_or(|queue| queue.group(name).is_none()) {
+                if self
+                    .state
+                    .queue_named(queue_name)
+                    .is_none_or(|queue| queue.group(name).is_none())
+                {
                     break;
                 }
                 prepared += 1;
                 continue;
             };
             // Only the first group of a queue can be created without a name.
-            if !queues.insert(queue.id) && given.is_empty() || !groups.insert((queue.id, name.to_owned())) {
+            if !queues.insert(queue.id) && given.is_empty()
+                || !groups.insert((queue.id, name.to_owned()))
+            {
                 break;
             }
-            let mut body = self.state.create_group(queue.id, name, start_of(queue, &self.clock, start_at));
+            let mut body =
+                self.state.create_group(queue.id, name, start_of(queue, &self.clock, start_at));
             // Each entry names its group's id, as that of a new queue does.
             if let Body::GroupCreated { group, .. } = &mut body {
                 group.0 += made;

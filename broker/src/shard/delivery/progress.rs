@@ -11,10 +11,19 @@ impl Shard {
     pub(in crate::shard) fn progress(&mut self, requester: Requester, progress: &wire::Progress) {
         let outcome = self.message_leased_to(requester, Opcode::Progress, &progress.lease_id);
         if let Ok((_, message)) = &outcome {
-            self.leader.admin.progress.note(&self.leader.dispatch, *message, progress.percent, &progress.text);
+            self.leader.admin.progress.note(
+                &self.leader.dispatch,
+                *message,
+                progress.percent,
+                &progress.text,
+            );
         }
         if progress.confirm {
-            self.leader.replies.push(reply::frame(requester, Opcode::Settled, &super::results::settled_one(outcome.map(drop))));
+            self.leader.replies.push(reply::frame(
+                requester,
+                Opcode::Settled,
+                &super::results::settled_one(outcome.map(drop)),
+            ));
         }
     }
 }

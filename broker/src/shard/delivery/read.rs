@@ -1,4 +1,5 @@
-//! Subscriptions without a group: ROLE_TAIL, and consumers of a stream that name none. They get messages without leases and create nothing.
+//! Subscriptions without a group: ROLE_TAIL, and consumers of a stream that name none. They get
+//! messages without leases and create nothing.
 
 use qwerq_core::{QueueId, Seq, SubscriptionKey};
 use qwerq_proto::wire::start_at::At;
@@ -17,10 +18,13 @@ impl Shard {
         key: SubscriptionKey,
         consume: &wire::Consume,
     ) -> Result<Result<wire::ConsumeAck, wire::Error>, Fault> {
-        let is_elsewhere = consume.start_at.is_some_and(|start| !matches!(start.at, None | Some(At::End(_))));
+        let is_elsewhere =
+            consume.start_at.is_some_and(|start| !matches!(start.at, None | Some(At::End(_))));
         if is_elsewhere || !consume.group.is_empty() {
-            return Ok(Err(ErrorCode::InvalidArgument
-                .with("a tail has no group and begins at the end; subscribe with the role CONSUME for either, or look back with peek")));
+            return Ok(Err(ErrorCode::InvalidArgument.with(
+                "a tail has no group and begins at the end; subscribe with the role CONSUME \
+                    for either, or look back with peek",
+            )));
         }
         // The tail begins after everything that was published before this request.
         self.commit()?;
@@ -42,7 +46,8 @@ impl Shard {
         self.commit()?;
         let queue = self.state.queue(id).expect("just found or created");
         let end = wire::StartAt { at: Some(At::End(true)) };
-        let start = start_of(queue, &self.clock, Some(consume.start_at.as_ref().unwrap_or(&end))).max(queue.first_seq());
+        let start = start_of(queue, &self.clock, Some(consume.start_at.as_ref().unwrap_or(&end)))
+            .max(queue.first_seq());
         let made_for = MadeFor { contract: &consume.contract, reads: consume.reads.as_ref() };
         self.leader.admin.clients.consumed(key.session, id, "", made_for, self.clock.now());
         Ok(self.begin_reading(key, id, start, consume))
@@ -55,7 +60,10 @@ impl Shard {
         from: Seq,
         consume: &wire::Consume,
     ) -> Result<wire::ConsumeAck, wire::Error> {
-        self.leader.dispatch.read(key, queue, from, bounds(consume)).map_err(|rejection| reply::refusal(&rejection))?;
+        self.leader
+            .dispatch
+            .read(key, queue, from, bounds(consume))
+            .map_err(|rejection| reply::refusal(&rejection))?;
         Ok(wire::ConsumeAck { subscription: consume.subscription, ..wire::ConsumeAck::default() })
     }
 }

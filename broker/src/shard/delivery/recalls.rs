@@ -1,6 +1,8 @@
-//! RECALL frames: the broker asks a client for messages that wait in it, or says that it has ended their leases.
+//! RECALL frames: the broker asks a client for messages that wait in it, or says that it has ended
+//! their leases.
 //!
-//! The core decides (`dispatch/consumers/recall.rs`, `dispatch/consumers/notices.rs`). This file has the texts.
+//! The core decides (`dispatch/consumers/recall.rs`, `dispatch/consumers/notices.rs`). This file
+//! has the texts.
 
 use bytes::Bytes;
 use qwerq_core::dispatch::NoticeKind;
@@ -15,16 +17,20 @@ const LEASES_MAX: usize = 65_536;
 impl Shard {
     /// Asks a client for messages that wait in it, if another consumer is idle.
     pub(super) fn recall(&mut self, now: Millis, session: SessionId, waiting: &[Bytes]) {
-        let waiting: Vec<_> = waiting.iter().filter_map(|bytes| LeaseId::from_bytes(bytes)).collect();
+        let waiting: Vec<_> =
+            waiting.iter().filter_map(|bytes| LeaseId::from_bytes(bytes)).collect();
         let recalled = self.leader.dispatch.recall(now, session, &waiting);
         self.send_recall(session, NoticeKind::Wanted, &recalled);
     }
 
-    /// Sends the notices of dispatch. A client must have them before the next message of the same ordering key.
+    /// Sends the notices of dispatch. A client must have them before the next message of the same
+    /// ordering key.
     pub(super) fn send_notices(&mut self) {
         let mut notices = self.leader.dispatch.take_notices();
         notices.sort_by_key(|notice| (notice.session, notice.kind));
-        for alike in notices.chunk_by(|one, next| (one.session, one.kind) == (next.session, next.kind)) {
+        for alike in
+            notices.chunk_by(|one, next| (one.session, one.kind) == (next.session, next.kind))
+        {
             let leases: Vec<_> = alike.iter().map(|notice| notice.lease_id).collect();
             self.send_recall(alike[0].session, alike[0].kind, &leases);
         }
@@ -36,11 +42,14 @@ impl Shard {
             NoticeKind::Retried => ("an operator has retried the message", true),
             NoticeKind::Rejected => ("an operator has rejected the message", true),
             NoticeKind::Dropped => ("an operator has dropped the message", true),
-            NoticeKind::Removed => ("the message was purged, removed or settled for the group", false),
+            NoticeKind::Removed => {
+                ("the message was purged, removed or settled for the group", false)
+            }
             NoticeKind::Sought => ("the group was moved to another position", false),
         };
         for leases in leases.chunks(LEASES_MAX) {
-            let lease_ids = leases.iter().map(|id| Bytes::copy_from_slice(&id.to_bytes())).collect();
+            let lease_ids =
+                leases.iter().map(|id| Bytes::copy_from_slice(&id.to_bytes())).collect();
             let recall = wire::Recall { lease_ids, ended: ended.to_owned(), cancel };
             self.send(session, |out| encode_frame(out, Opcode::Recall, None, &recall));
         }

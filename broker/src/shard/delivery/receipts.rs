@@ -1,15 +1,20 @@
-//! Receipts for front ends: the shard signs one for each delivery, and checks it when it comes back.
+//! Receipts for front ends: the shard signs one for each delivery, and checks it when it comes
+//! back.
 //!
-//! The key is an option of the queue, so it survives a restart, all nodes have it, and a later queue of that name has another one. The
-//! core decides what a receipt can still do (`dispatch/lease/receipts.rs`).
+//! The key is an option of the queue, so it survives a restart, all nodes have it, and a later
+//! queue of that name has another one. The core decides what a receipt can still do
+//! (`dispatch/lease/receipts.rs`).
 //!
-//! The lease of such a delivery is written before its answer leaves. A cluster also waits for its quorum. A broker that runs alone does
-//! not wait for the sync, which would take a third of its rate (docs/adr/0060).
+//! The lease of such a delivery is written before its answer leaves. A cluster also waits for its
+//! quorum. A broker that runs alone does not wait for the sync, which would take a third of its
+//! rate (docs/adr/0060).
 
 use prost::Message;
 use qwerq_core::dispatch::{GroupKey, Receipt, Redeemed, Redemption, Standing};
 use qwerq_core::stored::{field_bytes, field_varint, varint};
-use qwerq_core::{Body, Delivery, Format, GroupId, Millis, Proposal, Queue, QueueId, QueueOptions, SessionId};
+use qwerq_core::{
+    Body, Delivery, Format, GroupId, Millis, Proposal, Queue, QueueId, QueueOptions, SessionId,
+};
 use qwerq_proto::name::DEFAULT_GROUP;
 use qwerq_proto::{Opcode, encode_payload_frame, wire};
 use sha2::{Digest as _, Sha256};
@@ -24,8 +29,10 @@ use crate::shard::connections::reply::{self, Reply};
 use crate::shard::lookup::queue_of;
 use crate::shard::{Fault, Shard, WithReceipts, format};
 
-/// The outcomes in the reply to a [`Redeem`], which has one byte for each receipt: its position here.
-pub(crate) const REDEEMED: [Redeemed; 5] = [Redeemed::Done, Redeemed::Gone, Redeemed::Superseded, Redeemed::Late, Redeemed::Invalid];
+/// The outcomes in the reply to a [`Redeem`], which has one byte for each receipt: its position
+/// here.
+pub(crate) const REDEEMED: [Redeemed; 5] =
+    [Redeemed::Done, Redeemed::Gone, Redeemed::Superseded, Redeemed::Late, Redeemed::Invalid];
 
 /// The bytes of group, position, time of arrival, attempt, epoch and lease, each big-endian.
 const PART_BYTES: [usize; 6] = [4, 8, 6, 4, 8, 8];
@@ -63,20 +70,27 @@ impl LeasedAnswers {
         }
         let mut frame = Vec::with_capacity(fetched.len() + 16);
         encode_payload_frame(&mut frame, Opcode::Fetched, requester.request_id, fetched);
-        self.new.push((Answer { session: requester.session, frame }, std::mem::take(&mut self.receipts)));
+        self.new.push((
+            Answer { session: requester.session, frame },
+            std::mem::take(&mut self.receipts),
+        ));
         true
     }
 }
 
 impl Shard {
-    /// Ends a turn: writes the leases of its fetches with receipts, or adds them to the next batch, and sends the answers that may leave.
+    /// Ends a turn: writes the leases of its fetches with receipts, or adds them to the next batch,
+    /// and sends the answers that may leave.
     pub(in crate::shard) fn store_leases(&mut self) -> Result<(), Fault> {
         if self.leader.fetches.leased.is_empty() {
             return Ok(());
         }
         let mut written = std::mem::take(&mut self.leader.fetches.leased.in_batch);
         let (now, runs_alone) = (self.clock.now(), self.in_cluster.is_none());
-        let mut may_defer = runs_alone && self.log.is_empty() && self.leader.pipeline.is_empty() && self.leader.first_seqs.is_empty();
+        let mut may_defer = runs_alone
+            && self.log.is_empty()
+            && self.leader.pipeline.is_empty()
+            && self.leader.first_seqs.is_empty();
         for (answer, receipts) in std::mem::take(&mut self.leader.fetches.leased.new) {
             let (mut is_stored, mut has_ended) = (false, false);
             for proposal in self.leader.dispatch.store_leases(&self.state, now, &receipts) {
@@ -90,7 +104,9 @@ impl Shard {
             }
             may_defer &= !has_ended;
             if has_ended || (is_stored && !runs_alone) {
-                self.leader.replies.push(Reply::Frames { session: answer.session, bytes: answer.frame });
+                self.leader
+                    .replies
+                    .push(Reply::Frames { session: answer.session, bytes: answer.frame });
             } else if is_stored {
                 self.leader.fetches.leased.in_batch.push(answer);
             } else {
@@ -107,7 +123,8 @@ impl Shard {
         Ok(())
     }
 
-    /// Adds leases to the batch, unless a node of the cluster cannot read them. Then a failover ends them. Says whether it has added them.
+    /// Adds leases to the batch, unless a node of the cluster cannot read them. Then a failover
+    /// ends them. Says whether it has added them.
     fn propose_leases(&mut self, now: Millis, leased: Proposal, session: SessionId) -> bool {
         if self.state.format() < Format::V0_1_1 {
             if format::check(&self.parts, &self.state, Format::V0_1_1, "a stored lease").is_err() {
@@ -133,7 +150,8 @@ impl Shard {
                 return Ok(None);
             }
             format::check(&self.parts, &self.state, Format::RECEIPTS, "a fetch with receipts")?;
-            let options = QueueOptions { receipt_key: Some(rand::random()), ..queue.options.clone() };
+            let options =
+                QueueOptions { receipt_key: Some(rand::random()), ..queue.options.clone() };
             Ok(Some(Body::QueueUpdated { queue: queue.id, options }))
         });
         match planned {
@@ -148,11 +166,21 @@ impl Shard {
         Ok(())
     }
 
-    /// Appends a delivery to a FETCHED, with its receipt and its attachment. Returns whether its message could be read.
-    pub(super) fn put_with_receipt(&mut self, now: Millis, group: GroupKey, delivery: &Delivery, out: &mut Vec<u8>) -> Result<bool, Fault> {
+    /// Appends a delivery to a FETCHED, with its receipt and its attachment. Returns whether its
+    /// message could be read.
+    pub(super) fn put_with_receipt(
+        &mut self,
+        now: Millis,
+        group: GroupKey,
+        delivery: &Delivery,
+        out: &mut Vec<u8>,
+    ) -> Result<bool, Fault> {
         let queue = self.state.queue(group.queue).expect("a delivery comes from a queue");
         let key = queue.options.receipt_key.expect("the queue got its key before the fetch");
-        let first_at = queue.groups()[&group.group].attempts().get(&delivery.seq).map_or(now, |tried| tried.first_at);
+        let first_at = queue.groups()[&group.group]
+            .attempts()
+            .get(&delivery.seq)
+            .map_or(now, |tried| tried.first_at);
         let (own, receipt) = (&mut self.scratch, Receipt::of(group, delivery));
         own.clear();
         field_bytes(own, 1, &signed(&key, &receipt));
@@ -160,7 +188,10 @@ impl Shard {
         field_varint(own, 3, delivery.attempt.into());
         field_varint(own, 4, delivery.skipped);
         field_varint(own, 5, delivery.lease_ms);
-        let fields = ReceivedFields { first_delivered_at_ms: self.clock.wall_at(first_at), ..ReceivedFields::default() };
+        let fields = ReceivedFields {
+            first_delivered_at_ms: self.clock.wall_at(first_at),
+            ..ReceivedFields::default()
+        };
         fields.encode(own).expect("a vector grows");
         let put = |stored: &[u8]| {
             out.push(FETCHED_MESSAGES << 3 | 2);
@@ -173,10 +204,18 @@ impl Shard {
         Ok(is_read)
     }
 
-    pub(in crate::shard) fn redeem(&mut self, requester: Requester, redeem: &Redeem) -> Result<(), Fault> {
+    pub(in crate::shard) fn redeem(
+        &mut self,
+        requester: Requester,
+        redeem: &Redeem,
+    ) -> Result<(), Fault> {
         let group = if redeem.group.is_empty() { DEFAULT_GROUP } else { &redeem.group };
         let receipts: Vec<_> = match queue_of(&self.state, &redeem.queue) {
-            Ok(queue) => redeem.receipts.iter().map(|(bytes, redemption)| (read(queue, group, bytes), *redemption)).collect(),
+            Ok(queue) => redeem
+                .receipts
+                .iter()
+                .map(|(bytes, redemption)| (read(queue, group, bytes), *redemption))
+                .collect(),
             Err(error) => {
                 self.leader.replies.push(reply::error(requester, &error));
                 return Ok(());
@@ -186,9 +225,13 @@ impl Shard {
         for (receipt, redemption) in receipts {
             let outcome = match receipt {
                 Some(receipt) => {
-                    // No lease keeps such a message from other consumers, so no delivery may come before the commit.
+                    // No lease keeps such a message from other consumers, so no delivery may come
+                    // before the commit.
                     let standing = self.leader.dispatch.standing(&self.state, &receipt);
-                    if standing == Standing::Failing || (matches!(standing, Standing::Ended | Standing::DeadLettered) && !is_alone) {
+                    if standing == Standing::Failing
+                        || (matches!(standing, Standing::Ended | Standing::DeadLettered)
+                            && !is_alone)
+                    {
                         self.commit()?;
                         is_alone = true;
                     }
@@ -196,22 +239,40 @@ impl Shard {
                 }
                 None => Redeemed::Invalid,
             };
-            outcomes.extend((0..).zip(REDEEMED).find_map(|(number, known)| (known == outcome).then_some::<u8>(number)));
+            outcomes.extend(
+                (0..)
+                    .zip(REDEEMED)
+                    .find_map(|(number, known)| (known == outcome).then_some::<u8>(number)),
+            );
         }
         self.leader.replies.push(reply::frame(requester, Opcode::Settled, &outcomes));
         if is_alone { self.commit() } else { Ok(()) }
     }
 
-    fn redeem_one(&mut self, session: SessionId, receipt: &Receipt, redemption: Redemption, refuse_late: bool) -> Redeemed {
+    fn redeem_one(
+        &mut self,
+        session: SessionId,
+        receipt: &Receipt,
+        redemption: Redemption,
+        refuse_late: bool,
+    ) -> Redeemed {
         let redemption = match redemption {
-            Redemption::Hide { for_ms } => Redemption::Hide { for_ms: for_ms.min(VISIBILITY_TIMEOUT_MS_MAX) },
+            Redemption::Hide { for_ms } => {
+                Redemption::Hide { for_ms: for_ms.min(VISIBILITY_TIMEOUT_MS_MAX) }
+            }
             settle @ Redemption::Settle => settle,
         };
-        let (now, was_leased) = (self.clock.now(), self.leader.dispatch.standing(&self.state, receipt) == Standing::Leased);
-        let (outcome, proposal) = self.leader.dispatch.redeem(&self.state, now, receipt, redemption, refuse_late);
+        let (now, was_leased) = (
+            self.clock.now(),
+            self.leader.dispatch.standing(&self.state, receipt) == Standing::Leased,
+        );
+        let (outcome, proposal) =
+            self.leader.dispatch.redeem(&self.state, now, receipt, redemption, refuse_late);
         match (proposal, redemption) {
             (None, _) => {}
-            (Some(leased @ Proposal::Leased(_)), _) => _ = self.propose_leases(now, leased, session),
+            (Some(leased @ Proposal::Leased(_)), _) => {
+                _ = self.propose_leases(now, leased, session)
+            }
             (Some(proposal), Redemption::Settle) => {
                 self.parts.metrics.acked.add(1);
                 self.propose(now, proposal);
@@ -228,7 +289,8 @@ impl Shard {
     }
 }
 
-/// The content has a fixed length, so the hash of key and content cannot be extended to another content.
+/// The content has a fixed length, so the hash of key and content cannot be extended to another
+/// content.
 fn signature(key: &[u8; 16], content: &[u8]) -> impl AsRef<[u8]> + use<> {
     Sha256::new().chain_update(key).chain_update(content).finalize()
 }
@@ -236,7 +298,10 @@ fn signature(key: &[u8; 16], content: &[u8]) -> impl AsRef<[u8]> + use<> {
 fn signed(key: &[u8; 16], receipt: &Receipt) -> [u8; CONTENT_BYTES + SIGNATURE_BYTES] {
     let Receipt { group, seq, arrived_at, attempt, lease: (epoch, lease) } = *receipt;
     let (mut bytes, mut at) = ([0; CONTENT_BYTES + SIGNATURE_BYTES], 0);
-    for (part, length) in [group.group.0.into(), seq, arrived_at, attempt.into(), epoch, lease].into_iter().zip(PART_BYTES) {
+    for (part, length) in [group.group.0.into(), seq, arrived_at, attempt.into(), epoch, lease]
+        .into_iter()
+        .zip(PART_BYTES)
+    {
         bytes[at..at + length].copy_from_slice(&part.to_be_bytes()[8 - length..]);
         at += length;
     }
@@ -249,13 +314,21 @@ fn verified(key: &[u8; 16], queue: QueueId, bytes: &[u8]) -> Option<Receipt> {
     let (content, given) = bytes.split_at_checked(CONTENT_BYTES)?;
     bool::from(signature(key, content).as_ref()[..SIGNATURE_BYTES].ct_eq(given)).then_some(())?;
     let mut content = content.iter();
-    let [group, seq, arrived_at, attempt, epoch, lease] =
-        PART_BYTES.map(|length| content.by_ref().take(length).fold(0, |part, byte| part << 8 | u64::from(*byte)));
+    let [group, seq, arrived_at, attempt, epoch, lease] = PART_BYTES.map(|length| {
+        content.by_ref().take(length).fold(0, |part, byte| part << 8 | u64::from(*byte))
+    });
     let group = GroupKey { queue, group: GroupId(group.try_into().ok()?) };
-    Some(Receipt { group, seq, arrived_at, attempt: attempt.try_into().ok()?, lease: (epoch, lease) })
+    Some(Receipt {
+        group,
+        seq,
+        arrived_at,
+        attempt: attempt.try_into().ok()?,
+        lease: (epoch, lease),
+    })
 }
 
-/// A receipt of this queue, unless it is one of another group than the caller has the right for. Its group may be deleted.
+/// A receipt of this queue, unless it is one of another group than the caller has the right for.
+/// Its group may be deleted.
 fn read(queue: &Queue, group: &str, bytes: &[u8]) -> Option<Receipt> {
     let receipt = verified(queue.options.receipt_key.as_ref()?, queue.id, bytes)?;
     queue.groups().get(&receipt.group.group).is_none_or(|its| its.name == group).then_some(receipt)
@@ -268,9 +341,18 @@ mod tests {
     #[test]
     fn a_receipt_comes_back_only_unchanged_and_under_its_key() {
         let group = GroupKey { queue: QueueId(3), group: GroupId(u32::MAX) };
-        let receipt = Receipt { group, seq: u64::MAX, arrived_at: 1_700_000_000_000, attempt: 7, lease: (5, u64::MAX - 1) };
+        let receipt = Receipt {
+            group,
+            seq: u64::MAX,
+            arrived_at: 1_700_000_000_000,
+            attempt: 7,
+            lease: (5, u64::MAX - 1),
+        };
         let (key, bytes) = ([1; 16], signed(&[1; 16], &receipt));
-        assert_eq!((verified(&key, group.queue, &bytes), verified(&[2; 16], group.queue, &bytes)), (Some(receipt), None));
+        assert_eq!(
+            (verified(&key, group.queue, &bytes), verified(&[2; 16], group.queue, &bytes)),
+            (Some(receipt), None)
+        );
         for bit in 0..bytes.len() * 8 {
             let mut changed = bytes;
             changed[bit / 8] ^= 1 << (bit % 8);

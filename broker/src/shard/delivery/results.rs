@@ -1,7 +1,8 @@
-//! An ACK with a result. The record of its message keeps a valid result. A wrong one makes a dead letter at once, because a retry would do
-//! the work again.
+//! An ACK with a result. The record of its message keeps a valid result. A wrong one makes a dead
+//! letter at once, because a retry would do the work again.
 //!
-//! Only the shard knows the queue of a lease, so it validates the result. `records/` writes the record.
+//! Only the shard knows the queue of a lease, so it validates the result. `records/` writes the
+//! record.
 
 use std::sync::Arc;
 
@@ -23,38 +24,63 @@ use crate::shard::records::Remarks;
 pub(super) fn settled_one(outcome: Result<(), wire::Error>) -> wire::Settled {
     match outcome {
         Ok(()) => wire::Settled { settled: 1, refused: Vec::new() },
-        Err(error) => wire::Settled { settled: 0, refused: vec![wire::RefusedLease { index: 0, error: Some(error) }] },
+        Err(error) => wire::Settled {
+            settled: 0,
+            refused: vec![wire::RefusedLease { index: 0, error: Some(error) }],
+        },
     }
 }
 
-/// The version that validates the results of a consumer: the one that it declares, or else the active one.
-fn result_version<'a>(contract: &'a QueueContract, declared: &[u8]) -> Option<&'a Arc<ContractVersion>> {
+/// The version that validates the results of a consumer: the one that it declares, or else the
+/// active one.
+fn result_version<'a>(
+    contract: &'a QueueContract,
+    declared: &[u8],
+) -> Option<&'a Arc<ContractVersion>> {
     let mut versions = contract.by_fingerprint(declared).into_iter().chain(contract.active());
     versions.find(|version| version.contract.result_type().is_some())
 }
 
 fn no_result_type(queue: &str) -> wire::Error {
     let text = format!(
-        "queue `{queue}` is strict and has no result type; register one: qwer-q contract register -q {queue} -p FILE -m TYPE --result TYPE"
+        "queue `{queue}` is strict and has no result type; register one: qwer-q contract register \
+         -q {queue} -p FILE -m TYPE --result TYPE"
     );
     ErrorCode::ContractRequired.with(text).detail("queue", queue)
 }
 
 impl Shard {
-    /// Refuses a consumer that returns results if its strict queue has no result type. Each message would be dead-lettered after its work.
+    /// Refuses a consumer that returns results if its strict queue has no result type. Each message
+    /// would be dead-lettered after its work.
     pub(super) fn check_result_type(&self, consume: &wire::Consume) -> Result<(), wire::Error> {
         let name = &*consume.queue;
-        if !consume.returns_results || qwerq_proto::name::is_dlq(name) || self.parts.policies.unknown(name) != Unknown::Refuse {
+        if !consume.returns_results
+            || qwerq_proto::name::is_dlq(name)
+            || self.parts.policies.unknown(name) != Unknown::Refuse
+        {
             return Ok(());
         }
 
-        let has_result_type = self.parts.registry.get(name).is_some_and(|contract| result_version(&contract, &consume.contract).is_some());
+        let has_result_type = self
+            .parts
+            .registry
+            .get(name)
+            .is_some_and(|contract| result_version(&contract, &consume.contract).is_some());
         if has_result_type { Ok(()) } else { Err(no_result_type(name)) }
     }
 
-    pub(super) fn ack_with_result(&mut self, now: Millis, requester: Requester, settle: &wire::Settle, result: &Bytes) {
+    pub(super) fn ack_with_result(
+        &mut self,
+        now: Millis,
+        requester: Requester,
+        settle: &wire::Settle,
+        result: &Bytes,
+    ) {
         let [lease_id] = &settle.lease_ids[..] else {
-            let text = format!("a result belongs to one lease, and this ACK has {}; send one ACK for each result", settle.lease_ids.len());
+            let text = format!(
+                "a result belongs to one lease, and this ACK has {}; send one ACK for each result",
+                settle.lease_ids.len()
+            );
             let error = ErrorCode::InvalidArgument.with(text);
             self.parts.metrics.refused(&error);
             self.leader.replies.extend(settle.confirm.then(|| reply::error(requester, &error)));
@@ -66,7 +92,11 @@ impl Shard {
             Err(error) => self.parts.metrics.refused(error),
         }
         if settle.confirm {
-            self.leader.replies.push(reply::frame(requester, Opcode::Settled, &settled_one(outcome)));
+            self.leader.replies.push(reply::frame(
+                requester,
+                Opcode::Settled,
+                &settled_one(outcome),
+            ));
         }
     }
 
@@ -79,7 +109,13 @@ impl Shard {
     ) -> Result<(LeaseId, (GroupKey, Seq)), wire::Error> {
         let id = reply::lease_id(lease_id)?;
         self.check_lease(requester.session, opcode, id)?;
-        Ok((id, self.leader.dispatch.leased_message(requester.session, id).map_err(|rejection| reply::refusal(&rejection))?))
+        Ok((
+            id,
+            self.leader
+                .dispatch
+                .leased_message(requester.session, id)
+                .map_err(|rejection| reply::refusal(&rejection))?,
+        ))
     }
 
     fn end_with_result(
@@ -96,7 +132,9 @@ impl Shard {
         let checked = match settle.reason.as_str() {
             _ if queue.is_dlq() => Ok(0),
             "" => self.check_result(requester, queue, &settle.contract, result),
-            reason => Err(ErrorCode::SchemaViolation.with(Excerpt::<1_024>::from(reason).to_string())),
+            reason => {
+                Err(ErrorCode::SchemaViolation.with(Excerpt::<1_024>::from(reason).to_string()))
+            }
         };
         let version = match checked {
             Ok(version) => version,
@@ -105,20 +143,47 @@ impl Shard {
                 return Err(self.reject_result(now, requester, id, error));
             }
         };
-        if !queue.keeps_records() && !queue.is_dlq() && self.leader.admin.losing_results.insert(queue.id) {
+        if !queue.keeps_records()
+            && !queue.is_dlq()
+            && self.leader.admin.losing_results.insert(queue.id)
+        {
             let advice = format!("qwer-q queue update {} --keep-finished 7d", queue.name);
-            tracing::warn!(queue = &*queue.name, "an ack has a result, but the queue keeps no records and so drops it; run `{advice}`");
+            tracing::warn!(
+                queue = &*queue.name,
+                "an ack has a result, but the queue keeps no records and so drops it; run \
+                 `{advice}`"
+            );
         }
-        let proposal = self.leader.dispatch.ack(requester.session, id).map_err(|rejection| reply::refusal(&rejection))?;
+        let proposal = self
+            .leader
+            .dispatch
+            .ack(requester.session, id)
+            .map_err(|rejection| reply::refusal(&rejection))?;
         self.traces.acking(id);
-        self.propose_with(now, proposal, Remarks { error: "", result: Some((result.clone(), version)) });
+        self.propose_with(
+            now,
+            proposal,
+            Remarks { error: "", result: Some((result.clone(), version)) },
+        );
         Ok(())
     }
 
     /// Makes the dead letter, and returns what the consumer is told.
-    fn reject_result(&mut self, now: Millis, requester: Requester, id: LeaseId, error: wire::Error) -> wire::Error {
+    fn reject_result(
+        &mut self,
+        now: Millis,
+        requester: Requester,
+        id: LeaseId,
+        error: wire::Error,
+    ) -> wire::Error {
         let text = format!("the result of the handler is wrong: {}", error.message);
-        let proposal = match self.leader.dispatch.reject_result(&self.state, now, requester.session, id, &text) {
+        let proposal = match self.leader.dispatch.reject_result(
+            &self.state,
+            now,
+            requester.session,
+            id,
+            &text,
+        ) {
             Ok(proposal) => proposal,
             Err(rejection) => return reply::refusal(&rejection),
         };
@@ -127,29 +192,55 @@ impl Shard {
         if self.leader.postponed.len() > waiting {
             return not_written_yet();
         }
-        wire::Error { message: format!("{text}; the message is a dead letter now"), ..error }.detail("side", "result")
+        wire::Error { message: format!("{text}; the message is a dead letter now"), ..error }
+            .detail("side", "result")
     }
 
-    /// The version of the contract that accepts a result. 0: none describes it, which only a strict queue refuses.
-    fn check_result(&self, requester: Requester, queue: &Queue, declared: &[u8], result: &[u8]) -> Result<u32, wire::Error> {
+    /// The version of the contract that accepts a result. 0: none describes it, which only a strict
+    /// queue refuses.
+    fn check_result(
+        &self,
+        requester: Requester,
+        queue: &Queue,
+        declared: &[u8],
+        result: &[u8],
+    ) -> Result<u32, wire::Error> {
         let name = &*queue.name;
         if result.len() > RESULT_BYTES_MAX {
-            let text =
-                format!("it has {} bytes, at most {RESULT_BYTES_MAX} are allowed; store it elsewhere, and return where", result.len());
-            return Err(ErrorCode::MessageTooLarge.with(text).detail("bytes", result.len()).detail("limit", RESULT_BYTES_MAX));
+            let text = format!(
+                "it has {} bytes, at most {RESULT_BYTES_MAX} are allowed; store it elsewhere, and \
+                 return where",
+                result.len()
+            );
+            return Err(ErrorCode::MessageTooLarge
+                .with(text)
+                .detail("bytes", result.len())
+                .detail("limit", RESULT_BYTES_MAX));
         }
-        let (contract, unknown) = (self.parts.registry.get(name), self.parts.policies.unknown(name));
-        let chosen = contract.as_deref().and_then(|contract| Some((contract, result_version(contract, declared)?)));
+        let (contract, unknown) =
+            (self.parts.registry.get(name), self.parts.policies.unknown(name));
+        let chosen = contract
+            .as_deref()
+            .and_then(|contract| Some((contract, result_version(contract, declared)?)));
         let Some((contract, version)) = chosen else {
             return if unknown == Unknown::Refuse { Err(no_result_type(name)) } else { Ok(0) };
         };
-        // A worker may be deployed before its contract. Its work is done by now, so a field that it added must not cause a dead letter.
+        // A worker may be deployed before its contract. Its work is done by now, so a field that it
+        // added must not cause a dead letter.
         let unknown = if contract.is_unknown(declared) { Unknown::Accept } else { unknown };
         // `now` is rounded up, as for a publish.
-        if let Some(warning) = contract.check(version, Side::Reply, result, unknown, self.clock.wall() + 1)? {
+        if let Some(warning) =
+            contract.check(version, Side::Reply, result, unknown, self.clock.wall() + 1)?
+        {
             let session = self.sessions.get(requester.session);
-            let sender = session.map_or_else(Sender::default, |session| Sender { client: &session.client, from: &session.caller.peer });
-            self.parts.metrics.note_broken_rules(Sent { queue: name, exists: true, sender }, &[(&warning, result)]);
+            let sender = session.map_or_else(Sender::default, |session| Sender {
+                client: &session.client,
+                from: &session.caller.peer,
+            });
+            self.parts.metrics.note_broken_rules(
+                Sent { queue: name, exists: true, sender },
+                &[(&warning, result)],
+            );
         }
         Ok(version.version)
     }

@@ -1,5 +1,5 @@
-//! Subscriptions of the role SERVE. Calls never pass through the shard. It only checks the subscription's number, because all roles of a
-//! connection share the numbers.
+//! Subscriptions of the role SERVE. Calls never pass through the shard. It only checks the
+//! subscription's number, because all roles of a connection share the numbers.
 
 use qwerq_core::SubscriptionKey;
 use qwerq_core::dispatch::Bounds;
@@ -13,8 +13,13 @@ use crate::shard::connections::reply;
 use crate::shard::{Fault, Shard};
 
 impl Shard {
-    pub(super) fn serve_calls(&mut self, requester: Requester, consume: &wire::Consume) -> Result<(), Fault> {
-        let key = SubscriptionKey { session: requester.session, number: consume.subscription.into() };
+    pub(super) fn serve_calls(
+        &mut self,
+        requester: Requester,
+        consume: &wire::Consume,
+    ) -> Result<(), Fault> {
+        let key =
+            SubscriptionKey { session: requester.session, number: consume.subscription.into() };
         let granted = if self.has_subscription(key) {
             Err(reply::refusal(&qwerq_core::Rejection::SubscriptionExists { number: key.number }))
         } else {
@@ -29,7 +34,8 @@ impl Shard {
             messages: or_default(consume.prefetch, PREFETCH_DEFAULT),
             bytes: or_default(consume.prefetch_bytes, PREFETCH_BYTES_DEFAULT),
         };
-        let ack = wire::ConsumeAck { subscription: consume.subscription, ..wire::ConsumeAck::default() };
+        let ack =
+            wire::ConsumeAck { subscription: consume.subscription, ..wire::ConsumeAck::default() };
         self.ack_consume(requester, consume, ack);
         // CONSUME_ACK must leave before the first call does.
         self.commit()?;

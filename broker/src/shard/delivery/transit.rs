@@ -1,8 +1,10 @@
-//! Deliveries in transit: their leases begin anew as long as the connection makes progress towards them.
+//! Deliveries in transit: their leases begin anew as long as the connection makes progress towards
+//! them.
 //!
-//! There are two signs of progress. The peer's TCP acknowledges more bytes, which covers the outbox and the send buffer. Or the client names
-//! a lease of a frame for the first time, which also covers the buffers of proxies. Without progress a lease expires as usual. The reasons are
-//! in docs/adr/0037-leases-of-messages-that-no-handler-has.md.
+//! There are two signs of progress. The peer's TCP acknowledges more bytes, which covers the outbox
+//! and the send buffer. Or the client names a lease of a frame for the first time, which also
+//! covers the buffers of proxies. Without progress a lease expires as usual. The reasons are in
+//! docs/adr/0037-leases-of-messages-that-no-handler-has.md.
 
 use std::collections::VecDeque;
 
@@ -15,7 +17,8 @@ use crate::shard::Shard;
 /// How often the shard checks the progress of a connection that has deliveries in transit.
 const CHECK_MS: Millis = 100;
 
-/// Bytes of deliveries that a connection gets before the shard follows them. Any link carries so few in time.
+/// Bytes of deliveries that a connection gets before the shard follows them. Any link carries so
+/// few in time.
 const UNTRACKED_BYTES_MAX: usize = 16 << 10;
 
 /// The connections whose progress is to be checked.
@@ -62,7 +65,8 @@ impl Transits {
 }
 
 impl Transit {
-    /// Renews the leases that the connection has come closer to. Returns whether it must be checked again.
+    /// Renews the leases that the connection has come closer to. Returns whether it must be checked
+    /// again.
     fn check(&mut self, dispatch: &mut Dispatch, now: Millis, received: u64) -> bool {
         let (before, has_advanced) = (self.received, std::mem::take(&mut self.has_advanced));
         self.received = before.max(received);
@@ -79,8 +83,9 @@ impl Transit {
 
     /// The client has the lease with this counter, and so all frames before it.
     fn arrived(&mut self, dispatch: &mut Dispatch, now: Millis, counter: u64) {
-        while let Some(mut frame) = self.frames.pop_front_if(|frame| frame.last <= counter || frame.leases.binary_search(&counter).is_ok())
-        {
+        while let Some(mut frame) = self.frames.pop_front_if(|frame| {
+            frame.last <= counter || frame.leases.binary_search(&counter).is_ok()
+        }) {
             self.has_advanced = true;
             // On a fast link this is never true, so a message costs no renewal.
             if now >= frame.begun + CHECK_MS {
@@ -102,24 +107,42 @@ impl Shard {
     /// Records a frame that was just appended to an outbox.
     pub(super) fn track(&mut self, now: Millis, id: SessionId, deliveries: &Deliveries) {
         let (bytes, leases) = (deliveries.bytes.len(), &deliveries.leases);
-        let (Some(&last), Some(session)) = (leases.last(), self.sessions.get_mut(id)) else { return };
+        let (Some(&last), Some(session)) = (leases.last(), self.sessions.get_mut(id)) else {
+            return;
+        };
         let transit = &mut session.transit;
         if transit.frames.is_empty() && transit.untracked_bytes + bytes <= UNTRACKED_BYTES_MAX {
             transit.untracked_bytes += bytes;
             return;
         }
         transit.untracked_bytes = 0;
-        transit.frames.push_back(Frame { end: session.outbox.appended(), leases: leases.clone(), last, begun: now });
+        transit.frames.push_back(Frame {
+            end: session.outbox.appended(),
+            leases: leases.clone(),
+            last,
+            begun: now,
+        });
         self.leader.transits.list(now, id, transit);
     }
 
-    /// Records that a client has named these leases. Call it before they are extended, so that the client's own length holds.
+    /// Records that a client has named these leases. Call it before they are extended, so that the
+    /// client's own length holds.
     pub(super) fn leases_named(&mut self, now: Millis, id: SessionId, lease_ids: &[Bytes]) {
-        let Some(transit) = self.sessions.get_mut(id).map(|session| &mut session.transit).filter(|transit| !transit.frames.is_empty())
+        let Some(transit) = self
+            .sessions
+            .get_mut(id)
+            .map(|session| &mut session.transit)
+            .filter(|transit| !transit.frames.is_empty())
         else {
             return;
         };
-        let Some(newest) = lease_ids.iter().filter_map(|bytes| LeaseId::from_bytes(bytes)).max_by_key(|id| id.counter) else { return };
+        let Some(newest) = lease_ids
+            .iter()
+            .filter_map(|bytes| LeaseId::from_bytes(bytes))
+            .max_by_key(|id| id.counter)
+        else {
+            return;
+        };
         // A lease of an earlier run of the broker says nothing about this connection.
         if self.leader.dispatch.queue_of(newest).is_some() {
             transit.arrived(&mut self.leader.dispatch, now, newest.counter);
@@ -135,10 +158,11 @@ impl Shard {
             return;
         }
         self.leader.transits.sessions.retain(|id| {
-            self.sessions
-                .get_mut(*id)
-                .is_some_and(|session| session.transit.check(&mut self.leader.dispatch, now, session.outbox.received()))
+            self.sessions.get_mut(*id).is_some_and(|session| {
+                session.transit.check(&mut self.leader.dispatch, now, session.outbox.received())
+            })
         });
-        self.leader.transits.next_check = (!self.leader.transits.sessions.is_empty()).then_some(now + CHECK_MS);
+        self.leader.transits.next_check =
+            (!self.leader.transits.sessions.is_empty()).then_some(now + CHECK_MS);
     }
 }

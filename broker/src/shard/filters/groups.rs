@@ -1,7 +1,9 @@
-//! Runs the filters of groups: reads the messages that dispatch asks about, and gives it a verdict for each.
+//! Runs the filters of groups: reads the messages that dispatch asks about, and gives it a verdict
+//! for each.
 //!
-//! It settles nothing. The core's `dispatch/select/filtering.rs` decides which message is next and what follows from a verdict, and
-//! `admin/groups/filter.rs` decides which filters a group may have.
+//! It settles nothing. The core's `dispatch/select/filtering.rs` decides which message is next and
+//! what follows from a verdict, and `admin/groups/filter.rs` decides which filters a group may
+//! have.
 
 use qwerq_contracts::Fingerprint;
 use qwerq_core::dispatch::{GroupKey, Verdict};
@@ -32,30 +34,58 @@ impl GroupFilters {
     #[inline]
     pub(in crate::shard) fn applied(&mut self, state: &State, applied: &Applied) {
         match *applied {
-            Applied::FilterSet(queue, group) | Applied::Group(queue, group) => drop(self.0.remove(&GroupKey { queue, group })),
-            Applied::Queue(queue) if state.queue(queue).is_none() => self.0.retain(|key, _| key.queue != queue),
+            Applied::FilterSet(queue, group) | Applied::Group(queue, group) => {
+                drop(self.0.remove(&GroupKey { queue, group }))
+            }
+            Applied::Queue(queue) if state.queue(queue).is_none() => {
+                self.0.retain(|key, _| key.queue != queue)
+            }
             _ => {}
         }
     }
 
     /// How many messages a filter could not evaluate, and why it does not compile, if it does not.
     pub(in crate::shard) fn trouble(&self, key: GroupKey) -> (u64, Option<&wire::Error>) {
-        self.0.get(&key).map_or((0, None), |compiled| (compiled.unevaluated, compiled.matcher.as_ref().err()))
+        self.0
+            .get(&key)
+            .map_or((0, None), |compiled| (compiled.unevaluated, compiled.matcher.as_ref().err()))
     }
 
-    /// Whether a group with a filter would get a payload that the active version accepts. In doubt it does.
-    pub(in crate::shard) fn takes(&mut self, parts: &Parts, state: &State, queue: &Queue, group: &Group, payload: &[u8]) -> bool {
-        let matcher = self.current(parts, state, queue, group).and_then(|compiled| compiled.matcher.as_ref().ok());
+    /// Whether a group with a filter would get a payload that the active version accepts. In doubt
+    /// it does.
+    pub(in crate::shard) fn takes(
+        &mut self,
+        parts: &Parts,
+        state: &State,
+        queue: &Queue,
+        group: &Group,
+        payload: &[u8],
+    ) -> bool {
+        let matcher = self
+            .current(parts, state, queue, group)
+            .and_then(|compiled| compiled.matcher.as_ref().ok());
         matcher.is_none_or(|matcher| !matcher.rejects(payload))
     }
 
-    /// The filter of a group under the active version. `None`: the registry gets that version later in this turn.
-    fn current(&mut self, parts: &Parts, state: &State, queue: &Queue, group: &Group) -> Option<&mut Compiled> {
+    /// The filter of a group under the active version. `None`: the registry gets that version later
+    /// in this turn.
+    fn current(
+        &mut self,
+        parts: &Parts,
+        state: &State,
+        queue: &Queue,
+        group: &Group,
+    ) -> Option<&mut Compiled> {
         let key = GroupKey { queue: queue.id, group: group.id };
-        let active = state.queue_named(contract_owner(&queue.name)).and_then(|owner| owner.schemas().active());
+        let active = state
+            .queue_named(contract_owner(&queue.name))
+            .and_then(|owner| owner.schemas().active());
         let fingerprint = active.map(|record| record.fingerprint);
         if self.0.get(&key).is_none_or(|compiled| compiled.fingerprint != fingerprint) {
-            if version_for(&parts.registry, &queue.name).map(|version| *version.contract.fingerprint()) != fingerprint {
+            if version_for(&parts.registry, &queue.name)
+                .map(|version| *version.contract.fingerprint())
+                != fingerprint
+            {
                 return None;
             }
             let matcher = Matcher::new(&parts.registry, &queue.name, &group.filter()?.expression);
@@ -64,18 +94,21 @@ impl GroupFilters {
                     queue = &*queue.name,
                     group = group.name,
                     error = error.message,
-                    "the filter of a group does not compile, so the group gets all messages; correct it with `qwer-q group update --where`"
+                    "the filter of a group does not compile, so the group gets all messages; \
+                     correct it with `qwer-q group update --where`"
                 );
             }
             let (unevaluated, _) = self.trouble(key);
-            self.0.insert(key, Compiled { fingerprint, matcher, unevaluated, cost: Cost::default() });
+            self.0
+                .insert(key, Compiled { fingerprint, matcher, unevaluated, cost: Cost::default() });
         }
         self.0.get_mut(&key)
     }
 }
 
 impl Shard {
-    /// Lets the filters of groups judge the messages that they have not seen, as far as this turn has time.
+    /// Lets the filters of groups judge the messages that they have not seen, as far as this turn
+    /// has time.
     #[inline]
     pub(in crate::shard) fn run_group_filters(&mut self) -> Result<(), Fault> {
         if self.leader.dispatch.has_to_filter() { self.judge_for_groups() } else { Ok(()) }
@@ -83,15 +116,23 @@ impl Shard {
 
     fn judge_for_groups(&mut self) -> Result<(), Fault> {
         let (now, mut meter) = (self.clock.now(), self.leader.filters.of_groups.meter());
-        self.leader.dispatch.allow_rerouting(format::check(&self.parts, &self.state, Format::V0_1_1, "a handover").is_ok());
+        self.leader.dispatch.allow_rerouting(
+            format::check(&self.parts, &self.state, Format::V0_1_1, "a handover").is_ok(),
+        );
         while !meter.is_spent()
             && let Some(key) = self.leader.dispatch.next_to_filter(&self.state)
         {
             let queue = self.state.queue(key.queue).expect("dispatch has just found it");
-            let Some(compiled) = self.leader.filters.groups.current(&self.parts, &self.state, queue, &queue.groups()[&key.group]) else {
+            let Some(compiled) = self.leader.filters.groups.current(
+                &self.parts,
+                &self.state,
+                queue,
+                &queue.groups()[&key.group],
+            ) else {
                 break;
             };
-            let (payloads, mut fault, mut unevaluated, mut is_first) = (&mut self.payloads, None, 0, true);
+            let (payloads, mut fault, mut unevaluated, mut is_first) =
+                (&mut self.payloads, None, 0, true);
             self.leader.dispatch.filter(&self.state, now, key, &mut |seq| {
                 if !std::mem::take(&mut is_first) && meter.is_spent() {
                     return Verdict::Later;
@@ -107,7 +148,14 @@ impl Shard {
                 let judge = |stored: &[u8]| {
                     (
                         stored.len(),
-                        self.leader.filters.worker.matches(&self.parts.back, matcher, &mut compiled.cost, key.queue, seq, stored),
+                        self.leader.filters.worker.matches(
+                            &self.parts.back,
+                            matcher,
+                            &mut compiled.cost,
+                            key.queue,
+                            seq,
+                            stored,
+                        ),
                     )
                 };
                 match payloads.with(key.queue, seq, judge) {

@@ -12,7 +12,8 @@ use qwerq_proto::{ErrorCode, Excerpt, excerpt, name, wire};
 
 use crate::shard::dead_letters::REASON;
 
-/// The queue whose contract a filter on `queue` uses. Dead letters have the contract of the queue that they come from.
+/// The queue whose contract a filter on `queue` uses. Dead letters have the contract of the queue
+/// that they come from.
 pub(crate) fn contract_owner(queue: &str) -> &str {
     queue.strip_suffix(name::DLQ_SUFFIX).unwrap_or(queue)
 }
@@ -30,10 +31,18 @@ pub(in crate::shard) struct Matcher {
 }
 
 impl Matcher {
-    /// A filter on `queue`, under the active version. For a request, its connection has compiled it before.
-    pub(in crate::shard) fn new(registry: &Registry, queue: &str, expression: &str) -> Result<Matcher, wire::Error> {
-        let version = version_for(registry, queue).ok_or_else(|| no_contract(contract_owner(queue)))?;
-        let filter = registry.filter(&version.contract, expression).map_err(|error| invalid(contract_owner(queue), expression, &error))?;
+    /// A filter on `queue`, under the active version. For a request, its connection has compiled it
+    /// before.
+    pub(in crate::shard) fn new(
+        registry: &Registry,
+        queue: &str,
+        expression: &str,
+    ) -> Result<Matcher, wire::Error> {
+        let version =
+            version_for(registry, queue).ok_or_else(|| no_contract(contract_owner(queue)))?;
+        let filter = registry
+            .filter(&version.contract, expression)
+            .map_err(|error| invalid(contract_owner(queue), expression, &error))?;
         Ok(Matcher { version, filter })
     }
 
@@ -63,7 +72,11 @@ impl Matcher {
     }
 
     /// The same, and the steps that it took.
-    pub(super) fn matches_counting(&self, stored: &[u8], now_ms: u64) -> (Result<bool, Excerpt>, u64) {
+    pub(super) fn matches_counting(
+        &self,
+        stored: &[u8],
+        now_ms: u64,
+    ) -> (Result<bool, Excerpt>, u64) {
         let mut steps = 0;
         (self.judge(stored, now_ms, &mut steps), steps)
     }
@@ -71,19 +84,26 @@ impl Matcher {
     fn judge(&self, stored: &[u8], now_ms: u64, steps: &mut u64) -> Result<bool, Excerpt> {
         let (payload, has_version) = Fields::of(stored).payload();
         // A dead letter with the reason `invalid` has the version that refused it.
-        let is_accepted = has_version && Fields::of(stored).header(REASON) != Some(Reason::Invalid.word());
-        // A payload that no version has accepted may be anything. Its fields would count as not set, and it would seem not to match.
-        if !is_accepted && let Err(violation) = self.version.contract.validate(payload, Unknown::Accept) {
+        let is_accepted =
+            has_version && Fields::of(stored).header(REASON) != Some(Reason::Invalid.word());
+        // A payload that no version has accepted may be anything. Its fields would count as not
+        // set, and it would seem not to match.
+        if !is_accepted
+            && let Err(violation) = self.version.contract.validate(payload, Unknown::Accept)
+        {
             return Err(format!("the payload breaks the contract: {}", violation.message).into());
         }
-        self.filter.matches_counting(payload, now_ms, steps).map_err(|error| error.to_string().into())
+        self.filter
+            .matches_counting(payload, now_ms, steps)
+            .map_err(|error| error.to_string().into())
     }
 }
 
 fn no_contract(queue: &str) -> wire::Error {
     let queue = excerpt(queue);
     let text = format!(
-        "a filter reads the fields of a contract, and queue `{queue}` has none; register one with `qwer-q contract register -q {queue} -p FILE -m TYPE`"
+        "a filter reads the fields of a contract, and queue `{queue}` has none; register one with \
+         `qwer-q contract register -q {queue} -p FILE -m TYPE`"
     );
     ErrorCode::ContractRequired.with(text).detail("queue", queue)
 }
@@ -94,5 +114,8 @@ fn invalid(queue: &str, expression: &str, error: &ExpressionError) -> wire::Erro
     if expression.len() <= EXPRESSION_BYTES_MAX {
         refusal = refusal.detail("expression", expression);
     }
-    error.suggestion.iter().fold(refusal, |refusal, suggestion| refusal.detail("suggestion", suggestion))
+    error
+        .suggestion
+        .iter()
+        .fold(refusal, |refusal, suggestion| refusal.detail("suggestion", suggestion))
 }

@@ -1,8 +1,8 @@
 //! Filters: CEL expressions that choose messages by their payloads.
 //!
-//! This is the only folder of the shard that evaluates them. `matcher.rs` judges one message.
-//! Three things use them: a request (`search.rs`, `preview.rs`), a tail (`tails.rs`), and a group (`groups.rs`).
-//! `worker.rs` runs costly filters of groups.
+//! This is the only folder of the shard that evaluates them. `matcher.rs` judges one message. Three
+//! things use them: a request (`search.rs`, `preview.rs`), a tail (`tails.rs`), and a group
+//! (`groups.rs`). `worker.rs` runs costly filters of groups.
 
 mod groups;
 pub(crate) mod matcher;

@@ -1,6 +1,8 @@
-//! One step of CHANGE_PREVIEW: counts the messages that new filters or lower limits would take from groups.
+//! One step of CHANGE_PREVIEW: counts the messages that new filters or lower limits would take from
+//! groups.
 //!
-//! It changes nothing, and keeps nothing between two steps. `admin/` checks the changes as if they were to be made.
+//! It changes nothing, and keeps nothing between two steps. `admin/` checks the changes as if they
+//! were to be made.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -30,16 +32,21 @@ impl Cursor {
     fn read(queue: &Queue, mut bytes: &[u8]) -> Result<Cursor, wire::Error> {
         match bytes.len() {
             0 => Ok(Cursor { next: 0, end: queue.next_seq(), held: Held::by(queue) }),
-            32 => {
-                Ok(Cursor { next: bytes.get_u64(), end: bytes.get_u64(), held: Held { messages: bytes.get_u64(), bytes: bytes.get_u64() } })
-            }
-            _ => Err(ErrorCode::InvalidArgument.with("`after` is not the `next` of a reply; leave it empty to begin")),
+            32 => Ok(Cursor {
+                next: bytes.get_u64(),
+                end: bytes.get_u64(),
+                held: Held { messages: bytes.get_u64(), bytes: bytes.get_u64() },
+            }),
+            _ => Err(ErrorCode::InvalidArgument
+                .with("`after` is not the `next` of a reply; leave it empty to begin")),
         }
     }
 
     fn write(&self) -> Bytes {
         let mut bytes = Vec::new();
-        [self.next, self.end, self.held.messages, self.held.bytes].into_iter().for_each(|number| bytes.put_u64(number));
+        [self.next, self.end, self.held.messages, self.held.bytes]
+            .into_iter()
+            .for_each(|number| bytes.put_u64(number));
         bytes.into()
     }
 }
@@ -60,29 +67,52 @@ impl<'a> Groups<'a> {
         let matcher = match self.compiled.entry(expression) {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(new) if expression.is_empty() => new.insert(None),
-            Entry::Vacant(new) => new.insert(Matcher::new(self.registry, &self.queue.name, expression).ok()),
+            Entry::Vacant(new) => {
+                new.insert(Matcher::new(self.registry, &self.queue.name, expression).ok())
+            }
         };
         matcher.as_ref().is_none_or(|matcher| matcher.lets_pass(stored))
     }
 
     /// The groups that would lose a message, and whether it would be left without a group.
-    fn judge(&mut self, state: &State, dispatch: &Dispatch, seq: Seq, stored: &[u8]) -> (Vec<&'a Group>, bool) {
+    fn judge(
+        &mut self,
+        state: &State,
+        dispatch: &Dispatch,
+        seq: Seq,
+        stored: &[u8],
+    ) -> (Vec<&'a Group>, bool) {
         let queue = self.queue;
-        let (mut losers, mut has_group) = (Vec::new(), queue.options.mode == Mode::Stream || state.is_handled(queue.id, seq));
+        let (mut losers, mut has_group) =
+            (Vec::new(), queue.options.mode == Mode::Stream || state.is_handled(queue.id, seq));
         for group in queue.groups().values().filter(|group| !group.is_settled(seq)) {
-            match self.changed.get(group.name.as_str()).copied().is_none_or(|expression| self.lets_pass(expression, stored)) {
+            match self
+                .changed
+                .get(group.name.as_str())
+                .copied()
+                .is_none_or(|expression| self.lets_pass(expression, stored))
+            {
                 true => has_group = true,
                 false => losers.push(group),
             }
         }
         for at in 0..self.new.len() {
-            has_group = has_group || (self.new[at].0 <= seq && self.lets_pass(self.new[at].1, stored));
+            has_group =
+                has_group || (self.new[at].0 <= seq && self.lets_pass(self.new[at].1, stored));
         }
         for group in queue.groups().values().filter(|group| group.is_settled(seq)) {
-            let (changed, now) = (self.changed.get(group.name.as_str()).copied(), group.filter().map(|filter| &*filter.expression));
-            let judges =
-                dispatch.would_judge_again(state, GroupKey { queue: queue.id, group: group.id }, seq, changed.is_some() && now.is_some());
-            has_group = has_group || (judges && self.lets_pass(changed.or(now).unwrap_or_default(), stored));
+            let (changed, now) = (
+                self.changed.get(group.name.as_str()).copied(),
+                group.filter().map(|filter| &*filter.expression),
+            );
+            let judges = dispatch.would_judge_again(
+                state,
+                GroupKey { queue: queue.id, group: group.id },
+                seq,
+                changed.is_some() && now.is_some(),
+            );
+            has_group = has_group
+                || (judges && self.lets_pass(changed.or(now).unwrap_or_default(), stored));
         }
         (losers, !has_group)
     }
@@ -90,25 +120,42 @@ impl<'a> Groups<'a> {
 
 impl Shard {
     /// CHANGE_PREVIEW.
-    pub(in crate::shard) fn preview_change(&mut self, request: &wire::ChangePreview) -> Handled<wire::ChangeEffect> {
+    pub(in crate::shard) fn preview_change(
+        &mut self,
+        request: &wire::ChangePreview,
+    ) -> Handled<wire::ChangeEffect> {
         // What was published and settled before comes first.
         self.commit()?;
         let (options, notes) = self.admin().check_change(request)?;
         let queue = queue_of(&self.state, &request.queue)?;
         let mut cursor = Cursor::read(queue, &request.after)?;
-        let mut groups =
-            Groups { registry: &self.parts.registry, queue, changed: BTreeMap::new(), new: Vec::new(), compiled: BTreeMap::new() };
+        let mut groups = Groups {
+            registry: &self.parts.registry,
+            queue,
+            changed: BTreeMap::new(),
+            new: Vec::new(),
+            compiled: BTreeMap::new(),
+        };
         for wire::GroupUpdate { group, update, create_at } in &request.groups {
             match (create_at, update.as_ref().and_then(|update| update.filter.as_deref())) {
-                (Some(start), filter) => groups.new.push((start_of(queue, &self.clock, Some(start)), filter.unwrap_or_default())),
-                (None, filter) => groups.changed.extend(filter.map(|filter| (group.as_str(), filter))),
+                (Some(start), filter) => groups
+                    .new
+                    .push((start_of(queue, &self.clock, Some(start)), filter.unwrap_or_default())),
+                (None, filter) => {
+                    groups.changed.extend(filter.map(|filter| (group.as_str(), filter)))
+                }
             }
         }
-        let has_filters = !groups.changed.is_empty() || groups.new.iter().any(|(_, filter)| !filter.is_empty());
-        let mut effect = wire::ChangeEffect { notes: if request.after.is_empty() { notes } else { Vec::new() }, ..Default::default() };
+        let has_filters =
+            !groups.changed.is_empty() || groups.new.iter().any(|(_, filter)| !filter.is_empty());
+        let mut effect = wire::ChangeEffect {
+            notes: if request.after.is_empty() { notes } else { Vec::new() },
+            ..Default::default()
+        };
         let mut losses = BTreeMap::<&str, wire::GroupLoss>::new();
         let (now, mut meter) = (self.clock.now(), self.leader.jobs.budget.meter());
-        while let Some(seq) = queue.messages().next_at(cursor.next).filter(|seq| *seq < cursor.end) {
+        while let Some(seq) = queue.messages().next_at(cursor.next).filter(|seq| *seq < cursor.end)
+        {
             let facts = queue.messages().get(seq).expect("a stored message has facts");
             if options.as_ref().is_some_and(|options| cursor.held.lets_go(options, facts, now)) {
                 effect.removed += 1;
@@ -119,9 +166,13 @@ impl Shard {
             } else if has_filters {
                 let (losers, is_unmatched) = self
                     .payloads
-                    .with(queue.id, seq, |stored| groups.judge(&self.state, &self.leader.dispatch, seq, stored))?
+                    .with(queue.id, seq, |stored| {
+                        groups.judge(&self.state, &self.leader.dispatch, seq, stored)
+                    })?
                     .unwrap_or_default();
-                losers.into_iter().for_each(|group| losses.entry(&group.name).or_default().filtered += 1);
+                losers
+                    .into_iter()
+                    .for_each(|group| losses.entry(&group.name).or_default().filtered += 1);
                 effect.unmatched += u64::from(is_unmatched);
                 meter.count(facts.size as usize);
             } else {
@@ -135,7 +186,10 @@ impl Shard {
             }
         }
         self.leader.jobs.budget.charge(&meter);
-        effect.losses = losses.into_iter().map(|(group, loss)| wire::GroupLoss { group: group.to_owned(), ..loss }).collect();
+        effect.losses = losses
+            .into_iter()
+            .map(|(group, loss)| wire::GroupLoss { group: group.to_owned(), ..loss })
+            .collect();
         Ok(effect)
     }
 }

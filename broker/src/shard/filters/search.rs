@@ -1,4 +1,5 @@
-//! One step of a request with a filter. The reply says where the next step begins, so the broker keeps nothing between two steps.
+//! One step of a request with a filter. The reply says where the next step begins, so the broker
+//! keeps nothing between two steps.
 //!
 //! PEEK is here. `admin/` reads the dead letters, and asks a [`Search`] about each of them.
 
@@ -28,7 +29,8 @@ pub(in crate::shard) struct Search {
 }
 
 impl Search {
-    /// Counts a stored message as read, and says whether it matches. One that the request leaves out for another reason is not evaluated.
+    /// Counts a stored message as read, and says whether it matches. One that the request leaves
+    /// out for another reason is not evaluated.
     pub(in crate::shard) fn takes(&mut self, stored: &[u8], is_wanted: bool) -> bool {
         self.meter.count(stored.len());
         self.searched.read += 1;
@@ -42,8 +44,14 @@ impl Search {
             })
     }
 
-    /// The same for a record. One whose payload was left out cannot be evaluated, and does not match.
-    pub(in crate::shard) fn takes_record(&mut self, record: &Record<'_>, stored: &[u8], is_wanted: bool) -> bool {
+    /// The same for a record. One whose payload was left out cannot be evaluated, and does not
+    /// match.
+    pub(in crate::shard) fn takes_record(
+        &mut self,
+        record: &Record<'_>,
+        stored: &[u8],
+        is_wanted: bool,
+    ) -> bool {
         if !is_wanted || record.left_out_bytes.is_none() {
             return self.takes(stored, is_wanted);
         }
@@ -54,7 +62,8 @@ impl Search {
         self.takes(&[], false)
     }
 
-    /// Whether the step must end. All searches of a turn share one bound, but each reads a message, so that it comes to an end.
+    /// Whether the step must end. All searches of a turn share one bound, but each reads a message,
+    /// so that it comes to an end.
     pub(in crate::shard) fn is_enough(&self) -> bool {
         self.searched.read > 0 && self.meter.is_spent()
     }
@@ -62,9 +71,18 @@ impl Search {
 
 impl Shard {
     /// Begins a step among the messages of a queue, or among its dead letters.
-    pub(in crate::shard) fn begin_search(&self, queue: &str, expression: &str) -> Result<Search, wire::Error> {
+    pub(in crate::shard) fn begin_search(
+        &self,
+        queue: &str,
+        expression: &str,
+    ) -> Result<Search, wire::Error> {
         let matcher = Matcher::new(&self.parts.registry, queue, expression)?;
-        Ok(Search { matcher, now_ms: self.clock.wall(), meter: self.leader.jobs.budget.meter(), searched: wire::Searched::default() })
+        Ok(Search {
+            matcher,
+            now_ms: self.clock.wall(),
+            meter: self.leader.jobs.budget.meter(),
+            searched: wire::Searched::default(),
+        })
     }
 
     /// Ends a step that has left at most `left` messages.
@@ -74,8 +92,13 @@ impl Shard {
     }
 
     /// PEEK with a filter.
-    pub(in crate::shard) fn search(&mut self, requester: Requester, peek: &wire::Peek) -> Result<(), Fault> {
-        let begun = queue_of(&self.state, &peek.queue).and_then(|queue| Ok((queue.id, self.begin_search(&queue.name, &peek.filter)?)));
+    pub(in crate::shard) fn search(
+        &mut self,
+        requester: Requester,
+        peek: &wire::Peek,
+    ) -> Result<(), Fault> {
+        let begun = queue_of(&self.state, &peek.queue)
+            .and_then(|queue| Ok((queue.id, self.begin_search(&queue.name, &peek.filter)?)));
         let (id, mut search) = match begun {
             Ok(begun) => begun,
             Err(error) => {
@@ -85,7 +108,10 @@ impl Shard {
         };
         let queue = self.state.queue(id).expect("just found");
         let (messages, max) = (queue.messages(), (peek.max as usize).clamp(1, LISTED_MAX));
-        let from = peek.start_at.as_ref().map_or(peek.from_seq, |start| start_of(queue, &self.clock, Some(start)));
+        let from = peek
+            .start_at
+            .as_ref()
+            .map_or(peek.from_seq, |start| start_of(queue, &self.clock, Some(start)));
         let (mut next, mut found, mut fetched) = (messages.next_at(from), 0, Vec::new());
         let size = |seq: Seq| messages.get(seq).map_or(0, |facts| facts.size as usize);
         while let Some(seq) = next
@@ -106,7 +132,9 @@ impl Shard {
         }
         let left = next.map_or(0, |next| queue.next_seq() - next);
         let searched = Some(self.end_search(search, left));
-        fetched.extend(wire::Fetched { messages: Vec::new(), next_seq: next, searched }.encode_to_vec());
+        fetched.extend(
+            wire::Fetched { messages: Vec::new(), next_seq: next, searched }.encode_to_vec(),
+        );
         let mut bytes = Vec::with_capacity(fetched.len() + 16);
         encode_payload_frame(&mut bytes, Opcode::Fetched, requester.request_id, &fetched);
         self.leader.replies.push(Reply::Frames { session: requester.session, bytes });

@@ -1,6 +1,7 @@
 //! The filters of tails. A tail keeps the version of the contract that was active when it began.
 //!
-//! The core's reader knows no filter: it hands out each message, and gets the credit back for one that does not match.
+//! The core's reader knows no filter: it hands out each message, and gets the credit back for one
+//! that does not match.
 
 use std::collections::BTreeMap;
 
@@ -26,7 +27,10 @@ pub(in crate::shard) struct Tails {
 
 impl Tails {
     fn of(&self, session: SessionId) -> impl Iterator<Item = SubscriptionKey> {
-        self.open.range(SubscriptionKey { session, number: 0 }..).map(|(key, _)| *key).take_while(move |key| key.session == session)
+        self.open
+            .range(SubscriptionKey { session, number: 0 }..)
+            .map(|(key, _)| *key)
+            .take_while(move |key| key.session == session)
     }
 
     /// A subscription of any role has ended.
@@ -41,15 +45,26 @@ impl Tails {
 
 impl Shard {
     /// Gives a new tail the filter of its request, if that has one.
-    pub(in crate::shard) fn filter_tail(&mut self, key: SubscriptionKey, consume: &wire::Consume) -> Result<(), wire::Error> {
+    pub(in crate::shard) fn filter_tail(
+        &mut self,
+        key: SubscriptionKey,
+        consume: &wire::Consume,
+    ) -> Result<(), wire::Error> {
         if consume.filter.is_empty() {
             return Ok(());
         }
         if self.leader.filters.tails.of(key.session).count() >= OF_SESSION_MAX {
-            let text = format!("this connection has {OF_SESSION_MAX} tails with a filter; end one, or open another connection");
+            let text = format!(
+                "this connection has {OF_SESSION_MAX} tails with a filter; end one, or open \
+                 another connection"
+            );
             return Err(ErrorCode::InvalidArgument.with(text).detail("limit", OF_SESSION_MAX));
         }
-        self.leader.filters.tails.open.insert(key, Matcher::new(&self.parts.registry, &consume.queue, &consume.filter)?);
+        self.leader
+            .filters
+            .tails
+            .open
+            .insert(key, Matcher::new(&self.parts.registry, &consume.queue, &consume.filter)?);
         Ok(())
     }
 
@@ -58,9 +73,12 @@ impl Shard {
         self.leader.filters.of_tails.is_spent()
     }
 
-    /// Whether a reader is to get the message that dispatch has just given it. If not, the reader goes on as if there had been none.
+    /// Whether a reader is to get the message that dispatch has just given it. If not, the reader
+    /// goes on as if there had been none.
     pub(in crate::shard) fn reader_takes(&mut self, reading: &Reading) -> Result<bool, Fault> {
-        let Some(matcher) = self.leader.filters.tails.open.get(&reading.subscription) else { return Ok(true) };
+        let Some(matcher) = self.leader.filters.tails.open.get(&reading.subscription) else {
+            return Ok(true);
+        };
         let mut meter = self.leader.filters.of_tails.meter();
         let verdict = self.payloads.with(reading.queue, reading.seq, |stored| {
             meter.count(stored.len());
@@ -71,8 +89,15 @@ impl Shard {
             Some(Ok(true)) => return Ok(true),
             Some(Ok(false)) | None => {}
             Some(Err(reason)) => {
-                let first = || wire::Searched { reason: reason.into(), ..wire::Searched::default() };
-                self.leader.filters.tails.unevaluated.entry(reading.subscription).or_insert_with(first).unevaluated += 1;
+                let first =
+                    || wire::Searched { reason: reason.into(), ..wire::Searched::default() };
+                self.leader
+                    .filters
+                    .tails
+                    .unevaluated
+                    .entry(reading.subscription)
+                    .or_insert_with(first)
+                    .unevaluated += 1;
             }
         }
         self.leader.dispatch.pass_over(reading);
@@ -82,9 +107,15 @@ impl Shard {
     /// Tells the tails how many messages their filters could not evaluate in this turn.
     pub(in crate::shard) fn report_to_tails(&mut self) {
         while let Some((key, searched)) = self.leader.filters.tails.unevaluated.pop_first() {
-            let report =
-                wire::Deliver { subscription: wire_number(key), messages: Vec::new(), searched: Some(searched), report_begun: false };
-            if self.send(key.session, |out| encode_frame(out, Opcode::Message, None, &report)) > ALLOWANCE_BYTES {
+            let report = wire::Deliver {
+                subscription: wire_number(key),
+                messages: Vec::new(),
+                searched: Some(searched),
+                report_begun: false,
+            };
+            if self.send(key.session, |out| encode_frame(out, Opcode::Message, None, &report))
+                > ALLOWANCE_BYTES
+            {
                 self.throttle_if_behind(key.session);
             }
         }

@@ -1,7 +1,8 @@
-//! Costly filters of groups run on a thread of their own, so that other clients do not wait for them.
+//! Costly filters of groups run on a thread of their own, so that other clients do not wait for
+//! them.
 //!
-//! A filter is costly while one of its last evaluations took many steps. Its group then waits for each verdict as it waits for the
-//! disk. This module does not know what follows from a verdict.
+//! A filter is costly while one of its last evaluations took many steps. Its group then waits for
+//! each verdict as it waits for the disk. This module does not know what follows from a verdict.
 
 use std::sync::mpsc::Sender;
 use std::sync::{Arc, OnceLock};
@@ -41,7 +42,8 @@ pub(super) struct Cost {
 }
 
 impl Worker {
-    /// As [`Matcher::matches`]. `None`: the thread judges the message, and sends [`Command::Judged`] to `back`. Ask again then.
+    /// As [`Matcher::matches`]. `None`: the thread judges the message, and sends
+    /// [`Command::Judged`] to `back`. Ask again then.
     pub(super) fn matches(
         &mut self,
         back: &Sender<Command>,
@@ -65,14 +67,23 @@ impl Worker {
             }
             None => matcher.matches_counting(stored, NOW_MS),
         };
-        cost.left = if steps >= COSTLY_STEPS { CHEAP_IN_A_ROW } else { cost.left.saturating_sub(1) };
+        cost.left =
+            if steps >= COSTLY_STEPS { CHEAP_IN_A_ROW } else { cost.left.saturating_sub(1) };
         Some(matches)
     }
 
-    /// Starts an evaluation on the thread, and returns the cell that receives its outcome. `None`: no thread can be started.
-    fn evaluate(&mut self, back: &Sender<Command>, matcher: &Matcher, queue: QueueId, stored: &[u8]) -> Option<Arc<OnceLock<Outcome>>> {
+    /// Starts an evaluation on the thread, and returns the cell that receives its outcome. `None`:
+    /// no thread can be started.
+    fn evaluate(
+        &mut self,
+        back: &Sender<Command>,
+        matcher: &Matcher,
+        queue: QueueId,
+        stored: &[u8],
+    ) -> Option<Arc<OnceLock<Outcome>>> {
         let outcome = Arc::new(OnceLock::new());
-        let (matcher, stored, back, cell) = (matcher.clone(), stored.to_vec(), back.clone(), Arc::clone(&outcome));
+        let (matcher, stored, back, cell) =
+            (matcher.clone(), stored.to_vec(), back.clone(), Arc::clone(&outcome));
         let task = move || {
             cell.get_or_init(|| matcher.matches_counting(&stored, NOW_MS));
             drop(back.send(Command::Judged(queue)));

@@ -17,7 +17,8 @@ pub(super) enum Severity {
 /// How much a queue deserves a series.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Claim {
-    /// Its worst trouble in the last hour. An operator wants to see a trouble also after it has ended.
+    /// Its worst trouble in the last hour. An operator wants to see a trouble also after it has
+    /// ended.
     severity: Severity,
     troubled_at: Millis,
     /// About its messages in the last hour, in thousandths.
@@ -27,18 +28,23 @@ pub(super) struct Claim {
 impl Claim {
     /// The claim of a queue whose series comes from an earlier run.
     pub(super) fn of(series: &Series) -> Claim {
-        Claim { traffic: series.hour.iter().map(|(_, step)| traffic(step)).sum(), ..Claim::default() }
+        Claim {
+            traffic: series.hour.iter().map(|(_, step)| traffic(step)).sum(),
+            ..Claim::default()
+        }
     }
 
     /// Takes in the next sample.
     pub(super) fn update(&mut self, now: Millis, sample: Step, severity: Severity) {
-        self.traffic = self.traffic - self.traffic.div_ceil(HOUR.span_ms() / STEP_MS) + traffic(sample);
+        self.traffic =
+            self.traffic - self.traffic.div_ceil(HOUR.span_ms() / STEP_MS) + traffic(sample);
         if severity >= self.severity || now >= self.troubled_at + HOUR.span_ms() {
             (self.severity, self.troubled_at) = (severity, now);
         }
     }
 
-    /// A queue keeps its series until another one is twice as busy. Otherwise similar queues would take turns, and lose their history.
+    /// A queue keeps its series until another one is twice as busy. Otherwise similar queues would
+    /// take turns, and lose their history.
     pub(super) fn rank(self, has_series: bool) -> Rank {
         (self.severity, if has_series { 2 * self.traffic + 1 } else { self.traffic })
     }
@@ -62,7 +68,9 @@ pub(super) struct Candidate {
 /// Keeps the candidates that get a series. Among equals the older queue wins.
 pub(super) fn choose(candidates: &mut Vec<Candidate>) {
     if candidates.len() > QUEUES_MAX {
-        candidates.select_nth_unstable_by(QUEUES_MAX, |a, b| b.rank.cmp(&a.rank).then(a.queue.cmp(&b.queue)));
+        candidates.select_nth_unstable_by(QUEUES_MAX, |a, b| {
+            b.rank.cmp(&a.rank).then(a.queue.cmp(&b.queue))
+        });
         candidates.truncate(QUEUES_MAX);
     }
 }

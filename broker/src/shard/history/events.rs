@@ -14,28 +14,52 @@ impl Shard {
     /// A version of a queue's contract has become the active one.
     pub(in crate::shard) fn mark_contract(&mut self, queue: QueueId, version: u32) {
         let text = format!("contract version {version} became active");
-        self.history.history.marks.add(Mark::new(self.clock.now(), Kind::Contract, Some(queue), "", &text));
+        self.history.history.marks.add(Mark::new(
+            self.clock.now(),
+            Kind::Contract,
+            Some(queue),
+            "",
+            &text,
+        ));
     }
 
-    /// A connection is gone, and has not ended its subscriptions. Call it before dispatch closes them.
+    /// A connection is gone, and has not ended its subscriptions. Call it before dispatch closes
+    /// them.
     pub(in crate::shard) fn mark_lost_consumers(&mut self, session: SessionId) {
-        let groups: Vec<GroupKey> = self.leader.dispatch.groups_of(session).take(SUBSCRIPTIONS_MAX).collect();
-        groups.into_iter().for_each(|group| self.mark_consumer(session, group, "lost its consumer"));
+        let groups: Vec<GroupKey> =
+            self.leader.dispatch.groups_of(session).take(SUBSCRIPTIONS_MAX).collect();
+        groups
+            .into_iter()
+            .for_each(|group| self.mark_consumer(session, group, "lost its consumer"));
     }
 
-    /// A consumer unsubscribes. That needs a mark only if it is the last one of its group. Call it before dispatch closes the subscription.
+    /// A consumer unsubscribes. That needs a mark only if it is the last one of its group. Call it
+    /// before dispatch closes the subscription.
     pub(in crate::shard) fn mark_leaving_consumer(&mut self, key: SubscriptionKey) {
-        if let Some(group) =
-            self.leader.dispatch.group_of_subscription(key).filter(|group| self.leader.dispatch.group_stats(*group).consumers == 1)
+        if let Some(group) = self
+            .leader
+            .dispatch
+            .group_of_subscription(key)
+            .filter(|group| self.leader.dispatch.group_stats(*group).consumers == 1)
         {
             self.mark_consumer(key.session, group, "was left by its last consumer");
         }
     }
 
     fn mark_consumer(&mut self, session: SessionId, key: GroupKey, what: &str) {
-        let Some(group) = self.state.queue(key.queue).and_then(|queue| queue.groups().get(&key.group)) else { return };
+        let Some(group) =
+            self.state.queue(key.queue).and_then(|queue| queue.groups().get(&key.group))
+        else {
+            return;
+        };
         let client = self.sessions.get(session).map_or("", |session| &*session.client);
         let text = format!("group {} {what} {client}", group.name);
-        self.history.history.marks.add(Mark::new(self.clock.now(), Kind::ConsumerLost, Some(key.queue), client, text.trim_end()));
+        self.history.history.marks.add(Mark::new(
+            self.clock.now(),
+            Kind::ConsumerLost,
+            Some(key.queue),
+            client,
+            text.trim_end(),
+        ));
     }
 }

@@ -1,7 +1,8 @@
-//! The file `history` in the data directory. An orderly stop writes it, and the next start reads it.
+//! The file `history` in the data directory. An orderly stop writes it, and the next start reads
+//! it.
 //!
-//! Nothing else reads it, and nothing depends on it. So it is not synced, and a file that is not sound is ignored. All numbers are
-//! little-endian:
+//! Nothing else reads it, and nothing depends on it. So it is not synced, and a file that is not
+//! sound is ignored. All numbers are little-endian:
 //!
 //! ```text
 //! file    "QWERQHIS", version: u32, the broker's series, count: u32, (queue id: u32, series)*, count: u32, mark*, CRC-32C of all that: u32, times?
@@ -46,7 +47,8 @@ impl Unsaved {
     /// Replaces the file. After a failure the old file stays, and the log says so.
     pub(crate) fn save(self) {
         let new = self.path.with_extension("new");
-        let written = File::create(&new).and_then(|file| write(&self.history, BufWriter::new(file)));
+        let written =
+            File::create(&new).and_then(|file| write(&self.history, BufWriter::new(file)));
         if let Err(error) = written.and_then(|()| fs::rename(&new, &self.path)) {
             tracing::warn!(%error, path = %self.path.display(), "cannot save the history of figures; no message is affected");
             // A full disk needs the room.
@@ -59,8 +61,13 @@ impl Unsaved {
 pub(super) fn load(path: &Path) -> History {
     File::open(path).and_then(|file| read(BufReader::new(file))).unwrap_or_else(|error| {
         if error.kind() != ErrorKind::NotFound {
-            let why = if error.kind() == ErrorKind::UnexpectedEof { "it is cut off".to_owned() } else { error.to_string() };
-            tracing::warn!(why, path = %path.display(), "cannot read the history of figures, so it begins anew; no message is affected");
+            let why = if error.kind() == ErrorKind::UnexpectedEof {
+                "it is cut off".to_owned()
+            } else {
+                error.to_string()
+            };
+            tracing::warn!(why, path = %path.display(), "cannot read the history of figures, so \
+                it begins anew; no message is affected");
         }
         History::default()
     })
@@ -85,7 +92,12 @@ pub(super) fn write(history: &History, file: impl Write) -> io::Result<()> {
     file.write_all(&checksum.to_le_bytes())?;
     for series in [&history.broker].into_iter().chain(history.queues.values()) {
         out.clear();
-        series.hour.steps.iter().chain(&series.week.steps).for_each(|step| out.put_u32_le(step.handler_ms));
+        series
+            .hour
+            .steps
+            .iter()
+            .chain(&series.week.steps)
+            .for_each(|step| out.put_u32_le(step.handler_ms));
         file.write_all(&out)?;
     }
     let checksum = file.crc32c();
@@ -103,7 +115,9 @@ fn put_series(out: &mut Vec<u8>, series: &Series) {
         out.put_u64_le(ring.first);
         put_count(out, ring.steps.len());
         for &Step { backlog, wait, published, acked, failed, .. } in &ring.steps {
-            [backlog, wait, published, acked, failed].into_iter().for_each(|figure| out.put_u32_le(figure));
+            [backlog, wait, published, acked, failed]
+                .into_iter()
+                .for_each(|figure| out.put_u32_le(figure));
         }
     }
 }
@@ -126,7 +140,8 @@ pub(super) fn read(file: impl Read) -> io::Result<History> {
     if input.u32()? != VERSION {
         return Err(io::Error::other("a newer version of the broker has written it"));
     }
-    let (mut history, mut queues) = (History { broker: input.series()?, ..History::default() }, Vec::new());
+    let (mut history, mut queues) =
+        (History { broker: input.series()?, ..History::default() }, Vec::new());
     for _ in 0..input.count(QUEUES_MAX)? {
         queues.push((QueueId(input.u32()?), input.series()?));
     }
@@ -134,8 +149,13 @@ pub(super) fn read(file: impl Read) -> io::Result<History> {
         history.marks.0.push(input.mark()?);
     }
     input.checksum()?;
-    let series = [&mut history.broker].into_iter().chain(queues.iter_mut().map(|(_, series)| series));
-    input.handler_times(series.flat_map(|series| series.hour.steps.iter_mut().chain(&mut series.week.steps)).collect())?;
+    let series =
+        [&mut history.broker].into_iter().chain(queues.iter_mut().map(|(_, series)| series));
+    input.handler_times(
+        series
+            .flat_map(|series| series.hour.steps.iter_mut().chain(&mut series.week.steps))
+            .collect(),
+    )?;
     history.queues.extend(queues);
     Ok(history)
 }
@@ -171,7 +191,9 @@ impl<R: Read> Input<R> {
 
     fn handler_times(&mut self, steps: Vec<&mut Step>) -> io::Result<()> {
         let mut times = Vec::new();
-        if self.0.by_ref().take((steps.len() * size_of::<u32>()) as u64).read_to_end(&mut times)? == 0 {
+        if self.0.by_ref().take((steps.len() * size_of::<u32>()) as u64).read_to_end(&mut times)?
+            == 0
+        {
             return Ok(());
         }
         for (step, mut time) in steps.into_iter().zip(times.chunks_exact(size_of::<u32>())) {
@@ -181,21 +203,31 @@ impl<R: Read> Input<R> {
     }
 
     fn series(&mut self) -> io::Result<Series> {
-        Ok(Series { created_at: self.u64()?, hour: self.ring(HOUR)?, week: self.ring(WEEK)?, last: Step::default() })
+        Ok(Series {
+            created_at: self.u64()?,
+            hour: self.ring(HOUR)?,
+            week: self.ring(WEEK)?,
+            last: Step::default(),
+        })
     }
 
     fn ring(&mut self, scale: Scale) -> io::Result<Ring> {
         let (first, count) = (self.u64()?, self.count(scale.places())?);
         let step = |mut bytes: &[u8]| {
-            let [backlog, wait, published, acked, failed] = std::array::from_fn(|_| bytes.get_u32_le());
+            let [backlog, wait, published, acked, failed] =
+                std::array::from_fn(|_| bytes.get_u32_le());
             Step { backlog, wait, published, acked, failed, handler_ms: 0 }
         };
-        Ok(Ring { first, steps: self.bytes(count * STEP_BYTES)?.chunks_exact(STEP_BYTES).map(step).collect() })
+        Ok(Ring {
+            first,
+            steps: self.bytes(count * STEP_BYTES)?.chunks_exact(STEP_BYTES).map(step).collect(),
+        })
     }
 
     fn mark(&mut self) -> io::Result<Mark> {
         let (at, kind) = (self.u64()?, Kind::ALL[self.count(Kind::ALL.len() - 1)?]);
-        let (queue, client, more) = (u32::try_from(self.u64()?).ok().map(QueueId), self.u32()?, self.u32()?);
+        let (queue, client, more) =
+            (u32::try_from(self.u64()?).ok().map(QueueId), self.u32()?, self.u32()?);
         let length = self.count(TEXT_BYTES_MAX)?;
         let text = String::from_utf8(self.bytes(length)?).map_err(|_| damaged())?;
         Ok(Mark { at, kind, queue, client, more, text: text.into() })

@@ -1,4 +1,5 @@
-//! Marks: events that may explain a curve. Their number is bounded, and an event that repeats pushes out only its own kind.
+//! Marks: events that may explain a curve. Their number is bounded, and an event that repeats
+//! pushes out only its own kind.
 
 use qwerq_core::{Millis, QueueId};
 use qwerq_proto::Excerpt;
@@ -13,7 +14,8 @@ const FOLDED_MS: Millis = 60_000;
 
 pub(super) const TEXT_BYTES_MAX: usize = 256;
 
-/// What the marks take at most. The list, and a text that was formatted, may have twice the room that they use.
+/// What the marks take at most. The list, and a text that was formatted, may have twice the room
+/// that they use.
 pub(super) const BYTES_MAX: usize = 2 * MARKS_MAX * (size_of::<Mark>() + TEXT_BYTES_MAX);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -50,12 +52,29 @@ pub(super) struct Mark {
 }
 
 impl Mark {
-    pub(super) fn new(at: Millis, kind: Kind, queue: Option<QueueId>, client: &str, text: &str) -> Mark {
-        Mark { at, kind, queue, client: crc32c::crc32c(client.as_bytes()), more: 0, text: text.into() }
+    pub(super) fn new(
+        at: Millis,
+        kind: Kind,
+        queue: Option<QueueId>,
+        client: &str,
+        text: &str,
+    ) -> Mark {
+        Mark {
+            at,
+            kind,
+            queue,
+            client: crc32c::crc32c(client.as_bytes()),
+            more: 0,
+            text: text.into(),
+        }
     }
 
     pub(super) fn words(&self) -> String {
-        if self.more == 0 { self.text.to_string() } else { format!("{}, and {} more within a minute", self.text, self.more) }
+        if self.more == 0 {
+            self.text.to_string()
+        } else {
+            format!("{}, and {} more within a minute", self.text, self.more)
+        }
     }
 }
 
@@ -66,7 +85,9 @@ pub(super) struct Marks(pub(super) Vec<Mark>);
 impl Marks {
     pub(super) fn add(&mut self, mark: Mark) {
         let mut recent = self.0.iter_mut().rev().take_while(|known| known.at + FOLDED_MS > mark.at);
-        let folded = recent.find(|known| mark.kind == Kind::ConsumerLost && (known.kind, known.queue) == (mark.kind, mark.queue));
+        let folded = recent.find(|known| {
+            mark.kind == Kind::ConsumerLost && (known.kind, known.queue) == (mark.kind, mark.queue)
+        });
         if let Some(known) = folded {
             known.more = known.more.saturating_add(1);
             return;
@@ -77,16 +98,22 @@ impl Marks {
         self.0.push(mark);
     }
 
-    /// The oldest mark of the same queue or client, if they have many. In a full list it is the oldest of the most frequent kind.
+    /// The oldest mark of the same queue or client, if they have many. In a full list it is the
+    /// oldest of the most frequent kind.
     fn gives_way_to(&self, new: &Mark) -> Option<usize> {
-        let is_alike = |mark: &Mark| mark.kind == new.kind && (mark.queue == new.queue || (new.client != 0 && mark.client == new.client));
+        let is_alike = |mark: &Mark| {
+            mark.kind == new.kind
+                && (mark.queue == new.queue || (new.client != 0 && mark.client == new.client))
+        };
         if self.0.iter().filter(|mark| is_alike(mark)).count() >= ALIKE_MAX {
             return self.0.iter().position(is_alike);
         }
         if self.0.len() < MARKS_MAX {
             return None;
         }
-        let kind = Kind::ALL.into_iter().max_by_key(|kind| self.0.iter().filter(|mark| mark.kind == *kind).count())?;
+        let kind = Kind::ALL
+            .into_iter()
+            .max_by_key(|kind| self.0.iter().filter(|mark| mark.kind == *kind).count())?;
         self.0.iter().position(|mark| mark.kind == kind)
     }
 }

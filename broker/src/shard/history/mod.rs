@@ -1,7 +1,9 @@
-//! The history of this node: an hour and a week of figures, for the broker and for up to 500 queues, and marks of events.
+//! The history of this node: an hour and a week of figures, for the broker and for up to 500
+//! queues, and marks of events.
 //!
-//! All times are logical ones, so a wall clock that is set leaves no gap and no overlap. Replies convert them. The history decides nothing,
-//! and is no part of the state. Read on in `sampling.rs`; docs/adr/0049-history-is-sampled-by-the-shard.md has the reasons.
+//! All times are logical ones, so a wall clock that is set leaves no gap and no overlap. Replies
+//! convert them. The history decides nothing, and is no part of the state. Read on in
+//! `sampling.rs`; docs/adr/0049-history-is-sampled-by-the-shard.md has the reasons.
 
 mod choice;
 mod events;
@@ -28,9 +30,11 @@ const QUEUES_MAX: usize = 500;
 const BYTES_MAX: usize = 20_000_000;
 
 /// A hash table has up to twice as many places as entries.
-const TABLE_BYTES_MAX: usize = 2 * QUEUES_MAX.next_power_of_two() * (size_of::<(QueueId, Series)>() + 1);
+const TABLE_BYTES_MAX: usize =
+    2 * QUEUES_MAX.next_power_of_two() * (size_of::<(QueueId, Series)>() + 1);
 
-const _: () = assert!((QUEUES_MAX + 1) * series::BYTES_MAX + TABLE_BYTES_MAX + marks::BYTES_MAX <= BYTES_MAX);
+const _: () =
+    assert!((QUEUES_MAX + 1) * series::BYTES_MAX + TABLE_BYTES_MAX + marks::BYTES_MAX <= BYTES_MAX);
 
 /// What outlives a restart.
 #[derive(Debug, Default, PartialEq, Eq)]

@@ -16,8 +16,14 @@ const TREND_POINTS: usize = 30;
 
 impl Shard {
     /// HISTORY.
-    pub(in crate::shard) fn history_get(&mut self, requester: Requester, request: &wire::History) -> Handled<wire::HistoryResponse> {
-        let Some(who) = self.sessions.get(requester.session).map(|session| session.caller.who.clone()) else {
+    pub(in crate::shard) fn history_get(
+        &mut self,
+        requester: Requester,
+        request: &wire::History,
+    ) -> Handled<wire::HistoryResponse> {
+        let Some(who) =
+            self.sessions.get(requester.session).map(|session| session.caller.who.clone())
+        else {
             return Err(NoReply::Deferred);
         };
         let now = self.clock.now();
@@ -25,22 +31,39 @@ impl Shard {
         Ok(self.history_for(&who, request, now)?)
     }
 
-    fn history_for(&self, who: &Who, request: &wire::History, now: Millis) -> Result<wire::HistoryResponse, wire::Error> {
+    fn history_for(
+        &self,
+        who: &Who,
+        request: &wire::History,
+        now: Millis,
+    ) -> Result<wire::HistoryResponse, wire::Error> {
         let span_ms = if request.span_ms == 0 { HOUR.span_ms() } else { request.span_ms };
         let Some(scale) = [HOUR, WEEK].into_iter().find(|scale| span_ms <= scale.span_ms()) else {
-            let text = format!("the history goes back 7d, not {}; ask for a shorter time", duration::format_ms(span_ms));
+            let text = format!(
+                "the history goes back 7d, not {}; ask for a shorter time",
+                duration::format_ms(span_ms)
+            );
             return Err(ErrorCode::InvalidArgument.with(text));
         };
-        let named = (!request.queue.is_empty()).then(|| queue_of(&self.state, &request.queue)).transpose()?;
+        let named = (!request.queue.is_empty())
+            .then(|| queue_of(&self.state, &request.queue))
+            .transpose()?;
         let shown = |id: QueueId| {
-            self.state.queue(id).filter(|queue| named.map_or_else(|| who.may(Right::Look, &queue.name), |named| named.id == id))
+            self.state.queue(id).filter(|queue| {
+                named.map_or_else(|| who.may(Right::Look, &queue.name), |named| named.id == id)
+            })
         };
         let history = &self.history.history;
         let series: Vec<&Series> = match named {
             Some(queue) => history.queues.get(&queue.id).into_iter().collect(),
             // Only the pattern for all queues matches an empty name.
             None if who.may(Right::Look, "") => vec![&history.broker],
-            None => history.queues.iter().filter(|(id, _)| shown(**id).is_some_and(|queue| !queue.is_dlq())).map(|(_, of)| of).collect(),
+            None => history
+                .queues
+                .iter()
+                .filter(|(id, _)| shown(**id).is_some_and(|queue| !queue.is_dlq()))
+                .map(|(_, of)| of)
+                .collect(),
         };
         // All times get the present offset of the wall clock, so that they stay in order.
         let wall_now = self.clock.wall_at(now);
@@ -54,11 +77,22 @@ impl Shard {
             failed: step.failed.into(),
             handler_ms: step.mean_handler_ms(),
         });
-        let marks = history.marks.0.iter().filter(|mark| mark.at + span_ms >= now).filter_map(|mark| {
-            let queue = mark.queue.map_or(Some(""), |id| shown(id).map(|queue| &*queue.name))?;
-            Some(wire::HistoryMark { at_ms: wall(mark.at), kind: mark.kind.word().to_owned(), queue: queue.to_owned(), text: mark.words() })
-        });
-        Ok(wire::HistoryResponse { step_ms: scale.step_ms, steps: steps.collect(), marks: marks.collect() })
+        let marks =
+            history.marks.0.iter().filter(|mark| mark.at + span_ms >= now).filter_map(|mark| {
+                let queue =
+                    mark.queue.map_or(Some(""), |id| shown(id).map(|queue| &*queue.name))?;
+                Some(wire::HistoryMark {
+                    at_ms: wall(mark.at),
+                    kind: mark.kind.word().to_owned(),
+                    queue: queue.to_owned(),
+                    text: mark.words(),
+                })
+            });
+        Ok(wire::HistoryResponse {
+            step_ms: scale.step_ms,
+            steps: steps.collect(),
+            marks: marks.collect(),
+        })
     }
 
     /// For each name the backlog of that queue in the last hour, the oldest value first.
@@ -67,20 +101,34 @@ impl Shard {
         self.history.catch_up(now);
         let trend = |queue: &Queue| {
             let series = self.history.history.queues.get(&queue.id)?;
-            let backlogs: Vec<u64> = sums(&[series], HOUR, HOUR.span_ms(), now).map(|(_, step)| step.backlog.into()).collect();
+            let backlogs: Vec<u64> = sums(&[series], HOUR, HOUR.span_ms(), now)
+                .map(|(_, step)| step.backlog.into())
+                .collect();
             let points = backlogs.rchunks(backlogs.len().div_ceil(TREND_POINTS).max(1)).rev();
             Some(points.filter_map(|steps| steps.iter().copied().max()).collect::<Vec<u64>>())
         };
-        names.iter().map(|name| self.state.queue_named(name).and_then(trend).unwrap_or_default()).collect()
+        names
+            .iter()
+            .map(|name| self.state.queue_named(name).and_then(trend).unwrap_or_default())
+            .collect()
     }
 }
 
-/// The steps that have ended in the last `span_ms`, each with its end. A step that none of the series has is missing.
-fn sums(series: &[&Series], scale: Scale, span_ms: Millis, now: Millis) -> impl Iterator<Item = (Millis, Step)> + use<> {
+/// The steps that have ended in the last `span_ms`, each with its end. A step that none of the
+/// series has is missing.
+fn sums(
+    series: &[&Series],
+    scale: Scale,
+    span_ms: Millis,
+    now: Millis,
+) -> impl Iterator<Item = (Millis, Step)> + use<> {
     let numbers = now.saturating_sub(span_ms) / scale.step_ms + 1..=now / scale.step_ms;
     let mut sums: Vec<Option<Step>> = numbers.clone().map(|_| None).collect();
     for (number, step) in series.iter().flat_map(|series| series.ring(scale).iter()) {
-        if let Some(sum) = number.checked_sub(*numbers.start()).and_then(|at| sums.get_mut(usize::try_from(at).ok()?)) {
+        if let Some(sum) = number
+            .checked_sub(*numbers.start())
+            .and_then(|at| sums.get_mut(usize::try_from(at).ok()?))
+        {
             *sum = Some(sum.unwrap_or_default().beside(step));
         }
     }

@@ -1,6 +1,8 @@
-//! Takes the samples: at the end of each step the leader goes through all queues, a few in each turn.
+//! Takes the samples: at the end of each step the leader goes through all queues, a few in each
+//! turn.
 //!
-//! While nothing happens the shard sets no timer and takes no sample. It adds those steps later, from the last sample.
+//! While nothing happens the shard sets no timer and takes no sample. It adds those steps later,
+//! from the last sample.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -33,7 +35,8 @@ pub(in crate::shard) struct Recorder {
     done: u64,
     /// A batch was applied since the last pass began.
     pub(in crate::shard) has_entries: bool,
-    /// The numbers of deliveries and of leases when the last pass began. They change without an entry.
+    /// The numbers of deliveries and of leases when the last pass began. They change without an
+    /// entry.
     deliveries: (u64, u64),
     queues: FxHashMap<QueueId, Known>,
 }
@@ -74,7 +77,11 @@ impl Recorder {
     pub(in crate::shard) fn load(data_dir: &Path) -> Recorder {
         let path = data_dir.join(file::NAME);
         let history = file::load(&path);
-        let queues = history.queues.iter().map(|(queue, series)| (*queue, Known { counted: [0; 4], claim: Claim::of(series) })).collect();
+        let queues = history
+            .queues
+            .iter()
+            .map(|(queue, series)| (*queue, Known { counted: [0; 4], claim: Claim::of(series) }))
+            .collect();
         Recorder { history, file: Some(path), queues, ..Recorder::default() }
     }
 
@@ -90,7 +97,10 @@ impl Recorder {
         let number = now / STEP_MS;
         if matches!(self.phase, Phase::Idle) && number > self.done {
             let History { broker, queues, .. } = &mut self.history;
-            queues.values_mut().chain([broker]).for_each(|series| series.add_idle(self.done, number));
+            queues
+                .values_mut()
+                .chain([broker])
+                .for_each(|series| series.add_idle(self.done, number));
             self.done = number;
         }
     }
@@ -103,15 +113,18 @@ impl Recorder {
 }
 
 impl Shard {
-    /// The node begins to serve. `what` is the text of the mark. Meanwhile another leader, an older version or a repair may have
-    /// deleted queues.
+    /// The node begins to serve. `what` is the text of the mark. Meanwhile another leader, an older
+    /// version or a repair may have deleted queues.
     pub(in crate::shard) fn begin_history(&mut self, what: &str) {
         let (now, state, recorder) = (self.clock.now(), &self.state, &mut self.history);
         let created_at = |queue: &QueueId| state.queue(*queue).map(|queue| queue.created_at);
         let History { broker, queues, marks } = &mut recorder.history;
         queues.retain(|queue, series| created_at(queue) == Some(series.created_at));
         queues.values_mut().chain([broker]).for_each(|series| series.forget_after(now));
-        marks.0.retain(|mark| mark.at <= now && mark.queue.is_none_or(|queue| created_at(&queue).is_some_and(|at| at <= mark.at)));
+        marks.0.retain(|mark| {
+            mark.at <= now
+                && mark.queue.is_none_or(|queue| created_at(&queue).is_some_and(|at| at <= mark.at))
+        });
         marks.add(Mark::new(now, Kind::Start, None, "", what));
         recorder.queues.retain(|queue, _| created_at(queue).is_some());
         (recorder.phase, recorder.done) = (Phase::Due, now / STEP_MS);
@@ -139,7 +152,9 @@ impl Shard {
     pub(in crate::shard) fn until_history_due(&self) -> Option<Duration> {
         match self.history.phase {
             Phase::Off | Phase::Idle => None,
-            Phase::Due => Some(Duration::from_millis(((self.history.done + 1) * STEP_MS).saturating_sub(self.clock.now()))),
+            Phase::Due => Some(Duration::from_millis(
+                ((self.history.done + 1) * STEP_MS).saturating_sub(self.clock.now()),
+            )),
             Phase::Sampling(_) => Some(Duration::ZERO),
         }
     }
@@ -155,7 +170,9 @@ impl Shard {
         if matches!(self.history.phase, Phase::Sampling(_)) {
             self.continue_pass();
         }
-        if matches!(self.history.phase, Phase::Idle) && (self.history.has_entries || self.history.deliveries != self.deliveries()) {
+        if matches!(self.history.phase, Phase::Idle)
+            && (self.history.has_entries || self.history.deliveries != self.deliveries())
+        {
             self.history.catch_up(self.clock.now());
             self.history.phase = Phase::Due;
         }
@@ -167,22 +184,44 @@ impl Shard {
 
     fn begin_pass(&mut self, number: u64) {
         let parts = &self.parts;
-        let surroundings = (self.state.queue_count() > QUEUES_MAX).then(|| Surroundings::of(&parts.registry, &parts.metrics, &parts.calls));
-        let pass = Pass { number, after: Arc::from(""), sum: Step::default(), candidates: Vec::new(), surroundings };
+        let surroundings = (self.state.queue_count() > QUEUES_MAX)
+            .then(|| Surroundings::of(&parts.registry, &parts.metrics, &parts.calls));
+        let pass = Pass {
+            number,
+            after: Arc::from(""),
+            sum: Step::default(),
+            candidates: Vec::new(),
+            surroundings,
+        };
         self.history.deliveries = self.deliveries();
         (self.history.phase, self.history.has_entries) = (Phase::Sampling(Box::new(pass)), false);
     }
 
     fn continue_pass(&mut self) {
-        let Phase::Sampling(mut pass) = std::mem::replace(&mut self.history.phase, Phase::Idle) else { return };
-        let (now, after, before) = (self.clock.now(), Arc::clone(&pass.after), pass.candidates.len());
+        let Phase::Sampling(mut pass) = std::mem::replace(&mut self.history.phase, Phase::Idle)
+        else {
+            return;
+        };
+        let (now, after, before) =
+            (self.clock.now(), Arc::clone(&pass.after), pass.candidates.len());
         for queue in self.state.queues_after(&after).take(QUEUES_PER_TURN) {
             let (figures, wait_ms) = (self.figures(queue, false), self.oldest_wait_ms(queue, now));
-            let severity = pass.surroundings.as_ref().map_or(Severity::None, |surroundings| self.severity(queue, &figures, surroundings));
+            let severity = pass.surroundings.as_ref().map_or(Severity::None, |surroundings| {
+                self.severity(queue, &figures, surroundings)
+            });
             let known = self.history.queues.entry(queue.id).or_default();
-            let counters = [figures.activity.published, figures.activity.acked, figures.activity.failed, figures.handler_ms];
+            let counters = [
+                figures.activity.published,
+                figures.activity.acked,
+                figures.activity.failed,
+                figures.handler_ms,
+            ];
             let counts = [0, 1, 2, 3].map(|at| counters[at].saturating_sub(known.counted[at]));
-            let backlog = if figures.is_stream { figures.backlog } else { figures.backlog.saturating_sub(figures.delayed) };
+            let backlog = if figures.is_stream {
+                figures.backlog
+            } else {
+                figures.backlog.saturating_sub(figures.delayed)
+            };
             let sample = Step::new(backlog, wait_ms, counts);
             known.counted = counters;
             known.claim.update(now, sample, severity);
@@ -199,9 +238,18 @@ impl Shard {
         }
     }
 
-    fn severity(&self, queue: &Queue, figures: &QueueStats, surroundings: &Surroundings) -> Severity {
+    fn severity(
+        &self,
+        queue: &Queue,
+        figures: &QueueStats,
+        surroundings: &Surroundings,
+    ) -> Severity {
         let dlq = self.state.queue_named(&queue.dlq_name()).map(|dlq| self.figures(dlq, false));
-        match troubles(figures, dlq.as_ref(), surroundings).troubles.first().map(|worst| worst.severity()) {
+        match troubles(figures, dlq.as_ref(), surroundings)
+            .troubles
+            .first()
+            .map(|worst| worst.severity())
+        {
             None => Severity::None,
             Some("bad") => Severity::Bad,
             Some(_) => Severity::Warn,
@@ -212,12 +260,15 @@ impl Shard {
         let History { broker, queues, .. } = &mut self.history.history;
         broker.add(number, sum);
         choose(&mut candidates);
-        let chosen: FxHashSet<QueueId> = candidates.iter().map(|candidate| candidate.queue).collect();
+        let chosen: FxHashSet<QueueId> =
+            candidates.iter().map(|candidate| candidate.queue).collect();
         queues.retain(|queue, _| chosen.contains(queue));
         for candidate in candidates {
             // It may have been deleted during the pass.
             let Some(queue) = self.state.queue(candidate.queue) else { continue };
-            let series = queues.entry(queue.id).or_insert_with(|| Series { created_at: queue.created_at, ..Series::default() });
+            let series = queues
+                .entry(queue.id)
+                .or_insert_with(|| Series { created_at: queue.created_at, ..Series::default() });
             series.add(number, candidate.sample);
         }
         self.history.done = number;

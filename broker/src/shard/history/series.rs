@@ -54,9 +54,14 @@ pub(super) struct Step {
 
 impl Step {
     /// The place of a step that has no figures.
-    const GAP: Step = Step { backlog: u32::MAX, wait: 0, published: 0, acked: 0, failed: 0, handler_ms: 0 };
+    const GAP: Step =
+        Step { backlog: u32::MAX, wait: 0, published: 0, acked: 0, failed: 0, handler_ms: 0 };
 
-    pub(super) fn new(backlog: u64, wait_ms: Option<u64>, [published, acked, failed, handler_ms]: [u64; 4]) -> Step {
+    pub(super) fn new(
+        backlog: u64,
+        wait_ms: Option<u64>,
+        [published, acked, failed, handler_ms]: [u64; 4],
+    ) -> Step {
         let wait = wait_ms.map_or(0, |ms| (ms / WAIT_UNIT_MS).max(1));
         Step {
             backlog: fit(backlog),
@@ -83,7 +88,10 @@ impl Step {
 
     /// Together with another queue at the same time.
     pub(super) fn beside(self, other: Step) -> Step {
-        Step { backlog: fit(u64::from(self.backlog) + u64::from(other.backlog)), ..self.then(other) }
+        Step {
+            backlog: fit(u64::from(self.backlog) + u64::from(other.backlog)),
+            ..self.then(other)
+        }
     }
 
     /// Together with a later time of the same queue.
@@ -100,7 +108,11 @@ impl Step {
 
     /// The figures so many steps later, if nothing happens.
     fn after_idle(self, steps: u64) -> Step {
-        Step::new(self.backlog.into(), (self.wait > 0).then(|| self.wait_ms() + steps * STEP_MS), [0; 4])
+        Step::new(
+            self.backlog.into(),
+            (self.wait > 0).then(|| self.wait_ms() + steps * STEP_MS),
+            [0; 4],
+        )
     }
 }
 
@@ -131,7 +143,10 @@ impl Ring {
         if self.steps.is_empty() {
             self.first = number;
         }
-        let Some(at) = number.checked_sub(self.first).and_then(|at| usize::try_from(at).ok()) else { return };
+        let Some(at) = number.checked_sub(self.first).and_then(|at| usize::try_from(at).ok())
+        else {
+            return;
+        };
         if at >= self.steps.capacity() {
             self.steps.reserve_exact((2 * at + 1).min(scale.places()) - self.steps.len());
         }
@@ -180,7 +195,8 @@ impl Series {
         for number in (sampled + 1).max(until.saturating_sub(HOUR.steps as u64))..=until {
             self.hour.put(HOUR, number, at(number));
         }
-        let (first, newest) = ((sampled + 1).div_ceil(STEPS_IN_LONG_STEP), until.div_ceil(STEPS_IN_LONG_STEP));
+        let (first, newest) =
+            ((sampled + 1).div_ceil(STEPS_IN_LONG_STEP), until.div_ceil(STEPS_IN_LONG_STEP));
         for number in first.max(newest.saturating_sub(WEEK.steps as u64))..=newest {
             self.week.put(WEEK, number, at(until.min(number * STEPS_IN_LONG_STEP)));
         }

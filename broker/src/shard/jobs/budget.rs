@@ -1,5 +1,5 @@
-//! The bound of background work in one turn: messages read, their bytes, and time. Time counts because one evaluation of a filter may cost
-//! a thousand times more than another.
+//! The bound of background work in one turn: messages read, their bytes, and time. Time counts
+//! because one evaluation of a filter may cost a thousand times more than another.
 
 use std::time::{Duration, Instant};
 
@@ -9,7 +9,8 @@ const TIME_MAX: Duration = Duration::from_millis(4);
 const MESSAGES_MAX: usize = 16_384;
 const BYTES_MAX: usize = 8 << 20;
 
-/// Messages after which a job lets other commands run, although budget is left. They take about a millisecond.
+/// Messages after which a job lets other commands run, although budget is left. They take about a
+/// millisecond.
 const STEP_MESSAGES_MAX: usize = 1_000;
 
 /// What was used in this turn.
@@ -37,7 +38,11 @@ impl Budget {
     /// Ends a step. A step that ran inside of it is not counted twice.
     pub(in crate::shard) fn charge(&mut self, meter: &Meter) {
         let Budget { time, messages, bytes } = meter.total();
-        *self = Budget { time: time.max(self.time), messages: messages.max(self.messages), bytes: bytes.max(self.bytes) };
+        *self = Budget {
+            time: time.max(self.time),
+            messages: messages.max(self.messages),
+            bytes: bytes.max(self.bytes),
+        };
     }
 
     pub(in crate::shard) fn is_spent(self) -> bool {

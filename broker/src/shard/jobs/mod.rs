@@ -1,7 +1,9 @@
-//! Jobs: requests that are too long for one turn. They run in steps, and all steps of a turn share one [`Budget`].
+//! Jobs: requests that are too long for one turn. They run in steps, and all steps of a turn share
+//! one [`Budget`].
 //!
-//! Sessions take turns, so one with many jobs does not delay the others. A job ends with its session. To add a job, implement [`Job`] and
-//! call [`Shard::start_job`]. `pages.rs` has the requests whose client asks for each step.
+//! Sessions take turns, so one with many jobs does not delay the others. A job ends with its
+//! session. To add a job, implement [`Job`] and call [`Shard::start_job`]. `pages.rs` has the
+//! requests whose client asks for each step.
 
 pub(super) mod budget;
 pub(super) mod pages;
@@ -20,7 +22,8 @@ pub(super) type Rest = Option<Box<dyn Job>>;
 
 /// Work in bounded steps.
 pub(super) trait Job: Send {
-    /// Makes some progress, and returns when `meter` says so. Other commands may have changed the state since the last step.
+    /// Makes some progress, and returns when `meter` says so. Other commands may have changed the
+    /// state since the last step.
     fn step(self: Box<Self>, shard: &mut Shard, meter: &mut Meter) -> Result<Rest, Fault>;
 }
 
@@ -45,7 +48,8 @@ impl Jobs {
         }
     }
 
-    /// Queues a job of one step before the other jobs of its session. It is for a request that holds up the session's acks and heartbeats.
+    /// Queues a job of one step before the other jobs of its session. It is for a request that
+    /// holds up the session's acks and heartbeats.
     pub(super) fn push_first(&mut self, session: SessionId, job: Box<dyn Job>) {
         match self.queue.iter_mut().rfind(|(owner, _)| *owner == session) {
             Some((_, jobs)) => jobs.push_front(job),
@@ -70,7 +74,8 @@ impl Jobs {
 }
 
 impl Shard {
-    /// Starts a job. Its first step runs at once if the turn has budget left, so a short request needs no further turn.
+    /// Starts a job. Its first step runs at once if the turn has budget left, so a short request
+    /// needs no further turn.
     pub(super) fn start_job(&mut self, session: SessionId, job: Box<dyn Job>) -> Result<(), Fault> {
         if self.leader.jobs.budget.is_spent() {
             self.leader.jobs.push(session, job);
@@ -91,7 +96,8 @@ impl Shard {
             self.step_job(session, job)?;
             self.note_first_use();
         }
-        // The requests of this turn get a budget of their own, so that old and new jobs cannot starve each other.
+        // The requests of this turn get a budget of their own, so that old and new jobs cannot
+        // starve each other.
         self.leader.jobs.budget = Budget::default();
         Ok(())
     }

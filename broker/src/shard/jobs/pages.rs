@@ -1,7 +1,8 @@
-//! Searches, dumps, redrives, purges in steps and moves. Their client keeps the cursor and asks for one page after the other, so each
-//! request is a job of one step.
+//! Searches, dumps, redrives, purges in steps and moves. Their client keeps the cursor and asks for
+//! one page after the other, so each request is a job of one step.
 //!
-//! If the turn has no budget left, the request waits in the queue of its session, and later commands wait behind it (`waiting.rs`).
+//! If the turn has no budget left, the request waits in the queue of its session, and later
+//! commands wait behind it (`waiting.rs`).
 
 use qwerq_core::SessionId;
 use qwerq_proto::{ErrorCode, Opcode, encode_frame};
@@ -17,27 +18,33 @@ use crate::shard::{Command, Fault, Shard};
 #[inline]
 pub(in crate::shard) fn is_page(command: &Command) -> bool {
     match command {
-        Command::Operation(_, operation) | Command::LargeReply(_, operation, _) => match &**operation {
-            Operation::Peek(peek) => !peek.filter.is_empty(),
-            Operation::Dump(_)
-            | Operation::RecordList(_)
-            | Operation::ChangePreview(_)
-            | Operation::DeadLetters(_)
-            | Operation::DeadLettersByError(_)
-            | Operation::DeadLettersPurge(_)
-            | Operation::MessagesPurge(_)
-            | Operation::Redrive(_) => true,
-            _ => false,
-        },
+        Command::Operation(_, operation) | Command::LargeReply(_, operation, _) => {
+            match &**operation {
+                Operation::Peek(peek) => !peek.filter.is_empty(),
+                Operation::Dump(_)
+                | Operation::RecordList(_)
+                | Operation::ChangePreview(_)
+                | Operation::DeadLetters(_)
+                | Operation::DeadLettersByError(_)
+                | Operation::DeadLettersPurge(_)
+                | Operation::MessagesPurge(_)
+                | Operation::Redrive(_) => true,
+                _ => false,
+            }
+        }
         Command::Local(_, request) => matches!(**request, LocalRequest::Move(_)),
         _ => false,
     }
 }
 
-/// Replaces a request for a page by its refusal. A client that has only shut down its sending side still gets one reply for each request.
+/// Replaces a request for a page by its refusal. A client that has only shut down its sending side
+/// still gets one reply for each request.
 pub(in crate::shard) fn cancel(command: &mut Command) {
     if let Some(requester) = command.requester().filter(|_| is_page(command)) {
-        let error = ErrorCode::Cancelled.with("the connection was closed before the request began; keep it open until the reply arrives");
+        let error = ErrorCode::Cancelled.with(
+            "the connection was closed before the request \
+            began; keep it open until the reply arrives",
+        );
         let mut frames = Vec::new();
         encode_frame(&mut frames, Opcode::Error, requester.request_id, &error);
         *command = Command::Reply { session: requester.session, frames };
@@ -54,12 +61,15 @@ impl Job for NextPage {
 }
 
 impl Shard {
-    /// Queues a job for a page that this turn has no budget for. Returns the session that must wait for it.
+    /// Queues a job for a page that this turn has no budget for. Returns the session that must wait
+    /// for it.
     #[inline]
     pub(in crate::shard) fn defer_page(&mut self, command: &Command) -> Option<SessionId> {
         if !self.leader.jobs.budget.is_spent() || !is_page(command) {
             return None;
         }
-        command.session().inspect(|session| self.leader.jobs.push_first(*session, Box::new(NextPage(*session))))
+        command
+            .session()
+            .inspect(|session| self.leader.jobs.push_first(*session, Box::new(NextPage(*session))))
     }
 }

@@ -1,7 +1,9 @@
-//! DUMP: the messages that a queue had at the first request, each one once, while the queue goes on.
+//! DUMP: the messages that a queue had at the first request, each one once, while the queue goes
+//! on.
 //!
-//! A delayed message that falls due gets a position behind the end of the dump. So the shard notes that position for each open dump, and
-//! still lists the message among the delayed ones. The client's cursor alone says how far a dump is, so a request can run again.
+//! A delayed message that falls due gets a position behind the end of the dump. So the shard notes
+//! that position for each open dump, and still lists the message among the delayed ones. The
+//! client's cursor alone says how far a dump is, so a request can run again.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -15,7 +17,8 @@ use crate::shard::Shard;
 use crate::shard::connections::reply::Handled;
 use crate::shard::lookup::{group_of, queue_of};
 
-/// Dumps that are open at once. A client may abandon its dump, so the one that was not read for longest ends beyond this.
+/// Dumps that are open at once. A client may abandon its dump, so the one that was not read for
+/// longest ends beyond this.
 const DUMPS_MAX: usize = 16;
 
 /// The open dumps. The one that was read last is at the back.
@@ -37,13 +40,18 @@ struct Dump {
 }
 
 impl Dumps {
-    /// Records messages that have moved. `moved` says which of the origin's have, and `first` is the position of the first one.
+    /// Records messages that have moved. `moved` says which of the origin's have, and `first` is
+    /// the position of the first one.
     pub(in crate::shard) fn moved(&mut self, origin: &Origin, first: Seq, moved: &[usize]) {
         let Origin::Due { queue, keys } = origin else { return };
         for dump in self.0.iter_mut().filter(|dump| dump.queue == *queue) {
             dump.fell_due += moved.len() as u64;
             let positions = moved.iter().map(|at| keys[*at]).zip(first..);
-            dump.positions.extend(positions.filter(|(key, _)| key.number < dump.end_delayed && Some(*key) > dump.confirmed));
+            dump.positions.extend(
+                positions.filter(|(key, _)| {
+                    key.number < dump.end_delayed && Some(*key) > dump.confirmed
+                }),
+            );
         }
     }
 
@@ -52,17 +60,32 @@ impl Dumps {
     }
 
     /// The dump of a connection. Without a cursor it begins anew.
-    fn open(&mut self, session: SessionId, queue: &Queue, after: Option<Cursor>) -> Result<&Dump, wire::Error> {
-        let former = self.0.iter().position(|dump| dump.session == session).and_then(|at| self.0.remove(at));
+    fn open(
+        &mut self,
+        session: SessionId,
+        queue: &Queue,
+        after: Option<Cursor>,
+    ) -> Result<&Dump, wire::Error> {
+        let former =
+            self.0.iter().position(|dump| dump.session == session).and_then(|at| self.0.remove(at));
         let mut dump = match (after, former) {
             (None, _) => {
                 let (end_seq, end_delayed) = (queue.next_seq(), queue.next_delayed());
-                Dump { session, queue: queue.id, end_seq, end_delayed, confirmed: None, positions: BTreeMap::new(), fell_due: 0 }
+                Dump {
+                    session,
+                    queue: queue.id,
+                    end_seq,
+                    end_delayed,
+                    confirmed: None,
+                    positions: BTreeMap::new(),
+                    fell_due: 0,
+                }
             }
             (Some(_), Some(dump)) if dump.queue == queue.id => dump,
             (Some(_), _) => {
                 let text = format!(
-                    "this connection has no open dump of `{}`: the connection or the queue is new, or {DUMPS_MAX} other dumps have begun; begin the dump again",
+                    "this connection has no open dump of `{}`: the connection or the queue is \
+                     new, or {DUMPS_MAX} other dumps have begun; begin the dump again",
                     queue.name
                 );
                 return Err(ErrorCode::InvalidArgument.with(text));
@@ -85,32 +108,47 @@ impl Dump {
     fn page(&self, queue: &Queue, group: Option<&Group>, after: Option<Cursor>) -> Page {
         let messages = queue.messages();
         let at = move |seq| {
-            let facts = messages.get(seq).filter(|_| group.is_none_or(|group| !group.is_settled(seq)))?;
-            Some(Listed { stored: (Space::Live, seq), size: facts.size, expires_at: facts.properties.expires_at })
+            let facts =
+                messages.get(seq).filter(|_| group.is_none_or(|group| !group.is_settled(seq)))?;
+            Some(Listed {
+                stored: (Space::Live, seq),
+                size: facts.size,
+                expires_at: facts.properties.expires_at,
+            })
         };
         let from = match after {
             None => group.map_or(0, Group::ack_floor),
             Some(Cursor::Live(seq)) => seq.saturating_add(1),
             Some(Cursor::Delayed(_)) => self.end_seq,
         };
-        let seqs = std::iter::successors(messages.next_at(from), |seq| messages.next_at(seq + 1)).take_while(|seq| *seq < self.end_seq);
+        let seqs = std::iter::successors(messages.next_at(from), |seq| messages.next_at(seq + 1))
+            .take_while(|seq| *seq < self.end_seq);
         let live = seqs.map(|seq| (Cursor::Live(seq), at(seq)));
 
         // The first places of both lists together are among the first of each.
         let moved = self.positions.iter().map(|(key, seq)| (*key, at(*seq)));
         let waiting = queue.delayed().behind(self.confirmed);
-        let waiting = waiting.map(|(key, message)| (key, (key.number < self.end_delayed).then(|| Listed::delayed(key, message))));
-        let mut delayed: Vec<_> = moved.take(LISTED_MAX + 1).chain(waiting.take(LISTED_MAX + 1)).collect();
+        let waiting = waiting.map(|(key, message)| {
+            (key, (key.number < self.end_delayed).then(|| Listed::delayed(key, message)))
+        });
+        let mut delayed: Vec<_> =
+            moved.take(LISTED_MAX + 1).chain(waiting.take(LISTED_MAX + 1)).collect();
         delayed.sort_by_key(|(key, _)| *key);
 
-        let later = (queue.next_seq() - self.end_seq) + (queue.next_delayed() - self.end_delayed) - self.fell_due;
-        let places = live.chain(delayed.into_iter().map(|(key, listed)| (Cursor::Delayed(key), listed)));
+        let later = (queue.next_seq() - self.end_seq) + (queue.next_delayed() - self.end_delayed)
+            - self.fell_due;
+        let places =
+            live.chain(delayed.into_iter().map(|(key, listed)| (Cursor::Delayed(key), listed)));
         Page { later, ..Page::of(queue.id, places, LISTED_MAX) }
     }
 }
 
 impl Shard {
-    pub(in crate::shard) fn dump(&mut self, session: SessionId, request: &wire::Dump) -> Handled<wire::StoredPage> {
+    pub(in crate::shard) fn dump(
+        &mut self,
+        session: SessionId,
+        request: &wire::Dump,
+    ) -> Handled<wire::StoredPage> {
         let queue = queue_of(&self.state, &request.queue)?;
         let group = match request.group.as_str() {
             "" => None,

@@ -35,9 +35,11 @@ impl Cursor {
         let cursor = match text.split_once('-') {
             None if text.is_empty() => return Ok(None),
             None => text.parse().ok().map(Cursor::Live),
-            Some((due, number)) => {
-                due.parse().ok().zip(number.parse().ok()).map(|(due, number)| Cursor::Delayed(DelayedKey { due, number }))
-            }
+            Some((due, number)) => due
+                .parse()
+                .ok()
+                .zip(number.parse().ok())
+                .map(|(due, number)| Cursor::Delayed(DelayedKey { due, number })),
         };
         cursor.map(Some).ok_or_else(|| no_cursor(text))
     }
@@ -53,8 +55,10 @@ impl fmt::Display for Cursor {
 }
 
 fn no_cursor(text: &str) -> wire::Error {
-    ErrorCode::InvalidArgument
-        .with(format!("`after` is {:?}; give the `next` of the page before, or nothing for the first page", &*excerpt(text)))
+    ErrorCode::InvalidArgument.with(format!(
+        "`after` is {:?}; give the `next` of the page before, or nothing for the first page",
+        &*excerpt(text)
+    ))
 }
 
 /// A message that a page shows.
@@ -67,7 +71,11 @@ struct Listed {
 
 impl Listed {
     fn delayed(key: DelayedKey, message: DelayedMessage) -> Listed {
-        Listed { stored: (Space::Delayed, key.number), size: message.size, expires_at: message.properties.expires_at }
+        Listed {
+            stored: (Space::Delayed, key.number),
+            size: message.size,
+            expires_at: message.properties.expires_at,
+        }
     }
 }
 
@@ -81,8 +89,13 @@ struct Page {
 }
 
 impl Page {
-    /// The first `max` places of a list, as far as their messages fit. A place without a message counts too, so the work is bounded.
-    fn of(queue: QueueId, places: impl Iterator<Item = (Cursor, Option<Listed>)>, max: usize) -> Page {
+    /// The first `max` places of a list, as far as their messages fit. A place without a message
+    /// counts too, so the work is bounded.
+    fn of(
+        queue: QueueId,
+        places: impl Iterator<Item = (Cursor, Option<Listed>)>,
+        max: usize,
+    ) -> Page {
         let (mut messages, mut bytes, mut last) = (Vec::new(), 0, None);
         for (count, (cursor, listed)) in places.enumerate() {
             bytes += listed.as_ref().map_or(0, |listed| u64::from(listed.size));
@@ -114,7 +127,9 @@ impl Shard {
         if peek.delay_key.is_empty() {
             return Ok(Page::of(queue.id, delayed.behind(after).map(place), max));
         }
-        let holder = delayed.holder(&peek.delay_key, self.clock.now()).and_then(|key| Some((key, delayed.get(key)?)));
+        let holder = delayed
+            .holder(&peek.delay_key, self.clock.now())
+            .and_then(|key| Some((key, delayed.get(key)?)));
         Ok(Page::of(queue.id, holder.into_iter().map(place), max))
     }
 
@@ -122,7 +137,8 @@ impl Shard {
     fn listed_tie(&self, queue: QueueId, place: DelayedKey) -> Option<wire::StoredMessage> {
         let holder = self.state.queue(queue)?;
         let Tie { latest, set, part } = holder.ties().get(place)?;
-        // A load of a `.dlq` is a redrive. The consumers of a named dead letter queue do not do the work of a part.
+        // A load of a `.dlq` is a redrive. The consumers of a named dead letter queue do not do the
+        // work of a part.
         let part = part.filter(|part| !part.is_dead_letter || holder.is_dlq());
         let parts = set.as_ref().map(wire_parts);
         let part = part.and_then(|part| {
@@ -135,7 +151,12 @@ impl Shard {
             })
         });
         let latest_due_at_ms = (latest != 0).then(|| self.clock.wall_at(latest));
-        Some(wire::StoredMessage { latest_due_at_ms, parts, part, ..wire::StoredMessage::default() })
+        Some(wire::StoredMessage {
+            latest_due_at_ms,
+            parts,
+            part,
+            ..wire::StoredMessage::default()
+        })
     }
 
     /// Reads the messages of a page. A damaged message is left out; it becomes a dead letter.
@@ -144,9 +165,16 @@ impl Shard {
         for (cursor, Listed { stored: (space, number), expires_at, .. }) in page.messages {
             let decode = |stored: &[u8]| {
                 let (attachment, rest) = split_attachment(stored);
-                (wire::Delivered::decode(rest).expect("what is stored was encoded by us"), Bytes::copy_from_slice(attachment))
+                (
+                    wire::Delivered::decode(rest).expect("what is stored was encoded by us"),
+                    Bytes::copy_from_slice(attachment),
+                )
             };
-            let Some((message, attachment)) = self.payloads.with_in((page.queue, space), number, decode)? else { continue };
+            let Some((message, attachment)) =
+                self.payloads.with_in((page.queue, space), number, decode)?
+            else {
+                continue;
+            };
             let (seq, due_at_ms) = match cursor {
                 Cursor::Live(seq) => (seq, None),
                 Cursor::Delayed(key) => (0, Some(self.clock.wall_at(key.due))),
@@ -156,8 +184,17 @@ impl Shard {
                 (Space::Delayed, Cursor::Delayed(key)) => key,
                 _ => DelayedKey::of_position(number),
             };
-            let (message, tie) = (Some(wire::Delivered { seq, ..message }), self.listed_tie(page.queue, place).unwrap_or_default());
-            messages.push(wire::StoredMessage { message, due_at_ms, expires_at_ms, attachment, ..tie });
+            let (message, tie) = (
+                Some(wire::Delivered { seq, ..message }),
+                self.listed_tie(page.queue, place).unwrap_or_default(),
+            );
+            messages.push(wire::StoredMessage {
+                message,
+                due_at_ms,
+                expires_at_ms,
+                attachment,
+                ..tie
+            });
         }
         let next = page.next.map(|cursor| cursor.to_string()).unwrap_or_default();
         Ok(wire::StoredPage { messages, next, later: page.later })

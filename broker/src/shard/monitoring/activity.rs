@@ -1,4 +1,5 @@
-//! Counts the messages that enter and leave each queue, for rates. Only the shard's thread counts, so these are plain numbers.
+//! Counts the messages that enter and leave each queue, for rates. Only the shard's thread counts,
+//! so these are plain numbers.
 
 use qwerq_core::QueueId;
 use rustc_hash::FxHashMap;

@@ -1,4 +1,5 @@
-//! Lists the consumers, with names in place of ids. Responders are not included: `calls` knows them.
+//! Lists the consumers, with names in place of ids. Responders are not included: `calls` knows
+//! them.
 
 use crate::shard::Shard;
 use crate::shard::command::ConsumerInfo;
@@ -13,10 +14,16 @@ impl Shard {
                 continue;
             }
             let Some(queue) = self.state.queue(consumer.queue) else { continue };
-            let group = consumer.group.and_then(|group| queue.groups().get(&group)).map(|group| group.name.clone());
+            let group = consumer
+                .group
+                .and_then(|group| queue.groups().get(&group))
+                .map(|group| group.name.clone());
             consumers.push(ConsumerInfo {
                 session: consumer.subscription.session,
-                client: self.sessions.get(consumer.subscription.session).map_or_else(String::new, |session| session.client.to_string()),
+                client: self
+                    .sessions
+                    .get(consumer.subscription.session)
+                    .map_or_else(String::new, |session| session.client.to_string()),
                 subscription: u32::try_from(consumer.subscription.number).ok(),
                 queue: queue.name.to_string(),
                 group,

@@ -1,4 +1,5 @@
-//! How long publishes and deliveries take, counted without atomics, and added to the metrics once a turn.
+//! How long publishes and deliveries take, counted without atomics, and added to the metrics once a
+//! turn.
 
 use std::time::Instant;
 

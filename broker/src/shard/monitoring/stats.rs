@@ -21,7 +21,11 @@ impl Shard {
             queues: Vec::with_capacity(count.min(QUEUES_AT_ONCE)),
             in_flight: self.leader.dispatch.in_flight(),
             credit: self.leader.dispatch.free_credit(),
-            outbox_bytes: self.sessions.iter().map(|(_, session)| session.outbox.waiting_bytes()).sum(),
+            outbox_bytes: self
+                .sessions
+                .iter()
+                .map(|(_, session)| session.outbox.waiting_bytes())
+                .sum(),
             tail_bytes: self.payloads.tail_bytes(),
             journal_bytes: self.journal_bytes(),
             store_bytes: self.space.room.map_used,
@@ -51,11 +55,15 @@ impl Shard {
     /// The format that a version must read to open the data directory as it is now.
     fn data_format(&self) -> qwerq_core::Format {
         let of_tokens = self.state.tokens().next().map(|_| qwerq_core::Format::TOKENS);
-        self.state.format().max(of_tokens.unwrap_or_default()).max(self.store.stored_format().unwrap_or_default())
+        self.state
+            .format()
+            .max(of_tokens.unwrap_or_default())
+            .max(self.store.stored_format().unwrap_or_default())
     }
 
     fn journal_bytes(&self) -> u64 {
-        let of_cluster = || self.in_cluster.as_ref().map(|in_cluster| in_cluster.link.journal_bytes());
+        let of_cluster =
+            || self.in_cluster.as_ref().map(|in_cluster| in_cluster.link.journal_bytes());
         self.log.journal_bytes().or_else(of_cluster).unwrap_or_default()
     }
 
@@ -65,7 +73,8 @@ impl Shard {
         let (schedules, schedules_waiting) = self.leader.agenda.count(queue.id);
         let mut figures = QueueStats {
             name: queue.name.clone(),
-            takes_dead_letters: !is_stream && self.state.dead_letter_sources(&queue.name).next().is_some(),
+            takes_dead_letters: !is_stream
+                && self.state.dead_letter_sources(&queue.name).next().is_some(),
             is_stream,
             depth: queue.stored_messages(),
             bytes: queue.stored_bytes(),
@@ -75,7 +84,10 @@ impl Shard {
             fill: fill(queue),
             refuses: queue.options.on_full == OnFull::Reject,
             schema_version: queue.schemas().active().map_or(0, |record| record.version),
-            contract_since_ms: queue.schemas().active().map_or(self.clock.wall_at(queue.created_at), |record| record.registered_at),
+            contract_since_ms: queue
+                .schemas()
+                .active()
+                .map_or(self.clock.wall_at(queue.created_at), |record| record.registered_at),
             activity: self.activities.get(queue.id),
             schedules,
             schedules_waiting,
@@ -100,11 +112,19 @@ impl Shard {
             figures.settlements += of_group.settlements;
             figures.settlement_ms += of_group.settlement_ms;
             figures.handler_ms += of_group.handler_ms;
-            figures.symptoms.extend(self.leader.dispatch.symptoms(queue, group, now).into_iter().map(|symptom| (group.id, symptom)));
+            figures.symptoms.extend(
+                self.leader
+                    .dispatch
+                    .symptoms(queue, group, now)
+                    .into_iter()
+                    .map(|symptom| (group.id, symptom)),
+            );
             figures.behind_ms = figures.behind_ms.max(of_group.behind_ms());
             figures.paused_groups += u64::from(of_group.is_paused);
             figures.limited_groups += u64::from(of_group.is_at_limit);
-            let busy = of_group.in_flight + of_group.backing_off + self.leader.dispatch.waiting_for_keys(queue, group);
+            let busy = of_group.in_flight
+                + of_group.backing_off
+                + self.leader.dispatch.waiting_for_keys(queue, group);
             // With several groups: what the one has that is furthest behind.
             figures.ready = figures.ready.max(of_group.lag.saturating_sub(busy));
             largest_lag = largest_lag.max(of_group.lag);
@@ -114,22 +134,26 @@ impl Shard {
         }
         figures.groups.sort_by(|a, b| a.name.cmp(&b.name));
         if queue.groups().is_empty() {
-            // The first group will find all messages ready. A stream keeps messages by design, so they do not count as unclaimed.
+            // The first group will find all messages ready. A stream keeps messages by design, so
+            // they do not count as unclaimed.
             figures.ready = queue.messages().count();
             figures.unclaimed = if is_stream || figures.is_paused { 0 } else { figures.ready };
         }
         figures.backlog = if is_stream { largest_lag } else { figures.depth };
         if figures.holds_dead_letters() {
             let first = queue.messages().first_since(now.saturating_sub(LATELY_MS));
-            figures.arrived_lately = first.map_or(0, |first| queue.next_seq() - first).min(figures.depth);
+            figures.arrived_lately =
+                first.map_or(0, |first| queue.next_seq() - first).min(figures.depth);
         }
         if figures.schema_version != 0 && figures.has_no_messages() {
             let left = self.leader.admin.clients.last_responder(queue.id);
-            figures.awaits_responder = left.is_some_and(|(_, at)| now < at.max(self.leader.dispatch.began_at()) + GRACE_MS);
+            figures.awaits_responder = left
+                .is_some_and(|(_, at)| now < at.max(self.leader.dispatch.began_at()) + GRACE_MS);
         }
         if schedules_waiting > 0 {
             let due = overdue_schedule(&self.state, &self.leader.agenda, queue.id);
-            figures.schedule_overdue_ms = due.map_or(0, |(due, ..)| self.clock.wall_at(now).saturating_sub(due));
+            figures.schedule_overdue_ms =
+                due.map_or(0, |(due, ..)| self.clock.wall_at(now).saturating_sub(due));
         }
         for (ahead_ms, key) in schedules_ahead(&self.state, queue.id, self.clock.wall_at(now)) {
             figures.schedule_ahead_ms = figures.schedule_ahead_ms.max(ahead_ms);
@@ -138,12 +162,17 @@ impl Shard {
         figures
     }
 
-    /// How long the oldest message has waited that some group has not got. `None`: none waits. Without a group the messages of a queue wait
-    /// for the first one, and those of a stream do not wait.
+    /// How long the oldest message has waited that some group has not got. `None`: none waits.
+    /// Without a group the messages of a queue wait for the first one, and those of a stream do not
+    /// wait.
     pub(in crate::shard) fn oldest_wait_ms(&self, queue: &Queue, now: Millis) -> Option<u64> {
         let since = match queue.groups().is_empty() && queue.options.mode != Mode::Stream {
             true => queue.messages().get(queue.first_seq()).map(|facts| facts.at),
-            false => queue.groups().values().filter_map(|group| self.leader.dispatch.waiting_since(queue, group)).min(),
+            false => queue
+                .groups()
+                .values()
+                .filter_map(|group| self.leader.dispatch.waiting_since(queue, group))
+                .min(),
         };
         since.map(|since| now.saturating_sub(since))
     }
@@ -175,8 +204,11 @@ impl Shard {
 
 /// How near a queue is to the nearer of its limits.
 fn fill(queue: &Queue) -> f64 {
-    let of = |value: u64, limit: u64| if limit == 0 { 0.0 } else { approximately(value) / approximately(limit) };
-    of(queue.stored_messages(), queue.options.max_messages).max(of(queue.stored_bytes(), queue.options.max_bytes))
+    let of = |value: u64, limit: u64| {
+        if limit == 0 { 0.0 } else { approximately(value) / approximately(limit) }
+    };
+    of(queue.stored_messages(), queue.options.max_messages)
+        .max(of(queue.stored_bytes(), queue.options.max_bytes))
 }
 
 #[expect(clippy::cast_precision_loss, reason = "a ratio for people needs no 64 bits")]

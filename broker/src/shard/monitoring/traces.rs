@@ -1,7 +1,8 @@
-//! The spans that the shard records for messages whose publisher records a trace. Without a tracer it records none.
+//! The spans that the shard records for messages whose publisher records a trace. Without a tracer
+//! it records none.
 //!
-//! It keeps the context of a delivery in memory until the ack, up to a limit. Beyond it a trace may lack its last span. Messages are not
-//! affected.
+//! It keeps the context of a delivery in memory until the ack, up to a limit. Beyond it a trace may
+//! lack its last span. Messages are not affected.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -42,7 +43,13 @@ pub(in crate::shard) struct Traces {
 
 impl Traces {
     pub(in crate::shard) fn new(tracer: Option<Arc<Tracer>>) -> Traces {
-        Traces { tracer, handed: FxHashMap::default(), delivering: Vec::new(), acking: Vec::new(), committed: None }
+        Traces {
+            tracer,
+            handed: FxHashMap::default(),
+            delivering: Vec::new(),
+            acking: Vec::new(),
+            committed: None,
+        }
     }
 
     pub(in crate::shard) fn are_on(&self) -> bool {
@@ -57,7 +64,8 @@ impl Traces {
         self.acking.drain(..).for_each(|span| tracer.ended(Span { ended, ..span }));
     }
 
-    /// Takes the acks of a batch whose commit overlaps. They are given back right before it is committed.
+    /// Takes the acks of a batch whose commit overlaps. They are given back right before it is
+    /// committed.
     pub(in crate::shard) fn take_acks(&mut self) -> Vec<Span> {
         std::mem::take(&mut self.acking)
     }
@@ -81,9 +89,15 @@ impl Traces {
         let Some(tracer) = &self.tracer else { return };
         for Traced { at, parent, checked } in traced {
             let (message, error, is_stored) = match &items[*at] {
-                ItemReply::Stored { id, .. } | ItemReply::Delayed { id, .. } => (Some(*id), None, true),
-                ItemReply::Duplicate { id, .. } | ItemReply::DuplicateOfPending { id, .. } => (Some(*id), None, false),
-                ItemReply::DeadLettered { id, error } => (Some(*id), Some(error.name.clone()), true),
+                ItemReply::Stored { id, .. } | ItemReply::Delayed { id, .. } => {
+                    (Some(*id), None, true)
+                }
+                ItemReply::Duplicate { id, .. } | ItemReply::DuplicateOfPending { id, .. } => {
+                    (Some(*id), None, false)
+                }
+                ItemReply::DeadLettered { id, error } => {
+                    (Some(*id), Some(error.name.clone()), true)
+                }
                 ItemReply::Refused(error) => (None, Some(error.name.clone()), false),
             };
             let message = message.map(|MessageId(id)| id);
@@ -108,13 +122,21 @@ impl Traces {
                 ..publish.clone()
             };
             checked.iter().for_each(|times| tracer.ended(part(Work::Validate, *times)));
-            self.committed.iter().filter(|_| is_stored).for_each(|times| tracer.ended(part(Work::Commit, *times)));
+            self.committed
+                .iter()
+                .filter(|_| is_stored)
+                .for_each(|times| tracer.ended(part(Work::Commit, *times)));
             tracer.ended(publish);
         }
     }
 
     /// A message is on its way to a consumer.
-    pub(in crate::shard) fn delivering(&mut self, queue: impl FnOnce() -> Arc<str>, delivery: &Delivery, stored: &[u8]) {
+    pub(in crate::shard) fn delivering(
+        &mut self,
+        queue: impl FnOnce() -> Arc<str>,
+        delivery: &Delivery,
+        stored: &[u8],
+    ) {
         let fields = Fields::of(stored);
         let Some(parent) = fields.header(TRACEPARENT).and_then(Context::sampled) else { return };
         let now = runtime::now();
@@ -153,10 +175,23 @@ impl Traces {
 
     /// A lease was acknowledged; the span ends with the next commit.
     pub(in crate::shard) fn acking(&mut self, lease: LeaseId) {
-        let Some(TracedDelivery { parent, queue, message, attempt }) = self.handed.remove(&lease.counter) else { return };
+        let Some(TracedDelivery { parent, queue, message, attempt }) =
+            self.handed.remove(&lease.counter)
+        else {
+            return;
+        };
         let now = runtime::now();
-        let span =
-            Span { work: Work::Ack, parent, id: new_id(), started: now, ended: now, queue, message: Some(message), attempt, error: None };
+        let span = Span {
+            work: Work::Ack,
+            parent,
+            id: new_id(),
+            started: now,
+            ended: now,
+            queue,
+            message: Some(message),
+            attempt,
+            error: None,
+        };
         self.acking.push(span);
     }
 }

@@ -1,7 +1,8 @@
 //! CANCEL_DELAYED: removes a message that is not due yet.
 //!
-//! A cancel by delay key joins the batch like a publish, so many of them share a sync. A cancel by id must read stored messages. It is
-//! a job. The reply waits for the commit, so `removed` is durable.
+//! A cancel by delay key joins the batch like a publish, so many of them share a sync. A cancel by
+//! id must read stored messages. It is a job. The reply waits for the commit, so `removed` is
+//! durable.
 
 use qwerq_core::entry::Cancelled;
 use qwerq_core::stored::Fields;
@@ -29,10 +30,16 @@ struct CancelById {
 
 impl Job for CancelById {
     fn step(mut self: Box<Self>, shard: &mut Shard, meter: &mut Meter) -> Result<Rest, Fault> {
-        while let Some(key) = shard.state.queue(self.queue).and_then(|queue| queue.delayed().after(self.after)) {
+        while let Some(key) =
+            shard.state.queue(self.queue).and_then(|queue| queue.delayed().after(self.after))
+        {
             self.after = Some(key);
             let read = |stored: &[u8]| (stored.len(), Fields::of(stored).id());
-            let found = if key.number < self.end { shard.payloads.with_in((self.queue, Space::Delayed), key.number, read)? } else { None };
+            let found = if key.number < self.end {
+                shard.payloads.with_in((self.queue, Space::Delayed), key.number, read)?
+            } else {
+                None
+            };
             let (bytes, id) = found.unwrap_or_default();
             if id == Some(self.id) && shard.cancel_at(&self, key)? {
                 return Ok(None);
@@ -48,7 +55,11 @@ impl Job for CancelById {
 }
 
 impl Shard {
-    pub(in crate::shard) fn cancel_delayed(&mut self, requester: Requester, cancel: &wire::CancelDelayed) -> Result<(), Fault> {
+    pub(in crate::shard) fn cancel_delayed(
+        &mut self,
+        requester: Requester,
+        cancel: &wire::CancelDelayed,
+    ) -> Result<(), Fault> {
         let found = check(cancel).and_then(|()| Ok(queue_of(&self.state, &cancel.queue)?.id));
         match (found, <[u8; MESSAGE_ID_BYTES]>::try_from(cancel.id.as_ref())) {
             (Err(error), _) => self.leader.replies.push(reply::error(requester, &error)),
@@ -56,8 +67,10 @@ impl Shard {
             (Ok(queue), Ok(id)) => {
                 // The message may be in a batch that is not applied yet.
                 self.commit()?;
-                let found = self.state.queue(queue).expect("no batch deletes a queue beside other entries");
-                let job = CancelById { requester, queue, id, end: found.next_delayed(), after: None };
+                let found =
+                    self.state.queue(queue).expect("no batch deletes a queue beside other entries");
+                let job =
+                    CancelById { requester, queue, id, end: found.next_delayed(), after: None };
                 self.start_job(requester.session, Box::new(job))?;
             }
         }
@@ -67,20 +80,30 @@ impl Shard {
     fn cancel_by_key(&mut self, requester: Requester, queue: QueueId, delay_key: &str) {
         let now = self.clock.now();
         // A message has a delay key only if all nodes read format 4, so nobody needs to be asked.
-        let gone = self.state.queue(queue).expect("just found").holder_of(&self.leader.pending, now, delay_key);
+        let gone = self.state.queue(queue).expect("just found").holder_of(
+            &self.leader.pending,
+            now,
+            delay_key,
+        );
         if gone.is_some() {
             self.leader.pending.pass_delay_key(queue, delay_key, gone, None);
-            self.log.push(now, Body::Cancelled { queue, which: Cancelled::ByDelayKey(delay_key.to_owned()) });
+            self.log.push(
+                now,
+                Body::Cancelled { queue, which: Cancelled::ByDelayKey(delay_key.to_owned()) },
+            );
         }
         self.answer_cancel(requester, gone.is_some());
     }
 
-    /// Removes a message that has the id, unless it is due or gone by now. Returns whether the cancel is answered.
+    /// Removes a message that has the id, unless it is due or gone by now. Returns whether the
+    /// cancel is answered.
     fn cancel_at(&mut self, search: &CancelById, key: DelayedKey) -> Result<bool, Fault> {
         // A pending entry may remove it.
         self.commit()?;
         let now = self.clock.now();
-        if key.due <= now || self.state.queue(search.queue).is_none_or(|queue| queue.delayed().get(key).is_none()) {
+        if key.due <= now
+            || self.state.queue(search.queue).is_none_or(|queue| queue.delayed().get(key).is_none())
+        {
             return Ok(false);
         }
         if let Err(error) = check_flow_control(&self.parts, &self.state, "a cancel") {
@@ -95,16 +118,24 @@ impl Shard {
     }
 
     fn answer_cancel(&mut self, requester: Requester, removed: bool) {
-        self.leader.replies.push(reply::frame(requester, Opcode::DelayedCancelled, &wire::DelayedCancelled { removed }));
+        self.leader.replies.push(reply::frame(
+            requester,
+            Opcode::DelayedCancelled,
+            &wire::DelayedCancelled { removed },
+        ));
     }
 }
 
 fn check(cancel: &wire::CancelDelayed) -> Result<(), wire::Error> {
     let text = match (cancel.delay_key.len(), cancel.id.len()) {
         (1..=DELAY_KEY_BYTES_MAX, 0) | (0, MESSAGE_ID_BYTES) => return Ok(()),
-        (0, 0) | (1.., 1..) => "name the message to cancel either by its delay key or by its id".to_owned(),
+        (0, 0) | (1.., 1..) => {
+            "name the message to cancel either by its delay key or by its id".to_owned()
+        }
         (0, bytes) => format!("a message id has {MESSAGE_ID_BYTES} bytes, this one {bytes}"),
-        (bytes, 0) => format!("delay_key has {bytes} bytes, at most {DELAY_KEY_BYTES_MAX} are allowed"),
+        (bytes, 0) => {
+            format!("delay_key has {bytes} bytes, at most {DELAY_KEY_BYTES_MAX} are allowed")
+        }
     };
     Err(ErrorCode::InvalidArgument.with(text))
 }

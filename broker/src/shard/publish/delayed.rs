@@ -1,4 +1,5 @@
-//! Delayed messages that fall due: they move into their queue with their payloads, and get their sequence there.
+//! Delayed messages that fall due: they move into their queue with their payloads, and get their
+//! sequence there.
 
 use qwerq_core::entry::{ItemHead, MESSAGES_PER_ENTRY_MAX, Origin};
 use qwerq_core::stored::Fields;
@@ -21,8 +22,11 @@ impl Shard {
         if self.state.next_due().is_none_or(|at| at > now) || !self.has_room_for(Write::Move) {
             return Ok(());
         }
-        let due: Vec<(QueueId, Vec<_>)> =
-            self.state.due_queues(now).map(|queue| (queue.id, queue.falling_due(now).take(MESSAGES_PER_ENTRY_MAX).collect())).collect();
+        let due: Vec<(QueueId, Vec<_>)> = self
+            .state
+            .due_queues(now)
+            .map(|queue| (queue.id, queue.falling_due(now).take(MESSAGES_PER_ENTRY_MAX).collect()))
+            .collect();
         for (queue, messages) in due {
             if !self.has_room_for(Write::Move) {
                 return Ok(());
@@ -38,11 +42,13 @@ impl Shard {
     }
 
     fn largest_message(&self, queue: QueueId) -> usize {
-        let without_attachment = self.state.queue(queue).map_or(0, |queue| queue.options.max_message_bytes as usize);
+        let without_attachment =
+            self.state.queue(queue).map_or(0, |queue| queue.options.max_message_bytes as usize);
         (without_attachment + ATTACHMENT_BYTES_MAX).min(MESSAGE_BYTES_MAX as usize)
     }
 
-    /// Moves delayed messages into their queue, or to its dead letters if they required a success that their parts did not have.
+    /// Moves delayed messages into their queue, or to its dead letters if they required a success
+    /// that their parts did not have.
     pub(in crate::shard) fn move_due(
         &mut self,
         now: Millis,
@@ -57,9 +63,14 @@ impl Shard {
                 self.leader.more_due = true;
                 break;
             }
-            let Some(mut stored) = self.payloads.with_in((queue, Space::Delayed), key.number, <[u8]>::to_vec)? else { continue };
+            let Some(mut stored) =
+                self.payloads.with_in((queue, Space::Delayed), key.number, <[u8]>::to_vec)?
+            else {
+                continue;
+            };
             let owner = self.state.queue(queue).expect("it has due messages");
-            let (mut message, tally) = owner.fall_due(&mut self.leader.pending, now, *key, *message);
+            let (mut message, tally) =
+                owner.fall_due(&mut self.leader.pending, now, *key, *message);
             message.size += tally.map_or(0, |tally| append_tally(&mut stored, tally));
             self.leader.set_retries.close(&self.state, owner, *key);
             if let Some(set) = owner.ties().set(*key).filter(Set::is_unmet) {
@@ -70,7 +81,8 @@ impl Shard {
             }
             let dedup = self.key_of(queue, &stored);
             bytes += stored.len() + dedup.as_ref().map_or(0, |(key, _)| key.len());
-            let head = ItemHead { size: message.size, properties: message.properties, due: 0, dedup };
+            let head =
+                ItemHead { size: message.size, properties: message.properties, due: 0, dedup };
             moved.push(MovedMessage { head, stored });
             keys.push(*key);
         }
@@ -84,7 +96,8 @@ impl Shard {
         Ok(())
     }
 
-    /// The idempotency key of a delayed message. The entry carries it, so that the state can store the message's position with the key.
+    /// The idempotency key of a delayed message. The entry carries it, so that the state can store
+    /// the message's position with the key.
     fn key_of(&self, queue: QueueId, stored: &[u8]) -> Option<(String, MessageId)> {
         let id = MessageId(Fields::of(stored).id()?);
         Some((self.state.queue(queue)?.key_of_delayed(id)?.to_owned(), id))

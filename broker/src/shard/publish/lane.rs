@@ -1,7 +1,9 @@
-//! How a new message gets its lane and priority: from its publisher, or from the field that the queue's `lane_by` names.
+//! How a new message gets its lane and priority: from its publisher, or from the field that the
+//! queue's `lane_by` names.
 //!
-//! Whoever stores a message calls [`give_lane`] or [`give_lanes`], then [`check_lane`], then the core's admission. This module does not
-//! know the limits of a lane. `admin/queues/field_options.rs` keeps the option and the contract in agreement.
+//! Whoever stores a message calls [`give_lane`] or [`give_lanes`], then [`check_lane`], then the
+//! core's admission. This module does not know the limits of a lane.
+//! `admin/queues/field_options.rs` keeps the option and the contract in agreement.
 
 use qwerq_core::options::Mode;
 use qwerq_core::{Priority, Queue, State};
@@ -12,7 +14,11 @@ use crate::shard::command::PublishCommand;
 use crate::shard::format::check_flow_control;
 
 /// Replaces the lanes that a publisher has named, if the queue has `lane_by`.
-pub(super) fn give_lanes(parts: &Parts, queue: &Queue, command: &mut PublishCommand) -> Result<(), wire::Error> {
+pub(super) fn give_lanes(
+    parts: &Parts,
+    queue: &Queue,
+    command: &mut PublishCommand,
+) -> Result<(), wire::Error> {
     if queue.options.lane_by.is_empty() {
         return Ok(());
     }
@@ -20,13 +26,19 @@ pub(super) fn give_lanes(parts: &Parts, queue: &Queue, command: &mut PublishComm
     // The option may have changed since the connection has read the lanes.
     let lanes = match command.lanes.take().filter(|read| *read.path == *queue.options.lane_by) {
         Some(read) => read.lanes,
-        None => read_lanes(parts, queue, command.schema_version, items.iter().map(|item| &item.payload[..]))?,
+        None => read_lanes(
+            parts,
+            queue,
+            command.schema_version,
+            items.iter().map(|item| &item.payload[..]),
+        )?,
     };
     items.iter_mut().zip(lanes).for_each(|(item, lane)| item.lane = lane);
     Ok(())
 }
 
-/// Replaces the lane of one message, if the queue has `lane_by`. `version` of the queue's contract has accepted the payload.
+/// Replaces the lane of one message, if the queue has `lane_by`. `version` of the queue's contract
+/// has accepted the payload.
 pub(in crate::shard) fn give_lane(
     parts: &Parts,
     queue: &Queue,
@@ -47,23 +59,37 @@ fn read_lanes<'a>(
     payloads: impl Iterator<Item = &'a [u8]>,
 ) -> Result<Vec<String>, wire::Error> {
     let (name, path) = (&queue.name, &queue.options.lane_by);
-    parts.registry.get(name).and_then(|contract| contract.lanes(version, path, payloads)).ok_or_else(|| {
-        let text =
-            format!("queue `{name}` takes its lanes from the field `{path}`, and has no contract with that field; register one first");
-        ErrorCode::ContractRequired.with(text).detail("queue", name)
-    })
+    parts
+        .registry
+        .get(name)
+        .and_then(|contract| contract.lanes(version, path, payloads))
+        .ok_or_else(|| {
+            let text = format!(
+                "queue `{name}` takes its lanes from the field `{path}`, and has no contract \
+                with that field; register one first"
+            );
+            ErrorCode::ContractRequired.with(text).detail("queue", name)
+        })
 }
 
 /// Refuses a lane or priority that the queue or a node of the cluster cannot take.
 #[inline]
-pub(in crate::shard) fn check_lane(parts: &Parts, state: &State, queue: &Queue, lane: &str, priority: Priority) -> Result<(), wire::Error> {
+pub(in crate::shard) fn check_lane(
+    parts: &Parts,
+    state: &State,
+    queue: &Queue,
+    lane: &str,
+    priority: Priority,
+) -> Result<(), wire::Error> {
     if lane.is_empty() && priority == Priority::DEFAULT {
         return Ok(());
     }
     if queue.options.mode == Mode::Stream {
         let name = &queue.name;
-        let text =
-            format!("`{name}` is a stream, which delivers in order; send a message with a lane or priority to a queue, or leave both out");
+        let text = format!(
+            "`{name}` is a stream, which delivers in order; send a message with a lane or \
+             priority to a queue, or leave both out"
+        );
         return Err(ErrorCode::WrongMode.with(text).detail("queue", name));
     }
     check_flow_control(parts, state, "a lane or priority")

@@ -1,4 +1,5 @@
-//! Publishing: from a decoded, validated request to an entry in the batch. The payload is copied once, into the batch's buffer.
+//! Publishing: from a decoded, validated request to an entry in the batch. The payload is copied
+//! once, into the batch's buffer.
 
 mod cancel;
 mod delayed;
@@ -17,11 +18,13 @@ use qwerq_core::entry::{ItemHead, MESSAGES_PER_ENTRY_MAX, Origin};
 use qwerq_core::options::{OnInvalid, SchemaMode};
 use qwerq_core::stored::{self, Content, key_hash};
 use qwerq_core::{
-    Admission, DelayedMessage, MessageId, Millis, NewMessage, Obstacle, Pending, Priority, Properties, Queue, QueueId, QueueOptions,
-    Rejection,
+    Admission, DelayedMessage, MessageId, Millis, NewMessage, Obstacle, Pending, Priority,
+    Properties, Queue, QueueId, QueueOptions, Rejection,
 };
 use qwerq_proto::wire::{self, PublishItem};
-use qwerq_proto::{DELAY_KEY_BYTES_MAX, ErrorCode, LANE_BYTES_MAX, MESSAGE_ID_BYTES, PRIORITY_MAX, excerpt, name};
+use qwerq_proto::{
+    DELAY_KEY_BYTES_MAX, ErrorCode, LANE_BYTES_MAX, MESSAGE_ID_BYTES, PRIORITY_MAX, excerpt, name,
+};
 
 use crate::limits::{ATTACHMENT_BYTES_MAX, BATCH_ITEM_BYTES, KEY_BYTES_MAX, MOVED_BYTES};
 use crate::policies::contract_required;
@@ -55,16 +58,24 @@ impl Shard {
                 return Ok(());
             }
         };
-        self.leader.admin.clients.published(command.requester.session, queue, &command.publish.contract, self.clock.now());
+        self.leader.admin.clients.published(
+            command.requester.session,
+            queue,
+            &command.publish.contract,
+            self.clock.now(),
+        );
         let target = self.state.queue(queue).expect("just found or created");
-        let checked = self
-            .check_again(queue, &mut command)
-            .and_then(|()| enforce_rules(&self.parts, &mut self.leader.rule_time, target, &mut command));
+        let checked = self.check_again(queue, &mut command).and_then(|()| {
+            enforce_rules(&self.parts, &mut self.leader.rule_time, target, &mut command)
+        });
         if let Err(error) = checked.and_then(|()| give_lanes(&self.parts, target, &mut command)) {
             self.refuse_publish(&mut command, &error);
             return Ok(());
         }
-        command.violations.iter().for_each(|(_, error)| self.parts.metrics.checked(&command.publish.queue, error));
+        command
+            .violations
+            .iter()
+            .for_each(|(_, error)| self.parts.metrics.checked(&command.publish.queue, error));
         let find_field = FindField::if_hashing(&self.parts, target);
         let bytes = batch_bytes(&command.publish.items);
         let mut is_long = !self.log.has_room(bytes);
@@ -77,7 +88,8 @@ impl Shard {
             self.review_parts(queue, &mut command);
         }
         let mut items = Vec::with_capacity(command.publish.items.len());
-        // An atomic publish is checked and stored at one time. Otherwise a message that it replaces could fall due in between.
+        // An atomic publish is checked and stored at one time. Otherwise a message that it replaces
+        // could fall due in between.
         let checked_at = command.publish.atomic.then(|| self.clock.now());
         if checked_at.is_some_and(|now| !self.admits_all(queue, &command, now, &mut items)) {
             self.reply_publish(&mut command, items);
@@ -96,8 +108,11 @@ impl Shard {
             let (mut writer, payload_at) = self.log.begin_publish(now, queue, chunk.len());
             let mut unique = Vec::new();
             for item in chunk {
-                let violation = violations.next_if(|(at, _)| *at == position).map(|(_, error)| error);
-                let outcome = match violation.filter(|error| !self.is_repeat(&self.leader.pending, queue, item, now, error)) {
+                let violation =
+                    violations.next_if(|(at, _)| *at == position).map(|(_, error)| error);
+                let outcome = match violation
+                    .filter(|error| !self.is_repeat(&self.leader.pending, queue, item, now, error))
+                {
                     None => self.admit(&self.leader.pending, queue, item, now),
                     Some(error) if self.is_dead_letter(queue, item, &error) => {
                         let id = self.message_id(queue, item, now);
@@ -124,22 +139,51 @@ impl Shard {
                         let id = self.message_id(queue, item, now);
                         let target = self.state.queue(queue).expect("just found or created");
                         let tied = self.tied(&self.leader.pending, target, item, now, id);
-                        let (mut head, replaced) = accept(&mut self.leader.pending, target, &self.clock, now, item, id, tied.as_deref());
-                        let (appendix, added) = tied.as_deref().map(Tied::appendix).unwrap_or_default();
+                        let (mut head, replaced) = accept(
+                            &mut self.leader.pending,
+                            target,
+                            &self.clock,
+                            now,
+                            item,
+                            id,
+                            tied.as_deref(),
+                        );
+                        let (appendix, added) =
+                            tied.as_deref().map(Tied::appendix).unwrap_or_default();
                         let late = tied.as_ref().is_some_and(|tied| tied.is_late);
-                        unique.extend(tied.as_ref().and_then(|tied| tied.unique_key).map(|key| UniqueItem { key, id, at }));
-                        let tie = tied.filter(|tied| !tied.tie.is_none()).map(|tied| Box::new(tied.tie));
+                        unique.extend(
+                            tied.as_ref().and_then(|tied| tied.unique_key).map(|key| UniqueItem {
+                                key,
+                                id,
+                                at,
+                            }),
+                        );
+                        let tie =
+                            tied.filter(|tied| !tied.tie.is_none()).map(|tied| Box::new(tied.tie));
                         if let Some(field) = &find_field {
-                            head.properties.find = field.hashes(id, command.schema_version, &item.payload, &item.ordering_key);
+                            head.properties.find = field.hashes(
+                                id,
+                                command.schema_version,
+                                &item.payload,
+                                &item.ordering_key,
+                            );
                         }
                         let (due, attachment) = (head.due, &item.attachment);
-                        head.size += added + u32::try_from(attachment.len()).expect("an attachment is bounded");
-                        let content = content(item, id, self.clock.wall_at(now), command.schema_version);
-                        writer.item_of_publish(self.log.buffer(), head, &item.delay_key, tie, |out| {
-                            stored::attachment(out, attachment);
-                            content.encode(out);
-                            out.extend_from_slice(&appendix);
-                        });
+                        head.size += added
+                            + u32::try_from(attachment.len()).expect("an attachment is bounded");
+                        let content =
+                            content(item, id, self.clock.wall_at(now), command.schema_version);
+                        writer.item_of_publish(
+                            self.log.buffer(),
+                            head,
+                            &item.delay_key,
+                            tie,
+                            |out| {
+                                stored::attachment(out, attachment);
+                                content.encode(out);
+                                out.extend_from_slice(&appendix);
+                            },
+                        );
                         if due == 0 {
                             ItemReply::Stored { id, entry, at, replaced, late }
                         } else {
@@ -167,7 +211,8 @@ impl Shard {
         Ok(())
     }
 
-    /// Whether an item that breaks the contract becomes a dead letter instead of being refused. One of a set would leave the set waiting.
+    /// Whether an item that breaks the contract becomes a dead letter instead of being refused. One
+    /// of a set would leave the set waiting.
     fn is_dead_letter(&self, queue: QueueId, item: &PublishItem, error: &wire::Error) -> bool {
         let queue = self.state.queue(queue).expect("just found or created");
         let options = &queue.options;
@@ -176,7 +221,8 @@ impl Shard {
             && check_item(item).is_ok()
             && item.parts.is_none()
             && item.part.is_none()
-            && check_lane(&self.parts, &self.state, queue, &item.lane, priority_of(item.priority)).is_ok()
+            && check_lane(&self.parts, &self.state, queue, &item.lane, priority_of(item.priority))
+                .is_ok()
             && message_size(item) <= u64::from(options.max_message_bytes)
     }
 
@@ -193,9 +239,13 @@ impl Shard {
             let (mut messages, mut bytes) = (Vec::new(), 0);
             while messages.len() < MESSAGES_PER_ENTRY_MAX && bytes < MOVED_BYTES {
                 let Some((position, id, error)) = invalid.next() else { break };
-                let mut message = invalid_message(command, position, id, &error, self.clock.wall_at(now));
-                message.head.properties.find =
-                    hashes_in(&self.parts, self.state.queue(queue).expect("just found or created"), &message.stored);
+                let mut message =
+                    invalid_message(command, position, id, &error, self.clock.wall_at(now));
+                message.head.properties.find = hashes_in(
+                    &self.parts,
+                    self.state.queue(queue).expect("just found or created"),
+                    &message.stored,
+                );
                 bytes += message.stored.len();
                 messages.push(message);
             }
@@ -206,11 +256,17 @@ impl Shard {
     }
 
     /// The queue that a publish goes to; `None`: it is to be created.
-    pub(super) fn publish_target(&self, command: &PublishCommand) -> Result<Option<QueueId>, wire::Error> {
+    pub(super) fn publish_target(
+        &self,
+        command: &PublishCommand,
+    ) -> Result<Option<QueueId>, wire::Error> {
         let queue = &command.publish.queue;
         if name::is_dlq(queue) {
             return Err(ErrorCode::ReservedQueue
-                .with(format!("`{queue}` holds dead letters; only the broker writes to it. Publish to the queue itself."))
+                .with(format!(
+                    "`{queue}` holds dead letters; only the broker writes to it. \
+                    Publish to the queue itself."
+                ))
                 .detail("queue", queue));
         }
         if !self.has_room_for(Write::Publish) {
@@ -219,10 +275,15 @@ impl Shard {
         if let Some(queue) = self.state.queue_named(queue) {
             return Ok(Some(queue.id));
         }
-        if command.may_create { self.may_create(queue).map(|()| None) } else { Err(queue_not_found(queue)) }
+        if command.may_create {
+            self.may_create(queue).map(|()| None)
+        } else {
+            Err(queue_not_found(queue))
+        }
     }
 
-    /// The connection checked the payloads by the contract that it saw. When the queue had none then and has one now, they are checked here.
+    /// The connection checked the payloads by the contract that it saw. When the queue had none
+    /// then and has one now, they are checked here.
     fn check_again(&self, queue: QueueId, command: &mut PublishCommand) -> Result<(), wire::Error> {
         if command.schema_version != 0 {
             return Ok(());
@@ -246,14 +307,23 @@ impl Shard {
     }
 
     /// Whether an atomic publish can be stored as a whole; if not, `items` says why.
-    fn admits_all(&mut self, queue: QueueId, command: &PublishCommand, now: Millis, items: &mut Vec<ItemReply>) -> bool {
+    fn admits_all(
+        &mut self,
+        queue: QueueId,
+        command: &PublishCommand,
+        now: Millis,
+        items: &mut Vec<ItemReply>,
+    ) -> bool {
         let mut violations = command.violations.iter().peekable();
         let mut pending = self.leader.pending.clone();
         let mut refused = 0;
-        let mut verdicts: Vec<Option<wire::Error>> = Vec::with_capacity(command.publish.items.len());
+        let mut verdicts: Vec<Option<wire::Error>> =
+            Vec::with_capacity(command.publish.items.len());
         for (at, item) in command.publish.items.iter().enumerate() {
-            let violation = violations.next_if(|(position, _)| *position == at).map(|(_, error)| error.clone());
-            let violation = violation.filter(|error| !self.is_repeat(&pending, queue, item, now, error));
+            let violation =
+                violations.next_if(|(position, _)| *position == at).map(|(_, error)| error.clone());
+            let violation =
+                violation.filter(|error| !self.is_repeat(&pending, queue, item, now, error));
             let verdict = violation.map_or_else(|| self.admit(&pending, queue, item, now), Err);
             if matches!(verdict, Ok(Admission::New)) {
                 // A part may name the id of an earlier item.
@@ -269,15 +339,27 @@ impl Shard {
             return true;
         }
         let neighbour = || {
-            ErrorCode::AtomicRefused
-                .with(format!("{refused} of {} items were refused, and the publish is atomic", command.publish.items.len()))
+            ErrorCode::AtomicRefused.with(format!(
+                "{refused} of {} items were refused, and the publish is atomic",
+                command.publish.items.len()
+            ))
         };
-        items.extend(verdicts.into_iter().map(|verdict| ItemReply::Refused(Box::new(verdict.unwrap_or_else(neighbour)))));
+        items.extend(
+            verdicts
+                .into_iter()
+                .map(|verdict| ItemReply::Refused(Box::new(verdict.unwrap_or_else(neighbour)))),
+        );
         false
     }
 
     #[inline]
-    fn admit(&self, pending: &Pending, queue: QueueId, item: &PublishItem, now: u64) -> Result<Admission, wire::Error> {
+    fn admit(
+        &self,
+        pending: &Pending,
+        queue: QueueId,
+        item: &PublishItem,
+        now: u64,
+    ) -> Result<Admission, wire::Error> {
         check_item(item)?;
         let queue = self.state.queue(queue).expect("just found or created");
         check_lane(&self.parts, &self.state, queue, &item.lane, priority_of(item.priority))?;
@@ -286,17 +368,25 @@ impl Shard {
             check_flow_control(&self.parts, &self.state, "a delay key")?;
         }
         let replaced = queue.holder_of(pending, now, &item.delay_key);
-        let plain = queue.admit_in_place_of(pending, now, &message, replaced).map_err(|rejection| self.refused(queue, now, &rejection));
+        let plain = queue
+            .admit_in_place_of(pending, now, &message, replaced)
+            .map_err(|rejection| self.refused(queue, now, &rejection));
         if ties::are_used(item) { self.admit_tied(pending, queue, item, now, plain) } else { plain }
     }
 
-    /// The error for a rejection. If a group keeps the queue full, the error says how long that group has had no consumer.
+    /// The error for a rejection. If a group keeps the queue full, the error says how long that
+    /// group has had no consumer.
     pub(super) fn refused(&self, queue: &Queue, now: Millis, rejection: &Rejection) -> wire::Error {
         let error = reply::refusal(rejection);
-        let Rejection::QueueFull { obstacle: Obstacle::Group(holder), .. } = rejection else { return error };
+        let Rejection::QueueFull { obstacle: Obstacle::Group(holder), .. } = rejection else {
+            return error;
+        };
         let group = queue.group(holder).map(|group| GroupKey { queue: queue.id, group: group.id });
-        let Some(idle_ms) = group.and_then(|key| self.leader.dispatch.idle_ms(key, now)) else { return error };
-        let message = format!("{}, and has had no consumer for {}", error.message, seconds(idle_ms));
+        let Some(idle_ms) = group.and_then(|key| self.leader.dispatch.idle_ms(key, now)) else {
+            return error;
+        };
+        let message =
+            format!("{}, and has had no consumer for {}", error.message, seconds(idle_ms));
         wire::Error { message, ..error }.detail("idle_ms", idle_ms)
     }
 
@@ -306,7 +396,11 @@ impl Shard {
     }
 
     fn refuse_publish(&mut self, command: &mut PublishCommand, error: &wire::Error) {
-        command.publish.items.iter().for_each(|_| self.parts.metrics.checked(&command.publish.queue, error));
+        command
+            .publish
+            .items
+            .iter()
+            .for_each(|_| self.parts.metrics.checked(&command.publish.queue, error));
         let errors = reply::for_each_item(error).take(command.publish.items.len());
         let items = errors.map(|error| ItemReply::Refused(Box::new(error))).collect();
         self.reply_publish(command, items);
@@ -314,17 +408,23 @@ impl Shard {
 
     fn reply_publish(&mut self, command: &mut PublishCommand, items: Vec<ItemReply>) {
         // A queue without a contract knows no fingerprint either.
-        if command.contract_unknown || (command.schema_version == 0 && !command.publish.contract.is_empty()) {
+        if command.contract_unknown
+            || (command.schema_version == 0 && !command.publish.contract.is_empty())
+        {
             self.note_unknown_contract(command, &items);
         }
-        if items.iter().any(|item| matches!(item, ItemReply::Refused(_) | ItemReply::DeadLettered { .. })) {
+        if items
+            .iter()
+            .any(|item| matches!(item, ItemReply::Refused(_) | ItemReply::DeadLettered { .. }))
+        {
             self.note_refusals(command, &items);
         }
         if !command.rules.warnings.is_empty() {
             self.note_broken_rules(command, &items);
         }
         let traced = std::mem::take(&mut command.traced);
-        let traced = (!traced.is_empty()).then(|| ((*excerpt(&command.publish.queue)).into(), traced));
+        let traced =
+            (!traced.is_empty()).then(|| ((*excerpt(&command.publish.queue)).into(), traced));
         self.leader.replies.push(Reply::Publish(PublishReply {
             requester: command.requester,
             place: command.place.take(),
@@ -350,12 +450,19 @@ fn accept(
 ) -> (ItemHead, bool) {
     let size = message_size(item);
     pending.add(queue, &new_message(item, size), id);
-    let deliver_at = tied.map(|tied| tied.due).or_else(|| item.deliver_at_ms.map(|wall| clock.when(wall)));
+    let deliver_at =
+        tied.map(|tied| tied.due).or_else(|| item.deliver_at_ms.map(|wall| clock.when(wall)));
     let (due, expires_at) = times(&queue.options, item, now, deliver_at);
-    let (size, properties) = (u32::try_from(size).expect("admission checked the size"), properties(item, expires_at));
+    let (size, properties) =
+        (u32::try_from(size).expect("admission checked the size"), properties(item, expires_at));
     let replaced = queue.holder_of(pending, now, &item.delay_key);
     if !item.delay_key.is_empty() {
-        pending.pass_delay_key(queue.id, &item.delay_key, replaced, (due != 0).then_some((due, DelayedMessage { size, properties })));
+        pending.pass_delay_key(
+            queue.id,
+            &item.delay_key,
+            replaced,
+            (due != 0).then_some((due, DelayedMessage { size, properties })),
+        );
     }
     if let Some(tied) = tied {
         tied.note(pending, queue.id, item, id, properties);
@@ -365,7 +472,13 @@ fn accept(
 }
 
 /// The dead letter of an item that breaks the contract. `now` is the time of the wall clock.
-fn invalid_message(command: &PublishCommand, position: usize, id: MessageId, error: &wire::Error, now: Millis) -> MovedMessage {
+fn invalid_message(
+    command: &PublishCommand,
+    position: usize,
+    id: MessageId,
+    error: &wire::Error,
+    now: Millis,
+) -> MovedMessage {
     let item = &command.publish.items[position];
     let mut stored = Vec::new();
     stored::attachment(&mut stored, &item.attachment);
@@ -393,18 +506,28 @@ fn invalid_message(command: &PublishCommand, position: usize, id: MessageId, err
     };
     let size = message_size(item) + (item.attachment.len() + cause.append(&mut stored)) as u64;
     let size = u32::try_from(size).expect("a frame is smaller");
-    MovedMessage { head: ItemHead { size, properties: properties(item, 0).of_dead_letter(), due: 0, dedup: None }, stored }
+    MovedMessage {
+        head: ItemHead {
+            size,
+            properties: properties(item, 0).of_dead_letter(),
+            due: 0,
+            dedup: None,
+        },
+        stored,
+    }
 }
 
 fn storage_full() -> wire::Error {
-    let text = "the disk is almost full; consume or purge messages, or free some space, then publish again";
+    let text = "the disk is almost full; consume or purge messages, or free some space, then \
+        publish again";
     ErrorCode::StorageFull.with(text).retry_after_ms(1_000)
 }
 
 /// An atomic publish is stored in one batch or not at all.
 fn too_long(publish: &wire::Publish, bytes: usize) -> wire::Error {
     let text = format!(
-        "{} messages take {bytes} bytes in the journal, which is more than can be stored at once; send fewer of them, or not as atomic",
+        "{} messages take {bytes} bytes in the journal, which is more than can be stored at once; \
+         send fewer of them, or not as atomic",
         publish.items.len()
     );
     ErrorCode::InvalidArgument.with(text)
@@ -451,8 +574,14 @@ pub(crate) fn priority_of(number: Option<u32>) -> Priority {
     number.and_then(Priority::new).unwrap_or(Priority::DEFAULT)
 }
 
-/// When an item falls due (0: at once) and when it expires (0: never). A ttl counts from being due. All times are logical ones.
-fn times(options: &QueueOptions, item: &PublishItem, now: Millis, deliver_at: Option<Millis>) -> (Millis, Millis) {
+/// When an item falls due (0: at once) and when it expires (0: never). A ttl counts from being due.
+/// All times are logical ones.
+fn times(
+    options: &QueueOptions,
+    item: &PublishItem,
+    now: Millis,
+    deliver_at: Option<Millis>,
+) -> (Millis, Millis) {
     let delay = item.delay_ms.unwrap_or(options.delay_ms);
     let due = deliver_at.unwrap_or_else(|| now.saturating_add(delay));
     let expires_at = match item.ttl_ms.unwrap_or(options.message_ttl_ms) {
@@ -464,14 +593,16 @@ fn times(options: &QueueOptions, item: &PublishItem, now: Millis, deliver_at: Op
 
 /// Payload and headers: what limits count.
 fn message_size(item: &PublishItem) -> u64 {
-    let headers: usize = item.headers.iter().map(|header| header.name.len() + header.value.len()).sum();
+    let headers: usize =
+        item.headers.iter().map(|header| header.name.len() + header.value.len()).sum();
     (item.payload.len() + headers) as u64
 }
 
 /// What items take in a batch at most.
 fn batch_bytes(items: &[PublishItem]) -> usize {
     let of = |item: &PublishItem| {
-        let headers: usize = item.headers.iter().map(|header| header.name.len() + header.value.len() + 16).sum();
+        let headers: usize =
+            item.headers.iter().map(|header| header.name.len() + header.value.len() + 16).sum();
         BATCH_ITEM_BYTES
             + item.payload.len()
             + item.attachment.len()
@@ -500,20 +631,26 @@ fn check_item(item: &PublishItem) -> Result<(), wire::Error> {
         ("delay_key", &item.delay_key, DELAY_KEY_BYTES_MAX),
     ] {
         if text.len() > max {
-            return Err(ErrorCode::InvalidArgument.with(format!("{what} has {} bytes, at most {max} are allowed", text.len())));
+            return Err(ErrorCode::InvalidArgument
+                .with(format!("{what} has {} bytes, at most {max} are allowed", text.len())));
         }
     }
     if item.attachment.len() > ATTACHMENT_BYTES_MAX {
-        let text = format!("the attachment has {} bytes, at most {ATTACHMENT_BYTES_MAX} are allowed", item.attachment.len());
+        let text = format!(
+            "the attachment has {} bytes, at most {ATTACHMENT_BYTES_MAX} are allowed",
+            item.attachment.len()
+        );
         return Err(ErrorCode::MessageTooLarge.with(text));
     }
     if let Some(number) = item.priority.filter(|number| Priority::new(*number).is_none()) {
-        return Err(
-            ErrorCode::InvalidArgument.with(format!("the priority is {number}; use 0 to {PRIORITY_MAX}, where {PRIORITY_MAX} goes first"))
-        );
+        return Err(ErrorCode::InvalidArgument.with(format!(
+            "the priority is {number}; use 0 to {PRIORITY_MAX}, where {PRIORITY_MAX} goes first"
+        )));
     }
     if item.delay_ms.is_some() && item.deliver_at_ms.is_some() {
-        return Err(ErrorCode::InvalidArgument.with("a message has a delay or a deliver_at, not both"));
+        return Err(
+            ErrorCode::InvalidArgument.with("a message has a delay or a deliver_at, not both")
+        );
     }
     check_id(&item.id)
 }
@@ -527,7 +664,8 @@ fn check_id(id: &Bytes) -> Result<(), wire::Error> {
     if id.is_empty() || id.len() == MESSAGE_ID_BYTES {
         return Ok(());
     }
-    Err(ErrorCode::InvalidArgument.with(format!("a message id has {MESSAGE_ID_BYTES} bytes, this one {}", id.len())))
+    Err(ErrorCode::InvalidArgument
+        .with(format!("a message id has {MESSAGE_ID_BYTES} bytes, this one {}", id.len())))
 }
 
 #[cfg(test)]
@@ -538,7 +676,12 @@ mod tests {
     fn a_delay_is_the_items_or_the_queues_and_a_ttl_counts_from_being_due() {
         let plain = QueueOptions::default();
         let both = QueueOptions { delay_ms: 100, message_ttl_ms: 1_000, ..QueueOptions::default() };
-        let item = |delay_ms, deliver_at_ms, ttl_ms| PublishItem { delay_ms, deliver_at_ms, ttl_ms, ..PublishItem::default() };
+        let item = |delay_ms, deliver_at_ms, ttl_ms| PublishItem {
+            delay_ms,
+            deliver_at_ms,
+            ttl_ms,
+            ..PublishItem::default()
+        };
         for (options, item, expected) in [
             (&plain, item(None, None, None), (0, 0)),
             (&plain, item(Some(0), None, None), (0, 0)),
@@ -555,7 +698,10 @@ mod tests {
 
     #[test]
     fn ids_have_sixteen_bytes() {
-        let item = |id: &'static [u8]| PublishItem { id: Bytes::from_static(id), ..PublishItem::default() };
+        let item = |id: &'static [u8]| PublishItem {
+            id: Bytes::from_static(id),
+            ..PublishItem::default()
+        };
         assert!(check_item(&item(&[])).is_ok());
         assert!(check_item(&item(&[0; 16])).is_ok());
         assert!(check_item(&item(&[0; 15])).is_err());

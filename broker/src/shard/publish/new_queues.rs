@@ -1,5 +1,6 @@
-//! Creates queues on first use. All new queues of a turn go into one batch, and the commands that need them wait for its commit. So a
-//! client that publishes to a thousand new queues costs one more sync, not a thousand.
+//! Creates queues on first use. All new queues of a turn go into one batch, and the commands that
+//! need them wait for its commit. So a client that publishes to a thousand new queues costs one
+//! more sync, not a thousand.
 //!
 //! Commands that need a new group wait in the same way. Read on in `delivery/new_groups.rs`.
 
@@ -27,7 +28,8 @@ impl Shard {
         if !self.parts.config.auto_create {
             return Err(ErrorCode::QueueNotFound
                 .with(format!(
-                    "there is no queue `{queue}`, and the broker does not create queues by itself (--auto-create false); create it first"
+                    "there is no queue `{queue}`, and the broker does not create queues by itself \
+                     (--auto-create false); create it first"
                 ))
                 .detail("queue", queue));
         }
@@ -40,7 +42,12 @@ impl Shard {
     }
 
     /// Adds a new queue to the batch, and lets the command that needs it wait for the commit.
-    pub(in crate::shard) fn wait_for_queue(&mut self, command: Command, name: &str, body: Body) -> Result<(), Fault> {
+    pub(in crate::shard) fn wait_for_queue(
+        &mut self,
+        command: Command,
+        name: &str,
+        body: Body,
+    ) -> Result<(), Fault> {
         self.push_queue(name.to_owned(), body);
         self.leader.waiting.push(Reason::Creation, command);
         Ok(())
@@ -49,7 +56,8 @@ impl Shard {
     fn push_queue(&mut self, name: String, mut body: Body) {
         let before = u32::try_from(self.leader.waiting.new_queues.len()).expect("a batch is small");
         if self.leader.waiting.new_queues.insert(name) {
-            // Each entry names its queue's id, so that a journal that has lost one entry still gives the others the right ids.
+            // Each entry names its queue's id, so that a journal that has lost one entry still
+            // gives the others the right ids.
             if let Body::QueueCreated { queue, .. } = &mut body {
                 queue.0 += before;
             }
@@ -59,12 +67,27 @@ impl Shard {
 
     /// Adds the queue that a waiting command will create to the batch, if there is one.
     pub(in crate::shard) fn create_queue_for(&mut self, command: &Command) {
-        let with_defaults = |name: &str| (name.to_owned(), self.state.create_queue(name, self.parts.config.queue_defaults.clone()));
+        let with_defaults = |name: &str| {
+            (
+                name.to_owned(),
+                self.state.create_queue(name, self.parts.config.queue_defaults.clone()),
+            )
+        };
         let wanted = match command {
-            Command::Publish(publish) if matches!(self.publish_target(publish), Ok(None)) => Some(with_defaults(&publish.publish.queue)),
-            _ if let Some(Missing::Queue(name)) = self.missing(command) => Some(with_defaults(name)),
-            Command::Operation(_, operation) if let Operation::QueueCreate(create) = &**operation => {
-                self.admin().plan_create(create).ok().flatten().map(|body| (create.name.clone(), body))
+            Command::Publish(publish) if matches!(self.publish_target(publish), Ok(None)) => {
+                Some(with_defaults(&publish.publish.queue))
+            }
+            _ if let Some(Missing::Queue(name)) = self.missing(command) => {
+                Some(with_defaults(name))
+            }
+            Command::Operation(_, operation)
+                if let Operation::QueueCreate(create) = &**operation =>
+            {
+                self.admin()
+                    .plan_create(create)
+                    .ok()
+                    .flatten()
+                    .map(|body| (create.name.clone(), body))
             }
             _ => None,
         };
@@ -81,7 +104,10 @@ impl Shard {
             let mut waiting = self.leader.waiting.take(Reason::Creation).into_iter();
             while !waiting.as_slice().is_empty() {
                 let prepared = self.create_groups(waiting.as_mut_slice())?;
-                waiting.by_ref().take(prepared.max(1)).try_for_each(|queued| self.handle_again(queued))?;
+                waiting
+                    .by_ref()
+                    .take(prepared.max(1))
+                    .try_for_each(|queued| self.handle_again(queued))?;
             }
             self.commit()?;
         }

@@ -1,12 +1,14 @@
-//! Admits the waiting message and the parts of a set, so that publishing the whole set again is safe.
+//! Admits the waiting message and the parts of a set, so that publishing the whole set again is
+//! safe.
 //!
-//! The rules are in the core: `admit/parts.rs` judges one part, and `admit/set_retries.rs` a whole retry. This file computes the digests
-//! and words the refusals.
+//! The rules are in the core: `admit/parts.rs` judges one part, and `admit/set_retries.rs` a whole
+//! retry. This file computes the digests and words the refusals.
 
 use std::collections::BTreeSet;
 
 use qwerq_core::{
-    Admission, Format, MessageId, Millis, Part, PartIdentity, PartVerdict, Pending, Queue, QueueId, RetryKey, SessionId, Set, State,
+    Admission, Format, MessageId, Millis, Part, PartIdentity, PartVerdict, Pending, Queue, QueueId,
+    RetryKey, SessionId, Set, State,
 };
 use qwerq_proto::wire::{self, PublishItem};
 use qwerq_proto::{ErrorCode, excerpt};
@@ -19,11 +21,13 @@ use crate::shard::lookup::group_of;
 use crate::shard::{Parts, Shard, format};
 
 /// Ends each refusal of different content.
-const ADVICE: &str = "repeat the set with the same parts in the same order, or cancel its waiting message to start over";
+const ADVICE: &str = "repeat the set with the same parts in the same order, or cancel its waiting \
+    message to start over";
 
 impl Shard {
-    /// Compares all parts of a request with their sets before any part is stored. If one conflicts, the new parts of that set are refused
-    /// too: they may be rows that have already run under another index.
+    /// Compares all parts of a request with their sets before any part is stored. If one conflicts,
+    /// the new parts of that set are refused too: they may be rows that have already run under
+    /// another index.
     #[cold]
     pub(super) fn review_parts(&mut self, queue: QueueId, command: &mut PublishCommand) {
         let session = command.requester.session;
@@ -32,7 +36,9 @@ impl Shard {
         let queue = self.state.queue(queue).expect("just found or created");
         for (position, waits_in, part) in new_parts {
             let digest = || digest(&self.parts, queue, &command.publish.items[position]);
-            if let Some(index) = self.leader.set_retries.obstacle(waits_in, &part.delay_key, session, digest) {
+            if let Some(index) =
+                self.leader.set_retries.obstacle(waits_in, &part.delay_key, session, digest)
+            {
                 command.violations.push((position, conflict(part, index)));
             }
         }
@@ -40,9 +46,14 @@ impl Shard {
         command.violations.dedup_by_key(|(position, _)| *position);
     }
 
-    /// Records the openings and the repeated parts of a request. Returns the other parts, each with its position in the request and the
-    /// queue of its waiting message.
-    fn note_retries<'a>(&mut self, queue: QueueId, session: SessionId, items: &'a [PublishItem]) -> Vec<(usize, QueueId, &'a wire::Part)> {
+    /// Records the openings and the repeated parts of a request. Returns the other parts, each with
+    /// its position in the request and the queue of its waiting message.
+    fn note_retries<'a>(
+        &mut self,
+        queue: QueueId,
+        session: SessionId,
+        items: &'a [PublishItem],
+    ) -> Vec<(usize, QueueId, &'a wire::Part)> {
         let now = self.clock.now();
         let queue = self.state.queue(queue).expect("just found or created");
         let pending = &self.leader.pending;
@@ -59,23 +70,37 @@ impl Shard {
             }
 
             let Some(part) = item.part.as_deref() else { continue };
-            let Some((waits_in, set)) = awaiting(&self.state, pending, queue, part, now) else { continue };
+            let Some((waits_in, set)) = awaiting(&self.state, pending, queue, part, now) else {
+                continue;
+            };
             if replaced.contains(&(waits_in.id, &part.delay_key)) {
                 continue;
             }
-            let Some(known) = waits_in.known_part(&self.state, pending, now, &part.delay_key, &set, part.index) else {
+            let Some(known) =
+                waits_in.known_part(&self.state, pending, now, &part.delay_key, &set, part.index)
+            else {
                 new_parts.push((position, waits_in.id, part));
                 continue;
             };
             match known.verdict(queue.id, given_id(&item.id), digest(&self.parts, queue, item)) {
-                PartVerdict::Conflict => retries.dispute(now, waits_in.id, &part.delay_key, session, part.index, known.identity.digest),
-                PartVerdict::Skip | PartVerdict::Store => retries.confirm(waits_in.id, &part.delay_key, part.index, known.identity.digest),
+                PartVerdict::Conflict => retries.dispute(
+                    now,
+                    waits_in.id,
+                    &part.delay_key,
+                    session,
+                    part.index,
+                    known.identity.digest,
+                ),
+                PartVerdict::Skip | PartVerdict::Store => {
+                    retries.confirm(waits_in.id, &part.delay_key, part.index, known.identity.digest)
+                }
             }
         }
         new_parts
     }
 
-    /// Returns the id of the waiting message that an item repeats. `by_key` is the message that has the item's idempotency key.
+    /// Returns the id of the waiting message that an item repeats. `by_key` is the message that has
+    /// the item's idempotency key.
     ///
     /// # Errors
     /// The item describes another set than the open one, and cannot replace it.
@@ -89,8 +114,13 @@ impl Shard {
     ) -> Result<Option<MessageId>, wire::Error> {
         let Some(parts) = opening(item) else { return Ok(None) };
         let holder = queue.tied_holder(pending, now, &item.delay_key);
-        let Some(set) = holder.set.as_ref().filter(|set| by_key.is_none_or(|id| id == set.id)) else { return Ok(None) };
-        if holder.repeated_by(parts.count, &parts.group).is_some() && set.requires_success == parts.require_success {
+        let Some(set) = holder.set.as_ref().filter(|set| by_key.is_none_or(|id| id == set.id))
+        else {
+            return Ok(None);
+        };
+        if holder.repeated_by(parts.count, &parts.group).is_some()
+            && set.requires_success == parts.require_success
+        {
             return Ok(Some(set.id));
         }
         if by_key.is_none() && !queue.has_known_parts(pending, now, &item.delay_key) {
@@ -103,7 +133,8 @@ impl Shard {
             _ => "another value of require_success".to_owned(),
         };
         let key = excerpt(&item.delay_key);
-        Err(invalid(format!("the set `{key}` is already open with {difference}; {ADVICE}")).detail("delay_key", key))
+        Err(invalid(format!("the set `{key}` is already open with {difference}; {ADVICE}"))
+            .detail("delay_key", key))
     }
 
     /// Decides on a part. `plain` is the decision for the same message without a set.
@@ -118,25 +149,35 @@ impl Shard {
     ) -> Result<Admission, wire::Error> {
         let by_key = duplicate_id(&plain);
         let Some((waits_in, set)) = awaiting(&self.state, pending, queue, part, now) else {
-            return if by_key.is_some() { plain } else { self.admit_late_part(queue, item, part, plain) };
+            return if by_key.is_some() {
+                plain
+            } else {
+                self.admit_late_part(queue, item, part, plain)
+            };
         };
-        if by_key.is_some() && (!set.has_roster || RetryKey::parse(&item.idempotency_key).is_some()) {
+        if by_key.is_some() && (!set.has_roster || RetryKey::parse(&item.idempotency_key).is_some())
+        {
             return plain;
         }
         check_part(&self.state, queue, part, &set)?;
 
-        if let Some(known) = waits_in.known_part(&self.state, pending, now, &part.delay_key, &set, part.index) {
+        if let Some(known) =
+            waits_in.known_part(&self.state, pending, now, &part.delay_key, &set, part.index)
+        {
             match known.verdict(queue.id, given_id(&item.id), digest(&self.parts, queue, item)) {
                 PartVerdict::Conflict => return Err(conflict(part, part.index)),
                 _ if by_key == Some(known.identity.id) && !known.is_lost() => return plain,
                 // A duplicate needs no room, so this also holds if the queue is full.
-                PartVerdict::Skip => return Ok(Admission::Duplicate { id: known.identity.id, seq: known.seq }),
+                PartVerdict::Skip => {
+                    return Ok(Admission::Duplicate { id: known.identity.id, seq: known.seq });
+                }
                 PartVerdict::Store => {}
             }
         }
         let Some(id) = by_key else { return plain };
         let text = format!(
-            "part {} has the idempotency key of message {id}, which cannot count for the set `{}`; publish the part with another key, or without one",
+            "part {} has the idempotency key of message {id}, which cannot count for the set \
+             `{}`; publish the part with another key, or without one",
             part.index,
             excerpt(&part.delay_key)
         );
@@ -156,24 +197,32 @@ impl Shard {
             let waits_in = excerpt(waits_in);
             let key = excerpt(&part.delay_key);
             let text = format!(
-                "no message of queue `{waits_in}` waits for parts under the delay key `{key}`; publish that message first, or it has come already"
+                "no message of queue `{waits_in}` waits for parts under the delay key `{key}`; \
+                 publish that message first, or it has come already"
             );
             return Err(ErrorCode::MessageNotFound.with(text).detail("queue", waits_in));
         };
-        let closed = |waits_in: &Queue| self.leader.set_retries.closed_part(waits_in.id, &part.delay_key, set, part.index);
+        let closed = |waits_in: &Queue| {
+            self.leader.set_retries.closed_part(waits_in.id, &part.delay_key, set, part.index)
+        };
         match self.state.queue_named(waits_in).and_then(closed) {
             // A message with the same id is a loaded dump, and no retry.
-            Some(first) if given_id(&item.id) != Some(first.id) && first.digest == digest(&self.parts, queue, item) => {
+            Some(first)
+                if given_id(&item.id) != Some(first.id)
+                    && first.digest == digest(&self.parts, queue, item) =>
+            {
                 Ok(Admission::Duplicate { id: first.id, seq: None })
             }
             _ => plain,
         }
     }
 
-    /// The set of an admitted waiting message. It has no roster if it comes from a dump, or if a node of the cluster is too old.
+    /// The set of an admitted waiting message. It has no roster if it comes from a dump, or if a
+    /// node of the cluster is too old.
     pub(super) fn new_set(&self, id: MessageId, parts: &wire::Parts) -> Option<Set> {
         let mut set = Set::new(id, parts.count, &parts.group, &parts.ended)?;
-        set.has_roster = parts.ended.is_empty() && format::check(&self.parts, &self.state, Format::V0_1_2, "a roster").is_ok();
+        set.has_roster = parts.ended.is_empty()
+            && format::check(&self.parts, &self.state, Format::V0_1_2, "a roster").is_ok();
         set.requires_success = parts.require_success;
         Some(set)
     }
@@ -189,8 +238,15 @@ impl Shard {
         id: MessageId,
     ) -> Option<Part<Box<str>>> {
         let (waits_in, set) = awaiting(&self.state, pending, queue, part, now)?;
-        let identity = set.has_roster.then(|| PartIdentity { id, digest: digest(&self.parts, queue, item) });
-        Some(Part { queue: waits_in.id, waiting: part.delay_key.as_str().into(), index: part.index, is_dead_letter: false, identity })
+        let identity =
+            set.has_roster.then(|| PartIdentity { id, digest: digest(&self.parts, queue, item) });
+        Some(Part {
+            queue: waits_in.id,
+            waiting: part.delay_key.as_str().into(),
+            index: part.index,
+            is_dead_letter: false,
+            identity,
+        })
     }
 }
 
@@ -208,38 +264,60 @@ fn opening(item: &PublishItem) -> Option<&wire::Parts> {
 }
 
 /// The set that waits for a part of `queue`, and the queue of its message.
-fn awaiting<'a>(state: &'a State, pending: &Pending, queue: &'a Queue, part: &wire::Part, now: Millis) -> Option<(&'a Queue, Set)> {
+fn awaiting<'a>(
+    state: &'a State,
+    pending: &Pending,
+    queue: &'a Queue,
+    part: &wire::Part,
+    now: Millis,
+) -> Option<(&'a Queue, Set)> {
     let queue = if part.queue.is_empty() { queue } else { state.queue_named(&part.queue)? };
     let set = queue.tied_holder(pending, now, &part.delay_key).set?;
     (part.id.is_empty() || part.id[..] == set.id.0).then_some((queue, set))
 }
 
-/// Hashes the content of a part. Headers are left out, because a trace context differs with each attempt. The result is stored, so this
-/// function must not change.
+/// Hashes the content of a part. Headers are left out, because a trace context differs with each
+/// attempt. The result is stored, so this function must not change.
 fn digest(deps: &Parts, queue: &Queue, item: &PublishItem) -> u64 {
-    let sorted = deps.registry.get(&queue.name).and_then(|contract| Some(contract.active()?.contract.with_sorted_maps(&item.payload)));
+    let sorted = deps
+        .registry
+        .get(&queue.name)
+        .and_then(|contract| Some(contract.active()?.contract.with_sorted_maps(&item.payload)));
     let payload = sorted.as_deref().unwrap_or(&item.payload);
 
     let mut hash = Sha256::new();
-    for field in [queue.name.as_bytes(), item.ordering_key.as_bytes(), item.lane.as_bytes(), payload] {
+    for field in
+        [queue.name.as_bytes(), item.ordering_key.as_bytes(), item.lane.as_bytes(), payload]
+    {
         hash.update((field.len() as u64).to_le_bytes());
         hash.update(field);
     }
     u64::from_le_bytes(hash.finalize()[..8].try_into().expect("eight bytes"))
 }
 
-/// The refusal of `part` because the part at `index` of its set was repeated with different content.
+/// The refusal of `part` because the part at `index` of its set was repeated with different
+/// content.
 fn conflict(part: &wire::Part, index: u32) -> wire::Error {
     let key = excerpt(&part.delay_key);
-    let text = format!("part {index} of the set `{key}` was first published with different content; {ADVICE}");
+    let text = format!(
+        "part {index} of the set `{key}` was first published with different content; {ADVICE}"
+    );
     invalid(text).detail("delay_key", key).detail("index", index)
 }
 
 /// Checks a part of `queue` against the set that waits for it.
-fn check_part(state: &State, queue: &Queue, part: &wire::Part, set: &Set) -> Result<(), wire::Error> {
+fn check_part(
+    state: &State,
+    queue: &Queue,
+    part: &wire::Part,
+    set: &Set,
+) -> Result<(), wire::Error> {
     let count = set.tally().count;
     if part.index >= count {
-        return Err(invalid(format!("the part has the index {}, but its message waits for {count} parts; count them from 0", part.index)));
+        return Err(invalid(format!(
+            "the part has the index {}, but its message waits for {count} parts; count them from 0",
+            part.index
+        )));
     }
     if set.group.is_empty() || queue.groups().is_empty() {
         return Ok(());

@@ -1,5 +1,5 @@
-//! Tells the list of refusals about the messages of a publish, or of a schedule, that broke a rule, and answers REFUSALS_GET. It decides
-//! nothing.
+//! Tells the list of refusals about the messages of a publish, or of a schedule, that broke a rule,
+//! and answers REFUSALS_GET. It decides nothing.
 
 use qwerq_core::schedule::Key;
 use qwerq_proto::{ErrorCode, wire};
@@ -23,41 +23,69 @@ impl Shard {
     /// Who has sent a publish, and to which queue.
     pub(super) fn sent<'a>(&'a self, command: &'a PublishCommand) -> Sent<'a> {
         let session = self.sessions.get(command.requester.session);
-        let sender = session.map_or_else(Sender::default, |session| Sender { client: &session.client, from: &session.caller.peer });
+        let sender = session.map_or_else(Sender::default, |session| Sender {
+            client: &session.client,
+            from: &session.caller.peer,
+        });
         let queue = &command.publish.queue;
         Sent { queue, exists: self.state.queue_named(queue).is_some(), sender }
     }
 
-    /// Notes the items that were refused or became dead letters. In an atomic publish only the causes count, not their neighbours.
+    /// Notes the items that were refused or became dead letters. In an atomic publish only the
+    /// causes count, not their neighbours.
     #[cold]
     pub(super) fn note_refusals(&self, command: &PublishCommand, replies: &[ItemReply]) {
-        let refusals = replies.iter().zip(&command.publish.items).filter_map(|(reply, item)| match reply {
-            ItemReply::Refused(error) if error.known_code() == Some(ErrorCode::AtomicRefused) => None,
-            ItemReply::Refused(error) => Some(Refusal::of(Outcome::Refused, error, &item.payload)),
-            ItemReply::DeadLettered { error, .. } => Some(Refusal::of(Outcome::DeadLettered, error, &item.payload)),
-            _ => None,
-        });
+        let refusals =
+            replies.iter().zip(&command.publish.items).filter_map(|(reply, item)| match reply {
+                ItemReply::Refused(error)
+                    if error.known_code() == Some(ErrorCode::AtomicRefused) =>
+                {
+                    None
+                }
+                ItemReply::Refused(error) => {
+                    Some(Refusal::of(Outcome::Refused, error, &item.payload))
+                }
+                ItemReply::DeadLettered { error, .. } => {
+                    Some(Refusal::of(Outcome::DeadLettered, error, &item.payload))
+                }
+                _ => None,
+            });
         self.parts.metrics.note_refusals(self.sent(command), refusals);
     }
 
     /// Notes the accepted items of a publisher whose contract the queue does not have.
     #[cold]
     pub(super) fn note_unknown_contract(&self, command: &PublishCommand, replies: &[ItemReply]) {
-        let mut accepted = replies.iter().zip(&command.publish.items).filter(|(reply, _)| !matches!(reply, ItemReply::Refused(_)));
+        let mut accepted = replies
+            .iter()
+            .zip(&command.publish.items)
+            .filter(|(reply, _)| !matches!(reply, ItemReply::Refused(_)));
         if let Some((_, first)) = accepted.next() {
-            self.parts.metrics.note_unknown_contract(self.sent(command), &first.payload, 1 + accepted.count() as u64);
+            self.parts.metrics.note_unknown_contract(
+                self.sent(command),
+                &first.payload,
+                1 + accepted.count() as u64,
+            );
         }
     }
 
-    /// Notes that the message of a schedule was refused, or was accepted although it breaks a value rule.
+    /// Notes that the message of a schedule was refused, or was accepted although it breaks a value
+    /// rule.
     pub(in crate::shard) fn note_run(&self, key: &Key, outcome: Outcome, error: &wire::Error) {
-        let (Some(queue), Some(schedule)) = (self.state.queue(key.0), self.state.schedules().get(key)) else { return };
+        let (Some(queue), Some(schedule)) =
+            (self.state.queue(key.0), self.state.schedules().get(key))
+        else {
+            return;
+        };
         let client = format!("schedule {}", &*key.1);
-        let sent = Sent { queue: &queue.name, exists: true, sender: Sender { client: &client, from: "" } };
+        let sent =
+            Sent { queue: &queue.name, exists: true, sender: Sender { client: &client, from: "" } };
         let payload = &*schedule.definition.message.payload;
         match outcome {
             Outcome::Accepted => self.parts.metrics.note_broken_rules(sent, &[(error, payload)]),
-            outcome => self.parts.metrics.note_refusals(sent, [Refusal::of(outcome, error, payload)]),
+            outcome => {
+                self.parts.metrics.note_refusals(sent, [Refusal::of(outcome, error, payload)])
+            }
         }
     }
 }

@@ -1,5 +1,6 @@
-//! The shard's part of value rules for a publish. The connection has evaluated them (`net/rules.rs`), so the shard evaluates only if the
-//! queue has begun to enforce other rules meanwhile. No message that breaks them is stored after the reply to that change.
+//! The shard's part of value rules for a publish. The connection has evaluated them
+//! (`net/rules.rs`), so the shard evaluates only if the queue has begun to enforce other rules
+//! meanwhile. No message that breaks them is stored after the reply to that change.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,7 +19,8 @@ use crate::shard::command::PublishCommand;
 use crate::shard::connections::reply::ItemReply;
 use crate::shard::{Parts, Shard};
 
-/// How long the shard evaluates rules for publishes in each [`PERIOD`]. Further publishes must be sent again.
+/// How long the shard evaluates rules for publishes in each [`PERIOD`]. Further publishes must be
+/// sent again.
 const ALLOWED: Duration = Duration::from_millis(100);
 const PERIOD: Duration = Duration::from_secs(1);
 
@@ -42,8 +44,14 @@ impl RuleTime {
     }
 }
 
-/// Checks the payloads by the rules that the queue enforces now, unless the connection has done that.
-pub(super) fn enforce_rules(parts: &Parts, time: &mut RuleTime, queue: &Queue, command: &mut PublishCommand) -> Result<(), wire::Error> {
+/// Checks the payloads by the rules that the queue enforces now, unless the connection has done
+/// that.
+pub(super) fn enforce_rules(
+    parts: &Parts,
+    time: &mut RuleTime,
+    queue: &Queue,
+    command: &mut PublishCommand,
+) -> Result<(), wire::Error> {
     if queue.options.rules != Rules::Enforce {
         return Ok(());
     }
@@ -53,15 +61,21 @@ pub(super) fn enforce_rules(parts: &Parts, time: &mut RuleTime, queue: &Queue, c
         return Ok(());
     }
     let now_ms = arrival_ms(command.received);
-    let mut violations: BTreeMap<usize, wire::Error> = std::mem::take(&mut command.violations).into_iter().collect();
+    let mut violations: BTreeMap<usize, wire::Error> =
+        std::mem::take(&mut command.violations).into_iter().collect();
     for (at, item) in command.publish.items.iter().enumerate() {
         if violations.contains_key(&at) {
             continue;
         }
-        let checked = time.spend(|| contract.check(active, Side::Message, &item.payload, Unknown::Accept, now_ms)).ok_or_else(|| {
-            let text = format!("the value rules of `{}` have changed while this publish waited; send it again", queue.name);
-            ErrorCode::Overloaded.with(text).retry_after_ms(10)
-        })?;
+        let checked = time
+            .spend(|| contract.check(active, Side::Message, &item.payload, Unknown::Accept, now_ms))
+            .ok_or_else(|| {
+                let text = format!(
+                    "the value rules of `{}` have changed while this publish waited; send it again",
+                    queue.name
+                );
+                ErrorCode::Overloaded.with(text).retry_after_ms(10)
+            })?;
         violations.extend(checked.err().map(|error| (at, error)));
     }
     command.violations = violations.into_iter().collect();
@@ -69,20 +83,31 @@ pub(super) fn enforce_rules(parts: &Parts, time: &mut RuleTime, queue: &Queue, c
 }
 
 impl Shard {
-    /// Whether an item that breaks a value rule repeats a stored message. It kept the rules when it was stored, so a refusal would make
-    /// its publisher believe that it is not there.
+    /// Whether an item that breaks a value rule repeats a stored message. It kept the rules when it
+    /// was stored, so a refusal would make its publisher believe that it is not there.
     #[cold]
-    pub(super) fn is_repeat(&self, pending: &Pending, queue: QueueId, item: &PublishItem, now: Millis, error: &wire::Error) -> bool {
+    pub(super) fn is_repeat(
+        &self,
+        pending: &Pending,
+        queue: QueueId,
+        item: &PublishItem,
+        now: Millis,
+        error: &wire::Error,
+    ) -> bool {
         error.details.contains_key("rule")
-            && self.admit(pending, queue, item, now).is_ok_and(|admission| !matches!(admission, Admission::New))
+            && self
+                .admit(pending, queue, item, now)
+                .is_ok_and(|admission| !matches!(admission, Admission::New))
     }
 
     /// Reports the new messages of a publish that break a rule of which the queue only warns.
     #[cold]
     pub(super) fn note_broken_rules(&self, command: &PublishCommand, replies: &[ItemReply]) {
-        let stored =
-            command.rules.warnings.iter().filter(|(at, _)| matches!(replies[*at], ItemReply::Stored { .. } | ItemReply::Delayed { .. }));
-        let broken: Vec<_> = stored.map(|(at, error)| (error, &command.publish.items[*at].payload[..])).collect();
+        let stored = command.rules.warnings.iter().filter(|(at, _)| {
+            matches!(replies[*at], ItemReply::Stored { .. } | ItemReply::Delayed { .. })
+        });
+        let broken: Vec<_> =
+            stored.map(|(at, error)| (error, &command.publish.items[*at].payload[..])).collect();
         self.parts.metrics.note_broken_rules(self.sent(command), &broken);
     }
 }

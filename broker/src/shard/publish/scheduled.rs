@@ -1,4 +1,5 @@
-//! The message of a schedule: it is checked and admitted like a publish, and gets headers that say which time it is for.
+//! The message of a schedule: it is checked and admitted like a publish, and gets headers that say
+//! which time it is for.
 //!
 //! This module does not know when a schedule runs. Read on in `schedules/mod.rs`.
 
@@ -41,7 +42,11 @@ const SCHEDULE_HEADER_BYTES: u64 = (SCHEDULED_FOR.len() + 24 + MISSED.len() + 20
 pub(in crate::shard) fn item_of(message: &Template) -> PublishItem {
     PublishItem {
         payload: Bytes::from_owner(Arc::clone(&message.payload)),
-        headers: message.headers.iter().map(|(name, value)| wire::Header { name: name.clone(), value: value.clone() }).collect(),
+        headers: message
+            .headers
+            .iter()
+            .map(|(name, value)| wire::Header { name: name.clone(), value: value.clone() })
+            .collect(),
         ordering_key: message.ordering_key.clone(),
         lane: message.lane.clone(),
         priority: (message.priority != Priority::DEFAULT).then(|| message.priority.number().into()),
@@ -55,15 +60,22 @@ pub(in crate::shard) fn template_of(item: PublishItem) -> Result<Template, wire:
     check_item(&item)?;
     let headers_max = HEADERS_MAX - SCHEDULE_HEADERS.len();
     if item.headers.len() > headers_max {
-        return Err(ErrorCode::InvalidHeader.with(format!("{} headers; a schedule may have at most {headers_max}", item.headers.len())));
+        return Err(ErrorCode::InvalidHeader.with(format!(
+            "{} headers; a schedule may have at most {headers_max}",
+            item.headers.len()
+        )));
     }
     let bytes = message_size(&item);
     if bytes > SCHEDULE_MESSAGE_BYTES_MAX as u64 {
         let text = format!(
-            "the message has {bytes} bytes of payload and headers, and a schedule takes at most {}; send a reference to the data instead",
+            "the message has {bytes} bytes of payload and headers, and a schedule takes at most \
+             {}; send a reference to the data instead",
             size::format(SCHEDULE_MESSAGE_BYTES_MAX as u64)
         );
-        return Err(ErrorCode::MessageTooLarge.with(text).detail("bytes", bytes).detail("limit", SCHEDULE_MESSAGE_BYTES_MAX));
+        return Err(ErrorCode::MessageTooLarge
+            .with(text)
+            .detail("bytes", bytes)
+            .detail("limit", SCHEDULE_MESSAGE_BYTES_MAX));
     }
     Ok(Template {
         payload: item.payload[..].into(),
@@ -81,11 +93,20 @@ pub(in crate::shard) fn size_of_run(item: &PublishItem) -> u64 {
 }
 
 /// Checks that a queue takes a schedule's message whenever it has room.
-pub(in crate::shard) fn check_message(parts: &Parts, state: &State, queue: &Queue, message: &Template) -> Result<(), wire::Error> {
+pub(in crate::shard) fn check_message(
+    parts: &Parts,
+    state: &State,
+    queue: &Queue,
+    message: &Template,
+) -> Result<(), wire::Error> {
     let Accepted { item, .. } = accepted(parts, state, queue, message)?;
     let (size, max) = (size_of_run(&item), queue.options.max_message_bytes);
     match size > u64::from(max) {
-        true => Err(reply::refusal(&Rejection::MessageTooLarge { queue: queue.name.to_string(), size, max })),
+        true => Err(reply::refusal(&Rejection::MessageTooLarge {
+            queue: queue.name.to_string(),
+            size,
+            max,
+        })),
         false => Ok(()),
     }
 }
@@ -100,33 +121,52 @@ pub(in crate::shard) struct Accepted {
     warning: Option<wire::Error>,
 }
 
-fn accepted(parts: &Parts, state: &State, queue: &Queue, message: &Template) -> Result<Accepted, wire::Error> {
+fn accepted(
+    parts: &Parts,
+    state: &State,
+    queue: &Queue,
+    message: &Template,
+) -> Result<Accepted, wire::Error> {
     let mut item = item_of(message);
     let contract = parts.registry.get(&queue.name);
-    let (version, warning) = match contract.as_ref().and_then(|contract| Some((contract, contract.active()?))) {
-        Some((contract, active)) => {
-            (active.version, contract.check(active, Side::Message, &item.payload, parts.policies.unknown(&queue.name), now_ms())?)
-        }
-        None if parts.policies.mode(&queue.name) == SchemaMode::Strict => return Err(contract_required(&queue.name)),
-        None => (0, None),
-    };
+    let (version, warning) =
+        match contract.as_ref().and_then(|contract| Some((contract, contract.active()?))) {
+            Some((contract, active)) => (
+                active.version,
+                contract.check(
+                    active,
+                    Side::Message,
+                    &item.payload,
+                    parts.policies.unknown(&queue.name),
+                    now_ms(),
+                )?,
+            ),
+            None if parts.policies.mode(&queue.name) == SchemaMode::Strict => {
+                return Err(contract_required(&queue.name));
+            }
+            None => (0, None),
+        };
     give_lane(parts, queue, version, &item.payload, &mut item.lane)?;
     check_lane(parts, state, queue, &item.lane, message.priority)?;
     Ok(Accepted { item, version, warning })
 }
 
 impl Shard {
-    /// The message of a run, unless the queue refuses it now. The schedule must exist. It changes nothing.
+    /// The message of a run, unless the queue refuses it now. The schedule must exist. It changes
+    /// nothing.
     pub(in crate::shard) fn admit_run(&self, run: &Run) -> Result<Accepted, wire::Error> {
         self.check_space()?;
         let queue = self.state.queue(run.key.0).expect("a schedule has its queue");
         let schedule = self.state.schedules().get(&run.key).expect("the caller has just found it");
-        let Accepted { mut item, version, warning } = accepted(&self.parts, &self.state, queue, &schedule.definition.message)?;
+        let Accepted { mut item, version, warning } =
+            accepted(&self.parts, &self.state, queue, &schedule.definition.message)?;
         let header = |name: &str, value| wire::Header { name: name.to_owned(), value };
         item.headers.push(header(SCHEDULED_FOR, timestamp::format_ms(run.time)));
         item.headers.extend((run.missed > 0).then(|| header(MISSED, run.missed.to_string())));
         let (now, message) = (self.clock.now(), new_message(&item, message_size(&item)));
-        queue.admit(&self.leader.pending, now, &message).map_err(|rejection| self.refused(queue, now, &rejection))?;
+        queue
+            .admit(&self.leader.pending, now, &message)
+            .map_err(|rejection| self.refused(queue, now, &rejection))?;
         Ok(Accepted { item, version, warning })
     }
 
@@ -143,7 +183,12 @@ impl Shard {
         let expires_at = match item.ttl_ms.unwrap_or(queue.options.message_ttl_ms) {
             0 => 0,
             ttl => {
-                let jitter = self.state.schedules().get(&run.key).filter(|_| run.after.is_some()).map(|it| it.definition.jitter);
+                let jitter = self
+                    .state
+                    .schedules()
+                    .get(&run.key)
+                    .filter(|_| run.after.is_some())
+                    .map(|it| it.definition.jitter);
                 self.clock.when(jitter.unwrap_or_default().due_at(run.time)).saturating_add(ttl)
             }
         };
@@ -151,8 +196,17 @@ impl Shard {
         content(&item, id, self.clock.wall_at(now), version).encode(&mut stored);
         let size = u32::try_from(size).expect("admission checked the size");
         let find = crate::shard::find_field::hashes_in(&self.parts, queue, &stored);
-        let head = ItemHead { size, properties: qwerq_core::Properties { find, ..properties(&item, expires_at) }, due: 0, dedup: None };
-        self.log.push_moved(now, Origin::Scheduled(Box::new(run)), vec![MovedMessage { head, stored }]);
+        let head = ItemHead {
+            size,
+            properties: qwerq_core::Properties { find, ..properties(&item, expires_at) },
+            due: 0,
+            dedup: None,
+        };
+        self.log.push_moved(
+            now,
+            Origin::Scheduled(Box::new(run)),
+            vec![MovedMessage { head, stored }],
+        );
         Ok(())
     }
 
@@ -162,7 +216,9 @@ impl Shard {
             return Err(super::storage_full());
         }
         match self.checkpoints.is_behind(true) {
-            true => Err(ErrorCode::Overloaded.with("the disk does not keep up with the publishers; try again").retry_after_ms(1_000)),
+            true => Err(ErrorCode::Overloaded
+                .with("the disk does not keep up with the publishers; try again")
+                .retry_after_ms(1_000)),
             false => Ok(()),
         }
     }

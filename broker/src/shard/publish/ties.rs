@@ -1,16 +1,20 @@
-//! The options of a message that relate it to others: `max_delay_ms`, `unique_key`, `parts` and `part`.
+//! The options of a message that relate it to others: `max_delay_ms`, `unique_key`, `parts` and
+//! `part`.
 //!
-//! It checks them, and says what an admitted item becomes by them. The rules are in the core: `admit/ties.rs`, `state/parts.rs` and
-//! `dispatch/unique_keys.rs`.
+//! It checks them, and says what an admitted item becomes by them. The rules are in the core:
+//! `admit/ties.rs`, `state/parts.rs` and `dispatch/unique_keys.rs`.
 
 use std::hash::{BuildHasher, RandomState};
 
 use qwerq_core::dispatch::{UniqueKey, UniqueKeys};
 use qwerq_core::options::Mode;
 use qwerq_core::{
-    Admission, Format, Holder, MessageId, Millis, NewTie, PartTally, Pending, Properties, Queue, QueueId, Seq, Set, State, stored,
+    Admission, Format, Holder, MessageId, Millis, NewTie, PartTally, Pending, Properties, Queue,
+    QueueId, Seq, Set, State, stored,
 };
-use qwerq_proto::parts::{ACKNOWLEDGED_HEADER, COUNT_HEADER, FAILED_HEADER, MISSING_HEADER, PARTS_MAX};
+use qwerq_proto::parts::{
+    ACKNOWLEDGED_HEADER, COUNT_HEADER, FAILED_HEADER, MISSING_HEADER, PARTS_MAX,
+};
 use qwerq_proto::wire::{self, PublishItem};
 use qwerq_proto::{DELAY_KEY_BYTES_MAX, ErrorCode, UNIQUE_KEY_BYTES_MAX, excerpt, name};
 
@@ -18,7 +22,8 @@ use super::check_id;
 use super::parts::duplicate_id;
 use crate::shard::{Shard, format};
 
-/// The headers of a message that has waited for parts. They stay with it through a dead letter and a redrive.
+/// The headers of a message that has waited for parts. They stay with it through a dead letter and
+/// a redrive.
 pub(in crate::shard) const PARTS_HEADERS: [&str; crate::limits::PARTS_HEADERS] =
     [COUNT_HEADER, ACKNOWLEDGED_HEADER, FAILED_HEADER, MISSING_HEADER];
 
@@ -45,11 +50,18 @@ pub(in crate::shard) struct Unique {
 impl Unique {
     /// The hash of an item's unique key, if it has one.
     pub(super) fn key_of(&self, item: &PublishItem) -> Option<UniqueKey> {
-        (!item.unique_key.is_empty()).then(|| [0_u8, 1].map(|half| self.secret.hash_one((half, &item.unique_key))))
+        (!item.unique_key.is_empty())
+            .then(|| [0_u8, 1].map(|half| self.secret.hash_one((half, &item.unique_key))))
     }
 
     /// Notes the keys of an applied entry, whose first message has the position `first`.
-    pub(in crate::shard) fn stored(&mut self, state: &State, queue: QueueId, first: Seq, items: &[UniqueItem]) {
+    pub(in crate::shard) fn stored(
+        &mut self,
+        state: &State,
+        queue: QueueId,
+        first: Seq,
+        items: &[UniqueItem],
+    ) {
         for item in items {
             let queue = state.queue(queue).expect("it has just got messages");
             self.keys.stored(queue, item.key, item.id, first + u64::from(item.at));
@@ -80,9 +92,20 @@ pub(super) struct Tied {
 
 impl Tied {
     /// Tells later publishes of it, once it has its delay key.
-    pub(super) fn note(&self, pending: &mut Pending, queue: QueueId, item: &PublishItem, id: MessageId, properties: Properties) {
+    pub(super) fn note(
+        &self,
+        pending: &mut Pending,
+        queue: QueueId,
+        item: &PublishItem,
+        id: MessageId,
+        properties: Properties,
+    ) {
         if self.tie.latest != 0 || self.tie.set.is_some() {
-            pending.tie_holder(queue, &item.delay_key, Holder { latest: self.tie.latest, set: self.tie.set.clone() });
+            pending.tie_holder(
+                queue,
+                &item.delay_key,
+                Holder { latest: self.tie.latest, set: self.tie.set.clone() },
+            );
         }
         if let Some(key) = self.unique_key {
             pending.add_unique(queue, key, id, properties);
@@ -103,7 +126,10 @@ impl Tied {
 /// Whether an item has one of these options.
 #[inline]
 pub(super) fn are_used(item: &PublishItem) -> bool {
-    item.max_delay_ms.is_some() || !item.unique_key.is_empty() || item.parts.is_some() || item.part.is_some()
+    item.max_delay_ms.is_some()
+        || !item.unique_key.is_empty()
+        || item.parts.is_some()
+        || item.part.is_some()
 }
 
 /// What they take in a batch at most.
@@ -113,10 +139,16 @@ pub(super) fn batch_bytes(item: &PublishItem) -> usize {
         + item.part.as_ref().map_or(0, |part| TIE_BYTES + part.delay_key.len())
 }
 
-/// Appends the headers that say how the parts have ended to a stored form. Returns how many bytes they add to the message's size.
+/// Appends the headers that say how the parts have ended to a stored form. Returns how many bytes
+/// they add to the message's size.
 pub(super) fn append_tally(stored: &mut Vec<u8>, tally: PartTally) -> u32 {
     let mut size = 0;
-    for (name, number) in PARTS_HEADERS.into_iter().zip([tally.count, tally.acknowledged, tally.failed, tally.missing()]) {
+    for (name, number) in PARTS_HEADERS.into_iter().zip([
+        tally.count,
+        tally.acknowledged,
+        tally.failed,
+        tally.missing(),
+    ]) {
         let value = number.to_string();
         stored::header(stored, name, &value);
         size += name.len() + value.len();
@@ -143,19 +175,29 @@ impl Shard {
         if is_duplicate && item.part.is_none() {
             return plain;
         }
-        if queue.options.mode == Mode::Stream && (!item.unique_key.is_empty() || item.part.is_some()) {
+        if queue.options.mode == Mode::Stream
+            && (!item.unique_key.is_empty() || item.part.is_some())
+        {
             let what = if item.part.is_some() { "a part" } else { "a message with a unique key" };
-            let text = format!("`{}` is a stream, whose readers do not settle each message; publish {what} to a queue", queue.name);
+            let text = format!(
+                "`{}` is a stream, whose readers do not settle each message; publish {what} to a \
+                 queue",
+                queue.name
+            );
             return Err(invalid(text));
         }
         // A duplicate needs no room, so it comes before the limits of the queue.
         if let Some(key) = self.leader.unique.key_of(item) {
             if self.wanted_due(queue, item, now) > now {
                 return Err(invalid(
-                    "a message with a unique key cannot be delayed; use a delay key, or the delay 0 if the queue delays its messages",
+                    "a message with a unique key cannot be delayed; use a delay key, or the delay \
+                     0 if the queue delays its messages",
                 ));
             }
-            return match (pending.unique(queue.id, key), self.leader.unique.keys.waiting(&self.leader.dispatch, queue, now, key)) {
+            return match (
+                pending.unique(queue.id, key),
+                self.leader.unique.keys.waiting(&self.leader.dispatch, queue, now, key),
+            ) {
                 (Some((id, _)), _) => Ok(Admission::DuplicateOfPending { id }),
                 (None, Some((id, seq))) => Ok(Admission::Duplicate { id, seq: Some(seq) }),
                 (None, None) => plain,
@@ -178,17 +220,34 @@ impl Shard {
 
     /// What an admitted item becomes. `None`: it has none of these options, and no delay key.
     #[inline]
-    pub(super) fn tied(&self, pending: &Pending, queue: &Queue, item: &PublishItem, now: Millis, id: MessageId) -> Option<Box<Tied>> {
-        (are_used(item) || !item.delay_key.is_empty()).then(|| self.tie(pending, queue, item, now, id))
+    pub(super) fn tied(
+        &self,
+        pending: &Pending,
+        queue: &Queue,
+        item: &PublishItem,
+        now: Millis,
+        id: MessageId,
+    ) -> Option<Box<Tied>> {
+        (are_used(item) || !item.delay_key.is_empty())
+            .then(|| self.tie(pending, queue, item, now, id))
     }
 
     #[cold]
-    fn tie(&self, pending: &Pending, queue: &Queue, item: &PublishItem, now: Millis, id: MessageId) -> Box<Tied> {
+    fn tie(
+        &self,
+        pending: &Pending,
+        queue: &Queue,
+        item: &PublishItem,
+        now: Millis,
+        id: MessageId,
+    ) -> Box<Tied> {
         let holder = queue.tied_holder(pending, now, &item.delay_key);
         let (due, latest) = holder.limit(now, self.wanted_due(queue, item, now), item.max_delay_ms);
         let set = item.parts.as_ref().and_then(|parts| self.new_set(id, parts));
-        let part = item.part.as_ref().and_then(|part| self.new_part(pending, queue, item, part, now, id));
-        // Only a delayed message becomes a dead letter by its parts, so one that is past its deadline waits for a moment.
+        let part =
+            item.part.as_ref().and_then(|part| self.new_part(pending, queue, item, part, now, id));
+        // Only a delayed message becomes a dead letter by its parts, so one that is past its
+        // deadline waits for a moment.
         let due = if set.as_ref().is_some_and(Set::is_unmet) { due.max(now + 1) } else { due };
         let is_late = item.part.is_some() && part.is_none();
         let (tie, tally) = match due > now {
@@ -209,17 +268,35 @@ impl Shard {
 fn check(item: &PublishItem) -> Result<(), wire::Error> {
     let (has_delay_key, is_unique) = (!item.delay_key.is_empty(), !item.unique_key.is_empty());
     if item.unique_key.len() > UNIQUE_KEY_BYTES_MAX {
-        return Err(invalid(format!("unique_key has {} bytes, at most {UNIQUE_KEY_BYTES_MAX} are allowed", item.unique_key.len())));
+        return Err(invalid(format!(
+            "unique_key has {} bytes, at most {UNIQUE_KEY_BYTES_MAX} are allowed",
+            item.unique_key.len()
+        )));
     }
     let pairs = [
-        (is_unique && has_delay_key, "a message has a unique key or a delay key, not both; a delay key keeps one of a kind too"),
+        (
+            is_unique && has_delay_key,
+            "a message has a unique key or a delay key, not both; a delay key keeps one of a kind \
+             too",
+        ),
         (
             is_unique && item.parts.is_some(),
-            "a message that waits for parts cannot have a unique key; a repeat of it is a duplicate anyway",
+            "a message that waits for parts cannot have a unique key; a repeat of it is a \
+             duplicate anyway",
         ),
-        (is_unique && item.part.is_some(), "a part cannot have a unique key, because a duplicate would never end; use an idempotency key"),
-        (item.max_delay_ms.is_some() && !has_delay_key, "max_delay limits how long replacements put a message off; give a delay key too"),
-        (item.max_delay_ms.is_some() && item.parts.is_some(), "a message that waits for parts has no max_delay; its delay is its deadline"),
+        (
+            is_unique && item.part.is_some(),
+            "a part cannot have a unique key, because a duplicate would never end; use an \
+             idempotency key",
+        ),
+        (
+            item.max_delay_ms.is_some() && !has_delay_key,
+            "max_delay limits how long replacements put a message off; give a delay key too",
+        ),
+        (
+            item.max_delay_ms.is_some() && item.parts.is_some(),
+            "a message that waits for parts has no max_delay; its delay is its deadline",
+        ),
     ];
     if let Some((_, text)) = pairs.into_iter().find(|(is_so, _)| *is_so) {
         return Err(invalid(text));
@@ -229,28 +306,45 @@ fn check(item: &PublishItem) -> Result<(), wire::Error> {
     }
     let Some(part) = &item.part else { return Ok(()) };
     if !(1..=DELAY_KEY_BYTES_MAX).contains(&part.delay_key.len()) {
-        return Err(invalid(format!("a part names its waiting message by a delay key of 1 to {DELAY_KEY_BYTES_MAX} bytes")));
+        return Err(invalid(format!(
+            "a part names its waiting message by a delay key of 1 to {DELAY_KEY_BYTES_MAX} bytes"
+        )));
     }
     if part.delay_key == item.delay_key {
-        return Err(invalid("a part cannot have the delay key of its waiting message; give it another one, or none"));
+        return Err(invalid(
+            "a part cannot have the delay key of its waiting message; give it another one, or none",
+        ));
     }
     check_id(&part.id)
 }
 
 fn check_parts(item: &PublishItem, parts: &wire::Parts) -> Result<(), wire::Error> {
     if parts.count > PARTS_MAX {
-        return Err(invalid(format!("{} parts, at most {PARTS_MAX} are allowed; make larger parts", parts.count)));
+        return Err(invalid(format!(
+            "{} parts, at most {PARTS_MAX} are allowed; make larger parts",
+            parts.count
+        )));
     }
     if !parts.group.is_empty() && !name::is_valid(&parts.group) {
-        return Err(invalid(format!("`{}` cannot be the name of a group; name the group that consumes the parts", excerpt(&parts.group))));
+        return Err(invalid(format!(
+            "`{}` cannot be the name of a group; name the group that consumes the parts",
+            excerpt(&parts.group)
+        )));
     }
     if Set::new(MessageId([0; 16]), parts.count, "", &parts.ended).is_none() {
-        return Err(invalid(format!("`ended` does not fit {} parts; leave it empty unless you restore a dump", parts.count)));
+        return Err(invalid(format!(
+            "`ended` does not fit {} parts; leave it empty unless you restore a dump",
+            parts.count
+        )));
     }
     let has_deadline = item.deliver_at_ms.is_some() || item.delay_ms.is_some_and(|ms| ms > 0);
     match (has_deadline, item.delay_key.is_empty()) {
-        (false, _) if parts.ended.is_empty() => Err(invalid("a message that waits for parts needs a delay, which is its deadline")),
-        (true, true) if parts.ended.is_empty() => Err(invalid("a message that waits for parts needs a delay key, by which they name it")),
+        (false, _) if parts.ended.is_empty() => {
+            Err(invalid("a message that waits for parts needs a delay, which is its deadline"))
+        }
+        (true, true) if parts.ended.is_empty() => {
+            Err(invalid("a message that waits for parts needs a delay key, by which they name it"))
+        }
         _ => Ok(()),
     }
 }

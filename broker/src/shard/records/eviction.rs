@@ -1,7 +1,9 @@
-//! Evicts the oldest records when disk space runs short, so that records never keep new messages out.
+//! Evicts the oldest records when disk space runs short, so that records never keep new messages
+//! out.
 //!
-//! Deleted bytes return to the disk only with a checkpoint. Eviction therefore works in rounds: wait for a checkpoint, measure, and evict
-//! what is still missing. The first checkpoint often frees enough by itself. `State::oldest_records` chooses the records.
+//! Deleted bytes return to the disk only with a checkpoint. Eviction therefore works in rounds:
+//! wait for a checkpoint, measure, and evict what is still missing. The first checkpoint often
+//! frees enough by itself. `State::oldest_records` chooses the records.
 
 use std::time::{Duration, Instant};
 
@@ -13,10 +15,12 @@ use crate::shard::storage::checkpoint::GENERATION_AGE;
 use crate::shard::{Fault, Shard};
 use crate::store::{Capacity, Write};
 
-/// The newest records are never evicted. They would free little space, and clients may be waiting for their results.
+/// The newest records are never evicted. They would free little space, and clients may be waiting
+/// for their results.
 const SPARED_BYTES: u64 = 4 << 20;
 
-/// The least that one round evicts. Space returns in whole segments and runs of pages, so less would rarely free any.
+/// The least that one round evicts. Space returns in whole segments and runs of pages, so less
+/// would rarely free any.
 const ROUND_BYTES_MIN: u64 = 4 << 20;
 
 /// What one round evicts for other nodes, which do not report how much space they lack.
@@ -25,7 +29,8 @@ const ROUND_BYTES_FOR_FOLLOWERS: u64 = 2 * SEGMENT_BYTES as u64;
 /// The time that a cluster's leader needs to trim its Raft log after a checkpoint.
 const LEADER_ROUND: Duration = Duration::from_secs(2);
 
-/// The time in which the followers take a checkpoint of their own, trim their logs, and report their space.
+/// The time in which the followers take a checkpoint of their own, trim their logs, and report
+/// their space.
 const FOLLOWER_ROUND: Duration = GENERATION_AGE.saturating_add(LEADER_ROUND);
 
 /// The most records that one turn of the shard evicts.
@@ -57,7 +62,8 @@ impl Shard {
     pub(in crate::shard) fn plan_eviction(&mut self) {
         // A backup pins the space of deleted records.
         let may_evict = self.is_short_of_space() && !self.leader.backups.is_running();
-        let evictable = if may_evict { self.state.record_bytes().saturating_sub(SPARED_BYTES) } else { 0 };
+        let evictable =
+            if may_evict { self.state.record_bytes().saturating_sub(SPARED_BYTES) } else { 0 };
         if evictable == 0 {
             self.leader.eviction = Eviction::default();
             return;
@@ -68,14 +74,17 @@ impl Shard {
             return self.checkpoints.request();
         }
 
-        let Some(began) = self.leader.eviction.round_began else { return self.begin_eviction_round(0) };
+        let Some(began) = self.leader.eviction.round_began else {
+            return self.begin_eviction_round(0);
+        };
         if self.leader.eviction.has_work() || self.checkpoints.is_pending() {
             return;
         }
 
         let room = self.space.room;
         let disk_free = room.disk_free + self.store.releasable_bytes(&room);
-        let followers_are_full = self.space.is_low() && room.takes(Write::Publish, self.checkpoints.coming());
+        let followers_are_full =
+            self.space.is_low() && room.takes(Write::Publish, self.checkpoints.coming());
         let (wanted, round) = match (Capacity { disk_free, ..room }).missing_headroom(0) {
             0 if followers_are_full => (ROUND_BYTES_FOR_FOLLOWERS, FOLLOWER_ROUND),
             0 => (0, LEADER_ROUND),
@@ -86,19 +95,28 @@ impl Shard {
         }
     }
 
-    /// A cluster node gives up its old Raft log only when its disk is low, and records must outlast that log. So a cluster starts only then,
-    /// and continues until it has evicted once or has headroom again.
+    /// A cluster node gives up its old Raft log only when its disk is low, and records must outlast
+    /// that log. So a cluster starts only then, and continues until it has evicted once or has
+    /// headroom again.
     fn is_short_of_space(&self) -> bool {
         let wants_headroom = self.in_cluster.is_none() || self.leader.eviction.is_probing;
-        self.space.is_low() || (wants_headroom && self.space.room.missing_headroom(self.checkpoints.coming()) > 0)
+        self.space.is_low()
+            || (wants_headroom && self.space.room.missing_headroom(self.checkpoints.coming()) > 0)
     }
 
     fn begin_eviction_round(&mut self, bytes: u64) {
-        self.leader.eviction = Eviction { round_began: Some(runtime::now()), bytes_left: bytes, is_probing: bytes == 0 };
+        self.leader.eviction = Eviction {
+            round_began: Some(runtime::now()),
+            bytes_left: bytes,
+            is_probing: bytes == 0,
+        };
         if bytes == 0 {
             self.checkpoints.request();
         } else {
-            tracing::warn!(bytes, "disk space is short, so the broker evicts the oldest records of finished messages");
+            tracing::warn!(
+                bytes,
+                "disk space is short, so the broker evicts the oldest records of finished messages"
+            );
         }
     }
 
@@ -120,7 +138,8 @@ impl Shard {
         self.commit()?;
 
         // A purge may have erased the remaining records meanwhile.
-        self.leader.eviction.bytes_left = if evicted_bytes == 0 { 0 } else { bytes_left.saturating_sub(evicted_bytes) };
+        self.leader.eviction.bytes_left =
+            if evicted_bytes == 0 { 0 } else { bytes_left.saturating_sub(evicted_bytes) };
         if !self.leader.eviction.has_work() {
             self.checkpoints.request();
         }

@@ -1,8 +1,9 @@
 //! Records of finished messages, and the entries for all endings whose outcome matters.
 //!
-//! This file collects the endings of a batch, and writes them with their records before the batch ends. A record never fails an ending: if
-//! the disk has no room or the message cannot be read, the message ends without one, and that is counted. `read.rs` answers requests,
-//! and `eviction.rs` frees disk space.
+//! This file collects the endings of a batch, and writes them with their records before the batch
+//! ends. A record never fails an ending: if the disk has no room or the message cannot be read, the
+//! message ends without one, and that is counted. `read.rs` answers requests, and `eviction.rs`
+//! frees disk space.
 
 pub(super) mod eviction;
 mod read;
@@ -48,7 +49,8 @@ pub(super) struct Finishing {
     group: Option<GroupId>,
     outcome: Outcome,
     seq: Seq,
-    /// Its deliveries are at least so many. A dead letter that has waited for room has no lease that could say.
+    /// Its deliveries are at least so many. A dead letter that has waited for room has no lease
+    /// that could say.
     attempts: u32,
     /// The reason of its dead letter.
     reason: &'static str,
@@ -57,18 +59,39 @@ pub(super) struct Finishing {
 }
 
 impl Finishing {
-    fn new(queue: QueueId, group: Option<GroupId>, seq: Seq, outcome: Outcome, error: &str) -> Finishing {
-        Finishing { queue, group, outcome, seq, attempts: 0, reason: "", error: truncated(error).into(), result: None }
+    fn new(
+        queue: QueueId,
+        group: Option<GroupId>,
+        seq: Seq,
+        outcome: Outcome,
+        error: &str,
+    ) -> Finishing {
+        Finishing {
+            queue,
+            group,
+            outcome,
+            seq,
+            attempts: 0,
+            reason: "",
+            error: truncated(error).into(),
+            result: None,
+        }
     }
 
     pub(super) fn of_dead_letter(dead_letter: &DeadLetter) -> Finishing {
         let DeadLetter { queue, group, seq, reason, error, attempts, .. } = dead_letter;
-        Finishing { attempts: *attempts, reason: reason.word(), ..Finishing::new(*queue, *group, *seq, Outcome::DeadLettered, error) }
+        Finishing {
+            attempts: *attempts,
+            reason: reason.word(),
+            ..Finishing::new(*queue, *group, *seq, Outcome::DeadLettered, error)
+        }
     }
 
     /// About what it takes in the batch besides its message.
     pub(super) fn bytes(&self) -> usize {
-        BATCH_ITEM_BYTES + self.error.len() + self.result.as_ref().map_or(0, |(result, _)| result.len())
+        BATCH_ITEM_BYTES
+            + self.error.len()
+            + self.result.as_ref().map_or(0, |(result, _)| result.len())
     }
 
     /// Endings with the same key share an entry.
@@ -97,35 +120,53 @@ impl Drafts {
     pub(super) fn items(&self) -> impl Iterator<Item = (ItemHead, &[u8])> {
         self.records.iter().map(|(properties, range)| {
             let size = u32::try_from(range.len()).expect("a record is small");
-            (ItemHead { size, properties: *properties, due: 0, dedup: None }, &self.stored[range.clone()])
+            (
+                ItemHead { size, properties: *properties, due: 0, dedup: None },
+                &self.stored[range.clone()],
+            )
         })
     }
 }
 
 impl Shard {
-    /// Adds a proposal that is no dead letter to the batch. An ending whose outcome matters waits there for [`Shard::write_endings`].
+    /// Adds a proposal that is no dead letter to the batch. An ending whose outcome matters waits
+    /// there for [`Shard::write_endings`].
     #[inline]
     pub(super) fn propose_to_log(&mut self, now: Millis, proposal: Proposal, remarks: Remarks<'_>) {
         match proposal {
-            Proposal::Settle { group: GroupKey { queue, group }, seq, ending } if self.state.needs_outcome(queue, seq) => {
+            Proposal::Settle { group: GroupKey { queue, group }, seq, ending }
+                if self.state.needs_outcome(queue, seq) =>
+            {
                 let (outcome, error) = match ending {
                     Ending::Acked => (Outcome::Acked, ""),
                     Ending::Expired => (Outcome::Expired, EXPIRED),
                     Ending::Dropped | Ending::MadeRoom => (Outcome::Dropped, remarks.error),
                 };
                 let result = remarks.result.filter(|_| outcome == Outcome::Acked);
-                self.log.push_finishing(Finishing { result, ..Finishing::new(queue, Some(group), seq, outcome, error) });
+                self.log.push_finishing(Finishing {
+                    result,
+                    ..Finishing::new(queue, Some(group), seq, outcome, error)
+                });
             }
-            Proposal::Remove { queue, seqs, ending: Ending::Expired } if seqs.iter().any(|seq| self.state.needs_outcome(queue, *seq)) => {
+            Proposal::Remove { queue, seqs, ending: Ending::Expired }
+                if seqs.iter().any(|seq| self.state.needs_outcome(queue, *seq)) =>
+            {
                 for seq in seqs {
-                    self.log.push_finishing(Finishing::new(queue, None, seq, Outcome::Expired, EXPIRED));
+                    self.log.push_finishing(Finishing::new(
+                        queue,
+                        None,
+                        seq,
+                        Outcome::Expired,
+                        EXPIRED,
+                    ));
                 }
             }
             other => self.log.propose(now, other),
         }
     }
 
-    /// Writes the endings that were proposed into the batch. Their leases last until it is applied, so they still name their consumers.
+    /// Writes the endings that were proposed into the batch. Their leases last until it is applied,
+    /// so they still name their consumers.
     pub(super) fn write_endings(&mut self) -> Result<(), Fault> {
         let mut all = self.log.take_finishing();
         all.sort_by_key(Finishing::key);
@@ -133,7 +174,8 @@ impl Shard {
             let (queue, group, outcome) = alike[0].key();
             let mut rest = alike.iter().peekable();
             while rest.peek().is_some() {
-                let (now, mut drafts, mut seqs) = (self.clock.now(), self.begin_drafts(queue), Vec::new());
+                let (now, mut drafts, mut seqs) =
+                    (self.clock.now(), self.begin_drafts(queue), Vec::new());
                 while seqs.len() < MESSAGES_PER_ENTRY_MAX
                     && drafts.bytes() < MOVED_BYTES
                     && let Some(finishing) = rest.next()
@@ -142,48 +184,76 @@ impl Shard {
                     seqs.push(finishing.seq);
                 }
                 self.make_room(drafts.bytes())?;
-                self.log.push_finished(now, Endings { queue, group, outcome, seqs }, Vec::new(), &drafts);
+                self.log.push_finished(
+                    now,
+                    Endings { queue, group, outcome, seqs },
+                    Vec::new(),
+                    &drafts,
+                );
             }
         }
         Ok(())
     }
 
-    /// Begins the records of an entry. They stop when publishes do, so that acks still free a full disk.
+    /// Begins the records of an entry. They stop when publishes do, so that acks still free a full
+    /// disk.
     pub(super) fn begin_drafts(&self, queue: QueueId) -> Drafts {
-        let are_wanted = self.state.queue(queue).is_some_and(Queue::keeps_records) && self.has_room_for(Write::Publish);
+        let are_wanted = self.state.queue(queue).is_some_and(Queue::keeps_records)
+            && self.has_room_for(Write::Publish);
         Drafts { are_wanted, ..Drafts::default() }
     }
 
     /// Adds the record of a message, or counts that it gets none.
     pub(super) fn draft_record(&mut self, now: Millis, finishing: &Finishing, drafts: &mut Drafts) {
         let start = drafts.stored.len();
-        let properties = if drafts.are_wanted { self.encode_record(now, finishing, &mut drafts.stored) } else { None };
+        let properties = if drafts.are_wanted {
+            self.encode_record(now, finishing, &mut drafts.stored)
+        } else {
+            None
+        };
         if properties.is_none() {
             self.count_missed_record(finishing.queue, finishing.seq);
         }
         if drafts.are_wanted {
-            drafts.records.push((properties.unwrap_or(Properties::PLAIN), start..drafts.stored.len()));
+            drafts
+                .records
+                .push((properties.unwrap_or(Properties::PLAIN), start..drafts.stored.len()));
         }
     }
 
-    /// Counts a message that ends without a record, if its queue keeps records and still has the message.
+    /// Counts a message that ends without a record, if its queue keeps records and still has the
+    /// message.
     pub(super) fn count_missed_record(&mut self, queue: QueueId, seq: Seq) {
-        if self.state.queue(queue).is_some_and(|queue| queue.keeps_records() && queue.messages().has(seq)) {
+        if self
+            .state
+            .queue(queue)
+            .is_some_and(|queue| queue.keeps_records() && queue.messages().has(seq))
+        {
             self.parts.metrics.records_missed.add(1);
             self.activities.of(queue).records_missed += 1;
         }
     }
 
-    /// Appends a record, and returns its properties. `None`: the message is gone, or cannot be read.
-    fn encode_record(&mut self, now: Millis, finishing: &Finishing, out: &mut Vec<u8>) -> Option<Properties> {
-        let Finishing { queue: id, group, outcome, seq, attempts, reason, ref error, ref result } = *finishing;
+    /// Appends a record, and returns its properties. `None`: the message is gone, or cannot be
+    /// read.
+    fn encode_record(
+        &mut self,
+        now: Millis,
+        finishing: &Finishing,
+        out: &mut Vec<u8>,
+    ) -> Option<Properties> {
+        let Finishing { queue: id, group, outcome, seq, attempts, reason, ref error, ref result } =
+            *finishing;
         let queue = self.state.queue(id)?;
         let facts = queue.messages().get(seq)?;
         let group = group.and_then(|group| queue.groups().get(&group));
         let key = group.map(|group| GroupKey { queue: id, group: group.id });
         let holding = key.and_then(|key| self.leader.dispatch.holding(key, seq));
-        let failed = key.map(|key| self.leader.admin.failed_attempts.of(key, seq)).unwrap_or_default();
-        let ended_before = || group.and_then(|group| group.attempts().get(&seq)).map_or(0, |attempt| attempt.ended);
+        let failed =
+            key.map(|key| self.leader.admin.failed_attempts.of(key, seq)).unwrap_or_default();
+        let ended_before = || {
+            group.and_then(|group| group.attempts().get(&seq)).map_or(0, |attempt| attempt.ended)
+        };
         let record = Record {
             seq,
             group: group.map_or("", |group| group.name.as_str()),
@@ -199,7 +269,13 @@ impl Shard {
             error,
             failures: failed
                 .iter()
-                .map(|it| Failure { attempt: it.attempt, at: it.at_ms, consumer: &it.consumer, how: &it.how, error: &it.error })
+                .map(|it| Failure {
+                    attempt: it.attempt,
+                    at: it.at_ms,
+                    consumer: &it.consumer,
+                    how: &it.how,
+                    error: &it.error,
+                })
                 .collect(),
             result: result.as_ref().map(|(bytes, version)| (&bytes[..], *version)),
             left_out_bytes: None,

@@ -1,4 +1,5 @@
-//! RECORD_LIST and RECORD_GET, and a record as the wire has it. The reply says where the next step begins, so the broker keeps nothing.
+//! RECORD_LIST and RECORD_GET, and a record as the wire has it. The reply says where the next step
+//! begins, so the broker keeps nothing.
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -62,7 +63,8 @@ fn check_outcome(given: &str) -> Result<(), wire::Error> {
     if given.is_empty() || outcome::ALL.contains(&given) {
         return Ok(());
     }
-    let text = format!("`{}` is no outcome; use one of {}", excerpt(given), outcome::ALL.join(", "));
+    let text =
+        format!("`{}` is no outcome; use one of {}", excerpt(given), outcome::ALL.join(", "));
     Err(ErrorCode::InvalidArgument.with(text).detail("field", "outcome"))
 }
 
@@ -73,34 +75,59 @@ impl Shard {
         Some(wire::RecordsInfo {
             count: stream.messages().count(),
             bytes: stream.messages().bytes(),
-            oldest_ms: stream.messages().get(stream.first_seq()).map(|oldest| self.clock.wall_at(oldest.at)),
+            oldest_ms: stream
+                .messages()
+                .get(stream.first_seq())
+                .map(|oldest| self.clock.wall_at(oldest.at)),
             missed: self.activities.get(queue.id).records_missed,
         })
     }
 
-    pub(in crate::shard) fn record_get(&mut self, name: &wire::RecordName) -> Handled<wire::Records> {
+    pub(in crate::shard) fn record_get(
+        &mut self,
+        name: &wire::RecordName,
+    ) -> Handled<wire::Records> {
         let queue = queue_of(&self.state, &name.queue)?;
-        let found = match self.state.records(queue).filter(|stream| stream.messages().has(name.record)) {
-            Some(stream) => self.payloads.with(stream.id, name.record, |stored| tracked(name.record, stored))?.flatten(),
-            None => None,
-        };
+        let found =
+            match self.state.records(queue).filter(|stream| stream.messages().has(name.record)) {
+                Some(stream) => self
+                    .payloads
+                    .with(stream.id, name.record, |stored| tracked(name.record, stored))?
+                    .flatten(),
+                None => None,
+            };
         let Some(record) = found else {
-            let text =
-                format!("queue `{0}` has no record {1}; `qwer-q queue info {0}` says how far back they reach", queue.name, name.record);
+            let text = format!(
+                "queue `{0}` has no record {1}; `qwer-q queue info {0}` says how far back they \
+                 reach",
+                queue.name, name.record
+            );
             return Err(ErrorCode::MessageNotFound.with(text).detail("queue", &name.queue).into());
         };
-        Ok(wire::Records { records: vec![record], info: self.records_info(queue), ..wire::Records::default() })
+        Ok(wire::Records {
+            records: vec![record],
+            info: self.records_info(queue),
+            ..wire::Records::default()
+        })
     }
 
-    pub(in crate::shard) fn record_list(&mut self, list: &wire::RecordList) -> Handled<wire::Records> {
+    pub(in crate::shard) fn record_list(
+        &mut self,
+        list: &wire::RecordList,
+    ) -> Handled<wire::Records> {
         let queue = queue_of(&self.state, &list.queue)?;
         check_outcome(&list.outcome)?;
-        let mut search = (!list.filter.is_empty()).then(|| self.begin_search(&queue.name, &list.filter)).transpose()?;
+        let mut search = (!list.filter.is_empty())
+            .then(|| self.begin_search(&queue.name, &list.filter))
+            .transpose()?;
         let mut page = wire::Records { info: self.records_info(queue), ..wire::Records::default() };
         let Some(stream) = self.state.records(queue) else { return Ok(page) };
-        let since = |wall| stream.messages().first_since(self.clock.since(wall)).unwrap_or(stream.next_seq());
+        let since = |wall| {
+            stream.messages().first_since(self.clock.since(wall)).unwrap_or(stream.next_seq())
+        };
         let first = list.since_ms.map_or(stream.first_seq(), since);
-        let mut end = list.until_ms.map_or(stream.next_seq(), since).min(list.before.unwrap_or(Seq::MAX));
+        let mut end =
+            list.until_ms.map_or(stream.next_seq(), since).min(list.before.unwrap_or(Seq::MAX));
         let max = if list.max == 0 { LISTED_DEFAULT } else { (list.max as usize).min(LISTED_MAX) };
         let (mut meter, mut bytes) = (self.leader.jobs.budget.meter(), 0);
         while end > first {

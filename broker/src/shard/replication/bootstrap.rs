@@ -1,5 +1,5 @@
-//! Replaces the shard while a new node asks the others whether a cluster exists (`cluster/bootstrap/mod.rs`). It opens no files, and tells
-//! clients that no node leads.
+//! Replaces the shard while a new node asks the others whether a cluster exists
+//! (`cluster/bootstrap/mod.rs`). It opens no files, and tells clients that no node leads.
 
 use std::sync::Arc;
 use std::sync::mpsc::Receiver;
@@ -28,7 +28,10 @@ impl Bootstrap {
         parts.tokens.load(std::iter::empty());
         let back = parts.back.clone();
         let asking = node.ask(move || drop(back.send(Command::Committed)));
-        let asking = asking.map_err(|source| Fault::Io { action: "listening for other nodes".to_owned(), source })?;
+        let asking = asking.map_err(|source| Fault::Io {
+            action: "listening for other nodes".to_owned(),
+            source,
+        })?;
         let mut observers = Observers::default();
         loop {
             let command = commands.recv().expect("the parts hold a sender");
@@ -39,12 +42,19 @@ impl Bootstrap {
                 }
                 Command::Committed => {
                     if let Some(outcome) = asking.outcome() {
-                        node.asked(outcome.map_err(|source| Fault::Io { action: "asking the other nodes".to_owned(), source })?);
+                        node.asked(outcome.map_err(|source| Fault::Io {
+                            action: "asking the other nodes".to_owned(),
+                            source,
+                        })?);
                         break;
                     }
                 }
-                Command::Opened { session, outbox, any_node: true, .. } => observers.add(*session, outbox),
-                Command::Opened { outbox, .. } => redirect(outbox, &not_leader(parts.cluster.as_ref())),
+                Command::Opened { session, outbox, any_node: true, .. } => {
+                    observers.add(*session, outbox)
+                }
+                Command::Opened { outbox, .. } => {
+                    redirect(outbox, &not_leader(parts.cluster.as_ref()))
+                }
                 other => {
                     if let Some(session) = other.session() {
                         observers.answer(session, other, || not_leader(parts.cluster.as_ref()));

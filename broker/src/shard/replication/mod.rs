@@ -1,9 +1,11 @@
-//! A shard in a cluster: it serves while its node leads, and applies what is committed while another one does.
+//! A shard in a cluster: it serves while its node leads, and applies what is committed while
+//! another one does.
 //!
-//! A leadership begins when the shard applies the Epoch that it proposed in its node's term. Then all earlier entries are applied, too, and
-//! dispatch is built from the state. It ends when the node no longer leads, or cannot be sure that it does. Every connection then gets
-//! `not-leader` and is closed, and all leases end. Open proposals may still be committed later; they are applied like the entries of
-//! another leader.
+//! A leadership begins when the shard applies the Epoch that it proposed in its node's term. Then
+//! all earlier entries are applied, too, and dispatch is built from the state. It ends when the
+//! node no longer leads, or cannot be sure that it does. Every connection then gets `not-leader`
+//! and is closed, and all leases end. Open proposals may still be committed later; they are applied
+//! like the entries of another leader.
 
 pub(super) mod bootstrap;
 mod observers;
@@ -50,7 +52,12 @@ pub(super) struct InCluster {
 
 impl InCluster {
     pub(super) fn new(link: Link) -> InCluster {
-        InCluster { link, leadership: Leadership::new(runtime::random()), observers: Observers::default(), has_entries_left: false }
+        InCluster {
+            link,
+            leadership: Leadership::new(runtime::random()),
+            observers: Observers::default(),
+            has_entries_left: false,
+        }
     }
 }
 
@@ -64,7 +71,14 @@ impl CommittedAt {
     /// A proposal as the journal has it.
     pub(super) fn of(&self, buffer: Bytes) -> Appended {
         let CommittedAt { index, position } = *self;
-        Appended { first_index: index, last_index: index, segment: position.segment, base: position.offset, buffer, synced: true }
+        Appended {
+            first_index: index,
+            last_index: index,
+            segment: position.segment,
+            base: position.offset,
+            buffer,
+            synced: true,
+        }
     }
 }
 
@@ -85,7 +99,8 @@ impl Shard {
         }
     }
 
-    /// Begins a leader's turn: checks the lease and applies what is committed. Returns whether batches of its own were among that.
+    /// Begins a leader's turn: checks the lease and applies what is committed. Returns whether
+    /// batches of its own were among that.
     pub(super) fn begin_turn(&mut self) -> Result<bool, Fault> {
         if self.in_cluster.is_none() {
             return Ok(false);
@@ -93,7 +108,12 @@ impl Shard {
         self.confirm_leadership()?;
         let mut has_arrived = false;
         while let Some(entry) = self.link().take() {
-            match self.leader.pipeline.oldest_proposal().and_then(|(serial, _)| self.own(&entry, serial)) {
+            match self
+                .leader
+                .pipeline
+                .oldest_proposal()
+                .and_then(|(serial, _)| self.own(&entry, serial))
+            {
                 Some(place) => {
                     self.checkpoints.grew(ENTRY_BYTES);
                     self.arrived_at_quorum(place)?;
@@ -112,7 +132,8 @@ impl Shard {
     /// A turn while another node leads.
     #[inline(never)]
     pub(super) fn follow(&mut self, may_wait: bool) -> Result<(), Fault> {
-        // A leader takes committed entries without being woken. After a leadership the shard must therefore ask whether it may rest.
+        // A leader takes committed entries without being woken. After a leadership the shard must
+        // therefore ask whether it may rest.
         let may_wait = may_wait && !self.has_entries_left() && self.link().may_leave();
         if let Some(first) = self.receive(may_wait) {
             self.handle(first)?;
@@ -133,18 +154,21 @@ impl Shard {
         // These replies are for connections that were closed when the leadership ended.
         self.leader.replies.clear();
         self.seek_leadership();
-        self.in_cluster.as_mut().expect("only a shard of a cluster comes here").has_entries_left = taken == AT_ONCE;
+        self.in_cluster.as_mut().expect("only a shard of a cluster comes here").has_entries_left =
+            taken == AT_ONCE;
         self.run_timers(Stage::End)
     }
 
     /// Whether a follower's last turn has left committed entries.
     pub(super) fn has_entries_left(&self) -> bool {
-        self.follows() && self.in_cluster.as_ref().is_some_and(|in_cluster| in_cluster.has_entries_left)
+        self.follows()
+            && self.in_cluster.as_ref().is_some_and(|in_cluster| in_cluster.has_entries_left)
     }
 
     /// Whether Raft has made this node the leader, and the shard does not serve yet.
     pub(super) fn is_elected_but_follows(&self) -> bool {
-        self.follows() && self.in_cluster.as_ref().is_some_and(|in_cluster| in_cluster.link.leads().is_some())
+        self.follows()
+            && self.in_cluster.as_ref().is_some_and(|in_cluster| in_cluster.link.leads().is_some())
     }
 
     fn link(&mut self) -> &mut Link {
@@ -163,13 +187,14 @@ impl Shard {
         }
     }
 
-    /// Whether the shard should carry out a connection's command: it leads, and the connection is no observer. Other commands are answered
-    /// here.
+    /// Whether the shard should carry out a connection's command: it leads, and the connection is
+    /// no observer. Other commands are answered here.
     #[inline(never)]
     pub(super) fn is_served(&mut self, session: SessionId, command: &Command) -> bool {
         let follows = self.follows();
         let cluster = self.parts.cluster.as_ref();
-        let InCluster { link, leadership, observers, .. } = self.in_cluster.as_deref_mut().expect("only a shard of a cluster comes here");
+        let InCluster { link, leadership, observers, .. } =
+            self.in_cluster.as_deref_mut().expect("only a shard of a cluster comes here");
         if let Command::Opened { outbox, any_node, .. } = command {
             if *any_node {
                 observers.add(session, outbox);
@@ -181,7 +206,9 @@ impl Shard {
             return !follows && !*any_node;
         }
         // A connection that got `not-leader` is not served, even if this node leads a moment later.
-        !observers.answer(session, command, || not_leader(cluster)) && !follows && self.sessions.get(session).is_some()
+        !observers.answer(session, command, || not_leader(cluster))
+            && !follows
+            && self.sessions.get(session).is_some()
     }
 
     /// Closes the connections of observers.
@@ -197,7 +224,9 @@ impl Shard {
         let epoch = self.state.epoch() + 1;
         let Some(in_cluster) = self.in_cluster.as_mut() else { return };
         let term = in_cluster.link.leads().filter(|term| in_cluster.link.may_serve(*term));
-        let Some((term, serial)) = in_cluster.leadership.seeks(term, runtime::now()) else { return };
+        let Some((term, serial)) = in_cluster.leadership.seeks(term, runtime::now()) else {
+            return;
+        };
         self.log.push(clock.now(), Body::Epoch { epoch });
         self.log.push(clock.now(), Body::ClientsWatched);
         let proposal = self.log.proposal(clock.now(), term, serial).expect("there is an entry");
@@ -215,14 +244,18 @@ impl Shard {
         let unreadable = || Fault::Unreadable { index: entry.index };
         let mut turn = Turn::read(bytes).ok_or_else(unreadable)?;
         if !Leadership::counts(turn.term, entry.term) {
-            tracing::debug!(index = entry.index, "a turn has outlived its leadership; no node applies it");
+            tracing::debug!(
+                index = entry.index,
+                "a turn has outlived its leadership; no node applies it"
+            );
             return Ok(());
         }
         let appended = CommittedAt { index: entry.index, position: *position }.of(bytes.clone());
         let mut tokens = Vec::new();
         while let Some(next) = turn.next_entry() {
             let (kind, at, payload) = next.ok_or_else(unreadable)?;
-            let Entry { now, mut body } = Entry::decode(kind, &payload).map_err(|_| unreadable())?;
+            let Entry { now, mut body } =
+                Entry::decode(kind, &payload).map_err(|_| unreadable())?;
             if let Body::Epoch { epoch } = &mut body {
                 // The proposer may not have known the last one.
                 *epoch = self.state.epoch() + 1;
@@ -257,8 +290,13 @@ impl Shard {
         self.parts.registry.clear();
         self.parts.policies.clear();
         self.admin().restore_contracts()?;
-        self.leader.begin(&self.state, Dispatch::beginning_at(&self.state, runtime::random(), self.clock.now()));
-        let created_at = |name: &str| self.state.queue_named(name).map(|queue| self.clock.wall_at(queue.created_at));
+        self.leader.begin(
+            &self.state,
+            Dispatch::beginning_at(&self.state, runtime::random(), self.clock.now()),
+        );
+        let created_at = |name: &str| {
+            self.state.queue_named(name).map(|queue| self.clock.wall_at(queue.created_at))
+        };
         self.parts.metrics.forget_refusals_of_deleted(created_at);
         self.begin_history("this node began to lead");
         let in_cluster = self.in_cluster.as_mut().expect("only a shard of a cluster comes here");
@@ -274,7 +312,10 @@ impl Shard {
         let in_cluster = self.in_cluster.as_mut().expect("only a shard of a cluster comes here");
         in_cluster.leadership.end();
         in_cluster.link.set_serving(None);
-        tracing::warn!(connections = self.sessions.count(), "this node does not lead any more; its connections are closed");
+        tracing::warn!(
+            connections = self.sessions.count(),
+            "this node does not lead any more; its connections are closed"
+        );
         let error = not_leader(self.parts.cluster.as_ref());
         for session in self.sessions.take_all() {
             // The frames of this turn may come from a state that another leader has changed since.
@@ -297,23 +338,34 @@ impl Shard {
         let place = self.await_proposal(serial, started)?;
         self.leader.pipeline.took(runtime::since(started));
         self.traces.committed(started);
-        self.wrote(started, Committed { appended: place.of(proposal), entries }, self.leader.pending.messages);
+        self.wrote(
+            started,
+            Committed { appended: place.of(proposal), entries },
+            self.leader.pending.messages,
+        );
         Ok(())
     }
 
-    /// Proposes what is in the batch; gives its number, its bytes and its entries. `None`: there is nothing.
+    /// Proposes what is in the batch; gives its number, its bytes and its entries. `None`: there is
+    /// nothing.
     pub(super) fn propose_batch(&mut self) -> Result<Option<(u64, Bytes, Vec<Logged>)>, Fault> {
         let now = self.clock.now();
         let in_cluster = self.in_cluster.as_mut().expect("only a shard of a cluster comes here");
         let Some(term) = in_cluster.leadership.serving() else { return Err(Fault::Deposed) };
         let serial = in_cluster.leadership.number();
-        let Some((proposal, entries)) = self.log.proposal(now, term, serial) else { return Ok(None) };
+        let Some((proposal, entries)) = self.log.proposal(now, term, serial) else {
+            return Ok(None);
+        };
         in_cluster.link.propose(proposal.clone());
         Ok(Some((serial, proposal, entries)))
     }
 
     /// Waits until a proposal of this leadership is committed.
-    pub(super) fn await_proposal(&mut self, serial: u64, since: Instant) -> Result<CommittedAt, Fault> {
+    pub(super) fn await_proposal(
+        &mut self,
+        serial: u64,
+        since: Instant,
+    ) -> Result<CommittedAt, Fault> {
         loop {
             let Some(entry) = self.link().wait(runtime::now() + LEADER_HEARTBEAT) else {
                 self.interruption()?;
@@ -328,11 +380,18 @@ impl Shard {
         }
     }
 
-    /// Fails with [`Fault::Deposed`] if the leader should stop waiting for the proposal that it made at `since`.
+    /// Fails with [`Fault::Deposed`] if the leader should stop waiting for the proposal that it
+    /// made at `since`.
     fn wait_on(&self, since: Instant) -> Result<(), Fault> {
         let in_cluster = self.in_cluster.as_ref().expect("only a shard of a cluster comes here");
-        let is_followed = in_cluster.leadership.serving().is_some_and(|term| in_cluster.link.may_serve(term));
-        match in_cluster.leadership.waits(since, runtime::now(), in_cluster.link.raft_term(), is_followed) {
+        let is_followed =
+            in_cluster.leadership.serving().is_some_and(|term| in_cluster.link.may_serve(term));
+        match in_cluster.leadership.waits(
+            since,
+            runtime::now(),
+            in_cluster.link.raft_term(),
+            is_followed,
+        ) {
             true => Ok(()),
             false => Err(Fault::Deposed),
         }
@@ -342,7 +401,8 @@ impl Shard {
     fn own(&self, entry: &CommittedEntry, serial: u64) -> Option<CommittedAt> {
         let in_cluster = self.in_cluster.as_ref().expect("only a shard of a cluster comes here");
         let (bytes, position) = entry.turn.as_ref()?;
-        let is_own = Some(entry.term) == in_cluster.leadership.serving() && Turn::read(bytes).is_some_and(|turn| turn.serial == serial);
+        let is_own = Some(entry.term) == in_cluster.leadership.serving()
+            && Turn::read(bytes).is_some_and(|turn| turn.serial == serial);
         is_own.then_some(CommittedAt { index: entry.index, position: *position })
     }
 }

@@ -1,5 +1,5 @@
-//! Observers are connections that only send requests about the cluster, so every node keeps them. A node that does not lead tells all other
-//! connections who leads, and closes them.
+//! Observers are connections that only send requests about the cluster, so every node keeps them. A
+//! node that does not lead tells all other connections who leads, and closes them.
 
 use std::sync::Arc;
 
@@ -24,7 +24,12 @@ impl Observers {
     }
 
     /// Answers a command of one of them. Returns whether it was one.
-    pub(super) fn answer(&mut self, session: SessionId, command: &Command, not_leader: impl FnOnce() -> wire::Error) -> bool {
+    pub(super) fn answer(
+        &mut self,
+        session: SessionId,
+        command: &Command,
+        not_leader: impl FnOnce() -> wire::Error,
+    ) -> bool {
         let Some(outbox) = self.outboxes.get(&session).map(Arc::clone) else { return false };
         match command {
             Command::Reply { frames, .. } => {
@@ -37,7 +42,9 @@ impl Observers {
             other => {
                 if let Some(requester) = other.requester() {
                     let error = not_leader();
-                    outbox.append(|out| encode_frame(out, Opcode::Error, requester.request_id, &error));
+                    outbox.append(|out| {
+                        encode_frame(out, Opcode::Error, requester.request_id, &error)
+                    });
                 }
             }
         }

@@ -1,4 +1,5 @@
-//! How the cluster's simulation runs a shard: on files that it has opened itself, with checkpoints that come soon and take no time.
+//! How the cluster's simulation runs a shard: on files that it has opened itself, with checkpoints
+//! that come soon and take no time.
 
 use std::sync::Arc;
 use std::sync::mpsc::Receiver;
@@ -28,25 +29,37 @@ pub(crate) struct Member {
     /// How long until a checkpoint.
     pub(crate) generation: Duration,
     /// Writes a checkpoint.
-    pub(crate) checkpoint: fn(&Store, Checkpoint, &JournalPayloads) -> Result<Checkpointed, StoreError>,
+    pub(crate) checkpoint:
+        fn(&Store, Checkpoint, &JournalPayloads) -> Result<Checkpointed, StoreError>,
 }
 
 impl Member {
     /// Runs the shard until its node ends; `watch` sees its state between turns.
-    pub(crate) fn run(self, parts: Parts, commands: Receiver<Command>, mut watch: impl FnMut(&State)) -> Result<Ended, Fault> {
+    pub(crate) fn run(
+        self,
+        parts: Parts,
+        commands: Receiver<Command>,
+        mut watch: impl FnMut(&State),
+    ) -> Result<Ended, Fault> {
         let Member { store, journal, batch_bytes_max, link, generation, checkpoint } = self;
         let (target, payloads) = (Arc::clone(&store), JournalPayloads(journal.clone()));
-        let checkpointer = Checkpointer::at_once(move |changes| checkpoint(&target, changes, &payloads));
+        let checkpointer =
+            Checkpointer::at_once(move |changes| checkpoint(&target, changes, &payloads));
         let mut checkpoints = Checkpoints::new(checkpointer, 0, GENERATION_BYTES);
         checkpoints.hurry(generation);
         let data = Data {
             state: load(&store)?,
-            payloads: Payloads::new(Locations::default(), journal.clone(), store.reader().beside(JournalPayloads(journal))),
+            payloads: Payloads::new(
+                Locations::default(),
+                journal.clone(),
+                store.reader().beside(JournalPayloads(journal)),
+            ),
             store,
             checkpoints,
             log: Log::proposing(batch_bytes_max),
         };
-        let shard = Shard::on(parts, commands, data, Some(InCluster::new(link))).expect("the files are open");
+        let shard = Shard::on(parts, commands, data, Some(InCluster::new(link)))
+            .expect("the files are open");
         shard.run_watched(|shard| watch(&shard.state))
     }
 }

@@ -1,10 +1,13 @@
-//! The times of a schedule: an interval from a fixed start, or a cron expression in a time zone. It reads no clock.
+//! The times of a schedule: an interval from a fixed start, or a cron expression in a time zone. It
+//! reads no clock.
 //!
-//! `croner` can only step from one time to the next, and a year has half a million minutes. So this module walks days, and counts the
-//! matching minutes of each at once. A test compares its times with those of `croner`.
+//! `croner` can only step from one time to the next, and a year has half a million minutes. So this
+//! module walks days, and counts the matching minutes of each at once. A test compares its times
+//! with those of `croner`.
 //!
-//! When the zone's offset changes, a fixed time in the gap runs at the end of the gap, and a fixed time that occurs twice runs the first
-//! time. Other expressions follow the clock as it shows: they have no times in the gap, and both of a repeated time.
+//! When the zone's offset changes, a fixed time in the gap runs at the end of the gap, and a fixed
+//! time that occurs twice runs the first time. Other expressions follow the clock as it shows: they
+//! have no times in the gap, and both of a repeated time.
 
 use std::ops::ControlFlow;
 
@@ -19,7 +22,8 @@ use super::zone;
 
 const DAY_S: i64 = 24 * 60 * 60;
 
-/// A search gives up so long after the last time that it has found. February 29 is a Monday at least every 40 years.
+/// A search gives up so long after the last time that it has found. February 29 is a Monday at
+/// least every 40 years.
 const HORIZON_S: i64 = 41 * 366 * DAY_S;
 
 /// The times of one schedule.
@@ -52,9 +56,10 @@ impl Calendar {
     pub(in crate::shard) fn of(definition: &Definition, start: Millis) -> Result<Calendar, String> {
         Ok(match &definition.timing {
             Timing::Every(interval) => Calendar::Every { start, interval: (*interval).max(1) },
-            Timing::Cron(text) => {
-                Calendar::Cron(Box::new(LocalTimes { expression: Expression::parse(text)?, zone: zone::find(&definition.zone)? }))
-            }
+            Timing::Cron(text) => Calendar::Cron(Box::new(LocalTimes {
+                expression: Expression::parse(text)?,
+                zone: zone::find(&definition.zone)?,
+            })),
         })
     }
 }
@@ -79,16 +84,19 @@ impl Times for Calendar {
 
     fn next(&self, after: Millis, skip: u64) -> Option<Millis> {
         match self {
-            Calendar::Every { start, interval } => {
-                (after.saturating_sub(*start) / interval + 1).checked_add(skip)?.checked_mul(*interval)?.checked_add(*start)
-            }
+            Calendar::Every { start, interval } => (after.saturating_sub(*start) / interval + 1)
+                .checked_add(skip)?
+                .checked_mul(*interval)?
+                .checked_add(*start),
             Calendar::Cron(times) => {
                 let mut skip = usize::try_from(skip).ok()?;
-                let found = times.walk(second_after(after), i64::MAX, |midnight, minutes| match minutes.get(skip) {
-                    Some(minute) => ControlFlow::Break(midnight + minute * 60),
-                    None => {
-                        skip -= minutes.len();
-                        ControlFlow::Continue(())
+                let found = times.walk(second_after(after), i64::MAX, |midnight, minutes| {
+                    match minutes.get(skip) {
+                        Some(minute) => ControlFlow::Break(midnight + minute * 60),
+                        None => {
+                            skip -= minutes.len();
+                            ControlFlow::Continue(())
+                        }
                     }
                 });
                 u64::try_from(found.break_value()?).ok().map(|second| second * 1_000)
@@ -98,8 +106,14 @@ impl Times for Calendar {
 }
 
 impl LocalTimes {
-    /// Gives `each` the times from the second `from` on and before `to`, in order. It gets several at once: minutes after a second.
-    fn walk<T>(&self, from: i64, to: i64, mut each: impl FnMut(i64, &[i64]) -> ControlFlow<T>) -> ControlFlow<T> {
+    /// Gives `each` the times from the second `from` on and before `to`, in order. It gets several
+    /// at once: minutes after a second.
+    fn walk<T>(
+        &self,
+        from: i64,
+        to: i64,
+        mut each: impl FnMut(i64, &[i64]) -> ControlFlow<T>,
+    ) -> ControlFlow<T> {
         let (mut at, mut found_at, is_fixed) = (from, from, self.expression.has_fixed_times());
         while at < to.min(found_at + HORIZON_S)
             && let Some(period) = self.period_at(at)
@@ -111,7 +125,10 @@ impl LocalTimes {
                 (found_at, at) = (at, at + 1);
             }
             while at < period.end.min(to).min(found_at + HORIZON_S) {
-                let (midnight, minutes, end) = self.rest_of_day(at + period.offset, period.end.min(to).saturating_add(period.offset));
+                let (midnight, minutes, end) = self.rest_of_day(
+                    at + period.offset,
+                    period.end.min(to).saturating_add(period.offset),
+                );
                 if !minutes.is_empty() {
                     each(midnight - period.offset, minutes)?;
                     found_at = at;
@@ -122,15 +139,19 @@ impl LocalTimes {
         ControlFlow::Continue(())
     }
 
-    /// The matching minutes from the local second `from` on, before `to` and within its day. Also gives that day's start, and where it
-    /// has stopped. It passes a month that does not match at once, because the next time may be years away.
+    /// The matching minutes from the local second `from` on, before `to` and within its day. Also
+    /// gives that day's start, and where it has stopped. It passes a month that does not match at
+    /// once, because the next time may be years away.
     fn rest_of_day(&self, from: i64, to: i64) -> (i64, &[i64], i64) {
         let midnight = from - from.rem_euclid(DAY_S);
         let day = day_of(from);
-        let days = day.filter(|day| !self.expression.has_month_of(*day)).map_or(1, |day| day.days_in_month() - day.day() + 1);
+        let days = day
+            .filter(|day| !self.expression.has_month_of(*day))
+            .map_or(1, |day| day.days_in_month() - day.day() + 1);
         let end = to.min(midnight + i64::from(days) * DAY_S);
         let minutes = day.map_or(&[][..], |day| self.expression.minutes_of(day));
-        let before = |second: i64| minutes.partition_point(|minute| midnight + minute * 60 < second);
+        let before =
+            |second: i64| minutes.partition_point(|minute| midnight + minute * 60 < second);
         (midnight, &minutes[before(from)..before(end)], end)
     }
 
@@ -153,8 +174,17 @@ impl LocalTimes {
         let time = |second| Timestamp::from_second(second).ok();
         let offset_at = |second| Some(i64::from(self.zone.to_offset(time(second)?).seconds()));
         let offset = offset_at(second)?;
-        let start = self.zone.preceding(time(second + 1)?).next().map(|change| change.timestamp().as_second());
-        let end = self.zone.following(time(second)?).next().map_or(Timestamp::MAX, |change| change.timestamp()).as_second();
+        let start = self
+            .zone
+            .preceding(time(second + 1)?)
+            .next()
+            .map(|change| change.timestamp().as_second());
+        let end = self
+            .zone
+            .following(time(second)?)
+            .next()
+            .map_or(Timestamp::MAX, |change| change.timestamp())
+            .as_second();
         let jump = start.and_then(|start| Some(offset - offset_at(start - 1)?)).unwrap_or(0);
         Some(Period { start: start.unwrap_or(i64::MIN), end, offset, jump })
     }

@@ -1,7 +1,9 @@
-//! Runs the schedules: when one is due by the wall clock, the leader puts its message into the batch.
+//! Runs the schedules: when one is due by the wall clock, the leader puts its message into the
+//! batch.
 //!
-//! The core's `Agenda` decides which times are published, and `calendar.rs` says what the times are. `publish/scheduled.rs` makes the
-//! message. This module does not know requests: read on in `admin/schedules/manage.rs` for those.
+//! The core's `Agenda` decides which times are published, and `calendar.rs` says what the times
+//! are. `publish/scheduled.rs` makes the message. This module does not know requests: read on in
+//! `admin/schedules/manage.rs` for those.
 
 pub(super) mod calendar;
 pub(super) mod expression;
@@ -25,21 +27,31 @@ use calendar::Calendar;
 
 pub(super) use overdue::{overdue_schedule, schedules_ahead};
 
-/// The most schedules that one turn looks at, and the most messages that it publishes for them. Clients are served between turns.
+/// The most schedules that one turn looks at, and the most messages that it publishes for them.
+/// Clients are served between turns.
 const RUNS_PER_TURN: usize = 256;
 
 /// How long one turn works on schedules.
 const TURN_TIME: Duration = Duration::from_millis(10);
 
-/// The times of a schedule, for those who have no shard. `None`: this machine cannot read its expression or its zone.
-pub(crate) fn times_of(schedule: &qwerq_core::schedule::Schedule) -> Option<impl qwerq_core::schedule::Times + use<>> {
+/// The times of a schedule, for those who have no shard. `None`: this machine cannot read its
+/// expression or its zone.
+pub(crate) fn times_of(
+    schedule: &qwerq_core::schedule::Schedule,
+) -> Option<impl qwerq_core::schedule::Times + use<>> {
     Calendar::of(&schedule.definition, schedule.start).ok()
 }
 
 impl Shard {
     /// The logical time at which a schedule needs a turn.
     pub(super) fn next_schedule(&self) -> Option<Millis> {
-        self.leader.agenda.next_time().map(|wall| self.clock.when(wall)).into_iter().chain(self.leader.agenda.next_retry()).min()
+        self.leader
+            .agenda
+            .next_time()
+            .map(|wall| self.clock.when(wall))
+            .into_iter()
+            .chain(self.leader.agenda.next_retry())
+            .min()
     }
 
     /// Publishes what is due, up to the limits of a turn.
@@ -50,7 +62,8 @@ impl Shard {
         // An idle broker gets no command that would make it look at the wall clock.
         self.follow_wall_clock();
         let now = self.clock.now();
-        let (wall, began, bytes_max) = (self.clock.wall_at(now), runtime::now(), self.log.bytes() + MOVED_BYTES);
+        let (wall, began, bytes_max) =
+            (self.clock.wall_at(now), runtime::now(), self.log.bytes() + MOVED_BYTES);
         // Only a schedule whose queue has room again needs its calendar.
         for key in self.leader.agenda.retries(now) {
             // Value rules can make each try slow. The loop below keeps to the time of a turn.
@@ -71,7 +84,10 @@ impl Shard {
             left -= runs.len().max(1);
             for (done, run) in runs.into_iter().enumerate() {
                 let is_late = done > 0 && runtime::since(began) >= TURN_TIME;
-                if is_late || self.log.bytes() >= bytes_max || !self.log.has_room(SCHEDULED_BYTES_MAX) {
+                if is_late
+                    || self.log.bytes() >= bytes_max
+                    || !self.log.has_room(SCHEDULED_BYTES_MAX)
+                {
                     return self.leader.agenda.look_at(&key);
                 }
                 if let Err(error) = self.publish_run(run) {
@@ -89,8 +105,19 @@ impl Shard {
         let Some(schedule) = self.state.schedules().get(key) else { return Vec::new() };
         match Calendar::of(&schedule.definition, schedule.start) {
             Ok(calendar) => {
-                let (queue, payload) = (self.state.queue(key.0).expect("a schedule has its queue"), &schedule.definition.message.payload);
-                let takes = |group: &_| self.leader.filters.groups.takes(&self.parts, &self.state, queue, group, payload);
+                let (queue, payload) = (
+                    self.state.queue(key.0).expect("a schedule has its queue"),
+                    &schedule.definition.message.payload,
+                );
+                let takes = |group: &_| {
+                    self.leader.filters.groups.takes(
+                        &self.parts,
+                        &self.state,
+                        queue,
+                        group,
+                        payload,
+                    )
+                };
                 self.leader.agenda.plan(&self.state, key, &calendar, wall, max, takes)
             }
             Err(why) => {
@@ -112,6 +139,11 @@ impl Shard {
 
     fn warn_of_schedule(&self, (queue, name): &Key, why: &str) {
         let queue = self.state.queue(*queue).map(|queue| &*queue.name);
-        tracing::warn!(queue, schedule = &**name, why, "a schedule cannot publish; see `qwer-q schedule info`");
+        tracing::warn!(
+            queue,
+            schedule = &**name,
+            why,
+            "a schedule cannot publish; see `qwer-q schedule info`"
+        );
     }
 }

@@ -1,4 +1,5 @@
-//! Logs how the previous run ended: whether it stopped in order, and how many messages an unreadable last write may have had.
+//! Logs how the previous run ended: whether it stopped in order, and how many messages an
+//! unreadable last write may have had.
 
 use bytes::Bytes;
 use qwerq_core::{Body, Entry};
@@ -10,11 +11,15 @@ use crate::journal::{LastShutdown, TornTail};
 /// Tells the log how the journal ended.
 pub(super) fn report(ending: &LastShutdown) {
     if ending.in_order == Some(false) {
-        tracing::info!("the broker was not stopped in order; it reads everything again that it had acknowledged");
+        tracing::info!(
+            "the broker was not stopped in order; it reads everything again that it had \
+             acknowledged"
+        );
     }
     if ending.mended {
         tracing::warn!(
-            "THE DISK HAS DAMAGED THE JOURNAL: one bit of its last write was wrong. It is corrected, and nothing is lost. Check the disk"
+            "THE DISK HAS DAMAGED THE JOURNAL: one bit of its last write was wrong. It is \
+             corrected, and nothing is lost. Check the disk"
         );
     }
     if let Some(unread) = &ending.unread {
@@ -25,8 +30,9 @@ pub(super) fn report(ending: &LastShutdown) {
             file,
             offset,
             messages,
-            "the last write of the journal cannot be read. It was cut off by a kill or a power loss, and nothing of it was acknowledged; \
-             or the disk has damaged it, and up to so many messages are lost"
+            "the last write of the journal cannot be read. It was cut off by a kill or a power \
+             loss, and nothing of it was acknowledged; or the disk has damaged it, and up to so \
+             many messages are lost"
         );
     }
 }

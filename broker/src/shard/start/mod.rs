@@ -1,5 +1,6 @@
-//! Starting a shard: lock and open the store, load the rows, replay the journal above the last checkpoint, begin an epoch. In a cluster the
-//! journal is not replayed: Raft says what of it is committed.
+//! Starting a shard: lock and open the store, load the rows, replay the journal above the last
+//! checkpoint, begin an epoch. In a cluster the journal is not replayed: Raft says what of it is
+//! committed.
 
 mod last_run;
 
@@ -37,7 +38,9 @@ use super::monitoring::latencies::Latencies;
 use super::monitoring::traces::Traces;
 use super::replication::InCluster;
 use super::replication::bootstrap::Bootstrap;
-use super::storage::checkpoint::{Checkpoints, JournalPayloads, Syncs, checkpoint_of, generation_bytes_max};
+use super::storage::checkpoint::{
+    Checkpoints, JournalPayloads, Syncs, checkpoint_of, generation_bytes_max,
+};
 use super::storage::free_space::FreeSpace;
 use super::storage::payloads::{Locations, Payloads};
 use super::storage::token_mark::TokenMark;
@@ -87,7 +90,8 @@ pub(crate) struct Parts {
     /// The channel on which background threads send their results to the shard.
     pub(crate) back: Sender<Command>,
     pub(crate) reserve: Arc<Reserve>,
-    /// The newest format that the command which is being carried out has asked for, see `format.rs`.
+    /// The newest format that the command which is being carried out has asked for, see
+    /// `format.rs`.
     pub(crate) checked_format: Arc<AtomicU8>,
     /// The node of a cluster that this shard is to be, and the handle of the cluster.
     pub(crate) node: Option<Arc<Node>>,
@@ -119,7 +123,8 @@ pub(super) struct Data {
 enum OpenAs<'a> {
     /// The data of a single broker.
     Alone,
-    /// The data of a single broker that becomes the first node of a cluster. An interrupted start may have begun that already.
+    /// The data of a single broker that becomes the first node of a cluster. An interrupted start
+    /// may have begun that already.
     Founder,
     /// The data of a member.
     Member(&'a HardState),
@@ -142,7 +147,9 @@ impl Started {
         parts.reserve.make_room_to_start();
         store::Replacement::settle(&parts.config.data_dir)?;
         match parts.node.clone() {
-            Some(node) if node.must_ask()? => Ok(Started::Bootstrap(Bootstrap { parts, commands, node })),
+            Some(node) if node.must_ask()? => {
+                Ok(Started::Bootstrap(Bootstrap { parts, commands, node }))
+            }
             _ => Shard::start(parts, commands).map(|shard| Started::Shard(Box::new(shard))),
         }
     }
@@ -184,7 +191,11 @@ impl Shard {
         Ok(shard)
     }
 
-    fn start_member(parts: Parts, commands: Receiver<Command>, node: &Node) -> Result<Shard, StartError> {
+    fn start_member(
+        parts: Parts,
+        commands: Receiver<Command>,
+        node: &Node,
+    ) -> Result<Shard, StartError> {
         let hard_state = match node.prepare()? {
             Some(hard_state) => hard_state,
             None => begin_cluster(&parts, node)?,
@@ -200,13 +211,25 @@ impl Shard {
         Shard::with(parts, commands, found, Some((node, hard_state)))
     }
 
-    fn with(parts: Parts, commands: Receiver<Command>, found: Recovered, member: Option<(&Node, HardState)>) -> Result<Shard, StartError> {
+    fn with(
+        parts: Parts,
+        commands: Receiver<Command>,
+        found: Recovered,
+        member: Option<(&Node, HardState)>,
+    ) -> Result<Shard, StartError> {
         let Recovered { store, state, journal, locations, bytes, last } = found;
         let stored = store.reader().beside(JournalPayloads(journal.reader()));
-        let payloads = Payloads::new(locations, journal.reader(), stored).with_prefetch(parts.back.clone());
-        let checkpointer = Checkpointer::start(Arc::clone(&store), JournalPayloads(journal.reader()), journal.background())?;
-        // A cluster needs short generations, because a snapshot replaces the entries that its log no longer has.
-        let bytes_max = if member.is_some() { GENERATION_BYTES } else { generation_bytes_max(&store.room()?) };
+        let payloads =
+            Payloads::new(locations, journal.reader(), stored).with_prefetch(parts.back.clone());
+        let checkpointer = Checkpointer::start(
+            Arc::clone(&store),
+            JournalPayloads(journal.reader()),
+            journal.background(),
+        )?;
+        // A cluster needs short generations, because a snapshot replaces the entries that its log
+        // no longer has.
+        let bytes_max =
+            if member.is_some() { GENERATION_BYTES } else { generation_bytes_max(&store.room()?) };
         let checkpoints = Checkpoints::new(checkpointer, bytes, bytes_max);
         let (log, in_cluster) = match member {
             None => (Log::new(journal), None),
@@ -214,17 +237,28 @@ impl Shard {
                 let log = Log::proposing(journal.batch_bytes_max());
                 let back = parts.back.clone();
                 let opened = Opened { store: Arc::clone(&store), journal, last };
-                let link: Link = node.start(hard_state, opened, move || drop(back.send(Command::Committed)))?;
+                let link: Link =
+                    node.start(hard_state, opened, move || drop(back.send(Command::Committed)))?;
                 (log, Some(InCluster::new(link)))
             }
         };
-        let mut shard = Shard::on(parts, commands, Data { store, state, payloads, checkpoints, log }, in_cluster)?;
+        let mut shard = Shard::on(
+            parts,
+            commands,
+            Data { store, state, payloads, checkpoints, log },
+            in_cluster,
+        )?;
         shard.history = Recorder::load(&shard.parts.config.data_dir);
         Ok(shard)
     }
 
     /// A shard that has not begun to serve.
-    pub(super) fn on(parts: Parts, commands: Receiver<Command>, data: Data, in_cluster: Option<InCluster>) -> Result<Shard, StartError> {
+    pub(super) fn on(
+        parts: Parts,
+        commands: Receiver<Command>,
+        data: Data,
+        in_cluster: Option<InCluster>,
+    ) -> Result<Shard, StartError> {
         let Data { store, state, payloads, checkpoints, log } = data;
         state.check_invariants();
         parts.tokens.load(state.tokens());
@@ -259,24 +293,37 @@ impl Shard {
     }
 }
 
-/// A broker makes its store before its journal. A store that is gone must not be replaced by an empty one.
+/// A broker makes its store before its journal. A store that is gone must not be replaced by an
+/// empty one.
 pub(crate) fn refuse_lone_journal(data_dir: &Path) -> Result<(), StoreError> {
     let path = data_dir.join("store").join(store::FILE);
-    if journal::has_segments(&data_dir.join("journal")) && store::has_nothing(&path) { Err(StoreError::Gone { path }) } else { Ok(()) }
+    if journal::has_segments(&data_dir.join("journal")) && store::has_nothing(&path) {
+        Err(StoreError::Gone { path })
+    } else {
+        Ok(())
+    }
 }
 
 /// The state as of the last checkpoint.
 pub(crate) fn load(store: &Store) -> Result<State, StoreError> {
     let mut state = State::default();
-    store.load(|key, value| if cluster::is_cluster_row(key) { Ok(()) } else { state.load(key, value) })?;
+    store.load(
+        |key, value| if cluster::is_cluster_row(key) { Ok(()) } else { state.load(key, value) },
+    )?;
     state.loaded();
     Ok(state)
 }
 
 /// Applies a record of a lone broker's journal.
-pub(crate) fn replay(state: &mut State, locations: &mut Locations, record: &Record<'_>) -> Result<(), ReplayError> {
+pub(crate) fn replay(
+    state: &mut State,
+    locations: &mut Locations,
+    record: &Record<'_>,
+) -> Result<(), ReplayError> {
     let entry = Entry::decode(record.kind, record.payload)?;
-    apply_entry(state, locations, entry.now, entry.body, |range| Location::within(record.position, record.payload, range));
+    apply_entry(state, locations, entry.now, entry.body, |range| {
+        Location::within(record.position, record.payload, range)
+    });
     Ok(())
 }
 
@@ -287,22 +334,31 @@ fn open(parts: &Parts, opening: OpenAs<'_>) -> Result<Recovered, StartError> {
         tracing::warn!(
             data_dir = %config.data_dir.display(),
             system,
-            "THE DATA DIRECTORY IS ON ANOTHER MACHINE: the store must not be used over a network, and may be damaged. Use a local disk"
+            "THE DATA DIRECTORY IS ON ANOTHER MACHINE: the store must not be used over a network, \
+             and may be damaged. Use a local disk"
         );
     }
     refuse_lone_journal(&config.data_dir)?;
     let store_options = StoreOptions { sync_delay: config.sync_delay, ..StoreOptions::default() };
-    let store = Store::open_with_reserve(&config.data_dir.join("store"), store_options, &parts.reserve)?;
+    let store =
+        Store::open_with_reserve(&config.data_dir.join("store"), store_options, &parts.reserve)?;
     let member = match opening {
-        OpenAs::Alone if AppliedState::of(&store)?.is_some() => return Err(MemberError::Member.into()),
-        OpenAs::Founder if AppliedState::of(&store)?.is_some_and(|mark| !mark.is_first()) => return Err(MemberError::NoVotes.into()),
+        OpenAs::Alone if AppliedState::of(&store)?.is_some() => {
+            return Err(MemberError::Member.into());
+        }
+        OpenAs::Founder if AppliedState::of(&store)?.is_some_and(|mark| !mark.is_first()) => {
+            return Err(MemberError::NoVotes.into());
+        }
         OpenAs::Alone | OpenAs::Founder => None,
         OpenAs::Member(hard_state) => Some(hard_state),
     };
     let mut state = load(&store)?;
     let files = DiskFiles::open(&config.data_dir.join("journal"))
         .map(|files| files.slowed(config.sync_delay).with_reserve(Arc::clone(&parts.reserve)))
-        .map_err(|source| Fault::Io { action: format!("opening {}", config.data_dir.join("journal").display()), source })?;
+        .map_err(|source| Fault::Io {
+            action: format!("opening {}", config.data_dir.join("journal").display()),
+            source,
+        })?;
     let mut options = journal::Options::new(u128::from_be_bytes(store.store_id()));
     options.durability = match config.durability {
         Durability::Fsync => journal::Durability::Fsync,
@@ -334,25 +390,35 @@ fn open(parts: &Parts, opening: OpenAs<'_>) -> Result<Recovered, StartError> {
     Ok(Recovered { store, state, journal, locations, bytes, last })
 }
 
-/// Gives the room of a mostly empty store back to the disk. Without room for a copy, the store stays as it is.
-fn compact_if_mostly_empty(parts: &Parts, store: Store, options: StoreOptions, journal: &Journal<DiskFiles>) -> Result<Store, StoreError> {
+/// Gives the room of a mostly empty store back to the disk. Without room for a copy, the store
+/// stays as it is.
+fn compact_if_mostly_empty(
+    parts: &Parts,
+    store: Store,
+    options: StoreOptions,
+    journal: &Journal<DiskFiles>,
+) -> Result<Store, StoreError> {
     let data_dir = &parts.config.data_dir;
     if !store.is_mostly_empty()? {
         return Ok(store);
     }
     match store.compact(data_dir, JournalPayloads(journal.reader()), true, &mut |_| {}) {
         Ok(()) => tracing::info!("the store was mostly empty, and is compacted"),
-        Err(error) => tracing::warn!(%error, "the store is mostly empty, but this start does not compact it"),
+        Err(error) => {
+            tracing::warn!(%error, "the store is mostly empty, but this start does not compact it")
+        }
     }
     drop(store);
     store::Replacement::settle(data_dir)?;
     Store::open_with_reserve(&data_dir.join("store"), options, &parts.reserve)
 }
 
-/// Turns a single broker's data, or an empty directory, into the first node of a cluster. A checkpoint stores its state together with the
-/// first members, and the log begins after it. Every step can be repeated after a crash.
+/// Turns a single broker's data, or an empty directory, into the first node of a cluster. A
+/// checkpoint stores its state together with the first members, and the log begins after it. Every
+/// step can be repeated after a crash.
 fn begin_cluster(parts: &Parts, node: &Node) -> Result<HardState, StartError> {
-    let Recovered { store, mut state, mut journal, mut locations, .. } = open(parts, OpenAs::Founder)?;
+    let Recovered { store, mut state, mut journal, mut locations, .. } =
+        open(parts, OpenAs::Founder)?;
     let last = journal.last();
     // The entry before the first of the cluster's log has an index of its own.
     let applied = if last.index == 0 { Applied { index: 1, ..last } } else { last };

@@ -1,8 +1,9 @@
-//! The backup that runs. It waits for a checkpoint that begins after its request, and then a thread reads that checkpoint's snapshot. The
-//! client asks for one part of the file after the other.
+//! The backup that runs. It waits for a checkpoint that begins after its request, and then a thread
+//! reads that checkpoint's snapshot. The client asks for one part of the file after the other.
 //!
-//! The snapshot keeps the store and the journal from reusing space. So the backup ends when its client stalls or the disk gets low. Nothing
-//! here is a fault of the shard. The bytes of the file are in `backup/`, and docs/adr/0040 gives the reasons.
+//! The snapshot keeps the store and the journal from reusing space. So the backup ends when its
+//! client stalls or the disk gets low. Nothing here is a fault of the shard. The bytes of the file
+//! are in `backup/`, and docs/adr/0040 gives the reasons.
 
 use std::collections::BTreeSet;
 use std::sync::mpsc::{Receiver, Sender, TryRecvError, sync_channel};
@@ -25,7 +26,8 @@ use crate::store::{Snapshot, StoreError};
 /// Most bytes of a part. A chunk of small messages fits.
 const PART_BYTES: usize = SNAPSHOT_CHUNK_BYTES + (128 << 10);
 
-/// The speed of a backup while clients publish or consume, in bytes a second. Otherwise it is as fast as its client.
+/// The speed of a backup while clients publish or consume, in bytes a second. Otherwise it is as
+/// fast as its client.
 const BUSY_BYTES_PER_SECOND: f64 = (48 << 20) as f64;
 
 /// The backups of a shard.
@@ -34,7 +36,8 @@ pub(in crate::shard) struct Backups {
     running: Option<Running>,
     /// Why the last one has ended, if its client has not been told yet.
     failed: Option<(SessionId, wire::Error)>,
-    /// All backups share one thread. glibc may give each new thread another arena, and each arena retains the freed buffers.
+    /// All backups share one thread. glibc may give each new thread another arena, and each arena
+    /// retains the freed buffers.
     thread: TaskThread,
 }
 
@@ -86,13 +89,19 @@ impl Backups {
         kept.flatten().copied()
     }
 
-    /// How long until the backup needs a turn. A checkpoint and the thread wake the shard by themselves.
+    /// How long until the backup needs a turn. A checkpoint and the thread wake the shard by
+    /// themselves.
     pub(in crate::shard) fn until_due(&self) -> Option<Duration> {
-        /// A backup that waits for a checkpoint must notice a full disk, for which the checkpoint may wait.
+        /// A backup that waits for a checkpoint must notice a full disk, for which the checkpoint
+        /// may wait.
         const LOOK_AGAIN: Duration = Duration::from_secs(1);
         let running = self.running.as_ref()?;
         let is_pausing = running.requester.is_some() && !running.pause.is_zero();
-        Some(if is_pausing { running.pause.saturating_sub(runtime::since(running.sent_at)) } else { LOOK_AGAIN })
+        Some(if is_pausing {
+            running.pause.saturating_sub(runtime::since(running.sent_at))
+        } else {
+            LOOK_AGAIN
+        })
     }
 
     /// Ends the backup of a connection that is gone.
@@ -105,17 +114,25 @@ impl Backups {
 
 impl Shard {
     /// BACKUP.
-    pub(in crate::shard) fn backup(&mut self, requester: Requester, request: &wire::Backup) -> Result<(), Fault> {
-        let failed = self.leader.backups.failed.take_if(|(session, _)| *session == requester.session);
+    pub(in crate::shard) fn backup(
+        &mut self,
+        requester: Requester,
+        request: &wire::Backup,
+    ) -> Result<(), Fault> {
+        let failed =
+            self.leader.backups.failed.take_if(|(session, _)| *session == requester.session);
         let is_begin = request.offset == 0 && !request.stored;
         let refusal = match &mut self.leader.backups.running {
-            Some(_) if is_begin => ErrorCode::Overloaded.with("another backup is running, and only one runs at a time"),
+            Some(_) if is_begin => {
+                ErrorCode::Overloaded.with("another backup is running, and only one runs at a time")
+            }
             None if is_begin && self.space.is_low() => disk_is_low(),
             None if is_begin => return self.begin_backup(requester),
             Some(running) if running.session == requester.session => {
                 let is_next = running.requester.is_none() && request.offset == running.offset;
                 if !is_next || request.stored != matches!(running.stage, Stage::Sent) {
-                    let text = "ask for one part after the other, and set `stored` after the last one";
+                    let text =
+                        "ask for one part after the other, and set `stored` after the last one";
                     ErrorCode::InvalidArgument.with(text).detail("offset", running.offset)
                 } else if request.stored {
                     return self.end_backup(requester, request.offset);
@@ -124,7 +141,13 @@ impl Shard {
                     return Ok(());
                 }
             }
-            _ => failed.map_or_else(|| ErrorCode::InvalidArgument.with("this connection has no backup; begin at offset 0"), |(_, why)| why),
+            _ => failed.map_or_else(
+                || {
+                    ErrorCode::InvalidArgument
+                        .with("this connection has no backup; begin at offset 0")
+                },
+                |(_, why)| why,
+            ),
         };
         self.leader.replies.push(reply::error(requester, &refusal));
         Ok(())
@@ -150,22 +173,37 @@ impl Shard {
     fn end_backup(&mut self, requester: Requester, bytes: u64) -> Result<(), Fault> {
         self.leader.backups.running = None;
         self.admin().record_backup_end(bytes)?;
-        self.leader.replies.push(reply::frame(requester, Opcode::BackupPart, &wire::BackupPart { data: Bytes::new(), last: true }));
+        self.leader.replies.push(reply::frame(
+            requester,
+            Opcode::BackupPart,
+            &wire::BackupPart { data: Bytes::new(), last: true },
+        ));
         tracing::info!(bytes, "the backup is whole");
         Ok(())
     }
 
     /// A checkpoint begins, with the state as it is now.
     pub(super) fn backup_checkpoint_begins(&mut self) {
-        let Some(Running { stage: stage @ Stage::Asked, .. }) = &mut self.leader.backups.running else { return };
+        let Some(Running { stage: stage @ Stage::Asked, .. }) = &mut self.leader.backups.running
+        else {
+            return;
+        };
         *stage = Stage::Checkpointing(Manifest {
             format: backup::FORMAT,
             created_at_ms: self.clock.wall(),
             broker_version: env!("CARGO_PKG_VERSION").to_owned(),
             cluster_id: self.parts.cluster.as_ref().map(|cluster| cluster.status().cluster_id),
             queues: self.state.queue_count() as u64,
-            messages: self.state.queues().map(|queue| queue.messages().count() + queue.delayed().count()).sum(),
-            bytes: self.state.queues_and_records().map(|queue| queue.messages().bytes() + queue.delayed().bytes()).sum(),
+            messages: self
+                .state
+                .queues()
+                .map(|queue| queue.messages().count() + queue.delayed().count())
+                .sum(),
+            bytes: self
+                .state
+                .queues_and_records()
+                .map(|queue| queue.messages().bytes() + queue.delayed().bytes())
+                .sum(),
         });
     }
 
@@ -173,9 +211,21 @@ impl Shard {
     pub(super) fn backup_checkpoint_ended(&mut self, kept: &BTreeSet<u32>) {
         let Some(running) = &mut self.leader.backups.running else { return };
         let Stage::Checkpointing(manifest) = &running.stage else { return };
-        let snapshot = self.store.snapshot().map(|snapshot| snapshot.beside(self.payloads.journal())).map_err(|error| error.to_string());
+        let snapshot = self
+            .store
+            .snapshot()
+            .map(|snapshot| snapshot.beside(self.payloads.journal()))
+            .map_err(|error| error.to_string());
         let thread = &mut self.leader.backups.thread;
-        match snapshot.and_then(|snapshot| Reading::begin(thread, manifest.clone(), snapshot, kept.clone(), self.parts.back.clone())) {
+        match snapshot.and_then(|snapshot| {
+            Reading::begin(
+                thread,
+                manifest.clone(),
+                snapshot,
+                kept.clone(),
+                self.parts.back.clone(),
+            )
+        }) {
             Ok(reading) => running.stage = Stage::Reading(reading),
             Err(why) => self.fail_backup(unreadable(&why)),
         }
@@ -190,7 +240,10 @@ impl Shard {
         }
         let Some(requester) = running.requester else {
             if waited >= STALL_TIMEOUT {
-                let text = format!("the backup has ended, because its reader took nothing for {} s", STALL_TIMEOUT.as_secs());
+                let text = format!(
+                    "the backup has ended, because its reader took nothing for {} s",
+                    STALL_TIMEOUT.as_secs()
+                );
                 self.fail_backup(ErrorCode::Timeout.with(text));
             }
             return;
@@ -203,18 +256,28 @@ impl Shard {
         let (data, last) = match parts.try_recv() {
             Ok(Ok(part)) => part,
             Ok(Err(error)) => return self.fail_backup(unreadable(&error.to_string())),
-            Err(TryRecvError::Disconnected) => return self.fail_backup(unreadable("its thread has ended")),
+            Err(TryRecvError::Disconnected) => {
+                return self.fail_backup(unreadable("its thread has ended"));
+            }
             Err(TryRecvError::Empty) => return,
         };
         let traffic = self.parts.metrics.published.get() + self.parts.metrics.consumed.get();
         let is_busy = std::mem::replace(&mut running.traffic, traffic) != traffic;
-        running.pause = if is_busy { Duration::from_secs_f64(data.len() as f64 / BUSY_BYTES_PER_SECOND) } else { Duration::ZERO };
+        running.pause = if is_busy {
+            Duration::from_secs_f64(data.len() as f64 / BUSY_BYTES_PER_SECOND)
+        } else {
+            Duration::ZERO
+        };
         (running.requester, running.sent_at) = (None, runtime::now());
         running.offset += data.len() as u64;
         if last {
             running.stage = Stage::Sent;
         }
-        self.leader.replies.push(reply::frame(requester, Opcode::BackupPart, &wire::BackupPart { data, last }));
+        self.leader.replies.push(reply::frame(
+            requester,
+            Opcode::BackupPart,
+            &wire::BackupPart { data, last },
+        ));
     }
 
     /// Ends the backup. Its client learns why now, or with its next request.
@@ -229,7 +292,8 @@ impl Shard {
 }
 
 fn disk_is_low() -> wire::Error {
-    let text = "the broker's disk is almost full, and during a backup it cannot reuse space; make room on it, and back up again";
+    let text = "the broker's disk is almost full, and during a backup it cannot reuse space; make \
+        room on it, and back up again";
     ErrorCode::StorageFull.with(text)
 }
 
@@ -255,7 +319,9 @@ impl Reading {
             };
             let written = backup::write(&manifest, &snapshot, |record| {
                 let record = Bytes::from(record);
-                record.chunks(PART_BYTES).try_for_each(|part| send(Ok((record.slice_ref(part), false))))
+                record
+                    .chunks(PART_BYTES)
+                    .try_for_each(|part| send(Ok((record.slice_ref(part), false))))
             });
             drop(snapshot);
             drop(holding);
@@ -270,7 +336,8 @@ impl Reading {
 }
 
 impl Drop for Reading {
-    /// Waits for the task, which reads one more chunk at most. It holds the store open, and a node may have to replace its store.
+    /// Waits for the task, which reads one more chunk at most. It holds the store open, and a node
+    /// may have to replace its store.
     fn drop(&mut self) {
         drop(self.parts.take());
         let _ = self.released.recv();
@@ -288,7 +355,11 @@ mod tests {
 
     impl Stepped {
         /// Sends BACKUP, and takes turns until it is answered.
-        async fn ask_backup(&mut self, offset: usize, stored: bool) -> Result<wire::BackupPart, wire::Error> {
+        async fn ask_backup(
+            &mut self,
+            offset: usize,
+            stored: bool,
+        ) -> Result<wire::BackupPart, wire::Error> {
             let request = Operation::Backup(wire::Backup { offset: offset as u64, stored });
             self.send(Command::operation(Requester::in_tests(CLIENT.session, Some(9)), request));
             while self.is_silent() {
@@ -305,7 +376,14 @@ mod tests {
         /// Publishes 30 MiB of large messages.
         async fn fill(&mut self, byte: u8) {
             for number in 0..60 {
-                self.publish(number, "orders", wire::PublishItem { payload: vec![byte; 512 << 10].into(), ..wire::PublishItem::default() });
+                self.publish(
+                    number,
+                    "orders",
+                    wire::PublishItem {
+                        payload: vec![byte; 512 << 10].into(),
+                        ..wire::PublishItem::default()
+                    },
+                );
                 self.turn();
             }
             self.checkpoint();
@@ -319,8 +397,14 @@ mod tests {
         let mut stepped = Stepped::start(data.path());
         stepped.fill(1).await;
         let mut file = stepped.ask_backup(0, false).await.unwrap().data.to_vec();
-        assert!(stepped.shard.leader.backups.kept().count() > 0, "the messages stay in the journal");
-        stepped.send(Command::operation(CLIENT, Operation::QueuePurge(wire::QueueName { name: "orders".to_owned() })));
+        assert!(
+            stepped.shard.leader.backups.kept().count() > 0,
+            "the messages stay in the journal"
+        );
+        stepped.send(Command::operation(
+            CLIENT,
+            Operation::QueuePurge(wire::QueueName { name: "orders".to_owned() }),
+        ));
         stepped.turn();
         stepped.checkpoint();
         stepped.fill(2).await;
@@ -342,19 +426,28 @@ mod tests {
     #[tokio::test]
     async fn a_backup_ends_with_the_reason_when_its_reader_stalls_or_the_disk_gets_low() {
         type Trouble = fn(&mut Shard);
-        let stalls: Trouble = |shard| shard.leader.backups.running.as_mut().unwrap().sent_at -= STALL_TIMEOUT;
+        let stalls: Trouble =
+            |shard| shard.leader.backups.running.as_mut().unwrap().sent_at -= STALL_TIMEOUT;
         let fills: Trouble = |shard| {
-            (shard.space.shortage, shard.space.checked_at) = (crate::store::Shortage(1), runtime::now() + Duration::from_secs(3_600))
+            (shard.space.shortage, shard.space.checked_at) =
+                (crate::store::Shortage(1), runtime::now() + Duration::from_secs(3_600))
         };
         let data = tempfile::tempdir().unwrap();
         let mut stepped = Stepped::start(data.path());
         for (trouble, code) in [(stalls, "timeout"), (fills, "storage-full")] {
             let offset = stepped.ask_backup(0, false).await.unwrap().data.len();
             assert_eq!(stepped.ask_backup(0, false).await.unwrap_err().name, "overloaded");
-            assert_eq!(stepped.ask_backup(offset, true).await.unwrap_err().name, "invalid-argument", "it is not whole");
+            assert_eq!(
+                stepped.ask_backup(offset, true).await.unwrap_err().name,
+                "invalid-argument",
+                "it is not whole"
+            );
             trouble(&mut stepped.shard);
             stepped.turn();
-            assert!(stepped.shard.leader.backups.running.is_none(), "{code}: the snapshot is released");
+            assert!(
+                stepped.shard.leader.backups.running.is_none(),
+                "{code}: the snapshot is released"
+            );
             assert_eq!(stepped.ask_backup(offset, false).await.unwrap_err().name, code);
         }
         assert_eq!(stepped.ask_backup(0, false).await.unwrap_err().name, "storage-full");

@@ -1,8 +1,10 @@
-//! When checkpoints happen, and what waits for them. A generation is the part of the journal between two checkpoints. It ends at 64 MiB,
-//! later if it has few messages, earlier if it has many delayed ones, or after some seconds.
+//! When checkpoints happen, and what waits for them. A generation is the part of the journal
+//! between two checkpoints. It ends at 64 MiB, later if it has few messages, earlier if it has many
+//! delayed ones, or after some seconds.
 //!
-//! One checkpoint runs at a time. If the next generation fills before it ends, publishes wait, but acks do not. Connections that publish
-//! little are held much later than those that filled the generation.
+//! One checkpoint runs at a time. If the next generation fills before it ends, publishes wait, but
+//! acks do not. Connections that publish little are held much later than those that filled the
+//! generation.
 
 use std::time::{Duration, Instant};
 
@@ -11,10 +13,15 @@ use qwerq_core::{QueueId, State};
 use crate::config::Durability;
 use crate::files::{DiskFiles, Files};
 use crate::journal::{self, Applied, Journal, Synced, Syncer};
-use crate::limits::{GENERATION_BYTES, GENERATION_BYTES_MAX, GENERATION_DELAYED, GENERATION_MESSAGES, LITTLE_BYTES_MAX};
+use crate::limits::{
+    GENERATION_BYTES, GENERATION_BYTES_MAX, GENERATION_DELAYED, GENERATION_MESSAGES,
+    LITTLE_BYTES_MAX,
+};
 use crate::runtime;
 use crate::session::PublishPermit;
-use crate::store::{self, Capacity, Checkpoint, Checkpointed, Checkpointer, RemovedRange, Shortage, Write};
+use crate::store::{
+    self, Capacity, Checkpoint, Checkpointed, Checkpointer, RemovedRange, Shortage, Write,
+};
 
 use super::payloads::{Locations, store_space};
 use crate::shard::command::Command;
@@ -55,7 +62,11 @@ pub(in crate::shard) fn generation_bytes_max(room: &Capacity) -> usize {
 
 impl Checkpoints {
     /// `bytes` of the journal are not in the store yet; few messages may fill up to `bytes_max`.
-    pub(in crate::shard) fn new(checkpointer: Checkpointer, bytes: usize, bytes_max: usize) -> Checkpoints {
+    pub(in crate::shard) fn new(
+        checkpointer: Checkpointer,
+        bytes: usize,
+        bytes_max: usize,
+    ) -> Checkpoints {
         let now = runtime::now();
         Checkpoints {
             checkpointer,
@@ -109,7 +120,11 @@ impl Checkpoints {
     }
 
     fn until_old(&self) -> Duration {
-        if self.is_wanted { Duration::ZERO } else { self.age.saturating_sub(runtime::since(self.since)) }
+        if self.is_wanted {
+            Duration::ZERO
+        } else {
+            self.age.saturating_sub(runtime::since(self.since))
+        }
     }
 
     /// Bytes for which the store must still find room.
@@ -126,17 +141,23 @@ impl Checkpoints {
     pub(in crate::shard) fn is_due(&self) -> bool {
         !self.running
             && self.bytes > 0
-            && (self.bytes >= self.full_at() || self.delayed >= GENERATION_DELAYED || self.until_old().is_zero())
+            && (self.bytes >= self.full_at()
+                || self.delayed >= GENERATION_DELAYED
+                || self.until_old().is_zero())
     }
 
-    /// Whether the next generation is full while the last one is still being written. `for_little` allows some more bytes.
+    /// Whether the next generation is full while the last one is still being written. `for_little`
+    /// allows some more bytes.
     pub(in crate::shard) fn is_behind(&self, for_little: bool) -> bool {
         let has_many_rows = self.delayed >= GENERATION_DELAYED && !for_little;
-        self.running && (has_many_rows || self.bytes >= self.full_at() + if for_little { LITTLE_BYTES_MAX } else { 0 })
+        self.running
+            && (has_many_rows
+                || self.bytes >= self.full_at() + if for_little { LITTLE_BYTES_MAX } else { 0 })
     }
 }
 
-/// How long the lease of a receive waits for a commit that syncs it. A power loss in this time ends the lease.
+/// How long the lease of a receive waits for a commit that syncs it. A power loss in this time ends
+/// the lease.
 const DEFERRED_SYNC: Duration = Duration::from_millis(50);
 
 /// Background syncs of the journal.
@@ -156,20 +177,27 @@ impl Syncs {
     /// How long until the next one.
     pub(in crate::shard) fn until_due(&self, durability: Durability) -> Option<Duration> {
         match durability {
-            Durability::Interval(interval) if !self.runs => Some(interval.saturating_sub(runtime::since(self.last))),
-            Durability::Fsync => self.deferred_at.map(|at| DEFERRED_SYNC.saturating_sub(runtime::since(at))),
+            Durability::Interval(interval) if !self.runs => {
+                Some(interval.saturating_sub(runtime::since(self.last)))
+            }
+            Durability::Fsync => {
+                self.deferred_at.map(|at| DEFERRED_SYNC.saturating_sub(runtime::since(at)))
+            }
             _ => None,
         }
     }
 }
 
 impl Shard {
-    /// Whether a command is a publish that must wait for the running checkpoint. On a full disk it is refused instead.
+    /// Whether a command is a publish that must wait for the running checkpoint. On a full disk it
+    /// is refused instead.
     #[inline]
     pub(in crate::shard) fn needs_checkpoint(&self, command: &Command) -> bool {
         let Command::Publish(publish) = command else { return false };
         let is_in_allowance = publish.place.as_ref().is_some_and(PublishPermit::is_in_allowance);
-        self.checkpoints.is_behind(is_in_allowance) && !self.space.is_low() && self.sessions.get(publish.requester.session).is_some()
+        self.checkpoints.is_behind(is_in_allowance)
+            && !self.space.is_low()
+            && self.sessions.get(publish.requester.session).is_some()
     }
 
     /// Preallocates the journal's next segment on another thread, unless there is a spare one.
@@ -184,28 +212,36 @@ impl Shard {
         Ok(())
     }
 
-    /// Syncs the journal in the durability mode `interval`, and deferred writes in the mode `fsync`.
+    /// Syncs the journal in the durability mode `interval`, and deferred writes in the mode
+    /// `fsync`.
     pub(in crate::shard) fn sync_if_due(&mut self) -> Result<(), Fault> {
         if self.syncs.until_due(self.parts.config.durability) == Some(Duration::ZERO) {
             self.syncs.last = runtime::now();
-            if self.parts.config.durability == Durability::Fsync { self.sync_deferred()? } else { self.sync_then(None)? }
+            if self.parts.config.durability == Durability::Fsync {
+                self.sync_deferred()?
+            } else {
+                self.sync_then(None)?
+            }
         }
         Ok(())
     }
 
     pub(in crate::shard) fn checkpoint_if_due(&mut self) -> Result<(), Fault> {
         self.checkpoints.delayed = self.state.unsaved_delayed();
-        // A checkpoint must include all that is written. If batches are in flight, the next turn waits for them.
+        // A checkpoint must include all that is written. If batches are in flight, the next turn
+        // waits for them.
         if self.checkpoints.is_due() && self.leader.pipeline.is_empty() {
             self.begin_checkpoint()?;
         }
         Ok(())
     }
 
-    /// How long until the free space is checked, if somebody waits for space. Held publishes wait for a checkpoint, which may wait for
-    /// space. Dead letters, delayed messages and the other nodes of a cluster wait for it, too.
+    /// How long until the free space is checked, if somebody waits for space. Held publishes wait
+    /// for a checkpoint, which may wait for space. Dead letters, delayed messages and the other
+    /// nodes of a cluster wait for it, too.
     pub(in crate::shard) fn until_space_check(&self) -> Option<Duration> {
-        let is_awaited = self.leader.waiting.has(Reason::Checkpoint) || self.leader.eviction.is_active();
+        let is_awaited =
+            self.leader.waiting.has(Reason::Checkpoint) || self.leader.eviction.is_active();
         (is_awaited || !self.has_room_for(Write::Publish)).then(|| self.space.until_check())
     }
 
@@ -219,9 +255,14 @@ impl Shard {
             }
             let room = self.store.room()?;
             let is_stuck = self.checkpoints.checkpointer.waits_for_room();
-            let own = if is_stuck { Shortage::of(Write::Move) } else { room.shortage(self.checkpoints.coming()) };
+            let own = if is_stuck {
+                Shortage::of(Write::Move)
+            } else {
+                room.shortage(self.checkpoints.coming())
+            };
             // In a cluster others must have room, too.
-            let shortage = self.in_cluster.as_ref().map_or(own, |in_cluster| in_cluster.link.shortage(own));
+            let shortage =
+                self.in_cluster.as_ref().map_or(own, |in_cluster| in_cluster.link.shortage(own));
             let low = shortage.stops(Write::Publish);
             if low && let Some(journal) = self.log.journal() {
                 journal.give_back_spares();
@@ -229,7 +270,8 @@ impl Shard {
             self.space.note(room, shortage);
             self.plan_eviction();
             if low {
-                // The checkpoint will not end soon, so the held publishes are refused and clients can retry.
+                // The checkpoint will not end soon, so the held publishes are refused and clients
+                // can retry.
                 self.resume(Reason::Checkpoint)?;
             }
         }
@@ -244,7 +286,8 @@ impl Shard {
         let mut checkpoint = checkpoint_of(&mut self.state, &mut self.payloads.locations, applied);
         checkpoint.rows.extend(self.in_cluster.as_ref().map(|in_cluster| in_cluster.link.row()));
         let in_cluster = self.in_cluster.as_ref().map(|in_cluster| in_cluster.link.open_segment());
-        checkpoint.open_segment = in_cluster.or_else(|| self.log.journal().map(|journal| journal.segment()));
+        checkpoint.open_segment =
+            in_cluster.or_else(|| self.log.journal().map(|journal| journal.segment()));
         self.checkpoints.writing = std::mem::take(&mut self.checkpoints.bytes);
         self.checkpoints.messages = 0;
         self.checkpoints.delayed = 0;
@@ -312,14 +355,25 @@ impl Shard {
 
     fn spawn(&self, name: &str, work: impl FnOnce() + Send + 'static) -> Result<(), Fault> {
         let spawned = std::thread::Builder::new().name(name.to_owned()).spawn(work);
-        spawned.map(drop).map_err(|source| Fault::Io { action: format!("starting the thread `{name}`"), source })
+        spawned
+            .map(drop)
+            .map_err(|source| Fault::Io { action: format!("starting the thread `{name}`"), source })
     }
 }
 
-/// What has changed since the last checkpoint, up to the record `applied`. It copies all messages into the store.
-pub(crate) fn checkpoint_of(state: &mut State, locations: &mut Locations, applied: Applied) -> Checkpoint {
+/// What has changed since the last checkpoint, up to the record `applied`. It copies all messages
+/// into the store.
+pub(crate) fn checkpoint_of(
+    state: &mut State,
+    locations: &mut Locations,
+    applied: Applied,
+) -> Checkpoint {
     let changes = state.take_changes();
-    let run = |(queue, space, numbers): (QueueId, _, _)| RemovedRange { queue: queue.0, space: store_space(space), numbers };
+    let run = |(queue, space, numbers): (QueueId, _, _)| RemovedRange {
+        queue: queue.0,
+        space: store_space(space),
+        numbers,
+    };
     Checkpoint {
         rows: changes.rows,
         messages: locations.freeze(),
@@ -359,9 +413,17 @@ mod tests {
         let data = tempfile::tempdir().expect("a folder");
         let mut stepped = Stepped::start(data.path());
         stepped.publish(1, "orders", message());
-        stepped.send(Command::Consume(CLIENT, Box::new(wire::Consume { queue: "orders".to_owned(), ..wire::Consume::default() })));
+        stepped.send(Command::Consume(
+            CLIENT,
+            Box::new(wire::Consume { queue: "orders".to_owned(), ..wire::Consume::default() }),
+        ));
         stepped.turn();
-        let delivered = stepped.frames().await.into_iter().find(|frame| frame.opcode == Opcode::Message as u8).expect("a delivery");
+        let delivered = stepped
+            .frames()
+            .await
+            .into_iter()
+            .find(|frame| frame.opcode == Opcode::Message as u8)
+            .expect("a delivery");
         let delivered = wire::Deliver::decode(delivered.payload).expect("a MESSAGE");
 
         // The next generation is full before the last one is written.
@@ -369,15 +431,23 @@ mod tests {
         stepped.shard.checkpoints.bytes = stepped.shard.checkpoints.full_at();
         stepped.shard.space.checked_at = runtime::now();
         stepped.publish(2, "orders", message());
-        let settle = wire::Settle { lease_ids: vec![delivered.messages[0].lease_id.clone()], confirm: true, ..wire::Settle::default() };
+        let settle = wire::Settle {
+            lease_ids: vec![delivered.messages[0].lease_id.clone()],
+            confirm: true,
+            ..wire::Settle::default()
+        };
         stepped.send(Command::Settle(CLIENT, Opcode::Ack, settle));
         stepped.turn();
-        assert!(stepped.shard.leader.waiting.has(Reason::Checkpoint) && stepped.is_silent(), "both wait for the checkpoint");
+        assert!(
+            stepped.shard.leader.waiting.has(Reason::Checkpoint) && stepped.is_silent(),
+            "both wait for the checkpoint"
+        );
 
         // More is on its way to the store than any disk has room for.
         stepped.shard.checkpoints.writing = usize::MAX / 2;
-        stepped.shard.space.checked_at =
-            runtime::now().checked_sub(crate::shard::storage::free_space::INTERVAL).expect("the machine has run for a second");
+        stepped.shard.space.checked_at = runtime::now()
+            .checked_sub(crate::shard::storage::free_space::INTERVAL)
+            .expect("the machine has run for a second");
         stepped.turn();
         assert!(!stepped.shard.leader.replies.is_empty(), "the next turn comes at once");
         stepped.turn();
@@ -385,7 +455,10 @@ mod tests {
         let [refused, settled] = &answers[..] else { panic!("two answers, not {answers:?}") };
         assert_eq!(settled.opcode, Opcode::Settled as u8);
         let refused = wire::PublishAck::decode(refused.payload.clone()).expect("a PUBLISH_ACK");
-        assert_eq!(refused.results[0].error.as_ref().map(|error| error.name.as_str()), Some("storage-full"));
+        assert_eq!(
+            refused.results[0].error.as_ref().map(|error| error.name.as_str()),
+            Some("storage-full")
+        );
         let queue = stepped.shard.state.queue_named("orders").expect("it was made");
         assert_eq!(queue.messages().count(), 0, "the message is acked");
     }
@@ -410,14 +483,22 @@ mod tests {
         let find = |shard: &mut Shard| {
             let id = shard.state.queue_named("orders").expect("it was made").id;
             for number in 0..COUNT {
-                let read = |stored: &[u8]| wire::Delivered::decode(stored).expect("a message").payload;
-                let found = shard.payloads.with(id, number.into(), read).expect("no fault").expect("no damage");
+                let read =
+                    |stored: &[u8]| wire::Delivered::decode(stored).expect("a message").payload;
+                let found = shard
+                    .payloads
+                    .with(id, number.into(), read)
+                    .expect("no fault")
+                    .expect("no damage");
                 assert!(found == payload(number), "message {number}");
             }
         };
         let mut stepped = Stepped::start(data.path());
         for number in 0..COUNT {
-            let item = wire::PublishItem { payload: payload(number).into(), ..wire::PublishItem::default() };
+            let item = wire::PublishItem {
+                payload: payload(number).into(),
+                ..wire::PublishItem::default()
+            };
             stepped.publish(number.into(), "orders", item);
             stepped.turn();
         }
@@ -428,32 +509,45 @@ mod tests {
 
         let mut stepped = Stepped::start(data.path());
         find(&mut stepped.shard);
-        stepped.send(Command::operation(CLIENT, Operation::QueuePurge(wire::QueueName { name: "orders".to_owned() })));
+        stepped.send(Command::operation(
+            CLIENT,
+            Operation::QueuePurge(wire::QueueName { name: "orders".to_owned() }),
+        ));
         stepped.turn();
         stepped.checkpoint();
         assert!(stepped.shard.store.kept_segments().expect("a store").is_empty());
     }
 
     #[tokio::test]
-    async fn publishes_of_a_connection_keep_their_order_whether_they_wait_for_a_queue_or_for_a_checkpoint() {
+    async fn publishes_of_a_connection_keep_their_order_whether_they_wait_for_a_queue_or_for_a_checkpoint()
+     {
         let data = tempfile::tempdir().expect("a folder");
         let mut stepped = Stepped::start(data.path());
         stepped.publish(0, "orders", message());
         stepped.turn();
         stepped.frames().await;
-        // The batch with the new queues fills the generation, so that their publishes wait once more.
+        // The batch with the new queues fills the generation, so that their publishes wait once
+        // more.
         stepped.shard.checkpoints.running = true;
         stepped.shard.checkpoints.bytes = stepped.shard.checkpoints.full_at() - 1;
         let queues = ["orders", "new", "orders", "newer", "new", "orders", "newest", "orders"];
         (1..).zip(queues).for_each(|(number, queue)| stepped.publish(number, queue, message()));
         stepped.turn();
-        assert!(stepped.shard.leader.waiting.has(Reason::Checkpoint), "some wait for the checkpoint");
+        assert!(
+            stepped.shard.leader.waiting.has(Reason::Checkpoint),
+            "some wait for the checkpoint"
+        );
         stepped.send(Command::Checkpointed(Ok(Checkpointed::default())));
         while stepped.turn() {}
         let answers = stepped.frames().await;
-        assert!(answers.iter().map(|answer| answer.request_id).eq((1..=8).map(Some)), "{answers:?}");
+        assert!(
+            answers.iter().map(|answer| answer.request_id).eq((1..=8).map(Some)),
+            "{answers:?}"
+        );
         let seqs = answers.into_iter().zip(queues).filter(|(_, queue)| *queue == "orders");
-        let seqs = seqs.map(|(answer, _)| wire::PublishAck::decode(answer.payload).expect("a PUBLISH_ACK").results[0].seq);
+        let seqs = seqs.map(|(answer, _)| {
+            wire::PublishAck::decode(answer.payload).expect("a PUBLISH_ACK").results[0].seq
+        });
         assert_eq!(seqs.collect::<Vec<_>>(), [1, 2, 3, 4].map(Some));
     }
 }

@@ -1,7 +1,9 @@
-//! FETCH, PEEK and CONSUME answer with the messages that there are. If these are not in the page cache, the request waits until
-//! the prefetch has read them, so the shard does not wait for the disk.
+//! FETCH, PEEK and CONSUME answer with the messages that there are. If these are not in the page
+//! cache, the request waits until the prefetch has read them, so the shard does not wait for the
+//! disk.
 //!
-//! This file only estimates which messages a request gets. The shard reads the others by itself. Read on in `prefetch.rs`.
+//! This file only estimates which messages a request gets. The shard reads the others by itself.
+//! Read on in `prefetch.rs`.
 
 use qwerq_core::QueueId;
 use qwerq_proto::name::DEFAULT_GROUP;
@@ -16,13 +18,19 @@ use crate::shard::{Command, Shard};
 const MESSAGES_MAX: usize = 4_096;
 
 impl Shard {
-    /// Asks for the messages that a command is about to read, and returns their queue. `None`: it need not wait.
+    /// Asks for the messages that a command is about to read, and returns their queue. `None`: it
+    /// need not wait.
     pub(in crate::shard) fn prefetch_for(&mut self, command: &Command) -> Option<QueueId> {
         let (name, group, start_at, count) = match command {
-            Command::Fetch(_, fetch) | Command::Receive(_, fetch, _) => (&fetch.queue, &fetch.group, None, fetch.max),
-            Command::Consume(_, consume) if consume.role() == Role::Consume => {
-                (&consume.queue, &consume.group, consume.start_at.as_ref(), bounds(consume).messages)
+            Command::Fetch(_, fetch) | Command::Receive(_, fetch, _) => {
+                (&fetch.queue, &fetch.group, None, fetch.max)
             }
+            Command::Consume(_, consume) if consume.role() == Role::Consume => (
+                &consume.queue,
+                &consume.group,
+                consume.start_at.as_ref(),
+                bounds(consume).messages,
+            ),
             Command::LargeReply(_, operation, _) => {
                 let Operation::Peek(peek) = &**operation else { return None };
                 let queue = self.state.queue_named(&peek.queue)?;
@@ -31,7 +39,8 @@ impl Shard {
             }
             _ => return None,
         };
-        let (queue, count) = (self.state.queue_named(name)?, (count as usize).clamp(1, MESSAGES_MAX));
+        let (queue, count) =
+            (self.state.queue_named(name)?, (count as usize).clamp(1, MESSAGES_MAX));
         let are_ready = if group.is_empty() && self.is_stream(queue.id) {
             // A reader without a start begins at the end.
             let from = start_of(queue, &self.clock, Some(start_at?));

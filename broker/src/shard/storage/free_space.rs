@@ -1,7 +1,9 @@
-//! The room for messages: on the disk, in the store's map, and in a cluster on the disks of the others.
+//! The room for messages: on the disk, in the store's map, and in a cluster on the disks of the
+//! others.
 //!
-//! Whatever writes a payload asks [`Shard::has_room_for`] first. `store/capacity.rs` says how much each kind of write must leave. Entries
-//! without a payload do not ask: they make room or are small, and `files/reserve.rs` keeps room for them.
+//! Whatever writes a payload asks [`Shard::has_room_for`] first. `store/capacity.rs` says how much
+//! each kind of write must leave. Entries without a payload do not ask: they make room or are
+//! small, and `files/reserve.rs` keeps room for them.
 
 use std::time::{Duration, Instant};
 
@@ -17,7 +19,8 @@ use crate::store::{Capacity, Shortage, Write};
 /// How often the disk is asked for its free space.
 pub(super) const INTERVAL: Duration = Duration::from_secs(1);
 
-/// It is also asked after so many bytes, because a fast disk takes its whole reserve in less than a second.
+/// It is also asked after so many bytes, because a fast disk takes its whole reserve in less than a
+/// second.
 const INTERVAL_BYTES: u64 = 4 << 20;
 
 /// The room as it was at the last check.
@@ -35,7 +38,13 @@ pub(in crate::shard) struct FreeSpace {
 impl FreeSpace {
     /// What there is while `coming` bytes are on their way to the store.
     pub(in crate::shard) fn new(room: Capacity, coming: u64) -> FreeSpace {
-        FreeSpace { room, shortage: room.shortage(coming), checked_at: runtime::now(), coming, grown: 0 }
+        FreeSpace {
+            room,
+            shortage: room.shortage(coming),
+            checked_at: runtime::now(),
+            coming,
+            grown: 0,
+        }
     }
 
     /// Whether publishes were refused at the last check.
@@ -53,7 +62,8 @@ impl FreeSpace {
         INTERVAL.saturating_sub(runtime::since(self.checked_at))
     }
 
-    /// Whether it is time for a check, while `coming` bytes are on their way to the store. If so, the next interval begins.
+    /// Whether it is time for a check, while `coming` bytes are on their way to the store. If so,
+    /// the next interval begins.
     pub(super) fn begins_check(&mut self, coming: u64) -> bool {
         let is_due = self.until_check().is_zero() || coming.abs_diff(self.coming) >= INTERVAL_BYTES;
         if is_due {
@@ -66,7 +76,11 @@ impl FreeSpace {
     pub(in crate::shard) fn note(&mut self, room: Capacity, shortage: Shortage) {
         let low = shortage.stops(Write::Publish);
         if low != self.is_low() {
-            tracing::warn!(low, "the space for messages has changed; the broker refuses publishes while there is too little");
+            tracing::warn!(
+                low,
+                "the space for messages has changed; the broker refuses publishes while there is \
+                 too little"
+            );
         }
         (self.room, self.shortage) = (room, shortage);
     }
@@ -81,7 +95,8 @@ impl Shard {
         !shortage.stops(write) && room.takes(write, coming.saturating_add(2 * since))
     }
 
-    /// The refusal of an operator's request that would copy messages, if they have no room. Publishes have their own.
+    /// The refusal of an operator's request that would copy messages, if they have no room.
+    /// Publishes have their own.
     pub(in crate::shard) fn refusal_for_room(&self, command: &Command) -> Option<Reply> {
         let (requester, write) = match command {
             Command::Operation(requester, operation) => match **operation {
@@ -89,15 +104,21 @@ impl Shard {
                 Operation::MessageReject(_) => (requester, Write::DeadLetter),
                 _ => return None,
             },
-            Command::Local(requester, request) if matches!(**request, LocalRequest::Move(_)) => (requester, Write::Move),
+            Command::Local(requester, request) if matches!(**request, LocalRequest::Move(_)) => {
+                (requester, Write::Move)
+            }
             _ => return None,
         };
-        let text = "the disk has no room for a copy of a message; consume or purge messages, or free some space, then try again";
-        (!self.has_room_for(write)).then(|| reply::error(*requester, &ErrorCode::StorageFull.with(text).retry_after_ms(1_000)))
+        let text = "the disk has no room for a copy of a message; consume or purge messages, or \
+            free some space, then try again";
+        (!self.has_room_for(write)).then(|| {
+            reply::error(*requester, &ErrorCode::StorageFull.with(text).retry_after_ms(1_000))
+        })
     }
 
     /// Whether delayed messages are due and wait for room.
     pub(in crate::shard) fn has_delayed_without_room(&self) -> bool {
-        self.state.next_due().is_some_and(|at| at <= self.clock.now()) && !self.has_room_for(Write::Move)
+        self.state.next_due().is_some_and(|at| at <= self.clock.now())
+            && !self.has_room_for(Write::Move)
     }
 }

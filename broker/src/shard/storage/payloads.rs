@@ -1,6 +1,7 @@
-//! Finds payloads: in the tail cache, in the journal, or in the store. Memory holds their positions only until the next checkpoint. Bytes
-//! from the disk are checked against their checksum, and one flipped bit is corrected. A message with worse damage is noted, and the caller
-//! goes on without it; `dead_letters/damage.rs` then makes it a dead letter.
+//! Finds payloads: in the tail cache, in the journal, or in the store. Memory holds their positions
+//! only until the next checkpoint. Bytes from the disk are checked against their checksum, and one
+//! flipped bit is corrected. A message with worse damage is noted, and the caller goes on without
+//! it; `dead_letters/damage.rs` then makes it a dead letter.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -59,7 +60,9 @@ struct Positions {
 
 impl Positions {
     fn index(&self, seq: Seq) -> Option<usize> {
-        usize::try_from(seq.checked_sub(self.first)?).ok().filter(|index| *index < self.locations.len())
+        usize::try_from(seq.checked_sub(self.first)?)
+            .ok()
+            .filter(|index| *index < self.locations.len())
     }
 
     fn get(&self, seq: Seq) -> Option<Location> {
@@ -82,7 +85,9 @@ impl Positions {
 
 impl Locations {
     fn get(&self, at: (QueueId, Space), number: u64) -> Option<Location> {
-        let find = |generation: &FxHashMap<(QueueId, Space), Positions>| generation.get(&at).and_then(|positions| positions.get(number));
+        let find = |generation: &FxHashMap<(QueueId, Space), Positions>| {
+            generation.get(&at).and_then(|positions| positions.get(number))
+        };
         find(&self.fresh).or_else(|| find(&self.frozen))
     }
 
@@ -101,12 +106,21 @@ impl Locations {
     }
 
     /// Records where new messages of a queue are; `first` follows the last one's number.
-    pub(in crate::shard) fn add(&mut self, at: (QueueId, Space), first: u64, locations: impl Iterator<Item = Location>) {
+    pub(in crate::shard) fn add(
+        &mut self,
+        at: (QueueId, Space),
+        first: u64,
+        locations: impl Iterator<Item = Location>,
+    ) {
         let positions = self.fresh.entry(at).or_default();
         if positions.locations.is_empty() {
             positions.first = first;
         }
-        debug_assert_eq!(positions.first + positions.locations.len() as u64, first, "sequences are given without gaps");
+        debug_assert_eq!(
+            positions.first + positions.locations.len() as u64,
+            first,
+            "sequences are given without gaps"
+        );
         positions.locations.extend(locations);
     }
 
@@ -120,7 +134,10 @@ impl Locations {
     /// Forgets a queue's messages that are not to be kept.
     pub(in crate::shard) fn retain(&mut self, at: (QueueId, Space), keep: impl Fn(u64) -> bool) {
         if let Some(positions) = self.fresh.get_mut(&at) {
-            let gone: Vec<_> = (positions.first..).take(positions.locations.len()).filter(|seq| !keep(*seq)).collect();
+            let gone: Vec<_> = (positions.first..)
+                .take(positions.locations.len())
+                .filter(|seq| !keep(*seq))
+                .collect();
             gone.into_iter().for_each(|seq| positions.remove(seq..seq + 1));
         }
     }
@@ -140,7 +157,11 @@ impl Locations {
         self.frozen = std::mem::take(&mut self.fresh);
         self.frozen.values_mut().for_each(|positions| positions.locations.shrink_to_fit());
         let run = |((queue, space), positions): (&(QueueId, Space), &Positions)| MessageRange {
-            first: MessageKey { queue: queue.0, space: store_space(*space), number: positions.first },
+            first: MessageKey {
+                queue: queue.0,
+                space: store_space(*space),
+                number: positions.first,
+            },
             locations: positions.locations.iter().copied().collect(),
         };
         self.frozen.iter().map(run).collect()
@@ -153,7 +174,11 @@ impl Locations {
 }
 
 impl Payloads {
-    pub(in crate::shard) fn new(locations: Locations, journal: Reader<<DiskFiles as Files>::File>, store: StoreReader) -> Payloads {
+    pub(in crate::shard) fn new(
+        locations: Locations,
+        journal: Reader<<DiskFiles as Files>::File>,
+        store: StoreReader,
+    ) -> Payloads {
         Payloads {
             locations,
             tail: Tail::default(),
@@ -170,11 +195,13 @@ impl Payloads {
         Payloads { prefetch: Some(Prefetch::new(self.store.store().clone(), back)), ..self }
     }
 
-    /// Whether a message can be read without waiting for the disk. If not, a [`Command::Prefetched`] comes for its queue.
+    /// Whether a message can be read without waiting for the disk. If not, a
+    /// [`Command::Prefetched`] comes for its queue.
     pub(in crate::shard) fn is_ready(&mut self, queue: QueueId, seq: Seq) -> bool {
         let at = (queue, Space::Live);
         // The page cache still has what was written since the last checkpoint.
-        self.locations.has(at, seq) || self.prefetch.as_mut().is_none_or(|prefetch| prefetch.is_ready(queue, seq))
+        self.locations.has(at, seq)
+            || self.prefetch.as_mut().is_none_or(|prefetch| prefetch.is_ready(queue, seq))
     }
 
     /// The same for several messages, which are asked for together.
@@ -191,7 +218,11 @@ impl Payloads {
 
     /// Makes the reads of these scattered messages faster.
     pub(in crate::shard) fn prepare(&self, messages: impl Iterator<Item = (QueueId, Seq)>) {
-        self.store.prepare(messages.map(|(queue, number)| MessageKey { queue: queue.0, space: store_space(Space::Live), number }));
+        self.store.prepare(messages.map(|(queue, number)| MessageKey {
+            queue: queue.0,
+            space: store_space(Space::Live),
+            number,
+        }));
     }
 
     /// Asks the thread for all that was not ready in this turn.
@@ -234,12 +265,23 @@ impl Payloads {
     }
 
     /// Calls `each` with a message's stored form. `None`: it is damaged.
-    pub(in crate::shard) fn with<T>(&mut self, queue: QueueId, seq: Seq, each: impl FnOnce(&[u8]) -> T) -> Result<Option<T>, Fault> {
+    pub(in crate::shard) fn with<T>(
+        &mut self,
+        queue: QueueId,
+        seq: Seq,
+        each: impl FnOnce(&[u8]) -> T,
+    ) -> Result<Option<T>, Fault> {
         self.with_in((queue, Space::Live), seq, each)
     }
 
-    /// The same for a caller that can do without the message. Neither damage nor a read error has any effect.
-    pub(in crate::shard) fn if_sound<T>(&mut self, queue: QueueId, seq: Seq, each: impl FnOnce(&[u8]) -> T) -> Option<T> {
+    /// The same for a caller that can do without the message. Neither damage nor a read error has
+    /// any effect.
+    pub(in crate::shard) fn if_sound<T>(
+        &mut self,
+        queue: QueueId,
+        seq: Seq,
+        each: impl FnOnce(&[u8]) -> T,
+    ) -> Option<T> {
         let known = std::mem::take(&mut self.damages);
         let read = self.with(queue, seq, each);
         self.damages = known;
@@ -265,12 +307,18 @@ impl Payloads {
         let position = Position { segment: location.segment, offset: location.offset };
         let read = || self.journal.read(position, location.len as usize);
         // The first read may have been damaged in transfer, so it is repeated once.
-        let damage = match read().and_then(|bytes| if location.is_of(&bytes) { Ok(bytes) } else { read() }) {
+        let damage = match read()
+            .and_then(|bytes| if location.is_of(&bytes) { Ok(bytes) } else { read() })
+        {
             Ok(bytes) => match location.sound(&bytes) {
                 Some(stored) => return Ok(Some(each(&stored))),
-                None => Damage { what: "it fails its checksum in the journal".to_owned(), rest: bytes },
+                None => {
+                    Damage { what: "it fails its checksum in the journal".to_owned(), rest: bytes }
+                }
             },
-            Err(error @ JournalError::Misplaced { .. }) => Damage { what: error.to_string(), rest: Vec::new() },
+            Err(error @ JournalError::Misplaced { .. }) => {
+                Damage { what: error.to_string(), rest: Vec::new() }
+            }
             // A read error is no damage: the disk may work again after a restart.
             Err(error) => return Err(error.into()),
         };
@@ -278,7 +326,12 @@ impl Payloads {
         Ok(None)
     }
 
-    fn with_stored<T>(&mut self, at: (QueueId, Space), seq: u64, each: impl FnOnce(&[u8]) -> T) -> Result<Option<T>, Fault> {
+    fn with_stored<T>(
+        &mut self,
+        at: (QueueId, Space),
+        seq: u64,
+        each: impl FnOnce(&[u8]) -> T,
+    ) -> Result<Option<T>, Fault> {
         let (queue, space) = at;
         let key = MessageKey { queue: queue.0, space: store_space(space), number: seq };
         let damage = match self.store.with(key, each) {
@@ -288,7 +341,10 @@ impl Payloads {
                 }
                 return Ok(Some(read));
             }
-            Ok(None) => Damage { what: "it is neither in the journal nor in the store".to_owned(), rest: Vec::new() },
+            Ok(None) => Damage {
+                what: "it is neither in the journal nor in the store".to_owned(),
+                rest: Vec::new(),
+            },
             Err(error @ (StoreError::CorruptMessage(_) | StoreError::CorruptBlock(_))) => {
                 Damage { what: error.to_string(), rest: self.store.store().remains(key)? }
             }

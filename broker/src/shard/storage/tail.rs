@@ -10,7 +10,8 @@ use crate::store::Location;
 /// How many bytes of the last batches are kept.
 const BYTES_MAX: usize = 8 << 20;
 
-/// A batch up to this size is copied. The buffer in which it was collected may be many times as large, and the next batch needs one.
+/// A batch up to this size is copied. The buffer in which it was collected may be many times as
+/// large, and the next batch needs one.
 const COPIED_BYTES_MAX: usize = 512 << 10;
 
 /// The last batches, as they were written.
@@ -44,14 +45,16 @@ impl Tail {
     pub(super) fn get(&mut self, location: Location) -> Option<&[u8]> {
         if self.in_batch(self.last_read, location).is_none() {
             let at = Position { segment: location.segment, offset: location.offset };
-            self.last_read = self.batches.partition_point(|(position, _)| *position <= at).checked_sub(1)?;
+            self.last_read =
+                self.batches.partition_point(|(position, _)| *position <= at).checked_sub(1)?;
         }
         self.in_batch(self.last_read, location)
     }
 
     #[inline]
     fn in_batch(&self, index: usize, location: Location) -> Option<&[u8]> {
-        let (position, bytes) = self.batches.get(index).filter(|(position, _)| position.segment == location.segment)?;
+        let (position, bytes) =
+            self.batches.get(index).filter(|(position, _)| position.segment == location.segment)?;
         let start = location.offset.checked_sub(position.offset)? as usize;
         bytes.get(start..start + location.len as usize)
     }
@@ -67,7 +70,14 @@ mod tests {
     use super::*;
 
     fn appended(segment: u32, buffer: Vec<u8>) -> Appended {
-        Appended { first_index: 1, last_index: 1, segment, base: 512, buffer: buffer.into(), synced: true }
+        Appended {
+            first_index: 1,
+            last_index: 1,
+            segment,
+            base: 512,
+            buffer: buffer.into(),
+            synced: true,
+        }
     }
 
     fn start_of(segment: u32) -> Location {
@@ -87,10 +97,16 @@ mod tests {
     #[test]
     fn the_oldest_batch_leaves_its_buffer_to_the_next_one() {
         let mut tail = Tail::default();
-        let free: Vec<_> = (1..=3).map(|number| tail.push(appended(number.into(), vec![number; 3 << 20])).map(|free| free[0])).collect();
+        let free: Vec<_> = (1..=3)
+            .map(|number| {
+                tail.push(appended(number.into(), vec![number; 3 << 20])).map(|free| free[0])
+            })
+            .collect();
         assert_eq!(free, [None, None, Some(1)]);
         assert_eq!(tail.bytes(), 6 << 20);
-        for (segment, start) in [(3, Some(&[3, 3][..])), (1, None), (2, Some(&[2, 2][..])), (4, None)] {
+        for (segment, start) in
+            [(3, Some(&[3, 3][..])), (1, None), (2, Some(&[2, 2][..])), (4, None)]
+        {
             assert_eq!(tail.get(start_of(segment)), start);
         }
     }

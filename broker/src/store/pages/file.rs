@@ -40,7 +40,8 @@ impl PageFile {
         Ok((file.bytes > 0).then_some(file))
     }
 
-    /// The evidence for a page size. Each meta page states it, and other pages begin with their number. Any of them may be damaged.
+    /// The evidence for a page size. Each meta page states it, and other pages begin with their
+    /// number. Any of them may be damaged.
     fn votes_for(&self, size: u32) -> io::Result<u64> {
         let mut votes = 0;
         for number in 0..SAMPLE_PAGES {
@@ -86,7 +87,9 @@ impl PageFile {
     /// How many pages the value has that begins on this page; `None`: no value begins there.
     pub(super) fn value_pages(&self, first: u64) -> io::Result<Option<u64>> {
         let head = self.read(self.offset(first), HEAD)?;
-        let begins = head.len() == HEAD && u64_at(&head, 0) == first && u16_at(&head, 10) & KINDS == IS_OVERFLOW;
+        let begins = head.len() == HEAD
+            && u64_at(&head, 0) == first
+            && u16_at(&head, 10) & KINDS == IS_OVERFLOW;
         Ok(begins.then(|| u32_at(&head, 12).into()))
     }
 }
@@ -106,7 +109,11 @@ mod tests {
                     page[PAGE_BYTES_AT..][..4].copy_from_slice(&size.to_le_bytes());
                 }
                 std::fs::write(home.path().join("file"), bytes).unwrap();
-                assert_eq!(PageFile::open(&home.path().join("file")).unwrap().unwrap().page_bytes, size as usize, "without {wiped} heads");
+                assert_eq!(
+                    PageFile::open(&home.path().join("file")).unwrap().unwrap().page_bytes,
+                    size as usize,
+                    "without {wiped} heads"
+                );
             }
         }
     }

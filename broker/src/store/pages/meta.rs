@@ -1,6 +1,8 @@
-//! The two meta pages of LMDB's file, which have the roots of the last two commits. Commit N writes page N % 2.
+//! The two meta pages of LMDB's file, which have the roots of the last two commits. Commit N writes
+//! page N % 2.
 //!
-//! A meta page has no checksum. So a damaged one is read too, and the walk of its trees shows whether it is usable.
+//! A meta page has no checksum. So a damaged one is read too, and the walk of its trees shows
+//! whether it is usable.
 
 use std::io;
 
@@ -15,7 +17,8 @@ pub(super) const METAS: u64 = 2;
 pub(super) const NOWHERE: u64 = u64::MAX;
 /// Bytes of the description of a tree.
 pub(super) const TREE_BYTES: usize = 48;
-/// The offset of the page size in a meta page. The description of the tree of free pages begins with it.
+/// The offset of the page size in a meta page. The description of the tree of free pages begins
+/// with it.
 pub(super) const PAGE_BYTES_AT: usize = HEAD + 24;
 
 const IS_META: u16 = 0x08;
@@ -60,7 +63,8 @@ impl Tree {
 
     fn of_kind(bytes: &[u8], last: u64, kind: u16) -> Tree {
         let fits = [8, 16, 24].into_iter().all(|at| u64_at(bytes, at) <= last);
-        let is_whole = u16_at(bytes, 4) & TREE_KINDS == kind && u16_at(bytes, 6) < DEPTH_MAX && fits;
+        let is_whole =
+            u16_at(bytes, 4) & TREE_KINDS == kind && u16_at(bytes, 6) < DEPTH_MAX && fits;
         Tree { root: u64_at(bytes, 40), entries: u64_at(bytes, 32), is_whole }
     }
 }
@@ -68,7 +72,8 @@ impl Tree {
 /// The commits that the meta pages name, the later one first, and the defects of these pages.
 pub(super) fn meta_pages(file: &PageFile) -> io::Result<(Vec<Commit>, Vec<Defect>)> {
     let (mut commits, mut defects) = (Vec::new(), Vec::new());
-    let defect = |head, what: &str| Defect { offset: file.offset(head), what: what.to_owned(), table: None };
+    let defect =
+        |head, what: &str| Defect { offset: file.offset(head), what: what.to_owned(), table: None };
     for head in 0..METAS {
         let page = file.page(head)?;
         let (last, number) = (u64_at(&page, HEAD + 120), u64_at(&page, HEAD + 128));
@@ -90,8 +95,13 @@ pub(super) fn meta_pages(file: &PageFile) -> io::Result<(Vec<Commit>, Vec<Defect
         }
     }
     commits.sort_by_key(|commit| std::cmp::Reverse(commit.number));
-    if defects.is_empty() && !matches!(commits[..], [later, former] if later.number - former.number <= 1) {
-        defects.push(defect(0, "the heads of the file do not name two commits that follow each other"));
+    if defects.is_empty()
+        && !matches!(commits[..], [later, former] if later.number - former.number <= 1)
+    {
+        defects.push(defect(
+            0,
+            "the heads of the file do not name two commits that follow each other",
+        ));
     }
     Ok((commits, defects))
 }

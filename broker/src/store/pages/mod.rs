@@ -1,8 +1,10 @@
-//! LMDB's file as plain bytes: whether its pages are consistent, which of them are free, and what can be salvaged.
+//! LMDB's file as plain bytes: whether its pages are consistent, which of them are free, and what
+//! can be salvaged.
 //!
-//! LMDB trusts its file. A page number that a flipped bit has changed, or a page behind the end of a file that was cut short, ends the
-//! process. So `survey.rs` looks at every page that the trees use before LMDB maps the file. `remains.rs` finds the entries of a damaged
-//! file. The layout is LMDB's (`mdb.c`: `MDB_meta`, `MDB_page`, `MDB_node`). What values mean is decided elsewhere.
+//! LMDB trusts its file. A page number that a flipped bit has changed, or a page behind the end of
+//! a file that was cut short, ends the process. So `survey.rs` looks at every page that the trees
+//! use before LMDB maps the file. `remains.rs` finds the entries of a damaged file. The layout is
+//! LMDB's (`mdb.c`: `MDB_meta`, `MDB_page`, `MDB_node`). What values mean is decided elsewhere.
 
 mod defect;
 mod file;
@@ -23,16 +25,24 @@ pub(super) use remains::{Classifier, Entry, Remains};
 
 use survey::Survey;
 
-/// Checks the pages of an LMDB file, and returns the first defect. A missing or empty file has none.
+/// Checks the pages of an LMDB file, and returns the first defect. A missing or empty file has
+/// none.
 pub(super) fn check(path: &Path) -> io::Result<Option<Defect>> {
     let Some(file) = PageFile::open(path)? else { return Ok(None) };
     Ok(Survey::of_whole(&file)?.err())
 }
 
-/// The ranges of bytes that LMDB may use again, in the order in which it does. Pages that the last commit has freed are not among them,
-/// because the commit before it uses them. Nobody may write to the file meanwhile.
+/// The ranges of bytes that LMDB may use again, in the order in which it does. Pages that the last
+/// commit has freed are not among them, because the commit before it uses them. Nobody may write to
+/// the file meanwhile.
 pub(super) fn free_ranges(path: &Path) -> io::Result<Vec<Range<u64>>> {
     let Some(file) = PageFile::open(path)? else { return Ok(Vec::new()) };
-    let survey = Survey::of_whole(&file)?.map_err(|defect| io::Error::other(format!("at byte {}: {}", defect.offset, defect.what)))?;
-    Ok(survey.reusable.iter().map(|pages| file.offset(pages.start)..file.offset(pages.end)).collect())
+    let survey = Survey::of_whole(&file)?.map_err(|defect| {
+        io::Error::other(format!("at byte {}: {}", defect.offset, defect.what))
+    })?;
+    Ok(survey
+        .reusable
+        .iter()
+        .map(|pages| file.offset(pages.start)..file.offset(pages.end))
+        .collect())
 }

@@ -1,7 +1,8 @@
 //! Parses and checks one page of a B-tree, and corrects a single flipped bit in its structure.
 //!
-//! LMDB packs the nodes of a page without gaps and in any order, and lists their offsets in key order. So a flipped bit in an offset, a
-//! length or a flag is detectable, and only one correction fits.
+//! LMDB packs the nodes of a page without gaps and in any order, and lists their offsets in key
+//! order. So a flipped bit in an offset, a length or a flag is detectable, and only one correction
+//! fits.
 
 use std::collections::BTreeSet;
 
@@ -48,7 +49,8 @@ pub(super) struct Node {
 impl Node {
     fn read(page: &[u8], at: usize, is_branch: bool) -> Option<(Node, usize)> {
         let head = page.get(at..at.checked_add(NODE)?).filter(|_| at >= HEAD)?;
-        let (low, flags, key_bytes) = (u32_at(head, 0), u16_at(head, 4), usize::from(u16_at(head, 6)));
+        let (low, flags, key_bytes) =
+            (u32_at(head, 0), u16_at(head, 4), usize::from(u16_at(head, 6)));
         let key = at + NODE;
         let value = key + key_bytes;
         let size = low as usize;
@@ -61,7 +63,8 @@ impl Node {
         let end = value.checked_add(on_page)?;
         let child = u64::from(low) | u64::from(flags) << 32;
         let is_whole = end <= page.len() && key_bytes <= KEY_BYTES_MAX;
-        is_whole.then_some((Node { flags, key, value, size, child }, (end - at).next_multiple_of(2)))
+        is_whole
+            .then_some((Node { flags, key, value, size, child }, (end - at).next_multiple_of(2)))
     }
 
     pub(super) fn key<'a>(&self, page: &'a [u8]) -> &'a [u8] {
@@ -73,14 +76,16 @@ impl Page {
     /// Reads a page whose number is known; or says what is wrong with it.
     pub(super) fn parse(bytes: Vec<u8>, number: u64) -> Result<Page, (Vec<u8>, &'static str)> {
         match look(&bytes, number) {
-            Ok((is_branch, nodes)) if is_in_order(&bytes, is_branch, &nodes) => Ok(Page { bytes, is_branch, nodes }),
+            Ok((is_branch, nodes)) if is_in_order(&bytes, is_branch, &nodes) => {
+                Ok(Page { bytes, is_branch, nodes })
+            }
             Ok(_) => Err((bytes, "entries of a page are not in order")),
             Err(what) => Err((bytes, what)),
         }
     }
 
-    /// Salvages a corrupt page: all of it if one bit was wrong, or else the readable nodes. Keys are corrected later, by the checksum of
-    /// their value.
+    /// Salvages a corrupt page: all of it if one bit was wrong, or else the readable nodes. Keys
+    /// are corrected later, by the checksum of their value.
     pub(super) fn salvage(mut bytes: Vec<u8>, number: u64) -> Option<Page> {
         if let Ok((is_branch, nodes)) = look(&bytes, number) {
             return Some(Page { bytes, is_branch, nodes });
@@ -90,14 +95,19 @@ impl Page {
         let suspects: BTreeSet<usize> = (0..HEAD + 2 * places.len()).chain(meta_pages).collect();
         for (at, bit) in suspects.into_iter().flat_map(|at| (0..8).map(move |bit| (at, bit))) {
             bytes[at] ^= 1 << bit;
-            if let Some((is_branch, nodes)) = look(&bytes, number).ok().filter(|(is_branch, nodes)| is_in_order(&bytes, *is_branch, nodes))
+            if let Some((is_branch, nodes)) = look(&bytes, number)
+                .ok()
+                .filter(|(is_branch, nodes)| is_in_order(&bytes, *is_branch, nodes))
             {
                 return Some(Page { bytes, is_branch, nodes });
             }
             bytes[at] ^= 1 << bit;
         }
         let is_branch = kind(&bytes, number)? == IS_BRANCH;
-        let nodes = places.into_iter().filter_map(|at| Node::read(&bytes, at, is_branch)).map(|(node, _)| node);
+        let nodes = places
+            .into_iter()
+            .filter_map(|at| Node::read(&bytes, at, is_branch))
+            .map(|(node, _)| node);
         let nodes = nodes.filter(|node| is_branch || node.value > node.key).collect();
         Some(Page { bytes, is_branch, nodes })
     }
@@ -105,16 +115,22 @@ impl Page {
 
 /// [`IS_BRANCH`] or [`IS_LEAF`]; `None`: this is not the page of a tree with that number.
 fn kind(page: &[u8], number: u64) -> Option<u16> {
-    Some(u16_at(page, 10) & KINDS).filter(|kind| u64_at(page, 0) == number && [IS_BRANCH, IS_LEAF].contains(kind))
+    Some(u16_at(page, 10) & KINDS)
+        .filter(|kind| u64_at(page, 0) == number && [IS_BRANCH, IS_LEAF].contains(kind))
 }
 
 /// Where the nodes are, as far as the page says.
 fn places(page: &[u8]) -> Vec<usize> {
     let lower = usize::from(u16_at(page, 12)).min(page.len());
-    page.get(HEAD..lower).unwrap_or_default().chunks_exact(2).map(|place| usize::from(u16_at(place, 0))).collect()
+    page.get(HEAD..lower)
+        .unwrap_or_default()
+        .chunks_exact(2)
+        .map(|place| usize::from(u16_at(place, 0)))
+        .collect()
 }
 
-/// Whether the page is a branch, and its nodes. They fill it without gaps, and none is listed twice.
+/// Whether the page is a branch, and its nodes. They fill it without gaps, and none is listed
+/// twice.
 fn look(page: &[u8], number: u64) -> Result<(bool, Vec<Node>), &'static str> {
     let is_branch = kind(page, number).ok_or("a page of a tree cannot be read")? == IS_BRANCH;
     let (lower, upper) = (usize::from(u16_at(page, 12)), usize::from(u16_at(page, 14)));
@@ -126,7 +142,9 @@ fn look(page: &[u8], number: u64) -> Result<(bool, Vec<Node>), &'static str> {
     let (mut used, mut edges) = (0, upper ^ page.len());
     for place in (HEAD..lower).step_by(2) {
         let at = usize::from(u16_at(page, place));
-        let (node, bytes) = Node::read(page, at, is_branch).filter(|_| at >= upper).ok_or("an entry does not fit its page")?;
+        let (node, bytes) = Node::read(page, at, is_branch)
+            .filter(|_| at >= upper)
+            .ok_or("an entry does not fit its page")?;
         used += bytes;
         edges ^= at ^ (at + bytes);
         nodes.push(node);
@@ -139,7 +157,10 @@ fn look(page: &[u8], number: u64) -> Result<(bool, Vec<Node>), &'static str> {
 
 fn is_in_order(page: &[u8], is_branch: bool, nodes: &[Node]) -> bool {
     // The first key of a branch counts as the least, whatever it is.
-    nodes.windows(2).skip(usize::from(is_branch)).all(|pair| follows(pair[0].key(page), pair[1].key(page)))
+    nodes
+        .windows(2)
+        .skip(usize::from(is_branch))
+        .all(|pair| follows(pair[0].key(page), pair[1].key(page)))
 }
 
 /// Keys of eight bytes may be those of the list of free pages, which are numbers.

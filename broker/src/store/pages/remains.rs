@@ -1,7 +1,7 @@
 //! [`Remains`]: the entries of a commit, as far as a damaged file still has them.
 //!
-//! The children of a lost page are neither in a tree nor free, so they can be found. A [`Classifier`] tells from their entries which table they
-//! belong to.
+//! The children of a lost page are neither in a tree nor free, so they can be found. A
+//! [`Classifier`] tells from their entries which table they belong to.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -27,7 +27,10 @@ impl Classifier {
         page.nodes.iter().filter(|_| !page.is_branch).find_map(|node| match node.flags {
             IS_TREE => Some(LIST),
             IS_BIG => (self.table)(node.key(&page.bytes), None),
-            _ => (self.table)(node.key(&page.bytes), Some(&page.bytes[node.value..node.value + node.size])),
+            _ => (self.table)(
+                node.key(&page.bytes),
+                Some(&page.bytes[node.value..node.value + node.size]),
+            ),
         })
     }
 }
@@ -48,12 +51,22 @@ impl Entry {
         let (key, bytes) = (node.key(&page.bytes).to_vec(), node.size);
         match node.flags {
             IS_BIG => Entry::on_pages(file, key, u64_at(&page.bytes, node.value), bytes),
-            _ => Entry { key, offset: file.offset(number) + node.value as u64, bytes, first_page: None },
+            _ => Entry {
+                key,
+                offset: file.offset(number) + node.value as u64,
+                bytes,
+                first_page: None,
+            },
         }
     }
 
     fn on_pages(file: &PageFile, key: Vec<u8>, first: u64, bytes: usize) -> Entry {
-        Entry { key, offset: file.offset(first).saturating_add(HEAD as u64), bytes, first_page: Some(first) }
+        Entry {
+            key,
+            offset: file.offset(first).saturating_add(HEAD as u64),
+            bytes,
+            first_page: Some(first),
+        }
     }
 }
 
@@ -70,17 +83,34 @@ impl PageFile {
         Ok(meta::meta_pages(self)?.0)
     }
 
-    /// Scans the file for commits that no meta page names. Gives each with the entries on the root page of its table `meta`.
-    pub(crate) fn search(&self, each: &mut dyn FnMut(Commit, Vec<Entry>) -> io::Result<()>) -> io::Result<()> {
+    /// Scans the file for commits that no meta page names. Gives each with the entries on the root
+    /// page of its table `meta`.
+    pub(crate) fn search(
+        &self,
+        each: &mut dyn FnMut(Commit, Vec<Entry>) -> io::Result<()>,
+    ) -> io::Result<()> {
         let named = self.commits()?;
-        for main in (METAS..self.pages()).filter(|main| named.iter().all(|commit| commit.main != *main)) {
+        for main in
+            (METAS..self.pages()).filter(|main| named.iter().all(|commit| commit.main != *main))
+        {
             let Ok(list) = Page::parse(self.page(main)?, main) else { continue };
-            let is_meta = |node: &&Node| node.flags == IS_TREE && node.size == meta::TREE_BYTES && node.key(&list.bytes) == META.as_bytes();
-            let Some(node) = list.nodes.iter().filter(|_| !list.is_branch).find(is_meta) else { continue };
+            let is_meta = |node: &&Node| {
+                node.flags == IS_TREE
+                    && node.size == meta::TREE_BYTES
+                    && node.key(&list.bytes) == META.as_bytes()
+            };
+            let Some(node) = list.nodes.iter().filter(|_| !list.is_branch).find(is_meta) else {
+                continue;
+            };
             let root = meta::Tree::read(&list.bytes[node.value..], 0).root;
-            if let Some(page) = Page::parse(self.page(root)?, root).ok().filter(|page| !page.is_branch) {
+            if let Some(page) =
+                Page::parse(self.page(root)?, root).ok().filter(|page| !page.is_branch)
+            {
                 let commit = Commit { number: 0, main, free: None, last: self.pages() - 1 };
-                each(commit, page.nodes.iter().map(|node| Entry::of(self, root, &page, node)).collect())?;
+                each(
+                    commit,
+                    page.nodes.iter().map(|node| Entry::of(self, root, &page, node)).collect(),
+                )?;
             }
         }
         Ok(())
@@ -97,36 +127,57 @@ pub(crate) struct Remains {
 }
 
 impl Remains {
-    pub(crate) fn of(file: &PageFile, commit: Commit, classifier: Classifier) -> io::Result<Remains> {
+    pub(crate) fn of(
+        file: &PageFile,
+        commit: Commit,
+        classifier: Classifier,
+    ) -> io::Result<Remains> {
         let mut survey = Survey::of(file, commit, Some(classifier))?;
         let harmed: BTreeSet<_> = survey.defects.iter().filter_map(|defect| defect.table).collect();
         let knows_free = commit.free.is_some() && !harmed.contains(FREE);
         // Nothing can be said of a table that the list does not have. An older store lacks some.
-        let has_list = !harmed.contains(LIST) && (!survey.tables.is_empty() || commit == Commit::NONE);
-        let count = |survey: &Survey<'_>, table: &str| survey.entries.get(table).map_or(0, Vec::len) as u64;
-        let is_short =
-            |survey: &Survey<'_>, table: &str| survey.tables.get(table).map_or(!has_list, |tree| count(survey, table) != tree.entries);
-        let mut incomplete: BTreeSet<_> = TABLES.into_iter().filter(|table| is_short(&survey, table)).collect();
+        let has_list =
+            !harmed.contains(LIST) && (!survey.tables.is_empty() || commit == Commit::NONE);
+        let count =
+            |survey: &Survey<'_>, table: &str| survey.entries.get(table).map_or(0, Vec::len) as u64;
+        let is_short = |survey: &Survey<'_>, table: &str| {
+            survey.tables.get(table).map_or(!has_list, |tree| count(survey, table) != tree.entries)
+        };
+        let mut incomplete: BTreeSet<_> =
+            TABLES.into_iter().filter(|table| is_short(&survey, table)).collect();
         if !incomplete.is_empty() && knows_free {
             if adopt(&mut survey, classifier, |_| true)? && harmed.is_empty() {
-                survey.defects.push(Defect { offset: file.offset(commit.main), what: "a tree has lost pages".to_owned(), table: None });
+                survey.defects.push(Defect {
+                    offset: file.offset(commit.main),
+                    what: "a tree has lost pages".to_owned(),
+                    table: None,
+                });
             }
             let is_all_found = survey.unmarked().all(|page| survey.unreadable.contains(&page));
             let is_one_page = survey.unreadable.len() <= 1;
             incomplete.retain(|table| match survey.tables.get(table) {
                 // The count itself may be what is wrong.
-                Some(tree) => count(&survey, table) != tree.entries && (harmed.contains(table) || !is_all_found),
+                Some(tree) => {
+                    count(&survey, table) != tree.entries
+                        && (harmed.contains(table) || !is_all_found)
+                }
                 None => !is_all_found || !is_one_page,
             });
         } else if incomplete.contains(MESSAGES) {
             // Old pages are among these. That does no harm here, because a message never changes.
             adopt(&mut survey, classifier, |table| table == MESSAGES)?;
         }
-        incomplete.extend(TABLES.into_iter().filter(|table| survey.doubtful.contains(table) || survey.doubtful.contains(LIST)));
+        incomplete.extend(
+            TABLES
+                .into_iter()
+                .filter(|table| survey.doubtful.contains(table) || survey.doubtful.contains(LIST)),
+        );
 
         let mut entries = std::mem::take(&mut survey.entries);
         for (table, entries) in &mut entries {
-            let is_sound = |entry: &Entry| Ok((classifier.table)(&entry.key, Some(&file.value(entry)?)) == Some(*table));
+            let is_sound = |entry: &Entry| {
+                Ok((classifier.table)(&entry.key, Some(&file.value(entry)?)) == Some(*table))
+            };
             for entry in entries.iter_mut() {
                 if let Some(mended) = mended(&survey, entry, &is_sound)? {
                     survey.defects.push(Defect {
@@ -146,7 +197,11 @@ impl Remains {
         for table in &incomplete {
             if defects.iter().all(|defect| defect.table != Some(table)) {
                 let what = format!("not all pages of the table `{table}` are found");
-                defects.push(Defect { offset: file.offset(commit.main.min(file.pages())), what, table: Some(table) });
+                defects.push(Defect {
+                    offset: file.offset(commit.main.min(file.pages())),
+                    what,
+                    table: Some(table),
+                });
             }
         }
         Ok(Remains { entries, defects })
@@ -158,7 +213,11 @@ impl Remains {
 }
 
 /// Adds the entries of leaves that belong to no tree; says whether there were any.
-fn adopt(survey: &mut Survey<'_>, classifier: Classifier, wants: impl Fn(&str) -> bool) -> io::Result<bool> {
+fn adopt(
+    survey: &mut Survey<'_>,
+    classifier: Classifier,
+    wants: impl Fn(&str) -> bool,
+) -> io::Result<bool> {
     let (defects, mut adopted) = (survey.defects.len(), BTreeSet::new());
     for number in survey.unmarked().collect::<Vec<_>>() {
         if survey.is_marked(number) {
@@ -166,7 +225,10 @@ fn adopt(survey: &mut Survey<'_>, classifier: Classifier, wants: impl Fn(&str) -
         }
         let Ok(page) = Page::parse(survey.file.page(number)?, number) else { continue };
         survey.mark(number);
-        let Some(table) = classifier.table_of(&page).filter(|table| *table != LIST && wants(table)) else { continue };
+        let Some(table) = classifier.table_of(&page).filter(|table| *table != LIST && wants(table))
+        else {
+            continue;
+        };
         for node in &page.nodes {
             survey.entry(table, number, &page, node);
             // The pages of a value may have been used again since an old leaf named them.
@@ -190,14 +252,21 @@ fn adopt(survey: &mut Survey<'_>, classifier: Classifier, wants: impl Fn(&str) -
 }
 
 /// The entry as it was written, if one bit is wrong in the page number or the length of its value.
-fn mended(survey: &Survey<'_>, entry: &Entry, is_sound: &dyn Fn(&Entry) -> io::Result<bool>) -> io::Result<Option<Entry>> {
+fn mended(
+    survey: &Survey<'_>,
+    entry: &Entry,
+    is_sound: &dyn Fn(&Entry) -> io::Result<bool>,
+) -> io::Result<Option<Entry>> {
     let file = survey.file;
     let Some(first) = entry.first_page else { return Ok(None) };
     if is_sound(entry)? {
         return Ok(None);
     }
     // A page that is free may have an older value of the same key.
-    let places = (0..u64::BITS).map(|bit| first ^ 1 << bit).filter(|page| !survey.is_marked(*page)).map(|page| (page, entry.bytes));
+    let places = (0..u64::BITS)
+        .map(|bit| first ^ 1 << bit)
+        .filter(|page| !survey.is_marked(*page))
+        .map(|page| (page, entry.bytes));
     for (page, bytes) in places.chain((0..u32::BITS).map(|bit| (first, entry.bytes ^ 1 << bit))) {
         let other = Entry::on_pages(file, entry.key.clone(), page, bytes);
         if file.value_pages(page)? == Some(file.pages_of(bytes)) && is_sound(&other)? {

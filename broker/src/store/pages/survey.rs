@@ -1,6 +1,7 @@
 //! [`Survey`]: a walk over all pages of a commit. It does not read overflow pages.
 //!
-//! A start only asks whether there is a defect. With a [`Classifier`] the survey also collects the entries, and salvages damaged pages.
+//! A start only asks whether there is a defect. With a [`Classifier`] the survey also collects the
+//! entries, and salvages damaged pages.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -39,7 +40,8 @@ pub(super) struct Survey<'a> {
     /// Pages that a tree names, and that cannot be read.
     pub(super) unreadable: BTreeSet<u64>,
     free_pages: u64,
-    /// The free pages that the commit before does not use either, in the order in which LMDB takes them.
+    /// The free pages that the commit before does not use either, in the order in which LMDB takes
+    /// them.
     pub(super) reusable: Vec<Range<u64>>,
     /// The tables, as their list describes them.
     pub(super) tables: BTreeMap<&'static str, Tree>,
@@ -61,7 +63,11 @@ impl<'a> Survey<'a> {
         Ok(survey.defects.first().cloned().map_or(Ok(survey), Err))
     }
 
-    pub(super) fn of(file: &'a PageFile, commit: Commit, classifier: Option<Classifier>) -> io::Result<Survey<'a>> {
+    pub(super) fn of(
+        file: &'a PageFile,
+        commit: Commit,
+        classifier: Option<Classifier>,
+    ) -> io::Result<Survey<'a>> {
         let mut survey = Survey {
             file,
             commit,
@@ -77,19 +83,33 @@ impl<'a> Survey<'a> {
             defects: Vec::new(),
         };
         survey.tree(LIST, commit.main, 0, ALL_KEYS)?;
-        for (table, root) in survey.tables.iter().map(|(table, tree)| (*table, tree.root)).collect::<Vec<_>>() {
+        for (table, root) in
+            survey.tables.iter().map(|(table, tree)| (*table, tree.root)).collect::<Vec<_>>()
+        {
             survey.tree(table, root, 0, ALL_KEYS)?;
         }
-        // After the tables, so that a page which is in use and counts as free is a defect of this list.
+        // After the tables, so that a page which is in use and counts as free is a defect of this
+        // list.
         survey.tree(FREE, commit.free.unwrap_or(NOWHERE), 0, ALL_KEYS)?;
-        if survey.defects.is_empty() && commit.last > file.pages() + survey.free_pages + SLACK_PAGES {
-            survey.defect(commit.number % METAS, None, "a head of the file names a last page far behind its end");
+        if survey.defects.is_empty() && commit.last > file.pages() + survey.free_pages + SLACK_PAGES
+        {
+            survey.defect(
+                commit.number % METAS,
+                None,
+                "a head of the file names a last page far behind its end",
+            );
         }
         Ok(survey)
     }
 
     /// Visits the leaves' nodes below a page in order.
-    fn tree(&mut self, tree: &'static str, number: u64, depth: u16, keys: Keys<'_>) -> io::Result<()> {
+    fn tree(
+        &mut self,
+        tree: &'static str,
+        number: u64,
+        depth: u16,
+        keys: Keys<'_>,
+    ) -> io::Result<()> {
         if number == NOWHERE {
             return Ok(());
         }
@@ -99,7 +119,9 @@ impl<'a> Survey<'a> {
         }
         let Some(page) = self.page(tree, number)? else { return Ok(()) };
         let key = |at: usize| page.nodes.get(at).map(|node| node.key(&page.bytes));
-        let is_found = |node: &Node| keys.0 <= node.key(&page.bytes) && keys.1.is_none_or(|end| node.key(&page.bytes) < end);
+        let is_found = |node: &Node| {
+            keys.0 <= node.key(&page.bytes) && keys.1.is_none_or(|end| node.key(&page.bytes) < end)
+        };
         // The keys of the list of free pages are numbers, and have another order.
         if !page.is_branch && tree != FREE && !page.nodes.iter().all(is_found) {
             self.defect(number, None, "a page is not where its tree looks for its keys");
@@ -138,7 +160,10 @@ impl<'a> Survey<'a> {
             return Ok(None);
         };
         if let Some(classifier) = self.classifier {
-            if classifier.table_of(&page).map_or(tree == LIST && !page.is_branch, |table| table != tree && tree != UNKNOWN) {
+            if classifier
+                .table_of(&page)
+                .map_or(tree == LIST && !page.is_branch, |table| table != tree && tree != UNKNOWN)
+            {
                 self.defect(number, Some(tree), "a tree names a page of another one");
                 return Ok(None);
             }
@@ -154,8 +179,11 @@ impl<'a> Survey<'a> {
             return self.defect(number, Some(LIST), "an entry of the list of tables is none");
         }
         let name = node.key(&page.bytes);
-        let wrong_bits = |table: &str| table.bytes().zip(name).map(|(one, other)| (one ^ other).count_ones()).sum::<u32>();
-        let table = TABLES.into_iter().find(|table| table.len() == name.len() && wrong_bits(table) <= 1);
+        let wrong_bits = |table: &str| {
+            table.bytes().zip(name).map(|(one, other)| (one ^ other).count_ones()).sum::<u32>()
+        };
+        let table =
+            TABLES.into_iter().find(|table| table.len() == name.len() && wrong_bits(table) <= 1);
         let tree = Tree::read(&page.bytes[node.value..], self.commit.last);
         // LMDB would not find the table under a wrong name, and would make an empty one.
         if table.is_some_and(|table| table.as_bytes() != name || !tree.is_whole) {
@@ -176,8 +204,8 @@ impl<'a> Survey<'a> {
         }
     }
 
-    /// An entry of the list of free pages. Its key is the commit that has freed them. Its value is their count and their numbers, the
-    /// last one first.
+    /// An entry of the list of free pages. Its key is the commit that has freed them. Its value is
+    /// their count and their numbers, the last one first.
     fn free(&mut self, holder: u64, page: &Page, node: &Node) -> io::Result<()> {
         let key = node.key(&page.bytes);
         let list = match node.flags {
@@ -189,7 +217,10 @@ impl<'a> Survey<'a> {
             _ => Vec::new(),
         };
         let mut numbers = list.chunks_exact(8).map(|number| u64_at(number, 0));
-        let count = numbers.next().and_then(|count| usize::try_from(count).ok()).filter(|count| *count <= numbers.len());
+        let count = numbers
+            .next()
+            .and_then(|count| usize::try_from(count).ok())
+            .filter(|count| *count <= numbers.len());
         let Some(count) = count else {
             self.defect(holder, Some(FREE), "an entry of the list of free pages is none");
             return Ok(());
@@ -199,7 +230,11 @@ impl<'a> Survey<'a> {
         for number in numbers.take(count).rev() {
             if number <= below || number > self.commit.last || self.mark(number) {
                 self.doubtful.extend(self.owners.get(&number).filter(|_| number > below));
-                self.defect(holder, Some(FREE), "the list of free pages names one that is in use, or none");
+                self.defect(
+                    holder,
+                    Some(FREE),
+                    "the list of free pages names one that is in use, or none",
+                );
                 return Ok(());
             }
             below = number;
@@ -220,9 +255,14 @@ impl<'a> Survey<'a> {
             return None;
         }
         // A wrong place or length must not take pages away from the trees that are still to come.
-        let is_there = self.classifier.is_none() || self.file.value_pages(first).is_ok_and(|pages| pages == Some(count));
+        let is_there = self.classifier.is_none()
+            || self.file.value_pages(first).is_ok_and(|pages| pages == Some(count));
         if !is_there {
-            self.defect(first, tree, "a value does not begin where it should, or has another length");
+            self.defect(
+                first,
+                tree,
+                "a value does not begin where it should, or has another length",
+            );
             return None;
         }
         if let Some(twice) = (first..first + count).find(|number| self.mark(*number)) {
@@ -240,7 +280,14 @@ impl<'a> Survey<'a> {
         if !was_given_out {
             self.defect(first.min(self.file.pages()), tree, "a page that is in use does not exist");
         } else if !is_inside {
-            self.defect(first, tree, &format!("the file ends at byte {}, and a page that is in use lies behind that", self.file.bytes));
+            self.defect(
+                first,
+                tree,
+                &format!(
+                    "the file ends at byte {}, and a page that is in use lies behind that",
+                    self.file.bytes
+                ),
+            );
         }
         // The number of the last page may be what is wrong.
         is_inside
@@ -248,7 +295,8 @@ impl<'a> Survey<'a> {
 
     /// The pages that no tree uses and that are not free.
     pub(super) fn unmarked(&self) -> impl Iterator<Item = u64> {
-        (METAS..self.file.pages().min(self.commit.last.saturating_add(1))).filter(|number| !self.is_marked(*number))
+        (METAS..self.file.pages().min(self.commit.last.saturating_add(1)))
+            .filter(|number| !self.is_marked(*number))
     }
 
     pub(super) fn is_marked(&self, number: u64) -> bool {
@@ -259,7 +307,9 @@ impl<'a> Survey<'a> {
     /// Marks a page; whether it was marked before.
     pub(super) fn mark(&mut self, number: u64) -> bool {
         let was_marked = self.is_marked(number);
-        if let Some(word) = usize::try_from(number / 64).ok().and_then(|word| self.used.get_mut(word)) {
+        if let Some(word) =
+            usize::try_from(number / 64).ok().and_then(|word| self.used.get_mut(word))
+        {
             *word |= 1 << (number % 64);
         }
         was_marked

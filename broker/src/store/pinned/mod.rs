@@ -1,8 +1,9 @@
-//! Large messages that stay in the journal: the store has their locations, and the journal pins their segments.
+//! Large messages that stay in the journal: the store has their locations, and the journal pins
+//! their segments.
 //!
-//! They stay when they fill most of a segment, so each is written only once. When a segment becomes sparse, its remaining messages are
-//! copied into the store, and the journal may reuse it. The table `kept` counts the live bytes of each segment. The blocks have the
-//! locations.
+//! They stay when they fill most of a segment, so each is written only once. When a segment becomes
+//! sparse, its remaining messages are copied into the store, and the journal may reuse it. The
+//! table `kept` counts the live bytes of each segment. The blocks have the locations.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -59,7 +60,11 @@ impl PinKey {
         let (segment, rest) = bytes.split_first_chunk()?;
         let (queue, rest) = rest.split_first_chunk()?;
         let [space] = rest else { return None };
-        Some(PinKey { segment: u32::from_be_bytes(*segment), queue: u32::from_be_bytes(*queue), space: *space })
+        Some(PinKey {
+            segment: u32::from_be_bytes(*segment),
+            queue: u32::from_be_bytes(*queue),
+            space: *space,
+        })
     }
 
     fn key(self, number: u64) -> MessageKey {
@@ -93,19 +98,30 @@ pub(super) struct PinPlan {
 }
 
 impl PinPlan {
-    /// Chooses the segments: those that are kept anyway, and those of which large messages are at least a half.
-    pub(super) fn choose(checkpoint: &Checkpoint, kept: &BTreeMap<u32, u64>, segment_bytes: u32) -> PinPlan {
+    /// Chooses the segments: those that are kept anyway, and those of which large messages are at
+    /// least a half.
+    pub(super) fn choose(
+        checkpoint: &Checkpoint,
+        kept: &BTreeMap<u32, u64>,
+        segment_bytes: u32,
+    ) -> PinPlan {
         let Some(open) = checkpoint.open_segment else { return PinPlan::default() };
         // Bytes of large messages, and where they begin and end.
         let mut found: BTreeMap<u32, (u64, u64, u64)> = BTreeMap::new();
-        for location in checkpoint.messages.iter().flat_map(|run| &run.locations).filter(|location| location.len >= LARGE_BYTES) {
+        for location in checkpoint
+            .messages
+            .iter()
+            .flat_map(|run| &run.locations)
+            .filter(|location| location.len >= LARGE_BYTES)
+        {
             let (bytes, start, end) = found.entry(location.segment).or_insert((0, u64::MAX, 0));
             *bytes += u64::from(location.len);
             *start = (*start).min(location.offset.into());
             *end = (*end).max(location.end());
         }
         let stays = |(segment, (bytes, start, end)): (u32, (u64, u64, u64))| {
-            // The one that the journal still writes to is judged by what there is, unless that is little.
+            // The one that the journal still writes to is judged by what there is, unless that is
+            // little.
             let whole = u64::from(segment_bytes);
             let whole = if segment < open { whole } else { (end - start).max(whole / 2) };
             (kept.contains_key(&segment) || bytes * 2 >= whole).then_some(segment)
@@ -113,14 +129,24 @@ impl PinPlan {
         PinPlan { segments: found.into_iter().filter_map(stays).collect(), ..PinPlan::default() }
     }
 
-    /// Chooses all messages, for a disk that has no room for their copies. Later checkpoints can then remove them and free the journal.
+    /// Chooses all messages, for a disk that has no room for their copies. Later checkpoints can
+    /// then remove them and free the journal.
     pub(super) fn all(checkpoint: &Checkpoint) -> PinPlan {
-        let locations = checkpoint.messages.iter().flat_map(|run| &run.locations).filter(|_| checkpoint.open_segment.is_some());
-        PinPlan { segments: locations.map(|location| location.segment).collect(), has_small: true, ..PinPlan::default() }
+        let locations = checkpoint
+            .messages
+            .iter()
+            .flat_map(|run| &run.locations)
+            .filter(|_| checkpoint.open_segment.is_some());
+        PinPlan {
+            segments: locations.map(|location| location.segment).collect(),
+            has_small: true,
+            ..PinPlan::default()
+        }
     }
 
     pub(super) fn has(&self, location: Location) -> bool {
-        location.len >= (if self.has_small { 1 } else { LARGE_BYTES }) && self.segments.contains(&location.segment)
+        location.len >= (if self.has_small { 1 } else { LARGE_BYTES })
+            && self.segments.contains(&location.segment)
     }
 
     /// The others, with gaps for those that stay.
@@ -128,7 +154,10 @@ impl PinPlan {
         if self.segments.is_empty() {
             return locations.into();
         }
-        locations.iter().map(|location| if self.has(*location) { Location::GAP } else { *location }).collect()
+        locations
+            .iter()
+            .map(|location| if self.has(*location) { Location::GAP } else { *location })
+            .collect()
     }
 
     /// Counts one that stays.
@@ -151,13 +180,22 @@ impl Environment {
     }
 
     /// What stays in these segments.
-    fn shares(&self, txn: &RoTxn<'_>, segments: std::ops::RangeInclusive<u32>) -> Result<Vec<(PinKey, PinnedRange)>, StoreError> {
-        let (first, end) = (segments.start().to_be_bytes(), segments.end().checked_add(1).map(u32::to_be_bytes));
+    fn shares(
+        &self,
+        txn: &RoTxn<'_>,
+        segments: std::ops::RangeInclusive<u32>,
+    ) -> Result<Vec<(PinKey, PinnedRange)>, StoreError> {
+        let (first, end) =
+            (segments.start().to_be_bytes(), segments.end().checked_add(1).map(u32::to_be_bytes));
         let end = end.as_ref().map_or(Bound::Unbounded, |end| Bound::Excluded(&end[..]));
-        let rows = self.kept.range(txn, &(Bound::Included(&first[..]), end)).map_err(|error| self.fail(error))?;
+        let rows = self
+            .kept
+            .range(txn, &(Bound::Included(&first[..]), end))
+            .map_err(|error| self.fail(error))?;
         let read = |row: heed::Result<(&[u8], &[u8])>| {
             let (key, sealed) = row.map_err(|error| self.fail(error))?;
-            let share = PinKey::from_bytes(key).zip(unseal(key, sealed).and_then(PinnedRange::from_bytes));
+            let share =
+                PinKey::from_bytes(key).zip(unseal(key, sealed).and_then(PinnedRange::from_bytes));
             share.ok_or_else(|| StoreError::CorruptRow { table: "kept", key: key.to_owned() })
         };
         rows.map(read).collect()
@@ -165,13 +203,21 @@ impl Environment {
 
     fn share(&self, txn: &RoTxn<'_>, part: PinKey) -> Result<Option<PinnedRange>, StoreError> {
         let key = part.to_bytes();
-        let Some(sealed) = self.kept.get(txn, &key).map_err(|error| self.fail(error))? else { return Ok(None) };
+        let Some(sealed) = self.kept.get(txn, &key).map_err(|error| self.fail(error))? else {
+            return Ok(None);
+        };
         let share = unseal(&key, sealed).and_then(PinnedRange::from_bytes);
         share.map(Some).ok_or_else(|| StoreError::CorruptRow { table: "kept", key: key.to_vec() })
     }
 
-    fn put_share(&self, txn: &mut RwTxn<'_>, part: PinKey, share: PinnedRange) -> Result<(), StoreError> {
-        put_sealed(self.kept, txn, &part.to_bytes(), &share.to_bytes()).map_err(|error| self.fail(error))
+    fn put_share(
+        &self,
+        txn: &mut RwTxn<'_>,
+        part: PinKey,
+        share: PinnedRange,
+    ) -> Result<(), StoreError> {
+        put_sealed(self.kept, txn, &part.to_bytes(), &share.to_bytes())
+            .map_err(|error| self.fail(error))
     }
 
     fn forget_share(&self, txn: &mut RwTxn<'_>, part: PinKey) -> Result<(), StoreError> {
@@ -182,9 +228,11 @@ impl Environment {
     pub(super) fn keep(&self, txn: &mut RwTxn<'_>, staying: PinPlan) -> Result<(), StoreError> {
         for (part, added) in staying.shares {
             let share = match self.share(txn, part)? {
-                Some(PinnedRange { first, last, bytes }) => {
-                    PinnedRange { first: first.min(added.first), last: last.max(added.last), bytes: bytes + added.bytes }
-                }
+                Some(PinnedRange { first, last, bytes }) => PinnedRange {
+                    first: first.min(added.first),
+                    last: last.max(added.last),
+                    bytes: bytes + added.bytes,
+                },
                 None => added,
             };
             self.put_share(txn, part, share)?;
@@ -193,10 +241,18 @@ impl Environment {
     }
 
     /// Subtracts the bytes of removed messages.
-    pub(super) fn take_off(&self, txn: &mut RwTxn<'_>, removed: BTreeMap<PinKey, u64>) -> Result<(), StoreError> {
+    pub(super) fn take_off(
+        &self,
+        txn: &mut RwTxn<'_>,
+        removed: BTreeMap<PinKey, u64>,
+    ) -> Result<(), StoreError> {
         for (part, bytes) in removed {
             if let Some(share) = self.share(txn, part)? {
-                self.put_share(txn, part, PinnedRange { bytes: share.bytes.saturating_sub(bytes), ..share })?;
+                self.put_share(
+                    txn,
+                    part,
+                    PinnedRange { bytes: share.bytes.saturating_sub(bytes), ..share },
+                )?;
             }
         }
         Ok(())
@@ -205,22 +261,38 @@ impl Environment {
     /// Forgets what stays of a queue that is dropped.
     pub(super) fn forget_queue(&self, txn: &mut RwTxn<'_>, queue: u32) -> Result<(), StoreError> {
         let shares = self.shares(txn, 0..=u32::MAX)?;
-        shares.into_iter().filter(|(part, _)| part.queue == queue).try_for_each(|(part, _)| self.forget_share(txn, part))
+        shares
+            .into_iter()
+            .filter(|(part, _)| part.queue == queue)
+            .try_for_each(|(part, _)| self.forget_share(txn, part))
     }
 
-    /// Copies what is left in closed segments that are hardly used, and forgets those in which nothing is left. After a crash in between the next
-    /// checkpoint goes on.
-    pub(super) fn give_back_sparse(&self, open: u32, payloads: &dyn Payloads, chunk_bytes: usize) -> Result<(), StoreError> {
+    /// Copies what is left in closed segments that are hardly used, and forgets those in which
+    /// nothing is left. After a crash in between the next checkpoint goes on.
+    pub(super) fn give_back_sparse(
+        &self,
+        open: u32,
+        payloads: &dyn Payloads,
+        chunk_bytes: usize,
+    ) -> Result<(), StoreError> {
         let txn = self.read()?;
         let kept = self.kept_segments(&txn)?;
         drop(txn);
-        let is_sparse = |(segment, left): &(u32, u64)| *left == 0 || *segment < open && *left * SPARSE < u64::from(self.segment_bytes);
-        let sparse: Vec<u32> = kept.into_iter().filter(is_sparse).map(|(segment, _)| segment).collect();
+        let is_sparse = |(segment, left): &(u32, u64)| {
+            *left == 0 || *segment < open && *left * SPARSE < u64::from(self.segment_bytes)
+        };
+        let sparse: Vec<u32> =
+            kept.into_iter().filter(is_sparse).map(|(segment, _)| segment).collect();
         self.give_back(&sparse, payloads, chunk_bytes)
     }
 
     /// Copies what is left in these segments into the store.
-    pub(super) fn give_back(&self, segments: &[u32], payloads: &dyn Payloads, chunk_bytes: usize) -> Result<(), StoreError> {
+    pub(super) fn give_back(
+        &self,
+        segments: &[u32],
+        payloads: &dyn Payloads,
+        chunk_bytes: usize,
+    ) -> Result<(), StoreError> {
         if segments.is_empty() {
             return Ok(());
         }
@@ -241,7 +313,13 @@ impl Environment {
     }
 
     /// Copies what stays of a part. Returns the bytes.
-    fn copy(&self, txn: &mut RwTxn<'_>, part: PinKey, share: PinnedRange, payloads: &dyn Payloads) -> Result<usize, StoreError> {
+    fn copy(
+        &self,
+        txn: &mut RwTxn<'_>,
+        part: PinKey,
+        share: PinnedRange,
+        payloads: &dyn Payloads,
+    ) -> Result<usize, StoreError> {
         let mut copied = 0;
         let mut key = part.key(share.first);
         while key.number <= share.last {
@@ -256,7 +334,9 @@ impl Environment {
                 },
                 block => block?,
             };
-            let Some(block) = block.filter(|block| block.first().number <= share.last) else { break };
+            let Some(block) = block.filter(|block| block.first().number <= share.last) else {
+                break;
+            };
             key.number = block.end();
             if block.locations().iter().all(|location| location.segment != part.segment) {
                 continue;
@@ -283,9 +363,11 @@ fn copied_blocks(
     payloads: &dyn Payloads,
 ) -> Result<Vec<BlockBuilder>, StoreError> {
     let locations = block.locations();
-    let here = |location: &Location| if location.segment == segment { *location } else { Location::GAP };
+    let here =
+        |location: &Location| if location.segment == segment { *location } else { Location::GAP };
     let copied: Vec<Location> = locations.iter().map(here).collect();
-    let (mut blocks, mut builder, mut reader) = (Vec::new(), BlockBuilder::new(), SpanReader::new(payloads));
+    let (mut blocks, mut builder, mut reader) =
+        (Vec::new(), BlockBuilder::new(), SpanReader::new(payloads));
     for (at, index) in (0..block.count()).enumerate() {
         let location = locations[at];
         if location.len == 0 || removed.is_some_and(|bits| is_removed(bits, index)) {
@@ -293,7 +375,8 @@ fn copied_blocks(
         }
         let key = MessageKey { number: block.first().number + u64::from(index), ..block.first() };
         let payload = if copied[at].len > 0 { Some(reader.read(&copied[at..])?) } else { None };
-        let fits = payload.map_or_else(|| builder.fits_location(key), |payload| builder.fits(key, payload.len()));
+        let fits = payload
+            .map_or_else(|| builder.fits_location(key), |payload| builder.fits(key, payload.len()));
         if !fits {
             blocks.push(std::mem::replace(&mut builder, BlockBuilder::new()));
         }
@@ -301,7 +384,8 @@ fn copied_blocks(
             None => builder.push_location(key, location),
             Some(Ok(payload)) => builder.push(key, &payload),
             Some(Err(rest)) => {
-                tracing::error!(message = %key, ?location, "A MESSAGE WAS DAMAGED IN THE JOURNAL; it will not be delivered");
+                tracing::error!(message = %key, ?location, "A MESSAGE WAS DAMAGED IN THE JOURNAL; \
+                    it will not be delivered");
                 builder.push_damaged(key, rest);
             }
         }

@@ -11,8 +11,12 @@ use super::*;
 
 const SEGMENT_BYTES: usize = 64 << 10;
 
-const OPTIONS: StoreOptions =
-    StoreOptions { map_bytes: 1 << 30, chunk_bytes: 32 << 10, sync_delay: std::time::Duration::ZERO, segment_bytes: 64 << 10 };
+const OPTIONS: StoreOptions = StoreOptions {
+    map_bytes: 1 << 30,
+    chunk_bytes: 32 << 10,
+    sync_delay: std::time::Duration::ZERO,
+    segment_bytes: 64 << 10,
+};
 
 /// Segments by number; the last one is written to.
 #[derive(Clone, Default)]
@@ -21,12 +25,19 @@ struct Journal(Arc<Mutex<BTreeMap<u32, Vec<u8>>>>);
 impl Journal {
     fn append(&self, payload: &[u8]) -> Location {
         let mut segments = self.0.lock().unwrap();
-        let last = segments.last_key_value().map_or((0, SEGMENT_BYTES), |(number, segment)| (*number, segment.len()));
+        let last = segments
+            .last_key_value()
+            .map_or((0, SEGMENT_BYTES), |(number, segment)| (*number, segment.len()));
         let number = if last.1 + payload.len() > SEGMENT_BYTES { last.0 + 1 } else { last.0 };
         let segment = segments.entry(number).or_default();
         let offset = u32::try_from(segment.len()).unwrap();
         segment.extend_from_slice(payload);
-        Location { segment: number, offset, len: u32::try_from(payload.len()).unwrap(), crc: crc32c::crc32c(payload) }
+        Location {
+            segment: number,
+            offset,
+            len: u32::try_from(payload.len()).unwrap(),
+            crc: crc32c::crc32c(payload),
+        }
     }
 
     fn open_segment(&self) -> Option<u32> {
@@ -47,7 +58,9 @@ impl Journal {
 impl Payloads for Journal {
     fn read(&self, location: Location, out: &mut Vec<u8>) -> io::Result<()> {
         let segments = self.0.lock().unwrap();
-        let segment = segments.get(&location.segment).ok_or_else(|| io::Error::other("the segment was reused"))?;
+        let segment = segments
+            .get(&location.segment)
+            .ok_or_else(|| io::Error::other("the segment was reused"))?;
         let start = location.offset as usize;
         out.clear();
         out.extend_from_slice(&segment[start..start + location.len as usize]);
@@ -67,14 +80,16 @@ fn payload(key: MessageKey, bytes: usize) -> Vec<u8> {
 
 /// Writes messages of a queue to the journal.
 fn run(journal: &Journal, first: MessageKey, sizes: &[usize]) -> MessageRange {
-    let append = |(number, bytes): (u64, &usize)| journal.append(&payload(first.at(number), *bytes));
+    let append =
+        |(number, bytes): (u64, &usize)| journal.append(&payload(first.at(number), *bytes));
     MessageRange { first, locations: (first.number..).zip(sizes).map(append).collect() }
 }
 
 /// What a queue has.
 fn read(store: &Store, journal: &Journal, queue: u32) -> BTreeMap<MessageKey, Vec<u8>> {
     let reader = store.reader().beside(journal.clone());
-    let (mut found, mut in_order) = (BTreeMap::new(), crate::store::MessageReader::new(reader.clone()));
+    let (mut found, mut in_order) =
+        (BTreeMap::new(), crate::store::MessageReader::new(reader.clone()));
     let read = store.snapshot().unwrap().beside(journal.clone()).read(|piece| {
         if let crate::store::Piece::Message(key, bytes) = piece
             && key.queue == queue
@@ -101,16 +116,24 @@ fn large_messages_are_found_whatever_is_removed_and_their_segments_are_given_bac
         let mut model: BTreeMap<MessageKey, (Vec<u8>, Location)> = BTreeMap::new();
         let mut next = [0; 3];
         for round in 1..25 {
-            let mut checkpoint = Checkpoint { applied: Applied { term: 1, index: round, crc: 0 }, ..Checkpoint::default() };
+            let mut checkpoint = Checkpoint {
+                applied: Applied { term: 1, index: round, crc: 0 },
+                ..Checkpoint::default()
+            };
             for (queue, next) in (0..).zip(&mut next) {
                 if random.random_ratio(1, 3) {
                     continue;
                 }
                 let large = if random.random_ratio(3, 4) { 2_000..9_000 } else { 30..600 };
-                let sizes: Vec<usize> = (0..random.random_range(1..40)).map(|_| random.random_range(large.clone())).collect();
+                let sizes: Vec<usize> = (0..random.random_range(1..40))
+                    .map(|_| random.random_range(large.clone()))
+                    .collect();
                 let run = run(&journal, key(queue, *next), &sizes);
                 for (number, (bytes, location)) in (*next..).zip(sizes.iter().zip(&run.locations)) {
-                    model.insert(key(queue, number), (payload(key(queue, number), *bytes), *location));
+                    model.insert(
+                        key(queue, number),
+                        (payload(key(queue, number), *bytes), *location),
+                    );
                 }
                 *next += sizes.len() as u64;
                 checkpoint.messages.push(run);
@@ -136,12 +159,26 @@ fn large_messages_are_found_whatever_is_removed_and_their_segments_are_given_bac
             }
             assert_eq!(store.kept_segments().unwrap(), done.kept);
             for queue in 0..3 {
-                let expected = model.iter().filter(|(key, _)| key.queue == queue).map(|(key, (payload, _))| (*key, payload.clone()));
-                assert!(read(&store, &journal, queue) == expected.collect(), "seed {seed}, round {round}, queue {queue}");
+                let expected = model
+                    .iter()
+                    .filter(|(key, _)| key.queue == queue)
+                    .map(|(key, (payload, _))| (*key, payload.clone()));
+                assert!(
+                    read(&store, &journal, queue) == expected.collect(),
+                    "seed {seed}, round {round}, queue {queue}"
+                );
             }
-            for segment in done.kept.iter().filter(|segment| Some(**segment) != journal.open_segment()) {
-                let left = model.values().filter(|(_, location)| location.segment == *segment).map(|(payload, _)| payload.len());
-                assert!(left.sum::<usize>() * 4 >= SEGMENT_BYTES, "seed {seed}, round {round}: hardly anything is left in {segment}");
+            for segment in
+                done.kept.iter().filter(|segment| Some(**segment) != journal.open_segment())
+            {
+                let left = model
+                    .values()
+                    .filter(|(_, location)| location.segment == *segment)
+                    .map(|(payload, _)| payload.len());
+                assert!(
+                    left.sum::<usize>() * 4 >= SEGMENT_BYTES,
+                    "seed {seed}, round {round}: hardly anything is left in {segment}"
+                );
             }
             stayed += done.kept.len();
         }
@@ -149,8 +186,14 @@ fn large_messages_are_found_whatever_is_removed_and_their_segments_are_given_bac
         assert!(store.kept_segments().unwrap().is_empty());
         journal.recycle(&BTreeSet::new());
         for queue in 0..3 {
-            let expected = model.iter().filter(|(key, _)| key.queue == queue).map(|(key, (payload, _))| (*key, payload.clone()));
-            assert!(read(&store, &journal, queue) == expected.collect(), "seed {seed}: all is in the store");
+            let expected = model
+                .iter()
+                .filter(|(key, _)| key.queue == queue)
+                .map(|(key, (payload, _))| (*key, payload.clone()));
+            assert!(
+                read(&store, &journal, queue) == expected.collect(),
+                "seed {seed}: all is in the store"
+            );
         }
     }
     assert!(stayed > 1_000, "{stayed}");
@@ -162,7 +205,11 @@ fn a_damaged_message_in_the_journal_is_named_and_the_others_are_read() {
     let store = Store::open(dir.path(), OPTIONS).unwrap();
     let run = run(&journal, key(1, 0), &[5_000; 12]);
     let damaged = run.locations[4];
-    let checkpoint = Checkpoint { messages: vec![run], open_segment: journal.open_segment(), ..Checkpoint::default() };
+    let checkpoint = Checkpoint {
+        messages: vec![run],
+        open_segment: journal.open_segment(),
+        ..Checkpoint::default()
+    };
     assert_eq!(store.checkpoint(checkpoint, &journal).unwrap().kept.len(), 1);
     journal.flip(damaged);
     let reader = store.reader().beside(journal.clone());
@@ -174,7 +221,10 @@ fn a_damaged_message_in_the_journal_is_named_and_the_others_are_read() {
     }
     assert_eq!(reader.remains(key(1, 4)).unwrap().len(), 5_000);
     store.copy_kept(&journal).unwrap();
-    assert!(matches!(reader.read(key(1, 4)), Err(StoreError::CorruptMessage(_))), "it does not get a checksum that matches");
+    assert!(
+        matches!(reader.read(key(1, 4)), Err(StoreError::CorruptMessage(_))),
+        "it does not get a checksum that matches"
+    );
     assert_eq!(reader.read(key(1, 5)).unwrap(), Some(payload(key(1, 5), 5_000)));
 }
 
@@ -190,11 +240,25 @@ fn a_node_has_a_format_of_its_own_only_while_messages_stay_in_its_journal() {
     for (queue, noted) in [(1, 1), (2, 4)] {
         let rows = vec![qwerq_core::RowChange::Put { key: NODE_ROW.to_vec(), value: Vec::new() }];
         let messages = vec![run(&journal, key(queue, 0), &[5_000; 12])];
-        store.checkpoint(Checkpoint { rows, messages, open_segment: journal.open_segment(), ..Checkpoint::default() }, &journal).unwrap();
+        store
+            .checkpoint(
+                Checkpoint {
+                    rows,
+                    messages,
+                    open_segment: journal.open_segment(),
+                    ..Checkpoint::default()
+                },
+                &journal,
+            )
+            .unwrap();
         store.note_format(qwerq_core::Format(noted)).unwrap();
         assert_eq!(seen_by_older(), 7);
         journal.append(&[0; SEGMENT_BYTES]);
-        let dropped = Checkpoint { dropped_queues: vec![queue], open_segment: journal.open_segment(), ..Checkpoint::default() };
+        let dropped = Checkpoint {
+            dropped_queues: vec![queue],
+            open_segment: journal.open_segment(),
+            ..Checkpoint::default()
+        };
         store.checkpoint(dropped, &journal).unwrap();
         assert_eq!(seen_by_older(), noted, "what the journal needs is not forgotten");
     }
@@ -218,7 +282,12 @@ fn the_format_is_the_first_ones_while_nothing_stays_in_the_journal() {
     assert_eq!(format(), 3);
     let removed = vec![RemovedRange { queue: 1, space: MessageKey::LIVE, numbers: 0..12 }];
     journal.append(&[0; SEGMENT_BYTES]);
-    let done = store.checkpoint(Checkpoint { removed, open_segment: journal.open_segment(), ..Checkpoint::default() }, &journal).unwrap();
+    let done = store
+        .checkpoint(
+            Checkpoint { removed, open_segment: journal.open_segment(), ..Checkpoint::default() },
+            &journal,
+        )
+        .unwrap();
     assert!(done.kept.is_empty());
     assert_eq!(format(), 1);
 }

@@ -1,7 +1,9 @@
-//! A connection to PostgreSQL. Every statement has a time limit and commits by itself, and none leaves anything in the session, so that
-//! PgBouncer may hand each one to another server connection.
+//! A connection to PostgreSQL. Every statement has a time limit and commits by itself, and none
+//! leaves anything in the session, so that PgBouncer may hand each one to another server
+//! connection.
 //!
-//! `url.rs` reads the address, `tls.rs` encrypts, `tables.rs` names and checks the tables, and `problem.rs` words what goes wrong.
+//! `url.rs` reads the address, `tls.rs` encrypts, `tables.rs` names and checks the tables, and
+//! `problem.rs` words what goes wrong.
 
 mod problem;
 mod tables;
@@ -39,7 +41,8 @@ pub(crate) type Parameters<'a> = [(&'a (dyn ToSql + Sync), Type)];
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Database")]
 pub(crate) struct DatabaseArgs {
-    /// URL of the database, such as postgres://USER:PASSWORD@HOST/NAME?sslmode=verify-full [default: the variable DATABASE_URL]
+    /// URL of the database, such as postgres://USER:PASSWORD@HOST/NAME?sslmode=verify-full
+    /// [default: the variable DATABASE_URL]
     #[arg(long, value_name = "URL", env = "QWERQ_DATABASE_URL", hide_env_values = true)]
     database_url: Option<Secret>,
     /// Schema of the tables [default: the URL's `schema`, or the user's search path]
@@ -51,17 +54,26 @@ impl DatabaseArgs {
     /// Reads the URL, and says which of its parameters have no effect.
     pub(crate) fn settings(&self) -> Result<Settings, Failure> {
         let variable = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
-        let given = self.database_url.as_ref().map(|url| url.expose().to_owned()).filter(|url| !url.is_empty());
+        let given = self
+            .database_url
+            .as_ref()
+            .map(|url| url.expose().to_owned())
+            .filter(|url| !url.is_empty());
         let Some(url) = given.or_else(|| variable("DATABASE_URL")) else {
-            return Err(Failure::usage("no database is named").next_step("give --database-url, or set QWERQ_DATABASE_URL or DATABASE_URL"));
+            return Err(Failure::usage("no database is named")
+                .next_step("give --database-url, or set QWERQ_DATABASE_URL or DATABASE_URL"));
         };
         let mut settings = Settings::parse(&url, &variable).map_err(|why| {
-            let form = "percent-encode the special characters of its password; `qwer-q outbox relay --help` shows a URL";
+            let form = "percent-encode the special characters of its password; `qwer-q outbox \
+                relay --help` shows a URL";
             Failure::usage(format!("the URL of the database {why}")).next_step(form)
         })?;
-        settings.schema = self.schema.clone().filter(|schema| !schema.is_empty()).or(settings.schema.take());
+        settings.schema =
+            self.schema.clone().filter(|schema| !schema.is_empty()).or(settings.schema.take());
         for name in &settings.ignored {
-            output::note(format!("warning: the parameter `{name}` of the database's URL has no effect"));
+            output::note(format!(
+                "warning: the parameter `{name}` of the database's URL has no effect"
+            ));
         }
         Ok(settings)
     }
@@ -85,12 +97,21 @@ pub(crate) struct Database {
 
 impl Database {
     /// Connects to the first server of the URL on which the user may do what `needs` says.
-    pub(crate) async fn open(settings: &Settings, needs: Needs, statement_timeout: Duration) -> Result<Database, Problem> {
+    pub(crate) async fn open(
+        settings: &Settings,
+        needs: Needs,
+        statement_timeout: Duration,
+    ) -> Result<Database, Problem> {
         let mut problems = Vec::new();
         for server in &settings.servers {
             let opened = async {
-                let connected = timeout(settings.connect_timeout, Database::connect(settings, server, statement_timeout)).await;
-                let database = connected.map_err(|_| Problem::silent(settings.connect_timeout))??;
+                let connected = timeout(
+                    settings.connect_timeout,
+                    Database::connect(settings, server, statement_timeout),
+                )
+                .await;
+                let database =
+                    connected.map_err(|_| Problem::silent(settings.connect_timeout))??;
                 tables::check(&database, needs).await?;
                 Ok::<Database, Problem>(database)
             };
@@ -103,7 +124,11 @@ impl Database {
     }
 
     /// Tries with and without TLS, as far as `sslmode` allows it and in the order of libpq.
-    async fn connect(settings: &Settings, server: &Server, statement_timeout: Duration) -> Result<Database, Problem> {
+    async fn connect(
+        settings: &Settings,
+        server: &Server,
+        statement_timeout: Duration,
+    ) -> Result<Database, Problem> {
         let mode = if server.is_socket() { Mode::Disable } else { settings.tls.mode };
         let (first, second) = match mode {
             Mode::Disable => (SslMode::Disable, None),
@@ -113,12 +138,17 @@ impl Database {
         };
         let encryption = Encryption::new(&settings.tls, mode, server)?;
         let mut config = settings.config.clone();
-        let mut connected = config.ssl_mode(first).connect_raw(server.dial().await?, encryption.clone()).await;
+        let mut connected =
+            config.ssl_mode(first).connect_raw(server.dial().await?, encryption.clone()).await;
         let other_way_may_do = |error: &tokio_postgres::Error| {
-            error.code().is_none_or(|code| [SqlState::INVALID_AUTHORIZATION_SPECIFICATION, SqlState::PROTOCOL_VIOLATION].contains(code))
+            error.code().is_none_or(|code| {
+                [SqlState::INVALID_AUTHORIZATION_SPECIFICATION, SqlState::PROTOCOL_VIOLATION]
+                    .contains(code)
+            })
         };
         if let Some(second) = second.filter(|_| connected.as_ref().is_err_and(other_way_may_do)) {
-            let again = config.ssl_mode(second).connect_raw(server.dial().await?, encryption.clone()).await;
+            let again =
+                config.ssl_mode(second).connect_raw(server.dial().await?, encryption.clone()).await;
             if !again.as_ref().is_err_and(other_way_may_do) {
                 connected = again;
             }
@@ -136,30 +166,52 @@ impl Database {
     }
 
     /// Runs a statement, and returns its rows.
-    pub(crate) async fn query(&self, statement: &str, parameters: &Parameters<'_>) -> Result<Vec<Row>, Problem> {
+    pub(crate) async fn query(
+        &self,
+        statement: &str,
+        parameters: &Parameters<'_>,
+    ) -> Result<Vec<Row>, Problem> {
         self.in_time(self.client.query_typed(statement, parameters)).await
     }
 
     /// Runs a statement, and returns how many rows it has changed.
-    pub(crate) async fn execute(&self, statement: &str, parameters: &Parameters<'_>) -> Result<u64, Problem> {
+    pub(crate) async fn execute(
+        &self,
+        statement: &str,
+        parameters: &Parameters<'_>,
+    ) -> Result<u64, Problem> {
         self.in_time(self.client.execute_typed(statement, parameters)).await
     }
 
     /// Runs several statements in one round trip and one transaction, and returns their first row.
-    pub(crate) async fn first_row_of(&self, statements: &str) -> Result<Option<SimpleQueryRow>, Problem> {
+    pub(crate) async fn first_row_of(
+        &self,
+        statements: &str,
+    ) -> Result<Option<SimpleQueryRow>, Problem> {
         let messages = self.in_time(self.client.simple_query(statements)).await?;
-        Ok(messages.into_iter().find_map(|message| if let SimpleQueryMessage::Row(row) = message { Some(row) } else { None }))
+        Ok(messages.into_iter().find_map(|message| {
+            if let SimpleQueryMessage::Row(row) = message { Some(row) } else { None }
+        }))
     }
 
-    async fn in_time<T>(&self, statement: impl Future<Output = Result<T, tokio_postgres::Error>>) -> Result<T, Problem> {
+    async fn in_time<T>(
+        &self,
+        statement: impl Future<Output = Result<T, tokio_postgres::Error>>,
+    ) -> Result<T, Problem> {
         if let Ok(outcome) = timeout(self.statement_timeout, statement).await {
             return outcome.map_err(Problem::from);
         }
-        // A statement that waits for a lock outlives its connection, and each new attempt would leave another one behind.
+        // A statement that waits for a lock outlives its connection, and each new attempt would
+        // leave another one behind.
         let cancel = async {
             let socket = self.server.dial().await.ok()?;
-            self.client.cancel_token().cancel_query_raw(socket, self.encryption.clone()).await.ok()?;
-            // The server answers this once the statement has ended. PgBouncer forgets the request if its client leaves earlier.
+            self.client
+                .cancel_token()
+                .cancel_query_raw(socket, self.encryption.clone())
+                .await
+                .ok()?;
+            // The server answers this once the statement has ended. PgBouncer forgets the request
+            // if its client leaves earlier.
             self.client.check_connection().await.ok()
         };
         // A server that is gone cancels nothing.
@@ -181,7 +233,9 @@ impl Server {
             let socket = UnixStream::connect(format!("{}/.s.PGSQL.{}", self.host, self.port)).await;
             return Ok(Box::new(socket.map_err(|error| Problem::unreachable(&error))?));
         }
-        let socket = TcpStream::connect((self.host.as_str(), self.port)).await.map_err(|error| Problem::unreachable(&error))?;
+        let socket = TcpStream::connect((self.host.as_str(), self.port))
+            .await
+            .map_err(|error| Problem::unreachable(&error))?;
         socket.set_nodelay(true).map_err(|error| Problem::unreachable(&error))?;
         Ok(Box::new(socket))
     }

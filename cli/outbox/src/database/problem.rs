@@ -10,11 +10,12 @@ use qwerq_tls::CertificateRefused;
 use tokio_postgres::error::{DbError, SqlState};
 
 /// What to do about tables that are not there.
-pub(super) const CREATE_TABLES: &str =
-    "create the tables with the statements of `qwer-q outbox sql`; if they are in another schema, name it with --schema";
+pub(super) const CREATE_TABLES: &str = "create the tables with the statements of `qwer-q outbox \
+    sql`; if they are in another schema, name it with --schema";
 
 /// What to do about a server that takes no writes.
-pub(super) const NAME_PRIMARY: &str = "name the primary server in the URL; after a failover, wait until there is one";
+pub(super) const NAME_PRIMARY: &str =
+    "name the primary server in the URL; after a failover, wait until there is one";
 
 /// A failure, and whether it passes by itself.
 #[derive(Debug)]
@@ -35,12 +36,17 @@ impl Problem {
 
     pub(super) fn unreachable(error: &dyn Display) -> Problem {
         let failure = Failure::unreachable(format!("cannot reach the database: {error}"));
-        Problem::passing(failure.next_step("check that PostgreSQL runs, and the host and the port of the URL"))
+        Problem::passing(
+            failure.next_step("check that PostgreSQL runs, and the host and the port of the URL"),
+        )
     }
 
     pub(super) fn silent(waited: Duration) -> Problem {
-        let failure = Failure::unreachable(format!("the database does not answer within {waited:?}"));
-        Problem::passing(failure.next_step("check the network, and whether a transaction holds a lock on the tables of the outbox"))
+        let failure =
+            Failure::unreachable(format!("the database does not answer within {waited:?}"));
+        Problem::passing(failure.next_step(
+            "check the network, and whether a transaction holds a lock on the tables of the outbox",
+        ))
     }
 
     /// The same with the server that has it.
@@ -50,7 +56,10 @@ impl Problem {
 
     /// The problems of two servers as one.
     pub(super) fn and(self, other: Problem) -> Problem {
-        Problem { failure: self.failure.context(other.failure.sentence()), lasts: self.lasts && other.lasts }
+        Problem {
+            failure: self.failure.context(other.failure.sentence()),
+            lasts: self.lasts && other.lasts,
+        }
     }
 }
 
@@ -69,16 +78,27 @@ impl From<tokio_postgres::Error> for Problem {
         let Some(cause) = cause.downcast_ref::<io::Error>() else {
             // The driver has no type for these errors.
             let step = match cause.to_string().as_str() {
-                "server does not support TLS" => "switch on `ssl` in PostgreSQL; the URL's sslmode forbids a connection without TLS",
+                "server does not support TLS" => {
+                    "switch on `ssl` in PostgreSQL; the URL's sslmode forbids a connection \
+                     without TLS"
+                }
                 "password missing" => "put the password into the URL, or into PGPASSWORD",
-                "server did not use channel binding" => "use TLS and a SCRAM password, or take channel_binding=require out of the URL",
-                _ => "check that the URL names a server of PostgreSQL with the tables of `qwer-q outbox sql`",
+                "server did not use channel binding" => {
+                    "use TLS and a SCRAM password, or take channel_binding=require out of the URL"
+                }
+                _ => {
+                    "check that the URL names a server of PostgreSQL with the tables of `qwer-q \
+                     outbox sql`"
+                }
             };
-            return Problem::lasting(Failure::failed(format!("cannot use the database: {cause}")).next_step(step));
+            return Problem::lasting(
+                Failure::failed(format!("cannot use the database: {cause}")).next_step(step),
+            );
         };
         match cause.get_ref().and_then(|inner| inner.downcast_ref::<CertificateRefused>()) {
             Some(refused) => Problem::lasting(Failure::failed(format!("{} {}", refused.subject, refused.reason)).next_step(
-                "add sslrootcert=FILE with the certificate of its authority to the URL, and use a host that the certificate names",
+                "add sslrootcert=FILE with the certificate of its authority to the URL, and use a \
+                 host that the certificate names",
             )),
             None => Problem::unreachable(cause),
         }
@@ -90,8 +110,12 @@ fn refused(refusal: &DbError) -> Problem {
     let failure = Failure::failed(format!("the database says: {}", refusal.message()));
     let code = refusal.code();
     // PgBouncer has one code for all that it refuses.
-    let pooler_says = |words: &str| *code == SqlState::PROTOCOL_VIOLATION && refusal.message().contains(words);
-    let step = if code.code().starts_with("28") || pooler_says("authentication failed") || pooler_says("SSL required") {
+    let pooler_says =
+        |words: &str| *code == SqlState::PROTOCOL_VIOLATION && refusal.message().contains(words);
+    let step = if code.code().starts_with("28")
+        || pooler_says("authentication failed")
+        || pooler_says("SSL required")
+    {
         "check the user, the password and the sslmode of the URL, and the server's pg_hba.conf"
     } else if *code == SqlState::INVALID_CATALOG_NAME || pooler_says("no such database") {
         "check the name of the database in the URL"

@@ -1,7 +1,7 @@
 //! The names of the tables, and the check that a user may work with them.
 //!
-//! The check comes before any work. A relay that could publish and not delete would send rows again and again, and row security hides rows
-//! without an error.
+//! The check comes before any work. A relay that could publish and not delete would send rows again
+//! and again, and row security hides rows without an error.
 
 use qwerq_cli_support::failure::Failure;
 use tokio_postgres::types::Type;
@@ -31,7 +31,9 @@ pub(crate) struct Tables {
 impl Tables {
     /// Those of a schema, or of the search path.
     pub(super) fn of(schema: Option<&str>) -> Tables {
-        let outbox = schema.map_or_else(String::new, |schema| format!("\"{}\".", schema.replace('"', "\"\""))) + "qwerq_outbox";
+        let outbox = schema
+            .map_or_else(String::new, |schema| format!("\"{}\".", schema.replace('"', "\"\"")))
+            + "qwerq_outbox";
         Tables { refused: format!("{outbox}_refused"), lease: format!("{outbox}_lease"), outbox }
     }
 
@@ -50,24 +52,36 @@ const FACTS: &str = "\
         array_to_string(array(select kind from unnest(string_to_array($2, ', ')) kind where not has_table_privilege(found, kind)), ', ')
     from to_regclass($1) found";
 
-/// Fails unless the tables are there, the user has the rights and sees all rows, and the server takes writes if those are needed.
+/// Fails unless the tables are there, the user has the rights and sees all rows, and the server
+/// takes writes if those are needed.
 pub(super) async fn check(database: &Database, needs: Needs) -> Result<(), Problem> {
     let mut grants = Vec::new();
     for (table, rights) in needs {
         let name = database.tables.name(*table);
         for facts in database.query(FACTS, &[(&name, Type::TEXT), (rights, Type::TEXT)]).await? {
-            let (user, catalog, lacking): (&str, &str, &str) = (facts.try_get(0)?, facts.try_get(1)?, facts.try_get(5)?);
-            let (is_read_only, is_there, hides_rows): (bool, bool, bool) = (facts.try_get(2)?, facts.try_get(3)?, facts.try_get(4)?);
+            let (user, catalog, lacking): (&str, &str, &str) =
+                (facts.try_get(0)?, facts.try_get(1)?, facts.try_get(5)?);
+            let (is_read_only, is_there, hides_rows): (bool, bool, bool) =
+                (facts.try_get(2)?, facts.try_get(3)?, facts.try_get(4)?);
             if is_read_only && *rights != "select" {
-                return Err(Problem::passing(Failure::failed("the database is read-only").next_step(NAME_PRIMARY)));
+                return Err(Problem::passing(
+                    Failure::failed("the database is read-only").next_step(NAME_PRIMARY),
+                ));
             }
             if !is_there {
-                let failure = Failure::failed(format!("the user {user} finds no table {name} in the database {catalog}"));
+                let failure = Failure::failed(format!(
+                    "the user {user} finds no table {name} in the database {catalog}"
+                ));
                 return Err(Problem::lasting(failure.next_step(CREATE_TABLES)));
             }
             if hides_rows {
-                let failure = Failure::failed(format!("row security may hide rows of {name} from the user {user}"));
-                let step = format!("run `alter role {user} bypassrls` or `alter table {name} disable row level security`");
+                let failure = Failure::failed(format!(
+                    "row security may hide rows of {name} from the user {user}"
+                ));
+                let step = format!(
+                    "run `alter role {user} bypassrls` or `alter table {name} disable row level \
+                     security`"
+                );
                 return Err(Problem::lasting(failure.next_step(step)));
             }
             if !lacking.is_empty() {
@@ -79,5 +93,7 @@ pub(super) async fn check(database: &Database, needs: Needs) -> Result<(), Probl
         return Ok(());
     }
     let failure = Failure::failed("the user lacks rights on the tables of the outbox");
-    Err(Problem::lasting(failure.next_step(format!("run this as their owner: {}", grants.join(" ")))))
+    Err(Problem::lasting(
+        failure.next_step(format!("run this as their owner: {}", grants.join(" "))),
+    ))
 }

@@ -1,4 +1,5 @@
-//! TLS to PostgreSQL: what each `sslmode` checks, and the stream that the driver gets. `qwerq-tls` reads and judges the certificates.
+//! TLS to PostgreSQL: what each `sslmode` checks, and the stream that the driver gets. `qwerq-tls`
+//! reads and judges the certificates.
 
 use std::io;
 use std::path::PathBuf;
@@ -49,23 +50,41 @@ pub(super) struct Encryption {
 
 impl Encryption {
     /// Reads the files each time, so that a new connection uses renewed ones.
-    pub(super) fn new(settings: &TlsSettings, mode: Mode, server: &Server) -> Result<Encryption, Problem> {
-        let unusable = |why: String| Problem::lasting(Failure::usage(why).next_step("check sslrootcert, sslcert and sslkey of the URL"));
+    pub(super) fn new(
+        settings: &TlsSettings,
+        mode: Mode,
+        server: &Server,
+    ) -> Result<Encryption, Problem> {
+        let unusable = |why: String| {
+            Problem::lasting(
+                Failure::usage(why).next_step("check sslrootcert, sslcert and sslkey of the URL"),
+            )
+        };
         let of_file = |error: FileError| unusable(error.to_string());
         let files = settings.identity.as_ref().filter(|_| mode != Mode::Disable);
-        let identity = files.map(|(certificate, key)| Identity::read(certificate, key)).transpose().map_err(of_file)?;
+        let identity = files
+            .map(|(certificate, key)| Identity::read(certificate, key))
+            .transpose()
+            .map_err(of_file)?;
         let trust = || match &settings.authorities {
             Some(file) => Trust::file(file).map_err(of_file),
             None => Trust::system().map_err(|_| {
-                let failure = Failure::usage("this system has no authorities by which the database's certificate could be checked");
-                Problem::lasting(failure.next_step("add sslrootcert=FILE with the certificate of its authority to the URL"))
+                let failure = Failure::usage(
+                    "this system has no authorities by which the \
+                    database's certificate could be checked",
+                );
+                Problem::lasting(failure.next_step(
+                    "add sslrootcert=FILE with the certificate of \
+                    its authority to the URL",
+                ))
             }),
         };
         let config = match mode {
             Mode::VerifyFull => trust()?.client(identity.as_ref()).map_err(of_file)?,
             Mode::VerifyCa => trust()?.client_of_any_name(identity.as_ref()).map_err(of_file)?,
             Mode::Disable | Mode::Allow | Mode::Prefer | Mode::Require => {
-                Trust::any_certificate(identity.as_ref(), settings.binds_channel).map_err(|error| unusable(error.to_string()))?
+                Trust::any_certificate(identity.as_ref(), settings.binds_channel)
+                    .map_err(|error| unusable(error.to_string()))?
             }
         };
         Ok(Encryption { config, host: server.host.clone() })
@@ -80,7 +99,11 @@ impl TlsConnect<Box<dyn Socket>> for Encryption {
     fn connect(self, socket: Box<dyn Socket>) -> Self::Future {
         Box::pin(async move {
             let name: ServerName<'static> = qwerq_tls::server_name(&format!("{}:0", self.host))?;
-            TlsConnector::from(self.config).connect(name, socket).await.map(Encrypted).map_err(qwerq_tls::explained)
+            TlsConnector::from(self.config)
+                .connect(name, socket)
+                .await
+                .map(Encrypted)
+                .map_err(qwerq_tls::explained)
         })
     }
 }
@@ -91,18 +114,28 @@ pub(super) struct Encrypted(tokio_rustls::client::TlsStream<Box<dyn Socket>>);
 impl TlsStream for Encrypted {
     fn channel_binding(&self) -> ChannelBinding {
         let certificate = self.0.get_ref().1.peer_certificates().and_then(|chain| chain.first());
-        certificate.and_then(qwerq_tls::end_point_hash).map_or_else(ChannelBinding::none, ChannelBinding::tls_server_end_point)
+        certificate
+            .and_then(qwerq_tls::end_point_hash)
+            .map_or_else(ChannelBinding::none, ChannelBinding::tls_server_end_point)
     }
 }
 
 impl AsyncRead for Encrypted {
-    fn poll_read(mut self: Pin<&mut Self>, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
         Pin::new(&mut self.0).poll_read(context, buffer)
     }
 }
 
 impl AsyncWrite for Encrypted {
-    fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.0).poll_write(context, bytes)
     }
 

@@ -1,7 +1,8 @@
-//! The address of a database as people have it: a URL of libpq, Prisma, SQLAlchemy, JDBC or node-postgres, or libpq's `key=value` words.
+//! The address of a database as people have it: a URL of libpq, Prisma, SQLAlchemy, JDBC or
+//! node-postgres, or libpq's `key=value` words.
 //!
-//! The driver's own parser refuses `sslmode=verify-full` and every parameter of another tool. No error here quotes a value: with a
-//! misplaced character, any part may be a piece of the password.
+//! The driver's own parser refuses `sslmode=verify-full` and every parameter of another tool. No
+//! error here quotes a value: with a misplaced character, any part may be a piece of the password.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -28,7 +29,8 @@ const VARIABLES: [(&str, &str); 10] = [
     ("channel_binding", "PGCHANNELBINDING"),
 ];
 
-/// The beginnings of parameters that tune another tool's pool or driver, or ask for what is done anyway. They need no warning.
+/// The beginnings of parameters that tune another tool's pool or driver, or ask for what is done
+/// anyway. They need no warning.
 const HARMLESS: [&str; 16] = [
     "client_encoding",
     "connection_limit",
@@ -89,23 +91,37 @@ impl fmt::Display for Server {
 
 impl Settings {
     /// Reads an address. The error continues the sentence "the URL of the database".
-    pub(super) fn parse(text: &str, variable: &dyn Fn(&str) -> Option<String>) -> Result<Settings, String> {
+    pub(super) fn parse(
+        text: &str,
+        variable: &dyn Fn(&str) -> Option<String>,
+    ) -> Result<Settings, String> {
         let text = text.trim_start_matches('\u{feff}').trim();
         // `docker run --env-file` keeps the quotes of a value.
-        let text = ['"', '\''].into_iter().find_map(|quote| text.strip_prefix(quote)?.strip_suffix(quote)).unwrap_or(text);
+        let text = ['"', '\'']
+            .into_iter()
+            .find_map(|quote| text.strip_prefix(quote)?.strip_suffix(quote))
+            .unwrap_or(text);
         let mut given = match text.split_once("://").filter(|(scheme, _)| !scheme.contains('=')) {
             Some((scheme, rest)) => of_url(scheme, rest)?,
             None => of_words(text).ok_or("is neither a URL nor a list of key=value")?,
         };
         given.retain(|_, value| !value.is_empty());
-        if given.iter().any(|(name, value)| name != "password" && value.to_ascii_lowercase().contains("password=")) {
+        if given.iter().any(|(name, value)| {
+            name != "password" && value.to_ascii_lowercase().contains("password=")
+        }) {
             return Err("has its password inside another part".to_owned());
         }
-        if given.iter().any(|(name, value)| name != "password" && value.to_ascii_lowercase().contains("sslmode=")) {
-            return Err("has its sslmode inside another part; only the first parameter follows a ?, and the others an &".to_owned());
+        if given.iter().any(|(name, value)| {
+            name != "password" && value.to_ascii_lowercase().contains("sslmode=")
+        }) {
+            return Err("has its sslmode inside another part; only the first parameter follows a \
+                ?, and the others an &"
+                .to_owned());
         }
         // libpq still takes this older way to ask for TLS, as a parameter and as a variable.
-        let older = |value: Option<String>| value.filter(|value| value != "0" && value != "false").map(|_| "require".to_owned());
+        let older = |value: Option<String>| {
+            value.filter(|value| value != "0" && value != "false").map(|_| "require".to_owned())
+        };
         let required = older(given.remove("requiressl"));
         if let Some(ssl) = given.remove("ssl").or(required) {
             given.entry("sslmode".to_owned()).or_insert(ssl);
@@ -118,27 +134,59 @@ impl Settings {
         if let Some(mode) = older(variable("PGREQUIRESSL")) {
             given.entry("sslmode".to_owned()).or_insert(mode);
         }
-        if given.remove("gssencmode").or_else(|| variable("PGGSSENCMODE")).is_some_and(|mode| mode == "require") {
-            return Err("is used with gssencmode=require, which is not supported; use sslmode=verify-full instead".to_owned());
+        if given
+            .remove("gssencmode")
+            .or_else(|| variable("PGGSSENCMODE"))
+            .is_some_and(|mode| mode == "require")
+        {
+            return Err("is used with gssencmode=require, which is not supported; use \
+                sslmode=verify-full instead"
+                .to_owned());
         }
         let servers = servers(&mut given)?;
         let config = config(&mut given)?;
         let tls = tls(&mut given, config.get_channel_binding() == ChannelBinding::Require)?;
         let paths = ["schema", "currentschema", "search_path"].map(|name| given.remove(name));
-        let schema = paths.iter().flatten().flat_map(|path| path.split(',')).map(|name| name.trim().trim_matches('"').to_owned()).next();
-        let seconds = given.remove("connect_timeout").map(|seconds| seconds.parse::<u16>()).transpose();
-        let seconds = seconds.map_err(|_| "has a connect_timeout that is not a number of seconds")?.filter(|seconds| *seconds > 0);
-        let ignored: Vec<String> = given.into_keys().filter(|name| !HARMLESS.iter().any(|harmless| name.starts_with(harmless))).collect();
+        let schema = paths
+            .iter()
+            .flatten()
+            .flat_map(|path| path.split(','))
+            .map(|name| name.trim().trim_matches('"').to_owned())
+            .next();
+        let seconds =
+            given.remove("connect_timeout").map(|seconds| seconds.parse::<u16>()).transpose();
+        let seconds = seconds
+            .map_err(|_| "has a connect_timeout that is not a number of seconds")?
+            .filter(|seconds| *seconds > 0);
+        let ignored: Vec<String> = given
+            .into_keys()
+            .filter(|name| !HARMLESS.iter().any(|harmless| name.starts_with(harmless)))
+            .collect();
         // To ignore one of these could mean less protection than the user has asked for.
-        if let Some(name) = ignored.iter().find(|name| name.starts_with("ssl") || name.starts_with("tls") || *name == "require_auth") {
-            return Err(format!("has the parameter `{name}`; only sslmode, sslrootcert, sslcert and sslkey are supported"));
+        if let Some(name) = ignored.iter().find(|name| {
+            name.starts_with("ssl") || name.starts_with("tls") || *name == "require_auth"
+        }) {
+            return Err(format!(
+                "has the parameter `{name}`; only sslmode, sslrootcert, sslcert and sslkey are \
+                 supported"
+            ));
         }
-        Ok(Settings { servers, config, tls, schema, connect_timeout: Duration::from_secs(seconds.unwrap_or(10).into()), ignored })
+        Ok(Settings {
+            servers,
+            config,
+            tls,
+            schema,
+            connect_timeout: Duration::from_secs(seconds.unwrap_or(10).into()),
+            ignored,
+        })
     }
 }
 
 fn is_name(text: &str) -> bool {
-    !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-' | b'.'))
+    !text.is_empty()
+        && text
+            .bytes()
+            .all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-' | b'.'))
 }
 
 fn of_url(scheme: &str, rest: &str) -> Result<Parameters, String> {
@@ -148,22 +196,40 @@ fn of_url(scheme: &str, rest: &str) -> Result<Parameters, String> {
         return Err("does not begin with postgres://".to_owned());
     }
     // A password may have a `?`, an `@` or a `/` that nobody has encoded.
-    let begins_query = |at: &usize| rest[at + 1..].split_once('=').is_some_and(|(name, _)| is_name(name));
-    let (address, query) =
-        rest.match_indices('?').map(|(at, _)| at).find(begins_query).map_or((rest, ""), |at| (&rest[..at], &rest[at + 1..]));
+    let begins_query =
+        |at: &usize| rest[at + 1..].split_once('=').is_some_and(|(name, _)| is_name(name));
+    let (address, query) = rest
+        .match_indices('?')
+        .map(|(at, _)| at)
+        .find(begins_query)
+        .map_or((rest, ""), |at| (&rest[..at], &rest[at + 1..]));
     let (login, address) = address.rsplit_once('@').unwrap_or(("", address));
     let (user, password) = login.split_once(':').unwrap_or((login, ""));
     let (hosts, name) = address.trim_end_matches('?').split_once('/').unwrap_or((address, ""));
     let (hosts, ports): (Vec<&str>, Vec<&str>) = hosts.split(',').map(host_and_port).unzip();
     let (hosts, ports) = (hosts.join(","), ports.join(","));
     let decoded = |text: &str| percent_decode_str(text).decode_utf8_lossy().into_owned();
-    let parts = [("user", user), ("password", password), ("dbname", name), ("host", hosts.as_str()), ("port", ports.as_str())];
-    let mut given: Parameters = parts.into_iter().map(|(name, value)| (name.to_owned(), decoded(value))).collect();
+    let parts = [
+        ("user", user),
+        ("password", password),
+        ("dbname", name),
+        ("host", hosts.as_str()),
+        ("port", ports.as_str()),
+    ];
+    let mut given: Parameters =
+        parts.into_iter().map(|(name, value)| (name.to_owned(), decoded(value))).collect();
     for pair in query.split('&').filter(|pair| !pair.is_empty()) {
-        let (name, value) = pair.split_once('=').filter(|(name, _)| is_name(name)).ok_or("has a parameter that is not NAME=VALUE")?;
-        // Elsewhere an @ may be the end of a password, whose pieces would be shown as a host and as the name of a parameter.
-        let is_free_text = ["application_name", "options", "host", "sslrootcert", "sslcert", "sslkey"].contains(&name);
-        let may_have_at = ["user", "password"].contains(&name) || (is_free_text && !login.is_empty());
+        let (name, value) = pair
+            .split_once('=')
+            .filter(|(name, _)| is_name(name))
+            .ok_or("has a parameter that is not NAME=VALUE")?;
+        // Elsewhere an @ may be the end of a password, whose pieces would be shown as a host and as
+        // the name of a parameter.
+        let is_free_text =
+            ["application_name", "options", "host", "sslrootcert", "sslcert", "sslkey"]
+                .contains(&name);
+        let may_have_at =
+            ["user", "password"].contains(&name) || (is_free_text && !login.is_empty());
         if value.contains('@') && !may_have_at {
             return Err("has an @ in a parameter".to_owned());
         }
@@ -203,13 +269,18 @@ fn of_words(mut rest: &str) -> Option<Parameters> {
 }
 
 fn servers(given: &mut Parameters) -> Result<Vec<Server>, String> {
-    let local = || if Path::new(SOCKET_FOLDER).is_dir() { SOCKET_FOLDER } else { "localhost" }.to_owned();
+    let local =
+        || if Path::new(SOCKET_FOLDER).is_dir() { SOCKET_FOLDER } else { "localhost" }.to_owned();
     let hosts = given.remove("hostaddr").or(given.remove("host")).unwrap_or_else(local);
     let ports = given.remove("port").unwrap_or_default();
     let ports: Vec<&str> = ports.split(',').collect();
     let server = |(at, host): (usize, &str)| -> Result<Server, String> {
         let port = ports.get(at).unwrap_or(&ports[0]);
-        let port = if port.is_empty() { 5432 } else { port.parse().map_err(|_| "has a port that is not a number up to 65535")? };
+        let port = if port.is_empty() {
+            5432
+        } else {
+            port.parse().map_err(|_| "has a port that is not a number up to 65535")?
+        };
         if !host.starts_with('/') && !is_name(&host.replace([':', '%'], "")) {
             return Err("has a host that is neither a name nor an address".to_owned());
         }
@@ -232,12 +303,16 @@ fn config(given: &mut Parameters) -> Result<Config, String> {
     if let Some(options) = given.remove("options") {
         config.options(options);
     }
-    config.application_name(given.remove("application_name").unwrap_or_else(|| "qwer-q outbox".to_owned()));
+    config.application_name(
+        given.remove("application_name").unwrap_or_else(|| "qwer-q outbox".to_owned()),
+    );
     config.channel_binding(match given.remove("channel_binding").as_deref() {
         Some("disable") => ChannelBinding::Disable,
         Some("prefer") | None => ChannelBinding::Prefer,
         Some("require") => ChannelBinding::Require,
-        Some(_) => return Err("has a channel_binding other than disable, prefer and require".to_owned()),
+        Some(_) => {
+            return Err("has a channel_binding other than disable, prefer and require".to_owned());
+        }
     });
     Ok(config)
 }
@@ -251,15 +326,26 @@ fn tls(given: &mut Parameters, binds_channel: bool) -> Result<TlsSettings, Strin
         Some("require" | "no-verify") => Mode::Require,
         Some("verify-ca") => Mode::VerifyCa,
         Some("verify-full" | "true" | "1") => Mode::VerifyFull,
-        Some(_) => return Err("has an sslmode other than disable, allow, prefer, require, verify-ca and verify-full".to_owned()),
+        Some(_) => return Err(
+            "has an sslmode other than disable, allow, prefer, require, verify-ca and verify-full"
+                .to_owned(),
+        ),
     };
-    let (authorities, identity) = match (given.remove("sslrootcert"), given.remove("sslcert"), given.remove("sslkey")) {
-        (authorities, Some(certificate), Some(key)) => (authorities, Some((certificate.into(), key.into()))),
-        // Prisma calls the authority `sslcert`.
-        (None, authorities, None) | (authorities, None, None) => (authorities, None),
-        _ => return Err("needs both sslcert and sslkey for a certificate of the client".to_owned()),
-    };
-    let is_strict = given.remove("sslaccept").is_some_and(|accepted| accepted != "accept_invalid_certs");
+    let (authorities, identity) =
+        match (given.remove("sslrootcert"), given.remove("sslcert"), given.remove("sslkey")) {
+            (authorities, Some(certificate), Some(key)) => {
+                (authorities, Some((certificate.into(), key.into())))
+            }
+            // Prisma calls the authority `sslcert`.
+            (None, authorities, None) | (authorities, None, None) => (authorities, None),
+            _ => {
+                return Err(
+                    "needs both sslcert and sslkey for a certificate of the client".to_owned()
+                );
+            }
+        };
+    let is_strict =
+        given.remove("sslaccept").is_some_and(|accepted| accepted != "accept_invalid_certs");
     if mode != Mode::Disable && (is_strict || authorities.as_deref() == Some("system")) {
         mode = Mode::VerifyFull;
     }
@@ -270,7 +356,12 @@ fn tls(given: &mut Parameters, binds_channel: bool) -> Result<TlsSettings, Strin
     if mode == Mode::VerifyCa && authorities.is_none() {
         return Err("has sslmode=verify-ca, which needs sslrootcert=FILE".to_owned());
     }
-    Ok(TlsSettings { mode, authorities: authorities.filter(|file| file != "system").map(PathBuf::from), identity, binds_channel })
+    Ok(TlsSettings {
+        mode,
+        authorities: authorities.filter(|file| file != "system").map(PathBuf::from),
+        identity,
+        binds_channel,
+    })
 }
 
 #[cfg(test)]
@@ -279,12 +370,20 @@ mod tests {
 
     fn read(text: &str) -> Result<String, String> {
         let settings = Settings::parse(text, &|_| None)?;
-        let (config, servers) = (&settings.config, settings.servers.iter().map(Server::to_string).collect::<Vec<_>>().join(","));
+        let (config, servers) = (
+            &settings.config,
+            settings.servers.iter().map(Server::to_string).collect::<Vec<_>>().join(","),
+        );
         let password = String::from_utf8_lossy(config.get_password().unwrap_or_default());
-        let (user, name) = (config.get_user().unwrap_or_default(), config.get_dbname().unwrap_or_default());
+        let (user, name) =
+            (config.get_user().unwrap_or_default(), config.get_dbname().unwrap_or_default());
         let more = settings.schema.iter().chain(&settings.ignored).cloned();
-        let more = more.chain(settings.tls.authorities.iter().map(|file| file.display().to_string()));
-        Ok(more.fold(format!("{user} {password} {servers} {name} {:?}", settings.tls.mode), |text, word| format!("{text} {word}")))
+        let more =
+            more.chain(settings.tls.authorities.iter().map(|file| file.display().to_string()));
+        Ok(more.fold(
+            format!("{user} {password} {servers} {name} {:?}", settings.tls.mode),
+            |text, word| format!("{text} {word}"),
+        ))
     }
 
     #[test]
@@ -292,19 +391,43 @@ mod tests {
         for (text, expected) in [
             ("postgres://u:p@db/shop", "u p db:5432 shop Prefer"),
             ("\u{feff} \"postgresql://u:p@db:6432/shop\"\r\n", "u p db:6432 shop Prefer"),
-            ("postgresql://u:p@db/shop?schema=app&connection_limit=5&pgbouncer=true&pool_timeout=3", "u p db:5432 shop Prefer app"),
-            ("postgresql://u:p@db/shop?sslmode=require&sslcert=ca.pem&sslaccept=strict", "u p db:5432 shop VerifyFull ca.pem"),
-            ("postgresql://u:p@db/shop?sslmode=require&channel_binding=require", "u p db:5432 shop Require"),
-            ("postgres://u:p@db/shop?sslmode=require&sslrootcert=ca.pem", "u p db:5432 shop VerifyCa ca.pem"),
+            (
+                "postgresql://u:p@db/shop?schema=app&connection_limit=5&pgbouncer=true&pool_timeout=3",
+                "u p db:5432 shop Prefer app",
+            ),
+            (
+                "postgresql://u:p@db/shop?sslmode=require&sslcert=ca.pem&sslaccept=strict",
+                "u p db:5432 shop VerifyFull ca.pem",
+            ),
+            (
+                "postgresql://u:p@db/shop?sslmode=require&channel_binding=require",
+                "u p db:5432 shop Require",
+            ),
+            (
+                "postgres://u:p@db/shop?sslmode=require&sslrootcert=ca.pem",
+                "u p db:5432 shop VerifyCa ca.pem",
+            ),
             ("postgres://u:p@db/shop?sslrootcert=system", "u p db:5432 shop VerifyFull"),
             ("postgresql+asyncpg://u:p@db/shop?ssl=require", "u p db:5432 shop Require"),
-            ("jdbc:postgresql://db/shop?user=u@x&password=p@1&ssl=true&currentSchema=a,b", "u@x p@1 db:5432 shop VerifyFull a"),
-            ("postgres://u@x:p@a/s?s#%41%zz+@db/shop?sslmode=disable&colour=red", "u@x p@a/s?s#A%zz+ db:5432 shop Disable colour"),
-            ("postgres://u:p@[::1]:1,db,10.0.0.1:3/shop", "u p [::1]:1,db:5432,10.0.0.1:3 shop Prefer"),
+            (
+                "jdbc:postgresql://db/shop?user=u@x&password=p@1&ssl=true&currentSchema=a,b",
+                "u@x p@1 db:5432 shop VerifyFull a",
+            ),
+            (
+                "postgres://u@x:p@a/s?s#%41%zz+@db/shop?sslmode=disable&colour=red",
+                "u@x p@a/s?s#A%zz+ db:5432 shop Disable colour",
+            ),
+            (
+                "postgres://u:p@[::1]:1,db,10.0.0.1:3/shop",
+                "u p [::1]:1,db:5432,10.0.0.1:3 shop Prefer",
+            ),
             ("postgres://u:p@/shop?host=/cloudsql/a:b", "u p [/cloudsql/a:b]:5432 shop Prefer"),
             ("postgres://u:p@db/shop?application_name=relay@eu", "u p db:5432 shop Prefer"),
             ("postgres://u:p@%2Ftmp:7/shop", "u p /tmp:7 shop Prefer"),
-            ("host=a,b port = 7 user=u password='it\\'s ://' dbname=shop sslmode=allow", "u it's :// a:7,b:7 shop Allow"),
+            (
+                "host=a,b port = 7 user=u password='it\\'s ://' dbname=shop sslmode=allow",
+                "u it's :// a:7,b:7 shop Allow",
+            ),
         ] {
             assert_eq!(read(text).as_deref(), Ok(expected), "{text}");
         }
@@ -345,9 +468,14 @@ mod tests {
             ("", "PGGSSENCMODE", "require", None),
             ("pgbouncer=true?sslmode=verify-full", "", "", None),
         ] {
-            let settings =
-                Settings::parse(&format!("postgres://u:p@db/shop?{query}"), &|name| (name == variable).then(|| value.to_owned()));
-            assert_eq!(settings.ok().map(|settings| settings.tls.mode), expected, "{query} {variable}");
+            let settings = Settings::parse(&format!("postgres://u:p@db/shop?{query}"), &|name| {
+                (name == variable).then(|| value.to_owned())
+            });
+            assert_eq!(
+                settings.ok().map(|settings| settings.tls.mode),
+                expected,
+                "{query} {variable}"
+            );
         }
     }
 
@@ -358,7 +486,11 @@ mod tests {
             "PGSSLMODE" => Some("verify-full".to_owned()),
             _ => None,
         };
-        let Settings { config, tls, .. } = Settings::parse("postgres://u@db/shop", &variable).unwrap();
-        assert_eq!((config.get_user(), config.get_password(), tls.mode), (Some("u"), Some(&b"other"[..]), Mode::VerifyFull));
+        let Settings { config, tls, .. } =
+            Settings::parse("postgres://u@db/shop", &variable).unwrap();
+        assert_eq!(
+            (config.get_user(), config.get_password(), tls.mode),
+            (Some("u"), Some(&b"other"[..]), Mode::VerifyFull)
+        );
     }
 }

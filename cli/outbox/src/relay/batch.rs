@@ -1,6 +1,8 @@
-//! Publishes the claimed rows of one queue in their order, and says what has become of each. It knows no database.
+//! Publishes the claimed rows of one queue in their order, and says what has become of each. It
+//! knows no database.
 //!
-//! Publishes are atomic and go one at a time. Otherwise a nearly full queue could refuse a large message and take the next one of its key.
+//! Publishes are atomic and go one at a time. Otherwise a nearly full queue could refuse a large
+//! message and take the next one of its key.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -36,16 +38,27 @@ pub(super) enum Stop {
 
 impl From<Error> for Stop {
     fn from(error: Error) -> Stop {
-        let is_about_connection = matches!(error.code(), Some(ErrorCode::NotLeader | ErrorCode::Draining | ErrorCode::Unauthorized));
+        let is_about_connection = matches!(
+            error.code(),
+            Some(ErrorCode::NotLeader | ErrorCode::Draining | ErrorCode::Unauthorized)
+        );
         match error.refusal() {
-            Some(refusal) if !is_about_connection => Stop::Held(format!("{}: {}", refusal.name, refusal.message)),
+            Some(refusal) if !is_about_connection => {
+                Stop::Held(format!("{}: {}", refusal.name, refusal.message))
+            }
             _ => Stop::Lost(error),
         }
     }
 }
 
 /// Begins no publish after `until`. `active` is what is known of the queue's contract.
-pub(super) async fn send(broker: &Client, queue: &str, rows: Vec<Claimed>, active: &mut Option<Active>, until: Instant) -> Outcome {
+pub(super) async fn send(
+    broker: &Client,
+    queue: &str,
+    rows: Vec<Claimed>,
+    active: &mut Option<Active>,
+    until: Instant,
+) -> Outcome {
     let mut outcome = Outcome::default();
     if rows.iter().any(|row| row.body.is_some())
         && let Err(error) = in_time(Active::refresh(active, broker, queue)).await
@@ -65,8 +78,14 @@ pub(super) async fn send(broker: &Client, queue: &str, rows: Vec<Claimed>, activ
             outcome.stop = Some(Stop::Late);
             break;
         }
-        let results = in_time(publish(broker, queue, run)).await.unwrap_or_else(|error| vec![Err(error); run.len()]);
-        let mut verdicts: Vec<Verdict> = results.into_iter().zip(run).map(|(result, row)| verdict(result, row, run.len())).collect();
+        let results = in_time(publish(broker, queue, run))
+            .await
+            .unwrap_or_else(|error| vec![Err(error); run.len()]);
+        let mut verdicts: Vec<Verdict> = results
+            .into_iter()
+            .zip(run)
+            .map(|(result, row)| verdict(result, row, run.len()))
+            .collect();
         if verdicts.iter().all(|verdict| matches!(verdict, Verdict::Stored)) {
             outcome.sent.extend(run.iter().map(|row| (row.id, row.sent_as.clone())));
             continue;
@@ -87,10 +106,16 @@ pub(super) async fn send(broker: &Client, queue: &str, rows: Vec<Claimed>, activ
 }
 
 async fn in_time<T>(request: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
-    timeout(ANSWER_TIMEOUT, request).await.unwrap_or(Err(Error::Disconnected { maybe_stored: true }))
+    timeout(ANSWER_TIMEOUT, request)
+        .await
+        .unwrap_or(Err(Error::Disconnected { maybe_stored: true }))
 }
 
-async fn publish(broker: &Client, queue: &str, run: &[Outgoing]) -> Result<Vec<Result<Published, Error>>, Error> {
+async fn publish(
+    broker: &Client,
+    queue: &str,
+    run: &[Outgoing],
+) -> Result<Vec<Result<Published, Error>>, Error> {
     let publisher = broker.publisher_under(queue, run[0].contract);
     match run {
         // Only a publish that is not atomic follows the queue's `on_invalid`.
@@ -133,8 +158,16 @@ fn verdict(result: Result<Published, Error>, row: &Outgoing, rows: usize) -> Ver
 /// Whether the message alone is above the `max_bytes` of its queue.
 fn never_fits(message: &Message, error: &Error) -> bool {
     let limit = error.refusal().filter(|refusal| refusal.detail("limit") == Some("max_bytes"));
-    let bytes = message.payload.len() + message.options.headers.iter().map(|(name, value)| name.len() + value.len()).sum::<usize>();
-    limit.and_then(|refusal| refusal.detail("value")?.parse::<usize>().ok()).is_some_and(|max_bytes| bytes > max_bytes)
+    let bytes = message.payload.len()
+        + message
+            .options
+            .headers
+            .iter()
+            .map(|(name, value)| name.len() + value.len())
+            .sum::<usize>();
+    limit
+        .and_then(|refusal| refusal.detail("value")?.parse::<usize>().ok())
+        .is_some_and(|max_bytes| bytes > max_bytes)
 }
 
 fn refused(row: &Outgoing, error: &Error) -> Refused {
@@ -142,13 +175,15 @@ fn refused(row: &Outgoing, error: &Error) -> Refused {
     Refused { id: row.id, code: refusal.name.clone(), error: refusal.message.clone() }
 }
 
-/// Splits the rows that have a verdict into smaller publishes. Neighbours that are fine stay together, and each other row goes alone.
+/// Splits the rows that have a verdict into smaller publishes. Neighbours that are fine stay
+/// together, and each other row goes alone.
 fn parts<'a, T>(run: &'a [T], verdicts: &[Verdict]) -> Vec<&'a [T]> {
     let is_fine = |verdict: &Verdict| matches!(verdict, Verdict::Fine);
     // An answer that blames no row must not bring the same publish back.
     let blames_none = verdicts.len() == run.len() && verdicts.iter().all(is_fine);
     let mut rest = run;
-    let lengths = verdicts.chunk_by(|a, b| is_fine(a) && is_fine(b) && !blames_none).map(<[Verdict]>::len);
+    let lengths =
+        verdicts.chunk_by(|a, b| is_fine(a) && is_fine(b) && !blames_none).map(<[Verdict]>::len);
     lengths.filter_map(|length| rest.split_off(..length)).collect()
 }
 
@@ -159,11 +194,22 @@ mod tests {
     #[test]
     fn a_refused_publish_is_split_around_the_rows_that_are_to_blame() {
         let split = |marks: &str| {
-            let verdict = |mark| if mark == '.' { Verdict::Fine } else { Verdict::Refused(Error::Closed) };
+            let verdict =
+                |mark| if mark == '.' { Verdict::Fine } else { Verdict::Refused(Error::Closed) };
             let verdicts: Vec<Verdict> = marks.chars().map(verdict).collect();
-            parts(b"abcde", &verdicts).iter().map(|part| String::from_utf8_lossy(part)).collect::<Vec<_>>().join(" ")
+            parts(b"abcde", &verdicts)
+                .iter()
+                .map(|part| String::from_utf8_lossy(part))
+                .collect::<Vec<_>>()
+                .join(" ")
         };
-        for (marks, expected) in [("..x..", "ab c de"), ("xx...", "a b cde"), ("...", "abc"), ("", ""), (".....", "a b c d e")] {
+        for (marks, expected) in [
+            ("..x..", "ab c de"),
+            ("xx...", "a b cde"),
+            ("...", "abc"),
+            ("", ""),
+            (".....", "a b c d e"),
+        ] {
             assert_eq!(split(marks), expected, "{marks}");
         }
     }

@@ -1,14 +1,17 @@
-//! The numbered keys by which the broker knows a row that comes twice (docs/protocol.md, "Retried publishes").
+//! The numbered keys by which the broker knows a row that comes twice (docs/protocol.md, "Retried
+//! publishes").
 //!
-//! A row gets its key once and keeps it in `sent_as`, so every relay sends it under the same one. Ordinary idempotency keys would fill the
-//! queue's table of keys.
+//! A row gets its key once and keeps it in `sent_as`, so every relay sends it under the same one.
+//! Ordinary idempotency keys would fill the queue's table of keys.
 
 use qwerq_proto::RETRY_NUMBERS_MAX;
 
-/// How far back the broker is asked to remember: as far as it can. A database that crashes brings deleted rows back.
+/// How far back the broker is asked to remember: as far as it can. A database that crashes brings
+/// deleted rows back.
 pub(super) const LOOK_BACK: u64 = RETRY_NUMBERS_MAX - 1;
 
-/// Numbers the rows of one queue. Each queue has its own numbers, so that a busy queue does not push out those of a held one.
+/// Numbers the rows of one queue. Each queue has its own numbers, so that a busy queue does not
+/// push out those of a held one.
 #[derive(Debug)]
 pub(super) struct Keys {
     /// Eight random characters.
@@ -18,8 +21,12 @@ pub(super) struct Keys {
 
 impl Keys {
     pub(super) fn new() -> Keys {
-        const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
-        let name = rand::random::<[u8; 8]>().map(|byte| char::from(ALPHABET[usize::from(byte) % ALPHABET.len()])).iter().collect();
+        const ALPHABET: &[u8; 64] =
+            b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
+        let name = rand::random::<[u8; 8]>()
+            .map(|byte| char::from(ALPHABET[usize::from(byte) % ALPHABET.len()]))
+            .iter()
+            .collect();
         // To the broker a number below its look-back makes an ordinary key.
         Keys { name, next: LOOK_BACK.cast_signed() }
     }

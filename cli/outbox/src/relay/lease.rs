@@ -1,6 +1,8 @@
-//! Which relay works: the one that the table of the lease names. It is a row and no advisory lock, which PgBouncer would lose.
+//! Which relay works: the one that the table of the lease names. It is a row and no advisory lock,
+//! which PgBouncer would lose.
 //!
-//! The database's clock decides who gets it. The holder counts its own time from before it has asked, so it stops first.
+//! The database's clock decides who gets it. The holder counts its own time from before it has
+//! asked, so it stops first.
 
 use std::time::Duration;
 
@@ -9,7 +11,8 @@ use tokio_postgres::types::Type;
 
 use crate::database::{Database, Problem};
 
-/// The longest lease. One that ends much later than that is from a clock that was set back, and does not count.
+/// The longest lease. One that ends much later than that is from a clock that was set back, and
+/// does not count.
 pub(super) const LENGTH_MS_MAX: u64 = 60_000;
 
 /// How often the holder renews the lease, and the others ask for it, within its length.
@@ -29,7 +32,8 @@ pub(super) struct Lease {
 impl Lease {
     pub(super) fn new(length: Duration) -> Lease {
         let host = rustix::system::uname().nodename().to_string_lossy().into_owned();
-        let holder = format!("{host}, process {} ({:08x})", std::process::id(), rand::random::<u32>());
+        let holder =
+            format!("{host}, process {} ({:08x})", std::process::id(), rand::random::<u32>());
         Lease { holder, length, due: Instant::now(), until: None, said: None }
     }
 
@@ -44,7 +48,11 @@ impl Lease {
     }
 
     /// Renews the lease, or takes it if it is free. `outbox status` shows `held_queues`.
-    pub(super) async fn renew(&mut self, database: &Database, held_queues: &str) -> Result<(), Problem> {
+    pub(super) async fn renew(
+        &mut self,
+        database: &Database,
+        held_queues: &str,
+    ) -> Result<(), Problem> {
         let statement = format!(
             "insert into {} as lease (holder, until, held_queues) values ($1, now() + make_interval(secs => $2), $3)
             on conflict (only_row) do update set holder = $1, until = excluded.until, held_queues = $3
@@ -53,14 +61,20 @@ impl Lease {
             2 * LENGTH_MS_MAX
         );
         let (asked, seconds) = (Instant::now(), self.length.as_secs_f64());
-        let rows =
-            database.execute(&statement, &[(&self.holder, Type::TEXT), (&seconds, Type::FLOAT8), (&held_queues, Type::TEXT)]).await?;
+        let rows = database
+            .execute(
+                &statement,
+                &[(&self.holder, Type::TEXT), (&seconds, Type::FLOAT8), (&held_queues, Type::TEXT)],
+            )
+            .await?;
         let works = rows > 0;
         self.until = works.then(|| asked + self.length);
         self.due = asked + self.length / ATTEMPTS;
         match (self.said.replace(works) != Some(works), works) {
             (true, true) => tracing::info!(name = %self.holder, "this relay works"),
-            (true, false) => tracing::info!(name = %self.holder, "another relay works; this one stands by"),
+            (true, false) => {
+                tracing::info!(name = %self.holder, "another relay works; this one stands by")
+            }
             (false, _) => {}
         }
         Ok(())
@@ -74,7 +88,8 @@ impl Lease {
     /// Lets another relay take over at once.
     pub(super) async fn give_up(&mut self, database: &Database) {
         if self.until.is_some() {
-            let statement = format!("update {} set until = now() where holder = $1", database.tables.lease);
+            let statement =
+                format!("update {} set until = now() where holder = $1", database.tables.lease);
             // If this fails, the lease ends by itself.
             let _ = database.execute(&statement, &[(&self.holder, Type::TEXT)]).await;
         }

@@ -1,7 +1,9 @@
-//! `qwer-q outbox relay`: its flags, and its connections, which it opens again for as long as it runs.
+//! `qwer-q outbox relay`: its flags, and its connections, which it opens again for as long as it
+//! runs.
 //!
-//! Read on in `rounds.rs`, which goes through the queues while `lease.rs` lets it. `rows.rs` has the statements, `keys.rs` what makes a
-//! repeat harmless, `message.rs` turns a row into a message, `batch.rs` publishes, and `monitor.rs` answers HTTP.
+//! Read on in `rounds.rs`, which goes through the queues while `lease.rs` lets it. `rows.rs` has
+//! the statements, `keys.rs` what makes a repeat harmless, `message.rs` turns a row into a message,
+//! `batch.rs` publishes, and `monitor.rs` answers HTTP.
 
 mod batch;
 mod keys;
@@ -40,7 +42,11 @@ Examples:
   qwer-q outbox relay --database-url postgres://shop@localhost/shop
   qwer-q outbox relay --broker node1,node2,node3 --bind 0.0.0.0";
 
-const NEEDS: Needs = &[(Table::Outbox, "select, update, delete"), (Table::Refused, "insert"), (Table::Lease, "select, insert, update")];
+const NEEDS: Needs = &[
+    (Table::Outbox, "select, update, delete"),
+    (Table::Refused, "insert"),
+    (Table::Lease, "select, insert, update"),
+];
 
 /// The first and the longest wait before the relay connects again.
 const RETRY: RangeInclusive<Duration> = Duration::from_millis(100)..=Duration::from_secs(2);
@@ -65,7 +71,13 @@ pub(crate) struct RelayArgs {
           value_parser = |text: &str| within(text, 1_000..=lease::LENGTH_MS_MAX))]
     lease: Duration,
     /// Address to listen on for /metrics, /readyz and /healthz
-    #[arg(long, value_name = "ADDRESS", env = "QWERQ_BIND", default_value = "127.0.0.1", hide_env_values = true)]
+    #[arg(
+        long,
+        value_name = "ADDRESS",
+        env = "QWERQ_BIND",
+        default_value = "127.0.0.1",
+        hide_env_values = true
+    )]
     bind: IpAddr,
     /// Their TCP port; 0 lets the system choose [default: 9879, or any port if that one is taken]
     #[arg(long, value_name = "PORT", env = "QWERQ_METRICS_PORT", hide_env_values = true)]
@@ -80,20 +92,41 @@ pub(crate) struct RelayArgs {
 fn within(text: &str, range_ms: RangeInclusive<u64>) -> Result<Duration, String> {
     match duration::parse_ms(text)? {
         ms if range_ms.contains(&ms) => Ok(Duration::from_millis(ms)),
-        _ => Err(format!("use {} to {}", duration::format_ms(*range_ms.start()), duration::format_ms(*range_ms.end()))),
+        _ => Err(format!(
+            "use {} to {}",
+            duration::format_ms(*range_ms.start()),
+            duration::format_ms(*range_ms.end())
+        )),
     }
 }
 
 pub(crate) fn run(args: &RelayArgs) -> Result<(), Failure> {
     let settings = args.database.settings()?;
     log::to_stderr()?;
-    let stop = Interruption::catch_within(STOP_TIMEOUT, "the last batch has not ended in time; the next relay sends it again");
+    let stop = Interruption::catch_within(
+        STOP_TIMEOUT,
+        "the last batch has not ended in time; the next relay sends it again",
+    );
     block_on(async {
         let figures = Arc::new(Figures::default());
         let address = monitor::serve(args.bind, args.metrics_port, Arc::clone(&figures)).await?;
         say(format!("the relay has started: http {address}"))?;
-        let (lease, rounds) = (Lease::new(args.lease), Rounds::new(args.poll, Arc::clone(&figures)));
-        Relay { args, settings, stop, figures, lease, rounds, database: None, broker: None, has_worked: false, warned: None }.run().await
+        let (lease, rounds) =
+            (Lease::new(args.lease), Rounds::new(args.poll, Arc::clone(&figures)));
+        Relay {
+            args,
+            settings,
+            stop,
+            figures,
+            lease,
+            rounds,
+            database: None,
+            broker: None,
+            has_worked: false,
+            warned: None,
+        }
+        .run()
+        .await
     })
 }
 
@@ -152,7 +185,8 @@ impl Relay<'_> {
             if problem.lasts && !self.has_worked {
                 break Err(problem.failure);
             }
-            wait = if self.warned.is_none() { *RETRY.start() } else { (wait * 2).min(*RETRY.end()) };
+            wait =
+                if self.warned.is_none() { *RETRY.start() } else { (wait * 2).min(*RETRY.end()) };
             self.warn(&problem.failure);
             tokio::select! {
                 () = stop.happened() => break Ok(()),
@@ -165,7 +199,9 @@ impl Relay<'_> {
 
     async fn connect(&mut self) -> Result<(), Lost> {
         if self.database.is_none() {
-            let database = Database::open(&self.settings, NEEDS, self.args.lease.max(STATEMENT_TIMEOUT_MIN)).await?;
+            let database =
+                Database::open(&self.settings, NEEDS, self.args.lease.max(STATEMENT_TIMEOUT_MIN))
+                    .await?;
             tracing::info!(server = %database.address(), "connected to the database");
             self.database = Some(database);
             self.figures.has_database.store(true, Relaxed);
@@ -180,7 +216,8 @@ impl Relay<'_> {
 
     /// Relays, or waits for the lease, until a signal comes or a connection fails.
     async fn work(&mut self) -> Result<(), Lost> {
-        let (database, broker) = self.database.as_ref().zip(self.broker.as_ref()).expect("it has connected");
+        let (database, broker) =
+            self.database.as_ref().zip(self.broker.as_ref()).expect("it has connected");
         let began = Instant::now();
         let mut next_step = began;
         loop {
@@ -246,7 +283,11 @@ impl Relay<'_> {
 
     fn warn(&mut self, failure: &Failure) {
         let sentence = failure.sentence();
-        if self.warned.as_ref().is_none_or(|(last, at)| *last != sentence || at.elapsed() >= REMINDER) {
+        if self
+            .warned
+            .as_ref()
+            .is_none_or(|(last, at)| *last != sentence || at.elapsed() >= REMINDER)
+        {
             tracing::warn!("the relay waits and tries again: {sentence}");
             self.warned = Some((sentence, Instant::now()));
         }

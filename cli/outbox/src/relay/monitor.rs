@@ -1,4 +1,5 @@
-//! The relay's figures, and its HTTP port: /metrics, /readyz and /healthz. They need no token, so they name no queue and no host.
+//! The relay's figures, and its HTTP port: /metrics, /readyz and /healthz. They need no token, so
+//! they name no queue and no host.
 
 use std::convert::Infallible;
 use std::io;
@@ -40,7 +41,8 @@ pub(super) struct Figures {
 }
 
 impl Figures {
-    /// Why the relay is not ready. One that stands by is ready, so that a rollout can replace the one that works.
+    /// Why the relay is not ready. One that stands by is ready, so that a rollout can replace the
+    /// one that works.
     fn lack(&self) -> Option<&'static str> {
         match (self.has_database.load(Relaxed), self.has_broker.load(Relaxed)) {
             (false, _) => Some("no connection to the database\n"),
@@ -50,18 +52,40 @@ impl Figures {
     }
 
     fn metrics(&self) -> String {
-        let (flag, number) = (|is_so: bool| f64::from(u8::from(is_so)), |figure: &AtomicU64| figure.load(Relaxed) as f64);
+        let (flag, number) = (
+            |is_so: bool| f64::from(u8::from(is_so)),
+            |figure: &AtomicU64| figure.load(Relaxed) as f64,
+        );
         let families = [
-            ("ready", "1 if the relay is connected to the database and to the broker.", flag(self.lack().is_none())),
+            (
+                "ready",
+                "1 if the relay is connected to the database and to the broker.",
+                flag(self.lack().is_none()),
+            ),
             ("working", "1 if this relay has the lease.", flag(self.works.load(Relaxed))),
             ("sent_rows_total", "Rows that the broker has taken.", number(&self.relayed)),
-            ("refused_rows_total", "Rows that were moved to the table of refused rows.", number(&self.refused)),
+            (
+                "refused_rows_total",
+                "Rows that were moved to the table of refused rows.",
+                number(&self.refused),
+            ),
             ("held_queues", "Queues that take no messages now.", number(&self.held_queues)),
-            ("oldest_row_age_seconds", "Age of the oldest row that the last round saw.", number(&self.oldest_ms) / 1e3),
-            ("poll_duration_seconds", "Duration of the slowest query for rows in the last round.", number(&self.poll_us) / 1e6),
+            (
+                "oldest_row_age_seconds",
+                "Age of the oldest row that the last round saw.",
+                number(&self.oldest_ms) / 1e3,
+            ),
+            (
+                "poll_duration_seconds",
+                "Duration of the slowest query for rows in the last round.",
+                number(&self.poll_us) / 1e6,
+            ),
         ];
         let family = |(name, help, value): (&str, &str, f64)| {
-            let (kind, name) = (if name.ends_with("_total") { "counter" } else { "gauge" }, format!("qwerq_relay_{name}"));
+            let (kind, name) = (
+                if name.ends_with("_total") { "counter" } else { "gauge" },
+                format!("qwerq_relay_{name}"),
+            );
             format!("# HELP {name} {help}\n# TYPE {name} {kind}\n{name} {value}\n")
         };
         families.map(family).concat()
@@ -72,25 +96,37 @@ impl Figures {
             ("/metrics", _) => (StatusCode::OK, self.metrics()),
             ("/readyz", Some(lack)) => (StatusCode::SERVICE_UNAVAILABLE, lack.to_owned()),
             ("/readyz" | "/healthz", _) => (StatusCode::OK, "ok\n".to_owned()),
-            _ => (StatusCode::NOT_FOUND, "the relay has /metrics, /readyz and /healthz\n".to_owned()),
+            _ => {
+                (StatusCode::NOT_FOUND, "the relay has /metrics, /readyz and /healthz\n".to_owned())
+            }
         };
         let mut response = Response::new(text);
         *response.status_mut() = status;
-        response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8"));
+        response.headers_mut().insert(
+            CONTENT_TYPE,
+            HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8"),
+        );
         response
     }
 }
 
 /// Begins to answer HTTP, and says where.
-pub(super) async fn serve(host: IpAddr, port: Option<u16>, figures: Arc<Figures>) -> Result<SocketAddr, Failure> {
+pub(super) async fn serve(
+    host: IpAddr,
+    port: Option<u16>,
+    figures: Arc<Figures>,
+) -> Result<SocketAddr, Failure> {
     let address = SocketAddr::new(host, port.unwrap_or(DEFAULT_PORT));
     let listener = match TcpListener::bind(address).await {
         // A second relay on this machine.
-        Err(error) if port.is_none() && error.kind() == io::ErrorKind::AddrInUse => TcpListener::bind((host, 0)).await,
+        Err(error) if port.is_none() && error.kind() == io::ErrorKind::AddrInUse => {
+            TcpListener::bind((host, 0)).await
+        }
         listener => listener,
     };
     let failure = |error: io::Error| {
-        Failure::failed(format!("cannot listen on {address}: {error}")).next_step("choose another one with --bind and --metrics-port")
+        Failure::failed(format!("cannot listen on {address}: {error}"))
+            .next_step("choose another one with --bind and --metrics-port")
     };
     let listener = listener.map_err(failure)?;
     let bound = listener.local_addr().map_err(failure)?;
@@ -107,9 +143,13 @@ async fn accept(listener: TcpListener, figures: Arc<Figures>) {
             continue;
         };
         let figures = Arc::clone(&figures);
-        let service =
-            service_fn(move |request: Request<Incoming>| std::future::ready(Ok::<_, Infallible>(figures.answer(request.uri().path()))));
-        let connection = http1::Builder::new().keep_alive(false).half_close(true).serve_connection(TokioIo::new(socket), service);
+        let service = service_fn(move |request: Request<Incoming>| {
+            std::future::ready(Ok::<_, Infallible>(figures.answer(request.uri().path())))
+        });
+        let connection = http1::Builder::new()
+            .keep_alive(false)
+            .half_close(true)
+            .serve_connection(TokioIo::new(socket), service);
         tokio::spawn(async move {
             // A client that fails or stalls harms only itself.
             let _ = timeout(CONNECTION_TIMEOUT, connection).await;

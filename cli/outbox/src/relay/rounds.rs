@@ -1,4 +1,5 @@
-//! The relay's work. A round gives each queue that has rows one batch, in the order of their names, so no queue holds up another.
+//! The relay's work. A round gives each queue that has rows one batch, in the order of their names,
+//! so no queue holds up another.
 //!
 //! It decides what is sent when. `rows.rs` speaks to the database, and `batch.rs` to the broker.
 
@@ -83,10 +84,22 @@ impl Rounds {
         Rounds { poll, figures, queues: BTreeMap::new(), round: None }
     }
 
-    /// Gives the next queue its turn, or ends the round. Returns how long to wait before the next step. The lease lasts `until`.
-    pub(super) async fn step(&mut self, database: &Database, broker: &Client, until: Instant) -> Result<Duration, Lost> {
+    /// Gives the next queue its turn, or ends the round. Returns how long to wait before the next
+    /// step. The lease lasts `until`.
+    pub(super) async fn step(
+        &mut self,
+        database: &Database,
+        broker: &Client,
+        until: Instant,
+    ) -> Result<Duration, Lost> {
         let now = Instant::now();
-        let new = || Round { began: now, after: None, has_more: false, slowest_look: Duration::ZERO, oldest_ms: 0 };
+        let new = || Round {
+            began: now,
+            after: None,
+            has_more: false,
+            slowest_look: Duration::ZERO,
+            oldest_ms: 0,
+        };
         let mut round = self.round.take().unwrap_or_else(new);
         let after = round.after.as_deref();
         let mut later = self.queues.range::<str, _>((after.map_or(Unbounded, Excluded), Unbounded));
@@ -97,7 +110,8 @@ impl Rounds {
         let turn = self.turn(database, broker, &head, until).await;
         round.has_more |= turn.as_ref().is_ok_and(|has_more| *has_more);
         round.oldest_ms = round.oldest_ms.max(head.age_ms);
-        // The round goes on after a failure. So a queue whose statements always fail, such as for a locked row, starves no other.
+        // The round goes on after a failure. So a queue whose statements always fail, such as for a
+        // locked row, starves no other.
         self.round = Some(Round { after: Some(head.queue), ..round });
         turn.map(|_| Duration::ZERO)
     }
@@ -110,8 +124,9 @@ impl Rounds {
 
     /// A line for each queue that takes no messages: its name, a space and the reason.
     pub(super) fn held_queues(&self) -> String {
-        let held =
-            self.queues.iter().filter_map(|(name, queue)| Some(format!("{name} {}\n", rows::storable(&queue.hold.as_ref()?.reason))));
+        let held = self.queues.iter().filter_map(|(name, queue)| {
+            Some(format!("{name} {}\n", rows::storable(&queue.hold.as_ref()?.reason)))
+        });
         held.take(HELD_QUEUES_NAMED_MAX).collect()
     }
 
@@ -119,19 +134,36 @@ impl Rounds {
     fn end(&mut self, round: &Round) -> Duration {
         self.queues.retain(|_, queue| queue.seen_at.elapsed() < QUEUE_KEPT);
         // Somebody else has removed their rows.
-        self.queues.values_mut().filter(|queue| queue.seen_at < round.began).for_each(|queue| queue.hold = None);
-        self.figures.held_queues.store(self.queues.values().filter(|queue| queue.hold.is_some()).count() as u64, Relaxed);
+        self.queues
+            .values_mut()
+            .filter(|queue| queue.seen_at < round.began)
+            .for_each(|queue| queue.hold = None);
+        self.figures.held_queues.store(
+            self.queues.values().filter(|queue| queue.hold.is_some()).count() as u64,
+            Relaxed,
+        );
         self.figures.oldest_ms.store(round.oldest_ms, Relaxed);
-        self.figures.poll_us.store(u64::try_from(round.slowest_look.as_micros()).unwrap_or(u64::MAX), Relaxed);
+        self.figures
+            .poll_us
+            .store(u64::try_from(round.slowest_look.as_micros()).unwrap_or(u64::MAX), Relaxed);
         if round.has_more {
             return Duration::ZERO;
         }
-        // Dead rows that an old snapshot keeps make each look slow. Then the relay looks less often.
-        self.poll.saturating_sub(round.began.elapsed()).max((2 * round.slowest_look).min(SLOW_POLL_WAIT_MAX))
+        // Dead rows that an old snapshot keeps make each look slow. Then the relay looks less
+        // often.
+        self.poll
+            .saturating_sub(round.began.elapsed())
+            .max((2 * round.slowest_look).min(SLOW_POLL_WAIT_MAX))
     }
 
     /// Relays one batch. Returns whether more rows can follow at once.
-    async fn turn(&mut self, database: &Database, broker: &Client, head: &Head, until: Instant) -> Result<bool, Lost> {
+    async fn turn(
+        &mut self,
+        database: &Database,
+        broker: &Client,
+        head: &Head,
+        until: Instant,
+    ) -> Result<bool, Lost> {
         let name = head.queue.as_str();
         let unread = refused_unread(head);
         if !unread.is_empty() {
@@ -155,7 +187,11 @@ impl Rounds {
                 return Ok(batch.len() < head.rows.len() || batch.len() == BATCH_ROWS_MAX);
             }
             Some(Stop::Held(reason)) => queue.hold(name, reason, outcome.sent.len()),
-            Some(Stop::Late) => queue.hold(name, "a batch took longer than the lease; raise --lease".to_owned(), outcome.sent.len()),
+            Some(Stop::Late) => queue.hold(
+                name,
+                "a batch took longer than the lease; raise --lease".to_owned(),
+                outcome.sent.len(),
+            ),
             Some(Stop::Lost(error)) => return Err(error.into()),
         }
         Ok(false)
@@ -164,20 +200,32 @@ impl Rounds {
 
 impl Queue {
     fn new() -> Queue {
-        Queue { keys: Keys::new(), contract: None, rows_max: BATCH_ROWS_MAX, hold: None, warned_at: None, seen_at: Instant::now() }
+        Queue {
+            keys: Keys::new(),
+            contract: None,
+            rows_max: BATCH_ROWS_MAX,
+            hold: None,
+            warned_at: None,
+            seen_at: Instant::now(),
+        }
     }
 
     fn waits(&self, now: Instant) -> bool {
         self.hold.as_ref().is_some_and(|hold| now < hold.until)
     }
 
-    /// Lets the queue wait, after a batch of which it took so many rows. The wait grows while it takes none.
+    /// Lets the queue wait, after a batch of which it took so many rows. The wait grows while it
+    /// takes none.
     fn hold(&mut self, name: &str, reason: String, rows_sent: usize) {
         if self.warned_at.is_none_or(|at| at.elapsed() >= REMINDER) {
             tracing::warn!(queue = %name, "the rows of this queue wait: {reason}");
             self.warned_at = Some(Instant::now());
         }
-        let wait = self.hold.as_ref().filter(|_| rows_sent == 0).map_or(*HOLD.start(), |hold| (2 * hold.wait).min(*HOLD.end()));
+        let wait = self
+            .hold
+            .as_ref()
+            .filter(|_| rows_sent == 0)
+            .map_or(*HOLD.start(), |hold| (2 * hold.wait).min(*HOLD.end()));
         self.hold = Some(Hold { reason, wait, until: Instant::now() + wait });
         self.rows_max = rows_sent.max(1);
     }
@@ -195,15 +243,34 @@ fn batch_of(rows: &[Seen], rows_max: usize) -> &[Seen] {
 
 /// The rows that are refused whatever they hold.
 fn refused_unread(head: &Head) -> Vec<Refused> {
-    let refused = |row: &Seen, code: ErrorCode, error: String| Refused { id: row.id, code: code.name().to_owned(), error };
+    let refused = |row: &Seen, code: ErrorCode, error: String| Refused {
+        id: row.id,
+        code: code.name().to_owned(),
+        error,
+    };
     if let Err(why) = valid_name(&head.queue) {
-        return head.rows.iter().map(|row| refused(row, ErrorCode::InvalidName, format!("`queue` is wrong: {why}"))).collect();
+        return head
+            .rows
+            .iter()
+            .map(|row| refused(row, ErrorCode::InvalidName, format!("`queue` is wrong: {why}")))
+            .collect();
     }
-    let too_large = |row: &Seen| refused(row, ErrorCode::MessageTooLarge, format!("the row has {} bytes; no queue takes that", row.bytes));
+    let too_large = |row: &Seen| {
+        refused(
+            row,
+            ErrorCode::MessageTooLarge,
+            format!("the row has {} bytes; no queue takes that", row.bytes),
+        )
+    };
     head.rows.iter().filter(|row| row.bytes > ROW_BYTES_MAX).map(too_large).collect()
 }
 
-async fn refuse(database: &Database, queue: &str, refused: &[Refused], figures: &Figures) -> Result<(), Problem> {
+async fn refuse(
+    database: &Database,
+    queue: &str,
+    refused: &[Refused],
+    figures: &Figures,
+) -> Result<(), Problem> {
     let Some(first) = refused.first() else { return Ok(()) };
     rows::refuse(database, queue, refused).await?;
     figures.refused.fetch_add(refused.len() as u64, Relaxed);

@@ -1,7 +1,8 @@
 //! The statements by which rows leave the outbox: look, claim, then delete or refuse.
 //!
-//! None depends on the ids that were seen before, because a lower id can commit later. None joins, and each names a range of ids: the
-//! table is mostly empty, so its statistics are wrong just when it is large.
+//! None depends on the ids that were seen before, because a lower id can commit later. None joins,
+//! and each names a range of ids: the table is mostly empty, so its statistics are wrong just when
+//! it is large.
 
 use qwerq_proto::printable;
 use tokio_postgres::types::Type;
@@ -56,14 +57,22 @@ pub(super) struct Refused {
 }
 
 /// Finds the first queue after `after` that has rows. If it is `held`, its rows are not listed.
-pub(super) async fn look(database: &Database, after: Option<&str>, held: Option<&str>) -> Result<Option<Head>, Problem> {
+pub(super) async fn look(
+    database: &Database,
+    after: Option<&str>,
+    held: Option<&str>,
+) -> Result<Option<Head>, Problem> {
     let outbox = &database.tables.outbox;
-    // The settings must come before the planner, in the same transaction. That needs one text, which can have no parameters.
+    // The settings must come before the planner, in the same transaction. That needs one text,
+    // which can have no parameters.
     let literal = |text: &str| format!("E'{}'", text.replace('\\', "\\\\").replace('\'', "''"));
-    let is_next = after.map_or_else(|| "true".to_owned(), |queue| format!("queue > {}", literal(queue)));
-    let is_wanted = held.map_or_else(|| "true".to_owned(), |queue| format!("head.queue <> {}", literal(queue)));
-    // Any plan but the index reads the whole backlog. Without `row_security` a policy causes an error, and hides nothing.
-    // Where serializable is the default, each poll would make PostgreSQL cancel writers that conflict with nothing else.
+    let is_next =
+        after.map_or_else(|| "true".to_owned(), |queue| format!("queue > {}", literal(queue)));
+    let is_wanted =
+        held.map_or_else(|| "true".to_owned(), |queue| format!("head.queue <> {}", literal(queue)));
+    // Any plan but the index reads the whole backlog. Without `row_security` a policy causes an
+    // error, and hides nothing. Where serializable is the default, each poll would make PostgreSQL
+    // cancel writers that conflict with nothing else.
     let statements = format!(
         "set transaction isolation level read committed;
         set local enable_seqscan = off; set local enable_bitmapscan = off; set local enable_sort = off; set local row_security = off;
@@ -77,7 +86,11 @@ pub(super) async fn look(database: &Database, after: Option<&str>, held: Option<
     let Some(row) = database.first_row_of(&statements).await? else { return Ok(None) };
     let seen = |text: &str| {
         let mut words = text.split(' ');
-        Some(Seen { id: words.next()?.parse().ok()?, bytes: words.next()?.parse().ok()?, has_key: words.next()? == "t" })
+        Some(Seen {
+            id: words.next()?.parse().ok()?,
+            bytes: words.next()?.parse().ok()?,
+            has_key: words.next()? == "t",
+        })
     };
     Ok(Some(Head {
         queue: row.try_get(0)?.unwrap_or_default().to_owned(),
@@ -88,8 +101,14 @@ pub(super) async fn look(database: &Database, after: Option<&str>, held: Option<
 
 /// Gives a key to each of these rows that has none, and reads them, in the order of their ids.
 ///
-/// It waits for the disk even where writers do not. So their commits are durable too, and no crash takes back a row that was published.
-pub(super) async fn claim(database: &Database, queue: &str, rows: &[Seen], keys: &mut Keys) -> Result<Vec<Claimed>, Problem> {
+/// It waits for the disk even where writers do not. So their commits are durable too, and no crash
+/// takes back a row that was published.
+pub(super) async fn claim(
+    database: &Database,
+    queue: &str,
+    rows: &[Seen],
+    keys: &mut Keys,
+) -> Result<Vec<Claimed>, Problem> {
     let statement = format!(
         "update {} set sent_as = coalesce(sent_as, $6 || ($7 + array_position($5, id) - 1) || '.{LOOK_BACK}')
         where queue = $1 and id between $2 and $3 and id = any($4)
@@ -98,7 +117,8 @@ pub(super) async fn claim(database: &Database, queue: &str, rows: &[Seen], keys:
         database.tables.outbox
     );
     let ids: Vec<i64> = rows.iter().map(|row| row.id).collect();
-    // Only these use up numbers. Otherwise a queue that is held for long would leave its old keys beyond the look-back.
+    // Only these use up numbers. Otherwise a queue that is held for long would leave its old keys
+    // beyond the look-back.
     let without_key: Vec<i64> = rows.iter().filter(|row| !row.has_key).map(|row| row.id).collect();
     let ((first, last), number) = (range(&ids), keys.take(without_key.len()));
     let parameters: &Parameters<'_> = &[
@@ -128,10 +148,15 @@ pub(super) async fn claim(database: &Database, queue: &str, rows: &[Seen], keys:
     Ok(claimed)
 }
 
-/// Deletes rows that the broker has. Each is named by its id and its key: after a failover or a restore another row may have the id.
+/// Deletes rows that the broker has. Each is named by its id and its key: after a failover or a
+/// restore another row may have the id.
 ///
 /// It does not wait for the disk. A row that a crash brings back still has its key.
-pub(super) async fn delete(database: &Database, queue: &str, sent: &[(i64, String)]) -> Result<(), Problem> {
+pub(super) async fn delete(
+    database: &Database,
+    queue: &str,
+    sent: &[(i64, String)],
+) -> Result<(), Problem> {
     if sent.is_empty() {
         return Ok(());
     }
@@ -140,14 +165,29 @@ pub(super) async fn delete(database: &Database, queue: &str, sent: &[(i64, Strin
             and (select set_config('synchronous_commit', 'off', true)) <> ''",
         database.tables.outbox
     );
-    let (ids, keys): (Vec<i64>, Vec<&str>) = sent.iter().map(|(id, sent_as)| (*id, sent_as.as_str())).unzip();
+    let (ids, keys): (Vec<i64>, Vec<&str>) =
+        sent.iter().map(|(id, sent_as)| (*id, sent_as.as_str())).unzip();
     let (first, last) = range(&ids);
-    database.execute(&statement, &[(&queue, Type::TEXT), (&first, Type::INT8), (&last, Type::INT8), (&keys, Type::TEXT_ARRAY)]).await?;
+    database
+        .execute(
+            &statement,
+            &[
+                (&queue, Type::TEXT),
+                (&first, Type::INT8),
+                (&last, Type::INT8),
+                (&keys, Type::TEXT_ARRAY),
+            ],
+        )
+        .await?;
     Ok(())
 }
 
 /// Moves rows to the table of refused ones.
-pub(super) async fn refuse(database: &Database, queue: &str, rows: &[Refused]) -> Result<(), Problem> {
+pub(super) async fn refuse(
+    database: &Database,
+    queue: &str,
+    rows: &[Refused],
+) -> Result<(), Problem> {
     let Tables { outbox, refused, .. } = &database.tables;
     let statement = format!(
         "with moved as (delete from {outbox} where queue = $1 and id between $2 and $3 and id = any($4) returning *)
@@ -156,7 +196,8 @@ pub(super) async fn refuse(database: &Database, queue: &str, rows: &[Refused]) -
         from moved"
     );
     let ids: Vec<i64> = rows.iter().map(|row| row.id).collect();
-    let (codes, errors): (Vec<String>, Vec<String>) = rows.iter().map(|row| (storable(&row.code), storable(&row.error))).unzip();
+    let (codes, errors): (Vec<String>, Vec<String>) =
+        rows.iter().map(|row| (storable(&row.code), storable(&row.error))).unzip();
     let (first, last) = range(&ids);
     let parameters: &Parameters<'_> = &[
         (&queue, Type::TEXT),
@@ -173,11 +214,16 @@ fn range(ids: &[i64]) -> (i64, i64) {
     (ids.iter().copied().min().unwrap_or_default(), ids.iter().copied().max().unwrap_or_default())
 }
 
-/// An error as one short line of ASCII. It may quote a row, and no character in it may make the database refuse the statement.
+/// An error as one short line of ASCII. It may quote a row, and no character in it may make the
+/// database refuse the statement.
 pub(super) fn storable(error: &str) -> String {
     let mut text = String::new();
     for character in printable::line(error).chars().take(ERROR_CHARS_MAX) {
-        if character.is_ascii() { text.push(character) } else { text.extend(character.escape_unicode()) }
+        if character.is_ascii() {
+            text.push(character)
+        } else {
+            text.extend(character.escape_unicode())
+        }
     }
     text
 }

@@ -1,5 +1,5 @@
-//! Addresses as users type them: `HOST` or `HOST:PORT`, with `qwerqs://` in front where the broker speaks TLS. What is something else is
-//! answered with what to write.
+//! Addresses as users type them: `HOST` or `HOST:PORT`, with `qwerqs://` in front where the broker
+//! speaks TLS. What is something else is answered with what to write.
 
 use std::net::Ipv6Addr;
 
@@ -11,26 +11,43 @@ pub fn bare(address: &str) -> (&str, bool) {
     address.strip_prefix(TLS_SCHEME).map_or((address, false), |bare| (bare, true))
 }
 
-/// A value parser for `--broker`: one address, or those of some nodes with commas in between. Ports that are not given are the broker's usual
-/// one. An empty text, as compose files leave a variable, means this machine.
+/// A value parser for `--broker`: one address, or those of some nodes with commas in between. Ports
+/// that are not given are the broker's usual one. An empty text, as compose files leave a variable,
+/// means this machine.
 pub fn brokers(text: &str) -> Result<String, String> {
     without_secret(text).map_err(|why| format!("{why}{}", origin(text)))?;
     let given = text.split(',').map(str::trim).filter(|address| !address.is_empty());
-    let addresses = given.map(broker).collect::<Result<Vec<_>, _>>().map_err(|why| format!("{why}{}", origin(text)))?;
-    Ok(if addresses.is_empty() { format!("localhost:{}", qwerq_proto::BROKER_PORT) } else { addresses.join(",") })
+    let addresses = given
+        .map(broker)
+        .collect::<Result<Vec<_>, _>>()
+        .map_err(|why| format!("{why}{}", origin(text)))?;
+    Ok(if addresses.is_empty() {
+        format!("localhost:{}", qwerq_proto::BROKER_PORT)
+    } else {
+        addresses.join(",")
+    })
 }
 
-/// Refuses an address with a user, a password or a query, and does not repeat it. Other brokers take their secrets so.
+/// Refuses an address with a user, a password or a query, and does not repeat it. Other brokers
+/// take their secrets so.
 pub fn without_secret(text: &str) -> Result<&str, String> {
     match text.contains(['@', '?']) {
-        true => Err("an address has no user, password or query; write HOST:PORT, and give a token by QWERQ_AUTH_TOKEN".to_owned()),
+        true => {
+            Err("an address has no user, password or query; write HOST:PORT, and give a token \
+            by QWERQ_AUTH_TOKEN"
+                .to_owned())
+        }
         false => Ok(text),
     }
 }
 
 /// Clap names the flag only, also for a value that a variable had.
 fn origin(text: &str) -> &'static str {
-    if std::env::var("QWERQ_BROKER").is_ok_and(|value| value == text) { " (from QWERQ_BROKER)" } else { "" }
+    if std::env::var("QWERQ_BROKER").is_ok_and(|value| value == text) {
+        " (from QWERQ_BROKER)"
+    } else {
+        ""
+    }
 }
 
 fn broker(text: &str) -> Result<String, String> {
@@ -38,7 +55,8 @@ fn broker(text: &str) -> Result<String, String> {
         return with_port(text, qwerq_proto::BROKER_PORT);
     };
     if scheme.eq_ignore_ascii_case("qwerqs") {
-        return with_port(rest.trim_end_matches('/'), qwerq_proto::BROKER_PORT).map(|address| format!("{TLS_SCHEME}{address}"));
+        return with_port(rest.trim_end_matches('/'), qwerq_proto::BROKER_PORT)
+            .map(|address| format!("{TLS_SCHEME}{address}"));
     }
     // The port of HTTP is none of the broker's.
     let rest = rest.split(['/', '#']).next().unwrap_or_default();
@@ -53,30 +71,43 @@ fn broker(text: &str) -> Result<String, String> {
 pub fn with_port(text: &str, port: u16) -> Result<String, String> {
     without_secret(text)?;
     if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit()) {
-        return Err(format!("'{text}' is a number without a host; write localhost:{text} if it is the port"));
+        return Err(format!(
+            "'{text}' is a number without a host; write localhost:{text} if it is the port"
+        ));
     }
     let (host, given) = match text.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
         Some((inside, "")) => (ipv6_host(inside), None),
-        Some((inside, behind)) => (ipv6_host(inside), Some(behind.strip_prefix(':').unwrap_or(behind))),
+        Some((inside, behind)) => {
+            (ipv6_host(inside), Some(behind.strip_prefix(':').unwrap_or(behind)))
+        }
         None => match text.rsplit_once(':') {
-            // `$HOST:9876` has no brackets where HOST is an IPv6 address, so a number behind one is a port.
-            Some((host, given)) if is_ipv6(host) && (matches!(given.parse::<u16>(), Ok(1..)) || !is_ipv6(text)) => {
+            // `$HOST:9876` has no brackets where HOST is an IPv6 address, so a number behind one is
+            // a port.
+            Some((host, given))
+                if is_ipv6(host) && (matches!(given.parse::<u16>(), Ok(1..)) || !is_ipv6(text)) =>
+            {
                 (ipv6_host(host), Some(given))
             }
             _ if is_ipv6(text) => (ipv6_host(text), None),
-            _ => text.split_once(':').map_or((text.to_owned(), None), |(host, port)| (host.to_owned(), Some(port))),
+            _ => text
+                .split_once(':')
+                .map_or((text.to_owned(), None), |(host, port)| (host.to_owned(), Some(port))),
         },
     };
     if host.is_empty() {
         return Err(format!("'{text}' has no host; write localhost{text}"));
     }
     if host.contains(|c: char| c.is_whitespace() || matches!(c, '/' | '\\' | '"' | '\'')) {
-        return Err(format!("'{text}' is not an address; write HOST:PORT, such as localhost:{port}"));
+        return Err(format!(
+            "'{text}' is not an address; write HOST:PORT, such as localhost:{port}"
+        ));
     }
     match given.map(str::parse::<u16>) {
         None => Ok(format!("{host}:{port}")),
         Some(Ok(given @ 1..)) => Ok(format!("{host}:{given}")),
-        Some(_) => Err(format!("'{text}' has no port from 1 to 65535 after its host; write {host}:{port}")),
+        Some(_) => {
+            Err(format!("'{text}' has no port from 1 to 65535 after its host; write {host}:{port}"))
+        }
     }
 }
 
@@ -85,7 +116,8 @@ fn is_ipv6(text: &str) -> bool {
     text.split_once('%').map_or(text, |(address, _)| address).parse::<Ipv6Addr>().is_ok()
 }
 
-/// The address as it stands in front of a port. One with a zone is looked up by the system, which knows no brackets.
+/// The address as it stands in front of a port. One with a zone is looked up by the system, which
+/// knows no brackets.
 fn ipv6_host(address: &str) -> String {
     if address.contains('%') { address.to_owned() } else { format!("[{address}]") }
 }

@@ -1,6 +1,7 @@
 //! A queue's contract as the command line uses it: JSON to payload and back.
 //!
-//! It does not check payloads (the broker does) and does not compile .proto files (`qwerq-codegen` does).
+//! It does not check payloads (the broker does) and does not compile .proto files (`qwerq-codegen`
+//! does).
 
 use prost_reflect::MessageDescriptor;
 use qwerq::{Client, SchemaVersion};
@@ -22,20 +23,34 @@ impl JsonContract {
         matches!(self.message.full_name(), "google.protobuf.ListValue" | "google.protobuf.Value")
     }
 
-    /// Fetches a version, the active one if `version` is none. A queue that has no contract, or does not exist yet, has none.
-    pub async fn fetch(client: &Client, queue: &str, version: Option<u32>) -> Result<Option<JsonContract>, Failure> {
+    /// Fetches a version, the active one if `version` is none. A queue that has no contract, or
+    /// does not exist yet, has none.
+    pub async fn fetch(
+        client: &Client,
+        queue: &str,
+        version: Option<u32>,
+    ) -> Result<Option<JsonContract>, Failure> {
         // Dead letters keep the contract of the queue that they came from.
         let queue = queue.strip_suffix(name::DLQ_SUFFIX).unwrap_or(queue);
         JsonContract::fetch_type(client, queue, version, |version| &version.message_type).await
     }
 
-    /// Fetches the type of the replies to calls of a queue, in a version. `None`: nobody can say any more what they are.
-    pub async fn fetch_reply(client: &Client, queue: &str, version: u32) -> Result<Option<JsonContract>, Failure> {
+    /// Fetches the type of the replies to calls of a queue, in a version. `None`: nobody can say
+    /// any more what they are.
+    pub async fn fetch_reply(
+        client: &Client,
+        queue: &str,
+        version: u32,
+    ) -> Result<Option<JsonContract>, Failure> {
         JsonContract::fetch_type(client, queue, Some(version), |version| &version.reply_type).await
     }
 
     /// The same for the results in acks.
-    pub async fn fetch_result(client: &Client, queue: &str, version: u32) -> Result<Option<JsonContract>, Failure> {
+    pub async fn fetch_result(
+        client: &Client,
+        queue: &str,
+        version: u32,
+    ) -> Result<Option<JsonContract>, Failure> {
         JsonContract::fetch_type(client, queue, Some(version), |version| &version.result_type).await
     }
 
@@ -47,10 +62,12 @@ impl JsonContract {
     ) -> Result<Option<JsonContract>, Failure> {
         match client.schema(queue, version).await {
             Ok(schema) if which(&schema.version).is_empty() => Ok(None),
-            Ok(schema) => JsonContract::new(&schema.descriptor_set, which(&schema.version)).map(Some).map_err(|why| {
-                Failure::failed(format!("cannot read the contract of {queue}: {why}"))
-                    .next_step("publish bytes as they are with --hex or --raw")
-            }),
+            Ok(schema) => JsonContract::new(&schema.descriptor_set, which(&schema.version))
+                .map(Some)
+                .map_err(|why| {
+                    Failure::failed(format!("cannot read the contract of {queue}: {why}"))
+                        .next_step("publish bytes as they are with --hex or --raw")
+                }),
             Err(error) => match error.code() {
                 Some(ErrorCode::SchemaNotFound | ErrorCode::QueueNotFound) => Ok(None),
                 _ => Err(error.into()),
@@ -59,7 +76,9 @@ impl JsonContract {
     }
 
     pub fn new(descriptor_set: &[u8], message_type: &str) -> Result<JsonContract, String> {
-        message_descriptor(descriptor_set, message_type).map(|message| JsonContract { message }).map_err(|error| error.to_string())
+        message_descriptor(descriptor_set, message_type)
+            .map(|message| JsonContract { message })
+            .map_err(|error| error.to_string())
     }
 
     pub fn descriptor(&self) -> &MessageDescriptor {
@@ -71,7 +90,8 @@ impl JsonContract {
         self.message.full_name()
     }
 
-    /// The payload of a message written as protobuf JSON. Fields that the type does not have are errors: they would be lost.
+    /// The payload of a message written as protobuf JSON. Fields that the type does not have are
+    /// errors: they would be lost.
     pub fn encode(&self, text: &str) -> Result<Vec<u8>, String> {
         let payload = json::decode(&self.message, text.as_bytes());
         payload.map(Vec::from).map_err(|error| format!("not a {}: {error}", self.message_type()))

@@ -1,7 +1,8 @@
 //! One GET from a broker's HTTP port by hand, for `health` and `bench`.
 //!
-//! No HTTP library and no token: what is asked for here is always open. So any certificate will do where the broker speaks TLS: nothing
-//! secret is said, and whoever is asked about a broker may just as well run it.
+//! No HTTP library and no token: what is asked for here is always open. So any certificate will do
+//! where the broker speaks TLS: nothing secret is said, and whoever is asked about a broker may
+//! just as well run it.
 
 use std::io::{Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
@@ -24,11 +25,13 @@ pub struct Answer {
     pub body: String,
 }
 
-/// GETs `path` from `address`, which is `host:port`; with `https://` in front of it, or when the broker asks for it, by TLS.
+/// GETs `path` from `address`, which is `host:port`; with `https://` in front of it, or when the
+/// broker asks for it, by TLS.
 pub fn get(address: &str, path: &str) -> Result<Answer, String> {
     let bare = address.strip_prefix("https://").unwrap_or(address);
     if bare.len() == address.len() {
-        let answer = exchange(connect(address)?, address, path).map_err(|error| error.to_string())?;
+        let answer =
+            exchange(connect(address)?, address, path).map_err(|error| error.to_string())?;
         if !(answer.status == 400 && answer.body.contains(ErrorCode::TlsRequired.name())) {
             return Ok(answer);
         }
@@ -37,7 +40,10 @@ pub fn get(address: &str, path: &str) -> Result<Answer, String> {
     exchange(stream, bare, path).map_err(|error| error.to_string())
 }
 
-fn encrypted(stream: TcpStream, address: &str) -> Result<impl Read + Write, Box<dyn std::error::Error>> {
+fn encrypted(
+    stream: TcpStream,
+    address: &str,
+) -> Result<impl Read + Write, Box<dyn std::error::Error>> {
     let connection = ClientConnection::new(Trust::anybody()?, server_name(address)?)?;
     Ok(StreamOwned::new(connection, stream))
 }
@@ -48,7 +54,9 @@ fn connect(address: &str) -> Result<TcpStream, String> {
     for candidate in candidates {
         match TcpStream::connect_timeout(&candidate, REQUEST_TIMEOUT) {
             Ok(stream) => {
-                let limited = stream.set_read_timeout(Some(REQUEST_TIMEOUT)).and_then(|()| stream.set_write_timeout(Some(REQUEST_TIMEOUT)));
+                let limited = stream
+                    .set_read_timeout(Some(REQUEST_TIMEOUT))
+                    .and_then(|()| stream.set_write_timeout(Some(REQUEST_TIMEOUT)));
                 return limited.map(|()| stream).map_err(|error| error.to_string());
             }
             Err(error) => last = error.to_string(),
@@ -62,7 +70,8 @@ fn exchange(mut stream: impl Read + Write, address: &str, path: &str) -> std::io
     stream.write_all(request.as_bytes())?;
     let mut bytes = Vec::new();
     stream.take(ANSWER_BYTES_MAX).read_to_end(&mut bytes)?;
-    parse(&String::from_utf8_lossy(&bytes)).ok_or_else(|| std::io::Error::other("the answer is not HTTP"))
+    parse(&String::from_utf8_lossy(&bytes))
+        .ok_or_else(|| std::io::Error::other("the answer is not HTTP"))
 }
 
 fn parse(text: &str) -> Option<Answer> {

@@ -1,4 +1,5 @@
-//! Reaching a broker: the flags that client commands have for it, and what a failed connection looks like to the user.
+//! Reaching a broker: the flags that client commands have for it, and what a failed connection
+//! looks like to the user.
 //!
 //! The protocol is the crate `qwerq`'s; this file turns its errors into [`Failure`]s.
 
@@ -30,15 +31,16 @@ const DEFAULT_BROKER: &str = "localhost:9876";
 #[derive(Debug, Clone, Args)]
 #[command(next_help_heading = "Broker")]
 pub struct BrokerArgs {
-    /// Address of the broker; qwerqs://HOST:PORT for TLS. For a cluster, some of its nodes, separated by commas
+    /// Address of the broker; qwerqs://HOST:PORT for TLS. For a cluster, some of its nodes,
+    /// separated by commas
     #[arg(short, long, value_name = "HOST:PORT", env = "QWERQ_BROKER", default_value = DEFAULT_BROKER, hide_env_values = true,
           value_parser = address::brokers)]
     broker: String,
     /// Token, if the broker needs one
     #[arg(long, value_name = "TOKEN", env = "QWERQ_AUTH_TOKEN", hide_env_values = true)]
     auth_token: Option<Secret>,
-    /// PEM file with the authority that signed the broker's certificate; without it, the system's authorities are trusted [env:
-    /// QWERQ_TLS_CA]
+    /// PEM file with the authority that signed the broker's certificate; without it, the system's
+    /// authorities are trusted [env: QWERQ_TLS_CA]
     #[arg(long, value_name = "FILE")]
     tls_ca: Option<PathBuf>,
     /// Name in the broker's certificate, if it is not the host of the address
@@ -54,7 +56,10 @@ impl BrokerArgs {
 
     /// The same for another address than the one that was given.
     pub fn builder_for(&self, address: &str) -> ClientBuilder {
-        let mut builder = Client::builder(address).name(COMMAND_LINE).version(env!("CARGO_PKG_VERSION")).reconnect(Reconnect::never());
+        let mut builder = Client::builder(address)
+            .name(COMMAND_LINE)
+            .version(env!("CARGO_PKG_VERSION"))
+            .reconnect(Reconnect::never());
         // A command reports failures in its own words.
         builder = builder.log_to_stderr(false);
         if self.broker.split(',').any(|address| address::bare(address).1) {
@@ -66,7 +71,9 @@ impl BrokerArgs {
         if let Some(name) = &self.tls_server_name {
             builder = builder.tls_server_name(name);
         }
-        builder.token(self.auth_token.as_ref().map(|token| text::token(token.expose())).unwrap_or_default())
+        builder.token(
+            self.auth_token.as_ref().map(|token| text::token(token.expose())).unwrap_or_default(),
+        )
     }
 
     /// Connects once; a broker that is not there is exit code 3.
@@ -80,16 +87,26 @@ impl BrokerArgs {
         failure.next_step("start one with `qwer-q serve`, or give another address with --broker")
     }
 
-    /// A command that the broker suggests, with the flags that lead it to the same broker from this shell. It never shows the token.
+    /// A command that the broker suggests, with the flags that lead it to the same broker from this
+    /// shell. It never shows the token.
     pub fn for_same_broker(&self, command: &str) -> String {
         let implied = std::env::var("QWERQ_BROKER").unwrap_or_else(|_| DEFAULT_BROKER.to_owned());
         let flags = [
-            ("--broker", (address::brokers(&implied).as_ref() != Ok(&self.broker)).then(|| self.broker.clone())),
+            (
+                "--broker",
+                (address::brokers(&implied).as_ref() != Ok(&self.broker))
+                    .then(|| self.broker.clone()),
+            ),
             ("--tls-ca", self.tls_ca.as_ref().map(|file| file.display().to_string())),
             ("--tls-server-name", self.tls_server_name.clone()),
         ];
-        let given = flags.into_iter().filter(|_| !command.ends_with("--help")).filter_map(|(flag, value)| Some((flag, value?)));
-        given.fold(command.to_owned(), |command, (flag, value)| format!("{command} {flag} {}", shell_word(&value)))
+        let given = flags
+            .into_iter()
+            .filter(|_| !command.ends_with("--help"))
+            .filter_map(|(flag, value)| Some((flag, value?)));
+        given.fold(command.to_owned(), |command, (flag, value)| {
+            format!("{command} {flag} {}", shell_word(&value))
+        })
     }
 
     /// Whether a token was given.
@@ -130,7 +147,8 @@ impl ReconnectArgs {
 /// Runs a client command's future on this thread.
 pub fn block_on<T>(command: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.map_err(|error| Failure::failed(format!("cannot start the runtime: {error}")))?;
+    let runtime =
+        runtime.map_err(|error| Failure::failed(format!("cannot start the runtime: {error}")))?;
     let outcome = runtime.block_on(command);
     // A name that is still being looked up holds nobody up.
     runtime.shutdown_background();
@@ -142,7 +160,10 @@ pub fn valid_name(text: &str) -> Result<String, String> {
     if name::is_valid(text) {
         return Ok(text.to_owned());
     }
-    Err(format!("a name is 1 to {} of A-Z a-z 0-9 . _ - and does not start with . _ or -", name::NAME_BYTES_MAX))
+    Err(format!(
+        "a name is 1 to {} of A-Z a-z 0-9 . _ - and does not start with . _ or -",
+        name::NAME_BYTES_MAX
+    ))
 }
 
 /// What the client says about a request to `queue`, for the user.
@@ -153,30 +174,40 @@ pub fn failure(error: qwerq::Error, queue: Option<&str>) -> Failure {
     match error {
         qwerq::Error::Connect(connect) => {
             if let Some(refused) = certificate_refused(&connect.source) {
-                let failure = Failure::unreachable(format!("{} {}", refused.subject, refused.reason));
-                return failure.context(format!("broker: {}", connect.addr)).next_step(&refused.remedy);
+                let failure =
+                    Failure::unreachable(format!("{} {}", refused.subject, refused.reason));
+                return failure
+                    .context(format!("broker: {}", connect.addr))
+                    .next_step(&refused.remedy);
             }
             if let Some(file) = unusable_file(&connect.source) {
-                return Failure::usage(file.to_string())
-                    .next_step("give a PEM file with the authority that signed the broker's certificate");
+                return Failure::usage(file.to_string()).next_step(
+                    "give a PEM file with the authority that signed the broker's certificate",
+                );
             }
-            let no_leader = connect.tried.iter().any(|tried| tried.contains(ErrorCode::NotLeader.name()));
+            let no_leader =
+                connect.tried.iter().any(|tried| tried.contains(ErrorCode::NotLeader.name()));
             let (cause, next) = match no_leader {
                 true => (
                     "cannot reach a node that leads",
-                    "try again in a few seconds; `qwer-q cluster status` shows who leads and who answers",
+                    "try again in a few seconds; `qwer-q cluster status` shows who leads and who \
+                     answers",
                 ),
-                false => ("cannot reach a broker", "start one with `qwer-q serve`, or give another address with --broker"),
+                false => (
+                    "cannot reach a broker",
+                    "start one with `qwer-q serve`, or give another address with --broker",
+                ),
             };
             let failure = Failure::unreachable(format!("{cause} at {}", connect.addr));
             let tried = connect.tried.iter().map(|tried| format!("tried: {tried}"));
             tried.fold(failure, Failure::context).next_step(next)
         }
-        qwerq::Error::Protocol(what) => Failure::failed(format!("protocol error: {what}")).next_step(format!(
-            "check the address: clients use port {} by default, and port {} is for HTTP",
-            qwerq_proto::BROKER_PORT,
-            qwerq_proto::HTTP_PORT
-        )),
+        qwerq::Error::Protocol(what) => Failure::failed(format!("protocol error: {what}"))
+            .next_step(format!(
+                "check the address: clients use port {} by default, and port {} is for HTTP",
+                qwerq_proto::BROKER_PORT,
+                qwerq_proto::HTTP_PORT
+            )),
         other => Failure::failed(other.to_string()),
     }
 }

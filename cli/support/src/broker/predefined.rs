@@ -1,4 +1,5 @@
-//! The predefined rules of contracts. A fingerprint lacks their expressions, so `apply` and `export` compare these besides.
+//! The predefined rules of contracts. A fingerprint lacks their expressions, so `apply` and
+//! `export` compare these besides.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -18,11 +19,19 @@ impl Predefined {
     /// Files that cannot be read have no rules. Whoever compiles them reports that.
     pub fn of(&self, set: &Bytes, message_type: &str, answer: Answer<'_>) -> Rules {
         let mut linked = self.0.borrow_mut();
-        let files = linked.entry(set.clone()).or_insert_with(|| StoredFiles::of_set(set.clone()).ok());
-        files.as_ref().and_then(|files| files.predefined_rules(message_type, answer).ok()).unwrap_or_default()
+        let files =
+            linked.entry(set.clone()).or_insert_with(|| StoredFiles::of_set(set.clone()).ok());
+        files
+            .as_ref()
+            .and_then(|files| files.predefined_rules(message_type, answer).ok())
+            .unwrap_or_default()
     }
 
     pub fn of_stored(&self, Schema { version, descriptor_set, .. }: &Schema) -> Rules {
-        self.of(descriptor_set, &version.message_type, Answer::of(&version.reply_type, &version.result_type))
+        self.of(
+            descriptor_set,
+            &version.message_type,
+            Answer::of(&version.reply_type, &version.result_type),
+        )
     }
 }

@@ -1,5 +1,5 @@
-//! Reads the records of a queue's finished messages page by page, the newest first. On stderr it says how far a search is, and why there
-//! is nothing to read.
+//! Reads the records of a queue's finished messages page by page, the newest first. On stderr it
+//! says how far a search is, and why there is nothing to read.
 
 use qwerq::Client;
 use qwerq_json::Findings;
@@ -29,13 +29,26 @@ impl RecordPages {
     }
 
     /// `None` at the end. A page of a search may be empty.
-    pub async fn next_page(&mut self, client: &Client) -> Result<Option<Vec<wire::Tracked>>, Failure> {
+    pub async fn next_page(
+        &mut self,
+        client: &Client,
+    ) -> Result<Option<Vec<wire::Tracked>>, Failure> {
         let Some(list) = self.list.as_mut().filter(|_| self.left > 0) else { return Ok(None) };
         list.max = u32::try_from(self.left).map_or(PAGE, |left| left.min(PAGE));
-        let page = client.list_records(list).await.map_err(|error| super::failure(error, Some(&list.queue)))?;
+        let page = client
+            .list_records(list)
+            .await
+            .map_err(|error| super::failure(error, Some(&list.queue)))?;
         if page.info.is_none() {
-            let queue = client.queue_info(&list.queue).await.map_err(|error| super::failure(error, Some(&list.queue)))?;
-            note(format!("queue {} keeps no records of finished messages; {}", list.queue, Findings::advice_for(&queue)));
+            let queue = client
+                .queue_info(&list.queue)
+                .await
+                .map_err(|error| super::failure(error, Some(&list.queue)))?;
+            note(format!(
+                "queue {} keeps no records of finished messages; {}",
+                list.queue,
+                Findings::advice_for(&queue)
+            ));
         }
         if let Some(step) = &page.searched {
             self.report.step(step);

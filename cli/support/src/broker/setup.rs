@@ -1,5 +1,5 @@
-//! How the queues of a broker are set up: options, active contract, groups and schedules. `apply` compares this with qwerq.toml, and
-//! `export` writes it.
+//! How the queues of a broker are set up: options, active contract, groups and schedules. `apply`
+//! compares this with qwerq.toml, and `export` writes it.
 //!
 //! It only reads, and knows no file.
 
@@ -28,7 +28,8 @@ pub struct Found {
     pub others: Vec<String>,
     /// How many schedules all queues have.
     pub schedules: usize,
-    /// The options that a new queue gets. `None`: the broker is too old to give them, and to give labels.
+    /// The options that a new queue gets. `None`: the broker is too old to give them, and to give
+    /// labels.
     pub defaults: Option<wire::QueueOptions>,
 }
 
@@ -67,9 +68,14 @@ pub async fn pipelined<T>(requests: impl IntoIterator<Item = impl Future<Output 
 
 /// Reads the broker. `wants` chooses the queues by their names.
 pub async fn read(client: &Client, wants: impl Fn(&str) -> bool) -> Result<Found, Failure> {
-    let wire::QueueListResponse { queues, controls, labels, defaults, .. } = client.list_queues_with_setup().await?;
-    let (listed, others): (Vec<_>, Vec<_>) = qwerq_proto::controls::paired(queues, controls).partition(|(info, _)| wants(&info.name));
-    let mut queues: BTreeMap<_, _> = listed.into_iter().map(|(info, controls)| (info.name.clone(), setup(info, controls))).collect();
+    let wire::QueueListResponse { queues, controls, labels, defaults, .. } =
+        client.list_queues_with_setup().await?;
+    let (listed, others): (Vec<_>, Vec<_>) =
+        qwerq_proto::controls::paired(queues, controls).partition(|(info, _)| wants(&info.name));
+    let mut queues: BTreeMap<_, _> = listed
+        .into_iter()
+        .map(|(info, controls)| (info.name.clone(), setup(info, controls)))
+        .collect();
     for wire::QueueLabels { queue, labels } in labels {
         if let Some(queue) = queues.get_mut(&queue) {
             queue.labels = labels.into_iter().map(|label| (label.name, label.value)).collect();
@@ -80,23 +86,46 @@ pub async fn read(client: &Client, wants: impl Fn(&str) -> bool) -> Result<Found
         listed => listed?,
     };
     let wanted = schedules.iter().filter(|schedule| queues.contains_key(&schedule.queue));
-    for info in pipelined(wanted.map(|schedule| client.schedule_info(&schedule.queue, &schedule.name))).await {
+    for info in
+        pipelined(wanted.map(|schedule| client.schedule_info(&schedule.queue, &schedule.name)))
+            .await
+    {
         let info = match info {
             // It was deleted meanwhile.
-            Err(error) if matches!(error.code(), Some(ErrorCode::ScheduleNotFound | ErrorCode::QueueNotFound)) => continue,
+            Err(error)
+                if matches!(
+                    error.code(),
+                    Some(ErrorCode::ScheduleNotFound | ErrorCode::QueueNotFound)
+                ) =>
+            {
+                continue;
+            }
             info => info?,
         };
         if let Some(queue) = queues.get_mut(&info.queue) {
             queue.schedules.insert(info.name.clone(), schedule(info));
         }
     }
-    Ok(Found { queues, others: others.into_iter().map(|(info, _)| info.name).collect(), schedules: schedules.len(), defaults })
+    Ok(Found {
+        queues,
+        others: others.into_iter().map(|(info, _)| info.name).collect(),
+        schedules: schedules.len(),
+        defaults,
+    })
 }
 
 fn setup(info: wire::QueueInfo, controls: wire::Controls) -> Setup {
-    let mut groups: BTreeMap<_, _> = info.groups.iter().map(|group| (group.name.clone(), Group::default())).collect();
+    let mut groups: BTreeMap<_, _> =
+        info.groups.iter().map(|group| (group.name.clone(), Group::default())).collect();
     for own in controls.groups {
-        groups.insert(own.name, Group { options: own.options.unwrap_or_default(), filter: own.filter, is_paused: own.pause.is_some() });
+        groups.insert(
+            own.name,
+            Group {
+                options: own.options.unwrap_or_default(),
+                filter: own.filter,
+                is_paused: own.pause.is_some(),
+            },
+        );
     }
     Setup { options: info.options.clone().unwrap_or_default(), info, groups, ..Setup::default() }
 }

@@ -1,4 +1,5 @@
-//! A queue that is not there may be one whose name was mistyped: asks the broker for its queues and names those that are alike.
+//! A queue that is not there may be one whose name was mistyped: asks the broker for its queues and
+//! names those that are alike.
 //!
 //! Mistyped commands and flags are clap's.
 
@@ -30,13 +31,21 @@ pub fn add_to(failure: Failure, matches: &ArgMatches) -> Failure {
 /// The failure about a group that is not there, with those of `groups` that may have been meant.
 pub fn of_group(failure: Failure, missing: &str, groups: &[qwerq::GroupInfo]) -> Failure {
     let names: Vec<String> = groups.iter().map(|group| group.name.clone()).collect();
-    alike(missing, &names).into_iter().fold(failure, |failure, alike| failure.context(format!("did you mean {alike}?")))
+    alike(missing, &names)
+        .into_iter()
+        .fold(failure, |failure, alike| failure.context(format!("did you mean {alike}?")))
 }
 
 /// The failure for a group that is not among the `groups` of its queue.
 pub fn no_group(queue: &str, missing: &str, groups: &[qwerq::GroupInfo]) -> Failure {
-    let failure = Failure::failed(format!("group-not-found: the queue {queue} has no consumer group {missing}"));
-    of_group(failure.next_step(format!("`qwer-q group list -q {queue}` shows those that it has")), missing, groups)
+    let failure = Failure::failed(format!(
+        "group-not-found: the queue {queue} has no consumer group {missing}"
+    ));
+    of_group(
+        failure.next_step(format!("`qwer-q group list -q {queue}` shows those that it has")),
+        missing,
+        groups,
+    )
 }
 
 fn queues(matches: &ArgMatches) -> Option<Vec<String>> {

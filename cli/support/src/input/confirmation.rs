@@ -1,4 +1,5 @@
-//! The question before something is destroyed. Asks on a terminal; without one, only `--yes` answers.
+//! The question before something is destroyed. Asks on a terminal; without one, only `--yes`
+//! answers.
 
 use std::io::{self, IsTerminal};
 
@@ -15,15 +16,17 @@ pub struct ConfirmationArgs {
 }
 
 impl ConfirmationArgs {
-    /// Returns when the user wants it. `deed` completes "this would ...", such as `delete queue jobs`.
+    /// Returns when the user wants it. `deed` completes "this would ...", such as
+    /// `delete queue jobs`.
     pub fn ask(self, deed: &str) -> Result<(), Failure> {
         if self.yes {
             return Ok(());
         }
         if !on_a_terminal() {
-            return Err(
-                Failure::usage(format!("this would {deed}, and there is no terminal to confirm it")).next_step("add --yes to do it")
-            );
+            return Err(Failure::usage(format!(
+                "this would {deed}, and there is no terminal to confirm it"
+            ))
+            .next_step("add --yes to do it"));
         }
         ask(deed)
     }
@@ -37,14 +40,18 @@ impl ConfirmationArgs {
 /// Asks for `what` on a terminal; `flag` gives it where there is none.
 pub fn ask_for(what: &str, flag: &str) -> Result<String, Failure> {
     if !on_a_terminal() {
-        return Err(
-            Failure::usage(format!("this needs {what}, and there is no terminal to type it")).next_step(format!("give it with {flag}"))
-        );
+        return Err(Failure::usage(format!(
+            "this needs {what}, and there is no terminal to type it"
+        ))
+        .next_step(format!("give it with {flag}")));
     }
     let mut answer = String::new();
     output::prompt(&format!("Type {what}:"))
         .and_then(|()| io::stdin().read_line(&mut answer))
-        .map_err(|error| Failure::failed(format!("cannot ask: {error}")).next_step(format!("give it with {flag}")))?;
+        .map_err(|error| {
+            Failure::failed(format!("cannot ask: {error}"))
+                .next_step(format!("give it with {flag}"))
+        })?;
     Ok(answer.trim().to_owned())
 }
 
@@ -56,7 +63,10 @@ fn ask(deed: &str) -> Result<(), Failure> {
     let mut answer = String::new();
     output::prompt(&format!("This will {deed}. Continue? [y/N]"))
         .and_then(|()| io::stdin().read_line(&mut answer))
-        .map_err(|error| Failure::failed(format!("cannot ask: {error}")).next_step("add --yes to skip the question"))?;
+        .map_err(|error| {
+            Failure::failed(format!("cannot ask: {error}"))
+                .next_step("add --yes to skip the question")
+        })?;
     match answer.trim().to_ascii_lowercase().as_str() {
         "y" | "yes" => Ok(()),
         _ => Err(Failure::failed("not confirmed, so nothing was done")),

@@ -2,7 +2,8 @@
 
 use qwerq_proto::controls::NO_FILTER;
 
-/// Refuses an empty expression. It mostly is a variable of the shell that is not set, and must not stand for all messages.
+/// Refuses an empty expression. It mostly is a variable of the shell that is not set, and must not
+/// stand for all messages.
 pub fn parse(text: &str) -> Result<String, String> {
     match text.trim() {
         "" => Err("it is empty; write an expression such as 'total_cents > 100'".to_owned()),

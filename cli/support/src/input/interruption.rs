@@ -1,5 +1,6 @@
-//! Signals that end what runs until it is told to stop: `serve`, `consume` and `bench`. Those who heed the first one may take their time; the
-//! second one ends the process at once. Two SIGTERM within a second are one, as in the clients: `timeout` and some shells send two.
+//! Signals that end what runs until it is told to stop: `serve`, `consume` and `bench`. Those who
+//! heed the first one may take their time; the second one ends the process at once. Two SIGTERM
+//! within a second are one, as in the clients: `timeout` and some shells send two.
 //!
 //! They have a thread of their own, so that they are heard whatever the command is at.
 
@@ -31,20 +32,28 @@ impl Interruption {
         Interruption::by(&ENDING, Vec::new(), None)
     }
 
-    /// The same for a command that may hang, since nobody answers it or nobody reads what it prints: then it ends all the same, with `why`.
+    /// The same for a command that may hang, since nobody answers it or nobody reads what it
+    /// prints: then it ends all the same, with `why`.
     pub fn catch_within(patience: Duration, why: &'static str) -> Interruption {
         Interruption::by(&ENDING, Vec::new(), Some((patience, why)))
     }
 
-    /// Catches the signals that end the process in order, and others that only have something said. `overdue`: how long the end may take, and
-    /// what is said if it takes longer.
-    pub fn by(ending: &[SignalKind], noted: Vec<(SignalKind, fn())>, overdue: Option<(Duration, &'static str)>) -> Interruption {
+    /// Catches the signals that end the process in order, and others that only have something said.
+    /// `overdue`: how long the end may take, and what is said if it takes longer.
+    pub fn by(
+        ending: &[SignalKind],
+        noted: Vec<(SignalKind, fn())>,
+        overdue: Option<(Duration, &'static str)>,
+    ) -> Interruption {
         let (tell, interrupted) = watch::channel(false);
         let (ready, is_ready) = sync_channel(1);
         let mut told = interrupted.clone();
         let ending = ending.to_vec();
         let listen = move || {
-            let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build() else { return };
+            let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build()
+            else {
+                return;
+            };
             runtime.block_on(async move {
                 let listen = |kinds: Vec<SignalKind>| kinds.into_iter().map(signal).collect::<Result<Vec<Signal>, _>>();
                 let (kinds, notes): (Vec<_>, Vec<_>) = noted.into_iter().unzip();

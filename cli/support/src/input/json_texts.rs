@@ -1,7 +1,8 @@
-//! The JSON values in lines of text: one on each line, indented over several, or as the elements of an array. Each value is given as soon as
-//! its last line is read.
+//! The JSON values in lines of text: one on each line, indented over several, or as the elements of
+//! an array. Each value is given as soon as its last line is read.
 //!
-//! A broken value is given as one text, and never as the lines in it. It does not know what a value means.
+//! A broken value is given as one text, and never as the lines in it. It does not know what a value
+//! means.
 
 use std::collections::VecDeque;
 use std::io;
@@ -60,7 +61,8 @@ impl<L: Iterator<Item = Numbered>> JsonTexts<L> {
         let line = match (line, &mut self.open) {
             (Ok(line), _) => line,
             (Err(error), Some(open)) if error.kind() == io::ErrorKind::InvalidData => {
-                open.failure.get_or_insert(invalid(format!("line {number} is a part of it: {error}")));
+                open.failure
+                    .get_or_insert(invalid(format!("line {number} is a part of it: {error}")));
                 return;
             }
             (Err(error), _) => {
@@ -77,7 +79,9 @@ impl<L: Iterator<Item = Numbered>> JsonTexts<L> {
         let Some(open) = &mut self.open else { return };
         open.add(&line, self.bytes_max);
         // Text that only looks like JSON at first must not wait for an end.
-        let is_text = self.form == Form::LinesOrJson && open.lines.is_power_of_two() && !is_unfinished(&open.text);
+        let is_text = self.form == Form::LinesOrJson
+            && open.lines.is_power_of_two()
+            && !is_unfinished(&open.text);
         if open.brackets.is_empty() || is_text {
             self.close();
         }
@@ -90,15 +94,29 @@ impl<L: Iterator<Item = Numbered>> JsonTexts<L> {
             _ if content.is_empty() => {}
             _ if self.form == Form::Lines => self.ready.push_back((number, Ok(line.to_owned()))),
             Some((first, outer)) if indentation > outer => {
-                self.ready.push_back((number, Err(invalid(format!("it is a part of the broken JSON that begins on line {first}")))));
+                self.ready.push_back((
+                    number,
+                    Err(invalid(format!(
+                        "it is a part of the broken JSON that begins on line {first}"
+                    ))),
+                ));
             }
-            _ => self.open = Some(Open { number, indentation, is_laid_out: matches!(content, "{" | "["), ..Open::default() }),
+            _ => {
+                self.open = Some(Open {
+                    number,
+                    indentation,
+                    is_laid_out: matches!(content, "{" | "["),
+                    ..Open::default()
+                })
+            }
         }
         self.open.is_some()
     }
 
     fn close(&mut self) {
-        let Some(Open { number, text, lines, indentation, failure, .. }) = self.open.take() else { return };
+        let Some(Open { number, text, lines, indentation, failure, .. }) = self.open.take() else {
+            return;
+        };
         let values = values(&text, self.form != Form::JsonWithArrays);
         if self.form == Form::LinesOrJson && failure.is_none() {
             self.form = if lines > 1 && values.is_ok() { Form::Json } else { Form::Lines };
@@ -107,7 +125,8 @@ impl<L: Iterator<Item = Numbered>> JsonTexts<L> {
         match (failure, values) {
             (Some(failure), _) => self.ready.push_back((number, Err(failure))),
             _ if self.form == Form::Lines => {
-                let lines = (number..).zip(text.split('\n')).filter(|(_, line)| !line.trim().is_empty());
+                let lines =
+                    (number..).zip(text.split('\n')).filter(|(_, line)| !line.trim().is_empty());
                 self.ready.extend(lines.map(|(number, line)| (number, Ok(line.to_owned()))));
             }
             (None, Ok(values)) => {
@@ -123,11 +142,15 @@ impl<L: Iterator<Item = Numbered>> JsonTexts<L> {
             (None, Err(error)) => {
                 let why = error.to_string();
                 let why = why.rsplit_once(" at line ").map_or(&*why, |(why, _)| why);
-                let (line, column) = (number + error.line().saturating_sub(1) as u64, error.column());
+                let (line, column) =
+                    (number + error.line().saturating_sub(1) as u64, error.column());
                 let last = number + lines - 1;
                 self.ready.push_back((
                     number,
-                    Err(invalid(format!("lines {number} to {last} are not JSON: {why} at line {line}, column {column}"))),
+                    Err(invalid(format!(
+                        "lines {number} to {last} are not JSON: {why} at line \
+                        {line}, column {column}"
+                    ))),
                 ));
             }
         }
@@ -152,8 +175,10 @@ impl<L: Iterator<Item = Numbered>> Iterator for JsonTexts<L> {
 impl Open {
     /// Whether a line begins the next value, because this one was cut off.
     fn ends_before(&self, line: &str) -> bool {
-        let wants_value = matches!(self.last, b':' | b'[') || self.last == b',' && self.brackets.last() == Some(&b'[');
-        let begins = if self.is_laid_out { line.trim() == "{" } else { line.trim_start().starts_with('{') };
+        let wants_value = matches!(self.last, b':' | b'[')
+            || self.last == b',' && self.brackets.last() == Some(&b'[');
+        let begins =
+            if self.is_laid_out { line.trim() == "{" } else { line.trim_start().starts_with('{') };
         begins && !wants_value && indentation(line) <= self.indentation
     }
 
@@ -164,7 +189,9 @@ impl Open {
                 _ if is_escaped => is_escaped = false,
                 b'\\' => is_escaped = is_in_string,
                 b'"' => is_in_string = !is_in_string,
-                b'{' | b'[' if !is_in_string && self.brackets.len() < bytes_max => self.brackets.push(byte),
+                b'{' | b'[' if !is_in_string && self.brackets.len() < bytes_max => {
+                    self.brackets.push(byte)
+                }
                 b'}' | b']' if !is_in_string => drop(self.brackets.pop()),
                 _ => {}
             }
@@ -176,8 +203,10 @@ impl Open {
         }
         if self.failure.is_none() && self.text.len() + line.len() > bytes_max {
             let most = size::format(bytes_max as u64);
-            self.failure =
-                Some(invalid(format!("it is longer than {most}; `jq -c '.[]'` writes each element of an array on a line of its own")));
+            self.failure = Some(invalid(format!(
+                "it is longer than {most}; `jq -c '.[]'` writes each element of an array on a \
+                 line of its own"
+            )));
             self.text = String::new();
         }
         if self.failure.is_none() {
@@ -193,7 +222,9 @@ fn values(text: &str, unpacks: bool) -> serde_json::Result<Vec<&str>> {
     for value in serde_json::Deserializer::from_str(text).into_iter::<&RawValue>() {
         match value?.get() {
             array if unpacks && array.starts_with('[') => {
-                values.extend(serde_json::from_str::<Vec<&RawValue>>(array)?.into_iter().map(RawValue::get));
+                values.extend(
+                    serde_json::from_str::<Vec<&RawValue>>(array)?.into_iter().map(RawValue::get),
+                );
             }
             value => values.push(value),
         }
@@ -203,7 +234,10 @@ fn values(text: &str, unpacks: bool) -> serde_json::Result<Vec<&str>> {
 
 /// Whether a text is JSON so far, and lacks its end.
 fn is_unfinished(text: &str) -> bool {
-    serde_json::Deserializer::from_str(text).into_iter::<IgnoredAny>().find_map(Result::err).is_some_and(|error| error.is_eof())
+    serde_json::Deserializer::from_str(text)
+        .into_iter::<IgnoredAny>()
+        .find_map(Result::err)
+        .is_some_and(|error| error.is_eof())
 }
 
 fn indentation(line: &str) -> usize {
@@ -218,12 +252,20 @@ fn invalid(why: String) -> io::Error {
 mod tests {
     use super::*;
 
-    /// Each text after the number of its line, without its blanks. `!` is an error, or a text that is refused later.
+    /// Each text after the number of its line, without its blanks. `!` is an error, or a text that
+    /// is refused later.
     fn read(form: Form, input: &str) -> String {
         let lines = (1..).zip(input.lines().map(|line| Ok(line.to_owned())));
-        let is_fit = |text: &String| form == Form::LinesOrJson || serde_json::from_str::<IgnoredAny>(text).is_ok();
+        let is_fit = |text: &String| {
+            form == Form::LinesOrJson || serde_json::from_str::<IgnoredAny>(text).is_ok()
+        };
         let shown = |(number, text): Numbered| {
-            format!("{number}:{}", text.ok().filter(is_fit).map_or("!".to_owned(), |text| text.replace([' ', '\n'], "")))
+            format!(
+                "{number}:{}",
+                text.ok()
+                    .filter(is_fit)
+                    .map_or("!".to_owned(), |text| text.replace([' ', '\n'], ""))
+            )
         };
         JsonTexts::new(lines, form, 100).map(shown).collect::<Vec<_>>().join(" ").replace('"', "'")
     }
@@ -235,7 +277,10 @@ mod tests {
             ("{\n  'a': [\n    {}\n  ]\n}\n{\n}", "1:{'a':[{}]} 6:{}"),
             ("{'a':\n{}}", "1:{'a':{}}"),
             ("[\n  {},\n\n  {'a': []}\n]\n[{}]", "2:{} 4:{'a':[]} 6:{}"),
-            ("{'a': 1\n{}\n{'a': 1,\n{}\n{'a': 'x\n{}\n{oops\n{}", "1:! 2:{} 3:! 4:{} 5:! 6:{} 7:! 8:{}"),
+            (
+                "{'a': 1\n{}\n{'a': 1,\n{}\n{'a': 'x\n{}\n{oops\n{}",
+                "1:! 2:{} 3:! 4:{} 5:! 6:{} 7:! 8:{}",
+            ),
             ("{\n'a': [\n{}\n{}\n]\n}\n{}", "1:! 7:{}"),
             ("{\n  'a': [\n    {}", "1:!"),
             ("{\n  'a': 1\n{\n}", "1:! 3:{}"),
@@ -244,15 +289,21 @@ mod tests {
         ] {
             assert_eq!(read(Form::Json, &input.replace('\'', "\"")), texts, "{input}");
         }
-        assert_eq!(read(Form::Json, &format!("[\n{}{{}}\n]\n{{}}", "{},\n".repeat(50))), "1:! 54:{}");
+        assert_eq!(
+            read(Form::Json, &format!("[\n{}{{}}\n]\n{{}}", "{},\n".repeat(50))),
+            "1:! 54:{}"
+        );
         assert_eq!(read(Form::JsonWithArrays, "[{},\n{}]"), "1:[{},{}]");
     }
 
     #[test]
     fn text_stays_in_lines_unless_it_begins_with_indented_json() {
-        for (input, texts) in
-            [("[{}, {}]\n{\n}", "1:[{},{}] 2:{ 3:}"), ("{\n  text\n\n}", "1:{ 2:text 4:}"), ("{", "1:{"), ("[\n{},\n{}\n]", "2:{} 3:{}")]
-        {
+        for (input, texts) in [
+            ("[{}, {}]\n{\n}", "1:[{},{}] 2:{ 3:}"),
+            ("{\n  text\n\n}", "1:{ 2:text 4:}"),
+            ("{", "1:{"),
+            ("[\n{},\n{}\n]", "2:{} 3:{}"),
+        ] {
             assert_eq!(read(Form::LinesOrJson, input), texts, "{input}");
         }
     }

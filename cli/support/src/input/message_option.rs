@@ -1,4 +1,5 @@
-//! The lane, the priority and the keys of a message, as flags take them. A wrong value is refused before anything is read or sent.
+//! The lane, the priority and the keys of a message, as flags take them. A wrong value is refused
+//! before anything is read or sent.
 
 use qwerq_proto::{DELAY_KEY_BYTES_MAX, LANE_BYTES_MAX, PRIORITY_MAX, UNIQUE_KEY_BYTES_MAX, name};
 
@@ -20,20 +21,29 @@ pub fn parse_unique_key(text: &str) -> Result<String, String> {
 /// A parser for `QUEUE/KEY`: the queue and the delay key of a message that waits for parts.
 pub fn parse_part_of(text: &str) -> Result<(String, String), String> {
     match text.split_once('/') {
-        Some((queue, key)) if name::is_valid(queue) && !key.is_empty() => Ok((queue.to_owned(), parse_delay_key(key)?)),
-        _ => Err("name the waiting message by its queue and its delay key, such as reports/2026-11".to_owned()),
+        Some((queue, key)) if name::is_valid(queue) && !key.is_empty() => {
+            Ok((queue.to_owned(), parse_delay_key(key)?))
+        }
+        _ => {
+            Err("name the waiting message by its queue and its delay key, such as reports/2026-11"
+                .to_owned())
+        }
     }
 }
 
 /// A parser for a priority.
 pub fn parse_priority(text: &str) -> Result<u8, String> {
     let priority = text.parse().ok().filter(|priority| *priority <= PRIORITY_MAX);
-    priority.ok_or_else(|| format!("use a whole number from 0 to {PRIORITY_MAX}, where {PRIORITY_MAX} goes first"))
+    priority.ok_or_else(|| {
+        format!("use a whole number from 0 to {PRIORITY_MAX}, where {PRIORITY_MAX} goes first")
+    })
 }
 
 fn at_most(what: &str, text: &str, bytes_max: usize) -> Result<String, String> {
     match text.len() {
-        bytes if bytes > bytes_max => Err(format!("the {what} has {bytes} bytes; use at most {bytes_max}")),
+        bytes if bytes > bytes_max => {
+            Err(format!("the {what} has {bytes} bytes; use at most {bytes_max}"))
+        }
         _ => Ok(text.to_owned()),
     }
 }

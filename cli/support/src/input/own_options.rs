@@ -1,6 +1,8 @@
-//! The options of a group or a lane as flags. Each takes what the same flag of `queue update` takes, or `inherit`.
+//! The options of a group or a lane as flags. Each takes what the same flag of `queue update`
+//! takes, or `inherit`.
 //!
-//! The table of [`qwerq_proto::queue_option`] says which options these are. `queue_option.rs` parses their values.
+//! The table of [`qwerq_proto::queue_option`] says which options these are. `queue_option.rs`
+//! parses their values.
 
 use clap::{ArgMatches, Args, Command, FromArgMatches};
 use qwerq_proto::controls::INHERIT;
@@ -23,9 +25,14 @@ impl<const OF_LANE: bool> OwnOptionArgs<OF_LANE> {
 
     /// The changes of an update, which must have one.
     pub fn required(self) -> Result<OptionChanges, Failure> {
-        let help = format!("`qwer-q {} update --help` lists the options", if OF_LANE { "lane" } else { "group" });
+        let help = format!(
+            "`qwer-q {} update --help` lists the options",
+            if OF_LANE { "lane" } else { "group" }
+        );
         match *self.0 == OptionChanges::default() {
-            true => Err(Failure::usage("there is no option, so nothing would change").next_step(help)),
+            true => {
+                Err(Failure::usage("there is no option, so nothing would change").next_step(help))
+            }
             false => Ok(*self.0),
         }
     }

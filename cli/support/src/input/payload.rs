@@ -11,7 +11,8 @@ use qwerq_proto::size;
 use super::text::MESSAGE_BYTES_MAX;
 use crate::failure::Failure;
 
-/// Bytes of a command line argument; a type of its own, because clap takes a Vec for a repeated argument.
+/// Bytes of a command line argument; a type of its own, because clap takes a Vec for a repeated
+/// argument.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Bytes(pub Vec<u8>);
 
@@ -24,7 +25,10 @@ pub fn read_raw(path: &Path) -> Result<Vec<u8>, Failure> {
     read.map_err(|error| Failure::failed(format!("cannot read {}: {error}", path.display())))?;
     if bytes.len() > MESSAGE_BYTES_MAX {
         let most = size::format(MESSAGE_BYTES_MAX as u64);
-        return Err(Failure::failed(format!("{} has more than {most}, the most that a message can have", path.display())));
+        return Err(Failure::failed(format!(
+            "{} has more than {most}, the most that a message can have",
+            path.display()
+        )));
     }
     Ok(bytes)
 }

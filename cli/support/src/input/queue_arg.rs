@@ -1,8 +1,10 @@
-//! The queue that a command is about, by its position or by `-q`: `consume orders` is `consume -q orders`. Commands that send one message take
-//! it behind the queue: `publish orders '{"id": "o-1"}'`.
+//! The queue that a command is about, by its position or by `-q`: `consume orders` is
+//! `consume -q orders`. Commands that send one message take it behind the queue:
+//! `publish orders '{"id": "o-1"}'`.
 //!
-//! In a command that takes a group, the word beside `-q` is the group: `consume billing -q orders` is `consume orders -g billing`. In other
-//! commands it could be a queue or a message, so it is refused.
+//! In a command that takes a group, the word beside `-q` is the group: `consume billing -q orders`
+//! is `consume orders -g billing`. In other commands it could be a queue or a message, so it is
+//! refused.
 
 use std::fmt;
 use std::ops::Deref;
@@ -34,7 +36,8 @@ pub struct QueueArg(String);
 #[derive(Debug, Clone)]
 pub struct OptionalQueueArg(pub Option<String>);
 
-/// A queue, and a consumer group that may be named. A command describes its group with [`group_help`].
+/// A queue, and a consumer group that may be named. A command describes its group with
+/// [`group_help`].
 #[derive(Debug, Clone)]
 pub struct QueueAndGroupArgs {
     pub queue: String,
@@ -60,8 +63,8 @@ pub fn group_help(help: &'static str) -> impl FnOnce(Arg) -> Arg {
     move |flag| flag.help(help)
 }
 
-/// A queue, and one message for it if it is not given in another way. It must be the first of a command's fields: others are taken out of the
-/// matches, and it looks at them.
+/// A queue, and one message for it if it is not given in another way. It must be the first of a
+/// command's fields: others are taken out of the matches, and it looks at them.
 #[derive(Debug, Clone)]
 pub struct QueueAndBodyArgs {
     pub queue: String,
@@ -101,34 +104,56 @@ fn add_queue(command: Command, is_required: bool, help: &'static str) -> Command
         .value_name("QUEUE")
         .help("Name of the queue, as a flag")
         .help_heading(Resettable::Reset);
-    let group = ArgGroup::new("queue_by_either").args([id::POSITION, id::FLAG]).multiple(true).required(is_required);
+    let group = ArgGroup::new("queue_by_either")
+        .args([id::POSITION, id::FLAG])
+        .multiple(true)
+        .required(is_required);
     command.arg(position(id::POSITION, "QUEUE", help)).arg(flag).group(group)
 }
 
 fn add_queue_and_group(command: Command) -> Command {
-    let flag = Arg::new(id::GROUP).short('g').long("group").value_name("GROUP").help("Name of the consumer group").value_parser(valid_name);
+    let flag = Arg::new(id::GROUP)
+        .short('g')
+        .long("group")
+        .value_name("GROUP")
+        .help("Name of the consumer group")
+        .value_parser(valid_name);
     add_queue(command, true, "Name of the queue; beside -q, the name of the group").arg(flag)
 }
 
 /// The queue and the group, in either order.
 fn queue_and_group(matches: &ArgMatches) -> Result<(String, Option<String>), clap::Error> {
     let named = |id| matches.get_one::<String>(id);
-    if let (Some(group), Some(queue), None) = (named(id::POSITION), named(id::FLAG), named(id::GROUP)) {
+    if let (Some(group), Some(queue), None) =
+        (named(id::POSITION), named(id::FLAG), named(id::GROUP))
+    {
         return Ok((checked("queue", queue)?, Some(checked("group", group)?)));
     }
-    let how = |word: &str, _: &str| format!("-q names the queue and -g the group, so '{word}' is one name too many; leave one out");
+    let how = |word: &str, _: &str| {
+        format!(
+            "-q names the queue and -g the group, so '{word}' is one name too many; leave one out"
+        )
+    };
     Ok((required(queue(matches, how)?)?, named(id::GROUP).cloned()))
 }
 
 fn checked(noun: &str, name: &str) -> Result<String, clap::Error> {
-    valid_name(name).map_err(|why| error(ErrorKind::ValueValidation, format!("'{name}' is not the name of a {noun}: {why}")))
+    valid_name(name).map_err(|why| {
+        error(ErrorKind::ValueValidation, format!("'{name}' is not the name of a {noun}: {why}"))
+    })
 }
 
-/// The queue that was named. `how` says how to write what may have been meant, if it was named in both ways.
-fn queue(matches: &ArgMatches, how: impl Fn(&str, &str) -> String) -> Result<Option<String>, clap::Error> {
+/// The queue that was named. `how` says how to write what may have been meant, if it was named in
+/// both ways.
+fn queue(
+    matches: &ArgMatches,
+    how: impl Fn(&str, &str) -> String,
+) -> Result<Option<String>, clap::Error> {
     let named = |id| matches.get_one::<String>(id);
     let queue = match (named(id::POSITION), named(id::FLAG)) {
-        (Some(word), Some(queue)) => return Err(error(ErrorKind::ArgumentConflict, how(word, queue))),
+        (Some(word), Some(queue)) => {
+            return Err(error(ErrorKind::ArgumentConflict, how(word, queue)));
+        }
         (word, queue) => word.or(queue),
     };
     queue.map(|queue| checked("queue", queue)).transpose()
@@ -144,7 +169,8 @@ fn one_queue(word: &str, queue: &str) -> String {
 
 /// What clap checks before; the error is for a command line that was made by hand.
 fn required(queue: Option<String>) -> Result<String, clap::Error> {
-    queue.ok_or_else(|| error(ErrorKind::MissingRequiredArgument, "the queue is missing".to_owned()))
+    queue
+        .ok_or_else(|| error(ErrorKind::MissingRequiredArgument, "the queue is missing".to_owned()))
 }
 
 /// The parts of `Args` that are the same for all.
@@ -196,9 +222,13 @@ impl FromArgMatches for OptionalQueueArg {
 impl FromArgMatches for QueueAndGroupArgs {
     fn from_arg_matches(matches: &ArgMatches) -> Result<QueueAndGroupArgs, clap::Error> {
         let (queue, group) = queue_and_group(matches)?;
-        // `consume orders -q orders` names the queue twice. Taken for a group, it would create one that keeps all messages.
+        // `consume orders -q orders` names the queue twice. Taken for a group, it would create one
+        // that keeps all messages.
         if group.as_ref() == Some(&queue) && !matches.contains_id(id::GROUP) {
-            let message = format!("'{queue}' is named twice; give the queue once, and a group of the same name by `-g {queue}`");
+            let message = format!(
+                "'{queue}' is named twice; give the queue once, and a group of the same name by \
+                 `-g {queue}`"
+            );
             return Err(error(ErrorKind::ArgumentConflict, message));
         }
         Ok(QueueAndGroupArgs { queue, group })
@@ -213,7 +243,12 @@ impl FromArgMatches for QueueAndGroupArgs {
 impl FromArgMatches for GroupOfQueueArgs {
     fn from_arg_matches(matches: &ArgMatches) -> Result<GroupOfQueueArgs, clap::Error> {
         let (queue, group) = queue_and_group(matches)?;
-        let missing = || error(ErrorKind::MissingRequiredArgument, "name the queue and the group, as `QUEUE -g GROUP`".to_owned());
+        let missing = || {
+            error(
+                ErrorKind::MissingRequiredArgument,
+                "name the queue and the group, as `QUEUE -g GROUP`".to_owned(),
+            )
+        };
         Ok(GroupOfQueueArgs { queue, group: group.ok_or_else(missing)? })
     }
 
@@ -227,8 +262,8 @@ impl FromArgMatches for QueueAndBodyArgs {
     fn from_arg_matches(matches: &ArgMatches) -> Result<QueueAndBodyArgs, clap::Error> {
         let how = |word: &str, queue: &str| {
             format!(
-                "it is not clear what '{word}' is beside -q {queue}; write `{queue} BODY` or `-q {queue} --body BODY` to send it, or give \
-                 only one queue"
+                "it is not clear what '{word}' is beside -q {queue}; write `{queue} BODY` or `-q \
+                 {queue} --body BODY` to send it, or give only one queue"
             )
         };
         let queue = required(queue(matches, how)?)?;
@@ -237,7 +272,10 @@ impl FromArgMatches for QueueAndBodyArgs {
         let source = id::SOURCES.iter().find(|id| matches.try_contains_id(id).unwrap_or(false));
         match source {
             Some(source) if body.is_some() => {
-                let message = format!("there are two messages, one after the queue and one in --{source}; give only one");
+                let message = format!(
+                    "there are two messages, one after the queue and one in --{source}; give only \
+                     one"
+                );
                 Err(error(ErrorKind::ArgumentConflict, message))
             }
             _ => Ok(QueueAndBodyArgs { queue, body }),
@@ -272,7 +310,9 @@ mod tests {
 
     #[test]
     fn a_queue_is_named_by_its_position_or_by_a_flag() {
-        for line in [&["look", "orders"][..], &["look", "-q", "orders"], &["look", "--queue=orders"]] {
+        for line in
+            [&["look", "orders"][..], &["look", "-q", "orders"], &["look", "--queue=orders"]]
+        {
             assert_eq!(&*Look::try_parse_from(line).expect("a queue is named").queue, "orders");
         }
         for (line, part) in [
@@ -287,14 +327,26 @@ mod tests {
 
     #[test]
     fn a_message_stands_behind_the_queue_or_in_a_flag() {
-        for line in [&["send", "orders", "{}"][..], &["send", "orders", "--body", "{}"], &["send", "-q", "orders", "--body", "\u{feff}{}"]]
-        {
+        for line in [
+            &["send", "orders", "{}"][..],
+            &["send", "orders", "--body", "{}"],
+            &["send", "-q", "orders", "--body", "\u{feff}{}"],
+        ] {
             let Send { target, body } = Send::try_parse_from(line).expect("both are given");
-            assert_eq!((&*target.queue, target.body(&body).map(|body| body.trim_start_matches('\u{feff}'))), ("orders", Some("{}")));
+            assert_eq!(
+                (
+                    &*target.queue,
+                    target.body(&body).map(|body| body.trim_start_matches('\u{feff}'))
+                ),
+                ("orders", Some("{}"))
+            );
         }
         for (line, part) in [
             (&["send", "-q", "orders", "{}"][..], "write `orders BODY` or `-q orders --body BODY`"),
-            (&["send", "orders", "{}", "--body", "{}"], "there are two messages, one after the queue and one in --body"),
+            (
+                &["send", "orders", "{}", "--body", "{}"],
+                "there are two messages, one after the queue and one in --body",
+            ),
         ] {
             let error = Send::try_parse_from(line).expect_err("it is not clear").to_string();
             assert!(error.contains(part), "{error}");

@@ -1,6 +1,8 @@
-//! The options of a queue as flags: `queue create` takes them for that queue, `serve` for the queues that it will make.
+//! The options of a queue as flags: `queue create` takes them for that queue, `serve` for the
+//! queues that it will make.
 //!
-//! Which options there are, with their words in the help, is in the table of [`qwerq_proto::queue_option`].
+//! Which options there are, with their words in the help, is in the table of
+//! [`qwerq_proto::queue_option`].
 
 use clap::{ArgMatches, Args, Command, FromArgMatches};
 use qwerq_proto::duration;
@@ -40,7 +42,9 @@ impl Setting for QueueOption {
         }
         match self.field {
             Field::Text(field) => *field(options) = Some(word(self.kind, text)?),
-            Field::U32(field) if self.kind == ValueKind::CountOrNone && text == "none" => *field(options) = Some(0),
+            Field::U32(field) if self.kind == ValueKind::CountOrNone && text == "none" => {
+                *field(options) = Some(0)
+            }
             Field::U32(field) => *field(options) = Some(count(text)?),
             Field::U64(field) => *field(options) = Some(number(self.kind, text)?),
         }
@@ -51,7 +55,9 @@ impl Setting for QueueOption {
 fn word(kind: ValueKind, text: &str) -> Result<String, String> {
     match kind {
         ValueKind::Compatibility => compatibility(text),
-        ValueKind::Rate if text != "none" => rate::parse(text).map(|(count, span_ms)| rate::format(count, span_ms)),
+        ValueKind::Rate if text != "none" => {
+            rate::parse(text).map(|(count, span_ms)| rate::format(count, span_ms))
+        }
         ValueKind::QueueName => crate::broker::valid_name(text),
         // Only the broker has the contract.
         ValueKind::Rate | ValueKind::FieldPath => Ok(text.to_owned()),
@@ -63,8 +69,12 @@ fn number(kind: ValueKind, text: &str) -> Result<u64, String> {
     match kind {
         // In the field 0 means none.
         ValueKind::CountOrNone | ValueKind::DurationOrNone if text == "none" => Ok(0),
-        ValueKind::DurationAboveZero if duration::parse_ms(text)? == 0 => Err("it must be longer than 0".to_owned()),
-        ValueKind::Duration | ValueKind::DurationAboveZero | ValueKind::DurationOrNone => duration::parse_ms(text),
+        ValueKind::DurationAboveZero if duration::parse_ms(text)? == 0 => {
+            Err("it must be longer than 0".to_owned())
+        }
+        ValueKind::Duration | ValueKind::DurationAboveZero | ValueKind::DurationOrNone => {
+            duration::parse_ms(text)
+        }
         ValueKind::Size => size::parse(text),
         _ => count(text),
     }
@@ -94,7 +104,9 @@ impl FromArgMatches for QueueOptionArgs {
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
         for option in flags() {
             if let Some(text) = matches.get_one::<String>(option.flag()) {
-                option.set(&mut self.0, text).map_err(|why| clap::Error::raw(clap::error::ErrorKind::InvalidValue, why))?;
+                option
+                    .set(&mut self.0, text)
+                    .map_err(|why| clap::Error::raw(clap::error::ErrorKind::InvalidValue, why))?;
             }
         }
         Ok(())
@@ -125,7 +137,8 @@ impl FromArgMatches for QueueChangeArgs {
     }
 }
 
-/// The options as `queue info` shows them: name and value, in the table's order; those that the broker did not state are left out.
+/// The options as `queue info` shows them: name and value, in the table's order; those that the
+/// broker did not state are left out.
 pub fn shown(options: &QueueOptions) -> Vec<(String, String)> {
     let with_flag = given(options).into_iter().filter(|(option, _)| option.flag.is_some());
     let written = |option: &QueueOption, first: &Value| match (option.kind, first) {
@@ -219,11 +232,21 @@ mod tests {
 
     #[test]
     fn abbreviations_are_completed() {
-        for (text, full) in [("wire", "wire,full,last"), ("source,forward", "source,forward,last"), ("none,full,all", "none,full,all")] {
-            assert_eq!(set("compatibility", text).expect(text).compatibility.as_deref(), Some(full));
+        for (text, full) in [
+            ("wire", "wire,full,last"),
+            ("source,forward", "source,forward,last"),
+            ("none,full,all", "none,full,all"),
+        ] {
+            assert_eq!(
+                set("compatibility", text).expect(text).compatibility.as_deref(),
+                Some(full)
+            );
         }
         let backoff = set("retry-backoff", "2s").expect("one wait");
-        assert_eq!((backoff.retry_backoff_first_ms, backoff.retry_backoff_max_ms), (Some(2000), None));
+        assert_eq!(
+            (backoff.retry_backoff_first_ms, backoff.retry_backoff_max_ms),
+            (Some(2000), None)
+        );
         let long = set("retry-backoff", "5m").expect("a long wait");
         assert_eq!(long.retry_backoff_max_ms, Some(300_000));
     }
@@ -250,12 +273,23 @@ mod tests {
     fn the_defaults_in_the_table_are_the_defaults_in_force() {
         let in_force = qwerq_core::QueueOptions::default();
         for option in flags().filter(|option| option.name != "schema_mode") {
-            // What a stream has instead stands behind a comma; the parts of a compatibility rule have none around them.
+            // What a stream has instead stands behind a comma; the parts of a compatibility rule
+            // have none around them.
             let default = option.default.split(", ").next().unwrap_or_default();
             let given = set(option.flag(), default).expect(option.name);
             let [(_, text)] = &shown(&given)[..] else { panic!("{} is not shown", option.name) };
-            assert_eq!(set(option.flag(), text).as_ref(), Ok(&given), "{} is shown as {text}", option.name);
-            assert_eq!(qwerq_broker::queue_options::merged(&in_force, &given, false).as_ref(), Ok(&in_force), "{}", option.name);
+            assert_eq!(
+                set(option.flag(), text).as_ref(),
+                Ok(&given),
+                "{} is shown as {text}",
+                option.name
+            );
+            assert_eq!(
+                qwerq_broker::queue_options::merged(&in_force, &given, false).as_ref(),
+                Ok(&in_force),
+                "{}",
+                option.name
+            );
         }
     }
 
@@ -264,7 +298,11 @@ mod tests {
         for option in flags() {
             for word in option.kind.words() {
                 let given = set(option.flag(), word).expect(word);
-                let merged = qwerq_broker::queue_options::merged(&qwerq_core::QueueOptions::default(), &given, false);
+                let merged = qwerq_broker::queue_options::merged(
+                    &qwerq_core::QueueOptions::default(),
+                    &given,
+                    false,
+                );
                 assert!(merged.is_ok(), "{} {word}", option.name);
             }
         }

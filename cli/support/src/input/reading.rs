@@ -1,4 +1,5 @@
-//! Lines of stdin, read ahead by a thread of its own. What is read and not yet published has a limit in lines and one in bytes.
+//! Lines of stdin, read ahead by a thread of its own. What is read and not yet published has a
+//! limit in lines and one in bytes.
 
 use std::io::{self, Read};
 use std::sync::Arc;
@@ -34,20 +35,33 @@ pub fn lines(input: impl Read + Send + 'static, bytes_max: usize) -> mpsc::Recei
 }
 
 /// The same for input of any form.
-pub fn texts(input: impl Read + Send + 'static, form: Form, bytes_max: usize) -> mpsc::Receiver<Line> {
+pub fn texts(
+    input: impl Read + Send + 'static,
+    form: Form,
+    bytes_max: usize,
+) -> mpsc::Receiver<Line> {
     lines_within(BYTES_AHEAD, input, form, bytes_max)
 }
 
-fn lines_within(bytes_ahead: u32, input: impl Read + Send + 'static, form: Form, bytes_max: usize) -> mpsc::Receiver<Line> {
+fn lines_within(
+    bytes_ahead: u32,
+    input: impl Read + Send + 'static,
+    form: Form,
+    bytes_max: usize,
+) -> mpsc::Receiver<Line> {
     let (sender, lines) = mpsc::channel(LINES_AHEAD);
     let runtime = Handle::current();
     std::thread::spawn(move || {
         let room = Arc::new(Semaphore::new(bytes_ahead as usize));
-        for (number, text) in JsonTexts::new((1..).zip(text::Lines::new(input, bytes_max)), form, bytes_max) {
-            let is_broken = text.as_ref().is_err_and(|error| error.kind() != io::ErrorKind::InvalidData);
+        for (number, text) in
+            JsonTexts::new((1..).zip(text::Lines::new(input, bytes_max)), form, bytes_max)
+        {
+            let is_broken =
+                text.as_ref().is_err_and(|error| error.kind() != io::ErrorKind::InvalidData);
             let bytes = text.as_ref().map_or(0, String::len);
             let bytes = u32::try_from(bytes).unwrap_or(u32::MAX).min(bytes_ahead);
-            let room = Room { _bytes: runtime.block_on(Arc::clone(&room).acquire_many_owned(bytes)).ok() };
+            let room =
+                Room { _bytes: runtime.block_on(Arc::clone(&room).acquire_many_owned(bytes)).ok() };
             if sender.blocking_send(Line { number, text, room }).is_err() || is_broken {
                 return;
             }
@@ -76,10 +90,14 @@ mod tests {
 
     #[tokio::test]
     async fn no_more_is_read_than_there_is_room_for() {
-        let mut lines = lines_within(10, &b"12345\n12345\n1\n123456789012345\nlast"[..], Form::Lines, 100);
+        let mut lines =
+            lines_within(10, &b"12345\n12345\n1\n123456789012345\nlast"[..], Form::Lines, 100);
         let first = lines.recv().await.expect("there is room");
         let second = lines.recv().await.expect("there is room");
-        assert!(timeout(Duration::from_millis(100), lines.recv()).await.is_err(), "two lines take all of it");
+        assert!(
+            timeout(Duration::from_millis(100), lines.recv()).await.is_err(),
+            "two lines take all of it"
+        );
         drop(first);
         assert_eq!(lines.recv().await.expect("there is room again").number, 3);
         drop(second);

@@ -1,7 +1,8 @@
-//! A setting, defined once: its flag, its variable, its key in the settings file, its parser and its words in the help.
+//! A setting, defined once: its flag, its variable, its key in the settings file, its parser and
+//! its words in the help.
 //!
-//! The settings of `serve` are in `commands/serve/settings.rs`, where their values come from in `commands/serve/sources.rs`. The options of
-//! a queue are settings, too: `input/queue_option.rs`.
+//! The settings of `serve` are in `commands/serve/settings.rs`, where their values come from in
+//! `commands/serve/sources.rs`. The options of a queue are settings, too: `input/queue_option.rs`.
 
 use clap::Arg;
 
@@ -40,7 +41,8 @@ pub trait Setting: Sync + 'static {
         self.flag().replace('-', "_")
     }
 
-    /// The flag for clap, which refuses what the parser refuses. `with_variable` mentions the environment variable in the help.
+    /// The flag for clap, which refuses what the parser refuses. `with_variable` mentions the
+    /// environment variable in the help.
     fn argument(&'static self, with_variable: bool) -> Arg {
         let mut help = self.doc().to_owned();
         if !self.default().is_empty() {
@@ -59,11 +61,20 @@ pub trait Setting: Sync + 'static {
 }
 
 fn argument<S: Setting + ?Sized>(setting: &'static S, help: String) -> Arg {
-    let check = move |text: &str| setting.set(&mut S::Target::default(), text).map(|()| text.to_owned());
-    let argument = Arg::new(setting.flag()).long(setting.flag()).value_name(setting.placeholder()).help(help).value_parser(check);
+    let check =
+        move |text: &str| setting.set(&mut S::Target::default(), text).map(|()| text.to_owned());
+    let argument = Arg::new(setting.flag())
+        .long(setting.flag())
+        .value_name(setting.placeholder())
+        .help(help)
+        .value_parser(check);
     // The flag alone says yes.
     let is_switch = setting.placeholder() == "true|false" && setting.default() == "false";
-    let argument = if is_switch { argument.num_args(0..=1).require_equals(true).default_missing_value("true") } else { argument };
+    let argument = if is_switch {
+        argument.num_args(0..=1).require_equals(true).default_missing_value("true")
+    } else {
+        argument
+    };
     match setting.short() {
         Some(letter) => argument.short(letter),
         None => argument,

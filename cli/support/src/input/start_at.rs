@@ -8,7 +8,8 @@ use crate::input::time;
 /// What `--from` takes, for the help.
 pub const FORMS: &str = "beginning|end|offset=N|time=T";
 
-/// Reads `beginning`, `end`, `offset=N` or `time=2026-12-01T11:48:03Z`; the error is a sentence for the user.
+/// Reads `beginning`, `end`, `offset=N` or `time=2026-12-01T11:48:03Z`; the error is a sentence for
+/// the user.
 pub fn parse(text: &str) -> Result<StartAt, String> {
     Ok(match qwerq_broker::start_at::parse(text)? {
         At::Beginning(_) => StartAt::Beginning,

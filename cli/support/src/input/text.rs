@@ -1,6 +1,8 @@
-//! Text as users have it: files, standard input and arguments. Whatever a text was saved as, its reader gets UTF-8 without a byte order mark.
+//! Text as users have it: files, standard input and arguments. Whatever a text was saved as, its
+//! reader gets UTF-8 without a byte order mark.
 //!
-//! Notepad and Excel write a mark in front, and Windows PowerShell writes UTF-16. Bytes that are no text do not come by here: `--raw`, `--hex`.
+//! Notepad and Excel write a mark in front, and Windows PowerShell writes UTF-16. Bytes that are no
+//! text do not come by here: `--raw`, `--hex`.
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Cursor, Read};
@@ -14,7 +16,8 @@ const MARK: char = '\u{feff}';
 /// The most bytes that a message can have.
 pub const MESSAGE_BYTES_MAX: usize = (MAX_FRAME_BYTES - FRAME_OVERHEAD_BYTES) as usize;
 
-/// The most bytes of JSON that are read for one message: names and numbers take more room in JSON than in protobuf.
+/// The most bytes of JSON that are read for one message: names and numbers take more room in JSON
+/// than in protobuf.
 pub const JSON_BYTES_MAX: usize = 4 * MESSAGE_BYTES_MAX;
 
 /// Bytes that are read at once.
@@ -50,7 +53,8 @@ pub fn all(input: impl Read, bytes_max: usize) -> io::Result<String> {
     utf8(bytes)
 }
 
-/// The lines of a text, without their ends. A line that cannot be read is an error, and the next one follows.
+/// The lines of a text, without their ends. A line that cannot be read is an error, and the next
+/// one follows.
 pub struct Lines {
     input: io::Result<Box<dyn BufRead>>,
     bytes_max: usize,
@@ -81,7 +85,8 @@ impl Lines {
             };
             let end = there.iter().position(|byte| *byte == b'\n');
             let part = &there[..end.unwrap_or(there.len())];
-            let (is_end, used) = (there.is_empty() || end.is_some(), end.map_or(there.len(), |end| end + 1));
+            let (is_end, used) =
+                (there.is_empty() || end.is_some(), end.map_or(there.len(), |end| end + 1));
             self.is_over = there.is_empty();
             let is_last = self.is_over && length == 0;
             length += part.len();
@@ -113,7 +118,10 @@ impl Iterator for Lines {
 
 fn too_long(bytes_max: usize) -> io::Error {
     let most = size::format(u64::try_from(bytes_max).unwrap_or(u64::MAX));
-    io::Error::new(io::ErrorKind::InvalidData, format!("it is longer than {most}, the most that a message can have"))
+    io::Error::new(
+        io::ErrorKind::InvalidData,
+        format!("it is longer than {most}, the most that a message can have"),
+    )
 }
 
 fn utf8(bytes: Vec<u8>) -> io::Result<String> {
@@ -122,16 +130,24 @@ fn utf8(bytes: Vec<u8>) -> io::Result<String> {
         let at = before.iter().rev().take_while(|byte| **byte != b'\n').count() + 1;
         let why = match rest {
             [0xed, 0xa0..=0xbf, ..] => {
-                format!("a character is incomplete at position {at} of its line, where a program has cut the text; correct it there")
+                format!(
+                    "a character is incomplete at position {at} of its line, where a program \
+                    has cut the text; correct it there"
+                )
             }
-            _ => format!("it is not UTF-8 (byte {:#04x} at position {at} of its line); save it as UTF-8", rest[0]),
+            _ => format!(
+                "it is not UTF-8 (byte {:#04x} at position {at} of its line); save it as \
+                UTF-8",
+                rest[0]
+            ),
         };
         io::Error::new(io::ErrorKind::InvalidData, why)
     })?;
     Ok(if text.starts_with(MARK) { unmarked(&text).to_owned() } else { text })
 }
 
-/// The text in UTF-8. Its first bytes say what it is in; only as many are waited for as the shortest line has.
+/// The text in UTF-8. Its first bytes say what it is in; only as many are waited for as the
+/// shortest line has.
 fn decoded<'a>(mut input: impl Read + 'a) -> io::Result<Box<dyn BufRead + 'a>> {
     let mut start = Vec::new();
     let mut is_over = input.by_ref().take(2).read_to_end(&mut start)? < 2;
@@ -148,9 +164,12 @@ fn decoded<'a>(mut input: impl Read + 'a) -> io::Result<Box<dyn BufRead + 'a>> {
     };
     // A terminal that has said its end would be asked again.
     let rest = input.take(if is_over { 0 } else { u64::MAX });
-    let rest = BufReader::with_capacity(CHUNK_BYTES, Cursor::new(start.split_off(mark)).chain(rest));
+    let rest =
+        BufReader::with_capacity(CHUNK_BYTES, Cursor::new(start.split_off(mark)).chain(rest));
     Ok(match order {
-        Some(order) => Box::new(BufReader::new(Utf16 { input: rest, order, next: None, ready: Vec::new() })),
+        Some(order) => {
+            Box::new(BufReader::new(Utf16 { input: rest, order, next: None, ready: Vec::new() }))
+        }
         None => Box::new(rest),
     })
 }
@@ -161,7 +180,8 @@ enum Order {
     Big,
 }
 
-/// Reads UTF-16 as UTF-8. What is no character becomes bytes that UTF-8 never has, so that only its line is refused.
+/// Reads UTF-16 as UTF-8. What is no character becomes bytes that UTF-8 never has, so that only its
+/// line is refused.
 struct Utf16<R> {
     input: BufReader<R>,
     order: Order,
@@ -189,10 +209,15 @@ impl<R: Read> Utf16<R> {
 
     /// Makes the next character ready; whether there was one.
     fn character(&mut self) -> io::Result<bool> {
-        let Some(first) = self.next.take().map_or_else(|| self.unit(), |unit| Ok(Some(unit)))? else { return Ok(false) };
+        let Some(first) = self.next.take().map_or_else(|| self.unit(), |unit| Ok(Some(unit)))?
+        else {
+            return Ok(false);
+        };
         let second = if (0xd800..0xdc00).contains(&first) { self.unit()? } else { None };
         match char::decode_utf16([Some(first), second].into_iter().flatten()).next() {
-            Some(Ok(character)) => self.ready.extend_from_slice(character.encode_utf8(&mut [0; 4]).as_bytes()),
+            Some(Ok(character)) => {
+                self.ready.extend_from_slice(character.encode_utf8(&mut [0; 4]).as_bytes())
+            }
             _ => {
                 // As UTF-8 would write it, if it might.
                 let [high, low] = first.to_be_bytes();
@@ -207,7 +232,9 @@ impl<R: Read> Utf16<R> {
 impl<R: Read> Read for Utf16<R> {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
         // A whole line is handed on as soon as it is there: the next one may be typed later.
-        while self.ready.len() < out.len() && (self.ready.is_empty() || self.input.buffer().len() >= 4) {
+        while self.ready.len() < out.len()
+            && (self.ready.is_empty() || self.input.buffer().len() >= 4)
+        {
             if !self.character()? {
                 break;
             }
@@ -247,16 +274,29 @@ mod tests {
             ("the other way round without a mark", utf16(text, Order::Big)),
         ] {
             assert_eq!(all(Cursor::new(bytes.clone()), 100).ok().as_deref(), Some(text), "{what}");
-            assert_eq!(lines(bytes, 100), [Some("{\"id\": \"o-1\"}".to_owned()), Some("Käse 🧀".to_owned())], "{what}");
+            assert_eq!(
+                lines(bytes, 100),
+                [Some("{\"id\": \"o-1\"}".to_owned()), Some("Käse 🧀".to_owned())],
+                "{what}"
+            );
         }
     }
 
     #[test]
     fn marks_of_joined_files_go_and_what_looks_a_little_like_utf_16_stays() {
-        assert_eq!(lines("\u{feff}a\n\u{feff}b".into(), 100), [Some("a".to_owned()), Some("b".to_owned())]);
+        assert_eq!(
+            lines("\u{feff}a\n\u{feff}b".into(), 100),
+            [Some("a".to_owned()), Some("b".to_owned())]
+        );
         assert_eq!(lines(b"a\0b\n".to_vec(), 100), [Some("a\0b".to_owned())]);
-        assert_eq!((lines(vec![], 100), lines(b"a".to_vec(), 100)), (vec![], vec![Some("a".to_owned())]));
-        assert_eq!(lines(b"\n\nb\n".to_vec(), 100), [Some(String::new()), Some(String::new()), Some("b".to_owned())]);
+        assert_eq!(
+            (lines(vec![], 100), lines(b"a".to_vec(), 100)),
+            (vec![], vec![Some("a".to_owned())])
+        );
+        assert_eq!(
+            lines(b"\n\nb\n".to_vec(), 100),
+            [Some(String::new()), Some(String::new()), Some("b".to_owned())]
+        );
     }
 
     #[test]
@@ -266,7 +306,10 @@ mod tests {
             [Some("one".to_owned()), None, Some("three".to_owned()), None, Some("five".to_owned())]
         );
         let error = all(Cursor::new(b"a\nb\xe4".to_vec()), 100).expect_err("Latin-1").to_string();
-        assert!(error.contains("0xe4 at position 2") && error.contains("save it as UTF-8"), "{error}");
+        assert!(
+            error.contains("0xe4 at position 2") && error.contains("save it as UTF-8"),
+            "{error}"
+        );
         assert!(all(Cursor::new(b"12345678".to_vec()), 7).is_err());
     }
 
@@ -274,7 +317,8 @@ mod tests {
     fn half_a_character_costs_its_own_line_only() {
         let units = |text: &str| text.encode_utf16().collect::<Vec<_>>();
         for (half, behind) in [(0xd83d, "ef"), (0xdc00, "ef"), (0xd83d, ""), (0xd83d, "🧀")] {
-            let text = [units("\u{feff}a\nb\nc"), vec![half], units(behind), units("\ng\n")].concat();
+            let text =
+                [units("\u{feff}a\nb\nc"), vec![half], units(behind), units("\ng\n")].concat();
             let bytes: Vec<u8> = text.into_iter().flat_map(u16::to_le_bytes).collect();
             let expected = [Some("a".to_owned()), Some("b".to_owned()), None, Some("g".to_owned())];
             assert_eq!(lines(bytes.clone(), 100), expected, "{half:x} {behind}");
@@ -301,8 +345,14 @@ mod tests {
     fn one_end_of_a_terminal_is_enough() {
         for typed in [vec![&b""[..]], vec![b"a", b""], vec![b"a\n", b""], vec![b"a\n", b"b", b""]] {
             let expected: Vec<u8> = typed.concat();
-            let expected: Vec<String> = String::from_utf8(expected).expect("ASCII").lines().map(str::to_owned).collect();
-            assert_eq!(Lines::new(Terminal(typed), 100).map(|line| line.expect("text")).collect::<Vec<_>>(), expected);
+            let expected: Vec<String> =
+                String::from_utf8(expected).expect("ASCII").lines().map(str::to_owned).collect();
+            assert_eq!(
+                Lines::new(Terminal(typed), 100)
+                    .map(|line| line.expect("text"))
+                    .collect::<Vec<_>>(),
+                expected
+            );
         }
         assert_eq!(all(Terminal(vec![b""]), 100).ok().as_deref(), Some(""));
     }

@@ -19,7 +19,12 @@ fn before(text: &str, now: SystemTime) -> Result<SystemTime, String> {
     if let Ok(ago) = duration::parse(text) {
         return Ok(now.checked_sub(ago).filter(|time| *time >= UNIX_EPOCH).unwrap_or(UNIX_EPOCH));
     }
-    parse(text).map_err(|_| format!("'{text}' is not a time; write it as 2026-12-01T11:48:03Z, or as 10m for ten minutes ago"))
+    parse(text).map_err(|_| {
+        format!(
+            "'{text}' is not a time; write it as 2026-12-01T11:48:03Z, or \
+        as 10m for ten minutes ago"
+        )
+    })
 }
 
 /// `2026-12-01T11:48:03.250Z`.
@@ -29,7 +34,8 @@ pub fn format(time: SystemTime) -> String {
 
 /// Milliseconds since the Unix epoch.
 pub fn to_ms(time: SystemTime) -> u64 {
-    u64::try_from(time.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis()).unwrap_or(u64::MAX)
+    u64::try_from(time.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis())
+        .unwrap_or(u64::MAX)
 }
 
 /// `11:48:03` in UTC, with the date if that is not today's.
@@ -50,7 +56,11 @@ pub fn ms_since(ms: u64) -> u64 {
 fn of_day(ms: u64, now: SystemTime, length: usize) -> String {
     let whole = timestamp::format_ms(ms);
     let (date, time) = whole.split_once('T').expect("RFC 3339 has a T");
-    if format(now).starts_with(date) { time[..length].to_owned() } else { format!("{date} {}", &time[..length]) }
+    if format(now).starts_with(date) {
+        time[..length].to_owned()
+    } else {
+        format!("{date} {}", &time[..length])
+    }
 }
 
 pub(crate) fn at_ms(ms: u64) -> SystemTime {
@@ -64,12 +74,20 @@ mod tests {
     #[test]
     fn a_time_is_absolute_or_ago() {
         let now = at_ms(1_796_125_683_250);
-        for (text, ms) in [("10m", 1_796_125_083_250), ("0", 1_796_125_683_250), ("1970-01-01T00:00:01Z", 1_000), ("99999999d", 0)] {
+        for (text, ms) in [
+            ("10m", 1_796_125_083_250),
+            ("0", 1_796_125_683_250),
+            ("1970-01-01T00:00:01Z", 1_000),
+            ("99999999d", 0),
+        ] {
             assert_eq!(before(text, now), Ok(at_ms(ms)), "{text}");
         }
         assert!(before("yesterday", now).is_err());
         assert!(parse("10m").is_err());
         assert_eq!(format(now), "2026-12-01T11:48:03.250Z");
-        assert_eq!([of_day(1_796_125_083_250, now, 5), of_day(1_000, now, 8)], ["11:38", "1970-01-01 00:00:01"]);
+        assert_eq!(
+            [of_day(1_796_125_083_250, now, 5), of_day(1_000, now, 8)],
+            ["11:38", "1970-01-01 00:00:01"]
+        );
     }
 }

@@ -28,8 +28,14 @@ pub struct Annotator {
 impl Annotator {
     /// `top` finds the top folder of the repository outside of a workflow.
     pub fn new(top: impl FnOnce() -> Option<PathBuf>) -> Annotator {
-        let workspace = std::env::var_os("GITHUB_WORKSPACE").filter(|path| !path.is_empty()).map(PathBuf::from);
-        Annotator { root: workspace.and_then(|path| path.canonicalize().ok()).or_else(top).unwrap_or_default() }
+        let workspace =
+            std::env::var_os("GITHUB_WORKSPACE").filter(|path| !path.is_empty()).map(PathBuf::from);
+        Annotator {
+            root: workspace
+                .and_then(|path| path.canonicalize().ok())
+                .or_else(top)
+                .unwrap_or_default(),
+        }
     }
 
     /// One annotation. `kind` is `error`, `warning` or `notice`.
@@ -37,7 +43,11 @@ impl Annotator {
         let mut place = String::new();
         if let Some(Spot { file, line, column }) = spot {
             place = format!("file={},", property(&self.relative(&file)));
-            place.extend([("line", line), ("col", column)].into_iter().filter_map(|(name, value)| Some(format!("{name}={},", value?))));
+            place.extend(
+                [("line", line), ("col", column)]
+                    .into_iter()
+                    .filter_map(|(name, value)| Some(format!("{name}={},", value?))),
+            );
         }
         format!("::{kind} {place}title={}::{}", property(title), data(text))
     }
@@ -51,11 +61,14 @@ impl Annotator {
 }
 
 impl Spot {
-    /// The place of a finding, which is `FILE:LINE:COLUMN` or `FILE`. `find` gives the file that imports call so.
+    /// The place of a finding, which is `FILE:LINE:COLUMN` or `FILE`. `find` gives the file that
+    /// imports call so.
     pub fn of_finding(place: &str, find: impl FnOnce(&str) -> Option<PathBuf>) -> Option<Spot> {
         let mut parts = place.rsplitn(3, ':');
         let (column, line, file) = match (parts.next(), parts.next(), parts.next()) {
-            (Some(column), Some(line), Some(file)) => (column.parse().ok(), line.parse().ok(), file),
+            (Some(column), Some(line), Some(file)) => {
+                (column.parse().ok(), line.parse().ok(), file)
+            }
             _ => (None, None, place),
         };
         Some(Spot { file: find(file)?, line, column })

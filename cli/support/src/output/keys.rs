@@ -1,4 +1,5 @@
-//! Options and schedules as keys of qwerq.toml, for the plan of `apply` and the file of `export`. `commands/apply/wanted.rs` reads them.
+//! Options and schedules as keys of qwerq.toml, for the plan of `apply` and the file of `export`.
+//! `commands/apply/wanted.rs` reads them.
 
 use qwerq_proto::queue_option::{Value as OptionValue, ValueKind, given};
 use qwerq_proto::{PRIORITY_DEFAULT, duration, wire};
@@ -15,12 +16,21 @@ pub type Keys = Vec<(String, Value)>;
 pub fn of_options(options: &wire::QueueOptions, longest_wait_ms: u64) -> Keys {
     let with_flag = given(options).into_iter().filter(|(option, _)| option.flag.is_some());
     let value = |kind: ValueKind, value: &OptionValue| match (kind, value) {
-        (ValueKind::Backoff, OptionValue::Number(first)) => match options.retry_backoff_max_ms.unwrap_or(longest_wait_ms) {
-            longest if *first == 0 && longest == longest_wait_ms => "none".into(),
-            longest if *first > longest && longest == longest_wait_ms && *first <= 60_000 => duration::format_ms(*first).into(),
-            // The longest wait caps the first one, and a range must not fall.
-            longest => format!("{}..{}", duration::format_ms(longest.min(*first)), duration::format_ms(longest)).into(),
-        },
+        (ValueKind::Backoff, OptionValue::Number(first)) => {
+            match options.retry_backoff_max_ms.unwrap_or(longest_wait_ms) {
+                longest if *first == 0 && longest == longest_wait_ms => "none".into(),
+                longest if *first > longest && longest == longest_wait_ms && *first <= 60_000 => {
+                    duration::format_ms(*first).into()
+                }
+                // The longest wait caps the first one, and a range must not fall.
+                longest => format!(
+                    "{}..{}",
+                    duration::format_ms(longest.min(*first)),
+                    duration::format_ms(longest)
+                )
+                .into(),
+            }
+        }
         (ValueKind::Count | ValueKind::CountOrNone, OptionValue::Number(count @ 1..)) => {
             i64::try_from(*count).map_or_else(|_| count.to_string().into(), Value::from)
         }
@@ -31,7 +41,9 @@ pub fn of_options(options: &wire::QueueOptions, longest_wait_ms: u64) -> Keys {
 
 /// The attributes and tags of SQS, each as a table if there are any.
 pub fn of_sqs(sqs: &Declared) -> Keys {
-    let tables = [("sqs_attributes", &sqs.attributes), ("sqs_tags", &sqs.tags)].into_iter().filter(|(_, table)| !table.is_empty());
+    let tables = [("sqs_attributes", &sqs.attributes), ("sqs_tags", &sqs.tags)]
+        .into_iter()
+        .filter(|(_, table)| !table.is_empty());
     tables.map(|(key, table)| (key.to_owned(), table.clone().into())).collect()
 }
 
@@ -39,13 +51,21 @@ pub fn of_sqs(sqs: &Declared) -> Keys {
 pub fn of_each_in_sqs(sqs: &Declared) -> Keys {
     let tables = [("sqs_attributes", &sqs.attributes), ("sqs_tags", &sqs.tags)].into_iter();
     tables
-        .flat_map(|(key, table)| table.iter().map(move |(name, value)| (format!("{key}.{}", key_of(name)), value.as_str().into())))
+        .flat_map(|(key, table)| {
+            table.iter().map(move |(name, value)| {
+                (format!("{key}.{}", key_of(name)), value.as_str().into())
+            })
+        })
         .collect()
 }
 
 /// All of a schedule but its name. `set` has a value for each field.
 pub fn of_schedule(set: &wire::ScheduleSet, contract: Option<&JsonContract>) -> Keys {
-    let headers: toml::Table = set.headers.iter().map(|header| (header.name.clone(), header.value.as_str().into())).collect();
+    let headers: toml::Table = set
+        .headers
+        .iter()
+        .map(|header| (header.name.clone(), header.value.as_str().into()))
+        .collect();
     let (message_key, message) = message(set.payload(), contract);
     let keys = [
         ("cron", set.cron.as_deref().map(Value::from)),
@@ -83,35 +103,52 @@ fn message(payload: &[u8], contract: Option<&JsonContract>) -> (&'static str, Va
     let body = match contract {
         None => str::from_utf8(payload).ok().filter(|text| !text.contains('\0')).map(Value::from),
         Some(contract) => contract.decode(payload).ok().and_then(|json| {
-            let gives_payload = |text: &String| contract.encode(text).is_ok_and(|again| again == payload);
+            let gives_payload =
+                |text: &String| contract.encode(text).is_ok_and(|again| again == payload);
             // TOML has no null, and the keys of a table are sorted.
-            let table = serde_json::to_string(&json).ok().and_then(|text| serde_json::from_str::<toml::Table>(&text).ok());
-            let table = table.filter(|table| serde_json::to_string(table).is_ok_and(|text| gives_payload(&text)));
-            table.map(Value::from).or_else(|| serde_json::to_string(&json).ok().filter(gives_payload).map(Value::from))
+            let table = serde_json::to_string(&json)
+                .ok()
+                .and_then(|text| serde_json::from_str::<toml::Table>(&text).ok());
+            let table = table.filter(|table| {
+                serde_json::to_string(table).is_ok_and(|text| gives_payload(&text))
+            });
+            table.map(Value::from).or_else(|| {
+                serde_json::to_string(&json).ok().filter(gives_payload).map(Value::from)
+            })
         }),
     };
     body.map_or_else(|| ("hex", hex::encode(payload).into()), |body| ("body", body))
 }
 
-/// A value as one line of TOML. It has no character that acts on a terminal, and an editor that changes line ends does not change it.
+/// A value as one line of TOML. It has no character that acts on a terminal, and an editor that
+/// changes line ends does not change it.
 pub fn written(value: &Value) -> String {
     let field = |(key, value): (&String, &Value)| format!("{} = {}", key_of(key), written(value));
     match value {
         Value::String(text) => quoted(text),
-        Value::Array(items) => format!("[{}]", items.iter().map(written).collect::<Vec<_>>().join(", ")),
+        Value::Array(items) => {
+            format!("[{}]", items.iter().map(written).collect::<Vec<_>>().join(", "))
+        }
         Value::Table(table) if table.is_empty() => "{}".to_owned(),
-        Value::Table(table) => format!("{{ {} }}", table.iter().map(field).collect::<Vec<_>>().join(", ")),
+        Value::Table(table) => {
+            format!("{{ {} }}", table.iter().map(field).collect::<Vec<_>>().join(", "))
+        }
         other => other.to_string(),
     }
 }
 
 fn key_of(name: &str) -> String {
-    let is_bare = !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-'));
+    let is_bare = !name.is_empty()
+        && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-'));
     if is_bare { name.to_owned() } else { quoted(name) }
 }
 
 fn quoted(text: &str) -> String {
-    let is_odd = |character: char| qwerq_proto::printable::is_control(character) || character.is_control() || character == '\u{feff}';
+    let is_odd = |character: char| {
+        qwerq_proto::printable::is_control(character)
+            || character.is_control()
+            || character == '\u{feff}'
+    };
     if text.contains(['"', '\\']) && !text.contains('\'') && !text.contains(is_odd) {
         return format!("'{text}'");
     }

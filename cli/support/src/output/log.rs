@@ -1,5 +1,6 @@
-//! The log of a broker or a relay. It never holds the process up: lines wait in a short queue for a thread that writes them, and while nobody reads
-//! them further lines are dropped. The log says how many once it goes on.
+//! The log of a broker or a relay. It never holds the process up: lines wait in a short queue for a
+//! thread that writes them, and while nobody reads them further lines are dropped. The log says how
+//! many once it goes on.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -53,7 +54,10 @@ impl Lines {
     /// A line that says how many are missing, if some are.
     fn notice(&mut self) -> Option<Vec<u8>> {
         let missing = std::mem::take(&mut self.missing);
-        (missing > 0).then(|| format!("{missing} lines of the log are missing here: they could not be written\n").into_bytes())
+        (missing > 0).then(|| {
+            format!("{missing} lines of the log are missing here: they could not be written\n")
+                .into_bytes()
+        })
     }
 
     fn push(&mut self, line: Vec<u8>) {
@@ -103,7 +107,10 @@ impl Log {
         let mut lines = self.0.lock();
         while lines.writing || !lines.waiting.is_empty() || lines.missing > 0 {
             let before = lines.written;
-            let waited = self.0.changed.wait_timeout_while(lines, LAST_LINES, |lines| lines.written == before);
+            let waited = self
+                .0
+                .changed
+                .wait_timeout_while(lines, LAST_LINES, |lines| lines.written == before);
             let (now, timeout) = waited.unwrap_or_else(PoisonError::into_inner);
             if timeout.timed_out() {
                 return;
@@ -130,7 +137,9 @@ impl Shared {
                     }
                     None => match lines.notice() {
                         Some(notice) => break notice,
-                        None => lines = self.changed.wait(lines).unwrap_or_else(PoisonError::into_inner),
+                        None => {
+                            lines = self.changed.wait(lines).unwrap_or_else(PoisonError::into_inner)
+                        }
                     },
                 }
             };
@@ -138,7 +147,8 @@ impl Shared {
             drop(lines);
             let written = out.write_all(&line);
             let mut lines = self.lock();
-            // A disk that is full loses the line; so does a reader that is gone. It is said with the next one.
+            // A disk that is full loses the line; so does a reader that is gone. It is said with
+            // the next one.
             if written.is_err() {
                 self.dropped.fetch_add(1, Ordering::Relaxed);
                 lines.lost += 1;
@@ -153,11 +163,13 @@ impl Shared {
     }
 }
 
-/// `RUST_LOG` filters the log; without it everything from `info` up is shown, but what openraft thinks aloud: the cluster says the rest.
+/// `RUST_LOG` filters the log; without it everything from `info` up is shown, but what openraft
+/// thinks aloud: the cluster says the rest.
 pub fn to_stderr() -> Result<Log, Failure> {
-    let log = Log::begin().map_err(|error| Failure::failed(format!("the system does not start a thread: {error}")))?;
-    let filter =
-        tracing_subscriber::EnvFilter::try_from_default_env().unwrap_or_else(|_| tracing_subscriber::EnvFilter::new("info,openraft=off"));
+    let log = Log::begin()
+        .map_err(|error| Failure::failed(format!("the system does not start a thread: {error}")))?;
+    let filter = tracing_subscriber::EnvFilter::try_from_default_env()
+        .unwrap_or_else(|_| tracing_subscriber::EnvFilter::new("info,openraft=off"));
     let lines = log.clone();
     let format = tracing_subscriber::fmt().fmt_fields(OneLine).with_ansi(super::colour_on_stderr());
     format.with_env_filter(filter).with_writer(move || lines.clone()).init();
@@ -182,14 +194,19 @@ impl Write for Log {
 pub struct OneLine;
 
 impl<'writer> FormatFields<'writer> for OneLine {
-    fn format_fields<R: RecordFields>(&self, mut writer: Writer<'writer>, fields: R) -> fmt::Result {
+    fn format_fields<R: RecordFields>(
+        &self,
+        mut writer: Writer<'writer>,
+        fields: R,
+    ) -> fmt::Result {
         let mut text = String::new();
         DefaultFields::new().format_fields(Writer::new(&mut text), fields)?;
         writer.write_str(&printable::line(&text))
     }
 }
 
-/// Writes a line of the process that is none of the log's, such as an error that ends it: through the log if there is one.
+/// Writes a line of the process that is none of the log's, such as an error that ends it: through
+/// the log if there is one.
 pub(super) fn note(text: &str) {
     let text = secrets::hidden(text);
     match LOG.get() {
@@ -234,9 +251,16 @@ mod tests {
     fn an_event_is_one_line_whatever_its_fields_hold() {
         let (read, lines) = channel();
         let log = Log::to(Reader { let_go: channel().1, read }).expect("a thread");
-        let subscriber = tracing_subscriber::fmt().fmt_fields(OneLine).with_ansi(false).with_writer(move || log.clone()).finish();
+        let subscriber = tracing_subscriber::fmt()
+            .fmt_fields(OneLine)
+            .with_ansi(false)
+            .with_writer(move || log.clone())
+            .finish();
         let name = "a\nWARN\u{202e}";
-        tracing::subscriber::with_default(subscriber, || tracing::warn!(client = %name, "refused {name}"));
+        tracing::subscriber::with_default(
+            subscriber,
+            || tracing::warn!(client = %name, "refused {name}"),
+        );
         let line = lines.recv().expect("a line");
         assert!(line.ends_with("refused a\\nWARN\\u202e client=a\\nWARN\\u202e\n"), "{line:?}");
     }
@@ -257,6 +281,10 @@ mod tests {
         drop(let_on);
         log.flush();
         let read: Vec<String> = lines.try_iter().collect();
-        assert!(read.concat().contains(&format!("{dropped} lines of the log are missing here")), "{} lines", read.len());
+        assert!(
+            read.concat().contains(&format!("{dropped} lines of the log are missing here")),
+            "{} lines",
+            read.len()
+        );
     }
 }

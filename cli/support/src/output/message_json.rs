@@ -1,6 +1,7 @@
 //! Messages of the Rust client as lines of JSON, with the objects of REST.
 //!
-//! It fetches each version of a contract once, to decode the payloads that this version has accepted.
+//! It fetches each version of a contract once, to decode the payloads that this version has
+//! accepted.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -44,51 +45,103 @@ macro_rules! delivered {
 
 impl MessageLines {
     /// The line of `delivery`, without its line end.
-    pub async fn delivery_line(&mut self, client: &Client, delivery: &Delivery) -> Result<String, Failure> {
+    pub async fn delivery_line(
+        &mut self,
+        client: &Client,
+        delivery: &Delivery,
+    ) -> Result<String, Failure> {
         Ok(line(&self.delivery(client, delivery).await?))
     }
 
     /// The same with the lease's id, for a lease that is left to others.
-    pub async fn leased_line(&mut self, client: &Client, delivery: &Delivery) -> Result<String, Failure> {
+    pub async fn leased_line(
+        &mut self,
+        client: &Client,
+        delivery: &Delivery,
+    ) -> Result<String, Failure> {
         let lease_id = delivery.lease_id().map(|lease| hex::encode(&lease[..]));
         Ok(line(&Message { lease_id, ..self.delivery(client, delivery).await? }))
     }
 
     /// The line of a message of `queue` that nobody leased.
-    pub async fn peeked_line(&mut self, client: &Client, queue: &str, message: &Peeked) -> Result<String, Failure> {
-        Ok(line(&Message::new(queue, &on_wire(message), self.descriptor(client, queue, message.schema_version).await?)))
+    pub async fn peeked_line(
+        &mut self,
+        client: &Client,
+        queue: &str,
+        message: &Peeked,
+    ) -> Result<String, Failure> {
+        Ok(line(&Message::new(
+            queue,
+            &on_wire(message),
+            self.descriptor(client, queue, message.schema_version).await?,
+        )))
     }
 
     /// The line of a delayed message of `queue`.
-    pub async fn delayed_line(&mut self, client: &Client, queue: &str, delayed: &StoredMessage) -> Result<String, Failure> {
+    pub async fn delayed_line(
+        &mut self,
+        client: &Client,
+        queue: &str,
+        delayed: &StoredMessage,
+    ) -> Result<String, Failure> {
         let descriptor = self.descriptor(client, queue, delayed.message.schema_version).await?;
         Ok(line(&delayed_object(queue, delayed, descriptor)))
     }
 
     /// The object of a message of `queue` in one group, with its result.
-    pub async fn tracked(&mut self, client: &Client, queue: &str, tracked: &wire::Tracked) -> Result<TrackedMessage, Failure> {
-        let (version, result_version) = (tracked.message.as_ref().map_or(0, |message| message.schema_version), tracked.result_version);
+    pub async fn tracked(
+        &mut self,
+        client: &Client,
+        queue: &str,
+        tracked: &wire::Tracked,
+    ) -> Result<TrackedMessage, Failure> {
+        let (version, result_version) = (
+            tracked.message.as_ref().map_or(0, |message| message.schema_version),
+            tracked.result_version,
+        );
         let message_type = self.descriptor(client, queue, version).await?.cloned();
         let result = match self.results.entry(result_version) {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(unknown) if result_version == 0 => unknown.insert(None),
-            Entry::Vacant(unknown) => unknown.insert(JsonContract::fetch_result(client, queue, result_version).await?),
+            Entry::Vacant(unknown) => {
+                unknown.insert(JsonContract::fetch_result(client, queue, result_version).await?)
+            }
         };
-        Ok(TrackedMessage::new(queue, tracked, message_type.as_ref(), result.as_ref().map(JsonContract::descriptor)))
+        Ok(TrackedMessage::new(
+            queue,
+            tracked,
+            message_type.as_ref(),
+            result.as_ref().map(JsonContract::descriptor),
+        ))
     }
 
     /// The same as a line.
-    pub async fn tracked_line(&mut self, client: &Client, queue: &str, tracked: &wire::Tracked) -> Result<String, Failure> {
+    pub async fn tracked_line(
+        &mut self,
+        client: &Client,
+        queue: &str,
+        tracked: &wire::Tracked,
+    ) -> Result<String, Failure> {
         Ok(line(&self.tracked(client, queue, tracked).await?))
     }
 
-    /// The line of the message in a record, as `peek` printed it. It has no payload if the record has none.
-    pub async fn recorded_line(&mut self, client: &Client, queue: &str, record: &wire::Tracked) -> Result<String, Failure> {
+    /// The line of the message in a record, as `peek` printed it. It has no payload if the record
+    /// has none.
+    pub async fn recorded_line(
+        &mut self,
+        client: &Client,
+        queue: &str,
+        record: &wire::Tracked,
+    ) -> Result<String, Failure> {
         let message = record.message.clone().unwrap_or_default();
         if record.payload_left_out {
             return Ok(line(&Message::head(queue, &message)));
         }
-        Ok(line(&Message::new(queue, &message, self.descriptor(client, queue, message.schema_version).await?)))
+        Ok(line(&Message::new(
+            queue,
+            &message,
+            self.descriptor(client, queue, message.schema_version).await?,
+        )))
     }
 
     async fn delivery(&mut self, client: &Client, delivery: &Delivery) -> Result<Message, Failure> {
@@ -98,13 +151,20 @@ impl MessageLines {
         Ok(Message { attempt, ..Message::new(delivery.queue(), &delivered, descriptor) })
     }
 
-    async fn descriptor(&mut self, client: &Client, queue: &str, version: u32) -> Result<Option<&MessageDescriptor>, Failure> {
+    async fn descriptor(
+        &mut self,
+        client: &Client,
+        queue: &str,
+        version: u32,
+    ) -> Result<Option<&MessageDescriptor>, Failure> {
         if version == 0 {
             return Ok(None);
         }
         let contract = match self.known.entry(version) {
             Entry::Occupied(known) => known.into_mut(),
-            Entry::Vacant(unknown) => unknown.insert(JsonContract::fetch(client, queue, Some(version)).await?),
+            Entry::Vacant(unknown) => {
+                unknown.insert(JsonContract::fetch(client, queue, Some(version)).await?)
+            }
         };
         Ok(contract.as_ref().map(JsonContract::descriptor))
     }
@@ -116,7 +176,11 @@ pub fn on_wire(message: &Peeked) -> wire::Delivered {
 }
 
 /// A delayed message of `queue`. `descriptor` is its type, if it has a contract.
-pub fn delayed_object(queue: &str, delayed: &StoredMessage, descriptor: Option<&MessageDescriptor>) -> DelayedMessage {
+pub fn delayed_object(
+    queue: &str,
+    delayed: &StoredMessage,
+    descriptor: Option<&MessageDescriptor>,
+) -> DelayedMessage {
     let stored = wire::StoredMessage {
         message: Some(on_wire(&delayed.message)),
         due_at_ms: delayed.due_at.map(time::to_ms),
@@ -129,11 +193,16 @@ pub fn delayed_object(queue: &str, delayed: &StoredMessage, descriptor: Option<&
 }
 
 fn headers(headers: &Headers) -> Vec<wire::Header> {
-    headers.iter().map(|(name, value)| wire::Header { name: name.to_owned(), value: value.to_owned() }).collect()
+    headers
+        .iter()
+        .map(|(name, value)| wire::Header { name: name.to_owned(), value: value.to_owned() })
+        .collect()
 }
 
 fn line(object: &impl Serialize) -> String {
-    super::json_for_stdout(serde_json::to_string(object).expect("strings and numbers always serialise"))
+    super::json_for_stdout(
+        serde_json::to_string(object).expect("strings and numbers always serialise"),
+    )
 }
 
 #[cfg(test)]
@@ -144,7 +213,13 @@ mod tests {
     fn text(payload: &[u8], contract: Option<&JsonContract>) -> String {
         let headers = vec![wire::Header { name: "source".into(), value: "shop".into() }];
         let payload = Bytes::copy_from_slice(payload);
-        let delivered = wire::Delivered { id: vec![0; 16].into(), seq: 7, headers, payload, ..wire::Delivered::default() };
+        let delivered = wire::Delivered {
+            id: vec![0; 16].into(),
+            seq: 7,
+            headers,
+            payload,
+            ..wire::Delivered::default()
+        };
         line(&Message::new("orders", &delivered, contract.map(JsonContract::descriptor)))
     }
 
@@ -155,22 +230,32 @@ mod tests {
 
     #[test]
     fn a_payload_without_a_contract_is_base64_and_text_if_it_is_some() {
-        assert_eq!(text(b"hi", None), format!(r#"{START}"payload_text":"hi","payload_base64":"aGk="}}"#));
+        assert_eq!(
+            text(b"hi", None),
+            format!(r#"{START}"payload_text":"hi","payload_base64":"aGk="}}"#)
+        );
         assert_eq!(text(b"", None), format!(r#"{START}"payload_text":"","payload_base64":""}}"#));
         assert_eq!(text(b"\xff", None), format!(r#"{START}"payload_base64":"/w=="}}"#));
     }
 
     #[test]
     fn a_decoded_body_keeps_the_order_of_its_fields() {
-        let contract = contract("syntax = \"proto3\"; message A { string z = 1; int32 a = 2; }", "A");
+        let contract =
+            contract("syntax = \"proto3\"; message A { string z = 1; int32 a = 2; }", "A");
         let payload = contract.encode(r#"{"a": 5, "z": "x"}"#).expect("an A");
-        assert_eq!(text(&payload, Some(&contract)), format!(r#"{START}"body":{{"z":"x","a":5}}}}"#));
+        assert_eq!(
+            text(&payload, Some(&contract)),
+            format!(r#"{START}"body":{{"z":"x","a":5}}}}"#)
+        );
     }
 
     #[test]
     fn a_body_that_json_cannot_hold_falls_back_to_bytes_and_says_why() {
-        let contract =
-            contract("syntax = \"proto3\"; import \"google/protobuf/any.proto\"; message A { google.protobuf.Any any = 1; }", "A");
+        let contract = contract(
+            "syntax = \"proto3\"; import \"google/protobuf/any.proto\"; message A { \
+             google.protobuf.Any any = 1; }",
+            "A",
+        );
         let text = text(b"\x0a\x05\x0a\x03x/Y", Some(&contract));
         assert!(text.contains("payload_base64") && text.contains("body_error"), "{text}");
     }

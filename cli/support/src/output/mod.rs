@@ -1,9 +1,12 @@
-//! What goes to stdout: lines of JSON, text and tables; and what stdout is: whether it may carry colour, how wide it is.
+//! What goes to stdout: lines of JSON, text and tables; and what stdout is: whether it may carry
+//! colour, how wide it is.
 //!
-//! Everything else goes to stderr. A failed write becomes a [`Failure`], a closed pipe a silent one.
+//! Everything else goes to stderr. A failed write becomes a [`Failure`], a closed pipe a silent
+//! one.
 //!
-//! Sentences and cells hold names, reasons and errors that clients have chosen. So everything that prints text for people spells out its
-//! control characters ([`printable`]), and a command need not think of it. Only [`Output::json`] and the methods for bytes change nothing.
+//! Sentences and cells hold names, reasons and errors that clients have chosen. So everything that
+//! prints text for people spells out its control characters ([`printable`]), and a command need not
+//! think of it. Only [`Output::json`] and the methods for bytes change nothing.
 
 pub mod annotation;
 pub mod keys;
@@ -37,7 +40,8 @@ impl Output {
 
     /// One JSON object as one line.
     pub fn json(&mut self, object: &impl Serialize) -> Result<(), Failure> {
-        serde_json::to_writer(&mut self.out, object).map_err(|error| Failure::stdout(&io::Error::from(error)))?;
+        serde_json::to_writer(&mut self.out, object)
+            .map_err(|error| Failure::stdout(&io::Error::from(error)))?;
         self.bytes(b"\n")
     }
 
@@ -46,7 +50,8 @@ impl Output {
         self.bytes_line(&*printable::line(text.as_ref()))
     }
 
-    /// Several lines for people, such as a diff. Names in `text` must be [`printable::line`]s already, or they can add lines.
+    /// Several lines for people, such as a diff. Names in `text` must be [`printable::line`]s
+    /// already, or they can add lines.
     pub fn lines(&mut self, text: &str) -> Result<(), Failure> {
         self.bytes_line(printable::lines(text))
     }
@@ -67,8 +72,13 @@ impl Output {
     }
 }
 
-/// An object of REST with one more field. REST has that fact in the page around the object, or does not need it.
-pub fn with_field(object: &impl Serialize, name: &str, value: impl Into<serde_json::Value>) -> serde_json::Value {
+/// An object of REST with one more field. REST has that fact in the page around the object, or does
+/// not need it.
+pub fn with_field(
+    object: &impl Serialize,
+    name: &str,
+    value: impl Into<serde_json::Value>,
+) -> serde_json::Value {
     let mut object = serde_json::json!(object);
     object[name] = value.into();
     object
@@ -81,19 +91,24 @@ pub fn say(text: impl AsRef<str>) -> Result<(), Failure> {
     output.flush()
 }
 
-/// A line of JSON that a command prints without `--json`. For a terminal it also escapes the controls that JSON lets stand, so the values
-/// stay the same.
+/// A line of JSON that a command prints without `--json`. For a terminal it also escapes the
+/// controls that JSON lets stand, so the values stay the same.
 pub fn json_for_stdout(json: String) -> String {
-    if json.contains(printable::is_control) && io::stdout().is_terminal() { printable::line(&json).into_owned() } else { json }
+    if json.contains(printable::is_control) && io::stdout().is_terminal() {
+        printable::line(&json).into_owned()
+    } else {
+        json
+    }
 }
 
-/// Completes when whoever read our stdout has gone, with the failure that says so. Without it a command that waits for messages would
-/// learn of that only when it writes the next one.
+/// Completes when whoever read our stdout has gone, with the failure that says so. Without it a
+/// command that waits for messages would learn of that only when it writes the next one.
 pub async fn stdout_closed() -> Failure {
     let (gone, closed) = oneshot::channel();
     std::thread::spawn(move || {
         let stdout = io::stdout();
-        // No event is asked for, so only an error or a hang-up ends the poll; a file or a terminal has neither.
+        // No event is asked for, so only an error or a hang-up ends the poll; a file or a terminal
+        // has neither.
         if retry_on_intr(|| poll(&mut [PollFd::new(&stdout, PollFlags::empty())], None)).is_ok() {
             // The command may have ended by itself.
             let _ = gone.send(());
@@ -110,7 +125,8 @@ pub fn colour() -> bool {
     io::stdout().is_terminal() && !no_color()
 }
 
-/// How many columns a line has on stdout; `None` if it is no terminal, and lines may have any length.
+/// How many columns a line has on stdout; `None` if it is no terminal, and lines may have any
+/// length.
 pub fn columns() -> Option<usize> {
     let stdout = io::stdout();
     if !stdout.is_terminal() {
@@ -134,7 +150,8 @@ pub fn note(text: impl AsRef<str>) {
     log::note(&printable::line(text.as_ref()));
 }
 
-/// Several lines on stderr, such as [`Failure::report`]. As for [`Output::lines`], names in `text` must be one line each.
+/// Several lines on stderr, such as [`Failure::report`]. As for [`Output::lines`], names in `text`
+/// must be one line each.
 pub fn note_lines(text: impl AsRef<str>) {
     log::note(&printable::lines(text.as_ref()));
 }

@@ -1,4 +1,5 @@
-//! What a command with `--where` says on stderr: on a terminal how far its search is, and at the end what it could not evaluate.
+//! What a command with `--where` says on stderr: on a terminal how far its search is, and at the
+//! end what it could not evaluate.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -34,12 +35,18 @@ impl SearchReport {
         total.read += step.read;
         total.unevaluated += step.unevaluated;
         total.left = step.left;
-        self.bar.set_message(format!(": {} read, at most {} left", HumanCount(total.read), HumanCount(step.left)));
+        self.bar.set_message(format!(
+            ": {} read, at most {} left",
+            HumanCount(total.read),
+            HumanCount(step.left)
+        ));
     }
 
     /// Prints lines of JSON, and hides the progress meanwhile.
     pub fn print(&self, output: &mut Output, lines: &[String]) -> Result<(), Failure> {
-        let mut print = || lines.iter().try_for_each(|line| output.bytes_line(line)).and_then(|()| output.flush());
+        let mut print = || {
+            lines.iter().try_for_each(|line| output.bytes_line(line)).and_then(|()| output.flush())
+        };
         // The bar is drawn again afterwards, so a command without a search must not touch it.
         if lines.is_empty() || self.total().read == 0 { print() } else { self.bar.suspend(print) }
     }
@@ -47,7 +54,10 @@ impl SearchReport {
     /// Reports now. Returns the sum of all steps, if the broker has read a message.
     pub fn end(self) -> Option<qwerq_json::Searched> {
         let mut sum = None;
-        qwerq_json::Searched::add(&mut sum, Some(self.total().clone()).filter(|total| total.read > 0));
+        qwerq_json::Searched::add(
+            &mut sum,
+            Some(self.total().clone()).filter(|total| total.read > 0),
+        );
         sum
     }
 
@@ -68,6 +78,8 @@ pub fn note_unevaluated(Searched { unevaluated, reason, .. }: &Searched) {
     match unevaluated {
         0 => {}
         1 => note(format!("1 message could not be evaluated and does not match: {reason}")),
-        _ => note(format!("{unevaluated} messages could not be evaluated and do not match; the first: {reason}")),
+        _ => note(format!(
+            "{unevaluated} messages could not be evaluated and do not match; the first: {reason}"
+        )),
     }
 }

@@ -1,7 +1,8 @@
-//! Keeps secrets out of errors and the log. People put them where a name, a file or an address belongs, and errors quote those.
+//! Keeps secrets out of errors and the log. People put them where a name, a file or an address
+//! belongs, and errors quote those.
 //!
-//! Hidden are the tokens that this process was given, and what has [the form of a secret](qwerq_proto::secret::hidden). Results on stdout
-//! do not pass here.
+//! Hidden are the tokens that this process was given, and what has [the form of a
+//! secret](qwerq_proto::secret::hidden). Results on stdout do not pass here.
 
 use std::sync::{LazyLock, PoisonError, RwLock};
 
@@ -14,8 +15,10 @@ const PASSWORD_KEY: &str = "password=";
 /// The tokens that this process was given.
 static GIVEN: LazyLock<RwLock<Vec<Secret>>> = LazyLock::new(|| {
     // Read before clap, whose errors quote the command line.
-    let words: Vec<String> = std::env::args_os().map(|word| word.to_string_lossy().into_owned()).collect();
-    let after_flag = words.windows(2).filter(|pair| pair[0] == "--auth-token").map(|pair| pair[1].as_str());
+    let words: Vec<String> =
+        std::env::args_os().map(|word| word.to_string_lossy().into_owned()).collect();
+    let after_flag =
+        words.windows(2).filter(|pair| pair[0] == "--auth-token").map(|pair| pair[1].as_str());
     let in_flag = words.iter().filter_map(|word| word.strip_prefix("--auth-token="));
     let variable = std::env::var("QWERQ_AUTH_TOKEN").ok();
     RwLock::new(after_flag.chain(in_flag).chain(variable.as_deref()).map(Secret::from).collect())
@@ -39,11 +42,14 @@ pub fn hidden_in_usage(error: &clap::Error) -> Option<String> {
     let mut shown = said.clone();
     // A connection string of PostgreSQL that has lost its quotes, or stands in the wrong place.
     for word in std::env::args_os().map(|word| word.to_string_lossy().into_owned()) {
-        if let Some(at) = word.to_ascii_lowercase().find(PASSWORD_KEY).filter(|_| !word.contains("://")) {
+        if let Some(at) =
+            word.to_ascii_lowercase().find(PASSWORD_KEY).filter(|_| !word.contains("://"))
+        {
             shown = shown.replace(&word[at..], &format!("{PASSWORD_KEY}{}", secret::HIDDEN));
         }
     }
-    for kind in [ContextKind::InvalidValue, ContextKind::InvalidArg, ContextKind::InvalidSubcommand] {
+    for kind in [ContextKind::InvalidValue, ContextKind::InvalidArg, ContextKind::InvalidSubcommand]
+    {
         if let Some(ContextValue::String(word)) = error.get(kind) {
             shown = shown.replace(word, &secret::hidden_in_address(word));
         }

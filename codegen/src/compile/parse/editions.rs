@@ -1,5 +1,6 @@
-//! The statements of editions, spelled as proto2 for `protox`: the first line, fields without a label, reserved names without quotes,
-//! `export`, `local` and `import option`. What editions have removed is refused here.
+//! The statements of editions, spelled as proto2 for `protox`: the first line, fields without a
+//! label, reserved names without quotes, `export`, `local` and `import option`. What editions have
+//! removed is refused here.
 
 use qwerq_contracts::editions::{Syntax, Visibility};
 
@@ -8,7 +9,8 @@ use super::statements::{Scope, Walk};
 use super::tokens::TokenKind;
 
 /// Words that begin a statement of a message that is no singular field.
-const NO_FIELD: [&str; 7] = ["message", "enum", "extend", "extensions", "reserved", "option", "oneof"];
+const NO_FIELD: [&str; 7] =
+    ["message", "enum", "extend", "extensions", "reserved", "option", "oneof"];
 
 impl Walk<'_> {
     /// The first statement of a file, if it names an edition.
@@ -17,18 +19,23 @@ impl Walk<'_> {
             return;
         }
         let texts = self.tokens.iter().skip(2).take_while(|token| token.kind == TokenKind::Text);
-        let (count, name) = (texts.clone().count(), texts.map(|text| self.content(text)).collect::<String>());
+        let (count, name) =
+            (texts.clone().count(), texts.map(|text| self.content(text)).collect::<String>());
         self.found.syntax = match name.as_str() {
             "2023" if self.sign(1) == b'=' => Some(Syntax::Edition2023),
             "2024" if self.sign(1) == b'=' => Some(Syntax::Edition2024),
-            _ => return self.refuse(0, "this edition is not known; write `edition = \"2023\";` or `edition = \"2024\";`"),
+            _ => return self.refuse(
+                0,
+                "this edition is not known; write `edition = \"2023\";` or `edition = \"2024\";`",
+            ),
         };
         self.respell(0, "syntax");
         self.respell(2, "\"proto2\"");
         (3..2 + count).for_each(|at| self.respell(at, ""));
     }
 
-    /// Takes `export` or `local` from the start of a statement, and says where the statement begins without it.
+    /// Takes `export` or `local` from the start of a statement, and says where the statement begins
+    /// without it.
     pub(super) fn visibility(&mut self, scope: Scope, start: usize) -> usize {
         let visibility = match self.word(start) {
             "export" => Visibility::Export,
@@ -38,14 +45,17 @@ impl Walk<'_> {
         if !matches!(scope, Scope::File | Scope::Message) {
             return start;
         }
-        let is_type = matches!(self.word(start + 1), "message" | "enum") && !self.word(start + 2).is_empty();
+        let is_type =
+            matches!(self.word(start + 1), "message" | "enum") && !self.word(start + 2).is_empty();
         match (self.found.syntax == Some(Syntax::Edition2024), is_type) {
             (true, true) => {
                 self.respell(start, "");
                 self.found.visibility.push((self.tokens[start + 2].start, visibility));
                 return start + 1;
             }
-            (true, false) => self.refuse(start, "`export` and `local` stand only before `message` and `enum`"),
+            (true, false) => {
+                self.refuse(start, "`export` and `local` stand only before `message` and `enum`")
+            }
             (false, true) => self.refuse(start, "`export` and `local` need `edition = \"2024\"`"),
             (false, false) => {}
         }
@@ -59,9 +69,15 @@ impl Walk<'_> {
                 self.respell(start + 1, "");
                 self.found.option_imports += 1;
             }
-            "option" if !is_2024 => self.refuse(start + 1, "`import option` needs `edition = \"2024\"`"),
-            "weak" if is_2024 => self.refuse(start + 1, "edition 2024 has no `import weak`; use `import option`"),
-            _ if self.found.option_imports > 0 => self.refuse(start, "`import` stands before all `import option`; move it up"),
+            "option" if !is_2024 => {
+                self.refuse(start + 1, "`import option` needs `edition = \"2024\"`")
+            }
+            "weak" if is_2024 => {
+                self.refuse(start + 1, "edition 2024 has no `import weak`; use `import option`")
+            }
+            _ if self.found.option_imports > 0 => {
+                self.refuse(start, "`import` stands before all `import option`; move it up")
+            }
             _ => {}
         }
     }
@@ -71,16 +87,30 @@ impl Walk<'_> {
         let word = self.word(start);
         let kind = start + usize::from(word == "repeated");
         if self.word(kind) == "group" {
-            return self.refuse(kind, "editions have no groups; use a message, and `features.message_encoding = DELIMITED` on its field");
+            return self.refuse(
+                kind,
+                "editions have no groups; use a message, and \
+                `features.message_encoding = DELIMITED` on its field",
+            );
         }
         match word {
-            "optional" => self.refuse(start, "editions have no `optional`; remove it, because a field has presence by default"),
-            "required" => self.refuse(start, "editions have no `required`; use `[features.field_presence = LEGACY_REQUIRED]`"),
+            "optional" => self.refuse(
+                start,
+                "editions have no `optional`; remove it, because a field has presence by default",
+            ),
+            "required" => self.refuse(
+                start,
+                "editions have no `required`; use `[features.field_presence = LEGACY_REQUIRED]`",
+            ),
             "repeated" => {}
             "map" if self.sign(start + 1) == b'<' => {}
             _ if scope == Scope::Oneof || scope == Scope::Message && NO_FIELD.contains(&word) => {}
             "" if self.sign(start) != b'.' => {}
-            _ => self.found.edits.replace(self.tokens[start].start, self.tokens[start].start, "optional "),
+            _ => self.found.edits.replace(
+                self.tokens[start].start,
+                self.tokens[start].start,
+                "optional ",
+            ),
         }
     }
 
@@ -89,9 +119,16 @@ impl Walk<'_> {
         let has_names = !self.word(start + 1).is_empty();
         for at in start + 1..end {
             match self.tokens[at].kind {
-                TokenKind::Text => return self.refuse(at, "editions write a reserved name without quotes"),
+                TokenKind::Text => {
+                    return self.refuse(at, "editions write a reserved name without quotes");
+                }
                 TokenKind::Word if has_names && (at == start + 1 || self.sign(at - 1) == b',') => {
-                    self.instead(at, at + 1, "\"r\"", Original::ReservedName(self.word(at).to_owned()));
+                    self.instead(
+                        at,
+                        at + 1,
+                        "\"r\"",
+                        Original::ReservedName(self.word(at).to_owned()),
+                    );
                 }
                 _ => {}
             }

@@ -12,7 +12,12 @@ pub(super) struct Lines<'a> {
 
 impl<'a> Lines<'a> {
     pub(super) fn new(text: &'a str) -> Lines<'a> {
-        Lines { text, starts: std::iter::once(0).chain(text.match_indices('\n').map(|(at, _)| at + 1)).collect() }
+        Lines {
+            text,
+            starts: std::iter::once(0)
+                .chain(text.match_indices('\n').map(|(at, _)| at + 1))
+                .collect(),
+        }
     }
 
     /// Line and column of an offset, from 0, in bytes.
@@ -24,7 +29,13 @@ impl<'a> Lines<'a> {
     /// Line and column of an offset, from 1, in characters.
     pub(super) fn place(&self, offset: usize) -> (usize, usize) {
         let (line, _) = self.span(offset);
-        (line + 1, String::from_utf8_lossy(&self.text.as_bytes()[self.starts[line]..offset]).chars().count() + 1)
+        (
+            line + 1,
+            String::from_utf8_lossy(&self.text.as_bytes()[self.starts[line]..offset])
+                .chars()
+                .count()
+                + 1,
+        )
     }
 }
 
@@ -63,7 +74,12 @@ impl Edits {
                 line_start = edited.len() + last + 1;
             }
             edited.push_str(between);
-            columns.push(Column { line, column: edited.len() - line_start, length: edit.with.len(), original: edit.end - edit.start });
+            columns.push(Column {
+                line,
+                column: edited.len() - line_start,
+                length: edit.with.len(),
+                original: edit.end - edit.start,
+            });
             edited.push_str(&edit.with);
             copied = edit.end;
         }
@@ -93,7 +109,10 @@ impl Edited<'_> {
         let from = self.columns.partition_point(|edit| edit.line < line);
         // What earlier spellings of the line have added, and what they have taken.
         let (mut added, mut taken) = (0, 0);
-        for edit in self.columns[from..].iter().take_while(|edit| edit.line == line && edit.column <= column) {
+        for edit in self.columns[from..]
+            .iter()
+            .take_while(|edit| edit.line == line && edit.column <= column)
+        {
             let within = column - edit.column;
             if within < edit.length {
                 return edit.column + taken + within.min(edit.original) - added;
@@ -105,16 +124,26 @@ impl Edited<'_> {
     }
 
     /// The file with its places as the original text has them.
-    pub(super) fn with_original_places(&self, mut file: FileDescriptorProto) -> FileDescriptorProto {
+    pub(super) fn with_original_places(
+        &self,
+        mut file: FileDescriptorProto,
+    ) -> FileDescriptorProto {
         let locations = file.source_code_info.iter_mut().flat_map(|info| &mut info.location);
         for location in locations.filter(|_| !self.columns.is_empty()) {
             let original = |line: i32, column: i32| {
-                let original = self.original_column(usize::try_from(line).unwrap_or_default(), usize::try_from(column).unwrap_or_default());
+                let original = self.original_column(
+                    usize::try_from(line).unwrap_or_default(),
+                    usize::try_from(column).unwrap_or_default(),
+                );
                 i32::try_from(original).unwrap_or(column)
             };
             match location.span[..] {
-                [line, from, to] => location.span = vec![line, original(line, from), original(line, to)],
-                [first, from, last, to] => location.span = vec![first, original(first, from), last, original(last, to)],
+                [line, from, to] => {
+                    location.span = vec![line, original(line, from), original(line, to)]
+                }
+                [first, from, last, to] => {
+                    location.span = vec![first, original(first, from), last, original(last, to)]
+                }
                 _ => {}
             }
         }
@@ -134,7 +163,8 @@ mod tests {
         edits.replace(13, 13, " to 4");
         let edited = edits.apply("ab\n012 4 678\nx = 4 [");
         assert_eq!(edited.text, "ab\nabcde 4678\n to 4x = 4 [");
-        let columns = |line| (0..7).map(|column| edited.original_column(line, column)).collect::<Vec<_>>();
+        let columns =
+            |line| (0..7).map(|column| edited.original_column(line, column)).collect::<Vec<_>>();
         assert_eq!(columns(1), [0, 1, 2, 3, 3, 3, 4]);
         assert_eq!(edited.original_column(1, 8), 7);
         assert_eq!(columns(2), [0, 0, 0, 0, 0, 0, 1]);

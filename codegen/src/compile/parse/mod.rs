@@ -1,8 +1,9 @@
 //! One text to a FileDescriptorProto, whose names and options are as they were written.
 //!
-//! `protox` parses. Where it refuses what protoc takes, it gets another spelling, and the descriptor gets back what was written
-//! (`put_back`); where it takes what protoc refuses, a breach is noted. `statements` finds both, `edits` keeps the places right.
-//! `protox` knows no editions, so `editions` spells them as proto2.
+//! `protox` parses. Where it refuses what protoc takes, it gets another spelling, and the
+//! descriptor gets back what was written (`put_back`); where it takes what protoc refuses, a breach
+//! is noted. `statements` finds both, `edits` keeps the places right. `protox` knows no editions,
+//! so `editions` spells them as proto2.
 
 mod editions;
 mod edits;
@@ -46,31 +47,44 @@ pub(super) fn parse(name: &str, text: &str) -> Result<Parsed, Mistake> {
         return Err(Mistake::bad_import(name, lines.place(at), &import));
     }
     let mut edits = found.edits;
-    // `protox` drops blank lines of comments. An asterisk keeps them: in front of a line it is no part of the comment.
+    // `protox` drops blank lines of comments. An asterisk keeps them: in front of a line it is no
+    // part of the comment.
     tokens.blank_lines.iter().for_each(|at| edits.replace(*at, *at, "*"));
     let edited = edits.apply(text);
-    let file = File::from_source(name, &edited.text).map(FileDescriptorProto::from).map_err(|error| {
-        // Only the Debug text carries the place.
-        let said = format!("{error:?}");
-        let (place, message) = split_place(&said, name).unwrap_or((None, &said));
-        let place = match place {
-            Some((line, column)) => (line, edited.original_column(line - 1, column - 1) + 1),
-            None if message.contains("comment terminator") => lines.place(tokens.open_comment.unwrap_or(text.len())),
-            None if message.contains("package names") => lines.place(found.second_package.unwrap_or(text.len())),
-            None => lines.place(text.trim_end().len()),
-        };
-        Mistake::in_file(name, Some(place), message)
-    })?;
+    let file =
+        File::from_source(name, &edited.text).map(FileDescriptorProto::from).map_err(|error| {
+            // Only the Debug text carries the place.
+            let said = format!("{error:?}");
+            let (place, message) = split_place(&said, name).unwrap_or((None, &said));
+            let place = match place {
+                Some((line, column)) => (line, edited.original_column(line - 1, column - 1) + 1),
+                None if message.contains("comment terminator") => {
+                    lines.place(tokens.open_comment.unwrap_or(text.len()))
+                }
+                None if message.contains("package names") => {
+                    lines.place(found.second_package.unwrap_or(text.len()))
+                }
+                None => lines.place(text.trim_end().len()),
+            };
+            Mistake::in_file(name, Some(place), message)
+        })?;
     let mut file = edited.with_original_places(file);
     put_back::put_back(&mut file, &found.originals, &lines);
     oneofs::name_synthetic(&mut file);
-    let breach = |(at, message): (usize, String)| Breach { file: name.to_owned(), place: Some(lines.place(at)), message };
-    let control = tokens.control_character.map(|at| (at, "a text has no control characters".to_owned()));
+    let breach = |(at, message): (usize, String)| Breach {
+        file: name.to_owned(),
+        place: Some(lines.place(at)),
+        message,
+    };
+    let control =
+        tokens.control_character.map(|at| (at, "a text has no control characters".to_owned()));
     let edition = found.syntax.map(|syntax| {
         file.syntax = Some("editions".to_owned());
         file.message_type.iter_mut().for_each(hand_features_to_entries);
         // The labels that were added for the parser stand nowhere.
-        file.source_code_info.iter_mut().for_each(|info| info.location.retain(|at| !matches!(at.span[..], [_, from, to] if from == to)));
+        file.source_code_info.iter_mut().for_each(|info| {
+            info.location.retain(|at| !matches!(at.span[..], [_, from, to] if from == to))
+        });
         let visibility = put_back::by_path(&file, &found.visibility, &lines);
         let before = &text[..tokens.tokens.first().map_or(0, |token| token.start)];
         let retains_options = before.lines().any(|line| line.trim() == RETAIN_OPTIONS);

@@ -1,4 +1,5 @@
-//! What was written where the parser got another spelling, back into the descriptor: it is found by its place in the text.
+//! What was written where the parser got another spelling, back into the descriptor: it is found by
+//! its place in the text.
 
 use std::collections::HashMap;
 
@@ -16,15 +17,22 @@ pub(super) enum Original {
 }
 
 /// `originals` are by their offset in the text.
-pub(super) fn put_back(file: &mut FileDescriptorProto, originals: &[(usize, Original)], lines: &Lines<'_>) {
+pub(super) fn put_back(
+    file: &mut FileDescriptorProto,
+    originals: &[(usize, Original)],
+    lines: &Lines<'_>,
+) {
     if originals.is_empty() {
         return;
     }
-    let by_place: HashMap<(usize, usize), &Original> = originals.iter().map(|(at, original)| (lines.span(*at), original)).collect();
+    let by_place: HashMap<(usize, usize), &Original> =
+        originals.iter().map(|(at, original)| (lines.span(*at), original)).collect();
     let places = file.source_code_info.take();
     for location in places.iter().flat_map(|info| &info.location) {
         let [line, column, ..] = location.span[..] else { continue };
-        let (Ok(line), Ok(column)) = (usize::try_from(line), usize::try_from(column)) else { continue };
+        let (Ok(line), Ok(column)) = (usize::try_from(line), usize::try_from(column)) else {
+            continue;
+        };
         if let Some(original) = by_place.get(&(line, column)) {
             set(file, &location.path, original);
         }
@@ -32,13 +40,25 @@ pub(super) fn put_back(file: &mut FileDescriptorProto, originals: &[(usize, Orig
     file.source_code_info = places;
 }
 
-/// What was noted at the names of definitions, by their offset in the text, under the paths of these definitions.
-pub(super) fn by_path<T: Copy>(file: &FileDescriptorProto, noted: &[(usize, T)], lines: &Lines<'_>) -> HashMap<Vec<i32>, T> {
-    let by_place: HashMap<(usize, usize), T> = noted.iter().map(|(at, what)| (lines.span(*at), *what)).collect();
+/// What was noted at the names of definitions, by their offset in the text, under the paths of
+/// these definitions.
+pub(super) fn by_path<T: Copy>(
+    file: &FileDescriptorProto,
+    noted: &[(usize, T)],
+    lines: &Lines<'_>,
+) -> HashMap<Vec<i32>, T> {
+    let by_place: HashMap<(usize, usize), T> =
+        noted.iter().map(|(at, what)| (lines.span(*at), *what)).collect();
     let locations = file.source_code_info.iter().flat_map(|info| &info.location);
     let found = locations.filter_map(|location| {
-        let ([line, column, ..], [definition @ .., 1]) = (&location.span[..], &location.path[..]) else { return None };
-        Some((definition.to_vec(), *by_place.get(&(usize::try_from(*line).ok()?, usize::try_from(*column).ok()?))?))
+        let ([line, column, ..], [definition @ .., 1]) = (&location.span[..], &location.path[..])
+        else {
+            return None;
+        };
+        Some((
+            definition.to_vec(),
+            *by_place.get(&(usize::try_from(*line).ok()?, usize::try_from(*column).ok()?))?,
+        ))
     });
     found.collect()
 }

@@ -1,4 +1,5 @@
-//! A walk over the statements of a text, for the few things in which `protox` and protoc do not agree about a text.
+//! A walk over the statements of a text, for the few things in which `protox` and protoc do not
+//! agree about a text.
 
 use std::collections::HashSet;
 
@@ -55,7 +56,13 @@ struct Rpcs<'a> {
 
 impl Statements {
     pub(super) fn read(text: &str, tokens: &[Token]) -> Statements {
-        let mut walk = Walk { text, tokens, found: Statements::default(), has_package: false, rpcs: Rpcs::default() };
+        let mut walk = Walk {
+            text,
+            tokens,
+            found: Statements::default(),
+            has_package: false,
+            rpcs: Rpcs::default(),
+        };
         walk.edition();
         walk.run();
         walk.found
@@ -90,7 +97,10 @@ impl<'a> Walk<'a> {
                 }
                 b';' => {
                     if matches!(scope, Scope::Oneof | Scope::Extend) {
-                        self.found.breaches.push((start, "a field is expected here; remove the semicolon".to_owned()));
+                        self.found.breaches.push((
+                            start,
+                            "a field is expected here; remove the semicolon".to_owned(),
+                        ));
                     }
                     at += 1;
                 }
@@ -102,7 +112,10 @@ impl<'a> Walk<'a> {
                         b'{' => {
                             let inner = self.scope_behind(scope, at);
                             if inner == Scope::Extend && self.sign(end + 1) == b'}' {
-                                self.found.breaches.push((start, "`extend` needs a field between its braces".to_owned()));
+                                self.found.breaches.push((
+                                    start,
+                                    "`extend` needs a field between its braces".to_owned(),
+                                ));
                             }
                             scopes.push(inner);
                             at = end + 1;
@@ -115,7 +128,8 @@ impl<'a> Walk<'a> {
         }
     }
 
-    /// The place of the semicolon or brace that ends a statement; braces in the values of options do not.
+    /// The place of the semicolon or brace that ends a statement; braces in the values of options
+    /// do not.
     fn end_of_statement(&self, start: usize) -> usize {
         let mut depth = 0usize;
         for at in start..self.tokens.len() {
@@ -144,7 +158,9 @@ impl<'a> Walk<'a> {
     }
 
     fn statement(&mut self, scope: Scope, start: usize, end: usize) {
-        if self.found.syntax.is_some() && matches!(scope, Scope::Message | Scope::Oneof | Scope::Extend) {
+        if self.found.syntax.is_some()
+            && matches!(scope, Scope::Message | Scope::Oneof | Scope::Extend)
+        {
             self.field_of_edition(scope, start);
         }
         match (scope, self.word(start)) {
@@ -167,7 +183,8 @@ impl<'a> Walk<'a> {
     /// Names are relative to an include folder, and have no way up.
     fn import(&mut self, start: usize, end: usize) {
         self.import_kind(start);
-        let texts: Vec<&Token> = self.tokens[start..end].iter().filter(|token| token.kind == TokenKind::Text).collect();
+        let texts: Vec<&Token> =
+            self.tokens[start..end].iter().filter(|token| token.kind == TokenKind::Text).collect();
         let Some(first) = texts.first() else { return };
         let name: String = texts.iter().map(|text| self.content(text)).collect();
         let is_bad = |part: &str| matches!(part, "" | "." | "..") || part.contains('\\');
@@ -188,14 +205,21 @@ impl<'a> Walk<'a> {
                 at += 1;
             }
             if from < at {
-                let name: String = self.tokens[from..at].iter().map(|text| self.content(text)).collect();
+                let name: String =
+                    self.tokens[from..at].iter().map(|text| self.content(text)).collect();
                 if !is_identifier(&name) && !name.contains('\\') {
                     self.instead(from, at, "\"r\"", Original::ReservedName(name));
                 }
                 continue;
             }
-            let number = self.text(at).parse::<i64>().ok().filter(|number| (FIELD_NUMBER_MAX + 1..i64::from(i32::MAX)).contains(number));
-            if let (Scope::Message, Some(number)) = (scope, number.and_then(|number| i32::try_from(number).ok())) {
+            let number = self
+                .text(at)
+                .parse::<i64>()
+                .ok()
+                .filter(|number| (FIELD_NUMBER_MAX + 1..i64::from(i32::MAX)).contains(number));
+            if let (Scope::Message, Some(number)) =
+                (scope, number.and_then(|number| i32::try_from(number).ok()))
+            {
                 self.instead(at, at + 1, "1", Original::ReservedNumber(number));
             }
             at += 1;
@@ -205,7 +229,10 @@ impl<'a> Walk<'a> {
     /// `extensions 4 [...]` is `extensions 4 to 4 [...]`.
     fn extensions(&mut self, start: usize, end: usize) {
         for at in start + 1..end {
-            if self.tokens[at].kind == TokenKind::Number && self.sign(at + 1) == b'[' && self.word(at - 1) != "to" {
+            if self.tokens[at].kind == TokenKind::Number
+                && self.sign(at + 1) == b'['
+                && self.word(at - 1) != "to"
+            {
                 let with = format!(" to {}", self.text(at));
                 self.found.edits.replace(self.tokens[at].end, self.tokens[at].end, with);
                 return;
@@ -231,14 +258,22 @@ impl<'a> Walk<'a> {
     fn rpcs_end(&mut self) {
         let Rpcs { names, types } = std::mem::take(&mut self.rpcs);
         let hidden = types.into_iter().filter(|(_, name)| names.contains(name));
-        let breach =
-            |(at, name)| (at, format!("`{name}` is an rpc here, not a message; write the message with its package, or as `.{name}`"));
+        let breach = |(at, name)| {
+            (
+                at,
+                format!(
+                    "`{name}` is an rpc here, not a message; write the message with its package, \
+                     or as `.{name}`"
+                ),
+            )
+        };
         self.found.breaches.extend(hidden.map(breach));
     }
 
     /// `map` is a type like any other where no `<` follows.
     fn type_named_map(&mut self, start: usize) {
-        let at = start + usize::from(matches!(self.word(start), "optional" | "required" | "repeated"));
+        let at =
+            start + usize::from(matches!(self.word(start), "optional" | "required" | "repeated"));
         if self.word(at) == "map" && !self.word(at + 1).is_empty() && self.sign(at + 2) == b'=' {
             self.instead(at, at + 1, "m", Original::TypeName("map".to_owned()));
         }
@@ -253,7 +288,11 @@ impl<'a> Walk<'a> {
             match kind {
                 TokenKind::Sign(b'[' | b'{') => {
                     // A list of messages needs no colon in front.
-                    if depth > 0 && self.sign(at) == b'[' && matches!(self.sign(at + 1), b'{' | b'<') && !self.word(at - 1).is_empty() {
+                    if depth > 0
+                        && self.sign(at) == b'['
+                        && matches!(self.sign(at + 1), b'{' | b'<')
+                        && !self.word(at - 1).is_empty()
+                    {
                         self.found.edits.replace(offset, offset, ":");
                     }
                     depth += 1;
@@ -263,16 +302,22 @@ impl<'a> Walk<'a> {
                 TokenKind::Number if is_option || depth > 0 => self.number(at),
                 TokenKind::Word if (is_option || depth > 0) && self.sign(at + 1) == b'=' => {
                     let name = self.word(at);
-                    if name == "uninterpreted_option" || is_option && REMOVED_OPTIONS.contains(&name) {
+                    if name == "uninterpreted_option"
+                        || is_option && REMOVED_OPTIONS.contains(&name)
+                    {
                         self.found.breaches.push((offset, format!("there is no option `{name}`")));
                     }
                     // The largest of numbers is infinite.
-                    if name != "default" && self.sign(at + 2) == b'-' && self.word(at + 3) == "inf" {
+                    if name != "default" && self.sign(at + 2) == b'-' && self.word(at + 3) == "inf"
+                    {
                         self.infinite(at + 3);
                     }
                 }
                 TokenKind::Sign(b')')
-                    if (is_option || depth > 0) && self.sign(at + 1) == b'=' && self.sign(at + 2) == b'-' && self.word(at + 3) == "inf" =>
+                    if (is_option || depth > 0)
+                        && self.sign(at + 1) == b'='
+                        && self.sign(at + 2) == b'-'
+                        && self.word(at + 3) == "inf" =>
                 {
                     self.infinite(at + 3);
                 }
@@ -287,11 +332,20 @@ impl<'a> Walk<'a> {
 
     fn number(&mut self, at: usize) {
         let (text, Token { start, end, .. }) = (self.text(at), self.tokens[at]);
-        if self.tokens.get(at + 1).is_some_and(|next| next.start == end && next.kind == TokenKind::Word) {
-            self.found.breaches.push((start, "a space is needed between a number and a word".to_owned()));
+        if self
+            .tokens
+            .get(at + 1)
+            .is_some_and(|next| next.start == end && next.kind == TokenKind::Word)
+        {
+            self.found
+                .breaches
+                .push((start, "a space is needed between a number and a word".to_owned()));
         }
         // What is too large for an integer is a floating-point number.
-        if !text.starts_with('0') && text.bytes().all(|byte| byte.is_ascii_digit()) && text.parse::<u64>().is_err() {
+        if !text.starts_with('0')
+            && text.bytes().all(|byte| byte.is_ascii_digit())
+            && text.parse::<u64>().is_err()
+        {
             self.found.edits.replace(end, end, ".0");
         }
     }
@@ -303,11 +357,16 @@ impl<'a> Walk<'a> {
         while let Some(found) = rest.find('\\') {
             let escape = &rest[found..];
             let (offset, mut length) = (start + text.len() - escape.len(), 2);
-            let octal =
-                escape.as_bytes().get(1..4).filter(|digits| digits[0] >= b'4' && digits.iter().all(|digit| (b'0'..=b'7').contains(digit)));
+            let octal = escape.as_bytes().get(1..4).filter(|digits| {
+                digits[0] >= b'4' && digits.iter().all(|digit| (b'0'..=b'7').contains(digit))
+            });
             if let Some(octal) = octal {
                 // One byte has room for the lower eight of nine bits.
-                self.found.edits.replace(offset + 1, offset + 2, ((octal[0] - b'4' + b'0') as char).to_string());
+                self.found.edits.replace(
+                    offset + 1,
+                    offset + 2,
+                    ((octal[0] - b'4' + b'0') as char).to_string(),
+                );
             }
             if let Some(letter) = surrogates(escape) {
                 length = 12;
@@ -331,7 +390,10 @@ impl<'a> Walk<'a> {
 
     /// The word at that place; empty: it is none.
     pub(super) fn word(&self, at: usize) -> &'a str {
-        self.tokens.get(at).filter(|token| token.kind == TokenKind::Word).map_or("", |token| &self.text[token.start..token.end])
+        self.tokens
+            .get(at)
+            .filter(|token| token.kind == TokenKind::Word)
+            .map_or("", |token| &self.text[token.start..token.end])
     }
 
     /// The sign at that place; 0: it is none.
@@ -351,7 +413,8 @@ impl<'a> Walk<'a> {
 
 /// What `protox` takes as a reserved name.
 fn is_identifier(name: &str) -> bool {
-    name.starts_with(|c: char| c.is_ascii_alphabetic()) && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
+    name.starts_with(|c: char| c.is_ascii_alphabetic())
+        && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
 }
 
 /// The letter that `\ud83d\ude00` writes in two halves, as UTF-16 does.

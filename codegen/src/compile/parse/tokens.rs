@@ -1,4 +1,5 @@
-//! Words, numbers, texts and signs of a .proto, and what is odd about its comments. Mistakes are for the parser to tell.
+//! Words, numbers, texts and signs of a .proto, and what is odd about its comments. Mistakes are
+//! for the parser to tell.
 
 /// What a token is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -34,7 +35,8 @@ pub(super) fn read(text: &str) -> Tokens {
     let mut at = 0;
     while let Some(&byte) = bytes.get(at) {
         let start = at;
-        let length_of = |wanted: fn(&u8) -> bool| bytes[start..].iter().take_while(|byte| wanted(byte)).count();
+        let length_of =
+            |wanted: fn(&u8) -> bool| bytes[start..].iter().take_while(|byte| wanted(byte)).count();
         let kind = match byte {
             b' ' | b'\t' | b'\r' | b'\n' | 0x0b | 0x0c => {
                 at += 1;
@@ -86,9 +88,14 @@ fn comment_end(text: &str, start: usize) -> (usize, bool) {
 
 /// The lines of a comment that hold nothing, its first and last line aside.
 fn blank_lines(comment: &str) -> impl Iterator<Item = usize> {
-    let is_blank = |line: &str| line.chars().all(|c| matches!(c, ' ' | '\t' | '\r' | '\u{b}' | '\u{c}'));
+    let is_blank =
+        |line: &str| line.chars().all(|c| matches!(c, ' ' | '\t' | '\r' | '\u{b}' | '\u{c}'));
     let breaks: Vec<usize> = comment.match_indices('\n').map(|(at, _)| at).collect();
-    let blank: Vec<usize> = breaks.windows(2).filter(|pair| is_blank(&comment[pair[0] + 1..pair[1]])).map(|pair| pair[0] + 1).collect();
+    let blank: Vec<usize> = breaks
+        .windows(2)
+        .filter(|pair| is_blank(&comment[pair[0] + 1..pair[1]]))
+        .map(|pair| pair[0] + 1)
+        .collect();
     blank.into_iter()
 }
 
@@ -107,9 +114,12 @@ fn literal_end(bytes: &[u8], start: usize) -> usize {
 }
 
 fn number_end(bytes: &[u8], start: usize) -> usize {
-    let digits = |from: usize| from + bytes[from..].iter().take_while(|byte| byte.is_ascii_digit()).count();
+    let digits =
+        |from: usize| from + bytes[from..].iter().take_while(|byte| byte.is_ascii_digit()).count();
     if bytes[start] == b'0' && matches!(bytes.get(start + 1), Some(b'x' | b'X')) {
-        return start + 2 + bytes[start + 2..].iter().take_while(|byte| byte.is_ascii_hexdigit()).count();
+        return start
+            + 2
+            + bytes[start + 2..].iter().take_while(|byte| byte.is_ascii_hexdigit()).count();
     }
     let mut end = digits(start);
     if bytes.get(end) == Some(&b'.') {
@@ -144,9 +154,15 @@ mod tests {
 
     #[test]
     fn every_token_is_whole_characters() {
-        for text in ["reserved 2,\u{a0}3;", "\u{e9}t\u{e9} = \"\\\u{e9}\" '\u{1f980}", "\u{200b}\\\u{feff}"] {
+        for text in
+            ["reserved 2,\u{a0}3;", "\u{e9}t\u{e9} = \"\\\u{e9}\" '\u{1f980}", "\u{200b}\\\u{feff}"]
+        {
             let tokens = read(text).tokens;
-            assert!(!tokens.is_empty() && tokens.iter().all(|token| text.get(token.start..token.end).is_some()), "{text:?}");
+            assert!(
+                !tokens.is_empty()
+                    && tokens.iter().all(|token| text.get(token.start..token.end).is_some()),
+                "{text:?}"
+            );
         }
     }
 }

@@ -1,4 +1,5 @@
-//! Columns as gofmt aligns them: a cell is as wide as the widest in the run of lines that have a cell behind it.
+//! Columns as gofmt aligns them: a cell is as wide as the widest in the run of lines that have a
+//! cell behind it.
 
 /// A line of a block that gofmt aligns.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -34,7 +35,8 @@ pub(super) fn align(rows: &[Row]) -> Vec<String> {
     lines
 }
 
-/// For each line the widths of its columns but the last: that of the widest cell in the run of lines around it.
+/// For each line the widths of its columns but the last: that of the widest cell in the run of
+/// lines around it.
 fn widths(rows: &[Row]) -> Vec<Vec<usize>> {
     // The width of each run, and by column the run that the present line belongs to.
     let (mut runs, mut open): (Vec<usize>, Vec<usize>) = (Vec::new(), Vec::new());
@@ -71,13 +73,15 @@ pub(super) fn function(head: &str, statement: &str) -> Vec<String> {
     }
 }
 
-/// Puts breaks between the lines of a literal where gofmt does: where the size of an expression or key is out of proportion to those
-/// before it. `rows` are the elements with their sizes; a comment has none.
+/// Puts breaks between the lines of a literal where gofmt does: where the size of an expression or
+/// key is out of proportion to those before it. `rows` are the elements with their sizes; a comment
+/// has none.
 pub(super) fn sections(rows: Vec<(Row, Option<usize>)>) -> Vec<Row> {
     const SMALL: usize = 40;
     const RATIO: f64 = 2.5;
     let mut out = Vec::with_capacity(rows.len());
-    let (mut previous, mut logarithms, mut count, mut after_comment) = (None, 0.0_f64, 0_u32, false);
+    let (mut previous, mut logarithms, mut count, mut after_comment) =
+        (None, 0.0_f64, 0_u32, false);
     for (row, size) in rows {
         let Some(size) = size else {
             out.push(row);

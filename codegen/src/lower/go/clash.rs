@@ -1,5 +1,6 @@
-//! Names that are different in the schema and one in Go. protoc-gen-go emits them, and the Go compiler refuses. Here a type gets another
-//! name, with a warning (see `index`); what is no type is an error that names both.
+//! Names that are different in the schema and one in Go. protoc-gen-go emits them, and the Go
+//! compiler refuses. Here a type gets another name, with a warning (see `index`); what is no type
+//! is an error that names both.
 
 use std::{
     collections::{BTreeMap, BTreeSet, btree_map::Entry},
@@ -16,15 +17,23 @@ use crate::{
 pub(super) type Declarations = BTreeMap<String, Rc<BTreeSet<String>>>;
 
 /// Reports what would not compile, and gives all names.
-pub(super) fn check(files: &[WholeFile], packages: &[Package], index: &Index<'_>, diagnostics: &mut Diagnostics) -> Declarations {
+pub(super) fn check(
+    files: &[WholeFile],
+    packages: &[Package],
+    index: &Index<'_>,
+    diagnostics: &mut Diagnostics,
+) -> Declarations {
     // By package and name: what declares it.
     let mut declared: BTreeMap<(&str, String), String> = BTreeMap::new();
     for (file, package) in files.iter().zip(packages).filter(|(_, package)| package.is_emitted()) {
         let source = Source::new(file, index, package);
-        let mut declare = |name: String, what: String, path: &[i32]| match declared.entry((package.import_path.as_str(), name)) {
+        let mut declare = |name: String, what: String, path: &[i32]| match declared
+            .entry((package.import_path.as_str(), name))
+        {
             Entry::Occupied(old) => {
                 let line_column = Locations::line_column(&file.proto, path);
-                diagnostics.push(clash(&old.key().1, old.get(), &what).at(file.proto.name(), line_column));
+                diagnostics
+                    .push(clash(&old.key().1, old.get(), &what).at(file.proto.name(), line_column));
             }
             Entry::Vacant(free) => drop(free.insert(what)),
         };
@@ -41,17 +50,31 @@ pub(super) fn check(files: &[WholeFile], packages: &[Package], index: &Index<'_>
     names.into_iter().map(|(import_path, names)| (import_path, Rc::new(names))).collect()
 }
 
-/// The names that a file declares again because it imports them publicly from another package, with the file that they come from.
-fn public_imports(file: &WholeFile, files: &[WholeFile], packages: &[Package], index: &Index<'_>) -> Vec<(String, String)> {
+/// The names that a file declares again because it imports them publicly from another package, with
+/// the file that they come from.
+fn public_imports(
+    file: &WholeFile,
+    files: &[WholeFile],
+    packages: &[Package],
+    index: &Index<'_>,
+) -> Vec<(String, String)> {
     let find = |name: &str| files.binary_search_by(|other| other.proto.name().cmp(name)).ok();
     let own = find(file.proto.name()).map(|at| &packages[at].import_path);
-    let public =
-        file.proto.public_dependency.iter().filter_map(|at| usize::try_from(*at).ok()).filter_map(|at| file.proto.dependency.get(at));
-    let other = public.filter_map(|name| find(name)).filter(|at| Some(&packages[*at].import_path) != own);
+    let public = file
+        .proto
+        .public_dependency
+        .iter()
+        .filter_map(|at| usize::try_from(*at).ok())
+        .filter_map(|at| file.proto.dependency.get(at));
+    let other =
+        public.filter_map(|name| find(name)).filter(|at| Some(&packages[*at].import_path) != own);
     let names = |at: usize| {
         let of = Source::new(&files[at], index, &packages[at]);
         let file = files[at].proto.name().to_owned();
-        forward::exported(&of).into_iter().map(move |(_, name)| (file.clone(), name)).collect::<Vec<_>>()
+        forward::exported(&of)
+            .into_iter()
+            .map(move |(_, name)| (file.clone(), name))
+            .collect::<Vec<_>>()
     };
     other.flat_map(names).collect()
 }
@@ -60,45 +83,76 @@ fn public_imports(file: &WholeFile, files: &[WholeFile], packages: &[Package], i
 fn renamed(source: &Source<'_>, index: &Index<'_>, diagnostics: &mut Diagnostics) {
     for enumeration in &source.enums {
         let of = index.get(&enumeration.full_name).expect("the index has every type of the file");
-        for value in ["name", "value"].into_iter().filter(|value| enumeration.proto.value.iter().any(|of| of.name() == *value)) {
+        for value in ["name", "value"]
+            .into_iter()
+            .filter(|value| enumeration.proto.value.iter().any(|of| of.name() == *value))
+        {
             let (emitted, table) = (of.value_name(value), format!("{}_{value}", enumeration.name));
             if emitted != table && emitted.starts_with(&table) {
-                let message = format!("{}.{value} is emitted as {emitted}, because {table} is a table of the enum", enumeration.full_name);
+                let message = format!(
+                    "{}.{value} is emitted as {emitted}, because {table} is a table of the enum",
+                    enumeration.full_name
+                );
                 diagnostics.push(Diagnostic::warning(message).at(source.file.proto.name(), None));
             }
         }
     }
     let enums = source.enums.iter().map(|of| (&of.full_name, &of.path));
-    for (full_name, path) in source.messages.iter().map(|of| (&of.full_name, &of.path)).chain(enums) {
+    for (full_name, path) in source.messages.iter().map(|of| (&of.full_name, &of.path)).chain(enums)
+    {
         let of = index.get(full_name).expect("the index has every type of the file");
         if of.numbered {
-            let message = format!("{full_name} is emitted as {}, because another type is {} already", of.ident.name, of.natural);
+            let message = format!(
+                "{full_name} is emitted as {}, because another type is {} already",
+                of.ident.name, of.natural
+            );
             let line_column = Locations::line_column(&source.file.proto, path);
             let warning = Diagnostic::warning(message).at(source.file.proto.name(), line_column);
-            diagnostics.push(warning.help("rename one of them to choose the Go names yourself; the wire format knows only numbers"));
+            diagnostics.push(warning.help(
+                "rename one of them to choose the Go names yourself; \
+                the wire format knows only numbers",
+            ));
         }
     }
 }
 
 fn clash(name: &str, old: &str, new: &str) -> Diagnostic {
-    Diagnostic::error(format!("{old} and {new} are both {name} in Go"))
-        .help("rename one of them, or put their files into different Go packages by go_package; the wire format knows only numbers")
+    Diagnostic::error(format!("{old} and {new} are both {name} in Go")).help(
+        "rename one of them, or put their files into different Go packages by go_package; \
+            the wire format knows only numbers",
+    )
 }
 
-fn declare_all(source: &Source<'_>, index: &Index<'_>, declare: &mut impl FnMut(String, String, &[i32])) {
+fn declare_all(
+    source: &Source<'_>,
+    index: &Index<'_>,
+    declare: &mut impl FnMut(String, String, &[i32]),
+) {
     for enumeration in &source.enums {
         let name = &enumeration.name;
         declare(name.clone(), format!("enum {}", enumeration.full_name), &enumeration.path);
         for suffix in ["name", "value"] {
-            declare(format!("{name}_{suffix}"), format!("the table {suffix} of enum {}", enumeration.full_name), &enumeration.path);
+            declare(
+                format!("{name}_{suffix}"),
+                format!("the table {suffix} of enum {}", enumeration.full_name),
+                &enumeration.path,
+            );
         }
         let of = index.get(&enumeration.full_name).expect("the index has every type of the file");
         for (at, value) in enumeration.proto.value.iter().enumerate() {
-            let path = [enumeration.path.as_slice(), &[ENUM_VALUE, crate::ir::locations::index(at)]].concat();
-            declare(of.value_name(value.name()), format!("value {}.{}", enumeration.full_name, value.name()), &path);
+            let path =
+                [enumeration.path.as_slice(), &[ENUM_VALUE, crate::ir::locations::index(at)]]
+                    .concat();
+            declare(
+                of.value_name(value.name()),
+                format!("value {}.{}", enumeration.full_name, value.name()),
+                &path,
+            );
         }
     }
-    for message in source.messages.iter().filter(|message| !message.proto.options.as_ref().is_some_and(|options| options.map_entry())) {
+    for message in source.messages.iter().filter(|message| {
+        !message.proto.options.as_ref().is_some_and(|options| options.map_entry())
+    }) {
         declare(message.name.clone(), format!("message {}", message.full_name), &message.path);
         for field in &message.fields {
             let what = format!("field {}.{}", message.full_name, field.proto.name());
@@ -106,7 +160,11 @@ fn declare_all(source: &Source<'_>, index: &Index<'_>, declare: &mut impl FnMut(
                 declare(field.wrapper.clone(), what.clone(), &message.path);
             }
             if field.proto.default_value.is_some() {
-                declare(format!("Default_{}_{}", message.name, field.name), format!("the default of {what}"), &message.path);
+                declare(
+                    format!("Default_{}_{}", message.name, field.name),
+                    format!("the default of {what}"),
+                    &message.path,
+                );
             }
         }
         for oneof in message.oneofs.iter().filter(|oneof| !oneof.synthetic) {
@@ -115,6 +173,10 @@ fn declare_all(source: &Source<'_>, index: &Index<'_>, declare: &mut impl FnMut(
         }
     }
     for extension in &source.extensions {
-        declare(format!("E_{}", extension.field.wrapper), format!("extension {}", extension.full_name), &extension.path);
+        declare(
+            format!("E_{}", extension.field.wrapper),
+            format!("extension {}", extension.full_name),
+            &extension.path,
+        );
     }
 }

@@ -25,11 +25,17 @@ use crate::{
 };
 
 /// What the checks of value rules import: the path and the name.
-const VALIDATION: [(&str, &str); 2] = [("buf.build/go/protovalidate", "protovalidate"), ("google.golang.org/protobuf/proto", "proto")];
+const VALIDATION: [(&str, &str); 2] = [
+    ("buf.build/go/protovalidate", "protovalidate"),
+    ("google.golang.org/protobuf/proto", "proto"),
+];
 
 /// The name of the package that the output folder is: the end of its import path, not a version.
 pub(super) fn package_name(module: &str) -> String {
-    let is_version = |part: &&str| part.strip_prefix('v').is_some_and(|rest| !rest.is_empty() && rest.chars().all(|c| c.is_ascii_digit()));
+    let is_version = |part: &&str| {
+        part.strip_prefix('v')
+            .is_some_and(|rest| !rest.is_empty() && rest.chars().all(|c| c.is_ascii_digit()))
+    };
     let part = module.rsplit('/').find(|part| !is_version(part)).unwrap_or(module);
     match names::sanitized(&part.to_lowercase()) {
         // Nobody could import it.
@@ -55,19 +61,32 @@ struct Import {
 
 impl Aliases {
     fn of(&mut self, package: &Package) -> String {
-        if let Some(import) = self.packages.iter().find(|import| import.path == package.import_path) {
+        if let Some(import) = self.packages.iter().find(|import| import.path == package.import_path)
+        {
             return import.alias.clone();
         }
-        let free =
-            |alias: &String| is_allowed(alias) && !self.taken.contains(alias) && !self.packages.iter().any(|import| import.alias == *alias);
-        let mut candidates = std::iter::once(package.name.clone()).chain((2..).map(|n| format!("{}{n}", package.name)));
+        let free = |alias: &String| {
+            is_allowed(alias)
+                && !self.taken.contains(alias)
+                && !self.packages.iter().any(|import| import.alias == *alias)
+        };
+        let mut candidates = std::iter::once(package.name.clone())
+            .chain((2..).map(|n| format!("{}{n}", package.name)));
         let alias = candidates.find(free).expect("the counter is endless");
-        self.packages.push(Import { path: package.import_path.clone(), alias: alias.clone(), name: package.name.clone() });
+        self.packages.push(Import {
+            path: package.import_path.clone(),
+            alias: alias.clone(),
+            name: package.name.clone(),
+        });
         alias
     }
 
     fn lines(mut self, options: &GoOptions) -> Vec<String> {
-        self.packages.push(Import { path: package::runtime(options), alias: RUNTIME.to_owned(), name: RUNTIME.to_owned() });
+        self.packages.push(Import {
+            path: package::runtime(options),
+            alias: RUNTIME.to_owned(),
+            name: RUNTIME.to_owned(),
+        });
         self.packages.sort();
         let line = |Import { path, alias, name }: Import| {
             let says_it = alias == name && path.ends_with(&format!("/{alias}"));
@@ -99,7 +118,8 @@ fn identifiers(text: &str) -> BTreeSet<String> {
     words.filter(|word| !word.is_empty()).map(str::to_owned).collect()
 }
 
-/// `taken` are the names that no package gets. Without packages, types are called by their own names only.
+/// `taken` are the names that no package gets. Without packages, types are called by their own
+/// names only.
 fn view_with(
     taken: BTreeSet<String>,
     contracts: &[QueueContract],
@@ -110,7 +130,9 @@ fn view_with(
 ) -> ClientsFile {
     let mut aliases = Aliases { taken, packages: Vec::new() };
     let mut go_type = |name: &str| {
-        let of = index.get(name).expect("every contract's types were found when the schema was resolved");
+        let of = index
+            .get(name)
+            .expect("every contract's types were found when the schema was resolved");
         match packages.iter().find(|package| package.import_path == of.ident.import_path) {
             Some(package) => format!("*{}.{}", aliases.of(package), of.ident.name),
             None => format!("*{}", of.ident.name),
@@ -128,11 +150,17 @@ fn view_with(
         let queue = &contract.queue;
         let carried = &contract.message_type;
         let (kind, doc) = match (&contract.reply_type, &contract.result_type) {
-            (Some(reply), _) => ("Service", format!("is called with {carried} and replies with {reply}")),
-            (None, Some(result)) => ("ResultQueue", format!("carries {carried} and has results of {result}")),
+            (Some(reply), _) => {
+                ("Service", format!("is called with {carried} and replies with {reply}"))
+            }
+            (None, Some(result)) => {
+                ("ResultQueue", format!("carries {carried} and has results of {result}"))
+            }
             (None, None) => ("Queue", format!("carries {carried}")),
         };
-        let types = answer.as_ref().map_or_else(|| message.clone(), |answer| format!("{message}, {answer}"));
+        let types = answer
+            .as_ref()
+            .map_or_else(|| message.clone(), |answer| format!("{message}, {answer}"));
         members.push(format!("// {member} is queue {queue}, which {doc}."));
         members.push(format!("{member} *{RUNTIME}.{kind}[{types}]"));
         let variable = contract_variable(words);
@@ -140,17 +168,25 @@ fn view_with(
         values.push((Row::Cells(vec![format!("{member}:"), value]), Some(member.len())));
         contract_variables.push(ContractVariable { variable, fields: contract_fields(contract) });
     }
-    values.push((Row::Cells(vec!["client:".to_owned(), "client,".to_owned()]), Some("client".len())));
+    values
+        .push((Row::Cells(vec!["client:".to_owned(), "client,".to_owned()]), Some("client".len())));
     let groups = groups(model, &types);
-    let written = model.members.iter().zip(&types).map(|(Member { contract, words }, (message, _))| OutboxQueue {
-        name: member_name(words),
-        queue: contract.queue.clone(),
-        message: message.clone(),
-        contract: contract_variable(words),
-    });
+    let written =
+        model.members.iter().zip(&types).map(|(Member { contract, words }, (message, _))| {
+            OutboxQueue {
+                name: member_name(words),
+                queue: contract.queue.clone(),
+                message: message.clone(),
+                contract: contract_variable(words),
+            }
+        });
     let outbox = crate::outbox::view(model, written);
     if !outbox.checked.is_empty() {
-        let import = |(path, name): (&str, &str)| Import { path: path.to_owned(), alias: name.to_owned(), name: name.to_owned() };
+        let import = |(path, name): (&str, &str)| Import {
+            path: path.to_owned(),
+            alias: name.to_owned(),
+            name: name.to_owned(),
+        };
         aliases.packages.extend(VALIDATION.map(import));
     }
     ClientsFile {
@@ -165,7 +201,11 @@ fn view_with(
         values: align(&sections(values)),
         contract_variables,
         groups,
-        declared: crate::groups::view(&model.groups, group_prefix, ToUpperCamelCase::to_upper_camel_case),
+        declared: crate::groups::view(
+            &model.groups,
+            group_prefix,
+            ToUpperCamelCase::to_upper_camel_case,
+        ),
     }
 }
 
@@ -191,13 +231,22 @@ fn groups(model: &ClientModel<'_>, types: &[(String, Option<String>)]) -> Vec<Rp
 
 fn contract_variable(words: &str) -> String {
     let variable = format!("{}Contract", words.to_lower_camel_case());
-    if variable.starts_with(|c: char| c.is_ascii_digit()) { format!("x{variable}") } else { variable }
+    if variable.starts_with(|c: char| c.is_ascii_digit()) {
+        format!("x{variable}")
+    } else {
+        variable
+    }
 }
 
-/// What the constants of a queue's groups begin with, as in `OrdersGroup_Billing`. No other name of the file has an underscore.
+/// What the constants of a queue's groups begin with, as in `OrdersGroup_Billing`. No other name of
+/// the file has an underscore.
 fn group_prefix(words: &str) -> String {
     let name = words.to_upper_camel_case();
-    if name.starts_with(|c: char| c.is_ascii_digit()) { format!("X_{name}Group_") } else { format!("{name}Group_") }
+    if name.starts_with(|c: char| c.is_ascii_digit()) {
+        format!("X_{name}Group_")
+    } else {
+        format!("{name}Group_")
+    }
 }
 
 /// An exported name; one that begins with a digit gets a letter in front.
@@ -207,7 +256,10 @@ fn member_name(words: &str) -> String {
 }
 
 fn contract_fields(contract: &QueueContract) -> Vec<String> {
-    let mut fields = vec![("Queue", names::quote(&contract.queue)), ("MessageType", names::quote(&contract.message_type))];
+    let mut fields = vec![
+        ("Queue", names::quote(&contract.queue)),
+        ("MessageType", names::quote(&contract.message_type)),
+    ];
     fields.extend(contract.reply_type.as_ref().map(|reply| ("ReplyType", names::quote(reply))));
     fields.extend(contract.result_type.as_ref().map(|result| ("ResultType", names::quote(result))));
     if contract.version != 0 {
@@ -220,6 +272,9 @@ fn contract_fields(contract: &QueueContract) -> Vec<String> {
         let reads: Vec<String> = reads.iter().map(|field| names::quote(field)).collect();
         fields.push(("Reads", format!("[]string{{{}}}", reads.join(", "))));
     }
-    let rows: Vec<Row> = fields.into_iter().map(|(name, value)| Row::Cells(vec![format!("{name}:"), format!("{value},")])).collect();
+    let rows: Vec<Row> = fields
+        .into_iter()
+        .map(|(name, value)| Row::Cells(vec![format!("{name}:"), format!("{value},")]))
+        .collect();
     align(&rows)
 }

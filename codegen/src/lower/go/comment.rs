@@ -1,5 +1,6 @@
-//! Comments of the schema as Go comments. A comment directly above a declaration is a doc comment, and gofmt lays those out: lists,
-//! code blocks and headings get one form, `go/doc/comment`'s, which is followed here. Text is changed only where Go would obey it.
+//! Comments of the schema as Go comments. A comment directly above a declaration is a doc comment,
+//! and gofmt lays those out: lists, code blocks and headings get one form, `go/doc/comment`'s,
+//! which is followed here. Text is changed only where Go would obey it.
 
 use prost_types::source_code_info::Location;
 
@@ -27,21 +28,28 @@ fn lines(text: &str) -> Vec<String> {
     text.split('\n').map(harmless).collect()
 }
 
-/// A line that Go's tools do not obey: `go generate` runs `//go:generate`, `// +build` hides the file, and `//line` moves its errors.
+/// A line that Go's tools do not obey: `go generate` runs `//go:generate`, `// +build` hides the
+/// file, and `//line` moves its errors.
 fn harmless(line: &str) -> String {
     if line.starts_with("go:") || (line.starts_with("line ") && line.contains(':')) {
         return format!(" {line}");
     }
-    if line.trim_start().starts_with("+build") { line.replacen('+', "\\+", 1) } else { line.to_owned() }
+    if line.trim_start().starts_with("+build") {
+        line.replacen('+', "\\+", 1)
+    } else {
+        line.to_owned()
+    }
 }
 
 fn layout(lines: &[String]) -> Vec<String> {
-    let (directives, text): (Vec<&String>, Vec<&String>) = lines.iter().partition(|line| is_directive(line));
+    let (directives, text): (Vec<&String>, Vec<&String>) =
+        lines.iter().partition(|line| is_directive(line));
     let text: Vec<&str> = text.iter().map(|line| line.strip_prefix(' ').unwrap_or(line)).collect();
     if text.is_empty() {
         return directives.iter().map(|line| format!("//{line}").trim_end().to_owned()).collect();
     }
-    let mut out: Vec<String> = Document::parse(&text).print().iter().map(|line| mark(line)).collect();
+    let mut out: Vec<String> =
+        Document::parse(&text).print().iter().map(|line| mark(line)).collect();
     if !directives.is_empty() {
         out.push("//".to_owned());
         out.extend(directives.iter().map(|line| format!("//{line}").trim_end().to_owned()));
@@ -63,8 +71,11 @@ fn is_directive(line: &str) -> bool {
     if ["line ", "extern ", "export "].iter().any(|word| line.starts_with(word)) {
         return true;
     }
-    let word = |text: &str| !text.is_empty() && text.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit());
-    line.split_once(':').is_some_and(|(before, after)| word(before) && after.get(..1).is_some_and(word))
+    let word = |text: &str| {
+        !text.is_empty() && text.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit())
+    };
+    line.split_once(':')
+        .is_some_and(|(before, after)| word(before) && after.get(..1).is_some_and(word))
 }
 
 struct Document {
@@ -143,7 +154,9 @@ impl Document {
         let (mut text, mut blank_between): (Vec<&str>, bool) = (Vec::new(), false);
         for line in lines {
             let mut line = *line;
-            if let Some((number, rest)) = list_marker(line).filter(|(number, _)| number.is_empty() != numbered) {
+            if let Some((number, rest)) =
+                list_marker(line).filter(|(number, _)| number.is_empty() != numbered)
+            {
                 self.flush(&mut text, &mut items);
                 items.push(Item { number: number.to_owned(), paragraphs: Vec::new() });
                 line = rest;
@@ -179,7 +192,8 @@ impl Document {
             print_block(block, &mut out);
         }
         for used in [true, false] {
-            let links: Vec<&LinkDefinition> = self.links.iter().filter(|link| self.uses(link) == used).collect();
+            let links: Vec<&LinkDefinition> =
+                self.links.iter().filter(|link| self.uses(link) == used).collect();
             if !links.is_empty() {
                 out.push(String::new());
                 out.extend(links.iter().map(|link| format!("[{}]: {}", link.text, link.url)));
@@ -190,11 +204,17 @@ impl Document {
 
     /// Whether some text refers to the link, and this definition is the first of its name.
     fn uses(&self, link: &LinkDefinition) -> bool {
-        let first = self.links.iter().find(|other| other.text == link.text).is_some_and(|first| std::ptr::eq(first, link));
+        let first = self
+            .links
+            .iter()
+            .find(|other| other.text == link.text)
+            .is_some_and(|first| std::ptr::eq(first, link));
         let refers = |lines: &[String]| bracketed(&lines.join("\n")).contains(&link.text);
         let used = |block: &Block| match block {
             Block::Paragraph(lines) => refers(lines),
-            Block::List { items, .. } => items.iter().flat_map(|item| &item.paragraphs).any(|lines| refers(lines)),
+            Block::List { items, .. } => {
+                items.iter().flat_map(|item| &item.paragraphs).any(|lines| refers(lines))
+            }
             Block::Heading(_) | Block::Code(_) => false,
         };
         first && self.blocks.iter().any(used)
@@ -203,10 +223,16 @@ impl Document {
 
 fn print_block(block: &Block, out: &mut Vec<String>) {
     match block {
-        Block::Paragraph(lines) => out.extend(curly(&lines.join("\n")).split('\n').map(str::to_owned)),
+        Block::Paragraph(lines) => {
+            out.extend(curly(&lines.join("\n")).split('\n').map(str::to_owned))
+        }
         Block::Heading(text) => out.push(format!("# {text}")),
         Block::Code(lines) => {
-            out.extend(lines.iter().map(|line| if line.is_empty() { String::new() } else { format!("\t{line}") }));
+            out.extend(
+                lines
+                    .iter()
+                    .map(|line| if line.is_empty() { String::new() } else { format!("\t{line}") }),
+            );
         }
         Block::List { items, blank_between, .. } => {
             for (at, item) in items.iter().enumerate() {
@@ -221,7 +247,8 @@ fn print_block(block: &Block, out: &mut Vec<String>) {
 
 fn print_item(item: &Item, out: &mut Vec<String>) {
     const INDENT: &str = "    ";
-    let bullet = if item.number.is_empty() { "  - ".to_owned() } else { format!(" {}. ", item.number) };
+    let bullet =
+        if item.number.is_empty() { "  - ".to_owned() } else { format!(" {}. ", item.number) };
     if item.paragraphs.is_empty() {
         out.push(bullet.clone());
     }
@@ -240,7 +267,8 @@ fn print_item(item: &Item, out: &mut Vec<String>) {
     }
 }
 
-/// Two backquotes or two apostrophes are typographic quotes. Three and more backquotes are left alone, and so are URLs.
+/// Two backquotes or two apostrophes are typographic quotes. Three and more backquotes are left
+/// alone, and so are URLs.
 fn curly(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     let mut rest = text;
@@ -300,7 +328,8 @@ fn spans(lines: &[&str]) -> Vec<Span> {
         let start = at;
         if at < force_indent || is_indented(lines[at]) {
             let (end, next) = indented_span(lines, at, force_indent);
-            let kind = if list_marker(lines[start]).is_some() { BlockKind::List } else { BlockKind::Code };
+            let kind =
+                if list_marker(lines[start]).is_some() { BlockKind::List } else { BlockKind::Code };
             spans.push(Span { start, end, kind });
             at = next;
             continue;
@@ -343,7 +372,10 @@ fn indented_span(lines: &[&str], start: usize, force_indent: usize) -> (usize, u
     let mut unindented_list = list_marker(lines[start]).is_some() && start < force_indent;
     let mut at = start + 1;
     while at < lines.len()
-        && (lines[at].is_empty() || at < force_indent || is_indented(lines[at]) || (unindented_list && list_marker(lines[at]).is_some()))
+        && (lines[at].is_empty()
+            || at < force_indent
+            || is_indented(lines[at])
+            || (unindented_list && list_marker(lines[at]).is_some()))
     {
         unindented_list &= !lines[at].is_empty();
         at += 1;
@@ -370,7 +402,8 @@ fn unindent(lines: &[&str]) -> Vec<String> {
     let leading = |line: &str| line.len() - line.trim_start_matches([' ', '\t']).len();
     let mut prefix = &lines[0][..leading(lines[0])];
     for line in lines[1..].iter().filter(|line| !line.is_empty()) {
-        let common = prefix.bytes().zip(line[..leading(line)].bytes()).take_while(|(a, b)| a == b).count();
+        let common =
+            prefix.bytes().zip(line[..leading(line)].bytes()).take_while(|(a, b)| a == b).count();
         prefix = &prefix[..common];
     }
     let cut = |line: &&str| {
@@ -392,13 +425,18 @@ fn is_heading(line: &str) -> bool {
 
 /// A single line between empty ones that reads like a title.
 fn is_old_heading(line: &str, lines: &[&str], at: usize) -> bool {
-    let alone = at > 0 && lines[at - 1].is_empty() && at + 2 < lines.len() && lines[at + 1].is_empty() && !is_indented(lines[at + 2]);
+    let alone = at > 0
+        && lines[at - 1].is_empty()
+        && at + 2 < lines.len()
+        && lines[at + 1].is_empty()
+        && !is_indented(lines[at + 2]);
     let line = line.trim();
     if !alone || !line.starts_with(char::is_uppercase) || !line.ends_with(char::is_alphanumeric) {
         return false;
     }
     if line.contains([
-        ';', ':', '!', '?', '+', '*', '/', '=', '[', ']', '{', '}', '_', '^', '°', '&', '§', '~', '%', '#', '@', '<', '"', '>', '\\',
+        ';', ':', '!', '?', '+', '*', '/', '=', '[', ']', '{', '}', '_', '^', '°', '&', '§', '~',
+        '%', '#', '@', '<', '"', '>', '\\',
     ]) {
         return false;
     }
@@ -438,7 +476,8 @@ fn is_scheme(text: &str) -> bool {
 /// The length of the URL that the text begins with.
 fn url_length(text: &str) -> Option<usize> {
     let scheme = text.get(..7.min(text.len())).and_then(|head| head.find(':'))?;
-    let rest = text[scheme..].strip_prefix("://").filter(|_| is_scheme(&text[..scheme]))?.as_bytes();
+    let rest =
+        text[scheme..].strip_prefix("://").filter(|_| is_scheme(&text[..scheme]))?.as_bytes();
     let is_punctuation = |b: u8| b".,:;?!".contains(&b);
     let is_host = |b: u8| b.is_ascii_alphanumeric() || b"_@-.[]:".contains(&b);
     let first = *rest.first()?;
@@ -495,9 +534,15 @@ mod tests {
         check(" A line.\n Another.\n", "// A line.\n// Another.");
         check("no space\n", "// no space");
         check(" a\n\n\n b\n", "// a\n//\n// b");
-        check(" Items:\n - one\n   more\n - two\n", "// Items:\n//   - one\n//     more\n//   - two");
+        check(
+            " Items:\n - one\n   more\n - two\n",
+            "// Items:\n//   - one\n//     more\n//   - two",
+        );
         check(" Items:\n\n   1. one\n\n   2) two\n", "// Items:\n//\n//  1. one\n//\n//  2. two");
-        check(" Code:\n     x = 1\n       y\n after\n", "// Code:\n//\n//\tx = 1\n//\t  y\n//\n// after");
+        check(
+            " Code:\n     x = 1\n       y\n after\n",
+            "// Code:\n//\n//\tx = 1\n//\t  y\n//\n// after",
+        );
         check(" Say ``this''.\n", "// Say “this”.");
         check(" ```\n code\n ```\n", "// ```\n// code\n// ```");
         check(" See http://a.b/c''d.\n", "// See http://a.b/c''d.");

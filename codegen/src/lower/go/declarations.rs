@@ -1,7 +1,9 @@
-//! The text of a file's enums, messages and extensions, as protoc-gen-go's open struct API has them and gofmt leaves them.
+//! The text of a file's enums, messages and extensions, as protoc-gen-go's open struct API has them
+//! and gofmt leaves them.
 
 use qwerq_sdk_templates::go::{
-    EnumDeclaration, ExtensionEntry, ExtensionVariables, Extensions, Getter, MessageDeclaration, OneofDeclaration, Wrapper,
+    EnumDeclaration, ExtensionEntry, ExtensionVariables, Extensions, Getter, MessageDeclaration,
+    OneofDeclaration, Wrapper,
 };
 
 use prost_types::field_descriptor_proto::{Label, Type as Kind};
@@ -24,20 +26,26 @@ macro_rules! is_deprecated {
 
 /// A struct tag.
 fn struct_tag(parts: &[(&str, &str)]) -> String {
-    let part = |(key, value): &(&str, &str)| format!("{key}:{}", names::quote(value).replace('`', "\\x60"));
+    let part = |(key, value): &(&str, &str)| {
+        format!("{key}:{}", names::quote(value).replace('`', "\\x60"))
+    };
     format!("`{}`", parts.iter().map(part).collect::<Vec<_>>().join(" "))
 }
 
 pub(super) fn enumeration(source: &mut Source<'_>, at: usize) -> String {
     let Enum { proto, name, path, .. } = &source.enums[at];
     let (proto, name, path) = (*proto, name.clone(), path.clone());
-    let parent = source.index.get(&source.enums[at].full_name).expect("the index has every type of the file");
+    let parent = source
+        .index
+        .get(&source.enums[at].full_name)
+        .expect("the index has every type of the file");
     let mut values = Vec::new();
     let mut numbers = Vec::new();
     for (value_at, value) in proto.value.iter().enumerate() {
         let value_path = [path.as_slice(), &[ENUM_VALUE, path_index(value_at)]].concat();
         values.extend(source.doc(&value_path, is_deprecated!(value)).into_iter().map(Row::Text));
-        let mut cells = vec![parent.value_name(value.name()), name.clone(), format!("= {}", value.number())];
+        let mut cells =
+            vec![parent.value_name(value.name()), name.clone(), format!("= {}", value.number())];
         cells.extend(comment::trailing(source.location(&value_path)));
         values.push(Row::Cells(cells));
         let first = proto.value.iter().find(|other| other.number() == value.number());
@@ -128,7 +136,11 @@ fn field_path(message: &Message<'_>, at: usize) -> Vec<i32> {
 
 /// The fields that stand in the struct: of a oneof's, the first stands for all.
 fn struct_fields(source: &mut Source<'_>, message: &Message<'_>) -> Vec<String> {
-    let mut rows = vec![Row::Cells(vec!["state".to_owned(), source.protoimpl("MessageState"), struct_tag(&[("protogen", "open.v1")])])];
+    let mut rows = vec![Row::Cells(vec![
+        "state".to_owned(),
+        source.protoimpl("MessageState"),
+        struct_tag(&[("protogen", "open.v1")]),
+    ])];
     let mut seen = vec![false; message.oneofs.len()];
     for (at, field) in message.fields.iter().enumerate() {
         match field.oneof {
@@ -138,7 +150,10 @@ fn struct_fields(source: &mut Source<'_>, message: &Message<'_>) -> Vec<String> 
         }
     }
     if !message.proto.extension_range.is_empty() {
-        rows.push(Row::Cells(vec!["extensionFields".to_owned(), source.protoimpl("ExtensionFields")]));
+        rows.push(Row::Cells(vec![
+            "extensionFields".to_owned(),
+            source.protoimpl("ExtensionFields"),
+        ]));
     }
     rows.push(Row::Cells(vec!["unknownFields".to_owned(), source.protoimpl("UnknownFields")]));
     rows.push(Row::Cells(vec!["sizeCache".to_owned(), source.protoimpl("SizeCache")]));
@@ -153,24 +168,39 @@ fn oneof_field(source: &Source<'_>, message: &Message<'_>, at: usize, rows: &mut
         more.push_str(&format!("\t*{}\n", field.wrapper));
     }
     // A oneof is never said to be deprecated, not even with its file.
-    let mut text = source.location(&path).and_then(|location| location.leading_comments.clone()).unwrap_or_default();
+    let mut text = source
+        .location(&path)
+        .and_then(|location| location.leading_comments.clone())
+        .unwrap_or_default();
     if !text.is_empty() {
         text.push('\n');
     }
     text.push_str(&more);
     rows.extend(comment::doc(&text).into_iter().map(Row::Text));
     let tag = struct_tag(&[("protobuf_oneof", oneof.proto_name)]);
-    rows.push(Row::Cells(vec![oneof.name.clone(), format!("is{}_{}", message.name, oneof.name), tag]));
+    rows.push(Row::Cells(vec![
+        oneof.name.clone(),
+        format!("is{}_{}", message.name, oneof.name),
+        tag,
+    ]));
 }
 
-fn plain_field(source: &mut Source<'_>, message: &Message<'_>, at: usize, field: &Field<'_>, rows: &mut Vec<Row>) {
+fn plain_field(
+    source: &mut Source<'_>,
+    message: &Message<'_>,
+    at: usize,
+    field: &Field<'_>,
+    rows: &mut Vec<Row>,
+) {
     let path = field_path(message, at);
     let (go_type, pointer) = field.go_type(source.index, &mut source.imports);
     let tag = field.tag(source.index);
     let json = format!("{},omitempty", field.proto.name());
     let mut parts = vec![("protobuf", tag.as_str()), ("json", json.as_str())];
     let entry = field.map_entry(source.index);
-    let part = |at: usize| entry.map(|entry| Field::part_tag(&entry.field[at], source.syntax(), source.index));
+    let part = |at: usize| {
+        entry.map(|entry| Field::part_tag(&entry.field[at], source.syntax(), source.index))
+    };
     let (key, value) = (part(0), part(1));
     parts.extend(key.as_deref().map(|key| ("protobuf_key", key)));
     parts.extend(value.as_deref().map(|value| ("protobuf_val", value)));
@@ -185,13 +215,16 @@ fn plain_field(source: &mut Source<'_>, message: &Message<'_>, at: usize, field:
 fn defaults(source: &mut Source<'_>, message: &Message<'_>) -> Vec<Vec<String>> {
     let mut blocks = [("const", Vec::new()), ("var", Vec::new())];
     for field in &message.fields {
-        if let Some((constant, cells, comment)) = field.default_declaration(&message.name, source.index, &mut source.imports) {
+        if let Some((constant, cells, comment)) =
+            field.default_declaration(&message.name, source.index, &mut source.imports)
+        {
             let row = cells.into_iter().chain(comment).collect();
             blocks[usize::from(!constant)].1.push(Row::Cells(row));
         }
     }
     let block = |(keyword, rows): (&str, Vec<Row>)| {
-        let mut lines = vec![format!("// Default values for {} fields.", message.name), format!("{keyword} (")];
+        let mut lines =
+            vec![format!("// Default values for {} fields.", message.name), format!("{keyword} (")];
         lines.extend(align(&rows).into_iter().map(|line| format!("\t{line}")));
         lines.push(")".to_owned());
         lines
@@ -203,13 +236,20 @@ fn getters(source: &mut Source<'_>, message: &Message<'_>) -> Vec<Getter> {
     let mut getters = Vec::new();
     let mut seen = vec![false; message.oneofs.len()];
     for field in &message.fields {
-        if let Some(oneof) = field.oneof.filter(|oneof| !std::mem::replace(&mut seen[*oneof], true)) {
+        if let Some(oneof) = field.oneof.filter(|oneof| !std::mem::replace(&mut seen[*oneof], true))
+        {
             let name = &message.oneofs[oneof].name;
             getters.push(Getter {
                 doc: Vec::new(),
                 name: name.clone(),
                 returns: format!("is{}_{name}", message.name),
-                body: ["if x != nil {".to_owned(), format!("\treturn x.{name}"), "}".to_owned(), "return nil".to_owned()].to_vec(),
+                body: [
+                    "if x != nil {".to_owned(),
+                    format!("\treturn x.{name}"),
+                    "}".to_owned(),
+                    "return nil".to_owned(),
+                ]
+                .to_vec(),
             });
         }
         let (go_type, pointer) = field.go_type(source.index, &mut source.imports);
@@ -217,14 +257,21 @@ fn getters(source: &mut Source<'_>, message: &Message<'_>) -> Vec<Getter> {
         let body = match field.oneof {
             Some(oneof) => vec![
                 "if x != nil {".to_owned(),
-                format!("\tif x, ok := x.{}.(*{}); ok {{", message.oneofs[oneof].name, field.wrapper),
+                format!(
+                    "\tif x, ok := x.{}.(*{}); ok {{",
+                    message.oneofs[oneof].name, field.wrapper
+                ),
                 format!("\t\treturn x.{}", field.name),
                 "\t}".to_owned(),
                 "}".to_owned(),
                 format!("return {default}"),
             ],
             None => {
-                let set = if !field.has_presence() || default == "nil" { String::new() } else { format!(" && x.{} != nil", field.name) };
+                let set = if !field.has_presence() || default == "nil" {
+                    String::new()
+                } else {
+                    format!(" && x.{} != nil", field.name)
+                };
                 let star = if pointer { "*" } else { "" };
                 vec![
                     format!("if x != nil{set} {{"),
@@ -235,28 +282,45 @@ fn getters(source: &mut Source<'_>, message: &Message<'_>) -> Vec<Getter> {
             }
         };
         let deprecated = is_deprecated!(field.proto);
-        getters.push(Getter { doc: source.doc(&[-1], deprecated), name: field.name.clone(), returns: go_type, body });
+        getters.push(Getter {
+            doc: source.doc(&[-1], deprecated),
+            name: field.name.clone(),
+            returns: go_type,
+            body,
+        });
     }
     getters
 }
 
 fn oneofs(source: &mut Source<'_>, message: &Message<'_>) -> Vec<OneofDeclaration> {
     let mut declarations = Vec::new();
-    for (oneof_at, oneof) in message.oneofs.iter().enumerate().filter(|(_, oneof)| !oneof.synthetic) {
+    for (oneof_at, oneof) in message.oneofs.iter().enumerate().filter(|(_, oneof)| !oneof.synthetic)
+    {
         let mut wrappers = Vec::new();
-        for (at, field) in message.fields.iter().enumerate().filter(|(_, field)| field.oneof == Some(oneof_at)) {
+        for (at, field) in
+            message.fields.iter().enumerate().filter(|(_, field)| field.oneof == Some(oneof_at))
+        {
             let (go_type, _) = field.go_type(source.index, &mut source.imports);
             let path = field_path(message, at);
-            let trailing = comment::trailing(source.location(&path)).map(|comment| format!(" {comment}")).unwrap_or_default();
+            let trailing = comment::trailing(source.location(&path))
+                .map(|comment| format!(" {comment}"))
+                .unwrap_or_default();
             let interface = format!("is{}_{}", message.name, oneof.name);
             wrappers.push(Wrapper {
                 method: function(&format!("func (*{}) {interface}()", field.wrapper), ""),
                 name: field.wrapper.clone(),
                 doc: source.doc(&path, is_deprecated!(field.proto)),
-                field: format!("{} {go_type} {}{trailing}", field.name, struct_tag(&[("protobuf", &field.tag(source.index))])),
+                field: format!(
+                    "{} {go_type} {}{trailing}",
+                    field.name,
+                    struct_tag(&[("protobuf", &field.tag(source.index))])
+                ),
             });
         }
-        declarations.push(OneofDeclaration { interface: format!("is{}_{}", message.name, oneof.name), wrappers });
+        declarations.push(OneofDeclaration {
+            interface: format!("is{}_{}", message.name, oneof.name),
+            wrappers,
+        });
     }
     declarations
 }
@@ -272,7 +336,8 @@ pub(super) fn extensions(source: &mut Source<'_>) -> String {
     let mut targets: Vec<(String, Vec<Row>)> = Vec::new();
     for (at, extension) in extensions.iter().enumerate() {
         let proto = extension.field.proto;
-        let extendee = source.index.get(proto.extendee()).expect("a whole file's references were followed");
+        let extendee =
+            source.index.get(proto.extendee()).expect("a whole file's references were followed");
         let extended_type = source.imports.qualify(&extendee.ident);
         let (go_type, pointer) = extension.field.go_type(source.index, &mut source.imports);
         let star = if pointer { "*" } else { "" };
@@ -284,8 +349,18 @@ pub(super) fn extensions(source: &mut Source<'_>) -> String {
             tag: names::quote(&extension.field.tag(source.index)),
             file: names::quote(source.file.proto.name()),
         });
-        let declared = format!(" {} {} {} = {};\n", label(proto.label()), type_name(&extension.field), proto.name(), proto.number());
-        let mut rows: Vec<Row> = source.doc_with(&extension.path, &declared, is_deprecated!(proto)).into_iter().map(Row::Text).collect();
+        let declared = format!(
+            " {} {} {} = {};\n",
+            label(proto.label()),
+            type_name(&extension.field),
+            proto.name(),
+            proto.number()
+        );
+        let mut rows: Vec<Row> = source
+            .doc_with(&extension.path, &declared, is_deprecated!(proto))
+            .into_iter()
+            .map(Row::Text)
+            .collect();
         let variable = format!("= &{}[{at}]", source.variable("extTypes"));
         let mut cells = vec![format!("E_{}", extension.field.wrapper), variable];
         cells.extend(comment::trailing(source.location(&extension.path)));
@@ -296,7 +371,10 @@ pub(super) fn extensions(source: &mut Source<'_>) -> String {
         }
     }
     source.extensions = extensions;
-    let variables = targets.into_iter().map(|(target, rows)| ExtensionVariables { target, lines: align(&rows) }).collect();
+    let variables = targets
+        .into_iter()
+        .map(|(target, rows)| ExtensionVariables { target, lines: align(&rows) })
+        .collect();
     Extensions { variable: source.variable("extTypes"), extension_info, entries, variables }.text()
 }
 
@@ -311,7 +389,9 @@ fn label(label: Label) -> &'static str {
 /// A field's type as the schema writes it.
 fn type_name(field: &Field<'_>) -> String {
     let name = match field.proto.r#type() {
-        Kind::Enum | Kind::Message | Kind::Group => return field.proto.type_name().trim_start_matches('.').to_owned(),
+        Kind::Enum | Kind::Message | Kind::Group => {
+            return field.proto.type_name().trim_start_matches('.').to_owned();
+        }
         Kind::Double => "double",
         Kind::Float => "float",
         Kind::Int64 => "int64",

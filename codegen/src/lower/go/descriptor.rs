@@ -1,4 +1,5 @@
-//! What stands behind a file's declarations: its descriptor as a string, and the tables by which the runtime ties Go types to it.
+//! What stands behind a file's declarations: its descriptor as a string, and the tables by which
+//! the runtime ties Go types to it.
 
 use std::collections::HashMap;
 
@@ -9,7 +10,8 @@ use super::{
     source::Source,
 };
 
-/// The descriptor's bytes as an expression of many lines, one for each byte 0x0a, which messages often begin with.
+/// The descriptor's bytes as an expression of many lines, one for each byte 0x0a, which messages
+/// often begin with.
 pub(super) fn raw_expression(descriptor: &[u8]) -> String {
     let mut expression = "\"\"".to_owned();
     let mut pieces: Vec<&[u8]> = descriptor.split_inclusive(|byte| *byte == b'\n').collect();
@@ -24,7 +26,8 @@ pub(super) fn raw_expression(descriptor: &[u8]) -> String {
     expression
 }
 
-/// The two tables: which Go types there are, and which of them each reference means, in the order in which the runtime looks them up.
+/// The two tables: which Go types there are, and which of them each reference means, in the order
+/// in which the runtime looks them up.
 struct Tables<'a> {
     index: &'a Index<'a>,
     seen: HashMap<String, usize>,
@@ -41,7 +44,9 @@ impl<'a> Tables<'a> {
         let at = self.types.len();
         let value = match of.definition {
             Definition::Enum(_) => format!("({})(0)", source.imports.qualify(&of.ident)),
-            Definition::Message(message) if message.options.as_ref().is_some_and(|options| options.map_entry()) => {
+            Definition::Message(message)
+                if message.options.as_ref().is_some_and(|options| options.map_entry()) =>
+            {
                 // The original names it all the same, so that an import may count as used.
                 let _ = source.imports.qualify(&of.ident);
                 "nil".to_owned()
@@ -49,7 +54,10 @@ impl<'a> Tables<'a> {
             Definition::Message(_) => format!("(*{})(nil)", source.imports.qualify(&of.ident)),
         };
         let size = value.len();
-        self.types.push((Row::Cells(vec![format!("{value},"), format!("// {at}: {}", of.full_name)]), Some(size)));
+        self.types.push((
+            Row::Cells(vec![format!("{value},"), format!("// {at}: {}", of.full_name)]),
+            Some(size),
+        ));
         self.seen.insert(of.full_name.clone(), at);
     }
 
@@ -65,45 +73,76 @@ impl<'a> Tables<'a> {
 /// The lines of all tables.
 pub(super) fn tables(source: &mut Source<'_>) -> Vec<String> {
     let index = source.index;
-    let mut tables = Tables { index, seen: HashMap::new(), types: Vec::new(), references: Vec::new() };
+    let mut tables =
+        Tables { index, seen: HashMap::new(), types: Vec::new(), references: Vec::new() };
     let mut lines = Vec::new();
     if !source.enums.is_empty() {
         let info = source.protoimpl("EnumInfo");
-        lines.push(format!("var {} = make([]{info}, {})", source.variable("enumTypes"), source.enums.len()));
+        lines.push(format!(
+            "var {} = make([]{info}, {})",
+            source.variable("enumTypes"),
+            source.enums.len()
+        ));
     }
     if !source.messages.is_empty() {
         let info = source.protoimpl("MessageInfo");
-        lines.push(format!("var {} = make([]{info}, {})", source.variable("msgTypes"), source.messages.len()));
+        lines.push(format!(
+            "var {} = make([]{info}, {})",
+            source.variable("msgTypes"),
+            source.messages.len()
+        ));
     }
-    let own: Vec<String> =
-        source.enums.iter().map(|e| e.full_name.clone()).chain(source.messages.iter().map(|m| m.full_name.clone())).collect();
+    let own: Vec<String> = source
+        .enums
+        .iter()
+        .map(|e| e.full_name.clone())
+        .chain(source.messages.iter().map(|m| m.full_name.clone()))
+        .collect();
     for name in own {
         tables.enter(index.get(&name).expect("the index has every type of the file"), source);
     }
     let lists = references(source, &mut tables);
     let types = align(&sections(tables.types));
     lines.extend(block(&format!("var {} = []any", source.variable("goTypes")), types));
-    let mut rows: Vec<Row> = tables.references.into_iter().map(|(to, text)| Row::Cells(vec![format!("{to},"), text])).collect();
+    let mut rows: Vec<Row> = tables
+        .references
+        .into_iter()
+        .map(|(to, text)| Row::Cells(vec![format!("{to},"), text]))
+        .collect();
     for (start, end, name) in lists {
-        rows.push(Row::Cells(vec![format!("{start},"), format!("// [{start}:{end}] is the sub-list for {name}")]));
+        rows.push(Row::Cells(vec![
+            format!("{start},"),
+            format!("// [{start}:{end}] is the sub-list for {name}"),
+        ]));
     }
     lines.extend(block(&format!("var {} = []int32", source.variable("depIdxs")), align(&rows)));
     lines
 }
 
 /// Enters all references, and gives the sub-lists, the last one first.
-fn references(source: &mut Source<'_>, tables: &mut Tables<'_>) -> Vec<(usize, usize, &'static str)> {
+fn references(
+    source: &mut Source<'_>,
+    tables: &mut Tables<'_>,
+) -> Vec<(usize, usize, &'static str)> {
     let fields: Vec<(String, Option<&str>)> = source
         .messages
         .iter()
         .flat_map(|message| {
-            message.proto.field.iter().map(|field| (format!("{}.{}", message.full_name, field.name()), field.type_name.as_deref()))
+            message.proto.field.iter().map(|field| {
+                (format!("{}.{}", message.full_name, field.name()), field.type_name.as_deref())
+            })
         })
         .collect();
     let extensions: Vec<(String, &str, Option<&str>)> = source
         .extensions
         .iter()
-        .map(|extension| (extension.full_name.clone(), extension.field.proto.extendee(), extension.field.proto.type_name.as_deref()))
+        .map(|extension| {
+            (
+                extension.full_name.clone(),
+                extension.field.proto.extendee(),
+                extension.field.proto.type_name.as_deref(),
+            )
+        })
         .collect();
     let package = source.file.proto.package();
     let methods: Vec<(String, &str, &str)> = source
@@ -112,7 +151,8 @@ fn references(source: &mut Source<'_>, tables: &mut Tables<'_>) -> Vec<(usize, u
         .flat_map(|service| {
             service.method.iter().map(|method| {
                 // It stands in a comment, and brokers take any text as the name of a method.
-                let name = format!("{}.{}", service.name(), qwerq_proto::printable::line(method.name()));
+                let name =
+                    format!("{}.{}", service.name(), qwerq_proto::printable::line(method.name()));
                 (crate::ir::qualified(package, &name), method.input_type(), method.output_type())
             })
         })
@@ -139,7 +179,8 @@ fn references(source: &mut Source<'_>, tables: &mut Tables<'_>) -> Vec<(usize, u
         tables.refer(&format!("{from}:output_type"), Some(output), source);
     }
     let ends = starts.iter().skip(1).map(|(start, _)| *start).chain([tables.references.len()]);
-    let mut lists: Vec<_> = starts.iter().zip(ends).map(|((start, name), end)| (*start, end, *name)).collect();
+    let mut lists: Vec<_> =
+        starts.iter().zip(ends).map(|((start, name), end)| (*start, end, *name)).collect();
     lists.reverse();
     lists
 }
@@ -154,15 +195,22 @@ fn block(head: &str, lines: Vec<String>) -> Vec<String> {
     block
 }
 
-/// What the init function does first: the other files of the package that this one needs, then the oneofs' wrapper types.
+/// What the init function does first: the other files of the package that this one needs, then the
+/// oneofs' wrapper types.
 pub(super) fn inits(source: &Source<'_>, same_package: &[String]) -> Vec<String> {
-    let mut lines: Vec<String> = same_package.iter().map(|file| format!("{}()", Source::init_function(file))).collect();
-    for (at, message) in source.messages.iter().enumerate().filter(|(_, message)| !message.oneofs.is_empty()) {
+    let mut lines: Vec<String> =
+        same_package.iter().map(|file| format!("{}()", Source::init_function(file))).collect();
+    for (at, message) in
+        source.messages.iter().enumerate().filter(|(_, message)| !message.oneofs.is_empty())
+    {
         let wrappers: Vec<String> = (0..message.oneofs.len())
             .flat_map(|oneof| message.fields.iter().filter(move |field| field.oneof == Some(oneof)))
             .map(|field| format!("(*{})(nil),", field.wrapper))
             .collect();
-        lines.extend(block(&format!("{}[{at}].OneofWrappers = []any", source.variable("msgTypes")), wrappers));
+        lines.extend(block(
+            &format!("{}[{at}].OneofWrappers = []any", source.variable("msgTypes")),
+            wrappers,
+        ));
     }
     lines
 }

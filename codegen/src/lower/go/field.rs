@@ -1,4 +1,5 @@
-//! A message's fields and oneofs as Go sees them: names without clashes, types, tags and default values.
+//! A message's fields and oneofs as Go sees them: names without clashes, types, tags and default
+//! values.
 
 use std::collections::HashMap;
 
@@ -41,14 +42,26 @@ pub(super) struct Oneof<'a> {
     pub(super) synthetic: bool,
 }
 
-/// Names that messages have already. protoc-gen-go forgets the last, and what it emits for such a field does not compile.
-const RESERVED: [&str; 9] =
-    ["Reset", "String", "ProtoMessage", "Marshal", "Unmarshal", "ExtensionRangeArray", "ExtensionMap", "Descriptor", "ProtoReflect"];
+/// Names that messages have already. protoc-gen-go forgets the last, and what it emits for such a
+/// field does not compile.
+const RESERVED: [&str; 9] = [
+    "Reset",
+    "String",
+    "ProtoMessage",
+    "Marshal",
+    "Unmarshal",
+    "ExtensionRangeArray",
+    "ExtensionMap",
+    "Descriptor",
+    "ProtoReflect",
+];
 
-/// Names the fields and oneofs of a message whose Go name is `ident`, and whose nested types have those of `nested`.
+/// Names the fields and oneofs of a message whose Go name is `ident`, and whose nested types have
+/// those of `nested`.
 ///
-/// A name that is taken, or whose getter is, gets an underscore behind, field by field; a oneof is named after its first field. Whatever
-/// one thinks of these rules, they are the names that Go programs use.
+/// A name that is taken, or whose getter is, gets an underscore behind, field by field; a oneof is
+/// named after its first field. Whatever one thinks of these rules, they are the names that Go
+/// programs use.
 pub(super) fn of_message<'a>(
     message: &'a DescriptorProto,
     ident: &str,
@@ -58,11 +71,17 @@ pub(super) fn of_message<'a>(
     let mut oneofs: Vec<Oneof<'a>> = message
         .oneof_decl
         .iter()
-        .map(|oneof| Oneof { proto_name: oneof.name(), name: names::camel(oneof.name()), synthetic: false })
+        .map(|oneof| Oneof {
+            proto_name: oneof.name(),
+            name: names::camel(oneof.name()),
+            synthetic: false,
+        })
         .collect();
-    let mut used: HashMap<String, bool> = RESERVED.iter().map(|name| ((*name).to_owned(), true)).collect();
+    let mut used: HashMap<String, bool> =
+        RESERVED.iter().map(|name| ((*name).to_owned(), true)).collect();
     let mut unique = |mut name: String, has_getter: bool| {
-        let taken = |used: &HashMap<String, bool>, name: &str| used.get(name).copied().unwrap_or(false);
+        let taken =
+            |used: &HashMap<String, bool>, name: &str| used.get(name).copied().unwrap_or(false);
         while taken(&used, &name) || (has_getter && taken(&used, &format!("Get{name}"))) {
             name.push('_');
         }
@@ -74,12 +93,16 @@ pub(super) fn of_message<'a>(
     let mut fields = Vec::new();
     for proto in &message.field {
         let name = unique(names::camel(proto.name()), true);
-        let at = proto.oneof_index.and_then(|at| usize::try_from(at).ok()).filter(|at| *at < oneofs.len());
+        let at = proto
+            .oneof_index
+            .and_then(|at| usize::try_from(at).ok())
+            .filter(|at| *at < oneofs.len());
         if let Some(at) = at {
             if !std::mem::replace(&mut begun[at], true) {
-                // protoc-gen-go forgets that oneofs have getters, too, and what it emits for a field `get_x` beside a oneof `x` does not
-                // compile. One of `optional` has none.
-                oneofs[at].name = unique(std::mem::take(&mut oneofs[at].name), !proto.proto3_optional());
+                // protoc-gen-go forgets that oneofs have getters, too, and what it emits for a
+                // field `get_x` beside a oneof `x` does not compile. One of `optional` has none.
+                oneofs[at].name =
+                    unique(std::mem::take(&mut oneofs[at].name), !proto.proto3_optional());
             }
             oneofs[at].synthetic |= proto.proto3_optional();
         }
@@ -87,14 +110,24 @@ pub(super) fn of_message<'a>(
         while nested.contains(&wrapper) {
             wrapper.push('_');
         }
-        fields.push(Field { proto, name, wrapper, oneof: at.filter(|_| !proto.proto3_optional()), syntax });
+        fields.push(Field {
+            proto,
+            name,
+            wrapper,
+            oneof: at.filter(|_| !proto.proto3_optional()),
+            syntax,
+        });
     }
     (fields, oneofs)
 }
 
 impl<'a> Field<'a> {
     /// An extension, whose name nothing clashes with.
-    pub(super) fn extension(proto: &'a FieldDescriptorProto, scope: &str, syntax: Syntax) -> Field<'a> {
+    pub(super) fn extension(
+        proto: &'a FieldDescriptorProto,
+        scope: &str,
+        syntax: Syntax,
+    ) -> Field<'a> {
         let name = names::camel(proto.name());
         let wrapper = if scope.is_empty() { name.clone() } else { format!("{scope}_{name}") };
         Field { proto, name, wrapper, oneof: None, syntax }
@@ -107,7 +140,11 @@ impl<'a> Field<'a> {
     pub(super) fn map_entry<'i>(&self, index: &'i Index<'a>) -> Option<&'i DescriptorProto> {
         let entry = self.referred(index).filter(|_| self.proto.label() == Label::Repeated)?;
         match entry.definition {
-            Definition::Message(message) if message.options.as_ref().is_some_and(|options| options.map_entry()) => Some(message),
+            Definition::Message(message)
+                if message.options.as_ref().is_some_and(|options| options.map_entry()) =>
+            {
+                Some(message)
+            }
             _ => None,
         }
     }
@@ -122,7 +159,9 @@ impl<'a> Field<'a> {
         if self.proto.label() == Label::Repeated {
             return false;
         }
-        let by_syntax = self.syntax == Syntax::Proto2 || self.proto.proto3_optional() || self.proto.label() == Label::Required;
+        let by_syntax = self.syntax == Syntax::Proto2
+            || self.proto.proto3_optional()
+            || self.proto.label() == Label::Required;
         self.is_message() || self.proto.oneof_index.is_some() || by_syntax || self.is_extension()
     }
 
@@ -153,7 +192,11 @@ impl<'a> Field<'a> {
     }
 
     fn element_type(&self, index: &Index<'a>, imports: &mut Imports) -> String {
-        if self.map_entry(index).is_some() { String::new() } else { self.element_type_of(index, imports) }
+        if self.map_entry(index).is_some() {
+            String::new()
+        } else {
+            self.element_type_of(index, imports)
+        }
     }
 
     fn element_type_of(&self, index: &Index<'_>, imports: &mut Imports) -> String {
@@ -168,7 +211,9 @@ impl<'a> Field<'a> {
             Kind::String => "string",
             Kind::Bytes => "[]byte",
             Kind::Enum | Kind::Message | Kind::Group => {
-                let referred = index.get(self.proto.type_name()).expect("a whole file's references were followed");
+                let referred = index
+                    .get(self.proto.type_name())
+                    .expect("a whole file's references were followed");
                 let name = imports.qualify(&referred.ident);
                 return if self.is_message() { format!("*{name}") } else { name };
             }
@@ -180,7 +225,9 @@ impl<'a> Field<'a> {
     pub(super) fn tag(&self, index: &Index<'_>) -> String {
         let proto = self.proto;
         let encoding = match proto.r#type() {
-            Kind::Bool | Kind::Enum | Kind::Int32 | Kind::Uint32 | Kind::Int64 | Kind::Uint64 => "varint",
+            Kind::Bool | Kind::Enum | Kind::Int32 | Kind::Uint32 | Kind::Int64 | Kind::Uint64 => {
+                "varint"
+            }
             Kind::Sint32 => "zigzag32",
             Kind::Sint64 => "zigzag64",
             Kind::Sfixed32 | Kind::Fixed32 | Kind::Float => "fixed32",
@@ -223,8 +270,13 @@ impl<'a> Field<'a> {
     }
 
     /// The tag of a map's key or value.
-    pub(super) fn part_tag(proto: &'a FieldDescriptorProto, syntax: Syntax, index: &Index<'_>) -> String {
-        let field = Field { proto, name: String::new(), wrapper: String::new(), oneof: None, syntax };
+    pub(super) fn part_tag(
+        proto: &'a FieldDescriptorProto,
+        syntax: Syntax,
+        index: &Index<'_>,
+    ) -> String {
+        let field =
+            Field { proto, name: String::new(), wrapper: String::new(), oneof: None, syntax };
         field.tag(index).replace(",proto3", "")
     }
 
@@ -232,7 +284,9 @@ impl<'a> Field<'a> {
         let kind = self.proto.r#type();
         let packable = !matches!(kind, Kind::String | Kind::Bytes | Kind::Message | Kind::Group);
         let stated = self.proto.options.as_ref().and_then(|options| options.packed);
-        self.proto.label() == Label::Repeated && packable && stated.unwrap_or(self.syntax != Syntax::Proto2)
+        self.proto.label() == Label::Repeated
+            && packable
+            && stated.unwrap_or(self.syntax != Syntax::Proto2)
     }
 
     fn default_in_tag(&self, default: &str, referred: Option<&Type<'_>>) -> String {
@@ -247,13 +301,22 @@ impl<'a> Field<'a> {
     }
 
     /// What the getter returns for an unset field. `message` is the Go name of the message.
-    pub(super) fn default_value(&self, message: &str, index: &Index<'a>, imports: &mut Imports) -> String {
+    pub(super) fn default_value(
+        &self,
+        message: &str,
+        index: &Index<'a>,
+        imports: &mut Imports,
+    ) -> String {
         if self.proto.label() == Label::Repeated {
             return "nil".to_owned();
         }
         if self.proto.default_value.is_some() {
             let name = format!("Default_{message}_{}", self.name);
-            return if self.proto.r#type() == Kind::Bytes { format!("append([]byte(nil), {name}...)") } else { name };
+            return if self.proto.r#type() == Kind::Bytes {
+                format!("append([]byte(nil), {name}...)")
+            } else {
+                name
+            };
         }
         match self.proto.r#type() {
             Kind::Bool => "false".to_owned(),
@@ -284,7 +347,9 @@ impl<'a> Field<'a> {
         let mut comment = None;
         let (constant, value) = match self.proto.r#type() {
             Kind::String => (true, format!("{go_type}({})", names::quote(default))),
-            Kind::Bytes => (false, format!("{go_type}({})", names::quote_bytes(&unescape(default)))),
+            Kind::Bytes => {
+                (false, format!("{go_type}({})", names::quote_bytes(&unescape(default))))
+            }
             Kind::Enum => {
                 let of = self.referred(index).expect("a whole file's references were followed");
                 if imports.is_own(&of.ident.import_path) {
@@ -292,12 +357,19 @@ impl<'a> Field<'a> {
                 } else {
                     let number = of.value(default).unwrap_or_default();
                     let value = format!("{}({number})", imports.qualify(&of.ident));
-                    comment = Some(format!("// {}", imports.of(&of.ident.import_path, &of.value_name(default))));
+                    comment = Some(format!(
+                        "// {}",
+                        imports.of(&of.ident.import_path, &of.value_name(default))
+                    ));
                     (true, value)
                 }
             }
             Kind::Float | Kind::Double => {
-                let value = if self.proto.r#type() == Kind::Float { f64::from(float::parse_32(default)) } else { float::parse_64(default) };
+                let value = if self.proto.r#type() == Kind::Float {
+                    f64::from(float::parse_32(default))
+                } else {
+                    float::parse_64(default)
+                };
                 if value.is_nan() {
                     (false, format!("{go_type}({}())", imports.of("math", "NaN")))
                 } else if value.is_infinite() {
@@ -309,7 +381,11 @@ impl<'a> Field<'a> {
             }
             _ => (true, format!("{go_type}({default})")),
         };
-        Some((constant, [format!("Default_{message}_{}", self.name), format!("= {value}")], comment))
+        Some((
+            constant,
+            [format!("Default_{message}_{}", self.name), format!("= {value}")],
+            comment,
+        ))
     }
 }
 
@@ -351,7 +427,8 @@ fn unescape(text: &str) -> Vec<u8> {
             }
         };
         at += skip;
-        let digits: Vec<u32> = bytes[at..].iter().take(most).map_while(|b| char::from(*b).to_digit(radix)).collect();
+        let digits: Vec<u32> =
+            bytes[at..].iter().take(most).map_while(|b| char::from(*b).to_digit(radix)).collect();
         at += digits.len();
         let value = digits.iter().fold(0, |value, digit| value * radix + digit);
         out.push(u8::try_from(value & 0xff).expect("masked to a byte"));

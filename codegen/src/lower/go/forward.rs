@@ -8,13 +8,17 @@ pub(super) fn forward(of: &Source<'_>, imports: &mut Imports) -> String {
     let mut previous = "";
     for (keyword, name) in exported(of) {
         text.push_str(if keyword == previous { "\n" } else { "\n\n" });
-        text.push_str(&format!("{keyword} {name} = {}", imports.of(&of.package.import_path, &name)));
+        text.push_str(&format!(
+            "{keyword} {name} = {}",
+            imports.of(&of.package.import_path, &name)
+        ));
         previous = keyword;
     }
     text
 }
 
-/// What the file declares for others to see, with the keyword of its declaration, in the order of the text.
+/// What the file declares for others to see, with the keyword of its declaration, in the order of
+/// the text.
 pub(super) fn exported(of: &Source<'_>) -> Vec<(&'static str, String)> {
     let mut declared: Vec<(&'static str, String)> = Vec::new();
     let mut say = |keyword: &'static str, name: String| {
@@ -24,25 +28,35 @@ pub(super) fn exported(of: &Source<'_>) -> Vec<(&'static str, String)> {
     };
     for (at, enumeration) in of.enums.iter().enumerate() {
         say("type", enumeration.name.clone());
-        let index = of.index.get(&of.enums[at].full_name).expect("the index has every type of the file");
+        let index =
+            of.index.get(&of.enums[at].full_name).expect("the index has every type of the file");
         for value in &enumeration.proto.value {
             say("const", index.value_name(value.name()));
         }
         say("var", format!("{}_name", enumeration.name));
         say("var", format!("{}_value", enumeration.name));
     }
-    for message in of.messages.iter().filter(|message| !message.proto.options.as_ref().is_some_and(|options| options.map_entry())) {
+    for message in of.messages.iter().filter(|message| {
+        !message.proto.options.as_ref().is_some_and(|options| options.map_entry())
+    }) {
         say("type", message.name.clone());
         let mut scratch = Imports::new(&of.package.import_path);
-        let defaults: Vec<_> =
-            message.fields.iter().filter_map(|field| field.default_declaration(&message.name, of.index, &mut scratch)).collect();
+        let defaults: Vec<_> = message
+            .fields
+            .iter()
+            .filter_map(|field| field.default_declaration(&message.name, of.index, &mut scratch))
+            .collect();
         for constant in [true, false] {
-            for (_, [name, _], _) in defaults.iter().filter(|(is_constant, ..)| *is_constant == constant) {
+            for (_, [name, _], _) in
+                defaults.iter().filter(|(is_constant, ..)| *is_constant == constant)
+            {
                 say(if constant { "const" } else { "var" }, name.clone());
             }
         }
         for (oneof, _) in message.oneofs.iter().enumerate() {
-            for field in message.fields.iter().filter(|field: &&Field<'_>| field.oneof == Some(oneof)) {
+            for field in
+                message.fields.iter().filter(|field: &&Field<'_>| field.oneof == Some(oneof))
+            {
                 say("type", field.wrapper.clone());
             }
         }
@@ -63,7 +77,12 @@ fn extension_order(of: &Source<'_>) -> Vec<usize> {
     }
     let of_target = |target: &str| {
         let target = target.to_owned();
-        of.extensions.iter().enumerate().filter(move |(_, e)| e.field.proto.extendee() == target).map(|(at, _)| at).collect::<Vec<_>>()
+        of.extensions
+            .iter()
+            .enumerate()
+            .filter(move |(_, e)| e.field.proto.extendee() == target)
+            .map(|(at, _)| at)
+            .collect::<Vec<_>>()
     };
     targets.into_iter().flat_map(of_target).collect()
 }

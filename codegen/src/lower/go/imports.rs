@@ -1,5 +1,6 @@
-//! The imports of one file. A package is called by the end of its path; what clashes with another one, or with a predeclared identifier,
-//! gets a number, in the order in which the text first names them.
+//! The imports of one file. A package is called by the end of its path; what clashes with another
+//! one, or with a predeclared identifier, gets a number, in the order in which the text first names
+//! them.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -8,7 +9,8 @@ use std::{
 
 use super::{index::Ident, names};
 
-/// Names that no import may have: `x` is what generated methods call their message, and the others are functions wherever they stand.
+/// Names that no import may have: `x` is what generated methods call their message, and the others
+/// are functions wherever they stand.
 const OWN: [&str; 3] = ["x", "init", "main"];
 
 /// Go's predeclared identifiers.
@@ -77,7 +79,12 @@ pub(super) fn is_allowed(name: &str) -> bool {
 
 impl Imports {
     pub(super) fn new(own: &str) -> Imports {
-        Imports { own: own.to_owned(), names: BTreeMap::new(), blank: BTreeSet::new(), declared: Rc::default() }
+        Imports {
+            own: own.to_owned(),
+            names: BTreeMap::new(),
+            blank: BTreeSet::new(),
+            declared: Rc::default(),
+        }
     }
 
     /// The package has these names itself.
@@ -102,9 +109,13 @@ impl Imports {
         }
         if !self.names.contains_key(import_path) {
             let base = names::sanitized(import_path.rsplit('/').next().unwrap_or(import_path));
-            let is_free =
-                |name: &String| is_allowed(name) && !self.declared.contains(name) && !self.names.values().any(|taken| taken == name);
-            let mut candidates = std::iter::once(base.clone()).chain((1..).map(|n| format!("{base}{n}")));
+            let is_free = |name: &String| {
+                is_allowed(name)
+                    && !self.declared.contains(name)
+                    && !self.names.values().any(|taken| taken == name)
+            };
+            let mut candidates =
+                std::iter::once(base.clone()).chain((1..).map(|n| format!("{base}{n}")));
             let alias = candidates.find(is_free).expect("the counter is endless");
             self.names.insert(import_path.to_owned(), alias);
         }
@@ -118,7 +129,8 @@ impl Imports {
 
     /// `name "path"`, sorted by path.
     pub(super) fn lines(&self) -> Vec<String> {
-        let mut all: BTreeMap<&str, &str> = self.blank.iter().map(|path| (path.as_str(), "_")).collect();
+        let mut all: BTreeMap<&str, &str> =
+            self.blank.iter().map(|path| (path.as_str(), "_")).collect();
         all.extend(self.names.iter().map(|(path, name)| (path.as_str(), name.as_str())));
         all.into_iter().map(|(path, name)| format!("{name} {}", names::quote(path))).collect()
     }

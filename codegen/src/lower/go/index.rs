@@ -1,7 +1,7 @@
 //! Every type by its full name: what it is called in Go, where it lives, and its descriptor.
 //!
-//! Two types of one package may become one in Go (`Foo` and `foo`). The first in the text keeps its name, the next gets a number, which
-//! its nested types and values follow.
+//! Two types of one package may become one in Go (`Foo` and `foo`). The first in the text keeps its
+//! name, the next gets a number, which its nested types and values follow.
 
 use std::collections::{HashMap, HashSet};
 
@@ -61,7 +61,8 @@ struct Scope<'s, 'a> {
 
 impl<'a> Index<'a> {
     pub(super) fn new(files: &'a [WholeFile], packages: &[Package]) -> Index<'a> {
-        let mut index = Index { types: HashMap::new(), wanted: HashSet::new(), taken: HashSet::new() };
+        let mut index =
+            Index { types: HashMap::new(), wanted: HashSet::new(), taken: HashSet::new() };
         for (file, package) in files.iter().zip(packages) {
             whole::for_each_type(&file.proto, |full_name| {
                 let name = go_name(file.proto.package(), &full_name);
@@ -96,16 +97,26 @@ impl<'a> Index<'a> {
         }
     }
 
-    fn insert(&mut self, scope: &Scope<'_, 'a>, name: &str, definition: Definition<'a>) -> (String, String, String) {
+    fn insert(
+        &mut self,
+        scope: &Scope<'_, 'a>,
+        name: &str,
+        definition: Definition<'a>,
+    ) -> (String, String, String) {
         let package = scope.file.package();
-        let full_name = qualified(scope.parent.as_ref().map_or(package, |(full_name, ..)| full_name), name);
+        let full_name =
+            qualified(scope.parent.as_ref().map_or(package, |(full_name, ..)| full_name), name);
         let natural = go_name(package, &full_name);
         let wish = match &scope.parent {
-            Some((_, natural_parent, parent)) => natural.replacen(natural_parent.as_str(), parent, 1),
+            Some((_, natural_parent, parent)) => {
+                natural.replacen(natural_parent.as_str(), parent, 1)
+            }
             None => natural.clone(),
         };
         let ident = |name: String| Ident { import_path: scope.package.import_path.clone(), name };
-        let numbered = (2..).map(|n| format!("{wish}{n}")).find(|name| !self.wanted.contains(&ident(name.clone())));
+        let numbered = (2..)
+            .map(|n| format!("{wish}{n}"))
+            .find(|name| !self.wanted.contains(&ident(name.clone())));
         let mut name = wish.clone();
         let is_taken = !self.taken.insert(ident(name.clone()));
         if is_taken {
@@ -134,21 +145,29 @@ impl Type<'_> {
         qualified(self.package, &self.natural)
     }
 
-    /// The Go name of one of the enum's values: an enum in a message gives them the message's name. `name` and `value` get a number where
-    /// the enum's own tables are called so.
+    /// The Go name of one of the enum's values: an enum in a message gives them the message's name.
+    /// `name` and `value` get a number where the enum's own tables are called so.
     pub(super) fn value_name(&self, value: &str) -> String {
         let plain = format!("{}_{value}", self.value_scope);
         let Definition::Enum(enumeration) = self.definition else { return plain };
         if self.value_scope != self.ident.name || !matches!(value, "name" | "value") {
             return plain;
         }
-        let is_free = |name: &String| !enumeration.value.iter().any(|other| format!("{}_{}", self.value_scope, other.name()) == *name);
+        let is_free = |name: &String| {
+            !enumeration
+                .value
+                .iter()
+                .any(|other| format!("{}_{}", self.value_scope, other.name()) == *name)
+        };
         (2..).map(|n| format!("{plain}{n}")).find(is_free).expect("the counter is endless")
     }
 }
 
 /// The Go name of a full name: that of the types around it in front, joined by underscores.
 fn go_name(package: &str, full_name: &str) -> String {
-    let local = full_name.strip_prefix(package).and_then(|rest| rest.strip_prefix('.')).filter(|_| !package.is_empty());
+    let local = full_name
+        .strip_prefix(package)
+        .and_then(|rest| rest.strip_prefix('.'))
+        .filter(|_| !package.is_empty());
     names::camel(local.unwrap_or(full_name))
 }

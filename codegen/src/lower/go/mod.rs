@@ -1,8 +1,10 @@
-//! Go: messages with the text of protoc-gen-go's open struct API, typed clients, and the runtime beside them.
+//! Go: messages with the text of protoc-gen-go's open struct API, typed clients, and the runtime
+//! beside them.
 //!
-//! A Go file embeds its whole descriptor, so whole files are emitted ([`crate::ir::whole`]). Packages are assigned first ([`package`]), then
-//! every type gets its name ([`index`]); a file becomes a [`source`], whose declarations, tables and imports are printed in the order in
-//! which protoc-gen-go prints them, because the order decides what clashing imports are called.
+//! A Go file embeds its whole descriptor, so whole files are emitted ([`crate::ir::whole`]).
+//! Packages are assigned first ([`package`]), then every type gets its name ([`index`]); a file
+//! becomes a [`source`], whose declarations, tables and imports are printed in the order in which
+//! protoc-gen-go prints them, because the order decides what clashing imports are called.
 
 mod align;
 mod clash;
@@ -40,7 +42,8 @@ use index::Index;
 use package::Package;
 use source::Source;
 
-/// The version of protoc-gen-go whose text is emitted, and the least one of google.golang.org/protobuf that runs it.
+/// The version of protoc-gen-go whose text is emitted, and the least one of
+/// google.golang.org/protobuf that runs it.
 const PROTOBUF_VERSION: &str = "v1.36.12";
 
 /// `protoimpl.GenVersion` of that version.
@@ -51,7 +54,8 @@ const FILE_PACKAGE: i32 = 2;
 const FILE_SYNTAX: i32 = 12;
 
 /// What `Queues` has beside its queues, and the method that serves a service.
-pub(crate) const RESERVED: Reserved = Reserved { members: &["client", "close"], prefixes: &["serve"] };
+pub(crate) const RESERVED: Reserved =
+    Reserved { members: &["client", "close"], prefixes: &["serve"] };
 
 /// Emits the whole tree. Errors and warnings go to `diagnostics`.
 pub(crate) fn lower(
@@ -64,8 +68,14 @@ pub(crate) fn lower(
 ) -> Vec<OutputFile> {
     if !is_import_path(&options.module) {
         diagnostics.push(
-            Diagnostic::error(format!("{:?} is not the import path of a Go package", options.module))
-                .help("give the import path that the output folder has in your module: example.com/shop/queues"),
+            Diagnostic::error(format!(
+                "{:?} is not the import path of a Go package",
+                options.module
+            ))
+            .help(
+                "give the import path that the output folder has in your module: \
+                    example.com/shop/queues",
+            ),
         );
         return Vec::new();
     }
@@ -93,7 +103,10 @@ pub(crate) fn lower(
     }
     if schema.has_client {
         let view = clients::view(&schema.contracts, clients, &index, &packages, options);
-        emitted.push(OutputFile { path: PathBuf::from(format!("{}.go", clients::package_name(&options.module))), text: view.text() });
+        emitted.push(OutputFile {
+            path: PathBuf::from(format!("{}.go", clients::package_name(&options.module))),
+            text: view.text(),
+        });
         emitted.extend(runtime(options));
     }
     emitted.sort_by(|a, b| a.path.cmp(&b.path));
@@ -111,7 +124,8 @@ fn is_import_path(path: &str) -> bool {
     path.split('/').all(part)
 }
 
-/// The files of the runtime, if it is part of the output. They say that they are generated as the others do.
+/// The files of the runtime, if it is part of the output. They say that they are generated as the
+/// others do.
 fn runtime(options: &GoOptions) -> Vec<OutputFile> {
     if options.runtime == Runtime::Package {
         return Vec::new();
@@ -120,34 +134,50 @@ fn runtime(options: &GoOptions) -> Vec<OutputFile> {
     let import_path = package::runtime(options);
     let file = |(name, text): &(&str, &str)| OutputFile {
         path: PathBuf::from(package::RUNTIME).join(name),
-        text: format!("// Code generated with the clients, {MARK}; DO NOT EDIT.\n\n{}", text.replace(RUNTIME_MODULE, &import_path)),
+        text: format!(
+            "// Code generated with the clients, {MARK}; DO NOT EDIT.\n\n{}",
+            text.replace(RUNTIME_MODULE, &import_path)
+        ),
     };
     RUNTIME.iter().chain(additions).map(file).collect()
 }
 
 /// The text of one .pb.go file.
-fn messages(files: &[WholeFile], packages: &[Package], index: &Index<'_>, declared: &clash::Declarations, at: usize) -> String {
+fn messages(
+    files: &[WholeFile],
+    packages: &[Package],
+    index: &Index<'_>,
+    declared: &clash::Declarations,
+    at: usize,
+) -> String {
     let mut source = Source::new(&files[at], index, &packages[at]);
     if let Some(names) = declared.get(&packages[at].import_path) {
         source.imports.declare(names);
     }
     let file = &files[at].proto;
     let enforce_version = source.protoimpl("EnforceVersion");
-    let (min_version, max_version) = (source.protoimpl("MinVersion"), source.protoimpl("MaxVersion"));
+    let (min_version, max_version) =
+        (source.protoimpl("MinVersion"), source.protoimpl("MaxVersion"));
     let (mut declarations, same_package) = imported(files, packages, &mut source);
-    declarations.extend((0..source.enums.len()).map(|at| declarations::enumeration(&mut source, at)).collect::<Vec<_>>());
+    declarations.extend(
+        (0..source.enums.len())
+            .map(|at| declarations::enumeration(&mut source, at))
+            .collect::<Vec<_>>(),
+    );
     for at in 0..source.messages.len() {
         if !source.messages[at].proto.options.as_ref().is_some_and(|options| options.map_entry()) {
             declarations.push(declarations::message(&mut source, at));
         }
     }
-    declarations.extend(Some(declarations::extensions(&mut source)).filter(|text| !text.is_empty()));
+    declarations
+        .extend(Some(declarations::extensions(&mut source)).filter(|text| !text.is_empty()));
     let has_raw_getter = !(source.enums.is_empty() && source.messages.is_empty());
     let file_descriptor = source.protoreflect("FileDescriptor");
     let once = if has_raw_getter { source.imports.of("sync", "Once") } else { String::new() };
     let protoimpl_x = if has_raw_getter { source.protoimpl("X") } else { String::new() };
     let raw_bytes = |source: &mut Source<'_>| {
-        let (slice, data) = (source.imports.of("unsafe", "Slice"), source.imports.of("unsafe", "StringData"));
+        let (slice, data) =
+            (source.imports.of("unsafe", "Slice"), source.imports.of("unsafe", "StringData"));
         format!("{slice}({data}({0}), len({0}))", source.variable("rawDesc"))
     };
     if has_raw_getter {
@@ -155,7 +185,8 @@ fn messages(files: &[WholeFile], packages: &[Package], index: &Index<'_>, declar
     }
     let tables = descriptor::tables(&mut source);
     let inits = descriptor::inits(&source, &same_package);
-    let (type_builder, desc_builder) = (source.protoimpl("TypeBuilder"), source.protoimpl("DescBuilder"));
+    let (type_builder, desc_builder) =
+        (source.protoimpl("TypeBuilder"), source.protoimpl("DescBuilder"));
     let type_of = source.imports.of("reflect", "TypeOf");
     let raw_bytes = raw_bytes(&mut source);
     MessagesFile {
@@ -165,7 +196,10 @@ fn messages(files: &[WholeFile], packages: &[Package], index: &Index<'_>, declar
             true => format!("// {} is a deprecated file.", file.name()),
             false => format!("// source: {}", file.name()),
         }],
-        comments: [FILE_SYNTAX, FILE_PACKAGE].iter().flat_map(|field| standalone(&source, *field)).collect(),
+        comments: [FILE_SYNTAX, FILE_PACKAGE]
+            .iter()
+            .flat_map(|field| standalone(&source, *field))
+            .collect(),
         package: packages[at].name.clone(),
         generation: GENERATION,
         enforce_version,
@@ -195,18 +229,28 @@ fn messages(files: &[WholeFile], packages: &[Package], index: &Index<'_>, declar
     .text()
 }
 
-/// Imports what the file imports: the aliases of public imports, and the files of the same Go package.
-fn imported(files: &[WholeFile], packages: &[Package], source: &mut Source<'_>) -> (Vec<String>, Vec<String>) {
+/// Imports what the file imports: the aliases of public imports, and the files of the same Go
+/// package.
+fn imported(
+    files: &[WholeFile],
+    packages: &[Package],
+    source: &mut Source<'_>,
+) -> (Vec<String>, Vec<String>) {
     let file = &source.file.proto;
     let (mut declarations, mut same_package) = (Vec::new(), Vec::new());
     for (dependency_at, dependency) in file.dependency.iter().enumerate() {
-        let Ok(at) = files.binary_search_by(|other| other.proto.name().cmp(dependency)) else { continue };
+        let Ok(at) = files.binary_search_by(|other| other.proto.name().cmp(dependency)) else {
+            continue;
+        };
         if packages[at].import_path == source.package.import_path {
             same_package.push(dependency.clone());
             continue;
         }
         source.imports.blank(&packages[at].import_path);
-        let public = file.public_dependency.iter().any(|public| usize::try_from(*public) == Ok(dependency_at));
+        let public = file
+            .public_dependency
+            .iter()
+            .any(|public| usize::try_from(*public) == Ok(dependency_at));
         if public {
             let of = Source::new(&files[at], source.index, &packages[at]);
             declarations.push(forward::forward(&of, &mut source.imports));

@@ -1,4 +1,5 @@
-//! Go's words for protobuf's: identifiers as protoc-gen-go makes them, and literals as `strconv.Quote` writes them.
+//! Go's words for protobuf's: identifiers as protoc-gen-go makes them, and literals as
+//! `strconv.Quote` writes them.
 
 /// Go's keywords.
 const KEYWORDS: [&str; 25] = [
@@ -29,7 +30,8 @@ const KEYWORDS: [&str; 25] = [
     "var",
 ];
 
-/// An exported identifier. An underscore goes where a lower-case letter follows, which becomes upper case; `.` becomes an underscore.
+/// An exported identifier. An underscore goes where a lower-case letter follows, which becomes
+/// upper case; `.` becomes an underscore.
 pub(super) fn camel(name: &str) -> String {
     let bytes = name.as_bytes();
     let lower_at = |at: usize| bytes.get(at).is_some_and(u8::is_ascii_lowercase);
@@ -58,7 +60,11 @@ pub(super) fn camel(name: &str) -> String {
 /// Any text as an identifier.
 pub(super) fn sanitized(text: &str) -> String {
     let clean: String = text.chars().map(|c| if c.is_alphanumeric() { c } else { '_' }).collect();
-    if KEYWORDS.contains(&clean.as_str()) || !clean.starts_with(char::is_alphabetic) { format!("_{clean}") } else { clean }
+    if KEYWORDS.contains(&clean.as_str()) || !clean.starts_with(char::is_alphabetic) {
+        format!("_{clean}")
+    } else {
+        clean
+    }
 }
 
 /// A string literal.
@@ -101,7 +107,8 @@ fn push_escaped(out: &mut String, c: char) {
     }
 }
 
-/// Letters, marks, numbers, punctuation and symbols. Behind another character, Rust's debug form escapes exactly what is none of these.
+/// Letters, marks, numbers, punctuation and symbols. Behind another character, Rust's debug form
+/// escapes exactly what is none of these.
 fn is_printable(c: char) -> bool {
     let text: String = ['a', c].iter().collect();
     !text.escape_debug().any(|escaped| escaped == '\\')
@@ -141,7 +148,12 @@ mod tests {
         ] {
             assert_eq!(camel(name), expected, "{name}");
         }
-        for (text, expected) in [("shop/v1/order.proto", "shop_v1_order_proto"), ("type", "_type"), ("3d", "_3d"), ("grüße", "grüße")] {
+        for (text, expected) in [
+            ("shop/v1/order.proto", "shop_v1_order_proto"),
+            ("type", "_type"),
+            ("3d", "_3d"),
+            ("grüße", "grüße"),
+        ] {
             assert_eq!(sanitized(text), expected, "{text}");
         }
     }
@@ -150,7 +162,10 @@ mod tests {
     fn literals_are_those_of_strconv_quote() {
         for (bytes, expected) in [
             (b"a\"\\\n\t\r\x00\x7f".as_slice(), r#""a\"\\\n\t\r\x00\x7f""#),
-            ("grün ☺ \u{200b} \u{e000}\u{feff}\u{a0}".as_bytes(), "\"grün ☺ \\u200b \\ue000\\ufeff\\u00a0\""),
+            (
+                "grün ☺ \u{200b} \u{e000}\u{feff}\u{a0}".as_bytes(),
+                "\"grün ☺ \\u200b \\ue000\\ufeff\\u00a0\"",
+            ),
             ("e\u{301} \u{10ffff}".as_bytes(), "\"e\u{301} \\U0010ffff\""),
             (b"\xff\xfea\xe2\x82".as_slice(), r#""\xff\xfea\xe2\x82""#),
         ] {

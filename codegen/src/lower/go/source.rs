@@ -1,9 +1,11 @@
-//! One file on its way to Go: its declarations in the order that the runtime counts them in, their comments, its imports.
+//! One file on its way to Go: its declarations in the order that the runtime counts them in, their
+//! comments, its imports.
 
 use std::collections::HashMap;
 
 use prost_types::{
-    DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorProto, ServiceDescriptorProto, source_code_info::Location,
+    DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorProto,
+    ServiceDescriptorProto, source_code_info::Location,
 };
 
 use super::{
@@ -61,8 +63,17 @@ pub(super) struct Extension<'a> {
 }
 
 impl<'a> Source<'a> {
-    pub(super) fn new(file: &'a WholeFile, index: &'a Index<'a>, package: &'a Package) -> Source<'a> {
-        let locations = file.proto.source_code_info.as_ref().map(|info| info.location.as_slice()).unwrap_or_default();
+    pub(super) fn new(
+        file: &'a WholeFile,
+        index: &'a Index<'a>,
+        package: &'a Package,
+    ) -> Source<'a> {
+        let locations = file
+            .proto
+            .source_code_info
+            .as_ref()
+            .map(|info| info.location.as_slice())
+            .unwrap_or_default();
         let mut comments: HashMap<&[i32], &Location> = HashMap::new();
         for location in locations {
             comments.entry(location.path.as_slice()).or_insert(location);
@@ -88,7 +99,11 @@ impl<'a> Source<'a> {
         self.add_messages(&file.message_type, file.package(), &[], FILE_MESSAGE);
         self.add_extensions(&file.extension, file.package(), "", &[], FILE_EXTENSION);
         for (at, message) in file.message_type.iter().enumerate() {
-            self.walk(message, &qualified(file.package(), message.name()), &[FILE_MESSAGE, path_index(at)]);
+            self.walk(
+                message,
+                &qualified(file.package(), message.name()),
+                &[FILE_MESSAGE, path_index(at)],
+            );
         }
     }
 
@@ -98,34 +113,78 @@ impl<'a> Source<'a> {
         let scope = self.go_name(full_name);
         self.add_extensions(&message.extension, full_name, &scope, path, MESSAGE_EXTENSION);
         for (at, nested) in message.nested_type.iter().enumerate() {
-            self.walk(nested, &qualified(full_name, nested.name()), &[path, &[MESSAGE_NESTED, path_index(at)]].concat());
+            self.walk(
+                nested,
+                &qualified(full_name, nested.name()),
+                &[path, &[MESSAGE_NESTED, path_index(at)]].concat(),
+            );
         }
     }
 
-    fn add_enums(&mut self, enums: &'a [EnumDescriptorProto], scope: &str, path: &[i32], field: i32) {
+    fn add_enums(
+        &mut self,
+        enums: &'a [EnumDescriptorProto],
+        scope: &str,
+        path: &[i32],
+        field: i32,
+    ) {
         for (at, proto) in enums.iter().enumerate() {
             let full_name = qualified(scope, proto.name());
             let name = self.go_name(&full_name);
-            self.enums.push(Enum { proto, full_name, name, path: [path, &[field, path_index(at)]].concat() });
+            self.enums.push(Enum {
+                proto,
+                full_name,
+                name,
+                path: [path, &[field, path_index(at)]].concat(),
+            });
         }
     }
 
-    fn add_messages(&mut self, messages: &'a [DescriptorProto], scope: &str, path: &[i32], field: i32) {
+    fn add_messages(
+        &mut self,
+        messages: &'a [DescriptorProto],
+        scope: &str,
+        path: &[i32],
+        field: i32,
+    ) {
         for (at, proto) in messages.iter().enumerate() {
             let full_name = qualified(scope, proto.name());
             let name = self.go_name(&full_name);
-            let nested = proto.nested_type.iter().map(|message| message.name()).chain(proto.enum_type.iter().map(|of| of.name()));
-            let nested: Vec<String> = nested.map(|name| self.go_name(&qualified(&full_name, name))).collect();
+            let nested = proto
+                .nested_type
+                .iter()
+                .map(|message| message.name())
+                .chain(proto.enum_type.iter().map(|of| of.name()));
+            let nested: Vec<String> =
+                nested.map(|name| self.go_name(&qualified(&full_name, name))).collect();
             let (fields, oneofs) = field::of_message(proto, &name, &nested, self.syntax());
-            self.messages.push(Message { proto, full_name, name, path: [path, &[field, path_index(at)]].concat(), fields, oneofs });
+            self.messages.push(Message {
+                proto,
+                full_name,
+                name,
+                path: [path, &[field, path_index(at)]].concat(),
+                fields,
+                oneofs,
+            });
         }
     }
 
-    fn add_extensions(&mut self, extensions: &'a [FieldDescriptorProto], scope: &str, go_scope: &str, path: &[i32], field: i32) {
+    fn add_extensions(
+        &mut self,
+        extensions: &'a [FieldDescriptorProto],
+        scope: &str,
+        go_scope: &str,
+        path: &[i32],
+        field: i32,
+    ) {
         for (at, proto) in extensions.iter().enumerate() {
             let full_name = qualified(scope, proto.name());
             let field_of = Field::extension(proto, go_scope, self.syntax());
-            self.extensions.push(Extension { field: field_of, full_name, path: [path, &[field, path_index(at)]].concat() });
+            self.extensions.push(Extension {
+                field: field_of,
+                full_name,
+                path: [path, &[field, path_index(at)]].concat(),
+            });
         }
     }
 
@@ -172,7 +231,10 @@ impl<'a> Source<'a> {
 
     /// The same with more behind it.
     pub(super) fn doc_with(&self, path: &[i32], more: &str, deprecated: bool) -> Vec<String> {
-        let mut text = self.location(path).and_then(|location| location.leading_comments.clone()).unwrap_or_default();
+        let mut text = self
+            .location(path)
+            .and_then(|location| location.leading_comments.clone())
+            .unwrap_or_default();
         if !text.is_empty() && !more.is_empty() {
             text.push('\n');
         }
@@ -186,8 +248,13 @@ impl<'a> Source<'a> {
         let whole_file = file.options.as_ref().is_some_and(|options| options.deprecated());
         let gap = if behind_text { "\n" } else { "" };
         match (whole_file, deprecated) {
-            (true, _) => format!("{gap} Deprecated: The entire proto file {} is marked as deprecated.\n", file.name()),
-            (false, true) => format!("{gap} Deprecated: Marked as deprecated in {}.\n", file.name()),
+            (true, _) => format!(
+                "{gap} Deprecated: The entire proto file {} is marked as deprecated.\n",
+                file.name()
+            ),
+            (false, true) => {
+                format!("{gap} Deprecated: Marked as deprecated in {}.\n", file.name())
+            }
             (false, false) => String::new(),
         }
     }

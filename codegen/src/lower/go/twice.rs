@@ -1,5 +1,6 @@
-//! Types that two files define. Go knows a type by its name in the schema, once in a program, so a program with both would panic when it
-//! starts. Files that only repeat what others define are left out before; see [`crate::ir::whole`].
+//! Types that two files define. Go knows a type by its name in the schema, once in a program, so a
+//! program with both would panic when it starts. Files that only repeat what others define are left
+//! out before; see [`crate::ir::whole`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +14,12 @@ use crate::{
 };
 
 /// Reports each pair of files that define one type.
-pub(super) fn check(request: &Request, files: &[WholeFile], packages: &[Package], diagnostics: &mut Diagnostics) {
+pub(super) fn check(
+    request: &Request,
+    files: &[WholeFile],
+    packages: &[Package],
+    diagnostics: &mut Diagnostics,
+) {
     let mut defined: BTreeMap<String, &str> = BTreeMap::new();
     let mut reported: BTreeSet<(&str, &str)> = BTreeSet::new();
     for (file, _) in files.iter().zip(packages).filter(|(_, package)| package.is_emitted()) {
@@ -26,12 +32,14 @@ pub(super) fn check(request: &Request, files: &[WholeFile], packages: &[Package]
         for (full_name, other) in twice.into_iter().rev() {
             if reported.insert((other, file.proto.name())) {
                 let what = format!(
-                    "{full_name} is defined in {} and in {}, and a Go program can have it only once",
+                    "{full_name} is defined in {} and in {}, and a Go program can have it only \
+                     once",
                     place(request, other),
                     place(request, file.proto.name())
                 );
                 diagnostics.push(Diagnostic::error(what).help(
-                    "define it in a file of its own that both import, or make an output for each with `queues`, for different programs",
+                    "define it in a file of its own that both import, or make an output for each \
+                     with `queues`, for different programs",
                 ));
             }
         }
@@ -40,8 +48,15 @@ pub(super) fn check(request: &Request, files: &[WholeFile], packages: &[Package]
 
 /// The file, and the queues whose contracts have it.
 fn place(request: &Request, file: &str) -> String {
-    let has_file = |set: &[u8]| prost::Message::decode(set).is_ok_and(|set: FileDescriptorSet| set.file.iter().any(|of| of.name() == file));
-    let queues = request.contracts.iter().filter(|contract| has_file(&contract.descriptor_set)).map(|contract| contract.queue.as_str());
+    let has_file = |set: &[u8]| {
+        prost::Message::decode(set)
+            .is_ok_and(|set: FileDescriptorSet| set.file.iter().any(|of| of.name() == file))
+    };
+    let queues = request
+        .contracts
+        .iter()
+        .filter(|contract| has_file(&contract.descriptor_set))
+        .map(|contract| contract.queue.as_str());
     match queues.collect::<Vec<_>>().as_slice() {
         [] => file.to_owned(),
         [queue] => format!("{file} (queue {queue})"),

@@ -1,5 +1,6 @@
-//! What the Go runtime knows by heart of the protocol: opcodes, error codes and messages. They are written down from `qwerq-proto`, so that
-//! a change of the protocol reaches Go by `cargo xtask bless`.
+//! What the Go runtime knows by heart of the protocol: opcodes, error codes and messages. They are
+//! written down from `qwerq-proto`, so that a change of the protocol reaches Go by
+//! `cargo xtask bless`.
 
 use std::{collections::BTreeMap, fs, path::Path};
 
@@ -25,10 +26,18 @@ fn block(open: &str, rows: &[Row], close: &str) -> String {
 }
 
 fn opcodes() -> String {
-    let constants: Vec<Row> =
-        Opcode::ALL.iter().map(|op| cells(&[format!("op{op:?}"), "opcode".to_owned(), format!("= {:#04x}", *op as u8)])).collect();
-    let names: Vec<Row> = Opcode::ALL.iter().map(|op| cells(&[format!("op{op:?}:"), format!("{:?},", op.name())])).collect();
-    let text = "// Opcodes, one byte each: what a frame asks or says. docs/protocol.md has the table; a number is never reused.";
+    let constants: Vec<Row> = Opcode::ALL
+        .iter()
+        .map(|op| {
+            cells(&[format!("op{op:?}"), "opcode".to_owned(), format!("= {:#04x}", *op as u8)])
+        })
+        .collect();
+    let names: Vec<Row> = Opcode::ALL
+        .iter()
+        .map(|op| cells(&[format!("op{op:?}:"), format!("{:?},", op.name())]))
+        .collect();
+    let text = "// Opcodes, one byte each: what a frame asks or says. docs/protocol.md has the \
+        table; a number is never reused.";
     let constants = block("const (", &constants, ")");
     let names = block("var opcodeNames = map[opcode]string{", &names, "}");
     format!("{HEAD}{text}\n\npackage qwerq\n\n{constants}\n{names}")
@@ -39,25 +48,34 @@ fn codes() -> String {
         .iter()
         .flat_map(|code| {
             let comment = Row::Text(format!("// Err{code:?}: {}", code.summary()));
-            [comment, cells(&[format!("Err{code:?}"), "Code".to_owned(), format!("= {}", *code as u32)])]
+            [
+                comment,
+                cells(&[format!("Err{code:?}"), "Code".to_owned(), format!("= {}", *code as u32)]),
+            ]
         })
         .collect();
-    let names: Vec<Row> = ErrorCode::ALL.iter().map(|code| cells(&[format!("Err{code:?}:"), format!("{:?},", code.name())])).collect();
-    let text = "// The broker's error codes. Each has a page, docs/errors/<name>.md; read on in code.go.";
+    let names: Vec<Row> = ErrorCode::ALL
+        .iter()
+        .map(|code| cells(&[format!("Err{code:?}:"), format!("{:?},", code.name())]))
+        .collect();
+    let text =
+        "// The broker's error codes. Each has a page, docs/errors/<name>.md; read on in code.go.";
     let constants = block("const (", &constants, ")");
     let names = block("var codeNames = map[Code]string{", &names, "}");
     format!("{HEAD}{text}\n\npackage qwerq\n\n{constants}\n{names}")
 }
 
 fn pool() -> DescriptorPool {
-    let files = protox::compile(["qwerq/v1/wire.proto"], [repository().join("proto/proto")]).expect("wire.proto compiles");
+    let files = protox::compile(["qwerq/v1/wire.proto"], [repository().join("proto/proto")])
+        .expect("wire.proto compiles");
     DescriptorPool::from_file_descriptor_set(files).expect("descriptors hold together")
 }
 
 fn messages(pool: &DescriptorPool) -> String {
-    let text = "// The messages of the protocol, field for field as in proto/proto/qwerq/v1/wire.proto. They are plain structs and not generated\n\
-                // messages, so that two copies of this package in one program never meet in protobuf's registry. `codec.go` reads the tags;\n\
-                // docs/protocol.md says what the fields mean.";
+    let text = "// The messages of the protocol, field for field as in \
+        proto/proto/qwerq/v1/wire.proto. They are plain structs and not generated\n// messages, \
+        so that two copies of this package in one program never meet in protobuf's registry. \
+        `codec.go` reads the tags;\n// docs/protocol.md says what the fields mean.";
     let mut out = format!("{HEAD}{text}\n\npackage qwerq\n");
     let file = pool.get_file_by_name("qwerq/v1/wire.proto").expect("it was compiled");
     for message in file.messages() {
@@ -110,7 +128,8 @@ fn field_type(field: &FieldDescriptor) -> String {
     }
 }
 
-/// For the tests of the runtime: the message of every opcode, as docs/protocol.md has it, and the numbers of enum values.
+/// For the tests of the runtime: the message of every opcode, as docs/protocol.md has it, and the
+/// numbers of enum values.
 fn for_tests(pool: &DescriptorPool) -> String {
     let page = fs::read_to_string(repository().join("docs/protocol.md")).expect("docs/protocol.md");
     let rows = page.lines().filter(|line| line.starts_with("| 0x"));
@@ -120,10 +139,20 @@ fn for_tests(pool: &DescriptorPool) -> String {
             (cells[2].to_owned(), cells[4].trim_matches('`').to_owned())
         })
         .collect();
-    let opcodes: Vec<Row> = carried.iter().map(|(name, message)| cells(&[format!("{name:?}:"), format!("wire{message}{{}},")])).collect();
-    let values: BTreeMap<String, i32> =
-        pool.all_enums().flat_map(|of| of.values().map(|value| (value.name().to_owned(), value.number())).collect::<Vec<_>>()).collect();
-    let values: Vec<Row> = values.iter().map(|(name, number)| cells(&[format!("{name:?}:"), format!("{number},")])).collect();
+    let opcodes: Vec<Row> = carried
+        .iter()
+        .map(|(name, message)| cells(&[format!("{name:?}:"), format!("wire{message}{{}},")]))
+        .collect();
+    let values: BTreeMap<String, i32> = pool
+        .all_enums()
+        .flat_map(|of| {
+            of.values().map(|value| (value.name().to_owned(), value.number())).collect::<Vec<_>>()
+        })
+        .collect();
+    let values: Vec<Row> = values
+        .iter()
+        .map(|(name, number)| cells(&[format!("{name:?}:"), format!("{number},")]))
+        .collect();
     let text = "// What the tests compare the protocol's page with.";
     let opcodes = block("var messageOf = map[string]any{", &opcodes, "}");
     let values = block("var enumValues = map[string]int64{", &values, "}");
@@ -134,8 +163,12 @@ fn for_tests(pool: &DescriptorPool) -> String {
 fn the_go_runtimes_wire_messages_are_current() {
     let runtime = repository().join("sdk-templates/go/runtime");
     let pool = pool();
-    for (name, text) in [("opcode.go", opcodes()), ("codes.go", codes()), ("wire.go", messages(&pool)), ("wire_test.go", for_tests(&pool))]
-    {
+    for (name, text) in [
+        ("opcode.go", opcodes()),
+        ("codes.go", codes()),
+        ("wire.go", messages(&pool)),
+        ("wire_test.go", for_tests(&pool)),
+    ] {
         let path = runtime.join(name);
         if std::env::var_os("QWERQ_BLESS").is_some() {
             fs::write(&path, &text).expect("the runtime's folder is writable");

@@ -1,4 +1,5 @@
-//! The clients: a constant with the contract of each queue, a typed member for each, and a shorter way to those that are the rpcs of a service.
+//! The clients: a constant with the contract of each queue, a typed member for each, and a shorter
+//! way to those that are the rpcs of a service.
 
 use std::collections::BTreeMap;
 
@@ -34,7 +35,8 @@ pub(super) fn views(
     let mut clients = Clients { files, types, modules: BTreeMap::new() };
     let queues: Vec<QueueView> = model.members.iter().map(|member| clients.queue(member)).collect();
     let groups = model.services.iter().map(|service| clients.group(model, service)).collect();
-    let constants = queues.iter().map(|queue| queue.constant.as_str()).collect::<Vec<_>>().join(", ");
+    let constants =
+        queues.iter().map(|queue| queue.constant.as_str()).collect::<Vec<_>>().join(", ");
     let runtime_import = match runtime {
         Runtime::Copy => "from . import qwerq",
         // With `as`, type checkers let programs import it from the output.
@@ -46,7 +48,10 @@ pub(super) fn views(
         message: String::new(),
         contract: queue.constant.clone(),
     };
-    let (outbox, outbox_name) = (crate::outbox::view(model, model.members.iter().zip(&queues).map(written)), outbox_name(files));
+    let (outbox, outbox_name) = (
+        crate::outbox::view(model, model.members.iter().zip(&queues).map(written)),
+        outbox_name(files),
+    );
     let sync = SyncFile {
         runtime_import,
         constants,
@@ -56,7 +61,11 @@ pub(super) fn views(
         queues: queues.clone(),
     };
     let imports = clients.modules.into_values().collect();
-    let declared = crate::groups::view(&model.groups, |words| identifier(&words.to_upper_camel_case()), constant);
+    let declared = crate::groups::view(
+        &model.groups,
+        |words| identifier(&words.to_upper_camel_case()),
+        constant,
+    );
     let (contracts, outbox_class) = (summary(contracts), "QueueOutbox");
     (
         ClientsFile {
@@ -75,9 +84,11 @@ pub(super) fn views(
     )
 }
 
-/// `outbox`, or `outbox_` if a folder of messages has that name: programs reach the folder by the same attribute of the package.
+/// `outbox`, or `outbox_` if a folder of messages has that name: programs reach the folder by the
+/// same attribute of the package.
 fn outbox_name(files: &Files) -> String {
-    let folders: Vec<String> = files.all.iter().filter_map(|file| file.module.folders().next()).collect();
+    let folders: Vec<String> =
+        files.all.iter().filter_map(|file| file.module.folders().next()).collect();
     let mut name = "outbox".to_owned();
     while folders.contains(&name) {
         name.push('_');
@@ -93,22 +104,29 @@ fn interface() -> String {
 impl Clients<'_> {
     fn queue(&mut self, Member { contract, words }: &Member<'_>) -> QueueView {
         let (queue, message_type) = (&contract.queue, &contract.message_type);
-        let (kind, class, mut arguments, doc) = match (&contract.reply_type, &contract.result_type) {
+        let (kind, class, mut arguments, doc) = match (&contract.reply_type, &contract.result_type)
+        {
             (None, None) => {
                 let doc = format!("Queue `{queue}`, which carries `{message_type}`.");
                 ("queue", "Contract", vec![self.class(message_type)], doc)
             }
             (None, Some(result)) => {
-                let doc = format!("Queue `{queue}`, which carries `{message_type}` with the result `{result}`.");
+                let doc = format!(
+                    "Queue `{queue}`, which carries `{message_type}` with the result `{result}`."
+                );
                 ("queue", "ResultContract", vec![self.class(message_type), self.class(result)], doc)
             }
             (Some(reply), _) => {
-                let doc = format!("Queue `{queue}`, which is called with `{message_type}` and replies with `{reply}`.");
+                let doc = format!(
+                    "Queue `{queue}`, which is called with `{message_type}` and replies with \
+                     `{reply}`."
+                );
                 ("service", "CallContract", vec![self.class(message_type), self.class(reply)], doc)
             }
         };
         arguments.push(format!("version={}", contract.version));
-        arguments.push(format!("fingerprint=\"{}\"", contract.fingerprint_hex().unwrap_or_default()));
+        arguments
+            .push(format!("fingerprint=\"{}\"", contract.fingerprint_hex().unwrap_or_default()));
         if let Some(reads) = &contract.reads {
             let fields: String = reads.iter().map(|field| format!("\"{field}\", ")).collect();
             arguments.push(format!("reads=({})", fields.trim_end()));
@@ -138,7 +156,10 @@ impl Clients<'_> {
 
     /// The class of a message.
     fn class(&mut self, full_name: &str) -> String {
-        let of = self.types.get(full_name).expect("every contract's types were found when the schema was resolved");
+        let of = self
+            .types
+            .get(full_name)
+            .expect("every contract's types were found when the schema was resolved");
         let module = &self.files.all[of.file].module;
         let alias = format!("_{}", module.alias());
         self.modules.entry(alias.clone()).or_insert_with(|| module.import_as(".", &alias));

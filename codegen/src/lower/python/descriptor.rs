@@ -1,4 +1,5 @@
-//! A descriptor as protoc's Python code registers it: `json_name` only where it says something, and the names under which files are known here.
+//! A descriptor as protoc's Python code registers it: `json_name` only where it says something, and
+//! the names under which files are known here.
 //!
 //! Works on wire bytes, because custom options are nowhere declared and must survive.
 
@@ -29,21 +30,29 @@ pub(super) struct Names<'a> {
 pub(super) fn registered(file: &[u8], names: &Names<'_>) -> Vec<u8> {
     let plain = without_json_names(Part::File, file).unwrap_or_else(|| file.to_vec());
     let fields = split(&plain).expect("it was decoded before");
-    let texts =
-        |number: u32| -> Vec<&[u8]> { fields.iter().filter(|field| field.number == number).filter_map(|field| field.content).collect() };
+    let texts = |number: u32| -> Vec<&[u8]> {
+        fields
+            .iter()
+            .filter(|field| field.number == number)
+            .filter_map(|field| field.content)
+            .collect()
+    };
     let imports: Vec<&[u8]> = names.imports.iter().map(|name| name.as_bytes()).collect();
     if texts(FILE_NAME) == [names.own.as_bytes()] && texts(FILE_DEPENDENCY) == imports {
         return plain;
     }
     let mut parts: Vec<(u32, Vec<u8>)> = vec![(FILE_NAME, text(FILE_NAME, names.own.as_bytes()))];
-    parts.extend(imports.into_iter().map(|import| (FILE_DEPENDENCY, text(FILE_DEPENDENCY, import))));
+    parts
+        .extend(imports.into_iter().map(|import| (FILE_DEPENDENCY, text(FILE_DEPENDENCY, import))));
     for public in &names.public {
         let mut bytes = Vec::new();
         encode_key(FILE_PUBLIC, WireType::Varint, &mut bytes);
         encode_varint(*public as u64, &mut bytes);
         parts.push((FILE_PUBLIC, bytes));
     }
-    let rest = fields.iter().filter(|field| ![FILE_NAME, FILE_DEPENDENCY, FILE_PUBLIC, FILE_WEAK].contains(&field.number));
+    let rest = fields.iter().filter(|field| {
+        ![FILE_NAME, FILE_DEPENDENCY, FILE_PUBLIC, FILE_WEAK].contains(&field.number)
+    });
     parts.extend(rest.map(|field| (field.number, field.whole.to_vec())));
     parts.sort_by_key(|(number, _)| *number);
     parts.into_iter().flat_map(|(_, bytes)| bytes).collect()
@@ -57,14 +66,23 @@ fn text(number: u32, content: &[u8]) -> Vec<u8> {
     out
 }
 
-/// Compilers add `json_name` to every field when they write descriptor sets. protoc's Python code has it only where the text has.
+/// Compilers add `json_name` to every field when they write descriptor sets. protoc's Python code
+/// has it only where the text has.
 fn without_json_names(part: Part, bytes: &[u8]) -> Option<Vec<u8>> {
     let fields = split(bytes)?;
-    let name = fields.iter().rev().find(|field| field.number == FIELD_NAME).and_then(|field| field.content).unwrap_or_default();
+    let name = fields
+        .iter()
+        .rev()
+        .find(|field| field.number == FIELD_NAME)
+        .and_then(|field| field.content)
+        .unwrap_or_default();
     let mut out = Vec::with_capacity(bytes.len());
     for field in &fields {
         let is_field = matches!(part, Part::Field | Part::Extension);
-        if is_field && field.number == FIELD_JSON_NAME && field.content == Some(json_name(name).as_slice()) {
+        if is_field
+            && field.number == FIELD_JSON_NAME
+            && field.content == Some(json_name(name).as_slice())
+        {
             continue;
         }
         match (part.field(field.number), field.content) {
@@ -77,11 +95,14 @@ fn without_json_names(part: Part, bytes: &[u8]) -> Option<Vec<u8>> {
     Some(out)
 }
 
-/// A field's name in JSON by protobuf's rule: an underscore goes, and the letter behind it is upper case.
+/// A field's name in JSON by protobuf's rule: an underscore goes, and the letter behind it is upper
+/// case.
 fn json_name(name: &[u8]) -> Vec<u8> {
     let before = std::iter::once(&b' ').chain(name);
     let letters = name.iter().zip(before).filter(|(letter, _)| **letter != b'_');
-    letters.map(|(letter, before)| if *before == b'_' { letter.to_ascii_uppercase() } else { *letter }).collect()
+    letters
+        .map(|(letter, before)| if *before == b'_' { letter.to_ascii_uppercase() } else { *letter })
+        .collect()
 }
 
 /// Bytes as a literal of Python.
@@ -106,18 +127,40 @@ mod tests {
 
     #[test]
     fn json_names_that_go_without_saying_are_left_out() {
-        let field = |name: &str, json: &str| [text(1, name.as_bytes()), text(10, json.as_bytes())].concat();
-        let message = |fields: &[Vec<u8>]| text(4, &fields.iter().flat_map(|field| text(2, field)).collect::<Vec<_>>());
-        let file = [text(1, b"a.proto"), message(&[field("order_id", "orderId"), field("other", "OTHER")])].concat();
-        let expected = [text(1, b"a.proto"), message(&[text(1, b"order_id"), field("other", "OTHER")])].concat();
-        assert_eq!(registered(&file, &Names { own: "a.proto", imports: Vec::new(), public: Vec::new() }), expected);
+        let field =
+            |name: &str, json: &str| [text(1, name.as_bytes()), text(10, json.as_bytes())].concat();
+        let message = |fields: &[Vec<u8>]| {
+            text(4, &fields.iter().flat_map(|field| text(2, field)).collect::<Vec<_>>())
+        };
+        let file = [
+            text(1, b"a.proto"),
+            message(&[field("order_id", "orderId"), field("other", "OTHER")]),
+        ]
+        .concat();
+        let expected =
+            [text(1, b"a.proto"), message(&[text(1, b"order_id"), field("other", "OTHER")])]
+                .concat();
+        assert_eq!(
+            registered(&file, &Names { own: "a.proto", imports: Vec::new(), public: Vec::new() }),
+            expected
+        );
     }
 
     #[test]
     fn files_are_called_as_the_pool_knows_them() {
-        let file = [text(1, b"a.proto"), text(2, b"p"), text(3, b"b.proto"), text(3, b"c.proto"), vec![0x50, 1]].concat();
+        let file = [
+            text(1, b"a.proto"),
+            text(2, b"p"),
+            text(3, b"b.proto"),
+            text(3, b"c.proto"),
+            vec![0x50, 1],
+        ]
+        .concat();
         let names = Names { own: "a_2.proto", imports: vec!["c_2.proto"], public: vec![0] };
-        assert_eq!(registered(&file, &names), [text(1, b"a_2.proto"), text(2, b"p"), text(3, b"c_2.proto"), vec![0x50, 0]].concat());
+        assert_eq!(
+            registered(&file, &names),
+            [text(1, b"a_2.proto"), text(2, b"p"), text(3, b"c_2.proto"), vec![0x50, 0]].concat()
+        );
     }
 
     #[test]

@@ -16,14 +16,16 @@ impl<'a> Comments<'a> {
     /// The comments before and behind an element; no lines, where it has none.
     pub(super) fn docstring(&self, path: &[i32], indent: &str) -> Vec<String> {
         let Some(location) = self.0.get(path) else { return Vec::new() };
-        let comments = [&location.leading_comments, &location.trailing_comments].into_iter().flatten();
+        let comments =
+            [&location.leading_comments, &location.trailing_comments].into_iter().flatten();
         docstring(&comments.map(|comment| plain(comment)).collect::<Vec<_>>().join("\n\n"), indent)
     }
 }
 
 /// A comment without the blank that follows each comment mark.
 fn plain(comment: &str) -> String {
-    let lines = comment.trim_end().lines().map(|line| line.strip_prefix(' ').unwrap_or(line).trim_end());
+    let lines =
+        comment.trim_end().lines().map(|line| line.strip_prefix(' ').unwrap_or(line).trim_end());
     lines.collect::<Vec<_>>().join("\n")
 }
 
@@ -33,14 +35,18 @@ fn docstring(text: &str, indent: &str) -> Vec<String> {
     let would_end_it = text.contains("\"\"\"") || text.ends_with('"');
     let text = if would_end_it { text.replace('"', "\\\"") } else { text };
     let lines: Vec<&str> = text.lines().collect();
-    let place = |line: &str| if line.is_empty() { String::new() } else { format!("{indent}{line}") };
+    let place =
+        |line: &str| if line.is_empty() { String::new() } else { format!("{indent}{line}") };
     match lines.as_slice() {
         [] => Vec::new(),
         [line] if line.trim().is_empty() => Vec::new(),
         [line] => vec![format!("{indent}\"\"\"{line}\"\"\"")],
         [first, rest @ ..] => {
             let head = format!("{indent}\"\"\"{first}");
-            std::iter::once(head).chain(rest.iter().map(|line| place(line))).chain([format!("{indent}\"\"\"")]).collect()
+            std::iter::once(head)
+                .chain(rest.iter().map(|line| place(line)))
+                .chain([format!("{indent}\"\"\"")])
+                .collect()
         }
     }
 }

@@ -1,7 +1,9 @@
-//! The files of an output as protobuf's pool of descriptors takes them: each name once, and each type in one file.
+//! The files of an output as protobuf's pool of descriptors takes them: each name once, and each
+//! type in one file.
 //!
-//! Contracts come from different folders, so one definition may be in two files, and one file's name may stand for two. Of the first the
-//! file stays that has all of the other; the second get names that differ.
+//! Contracts come from different folders, so one definition may be in two files, and one file's
+//! name may stand for two. Of the first the file stays that has all of the other; the second get
+//! names that differ.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -53,33 +55,51 @@ impl Files {
             }
             wholes.push(whole);
         }
-        let stands_for = definitions(&wholes.iter().map(|whole| &whole.proto).collect::<Vec<_>>(), diagnostics)?;
+        let stands_for =
+            definitions(&wholes.iter().map(|whole| &whole.proto).collect::<Vec<_>>(), diagnostics)?;
         let kept: Vec<usize> = (0..wholes.len()).filter(|at| stands_for[*at] == *at).collect();
-        let registered: Vec<String> = linked.files.iter().map(|file| registered_name(&file.name, &file.path)).collect();
+        let registered: Vec<String> =
+            linked.files.iter().map(|file| registered_name(&file.name, &file.path)).collect();
         let (mut all, mut taken) = (Vec::with_capacity(kept.len()), BTreeSet::new());
         for at in &kept {
             let (file, proto) = (&linked.files[*at], wholes[*at].proto.clone());
             let built_in = BUILT_IN.contains(&file.name.as_str());
             let mut imports: Vec<usize> = Vec::new();
-            for import in file.imports.iter().map(|import| stands_for[*import]).filter(|import| import != at) {
+            for import in
+                file.imports.iter().map(|import| stands_for[*import]).filter(|import| import != at)
+            {
                 if !imports.contains(&import) {
                     imports.push(import);
                 }
             }
-            let public = proto.public_dependency.iter().filter_map(|place| proto.dependency.get(usize::try_from(*place).ok()?));
+            let public = proto
+                .public_dependency
+                .iter()
+                .filter_map(|place| proto.dependency.get(usize::try_from(*place).ok()?));
             let public: Vec<usize> = public
-                .filter_map(|name| file.imports.iter().find(|import| linked.files[**import].name == *name))
+                .filter_map(|name| {
+                    file.imports.iter().find(|import| linked.files[**import].name == *name)
+                })
                 .map(|import| stands_for[*import])
                 .filter(|import| imports.contains(import))
                 .collect();
             let names = descriptor::Names {
                 own: &registered[*at],
                 imports: imports.iter().map(|import| registered[*import].as_str()).collect(),
-                public: public.iter().filter_map(|public| imports.iter().position(|import| import == public)).collect(),
+                public: public
+                    .iter()
+                    .filter_map(|public| imports.iter().position(|import| import == public))
+                    .collect(),
             };
-            let bytes = if built_in { Vec::new() } else { descriptor::registered(&wholes[*at].descriptor, &names) };
+            let bytes = if built_in {
+                Vec::new()
+            } else {
+                descriptor::registered(&wholes[*at].descriptor, &names)
+            };
             let module = free_module(&file.path, built_in, &mut taken);
-            let place = |of: Vec<usize>| of.into_iter().filter_map(|at| kept.binary_search(&at).ok()).collect();
+            let place = |of: Vec<usize>| {
+                of.into_iter().filter_map(|at| kept.binary_search(&at).ok()).collect()
+            };
             all.push(File {
                 proto,
                 registered: registered[*at].clone(),
@@ -114,7 +134,11 @@ impl Files {
 
 /// The file's own name, unless another package has a file of that name.
 fn registered_name(name: &str, path: &str) -> String {
-    if name.strip_suffix(".proto").unwrap_or(name) == path { name.to_owned() } else { format!("{path}.proto") }
+    if name.strip_suffix(".proto").unwrap_or(name) == path {
+        name.to_owned()
+    } else {
+        format!("{path}.proto")
+    }
 }
 
 /// A module that no other file has, also where a file system ignores case.
@@ -123,20 +147,26 @@ fn free_module(path: &str, built_in: bool, taken: &mut BTreeSet<String>) -> Modu
     if built_in {
         return module;
     }
-    let mut wishes = std::iter::once(module.clone()).chain((2..).map(|number| module.numbered(number)));
+    let mut wishes =
+        std::iter::once(module.clone()).chain((2..).map(|number| module.numbered(number)));
     wishes.find(|wish| taken.insert(wish.path().to_lowercase())).expect("the counter is endless")
 }
 
 /// For each file the one that stands for it: itself, or one that has all of its types.
-fn definitions(files: &[&FileDescriptorProto], diagnostics: &mut Diagnostics) -> Option<Vec<usize>> {
+fn definitions(
+    files: &[&FileDescriptorProto],
+    diagnostics: &mut Diagnostics,
+) -> Option<Vec<usize>> {
     let mut stands_for: Vec<usize> = (0..files.len()).collect();
     let mut defined: HashMap<String, usize> = HashMap::new();
     let mut is_right = true;
     // What protobuf brings itself counts before any copy.
-    let (own, others): (Vec<usize>, Vec<usize>) = (0..files.len()).partition(|at| BUILT_IN.contains(&files[*at].name()));
+    let (own, others): (Vec<usize>, Vec<usize>) =
+        (0..files.len()).partition(|at| BUILT_IN.contains(&files[*at].name()));
     for at in own.into_iter().chain(others) {
         let (file, names) = (files[at], top_level_names(files[at]));
-        let rivals: BTreeMap<usize, &String> = names.iter().filter_map(|name| Some((*defined.get(name)?, name))).collect();
+        let rivals: BTreeMap<usize, &String> =
+            names.iter().filter_map(|name| Some((*defined.get(name)?, name))).collect();
         if let Some(rival) = rivals.keys().find(|rival| linked::holds(files[**rival], file)) {
             stands_for[at] = *rival;
             continue;
@@ -148,8 +178,12 @@ fn definitions(files: &[&FileDescriptorProto], diagnostics: &mut Diagnostics) ->
             }
             is_right = false;
             let (first, second) = (files[rival].name(), file.name());
-            let message = format!("{name} is defined in {first} and in {second}, and protobuf takes it from one file only in Python");
-            let help = "define it in a file of its own that both import, or make an output for each with `queues`";
+            let message = format!(
+                "{name} is defined in {first} and in {second}, and protobuf takes it from one \
+                 file only in Python"
+            );
+            let help = "define it in a file of its own that both import, or make an output for \
+                each with `queues`";
             diagnostics.push(Diagnostic::error(message).help(help));
         }
         defined.extend(names.into_iter().map(|name| (name, at)));
@@ -161,13 +195,23 @@ fn definitions(files: &[&FileDescriptorProto], diagnostics: &mut Diagnostics) ->
 pub(super) fn top_level_names(file: &FileDescriptorProto) -> Vec<String> {
     let messages = file.message_type.iter().map(|message| message.name());
     let enums = file.enum_type.iter().map(|enumeration| enumeration.name());
-    let values = file.enum_type.iter().flat_map(|enumeration| enumeration.value.iter().map(|value| value.name()));
+    let values = file
+        .enum_type
+        .iter()
+        .flat_map(|enumeration| enumeration.value.iter().map(|value| value.name()));
     let services = file.service.iter().map(|service| service.name());
     let extensions = file.extension.iter().map(|extension| extension.name());
-    messages.chain(enums).chain(values).chain(services).chain(extensions).map(|name| qualified(file.package(), name)).collect()
+    messages
+        .chain(enums)
+        .chain(values)
+        .chain(services)
+        .chain(extensions)
+        .map(|name| qualified(file.package(), name))
+        .collect()
 }
 
-/// Names become code, and descriptor sets come from anywhere: a name that no .proto can hold is refused.
+/// Names become code, and descriptor sets come from anywhere: a name that no .proto can hold is
+/// refused.
 fn check_names(file: &FileDescriptorProto, diagnostics: &mut Diagnostics) -> bool {
     let mut names: Vec<&str> = file.package().split('.').filter(|part| !part.is_empty()).collect();
     let mut open: Vec<&DescriptorProto> = file.message_type.iter().collect();
@@ -188,7 +232,11 @@ fn check_names(file: &FileDescriptorProto, diagnostics: &mut Diagnostics) -> boo
     let bad = names.into_iter().find(|name| !names::is_protobuf_name(name));
     if let Some(bad) = bad {
         let message = format!("{bad:?} is not a valid name in protobuf");
-        diagnostics.push(Diagnostic::error(message).at(file.name(), None).help("make the descriptor set with protoc or buf"));
+        diagnostics.push(
+            Diagnostic::error(message)
+                .at(file.name(), None)
+                .help("make the descriptor set with protoc or buf"),
+        );
     }
     bad.is_none()
 }

@@ -1,8 +1,10 @@
-//! Python: messages as protoc's Python code makes them, their types for checkers and editors, typed clients, and the runtime beside them.
+//! Python: messages as protoc's Python code makes them, their types for checkers and editors, typed
+//! clients, and the runtime beside them.
 //!
-//! protobuf makes the classes when the program starts, from descriptors: whole files are emitted (`ir::linked`), and all descriptors of an
-//! output stand in one module, which registers them together ([`files`]). Names are settled in [`names`] and [`types`]; [`stub`] and
-//! [`clients`] fill the views. The runtime is plain source that is copied, or a package.
+//! protobuf makes the classes when the program starts, from descriptors: whole files are emitted
+//! (`ir::linked`), and all descriptors of an output stand in one module, which registers them
+//! together ([`files`]). Names are settled in [`names`] and [`types`]; [`stub`] and [`clients`]
+//! fill the views. The runtime is plain source that is copied, or a package.
 
 mod clients;
 mod descriptor;
@@ -29,7 +31,8 @@ use files::Files;
 use types::Types;
 
 /// What the class of all queues has beside them.
-pub(crate) const RESERVED: Reserved = Reserved { members: &["client", "close", "connect"], prefixes: &[] };
+pub(crate) const RESERVED: Reserved =
+    Reserved { members: &["client", "close", "connect"], prefixes: &[] };
 
 /// Emits the whole tree. Errors and warnings go to `diagnostics`.
 pub(crate) fn lower(
@@ -53,7 +56,8 @@ pub(crate) fn lower(
         output.put("_pool.py", python::pool());
     }
     if schema.has_client {
-        let (asynchronous, blocking) = clients::views(&schema.contracts, clients, &files, &types, runtime);
+        let (asynchronous, blocking) =
+            clients::views(&schema.contracts, clients, &files, &types, runtime);
         output.put("__init__.py", asynchronous.text());
         output.put("sync.py", blocking.text());
         if runtime == Runtime::Copy {
@@ -101,7 +105,10 @@ fn messages(files: &Files, types: &Types, at: usize) -> MessagesFile {
         registered: file.registered.clone(),
         imports,
         root: to_root,
-        aliases: types.found_otherwise(at).map(|(name, expression)| format!("{name} = {expression}")).collect(),
+        aliases: types
+            .found_otherwise(at)
+            .map(|(name, expression)| format!("{name} = {expression}"))
+            .collect(),
     }
 }
 
@@ -129,7 +136,10 @@ fn descriptors(files: &Files) -> DescriptorsFile {
             imports.push(file.module.import_as("", &alias));
             needed.push(format!("{alias}.DESCRIPTOR"));
         } else {
-            own.push(DescriptorView { name: file.registered.clone(), bytes: descriptor::literal(&file.descriptor) });
+            own.push(DescriptorView {
+                name: file.registered.clone(),
+                bytes: descriptor::literal(&file.descriptor),
+            });
         }
     }
     DescriptorsFile { imports, needed, files: own }

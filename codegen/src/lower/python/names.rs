@@ -2,9 +2,10 @@
 
 /// Words that are no names.
 const KEYWORDS: [&str; 35] = [
-    "False", "None", "True", "and", "as", "assert", "async", "await", "break", "class", "continue", "def", "del", "elif", "else", "except",
-    "finally", "for", "from", "global", "if", "import", "in", "is", "lambda", "nonlocal", "not", "or", "pass", "raise", "return", "try",
-    "while", "with", "yield",
+    "False", "None", "True", "and", "as", "assert", "async", "await", "break", "class", "continue",
+    "def", "del", "elif", "else", "except", "finally", "for", "from", "global", "if", "import",
+    "in", "is", "lambda", "nonlocal", "not", "or", "pass", "raise", "return", "try", "while",
+    "with", "yield",
 ];
 
 /// Folders of the output that are something else already.
@@ -25,7 +26,9 @@ pub(super) fn identifier(name: &str) -> String {
 
 /// A name as protobuf has it, which becomes code.
 pub(super) fn is_protobuf_name(name: &str) -> bool {
-    !name.is_empty() && !name.starts_with(|c: char| c.is_ascii_digit()) && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
+    !name.is_empty()
+        && !name.starts_with(|c: char| c.is_ascii_digit())
+        && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
 }
 
 /// The module of a .proto file.
@@ -38,7 +41,8 @@ pub(super) struct Module {
 }
 
 impl Module {
-    /// protoc's module of a file, `path` being the file's name without `.proto`. What no `import` statement could name is changed.
+    /// protoc's module of a file, `path` being the file's name without `.proto`. What no `import`
+    /// statement could name is changed.
     pub(super) fn of(path: &str, built_in: bool) -> Module {
         let mut parts: Vec<String> = format!("{path}_pb2").split(['/', '.']).map(part).collect();
         let is_taken = parts.len() > 1 && TAKEN_FOLDERS.contains(&parts[0].as_str());
@@ -77,7 +81,8 @@ impl Module {
         self.parts.iter().map(|part| part.replace('_', "__")).collect::<Vec<_>>().join("_dot_")
     }
 
-    /// The statement that imports it under that name; `to_root` are the dots that lead from there to the output folder.
+    /// The statement that imports it under that name; `to_root` are the dots that lead from there
+    /// to the output folder.
     pub(super) fn import_as(&self, to_root: &str, alias: &str) -> String {
         let (name, folders) = self.parts.split_last().expect("a module has a name");
         format!("from {} import {name} as {alias}", self.package(to_root, folders))
@@ -101,7 +106,8 @@ impl Module {
 
 /// A folder or a file's name as an identifier.
 fn part(text: &str) -> String {
-    let plain: String = text.chars().map(|c| if c.is_ascii_alphanumeric() { c } else { '_' }).collect();
+    let plain: String =
+        text.chars().map(|c| if c.is_ascii_alphanumeric() { c } else { '_' }).collect();
     if plain.is_empty() { "_".to_owned() } else { identifier(&plain) }
 }
 
@@ -130,7 +136,13 @@ mod tests {
         assert_eq!(order.alias(), "shop_dot_v1_dot_order__item__pb2");
         assert_eq!(order.import_as("...", "a"), "from ...shop.v1 import order_item_pb2 as a");
         assert_eq!(order.import_all("."), "from .shop.v1.order_item_pb2 import *");
-        assert_eq!(Module::of("money", false).import_as("..", "a"), "from .. import money_pb2 as a");
-        assert_eq!(Module::of("google/protobuf/any", true).import_as("..", "a"), "from google.protobuf import any_pb2 as a");
+        assert_eq!(
+            Module::of("money", false).import_as("..", "a"),
+            "from .. import money_pb2 as a"
+        );
+        assert_eq!(
+            Module::of("google/protobuf/any", true).import_as("..", "a"),
+            "from google.protobuf import any_pb2 as a"
+        );
     }
 }

@@ -1,4 +1,5 @@
-//! `..._pb2.pyi`: the types of a file's messages. protobuf makes the classes when the program starts, so type checkers and editors see this.
+//! `..._pb2.pyi`: the types of a file's messages. protobuf makes the classes when the program
+//! starts, so type checkers and editors see this.
 //!
 //! What Python cannot say, such as a field `from`, is left out: `getattr` and `setattr` reach it.
 
@@ -24,7 +25,8 @@ const MESSAGE_EXTENSION: i32 = 6;
 const FILE_SYNTAX: i32 = 12;
 
 /// What an enum's class has already.
-const ENUM_MEMBERS: [&str; 8] = ["DESCRIPTOR", "Name", "Value", "ValueType", "items", "keys", "mro", "values"];
+const ENUM_MEMBERS: [&str; 8] =
+    ["DESCRIPTOR", "Name", "Value", "ValueType", "items", "keys", "mro", "values"];
 
 /// Of how many oneofs a message tells which field belongs to which. Checkers give up on more.
 const OVERLOADS_MAX: usize = 16;
@@ -38,7 +40,10 @@ const IMPORTS: [(&str, &str); 9] = [
     ("", "from google.protobuf import descriptor as _descriptor"),
     ("_message.", "from google.protobuf import message as _message"),
     ("_containers.", "from google.protobuf.internal import containers as _containers"),
-    ("_enum_type_wrapper.", "from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper"),
+    (
+        "_enum_type_wrapper.",
+        "from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper",
+    ),
     ("_extension_dict.", "from google.protobuf.internal import extension_dict as _extension_dict"),
 ];
 
@@ -88,13 +93,20 @@ pub(super) fn view(files: &Files, types: &Types, at: usize) -> StubFile {
     let extensions = stub.extensions(&scope, &proto.extension, FILE_EXTENSION);
     items.extend((!extensions.is_empty()).then(|| extensions.join("\n")));
     items.append(&mut stub.hoisted);
-    items.extend(stub.renamed.iter().map(|name| format!("_here_{name}: _typing.TypeAlias = {name}")));
+    items.extend(
+        stub.renamed.iter().map(|name| format!("_here_{name}: _typing.TypeAlias = {name}")),
+    );
     let text = items.join("\n");
     let to_root = files.all[at].module.to_root();
-    let imports = IMPORTS.iter().filter(|(used, _)| text.contains(used)).map(|(_, statement)| (*statement).to_owned());
-    let public = files.all[at].public.iter().flat_map(|public| exported(files, types, *public, &to_root));
+    let imports = IMPORTS
+        .iter()
+        .filter(|(used, _)| text.contains(used))
+        .map(|(_, statement)| (*statement).to_owned());
+    let public =
+        files.all[at].public.iter().flat_map(|public| exported(files, types, *public, &to_root));
     let imports = imports.chain(stub.modules.into_values()).chain(public).collect();
-    let has_descriptor = !files::top_level_names(proto).contains(&qualified(proto.package(), "DESCRIPTOR"));
+    let has_descriptor =
+        !files::top_level_names(proto).contains(&qualified(proto.package(), "DESCRIPTOR"));
     StubFile { doc: stub.comments.docstring(&[FILE_SYNTAX], ""), imports, has_descriptor, items }
 }
 
@@ -102,12 +114,21 @@ pub(super) fn view(files: &Files, types: &Types, at: usize) -> StubFile {
 fn exported(files: &Files, types: &Types, at: usize, to_root: &str) -> Vec<String> {
     let File { proto, module, public, .. } = &files.all[at];
     let class = |name: &str| types.get(&qualified(proto.package(), name)).map(|of| of.path.clone());
-    let mut names: Vec<String> = proto.message_type.iter().filter_map(|message| class(message.name())).collect();
+    let mut names: Vec<String> =
+        proto.message_type.iter().filter_map(|message| class(message.name())).collect();
     for enumeration in &proto.enum_type {
         names.extend(class(enumeration.name()));
-        names.extend(enumeration.value.iter().map(|value| value.name().to_owned()).filter(|name| !is_keyword(name)));
+        names.extend(
+            enumeration
+                .value
+                .iter()
+                .map(|value| value.name().to_owned())
+                .filter(|name| !is_keyword(name)),
+        );
     }
-    for extension in proto.extension.iter().map(|extension| extension.name()).filter(|name| !is_keyword(name)) {
+    for extension in
+        proto.extension.iter().map(|extension| extension.name()).filter(|name| !is_keyword(name))
+    {
         names.extend([extension.to_owned(), format!("{}_FIELD_NUMBER", extension.to_uppercase())]);
     }
     let own = names.iter().map(|name| module.import_name(to_root, name));
@@ -163,7 +184,12 @@ impl<'a> Stub<'a> {
     }
 
     /// The texts of enums and messages that stand beside each other.
-    fn types_of(&mut self, scope: &Scope<'_>, messages: &[DescriptorProto], enums: &[EnumDescriptorProto]) -> Vec<String> {
+    fn types_of(
+        &mut self,
+        scope: &Scope<'_>,
+        messages: &[DescriptorProto],
+        enums: &[EnumDescriptorProto],
+    ) -> Vec<String> {
         let (message_field, enum_field) = match scope.message {
             None => (locations::FILE_MESSAGE, locations::FILE_ENUM),
             Some(_) => (locations::MESSAGE_NESTED, locations::MESSAGE_ENUM),
@@ -174,7 +200,9 @@ impl<'a> Stub<'a> {
             let text = self.enumeration(scope, &path, enumeration);
             self.put(scope, enumeration.name(), text, &mut items);
         }
-        for (at, message) in messages.iter().enumerate().filter(|(_, message)| !is_map_entry(message)) {
+        for (at, message) in
+            messages.iter().enumerate().filter(|(_, message)| !is_map_entry(message))
+        {
             let path = [scope.path, &[message_field, locations::index(at)]].concat();
             let text = self.message(scope, &path, message);
             self.put(scope, message.name(), text, &mut items);
@@ -183,7 +211,10 @@ impl<'a> Stub<'a> {
     }
 
     fn put(&mut self, scope: &Scope<'_>, name: &str, text: String, items: &mut Vec<String>) {
-        let is_hoisted = self.types.get(&qualified(scope.full_name, name)).is_some_and(|of| of.found_by.is_some());
+        let is_hoisted = self
+            .types
+            .get(&qualified(scope.full_name, name))
+            .is_some_and(|of| of.found_by.is_some());
         match scope.message {
             Some(_) if is_hoisted => self.hoisted.push(text),
             Some(_) => items.push(indented(&text)),
@@ -191,27 +222,51 @@ impl<'a> Stub<'a> {
         }
     }
 
-    fn enumeration(&mut self, scope: &Scope<'_>, path: &[i32], enumeration: &EnumDescriptorProto) -> String {
-        let of = self.types.get(&qualified(scope.full_name, enumeration.name())).expect("every type was entered");
-        let (outer, name) = of.path.rsplit_once('.').map_or((None, of.path.as_str()), |(outer, name)| (Some(outer), name));
+    fn enumeration(
+        &mut self,
+        scope: &Scope<'_>,
+        path: &[i32],
+        enumeration: &EnumDescriptorProto,
+    ) -> String {
+        let of = self
+            .types
+            .get(&qualified(scope.full_name, enumeration.name()))
+            .expect("every type was entered");
+        let (outer, name) = of
+            .path
+            .rsplit_once('.')
+            .map_or((None, of.path.as_str()), |(outer, name)| (Some(outer), name));
         let scope_text = match (outer, scope.message) {
             (Some(_), Some(message)) => format!("{}.", self.reference(message)),
             _ => String::new(),
         };
-        let values: Vec<(usize, &str)> =
-            enumeration.value.iter().map(|value| value.name()).enumerate().filter(|(_, name)| !is_keyword(name)).collect();
+        let values: Vec<(usize, &str)> = enumeration
+            .value
+            .iter()
+            .map(|value| value.name())
+            .enumerate()
+            .filter(|(_, name)| !is_keyword(name))
+            .collect();
         // In a message the values stand beside the enum, also when the enum itself does not.
-        let is_free = |name: &str| scope.message.is_none() || (of.found_by.is_none() && !MESSAGE_MEMBERS.contains(&name));
+        let is_free = |name: &str| {
+            scope.message.is_none() || (of.found_by.is_none() && !MESSAGE_MEMBERS.contains(&name))
+        };
         let value = |(at, name): &(usize, &str)| ValueStub {
             name: (*name).to_owned(),
-            doc: self.comments.docstring(&[path, &[locations::ENUM_VALUE, locations::index(*at)]].concat(), ""),
+            doc: self
+                .comments
+                .docstring(&[path, &[locations::ENUM_VALUE, locations::index(*at)]].concat(), ""),
         };
         EnumStub {
             name: name.to_owned(),
             scope: scope_text,
             doc: self.comments.docstring(path, "    "),
             values: values.iter().filter(|(_, name)| is_free(name)).map(value).collect(),
-            members: values.iter().filter(|(_, name)| !ENUM_MEMBERS.contains(name)).map(|(_, name)| (*name).to_owned()).collect(),
+            members: values
+                .iter()
+                .filter(|(_, name)| !ENUM_MEMBERS.contains(name))
+                .map(|(_, name)| (*name).to_owned())
+                .collect(),
             int: self.builtin("int"),
             metaclass: self.builtin("type"),
         }
@@ -224,10 +279,17 @@ impl<'a> Stub<'a> {
         let inner = Scope { full_name: &full_name, path, message: Some(of) };
         let nested = self.types_of(&inner, &message.nested_type, &message.enum_type);
         let (int, property) = (self.builtin("int"), self.builtin("property"));
-        let constants: BTreeSet<String> = message.field.iter().map(|field| field.name().to_uppercase() + "_FIELD_NUMBER").collect();
-        let mut fields: Vec<String> = constants.into_iter().map(|name| format!("    {name}: {int}")).collect();
+        let constants: BTreeSet<String> = message
+            .field
+            .iter()
+            .map(|field| field.name().to_uppercase() + "_FIELD_NUMBER")
+            .collect();
+        let mut fields: Vec<String> =
+            constants.into_iter().map(|name| format!("    {name}: {int}")).collect();
         let mut parameters = Vec::new();
-        for (at, field) in message.field.iter().enumerate().filter(|(_, field)| !is_keyword(field.name())) {
+        for (at, field) in
+            message.field.iter().enumerate().filter(|(_, field)| !is_keyword(field.name()))
+        {
             let types = self.field_types(message, field);
             let name = field.name();
             parameters.push(format!("{name}: {} | None", types.given));
@@ -242,20 +304,32 @@ impl<'a> Stub<'a> {
             }
             let doc = self.comments.docstring(&path, "        ");
             fields.push(format!("    @{property}"));
-            fields.push(format!("    def {name}(self) -> {}:{}", types.held, if doc.is_empty() { " ..." } else { "" }));
+            fields.push(format!(
+                "    def {name}(self) -> {}:{}",
+                types.held,
+                if doc.is_empty() { " ..." } else { "" }
+            ));
             fields.extend(doc);
             if let Some(plain) = types.plain {
                 fields.push(format!("    @{name}.setter"));
                 fields.push(format!("    def {name}(self, value: {plain}) -> None: ..."));
             }
         }
-        fields.extend(self.extensions(&inner, &message.extension, MESSAGE_EXTENSION).into_iter().map(|line| indented(&line)));
+        fields.extend(
+            self.extensions(&inner, &message.extension, MESSAGE_EXTENSION)
+                .into_iter()
+                .map(|line| indented(&line)),
+        );
         MessageStub {
             name: of.path.rsplit('.').next().unwrap_or_default().to_owned(),
             doc: self.comments.docstring(path, "    "),
             nested,
             fields,
-            receiver: if message.field.iter().any(|field| field.name() == "self") { "_self" } else { "self" },
+            receiver: if message.field.iter().any(|field| field.name() == "self") {
+                "_self"
+            } else {
+                "self"
+            },
             parameters,
             methods: self.methods(message),
         }
@@ -270,33 +344,56 @@ impl<'a> Stub<'a> {
         };
         let fields_of = |at: usize| -> Vec<&str> {
             // An optional field is in a oneof of its own, of which the schema does not speak.
-            let is_in = |field: &&FieldDescriptorProto| !field.proto3_optional() && field.oneof_index == Some(locations::index(at));
+            let is_in = |field: &&FieldDescriptorProto| {
+                !field.proto3_optional() && field.oneof_index == Some(locations::index(at))
+            };
             message.field.iter().filter(is_in).map(|field| field.name()).collect()
         };
-        let oneofs = message.oneof_decl.iter().enumerate().map(|(at, oneof)| (oneof.name(), fields_of(at)));
-        let oneofs: Vec<(&str, Vec<&str>)> = oneofs.filter(|(_, fields)| !fields.is_empty()).collect();
+        let oneofs =
+            message.oneof_decl.iter().enumerate().map(|(at, oneof)| (oneof.name(), fields_of(at)));
+        let oneofs: Vec<(&str, Vec<&str>)> =
+            oneofs.filter(|(_, fields)| !fields.is_empty()).collect();
         let groups = || oneofs.iter().map(|(name, _)| *name);
-        let present: Vec<&str> =
-            message.field.iter().filter(|field| self.has_presence(field)).map(|field| field.name()).chain(groups()).collect();
-        let all: Vec<&str> = message.field.iter().map(|field| field.name()).chain(groups()).collect();
+        let present: Vec<&str> = message
+            .field
+            .iter()
+            .filter(|field| self.has_presence(field))
+            .map(|field| field.name())
+            .chain(groups())
+            .collect();
+        let all: Vec<&str> =
+            message.field.iter().map(|field| field.name()).chain(groups()).collect();
         let (boolean, mut methods) = (self.builtin("bool"), Vec::new());
         if !present.is_empty() {
-            methods.push(format!("    def HasField(self, field_name: {}) -> {boolean}: ...", literal(&present)));
+            methods.push(format!(
+                "    def HasField(self, field_name: {}) -> {boolean}: ...",
+                literal(&present)
+            ));
         }
         if !all.is_empty() {
-            methods.push(format!("    def ClearField(self, field_name: {}) -> None: ...", literal(&all)));
+            methods.push(format!(
+                "    def ClearField(self, field_name: {}) -> None: ...",
+                literal(&all)
+            ));
         }
         if oneofs.len() > OVERLOADS_MAX {
-            let (names, fields): (Vec<&str>, Vec<&[&str]>) = oneofs.iter().map(|(name, fields)| (*name, fields.as_slice())).unzip();
+            let (names, fields): (Vec<&str>, Vec<&[&str]>) =
+                oneofs.iter().map(|(name, fields)| (*name, fields.as_slice())).unzip();
             let (names, fields) = (literal(&names), literal(&fields.concat()));
-            methods.push(format!("    def WhichOneof(self, oneof_group: {names}) -> {fields} | None: ..."));
+            methods.push(format!(
+                "    def WhichOneof(self, oneof_group: {names}) -> {fields} | None: ..."
+            ));
             return methods;
         }
         for (name, fields) in &oneofs {
             if oneofs.len() > 1 {
                 methods.push("    @_typing.overload".to_owned());
             }
-            methods.push(format!("    def WhichOneof(self, oneof_group: {}) -> {} | None: ...", literal(&[name]), literal(fields)));
+            methods.push(format!(
+                "    def WhichOneof(self, oneof_group: {}) -> {} | None: ...",
+                literal(&[name]),
+                literal(fields)
+            ));
         }
         methods
     }
@@ -304,37 +401,67 @@ impl<'a> Stub<'a> {
     fn has_presence(&self, field: &FieldDescriptorProto) -> bool {
         let is_message = matches!(field.r#type(), Kind::Message | Kind::Group);
         let is_proto3 = self.file().proto.syntax() == "proto3";
-        field.label() != Label::Repeated && (is_message || field.oneof_index.is_some() || field.proto3_optional() || !is_proto3)
+        field.label() != Label::Repeated
+            && (is_message || field.oneof_index.is_some() || field.proto3_optional() || !is_proto3)
     }
 
     /// The lines of extensions: what finds them, and their numbers.
-    fn extensions(&mut self, scope: &Scope<'_>, extensions: &[FieldDescriptorProto], field: i32) -> Vec<String> {
+    fn extensions(
+        &mut self,
+        scope: &Scope<'_>,
+        extensions: &[FieldDescriptorProto],
+        field: i32,
+    ) -> Vec<String> {
         let int = self.builtin("int");
         let mut lines = Vec::new();
-        for (at, extension) in extensions.iter().enumerate().filter(|(_, extension)| !is_keyword(extension.name())) {
+        for (at, extension) in
+            extensions.iter().enumerate().filter(|(_, extension)| !is_keyword(extension.name()))
+        {
             let Some(extended) = self.types.get(extension.extendee()) else { continue };
-            let (extended, held) = (self.reference(extended), self.field_types(&DescriptorProto::default(), extension).held);
+            let (extended, held) = (
+                self.reference(extended),
+                self.field_types(&DescriptorProto::default(), extension).held,
+            );
             lines.push(format!("{}_FIELD_NUMBER: {int}", extension.name().to_uppercase()));
-            lines.push(format!("{}: _extension_dict._ExtensionFieldDescriptor[{extended}, {held}]", extension.name()));
-            lines.extend(self.comments.docstring(&[scope.path, &[field, locations::index(at)]].concat(), ""));
+            lines.push(format!(
+                "{}: _extension_dict._ExtensionFieldDescriptor[{extended}, {held}]",
+                extension.name()
+            ));
+            lines.extend(
+                self.comments.docstring(&[scope.path, &[field, locations::index(at)]].concat(), ""),
+            );
         }
         lines
     }
 
-    fn field_types(&mut self, message: &DescriptorProto, field: &FieldDescriptorProto) -> FieldTypes {
+    fn field_types(
+        &mut self,
+        message: &DescriptorProto,
+        field: &FieldDescriptorProto,
+    ) -> FieldTypes {
         if let Some(entry) = map_entry(message, field) {
             let part = |number: i32| entry.field.iter().find(|field| field.number() == number);
             if let (Some(key), Some(value)) = (part(1), part(2)) {
                 let map = if is_message(value) { "MessageMap" } else { "ScalarMap" };
                 let (key, value) = (self.element(key), self.element(value));
-                let (held, given) = (format!("_containers.{map}[{key}, {value}]"), format!("_abc.Mapping[{key}, {value}]"));
+                let (held, given) = (
+                    format!("_containers.{map}[{key}, {value}]"),
+                    format!("_abc.Mapping[{key}, {value}]"),
+                );
                 return FieldTypes { held, given, can_be_set: false, plain: None };
             }
         }
         let element = self.element(field);
         if field.label() == Label::Repeated {
-            let container = if is_message(field) { "RepeatedCompositeFieldContainer" } else { "RepeatedScalarFieldContainer" };
-            let (held, given) = (format!("_containers.{container}[{element}]"), format!("_abc.Iterable[{element}]"));
+            let container = if is_message(field) {
+                "RepeatedCompositeFieldContainer"
+            } else {
+                "RepeatedScalarFieldContainer"
+            };
+            let (held, given) = (
+                format!("_containers.{container}[{element}]"),
+                format!("_abc.Iterable[{element}]"),
+            );
             return FieldTypes { held, given, can_be_set: false, plain: None };
         }
         let plain = match field.type_name() {
@@ -350,7 +477,9 @@ impl<'a> Stub<'a> {
     fn element(&mut self, field: &FieldDescriptorProto) -> String {
         let builtin = match field.r#type() {
             Kind::Message | Kind::Group | Kind::Enum => {
-                let Some(of) = self.types.get(field.type_name()) else { return "_typing.Any".to_owned() };
+                let Some(of) = self.types.get(field.type_name()) else {
+                    return "_typing.Any".to_owned();
+                };
                 let suffix = if field.r#type() == Kind::Enum { ".ValueType" } else { "" };
                 return self.reference(of) + suffix;
             }
@@ -383,12 +512,21 @@ fn is_map_entry(message: &DescriptorProto) -> bool {
 }
 
 /// The message of a map's entries, if the field is a map.
-fn map_entry<'m>(message: &'m DescriptorProto, field: &FieldDescriptorProto) -> Option<&'m DescriptorProto> {
+fn map_entry<'m>(
+    message: &'m DescriptorProto,
+    field: &FieldDescriptorProto,
+) -> Option<&'m DescriptorProto> {
     let name = field.type_name().rsplit('.').next().unwrap_or_default();
     let is_repeated_message = field.label() == Label::Repeated && field.r#type() == Kind::Message;
-    message.nested_type.iter().find(|nested| is_repeated_message && is_map_entry(nested) && nested.name() == name)
+    message
+        .nested_type
+        .iter()
+        .find(|nested| is_repeated_message && is_map_entry(nested) && nested.name() == name)
 }
 
 fn indented(text: &str) -> String {
-    text.lines().map(|line| if line.is_empty() { String::new() } else { format!("    {line}") }).collect::<Vec<_>>().join("\n")
+    text.lines()
+        .map(|line| if line.is_empty() { String::new() } else { format!("    {line}") })
+        .collect::<Vec<_>>()
+        .join("\n")
 }

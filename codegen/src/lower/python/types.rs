@@ -40,7 +40,8 @@ pub(super) struct Type {
     pub(super) file: usize,
     /// What the module calls it: `Order.Line`.
     pub(super) path: String,
-    /// Where Python cannot say its name: the expression that finds it. It then stands in the module, whatever message it is in.
+    /// Where Python cannot say its name: the expression that finds it. It then stands in the
+    /// module, whatever message it is in.
     pub(super) found_by: Option<String>,
 }
 
@@ -62,20 +63,36 @@ impl Types {
         self.0.get(full_name.trim_start_matches('.'))
     }
 
-    /// The types of a file that Python has another name for, and the expressions that find them, the outer ones first.
+    /// The types of a file that Python has another name for, and the expressions that find them,
+    /// the outer ones first.
     pub(super) fn found_otherwise(&self, file: usize) -> impl Iterator<Item = (&str, &str)> {
-        let mut found: Vec<(&str, &str)> =
-            self.0.values().filter(|of| of.file == file).filter_map(|of| Some((of.path.as_str(), of.found_by.as_deref()?))).collect();
+        let mut found: Vec<(&str, &str)> = self
+            .0
+            .values()
+            .filter(|of| of.file == file)
+            .filter_map(|of| Some((of.path.as_str(), of.found_by.as_deref()?)))
+            .collect();
         found.sort_by_key(|(path, _)| (path.len(), *path));
         found.into_iter()
     }
 
-    fn enter(&mut self, file: usize, scope: &str, parent: Option<&Type>, messages: &[DescriptorProto], enums: &[EnumDescriptorProto]) {
+    fn enter(
+        &mut self,
+        file: usize,
+        scope: &str,
+        parent: Option<&Type>,
+        messages: &[DescriptorProto],
+        enums: &[EnumDescriptorProto],
+    ) {
         for enumeration in enums {
-            self.0.insert(qualified(scope, enumeration.name()), place(file, parent, enumeration.name()));
+            self.0.insert(
+                qualified(scope, enumeration.name()),
+                place(file, parent, enumeration.name()),
+            );
         }
         for message in messages {
-            let (full_name, place) = (qualified(scope, message.name()), place(file, parent, message.name()));
+            let (full_name, place) =
+                (qualified(scope, message.name()), place(file, parent, message.name()));
             self.enter(file, &full_name, Some(&place), &message.nested_type, &message.enum_type);
             self.0.insert(full_name, place);
         }
@@ -86,9 +103,10 @@ fn place(file: usize, parent: Option<&Type>, name: &str) -> Type {
     let (path, found_by) = match parent {
         None if is_keyword(name) => (format!("{name}_"), Some(format!("_globals[\"{name}\"]"))),
         None => (name.to_owned(), None),
-        Some(parent) if is_keyword(name) || MESSAGE_MEMBERS.contains(&name) => {
-            (format!("{}_{name}_", parent.path.replace('.', "_")), Some(format!("_getattr({}, \"{name}\")", parent.path)))
-        }
+        Some(parent) if is_keyword(name) || MESSAGE_MEMBERS.contains(&name) => (
+            format!("{}_{name}_", parent.path.replace('.', "_")),
+            Some(format!("_getattr({}, \"{name}\")", parent.path)),
+        ),
         Some(parent) => (format!("{}.{name}", parent.path), None),
     };
     Type { file, path, found_by }

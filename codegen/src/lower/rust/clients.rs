@@ -1,4 +1,5 @@
-//! The clients: one typed member per queue, and one contract type each, laid out as the template's view.
+//! The clients: one typed member per queue, and one contract type each, laid out as the template's
+//! view.
 
 use qwerq_sdk_templates::outbox::OutboxMethod;
 use qwerq_sdk_templates::rust::{ClientsFile, QueueMember, RpcGroup, RpcMember};
@@ -17,18 +18,28 @@ pub(super) fn view(model: &ClientModel<'_>, names: &Names) -> ClientsFile {
     // `supers` leads from the module that names the type to the root module.
     let path = |full_name: &str, supers: &str| match names.path(full_name) {
         Some(path) => format!("{supers}{path}"),
-        None => messages::well_known(full_name).expect("every contract's types were found when the schema was resolved"),
+        None => messages::well_known(full_name)
+            .expect("every contract's types were found when the schema was resolved"),
     };
     let groups = groups(model, &|full_name: &str| path(full_name, "super::"));
     let members = model.members.iter().map(|Member { contract, words }| {
         let (queue, message) = (&contract.queue, &contract.message_type);
         let (handle, open, doc) = match (&contract.reply_type, &contract.result_type) {
-            (Some(reply), _) => ("::qwerq::Service", "service", format!("is called with `{message}` and replies with `{reply}`")),
-            (None, Some(result)) => ("::qwerq::ResultQueue", "result_queue", format!("carries `{message}` and has results of `{result}`")),
+            (Some(reply), _) => (
+                "::qwerq::Service",
+                "service",
+                format!("is called with `{message}` and replies with `{reply}`"),
+            ),
+            (None, Some(result)) => (
+                "::qwerq::ResultQueue",
+                "result_queue",
+                format!("carries `{message}` and has results of `{result}`"),
+            ),
             (None, None) => ("::qwerq::Queue", "queue", format!("carries `{message}`")),
         };
         let doc = format!("Queue `{queue}`, which {doc}.");
-        let types = std::iter::once(message).chain(contract.reply_type.as_ref().or(contract.result_type.as_ref()));
+        let types = std::iter::once(message)
+            .chain(contract.reply_type.as_ref().or(contract.result_type.as_ref()));
         let types: Vec<String> = types.map(|name| path(name, "super::")).collect();
         let result = |result: &String| {
             let name = assignment("const RESULT_TYPE: &'static str", &format!("{result:?}"));
@@ -42,8 +53,14 @@ pub(super) fn view(model: &ClientModel<'_>, names: &Names) -> ClientsFile {
             body: body(open, &contract_name),
             contract: contract_name,
             queue: contract.queue.clone(),
-            queue_constant: assignment("const QUEUE: &'static str", &format!("{:?}", contract.queue)),
-            message_type_constant: assignment("const MESSAGE_TYPE: &'static str", &format!("{:?}", contract.message_type)),
+            queue_constant: assignment(
+                "const QUEUE: &'static str",
+                &format!("{:?}", contract.queue),
+            ),
+            message_type_constant: assignment(
+                "const MESSAGE_TYPE: &'static str",
+                &format!("{:?}", contract.message_type),
+            ),
             message: assignment("type Message", &path(&contract.message_type, "super::super::")),
             version: contract.version,
             checks_rules: contract.checks_rules,
@@ -54,19 +71,29 @@ pub(super) fn view(model: &ClientModel<'_>, names: &Names) -> ClientsFile {
                 .as_ref()
                 .map(|reply| assignment("const REPLY_TYPE: &'static str", &format!("{reply:?}")))
                 .unwrap_or_default(),
-            reply: contract.reply_type.as_ref().map(|reply| assignment("type Reply", &path(reply, "super::super::"))).unwrap_or_default(),
+            reply: contract
+                .reply_type
+                .as_ref()
+                .map(|reply| assignment("type Reply", &path(reply, "super::super::")))
+                .unwrap_or_default(),
             result: contract.result_type.as_ref().map(result).unwrap_or_default(),
         }
     });
     let members = members.collect();
-    let declared = crate::groups::view(&model.groups, ident::snake, |words| ident::sanitize(&words.to_uppercase()));
-    let outbox = model.members.iter().filter(|member| member.has_outbox()).map(outbox_method).collect();
+    let declared = crate::groups::view(&model.groups, ident::snake, |words| {
+        ident::sanitize(&words.to_uppercase())
+    });
+    let outbox =
+        model.members.iter().filter(|member| member.has_outbox()).map(outbox_method).collect();
     ClientsFile { members, groups, declared, outbox }
 }
 
 fn outbox_method(Member { contract, words }: &Member<'_>) -> OutboxMethod {
     let contract_type = format!("contracts::{}", ident::camel(words));
-    OutboxMethod { queue: contract.queue.clone(), signature: signature(&ident::snake(words), "::qwerq::QueueOutbox", &[contract_type]) }
+    OutboxMethod {
+        queue: contract.queue.clone(),
+        signature: signature(&ident::snake(words), "::qwerq::QueueOutbox", &[contract_type]),
+    }
 }
 
 /// The rpcs of each service, with the types as `path` writes them.
@@ -75,7 +102,11 @@ fn groups(model: &ClientModel<'_>, path: &dyn Fn(&str) -> String) -> Vec<RpcGrou
         let Member { contract, words } = &model.members[rpc.member];
         RpcMember {
             doc: format!("Calls queue `{}` and waits for the reply, at most 30 s.", contract.queue),
-            signature: rpc_signature(&ident::snake(rpc.method), &path(&contract.message_type), &path(rpc.reply_type)),
+            signature: rpc_signature(
+                &ident::snake(rpc.method),
+                &path(&contract.message_type),
+                &path(rpc.reply_type),
+            ),
             body: rpc_body(&ident::camel(words)),
         }
     };
@@ -88,14 +119,19 @@ fn groups(model: &ClientModel<'_>, path: &dyn Fn(&str) -> String) -> Vec<RpcGrou
     model.services.iter().map(group).collect()
 }
 
-/// `pub async fn get_quote(&self, request: &A) -> Result<B, Error> {` as rustfmt breaks it, inside an `impl`.
+/// `pub async fn get_quote(&self, request: &A) -> Result<B, Error> {` as rustfmt breaks it, inside
+/// an `impl`.
 fn rpc_signature(method: &str, request: &str, reply: &str) -> Vec<String> {
     let returns = format!("-> ::core::result::Result<{reply}, ::qwerq::Error> {{");
     let line = format!("pub async fn {method}(&self, request: &{request}) {returns}");
     if 4 + line.len() <= layout::WIDTH {
         return vec![line];
     }
-    let mut lines = vec![format!("pub async fn {method}("), "    &self,".to_owned(), format!("    request: &{request},")];
+    let mut lines = vec![
+        format!("pub async fn {method}("),
+        "    &self,".to_owned(),
+        format!("    request: &{request},"),
+    ];
     if 4 + ") ".len() + returns.len() <= layout::WIDTH {
         lines.push(format!(") {returns}"));
     } else {
@@ -116,7 +152,12 @@ fn rpc_body(contract: &str) -> Vec<String> {
     if line.len() <= CHAIN_WIDTH {
         return vec![line];
     }
-    vec!["self.client".to_owned(), format!("    {open}"), "    .call(request)".to_owned(), "    .await".to_owned()]
+    vec![
+        "self.client".to_owned(),
+        format!("    {open}"),
+        "    .call(request)".to_owned(),
+        "    .await".to_owned(),
+    ]
 }
 
 /// `pub fn orders(&self) -> Handle<A, B> {` as rustfmt breaks it, inside an `impl`.
@@ -160,6 +201,8 @@ fn assignment(left: &str, right: &str) -> Vec<String> {
 
 /// The bytes in rows as rustfmt breaks them.
 fn fingerprint_rows(fingerprint: &[u8; 32]) -> Vec<String> {
-    let row = |bytes: &[u8]| bytes.iter().map(|byte| format!("0x{byte:02x}")).collect::<Vec<_>>().join(", ") + ",";
+    let row = |bytes: &[u8]| {
+        bytes.iter().map(|byte| format!("0x{byte:02x}")).collect::<Vec<_>>().join(", ") + ","
+    };
     fingerprint.chunks(14).map(row).collect()
 }

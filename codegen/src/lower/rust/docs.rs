@@ -1,4 +1,5 @@
-//! Schema comments as rustdoc takes them: what only looks like code must not become a test in the user's crate.
+//! Schema comments as rustdoc takes them: what only looks like code must not become a test in the
+//! user's crate.
 //!
 //! Comments are changed in the descriptor, before prost-build turns them into doc lines.
 
@@ -7,14 +8,17 @@ use prost_types::FileDescriptorProto;
 /// Rewrites every comment of the file.
 pub(super) fn tidy(file: &mut FileDescriptorProto) {
     for location in file.source_code_info.iter_mut().flat_map(|info| &mut info.location) {
-        for comment in [&mut location.leading_comments, &mut location.trailing_comments].into_iter().flatten() {
+        for comment in
+            [&mut location.leading_comments, &mut location.trailing_comments].into_iter().flatten()
+        {
             *comment = tidy_comment(comment);
         }
         location.leading_detached_comments.clear();
     }
 }
 
-/// Fences get a language that rustdoc does not run; indented code becomes fenced; no line ends in blanks.
+/// Fences get a language that rustdoc does not run; indented code becomes fenced; no line ends in
+/// blanks.
 fn tidy_comment(comment: &str) -> String {
     let mut out: Vec<String> = Vec::new();
     // The mark of the open fence, and the blanks that keep a line in the list item around it.
@@ -37,14 +41,19 @@ fn tidy_comment(comment: &str) -> String {
                 out.push(format!("{:1$}{text}", "", fence_blanks.max(*least)));
                 fence = None;
             } else {
-                let blanks = if text.is_empty() { 0 } else { (line.len() - text.len()).max(*least) };
+                let blanks =
+                    if text.is_empty() { 0 } else { (line.len() - text.len()).max(*least) };
                 out.push(format!("{:blanks$}{text}", ""));
             }
             continue;
         }
         if let Some((at, margin)) = indented {
             if text.is_empty() || indent >= at {
-                out.push(if text.is_empty() { String::new() } else { format!("{:margin$}{}", "", in_block(&line[at..])) });
+                out.push(if text.is_empty() {
+                    String::new()
+                } else {
+                    format!("{:margin$}{}", "", in_block(&line[at..]))
+                });
                 continue;
             }
             close_indented(&mut out, margin);
@@ -56,9 +65,13 @@ fn tidy_comment(comment: &str) -> String {
             continue;
         }
         if let Some(mark) = fence_mark(text) {
-            let info = Some(&text[mark.len()..]).filter(|info| is_other_language(info)).unwrap_or("text");
+            let info =
+                Some(&text[mark.len()..]).filter(|info| is_other_language(info)).unwrap_or("text");
             out.push(format!("{:fence_blanks$}{mark}{info}", ""));
-            fence = Some((mark.to_owned(), list.filter(|margin| indent >= *margin).map_or(0, |margin| margin + 1)));
+            fence = Some((
+                mark.to_owned(),
+                list.filter(|margin| indent >= *margin).map_or(0, |margin| margin + 1),
+            ));
             after_blank = false;
             continue;
         }
@@ -68,7 +81,8 @@ fn tidy_comment(comment: &str) -> String {
             out.push(format!("{:margin$}{}", "", &line[indent..]));
             continue;
         }
-        // An empty list item begins a list that the next line can put code into, so it becomes text.
+        // An empty list item begins a list that the next line can put code into, so it becomes
+        // text.
         if list_text(&format!("{text} ")) == Some(text.len() + 1) {
             let (before, sign) = line.split_at(line.len() - 1);
             out.push(format!("{before}\\{sign}"));
@@ -101,15 +115,24 @@ fn tidy_comment(comment: &str) -> String {
 
 /// A line of indented code that does not close the fence that it gets.
 fn in_block(line: &str) -> String {
-    if line.trim_start().starts_with("```") { line.replacen('`', "\\`", 1) } else { line.to_owned() }
+    if line.trim_start().starts_with("```") {
+        line.replacen('`', "\\`", 1)
+    } else {
+        line.to_owned()
+    }
 }
 
-/// A line in which no code begins behind the marks of quotes and list items, by a fence or by five blanks.
+/// A line in which no code begins behind the marks of quotes and list items, by a fence or by five
+/// blanks.
 fn without_code(line: &str) -> String {
     let text = line.trim_start_matches(|c: char| c.is_ascii_digit() || " >-*+.)".contains(c));
     let mut marks = String::new();
     for c in line[..line.len() - text.len()].chars() {
-        if c != ' ' || !marks.strip_suffix("    ").is_some_and(|before| before.ends_with(['>', '-', '*', '+', '.', ')'])) {
+        if c != ' '
+            || !marks
+                .strip_suffix("    ")
+                .is_some_and(|before| before.ends_with(['>', '-', '*', '+', '.', ')']))
+        {
             marks.push(c);
         }
     }
@@ -124,10 +147,21 @@ fn fence_mark(text: &str) -> Option<&str> {
 
 /// Whether rustdoc takes what follows a fence for the name of a language that is not Rust.
 fn is_other_language(info: &str) -> bool {
-    const OF_RUSTDOC: [&str; 7] = ["should_panic", "no_run", "ignore", "compile_fail", "edition", "test_harness", "standalone_crate"];
-    let is_word =
-        info.starts_with(|c: char| c.is_ascii_alphabetic()) && info.chars().all(|c| c.is_ascii_alphanumeric() || "_+-#".contains(c));
-    is_word && !info.starts_with("rust") && !info.starts_with("E0") && !OF_RUSTDOC.iter().any(|word| info.starts_with(word))
+    const OF_RUSTDOC: [&str; 7] = [
+        "should_panic",
+        "no_run",
+        "ignore",
+        "compile_fail",
+        "edition",
+        "test_harness",
+        "standalone_crate",
+    ];
+    let is_word = info.starts_with(|c: char| c.is_ascii_alphabetic())
+        && info.chars().all(|c| c.is_ascii_alphanumeric() || "_+-#".contains(c));
+    is_word
+        && !info.starts_with("rust")
+        && !info.starts_with("E0")
+        && !OF_RUSTDOC.iter().any(|word| info.starts_with(word))
 }
 
 /// Ends a block of code before the blank lines that follow it.
@@ -156,7 +190,10 @@ mod tests {
     fn nothing_becomes_a_doc_test() {
         let cases = [
             (" Plain.  \n Second.\n", " Plain.\n Second."),
-            (" Like:\n\n     {\n       \"a\": 1\n     }\n\n After.", " Like:\n\n ```text\n {\n  \"a\": 1\n }\n ```\n\n After."),
+            (
+                " Like:\n\n     {\n       \"a\": 1\n     }\n\n After.",
+                " Like:\n\n ```text\n {\n  \"a\": 1\n }\n ```\n\n After.",
+            ),
             (" ```\n x\n ```\n", " ```text\n x\n ```"),
             (" ```rust\n x\n", " ```text\n x\n ```"),
             (" ```json\n {}\n ```", " ```json\n {}\n ```"),

@@ -1,4 +1,5 @@
-//! Rust identifiers, by the rules that prost-build names things by: what it will emit has to be known before it runs.
+//! Rust identifiers, by the rules that prost-build names things by: what it will emit has to be
+//! known before it runs.
 //!
 //! `messages::tests` compares these rules with prost-build's output.
 
@@ -6,9 +7,11 @@ use heck::{ToSnakeCase, ToUpperCamelCase};
 
 /// Keywords of every edition that may be written as `r#keyword`.
 const RAW_KEYWORDS: [&str; 47] = [
-    "abstract", "as", "async", "await", "become", "box", "break", "const", "continue", "do", "dyn", "else", "enum", "false", "final", "fn",
-    "for", "gen", "if", "impl", "in", "let", "loop", "macro", "match", "mod", "move", "mut", "override", "priv", "pub", "ref", "return",
-    "static", "struct", "trait", "true", "try", "type", "typeof", "unsafe", "unsized", "use", "virtual", "where", "while", "yield",
+    "abstract", "as", "async", "await", "become", "box", "break", "const", "continue", "do", "dyn",
+    "else", "enum", "false", "final", "fn", "for", "gen", "if", "impl", "in", "let", "loop",
+    "macro", "match", "mod", "move", "mut", "override", "priv", "pub", "ref", "return", "static",
+    "struct", "trait", "true", "try", "type", "typeof", "unsafe", "unsized", "use", "virtual",
+    "where", "while", "yield",
 ];
 
 /// Words that cannot be raw; they get an underscore behind.
@@ -37,7 +40,8 @@ pub(crate) fn camel(name: &str) -> String {
     sanitize(&name.to_upper_camel_case())
 }
 
-/// The identifier of an enum value: the enum's name is left out in front where an upper-case letter follows it.
+/// The identifier of an enum value: the enum's name is left out in front where an upper-case letter
+/// follows it.
 pub(crate) fn variant(enum_name: &str, value_name: &str) -> String {
     let value = camel(value_name);
     match value.strip_prefix(&camel(enum_name)) {

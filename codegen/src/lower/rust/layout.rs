@@ -1,12 +1,14 @@
-//! Prints the part of Rust that prost-build emits the way rustfmt leaves it, so that a user's `cargo fmt` changes nothing.
+//! Prints the part of Rust that prost-build emits the way rustfmt leaves it, so that a user's
+//! `cargo fmt` changes nothing.
 //!
-//! That part is small: modules, structs, enums and one shape of `impl`. Where a line cannot be made short enough rustfmt leaves an item
-//! as it is, whatever that is. Anything unforeseen is left to prettyplease.
+//! That part is small: modules, structs, enums and one shape of `impl`. Where a line cannot be made
+//! short enough rustfmt leaves an item as it is, whatever that is. Anything unforeseen is left to
+//! prettyplease.
 
 use quote::ToTokens;
 use syn::{
-    Arm, Attribute, Expr, Fields, GenericArgument, ImplItem, Item, ItemEnum, ItemImpl, ItemMod, ItemStruct, Meta, PathArguments, Stmt,
-    Type, Visibility, punctuated::Punctuated,
+    Arm, Attribute, Expr, Fields, GenericArgument, ImplItem, Item, ItemEnum, ItemImpl, ItemMod,
+    ItemStruct, Meta, PathArguments, Stmt, Type, Visibility, punctuated::Punctuated,
 };
 
 /// rustfmt's `max_width`.
@@ -55,7 +57,12 @@ impl Printer {
 
     /// What this printer does not know.
     fn foreign(&mut self, item: &Item) {
-        let file = syn::File { shebang: None, frontmatter: None, attrs: Vec::new(), items: vec![item.clone()] };
+        let file = syn::File {
+            shebang: None,
+            frontmatter: None,
+            attrs: Vec::new(),
+            items: vec![item.clone()],
+        };
         for line in prettyplease::unparse(&file).lines() {
             self.line(line);
         }
@@ -101,7 +108,10 @@ impl Printer {
         self.depth += 1;
         for field in &fields.named {
             self.attributes(&field.attrs)?;
-            self.field(&format!("{}{}:", visibility(&field.vis)?, field.ident.as_ref()?), &field.ty)?;
+            self.field(
+                &format!("{}{}:", visibility(&field.vis)?, field.ident.as_ref()?),
+                &field.ty,
+            )?;
         }
         self.depth -= 1;
         self.line("}");
@@ -133,7 +143,8 @@ impl Printer {
         }
     }
 
-    /// `pub name: Type,` in one line, with the type in the next, or with the type's arguments below each other.
+    /// `pub name: Type,` in one line, with the type in the next, or with the type's arguments below
+    /// each other.
     fn field(&mut self, head: &str, of: &Type) -> Option<()> {
         let flat = flat_type(of)?;
         let line = format!("{head} {flat},");
@@ -151,7 +162,8 @@ impl Printer {
         self.broken_type(&format!("{head} "), of, ",")
     }
 
-    /// A type in one line, or with its arguments below each other; `before` and `after` stand around it.
+    /// A type in one line, or with its arguments below each other; `before` and `after` stand
+    /// around it.
     fn type_lines(&mut self, before: &str, of: &Type, after: &str) -> Option<()> {
         let line = format!("{before}{}{after}", flat_type(of)?);
         if self.fits(&line, 0) {
@@ -249,14 +261,19 @@ impl Printer {
         self.depth += 1;
         for (at, inner) in item.items.iter().enumerate() {
             let ImplItem::Fn(function) = inner else { return None };
-            let [Stmt::Expr(Expr::Match(body), None)] = function.block.stmts.as_slice() else { return None };
+            let [Stmt::Expr(Expr::Match(body), None)] = function.block.stmts.as_slice() else {
+                return None;
+            };
             if at > 0 {
                 self.text.push('\n');
             }
             self.attributes(&function.attrs)?;
             let (head, value) = match function.sig.ident.to_string().as_str() {
                 "as_str_name" => ("pub fn as_str_name(&self) -> &'static str {", "match self {"),
-                "from_str_name" => ("pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {", "match value {"),
+                "from_str_name" => (
+                    "pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {",
+                    "match value {",
+                ),
                 _ => return None,
             };
             self.line(head);
@@ -291,7 +308,10 @@ impl Printer {
             self.line("{");
         }
         self.depth += 1;
-        let (left, value) = (format!("const {}: &'static str =", name.ident), name.expr.to_token_stream().to_string());
+        let (left, value) = (
+            format!("const {}: &'static str =", name.ident),
+            name.expr.to_token_stream().to_string(),
+        );
         let line = format!("{left} {value};");
         // A text too long for a line of its own stays where it is.
         let broken = !self.fits(&line, 0) && self.fits(&value, 5);
@@ -313,7 +333,9 @@ impl Printer {
         let pattern = arm.pat.to_token_stream().to_string().replace(" :: ", "::");
         let (value, attributes) = match &*arm.body {
             Expr::Call(call) => match call.args.first()? {
-                Expr::Path(path) => (format!("Some({})", flat_path(&path.path, true)?), path.attrs.as_slice()),
+                Expr::Path(path) => {
+                    (format!("Some({})", flat_path(&path.path, true)?), path.attrs.as_slice())
+                }
                 _ => return None,
             },
             Expr::Lit(literal) => (literal.to_token_stream().to_string(), [].as_slice()),
@@ -367,7 +389,10 @@ impl Printer {
         for attribute in attributes {
             match &attribute.meta {
                 Meta::NameValue(doc) if doc.path.is_ident("doc") => {
-                    let Expr::Lit(syn::ExprLit { lit: syn::Lit::Str(text), .. }) = &doc.value else { return None };
+                    let Expr::Lit(syn::ExprLit { lit: syn::Lit::Str(text), .. }) = &doc.value
+                    else {
+                        return None;
+                    };
                     for line in text.value().split('\n') {
                         self.line(&format!("///{}", line.trim_end()));
                     }
@@ -375,7 +400,9 @@ impl Printer {
                 Meta::Path(path) => self.line(&format!("#[{}]", flat_path(path, true)?)),
                 Meta::List(list) => {
                     let name = flat_path(&list.path, true)?;
-                    let arguments = list.parse_args_with(Punctuated::<Meta, syn::Token![,]>::parse_terminated).ok()?;
+                    let arguments = list
+                        .parse_args_with(Punctuated::<Meta, syn::Token![,]>::parse_terminated)
+                        .ok()?;
                     let arguments: Option<Vec<String>> = arguments.iter().map(flat_meta).collect();
                     self.attribute(&name, &arguments?);
                 }
@@ -388,9 +415,14 @@ impl Printer {
     fn attribute(&mut self, name: &str, arguments: &[String]) {
         let inner = arguments.join(", ");
         let line = format!("#[{name}({inner})]");
-        // rustfmt lays out derives otherwise than the rest, and keeps four columns free behind them.
+        // rustfmt lays out derives otherwise than the rest, and keeps four columns free behind
+        // them.
         let derive = name == "derive";
-        let narrow = if derive { self.fits(&line, 4) } else { inner.chars().count() <= ATTRIBUTE_WIDTH && self.fits(&line, 0) };
+        let narrow = if derive {
+            self.fits(&line, 4)
+        } else {
+            inner.chars().count() <= ATTRIBUTE_WIDTH && self.fits(&line, 0)
+        };
         if narrow {
             self.line(&line);
             return;
@@ -451,7 +483,9 @@ fn flat_path(path: &syn::Path, with_arguments: bool) -> Option<String> {
 fn flat_meta(meta: &Meta) -> Option<String> {
     match meta {
         Meta::Path(path) => flat_path(path, true),
-        Meta::NameValue(pair) => Some(format!("{} = {}", flat_path(&pair.path, true)?, pair.value.to_token_stream())),
+        Meta::NameValue(pair) => {
+            Some(format!("{} = {}", flat_path(&pair.path, true)?, pair.value.to_token_stream()))
+        }
         Meta::List(_) => None,
     }
 }

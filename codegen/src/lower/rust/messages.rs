@@ -1,7 +1,8 @@
-//! The message types: prost-build's output, by module, put right where our module tree differs from its flat files.
+//! The message types: prost-build's output, by module, put right where our module tree differs from
+//! its flat files.
 //!
-//! What prost nests inside a message may share its module with a package; both end up in that package's file. Enum values that were
-//! renamed get their text names back.
+//! What prost nests inside a message may share its module with a package; both end up in that
+//! package's file. Enum values that were renamed get their text names back.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -25,12 +26,19 @@ use crate::{
 type Modules = BTreeMap<Vec<String>, Vec<Item>>;
 
 /// The text of every module that has types. `None` when an error went to `diagnostics`.
-pub(super) fn emit(files: Vec<FileDescriptorProto>, names: &Names, diagnostics: &mut Diagnostics) -> Option<BTreeMap<Vec<String>, String>> {
+pub(super) fn emit(
+    files: Vec<FileDescriptorProto>,
+    names: &Names,
+    diagnostics: &mut Diagnostics,
+) -> Option<BTreeMap<Vec<String>, String>> {
     let mut requests = Vec::new();
     let mut paths: HashMap<prost_build::Module, Vec<String>> = HashMap::new();
     // prost asks about the fields of well-known types too, though it emits none of them.
     let pool = DescriptorPool::global();
-    let well_known = BUILT_IN.iter().filter_map(|name| pool.get_file_by_name(name)).map(|file| file.file_descriptor_proto().clone());
+    let well_known = BUILT_IN
+        .iter()
+        .filter_map(|name| pool.get_file_by_name(name))
+        .map(|file| file.file_descriptor_proto().clone());
     for file in files.into_iter().chain(well_known) {
         let path = ident::package(file.package());
         let module = prost_build::Module::from_parts(path.clone());
@@ -42,14 +50,21 @@ pub(super) fn emit(files: Vec<FileDescriptorProto>, names: &Names, diagnostics: 
     let generated = match generated {
         Ok(Ok(generated)) => generated,
         Ok(Err(error)) => {
-            diagnostics.push(Diagnostic::error(format!("prost-build refuses these schemas: {error}")));
+            diagnostics
+                .push(Diagnostic::error(format!("prost-build refuses these schemas: {error}")));
             return None;
         }
         Err(panic) => {
-            let text = panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref::<&str>().copied());
+            let text = panic
+                .downcast_ref::<String>()
+                .map(String::as_str)
+                .or(panic.downcast_ref::<&str>().copied());
             diagnostics.push(
-                Diagnostic::error(format!("prost-build cannot emit these schemas: {}", text.unwrap_or("no reason given")))
-                    .help("this is a defect of qwer-q: please report it with the .proto files"),
+                Diagnostic::error(format!(
+                    "prost-build cannot emit these schemas: {}",
+                    text.unwrap_or("no reason given")
+                ))
+                .help("this is a defect of qwer-q: please report it with the .proto files"),
             );
             return None;
         }
@@ -62,8 +77,11 @@ pub(super) fn emit(files: Vec<FileDescriptorProto>, names: &Names, diagnostics: 
                 modules.insert(path, file.items);
             }
             Err(error) => diagnostics.push(
-                Diagnostic::error(format!("the Rust of module {} does not parse: {error}", path.join("::")))
-                    .help("this is a defect of qwer-q: please report it with the .proto files"),
+                Diagnostic::error(format!(
+                    "the Rust of module {} does not parse: {error}",
+                    path.join("::")
+                ))
+                .help("this is a defect of qwer-q: please report it with the .proto files"),
             ),
         }
     }
@@ -73,7 +91,8 @@ pub(super) fn emit(files: Vec<FileDescriptorProto>, names: &Names, diagnostics: 
     for (path, items) in modules {
         let items = with_full_names(items, &path, &full_names);
         let mut file = syn::File { shebang: None, frontmatter: None, attrs: Vec::new(), items };
-        TextNames { path: path.clone(), values: &names.values, current: None }.visit_file_mut(&mut file);
+        TextNames { path: path.clone(), values: &names.values, current: None }
+            .visit_file_mut(&mut file);
         texts.insert(path, layout::print(&file.items));
     }
     (!diagnostics.has_errors()).then_some(texts)
@@ -82,7 +101,8 @@ pub(super) fn emit(files: Vec<FileDescriptorProto>, names: &Names, diagnostics: 
 fn config() -> prost_build::Config {
     let mut config = prost_build::Config::new();
     config.prost_path("::qwerq::prost").format(false);
-    // Each well-known type by name instead of the whole package, so that other files of the package google.protobuf are emitted.
+    // Each well-known type by name instead of the whole package, so that other files of the package
+    // google.protobuf are emitted.
     config.compile_well_known_types();
     for (proto, rust) in well_known_types() {
         config.extern_path(proto, rust);
@@ -131,7 +151,8 @@ fn well_known_path(prefix: &str, name: &str) -> String {
         _ => {
             let mut parts: Vec<&str> = name.split('.').collect();
             let last = parts.pop().unwrap_or_default();
-            let modules: String = parts.iter().map(|part| format!("{}::", ident::snake(part))).collect();
+            let modules: String =
+                parts.iter().map(|part| format!("{}::", ident::snake(part))).collect();
             format!("{prefix}::{modules}{}", ident::camel(last))
         }
     }
@@ -143,14 +164,17 @@ pub(super) fn well_known(full_name: &str) -> Option<String> {
     well_known_types().into_iter().find(|(proto, _)| *proto == dotted).map(|(_, rust)| rust)
 }
 
-/// Moves what is nested in a module that is also a package into the package's file, and joins modules of one name in one file.
+/// Moves what is nested in a module that is also a package into the package's file, and joins
+/// modules of one name in one file.
 fn unite(modules: &mut Modules) {
     let mut packages: std::collections::BTreeSet<Vec<String>> = std::collections::BTreeSet::new();
     for path in modules.keys() {
         packages.extend((1..=path.len()).map(|depth| path[..depth].to_vec()));
     }
     // Outer modules come first in the order of paths; what moves inward is looked at again there.
-    for path in packages.iter().cloned().chain([Vec::new()]).collect::<std::collections::BTreeSet<_>>() {
+    for path in
+        packages.iter().cloned().chain([Vec::new()]).collect::<std::collections::BTreeSet<_>>()
+    {
         let Some(items) = modules.remove(&path) else { continue };
         let mut stay: Vec<Item> = Vec::new();
         for item in items {
@@ -191,8 +215,13 @@ fn join(items: &mut Vec<Item>, module: syn::ItemMod) {
     }
 }
 
-/// Says of every message and enum which type of the schema it is, behind its definition: macros compare it where types meet.
-fn with_full_names(items: Vec<Item>, path: &[String], full_names: &HashMap<&str, &str>) -> Vec<Item> {
+/// Says of every message and enum which type of the schema it is, behind its definition: macros
+/// compare it where types meet.
+fn with_full_names(
+    items: Vec<Item>,
+    path: &[String],
+    full_names: &HashMap<&str, &str>,
+) -> Vec<Item> {
     let mut all = Vec::with_capacity(items.len() * 2);
     for mut item in items {
         if let Item::Mod(module) = &mut item
@@ -245,7 +274,8 @@ impl VisitMut for TextNames<'_> {
     }
 
     fn visit_lit_str_mut(&mut self, literal: &mut syn::LitStr) {
-        let renamed = self.current.unwrap_or_default().iter().find(|value| value.emitted == literal.value());
+        let renamed =
+            self.current.unwrap_or_default().iter().find(|value| value.emitted == literal.value());
         if let Some(value) = renamed {
             *literal = syn::LitStr::new(&value.original, literal.span());
         }

@@ -1,7 +1,9 @@
-//! Rust: prost types in a tree of `mod.rs` files by package, and typed clients over the crate `qwerq`.
+//! Rust: prost types in a tree of `mod.rs` files by package, and typed clients over the crate
+//! `qwerq`.
 //!
-//! Names are settled first ([`rename`]), on descriptors, because prost-build panics or emits what does not compile where two names become
-//! one in Rust. Then prost emits the messages ([`messages`]) and the clients are laid out ([`clients`]).
+//! Names are settled first ([`rename`]), on descriptors, because prost-build panics or emits what
+//! does not compile where two names become one in Rust. Then prost emits the messages
+//! ([`messages`]) and the clients are laid out ([`clients`]).
 
 mod clients;
 mod docs;
@@ -20,10 +22,12 @@ use crate::{
     output::OutputFile,
 };
 
-/// The module, beside the packages, that holds the clients. Not `clients` where a package has that name.
+/// The module, beside the packages, that holds the clients. Not `clients` where a package has that
+/// name.
 const CLIENTS_MODULE: &str = "clients";
 
-/// The module of the contracts, which the root gives on. It has another name there where a package is called so.
+/// The module of the contracts, which the root gives on. It has another name there where a package
+/// is called so.
 const CONTRACTS_MODULE: &str = "contracts";
 
 /// The module of the declared groups, which the root gives on in the same way.
@@ -36,7 +40,11 @@ const ROOT_TYPES: [&str; 1] = ["Queues"];
 pub(crate) const RESERVED: Reserved = Reserved { members: &["new", "client"], prefixes: &[] };
 
 /// Emits the whole tree. Errors and warnings go to `diagnostics`.
-pub(crate) fn lower(schema: &Model, clients: &ClientModel<'_>, diagnostics: &mut Diagnostics) -> Vec<OutputFile> {
+pub(crate) fn lower(
+    schema: &Model,
+    clients: &ClientModel<'_>,
+    diagnostics: &mut Diagnostics,
+) -> Vec<OutputFile> {
     let mut files: Vec<_> = schema.files.iter().map(|file| file.proto.clone()).collect();
     for file in &mut files {
         docs::tidy(file);
@@ -49,14 +57,18 @@ pub(crate) fn lower(schema: &Model, clients: &ClientModel<'_>, diagnostics: &mut
         root.clients = tree.free_root_name(CLIENTS_MODULE);
         root.client_modules = tree.export(CONTRACTS_MODULE, diagnostics);
         if !clients.groups.is_empty() {
-            root.client_modules = format!("{}, {}", root.client_modules, tree.export(GROUPS_MODULE, diagnostics));
+            root.client_modules =
+                format!("{}, {}", root.client_modules, tree.export(GROUPS_MODULE, diagnostics));
         }
         let view = clients::view(clients, &names);
         if !view.outbox.is_empty() {
             // It is a function, so a package may have the same name.
             root.client_modules.push_str(", outbox");
         }
-        tree.files.push(OutputFile { path: PathBuf::from(format!("{}.rs", root.clients)), text: view.text() });
+        tree.files.push(OutputFile {
+            path: PathBuf::from(format!("{}.rs", root.clients)),
+            text: view.text(),
+        });
     }
     tree.render(&schema.contracts, &root)
 }
@@ -102,18 +114,24 @@ impl Tree {
 
     fn free_root_name(&self, wish: &str) -> String {
         let root = &self.modules[&Vec::new()];
-        let taken = |name: &String| root.children.contains(name) || root.items.contains(&format!("pub mod {name} {{"));
-        let mut names = std::iter::once(wish.to_owned()).chain((2..).map(|n| format!("{wish}_{n}")));
+        let taken = |name: &String| {
+            root.children.contains(name) || root.items.contains(&format!("pub mod {name} {{"))
+        };
+        let mut names =
+            std::iter::once(wish.to_owned()).chain((2..).map(|n| format!("{wish}_{n}")));
         names.find(|name| !taken(name)).expect("the counter is endless")
     }
 
-    /// How the root gives on a module of the clients: under another name where a package has its name.
+    /// How the root gives on a module of the clients: under another name where a package has its
+    /// name.
     fn export(&self, module: &str, diagnostics: &mut Diagnostics) -> String {
         let name = self.free_root_name(module);
         if name == module {
             return name;
         }
-        diagnostics.push(Diagnostic::warning(format!("`{module}` is a package, so the {module} of the queues are in `{name}`")));
+        diagnostics.push(Diagnostic::warning(format!(
+            "`{module}` is a package, so the {module} of the queues are in `{name}`"
+        )));
         format!("{module} as {name}")
     }
 

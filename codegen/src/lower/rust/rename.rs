@@ -1,14 +1,18 @@
-//! Names that are different in the .proto and one in Rust: found and parted before prost-build sees them.
+//! Names that are different in the .proto and one in Rust: found and parted before prost-build sees
+//! them.
 //!
-//! prost names things by the descriptor, and only numbers reach the wire, so a collision is cured by renaming in the descriptor; each
-//! renaming is a warning that names both. The member with the lowest number, or the first type in the order of the text, keeps its name, the
-//! others get `_2`, `_3`: a new field gets none that an older one has, wherever it stands. Names live in
-//! scopes by module path, which a package and the nested types of a message may share (message `Cluster` beside package `cluster`).
+//! prost names things by the descriptor, and only numbers reach the wire, so a collision is cured
+//! by renaming in the descriptor; each renaming is a warning that names both. The member with the
+//! lowest number, or the first type in the order of the text, keeps its name, the others get `_2`,
+//! `_3`: a new field gets none that an older one has, wherever it stands. Names live in scopes by
+//! module path, which a package and the nested types of a message may share (message `Cluster`
+//! beside package `cluster`).
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use prost_types::{
-    DescriptorProto, EnumDescriptorProto, EnumValueDescriptorProto, FieldDescriptorProto, FileDescriptorProto,
+    DescriptorProto, EnumDescriptorProto, EnumValueDescriptorProto, FieldDescriptorProto,
+    FileDescriptorProto,
     field_descriptor_proto::{Label, Type},
 };
 
@@ -46,15 +50,24 @@ impl Names {
     }
 }
 
-/// Renames in `files` what would collide. `reserved` are type names that the root module has beside the schema's.
-pub(super) fn rename(files: &mut [FileDescriptorProto], reserved: &[&str], diagnostics: &mut Diagnostics) -> Names {
+/// Renames in `files` what would collide. `reserved` are type names that the root module has beside
+/// the schema's.
+pub(super) fn rename(
+    files: &mut [FileDescriptorProto],
+    reserved: &[&str],
+    diagnostics: &mut Diagnostics,
+) -> Names {
     let mut names = Names::default();
     let places = Places::new(files);
     let mut renames: HashMap<String, String> = HashMap::new();
     let plan = plan_types(files, reserved);
     for node in &plan {
         if let Some(other) = &node.collides_with {
-            let message = format!("{} is emitted as `{}`, because {other}", node.full_name, ident::camel(&node.name));
+            let message = format!(
+                "{} is emitted as `{}`, because {other}",
+                node.full_name,
+                ident::camel(&node.name)
+            );
             diagnostics.push(places.warning(node.file, &node.at, message));
         }
         renames.insert(format!(".{}", node.full_name), node.new_full_name.clone());
@@ -65,7 +78,8 @@ pub(super) fn rename(files: &mut [FileDescriptorProto], reserved: &[&str], diagn
     for node in plan.iter().filter(|node| node.kind == TypeKind::Enum) {
         let enumeration = enum_at(&mut files[node.file], &node.at);
         enumeration.name = Some(node.name.clone());
-        let context = Context { places: &places, file: node.file, at: &node.at, full_name: &node.full_name };
+        let context =
+            Context { places: &places, file: node.file, at: &node.at, full_name: &node.full_name };
         let (by_name, renamed) = rename_values(enumeration, &context, diagnostics);
         if !renamed.is_empty() {
             names.values.insert((node.scope.clone(), ident::camel(&node.name)), renamed);
@@ -80,7 +94,8 @@ pub(super) fn rename(files: &mut [FileDescriptorProto], reserved: &[&str], diagn
                 set_default(field, &values);
             }
         }
-        let context = Context { places: &places, file: node.file, at: &node.at, full_name: &node.full_name };
+        let context =
+            Context { places: &places, file: node.file, at: &node.at, full_name: &node.full_name };
         rename_members(message, proto3, &context, diagnostics);
     }
     rename_oneof_types(files, &plan, &places, diagnostics);
@@ -116,9 +131,10 @@ impl Places {
 
     fn warning(&self, file: usize, at: &[i32], message: String) -> Diagnostic {
         let file = &self.files[file];
-        Diagnostic::warning(message)
-            .at(file.name(), Locations::line_column(file, at))
-            .help("rename one of them to choose the Rust names yourself; the wire format knows only numbers")
+        Diagnostic::warning(message).at(file.name(), Locations::line_column(file, at)).help(
+            "rename one of them to choose the Rust names yourself; the wire format knows \
+                only numbers",
+        )
     }
 }
 
@@ -131,7 +147,14 @@ struct Context<'a> {
 }
 
 impl Context<'_> {
-    fn warn(&self, member: (i32, usize), old: &str, emitted: &str, why: &str, diagnostics: &mut Diagnostics) {
+    fn warn(
+        &self,
+        member: (i32, usize),
+        old: &str,
+        emitted: &str,
+        why: &str,
+        diagnostics: &mut Diagnostics,
+    ) {
         let at = [self.at, &[member.0, locations::index(member.1)]].concat();
         let message = format!("{}.{old} is emitted as `{emitted}`, because {why}", self.full_name);
         diagnostics.push(self.places.warning(self.file, &at, message));
@@ -182,7 +205,14 @@ fn plan_types(files: &[FileDescriptorProto], reserved: &[&str]) -> Vec<Node> {
         }
         for (at, enumeration) in file.enum_type.iter().enumerate() {
             let path = vec![locations::FILE_ENUM, locations::index(at)];
-            types.push(Node::new(enumeration.name(), TypeKind::Enum, file_at, path, file.package(), None));
+            types.push(Node::new(
+                enumeration.name(),
+                TypeKind::Enum,
+                file_at,
+                path,
+                file.package(),
+                None,
+            ));
         }
         for node in &mut types {
             node.scope.clone_from(&scope);
@@ -191,7 +221,13 @@ fn plan_types(files: &[FileDescriptorProto], reserved: &[&str]) -> Vec<Node> {
         open.entry(scope.len()).or_default().extend(types);
     }
     let mut taken: HashMap<Vec<String>, HashMap<String, String>> = HashMap::new();
-    taken.insert(Vec::new(), reserved.iter().map(|name| ((*name).to_owned(), "the clients use that name".to_owned())).collect());
+    taken.insert(
+        Vec::new(),
+        reserved
+            .iter()
+            .map(|name| ((*name).to_owned(), "the clients use that name".to_owned()))
+            .collect(),
+    );
     while let Some((_, level)) = open.pop_first() {
         let mut wishes: HashMap<(Vec<String>, String), usize> = HashMap::new();
         for node in level.iter().filter(|node| node.kind != TypeKind::MapEntry) {
@@ -212,9 +248,12 @@ fn plan_types(files: &[FileDescriptorProto], reserved: &[&str]) -> Vec<Node> {
                     if !first && wishes.contains_key(&(node.scope.clone(), camel.clone())) {
                         return Some("another type wants the name".to_owned());
                     }
-                    let type_is_module = modules.contains(&[node.scope.as_slice(), std::slice::from_ref(&camel)].concat());
-                    let module_is_type = node.has_module && (scope.contains_key(&snake) || snake == camel);
-                    (type_is_module || module_is_type).then(|| format!("`{camel}` is the name of a module there"))
+                    let type_is_module = modules
+                        .contains(&[node.scope.as_slice(), std::slice::from_ref(&camel)].concat());
+                    let module_is_type =
+                        node.has_module && (scope.contains_key(&snake) || snake == camel);
+                    (type_is_module || module_is_type)
+                        .then(|| format!("`{camel}` is the name of a module there"))
                 };
                 node.collides_with = clash(&node.name, true);
                 if node.collides_with.is_some() {
@@ -242,7 +281,8 @@ fn nested_nodes(files: &[FileDescriptorProto], node: &Node, parent: usize) -> Ve
     let message = find_message(&files[node.file], &node.at);
     let module = [node.scope.as_slice(), &[ident::snake(&node.name)]].concat();
     let messages = message.nested_type.iter().enumerate().map(|(at, nested)| {
-        let path = [node.at.as_slice(), &[locations::MESSAGE_NESTED, locations::index(at)]].concat();
+        let path =
+            [node.at.as_slice(), &[locations::MESSAGE_NESTED, locations::index(at)]].concat();
         Node::message(nested, node.file, path, &node.full_name, Some(parent))
     });
     let enums = message.enum_type.iter().enumerate().map(|(at, nested)| {
@@ -258,7 +298,14 @@ fn nested_nodes(files: &[FileDescriptorProto], node: &Node, parent: usize) -> Ve
 }
 
 impl Node {
-    fn new(name: &str, kind: TypeKind, file: usize, at: Vec<i32>, scope: &str, parent: Option<usize>) -> Node {
+    fn new(
+        name: &str,
+        kind: TypeKind,
+        file: usize,
+        at: Vec<i32>,
+        scope: &str,
+        parent: Option<usize>,
+    ) -> Node {
         Node {
             file,
             at,
@@ -273,9 +320,16 @@ impl Node {
         }
     }
 
-    fn message(message: &DescriptorProto, file: usize, at: Vec<i32>, scope: &str, parent: Option<usize>) -> Node {
+    fn message(
+        message: &DescriptorProto,
+        file: usize,
+        at: Vec<i32>,
+        scope: &str,
+        parent: Option<usize>,
+    ) -> Node {
         let kind = if is_map_entry(message) { TypeKind::MapEntry } else { TypeKind::Message };
-        let nests = message.nested_type.iter().any(|nested| !is_map_entry(nested)) || !message.enum_type.is_empty();
+        let nests = message.nested_type.iter().any(|nested| !is_map_entry(nested))
+            || !message.enum_type.is_empty();
         let has_module = nests || message.field.iter().any(is_oneof_member);
         Node { has_module, ..Node::new(message.name(), kind, file, at, scope, parent) }
     }
@@ -306,12 +360,16 @@ fn is_oneof_member(field: &FieldDescriptorProto) -> bool {
 
 fn find_message<'a>(file: &'a FileDescriptorProto, at: &[i32]) -> &'a DescriptorProto {
     let steps: Vec<usize> = at.chunks(2).map(|step| position(step[1])).collect();
-    steps[1..].iter().fold(&file.message_type[steps[0]], |message, step| &message.nested_type[*step])
+    steps[1..]
+        .iter()
+        .fold(&file.message_type[steps[0]], |message, step| &message.nested_type[*step])
 }
 
 fn message_at<'a>(file: &'a mut FileDescriptorProto, at: &[i32]) -> &'a mut DescriptorProto {
     let steps: Vec<usize> = at.chunks(2).map(|step| position(step[1])).collect();
-    steps[1..].iter().fold(&mut file.message_type[steps[0]], |message, step| &mut message.nested_type[*step])
+    steps[1..]
+        .iter()
+        .fold(&mut file.message_type[steps[0]], |message, step| &mut message.nested_type[*step])
 }
 
 fn enum_at<'a>(file: &'a mut FileDescriptorProto, at: &[i32]) -> &'a mut EnumDescriptorProto {
@@ -326,7 +384,8 @@ fn position(step: i32) -> usize {
     usize::try_from(step).expect("paths hold indices")
 }
 
-/// How an enum's values are called in the changed descriptor: also where two names share a number, of which prost emits the first.
+/// How an enum's values are called in the changed descriptor: also where two names share a number,
+/// of which prost emits the first.
 type ValueNames = HashMap<String, String>;
 
 fn rename_values(
@@ -335,7 +394,8 @@ fn rename_values(
     diagnostics: &mut Diagnostics,
 ) -> (ValueNames, Vec<RenamedValue>) {
     let enum_name = enumeration.name().to_owned();
-    let wishes: HashSet<String> = enumeration.value.iter().map(|v| ident::variant(&enum_name, v.name())).collect();
+    let wishes: HashSet<String> =
+        enumeration.value.iter().map(|v| ident::variant(&enum_name, v.name())).collect();
     let mut by_number: HashMap<i32, String> = HashMap::new();
     let mut taken: HashMap<String, String> = HashMap::new();
     let (mut names, mut renamed) = (HashMap::new(), Vec::new());
@@ -388,8 +448,14 @@ fn saturate_default(field: &mut FieldDescriptorProto) {
     }
 }
 
-/// Parts fields, oneofs, the variants of a oneof, and the accessors that prost derives for enum and optional fields.
-fn rename_members(message: &mut DescriptorProto, proto3: bool, context: &Context<'_>, diagnostics: &mut Diagnostics) {
+/// Parts fields, oneofs, the variants of a oneof, and the accessors that prost derives for enum and
+/// optional fields.
+fn rename_members(
+    message: &mut DescriptorProto,
+    proto3: bool,
+    context: &Context<'_>,
+    diagnostics: &mut Diagnostics,
+) {
     let map_values: HashMap<String, Type> = message
         .nested_type
         .iter()
@@ -398,10 +464,16 @@ fn rename_members(message: &mut DescriptorProto, proto3: bool, context: &Context
         .collect();
     let map_value = |field: &FieldDescriptorProto| -> Option<Type> {
         let name = field.type_name.as_deref()?.rsplit('.').next()?;
-        let scoped = field.type_name().trim_start_matches('.') == qualified(context.full_name, name);
+        let scoped =
+            field.type_name().trim_start_matches('.') == qualified(context.full_name, name);
         map_values.get(name).filter(|_| scoped).copied()
     };
-    let wishes: HashSet<String> = message.field.iter().filter(|f| !is_oneof_member(f)).map(|f| ident::snake(f.name())).collect();
+    let wishes: HashSet<String> = message
+        .field
+        .iter()
+        .filter(|f| !is_oneof_member(f))
+        .map(|f| ident::snake(f.name()))
+        .collect();
     let mut taken: HashMap<String, String> = HashMap::new();
     let mut methods: HashMap<String, String> = HashMap::new();
     for at in in_order(&message.field, FieldDescriptorProto::number) {
@@ -416,19 +488,33 @@ fn rename_members(message: &mut DescriptorProto, proto3: bool, context: &Context
                 return Some("nothing of its name is left in Rust".to_owned());
             }
             if shape == Accessors::EnumMap && snake.starts_with("r#") {
-                return Some("prost cannot name the accessors of an enum map after a keyword".to_owned());
+                return Some(
+                    "prost cannot name the accessors of an enum map after a keyword".to_owned(),
+                );
             }
-            let field = taken.get(&snake).map(|owner| format!("{}.{owner} is `{snake}` already", context.full_name));
+            let field = taken
+                .get(&snake)
+                .map(|owner| format!("{}.{owner} is `{snake}` already", context.full_name));
             field.or_else(|| {
                 shape.methods(&snake).iter().find_map(|method| {
-                    methods.get(method).map(|owner| format!("{}.{owner} has the accessor `{method}`", context.full_name))
+                    methods.get(method).map(|owner| {
+                        format!("{}.{owner} has the accessor `{method}`", context.full_name)
+                    })
                 })
             })
         };
         if let Some(why) = clash(field.name()) {
             let original = field.name().to_owned();
-            let emitted = free_name(&original, |name| clash(name).is_none() && !wishes.contains(&ident::snake(name)));
-            context.warn((locations::MESSAGE_FIELD, at), &original, &ident::snake(&emitted), &why, diagnostics);
+            let emitted = free_name(&original, |name| {
+                clash(name).is_none() && !wishes.contains(&ident::snake(name))
+            });
+            context.warn(
+                (locations::MESSAGE_FIELD, at),
+                &original,
+                &ident::snake(&emitted),
+                &why,
+                diagnostics,
+            );
             message.field[at].name = Some(emitted);
         }
         let snake = ident::snake(message.field[at].name());
@@ -451,27 +537,49 @@ fn rename_members(message: &mut DescriptorProto, proto3: bool, context: &Context
         };
         if let Some(why) = why {
             let emitted = free_name(&original, |name| !taken.contains_key(&ident::snake(name)));
-            context.warn((locations::MESSAGE_ONEOF, at), &original, &ident::snake(&emitted), &why, diagnostics);
+            context.warn(
+                (locations::MESSAGE_ONEOF, at),
+                &original,
+                &ident::snake(&emitted),
+                &why,
+                diagnostics,
+            );
             message.oneof_decl[at].name = Some(emitted);
         }
-        taken.insert(ident::snake(message.oneof_decl[at].name()), message.oneof_decl[at].name().to_owned());
+        taken.insert(
+            ident::snake(message.oneof_decl[at].name()),
+            message.oneof_decl[at].name().to_owned(),
+        );
         rename_variants(message, &members, context, diagnostics);
     }
 }
 
 fn oneof_members(message: &DescriptorProto, oneof: usize) -> Vec<usize> {
-    let is_member = |field: &FieldDescriptorProto| is_oneof_member(field) && field.oneof_index.map(position) == Some(oneof);
-    in_order(&message.field, FieldDescriptorProto::number).into_iter().filter(|at| is_member(&message.field[*at])).collect()
+    let is_member = |field: &FieldDescriptorProto| {
+        is_oneof_member(field) && field.oneof_index.map(position) == Some(oneof)
+    };
+    in_order(&message.field, FieldDescriptorProto::number)
+        .into_iter()
+        .filter(|at| is_member(&message.field[*at]))
+        .collect()
 }
 
-fn rename_variants(message: &mut DescriptorProto, members: &[usize], context: &Context<'_>, diagnostics: &mut Diagnostics) {
-    let wishes: HashSet<String> = members.iter().map(|at| ident::camel(message.field[*at].name())).collect();
+fn rename_variants(
+    message: &mut DescriptorProto,
+    members: &[usize],
+    context: &Context<'_>,
+    diagnostics: &mut Diagnostics,
+) {
+    let wishes: HashSet<String> =
+        members.iter().map(|at| ident::camel(message.field[*at].name())).collect();
     let mut taken: HashMap<String, String> = HashMap::new();
     for &at in members {
         let original = message.field[at].name().to_owned();
         let variant = ident::camel(&original);
         let why = match taken.get(&variant) {
-            Some(owner) => Some(format!("{}.{owner} is the variant `{variant}` already", context.full_name)),
+            Some(owner) => {
+                Some(format!("{}.{owner} is the variant `{variant}` already", context.full_name))
+            }
             None if variant.is_empty() => Some("nothing of its name is left in Rust".to_owned()),
             None => None,
         };
@@ -480,7 +588,13 @@ fn rename_variants(message: &mut DescriptorProto, members: &[usize], context: &C
                 let variant = ident::camel(name);
                 !taken.contains_key(&variant) && !wishes.contains(&variant)
             });
-            context.warn((locations::MESSAGE_FIELD, at), &original, &ident::camel(&emitted), &why, diagnostics);
+            context.warn(
+                (locations::MESSAGE_FIELD, at),
+                &original,
+                &ident::camel(&emitted),
+                &why,
+                diagnostics,
+            );
             message.field[at].name = Some(emitted);
         }
         taken.insert(ident::camel(message.field[at].name()), original);
@@ -528,8 +642,14 @@ impl Accessors {
     }
 }
 
-/// Parts the enums that are emitted for oneofs from each other and from the types nested beside them.
-fn rename_oneof_types(files: &mut [FileDescriptorProto], plan: &[Node], places: &Places, diagnostics: &mut Diagnostics) {
+/// Parts the enums that are emitted for oneofs from each other and from the types nested beside
+/// them.
+fn rename_oneof_types(
+    files: &mut [FileDescriptorProto],
+    plan: &[Node],
+    places: &Places,
+    diagnostics: &mut Diagnostics,
+) {
     let mut taken: HashMap<Vec<String>, HashSet<String>> = HashMap::new();
     let mut nested_names: HashMap<usize, Vec<String>> = HashMap::new();
     for node in plan {
@@ -540,7 +660,9 @@ fn rename_oneof_types(files: &mut [FileDescriptorProto], plan: &[Node], places: 
             nested_names.entry(parent).or_default().push(ident::camel(&node.name));
         }
     }
-    for (node_at, node) in plan.iter().enumerate().filter(|(_, node)| node.kind == TypeKind::Message) {
+    for (node_at, node) in
+        plan.iter().enumerate().filter(|(_, node)| node.kind == TypeKind::Message)
+    {
         let module = [node.scope.as_slice(), &[ident::snake(&node.name)]].concat();
         let siblings = nested_names.remove(&node_at).unwrap_or_default();
         let scope = taken.entry(module).or_default();
@@ -563,10 +685,19 @@ fn rename_oneof_types(files: &mut [FileDescriptorProto], plan: &[Node], places: 
                     .map(|field| ident::snake(field.name()))
                     .chain(message.oneof_decl.iter().map(|oneof| ident::snake(oneof.name())))
                     .collect();
-                let emitted = free_name(&original, |name| !scope.contains(&emitted_type(name)) && !fields.contains(&ident::snake(name)));
-                let context = Context { places, file: node.file, at: &node.at, full_name: &node.full_name };
+                let emitted = free_name(&original, |name| {
+                    !scope.contains(&emitted_type(name)) && !fields.contains(&ident::snake(name))
+                });
+                let context =
+                    Context { places, file: node.file, at: &node.at, full_name: &node.full_name };
                 let why = format!("`{type_name}` is the name of a type there");
-                context.warn((locations::MESSAGE_ONEOF, at), &original, &emitted_type(&emitted), &why, diagnostics);
+                context.warn(
+                    (locations::MESSAGE_ONEOF, at),
+                    &original,
+                    &emitted_type(&emitted),
+                    &why,
+                    diagnostics,
+                );
                 message.oneof_decl[at].name = Some(emitted);
             }
             scope.insert(emitted_type(message.oneof_decl[at].name()));

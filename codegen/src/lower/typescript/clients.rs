@@ -1,4 +1,5 @@
-//! The clients: one typed member for each queue, and a shorter way to those that are the rpcs of one service.
+//! The clients: one typed member for each queue, and a shorter way to those that are the rpcs of
+//! one service.
 
 use heck::{ToLowerCamelCase, ToUpperCamelCase};
 use qwerq_sdk_templates::outbox::OutboxQueue;
@@ -39,7 +40,9 @@ pub(super) fn view(
 ) -> QueuesFile {
     let groups = groups(clients);
     let mut imports = Imports::new(MODULE, options.import_suffix);
-    for name in ["Queues", "connect"].into_iter().chain(groups.iter().map(|group| group.class.as_str())) {
+    for name in
+        ["Queues", "connect"].into_iter().chain(groups.iter().map(|group| group.class.as_str()))
+    {
         imports.declare(name);
     }
     if !clients.groups.is_empty() {
@@ -49,7 +52,15 @@ pub(super) fn view(
     runtime_names(contracts, runtime(options.runtime), &mut imports);
     outbox_names(clients, runtime(options.runtime), &mut imports);
     let members = |imports: &mut Imports| -> Vec<QueueView> {
-        let one = |member: &Member<'_>| queue(member.contract, &identifier(&member.words.to_lower_camel_case()), linked, model, imports);
+        let one = |member: &Member<'_>| {
+            queue(
+                member.contract,
+                &identifier(&member.words.to_lower_camel_case()),
+                linked,
+                model,
+                imports,
+            )
+        };
         clients.members.iter().map(one).collect()
     };
     // Names first, texts second: see `imports`.
@@ -82,7 +93,10 @@ fn groups(model: &ClientModel<'_>) -> Vec<GroupView> {
     let rpc = |rpc: &ServiceRpc<'_>| {
         let Member { contract, words } = &model.members[rpc.member];
         RpcView {
-            doc: format!("Calls `{}` with `{}`, which replies with `{}`.", contract.queue, contract.message_type, rpc.reply_type),
+            doc: format!(
+                "Calls `{}` with `{}`, which replies with `{}`.",
+                contract.queue, contract.message_type, rpc.reply_type
+            ),
             name: identifier(&rpc.method.to_lower_camel_case()),
             member: identifier(&words.to_lower_camel_case()),
         }
@@ -98,8 +112,17 @@ fn groups(model: &ClientModel<'_>) -> Vec<GroupView> {
 
 /// What of the runtime the text names.
 fn runtime_names(contracts: &[QueueContract], runtime: &str, imports: &mut Imports) {
-    let mut names = vec![("connectClient", true), ("AnyClient", false), ("Client", false), ("ClientFor", false), ("ConnectOptions", false)];
-    if contracts.iter().any(|contract| contract.reply_type.is_none() && contract.result_type.is_none()) {
+    let mut names = vec![
+        ("connectClient", true),
+        ("AnyClient", false),
+        ("Client", false),
+        ("ClientFor", false),
+        ("ConnectOptions", false),
+    ];
+    if contracts
+        .iter()
+        .any(|contract| contract.reply_type.is_none() && contract.result_type.is_none())
+    {
         names.extend([("makeQueue", true), ("Queue", false)]);
     }
     if contracts.iter().any(|contract| contract.result_type.is_some()) {
@@ -132,22 +155,45 @@ fn outbox_names(clients: &ClientModel<'_>, runtime: &str, imports: &mut Imports)
     }
 }
 
-fn queue(contract: &QueueContract, name: &str, linked: &Linked, model: &Model, imports: &mut Imports) -> QueueView {
+fn queue(
+    contract: &QueueContract,
+    name: &str,
+    linked: &Linked,
+    model: &Model,
+    imports: &mut Imports,
+) -> QueueView {
     let files = linked.contracts[&contract.queue];
     let schema = imports.value(&model.schema(files.message, &contract.message_type));
-    let reply = files.reply.zip(contract.reply_type.as_ref()).map(|(file, name)| imports.value(&model.schema(file, name)));
-    let result = files.result.zip(contract.result_type.as_ref()).map(|(file, name)| imports.value(&model.schema(file, name)));
+    let reply = files
+        .reply
+        .zip(contract.reply_type.as_ref())
+        .map(|(file, name)| imports.value(&model.schema(file, name)));
+    let result = files
+        .result
+        .zip(contract.result_type.as_ref())
+        .map(|(file, name)| imports.value(&model.schema(file, name)));
     let doc = match (&contract.reply_type, &contract.result_type) {
-        (None, None) => format!("Queue `{}`, which carries `{}`.", contract.queue, contract.message_type),
+        (None, None) => {
+            format!("Queue `{}`, which carries `{}`.", contract.queue, contract.message_type)
+        }
         (None, Some(result)) => {
-            format!("Queue `{}`, which carries `{}` with the result `{result}`.", contract.queue, contract.message_type)
+            format!(
+                "Queue `{}`, which carries `{}` with the result `{result}`.",
+                contract.queue, contract.message_type
+            )
         }
         (Some(reply), _) => {
-            format!("Queue `{}`, which is called with `{}` and replies with `{reply}`.", contract.queue, contract.message_type)
+            format!(
+                "Queue `{}`, which is called with `{}` and replies with `{reply}`.",
+                contract.queue, contract.message_type
+            )
         }
     };
     let fingerprint = contract.fingerprint_hex().unwrap_or_default();
-    let reads = contract.reads.as_ref().map(|reads| reads.iter().map(|field| format!("{field:?}")).collect::<Vec<_>>().join(", "));
+    let reads = contract
+        .reads
+        .as_ref()
+        .map(|reads| reads.iter().map(|field| format!("{field:?}")).collect::<Vec<_>>().join(", "));
     QueueView {
         doc,
         name: name.to_owned(),

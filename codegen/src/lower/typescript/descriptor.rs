@@ -1,7 +1,8 @@
-//! Descriptors as this language reads them: with features and editions, which prost's own types leave out.
+//! Descriptors as this language reads them: with features and editions, which prost's own types
+//! leave out.
 //!
-//! Field numbers are those of google/protobuf/descriptor.proto; what no output needs is not declared. What features mean is known to
-//! `qwerq_contracts::editions`.
+//! Field numbers are those of google/protobuf/descriptor.proto; what no output needs is not
+//! declared. What features mean is known to `qwerq_contracts::editions`.
 
 use prost::{Message, bytes::Bytes};
 use qwerq_contracts::editions::{Features, Options, Syntax};
@@ -206,9 +207,11 @@ impl File {
         self.options.as_ref().is_some_and(|options| options.deprecated)
     }
 
-    /// What its elements have that set nothing themselves. A syntax that is not known counts as the newest.
+    /// What its elements have that set nothing themselves. A syntax that is not known counts as the
+    /// newest.
     pub(super) fn features(&self) -> Features {
-        let features = Syntax::of(&self.syntax, self.edition).unwrap_or(Syntax::Edition2024).features();
+        let features =
+            Syntax::of(&self.syntax, self.edition).unwrap_or(Syntax::Edition2024).features();
         own_features(features, self.options.as_ref(), Options::File)
     }
 }

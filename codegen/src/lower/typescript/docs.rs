@@ -28,7 +28,9 @@ impl<'a> Comments<'a> {
     fn text(&self, path: &[i32]) -> String {
         let Some(location) = self.0.get(path) else { return String::new() };
         let mut text = String::new();
-        for comment in [&location.leading_comments, &location.trailing_comments].into_iter().flatten() {
+        for comment in
+            [&location.leading_comments, &location.trailing_comments].into_iter().flatten()
+        {
             if !text.is_empty() {
                 text.push_str("\n\n");
             }
@@ -37,11 +39,20 @@ impl<'a> Comments<'a> {
         if !text.is_empty() {
             text.push_str("\n\n");
         }
-        text.split('\n').map(|line| line.strip_prefix(' ').unwrap_or(line)).collect::<Vec<_>>().join("\n")
+        text.split('\n')
+            .map(|line| line.strip_prefix(' ').unwrap_or(line))
+            .collect::<Vec<_>>()
+            .join("\n")
     }
 
     /// The comment block of an element. `origin` is what follows `@generated from `.
-    pub(super) fn block(&self, path: &[i32], origin: &str, deprecated: bool, indent: &str) -> String {
+    pub(super) fn block(
+        &self,
+        path: &[i32],
+        origin: &str,
+        deprecated: bool,
+        indent: &str,
+    ) -> String {
         let mark = if deprecated { "\n@deprecated" } else { "" };
         block(&format!("{}@generated from {origin}{mark}", self.text(path)), indent)
     }
@@ -51,7 +62,9 @@ impl<'a> Comments<'a> {
         [SYNTAX, PACKAGE].map(|path| {
             let Some(location) = self.0.get(path.as_slice()) else { return Vec::new() };
             let mut lines = Vec::new();
-            for comment in location.leading_detached_comments.iter().chain(&location.leading_comments) {
+            for comment in
+                location.leading_detached_comments.iter().chain(&location.leading_comments)
+            {
                 let comment = comment.strip_suffix('\n').unwrap_or(comment);
                 lines.extend(comment.split('\n').map(line_comment));
                 lines.push(String::new());
@@ -63,16 +76,21 @@ impl<'a> Comments<'a> {
 
 /// A `//` comment. At the head of a file `/// <reference ...>` would be a directive.
 fn line_comment(line: &str) -> String {
-    let is_directive = line.strip_prefix('/').is_some_and(|rest| rest.trim_start().starts_with('<'));
+    let is_directive =
+        line.strip_prefix('/').is_some_and(|rest| rest.trim_start().starts_with('<'));
     format!("//{}{line}", if is_directive { " " } else { "" })
 }
 
-/// A JSDoc block of the text's lines. Beside comments it has default values and JSON names, which may hold any character.
+/// A JSDoc block of the text's lines. Beside comments it has default values and JSON names, which
+/// may hold any character.
 pub(super) fn block(text: &str, indent: &str) -> String {
     let mut out = format!("{indent}/**\n");
     for line in text.split('\n') {
         let blank = if line.is_empty() { "" } else { " " };
-        out.push_str(&format!("{indent} *{blank}{}\n", printable::lines(line).replace("*/", "*\\/")));
+        out.push_str(&format!(
+            "{indent} *{blank}{}\n",
+            printable::lines(line).replace("*/", "*\\/")
+        ));
     }
     out + indent + " */"
 }
@@ -97,24 +115,43 @@ pub(super) fn syntax(file: &File) -> String {
         None if file.edition == 9999 => "edition unstable".to_owned(),
         None => "unknown edition".to_owned(),
     };
-    if file.package.is_empty() { format!("({syntax})") } else { format!("(package {}, {syntax})", file.package) }
+    if file.package.is_empty() {
+        format!("({syntax})")
+    } else {
+        format!("(package {}, {syntax})", file.package)
+    }
 }
 
 /// `features.field_presence = IMPLICIT`, ... of what options set.
 pub(super) fn features(feature_sets: &[Bytes]) -> Vec<String> {
-    settings(&feature_sets.concat()).into_iter().map(|(name, value)| format!("features.{name} = {value}")).collect()
+    settings(&feature_sets.concat())
+        .into_iter()
+        .map(|(name, value)| format!("features.{name} = {value}"))
+        .collect()
 }
 
 /// What follows `@generated from message shop.v1.Order` where the element has features of its own.
 pub(super) fn with_features(feature_sets: &[Bytes]) -> String {
     let options = features(feature_sets);
     let word = if options.len() > 1 { "options" } else { "option" };
-    if options.is_empty() { String::new() } else { format!("\n@generated with {word} {}", options.join(", ")) }
+    if options.is_empty() {
+        String::new()
+    } else {
+        format!("\n@generated with {word} {}", options.join(", "))
+    }
 }
 
 /// The field as the .proto declares it. `type_name` is the scalar's, message's, enum's or map's.
-pub(super) fn declaration(file: &File, field: &Field, type_name: &str, is_map: bool, is_extension: bool) -> String {
-    use super::descriptor::{LABEL_OPTIONAL, LABEL_REPEATED, LABEL_REQUIRED, TYPE_BYTES, TYPE_STRING};
+pub(super) fn declaration(
+    file: &File,
+    field: &Field,
+    type_name: &str,
+    is_map: bool,
+    is_extension: bool,
+) -> String {
+    use super::descriptor::{
+        LABEL_OPTIONAL, LABEL_REPEATED, LABEL_REQUIRED, TYPE_BYTES, TYPE_STRING,
+    };
     let optional = if file.is_proto2() {
         // An extension is in no oneof, whatever its descriptor says.
         (is_extension || field.real_oneof().is_none()) && field.label == LABEL_OPTIONAL
@@ -135,7 +172,11 @@ pub(super) fn declaration(file: &File, field: &Field, type_name: &str, is_map: b
     }
     if let Some(default) = &field.default {
         let quoted = matches!(field.kind, TYPE_BYTES | TYPE_STRING);
-        options.push(if quoted { format!("default = \"{}\"", default.replacen('"', "\\\"", 1)) } else { format!("default = {default}") });
+        options.push(if quoted {
+            format!("default = \"{}\"", default.replacen('"', "\\\"", 1))
+        } else {
+            format!("default = {default}")
+        });
     }
     if let Some(json_name) = &field.json_name
         && !is_extension
@@ -144,20 +185,30 @@ pub(super) fn declaration(file: &File, field: &Field, type_name: &str, is_map: b
         options.push(format!("json_name = \"{json_name}\""));
     }
     if let Some(jstype) = of.and_then(|options| options.jstype) {
-        options.push(format!("jstype = {}", ["JS_NORMAL", "JS_STRING", "JS_NUMBER"][usize::try_from(jstype).unwrap_or_default().min(2)]));
+        options.push(format!(
+            "jstype = {}",
+            ["JS_NORMAL", "JS_STRING", "JS_NUMBER"]
+                [usize::try_from(jstype).unwrap_or_default().min(2)]
+        ));
     }
     if of.is_some_and(|options| options.deprecated.is_some()) {
         options.push("deprecated = true".to_owned());
     }
     options.extend(of.map(|options| features(&options.features)).unwrap_or_default());
-    let options = if options.is_empty() { String::new() } else { format!(" [{}]", options.join(", ")) };
+    let options =
+        if options.is_empty() { String::new() } else { format!(" [{}]", options.join(", ")) };
     format!("{keyword}{type_name} {} = {}{options}", field.name, field.number)
 }
 
 /// The enum value as the .proto declares it.
 pub(super) fn value_declaration(value: &EnumValue) -> String {
     let deprecated = value.options.as_ref().is_some_and(|options| options.deprecated);
-    format!("{} = {}{}", value.name, value.number, if deprecated { " [deprecated = true]" } else { "" })
+    format!(
+        "{} = {}{}",
+        value.name,
+        value.number,
+        if deprecated { " [deprecated = true]" } else { "" }
+    )
 }
 
 #[cfg(test)]

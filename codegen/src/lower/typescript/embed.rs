@@ -1,8 +1,9 @@
-//! The descriptor that a generated file carries: the compiled one without imports, source locations and json_names that go without
-//! saying, in base64.
+//! The descriptor that a generated file carries: the compiled one without imports, source locations
+//! and json_names that go without saying, in base64.
 //!
-//! Works on wire bytes, because custom options are nowhere declared and must survive. Fields are put in the order in which protobuf-es
-//! writes them: declared ones by number, others behind them as they came.
+//! Works on wire bytes, because custom options are nowhere declared and must survive. Fields are
+//! put in the order in which protobuf-es writes them: declared ones by number, others behind them
+//! as they came.
 
 use prost::encoding::{WireType, decode_key, decode_varint, encode_key, encode_varint};
 
@@ -25,7 +26,8 @@ struct WireField<'a> {
     content: &'a [u8],
 }
 
-/// The base64 text of a FileDescriptorProto, in which some fields and oneofs have other names. `None` when its bytes are broken.
+/// The base64 text of a FileDescriptorProto, in which some fields and oneofs have other names.
+/// `None` when its bytes are broken.
 pub(super) fn embed(raw: &[u8], renames: &Renames) -> Option<String> {
     Some(base64(&rewrite(Part::File, raw, &mut Vec::new(), renames)?))
 }
@@ -44,12 +46,17 @@ fn rewrite(part: Part, bytes: &[u8], path: &mut Vec<i32>, renames: &Renames) -> 
     };
     let fields = split(bytes)?;
     let mut out = Vec::with_capacity(bytes.len());
-    let mut declared: Vec<&WireField<'_>> = fields.iter().filter(|field| part.field(field.number).is_some()).collect();
+    let mut declared: Vec<&WireField<'_>> =
+        fields.iter().filter(|field| part.field(field.number).is_some()).collect();
     declared.sort_by_key(|field| field.number);
     let mut at = 0;
     let mut position = (0, 0);
     while let Some(field) = declared.get(at) {
-        position = if position.0 == field.number { (field.number, position.1 + 1) } else { (field.number, 0) };
+        position = if position.0 == field.number {
+            (field.number, position.1 + 1)
+        } else {
+            (field.number, 0)
+        };
         let child = part.field(field.number).expect("only declared ones were kept");
         let run = || declared[at..].iter().take_while(|other| other.number == field.number).count();
         let step = if child.is_singular() { run() } else { 1 };
@@ -79,7 +86,11 @@ fn with_name(part: Part, name: &str, bytes: &[u8]) -> Option<Vec<u8>> {
     let fields = split(bytes)?;
     let mut out = Vec::with_capacity(bytes.len() + name.len());
     put(FIELD_NAME, name.as_bytes(), &mut out);
-    let old = fields.iter().find(|field| field.number == FIELD_NAME).map(|field| field.content).unwrap_or_default();
+    let old = fields
+        .iter()
+        .find(|field| field.number == FIELD_NAME)
+        .map(|field| field.content)
+        .unwrap_or_default();
     if part == Part::Field && !fields.iter().any(|field| field.number == FIELD_JSON_NAME) {
         put(FIELD_JSON_NAME, camel(std::str::from_utf8(old).ok()?).as_bytes(), &mut out);
     }
@@ -99,7 +110,11 @@ fn is_left_out(part: Part, field: &WireField<'_>, siblings: &[WireField<'_>]) ->
     match part {
         Part::File => FILE_LEFT_OUT.contains(&field.number),
         Part::Field if field.number == FIELD_JSON_NAME => {
-            let name = siblings.iter().rev().find(|sibling| sibling.number == FIELD_NAME).map(|sibling| sibling.content);
+            let name = siblings
+                .iter()
+                .rev()
+                .find(|sibling| sibling.number == FIELD_NAME)
+                .map(|sibling| sibling.content);
             let name = std::str::from_utf8(name.unwrap_or_default()).unwrap_or_default();
             camel(name).as_bytes() == field.content
         }
@@ -125,12 +140,23 @@ fn split(bytes: &[u8]) -> Option<Vec<WireField<'_>>> {
                 take(&mut rest, length)?
             }
             WireType::StartGroup => {
-                prost::encoding::skip_field(wire_type, number, &mut rest, prost::encoding::DecodeContext::default()).ok()?;
+                prost::encoding::skip_field(
+                    wire_type,
+                    number,
+                    &mut rest,
+                    prost::encoding::DecodeContext::default(),
+                )
+                .ok()?;
                 &[][..]
             }
             WireType::EndGroup => return None,
         };
-        fields.push(WireField { number, wire_type, whole: &before[..before.len() - rest.len()], content });
+        fields.push(WireField {
+            number,
+            wire_type,
+            whole: &before[..before.len() - rest.len()],
+            content,
+        });
     }
     Some(fields)
 }
@@ -162,22 +188,31 @@ mod tests {
 
     #[test]
     fn base64_has_no_padding() {
-        for (bytes, text) in [("", ""), ("f", "Zg"), ("fo", "Zm8"), ("foo", "Zm9v"), ("foob", "Zm9vYg")] {
+        for (bytes, text) in
+            [("", ""), ("f", "Zg"), ("fo", "Zm8"), ("foo", "Zm9v"), ("foob", "Zm9vYg")]
+        {
             assert_eq!(base64(bytes.as_bytes()), text);
         }
     }
 
     #[test]
     fn fields_are_sorted_and_what_goes_without_saying_is_left_out() {
-        // options (8) with an undeclared 1050 before a declared 1; message_type (4) with a field named a_b; name (1); dependency (3).
+        // options (8) with an undeclared 1050 before a declared 1; message_type (4) with a field
+        // named a_b; name (1); dependency (3).
         let field = [0x0a, 3, b'a', b'_', b'b', 0x52, 2, b'a', b'B'];
         let mut message = vec![0x12, 9];
         message.extend(field);
         let mut raw = vec![0x42, 6, 0xd0, 0x41, 1, 0x0a, 1, b'j', 0x22, 11];
         raw.extend(&message);
         raw.extend([0x0a, 1, b'f', 0x1a, 1, b'd']);
-        let expected = [0x0a, 1, b'f', 0x22, 7, 0x12, 5, 0x0a, 3, b'a', b'_', b'b', 0x42, 6, 0x0a, 1, b'j', 0xd0, 0x41, 1];
-        assert_eq!(rewrite(Part::File, &raw, &mut Vec::new(), &Renames::new()).expect("well-formed"), expected);
+        let expected = [
+            0x0a, 1, b'f', 0x22, 7, 0x12, 5, 0x0a, 3, b'a', b'_', b'b', 0x42, 6, 0x0a, 1, b'j',
+            0xd0, 0x41, 1,
+        ];
+        assert_eq!(
+            rewrite(Part::File, &raw, &mut Vec::new(), &Renames::new()).expect("well-formed"),
+            expected
+        );
         assert_eq!(rewrite(Part::File, &raw[..5], &mut Vec::new(), &Renames::new()), None);
     }
 }

@@ -1,7 +1,7 @@
 //! The imports of one file: which names it uses, from where, under which alias.
 //!
-//! A file is laid out twice. The first time its names are only collected, because an alias depends on every name of the file; the
-//! second time they have their final form.
+//! A file is laid out twice. The first time its names are only collected, because an alias depends
+//! on every name of the file; the second time they have their final form.
 
 use std::{
     cmp::Ordering,
@@ -84,7 +84,9 @@ impl Imports {
         for (symbol, _) in &self.foreign {
             let salts = std::iter::once(String::new()).chain((1..).map(|n| format!("${n}")));
             let mut wishes = salts.map(|salt| format!("{}{salt}", symbol.name));
-            let alias = wishes.find(|wish| self.taken.insert(wish.clone())).expect("the counter is endless");
+            let alias = wishes
+                .find(|wish| self.taken.insert(wish.clone()))
+                .expect("the counter is endless");
             self.aliases.insert(symbol.clone(), alias);
         }
     }
@@ -97,7 +99,10 @@ impl Imports {
             if !modules.contains(&symbol.from.as_str()) {
                 modules.push(&symbol.from);
             }
-            names.entry((&symbol.from, *value)).or_default().push((&symbol.name, &self.aliases[symbol]));
+            names
+                .entry((&symbol.from, *value))
+                .or_default()
+                .push((&symbol.name, &self.aliases[symbol]));
         }
         let mut statements = Vec::new();
         for module in modules {
@@ -106,9 +111,19 @@ impl Imports {
                 names.sort_by(|a, b| collate(a.0, b.0));
                 let list: Vec<String> = names
                     .iter()
-                    .map(|(name, alias)| if name == alias { (*name).to_owned() } else { format!("{name} as {alias}") })
+                    .map(|(name, alias)| {
+                        if name == alias {
+                            (*name).to_owned()
+                        } else {
+                            format!("{name} as {alias}")
+                        }
+                    })
                     .collect();
-                statements.push(format!("{keyword} {{ {} }} from \"{}\";", list.join(", "), self.specifier(module)));
+                statements.push(format!(
+                    "{keyword} {{ {} }} from \"{}\";",
+                    list.join(", "),
+                    self.specifier(module)
+                ));
             }
         }
         statements
@@ -141,7 +156,8 @@ fn relative(importer: &str, path: &str) -> String {
     if up.is_empty() { format!("./{joined}") } else { joined }
 }
 
-/// The order of names in an import, as JavaScript's localeCompare has it: letters without regard to case, then lower before upper case.
+/// The order of names in an import, as JavaScript's localeCompare has it: letters without regard to
+/// case, then lower before upper case.
 fn collate(a: &str, b: &str) -> Ordering {
     let rank = |c: char| match c {
         '_' => (0, c),
@@ -150,7 +166,9 @@ fn collate(a: &str, b: &str) -> Ordering {
         _ => (3, c.to_ascii_lowercase()),
     };
     let by_letters = a.chars().map(rank).cmp(b.chars().map(rank));
-    by_letters.then_with(|| a.chars().map(|c| c.is_ascii_uppercase()).cmp(b.chars().map(|c| c.is_ascii_uppercase())))
+    by_letters.then_with(|| {
+        a.chars().map(|c| c.is_ascii_uppercase()).cmp(b.chars().map(|c| c.is_ascii_uppercase()))
+    })
 }
 
 #[cfg(test)]
@@ -178,7 +196,10 @@ mod tests {
         imports.value(&Symbol::new("file_b", "./b_pb.js"));
         imports.settle();
         assert_eq!(imports.r#type(&foreign), "Message$1");
-        let expected = ["import type { Message as Message$1 } from \"@bufbuild/protobuf\";", "import { file_b } from \"./b_pb.ts\";"];
+        let expected = [
+            "import type { Message as Message$1 } from \"@bufbuild/protobuf\";",
+            "import { file_b } from \"./b_pb.ts\";",
+        ];
         assert_eq!(imports.statements(), expected);
     }
 

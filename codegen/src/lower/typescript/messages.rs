@@ -1,14 +1,19 @@
 //! Message code: one file per .proto file, with the text that protoc-gen-es has for it.
 //!
-//! Everything here happens in the order of that text, because the aliases of imported names follow from it; see `imports`.
+//! Everything here happens in the order of that text, because the aliases of imported names follow
+//! from it; see `imports`.
 
 use std::collections::HashSet;
 
 use qwerq_contracts::editions::Features;
-use qwerq_sdk_templates::typescript::{ConstantView, EnumView, ItemView, MemberView, MessageView, MessagesFile, ServiceView, ValueView};
+use qwerq_sdk_templates::typescript::{
+    ConstantView, EnumView, ItemView, MemberView, MessageView, MessagesFile, ServiceView, ValueView,
+};
 
 use super::{
-    descriptor::{EnumType, Field, LABEL_REPEATED, MessageType, Service, TYPE_ENUM, TYPE_GROUP, TYPE_MESSAGE},
+    descriptor::{
+        EnumType, Field, LABEL_REPEATED, MessageType, Service, TYPE_ENUM, TYPE_GROUP, TYPE_MESSAGE,
+    },
     docs::{self, Comments},
     embed,
     imports::{Imports, Symbol},
@@ -19,12 +24,16 @@ use crate::{
     contract::TypeScriptOptions,
     diagnostic::{Diagnostic, Diagnostics},
     ir::{
-        locations::{self, ENUM_VALUE, FILE_ENUM, FILE_MESSAGE, MESSAGE_ENUM, MESSAGE_FIELD, MESSAGE_NESTED, MESSAGE_ONEOF},
+        locations::{
+            self, ENUM_VALUE, FILE_ENUM, FILE_MESSAGE, MESSAGE_ENUM, MESSAGE_FIELD, MESSAGE_NESTED,
+            MESSAGE_ONEOF,
+        },
         qualified,
     },
 };
 
-/// FileDescriptorProto.service and extension, ServiceDescriptorProto.method, DescriptorProto.extension.
+/// FileDescriptorProto.service and extension, ServiceDescriptorProto.method,
+/// DescriptorProto.extension.
 const FILE_SERVICE: i32 = 6;
 const FILE_EXTENSION: i32 = 7;
 const SERVICE_METHOD: i32 = 2;
@@ -56,13 +65,23 @@ pub(super) fn view(
 ) -> Option<MessagesFile> {
     let file = &model.files[at];
     let Some(embedded) = embed::embed(raw, &file.renames) else {
-        diagnostics.push(Diagnostic::error("the descriptor's bytes are broken").at(&file.descriptor.name, None));
+        diagnostics.push(
+            Diagnostic::error("the descriptor's bytes are broken").at(&file.descriptor.name, None),
+        );
         return None;
     };
     let comments = Comments::of(&file.descriptor);
     let mut imports = Imports::new(&file.module, options.import_suffix);
     let lay_out = |imports: &mut Imports| {
-        Layout { model, at, file, comments: &comments, imports, erasable_syntax: options.erasable_syntax }.file(&embedded)
+        Layout {
+            model,
+            at,
+            file,
+            comments: &comments,
+            imports,
+            erasable_syntax: options.erasable_syntax,
+        }
+        .file(&embedded)
     };
     lay_out(&mut imports);
     imports.settle();
@@ -81,7 +100,8 @@ struct Layout<'a> {
     erasable_syntax: bool,
 }
 
-/// An element's place: its path among the source locations, its index path among what is emitted, and what is around it.
+/// An element's place: its path among the source locations, its index path among what is emitted,
+/// and what is around it.
 #[derive(Clone)]
 struct Place {
     source: Vec<i32>,
@@ -92,7 +112,8 @@ struct Place {
 }
 
 impl Place {
-    /// Of something inside: `number` and `position` say where in the descriptor, `index` where among what is emitted.
+    /// Of something inside: `number` and `position` say where in the descriptor, `index` where
+    /// among what is emitted.
     fn child(&self, number: i32, position: usize, index: usize) -> Place {
         let source = [self.source.as_slice(), &[number, locations::index(position)]].concat();
         Place { source, indices: [self.indices.as_slice(), &[index]].concat(), ..self.clone() }
@@ -105,10 +126,19 @@ impl Layout<'_> {
         self.imports.declare(&self.file.names.file);
         let gen_file = self.codegen_type("GenFile");
         let call = self.codegen_value("fileDesc");
-        let imported: Vec<String> = self.file.imports.iter().map(|import| self.file_constant(*import)).collect();
-        let arguments = if imported.is_empty() { String::new() } else { format!(", [{}]", imported.join(", ")) };
+        let imported: Vec<String> =
+            self.file.imports.iter().map(|import| self.file_constant(*import)).collect();
+        let arguments = if imported.is_empty() {
+            String::new()
+        } else {
+            format!(", [{}]", imported.join(", "))
+        };
         let constant = ConstantView {
-            doc: docs::description(&format!("file {}", descriptor.name), None, descriptor.is_deprecated()),
+            doc: docs::description(
+                &format!("file {}", descriptor.name),
+                None,
+                descriptor.is_deprecated(),
+            ),
             name: self.file.names.file.clone(),
             of: gen_file,
             call: format!("{call}(\"{embedded}\"{arguments})"),
@@ -131,10 +161,15 @@ impl Layout<'_> {
             items.push(self.service(service, &top.child(FILE_SERVICE, position, position)));
         }
         for (position, extension) in descriptor.extensions.iter().enumerate() {
-            items.push(self.extension(extension, None, &top.child(FILE_EXTENSION, position, position)));
+            items.push(self.extension(
+                extension,
+                None,
+                &top.child(FILE_EXTENSION, position, position),
+            ));
         }
         let [on_syntax, on_package] = self.comments.of_file();
-        let options = docs::features(descriptor.options.as_ref().map_or(&[], |options| &options.features));
+        let options =
+            docs::features(descriptor.options.as_ref().map_or(&[], |options| &options.features));
         MessagesFile {
             on_syntax,
             on_package,
@@ -150,12 +185,18 @@ impl Layout<'_> {
     fn message(&mut self, message: &MessageType, place: &Place, items: &mut Vec<ItemView>) {
         let full_name = qualified(&place.scope, &message.name);
         let deprecated = place.deprecated || message.is_deprecated();
-        let features = docs::with_features(message.options.as_ref().map_or(&[], |options| &options.features));
+        let features =
+            docs::with_features(message.options.as_ref().map_or(&[], |options| &options.features));
         let shape = self.file.names.shapes[&full_name].clone();
         self.imports.declare(&shape);
         let base = self.protobuf_type("Message");
         let members = self.members(message, &full_name, place, deprecated);
-        let doc = self.comments.block(&place.source, &format!("message {full_name}{features}"), deprecated, "");
+        let doc = self.comments.block(
+            &place.source,
+            &format!("message {full_name}{features}"),
+            deprecated,
+            "",
+        );
         let schema = self.file.names.descriptors[&full_name].clone();
         self.imports.declare(&schema);
         let gen_message = self.codegen_type("GenMessage");
@@ -165,7 +206,13 @@ impl Layout<'_> {
             of: format!("{gen_message}<{shape}>"),
             call: self.call("messageDesc", &place.indices),
         };
-        items.push(ItemView::Message(MessageView { doc, shape, base: format!("{base}<\"{full_name}\">"), members, constant }));
+        items.push(ItemView::Message(MessageView {
+            doc,
+            shape,
+            base: format!("{base}<\"{full_name}\">"),
+            members,
+            constant,
+        }));
         let features = message.features(place.features);
         let inside = Place { scope: full_name, deprecated, features, ..place.clone() };
         let real = message.messages.iter().enumerate().filter(|(_, nested)| !nested.is_map_entry());
@@ -173,15 +220,27 @@ impl Layout<'_> {
             self.message(nested, &inside.child(MESSAGE_NESTED, position, index), items);
         }
         for (position, enumeration) in message.enums.iter().enumerate() {
-            items.push(self.enumeration(enumeration, &inside.child(MESSAGE_ENUM, position, position)));
+            items.push(
+                self.enumeration(enumeration, &inside.child(MESSAGE_ENUM, position, position)),
+            );
         }
         for (position, extension) in message.extensions.iter().enumerate() {
-            items.push(self.extension(extension, Some(&inside.scope), &inside.child(MESSAGE_EXTENSION, position, position)));
+            items.push(self.extension(
+                extension,
+                Some(&inside.scope),
+                &inside.child(MESSAGE_EXTENSION, position, position),
+            ));
         }
     }
 
     /// Fields in the order of the text; a oneof stands where its first field does.
-    fn members(&mut self, message: &MessageType, full_name: &str, place: &Place, deprecated: bool) -> Vec<MemberView> {
+    fn members(
+        &mut self,
+        message: &MessageType,
+        full_name: &str,
+        place: &Place,
+        deprecated: bool,
+    ) -> Vec<MemberView> {
         let mut members = Vec::new();
         let mut seen = Vec::new();
         for (position, field) in message.fields.iter().enumerate() {
@@ -194,11 +253,22 @@ impl Layout<'_> {
             }
             seen.push(oneof);
             let name = &message.oneofs[oneof].name;
-            let fields = message.fields.iter().enumerate().filter(|(_, field)| field.real_oneof() == Some(oneof));
-            let cases = fields.map(|(position, field)| self.case(field, full_name, place, position)).collect();
+            let fields = message
+                .fields
+                .iter()
+                .enumerate()
+                .filter(|(_, field)| field.real_oneof() == Some(oneof));
+            let cases = fields
+                .map(|(position, field)| self.case(field, full_name, place, position))
+                .collect();
             let source = place.child(MESSAGE_ONEOF, oneof, 0).source;
             members.push(MemberView::Oneof {
-                doc: self.comments.block(&source, &format!("oneof {full_name}.{name}"), deprecated, "  "),
+                doc: self.comments.block(
+                    &source,
+                    &format!("oneof {full_name}.{name}"),
+                    deprecated,
+                    "  ",
+                ),
                 name: names::property_key(&names::safe_property(&names::camel(name))),
                 cases,
             });
@@ -206,38 +276,74 @@ impl Layout<'_> {
         members
     }
 
-    fn field(&mut self, field: &Field, full_name: &str, place: &Place, position: usize) -> ValueView {
+    fn field(
+        &mut self,
+        field: &Field,
+        full_name: &str,
+        place: &Place,
+        position: usize,
+    ) -> ValueView {
         let typing = self.typing(field, Some(full_name));
         let is_message = matches!(field.kind, TYPE_MESSAGE | TYPE_GROUP);
         let optional = field.label != LABEL_REPEATED && (is_message || field.proto3_optional);
         let name = names::property_key(&names::safe_property(&names::camel(&field.name)));
         ValueView {
             doc: self.field_doc(field, place, position, "  "),
-            text: if optional { format!("{name}?: {typing} | undefined;") } else { format!("{name}: {typing};") },
+            text: if optional {
+                format!("{name}?: {typing} | undefined;")
+            } else {
+                format!("{name}: {typing};")
+            },
         }
     }
 
-    fn case(&mut self, field: &Field, full_name: &str, place: &Place, position: usize) -> ValueView {
+    fn case(
+        &mut self,
+        field: &Field,
+        full_name: &str,
+        place: &Place,
+        position: usize,
+    ) -> ValueView {
         let typing = self.typing(field, Some(full_name));
         let doc = self.field_doc(field, place, position, "    ");
-        ValueView { doc, text: format!("value: {typing};\n    case: \"{}\";", names::camel(&field.name)) }
+        ValueView {
+            doc,
+            text: format!("value: {typing};\n    case: \"{}\";", names::camel(&field.name)),
+        }
     }
 
     fn field_doc(&self, field: &Field, place: &Place, position: usize, indent: &str) -> String {
         let source = place.child(MESSAGE_FIELD, position, 0).source;
         let (type_name, is_map) = self.type_name(field);
-        let declaration = docs::declaration(&self.file.descriptor, field, &type_name, is_map, false);
-        self.comments.block(&source, &format!("field: {declaration};"), field.is_deprecated(), indent)
+        let declaration =
+            docs::declaration(&self.file.descriptor, field, &type_name, is_map, false);
+        self.comments.block(
+            &source,
+            &format!("field: {declaration};"),
+            field.is_deprecated(),
+            indent,
+        )
     }
 
     /// The field's type as a .proto writes it, and whether it is a map.
     fn type_name(&self, field: &Field) -> (String, bool) {
         if let Some(entry) = self.map_entry(field) {
-            let of = |number: i32| entry.fields.iter().find(|field| field.number == number).map(|field| self.type_name(field).0);
-            return (format!("map<{}, {}>", of(1).unwrap_or_default(), of(2).unwrap_or_default()), true);
+            let of = |number: i32| {
+                entry
+                    .fields
+                    .iter()
+                    .find(|field| field.number == number)
+                    .map(|field| self.type_name(field).0)
+            };
+            return (
+                format!("map<{}, {}>", of(1).unwrap_or_default(), of(2).unwrap_or_default()),
+                true,
+            );
         }
         match field.kind {
-            TYPE_MESSAGE | TYPE_GROUP | TYPE_ENUM => (field.type_name.trim_start_matches('.').to_owned(), false),
+            TYPE_MESSAGE | TYPE_GROUP | TYPE_ENUM => {
+                (field.type_name.trim_start_matches('.').to_owned(), false)
+            }
             kind => (scalar_name(kind).to_owned(), false),
         }
     }
@@ -262,7 +368,9 @@ impl Layout<'_> {
         }
         let singular = field.label != LABEL_REPEATED;
         let typing = match field.kind {
-            TYPE_MESSAGE | TYPE_GROUP => self.message_typing(field, parent, singular && field.real_oneof().is_none()),
+            TYPE_MESSAGE | TYPE_GROUP => {
+                self.message_typing(field, parent, singular && field.real_oneof().is_none())
+            }
             TYPE_ENUM => self.shape(&field.type_name),
             kind => scalar_typing(kind, field.long_as_string()).to_owned(),
         };
@@ -284,26 +392,48 @@ impl Layout<'_> {
     fn enumeration(&mut self, enumeration: &EnumType, place: &Place) -> ItemView {
         let full_name = qualified(&place.scope, &enumeration.name);
         let deprecated = place.deprecated || enumeration.is_deprecated();
-        let features = docs::with_features(enumeration.options.as_ref().map_or(&[], |options| &options.features));
-        let (shape, schema) = (self.file.names.shapes[&full_name].clone(), self.file.names.descriptors[&full_name].clone());
+        let features = docs::with_features(
+            enumeration.options.as_ref().map_or(&[], |options| &options.features),
+        );
+        let (shape, schema) = (
+            self.file.names.shapes[&full_name].clone(),
+            self.file.names.descriptors[&full_name].clone(),
+        );
         self.imports.declare(&shape);
         self.imports.declare(&schema);
         let prefix = names::shared_prefix(enumeration);
         let mut taken = HashSet::new();
-        let (head, is) = if self.erasable_syntax { (format!("const {shape} ="), ":") } else { (format!("enum {shape}"), " =") };
+        let (head, is) = if self.erasable_syntax {
+            (format!("const {shape} ="), ":")
+        } else {
+            (format!("enum {shape}"), " =")
+        };
         let values = enumeration.values.iter().enumerate().map(|(position, value)| {
             let source = place.child(ENUM_VALUE, position, 0).source;
             let own = value.options.as_ref().is_some_and(|options| options.deprecated);
             ValueView {
-                doc: self.comments.block(&source, &format!("enum value: {};", docs::value_declaration(value)), own, "  "),
-                text: format!("{}{is} {},", names::property_key(&names::free_property(&value.name[prefix..], &mut taken)), value.number),
+                doc: self.comments.block(
+                    &source,
+                    &format!("enum value: {};", docs::value_declaration(value)),
+                    own,
+                    "  ",
+                ),
+                text: format!(
+                    "{}{is} {},",
+                    names::property_key(&names::free_property(&value.name[prefix..], &mut taken)),
+                    value.number
+                ),
             }
         });
         let values = values.collect();
         let object_type = self.erasable_syntax.then(|| {
             let named = format!("(typeof {shape})[keyof typeof {shape}]");
             let is_closed = enumeration.features(place.features).closed_enums;
-            if is_closed { named } else { format!("{named} | {}", self.protobuf_type("UnknownEnum")) }
+            if is_closed {
+                named
+            } else {
+                format!("{named} | {}", self.protobuf_type("UnknownEnum"))
+            }
         });
         let gen_enum = self.codegen_type("GenEnum");
         let constant = ConstantView {
@@ -312,13 +442,19 @@ impl Layout<'_> {
             of: format!("{gen_enum}<{shape}>"),
             call: self.call("enumDesc", &place.indices),
         };
-        let doc = self.comments.block(&place.source, &format!("enum {full_name}{features}"), deprecated, "");
+        let doc = self.comments.block(
+            &place.source,
+            &format!("enum {full_name}{features}"),
+            deprecated,
+            "",
+        );
         ItemView::Enum(EnumView { doc, shape, head, values, object_type, constant })
     }
 
     fn service(&mut self, service: &Service, place: &Place) -> ItemView {
         let full_name = qualified(&place.scope, &service.name);
-        let deprecated = place.deprecated || service.options.as_ref().is_some_and(|options| options.deprecated);
+        let deprecated =
+            place.deprecated || service.options.as_ref().is_some_and(|options| options.deprecated);
         let name = self.file.names.descriptors[&full_name].clone();
         self.imports.declare(&name);
         let of = self.codegen_type("GenService");
@@ -337,16 +473,29 @@ impl Layout<'_> {
                 self.imports.r#type(&symbol)
             });
             ValueView {
-                doc: self.comments.block(&source, &format!("rpc {full_name}.{}", method.name), own, "  "),
+                doc: self.comments.block(
+                    &source,
+                    &format!("rpc {full_name}.{}", method.name),
+                    own,
+                    "  ",
+                ),
                 text: format!(
-                    "{}: {{\n    methodKind: \"{kind}\";\n    input: typeof {input};\n    output: typeof {output};\n  }},",
+                    "{}: {{\n    methodKind: \"{kind}\";\n    input: typeof {input};\n    output: \
+                     typeof {output};\n  }},",
                     names::free_property(&names::lower_first(&method.name), &mut taken)
                 ),
             }
         });
         let methods = methods.collect();
-        let doc = self.comments.block(&place.source, &format!("service {full_name}"), deprecated, "");
-        ItemView::Service(ServiceView { doc, name, of, methods, call: self.call("serviceDesc", &place.indices) })
+        let doc =
+            self.comments.block(&place.source, &format!("service {full_name}"), deprecated, "");
+        ItemView::Service(ServiceView {
+            doc,
+            name,
+            of,
+            methods,
+            call: self.call("serviceDesc", &place.indices),
+        })
     }
 
     fn extension(&mut self, extension: &Field, parent: Option<&str>, place: &Place) -> ItemView {
@@ -358,9 +507,20 @@ impl Layout<'_> {
         // No oneof holds an extension, so a wrapper is its value whatever the descriptor says.
         let typing = self.typing(&Field { oneof: None, ..extension.clone() }, parent);
         let deprecated = place.deprecated || extension.is_deprecated();
-        let declaration = docs::declaration(&self.file.descriptor, extension, &self.type_name(extension).0, false, true);
+        let declaration = docs::declaration(
+            &self.file.descriptor,
+            extension,
+            &self.type_name(extension).0,
+            false,
+            true,
+        );
         ItemView::Extension(ConstantView {
-            doc: self.comments.block(&place.source, &format!("extension: {declaration};"), deprecated, ""),
+            doc: self.comments.block(
+                &place.source,
+                &format!("extension: {declaration};"),
+                deprecated,
+                "",
+            ),
             name,
             of: format!("{gen_extension}<{extendee}, {typing}>"),
             call: self.call("extDesc", &place.indices),
@@ -397,8 +557,8 @@ impl Layout<'_> {
 
 fn scalar_name(kind: i32) -> &'static str {
     const NAMES: [&str; 19] = [
-        "", "double", "float", "int64", "uint64", "int32", "fixed64", "fixed32", "bool", "string", "", "", "bytes", "uint32", "",
-        "sfixed32", "sfixed64", "sint32", "sint64",
+        "", "double", "float", "int64", "uint64", "int32", "fixed64", "fixed32", "bool", "string",
+        "", "", "bytes", "uint32", "", "sfixed32", "sfixed64", "sint32", "sint64",
     ];
     usize::try_from(kind).ok().and_then(|kind| NAMES.get(kind).copied()).unwrap_or_default()
 }

@@ -1,7 +1,9 @@
-//! TypeScript: messages in the form of protoc-gen-es, one typed member for each queue, and the runtime that both need.
+//! TypeScript: messages in the form of protoc-gen-es, one typed member for each queue, and the
+//! runtime that both need.
 //!
-//! A generated file carries its whole descriptor, so whole files are emitted (`ir::linked`), with all that they import. Names are settled
-//! in [`names`] and [`imports`]; [`messages`] and [`clients`] fill the views. The runtime is plain source that is copied.
+//! A generated file carries its whole descriptor, so whole files are emitted (`ir::linked`), with
+//! all that they import. Names are settled in [`names`] and [`imports`]; [`messages`] and
+//! [`clients`] fill the views. The runtime is plain source that is copied.
 
 mod clients;
 mod descriptor;
@@ -25,8 +27,19 @@ use crate::{
 };
 
 /// What the class of all queues has beside them. `then` would make it a promise.
-pub(crate) const RESERVED: Reserved =
-    Reserved { members: &["client", "close", "constructor", "then", "to_string", "to_json", "value_of", "prototype"], prefixes: &[] };
+pub(crate) const RESERVED: Reserved = Reserved {
+    members: &[
+        "client",
+        "close",
+        "constructor",
+        "then",
+        "to_string",
+        "to_json",
+        "value_of",
+        "prototype",
+    ],
+    prefixes: &[],
+};
 
 /// Emits the whole tree. Errors and warnings go to `diagnostics`.
 pub(crate) fn lower(
@@ -37,24 +50,35 @@ pub(crate) fn lower(
     diagnostics: &mut Diagnostics,
 ) -> Vec<OutputFile> {
     let Some(linked) = Linked::resolve(request, diagnostics) else { return Vec::new() };
-    let Some(model) = model::Model::new(&linked, &options.files, diagnostics) else { return Vec::new() };
+    let Some(model) = model::Model::new(&linked, &options.files, diagnostics) else {
+        return Vec::new();
+    };
     let suffix = options.import_suffix;
     let mut files = Vec::new();
-    for (at, file) in linked.files.iter().enumerate().filter(|(at, _)| model.files[*at].is_emitted) {
-        let Some(view) = messages::view(&model, at, options, diagnostics, &file.raw) else { continue };
-        files.push(OutputFile { path: PathBuf::from(format!("{}_pb.ts", file.path)), text: view.text() });
+    for (at, file) in linked.files.iter().enumerate().filter(|(at, _)| model.files[*at].is_emitted)
+    {
+        let Some(view) = messages::view(&model, at, options, diagnostics, &file.raw) else {
+            continue;
+        };
+        files.push(OutputFile {
+            path: PathBuf::from(format!("{}_pb.ts", file.path)),
+            text: view.text(),
+        });
     }
     if schema.has_client {
         let view = clients::view(&schema.contracts, clients, &linked, &model, options);
         files.push(OutputFile { path: PathBuf::from("queues.ts"), text: view.text() });
         let specifier = |module: &str| imports::with_suffix(module, suffix);
-        let index = IndexFile { queues: specifier("./queues.js"), runtime: specifier(clients::runtime(options.runtime)) };
+        let index = IndexFile {
+            queues: specifier("./queues.js"),
+            runtime: specifier(clients::runtime(options.runtime)),
+        };
         files.push(OutputFile { path: PathBuf::from("index.ts"), text: index.text() });
         if options.runtime == Runtime::Copy {
-            files.extend(
-                typescript::runtime()
-                    .map(|(path, text)| OutputFile { path: PathBuf::from("qwerq").join(path), text: with_suffixes(&text, suffix) }),
-            );
+            files.extend(typescript::runtime().map(|(path, text)| OutputFile {
+                path: PathBuf::from("qwerq").join(path),
+                text: with_suffixes(&text, suffix),
+            }));
         }
     }
     files.sort_by(|a, b| a.path.cmp(&b.path));
@@ -70,7 +94,9 @@ fn with_suffixes(text: &str, suffix: ImportSuffix) -> String {
             Some((&line[..path_at - "./".len()], path, &rest[path.len()..]))
         });
         match quoted {
-            Some((head, path, tail)) => format!("{head}{}{tail}\n", imports::with_suffix(&format!("./{path}"), suffix)),
+            Some((head, path, tail)) => {
+                format!("{head}{}{tail}\n", imports::with_suffix(&format!("./{path}"), suffix))
+            }
             None => format!("{line}\n"),
         }
     };

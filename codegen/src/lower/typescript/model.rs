@@ -1,4 +1,5 @@
-//! All files of a run as this language sees them: decoded, named, and with a module each, so that a reference finds its target.
+//! All files of a run as this language sees them: decoded, named, and with a module each, so that a
+//! reference finds its target.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -53,7 +54,8 @@ pub(super) struct ModelFile {
     pub(super) names: FileNames,
     /// Where its names are imported from.
     pub(super) module: String,
-    /// Whether it is part of the output: well-known files are the library's, and others may be there already.
+    /// Whether it is part of the output: well-known files are the library's, and others may be
+    /// there already.
     pub(super) is_emitted: bool,
     pub(super) imports: Vec<usize>,
     /// What is called otherwise in the descriptor that the file carries.
@@ -61,18 +63,26 @@ pub(super) struct ModelFile {
 }
 
 impl Model {
-    /// Decodes and names everything. `elsewhere` has the files that are there already, as [`TypeScriptOptions::files`].
+    /// Decodes and names everything. `elsewhere` has the files that are there already, as
+    /// [`TypeScriptOptions::files`].
     ///
     /// # Errors
     /// `None` when an error went to `diagnostics`.
-    pub(super) fn new(linked: &Linked, elsewhere: &BTreeMap<String, String>, diagnostics: &mut Diagnostics) -> Option<Model> {
+    pub(super) fn new(
+        linked: &Linked,
+        elsewhere: &BTreeMap<String, String>,
+        diagnostics: &mut Diagnostics,
+    ) -> Option<Model> {
         check_elsewhere(linked, elsewhere, diagnostics);
         let mut model = Model { files: Vec::new(), types: HashMap::new(), entries: HashMap::new() };
         for (at, file) in linked.files.iter().enumerate() {
             let mut descriptor = match <File as prost::Message>::decode(file.raw.clone()) {
                 Ok(descriptor) => descriptor,
                 Err(error) => {
-                    diagnostics.push(Diagnostic::error(format!("the descriptor does not decode: {error}")).at(&file.name, None));
+                    diagnostics.push(
+                        Diagnostic::error(format!("the descriptor does not decode: {error}"))
+                            .at(&file.name, None),
+                    );
                     return None;
                 }
             };
@@ -85,18 +95,30 @@ impl Model {
                 model.enter(at, &descriptor.package, message);
             }
             for enumeration in &descriptor.enums {
-                model.types.entry(qualified(&descriptor.package, &enumeration.name)).or_default().push(at);
+                model
+                    .types
+                    .entry(qualified(&descriptor.package, &enumeration.name))
+                    .or_default()
+                    .push(at);
             }
             let there = module_elsewhere(file, elsewhere);
             let is_emitted = there.is_none();
             let module = there.unwrap_or_else(|| format!("./{}_pb.js", file.path));
             let names = FileNames::of(&descriptor);
-            model.files.push(ModelFile { descriptor, names, module, is_emitted, imports: file.imports.clone(), renames });
+            model.files.push(ModelFile {
+                descriptor,
+                names,
+                module,
+                is_emitted,
+                imports: file.imports.clone(),
+                renames,
+            });
         }
         model.check_map_entries(diagnostics).then_some(model)
     }
 
-    /// A field that is no map may not have the type of a map's entry. Compilers refuse it; older brokers took it.
+    /// A field that is no map may not have the type of a map's entry. Compilers refuse it; older
+    /// brokers took it.
     fn check_map_entries(&self, diagnostics: &mut Diagnostics) -> bool {
         let mut all_right = true;
         for (at, file) in self.files.iter().enumerate() {
@@ -106,8 +128,11 @@ impl Model {
                 fields.extend(message.fields.iter().chain(&message.extensions));
                 open.extend(&message.messages);
             }
-            let is_entry = |field: &&Field| self.entries.contains_key(field.type_name.trim_start_matches('.'));
-            let is_map = |field: &Field| field.label == LABEL_REPEATED && self.map_entry(at, &field.type_name).is_some();
+            let is_entry =
+                |field: &&Field| self.entries.contains_key(field.type_name.trim_start_matches('.'));
+            let is_map = |field: &Field| {
+                field.label == LABEL_REPEATED && self.map_entry(at, &field.type_name).is_some()
+            };
             for field in fields.into_iter().filter(is_entry).filter(|field| !is_map(field)) {
                 all_right = false;
                 let what = format!(
@@ -115,8 +140,10 @@ impl Model {
                     field.name,
                     field.type_name.trim_start_matches('.')
                 );
-                let help = "write a message of your own with a key and a value; on the wire it is the same";
-                diagnostics.push(Diagnostic::error(what).at(&file.descriptor.name, None).help(help));
+                let help = "write a message of your own with a key and a value; on the wire it is \
+                    the same";
+                diagnostics
+                    .push(Diagnostic::error(what).at(&file.descriptor.name, None).help(help));
             }
         }
         all_right
@@ -160,7 +187,9 @@ impl Model {
         let candidates = self.types.get(full_name).map(Vec::as_slice).unwrap_or_default();
         let at = match candidates {
             [only] => *only,
-            _ => self.reachable(file, candidates).expect("descriptor sets were linked when they were compiled or registered"),
+            _ => self
+                .reachable(file, candidates)
+                .expect("descriptor sets were linked when they were compiled or registered"),
         };
         (&self.files[at], full_name)
     }
@@ -187,30 +216,45 @@ fn module_elsewhere(file: &LinkedFile, elsewhere: &BTreeMap<String, String>) -> 
     }
     let (_, place) = elsewhere.iter().find(|(pattern, _)| matches(pattern, &file.name))?;
     let stem = file.name.strip_suffix(".proto").unwrap_or(&file.name);
-    let below = if place.starts_with('.') { format!("./{}", place.trim_start_matches("./")) } else { place.clone() };
+    let below = if place.starts_with('.') {
+        format!("./{}", place.trim_start_matches("./"))
+    } else {
+        place.clone()
+    };
     Some(format!("{}/{stem}_pb.js", below.trim_end_matches('/')))
 }
 
 /// Places become code, and a pattern that fits nothing is a slip of the pen.
-fn check_elsewhere(linked: &Linked, elsewhere: &BTreeMap<String, String>, diagnostics: &mut Diagnostics) {
+fn check_elsewhere(
+    linked: &Linked,
+    elsewhere: &BTreeMap<String, String>,
+    diagnostics: &mut Diagnostics,
+) {
     for (pattern, place) in elsewhere {
         if !linked.files.iter().any(|file| matches(pattern, &file.name)) {
             diagnostics.push(
-                Diagnostic::error(format!("`files` has {pattern}, but the output has no such file"))
-                    .help("write .proto files as imports do, with `*` for any text, or remove the entry"),
+                Diagnostic::error(format!(
+                    "`files` has {pattern}, but the output has no such file"
+                ))
+                .help(
+                    "write .proto files as imports do, with `*` for any text, or remove the entry",
+                ),
             );
         }
         let is_place = |c: char| c.is_alphanumeric() || "@/._-+~".contains(c);
         if place.is_empty() || place.starts_with('/') || !place.chars().all(is_place) {
             diagnostics.push(
-                Diagnostic::error(format!("`files`: {pattern} cannot be in {place:?}"))
-                    .help("give a folder relative to the output, such as ../gen, or a package, such as @acme/contracts"),
+                Diagnostic::error(format!("`files`: {pattern} cannot be in {place:?}")).help(
+                    "give a folder relative to the output, such as ../gen, or a package, \
+                        such as @acme/contracts",
+                ),
             );
         }
     }
 }
 
-/// Names become code, and descriptor sets come from anywhere: a name that no .proto can hold is refused.
+/// Names become code, and descriptor sets come from anywhere: a name that no .proto can hold is
+/// refused.
 fn check_names(file: &File, diagnostics: &mut Diagnostics) -> bool {
     let mut names: Vec<&str> = file.package.split('.').filter(|part| !part.is_empty()).collect();
     let mut open: Vec<&MessageType> = file.messages.iter().collect();
@@ -229,19 +273,30 @@ fn check_names(file: &File, diagnostics: &mut Diagnostics) -> bool {
     }
     for field in fields {
         names.push(&field.name);
-        names.extend([&field.type_name, &field.extendee].into_iter().flat_map(|name| name.split('.')).filter(|part| !part.is_empty()));
+        names.extend(
+            [&field.type_name, &field.extendee]
+                .into_iter()
+                .flat_map(|name| name.split('.'))
+                .filter(|part| !part.is_empty()),
+        );
     }
     for service in &file.services {
         names.push(&service.name);
         names.extend(service.methods.iter().map(|method| method.name.as_str()));
     }
     let is_name = |name: &&str| {
-        !name.is_empty() && !name.starts_with(|c: char| c.is_ascii_digit()) && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
+        !name.is_empty()
+            && !name.starts_with(|c: char| c.is_ascii_digit())
+            && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
     };
     let bad = names.into_iter().find(|name| !is_name(name));
     if let Some(bad) = bad {
         let message = format!("{bad:?} is not a valid name in protobuf");
-        diagnostics.push(Diagnostic::error(message).at(&file.name, None).help("make the descriptor set with protoc or buf"));
+        diagnostics.push(
+            Diagnostic::error(message)
+                .at(&file.name, None)
+                .help("make the descriptor set with protoc or buf"),
+        );
     }
     bad.is_none()
 }

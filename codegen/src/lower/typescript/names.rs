@@ -1,4 +1,5 @@
-//! TypeScript names by the rules of protobuf-es: what a type, a field or an enum value is called in the output.
+//! TypeScript names by the rules of protobuf-es: what a type, a field or an enum value is called in
+//! the output.
 //!
 //! A type's name has no package; nested names are joined by `_`; a clash gets `$`, then `$1`.
 
@@ -64,14 +65,29 @@ const RESERVED: [&str; 53] = [
     "Uint8Array",
 ];
 
-/// Words that protoc-gen-es leaves as they are and tsc refuses: no type can be called so, or be spoken of where types stand.
-const REFUSED: [&str; 13] =
-    ["any", "arguments", "as", "await", "eval", "infer", "keyof", "never", "readonly", "symbol", "undefined", "unique", "unknown"];
+/// Words that protoc-gen-es leaves as they are and tsc refuses: no type can be called so, or be
+/// spoken of where types stand.
+const REFUSED: [&str; 13] = [
+    "any",
+    "arguments",
+    "as",
+    "await",
+    "eval",
+    "infer",
+    "keyof",
+    "never",
+    "readonly",
+    "symbol",
+    "undefined",
+    "unique",
+    "unknown",
+];
 
 /// Names that every object has already.
 const RESERVED_PROPERTIES: [&str; 4] = ["constructor", "toString", "toJSON", "valueOf"];
 
-/// What a file's elements are called, by full name. A type has two names: the type's and its descriptor's.
+/// What a file's elements are called, by full name. A type has two names: the type's and its
+/// descriptor's.
 #[derive(Debug, Default)]
 pub(super) struct FileNames {
     /// The constant of the file's own descriptor.
@@ -88,7 +104,11 @@ impl FileNames {
         let mut names = FileNames::default();
         let mut taken = HashSet::new();
         let identifier = |full_name: &str| {
-            let bare = if file.package.is_empty() { full_name } else { &full_name[file.package.len() + 1..] };
+            let bare = if file.package.is_empty() {
+                full_name
+            } else {
+                &full_name[file.package.len() + 1..]
+            };
             bare.replace('.', "_")
         };
         for full_name in &types {
@@ -162,7 +182,11 @@ fn file_constant(name: &str) -> String {
 
 /// An identifier that is none of the language's words.
 pub(super) fn safe_identifier(name: &str) -> String {
-    if RESERVED.contains(&name) || REFUSED.contains(&name) || name == "Partial" { format!("{name}$") } else { name.to_owned() }
+    if RESERVED.contains(&name) || REFUSED.contains(&name) || name == "Partial" {
+        format!("{name}$")
+    } else {
+        name.to_owned()
+    }
 }
 
 /// A property that no object has already.
@@ -170,14 +194,15 @@ pub(super) fn safe_property(name: &str) -> String {
     if RESERVED_PROPERTIES.contains(&name) { format!("{name}$") } else { name.to_owned() }
 }
 
-/// A property as the text of a type has it: quoted where it is no identifier, as of a field `_1`. protoc-gen-es leaves the quotes out, and
-/// then its text does not compile.
+/// A property as the text of a type has it: quoted where it is no identifier, as of a field `_1`.
+/// protoc-gen-es leaves the quotes out, and then its text does not compile.
 pub(super) fn property_key(name: &str) -> String {
     let identifier = !name.is_empty() && !name.starts_with(|c: char| c.is_ascii_digit());
     if identifier { name.to_owned() } else { format!("\"{name}\"") }
 }
 
-/// A field's name in JSON, by protobuf's rule: an underscore goes, and the letter behind it is upper case.
+/// A field's name in JSON, by protobuf's rule: an underscore goes, and the letter behind it is
+/// upper case.
 pub(super) fn camel(name: &str) -> String {
     let mut out = String::with_capacity(name.len());
     let mut upper = false;
@@ -198,13 +223,17 @@ pub(super) fn lower_first(name: &str) -> String {
     chars.next().map(|first| first.to_ascii_lowercase()).into_iter().chain(chars).collect()
 }
 
-/// A property that none of `taken` is: of names that become one, the later ones get a number. No descriptor has to agree.
+/// A property that none of `taken` is: of names that become one, the later ones get a number. No
+/// descriptor has to agree.
 pub(super) fn free_property(name: &str, taken: &mut HashSet<String>) -> String {
-    let mut wishes = std::iter::once(name.to_owned()).chain((2..).map(|n| format!("{name}_{n}"))).map(|wish| safe_property(&wish));
+    let mut wishes = std::iter::once(name.to_owned())
+        .chain((2..).map(|n| format!("{name}_{n}")))
+        .map(|wish| safe_property(&wish));
     wishes.find(|wish| taken.insert(wish.clone())).expect("the counter is endless")
 }
 
-/// How long the prefix is that all values share with their enum's name; 0: none, or what remained would not be a name.
+/// How long the prefix is that all values share with their enum's name; 0: none, or what remained
+/// would not be a name.
 pub(super) fn shared_prefix(enumeration: &EnumType) -> usize {
     let mut prefix = String::new();
     for (at, c) in enumeration.name.chars().enumerate() {
@@ -233,11 +262,14 @@ mod tests {
 
     #[test]
     fn names_are_cased_as_protobuf_says() {
-        for (name, expected) in [("order_id", "orderId"), ("_a__b", "AB"), ("a_1b", "a1b"), ("URL", "URL"), ("x_", "x")] {
+        for (name, expected) in
+            [("order_id", "orderId"), ("_a__b", "AB"), ("a_1b", "a1b"), ("URL", "URL"), ("x_", "x")]
+        {
             assert_eq!(camel(name), expected);
         }
         let mut taken = HashSet::new();
-        let methods = ["GetQuote", "getQuote", "ToString"].map(|name| free_property(&lower_first(name), &mut taken));
+        let methods = ["GetQuote", "getQuote", "ToString"]
+            .map(|name| free_property(&lower_first(name), &mut taken));
         assert_eq!(methods, ["getQuote", "getQuote_2", "toString$"]);
     }
 }

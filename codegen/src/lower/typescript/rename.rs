@@ -1,8 +1,10 @@
-//! Fields and oneofs that are different in the .proto and one property in TypeScript: `foo_bar` and `fooBar`.
+//! Fields and oneofs that are different in the .proto and one property in TypeScript: `foo_bar` and
+//! `fooBar`.
 //!
-//! protobuf-es makes property names from the descriptor at run time, so a collision is cured by renaming in the descriptor that the file
-//! carries; only numbers reach the wire, and the JSON name is kept. The one with the lowest number keeps its name, wherever it stands; the others
-//! get `_2`, `_3`, and a warning.
+//! protobuf-es makes property names from the descriptor at run time, so a collision is cured by
+//! renaming in the descriptor that the file carries; only numbers reach the wire, and the JSON name
+//! is kept. The one with the lowest number keeps its name, wherever it stands; the others get `_2`,
+//! `_3`, and a warning.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -26,19 +28,35 @@ pub(super) fn rename(file: &mut File, diagnostics: &mut Diagnostics) -> Renames 
     }
     for (path, new) in &renames {
         let (message, kind, at) = find(file, path);
-        let old =
-            std::mem::replace(if kind == MESSAGE_FIELD { &mut message.fields[at].name } else { &mut message.oneofs[at].name }, new.clone());
+        let old = std::mem::replace(
+            if kind == MESSAGE_FIELD {
+                &mut message.fields[at].name
+            } else {
+                &mut message.oneofs[at].name
+            },
+            new.clone(),
+        );
         if kind == MESSAGE_FIELD {
             message.fields[at].json_name.get_or_insert_with(|| camel(&old));
         }
-        let what = format!("{}.{old} is emitted as `{}`, because another member is `{}` already", message.name, camel(new), camel(&old));
-        let place = file.source.as_ref().and_then(|source| source.location.iter().find(|location| location.path == *path));
-        let number = |at: usize| place.and_then(|place| usize::try_from(*place.span.get(at)?).ok()).map(|number| number + 1);
-        diagnostics.push(
-            Diagnostic::warning(what)
-                .at(&file.name, number(0).zip(number(1)))
-                .help("rename one of them to choose the names yourself; the wire format knows only numbers"),
+        let what = format!(
+            "{}.{old} is emitted as `{}`, because another member is `{}` already",
+            message.name,
+            camel(new),
+            camel(&old)
         );
+        let place = file
+            .source
+            .as_ref()
+            .and_then(|source| source.location.iter().find(|location| location.path == *path));
+        let number = |at: usize| {
+            place
+                .and_then(|place| usize::try_from(*place.span.get(at)?).ok())
+                .map(|number| number + 1)
+        };
+        diagnostics.push(Diagnostic::warning(what).at(&file.name, number(0).zip(number(1))).help(
+            "rename one of them to choose the names yourself; the wire format knows only numbers",
+        ));
     }
     renames
 }
@@ -46,14 +64,20 @@ pub(super) fn rename(file: &mut File, diagnostics: &mut Diagnostics) -> Renames 
 fn collect(message: &MessageType, path: &[i32], renames: &mut Renames) {
     // Members are fields and oneofs; a oneof's fields are among themselves.
     let mut scopes: HashMap<Option<usize>, HashSet<String>> = HashMap::new();
-    let names: HashSet<String> =
-        message.fields.iter().map(|field| camel(&field.name)).chain(message.oneofs.iter().map(|o| camel(&o.name))).collect();
+    let names: HashSet<String> = message
+        .fields
+        .iter()
+        .map(|field| camel(&field.name))
+        .chain(message.oneofs.iter().map(|o| camel(&o.name)))
+        .collect();
     let mut enter = |scope: Option<usize>, name: &str| -> Option<String> {
         let taken = scopes.entry(scope).or_default();
         if taken.insert(camel(name)) {
             return None;
         }
-        let free = (2..).map(|n| format!("{name}_{n}")).find(|wish| !names.contains(&camel(wish)) && taken.insert(camel(wish)));
+        let free = (2..)
+            .map(|n| format!("{name}_{n}"))
+            .find(|wish| !names.contains(&camel(wish)) && taken.insert(camel(wish)));
         Some(free.expect("the counter is endless"))
     };
     let mut oneofs_seen = HashSet::new();
@@ -76,7 +100,8 @@ fn collect(message: &MessageType, path: &[i32], renames: &mut Renames) {
     }
 }
 
-/// The message that a member's path leads through, whether it is a field or a oneof, and its position.
+/// The message that a member's path leads through, whether it is a field or a oneof, and its
+/// position.
 fn find<'a>(file: &'a mut File, path: &[i32]) -> (&'a mut MessageType, i32, usize) {
     let position = |number: i32| usize::try_from(number).expect("positions are not negative");
     let (steps, member) = path.split_at(path.len() - 2);

@@ -40,10 +40,14 @@ impl Input {
 /// Where a rule stands: a name, and the text around it, in which `@` is the rule.
 type Place = (&'static str, &'static str);
 
-const OF_MESSAGES: &[Place] = &[("outside", "message M {\n@\n}"), ("nested", "message Outer {\n  message M {\n@\n  }\n}")];
+const OF_MESSAGES: &[Place] =
+    &[("outside", "message M {\n@\n}"), ("nested", "message Outer {\n  message M {\n@\n  }\n}")];
 const OF_MESSAGES_IN_PROTO2: &[Place] = &[
     ("group", "message Outer {\n  repeated group M = 1 {\n@\n  }\n}"),
-    ("group-in-extension", "message Open { extensions 5; }\nextend Open {\n  optional group M = 5 {\n@\n  }\n}"),
+    (
+        "group-in-extension",
+        "message Open { extensions 5; }\nextend Open {\n  optional group M = 5 {\n@\n  }\n}",
+    ),
 ];
 
 const KINDS: &str = "\nenum Kind { ZERO = 0; ONE = 1; }\nmessage Part {}";
@@ -63,9 +67,11 @@ const OF_ENUMS: &[Place] = &[
     ("nested", "message M {\n  enum Kind {\n@\n  }\n  repeated Kind kinds = 1;\n}"),
 ];
 
-const OPEN: &str = "message M {}\nenum Kind { ZERO = 0; }\nmessage Open { optional int32 a = 1; extensions 100 to 199; }\n\
-    message Wide { extensions 100 to max; }\nmessage Set { option message_set_wire_format = true; extensions 4 to max; }\n\
-    message Declared { extensions 4 to 6 [declaration = { number: 4, full_name: \".declared\", type: \"int32\" }, declaration = { number: 6, reserved: true }]; }\n";
+const OPEN: &str = "message M {}\nenum Kind { ZERO = 0; }\nmessage Open { optional int32 a = 1; \
+    extensions 100 to 199; }\nmessage Wide { extensions 100 to max; }\nmessage Set { option \
+    message_set_wire_format = true; extensions 4 to max; }\nmessage Declared { extensions 4 to 6 \
+    [declaration = { number: 4, full_name: \".declared\", type: \"int32\" }, declaration = { \
+    number: 6, reserved: true }]; }\n";
 
 /// All of them, each name once.
 pub(crate) fn all() -> Vec<Input> {
@@ -90,7 +96,8 @@ pub(crate) fn all() -> Vec<Input> {
             }
         }
         for (rule, text) in SERVICES {
-            let text = format!("message M {{}}\nenum Kind {{ ZERO = 0; }}\nservice Desk {{\n{text}\n}}");
+            let text =
+                format!("message M {{}}\nenum Kind {{ ZERO = 0; }}\nservice Desk {{\n{text}\n}}");
             inputs.add(&["services", rule, syntax], syntax, &text);
         }
         for (rule, text) in WORDS {
@@ -99,14 +106,22 @@ pub(crate) fn all() -> Vec<Input> {
     }
     for (rule, text) in EXTENSIONS {
         inputs.add(&["extensions", rule, "outside"], "proto2", &format!("{OPEN}{text}"));
-        inputs.add(&["extensions", rule, "nested"], "proto2", &format!("{OPEN}message Around {{\n{text}\n}}"));
+        inputs.add(
+            &["extensions", rule, "nested"],
+            "proto2",
+            &format!("{OPEN}message Around {{\n{text}\n}}"),
+        );
     }
     for (rule, text) in FILES {
         inputs.file(&["files", rule], &deep(text).unwrap_or_else(|| (*text).to_owned()));
     }
     let own = |text: &str| format!("import \"own.proto\";\n{text}");
     for (rule, text) in OPTIONS {
-        inputs.add(&["options", rule], "proto2", &own(&format!("message M {{\n  optional int32 a = 1 [{text}];\n}}")));
+        inputs.add(
+            &["options", rule],
+            "proto2",
+            &own(&format!("message M {{\n  optional int32 a = 1 [{text}];\n}}")),
+        );
     }
     for (place, around) in PLACES {
         for (rule, text) in VALUES {
@@ -120,10 +135,18 @@ pub(crate) fn all() -> Vec<Input> {
 fn add_editions(inputs: &mut Inputs) {
     for edition in ["2023", "2024"] {
         for (rule, option) in FEATURES {
-            let language = ["go", "cpp", "java"].into_iter().find(|language| option.contains(&format!("pb.{language}")));
-            let import = language.map(|language| format!("import \"google/protobuf/{language}_features.proto\";\n")).unwrap_or_default();
+            let language = ["go", "cpp", "java"]
+                .into_iter()
+                .find(|language| option.contains(&format!("pb.{language}")));
+            let import = language
+                .map(|language| format!("import \"google/protobuf/{language}_features.proto\";\n"))
+                .unwrap_or_default();
             for (place, around) in FEATURE_PLACES {
-                inputs.add(&["features", rule, place, edition], edition, &format!("{import}{}{KINDS}", around.replace('@', option)));
+                inputs.add(
+                    &["features", rule, place, edition],
+                    edition,
+                    &format!("{import}{}{KINDS}", around.replace('@', option)),
+                );
             }
         }
         for (rule, text) in OF_EDITIONS {
@@ -152,7 +175,10 @@ impl Inputs {
             // Strings that follow each other are one name.
             let text = text.replace("\" \"", "");
             // protoc does not have validate.proto.
-            let more = [("own.proto", DEFINED), (bundled::VALIDATE, bundled::text(bundled::VALIDATE).expect("it is bundled"))];
+            let more = [
+                ("own.proto", DEFINED),
+                (bundled::VALIDATE, bundled::text(bundled::VALIDATE).expect("it is bundled")),
+            ];
             for (name, imported) in IMPORTED.iter().chain(IMPORTED_EDITIONS).copied().chain(more) {
                 if text.contains(name) && !files.contains_key(name) {
                     files.insert(name.to_owned(), imported.to_owned());

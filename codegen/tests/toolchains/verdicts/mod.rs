@@ -1,9 +1,10 @@
 //! Which texts the compiler accepts and which it refuses: the same ones as protoc.
 //!
-//! `rules` is a table of short texts that keep or break one rule of the language; `inputs` puts each wherever it can stand. `verdicts.txt` has
-//! what protoc makes of them, so that the test needs no protoc; where there is one (`cargo xtask test --full` installs it), it is asked again.
-//! `differences` says where the two do not agree, and why. `fingerprints` compares what both make of editions.
-//! CI takes a part of the inputs, `cargo xtask verdicts` all of them.
+//! `rules` is a table of short texts that keep or break one rule of the language; `inputs` puts
+//! each wherever it can stand. `verdicts.txt` has what protoc makes of them, so that the test needs
+//! no protoc; where there is one (`cargo xtask test --full` installs it), it is asked again.
+//! `differences` says where the two do not agree, and why. `fingerprints` compares what both make
+//! of editions. CI takes a part of the inputs, `cargo xtask verdicts` all of them.
 
 mod differences;
 mod fingerprints;
@@ -37,7 +38,8 @@ fn taken() -> Vec<Input> {
 
 /// What the compiler says against the input; `None`: nothing.
 fn refusal(input: &Input) -> Option<Diagnostic> {
-    let compiled = catch_unwind(|| compile_texts(ROOT, &input.files)).unwrap_or_else(|_| panic!("{} makes the compiler panic", input.name));
+    let compiled = catch_unwind(|| compile_texts(ROOT, &input.files))
+        .unwrap_or_else(|_| panic!("{} makes the compiler panic", input.name));
     match compiled {
         Ok(compiled) => compiled.breaches.into_iter().next().map(|breach| breach.diagnostic),
         Err(error) => Some(error.0),
@@ -60,7 +62,11 @@ fn the_compiler_says_what_protoc_says_and_where() {
         }
         match DIFFERENCES.iter().find(|(rule, _)| input.rule() == *rule) {
             Some((rule, _)) => *shown.entry(rule).or_default() += 1,
-            None => unexplained.push(format!("{}: {}", input.name, refusal.map_or("accepted".to_owned(), |refusal| refusal.to_string()))),
+            None => unexplained.push(format!(
+                "{}: {}",
+                input.name,
+                refusal.map_or("accepted".to_owned(), |refusal| refusal.to_string())
+            )),
         }
     }
     assert!(unexplained.is_empty(), "protoc says otherwise:\n{}", unexplained.join("\n"));
@@ -70,7 +76,8 @@ fn the_compiler_says_what_protoc_says_and_where() {
         #[expect(clippy::cast_precision_loss, reason = "some thousand inputs")]
         let share = differ as f64 / inputs.len() as f64;
         assert!(share <= DIFFERENCES_MAX, "{differ} of {} inputs differ", inputs.len());
-        let stale: Vec<_> = DIFFERENCES.iter().filter(|(rule, _)| !shown.contains_key(rule)).collect();
+        let stale: Vec<_> =
+            DIFFERENCES.iter().filter(|(rule, _)| !shown.contains_key(rule)).collect();
         assert!(stale.is_empty(), "no input shows these differences any more: {stale:?}");
     }
 }

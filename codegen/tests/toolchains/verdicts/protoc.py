@@ -1,6 +1,9 @@
-"""Reads inputs from the standard input, a JSON object of names and texts a line, and gives the descriptor set that protoc makes of each.
+"""Reads inputs from the standard input, a JSON object of names and texts a line, and gives the
+descriptor set that protoc makes of each.
 
-Files land in the folder that is the first argument; more arguments are for protoc. One process compiles all of them: protoc is a library here."""
+Files land in the folder that is the first argument; more arguments are for protoc. One process
+compiles all of them: protoc is a library here.
+"""
 
 import json
 import os
@@ -23,5 +26,15 @@ for line in sys.stdin:
             path.write_bytes(text.encode())
             written[name] = text
     out = folder / "set.binpb"
-    code = protoc.main(["protoc", f"-I{folder}", f"-I{well_known}", "--include_imports", f"-o{out}", *sys.argv[2:], "m.proto"])
+    code = protoc.main(
+        [
+            "protoc",
+            f"-I{folder}",
+            f"-I{well_known}",
+            "--include_imports",
+            f"-o{out}",
+            *sys.argv[2:],
+            "m.proto",
+        ]
+    )
     print(json.dumps(list(out.read_bytes()) if code == 0 else None), flush=True)

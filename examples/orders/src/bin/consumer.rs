@@ -11,11 +11,13 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let mut orders = queues.orders().consume(ConsumeOptions::new().group("billing")).await?;
     println!("waiting for orders");
 
-    // A lost connection does not end it: the client comes back, and an order whose lease was lost is delivered again.
+    // A lost connection does not end it: the client comes back, and an order whose lease was lost
+    // is delivered again.
     while let Some(next) = orders.next().await {
         match next {
             Ok(order) => handle(order)?,
-            // Accepted under a contract that this consumer cannot read: another one may, so it goes back.
+            // Accepted under a contract that this consumer cannot read: another one may, so it goes
+            // back.
             Err(ReceiveError::Undecodable(undecodable)) => {
                 eprintln!("{undecodable}");
                 undecodable.delivery.nack()?;
@@ -30,7 +32,8 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     Ok(())
 }
 
-/// Acknowledges an order when it is billed. When that fails, the order comes again after the queue's `retry_backoff`.
+/// Acknowledges an order when it is billed. When that fails, the order comes again after the
+/// queue's `retry_backoff`.
 fn handle(order: Typed<Order>) -> Result<(), qwerq::Error> {
     let (id, attempt) = (order.body.id.clone(), order.delivery.attempt);
     match bill(&order.body, attempt) {

@@ -1,4 +1,5 @@
-//! The program of docs/quickstart-rust.md, on this package's generated code: `cargo run -p example-orders --bin first`.
+//! The program of docs/quickstart-rust.md, on this package's generated code:
+//! `cargo run -p example-orders --bin first`.
 
 #[path = "../queues/mod.rs"]
 mod queues;
@@ -11,7 +12,12 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let address = std::env::var("QWERQ_BROKER").unwrap_or("localhost:9876".to_owned());
     let queues = queues::connect(&address).await?;
 
-    let order = Order { id: "o-2".to_owned(), customer: "bob".to_owned(), total_cents: 1250, ..Default::default() };
+    let order = Order {
+        id: "o-2".to_owned(),
+        customer: "bob".to_owned(),
+        total_cents: 1250,
+        ..Default::default()
+    };
     let published = queues.orders().publish(&order).await?;
     println!("published o-2 as {}", published.id);
 

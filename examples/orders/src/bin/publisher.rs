@@ -12,17 +12,21 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
 
     let orders = queues.orders();
     for number in 1..=how_many {
-        // Returns when the order is durable. For speed publish many at once: see `publish_all` and `submit`.
+        // Returns when the order is durable. For speed publish many at once: see `publish_all` and
+        // `submit`.
         let published = orders.publish(&order(number)).await?;
         println!("published o-{number} as {}", published.id);
     }
 
-    // Generated code cannot send this; whoever sends bytes by hand can. The broker keeps it from the consumers.
+    // Generated code cannot send this; whoever sends bytes by hand can. The broker keeps it from
+    // the consumers.
     let no_order = Message::new(b"\x08\x01".as_slice());
     match queues.client().publish("orders", no_order).await {
         Err(Error::Refused(refusal)) => println!("refused: {refusal}"),
         Err(error) => return Err(error.into()),
-        Ok(published) => return Err(format!("the broker took a bad payload as {}", published.id).into()),
+        Ok(published) => {
+            return Err(format!("the broker took a bad payload as {}", published.id).into());
+        }
     }
 
     queues.client().close().await?;

@@ -11,11 +11,18 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let queues = queues::connect(&example_pricing::broker()).await?;
 
     match queues.pricing().get_quote(&QuoteRequest { article: article.clone(), quantity }).await {
-        Ok(quote) if quote.discount.is_empty() => println!("{quantity} x {article}: {} cents", quote.total_cents),
-        Ok(quote) => println!("{quantity} x {article}: {} cents, {} discount", quote.total_cents, quote.discount),
+        Ok(quote) if quote.discount.is_empty() => {
+            println!("{quantity} x {article}: {} cents", quote.total_cents)
+        }
+        Ok(quote) => println!(
+            "{quantity} x {article}: {} cents, {} discount",
+            quote.total_cents, quote.discount
+        ),
         // The desk's own answer: asking again would not help.
         Err(Error::Refused(refusal)) => println!("no quote: {}", refusal.message),
-        Err(error) if error.code() == Some(ErrorCode::NoResponders) => println!("the desk is closed"),
+        Err(error) if error.code() == Some(ErrorCode::NoResponders) => {
+            println!("the desk is closed")
+        }
         Err(error) => return Err(error.into()),
     }
     queues.client().close().await?;

@@ -24,7 +24,12 @@ async fn quote(request: QuoteRequest, call: CallInfo) -> Result<Quote, Status> {
     let cents = match request.article.as_str() {
         "tea" => 495,
         "coffee" => 895,
-        article => return Err(Status::new(ErrorCode::InvalidArgument, format!("nobody knows what {article:?} costs"))),
+        article => {
+            return Err(Status::new(
+                ErrorCode::InvalidArgument,
+                format!("nobody knows what {article:?} costs"),
+            ));
+        }
     };
     let full = cents * u64::from(request.quantity);
     // A discount takes a look at the stock, which callers in a hurry do without.

@@ -1,6 +1,8 @@
-//! Works out every account's balance from the stream: `cargo run -p example-replay --bin balances [OFFSET]`.
+//! Works out every account's balance from the stream:
+//! `cargo run -p example-replay --bin balances [OFFSET]`.
 //!
-//! It keeps nothing. Whoever finds a mistake in it corrects it and reads again, from the beginning or from an offset.
+//! It keeps nothing. Whoever finds a mistake in it corrects it and reads again, from the beginning
+//! or from an offset.
 
 use std::collections::BTreeMap;
 

@@ -15,8 +15,14 @@ const DAY: &[(&str, i64, &str)] = &[
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let queues = queues::connect(&example_replay::broker()).await?;
     let movements = queues.movements();
-    let day: Vec<Movement> =
-        DAY.iter().map(|&(account, amount, text)| Movement { account: account.to_owned(), amount, text: text.to_owned() }).collect();
+    let day: Vec<Movement> = DAY
+        .iter()
+        .map(|&(account, amount, text)| Movement {
+            account: account.to_owned(),
+            amount,
+            text: text.to_owned(),
+        })
+        .collect();
     // All or none: a day is whole.
     let recorded = movements.publish_atomic(&day).await?;
     println!("recorded {} movements", recorded.len());

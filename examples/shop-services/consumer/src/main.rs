@@ -1,4 +1,5 @@
-//! Bills and audits orders and says what things cost, until Ctrl-C or SIGTERM: `cargo run -p example-shop-consumer`.
+//! Bills and audits orders and says what things cost, until Ctrl-C or SIGTERM:
+//! `cargo run -p example-shop-consumer`.
 
 use std::convert::Infallible;
 use std::fmt;
@@ -65,7 +66,9 @@ impl IntoFailure for BillingError {
         match self {
             // To the dead letters: another attempt would not help.
             BillingError::NothingToBill => Failure::reject(self.to_string()),
-            BillingError::ProviderBusy => Failure::retry_after(Duration::from_millis(50), self.to_string()),
+            BillingError::ProviderBusy => {
+                Failure::retry_after(Duration::from_millis(50), self.to_string())
+            }
         }
     }
 }
@@ -96,7 +99,12 @@ impl Pricing for Desk {
             "tea" => 495,
             "coffee" => 895,
             "sample" => 0,
-            article => return Err(Status::new(ErrorCode::InvalidArgument, format!("nobody knows what {article} costs"))),
+            article => {
+                return Err(Status::new(
+                    ErrorCode::InvalidArgument,
+                    format!("nobody knows what {article} costs"),
+                ));
+            }
         };
         Ok(Quote { total_cents: cents * u64::from(request.quantity) })
     }
@@ -150,6 +158,9 @@ mod tests {
     async fn the_desk_knows_what_things_cost() {
         let desk = testing::service(PricingServer::new(Desk));
         let request = QuoteRequest { article: "tea".to_owned(), quantity: 2 };
-        assert_eq!(desk.call::<Quote>("pricing.quote", &request).await, Ok(Quote { total_cents: 990 }));
+        assert_eq!(
+            desk.call::<Quote>("pricing.quote", &request).await,
+            Ok(Quote { total_cents: 990 })
+        );
     }
 }

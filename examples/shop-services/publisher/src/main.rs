@@ -41,7 +41,9 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
 
     let wishes: Vec<String> = std::env::args().skip(1).collect();
     for (number, wish) in (1..).zip(wishes.chunks(2)) {
-        let [article, quantity] = wish else { return Err("say article and quantity, such as: tea 2".into()) };
+        let [article, quantity] = wish else {
+            return Err("say article and quantity, such as: tea 2".into());
+        };
         let (article, quantity) = (article.clone(), quantity.parse()?);
         match pricing.quote(QuoteRequest { article: article.clone(), quantity }).await {
             Ok(Quote { total_cents }) => {
@@ -51,7 +53,9 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
                 println!("ordered {id} for {total_cents} cents");
             }
             Err(Error::Refused(refusal)) => println!("no {article}: {}", refusal.message),
-            Err(error) if error.code() == Some(ErrorCode::NoResponders) => println!("no {article}: the shop is closed"),
+            Err(error) if error.code() == Some(ErrorCode::NoResponders) => {
+                println!("no {article}: the shop is closed")
+            }
             Err(error) => return Err(error.into()),
         }
     }

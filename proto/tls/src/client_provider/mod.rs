@@ -1,7 +1,9 @@
-//! The algorithms of a client that shows no certificate. They are all `ring`'s; this module only hands them to rustls.
+//! The algorithms of a client that shows no certificate. They are all `ring`'s; this module only
+//! hands them to rustls.
 //!
-//! rustls can do that itself, with its feature `ring`. But cargo would switch that feature on for a whole program, and a program whose rustls
-//! has two providers panics when it builds a configuration. Read on in `records` for the encryption of records.
+//! rustls can do that itself, with its feature `ring`. But cargo would switch that feature on for a
+//! whole program, and a program whose rustls has two providers panics when it builds a
+//! configuration. Read on in `records` for the encryption of records.
 
 mod records;
 
@@ -12,19 +14,26 @@ use ring::{aead, agreement, digest};
 use rustls::crypto::tls12::PrfUsingHmac;
 use rustls::crypto::tls13::HkdfUsingHmac;
 use rustls::crypto::{
-    ActiveKeyExchange, CipherSuiteCommon, CryptoProvider, GetRandomFailed, KeyExchangeAlgorithm, KeyProvider, SecureRandom, SharedSecret,
-    SupportedKxGroup, WebPkiSupportedAlgorithms, hash, hmac,
+    ActiveKeyExchange, CipherSuiteCommon, CryptoProvider, GetRandomFailed, KeyExchangeAlgorithm,
+    KeyProvider, SecureRandom, SharedSecret, SupportedKxGroup, WebPkiSupportedAlgorithms, hash,
+    hmac,
 };
 use rustls::pki_types::PrivateKeyDer;
 use rustls::sign::SigningKey;
-use rustls::{CipherSuite, Error, NamedGroup, PeerMisbehaved, SignatureScheme, SupportedCipherSuite, Tls12CipherSuite, Tls13CipherSuite};
+use rustls::{
+    CipherSuite, Error, NamedGroup, PeerMisbehaved, SignatureScheme, SupportedCipherSuite,
+    Tls12CipherSuite, Tls13CipherSuite,
+};
 use webpki::ring as signatures;
 
 use records::Cipher;
 
 /// The same suites, groups and signatures as rustls has with `ring`. It loads no private key.
 pub(crate) fn client_provider() -> CryptoProvider {
-    let suites = TLS13.iter().map(SupportedCipherSuite::Tls13).chain(TLS12.iter().map(SupportedCipherSuite::Tls12));
+    let suites = TLS13
+        .iter()
+        .map(SupportedCipherSuite::Tls13)
+        .chain(TLS12.iter().map(SupportedCipherSuite::Tls12));
     CryptoProvider {
         cipher_suites: suites.collect(),
         kx_groups: GROUPS.iter().map(|group| -> &'static dyn SupportedKxGroup { group }).collect(),
@@ -71,8 +80,11 @@ static TLS12: [Tls12CipherSuite; 6] = [
     CHACHA20.tls12(CipherSuite::TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256, RSA),
 ];
 
-const ECDSA: &[SignatureScheme] =
-    &[SignatureScheme::ED25519, SignatureScheme::ECDSA_NISTP384_SHA384, SignatureScheme::ECDSA_NISTP256_SHA256];
+const ECDSA: &[SignatureScheme] = &[
+    SignatureScheme::ED25519,
+    SignatureScheme::ECDSA_NISTP384_SHA384,
+    SignatureScheme::ECDSA_NISTP256_SHA256,
+];
 
 const RSA: &[SignatureScheme] = &[
     SignatureScheme::RSA_PSS_SHA512,
@@ -108,8 +120,14 @@ static SIGNATURES: WebPkiSupportedAlgorithms = WebPkiSupportedAlgorithms {
     ],
     // TLS 1.3 uses the first algorithm of a scheme. In TLS 1.2 a scheme does not fix the curve.
     mapping: &[
-        (SignatureScheme::ECDSA_NISTP384_SHA384, &[signatures::ECDSA_P384_SHA384, signatures::ECDSA_P256_SHA384]),
-        (SignatureScheme::ECDSA_NISTP256_SHA256, &[signatures::ECDSA_P256_SHA256, signatures::ECDSA_P384_SHA256]),
+        (
+            SignatureScheme::ECDSA_NISTP384_SHA384,
+            &[signatures::ECDSA_P384_SHA384, signatures::ECDSA_P256_SHA384],
+        ),
+        (
+            SignatureScheme::ECDSA_NISTP256_SHA256,
+            &[signatures::ECDSA_P256_SHA256, signatures::ECDSA_P384_SHA256],
+        ),
         (SignatureScheme::ED25519, &[signatures::ED25519]),
         (SignatureScheme::RSA_PSS_SHA512, &[signatures::RSA_PSS_2048_8192_SHA512_LEGACY_KEY]),
         (SignatureScheme::RSA_PSS_SHA384, &[signatures::RSA_PSS_2048_8192_SHA384_LEGACY_KEY]),
@@ -136,10 +154,19 @@ impl Parts {
     }
 
     const fn tls13(&'static self, suite: CipherSuite) -> Tls13CipherSuite {
-        Tls13CipherSuite { common: self.common(suite), hkdf_provider: &self.hkdf, aead_alg: &self.cipher, quic: None }
+        Tls13CipherSuite {
+            common: self.common(suite),
+            hkdf_provider: &self.hkdf,
+            aead_alg: &self.cipher,
+            quic: None,
+        }
     }
 
-    const fn tls12(&'static self, suite: CipherSuite, sign: &'static [SignatureScheme]) -> Tls12CipherSuite {
+    const fn tls12(
+        &'static self,
+        suite: CipherSuite,
+        sign: &'static [SignatureScheme],
+    ) -> Tls12CipherSuite {
         Tls12CipherSuite {
             common: self.common(suite),
             prf_provider: &self.prf,
@@ -161,7 +188,9 @@ impl SecureRandom for Ring {
 
 impl KeyProvider for Ring {
     fn load_private_key(&self, _: PrivateKeyDer<'static>) -> Result<Arc<dyn SigningKey>, Error> {
-        Err(Error::General("to load a private key, switch on the feature `keys` of the crate qwerq-tls".to_owned()))
+        Err(Error::General(
+            "to load a private key, switch on the feature `keys` of the crate qwerq-tls".to_owned(),
+        ))
     }
 }
 
@@ -242,7 +271,9 @@ struct Group {
 
 impl SupportedKxGroup for Group {
     fn start(&self) -> Result<Box<dyn ActiveKeyExchange>, Error> {
-        let private = agreement::EphemeralPrivateKey::generate(self.algorithm, &SystemRandom::new()).map_err(|_| GetRandomFailed)?;
+        let private =
+            agreement::EphemeralPrivateKey::generate(self.algorithm, &SystemRandom::new())
+                .map_err(|_| GetRandomFailed)?;
         let public = private.compute_public_key().map_err(|_| GetRandomFailed)?;
         Ok(Box::new(Exchange { group: *self, private, public }))
     }
@@ -262,7 +293,9 @@ impl ActiveKeyExchange for Exchange {
     fn complete(self: Box<Self>, peer: &[u8]) -> Result<SharedSecret, Error> {
         // `ring` checks the peer's key: its length, its form, and that it is a point of the curve.
         let peer = agreement::UnparsedPublicKey::new(self.group.algorithm, peer);
-        let agreed = agreement::agree_ephemeral(self.private, &peer, |secret: &[u8]| SharedSecret::from(secret));
+        let agreed = agreement::agree_ephemeral(self.private, &peer, |secret: &[u8]| {
+            SharedSecret::from(secret)
+        });
         agreed.map_err(|_| Error::from(PeerMisbehaved::InvalidKeyShare))
     }
 
@@ -281,7 +314,9 @@ mod tests {
     use std::io::{Read, Write};
 
     use rustls::pki_types::PrivatePkcs8KeyDer;
-    use rustls::{ClientConfig, ClientConnection, Connection, RootCertStore, ServerConfig, ServerConnection};
+    use rustls::{
+        ClientConfig, ClientConnection, Connection, RootCertStore, ServerConfig, ServerConnection,
+    };
 
     use super::*;
 
@@ -300,18 +335,45 @@ mod tests {
     #[test]
     fn each_suite_and_group_talks_with_the_provider_of_rustls() {
         let key = rcgen::KeyPair::generate().unwrap();
-        let certificate = rcgen::CertificateParams::new(vec!["broker".to_owned()]).unwrap().self_signed(&key).unwrap().der().clone();
+        let certificate = rcgen::CertificateParams::new(vec!["broker".to_owned()])
+            .unwrap()
+            .self_signed(&key)
+            .unwrap()
+            .der()
+            .clone();
         let mut roots = RootCertStore::empty();
         roots.add(certificate.clone()).unwrap();
-        let server = ServerConfig::builder_with_provider(crate::provider()).with_safe_default_protocol_versions().unwrap();
+        let server = ServerConfig::builder_with_provider(crate::provider())
+            .with_safe_default_protocol_versions()
+            .unwrap();
         let private = PrivatePkcs8KeyDer::from(key.serialize_der());
-        let server = Arc::new(server.with_no_client_auth().with_single_cert(vec![certificate], private.into()).unwrap());
-        // The last three suites differ from the three before them only in that they want an RSA key.
-        for (suite, group) in client_provider().cipher_suites.into_iter().take(6).zip(client_provider().kx_groups.into_iter().cycle()) {
-            let provider = Arc::new(CryptoProvider { cipher_suites: vec![suite], kx_groups: vec![group], ..client_provider() });
-            let client = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions().unwrap();
-            let client = Arc::new(client.with_root_certificates(roots.clone()).with_no_client_auth());
-            let mut client = Connection::from(ClientConnection::new(client, "broker".try_into().unwrap()).unwrap());
+        let server = Arc::new(
+            server
+                .with_no_client_auth()
+                .with_single_cert(vec![certificate], private.into())
+                .unwrap(),
+        );
+        // The last three suites differ from the three before them only in that they want an RSA
+        // key.
+        for (suite, group) in client_provider()
+            .cipher_suites
+            .into_iter()
+            .take(6)
+            .zip(client_provider().kx_groups.into_iter().cycle())
+        {
+            let provider = Arc::new(CryptoProvider {
+                cipher_suites: vec![suite],
+                kx_groups: vec![group],
+                ..client_provider()
+            });
+            let client = ClientConfig::builder_with_provider(provider)
+                .with_safe_default_protocol_versions()
+                .unwrap();
+            let client =
+                Arc::new(client.with_root_certificates(roots.clone()).with_no_client_auth());
+            let mut client = Connection::from(
+                ClientConnection::new(client, "broker".try_into().unwrap()).unwrap(),
+            );
             let mut server = Connection::from(ServerConnection::new(Arc::clone(&server)).unwrap());
             client.writer().write_all(b"ping").unwrap();
             server.writer().write_all(b"pong").unwrap();

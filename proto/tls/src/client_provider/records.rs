@@ -1,9 +1,11 @@
-//! Where nonce, payload and tag stand in an encrypted record: RFC 8446 for TLS 1.3, RFC 5288 (AES-GCM) and RFC 7905 (ChaCha20) for TLS 1.2.
+//! Where nonce, payload and tag stand in an encrypted record: RFC 8446 for TLS 1.3, RFC 5288
+//! (AES-GCM) and RFC 7905 (ChaCha20) for TLS 1.2.
 
 use ring::aead::{self, Aad, LessSafeKey, UnboundKey};
 use rustls::crypto::cipher::{
-    AeadKey, InboundOpaqueMessage, InboundPlainMessage, Iv, KeyBlockShape, MessageDecrypter, MessageEncrypter, NONCE_LEN, Nonce,
-    OutboundOpaqueMessage, OutboundPlainMessage, PrefixedPayload, Tls12AeadAlgorithm, Tls13AeadAlgorithm, UnsupportedOperationError,
+    AeadKey, InboundOpaqueMessage, InboundPlainMessage, Iv, KeyBlockShape, MessageDecrypter,
+    MessageEncrypter, NONCE_LEN, Nonce, OutboundOpaqueMessage, OutboundPlainMessage,
+    PrefixedPayload, Tls12AeadAlgorithm, Tls13AeadAlgorithm, UnsupportedOperationError,
     make_tls12_aad, make_tls13_aad,
 };
 use rustls::{ConnectionTrafficSecrets, ContentType, Error, ProtocolVersion};
@@ -21,7 +23,10 @@ pub(super) struct Cipher {
 
 impl Cipher {
     fn key(&self, key: &AeadKey) -> LessSafeKey {
-        LessSafeKey::new(UnboundKey::new(self.algorithm, key.as_ref()).expect("rustls makes a key of the length that it was told"))
+        LessSafeKey::new(
+            UnboundKey::new(self.algorithm, key.as_ref())
+                .expect("rustls makes a key of the length that it was told"),
+        )
     }
 
     fn sent_nonce_bytes(&self) -> usize {
@@ -48,7 +53,11 @@ impl Tls13AeadAlgorithm for Cipher {
         self.algorithm.key_len()
     }
 
-    fn extract_keys(&self, _: AeadKey, _: Iv) -> Result<ConnectionTrafficSecrets, UnsupportedOperationError> {
+    fn extract_keys(
+        &self,
+        _: AeadKey,
+        _: Iv,
+    ) -> Result<ConnectionTrafficSecrets, UnsupportedOperationError> {
         Err(UnsupportedOperationError)
     }
 }
@@ -64,29 +73,49 @@ impl Tls12AeadAlgorithm for Cipher {
 
     fn key_block_shape(&self) -> KeyBlockShape {
         let sent = self.sent_nonce_bytes();
-        KeyBlockShape { enc_key_len: self.algorithm.key_len(), fixed_iv_len: NONCE_LEN - sent, explicit_nonce_len: sent }
+        KeyBlockShape {
+            enc_key_len: self.algorithm.key_len(),
+            fixed_iv_len: NONCE_LEN - sent,
+            explicit_nonce_len: sent,
+        }
     }
 
-    fn extract_keys(&self, _: AeadKey, _: &[u8], _: &[u8]) -> Result<ConnectionTrafficSecrets, UnsupportedOperationError> {
+    fn extract_keys(
+        &self,
+        _: AeadKey,
+        _: &[u8],
+        _: &[u8],
+    ) -> Result<ConnectionTrafficSecrets, UnsupportedOperationError> {
         Err(UnsupportedOperationError)
     }
 }
 
-/// One direction of a connection. rustls gives each record another `seq`, so no nonce is used twice.
+/// One direction of a connection. rustls gives each record another `seq`, so no nonce is used
+/// twice.
 struct Tls13 {
     key: LessSafeKey,
     iv: Iv,
 }
 
 impl MessageEncrypter for Tls13 {
-    fn encrypt(&mut self, message: OutboundPlainMessage<'_>, seq: u64) -> Result<OutboundOpaqueMessage, Error> {
+    fn encrypt(
+        &mut self,
+        message: OutboundPlainMessage<'_>,
+        seq: u64,
+    ) -> Result<OutboundOpaqueMessage, Error> {
         let bytes = self.encrypted_payload_len(message.payload.len());
         let mut record = PrefixedPayload::with_capacity(bytes);
         record.extend_from_chunks(&message.payload);
         record.extend_from_slice(&[u8::from(message.typ)]);
         let nonce = aead::Nonce::assume_unique_for_key(Nonce::new(&self.iv, seq).0);
-        self.key.seal_in_place_append_tag(nonce, Aad::from(make_tls13_aad(bytes)), &mut record).map_err(|_| Error::EncryptError)?;
-        Ok(OutboundOpaqueMessage::new(ContentType::ApplicationData, ProtocolVersion::TLSv1_2, record))
+        self.key
+            .seal_in_place_append_tag(nonce, Aad::from(make_tls13_aad(bytes)), &mut record)
+            .map_err(|_| Error::EncryptError)?;
+        Ok(OutboundOpaqueMessage::new(
+            ContentType::ApplicationData,
+            ProtocolVersion::TLSv1_2,
+            record,
+        ))
     }
 
     fn encrypted_payload_len(&self, plain_bytes: usize) -> usize {
@@ -95,10 +124,18 @@ impl MessageEncrypter for Tls13 {
 }
 
 impl MessageDecrypter for Tls13 {
-    fn decrypt<'a>(&mut self, mut message: InboundOpaqueMessage<'a>, seq: u64) -> Result<InboundPlainMessage<'a>, Error> {
+    fn decrypt<'a>(
+        &mut self,
+        mut message: InboundOpaqueMessage<'a>,
+        seq: u64,
+    ) -> Result<InboundPlainMessage<'a>, Error> {
         let nonce = aead::Nonce::assume_unique_for_key(Nonce::new(&self.iv, seq).0);
         let header = Aad::from(make_tls13_aad(message.payload.len()));
-        let plain_bytes = self.key.open_in_place(nonce, header, &mut message.payload).map_err(|_| Error::DecryptError)?.len();
+        let plain_bytes = self
+            .key
+            .open_in_place(nonce, header, &mut message.payload)
+            .map_err(|_| Error::DecryptError)?
+            .len();
         message.payload.truncate(plain_bytes);
         message.into_tls13_unpadded_message()
     }
@@ -112,14 +149,22 @@ struct Tls12 {
 }
 
 impl MessageEncrypter for Tls12 {
-    fn encrypt(&mut self, message: OutboundPlainMessage<'_>, seq: u64) -> Result<OutboundOpaqueMessage, Error> {
+    fn encrypt(
+        &mut self,
+        message: OutboundPlainMessage<'_>,
+        seq: u64,
+    ) -> Result<OutboundOpaqueMessage, Error> {
         let (nonce, plain_bytes) = (Nonce::new(&self.iv, seq).0, message.payload.len());
         let mut record = PrefixedPayload::with_capacity(self.encrypted_payload_len(plain_bytes));
         record.extend_from_slice(&nonce[NONCE_LEN - self.sent_nonce_bytes..]);
         record.extend_from_chunks(&message.payload);
         let header = Aad::from(make_tls12_aad(seq, message.typ, message.version, plain_bytes));
         let plain = &mut record.as_mut()[self.sent_nonce_bytes..];
-        let tag = self.key.seal_in_place_separate_tag(aead::Nonce::assume_unique_for_key(nonce), header, plain);
+        let tag = self.key.seal_in_place_separate_tag(
+            aead::Nonce::assume_unique_for_key(nonce),
+            header,
+            plain,
+        );
         record.extend_from_slice(tag.map_err(|_| Error::EncryptError)?.as_ref());
         Ok(OutboundOpaqueMessage::new(message.typ, message.version, record))
     }
@@ -130,14 +175,27 @@ impl MessageEncrypter for Tls12 {
 }
 
 impl MessageDecrypter for Tls12 {
-    fn decrypt<'a>(&mut self, mut message: InboundOpaqueMessage<'a>, seq: u64) -> Result<InboundPlainMessage<'a>, Error> {
+    fn decrypt<'a>(
+        &mut self,
+        mut message: InboundOpaqueMessage<'a>,
+        seq: u64,
+    ) -> Result<InboundPlainMessage<'a>, Error> {
         let sent = self.sent_nonce_bytes;
-        let plain_bytes = message.payload.len().checked_sub(sent + self.key.algorithm().tag_len()).ok_or(Error::DecryptError)?;
+        let plain_bytes = message
+            .payload
+            .len()
+            .checked_sub(sent + self.key.algorithm().tag_len())
+            .ok_or(Error::DecryptError)?;
         // `seq` changes only the last 8 bytes, which a record of AES-GCM replaces.
         let mut nonce = Nonce::new(&self.iv, seq).0;
         nonce[NONCE_LEN - sent..].copy_from_slice(&message.payload[..sent]);
         let header = Aad::from(make_tls12_aad(seq, message.typ, message.version, plain_bytes));
-        let opened = self.key.open_within(aead::Nonce::assume_unique_for_key(nonce), header, &mut message.payload, sent..);
+        let opened = self.key.open_within(
+            aead::Nonce::assume_unique_for_key(nonce),
+            header,
+            &mut message.payload,
+            sent..,
+        );
         opened.map_err(|_| Error::DecryptError)?;
         if plain_bytes > PLAIN_BYTES_MAX {
             return Err(Error::PeerSentOversizedRecord);

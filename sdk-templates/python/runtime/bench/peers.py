@@ -1,9 +1,11 @@
-"""How fast the client publishes and consumes, beside what Python users have otherwise: kombu with Redis, and nats-py with JetStream.
+"""How fast the client publishes and consumes, beside what Python users have otherwise: kombu with
+Redis, and nats-py with JetStream.
 
     python bench/peers.py --qwerq localhost:9876 --redis localhost:6379 --nats localhost:4222
 
-Messages have 256 B, and every broker syncs before it acknowledges: `qwer-q serve`, `redis-server --appendonly yes --appendfsync always`, and
-`nats-server -js` with `sync_interval: always`. Needs `kombu[redis]` and `nats-py` for the peers that are named.
+Messages have 256 B, and every broker syncs before it acknowledges: `qwer-q serve`,
+`redis-server --appendonly yes --appendfsync always`, and `nats-server -js` with
+`sync_interval: always`. Needs `kombu[redis]` and `nats-py` for the peers that are named.
 """
 
 from __future__ import annotations
@@ -55,7 +57,13 @@ async def measure_kombu(address: str, count: int) -> Rates:
         producer = connection.Producer()
         began = perf_counter()
         for _ in range(count):
-            producer.publish(BODY, routing_key=name, declare=[queue], content_type="application/data", content_encoding="binary")
+            producer.publish(
+                BODY,
+                routing_key=name,
+                declare=[queue],
+                content_type="application/data",
+                content_encoding="binary",
+            )
         published = perf_counter()
         left = count
 
@@ -107,11 +115,15 @@ def main() -> None:
         "redis": measure_kombu,
         "nats": measure_nats,
     }
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser = argparse.ArgumentParser(
+        description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
+    )
     for peer in peers:
         parser.add_argument(f"--{peer}", metavar="ADDRESS")
     parser.add_argument("--messages", type=int, default=100_000, help="of QWER-Q")
-    parser.add_argument("--fewer", type=int, default=5_000, help="of the others, which sync more often")
+    parser.add_argument(
+        "--fewer", type=int, default=5_000, help="of the others, which sync more often"
+    )
     given = vars(parser.parse_args())
     rates: dict[str, list[Rates]] = {peer: [] for peer in peers if given[peer]}
     for _ in range(3):
@@ -120,7 +132,9 @@ def main() -> None:
             measured.append(asyncio.run(peers[peer](given[peer], count)))
     for peer, measured in rates.items():
         published, consumed = (sorted(values)[1] for values in zip(*measured, strict=True))
-        print(f"{peer}: published {published:,.0f} msg/s, consumed and acknowledged {consumed:,.0f} msg/s")
+        print(
+            f"{peer}: published {published:,.0f} msg/s, consumed and acknowledged {consumed:,.0f} msg/s"
+        )
 
 
 if __name__ == "__main__":

@@ -1,7 +1,9 @@
-"""The Python client of QWER-Q: publishers, consumers and workers over one connection that comes back by itself.
+"""The Python client of QWER-Q: publishers, consumers and workers over one connection that comes
+back by itself.
 
-`connect` opens one, `Worker` runs handlers, `SyncClient` is for programs without an event loop. Generated code has types for them. Beside these are
-`qwerq.testing` (handlers without a broker), `qwerq.otel`, `qwerq.logging` and `qwerq.metrics` (hooks).
+`connect` opens one, `Worker` runs handlers, `SyncClient` is for programs without an event loop.
+Generated code has types for them. Beside these are `qwerq.testing` (handlers without a broker),
+`qwerq.otel`, `qwerq.logging` and `qwerq.metrics` (hooks).
 """
 
 from __future__ import annotations

@@ -1,4 +1,6 @@
-"""Handlers that were cancelled and still run. Nobody waits for them, but they are counted, and logged if they do not end."""
+"""Handlers that were cancelled and still run. Nobody waits for them, but they are counted, and
+logged if they do not end.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,6 @@
-"""Which address to dial next: the leader that was named, then the seeds in random order, each once. Knows no connection and no time."""
+"""Which address to dial next: the leader that was named, then the seeds in random order, each once.
+Knows no connection and no time.
+"""
 
 from __future__ import annotations
 
@@ -11,7 +13,9 @@ from .errors import invalid
 __all__ = ["Route", "Seeds", "host_and_port", "seeds_of"]
 
 HOPS_MAX = 3
-"""Redirects that are followed in one round at most: nodes that name each other must not keep a client busy."""
+"""Redirects that are followed in one round at most: nodes that name each other must not keep a
+client busy.
+"""
 
 TLS = "qwerqs://"
 """What begins the address of a broker that speaks TLS."""
@@ -34,7 +38,9 @@ def seeds_of(address: str | Iterable[str]) -> Seeds:
     if not given:
         raise invalid("no address is given; a broker's is host:port, such as localhost:9876")
     if any("@" in part or "?" in part for part in given):
-        raise invalid("an address has no user, password or query; write HOST:PORT, and give the token by QWERQ_AUTH_TOKEN")
+        raise invalid(
+            "an address has no user, password or query; write HOST:PORT, and give the token by QWERQ_AUTH_TOKEN"
+        )
     addresses = [part[len(TLS) :].rstrip("/") if part.startswith(TLS) else part for part in given]
     for part in addresses:
         host_and_port(part)
@@ -49,7 +55,9 @@ def host_and_port(address: str) -> tuple[str, int]:
     if host.startswith("[") and host.endswith("]"):
         host = host[1:-1]
     elif ":" in host or "/" in host:
-        raise invalid(f"`{address}` is no address; a broker's is host:port, such as localhost:9876 or [::1]:9876")
+        raise invalid(
+            f"`{address}` is no address; a broker's is host:port, such as localhost:9876 or [::1]:9876"
+        )
     if not host or not (port.isascii() and port.isdecimal()) or not 0 < int(port) < 65536:
         raise invalid(f"`{address}` is no address; a broker's is host:port, such as localhost:9876")
     return host, int(port)
@@ -73,7 +81,9 @@ class Route:
         return address
 
     def redirect(self, leader: str) -> None:
-        """A node named the leader: it is next, unless it was dialled before or there were too many such hops."""
+        """A node named the leader: it is next, unless it was dialled before or there were too many
+        such hops.
+        """
         if self._hops < HOPS_MAX and leader not in self._dialled:
             self._hops += 1
             self._waiting = [leader, *(address for address in self._waiting if address != leader)]

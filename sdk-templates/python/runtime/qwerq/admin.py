@@ -14,7 +14,16 @@ from .errors import checked_count
 from .request import Request
 from .subscription import StartAt, wire_start_at
 from .unawaited import watched
-from .wire import CommitOffset, Done, GroupRequest, Peek, Purged, QueueCreate, QueueName, QueueOptions
+from .wire import (
+    CommitOffset,
+    Done,
+    GroupRequest,
+    Peek,
+    Purged,
+    QueueCreate,
+    QueueName,
+    QueueOptions,
+)
 from .wire import QueueInfo as WireQueueInfo
 
 if TYPE_CHECKING:
@@ -43,7 +52,16 @@ class QueueInfo:
 
 
 def _info(info: WireQueueInfo) -> QueueInfo:
-    return QueueInfo(info.name, info.depth, info.ready, info.delayed, info.backing_off, info.in_flight, info.first_seq, info.next_seq)
+    return QueueInfo(
+        info.name,
+        info.depth,
+        info.ready,
+        info.delayed,
+        info.backing_off,
+        info.in_flight,
+        info.first_seq,
+        info.next_seq,
+    )
 
 
 class Admin:
@@ -53,10 +71,27 @@ class Admin:
         self._connection = connection
 
     async def ask(
-        self, code: int, message: Any, expect: int, reply: type[T], *, repeats: bool = False, flow_control: str = "", needs_0_1_1: str = ""
+        self,
+        code: int,
+        message: Any,
+        expect: int,
+        reply: type[T],
+        *,
+        repeats: bool = False,
+        flow_control: str = "",
+        needs_0_1_1: str = "",
     ) -> T:
-        """One request and its decoded reply. What repeats may be sent again after a lost connection."""
-        request = Request(code, encode(message), expect, repeats=repeats, flow_control=flow_control, needs_0_1_1=needs_0_1_1)
+        """One request and its decoded reply. What repeats may be sent again after a lost
+        connection.
+        """
+        request = Request(
+            code,
+            encode(message),
+            expect,
+            repeats=repeats,
+            flow_control=flow_control,
+            needs_0_1_1=needs_0_1_1,
+        )
         return decode(reply, await self.send(request))
 
     async def send(self, request: Request) -> bytes:
@@ -88,10 +123,14 @@ class Admin:
         keep_finished_bytes: int | None = None,
         find_by: str | None = None,
     ) -> QueueInfo:
-        """Creates a queue; one that exists with the same options is no error. What is None is the broker's default."""
+        """Creates a queue; one that exists with the same options is no error. What is None is the
+        broker's default.
+        """
         options = QueueOptions(
             mode=mode,
-            visibility_timeout_ms=None if visibility_timeout is None else milliseconds(visibility_timeout),
+            visibility_timeout_ms=None
+            if visibility_timeout is None
+            else milliseconds(visibility_timeout),
             max_deliveries=max_deliveries,
             on_failure=on_failure,
             retry_backoff_first_ms=None if retry_backoff is None else milliseconds(retry_backoff),
@@ -109,13 +148,33 @@ class Admin:
             keep_finished_bytes=keep_finished_bytes,
             find_by=find_by,
         )
-        has_flow = any(value is not None for value in (lane_by, lane_max_messages, max_in_flight, rate, lane_max_in_flight, lane_rate))
+        has_flow = any(
+            value is not None
+            for value in (
+                lane_by,
+                lane_max_messages,
+                max_in_flight,
+                rate,
+                lane_max_in_flight,
+                lane_rate,
+            )
+        )
         needs = "lanes and limits of deliveries" if has_flow else ""
-        records = "records of finished messages" if any(value is not None for value in (keep_finished, keep_finished_bytes, find_by)) else ""
+        records = (
+            "records of finished messages"
+            if any(value is not None for value in (keep_finished, keep_finished_bytes, find_by))
+            else ""
+        )
         newer = "a burst" if burst or lane_burst else records
         message = QueueCreate(name, options)
         info = await self.ask(
-            opcode.QUEUE_CREATE, message, opcode.QUEUE_INFO_RESPONSE, WireQueueInfo, repeats=True, flow_control=needs, needs_0_1_1=newer
+            opcode.QUEUE_CREATE,
+            message,
+            opcode.QUEUE_INFO_RESPONSE,
+            WireQueueInfo,
+            repeats=True,
+            flow_control=needs,
+            needs_0_1_1=newer,
         )
         return _info(info)
 
@@ -133,27 +192,61 @@ class Admin:
     @watched
     async def queue_info(self, name: str) -> QueueInfo:
         """Tells about a queue."""
-        return _info(await self.ask(opcode.QUEUE_INFO, QueueName(name), opcode.QUEUE_INFO_RESPONSE, WireQueueInfo, repeats=True))
+        return _info(
+            await self.ask(
+                opcode.QUEUE_INFO,
+                QueueName(name),
+                opcode.QUEUE_INFO_RESPONSE,
+                WireQueueInfo,
+                repeats=True,
+            )
+        )
 
     @watched
-    async def create_group(self, queue: str, group: str, *, start_at: StartAt = "beginning") -> None:
+    async def create_group(
+        self, queue: str, group: str, *, start_at: StartAt = "beginning"
+    ) -> None:
         """Creates a consumer group that begins there."""
-        await self.ask(opcode.GROUP_CREATE, GroupRequest(queue, group, wire_start_at(start_at)), opcode.DONE, Done)
+        await self.ask(
+            opcode.GROUP_CREATE,
+            GroupRequest(queue, group, wire_start_at(start_at)),
+            opcode.DONE,
+            Done,
+        )
 
     @watched
     async def seek(self, stream: str, group: str, to: StartAt) -> None:
         """Makes a group of a stream go on there; its leases and attempts end."""
-        await self.ask(opcode.SEEK, GroupRequest(stream, group, wire_start_at(to)), opcode.DONE, Done, repeats=True)
+        await self.ask(
+            opcode.SEEK,
+            GroupRequest(stream, group, wire_start_at(to)),
+            opcode.DONE,
+            Done,
+            repeats=True,
+        )
 
     @watched
     async def ack_through(self, stream: str, group: str, offset: int) -> None:
         """Settles all messages of a stream for a group, up to and including that offset."""
-        await self.ask(opcode.COMMIT_OFFSET, CommitOffset(stream, group, offset), opcode.DONE, Done, repeats=True)
+        await self.ask(
+            opcode.COMMIT_OFFSET,
+            CommitOffset(stream, group, offset),
+            opcode.DONE,
+            Done,
+            repeats=True,
+        )
 
     @watched
-    async def peek(self, queue: str, *, from_seq: int = 0, limit: int = 1) -> list[StoredMessage[bytes]]:
+    async def peek(
+        self, queue: str, *, from_seq: int = 0, limit: int = 1
+    ) -> list[StoredMessage[bytes]]:
         """Reads stored messages from a position on, without leases and without a group."""
-        request = Request(opcode.PEEK, encode(Peek(queue, from_seq, checked_count(limit, "the limit of a peek"))), opcode.FETCHED, repeats=True)
+        request = Request(
+            opcode.PEEK,
+            encode(Peek(queue, from_seq, checked_count(limit, "the limit of a peek"))),
+            opcode.FETCHED,
+            repeats=True,
+        )
         payload = await self.send(request)
         source = Source(queue)
         messages: list[StoredMessage[bytes]] = []

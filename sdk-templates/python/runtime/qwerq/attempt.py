@@ -1,4 +1,6 @@
-"""One call of a handler: decode, hooks, the function, and what its end says about the messages. The same with a broker and without one."""
+"""One call of a handler: decode, hooks, the function, and what its end says about the messages. The
+same with a broker and without one.
+"""
 
 from __future__ import annotations
 
@@ -20,31 +22,51 @@ from .stack import stack_of_error
 from .threads import Threads, in_thread
 from .unawaited import Calls, current_calls
 
-__all__ = ["attempt", "attempt_batch", "awaited", "checked_handler", "describe", "ends_task", "fields", "log_failure", "raise_if_fatal"]
+__all__ = [
+    "attempt",
+    "attempt_batch",
+    "awaited",
+    "checked_handler",
+    "describe",
+    "ends_task",
+    "fields",
+    "log_failure",
+    "raise_if_fatal",
+]
 
 F = TypeVar("F", bound=Callable[..., Any])
 
 
 def checked_handler(function: F) -> F:
-    """Refuses what cannot handle anything: what is no function, and a function with a `yield`, since a call of it runs nothing."""
+    """Refuses what cannot handle anything: what is no function, and a function with a `yield`,
+    since a call of it runs nothing.
+    """
     if not callable(function):
         raise TypeError(f"a handler is a function, not {type(function).__name__}")
     for called in (function, type(function).__call__):
         if inspect.isgeneratorfunction(called) or inspect.isasyncgenfunction(called):
-            raise TypeError(f"{getattr(function, '__qualname__', function)} has a `yield`, so a call of it runs nothing; a handler returns")
+            raise TypeError(
+                f"{getattr(function, '__qualname__', function)} has a `yield`, so a call of it runs nothing; a handler returns"
+            )
     return function
 
 
-def awaited(function: Callable[[Any], Any], threads: Threads | None = None) -> Callable[[Any], Awaitable[Any]]:
+def awaited(
+    function: Callable[[Any], Any], threads: Threads | None = None
+) -> Callable[[Any], Awaitable[Any]]:
     """A handler that can be awaited. A plain function runs in a thread, so that it may block."""
     checked_handler(function)
-    is_async = inspect.iscoroutinefunction(function) or inspect.iscoroutinefunction(type(function).__call__)
+    is_async = inspect.iscoroutinefunction(function) or inspect.iscoroutinefunction(
+        type(function).__call__
+    )
 
     async def call(argument: Any) -> Any:
         calls = Calls()
         token = current_calls.set(calls)
         try:
-            result = await (function(argument) if is_async else in_thread(threads, function, argument))
+            result = await (
+                function(argument) if is_async else in_thread(threads, function, argument)
+            )
             if result is not None:
                 result = await _unwrapped(result)
         except Exception as error:
@@ -74,9 +96,15 @@ async def _unwrapped(result: Any) -> Any:
 
 
 async def attempt(
-    hooks: Sequence[Hooks], group: str, messages: Sequence[Message[Any]], call: Callable[[Any], Awaitable[Any]], argument: object
+    hooks: Sequence[Hooks],
+    group: str,
+    messages: Sequence[Message[Any]],
+    call: Callable[[Any], Awaitable[Any]],
+    argument: object,
 ) -> None:
-    """Calls a handler, and settles its messages by how that ends. Those that the handler has settled by itself are left alone."""
+    """Calls a handler, and settles its messages by how that ends. Those that the handler has
+    settled by itself are left alone.
+    """
     try:
         if hooks:
             await _with_hooks(hooks, group, messages, partial(call, argument))
@@ -89,10 +117,18 @@ async def attempt(
             exit_at_once(exit_code(error))  # a child that the handler has forked
         say = say_of(error)
         # Whoever has settled the messages and cancelled the handler has said why.
-        if not say.snooze and (not isinstance(error, asyncio.CancelledError) or any(message.is_held for message in messages)):
+        if not say.snooze and (
+            not isinstance(error, asyncio.CancelledError)
+            or any(message.is_held for message in messages)
+        ):
             say = say._replace(stack=stack_of_error(error))
             # What a handler says on purpose needs no stack in the log.
-            log_failure(group, messages, say.reason, None if isinstance(error, DecodeError) or verdict_of(error) is error else error)
+            log_failure(
+                group,
+                messages,
+                say.reason,
+                None if isinstance(error, DecodeError) or verdict_of(error) is error else error,
+            )
         for message in messages:
             message._settle(say)
         raise_if_fatal(error)
@@ -105,9 +141,14 @@ async def attempt(
 
 
 async def attempt_batch(
-    hooks: Sequence[Hooks], group: str, messages: Sequence[Message[Any]], call: Callable[[list[Message[Any]]], Awaitable[Any]]
+    hooks: Sequence[Hooks],
+    group: str,
+    messages: Sequence[Message[Any]],
+    call: Callable[[list[Message[Any]]], Awaitable[Any]],
 ) -> None:
-    """Calls a handler with all messages that it can have, if there are any. One that does not decode is an attempt of its own, and rejected."""
+    """Calls a handler with all messages that it can have, if there are any. One that does not
+    decode is an attempt of its own, and rejected.
+    """
     good: list[Message[Any]] = []
     for message in messages:
         try:
@@ -123,7 +164,12 @@ async def _never(_: object) -> None:
     """For messages that do not decode."""
 
 
-async def _with_hooks(hooks: Sequence[Hooks], group: str, messages: Sequence[Message[Any]], call: Callable[[], Awaitable[Any]]) -> None:
+async def _with_hooks(
+    hooks: Sequence[Hooks],
+    group: str,
+    messages: Sequence[Message[Any]],
+    call: Callable[[], Awaitable[Any]],
+) -> None:
     async def handle() -> None:
         for message in messages:
             _ = message.body  # what does not decode, no handler gets
@@ -137,7 +183,9 @@ async def _with_hooks(hooks: Sequence[Hooks], group: str, messages: Sequence[Mes
 
 
 def ends_task(error: BaseException) -> bool:
-    """Whether it was this task that was cancelled, and not something that the handler waited for. Python 3.10 does not tell."""
+    """Whether it was this task that was cancelled, and not something that the handler waited for.
+    Python 3.10 does not tell.
+    """
     if not isinstance(error, asyncio.CancelledError):
         return False
     cancelling = getattr(asyncio.current_task(), "cancelling", None)
@@ -145,7 +193,9 @@ def ends_task(error: BaseException) -> bool:
 
 
 def raise_if_fatal(error: BaseException) -> None:
-    """Raises the error of a handler again if it must end the task or the program. A handler's `sys.exit` never ends the program with 0."""
+    """Raises the error of a handler again if it must end the task or the program. A handler's
+    `sys.exit` never ends the program with 0.
+    """
     if isinstance(error, SystemExit) and exit_code(error) == 0:
         raise SystemExit(1) from error
     if isinstance(error, (SystemExit, KeyboardInterrupt)) or ends_task(error):
@@ -155,15 +205,30 @@ def raise_if_fatal(error: BaseException) -> None:
 def describe(messages: Sequence[Message[Any]]) -> str:
     """What the log calls the messages of an attempt."""
     first = messages[0]
-    return f"message {first.id}, attempt {first.attempt}" if len(messages) == 1 else f"{len(messages)} messages from {first.id} on"
+    return (
+        f"message {first.id}, attempt {first.attempt}"
+        if len(messages) == 1
+        else f"{len(messages)} messages from {first.id} on"
+    )
 
 
-def log_failure(group: str, messages: Sequence[Message[Any]], reason: str, error: BaseException | None) -> None:
+def log_failure(
+    group: str, messages: Sequence[Message[Any]], reason: str, error: BaseException | None
+) -> None:
     """Logs a failed attempt, with the stack of the error."""
-    warn(f"{describe(messages)}: not handled: {reason}", queue=messages[0].queue, error=error, extra=fields(group, messages, error=reason))
+    warn(
+        f"{describe(messages)}: not handled: {reason}",
+        queue=messages[0].queue,
+        error=error,
+        extra=fields(group, messages, error=reason),
+    )
 
 
 def fields(group: str, messages: Sequence[Message[Any]], **others: object) -> dict[str, object]:
     """What a line of the log has beside its text, for loggers that write JSON."""
-    of_one = {"id": str(messages[0].id), "seq": messages[0].seq, "attempt": messages[0].attempt} if len(messages) == 1 else {}
+    of_one = (
+        {"id": str(messages[0].id), "seq": messages[0].seq, "attempt": messages[0].attempt}
+        if len(messages) == 1
+        else {}
+    )
     return {"queue": messages[0].queue, "group": group, "count": len(messages), **of_one, **others}

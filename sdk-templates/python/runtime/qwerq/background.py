@@ -1,4 +1,6 @@
-"""What a blocking client has in one process: a thread, its event loop, and the client in it. Owns when they begin and end."""
+"""What a blocking client has in one process: a thread, its event loop, and the client in it. Owns
+when they begin and end.
+"""
 
 from __future__ import annotations
 
@@ -29,7 +31,9 @@ _finalized: set[int] = set()
 
 
 class Background:
-    """The thread of a blocking client. It connects at the first call, and at the next one again if that has failed."""
+    """The thread of a blocking client. It connects at the first call, and at the next one again if
+    that has failed.
+    """
 
     loop: asyncio.AbstractEventLoop
     _lender: Lender | None
@@ -57,15 +61,25 @@ class Background:
         return self.client is not None and self.client._connection.work.running.count > 0
 
     def run(self, act: Callable[[Client], Awaitable[T]], timeout: Duration | None = None) -> T:
-        """Runs something on the client, and waits for its result. `timeout` limits the wait for the first connection."""
+        """Runs something on the client, and waits for its result. `timeout` limits the wait for the
+        first connection.
+        """
 
         async def connect_first() -> T:
             return await act(await self._connected(timeout))
 
         return self._result_of(lambda: connect_first() if self.client is None else act(self.client))
 
-    def publish(self, on: Callable[[Client], Queue[T]], message: T, timeout: Duration | None, options: PublishOptions) -> Published:
-        """Publishes one message to the queue that `on` gives. A lone caller does that in its own thread."""
+    def publish(
+        self,
+        on: Callable[[Client], Queue[T]],
+        message: T,
+        timeout: Duration | None,
+        options: PublishOptions,
+    ) -> Published:
+        """Publishes one message to the queue that `on` gives. A lone caller does that in its own
+        thread.
+        """
         if self.client is not None and (loan := self._loan) is not None:
             published = loan.publish(on(self.client), message, timeout, options)
             if published is not None:

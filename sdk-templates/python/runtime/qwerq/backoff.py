@@ -1,4 +1,6 @@
-"""How long to wait before connecting again: exponential with full jitter, so that many clients do not come back at once."""
+"""How long to wait before connecting again: exponential with full jitter, so that many clients do
+not come back at once.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +22,9 @@ class Reconnect:
     longest: float = 10.0
     """Later waits are between 0 and at most so many seconds."""
     attempts: int | None = None
-    """Consecutive attempts before the client closes; 0: a lost connection closes it; None: no limit."""
+    """Consecutive attempts before the client closes; 0: a lost connection closes it; None: no
+    limit.
+    """
 
 
 class Backoff:

@@ -1,4 +1,6 @@
-"""The client: a handle to one connection that comes back by itself. What it carries is for `queue` and `service`."""
+"""The client: a handle to one connection that comes back by itself. What it carries is for `queue`
+and `service`.
+"""
 
 from __future__ import annotations
 
@@ -47,31 +49,46 @@ class ConnectOptions(TypedDict, total=False):
     token: str | None
     """The broker's auth token. Default: what the variable QWERQ_AUTH_TOKEN says."""
     name: str | None
-    """The name that the broker shows for this client. Default: OTEL_SERVICE_NAME, or what pyproject.toml or the program's file is called."""
+    """The name that the broker shows for this client. Default: OTEL_SERVICE_NAME, or what
+    pyproject.toml or the program's file is called.
+    """
     version: str | None
     """The version that the broker shows for this client. Default: that of pyproject.toml."""
     wait: Duration
-    """How long the first connection waits while no broker answers. Default: every address is tried once; a worker waits 30 s."""
+    """How long the first connection waits while no broker answers. Default: every address is tried
+    once; a worker waits 30 s.
+    """
     grace: Duration
-    """How long `close` waits for handlers and loops to finish what they have begun. Default: 25 s."""
+    """How long `close` waits for handlers and loops to finish what they have begun. Default: 25 s.
+    """
     tls: Tls
-    """An `ssl.SSLContext`, or True for that of the environment, as an address that begins with qwerqs:// has it."""
+    """An `ssl.SSLContext`, or True for that of the environment, as an address that begins with
+    qwerqs:// has it.
+    """
     tls_server_name: str | None
     """The name that the broker's certificate has, if clients reach it by another one."""
     hooks: Sequence[Hooks]
     """Around each publish and each handler; the first one is the outermost."""
     reconnect: Reconnect
-    """What to do when the connection is lost. Default: come back for ever, first within 0.1 s, later within 10 s."""
+    """What to do when the connection is lost. Default: come back for ever, first within 0.1 s,
+    later within 10 s.
+    """
     publish_window: int
-    """Messages that may be published and not yet acknowledged; beyond it publishers wait. Default: 1,024."""
+    """Messages that may be published and not yet acknowledged; beyond it publishers wait. Default:
+    1,024.
+    """
     publish_window_bytes: int
     """Payload bytes that may be published and not yet acknowledged. Default: 16 MiB."""
     heartbeat: Duration | None
-    """How often this side says something at least. Default, and at most: what the broker says (10 s)."""
+    """How often this side says something at least. Default, and at most: what the broker says (10
+    s).
+    """
     connect_timeout: Duration
     """How long one attempt to connect may take. Default: 5 s."""
     max_lease: Duration
-    """How long a lease is renewed at most, from its delivery; then the message goes back to the queue. Default: 12 h."""
+    """How long a lease is renewed at most, from its delivery; then the message goes back to the
+    queue. Default: 12 h.
+    """
 
 
 class _Closable(Protocol):
@@ -82,7 +99,9 @@ C = TypeVar("C", bound=_Closable)
 
 
 class Connecting(Generic[C]):
-    """A connection to be: `async with connect(..) as client`, which closes it, or `client = await connect(..)`."""
+    """A connection to be: `async with connect(..) as client`, which closes it, or
+    `client = await connect(..)`.
+    """
 
     def __init__(self, connect: Callable[[], Awaitable[C]]) -> None:
         self._connect = connect
@@ -95,7 +114,12 @@ class Connecting(Generic[C]):
         self._client = await self
         return self._client
 
-    async def __aexit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
+    async def __aexit__(
+        self,
+        kind: type[BaseException] | None,
+        error: BaseException | None,
+        trace: TracebackType | None,
+    ) -> None:
         if self._client is not None:
             await self._client.close()
 
@@ -122,7 +146,11 @@ class Client:
             tls=True if seeds.tls and not tls else tls,
             tls_server_name=options.get("tls_server_name"),
         )
-        work = Work(Window(options.get("publish_window", 1024), options.get("publish_window_bytes", 16 << 20)))
+        work = Work(
+            Window(
+                options.get("publish_window", 1024), options.get("publish_window_bytes", 16 << 20)
+            )
+        )
         self._connection = Connection(
             work,
             seeds.addresses,
@@ -151,7 +179,9 @@ class Client:
     @overload
     def queue(self, queue: Contract[M]) -> Queue[M]: ...
     def queue(self, queue: str | Contract[Any]) -> Queue[Any]:
-        """The queue with that name, whose messages are bytes, or the one that a contract of generated code names."""
+        """The queue with that name, whose messages are bytes, or the one that a contract of
+        generated code names.
+        """
         has_results = issubclass(type(queue), (str, ResultContract))
         return cast("Queue[Any]", ResultQueue(self, queue)) if has_results else Queue(self, queue)
 
@@ -160,12 +190,16 @@ class Client:
     @overload
     def service(self, queue: CallContract[M, R]) -> Service[M, R]: ...
     def service(self, queue: str | CallContract[Any, Any]) -> Service[Any, Any]:
-        """The queue with that name to call or to serve, or the one that a contract of generated code names."""
+        """The queue with that name to call or to serve, or the one that a contract of generated
+        code names.
+        """
         return Service(self, queue)
 
     @watched
     async def ack_leases(self, *ids: bytes) -> list[QwerqError | None]:
-        """Acknowledges leases by their ids, such as detached ones, and waits until that is durable; one result each, None when it went well."""
+        """Acknowledges leases by their ids, such as detached ones, and waits until that is durable;
+        one result each, None when it went well.
+        """
         return await self._settle_leases(ACK, ids)
 
     @watched
@@ -191,7 +225,8 @@ class Client:
         return [result if isinstance(result, QwerqError) else None for result in results]
 
     def close_on_signals(self) -> Callable[[], None]:
-        """Closes the client at SIGTERM and Ctrl-C: loops end, handlers finish. What it gives takes the signals back.
+        """Closes the client at SIGTERM and Ctrl-C: loops end, handlers finish. What it gives takes
+        the signals back.
 
         Another signal ends the program at once; two SIGTERM within a second are one.
         """
@@ -206,8 +241,9 @@ class Client:
     async def close(self) -> None:
         """Takes no further messages and calls, and gives those back that nobody had taken.
 
-        Waits until the program has settled what it had taken, 25 s at most (`grace`); what is still unsettled then costs an attempt and is
-        delivered again. Then it sends what waits, has it confirmed, 5 s at most if the broker answers nothing, and closes the connection. Raises
+        Waits until the program has settled what it had taken, 25 s at most (`grace`); what is still
+        unsettled then costs an attempt and is delivered again. Then it sends what waits, has it
+        confirmed, 5 s at most if the broker answers nothing, and closes the connection. Raises
         DisconnectedError when something may not have arrived.
         """
         await self._connection.close()
@@ -215,7 +251,12 @@ class Client:
     async def __aenter__(self) -> Client:
         return self
 
-    async def __aexit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
+    async def __aexit__(
+        self,
+        kind: type[BaseException] | None,
+        error: BaseException | None,
+        trace: TracebackType | None,
+    ) -> None:
         await self.close()
 
     def _next_number(self) -> int:
@@ -224,10 +265,12 @@ class Client:
 
 
 def connect(address: str | Iterable[str], **options: Unpack[ConnectOptions]) -> Connecting[Client]:
-    """Connects to the broker at `host:port`, or to the leader of a cluster by some of its nodes, `a:9876,b:9876,c:9876`.
+    """Connects to the broker at `host:port`, or to the leader of a cluster by some of its nodes,
+    `a:9876,b:9876,c:9876`.
 
-    Tries each address once, in random order, and goes to the leader that a node names; while a cluster has no leader it keeps trying for ten
-    seconds. Raises ConnectError when no broker answers within `wait`, RefusedError when one does but refuses the token.
+    Tries each address once, in random order, and goes to the leader that a node names; while a
+    cluster has no leader it keeps trying for ten seconds. Raises ConnectError when no broker
+    answers within `wait`, RefusedError when one does but refuses the token.
     """
 
     async def make() -> Client:

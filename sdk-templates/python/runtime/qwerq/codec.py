@@ -1,6 +1,7 @@
 """Protobuf for the classes of `wire`: their fields in, bytes out, and back.
 
-What a class does not know is skipped, so that either side may be newer. Users' messages never pass through here.
+What a class does not know is skipped, so that either side may be newer. Users' messages never pass
+through here.
 """
 
 from __future__ import annotations
@@ -35,7 +36,10 @@ def _plan(message: type[Any]) -> dict[int, _Field]:
     plan = _PLANS.get(message)
     if plan is None:
         hints = get_type_hints(message)
-        plan = {number: _field(part.name, hints[part.name]) for number, part in enumerate(fields(message), 1)}
+        plan = {
+            number: _field(part.name, hints[part.name])
+            for number, part in enumerate(fields(message), 1)
+        }
         _PLANS[message] = plan
     return plan
 
@@ -56,7 +60,9 @@ def utf8(text: str, what: str) -> bytes:
     try:
         return text.encode()
     except UnicodeEncodeError as error:
-        raise invalid(f"{what} is not valid Unicode: {error.reason} at character {error.start}") from error
+        raise invalid(
+            f"{what} is not valid Unicode: {error.reason} at character {error.start}"
+        ) from error
     except AttributeError:
         raise invalid(f"{what} is a {type(text).__name__}; it must be text (str)") from None
 
@@ -64,7 +70,8 @@ def utf8(text: str, what: str) -> bytes:
 def encode(message: Any) -> bytes:
     """The bytes of a message, its fields in the order of their numbers.
 
-    Raises RefusedError when a value is not of its field's kind: a broker would close the connection, and with it end what others have there.
+    Raises RefusedError when a value is not of its field's kind: a broker would close the
+    connection, and with it end what others have there.
     """
     out: list[bytes] = []
     kind: type[Any] = message.__class__

@@ -1,4 +1,6 @@
-"""From an address to a session's makings: dials, says HELLO, hears HELLO_ACK. Goes where nodes say that the leader is."""
+"""From an address to a session's makings: dials, says HELLO, hears HELLO_ACK. Goes where nodes say
+that the leader is.
+"""
 
 from __future__ import annotations
 
@@ -30,7 +32,9 @@ ELECTION_PAUSE = 0.25
 """How many seconds to wait when a node that knows no leader does not say."""
 
 SOON = 1.0
-"""How many seconds a node may take to answer before others are asked: one that is paused takes connections and says nothing."""
+"""How many seconds a node may take to answer before others are asked: one that is paused takes
+connections and says nothing.
+"""
 
 CLUSTER = "cluster"
 """What this client would like of the broker: to know whether it is a node of a cluster."""
@@ -103,9 +107,11 @@ class Link(asyncio.Protocol):
 
 
 async def connect_any(leader: str | None, addresses: Sequence[str], greeting: Greeting) -> Link:
-    """Tries the leader, if one is known, and then every address once, and goes where nodes say that the leader is.
+    """Tries the leader, if one is known, and then every address once, and goes where nodes say that
+    the leader is.
 
-    A broker that answers and says no is believed. One of several that does not answer soon gets more time only after the others have been asked.
+    A broker that answers and says no is believed. One of several that does not answer soon gets
+    more time only after the others have been asked.
     """
     longest = greeting.connect_timeout
     limit = min(SOON, longest) if len(addresses) > 1 else longest
@@ -122,14 +128,18 @@ async def connect_any(leader: str | None, addresses: Sequence[str], greeting: Gr
                 is_silent = isinstance(error, asyncio.TimeoutError) and not str(error)
                 is_slow = is_slow or is_silent
                 # A broker that is going down is as good as one that is not there.
-                if isinstance(error, QwerqError) and not isinstance(error, (UnavailableError, FaultError)):
+                if isinstance(error, QwerqError) and not isinstance(
+                    error, (UnavailableError, FaultError)
+                ):
                     raise
                 if isinstance(error, UnavailableError) and error.code == "not-leader":
                     electing = max(electing or 0.0, error.retry_after or ELECTION_PAUSE)
                     if error.details.get("leader"):
                         route.redirect(error.details["leader"])
                 last = error
-                tried.append(f"{address}: {f'no answer within {limit:g} s' if is_silent else error}")
+                tried.append(
+                    f"{address}: {f'no answer within {limit:g} s' if is_silent else error}"
+                )
         if not is_slow or limit >= longest:
             raise ConnectError(tried, electing) from last
         limit = min(longest, limit * 2) if electing is not None else longest
@@ -137,15 +147,23 @@ async def connect_any(leader: str | None, addresses: Sequence[str], greeting: Gr
 
 
 async def connect_one(address: str, greeting: Greeting, limit: float = SOON) -> Link:
-    """Says HELLO at one address, and waits so many seconds for the answer. TimeoutError when none comes."""
+    """Says HELLO at one address, and waits so many seconds for the answer. TimeoutError when none
+    comes.
+    """
     host, port = host_and_port(address)
     link = Link()
 
     async def hello() -> Link:
-        context = None if greeting.tls is None or greeting.tls is False else context_of(greeting.tls)
+        context = (
+            None if greeting.tls is None or greeting.tls is False else context_of(greeting.tls)
+        )
         try:
             await asyncio.get_running_loop().create_connection(
-                lambda: link, host, port, ssl=context, server_hostname=None if context is None else greeting.tls_server_name or host
+                lambda: link,
+                host,
+                port,
+                ssl=context,
+                server_hostname=None if context is None else greeting.tls_server_name or host,
             )
         except OSError as error:
             if context is None:
@@ -186,7 +204,10 @@ def _agree(frame: Frame, wanted: float | None) -> Agreed:
     except (ValueError, IndexError) as error:
         raise _not_a_broker(error) from error
     if ack.protocol != PROTOCOL_VERSION:
-        raise ProtocolError("version-unsupported", f"the broker chose protocol {ack.protocol}, this client speaks {PROTOCOL_VERSION}")
+        raise ProtocolError(
+            "version-unsupported",
+            f"the broker chose protocol {ack.protocol}, this client speaks {PROTOCOL_VERSION}",
+        )
     heartbeat = ack.heartbeat_ms / 1000 or HEARTBEAT_DEFAULT
     return Agreed(
         max_frame_bytes=ack.max_frame_bytes or FRAME_BYTES_DEFAULT,

@@ -1,4 +1,6 @@
-"""Keeps one connection open: connects, hands the work to a session, and comes back when the session is lost."""
+"""Keeps one connection open: connects, hands the work to a session, and comes back when the session
+is lost.
+"""
 
 from __future__ import annotations
 
@@ -43,7 +45,9 @@ SLOW_PUBLISH = 5.0
 """The log tells of publishes that have had no answer for so many seconds."""
 
 FRAME_OVERHEAD = 64 << 10
-"""What a frame needs beside payload and headers of a message: see max_message_bytes in docs/protocol.md."""
+"""What a frame needs beside payload and headers of a message: see max_message_bytes in
+docs/protocol.md.
+"""
 
 ENDS_UNCONFIRMED = "the program ends, and the broker has not confirmed the last acks or submitted messages. Close the client before the end"
 
@@ -55,7 +59,14 @@ class Connection:
     """The connection of one client, through all its sessions."""
 
     def __init__(
-        self, work: Work, addresses: Sequence[str], greeting: Greeting, reconnect: Reconnect, wait: float, grace: float, max_lease: float
+        self,
+        work: Work,
+        addresses: Sequence[str],
+        greeting: Greeting,
+        reconnect: Reconnect,
+        wait: float,
+        grace: float,
+        max_lease: float,
     ) -> None:
         self.work = work
         self._loop = asyncio.get_running_loop()
@@ -108,7 +119,9 @@ class Connection:
             self._watch_publishes(-1, 0.0)
 
     def _watch_publishes(self, answers: int, since: float) -> None:
-        """Runs a few times in `SLOW_PUBLISH` while publishes wait. The broker's answers have been so many since that time."""
+        """Runs a few times in `SLOW_PUBLISH` while publishes wait. The broker's answers have been
+        so many since that time.
+        """
         if self.work.window.is_empty:
             self._is_watching_publishes = False
             return
@@ -116,22 +129,36 @@ class Connection:
         if answers != self.work.publish_answers:
             since = now
         elif now - since >= SLOW_PUBLISH:
-            why = "there is no connection" if self.session is None else f"{self.session.address} does not answer"
+            why = (
+                "there is no connection"
+                if self.session is None
+                else f"{self.session.address} does not answer"
+            )
             warn(f"a publish has waited {now - since:.0f} s for a broker: {why}")
-        self._loop.call_later(SLOW_PUBLISH / 5, self._watch_publishes, self.work.publish_answers, since)
+        self._loop.call_later(
+            SLOW_PUBLISH / 5, self._watch_publishes, self.work.publish_answers, since
+        )
 
     def halt(self) -> None:
-        """No further handler begins, and no loop gets a message. Any thread and a signal handler may call this; `close` must follow."""
+        """No further handler begins, and no loop gets a message. Any thread and a signal handler
+        may call this; `close` must follow.
+        """
         for receiver in list(self.work.receivers.values()):
             receiver.halt()
 
     def check_loop(self) -> None:
-        """Refuses another event loop than that of the client, where nobody would ever be told of a result."""
+        """Refuses another event loop than that of the client, where nobody would ever be told of a
+        result.
+        """
         if self.closed is None and asyncio.get_running_loop() is not self._loop:
-            raise RuntimeError("the client belongs to another event loop; connect one in this event loop, or share a `SyncClient` among threads")
+            raise RuntimeError(
+                "the client belongs to another event loop; connect one in this event loop, or share a `SyncClient` among threads"
+            )
 
     def open(self, receiver: Receiver) -> None:
-        """Opens a subscription or a responder, on this connection and on all later ones. Raises RefusedError when it cannot be written."""
+        """Opens a subscription or a responder, on this connection and on all later ones. Raises
+        RefusedError when it cannot be written.
+        """
         self.check_loop()
         encode(receiver.consume())
         self.work.receivers[receiver.number] = receiver
@@ -148,7 +175,9 @@ class Connection:
                 break
             except ConnectError as error:
                 # A broker that says no is believed; that is another error.
-                timeout = self._wait if error.electing is None else max(self._wait, ELECTION_TIMEOUT)
+                timeout = (
+                    self._wait if error.electing is None else max(self._wait, ELECTION_TIMEOUT)
+                )
                 left = began + timeout - monotonic()
                 if left <= 0:
                     raise
@@ -159,10 +188,14 @@ class Connection:
 
     def take_over(self, link: Link) -> None:
         """Begins with that connection."""
-        self._running = asyncio.get_running_loop().create_task(self._run(self._begin(link)), name="qwerq connection")
+        self._running = asyncio.get_running_loop().create_task(
+            self._run(self._begin(link)), name="qwerq connection"
+        )
 
     async def request(self, request: Request) -> tuple[bytes, Session]:
-        """Sends a request as soon as there is a connection, and gives the reply and what it came by."""
+        """Sends a request as soon as there is a connection, and gives the reply and what it came
+        by.
+        """
         if self.closed is not None:
             raise self.closed
         self.check_loop()
@@ -173,7 +206,11 @@ class Connection:
         try:
             return await request.reply
         except asyncio.CancelledError:
-            if request.reply.done() and not request.reply.cancelled() and request.reply.exception() is None:
+            if (
+                request.reply.done()
+                and not request.reply.cancelled()
+                and request.reply.exception() is None
+            ):
                 # The reply and the cancellation have come in the same turn of the event loop.
                 payload, session = request.reply.result()
                 session.orphaned(request.expect, payload)
@@ -217,7 +254,11 @@ class Connection:
         except BaseException as error:
             # The event loop is ending.
             try:
-                if isinstance(error, asyncio.CancelledError) and not self._ended.is_set() and not self._is_loop_ending:
+                if (
+                    isinstance(error, asyncio.CancelledError)
+                    and not self._ended.is_set()
+                    and not self._is_loop_ending
+                ):
                     await self._end_with_loop()
             finally:
                 if self.session is not None:
@@ -226,7 +267,9 @@ class Connection:
             raise
 
     async def _end_with_loop(self) -> None:
-        """`asyncio.run` has cancelled all tasks, and waits for them. So what was settled or submitted can still go out."""
+        """`asyncio.run` has cancelled all tasks, and waits for them. So what was settled or
+        submitted can still go out.
+        """
         self._is_loop_ending = self.work.running.is_stopping = True
         session = self.session
         if session is None:
@@ -252,7 +295,9 @@ class Connection:
         finally:
             if watch is not None:
                 watch.cancel()
-        successor = watch.result() if watch is not None and watch.done() and not watch.cancelled() else None
+        successor = (
+            watch.result() if watch is not None and watch.done() and not watch.cancelled() else None
+        )
         if how.how == "closed":
             await within(session.gone, 1.0)
             return None
@@ -267,8 +312,9 @@ class Connection:
     async def _watch(self, session: Session) -> str | None:
         """Ends the session when it does not answer and another node leads, and gives that node.
 
-        A leader that is paused or cut off closes no connection. Of the other nodes only a new leader takes a client. Clients outside a cluster's
-        network may not reach the addresses that nodes tell, so whoever came by one that it was given tries the rest of them too.
+        A leader that is paused or cut off closes no connection. Of the other nodes only a new
+        leader takes a client. Clients outside a cluster's network may not reach the addresses that
+        nodes tell, so whoever came by one that it was given tries the rest of them too.
         """
         given: Sequence[str] = self._addresses if session.address in self._addresses else ()
         while not session.is_over:
@@ -294,7 +340,10 @@ class Connection:
         while (pause := self._backoff.next()) is not None:
             if isinstance(last, ConnectError) and last.electing is not None:
                 # The cluster is there, and an election takes a moment only.
-                pause = max(last.electing, min(pause, ELECTION_PAUSE_MAX)) + random.random() * last.electing
+                pause = (
+                    max(last.electing, min(pause, ELECTION_PAUSE_MAX))
+                    + random.random() * last.electing
+                )
             await asyncio.sleep(pause)
             try:
                 link = await connect_any(leader, self._addresses, self._greeting)
@@ -308,9 +357,11 @@ class Connection:
         raise last
 
     async def close(self) -> None:
-        """Takes no more messages and calls, waits for what runs, sends all that waits, has it confirmed, gives leases back, and closes.
+        """Takes no more messages and calls, waits for what runs, sends all that waits, has it
+        confirmed, gives leases back, and closes.
 
-        What runs may publish and call to its end. Raises DisconnectedError when something may not have arrived.
+        What runs may publish and call to its end. Raises DisconnectedError when something may not
+        have arrived.
         """
         self.check_loop()
         await asyncio.shield(self.begin_close())
@@ -318,13 +369,16 @@ class Connection:
     def begin_close(self) -> asyncio.Task[None]:
         """`close` without waiting."""
         if self._closing is None:
-            self._closing = asyncio.get_running_loop().create_task(self._close(), name="qwerq close")
+            self._closing = asyncio.get_running_loop().create_task(
+                self._close(), name="qwerq close"
+            )
             # Whoever waits for it hears what went wrong.
             self._closing.add_done_callback(lambda task: task.cancelled() or task.exception())
         return self._closing
 
     async def settle_all(self) -> None:
-        """The program ends without `close`: gives back what it has not settled, and has all settlements confirmed.
+        """The program ends without `close`: gives back what it has not settled, and has all
+        settlements confirmed.
 
         The connection stays open, since other functions that run at exit may publish.
         """
@@ -334,7 +388,9 @@ class Connection:
             session.leases.give_back()
             session.catch_up()
             if session.is_unconfirmed and not (is_heard and await session.confirm(CLOSE_TIMEOUT)):
-                warn("the program ends, and the broker has not confirmed its last acks; their messages may be delivered again")
+                warn(
+                    "the program ends, and the broker has not confirmed its last acks; their messages may be delivered again"
+                )
         flush()
 
     async def _close(self) -> None:
@@ -403,9 +459,12 @@ class Connection:
         is_unsent = False
         for queue in work.publish_queues:
             while (batch := queue.take(FRAME_BYTES_DEFAULT)) is not None:
-                # What had been sent on an earlier connection may be stored, whatever became of the later ones.
+                # What had been sent on an earlier connection may be stored, whatever became of the
+                # later ones.
                 is_unsent = True
-                resolve_all(work, batch.entries, error if batch.lost_at is None else DisconnectedError(True))
+                resolve_all(
+                    work, batch.entries, error if batch.lost_at is None else DisconnectedError(True)
+                )
         work.publish_queues.clear()
         for request in work.requests:
             is_unsent = True
@@ -426,5 +485,7 @@ def _warn_at_exit() -> None:
         session = connection.session
         if process != os.getpid() or connection._ended.is_set() or connection._loop.is_running():
             continue
-        if not connection.work.window.is_empty or (session is not None and session.leases.has_notes):
+        if not connection.work.window.is_empty or (
+            session is not None and session.leases.has_notes
+        ):
             warn(ENDS_UNCONFIRMED)

@@ -1,6 +1,8 @@
-"""What generated code says of a queue: its name, the types of its messages, and the version of the contract that it was made from.
+"""What generated code says of a queue: its name, the types of its messages, and the version of the
+contract that it was made from.
 
-A message type is any class with `SerializeToString` and `ParseFromString`, so this knows no protobuf library.
+A message type is any class with `SerializeToString` and `ParseFromString`, so this knows no
+protobuf library.
 """
 
 from __future__ import annotations
@@ -12,7 +14,15 @@ from .errors import invalid
 from .reads import cut, parts_of
 from .value_rules import check_message
 
-__all__ = ["CallContract", "Contract", "MessageType", "ResultContract", "decoder", "encode_message", "type_name"]
+__all__ = [
+    "CallContract",
+    "Contract",
+    "MessageType",
+    "ResultContract",
+    "decoder",
+    "encode_message",
+    "type_name",
+]
 
 
 class MessageType(Protocol):
@@ -34,7 +44,15 @@ R = TypeVar("R", bound=MessageType)
 class Contract(Generic[M]):
     """A queue that carries messages of type `M`."""
 
-    def __init__(self, queue: str, message: type[M], *, version: int = 0, fingerprint: str = "", reads: Sequence[str] | None = None) -> None:
+    def __init__(
+        self,
+        queue: str,
+        message: type[M],
+        *,
+        version: int = 0,
+        fingerprint: str = "",
+        reads: Sequence[str] | None = None,
+    ) -> None:
         self.queue = queue
         """The queue's name."""
         self.message = message
@@ -53,7 +71,15 @@ class Contract(Generic[M]):
 class CallContract(Contract[M], Generic[M, R]):
     """A queue that is called with messages of type `M` and replies with `R`."""
 
-    def __init__(self, queue: str, request: type[M], reply: type[R], *, version: int = 0, fingerprint: str = "") -> None:
+    def __init__(
+        self,
+        queue: str,
+        request: type[M],
+        reply: type[R],
+        *,
+        version: int = 0,
+        fingerprint: str = "",
+    ) -> None:
         super().__init__(queue, request, version=version, fingerprint=fingerprint)
         self.reply = reply
         """The class of its replies."""
@@ -63,7 +89,14 @@ class ResultContract(Contract[M], Generic[M, R]):
     """A queue that carries messages of type `M`, whose handlers return results of type `R`."""
 
     def __init__(
-        self, queue: str, message: type[M], result: type[R], *, version: int = 0, fingerprint: str = "", reads: Sequence[str] | None = None
+        self,
+        queue: str,
+        message: type[M],
+        result: type[R],
+        *,
+        version: int = 0,
+        fingerprint: str = "",
+        reads: Sequence[str] | None = None,
     ) -> None:
         super().__init__(queue, message, version=version, fingerprint=fingerprint, reads=reads)
         self.result = result
@@ -75,8 +108,12 @@ def type_name(message: type[Any]) -> str:
     return cast(str, getattr(getattr(message, "DESCRIPTOR", None), "full_name", message.__name__))
 
 
-def encode_message(kind: type[Any], message: MessageType, expects: str = "this queue carries") -> bytes:
-    """The payload of a message. What cannot be written, or breaks a value rule that is checked, is refused before anything is sent."""
+def encode_message(
+    kind: type[Any], message: MessageType, expects: str = "this queue carries"
+) -> bytes:
+    """The payload of a message. What cannot be written, or breaks a value rule that is checked, is
+    refused before anything is sent.
+    """
     if not isinstance(message, kind):
         given = type(message).__name__
         if type_name(type(message)) == type_name(kind):

@@ -1,7 +1,7 @@
 """Several outputs of `qwer-q gen` in one program have a copy of this package each.
 
-The first copy that is loaded serves all others of its version, so that a client of one is a client for the other, and `except` finds the errors
-of both.
+The first copy that is loaded serves all others of its version, so that a client of one is a client
+for the other, and `except` finds the errors of both.
 """
 
 from __future__ import annotations

@@ -12,15 +12,21 @@ from typing import Any
 __all__ = ["as_coroutine_function"]
 
 
-def as_coroutine_function(wrapper: Callable[..., Any], wrapped: Callable[..., Any]) -> Callable[..., Any]:
-    """Returns a callable that runs `wrapper`, and that introspection treats like the `async def` it wraps."""
+def as_coroutine_function(
+    wrapper: Callable[..., Any], wrapped: Callable[..., Any]
+) -> Callable[..., Any]:
+    """Returns a callable that runs `wrapper`, and that introspection treats like the `async def` it
+    wraps.
+    """
     if sys.version_info >= (3, 12):
         return inspect.markcoroutinefunction(wrapper)
     return _FunctionProxy(wrapper, wrapped)
 
 
 class _FunctionProxy:
-    """Before Python 3.12, `inspect` checks only `__class__` and the flags of `__code__`. This proxy reports those of the wrapped function."""
+    """Before Python 3.12, `inspect` checks only `__class__` and the flags of `__code__`. This proxy
+    reports those of the wrapped function.
+    """
 
     # Slots are not copied when a decorator applies `functools.wraps` to the proxy.
     __slots__ = ("__dict__", "__weakref__", "_wrapped", "_wrapper")

@@ -1,6 +1,7 @@
 """Dead letters: messages that a group has given up on.
 
-The broker does bulk work in pieces and says where it stopped; the functions here go on from there until all is done.
+The broker does bulk work in pieces and says where it stopped; the functions here go on from there
+until all is done.
 """
 
 from __future__ import annotations
@@ -34,7 +35,8 @@ class DeadLetterFilter(TypedDict, total=False):
     group: str
     """The consumer group that they belong to."""
     reason: str
-    """`max-deliveries`, `rejected`, `invalid`, `expired`, `damaged`, `unmatched` or `parts-failed`."""
+    """`max-deliveries`, `rejected`, `invalid`, `expired`, `damaged`, `unmatched` or `parts-failed`.
+    """
     id: MessageId
     """That of one message."""
     since: datetime
@@ -48,7 +50,9 @@ class DeadLetter(StoredMessage[T], Generic[T]):
 
     @property
     def reason(self) -> str:
-        """`max-deliveries`, `rejected`, `invalid`, `expired`, `damaged`, `unmatched` or `parts-failed`."""
+        """`max-deliveries`, `rejected`, `invalid`, `expired`, `damaged`, `unmatched` or
+        `parts-failed`.
+        """
         return self.headers.get("qwerq-reason", "")
 
     @property
@@ -76,7 +80,9 @@ class DeadLetter(StoredMessage[T], Generic[T]):
     def failed_at(self) -> datetime | None:
         """When it became a dead letter."""
         try:
-            return datetime.fromisoformat(self.headers.get("qwerq-failed-at", "").replace("Z", "+00:00"))
+            return datetime.fromisoformat(
+                self.headers.get("qwerq-failed-at", "").replace("Z", "+00:00")
+            )
         except ValueError:
             return None
 
@@ -108,11 +114,18 @@ def _wire(queue: str, chosen: DeadLetterFilter, from_seq: int) -> WireDeadLetter
     )
 
 
-async def dead_letters(admin: Admin, source: Source, chosen: DeadLetterFilter) -> AsyncIterator[DeadLetter[Any]]:
+async def dead_letters(
+    admin: Admin, source: Source, chosen: DeadLetterFilter
+) -> AsyncIterator[DeadLetter[Any]]:
     """The dead letters of a queue, oldest first."""
     next_seq: int | None = 0
     while next_seq is not None:
-        request = Request(opcode.DEAD_LETTERS, encode(_wire(source.queue, chosen, next_seq)), opcode.FETCHED, repeats=True)
+        request = Request(
+            opcode.DEAD_LETTERS,
+            encode(_wire(source.queue, chosen, next_seq)),
+            opcode.FETCHED,
+            repeats=True,
+        )
         payload = await admin.send(request)
         fetched = decode_fetched(payload)
         for at, end in fetched.messages:
@@ -127,7 +140,9 @@ async def redrive(admin: Admin, queue: str, chosen: DeadLetterFilter) -> Redrive
     total = Redriven()
     next_seq: int | None = 0
     while next_seq is not None:
-        piece = await admin.ask(opcode.REDRIVE, Redrive(_wire(queue, chosen, next_seq)), opcode.REDRIVEN, WireRedriven)
+        piece = await admin.ask(
+            opcode.REDRIVE, Redrive(_wire(queue, chosen, next_seq)), opcode.REDRIVEN, WireRedriven
+        )
         total.redriven += piece.redriven
         total.refused += piece.refused
         if total.refusal is None and piece.refusal is not None:

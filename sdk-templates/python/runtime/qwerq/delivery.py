@@ -1,4 +1,6 @@
-"""A message on loan: its contents, and what its holder says about it in the end. The loan itself is kept in `lease`."""
+"""A message on loan: its contents, and what its holder says about it in the end. The loan itself is
+kept in `lease`.
+"""
 
 from __future__ import annotations
 
@@ -47,14 +49,18 @@ class Source:
 
 
 class StoredMessage(Generic[T]):
-    """A stored message. `delivery_decoder` fills it in; what the broker did not say has these values."""
+    """A stored message. `delivery_decoder` fills it in; what the broker did not say has these
+    values.
+    """
 
     seq: int = 0
     """Its position in the queue, or its offset in the stream."""
     attempt: int = 0
     """Which delivery of this message to this group it is, from 1."""
     skipped: int = 0
-    """Streams: so many messages before this one were removed by retention before the group saw them."""
+    """Streams: so many messages before this one were removed by retention before the group saw
+    them.
+    """
     schema_version: int = 0
     """The version of the contract that it was accepted under; 0 on a queue without one."""
     ordering_key: str = ""
@@ -113,7 +119,11 @@ class StoredMessage(Generic[T]):
             try:
                 body = source.decode(self.payload)
             except Exception as error:
-                raise DecodeError(f"the payload (queue {source.queue}, seq {self.seq})", source.message_type, error) from error
+                raise DecodeError(
+                    f"the payload (queue {source.queue}, seq {self.seq})",
+                    source.message_type,
+                    error,
+                ) from error
             self._body = body
         result: T = body
         return result
@@ -123,13 +133,15 @@ class StoredMessage(Generic[T]):
 
 
 class Message(StoredMessage[T]):
-    """A message that this consumer holds a lease on. Settle it: `ack`, `nack`, `snooze`, `reject` or `release`. A worker does so by itself.
+    """A message that this consumer holds a lease on. Settle it: `ack`, `nack`, `snooze`, `reject`
+    or `release`. A worker does so by itself.
 
-    None of them waits. When the lease has ended, with a lost connection for instance, they do nothing, and the message is delivered
-    again. `ack_confirmed` and the like say so. Until the message is settled the client renews its lease, or until nothing refers to the message
-    any more.
+    None of them waits. When the lease has ended, with a lost connection for instance, they do
+    nothing, and the message is delivered again. `ack_confirmed` and the like say so. Until the
+    message is settled the client renews its lease, or until nothing refers to the message any more.
 
-    All may be called from other threads, as by a handler that is a plain function. There those that can be awaited wait by themselves.
+    All may be called from other threads, as by a handler that is a plain function. There those that
+    can be awaited wait by themselves.
     """
 
     _lease: Lease | None = None
@@ -154,7 +166,8 @@ class Message(StoredMessage[T]):
     def progress(self, percent: float, text: str = "") -> None:
         """Says how far the work is, from 0 to 100, for whoever asks for the message's `status`.
 
-        Call it as often as you like: four reports a second leave, and the last one follows. Raises `unsupported` if the broker is older than 0.1.1.
+        Call it as often as you like: four reports a second leave, and the last one follows. Raises
+        `unsupported` if the broker is older than 0.1.1.
         """
         if self._lease is not None:
             self._lease.grant.leases.progress(self._lease, progress_of(percent, text))
@@ -165,15 +178,23 @@ class Message(StoredMessage[T]):
         self._settle(ACK)
 
     def nack(self, reason: str = "", *, delay: Duration | None = None) -> None:
-        """The attempt failed. The message comes again after `delay`, or after the queue's backoff. The reason is for its dead letter."""
-        self._settle(Say(opcode.NACK, limited(reason), None if delay is None else delay_milliseconds(delay)))
+        """The attempt failed. The message comes again after `delay`, or after the queue's backoff.
+        The reason is for its dead letter.
+        """
+        self._settle(
+            Say(opcode.NACK, limited(reason), None if delay is None else delay_milliseconds(delay))
+        )
 
     def snooze(self, delay: Duration) -> None:
-        """The message comes again after `delay`, and keeps its ordering key until then. That costs no attempt."""
+        """The message comes again after `delay`, and keeps its ordering key until then. That costs
+        no attempt.
+        """
         self._settle(snoozed(milliseconds(delay)))
 
     def reject(self, reason: str = "") -> None:
-        """The message is hopeless: it goes to the dead letters at once, with the reason for whoever looks at them."""
+        """The message is hopeless: it goes to the dead letters at once, with the reason for whoever
+        looks at them.
+        """
         self._settle(Say(opcode.REJECT, limited(reason)))
 
     def release(self) -> None:
@@ -181,16 +202,21 @@ class Message(StoredMessage[T]):
         self._settle(RELEASE)
 
     def ack_confirmed(self) -> Awaitable[None]:
-        """`await` it: the message is done, and that is durable. Raises `stale-lease` when the lease has ended."""
+        """`await` it: the message is done, and that is durable. Raises `stale-lease` when the lease
+        has ended.
+        """
         check_calls()
         return self._settle_confirmed(ACK)
 
     def reject_confirmed(self, reason: str = "") -> Awaitable[None]:
-        """As `reject`, and durable when it was awaited. Raises `stale-lease` when the lease has ended."""
+        """As `reject`, and durable when it was awaited. Raises `stale-lease` when the lease has
+        ended.
+        """
         return self._settle_confirmed(Say(opcode.REJECT, limited(reason)))
 
     def extend(self, length: Duration) -> Awaitable[None]:
-        """Makes the lease end so long from now, and renews it for as long from then on. Only a hint to the broker: renewals go on by themselves.
+        """Makes the lease end so long from now, and renews it for as long from then on. Only a hint
+        to the broker: renewals go on by themselves.
 
         `await` it to know that the broker has agreed, or do not.
         """
@@ -208,7 +234,9 @@ class Message(StoredMessage[T]):
         if leases.thread != get_ident():
             call_soon(leases.loop, self._settle, say)
             return
-        if (monotonic() > lease.ends_at if lease.state == HELD else lease.state == LOST) and say is not RELEASE:
+        if (
+            monotonic() > lease.ends_at if lease.state == HELD else lease.state == LOST
+        ) and say is not RELEASE:
             self._log_too_late(lease)
         leases.settle(lease, say)
 
@@ -219,13 +247,21 @@ class Message(StoredMessage[T]):
         self._ack = Say(opcode.ACK, result=result, contract=contract)
 
     def _refuse_result(self, reason: str) -> None:
-        """An ack with an empty result and a reason makes a dead letter. A reject would follow `on_failure`, which may do the work again."""
+        """An ack with an empty result and a reason makes a dead letter. A reject would follow
+        `on_failure`, which may do the work again.
+        """
         if self._lease is not None and self._lease.state == HELD:
-            self._lease.grant.leases.settle_answered(self._lease, Say(opcode.ACK, limited(reason), result=b""))
+            self._lease.grant.leases.settle_answered(
+                self._lease, Say(opcode.ACK, limited(reason), result=b"")
+            )
 
     def _ack_result(self) -> None:
         """In the event loop, after `_returned`."""
-        lease, queue, what = self._lease, self.queue, f"message {self.id}, attempt {self.attempt}: its result is not confirmed"
+        lease, queue, what = (
+            self._lease,
+            self.queue,
+            f"message {self.id}, attempt {self.attempt}: its result is not confirmed",
+        )
         if lease is not None and lease.state == HELD:
 
             def tell(answer: Future[None]) -> None:
@@ -242,8 +278,15 @@ class Message(StoredMessage[T]):
     def _log_too_late(self, lease: Lease) -> None:
         if not lease.is_logged:
             lease.is_logged = lease.is_ended
-            what = "its result does not count" if lease.is_ended else "settled too late, so it is delivered again"
-            warn(f"message {self.id}, attempt {self.attempt}: {what}: {lease.why_lost()}", queue=self.queue)
+            what = (
+                "its result does not count"
+                if lease.is_ended
+                else "settled too late, so it is delivered again"
+            )
+            warn(
+                f"message {self.id}, attempt {self.attempt}: {what}: {lease.why_lost()}",
+                queue=self.queue,
+            )
 
     def _settle_confirmed(self, say: Say) -> Awaitable[None]:
         lease = self._lease

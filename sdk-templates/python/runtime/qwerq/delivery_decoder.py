@@ -1,4 +1,6 @@
-"""Reads the messages of MESSAGE and FETCHED. They come by the thousand, so this is written by hand and not by `codec`."""
+"""Reads the messages of MESSAGE and FETCHED. They come by the thousand, so this is written by hand
+and not by `codec`.
+"""
 
 from __future__ import annotations
 

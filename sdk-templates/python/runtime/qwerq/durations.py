@@ -7,7 +7,14 @@ from datetime import datetime, timedelta, timezone
 
 from .errors import invalid
 
-__all__ = ["Duration", "date", "delay_milliseconds", "epoch_milliseconds", "milliseconds", "seconds"]
+__all__ = [
+    "Duration",
+    "date",
+    "delay_milliseconds",
+    "epoch_milliseconds",
+    "milliseconds",
+    "seconds",
+]
 
 Duration = float | timedelta
 """A length of time: seconds, or a `timedelta`."""
@@ -34,7 +41,9 @@ def milliseconds(duration: Duration) -> int:
 
 
 def delay_milliseconds(delay: Duration) -> int:
-    """How long a message waits until it comes again. A negative delay is none: `due - time.time()` is one when the time has passed."""
+    """How long a message waits until it comes again. A negative delay is none: `due - time.time()`
+    is one when the time has passed.
+    """
     length = delay.total_seconds() if isinstance(delay, timedelta) else delay
     return 0 if isinstance(length, (int, float)) and length < 0 else milliseconds(delay)
 

@@ -1,7 +1,8 @@
 """What can go wrong, sorted by who must act.
 
-The caller changes the request (RefusedError), or tries again (UnavailableError, DisconnectedError, ConnectError), or somebody repairs something
-(FaultError, ProtocolError). Codes are the broker's; each has a page, docs/errors/CODE.md.
+The caller changes the request (RefusedError), or tries again (UnavailableError, DisconnectedError,
+ConnectError), or somebody repairs something (FaultError, ProtocolError). Codes are the broker's;
+each has a page, docs/errors/CODE.md.
 """
 
 from __future__ import annotations
@@ -83,7 +84,8 @@ class QwerqError(Exception):
         return f"{self.code}: {self.message}"
 
     def __reduce__(self) -> tuple[Any, ...]:
-        # Errors travel between processes (multiprocessing, pytest-xdist), whatever their own constructors take.
+        # Errors travel between processes (multiprocessing, pytest-xdist), whatever their own
+        # constructors take.
         return _restore, (type(self), self.args, dict(self.__dict__))
 
     @property
@@ -97,7 +99,13 @@ class QwerqError(Exception):
         rules: list[BrokenRule] = []
         details, suffix = self.details, ""
         while self.code == "schema-violation" and f"rule{suffix}" in details:
-            rules.append(BrokenRule(details.get(f"path{suffix}", ""), details[f"rule{suffix}"], details.get(f"rule_message{suffix}", "")))
+            rules.append(
+                BrokenRule(
+                    details.get(f"path{suffix}", ""),
+                    details[f"rule{suffix}"],
+                    details.get(f"rule_message{suffix}", ""),
+                )
+            )
             suffix = f".{len(rules) + 1}"
         return rules
 
@@ -146,14 +154,24 @@ class CallError(QwerqError):
     Any other error of a handler is `internal` to the caller.
     """
 
-    def __init__(self, code: str, message: str, *, details: Mapping[str, str] | None = None) -> None:
+    def __init__(
+        self, code: str, message: str, *, details: Mapping[str, str] | None = None
+    ) -> None:
         if code not in NUMBERS:
-            raise ValueError(f"`{code}` is no error code; docs/errors lists them, such as `invalid-argument`")
-        super().__init__(code, message, details={str(name): str(value) for name, value in (details or {}).items()})
+            raise ValueError(
+                f"`{code}` is no error code; docs/errors lists them, such as `invalid-argument`"
+            )
+        super().__init__(
+            code,
+            message,
+            details={str(name): str(value) for name, value in (details or {}).items()},
+        )
 
 
 class DisconnectedError(QwerqError, ConnectionError):
-    """The connection was lost before the reply came. The client connects again by itself; only this request is lost."""
+    """The connection was lost before the reply came. The client connects again by itself; only this
+    request is lost.
+    """
 
     maybe_stored: bool
     """The request had been sent, so the broker may have carried it out."""
@@ -176,7 +194,9 @@ class UnconfirmedError(QwerqError, TimeoutError):
     """The `timeout` of a publish passed before the broker had confirmed the message."""
 
     maybe_stored: bool
-    """The message had been sent, so the broker may have stored it. Otherwise it is not sent any more."""
+    """The message had been sent, so the broker may have stored it. Otherwise it is not sent any
+    more.
+    """
 
     def __init__(self, maybe_stored: bool) -> None:
         super().__init__(
@@ -200,7 +220,11 @@ class BatchError(QwerqError):
     """What became of each message, in their order: what was published, or the error."""
 
     def __init__(self, results: Sequence[Published | QwerqError]) -> None:
-        errors = [(place, result) for place, result in enumerate(results, 1) if isinstance(result, QwerqError)]
+        errors = [
+            (place, result)
+            for place, result in enumerate(results, 1)
+            if isinstance(result, QwerqError)
+        ]
         place, first = errors[0]
         super().__init__(
             first.code,
@@ -224,10 +248,15 @@ class ConnectError(QwerqError, ConnectionError):
     tried: Sequence[str]
     """Each attempt: the address and what happened there."""
     electing: float | None
-    """Seconds until another round makes sense, if nodes of a cluster answered and none of them leads."""
+    """Seconds until another round makes sense, if nodes of a cluster answered and none of them
+    leads.
+    """
 
     def __init__(self, tried: Sequence[str], electing: float | None = None) -> None:
-        super().__init__("connect-failed", f"cannot reach a broker (tried: {', '.join(tried)}); is it running, and is the address right?")
+        super().__init__(
+            "connect-failed",
+            f"cannot reach a broker (tried: {', '.join(tried)}); is it running, and is the address right?",
+        )
         self.tried = tried
         self.electing = electing
 
@@ -279,14 +308,21 @@ def checked_count(count: int, what: str) -> int:
 
 def too_large(size: int, limit: int) -> RefusedError:
     """One frame cannot carry it."""
-    return RefusedError("message-too-large", f"{size} bytes are more than the {limit} bytes that one frame carries; send less at once")
+    return RefusedError(
+        "message-too-large",
+        f"{size} bytes are more than the {limit} bytes that one frame carries; send less at once",
+    )
 
 
 def stale_lease() -> RefusedError:
     """The lease ended with its connection, its subscription or its time."""
-    return RefusedError("stale-lease", "the lease has ended; settle the next delivery of the message")
+    return RefusedError(
+        "stale-lease", "the lease has ended; settle the next delivery of the message"
+    )
 
 
 def call_lost() -> UnavailableError:
     """The leader is gone with a call: nobody knows what became of it."""
-    return UnavailableError("responder-lost", "the leader was lost with the call; whether it ran is not known")
+    return UnavailableError(
+        "responder-lost", "the leader was lost with the call; whether it ran is not known"
+    )

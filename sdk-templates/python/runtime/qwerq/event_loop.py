@@ -10,7 +10,15 @@ from weakref import WeakSet
 from .errors import ClosedError
 from .green import Wakeup, new_wakeup
 
-__all__ = ["DONE", "call_soon", "confirmed", "refuse_callers", "release_callers", "result_of", "running_loop"]
+__all__ = [
+    "DONE",
+    "call_soon",
+    "confirmed",
+    "refuse_callers",
+    "release_callers",
+    "result_of",
+    "running_loop",
+]
 
 T = TypeVar("T")
 
@@ -25,7 +33,9 @@ class _Done:
 DONE = _Done()
 
 
-def call_soon(loop: asyncio.AbstractEventLoop, act: Callable[..., object], *arguments: object) -> None:
+def call_soon(
+    loop: asyncio.AbstractEventLoop, act: Callable[..., object], *arguments: object
+) -> None:
     """Has the event loop call a function."""
     try:
         loop.call_soon_threadsafe(act, *arguments)
@@ -45,7 +55,9 @@ def result_of(loop: asyncio.AbstractEventLoop, act: Callable[[], Awaitable[T]]) 
     It takes no lock that another call takes, so a signal handler may call it too.
     """
     if running_loop() is loop:
-        raise RuntimeError("the event loop of the client cannot wait for itself; in an `async def` and in a hook use the client for asyncio")
+        raise RuntimeError(
+            "the event loop of the client cannot wait for itself; in an `async def` and in a hook use the client for asyncio"
+        )
     wakeup = new_wakeup()
     tasks: list[asyncio.Task[T]] = []
 
@@ -81,7 +93,9 @@ def result_of(loop: asyncio.AbstractEventLoop, act: Callable[[], Awaitable[T]]) 
 
 
 def refuse_callers(loop: asyncio.AbstractEventLoop) -> None:
-    """Lets `result_of` begin nothing more in an event loop. Its callers then wait for `release_callers`."""
+    """Lets `result_of` begin nothing more in an event loop. Its callers then wait for
+    `release_callers`.
+    """
     _ending.add(loop)
 
 
@@ -92,8 +106,12 @@ def release_callers(loop: asyncio.AbstractEventLoop) -> None:
             wakeup.send()
 
 
-def confirmed(loop: asyncio.AbstractEventLoop, act: Callable[[], Awaitable[None]]) -> Awaitable[None]:
-    """Does something in the event loop, and gives what can be awaited there. Elsewhere it is done when this returns."""
+def confirmed(
+    loop: asyncio.AbstractEventLoop, act: Callable[[], Awaitable[None]]
+) -> Awaitable[None]:
+    """Does something in the event loop, and gives what can be awaited there. Elsewhere it is done
+    when this returns.
+    """
     if running_loop() is loop:
         return act()
     if not loop.is_running() and not loop.is_closed():

@@ -1,4 +1,6 @@
-"""What a handler's error means for its message, and what it is called in a dead letter or in the answer to a call."""
+"""What a handler's error means for its message, and what it is called in a dead letter or in the
+answer to a call.
+"""
 
 from __future__ import annotations
 
@@ -46,11 +48,14 @@ NESTING_MAX = 8
 
 
 class Reject(Exception):
-    """Raised by a handler: the message is hopeless. It goes to the dead letters at once, with the text as the reason."""
+    """Raised by a handler: the message is hopeless. It goes to the dead letters at once, with the
+    text as the reason.
+    """
 
 
 class Retry(Exception):
-    """Raised by a handler: the message comes again, `after` so long, or after the queue's `retry_backoff`, until its `max_deliveries`.
+    """Raised by a handler: the message comes again, `after` so long, or after the queue's
+    `retry_backoff`, until its `max_deliveries`.
 
     It comes at once when `after` is negative, as the time until a moment that has passed.
     """
@@ -65,7 +70,9 @@ class Retry(Exception):
 
 
 class Snooze(Exception):
-    """Raised by a handler: the message comes again after `delay`. That is no failure, and it costs no attempt."""
+    """Raised by a handler: the message comes again after `delay`. That is no failure, and it costs
+    no attempt.
+    """
 
     delay: Duration = 0
 
@@ -82,29 +89,41 @@ Verdict = Reject | Retry | Snooze
 
 
 def verdict_of(error: BaseException | None, depth: int = 0) -> Verdict | None:
-    """What the handler has said on purpose: by the error itself, in its group, or by the cause that `raise .. from` names."""
+    """What the handler has said on purpose: by the error itself, in its group, or by the cause that
+    `raise .. from` names.
+    """
     for _ in range(CAUSES_MAX):
         if error is None or isinstance(error, (Reject, Retry, Snooze)):
             return error
-        if depth < NESTING_MAX and (verdict := _strongest([verdict_of(one, depth + 1) for one in members_of(error) if one is not error])):
+        if depth < NESTING_MAX and (
+            verdict := _strongest(
+                [verdict_of(one, depth + 1) for one in members_of(error) if one is not error]
+            )
+        ):
             return verdict
         error = error.__cause__
     return None
 
 
 def _strongest(verdicts: Sequence[Verdict | None]) -> Verdict | None:
-    """Reject comes before Retry, and a longer delay before a shorter one. A Snooze must not hide another task's failure."""
+    """Reject comes before Retry, and a longer delay before a shorter one. A Snooze must not hide
+    another task's failure.
+    """
     for verdict in verdicts:
         if isinstance(verdict, Reject):
             return verdict
-    waits: Sequence[Retry | Snooze] = [verdict for verdict in verdicts if isinstance(verdict, Retry)]
+    waits: Sequence[Retry | Snooze] = [
+        verdict for verdict in verdicts if isinstance(verdict, Retry)
+    ]
     if not waits and None not in verdicts:
         waits = [verdict for verdict in verdicts if isinstance(verdict, Snooze)]
     return max(waits, key=lambda verdict: _delay_of(verdict) or 0, default=None)
 
 
 def say_of(error: BaseException | None) -> Say:
-    """What is said to the broker about the message whose handler raised that. There is an answer for every error, however odd."""
+    """What is said to the broker about the message whose handler raised that. There is an answer
+    for every error, however odd.
+    """
     if error is None:
         return ACK
     verdict = verdict_of(error)
@@ -113,7 +132,9 @@ def say_of(error: BaseException | None) -> Say:
     if isinstance(verdict, Reject) or isinstance(error, DecodeError):
         return Say(opcode.REJECT, reason_of(_ungrouped(error)))
     if verdict is not None:
-        return Say(opcode.NACK, reason_of(_ungrouped(error), with_types=True), delay_ms=_delay_of(verdict))
+        return Say(
+            opcode.NACK, reason_of(_ungrouped(error), with_types=True), delay_ms=_delay_of(verdict)
+        )
     if isinstance(error, asyncio.CancelledError):
         return Say(opcode.NACK, CANCELLED)
     return Say(opcode.NACK, reason_of(error, with_types=True))
@@ -138,7 +159,9 @@ def _delay_of(verdict: Retry | Snooze) -> int | None:
 
 
 def reason_of(error: BaseException, *, with_types: bool = False) -> str:
-    """The text of an error, with those of its causes: `the charge failed: ConnectionError: refused`."""
+    """The text of an error, with those of its causes:
+    `the charge failed: ConnectionError: refused`.
+    """
     said: list[str] = []
     for cause in _chain(error):
         text = _text(cause, with_types=False)
@@ -163,7 +186,9 @@ def cause_of(error: BaseException) -> BaseException | None:
 
 
 def members_of(error: BaseException) -> list[BaseException]:
-    """The errors of a group, by Python or by a package. Other errors may have something else under that name."""
+    """The errors of a group, by Python or by a package. Other errors may have something else under
+    that name.
+    """
     try:
         several: object = getattr(error, "exceptions", ())
     except Exception:  # a user's property
@@ -178,7 +203,9 @@ def _text(error: BaseException, with_types: bool, depth: int = 0) -> str:
     except Exception:  # a user's __str__
         return type(error).__name__
     is_own = isinstance(error, (Reject, Retry, Snooze, QwerqError))
-    if isinstance(error, KeyError) or (with_types and text and not is_own and type(error) is not Exception):
+    if isinstance(error, KeyError) or (
+        with_types and text and not is_own and type(error) is not Exception
+    ):
         text = f"{type(error).__name__}: {text}"
     members = members_of(error)[:CAUSES_MAX]
     if members and depth < GROUPS_MAX:
@@ -187,7 +214,9 @@ def _text(error: BaseException, with_types: bool, depth: int = 0) -> str:
 
 
 def wire_error(error: BaseException) -> Error:
-    """What a caller gets when the handler raised that: a code of the protocol as it is, everything else as `internal` with its text."""
+    """What a caller gets when the handler raised that: a code of the protocol as it is, everything
+    else as `internal` with its text.
+    """
     if isinstance(only := _ungrouped(error), CallError):
         error = only
     if isinstance(error, DecodeError):
@@ -195,7 +224,13 @@ def wire_error(error: BaseException) -> Error:
     try:
         if isinstance(error, QwerqError) and error.number > 0:
             details = {_valid(name): _valid(value) for name, value in error.details.items()}
-            return Error(error.number, error.code, _valid(error.message), details, max(0, int((error.retry_after or 0) * 1000)))
+            return Error(
+                error.number,
+                error.code,
+                _valid(error.message),
+                details,
+                max(0, int((error.retry_after or 0) * 1000)),
+            )
     except Exception:
         pass  # a class of the program's own, whose parts are others
     return Error(INTERNAL, "internal", reason_of(error))

@@ -1,6 +1,8 @@
-"""The features of HELLO: what needs them, and the error when a broker lacks one. It would ignore the new fields.
+"""The features of HELLO: what needs them, and the error when a broker lacks one. It would ignore
+the new fields.
 
-Only the connection that writes a frame knows its broker, so `session` checks for a feature each time that it sends.
+Only the connection that writes a frame knows its broker, so `session` checks for a feature each
+time that it sends.
 """
 
 from __future__ import annotations
@@ -44,8 +46,13 @@ UNIQUE_KEY_BYTES_MAX = 1024
 
 
 def needs_flow_control(options: Mapping[str, object]) -> bool:
-    """Whether a broker that ignores the options would do something else. The default values mean the same to every broker."""
-    return bool(options.get("lane") or options.get("delay_key")) or options.get("priority") not in (None, PRIORITY_DEFAULT)
+    """Whether a broker that ignores the options would do something else. The default values mean
+    the same to every broker.
+    """
+    return bool(options.get("lane") or options.get("delay_key")) or options.get("priority") not in (
+        None,
+        PRIORITY_DEFAULT,
+    )
 
 
 def needs_0_1_1(options: Mapping[str, object]) -> bool:
@@ -61,9 +68,15 @@ def needs_0_1_2(options: Mapping[str, object]) -> bool:
 
 def checked_priority(priority: object) -> int:
     """Refuses what is no priority."""
-    if not isinstance(priority, int) or isinstance(priority, bool) or not 0 <= priority <= PRIORITY_MAX:
+    if (
+        not isinstance(priority, int)
+        or isinstance(priority, bool)
+        or not 0 <= priority <= PRIORITY_MAX
+    ):
         given = priority if isinstance(priority, (int, float)) else f"a {type(priority).__name__}"
-        raise invalid(f"the priority is {given}; use a whole number from 0 to {PRIORITY_MAX}, where {PRIORITY_MAX} goes first")
+        raise invalid(
+            f"the priority is {given}; use a whole number from 0 to {PRIORITY_MAX}, where {PRIORITY_MAX} goes first"
+        )
     return int(priority)
 
 
@@ -76,8 +89,14 @@ def checked_text(text: str, what: str, bytes_max: int) -> bytes:
 
 
 def unsupported(what: str, maybe_stored: bool = False) -> RefusedError:
-    """The broker lacks the feature, which `what` needs. With `maybe_stored` an earlier connection has sent the request to a newer broker."""
+    """The broker lacks the feature, which `what` needs. With `maybe_stored` an earlier connection
+    has sent the request to a newer broker.
+    """
     text = f"the broker is too old for {what}; update the broker"
     if maybe_stored:
-        return RefusedError("unsupported", f"{text} (a connection that was lost may have stored the message)", details={"sent": "maybe"})
+        return RefusedError(
+            "unsupported",
+            f"{text} (a connection that was lost may have stored the message)",
+            details={"sent": "maybe"},
+        )
     return RefusedError("unsupported", text)

@@ -1,4 +1,6 @@
-"""Frames: how bytes on a connection fall into messages. Nothing waits for a length that was not compared with the limit."""
+"""Frames: how bytes on a connection fall into messages. Nothing waits for a length that was not
+compared with the limit.
+"""
 
 from __future__ import annotations
 
@@ -8,7 +10,13 @@ from typing import NamedTuple
 from .errors import ProtocolError
 from .opcode import name_of
 
-__all__ = ["FRAME_BYTES_BEFORE_HELLO", "FRAME_BYTES_DEFAULT", "Frame", "FrameDecoder", "encode_frame"]
+__all__ = [
+    "FRAME_BYTES_BEFORE_HELLO",
+    "FRAME_BYTES_DEFAULT",
+    "Frame",
+    "FrameDecoder",
+    "encode_frame",
+]
 
 HEADER_BYTES = 6
 FLAG_CORRELATED = 1
@@ -45,7 +53,8 @@ class FrameDecoder:
         self.limit = limit
         self._data = b""
         self._at = 0
-        # Pieces of a frame that is longer than what was read at once: joined when all of them are there.
+        # Pieces of a frame that is longer than what was read at once: joined when all of them are
+        # there.
         self._more: list[bytes] = []
         self._missing = 0
 
@@ -77,9 +86,14 @@ class FrameDecoder:
         if flags & ~FLAG_CORRELATED:
             raise ProtocolError("unnegotiated-flag", f"flags {flags:#04x} of {name_of(opcode)}")
         if length > self.limit:
-            raise ProtocolError("frame-too-large", f"{name_of(opcode)} of {length} bytes, the limit is {self.limit}")
+            raise ProtocolError(
+                "frame-too-large", f"{name_of(opcode)} of {length} bytes, the limit is {self.limit}"
+            )
         if flags and length < 4:
-            raise ProtocolError("malformed-frame", f"{name_of(opcode)} of {length} bytes has no room for a request id")
+            raise ProtocolError(
+                "malformed-frame",
+                f"{name_of(opcode)} of {length} bytes has no room for a request id",
+            )
         begin = at + HEADER_BYTES
         end = begin + length
         if end > len(data):
@@ -87,5 +101,7 @@ class FrameDecoder:
             return None
         self._at = end
         if flags:
-            return Frame(opcode, int.from_bytes(data[begin : begin + 4], "big"), data[begin + 4 : end])
+            return Frame(
+                opcode, int.from_bytes(data[begin : begin + 4], "big"), data[begin + 4 : end]
+            )
         return Frame(opcode, None, data[begin:end])

@@ -1,10 +1,12 @@
 """Real threads and waits in a program that gevent may have patched.
 
-There `threading` makes greenlets. An event loop in a greenlet counts as running in all other greenlets, and Django then refuses its database to
-them. So the event loop gets a thread of the operating system, and a greenlet that waits for it lets the others run.
+There `threading` makes greenlets. An event loop in a greenlet counts as running in all other
+greenlets, and Django then refuses its database to them. So the event loop gets a thread of the
+operating system, and a greenlet that waits for it lets the others run.
 
-That thread waits in a hub of its own, which is a greenlet. It must leave the hub before the interpreter shuts down: CPython then ends any thread
-that wakes up with `pthread_exit`, and unwinding the stack of a greenlet crashes the process. See `leave_hubs`.
+That thread waits in a hub of its own, which is a greenlet. It must leave the hub before the
+interpreter shuts down: CPython then ends any thread that wakes up with `pthread_exit`, and
+unwinding the stack of a greenlet crashes the process. See `leave_hubs`.
 """
 
 from __future__ import annotations
@@ -24,14 +26,17 @@ __all__ = ["Wakeup", "is_patched", "leave_hubs", "new_event_loop", "new_wakeup",
 
 # The id of the process that has called `leave_hubs`.
 _exiting: int | None = None
-# One process id for each thread that is destroying its hub. A forked child inherits entries, but not their threads.
+# One process id for each thread that is destroying its hub. A forked child inherits entries, but
+# not their threads.
 _destroying: list[int] = []
 
 
 def _gevent() -> Any:
     """The module, if it has patched the program."""
     monkey = sys.modules.get("gevent.monkey")
-    return sys.modules["gevent"] if monkey is not None and monkey.is_module_patched("socket") else None
+    return (
+        sys.modules["gevent"] if monkey is not None and monkey.is_module_patched("socket") else None
+    )
 
 
 def is_patched() -> bool:
@@ -66,7 +71,9 @@ def _destroy_hub(gevent: Any) -> None:
 
 
 def leave_hubs() -> None:
-    """Prepares for exit: waits for threads that are destroying their hubs. Each event loop leaves its hub the next time it wakes up."""
+    """Prepares for exit: waits for threads that are destroying their hubs. Each event loop leaves
+    its hub the next time it wakes up.
+    """
     global _exiting
     _exiting = os.getpid()
     while _exiting in _destroying:
@@ -79,7 +86,9 @@ def new_event_loop() -> asyncio.AbstractEventLoop:
 
 
 class _GreenLoop(asyncio.SelectorEventLoop):
-    """Waits in the hub until `leave_hubs`, and in the operating system afterwards, so that later exit handlers can still use the client."""
+    """Waits in the hub until `leave_hubs`, and in the operating system afterwards, so that later
+    exit handlers can still use the client.
+    """
 
     def __init__(self) -> None:
         selector: Any = selectors.DefaultSelector()
@@ -98,8 +107,12 @@ class _GreenLoop(asyncio.SelectorEventLoop):
         return await super().getaddrinfo(*arguments, **named)
 
 
-def _poll(selector: selectors.BaseSelector, timeout: float | None) -> list[tuple[selectors.SelectorKey, int]]:
-    """Like `selector.select`, but without gevent. A ready socket is reported with all its events, which non-blocking I/O tolerates."""
+def _poll(
+    selector: selectors.BaseSelector, timeout: float | None
+) -> list[tuple[selectors.SelectorKey, int]]:
+    """Like `selector.select`, but without gevent. A ready socket is reported with all its events,
+    which non-blocking I/O tolerates.
+    """
     keys = selector.get_map()
     poll = _gevent().monkey.get_original("select", "poll")()
     for key in keys.values():
@@ -155,4 +168,8 @@ def new_wakeup() -> Wakeup:
     if gevent is None:
         return Wakeup(threading.Lock)
     # A signal handler may run in the hub, which cannot switch to other greenlets.
-    return Wakeup(gevent.monkey.get_original("_thread", "allocate_lock")) if gevent.getcurrent() is gevent.get_hub() else _GreenWakeup(gevent)
+    return (
+        Wakeup(gevent.monkey.get_original("_thread", "allocate_lock"))
+        if gevent.getcurrent() is gevent.get_hub()
+        else _GreenWakeup(gevent)
+    )

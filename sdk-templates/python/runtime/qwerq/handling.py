@@ -1,7 +1,9 @@
-"""Runs a handler over a subscription: so many messages at once, each in a clean task and within its time.
+"""Runs a handler over a subscription: so many messages at once, each in a clean task and within its
+time.
 
-A task for each message would halve the rate of quick handlers. So a task takes the next message too if the handler has left no trace in it: it has
-not changed the context, cancelled the task or kept a reference to it. Otherwise a new task takes its place.
+A task for each message would halve the rate of quick handlers. So a task takes the next message too
+if the handler has left no trace in it: it has not changed the context, cancelled the task or kept a
+reference to it. Otherwise a new task takes its place.
 """
 
 from __future__ import annotations
@@ -48,7 +50,9 @@ _strong_references: Callable[[object], int] = getattr(sys, "getrefcount", lambda
 
 
 class Batching:
-    """How a handler of batches gets them: when there are so many messages, or so many seconds after the first."""
+    """How a handler of batches gets them: when there are so many messages, or so many seconds after
+    the first.
+    """
 
     def __init__(self, size: int, wait: float) -> None:
         self.size = size
@@ -76,7 +80,12 @@ class Handling:
         self._subscription = subscription
         self._loop = asyncio.get_running_loop()
         self._name = f"qwerq {subscription.queue}"
-        self._threads = Threads(self._name, min(concurrency, THREADS_MAX), self._abandon_thread, are_daemons=timeout is not None)
+        self._threads = Threads(
+            self._name,
+            min(concurrency, THREADS_MAX),
+            self._abandon_thread,
+            are_daemons=timeout is not None,
+        )
         call = awaited(handler, self._threads)
         self._call: Callable[[Any], Awaitable[Any]] = call if around is None else around(call)
         self._hooks = [hook for hook in hooks if type(hook).handle is not Hooks.handle]
@@ -105,7 +114,9 @@ class Handling:
         return await self._subscription.ready()
 
     async def wait(self) -> None:
-        """Waits until the handler has ended: it was stopped, or the subscription ended with an error, which this raises."""
+        """Waits until the handler has ended: it was stopped, or the subscription ended with an
+        error, which this raises.
+        """
         try:
             await self._ended.wait()
         except asyncio.CancelledError:
@@ -116,7 +127,9 @@ class Handling:
 
     @watched
     async def stop(self) -> None:
-        """Takes nothing further, and waits until what runs is done: 25 s at most (`grace`), then it is cancelled, which costs an attempt."""
+        """Takes nothing further, and waits until what runs is done: 25 s at most (`grace`), then it
+        is cancelled, which costs an attempt.
+        """
         self._subscription.leave()
         self.may_begin.set()
         if self._tasks:
@@ -130,7 +143,9 @@ class Handling:
         await self.wait()
 
     def halt(self) -> None:
-        """No further handler begins. Any thread and a signal handler may call this; `stop` must follow."""
+        """No further handler begins. Any thread and a signal handler may call this; `stop` must
+        follow.
+        """
         self._subscription.halt()
 
     def _cut(self) -> list[Task[None]]:
@@ -145,7 +160,9 @@ class Handling:
     # Tasks.
 
     def _begin(self) -> None:
-        """Has one more task wait for messages. It does not come from the task factory, which may start it before it is listed."""
+        """Has one more task wait for messages. It does not come from the task factory, which may
+        start it before it is listed.
+        """
         task = self._context.run(lambda: Task(self._work(), loop=self._loop, name=self._name))
         self._tasks[task] = None
         self._connection.handlers.add(task)
@@ -196,22 +213,32 @@ class Handling:
                 self._begin()
             now, lease = monotonic(), messages[0]._lease
             tasks[task] = messages, now
-            if now + self._timeout < self._watch_at or (lease is not None and lease.grant.renewed_until < self._watch_at):
-                self._watch_until(min(now + self._timeout, inf if lease is None else lease.grant.renewed_until))
+            if now + self._timeout < self._watch_at or (
+                lease is not None and lease.grant.renewed_until < self._watch_at
+            ):
+                self._watch_until(
+                    min(now + self._timeout, inf if lease is None else lease.grant.renewed_until)
+                )
             if batching is None:
                 await attempt(self._hooks, subscription.group, messages, self._call, messages[0])
             else:
                 await attempt_batch(self._hooks, subscription.group, messages, self._call)
             # The next ones are waited for without holding on to these.
             del messages
-            if task not in tasks or _strong_references(task) + getweakrefcount(task) != references or self._has_trace(task):
+            if (
+                task not in tasks
+                or _strong_references(task) + getweakrefcount(task) != references
+                or self._has_trace(task)
+            ):
                 break
             tasks[task] = None
         task.remove_done_callback(self._failed)
         self._replace(task)
 
     def _has_trace(self, task: Any) -> bool:
-        """Whether the task was cancelled, or its context has changed. Python 3.10 has no `cancelling`, and tells only of a pending cancellation."""
+        """Whether the task was cancelled, or its context has changed. Python 3.10 has no
+        `cancelling`, and tells only of a pending cancellation.
+        """
         if task.cancelling() if sys.version_info >= (3, 11) else task._must_cancel:
             return True
         try:
@@ -222,10 +249,15 @@ class Handling:
     async def _wait_for_room(self) -> None:
         await self.may_begin.wait()
         abandoned = self._abandoned.running
-        while len(abandoned) >= self._concurrency + ABANDONED_SPARE and not self._subscription.is_over:
+        while (
+            len(abandoned) >= self._concurrency + ABANDONED_SPARE and not self._subscription.is_over
+        ):
             ended, _ = await asyncio.wait(abandoned, timeout=1, return_when=asyncio.FIRST_COMPLETED)
             if not ended:
-                warn(f"{len(abandoned)} handlers are stuck, so no further one begins until one of them ends", queue=self._subscription.queue)
+                warn(
+                    f"{len(abandoned)} handlers are stuck, so no further one begins until one of them ends",
+                    queue=self._subscription.queue,
+                )
 
     async def _batch(self, batching: Batching) -> list[Message[Any]]:
         """What comes within the time, up to the size. Empty: the subscription has ended."""
@@ -236,7 +268,9 @@ class Handling:
             return []
 
     async def _fill(self, batching: Batching, first: Message[Any]) -> list[Message[Any]]:
-        """The batch that begins with that message, without those whose leases end meanwhile. Empty also if the subscription ends."""
+        """The batch that begins with that message, without those whose leases end meanwhile. Empty
+        also if the subscription ends.
+        """
         subscription = self._subscription
         messages = [first]
         until = monotonic() + batching.wait
@@ -262,7 +296,11 @@ class Handling:
         for task, work in list(self._tasks.items()):
             if work is None or any(message.is_held for message in work[0]):
                 continue
-            ended = [message._lease for message in work[0] if message._lease is not None and message._lease.is_ended]
+            ended = [
+                message._lease
+                for message in work[0]
+                if message._lease is not None and message._lease.is_ended
+            ]
             if why := next((lease.lost_because for lease in ended if lease.cancels), ""):
                 for lease in ended:
                     lease.is_logged = True
@@ -273,7 +311,9 @@ class Handling:
         if self._watch is not None:
             self._watch.cancel()
         self._watch_at = at
-        self._watch = self._loop.call_later(max(at - monotonic(), WATCH_PAUSE), self._enforce_limits)
+        self._watch = self._loop.call_later(
+            max(at - monotonic(), WATCH_PAUSE), self._enforce_limits
+        )
 
     def _enforce_limits(self) -> None:
         now, soonest = monotonic(), inf
@@ -282,10 +322,18 @@ class Handling:
             if work is None:
                 continue
             messages, began = work
-            leases = [message._lease for message in messages if message._lease is not None and message._lease.state != SETTLED]
+            leases = [
+                message._lease
+                for message in messages
+                if message._lease is not None and message._lease.state != SETTLED
+            ]
             last_moment = min([lease.last_moment() for lease in leases], default=inf)
             if now >= began + self._timeout:
-                self._abandon(task, messages, f"the handler did not finish within its timeout of {self._timeout:g} s")
+                self._abandon(
+                    task,
+                    messages,
+                    f"the handler did not finish within its timeout of {self._timeout:g} s",
+                )
             elif now >= last_moment:
                 self._abandon(task, messages, MAX_LEASE_OVER)
             else:

@@ -24,7 +24,9 @@ class Identity(NamedTuple):
 
 @cache
 def program() -> Identity:
-    """`OTEL_SERVICE_NAME`, or the name in pyproject.toml, or the module that runs (`python -m billing`), or the program's file."""
+    """`OTEL_SERVICE_NAME`, or the name in pyproject.toml, or the module that runs
+    (`python -m billing`), or the program's file.
+    """
     main = sys.modules.get("__main__")
     spec = getattr(main, "__spec__", None)
     module = spec.name.removesuffix(".__main__") if spec is not None else ""
@@ -49,7 +51,9 @@ def _project(file: Path) -> Identity:
 
 
 def token_of_environment() -> str:
-    """The secret of `QWERQ_AUTH_TOKEN`. A file that it was read from may have begun with a mark and ended in a line end."""
+    """The secret of `QWERQ_AUTH_TOKEN`. A file that it was read from may have begun with a mark and
+    ended in a line end.
+    """
     return os.environ.get("QWERQ_AUTH_TOKEN", "").strip("\ufeff\r\n")
 
 

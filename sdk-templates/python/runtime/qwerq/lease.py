@@ -1,7 +1,8 @@
-"""The leases that one connection holds: who still has them, when they must be renewed, and what is to be said about them.
+"""The leases that one connection holds: who still has them, when they must be renewed, and what is
+to be said about them.
 
-A lease ends with its connection, so every connection has its own `Leases`. A settlement is noted there; `session` turns the notes into frames,
-many leases each.
+A lease ends with its connection, so every connection has its own `Leases`. A settlement is noted
+there; `session` turns the notes into frames, many leases each.
 """
 
 from __future__ import annotations
@@ -31,7 +32,9 @@ NOTE_LEASES_MAX = 4096
 """Leases of one frame at most."""
 
 RENEW_PART = 6
-"""A lease is renewed when this part of its length has passed, and looked at as often: no lease is older than a third of its length."""
+"""A lease is renewed when this part of its length has passed, and looked at as often: no lease is
+older than a third of its length.
+"""
 
 LEASE_MAX = 12 * 60 * 60.0
 """The longest lease that a broker gives, in seconds."""
@@ -39,10 +42,14 @@ LEASE_MAX = 12 * 60 * 60.0
 LEASE_ID_BYTES = 24
 
 LAST_WORD = 0.25
-"""A lease that is not renewed any more is settled up to so many seconds before its end, so that the broker still takes it."""
+"""A lease that is not renewed any more is settled up to so many seconds before its end, so that the
+broker still takes it.
+"""
 
 OVERDUE_MIN = 2.0
-"""After fewer seconds without a renewal the client does not assume that a lease is lost, however short that is."""
+"""After fewer seconds without a renewal the client does not assume that a lease is lost, however
+short that is.
+"""
 
 MAX_LEASE_OVER = "the lease ran out after max_lease"
 
@@ -90,7 +97,14 @@ class Grant:
 
     __slots__ = ("at", "detached", "leases", "length", "renewed_until", "reports_begun", "source")
 
-    def __init__(self, leases: Leases, source: int | object, length: float, detached: bool, reports_begun: bool) -> None:
+    def __init__(
+        self,
+        leases: Leases,
+        source: int | object,
+        length: float,
+        detached: bool,
+        reports_begun: bool,
+    ) -> None:
         self.leases = leases
         # The number of a subscription, or a fetch.
         self.source = source
@@ -139,8 +153,13 @@ class Lease:
             self.ends_at = now + length
 
     def last_moment(self) -> float:
-        """When its holder must give it up, as far as is known now: after `max_lease`, shortly before it runs out."""
-        return max(self.grant.renewed_until, self.ends_at - min(LAST_WORD, (self.length or self.grant.length) / RENEW_PART))
+        """When its holder must give it up, as far as is known now: after `max_lease`, shortly
+        before it runs out.
+        """
+        return max(
+            self.grant.renewed_until,
+            self.ends_at - min(LAST_WORD, (self.length or self.grant.length) / RENEW_PART),
+        )
 
     def why_lost(self) -> str:
         """Why the lease ended before it was settled."""
@@ -171,7 +190,10 @@ class Note:
             if self.leases:
                 out = [b"", *self.leases]
         else:
-            out = [b"", *(lease.ljust(LEASE_ID_BYTES, b"\0")[:LEASE_ID_BYTES] for lease in self.leases)]
+            out = [
+                b"",
+                *(lease.ljust(LEASE_ID_BYTES, b"\0")[:LEASE_ID_BYTES] for lease in self.leases),
+            ]
         rest = b"\x10\x01" if self.waiters is not None else b""
         if self.say.delay_ms is not None:
             rest += b"\x18" + write(self.say.delay_ms)
@@ -209,8 +231,16 @@ class Note:
 class Leases:
     """The leases of one connection."""
 
-    def __init__(self, running: Running, max_lease: float, changed: Callable[[], object], report_now: Callable[[], object] | None = None) -> None:
-        """`changed` is called whenever there is something to say or to renew. `report_now` writes it at once; None: the broker knows no progress."""
+    def __init__(
+        self,
+        running: Running,
+        max_lease: float,
+        changed: Callable[[], object],
+        report_now: Callable[[], object] | None = None,
+    ) -> None:
+        """`changed` is called whenever there is something to say or to renew. `report_now` writes
+        it at once; None: the broker knows no progress.
+        """
         # Leases belong to them. Other threads ask the event loop to do what they want done.
         self.loop = get_running_loop()
         self.thread = get_ident()
@@ -233,7 +263,14 @@ class Leases:
         """Something is to be said."""
         return bool(self._notes)
 
-    def hold(self, ids: Iterable[bytes], source: int | object, length: float, detached: bool = False, reports_begun: bool = False) -> list[Lease]:
+    def hold(
+        self,
+        ids: Iterable[bytes],
+        source: int | object,
+        length: float,
+        detached: bool = False,
+        reports_begun: bool = False,
+    ) -> list[Lease]:
         """Takes down leases that have just arrived together. Detached ones are not renewed."""
         grant = Grant(self, source, length, detached, reports_begun)
         ends_at = inf if detached or length <= 0 else grant.at + length
@@ -258,7 +295,9 @@ class Leases:
     def report_begun(self, lease: Lease) -> None:
         """A renewal without `waiting` tells the broker that the program has the message."""
         lease.renew(monotonic(), lease.grant.length)
-        self._write(Say(opcode.EXTEND_VISIBILITY, length_ms=milliseconds(lease.grant.length)), lease.id)
+        self._write(
+            Say(opcode.EXTEND_VISIBILITY, length_ms=milliseconds(lease.grant.length)), lease.id
+        )
 
     def stop_awaiting(self, lease: Lease) -> None:
         """A client that closes does not wait for the message any longer."""
@@ -267,13 +306,17 @@ class Leases:
             self._running.end()
 
     def drop(self, lease: Lease) -> None:
-        """Nobody can settle it any more: it runs to its end. A client that closes gives it back with the others."""
+        """Nobody can settle it any more: it runs to its end. A client that closes gives it back
+        with the others.
+        """
         self.stop_awaiting(lease)
         if lease.state == HELD and not lease.grant.detached and not self._running.is_stopping:
             self._remove(lease, DROPPED)
 
     def settle(self, lease: Lease, say: Say) -> bool:
-        """Settles without waiting, and says whether there was a lease. When it has ended the message is delivered again."""
+        """Settles without waiting, and says whether there was a lease. When it has ended the
+        message is delivered again.
+        """
         if lease.is_awaited:
             self.stop_awaiting(lease)
         if lease.state != HELD:
@@ -307,12 +350,16 @@ class Leases:
         return self.say_confirmed(say, lease.id)
 
     def progress(self, lease: Lease, progress: Progress) -> None:
-        """Reports how far the holder is. Any thread may call this. When the lease has ended, there is nothing to say."""
+        """Reports how far the holder is. Any thread may call this. When the lease has ended, there
+        is nothing to say.
+        """
         if self._report_now is None:
             raise unsupported("progress")
         if lease.throttle is None:
             # By its id, so that the lease and its throttle are no cycle for the garbage collector.
-            lease.throttle = Throttle(self.loop, self.thread, partial(self._report, lease.id, self._report_now))
+            lease.throttle = Throttle(
+                self.loop, self.thread, partial(self._report, lease.id, self._report_now)
+            )
         lease.throttle.report(progress)
 
     def _report(self, id: bytes, report_now: Callable[[], object], progress: Progress) -> None:
@@ -324,7 +371,9 @@ class Leases:
             report_now()
 
     def settled_by_id(self, ids: Iterable[bytes]) -> None:
-        """Leases are settled by their ids, past their messages: nothing is left to renew, to wait for or to give back."""
+        """Leases are settled by their ids, past their messages: nothing is left to renew, to wait
+        for or to give back.
+        """
         for id in ids:
             lease = self._held.get(id)
             if lease is not None:
@@ -332,7 +381,9 @@ class Leases:
                 self._remove(lease, SETTLED)
 
     def extend(self, lease: Lease, length: float) -> Future[None]:
-        """Makes the lease end so long from now, 0: as long as at first, and renews it for as long. Done when the broker has agreed."""
+        """Makes the lease end so long from now, 0: as long as at first, and renews it for as long.
+        Done when the broker has agreed.
+        """
         if lease.state != HELD:
             raise stale_lease()
         lease.length = min(length, LEASE_MAX) or lease.grant.length
@@ -340,16 +391,25 @@ class Leases:
         lease.renew(now, lease.length)
         if not lease.grant.detached:
             self._expect_sweep(now + lease.length / RENEW_PART)
-        return self.say_confirmed(Say(opcode.EXTEND_VISIBILITY, length_ms=milliseconds(lease.length)), lease.id)
+        return self.say_confirmed(
+            Say(opcode.EXTEND_VISIBILITY, length_ms=milliseconds(lease.length)), lease.id
+        )
 
     def say_confirmed(self, say: Say, id: bytes) -> Future[None]:
         """Says it, and gives what is done when it is durable."""
         waiter: Future[None] = get_running_loop().create_future()
         # One that nobody awaits any more must not complain when the connection is lost.
         waiter.add_done_callback(_look_at)
-        # A confirmation also says that what was said before it has been heard, so it never joins an earlier note.
+        # A confirmation also says that what was said before it has been heard, so it never joins an
+        # earlier note.
         last = self._notes[-1] if self._notes else None
-        if last is None or last.waiters is None or last.say != say or say.result is not None or len(last.leases) >= NOTE_LEASES_MAX:
+        if (
+            last is None
+            or last.waiters is None
+            or last.say != say
+            or say.result is not None
+            or len(last.leases) >= NOTE_LEASES_MAX
+        ):
             last = Note(say, [])
             self._notes.append(last)
         assert last.waiters is not None
@@ -380,11 +440,20 @@ class Leases:
             if not lease.is_taken and since > max(length, OVERDUE_MIN):
                 # The broker delivers the message again, so this copy would be handled twice.
                 self.release([lease.id])
-                warn(f"a waiting message is delivered again: the client could not renew its lease of {length:g} s for {since:.1f} s")
+                warn(
+                    f"a waiting message is delivered again: the client could not renew its lease of {length:g} s for {since:.1f} s"
+                )
             elif now < grant.renewed_until:
                 if since >= length / RENEW_PART:
                     lease.renew(now, length)
-                    self._write(Say(opcode.EXTEND_VISIBILITY, length_ms=milliseconds(length), waiting=not lease.is_taken), lease.id)
+                    self._write(
+                        Say(
+                            opcode.EXTEND_VISIBILITY,
+                            length_ms=milliseconds(length),
+                            waiting=not lease.is_taken,
+                        ),
+                        lease.id,
+                    )
                 self._expect_sweep(now + length / RENEW_PART)
             elif not lease.is_taken and now < lease.last_moment():
                 self._expect_sweep(lease.last_moment())
@@ -398,7 +467,9 @@ class Leases:
 
     def recall(self, ids: Iterable[bytes]) -> None:
         """Gives back those of the messages that the program has not taken."""
-        self.release([id for id in dict.fromkeys(ids) if id in self._held and not self._held[id].is_taken])
+        self.release(
+            [id for id in dict.fromkeys(ids) if id in self._held and not self._held[id].is_taken]
+        )
 
     def end(self, ids: Iterable[bytes], why: str, cancels: bool) -> None:
         """The broker has ended these leases. Nothing more is said about them."""
@@ -409,10 +480,12 @@ class Leases:
                 self._lose(lease, why)
 
     def give_back(self, subscription: int | None = None, *, counts: bool = True) -> None:
-        """Gives back what the program does not settle any more: of one subscription, or everything that is not detached.
+        """Gives back what the program does not settle any more: of one subscription, or everything
+        that is not detached.
 
-        If it counts, what the program had taken costs an attempt, so that a message that always ends the program becomes a dead letter; of a
-        fetch that is the oldest one. What nobody had taken costs none.
+        If it counts, what the program had taken costs an attempt, so that a message that always
+        ends the program becomes a dead letter; of a fetch that is the oldest one. What nobody had
+        taken costs none.
         """
         fetches: set[object] = set()
         for lease in list(self._held.values()):
@@ -428,7 +501,13 @@ class Leases:
 
     def give_back_untaken(self, subscription: int) -> None:
         """Gives back uncounted what the program has not got."""
-        self.release([lease.id for lease in self._held.values() if lease.grant.source == subscription and not lease.is_taken])
+        self.release(
+            [
+                lease.id
+                for lease in self._held.values()
+                if lease.grant.source == subscription and not lease.is_taken
+            ]
+        )
 
     def release(self, ids: Iterable[bytes]) -> None:
         """Gives messages back that nobody has looked at."""
@@ -439,7 +518,9 @@ class Leases:
 
     def close(self, why: object) -> None:
         """The connection is gone, and all leases with it."""
-        self._closed_because = f"its lease was lost with the connection: {why or 'the client is closed'}"
+        self._closed_because = (
+            f"its lease was lost with the connection: {why or 'the client is closed'}"
+        )
         for lease in list(self._held.values()):
             self._lose(lease, self._closed_because)
         for note in self.take_notes():

@@ -1,10 +1,13 @@
-"""The socket of an idle session, lent to the threads of a blocking client: a lone caller writes its PUBLISH and reads the answer itself.
+"""The socket of an idle session, lent to the threads of a blocking client: a lone caller writes its
+PUBLISH and reads the answer itself.
 
-A caller handles one case, in which the broker stores the message and says nothing else. In all others the session takes the socket back, and goes
-on as if it had sent the frame. So refusals, retries, reconnects and heartbeats exist once, in `session`.
+A caller handles one case, in which the broker stores the message and says nothing else. In all
+others the session takes the socket back, and goes on as if it had sent the frame. So refusals,
+retries, reconnects and heartbeats exist once, in `session`.
 
-A signal handler can interrupt a caller between any two instructions, and then raise, block, or use the client. Therefore a caller changes nothing
-that the event loop owns, one instruction makes a system call and notes its result, and the session never waits for a caller to finish.
+A signal handler can interrupt a caller between any two instructions, and then raise, block, or use
+the client. Therefore a caller changes nothing that the event loop owns, one instruction makes a
+system call and notes its result, and the session never waits for a caller to finish.
 """
 
 from __future__ import annotations
@@ -37,10 +40,14 @@ __all__ = ["Lender", "Loan"]
 T = TypeVar("T")
 
 PAUSE_MAX = 0.05
-"""A loan ends after so many seconds without an answer. Between two publishes nobody hears what the broker says."""
+"""A loan ends after so many seconds without an answer. Between two publishes nobody hears what the
+broker says.
+"""
 
 STREAK = 4
-"""So many publishes in a row must have been alone. Threads that publish together are faster when they share frames."""
+"""So many publishes in a row must have been alone. Threads that publish together are faster when
+they share frames.
+"""
 
 READ_BYTES = 4096
 
@@ -53,14 +60,21 @@ class Lender:
         self._published_at = 0.0
 
     def published(self, client: Client) -> None:
-        """A publish has gone through the event loop. Hooks, TLS and greenlets need that loop, and Windows has no `poll`."""
+        """A publish has gone through the event loop. Hooks, TLS and greenlets need that loop, and
+        Windows has no `poll`.
+        """
         session, now = client._connection.session, monotonic()
         before, self._published_at = self._published_at, now
         if session is None or not session.is_idle or client._publisher.has_hooks:
             self._streak = 0
             return
         self._streak = self._streak + 1 if now - before < PAUSE_MAX else 1
-        if self._streak >= STREAK and hasattr(select, "poll") and not is_patched() and (socket := session.plain_socket()) is not None:
+        if (
+            self._streak >= STREAK
+            and hasattr(select, "poll")
+            and not is_patched()
+            and (socket := session.plain_socket()) is not None
+        ):
             self._streak = 0
             try:
                 loan = Loan(client, session, socket)
@@ -72,7 +86,18 @@ class Lender:
 class _Flight:
     """One publish of a caller, and how far it has come."""
 
-    __slots__ = ("frame", "is_answered", "item", "number", "options", "queue", "read", "receipt", "size", "written")
+    __slots__ = (
+        "frame",
+        "is_answered",
+        "item",
+        "number",
+        "options",
+        "queue",
+        "read",
+        "receipt",
+        "size",
+        "written",
+    )
 
     def __init__(self, queue: PublishQueue, size: int, options: PublishOptions) -> None:
         self.queue = queue
@@ -98,7 +123,8 @@ class Loan:
         self._loop = client._loop
         self._session = session
         self._request_id = session.next_id()
-        # Empty when the loan is revoked. The lock is held during each system call on it, none of which waits.
+        # Empty when the loan is revoked. The lock is held during each system call on it, none of
+        # which waits.
         self._socket = [socket]
         self._lock = threading.RLock()
         # The flight that has the socket, and the last one that had it.
@@ -116,7 +142,9 @@ class Loan:
 
     # What callers do.
 
-    def publish(self, queue: Queue[T], message: T, timeout: Duration | None, options: PublishOptions) -> Published | None:
+    def publish(
+        self, queue: Queue[T], message: T, timeout: Duration | None, options: PublishOptions
+    ) -> Published | None:
         """As `Queue.publish`. None: nothing was sent, and the event loop has to publish it."""
         line = self._publisher.known_queue(queue.name, queue._fingerprint)
         if line is None or not self._session.understands(options):
@@ -126,33 +154,47 @@ class Loan:
         flight = _Flight(line, len(payload), options)
         try:
             if self._turn.setdefault(None, flight) is flight and self._send(flight, payload):
-                published = self._answer(flight, PAUSE_MAX if limit is None else max(0.0, min(limit, PAUSE_MAX)))
+                published = self._answer(
+                    flight, PAUSE_MAX if limit is None else max(0.0, min(limit, PAUSE_MAX))
+                )
                 if published is not None:
                     self.answered_at = monotonic()
                     flight.is_answered = True
                     self._turn.clear()
                     return published
             self.revoke()
-            return self._wait(flight, None if limit is None else began + limit) if flight.written else None
+            return (
+                self._wait(flight, None if limit is None else began + limit)
+                if flight.written
+                else None
+            )
         except BaseException:
             self.revoke()
             call_soon(self._loop, self._give_up, flight)
             raise
 
     def revoke(self) -> None:
-        """No caller uses the socket any more. Whoever waits for the event loop calls this first: a signal handler may have the lock."""
+        """No caller uses the socket any more. Whoever waits for the event loop calls this first: a
+        signal handler may have the lock.
+        """
         with self._lock:
             self._socket.clear()
 
     def _send(self, flight: _Flight, payload: bytes) -> bool:
         """Says whether the whole frame has left."""
         flight.number = 0 if self._last is None else self._last.number + 1
-        key = self._session.work.retry_keys.ahead(flight.number) if self._publisher.needs_retry_key(flight.options) else None
+        key = (
+            self._session.work.retry_keys.ahead(flight.number)
+            if self._publisher.needs_retry_key(flight.options)
+            else None
+        )
         flight.item = encode_item(payload, flight.options, key)
         # What has come since the last answer may say that the broker is gone.
         if len(flight.item) > self._connection.frame_room or self._poll.poll(0):
             return False
-        flight.frame = encode_frame(opcode.PUBLISH, self._request_id, flight.queue.payload([flight.item]))
+        flight.frame = encode_frame(
+            opcode.PUBLISH, self._request_id, flight.queue.payload([flight.item])
+        )
         self._last = flight
         self._call(map(os.write, self._socket, [flight.frame]), flight.written)
         return flight.written == [len(flight.frame)]
@@ -170,18 +212,23 @@ class Loan:
             [result] = decode_publish_ack(payload)
         except (ValueError, IndexError):
             return None
-        if not isinstance(result, Published) or (result.contract_unknown and not flight.queue.is_warned):
+        if not isinstance(result, Published) or (
+            result.contract_unknown and not flight.queue.is_warned
+        ):
             return None
         # A duplicate is rare, and the session knows when it counts as one.
         return None if result.duplicate else result
 
     def _call(self, call: Iterator[T], results: list[T]) -> None:
-        """Makes the system call, unless the loan is revoked. CPython runs no signal handler within `+=`."""
+        """Makes the system call, unless the loan is revoked. CPython runs no signal handler within
+        `+=`.
+        """
         try:
             with self._lock:
                 results += call
         except OSError as error:
-            # The session finds out what is wrong with the socket. An error without a number is a signal handler's, such as TimeoutError.
+            # The session finds out what is wrong with the socket. An error without a number is a
+            # signal handler's, such as TimeoutError.
             if error.errno is None:
                 raise
 
@@ -201,7 +248,9 @@ class Loan:
     # All further methods run in the event loop.
 
     def recall(self) -> None:
-        """As `revoke`, and wakes the caller. A signal handler that has the lock revokes the loan itself."""
+        """As `revoke`, and wakes the caller. A signal handler that has the lock revokes the loan
+        itself.
+        """
         while self._socket:
             if self._lock.acquire(timeout=0.01):
                 self._socket.clear()
@@ -220,9 +269,13 @@ class Loan:
             return
         keys.skip(flight.number)
         retry = keys.take().number if self._publisher.needs_retry_key(flight.options) else 0
-        flight.receipt = self._publisher.adopt(flight.queue, flight.item, flight.size, flight.options, retry)
+        flight.receipt = self._publisher.adopt(
+            flight.queue, flight.item, flight.size, flight.options, retry
+        )
         sent = SentPublish(flight.queue, Batch([flight.receipt]))
-        session.adopt(self._request_id, sent, flight.frame[flight.written[0] :], b"".join(flight.read))
+        session.adopt(
+            self._request_id, sent, flight.frame[flight.written[0] :], b"".join(flight.read)
+        )
 
     def _take_back(self) -> None:
         if self._session.loan is self:
@@ -237,7 +290,9 @@ class Loan:
 
     async def _outcome(self, flight: _Flight, deadline: float | None) -> Published:
         self._take_back()
-        assert flight.receipt is not None, "the session takes over what is written and has no answer"
+        assert flight.receipt is not None, (
+            "the session takes over what is written and has no answer"
+        )
         if deadline is None or flight.receipt.result is not None:
             return await flight.receipt
         timer = self._loop.call_later(deadline - monotonic(), self._give_up, flight)

@@ -18,9 +18,11 @@ __all__ = ["Logging"]
 
 
 class Logging(Hooks):
-    """One line for each failed publish (warning), for each one that is stored, and for each attempt that is done (debug).
+    """One line for each failed publish (warning), for each one that is stored, and for each attempt
+    that is done (debug).
 
-    Records have the fields `queue`, `group`, `id`, `seq`, `attempt`, `count`, `duration_ms` and `error`, for loggers that write JSON.
+    Records have the fields `queue`, `group`, `id`, `seq`, `attempt`, `count`, `duration_ms` and
+    `error`, for loggers that write JSON.
     """
 
     def __init__(self, logger: logging.Logger | None = None) -> None:
@@ -33,9 +35,19 @@ class Logging(Hooks):
         def done(result: Published | QwerqError) -> None:
             about: dict[str, object] = {"queue": queue, "duration_ms": _since(began)}
             if isinstance(result, QwerqError):
-                self._log.warning("queue %s: publish failed: %s", queue, result, extra={**about, "error": result.code})
+                self._log.warning(
+                    "queue %s: publish failed: %s",
+                    queue,
+                    result,
+                    extra={**about, "error": result.code},
+                )
             elif self._log.isEnabledFor(logging.DEBUG):
-                self._log.debug("queue %s: published %s", queue, result.id, extra={**about, "id": str(result.id), "seq": result.seq})
+                self._log.debug(
+                    "queue %s: published %s",
+                    queue,
+                    result.id,
+                    extra={**about, "id": str(result.id), "seq": result.seq},
+                )
 
         return done
 
@@ -45,7 +57,9 @@ class Logging(Hooks):
         await next()
         if self._log.isEnabledFor(logging.DEBUG):
             about = fields(attempt.group, attempt.messages, duration_ms=_since(began))
-            self._log.debug("queue %s: handled %d", attempt.queue, len(attempt.messages), extra=about)
+            self._log.debug(
+                "queue %s: handled %d", attempt.queue, len(attempt.messages), extra=about
+            )
 
 
 def _since(began: float) -> float:

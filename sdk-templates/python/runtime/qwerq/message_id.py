@@ -43,10 +43,14 @@ class MessageId(bytes):
         number = 0
         for digit in text.upper():
             if digit not in _VALUES:
-                raise invalid(f"`{text}` is no message id: it has 26 letters and digits, such as 01M8RVQ2PX0000000000000000")
+                raise invalid(
+                    f"`{text}` is no message id: it has 26 letters and digits, such as 01M8RVQ2PX0000000000000000"
+                )
             number = number << 5 | _VALUES[digit]
         if len(text) != _TEXT or number >> 128:
-            raise invalid(f"`{text}` is no message id: it has 26 letters and digits, such as 01M8RVQ2PX0000000000000000")
+            raise invalid(
+                f"`{text}` is no message id: it has 26 letters and digits, such as 01M8RVQ2PX0000000000000000"
+            )
         return cls(number.to_bytes(_BYTES, "big"))
 
     def __str__(self) -> str:

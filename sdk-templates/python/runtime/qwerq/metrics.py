@@ -33,7 +33,9 @@ class _Histogram:
 
 
 class Metrics(Hooks):
-    """Counts publishes and attempts. Serve `text()` where Prometheus looks, with the type `text/plain; version=0.0.4`."""
+    """Counts publishes and attempts. Serve `text()` where Prometheus looks, with the type
+    `text/plain; version=0.0.4`.
+    """
 
     def __init__(self) -> None:
         self._published: defaultdict[Labels, int] = defaultdict(int)
@@ -74,15 +76,34 @@ class Metrics(Hooks):
         return "\n".join(self._lines()) + "\n"
 
     def _lines(self) -> Iterator[str]:
-        yield from _counter("qwerq_client_published_total", "Messages that were published, by what became of them.", self._published)
-        yield from _histogram("qwerq_client_publish_seconds", "How long publishes took.", self._publish_seconds)
-        yield from _counter("qwerq_client_handled_total", "Messages that handlers were called with, by what became of them.", self._handled)
-        yield from _histogram("qwerq_client_handle_seconds", "How long calls of handlers took.", self._handle_seconds)
+        yield from _counter(
+            "qwerq_client_published_total",
+            "Messages that were published, by what became of them.",
+            self._published,
+        )
+        yield from _histogram(
+            "qwerq_client_publish_seconds", "How long publishes took.", self._publish_seconds
+        )
+        yield from _counter(
+            "qwerq_client_handled_total",
+            "Messages that handlers were called with, by what became of them.",
+            self._handled,
+        )
+        yield from _histogram(
+            "qwerq_client_handle_seconds", "How long calls of handlers took.", self._handle_seconds
+        )
 
 
 def _labelled(name: str, labels: Labels) -> str:
-    escaped = (value.replace("\\", r"\\").replace('"', r"\"").replace("\n", r"\n") for _, value in labels)
-    return name + "{" + ",".join(f'{label}="{value}"' for (label, _), value in zip(labels, escaped)) + "}"
+    escaped = (
+        value.replace("\\", r"\\").replace('"', r"\"").replace("\n", r"\n") for _, value in labels
+    )
+    return (
+        name
+        + "{"
+        + ",".join(f'{label}="{value}"' for (label, _), value in zip(labels, escaped))
+        + "}"
+    )
 
 
 def _counter(name: str, text: str, values: dict[Labels, int]) -> Iterator[str]:

@@ -1,6 +1,8 @@
-"""Hooks for OpenTelemetry: a span for each publish and each attempt, which joins the publisher's trace, and metrics.
+"""Hooks for OpenTelemetry: a span for each publish and each attempt, which joins the publisher's
+trace, and metrics.
 
-Needs the package opentelemetry-api, and nothing else in this package does. Without an SDK its calls do nothing.
+Needs the package opentelemetry-api, and nothing else in this package does. Without an SDK its calls
+do nothing.
 """
 
 from __future__ import annotations
@@ -32,21 +34,36 @@ class OpenTelemetry(Hooks):
         """Without providers those that the program has set."""
         self._trace = import_module("opentelemetry.trace")
         self._context = import_module("opentelemetry.context")
-        # The program's propagators carry baggage too. The broker reads W3C trace context, so that is written whatever the program has set.
-        w3c = import_module("opentelemetry.trace.propagation.tracecontext").TraceContextTextMapPropagator()
+        # The program's propagators carry baggage too. The broker reads W3C trace context, so that
+        # is written whatever the program has set.
+        w3c = import_module(
+            "opentelemetry.trace.propagation.tracecontext"
+        ).TraceContextTextMapPropagator()
         self._propagators = (w3c, import_module("opentelemetry.propagate"))
         metrics = import_module("opentelemetry.metrics")
         self._tracer = self._trace.get_tracer("qwerq", VERSION, tracer_provider)
         meter = metrics.get_meter("qwerq", VERSION, meter_provider)
-        self._publish_seconds = _histogram(meter, "messaging.client.operation.duration", "How long publishes took.")
-        self._handle_seconds = _histogram(meter, "messaging.process.duration", "How long calls of handlers took.")
-        self._sent = meter.create_counter("messaging.client.sent.messages", "{message}", "Messages that were published.")
-        self._consumed = meter.create_counter("messaging.client.consumed.messages", "{message}", "Messages that handlers were called with.")
+        self._publish_seconds = _histogram(
+            meter, "messaging.client.operation.duration", "How long publishes took."
+        )
+        self._handle_seconds = _histogram(
+            meter, "messaging.process.duration", "How long calls of handlers took."
+        )
+        self._sent = meter.create_counter(
+            "messaging.client.sent.messages", "{message}", "Messages that were published."
+        )
+        self._consumed = meter.create_counter(
+            "messaging.client.consumed.messages",
+            "{message}",
+            "Messages that handlers were called with.",
+        )
 
     def publish(self, publishing: Publishing) -> Done | None:
         """See `Hooks`."""
         attributes = _attributes(publishing.queue, "send")
-        span = self._tracer.start_span(f"send {publishing.queue}", kind=self._trace.SpanKind.PRODUCER, attributes=attributes)
+        span = self._tracer.start_span(
+            f"send {publishing.queue}", kind=self._trace.SpanKind.PRODUCER, attributes=attributes
+        )
         context = self._trace.set_span_in_context(span)
         for propagator in self._propagators:
             propagator.inject(publishing.headers, context)
@@ -55,7 +72,10 @@ class OpenTelemetry(Hooks):
         def done(result: Published | QwerqError) -> None:
             if isinstance(result, Published):
                 span.set_attribute("messaging.message.id", result.id.hex())
-            measured = {**attributes, **self._failed(span, result if isinstance(result, QwerqError) else None)}
+            measured = {
+                **attributes,
+                **self._failed(span, result if isinstance(result, QwerqError) else None),
+            }
             span.end()
             self._publish_seconds.record(monotonic() - began, measured)
             self._sent.add(1, measured)
@@ -64,7 +84,10 @@ class OpenTelemetry(Hooks):
 
     async def handle(self, attempt: Attempt, next: Callable[[], Awaitable[None]]) -> None:
         """See `Hooks`."""
-        attributes = {**_attributes(attempt.queue, "process"), "messaging.consumer.group.name": attempt.group}
+        attributes = {
+            **_attributes(attempt.queue, "process"),
+            "messaging.consumer.group.name": attempt.group,
+        }
         contexts = [self._extract(dict(message.headers)) for message in attempt.messages]
         about: dict[str, Any] = {}
         parent: Any = None
@@ -74,7 +97,9 @@ class OpenTelemetry(Hooks):
             about = {"messaging.message.id": message.id.hex(), "qwerq.attempt": message.attempt}
         else:
             about = {"messaging.batch.message_count": len(attempt.messages)}
-            spans = [self._trace.get_current_span(context).get_span_context() for context in contexts]
+            spans = [
+                self._trace.get_current_span(context).get_span_context() for context in contexts
+            ]
             links = [self._trace.Link(span) for span in spans if span.is_valid]
         began = monotonic()
         error: BaseException | None = None
@@ -127,7 +152,9 @@ class OpenTelemetry(Hooks):
 
 def _histogram(meter: Any, name: str, description: str) -> Any:
     try:
-        return meter.create_histogram(name, "s", description, explicit_bucket_boundaries_advisory=BUCKETS)
+        return meter.create_histogram(
+            name, "s", description, explicit_bucket_boundaries_advisory=BUCKETS
+        )
     except TypeError:  # older versions of opentelemetry-api take no advice
         return meter.create_histogram(name, "s", description)
 

@@ -1,6 +1,8 @@
-"""A queue's outbox in PostgreSQL: a publish inserts a row in the program's transaction, and `qwer-q outbox relay` sends it after the commit.
+"""A queue's outbox in PostgreSQL: a publish inserts a row in the program's transaction, and
+`qwer-q outbox relay` sends it after the commit.
 
-Knows no connection to a broker. The row is made in `outbox_row`, and the drivers are in `transaction`.
+Knows no connection to a broker. The row is made in `outbox_row`, and the drivers are in
+`transaction`.
 """
 
 from __future__ import annotations
@@ -29,23 +31,33 @@ _INSERT = "insert into qwerq_outbox (queue, message_id, payload, contract, optio
 
 
 class QueueOutbox(Generic[M]):
-    """The outbox of a queue, for asyncpg, psycopg's `AsyncConnection`, and SQLAlchemy's `AsyncSession` and `AsyncConnection`.
+    """The outbox of a queue, for asyncpg, psycopg's `AsyncConnection`, and SQLAlchemy's
+    `AsyncSession` and `AsyncConnection`.
 
-    For another library, pass an `async` function that takes the statement and the text for its `$1`.
+    For another library, pass an `async` function that takes the statement and the text for its
+    `$1`.
     """
 
     def __init__(self, contract: Contract[M]) -> None:
         """For generated code."""
         self._contract = contract
 
-    async def publish(self, transaction: object, message: M, **options: Unpack[PublishOptions]) -> MessageId:
-        """Checks a message, inserts it in the transaction, and returns its id. The relay publishes it after the commit.
+    async def publish(
+        self, transaction: object, message: M, **options: Unpack[PublishOptions]
+    ) -> MessageId:
+        """Checks a message, inserts it in the transaction, and returns its id. The relay publishes
+        it after the commit.
 
         `delay`, `max_delay` and `ttl` count from the relay's publish.
         """
         return (await self.publish_all(transaction, [(message, options)]))[0]
 
-    async def publish_all(self, transaction: object, messages: Iterable[BatchItem[M]], **options: Unpack[PublishOptions]) -> list[MessageId]:
+    async def publish_all(
+        self,
+        transaction: object,
+        messages: Iterable[BatchItem[M]],
+        **options: Unpack[PublishOptions],
+    ) -> list[MessageId]:
         """Inserts many with one statement, or none if one is refused."""
         parameter, ids = _rows(self._contract, messages, options)
         await execute_async(transaction, _INSERT, parameter)
@@ -53,7 +65,8 @@ class QueueOutbox(Generic[M]):
 
 
 class SyncQueueOutbox(Generic[M]):
-    """The outbox of a queue, for psycopg's connection or cursor, SQLAlchemy's `Session` and `Connection`, and Django's `connection`.
+    """The outbox of a queue, for psycopg's connection or cursor, SQLAlchemy's `Session` and
+    `Connection`, and Django's `connection`.
 
     For another library, pass a function that takes the statement and the text for its `$1`.
     """
@@ -62,21 +75,31 @@ class SyncQueueOutbox(Generic[M]):
         """For generated code."""
         self._contract = contract
 
-    def publish(self, transaction: object, message: M, **options: Unpack[PublishOptions]) -> MessageId:
-        """Checks a message, inserts it in the transaction, and returns its id. The relay publishes it after the commit.
+    def publish(
+        self, transaction: object, message: M, **options: Unpack[PublishOptions]
+    ) -> MessageId:
+        """Checks a message, inserts it in the transaction, and returns its id. The relay publishes
+        it after the commit.
 
         `delay`, `max_delay` and `ttl` count from the relay's publish.
         """
         return self.publish_all(transaction, [(message, options)])[0]
 
-    def publish_all(self, transaction: object, messages: Iterable[BatchItem[M]], **options: Unpack[PublishOptions]) -> list[MessageId]:
+    def publish_all(
+        self,
+        transaction: object,
+        messages: Iterable[BatchItem[M]],
+        **options: Unpack[PublishOptions],
+    ) -> list[MessageId]:
         """Inserts many with one statement, or none if one is refused."""
         parameter, ids = _rows(self._contract, messages, options)
         execute(transaction, _INSERT, parameter)
         return ids
 
 
-def _rows(contract: Contract[M], messages: Iterable[BatchItem[M]], shared: PublishOptions) -> tuple[str, list[MessageId]]:
+def _rows(
+    contract: Contract[M], messages: Iterable[BatchItem[M]], shared: PublishOptions
+) -> tuple[str, list[MessageId]]:
     """The statement's parameter, and the ids of its messages."""
     rows: list[dict[str, object]] = []
     ids: list[MessageId] = []
@@ -86,5 +109,13 @@ def _rows(contract: Contract[M], messages: Iterable[BatchItem[M]], shared: Publi
         message, options = item
         own = options.get("id")
         ids.append(MessageId.random() if own is None else MessageId.of(own))
-        rows.append(row_of(contract.queue, contract.fingerprint, ids[-1], encode_message(contract.message, message), options))
+        rows.append(
+            row_of(
+                contract.queue,
+                contract.fingerprint,
+                ids[-1],
+                encode_message(contract.message, message),
+                options,
+            )
+        )
     return json.dumps(rows, ensure_ascii=False, separators=(",", ":")), ids

@@ -1,4 +1,6 @@
-"""A message as a row of the outbox. The broker sees it only after the commit, so what every broker would refuse is refused here."""
+"""A message as a row of the outbox. The broker sees it only after the commit, so what every broker
+would refuse is refused here.
+"""
 
 from __future__ import annotations
 
@@ -21,14 +23,21 @@ _HEADER_BYTES_MAX = 32 << 10
 _MESSAGE_BYTES_MAX = (16 << 20) - (64 << 10)
 
 
-def row_of(queue: str, fingerprint: bytes, id: MessageId, payload: bytes, options: PublishOptions) -> dict[str, object]:
+def row_of(
+    queue: str, fingerprint: bytes, id: MessageId, payload: bytes, options: PublishOptions
+) -> dict[str, object]:
     """One element of the statement's parameter."""
     if len(payload) > _MESSAGE_BYTES_MAX:
         text = f"the message has {len(payload)} bytes, and no queue takes more than {_MESSAGE_BYTES_MAX}; publish a reference to the data"
         raise RefusedError("message-too-large", text)
     # It refuses what a publish refuses.
     encode_item(b"", options, None)
-    row: dict[str, object] = {"queue": queue, "id": id.hex(), "payload": base64.b64encode(payload).decode(), "options": _options(options)}
+    row: dict[str, object] = {
+        "queue": queue,
+        "id": id.hex(),
+        "payload": base64.b64encode(payload).decode(),
+        "options": _options(options),
+    }
     if fingerprint:
         row["contract"] = fingerprint.hex()
     return row
@@ -56,21 +65,35 @@ def _options(options: Mapping[str, Any]) -> dict[str, object]:
     if "delay_ms" in stored and "deliver_at_ms" in stored:
         raise invalid("the message has a delay and a deliver_at; give one of them")
     if "max_delay_ms" in stored and "delay_key" not in stored:
-        raise invalid("max_delay limits how long replacements put a message off; give a delay_key too")
-    if "unique_key" in stored and any(stored.get(name) for name in ("delay_ms", "deliver_at_ms", "delay_key")):
+        raise invalid(
+            "max_delay limits how long replacements put a message off; give a delay_key too"
+        )
+    if "unique_key" in stored and any(
+        stored.get(name) for name in ("delay_ms", "deliver_at_ms", "delay_key")
+    ):
         raise invalid("a message with a unique_key cannot be delayed; use a delay_key instead")
     return stored
 
 
 def _headers(headers: Mapping[str, str]) -> dict[str, str]:
     if len(headers) > _HEADERS_MAX:
-        raise RefusedError("invalid-header", f"the message has {len(headers)} headers; use at most {_HEADERS_MAX}")
+        raise RefusedError(
+            "invalid-header", f"the message has {len(headers)} headers; use at most {_HEADERS_MAX}"
+        )
     if any(not name or name.startswith("qwerq-") for name in headers):
-        raise RefusedError("invalid-header", "the name of a header is empty or starts with `qwerq-`, which is the broker's; choose another one")
+        raise RefusedError(
+            "invalid-header",
+            "the name of a header is empty or starts with `qwerq-`, which is the broker's; choose another one",
+        )
     size = sum(len(utf8(name + value, "a header")) for name, value in headers.items())
     if size > _HEADER_BYTES_MAX:
-        raise RefusedError("invalid-header", f"the headers have {size} bytes; use at most {_HEADER_BYTES_MAX}")
-    return {_without_nul(name, "the name of a header"): _without_nul(value, "the value of a header") for name, value in headers.items()}
+        raise RefusedError(
+            "invalid-header", f"the headers have {size} bytes; use at most {_HEADER_BYTES_MAX}"
+        )
+    return {
+        _without_nul(name, "the name of a header"): _without_nul(value, "the value of a header")
+        for name, value in headers.items()
+    }
 
 
 def _without_nul(text: str, what: str) -> str:

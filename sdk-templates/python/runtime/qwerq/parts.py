@@ -1,4 +1,6 @@
-"""A set of parts, and the message that follows when all have ended: what a publisher says about them, and what that message tells."""
+"""A set of parts, and the message that follows when all have ended: what a publisher says about
+them, and what that message tells.
+"""
 
 from __future__ import annotations
 
@@ -27,7 +29,8 @@ class Parts:
     group: str = ""
     """The group that ends the parts; empty: the oldest group of their queue."""
     require_success: bool = False
-    """Deliver the message only if every part is acknowledged, and otherwise make it a dead letter."""
+    """Deliver the message only if every part is acknowledged, and otherwise make it a dead letter.
+    """
 
 
 @dataclass(frozen=True)
@@ -63,22 +66,34 @@ class PartCounts:
 
     def headers(self) -> dict[str, str]:
         """The headers that say so."""
-        return dict(zip(_HEADERS, map(str, (self.count, self.acknowledged, self.failed, self.missing))))
+        return dict(
+            zip(_HEADERS, map(str, (self.count, self.acknowledged, self.failed, self.missing)))
+        )
 
 
 def encode_parts(parts: Parts) -> bytes:
     """As the wire has it."""
     if not isinstance(parts, Parts):
         raise TypeError(f"the option `parts` takes `Parts(count)`, not {type(parts).__name__}")
-    return encode(wire.Parts(_checked(parts.count, "the count of parts"), parts.group, require_success=bool(parts.require_success)))
+    return encode(
+        wire.Parts(
+            _checked(parts.count, "the count of parts"),
+            parts.group,
+            require_success=bool(parts.require_success),
+        )
+    )
 
 
 def encode_part(part: Part) -> bytes:
     """As the wire has it."""
     if not isinstance(part, Part):
-        raise TypeError(f"the option `part` takes `Part(delay_key, index)`, not {type(part).__name__}")
+        raise TypeError(
+            f"the option `part` takes `Part(delay_key, index)`, not {type(part).__name__}"
+        )
     id = b"" if part.id is None else MessageId.of(part.id)
-    return encode(wire.Part(part.queue, part.delay_key, _checked(part.index, "the index of a part"), id))
+    return encode(
+        wire.Part(part.queue, part.delay_key, _checked(part.index, "the index of a part"), id)
+    )
 
 
 def _checked(number: int, what: str) -> int:

@@ -1,4 +1,6 @@
-"""How far a handler is. It may say so as often as it likes: a few reports a second leave, and the last one always follows."""
+"""How far a handler is. It may say so as often as it likes: a few reports a second leave, and the
+last one always follows.
+"""
 
 from __future__ import annotations
 
@@ -30,13 +32,22 @@ class Progress(NamedTuple):
 def progress_of(percent: float, text: str) -> Progress:
     """A report is a hint, so an odd one, such as 101 % or no number, fails no attempt."""
     whole = int(min(percent, 100)) if percent > 0 else 0
-    return Progress(whole, str(text)[:TEXT_BYTES_MAX].encode("utf-8", "backslashreplace")[:TEXT_BYTES_MAX].decode("utf-8", "ignore"))
+    return Progress(
+        whole,
+        str(text)[:TEXT_BYTES_MAX]
+        .encode("utf-8", "backslashreplace")[:TEXT_BYTES_MAX]
+        .decode("utf-8", "ignore"),
+    )
 
 
 class Throttle:
-    """Takes the reports about one message, from any thread, and passes some of them on in the event loop."""
+    """Takes the reports about one message, from any thread, and passes some of them on in the event
+    loop.
+    """
 
-    def __init__(self, loop: AbstractEventLoop, thread: int, send: Callable[[Progress], None]) -> None:
+    def __init__(
+        self, loop: AbstractEventLoop, thread: int, send: Callable[[Progress], None]
+    ) -> None:
         self._loop = loop
         self._thread = thread
         self._send = send

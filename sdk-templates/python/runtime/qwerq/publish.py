@@ -1,6 +1,7 @@
 """What a publisher says and what it gets back, and how both are written.
 
-Messages come by the thousand, so this is written by hand and not by `codec`. Knows no connection; read on in `publish_batch`.
+Messages come by the thousand, so this is written by hand and not by `codec`. Knows no connection;
+read on in `publish_batch`.
 """
 
 from __future__ import annotations
@@ -15,12 +16,27 @@ from . import varint
 from .codec import decode, skip, utf8
 from .durations import Duration, epoch_milliseconds, milliseconds
 from .errors import QwerqError, from_wire
-from .flow_control import DELAY_KEY_BYTES_MAX, FLOW_OPTIONS, LANE_BYTES_MAX, SET_OPTIONS, UNIQUE_KEY_BYTES_MAX, checked_priority, checked_text
+from .flow_control import (
+    DELAY_KEY_BYTES_MAX,
+    FLOW_OPTIONS,
+    LANE_BYTES_MAX,
+    SET_OPTIONS,
+    UNIQUE_KEY_BYTES_MAX,
+    checked_priority,
+    checked_text,
+)
 from .message_id import MessageId
 from .parts import Part, Parts, encode_part, encode_parts
 from .wire import Error
 
-__all__ = ["NO_OPTIONS", "PublishOptions", "Published", "PublishedParts", "decode_publish_ack", "encode_item"]
+__all__ = [
+    "NO_OPTIONS",
+    "PublishOptions",
+    "Published",
+    "PublishedParts",
+    "decode_publish_ack",
+    "encode_item",
+]
 
 
 class PublishOptions(TypedDict, total=False):
@@ -31,27 +47,37 @@ class PublishOptions(TypedDict, total=False):
     ordering_key: str | None
     """Messages of one key are delivered one at a time and in order, within a group."""
     lane: str | None
-    """The lane, such as a tenant: lanes take turns. At most 128 bytes. A queue with `lane_by` takes the lane from the payload instead."""
+    """The lane, such as a tenant: lanes take turns. At most 128 bytes. A queue with `lane_by` takes
+    the lane from the payload instead.
+    """
     priority: int | None
     """From 0 to 9; a higher one goes first. Default: 4."""
     idempotency_key: str | None
     """A second publish with the same key within the queue's dedup window stores nothing.
 
-    It also makes the publish safe to repeat, so that the client does so by itself after a lost connection. For a batch the first message gets the
-    key, the others `key#1`, `key#2` and so on.
+    It also makes the publish safe to repeat, so that the client does so by itself after a lost
+    connection. For a batch the first message gets the key, the others `key#1`, `key#2` and so on.
     """
     delay: Duration | None
     """Deliver no sooner than so long from now."""
     deliver_at: datetime | None
     """Deliver no sooner than then."""
     delay_key: str | None
-    """Names a delayed message. It replaces the delayed message with the same key, and `cancel` removes it. At most 256 bytes."""
+    """Names a delayed message. It replaces the delayed message with the same key, and `cancel`
+    removes it. At most 256 bytes.
+    """
     max_delay: Duration | None
-    """With a `delay_key`: the message is due after so long at the latest, however often it is replaced. The first publish fixes that time."""
+    """With a `delay_key`: the message is due after so long at the latest, however often it is
+    replaced. The first publish fixes that time.
+    """
     unique_key: str | None
-    """The publish is a duplicate while a message with this key waits and no group has begun it. At most 1,024 bytes. It cannot have a delay."""
+    """The publish is a duplicate while a message with this key waits and no group has begun it. At
+    most 1,024 bytes. It cannot have a delay.
+    """
     parts: Parts | None
-    """The message waits for parts. It needs a `delay_key`, and a delay as its deadline. `publish_parts` sets this."""
+    """The message waits for parts. It needs a `delay_key`, and a delay as its deadline.
+    `publish_parts` sets this.
+    """
     part: Part | None
     """The message is a part that another one waits for. `publish_parts` sets this."""
     ttl: Duration | None
@@ -85,13 +111,16 @@ class Published:
     schema_version: int = 0
     """The version of the contract that it was accepted under; 0 on a queue without one."""
     duplicate: bool = False
-    """The idempotency key, the unique key, the set or the part was known, and nothing was stored."""
+    """The idempotency key, the unique key, the set or the part was known, and nothing was stored.
+    """
     replaced: bool = False
     """The message has replaced a delayed one with the same delay key."""
     late: bool = False
     """The message is stored, but it is a part that nothing waits for any more."""
     dead_lettered: QwerqError | None = None
-    """Set when the message breaks the contract and the queue sends such ones to its dead letter queue: the violation."""
+    """Set when the message breaks the contract and the queue sends such ones to its dead letter
+    queue: the violation.
+    """
 
     def __init__(self, id: bytes, ack: _Ack) -> None:
         self._id = id
@@ -110,7 +139,9 @@ class Published:
 
     @property
     def contract_unknown(self) -> bool:
-        """The broker does not know the contract that this publisher was generated from; the active version judged instead."""
+        """The broker does not know the contract that this publisher was generated from; the active
+        version judged instead.
+        """
         return self._ack.contract_unknown
 
     def __repr__(self) -> str:
@@ -135,7 +166,9 @@ _HEADS_MAX = 4096
 
 
 def encode_item(payload: bytes, options: PublishOptions, retry_key: str | None) -> bytes:
-    """The field `items` of a PUBLISH with one message. `retry_key` is the client's own, where the caller gave none."""
+    """The field `items` of a PUBLISH with one message. `retry_key` is the client's own, where the
+    caller gave none.
+    """
     if not options and retry_key is None:
         size = len(payload)
         head = _HEADS.get(size)
@@ -151,16 +184,24 @@ def encode_item(payload: bytes, options: PublishOptions, retry_key: str | None) 
 
 def _encode_options(options: PublishOptions, retry_key: str | None) -> bytes:
     if not options.keys() <= _KNOWN:
-        raise TypeError(f"no such option of a publish: {', '.join(sorted(options.keys() - _KNOWN))}")
+        raise TypeError(
+            f"no such option of a publish: {', '.join(sorted(options.keys() - _KNOWN))}"
+        )
     out: list[bytes] = []
     for name, value in (options.get("headers") or {}).items():
-        header = _bytes_field(0x0A, utf8(name, "the name of a header")) + _bytes_field(0x12, utf8(value, f"the header `{name}`"))
+        header = _bytes_field(0x0A, utf8(name, "the name of a header")) + _bytes_field(
+            0x12, utf8(value, f"the header `{name}`")
+        )
         out.append(_bytes_field(0x12, header))
     if (ordering_key := options.get("ordering_key")) is not None and ordering_key != "":
         out.append(_bytes_field(0x1A, utf8(ordering_key, "the ordering key")))
     key = options.get("idempotency_key")
     if key == "":
-        warnings.warn("an empty idempotency key is none: it prevents no duplicates", RuntimeWarning, stacklevel=2)
+        warnings.warn(
+            "an empty idempotency key is none: it prevents no duplicates",
+            RuntimeWarning,
+            stacklevel=2,
+        )
     if key is None or key == "":
         key = retry_key
     if key is not None:
@@ -180,12 +221,16 @@ def _encode_options(options: PublishOptions, retry_key: str | None) -> bytes:
         if (priority := options.get("priority")) is not None:
             out.append(b"\x50" + varint.write(checked_priority(priority)))
         if (delay_key := options.get("delay_key")) is not None:
-            out.append(_bytes_field(0x5A, checked_text(delay_key, "the delay key", DELAY_KEY_BYTES_MAX)))
+            out.append(
+                _bytes_field(0x5A, checked_text(delay_key, "the delay key", DELAY_KEY_BYTES_MAX))
+            )
     if not SET_OPTIONS.isdisjoint(options):
         if (max_delay := options.get("max_delay")) is not None:
             out.append(b"\x68" + varint.write(milliseconds(max_delay)))
         if (unique_key := options.get("unique_key")) is not None:
-            out.append(_bytes_field(0x72, checked_text(unique_key, "the unique key", UNIQUE_KEY_BYTES_MAX)))
+            out.append(
+                _bytes_field(0x72, checked_text(unique_key, "the unique key", UNIQUE_KEY_BYTES_MAX))
+            )
         if (parts := options.get("parts")) is not None:
             out.append(_bytes_field(0x7A, encode_parts(parts)))
         if (part := options.get("part")) is not None:

@@ -1,4 +1,5 @@
-"""Publishes of one queue on their way out: they collect in the order in which they were made, and leave in batches, one PUBLISH each.
+"""Publishes of one queue on their way out: they collect in the order in which they were made, and
+leave in batches, one PUBLISH each.
 
 Nothing waits for a timer; `session` takes batches whenever the connection can carry them.
 """
@@ -45,7 +46,8 @@ class Generation:
 
 
 class Receipt:
-    """A message that was handed in: `await receipt` gives what was published, or raises what went wrong.
+    """A message that was handed in: `await receipt` gives what was published, or raises what went
+    wrong.
 
     It goes out whether or not anybody waits.
     """
@@ -71,12 +73,15 @@ class Receipt:
         "state",
     )
 
-    def __init__(self, queue: PublishQueue, item: bytes, keyed: bool, retry: int, cost: int) -> None:
+    def __init__(
+        self, queue: PublishQueue, item: bytes, keyed: bool, retry: int, cost: int
+    ) -> None:
         self.queue = queue
         # The program has the receipt, and may never ask it.
         self.is_submitted = False
         self.item = item
-        # It has an idempotency key, so that it may go out twice; and the number of that key, if it is the client's own.
+        # It has an idempotency key, so that it may go out twice; and the number of that key, if it
+        # is the client's own.
         self.keyed = keyed
         self.retry = retry
         # Messages and bytes that it takes of the window.
@@ -85,7 +90,8 @@ class Receipt:
         self.state = WAITING
         # It was sent on a connection that was lost since.
         self.maybe_stored = False
-        # Its publisher gave up while a connection had it: when it comes back, it does not go out again.
+        # Its publisher gave up while a connection had it: when it comes back, it does not go out
+        # again.
         self.is_unwanted = False
         # An atomic batch, which goes as a whole.
         self.group: Sequence[Receipt] | None = None
@@ -146,7 +152,14 @@ class Batch:
 
     __slots__ = ("atomic", "entries", "lost_at", "refusals", "size")
 
-    def __init__(self, entries: Sequence[Receipt], *, atomic: bool = False, refusals: int = 0, lost_at: float | None = None) -> None:
+    def __init__(
+        self,
+        entries: Sequence[Receipt],
+        *,
+        atomic: bool = False,
+        refusals: int = 0,
+        lost_at: float | None = None,
+    ) -> None:
         self.entries = entries
         self.size = sum([len(entry.item) for entry in entries])
         self.atomic = atomic
@@ -182,7 +195,8 @@ class PublishQueue:
         self.is_listed = False
         # The log has said that the broker does not know the contract.
         self.is_warned = False
-        # What a cancel waits for: the generation that new messages join, and the ends of those before it.
+        # What a cancel waits for: the generation that new messages join, and the ends of those
+        # before it.
         self.generation = Generation()
         self._earlier: list[Event] = []
         self._entries: list[Receipt] = []
@@ -196,7 +210,9 @@ class PublishQueue:
         self._entries.append(entry)
 
     def push_atomic(self, entries: Sequence[Receipt]) -> None:
-        """All or none. What was published before goes out before: the entries so far become batches."""
+        """All or none. What was published before goes out before: the entries so far become
+        batches.
+        """
         while (batch := self._cut()) is not None:
             self._batches.append(batch)
         self._batches.append(Batch(entries, atomic=True))
@@ -206,7 +222,9 @@ class PublishQueue:
         self._batches.appendleft(batch)
 
     def take(self, limit: int) -> Batch | None:
-        """The next batch, with so many bytes at most unless a single message is larger; None: there is nothing."""
+        """The next batch, with so many bytes at most unless a single message is larger; None: there
+        is nothing.
+        """
         while self._batches:
             batch = self._batches.popleft().part(is_waiting)
             if batch is not None:
@@ -236,7 +254,9 @@ class PublishQueue:
         self._gone += len(entries)
         if self._gone >= GONE_MIN and self._gone * 2 > len(self._entries) - self._taken:
             self._entries = [entry for entry in self._entries[self._taken :] if is_waiting(entry)]
-            self._batches = deque(batch for batch in self._batches if any(map(is_waiting, batch.entries)))
+            self._batches = deque(
+                batch for batch in self._batches if any(map(is_waiting, batch.entries))
+            )
             self._taken = self._gone = 0
 
     def payload(self, items: Sequence[bytes], atomic: bool = False) -> bytes:

@@ -1,4 +1,6 @@
-"""Publishes on their way: what becomes of them when the answer comes, when it says no, and when the connection is lost before."""
+"""Publishes on their way: what becomes of them when the answer comes, when it says no, and when the
+connection is lost before.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +21,16 @@ from .retry_key import RETRY_BUDGET
 if TYPE_CHECKING:
     from .session import Session
 
-__all__ = ["SentPublish", "in_time", "put_back", "resolve", "resolve_all", "without_0_1_1", "without_0_1_2", "without_flow_control"]
+__all__ = [
+    "SentPublish",
+    "in_time",
+    "put_back",
+    "resolve",
+    "resolve_all",
+    "without_0_1_1",
+    "without_0_1_2",
+    "without_flow_control",
+]
 
 
 class SentPublish:
@@ -39,8 +50,18 @@ class SentPublish:
         results = decode_publish_ack(frame.payload)
         if len(results) != len(entries):
             resolve_all(work, entries, DisconnectedError(True))
-            raise ProtocolError("malformed-message", f"PUBLISH_ACK has {len(results)} results for {len(entries)} messages")
-        deposed = next((result for result in results if isinstance(result, QwerqError) and result.code == "not-leader"), None)
+            raise ProtocolError(
+                "malformed-message",
+                f"PUBLISH_ACK has {len(results)} results for {len(entries)} messages",
+            )
+        deposed = next(
+            (
+                result
+                for result in results
+                if isinstance(result, QwerqError) and result.code == "not-leader"
+            ),
+            None,
+        )
         if deposed is not None:
             # That is no answer.
             self.lost(session)
@@ -58,8 +79,14 @@ class SentPublish:
                     again.append(entry)
                     pause = max(pause, getattr(result, "retry_after", None) or OVERLOADED_PAUSE)
         if again:
-            self._publish_later(session, Batch(again, refusals=self.batch.refusals, lost_at=self.batch.lost_at), pause)
-            pairs = [(entry, result) for entry, result in zip(entries, results) if entry not in again]
+            self._publish_later(
+                session,
+                Batch(again, refusals=self.batch.refusals, lost_at=self.batch.lost_at),
+                pause,
+            )
+            pairs = [
+                (entry, result) for entry, result in zip(entries, results) if entry not in again
+            ]
             entries, results = [entry for entry, _ in pairs], [result for _, result in pairs]
         resolve(work, entries, results)
 
@@ -78,7 +105,11 @@ class SentPublish:
             self.batch.lost_at = monotonic()
         for entry in self.batch.entries:
             entry.maybe_stored = True
-        kept = _keep(work, self.batch, lambda entry: entry.keyed and (not entry.retry or work.retry_keys.is_kept(entry.retry)))
+        kept = _keep(
+            work,
+            self.batch,
+            lambda entry: entry.keyed and (not entry.retry or work.retry_keys.is_kept(entry.retry)),
+        )
         if kept is None or len(kept.entries) < len(self.batch.entries):
             session.is_unconfirmed = True
         if kept is not None:
@@ -90,7 +121,9 @@ class SentPublish:
         session.publishing_bytes -= self.batch.size
 
     def _publish_later(self, session: Session, batch: Batch, pause: float) -> None:
-        """The broker has taken nothing of it: it waits to go out again, and its publishers may still give up."""
+        """The broker has taken nothing of it: it waits to go out again, and its publishers may
+        still give up.
+        """
         batch.refusals += 1
         for entry in batch.entries:
             entry.state = WAITING
@@ -102,7 +135,9 @@ def _is_overloaded(result: object) -> bool:
 
 
 def put_back(work: Work, batches: Iterable[tuple[PublishQueue, Batch]]) -> None:
-    """Batches that come back go out first, in their order. Those whose publishers have given up do not."""
+    """Batches that come back go out first, in their order. Those whose publishers have given up do
+    not.
+    """
     for queue, batch in reversed(list(batches)):
         unwanted = [entry for entry in batch.entries if entry.is_unwanted]
         if unwanted:
@@ -116,7 +151,9 @@ def put_back(work: Work, batches: Iterable[tuple[PublishQueue, Batch]]) -> None:
 
 
 def in_time(work: Work, batch: Batch) -> Batch | None:
-    """What of a batch that is about to go out again the broker will still know; the others are told."""
+    """What of a batch that is about to go out again the broker will still know; the others are
+    told.
+    """
     if batch.lost_at is None or monotonic() - batch.lost_at <= RETRY_BUDGET:
         return batch
     return _keep(work, batch, lambda entry: not entry.retry)
@@ -146,7 +183,9 @@ def without_0_1_2(work: Work, batch: Batch) -> Batch | None:
     return _keep(work, batch, lambda entry: not entry.needs_0_1_2, error)
 
 
-def _keep(work: Work, batch: Batch, may: Callable[[Receipt], bool], error: QwerqError | None = None) -> Batch | None:
+def _keep(
+    work: Work, batch: Batch, may: Callable[[Receipt], bool], error: QwerqError | None = None
+) -> Batch | None:
     """Those that may go out; the others get the error, or are told that they may have been stored.
 
     A part of an atomic batch would break it, so it is kept as a whole or not at all.
@@ -156,11 +195,17 @@ def _keep(work: Work, batch: Batch, may: Callable[[Receipt], bool], error: Qwerq
         return batch
     if batch.atomic:
         kept = []
-    resolve_all(work, [entry for entry in batch.entries if entry not in kept], error or DisconnectedError(True))
+    resolve_all(
+        work,
+        [entry for entry in batch.entries if entry not in kept],
+        error or DisconnectedError(True),
+    )
     return Batch(kept, refusals=batch.refusals, lost_at=batch.lost_at) if kept else None
 
 
-def resolve(work: Work, entries: Sequence[Receipt], results: Sequence[Published | QwerqError]) -> None:
+def resolve(
+    work: Work, entries: Sequence[Receipt], results: Sequence[Published | QwerqError]
+) -> None:
     """Tells whoever waits for the messages, and gives back what they took from the window."""
     messages = size = 0
     for entry, result in zip(entries, results):
@@ -169,7 +214,8 @@ def resolve(work: Work, entries: Sequence[Receipt], results: Sequence[Published 
         if entry.retry:
             work.retry_keys.settle(entry.retry)
             if isinstance(result, Published) and (entry.maybe_stored or not entry.needs_0_1_1):
-                # To its caller a message that the client sent twice was published once. One that left once is a duplicate by its unique key or parts.
+                # To its caller a message that the client sent twice was published once. One that
+                # left once is a duplicate by its unique key or parts.
                 result.duplicate = False
         entry.resolve(result)
         messages += entry.messages

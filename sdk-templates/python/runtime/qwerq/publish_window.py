@@ -1,4 +1,6 @@
-"""Back-pressure on publishers: so many messages and payload bytes may be unacknowledged; whoever wants more waits in line."""
+"""Back-pressure on publishers: so many messages and payload bytes may be unacknowledged; whoever
+wants more waits in line.
+"""
 
 from __future__ import annotations
 
@@ -34,7 +36,11 @@ class Window:
         """Takes room if it is there and nobody waits for it."""
         if self._closed is not None:
             raise self._closed
-        if self._line or self._messages + messages > self.messages_max or self._bytes + size > self.bytes_max:
+        if (
+            self._line
+            or self._messages + messages > self.messages_max
+            or self._bytes + size > self.bytes_max
+        ):
             return False
         self._messages += messages
         self._bytes += size

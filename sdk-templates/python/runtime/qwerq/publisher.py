@@ -1,4 +1,5 @@
-"""The publishing side of a client: room in the window, keys for publishes that may go out twice, hooks, and publishers that give up.
+"""The publishing side of a client: room in the window, keys for publishes that may go out twice,
+hooks, and publishers that give up.
 
 What waits to be sent is in `publish_batch`, how it is written in `publish`.
 """
@@ -45,7 +46,14 @@ class Publisher:
         self._hooks = [hook for hook in hooks if type(hook).publish is not Hooks.publish]
         self._queues: dict[tuple[str, bytes], PublishQueue] = {}
 
-    async def publish(self, queue: str, contract: bytes, payload: bytes, options: PublishOptions, timeout: Duration | None) -> Published:
+    async def publish(
+        self,
+        queue: str,
+        contract: bytes,
+        payload: bytes,
+        options: PublishOptions,
+        timeout: Duration | None,
+    ) -> Published:
         """Publishes one message and returns when it is durable."""
         if timeout is not None:
             [result] = await self.publish_batch(queue, contract, [(payload, options)], timeout)
@@ -59,16 +67,25 @@ class Publisher:
             self._give_up(receipt)
             raise
 
-    def submit(self, queue: str, contract: bytes, payload: bytes, options: PublishOptions) -> Awaitable[Receipt]:
+    def submit(
+        self, queue: str, contract: bytes, payload: bytes, options: PublishOptions
+    ) -> Awaitable[Receipt]:
         """Hands one message in and returns as soon as the window has room for it."""
         return self._submit(self._queue(queue, contract), payload, options, True)
 
     async def answered(self, queue: str) -> None:
-        """Returns when all that was published to the queue so far has its results, under any contract."""
+        """Returns when all that was published to the queue so far has its results, under any
+        contract.
+        """
         self._connection.check_loop()
         # Tasks that were made to publish, and have not run yet, begin.
         await asyncio.sleep(0)
-        for done in [done for line in self._queues.values() if line.name == queue for done in line.unanswered()]:
+        for done in [
+            done
+            for line in self._queues.values()
+            if line.name == queue
+            for done in line.unanswered()
+        ]:
             await done.wait()
 
     @property
@@ -84,8 +101,12 @@ class Publisher:
         """In a cluster each message has a key, so that it may go out twice."""
         return self._connection.is_cluster and not options.get("idempotency_key")
 
-    def adopt(self, queue: PublishQueue, item: bytes, size: int, options: PublishOptions, retry: int) -> Receipt:
-        """Takes down a message with so many bytes of payload that a caller has sent itself; see `loan`."""
+    def adopt(
+        self, queue: PublishQueue, item: bytes, size: int, options: PublishOptions, retry: int
+    ) -> Receipt:
+        """Takes down a message with so many bytes of payload that a caller has sent itself; see
+        `loan`.
+        """
         receipt = self._noted(queue, item, size, options, retry)
         self._window.take_at_once(1, receipt.cost)
         self._connection.wake_to_publish()
@@ -98,7 +119,13 @@ class Publisher:
             found = self._queues[queue, contract] = PublishQueue(queue, contract)
         return found
 
-    async def _submit(self, queue: PublishQueue, payload: bytes, options: PublishOptions, is_submitted: bool = False) -> Receipt:
+    async def _submit(
+        self,
+        queue: PublishQueue,
+        payload: bytes,
+        options: PublishOptions,
+        is_submitted: bool = False,
+    ) -> Receipt:
         receipt = self._receipt(queue, payload, options)
         try:
             if not self._window.try_take(1, receipt.cost):
@@ -113,8 +140,16 @@ class Publisher:
             self._connection.wake_to_publish()
         return receipt
 
-    async def publish_batch(self, queue: str, contract: bytes, messages: Iterable[Outgoing | QwerqError], timeout: Duration | None) -> list[Result]:
-        """Publishes many; one result each, in their order. An error among the messages is its own result."""
+    async def publish_batch(
+        self,
+        queue: str,
+        contract: bytes,
+        messages: Iterable[Outgoing | QwerqError],
+        timeout: Duration | None,
+    ) -> list[Result]:
+        """Publishes many; one result each, in their order. An error among the messages is its own
+        result.
+        """
         receipts: list[Receipt | QwerqError] = []
         if timeout is None:
             try:
@@ -124,7 +159,9 @@ class Publisher:
                 raise
         else:
             messages = list(messages)
-            task = asyncio.ensure_future(self._publish_each(self._queue(queue, contract), messages, receipts))
+            task = asyncio.ensure_future(
+                self._publish_each(self._queue(queue, contract), messages, receipts)
+            )
             try:
                 await asyncio.wait([task], timeout=seconds(timeout))
             finally:
@@ -135,10 +172,18 @@ class Publisher:
                 task.result()
             else:
                 await asyncio.wait([task])
-            receipts += [one if isinstance(one, QwerqError) else UnconfirmedError(False) for one in messages[len(receipts) :]]
+            receipts += [
+                one if isinstance(one, QwerqError) else UnconfirmedError(False)
+                for one in messages[len(receipts) :]
+            ]
         return [_result(receipt) for receipt in receipts]
 
-    async def _publish_each(self, queue: PublishQueue, messages: Iterable[Outgoing | QwerqError], receipts: list[Receipt | QwerqError]) -> None:
+    async def _publish_each(
+        self,
+        queue: PublishQueue,
+        messages: Iterable[Outgoing | QwerqError],
+        receipts: list[Receipt | QwerqError],
+    ) -> None:
         """Hands the messages in, and waits until the result of each is there."""
         for message in messages:
             if isinstance(message, QwerqError):
@@ -157,7 +202,9 @@ class Publisher:
             if isinstance(receipt, Receipt) and receipt.result is None:
                 await receipt.outcome()
 
-    async def publish_atomic(self, queue: str, contract: bytes, messages: Iterable[Outgoing | QwerqError]) -> list[Published]:
+    async def publish_atomic(
+        self, queue: str, contract: bytes, messages: Iterable[Outgoing | QwerqError]
+    ) -> list[Published]:
         """Publishes all or none, in one frame. Raises the refusal of the message that was to blame."""
         line = self._queue(queue, contract)
         receipts: list[Receipt] = []
@@ -230,8 +277,16 @@ class Publisher:
             raise
         return self._noted(queue, item, len(payload), options, number)
 
-    def _noted(self, queue: PublishQueue, item: bytes, size: int, options: PublishOptions, retry: int) -> Receipt:
-        receipt = Receipt(queue, item, retry > 0 or bool(options and options.get("idempotency_key")), retry, self._window.cost(size))
+    def _noted(
+        self, queue: PublishQueue, item: bytes, size: int, options: PublishOptions, retry: int
+    ) -> Receipt:
+        receipt = Receipt(
+            queue,
+            item,
+            retry > 0 or bool(options and options.get("idempotency_key")),
+            retry,
+            self._window.cost(size),
+        )
         if options and not FLOW_OPTIONS.isdisjoint(options):
             receipt.needs_flow_control = needs_flow_control(options)
         if options and not SET_OPTIONS.isdisjoint(options):
@@ -255,14 +310,18 @@ class Publisher:
                 self._give_up(receipt)
 
     def _give_up(self, receipt: Receipt) -> None:
-        """Nobody waits for the message any more. One that has not left never will; an atomic batch goes as a whole."""
+        """Nobody waits for the message any more. One that has not left never will; an atomic batch
+        goes as a whole.
+        """
         if receipt.result is not None:
             return
         entries = receipt.group or (receipt,)
         error = UnconfirmedError(receipt.state == SENT or receipt.maybe_stored)
         if receipt.state == WAITING:
             receipt.queue.forget(entries)
-            self._window.give(sum(entry.messages for entry in entries), sum(entry.cost for entry in entries))
+            self._window.give(
+                sum(entry.messages for entry in entries), sum(entry.cost for entry in entries)
+            )
             for entry in entries:
                 self._settle_key(entry)
         for entry in entries:
@@ -289,7 +348,10 @@ class _Around:
         """The message's options, with the headers of the hooks."""
         if not self._publishing.headers:
             return options
-        return {**options, "headers": {**self._publishing.headers, **(options.get("headers") or {})}}
+        return {
+            **options,
+            "headers": {**self._publishing.headers, **(options.get("headers") or {})},
+        }
 
     def failed(self, error: BaseException) -> None:
         """Nothing is sent."""
@@ -326,18 +388,25 @@ def all_of(results: Sequence[Result]) -> list[Published]:
     return published
 
 
-def with_places(messages: Iterable[M | tuple[M, PublishOptions]], shared: PublishOptions) -> Iterator[tuple[M, PublishOptions] | QwerqError]:
+def with_places(
+    messages: Iterable[M | tuple[M, PublishOptions]], shared: PublishOptions
+) -> Iterator[tuple[M, PublishOptions] | QwerqError]:
     """The messages of a batch with their options: their own come before those for all.
 
-    One idempotency key for all would make each a duplicate of the first: that one keeps it, the others add their place to it (`import-42#1`). When
-    that is too long for the last message, all are refused before the first one is sent.
+    One idempotency key for all would make each a duplicate of the first: that one keeps it, the
+    others add their place to it (`import-42#1`). When that is too long for the last message, all
+    are refused before the first one is sent.
     """
     key = shared.get("idempotency_key")
     if key:
         messages = list(messages)
-        longest = len(utf8(key, "the idempotency key")) + (len(f"#{len(messages) - 1}") if len(messages) > 1 else 0)
+        longest = len(utf8(key, "the idempotency key")) + (
+            len(f"#{len(messages) - 1}") if len(messages) > 1 else 0
+        )
         if longest > KEY_BYTES_MAX:
-            error = invalid(f"the idempotency key has {longest} bytes with the place of the last message, of {KEY_BYTES_MAX}")
+            error = invalid(
+                f"the idempotency key has {longest} bytes with the place of the last message, of {KEY_BYTES_MAX}"
+            )
             yield from [error] * len(messages)
             return
     for place, message in enumerate(messages):

@@ -28,7 +28,14 @@ from .results import Around, ResultWriter, ignoring, returning
 from .status import Status, finished, status_of
 from .subscription import ConsumeOptions, StartAt, Subscription, wire_start_at
 from .unawaited import watched
-from .wire import CancelDelayed, DelayedCancelled, Fetch, MessageStatus, MessageStatusResponse, Reads
+from .wire import (
+    CancelDelayed,
+    DelayedCancelled,
+    Fetch,
+    MessageStatus,
+    MessageStatusResponse,
+    Reads,
+)
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -42,7 +49,9 @@ F = TypeVar("F")
 R = TypeVar("R")
 
 BatchItem: TypeAlias = T | tuple[T, PublishOptions]
-"""A message of a batch: by itself, or together with its options, which come before those of the batch."""
+"""A message of a batch: by itself, or together with its options, which come before those of the
+batch.
+"""
 
 
 def payload_of(message: Any) -> bytes:
@@ -51,7 +60,9 @@ def payload_of(message: Any) -> bytes:
         return message
     if isinstance(message, (bytearray, memoryview)):
         return bytes(cast(bytes, message))
-    raise TypeError(f"without a contract a message is bytes, not {type(message).__name__}; generated code has typed queues")
+    raise TypeError(
+        f"without a contract a message is bytes, not {type(message).__name__}; generated code has typed queues"
+    )
 
 
 class Queue(Generic[T]):
@@ -76,41 +87,67 @@ class Queue(Generic[T]):
             self._message_type = "message"
 
     @watched
-    async def publish(self, message: T, *, timeout: Duration | None = None, **options: Unpack[PublishOptions]) -> Published:
+    async def publish(
+        self, message: T, *, timeout: Duration | None = None, **options: Unpack[PublishOptions]
+    ) -> Published:
         """Publishes one message and returns when it is durable. Concurrent publishes share frames.
 
-        When `timeout` passes first this raises UnconfirmedError: a message that had not left is not sent any more, one that had left may be stored.
+        When `timeout` passes first this raises UnconfirmedError: a message that had not left is not
+        sent any more, one that had left may be stored.
         """
         payload = self._encode(message)
-        return await self._client._publisher.publish(self.name, self._fingerprint, payload, options or NO_OPTIONS, timeout)
+        return await self._client._publisher.publish(
+            self.name, self._fingerprint, payload, options or NO_OPTIONS, timeout
+        )
 
     @watched
     async def submit(self, message: T, **options: Unpack[PublishOptions]) -> Receipt:
-        """Hands one message in and returns when the window has room. `await receipt` gives the result later. Else a failure is logged."""
-        return await self._client._publisher.submit(self.name, self._fingerprint, self._encode(message), options or NO_OPTIONS)
+        """Hands one message in and returns when the window has room. `await receipt` gives the
+        result later. Else a failure is logged.
+        """
+        return await self._client._publisher.submit(
+            self.name, self._fingerprint, self._encode(message), options or NO_OPTIONS
+        )
 
     @watched
     async def publish_all(
-        self, messages: Iterable[BatchItem[T]], *, timeout: Duration | None = None, **options: Unpack[PublishOptions]
+        self,
+        messages: Iterable[BatchItem[T]],
+        *,
+        timeout: Duration | None = None,
+        **options: Unpack[PublishOptions],
     ) -> list[Published]:
         """Publishes many and returns when all are durable.
 
-        When some are refused the others are stored all the same, and this raises BatchError, which has the result of each.
+        When some are refused the others are stored all the same, and this raises BatchError, which
+        has the result of each.
         """
         return all_of(await self.publish_batch(messages, timeout=timeout, **options))
 
     @watched
     async def publish_batch(
-        self, messages: Iterable[BatchItem[T]], *, timeout: Duration | None = None, **options: Unpack[PublishOptions]
+        self,
+        messages: Iterable[BatchItem[T]],
+        *,
+        timeout: Duration | None = None,
+        **options: Unpack[PublishOptions],
     ) -> list[Published | QwerqError]:
-        """Publishes many and gives one result for each: what was published, or the error. Of `publish_all` nobody overlooks the error."""
+        """Publishes many and gives one result for each: what was published, or the error. Of
+        `publish_all` nobody overlooks the error.
+        """
         outgoing = self._outgoing(messages, options)
-        return await self._client._publisher.publish_batch(self.name, self._fingerprint, outgoing, timeout)
+        return await self._client._publisher.publish_batch(
+            self.name, self._fingerprint, outgoing, timeout
+        )
 
     @watched
-    async def publish_atomic(self, messages: Iterable[BatchItem[T]], **options: Unpack[PublishOptions]) -> list[Published]:
+    async def publish_atomic(
+        self, messages: Iterable[BatchItem[T]], **options: Unpack[PublishOptions]
+    ) -> list[Published]:
         """Publishes all or none, in one frame. Raises the refusal of the message that was to blame."""
-        return await self._client._publisher.publish_atomic(self.name, self._fingerprint, self._outgoing(messages, options))
+        return await self._client._publisher.publish_atomic(
+            self.name, self._fingerprint, self._outgoing(messages, options)
+        )
 
     @watched
     async def publish_parts(
@@ -125,18 +162,24 @@ class Queue(Generic[T]):
         timeout: Duration | None = None,
         **options: Unpack[PublishOptions],
     ) -> PublishedParts:
-        """Publishes `messages` as parts, and to `queue` a message that follows when `group` has ended all of them, or else at the deadline.
+        """Publishes `messages` as parts, and to `queue` a message that follows when `group` has
+        ended all of them, or else at the deadline.
 
-        The options are those of that message. It needs a `delay_key`, which names the set. An idempotency key also holds for the parts. `timeout`
-        limits each of the two steps. BatchError says that some parts were refused; the message then waits for them. After any error or a crash,
-        repeat the call with the same parts in the same order. The broker skips the parts that it already has, and refuses different ones.
+        The options are those of that message. It needs a `delay_key`, which names the set. An
+        idempotency key also holds for the parts. `timeout` limits each of the two steps. BatchError
+        says that some parts were refused; the message then waits for them. After any error or a
+        crash, repeat the call with the same parts in the same order. The broker skips the parts
+        that it already has, and refuses different ones.
 
-        With `require_success`, the message becomes a dead letter unless every part is acknowledged. That needs a broker of version 0.1.2 or later.
+        With `require_success`, the message becomes a dead letter unless every part is acknowledged.
+        That needs a broker of version 0.1.2 or later.
         """
         delay_key, key = options.get("delay_key"), options.get("idempotency_key")
         if not delay_key:
             raise invalid("a set of parts needs a `delay_key` as its name")
-        if wrong := [name for name in ("delay", "deliver_at", "parts") if options.get(name) is not None]:
+        if wrong := [
+            name for name in ("delay", "deliver_at", "parts") if options.get(name) is not None
+        ]:
             raise TypeError(f"`publish_parts` sets `{wrong[0]}` by itself; leave it out")
         outgoing: list[Outgoing] = []
         # A part that cannot be written ends the call before a message waits for it.
@@ -144,18 +187,35 @@ class Queue(Generic[T]):
             if isinstance(one, QwerqError):
                 raise one
             outgoing.append(one)
-        options["delay"], options["parts"] = deadline, Parts(len(outgoing), group or "", require_success)
+        options["delay"], options["parts"] = (
+            deadline,
+            Parts(len(outgoing), group or "", require_success),
+        )
         publisher = self._client._publisher
-        waiting = await publisher.publish(queue.name, queue._fingerprint, queue._encode(message), options, timeout)
+        waiting = await publisher.publish(
+            queue.name, queue._fingerprint, queue._encode(message), options, timeout
+        )
         if waiting.dead_lettered is not None:
             raise waiting.dead_lettered
         named: list[Outgoing] = [
-            (payload, {"idempotency_key": f"{key}/{index}" if key else None, **own, "part": Part(delay_key, index, queue.name, waiting.id)})
+            (
+                payload,
+                {
+                    "idempotency_key": f"{key}/{index}" if key else None,
+                    **own,
+                    "part": Part(delay_key, index, queue.name, waiting.id),
+                },
+            )
             for index, (payload, own) in enumerate(outgoing)
         ]
-        return PublishedParts(waiting, all_of(await publisher.publish_batch(self.name, self._fingerprint, named, timeout)))
+        return PublishedParts(
+            waiting,
+            all_of(await publisher.publish_batch(self.name, self._fingerprint, named, timeout)),
+        )
 
-    def _outgoing(self, messages: Iterable[BatchItem[T]], options: PublishOptions) -> Iterator[Outgoing | QwerqError]:
+    def _outgoing(
+        self, messages: Iterable[BatchItem[T]], options: PublishOptions
+    ) -> Iterator[Outgoing | QwerqError]:
         for one in with_places(messages, options):
             if isinstance(one, QwerqError):
                 yield one
@@ -169,46 +229,72 @@ class Queue(Generic[T]):
 
     @watched
     async def cancel(self, delay_key: str) -> bool:
-        """Removes the delayed message with that delay key. True: it is removed, and nobody gets it. False: there is none, or it is due already.
+        """Removes the delayed message with that delay key. True: it is removed, and nobody gets it.
+        False: there is none, or it is due already.
 
-        It first waits for the results of this client's earlier publishes to the queue. After DisconnectedError the message may be removed or not.
-        Cancel it again to make sure; False can then mean that the first request has removed it.
+        It first waits for the results of this client's earlier publishes to the queue. After
+        DisconnectedError the message may be removed or not. Cancel it again to make sure; False can
+        then mean that the first request has removed it.
         """
         if not checked_text(delay_key, "the delay key", DELAY_KEY_BYTES_MAX):
-            raise invalid("the delay key is empty; give the key that the message was published with")
+            raise invalid(
+                "the delay key is empty; give the key that the message was published with"
+            )
         return await self._cancel(CancelDelayed(self.name, delay_key=delay_key))
 
     @watched
     async def cancel_by_id(self, id: MessageId | UUID | str) -> bool:
-        """As `cancel`, for the delayed message with that id. The broker searches for it, so a delay key is faster."""
+        """As `cancel`, for the delayed message with that id. The broker searches for it, so a delay
+        key is faster.
+        """
         return await self._cancel(CancelDelayed(self.name, id=MessageId.of(id)))
 
     async def _cancel(self, cancel: CancelDelayed) -> bool:
-        # The order of the frames is not enough: a publish is sent again after `overloaded` and after a lost connection.
+        # The order of the frames is not enough: a publish is sent again after `overloaded` and
+        # after a lost connection.
         await self._client._publisher.answered(self.name)
-        # It does not repeat: a second request would answer False for a message that the first one has removed.
+        # It does not repeat: a second request would answer False for a message that the first one
+        # has removed.
         what = "cancelling a delayed message"
-        cancelled = await self._client.admin.ask(opcode.CANCEL_DELAYED, cancel, opcode.DELAYED_CANCELLED, DelayedCancelled, flow_control=what)
+        cancelled = await self._client.admin.ask(
+            opcode.CANCEL_DELAYED,
+            cancel,
+            opcode.DELAYED_CANCELLED,
+            DelayedCancelled,
+            flow_control=what,
+        )
         return cancelled.removed
 
     @watched
-    async def status(self, id: MessageId | UUID | str, *, group: str | None = None) -> Status[object]:
-        """Where the newest message with that id stands: in that group, or in the queue's only one, or in `default`.
+    async def status(
+        self, id: MessageId | UUID | str, *, group: str | None = None
+    ) -> Status[object]:
+        """Where the newest message with that id stands: in that group, or in the queue's only one,
+        or in `default`.
 
         A message that has ended is known while the queue keeps its record (`keep_finished`).
         """
         return await self._status(MessageStatus(self.name, MessageId.of(id), group or ""))
 
     @watched
-    async def wait(self, id: MessageId | UUID | str, timeout: Duration, *, group: str | None = None) -> object:
-        """Waits until the message is acknowledged, and returns its result; None: the ack had none. It goes on after a lost connection.
+    async def wait(
+        self, id: MessageId | UUID | str, timeout: Duration, *, group: str | None = None
+    ) -> object:
+        """Waits until the message is acknowledged, and returns its result; None: the ack had none.
+        It goes on after a lost connection.
 
-        Raises RefusedError (`message-failed` with the dead letter's error, `message-not-found`, `records-off`) or UnavailableError (`timeout`).
-        Neither that nor a cancellation affects the message.
+        Raises RefusedError (`message-failed` with the dead letter's error, `message-not-found`,
+        `records-off`) or UnavailableError (`timeout`). Neither that nor a cancellation affects the
+        message.
         """
         question = MessageStatus(self.name, MessageId.of(id), group or "", waits=True)
         # The program may have chosen the id, and not awaited the publish.
-        return await finished(MessageId.of(id), seconds(timeout), lambda: self._status(question), lambda: self._client._publisher.answered(self.name))
+        return await finished(
+            MessageId.of(id),
+            seconds(timeout),
+            lambda: self._status(question),
+            lambda: self._client._publisher.answered(self.name),
+        )
 
     async def _status(self, question: MessageStatus) -> Status[Any]:
         answer = await self._client.admin.ask(
@@ -231,20 +317,40 @@ class Queue(Generic[T]):
             raise DecodeError(f"the result (queue {self.name})", type_name(kind), error) from error
 
     def consume(self, **options: Unpack[ConsumeOptions]) -> Subscription[T]:
-        """Opens a subscription: `async for message in queue.consume(group="billing")`. What is wrong with it is raised where it is iterated.
+        """Opens a subscription: `async for message in queue.consume(group="billing")`. What is
+        wrong with it is raised where it is iterated.
 
-        Settle each message. Leaving the loop ends the subscription; what was handed out may still be settled, the rest goes back uncounted.
+        Settle each message. Leaving the loop ends the subscription; what was handed out may still
+        be settled, the rest goes back uncounted.
         """
         return self._subscribe(options, adaptive=False)
 
-    def _subscribe(self, options: ConsumeOptions, *, adaptive: bool, needs_0_1_1: str = "") -> Subscription[T]:
+    def _subscribe(
+        self, options: ConsumeOptions, *, adaptive: bool, needs_0_1_1: str = ""
+    ) -> Subscription[T]:
         options = self._with_reads(options)
         source = self._source(options.get("reads"))
         number = self._client._next_number()
-        return Subscription(self._client._connection, number, source, self._fingerprint, options, adaptive=adaptive, needs_0_1_1=needs_0_1_1)
+        return Subscription(
+            self._client._connection,
+            number,
+            source,
+            self._fingerprint,
+            options,
+            adaptive=adaptive,
+            needs_0_1_1=needs_0_1_1,
+        )
 
-    def handle(self, handler: Callable[[Message[T]], Any], *, timeout: Duration | None = None, **options: Unpack[ConsumeOptions]) -> Handling:
-        """Gives each message to a function, `concurrency` at once, and settles it by how that ends; see `Worker.handler`."""
+    def handle(
+        self,
+        handler: Callable[[Message[T]], Any],
+        *,
+        timeout: Duration | None = None,
+        **options: Unpack[ConsumeOptions],
+    ) -> Handling:
+        """Gives each message to a function, `concurrency` at once, and settles it by how that ends;
+        see `Worker.handler`.
+        """
         return self._handle(handler, options, None, timeout)
 
     def handle_batches(
@@ -256,7 +362,9 @@ class Queue(Generic[T]):
         timeout: Duration | None = None,
         **options: Unpack[ConsumeOptions],
     ) -> Handling:
-        """As `handle`, with up to `size` messages at once, or those that came within `wait` after the first."""
+        """As `handle`, with up to `size` messages at once, or those that came within `wait` after
+        the first.
+        """
         if size < 1:
             raise invalid(f"a batch cannot have {size} messages")
         options.setdefault("prefetch", min(65_536, 2 * size * (options.get("concurrency") or 1)))
@@ -282,8 +390,21 @@ class Queue(Generic[T]):
             around = partial(ignoring, queue=self.name, kind=kind)
         # An older broker would take the ack and drop the result.
         needs = "" if results is None else "results"
-        subscription = self._subscribe(options, adaptive=batching is None and options.get("prefetch") is None, needs_0_1_1=needs)
-        return Handling(self._client._connection, subscription, handler, self._client._hooks, concurrency, batching, limit, around)
+        subscription = self._subscribe(
+            options,
+            adaptive=batching is None and options.get("prefetch") is None,
+            needs_0_1_1=needs,
+        )
+        return Handling(
+            self._client._connection,
+            subscription,
+            handler,
+            self._client._hooks,
+            concurrency,
+            batching,
+            limit,
+            around,
+        )
 
     @watched
     async def fetch(
@@ -297,9 +418,11 @@ class Queue(Generic[T]):
         start_at: StartAt | None = None,
         reads: Sequence[str] | None = None,
     ) -> list[Message[T]]:
-        """Pulls up to `limit` messages, waiting so long for the first one. None is no error. Settle each.
+        """Pulls up to `limit` messages, waiting so long for the first one. None is no error. Settle
+        each.
 
-        Detached leases outlive this connection and are not renewed: they end by time, or by whoever presents the lease id.
+        Detached leases outlive this connection and are not renewed: they end by time, or by whoever
+        presents the lease id.
         """
         reads = reads if reads is not None or self.contract is None else self.contract.reads
         message = Fetch(
@@ -323,18 +446,24 @@ class Queue(Generic[T]):
             messages.append(fetched)
         if messages and messages[0]._lease_id:
             ids = [fetched._lease_id for fetched in messages]
-            for fetched, lease in zip(messages, session.leases.hold(ids, request, messages[0]._lease_ms / 1000, detached)):
+            for fetched, lease in zip(
+                messages, session.leases.hold(ids, request, messages[0]._lease_ms / 1000, detached)
+            ):
                 fetched._lease = lease
                 session.leases.take(lease)
         return messages
 
     def dead_letters(self, **chosen: Unpack[DeadLetterFilter]) -> AsyncIterator[DeadLetter[T]]:
-        """The queue's dead letters, oldest first: `async for letter in queue.dead_letters(group="billing")`."""
+        """The queue's dead letters, oldest first:
+        `async for letter in queue.dead_letters(group="billing")`.
+        """
         return dead_letters(self._client.admin, self._source(None), chosen)
 
     @watched
     async def redrive(self, **chosen: Unpack[DeadLetterFilter]) -> Redriven:
-        """Sends dead letters back to the group that each comes from, with their attempts counted anew."""
+        """Sends dead letters back to the group that each comes from, with their attempts counted
+        anew.
+        """
         return await redrive(self._client.admin, self.name, chosen)
 
     def _with_reads(self, options: ConsumeOptions) -> ConsumeOptions:
@@ -355,16 +484,24 @@ class ResultQueue(Queue[T], Generic[T, R]):
 
     if TYPE_CHECKING:
 
-        async def status(self, id: MessageId | UUID | str, *, group: str | None = None) -> Status[R]:
+        async def status(
+            self, id: MessageId | UUID | str, *, group: str | None = None
+        ) -> Status[R]:
             """See `Queue.status`."""
             ...
 
-        async def wait(self, id: MessageId | UUID | str, timeout: Duration, *, group: str | None = None) -> R | None:
+        async def wait(
+            self, id: MessageId | UUID | str, timeout: Duration, *, group: str | None = None
+        ) -> R | None:
             """See `Queue.wait`."""
             ...
 
     def process(
-        self, handler: Callable[[Message[T]], R | Awaitable[R | None] | None], *, timeout: Duration | None = None, **options: Unpack[ConsumeOptions]
+        self,
+        handler: Callable[[Message[T]], R | Awaitable[R | None] | None],
+        *,
+        timeout: Duration | None = None,
+        **options: Unpack[ConsumeOptions],
     ) -> Handling:
         """As `handle`, and what the function returns is the message's result; see `Worker.process`."""
         return self._handle(handler, options, None, timeout, result_writer(self.contract))
@@ -380,5 +517,9 @@ def result_writer(contract: Contract[Any] | None) -> ResultWriter:
         return ResultWriter(payload_of)
     kind = _result_type(contract)
     if kind is None:
-        raise TypeError(f"the contract of queue {contract.queue} has no result; use `handler`, or give it one and run `qwer-q gen` again")
-    return ResultWriter(partial(encode_message, kind, expects="the contract's result is"), contract.fingerprint)
+        raise TypeError(
+            f"the contract of queue {contract.queue} has no result; use `handler`, or give it one and run `qwer-q gen` again"
+        )
+    return ResultWriter(
+        partial(encode_message, kind, expects="the contract's result is"), contract.fingerprint
+    )

@@ -1,4 +1,6 @@
-"""What the clients of generated code have in common: a typed member for each queue, and one connection."""
+"""What the clients of generated code have in common: a typed member for each queue, and one
+connection.
+"""
 
 from __future__ import annotations
 
@@ -25,8 +27,14 @@ class Queues:
         """The client without types, for queues by name."""
 
     @classmethod
-    def connect(cls: type[Q], address: str | Iterable[str] = "localhost:9876", **options: Unpack[ConnectOptions]) -> Connecting[Q]:
-        """Connects to the broker at `host:port`: `async with queues.connect(..) as q`, or `q = await queues.connect(..)`. See `qwerq.connect`."""
+    def connect(
+        cls: type[Q],
+        address: str | Iterable[str] = "localhost:9876",
+        **options: Unpack[ConnectOptions],
+    ) -> Connecting[Q]:
+        """Connects to the broker at `host:port`: `async with queues.connect(..) as q`, or
+        `q = await queues.connect(..)`. See `qwerq.connect`.
+        """
 
         async def make() -> Q:
             return cls(await connect(address, **options))
@@ -41,5 +49,10 @@ class Queues:
     async def __aenter__(self: Q) -> Q:
         return self
 
-    async def __aexit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
+    async def __aexit__(
+        self,
+        kind: type[BaseException] | None,
+        error: BaseException | None,
+        trace: TracebackType | None,
+    ) -> None:
         await self.close()

@@ -1,7 +1,7 @@
 """What a consumer reads of a message.
 
-The other fields are cut out before a payload is decoded: a later version of the contract may have given them another type, and then the message as a
-whole would not decode.
+The other fields are cut out before a payload is decoded: a later version of the contract may have
+given them another type, and then the message as a whole would not decode.
 """
 
 from __future__ import annotations
@@ -21,7 +21,9 @@ _GROUP = 10  # FieldDescriptor.TYPE_GROUP
 
 
 def parts_of(descriptor: Any, paths: Sequence[str]) -> Parts | None:
-    """What the paths lead to, by the message's descriptor; None: everything, since one of them leads to no field."""
+    """What the paths lead to, by the message's descriptor; None: everything, since one of them
+    leads to no field.
+    """
     read: Parts = {}
     for path in paths:
         if not _add(read, descriptor, path.split(".")):

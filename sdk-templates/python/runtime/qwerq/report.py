@@ -1,4 +1,5 @@
-"""Warnings of the logger `qwerq`. Repeats are folded, and text from outside cannot look like a line of its own.
+"""Warnings of the logger `qwerq`. Repeats are folded, and text from outside cannot look like a line
+of its own.
 
 Each event loop folds its own lines, so nothing here needs a lock.
 """
@@ -27,7 +28,9 @@ FOLDED_MAX = 256
 
 STACK_LINE_MAX = 4096
 STACK_LINES_MAX = 400
-"""A stack quotes the text of its error, which can have any size. The log has so many lines of it, each with so many characters."""
+"""A stack quotes the text of its error, which can have any size. The log has so many lines of it,
+each with so many characters.
+"""
 
 log = logging.getLogger("qwerq")
 
@@ -44,8 +47,16 @@ class _Repeats:
 _folded: WeakKeyDictionary[asyncio.AbstractEventLoop, dict[object, _Repeats]] = WeakKeyDictionary()
 
 
-def warn(text: str, *, queue: str = "", error: BaseException | None = None, extra: Mapping[str, object] | None = None) -> None:
-    """Logs a line, with the stack of the error. A line about the same queue that differs only in its ids and numbers is a repeat."""
+def warn(
+    text: str,
+    *,
+    queue: str = "",
+    error: BaseException | None = None,
+    extra: Mapping[str, object] | None = None,
+) -> None:
+    """Logs a line, with the stack of the error. A line about the same queue that differs only in
+    its ids and numbers is a repeat.
+    """
     line = printable(f"queue {queue}: {text}" if queue else text)
     loop = running_loop()
     if loop is not None:
@@ -78,11 +89,19 @@ def flush() -> None:
 
 def printable(text: str) -> str:
     """The text in one line, with escapes for control characters."""
-    return text if text.isprintable() else "".join(one if one.isprintable() else repr(one)[1:-1] for one in text)
+    return (
+        text
+        if text.isprintable()
+        else "".join(one if one.isprintable() else repr(one)[1:-1] for one in text)
+    )
 
 
-def _write(line: str, error: BaseException | None = None, extra: Mapping[str, object] | None = None) -> None:
-    """`logging` passes on the errors of filters and record factories. They must not end a worker or its timers."""
+def _write(
+    line: str, error: BaseException | None = None, extra: Mapping[str, object] | None = None
+) -> None:
+    """`logging` passes on the errors of filters and record factories. They must not end a worker or
+    its timers.
+    """
     try:
         log.warning("%s", line, exc_info=error, extra=extra)
     except Exception as broken:
@@ -110,7 +129,9 @@ def _indent_stack(record: logging.LogRecord) -> bool:
         lines = logging.Formatter().formatException(record.exc_info).split("\n")
         if len(lines) > STACK_LINES_MAX:
             lines[STACK_LINES_MAX // 2 : -STACK_LINES_MAX // 2] = ["..."]
-        record.exc_text = textwrap.indent("\n".join(printable(line[:STACK_LINE_MAX]) for line in lines), "  ")
+        record.exc_text = textwrap.indent(
+            "\n".join(printable(line[:STACK_LINE_MAX]) for line in lines), "  "
+        )
     return True
 
 

@@ -1,4 +1,6 @@
-"""What is on its way to the broker and wants an answer, and what is left for connections to do. It outlives them."""
+"""What is on its way to the broker and wants an answer, and what is left for connections to do. It
+outlives them.
+"""
 
 from __future__ import annotations
 
@@ -19,10 +21,19 @@ from .wire import Call, Consume, ConsumeAck
 if TYPE_CHECKING:
     from .session import Session
 
-__all__ = ["OVERLOADED_PAUSE", "OVERLOADED_RETRIES_MAX", "Receiver", "Request", "Sent", "Work", "expect"]
+__all__ = [
+    "OVERLOADED_PAUSE",
+    "OVERLOADED_RETRIES_MAX",
+    "Receiver",
+    "Request",
+    "Sent",
+    "Work",
+    "expect",
+]
 
 OVERLOADED_RETRIES_MAX = 10
-"""How often a publish or request is sent again after `overloaded` before the caller gets to know."""
+"""How often a publish or request is sent again after `overloaded` before the caller gets to know.
+"""
 
 OVERLOADED_PAUSE = 0.05
 """How many seconds to wait after `overloaded` when the broker does not say."""
@@ -78,7 +89,9 @@ class Receiver(Protocol):
         """It is over: with an error, or because it was closed."""
 
     def halt(self) -> None:
-        """`stop_taking` will follow, and no message is handed out until then. Any thread and a signal handler may call this."""
+        """`stop_taking` will follow, and no message is handed out until then. Any thread and a
+        signal handler may call this.
+        """
 
     def stop_taking(self) -> None:
         """The client closes: nothing more is taken."""
@@ -94,7 +107,8 @@ class Work:
         self.publish_queues: list[PublishQueue] = []
         self.receivers: dict[int, Receiver] = {}
         self.running = Running()
-        # Each cancels those of its handlers whose messages an operator has taken. They run on after their subscription has ended.
+        # Each cancels those of its handlers whose messages an operator has taken. They run on after
+        # their subscription has ended.
         self.cancellers: set[Callable[[], None]] = set()
         # The log has said that the broker knows no snooze.
         self.is_warned_of_snooze = False
@@ -118,7 +132,19 @@ class Work:
 class Request:
     """A request and who waits for its reply."""
 
-    __slots__ = ("expect", "flow_control", "id", "is_cancelled", "may_wait", "needs_0_1_1", "opcode", "payload", "refusals", "repeats", "reply")
+    __slots__ = (
+        "expect",
+        "flow_control",
+        "id",
+        "is_cancelled",
+        "may_wait",
+        "needs_0_1_1",
+        "opcode",
+        "payload",
+        "refusals",
+        "repeats",
+        "reply",
+    )
 
     def __init__(
         self,
@@ -166,12 +192,23 @@ class Request:
         """See `Sent`."""
         if self.is_cancelled:
             return
-        if error.code == "overloaded" and not self.may_wait and self.refusals < OVERLOADED_RETRIES_MAX:
+        if (
+            error.code == "overloaded"
+            and not self.may_wait
+            and self.refusals < OVERLOADED_RETRIES_MAX
+        ):
             self.refusals += 1
-            session.after(error.retry_after or OVERLOADED_PAUSE, lambda: session.work.requests.setdefault(self))
+            session.after(
+                error.retry_after or OVERLOADED_PAUSE,
+                lambda: session.work.requests.setdefault(self),
+            )
             return
         if error.code == "unsupported":
-            error = type(error)(error.code, f"{error.message}; the broker has version {session.agreed.broker_version}", details=error.details)
+            error = type(error)(
+                error.code,
+                f"{error.message}; the broker has version {session.agreed.broker_version}",
+                details=error.details,
+            )
         self.fail(error)
 
     def lost(self, session: Session) -> None:
@@ -182,10 +219,17 @@ class Request:
             session.again.append(self)
         else:
             session.is_unconfirmed = True
-            self.fail(call_lost() if session.agreed.is_cluster and self.opcode == opcode.CALL else DisconnectedError(True))
+            self.fail(
+                call_lost()
+                if session.agreed.is_cluster and self.opcode == opcode.CALL
+                else DisconnectedError(True)
+            )
 
 
 def expect(frame: Frame, wanted: int) -> None:
     """The broker answers each request in one way."""
     if frame.opcode != wanted:
-        raise ProtocolError("malformed-message", f"the broker answered {opcode.name_of(frame.opcode)} instead of {opcode.name_of(wanted)}")
+        raise ProtocolError(
+            "malformed-message",
+            f"the broker answered {opcode.name_of(frame.opcode)} instead of {opcode.name_of(wanted)}",
+        )

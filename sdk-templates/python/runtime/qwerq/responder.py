@@ -39,12 +39,16 @@ TOO_LATE = Error(2003, "timeout", "the caller has stopped waiting")
 class Request(Generic[T]):
     """A call that a handler answers."""
 
-    def __init__(self, queue: str, body: T, headers: Mapping[str, str], schema_version: int, until: float) -> None:
+    def __init__(
+        self, queue: str, body: T, headers: Mapping[str, str], schema_version: int, until: float
+    ) -> None:
         self.queue = queue
         self.body = body
         self.headers = headers
         self.schema_version = schema_version
-        """The version of the contract that the request was accepted under; 0 on a queue without one."""
+        """The version of the contract that the request was accepted under; 0 on a queue without
+        one.
+        """
         self.reply_headers: dict[str, str] = {}
         """Headers of the reply."""
         self._until = until
@@ -85,12 +89,19 @@ class Responder:
         self.queue = queue
         self._connection = connection
         self._contract = contract
-        self._concurrency = min(checked({"concurrency": concurrency}).get("concurrency") or CONCURRENCY_DEFAULT, PREFETCH_MAX)
+        self._concurrency = min(
+            checked({"concurrency": concurrency}).get("concurrency") or CONCURRENCY_DEFAULT,
+            PREFETCH_MAX,
+        )
         self._decode = decode
         self._encode = encode
         self._message_type = message_type
         self._abandoned = Abandoned(queue)
-        self._threads = Threads(f"qwerq {queue}", self._concurrency, lambda thread, _: self._abandoned.add(thread, "a call"))
+        self._threads = Threads(
+            f"qwerq {queue}",
+            self._concurrency,
+            lambda thread, _: self._abandoned.add(thread, "a call"),
+        )
         self._call = awaited(handler, self._threads)
         # What each handler finds in its context variables.
         self._context = copy_context()
@@ -102,7 +113,9 @@ class Responder:
         self._ended: Future[None] = asyncio.get_running_loop().create_future()
         for future in (self._ready, self._ended):
             future.add_done_callback(lambda future: future.cancelled() or future.exception())
-        closed = connection.closed or (ClosedError() if connection.work.running.is_stopping else None)
+        closed = connection.closed or (
+            ClosedError() if connection.work.running.is_stopping else None
+        )
         if closed is not None:
             self.ended(closed)
         else:
@@ -113,7 +126,9 @@ class Responder:
         await asyncio.shield(self._ready)
 
     async def wait(self) -> None:
-        """Waits until serving has ended and all calls are answered. Raises what ended it, if it was an error."""
+        """Waits until serving has ended and all calls are answered. Raises what ended it, if it was
+        an error.
+        """
         await asyncio.shield(self._ended)
         while self._running:
             await asyncio.wait(self._running)
@@ -121,7 +136,9 @@ class Responder:
 
     @watched
     async def stop(self) -> None:
-        """Stops serving. Calls that a handler works on are still answered, 25 s at most (`grace`); others go to other responders."""
+        """Stops serving. Calls that a handler works on are still answered, 25 s at most (`grace`);
+        others go to other responders.
+        """
         heard = self.leave()
         if heard is not None:
             await heard
@@ -132,7 +149,9 @@ class Responder:
         await self.wait()
 
     def leave(self) -> Future[None] | None:
-        """Takes no further calls; what it gives is done when the broker has heard it. Until then some may come, and are answered."""
+        """Takes no further calls; what it gives is done when the broker has heard it. Until then
+        some may come, and are answered.
+        """
         work, session = self._connection.work, self._connection.session
         if work.receivers.pop(self.number, None) is None:
             return None
@@ -200,7 +219,9 @@ class Responder:
         self.leave()
 
     def _begin(self, session: Session, call: Call, until: float) -> None:
-        task = self._context.run(lambda: asyncio.Task(self._answer(session, call, until), name=f"qwerq {self.queue}"))
+        task = self._context.run(
+            lambda: asyncio.Task(self._answer(session, call, until), name=f"qwerq {self.queue}")
+        )
         self._running.add(task)
         self._connection.handlers.add(task)
         self._connection.work.running.begin()
@@ -240,7 +261,12 @@ class Responder:
             else:
                 answer = wire_error(error)
             if answer.code == INTERNAL:
-                warn(f"a call failed: {answer.message}", queue=self.queue, error=error, extra={"queue": self.queue})
+                warn(
+                    f"a call failed: {answer.message}",
+                    queue=self.queue,
+                    error=error,
+                    extra={"queue": self.queue},
+                )
             session.respond(CallResponse(call_id=call.call_id, error=answer))
             raise_if_fatal(error)
         finally:
@@ -248,12 +274,18 @@ class Responder:
 
     async def _reply(self, call: Call, until: float) -> CallResponse:
         headers = {header.name: header.value for header in call.headers}
-        request = Request(call.queue or self.queue, self._body(call), headers, call.schema_version, until)
+        request = Request(
+            call.queue or self.queue, self._body(call), headers, call.schema_version, until
+        )
         if monotonic() >= until:
             return CallResponse(call_id=call.call_id, error=TOO_LATE)
         reply = await self._call(request)
         try:
-            return CallResponse(call_id=call.call_id, payload=self._encode(reply), headers=headers_of(request.reply_headers))
+            return CallResponse(
+                call_id=call.call_id,
+                payload=self._encode(reply),
+                headers=headers_of(request.reply_headers),
+            )
         except QwerqError as refusal:
             # The reply is wrong, not the request.
             raise TypeError(refusal.message) from None
@@ -262,10 +294,14 @@ class Responder:
         try:
             return self._decode(call.payload)
         except Exception as error:
-            raise DecodeError(f"the request (queue {self.queue})", self._message_type, error) from error
+            raise DecodeError(
+                f"the request (queue {self.queue})", self._message_type, error
+            ) from error
 
 
 def give_back(session: Session, call: Call) -> None:
-    """No handler has begun it: another responder answers it. Its caller gets the error from a broker that cannot do that."""
+    """No handler has begun it: another responder answers it. Its caller gets the error from a
+    broker that cannot do that.
+    """
     error = Error(2005, "responder-lost", "the responder is leaving; call again")
     session.respond(CallResponse(call_id=call.call_id, error=error, not_started=True))

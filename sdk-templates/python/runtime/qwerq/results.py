@@ -1,4 +1,6 @@
-"""The second kind of handler: what it returns leaves with the ack, as the message's result. `status` is the side that reads it."""
+"""The second kind of handler: what it returns leaves with the ack, as the message's result.
+`status` is the side that reads it.
+"""
 
 from __future__ import annotations
 
@@ -28,8 +30,12 @@ class ResultWriter(NamedTuple):
     """The fingerprint."""
 
 
-def returning(call: Callable[[Message[Any]], Awaitable[Any]], writer: ResultWriter) -> Callable[[Message[Any]], Awaitable[None]]:
-    """Makes a handler of the first kind. A result that cannot be sent makes a dead letter at once, because a retry would do the work again."""
+def returning(
+    call: Callable[[Message[Any]], Awaitable[Any]], writer: ResultWriter
+) -> Callable[[Message[Any]], Awaitable[None]]:
+    """Makes a handler of the first kind. A result that cannot be sent makes a dead letter at once,
+    because a retry would do the work again.
+    """
 
     async def handle(message: Message[Any]) -> None:
         value = await call(message)
@@ -51,11 +57,18 @@ def returning(call: Callable[[Message[Any]], Awaitable[Any]], writer: ResultWrit
     return handle
 
 
-def ignoring(call: Callable[[Any], Awaitable[Any]], queue: str, kind: type[Any]) -> Callable[[Any], Awaitable[None]]:
-    """For a handler of the first kind on a queue with results of that class: the log says when it returns one."""
+def ignoring(
+    call: Callable[[Any], Awaitable[Any]], queue: str, kind: type[Any]
+) -> Callable[[Any], Awaitable[None]]:
+    """For a handler of the first kind on a queue with results of that class: the log says when it
+    returns one.
+    """
 
     async def handle(argument: Any) -> None:
         if isinstance(await call(argument), kind):
-            warn("a result is dropped, because only `process` sends what a handler returns; use that", queue=queue)
+            warn(
+                "a result is dropped, because only `process` sends what a handler returns; use that",
+                queue=queue,
+            )
 
     return handle

@@ -1,7 +1,9 @@
-"""Keys of a client's own, for publishes that may have to go out twice: in a cluster the leader may be gone with the answer on its way.
+"""Keys of a client's own, for publishes that may have to go out twice: in a cluster the leader may
+be gone with the answer on its way.
 
-The broker tells such keys from the users' and keeps them in another memory: a few for each client instead of one for each message.
-docs/protocol.md has their form. The caller's own idempotency keys are not this file's.
+The broker tells such keys from the users' and keeps them in another memory: a few for each client
+instead of one for each message. docs/protocol.md has their form. The caller's own idempotency keys
+are not this file's.
 """
 
 from __future__ import annotations
@@ -19,10 +21,13 @@ CLIENT_BYTES = 6
 """Random bytes that name a client, in eight characters."""
 
 NUMBERS_KEPT = 65_536
-"""The broker keeps so many of a client's latest numbers at most; what is older may be stored twice."""
+"""The broker keeps so many of a client's latest numbers at most; what is older may be stored twice.
+"""
 
 RETRY_BUDGET = 120.0
-"""For so many seconds a publish whose connection was lost is retried. The broker remembers its key for longer."""
+"""For so many seconds a publish whose connection was lost is retried. The broker remembers its key
+for longer.
+"""
 
 
 class RetryKey(NamedTuple):
@@ -42,14 +47,18 @@ class RetryKeys:
         self._settled: deque[bool] = deque()
 
     def take(self) -> RetryKey:
-        """The next key. It says how far back the oldest publish is whose outcome is open, so that the broker can forget those before it."""
+        """The next key. It says how far back the oldest publish is whose outcome is open, so that
+        the broker can forget those before it.
+        """
         back = len(self._settled)
         number = self._first + back
         self._settled.append(False)
         return RetryKey(number, self._text(number, back))
 
     def ahead(self, count: int) -> str:
-        """While no outcome is open: the key that `take` gives after `skip(count)`. This changes nothing, so any thread may ask."""
+        """While no outcome is open: the key that `take` gives after `skip(count)`. This changes
+        nothing, so any thread may ask.
+        """
         return self._text(self._first + count, 0)
 
     def skip(self, count: int) -> None:

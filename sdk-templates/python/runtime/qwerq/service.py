@@ -1,4 +1,6 @@
-"""A queue that is called: requests and replies, typed under a contract or else bytes, from both sides."""
+"""A queue that is called: requests and replies, typed under a contract or else bytes, from both
+sides.
+"""
 
 from __future__ import annotations
 
@@ -31,7 +33,9 @@ CALL_TIMEOUT = 30.0
 
 
 class Service(Generic[I, O]):
-    """A queue that is called with `I` and replies with `O`. It is a function: `await quote(request)`."""
+    """A queue that is called with `I` and replies with `O`. It is a function:
+    `await quote(request)`.
+    """
 
     def __init__(self, client: Client, queue: str | CallContract[Any, Any]) -> None:
         """For `Client.service`."""
@@ -46,20 +50,36 @@ class Service(Generic[I, O]):
                 lambda message: encode_message(request, message),
                 lambda message: encode_message(reply, message),
             )
-            self._decode: tuple[Callable[[bytes], Any], Callable[[bytes], Any]] = (decoder(request), decoder(reply))
+            self._decode: tuple[Callable[[bytes], Any], Callable[[bytes], Any]] = (
+                decoder(request),
+                decoder(reply),
+            )
         else:
             self.name, self._fingerprint, self._types = queue, b"", ("message", "message")
             self._encode = (payload_of, payload_of)
             self._decode = (raw, raw)
 
     @watched
-    async def __call__(self, request: I, *, timeout: Duration = CALL_TIMEOUT, headers: Mapping[str, str] | None = None) -> O:
+    async def __call__(
+        self,
+        request: I,
+        *,
+        timeout: Duration = CALL_TIMEOUT,
+        headers: Mapping[str, str] | None = None,
+    ) -> O:
         """Asks whoever serves the queue and returns the reply.
 
-        Raises UnavailableError (`no-responders`, `responder-lost`, `overloaded`, `timeout`), or what the responder answered.
+        Raises UnavailableError (`no-responders`, `responder-lost`, `overloaded`, `timeout`), or
+        what the responder answered.
         """
         limit = seconds(timeout)
-        call = Call(self.name, self._encode[0](request), headers_of(headers), max(1, milliseconds(limit)), self._fingerprint)
+        call = Call(
+            self.name,
+            self._encode[0](request),
+            headers_of(headers),
+            max(1, milliseconds(limit)),
+            self._fingerprint,
+        )
         asked = Asked(opcode.CALL, encode(call), opcode.CALL_RESPONSE, may_wait=True)
         connection = self._client._connection
         try:
@@ -79,10 +99,13 @@ class Service(Generic[I, O]):
 
     call = __call__
 
-    def serve(self, handler: Callable[[Request[I]], O | Awaitable[O]], *, concurrency: int | None = None) -> Responder:
+    def serve(
+        self, handler: Callable[[Request[I]], O | Awaitable[O]], *, concurrency: int | None = None
+    ) -> Responder:
         """Answers calls with what a function returns, up to 32 (`concurrency`) at once.
 
-        A CallError that it raises reaches the caller as it is, any other error as `internal` with its text.
+        A CallError that it raises reaches the caller as it is, any other error as `internal` with
+        its text.
         """
         return Responder(
             self._client._connection,

@@ -1,7 +1,8 @@
 """One connection, from HELLO_ACK to its end: turns work into frames and frames into results.
 
-What outlives a connection (open subscriptions, work that was never sent) is in `request.Work`, which the next session takes over. Frames collect
-until the event loop has run what is ready, and leave in one write.
+What outlives a connection (open subscriptions, work that was never sent) is in `request.Work`,
+which the next session takes over. Frames collect until the event loop has run what is ready, and
+leave in one write.
 """
 
 from __future__ import annotations
@@ -21,7 +22,15 @@ from .flow_control import FLOW_OPTIONS, SET_OPTIONS, needs_0_1_2, unsupported
 from .frame import Frame, encode_frame
 from .lease import ACK, Leases, Note
 from .publish_batch import BATCH_BYTES_MAX, Batch, PublishQueue
-from .publish_sent import SentPublish, in_time, put_back, resolve_all, without_0_1_1, without_0_1_2, without_flow_control
+from .publish_sent import (
+    SentPublish,
+    in_time,
+    put_back,
+    resolve_all,
+    without_0_1_1,
+    without_0_1_2,
+    without_flow_control,
+)
 from .report import warn, warn_of_contract
 from .request import Receiver, Request, Sent, Work, expect
 from .responder import give_back
@@ -52,13 +61,17 @@ OUT_BYTES_MAX = 1 << 20
 """Bytes that may wait for the transport before publishes are left in their queues."""
 
 RESUBSCRIBE_PAUSE = 1.0
-"""How many seconds a subscription waits before it tries again what the broker could not do just then."""
+"""How many seconds a subscription waits before it tries again what the broker could not do just
+then.
+"""
 
 DRAIN_LIMIT = 4.0
 """How many seconds after GOAWAY what is in flight may take."""
 
 ASK_AFTER = 1.0
-"""How many seconds a node of a cluster may be silent, while something is expected of it, before it is asked whether it is there."""
+"""How many seconds a node of a cluster may be silent, while something is expected of it, before it
+is asked whether it is there.
+"""
 
 REQUEST_ID_MAX = (1 << 32) - 1
 
@@ -109,11 +122,14 @@ class Session(asyncio.Protocol):
         self.agreed = link.agreed
         # Where the broker was reached.
         self.address = link.address
-        self.leases = Leases(work.running, max_lease, self.wake, self.catch_up if link.agreed.has_0_1_1 else None)
+        self.leases = Leases(
+            work.running, max_lease, self.wake, self.catch_up if link.agreed.has_0_1_1 else None
+        )
         # Requests that the next connection sends again.
         self.again: list[Request] = []
         self.batches: list[tuple[PublishQueue, Batch]] = []
-        # Something was said that the broker has not confirmed: settlements, or what was lost with the connection.
+        # Something was said that the broker has not confirmed: settlements, or what was lost with
+        # the connection.
         self.is_unconfirmed = False
         # PUBLISH frames without an answer, and their bytes.
         self.publishing = 0
@@ -132,7 +148,8 @@ class Session(asyncio.Protocol):
         self._transport = link.transport
         self._decoder = link.decoder
         self._sent: dict[int, Sent] = {}
-        # Subscriptions that the broker has been told to end: what it sent before it heard that still comes.
+        # Subscriptions that the broker has been told to end: what it sent before it heard that
+        # still comes.
         self._ending: dict[int, Receiver] = {}
         self._parted = asyncio.Event()
         self._later: list[tuple[float, Callable[[], object]]] = []
@@ -204,13 +221,17 @@ class Session(asyncio.Protocol):
     # What the client asks for.
 
     def wake(self) -> None:
-        """There is work. It is done when the event loop has run what is ready, so that it shares a write."""
+        """There is work. It is done when the event loop has run what is ready, so that it shares a
+        write.
+        """
         if not self._is_scheduled:
             self._is_scheduled = True
             self._loop.call_soon(self._pump)
 
     def catch_up(self) -> None:
-        """Writes acks, renewals and the heartbeat now, without a turn of the event loop: a handler is about to begin, and it may block."""
+        """Writes acks, renewals and the heartbeat now, without a turn of the event loop: a handler
+        is about to begin, and it may block.
+        """
         self.take_back()
         if not self.is_over:
             self._say_what_is_due(monotonic())
@@ -225,7 +246,9 @@ class Session(asyncio.Protocol):
         self.wake()
 
     def unsubscribe(self, receiver: Receiver) -> Future[None]:
-        """Ends a subscription, whose leases run on until they are settled; the result comes when the broker has agreed."""
+        """Ends a subscription, whose leases run on until they are settled; the result comes when
+        the broker has agreed.
+        """
         done: Future[None] = self._loop.create_future()
         self._ending[receiver.number] = receiver
         message = Unsubscribe(receiver.number, keep_leases=True)
@@ -235,7 +258,11 @@ class Session(asyncio.Protocol):
 
     def credit(self, subscription: int, prefetch: int, prefetch_bytes: int) -> None:
         """Grants a subscription credit."""
-        self._put(encode_frame(opcode.CREDIT, None, encode(Credit(subscription, prefetch, prefetch_bytes))))
+        self._put(
+            encode_frame(
+                opcode.CREDIT, None, encode(Credit(subscription, prefetch, prefetch_bytes))
+            )
+        )
         self.wake()
 
     def respond(self, response: CallResponse) -> None:
@@ -246,29 +273,44 @@ class Session(asyncio.Protocol):
                 # The broker would close the connection, and with it end all other calls and leases.
                 refusal = too_large(len(payload), self.agreed.max_frame_bytes)
                 payload = encode(
-                    CallResponse(call_id=response.call_id, error=WireError(refusal.number, refusal.code, f"the reply: {refusal.message}"))
+                    CallResponse(
+                        call_id=response.call_id,
+                        error=WireError(
+                            refusal.number, refusal.code, f"the reply: {refusal.message}"
+                        ),
+                    )
                 )
             self._put(encode_frame(opcode.CALL_RESPONSE, None, payload))
             self.is_unconfirmed = True
             self.wake()
 
     def cancel(self, request: Request) -> None:
-        """Nobody waits for the request any more. What does not wait is answered by the time a cancellation could arrive."""
+        """Nobody waits for the request any more. What does not wait is answered by the time a
+        cancellation could arrive.
+        """
         if request.id is not None and self._sent.get(request.id) is request and request.may_wait:
             self._put(encode_frame(opcode.CANCEL, None, encode(Cancel(request.id))))
             self.wake()
 
     def waiting(self) -> list[Request]:
         """Requests that may wait for others than the broker."""
-        return [sent for sent in self._sent.values() if isinstance(sent, Request) and sent.may_wait and not sent.is_cancelled]
+        return [
+            sent
+            for sent in self._sent.values()
+            if isinstance(sent, Request) and sent.may_wait and not sent.is_cancelled
+        ]
 
     def after(self, seconds: float, act: Callable[[], object]) -> None:
-        """Does something after a pause, unless the connection is gone by then: then it is done at once, for the next one."""
+        """Does something after a pause, unless the connection is gone by then: then it is done at
+        once, for the next one.
+        """
         self._later.append((monotonic() + seconds, act))
         self.wake()
 
     async def confirm(self, limit: float) -> bool:
-        """Waits so many seconds at most until the broker has heard all that was said, and says whether it has."""
+        """Waits so many seconds at most until the broker has heard all that was said, and says
+        whether it has.
+        """
         heard: Future[None] = self._loop.create_future()
         heard.add_done_callback(lambda heard: heard.exception())
         self._say(Note(ACK, [heard]))
@@ -277,7 +319,9 @@ class Session(asyncio.Protocol):
         return heard.done() and heard.exception() is None
 
     def successors(self) -> list[str]:
-        """Who may lead instead, while this node does not answer. It is asked when it has said nothing for a while."""
+        """Who may lead instead, while this node does not answer. It is asked when it has said
+        nothing for a while.
+        """
         is_expected = self._drain_until is None and (self._sent or self.work.receivers)
         if not is_expected or monotonic() < self._heard_at + ASK_AFTER:
             return []
@@ -296,24 +340,47 @@ class Session(asyncio.Protocol):
     def is_idle(self) -> bool:
         """Nothing is to be said, nothing is expected, and no frame is half written or half read."""
         work = self.work
-        if self._sent or self._is_scheduled or self._later or self._out or self.loan is not None or self._drain_until is not None:
+        if (
+            self._sent
+            or self._is_scheduled
+            or self._later
+            or self._out
+            or self.loan is not None
+            or self._drain_until is not None
+        ):
             return False
-        if work.receivers or work.requests or work.running.is_stopping or not work.window.is_empty or len(self.leases):
+        if (
+            work.receivers
+            or work.requests
+            or work.running.is_stopping
+            or not work.window.is_empty
+            or len(self.leases)
+        ):
             return False
-        return self._question is None and self._decoder.is_empty and not self._transport.get_write_buffer_size()
+        return (
+            self._question is None
+            and self._decoder.is_empty
+            and not self._transport.get_write_buffer_size()
+        )
 
     def plain_socket(self) -> int | None:
         """The file descriptor, if frames go over it as they are."""
         socket = self._transport.get_extra_info("socket")
         is_plain = self._transport.get_extra_info("sslcontext") is None
-        return socket.fileno() if socket is not None and is_plain and not self._transport.is_closing() else None
+        return (
+            socket.fileno()
+            if socket is not None and is_plain and not self._transport.is_closing()
+            else None
+        )
 
     def understands(self, options: PublishOptions) -> bool:
         """The broker has the features for all these options."""
         agreed = self.agreed
         if not agreed.has_0_1_2 and needs_0_1_2(options):
             return False
-        return (agreed.has_flow_control or FLOW_OPTIONS.isdisjoint(options)) and (agreed.has_0_1_1 or SET_OPTIONS.isdisjoint(options))
+        return (agreed.has_flow_control or FLOW_OPTIONS.isdisjoint(options)) and (
+            agreed.has_0_1_1 or SET_OPTIONS.isdisjoint(options)
+        )
 
     def lend(self, loan: Loan) -> None:
         """Leaves the socket alone until `take_back`."""
@@ -324,7 +391,8 @@ class Session(asyncio.Protocol):
         """Ends the loan, if there is one. What a caller has read may end the session."""
         loan = self.loan
         if loan is not None:
-            # A signal handler finds the loan here for as long as the event loop may wait for its lock.
+            # A signal handler finds the loan here for as long as the event loop may wait for its
+            # lock.
             loan.recall()
             self.loan = None
             self._heard_at = self._said_at = self.answered_at = loan.answered_at
@@ -385,7 +453,9 @@ class Session(asyncio.Protocol):
 
     def _may_send(self) -> bool:
         """What the transport does not take yet waits where it can be cancelled."""
-        return self._drain_until is None and not self._is_blocked and self._out_bytes < OUT_BYTES_MAX
+        return (
+            self._drain_until is None and not self._is_blocked and self._out_bytes < OUT_BYTES_MAX
+        )
 
     def _send_requests(self) -> None:
         for request in list(self.work.requests):
@@ -402,10 +472,15 @@ class Session(asyncio.Protocol):
                 request.id = self._send(request.opcode, request.payload, request)
 
     def _send_publishes(self) -> None:
-        """Turns waiting batches into PUBLISH frames, queue after queue, as far as window and transport allow."""
+        """Turns waiting batches into PUBLISH frames, queue after queue, as far as window and
+        transport allow.
+        """
         agreed, queues = self.agreed, self.work.publish_queues
         while queues and self._may_send():
-            has_room = self.publishing < agreed.window_requests and self.publishing_bytes + BATCH_BYTES_MAX < agreed.window_bytes
+            has_room = (
+                self.publishing < agreed.window_requests
+                and self.publishing_bytes + BATCH_BYTES_MAX < agreed.window_bytes
+            )
             if self.publishing and not has_room:
                 return
             queue = queues.pop(0)
@@ -425,7 +500,9 @@ class Session(asyncio.Protocol):
                 continue
             payload = queue.payload([entry.item for entry in batch.entries], batch.atomic)
             if len(payload) + 4 > agreed.max_frame_bytes:
-                resolve_all(self.work, batch.entries, too_large(len(payload), agreed.max_frame_bytes - 4))
+                resolve_all(
+                    self.work, batch.entries, too_large(len(payload), agreed.max_frame_bytes - 4)
+                )
                 continue
             self.publishing += 1
             self.publishing_bytes += batch.size
@@ -448,14 +525,18 @@ class Session(asyncio.Protocol):
         if self._is_done:
             self._finish(Exit("closed"), self._transport.close)
         elif self._drain_until is not None:
-            is_quiet = not self._sent and (self.work.is_closing or not (len(self.leases) or self.work.running.count))
+            is_quiet = not self._sent and (
+                self.work.is_closing or not (len(self.leases) or self.work.running.count)
+            )
             if is_quiet or monotonic() >= self._drain_until:
                 # A broker that leaves is no failure of whoever works on a message.
                 self.leases.give_back(counts=False)
                 for note in self.leases.take_notes():
                     self._say(note)
                 self._flush()
-                self._finish(Exit("goaway", "the broker is going away", self._leader), self._transport.close)
+                self._finish(
+                    Exit("goaway", "the broker is going away", self._leader), self._transport.close
+                )
 
     def _send(self, code: int, payload: bytes, sent: Sent) -> int:
         id = self.next_id()
@@ -510,7 +591,11 @@ class Session(asyncio.Protocol):
             self.wake()
         elif code == opcode.CLUSTER_STATUS_RESPONSE:
             status = decode(ClusterStatusResponse, frame.payload)
-            self._others = [member.client_address for member in status.members if member.id != status.node_id and member.client_address]
+            self._others = [
+                member.client_address
+                for member in status.members
+                if member.id != status.node_id and member.client_address
+            ]
         elif id is not None:
             sent = self._forget(id)
             if sent is None:
@@ -561,11 +646,17 @@ class Session(asyncio.Protocol):
         # Others are about frames that have no answer.
 
     def depose(self, details: Mapping[str, str]) -> None:
-        """The broker does not lead any more: whatever it had been asked may be done or not, and another one is to be asked."""
-        self._finish(Exit("goaway", "the broker does not lead any more", details.get("leader", "")), self._transport.abort)
+        """The broker does not lead any more: whatever it had been asked may be done or not, and
+        another one is to be asked.
+        """
+        self._finish(
+            Exit("goaway", "the broker does not lead any more", details.get("leader", "")),
+            self._transport.abort,
+        )
 
     def _on_call(self, call: Call) -> None:
-        # One that crossed an UNSUBSCRIBE is answered like any other: the broker would not give it to somebody else.
+        # One that crossed an UNSUBSCRIBE is answered like any other: the broker would not give it
+        # to somebody else.
         receiver = self.work.receivers.get(call.subscription) or self._ending.get(call.subscription)
         if receiver is None:
             give_back(self, call)
@@ -585,7 +676,9 @@ class Session(asyncio.Protocol):
             self._parted.set()
 
     async def all_parted(self, limit: float) -> bool:
-        """Waits so many seconds at most until nothing more can come for subscriptions that were ended, and says whether that is so."""
+        """Waits so many seconds at most until nothing more can come for subscriptions that were
+        ended, and says whether that is so.
+        """
         if self._ending and not self.is_over:
             self._parted.clear()
             await within(self._parted, limit)
@@ -682,7 +775,9 @@ class _SentConsume:
         self._receiver.opened(ack)
 
     def refused(self, session: Session, error: QwerqError) -> None:
-        """One that was open tries again what the broker cannot do just now; else it ends with what the broker says."""
+        """One that was open tries again what the broker cannot do just now; else it ends with what
+        the broker says.
+        """
         receiver, receivers = self._receiver, session.work.receivers
         if receivers.get(receiver.number) is not receiver:
             return
@@ -694,7 +789,10 @@ class _SentConsume:
 
     def _again(self, session: Session) -> Callable[[], None]:
         def again() -> None:
-            if not session.is_over and session.work.receivers.get(self._receiver.number) is self._receiver:
+            if (
+                not session.is_over
+                and session.work.receivers.get(self._receiver.number) is self._receiver
+            ):
                 session.open(self._receiver)
 
         return again

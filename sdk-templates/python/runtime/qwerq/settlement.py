@@ -28,7 +28,9 @@ class Outcome:
     reason: str = ""
     """Why, as it would stand in the dead letter."""
     delay: float | None = None
-    """Of a retry or a snooze: seconds until the message comes again; None: the queue's `retry_backoff`."""
+    """Of a retry or a snooze: seconds until the message comes again; None: the queue's
+    `retry_backoff`.
+    """
     stack: str = field(default="", compare=False, repr=False)
     """Where the handler has failed."""
     published: Sequence[Sent] = field(default=(), compare=False, repr=False)
@@ -36,7 +38,9 @@ class Outcome:
     result: bytes | None = field(default=None, compare=False, repr=False)
     """What a handler of `process` has returned; `body` decodes it."""
     progress: Sequence[Progress] = field(default=(), compare=False, repr=False)
-    """The reports that have left the handler. Of `testing.handle` and its like: all that it has made."""
+    """The reports that have left the handler. Of `testing.handle` and its like: all that it has
+    made.
+    """
 
     def body(self, kind: type[M]) -> M:
         """The message that the result is. Raises ValueError if there is none."""
@@ -65,13 +69,28 @@ class Outcome:
         return self.settlement == "rejected"
 
 
-_SETTLEMENTS = {opcode.ACK: "acked", opcode.NACK: "retried", opcode.REJECT: "rejected", opcode.RELEASE: "released"}
+_SETTLEMENTS = {
+    opcode.ACK: "acked",
+    opcode.NACK: "retried",
+    opcode.REJECT: "rejected",
+    opcode.RELEASE: "released",
+}
 
 
-def outcome_of(say: Say, published: Sequence[Sent] = (), progress: Sequence[Progress] = ()) -> Outcome:
+def outcome_of(
+    say: Say, published: Sequence[Sent] = (), progress: Sequence[Progress] = ()
+) -> Outcome:
     """What the client has said."""
     if say.opcode == opcode.ACK and say.reason:
         # Its result could not be sent.
         say = Say(opcode.REJECT, say.reason)
     delay = None if say.delay_ms is None else say.delay_ms / 1000
-    return Outcome("snoozed" if say.snooze else _SETTLEMENTS[say.opcode], say.reason, delay, say.stack, published, say.result, progress)
+    return Outcome(
+        "snoozed" if say.snooze else _SETTLEMENTS[say.opcode],
+        say.reason,
+        delay,
+        say.stack,
+        published,
+        say.result,
+        progress,
+    )

@@ -1,4 +1,5 @@
-"""What the program works on at this moment: handlers that run, and messages that it has taken and not settled.
+"""What the program works on at this moment: handlers that run, and messages that it has taken and
+not settled.
 
 A client that closes waits for it. Knows no connection, so that work goes on when one is lost.
 """

@@ -1,7 +1,8 @@
 """Stopping a program by a signal.
 
-The handlers are Python's own and not those of an event loop. They run even while the event loop is blocked, and they leave alone what the program
-has given to `loop.add_signal_handler`. A forked child gets back the handlers that were there before.
+The handlers are Python's own and not those of an event loop. They run even while the event loop is
+blocked, and they leave alone what the program has given to `loop.add_signal_handler`. A forked
+child gets back the handlers that were there before.
 """
 
 from __future__ import annotations
@@ -21,7 +22,9 @@ from .event_loop import running_loop
 __all__ = ["exit_at_once", "exit_code", "is_in_signal_handler", "stop_on_signals"]
 
 SAME_SIGNAL = 1.0
-"""A SIGTERM so many seconds after the first signal is the same one: timeout(1) and some shells send it twice."""
+"""A SIGTERM so many seconds after the first signal is the same one: timeout(1) and some shells send
+it twice.
+"""
 
 STOPPING = (signal.SIGTERM, signal.SIGINT)
 
@@ -30,7 +33,8 @@ _forking = threading.local()
 
 
 def stop_on_signals(stop: Callable[[], object]) -> Callable[[], None]:
-    """Calls `stop` at the first signal, between any two instructions of the main thread. Another signal ends the program at once.
+    """Calls `stop` at the first signal, between any two instructions of the main thread. Another
+    signal ends the program at once.
 
     What it returns takes the signals back.
     """
@@ -49,8 +53,13 @@ class _Listener:
         self._before = {number: signal.getsignal(number) for number in STOPPING}
         self._waking: list[int] = []
         for number, before in self._before.items():
-            # Any thread may receive a signal. With a handler of its own the event loop wakes up then, so that the main thread runs ours.
-            if self._loop is not None and os.name == "posix" and before in (signal.SIG_DFL, signal.default_int_handler):
+            # Any thread may receive a signal. With a handler of its own the event loop wakes up
+            # then, so that the main thread runs ours.
+            if (
+                self._loop is not None
+                and os.name == "posix"
+                and before in (signal.SIG_DFL, signal.default_int_handler)
+            ):
                 self._loop.add_signal_handler(number, lambda: None)
                 self._waking.append(number)
             signal.signal(number, self)
@@ -80,7 +89,9 @@ def _handler_of(number: int) -> object:
 
 
 def _before_fork() -> None:
-    """Python would drop a signal that reaches the child before it has its own handlers, so signals wait until then."""
+    """Python would drop a signal that reaches the child before it has its own handlers, so signals
+    wait until then.
+    """
     _forking.mask = signal.pthread_sigmask(signal.SIG_BLOCK, STOPPING) if _listeners else None
 
 
@@ -90,7 +101,9 @@ def _after_fork() -> None:
 
 
 def _in_child() -> None:
-    """The event loop of the parent would take the child's signals for its own, and the child would ignore them."""
+    """The event loop of the parent would take the child's signals for its own, and the child would
+    ignore them.
+    """
     for listener in _listeners[::-1]:
         if listener._loop is not None:
             signal.set_wakeup_fd(-1)
@@ -98,7 +111,9 @@ def _in_child() -> None:
     for number in STOPPING:
         if getattr(_handler_of(number), "__module__", None) == "asyncio.unix_events":
             signal.set_wakeup_fd(-1)
-            signal.signal(number, signal.default_int_handler if number == signal.SIGINT else signal.SIG_DFL)
+            signal.signal(
+                number, signal.default_int_handler if number == signal.SIGINT else signal.SIG_DFL
+            )
     _after_fork()
 
 
@@ -107,12 +122,16 @@ if sys.platform != "win32":
 
 
 def is_in_signal_handler() -> bool:
-    """Whether a signal handler is among the callers. Python passes it the frame that it has interrupted, which is the next one on the stack."""
+    """Whether a signal handler is among the callers. Python passes it the frame that it has
+    interrupted, which is the next one on the stack.
+    """
     frame = inspect.currentframe()
     while frame is not None and frame.f_back is not None:
         given = inspect.getargvalues(frame)
         rest: Any = given.locals.get(given.varargs or "")
-        arguments = [given.locals.get(name) for name in given.args] + [*(rest if type(rest) is tuple else ())]
+        arguments = [given.locals.get(name) for name in given.args] + [
+            *(rest if type(rest) is tuple else ())
+        ]
         frame = frame.f_back
         if any(argument is frame for argument in arguments):
             return True

@@ -1,4 +1,6 @@
-"""Where a handler has failed or hangs, as text for its dead letter. The frames of this package are left out."""
+"""Where a handler has failed or hangs, as text for its dead letter. The frames of this package are
+left out.
+"""
 
 from __future__ import annotations
 
@@ -33,11 +35,21 @@ def stack_of_error(error: BaseException) -> str:
     """The frames of an error, then those of the errors within it. Their texts are in the reason."""
     errors = [("", error)]
     for _, outer in errors:
-        within = [("Caused by ", cause_of(outer)), *(("In the group: ", member) for member in members_of(outer))]
+        within = [
+            ("Caused by ", cause_of(outer)),
+            *(("In the group: ", member) for member in members_of(outer)),
+        ]
         for relation, inner in within:
-            if inner is not None and len(errors) < ERRORS_MAX and not any(inner is seen for _, seen in errors):
+            if (
+                inner is not None
+                and len(errors) < ERRORS_MAX
+                and not any(inner is seen for _, seen in errors)
+            ):
                 errors.append((relation, inner))
-    parts = [(relation + type(one).__name__[:SOURCE_MAX], _foreign(walk_tb(one.__traceback__))) for relation, one in errors]
+    parts = [
+        (relation + type(one).__name__[:SOURCE_MAX], _foreign(walk_tb(one.__traceback__)))
+        for relation, one in errors
+    ]
     parts = [(title, places) for title, places in parts if places]
     # The short ones come first, and leave the room that they do not need to the others.
     texts, room = [""] * len(parts), STACK_BYTES_MAX
@@ -70,7 +82,10 @@ def _text(title: str, places: list[Place], room: int) -> str:
     for frame, line in reversed(places):
         code = frame.f_code
         source = linecache.getline(code.co_filename, line or 0).strip()[:SOURCE_MAX]
-        text = limited(f'\n  File "{code.co_filename}", line {line}, in {code.co_name}' + (f"\n    {source}" if source else ""))
+        text = limited(
+            f'\n  File "{code.co_filename}", line {line}, in {code.co_name}'
+            + (f"\n    {source}" if source else "")
+        )
         left -= len(text.encode())
         if left < 0 and shown:
             shown.append(gap)

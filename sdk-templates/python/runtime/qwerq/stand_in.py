@@ -1,4 +1,6 @@
-"""What stands in for a broker in tests: in memory, without a socket. It keeps what is published, and delivers what a test gives it."""
+"""What stands in for a broker in tests: in memory, without a socket. It keeps what is published,
+and delivers what a test gives it.
+"""
 
 from __future__ import annotations
 
@@ -51,12 +53,21 @@ class _Lent:
 
 
 class StandIn:
-    """`async with testing.StandIn() as broker`: `broker.client` is a client of it. So is `worker.client` of a worker that does not run."""
+    """`async with testing.StandIn() as broker`: `broker.client` is a client of it. So is
+    `worker.client` of a worker that does not run.
+    """
 
     client: Client
 
-    def __init__(self, services: Mapping[str, Callable[[bytes], Any]] | None = None, *, hooks: Sequence[Hooks] = ()) -> None:
-        """`services` answer calls: by queue a function from the request's payload to the reply's. `hooks` are the client's."""
+    def __init__(
+        self,
+        services: Mapping[str, Callable[[bytes], Any]] | None = None,
+        *,
+        hooks: Sequence[Hooks] = (),
+    ) -> None:
+        """`services` answer calls: by queue a function from the request's payload to the reply's.
+        `hooks` are the client's.
+        """
         self._hooks = hooks
         self.published: list[Sent] = []
         """What was published, in order."""
@@ -74,19 +85,38 @@ class StandIn:
         link = Link()
         link.transport = self._transport
         link.address = "stand-in"
-        link.agreed = Agreed(FRAME_BYTES_DEFAULT, float("inf"), float("inf"), 3600.0, 7200.0, "stand-in", "", False, True, True, True)
+        link.agreed = Agreed(
+            FRAME_BYTES_DEFAULT,
+            float("inf"),
+            float("inf"),
+            3600.0,
+            7200.0,
+            "stand-in",
+            "",
+            False,
+            True,
+            True,
+            True,
+        )
         self.client._connection.take_over(link)
         self._outer = current_stand_in.get()
         _make_current(self)
         return self
 
-    async def __aexit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
+    async def __aexit__(
+        self,
+        kind: type[BaseException] | None,
+        error: BaseException | None,
+        trace: TracebackType | None,
+    ) -> None:
         _make_current(self._outer)
         await self.client.close()
 
     @property
     def delayed(self) -> list[Sent]:
-        """The delayed messages that were neither replaced nor cancelled, in order. No time passes, so only parts make one due."""
+        """The delayed messages that were neither replaced nor cancelled, in order. No time passes,
+        so only parts make one due.
+        """
         return self._messages.delayed
 
     def refuse(self, queue: str, code: str, message: str) -> None:
@@ -108,25 +138,44 @@ class StandIn:
         priority: int = PRIORITY_DEFAULT,
         delay_key: str = "",
     ) -> Outcome:
-        """Gives a message, or a payload, to whoever consumes the queue, and tells what becomes of it.
+        """Gives a message, or a payload, to whoever consumes the queue, and tells what becomes of
+        it.
 
-        One of `published` comes as it was published, also if it is delayed. Its `status` follows, and a part counts for its set.
+        One of `published` comes as it was published, also if it is delayed. Its `status` follows,
+        and a part counts for its set.
         """
         kept, id = None, os.urandom(16)
         if isinstance(message, Sent):
             kept = self._kept(queue, message.id)
             kept.state, attempt = "in-flight", max(attempt, kept.attempt)
-            headers, lane, priority, delay_key = kept.headers(), message.lane, message.priority, message.delay_key
+            headers, lane, priority, delay_key = (
+                kept.headers(),
+                message.lane,
+                message.priority,
+                message.delay_key,
+            )
             id, message = message.id, message.payload
         check_message(message)
         payload = message if isinstance(message, bytes) else message.SerializeToString()
         lease = os.urandom(24)
         delivered = b"".join(
             (
-                _field(1, lease) + b"\x10" + write(len(self._lent)) + b"\x18" + write(attempt) + b"\x28" + write(3_600_000),
+                _field(1, lease)
+                + b"\x10"
+                + write(len(self._lent))
+                + b"\x18"
+                + write(attempt)
+                + b"\x28"
+                + write(3_600_000),
                 _field(6, id) + b"\x38" + write(int(time() * 1000)),
-                *(_field(9, encode(wire.Header(name, value))) for name, value in (headers or {}).items()),
-                _field(11, lane.encode()) + b"\x60" + write(priority) + _field(13, delay_key.encode()),
+                *(
+                    _field(9, encode(wire.Header(name, value)))
+                    for name, value in (headers or {}).items()
+                ),
+                _field(11, lane.encode())
+                + b"\x60"
+                + write(priority)
+                + _field(13, delay_key.encode()),
                 _field(15, payload),
             )
         )
@@ -142,7 +191,9 @@ class StandIn:
 
     def ack(self, sent: Sent, result: Any = None) -> None:
         """Acts as a handler that returns that result: a message, bytes or None."""
-        payload = result if result is None or isinstance(result, bytes) else result.SerializeToString()
+        payload = (
+            result if result is None or isinstance(result, bytes) else result.SerializeToString()
+        )
         self._kept(sent.queue, sent.id).settle(Outcome("acked", result=payload))
 
     def reject(self, sent: Sent, reason: str) -> None:
@@ -152,7 +203,9 @@ class StandIn:
     def _kept(self, queue: str, id: MessageId) -> Kept:
         kept = self._messages.find(queue, id)
         if kept is None:
-            raise ValueError(f"queue {queue} has no message {id}: it was published elsewhere, replaced or cancelled")
+            raise ValueError(
+                f"queue {queue} has no message {id}: it was published elsewhere, replaced or cancelled"
+            )
         return kept
 
     def _send(self, queue: str) -> None:
@@ -165,11 +218,15 @@ class StandIn:
     def _hear(self, frame: Frame) -> None:
         id = frame.request_id
         if frame.opcode == opcode.PUBLISH:
-            self._transport.say(opcode.PUBLISH_ACK, id, encode(self._publish(decode(wire.Publish, frame.payload))))
+            self._transport.say(
+                opcode.PUBLISH_ACK, id, encode(self._publish(decode(wire.Publish, frame.payload)))
+            )
         elif frame.opcode == opcode.CANCEL_DELAYED:
             cancel = decode(wire.CancelDelayed, frame.payload)
             removed = self._messages.remove(cancel.queue, cancel.delay_key, cancel.id)
-            self._transport.say(opcode.DELAYED_CANCELLED, id, encode(wire.DelayedCancelled(removed)))
+            self._transport.say(
+                opcode.DELAYED_CANCELLED, id, encode(wire.DelayedCancelled(removed))
+            )
         elif frame.opcode == opcode.MESSAGE_STATUS:
             self._status(frame)
         elif frame.opcode == opcode.PROGRESS:
@@ -183,18 +240,32 @@ class StandIn:
             ack = wire.ConsumeAck(consume.subscription, consume.group or "default", True, 3_600_000)
             self._transport.say(opcode.CONSUME_ACK, id, encode(ack))
             self._send(consume.queue)
-        elif frame.opcode in (opcode.ACK, opcode.NACK, opcode.REJECT, opcode.RELEASE, opcode.EXTEND_VISIBILITY):
+        elif frame.opcode in (
+            opcode.ACK,
+            opcode.NACK,
+            opcode.REJECT,
+            opcode.RELEASE,
+            opcode.EXTEND_VISIBILITY,
+        ):
             self._settle(frame)
         elif frame.opcode == opcode.UNSUBSCRIBE:
             number = decode(wire.Unsubscribe, frame.payload).subscription
-            self._subscriptions = {queue: one for queue, one in self._subscriptions.items() if one != number}
-            self._transport.say(opcode.SUBSCRIPTION_ENDED, id, encode(wire.SubscriptionEnded(number)))
+            self._subscriptions = {
+                queue: one for queue, one in self._subscriptions.items() if one != number
+            }
+            self._transport.say(
+                opcode.SUBSCRIPTION_ENDED, id, encode(wire.SubscriptionEnded(number))
+            )
         elif frame.opcode == opcode.CALL:
             task = asyncio.ensure_future(self._call(id, decode(wire.Call, frame.payload)))
             self._tasks.add(task)
             task.add_done_callback(self._tasks.discard)
         elif id is not None:
-            error = wire.Error(1015, "unsupported", f"the stand-in for a broker does not know {opcode.name_of(frame.opcode)}")
+            error = wire.Error(
+                1015,
+                "unsupported",
+                f"the stand-in for a broker does not know {opcode.name_of(frame.opcode)}",
+            )
             self._transport.say(opcode.ERROR, id, encode(error))
 
     def _publish(self, publish: wire.Publish) -> wire.PublishAck:
@@ -230,7 +301,14 @@ class StandIn:
     def _settle(self, frame: Frame) -> None:
         settle = decode(wire.Settle, frame.payload)
         if frame.opcode != opcode.EXTEND_VISIBILITY:
-            say = Say(frame.opcode, settle.reason, settle.delay_ms, snooze=settle.snooze, stack=settle.stack, result=settle.result)
+            say = Say(
+                frame.opcode,
+                settle.reason,
+                settle.delay_ms,
+                snooze=settle.snooze,
+                stack=settle.stack,
+                result=settle.result,
+            )
             for lease in settle.lease_ids:
                 lent = self._lent.get(lease)
                 if lent is not None and not lent.outcome.done():
@@ -238,8 +316,14 @@ class StandIn:
                     if lent.kept is not None:
                         lent.kept.settle(lent.outcome.result())
         if settle.confirm:
-            answer = opcode.EXTEND_VISIBILITY_ACK if frame.opcode == opcode.EXTEND_VISIBILITY else opcode.SETTLED
-            self._transport.say(answer, frame.request_id, encode(wire.Settled(len(settle.lease_ids))))
+            answer = (
+                opcode.EXTEND_VISIBILITY_ACK
+                if frame.opcode == opcode.EXTEND_VISIBILITY
+                else opcode.SETTLED
+            )
+            self._transport.say(
+                answer, frame.request_id, encode(wire.Settled(len(settle.lease_ids)))
+            )
 
     async def _call(self, id: int | None, call: wire.Call) -> None:
         service = self._services.get(call.queue)

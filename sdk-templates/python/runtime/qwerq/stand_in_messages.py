@@ -1,4 +1,6 @@
-"""What the stand-in for a broker knows about published messages: duplicates, delays, parts, and where each one stands. Knows no frames."""
+"""What the stand-in for a broker knows about published messages: duplicates, delays, parts, and
+where each one stands. Knows no frames.
+"""
 
 from __future__ import annotations
 
@@ -69,11 +71,20 @@ class Kept:
         if self.sent.parts is None:
             return dict(self.sent.headers)
         count, acknowledged = self.sent.parts.count, sum(self.ends.values())
-        return {**self.sent.headers, **PartCounts(count, acknowledged, len(self.ends) - acknowledged, count - len(self.ends)).headers()}
+        return {
+            **self.sent.headers,
+            **PartCounts(
+                count, acknowledged, len(self.ends) - acknowledged, count - len(self.ends)
+            ).headers(),
+        }
 
     def is_unmet(self) -> bool:
         """Whether it requires all of its parts to succeed, and one has failed."""
-        return self.sent.parts is not None and self.sent.parts.require_success and not all(self.ends.values())
+        return (
+            self.sent.parts is not None
+            and self.sent.parts.require_success
+            and not all(self.ends.values())
+        )
 
     def settle(self, outcome: Outcome) -> None:
         """An attempt has ended."""
@@ -81,7 +92,12 @@ class Kept:
         self.state = _STATES[outcome.settlement]
         self.attempt += outcome.retried
         waiting, part = self.waiting, self.sent.part
-        if (outcome.acked or outcome.rejected) and part is not None and waiting is not None and waiting.state == "delayed":
+        if (
+            (outcome.acked or outcome.rejected)
+            and part is not None
+            and waiting is not None
+            and waiting.state == "delayed"
+        ):
             waiting.ends[part.index] = outcome.acked or waiting.ends.get(part.index, False)
             if waiting.sent.parts is not None and len(waiting.ends) == waiting.sent.parts.count:
                 waiting.state = "waiting"
@@ -89,7 +105,13 @@ class Kept:
                     waiting.settle(Outcome("rejected", reason="not all parts succeeded"))
 
 
-_STATES = {"acked": "finished", "retried": "retrying", "snoozed": "snoozed", "rejected": "dead-letter", "released": "waiting"}
+_STATES = {
+    "acked": "finished",
+    "retried": "retrying",
+    "snoozed": "snoozed",
+    "rejected": "dead-letter",
+    "released": "waiting",
+}
 
 
 class Messages:
@@ -113,26 +135,43 @@ class Messages:
         return None if kept is None or kept.state == "unknown" else kept
 
     def add(self, queue: str, item: wire.PublishItem) -> tuple[wire.PublishResult, Sent | None]:
-        """What the publisher is told, and the message unless it is a duplicate. Raises RefusedError for options that no broker takes together."""
+        """What the publisher is told, and the message unless it is a duplicate. Raises RefusedError
+        for options that no broker takes together.
+        """
         sent = _sent(queue, item)
         is_delayed = bool(sent.delay) or (item.deliver_at_ms or 0) > time() * 1000
         if sent.max_delay is not None and (not sent.delay_key or sent.parts is not None):
             raise invalid("a longest delay needs a delay key, and cannot go with parts")
         if sent.unique_key and (is_delayed or sent.delay_key or sent.part is not None):
             raise invalid("a unique key cannot go with a delay, a delay key or parts")
-        if sent.parts is not None and (not sent.delay_key or (item.delay_ms is None and item.deliver_at_ms is None)):
+        if sent.parts is not None and (
+            not sent.delay_key or (item.delay_ms is None and item.deliver_at_ms is None)
+        ):
             raise invalid("a message that waits for parts needs a delay key and a deadline")
         if (first := self._first_of(sent)) is not None:
             return wire.PublishResult(first.sent.id, first.seq, duplicate=True), None
-        kept = Kept(sent, len(self._all), "delayed" if is_delayed and (sent.parts is None or sent.parts.count) else "waiting")
+        kept = Kept(
+            sent,
+            len(self._all),
+            "delayed" if is_delayed and (sent.parts is None or sent.parts.count) else "waiting",
+        )
         kept.waiting = None if sent.part is None else self._waiting_for(queue, sent.part)
         replaced = self.remove(queue, sent.delay_key, b"")
         self._all.append(kept)
-        self._by_id[queue, sent.id] = self._by_delay_key[queue, sent.delay_key] = self._by_unique_key[queue, sent.unique_key] = kept
-        return wire.PublishResult(sent.id, kept.seq, replaced=replaced, late=sent.part is not None and kept.waiting is None), sent
+        self._by_id[queue, sent.id] = self._by_delay_key[
+            queue, sent.delay_key
+        ] = self._by_unique_key[queue, sent.unique_key] = kept
+        return wire.PublishResult(
+            sent.id,
+            kept.seq,
+            replaced=replaced,
+            late=sent.part is not None and kept.waiting is None,
+        ), sent
 
     def remove(self, queue: str, delay_key: str, id: bytes) -> bool:
-        """Takes out the delayed message of the queue that has this delay key or this id, and says whether there was one."""
+        """Takes out the delayed message of the queue that has this delay key or this id, and says
+        whether there was one.
+        """
         kept = self._holder(queue, delay_key) or self.find(queue, id)
         if kept is None or kept.state != "delayed":
             return False
@@ -141,10 +180,16 @@ class Messages:
 
     def status(self, question: wire.MessageStatus) -> wire.MessageStatusResponse:
         """Every queue keeps its records. Raises RefusedError where a broker answers with one."""
-        kept, id, group = self.find(question.queue, question.id), MessageId(question.id), question.group or "default"
+        kept, id, group = (
+            self.find(question.queue, question.id),
+            MessageId(question.id),
+            question.group or "default",
+        )
         if kept is None:
             if question.waits:
-                raise RefusedError("message-not-found", f"queue {question.queue} has no message {id}")
+                raise RefusedError(
+                    "message-not-found", f"queue {question.queue} has no message {id}"
+                )
             return wire.MessageStatusResponse("unknown", group=group)
         answer = wire.MessageStatusResponse(kept.state, group=group, attempt=kept.attempt)
         if kept.progress is not None:
@@ -154,10 +199,23 @@ class Messages:
         if kept.state == "finished":
             answer.outcome = "acknowledged"
         elif kept.state == "dead-letter":
-            answer.outcome, answer.reason = "dead-lettered", "parts-failed" if kept.is_unmet() else "rejected"
+            answer.outcome, answer.reason = (
+                "dead-lettered",
+                "parts-failed" if kept.is_unmet() else "rejected",
+            )
             if question.waits:
-                details = {"outcome": answer.outcome, "reason": answer.reason, "error": answer.error, "group": group, "attempt": str(kept.attempt)}
-                raise RefusedError("message-failed", f"message {id} is a dead letter: {answer.error}", details=details)
+                details = {
+                    "outcome": answer.outcome,
+                    "reason": answer.reason,
+                    "error": answer.error,
+                    "group": group,
+                    "attempt": str(kept.attempt),
+                }
+                raise RefusedError(
+                    "message-failed",
+                    f"message {id} is a dead letter: {answer.error}",
+                    details=details,
+                )
         return answer
 
     def _holder(self, queue: str, delay_key: str) -> Kept | None:
@@ -168,9 +226,15 @@ class Messages:
         """The message of which this one is a duplicate."""
         if sent.unique_key:
             kept = self._by_unique_key.get((sent.queue, sent.unique_key))
-            return kept if kept is not None and kept.state == "waiting" and kept.attempt == 1 else None
+            return (
+                kept if kept is not None and kept.state == "waiting" and kept.attempt == 1 else None
+            )
         holder = self._holder(sent.queue, sent.delay_key)
-        return holder if holder is not None and sent.parts is not None and holder.sent.parts == sent.parts else None
+        return (
+            holder
+            if holder is not None and sent.parts is not None and holder.sent.parts == sent.parts
+            else None
+        )
 
     def _waiting_for(self, queue: str, part: Part) -> Kept | None:
         """None: the message waits no longer."""
@@ -178,9 +242,14 @@ class Messages:
         if part.id is not None and (holder is None or holder.sent.id != part.id):
             return None
         if holder is None or holder.sent.parts is None:
-            raise RefusedError("message-not-found", f"no message with the delay key {part.delay_key} waits for parts")
+            raise RefusedError(
+                "message-not-found",
+                f"no message with the delay key {part.delay_key} waits for parts",
+            )
         if part.index >= holder.sent.parts.count:
-            raise invalid(f"the index of the part is {part.index}, and the set has {holder.sent.parts.count}")
+            raise invalid(
+                f"the index of the part is {part.index}, and the set has {holder.sent.parts.count}"
+            )
         return holder
 
 
@@ -199,6 +268,8 @@ def _sent(queue: str, item: wire.PublishItem) -> Sent:
         None if item.max_delay_ms is None else item.max_delay_ms / 1000,
         item.unique_key,
         None if parts is None else Parts(parts.count, parts.group, parts.require_success),
-        None if part is None else Part(part.delay_key, part.index, part.queue, MessageId(part.id) if part.id else None),
+        None
+        if part is None
+        else Part(part.delay_key, part.index, part.queue, MessageId(part.id) if part.id else None),
         MessageId(item.id or os.urandom(16)),
     )

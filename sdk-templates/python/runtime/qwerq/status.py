@@ -1,4 +1,6 @@
-"""Where a message stands, and waiting for its end. The client asks again and again, so the broker keeps nothing for those who wait."""
+"""Where a message stands, and waiting for its end. The client asks again and again, so the broker
+keeps nothing for those who wait.
+"""
 
 from __future__ import annotations
 
@@ -28,12 +30,18 @@ LAST_ANSWER = 0.25
 
 @dataclass(frozen=True)
 class Status(Generic[R_co]):
-    """Where a message stands in one group. A broker that is newer than this client may send other words."""
+    """Where a message stands in one group. A broker that is newer than this client may send other
+    words.
+    """
 
     state: str
-    """`delayed`, `waiting`, `in-flight`, `retrying`, `snoozed`, `dead-letter`, `finished`, in a stream `stored`, or `unknown`."""
+    """`delayed`, `waiting`, `in-flight`, `retrying`, `snoozed`, `dead-letter`, `finished`, in a
+    stream `stored`, or `unknown`.
+    """
     outcome: str
-    """`acknowledged`, `dead-lettered`, `dropped` or `expired`; empty: it has not ended, or no record says how."""
+    """`acknowledged`, `dead-lettered`, `dropped` or `expired`; empty: it has not ended, or no
+    record says how.
+    """
     group: str
     """The group that this is about; empty: the queue has none."""
     attempt: int
@@ -49,7 +57,9 @@ class Status(Generic[R_co]):
     withheld: bool
     """The token has neither `call` nor `look`, so `result`, `error` and `reason` are left out."""
     note: str
-    """A sentence for people. For `unknown` it says how far back the records reach, or how to switch them on."""
+    """A sentence for people. For `unknown` it says how far back the records reach, or how to switch
+    them on.
+    """
 
 
 def status_of(answer: MessageStatusResponse, decode: Callable[[bytes], R]) -> Status[R]:
@@ -57,12 +67,28 @@ def status_of(answer: MessageStatusResponse, decode: Callable[[bytes], R]) -> St
     progress = None if answer.percent is None else Progress(answer.percent, answer.progress_text)
     result = None if answer.result is None else decode(answer.result)
     return Status(
-        answer.state, answer.outcome, answer.group, answer.attempt, progress, result, answer.error, answer.reason, answer.withheld, answer.note
+        answer.state,
+        answer.outcome,
+        answer.group,
+        answer.attempt,
+        progress,
+        result,
+        answer.error,
+        answer.reason,
+        answer.withheld,
+        answer.note,
     )
 
 
-async def finished(id: MessageId, timeout: float, ask: Callable[[], Awaitable[Status[R]]], published: Callable[[], Awaitable[None]]) -> R | None:
-    """Asks until the message is finished. The broker answers with an error when that cannot come. `published` waits until it has arrived."""
+async def finished(
+    id: MessageId,
+    timeout: float,
+    ask: Callable[[], Awaitable[Status[R]]],
+    published: Callable[[], Awaitable[None]],
+) -> R | None:
+    """Asks until the message is finished. The broker answers with an error when that cannot come.
+    `published` waits until it has arrived.
+    """
     deadline = monotonic() + timeout
 
     async def poll() -> Status[R] | None:
@@ -82,7 +108,9 @@ async def finished(id: MessageId, timeout: float, ask: Callable[[], Awaitable[St
 
     status = await _within(poll(), timeout + LAST_ANSWER)
     if status is None:
-        raise UnavailableError("timeout", f"message {id} has not finished within {timeout:g} s; it may still do so")
+        raise UnavailableError(
+            "timeout", f"message {id} has not finished within {timeout:g} s; it may still do so"
+        )
     return status.result
 
 

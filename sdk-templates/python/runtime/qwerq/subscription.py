@@ -1,4 +1,6 @@
-"""Consuming a queue: options, and the subscription that yields messages. It survives reconnects; its leases do not."""
+"""Consuming a queue: options, and the subscription that yields messages. It survives reconnects;
+its leases do not.
+"""
 
 from __future__ import annotations
 
@@ -29,7 +31,16 @@ if TYPE_CHECKING:
     from .connection import Connection
     from .session import Session
 
-__all__ = ["TURN", "ConsumeOptions", "Offset", "Opened", "StartAt", "Subscription", "checked", "wire_start_at"]
+__all__ = [
+    "TURN",
+    "ConsumeOptions",
+    "Offset",
+    "Opened",
+    "StartAt",
+    "Subscription",
+    "checked",
+    "wire_start_at",
+]
 
 T = TypeVar("T")
 
@@ -40,10 +51,13 @@ PREFETCH_MAX = 65_536
 """The most that the broker grants."""
 
 TURN = 0.001
-"""After so many seconds the event loop gets a turn before the next message: acks and renewals leave, and further messages arrive."""
+"""After so many seconds the event loop gets a turn before the next message: acks and renewals
+leave, and further messages arrive.
+"""
 
 CAREFUL_COUNT = 32
-"""For so many messages after the start and after a redelivery, each ack is written before the next message is taken.
+"""For so many messages after the start and after a redelivery, each ack is written before the next
+message is taken.
 
 One of them may crash the program, and then those before it must not come again.
 """
@@ -57,20 +71,25 @@ class Offset:
 
 
 StartAt = Literal["beginning", "end"] | Offset | datetime
-"""Where a new group, or a reader without one, begins: at the oldest message, at the next one, at an offset, or at a time."""
+"""Where a new group, or a reader without one, begins: at the oldest message, at the next one, at an
+offset, or at a time.
+"""
 
 
 class ConsumeOptions(TypedDict, total=False):
     """How to consume."""
 
     group: str | None
-    """The consumer group. None: `default` on a queue; no group, a reader of its own, on a stream."""
+    """The consumer group. None: `default` on a queue; no group, a reader of its own, on a stream.
+    """
     prefetch: int | None
     """Unsettled messages at most. Default: 32, or twice `concurrency` if that is more."""
     prefetch_bytes: int | None
     """Unsettled payload bytes at most. Default: 16 MiB."""
     concurrency: int | None
-    """Messages worked on at once; only the oldest so many count an attempt when the connection is lost. Default: 1."""
+    """Messages worked on at once; only the oldest so many count an attempt when the connection is
+    lost. Default: 1.
+    """
     visibility_timeout: Duration | None
     """How long a lease lasts between renewals. Default: as the queue says."""
     start_at: StartAt | None
@@ -78,9 +97,11 @@ class ConsumeOptions(TypedDict, total=False):
     tail: bool
     """Follow what is published from now on, without a group and without leases."""
     reads: Sequence[str] | None
-    """The fields that the program reads, by paths such as `total_cents` or `lines.article`, each with all that is below it.
+    """The fields that the program reads, by paths such as `total_cents` or `lines.article`, each
+    with all that is below it.
 
-    Typed messages have no others. The broker tells who reads what a new version of the contract changes. Default: everything.
+    Typed messages have no others. The broker tells who reads what a new version of the contract
+    changes. Default: everything.
     """
 
 
@@ -90,7 +111,9 @@ _KNOWN = frozenset(ConsumeOptions.__annotations__)
 def checked(options: ConsumeOptions) -> ConsumeOptions:
     """Refuses what is no option."""
     if not options.keys() <= _KNOWN:
-        raise TypeError(f"no such option of a consumer: {', '.join(sorted(options.keys() - _KNOWN))}")
+        raise TypeError(
+            f"no such option of a consumer: {', '.join(sorted(options.keys() - _KNOWN))}"
+        )
     for name in ("prefetch", "prefetch_bytes", "concurrency"):
         value = options.get(name)
         if value is not None and (not isinstance(value, int) or value < (name == "concurrency")):
@@ -126,8 +149,8 @@ class Opened:
 class Subscription(Generic[T]):
     """An open subscription: `async for message in subscription`.
 
-    It is opened again after every reconnect; messages of the lost connection that nobody has taken yet vanish from it, since their leases have
-    ended. Leaving the loop ends it as `drain` does.
+    It is opened again after every reconnect; messages of the lost connection that nobody has taken
+    yet vanish from it, since their leases have ended. Leaving the loop ends it as `drain` does.
     """
 
     def __init__(
@@ -141,7 +164,9 @@ class Subscription(Generic[T]):
         adaptive: bool = False,
         needs_0_1_1: str = "",
     ) -> None:
-        """For `Client.consume`. With `adaptive` the broker may hold back messages that no handler is ready for."""
+        """For `Client.consume`. With `adaptive` the broker may hold back messages that no handler
+        is ready for.
+        """
         self.number = number
         self.was_open = False
         self.needs_0_1_1 = needs_0_1_1
@@ -154,7 +179,11 @@ class Subscription(Generic[T]):
         self._options = checked(options)
         self._concurrency = min(options.get("concurrency") or 0, PREFETCH_MAX)
         prefetch, size = options.get("prefetch"), options.get("prefetch_bytes")
-        self._prefetch = min(max(PREFETCH_DEFAULT, 2 * self._concurrency), PREFETCH_MAX) if prefetch is None else prefetch
+        self._prefetch = (
+            min(max(PREFETCH_DEFAULT, 2 * self._concurrency), PREFETCH_MAX)
+            if prefetch is None
+            else prefetch
+        )
         self._prefetch_bytes = PREFETCH_BYTES_DEFAULT if size is None else size
         self._start_at = wire_start_at(options.get("start_at"))
         self._items: deque[Message[T]] = deque()
@@ -173,7 +202,9 @@ class Subscription(Generic[T]):
         self._has_turned = False
         self._careful = CAREFUL_COUNT
         self._is_halted = False
-        closed = connection.closed or (ClosedError() if connection.work.running.is_stopping else None)
+        closed = connection.closed or (
+            ClosedError() if connection.work.running.is_stopping else None
+        )
         if closed is not None:
             self._end(closed)
         else:
@@ -202,10 +233,13 @@ class Subscription(Generic[T]):
         return self._is_over and self._error is None and not self._items
 
     async def next(self) -> Message[T] | None:
-        """The next message; None when the subscription has ended. Raises once what ended it, if that was an error."""
+        """The next message; None when the subscription has ended. Raises once what ended it, if
+        that was an error.
+        """
         if self._items and monotonic() >= self._turn_due:
             if not self._has_turned:
-                # The event loop puts what its sockets and timers have behind this task, so that runs during the second pause.
+                # The event loop puts what its sockets and timers have behind this task, so that
+                # runs during the second pause.
                 await asyncio.sleep(0)
                 await asyncio.sleep(0)
             self._begin_turn()
@@ -297,14 +331,18 @@ class Subscription(Generic[T]):
 
     @watched
     async def drain(self) -> None:
-        """Ends the subscription. Messages that were handed out keep their leases until they are settled; the others go back uncounted."""
+        """Ends the subscription. Messages that were handed out keep their leases until they are
+        settled; the others go back uncounted.
+        """
         left = self.leave()
         if left is not None:
             await left
 
     @watched
     async def close(self) -> None:
-        """Ends the subscription and all its leases: a message that was handed out and not settled costs an attempt."""
+        """Ends the subscription and all its leases: a message that was handed out and not settled
+        costs an attempt.
+        """
         left = self.leave()
         session = self._connection.session
         if session is not None:
@@ -316,7 +354,12 @@ class Subscription(Generic[T]):
         await self.ready()
         return self
 
-    async def __aexit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
+    async def __aexit__(
+        self,
+        kind: type[BaseException] | None,
+        error: BaseException | None,
+        trace: TracebackType | None,
+    ) -> None:
         await self.drain()
 
     def set_prefetch(self, messages: int, size: int = PREFETCH_BYTES_DEFAULT) -> None:
@@ -341,13 +384,17 @@ class Subscription(Generic[T]):
     def _grant_more(self, *, about_to_wait: bool = False) -> None:
         """A reader without leases settles nothing, so CREDIT says that there is room again.
 
-        That is when half of the last one is used, or, when the reader is about to wait, any of it, since the broker may be holding back a message
-        that did not fit.
+        That is when half of the last one is used, or, when the reader is about to wait, any of it,
+        since the broker may be holding back a message that did not fit.
         """
         if not self._is_leaseless or self._taken == 0 or self._prefetch == 0:
             return
         is_half = 2 * self._taken >= self._prefetch or 2 * self._taken_bytes >= self._prefetch_bytes
-        if (is_half or about_to_wait) and self._connection.session is not None and not self._is_over:
+        if (
+            (is_half or about_to_wait)
+            and self._connection.session is not None
+            and not self._is_over
+        ):
             self._connection.session.credit(self.number, self._prefetch, self._prefetch_bytes)
             self._taken = self._taken_bytes = 0
 
@@ -387,7 +434,9 @@ class Subscription(Generic[T]):
         if self._prefetch == 0 and self._connection.session is not None:
             self._connection.session.credit(self.number, 0, self._prefetch_bytes)
         if not self._ready.done():
-            self._ready.set_result(Opened(ack.group, ack.group_existed, ack.visibility_timeout_ms / 1000))
+            self._ready.set_result(
+                Opened(ack.group, ack.group_existed, ack.visibility_timeout_ms / 1000)
+            )
 
     def delivered(self, session: Session, data: bytes, deliver: Deliver) -> None:
         """See `request.Receiver`."""
@@ -400,7 +449,12 @@ class Subscription(Generic[T]):
         if arrived and arrived[0]._lease_id:
             for length_ms, alike in groupby(arrived, attrgetter("_lease_ms")):
                 part = list(alike)
-                leases = session.leases.hold([one._lease_id for one in part], self.number, length_ms / 1000, reports_begun=deliver.report_begun)
+                leases = session.leases.hold(
+                    [one._lease_id for one in part],
+                    self.number,
+                    length_ms / 1000,
+                    reports_begun=deliver.report_begun,
+                )
                 for message, lease in zip(part, leases):
                     message._lease = lease
             self._line_up(arrived)

@@ -1,14 +1,24 @@
-"""The client for programs without an event loop: scripts, Django, notebooks. Each call waits for its result.
+"""The client for programs without an event loop: scripts, Django, notebooks. Each call waits for
+its result.
 
-It is the other client in a thread of its own, so all that is said there holds here. Any number of threads may share one. Only a lone
-caller that publishes stays in its own thread; see `loan`.
+It is the other client in a thread of its own, so all that is said there holds here. Any number of
+threads may share one. Only a lone caller that publishes stays in its own thread; see `loan`.
 """
 
 from __future__ import annotations
 
 import os
 import weakref
-from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterable, Iterator, Mapping, Sequence
+from collections.abc import (
+    AsyncIterator,
+    Awaitable,
+    Callable,
+    Coroutine,
+    Iterable,
+    Iterator,
+    Mapping,
+    Sequence,
+)
 from functools import wraps
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Concatenate, Generic, ParamSpec, TypeVar, cast, overload
@@ -47,21 +57,31 @@ Q = TypeVar("Q", bound="SyncQueues")
 
 
 class SyncClient:
-    """A connection to a broker: `with SyncClient("localhost:9876") as client`. The options are those of `qwerq.connect`."""
+    """A connection to a broker: `with SyncClient("localhost:9876") as client`. The options are
+    those of `qwerq.connect`.
+    """
 
-    def __init__(self, address: str | Iterable[str] | Client = "localhost:9876", **options: Unpack[ConnectOptions]) -> None:
+    def __init__(
+        self,
+        address: str | Iterable[str] | Client = "localhost:9876",
+        **options: Unpack[ConnectOptions],
+    ) -> None:
         """Connects. Raises what `qwerq.connect` raises.
 
-        With a client instead of an address, such as `worker.client` in a plain handler, it uses that connection and leaves it open.
+        With a client instead of an address, such as `worker.client` in a plain handler, it uses
+        that connection and leaves it open.
         """
         self._address = address if isinstance(address, (str, Client)) else list(address)
         self._options = options
-        # By process id. After a fork the thread and the connection are the parent's, and the child must neither use nor free them.
+        # By process id. After a fork the thread and the connection are the parent's, and the child
+        # must neither use nor free them.
         self._backgrounds: dict[int, Background] = {}
         self._is_closed = False
         if isinstance(address, Client):
             if options:
-                raise TypeError(f"a client that is given has its options already; leave out {', '.join(sorted(options))}")
+                raise TypeError(
+                    f"a client that is given has its options already; leave out {', '.join(sorted(options))}"
+                )
             self._backgrounds[address._process] = Borrowed(address)
             return
         try:
@@ -72,14 +92,18 @@ class SyncClient:
         weakref.finalize(self, _drop, self._backgrounds).atexit = False
 
     def _background(self) -> Background:
-        """That of this process. Threads that come together after a fork each start one, and all keep the first."""
+        """That of this process. Threads that come together after a fork each start one, and all
+        keep the first.
+        """
         process = os.getpid()
         background = self._backgrounds.get(process)
         if background is None:
             if self._is_closed:
                 raise ClosedError()
             if isinstance(self._address, Client):
-                raise RuntimeError("the client belongs to the parent process; connect by an address after a fork")
+                raise RuntimeError(
+                    "the client belongs to the parent process; connect by an address after a fork"
+                )
             started = Background(self._address, self._options)
             background = self._backgrounds.setdefault(process, started)
             if background is not started:
@@ -112,7 +136,11 @@ class SyncClient:
     def queue(self, queue: str | Contract[Any]) -> SyncQueue[Any]:
         """See `Client.queue`."""
         has_results = issubclass(type(queue), (str, ResultContract))
-        return cast("SyncQueue[Any]", SyncResultQueue(self, queue)) if has_results else SyncQueue(self, queue)
+        return (
+            cast("SyncQueue[Any]", SyncResultQueue(self, queue))
+            if has_results
+            else SyncQueue(self, queue)
+        )
 
     @overload
     def service(self, queue: str) -> SyncService[bytes, bytes]: ...
@@ -136,8 +164,8 @@ class SyncClient:
     def close(self) -> None:
         """See `Client.close`.
 
-        A signal handler has interrupted the code that would settle a message. There this does not wait while one is unsettled; the end of the
-        `with` block or of the program does.
+        A signal handler has interrupted the code that would settle a message. There this does not
+        wait while one is unsettled; the end of the `with` block or of the program does.
         """
         background = self._begin_close()
         if background is not None and not (background.is_busy and is_in_signal_handler()):
@@ -146,7 +174,12 @@ class SyncClient:
     def __enter__(self) -> SyncClient:
         return self
 
-    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
+    def __exit__(
+        self,
+        kind: type[BaseException] | None,
+        error: BaseException | None,
+        trace: TracebackType | None,
+    ) -> None:
         self.close()
 
 
@@ -161,7 +194,9 @@ def _drop(backgrounds: dict[int, Background]) -> None:
         background.drop()
 
 
-def _blocking(method: Callable[Concatenate[Admin, P], Coroutine[Any, Any, T]]) -> Callable[Concatenate[SyncAdmin, P], T]:
+def _blocking(
+    method: Callable[Concatenate[Admin, P], Coroutine[Any, Any, T]],
+) -> Callable[Concatenate[SyncAdmin, P], T]:
     @wraps(method)
     def call(self: SyncAdmin, /, *arguments: P.args, **named: P.kwargs) -> T:
         return self._client.run(lambda client: method(client.admin, *arguments, **named))
@@ -197,24 +232,44 @@ class SyncQueue(Generic[T]):
     def _on(self, client: Client) -> Queue[T]:
         return Queue(client, self._queue)
 
-    def publish(self, message: T, *, timeout: Duration | None = None, **options: Unpack[PublishOptions]) -> Published:
+    def publish(
+        self, message: T, *, timeout: Duration | None = None, **options: Unpack[PublishOptions]
+    ) -> Published:
         """Publishes one message and returns when it is durable."""
         return self._client._background().publish(self._on, message, timeout, options)
 
-    def publish_all(self, messages: Iterable[BatchItem[T]], *, timeout: Duration | None = None, **options: Unpack[PublishOptions]) -> list[Published]:
+    def publish_all(
+        self,
+        messages: Iterable[BatchItem[T]],
+        *,
+        timeout: Duration | None = None,
+        **options: Unpack[PublishOptions],
+    ) -> list[Published]:
         """Publishes many and returns when all are durable. Raises BatchError when some are refused."""
         # What makes the messages may block, so it runs here.
         messages = list(messages)
-        return self._client._background().run(lambda client: self._on(client).publish_all(messages, timeout=timeout, **options), timeout)
+        return self._client._background().run(
+            lambda client: self._on(client).publish_all(messages, timeout=timeout, **options),
+            timeout,
+        )
 
     def publish_batch(
-        self, messages: Iterable[BatchItem[T]], *, timeout: Duration | None = None, **options: Unpack[PublishOptions]
+        self,
+        messages: Iterable[BatchItem[T]],
+        *,
+        timeout: Duration | None = None,
+        **options: Unpack[PublishOptions],
     ) -> list[Published | QwerqError]:
         """Publishes many and gives one result for each."""
         messages = list(messages)
-        return self._client._background().run(lambda client: self._on(client).publish_batch(messages, timeout=timeout, **options), timeout)
+        return self._client._background().run(
+            lambda client: self._on(client).publish_batch(messages, timeout=timeout, **options),
+            timeout,
+        )
 
-    def publish_atomic(self, messages: Iterable[BatchItem[T]], **options: Unpack[PublishOptions]) -> list[Published]:
+    def publish_atomic(
+        self, messages: Iterable[BatchItem[T]], **options: Unpack[PublishOptions]
+    ) -> list[Published]:
         """Publishes all or none."""
         messages = list(messages)
         return self._client.run(lambda client: self._on(client).publish_atomic(messages, **options))
@@ -231,11 +286,20 @@ class SyncQueue(Generic[T]):
         timeout: Duration | None = None,
         **options: Unpack[PublishOptions],
     ) -> PublishedParts:
-        """Publishes `messages` as parts, and to `queue` a message that follows when all of them have ended, or else at the deadline."""
+        """Publishes `messages` as parts, and to `queue` a message that follows when all of them
+        have ended, or else at the deadline.
+        """
         messages = list(messages)
         return self._client._background().run(
             lambda client: self._on(client).publish_parts(
-                messages, queue._on(client), message, deadline=deadline, group=group, require_success=require_success, timeout=timeout, **options
+                messages,
+                queue._on(client),
+                message,
+                deadline=deadline,
+                group=group,
+                require_success=require_success,
+                timeout=timeout,
+                **options,
             ),
             timeout,
         )
@@ -244,9 +308,13 @@ class SyncQueue(Generic[T]):
         """Where the newest message with that id stands."""
         return self._client.run(lambda client: self._on(client).status(id, group=group))
 
-    def wait(self, id: MessageId | UUID | str, timeout: Duration, *, group: str | None = None) -> object:
+    def wait(
+        self, id: MessageId | UUID | str, timeout: Duration, *, group: str | None = None
+    ) -> object:
         """Waits until the message is acknowledged, and returns its result if it has one."""
-        return self._client._background().run(lambda client: self._on(client).wait(id, timeout, group=group), timeout)
+        return self._client._background().run(
+            lambda client: self._on(client).wait(id, timeout, group=group), timeout
+        )
 
     def cancel(self, delay_key: str) -> bool:
         """Removes the delayed message with that delay key, and says whether there was one."""
@@ -257,7 +325,8 @@ class SyncQueue(Generic[T]):
         return self._client.run(lambda client: self._on(client).cancel_by_id(id))
 
     def consume(self, **options: Unpack[ConsumeOptions]) -> Iterator[Message[T]]:
-        """Yields messages until the client is closed. Settle each: `ack()`, `nack()`, `reject()` or `release()`.
+        """Yields messages until the client is closed. Settle each: `ack()`, `nack()`, `reject()` or
+        `release()`.
 
         `ack_confirmed()`, `reject_confirmed()` and `extend()` return when the broker has answered.
         """
@@ -265,7 +334,8 @@ class SyncQueue(Generic[T]):
         async def begin(client: Client) -> AsyncIterator[Message[T]]:
             return aiter_of(self._on(client).consume(**options))
 
-        # One reference, which is given up in the client's own thread, as everything that the loop refers to.
+        # One reference, which is given up in the client's own thread, as everything that the loop
+        # refers to.
         background = self._client._background()
         loop = [background.run(begin)]
         try:
@@ -291,7 +361,12 @@ class SyncQueue(Generic[T]):
         """Pulls up to `limit` messages, waiting so long for the first one."""
         return self._client.run(
             lambda client: self._on(client).fetch(
-                limit, wait=wait, group=group, visibility_timeout=visibility_timeout, start_at=start_at, reads=reads
+                limit,
+                wait=wait,
+                group=group,
+                visibility_timeout=visibility_timeout,
+                start_at=start_at,
+                reads=reads,
             )
         )
 
@@ -317,14 +392,30 @@ class SyncResultQueue(SyncQueue[T], Generic[T, O]):
             """Where the newest message with that id stands."""
             ...
 
-        def wait(self, id: MessageId | UUID | str, timeout: Duration, *, group: str | None = None) -> O | None:
+        def wait(
+            self, id: MessageId | UUID | str, timeout: Duration, *, group: str | None = None
+        ) -> O | None:
             """Waits until the message is acknowledged, and returns its result if it has one."""
             ...
 
-    def process(self, handler: Callable[[Message[T]], O | None], *, timeout: Duration | None = None, **options: Unpack[ConsumeOptions]) -> None:
-        """Gives each message to the function, in other threads, until the client is closed. What the function returns is the message's result."""
+    def process(
+        self,
+        handler: Callable[[Message[T]], O | None],
+        *,
+        timeout: Duration | None = None,
+        **options: Unpack[ConsumeOptions],
+    ) -> None:
+        """Gives each message to the function, in other threads, until the client is closed. What
+        the function returns is the message's result.
+        """
         try:
-            self._client.run(lambda client: ResultQueue[T, O](client, self._queue).process(handler, timeout=timeout, **options).wait())
+            self._client.run(
+                lambda client: (
+                    ResultQueue[T, O](client, self._queue)
+                    .process(handler, timeout=timeout, **options)
+                    .wait()
+                )
+            )
         except ClosedError:
             pass  # that is how it ends
 
@@ -354,23 +445,39 @@ class SyncService(Generic[I, O]):
     def _on(self, client: Client) -> Service[I, O]:
         return Service(client, self._queue)
 
-    def __call__(self, request: I, *, timeout: Duration = CALL_TIMEOUT, headers: Mapping[str, str] | None = None) -> O:
+    def __call__(
+        self,
+        request: I,
+        *,
+        timeout: Duration = CALL_TIMEOUT,
+        headers: Mapping[str, str] | None = None,
+    ) -> O:
         """Asks whoever serves the queue and returns the reply. See `Service`."""
-        return self._client._background().run(lambda client: self._on(client)(request, timeout=timeout, headers=headers), timeout)
+        return self._client._background().run(
+            lambda client: self._on(client)(request, timeout=timeout, headers=headers), timeout
+        )
 
     call = __call__
 
 
 class SyncQueues:
-    """What the blocking clients of generated code have in common: a typed member for each queue, and one connection."""
+    """What the blocking clients of generated code have in common: a typed member for each queue,
+    and one connection.
+    """
 
     def __init__(self, client: SyncClient) -> None:
         self.client = client
         """The client without types, for queues by name."""
 
     @classmethod
-    def connect(cls: type[Q], address: str | Iterable[str] | Client = "localhost:9876", **options: Unpack[ConnectOptions]) -> Q:
-        """Connects to the broker at `host:port`: `with connect(..) as q`. A plain handler gives `worker.client` instead."""
+    def connect(
+        cls: type[Q],
+        address: str | Iterable[str] | Client = "localhost:9876",
+        **options: Unpack[ConnectOptions],
+    ) -> Q:
+        """Connects to the broker at `host:port`: `with connect(..) as q`. A plain handler gives
+        `worker.client` instead.
+        """
         return cls(SyncClient(address, **options))
 
     def close(self) -> None:
@@ -380,5 +487,10 @@ class SyncQueues:
     def __enter__(self: Q) -> Q:
         return self
 
-    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
+    def __exit__(
+        self,
+        kind: type[BaseException] | None,
+        error: BaseException | None,
+        trace: TracebackType | None,
+    ) -> None:
         self.close()

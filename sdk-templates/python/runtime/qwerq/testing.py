@@ -1,12 +1,15 @@
-"""Handlers without a broker: hands a function what a broker would hand it, and says what it would say to the broker.
+"""Handlers without a broker: hands a function what a broker would hand it, and says what it would
+say to the broker.
 
     outcome = await testing.handle(bill, Order(id="o-1"))
     assert outcome.rejected and outcome.reason == "no customer"
 
-The payload is encoded and decoded, hooks run, errors mean what they mean in a worker. No time passes: a delay is told, not waited for. A handler can
-also be called as any other function, with `testing.message(Order(id="o-1"))`.
+The payload is encoded and decoded, hooks run, errors mean what they mean in a worker. No time
+passes: a delay is told, not waited for. A handler can also be called as any other function, with
+`testing.message(Order(id="o-1"))`.
 
-`worker.client` is the client of the `StandIn` around the test, or else of a new one. `outcome.published` has what the handler has published.
+`worker.client` is the client of the `StandIn` around the test, or else of a new one.
+`outcome.published` has what the handler has published.
 """
 
 from __future__ import annotations
@@ -56,14 +59,18 @@ def message(
     parts: PartCounts | None = None,
     kind: type[Any] | None = None,
 ) -> Message[T]:
-    """A message as a handler gets it. A body of bytes is a payload, which `kind` decodes, if it is given: so that it may be a broken one."""
+    """A message as a handler gets it. A body of bytes is a payload, which `kind` decodes, if it is
+    given: so that it may be a broken one.
+    """
     if isinstance(body, bytes):
         payload, decode = body, raw if kind is None else decoder(kind)
     else:
         kind = type(body)
         check_message(body)
         payload, decode = cast(Any, body).SerializeToString(), decoder(kind)
-    made: Message[T] = Message(Source(queue, decode, "message" if kind is None else type_name(kind)))
+    made: Message[T] = Message(
+        Source(queue, decode, "message" if kind is None else type_name(kind))
+    )
     made.payload = payload
     made.seq, made.attempt, made.ordering_key = seq, attempt, ordering_key
     made.lane, made.priority, made.delay_key = lane, priority, delay_key
@@ -76,12 +83,19 @@ def message(
 
 
 async def handle(
-    handler: Callable[[Message[T]], Any], body: T | Message[T] | bytes, *, hooks: Sequence[Hooks] = (), kind: type[T] | None = None, **about: Any
+    handler: Callable[[Message[T]], Any],
+    body: T | Message[T] | bytes,
+    *,
+    hooks: Sequence[Hooks] = (),
+    kind: type[T] | None = None,
+    **about: Any,
 ) -> Outcome:
     """Gives a handler one message. `about` is what `message` takes: `attempt=3`, `headers={..}`."""
     made = _message(body, kind, **about)
     call = awaited(handler)
-    [outcome] = await _settled([made], hooks, lambda: run_attempt(hooks, "test", [made], call, made))
+    [outcome] = await _settled(
+        [made], hooks, lambda: run_attempt(hooks, "test", [made], call, made)
+    )
     return outcome
 
 
@@ -93,19 +107,33 @@ async def process(
     hooks: Sequence[Hooks] = (),
     **about: Any,
 ) -> Outcome:
-    """As `handle`, for a handler that returns a result: `outcome.body(Report)`. With a contract a result of another type is rejected."""
+    """As `handle`, for a handler that returns a result: `outcome.body(Report)`. With a contract a
+    result of another type is rejected.
+    """
     made = _message(body, None if contract is None else contract.message, **about)
-    call = returning(awaited(handler), ResultWriter(_any_result) if contract is None else result_writer(contract))
-    [outcome] = await _settled([made], hooks, lambda: run_attempt(hooks, "test", [made], call, made))
+    call = returning(
+        awaited(handler), ResultWriter(_any_result) if contract is None else result_writer(contract)
+    )
+    [outcome] = await _settled(
+        [made], hooks, lambda: run_attempt(hooks, "test", [made], call, made)
+    )
     return outcome
 
 
 def _any_result(result: Any) -> bytes:
-    return cast(bytes, result.SerializeToString()) if hasattr(result, "SerializeToString") else payload_of(result)
+    return (
+        cast(bytes, result.SerializeToString())
+        if hasattr(result, "SerializeToString")
+        else payload_of(result)
+    )
 
 
 async def handle_batch(
-    handler: Callable[[list[Message[T]]], Any], bodies: Sequence[Any], *, hooks: Sequence[Hooks] = (), kind: type[T] | None = None
+    handler: Callable[[list[Message[T]]], Any],
+    bodies: Sequence[Any],
+    *,
+    hooks: Sequence[Hooks] = (),
+    kind: type[T] | None = None,
 ) -> list[Outcome]:
     """Gives a handler of batches several messages. One outcome each."""
     made = [_message(body, kind) for body in bodies]
@@ -138,7 +166,9 @@ class _Leases(Leases):
         self.reports.setdefault(lease.id, []).append(progress)
 
 
-async def _settled(messages: Sequence[Message[Any]], hooks: Sequence[Hooks], act: Callable[[], Any]) -> list[Outcome]:
+async def _settled(
+    messages: Sequence[Message[Any]], hooks: Sequence[Hooks], act: Callable[[], Any]
+) -> list[Outcome]:
     """Lends the messages to a handler, and reads what was said about them."""
     said: dict[bytes, Say] = {}
 
@@ -159,10 +189,21 @@ async def _settled(messages: Sequence[Message[Any]], hooks: Sequence[Hooks], act
         # What the handler has submitted goes out.
         await asyncio.sleep(0)
     hear()
-    return [outcome_of(said[made._id], broker.published[before:], leases.reports.get(made._id, ())) for made in messages]
+    return [
+        outcome_of(said[made._id], broker.published[before:], leases.reports.get(made._id, ()))
+        for made in messages
+    ]
 
 
-async def call(handler: Callable[[Request[Any]], Any], body: Any, *, headers: Mapping[str, str] | None = None, timeout: float = 30.0) -> Any:
+async def call(
+    handler: Callable[[Request[Any]], Any],
+    body: Any,
+    *,
+    headers: Mapping[str, str] | None = None,
+    timeout: float = 30.0,
+) -> Any:
     """Gives a handler of calls a request, and returns its reply. Raises what it raises."""
     async with _broker():
-        return await awaited(handler)(Request("test", body, dict(headers or {}), 0, monotonic() + timeout))
+        return await awaited(handler)(
+            Request("test", body, dict(headers or {}), 0, monotonic() + timeout)
+        )

@@ -1,4 +1,6 @@
-"""The threads of a handler that is a plain function. Python cannot cancel a thread, so a cancelled call is left to run."""
+"""The threads of a handler that is a plain function. Python cannot cancel a thread, so a cancelled
+call is left to run.
+"""
 
 from __future__ import annotations
 
@@ -26,8 +28,17 @@ Result = tuple[Any, BaseException | None]
 class Threads:
     """Up to `count` threads, which start when they are needed."""
 
-    def __init__(self, name: str, count: int, abandon: Callable[[Future[Any], Any], None], *, are_daemons: bool = False) -> None:
-        """`abandon` gets a call that was cancelled while it ran, and its argument. The program does not wait for daemons when it ends."""
+    def __init__(
+        self,
+        name: str,
+        count: int,
+        abandon: Callable[[Future[Any], Any], None],
+        *,
+        are_daemons: bool = False,
+    ) -> None:
+        """`abandon` gets a call that was cancelled while it ran, and its argument. The program does
+        not wait for daemons when it ends.
+        """
         self.abandon = abandon
         self._name = name
         self._count = count
@@ -48,7 +59,9 @@ class Threads:
 
 
 class _Daemons:
-    """A pool of daemon threads. Python waits for the threads of a ThreadPoolExecutor at exit, even for one that never returns."""
+    """A pool of daemon threads. Python waits for the threads of a ThreadPoolExecutor at exit, even
+    for one that never returns.
+    """
 
     def __init__(self, count: int, name: str) -> None:
         self._name = name
@@ -59,7 +72,9 @@ class _Daemons:
 
     def submit(self, job: Job) -> None:
         if self._started < self._count and not self._idle.acquire(blocking=False):
-            threading.Thread(target=self._work, name=f"{self._name}_{self._started}", daemon=True).start()
+            threading.Thread(
+                target=self._work, name=f"{self._name}_{self._started}", daemon=True
+            ).start()
             self._started += 1
         self._jobs.put(job)
 
@@ -75,10 +90,14 @@ class _Daemons:
 
 
 async def in_thread(threads: Threads | None, function: Callable[[Any], Any], argument: Any) -> Any:
-    """Calls the function in a thread, with a copy of the context. Without `threads` it takes one of the event loop."""
+    """Calls the function in a thread, with a copy of the context. Without `threads` it takes one of
+    the event loop.
+    """
     loop, context = asyncio.get_running_loop(), copy_context()
     if threads is None:
-        result, error = await loop.run_in_executor(None, lambda: context.run(_result, function, argument))
+        result, error = await loop.run_in_executor(
+            None, lambda: context.run(_result, function, argument)
+        )
     else:
         awaited: Future[Result] = loop.create_future()
         has_returned = False
@@ -94,7 +113,11 @@ async def in_thread(threads: Threads | None, function: Callable[[Any], Any], arg
                 returned.set_result(None)
 
         def job() -> None:
-            call_soon(loop, tell, (None, None) if awaited.cancelled() else context.run(_result, function, argument))
+            call_soon(
+                loop,
+                tell,
+                (None, None) if awaited.cancelled() else context.run(_result, function, argument),
+            )
 
         threads.pool.submit(job)
         try:
@@ -113,7 +136,9 @@ async def in_thread(threads: Threads | None, function: Callable[[Any], Any], arg
 
 
 def frames_in_thread(waiting: FrameType) -> list[FrameType]:
-    """If that is a frame of `in_thread`: the frames of the function that it waits for, the innermost last."""
+    """If that is a frame of `in_thread`: the frames of the function that it waits for, the
+    innermost last.
+    """
     if waiting.f_code is in_thread.__code__:
         argument = waiting.f_locals["argument"]
         for innermost in sys._current_frames().values():
@@ -128,7 +153,9 @@ def frames_in_thread(waiting: FrameType) -> list[FrameType]:
 
 
 def _result(function: Callable[[Any], Any], argument: Any) -> Result:
-    """What a function returns or raises. As a value an error reaches the event loop unchanged; futures do not take each, such as StopIteration."""
+    """What a function returns or raises. As a value an error reaches the event loop unchanged;
+    futures do not take each, such as StopIteration.
+    """
     process = os.getpid()
     try:
         return function(argument), None

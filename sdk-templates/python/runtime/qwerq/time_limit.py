@@ -1,7 +1,7 @@
 """Waiting with a time limit.
 
-Before Python 3.12, `asyncio.wait_for` ignores a cancellation that comes just as the work ends. A client that reconnects would then go on
-for ever, and its program would not end.
+Before Python 3.12, `asyncio.wait_for` ignores a cancellation that comes just as the work ends. A
+client that reconnects would then go on for ever, and its program would not end.
 """
 
 from __future__ import annotations
@@ -16,7 +16,9 @@ T = TypeVar("T")
 
 
 async def limited(work: Awaitable[T], limit: float) -> T:
-    """Waits for the work, so many seconds at most. Then it cancels the work, and raises asyncio.TimeoutError."""
+    """Waits for the work, so many seconds at most. Then it cancels the work, and raises
+    asyncio.TimeoutError.
+    """
     task = asyncio.ensure_future(work)
     # After a cancellation nobody asks for its error.
     task.add_done_callback(lambda task: task.cancelled() or task.exception())

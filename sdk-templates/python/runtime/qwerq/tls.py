@@ -11,7 +11,8 @@ Tls = ssl.SSLContext | bool | None
 """A context of one's own; True: as the environment says."""
 
 CA_SETTING = "QWERQ_TLS_CA"
-"""Names the PEM file with the authorities that are trusted, unless the program says whom to trust."""
+"""Names the PEM file with the authorities that are trusted, unless the program says whom to trust.
+"""
 
 # What OpenSSL calls X509_V_ERR_...
 EXPIRED = {9, 10}
@@ -36,7 +37,9 @@ def context_of(tls: Tls) -> ssl.SSLContext:
     try:
         return ssl.create_default_context(cadata=text)
     except (ssl.SSLError, ValueError) as error:
-        raise OSError(f"{CA_SETTING}: {file} has no certificate (-----BEGIN CERTIFICATE-----)") from error
+        raise OSError(
+            f"{CA_SETTING}: {file} has no certificate (-----BEGIN CERTIFICATE-----)"
+        ) from error
 
 
 def explained(error: OSError, host: str) -> str:

@@ -1,6 +1,8 @@
-"""The transactions of PostgreSQL's drivers. They are recognised by their attributes, so that no driver is a dependency.
+"""The transactions of PostgreSQL's drivers. They are recognised by their attributes, so that no
+driver is a dependency.
 
-Each function runs a statement with one parameter, `$1`, which is text. It refuses what would commit the statement by itself.
+Each function runs a statement with one parameter, `$1`, which is text. It refuses what would commit
+the statement by itself.
 """
 
 from __future__ import annotations
@@ -21,9 +23,12 @@ def execute(transaction: Any, statement: str, parameter: str) -> None:
     """For psycopg, SQLAlchemy, Django, and a function."""
     given = _connection_of(transaction)
     if _is_async(given):
-        raise TypeError(f"this {type(given).__name__} is for asyncio; use `await outbox...` of the generated package, not that of its module `sync`")
+        raise TypeError(
+            f"this {type(given).__name__} is for asyncio; use `await outbox...` of the generated package, not that of its module `sync`"
+        )
     if hasattr(given, "flush"):
-        # The session's own changes lock their rows first. So the messages of one key have the order of the commits.
+        # The session's own changes lock their rows first. So the messages of one key have the order
+        # of the commits.
         given.flush()
         _in_sqlalchemy(given.connection(), statement, parameter)
     elif hasattr(given, "exec_driver_sql"):
@@ -32,14 +37,19 @@ def execute(transaction: Any, statement: str, parameter: str) -> None:
         if not hasattr(given, "in_atomic_block"):
             _check_psycopg(given)
         elif given.get_autocommit():
-            raise _commits_alone("a connection in autocommit mode", "publish inside `transaction.atomic()` of that database")
+            raise _commits_alone(
+                "a connection in autocommit mode",
+                "publish inside `transaction.atomic()` of that database",
+            )
         with given.cursor() as cursor:
             cursor.execute(statement.replace("$1", "%s"), [parameter])
     elif not inspect.isroutine(given):
         raise _unknown(given)
     elif inspect.isawaitable(result := given(statement, parameter)):
         getattr(result, "close", lambda: None)()
-        raise TypeError("the function is for asyncio; use `await outbox...` of the generated package, not that of its module `sync`")
+        raise TypeError(
+            "the function is for asyncio; use `await outbox...` of the generated package, not that of its module `sync`"
+        )
 
 
 async def execute_async(transaction: Any, statement: str, parameter: str) -> None:
@@ -49,7 +59,9 @@ async def execute_async(transaction: Any, statement: str, parameter: str) -> Non
         await given(statement, parameter)
     elif not _is_async(given):
         if any(hasattr(given, name) for name in ("flush", "exec_driver_sql", "cursor")):
-            raise TypeError(f"this {type(given).__name__} blocks; use `outbox` of the generated module `sync`, without `await`")
+            raise TypeError(
+                f"this {type(given).__name__} blocks; use `outbox` of the generated module `sync`, without `await`"
+            )
         raise _unknown(given)
     elif hasattr(given, "flush"):
         await given.flush()
@@ -58,7 +70,10 @@ async def execute_async(transaction: Any, statement: str, parameter: str) -> Non
         await given.run_sync(_in_sqlalchemy, statement, parameter)
     elif hasattr(given, "is_in_transaction"):
         if not given.is_in_transaction():
-            raise _commits_alone("a connection without a transaction", "publish inside `async with connection.transaction()`")
+            raise _commits_alone(
+                "a connection without a transaction",
+                "publish inside `async with connection.transaction()`",
+            )
         await given.execute(statement, parameter)
     else:
         _check_psycopg(given)
@@ -67,9 +82,13 @@ async def execute_async(transaction: Any, statement: str, parameter: str) -> Non
 
 
 def _connection_of(given: Any) -> Any:
-    """The connection of a cursor, whose results stay as they are, or of psycopg's `Transaction`. Anything else is itself."""
+    """The connection of a cursor, whose results stay as they are, or of psycopg's `Transaction`.
+    Anything else is itself.
+    """
     if any(hasattr(given, name) for name in ("getconn", "acquire", "raw_connection")):
-        raise _commits_alone("a pool", "take a connection from it, and pass that inside a transaction")
+        raise _commits_alone(
+            "a pool", "take a connection from it, and pass that inside a transaction"
+        )
     if hasattr(given, "fetchmany") and hasattr(given, "db"):
         return given.db
     if hasattr(given, "fetchone") or hasattr(given, "savepoint_name"):
@@ -79,18 +98,30 @@ def _connection_of(given: Any) -> Any:
 
 def _is_async(given: Any) -> bool:
     # asyncpg's connection of a pool hides that its methods are coroutines.
-    return hasattr(given, "is_in_transaction") or inspect.iscoroutinefunction(getattr(given, "commit", None))
+    return hasattr(given, "is_in_transaction") or inspect.iscoroutinefunction(
+        getattr(given, "commit", None)
+    )
 
 
 def _check_psycopg(connection: Any) -> None:
-    if getattr(connection, "autocommit", False) and getattr(getattr(connection, "info", None), "transaction_status", _IDLE) == _IDLE:
-        raise _commits_alone("a connection in autocommit mode", "publish inside `connection.transaction()`")
+    if (
+        getattr(connection, "autocommit", False)
+        and getattr(getattr(connection, "info", None), "transaction_status", _IDLE) == _IDLE
+    ):
+        raise _commits_alone(
+            "a connection in autocommit mode", "publish inside `connection.transaction()`"
+        )
 
 
 def _in_sqlalchemy(connection: Any, statement: str, parameter: str) -> None:
     if getattr(connection.connection.dbapi_connection, "autocommit", False):
-        raise _commits_alone("a connection in autocommit mode", 'use one without `isolation_level="AUTOCOMMIT"`')
-    connection.execute(importlib.import_module("sqlalchemy").text(statement.replace("$1", ":rows")), {"rows": parameter})
+        raise _commits_alone(
+            "a connection in autocommit mode", 'use one without `isolation_level="AUTOCOMMIT"`'
+        )
+    connection.execute(
+        importlib.import_module("sqlalchemy").text(statement.replace("$1", ":rows")),
+        {"rows": parameter},
+    )
 
 
 def _commits_alone(what: str, advice: str) -> RefusedError:

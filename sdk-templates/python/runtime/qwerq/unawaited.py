@@ -1,6 +1,8 @@
-"""Finds calls of the client that a handler has made and not awaited. Such a call does nothing, so the attempt must fail.
+"""Finds calls of the client that a handler has made and not awaited. Such a call does nothing, so
+the attempt must fail.
 
-A call counts when it has not begun and nothing refers to it any more. One that a task or the program keeps may still run.
+A call counts when it has not begun and nothing refers to it any more. One that a task or the
+program keeps may still run.
 """
 
 from __future__ import annotations
@@ -41,7 +43,9 @@ class Calls:
         self.made.append(call)
 
     def check(self, result: object = None) -> None:
-        """Raises RuntimeError if a call was forgotten. Nobody awaits those in a list that the handler returns as its `result`."""
+        """Raises RuntimeError if a call was forgotten. Nobody awaits those in a list that the
+        handler returns as its `result`.
+        """
         self._sort_out()
         for returned in cast("list[object]", result) if isinstance(result, (list, tuple)) else ():
             if inspect.iscoroutine(returned) and returned in (self.made or ()):
@@ -54,7 +58,11 @@ class Calls:
 
     def _sort_out(self) -> None:
         made, self.made = self.made or [], []
-        waiting = [(weakref.ref(call), call.__qualname__) for call in made if inspect.getcoroutinestate(call) == inspect.CORO_CREATED]
+        waiting = [
+            (weakref.ref(call), call.__qualname__)
+            for call in made
+            if inspect.getcoroutinestate(call) == inspect.CORO_CREATED
+        ]
         made.clear()
         for reference, name in waiting:
             if (call := reference()) is None:

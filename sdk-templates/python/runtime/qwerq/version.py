@@ -7,7 +7,9 @@ __all__ = ["VERSION", "require_runtime"]
 VERSION = "0.1.2"
 
 INTERFACE = (0, 1)
-"""What generated code relies on. The first number changes when code that was generated before does not work any more."""
+"""What generated code relies on. The first number changes when code that was generated before does
+not work any more.
+"""
 
 
 def require_runtime(interface: str) -> None:

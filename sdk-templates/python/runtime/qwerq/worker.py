@@ -1,4 +1,6 @@
-"""A worker: handlers of queues and calls on one connection; runs until it is told to stop. Owns when things begin and end."""
+"""A worker: handlers of queues and calls on one connection; runs until it is told to stop. Owns
+when things begin and end.
+"""
 
 from __future__ import annotations
 
@@ -53,7 +55,9 @@ CallHandlers = Sequence[CallHandler]
 """What answers the calls of a whole service."""
 
 
-def call_handler(queue: CallContract[M, R], function: Callable[[Request[M]], R | Awaitable[R]]) -> CallHandler:
+def call_handler(
+    queue: CallContract[M, R], function: Callable[[Request[M]], R | Awaitable[R]]
+) -> CallHandler:
     """For generated code."""
     return CallHandler(queue, function)
 
@@ -62,24 +66,36 @@ class _Answering(Protocol[I, O]):
     """A decorator for a function that replies to `I` with `O`. The function keeps its type."""
 
     @overload
-    def __call__(self, function: Callable[[Request[I]], Coroutine[Any, Any, O]], /) -> Callable[[Request[I]], Coroutine[Any, Any, O]]: ...
+    def __call__(
+        self, function: Callable[[Request[I]], Coroutine[Any, Any, O]], /
+    ) -> Callable[[Request[I]], Coroutine[Any, Any, O]]: ...
     @overload
-    def __call__(self, function: Callable[[Request[I]], Awaitable[O]], /) -> Callable[[Request[I]], Awaitable[O]]: ...
+    def __call__(
+        self, function: Callable[[Request[I]], Awaitable[O]], /
+    ) -> Callable[[Request[I]], Awaitable[O]]: ...
     @overload
     def __call__(self, function: Callable[[Request[I]], O], /) -> Callable[[Request[I]], O]: ...
 
 
 class _Processing(Protocol[I, O]):
-    """A decorator for a function that handles `I` and returns the result `O`, or None. The function keeps its type."""
+    """A decorator for a function that handles `I` and returns the result `O`, or None. The function
+    keeps its type.
+    """
 
     @overload
-    def __call__(self, function: Callable[[Message[I]], Coroutine[Any, Any, O]], /) -> Callable[[Message[I]], Coroutine[Any, Any, O]]: ...
+    def __call__(
+        self, function: Callable[[Message[I]], Coroutine[Any, Any, O]], /
+    ) -> Callable[[Message[I]], Coroutine[Any, Any, O]]: ...
     @overload
-    def __call__(self, function: Callable[[Message[I]], Awaitable[O | None]], /) -> Callable[[Message[I]], Awaitable[O | None]]: ...
+    def __call__(
+        self, function: Callable[[Message[I]], Awaitable[O | None]], /
+    ) -> Callable[[Message[I]], Awaitable[O | None]]: ...
     @overload
     def __call__(self, function: Callable[[Message[I]], O], /) -> Callable[[Message[I]], O]: ...
     @overload
-    def __call__(self, function: Callable[[Message[I]], O | None], /) -> Callable[[Message[I]], O | None]: ...
+    def __call__(
+        self, function: Callable[[Message[I]], O | None], /
+    ) -> Callable[[Message[I]], O | None]: ...
 
 
 class Worker:
@@ -93,8 +109,8 @@ class Worker:
 
         worker.run()
 
-    A lost connection ends nothing: the client comes back, and so do subscriptions. A worker ends when it is told to stop, or when a subscription ends
-    with an error, which it then raises.
+    A lost connection ends nothing: the client comes back, and so do subscriptions. A worker ends
+    when it is told to stop, or when a subscription ends with an error, which it then raises.
     """
 
     def __init__(
@@ -105,9 +121,11 @@ class Worker:
         on_ready: Callable[[], object] | None = None,
         **options: Unpack[ConnectOptions],
     ) -> None:
-        """`lifespan` is an async context manager around all handlers: for what they need, such as a pool of connections.
+        """`lifespan` is an async context manager around all handlers: for what they need, such as a
+        pool of connections.
 
-        `on_ready` is called when every subscription is open. A client that is given instead of an address stays open when the worker ends.
+        `on_ready` is called when every subscription is open. A client that is given instead of an
+        address stays open when the worker ends.
         """
         self._address = address
         self._options: ConnectOptions = {"wait": WAIT, **options}
@@ -122,9 +140,11 @@ class Worker:
 
     @property
     def client(self) -> Client:
-        """The worker's connection, for handlers that publish or call. It is there while the worker runs, and in `testing`.
+        """The worker's connection, for handlers that publish or call. It is there while the worker
+        runs, and in `testing`.
 
-        Its calls need `await`. A plain function makes a blocking client of it: `sync.connect(worker.client)`.
+        Its calls need `await`. A plain function makes a blocking client of it:
+        `sync.connect(worker.client)`.
         """
         client = self._client or client_in_test.get()
         if client is None:
@@ -133,7 +153,9 @@ class Worker:
 
     @property
     def is_stopping(self) -> bool:
-        """Whether the worker was told to stop. What runs is finished; a handler of long work may return early instead."""
+        """Whether the worker was told to stop. What runs is finished; a handler of long work may
+        return early instead.
+        """
         return self._is_stopping
 
     @overload
@@ -142,10 +164,21 @@ class Worker:
     ) -> Callable[[Callable[[Message[bytes]], T]], Callable[[Message[bytes]], T]]: ...
     @overload
     def handler(
-        self, queue: Contract[M], *, timeout: Duration | None = None, **options: Unpack[ConsumeOptions]
+        self,
+        queue: Contract[M],
+        *,
+        timeout: Duration | None = None,
+        **options: Unpack[ConsumeOptions],
     ) -> Callable[[Callable[[Message[M]], T]], Callable[[Message[M]], T]]: ...
-    def handler(self, queue: str | Contract[Any], *, timeout: Duration | None = None, **options: Unpack[ConsumeOptions]) -> Callable[[Any], Any]:
-        """Gives each message of a queue to the function, `concurrency` (1) at once, and settles it by how that ends.
+    def handler(
+        self,
+        queue: str | Contract[Any],
+        *,
+        timeout: Duration | None = None,
+        **options: Unpack[ConsumeOptions],
+    ) -> Callable[[Any], Any]:
+        """Gives each message of a queue to the function, `concurrency` (1) at once, and settles it
+        by how that ends.
 
         | the function | the message |
         |---|---|
@@ -157,63 +190,115 @@ class Worker:
         | runs for longer than `timeout` | the same; the function is cancelled |
         | is not called, since the payload does not decode | goes to the dead letters at once |
 
-        An `async def` runs in the event loop, a plain function in a thread. The function stays as it is, so that it can be called and tested.
+        An `async def` runs in the event loop, a plain function in a thread. The function stays as
+        it is, so that it can be called and tested.
         """
 
         def register(function: Callable[[Any], Any]) -> Callable[[Any], Any]:
             checked_handler(function)
-            self._begins.append(lambda client: client.queue(queue).handle(function, timeout=timeout, **options))
+            self._begins.append(
+                lambda client: client.queue(queue).handle(function, timeout=timeout, **options)
+            )
             return function
 
         return register
 
     @overload
-    def process(self, queue: str, *, timeout: Duration | None = None, **options: Unpack[ConsumeOptions]) -> _Processing[bytes, bytes]: ...
+    def process(
+        self, queue: str, *, timeout: Duration | None = None, **options: Unpack[ConsumeOptions]
+    ) -> _Processing[bytes, bytes]: ...
     @overload
-    def process(self, queue: ResultContract[M, R], *, timeout: Duration | None = None, **options: Unpack[ConsumeOptions]) -> _Processing[M, R]: ...
-    def process(self, queue: str | ResultContract[Any, Any], *, timeout: Duration | None = None, **options: Unpack[ConsumeOptions]) -> Any:
-        """As `handler`, and what the function returns is the message's result, for `wait` and `status`. None is an ack without one.
+    def process(
+        self,
+        queue: ResultContract[M, R],
+        *,
+        timeout: Duration | None = None,
+        **options: Unpack[ConsumeOptions],
+    ) -> _Processing[M, R]: ...
+    def process(
+        self,
+        queue: str | ResultContract[Any, Any],
+        *,
+        timeout: Duration | None = None,
+        **options: Unpack[ConsumeOptions],
+    ) -> Any:
+        """As `handler`, and what the function returns is the message's result, for `wait` and
+        `status`. None is an ack without one.
 
-        A result of another type, or one above 64 KiB, makes a dead letter at once, because a retry would do the work again.
+        A result of another type, or one above 64 KiB, makes a dead letter at once, because a retry
+        would do the work again.
         """
         result_writer(None if isinstance(queue, str) else queue)
 
         def register(function: Callable[[Any], Any]) -> Callable[[Any], Any]:
             checked_handler(function)
-            self._begins.append(lambda client: client.queue(queue).process(function, timeout=timeout, **options))
+            self._begins.append(
+                lambda client: client.queue(queue).process(function, timeout=timeout, **options)
+            )
             return function
 
         return register
 
     @overload
     def batch_handler(
-        self, queue: str, *, size: int = 100, wait: Duration = 1.0, timeout: Duration | None = None, **options: Unpack[ConsumeOptions]
+        self,
+        queue: str,
+        *,
+        size: int = 100,
+        wait: Duration = 1.0,
+        timeout: Duration | None = None,
+        **options: Unpack[ConsumeOptions],
     ) -> Callable[[Callable[[list[Message[bytes]]], T]], Callable[[list[Message[bytes]]], T]]: ...
     @overload
     def batch_handler(
-        self, queue: Contract[M], *, size: int = 100, wait: Duration = 1.0, timeout: Duration | None = None, **options: Unpack[ConsumeOptions]
+        self,
+        queue: Contract[M],
+        *,
+        size: int = 100,
+        wait: Duration = 1.0,
+        timeout: Duration | None = None,
+        **options: Unpack[ConsumeOptions],
     ) -> Callable[[Callable[[list[Message[M]]], T]], Callable[[list[Message[M]]], T]]: ...
     def batch_handler(
-        self, queue: str | Contract[Any], *, size: int = 100, wait: Duration = 1.0, timeout: Duration | None = None, **options: Unpack[ConsumeOptions]
+        self,
+        queue: str | Contract[Any],
+        *,
+        size: int = 100,
+        wait: Duration = 1.0,
+        timeout: Duration | None = None,
+        **options: Unpack[ConsumeOptions],
     ) -> Callable[[Any], Any]:
-        """As `handler`, with a list of up to `size` messages, or of those that came within `wait` after the first.
+        """As `handler`, with a list of up to `size` messages, or of those that came within `wait`
+        after the first.
 
         What becomes of the function becomes of all messages that it has not settled by itself.
         """
 
         def register(function: Callable[[Any], Any]) -> Callable[[Any], Any]:
             checked_handler(function)
-            self._begins.append(lambda client: client.queue(queue).handle_batches(function, size=size, wait=wait, timeout=timeout, **options))
+            self._begins.append(
+                lambda client: client.queue(queue).handle_batches(
+                    function, size=size, wait=wait, timeout=timeout, **options
+                )
+            )
             return function
 
         return register
 
     @overload
-    def call_handler(self, queue: str, *, concurrency: int | None = None) -> _Answering[bytes, bytes]: ...
+    def call_handler(
+        self, queue: str, *, concurrency: int | None = None
+    ) -> _Answering[bytes, bytes]: ...
     @overload
-    def call_handler(self, queue: CallContract[M, R], *, concurrency: int | None = None) -> _Answering[M, R]: ...
-    def call_handler(self, queue: str | CallContract[Any, Any], *, concurrency: int | None = None) -> Any:
-        """Answers the calls of a queue with what the function returns, up to 32 (`concurrency`) at once."""
+    def call_handler(
+        self, queue: CallContract[M, R], *, concurrency: int | None = None
+    ) -> _Answering[M, R]: ...
+    def call_handler(
+        self, queue: str | CallContract[Any, Any], *, concurrency: int | None = None
+    ) -> Any:
+        """Answers the calls of a queue with what the function returns, up to 32 (`concurrency`) at
+        once.
+        """
 
         def register(function: Callable[[Any], Any]) -> Callable[[Any], Any]:
             self.serve_all([CallHandler(queue, function)], concurrency=concurrency)
@@ -228,7 +313,8 @@ class Worker:
             self._begins.append(partial(_serve, handler, concurrency))
 
     def run(self) -> None:
-        """Runs until SIGTERM or Ctrl-C, and returns when what runs is done and confirmed. Another signal ends the program at once.
+        """Runs until SIGTERM or Ctrl-C, and returns when what runs is done and confirmed. Another
+        signal ends the program at once.
 
         In another thread than the main one, which gets no signals, it runs until `stop`.
         """
@@ -245,7 +331,9 @@ class Worker:
             forget()
 
     def stop(self) -> None:
-        """Tells the worker to stop. May be called from any thread. One that does not run yet ends as soon as it is to run."""
+        """Tells the worker to stop. May be called from any thread. One that does not run yet ends
+        as soon as it is to run.
+        """
         self._is_told = self._is_stopping = True
         if (run := self._run) is not None:
             for part in run.parts:
@@ -253,7 +341,9 @@ class Worker:
             call_soon(run.loop, run.stop)
 
     async def serve(self) -> None:
-        """Runs until `stop` is called, in an event loop that is there already; signals are the program's. Then it can be called again."""
+        """Runs until `stop` is called, in an event loop that is there already; signals are the
+        program's. Then it can be called again.
+        """
         if not self._begins:
             raise RuntimeError("the worker has no handlers")
         if self._run is not None:
@@ -318,7 +408,9 @@ class Worker:
 
 
 class _Run:
-    """One run of a worker. All of it is one task: what a lifespan has, such as a task group, must be left where it was entered."""
+    """One run of a worker. All of it is one task: what a lifespan has, such as a task group, must
+    be left where it was entered.
+    """
 
     def __init__(self, serve: Callable[[_Run], Coroutine[Any, Any, None]]) -> None:
         self.loop = asyncio.get_running_loop()

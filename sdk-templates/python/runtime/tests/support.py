@@ -43,7 +43,9 @@ def program(variable: str, package: str, binary: str) -> str:
         return named
     if shutil.which("cargo") is None:
         pytest.skip(f"{variable} names no program, and cargo is not installed")
-    subprocess.run(["cargo", "build", "--quiet", "--locked", "--package", package], cwd=REPOSITORY, check=True)
+    subprocess.run(
+        ["cargo", "build", "--quiet", "--locked", "--package", package], cwd=REPOSITORY, check=True
+    )
     return str(REPOSITORY / "target" / "debug" / binary)
 
 
@@ -64,7 +66,9 @@ def broker(folder: Path, steps: list[dict[str, Any]]) -> Generator[Playing]:
     case = folder / "case.json"
     case.write_text(json.dumps({"about": "", "broker": steps, "client": []}))
     command = [program("QWERQ_SUITE", "qwerq-suite", "qwerq-suite"), str(case)]
-    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as playing:
+    with subprocess.Popen(
+        command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
+    ) as playing:
         assert playing.stdout is not None
         assert playing.stdin is not None
         address = Playing(playing.stdout.readline().strip())
@@ -76,19 +80,27 @@ def broker(folder: Path, steps: list[dict[str, Any]]) -> Generator[Playing]:
 
 @contextmanager
 def storing(context: ssl.SSLContext | None) -> Generator[tuple[int, threading.Event]]:
-    """Confirms each PUBLISH of one message on one connection. Gives its port, and an event that each heartbeat sets."""
+    """Confirms each PUBLISH of one message on one connection. Gives its port, and an event that
+    each heartbeat sets.
+    """
     heartbeat = threading.Event()
 
     def answer() -> None:
         plain, decoder = server.accept()[0], FrameDecoder(FRAME_BYTES_DEFAULT)
-        with plain if context is None else context.wrap_socket(plain, server_side=True) as connection:
+        with (
+            plain if context is None else context.wrap_socket(plain, server_side=True) as connection
+        ):
             while data := connection.recv(4096):
                 decoder.push(data)
                 while (frame := decoder.next()) is not None:
                     if frame.opcode == opcode.HELLO:
-                        connection.sendall(encode_frame(opcode.HELLO_ACK, None, encode(wire.HelloAck(protocol=1))))
+                        connection.sendall(
+                            encode_frame(opcode.HELLO_ACK, None, encode(wire.HelloAck(protocol=1)))
+                        )
                     elif frame.opcode == opcode.PUBLISH:
-                        connection.sendall(encode_frame(opcode.PUBLISH_ACK, frame.request_id, b"\x0a\x00"))
+                        connection.sendall(
+                            encode_frame(opcode.PUBLISH_ACK, frame.request_id, b"\x0a\x00")
+                        )
                     elif frame.opcode == opcode.HEARTBEAT:
                         heartbeat.set()
 
@@ -102,4 +114,6 @@ def storing(context: ssl.SSLContext | None) -> Generator[tuple[int, threading.Ev
 def script(text: str, address: str) -> subprocess.CompletedProcess[str]:
     """Runs a program that imports `qwerq` to its end. Its argument is the address."""
     command = [sys.executable, "-c", text, address]
-    return subprocess.run(command, cwd=Path(__file__).parents[1], capture_output=True, text=True, timeout=120)
+    return subprocess.run(
+        command, cwd=Path(__file__).parents[1], capture_output=True, text=True, timeout=120
+    )

@@ -1,4 +1,6 @@
-"""Answering calls: whatever a handler does, its caller gets an answer, and the connection stays for all others."""
+"""Answering calls: whatever a handler does, its caller gets an answer, and the connection stays for
+all others.
+"""
 
 from __future__ import annotations
 
@@ -58,17 +60,36 @@ ANSWERS: list[tuple[str, dict[str, Any]]] = [
     ("text", {"error": {"name": "invalid-argument", "message": "no file \\udcff"}}),
     ("long", {"error": {"name": "message-too-large"}}),
     ("large", {"error": {"name": "message-too-large"}}),
-    ("header", {"error": {"name": "internal", "message": "the header `n` is a int; it must be text (str)"}}),
+    (
+        "header",
+        {
+            "error": {
+                "name": "internal",
+                "message": "the header `n` is a int; it must be text (str)",
+            }
+        },
+    ),
     ("nothing", {"error": {"name": "internal"}}),
     ("tea", {"error": None, "payload": "tea"}),
 ]
 
 
 @pytest.mark.parametrize("handler", [answer, plain])
-def test_each_call_is_answered_and_the_connection_stays(run: Run, tmp_path: Path, handler: Callable[[qwerq.Request[bytes]], Any]) -> None:
-    steps: list[dict[str, Any]] = [{"accept": {"ack": {"max_frame_bytes": FRAME_BYTES_MAX}}}, {"expect": "CONSUME"}, {"answer": "CONSUME_ACK"}]
+def test_each_call_is_answered_and_the_connection_stays(
+    run: Run, tmp_path: Path, handler: Callable[[qwerq.Request[bytes]], Any]
+) -> None:
+    steps: list[dict[str, Any]] = [
+        {"accept": {"ack": {"max_frame_bytes": FRAME_BYTES_MAX}}},
+        {"expect": "CONSUME"},
+        {"answer": "CONSUME_ACK"},
+    ]
     for word, wanted in ANSWERS:
-        steps.append({"send": "CALL", "with": {"queue": "prices", "call_id": word, "payload": word, "timeout_ms": 60_000}})
+        steps.append(
+            {
+                "send": "CALL",
+                "with": {"queue": "prices", "call_id": word, "payload": word, "timeout_ms": 60_000},
+            }
+        )
         steps.append({"expect": "CALL_RESPONSE", "with": {"call_id": word, **wanted}})
     steps.append({"tell": "done"})
 
@@ -82,7 +103,9 @@ def test_each_call_is_answered_and_the_connection_stays(run: Run, tmp_path: Path
         run(main(address))
 
 
-def test_what_cannot_be_written_is_refused_and_the_connection_stays(run: Run, tmp_path: Path) -> None:
+def test_what_cannot_be_written_is_refused_and_the_connection_stays(
+    run: Run, tmp_path: Path
+) -> None:
     async def main(address: str) -> None:
         async with qwerq.connect(address) as client:
             wrong: Any = 5
@@ -94,7 +117,10 @@ def test_what_cannot_be_written_is_refused_and_the_connection_stays(run: Run, tm
             ):
                 with pytest.raises(qwerq.RefusedError):
                     opening()
-            for asking in (client.admin.queue_info(wrong), client.admin.create_queue("notes", max_deliveries=-1)):
+            for asking in (
+                client.admin.queue_info(wrong),
+                client.admin.create_queue("notes", max_deliveries=-1),
+            ):
                 with pytest.raises(qwerq.RefusedError):
                     await asking
             await client.queue("notes").publish(b"x")

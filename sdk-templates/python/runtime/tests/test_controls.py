@@ -1,4 +1,6 @@
-"""What an operator decides reaches the handler, and a dead letter says where its handler has failed."""
+"""What an operator decides reaches the handler, and a dead letter says where its handler has
+failed.
+"""
 
 from __future__ import annotations
 
@@ -23,14 +25,18 @@ Run = Callable[[Coroutine[Any, Any, Any]], Any]
 TAKEN = "an operator has rejected the message"
 
 
-async def take_back(broker: testing.StandIn, lease_id: bytes | None, *, cancel: bool = True) -> None:
+async def take_back(
+    broker: testing.StandIn, lease_id: bytes | None, *, cancel: bool = True
+) -> None:
     """Returns when the client has read the RECALL."""
     assert lease_id is not None
     broker._transport.say(opcode.RECALL, None, encode(wire.Recall([lease_id], TAKEN, cancel)))
     await broker.client.queue("other").publish(b"behind the recall")
 
 
-def test_a_plain_handler_whose_message_is_taken_is_left_behind(run: Run, caplog: pytest.LogCaptureFixture) -> None:
+def test_a_plain_handler_whose_message_is_taken_is_left_behind(
+    run: Run, caplog: pytest.LogCaptureFixture
+) -> None:
     free = threading.Event()
     begun: list[qwerq.Message[bytes]] = []
 
@@ -72,9 +78,13 @@ def test_a_batch_begins_without_a_taken_message_and_is_cancelled_with_its_last(r
         async with testing.StandIn() as broker:
             broker.client.queue("notes").handle_batches(handler, size=3, wait=3600)
             outcomes = [asyncio.ensure_future(broker.deliver("notes", b"dropped"))]
-            await until("the batch collects it", lambda: broker.client._connection.work.running.count)
+            await until(
+                "the batch collects it", lambda: broker.client._connection.work.running.count
+            )
             await take_back(broker, next(iter(broker._lent)))
-            outcomes += [asyncio.ensure_future(broker.deliver("notes", body)) for body in (b"a", b"b")]
+            outcomes += [
+                asyncio.ensure_future(broker.deliver("notes", body)) for body in (b"a", b"b")
+            ]
             await until("the handler begins", lambda: batch)
             assert [message.body for message in batch] == [b"a", b"b"]
             await take_back(broker, batch[0].lease_id)
@@ -109,7 +119,9 @@ def test_a_snooze_is_no_failure(run: Run, caplog: pytest.LogCaptureFixture) -> N
             snooze(-1)
 
 
-def test_an_old_broker_is_logged_once_for_all_snoozes(run: Run, tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+def test_an_old_broker_is_logged_once_for_all_snoozes(
+    run: Run, tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
     steps: list[dict[str, Any]] = [
         {"accept": {}},
         {"expect": "CONSUME"},
@@ -143,7 +155,11 @@ def wrapped(cause: Exception, *, is_named: bool = True) -> Exception:
 
 WRAPPERS: list[tuple[Callable[[], Exception], str, float | None]] = [
     (lambda: group(group(qwerq.Reject("no"))), "rejected", None),
-    (lambda: group(*[KeyError()] * 40, qwerq.Retry(after=5), wrapped(qwerq.Reject("no"))), "rejected", None),
+    (
+        lambda: group(*[KeyError()] * 40, qwerq.Retry(after=5), wrapped(qwerq.Reject("no"))),
+        "rejected",
+        None,
+    ),
     (lambda: group(qwerq.Retry(after=5), qwerq.Snooze(60), qwerq.Retry(after=9)), "retried", 9),
     (lambda: wrapped(group(qwerq.Snooze(5), qwerq.Snooze(9))), "snoozed", 9),
     (lambda: group(qwerq.Snooze(5), KeyError()), "retried", None),
@@ -197,7 +213,9 @@ def test_a_timeout_says_where_the_handler_hangs(run: Run, is_plain: bool) -> Non
 
     async def main() -> None:
         async with testing.StandIn() as broker:
-            handling = broker.client.queue("notes").handle(plain if is_plain else coroutine, timeout=3600)
+            handling = broker.client.queue("notes").handle(
+                plain if is_plain else coroutine, timeout=3600
+            )
             delivered = asyncio.ensure_future(broker.deliver("notes", b"x"))
             await until("the handler begins", begun.is_set)
             handling._timeout = 0

@@ -80,7 +80,9 @@ def test_a_handler_publishes_in_each_way_that_works(run: Run) -> None:
             assert client.queue("mails").publish(b"mail").seq is not None
 
     def hands_over(_: qwerq.Message[bytes]) -> None:
-        asyncio.run_coroutine_threadsafe(worker.client.queue("mails").publish(b"mail"), worker.client._loop).result()
+        asyncio.run_coroutine_threadsafe(
+            worker.client.queue("mails").publish(b"mail"), worker.client._loop
+        ).result()
 
     def returns(_: qwerq.Message[bytes]) -> object:
         return worker.client.queue("mails").publish(b"mail")
@@ -91,7 +93,9 @@ def test_a_handler_publishes_in_each_way_that_works(run: Run) -> None:
     async def main() -> None:
         for handler in (awaits, submits, blocks, hands_over, returns):
             outcome = await testing.handle(handler, b"x")
-            assert outcome.acked and [sent.payload for sent in outcome.published] == [b"mail"], handler
+            assert outcome.acked and [sent.payload for sent in outcome.published] == [b"mail"], (
+                handler
+            )
         async with testing.StandIn() as broker:
             assert (await testing.handle(blocks, b"x")).acked
             assert (await testing.handle(leaves_a_task, b"x")).acked
@@ -113,10 +117,21 @@ def test_the_methods_of_a_client_are_coroutine_functions(run: Run) -> None:
     async def inspects(_: qwerq.Message[bytes]) -> None:
         client = worker.client
         mails = client.queue("mails")
-        for method in (qwerq.Client.close, client.close, client.admin.purge_queue, mails.publish, mails.fetch, client.service("prices").__call__):
+        for method in (
+            qwerq.Client.close,
+            client.close,
+            client.admin.purge_queue,
+            mails.publish,
+            mails.fetch,
+            client.service("prices").__call__,
+        ):
             assert inspect.iscoroutinefunction(method), method
         assert mails.publish.__name__ == "publish"
-        assert list(inspect.signature(mails.publish).parameters) == ["message", "timeout", "options"]
+        assert list(inspect.signature(mails.publish).parameters) == [
+            "message",
+            "timeout",
+            "options",
+        ]
         await create_autospec(qwerq.Queue, instance=True).publish(b"x")
 
     outcome = run(testing.handle(inspects, b"x"))
@@ -127,14 +142,24 @@ def test_a_fetch_that_is_cancelled_as_its_reply_comes_gives_back(run: Run, tmp_p
     steps: list[dict[str, Any]] = [
         {"accept": {}},
         {"expect": "FETCH"},
-        {"answer": "FETCHED", "with": {"messages": [{"lease_id": "a", "id": "a", "attempt": 1, "lease_ms": 60000, "payload": "a"}]}},
+        {
+            "answer": "FETCHED",
+            "with": {
+                "messages": [
+                    {"lease_id": "a", "id": "a", "attempt": 1, "lease_ms": 60000, "payload": "a"}
+                ]
+            },
+        },
         {"expect": "RELEASE", "with": {"lease_ids": ["a"]}},
     ]
 
     async def main(address: str) -> None:
         async with qwerq.connect(address) as client:
             session: Any = client._connection.session
-            fetching, receive = asyncio.ensure_future(client.queue("notes").fetch()), session._receive
+            fetching, receive = (
+                asyncio.ensure_future(client.queue("notes").fetch()),
+                session._receive,
+            )
 
             def receive_and_cancel(frame: Frame) -> None:
                 receive(frame)
@@ -179,13 +204,17 @@ def test_what_was_settled_or_submitted_goes_out_when_the_event_loop_ends(tmp_pat
 
 
 @pytest.mark.parametrize("runner", ["asyncio.run", "asyncio.new_event_loop().run_until_complete"])
-def test_a_program_hears_of_a_submitted_message_that_is_not_confirmed(tmp_path: Path, runner: str) -> None:
+def test_a_program_hears_of_a_submitted_message_that_is_not_confirmed(
+    tmp_path: Path, runner: str
+) -> None:
     with playing_broker(tmp_path, [{"accept": {}}, {"expect": "PUBLISH"}, {"drop": {}}]) as address:
         said = script(WITHOUT_CLOSE.format(act=SUBMITS, run=runner), address).stderr
         assert "has not confirmed" in said or "a submitted message has failed" in said
 
 
-def test_a_submitted_message_that_is_refused_is_logged(run: Run, caplog: pytest.LogCaptureFixture) -> None:
+def test_a_submitted_message_that_is_refused_is_logged(
+    run: Run, caplog: pytest.LogCaptureFixture
+) -> None:
     async def main() -> None:
         async with testing.StandIn() as broker:
             broker.refuse("mails", "queue-full", "no room")
@@ -196,7 +225,14 @@ def test_a_submitted_message_that_is_refused_is_logged(run: Run, caplog: pytest.
 
 
 def test_a_wrong_value_is_refused_and_not_repaired(run: Run) -> None:
-    wrong: list[Any] = [{"ttl": -1}, {"delay": -1}, {"headers": {"a": b"\xff"}}, {"lane": "\udcff"}, {"idempotency_key": 0}, {"ordering_key": 0}]
+    wrong: list[Any] = [
+        {"ttl": -1},
+        {"delay": -1},
+        {"headers": {"a": b"\xff"}},
+        {"lane": "\udcff"},
+        {"idempotency_key": 0},
+        {"ordering_key": 0},
+    ]
 
     async def main() -> None:
         async with testing.StandIn() as broker:

@@ -1,4 +1,6 @@
-"""Lanes, priorities and delay keys: what only this client has, and its stand-in for a broker. The rules of all languages are cases of the suite."""
+"""Lanes, priorities and delay keys: what only this client has, and its stand-in for a broker. The
+rules of all languages are cases of the suite.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +18,14 @@ from qwerq import testing
 Run = Callable[[Coroutine[Any, Any, Any]], Any]
 
 
-@pytest.mark.parametrize("options", [*({"priority": value} for value in (2.5, -1, 2**32, "9", True, False)), {"lane": 0}, {"delay_key": b"k"}])
+@pytest.mark.parametrize(
+    "options",
+    [
+        *({"priority": value} for value in (2.5, -1, 2**32, "9", True, False)),
+        {"lane": 0},
+        {"delay_key": b"k"},
+    ],
+)
 def test_a_value_that_the_wire_would_bend_is_refused(options: Any, run: Run) -> None:
     async def main() -> None:
         async with testing.StandIn() as stand_in:
@@ -33,14 +42,23 @@ def test_the_stand_in_replaces_and_cancels_delayed_messages(run: Run) -> None:
     async def main() -> None:
         async with testing.StandIn() as stand_in:
             queue = stand_in.client.queue("q")
-            receipts = [await queue.publish(b"%d" % n, delay=60, delay_key=key, lane="acme", priority=0) for n, key in enumerate("aab")]
+            receipts = [
+                await queue.publish(b"%d" % n, delay=60, delay_key=key, lane="acme", priority=0)
+                for n, key in enumerate("aab")
+            ]
             assert [receipt.replaced for receipt in receipts] == [False, True, False]
-            assert [await queue.cancel_by_id(str(receipts[2].id)) for _ in range(2)] == [True, False]
+            assert [await queue.cancel_by_id(str(receipts[2].id)) for _ in range(2)] == [
+                True,
+                False,
+            ]
             # The task has not run yet, but the program has published.
             publishing = asyncio.ensure_future(queue.publish(b"3", delay=60, delay_key="c"))
             assert [await queue.cancel("c") for _ in range(2)] == [True, False]
             await publishing
-            assert [(sent.payload, sent.lane, sent.priority, sent.delay_key) for sent in stand_in.delayed] == [(b"1", "acme", 0, "a")]
+            assert [
+                (sent.payload, sent.lane, sent.priority, sent.delay_key)
+                for sent in stand_in.delayed
+            ] == [(b"1", "acme", 0, "a")]
 
     run(main())
 
@@ -51,10 +69,14 @@ def test_a_handler_under_test_sees_lane_and_priority(run: Run) -> None:
 
     async def main() -> None:
         assert (await testing.handle(tell, b"a")).reason == " 4 "
-        assert (await testing.handle(tell, b"a", lane="acme", priority=0, delay_key="k")).reason == "acme 0 k"
+        assert (
+            await testing.handle(tell, b"a", lane="acme", priority=0, delay_key="k")
+        ).reason == "acme 0 k"
         async with testing.StandIn() as stand_in:
             handling = stand_in.client.queue("q").handle(tell)
-            assert (await stand_in.deliver("q", b"a", lane="acme", priority=0, delay_key="k")).reason == "acme 0 k"
+            assert (
+                await stand_in.deliver("q", b"a", lane="acme", priority=0, delay_key="k")
+            ).reason == "acme 0 k"
             await handling.stop()
 
     run(main())

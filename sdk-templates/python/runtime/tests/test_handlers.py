@@ -1,4 +1,6 @@
-"""Handlers that block, hang, fork and leave things behind: the worker goes on, and the next message starts clean."""
+"""Handlers that block, hang, fork and leave things behind: the worker goes on, and the next message
+starts clean.
+"""
 
 from __future__ import annotations
 
@@ -52,7 +54,9 @@ def test_each_message_starts_clean(run: Run, trace: str) -> None:
     async def main() -> None:
         async with testing.StandIn() as broker:
             broker.client.queue("notes").handle(handler)
-            outcomes = await asyncio.gather(broker.deliver("notes", b"first"), broker.deliver("notes", b"second"))
+            outcomes = await asyncio.gather(
+                broker.deliver("notes", b"first"), broker.deliver("notes", b"second")
+            )
             assert all(outcome.acked for outcome in outcomes), outcomes
 
     run(main())
@@ -80,7 +84,12 @@ def test_handled_messages_and_ended_waits_are_freed(run: Run) -> None:
 
         async with testing.StandIn() as broker:
             broker.client.queue("notes").handle(handler, timeout=3600)
-            assert all(outcome.acked for outcome in await asyncio.gather(*(broker.deliver("notes", b"x") for _ in range(3000))))
+            assert all(
+                outcome.acked
+                for outcome in await asyncio.gather(
+                    *(broker.deliver("notes", b"x") for _ in range(3000))
+                )
+            )
             empty = broker.client.queue("empty").consume()
             gc.collect()
             before = len(gc.get_objects())
@@ -98,7 +107,9 @@ def test_batches_are_filled_one_after_the_other(run: Run) -> None:
     async def main() -> None:
         sizes: list[int] = []
         async with testing.StandIn() as broker:
-            broker.client.queue("notes").handle_batches(lambda batch: sizes.append(len(batch)), size=5, wait=3600, concurrency=4)
+            broker.client.queue("notes").handle_batches(
+                lambda batch: sizes.append(len(batch)), size=5, wait=3600, concurrency=4
+            )
             outcomes: list[asyncio.Future[testing.Outcome]] = []
             for _ in range(15):
                 outcomes.append(asyncio.ensure_future(broker.deliver("notes", b"x")))
@@ -110,7 +121,9 @@ def test_batches_are_filled_one_after_the_other(run: Run) -> None:
 
 
 @pytest.mark.parametrize("is_plain", [True, False])
-def test_stuck_handlers_are_logged_and_bounded(run: Run, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch, is_plain: bool) -> None:
+def test_stuck_handlers_are_logged_and_bounded(
+    run: Run, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch, is_plain: bool
+) -> None:
     monkeypatch.setattr(abandoned, "STUCK_AFTER", 0.01)
     monkeypatch.setattr(handling, "ABANDONED_SPARE", 1)
     free = threading.Event()
@@ -132,9 +145,16 @@ def test_stuck_handlers_are_logged_and_bounded(run: Run, caplog: pytest.LogCaptu
         async with testing.StandIn() as broker:
             broker.client.queue("notes").handle(plain if is_plain else stubborn, timeout=0.05)
             outcomes = [asyncio.ensure_future(broker.deliver("notes", b"x")) for _ in range(20)]
-            await until("the worker pauses", lambda: "2 handlers are stuck" in caplog.text and "the handler is stuck" in caplog.text)
+            await until(
+                "the worker pauses",
+                lambda: (
+                    "2 handlers are stuck" in caplog.text and "the handler is stuck" in caplog.text
+                ),
+            )
             assert len(begun) <= 2
-            assert await outcomes[0] == testing.Outcome("retried", "the handler did not finish within its timeout of 0.05 s")
+            assert await outcomes[0] == testing.Outcome(
+                "retried", "the handler did not finish within its timeout of 0.05 s"
+            )
             free.set()
             await asyncio.gather(*outcomes)
 
@@ -144,7 +164,9 @@ def test_stuck_handlers_are_logged_and_bounded(run: Run, caplog: pytest.LogCaptu
         free.set()
 
 
-def test_max_lease_ends_a_handler_whose_connection_was_lost(run: Run, tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+def test_max_lease_ends_a_handler_whose_connection_was_lost(
+    run: Run, tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
     steps: list[dict[str, Any]] = [
         *CONSUMING,
         {"deliver": [{"payload": "a", "lease_ms": 600}]},
@@ -162,16 +184,29 @@ def test_max_lease_ends_a_handler_whose_connection_was_lost(run: Run, tmp_path: 
         async with qwerq.connect(address, max_lease=0.1) as client:
             client.queue("notes").handle(handler)
             assert await asyncio.to_thread(address.told) == "back"
-            await until("the handler is given up", lambda: "the lease ran out after max_lease" in caplog.text)
+            await until(
+                "the handler is given up",
+                lambda: "the lease ran out after max_lease" in caplog.text,
+            )
 
     with playing_broker(tmp_path, steps) as address:
         run(main(address))
 
 
-def test_a_message_whose_lease_ran_out_behind_a_blocking_handler_does_not_begin(run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_message_whose_lease_ran_out_behind_a_blocking_handler_does_not_begin(
+    run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(lease, "OVERDUE_MIN", 0)
-    messages = [{"payload": "blocks", "lease_ms": 600_000}, {"payload": "late", "lease_ms": 20}, {"payload": "good", "lease_ms": 600_000}]
-    steps = [*CONSUMING, {"deliver": messages}, {"settles": {"blocks": "acked", "late": "released", "good": "acked"}}]
+    messages = [
+        {"payload": "blocks", "lease_ms": 600_000},
+        {"payload": "late", "lease_ms": 20},
+        {"payload": "good", "lease_ms": 600_000},
+    ]
+    steps = [
+        *CONSUMING,
+        {"deliver": messages},
+        {"settles": {"blocks": "acked", "late": "released", "good": "acked"}},
+    ]
     begun: list[bytes] = []
 
     async def handler(message: qwerq.Message[bytes]) -> None:
@@ -188,7 +223,9 @@ def test_a_message_whose_lease_ran_out_behind_a_blocking_handler_does_not_begin(
     assert begun == [b"blocks", b"good"]
 
 
-def test_a_worker_that_stops_says_which_handler_keeps_the_program_alive(run: Run, tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+def test_a_worker_that_stops_says_which_handler_keeps_the_program_alive(
+    run: Run, tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
     begun, free = threading.Event(), threading.Event()
 
     def handler(_: qwerq.Message[bytes]) -> None:
@@ -202,14 +239,18 @@ def test_a_worker_that_stops_says_which_handler_keeps_the_program_alive(run: Run
             await running.stop()
 
     try:
-        with playing_broker(tmp_path, [*CONSUMING, {"deliver": [{"payload": "a"}]}, {"settles": {"a": "nacked"}}]) as address:
+        with playing_broker(
+            tmp_path, [*CONSUMING, {"deliver": [{"payload": "a"}]}, {"settles": {"a": "nacked"}}]
+        ) as address:
             run(main(address))
     finally:
         free.set()
     assert "queue notes: a cancelled handler is stuck, and the program cannot end" in caplog.text
 
 
-def test_a_call_whose_handler_panics_is_answered(run: Run, tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+def test_a_call_whose_handler_panics_is_answered(
+    run: Run, tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
     class Panic(BaseException):
         pass
 
@@ -221,9 +262,14 @@ def test_a_call_whose_handler_panics_is_answered(run: Run, tmp_path: Path, caplo
     async def main(address: str) -> None:
         async with qwerq.connect(address) as client:
             client.service("notes").serve(handler)
-            await until("the failure is logged", lambda: "a call failed: out of bounds" in caplog.text)
+            await until(
+                "the failure is logged", lambda: "a call failed: out of bounds" in caplog.text
+            )
 
-    with playing_broker(tmp_path, [*CONSUMING, call, {"expect": "CALL_RESPONSE", "with": {"error": {"name": "internal"}}}]) as address:
+    with playing_broker(
+        tmp_path,
+        [*CONSUMING, call, {"expect": "CALL_RESPONSE", "with": {"error": {"name": "internal"}}}],
+    ) as address:
         run(main(address))
 
 
@@ -255,18 +301,28 @@ worker.run()
 
 
 @pytest.mark.parametrize("kind", ["def", "async def"])
-def test_only_its_own_signal_stops_a_worker_and_no_handler_begins_after_it(tmp_path: Path, kind: str) -> None:
+def test_only_its_own_signal_stops_a_worker_and_no_handler_begins_after_it(
+    tmp_path: Path, kind: str
+) -> None:
     outcomes = {"terminate": "acked", "fork": "acked", "stop": "acked", "exit": "released"}
-    steps = [*CONSUMING, {"deliver": [{"payload": payload} for payload in outcomes]}, {"settles": outcomes}]
+    steps = [
+        *CONSUMING,
+        {"deliver": [{"payload": payload} for payload in outcomes]},
+        {"settles": outcomes},
+    ]
     with playing_broker(tmp_path, steps) as address:
         ended = script(WORKER.format(kind=kind), address)
         assert ended.returncode == 0, ended.stderr
 
 
 def test_a_handler_that_exits_ends_the_program_with_a_failure(tmp_path: Path) -> None:
-    with playing_broker(tmp_path, [*CONSUMING, {"deliver": [{"payload": "exit"}]}, {"gone": {}}]) as address:
+    with playing_broker(
+        tmp_path, [*CONSUMING, {"deliver": [{"payload": "exit"}]}, {"gone": {}}]
+    ) as address:
         ended = script(WORKER.format(kind="def"), address)
-        assert (ended.returncode, "not handled: SystemExit: 0" in ended.stderr) == (1, True), ended.stderr
+        assert (ended.returncode, "not handled: SystemExit: 0" in ended.stderr) == (1, True), (
+            ended.stderr
+        )
 
 
 def test_taking_back_the_signals_keeps_a_handler_of_the_event_loop(run: Run) -> None:

@@ -29,7 +29,9 @@ class Marked(qwerq.Hooks):
         publishing.headers.update({"by": self.name, self.name: publishing.queue})
 
         def done(result: qwerq.Published | qwerq.QwerqError) -> None:
-            self.events.append(f"after {self.name}: {result.code if isinstance(result, qwerq.QwerqError) else 'stored'}")
+            self.events.append(
+                f"after {self.name}: {result.code if isinstance(result, qwerq.QwerqError) else 'stored'}"
+            )
             raise RuntimeError("what happens afterwards changes nothing")
 
         return done
@@ -52,7 +54,11 @@ def test_the_first_hook_is_the_outermost(run: Run) -> None:
     async def main() -> None:
         async with testing.StandIn(hooks=hooks) as broker:
             await broker.client.queue("notes").publish(b"x", headers={"by": "the program"})
-            assert dict(broker.published[0].headers) == {"a": "notes", "b": "notes", "by": "the program"}
+            assert dict(broker.published[0].headers) == {
+                "a": "notes",
+                "b": "notes",
+                "by": "the program",
+            }
             assert events == ["before a", "before b", "after b: stored", "after a: stored"]
             events.clear()
             broker.refuse("full", "queue-full", "no room")
@@ -82,8 +88,12 @@ def test_a_hook_decides_what_becomes_of_an_attempt(run: Run) -> None:
         raise ValueError("x")
 
     async def main() -> None:
-        assert await testing.handle(handler, b"x", hooks=[Deciding()]) == testing.Outcome("rejected", "nonsense: x")
-        assert await testing.handle(handler, b"x", hooks=[Deciding()], attempt=2) == testing.Outcome("acked")
+        assert await testing.handle(handler, b"x", hooks=[Deciding()]) == testing.Outcome(
+            "rejected", "nonsense: x"
+        )
+        assert await testing.handle(
+            handler, b"x", hooks=[Deciding()], attempt=2
+        ) == testing.Outcome("acked")
 
     run(main())
 
@@ -138,7 +148,9 @@ def test_metrics_count_by_what_became_of_it(run: Run) -> None:
         assert line in lines
 
 
-def test_the_log_has_a_line_for_each_publish_and_each_attempt(run: Run, caplog: pytest.LogCaptureFixture) -> None:
+def test_the_log_has_a_line_for_each_publish_and_each_attempt(
+    run: Run, caplog: pytest.LogCaptureFixture
+) -> None:
     def handler(message: qwerq.Message[bytes]) -> None:
         if message.body == b"bad":
             raise ValueError("cannot")
@@ -155,7 +167,9 @@ def test_the_log_has_a_line_for_each_publish_and_each_attempt(run: Run, caplog: 
 
     with caplog.at_level(logging.DEBUG, "qwerq"):
         run(main())
-    said = [(record.levelname, record.message) for record in caplog.records if record.name == "qwerq"]
+    said = [
+        (record.levelname, record.message) for record in caplog.records if record.name == "qwerq"
+    ]
     assert [level for level, _ in said] == ["DEBUG", "WARNING", "DEBUG", "WARNING"]
     assert said[1][1] == "queue full: publish failed: queue-full: no room"
     assert said[3][1].endswith("attempt 3: not handled: ValueError: cannot")
@@ -187,7 +201,9 @@ def test_a_handler_joins_the_publishers_trace(run: Run) -> None:
     run(main())
     send, request, process = exporter.get_finished_spans()
     assert [send.name, request.name, process.name] == ["send notes", "request", "process notes"]
-    assert {span.context.trace_id for span in (send, request, process)} == {request.context.trace_id}
+    assert {span.context.trace_id for span in (send, request, process)} == {
+        request.context.trace_id
+    }
     assert process.parent.span_id == send.context.span_id
     assert process.attributes["error.type"] == "Reject"
 
@@ -198,12 +214,16 @@ def test_baggage_reaches_the_handler_and_times_have_fine_buckets(run: Run) -> No
     reader = pytest.importorskip("opentelemetry.sdk.metrics.export").InMemoryMetricReader()
     from qwerq.otel import OpenTelemetry
 
-    hook = OpenTelemetry(meter_provider=pytest.importorskip("opentelemetry.sdk.metrics").MeterProvider([reader]))
+    hook = OpenTelemetry(
+        meter_provider=pytest.importorskip("opentelemetry.sdk.metrics").MeterProvider([reader])
+    )
     tenants: list[object] = []
 
     async def main() -> None:
         async with testing.StandIn(hooks=[hook]) as broker:
-            broker.client.queue("notes").handle(lambda _: tenants.append(baggage.get_baggage("tenant")))
+            broker.client.queue("notes").handle(
+                lambda _: tenants.append(baggage.get_baggage("tenant"))
+            )
             context.attach(baggage.set_baggage("tenant", "ada"))
             await broker.client.queue("notes").publish(b"x")
             await broker.deliver("notes", b"x", headers=broker.published[0].headers)
@@ -212,4 +232,6 @@ def test_baggage_reaches_the_handler_and_times_have_fine_buckets(run: Run) -> No
     run(main())
     assert tenants == ["ada", None]
     metrics = reader.get_metrics_data().resource_metrics[0].scope_metrics[0].metrics
-    assert [metric.data.data_points[0].explicit_bounds[0] for metric in metrics if metric.unit == "s"] == [0.005, 0.005]
+    assert [
+        metric.data.data_points[0].explicit_bounds[0] for metric in metrics if metric.unit == "s"
+    ] == [0.005, 0.005]

@@ -1,4 +1,6 @@
-"""A lone caller of the blocking client publishes in its own thread, and the session takes over whatever is unusual."""
+"""A lone caller of the blocking client publishes in its own thread, and the session takes over
+whatever is unusual.
+"""
 
 from __future__ import annotations
 
@@ -40,8 +42,13 @@ def published(*payloads: str) -> Step:
 
 
 @contextmanager
-def lent(folder: Path, steps: list[Step], accept: Step | None = None) -> Generator[tuple[SyncClient, SyncQueue[bytes], Playing]]:
-    with broker(folder, [{"accept": accept or {}}, published("first"), *steps]) as address, SyncClient(address) as client:
+def lent(
+    folder: Path, steps: list[Step], accept: Step | None = None
+) -> Generator[tuple[SyncClient, SyncQueue[bytes], Playing]]:
+    with (
+        broker(folder, [{"accept": accept or {}}, published("first"), *steps]) as address,
+        SyncClient(address) as client,
+    ):
         notes = client.queue("notes")
         notes.publish(b"first")
         assert is_lent(client)
@@ -82,13 +89,19 @@ def test_the_session_writes_the_rest_of_a_large_frame(tmp_path: Path) -> None:
 
 
 def test_a_publish_without_a_key_is_not_sent_twice(tmp_path: Path) -> None:
-    with lent(tmp_path, [{"expect": "PUBLISH"}, {"drop": {}}, {"accept": {}}, published("b")]) as (_, notes, _):
+    with lent(tmp_path, [{"expect": "PUBLISH"}, {"drop": {}}, {"accept": {}}, published("b")]) as (
+        _,
+        notes,
+        _,
+    ):
         with pytest.raises(qwerq.DisconnectedError):
             notes.publish(b"a")
         notes.publish(b"b")
 
 
-def test_in_a_cluster_keys_count_on_and_a_lost_publish_keeps_its_key(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_in_a_cluster_keys_count_on_and_a_lost_publish_keeps_its_key(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     def keyed(payload: str, number: int) -> Step:
         return {"payload": payload, "idempotency_key": f"\x01abcdefgh{number}.0"}
 
@@ -103,7 +116,12 @@ def test_in_a_cluster_keys_count_on_and_a_lost_publish_keeps_its_key(tmp_path: P
         {"accept": CLUSTER},
         {"publishes": [keyed("f", 7), keyed("g", 8)]},
     ]
-    with broker(tmp_path, [{"accept": CLUSTER}, {"publishes": [keyed("first", 1)]}, *steps]) as address, SyncClient(address) as client:
+    with (
+        broker(
+            tmp_path, [{"accept": CLUSTER}, {"publishes": [keyed("first", 1)]}, *steps]
+        ) as address,
+        SyncClient(address) as client,
+    ):
         notes = client.queue("notes")
         for payload in (b"first", b"a", b"b"):
             notes.publish(payload)
@@ -115,14 +133,22 @@ def test_in_a_cluster_keys_count_on_and_a_lost_publish_keeps_its_key(tmp_path: P
 
 
 def test_a_timeout_ends_the_wait(tmp_path: Path) -> None:
-    with lent(tmp_path, [{"expect": "PUBLISH", "as": "a"}, published("b"), {"answer": "PUBLISH_ACK", "to": "a"}]) as (_, notes, _):
+    with lent(
+        tmp_path,
+        [{"expect": "PUBLISH", "as": "a"}, published("b"), {"answer": "PUBLISH_ACK", "to": "a"}],
+    ) as (_, notes, _):
         with pytest.raises(qwerq.UnconfirmedError):
             notes.publish(b"a", timeout=0.01)
         notes.publish(b"b")
 
 
 def test_another_thread_does_not_wait_for_the_lone_caller(tmp_path: Path) -> None:
-    steps: list[Step] = [{"expect": "PUBLISH", "as": "a"}, {"tell": "sent"}, published("b"), {"answer": "PUBLISH_ACK", "to": "a"}]
+    steps: list[Step] = [
+        {"expect": "PUBLISH", "as": "a"},
+        {"tell": "sent"},
+        published("b"),
+        {"answer": "PUBLISH_ACK", "to": "a"},
+    ]
     with lent(tmp_path, steps) as (_, notes, address), ThreadPoolExecutor(1) as threads:
         first = threads.submit(notes.publish, b"a")
         assert address.told() == "sent"
@@ -131,22 +157,38 @@ def test_another_thread_does_not_wait_for_the_lone_caller(tmp_path: Path) -> Non
 
 
 def test_heartbeats_leave_while_the_socket_is_lent() -> None:
-    with storing(None) as (port, heartbeat), SyncClient(f"127.0.0.1:{port}", heartbeat=0.05) as client:
+    with (
+        storing(None) as (port, heartbeat),
+        SyncClient(f"127.0.0.1:{port}", heartbeat=0.05) as client,
+    ):
         client.queue("notes").publish(b"a")
         heartbeat.clear()
         assert heartbeat.wait(WAIT_TIMEOUT)
 
 
-def test_after_a_pause_the_session_hears_the_broker_again(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_after_a_pause_the_session_hears_the_broker_again(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(loan, "PAUSE_MAX", 0.01)
-    steps: list[Step] = [{"accept": {"ack": {"heartbeat_ms": 600_000}}}, published("a"), {"send": "GOAWAY"}, {"accept": {}}, {"tell": "back"}]
+    steps: list[Step] = [
+        {"accept": {"ack": {"heartbeat_ms": 600_000}}},
+        published("a"),
+        {"send": "GOAWAY"},
+        {"accept": {}},
+        {"tell": "back"},
+    ]
     with broker(tmp_path, steps) as address, SyncClient(address) as client:
         client.queue("notes").publish(b"a")
         assert address.told() == "back"
 
 
 def test_a_consumer_keeps_the_socket_in_the_event_loop(tmp_path: Path) -> None:
-    steps: list[Step] = [{"expect": "CONSUME"}, {"answer": "CONSUME_ACK"}, {"deliver": [{"payload": "m"}]}, {"settles": {"m": "acked"}}]
+    steps: list[Step] = [
+        {"expect": "CONSUME"},
+        {"answer": "CONSUME_ACK"},
+        {"deliver": [{"payload": "m"}]},
+        {"settles": {"m": "acked"}},
+    ]
     with lent(tmp_path, steps) as (client, notes, _):
         messages = notes.consume()
         next(messages).ack_confirmed()
@@ -161,7 +203,10 @@ def test_hooks_see_each_publish(tmp_path: Path) -> None:
         def publish(self, publishing: qwerq.Publishing) -> None:
             seen.append(publishing.queue)
 
-    with broker(tmp_path, [{"accept": {}}]) as address, SyncClient(address, hooks=[Seeing()]) as client:
+    with (
+        broker(tmp_path, [{"accept": {}}]) as address,
+        SyncClient(address, hooks=[Seeing()]) as client,
+    ):
         for _ in range(3):
             client.queue("notes").publish(b"a")
     assert seen == ["notes"] * 3
@@ -181,7 +226,9 @@ def test_a_forked_child_leaves_the_lent_socket_alone(tmp_path: Path) -> None:
 
 @contextmanager
 def signal_at(step: int, handle: Callable[[], object]) -> Generator[list[None]]:
-    """Raises a signal before that line of the loan's code. Gives a list with an item for each line that has begun."""
+    """Raises a signal before that line of the loan's code. Gives a list with an item for each line
+    that has begun.
+    """
     lines: list[None] = []
 
     def trace(frame: FrameType, event: str, _: object) -> Any:
@@ -205,7 +252,9 @@ def signal_at(step: int, handle: Callable[[], object]) -> Generator[list[None]]:
 
 @pytest.mark.parametrize("accept", [{}, CLUSTER])
 @pytest.mark.parametrize("error", [None, KeyboardInterrupt, TimeoutError])
-def test_a_signal_handler_may_publish_or_raise_at_any_line(tmp_path: Path, accept: Step, error: type[BaseException] | None) -> None:
+def test_a_signal_handler_may_publish_or_raise_at_any_line(
+    tmp_path: Path, accept: Step, error: type[BaseException] | None
+) -> None:
     with lent(tmp_path, [], accept) as (client, notes, _):
         session = client._background().run(_session_of)
 

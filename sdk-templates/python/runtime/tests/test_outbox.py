@@ -1,4 +1,6 @@
-"""The outbox with transactions that only listen. Real drivers are in tests/clients/outbox of the repository."""
+"""The outbox with transactions that only listen. Real drivers are in tests/clients/outbox of the
+repository.
+"""
 
 from __future__ import annotations
 
@@ -29,9 +31,27 @@ class Listener:
 
 def test_a_row_has_the_queue_the_contract_the_id_the_payload_and_the_options() -> None:
     listener, note, id = Listener(), StringValue(value="a"), UUID(int=255)
-    assert qwerq.SyncQueueOutbox(NOTES).publish(listener.execute, note, id=id, lane="", priority=0, delay=1.5) == id.bytes
-    assert asyncio.run(qwerq.QueueOutbox(NOTES).publish(listener.execute_async, note, id=id, ttl=None, priority=0, delay=1.5)) == id.bytes
-    row = {"queue": "notes", "contract": "ab12", "id": id.hex, "payload": "CgFh", "options": {"priority": 0, "delay_ms": 1500}}
+    assert (
+        qwerq.SyncQueueOutbox(NOTES).publish(
+            listener.execute, note, id=id, lane="", priority=0, delay=1.5
+        )
+        == id.bytes
+    )
+    assert (
+        asyncio.run(
+            qwerq.QueueOutbox(NOTES).publish(
+                listener.execute_async, note, id=id, ttl=None, priority=0, delay=1.5
+            )
+        )
+        == id.bytes
+    )
+    row = {
+        "queue": "notes",
+        "contract": "ab12",
+        "id": id.hex,
+        "payload": "CgFh",
+        "options": {"priority": 0, "delay_ms": 1500},
+    }
     assert listener.heard == [[row], [row]]
 
 
@@ -55,10 +75,14 @@ def test_a_row_has_the_queue_the_contract_the_id_the_payload_and_the_options() -
         ({"unique_key": "u", "delay": 1}, "cannot be delayed"),
     ],
 )
-def test_what_a_broker_or_postgresql_would_refuse_is_refused_before_the_insert(options: Any, expected: str) -> None:
+def test_what_a_broker_or_postgresql_would_refuse_is_refused_before_the_insert(
+    options: Any, expected: str
+) -> None:
     listener = Listener()
     with pytest.raises((qwerq.RefusedError, TypeError), match=expected):
-        qwerq.SyncQueueOutbox(NOTES).publish_all(listener.execute, [StringValue(), (StringValue(), options)])
+        qwerq.SyncQueueOutbox(NOTES).publish_all(
+            listener.execute, [StringValue(), (StringValue(), options)]
+        )
     assert listener.heard == []
 
 

@@ -37,15 +37,43 @@ asyncio.run(main())
 
 def run(*command: object) -> str:
     environment = {name: value for name, value in os.environ.items() if name != "PYTHONPATH"}
-    return subprocess.run([str(part) for part in command], check=True, env=environment, stdout=subprocess.PIPE, text=True).stdout
+    return subprocess.run(
+        [str(part) for part in command],
+        check=True,
+        env=environment,
+        stdout=subprocess.PIPE,
+        text=True,
+    ).stdout
 
 
 def test_the_wheel_publishes_and_consumes_in_an_empty_environment(tmp_path: Path) -> None:
-    run(sys.executable, "-m", "pip", "--quiet", "--disable-pip-version-check", "wheel", "--no-deps", "--wheel-dir", tmp_path, RUNTIME)
+    run(
+        sys.executable,
+        "-m",
+        "pip",
+        "--quiet",
+        "--disable-pip-version-check",
+        "wheel",
+        "--no-deps",
+        "--wheel-dir",
+        tmp_path,
+        RUNTIME,
+    )
     [wheel] = tmp_path.glob("*.whl")
     run(sys.executable, "-m", "venv", "--without-pip", tmp_path / "venv")
     python = tmp_path / "venv/bin/python"
-    run(sys.executable, "-m", "pip", "--quiet", "--disable-pip-version-check", "--python", python, "install", "--no-index", wheel)
+    run(
+        sys.executable,
+        "-m",
+        "pip",
+        "--quiet",
+        "--disable-pip-version-check",
+        "--python",
+        python,
+        "install",
+        "--no-index",
+        wheel,
+    )
     program = tmp_path / "program.py"
     program.write_text(PROGRAM)
     steps: list[dict[str, Any]] = [

@@ -126,13 +126,20 @@ def test_paths_lead_to_fields_by_the_messages_descriptor() -> None:
     structs = pytest.importorskip("google.protobuf.struct_pb2")
     file = descriptors.FileDescriptorProto(name="a.proto", package="p", dependency=["b.proto"])
     file.message_type.add(name="M").field.add(name="f", number=7)
-    read = decoder(descriptors.FileDescriptorProto, ["name", "messageType.field.number"])(file.SerializeToString())
+    read = decoder(descriptors.FileDescriptorProto, ["name", "messageType.field.number"])(
+        file.SerializeToString()
+    )
     wanted = descriptors.FileDescriptorProto(name="a.proto")
     wanted.message_type.add().field.add(number=7)
     assert read == wanted
     # One that leads to no field has everything read; a map is read with its keys.
-    assert decoder(descriptors.FileDescriptorProto, ["name", "nothing"])(file.SerializeToString()) == file
-    struct = structs.Struct(fields={"a": structs.Value(string_value="x"), "b": structs.Value(number_value=1)})
+    assert (
+        decoder(descriptors.FileDescriptorProto, ["name", "nothing"])(file.SerializeToString())
+        == file
+    )
+    struct = structs.Struct(
+        fields={"a": structs.Value(string_value="x"), "b": structs.Value(number_value=1)}
+    )
     read = decoder(structs.Struct, ["fields.string_value"])(struct.SerializeToString())
     assert {key: value.string_value for key, value in read.fields.items()} == {"a": "x", "b": ""}
 
@@ -140,11 +147,17 @@ def test_paths_lead_to_fields_by_the_messages_descriptor() -> None:
 def test_generated_code_finds_files_whose_names_are_outside_ascii() -> None:
     descriptors = pytest.importorskip("google.protobuf.descriptor_pb2")
     generated: dict[str, Any] = runpy.run_path(str(REPOSITORY / "sdk-templates/python/pool.py"))
-    files = [descriptors.FileDescriptorProto(name=name, package="sizes") for name in ("größe.proto", "size.proto")]
+    files = [
+        descriptors.FileDescriptorProto(name=name, package="sizes")
+        for name in ("größe.proto", "size.proto")
+    ]
     pool: Any = None
     for _ in range(2):
         pool = generated["register"]([file.SerializeToString() for file in files], [])
-        assert [generated["find_file"](pool, file.name).name for file in files] == ["größe.proto", "size.proto"]
+        assert [generated["find_file"](pool, file.name).name for file in files] == [
+            "größe.proto",
+            "size.proto",
+        ]
     for missing in ("maß.proto", "measure.proto"):
         with pytest.raises(KeyError):
             generated["find_file"](pool, missing)
@@ -176,4 +189,9 @@ def test_copies_in_one_program_are_one(tmp_path: Path) -> None:
         "assert ClosedError is billing.qwerq.ClosedError and Contract is billing.qwerq.Contract\n"
         "assert shipping.qwerq.errors is billing.qwerq.errors\n"
     )
-    subprocess.run([sys.executable, "-c", program], cwd=tmp_path, check=True, env={**os.environ, "PYTHONPATH": ""})
+    subprocess.run(
+        [sys.executable, "-c", program],
+        cwd=tmp_path,
+        check=True,
+        env={**os.environ, "PYTHONPATH": ""},
+    )

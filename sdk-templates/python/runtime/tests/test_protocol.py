@@ -28,26 +28,39 @@ FRAMES = (REPOSITORY / "proto/tests/vectors.md").read_text("utf-8")
 VECTORS: list[tuple[str, str, int | None, dict[str, Any], bytes]] = [
     (name, code, int(id) if id else None, json.loads(fields), bytes.fromhex(data))
     for name, code, id, fields, data in re.findall(
-        r"```vector name=(\S+) opcode=(\S+?)(?: correlated=(\d+))?\n(.*?)\n\n([0-9a-f\s]+)```", FRAMES, re.DOTALL
+        r"```vector name=(\S+) opcode=(\S+?)(?: correlated=(\d+))?\n(.*?)\n\n([0-9a-f\s]+)```",
+        FRAMES,
+        re.DOTALL,
     )
 ]
 MESSAGES = dict(re.findall(r"^\| 0x\w+ \| (\w+) \| \w+ \| `(\w+)`", PAGE, re.MULTILINE))
 FROM_CLIENTS = set(re.findall(r"^\| 0x\w+ \| (\w+) \| (?:client|both)", PAGE, re.MULTILINE))
 
-ENUM_VALUES = {name: int(number) for number, name in re.findall(r"^\| (\d+) \| `([A-Z_]+)` \|", PAGE, re.MULTILINE)}
+ENUM_VALUES = {
+    name: int(number)
+    for number, name in re.findall(r"^\| (\d+) \| `([A-Z_]+)` \|", PAGE, re.MULTILINE)
+}
 
 
 def test_opcodes_are_those_of_the_page() -> None:
-    rows = {name: int(number, 16) for number, name in re.findall(r"^\| (0x\w+) \| (\w+) \|", PAGE, re.MULTILINE)}
+    rows = {
+        name: int(number, 16)
+        for number, name in re.findall(r"^\| (0x\w+) \| (\w+) \|", PAGE, re.MULTILINE)
+    }
     assert {name: getattr(opcode, name) for name in rows} == rows
 
 
 def test_codes_are_those_that_have_a_page() -> None:
     page = (REPOSITORY / "docs/errors/README.md").read_text("utf-8")
-    assert {name: int(number) for number, name in re.findall(r"^\| (\d{4}) \| \[([\w-]+)\]", page, re.MULTILINE)} == codes.NUMBERS
+    assert {
+        name: int(number)
+        for number, name in re.findall(r"^\| (\d{4}) \| \[([\w-]+)\]", page, re.MULTILINE)
+    } == codes.NUMBERS
 
 
-@pytest.mark.parametrize("kind", [kind for kind in vars(wire).values() if dataclasses.is_dataclass(kind)], ids=str)
+@pytest.mark.parametrize(
+    "kind", [kind for kind in vars(wire).values() if dataclasses.is_dataclass(kind)], ids=str
+)
 def test_fields_are_those_of_the_page(kind: Any) -> None:
     table = PAGE.split(f"### `{kind.__name__}`\n")
     if len(table) < 2:
@@ -74,8 +87,12 @@ def value_of(hint: Any, value: Any) -> Any:
     return value
 
 
-@pytest.mark.parametrize(("name", "code", "id", "fields", "data"), VECTORS, ids=[vector[0] for vector in VECTORS])
-def test_vectors_are_read_and_written(name: str, code: str, id: int | None, fields: dict[str, Any], data: bytes) -> None:
+@pytest.mark.parametrize(
+    ("name", "code", "id", "fields", "data"), VECTORS, ids=[vector[0] for vector in VECTORS]
+)
+def test_vectors_are_read_and_written(
+    name: str, code: str, id: int | None, fields: dict[str, Any], data: bytes
+) -> None:
     decoder = FrameDecoder(16 << 20)
     decoder.push(data)
     frame = decoder.next()
@@ -95,7 +112,9 @@ def test_vectors_are_read_and_written(name: str, code: str, id: int | None, fiel
 def read_by_hand(code: str, fields: dict[str, Any], frame: Frame) -> None:
     """Messages that come by the thousand have code of their own."""
     if code in ("MESSAGE", "FETCHED"):
-        messages = (decode_deliver(frame.payload) if code == "MESSAGE" else decode_fetched(frame.payload)).messages
+        messages = (
+            decode_deliver(frame.payload) if code == "MESSAGE" else decode_fetched(frame.payload)
+        ).messages
         assert len(messages) == len(fields.get("messages", []))
         for (at, end), wanted in zip(messages, fields.get("messages", []), strict=True):
             message = Message[bytes](Source("orders"))
@@ -105,7 +124,9 @@ def read_by_hand(code: str, fields: dict[str, Any], frame: Frame) -> None:
             assert message.skipped == int(wanted.get("skipped", 0))
             assert message.id == base64.b64decode(wanted["id"])
             assert message.payload == base64.b64decode(wanted.get("payload", ""))
-            assert dict(message.headers) == {header["name"]: header["value"] for header in wanted.get("headers", [])}
+            assert dict(message.headers) == {
+                header["name"]: header["value"] for header in wanted.get("headers", [])
+            }
             assert message.ordering_key == wanted.get("ordering_key", "")
             assert message.published_at.timestamp() * 1000 == int(wanted["published_at_ms"])
     elif code == "PUBLISH_ACK":
@@ -118,12 +139,21 @@ def read_by_hand(code: str, fields: dict[str, Any], frame: Frame) -> None:
             assert isinstance(result, Published)
             assert result.id == base64.b64decode(wanted["id"])
             assert result.seq == (int(wanted["seq"]) if "seq" in wanted else None)
-            assert (result.schema_version, result.duplicate) == (wanted.get("schema_version", 0), wanted.get("duplicate", False))
+            assert (result.schema_version, result.duplicate) == (
+                wanted.get("schema_version", 0),
+                wanted.get("duplicate", False),
+            )
             assert f"DURABILITY_{result.durability.upper()}" == fields["durability"]
     elif code == "PUBLISH":
         queue = PublishQueue(fields["queue"], base64.b64decode(fields.get("contract", "")))
-        items = [encode_item(base64.b64decode(item.get("payload", "")), options_of(item), None) for item in fields["items"]]
-        batch = Batch([Receipt(queue, item, False, 0, 0) for item in items], atomic=fields.get("atomic", False))
+        items = [
+            encode_item(base64.b64decode(item.get("payload", "")), options_of(item), None)
+            for item in fields["items"]
+        ]
+        batch = Batch(
+            [Receipt(queue, item, False, 0, 0) for item in items],
+            atomic=fields.get("atomic", False),
+        )
         assert queue.payload([entry.item for entry in batch.entries], batch.atomic) == frame.payload
     elif MESSAGES[code] == "Settle":
         say = Say(
@@ -140,7 +170,9 @@ def read_by_hand(code: str, fields: dict[str, Any], frame: Frame) -> None:
 
 def options_of(item: dict[str, Any]) -> Any:
     """What a publisher would have said."""
-    options: dict[str, Any] = {name: item[name] for name in ("ordering_key", "idempotency_key") if name in item}
+    options: dict[str, Any] = {
+        name: item[name] for name in ("ordering_key", "idempotency_key") if name in item
+    }
     if "headers" in item:
         options["headers"] = {header["name"]: header["value"] for header in item["headers"]}
     for name in ("delay", "ttl"):
@@ -163,7 +195,9 @@ def test_headers_are_refused_as_the_vectors_say() -> None:
 
 
 def test_frames_come_in_any_pieces() -> None:
-    data = b"".join(encode_frame(opcode.HEARTBEAT, number, bytes(number * 7)) for number in range(1, 9))
+    data = b"".join(
+        encode_frame(opcode.HEARTBEAT, number, bytes(number * 7)) for number in range(1, 9)
+    )
     for size in (1, 5, 6, 7, 10, 50, len(data)):
         decoder = FrameDecoder(4096)
         frames: list[Frame] = []
@@ -171,10 +205,22 @@ def test_frames_come_in_any_pieces() -> None:
             decoder.push(data[at : at + size])
             while (frame := decoder.next()) is not None:
                 frames.append(frame)
-        assert [(frame.request_id, len(frame.payload)) for frame in frames] == [(number, number * 7) for number in range(1, 9)]
+        assert [(frame.request_id, len(frame.payload)) for frame in frames] == [
+            (number, number * 7) for number in range(1, 9)
+        ]
 
 
 def test_errors_say_who_must_act() -> None:
-    for number, name, is_retryable in [(1007, "queue-full", False), (2001, "overloaded", True), (4001, "internal", False), (2999, "new", True)]:
+    for number, name, is_retryable in [
+        (1007, "queue-full", False),
+        (2001, "overloaded", True),
+        (4001, "internal", False),
+        (2999, "new", True),
+    ]:
         error = from_wire(wire.Error(number, name, "text", {"path": "a"}, 1500))
-        assert (error.code, error.number, error.retryable, error.retry_after) == (name, number, is_retryable, 1.5)
+        assert (error.code, error.number, error.retryable, error.retry_after) == (
+            name,
+            number,
+            is_retryable,
+            1.5,
+        )

@@ -22,15 +22,27 @@ def test_many_are_published_in_order_each_with_its_options(run: Run) -> None:
         async with testing.StandIn() as broker:
             notes = broker.client.queue(NOTES)
             published = await notes.publish_all(
-                [Note("a"), (Note("b"), {"ordering_key": "k", "headers": {"own": "1"}}), *(Note(str(n)) for n in range(5000))],
+                [
+                    Note("a"),
+                    (Note("b"), {"ordering_key": "k", "headers": {"own": "1"}}),
+                    *(Note(str(n)) for n in range(5000)),
+                ],
                 idempotency_key="import",
                 delay=timedelta(seconds=1.5),
             )
             assert [one.seq for one in published] == list(range(5002))
             assert published[0].durability == "fsync"
             first, second, third = broker.published[:3]
-            assert (first.body(Note), first.idempotency_key, first.delay) == (Note("a"), "import", 1.5)
-            assert (second.ordering_key, dict(second.headers), second.idempotency_key) == ("k", {"own": "1"}, "import#1")
+            assert (first.body(Note), first.idempotency_key, first.delay) == (
+                Note("a"),
+                "import",
+                1.5,
+            )
+            assert (second.ordering_key, dict(second.headers), second.idempotency_key) == (
+                "k",
+                {"own": "1"},
+                "import#1",
+            )
             assert third.idempotency_key == "import#2"
 
     run(main())
@@ -51,7 +63,9 @@ def test_a_message_class_of_another_output_is_told_apart(run: Run) -> None:
 
     async def main() -> None:
         async with testing.StandIn() as broker:
-            with pytest.raises(TypeError, match=r"carries Note, not the one of shipping\.note; import it from note"):
+            with pytest.raises(
+                TypeError, match=r"carries Note, not the one of shipping\.note; import it from note"
+            ):
                 await broker.client.queue(NOTES).publish(other())
 
     run(main())
@@ -100,7 +114,11 @@ def test_bad_input_is_refused_before_anything_is_sent(run: Run) -> None:
                 with pytest.raises(refused):
                     await notes.publish(*arguments, **options)
             results = await notes.publish_batch([b"a", "text", b"b"])
-            assert [type(result) for result in results] == [qwerq.Published, qwerq.RefusedError, qwerq.Published]
+            assert [type(result) for result in results] == [
+                qwerq.Published,
+                qwerq.RefusedError,
+                qwerq.Published,
+            ]
             with pytest.raises(TypeError, match="carries Note"):
                 await broker.client.queue(NOTES).publish(b"a")  # type: ignore[arg-type]
             for wrong in ({"prefetch": -1}, {"concurrency": 0}, {"start_at": "middle"}):
@@ -115,7 +133,10 @@ def test_a_window_lets_in_by_turns_and_takes_back_what_nobody_waits_for(run: Run
     async def main() -> None:
         window = Window(2, 100)
         await window.take(2, 50)
-        small, large = asyncio.ensure_future(window.take(1, 1)), asyncio.ensure_future(window.take(2, 100))
+        small, large = (
+            asyncio.ensure_future(window.take(1, 1)),
+            asyncio.ensure_future(window.take(2, 100)),
+        )
         await asyncio.sleep(0)
         assert not window.try_take(0, 0)
         window.give(1, 25)

@@ -18,7 +18,9 @@ from qwerq import connection, report, testing
 Run = Callable[[Coroutine[Any, Any, Any]], Any]
 
 
-def test_repeats_are_folded_and_no_text_forges_a_line(run: Run, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_repeats_are_folded_and_no_text_forges_a_line(
+    run: Run, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(report, "FOLD_INTERVAL", 3600)
 
     async def handler(message: qwerq.Message[bytes]) -> None:
@@ -27,13 +29,23 @@ def test_repeats_are_folded_and_no_text_forges_a_line(run: Run, caplog: pytest.L
     async def main() -> None:
         async with testing.StandIn() as broker:
             broker.client.queue("notes").handle(handler)
-            for text in [*(f"no order o-{number}" for number in range(50)), "odd\nERROR forged\x1b[0m"]:
+            for text in [
+                *(f"no order o-{number}" for number in range(50)),
+                "odd\nERROR forged\x1b[0m",
+            ]:
                 await broker.deliver("notes", text.encode())
 
     run(main())
     first, odd, count = caplog.messages
-    assert first.endswith("ValueError: no order o-0") and "raise ValueError(message.body.decode())" in caplog.text
-    assert odd.endswith(r"odd\nERROR forged\x1b[0m") and "\nERROR" not in caplog.text and "\x1b" not in caplog.text
+    assert (
+        first.endswith("ValueError: no order o-0")
+        and "raise ValueError(message.body.decode())" in caplog.text
+    )
+    assert (
+        odd.endswith(r"odd\nERROR forged\x1b[0m")
+        and "\nERROR" not in caplog.text
+        and "\x1b" not in caplog.text
+    )
     assert count.startswith("49 more like this: queue notes: ") and count.endswith("o-49")
 
 
@@ -46,11 +58,17 @@ def test_different_lines_are_bounded_too(run: Run, caplog: pytest.LogCaptureFixt
     assert len(caplog.messages) == report.FOLDED_MAX + 1
 
 
-def test_a_client_says_why_it_waits_for_its_first_connection(run: Run, caplog: pytest.LogCaptureFixture) -> None:
+def test_a_client_says_why_it_waits_for_its_first_connection(
+    run: Run, caplog: pytest.LogCaptureFixture
+) -> None:
     async def main(port: int) -> None:
         connecting = asyncio.ensure_future(qwerq.connect(f"127.0.0.1:{port}", wait=3600))
         await until(
-            "the client says why", lambda: f"waiting for a broker: connect-failed: cannot reach a broker (tried: 127.0.0.1:{port}" in caplog.text
+            "the client says why",
+            lambda: (
+                f"waiting for a broker: connect-failed: cannot reach a broker (tried: 127.0.0.1:{port}"
+                in caplog.text
+            ),
         )
         connecting.cancel()
 
@@ -76,7 +94,10 @@ def test_a_slow_publish_and_an_unknown_contract_are_logged(
     async def main(address: Any) -> None:
         async with qwerq.connect(address) as client:
             receipt = await client.queue("notes").submit(b"x")
-            await until("the wait is logged", lambda: f"s for a broker: {address} does not answer" in caplog.text)
+            await until(
+                "the wait is logged",
+                lambda: f"s for a broker: {address} does not answer" in caplog.text,
+            )
             print("go", file=address.process.stdin, flush=True)
             await receipt
             await client.queue("orders").consume().ready()
@@ -87,7 +108,9 @@ def test_a_slow_publish_and_an_unknown_contract_are_logged(
     assert "queue orders: the broker does not know the contract" in caplog.text
 
 
-def test_a_blocked_event_loop_and_the_lease_that_it_costs_are_logged(run: Run, caplog: pytest.LogCaptureFixture) -> None:
+def test_a_blocked_event_loop_and_the_lease_that_it_costs_are_logged(
+    run: Run, caplog: pytest.LogCaptureFixture
+) -> None:
     async def main() -> None:
         async with testing.StandIn() as broker:
             session = broker.client._connection.session
@@ -103,11 +126,16 @@ def test_a_blocked_event_loop_and_the_lease_that_it_costs_are_logged(run: Run, c
 
     run(main())
     assert "the event loop was blocked, and no heartbeat left" in caplog.text
-    assert "delivered again: its lease was lost with the connection: the broker closed the connection" in caplog.text
+    assert (
+        "delivered again: its lease was lost with the connection: the broker closed the connection"
+        in caplog.text
+    )
 
 
 @pytest.mark.parametrize("text", ["\0" * 1_000_000, "x\n" * 500_000], ids=["long", "many lines"])
-def test_a_huge_error_does_not_fill_the_log(run: Run, caplog: pytest.LogCaptureFixture, text: str) -> None:
+def test_a_huge_error_does_not_fill_the_log(
+    run: Run, caplog: pytest.LogCaptureFixture, text: str
+) -> None:
     async def main() -> None:
         report.warn("not handled", error=ValueError(text))
 
@@ -131,8 +159,15 @@ def test_a_logger_that_raises_ends_neither_the_worker_nor_its_time_limits(
     async def main() -> None:
         async with testing.StandIn() as broker:
             broker.client.queue("notes").handle(handler, timeout=0.01)
-            assert await broker.deliver("notes", b"fail") == testing.Outcome("retried", "ValueError: no order")
-            assert await broker.deliver("notes", b"hang") == testing.Outcome("retried", "the handler did not finish within its timeout of 0.01 s")
+            assert await broker.deliver("notes", b"fail") == testing.Outcome(
+                "retried", "ValueError: no order"
+            )
+            assert await broker.deliver("notes", b"hang") == testing.Outcome(
+                "retried", "the handler did not finish within its timeout of 0.01 s"
+            )
 
     run(main())
-    assert "ValueError: no order (the logger has failed: LookupError('no request id'))" in capsys.readouterr().err
+    assert (
+        "ValueError: no order (the logger has failed: LookupError('no request id'))"
+        in capsys.readouterr().err
+    )

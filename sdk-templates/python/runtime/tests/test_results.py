@@ -1,4 +1,6 @@
-"""Status, progress, results, unique keys and parts: with old and failing brokers, and with the stand-in. tests/clients has the real broker."""
+"""Status, progress, results, unique keys and parts: with old and failing brokers, and with the
+stand-in. tests/clients has the real broker.
+"""
 
 from __future__ import annotations
 
@@ -41,7 +43,9 @@ def test_an_older_broker_is_sent_nothing_that_it_would_ignore(tmp_path: Path, ru
                 client.admin.create_queue("q", find_by="id"),
                 client.admin.create_queue("q", burst=5),
             ):
-                with pytest.raises(qwerq.RefusedError, match="unsupported: the broker is too old for"):
+                with pytest.raises(
+                    qwerq.RefusedError, match="unsupported: the broker is too old for"
+                ):
                     await call
             async for message in queue.consume():
                 with pytest.raises(qwerq.RefusedError, match="too old for progress"):
@@ -103,7 +107,10 @@ def test_a_wait_ends_at_its_timeout_by_a_cancellation_and_with_its_client(run: R
 def test_few_reports_leave_and_the_last_one_is_among_them(in_thread: bool, run: Run) -> None:
     async def main() -> None:
         sent: list[Progress] = []
-        throttle, began = Throttle(asyncio.get_running_loop(), get_ident(), sent.append), monotonic()
+        throttle, began = (
+            Throttle(asyncio.get_running_loop(), get_ident(), sent.append),
+            monotonic(),
+        )
 
         def work() -> None:
             for step in range(10_000):
@@ -137,16 +144,23 @@ def test_a_result_that_cannot_be_sent_rejects_its_message(result: object, run: R
     assert outcome.reason.startswith("the result cannot be sent: ")
 
 
-def test_the_log_tells_of_a_result_that_comes_after_the_ack(run: Run, caplog: pytest.LogCaptureFixture) -> None:
+def test_the_log_tells_of_a_result_that_comes_after_the_ack(
+    run: Run, caplog: pytest.LogCaptureFixture
+) -> None:
     async def early(message: qwerq.Message[bytes]) -> bytes:
         message.ack()
         return b"late"
 
     assert run(testing.process(early, b"a")).result is None
-    assert "its result is not confirmed: the message was settled before the handler returned" in caplog.text
+    assert (
+        "its result is not confirmed: the message was settled before the handler returned"
+        in caplog.text
+    )
 
 
-def test_the_log_tells_of_a_result_that_a_handler_of_the_first_kind_returns(run: Run, caplog: pytest.LogCaptureFixture) -> None:
+def test_the_log_tells_of_a_result_that_a_handler_of_the_first_kind_returns(
+    run: Run, caplog: pytest.LogCaptureFixture
+) -> None:
     async def main() -> None:
         async with testing.StandIn() as stand_in:
             handling = stand_in.client.queue(NOTES).handle(lambda message: message.body)
@@ -176,7 +190,9 @@ def test_the_stand_in_follows_a_published_message_through_a_handler(run: Run) ->
 
             handling = queue.process(tell, concurrency=2)
             published = await queue.publish_all([Note("a"), Note("b")])
-            outcomes = await asyncio.gather(*(stand_in.deliver("q", sent) for sent in stand_in.published))
+            outcomes = await asyncio.gather(
+                *(stand_in.deliver("q", sent) for sent in stand_in.published)
+            )
             assert [outcome.progress for outcome in outcomes] == [[(40, "busy"), (100, "")]] * 2
             for one in published:
                 result = await queue.wait(one.id, inf)
@@ -210,10 +226,17 @@ def test_the_stand_in_has_unique_keys_and_parts(run: Run) -> None:
     async def main() -> None:
         async with testing.StandIn() as stand_in:
             queue, parts = stand_in.client.queue("q"), stand_in.client.queue("parts")
-            assert [(await queue.publish(b"u", unique_key="k")).duplicate for _ in range(2)] == [False, True]
+            assert [(await queue.publish(b"u", unique_key="k")).duplicate for _ in range(2)] == [
+                False,
+                True,
+            ]
             stand_in.progress(stand_in.published.pop(), 1)
             assert not (await queue.publish(b"u", unique_key="k")).duplicate
-            wrong: list[qwerq.PublishOptions] = [{"unique_key": "k", "delay": 1}, {"max_delay": 1}, {"parts": qwerq.Parts(1 << 32)}]
+            wrong: list[qwerq.PublishOptions] = [
+                {"unique_key": "k", "delay": 1},
+                {"max_delay": 1},
+                {"parts": qwerq.Parts(1 << 32)},
+            ]
             for options in wrong:
                 with pytest.raises(qwerq.RefusedError, match="invalid-argument"):
                     await queue.publish(b"a", **options)
@@ -240,7 +263,9 @@ def test_the_stand_in_dead_letters_a_message_that_requires_success(run: Run) -> 
     async def main() -> None:
         async with testing.StandIn() as stand_in:
             queue = stand_in.client.queue("q")
-            waiting, _ = await queue.publish_parts([b"a"], queue, b"then", deadline=60, delay_key="k", require_success=True)
+            waiting, _ = await queue.publish_parts(
+                [b"a"], queue, b"then", deadline=60, delay_key="k", require_success=True
+            )
             stand_in.reject(stand_in.published[-1], "no")
             status = await queue.status(waiting.id)
             assert (status.state, status.reason) == ("dead-letter", "parts-failed")
@@ -248,12 +273,18 @@ def test_the_stand_in_dead_letters_a_message_that_requires_success(run: Run) -> 
     run(main())
 
 
-def test_a_broker_that_would_ignore_require_success_gets_no_such_set(tmp_path: Path, run: Run) -> None:
+def test_a_broker_that_would_ignore_require_success_gets_no_such_set(
+    tmp_path: Path, run: Run
+) -> None:
     async def main(address: str) -> None:
         async with qwerq.connect(address) as client:
             queue = client.queue("q")
             with pytest.raises(qwerq.RefusedError, match="too old for a set that requires success"):
-                await queue.publish_parts([b"a"], queue, b"then", deadline=60, delay_key="k", require_success=True)
+                await queue.publish_parts(
+                    [b"a"], queue, b"then", deadline=60, delay_key="k", require_success=True
+                )
 
-    with broker(tmp_path, [{"accept": {"ack": {"features": ["flow-control", "0.1.1"]}}}]) as address:
+    with broker(
+        tmp_path, [{"accept": {"ack": {"features": ["flow-control", "0.1.1"]}}}]
+    ) as address:
         run(main(address))

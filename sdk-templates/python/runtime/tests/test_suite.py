@@ -35,7 +35,9 @@ def test_case(path: Path, suite: str, run: Callable[[Coroutine[Any, Any, Any]], 
 
 
 async def play(suite: str, path: Path) -> None:
-    broker = await asyncio.create_subprocess_exec(suite, str(path), stdin=PIPE, stdout=PIPE, stderr=PIPE)
+    broker = await asyncio.create_subprocess_exec(
+        suite, str(path), stdin=PIPE, stdout=PIPE, stderr=PIPE
+    )
     assert broker.stdout is not None and broker.stderr is not None and broker.stdin is not None
     player = Player(broker, (await broker.stdout.readline()).decode().strip())
     failure: BaseException | None = None
@@ -49,7 +51,10 @@ async def play(suite: str, path: Path) -> None:
                 break
         if player.client is not None and not player.is_closed:
             # The broker of the case may be gone.
-            await asyncio.wait([asyncio.ensure_future(closing(player.client))], timeout=1 if failure else WAIT_TIMEOUT)
+            await asyncio.wait(
+                [asyncio.ensure_future(closing(player.client))],
+                timeout=1 if failure else WAIT_TIMEOUT,
+            )
     finally:
         broker.stdin.close()
         if failure is not None:
@@ -88,7 +93,9 @@ def name_of(error: BaseException) -> str:
 
 
 def publishing(o: dict[str, Any]) -> qwerq.PublishOptions:
-    options: dict[str, Any] = {name: o[name] for name in ("lane", "priority", "delay_key") if name in o}
+    options: dict[str, Any] = {
+        name: o[name] for name in ("lane", "priority", "delay_key") if name in o
+    }
     if "key" in o:
         options["idempotency_key"] = o["key"]
     if "delay_ms" in o:
@@ -152,12 +159,20 @@ class Player:
 
     async def do_publish(self, o: dict[str, Any], _: dict[str, Any]) -> str:
         timeout = o["timeout_ms"] / 1000 if "timeout_ms" in o else None
-        published = await self.connected().queue(o["queue"]).publish(o["payload"].encode(), timeout=timeout, **publishing(o))
+        published = (
+            await self.connected()
+            .queue(o["queue"])
+            .publish(o["payload"].encode(), timeout=timeout, **publishing(o))
+        )
         return "replaced" if published.replaced else "published"
 
     async def do_cancel(self, o: dict[str, Any], _: dict[str, Any]) -> str:
         queue = self.connected().queue(o["queue"])
-        removed = await (queue.cancel_by_id(qwerq.MessageId(o["id"].encode())) if "id" in o else queue.cancel(o["delay_key"]))
+        removed = await (
+            queue.cancel_by_id(qwerq.MessageId(o["id"].encode()))
+            if "id" in o
+            else queue.cancel(o["delay_key"])
+        )
         return "removed" if removed else "absent"
 
     async def do_create_queue(self, o: dict[str, Any], _: dict[str, Any]) -> None:
@@ -174,11 +189,20 @@ class Player:
         await self.connected().queue(o["queue"]).publish_all(self.batch(o), **publishing(o))
 
     async def do_publish_batch(self, o: dict[str, Any], _: dict[str, Any]) -> list[str]:
-        results = await self.connected().queue(o["queue"]).publish_batch(self.batch(o), **publishing(o))
-        return [name_of(result) if isinstance(result, qwerq.QwerqError) else "published" for result in results]
+        results = (
+            await self.connected().queue(o["queue"]).publish_batch(self.batch(o), **publishing(o))
+        )
+        return [
+            name_of(result) if isinstance(result, qwerq.QwerqError) else "published"
+            for result in results
+        ]
 
     async def do_consume(self, o: dict[str, Any], step: dict[str, Any]) -> None:
-        subscription = self.connected().queue(o["queue"]).consume(concurrency=o.get("concurrency"), prefetch=o.get("prefetch"))
+        subscription = (
+            self.connected()
+            .queue(o["queue"])
+            .consume(concurrency=o.get("concurrency"), prefetch=o.get("prefetch"))
+        )
         await subscription.ready()
         self.loops[step["as"]] = subscription
 
@@ -211,12 +235,17 @@ class Player:
 
     async def do_abandon_fetch(self, o: dict[str, Any], _: dict[str, Any]) -> None:
         with pytest.raises(asyncio.TimeoutError):
-            await asyncio.wait_for(self.connected().queue(o["queue"]).fetch(wait=60), o["after_ms"] / 1000)
+            await asyncio.wait_for(
+                self.connected().queue(o["queue"]).fetch(wait=60), o["after_ms"] / 1000
+            )
 
     async def do_broken_rules(self, o: dict[str, Any], _: dict[str, Any]) -> list[str]:
         with pytest.raises(qwerq.RefusedError) as refused:
             await self.connected().queue(o["queue"]).publish(o["payload"].encode())
-        return [f"{broken.field} {broken.rule} {broken.message}" for broken in refused.value.broken_rules]
+        return [
+            f"{broken.field} {broken.rule} {broken.message}"
+            for broken in refused.value.broken_rules
+        ]
 
     async def do_leave(self, name: str, _: dict[str, Any]) -> None:
         await self.loops[name].drain()
@@ -226,7 +255,16 @@ class Player:
             await self.handle(message.payload.decode())
 
         timeout = o["timeout_ms"] / 1000 if "timeout_ms" in o else None
-        handling = self.connected().queue(o["queue"]).handle(handler, concurrency=o.get("concurrency"), prefetch=o.get("prefetch"), timeout=timeout)
+        handling = (
+            self.connected()
+            .queue(o["queue"])
+            .handle(
+                handler,
+                concurrency=o.get("concurrency"),
+                prefetch=o.get("prefetch"),
+                timeout=timeout,
+            )
+        )
         self.stops[step["as"]] = handling.stop
 
     async def do_serve(self, o: dict[str, Any], step: dict[str, Any]) -> None:
@@ -234,7 +272,9 @@ class Player:
             await self.handle(request.body.decode())
             return request.body
 
-        responder = self.connected().service(o["queue"]).serve(handler, concurrency=o.get("concurrency"))
+        responder = (
+            self.connected().service(o["queue"]).serve(handler, concurrency=o.get("concurrency"))
+        )
         self.stops[step["as"]] = responder.stop
 
     async def handle(self, payload: str) -> None:
@@ -257,7 +297,10 @@ class Player:
         if payload.startswith("busy"):
             sleep(0.02)
         if payload.startswith("block"):
-            file, began = Path(gettempdir(), f"qwerq-suite-{self.broker.pid}-{payload}"), monotonic()
+            file, began = (
+                Path(gettempdir(), f"qwerq-suite-{self.broker.pid}-{payload}"),
+                monotonic(),
+            )
             while not file.exists():
                 assert monotonic() < began + 30, "the broker's side has not unblocked the handler"
                 sleep(0.001)
@@ -273,7 +316,9 @@ class Player:
         await self.stops[name]()
 
     async def do_call(self, o: dict[str, Any], _: dict[str, Any]) -> str:
-        reply: bytes = await self.connected().service(o["queue"])(o["payload"].encode(), timeout=o.get("timeout_ms", 30_000) / 1000)
+        reply: bytes = await self.connected().service(o["queue"])(
+            o["payload"].encode(), timeout=o.get("timeout_ms", 30_000) / 1000
+        )
         return reply.decode()
 
     async def do_state(self, state: str, _: dict[str, Any]) -> None:

@@ -23,7 +23,11 @@ def test_each_call_waits_for_its_result(tmp_path: Path) -> None:
     steps: list[dict[str, Any]] = [
         {"accept": {"hello": {"client_language": "python"}}},
         {
-            "publishes": [{"payload": "a", "ordering_key": "k"}, {"payload": "b"}, {"payload": "c"}],
+            "publishes": [
+                {"payload": "a", "ordering_key": "k"},
+                {"payload": "b"},
+                {"payload": "c"},
+            ],
             "refuse": {"2": {"code": 1007, "name": "queue-full"}},
         },
         {"expect": "CONSUME"},
@@ -58,7 +62,13 @@ def test_a_message_waits_for_what_the_broker_confirms(tmp_path: Path) -> None:
         {"expect": "ACK", "with": {"confirm": True, "lease_ids": ["m1"]}},
         {"answer": "SETTLED"},
         {"expect": "REJECT", "with": {"confirm": True, "lease_ids": ["m2"], "reason": "no"}},
-        {"answer": "SETTLED", "with": {"settled": 0, "refused": [{"index": 0, "error": {"code": 1009, "name": "stale-lease"}}]}},
+        {
+            "answer": "SETTLED",
+            "with": {
+                "settled": 0,
+                "refused": [{"index": 0, "error": {"code": 1009, "name": "stale-lease"}}],
+            },
+        },
     ]
     with broker(tmp_path, steps) as address, SyncClient(address) as client:
         messages = client.queue("notes").consume()
@@ -104,7 +114,9 @@ def test_threads_that_share_a_client_are_told_when_one_closes_it(tmp_path: Path)
                 done.result()
 
 
-def test_a_call_in_any_turn_of_the_closing_leaves_no_task_behind(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_call_in_any_turn_of_the_closing_leaves_no_task_behind(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     background = Background("127.0.0.1:1", {})
     loop, queued = background.loop, threading.Semaphore(0)
     tasks: list[asyncio.Task[Any]] = []
@@ -143,7 +155,12 @@ def test_a_call_in_any_turn_of_the_closing_leaves_no_task_behind(monkeypatch: py
 
 
 def test_a_process_that_was_forked_has_a_connection_of_its_own(tmp_path: Path) -> None:
-    steps: list[dict[str, Any]] = [{"accept": {}}, {"publishes": [{"payload": "parent"}]}, {"accept": {}}, {"publishes": [{"payload": "child"}]}]
+    steps: list[dict[str, Any]] = [
+        {"accept": {}},
+        {"publishes": [{"payload": "parent"}]},
+        {"accept": {}},
+        {"publishes": [{"payload": "child"}]},
+    ]
     with broker(tmp_path, steps) as address:
         client = SyncClient(address)
         client.queue("notes").publish(b"parent")
@@ -182,7 +199,9 @@ if os.fork() == 0:
 assert os.wait()[1] == 0
 """
     refusal = {"accept": {"refuse": {"code": 1016, "name": "unauthorized"}}}
-    with broker(tmp_path, [{"accept": {}}, refusal, {"accept": {}}, {"publishes": [{"payload": "x"}] * 8}]) as address:
+    with broker(
+        tmp_path, [{"accept": {}}, refusal, {"accept": {}}, {"publishes": [{"payload": "x"}] * 8}]
+    ) as address:
         ended = script(text, address)
         assert ended.returncode == 0, ended.stderr
 
@@ -251,7 +270,11 @@ def test_a_dropped_client_closes_after_its_last_message(tmp_path: Path) -> None:
 
 
 def test_it_has_the_admin_and_the_state_of_the_other_client(tmp_path: Path) -> None:
-    steps: list[dict[str, Any]] = [{"accept": {}}, {"expect": "QUEUE_PURGE"}, {"answer": "QUEUE_PURGED", "with": {"messages": 3}}]
+    steps: list[dict[str, Any]] = [
+        {"accept": {}},
+        {"expect": "QUEUE_PURGE"},
+        {"answer": "QUEUE_PURGED", "with": {"messages": 3}},
+    ]
     with broker(tmp_path, steps) as address:
         with SyncClient(address) as client:
             assert (client.admin.purge_queue("notes"), client.state) == (3, "connected")

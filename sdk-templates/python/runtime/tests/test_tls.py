@@ -1,4 +1,6 @@
-"""Connections over TLS: whom the client trusts, and what it says about a certificate that it does not."""
+"""Connections over TLS: whom the client trusts, and what it says about a certificate that it does
+not.
+"""
 
 from __future__ import annotations
 
@@ -30,8 +32,28 @@ def certificate(tmp_path_factory: pytest.TempPathFactory) -> tuple[Path, Path]:
         pytest.skip("openssl is not installed")
     folder = tmp_path_factory.mktemp("tls")
     made = folder / "cert.pem", folder / "key.pem"
-    command = [openssl, "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes", "-days", "2", "-subj", "/CN=localhost"]
-    command += ["-addext", "subjectAltName=DNS:localhost", "-out", str(made[0]), "-keyout", str(made[1])]
+    command = [
+        openssl,
+        "req",
+        "-x509",
+        "-newkey",
+        "ec",
+        "-pkeyopt",
+        "ec_paramgen_curve:prime256v1",
+        "-nodes",
+        "-days",
+        "2",
+        "-subj",
+        "/CN=localhost",
+    ]
+    command += [
+        "-addext",
+        "subjectAltName=DNS:localhost",
+        "-out",
+        str(made[0]),
+        "-keyout",
+        str(made[1]),
+    ]
     subprocess.run(command, check=True, capture_output=True)
     return made
 
@@ -54,12 +76,17 @@ async def greeting(context: ssl.SSLContext | None) -> AsyncGenerator[int]:
         server.close()
 
 
-def test_a_lone_blocking_caller_writes_nothing_past_tls(certificate: tuple[Path, Path], monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_lone_blocking_caller_writes_nothing_past_tls(
+    certificate: tuple[Path, Path], monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(loan, "STREAK", 1)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(*certificate)
     trusting = ssl.create_default_context(cafile=certificate[0])
-    with storing(context) as (port, _), qwerq.SyncClient(f"127.0.0.1:{port}", tls=trusting, tls_server_name="localhost") as client:
+    with (
+        storing(context) as (port, _),
+        qwerq.SyncClient(f"127.0.0.1:{port}", tls=trusting, tls_server_name="localhost") as client,
+    ):
         for _ in range(3):
             client.queue("notes").publish(b"x")
             assert client._background()._loan is None
@@ -73,9 +100,14 @@ def test_the_authorities_are_those_of_the_environment_or_of_the_program(
 
     async def main() -> None:
         async with greeting(context) as port:
-            with pytest.raises(qwerq.ConnectError, match="name the file with the certificate of the authority that signed it in QWERQ_TLS_CA"):
+            with pytest.raises(
+                qwerq.ConnectError,
+                match="name the file with the certificate of the authority that signed it in QWERQ_TLS_CA",
+            ):
                 await qwerq.connect(f"qwerqs://localhost:{port}")
-            async with qwerq.connect(f"localhost:{port}", tls=ssl.create_default_context(cafile=certificate[0])) as client:
+            async with qwerq.connect(
+                f"localhost:{port}", tls=ssl.create_default_context(cafile=certificate[0])
+            ) as client:
                 assert client.state == "connected"
             # As an editor on Windows saves it.
             saved = tmp_path / "authority.pem"

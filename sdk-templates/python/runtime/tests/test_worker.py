@@ -45,13 +45,20 @@ def plain(message: qwerq.Message[Note]) -> None:
 
 
 @pytest.mark.parametrize("handler", [failing, plain])
-def test_a_handlers_end_settles_its_message(run: Run, handler: Callable[[qwerq.Message[Note]], Any]) -> None:
+def test_a_handlers_end_settles_its_message(
+    run: Run, handler: Callable[[qwerq.Message[Note]], Any]
+) -> None:
     async def main() -> None:
         for body, outcome in [
             (Note("good"), testing.Outcome("acked")),
             (Note("reject"), testing.Outcome("rejected", "no use")),
             (Note("later"), testing.Outcome("retried", "busy", 60.0)),
-            (Note("fail"), testing.Outcome("retried", "RuntimeError: the charge failed: ConnectionError: refused")),
+            (
+                Note("fail"),
+                testing.Outcome(
+                    "retried", "RuntimeError: the charge failed: ConnectionError: refused"
+                ),
+            ),
         ]:
             assert await testing.handle(handler, body) == outcome
         broken = await testing.handle(handler, BROKEN, kind=Note)
@@ -91,11 +98,22 @@ def changed(after: Any) -> qwerq.Retry:
 
 
 ODD_ERRORS: list[tuple[Callable[[], BaseException], testing.Outcome]] = [
-    (lambda: StopIteration(), testing.Outcome("retried", "RuntimeError: coroutine raised StopIteration")),
+    (
+        lambda: StopIteration(),
+        testing.Outcome("retried", "RuntimeError: coroutine raised StopIteration"),
+    ),
     (lambda: StopAsyncIteration("end"), testing.Outcome("retried", "StopAsyncIteration: end")),
     (lambda: qwerq.Retry("due", after=-0.5), testing.Outcome("retried", "due", 0.0)),
-    (lambda: qwerq.Retry("due", after=timedelta(seconds=-5)), testing.Outcome("retried", "due", 0.0)),
-    (lambda: qwerq.Retry("due", after="60"), testing.Outcome("retried", "TypeError: a length of time is seconds or a timedelta, not str")),  # type: ignore[arg-type]
+    (
+        lambda: qwerq.Retry("due", after=timedelta(seconds=-5)),
+        testing.Outcome("retried", "due", 0.0),
+    ),
+    (
+        lambda: qwerq.Retry("due", after="60"),
+        testing.Outcome(
+            "retried", "TypeError: a length of time is seconds or a timedelta, not str"
+        ),
+    ),  # type: ignore[arg-type]
     (lambda: changed("60"), testing.Outcome("retried", "busy")),
     (lambda: Silent(), testing.Outcome("retried", "Silent")),
     (lambda: Odd("odd"), testing.Outcome("retried", "Odd: odd")),
@@ -107,7 +125,9 @@ ODD_ERRORS: list[tuple[Callable[[], BaseException], testing.Outcome]] = [
 
 @pytest.mark.parametrize("is_plain", [True, False])
 @pytest.mark.parametrize("place", range(len(ODD_ERRORS)))
-def test_an_odd_error_is_a_failed_attempt_and_the_handler_goes_on(run: Run, place: int, is_plain: bool) -> None:
+def test_an_odd_error_is_a_failed_attempt_and_the_handler_goes_on(
+    run: Run, place: int, is_plain: bool
+) -> None:
     make, outcome = ODD_ERRORS[place]
 
     def plain(message: qwerq.Message[bytes]) -> None:
@@ -141,7 +161,11 @@ def test_a_handler_with_a_yield_is_refused(run: Run) -> None:
         async with testing.StandIn() as broker:
             worker = qwerq.Worker(broker.client)
             for handler in (plain, coroutine, partial(plain)):
-                for register in (worker.handler("notes"), worker.batch_handler("notes"), worker.call_handler("notes")):
+                for register in (
+                    worker.handler("notes"),
+                    worker.batch_handler("notes"),
+                    worker.call_handler("notes"),
+                ):
                     with pytest.raises(TypeError, match="has a `yield`"):
                         register(handler)
                 with pytest.raises(TypeError, match="has a `yield`"):
@@ -159,7 +183,9 @@ def test_a_handler_may_settle_by_itself(run: Run) -> None:
         message.nack("not yet", delay=2)
 
     async def main() -> None:
-        assert await testing.handle(handler, Note("a")) == testing.Outcome("retried", "not yet", 2.0)
+        assert await testing.handle(handler, Note("a")) == testing.Outcome(
+            "retried", "not yet", 2.0
+        )
 
     run(main())
 
@@ -186,7 +212,12 @@ def test_a_handler_hears_what_the_broker_has_confirmed(run: Run) -> None:
 
     async def main() -> None:
         acked, rejected = testing.Outcome("acked"), testing.Outcome("rejected", "no")
-        for handler, outcome in [(acks, acked), (rejects, rejected), (acks_in_a_thread, acked), (rejects_in_a_thread, rejected)]:
+        for handler, outcome in [
+            (acks, acked),
+            (rejects, rejected),
+            (acks_in_a_thread, acked),
+            (rejects_in_a_thread, rejected),
+        ]:
             assert await testing.handle(handler, b"x") == outcome
             async with testing.StandIn() as broker:
                 handling = broker.client.queue("notes").handle(handler)
@@ -214,7 +245,11 @@ def test_a_client_says_that_it_belongs_to_another_event_loop(run: Run) -> None:
                 ):
                     with pytest.raises(RuntimeError, match="belongs to another event loop"):
                         await asking()
-                for opening in (notes.consume, lambda: notes.handle(print), lambda: broker.client.service("notes").serve(lambda _: b"")):
+                for opening in (
+                    notes.consume,
+                    lambda: notes.handle(print),
+                    lambda: broker.client.service("notes").serve(lambda _: b""),
+                ):
                     with pytest.raises(RuntimeError, match="belongs to another event loop"):
                         opening()
 
@@ -252,12 +287,16 @@ def test_a_worker_handles_batches_and_calls_until_it_is_stopped(run: Run) -> Non
 
     async def main() -> None:
         async with testing.StandIn() as broker:
-            worker = qwerq.Worker(broker.client, lifespan=lifespan, on_ready=lambda: events.append("ready"))
+            worker = qwerq.Worker(
+                broker.client, lifespan=lifespan, on_ready=lambda: events.append("ready")
+            )
 
             @worker.handler(NOTES, concurrency=3)
             async def single(message: qwerq.Message[Note]) -> None:
                 events.append(message.body.text)
-                await worker.client.queue("copies").publish(message.payload, headers={"from": message.queue})
+                await worker.client.queue("copies").publish(
+                    message.payload, headers={"from": message.queue}
+                )
 
             @worker.batch_handler("many", size=3, wait=0.05)
             async def many(messages: list[qwerq.Message[bytes]]) -> None:
@@ -276,7 +315,9 @@ def test_a_worker_handles_batches_and_calls_until_it_is_stopped(run: Run) -> Non
             worker.stop()
             await serving
             assert worker.is_stopping
-            assert [(sent.queue, sent.payload, dict(sent.headers)) for sent in broker.published] == [
+            assert [
+                (sent.queue, sent.payload, dict(sent.headers)) for sent in broker.published
+            ] == [
                 ("copies", b"hello", {"from": "notes"}),
                 ("copies", b"again", {"from": "test"}),
             ]
@@ -355,9 +396,13 @@ def test_signals_stop_a_worker_and_two_sigterm_at_once_are_one(run: Run) -> None
 def test_a_batch_that_nobody_has_begun_goes_back_at_a_stop(run: Run) -> None:
     async def main() -> None:
         async with testing.StandIn() as broker:
-            handling = broker.client.queue("notes").handle_batches(lambda _: pytest.fail("nobody may begin"), size=10, wait=3600)
+            handling = broker.client.queue("notes").handle_batches(
+                lambda _: pytest.fail("nobody may begin"), size=10, wait=3600
+            )
             delivered = asyncio.ensure_future(broker.deliver("notes", b"x"))
-            await until("the message is taken", lambda: broker.client._connection.work.running.count)
+            await until(
+                "the message is taken", lambda: broker.client._connection.work.running.count
+            )
             await handling.stop()
             assert (await delivered).settlement == "released"
 
@@ -368,7 +413,10 @@ def test_a_signal_ends_a_loop_after_its_message(run: Run) -> None:
     async def main() -> None:
         async with testing.StandIn() as broker:
             forget = broker.client.close_on_signals()
-            outcomes = [asyncio.ensure_future(broker.deliver("notes", body)) for body in (b"first", b"second")]
+            outcomes = [
+                asyncio.ensure_future(broker.deliver("notes", body))
+                for body in (b"first", b"second")
+            ]
             seen: list[bytes] = []
             async for message in broker.client.queue("notes").consume():
                 os.kill(os.getpid(), signal.SIGTERM)
@@ -559,7 +607,9 @@ def test_a_handler_that_blocks_the_event_loop_for_too_long_is_warned(
                     pass
                 if goes_on:
                     assert message._lease is not None
-                    await until("the lease is renewed", lambda: message._lease and message._lease.renewed_at)
+                    await until(
+                        "the lease is renewed", lambda: message._lease and message._lease.renewed_at
+                    )
                 done.set()
 
             handling = client.queue("notes").handle(handler)

@@ -1,4 +1,5 @@
-//! Which address to dial next: the leader that was named, then the seeds in random order, each once. Knows no socket and no time.
+//! Which address to dial next: the leader that was named, then the seeds in random order, each
+//! once. Knows no socket and no time.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -6,10 +7,12 @@ use std::fmt;
 use qwerq_proto::secret::hidden_in_address;
 use rand::seq::SliceRandom;
 
-/// Redirects that are followed in one round at most: nodes that name each other must not keep a client busy.
+/// Redirects that are followed in one round at most: nodes that name each other must not keep a
+/// client busy.
 const HOPS_MAX: usize = 3;
 
-/// The addresses that the program has given. People write passwords into addresses, so `Debug` hides those.
+/// The addresses that the program has given. People write passwords into addresses, so `Debug`
+/// hides those.
 #[derive(Clone, Default)]
 pub(crate) struct Seeds(pub(crate) Vec<String>);
 
@@ -55,7 +58,8 @@ impl Route {
         Some(address)
     }
 
-    /// A node named the leader: it is next, unless it was dialled before or there were too many such hops.
+    /// A node named the leader: it is next, unless it was dialled before or there were too many
+    /// such hops.
     pub(crate) fn redirect(&mut self, leader: &str) {
         if self.hops < HOPS_MAX && !self.dialled.iter().any(|address| address == leader) {
             self.hops += 1;

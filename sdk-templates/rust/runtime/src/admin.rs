@@ -13,8 +13,8 @@ use crate::request::Encoded;
 use crate::subscription::StartAt;
 
 pub use qwerq_proto::wire::{
-    Audit, AuditRecord, AuditRecords, AuditValue, Explain, Explanation, GroupInfo, QueueInfo, QueueOptions, SchemaClient, SchemaFinding,
-    SchemaVersion, SourceFile,
+    Audit, AuditRecord, AuditRecords, AuditValue, Explain, Explanation, GroupInfo, QueueInfo,
+    QueueOptions, SchemaClient, SchemaFinding, SchemaVersion, SourceFile,
 };
 
 /// A schema to register. See [`Client::register_schema`].
@@ -22,7 +22,8 @@ pub use qwerq_proto::wire::{
 pub struct NewSchema {
     /// The queue whose contract it becomes.
     pub queue: String,
-    /// An encoded `google.protobuf.FileDescriptorSet` with all imports, raw, so that custom options survive.
+    /// An encoded `google.protobuf.FileDescriptorSet` with all imports, raw, so that custom options
+    /// survive.
     pub descriptor_set: Bytes,
     /// The full name of the message type.
     pub message_type: String,
@@ -54,23 +55,27 @@ pub struct Schema {
     pub compatibility: String,
     /// Only of a dry run: a registration would be refused.
     pub refused: bool,
-    /// Clients whose word was taken that nothing breaks them, though the rule refuses it. See [`Client::register_schema_for_known_clients`].
+    /// Clients whose word was taken that nothing breaks them, though the rule refuses it. See
+    /// [`Client::register_schema_for_known_clients`].
     pub trusted: Vec<String>,
     /// Why the rule decided, though only known clients were to; empty: it did not.
     pub untrusted_because: String,
     /// Only of a registration: how many value rules the version has.
     pub value_rules: u32,
-    /// Only of a registration: the queue's option `rules`. Empty: the broker is too old for value rules.
+    /// Only of a registration: the queue's option `rules`. Empty: the broker is too old for value
+    /// rules.
     pub rules: String,
     /// Only of a registration: value rules that have no effect, each with its place and the reason.
     pub rule_warnings: Vec<String>,
-    /// Only of a registration: sentences for people, for example that the queue keeps no records and so no results.
+    /// Only of a registration: sentences for people, for example that the queue keeps no records
+    /// and so no results.
     pub notes: Vec<String>,
 }
 
 impl Schema {
     fn from_wire(response: wire::SchemaResponse) -> Result<Schema, Error> {
-        let version = response.version.ok_or_else(|| Error::protocol("SCHEMA_RESPONSE without a version"))?;
+        let version =
+            response.version.ok_or_else(|| Error::protocol("SCHEMA_RESPONSE without a version"))?;
         Ok(Schema {
             version,
             descriptor_set: response.descriptor_set,
@@ -94,7 +99,11 @@ impl Client {
     ///
     /// # Errors
     /// `queue-exists` when it has other options, `invalid-name`, `invalid-argument`; see [`Error`].
-    pub async fn create_queue(&self, queue: &str, options: QueueOptions) -> Result<QueueInfo, Error> {
+    pub async fn create_queue(
+        &self,
+        queue: &str,
+        options: QueueOptions,
+    ) -> Result<QueueInfo, Error> {
         let needs = feature::needed_by(&options);
         let request = wire::QueueCreate { name: queue.to_owned(), options: Some(options) };
         self.ask_needing(needs, op::QueueCreate, &request).await
@@ -104,9 +113,17 @@ impl Client {
     ///
     /// # Errors
     /// `queue-not-found`, `invalid-argument`; see [`Error`].
-    pub async fn update_queue(&self, queue: &str, options: QueueOptions) -> Result<QueueInfo, Error> {
+    pub async fn update_queue(
+        &self,
+        queue: &str,
+        options: QueueOptions,
+    ) -> Result<QueueInfo, Error> {
         let needs = feature::needed_by(&options);
-        let request = wire::QueueUpdate { name: queue.to_owned(), options: Some(options), ..wire::QueueUpdate::default() };
+        let request = wire::QueueUpdate {
+            name: queue.to_owned(),
+            options: Some(options),
+            ..wire::QueueUpdate::default()
+        };
         self.ask_needing(needs, op::QueueUpdate, &request).await
     }
 
@@ -114,8 +131,14 @@ impl Client {
     ///
     /// # Errors
     /// `queue-not-found`, `invalid-argument`, `unsupported` before version 0.1.1; see [`Error`].
-    pub async fn update_labels(&self, queue: &str, labels: Vec<wire::Header>, removed_labels: Vec<String>) -> Result<QueueInfo, Error> {
-        let request = wire::QueueUpdate { name: queue.to_owned(), options: None, labels, removed_labels };
+    pub async fn update_labels(
+        &self,
+        queue: &str,
+        labels: Vec<wire::Header>,
+        removed_labels: Vec<String>,
+    ) -> Result<QueueInfo, Error> {
+        let request =
+            wire::QueueUpdate { name: queue.to_owned(), options: None, labels, removed_labels };
         let needs = feature::Feature::V0_1_1.needed_for("the attributes and tags of SQS");
         self.ask_needing(needs, op::QueueUpdate, &request).await
     }
@@ -156,13 +179,21 @@ impl Client {
         Ok(response.messages)
     }
 
-    /// Removes the messages of a lane, or those that match a filter, in steps. It returns how many, and calls `watch` after each step.
-    /// With `finished` it erases the selected records instead, which needs version 0.1.2.
+    /// Removes the messages of a lane, or those that match a filter, in steps. It returns how many,
+    /// and calls `watch` after each step. With `finished` it erases the selected records instead,
+    /// which needs version 0.1.2.
     ///
     /// # Errors
-    /// `queue-not-found`, `invalid-expression`, `unsupported` before version 0.1.1; see [`Error`]. What was removed before is gone.
-    pub async fn purge_messages(&self, mut purge: wire::MessagesPurge, mut watch: impl FnMut(&wire::MessagesPurged)) -> Result<u64, Error> {
-        let needed = feature::Feature::V0_1_2.needed_for("a purge of some records").filter(|_| purge.finished);
+    /// `queue-not-found`, `invalid-expression`, `unsupported` before version 0.1.1; see [`Error`].
+    /// What was removed before is gone.
+    pub async fn purge_messages(
+        &self,
+        mut purge: wire::MessagesPurge,
+        mut watch: impl FnMut(&wire::MessagesPurged),
+    ) -> Result<u64, Error> {
+        let needed = feature::Feature::V0_1_2
+            .needed_for("a purge of some records")
+            .filter(|_| purge.finished);
         let mut removed = 0;
         loop {
             let step = self.ask_needing(needed, op::MessagesPurge, &purge).await?;
@@ -178,7 +209,12 @@ impl Client {
     ///
     /// # Errors
     /// `group-exists`, `queue-not-found`, `invalid-name`; see [`Error`].
-    pub async fn create_group(&self, queue: &str, group: &str, start_at: StartAt) -> Result<(), Error> {
+    pub async fn create_group(
+        &self,
+        queue: &str,
+        group: &str,
+        start_at: StartAt,
+    ) -> Result<(), Error> {
         self.ask(op::GroupCreate, &group_request(queue, group, Some(start_at))).await.map(drop)
     }
 
@@ -190,7 +226,8 @@ impl Client {
         self.change_group(queue, group, GroupChange::Delete).await.map(drop)
     }
 
-    /// Moves a group; its leases, attempts and key locks end. On a queue it sees again at most what is still stored.
+    /// Moves a group; its leases, attempts and key locks end. On a queue it sees again at most what
+    /// is still stored.
     ///
     /// # Errors
     /// `group-not-found`, `queue-not-found`; see [`Error`].
@@ -203,7 +240,8 @@ impl Client {
     /// # Errors
     /// `wrong-mode` on a queue, `group-not-found`, `queue-not-found`; see [`Error`].
     pub async fn ack_through(&self, queue: &str, group: &str, offset: u64) -> Result<(), Error> {
-        let request = wire::CommitOffset { queue: queue.to_owned(), group: group.to_owned(), offset };
+        let request =
+            wire::CommitOffset { queue: queue.to_owned(), group: group.to_owned(), offset };
         self.ask(op::CommitOffset, &request).await.map(drop)
     }
 
@@ -212,13 +250,20 @@ impl Client {
     /// # Errors
     /// `queue-not-found`; see [`Error`].
     pub async fn peek(&self, queue: &str, from_seq: u64, max: u32) -> Result<Vec<Peeked>, Error> {
-        let request = wire::Peek { queue: queue.to_owned(), from_seq, max, start_at: None, filter: String::new() };
+        let request = wire::Peek {
+            queue: queue.to_owned(),
+            from_seq,
+            max,
+            start_at: None,
+            filter: String::new(),
+        };
         let reply = self.exchange(Encoded::new(None, op::Peek, &request)).await?;
         let arrivals = Fetched::decode(&reply.payload)?.arrivals;
         Ok(arrivals.into_iter().map(Peeked::new).collect())
     }
 
-    /// Why a message, an ordering key or a group does not move: an explanation for each group, or one for the queue.
+    /// Why a message, an ordering key or a group does not move: an explanation for each group, or
+    /// one for the queue.
     ///
     /// # Errors
     /// `queue-not-found`, `group-not-found`, `invalid-argument`; see [`Error`].
@@ -235,7 +280,8 @@ impl Client {
         self.ask(op::Audit, &audit).await
     }
 
-    /// Registers a schema as its queue's contract, or as the next version of it, and makes it active. Creates the queue if need be.
+    /// Registers a schema as its queue's contract, or as the next version of it, and makes it
+    /// active. Creates the queue if need be.
     ///
     /// # Errors
     /// `schema-invalid`, `type-not-found`, `schema-incompatible`; see [`Error`].
@@ -243,21 +289,31 @@ impl Client {
         self.register_schema_with_rules(schema, None, false).await
     }
 
-    /// The same, but only what breaks a client that the broker knows is refused. If it has known its clients for less than 30 days, the
-    /// queue's rule decides, and [`Schema::untrusted_because`] says why.
+    /// The same, but only what breaks a client that the broker knows is refused. If it has known
+    /// its clients for less than 30 days, the queue's rule decides, and
+    /// [`Schema::untrusted_because`] says why.
     ///
     /// # Errors
     /// See [`Client::register_schema`].
-    pub async fn register_schema_for_known_clients(&self, schema: NewSchema) -> Result<Schema, Error> {
+    pub async fn register_schema_for_known_clients(
+        &self,
+        schema: NewSchema,
+    ) -> Result<Schema, Error> {
         self.register_schema_with_rules(schema, None, true).await
     }
 
-    /// Registers a schema, and sets the queue's option `rules` in the same step: `off`, `warn` or `enforce`. `None` leaves it as it is.
-    /// For `known_clients` see [`Client::register_schema_for_known_clients`].
+    /// Registers a schema, and sets the queue's option `rules` in the same step: `off`, `warn` or
+    /// `enforce`. `None` leaves it as it is. For `known_clients` see
+    /// [`Client::register_schema_for_known_clients`].
     ///
     /// # Errors
     /// See [`Client::register_schema`]; `unsupported` if the broker is too old for value rules.
-    pub async fn register_schema_with_rules(&self, schema: NewSchema, rules: Option<&str>, known_clients: bool) -> Result<Schema, Error> {
+    pub async fn register_schema_with_rules(
+        &self,
+        schema: NewSchema,
+        rules: Option<&str>,
+        known_clients: bool,
+    ) -> Result<Schema, Error> {
         let request = wire::SchemaRegister {
             queue: schema.queue,
             descriptor_set: schema.descriptor_set,
@@ -273,13 +329,19 @@ impl Client {
         self.register_contract(&request).await
     }
 
-    /// Registers a schema with all that the protocol offers, such as the type of results. The request may get more fields.
+    /// Registers a schema with all that the protocol offers, such as the type of results. The
+    /// request may get more fields.
     ///
     /// # Errors
-    /// See [`Client::register_schema`]; `unsupported` if the broker is too old for value rules or a result type.
+    /// See [`Client::register_schema`]; `unsupported` if the broker is too old for value rules or a
+    /// result type.
     pub async fn register_contract(&self, request: &wire::SchemaRegister) -> Result<Schema, Error> {
-        let result = feature::Feature::V0_1_1.needed_for("a result type").filter(|_| !request.result_type.is_empty());
-        let rules = feature::Feature::Values.needed_for("value rules").filter(|_| !request.rules.is_empty());
+        let result = feature::Feature::V0_1_1
+            .needed_for("a result type")
+            .filter(|_| !request.result_type.is_empty());
+        let rules = feature::Feature::Values
+            .needed_for("value rules")
+            .filter(|_| !request.rules.is_empty());
         Schema::from_wire(self.ask_needing(result.or(rules), op::SchemaRegister, request).await?)
     }
 
@@ -288,7 +350,11 @@ impl Client {
     /// # Errors
     /// `schema-not-found`, `queue-not-found`; see [`Error`].
     pub async fn schema(&self, queue: &str, version: Option<u32>) -> Result<Schema, Error> {
-        let request = wire::SchemaGet { queue: queue.to_owned(), version: version.unwrap_or_default(), fingerprint: Bytes::new() };
+        let request = wire::SchemaGet {
+            queue: queue.to_owned(),
+            version: version.unwrap_or_default(),
+            fingerprint: Bytes::new(),
+        };
         let response = self.ask(op::SchemaGet, &request).await?;
         Schema::from_wire(response)
     }
@@ -297,30 +363,60 @@ impl Client {
     ///
     /// # Errors
     /// `schema-not-found`, `queue-not-found`; see [`Error`].
-    pub async fn schema_by_fingerprint(&self, queue: &str, fingerprint: &[u8]) -> Result<Schema, Error> {
-        let request = wire::SchemaGet { queue: queue.to_owned(), version: 0, fingerprint: Bytes::copy_from_slice(fingerprint) };
+    pub async fn schema_by_fingerprint(
+        &self,
+        queue: &str,
+        fingerprint: &[u8],
+    ) -> Result<Schema, Error> {
+        let request = wire::SchemaGet {
+            queue: queue.to_owned(),
+            version: 0,
+            fingerprint: Bytes::copy_from_slice(fingerprint),
+        };
         let response = self.ask(op::SchemaGet, &request).await?;
         Schema::from_wire(response)
     }
 
-    /// Makes a version active again, after the compatibility check unless `force`; a retired one is taken back.
+    /// Makes a version active again, after the compatibility check unless `force`; a retired one is
+    /// taken back.
     ///
     /// # Errors
     /// `schema-incompatible`, `schema-not-found`, `queue-not-found`; see [`Error`].
-    pub async fn activate_schema(&self, queue: &str, version: u32, force: bool) -> Result<Schema, Error> {
+    pub async fn activate_schema(
+        &self,
+        queue: &str,
+        version: u32,
+        force: bool,
+    ) -> Result<Schema, Error> {
         self.activate_schema_for(queue, version, force, "").await
     }
 
-    /// The same, but only what breaks a client that the broker knows is refused; see [`Client::register_schema_for_known_clients`].
+    /// The same, but only what breaks a client that the broker knows is refused; see
+    /// [`Client::register_schema_for_known_clients`].
     ///
     /// # Errors
     /// See [`Client::activate_schema`].
-    pub async fn activate_schema_for_known_clients(&self, queue: &str, version: u32) -> Result<Schema, Error> {
+    pub async fn activate_schema_for_known_clients(
+        &self,
+        queue: &str,
+        version: u32,
+    ) -> Result<Schema, Error> {
         self.activate_schema_for(queue, version, false, "known-clients").await
     }
 
-    async fn activate_schema_for(&self, queue: &str, version: u32, force: bool, compatibility_for: &str) -> Result<Schema, Error> {
-        let request = wire::SchemaSelect { queue: queue.to_owned(), version, force, compatibility_for: compatibility_for.to_owned() };
+    async fn activate_schema_for(
+        &self,
+        queue: &str,
+        version: u32,
+        force: bool,
+        compatibility_for: &str,
+    ) -> Result<Schema, Error> {
+        let request = wire::SchemaSelect {
+            queue: queue.to_owned(),
+            version,
+            force,
+            compatibility_for: compatibility_for.to_owned(),
+        };
         let response = self.ask(op::SchemaActivate, &request).await?;
         Schema::from_wire(response)
     }
@@ -328,9 +424,14 @@ impl Client {
     /// Has the publishers of a version refused, until it is active again.
     ///
     /// # Errors
-    /// `invalid-argument` for the active version, `schema-not-found`, `queue-not-found`; see [`Error`].
+    /// `invalid-argument` for the active version, `schema-not-found`, `queue-not-found`; see
+    /// [`Error`].
     pub async fn retire_schema(&self, queue: &str, version: u32) -> Result<Schema, Error> {
-        let request = wire::SchemaSelect { queue: queue.to_owned(), version, ..wire::SchemaSelect::default() };
+        let request = wire::SchemaSelect {
+            queue: queue.to_owned(),
+            version,
+            ..wire::SchemaSelect::default()
+        };
         let response = self.ask(op::SchemaRetire, &request).await?;
         Schema::from_wire(response)
     }
@@ -344,7 +445,8 @@ impl Client {
         self.ask(op::SchemaDelete, &request).await.map(drop)
     }
 
-    /// Who publishes to a queue and consumes from it, with which version, now and in the last 30 days.
+    /// Who publishes to a queue and consumes from it, with which version, now and in the last 30
+    /// days.
     ///
     /// # Errors
     /// `queue-not-found`; see [`Error`].
@@ -376,6 +478,14 @@ impl Client {
     }
 }
 
-pub(crate) fn group_request(queue: &str, group: &str, start_at: Option<StartAt>) -> wire::GroupRequest {
-    wire::GroupRequest { queue: queue.to_owned(), group: group.to_owned(), start_at: start_at.map(StartAt::into_wire) }
+pub(crate) fn group_request(
+    queue: &str,
+    group: &str,
+    start_at: Option<StartAt>,
+) -> wire::GroupRequest {
+    wire::GroupRequest {
+        queue: queue.to_owned(),
+        group: group.to_owned(),
+        start_at: start_at.map(StartAt::into_wire),
+    }
 }

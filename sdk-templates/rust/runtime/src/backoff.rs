@@ -1,4 +1,5 @@
-//! How long to wait before connecting again: exponential with full jitter. Knows no connection and no clock.
+//! How long to wait before connecting again: exponential with full jitter. Knows no connection and
+//! no clock.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! How to connect: addresses, identity, windows, patience. Ends in a [`Client`]; the connection itself lives in `connection`.
+//! How to connect: addresses, identity, windows, patience. Ends in a [`Client`]; the connection
+//! itself lives in `connection`.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -40,12 +41,14 @@ pub struct ClientBuilder {
 /// Has the broker's token, unless the program gives one.
 const TOKEN_SETTING: &str = "QWERQ_AUTH_TOKEN";
 
-/// The token of the environment. A file that it was read from may have begun with a mark and ended in a line end.
+/// The token of the environment. A file that it was read from may have begun with a mark and ended
+/// in a line end.
 fn token_of_environment() -> Secret {
     std::env::var(TOKEN_SETTING).unwrap_or_default().trim_matches(['\u{feff}', '\r', '\n']).into()
 }
 
-/// How a client behaves when its connection is lost: exponential backoff with full jitter, so that many clients do not come back at once.
+/// How a client behaves when its connection is lost: exponential backoff with full jitter, so that
+/// many clients do not come back at once.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Reconnect {
     /// The first wait is between 0 and this.
@@ -58,7 +61,11 @@ pub struct Reconnect {
 
 impl Default for Reconnect {
     fn default() -> Reconnect {
-        Reconnect { first: Duration::from_millis(100), max: Duration::from_secs(10), attempts: None }
+        Reconnect {
+            first: Duration::from_millis(100),
+            max: Duration::from_secs(10),
+            attempts: None,
+        }
     }
 }
 
@@ -94,7 +101,8 @@ impl ClientBuilder {
         builder.address(address)
     }
 
-    /// More nodes of the cluster: any one that answers leads to the one that serves. One address, or several with commas in between.
+    /// More nodes of the cluster: any one that answers leads to the one that serves. One address,
+    /// or several with commas in between.
     #[must_use]
     pub fn address(mut self, address: impl Into<String>) -> ClientBuilder {
         for address in addresses::addresses(&address.into()) {
@@ -109,15 +117,17 @@ impl ClientBuilder {
         self
     }
 
-    /// Speaks TLS, as it does when an address begins with `qwerqs://`: with every node, also with those that a node names. Trusted are the
-    /// authorities of the file that the variable `QWERQ_TLS_CA` names, or else those of the system.
+    /// Speaks TLS, as it does when an address begins with `qwerqs://`: with every node, also with
+    /// those that a node names. Trusted are the authorities of the file that the variable
+    /// `QWERQ_TLS_CA` names, or else those of the system.
     #[must_use]
     pub fn tls(mut self) -> ClientBuilder {
         self.tls.get_or_insert_default();
         self
     }
 
-    /// Speaks TLS, and trusts the certificates in this PEM file only: that of the authority that signed the broker's, or the broker's own.
+    /// Speaks TLS, and trusts the certificates in this PEM file only: that of the authority that
+    /// signed the broker's, or the broker's own.
     #[must_use]
     pub fn tls_ca(mut self, file: impl Into<PathBuf>) -> ClientBuilder {
         self.tls.get_or_insert_default().ca = Some(file.into());
@@ -131,8 +141,8 @@ impl ClientBuilder {
         self
     }
 
-    /// Stays with whichever node of a cluster answers. One that does not lead answers questions about the cluster only; see
-    /// [`Client::cluster_status`].
+    /// Stays with whichever node of a cluster answers. One that does not lead answers questions
+    /// about the cluster only; see [`Client::cluster_status`].
     #[must_use]
     pub fn any_node(mut self) -> ClientBuilder {
         self.any_node = true;
@@ -146,23 +156,25 @@ impl ClientBuilder {
         self
     }
 
-    /// The name that the broker shows for this client. Default: the variable `OTEL_SERVICE_NAME`, else the program's file, which Cargo names
-    /// after the package.
+    /// The name that the broker shows for this client. Default: the variable `OTEL_SERVICE_NAME`,
+    /// else the program's file, which Cargo names after the package.
     #[must_use]
     pub fn name(mut self, name: impl Into<String>) -> ClientBuilder {
         self.name = name.into();
         self
     }
 
-    /// The version that the broker shows for this client, such as `env!("CARGO_PKG_VERSION")`. Default: `service.version` of the variable
-    /// `OTEL_RESOURCE_ATTRIBUTES`, else, with the `connect` of generated code, that of the package.
+    /// The version that the broker shows for this client, such as `env!("CARGO_PKG_VERSION")`.
+    /// Default: `service.version` of the variable `OTEL_RESOURCE_ATTRIBUTES`, else, with the
+    /// `connect` of generated code, that of the package.
     #[must_use]
     pub fn version(mut self, version: impl Into<String>) -> ClientBuilder {
         self.version = version.into();
         self
     }
 
-    /// The package that generated code is compiled in. When the program is called like it, the package's version is the program's.
+    /// The package that generated code is compiled in. When the program is called like it, the
+    /// package's version is the program's.
     #[doc(hidden)]
     #[must_use]
     pub fn package(mut self, name: Option<&str>, version: Option<&str>) -> ClientBuilder {
@@ -174,22 +186,24 @@ impl ClientBuilder {
         self
     }
 
-    /// Messages that may be published and not yet acknowledged; beyond it publishers wait. Default: 1,024.
+    /// Messages that may be published and not yet acknowledged; beyond it publishers wait. Default:
+    /// 1,024.
     #[must_use]
     pub fn publish_window(mut self, messages: usize) -> ClientBuilder {
         self.publish_window = messages.max(1);
         self
     }
 
-    /// Payload bytes that may be published and not yet acknowledged; beyond it publishers wait. Default: 16 MiB.
+    /// Payload bytes that may be published and not yet acknowledged; beyond it publishers wait.
+    /// Default: 16 MiB.
     #[must_use]
     pub fn publish_window_bytes(mut self, bytes: usize) -> ClientBuilder {
         self.publish_window_bytes = bytes.max(1);
         self
     }
 
-    /// How often this side says something at least. Default, and at most: what the broker says (10 s). The broker's silence is judged by
-    /// its own interval: twice that ends the connection.
+    /// How often this side says something at least. Default, and at most: what the broker says (10
+    /// s). The broker's silence is judged by its own interval: twice that ends the connection.
     #[must_use]
     pub fn heartbeat(mut self, interval: Duration) -> ClientBuilder {
         self.heartbeat = Some(interval);
@@ -203,24 +217,26 @@ impl ClientBuilder {
         self
     }
 
-    /// How long the first connect goes on trying while no broker answers, so that services and their broker may start in any order. A
-    /// broker that refuses the client ends it at once. Default: one attempt; [`App::connect`](crate::App::connect) waits for 30 s.
+    /// How long the first connect goes on trying while no broker answers, so that services and
+    /// their broker may start in any order. A broker that refuses the client ends it at once.
+    /// Default: one attempt; [`App::connect`](crate::App::connect) waits for 30 s.
     #[must_use]
     pub fn wait(mut self, wait: Duration) -> ClientBuilder {
         self.wait = wait.min(YEAR);
         self
     }
 
-    /// How long a lease is renewed at most, from its delivery; when it then runs out, the message goes back to the queue and an app
-    /// cancels its handler. Default: 12 h.
+    /// How long a lease is renewed at most, from its delivery; when it then runs out, the message
+    /// goes back to the queue and an app cancels its handler. Default: 12 h.
     #[must_use]
     pub fn max_lease(mut self, limit: Duration) -> ClientBuilder {
         self.max_lease = limit.min(YEAR);
         self
     }
 
-    /// How long [`Client::close`] waits for deliveries and calls that the program still works on. Default: 25 s, a little less than
-    /// container engines and Kubernetes wait before they kill a process.
+    /// How long [`Client::close`] waits for deliveries and calls that the program still works on.
+    /// Default: 25 s, a little less than container engines and Kubernetes wait before they kill a
+    /// process.
     #[must_use]
     pub fn grace(mut self, grace: Duration) -> ClientBuilder {
         self.grace = grace.min(YEAR);
@@ -234,33 +250,38 @@ impl ClientBuilder {
         self
     }
 
-    /// Adds functions that run around every publish and around every handler of an app. The first ones are the outermost.
+    /// Adds functions that run around every publish and around every handler of an app. The first
+    /// ones are the outermost.
     #[must_use]
     pub fn hooks(mut self, hooks: impl Hooks) -> ClientBuilder {
         self.hooks.add(hooks);
         self
     }
 
-    /// Whether the client writes its warnings to stderr while the program has no `tracing` subscriber. Default: it does.
+    /// Whether the client writes its warnings to stderr while the program has no `tracing`
+    /// subscriber. Default: it does.
     #[must_use]
     pub fn log_to_stderr(mut self, is_on: bool) -> ClientBuilder {
         self.log_to_stderr = is_on;
         self
     }
 
-    /// Opens connections by `dial` instead of TCP: through a proxy, or to a broker in the same process.
+    /// Opens connections by `dial` instead of TCP: through a proxy, or to a broker in the same
+    /// process.
     #[must_use]
     pub fn dial(mut self, dial: Dial) -> ClientBuilder {
         self.dial = dial;
         self
     }
 
-    /// Connects and says HELLO. Tries each address once, or for as long as [`ClientBuilder::wait`] says, in random order, and goes to the leader that a node names; while a cluster has no
+    /// Connects and says HELLO. Tries each address once, or for as long as [`ClientBuilder::wait`]
+    /// says, in random order, and goes to the leader that a node names; while a cluster has no
     /// leader it keeps trying for ten seconds.
     ///
     /// # Errors
-    /// [`Error::Connect`] when no broker answers, or none that leads; [`Error::Refused`] when one does but refuses the token; [`Error::Protocol`] when it
-    /// shares no protocol version with this client.
+    /// [`Error::Connect`] when no broker answers, or none that leads; [`Error::Refused`] when one
+    /// does but refuses the token; [`Error::Protocol`] when it shares no protocol version with this
+    /// client.
     pub async fn connect(self) -> Result<Client, Error> {
         Client::connect_with(self).await
     }

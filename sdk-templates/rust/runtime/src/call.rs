@@ -1,4 +1,5 @@
-//! Request and reply through a queue: `call` asks, `serve` answers. Nothing is stored; deadlines end everything.
+//! Request and reply through a queue: `call` asks, `serve` answers. Nothing is stored; deadlines
+//! end everything.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -29,7 +30,8 @@ pub struct ServeOptions {
 impl ServeOptions {
     /// Calls at once, with the default put in.
     pub(crate) fn at_once(&self) -> usize {
-        let concurrency = if self.concurrency == 0 { CONCURRENCY_DEFAULT } else { self.concurrency };
+        let concurrency =
+            if self.concurrency == 0 { CONCURRENCY_DEFAULT } else { self.concurrency };
         concurrency as usize
     }
 }
@@ -55,17 +57,25 @@ pub(crate) const TIMEOUT_DEFAULT: Duration = Duration::from_secs(30);
 /// The longest that the broker lets a call wait.
 const TIMEOUT_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// How much longer than the deadline a caller waits for the broker's word on it, which says more than silence does.
+/// How much longer than the deadline a caller waits for the broker's word on it, which says more
+/// than silence does.
 const LAST_WORD: Duration = Duration::from_millis(250);
 
 impl Client {
-    /// Asks whoever serves `queue` and waits for the reply, at most `timeout` and a moment for the broker to say that it has passed. 0 is
-    /// the broker's 30 s. Dropping the future cancels the call.
+    /// Asks whoever serves `queue` and waits for the reply, at most `timeout` and a moment for the
+    /// broker to say that it has passed. 0 is the broker's 30 s. Dropping the future cancels the
+    /// call.
     ///
     /// # Errors
-    /// [`Error::Unavailable`] with `no-responders`, `responder-lost`, `overloaded` or `timeout`; [`Error::Refused`] when request or reply
-    /// break the contract, or with what the responder answered.
-    pub async fn call(&self, queue: &str, request: Message, timeout: Duration) -> Result<Replied, Error> {
+    /// [`Error::Unavailable`] with `no-responders`, `responder-lost`, `overloaded` or `timeout`;
+    /// [`Error::Refused`] when request or reply break the contract, or with what the responder
+    /// answered.
+    pub async fn call(
+        &self,
+        queue: &str,
+        request: Message,
+        timeout: Duration,
+    ) -> Result<Replied, Error> {
         self.call_under(queue, None, request, timeout).await
     }
 
@@ -84,14 +94,19 @@ impl Client {
             payload: request.payload,
             headers: request.options.headers.into_wire(),
             timeout_ms: millis(patience),
-            contract: contract.map_or_else(Bytes::new, |contract| Bytes::copy_from_slice(&contract)),
+            contract: contract
+                .map_or_else(Bytes::new, |contract| Bytes::copy_from_slice(&contract)),
             ..wire::Call::default()
         };
         let asking = self.ask(op::Call, &call);
-        let response = tokio::time::timeout(patience + LAST_WORD, asking).await.unwrap_or_else(|_| {
-            let text = format!("neither a responder of queue {queue} nor the broker replied within {patience:?}");
-            Err(Error::local(ErrorCode::Timeout, text))
-        })?;
+        let response =
+            tokio::time::timeout(patience + LAST_WORD, asking).await.unwrap_or_else(|_| {
+                let text = format!(
+                    "neither a responder of queue {queue} nor the broker replied \
+                within {patience:?}"
+                );
+                Err(Error::local(ErrorCode::Timeout, text))
+            })?;
         match response.error {
             Some(error) => Err(error.into()),
             None => Ok(Replied {
@@ -113,12 +128,18 @@ impl Client {
 
 /// What a responder says of a call that it will not begin.
 pub(crate) fn not_started(call_id: Bytes) -> wire::CallResponse {
-    let error = ErrorCode::ResponderLost.with("the responder stopped before it began with this call; call again");
-    wire::CallResponse { call_id, error: Some(error), not_started: true, ..wire::CallResponse::default() }
+    let error = ErrorCode::ResponderLost
+        .with("the responder stopped before it began with this call; call again");
+    wire::CallResponse {
+        call_id,
+        error: Some(error),
+        not_started: true,
+        ..wire::CallResponse::default()
+    }
 }
 
-/// Yields the calls of a queue. It is opened again after every reconnect; calls of the lost connection vanish from it, their callers have
-/// been told.
+/// Yields the calls of a queue. It is opened again after every reconnect; calls of the lost
+/// connection vanish from it, their callers have been told.
 #[derive(Debug)]
 pub struct Responder {
     client: ConsumerHandle,
@@ -145,7 +166,8 @@ impl Responder {
         }
     }
 
-    /// The next call. `None` when serving has ended; before that, once, the error that ended it, if any. Cancel safe.
+    /// The next call. `None` when serving has ended; before that, once, the error that ended it, if
+    /// any. Cancel safe.
     pub async fn next(&mut self) -> Option<Result<Call, Error>> {
         if !self.ready.is_empty() {
             crate::turn::before_handler(self.shared(), 1).await;
@@ -156,7 +178,8 @@ impl Responder {
                     return Some(Ok(call));
                 }
             }
-            let refilled = std::future::poll_fn(|cx| self.buffer.poll_take(&mut self.ready, cx)).await;
+            let refilled =
+                std::future::poll_fn(|cx| self.buffer.poll_take(&mut self.ready, cx)).await;
             self.over |= !matches!(refilled, Some(Ok(())));
             if let Err(error) = refilled? {
                 return Some(Err(error));
@@ -168,14 +191,16 @@ impl Responder {
         self.client.shared()
     }
 
-    /// Asks for no more calls. [`Responder::next`] gives those that are on their way still, and then nothing.
+    /// Asks for no more calls. [`Responder::next`] gives those that are on their way still, and
+    /// then nothing.
     pub(crate) fn leave(&mut self) {
         if !std::mem::replace(&mut self.over, true) {
             self.client.unsubscribe_and_forget(self.buffer.number);
         }
     }
 
-    /// Stops serving. Calls that were handed out can still be replied to, the others go to another responder.
+    /// Stops serving. Calls that were handed out can still be replied to, the others go to another
+    /// responder.
     ///
     /// # Errors
     /// [`Error::Disconnected`] or [`Error::Closed`].
@@ -270,17 +295,24 @@ impl Call {
     /// What a handler may know of the call beside its request.
     #[must_use]
     pub fn info(&self) -> CallInfo {
-        CallInfo { headers: self.headers.clone(), schema_version: self.schema_version, deadline: self.deadline }
+        CallInfo {
+            headers: self.headers.clone(),
+            schema_version: self.schema_version,
+            deadline: self.deadline,
+        }
     }
 
     /// Replies.
     ///
     /// # Errors
-    /// [`Error::Closed`]; `message-too-large` if no frame can carry the reply, and the caller gets that error too.
-    /// A reply that comes too late is discarded by the broker.
+    /// [`Error::Closed`]; `message-too-large` if no frame can carry the reply, and the caller gets
+    /// that error too. A reply that comes too late is discarded by the broker.
     pub fn reply(self, reply: Message) -> Result<(), Error> {
-        let response =
-            wire::CallResponse { payload: reply.payload, headers: reply.options.headers.into_wire(), ..wire::CallResponse::default() };
+        let response = wire::CallResponse {
+            payload: reply.payload,
+            headers: reply.options.headers.into_wire(),
+            ..wire::CallResponse::default()
+        };
         self.answer(response)
     }
 
@@ -294,7 +326,8 @@ impl Call {
         self.answer(wire::CallResponse { error: Some(error), ..wire::CallResponse::default() })
     }
 
-    /// Says that nothing was begun, so that the broker gives the call to another responder. One of a5a4c78 passes the error on.
+    /// Says that nothing was begun, so that the broker gives the call to another responder. One of
+    /// a5a4c78 passes the error on.
     pub(crate) fn turn_away(self) {
         if self.remaining().is_zero() {
             return;
@@ -309,7 +342,8 @@ impl Call {
 
     fn send(&mut self, response: wire::CallResponse) -> Result<(), Error> {
         self.answered = true;
-        let response = wire::CallResponse { call_id: std::mem::take(&mut self.call_id), ..response };
+        let response =
+            wire::CallResponse { call_id: std::mem::take(&mut self.call_id), ..response };
         let shared = self.client.upgrade().ok_or(Error::Closed)?;
         shared.calls_held.fetch_sub(1, Ordering::Relaxed);
         let (bytes, room) = (response.encoded_len(), shared.frame_room());
@@ -317,9 +351,13 @@ impl Call {
             return shared.post(Opcode::CallResponse, response.encode_to_vec());
         }
         // The broker would close the connection, and end all other calls and leases with it.
-        let text = format!("the reply has {bytes} bytes, and one frame carries {room}; reply with less");
-        let refusal =
-            wire::CallResponse { call_id: response.call_id, error: Some(ErrorCode::MessageTooLarge.with(&*text)), ..Default::default() };
+        let text =
+            format!("the reply has {bytes} bytes, and one frame carries {room}; reply with less");
+        let refusal = wire::CallResponse {
+            call_id: response.call_id,
+            error: Some(ErrorCode::MessageTooLarge.with(&*text)),
+            ..Default::default()
+        };
         shared.post(Opcode::CallResponse, refusal.encode_to_vec())?;
         Err(Error::local(ErrorCode::MessageTooLarge, text))
     }
@@ -328,13 +366,15 @@ impl Call {
 impl Drop for Call {
     fn drop(&mut self) {
         if !self.answered {
-            // Clocks differ by a moment: the caller may still wait, and should hear what it would hear a moment later.
+            // Clocks differ by a moment: the caller may still wait, and should hear what it would
+            // hear a moment later.
             let error = match self.remaining().is_zero() {
                 true => ErrorCode::Timeout.with("the deadline passed before the responder replied"),
                 false => ErrorCode::Internal.with("the responder dropped the call without a reply"),
             };
             // Whoever is disconnected or closed has lost the caller already.
-            let _ = self.send(wire::CallResponse { error: Some(error), ..wire::CallResponse::default() });
+            let _ = self
+                .send(wire::CallResponse { error: Some(error), ..wire::CallResponse::default() });
         }
     }
 }

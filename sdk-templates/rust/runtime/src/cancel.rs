@@ -1,4 +1,5 @@
-//! Cancelling a delayed message. The request waits for the client's earlier publishes to the queue, and is never sent twice.
+//! Cancelling a delayed message. The request waits for the client's earlier publishes to the queue,
+//! and is never sent twice.
 
 use bytes::Bytes;
 use qwerq_proto::{DELAY_KEY_BYTES_MAX, ErrorCode, op, wire};
@@ -10,14 +11,17 @@ use crate::id::MessageId;
 use crate::queue::Queue;
 
 impl Client {
-    /// Removes the delayed message with that [delay key](crate::PublishOptions::delay_key). `true`: it is removed, and nobody gets it.
-    /// `false`: the queue has no such message, or the message is due already.
+    /// Removes the delayed message with that [delay key](crate::PublishOptions::delay_key). `true`:
+    /// it is removed, and nobody gets it. `false`: the queue has no such message, or the message is
+    /// due already.
     ///
-    /// It first waits for the results of what this client has submitted to the queue, so it overtakes no publish.
+    /// It first waits for the results of what this client has submitted to the queue, so it
+    /// overtakes no publish.
     ///
     /// # Errors
-    /// `queue-not-found`, `invalid-argument`, `unsupported` if the broker is too old. After [`Error::Disconnected`] the message may be
-    /// removed or not. Cancel it again to make sure; `false` can then mean that the first request has removed it.
+    /// `queue-not-found`, `invalid-argument`, `unsupported` if the broker is too old. After
+    /// [`Error::Disconnected`] the message may be removed or not. Cancel it again to make sure;
+    /// `false` can then mean that the first request has removed it.
     pub async fn cancel(&self, queue: &str, delay_key: &str) -> Result<bool, Error> {
         if delay_key.is_empty() {
             return Err(Error::local(
@@ -26,16 +30,27 @@ impl Client {
             ));
         }
         check_length("delay key", delay_key, DELAY_KEY_BYTES_MAX)?;
-        self.cancel_delayed(wire::CancelDelayed { queue: queue.to_owned(), delay_key: delay_key.to_owned(), id: Bytes::new() }).await
+        self.cancel_delayed(wire::CancelDelayed {
+            queue: queue.to_owned(),
+            delay_key: delay_key.to_owned(),
+            id: Bytes::new(),
+        })
+        .await
     }
 
-    /// The same for the delayed message with that id. The broker searches for it, so a delay key is faster.
+    /// The same for the delayed message with that id. The broker searches for it, so a delay key is
+    /// faster.
     ///
     /// # Errors
     /// See [`Client::cancel`].
     pub async fn cancel_by_id(&self, queue: &str, id: MessageId) -> Result<bool, Error> {
         let id = Bytes::copy_from_slice(id.as_bytes());
-        self.cancel_delayed(wire::CancelDelayed { queue: queue.to_owned(), delay_key: String::new(), id }).await
+        self.cancel_delayed(wire::CancelDelayed {
+            queue: queue.to_owned(),
+            delay_key: String::new(),
+            id,
+        })
+        .await
     }
 
     async fn cancel_delayed(&self, request: wire::CancelDelayed) -> Result<bool, Error> {

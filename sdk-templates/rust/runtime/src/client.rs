@@ -1,5 +1,6 @@
-//! The client: a cheap handle to one connection that comes back by itself. Every call here is one hop to `publisher`, `subscription`,
-//! `admin` or `call`; the connection itself lives in `connection` and `session`.
+//! The client: a cheap handle to one connection that comes back by itself. Every call here is one
+//! hop to `publisher`, `subscription`, `admin` or `call`; the connection itself lives in
+//! `connection` and `session`.
 
 use std::fmt;
 use std::sync::Arc;
@@ -41,13 +42,15 @@ use crate::subscription::{ConsumeOptions, PREFETCH_MAX, StartAt, Subscription};
 use crate::subscription_buffer::SubscriptionBuffer;
 use crate::wire_time::{YEAR, millis};
 
-/// A connection to a broker. Cheap to clone; all clones share the connection and the publish window.
+/// A connection to a broker. Cheap to clone; all clones share the connection and the publish
+/// window.
 ///
-/// When the last clone (publishers and subscriptions included) is dropped, what was published and settled still goes out; use
-/// [`Client::close`] to know that it has.
+/// When the last clone (publishers and subscriptions included) is dropped, what was published and
+/// settled still goes out; use [`Client::close`] to know that it has.
 ///
-/// The client lives on the runtime that connected it. When that runtime ends, as at the end of `main`, the client waits up to 5 s until
-/// the broker has confirmed what was published and settled, and logs a warning if it has not. After that the client is closed.
+/// The client lives on the runtime that connected it. When that runtime ends, as at the end of
+/// `main`, the client waits up to 5 s until the broker has confirmed what was published and
+/// settled, and logs a warning if it has not. After that the client is closed.
 #[derive(Clone)]
 pub struct Client {
     handle: Arc<Handle>,
@@ -68,7 +71,9 @@ struct Handle {
 impl Drop for Handle {
     fn drop(&mut self) {
         // A client that was closed before has nothing left to close.
-        let _ = self.shared.command(Command::Close(Close { grace: self.shared.settings.grace, reply: None }));
+        let _ = self
+            .shared
+            .command(Command::Close(Close { grace: self.shared.settings.grace, reply: None }));
     }
 }
 
@@ -76,7 +81,9 @@ impl Drop for Handle {
 pub(crate) type Reads = Option<&'static [&'static str]>;
 
 pub(crate) fn reads_to_wire(reads: Reads) -> Option<wire::Reads> {
-    reads.map(|fields| wire::Reads { fields: fields.iter().map(|field| (*field).to_owned()).collect() })
+    reads.map(|fields| wire::Reads {
+        fields: fields.iter().map(|field| (*field).to_owned()).collect(),
+    })
 }
 
 /// How to pull messages. See [`Client::fetch`].
@@ -90,7 +97,8 @@ pub struct FetchOptions {
     pub wait: Duration,
     /// How long a lease lasts between renewals. `None`: as the queue says.
     pub visibility_timeout: Option<Duration>,
-    /// The leases outlive this connection and are not renewed: they end by timeout, or by whoever presents the lease id.
+    /// The leases outlive this connection and are not renewed: they end by timeout, or by whoever
+    /// presents the lease id.
     pub detached: bool,
     /// Where a new group begins.
     pub start_at: Option<StartAt>,
@@ -99,7 +107,8 @@ pub struct FetchOptions {
 }
 
 impl Client {
-    /// Connects to the broker at `host:port`, or to the leader of a cluster by some of its nodes, `a:9876,b:9876,c:9876`.
+    /// Connects to the broker at `host:port`, or to the leader of a cluster by some of its nodes,
+    /// `a:9876,b:9876,c:9876`.
     ///
     /// # Errors
     /// See [`ClientBuilder::connect`].
@@ -125,7 +134,8 @@ impl Client {
         self.publisher_under(queue, None)
     }
 
-    /// A publisher that declares a contract by its fingerprint, so that the broker judges payloads by that version.
+    /// A publisher that declares a contract by its fingerprint, so that the broker judges payloads
+    /// by that version.
     #[must_use]
     pub fn publisher_under(&self, queue: &str, contract: Option<[u8; 32]>) -> Publisher {
         Publisher::new(self.clone(), self.shared().publish_queue(queue, contract))
@@ -163,12 +173,21 @@ impl Client {
     ///
     /// # Errors
     /// See [`Publisher::publish_all`].
-    pub async fn publish_all(&self, queue: &str, messages: impl IntoIterator<Item = Message>) -> Result<Vec<Published>, BatchError> {
+    pub async fn publish_all(
+        &self,
+        queue: &str,
+        messages: impl IntoIterator<Item = Message>,
+    ) -> Result<Vec<Published>, BatchError> {
         self.publisher(queue).publish_all(messages).await
     }
 
-    /// Publishes many; one result each, in their order. One bad message does not fail its neighbours.
-    pub async fn publish_batch(&self, queue: &str, messages: impl IntoIterator<Item = Message>) -> Vec<Result<Published, Error>> {
+    /// Publishes many; one result each, in their order. One bad message does not fail its
+    /// neighbours.
+    pub async fn publish_batch(
+        &self,
+        queue: &str,
+        messages: impl IntoIterator<Item = Message>,
+    ) -> Vec<Result<Published, Error>> {
         self.publisher(queue).publish_batch(messages).await
     }
 
@@ -176,36 +195,59 @@ impl Client {
     ///
     /// # Errors
     /// See [`Publisher::publish_atomic`].
-    pub async fn publish_atomic(&self, queue: &str, messages: impl IntoIterator<Item = Message>) -> Result<Vec<Published>, Error> {
+    pub async fn publish_atomic(
+        &self,
+        queue: &str,
+        messages: impl IntoIterator<Item = Message>,
+    ) -> Result<Vec<Published>, Error> {
         self.publisher(queue).publish_atomic(messages).await
     }
 
     /// Opens a subscription.
     ///
     /// # Errors
-    /// [`Error::Refused`] (`queue-not-found`, `group-required`, `invalid-name`, ...), [`Error::Disconnected`], [`Error::Closed`].
-    pub async fn consume(&self, queue: &str, options: ConsumeOptions) -> Result<Subscription, Error> {
+    /// [`Error::Refused`] (`queue-not-found`, `group-required`, `invalid-name`, ...),
+    /// [`Error::Disconnected`], [`Error::Closed`].
+    pub async fn consume(
+        &self,
+        queue: &str,
+        options: ConsumeOptions,
+    ) -> Result<Subscription, Error> {
         self.consume_reading(queue, options, None).await
     }
 
     /// The same for a consumer that reads some fields only.
-    pub(crate) async fn consume_reading(&self, queue: &str, options: ConsumeOptions, reads: Reads) -> Result<Subscription, Error> {
-        let buffer: Arc<SubscriptionBuffer<Delivery>> = Arc::new(SubscriptionBuffer::new(self.next_subscription(), queue.into()));
+    pub(crate) async fn consume_reading(
+        &self,
+        queue: &str,
+        options: ConsumeOptions,
+        reads: Reads,
+    ) -> Result<Subscription, Error> {
+        let buffer: Arc<SubscriptionBuffer<Delivery>> =
+            Arc::new(SubscriptionBuffer::new(self.next_subscription(), queue.into()));
         Subscription::open(self, buffer, options, reads, false).await
     }
 
-    /// Pulls up to `max` messages, waiting up to `wait` for the first one. What arrives after the future was dropped goes back.
+    /// Pulls up to `max` messages, waiting up to `wait` for the first one. What arrives after the
+    /// future was dropped goes back.
     ///
-    /// The program works on the oldest of them: when the client closes, only that one of the unsettled ones costs an attempt.
+    /// The program works on the oldest of them: when the client closes, only that one of the
+    /// unsettled ones costs an attempt.
     ///
     /// # Errors
-    /// [`Error::Refused`] (`queue-not-found`, `group-required`, ...), [`Error::Disconnected`], [`Error::Closed`].
+    /// [`Error::Refused`] (`queue-not-found`, `group-required`, ...), [`Error::Disconnected`],
+    /// [`Error::Closed`].
     pub async fn fetch(&self, queue: &str, options: FetchOptions) -> Result<Vec<Delivery>, Error> {
         self.fetch_reading(queue, options, None).await
     }
 
     /// The same for a consumer that reads some fields only.
-    pub(crate) async fn fetch_reading(&self, queue: &str, options: FetchOptions, reads: Reads) -> Result<Vec<Delivery>, Error> {
+    pub(crate) async fn fetch_reading(
+        &self,
+        queue: &str,
+        options: FetchOptions,
+        reads: Reads,
+    ) -> Result<Vec<Delivery>, Error> {
         let request = wire::Fetch {
             queue: queue.to_owned(),
             group: options.group,
@@ -214,52 +256,76 @@ impl Client {
             visibility_timeout_ms: options.visibility_timeout.map(millis).unwrap_or_default(),
             detached: options.detached,
             start_at: options.start_at.map(StartAt::into_wire),
-            contract: options.contract.map_or_else(bytes::Bytes::new, |contract| bytes::Bytes::copy_from_slice(&contract)),
+            contract: options.contract.map_or_else(bytes::Bytes::new, |contract| {
+                bytes::Bytes::copy_from_slice(&contract)
+            }),
             reads: reads_to_wire(reads),
         };
         let reply = self.exchange(Encoded::new(None, op::Fetch, &request)).await?;
         let arrivals = Fetched::decode(&reply.payload)?.arrivals;
         let keep = if options.detached { Keep::Detached } else { Keep::Renewed };
-        let mut deliveries = reply.leases.deliveries(&queue.into(), arrivals, None, keep, tokio::time::Instant::now());
+        let mut deliveries = reply.leases.deliveries(
+            &queue.into(),
+            arrivals,
+            None,
+            keep,
+            tokio::time::Instant::now(),
+        );
         let taken = Taken::Together(self.next_batch());
         deliveries.retain_mut(|delivery| delivery.take(taken));
         Ok(deliveries)
     }
 
-    /// Settles leases by their ids, such as detached ones, and waits until that is durable; one result each.
+    /// Settles leases by their ids, such as detached ones, and waits until that is durable; one
+    /// result each.
     ///
     /// # Errors
     /// [`Error::Closed`]; the results say `stale-lease` or [`Error::Disconnected`].
-    pub async fn settle_leases(&self, settlement: Settlement, leases: &[LeaseId]) -> Result<Vec<Result<(), Error>>, Error> {
+    pub async fn settle_leases(
+        &self,
+        settlement: Settlement,
+        leases: &[LeaseId],
+    ) -> Result<Vec<Result<(), Error>>, Error> {
         let outcome = Arc::new(Outcome::new());
-        let note = Note { say: Say::Settle(settlement), leases: leases.to_vec(), outcome: Some(Arc::clone(&outcome)) };
+        let note = Note {
+            say: Say::Settle(settlement),
+            leases: leases.to_vec(),
+            outcome: Some(Arc::clone(&outcome)),
+        };
         self.shared().command(Command::Settle(note))?;
-        let mut places = 0..u32::try_from(leases.len()).map_err(|_| Error::protocol("more than 4 G leases"))?;
+        let mut places =
+            0..u32::try_from(leases.len()).map_err(|_| Error::protocol("more than 4 G leases"))?;
         let mut results = Vec::with_capacity(leases.len());
         std::future::poll_fn(|cx| outcome.poll_range(&mut places, &mut results, cx)).await;
         Ok(results)
     }
 
-    /// Closes the client in good order. Subscriptions end, and messages that nobody has taken from them go back uncounted. Deliveries and
-    /// calls that the program still holds are waited for, up to [`ClientBuilder::grace`]; meanwhile it may publish and call. Then it
-    /// waits until the broker has confirmed all that was published and settled, and closes the connection; it gives up when the broker
-    /// answers nothing for 5 s. A message that was taken and not settled by then costs an attempt. Whatever is asked of the client after it
-    /// gives [`Error::Closed`].
+    /// Closes the client in good order. Subscriptions end, and messages that nobody has taken from
+    /// them go back uncounted. Deliveries and calls that the program still holds are waited for, up
+    /// to [`ClientBuilder::grace`]; meanwhile it may publish and call. Then it waits until the
+    /// broker has confirmed all that was published and settled, and closes the connection; it gives
+    /// up when the broker answers nothing for 5 s. A message that was taken and not settled by then
+    /// costs an attempt. Whatever is asked of the client after it gives [`Error::Closed`].
     ///
     /// # Errors
-    /// [`Error::Disconnected`] when something was not confirmed, also if a signal or another call has closed the client.
+    /// [`Error::Disconnected`] when something was not confirmed, also if a signal or another call
+    /// has closed the client.
     pub async fn close(&self) -> Result<(), Error> {
         self.close_within(self.shared().settings.grace).await
     }
 
-    /// As [`Client::close`], with another limit for what the program still holds; zero gives it back at once. While the client closes, a
-    /// second call may only shorten the time.
+    /// As [`Client::close`], with another limit for what the program still holds; zero gives it
+    /// back at once. While the client closes, a second call may only shorten the time.
     ///
     /// # Errors
     /// See [`Client::close`].
     pub async fn close_within(&self, grace: Duration) -> Result<(), Error> {
         let (reply, closed) = oneshot::channel();
-        if self.shared().command(Command::Close(Close { grace: grace.min(YEAR), reply: Some(reply) })).is_err() {
+        if self
+            .shared()
+            .command(Command::Close(Close { grace: grace.min(YEAR), reply: Some(reply) }))
+            .is_err()
+        {
             // Somebody else closes it, or has done so.
             return self.shared().closed().await;
         }
@@ -270,7 +336,8 @@ impl Client {
         &self.handle.users
     }
 
-    /// Ends all subscriptions and responders. Messages that the program has taken keep their leases.
+    /// Ends all subscriptions and responders. Messages that the program has taken keep their
+    /// leases.
     pub(crate) fn end_consumers(&self) {
         let numbers = self.users().consumers().clone();
         numbers.into_iter().for_each(|number| self.unsubscribe_and_forget(number));
@@ -299,9 +366,11 @@ impl Client {
         }
     }
 
-    /// Waits for the results of what this client has submitted to the queue, so that a request overtakes no publish.
+    /// Waits for the results of what this client has submitted to the queue, so that a request
+    /// overtakes no publish.
     pub(crate) async fn after_earlier_publishes(&self, queue: &str) {
-        // The order of the frames is not enough: a publish is sent again after `overloaded` and after a lost connection.
+        // The order of the frames is not enough: a publish is sent again after `overloaded` and
+        // after a lost connection.
         for mut batches in self.shared().unanswered_publishes(queue) {
             // No value ever comes, so this returns when the last batch is gone.
             let _ = batches.changed().await;
@@ -309,7 +378,11 @@ impl Client {
     }
 
     /// Sends a request and waits for its reply.
-    pub(crate) async fn ask<O: Operation>(&self, operation: O, request: &O::Request) -> Result<O::Reply, Error> {
+    pub(crate) async fn ask<O: Operation>(
+        &self,
+        operation: O,
+        request: &O::Request,
+    ) -> Result<O::Reply, Error> {
         self.ask_needing(None, operation, request).await
     }
 
@@ -320,7 +393,8 @@ impl Client {
         operation: O,
         request: &O::Request,
     ) -> Result<O::Reply, Error> {
-        O::decode(self.exchange(Encoded::new(needed, operation, request)).await?.payload).map_err(|error| undecodable(O::REPLY, &error))
+        O::decode(self.exchange(Encoded::new(needed, operation, request)).await?.payload)
+            .map_err(|error| undecodable(O::REPLY, &error))
     }
 
     /// Sends a request and waits for the frame of its reply.
@@ -330,7 +404,15 @@ impl Client {
         self.check_frame(payload.len())?;
         let (reply, answer) = oneshot::channel();
         let id = self.shared().next_request();
-        self.shared().command(Command::Request(Request { id, opcode, payload, may_repeat, needed, refused: 0, reply }))?;
+        self.shared().command(Command::Request(Request {
+            id,
+            opcode,
+            payload,
+            may_repeat,
+            needed,
+            refused: 0,
+            reply,
+        }))?;
         let mut waiting = CancelOnDrop { shared: self.shared(), id: Some(id), answer };
         let answered = (&mut waiting.answer).await;
         waiting.id = None;
@@ -344,17 +426,33 @@ impl Client {
         reads: Reads,
         adaptive: bool,
     ) -> Result<wire::ConsumeAck, Error> {
-        self.subscribe(Open { buffer: AnyBuffer::Deliveries(buffer), options: Arc::new(options), reads, adaptive }).await
+        self.subscribe(Open {
+            buffer: AnyBuffer::Deliveries(buffer),
+            options: Arc::new(options),
+            reads,
+            adaptive,
+        })
+        .await
     }
 
-    pub(crate) async fn open_serve(&self, buffer: Arc<SubscriptionBuffer<Call>>, options: ServeOptions) -> Result<wire::ConsumeAck, Error> {
+    pub(crate) async fn open_serve(
+        &self,
+        buffer: Arc<SubscriptionBuffer<Call>>,
+        options: ServeOptions,
+    ) -> Result<wire::ConsumeAck, Error> {
         let options = ConsumeOptions {
             prefetch: options.concurrency.min(PREFETCH_MAX),
             concurrency: options.concurrency,
             contract: options.contract,
             ..ConsumeOptions::default()
         };
-        self.subscribe(Open { buffer: AnyBuffer::Calls(buffer), options: Arc::new(options), reads: None, adaptive: false }).await
+        self.subscribe(Open {
+            buffer: AnyBuffer::Calls(buffer),
+            options: Arc::new(options),
+            reads: None,
+            adaptive: false,
+        })
+        .await
     }
 
     async fn subscribe(&self, open: Open) -> Result<wire::ConsumeAck, Error> {
@@ -373,10 +471,16 @@ impl Client {
 
     pub(crate) fn unsubscribe_and_forget(&self, number: u32) {
         // A closed client has no subscriptions.
-        let _ = self.shared().command(Command::Unsubscribe { number, keep_leases: true, reply: None });
+        let _ =
+            self.shared().command(Command::Unsubscribe { number, keep_leases: true, reply: None });
     }
 
-    pub(crate) fn credit(&self, number: u32, prefetch: u32, prefetch_bytes: u64) -> Result<(), Error> {
+    pub(crate) fn credit(
+        &self,
+        number: u32,
+        prefetch: u32,
+        prefetch_bytes: u64,
+    ) -> Result<(), Error> {
         let credit = wire::Credit { subscription: number, prefetch, prefetch_bytes };
         self.shared().post(Opcode::Credit, credit.encode_to_vec())
     }
@@ -400,19 +504,30 @@ impl Client {
         }
     }
 
-    /// Somebody gave up waiting for results of publishes to that queue. Says whether the messages may have been sent.
-    pub(crate) fn take_back(&self, publish_queue: &PublishQueue, outcome: &Arc<Outcome<Published>>) -> bool {
+    /// Somebody gave up waiting for results of publishes to that queue. Says whether the messages
+    /// may have been sent.
+    pub(crate) fn take_back(
+        &self,
+        publish_queue: &PublishQueue,
+        outcome: &Arc<Outcome<Published>>,
+    ) -> bool {
         let (unwanted, never_sent) = publish_queue.take_back(outcome);
         if let Some(unwanted) = unwanted {
-            reconnect::resolve_all(self.shared(), &unwanted, &Error::Disconnected { maybe_stored: false });
+            reconnect::resolve_all(
+                self.shared(),
+                &unwanted,
+                &Error::Disconnected { maybe_stored: false },
+            );
         }
         !never_sent
     }
 
-    /// Refuses wrong options, and what no frame of this connection can carry; the queue's own limit is the broker's to judge.
+    /// Refuses wrong options, and what no frame of this connection can carry; the queue's own limit
+    /// is the broker's to judge.
     pub(crate) fn check(&self, message: &Message) -> Result<(), Error> {
         message.options.flow().map_or(Ok(()), FlowOptions::check)?;
-        let headers: usize = message.options.headers.iter().map(|(name, value)| name.len() + value.len() + 8).sum();
+        let headers: usize =
+            message.options.headers.iter().map(|(name, value)| name.len() + value.len() + 8).sum();
         self.check_frame(message.payload.len() + headers)
     }
 
@@ -422,7 +537,10 @@ impl Client {
         if bytes <= room {
             return Ok(());
         }
-        let text = format!("{bytes} bytes are more than the {room} bytes that one frame carries; send less at once");
+        let text = format!(
+            "{bytes} bytes are more than the {room} bytes that one frame carries; send less at \
+             once"
+        );
         Err(Error::local(ErrorCode::MessageTooLarge, text))
     }
 
@@ -445,7 +563,8 @@ impl Client {
     }
 }
 
-/// Cancels a request whose future is dropped, and gives back the messages of an answer that nobody has looked at.
+/// Cancels a request whose future is dropped, and gives back the messages of an answer that nobody
+/// has looked at.
 struct CancelOnDrop<'c> {
     shared: &'c Shared,
     id: Option<u32>,

@@ -1,5 +1,6 @@
-//! The connection's task: connects, runs one session after another over its socket, waits between them, and ends when the client is
-//! closed. All decisions about frames are `session`'s, the order of addresses is `addresses`'s.
+//! The connection's task: connects, runs one session after another over its socket, waits between
+//! them, and ends when the client is closed. All decisions about frames are `session`'s, the order
+//! of addresses is `addresses`'s.
 
 use std::future::Future;
 use std::io;
@@ -11,7 +12,10 @@ use std::time::Duration;
 use bytes::BytesMut;
 use prost::Message as _;
 use qwerq_proto::secret::hidden_in_address;
-use qwerq_proto::{ErrorCode, FrameDecoder, MAX_FRAME_BYTES, MAX_FRAME_BYTES_BEFORE_HELLO, Opcode, PROTOCOL_VERSION, encode_frame, wire};
+use qwerq_proto::{
+    ErrorCode, FrameDecoder, MAX_FRAME_BYTES, MAX_FRAME_BYTES_BEFORE_HELLO, Opcode,
+    PROTOCOL_VERSION, encode_frame, wire,
+};
 use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, Sleep};
@@ -54,7 +58,8 @@ const CLOSING_PAUSE_MAX: Duration = Duration::from_millis(250);
 /// The longest wait between two rounds through a cluster that is there and has no leader.
 const ELECTION_PAUSE_MAX: Duration = Duration::from_millis(500);
 
-/// How long a node may take to answer before others are asked: one that is paused takes connections and says nothing.
+/// How long a node may take to answer before others are asked: one that is paused takes connections
+/// and says nothing.
 const SOON: Duration = Duration::from_secs(1);
 
 /// How often another leader is looked for while the one that led does not answer.
@@ -87,7 +92,9 @@ pub(crate) async fn start(shared: Arc<Shared>) -> Result<(), Error> {
         };
         let (pause, until) = match unconnected {
             Unconnected { electing: Some(pause), .. } => (pause + jitter(pause), election_until),
-            Unconnected { error: Error::Connect(ref connect), .. } if !tls::is_final(&connect.source) => {
+            Unconnected { error: Error::Connect(ref connect), .. }
+                if !tls::is_final(&connect.source) =>
+            {
                 absent_pause = (absent_pause * 2).min(ABSENT_PAUSE_MAX);
                 // The last attempt is made when the time is over.
                 let left = until.saturating_duration_since(Instant::now());
@@ -106,15 +113,23 @@ pub(crate) async fn start(shared: Arc<Shared>) -> Result<(), Error> {
     Ok(())
 }
 
-/// Leaves the connection's task running. This is no async function, and is not inlined into one: rustc compiles the body of an async
-/// function in the crate that awaits it. Each program would compile the task's loop anew, and optimise it no more than itself.
+/// Leaves the connection's task running. This is no async function, and is not inlined into one:
+/// rustc compiles the body of an async function in the crate that awaits it. Each program would
+/// compile the task's loop anew, and optimise it no more than itself.
 #[inline(never)]
 fn spawn(shared: Arc<Shared>, link: Link) {
-    let connection = Connection::new(Arc::clone(&shared), Resumable::default(), link, Instant::now());
-    tokio::spawn(run(Task { shared, connection: Some(connection), resumable: Resumable::default(), has_ended: false }));
+    let connection =
+        Connection::new(Arc::clone(&shared), Resumable::default(), link, Instant::now());
+    tokio::spawn(run(Task {
+        shared,
+        connection: Some(connection),
+        resumable: Resumable::default(),
+        has_ended: false,
+    }));
 }
 
-/// What the connection's task owns. A runtime that ends drops it at any `await`, or before it has run at all.
+/// What the connection's task owns. A runtime that ends drops it at any `await`, or before it has
+/// run at all.
 struct Task {
     shared: Arc<Shared>,
     connection: Option<Connection>,
@@ -131,8 +146,9 @@ impl Drop for Task {
             self.resumable.take_orders(&self.shared);
             if may_have_lost || self.resumable.has_unsent_work() {
                 self.shared.log.warn(format_args!(
-                    "the runtime ended before the broker had confirmed the last publishes and settlements, so they may be lost; \
-                     call `client.close().await` before the program ends"
+                    "the runtime ended before the broker had confirmed the last publishes and \
+                     settlements, so they may be lost; call `client.close().await` before the \
+                     program ends"
                 ));
             }
             std::mem::take(&mut self.resumable).fail(&self.shared, &Error::Closed);
@@ -185,7 +201,9 @@ async fn serve(task: &mut Task) {
                 return;
             }
             Ok(Exit::Unconfirmed) => {
-                shared.log.warn(format_args!("the client is closed, and the broker did not confirm everything in time"));
+                shared.log.warn(format_args!(
+                    "the client is closed, and the broker did not confirm everything in time"
+                ));
                 let mut resumable = connection.session.lost(Instant::now());
                 resumable.shutdown.iter_mut().for_each(Shutdown::lose);
                 resumable.fail(shared, &Error::Closed);
@@ -203,18 +221,30 @@ async fn serve(task: &mut Task) {
         backoff.connected_for(began.elapsed());
         let link = match successor {
             Some(successor) => Ok(successor),
-            None => reconnect(shared, &mut task.resumable, &mut backoff, leader.as_deref().unwrap_or(&last)).await,
+            None => {
+                reconnect(
+                    shared,
+                    &mut task.resumable,
+                    &mut backoff,
+                    leader.as_deref().unwrap_or(&last),
+                )
+                .await
+            }
         };
         let resumable = std::mem::take(&mut task.resumable);
         match link {
-            Ok(link) => task.connection = Some(Connection::new(Arc::clone(shared), resumable, link, Instant::now())),
+            Ok(link) => {
+                task.connection =
+                    Some(Connection::new(Arc::clone(shared), resumable, link, Instant::now()))
+            }
             Err(error) => resumable.fail(shared, &error),
         }
     }
 }
 
-/// Where the other nodes may be reached. Clients outside a cluster's network may not reach the addresses that nodes tell, so whoever came by
-/// one of its own `seeds` tries the rest of them too. Whoever came by a told address may know the same node by both.
+/// Where the other nodes may be reached. Clients outside a cluster's network may not reach the
+/// addresses that nodes tell, so whoever came by one of its own `seeds` tries the rest of them too.
+/// Whoever came by a told address may know the same node by both.
 fn elsewhere(seeds: &[String], here: &str, told: &[String]) -> Vec<String> {
     let own = if seeds.iter().any(|seed| seed == here) { seeds } else { &[] };
     let mut others: Vec<String> = Vec::new();
@@ -226,8 +256,8 @@ fn elsewhere(seeds: &[String], here: &str, told: &[String]) -> Vec<String> {
     others
 }
 
-/// Looks for a node that leads now, while the one that led does not answer. `others` are the other nodes of its cluster: of them only a new
-/// leader takes a client.
+/// Looks for a node that leads now, while the one that led does not answer. `others` are the other
+/// nodes of its cluster: of them only a new leader takes a client.
 async fn find_successor(shared: Arc<Shared>, others: Vec<String>) -> Link {
     loop {
         tokio::time::sleep(LOOK_AGAIN).await;
@@ -245,8 +275,17 @@ async fn find_successor(shared: Arc<Shared>, others: Vec<String>) -> Link {
 }
 
 /// Comes back, or says why not: the client is closed, or its patience is over.
-async fn reconnect(shared: &Arc<Shared>, resumable: &mut Resumable, backoff: &mut Backoff, leader: &str) -> Result<Link, Error> {
-    let mut last = Unconnected { error: Error::Disconnected { maybe_stored: false }, electing: None, is_slow: false };
+async fn reconnect(
+    shared: &Arc<Shared>,
+    resumable: &mut Resumable,
+    backoff: &mut Backoff,
+    leader: &str,
+) -> Result<Link, Error> {
+    let mut last = Unconnected {
+        error: Error::Disconnected { maybe_stored: false },
+        electing: None,
+        is_slow: false,
+    };
     loop {
         let Some(mut pause) = backoff.next() else {
             return Err(last.error);
@@ -305,7 +344,9 @@ async fn closing(shared: &Shared, resumable: &mut Resumable) -> Closing {
             Some(_) if !closes_already => return Closing::Begins,
             _ => {}
         }
-        let woken = std::future::poll_fn(|cx| if shared.wake_up.was_woken(cx) { Poll::Ready(()) } else { Poll::Pending });
+        let woken = std::future::poll_fn(|cx| {
+            if shared.wake_up.was_woken(cx) { Poll::Ready(()) } else { Poll::Pending }
+        });
         match until.or(resumable.publish_slow_at) {
             // Either way there is something to look at.
             Some(until) => drop(tokio::time::timeout_at(until, woken).await),
@@ -316,27 +357,31 @@ async fn closing(shared: &Shared, resumable: &mut Resumable) -> Closing {
 
 /// Up to as much.
 fn jitter(most: Duration) -> Duration {
-    Duration::from_micros(rand::random_range(0..=u64::try_from(most.as_micros()).unwrap_or(u64::MAX)))
+    Duration::from_micros(rand::random_range(
+        0..=u64::try_from(most.as_micros()).unwrap_or(u64::MAX),
+    ))
 }
 
 /// Why a round through the addresses gave no connection.
 struct Unconnected {
     error: Error,
-    /// A node of a cluster answered, and nobody who leads was found: another round makes sense, not before that.
+    /// A node of a cluster answered, and nobody who leads was found: another round makes sense, not
+    /// before that.
     electing: Option<Duration>,
     /// One of them did not answer in time.
     is_slow: bool,
 }
 
-/// Goes round the addresses. One of several nodes that does not answer soon may be paused while another one leads, so it gets all its time
-/// only after the others have been asked.
+/// Goes round the addresses. One of several nodes that does not answer soon may be paused while
+/// another one leads, so it gets all its time only after the others have been asked.
 async fn connect(shared: &Shared, mut leader: Option<&str>) -> Result<Link, Unconnected> {
     let longest = shared.settings.connect_timeout;
     let mut limit = if shared.settings.addresses.0.len() > 1 { longest.min(SOON) } else { longest };
     loop {
         match connect_any(shared, leader, limit).await {
             Err(Unconnected { is_slow: true, electing, .. }) if limit < longest => {
-                limit = if electing.is_some() { longest.min(limit.saturating_mul(2)) } else { longest };
+                limit =
+                    if electing.is_some() { longest.min(limit.saturating_mul(2)) } else { longest };
                 leader = None;
             }
             outcome => return outcome,
@@ -344,8 +389,13 @@ async fn connect(shared: &Shared, mut leader: Option<&str>) -> Result<Link, Unco
     }
 }
 
-/// Tries the leader, if one is known, and then every address once, and goes where nodes say that the leader is.
-async fn connect_any(shared: &Shared, leader: Option<&str>, limit: Duration) -> Result<Link, Unconnected> {
+/// Tries the leader, if one is known, and then every address once, and goes where nodes say that
+/// the leader is.
+async fn connect_any(
+    shared: &Shared,
+    leader: Option<&str>,
+    limit: Duration,
+) -> Result<Link, Unconnected> {
     let addresses = &shared.settings.addresses;
     let mut route = Route::new(leader, &addresses.0);
     let mut tried = Vec::new();
@@ -354,7 +404,9 @@ async fn connect_any(shared: &Shared, leader: Option<&str>, limit: Duration) -> 
     while let Some(address) = route.next() {
         match connect_to(shared, &address, limit).await {
             Ok(link) => return Ok(link),
-            Err(HelloError::Said(error)) => return Err(Unconnected { error, electing: None, is_slow: false }),
+            Err(HelloError::Said(error)) => {
+                return Err(Unconnected { error, electing: None, is_slow: false });
+            }
             Err(HelloError::NotLeader(refusal)) => {
                 electing = electing.max(Some(refusal.retry_after.unwrap_or(ELECTION_PAUSE)));
                 if let Some(leader) = refusal.detail("leader") {
@@ -365,12 +417,14 @@ async fn connect_any(shared: &Shared, leader: Option<&str>, limit: Duration) -> 
             Err(HelloError::Io(error)) => last = error,
             Err(HelloError::Silent) => {
                 is_slow = true;
-                last = io::Error::new(io::ErrorKind::TimedOut, format!("no answer within {limit:?}"));
+                last =
+                    io::Error::new(io::ErrorKind::TimedOut, format!("no answer within {limit:?}"));
             }
         }
         tried.push(format!("{}: {last}", hidden_in_address(&address)));
     }
-    let error = Error::Connect(Arc::new(ConnectError { addr: addresses.shown(), tried, source: last }));
+    let error =
+        Error::Connect(Arc::new(ConnectError { addr: addresses.shown(), tried, source: last }));
     Err(Unconnected { error, electing, is_slow })
 }
 
@@ -402,7 +456,11 @@ impl From<io::Error> for HelloError {
     }
 }
 
-async fn hello(shared: &Shared, address: &str, mut stream: Box<dyn Stream>) -> Result<Link, HelloError> {
+async fn hello(
+    shared: &Shared,
+    address: &str,
+    mut stream: Box<dyn Stream>,
+) -> Result<Link, HelloError> {
     let settings = &shared.settings;
     let hello = wire::Hello {
         min_protocol: PROTOCOL_VERSION,
@@ -413,7 +471,12 @@ async fn hello(shared: &Shared, address: &str, mut stream: Box<dyn Stream>) -> R
         token: settings.token.expose().to_owned(),
         features: [CLUSTER]
             .into_iter()
-            .chain(Feature::ALL.into_iter().filter(|feature| feature.requested_as() == *feature).map(Feature::name))
+            .chain(
+                Feature::ALL
+                    .into_iter()
+                    .filter(|feature| feature.requested_as() == *feature)
+                    .map(Feature::name),
+            )
             .chain(settings.any_node.then_some(ANY_NODE))
             .map(str::to_owned)
             .collect(),
@@ -430,14 +493,19 @@ async fn hello(shared: &Shared, address: &str, mut stream: Box<dyn Stream>) -> R
             break frame;
         }
         if stream.read_buf(&mut input).await? == 0 {
-            return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "closed before HELLO_ACK").into());
+            return Err(
+                io::Error::new(io::ErrorKind::UnexpectedEof, "closed before HELLO_ACK").into()
+            );
         }
     };
     match Opcode::from_u8(frame.opcode) {
         Some(Opcode::HelloAck) => {
             let ack = wire::HelloAck::decode(frame.payload).map_err(not_a_broker)?;
             if ack.protocol != PROTOCOL_VERSION {
-                let text = format!("the broker chose protocol {}, this client speaks {PROTOCOL_VERSION}", ack.protocol);
+                let text = format!(
+                    "the broker chose protocol {}, this client speaks {PROTOCOL_VERSION}",
+                    ack.protocol
+                );
                 return Err(HelloError::Said(Error::protocol(text)));
             }
             let agreed = agree(&ack, settings.heartbeat);
@@ -450,9 +518,13 @@ async fn hello(shared: &Shared, address: &str, mut stream: Box<dyn Stream>) -> R
         Some(Opcode::Error) => {
             let error = wire::Error::decode(frame.payload).map_err(not_a_broker)?;
             match Error::from(error) {
-                Error::Unavailable(refusal) if refusal.known() == Some(ErrorCode::NotLeader) => Err(HelloError::NotLeader(refusal)),
+                Error::Unavailable(refusal) if refusal.known() == Some(ErrorCode::NotLeader) => {
+                    Err(HelloError::NotLeader(refusal))
+                }
                 // A broker that is going down is as good as one that is not there.
-                error @ (Error::Unavailable(_) | Error::Fault(_)) => Err(io::Error::other(error).into()),
+                error @ (Error::Unavailable(_) | Error::Fault(_)) => {
+                    Err(io::Error::other(error).into())
+                }
                 error => Err(HelloError::Said(error)),
             }
         }
@@ -473,7 +545,11 @@ fn agree(ack: &wire::HelloAck, wanted_heartbeat: Option<Duration>) -> Agreed {
         ms => Duration::from_millis(ms.into()),
     };
     Agreed {
-        max_frame_bytes: if ack.max_frame_bytes == 0 { MAX_FRAME_BYTES } else { ack.max_frame_bytes },
+        max_frame_bytes: if ack.max_frame_bytes == 0 {
+            MAX_FRAME_BYTES
+        } else {
+            ack.max_frame_bytes
+        },
         window_requests: or_max(ack.publish_window_requests),
         window_bytes: or_max(ack.publish_window_bytes),
         heartbeat: wanted_heartbeat.map_or(heartbeat, |wanted| wanted.min(heartbeat)),
@@ -512,7 +588,8 @@ impl Connection {
         }
     }
 
-    /// Runs the session until it ends. Reads first, since replies open the window; then picks up work; then writes it in few calls.
+    /// Runs the session until it ends. Reads first, since replies open the window; then picks up
+    /// work; then writes it in few calls.
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Result<Exit, Lost>> {
         loop {
             // Ask first, look second: see `wake_up`.
@@ -533,11 +610,15 @@ impl Connection {
         }
     }
 
-    /// Closes the client on this thread, because the runtime shuts down. Says whether a publish or a settlement may be lost.
+    /// Closes the client on this thread, because the runtime shuts down. Says whether a publish or
+    /// a settlement may be lost.
     fn say_last_words(mut self) -> bool {
         let is_at_risk = self.session.has_work_at_risk();
         // After a panic the session may be broken.
-        if (is_at_risk || self.session.has_unconfirmed()) && !std::thread::panicking() && self.close_blocking() {
+        if (is_at_risk || self.session.has_unconfirmed())
+            && !std::thread::panicking()
+            && self.close_blocking()
+        {
             self.session.closed();
             return false;
         }
@@ -547,7 +628,8 @@ impl Connection {
         is_at_risk
     }
 
-    /// Says whether the broker has confirmed everything. Uses no timer, since the runtime has none any more.
+    /// Says whether the broker has confirmed everything. Uses no timer, since the runtime has none
+    /// any more.
     fn close_blocking(&mut self) -> bool {
         let (mut cx, began) = (Context::from_waker(Waker::noop()), std::time::Instant::now());
         self.session.close_now();
@@ -560,7 +642,9 @@ impl Connection {
                 Ok(self.session.exit(Instant::now()))
             });
             match round {
-                Ok(None) if can_go_on && began.elapsed() < CONFIRM_LIMIT => std::thread::sleep(LAST_WORDS_PAUSE),
+                Ok(None) if can_go_on && began.elapsed() < CONFIRM_LIMIT => {
+                    std::thread::sleep(LAST_WORDS_PAUSE)
+                }
                 ended => return matches!(ended, Ok(Some(Exit::Closed))),
             }
         }
@@ -625,7 +709,8 @@ impl Connection {
     }
 }
 
-/// Why a connection ended that nobody wanted to end. Only ever logged: callers learn what became of their requests.
+/// Why a connection ended that nobody wanted to end. Only ever logged: callers learn what became of
+/// their requests.
 #[derive(Debug)]
 struct Lost(String);
 

@@ -1,6 +1,8 @@
-//! What generated code says about a queue: its name, its message type, the fingerprint of the schema that it was generated from.
+//! What generated code says about a queue: its name, its message type, the fingerprint of the
+//! schema that it was generated from.
 //!
-//! `qwer-q gen` and `#[qwerq::queue]` implement these traits; read on in `queue` and `service` for what they give.
+//! `qwer-q gen` and `#[qwerq::queue]` implement these traits; read on in `queue` and `service` for
+//! what they give.
 
 use crate::value_rules::RuleCheck;
 
@@ -10,18 +12,20 @@ pub trait Contract: 'static {
     const QUEUE: &'static str;
     /// The full protobuf name of the message type, such as `shop.v1.Order`.
     const MESSAGE_TYPE: &'static str;
-    /// SHA-256 of the contract's canonical form, as the registry computes it. Publishes carry it, so that the broker judges them by the
-    /// version that they were made for. All zero: none; the broker's active version judges.
+    /// SHA-256 of the contract's canonical form, as the registry computes it. Publishes carry it,
+    /// so that the broker judges them by the version that they were made for. All zero: none; the
+    /// broker's active version judges.
     const FINGERPRINT: [u8; 32];
     /// The version in the registry at the time of generation; 0 when generated from files.
     const VERSION: u32;
-    /// The fields that a consumer reads, by paths such as `lines.article`, each with all that is below it. The broker names who reads what a
-    /// new version changes. `None`: all.
+    /// The fields that a consumer reads, by paths such as `lines.article`, each with all that is
+    /// below it. The broker names who reads what a new version changes. `None`: all.
     const READS: Option<&'static [&'static str]> = None;
     /// The Rust type of the message.
     type Message: prost::Message + Default + 'static;
 
-    /// What finds the value rules that a message breaks. Code that is generated with `validate` names [`ValueRules`](crate::ValueRules).
+    /// What finds the value rules that a message breaks. Code that is generated with `validate`
+    /// names [`ValueRules`](crate::ValueRules).
     const VALUE_RULES: Option<RuleCheck<Self::Message>> = None;
 }
 
@@ -60,7 +64,12 @@ pub struct ContractInfo {
 impl ContractInfo {
     /// These constants.
     #[must_use]
-    pub const fn new(queue: &'static str, message_type: &'static str, fingerprint: [u8; 32], version: u32) -> ContractInfo {
+    pub const fn new(
+        queue: &'static str,
+        message_type: &'static str,
+        fingerprint: [u8; 32],
+        version: u32,
+    ) -> ContractInfo {
         ContractInfo { queue, message_type, fingerprint, version, reads: None }
     }
 

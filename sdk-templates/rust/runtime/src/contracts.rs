@@ -1,7 +1,8 @@
-//! The contracts that a program was compiled against, compared with those of the broker before it starts its work.
+//! The contracts that a program was compiled against, compared with those of the broker before it
+//! starts its work.
 //!
-//! `qwerq::contracts!()` makes the list. A difference is told with both versions; what happens then the program says, and whoever runs it
-//! may say otherwise. What one contract is, is in `contract`.
+//! `qwerq::contracts!()` makes the list. A difference is told with both versions; what happens then
+//! the program says, and whoever runs it may say otherwise. What one contract is, is in `contract`.
 
 use std::env;
 use std::fmt;
@@ -92,19 +93,32 @@ impl fmt::Display for ContractDifference {
         if *version != 0 {
             write!(f, " version {version}")?;
         }
-        write!(f, " (fingerprint {}); ", fingerprint.iter().take(6).map(|byte| format!("{byte:02x}")).collect::<String>())?;
+        write!(
+            f,
+            " (fingerprint {}); ",
+            fingerprint.iter().take(6).map(|byte| format!("{byte:02x}")).collect::<String>()
+        )?;
         match self.broker {
             BrokerContract::Missing => {
-                write!(f, "the broker has no contract for this queue: register it (`qwer-q gen push`), or connect to the right broker")
+                write!(
+                    f,
+                    "the broker has no contract for this queue: register it (`qwer-q gen push`), \
+                     or connect to the right broker"
+                )
             }
             BrokerContract::Other { active } => {
                 write!(
                     f,
-                    "the broker's active version is {active} and none of its versions is this one: run `qwer-q gen` and compile again"
+                    "the broker's active version is {active} and none of its versions is this \
+                     one: run `qwer-q gen` and compile again"
                 )
             }
             BrokerContract::Retired { version, active } => {
-                write!(f, "the broker retired it (its version {version}), active is {active}: run `qwer-q gen` and compile again")
+                write!(
+                    f,
+                    "the broker retired it (its version {version}), active is {active}: run \
+                     `qwer-q gen` and compile again"
+                )
             }
         }
     }
@@ -127,7 +141,10 @@ pub enum ContractsError {
 
 fn told(differences: &[ContractDifference]) -> String {
     let lines: String = differences.iter().map(|difference| format!("\n  {difference}")).collect();
-    format!("the broker's contracts are not those that this program was compiled against ({SETTING}=warn starts it all the same):{lines}")
+    format!(
+        "the broker's contracts are not those that this program was compiled against \
+         ({SETTING}=warn starts it all the same):{lines}"
+    )
 }
 
 impl Contracts {
@@ -143,16 +160,19 @@ impl Contracts {
         self.list
     }
 
-    /// What a difference means, unless the environment variable `QWERQ_CONTRACTS` (`refuse`, `warn` or `ignore`) says otherwise.
+    /// What a difference means, unless the environment variable `QWERQ_CONTRACTS` (`refuse`, `warn`
+    /// or `ignore`) says otherwise.
     #[must_use]
     pub const fn policy(self, policy: ContractPolicy) -> Contracts {
         Contracts { policy, ..self }
     }
 
-    /// Compares the contracts with the broker's. Gives the differences that were warned of; none means that all is well.
+    /// Compares the contracts with the broker's. Gives the differences that were warned of; none
+    /// means that all is well.
     ///
-    /// A version that the broker knows is no difference, even if another is active by now: publishes are judged by the version that they
-    /// name, and the queue's rule has decided what its successor may change.
+    /// A version that the broker knows is no difference, even if another is active by now:
+    /// publishes are judged by the version that they name, and the queue's rule has decided what
+    /// its successor may change.
     ///
     /// # Errors
     /// There are differences and the policy is to refuse; or the broker cannot be asked.
@@ -182,7 +202,10 @@ impl Contracts {
                 Some(active) => {
                     let versions = client.schema_versions(contract.queue).await?;
                     match versions.iter().find(is_it) {
-                        Some(known) if known.retired => BrokerContract::Retired { version: known.version, active: active.version },
+                        Some(known) if known.retired => BrokerContract::Retired {
+                            version: known.version,
+                            active: active.version,
+                        },
                         Some(_) => continue,
                         None => BrokerContract::Other { active: active.version },
                     }

@@ -1,7 +1,7 @@
 //! Requests about pauses, the own options of groups and lanes, and the list of lanes.
 //!
-//! Each change is a request of its own, so a broker that is too old refuses it and changes nothing. The replies are messages of
-//! [`wire`], which may get more fields.
+//! Each change is a request of its own, so a broker that is too old refuses it and changes nothing.
+//! The replies are messages of [`wire`], which may get more fields.
 
 use std::time::Duration;
 
@@ -18,7 +18,8 @@ use crate::wire_time::millis;
 /// Queues that one request for all of them asks for.
 const QUEUES_AT_ONCE: u32 = 1_000;
 
-/// The queue, group or lane that a pause or an option is for: `Target::queue("orders").group("crm")`.
+/// The queue, group or lane that a pause or an option is for:
+/// `Target::queue("orders").group("crm")`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Target {
     queue: String,
@@ -59,20 +60,30 @@ impl std::fmt::Display for Target {
 
 /// The newest feature that changes of own options need. An older broker would ignore that part.
 pub(crate) fn needed_by(changes: &wire::OptionChanges) -> Option<Needed> {
-    changes.set.as_ref().and_then(feature::needed_by_burst).or(filters::needed().filter(|_| changes.filter.is_some()))
+    changes
+        .set
+        .as_ref()
+        .and_then(feature::needed_by_burst)
+        .or(filters::needed().filter(|_| changes.filter.is_some()))
 }
 
 impl Client {
-    /// Stops deliveries for `duration`, or without one until [`Client::resume`]. Publishes and leases go on. It replaces an earlier pause
-    /// of the same target.
+    /// Stops deliveries for `duration`, or without one until [`Client::resume`]. Publishes and
+    /// leases go on. It replaces an earlier pause of the same target.
     ///
     /// # Errors
-    /// `queue-not-found`, `group-not-found`, `wrong-mode` for a lane of a stream, `unsupported` if the broker is too old; see [`Error`].
-    pub async fn pause(&self, target: &Target, duration: Option<Duration>) -> Result<wire::Controlled, Error> {
+    /// `queue-not-found`, `group-not-found`, `wrong-mode` for a lane of a stream, `unsupported` if
+    /// the broker is too old; see [`Error`].
+    pub async fn pause(
+        &self,
+        target: &Target,
+        duration: Option<Duration>,
+    ) -> Result<wire::Controlled, Error> {
         self.control(target, Change::Pause(wire::PauseFor { for_ms: duration.map(millis) })).await
     }
 
-    /// Ends the pause of exactly this target, if it has one. The notes of the reply name other pauses that still hold.
+    /// Ends the pause of exactly this target, if it has one. The notes of the reply name other
+    /// pauses that still hold.
     ///
     /// # Errors
     /// See [`Client::pause`].
@@ -84,7 +95,11 @@ impl Client {
     ///
     /// # Errors
     /// `invalid-argument`, and those of [`Client::pause`].
-    pub async fn update_own_options(&self, target: &Target, changes: wire::OptionChanges) -> Result<wire::Controlled, Error> {
+    pub async fn update_own_options(
+        &self,
+        target: &Target,
+        changes: wire::OptionChanges,
+    ) -> Result<wire::Controlled, Error> {
         self.control(target, Change::Update(changes)).await
     }
 
@@ -99,16 +114,27 @@ impl Client {
     /// Creates a consumer group that has own options from its first delivery on.
     ///
     /// # Errors
-    /// `group-exists`, `queue-not-found`, `invalid-argument`, `unsupported` if the broker is too old; see [`Error`].
-    pub async fn create_group_with(&self, queue: &str, group: &str, start_at: StartAt, options: wire::QueueOptions) -> Result<(), Error> {
+    /// `group-exists`, `queue-not-found`, `invalid-argument`, `unsupported` if the broker is too
+    /// old; see [`Error`].
+    pub async fn create_group_with(
+        &self,
+        queue: &str,
+        group: &str,
+        start_at: StartAt,
+        options: wire::QueueOptions,
+    ) -> Result<(), Error> {
         let changes = wire::OptionChanges { set: Some(options), inherit: Vec::new(), filter: None };
         let (needed, change) = (needed_by(&changes), Change::Update(changes));
-        let request = wire::Control { create_at: Some(start_at.into_wire()), ..Target::queue(queue).group(group).request(change) };
+        let request = wire::Control {
+            create_at: Some(start_at.into_wire()),
+            ..Target::queue(queue).group(group).request(change)
+        };
         self.ask_needing(needed, op::Control, &request).await.map(drop)
     }
 
-    /// The pauses of a queue and its groups, and the groups' own options and filters. A broker that is too old has none.
-    /// [`InForce`](qwerq_proto::controls::InForce) says what holds for a group.
+    /// The pauses of a queue and its groups, and the groups' own options and filters. A broker that
+    /// is too old has none. [`InForce`](qwerq_proto::controls::InForce) says what holds for a
+    /// group.
     ///
     /// # Errors
     /// `queue-not-found`; see [`Error`].
@@ -125,13 +151,15 @@ impl Client {
     ///
     /// # Errors
     /// See [`Error`].
-    pub async fn list_queues_with_controls(&self) -> Result<Vec<(wire::QueueInfo, wire::Controls)>, Error> {
+    pub async fn list_queues_with_controls(
+        &self,
+    ) -> Result<Vec<(wire::QueueInfo, wire::Controls)>, Error> {
         let all = self.list_in_parts(false).await?;
         Ok(qwerq_proto::controls::paired(all.queues, all.controls).collect())
     }
 
-    /// All queues by name with their controls and labels, and the options that a new queue gets. A broker before 0.1.1 gives neither
-    /// labels nor those options.
+    /// All queues by name with their controls and labels, and the options that a new queue gets. A
+    /// broker before 0.1.1 gives neither labels nor those options.
     ///
     /// # Errors
     /// See [`Error`].
@@ -139,9 +167,11 @@ impl Client {
         self.list_in_parts(true).await
     }
 
-    /// A frame does not hold any number of queues, and the broker does nothing else while it makes one.
+    /// A frame does not hold any number of queues, and the broker does nothing else while it makes
+    /// one.
     async fn list_in_parts(&self, with_setup: bool) -> Result<wire::QueueListResponse, Error> {
-        let mut list = wire::QueueList { limit: QUEUES_AT_ONCE, with_setup, ..wire::QueueList::default() };
+        let mut list =
+            wire::QueueList { limit: QUEUES_AT_ONCE, with_setup, ..wire::QueueList::default() };
         let mut all = wire::QueueListResponse::default();
         loop {
             let listed = self.ask(op::QueueList, &list).await?;
@@ -155,12 +185,22 @@ impl Client {
         }
     }
 
-    /// The `limit` largest lanes of a queue, at most 1,000, and those with an exception or a pause. It counts for `group`, or for all groups.
+    /// The `limit` largest lanes of a queue, at most 1,000, and those with an exception or a pause.
+    /// It counts for `group`, or for all groups.
     ///
     /// # Errors
     /// See [`Client::pause`].
-    pub async fn list_lanes(&self, queue: &str, group: Option<&str>, limit: u32) -> Result<wire::Lanes, Error> {
-        let request = wire::LaneList { queue: queue.to_owned(), group: group.unwrap_or_default().to_owned(), limit };
+    pub async fn list_lanes(
+        &self,
+        queue: &str,
+        group: Option<&str>,
+        limit: u32,
+    ) -> Result<wire::Lanes, Error> {
+        let request = wire::LaneList {
+            queue: queue.to_owned(),
+            group: group.unwrap_or_default().to_owned(),
+            limit,
+        };
         self.ask(op::LaneList, &request).await
     }
 }

@@ -1,4 +1,5 @@
-//! What the broker may still send to a subscription without leases. Nothing is settled there, so CREDIT says that there is room again.
+//! What the broker may still send to a subscription without leases. Nothing is settled there, so
+//! CREDIT says that there is room again.
 //!
 //! It counts what the holder has taken and says when to speak; sending is the `client`'s.
 
@@ -21,7 +22,12 @@ pub(crate) struct Credit {
 impl Credit {
     /// That of CONSUME.
     pub(crate) fn new(messages: u32, bytes: u64) -> Credit {
-        Credit { messages: messages.into(), bytes: bytes_or_default(bytes).into(), taken: 0, taken_bytes: 0 }
+        Credit {
+            messages: messages.into(),
+            bytes: bytes_or_default(bytes).into(),
+            taken: 0,
+            taken_bytes: 0,
+        }
     }
 
     /// The holder has said what it wants from now on; 0 messages pause.
@@ -34,14 +40,16 @@ impl Credit {
     pub(crate) fn take(&mut self, delivery: &Delivery) {
         if delivery.lease_id().is_none() {
             self.taken += 1;
-            self.taken_bytes += u64::try_from(delivery.payload.len()).expect("a payload fits a frame");
+            self.taken_bytes +=
+                u64::try_from(delivery.payload.len()).expect("a payload fits a frame");
         }
     }
 
-    /// The credit to give when half of the last one is used, or, when the holder is about to wait, any of it: then the broker may be
-    /// holding back a message that did not fit.
+    /// The credit to give when half of the last one is used, or, when the holder is about to wait,
+    /// any of it: then the broker may be holding back a message that did not fit.
     pub(crate) fn due(&mut self, about_to_wait: bool) -> Option<(u32, u64)> {
-        let (messages, bytes) = (self.messages.load(Ordering::Relaxed), self.bytes.load(Ordering::Relaxed));
+        let (messages, bytes) =
+            (self.messages.load(Ordering::Relaxed), self.bytes.load(Ordering::Relaxed));
         let half = self.taken >= messages.div_ceil(2) || self.taken_bytes >= bytes / 2;
         if self.taken == 0 || messages == 0 || !(half || about_to_wait) {
             return None;

@@ -1,5 +1,5 @@
-//! One dead letter: the message of its queue's type, and what the broker's headers say about its end. Asking for letters is
-//! `dead_letters`' part.
+//! One dead letter: the message of its queue's type, and what the broker's headers say about its
+//! end. Asking for letters is `dead_letters`' part.
 
 use std::time::SystemTime;
 
@@ -19,7 +19,8 @@ const QUEUE_SUFFIX: &str = ".dlq";
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct DeadLetterInfo {
-    /// `max-deliveries`, `rejected`, `invalid`, `expired`, `damaged`, `unmatched` or `parts-failed`.
+    /// `max-deliveries`, `rejected`, `invalid`, `expired`, `damaged`, `unmatched` or
+    /// `parts-failed`.
     pub reason: String,
     /// The consumer's words; for `invalid` the violation.
     pub error: String,
@@ -62,27 +63,45 @@ pub struct DeadLetters<M> {
 }
 
 impl<M: prost::Message + Default> Queue<M> {
-    /// A page of this queue's dead letters, decoded. See [`Client::dead_letters`](crate::Client::dead_letters).
+    /// A page of this queue's dead letters, decoded. See
+    /// [`Client::dead_letters`](crate::Client::dead_letters).
     ///
     /// # Errors
     /// See [`Client::dead_letters`](crate::Client::dead_letters).
-    pub async fn dead_letters(&self, filter: &DeadLetterFilter, from_seq: u64) -> Result<DeadLetters<M>, Error> {
-        let page = self.publisher().client().dead_letters(self.contract().queue, filter, from_seq).await?;
+    pub async fn dead_letters(
+        &self,
+        filter: &DeadLetterFilter,
+        from_seq: u64,
+    ) -> Result<DeadLetters<M>, Error> {
+        let page =
+            self.publisher().client().dead_letters(self.contract().queue, filter, from_seq).await?;
         let typed = |stored: Peeked| DeadLetter {
             body: self.decode(stored.seq, &stored.payload),
             info: stored.headers.dead_letter().unwrap_or_default(),
             stored,
         };
-        Ok(DeadLetters { letters: page.letters.into_iter().map(typed).collect(), next_seq: page.next_seq })
+        Ok(DeadLetters {
+            letters: page.letters.into_iter().map(typed).collect(),
+            next_seq: page.next_seq,
+        })
     }
 
-    /// Consumes this queue's dead letters. What happened to each stands in its headers: [`Headers::dead_letter`].
+    /// Consumes this queue's dead letters. What happened to each stands in its headers:
+    /// [`Headers::dead_letter`].
     ///
     /// # Errors
-    /// `queue-not-found` as long as there has been no dead letter; see [`Client::consume`](crate::Client::consume).
-    pub async fn consume_dead_letters(&self, options: ConsumeOptions) -> Result<TypedSubscription<M>, Error> {
+    /// `queue-not-found` as long as there has been no dead letter; see
+    /// [`Client::consume`](crate::Client::consume).
+    pub async fn consume_dead_letters(
+        &self,
+        options: ConsumeOptions,
+    ) -> Result<TypedSubscription<M>, Error> {
         // Each letter is under the version that it was accepted under.
-        self.consume_from(&format!("{}{QUEUE_SUFFIX}", self.contract().queue), ConsumeOptions { contract: None, ..options }).await
+        self.consume_from(
+            &format!("{}{QUEUE_SUFFIX}", self.contract().queue),
+            ConsumeOptions { contract: None, ..options },
+        )
+        .await
     }
 }
 
@@ -99,7 +118,10 @@ impl Headers {
             queue: text("qwerq-source-queue"),
             seq: self.get("qwerq-source-seq").and_then(|seq| seq.parse().ok()),
             group: self.get("qwerq-group").map(str::to_owned),
-            attempts: self.get("qwerq-attempts").and_then(|attempts| attempts.parse().ok()).unwrap_or_default(),
+            attempts: self
+                .get("qwerq-attempts")
+                .and_then(|attempts| attempts.parse().ok())
+                .unwrap_or_default(),
             first_failed_at: time("qwerq-first-failed-at"),
             failed_at: time("qwerq-failed-at"),
         })

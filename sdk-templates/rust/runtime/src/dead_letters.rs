@@ -1,7 +1,8 @@
-//! Dead letters: which ones, and looking at them, counting them by error, sending them back, removing them.
+//! Dead letters: which ones, and looking at them, counting them by error, sending them back,
+//! removing them.
 //!
-//! The broker does bulk work in bounded pieces and says where it stopped; the calls here go on from there until all is done. What a letter
-//! tells about itself stands in its headers.
+//! The broker does bulk work in bounded pieces and says where it stopped; the calls here go on from
+//! there until all is done. What a letter tells about itself stands in its headers.
 
 use std::fmt;
 use std::time::SystemTime;
@@ -24,14 +25,16 @@ use crate::wire_time::epoch_millis;
 
 pub use qwerq_proto::wire::DeadLetterKind;
 
-/// Which of a queue's dead letters. What is not set does not narrow the choice; the default is all of them.
+/// Which of a queue's dead letters. What is not set does not narrow the choice; the default is all
+/// of them.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct DeadLetterFilter {
     /// Dead-lettered by this consumer group.
     pub group: Option<String>,
     /// The message's id.
     pub id: Option<MessageId>,
-    /// `max-deliveries`, `rejected`, `invalid`, `expired`, `damaged`, `unmatched` or `parts-failed`.
+    /// `max-deliveries`, `rejected`, `invalid`, `expired`, `damaged`, `unmatched` or
+    /// `parts-failed`.
     pub reason: Option<String>,
     /// Dead-lettered then or later.
     pub since: Option<SystemTime>,
@@ -85,10 +88,11 @@ pub struct DeadLetterKinds {
     pub others: u64,
 }
 
-/// Some of a queue's dead letters, and what can be done with them. [`Client::select_dead_letters`] makes one.
+/// Some of a queue's dead letters, and what can be done with them. [`Client::select_dead_letters`]
+/// makes one.
 ///
-/// Its methods fail with `queue-not-found`, `invalid-argument`, `invalid-expression`, `contract-required`, or `unsupported` if the broker is
-/// too old for a part of the selection.
+/// Its methods fail with `queue-not-found`, `invalid-argument`, `invalid-expression`,
+/// `contract-required`, or `unsupported` if the broker is too old for a part of the selection.
 #[derive(Debug, Clone)]
 #[must_use]
 pub struct DeadLetterSelection<'a> {
@@ -134,7 +138,10 @@ impl Progress {
             return Ok(false);
         };
         if next_seq <= self.from_seq {
-            return Err(Error::protocol(format_args!("the broker goes on at {next_seq} and was asked from {} on", self.from_seq)));
+            return Err(Error::protocol(format_args!(
+                "the broker goes on at {next_seq} and was asked from {} on",
+                self.from_seq
+            )));
         }
         self.from_seq = next_seq;
         Ok(true)
@@ -142,51 +149,82 @@ impl Progress {
 }
 
 impl Client {
-    /// Selects dead letters of a queue, to narrow them further, count them by error, or redrive them at a rate.
-    pub fn select_dead_letters<'a>(&'a self, queue: &'a str, filter: &DeadLetterFilter) -> DeadLetterSelection<'a> {
-        DeadLetterSelection { client: self, queue, filter: filter.clone(), error: None, expression: None, watcher: Watcher(&|_| {}) }
+    /// Selects dead letters of a queue, to narrow them further, count them by error, or redrive
+    /// them at a rate.
+    pub fn select_dead_letters<'a>(
+        &'a self,
+        queue: &'a str,
+        filter: &DeadLetterFilter,
+    ) -> DeadLetterSelection<'a> {
+        DeadLetterSelection {
+            client: self,
+            queue,
+            filter: filter.clone(),
+            error: None,
+            expression: None,
+            watcher: Watcher(&|_| {}),
+        }
     }
 
-    /// A page of a queue's dead letters, from position `from_seq` of the dead letter queue on: up to `max` of the filter, or 100, and no
-    /// more than the broker looks at in one go.
+    /// A page of a queue's dead letters, from position `from_seq` of the dead letter queue on: up
+    /// to `max` of the filter, or 100, and no more than the broker looks at in one go.
     ///
     /// # Errors
     /// `queue-not-found`, `invalid-argument`; see [`Error`].
-    pub async fn dead_letters(&self, queue: &str, filter: &DeadLetterFilter, from_seq: u64) -> Result<DeadLetterPage, Error> {
+    pub async fn dead_letters(
+        &self,
+        queue: &str,
+        filter: &DeadLetterFilter,
+        from_seq: u64,
+    ) -> Result<DeadLetterPage, Error> {
         self.select_dead_letters(queue, filter).page(from_seq).await
     }
 
-    /// Sends dead letters back, each in one durable step, with their attempts counted anew. Those that are refused (their payload breaks
-    /// the contract that is active now) stay.
+    /// Sends dead letters back, each in one durable step, with their attempts counted anew. Those
+    /// that are refused (their payload breaks the contract that is active now) stay.
     ///
     /// # Errors
-    /// `queue-not-found`, `invalid-argument`; see [`Error`]. What went before the error stays where it went.
-    pub async fn redrive(&self, queue: &str, filter: &DeadLetterFilter, to: &RedriveTo) -> Result<Redriven, Error> {
+    /// `queue-not-found`, `invalid-argument`; see [`Error`]. What went before the error stays where
+    /// it went.
+    pub async fn redrive(
+        &self,
+        queue: &str,
+        filter: &DeadLetterFilter,
+        to: &RedriveTo,
+    ) -> Result<Redriven, Error> {
         self.select_dead_letters(queue, filter).redrive(to).await
     }
 
     /// Removes dead letters and says how many.
     ///
     /// # Errors
-    /// `queue-not-found`, `invalid-argument`; see [`Error`]. What was removed before the error is gone.
-    pub async fn purge_dead_letters(&self, queue: &str, filter: &DeadLetterFilter) -> Result<u64, Error> {
+    /// `queue-not-found`, `invalid-argument`; see [`Error`]. What was removed before the error is
+    /// gone.
+    pub async fn purge_dead_letters(
+        &self,
+        queue: &str,
+        filter: &DeadLetterFilter,
+    ) -> Result<u64, Error> {
         self.select_dead_letters(queue, filter).purge().await
     }
 }
 
 impl<'a> DeadLetterSelection<'a> {
-    /// Only those with this kind of error, such as the `error` of a [`DeadLetterKind`]. `<*>` stands for any number or id.
+    /// Only those with this kind of error, such as the `error` of a [`DeadLetterKind`]. `<*>`
+    /// stands for any number or id.
     pub fn error(self, kind: impl Into<String>) -> Self {
         Self { error: Some(kind.into()), ..self }
     }
 
-    /// Only those whose payload matches a CEL expression, such as `customer.country == "DE"`. One that the broker cannot evaluate does not
-    /// match; [`DeadLetterSelection::watch`] says how many those are.
+    /// Only those whose payload matches a CEL expression, such as `customer.country == "DE"`. One
+    /// that the broker cannot evaluate does not match; [`DeadLetterSelection::watch`] says how many
+    /// those are.
     pub fn matching(self, expression: impl Into<String>) -> Self {
         Self { expression: Some(expression.into()), ..self }
     }
 
-    /// Calls `each` after every step of a search that is [`matching`](DeadLetterSelection::matching) an expression.
+    /// Calls `each` after every step of a search that is
+    /// [`matching`](DeadLetterSelection::matching) an expression.
     pub fn watch(self, each: &'a (dyn Fn(&Searched) + Sync)) -> Self {
         Self { watcher: Watcher(each), ..self }
     }
@@ -200,10 +238,14 @@ impl<'a> DeadLetterSelection<'a> {
             return Ok(DeadLetterPage::default());
         }
         let request = self.to_wire(&Progress { from_seq, left: self.filter.max })?;
-        let reply = self.client.exchange(Encoded::new(self.needed(), op::DeadLetters, &request)).await?;
+        let reply =
+            self.client.exchange(Encoded::new(self.needed(), op::DeadLetters, &request)).await?;
         let page = Fetched::decode(&reply.payload)?;
         page.searched.iter().for_each(self.watcher.0);
-        Ok(DeadLetterPage { letters: page.arrivals.into_iter().map(Peeked::new).collect(), next_seq: page.next_seq })
+        Ok(DeadLetterPage {
+            letters: page.arrivals.into_iter().map(Peeked::new).collect(),
+            next_seq: page.next_seq,
+        })
     }
 
     /// Counts them by reason and error. Errors that differ only in numbers and ids are one kind.
@@ -213,7 +255,10 @@ impl<'a> DeadLetterSelection<'a> {
     pub async fn by_error(&self) -> Result<DeadLetterKinds, Error> {
         let (mut tally, mut progress) = (Tally::default(), Progress::start(&self.filter));
         while progress.left != Some(0) {
-            let piece = self.client.ask_needing(self.needed(), op::DeadLettersByError, &self.to_wire(&progress)?).await?;
+            let piece = self
+                .client
+                .ask_needing(self.needed(), op::DeadLettersByError, &self.to_wire(&progress)?)
+                .await?;
             piece.searched.iter().for_each(self.watcher.0);
             let counted = piece.kinds.iter().map(|kind| kind.count).sum();
             piece.kinds.into_iter().for_each(|kind| tally.add(kind));
@@ -233,17 +278,24 @@ impl<'a> DeadLetterSelection<'a> {
         self.redrive_in_steps(to, None).await
     }
 
-    /// The same, but no faster than a rate such as `10/s` or `500/m`. This client keeps the rate, so the redrive ends with the future.
+    /// The same, but no faster than a rate such as `10/s` or `500/m`. This client keeps the rate,
+    /// so the redrive ends with the future.
     ///
     /// # Errors
     /// See [`DeadLetterSelection::redrive`].
     pub async fn redrive_at(&self, to: &RedriveTo, rate: &str) -> Result<Redriven, Error> {
-        let pace = Pace::parse(rate).map_err(|why| Error::local(ErrorCode::InvalidArgument, why))?;
+        let pace =
+            Pace::parse(rate).map_err(|why| Error::local(ErrorCode::InvalidArgument, why))?;
         self.redrive_in_steps(to, Some(pace)).await
     }
 
-    async fn redrive_in_steps(&self, to: &RedriveTo, pace: Option<Pace>) -> Result<Redriven, Error> {
-        let needed = self.needed().or(pace.and(Feature::Status.needed_for("a redrive with a rate")));
+    async fn redrive_in_steps(
+        &self,
+        to: &RedriveTo,
+        pace: Option<Pace>,
+    ) -> Result<Redriven, Error> {
+        let needed =
+            self.needed().or(pace.and(Feature::Status.needed_for("a redrive with a rate")));
         let (mut total, mut progress) = (Redriven::default(), Progress::start(&self.filter));
         let mut end_seq = pace.map(|_| u64::MAX);
         while progress.left != Some(0) {
@@ -283,7 +335,10 @@ impl<'a> DeadLetterSelection<'a> {
     pub async fn purge(&self) -> Result<u64, Error> {
         let (mut removed, mut progress) = (0, Progress::start(&self.filter));
         while progress.left != Some(0) {
-            let piece = self.client.ask_needing(self.needed(), op::DeadLettersPurge, &self.to_wire(&progress)?).await?;
+            let piece = self
+                .client
+                .ask_needing(self.needed(), op::DeadLettersPurge, &self.to_wire(&progress)?)
+                .await?;
             piece.searched.iter().for_each(self.watcher.0);
             removed += piece.messages;
             if !progress.goes_on(piece.messages, piece.next_seq)? {
@@ -293,9 +348,11 @@ impl<'a> DeadLetterSelection<'a> {
         Ok(removed)
     }
 
-    /// The newest feature that the selection needs. An older broker would ignore that part, and purge too much.
+    /// The newest feature that the selection needs. An older broker would ignore that part, and
+    /// purge too much.
     fn needed(&self) -> Option<Needed> {
-        let by_error = self.error.as_ref().and(Feature::Status.needed_for("selecting dead letters by error"));
+        let by_error =
+            self.error.as_ref().and(Feature::Status.needed_for("selecting dead letters by error"));
         self.expression.as_ref().and(filters::needed()).or(by_error)
     }
 
@@ -311,7 +368,12 @@ impl<'a> DeadLetterSelection<'a> {
             max: progress.max(),
             from_seq: progress.from_seq,
             error: self.error.clone(),
-            filter: self.expression.as_deref().map(filters::checked).transpose()?.unwrap_or_default(),
+            filter: self
+                .expression
+                .as_deref()
+                .map(filters::checked)
+                .transpose()?
+                .unwrap_or_default(),
         })
     }
 }

@@ -18,17 +18,19 @@ use crate::progress::Progress;
 pub use crate::settlement::{LeaseId, Settlement};
 use crate::wire_time::from_epoch_millis;
 
-/// A message that this consumer holds a lease on. Settle it: [`ack`](Delivery::ack), [`nack`](Delivery::nack),
-/// [`snooze`](Delivery::snooze), [`reject`](Delivery::reject) or [`release`](Delivery::release).
+/// A message that this consumer holds a lease on. Settle it: [`ack`](Delivery::ack),
+/// [`nack`](Delivery::nack), [`snooze`](Delivery::snooze), [`reject`](Delivery::reject) or
+/// [`release`](Delivery::release).
 ///
-/// While it lives, the client renews its lease. Dropped unsettled it is left to the lease: it occupies a place of the prefetch until
-/// the visibility timeout ends it, or until the subscription or the client closes. Either way an attempt is counted.
+/// While it lives, the client renews its lease. Dropped unsettled it is left to the lease: it
+/// occupies a place of the prefetch until the visibility timeout ends it, or until the subscription
+/// or the client closes. Either way an attempt is counted.
 ///
-/// Settling never fails because the lease is gone, for the message is delivered again then and nothing is left to say. Whoever must know
-/// takes [`ack_confirmed`](Delivery::ack_confirmed).
+/// Settling never fails because the lease is gone, for the message is delivered again then and
+/// nothing is left to say. Whoever must know takes [`ack_confirmed`](Delivery::ack_confirmed).
 ///
-/// The payload shares memory with what was read from the socket together with it (up to 64 KiB, or its frame); keep a copy of small payloads
-/// that you keep for long.
+/// The payload shares memory with what was read from the socket together with it (up to 64 KiB, or
+/// its frame); keep a copy of small payloads that you keep for long.
 #[derive(Debug)]
 #[non_exhaustive]
 #[must_use = "an unsettled delivery comes back when its lease ends"]
@@ -55,7 +57,8 @@ pub struct Delivery {
     pub priority: u8,
     /// The delay key that it was published with.
     pub delay_key: Option<String>,
-    /// Streams: so many messages before this one were removed by retention before the group saw them.
+    /// Streams: so many messages before this one were removed by retention before the group saw
+    /// them.
     pub skipped: u64,
     queue: Arc<str>,
     lease: Option<Lease>,
@@ -81,7 +84,8 @@ impl Delivery {
         }
     }
 
-    /// The program gets the message now. Says whether it still may: its lease may have ended while it waited.
+    /// The program gets the message now. Says whether it still may: its lease may have ended while
+    /// it waited.
     pub(crate) fn take(&mut self, taken: Taken) -> bool {
         self.lease.as_mut().is_none_or(|lease| lease.take(taken))
     }
@@ -108,7 +112,8 @@ impl Delivery {
         self.lease.as_ref().map(Lease::id)
     }
 
-    /// Whether the lease is known to have ended: with its connection, with its subscription, or because the broker has taken the message back.
+    /// Whether the lease is known to have ended: with its connection, with its subscription, or
+    /// because the broker has taken the message back.
     #[must_use]
     pub fn is_stale(&self) -> bool {
         self.lease.as_ref().is_some_and(Lease::is_lost)
@@ -125,7 +130,8 @@ impl Delivery {
     /// The message is done; returns when that is durable.
     ///
     /// # Errors
-    /// `stale-lease`, or [`Error::Disconnected`] when the connection was lost before the confirmation.
+    /// `stale-lease`, or [`Error::Disconnected`] when the connection was lost before the
+    /// confirmation.
     pub async fn ack_confirmed(self) -> Result<(), Error> {
         self.settle_confirmed(Settlement::Ack).await
     }
@@ -146,7 +152,8 @@ impl Delivery {
         self.settle(Settlement::Nack { delay: Some(delay), reason: String::new() })
     }
 
-    /// The message comes again after `delay`. That counts no attempt, and the message keeps its ordering key.
+    /// The message comes again after `delay`. That counts no attempt, and the message keeps its
+    /// ordering key.
     ///
     /// # Errors
     /// None: see [`Delivery`].
@@ -154,7 +161,8 @@ impl Delivery {
         self.settle(Settlement::Snooze { delay })
     }
 
-    /// The message is hopeless: to failure handling at once, with a reason for whoever looks at the dead letter.
+    /// The message is hopeless: to failure handling at once, with a reason for whoever looks at the
+    /// dead letter.
     ///
     /// # Errors
     /// None: see [`Delivery`].
@@ -178,7 +186,11 @@ impl Delivery {
         if let Some(lease) = self.lease.take()
             && !lease.settle(settlement)
         {
-            debug!(queue = &*self.queue, seq = self.seq, "the lease had ended; the message is delivered again");
+            debug!(
+                queue = &*self.queue,
+                seq = self.seq,
+                "the lease had ended; the message is delivered again"
+            );
         }
         Ok(())
     }
@@ -186,7 +198,8 @@ impl Delivery {
     /// Any of the above; returns when it is durable.
     ///
     /// # Errors
-    /// `stale-lease`, or [`Error::Disconnected`] when the connection was lost before the confirmation.
+    /// `stale-lease`, or [`Error::Disconnected`] when the connection was lost before the
+    /// confirmation.
     pub async fn settle_confirmed(mut self, settlement: Settlement) -> Result<(), Error> {
         match self.lease.take() {
             Some(lease) => lease.settle_confirmed(settlement)?.wait().await,
@@ -194,8 +207,8 @@ impl Delivery {
         }
     }
 
-    /// Makes the lease end `length` from now, and every renewal as long. Only for hints to the broker: the client renews by itself for as
-    /// long as the delivery lives.
+    /// Makes the lease end `length` from now, and every renewal as long. Only for hints to the
+    /// broker: the client renews by itself for as long as the delivery lives.
     ///
     /// # Errors
     /// `stale-lease`, or [`Error::Disconnected`] when the connection was lost before the answer.
@@ -206,8 +219,9 @@ impl Delivery {
         }
     }
 
-    /// Says how far the work is, for [`Client::message_status`](crate::Client::message_status). Call it as often as you like: the newest
-    /// report leaves within 250 ms. It is not stored, and it changes nothing after the lease has ended.
+    /// Says how far the work is, for [`Client::message_status`](crate::Client::message_status).
+    /// Call it as often as you like: the newest report leaves within 250 ms. It is not stored, and
+    /// it changes nothing after the lease has ended.
     ///
     /// # Errors
     /// `unsupported` if the broker is too old.

@@ -1,5 +1,6 @@
-//! Messages as they arrive, in MESSAGE and FETCHED: decoded by hand, since this is the hot path of every consumer. The payload is a slice
-//! of the frame; everything else is copied. The tests compare the result with prost's.
+//! Messages as they arrive, in MESSAGE and FETCHED: decoded by hand, since this is the hot path of
+//! every consumer. The payload is a slice of the frame; everything else is copied. The tests
+//! compare the result with prost's.
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -48,15 +49,21 @@ pub(crate) struct Arrival {
 }
 
 /// A MESSAGE frame: its subscription, what arrived for it, and what its filter could not evaluate.
-pub(crate) fn decode_deliver(frame: &Bytes) -> Result<(u32, Vec<Arrival>, Option<wire::Searched>), Error> {
+pub(crate) fn decode_deliver(
+    frame: &Bytes,
+) -> Result<(u32, Vec<Arrival>, Option<wire::Searched>), Error> {
     let (mut subscription, mut searched, mut report_begun) = (0, None, false);
     let mut arrivals: Vec<Arrival> = Vec::new();
     let mut fields = Fields::new(frame);
     while let Some(field) = fields.next()? {
         match field {
             (1, Value::Varint(number)) => subscription = low_32(number),
-            (DELIVER_MESSAGES_FIELD, Value::Bytes(message)) => arrivals.push(Arrival::decode(frame, message)?),
-            (SEARCHED_FIELD, Value::Bytes(bytes)) => searched = Some(wire::Searched::decode(bytes).map_err(malformed)?),
+            (DELIVER_MESSAGES_FIELD, Value::Bytes(message)) => {
+                arrivals.push(Arrival::decode(frame, message)?)
+            }
+            (SEARCHED_FIELD, Value::Bytes(bytes)) => {
+                searched = Some(wire::Searched::decode(bytes).map_err(malformed)?)
+            }
             (REPORT_BEGUN_FIELD, Value::Varint(flag)) => report_begun = flag != 0,
             _ => {}
         }
@@ -83,9 +90,13 @@ impl Fetched {
         let mut fields = Fields::new(frame);
         while let Some(field) = fields.next()? {
             match field {
-                (FETCHED_MESSAGES_FIELD, Value::Bytes(message)) => fetched.arrivals.push(Arrival::decode(frame, message)?),
+                (FETCHED_MESSAGES_FIELD, Value::Bytes(message)) => {
+                    fetched.arrivals.push(Arrival::decode(frame, message)?)
+                }
                 (FETCHED_NEXT_SEQ_FIELD, Value::Varint(seq)) => fetched.next_seq = Some(seq),
-                (SEARCHED_FIELD, Value::Bytes(bytes)) => fetched.searched = Some(wire::Searched::decode(bytes).map_err(malformed)?),
+                (SEARCHED_FIELD, Value::Bytes(bytes)) => {
+                    fetched.searched = Some(wire::Searched::decode(bytes).map_err(malformed)?)
+                }
                 _ => {}
             }
         }
@@ -107,11 +118,19 @@ impl Arrival {
                 (6, Value::Bytes(id)) => arrival.id = MessageId::from_slice(id).unwrap_or_default(),
                 (7, Value::Varint(ms)) => arrival.published_at_ms = ms,
                 (8, Value::Varint(version)) => arrival.schema_version = low_32(version),
-                (9, Value::Bytes(header)) => arrival.headers.push(wire::Header::decode(header).map_err(malformed)?),
-                (10, Value::Bytes(key)) => arrival.ordering_key = Some(text(key)?).filter(|key| !key.is_empty()),
-                (11, Value::Bytes(lane)) => arrival.lane = Some(text(lane)?).filter(|lane| !lane.is_empty()),
+                (9, Value::Bytes(header)) => {
+                    arrival.headers.push(wire::Header::decode(header).map_err(malformed)?)
+                }
+                (10, Value::Bytes(key)) => {
+                    arrival.ordering_key = Some(text(key)?).filter(|key| !key.is_empty())
+                }
+                (11, Value::Bytes(lane)) => {
+                    arrival.lane = Some(text(lane)?).filter(|lane| !lane.is_empty())
+                }
                 (12, Value::Varint(priority)) => arrival.priority = u8::try_from(priority).ok(),
-                (13, Value::Bytes(key)) => arrival.delay_key = Some(text(key)?).filter(|key| !key.is_empty()),
+                (13, Value::Bytes(key)) => {
+                    arrival.delay_key = Some(text(key)?).filter(|key| !key.is_empty())
+                }
                 (15, Value::Bytes(payload)) => arrival.payload = frame.slice_ref(payload),
                 _ => {}
             }
@@ -147,27 +166,36 @@ mod tests {
     }
 
     fn delivered() -> impl Strategy<Value = wire::Delivered> {
-        let ids = (prop::option::of(any::<[u8; 24]>()), prop::option::of(any::<[u8; 16]>()), ".{0,3}");
+        let ids =
+            (prop::option::of(any::<[u8; 24]>()), prop::option::of(any::<[u8; 16]>()), ".{0,3}");
         let numbers = any::<[u64; 4]>();
         let small = any::<[u32; 2]>();
-        let rest = (prop::collection::vec((".{0,3}", ".{0,3}"), 0..3), prop::collection::vec(any::<u8>(), 0..40));
+        let rest = (
+            prop::collection::vec((".{0,3}", ".{0,3}"), 0..3),
+            prop::collection::vec(any::<u8>(), 0..40),
+        );
         let flow = (".{0,3}", prop::option::of(0..=9_u32), ".{0,3}");
-        (ids, numbers, small, rest, flow).prop_map(|((lease, id, key), numbers, small, (headers, payload), flow)| wire::Delivered {
-            lease_id: lease.map_or_else(Bytes::new, |lease| Bytes::copy_from_slice(&lease)),
-            id: id.map_or_else(Bytes::new, |id| Bytes::copy_from_slice(&id)),
-            ordering_key: key,
-            lane: flow.0,
-            priority: flow.1,
-            delay_key: flow.2,
-            seq: numbers[0],
-            skipped: numbers[1],
-            lease_ms: numbers[2],
-            published_at_ms: numbers[3],
-            attempt: small[0],
-            schema_version: small[1],
-            headers: headers.into_iter().map(|(name, value)| wire::Header { name, value }).collect(),
-            payload: payload.into(),
-        })
+        (ids, numbers, small, rest, flow).prop_map(
+            |((lease, id, key), numbers, small, (headers, payload), flow)| wire::Delivered {
+                lease_id: lease.map_or_else(Bytes::new, |lease| Bytes::copy_from_slice(&lease)),
+                id: id.map_or_else(Bytes::new, |id| Bytes::copy_from_slice(&id)),
+                ordering_key: key,
+                lane: flow.0,
+                priority: flow.1,
+                delay_key: flow.2,
+                seq: numbers[0],
+                skipped: numbers[1],
+                lease_ms: numbers[2],
+                published_at_ms: numbers[3],
+                attempt: small[0],
+                schema_version: small[1],
+                headers: headers
+                    .into_iter()
+                    .map(|(name, value)| wire::Header { name, value })
+                    .collect(),
+                payload: payload.into(),
+            },
+        )
     }
 
     proptest! {

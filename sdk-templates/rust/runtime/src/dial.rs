@@ -1,4 +1,5 @@
-//! How a byte stream to a broker comes to be. TCP by default; anything that reads and writes will do.
+//! How a byte stream to a broker comes to be. TCP by default; anything that reads and writes will
+//! do.
 
 use std::fmt;
 use std::future::Future;
@@ -42,7 +43,8 @@ impl Dial {
         Dial::new(|address: String| async move {
             // The name is not looked up, because that would send the password to a name server.
             if address.contains(['@', '?']) {
-                let text = "an address has no user, password or query; write HOST:PORT, and give the token by QWERQ_AUTH_TOKEN";
+                let text = "an address has no user, password or query; write HOST:PORT, and give \
+                    the token by QWERQ_AUTH_TOKEN";
                 return Err(io::Error::new(io::ErrorKind::InvalidInput, text));
             }
             let stream = TcpStream::connect(address).await?;

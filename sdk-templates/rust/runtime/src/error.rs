@@ -1,7 +1,9 @@
-//! What can go wrong, sorted by who must act: the caller changes the request (`Refused`), the caller tries again (`Unavailable`), the
-//! connection comes back by itself (`Disconnected`), or somebody repairs something (`Fault`, `Protocol`, `Connect`).
+//! What can go wrong, sorted by who must act: the caller changes the request (`Refused`), the
+//! caller tries again (`Unavailable`), the connection comes back by itself (`Disconnected`), or
+//! somebody repairs something (`Fault`, `Protocol`, `Connect`).
 //!
-//! Codes are the broker's; each has a page `docs/errors/<name>.md`. Read on in `qwerq_proto::error`.
+//! Codes are the broker's; each has a page `docs/errors/<name>.md`. Read on in
+//! `qwerq_proto::error`.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -30,10 +32,12 @@ pub enum Error {
     /// The broker failed; its log says why.
     #[error("the broker failed: {0}")]
     Fault(Box<Refusal>),
-    /// The connection was lost before the reply came. The client reconnects by itself; only this request is lost.
+    /// The connection was lost before the reply came. The client reconnects by itself; only this
+    /// request is lost.
     #[error("{}", disconnected(*.maybe_stored))]
     Disconnected {
-        /// The request had been written, so the broker may have carried it out. Give an idempotency key to have it retried safely.
+        /// The request had been written, so the broker may have carried it out. Give an idempotency
+        /// key to have it retried safely.
         maybe_stored: bool,
     },
     /// No broker could be reached.
@@ -45,7 +49,8 @@ pub enum Error {
     /// A payload is not the message that the contract says.
     #[error("{0}")]
     Decode(Arc<DecodeError>),
-    /// The client was closed, by `close`, because it gave up on reconnecting, or because its runtime has ended.
+    /// The client was closed, by `close`, because it gave up on reconnecting, or because its
+    /// runtime has ended.
     #[error("the client is closed; connect a new one")]
     Closed,
 }
@@ -63,7 +68,8 @@ fn disconnected(maybe_stored: bool) -> &'static str {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Refusal {
-    /// The stable number; its thousands are the class. [`Refusal::known`] gives the enum when this version knows it.
+    /// The stable number; its thousands are the class. [`Refusal::known`] gives the enum when this
+    /// version knows it.
     pub code: u32,
     /// The stable kebab-case name, also the name of its page under docs/errors/.
     pub name: String,
@@ -88,7 +94,8 @@ pub struct BrokenRule {
 }
 
 impl Refusal {
-    /// The value rules that the message breaks, 20 at most; a broker before 0.1.1 names only the first. Empty for other refusals.
+    /// The value rules that the message breaks, 20 at most; a broker before 0.1.1 names only the
+    /// first. Empty for other refusals.
     #[must_use]
     pub fn broken_rules(&self) -> Vec<BrokenRule> {
         if self.known() != Some(ErrorCode::SchemaViolation) {
@@ -99,7 +106,8 @@ impl Refusal {
                 1 => self.detail(name).map(str::to_owned),
                 _ => self.detail(&format!("{name}.{number}")).map(str::to_owned),
             };
-            let (field, message) = (detail("path").unwrap_or_default(), detail("rule_message").unwrap_or_default());
+            let (field, message) =
+                (detail("path").unwrap_or_default(), detail("rule_message").unwrap_or_default());
             detail("rule").map(|rule| BrokenRule { field, rule, message })
         };
         (1..=self.details.len()).map_while(broken).collect()
@@ -174,7 +182,9 @@ impl Error {
     #[must_use]
     pub fn refusal(&self) -> Option<&Refusal> {
         match self {
-            Error::Refused(refusal) | Error::Unavailable(refusal) | Error::Fault(refusal) => Some(refusal),
+            Error::Refused(refusal) | Error::Unavailable(refusal) | Error::Fault(refusal) => {
+                Some(refusal)
+            }
             _ => None,
         }
     }
@@ -185,14 +195,15 @@ impl Error {
         self.refusal().and_then(Refusal::known)
     }
 
-    /// Whether the same request may succeed later. A lost publish without an idempotency key that may have been stored counts as
-    /// retryable: the retry may then store it twice.
+    /// Whether the same request may succeed later. A lost publish without an idempotency key that
+    /// may have been stored counts as retryable: the retry may then store it twice.
     #[must_use]
     pub fn is_retryable(&self) -> bool {
         matches!(self, Error::Unavailable(_) | Error::Disconnected { .. } | Error::Connect(_))
     }
 
-    /// Whether the request may have been carried out although nobody confirmed it. When not, a retry does nothing twice.
+    /// Whether the request may have been carried out although nobody confirmed it. When not, a
+    /// retry does nothing twice.
     #[must_use]
     pub fn maybe_stored(&self) -> bool {
         match self {
@@ -233,10 +244,18 @@ impl Error {
     /// The caller waits no longer for a publish.
     pub(crate) fn publish_timeout(limit: Duration, maybe_sent: bool) -> Error {
         let (sent, text) = match maybe_sent {
-            true => (MAYBE, "it was sent and may be stored (publish with an idempotency key, and you can send it again)"),
+            true => (
+                MAYBE,
+                "it was sent and may be stored (publish with an idempotency key, and you can send \
+                 it again)",
+            ),
             false => ("no", "it was not sent"),
         };
-        Error::from(ErrorCode::Timeout.with(format!("the broker did not confirm the message within {limit:?}; {text}")).detail(SENT, sent))
+        Error::from(
+            ErrorCode::Timeout
+                .with(format!("the broker did not confirm the message within {limit:?}; {text}"))
+                .detail(SENT, sent),
+        )
     }
 
     /// As [`Error::local`], for a request that a broker may have carried out.
@@ -247,7 +266,8 @@ impl Error {
     pub(crate) fn stale_lease() -> Error {
         Error::local(
             ErrorCode::StaleLease,
-            "the lease ended with its connection, its subscription or its time; the message is delivered again, settle that delivery",
+            "the lease ended with its connection, its subscription or its time; the message is \
+             delivered again, settle that delivery",
         )
     }
 
@@ -263,7 +283,8 @@ impl From<wire::Error> for Refusal {
             name: error.name,
             message: error.message,
             details: error.details.into_iter().collect(),
-            retry_after: (error.retry_after_ms > 0).then(|| Duration::from_millis(error.retry_after_ms)),
+            retry_after: (error.retry_after_ms > 0)
+                .then(|| Duration::from_millis(error.retry_after_ms)),
         }
     }
 }
@@ -312,7 +333,10 @@ mod tests {
     #[test]
     fn a_violation_names_its_path_and_offset() {
         let error = Error::from(
-            ErrorCode::SchemaViolation.with("lines[3].price is a varint").detail("path", "lines[3].price").detail("offset", 17),
+            ErrorCode::SchemaViolation
+                .with("lines[3].price is a varint")
+                .detail("path", "lines[3].price")
+                .detail("offset", 17),
         );
         assert_eq!(error.path(), Some("lines[3].price"));
         assert_eq!(error.offset(), Some(17));

@@ -1,6 +1,8 @@
-//! The features of HELLO that a request may need, and the error when a broker lacks one. An older broker would ignore the new fields.
+//! The features of HELLO that a request may need, and the error when a broker lacks one. An older
+//! broker would ignore the new fields.
 //!
-//! Only the connection that writes a frame knows its broker, so `session` checks for the feature each time that it sends.
+//! Only the connection that writes a frame knows its broker, so `session` checks for the feature
+//! each time that it sends.
 
 pub(crate) use qwerq_proto::feature::{Feature, Needed};
 use qwerq_proto::{ErrorCode, queue_option, wire};
@@ -13,7 +15,10 @@ pub(crate) struct Features([bool; Feature::ALL.len()]);
 
 impl Features {
     pub(crate) fn of(ack: &wire::HelloAck) -> Features {
-        Features(Feature::ALL.map(|feature| ack.features.iter().any(|granted| granted == feature.name())))
+        Features(
+            Feature::ALL
+                .map(|feature| ack.features.iter().any(|granted| granted == feature.name())),
+        )
     }
 
     pub(crate) fn has(self, feature: Feature) -> bool {
@@ -49,20 +54,27 @@ pub(crate) fn needed_by(options: &wire::QueueOptions) -> Option<Needed> {
     }
     let counts = [options.lane_max_messages, options.max_in_flight, options.lane_max_in_flight];
     let texts = [&options.lane_by, &options.rate, &options.lane_rate];
-    let has_flow_control = counts.iter().any(Option::is_some) || texts.iter().any(|text| text.is_some());
+    let has_flow_control =
+        counts.iter().any(Option::is_some) || texts.iter().any(|text| text.is_some());
     Feature::FlowControl.needed_for("lanes and limits of deliveries").filter(|_| has_flow_control)
 }
 
 /// The feature that the bursts among these options need.
 pub(crate) fn needed_by_burst(options: &wire::QueueOptions) -> Option<Needed> {
-    Feature::V0_1_1.needed_for("a burst").filter(|_| options.burst() > 0 || options.lane_burst() > 0)
+    Feature::V0_1_1
+        .needed_for("a burst")
+        .filter(|_| options.burst() > 0 || options.lane_burst() > 0)
 }
 
-/// The broker lacks the feature that `what` needs. With `maybe_stored` an earlier connection has sent the request to a newer broker.
+/// The broker lacks the feature that `what` needs. With `maybe_stored` an earlier connection has
+/// sent the request to a newer broker.
 pub(crate) fn unsupported(what: &str, maybe_stored: bool) -> Error {
     let text = format!("the broker is too old for {what}; update the broker");
     match maybe_stored {
-        true => Error::maybe_sent(ErrorCode::Unsupported, format!("{text} (a connection that was lost may have stored the message)")),
+        true => Error::maybe_sent(
+            ErrorCode::Unsupported,
+            format!("{text} (a connection that was lost may have stored the message)"),
+        ),
         false => Error::local(ErrorCode::Unsupported, text),
     }
 }

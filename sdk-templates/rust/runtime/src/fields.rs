@@ -1,4 +1,5 @@
-//! Walks the fields of an encoded protobuf message without decoding it into a struct: what the two hot messages need, no more.
+//! Walks the fields of an encoded protobuf message without decoding it into a struct: what the two
+//! hot messages need, no more.
 //!
 //! Knows wire types, not messages; read on in `publish_frame` and `delivery_decoder`.
 
@@ -36,7 +37,8 @@ impl<'b> Fields<'b> {
         self.next_usual().map_or_else(|| self.next_any(), |field| Ok(Some(field)))
     }
 
-    /// The same for what a broker sends: a tag of one byte, and a number below 2^63 or bytes. `None`: it is something else.
+    /// The same for what a broker sends: a tag of one byte, and a number below 2^63 or bytes.
+    /// `None`: it is something else.
     #[inline]
     fn next_usual(&mut self) -> Option<(u32, Value<'b>)> {
         let (&tag, rest) = self.rest.split_first().filter(|(tag, _)| (8..0x80).contains(*tag))?;
@@ -46,7 +48,9 @@ impl<'b> Fields<'b> {
             if *byte < 0x80 {
                 let (value, rest) = match tag & 7 {
                     0 => (Value::Varint(number), &rest[at + 1..]),
-                    2 => rest[at + 1..].split_at_checked(usize::try_from(number).ok()?).map(|(bytes, rest)| (Value::Bytes(bytes), rest))?,
+                    2 => rest[at + 1..]
+                        .split_at_checked(usize::try_from(number).ok()?)
+                        .map(|(bytes, rest)| (Value::Bytes(bytes), rest))?,
                     _ => return None,
                 };
                 self.rest = rest;
@@ -67,13 +71,18 @@ impl<'b> Fields<'b> {
             }
             WireType::ThirtyTwoBit => self.take(4).map(|_| Value::Fixed)?,
             WireType::SixtyFourBit => self.take(8).map(|_| Value::Fixed)?,
-            WireType::StartGroup | WireType::EndGroup => return Err(Error::protocol("a frame holds a protobuf group")),
+            WireType::StartGroup | WireType::EndGroup => {
+                return Err(Error::protocol("a frame holds a protobuf group"));
+            }
         };
         Ok(Some((field, value)))
     }
 
     fn take(&mut self, bytes: usize) -> Result<&'b [u8], Error> {
-        let (taken, rest) = self.rest.split_at_checked(bytes).ok_or_else(|| Error::protocol("a field ends beyond its message"))?;
+        let (taken, rest) = self
+            .rest
+            .split_at_checked(bytes)
+            .ok_or_else(|| Error::protocol("a field ends beyond its message"))?;
         self.rest = rest;
         Ok(taken)
     }
@@ -81,7 +90,9 @@ impl<'b> Fields<'b> {
 
 /// UTF-8 text, or a protocol error.
 pub(crate) fn text(bytes: &[u8]) -> Result<String, Error> {
-    std::str::from_utf8(bytes).map(str::to_owned).map_err(|_| Error::protocol("a string field is not UTF-8"))
+    std::str::from_utf8(bytes)
+        .map(str::to_owned)
+        .map_err(|_| Error::protocol("a string field is not UTF-8"))
 }
 
 /// A 32-bit field: higher bits are dropped, as protobuf says.

@@ -1,7 +1,8 @@
-//! Filters: CEL expressions over the fields of a payload, such as `customer.country == "DE"`. The broker checks and evaluates them.
+//! Filters: CEL expressions over the fields of a payload, such as `customer.country == "DE"`. The
+//! broker checks and evaluates them.
 //!
-//! A broker that is too old would ignore a filter, so each of these requests needs the feature `values`. `dead_letters.rs` has the
-//! filter of dead letters.
+//! A broker that is too old would ignore a filter, so each of these requests needs the feature
+//! `values`. `dead_letters.rs` has the filter of dead letters.
 
 use std::sync::Arc;
 
@@ -40,37 +41,65 @@ pub(crate) fn needed() -> Option<Needed> {
 /// On the wire an empty expression is no filter, and would choose all messages.
 pub(crate) fn checked(expression: &str) -> Result<String, Error> {
     match expression {
-        "" => Err(Error::local(ErrorCode::InvalidExpression, "the filter is empty; write an expression such as `total_cents > 100`")),
+        "" => Err(Error::local(
+            ErrorCode::InvalidExpression,
+            "the filter is empty; write an expression such as `total_cents > 100`",
+        )),
         _ => Ok(expression.to_owned()),
     }
 }
 
 impl Client {
-    /// Looks for up to `max` stored messages that match an expression, from `from_seq` on, without leasing them. The broker reads a
-    /// bounded number of messages, so call this again with [`SearchStep::next_seq`].
+    /// Looks for up to `max` stored messages that match an expression, from `from_seq` on, without
+    /// leasing them. The broker reads a bounded number of messages, so call this again with
+    /// [`SearchStep::next_seq`].
     ///
     /// # Errors
-    /// `invalid-expression`, `contract-required`, `queue-not-found`, `unsupported` if the broker is too old; see [`Error`].
-    pub async fn search(&self, queue: &str, expression: &str, from_seq: u64, max: u32) -> Result<SearchStep, Error> {
-        let request = wire::Peek { queue: queue.to_owned(), from_seq, max, start_at: None, filter: checked(expression)? };
+    /// `invalid-expression`, `contract-required`, `queue-not-found`, `unsupported` if the broker is
+    /// too old; see [`Error`].
+    pub async fn search(
+        &self,
+        queue: &str,
+        expression: &str,
+        from_seq: u64,
+        max: u32,
+    ) -> Result<SearchStep, Error> {
+        let request = wire::Peek {
+            queue: queue.to_owned(),
+            from_seq,
+            max,
+            start_at: None,
+            filter: checked(expression)?,
+        };
         let reply = self.exchange(Encoded::new(needed(), op::Peek, &request)).await?;
         let Fetched { arrivals, next_seq, searched } = Fetched::decode(&reply.payload)?;
-        Ok(SearchStep { messages: arrivals.into_iter().map(Peeked::new).collect(), next_seq, searched: searched.unwrap_or_default() })
+        Ok(SearchStep {
+            messages: arrivals.into_iter().map(Peeked::new).collect(),
+            next_seq,
+            searched: searched.unwrap_or_default(),
+        })
     }
 
-    /// Follows the [tail](ConsumeOptions::tail), and gets only the messages that match an expression. If a reconnect leads to a broker
-    /// that is too old, the subscription ends with `unsupported`.
+    /// Follows the [tail](ConsumeOptions::tail), and gets only the messages that match an
+    /// expression. If a reconnect leads to a broker that is too old, the subscription ends with
+    /// `unsupported`.
     ///
     /// # Errors
     /// See [`Client::search`].
-    pub async fn tail_where(&self, queue: &str, expression: &str, options: ConsumeOptions) -> Result<Subscription, Error> {
+    pub async fn tail_where(
+        &self,
+        queue: &str,
+        expression: &str,
+        options: ConsumeOptions,
+    ) -> Result<Subscription, Error> {
         let mut buffer = SubscriptionBuffer::new(self.next_subscription(), queue.into());
         buffer.filter = checked(expression)?;
         Subscription::open(self, Arc::new(buffer), options.tail(), None, false).await
     }
 
-    /// Creates a consumer group that gets only the messages that match an expression. The broker settles the others for it. `options` are
-    /// the group's own, as in [`Client::create_group_with`].
+    /// Creates a consumer group that gets only the messages that match an expression. The broker
+    /// settles the others for it. `options` are the group's own, as in
+    /// [`Client::create_group_with`].
     ///
     /// # Errors
     /// `group-exists`, and those of [`Client::search`].
@@ -82,19 +111,35 @@ impl Client {
         start_at: StartAt,
         options: wire::QueueOptions,
     ) -> Result<wire::Controlled, Error> {
-        let changes = wire::OptionChanges { set: Some(options), inherit: Vec::new(), filter: Some(checked(expression)?) };
+        let changes = wire::OptionChanges {
+            set: Some(options),
+            inherit: Vec::new(),
+            filter: Some(checked(expression)?),
+        };
         let (needed, change) = (crate::controls::needed_by(&changes), Change::Update(changes));
-        let request = wire::Control { create_at: Some(start_at.into_wire()), ..Target::queue(queue).group(group).request(change) };
+        let request = wire::Control {
+            create_at: Some(start_at.into_wire()),
+            ..Target::queue(queue).group(group).request(change)
+        };
         self.ask_needing(needed, op::Control, &request).await
     }
 
-    /// Gives a consumer group another filter, or none. It also applies to the messages that wait. One that no group takes any more
-    /// becomes a dead letter.
+    /// Gives a consumer group another filter, or none. It also applies to the messages that wait.
+    /// One that no group takes any more becomes a dead letter.
     ///
     /// # Errors
     /// `group-not-found`, and those of [`Client::search`].
-    pub async fn set_group_filter(&self, queue: &str, group: &str, expression: Option<&str>) -> Result<wire::Controlled, Error> {
+    pub async fn set_group_filter(
+        &self,
+        queue: &str,
+        group: &str,
+        expression: Option<&str>,
+    ) -> Result<wire::Controlled, Error> {
         let filter = Some(expression.map(checked).transpose()?.unwrap_or_default());
-        self.update_own_options(&Target::queue(queue).group(group), wire::OptionChanges { filter, ..wire::OptionChanges::default() }).await
+        self.update_own_options(
+            &Target::queue(queue).group(group),
+            wire::OptionChanges { filter, ..wire::OptionChanges::default() },
+        )
+        .await
     }
 }

@@ -1,5 +1,5 @@
-//! What operators ask about messages in every state: FIND, and the records of finished messages. Requests and replies are messages of
-//! [`wire`], which may get more fields.
+//! What operators ask about messages in every state: FIND, and the records of finished messages.
+//! Requests and replies are messages of [`wire`], which may get more fields.
 
 use qwerq_proto::{op, wire};
 
@@ -7,15 +7,18 @@ use crate::client::Client;
 use crate::error::Error;
 
 impl Client {
-    /// The messages of one queue with an id, a value of its `find_by` field, or an ordering key: in every state, also finished ones.
+    /// The messages of one queue with an id, a value of its `find_by` field, or an ordering key: in
+    /// every state, also finished ones.
     ///
     /// # Errors
-    /// `queue-not-found`, `invalid-argument`, `unsupported` if the broker is too old; see [`Error`].
+    /// `queue-not-found`, `invalid-argument`, `unsupported` if the broker is too old; see
+    /// [`Error`].
     pub async fn find(&self, find: &wire::Find) -> Result<wire::Found, Error> {
         self.ask(op::Find, find).await
     }
 
-    /// Records of finished messages, the newest first. The broker reads a bounded number, so call this again with `next` as `before`.
+    /// Records of finished messages, the newest first. The broker reads a bounded number, so call
+    /// this again with `next` as `before`.
     ///
     /// # Errors
     /// `invalid-expression`, `contract-required`, and those of [`Client::find`].

@@ -1,14 +1,19 @@
-//! The newer options of a publish. They need the feature `flow-control`, `0.1.1` or `0.1.2`; `feature.rs` says how that is checked.
+//! The newer options of a publish. They need the feature `flow-control`, `0.1.1` or `0.1.2`;
+//! `feature.rs` says how that is checked.
 
 use std::time::Duration;
 
 use bytes::Bytes;
 use qwerq_proto::parts::PARTS_MAX;
-use qwerq_proto::{DELAY_KEY_BYTES_MAX, ErrorCode, LANE_BYTES_MAX, PRIORITY_DEFAULT, PRIORITY_MAX, UNIQUE_KEY_BYTES_MAX, wire};
+use qwerq_proto::{
+    DELAY_KEY_BYTES_MAX, ErrorCode, LANE_BYTES_MAX, PRIORITY_DEFAULT, PRIORITY_MAX,
+    UNIQUE_KEY_BYTES_MAX, wire,
+};
 
 use crate::error::Error;
 
-/// The options of a publish for which [`PublishOptions`](crate::PublishOptions) has methods and no fields.
+/// The options of a publish for which [`PublishOptions`](crate::PublishOptions) has methods and no
+/// fields.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct FlowOptions {
     pub(crate) lane: Option<String>,
@@ -23,15 +28,21 @@ pub(crate) struct FlowOptions {
 }
 
 impl FlowOptions {
-    /// Whether a broker that ignores them would do something else. The default values mean the same to every broker.
+    /// Whether a broker that ignores them would do something else. The default values mean the same
+    /// to every broker.
     pub(crate) fn need_feature(&self) -> bool {
         let is_set = |text: &Option<String>| text.as_ref().is_some_and(|text| !text.is_empty());
-        is_set(&self.lane) || is_set(&self.delay_key) || self.priority.is_some_and(|priority| priority != PRIORITY_DEFAULT)
+        is_set(&self.lane)
+            || is_set(&self.delay_key)
+            || self.priority.is_some_and(|priority| priority != PRIORITY_DEFAULT)
     }
 
     /// The same for the feature `0.1.1`.
     pub(crate) fn need_0_1_1(&self) -> bool {
-        self.has_unique_key() || self.max_delay.is_some() || self.parts.is_some() || self.part.is_some()
+        self.has_unique_key()
+            || self.max_delay.is_some()
+            || self.parts.is_some()
+            || self.part.is_some()
     }
 
     /// The same for the feature `0.1.2`.
@@ -46,18 +57,37 @@ impl FlowOptions {
     /// Refuses what no broker takes.
     pub(crate) fn check(&self) -> Result<(), Error> {
         if let Some(priority) = self.priority.filter(|priority| *priority > PRIORITY_MAX) {
-            let text = format!("the priority is {priority}; use a whole number from 0 to {PRIORITY_MAX}, where {PRIORITY_MAX} goes first");
+            let text = format!(
+                "the priority is {priority}; use a whole number from 0 to {PRIORITY_MAX}, where \
+                 {PRIORITY_MAX} goes first"
+            );
             return Err(Error::local(ErrorCode::InvalidArgument, text));
         }
-        if let Some(count) = self.parts.as_ref().map(|parts| parts.count).filter(|count| *count > PARTS_MAX) {
-            return Err(Error::local(ErrorCode::InvalidArgument, format!("the set has {count} parts; use at most {PARTS_MAX}")));
+        if let Some(count) =
+            self.parts.as_ref().map(|parts| parts.count).filter(|count| *count > PARTS_MAX)
+        {
+            return Err(Error::local(
+                ErrorCode::InvalidArgument,
+                format!("the set has {count} parts; use at most {PARTS_MAX}"),
+            ));
         }
         if self.has_unique_key() && (self.parts.is_some() || self.part.is_some()) {
-            return Err(Error::local(ErrorCode::InvalidArgument, "a unique key cannot go with parts; use an idempotency key"));
+            return Err(Error::local(
+                ErrorCode::InvalidArgument,
+                "a unique key cannot go with parts; use an idempotency key",
+            ));
         }
-        check_length("unique key", self.unique_key.as_deref().unwrap_or_default(), UNIQUE_KEY_BYTES_MAX)?;
+        check_length(
+            "unique key",
+            self.unique_key.as_deref().unwrap_or_default(),
+            UNIQUE_KEY_BYTES_MAX,
+        )?;
         check_length("lane", self.lane.as_deref().unwrap_or_default(), LANE_BYTES_MAX)?;
-        check_length("delay key", self.delay_key.as_deref().unwrap_or_default(), DELAY_KEY_BYTES_MAX)
+        check_length(
+            "delay key",
+            self.delay_key.as_deref().unwrap_or_default(),
+            DELAY_KEY_BYTES_MAX,
+        )
     }
 
     /// Takes from `common` what is not set here.
@@ -74,9 +104,10 @@ impl FlowOptions {
 
 pub(crate) fn check_length(what: &str, text: &str, bytes_max: usize) -> Result<(), Error> {
     match text.len() {
-        bytes if bytes > bytes_max => {
-            Err(Error::local(ErrorCode::InvalidArgument, format!("the {what} has {bytes} bytes; use at most {bytes_max}")))
-        }
+        bytes if bytes > bytes_max => Err(Error::local(
+            ErrorCode::InvalidArgument,
+            format!("the {what} has {bytes} bytes; use at most {bytes_max}"),
+        )),
         _ => Ok(()),
     }
 }

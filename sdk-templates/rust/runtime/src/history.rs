@@ -1,4 +1,5 @@
-//! Requests about what has happened on the node that leads. The replies are messages of [`wire`], which may get more fields.
+//! Requests about what has happened on the node that leads. The replies are messages of [`wire`],
+//! which may get more fields.
 
 use std::time::Duration;
 
@@ -17,13 +18,20 @@ impl Client {
         Ok(self.ask(op::RefusalsGet, &wire::QueueName { name: queue.to_owned() }).await?.refusals)
     }
 
-    /// The figures of a queue in the last `span`, which is at most a week. `None` gives the sums of all queues that the token may look at.
-    /// Up to an hour a step has 10 seconds, and otherwise 10 minutes.
+    /// The figures of a queue in the last `span`, which is at most a week. `None` gives the sums of
+    /// all queues that the token may look at. Up to an hour a step has 10 seconds, and otherwise 10
+    /// minutes.
     ///
     /// # Errors
-    /// `queue-not-found`, `invalid-argument` for a longer span, `unsupported` if the broker is too old; see [`Error`].
-    pub async fn history(&self, queue: Option<&str>, span: Duration) -> Result<wire::HistoryResponse, Error> {
-        let request = wire::History { queue: queue.unwrap_or_default().to_owned(), span_ms: millis(span) };
+    /// `queue-not-found`, `invalid-argument` for a longer span, `unsupported` if the broker is too
+    /// old; see [`Error`].
+    pub async fn history(
+        &self,
+        queue: Option<&str>,
+        span: Duration,
+    ) -> Result<wire::HistoryResponse, Error> {
+        let request =
+            wire::History { queue: queue.unwrap_or_default().to_owned(), span_ms: millis(span) };
         self.ask(op::History, &request).await
     }
 }

@@ -1,4 +1,5 @@
-//! Hooks: what a program has run around its publishes and around its handlers, such as traces. `publisher` and `worker::attempt` call them.
+//! Hooks: what a program has run around its publishes and around its handlers, such as traces.
+//! `publisher` and `worker::attempt` call them.
 
 use std::fmt;
 use std::future::Future;
@@ -10,7 +11,8 @@ use crate::message::{Headers, Message, Published};
 use crate::worker::ctx::Ctx;
 use crate::worker::failure::Failure;
 
-/// Functions around the work of a client; see [`ClientBuilder::hooks`](crate::ClientBuilder::hooks). The first hooks that it is given are the
+/// Functions around the work of a client; see
+/// [`ClientBuilder::hooks`](crate::ClientBuilder::hooks). The first hooks that it is given are the
 /// outermost: they begin first and end last.
 ///
 /// ```
@@ -35,16 +37,18 @@ use crate::worker::failure::Failure;
 /// let builder = Client::builder("localhost:9876").hooks(Slow);
 /// ```
 pub trait Hooks: Send + Sync + 'static {
-    /// Called once for each message, before it is handed in. It must not wait. What it returns is called when the result is known, before the
-    /// program gets it.
+    /// Called once for each message, before it is handed in. It must not wait. What it returns is
+    /// called when the result is known, before the program gets it.
     fn publish(&self, publishing: &mut Publishing<'_>) -> Option<PublishEnd> {
         let _ = publishing;
         None
     }
 
-    /// Called for each attempt of an app's worker. `next` calls the handler, and gives its failure; a payload that does not decode is one, too. What this
-    /// returns settles the message: it may be another failure, and `next` need not be called at all. A panic is a failed attempt.
-    /// A snooze is no failure: `next` gives `Ok`, [`Ctx::snoozed`] has the delay, and `Ok` from here snoozes the message.
+    /// Called for each attempt of an app's worker. `next` calls the handler, and gives its failure;
+    /// a payload that does not decode is one, too. What this returns settles the message: it may be
+    /// another failure, and `next` need not be called at all. A panic is a failed attempt. A snooze
+    /// is no failure: `next` gives `Ok`, [`Ctx::snoozed`] has the delay, and `Ok` from here snoozes
+    /// the message.
     fn handle<'a>(&'a self, ctx: &'a Ctx, next: Next<'a>) -> HandlerFuture<'a> {
         let _ = ctx;
         next.run()
@@ -116,13 +120,15 @@ impl HookList {
         &self.0
     }
 
-    /// Calls the hooks for a message, which gets their headers, and gives what to call with the result.
+    /// Calls the hooks for a message, which gets their headers, and gives what to call with the
+    /// result.
     pub(crate) fn publish(&self, queue: &str, message: &mut Message) -> Option<PublishEnd> {
         if self.0.is_empty() {
             return None;
         }
         let mut publishing = Publishing { queue, headers: Headers::new() };
-        let mut ends: Vec<PublishEnd> = self.0.iter().filter_map(|hooks| hooks.publish(&mut publishing)).collect();
+        let mut ends: Vec<PublishEnd> =
+            self.0.iter().filter_map(|hooks| hooks.publish(&mut publishing)).collect();
         for (name, value) in publishing.headers.iter() {
             if message.options.headers.get(name).is_none() {
                 message.options.headers.push(name, value);

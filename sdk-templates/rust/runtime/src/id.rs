@@ -1,4 +1,5 @@
-//! Message ids: 16 bytes, written as a ULID (26 letters of Crockford's base 32) when the broker made them.
+//! Message ids: 16 bytes, written as a ULID (26 letters of Crockford's base 32) when the broker
+//! made them.
 //!
 //! An id is opaque to the client; it need not be unique when the publisher chose it.
 
@@ -94,9 +95,13 @@ mod tests {
 
     #[test]
     fn other_text_is_refused() {
-        for text in
-            ["", "7ZZZZZZZZZZZZZZZZZZZZZZZZ", "8ZZZZZZZZZZZZZZZZZZZZZZZZZ", "UZZZZZZZZZZZZZZZZZZZZZZZZZ", "é12345678901234567890123X"]
-        {
+        for text in [
+            "",
+            "7ZZZZZZZZZZZZZZZZZZZZZZZZ",
+            "8ZZZZZZZZZZZZZZZZZZZZZZZZZ",
+            "UZZZZZZZZZZZZZZZZZZZZZZZZZ",
+            "é12345678901234567890123X",
+        ] {
             assert_eq!(text.parse::<MessageId>(), Err(ParseIdError), "{text}");
         }
     }

@@ -6,17 +6,25 @@ use std::path::Path;
 /// What the operator calls the service, else the program's file.
 pub(crate) fn name() -> String {
     let named = env::var("OTEL_SERVICE_NAME").ok().filter(|name| !name.trim().is_empty());
-    named.or_else(|| file_name(&env::current_exe().ok()?)).unwrap_or_else(|| env!("CARGO_PKG_NAME").to_owned())
+    named
+        .or_else(|| file_name(&env::current_exe().ok()?))
+        .unwrap_or_else(|| env!("CARGO_PKG_NAME").to_owned())
 }
 
 /// The version that the operator has given the service; empty: unknown.
 pub(crate) fn version() -> String {
-    env::var("OTEL_RESOURCE_ATTRIBUTES").ok().and_then(|attributes| attribute(&attributes, "service.version")).unwrap_or_default()
+    env::var("OTEL_RESOURCE_ATTRIBUTES")
+        .ok()
+        .and_then(|attributes| attribute(&attributes, "service.version"))
+        .unwrap_or_default()
 }
 
 /// Whether the program has the name of that package, as Cargo gives it to the binary of a service.
 pub(crate) fn is_program(package: &str) -> bool {
-    env::current_exe().ok().and_then(|program| file_name(&program)).is_some_and(|file| file.replace('_', "-") == package.replace('_', "-"))
+    env::current_exe()
+        .ok()
+        .and_then(|program| file_name(&program))
+        .is_some_and(|file| file.replace('_', "-") == package.replace('_', "-"))
 }
 
 fn file_name(program: &Path) -> Option<String> {
@@ -26,7 +34,10 @@ fn file_name(program: &Path) -> Option<String> {
 /// An entry of `name=value,name=value`.
 fn attribute(attributes: &str, name: &str) -> Option<String> {
     let entries = attributes.split(',').filter_map(|entry| entry.split_once('='));
-    entries.map(|(known, value)| (known.trim(), value.trim())).find(|(known, _)| *known == name).map(|(_, value)| value.to_owned())
+    entries
+        .map(|(known, value)| (known.trim(), value.trim()))
+        .find(|(known, _)| *known == name)
+        .map(|(_, value)| value.to_owned())
 }
 
 #[cfg(test)]

@@ -1,7 +1,9 @@
-//! The leases that one connection holds: who still has them, when they must be renewed, and what becomes of those that nobody settles.
+//! The leases that one connection holds: who still has them, when they must be renewed, and what
+//! becomes of those that nobody settles.
 //!
-//! A lease ends with its connection, so every connection has its own; when it closes, the deliveries that are still around
-//! learn that they are stale. A settlement is noted here; `session` turns the notes into frames, many leases each.
+//! A lease ends with its connection, so every connection has its own; when it closes, the
+//! deliveries that are still around learn that they are stale. A settlement is noted here;
+//! `session` turns the notes into frames, many leases each.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -21,15 +23,15 @@ use crate::unpoisoned::Unpoisoned;
 use crate::wake_up::WakeUp;
 use crate::wire_time::millis;
 
-/// A lease is renewed when this part of its length has passed. Sweeps happen as often, so that no lease is older than twice that part,
-/// a third, when it is renewed.
+/// A lease is renewed when this part of its length has passed. Sweeps happen as often, so that no
+/// lease is older than twice that part, a third, when it is renewed.
 const RENEW_PART: u32 = 6;
 
 /// The longest lease that a broker grants, in milliseconds: 12 hours.
 const LENGTH_MS_MAX: u64 = 12 * 60 * 60 * 1000;
 
-/// A handler is cancelled so long before its last lease ends, or a tenth of the lease if that is less. Then its nack still counts, and the dead
-/// letter has the reason.
+/// A handler is cancelled so long before its last lease ends, or a tenth of the lease if that is
+/// less. Then its nack still counts, and the dead letter has the reason.
 const NACK_LEAD: Duration = Duration::from_millis(100);
 
 /// What the dead letter of a message says that was taken and never settled.
@@ -44,8 +46,8 @@ pub(crate) enum Keep {
     Detached,
 }
 
-/// Messages that the program took in one go have the same number. It works on the oldest of them, so only that one costs an attempt
-/// when the program leaves without settling them.
+/// Messages that the program took in one go have the same number. It works on the oldest of them,
+/// so only that one costs an attempt when the program leaves without settling them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Taken {
     /// By itself.
@@ -80,7 +82,8 @@ struct State {
     leaving: bool,
     slots: Vec<Slot>,
     free: Vec<u32>,
-    /// The slots that are held, by their leases. Most programs settle deliveries, so it is made when the first lease is settled by its id.
+    /// The slots that are held, by their leases. Most programs settle deliveries, so it is made
+    /// when the first lease is settled by its id.
     by_id: Option<HashMap<LeaseId, u32>>,
     notes: Vec<Note>,
     reports: Reports,
@@ -128,14 +131,16 @@ enum Stage {
     Waiting,
     /// With the program.
     Taken(Taken),
-    /// The program dropped it unsettled. Its lease runs out, or costs an attempt when the consumer leaves before.
+    /// The program dropped it unsettled. Its lease runs out, or costs an attempt when the consumer
+    /// leaves before.
     Dropped(Taken),
 }
 
 /// The slot of a lease that has been settled.
 const SETTLED: u32 = u32::MAX;
 
-/// What a delivery holds on to. Dropped unsettled, the lease is no longer renewed and runs to its end.
+/// What a delivery holds on to. Dropped unsettled, the lease is no longer renewed and runs to its
+/// end.
 #[derive(Debug)]
 pub(crate) struct Lease {
     leases: Arc<Leases>,
@@ -172,7 +177,11 @@ impl Lease {
     /// Why the broker wants the message's handler cancelled, if it does.
     pub(crate) fn cancellation(&self) -> Option<Arc<str>> {
         let state = self.leases.state.lock();
-        if let Slot::Cancelled(why) = &state.slots[self.slot as usize] { Some(Arc::clone(why)) } else { None }
+        if let Slot::Cancelled(why) = &state.slots[self.slot as usize] {
+            Some(Arc::clone(why))
+        } else {
+            None
+        }
     }
 
     /// See [`Lease::report_begun`].
@@ -180,7 +189,8 @@ impl Lease {
         self.must_report
     }
 
-    /// Tells the broker that the message begins, if the broker has asked for that. Says whether there is something to write.
+    /// Tells the broker that the message begins, if the broker has asked for that. Says whether
+    /// there is something to write.
     pub(crate) fn report_begun(&mut self) -> bool {
         if !std::mem::take(&mut self.must_report) {
             return false;
@@ -228,7 +238,9 @@ impl Lease {
 
     /// The last moment to settle it, unless it is renewed before; `None` when it has ended already.
     pub(crate) fn settle_by(&self) -> Option<Instant> {
-        let Slot::Held(held) = &self.leases.state.lock().slots[self.slot as usize] else { return None };
+        let Slot::Held(held) = &self.leases.state.lock().slots[self.slot as usize] else {
+            return None;
+        };
         Some(held.ends_at() - NACK_LEAD.min(Duration::from_millis(held.length_ms / 10)))
     }
 
@@ -272,7 +284,8 @@ impl Lease {
         Ok(())
     }
 
-    /// Makes the lease end `length` from now, and every renewal as long; zero is the length that it was granted for.
+    /// Makes the lease end `length` from now, and every renewal as long; zero is the length that it
+    /// was granted for.
     pub(crate) fn extend(&self, length: Duration) -> Result<Confirmation, Error> {
         let length_ms = millis(length).min(LENGTH_MS_MAX);
         let now = Instant::now();
@@ -321,12 +334,17 @@ impl Drop for Lease {
 }
 
 impl Leases {
-    pub(crate) fn new(wake_up: Arc<WakeUp>, max_lease: Duration, messages_held: Arc<AtomicUsize>, has_0_1_1: bool) -> Leases {
+    pub(crate) fn new(
+        wake_up: Arc<WakeUp>,
+        max_lease: Duration,
+        messages_held: Arc<AtomicUsize>,
+        has_0_1_1: bool,
+    ) -> Leases {
         Leases { wake_up, max_lease, messages_held, has_0_1_1, state: Unpoisoned::default() }
     }
 
-    /// Takes down the leases of messages that have just arrived, and makes deliveries of them. A message without a lease (of a reader
-    /// that follows the tail) becomes a delivery without one.
+    /// Takes down the leases of messages that have just arrived, and makes deliveries of them. A
+    /// message without a lease (of a reader that follows the tail) becomes a delivery without one.
     pub(crate) fn deliveries(
         self: &Arc<Leases>,
         queue: &Arc<str>,
@@ -357,7 +375,13 @@ impl Leases {
                     renew,
                     stage,
                 };
-                Lease { leases: Arc::clone(self), slot: state.hold(held), lease, in_hand: false, must_report: arrival.report_begun }
+                Lease {
+                    leases: Arc::clone(self),
+                    slot: state.hold(held),
+                    lease,
+                    in_hand: false,
+                    must_report: arrival.report_begun,
+                }
             });
             Delivery::new(Arc::clone(queue), arrival, lease)
         };
@@ -365,8 +389,18 @@ impl Leases {
     }
 
     /// Gives back uncounted the messages of a FETCHED frame that nobody waits for any more.
-    pub(crate) fn release_fetched(self: &Arc<Leases>, frame: &bytes::Bytes, now: Instant) -> Result<(), Error> {
-        for delivery in self.deliveries(&Arc::from(""), Fetched::decode(frame)?.arrivals, None, Keep::Detached, now) {
+    pub(crate) fn release_fetched(
+        self: &Arc<Leases>,
+        frame: &bytes::Bytes,
+        now: Instant,
+    ) -> Result<(), Error> {
+        for delivery in self.deliveries(
+            &Arc::from(""),
+            Fetched::decode(frame)?.arrivals,
+            None,
+            Keep::Detached,
+            now,
+        ) {
             delivery.release()?;
         }
         Ok(())
@@ -396,8 +430,9 @@ impl Leases {
         state.reports.due().map_or(state.sweep_due, |report| earlier(state.sweep_due, report))
     }
 
-    /// Writes down the renewals that are due at `now`, and forgets dropped leases that have run out. Returns the subscriptions of other leases
-    /// that have run out, and why. A message that still waits under such a lease never reaches the program.
+    /// Writes down the renewals that are due at `now`, and forgets dropped leases that have run
+    /// out. Returns the subscriptions of other leases that have run out, and why. A message that
+    /// still waits under such a lease never reaches the program.
     pub(crate) fn sweep(&self, now: Instant) -> Vec<(Option<u32>, RanOut)> {
         let mut state = self.state.lock();
         let mut ran_out = Vec::new();
@@ -421,7 +456,10 @@ impl Leases {
             }
             let is_last = now.duration_since(held.granted_at) >= self.max_lease;
             if held.ends_at() <= now {
-                let loss = (held.subscription, if is_last { RanOut::AfterMaxLease } else { RanOut::BeforeRenewal });
+                let loss = (
+                    held.subscription,
+                    if is_last { RanOut::AfterMaxLease } else { RanOut::BeforeRenewal },
+                );
                 if !ran_out.contains(&loss) {
                     ran_out.push(loss);
                 }
@@ -440,7 +478,11 @@ impl Leases {
             let part = renew_part(held.length_ms);
             if now.duration_since(held.renewed_at) >= part {
                 held.renewed_at = now;
-                due.push((held.order, Say::Extend { length_ms: held.length_ms, waiting: held.is_waiting() }, held.lease));
+                due.push((
+                    held.order,
+                    Say::Extend { length_ms: held.length_ms, waiting: held.is_waiting() },
+                    held.lease,
+                ));
             }
             next = earlier(next, now + part);
         }
@@ -453,11 +495,14 @@ impl Leases {
         ran_out
     }
 
-    /// Leases are settled by their ids, past their deliveries: nothing is left to renew or to give back, whether the deliveries live or not.
+    /// Leases are settled by their ids, past their deliveries: nothing is left to renew or to give
+    /// back, whether the deliveries live or not.
     pub(crate) fn settled_by_id(&self, leases: &[LeaseId]) {
         let mut state = self.state.lock();
         let State { by_id, slots, .. } = &mut *state;
-        let held = |(number, slot): (u32, &Slot)| if let Slot::Held(held) = slot { Some((held.lease, number)) } else { None };
+        let held = |(number, slot): (u32, &Slot)| {
+            if let Slot::Held(held) = slot { Some((held.lease, number)) } else { None }
+        };
         let by_id = by_id.get_or_insert_with(|| (0..).zip(&*slots).filter_map(held).collect());
         let settled: Vec<u32> = leases.iter().filter_map(|lease| by_id.remove(lease)).collect();
         settled.into_iter().for_each(|slot| state.lose_slot(slot));
@@ -466,16 +511,22 @@ impl Leases {
     /// The broker asks for these messages. Gives back uncounted those that still wait.
     pub(crate) fn recall(&self, leases: &[bytes::Bytes]) {
         let leases: HashSet<&[u8]> = leases.iter().map(|lease| &lease[..]).collect();
-        self.state.lock().end_all(|held| held.is_waiting() && leases.contains(&held.lease[..]), |_| Settlement::Release);
+        self.state.lock().end_all(
+            |held| held.is_waiting() && leases.contains(&held.lease[..]),
+            |_| Settlement::Release,
+        );
     }
 
-    /// The broker has ended these leases, so nothing is left to say about them. `cancel`: why it wants their handlers cancelled.
+    /// The broker has ended these leases, so nothing is left to say about them. `cancel`: why it
+    /// wants their handlers cancelled.
     pub(crate) fn ended(&self, leases: &[bytes::Bytes], cancel: Option<&str>) {
         let leases: HashSet<&[u8]> = leases.iter().map(|lease| &lease[..]).collect();
         let mut state = self.state.lock();
         for slot in 0..u32::try_from(state.slots.len()).expect("slots are numbered so") {
             let is_begun = match &state.slots[slot as usize] {
-                Slot::Held(held) if leases.contains(&held.lease[..]) => matches!(held.stage, Stage::Taken(_)),
+                Slot::Held(held) if leases.contains(&held.lease[..]) => {
+                    matches!(held.stage, Stage::Taken(_))
+                }
                 _ => continue,
             };
             state.lose_slot(slot);
@@ -485,8 +536,8 @@ impl Leases {
         }
     }
 
-    /// The client closes: what the program has not asked for goes back uncounted, and what it dropped unsettled costs an attempt, now and
-    /// from now on. What it works on it keeps.
+    /// The client closes: what the program has not asked for goes back uncounted, and what it
+    /// dropped unsettled costs an attempt, now and from now on. What it works on it keeps.
     pub(crate) fn begin_leaving(&self) {
         let mut state = self.state.lock();
         state.leaving = true;
@@ -505,8 +556,8 @@ impl Leases {
         state.end_all(|_| true, |_| Settlement::Release);
     }
 
-    /// A subscription ends. What its holder has not asked for goes back uncounted, and what it dropped unsettled costs an attempt; without
-    /// `keep` so does what it still works on.
+    /// A subscription ends. What its holder has not asked for goes back uncounted, and what it
+    /// dropped unsettled costs an attempt; without `keep` so does what it still works on.
     pub(crate) fn leave_subscription(&self, subscription: u32, keep: bool) {
         let ends = |held: &Held| !keep || !matches!(held.stage, Stage::Taken(_));
         self.state.lock().give_back(|held| held.subscription == Some(subscription) && ends(held));
@@ -517,7 +568,8 @@ impl Leases {
         self.state.lock().lose(|held| held.subscription == Some(subscription));
     }
 
-    /// The connection is gone, and all leases with it. Returns what has not been said, so that those who wait can be told.
+    /// The connection is gone, and all leases with it. Returns what has not been said, so that
+    /// those who wait can be told.
     pub(crate) fn close(&self) -> Vec<Note> {
         let mut state = self.state.lock();
         state.closed = true;
@@ -552,7 +604,9 @@ impl Held {
 
     fn together(&self) -> Option<u32> {
         match self.stage {
-            Stage::Taken(Taken::Together(number)) | Stage::Dropped(Taken::Together(number)) => Some(number),
+            Stage::Taken(Taken::Together(number)) | Stage::Dropped(Taken::Together(number)) => {
+                Some(number)
+            }
             _ => None,
         }
     }
@@ -635,7 +689,8 @@ impl State {
         }
     }
 
-    /// Ends those leases and says so: one that the program has taken costs an attempt, of those taken together the oldest one.
+    /// Ends those leases and says so: one that the program has taken costs an attempt, of those
+    /// taken together the oldest one.
     fn give_back(&mut self, which: impl Fn(&Held) -> bool) {
         let mut eldest: Vec<(u32, u64)> = Vec::new();
         for slot in &self.slots {
@@ -652,7 +707,9 @@ impl State {
             let counts = match (held.stage, held.together()) {
                 (Stage::Waiting, _) => false,
                 (_, None) => true,
-                (_, Some(number)) => eldest.contains(&(number, held.order)) && !counted.contains(&number),
+                (_, Some(number)) => {
+                    eldest.contains(&(number, held.order)) && !counted.contains(&number)
+                }
             };
             if !counts {
                 return Settlement::Release;
@@ -664,7 +721,11 @@ impl State {
     }
 
     /// Ends those leases, but for detached ones, and says so.
-    fn end_all(&mut self, which: impl Fn(&Held) -> bool, mut settlement: impl FnMut(&Held) -> Settlement) {
+    fn end_all(
+        &mut self,
+        which: impl Fn(&Held) -> bool,
+        mut settlement: impl FnMut(&Held) -> Settlement,
+    ) {
         let mut ending: Vec<(u64, Settlement, LeaseId)> = Vec::new();
         self.lose(|held| {
             let ends = held.keep == Keep::Renewed && which(held);
@@ -703,8 +764,11 @@ impl State {
 
     fn write(&mut self, say: Say, lease: LeaseId, confirm: bool) -> Option<Confirmation> {
         let leases_max = if matches!(say, Say::Result(_)) { 1 } else { NOTE_LEASES_MAX };
-        let fits = |note: &Note| note.leases.len() < leases_max && note.say == say && note.outcome.is_some() == confirm;
-        // A confirmation also says that what was said before it has arrived, so it never joins an earlier note.
+        let fits = |note: &Note| {
+            note.leases.len() < leases_max && note.say == say && note.outcome.is_some() == confirm
+        };
+        // A confirmation also says that what was said before it has arrived, so it never joins an
+        // earlier note.
         let position = match confirm {
             true => self.notes.len().checked_sub(1).filter(|last| fits(&self.notes[*last])),
             false => self.notes.iter().position(fits),

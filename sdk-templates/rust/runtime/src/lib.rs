@@ -18,37 +18,48 @@
 //! ```
 //!
 //! What it promises:
-//! - **Publishing.** A result means durable, as [`Published::durability`] says. Publishes that wait together share a frame; nothing waits
-//!   for a timer. At most a window of messages is unacknowledged ([`ClientBuilder::publish_window`]); beyond it publishers wait. For speed
-//!   keep many in flight: [`Publisher::submit_many`], or [`Publisher::submit`] and its receipts.
-//! - **Consuming.** A [`Delivery`] holds a lease that is renewed for as long as it lives, up to [`ClientBuilder::max_lease`]. Settle it, or
-//!   drop it and the lease runs out. Acks ride in shared frames and never fail; [`Delivery::ack_confirmed`] waits for the broker's word on
-//!   it and on the acks before it.
-//! - **Calls.** [`Client::call`] ends by a reply, an error of the responder or of the broker, or its deadline, and never twice. A responder
-//!   ([`Client::serve`], [`Service::serve`]) gets each call once; one whose deadline has passed does not reach a handler any more.
-//!   Without a subscription: [`Client::fetch`] pulls, and a detached lease outlives its connection ([`Client::settle_leases`]). A reader
-//!   without a group (of a stream, or [`ConsumeOptions::tail`]) gets deliveries without leases; settling one of these does nothing.
-//! - **Results.** A handler reports its [progress](Ctx::progress) and returns a result. Any process that knows the id can ask for the
-//!   [status](Queue::status), or [wait](ResultQueue::wait) for the result.
-//! - **Contracts.** Structs are held to the contracts in `qwerq.lock` while they compile ([`macro@queue`], [`macro@message`]), and the
-//!   program's contracts to the broker's when it starts ([`contracts!`], [`Contracts::check`]).
-//! - **Services.** [`App`] runs functions under `#[qwerq::consumer]` as workers and answers the calls of traits under `#[qwerq::service]`,
-//!   until it is told to stop; [`testing`] drives both without a broker.
-//! - **Looking after a queue.** Options, groups, stored messages ([`Client::peek`]), dead letters ([`Client::dead_letters`],
-//!   [`Client::redrive`]) and contracts are calls on [`Client`].
-//! - **A lost connection** comes back by itself, with backoff and jitter, and so do subscriptions. What was never written is sent again,
-//!   as are publishes with an idempotency key; others report [`Error::Disconnected`]. Leases end with their connection, and their messages
-//!   are delivered again; a loop goes on.
-//! - **Closing.** [`Client::close`] takes nothing more, lets the program finish what it has, and has all of it confirmed. Messages that were
-//!   taken and not settled cost an attempt, however a loop ended; those that nobody took do not.
+//! - **Publishing.** A result means durable, as [`Published::durability`] says. Publishes that wait
+//!   together share a frame; nothing waits for a timer. At most a window of messages is
+//!   unacknowledged ([`ClientBuilder::publish_window`]); beyond it publishers wait. For speed keep
+//!   many in flight: [`Publisher::submit_many`], or [`Publisher::submit`] and its receipts.
+//! - **Consuming.** A [`Delivery`] holds a lease that is renewed for as long as it lives, up to
+//!   [`ClientBuilder::max_lease`]. Settle it, or drop it and the lease runs out. Acks ride in
+//!   shared frames and never fail; [`Delivery::ack_confirmed`] waits for the broker's word on it
+//!   and on the acks before it.
+//! - **Calls.** [`Client::call`] ends by a reply, an error of the responder or of the broker, or
+//!   its deadline, and never twice. A responder ([`Client::serve`], [`Service::serve`]) gets each
+//!   call once; one whose deadline has passed does not reach a handler any more. Without a
+//!   subscription: [`Client::fetch`] pulls, and a detached lease outlives its connection
+//!   ([`Client::settle_leases`]). A reader without a group (of a stream, or
+//!   [`ConsumeOptions::tail`]) gets deliveries without leases; settling one of these does nothing.
+//! - **Results.** A handler reports its [progress](Ctx::progress) and returns a result. Any process
+//!   that knows the id can ask for the [status](Queue::status), or [wait](ResultQueue::wait) for
+//!   the result.
+//! - **Contracts.** Structs are held to the contracts in `qwerq.lock` while they compile
+//!   ([`macro@queue`], [`macro@message`]), and the program's contracts to the broker's when it
+//!   starts ([`contracts!`], [`Contracts::check`]).
+//! - **Services.** [`App`] runs functions under `#[qwerq::consumer]` as workers and answers the
+//!   calls of traits under `#[qwerq::service]`, until it is told to stop; [`testing`] drives both
+//!   without a broker.
+//! - **Looking after a queue.** Options, groups, stored messages ([`Client::peek`]), dead letters
+//!   ([`Client::dead_letters`], [`Client::redrive`]) and contracts are calls on [`Client`].
+//! - **A lost connection** comes back by itself, with backoff and jitter, and so do subscriptions.
+//!   What was never written is sent again, as are publishes with an idempotency key; others report
+//!   [`Error::Disconnected`]. Leases end with their connection, and their messages are delivered
+//!   again; a loop goes on.
+//! - **Closing.** [`Client::close`] takes nothing more, lets the program finish what it has, and
+//!   has all of it confirmed. Messages that were taken and not settled cost an attempt, however a
+//!   loop ended; those that nobody took do not.
 //!
-//! The connection's task gets its turn between two handlers. But one handler that blocks the last free thread of the runtime for longer than
-//! its lease loses that lease, and after two heartbeats (20 s) the connection. The client logs this and other failures by `tracing`, and on
-//! stderr if the program has no subscriber.
+//! The connection's task gets its turn between two handlers. But one handler that blocks the last
+//! free thread of the runtime for longer than its lease loses that lease, and after two heartbeats
+//! (20 s) the connection. The client logs this and other failures by `tracing`, and on stderr if
+//! the program has no subscriber.
 //!
-//! A publish is encoded by its caller into a batch (`publish_batch`), the connection's task writes what has collected (`session`) and comes back
-//! after a lost connection (`connection`). Deliveries hold leases (`lease`) that are renewed for as long as they live. Generated code sits
-//! on [`Contract`], [`Queue`] and [`Service`].
+//! A publish is encoded by its caller into a batch (`publish_batch`), the connection's task writes
+//! what has collected (`session`) and comes back after a lost connection (`connection`). Deliveries
+//! hold leases (`lease`) that are renewed for as long as they live. Generated code sits on
+//! [`Contract`], [`Queue`] and [`Service`].
 
 mod addresses;
 mod admin;
@@ -141,8 +152,8 @@ pub use qwerq_proto as proto;
 pub use qwerq_proto::ErrorCode;
 
 pub use admin::{
-    Audit, AuditRecord, AuditRecords, AuditValue, Explain, Explanation, GroupInfo, NewSchema, QueueInfo, QueueOptions, Schema,
-    SchemaClient, SchemaFinding, SchemaVersion, SourceFile,
+    Audit, AuditRecord, AuditRecords, AuditValue, Explain, Explanation, GroupInfo, NewSchema,
+    QueueInfo, QueueOptions, Schema, SchemaClient, SchemaFinding, SchemaVersion, SourceFile,
 };
 pub use app::{App, AppError};
 pub use builder::{ClientBuilder, Reconnect};
@@ -151,10 +162,15 @@ pub use client::{Client, FetchOptions};
 pub use cluster::{ClusterMember, ClusterStatus};
 pub use connection_state::ConnectionState;
 pub use contract::{CallContract, Contract, ContractInfo, ResultContract};
-pub use contracts::{BrokerContract, ContractDifference, ContractPolicy, Contracts, ContractsError};
+pub use contracts::{
+    BrokerContract, ContractDifference, ContractPolicy, Contracts, ContractsError,
+};
 pub use controls::Target;
 pub use dead_letter::{DeadLetter, DeadLetterInfo, DeadLetters};
-pub use dead_letters::{DeadLetterFilter, DeadLetterKind, DeadLetterKinds, DeadLetterPage, DeadLetterSelection, RedriveTo, Redriven};
+pub use dead_letters::{
+    DeadLetterFilter, DeadLetterKind, DeadLetterKinds, DeadLetterPage, DeadLetterSelection,
+    RedriveTo, Redriven,
+};
 pub use delivery::{Delivery, LeaseId, Peeked, Settlement};
 pub use dial::{Dial, Stream};
 pub use error::{BrokenRule, ConnectError, DecodeError, Error, Refusal};
@@ -190,7 +206,8 @@ pub use worker::state::State;
 #[doc(hidden)]
 pub mod __private {
     pub use crate::macro_support::{
-        Bound, ByCauses, ByDebug, BySaying, ByText, NotBound, NotDebug, Processed, Returned, joined, length, text,
+        Bound, ByCauses, ByDebug, BySaying, ByText, NotBound, NotDebug, Processed, Returned,
+        joined, length, text,
     };
     pub use crate::schema_type::is_same;
     pub use crate::worker::attempt::{Attempting, Outcome};

@@ -1,6 +1,8 @@
-//! What the client says when something goes wrong: a `tracing` event, and a line on stderr if the program has no subscriber.
+//! What the client says when something goes wrong: a `tracing` event, and a line on stderr if the
+//! program has no subscriber.
 //!
-//! A line is written at once. Its repeats are counted, and the count is written at most every 10 s. Callers pass no payload and no token.
+//! A line is written at once. Its repeats are counted, and the count is written at most every 10 s.
+//! Callers pass no payload and no token.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -20,7 +22,8 @@ const FOLD: Duration = Duration::from_secs(10);
 /// Different lines within that time. Further ones are counted together.
 const LINES_MAX: usize = 128;
 
-/// The same for failed attempts. Their texts can all differ, and they must leave room for other lines.
+/// The same for failed attempts. Their texts can all differ, and they must leave room for other
+/// lines.
 const FAILURES_MAX: usize = 64;
 
 /// Stands for the lines that found no room.
@@ -44,7 +47,11 @@ struct Repeats {
 
 impl Log {
     pub(crate) fn new(to_stderr: bool) -> Log {
-        Log { to_stderr, has_said_that_snooze_counts: AtomicBool::new(false), lines: Unpoisoned::default() }
+        Log {
+            to_stderr,
+            has_said_that_snooze_counts: AtomicBool::new(false),
+            lines: Unpoisoned::default(),
+        }
     }
 
     pub(crate) fn warn(&self, text: fmt::Arguments<'_>) {
@@ -63,26 +70,35 @@ impl Log {
 
     /// The broker has taken the message of a handler back.
     pub(crate) fn cancelled(&self, worker: &str, ctx: &Ctx, why: &str) {
-        self.write(&one_line(&format!("handler {worker} of queue {} is cancelled: {why}", ctx.queue())), Some(ctx));
+        self.write(
+            &one_line(&format!("handler {worker} of queue {} is cancelled: {why}", ctx.queue())),
+            Some(ctx),
+        );
     }
 
     /// Says it once.
     pub(crate) fn snooze_counts(&self) {
         if !self.has_said_that_snooze_counts.swap(true, Ordering::Relaxed) {
-            self.warn(format_args!("the broker is older than 0.1.1, so each snooze counts an attempt; update the broker"));
+            self.warn(format_args!(
+                "the broker is older than 0.1.1, so each snooze counts an \
+                attempt; update the broker"
+            ));
         }
     }
 
     /// The handler of a call has failed.
     pub(crate) fn call_failed(&self, queue: &str, reason: &str) {
-        if let Some(line) = self.unless_repeated(format_args!("a call of queue {queue} failed: {reason}"), FAILURES_MAX) {
+        if let Some(line) = self
+            .unless_repeated(format_args!("a call of queue {queue} failed: {reason}"), FAILURES_MAX)
+        {
             self.write(&line, None);
         }
     }
 
     pub(crate) fn contract_unknown(&self, queue: &str) {
         self.warn(format_args!(
-            "the broker does not know the contract of queue {queue} that this program was built with; register it, or run `qwer-q gen`"
+            "the broker does not know the contract of queue {queue} that this program was built \
+             with; register it, or run `qwer-q gen`"
         ));
     }
 
@@ -129,9 +145,19 @@ impl Log {
 
     fn write(&self, line: &str, ctx: Option<&Ctx>) {
         let id = ctx.map(|ctx| tracing::field::display(ctx.id()));
-        tracing::warn!(queue = ctx.map(Ctx::queue), id, seq = ctx.map(Ctx::seq), attempt = ctx.map(Ctx::attempt), "{line}");
-        if self.to_stderr && tracing::dispatcher::get_default(|dispatch| dispatch.is::<NoSubscriber>()) {
-            let message = ctx.map(|ctx| format!(" (message {}, attempt {})", ctx.id(), ctx.attempt())).unwrap_or_default();
+        tracing::warn!(
+            queue = ctx.map(Ctx::queue),
+            id,
+            seq = ctx.map(Ctx::seq),
+            attempt = ctx.map(Ctx::attempt),
+            "{line}"
+        );
+        if self.to_stderr
+            && tracing::dispatcher::get_default(|dispatch| dispatch.is::<NoSubscriber>())
+        {
+            let message = ctx
+                .map(|ctx| format!(" (message {}, attempt {})", ctx.id(), ctx.attempt()))
+                .unwrap_or_default();
             // `eprintln` would panic when nobody reads stderr any more.
             let _ = std::io::stderr().write_all(format!("qwerq: {line}{message}\n").as_bytes());
         }

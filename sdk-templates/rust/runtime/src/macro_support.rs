@@ -1,5 +1,5 @@
-//! What the code of the attribute macros calls and nobody else should: it changes without notice. What the macros check with it is said in
-//! docs/rust.md.
+//! What the code of the attribute macros calls and nobody else should: it changes without notice.
+//! What the macros check with it is said in docs/rust.md.
 
 use std::any::Any;
 use std::error::Error;
@@ -12,9 +12,10 @@ use crate::worker::body::Raw;
 use crate::worker::ctx::Ctx;
 use crate::worker::failure::{Failure, IntoFailure, with_causes};
 
-/// How an error becomes a failure: by [`IntoFailure`] if it has it, else by its text and its causes, else by its text. A call of
-/// `failure_kind` on a reference picks the first trait that fits, since the compiler looks for a method on `&E` first, then for one on `&&E`,
-/// then for one on `&mut &E`.
+/// How an error becomes a failure: by [`IntoFailure`] if it has it, else by its text and its
+/// causes, else by its text. A call of `failure_kind` on a reference picks the first trait that
+/// fits, since the compiler looks for a method on `&E` first, then for one on `&&E`, then for one
+/// on `&mut &E`.
 pub trait BySaying {
     /// The first choice.
     fn failure_kind(&self) -> Saying {
@@ -91,7 +92,8 @@ fn boxed(error: &dyn Any) -> Option<&dyn Error> {
     Some(&**error.downcast_ref::<Box<dyn Error>>()?)
 }
 
-/// The debug form of an error, if it has one; chosen as [`BySaying`] is. That of `anyhow` has the backtrace.
+/// The debug form of an error, if it has one; chosen as [`BySaying`] is. That of `anyhow` has the
+/// backtrace.
 pub trait ByDebug {
     /// The first choice.
     fn failure_debug(&self) -> String;
@@ -113,7 +115,8 @@ pub trait NotDebug {
 
 impl<E> NotDebug for &E {}
 
-/// Finds a type's contract, if it has one: the constant of the type is found before that of [`NotBound`], where the bound holds.
+/// Finds a type's contract, if it has one: the constant of the type is found before that of
+/// [`NotBound`], where the bound holds.
 #[derive(Debug)]
 pub struct Bound<T>(PhantomData<T>);
 
@@ -159,7 +162,8 @@ impl<E> Returned for Result<(), E> {
 #[diagnostic::on_unimplemented(
     message = "a consumer of this queue cannot return `{Self}`",
     label = "not a `Result` of the contract's result type",
-    note = "return `Result<T, E>`, where `T` is the result type under `#[qwerq::message]`, a generated message, or `()` for no result"
+    note = "return `Result<T, E>`, where `T` is the result type under `#[qwerq::message]`, a \
+        generated message, or `()` for no result"
 )]
 pub trait Processed {
     /// The error.

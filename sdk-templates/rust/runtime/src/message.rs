@@ -1,4 +1,5 @@
-//! What a publisher hands in and what it gets back. Knows the fields of a message, not the wire it leaves on; read on in `publisher`.
+//! What a publisher hands in and what it gets back. Knows the fields of a message, not the wire it
+//! leaves on; read on in `publisher`.
 
 use std::time::{Duration, SystemTime};
 
@@ -21,22 +22,27 @@ pub struct Message {
 
 /// Everything that a publisher can say about a message beside its payload.
 ///
-/// Newer options, such as [`lane`](PublishOptions::lane) and [`unique_key`](PublishOptions::unique_key), have methods and no fields. They
-/// travel inside `headers`, where no header shows them. If you assign to `headers`, call these methods afterwards.
+/// Newer options, such as [`lane`](PublishOptions::lane) and
+/// [`unique_key`](PublishOptions::unique_key), have methods and no fields. They travel inside
+/// `headers`, where no header shows them. If you assign to `headers`, call these methods
+/// afterwards.
 #[derive(Debug, Clone, Default)]
 pub struct PublishOptions {
-    /// String headers. Names starting with `qwerq-` are the broker's; at most 64 entries and 32 KiB.
+    /// String headers. Names starting with `qwerq-` are the broker's; at most 64 entries and 32
+    /// KiB.
     pub headers: Headers,
     /// Messages of one key are delivered one at a time and in order, per group.
     pub ordering_key: Option<String>,
-    /// A second publish with the same key inside the queue's dedup window stores nothing. Also makes the publish safe to retry, so that
-    /// the client does so by itself after a lost connection.
+    /// A second publish with the same key inside the queue's dedup window stores nothing. Also
+    /// makes the publish safe to retry, so that the client does so by itself after a lost
+    /// connection.
     pub idempotency_key: Option<String>,
     /// Deliver not before so long from now. Millisecond resolution.
     pub delay: Option<Duration>,
     /// Deliver not before that time. Millisecond resolution.
     pub deliver_at: Option<SystemTime>,
-    /// Drop (or dead-letter, as the queue says) when undelivered so long after falling due. Millisecond resolution.
+    /// Drop (or dead-letter, as the queue says) when undelivered so long after falling due.
+    /// Millisecond resolution.
     pub ttl: Option<Duration>,
     /// The publisher's own id; without one the broker makes a ULID.
     pub id: Option<MessageId>,
@@ -161,56 +167,76 @@ impl PublishOptions {
         self
     }
 
-    /// Sets the lane, such as a tenant: lanes take turns. At most 128 bytes. A queue with `lane_by` takes the lane from the payload instead.
+    /// Sets the lane, such as a tenant: lanes take turns. At most 128 bytes. A queue with `lane_by`
+    /// takes the lane from the payload instead.
     #[must_use]
     pub fn lane(mut self, lane: impl Into<String>) -> PublishOptions {
         self.flow_mut().lane = Some(lane.into());
         self
     }
 
-    /// Sets the priority, from 0 to 9. A higher one goes first, and the default is 4. A publish with another number fails.
+    /// Sets the priority, from 0 to 9. A higher one goes first, and the default is 4. A publish
+    /// with another number fails.
     #[must_use]
     pub fn priority(mut self, priority: u8) -> PublishOptions {
         self.flow_mut().priority = Some(priority);
         self
     }
 
-    /// Names a delayed message. It replaces the delayed message with the same key, and [`Client::cancel`](crate::Client::cancel) removes
-    /// it. At most 256 bytes.
+    /// Names a delayed message. It replaces the delayed message with the same key, and
+    /// [`Client::cancel`](crate::Client::cancel) removes it. At most 256 bytes.
     #[must_use]
     pub fn delay_key(mut self, key: impl Into<String>) -> PublishOptions {
         self.flow_mut().delay_key = Some(key.into());
         self
     }
 
-    /// With a delay key: the message is due after `delay` at the latest. Messages that replace it inherit that time.
+    /// With a delay key: the message is due after `delay` at the latest. Messages that replace it
+    /// inherit that time.
     #[must_use]
     pub fn max_delay(mut self, delay: Duration) -> PublishOptions {
         self.flow_mut().max_delay = Some(delay);
         self
     }
 
-    /// The publish is a [duplicate](Published::duplicate) while a message with this key waits and no group has begun it. At most 1,024
-    /// bytes. It cannot go with a delay or with parts.
+    /// The publish is a [duplicate](Published::duplicate) while a message with this key waits and
+    /// no group has begun it. At most 1,024 bytes. It cannot go with a delay or with parts.
     #[must_use]
     pub fn unique_key(mut self, key: impl Into<String>) -> PublishOptions {
         self.flow_mut().unique_key = Some(key.into());
         self
     }
 
-    /// The message waits until `group` has ended `count` parts; without a group, the oldest one of the parts' queue. It needs a delay key,
-    /// and a delay as its deadline. [`Queue::publish_parts`](crate::Queue::publish_parts) publishes a whole set in one call.
+    /// The message waits until `group` has ended `count` parts; without a group, the oldest one of
+    /// the parts' queue. It needs a delay key, and a delay as its deadline.
+    /// [`Queue::publish_parts`](crate::Queue::publish_parts) publishes a whole set in one call.
     #[must_use]
     pub fn parts(self, count: u32, group: Option<&str>) -> PublishOptions {
-        self.raw_parts(wire::Parts { count, group: group.unwrap_or_default().to_owned(), ..wire::Parts::default() })
+        self.raw_parts(wire::Parts {
+            count,
+            group: group.unwrap_or_default().to_owned(),
+            ..wire::Parts::default()
+        })
     }
 
-    /// The message is part `index`, from 0, of the message that waits in `queue` under `delay_key`. With that message's `id`, a part that
-    /// comes too late is stored as [late](Published::late); without it, it is refused.
+    /// The message is part `index`, from 0, of the message that waits in `queue` under `delay_key`.
+    /// With that message's `id`, a part that comes too late is stored as [late](Published::late);
+    /// without it, it is refused.
     #[must_use]
-    pub fn part_of(self, queue: &str, delay_key: &str, index: u32, id: Option<MessageId>) -> PublishOptions {
+    pub fn part_of(
+        self,
+        queue: &str,
+        delay_key: &str,
+        index: u32,
+        id: Option<MessageId>,
+    ) -> PublishOptions {
         let id = id.map_or_else(Bytes::new, |id| Bytes::copy_from_slice(id.as_bytes()));
-        self.raw_part(wire::Part { queue: queue.to_owned(), delay_key: delay_key.to_owned(), index, id })
+        self.raw_part(wire::Part {
+            queue: queue.to_owned(),
+            delay_key: delay_key.to_owned(),
+            index,
+            id,
+        })
     }
 
     /// Sets the [parts](crate::StoredMessage::parts) of a message that is copied.
@@ -227,8 +253,10 @@ impl PublishOptions {
         self
     }
 
-    /// Sets the [attachment](crate::StoredMessage::attachment) of a message that is copied. An older broker ignores it, so call
-    /// [`Client::check_may_publish_attachments`](crate::Client::check_may_publish_attachments) first.
+    /// Sets the [attachment](crate::StoredMessage::attachment) of a message that is copied. An
+    /// older broker ignores it, so call
+    /// [`Client::check_may_publish_attachments`](crate::Client::check_may_publish_attachments)
+    /// first.
     #[must_use]
     pub fn attachment(mut self, attachment: Bytes) -> PublishOptions {
         self.flow_mut().attachment = attachment;
@@ -325,8 +353,8 @@ impl PublishOptions {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Headers {
     list: Vec<wire::Header>,
-    /// Programs write every field of [`PublishOptions`], so its newer options are kept here. They are not in the list: no header can set
-    /// them, and none is sent for them.
+    /// Programs write every field of [`PublishOptions`], so its newer options are kept here. They
+    /// are not in the list: no header can set them, and none is sent for them.
     flow: Option<Box<FlowOptions>>,
 }
 
@@ -404,10 +432,12 @@ pub struct Published {
     pub replaced: bool,
     /// The message is stored, but it is a part that nothing waits for any more.
     pub late: bool,
-    /// The broker does not know the contract that this publisher was generated from; the active version judged the payload instead.
+    /// The broker does not know the contract that this publisher was generated from; the active
+    /// version judged the payload instead.
     pub contract_unknown: bool,
     /// What the acknowledgement promises.
     pub durability: Durability,
-    /// Set when the message breaks the contract and the queue sends such ones to its dead letter queue: the violation.
+    /// Set when the message breaks the contract and the queue sends such ones to its dead letter
+    /// queue: the violation.
     pub dead_lettered: Option<Box<Refusal>>,
 }

@@ -1,6 +1,8 @@
-//! Single messages for operators: which ones a group has begun, why they have failed, and retrying, rejecting or dropping one.
+//! Single messages for operators: which ones a group has begun, why they have failed, and retrying,
+//! rejecting or dropping one.
 //!
-//! Looking leases nothing. A change is never sent twice, because a second retry would end the attempt that the first one has started.
+//! Looking leases nothing. A change is never sent twice, because a second retry would end the
+//! attempt that the first one has started.
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -25,14 +27,20 @@ pub struct MessageInfo {
 }
 
 fn named(queue: &str, group: &str, seq: Option<u64>) -> wire::MessageName {
-    wire::MessageName { queue: queue.to_owned(), group: group.to_owned(), seq, ..wire::MessageName::default() }
+    wire::MessageName {
+        queue: queue.to_owned(),
+        group: group.to_owned(),
+        seq,
+        ..wire::MessageName::default()
+    }
 }
 
 impl Client {
     /// A page of the messages that are in flight, or that wait for their next attempt.
     ///
     /// # Errors
-    /// `queue-not-found`, `group-not-found`, `invalid-argument`, `unsupported` if the broker is too old; see [`Error`].
+    /// `queue-not-found`, `group-not-found`, `invalid-argument`, `unsupported` if the broker is too
+    /// old; see [`Error`].
     pub async fn list_messages(&self, list: &MessageList) -> Result<MessageStates, Error> {
         self.ask(op::MessageList, list).await
     }
@@ -41,17 +49,29 @@ impl Client {
     ///
     /// # Errors
     /// `message-not-found`, and those of [`Client::list_messages`].
-    pub async fn message(&self, queue: &str, group: Option<&str>, seq: u64) -> Result<MessageInfo, Error> {
+    pub async fn message(
+        &self,
+        queue: &str,
+        group: Option<&str>,
+        seq: u64,
+    ) -> Result<MessageInfo, Error> {
         self.find_message(named(queue, group.unwrap_or_default(), Some(seq))).await
     }
 
-    /// The same for the first message with an id that the group has not settled. The broker searches for it, so a position is faster.
+    /// The same for the first message with an id that the group has not settled. The broker
+    /// searches for it, so a position is faster.
     ///
     /// # Errors
     /// See [`Client::message`].
-    pub async fn message_by_id(&self, queue: &str, group: Option<&str>, id: MessageId) -> Result<MessageInfo, Error> {
+    pub async fn message_by_id(
+        &self,
+        queue: &str,
+        group: Option<&str>,
+        id: MessageId,
+    ) -> Result<MessageInfo, Error> {
         let id = Bytes::copy_from_slice(id.as_bytes());
-        self.find_message(wire::MessageName { id, ..named(queue, group.unwrap_or_default(), None) }).await
+        self.find_message(wire::MessageName { id, ..named(queue, group.unwrap_or_default(), None) })
+            .await
     }
 
     async fn find_message(&self, mut name: wire::MessageName) -> Result<MessageInfo, Error> {
@@ -59,30 +79,54 @@ impl Client {
             match self.ask(op::MessageGet, &name).await? {
                 wire::MessageInfo { message: Some(message), states, .. } => {
                     let encoded = Bytes::from(message.encode_to_vec());
-                    return Ok(MessageInfo { message: Peeked::new(Arrival::decode(&encoded, &encoded)?), states });
+                    return Ok(MessageInfo {
+                        message: Peeked::new(Arrival::decode(&encoded, &encoded)?),
+                        states,
+                    });
                 }
-                wire::MessageInfo { next_seq: Some(next), .. } if next > name.from_seq => name.from_seq = next,
-                _ => return Err(Error::protocol(format_args!("MESSAGE_INFO has no message, and no later position to search at"))),
+                wire::MessageInfo { next_seq: Some(next), .. } if next > name.from_seq => {
+                    name.from_seq = next
+                }
+                _ => {
+                    return Err(Error::protocol(format_args!(
+                        "MESSAGE_INFO has no message, and no later position to search at"
+                    )));
+                }
             }
         }
     }
 
-    /// Makes the next attempt of a message due now. A running attempt ends and counts, and its consumer's ack is stale. The message stays
-    /// the first one of its ordering key. An empty `group` stands for the queue's only group.
+    /// Makes the next attempt of a message due now. A running attempt ends and counts, and its
+    /// consumer's ack is stale. The message stays the first one of its ordering key. An empty
+    /// `group` stands for the queue's only group.
     ///
     /// # Errors
-    /// `wrong-message-state` if the group has settled the message or has not tried it, `group-required`, and those of
-    /// [`Client::message`]. After [`Error::Disconnected`] the change may be made or not; [`Client::message`] shows which.
+    /// `wrong-message-state` if the group has settled the message or has not tried it,
+    /// `group-required`, and those of [`Client::message`]. After [`Error::Disconnected`] the change
+    /// may be made or not; [`Client::message`] shows which.
     pub async fn retry_message(&self, queue: &str, group: &str, seq: u64) -> Result<(), Error> {
         self.ask(op::MessageRetry, &named(queue, group, Some(seq))).await.map(drop)
     }
 
-    /// Makes a message a dead letter of one group, whatever the queue's `on_failure` is. `reason` becomes its error, and may be empty.
+    /// Makes a message a dead letter of one group, whatever the queue's `on_failure` is. `reason`
+    /// becomes its error, and may be empty.
     ///
     /// # Errors
-    /// As [`Client::retry_message`], but the message need not have been tried. It must not be a dead letter.
-    pub async fn reject_message(&self, queue: &str, group: &str, seq: u64, reason: &str) -> Result<(), Error> {
-        self.ask(op::MessageReject, &wire::MessageName { reason: reason.to_owned(), ..named(queue, group, Some(seq)) }).await.map(drop)
+    /// As [`Client::retry_message`], but the message need not have been tried. It must not be a
+    /// dead letter.
+    pub async fn reject_message(
+        &self,
+        queue: &str,
+        group: &str,
+        seq: u64,
+        reason: &str,
+    ) -> Result<(), Error> {
+        self.ask(
+            op::MessageReject,
+            &wire::MessageName { reason: reason.to_owned(), ..named(queue, group, Some(seq)) },
+        )
+        .await
+        .map(drop)
     }
 
     /// Settles a message for one group without handling it.

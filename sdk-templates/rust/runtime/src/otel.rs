@@ -1,4 +1,5 @@
-//! Hooks for OpenTelemetry: a trace goes on from whoever publishes a message to whoever handles it, and both are measured.
+//! Hooks for OpenTelemetry: a trace goes on from whoever publishes a message to whoever handles it,
+//! and both are measured.
 
 use std::time::Instant;
 
@@ -28,8 +29,9 @@ use crate::worker::ctx::Ctx;
 /// # }
 /// ```
 ///
-/// There is a span `send QUEUE` for every message that is published, and a span `process QUEUE` for every attempt of a handler. The second is a child of
-/// the first, in whatever program it is: the message's header `traceparent` says so. The handler runs in the context of its span, so what it
+/// There is a span `send QUEUE` for every message that is published, and a span `process QUEUE` for
+/// every attempt of a handler. The second is a child of the first, in whatever program it is: the
+/// message's header `traceparent` says so. The handler runs in the context of its span, so what it
 /// publishes belongs to the trace.
 #[derive(Debug)]
 pub struct OpenTelemetry {
@@ -48,7 +50,9 @@ impl OpenTelemetry {
         let meter = global::meter("qwerq");
         let counter = |name: &'static str| meter.u64_counter(name).with_unit("{message}").build();
         let histogram = |name: &'static str| {
-            let bounds = vec![0.005, 0.01, 0.025, 0.05, 0.075, 0.1, 0.25, 0.5, 0.75, 1.0, 2.5, 5.0, 7.5, 10.0];
+            let bounds = vec![
+                0.005, 0.01, 0.025, 0.05, 0.075, 0.1, 0.25, 0.5, 0.75, 1.0, 2.5, 5.0, 7.5, 10.0,
+            ];
             meter.f64_histogram(name).with_unit("s").with_boundaries(bounds).build()
         };
         OpenTelemetry {
@@ -72,7 +76,8 @@ impl Hooks for OpenTelemetry {
     fn publish(&self, publishing: &mut Publishing<'_>) -> Option<PublishEnd> {
         let (began, mut facts) = (Instant::now(), about("send", publishing.queue()));
         let span = self.tracer.span_builder(format!("send {}", publishing.queue()));
-        let span = span.with_kind(SpanKind::Producer).with_attributes(facts.clone()).start(&self.tracer);
+        let span =
+            span.with_kind(SpanKind::Producer).with_attributes(facts.clone()).start(&self.tracer);
         let context = Context::current_with_span(span);
         self.propagator.inject_context(&context, &mut Outgoing(publishing));
         let (sent, send_time) = (self.sent.clone(), self.send_time.clone());
@@ -81,7 +86,10 @@ impl Hooks for OpenTelemetry {
             match result {
                 Ok(published) => span.set_attribute(message_id(published.id)),
                 Err(error) => {
-                    let kind = KeyValue::new("error.type", error.code().map_or("_OTHER", |code| code.name()));
+                    let kind = KeyValue::new(
+                        "error.type",
+                        error.code().map_or("_OTHER", |code| code.name()),
+                    );
                     span.set_attribute(kind.clone());
                     span.set_status(Status::error(error.to_string()));
                     facts.push(kind);
@@ -98,10 +106,16 @@ impl Hooks for OpenTelemetry {
         if !ctx.group().is_empty() {
             facts.push(KeyValue::new("messaging.consumer.group.name", ctx.group().to_owned()));
         }
-        let sender = self.propagator.extract_with_context(&Context::new(), &Incoming(ctx.headers()));
-        let span = self.tracer.span_builder(format!("process {}", ctx.queue())).with_kind(SpanKind::Consumer);
+        let sender =
+            self.propagator.extract_with_context(&Context::new(), &Incoming(ctx.headers()));
+        let span = self
+            .tracer
+            .span_builder(format!("process {}", ctx.queue()))
+            .with_kind(SpanKind::Consumer);
         let more = [message_id(ctx.id()), KeyValue::new("qwerq.attempt", i64::from(ctx.attempt()))];
-        let span = span.with_attributes(facts.iter().cloned().chain(more)).start_with_context(&self.tracer, &sender);
+        let span = span
+            .with_attributes(facts.iter().cloned().chain(more))
+            .start_with_context(&self.tracer, &sender);
         let context = sender.with_span(span);
         Box::pin(async move {
             let result = next.run().with_context(context.clone()).await;

@@ -1,4 +1,5 @@
-//! A queue's outbox in PostgreSQL: the program inserts a row in its transaction, and `qwer-q outbox relay` sends it after the commit.
+//! A queue's outbox in PostgreSQL: the program inserts a row in its transaction, and
+//! `qwer-q outbox relay` sends it after the commit.
 //!
 //! It knows neither a broker nor a driver. The row is written in `outbox_row`.
 
@@ -15,9 +16,11 @@ use crate::value_rules;
 
 const INSERT: &str = "insert into qwerq_outbox (queue, message_id, payload, contract, options) select m ->> 'queue', coalesce(cast(m ->> 'id' as uuid), gen_random_uuid()), decode(m ->> 'payload', 'base64'), decode(m ->> 'contract', 'hex'), m -> 'options' from json_array_elements(cast(cast($1 as text) as json)) with ordinality as messages (m, n) order by n";
 
-/// The outbox of the queue of contract `C`. Generated code has one for each queue: `queues::outbox().orders()`.
+/// The outbox of the queue of contract `C`. Generated code has one for each queue:
+/// `queues::outbox().orders()`.
 ///
-/// It gives a statement, which you execute in your transaction. It does not see the connection, so it cannot refuse a pool.
+/// It gives a statement, which you execute in your transaction. It does not see the connection, so
+/// it cannot refuse a pool.
 ///
 /// ```text
 /// let row = queues::outbox().orders().row(&order)?;
@@ -45,20 +48,27 @@ impl<C: Contract> QueueOutbox<C> {
     /// Checks a message, and gives the statement that inserts it.
     ///
     /// # Errors
-    /// [`Error::Refused`] if it breaks its [value rules](crate::ValueRules), or if no broker would take it.
+    /// [`Error::Refused`] if it breaks its [value rules](crate::ValueRules), or if no broker would
+    /// take it.
     pub fn row(&self, message: &C::Message) -> Result<OutboxInsert, Error> {
         self.row_with(message, PublishOptions::new())
     }
 
-    /// The same with headers, keys or delays. A delay and a time to live count from the relay's publish.
+    /// The same with headers, keys or delays. A delay and a time to live count from the relay's
+    /// publish.
     ///
     /// # Errors
     /// See [`QueueOutbox::row`]. It also refuses an attachment and parts.
-    pub fn row_with(&self, message: &C::Message, options: PublishOptions) -> Result<OutboxInsert, Error> {
+    pub fn row_with(
+        &self,
+        message: &C::Message,
+        options: PublishOptions,
+    ) -> Result<OutboxInsert, Error> {
         self.rows([Outgoing { message, options }], &PublishOptions::new())
     }
 
-    /// One statement for many messages. Items and options are those of [`Queue::publish_all_with`](crate::Queue::publish_all_with).
+    /// One statement for many messages. Items and options are those of
+    /// [`Queue::publish_all_with`](crate::Queue::publish_all_with).
     ///
     /// # Errors
     /// The first refusal; see [`QueueOutbox::row_with`].
@@ -73,11 +83,19 @@ impl<C: Contract> QueueOutbox<C> {
             value_rules::check::<C>(message)?;
             encoded.push(Message::new(prost::Message::encode_to_vec(message)).with(own));
         }
-        let encoded = with_options(encoded, options)
-            .map_err(|results| results.into_iter().find_map(Result::err).expect("a batch is refused because of a message"))?;
+        let encoded = with_options(encoded, options).map_err(|results| {
+            results
+                .into_iter()
+                .find_map(Result::err)
+                .expect("a batch is refused because of a message")
+        })?;
         let contract = ContractInfo::of::<C>();
-        let ids: Vec<MessageId> = encoded.iter().map(|message| message.options.id.unwrap_or_else(|| MessageId(rand::random()))).collect();
-        let rows = encoded.iter().zip(&ids).map(|(message, id)| outbox_row::row(&contract, *id, message));
+        let ids: Vec<MessageId> = encoded
+            .iter()
+            .map(|message| message.options.id.unwrap_or_else(|| MessageId(rand::random())))
+            .collect();
+        let rows =
+            encoded.iter().zip(&ids).map(|(message, id)| outbox_row::row(&contract, *id, message));
         let parameter = format!("[{}]", rows.collect::<Result<Vec<_>, _>>()?.join(","));
         Ok(OutboxInsert { statement: INSERT, parameter, ids })
     }

@@ -1,4 +1,5 @@
-//! A message as a row of the outbox, in JSON. The broker sees it only after the commit, so what every broker would refuse is refused here.
+//! A message as a row of the outbox, in JSON. The broker sees it only after the commit, so what
+//! every broker would refuse is refused here.
 
 use std::fmt::Write as _;
 
@@ -19,15 +20,28 @@ const HEADER_BYTES_MAX: usize = 32 << 10;
 const MESSAGE_BYTES_MAX: usize = (MAX_FRAME_BYTES - FRAME_OVERHEAD_BYTES) as usize;
 
 /// One element of the statement's parameter.
-pub(crate) fn row(contract: &ContractInfo, id: MessageId, Message { payload, options }: &Message) -> Result<String, Error> {
+pub(crate) fn row(
+    contract: &ContractInfo,
+    id: MessageId,
+    Message { payload, options }: &Message,
+) -> Result<String, Error> {
     if payload.len() > MESSAGE_BYTES_MAX {
         let size = payload.len();
-        let text =
-            format!("the message has {size} bytes, and no queue takes more than {MESSAGE_BYTES_MAX}; publish a reference to the data");
+        let text = format!(
+            "the message has {size} bytes, and no queue takes more than {MESSAGE_BYTES_MAX}; \
+             publish a reference to the data"
+        );
         return Err(Error::local(ErrorCode::MessageTooLarge, text));
     }
-    let mut members = vec![format!("\"queue\":{}", text("queue", contract.queue)?), format!("\"id\":\"{}\"", hex(id.as_bytes()))];
-    members.extend(contract.known_fingerprint().map(|fingerprint| format!("\"contract\":\"{}\"", hex(&fingerprint))));
+    let mut members = vec![
+        format!("\"queue\":{}", text("queue", contract.queue)?),
+        format!("\"id\":\"{}\"", hex(id.as_bytes())),
+    ];
+    members.extend(
+        contract
+            .known_fingerprint()
+            .map(|fingerprint| format!("\"contract\":\"{}\"", hex(&fingerprint))),
+    );
     members.push(format!("\"options\":{}", stored_options(options)?));
     Ok(format!("{{{},\"payload\":\"{}\"}}", members.join(","), BASE64.encode(payload)))
 }
@@ -35,8 +49,12 @@ pub(crate) fn row(contract: &ContractInfo, id: MessageId, Message { payload, opt
 /// Refuses the options for which a row has no place.
 pub(crate) fn check_storable(options: &PublishOptions) -> Result<(), Error> {
     match options.flow() {
-        Some(flow) if !flow.attachment.is_empty() || flow.parts.is_some() || flow.part.is_some() => {
-            Err(invalid("an outbox takes no attachment and no parts; publish this message directly"))
+        Some(flow)
+            if !flow.attachment.is_empty() || flow.parts.is_some() || flow.part.is_some() =>
+        {
+            Err(invalid(
+                "an outbox takes no attachment and no parts; publish this message directly",
+            ))
         }
         _ => Ok(()),
     }
@@ -48,15 +66,21 @@ fn stored_options(options: &PublishOptions) -> Result<String, Error> {
     flow.check()?;
     let is_set = |key: Option<&str>| key.is_some_and(|key| !key.is_empty());
     let has_delay_key = is_set(flow.delay_key.as_deref());
-    let is_delayed = options.delay.is_some_and(|delay| !delay.is_zero()) || options.deliver_at.is_some() || has_delay_key;
+    let is_delayed = options.delay.is_some_and(|delay| !delay.is_zero())
+        || options.deliver_at.is_some()
+        || has_delay_key;
     if options.delay.is_some() && options.deliver_at.is_some() {
         return Err(invalid("the message has a delay and a deliver_at; give one of them"));
     }
     if flow.max_delay.is_some() && !has_delay_key {
-        return Err(invalid("max_delay limits how long replacements put a message off; give a delay_key too"));
+        return Err(invalid(
+            "max_delay limits how long replacements put a message off; give a delay_key too",
+        ));
     }
     if is_set(flow.unique_key.as_deref()) && is_delayed {
-        return Err(invalid("a message with a unique_key cannot be delayed; use a delay_key instead"));
+        return Err(invalid(
+            "a message with a unique_key cannot be delayed; use a delay_key instead",
+        ));
     }
     let mut members = Vec::new();
     if !options.headers.is_empty() {
@@ -81,7 +105,11 @@ fn stored_options(options: &PublishOptions) -> Result<String, Error> {
         ("deliver_at_ms", options.deliver_at.map(epoch_millis)),
         ("ttl_ms", options.ttl.map(millis)),
     ];
-    members.extend(numbers.into_iter().filter_map(|(name, number)| number.map(|number| format!("\"{name}\":{number}"))));
+    members.extend(
+        numbers
+            .into_iter()
+            .filter_map(|(name, number)| number.map(|number| format!("\"{name}\":{number}"))),
+    );
     Ok(format!("{{{}}}", members.join(",")))
 }
 
@@ -89,7 +117,10 @@ fn headers(headers: &Headers) -> Result<String, Error> {
     let wrong = |why: String| Err(Error::local(ErrorCode::InvalidHeader, why));
     let bytes: usize = headers.iter().map(|(name, value)| name.len() + value.len()).sum();
     if headers.len() > HEADERS_MAX {
-        return wrong(format!("the message has {} headers; use at most {HEADERS_MAX}", headers.len()));
+        return wrong(format!(
+            "the message has {} headers; use at most {HEADERS_MAX}",
+            headers.len()
+        ));
     }
     if bytes > HEADER_BYTES_MAX {
         return wrong(format!("the headers have {bytes} bytes; use at most {HEADER_BYTES_MAX}"));
@@ -97,23 +128,40 @@ fn headers(headers: &Headers) -> Result<String, Error> {
     let mut members = Vec::new();
     for (at, (name, value)) in headers.iter().enumerate() {
         if name.is_empty() || name.starts_with("qwerq-") {
-            return wrong("the name of a header is empty or starts with `qwerq-`, which is the broker's; choose another one".to_owned());
+            return wrong(
+                "the name of a header is empty or starts with `qwerq-`, which is the \
+                broker's; choose another one"
+                    .to_owned(),
+            );
         }
         if headers.iter().take(at).any(|(other, _)| other == name) {
-            return wrong(format!("the header {name:?} is given twice; give one value for each name"));
+            return wrong(format!(
+                "the header {name:?} is given twice; give one value for each name"
+            ));
         }
-        members.push(format!("{}:{}", text("name of a header", name)?, text("value of a header", value)?));
+        members.push(format!(
+            "{}:{}",
+            text("name of a header", name)?,
+            text("value of a header", value)?
+        ));
     }
     Ok(format!("{{{}}}", members.join(",")))
 }
 
-/// A string of JSON. It refuses what PostgreSQL would refuse, because that would end the transaction.
+/// A string of JSON. It refuses what PostgreSQL would refuse, because that would end the
+/// transaction.
 fn text(what: &str, value: &str) -> Result<String, Error> {
     let mut json = String::from('"');
     for character in value.chars() {
         match character {
-            '\0' => return Err(invalid(format!("the {what} has the character U+0000, which PostgreSQL cannot store; remove it"))),
-            '"' | '\\' | '\x01'..='\x1f' => write!(json, "\\u{:04x}", u32::from(character)).expect("a string takes all"),
+            '\0' => {
+                return Err(invalid(format!(
+                    "the {what} has the character U+0000, which PostgreSQL cannot store; remove it"
+                )));
+            }
+            '"' | '\\' | '\x01'..='\x1f' => {
+                write!(json, "\\u{:04x}", u32::from(character)).expect("a string takes all")
+            }
             _ => json.push(character),
         }
     }
@@ -122,7 +170,11 @@ fn text(what: &str, value: &str) -> Result<String, Error> {
 }
 
 fn hex(bytes: &[u8]) -> String {
-    bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]).filter_map(|digit| char::from_digit(digit.into(), 16)).collect()
+    bytes
+        .iter()
+        .flat_map(|byte| [byte >> 4, byte & 15])
+        .filter_map(|digit| char::from_digit(digit.into(), 16))
+        .collect()
 }
 
 fn invalid(why: impl Into<String>) -> Error {

@@ -1,6 +1,8 @@
-//! The results of one frame's items, shared by those who wait for them. One allocation and one lock a frame instead of a channel a message.
+//! The results of one frame's items, shared by those who wait for them. One allocation and one lock
+//! a frame instead of a channel a message.
 //!
-//! A place that nobody has touched costs nothing: places come into being when a result arrives or somebody waits.
+//! A place that nobody has touched costs nothing: places come into being when a result arrives or
+//! somebody waits.
 
 use std::fmt;
 use std::ops::Range;
@@ -61,10 +63,15 @@ impl<T> Outcome<T> {
         let results: Vec<_> = results.collect();
         for (index, result) in &results {
             let mut listeners = self.listeners.lock();
-            let listener = listeners.0.iter().position(|(of, _)| of == index).map(|at| listeners.0.swap_remove(at).1);
+            let listener = listeners
+                .0
+                .iter()
+                .position(|(of, _)| of == index)
+                .map(|at| listeners.0.swap_remove(at).1);
             drop(listeners);
             if let Some(listener) = listener {
-                // A hook that panics must not end the connection's task. The panic itself has been printed.
+                // A hook that panics must not end the connection's task. The panic itself has been
+                // printed.
                 let _ = catch_unwind(AssertUnwindSafe(|| listener(result)));
             }
         }
@@ -82,7 +89,9 @@ impl<T> Outcome<T> {
             if matches!(places[index], Place::GivenUp) {
                 continue;
             }
-            if let Place::Waiting(Some(waker)) = std::mem::replace(&mut places[index], Place::Done(result)) {
+            if let Place::Waiting(Some(waker)) =
+                std::mem::replace(&mut places[index], Place::Done(result))
+            {
                 wakers.push(waker);
             }
         }
@@ -124,8 +133,14 @@ impl<T> Outcome<T> {
         take(&mut places[index], cx)
     }
 
-    /// Takes the results of `range` in order as far as they are there, moving the range's start; ready when it is empty.
-    pub(crate) fn poll_range(&self, range: &mut Range<u32>, into: &mut Vec<Result<T, Error>>, cx: &Context<'_>) -> Poll<()> {
+    /// Takes the results of `range` in order as far as they are there, moving the range's start;
+    /// ready when it is empty.
+    pub(crate) fn poll_range(
+        &self,
+        range: &mut Range<u32>,
+        into: &mut Vec<Result<T, Error>>,
+        cx: &Context<'_>,
+    ) -> Poll<()> {
         let mut places = self.places.lock();
         while range.start < range.end {
             let index = range.start as usize;
@@ -156,7 +171,9 @@ fn take<T>(place: &mut Place<T>, cx: &Context<'_>) -> Poll<Result<T, Error>> {
         }
         Place::Done(_) => match std::mem::replace(place, Place::Taken) {
             Place::Done(result) => Poll::Ready(result),
-            Place::Waiting(_) | Place::Taken | Place::GivenUp => unreachable!("the place was done a line ago"),
+            Place::Waiting(_) | Place::Taken | Place::GivenUp => {
+                unreachable!("the place was done a line ago")
+            }
         },
         Place::Taken | Place::GivenUp => panic!("a receipt was polled after it was ready"),
     }

@@ -1,4 +1,5 @@
-//! A set of parts and the message that follows them: one call that publishes both, and the counts that the message comes with.
+//! A set of parts and the message that follows them: one call that publishes both, and the counts
+//! that the message comes with.
 //!
 //! The comment of `Parts` in `wire.proto` has the steps.
 
@@ -80,14 +81,16 @@ impl AfterParts {
         self
     }
 
-    /// Delivers the message only if every part is acknowledged. Otherwise it becomes a dead letter with the reason `parts-failed`. A
-    /// broker older than 0.1.2 cannot do that, so the publish fails with `unsupported`.
+    /// Delivers the message only if every part is acknowledged. Otherwise it becomes a dead letter
+    /// with the reason `parts-failed`. A broker older than 0.1.2 cannot do that, so the publish
+    /// fails with `unsupported`.
     pub fn require_success(mut self) -> AfterParts {
         self.require_success = true;
         self
     }
 
-    /// Replaces the message's other options. With the idempotency key `K`, part 7 gets `K/7` unless it has a key of its own.
+    /// Replaces the message's other options. With the idempotency key `K`, part 7 gets `K/7` unless
+    /// it has a key of its own.
     pub fn with(mut self, options: PublishOptions) -> AfterParts {
         self.message.options = options;
         self
@@ -108,10 +111,12 @@ pub struct PublishedParts {
 #[derive(Debug, Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum PartsError {
-    /// No part was sent: an option is wrong, or the message that follows the parts was not confirmed.
+    /// No part was sent: an option is wrong, or the message that follows the parts was not
+    /// confirmed.
     #[error(transparent)]
     NotBegun(#[from] Error),
-    /// Some parts were not published. Repeat the call, or the message comes at its deadline and counts them as missing.
+    /// Some parts were not published. Repeat the call, or the message comes at its deadline and
+    /// counts them as missing.
     #[error("{error}; repeat the call, or these parts are missing at the deadline")]
     Parts {
         /// The receipt of the message that follows the parts.
@@ -133,31 +138,55 @@ impl From<PartsError> for Error {
 }
 
 impl Client {
-    /// Ends the wait of the message that holds `delay_key` in `queue`, as its deadline would. Returns the set as it was at that moment.
+    /// Ends the wait of the message that holds `delay_key` in `queue`, as its deadline would.
+    /// Returns the set as it was at that moment.
     ///
     /// # Errors
-    /// `message-not-found` if no such message waits for parts, `unsupported` before version 0.1.2; see [`Error`].
+    /// `message-not-found` if no such message waits for parts, `unsupported` before version 0.1.2;
+    /// see [`Error`].
     pub async fn release_set(&self, queue: &str, delay_key: &str) -> Result<wire::Parts, Error> {
-        self.ask(op::SetRelease, &wire::SetRelease { queue: queue.to_owned(), delay_key: delay_key.to_owned() }).await
+        self.ask(
+            op::SetRelease,
+            &wire::SetRelease { queue: queue.to_owned(), delay_key: delay_key.to_owned() },
+        )
+        .await
     }
 }
 
 impl Publisher {
     /// A message for this queue that follows a set of parts; see [`Queue::after_parts`].
-    pub fn after_parts(&self, message: Message, key: impl Into<String>, deadline: Duration) -> AfterParts {
-        AfterParts { publisher: self.clone(), message, key: key.into(), deadline, group: String::new(), require_success: false }
+    pub fn after_parts(
+        &self,
+        message: Message,
+        key: impl Into<String>,
+        deadline: Duration,
+    ) -> AfterParts {
+        AfterParts {
+            publisher: self.clone(),
+            message,
+            key: key.into(),
+            deadline,
+            group: String::new(),
+            require_success: false,
+        }
     }
 
-    /// Publishes parts to this queue, and the message that follows them; see [`Queue::publish_parts`].
+    /// Publishes parts to this queue, and the message that follows them; see
+    /// [`Queue::publish_parts`].
     ///
     /// # Errors
     /// See [`PartsError`].
-    pub async fn publish_parts(&self, parts: impl IntoIterator<Item = Message>, after: AfterParts) -> Result<PublishedParts, PartsError> {
+    pub async fn publish_parts(
+        &self,
+        parts: impl IntoIterator<Item = Message>,
+        after: AfterParts,
+    ) -> Result<PublishedParts, PartsError> {
         let AfterParts { publisher, mut message, key, deadline, group, require_success } = after;
         let mut parts: Vec<Message> = parts.into_iter().collect();
         let shared_key = message.options.idempotency_key.clone().filter(|key| !key.is_empty());
         for (index, part) in (0_u32..).zip(&mut parts) {
-            part.options = std::mem::take(&mut part.options).part_of(publisher.queue(), &key, index, None);
+            part.options =
+                std::mem::take(&mut part.options).part_of(publisher.queue(), &key, index, None);
             if let (None, Some(shared_key)) = (&part.options.idempotency_key, &shared_key) {
                 let own = format!("{shared_key}/{index}");
                 check_length("idempotency key of a part", &own, KEY_BYTES_MAX)?;
@@ -170,13 +199,17 @@ impl Publisher {
         message.options = message.options.delay(deadline).delay_key(&key).raw_parts(set);
         let after = publisher.publish(message).await?;
         if let Some(violation) = &after.dead_lettered {
-            let text = format!("the message that follows the parts became a dead letter, so no part was sent: {}", violation.message);
+            let text = format!(
+                "the message that follows the parts became a dead letter, so no part was sent: {}",
+                violation.message
+            );
             return Err(Error::local(ErrorCode::SchemaViolation, text).into());
         }
         let id = Some(after.id);
-        let bound = (0_u32..)
-            .zip(parts)
-            .map(|(index, Message { payload, options })| Message { payload, options: options.part_of(publisher.queue(), &key, index, id) });
+        let bound = (0_u32..).zip(parts).map(|(index, Message { payload, options })| Message {
+            payload,
+            options: options.part_of(publisher.queue(), &key, index, id),
+        });
         match self.publish_all(bound.collect::<Vec<_>>()).await {
             Ok(parts) => Ok(PublishedParts { after, parts }),
             Err(error) => Err(PartsError::Parts { after: Box::new(after), error }),
@@ -185,19 +218,29 @@ impl Publisher {
 }
 
 impl<M: prost::Message + Default> Queue<M> {
-    /// A message for this queue that is due when all parts of [`Queue::publish_parts`] have ended, or else after `deadline`. `key` is its
-    /// delay key, and names the set.
-    pub fn after_parts(&self, message: &M, key: impl Into<String>, deadline: Duration) -> AfterParts {
+    /// A message for this queue that is due when all parts of [`Queue::publish_parts`] have ended,
+    /// or else after `deadline`. `key` is its delay key, and names the set.
+    pub fn after_parts(
+        &self,
+        message: &M,
+        key: impl Into<String>,
+        deadline: Duration,
+    ) -> AfterParts {
         self.publisher().after_parts(encode(message), key, deadline)
     }
 
-    /// Publishes up to 100,000 parts to this queue, and the message that follows them. A part is a message, or a message and its options.
-    /// After a failure, repeat the call with the same parts in the same order. The broker skips the parts that it already has, and refuses
-    /// different ones.
+    /// Publishes up to 100,000 parts to this queue, and the message that follows them. A part is a
+    /// message, or a message and its options. After a failure, repeat the call with the same parts
+    /// in the same order. The broker skips the parts that it already has, and refuses different
+    /// ones.
     ///
     /// # Errors
     /// See [`PartsError`].
-    pub async fn publish_parts<'m, I>(&self, parts: I, after: AfterParts) -> Result<PublishedParts, PartsError>
+    pub async fn publish_parts<'m, I>(
+        &self,
+        parts: I,
+        after: AfterParts,
+    ) -> Result<PublishedParts, PartsError>
     where
         I: IntoIterator<Item: Into<Outgoing<'m, M>>>,
         M: 'm,

@@ -1,4 +1,5 @@
-//! Asks whether a change would be allowed and understood, without making it. `qwer-q apply` asks before its first change.
+//! Asks whether a change would be allowed and understood, without making it. `qwer-q apply` asks
+//! before its first change.
 //!
 //! These requests change nothing. The audit trail records one only if its right is missing.
 
@@ -14,27 +15,39 @@ impl Client {
     ///
     /// # Errors
     /// `unsupported` if the broker is too old; see [`Error`].
-    pub async fn check_knows_options(&self, queue: &str, options: &wire::QueueOptions) -> Result<(), Error> {
+    pub async fn check_knows_options(
+        &self,
+        queue: &str,
+        options: &wire::QueueOptions,
+    ) -> Result<(), Error> {
         let Some(needed) = feature::needed_by(options) else { return Ok(()) };
         let request = wire::QueueName { name: queue.to_owned() };
         let reply = self.ask_needing(Some(needed), op::QueueInfo, &request).await;
         unless(ErrorCode::Unsupported, reply)
     }
 
-    /// Checks that the token has the right `manage` for a queue. It passes if the broker is too old to say.
+    /// Checks that the token has the right `manage` for a queue. It passes if the broker is too old
+    /// to say.
     ///
     /// # Errors
     /// `forbidden`; see [`Error`].
     pub async fn check_may_manage(&self, queue: &str) -> Result<(), Error> {
-        unless(ErrorCode::Forbidden, self.ask(op::GroupPreview, &group_request(queue, "", None)).await)
+        unless(
+            ErrorCode::Forbidden,
+            self.ask(op::GroupPreview, &group_request(queue, "", None)).await,
+        )
     }
 
-    /// Checks that the broker takes messages with an [attachment](crate::PublishOptions::attachment) for a queue from this token.
+    /// Checks that the broker takes messages with an
+    /// [attachment](crate::PublishOptions::attachment) for a queue from this token.
     ///
     /// # Errors
     /// `unsupported` before version 0.1.1, `forbidden` without the right `manage`; see [`Error`].
     pub async fn check_may_publish_attachments(&self, queue: &str) -> Result<(), Error> {
-        let (needed, request) = (feature::Feature::V0_1_1.needed_for("the attributes of SQS"), group_request(queue, "", None));
+        let (needed, request) = (
+            feature::Feature::V0_1_1.needed_for("the attributes of SQS"),
+            group_request(queue, "", None),
+        );
         let reply = self.ask_needing(needed, op::GroupPreview, &request).await;
         match reply {
             Err(error) if error.code() == Some(ErrorCode::Unsupported) => Err(error),
@@ -42,13 +55,15 @@ impl Client {
         }
     }
 
-    /// Checks that the token has the right `publish` for a queue. It passes if the broker is too old to say.
+    /// Checks that the token has the right `publish` for a queue. It passes if the broker is too
+    /// old to say.
     ///
     /// # Errors
     /// `forbidden`; see [`Error`].
     pub async fn check_may_publish(&self, queue: &str) -> Result<(), Error> {
         // It names no message.
-        let request = wire::CancelDelayed { queue: queue.to_owned(), ..wire::CancelDelayed::default() };
+        let request =
+            wire::CancelDelayed { queue: queue.to_owned(), ..wire::CancelDelayed::default() };
         let reply = self.ask(op::CancelDelayed, &request).await;
         unless(ErrorCode::Forbidden, reply)
     }
@@ -59,7 +74,11 @@ fn unless<T>(wanted: ErrorCode, outcome: Result<T, Error>) -> Result<(), Error> 
     use ErrorCode::{GroupNotFound, InvalidArgument, QueueNotFound, Unsupported};
     let Err(error) = outcome else { return Ok(()) };
     match error.code() {
-        Some(code @ (GroupNotFound | InvalidArgument | QueueNotFound | Unsupported)) if code != wanted => Ok(()),
+        Some(code @ (GroupNotFound | InvalidArgument | QueueNotFound | Unsupported))
+            if code != wanted =>
+        {
+            Ok(())
+        }
         _ => Err(error),
     }
 }

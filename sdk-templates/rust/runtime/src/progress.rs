@@ -1,4 +1,5 @@
-//! How far handlers are. The reports of one connection leave together, four times a second at most, and the newest of each lease counts.
+//! How far handlers are. The reports of one connection leave together, four times a second at most,
+//! and the newest of each lease counts.
 //!
 //! `lease` keeps them beside the leases, and forgets the report of a lease that ends.
 
@@ -27,7 +28,10 @@ impl Progress {
     /// A report as the broker keeps it: more than 100 counts as 100, and a long text is cut.
     #[must_use]
     pub fn new(percent: u8, text: &str) -> Progress {
-        Progress { percent: percent.min(100), text: text[..text.floor_char_boundary(PROGRESS_TEXT_BYTES_MAX)].to_owned() }
+        Progress {
+            percent: percent.min(100),
+            text: text[..text.floor_char_boundary(PROGRESS_TEXT_BYTES_MAX)].to_owned(),
+        }
     }
 }
 
@@ -70,7 +74,11 @@ impl Reports {
     pub(crate) fn write_due(&mut self, notes: &mut Vec<Note>) {
         if self.due().is_some_and(|due| due <= Instant::now()) {
             self.next_at = Some(Instant::now() + PAUSE);
-            let note = |(lease, progress)| Note { say: Say::Progress(progress), leases: vec![lease], outcome: None };
+            let note = |(lease, progress)| Note {
+                say: Say::Progress(progress),
+                leases: vec![lease],
+                outcome: None,
+            };
             notes.extend(self.waiting.drain().map(note));
         }
     }

@@ -1,4 +1,5 @@
-//! Many messages at once: options that hold for all of them, and what becomes of them together. How they are sent is `publisher`'s.
+//! Many messages at once: options that hold for all of them, and what becomes of them together. How
+//! they are sent is `publisher`'s.
 
 use std::fmt;
 
@@ -10,8 +11,9 @@ use crate::message::{Message, PublishOptions, Published};
 /// The longest idempotency key that a broker takes.
 pub(crate) const KEY_BYTES_MAX: usize = 1024;
 
-/// A typed message and its options, as one item of [`Queue::publish_all`](crate::Queue::publish_all). A message alone turns into it, and so
-/// does a pair of both.
+/// A typed message and its options, as one item of
+/// [`Queue::publish_all`](crate::Queue::publish_all). A message alone turns into it, and so does a
+/// pair of both.
 #[derive(Debug, Clone)]
 pub struct Outgoing<'m, M> {
     /// The message.
@@ -53,7 +55,11 @@ impl BatchError {
     /// The first message that was not published, by its place from 0, and why.
     #[must_use]
     pub fn first(&self) -> (usize, &Error) {
-        let mut failed = self.results.iter().enumerate().filter_map(|(place, result)| Some((place, result.as_ref().err()?)));
+        let mut failed = self
+            .results
+            .iter()
+            .enumerate()
+            .filter_map(|(place, result)| Some((place, result.as_ref().err()?)));
         failed.next().expect("a batch without a failure is no error")
     }
 }
@@ -62,7 +68,12 @@ impl fmt::Display for BatchError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let failed = self.results.iter().filter(|result| result.is_err()).count();
         let (place, error) = self.first();
-        write!(f, "{failed} of {} messages were not published; the first is message {}: {error}", self.results.len(), place + 1)
+        write!(
+            f,
+            "{failed} of {} messages were not published; the first is message {}: {error}",
+            self.results.len(),
+            place + 1
+        )
     }
 }
 
@@ -87,7 +98,8 @@ pub(crate) fn all(results: Vec<Result<Published, Error>>) -> Result<Vec<Publishe
     }
 }
 
-/// Gives messages the options that they do not have themselves. The results are those of a batch of which a key would be too long.
+/// Gives messages the options that they do not have themselves. The results are those of a batch of
+/// which a key would be too long.
 pub(crate) fn with_options(
     messages: impl IntoIterator<Item = Message>,
     common: &PublishOptions,
@@ -98,14 +110,24 @@ pub(crate) fn with_options(
         // A key of the message's own is the broker's to judge, and concerns that message alone.
         let has_key = message.options.idempotency_key.is_some();
         fill_in(&mut message.options, common, place);
-        let key = message.options.idempotency_key.as_ref().filter(|key| !has_key && key.len() > KEY_BYTES_MAX);
+        let key = message
+            .options
+            .idempotency_key
+            .as_ref()
+            .filter(|key| !has_key && key.len() > KEY_BYTES_MAX);
         too_long = too_long.or(key.map(|_| place));
     }
     let Some(place) = too_long else {
         return Ok(messages);
     };
-    let text = format!("the idempotency key of message {} is longer than {KEY_BYTES_MAX} bytes; nothing was sent", place + 1);
-    Err(messages.iter().map(|_| Err(Error::local(ErrorCode::InvalidArgument, text.clone()))).collect())
+    let text = format!(
+        "the idempotency key of message {} is longer than {KEY_BYTES_MAX} bytes; nothing was sent",
+        place + 1
+    );
+    Err(messages
+        .iter()
+        .map(|_| Err(Error::local(ErrorCode::InvalidArgument, text.clone())))
+        .collect())
 }
 
 fn fill_in(own: &mut PublishOptions, common: &PublishOptions, place: usize) {
@@ -116,7 +138,10 @@ fn fill_in(own: &mut PublishOptions, common: &PublishOptions, place: usize) {
     }
     if own.idempotency_key.is_none() {
         // Neighbours with the same key would be taken for one message.
-        own.idempotency_key = common.idempotency_key.as_ref().map(|key| if place == 0 { key.clone() } else { format!("{key}#{place}") });
+        own.idempotency_key = common
+            .idempotency_key
+            .as_ref()
+            .map(|key| if place == 0 { key.clone() } else { format!("{key}#{place}") });
     }
     if own.ordering_key.is_none() {
         own.ordering_key.clone_from(&common.ordering_key);

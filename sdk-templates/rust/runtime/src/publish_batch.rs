@@ -1,6 +1,8 @@
-//! Publishes of one queue on their way out: they are encoded where they are made and collect in batches, one batch becoming one PUBLISH.
+//! Publishes of one queue on their way out: they are encoded where they are made and collect in
+//! batches, one batch becoming one PUBLISH.
 //!
-//! Knows no socket; `session` takes batches whenever the connection can carry them, so nothing waits for a timer.
+//! Knows no socket; `session` takes batches whenever the connection can carry them, so nothing
+//! waits for a timer.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -33,7 +35,8 @@ struct Waiting {
     batches: VecDeque<Batch>,
     /// It is in the connection's list of those with work.
     listed: bool,
-    /// Each batch that comes keeps a clone until it has its results. So the channel closes when all of them have.
+    /// Each batch that comes keeps a clone until it has its results. So the channel closes when all
+    /// of them have.
     generation: watch::Sender<()>,
     /// The generations before this one; see [`PublishQueue::unanswered`].
     earlier: Vec<watch::Receiver<()>>,
@@ -101,8 +104,9 @@ impl PublishQueue {
         PublishQueue { queue, contract, state: Unpoisoned::default() }
     }
 
-    /// Appends messages, each with what it took from the window, to batches of at most `frame_room` bytes; calls `placed` with each one's
-    /// place. With `keys`, those without an idempotency key get one. Says whether it must be listed.
+    /// Appends messages, each with what it took from the window, to batches of at most `frame_room`
+    /// bytes; calls `placed` with each one's place. With `keys`, those without an idempotency key
+    /// get one. Says whether it must be listed.
     pub(crate) fn push(
         &self,
         messages: impl Iterator<Item = (Message, u32)>,
@@ -120,7 +124,8 @@ impl PublishQueue {
             }
             let batch = state.batches.back_mut().expect("one was pushed if there was none");
             if batch.items.capacity() - batch.items.len() < bytes {
-                // The other messages are likely to be as large. Growing step by step would copy the batch again and again.
+                // The other messages are likely to be as large. Growing step by step would copy the
+                // batch again and again.
                 let coming = count.saturating_sub(before).saturating_mul(bytes);
                 batch.items.reserve(coming.min(BATCH_BYTES_MAX.saturating_sub(batch.items.len())));
             }
@@ -131,7 +136,8 @@ impl PublishQueue {
         !std::mem::replace(&mut state.listed, true)
     }
 
-    /// Appends messages that go out in a frame of their own, all or nothing. Says whether it must be listed.
+    /// Appends messages that go out in a frame of their own, all or nothing. Says whether it must
+    /// be listed.
     pub(crate) fn push_atomic(&self, batch: Batch) -> bool {
         let mut state = self.state.lock();
         state.push_back(batch);
@@ -164,16 +170,19 @@ impl PublishQueue {
         self.state.lock().batches.is_empty()
     }
 
-    /// Somebody gave up waiting for messages with that outcome. Takes them out when they are at least half of their batch, which the
-    /// others keep in memory until then. Says whether none of them has ever been sent.
+    /// Somebody gave up waiting for messages with that outcome. Takes them out when they are at
+    /// least half of their batch, which the others keep in memory until then. Says whether none of
+    /// them has ever been sent.
     pub(crate) fn take_back(&self, outcome: &Arc<Outcome<Published>>) -> (Option<Batch>, bool) {
         let mut state = self.state.lock();
-        let Some(at) = state.batches.iter().position(|batch| Arc::ptr_eq(&batch.outcome, outcome)) else {
+        let Some(at) = state.batches.iter().position(|batch| Arc::ptr_eq(&batch.outcome, outcome))
+        else {
             return (None, false);
         };
         let batch = &state.batches[at];
         let never_sent = batch.lost_at.is_none();
-        let given_up = batch.entries.iter().filter(|entry| outcome.is_given_up(entry.index)).count();
+        let given_up =
+            batch.entries.iter().filter(|entry| outcome.is_given_up(entry.index)).count();
         if given_up * 2 < batch.entries.len() {
             return (None, never_sent);
         }
@@ -209,7 +218,10 @@ impl Batch {
     }
 
     /// A batch that is stored as a whole or not at all.
-    pub(crate) fn atomic(messages: impl Iterator<Item = Message>, keys: Option<&RetryKeys>) -> Batch {
+    pub(crate) fn atomic(
+        messages: impl Iterator<Item = Message>,
+        keys: Option<&RetryKeys>,
+    ) -> Batch {
         let mut batch = Batch::new(true);
         for message in messages {
             batch.append(&Item::new(&message, keys), 0);
@@ -226,11 +238,14 @@ impl Batch {
     }
 
     fn has_room(&self, bytes: usize, frame_room: usize) -> bool {
-        self.open && self.entries.len() < BATCH_MESSAGES_MAX && self.items.len() + bytes <= BATCH_BYTES_MAX.min(frame_room)
+        self.open
+            && self.entries.len() < BATCH_MESSAGES_MAX
+            && self.items.len() + bytes <= BATCH_BYTES_MAX.min(frame_room)
     }
 
     fn append(&mut self, item: &Item<'_>, window_bytes: u32) -> u32 {
-        let index = u32::try_from(self.entries.len()).expect("a batch holds far fewer than 4 G messages");
+        let index =
+            u32::try_from(self.entries.len()).expect("a batch holds far fewer than 4 G messages");
         item.encode(&mut self.items);
         let end = u32::try_from(self.items.len()).expect("a frame is far below 4 GiB");
         self.entries.push(Entry {
@@ -246,11 +261,15 @@ impl Batch {
         index
     }
 
-    /// The messages that are wanted, and those whose callers have given up. An atomic batch is one or the other as a whole.
+    /// The messages that are wanted, and those whose callers have given up. An atomic batch is one
+    /// or the other as a whole.
     pub(crate) fn split_given_up(&self) -> (Option<Batch>, Option<Batch>) {
         let given_up = |entry: &Entry| self.outcome.is_given_up(entry.index);
         let whole = self.atomic && !self.entries.iter().all(given_up);
-        (self.filter(|_, entry| whole || !given_up(entry)), self.filter(|_, entry| !whole && given_up(entry)))
+        (
+            self.filter(|_, entry| whole || !given_up(entry)),
+            self.filter(|_, entry| !whole && given_up(entry)),
+        )
     }
 
     /// The part of the batch whose entries satisfy `keep`, still answering to the same places.
@@ -268,7 +287,8 @@ impl Batch {
             let end = entry.end as usize;
             if keep(position, entry) {
                 part.items.extend_from_slice(&self.items[start..end]);
-                let end = u32::try_from(part.items.len()).expect("a part is no longer than the whole");
+                let end =
+                    u32::try_from(part.items.len()).expect("a part is no longer than the whole");
                 part.entries.push(Entry { end, ..*entry });
             }
             start = end;

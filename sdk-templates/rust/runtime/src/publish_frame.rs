@@ -1,5 +1,6 @@
-//! PUBLISH and PUBLISH_ACK by hand: the hot path of every publisher. Items are encoded once, straight from what the caller handed in, and
-//! results are read without a detour over structs with room for errors. The tests compare both with prost.
+//! PUBLISH and PUBLISH_ACK by hand: the hot path of every publisher. Items are encoded once,
+//! straight from what the caller handed in, and results are read without a detour over structs with
+//! room for errors. The tests compare both with prost.
 
 use bytes::{BufMut, BytesMut};
 use prost::Message as _;
@@ -58,8 +59,14 @@ pub(crate) struct Item<'m> {
 impl<'m> Item<'m> {
     /// With `keys`, a message without an idempotency key gets one of the client's own.
     pub(crate) fn new(message: &'m Message, keys: Option<&RetryKeys>) -> Item<'m> {
-        let retry_key = keys.filter(|_| text(&message.options.idempotency_key).is_empty()).map(RetryKeys::take);
-        let mut item = Item { message, retry_key, headers: message.options.headers.wire().iter().collect(), body_len: 0 };
+        let retry_key =
+            keys.filter(|_| text(&message.options.idempotency_key).is_empty()).map(RetryKeys::take);
+        let mut item = Item {
+            message,
+            retry_key,
+            headers: message.options.headers.wire().iter().collect(),
+            body_len: 0,
+        };
         item.body_len = item.measure();
         item
     }
@@ -89,7 +96,9 @@ impl<'m> Item<'m> {
     }
 
     fn idempotency_key(&self) -> &[u8] {
-        self.retry_key.as_ref().map_or_else(|| text(&self.message.options.idempotency_key), |key| key.text.as_bytes())
+        self.retry_key
+            .as_ref()
+            .map_or_else(|| text(&self.message.options.idempotency_key), |key| key.text.as_bytes())
     }
 
     /// Bytes that [`Item::encode`] appends.
@@ -99,8 +108,14 @@ impl<'m> Item<'m> {
 
     fn measure(&self) -> usize {
         let options = &self.message.options;
-        let number = |field, value: Option<u64>| value.map_or(0, |value| encoding::uint64::encoded_len(field, &value));
-        let headers: usize = self.headers.iter().map(|header| encoding::message::encoded_len(item::HEADERS, *header)).sum();
+        let number = |field, value: Option<u64>| {
+            value.map_or(0, |value| encoding::uint64::encoded_len(field, &value))
+        };
+        let headers: usize = self
+            .headers
+            .iter()
+            .map(|header| encoding::message::encoded_len(item::HEADERS, *header))
+            .sum();
         bytes_len(item::PAYLOAD, &self.message.payload)
             + headers
             + bytes_len(item::ORDERING_KEY, text(&options.ordering_key))
@@ -116,8 +131,14 @@ impl<'m> Item<'m> {
                     + bytes_len(item::ATTACHMENT, &flow.attachment)
                     + number(item::MAX_DELAY_MS, flow.max_delay.map(millis))
                     + bytes_len(item::UNIQUE_KEY, text(&flow.unique_key))
-                    + flow.parts.as_ref().map_or(0, |parts| encoding::message::encoded_len(item::PARTS, parts))
-                    + flow.part.as_ref().map_or(0, |part| encoding::message::encoded_len(item::PART, part))
+                    + flow
+                        .parts
+                        .as_ref()
+                        .map_or(0, |parts| encoding::message::encoded_len(item::PARTS, parts))
+                    + flow
+                        .part
+                        .as_ref()
+                        .map_or(0, |part| encoding::message::encoded_len(item::PART, part))
             })
     }
 
@@ -175,7 +196,11 @@ fn text(value: &Option<String>) -> &[u8] {
 
 /// Bytes of a `bytes` or `string` field; an empty one is left out.
 fn bytes_len(field: u32, value: &[u8]) -> usize {
-    if value.is_empty() { 0 } else { key_len(field) + encoded_len_varint(value.len() as u64) + value.len() }
+    if value.is_empty() {
+        0
+    } else {
+        key_len(field) + encoded_len_varint(value.len() as u64) + value.len()
+    }
 }
 
 fn encode_bytes(field: u32, value: &[u8], out: &mut impl BufMut) {
@@ -188,13 +213,25 @@ fn encode_bytes(field: u32, value: &[u8], out: &mut impl BufMut) {
 
 /// Bytes of the PUBLISH that carries `batch`.
 pub(crate) fn payload_len(publish_queue: &PublishQueue, batch: &Batch) -> usize {
-    let contract = publish_queue.contract.as_ref().map_or(0, |contract| bytes_len(publish::CONTRACT, contract));
+    let contract = publish_queue
+        .contract
+        .as_ref()
+        .map_or(0, |contract| bytes_len(publish::CONTRACT, contract));
     let atomic = if batch.atomic { encoding::bool::encoded_len(publish::ATOMIC, &true) } else { 0 };
-    bytes_len(publish::QUEUE, publish_queue.queue.as_bytes()) + batch.items.len() + atomic + contract
+    bytes_len(publish::QUEUE, publish_queue.queue.as_bytes())
+        + batch.items.len()
+        + atomic
+        + contract
 }
 
 /// Appends the PUBLISH that carries `batch`; `payload_bytes` is its [`payload_len`].
-pub(crate) fn encode(out: &mut BytesMut, id: u32, publish_queue: &PublishQueue, batch: &Batch, payload_bytes: usize) {
+pub(crate) fn encode(
+    out: &mut BytesMut,
+    id: u32,
+    publish_queue: &PublishQueue,
+    batch: &Batch,
+    payload_bytes: usize,
+) {
     out.reserve(payload_bytes + 16);
     encode_header(out, Opcode::Publish, Some(id), payload_bytes);
     encode_bytes(publish::QUEUE, publish_queue.queue.as_bytes(), out);
@@ -218,7 +255,8 @@ pub(crate) struct Ack {
 impl Ack {
     /// Reads the answer to a PUBLISH of `count` messages.
     pub(crate) fn decode(frame: &Frame, count: usize) -> Result<Ack, Error> {
-        let mut ack = Ack { results: Vec::with_capacity(count), any_error: false, contract_unknown: false };
+        let mut ack =
+            Ack { results: Vec::with_capacity(count), any_error: false, contract_unknown: false };
         let mut durability = Durability::Unspecified;
         let mut fields = Fields::new(&frame.payload);
         while let Some(field) = fields.next()? {
@@ -229,7 +267,9 @@ impl Ack {
                     ack.results.push(result);
                 }
                 (2, Value::Varint(value)) => {
-                    let known = i32::try_from(value).ok().and_then(|value| Durability::try_from(value).ok());
+                    let known = i32::try_from(value)
+                        .ok()
+                        .and_then(|value| Durability::try_from(value).ok());
                     durability = known.unwrap_or(Durability::Unspecified);
                 }
                 (3, Value::Varint(value)) => ack.contract_unknown = value != 0,
@@ -266,7 +306,9 @@ fn read_result(result: &[u8]) -> Result<Result<Published, Error>, Error> {
             (2, Value::Varint(seq)) => published.seq = Some(seq),
             (3, Value::Varint(version)) => published.schema_version = low_32(version),
             (4, Value::Varint(value)) => published.duplicate = value != 0,
-            (5, Value::Bytes(bytes)) => error = Some(Error::from(wire::Error::decode(bytes).map_err(malformed)?)),
+            (5, Value::Bytes(bytes)) => {
+                error = Some(Error::from(wire::Error::decode(bytes).map_err(malformed)?))
+            }
             (6, Value::Varint(value)) => dead_lettered = value != 0,
             (7, Value::Varint(value)) => published.replaced = value != 0,
             (8, Value::Varint(value)) => published.late = value != 0,
@@ -275,7 +317,10 @@ fn read_result(result: &[u8]) -> Result<Result<Published, Error>, Error> {
     }
     match error {
         Some(error) if !dead_lettered => return Ok(Err(error)),
-        error => published.dead_lettered = error.as_ref().and_then(Error::refusal).cloned().map(Box::<Refusal>::new),
+        error => {
+            published.dead_lettered =
+                error.as_ref().and_then(Error::refusal).cloned().map(Box::<Refusal>::new)
+        }
     }
     Ok(Ok(published))
 }
@@ -295,32 +340,49 @@ mod tests {
         let text = || prop::option::of("[a-z]{0,9}");
         let ms = || prop::option::of(0..u64::from(u32::MAX));
         let texts = (text(), text(), prop::collection::vec(("[a-z]{0,200}", "[a-z]{0,9}"), 0..4));
-        let rest = (prop::collection::vec(any::<u8>(), 0..300), ms(), ms(), ms(), prop::option::of(any::<[u8; 16]>()));
+        let rest = (
+            prop::collection::vec(any::<u8>(), 0..300),
+            ms(),
+            ms(),
+            ms(),
+            prop::option::of(any::<[u8; 16]>()),
+        );
         let flow = prop::option::of((text(), prop::option::of(0..=9_u8), text()));
-        (texts, rest, flow).prop_map(|((ordering_key, idempotency_key, headers), (payload, delay, deliver_at, ttl, id), flow)| {
-            let mut message = Message::new(payload).with(PublishOptions {
-                headers: headers.into_iter().collect(),
-                ordering_key,
-                idempotency_key,
-                delay: delay.map(Duration::from_millis),
-                deliver_at: deliver_at.map(|ms| UNIX_EPOCH + Duration::from_millis(ms)),
-                ttl: ttl.map(Duration::from_millis),
-                id: id.map(MessageId),
-            });
-            if let Some((lane, priority, delay_key)) = flow {
-                *message.options.flow_mut() = FlowOptions {
-                    attachment: lane.clone().unwrap_or_default().into(),
-                    max_delay: ttl.map(Duration::from_millis),
-                    unique_key: lane.clone(),
-                    parts: priority.map(|count| wire::Parts { count: count.into(), ..wire::Parts::default() }),
-                    part: delay_key.clone().map(|delay_key| wire::Part { delay_key, ..wire::Part::default() }),
-                    lane,
-                    priority,
-                    delay_key,
-                };
-            }
-            message
-        })
+        (texts, rest, flow).prop_map(
+            |(
+                (ordering_key, idempotency_key, headers),
+                (payload, delay, deliver_at, ttl, id),
+                flow,
+            )| {
+                let mut message = Message::new(payload).with(PublishOptions {
+                    headers: headers.into_iter().collect(),
+                    ordering_key,
+                    idempotency_key,
+                    delay: delay.map(Duration::from_millis),
+                    deliver_at: deliver_at.map(|ms| UNIX_EPOCH + Duration::from_millis(ms)),
+                    ttl: ttl.map(Duration::from_millis),
+                    id: id.map(MessageId),
+                });
+                if let Some((lane, priority, delay_key)) = flow {
+                    *message.options.flow_mut() = FlowOptions {
+                        attachment: lane.clone().unwrap_or_default().into(),
+                        max_delay: ttl.map(Duration::from_millis),
+                        unique_key: lane.clone(),
+                        parts: priority.map(|count| wire::Parts {
+                            count: count.into(),
+                            ..wire::Parts::default()
+                        }),
+                        part: delay_key
+                            .clone()
+                            .map(|delay_key| wire::Part { delay_key, ..wire::Part::default() }),
+                        lane,
+                        priority,
+                        delay_key,
+                    };
+                }
+                message
+            },
+        )
     }
 
     fn to_wire(message: &Message) -> wire::PublishItem {

@@ -1,4 +1,5 @@
-//! Back-pressure on publishers: so many messages and payload bytes may be unacknowledged; whoever wants more waits in line.
+//! Back-pressure on publishers: so many messages and payload bytes may be unacknowledged; whoever
+//! wants more waits in line.
 
 use tokio::sync::{Semaphore, TryAcquireError};
 
@@ -14,9 +15,15 @@ pub(crate) struct Window {
 
 impl Window {
     pub(crate) fn new(messages: usize, bytes: usize) -> Window {
-        let clamp = |n: usize| u32::try_from(n.min(Semaphore::MAX_PERMITS)).unwrap_or(u32::MAX >> 3);
+        let clamp =
+            |n: usize| u32::try_from(n.min(Semaphore::MAX_PERMITS)).unwrap_or(u32::MAX >> 3);
         let (messages_max, bytes_max) = (clamp(messages), clamp(bytes));
-        Window { messages: Semaphore::new(messages_max as usize), messages_max, bytes: Semaphore::new(bytes_max as usize), bytes_max }
+        Window {
+            messages: Semaphore::new(messages_max as usize),
+            messages_max,
+            bytes: Semaphore::new(bytes_max as usize),
+            bytes_max,
+        }
     }
 
     /// The most messages that may be taken at once.
@@ -29,7 +36,8 @@ impl Window {
         self.bytes_max
     }
 
-    /// What a payload of that size takes from the window: a message larger than the whole window takes all of it.
+    /// What a payload of that size takes from the window: a message larger than the whole window
+    /// takes all of it.
     pub(crate) fn cost(&self, payload_bytes: usize) -> u32 {
         u32::try_from(payload_bytes).unwrap_or(u32::MAX).min(self.bytes_max)
     }

@@ -1,6 +1,8 @@
-//! Publishing to one queue: one message and its receipt, many at once, or pipelined under the window.
+//! Publishing to one queue: one message and its receipt, many at once, or pipelined under the
+//! window.
 //!
-//! A publish is encoded by its caller, joins the batch that waits for the connection and goes out with it. Read on in `publish_batch`.
+//! A publish is encoded by its caller, joins the batch that waits for the connection and goes out
+//! with it. Read on in `publish_batch`.
 
 use std::collections::VecDeque;
 use std::future::Future;
@@ -25,8 +27,8 @@ use crate::wire_time::YEAR;
 
 /// Publishes to one queue. Cheap to clone; all clones share the client's window and connection.
 ///
-/// Messages that one task submits to one queue are stored in that order, as long as the broker does not answer `overloaded`, which
-/// sends them a second time.
+/// Messages that one task submits to one queue are stored in that order, as long as the broker does
+/// not answer `overloaded`, which sends them a second time.
 #[derive(Debug, Clone)]
 pub struct Publisher {
     client: Client,
@@ -71,12 +73,13 @@ impl Publisher {
         &self.client
     }
 
-    /// Publishes one message and waits until it is durable. When the future is dropped before the message was written, it is not sent.
+    /// Publishes one message and waits until it is durable. When the future is dropped before the
+    /// message was written, it is not sent.
     ///
     /// # Errors
-    /// [`Error::Refused`] when the broker says no (`schema-violation`, `queue-full`, ...), [`Error::Unavailable`] when it stayed
-    /// overloaded, [`Error::Disconnected`] when the connection was lost with the message on its way and no idempotency key,
-    /// [`Error::Closed`].
+    /// [`Error::Refused`] when the broker says no (`schema-violation`, `queue-full`, ...),
+    /// [`Error::Unavailable`] when it stayed overloaded, [`Error::Disconnected`] when the
+    /// connection was lost with the message on its way and no idempotency key, [`Error::Closed`].
     pub async fn publish(&self, message: Message) -> Result<Published, Error> {
         let receipt = self.submit(message).await?;
         Awaited::new(self, receipt).result().await
@@ -85,8 +88,13 @@ impl Publisher {
     /// Publishes one message and waits at most `limit` until it is durable.
     ///
     /// # Errors
-    /// See [`Publisher::publish`]. `timeout` says whether the message was sent: [`Error::maybe_stored`].
-    pub async fn publish_within(&self, limit: Duration, message: Message) -> Result<Published, Error> {
+    /// See [`Publisher::publish`]. `timeout` says whether the message was sent:
+    /// [`Error::maybe_stored`].
+    pub async fn publish_within(
+        &self,
+        limit: Duration,
+        message: Message,
+    ) -> Result<Published, Error> {
         let until = Instant::now() + limit.min(YEAR);
         let Ok(receipt) = tokio::time::timeout_at(until, self.submit(message)).await else {
             return Err(Error::publish_timeout(limit, false));
@@ -96,11 +104,12 @@ impl Publisher {
         result.unwrap_or_else(|_| Err(Error::publish_timeout(limit, awaited.give_up())))
     }
 
-    /// Hands a message in and returns as soon as the window has room. The receipt may be awaited later, or dropped: the message goes
-    /// out either way.
+    /// Hands a message in and returns as soon as the window has room. The receipt may be awaited
+    /// later, or dropped: the message goes out either way.
     ///
     /// # Errors
-    /// [`Error::Closed`], `invalid-argument` for a wrong lane, priority or delay key, or `message-too-large` for what no frame can carry.
+    /// [`Error::Closed`], `invalid-argument` for a wrong lane, priority or delay key, or
+    /// `message-too-large` for what no frame can carry.
     pub async fn submit(&self, mut message: Message) -> Result<Receipt, Error> {
         self.client.shared().yield_without_runtime().await;
         let window = self.client.window();
@@ -116,7 +125,8 @@ impl Publisher {
         }
     }
 
-    /// Like [`Publisher::submit`], but gives the message back instead of waiting when the window is full.
+    /// Like [`Publisher::submit`], but gives the message back instead of waiting when the window is
+    /// full.
     ///
     /// # Errors
     /// See [`Publisher::submit`].
@@ -130,14 +140,19 @@ impl Publisher {
         Ok(Ok(self.enter(message, cost, end)))
     }
 
-    /// Hands many messages in, waiting for room as needed, under few locks; one receipt for all. The cheapest way to publish much.
+    /// Hands many messages in, waiting for room as needed, under few locks; one receipt for all.
+    /// The cheapest way to publish much.
     pub async fn submit_many(&self, messages: impl IntoIterator<Item = Message>) -> BatchReceipt {
         let mut receipt = BatchReceipt::default();
         self.enter_many(messages, &mut receipt).await;
         receipt
     }
 
-    async fn enter_many(&self, messages: impl IntoIterator<Item = Message>, receipt: &mut BatchReceipt) {
+    async fn enter_many(
+        &self,
+        messages: impl IntoIterator<Item = Message>,
+        receipt: &mut BatchReceipt,
+    ) {
         self.client.shared().yield_without_runtime().await;
         let window = self.client.window();
         let chunk_messages = window.messages_max().min(CHUNK_MESSAGES_MAX) as usize;
@@ -149,13 +164,16 @@ impl Publisher {
                 receipt.fail(error);
                 continue;
             }
-            let mut chunk: Vec<(Message, u32)> = Vec::with_capacity(messages.size_hint().0.clamp(1, chunk_messages));
+            let mut chunk: Vec<(Message, u32)> =
+                Vec::with_capacity(messages.size_hint().0.clamp(1, chunk_messages));
             let mut ends = VecDeque::new();
             let mut cost_total = 0;
             while let Some(mut message) = messages.next_if(|next| {
-                let room = cost_total + window.cost(next.payload.len()) <= chunk_bytes || chunk.is_empty();
+                let room =
+                    cost_total + window.cost(next.payload.len()) <= chunk_bytes || chunk.is_empty();
                 // The first one has just been checked.
-                room && chunk.len() < chunk_messages && (chunk.is_empty() || self.check(next).is_ok())
+                room && chunk.len() < chunk_messages
+                    && (chunk.is_empty() || self.check(next).is_ok())
             }) {
                 let cost = window.cost(message.payload.len());
                 cost_total += cost;
@@ -166,12 +184,13 @@ impl Publisher {
             match window.take(count, cost_total).await {
                 Ok(()) => {
                     let (room, keys) = (self.client.frame_room(), self.client.retry_keys());
-                    let listed = self.publish_queue.push(chunk.into_iter(), room, keys, |outcome, index| {
-                        if let Some(end) = ends.pop_front().flatten() {
-                            outcome.listen(index, end);
-                        }
-                        receipt.add(outcome, index);
-                    });
+                    let listed =
+                        self.publish_queue.push(chunk.into_iter(), room, keys, |outcome, index| {
+                            if let Some(end) = ends.pop_front().flatten() {
+                                outcome.listen(index, end);
+                            }
+                            receipt.add(outcome, index);
+                        });
                     self.client.list(listed, &self.publish_queue);
                 }
                 Err(error) => {
@@ -182,17 +201,21 @@ impl Publisher {
         }
     }
 
-    /// Publishes many, waits for all, and fails when one of them is refused. One bad message does not fail its neighbours: the error has
-    /// the results of all.
+    /// Publishes many, waits for all, and fails when one of them is refused. One bad message does
+    /// not fail its neighbours: the error has the results of all.
     ///
     /// # Errors
     /// [`BatchError`] with one result for each message.
-    pub async fn publish_all(&self, messages: impl IntoIterator<Item = Message>) -> Result<Vec<Published>, BatchError> {
+    pub async fn publish_all(
+        &self,
+        messages: impl IntoIterator<Item = Message>,
+    ) -> Result<Vec<Published>, BatchError> {
         publish_all::all(self.publish_batch(messages).await)
     }
 
-    /// The same with options for all messages. What a message says itself counts. An idempotency key is one for the whole batch: the first
-    /// message gets it as it is, the others with their place, `KEY#1`, `KEY#2` and so on.
+    /// The same with options for all messages. What a message says itself counts. An idempotency
+    /// key is one for the whole batch: the first message gets it as it is, the others with their
+    /// place, `KEY#1`, `KEY#2` and so on.
     ///
     /// # Errors
     /// See [`Publisher::publish_all`].
@@ -204,9 +227,12 @@ impl Publisher {
         publish_all::all(self.publish_batch_with(messages, options).await)
     }
 
-    /// Publishes many and waits for all; one result each, in their order. One bad message does not fail its neighbours. Whoever does not
-    /// look at the results takes [`Publisher::publish_all`].
-    pub async fn publish_batch(&self, messages: impl IntoIterator<Item = Message>) -> Vec<Result<Published, Error>> {
+    /// Publishes many and waits for all; one result each, in their order. One bad message does not
+    /// fail its neighbours. Whoever does not look at the results takes [`Publisher::publish_all`].
+    pub async fn publish_batch(
+        &self,
+        messages: impl IntoIterator<Item = Message>,
+    ) -> Vec<Result<Published, Error>> {
         let mut awaited = Awaited::new(self, BatchReceipt::default());
         self.enter_many(messages, &mut awaited.receipt).await;
         awaited.result().await
@@ -227,28 +253,41 @@ impl Publisher {
     /// Publishes all or none, in one frame, and waits.
     ///
     /// # Errors
-    /// The refusal of the first bad message; `message-too-large` when one frame cannot carry them all; see [`Publisher::publish`].
-    pub async fn publish_atomic(&self, messages: impl IntoIterator<Item = Message>) -> Result<Vec<Published>, Error> {
+    /// The refusal of the first bad message; `message-too-large` when one frame cannot carry them
+    /// all; see [`Publisher::publish`].
+    pub async fn publish_atomic(
+        &self,
+        messages: impl IntoIterator<Item = Message>,
+    ) -> Result<Vec<Published>, Error> {
         let receipt = self.submit_atomic(messages).await?;
         let results = Awaited::new(self, receipt).result().await;
-        let first_cause =
-            results.iter().filter_map(|result| result.as_ref().err()).find(|error| error.code() != Some(ErrorCode::AtomicRefused)).cloned();
+        let first_cause = results
+            .iter()
+            .filter_map(|result| result.as_ref().err())
+            .find(|error| error.code() != Some(ErrorCode::AtomicRefused))
+            .cloned();
         match first_cause {
             Some(error) => Err(error),
             None => results.into_iter().collect(),
         }
     }
 
-    /// Hands in messages that are stored all or none, in one frame; returns as soon as there is room in the window. When one is refused,
-    /// the others' results say `atomic-refused`.
+    /// Hands in messages that are stored all or none, in one frame; returns as soon as there is
+    /// room in the window. When one is refused, the others' results say `atomic-refused`.
     ///
     /// # Errors
     /// `message-too-large` when one frame cannot carry them all; [`Error::Closed`].
-    pub async fn submit_atomic(&self, messages: impl IntoIterator<Item = Message>) -> Result<BatchReceipt, Error> {
+    pub async fn submit_atomic(
+        &self,
+        messages: impl IntoIterator<Item = Message>,
+    ) -> Result<BatchReceipt, Error> {
         self.client.shared().yield_without_runtime().await;
         let (mut ends, mut wrong) = (Vec::new(), None);
         let messages = messages.into_iter().map(|mut message| {
-            wrong = wrong.take().or_else(|| message.options.flow()?.check().err()).or_else(|| self.check_rules(&message).err());
+            wrong = wrong
+                .take()
+                .or_else(|| message.options.flow()?.check().err())
+                .or_else(|| self.check_rules(&message).err());
             ends.push(self.client.hooks().publish(self.queue(), &mut message));
             message
         });
@@ -259,7 +298,8 @@ impl Publisher {
         }
         let window = self.client.window();
         let cost = window.cost(batch.items.len());
-        let count = u32::try_from(batch.entries.len()).expect("a frame holds far fewer than 4 G messages");
+        let count =
+            u32::try_from(batch.entries.len()).expect("a frame holds far fewer than 4 G messages");
         let places = count.min(window.messages_max());
         batch.charge(places, cost);
         let room = match wrong.map_or_else(|| self.client.check_frame(batch.items.len()), Err) {
@@ -282,12 +322,17 @@ impl Publisher {
     fn enter(&self, message: Message, cost: u32, mut end: Option<PublishEnd>) -> Receipt {
         let mut place = None;
         let (room, keys) = (self.client.frame_room(), self.client.retry_keys());
-        let listed = self.publish_queue.push(std::iter::once((message, cost)), room, keys, |outcome, index| {
-            if let Some(end) = end.take() {
-                outcome.listen(index, end);
-            }
-            place = Some(Place { outcome: Arc::clone(outcome), index });
-        });
+        let listed = self.publish_queue.push(
+            std::iter::once((message, cost)),
+            room,
+            keys,
+            |outcome, index| {
+                if let Some(end) = end.take() {
+                    outcome.listen(index, end);
+                }
+                place = Some(Place { outcome: Arc::clone(outcome), index });
+            },
+        );
         self.client.list(listed, &self.publish_queue);
         Receipt { place: place.expect("the publish_queue places every message") }
     }
@@ -301,7 +346,8 @@ fn tell(ends: impl IntoIterator<Item = Option<PublishEnd>>, error: Error) -> Err
     error
 }
 
-/// Receipts that somebody waits for. Dropped before the results are there, it takes back what has not been written.
+/// Receipts that somebody waits for. Dropped before the results are there, it takes back what has
+/// not been written.
 struct Awaited<'p, R: Places> {
     publisher: &'p Publisher,
     receipt: R,
@@ -360,7 +406,8 @@ impl Places for BatchReceipt {
     }
 }
 
-/// The result of one submitted message, once it is there. Dropping it does not take the message back.
+/// The result of one submitted message, once it is there. Dropping it does not take the message
+/// back.
 #[derive(Debug)]
 #[must_use = "the message is durable only when its receipt says so"]
 pub struct Receipt {
@@ -394,7 +441,9 @@ enum Part {
 impl BatchReceipt {
     fn add(&mut self, outcome: &Arc<Outcome<Published>>, index: u32) {
         match self.parts.back_mut() {
-            Some(Part::Stored(last, range)) if Arc::ptr_eq(last, outcome) && range.end == index => range.end += 1,
+            Some(Part::Stored(last, range)) if Arc::ptr_eq(last, outcome) && range.end == index => {
+                range.end += 1
+            }
             _ => self.parts.push_back(Part::Stored(Arc::clone(outcome), index..index + 1)),
         }
     }

@@ -26,7 +26,9 @@ pub struct Queue<M> {
 impl<M: prost::Message + Default> Queue<M> {
     pub(crate) fn new<C: Contract<Message = M>>(client: &Client) -> Queue<M> {
         let contract = ContractInfo::of::<C>();
-        let publisher = client.publisher_under(contract.queue, contract.known_fingerprint()).with_value_rules(payload_check::<C>());
+        let publisher = client
+            .publisher_under(contract.queue, contract.known_fingerprint())
+            .with_value_rules(payload_check::<C>());
         Queue { publisher, contract, message: PhantomData }
     }
 
@@ -48,7 +50,11 @@ impl<M: prost::Message + Default> Queue<M> {
     ///
     /// # Errors
     /// See [`Client::publish`].
-    pub async fn publish_with(&self, message: &M, options: PublishOptions) -> Result<Published, Error> {
+    pub async fn publish_with(
+        &self,
+        message: &M,
+        options: PublishOptions,
+    ) -> Result<Published, Error> {
         self.publisher.publish(encode(message).with(options)).await
     }
 
@@ -56,12 +62,17 @@ impl<M: prost::Message + Default> Queue<M> {
     ///
     /// # Errors
     /// See [`Publisher::publish_within`].
-    pub async fn publish_within(&self, limit: Duration, message: &M, options: PublishOptions) -> Result<Published, Error> {
+    pub async fn publish_within(
+        &self,
+        limit: Duration,
+        message: &M,
+        options: PublishOptions,
+    ) -> Result<Published, Error> {
         self.publisher.publish_within(limit, encode(message).with(options)).await
     }
 
-    /// Publishes many and fails when one of them is refused; the error has the results of all. An item is a message, or a message and its
-    /// options:
+    /// Publishes many and fails when one of them is refused; the error has the results of all. An
+    /// item is a message, or a message and its options:
     ///
     /// ```
     /// # async fn example<M: qwerq::prost::Message + Default>(orders: qwerq::Queue<M>, new: Vec<M>) -> Result<(), qwerq::Error> {
@@ -87,7 +98,11 @@ impl<M: prost::Message + Default> Queue<M> {
     ///
     /// # Errors
     /// See [`Publisher::publish_all`].
-    pub async fn publish_all_with<'m, I>(&self, messages: I, options: PublishOptions) -> Result<Vec<Published>, BatchError>
+    pub async fn publish_all_with<'m, I>(
+        &self,
+        messages: I,
+        options: PublishOptions,
+    ) -> Result<Vec<Published>, BatchError>
     where
         I: IntoIterator<Item: Into<Outgoing<'m, M>>>,
         M: 'm,
@@ -95,8 +110,13 @@ impl<M: prost::Message + Default> Queue<M> {
         self.publisher.publish_all_with(messages.into_iter().map(encode_item), options).await
     }
 
-    /// Publishes many with options for all; one result each, in their order. See [`Publisher::publish_all_with`].
-    pub async fn publish_batch_with<'m, I>(&self, messages: I, options: PublishOptions) -> Vec<Result<Published, Error>>
+    /// Publishes many with options for all; one result each, in their order. See
+    /// [`Publisher::publish_all_with`].
+    pub async fn publish_batch_with<'m, I>(
+        &self,
+        messages: I,
+        options: PublishOptions,
+    ) -> Vec<Result<Published, Error>>
     where
         I: IntoIterator<Item: Into<Outgoing<'m, M>>>,
         M: 'm,
@@ -104,9 +124,12 @@ impl<M: prost::Message + Default> Queue<M> {
         self.publisher.publish_batch_with(messages.into_iter().map(encode_item), options).await
     }
 
-    /// Publishes many; one result each, in their order. One bad message does not fail its neighbours. Whoever does not look at the results
-    /// takes [`Queue::publish_all`].
-    pub async fn publish_batch<'m>(&self, messages: impl IntoIterator<Item = &'m M>) -> Vec<Result<Published, Error>>
+    /// Publishes many; one result each, in their order. One bad message does not fail its
+    /// neighbours. Whoever does not look at the results takes [`Queue::publish_all`].
+    pub async fn publish_batch<'m>(
+        &self,
+        messages: impl IntoIterator<Item = &'m M>,
+    ) -> Vec<Result<Published, Error>>
     where
         M: 'm,
     {
@@ -117,14 +140,18 @@ impl<M: prost::Message + Default> Queue<M> {
     ///
     /// # Errors
     /// The first item's refusal; see [`Client::publish`].
-    pub async fn publish_atomic<'m>(&self, messages: impl IntoIterator<Item = &'m M>) -> Result<Vec<Published>, Error>
+    pub async fn publish_atomic<'m>(
+        &self,
+        messages: impl IntoIterator<Item = &'m M>,
+    ) -> Result<Vec<Published>, Error>
     where
         M: 'm,
     {
         self.publisher.publish_atomic(messages.into_iter().map(encode)).await
     }
 
-    /// Hands one message in and returns as soon as there is room in the window; the receipt may be awaited later.
+    /// Hands one message in and returns as soon as there is room in the window; the receipt may be
+    /// awaited later.
     ///
     /// # Errors
     /// See [`Publisher::submit`].
@@ -148,19 +175,39 @@ impl<M: prost::Message + Default> Queue<M> {
     }
 
     /// Consumes another queue with messages of this one's type.
-    pub(crate) async fn consume_from(&self, queue: &str, options: ConsumeOptions) -> Result<TypedSubscription<M>, Error> {
-        let inner = self.publisher.client().consume_reading(queue, options, self.contract.reads).await?;
-        Ok(TypedSubscription { inner, message_type: self.contract.message_type, message: PhantomData })
+    pub(crate) async fn consume_from(
+        &self,
+        queue: &str,
+        options: ConsumeOptions,
+    ) -> Result<TypedSubscription<M>, Error> {
+        let inner =
+            self.publisher.client().consume_reading(queue, options, self.contract.reads).await?;
+        Ok(TypedSubscription {
+            inner,
+            message_type: self.contract.message_type,
+            message: PhantomData,
+        })
     }
 
-    /// Pulls decoded messages; see [`Client::fetch`]. One that does not decode is in its place, still leased.
+    /// Pulls decoded messages; see [`Client::fetch`]. One that does not decode is in its place,
+    /// still leased.
     ///
     /// # Errors
     /// See [`Client::fetch`].
-    pub async fn fetch(&self, options: FetchOptions) -> Result<Vec<Result<Typed<M>, Box<Undecodable>>>, Error> {
+    pub async fn fetch(
+        &self,
+        options: FetchOptions,
+    ) -> Result<Vec<Result<Typed<M>, Box<Undecodable>>>, Error> {
         let options = FetchOptions { contract: self.contract.known_fingerprint(), ..options };
-        let deliveries = self.publisher.client().fetch_reading(self.contract.queue, options, self.contract.reads).await?;
-        Ok(deliveries.into_iter().map(|delivery| Typed::decode(delivery, self.contract.message_type)).collect())
+        let deliveries = self
+            .publisher
+            .client()
+            .fetch_reading(self.contract.queue, options, self.contract.reads)
+            .await?;
+        Ok(deliveries
+            .into_iter()
+            .map(|delivery| Typed::decode(delivery, self.contract.message_type))
+            .collect())
     }
 
     /// Reads a stored payload.
@@ -251,7 +298,8 @@ impl<M: prost::Message + Default> Typed<M> {
             Ok(body) => Ok(Typed { body, delivery }),
             Err(source) => {
                 let (queue, seq) = (delivery.queue().to_owned(), delivery.seq);
-                let error = DecodeError { queue, seq, message_type: message_type.to_owned(), source };
+                let error =
+                    DecodeError { queue, seq, message_type: message_type.to_owned(), source };
                 Err(Box::new(Undecodable { delivery, error }))
             }
         }
@@ -348,7 +396,8 @@ impl<M> Typed<M> {
 /// Why a typed subscription yields no message.
 #[derive(Debug, thiserror::Error)]
 pub enum ReceiveError {
-    /// The payload is not the message that the contract says. The delivery is still leased: reject it, or nack it.
+    /// The payload is not the message that the contract says. The delivery is still leased: reject
+    /// it, or nack it.
     #[error("{0}")]
     Undecodable(Box<Undecodable>),
     /// The subscription has ended.
@@ -386,7 +435,9 @@ impl Undecodable {
 impl From<ReceiveError> for Error {
     fn from(error: ReceiveError) -> Error {
         match error {
-            ReceiveError::Undecodable(undecodable) => Error::Decode(std::sync::Arc::new(undecodable.error)),
+            ReceiveError::Undecodable(undecodable) => {
+                Error::Decode(std::sync::Arc::new(undecodable.error))
+            }
             ReceiveError::Client(error) => error,
         }
     }

@@ -1,5 +1,5 @@
-//! What outlives a connection: open subscriptions, work that was never written, publishes that may go out again. And how those are told
-//! whom no further connection can help.
+//! What outlives a connection: open subscriptions, work that was never written, publishes that may
+//! go out again. And how those are told whom no further connection can help.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -26,7 +26,8 @@ const PUBLISH_SLOW: Duration = Duration::from_secs(5);
 #[derive(Debug, Default)]
 pub(crate) struct Resumable {
     pub(crate) open: BTreeMap<u32, Opened>,
-    /// Requests that have not been written, by their ids: the oldest first. Whoever gives one up takes it out.
+    /// Requests that have not been written, by their ids: the oldest first. Whoever gives one up
+    /// takes it out.
     pub(crate) requests: BTreeMap<u32, Request>,
     pub(crate) commands: VecDeque<Command>,
     pub(crate) publish_queues: VecDeque<Arc<PublishQueue>>,
@@ -59,7 +60,9 @@ impl Resumable {
             Some(at) if now < at => {}
             due => {
                 if due.is_some() {
-                    shared.log.warn(format_args!("a publish has waited {PUBLISH_SLOW:?} for the broker, and goes on waiting"));
+                    shared.log.warn(format_args!(
+                        "a publish has waited {PUBLISH_SLOW:?} for the broker, and goes on waiting"
+                    ));
                 }
                 self.publish_slow_at = Some(now + PUBLISH_SLOW);
             }
@@ -71,9 +74,11 @@ impl Resumable {
         self.has_unsent_work() || !self.requests.is_empty()
     }
 
-    /// Whether publishes or settlements wait. Unlike a request, they may have nobody who waits for their result.
+    /// Whether publishes or settlements wait. Unlike a request, they may have nobody who waits for
+    /// their result.
     pub(crate) fn has_unsent_work(&self) -> bool {
-        self.has_unsent_publishes() || self.commands.iter().any(|command| matches!(command, Command::Settle(_)))
+        self.has_unsent_publishes()
+            || self.commands.iter().any(|command| matches!(command, Command::Settle(_)))
     }
 
     /// The client is to be closed. Says whether nobody has wanted that before.
@@ -97,7 +102,8 @@ impl Resumable {
         }
     }
 
-    /// Until when a closing client looks for a connection; it has been long enough when that is not in the future.
+    /// Until when a closing client looks for a connection; it has been long enough when that is not
+    /// in the future.
     pub(crate) fn gives_up_at(&mut self, shared: &Shared) -> Option<Instant> {
         let now = Instant::now();
         if self.shutdown.as_mut()?.ends_work(now, shared.is_busy(), false) {
@@ -124,8 +130,12 @@ impl Resumable {
                 // It speaks of what ended with the connection.
                 Command::Post { opcode: Opcode::CallResponse, .. } | Command::Turn { .. } => {}
                 Command::Close(close) => self.close(close),
-                Command::Subscribe(_, reply) if self.shutdown.is_some() => drop(reply.send(Err(Error::Closed))),
-                Command::Subscribe(..) | Command::Post { .. } | Command::Settle(_) => self.commands.push_back(command),
+                Command::Subscribe(_, reply) if self.shutdown.is_some() => {
+                    drop(reply.send(Err(Error::Closed)))
+                }
+                Command::Subscribe(..) | Command::Post { .. } | Command::Settle(_) => {
+                    self.commands.push_back(command)
+                }
             }
         }
     }
@@ -164,7 +174,10 @@ impl Resumable {
             opened.open.buffer.clear();
             match opened.reply {
                 Some(reply) => drop(reply.send(Err(error.clone()))),
-                None => opened.open.buffer.end(Some(error.clone()).filter(|error| !matches!(error, Error::Closed))),
+                None => opened
+                    .open
+                    .buffer
+                    .end(Some(error.clone()).filter(|error| !matches!(error, Error::Closed))),
             }
         }
         for request in self.requests.into_values() {
@@ -176,8 +189,8 @@ impl Resumable {
     }
 }
 
-/// Fails all that waits to be published to a queue, for there is no connection any more. What had been sent on an earlier one may be stored, whatever
-/// became of the later ones.
+/// Fails all that waits to be published to a queue, for there is no connection any more. What had
+/// been sent on an earlier one may be stored, whatever became of the later ones.
 pub(crate) fn fail_publish_queue(shared: &Shared, publish_queue: &PublishQueue, error: &Error) {
     while let Some(batch) = publish_queue.take() {
         match batch.lost_at {
@@ -187,14 +200,28 @@ pub(crate) fn fail_publish_queue(shared: &Shared, publish_queue: &PublishQueue, 
     }
 }
 
-pub(crate) fn resolve(shared: &Shared, batch: &Batch, results: impl Iterator<Item = Result<Published, Error>>) {
+pub(crate) fn resolve(
+    shared: &Shared,
+    batch: &Batch,
+    results: impl Iterator<Item = Result<Published, Error>>,
+) {
     let (mut messages, mut bytes) = (0_usize, 0_usize);
     for entry in &batch.entries {
         messages += entry.window_messages as usize;
         bytes += entry.window_bytes as usize;
     }
-    batch.outcome.resolve(batch.entries.iter().zip(results).map(|(entry, result)| (entry.index, as_asked(batch, entry, result))));
-    let numbers = || batch.entries.iter().filter_map(|entry| if let Key::Client(number) = entry.key { Some(number) } else { None });
+    batch.outcome.resolve(
+        batch
+            .entries
+            .iter()
+            .zip(results)
+            .map(|(entry, result)| (entry.index, as_asked(batch, entry, result))),
+    );
+    let numbers = || {
+        batch.entries.iter().filter_map(|entry| {
+            if let Key::Client(number) = entry.key { Some(number) } else { None }
+        })
+    };
     if numbers().next().is_some() {
         shared.retry_keys.settle(numbers());
     }
@@ -202,7 +229,11 @@ pub(crate) fn resolve(shared: &Shared, batch: &Batch, results: impl Iterator<Ite
 }
 
 /// To its caller a message that the client sent twice was published once.
-fn as_asked(batch: &Batch, entry: &Entry, result: Result<Published, Error>) -> Result<Published, Error> {
+fn as_asked(
+    batch: &Batch,
+    entry: &Entry,
+    result: Result<Published, Error>,
+) -> Result<Published, Error> {
     match entry.key {
         // It was sent once, so its unique key or its set of parts makes it a duplicate.
         Key::Client(_) if entry.needs_0_1_1 && batch.lost_at.is_none() => result,
@@ -215,7 +246,8 @@ pub(crate) fn resolve_all(shared: &Shared, batch: &Batch, error: &Error) {
     resolve(shared, batch, batch.entries.iter().map(|_| Err(error.clone())));
 }
 
-/// What of a batch is still wanted: messages whose callers gave up before they were written are not sent. An atomic batch stays whole.
+/// What of a batch is still wanted: messages whose callers gave up before they were written are not
+/// sent. An atomic batch stays whole.
 pub(crate) fn wanted(shared: &Shared, batch: Batch) -> Option<Batch> {
     if !batch.outcome.has_given_up() {
         return Some(batch);
@@ -228,7 +260,12 @@ pub(crate) fn wanted(shared: &Shared, batch: Batch) -> Option<Batch> {
 }
 
 /// What of a batch may go out again after its connection was lost; the rest is told.
-pub(crate) fn survivors(shared: &Shared, mut batch: Batch, maybe_stored: bool, now: Instant) -> Option<Batch> {
+pub(crate) fn survivors(
+    shared: &Shared,
+    mut batch: Batch,
+    maybe_stored: bool,
+    now: Instant,
+) -> Option<Batch> {
     if !maybe_stored {
         return Some(batch);
     }
@@ -243,13 +280,15 @@ pub(crate) fn survivors(shared: &Shared, mut batch: Batch, maybe_stored: bool, n
 /// What of a batch that is about to go out again the broker will still know; the rest is told.
 pub(crate) fn in_time(shared: &Shared, batch: Batch, now: Instant) -> Option<Batch> {
     match batch.lost_at {
-        Some(lost_at) if now.duration_since(lost_at) > RETRY_BUDGET => keep(shared, batch, |key| !matches!(key, Key::Client(_))),
+        Some(lost_at) if now.duration_since(lost_at) > RETRY_BUDGET => {
+            keep(shared, batch, |key| !matches!(key, Key::Client(_)))
+        }
         _ => Some(batch),
     }
 }
 
-/// Those that `may` be sent twice; the rest may have been stored. A part of an atomic batch would break it, so it is kept as a whole or
-/// not at all.
+/// Those that `may` be sent twice; the rest may have been stored. A part of an atomic batch would
+/// break it, so it is kept as a whole or not at all.
 fn keep(shared: &Shared, batch: Batch, may: impl Fn(Key) -> bool) -> Option<Batch> {
     let all = batch.entries.iter().all(|entry| may(entry.key));
     if all {
@@ -263,7 +302,10 @@ fn keep(shared: &Shared, batch: Batch, may: impl Fn(Key) -> bool) -> Option<Batc
 }
 
 /// Puts batches back in front of their queues, in the order in which they were sent.
-pub(crate) fn put_back(batches: Vec<(Arc<PublishQueue>, Batch)>, listed: &mut VecDeque<Arc<PublishQueue>>) {
+pub(crate) fn put_back(
+    batches: Vec<(Arc<PublishQueue>, Batch)>,
+    listed: &mut VecDeque<Arc<PublishQueue>>,
+) {
     for (publish_queue, batch) in batches.into_iter().rev() {
         if publish_queue.push_front(std::iter::once(batch)) {
             listed.push_back(publish_queue);

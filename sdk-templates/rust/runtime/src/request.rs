@@ -1,4 +1,5 @@
-//! One request, one reply: how a call on the client becomes a correlated frame, and what becomes of it when the connection is lost.
+//! One request, one reply: how a call on the client becomes a correlated frame, and what becomes of
+//! it when the connection is lost.
 
 use std::sync::Arc;
 
@@ -21,10 +22,17 @@ pub(crate) struct Encoded {
 }
 
 impl Encoded {
-    /// `needed` is a feature that its fields need. It must not be older than the feature of the opcode.
+    /// `needed` is a feature that its fields need. It must not be older than the feature of the
+    /// opcode.
     pub(crate) fn new<O: Operation>(needed: Option<Needed>, _: O, request: &O::Request) -> Encoded {
         let (payload, may_repeat) = (O::encode(request), O::may_repeat(request));
-        Encoded { opcode: O::OPCODE, reply: O::REPLY, payload, may_repeat, needed: needed.or(O::feature()) }
+        Encoded {
+            opcode: O::OPCODE,
+            reply: O::REPLY,
+            payload,
+            may_repeat,
+            needed: needed.or(O::feature()),
+        }
     }
 }
 
@@ -65,7 +73,10 @@ impl Reply {
             return Ok(self);
         }
         let got = Opcode::from_u8(self.opcode).map_or("an unknown opcode", Opcode::name);
-        Err(Error::protocol(format_args!("the broker answered {got} instead of {}", expected.name())))
+        Err(Error::protocol(format_args!(
+            "the broker answered {got} instead of {}",
+            expected.name()
+        )))
     }
 }
 

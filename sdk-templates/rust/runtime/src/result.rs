@@ -1,4 +1,5 @@
-//! Results: what a handler returns with its ack, and the typed handle of a queue whose contract has a result type.
+//! Results: what a handler returns with its ack, and the typed handle of a queue whose contract has
+//! a result type.
 //!
 //! `tracking` reads results again.
 
@@ -31,22 +32,32 @@ pub(crate) struct AckResult {
     pub(crate) payload: Bytes,
     /// The fingerprint of the handler's contract.
     pub(crate) contract: Option<[u8; 32]>,
-    /// Why the result is left out. The broker then makes a dead letter, whereas a REJECT would follow the queue's `on_failure`.
+    /// Why the result is left out. The broker then makes a dead letter, whereas a REJECT would
+    /// follow the queue's `on_failure`.
     pub(crate) reason: Option<String>,
 }
 
 impl AckResult {
     pub(crate) fn new(payload: Bytes, contract: Option<[u8; 32]>) -> AckResult {
         let reason = too_large(&payload);
-        AckResult { payload: if reason.is_none() { payload } else { Bytes::new() }, contract, reason }
+        AckResult {
+            payload: if reason.is_none() { payload } else { Bytes::new() },
+            contract,
+            reason,
+        }
     }
 }
 
-/// Why a result is too large, if it is. Its message becomes a dead letter at once, because a retry would do the work again.
+/// Why a result is too large, if it is. Its message becomes a dead letter at once, because a retry
+/// would do the work again.
 pub(crate) fn too_large(result: &[u8]) -> Option<String> {
     let bytes = result.len();
-    (bytes > RESULT_BYTES_MAX)
-        .then(|| format!("the result has {bytes} bytes, and the limit is {RESULT_BYTES_MAX}; store it elsewhere, and return where it is"))
+    (bytes > RESULT_BYTES_MAX).then(|| {
+        format!(
+            "the result has {bytes} bytes, and the limit is {RESULT_BYTES_MAX}; \
+            store it elsewhere, and return where it is"
+        )
+    })
 }
 
 /// Acknowledges with a result. `None`: there is no lease, or it has ended.
@@ -61,11 +72,13 @@ fn ack(lease: Option<Lease>, result: AckResult) -> Result<Option<Confirmation>, 
 }
 
 impl Delivery {
-    /// The message is done, and its record keeps `result` for [`Client::wait`]. Does not wait for the broker. A result that breaks the
-    /// contract makes the message a dead letter, and the client logs that.
+    /// The message is done, and its record keeps `result` for [`Client::wait`]. Does not wait for
+    /// the broker. A result that breaks the contract makes the message a dead letter, and the
+    /// client logs that.
     ///
     /// # Errors
-    /// `message-too-large` above 64 KiB; the message becomes a dead letter. `unsupported` if the broker is too old; it is left to its lease then.
+    /// `message-too-large` above 64 KiB; the message becomes a dead letter. `unsupported` if the
+    /// broker is too old; it is left to its lease then.
     pub fn ack_with(mut self, result: impl Into<Bytes>) -> Result<(), Error> {
         ack(self.take_lease(), AckResult::new(result.into(), None)).map(drop)
     }
@@ -76,11 +89,15 @@ impl Delivery {
     /// Those of [`Delivery::ack_with`] and [`Delivery::ack_confirmed`], and `schema-violation`.
     pub async fn ack_with_confirmed(mut self, result: impl Into<Bytes>) -> Result<(), Error> {
         let Some(lease) = self.take_lease() else { return Ok(()) };
-        ack(Some(lease), AckResult::new(result.into(), None))?.ok_or_else(Error::stale_lease)?.wait().await
+        ack(Some(lease), AckResult::new(result.into(), None))?
+            .ok_or_else(Error::stale_lease)?
+            .wait()
+            .await
     }
 }
 
-/// A [`Queue`] of messages of type `M` whose handlers return results of type `R`. It has all methods of that queue. Cheap to clone.
+/// A [`Queue`] of messages of type `M` whose handlers return results of type `R`. It has all
+/// methods of that queue. Cheap to clone.
 pub struct ResultQueue<M, R> {
     queue: Queue<M>,
     result_type: &'static str,
@@ -96,12 +113,14 @@ impl Client {
 }
 
 impl<M: prost::Message + Default, R: prost::Message + Default> ResultQueue<M, R> {
-    /// Acknowledges a message of a loop with its result. A function under `#[qwerq::consumer]` returns the result instead.
+    /// Acknowledges a message of a loop with its result. A function under `#[qwerq::consumer]`
+    /// returns the result instead.
     ///
     /// # Errors
     /// See [`Delivery::ack_with`].
     pub fn ack(&self, mut message: Typed<M>, result: &R) -> Result<(), Error> {
-        let result = AckResult::new(result.encode_to_vec().into(), self.contract().known_fingerprint());
+        let result =
+            AckResult::new(result.encode_to_vec().into(), self.contract().known_fingerprint());
         ack(message.delivery.take_lease(), result).map(drop)
     }
 
@@ -109,21 +128,37 @@ impl<M: prost::Message + Default, R: prost::Message + Default> ResultQueue<M, R>
     ///
     /// # Errors
     /// See [`Client::message_status`]; [`Error::Decode`].
-    pub async fn status(&self, id: MessageId, group: Option<&str>) -> Result<MessageStatus<R>, Error> {
+    pub async fn status(
+        &self,
+        id: MessageId,
+        group: Option<&str>,
+    ) -> Result<MessageStatus<R>, Error> {
         self.queue.status(id, group).await?.decoded(|result| self.decode_result(result))
     }
 
-    /// Waits until the message with that id is acknowledged, and gives its result. `None`: the ack had none.
+    /// Waits until the message with that id is acknowledged, and gives its result. `None`: the ack
+    /// had none.
     ///
     /// # Errors
     /// See [`Client::wait`]; [`Error::Decode`].
-    pub async fn wait(&self, id: MessageId, timeout: Duration, group: Option<&str>) -> Result<Option<R>, Error> {
-        self.queue.wait(id, timeout, group).await?.map(|result| self.decode_result(result)).transpose()
+    pub async fn wait(
+        &self,
+        id: MessageId,
+        timeout: Duration,
+        group: Option<&str>,
+    ) -> Result<Option<R>, Error> {
+        self.queue
+            .wait(id, timeout, group)
+            .await?
+            .map(|result| self.decode_result(result))
+            .transpose()
     }
 
     fn decode_result(&self, result: Bytes) -> Result<R, Error> {
         let (queue, message_type) = (self.contract().queue.to_owned(), self.result_type.to_owned());
-        R::decode(result).map_err(|source| Error::Decode(Arc::new(DecodeError { queue, seq: 0, message_type, source })))
+        R::decode(result).map_err(|source| {
+            Error::Decode(Arc::new(DecodeError { queue, seq: 0, message_type, source }))
+        })
     }
 }
 
@@ -143,12 +178,19 @@ impl<M, R> From<ResultQueue<M, R>> for Queue<M> {
 
 impl<M, R> Clone for ResultQueue<M, R> {
     fn clone(&self) -> ResultQueue<M, R> {
-        ResultQueue { queue: self.queue.clone(), result_type: self.result_type, result: PhantomData }
+        ResultQueue {
+            queue: self.queue.clone(),
+            result_type: self.result_type,
+            result: PhantomData,
+        }
     }
 }
 
 impl<M, R> fmt::Debug for ResultQueue<M, R> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ResultQueue").field("queue", &self.queue).field("result_type", &self.result_type).finish()
+        f.debug_struct("ResultQueue")
+            .field("queue", &self.queue)
+            .field("result_type", &self.result_type)
+            .finish()
     }
 }

@@ -1,7 +1,9 @@
-//! Keys of a client's own, for publishes that may have to go out twice: in a cluster the leader may be gone with the answer on its way.
+//! Keys of a client's own, for publishes that may have to go out twice: in a cluster the leader may
+//! be gone with the answer on its way.
 //!
-//! The broker tells such keys from the users' and keeps them in another memory: a few for each client instead of one for each message.
-//! docs/protocol.md has their form. The caller's own idempotency keys are not this file's.
+//! The broker tells such keys from the users' and keeps them in another memory: a few for each
+//! client instead of one for each message. docs/protocol.md has their form. The caller's own
+//! idempotency keys are not this file's.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -16,7 +18,8 @@ const MARK: char = '\u{1}';
 /// Characters that name a client; as many are random.
 const CLIENT_CHARS: usize = 8;
 
-/// How long a publish whose connection was lost is retried. The broker remembers its key for longer.
+/// How long a publish whose connection was lost is retried. The broker remembers its key for
+/// longer.
 pub(crate) const RETRY_BUDGET: Duration = Duration::from_secs(120);
 
 /// Numbers a client's publishes.
@@ -43,15 +46,20 @@ pub(crate) struct RetryKey {
 impl RetryKeys {
     /// Keys that no other client has.
     pub(crate) fn new() -> RetryKeys {
-        const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
+        const ALPHABET: &[u8; 64] =
+            b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
         let random: [u8; CLIENT_CHARS] = rand::random();
         RetryKeys {
-            client: random.map(|byte| char::from(ALPHABET[usize::from(byte) % ALPHABET.len()])).iter().collect(),
+            client: random
+                .map(|byte| char::from(ALPHABET[usize::from(byte) % ALPHABET.len()]))
+                .iter()
+                .collect(),
             numbers: Unpoisoned::new(Numbers { first: 1, settled: VecDeque::new() }),
         }
     }
 
-    /// The next key. It says how far back the oldest publish is whose outcome is open, so that the broker can forget those before it.
+    /// The next key. It says how far back the oldest publish is whose outcome is open, so that the
+    /// broker can forget those before it.
     pub(crate) fn take(&self) -> RetryKey {
         let mut numbers = self.numbers.lock();
         let back = numbers.settled.len() as u64;
@@ -65,7 +73,8 @@ impl RetryKeys {
     pub(crate) fn settle(&self, settled: impl Iterator<Item = u64>) {
         let mut numbers = self.numbers.lock();
         for number in settled {
-            let at = usize::try_from(number - numbers.first).expect("numbers in between are in memory");
+            let at =
+                usize::try_from(number - numbers.first).expect("numbers in between are in memory");
             numbers.settled[at] = true;
         }
         while numbers.settled.front() == Some(&true) {

@@ -1,6 +1,8 @@
-//! Requests about schedules: one method each, over the broker's own messages in [`proto::wire`](crate::proto::wire).
+//! Requests about schedules: one method each, over the broker's own messages in
+//! [`proto::wire`](crate::proto::wire).
 //!
-//! A change needs the rights `manage` and `publish` for the queue. A broker that is too old for schedules gives `unsupported`.
+//! A change needs the rights `manage` and `publish` for the queue. A broker that is too old for
+//! schedules gives `unsupported`.
 
 use qwerq_proto::op;
 use qwerq_proto::wire::{ScheduleInfo, ScheduleList, ScheduleName, ScheduleSet};
@@ -15,7 +17,8 @@ fn needed_by(schedule: &ScheduleSet) -> Option<Needed> {
 }
 
 impl Client {
-    /// Creates a schedule, which publishes a message at set times. Creating the same one again changes nothing.
+    /// Creates a schedule, which publishes a message at set times. Creating the same one again
+    /// changes nothing.
     ///
     /// # Errors
     /// `schedule-exists`, `invalid-argument`, `schema-violation`; see [`Error`].
@@ -23,7 +26,8 @@ impl Client {
         self.ask_needing(needed_by(schedule), op::ScheduleCreate, schedule).await
     }
 
-    /// Changes the fields of a schedule that are set. It begins anew if its times change, or if the broker's clock was set back.
+    /// Changes the fields of a schedule that are set. It begins anew if its times change, or if the
+    /// broker's clock was set back.
     ///
     /// # Errors
     /// `schedule-not-found`, `invalid-argument`, `schema-violation`; see [`Error`].
@@ -39,12 +43,16 @@ impl Client {
         self.ask(op::ScheduleInfo, &named(queue, name)).await
     }
 
-    /// The schedules of a queue, or of all queues that the token may look at, without their messages.
+    /// The schedules of a queue, or of all queues that the token may look at, without their
+    /// messages.
     ///
     /// # Errors
     /// `queue-not-found`; see [`Error`].
     pub async fn list_schedules(&self, queue: Option<&str>) -> Result<Vec<ScheduleInfo>, Error> {
-        let (mut list, mut all) = (ScheduleList { queue: queue.unwrap_or_default().to_owned(), after: String::new() }, Vec::new());
+        let (mut list, mut all) = (
+            ScheduleList { queue: queue.unwrap_or_default().to_owned(), after: String::new() },
+            Vec::new(),
+        );
         loop {
             let page = self.ask(op::ScheduleList, &list).await?;
             all.extend(page.schedules);

@@ -1,14 +1,16 @@
 //! Which type of a schema a Rust type stands for.
 //!
-//! `qwer-q gen` and the attributes `#[qwerq::queue]`, `#[qwerq::message]`, `#[qwerq::enumeration]` and `#[qwerq::oneof]` implement these
-//! traits, and only for types that were checked against a contract: whoever finds `MessageType` on a type may rely on its fields. The
-//! expansions of macros compare names where a type stands in another; what belongs to a queue is in `contract`.
+//! `qwer-q gen` and the attributes `#[qwerq::queue]`, `#[qwerq::message]`, `#[qwerq::enumeration]`
+//! and `#[qwerq::oneof]` implement these traits, and only for types that were checked against a
+//! contract: whoever finds `MessageType` on a type may rely on its fields. The expansions of macros
+//! compare names where a type stands in another; what belongs to a queue is in `contract`.
 
 /// A Rust type that holds a message of a schema.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` is not bound to a message type of a contract",
     label = "not bound to a message type",
-    note = "put `#[qwerq::message(\"package.Message\")]` on its struct, or use the type that `qwer-q gen` made"
+    note = "put `#[qwerq::message(\"package.Message\")]` on its struct, or use the type that \
+        `qwer-q gen` made"
 )]
 pub trait MessageType {
     /// The full protobuf name, such as `shop.v1.Order`.
@@ -19,7 +21,8 @@ pub trait MessageType {
 #[diagnostic::on_unimplemented(
     message = "`{Self}` is not bound to an enum of a contract",
     label = "not bound to an enum type",
-    note = "put `#[qwerq::enumeration(\"package.Enum\")]` on it, or use the type that `qwer-q gen` made"
+    note = "put `#[qwerq::enumeration(\"package.Enum\")]` on it, or use the type that `qwer-q \
+        gen` made"
 )]
 pub trait EnumType {
     /// The full protobuf name, such as `shop.v1.Status`.
@@ -30,7 +33,8 @@ pub trait EnumType {
 #[diagnostic::on_unimplemented(
     message = "`{Self}` is not bound to a oneof of a contract",
     label = "not bound to a oneof",
-    note = "put `#[qwerq::oneof(\"package.Message.oneof\")]` on it, or use the type that `qwer-q gen` made"
+    note = "put `#[qwerq::oneof(\"package.Message.oneof\")]` on it, or use the type that `qwer-q \
+        gen` made"
 )]
 pub trait OneofType {
     /// The full name of the message and the name of the oneof, such as `shop.v1.Order.delivery`.
@@ -54,7 +58,8 @@ pub const fn is_same(a: &str, b: &str) -> bool {
     true
 }
 
-/// Types of the crate prost-types, which generated code holds where a schema imports google/protobuf. They are as fixed as their schema.
+/// Types of the crate prost-types, which generated code holds where a schema imports
+/// google/protobuf. They are as fixed as their schema.
 macro_rules! well_known {
     ($($name:literal => $message:ty),* $(,)?) => {
         $(impl MessageType for $message {

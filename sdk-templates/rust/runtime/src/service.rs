@@ -29,15 +29,30 @@ where
     Req: prost::Message + Default,
     Rep: prost::Message + Default,
 {
-    pub(crate) fn new<C: CallContract<Message = Req, Reply = Rep>>(client: &Client) -> Service<Req, Rep> {
-        Service { value_rules: payload_check::<C>(), ..Service::of(client, ContractInfo::of::<C>(), C::REPLY_TYPE) }
+    pub(crate) fn new<C: CallContract<Message = Req, Reply = Rep>>(
+        client: &Client,
+    ) -> Service<Req, Rep> {
+        Service {
+            value_rules: payload_check::<C>(),
+            ..Service::of(client, ContractInfo::of::<C>(), C::REPLY_TYPE)
+        }
     }
 
     /// A handle by values instead of a [`CallContract`]; for generated code.
     #[doc(hidden)]
     #[must_use]
-    pub fn of(client: &Client, contract: ContractInfo, reply_type: &'static str) -> Service<Req, Rep> {
-        Service { client: client.clone(), contract, reply_type, value_rules: None, types: PhantomData }
+    pub fn of(
+        client: &Client,
+        contract: ContractInfo,
+        reply_type: &'static str,
+    ) -> Service<Req, Rep> {
+        Service {
+            client: client.clone(),
+            contract,
+            reply_type,
+            value_rules: None,
+            types: PhantomData,
+        }
     }
 
     /// The contract that this handle was made for.
@@ -62,12 +77,15 @@ where
         let message = Message::new(request.encode_to_vec());
         self.value_rules.map_or(Ok(()), |check| check(&message.payload))?;
         let fingerprint = self.contract.known_fingerprint();
-        let replied = self.client.call_under(self.contract.queue, fingerprint, message, timeout).await?;
-        Rep::decode(replied.payload).map_err(|source| decode_error(self.contract.queue, self.reply_type, source))
+        let replied =
+            self.client.call_under(self.contract.queue, fingerprint, message, timeout).await?;
+        Rep::decode(replied.payload)
+            .map_err(|source| decode_error(self.contract.queue, self.reply_type, source))
     }
 
-    /// Has `handler` answer calls, up to 32 at once, until the client is closed or the future dropped. A handler that panics answers with
-    /// `internal`. One that goes on past its caller's deadline is not interrupted; [`CallInfo::remaining`] tells it.
+    /// Has `handler` answer calls, up to 32 at once, until the client is closed or the future
+    /// dropped. A handler that panics answers with `internal`. One that goes on past its caller's
+    /// deadline is not interrupted; [`CallInfo::remaining`] tells it.
     ///
     /// # Errors
     /// See [`Client::serve`], and whatever ends the serving.
@@ -81,11 +99,17 @@ where
         self.serve_until(std::future::pending(), ServeOptions::default(), handler).await
     }
 
-    /// As [`Service::serve`], until `stop` completes: then nothing new is taken on, and what has begun is finished.
+    /// As [`Service::serve`], until `stop` completes: then nothing new is taken on, and what has
+    /// begun is finished.
     ///
     /// # Errors
     /// See [`Service::serve`].
-    pub async fn serve_until<H, F>(&self, stop: impl Future<Output = ()>, options: ServeOptions, handler: H) -> Result<(), Error>
+    pub async fn serve_until<H, F>(
+        &self,
+        stop: impl Future<Output = ()>,
+        options: ServeOptions,
+        handler: H,
+    ) -> Result<(), Error>
     where
         H: Fn(Req, CallInfo) -> F + Send + Sync + 'static,
         F: Future<Output = Result<Rep, Status>> + Send + 'static,
@@ -104,7 +128,10 @@ where
     ///
     /// # Errors
     /// See [`Client::serve`].
-    pub async fn responder(&self, options: ServeOptions) -> Result<TypedResponder<Req, Rep>, Error> {
+    pub async fn responder(
+        &self,
+        options: ServeOptions,
+    ) -> Result<TypedResponder<Req, Rep>, Error> {
         let options = ServeOptions { contract: self.contract.known_fingerprint(), ..options };
         let inner = self.client.serve(self.contract.queue, options).await?;
         Ok(TypedResponder { inner, contract: self.contract, types: PhantomData })
@@ -112,7 +139,12 @@ where
 }
 
 fn decode_error(queue: &str, message_type: &str, source: prost::DecodeError) -> Error {
-    Error::Decode(std::sync::Arc::new(DecodeError { queue: queue.to_owned(), seq: 0, message_type: message_type.to_owned(), source }))
+    Error::Decode(std::sync::Arc::new(DecodeError {
+        queue: queue.to_owned(),
+        seq: 0,
+        message_type: message_type.to_owned(),
+        source,
+    }))
 }
 
 impl<Req, Rep> Clone for Service<Req, Rep> {
@@ -129,7 +161,10 @@ impl<Req, Rep> Clone for Service<Req, Rep> {
 
 impl<Req, Rep> fmt::Debug for Service<Req, Rep> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Service").field("contract", &self.contract).field("reply_type", &self.reply_type).finish_non_exhaustive()
+        f.debug_struct("Service")
+            .field("contract", &self.contract)
+            .field("reply_type", &self.reply_type)
+            .finish_non_exhaustive()
     }
 }
 
@@ -146,7 +181,8 @@ where
     Req: prost::Message + Default,
     Rep: prost::Message + Default,
 {
-    /// The next call; one that does not decode is answered with an error here and skipped. Otherwise as [`Responder::next`].
+    /// The next call; one that does not decode is answered with an error here and skipped.
+    /// Otherwise as [`Responder::next`].
     pub async fn next(&mut self) -> Option<Result<TypedCall<Req, Rep>, Error>> {
         loop {
             let call = match self.inner.next().await? {
@@ -158,7 +194,8 @@ where
                     return Some(Ok(TypedCall { body, call, reply: PhantomData }));
                 }
                 Err(source) => {
-                    let error = decode_error(self.contract.queue, self.contract.message_type, source);
+                    let error =
+                        decode_error(self.contract.queue, self.contract.message_type, source);
                     // Without a connection the caller has been told already.
                     let _ = call.fail(ErrorCode::SchemaViolation, error.to_string());
                 }

@@ -1,5 +1,6 @@
-//! Services: methods that answer calls, each on a queue of its own, and the loop that has them do so. Knows requests and replies as bytes;
-//! what they mean is in the closures that generated code makes. The typed handle to one such queue is `service`.
+//! Services: methods that answer calls, each on a queue of its own, and the loop that has them do
+//! so. Knows requests and replies as bytes; what they mean is in the closures that generated code
+//! makes. The typed handle to one such queue is `service`.
 
 use std::fmt;
 use std::future::Future;
@@ -28,11 +29,13 @@ use crate::worker::running::finish;
 /// How long a responder that stops waits for calls that are on their way to it.
 const LEAVE_LIMIT: Duration = Duration::from_secs(5);
 
-/// What [`App::service`](crate::App::service) takes: the server that `#[qwerq::service]` makes of a trait, such as `PricingServer::new(desk)`.
+/// What [`App::service`](crate::App::service) takes: the server that `#[qwerq::service]` makes of a
+/// trait, such as `PricingServer::new(desk)`.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` is not the server of a service",
     label = "not a server",
-    note = "`#[qwerq::service] trait Pricing` makes a `PricingServer`; pass `PricingServer::new(..)` with what implements the trait"
+    note = "`#[qwerq::service] trait Pricing` makes a `PricingServer`; pass \
+        `PricingServer::new(..)` with what implements the trait"
 )]
 pub trait Serve {
     /// Its methods, one for each contract.
@@ -63,7 +66,10 @@ impl Method {
             let answering = match Req::decode(payload) {
                 Ok(request) => Ok(handler(request, info)),
                 Err(error) => {
-                    let text = format!("the request to {} is not a {}: {error}", contract.queue, contract.message_type);
+                    let text = format!(
+                        "the request to {} is not a {}: {error}",
+                        contract.queue, contract.message_type
+                    );
                     Err(Status::new(ErrorCode::SchemaViolation, text))
                 }
             };
@@ -88,8 +94,14 @@ impl Method {
         ServeOptions { contract: self.contract.known_fingerprint(), ..options }
     }
 
-    /// Answers one request. A panic and an `internal` error are the responder's fault, so they are logged.
-    pub(crate) async fn answer(&self, payload: Bytes, info: CallInfo, log: &Log) -> Result<Bytes, Status> {
+    /// Answers one request. A panic and an `internal` error are the responder's fault, so they are
+    /// logged.
+    pub(crate) async fn answer(
+        &self,
+        payload: Bytes,
+        info: CallInfo,
+        log: &Log,
+    ) -> Result<Bytes, Status> {
         match caught(async { (self.handler)(payload, info).await }).await {
             Ok(Err(status)) if status.code == ErrorCode::Internal => {
                 log.call_failed(self.queue(), &status.message);
@@ -106,19 +118,28 @@ impl Method {
 
 impl fmt::Debug for Method {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Method").field("service", &self.service).field("contract", &self.contract).finish_non_exhaustive()
+        f.debug_struct("Method")
+            .field("service", &self.service)
+            .field("contract", &self.contract)
+            .finish_non_exhaustive()
     }
 }
 
 /// Answers a method's calls until `stop`; what has begun is finished.
-pub(crate) async fn answer_calls(method: Method, responder: Responder, at_once: usize, stop: Stop) -> Result<(), Error> {
+pub(crate) async fn answer_calls(
+    method: Method,
+    responder: Responder,
+    at_once: usize,
+    stop: Stop,
+) -> Result<(), Error> {
     let (running, ended) = take_calls(&method, responder, at_once, stop.stopping()).await;
     finish(running, &stop).await;
     ended
 }
 
-/// Takes calls until `stop`, or until serving ends; an error is what ended it. Calls that the broker hands over before it hears of the end
-/// are taken too, as far as handlers are free. They may still run.
+/// Takes calls until `stop`, or until serving ends; an error is what ended it. Calls that the
+/// broker hands over before it hears of the end are taken too, as far as handlers are free. They
+/// may still run.
 pub(crate) async fn take_calls(
     method: &Method,
     mut responder: Responder,
@@ -152,7 +173,8 @@ pub(crate) async fn take_calls(
     (running, ended)
 }
 
-/// Answers one call. Its caller may have gone, or the connection; then nobody waits for what became of it.
+/// Answers one call. Its caller may have gone, or the connection; then nobody waits for what became
+/// of it.
 async fn answer(method: Method, call: Call, shared: Arc<Shared>, at_once: usize) {
     turn::before_handler(&shared, u32::try_from(at_once).unwrap_or(u32::MAX)).await;
     let queue = method.queue();
@@ -162,9 +184,10 @@ async fn answer(method: Method, call: Call, shared: Arc<Shared>, at_once: usize)
             Ok(answered) => answered,
             Err(_) => {
                 // It keeps its place, so the responder takes fewer calls from now on.
-                shared
-                    .log
-                    .warn(format_args!("a handler of queue {queue} is stuck: it still runs {STUCK_AFTER:?} after its call has ended"));
+                shared.log.warn(format_args!(
+                    "a handler of queue {queue} is stuck: it still runs \
+                        {STUCK_AFTER:?} after its call has ended"
+                ));
                 answering.await
             }
         }

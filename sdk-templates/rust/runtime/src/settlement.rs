@@ -1,5 +1,5 @@
-//! What a client says about leases, and the frames that say it: ACK, NACK, REJECT, RELEASE and EXTEND_VISIBILITY, many leases each.
-//! PROGRESS and an ACK with a result have one lease.
+//! What a client says about leases, and the frames that say it: ACK, NACK, REJECT, RELEASE and
+//! EXTEND_VISIBILITY, many leases each. PROGRESS and an ACK with a result have one lease.
 //!
 //! Which leases there are is known to `lease`.
 
@@ -26,7 +26,8 @@ pub(crate) const NOTE_LEASES_MAX: usize = 4096;
 pub(crate) const SNOOZED: &str = "snoozed";
 
 /// The same for a broker without the feature `0.1.1`.
-pub(crate) const SNOOZED_AND_COUNTED: &str = "snoozed, but this broker is older than 0.1.1 and counts an attempt";
+pub(crate) const SNOOZED_AND_COUNTED: &str =
+    "snoozed, but this broker is older than 0.1.1 and counts an attempt";
 
 /// Protobuf field of `Settle.lease_ids` and of `Progress.lease_id`.
 const LEASE_IDS_FIELD: u32 = 1;
@@ -51,7 +52,8 @@ pub enum Settlement {
     },
     /// Not begun; back to the queue without counting an attempt.
     Release,
-    /// Not now; deliver it again after the delay. Counts no attempt, and the message keeps its ordering key. A broker before 0.1.1 counts one.
+    /// Not now; deliver it again after the delay. Counts no attempt, and the message keeps its
+    /// ordering key. A broker before 0.1.1 counts one.
     Snooze {
         /// How long the message waits.
         delay: Duration,
@@ -106,11 +108,20 @@ pub(crate) struct Note {
 }
 
 impl Note {
-    /// Appends the frame that says it. The leases, which may be many, are written without an allocation each.
+    /// Appends the frame that says it. The leases, which may be many, are written without an
+    /// allocation each.
     pub(crate) fn encode(&self, out: &mut BytesMut, id: Option<u32>) {
         match &self.say {
             Say::Progress(Progress { percent, text }) => {
-                self.encode_with(out, id, &wire::Progress { percent: (*percent).into(), text: text.clone(), ..wire::Progress::default() });
+                self.encode_with(
+                    out,
+                    id,
+                    &wire::Progress {
+                        percent: (*percent).into(),
+                        text: text.clone(),
+                        ..wire::Progress::default()
+                    },
+                );
             }
             _ => self.encode_with(out, id, &self.without_leases()),
         }
@@ -118,7 +129,8 @@ impl Note {
 
     /// `rest` is the frame's message without the leases.
     fn encode_with(&self, out: &mut BytesMut, id: Option<u32>, rest: &impl prost::Message) {
-        let lease_bytes = key_len(LEASE_IDS_FIELD) + encoded_len_varint(LEASE_ID_BYTES as u64) + LEASE_ID_BYTES;
+        let lease_bytes =
+            key_len(LEASE_IDS_FIELD) + encoded_len_varint(LEASE_ID_BYTES as u64) + LEASE_ID_BYTES;
         let payload_bytes = self.leases.len() * lease_bytes + rest.encoded_len();
         out.reserve(payload_bytes + 16);
         encode_header(out, self.say.opcode(), id, payload_bytes);
@@ -131,7 +143,8 @@ impl Note {
     }
 
     fn without_leases(&self) -> wire::Settle {
-        let mut settle = wire::Settle { confirm: self.outcome.is_some(), ..wire::Settle::default() };
+        let mut settle =
+            wire::Settle { confirm: self.outcome.is_some(), ..wire::Settle::default() };
         match self.say.settlement() {
             Some(Settlement::Ack | Settlement::Release) | None => {}
             Some(Settlement::Nack { delay, reason }) => {
@@ -147,11 +160,16 @@ impl Note {
         match &self.say {
             Say::Settle(_) | Say::Progress(_) => {}
             Say::Result(result) => {
-                (settle.result, settle.reason) = (Some(result.payload.clone()), result.reason.clone().unwrap_or_default());
-                settle.contract = result.contract.map_or_else(Bytes::new, |contract| Bytes::copy_from_slice(&contract));
+                (settle.result, settle.reason) =
+                    (Some(result.payload.clone()), result.reason.clone().unwrap_or_default());
+                settle.contract = result
+                    .contract
+                    .map_or_else(Bytes::new, |contract| Bytes::copy_from_slice(&contract));
             }
             Say::Failed(_, stack) => settle.stack.clone_from(stack),
-            Say::Extend { length_ms, waiting } => (settle.visibility_timeout_ms, settle.waiting) = (*length_ms, *waiting),
+            Say::Extend { length_ms, waiting } => {
+                (settle.visibility_timeout_ms, settle.waiting) = (*length_ms, *waiting)
+            }
         }
         settle
     }

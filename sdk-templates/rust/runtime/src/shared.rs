@@ -1,6 +1,8 @@
-//! What a client's handles and its connection task have in common: the inbox of work, the publish window, what waits to be published.
+//! What a client's handles and its connection task have in common: the inbox of work, the publish
+//! window, what waits to be published.
 //!
-//! Handles leave work here and wake the task (`connection`, `session`), which picks it up. Neither ever waits for the other under a lock.
+//! Handles leave work here and wake the task (`connection`, `session`), which picks it up. Neither
+//! ever waits for the other under a lock.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering};
@@ -40,7 +42,8 @@ pub(crate) struct Shared {
     publish_queues: Unpoisoned<HashMap<Destination, Arc<PublishQueue>>>,
     next_request: AtomicU32,
     next_subscription: AtomicU32,
-    /// Messages that the program has taken and neither settled nor dropped, also when their leases are gone.
+    /// Messages that the program has taken and neither settled nor dropped, also when their leases
+    /// are gone.
     pub(crate) messages_held: Arc<AtomicUsize>,
     /// Calls that arrived and have not been answered.
     pub(crate) calls_held: AtomicUsize,
@@ -159,26 +162,31 @@ impl Shared {
         self.has_lost_its_runtime.store(true, Ordering::Relaxed);
     }
 
-    /// Yields if the client's runtime has ended. Each request then fails at once, and a loop that tries again would block the shutdown.
+    /// Yields if the client's runtime has ended. Each request then fails at once, and a loop that
+    /// tries again would block the shutdown.
     pub(crate) async fn yield_without_runtime(&self) {
         if self.has_lost_its_runtime.load(Ordering::Relaxed) {
             tokio::task::yield_now().await;
         }
     }
 
-    /// Refuses a client whose runtime has ended. The error has no room for the cause, so the log gets it.
+    /// Refuses a client whose runtime has ended. The error has no room for the cause, so the log
+    /// gets it.
     pub(crate) fn check_runtime(&self) -> Result<(), Error> {
         if !self.has_lost_its_runtime.load(Ordering::Relaxed) {
             return Ok(());
         }
-        self.log
-            .warn(format_args!("the client is closed, because the runtime that connected it has ended; connect a client in each runtime"));
+        self.log.warn(format_args!(
+            "the client is closed, because the runtime that connected it has \
+                ended; connect a client in each runtime"
+        ));
         Err(Error::Closed)
     }
 
     /// Whether the program works on something.
     pub(crate) fn is_busy(&self) -> bool {
-        self.messages_held.load(Ordering::Acquire) > 0 || self.calls_held.load(Ordering::Acquire) > 0
+        self.messages_held.load(Ordering::Acquire) > 0
+            || self.calls_held.load(Ordering::Acquire) > 0
     }
 
     pub(crate) fn next_request(&self) -> u32 {
@@ -206,16 +214,28 @@ impl Shared {
     }
 
     /// What waits to be published to that queue, under that contract.
-    pub(crate) fn publish_queue(&self, queue: &str, contract: Option<[u8; 32]>) -> Arc<PublishQueue> {
+    pub(crate) fn publish_queue(
+        &self,
+        queue: &str,
+        contract: Option<[u8; 32]>,
+    ) -> Arc<PublishQueue> {
         let mut publish_queues = self.publish_queues.lock();
         let destination = (queue.to_owned(), contract);
-        Arc::clone(publish_queues.entry(destination).or_insert_with(|| Arc::new(PublishQueue::new(queue.to_owned(), contract))))
+        Arc::clone(
+            publish_queues
+                .entry(destination)
+                .or_insert_with(|| Arc::new(PublishQueue::new(queue.to_owned(), contract))),
+        )
     }
 
     /// See [`PublishQueue::unanswered`]; this is for one queue under all contracts.
     pub(crate) fn unanswered_publishes(&self, queue: &str) -> Vec<watch::Receiver<()>> {
         let publish_queues = self.publish_queues.lock();
-        publish_queues.values().filter(|other| other.queue == queue).flat_map(|publish_queue| publish_queue.unanswered()).collect()
+        publish_queues
+            .values()
+            .filter(|other| other.queue == queue)
+            .flat_map(|publish_queue| publish_queue.unanswered())
+            .collect()
     }
 
     /// Leaves a command for the task.
@@ -235,7 +255,8 @@ impl Shared {
         self.command(Command::Post { opcode, payload })
     }
 
-    /// Tells the task that there is something to publish. When there is no task any more, the work fails here.
+    /// Tells the task that there is something to publish. When there is no task any more, the work
+    /// fails here.
     pub(crate) fn list(&self, publish_queue: &Arc<PublishQueue>) {
         let mut inbox = self.inbox.lock();
         if inbox.ended {
@@ -266,9 +287,11 @@ impl Shared {
         let _ = self.closed_with.set(result);
     }
 
-    /// Waits until the client is closed, and says how that went. A client that gave up by itself has told whoever waited for something.
+    /// Waits until the client is closed, and says how that went. A client that gave up by itself
+    /// has told whoever waited for something.
     pub(crate) async fn closed(&self) -> Result<(), Error> {
-        let _ = self.connection.subscribe().wait_for(|state| *state == ConnectionState::Closed).await;
+        let _ =
+            self.connection.subscribe().wait_for(|state| *state == ConnectionState::Closed).await;
         self.closed_with.get().cloned().unwrap_or(Ok(()))
     }
 
@@ -288,7 +311,9 @@ impl Open {
                 returns_results: buffer.returns_results,
                 ..self.options.to_wire(buffer.number, &buffer.queue, false, buffer.position())
             },
-            AnyBuffer::Calls(buffer) => self.options.to_wire(buffer.number, &buffer.queue, true, None),
+            AnyBuffer::Calls(buffer) => {
+                self.options.to_wire(buffer.number, &buffer.queue, true, None)
+            }
         };
         wire::Consume { reads: reads_to_wire(self.reads), adaptive: self.adaptive, ..consume }
     }
@@ -317,11 +342,14 @@ impl AnyBuffer {
         }
     }
 
-    /// The connection is gone: drops what nobody has taken yet and whose lease or caller went with it. What came without a lease is as
-    /// good as before, and a reader that keeps its own position would never see it again.
+    /// The connection is gone: drops what nobody has taken yet and whose lease or caller went with
+    /// it. What came without a lease is as good as before, and a reader that keeps its own position
+    /// would never see it again.
     pub(crate) fn disconnected(&self) {
         match self {
-            AnyBuffer::Deliveries(buffer) => buffer.retain(|delivery| delivery.lease_id().is_none()),
+            AnyBuffer::Deliveries(buffer) => {
+                buffer.retain(|delivery| delivery.lease_id().is_none())
+            }
             AnyBuffer::Calls(buffer) => drop(buffer.clear()),
         }
     }

@@ -1,5 +1,6 @@
-//! A client that closes: how long the program may finish what it has, how long the broker may take to confirm it, and who is told. It
-//! outlives connections, so that a broker that restarts in between loses nothing.
+//! A client that closes: how long the program may finish what it has, how long the broker may take
+//! to confirm it, and who is told. It outlives connections, so that a broker that restarts in
+//! between loses nothing.
 
 use std::time::Duration;
 
@@ -28,7 +29,8 @@ pub(crate) struct Shutdown {
     agree_until: Instant,
     /// Until then the program may finish what it has.
     work_until: Instant,
-    /// Set when the program has finished, and moved by each answer: until then the broker must answer something.
+    /// Set when the program has finished, and moved by each answer: until then the broker must
+    /// answer something.
     confirm_until: Option<Instant>,
     replies: Vec<oneshot::Sender<Result<(), Error>>>,
     /// Something was lost with a connection, and nobody knows whether it was carried out.
@@ -52,10 +54,11 @@ impl Shutdown {
         self.replies.extend(close.reply);
     }
 
-    /// Whether the program has just finished, or had its time: then nothing more is accepted. `busy` says that it holds something,
-    /// `expecting` that the broker may still hand over calls.
+    /// Whether the program has just finished, or had its time: then nothing more is accepted.
+    /// `busy` says that it holds something, `expecting` that the broker may still hand over calls.
     pub(crate) fn ends_work(&mut self, now: Instant, busy: bool, expecting: bool) -> bool {
-        let goes_on = (busy && now < self.work_until) || (expecting && now < self.agree_until.min(self.work_until));
+        let goes_on = (busy && now < self.work_until)
+            || (expecting && now < self.agree_until.min(self.work_until));
         if self.confirm_until.is_some() || goes_on {
             return false;
         }
@@ -82,7 +85,11 @@ impl Shutdown {
 
     /// When there is something to decide next.
     pub(crate) fn deadline(&self, now: Instant) -> Instant {
-        let next_work = if now < self.agree_until { self.agree_until.min(self.work_until) } else { self.work_until };
+        let next_work = if now < self.agree_until {
+            self.agree_until.min(self.work_until)
+        } else {
+            self.work_until
+        };
         self.confirm_until.unwrap_or(next_work)
     }
 
@@ -91,10 +98,15 @@ impl Shutdown {
         self.unconfirmed = true;
     }
 
-    /// Tells those who wait how it went, and returns it for those who ask later. `unsent`: something never left.
+    /// Tells those who wait how it went, and returns it for those who ask later. `unsent`:
+    /// something never left.
     pub(crate) fn finish(self, unsent: bool) -> Result<(), Error> {
         let failed = self.unconfirmed || unsent;
-        let result = if failed { Err(Error::Disconnected { maybe_stored: self.unconfirmed }) } else { Ok(()) };
+        let result = if failed {
+            Err(Error::Disconnected { maybe_stored: self.unconfirmed })
+        } else {
+            Ok(())
+        };
         for reply in self.replies {
             answer(Some(reply), result.clone());
         }

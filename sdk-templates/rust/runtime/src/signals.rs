@@ -1,5 +1,5 @@
-//! Ctrl-C and SIGTERM. Listened to once, from before the first message is taken: a listener made anew in each round of a loop would miss the
-//! signal that comes in between.
+//! Ctrl-C and SIGTERM. Listened to once, from before the first message is taken: a listener made
+//! anew in each round of a loop would miss the signal that comes in between.
 
 use std::io;
 use std::process;
@@ -13,7 +13,8 @@ use crate::connection_state::ConnectionState;
 use crate::shared::Command;
 use crate::shutdown::Close;
 
-/// A SIGTERM within this time after another signal says the same: `timeout` and some shells send it twice, and managers send it after a Ctrl-C.
+/// A SIGTERM within this time after another signal says the same: `timeout` and some shells send it
+/// twice, and managers send it after a Ctrl-C.
 const SAME_SIGNAL: Duration = Duration::from_secs(1);
 
 /// What ended a process, as shells say it: 128 and the signal's number.
@@ -35,7 +36,8 @@ impl Signals {
     /// From now on neither signal ends the process by itself.
     pub(crate) fn listen() -> io::Result<Signals> {
         use tokio::signal::unix::{SignalKind, signal};
-        let (interrupt, terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
+        let (interrupt, terminate) =
+            (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
         Ok(Signals { interrupt, terminate, terminations: Terminations::default() })
     }
 
@@ -100,8 +102,9 @@ impl Terminations {
 }
 
 impl Client {
-    /// Closes the client at Ctrl-C or SIGTERM, as [`Client::close`] does. For programs that consume in a loop of their own, which ends then.
-    /// The second signal ends the process, after what the program still holds was given back. Two SIGTERM within a second are one.
+    /// Closes the client at Ctrl-C or SIGTERM, as [`Client::close`] does. For programs that consume
+    /// in a loop of their own, which ends then. The second signal ends the process, after what the
+    /// program still holds was given back. Two SIGTERM within a second are one.
     ///
     /// ```no_run
     /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
@@ -124,8 +127,11 @@ impl Client {
         let (client, grace) = (Arc::downgrade(self.shared()), self.shared().settings.grace);
         let mut connection = self.shared().connection.subscribe();
         // It must not keep a client alive that nobody uses.
-        let close =
-            move |grace| client.upgrade().is_some_and(|shared| shared.command(Command::Close(Close { grace, reply: None })).is_ok());
+        let close = move |grace| {
+            client.upgrade().is_some_and(|shared| {
+                shared.command(Command::Close(Close { grace, reply: None })).is_ok()
+            })
+        };
         tokio::spawn(async move {
             let mut code = signals.next().await;
             if close(grace) {
@@ -150,7 +156,8 @@ mod tests {
     fn two_sigterm_within_a_second_are_one() {
         let began = Instant::now();
         let mut terminations = Terminations::default();
-        let counts = [0, 5, 999, 1_000, 1_500, 2_000].map(|ms| terminations.counts(began + Duration::from_millis(ms)));
+        let counts = [0, 5, 999, 1_000, 1_500, 2_000]
+            .map(|ms| terminations.counts(began + Duration::from_millis(ms)));
         assert_eq!(counts, [true, false, false, true, false, true]);
         terminations.follow(began + Duration::from_millis(5_000));
         assert!(!terminations.counts(began + Duration::from_millis(5_900)));

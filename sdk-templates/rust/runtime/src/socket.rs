@@ -1,5 +1,6 @@
-//! A TCP stream that still works while its runtime shuts down. Such a runtime watches no socket any more, so the stream then asks the
-//! operating system directly. `connection` uses that for the last words of a client that nobody has closed.
+//! A TCP stream that still works while its runtime shuts down. Such a runtime watches no socket any
+//! more, so the stream then asks the operating system directly. `connection` uses that for the last
+//! words of a client that nobody has closed.
 
 use std::cell::Cell;
 use std::io::{self, IoSlice, Read, Write};
@@ -20,8 +21,9 @@ thread_local! {
     static MODE: Cell<Mode> = const { Cell::new(Mode::Driven) };
 }
 
-/// Calls `work`. Sockets that it uses leave their runtime for good, and wake nobody: whoever gets `Pending` must ask again. Also says whether
-/// it has used one, which a stream of another [`Dial`](crate::Dial) is not.
+/// Calls `work`. Sockets that it uses leave their runtime for good, and wake nobody: whoever gets
+/// `Pending` must ask again. Also says whether it has used one, which a stream of another
+/// [`Dial`](crate::Dial) is not.
 pub(crate) fn without_runtime<T>(work: impl FnOnce() -> T) -> (T, bool) {
     MODE.set(Mode::Direct { was_used: false });
     let result = work();
@@ -51,7 +53,11 @@ impl Socket {
 
 fn polled<T>(result: io::Result<T>) -> Poll<io::Result<T>> {
     match result {
-        Err(error) if matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted) => Poll::Pending,
+        Err(error)
+            if matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted) =>
+        {
+            Poll::Pending
+        }
         result => Poll::Ready(result),
     }
 }
@@ -61,7 +67,11 @@ fn broken<T>() -> Poll<io::Result<T>> {
 }
 
 impl AsyncRead for Socket {
-    fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        into: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
         match self.get_mut().follow_mode() {
             Socket::Driven(stream) => Pin::new(stream).poll_read(cx, into),
             Socket::Direct(stream) => {
@@ -74,7 +84,11 @@ impl AsyncRead for Socket {
 }
 
 impl AsyncWrite for Socket {
-    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
         match self.get_mut().follow_mode() {
             Socket::Driven(stream) => Pin::new(stream).poll_write(cx, bytes),
             Socket::Direct(stream) => polled(stream.write(bytes)),
@@ -82,7 +96,11 @@ impl AsyncWrite for Socket {
         }
     }
 
-    fn poll_write_vectored(self: Pin<&mut Self>, cx: &mut Context<'_>, parts: &[IoSlice<'_>]) -> Poll<io::Result<usize>> {
+    fn poll_write_vectored(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        parts: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
         match self.get_mut().follow_mode() {
             Socket::Driven(stream) => Pin::new(stream).poll_write_vectored(cx, parts),
             Socket::Direct(stream) => polled(stream.write_vectored(parts)),

@@ -4,7 +4,8 @@ use std::fmt;
 
 use qwerq_proto::ErrorCode;
 
-/// A handler's refusal. Any error turns into one with the code `internal` by `?`, so that its text reaches the caller.
+/// A handler's refusal. Any error turns into one with the code `internal` by `?`, so that its text
+/// reaches the caller.
 ///
 /// ```
 /// use qwerq::{ErrorCode, Status};
@@ -21,7 +22,8 @@ use qwerq_proto::ErrorCode;
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Status {
-    /// Tells the caller whether the request, the moment or the responder is to blame: by the code's class.
+    /// Tells the caller whether the request, the moment or the responder is to blame: by the code's
+    /// class.
     pub code: ErrorCode,
     /// One sentence for people.
     pub message: String,

@@ -1,4 +1,5 @@
-//! Stored messages with their times, page by page: the delayed messages of a queue, or all of its messages. Reading leases nothing.
+//! Stored messages with their times, page by page: the delayed messages of a queue, or all of its
+//! messages. Reading leases nothing.
 
 use std::time::SystemTime;
 
@@ -24,9 +25,11 @@ pub struct StoredMessage {
     pub due_at: Option<SystemTime>,
     /// When it expires; none: never.
     pub expires_at: Option<SystemTime>,
-    /// What the SQS port keeps beside the message, such as binary attributes. A broker before 0.1.1 gives none.
+    /// What the SQS port keeps beside the message, such as binary attributes. A broker before 0.1.1
+    /// gives none.
     pub attachment: Bytes,
-    /// The latest time at which it, or a message that replaces it, falls due; none: it has no `max_delay`.
+    /// The latest time at which it, or a message that replaces it, falls due; none: it has no
+    /// `max_delay`.
     pub latest_due_at: Option<SystemTime>,
     /// The parts that it waits for.
     pub parts: Option<wire::Parts>,
@@ -42,18 +45,29 @@ pub struct StoredPage {
     pub messages: Vec<StoredMessage>,
     /// The `after` of the next page; none: this is the last one.
     pub next: Option<String>,
-    /// Of a dump: how many messages have come into the queue since its first page. The dump does not have them.
+    /// Of a dump: how many messages have come into the queue since its first page. The dump does
+    /// not have them.
     pub later: u64,
 }
 
 impl Client {
-    /// Looks at up to `max` delayed messages, in the order in which they fall due. `after` is the `next` of the page before.
+    /// Looks at up to `max` delayed messages, in the order in which they fall due. `after` is the
+    /// `next` of the page before.
     ///
     /// # Errors
     /// `queue-not-found`, `unsupported` if the broker is too old; see [`Error`].
-    pub async fn peek_delayed(&self, queue: &str, after: Option<&str>, max: u32) -> Result<StoredPage, Error> {
-        let request =
-            wire::PeekDelayed { queue: queue.to_owned(), after: after.unwrap_or_default().to_owned(), max, delay_key: String::new() };
+    pub async fn peek_delayed(
+        &self,
+        queue: &str,
+        after: Option<&str>,
+        max: u32,
+    ) -> Result<StoredPage, Error> {
+        let request = wire::PeekDelayed {
+            queue: queue.to_owned(),
+            after: after.unwrap_or_default().to_owned(),
+            max,
+            delay_key: String::new(),
+        };
         self.page(Encoded::new(None, op::PeekDelayed, &request)).await
     }
 
@@ -61,21 +75,45 @@ impl Client {
     ///
     /// # Errors
     /// See [`Client::peek_delayed`].
-    pub async fn peek_delay_key(&self, queue: &str, delay_key: &str) -> Result<Option<StoredMessage>, Error> {
-        let request = wire::PeekDelayed { queue: queue.to_owned(), delay_key: delay_key.to_owned(), ..wire::PeekDelayed::default() };
+    pub async fn peek_delay_key(
+        &self,
+        queue: &str,
+        delay_key: &str,
+    ) -> Result<Option<StoredMessage>, Error> {
+        let request = wire::PeekDelayed {
+            queue: queue.to_owned(),
+            delay_key: delay_key.to_owned(),
+            ..wire::PeekDelayed::default()
+        };
         let page = self.page(Encoded::new(None, op::PeekDelayed, &request)).await?;
         // An empty key would ask for the first of all messages.
-        Ok(page.messages.into_iter().find(|found| found.message.delay_key.as_deref() == Some(delay_key)))
+        Ok(page
+            .messages
+            .into_iter()
+            .find(|found| found.message.delay_key.as_deref() == Some(delay_key)))
     }
 
-    /// Reads a page of the messages that a queue had at the first page: those with a position, and then the delayed ones. Each comes once,
-    /// also if it falls due meanwhile. With `group` it leaves out what that group has settled. A client has one dump at a time.
+    /// Reads a page of the messages that a queue had at the first page: those with a position, and
+    /// then the delayed ones. Each comes once, also if it falls due meanwhile. With `group` it
+    /// leaves out what that group has settled. A client has one dump at a time.
     ///
     /// # Errors
-    /// As [`Client::peek_delayed`]; `group-not-found`; `invalid-argument` if the connection was lost since the first page.
-    pub async fn dump(&self, queue: &str, group: Option<&str>, after: Option<&str>) -> Result<StoredPage, Error> {
-        let (group, after) = (group.unwrap_or_default().to_owned(), after.unwrap_or_default().to_owned());
-        self.page(Encoded::new(None, op::Dump, &wire::Dump { queue: queue.to_owned(), after, group })).await
+    /// As [`Client::peek_delayed`]; `group-not-found`; `invalid-argument` if the connection was
+    /// lost since the first page.
+    pub async fn dump(
+        &self,
+        queue: &str,
+        group: Option<&str>,
+        after: Option<&str>,
+    ) -> Result<StoredPage, Error> {
+        let (group, after) =
+            (group.unwrap_or_default().to_owned(), after.unwrap_or_default().to_owned());
+        self.page(Encoded::new(
+            None,
+            op::Dump,
+            &wire::Dump { queue: queue.to_owned(), after, group },
+        ))
+        .await
     }
 
     async fn page(&self, request: Encoded) -> Result<StoredPage, Error> {
@@ -85,7 +123,9 @@ impl Client {
         while let Some(field) = fields.next()? {
             match field {
                 (1, Value::Bytes(message)) => page.messages.push(decode(&frame, message)?),
-                (2, Value::Bytes(next)) => page.next = Some(text(next)?).filter(|next| !next.is_empty()),
+                (2, Value::Bytes(next)) => {
+                    page.next = Some(text(next)?).filter(|next| !next.is_empty())
+                }
                 (3, Value::Varint(later)) => page.later = later,
                 _ => {}
             }
@@ -96,7 +136,8 @@ impl Client {
 
 /// Reads a `wire::StoredMessage` that is a part of `frame`.
 fn decode(frame: &Bytes, message: &[u8]) -> Result<StoredMessage, Error> {
-    let (mut arrival, mut due_at, mut expires_at, mut attachment) = (Arrival::default(), None, None, Bytes::new());
+    let (mut arrival, mut due_at, mut expires_at, mut attachment) =
+        (Arrival::default(), None, None, Bytes::new());
     let (mut latest_due_at, mut parts, mut part) = (None, None, None);
     let mut fields = Fields::new(message);
     while let Some(field) = fields.next()? {
@@ -106,10 +147,20 @@ fn decode(frame: &Bytes, message: &[u8]) -> Result<StoredMessage, Error> {
             (3, Value::Varint(ms)) => expires_at = Some(from_epoch_millis(ms)),
             (4, Value::Bytes(bytes)) => attachment = frame.slice_ref(bytes),
             (5, Value::Varint(ms)) => latest_due_at = Some(from_epoch_millis(ms)),
-            (6, Value::Bytes(bytes)) => parts = Some(wire::Parts::decode(bytes).map_err(malformed)?),
+            (6, Value::Bytes(bytes)) => {
+                parts = Some(wire::Parts::decode(bytes).map_err(malformed)?)
+            }
             (7, Value::Bytes(bytes)) => part = Some(wire::Part::decode(bytes).map_err(malformed)?),
             _ => {}
         }
     }
-    Ok(StoredMessage { message: Peeked::new(arrival), due_at, expires_at, attachment, latest_due_at, parts, part })
+    Ok(StoredMessage {
+        message: Peeked::new(arrival),
+        due_at,
+        expires_at,
+        attachment,
+        latest_due_at,
+        parts,
+        part,
+    })
 }

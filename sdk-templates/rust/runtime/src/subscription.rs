@@ -1,4 +1,5 @@
-//! Consuming a queue: options, and the subscription that yields deliveries. It survives reconnects; its leases do not.
+//! Consuming a queue: options, and the subscription that yields deliveries. It survives reconnects;
+//! its leases do not.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -24,8 +25,9 @@ const PREFETCH_DEFAULT: u32 = 32;
 /// The most that a broker grants.
 pub(crate) const PREFETCH_MAX: u32 = 65_536;
 
-/// So many messages wait until the settlements before them are written, at the start of a subscription and from a redelivered message on. One
-/// of them may be what crashed the process, and the broker counts an attempt only for the oldest message that a crash leaves.
+/// So many messages wait until the settlements before them are written, at the start of a
+/// subscription and from a redelivered message on. One of them may be what crashed the process, and
+/// the broker counts an attempt only for the oldest message that a crash leaves.
 const SUSPECTS: u32 = 32;
 
 /// How to consume.
@@ -37,8 +39,8 @@ pub struct ConsumeOptions {
     pub prefetch: u32,
     /// Unsettled payload bytes at most. 0: 16 MiB.
     pub prefetch_bytes: u64,
-    /// Messages worked on at once; only the oldest so many count an attempt when the connection is lost. 0: 1. At most 65,536, as many as the
-    /// broker gives.
+    /// Messages worked on at once; only the oldest so many count an attempt when the connection is
+    /// lost. 0: 1. At most 65,536, as many as the broker gives.
     pub concurrency: u32,
     /// How long a lease lasts between renewals. `None`: as the queue says.
     pub visibility_timeout: Option<Duration>,
@@ -106,7 +108,8 @@ impl ConsumeOptions {
         self
     }
 
-    /// Unsettled messages at most, with the default put in: enough for as many as are worked on at once.
+    /// Unsettled messages at most, with the default put in: enough for as many as are worked on at
+    /// once.
     pub(crate) fn prefetch_or_default(&self) -> u32 {
         match self.prefetch {
             0 => self.concurrency.saturating_mul(2).clamp(PREFETCH_DEFAULT, PREFETCH_MAX),
@@ -114,8 +117,15 @@ impl ConsumeOptions {
         }
     }
 
-    /// CONSUME; a reader that keeps its own position goes on at `position` after a reconnect. A tail can only begin at the end.
-    pub(crate) fn to_wire(&self, number: u32, queue: &str, serve: bool, position: Option<u64>) -> wire::Consume {
+    /// CONSUME; a reader that keeps its own position goes on at `position` after a reconnect. A
+    /// tail can only begin at the end.
+    pub(crate) fn to_wire(
+        &self,
+        number: u32,
+        queue: &str,
+        serve: bool,
+        position: Option<u64>,
+    ) -> wire::Consume {
         let own_position = position.filter(|_| !self.tail && self.group.is_empty());
         let start_at = own_position.map(StartAt::Offset).or(self.start_at);
         let role = match (serve, self.tail) {
@@ -133,7 +143,9 @@ impl ConsumeOptions {
             visibility_timeout_ms: self.visibility_timeout.map(millis).unwrap_or_default(),
             start_at: start_at.map(StartAt::into_wire),
             role: role.into(),
-            contract: self.contract.map_or_else(Bytes::new, |contract| Bytes::copy_from_slice(&contract)),
+            contract: self
+                .contract
+                .map_or_else(Bytes::new, |contract| Bytes::copy_from_slice(&contract)),
             reads: None,
             adaptive: false,
             filter: String::new(),
@@ -169,12 +181,14 @@ impl StartAt {
     }
 }
 
-/// An open subscription. It is opened again after every reconnect; deliveries of the lost connection that nobody has taken yet vanish
-/// from it, since their leases have ended. So do those that the broker takes back. Of the leased messages that wait, the one with the highest
-/// priority comes first, but none passes one with the same ordering key.
+/// An open subscription. It is opened again after every reconnect; deliveries of the lost
+/// connection that nobody has taken yet vanish from it, since their leases have ended. So do those
+/// that the broker takes back. Of the leased messages that wait, the one with the highest priority
+/// comes first, but none passes one with the same ordering key.
 ///
-/// However it ends, a message that was taken from it and dropped unsettled costs an attempt, and one that nobody has taken goes back
-/// uncounted. Dropping it unsubscribes as [`Subscription::drain`] does, without waiting.
+/// However it ends, a message that was taken from it and dropped unsettled costs an attempt, and
+/// one that nobody has taken goes back uncounted. Dropping it unsubscribes as
+/// [`Subscription::drain`] does, without waiting.
 #[derive(Debug)]
 pub struct Subscription {
     client: ConsumerHandle,
@@ -242,15 +256,15 @@ impl Subscription {
         self.group_existed
     }
 
-    /// Of [a tail with a filter](Client::tail_where): how many messages the broker could not evaluate so far, and why not the first one.
-    /// They do not match.
+    /// Of [a tail with a filter](Client::tail_where): how many messages the broker could not
+    /// evaluate so far, and why not the first one. They do not match.
     #[must_use]
     pub fn unevaluated(&self) -> wire::Searched {
         self.buffer.unevaluated()
     }
 
-    /// The next delivery. `None` when the subscription has ended; before that, once, the error that ended it, if any. A lost connection
-    /// is not an end. Cancel safe.
+    /// The next delivery. `None` when the subscription has ended; before that, once, the error that
+    /// ended it, if any. A lost connection is not an end. Cancel safe.
     pub async fn next(&mut self) -> Option<Result<Delivery, Error>> {
         loop {
             if let Err(error) = self.refill().await? {
@@ -272,7 +286,8 @@ impl Subscription {
         }
     }
 
-    /// As [`Subscription::next`], but the message still counts as waiting. A worker takes it when its handler begins.
+    /// As [`Subscription::next`], but the message still counts as waiting. A worker takes it when
+    /// its handler begins.
     pub(crate) async fn next_waiting(&mut self, at_once: u32) -> Option<Result<Delivery, Error>> {
         if let Err(error) = self.refill().await? {
             return Some(Err(error));
@@ -300,10 +315,13 @@ impl Subscription {
     }
 
     fn is_next_suspect(&self) -> bool {
-        self.ready.front().is_some_and(|next| next.attempt > 1 || (self.suspects > 0 && next.lease_id().is_some()))
+        self.ready.front().is_some_and(|next| {
+            next.attempt > 1 || (self.suspects > 0 && next.lease_id().is_some())
+        })
     }
 
-    /// A delivery is large, and each call that returns one copies it. So this is inlined, and looks at the delivery where it lies.
+    /// A delivery is large, and each call that returns one copies it. So this is inlined, and looks
+    /// at the delivery where it lies.
     #[inline]
     fn pop(&mut self) -> Delivery {
         let next = self.ready.front().expect("the caller has refilled");
@@ -319,10 +337,11 @@ impl Subscription {
         self.written = None;
     }
 
-    /// Appends all deliveries that are there, waiting for the first; returns how many. `None` and errors as with
-    /// [`Subscription::next`]. Cancel safe.
+    /// Appends all deliveries that are there, waiting for the first; returns how many. `None` and
+    /// errors as with [`Subscription::next`]. Cancel safe.
     ///
-    /// The program works on the oldest of a batch: when the subscription ends, only that one of the unsettled ones costs an attempt.
+    /// The program works on the oldest of a batch: when the subscription ends, only that one of the
+    /// unsettled ones costs an attempt.
     pub async fn next_batch(&mut self, into: &mut Vec<Delivery>) -> Option<Result<usize, Error>> {
         let before = into.len();
         let taken = Taken::Together(self.client.next_batch());
@@ -334,7 +353,11 @@ impl Subscription {
             if self.ready.iter().any(|delivery| delivery.attempt > 1) {
                 self.settlements_written().await;
             }
-            into.extend(self.ready.drain(..).filter_map(|mut delivery| delivery.take(taken).then_some(delivery)));
+            into.extend(
+                self.ready
+                    .drain(..)
+                    .filter_map(|mut delivery| delivery.take(taken).then_some(delivery)),
+            );
             if into.len() > before {
                 into[before..].iter().for_each(|delivery| self.credit.take(delivery));
                 self.replenish(false);
@@ -352,13 +375,16 @@ impl Subscription {
         let refilled = std::future::poll_fn(|cx| self.buffer.poll_take(&mut self.ready, cx)).await;
         self.over |= !matches!(refilled, Some(Ok(())));
         if self.buffer.has_priorities() {
-            std::mem::take(&mut self.ready).into_iter().for_each(|delivery| line_up(&mut self.ready, delivery));
+            std::mem::take(&mut self.ready)
+                .into_iter()
+                .for_each(|delivery| line_up(&mut self.ready, delivery));
         }
         refilled
     }
 
-    /// Ends the subscription and all leases that came by it, those of deliveries that are being worked on too: settle these first, or use
-    /// [`Subscription::drain`]. Settlements made so far still count.
+    /// Ends the subscription and all leases that came by it, those of deliveries that are being
+    /// worked on too: settle these first, or use [`Subscription::drain`]. Settlements made so far
+    /// still count.
     ///
     /// # Errors
     /// [`Error::Disconnected`] or [`Error::Closed`]; the leases have ended then as well.
@@ -366,7 +392,8 @@ impl Subscription {
         self.unsubscribe(false).await
     }
 
-    /// Ends the subscription, but lets deliveries that were handed out keep their leases until they are settled or dropped.
+    /// Ends the subscription, but lets deliveries that were handed out keep their leases until they
+    /// are settled or dropped.
     ///
     /// # Errors
     /// [`Error::Disconnected`] or [`Error::Closed`]; the leases have ended then.
@@ -400,10 +427,13 @@ impl Subscription {
     }
 }
 
-/// Puts a message behind the last one that it must not pass: one that is at least as urgent, or one with its ordering key.
+/// Puts a message behind the last one that it must not pass: one that is at least as urgent, or one
+/// with its ordering key.
 fn line_up(waiting: &mut VecDeque<Delivery>, new: Delivery) {
-    let stays_ahead =
-        |other: &Delivery| other.priority >= new.priority || (new.ordering_key.is_some() && other.ordering_key == new.ordering_key);
+    let stays_ahead = |other: &Delivery| {
+        other.priority >= new.priority
+            || (new.ordering_key.is_some() && other.ordering_key == new.ordering_key)
+    };
     let place = waiting.iter().rposition(stays_ahead).map_or(0, |ahead| ahead + 1);
     waiting.insert(place, new);
 }

@@ -1,5 +1,5 @@
-//! Where the connection leaves what arrived for a subscription, and where its holder waits for it. Credit bounds it: the broker sends no
-//! more than the prefetch.
+//! Where the connection leaves what arrived for a subscription, and where its holder waits for it.
+//! Credit bounds it: the broker sends no more than the prefetch.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -31,7 +31,8 @@ struct State<T> {
     end: End,
     /// The position after the last item, for readers that keep their own.
     position: Option<u64>,
-    /// What the holder wants to have at most, messages and bytes, if it has said so since the subscription was opened.
+    /// What the holder wants to have at most, messages and bytes, if it has said so since the
+    /// subscription was opened.
     credit: Option<(u32, u64)>,
     /// What the filter could not evaluate.
     unevaluated: Searched,
@@ -114,7 +115,8 @@ impl<T> SubscriptionBuffer<T> {
         None
     }
 
-    /// Ends the buffer: after what is already there comes the error, if there is one, and then nothing.
+    /// Ends the buffer: after what is already there comes the error, if there is one, and then
+    /// nothing.
     pub(crate) fn end(&self, error: Option<Error>) {
         let mut state = self.state.lock();
         if matches!(state.end, End::Open) {
@@ -148,8 +150,13 @@ impl<T> SubscriptionBuffer<T> {
         self.state.lock().position
     }
 
-    /// Moves everything that has arrived behind `into`; ready with `None` when the buffer is over, with an error once before that.
-    pub(crate) fn poll_take(&self, into: &mut VecDeque<T>, cx: &Context<'_>) -> Poll<Option<Result<(), Error>>> {
+    /// Moves everything that has arrived behind `into`; ready with `None` when the buffer is over,
+    /// with an error once before that.
+    pub(crate) fn poll_take(
+        &self,
+        into: &mut VecDeque<T>,
+        cx: &Context<'_>,
+    ) -> Poll<Option<Result<(), Error>>> {
         let mut state = self.state.lock();
         if !state.items.is_empty() {
             if into.is_empty() {

@@ -1,4 +1,5 @@
-//! TLS on the streams that a [`Dial`](crate::Dial) has opened. What is trusted, and the words for what is not, are the crate `qwerq-tls`'s.
+//! TLS on the streams that a [`Dial`](crate::Dial) has opened. What is trusted, and the words for
+//! what is not, are the crate `qwerq-tls`'s.
 
 use std::io;
 use std::path::PathBuf;
@@ -21,16 +22,23 @@ pub(crate) struct Tls {
 #[cfg(feature = "tls")]
 impl Tls {
     /// Shakes hands with whoever answers at `address`.
-    pub(crate) async fn over(&self, address: &str, stream: Box<dyn Stream>) -> io::Result<Box<dyn Stream>> {
+    pub(crate) async fn over(
+        &self,
+        address: &str,
+        stream: Box<dyn Stream>,
+    ) -> io::Result<Box<dyn Stream>> {
         use qwerq_tls::{Trust, explained, server_name};
-        let ca = self.ca.clone().or_else(|| std::env::var_os(CA_SETTING).filter(|file| !file.is_empty()).map(PathBuf::from));
+        let ca = self.ca.clone().or_else(|| {
+            std::env::var_os(CA_SETTING).filter(|file| !file.is_empty()).map(PathBuf::from)
+        });
         let trust = ca.map_or_else(Trust::system, |file| Trust::file(&file));
         let trust = trust.map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error))?;
         let name = match &self.server_name {
             Some(name) => server_name(name)?,
             None => server_name(address)?,
         };
-        let connector = tokio_rustls::TlsConnector::from(trust.client(None).map_err(io::Error::other)?);
+        let connector =
+            tokio_rustls::TlsConnector::from(trust.client(None).map_err(io::Error::other)?);
         let stream = connector.connect(name, stream).await.map_err(explained)?;
         Ok(Box::new(stream))
     }
@@ -40,12 +48,14 @@ impl Tls {
 impl Tls {
     /// Says what is missing.
     pub(crate) async fn over(&self, _: &str, _: Box<dyn Stream>) -> io::Result<Box<dyn Stream>> {
-        let text = "this program speaks no TLS: it was built without the feature `tls` of the crate qwerq";
+        let text =
+            "this program speaks no TLS: it was built without the feature `tls` of the crate qwerq";
         Err(io::Error::new(io::ErrorKind::Unsupported, text))
     }
 }
 
-/// Whether another attempt would fail in the same way: a certificate or a file is not as it should be.
+/// Whether another attempt would fail in the same way: a certificate or a file is not as it should
+/// be.
 pub(crate) fn is_final(error: &io::Error) -> bool {
     #[cfg(feature = "tls")]
     if let Some(cause) = error.get_ref() {

@@ -20,11 +20,12 @@ impl Client {
         self.ask(op::TokenList, &wire::TokenList {}).await
     }
 
-    /// Makes a token of a secret that the caller has made, of which the broker gets the SHA-256 only. It ends after `valid`, if that is said.
+    /// Makes a token of a secret that the caller has made, of which the broker gets the SHA-256
+    /// only. It ends after `valid`, if that is said.
     ///
     /// # Errors
-    /// `token-exists`, `invalid-name`, `invalid-argument`, `forbidden`, `unsupported` if the broker is too old for a right such as
-    /// `orders:billing`; see [`Error`].
+    /// `token-exists`, `invalid-name`, `invalid-argument`, `forbidden`, `unsupported` if the broker
+    /// is too old for a right such as `orders:billing`; see [`Error`].
     pub async fn create_token(
         &self,
         name: &str,
@@ -33,8 +34,15 @@ impl Client {
         valid: Option<Duration>,
     ) -> Result<(), Error> {
         let secret_hash = Bytes::copy_from_slice(&secret_hash);
-        let needs = Feature::Groups.needed_for("a token for one group").filter(|_| rights.iter().any(|right| right.queues.contains(':')));
-        let create = wire::TokenCreate { name: name.to_owned(), rights, secret_hash, valid_ms: millis(valid) };
+        let needs = Feature::Groups
+            .needed_for("a token for one group")
+            .filter(|_| rights.iter().any(|right| right.queues.contains(':')));
+        let create = wire::TokenCreate {
+            name: name.to_owned(),
+            rights,
+            secret_hash,
+            valid_ms: millis(valid),
+        };
         self.ask_needing(needs, op::TokenCreate, &create).await.map(drop)
     }
 
@@ -42,9 +50,18 @@ impl Client {
     ///
     /// # Errors
     /// `token-not-found`, `forbidden`; see [`Error`].
-    pub async fn rotate_token(&self, name: &str, secret_hash: [u8; 32], keep_former: Option<Duration>) -> Result<(), Error> {
+    pub async fn rotate_token(
+        &self,
+        name: &str,
+        secret_hash: [u8; 32],
+        keep_former: Option<Duration>,
+    ) -> Result<(), Error> {
         let secret_hash = Bytes::copy_from_slice(&secret_hash);
-        let rotate = wire::TokenRotate { name: name.to_owned(), secret_hash, keep_former_ms: millis(keep_former) };
+        let rotate = wire::TokenRotate {
+            name: name.to_owned(),
+            secret_hash,
+            keep_former_ms: millis(keep_former),
+        };
         self.ask(op::TokenRotate, &rotate).await.map(drop)
     }
 

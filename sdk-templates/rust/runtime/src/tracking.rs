@@ -1,5 +1,5 @@
-//! What has become of a message: its status, and waiting for its end. The client polls, so the broker keeps no waiters, and any process
-//! that knows the id can ask.
+//! What has become of a message: its status, and waiting for its end. The client polls, so the
+//! broker keeps no waiters, and any process that knows the id can ask.
 
 use std::time::{Duration, SystemTime};
 
@@ -81,7 +81,8 @@ pub struct MessageStatus<R = Bytes> {
     pub error: Option<String>,
     /// The reason of its dead letter, such as `rejected`.
     pub reason: Option<String>,
-    /// The token has neither `call` nor `look`, so the result, the error and the reason are left out.
+    /// The token has neither `call` nor `look`, so the result, the error and the reason are left
+    /// out.
     pub withheld: bool,
     /// When the broker accepted it; none if it is unknown.
     pub published_at: Option<SystemTime>,
@@ -89,7 +90,8 @@ pub struct MessageStatus<R = Bytes> {
     pub due_at: Option<SystemTime>,
     /// When it ended.
     pub ended_at: Option<SystemTime>,
-    /// A sentence for people. For an unknown message it says how far back the records reach, or how to switch them on.
+    /// A sentence for people. For an unknown message it says how far back the records reach, or how
+    /// to switch them on.
     pub note: String,
 }
 
@@ -101,19 +103,25 @@ impl MessageStatus {
             outcome: ending(&status.outcome),
             group: status.group,
             attempt: status.attempt,
-            progress: status.percent.map(|percent| Progress::new(u8::try_from(percent).unwrap_or(u8::MAX), &status.progress_text)),
+            progress: status.percent.map(|percent| {
+                Progress::new(u8::try_from(percent).unwrap_or(u8::MAX), &status.progress_text)
+            }),
             result: status.result,
             error: text(status.error),
             reason: text(status.reason),
             withheld: status.withheld,
-            published_at: (status.published_at_ms != 0).then(|| from_epoch_millis(status.published_at_ms)),
+            published_at: (status.published_at_ms != 0)
+                .then(|| from_epoch_millis(status.published_at_ms)),
             due_at: status.due_at_ms.map(from_epoch_millis),
             ended_at: status.ended_at_ms.map(from_epoch_millis),
             note: status.note,
         }
     }
 
-    pub(crate) fn decoded<R>(self, decode: impl FnOnce(Bytes) -> Result<R, Error>) -> Result<MessageStatus<R>, Error> {
+    pub(crate) fn decoded<R>(
+        self,
+        decode: impl FnOnce(Bytes) -> Result<R, Error>,
+    ) -> Result<MessageStatus<R>, Error> {
         Ok(MessageStatus {
             result: self.result.map(decode).transpose()?,
             state: self.state,
@@ -164,38 +172,62 @@ fn question(queue: &str, id: MessageId, group: Option<&str>, waits: bool) -> wir
 }
 
 impl Client {
-    /// Where the newest message with that id stands. Without `group` it is about `default`, or else about the queue's oldest group. It
-    /// first waits for the results of what this client has submitted to the queue.
+    /// Where the newest message with that id stands. Without `group` it is about `default`, or else
+    /// about the queue's oldest group. It first waits for the results of what this client has
+    /// submitted to the queue.
     ///
     /// # Errors
-    /// `queue-not-found`, `group-not-found`, `unsupported` if the broker is too old. An unknown id is no error.
-    pub async fn message_status(&self, queue: &str, id: MessageId, group: Option<&str>) -> Result<MessageStatus, Error> {
+    /// `queue-not-found`, `group-not-found`, `unsupported` if the broker is too old. An unknown id
+    /// is no error.
+    pub async fn message_status(
+        &self,
+        queue: &str,
+        id: MessageId,
+        group: Option<&str>,
+    ) -> Result<MessageStatus, Error> {
         self.after_earlier_publishes(queue).await;
         self.ask(op::MessageStatus, &question(queue, id, group, false)).await.map(MessageStatus::of)
     }
 
-    /// Waits until the message with that id is acknowledged, and gives its result. `None`: the ack had none. The queue must keep records.
-    /// It goes on after a lost connection.
+    /// Waits until the message with that id is acknowledged, and gives its result. `None`: the ack
+    /// had none. The queue must keep records. It goes on after a lost connection.
     ///
     /// # Errors
-    /// `message-failed` if the message became a dead letter, was dropped or has expired; the detail `error` is the handler's.
-    /// `message-not-found` if the id is unknown, or the message is removed meanwhile. `timeout`, which leaves the message as it is.
-    /// `records-off`, `forbidden` without the right `call` or `look`, and those of [`Client::message_status`].
-    pub async fn wait(&self, queue: &str, id: MessageId, timeout: Duration, group: Option<&str>) -> Result<Option<Bytes>, Error> {
+    /// `message-failed` if the message became a dead letter, was dropped or has expired; the detail
+    /// `error` is the handler's. `message-not-found` if the id is unknown, or the message is
+    /// removed meanwhile. `timeout`, which leaves the message as it is. `records-off`, `forbidden`
+    /// without the right `call` or `look`, and those of [`Client::message_status`].
+    pub async fn wait(
+        &self,
+        queue: &str,
+        id: MessageId,
+        timeout: Duration,
+        group: Option<&str>,
+    ) -> Result<Option<Bytes>, Error> {
         let until = Instant::now() + timeout.min(YEAR);
-        tokio::time::timeout_at(until, self.poll(&question(queue, id, group, true), until)).await.unwrap_or_else(|_| {
-            let text = format!("message {id} of queue {queue} was not seen to end within {timeout:?}; wait again, or ask for its status");
-            Err(Error::local(ErrorCode::Timeout, text))
-        })
+        tokio::time::timeout_at(until, self.poll(&question(queue, id, group, true), until))
+            .await
+            .unwrap_or_else(|_| {
+                let text = format!(
+                    "message {id} of queue {queue} was not seen to end within \
+                {timeout:?}; wait again, or ask for its status"
+                );
+                Err(Error::local(ErrorCode::Timeout, text))
+            })
     }
 
-    async fn poll(&self, question: &wire::MessageStatus, until: Instant) -> Result<Option<Bytes>, Error> {
+    async fn poll(
+        &self,
+        question: &wire::MessageStatus,
+        until: Instant,
+    ) -> Result<Option<Bytes>, Error> {
         self.after_earlier_publishes(&question.queue).await;
         let mut pause = PAUSE_FIRST;
         loop {
             match self.ask(op::MessageStatus, question).await {
                 Ok(status) if status.state == state::FINISHED => return Ok(status.result),
-                // The broker answers with an error once the message cannot be acknowledged any more.
+                // The broker answers with an error once the message cannot be acknowledged any
+                // more.
                 Ok(_) | Err(Error::Unavailable(_) | Error::Disconnected { .. }) => {}
                 Err(error) => return Err(error),
             }
@@ -216,11 +248,17 @@ impl<M: prost::Message + Default> Queue<M> {
         self.publisher().client().message_status(self.contract().queue, id, group).await
     }
 
-    /// Waits until the message with that id is acknowledged. [`ResultQueue::wait`](crate::ResultQueue::wait) also decodes the result.
+    /// Waits until the message with that id is acknowledged.
+    /// [`ResultQueue::wait`](crate::ResultQueue::wait) also decodes the result.
     ///
     /// # Errors
     /// See [`Client::wait`].
-    pub async fn wait(&self, id: MessageId, timeout: Duration, group: Option<&str>) -> Result<Option<Bytes>, Error> {
+    pub async fn wait(
+        &self,
+        id: MessageId,
+        timeout: Duration,
+        group: Option<&str>,
+    ) -> Result<Option<Bytes>, Error> {
         self.publisher().client().wait(self.contract().queue, id, timeout, group).await
     }
 }

@@ -1,7 +1,9 @@
-//! Gives the connection its turn between two handlers. Without it, handlers that block their thread would run one after the other, and
-//! acknowledgements, renewals, heartbeats and signals would wait for all of them.
+//! Gives the connection its turn between two handlers. Without it, handlers that block their thread
+//! would run one after the other, and acknowledgements, renewals, heartbeats and signals would wait
+//! for all of them.
 //!
-//! In a turn the runtime looks at its timers, sockets and signals, and then the connection's task runs once. `session` answers the request.
+//! In a turn the runtime looks at its timers, sockets and signals, and then the connection's task
+//! runs once. `session` answers the request.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +18,8 @@ use crate::unpoisoned::Unpoisoned;
 /// Handlers that begin within this time after a turn need no other one.
 const INTERVAL: Duration = Duration::from_millis(1);
 
-/// A turn wakes every handler that waits for it. So the interval grows by its length for each so many handlers that run at once.
+/// A turn wakes every handler that waits for it. So the interval grows by its length for each so
+/// many handlers that run at once.
 const HANDLERS_PER_INTERVAL: u32 = 256;
 
 /// The turns of one client.
@@ -32,7 +35,8 @@ pub(crate) struct Turns {
 struct State {
     last: Instant,
     is_running: bool,
-    /// No handler has begun since the last turn ended. The first one begins however late it comes, so that a busy machine makes progress.
+    /// No handler has begun since the last turn ended. The first one begins however late it comes,
+    /// so that a busy machine makes progress.
     is_unused: bool,
 }
 
@@ -70,7 +74,8 @@ pub(crate) async fn before_handler(shared: &Arc<Shared>, at_once: u32) -> Instan
     }
 }
 
-/// Ends a turn when it is dropped. A runtime that has ended drops the turn's task without running it.
+/// Ends a turn when it is dropped. A runtime that has ended drops the turn's task without running
+/// it.
 struct Turn(Arc<Shared>);
 
 impl Drop for Turn {
@@ -89,8 +94,8 @@ async fn run(turn: Turn) {
     let _ = ask(&turn.0, false).await;
 }
 
-/// The receiver completes when the connection's task has run, and at once without a connection. With `until_written` it also waits until the
-/// socket has taken all settlements so far.
+/// The receiver completes when the connection's task has run, and at once without a connection.
+/// With `until_written` it also waits until the socket has taken all settlements so far.
 pub(crate) fn ask(shared: &Shared, until_written: bool) -> oneshot::Receiver<()> {
     let (done, is_done) = oneshot::channel();
     // A closed client drops the sender.

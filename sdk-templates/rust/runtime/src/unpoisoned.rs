@@ -1,4 +1,5 @@
-//! A mutex without poison: what it guards is always consistent between statements, so a panicking holder spoils nothing.
+//! A mutex without poison: what it guards is always consistent between statements, so a panicking
+//! holder spoils nothing.
 //!
 //! Held for a few instructions only, never across an await.
 

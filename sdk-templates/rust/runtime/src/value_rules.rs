@@ -1,4 +1,5 @@
-//! The hook by which a program checks value rules before a message leaves it. protovalidate has no official library for Rust.
+//! The hook by which a program checks value rules before a message leaves it. protovalidate has no
+//! official library for Rust.
 
 use qwerq_proto::ErrorCode;
 
@@ -8,8 +9,9 @@ use crate::error::{BrokenRule, Error, Refusal};
 /// As many as the broker lists.
 const RULES_LISTED_MAX: usize = 20;
 
-/// Checks the value rules of a message type. With `with = ["validate"]`, generated code needs it for each contract that has rules. Publishes,
-/// calls and outboxes then refuse a message that breaks one, with `schema-violation`.
+/// Checks the value rules of a message type. With `with = ["validate"]`, generated code needs it
+/// for each contract that has rules. Publishes, calls and outboxes then refuse a message that
+/// breaks one, with `schema-violation`.
 ///
 /// ```
 /// # struct Order { total_cents: i64 }
@@ -39,27 +41,41 @@ pub(crate) type PayloadCheck = fn(&[u8]) -> Result<(), Error>;
 
 impl BrokenRule {
     /// A broken rule, by the path of its field, its id, and what it says to people.
-    pub fn new(field: impl Into<String>, rule: impl Into<String>, message: impl Into<String>) -> BrokenRule {
+    pub fn new(
+        field: impl Into<String>,
+        rule: impl Into<String>,
+        message: impl Into<String>,
+    ) -> BrokenRule {
         BrokenRule { field: field.into(), rule: rule.into(), message: message.into() }
     }
 }
 
 /// What checks the payloads of a contract; `None` if its rules are not checked.
 pub(crate) fn payload_check<C: Contract>() -> Option<PayloadCheck> {
-    let check_payload: PayloadCheck = |payload| match <C::Message as prost::Message>::decode(payload) {
-        Ok(message) => check::<C>(&message),
-        Err(error) => Err(Error::local(ErrorCode::SchemaViolation, format!("the payload is not a {}: {error}", C::MESSAGE_TYPE))),
-    };
+    let check_payload: PayloadCheck =
+        |payload| match <C::Message as prost::Message>::decode(payload) {
+            Ok(message) => check::<C>(&message),
+            Err(error) => Err(Error::local(
+                ErrorCode::SchemaViolation,
+                format!("the payload is not a {}: {error}", C::MESSAGE_TYPE),
+            )),
+        };
     C::VALUE_RULES.is_some().then_some(check_payload)
 }
 
 /// Refuses a message that breaks rules, with the details that a broker gives.
 pub(crate) fn check<C: Contract>(message: &C::Message) -> Result<(), Error> {
-    let (message_type, broken) = (C::MESSAGE_TYPE, C::VALUE_RULES.map(|broken_rules| broken_rules(message)).unwrap_or_default());
+    let (message_type, broken) = (
+        C::MESSAGE_TYPE,
+        C::VALUE_RULES.map(|broken_rules| broken_rules(message)).unwrap_or_default(),
+    );
     if broken.is_empty() {
         return Ok(());
     }
-    let mut error = ErrorCode::SchemaViolation.with("").detail("violation", "rule").detail("type", message_type);
+    let mut error = ErrorCode::SchemaViolation
+        .with("")
+        .detail("violation", "rule")
+        .detail("type", message_type);
     let mut said = Vec::new();
     for (number, BrokenRule { field, rule, message }) in (1..=RULES_LISTED_MAX).zip(&broken) {
         let suffix = if number == 1 { String::new() } else { format!(".{number}") };

@@ -1,8 +1,8 @@
-//! Wakes the connection's task when somebody left work for it. Waking it twice costs one atomic load, so that a burst of
-//! publishes costs one wake-up.
+//! Wakes the connection's task when somebody left work for it. Waking it twice costs one atomic
+//! load, so that a burst of publishes costs one wake-up.
 //!
-//! The rule that makes this safe: leave the work (under its lock) first, wake the task second; the task asks whether it was woken first, and looks for work
-//! second.
+//! The rule that makes this safe: leave the work (under its lock) first, wake the task second; the
+//! task asks whether it was woken first, and looks for work second.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Waker};
@@ -27,7 +27,8 @@ impl WakeUp {
         }
     }
 
-    /// Whether there has been work since the last time; if not, the task of `cx` is woken when there is.
+    /// Whether there has been work since the last time; if not, the task of `cx` is woken when
+    /// there is.
     pub(crate) fn was_woken(&self, cx: &Context<'_>) -> bool {
         {
             let mut waker = self.waker.lock();

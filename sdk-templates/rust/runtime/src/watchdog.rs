@@ -1,8 +1,11 @@
-//! One thread that looks after the runtimes of all clients that consume or serve. It gives each runtime an empty task four times a second.
+//! One thread that looks after the runtimes of all clients that consume or serve. It gives each
+//! runtime an empty task four times a second.
 //!
-//! - A runtime with several threads may have left its timers and sockets to the thread that a handler blocks. The task wakes another thread,
-//!   which takes them over. So leases are renewed, and time limits work.
-//! - If the task does not run, all threads are blocked. Only a thread outside of the runtime can say so.
+//! - A runtime with several threads may have left its timers and sockets to the thread that a
+//!   handler blocks. The task wakes another thread, which takes them over. So leases are renewed,
+//!   and time limits work.
+//! - If the task does not run, all threads are blocked. Only a thread outside of the runtime can
+//!   say so.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -16,7 +19,8 @@ use crate::unpoisoned::Unpoisoned;
 
 const ROUND: Duration = Duration::from_millis(250);
 
-/// A runtime is reported when it has been blocked for so long, or for a heartbeat interval if that is shorter.
+/// A runtime is reported when it has been blocked for so long, or for a heartbeat interval if that
+/// is shorter.
 const BLOCKED_MAX: Duration = Duration::from_secs(5);
 
 /// The thread runs while this is not empty.
@@ -43,19 +47,31 @@ impl Watch {
     /// Watches the current runtime.
     pub(crate) fn begin(log: Arc<Log>, heartbeat: Duration) -> Arc<Watch> {
         let subscriber = tracing::dispatcher::get_default(Dispatch::clone);
-        let watch = Arc::new(Watch { runtime: Handle::current(), log, subscriber, limit: heartbeat.clamp(ROUND, BLOCKED_MAX) });
+        let watch = Arc::new(Watch {
+            runtime: Handle::current(),
+            log,
+            subscriber,
+            limit: heartbeat.clamp(ROUND, BLOCKED_MAX),
+        });
         let mut watched = WATCHED.lock();
         // The client works without the thread.
-        if !watched.is_empty() || std::thread::Builder::new().name("qwerq-watchdog".to_owned()).spawn(run).is_ok() {
-            watched.push(Watched { watch: Arc::downgrade(&watch), probe: None, blocked: Duration::ZERO });
+        if !watched.is_empty()
+            || std::thread::Builder::new().name("qwerq-watchdog".to_owned()).spawn(run).is_ok()
+        {
+            watched.push(Watched {
+                watch: Arc::downgrade(&watch),
+                probe: None,
+                blocked: Duration::ZERO,
+            });
         }
         watch
     }
 
     fn report(&self) {
         let text = format_args!(
-            "the runtime has been blocked for {:?}: a handler is stuck or computes. The client cannot renew leases or send heartbeats, so \
-             messages may be delivered again. Move blocking work to tokio::task::spawn_blocking",
+            "the runtime has been blocked for {:?}: a handler is stuck or computes. The client \
+             cannot renew leases or send heartbeats, so messages may be delivered again. Move \
+             blocking work to tokio::task::spawn_blocking",
             self.limit
         );
         match self.subscriber.is::<tracing::subscriber::NoSubscriber>() {
@@ -73,7 +89,8 @@ fn run() {
         watched.retain_mut(|watched| {
             let Some(watch) = watched.watch.upgrade() else { return false };
             if watched.probe.as_ref().is_none_or(JoinHandle::is_finished) {
-                (watched.probe, watched.blocked) = (Some(watch.runtime.spawn(async {})), Duration::ZERO);
+                (watched.probe, watched.blocked) =
+                    (Some(watch.runtime.spawn(async {})), Duration::ZERO);
                 return true;
             }
             let was_reported = watched.blocked >= watch.limit;

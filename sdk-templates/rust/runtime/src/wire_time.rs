@@ -1,4 +1,5 @@
-//! Times and durations as the wire writes them: whole milliseconds, times since the Unix epoch. Reads no clock.
+//! Times and durations as the wire writes them: whole milliseconds, times since the Unix epoch.
+//! Reads no clock.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -15,7 +16,8 @@ pub(crate) fn epoch_millis(time: SystemTime) -> u64 {
     millis(time.duration_since(UNIX_EPOCH).unwrap_or_default())
 }
 
-/// The time that many milliseconds after the Unix epoch; the epoch itself when no clock reaches that far.
+/// The time that many milliseconds after the Unix epoch; the epoch itself when no clock reaches
+/// that far.
 pub(crate) fn from_epoch_millis(ms: u64) -> SystemTime {
     UNIX_EPOCH.checked_add(Duration::from_millis(ms)).unwrap_or(UNIX_EPOCH)
 }

@@ -1,4 +1,5 @@
-//! Apps against a scripted broker: what they ask for, what they say about messages, how many they handle at once, and how they end.
+//! Apps against a scripted broker: what they ask for, what they say about messages, how many they
+//! handle at once, and how they end.
 
 #![expect(clippy::unwrap_used, reason = "tests panic when something is not as scripted")]
 
@@ -35,7 +36,13 @@ impl Gate {
     }
 }
 
-#[qwerq::consumer("orders.created", group = "billing", concurrency = 2, visibility_timeout = "30s", schema = "tests/contracts")]
+#[qwerq::consumer(
+    "orders.created",
+    group = "billing",
+    concurrency = 2,
+    visibility_timeout = "30s",
+    schema = "tests/contracts"
+)]
 async fn bill(order: Order, gate: State<Gate>) -> Result<(), Failure> {
     match order.id.as_str() {
         "reject" => return Err(Failure::reject("hopeless")),
@@ -94,8 +101,16 @@ async fn billing(gate: &Gate) -> (Running, Peer, Broker, u32) {
 }
 
 async fn send(peer: &mut Peer, subscription: u32, messages: &[(u64, &str)]) {
-    let messages = messages.iter().map(|(seq, id)| wire::Delivered { payload: bytes_of(&order(id)), ..delivered(*seq) }).collect();
-    peer.send(Opcode::Message, None, &wire::Deliver { subscription, messages, searched: None, report_begun: false }).await;
+    let messages = messages
+        .iter()
+        .map(|(seq, id)| wire::Delivered { payload: bytes_of(&order(id)), ..delivered(*seq) })
+        .collect();
+    peer.send(
+        Opcode::Message,
+        None,
+        &wire::Deliver { subscription, messages, searched: None, report_begun: false },
+    )
+    .await;
 }
 
 /// Answers what a closing client asks, until it hangs up. Says what was settled meanwhile.
@@ -105,8 +120,12 @@ async fn goodbye(peer: &mut Peer) -> Vec<(Opcode, Vec<u64>, String)> {
         let opcode = Opcode::from_u8(frame.opcode).unwrap();
         match opcode {
             Opcode::Unsubscribe => {
-                let unsubscribe = <wire::Unsubscribe as prost::Message>::decode(frame.payload).unwrap();
-                let ended = wire::SubscriptionEnded { subscription: unsubscribe.subscription, reason: None };
+                let unsubscribe =
+                    <wire::Unsubscribe as prost::Message>::decode(frame.payload).unwrap();
+                let ended = wire::SubscriptionEnded {
+                    subscription: unsubscribe.subscription,
+                    reason: None,
+                };
                 peer.send(Opcode::SubscriptionEnded, frame.request_id, &ended).await;
             }
             Opcode::Ack | Opcode::Nack | Opcode::Reject | Opcode::Release => {
@@ -116,7 +135,12 @@ async fn goodbye(peer: &mut Peer) -> Vec<(Opcode, Vec<u64>, String)> {
                 }
                 if settle.confirm {
                     let all = u32::try_from(settle.lease_ids.len()).unwrap();
-                    peer.send(Opcode::Settled, frame.request_id, &wire::Settled { settled: all, refused: Vec::new() }).await;
+                    peer.send(
+                        Opcode::Settled,
+                        frame.request_id,
+                        &wire::Settled { settled: all, refused: Vec::new() },
+                    )
+                    .await;
                 }
             }
             Opcode::ExtendVisibility => {}
@@ -129,15 +153,24 @@ async fn goodbye(peer: &mut Peer) -> Vec<(Opcode, Vec<u64>, String)> {
 #[tokio::test(start_paused = true)]
 async fn what_the_attribute_says_reaches_the_wire_and_can_be_changed() {
     let (client, mut peer, _broker) = connected().await;
-    let app = App::new(client).state(Gate::new()).worker(bill).worker_with(copy, |options| options.group("others").concurrency(40));
+    let app = App::new(client)
+        .state(Gate::new())
+        .worker(bill)
+        .worker_with(copy, |options| options.group("others").concurrency(40));
     let (ready, is_ready) = oneshot::channel();
     let mut app = Running::start(app.on_ready(|| ready.send(()).unwrap()));
     let consume = peer.consume_ack().await;
     assert_eq!((consume.queue.as_str(), consume.group.as_str()), ("orders.created", "billing"));
-    assert_eq!((consume.concurrency, consume.prefetch, consume.visibility_timeout_ms), (2, 32, 30_000));
+    assert_eq!(
+        (consume.concurrency, consume.prefetch, consume.visibility_timeout_ms),
+        (2, 32, 30_000)
+    );
     assert_eq!(consume.contract[..3], [0x29, 0x37, 0x72]);
     let consume = peer.consume_ack().await;
-    assert_eq!((consume.queue.as_str(), consume.group.as_str(), &consume.contract[..]), ("copies", "others", &b""[..]));
+    assert_eq!(
+        (consume.queue.as_str(), consume.group.as_str(), &consume.contract[..]),
+        ("copies", "others", &b""[..])
+    );
     assert_eq!((consume.concurrency, consume.prefetch), (40, 80), "every handler can have work");
     is_ready.await.unwrap();
     app.stop();
@@ -161,7 +194,8 @@ async fn no_more_messages_are_asked_for_than_the_broker_gives_whatever_concurren
 async fn a_consumer_of_a_subset_says_what_it_reads() {
     let (client, mut peer, _broker) = connected().await;
     let (ready, is_ready) = oneshot::channel();
-    let mut app = Running::start(App::new(client).worker(number).on_ready(|| ready.send(()).unwrap()));
+    let mut app =
+        Running::start(App::new(client).worker(number).on_ready(|| ready.send(()).unwrap()));
     assert_eq!(peer.consume_ack().await.reads, Some(wire::Reads { fields: vec!["id".to_owned()] }));
     is_ready.await.unwrap();
     app.stop();
@@ -180,11 +214,18 @@ async fn each_outcome_is_said_to_the_broker() {
     ] {
         send(&mut peer, number, &[(seq, id)]).await;
         let (_, settle) = peer.expect::<wire::Settle>(opcode).await;
-        assert_eq!((seqs(&settle), settle.delay_ms, settle.reason.as_str()), (vec![seq], delay_ms, reason));
+        assert_eq!(
+            (seqs(&settle), settle.delay_ms, settle.reason.as_str()),
+            (vec![seq], delay_ms, reason)
+        );
     }
     peer.deliver(number, [5]).await;
     let (_, undecodable) = peer.expect::<wire::Settle>(Opcode::Reject).await;
-    assert!(undecodable.reason.starts_with("the payload is not a shop.v1.Order: "), "{}", undecodable.reason);
+    assert!(
+        undecodable.reason.starts_with("the payload is not a shop.v1.Order: "),
+        "{}",
+        undecodable.reason
+    );
     app.stop();
     assert_eq!(goodbye(&mut peer).await, []);
     app.ended().await.unwrap();
@@ -230,7 +271,11 @@ async fn an_app_that_stops_gives_back_what_waits_and_finishes_what_runs() {
     assert_eq!(seqs(&released), [3, 4]);
     gate.open.add_permits(2);
     let said = goodbye(&mut peer).await;
-    let mut acked: Vec<u64> = said.iter().filter(|(opcode, ..)| *opcode == Opcode::Ack).flat_map(|(_, seqs, _)| seqs.clone()).collect();
+    let mut acked: Vec<u64> = said
+        .iter()
+        .filter(|(opcode, ..)| *opcode == Opcode::Ack)
+        .flat_map(|(_, seqs, _)| seqs.clone())
+        .collect();
     acked.sort_unstable();
     assert_eq!(acked, [1, 2], "{said:?}");
     app.ended().await.unwrap();
@@ -240,14 +285,19 @@ async fn an_app_that_stops_gives_back_what_waits_and_finishes_what_runs() {
 async fn handlers_that_outlast_the_grace_are_cut_short_and_their_attempts_count() {
     let gate = Gate::new();
     let (client, mut peer, _broker) = connected().await;
-    let mut app = Running::start(App::new(client).state(gate.clone()).worker(bill).grace(Duration::from_secs(5)));
+    let mut app = Running::start(
+        App::new(client).state(gate.clone()).worker(bill).grace(Duration::from_secs(5)),
+    );
     let number = peer.consume_ack().await.subscription;
     send(&mut peer, number, &[(1, "wait")]).await;
     gate.entered(1).await;
     let told_at = tokio::time::Instant::now();
     app.stop();
     let said = goodbye(&mut peer).await;
-    assert_eq!(said, [(Opcode::Nack, vec![1], "the service stopped before the handler was done".to_owned())]);
+    assert_eq!(
+        said,
+        [(Opcode::Nack, vec![1], "the service stopped before the handler was done".to_owned())]
+    );
     assert!(told_at.elapsed() >= Duration::from_secs(5));
     app.ended().await.unwrap();
 }
@@ -257,31 +307,48 @@ async fn a_subscription_that_ends_with_an_error_ends_the_app_and_is_named() {
     let gate = Gate::new();
     let (client, mut peer, _broker) = connected().await;
     let app = Running::start(App::new(client).state(gate.clone()).worker(bill).worker(copy));
-    let (billing, copying) = (peer.consume_ack().await.subscription, peer.consume_ack().await.subscription);
+    let (billing, copying) =
+        (peer.consume_ack().await.subscription, peer.consume_ack().await.subscription);
     send(&mut peer, billing, &[(1, "wait")]).await;
     gate.entered(1).await;
     let reason = Some(ErrorCode::QueueNotFound.with("queue copies was deleted"));
-    peer.send(Opcode::SubscriptionEnded, None, &wire::SubscriptionEnded { subscription: copying, reason }).await;
+    peer.send(
+        Opcode::SubscriptionEnded,
+        None,
+        &wire::SubscriptionEnded { subscription: copying, reason },
+    )
+    .await;
     // The others stop as they should.
     let unsubscribe = peer.unsubscribe().await;
     assert_eq!((unsubscribe.subscription, unsubscribe.keep_leases), (billing, true));
     gate.open.add_permits(1);
     assert_eq!(goodbye(&mut peer).await, [(Opcode::Ack, vec![1], String::new())]);
     let error = app.ended().await.unwrap_err();
-    assert_eq!(error.to_string(), "worker client::app::copy of queue copies: queue-not-found (1003): queue copies was deleted");
+    assert_eq!(
+        error.to_string(),
+        "worker client::app::copy of queue copies: queue-not-found (1003): queue copies was \
+         deleted"
+    );
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_worker_that_cannot_subscribe_keeps_the_app_from_starting() {
     let (client, mut peer, _broker) = connected().await;
-    let app = App::new(client).state(Gate::new()).worker(bill).worker(copy).on_ready(|| panic!("it is not"));
+    let app = App::new(client)
+        .state(Gate::new())
+        .worker(bill)
+        .worker(copy)
+        .on_ready(|| panic!("it is not"));
     let app = Running::start(app);
     peer.consume_ack().await;
     let (id, _) = peer.expect::<wire::Consume>(Opcode::Consume).await;
     peer.error(id, ErrorCode::ContractRequired.with("strict")).await;
     goodbye(&mut peer).await;
     let error = app.ended().await.unwrap_err();
-    assert!(matches!(error, AppError::Worker { worker: "client::app::copy", queue: "copies", .. }), "{error}");
+    assert!(
+        matches!(error, AppError::Worker { worker: "client::app::copy", queue: "copies", .. }),
+        "{error}"
+    );
 }
 
 #[tokio::test]
@@ -289,11 +356,13 @@ async fn an_app_that_cannot_work_says_so_and_consumes_nothing() {
     for (make, expected) in [
         (
             (|client| App::new(client)) as fn(Client) -> App,
-            "the app has nothing to do; give it a consumer with `.worker(..)` or a service with `.service(..)`",
+            "the app has nothing to do; give it a consumer with `.worker(..)` or a service with \
+             `.service(..)`",
         ),
         (
             |client| App::new(client).worker(bill),
-            "worker client::app::bill cannot run: there is no State<client::app::Gate>; give the app one with `.state(..)`",
+            "worker client::app::bill cannot run: there is no State<client::app::Gate>; give the \
+             app one with `.state(..)`",
         ),
         (
             |client| App::new(client).state(1_u8).state(2_u8).worker(copy),
@@ -341,7 +410,13 @@ async fn a_client_that_gives_up_ends_the_app() {
     peer.consume_ack().await;
     drop((peer, broker));
     let error = app.ended().await.unwrap_err();
-    assert!(matches!(error, AppError::Worker { worker: "client::app::bill", queue: "orders.created", .. }), "{error}");
+    assert!(
+        matches!(
+            error,
+            AppError::Worker { worker: "client::app::bill", queue: "orders.created", .. }
+        ),
+        "{error}"
+    );
 }
 
 #[qwerq::service("pricing", schema = "tests/contracts")]
@@ -389,13 +464,18 @@ async fn a_service_answers_the_calls_of_its_methods_and_finishes_those_that_have
     assert_eq!(consume.contract[..3], [0x3d, 0x47, 0x1e]);
     let reply = bytes_of(&Quote { cents: 7 });
     let number = consume.subscription;
-    for (article, expected) in [("tea", Ok(reply.clone())), ("panic", Err(Some(ErrorCode::Internal)))] {
+    for (article, expected) in
+        [("tea", Ok(reply.clone())), ("panic", Err(Some(ErrorCode::Internal)))]
+    {
         peer.send(Opcode::Call, None, &call(number, article)).await;
         assert_eq!(answer(&mut peer).await, (article.to_owned(), expected));
     }
     let garbage = wire::Call { payload: "\u{a}".into(), ..call(number, "garbage") };
     peer.send(Opcode::Call, None, &garbage).await;
-    assert_eq!(answer(&mut peer).await, ("garbage".to_owned(), Err(Some(ErrorCode::SchemaViolation))));
+    assert_eq!(
+        answer(&mut peer).await,
+        ("garbage".to_owned(), Err(Some(ErrorCode::SchemaViolation)))
+    );
 
     peer.send(Opcode::Call, None, &call(number, "wait")).await;
     gate.entered(1).await;
@@ -404,7 +484,12 @@ async fn a_service_answers_the_calls_of_its_methods_and_finishes_those_that_have
     // It crosses the UNSUBSCRIBE, and its caller shall not notice that.
     peer.send(Opcode::Call, None, &call(number, "crossing")).await;
     assert_eq!(answer(&mut peer).await, ("crossing".to_owned(), Ok(reply.clone())));
-    peer.send(Opcode::SubscriptionEnded, id, &wire::SubscriptionEnded { subscription: number, reason: None }).await;
+    peer.send(
+        Opcode::SubscriptionEnded,
+        id,
+        &wire::SubscriptionEnded { subscription: number, reason: None },
+    )
+    .await;
     gate.open.add_permits(1);
     assert_eq!(answer(&mut peer).await, ("wait".to_owned(), Ok(reply)));
     assert_eq!(goodbye(&mut peer).await, []);
@@ -415,21 +500,32 @@ async fn a_service_answers_the_calls_of_its_methods_and_finishes_those_that_have
 async fn the_client_of_a_service_calls_under_its_contract() {
     let (client, mut peer, _broker) = connected().await;
     let pricing = PricingClient::new(&client).within(Duration::from_secs(2));
-    let (quote, ()) = tokio::join!(pricing.quote(QuoteRequest { article: "tea".to_owned(), quantity: 1 }), async {
-        let (id, call) = peer.expect::<wire::Call>(Opcode::Call).await;
-        assert_eq!((call.queue.as_str(), call.timeout_ms, &call.contract[..3]), ("pricing.quote", 2_000, &[0x3d, 0x47, 0x1e][..]));
-        let response = wire::CallResponse { payload: bytes_of(&Quote { cents: 5 }), ..wire::CallResponse::default() };
-        peer.send(Opcode::CallResponse, id, &response).await;
-    });
+    let (quote, ()) = tokio::join!(
+        pricing.quote(QuoteRequest { article: "tea".to_owned(), quantity: 1 }),
+        async {
+            let (id, call) = peer.expect::<wire::Call>(Opcode::Call).await;
+            assert_eq!(
+                (call.queue.as_str(), call.timeout_ms, &call.contract[..3]),
+                ("pricing.quote", 2_000, &[0x3d, 0x47, 0x1e][..])
+            );
+            let response = wire::CallResponse {
+                payload: bytes_of(&Quote { cents: 5 }),
+                ..wire::CallResponse::default()
+            };
+            peer.send(Opcode::CallResponse, id, &response).await;
+        }
+    );
     assert_eq!(quote.unwrap(), Quote { cents: 5 });
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_loop_ends_with_the_app_that_was_given_its_client() {
     let (client, mut peer, _broker) = connected().await;
-    let (audit, _) = tokio::join!(client.consume("audit", qwerq::ConsumeOptions::new()), peer.consume_ack());
+    let (audit, _) =
+        tokio::join!(client.consume("audit", qwerq::ConsumeOptions::new()), peer.consume_ack());
     let (ready, is_ready) = oneshot::channel();
-    let mut app = Running::start(App::new(client).worker(copy).on_ready(|| ready.send(()).unwrap()));
+    let mut app =
+        Running::start(App::new(client).worker(copy).on_ready(|| ready.send(()).unwrap()));
     peer.consume_ack().await;
     is_ready.await.unwrap();
 

@@ -31,12 +31,16 @@ fn order() -> wire::Header {
 async fn a_call_gets_its_reply_or_the_responders_error() {
     let (client, mut peer, _broker) = connected().await;
     let timeout = Duration::from_secs(60);
-    let (replied, ()) = tokio::join!(client.call("q", message("ask").header("a", "b"), timeout), async {
-        let (id, call) = peer.expect::<wire::Call>(Opcode::Call).await;
-        assert_eq!((&call.payload[..], call.timeout_ms, call.headers.len()), (&b"ask"[..], 60_000, 1));
-        let response = wire::CallResponse { payload: "reply".into(), ..Default::default() };
-        peer.send(Opcode::CallResponse, id, &response).await;
-    });
+    let (replied, ()) =
+        tokio::join!(client.call("q", message("ask").header("a", "b"), timeout), async {
+            let (id, call) = peer.expect::<wire::Call>(Opcode::Call).await;
+            assert_eq!(
+                (&call.payload[..], call.timeout_ms, call.headers.len()),
+                (&b"ask"[..], 60_000, 1)
+            );
+            let response = wire::CallResponse { payload: "reply".into(), ..Default::default() };
+            peer.send(Opcode::CallResponse, id, &response).await;
+        });
     assert_eq!(&replied.unwrap().payload[..], b"reply");
 
     for in_response in [false, true] {
@@ -78,7 +82,12 @@ async fn a_call_that_arrives_while_the_client_closes_is_answered() {
     peer.send(Opcode::Call, None, &call(number, "late")).await;
     let (_, response) = peer.expect::<wire::CallResponse>(Opcode::CallResponse).await;
     assert_eq!((&response.call_id[..], &response.payload[..]), (&b"late"[..], &b"reply"[..]));
-    peer.send(Opcode::SubscriptionEnded, id, &wire::SubscriptionEnded { subscription: number, reason: None }).await;
+    peer.send(
+        Opcode::SubscriptionEnded,
+        id,
+        &wire::SubscriptionEnded { subscription: number, reason: None },
+    )
+    .await;
     peer.expect_end().await;
     answering.await.unwrap();
     closing.await.unwrap().unwrap();
@@ -102,7 +111,12 @@ async fn a_responder_that_leaves_says_what_it_has_not_begun() {
     not_begun(&mut peer, "2").await;
     let (id, _) = peer.expect::<wire::Unsubscribe>(Opcode::Unsubscribe).await;
     peer.send(Opcode::Call, None, &call(number, "3")).await;
-    peer.send(Opcode::SubscriptionEnded, id, &wire::SubscriptionEnded { subscription: number, reason: None }).await;
+    peer.send(
+        Opcode::SubscriptionEnded,
+        id,
+        &wire::SubscriptionEnded { subscription: number, reason: None },
+    )
+    .await;
     not_begun(&mut peer, "3").await;
     begun.reply(message("reply")).unwrap();
     let (_, response) = peer.expect::<wire::CallResponse>(Opcode::CallResponse).await;
@@ -117,7 +131,13 @@ async fn serve(client: &Client, peer: &mut Peer) -> (Responder, u32) {
 }
 
 fn call(subscription: u32, id: &'static str) -> wire::Call {
-    wire::Call { subscription, call_id: id.into(), timeout_ms: 1000, payload: "ask".into(), ..Default::default() }
+    wire::Call {
+        subscription,
+        call_id: id.into(),
+        timeout_ms: 1000,
+        payload: "ask".into(),
+        ..Default::default()
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -137,12 +157,16 @@ async fn a_responder_replies_fails_or_is_told_on() {
         let code = response.error.and_then(|error| error.known_code());
         answers.push((response.call_id, response.payload, code));
     }
-    let expected = [("1", "reply", None), ("2", "", Some(ErrorCode::InvalidArgument)), ("3", "", Some(ErrorCode::Internal))];
-    assert!(answers.iter().map(|(id, payload, code)| (&id[..], &payload[..], *code)).eq(expected.iter().map(|(id, payload, code)| (
-        id.as_bytes(),
-        payload.as_bytes(),
-        *code
-    ))));
+    let expected = [
+        ("1", "reply", None),
+        ("2", "", Some(ErrorCode::InvalidArgument)),
+        ("3", "", Some(ErrorCode::Internal)),
+    ];
+    assert!(
+        answers.iter().map(|(id, payload, code)| (&id[..], &payload[..], *code)).eq(expected
+            .iter()
+            .map(|(id, payload, code)| (id.as_bytes(), payload.as_bytes(), *code)))
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -156,7 +180,10 @@ async fn a_call_whose_deadline_has_passed_never_reaches_the_handler() {
     assert!(fresh.remaining() > Duration::from_millis(900));
     fresh.reply(message("")).unwrap();
     let (_, late) = peer.expect::<wire::CallResponse>(Opcode::CallResponse).await;
-    assert_eq!((&late.call_id[..], late.error.and_then(|error| error.known_code())), (&b"late"[..], Some(ErrorCode::Timeout)));
+    assert_eq!(
+        (&late.call_id[..], late.error.and_then(|error| error.known_code())),
+        (&b"late"[..], Some(ErrorCode::Timeout))
+    );
     let (closed, unsubscribe) = tokio::join!(responder.close(), async {
         peer.expect::<wire::CallResponse>(Opcode::CallResponse).await;
         peer.unsubscribe().await
@@ -171,15 +198,17 @@ async fn a_typed_service_calls_and_serves() {
     let service = client.service::<Quote>();
     let question = order();
     let reply = wire::GoAway { reason: "r".into(), leader: String::new() };
-    let (replied, ()) = tokio::join!(service.call_within(Duration::from_secs(60), &question), async {
-        let (id, call) = peer.expect::<wire::Call>(Opcode::Call).await;
-        assert_eq!((call.queue.as_str(), &call.contract[..]), ("pricing.quote", &[7; 32][..]));
-        let response = wire::CallResponse { payload: bytes_of(&reply), ..Default::default() };
-        peer.send(Opcode::CallResponse, id, &response).await;
-    });
+    let (replied, ()) =
+        tokio::join!(service.call_within(Duration::from_secs(60), &question), async {
+            let (id, call) = peer.expect::<wire::Call>(Opcode::Call).await;
+            assert_eq!((call.queue.as_str(), &call.contract[..]), ("pricing.quote", &[7; 32][..]));
+            let response = wire::CallResponse { payload: bytes_of(&reply), ..Default::default() };
+            peer.send(Opcode::CallResponse, id, &response).await;
+        });
     assert_eq!(replied.unwrap(), reply);
 
-    let (responder, consume) = tokio::join!(service.responder(ServeOptions::default()), peer.consume_ack());
+    let (responder, consume) =
+        tokio::join!(service.responder(ServeOptions::default()), peer.consume_ack());
     let mut responder = responder.unwrap();
     let bad = wire::Call { payload: "\u{1}".into(), ..call(consume.subscription, "bad") };
     let good = wire::Call { payload: bytes_of(&order()), ..call(consume.subscription, "good") };
@@ -189,7 +218,10 @@ async fn a_typed_service_calls_and_serves() {
     assert_eq!(asked.body, order());
     asked.reply(&reply).unwrap();
     let (_, response) = peer.expect::<wire::CallResponse>(Opcode::CallResponse).await;
-    assert_eq!(response.error.and_then(|error| error.known_code()), Some(ErrorCode::SchemaViolation));
+    assert_eq!(
+        response.error.and_then(|error| error.known_code()),
+        Some(ErrorCode::SchemaViolation)
+    );
     let (_, response) = peer.expect::<wire::CallResponse>(Opcode::CallResponse).await;
     assert_eq!((&response.call_id[..], response.payload), (&b"good"[..], bytes_of(&reply)));
 }
@@ -214,7 +246,10 @@ async fn a_handler_replies_refuses_or_panics_and_finishes_what_it_has_begun() {
                 match request.name.as_str() {
                     "bad" => Err(qwerq::Status::new(ErrorCode::InvalidArgument, "no such article")),
                     "panic" => panic!("as scripted"),
-                    _ => Ok(wire::GoAway { reason: format!("{:?}", info.remaining() > Duration::ZERO), leader: request.name }),
+                    _ => Ok(wire::GoAway {
+                        reason: format!("{:?}", info.remaining() > Duration::ZERO),
+                        leader: request.name,
+                    }),
                 }
             }
         };
@@ -225,7 +260,11 @@ async fn a_handler_replies_refuses_or_panics_and_finishes_what_it_has_begun() {
         payload: bytes_of(&wire::Header { name: name.into(), value: String::new() }),
         ..call(consume.subscription, "id")
     };
-    for (name, code) in [("fine", None), ("bad", Some(ErrorCode::InvalidArgument)), ("panic", Some(ErrorCode::Internal))] {
+    for (name, code) in [
+        ("fine", None),
+        ("bad", Some(ErrorCode::InvalidArgument)),
+        ("panic", Some(ErrorCode::Internal)),
+    ] {
         peer.send(Opcode::Call, None, &ask(name)).await;
         let (_, response) = peer.expect::<wire::CallResponse>(Opcode::CallResponse).await;
         assert_eq!(response.error.and_then(|error| error.known_code()), code, "{name}");
@@ -236,6 +275,9 @@ async fn a_handler_replies_refuses_or_panics_and_finishes_what_it_has_begun() {
     assert!(peer.unsubscribe().await.keep_leases, "what has begun may still reply");
     stop.send(()).unwrap();
     let (_, response) = peer.expect::<wire::CallResponse>(Opcode::CallResponse).await;
-    assert_eq!(response.payload, bytes_of(&wire::GoAway { reason: "true".into(), leader: "slow".into() }));
+    assert_eq!(
+        response.payload,
+        bytes_of(&wire::GoAway { reason: "true".into(), leader: "slow".into() })
+    );
     serving.await.unwrap().unwrap();
 }

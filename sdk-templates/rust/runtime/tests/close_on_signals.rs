@@ -1,4 +1,5 @@
-//! What a signal does to a client that consumes in a loop of its own. One test, since signals are for the whole process.
+//! What a signal does to a client that consumes in a loop of its own. One test, since signals are
+//! for the whole process.
 
 #![cfg(unix)]
 
@@ -11,7 +12,8 @@ use support::{connected, message, signal};
 async fn close_tells_what_was_not_confirmed_when_a_signal_closed_the_client() {
     let (client, mut peer, _broker) = connected().await;
     client.close_on_signals().unwrap();
-    let (subscription, _) = tokio::join!(client.consume("q", ConsumeOptions::new()), peer.consume_ack());
+    let (subscription, _) =
+        tokio::join!(client.consume("q", ConsumeOptions::new()), peer.consume_ack());
     let mut subscription = subscription.unwrap();
     let receipt = client.submit("invoices", message("invoice")).await.unwrap();
     peer.publish().await;

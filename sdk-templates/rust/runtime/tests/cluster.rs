@@ -1,4 +1,5 @@
-//! What a client does when brokers are nodes of a cluster: it finds the leader, follows it, and what it publishes is stored once.
+//! What a client does when brokers are nodes of a cluster: it finds the leader, follows it, and
+//! what it publishes is stored once.
 
 use std::time::Duration;
 
@@ -38,7 +39,8 @@ async fn lead(broker: &mut Broker) -> (String, Peer) {
 /// A client of a cluster, and its connection to the node `a:1`.
 async fn connected() -> (Client, Peer, Broker) {
     let (dial, mut broker) = broker();
-    let (client, (_, peer)) = tokio::join!(Client::builder("a:1").dial(dial).connect(), lead(&mut broker));
+    let (client, (_, peer)) =
+        tokio::join!(Client::builder("a:1").dial(dial).connect(), lead(&mut broker));
     (client.expect("the node accepts it"), peer, broker)
 }
 
@@ -49,8 +51,31 @@ fn key(publish: &wire::Publish, at: usize) -> &str {
 #[tokio::test]
 async fn hello_asks_whether_there_is_a_cluster_and_any_node_only_when_told() {
     for (any_node, features) in [
-        (false, vec!["cluster", "flow-control", "status", "values", "groups", "dead-letter-queue", "0.1.1"]),
-        (true, vec!["cluster", "flow-control", "status", "values", "groups", "dead-letter-queue", "0.1.1", "any-node"]),
+        (
+            false,
+            vec![
+                "cluster",
+                "flow-control",
+                "status",
+                "values",
+                "groups",
+                "dead-letter-queue",
+                "0.1.1",
+            ],
+        ),
+        (
+            true,
+            vec![
+                "cluster",
+                "flow-control",
+                "status",
+                "values",
+                "groups",
+                "dead-letter-queue",
+                "0.1.1",
+                "any-node",
+            ],
+        ),
     ] {
         let (dial, mut broker) = broker();
         let builder = Client::builder("a:1").dial(dial);
@@ -91,12 +116,13 @@ async fn a_leader_that_is_gone_does_not_keep_the_client_from_the_other_nodes() {
         }
     });
     // Both still believe in it, and then one of them leads.
-    let (client, (first, second)) = tokio::join!(Client::builder("a:1,b:1").dial(dial).connect(), async {
-        let first = redirect(&mut broker, Some("gone:1")).await;
-        let second = redirect(&mut broker, Some("gone:1")).await;
-        lead(&mut broker).await;
-        (first, second)
-    });
+    let (client, (first, second)) =
+        tokio::join!(Client::builder("a:1,b:1").dial(dial).connect(), async {
+            let first = redirect(&mut broker, Some("gone:1")).await;
+            let second = redirect(&mut broker, Some("gone:1")).await;
+            lead(&mut broker).await;
+            (first, second)
+        });
     client.unwrap();
     assert_ne!(first, second);
 }
@@ -115,17 +141,23 @@ async fn while_nobody_leads_the_first_connection_is_patient_and_says_at_the_end_
         () = nobody => unreachable!("it never ends"),
     };
     let text = error.to_string();
-    assert!(matches!(error, Error::Connect(_)) && text.contains("a:1: not-leader") && text.contains("b:1: not-leader"), "{text}");
+    assert!(
+        matches!(error, Error::Connect(_))
+            && text.contains("a:1: not-leader")
+            && text.contains("b:1: not-leader"),
+        "{text}"
+    );
     assert!((9..=10).contains(&began.elapsed().as_secs()), "{:?}", began.elapsed());
 }
 
 #[tokio::test(start_paused = true)]
 async fn after_a_lost_connection_the_last_leader_is_asked_first() {
     let (dial, mut broker) = broker();
-    let (client, (_, peer)) = tokio::join!(Client::builder("a:1,b:1,c:1").dial(dial).connect(), async {
-        redirect(&mut broker, Some("d:1")).await;
-        lead(&mut broker).await
-    });
+    let (client, (_, peer)) =
+        tokio::join!(Client::builder("a:1,b:1,c:1").dial(dial).connect(), async {
+            redirect(&mut broker, Some("d:1")).await;
+            lead(&mut broker).await
+        });
     let _client = client.unwrap();
     drop(peer);
     assert_eq!(redirect(&mut broker, Some("b:1")).await, "d:1");
@@ -145,7 +177,12 @@ async fn a_publish_whose_leader_is_lost_is_sent_again_under_the_same_key() {
     let (id, again) = peer.publish().await;
     assert_eq!(again, first);
     let stored = |seq, duplicate| wire::PublishResult { duplicate, ..crate::support::stored(seq) };
-    peer.send(Opcode::PublishAck, id, &crate::support::publish_ack(vec![stored(4, true), stored(5, true)])).await;
+    peer.send(
+        Opcode::PublishAck,
+        id,
+        &crate::support::publish_ack(vec![stored(4, true), stored(5, true)]),
+    )
+    .await;
     // The caller published it once; what its own key says is its own affair.
     let plain = plain.await.unwrap();
     assert_eq!((plain.seq, plain.duplicate), (Some(4), false));
@@ -172,7 +209,12 @@ async fn a_refusal_by_a_node_that_leads_no_more_is_no_answer() {
         let (id, first) = peer.publish().await;
         let error = not_leader(Some("b:1"));
         if by_item {
-            peer.send(Opcode::PublishAck, id, &crate::support::publish_ack(vec![crate::support::refused(error)])).await;
+            peer.send(
+                Opcode::PublishAck,
+                id,
+                &crate::support::publish_ack(vec![crate::support::refused(error)]),
+            )
+            .await;
         } else {
             peer.error(id, error).await;
         }
@@ -189,12 +231,18 @@ async fn a_refusal_by_a_node_that_leads_no_more_is_no_answer() {
 #[tokio::test(start_paused = true)]
 async fn an_atomic_batch_is_sent_again_as_a_whole() {
     let (client, mut peer, mut broker) = connected().await;
-    let publishing = tokio::spawn(async move { client.publish_atomic("q", [message("1"), message("2")]).await });
+    let publishing =
+        tokio::spawn(async move { client.publish_atomic("q", [message("1"), message("2")]).await });
     let (_, first) = peer.publish().await;
     drop(peer);
     let (_, mut peer) = lead(&mut broker).await;
     let (id, again) = peer.publish().await;
-    assert!(again == first && again.atomic && !key(&again, 0).is_empty() && key(&again, 0) != key(&again, 1));
+    assert!(
+        again == first
+            && again.atomic
+            && !key(&again, 0).is_empty()
+            && key(&again, 0) != key(&again, 1)
+    );
     peer.publish_ack(id, 0, 2).await;
     assert_eq!(publishing.await.unwrap().unwrap().len(), 2);
 }
@@ -228,7 +276,8 @@ async fn a_broker_that_runs_alone_is_sent_no_keys_of_the_clients_own() {
 async fn a_call_whose_leader_is_lost_says_that_nobody_knows_whether_it_ran() {
     let (client, mut peer, mut broker) = connected().await;
     let caller = client.clone();
-    let calling = tokio::spawn(async move { caller.call("q", message("m"), Duration::from_secs(30)).await });
+    let calling =
+        tokio::spawn(async move { caller.call("q", message("m"), Duration::from_secs(30)).await });
     peer.expect::<wire::Call>(Opcode::Call).await;
     peer.error(None, not_leader(Some("b:1"))).await;
     peer.expect_end().await;
@@ -241,7 +290,8 @@ async fn a_call_whose_leader_is_lost_says_that_nobody_knows_whether_it_ran() {
 #[tokio::test(start_paused = true)]
 async fn subscriptions_move_to_the_new_leader_and_old_leases_are_stale() {
     let (client, mut peer, mut broker) = connected().await;
-    let (subscription, consume) = tokio::join!(client.consume("q", ConsumeOptions::new().group("g")), peer.consume_ack());
+    let (subscription, consume) =
+        tokio::join!(client.consume("q", ConsumeOptions::new().group("g")), peer.consume_ack());
     let mut subscription = subscription.unwrap();
     peer.deliver(consume.subscription, [1]).await;
     let held = subscription.next().await.unwrap().unwrap();
@@ -258,11 +308,17 @@ async fn subscriptions_move_to_the_new_leader_and_old_leases_are_stale() {
 #[tokio::test(start_paused = true)]
 async fn any_node_answers_about_the_cluster_and_refuses_the_rest() {
     let (dial, mut broker) = broker();
-    let (client, (_, mut peer)) = tokio::join!(Client::builder("a:1").any_node().dial(dial).connect(), lead(&mut broker));
+    let (client, (_, mut peer)) =
+        tokio::join!(Client::builder("a:1").any_node().dial(dial).connect(), lead(&mut broker));
     let client = client.unwrap();
     let (status, ()) = tokio::join!(client.cluster_status(), async {
         let (id, _) = peer.expect::<wire::ClusterStatus>(Opcode::ClusterStatus).await;
-        peer.send(Opcode::ClusterStatusResponse, id, &wire::ClusterStatusResponse { term: 3, ..Default::default() }).await;
+        peer.send(
+            Opcode::ClusterStatusResponse,
+            id,
+            &wire::ClusterStatusResponse { term: 3, ..Default::default() },
+        )
+        .await;
     });
     assert_eq!(status.unwrap().term, 3);
     let (refused, ()) = tokio::join!(client.queue_info("q"), async {
@@ -286,12 +342,21 @@ async fn a_change_that_costs_its_leader_the_lead_is_asked_of_the_next_one() {
     transferring.await.unwrap().unwrap();
 }
 
-/// Answers the question that a client asks when it connects: `a:1` is this node, `b:1` the other one.
+/// Answers the question that a client asks when it connects: `a:1` is this node, `b:1` the other
+/// one.
 async fn tell_who_is_there(peer: &mut Peer) {
     let question = peer.any_frame().await.expect("it asks who is in the cluster");
     assert_eq!(Opcode::from_u8(question.opcode), Some(Opcode::ClusterStatus));
-    let member = |id, client_address: &str| wire::ClusterMember { id, client_address: client_address.to_owned(), ..Default::default() };
-    let status = wire::ClusterStatusResponse { node_id: 1, members: vec![member(1, "a:1"), member(2, "b:1")], ..Default::default() };
+    let member = |id, client_address: &str| wire::ClusterMember {
+        id,
+        client_address: client_address.to_owned(),
+        ..Default::default()
+    };
+    let status = wire::ClusterStatusResponse {
+        node_id: 1,
+        members: vec![member(1, "a:1"), member(2, "b:1")],
+        ..Default::default()
+    };
     peer.send(Opcode::ClusterStatusResponse, question.request_id, &status).await;
 }
 
@@ -326,7 +391,10 @@ async fn a_client_that_cannot_reach_the_addresses_that_nodes_tell_tries_those_th
             dial.open(&address).await
         }
     });
-    let (client, (first, mut peer)) = tokio::join!(Client::builder("localhost:1,localhost:2").dial(dial).connect(), lead(&mut broker));
+    let (client, (first, mut peer)) = tokio::join!(
+        Client::builder("localhost:1,localhost:2").dial(dial).connect(),
+        lead(&mut broker)
+    );
     tell_who_is_there(&mut peer).await;
     let receipt = client.unwrap().submit("q", message("m")).await.unwrap();
     peer.publish().await;
@@ -357,7 +425,10 @@ async fn a_client_that_waits_for_nothing_only_sends_heartbeats() {
     tell_who_is_there(&mut peer).await;
     let began = Instant::now();
     let frame = peer.any_frame().await.unwrap();
-    assert_eq!((Opcode::from_u8(frame.opcode), began.elapsed().as_secs()), (Some(Opcode::Heartbeat), 10));
+    assert_eq!(
+        (Opcode::from_u8(frame.opcode), began.elapsed().as_secs()),
+        (Some(Opcode::Heartbeat), 10)
+    );
 }
 
 #[tokio::test(start_paused = true)]

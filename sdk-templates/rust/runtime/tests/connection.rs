@@ -1,8 +1,12 @@
-//! The life of a connection against a scripted broker: HELLO, heartbeats, loss and return, GOAWAY, graceful close.
+//! The life of a connection against a scripted broker: HELLO, heartbeats, loss and return, GOAWAY,
+//! graceful close.
 
 use std::time::Duration;
 
-use crate::support::{Peer, broker, broker_with, connect, connected, delivered, hello_ack, message, payloads, seqs, settle_down};
+use crate::support::{
+    Peer, broker, broker_with, connect, connected, delivered, hello_ack, message, payloads, seqs,
+    settle_down,
+};
 use qwerq::proto::{ErrorCode, MAX_FRAME_BYTES, Opcode, wire};
 use qwerq::{Client, ConnectionState, ConsumeOptions, Dial, Error, Reconnect};
 use tokio::time::Instant;
@@ -18,7 +22,10 @@ async fn hello_says_who_is_there() {
     client.unwrap();
     assert_eq!(address, "test");
     assert_eq!((hello.min_protocol, hello.max_protocol), (1, 1));
-    assert_eq!((hello.token.as_str(), hello.client_name.as_str(), hello.client_version.as_str()), ("secret", "billing", "1.2"));
+    assert_eq!(
+        (hello.token.as_str(), hello.client_name.as_str(), hello.client_version.as_str()),
+        ("secret", "billing", "1.2")
+    );
 }
 
 #[tokio::test]
@@ -44,15 +51,21 @@ async fn a_refused_or_senseless_hello_is_reported() {
     }
 
     let (dial, mut broker) = broker();
-    let (client, _peer) =
-        tokio::join!(Client::builder("test").dial(dial).connect(), broker.accept_with(wire::HelloAck { protocol: 9, ..hello_ack() }));
+    let (client, _peer) = tokio::join!(
+        Client::builder("test").dial(dial).connect(),
+        broker.accept_with(wire::HelloAck { protocol: 9, ..hello_ack() })
+    );
     assert!(matches!(client.unwrap_err(), Error::Protocol(_)));
 }
 
 #[tokio::test]
 async fn a_broker_that_is_not_there_is_reported_with_what_was_tried() {
     let nobody = Dial::new(|address: String| async move {
-        let kind = if address == "b:2" { std::io::ErrorKind::TimedOut } else { std::io::ErrorKind::ConnectionRefused };
+        let kind = if address == "b:2" {
+            std::io::ErrorKind::TimedOut
+        } else {
+            std::io::ErrorKind::ConnectionRefused
+        };
         Err::<tokio::io::DuplexStream, _>(std::io::Error::from(kind))
     });
     let error = Client::builder("a:1").address("b:2").dial(nobody).connect().await.unwrap_err();
@@ -102,7 +115,8 @@ async fn the_first_connect_waits_for_a_broker_that_is_not_there_yet() {
     let error = builder.clone().wait(Duration::from_secs(9)).connect().await.unwrap_err();
     assert!(matches!(error, Error::Connect(_)), "{error}");
     assert_eq!(began.elapsed().as_secs(), 9);
-    let (client, _peer) = tokio::join!(builder.wait(Duration::from_secs(30)).connect(), broker.accept());
+    let (client, _peer) =
+        tokio::join!(builder.wait(Duration::from_secs(30)).connect(), broker.accept());
     assert_eq!(client.unwrap().state(), ConnectionState::Connected);
     assert!((20..22).contains(&began.elapsed().as_secs()), "{:?}", began.elapsed());
 }
@@ -111,16 +125,20 @@ async fn the_first_connect_waits_for_a_broker_that_is_not_there_yet() {
 async fn a_refusal_ends_the_wait() {
     let (dial, mut broker) = broker();
     let began = Instant::now();
-    let (client, ()) = tokio::join!(Client::builder("test").dial(dial).wait(Duration::from_secs(30)).connect(), async {
-        let (_, mut peer) = broker.arrival().await;
-        peer.expect::<wire::Hello>(Opcode::Hello).await;
-        peer.error(None, ErrorCode::Unauthorized.with("the token is wrong")).await;
-    });
+    let (client, ()) = tokio::join!(
+        Client::builder("test").dial(dial).wait(Duration::from_secs(30)).connect(),
+        async {
+            let (_, mut peer) = broker.arrival().await;
+            peer.expect::<wire::Hello>(Opcode::Hello).await;
+            peer.error(None, ErrorCode::Unauthorized.with("the token is wrong")).await;
+        }
+    );
     assert_eq!(client.unwrap_err().code(), Some(ErrorCode::Unauthorized));
     assert_eq!(began.elapsed().as_secs(), 0);
 }
 
-/// What a client holds for calls that nobody waits for any more would be sent when the broker is back.
+/// What a client holds for calls that nobody waits for any more would be sent when the broker is
+/// back.
 #[tokio::test(start_paused = true)]
 async fn calls_that_time_out_while_the_broker_is_away_are_not_made() {
     let (client, peer, mut broker) = connected().await;
@@ -145,7 +163,8 @@ async fn calls_that_time_out_while_the_broker_is_away_are_not_made() {
 async fn a_subscription_ends_though_the_broker_is_away() {
     let (client, mut peer, mut broker) = connected().await;
     let (gone, _) = tokio::join!(client.consume("gone", ConsumeOptions::new()), peer.consume_ack());
-    let (stays, _) = tokio::join!(client.consume("stays", ConsumeOptions::new()), peer.consume_ack());
+    let (stays, _) =
+        tokio::join!(client.consume("stays", ConsumeOptions::new()), peer.consume_ack());
     drop(peer);
     settle_down().await;
     gone.unwrap().drain().await.unwrap();
@@ -159,7 +178,8 @@ async fn a_subscription_ends_though_the_broker_is_away() {
 async fn a_broker_that_does_not_answer_hello_times_out() {
     let (dial, mut broker) = broker();
     let began = Instant::now();
-    let (client, _peer) = tokio::join!(Client::builder("test").dial(dial).connect(), broker.arrival());
+    let (client, _peer) =
+        tokio::join!(Client::builder("test").dial(dial).connect(), broker.arrival());
     assert!(matches!(client.unwrap_err(), Error::Connect(_)));
     assert_eq!(began.elapsed().as_secs(), 5);
 }
@@ -222,7 +242,8 @@ async fn an_atomic_batch_is_retried_as_a_whole_or_not_at_all() {
     let publish = |keys: [Option<&'static str>; 2]| {
         let q = q.clone();
         tokio::spawn(async move {
-            let messages = keys.map(|key| key.map_or(message("m"), |key| message("m").idempotency_key(key)));
+            let messages =
+                keys.map(|key| key.map_or(message("m"), |key| message("m").idempotency_key(key)));
             q.publish_atomic(messages).await
         })
     };
@@ -251,7 +272,8 @@ async fn requests_that_change_nothing_twice_are_repeated_and_others_are_reported
     drop(peer);
     let mut peer = broker.accept().await;
     let (id, _) = peer.expect::<wire::QueueName>(Opcode::QueueInfo).await;
-    peer.send(Opcode::QueueInfoResponse, id, &wire::QueueInfo { depth: 3, ..Default::default() }).await;
+    peer.send(Opcode::QueueInfoResponse, id, &wire::QueueInfo { depth: 3, ..Default::default() })
+        .await;
     assert_eq!(info.await.unwrap().unwrap().depth, 3);
     assert!(matches!(purge.await.unwrap(), Err(Error::Disconnected { maybe_stored: true })));
 }
@@ -259,9 +281,11 @@ async fn requests_that_change_nothing_twice_are_repeated_and_others_are_reported
 #[tokio::test(start_paused = true)]
 async fn subscriptions_come_back_and_leases_do_not() {
     let (client, mut peer, mut broker) = connected().await;
-    let (named, consume) = tokio::join!(client.consume("q", ConsumeOptions::new().group("g")), peer.consume_ack());
+    let (named, consume) =
+        tokio::join!(client.consume("q", ConsumeOptions::new().group("g")), peer.consume_ack());
     let mut named = named.unwrap();
-    let (reader, reading) = tokio::join!(client.consume("s", ConsumeOptions::new()), peer.consume_ack());
+    let (reader, reading) =
+        tokio::join!(client.consume("s", ConsumeOptions::new()), peer.consume_ack());
     let mut reader = reader.unwrap();
     peer.deliver(consume.subscription, [1, 2]).await;
     peer.deliver(reading.subscription, [40, 41]).await;
@@ -290,7 +314,8 @@ async fn subscriptions_come_back_and_leases_do_not() {
 #[tokio::test(start_paused = true)]
 async fn a_paused_subscription_stays_paused() {
     let (client, mut peer, mut broker) = connected().await;
-    let (subscription, _) = tokio::join!(client.consume("q", ConsumeOptions::new()), peer.consume_ack());
+    let (subscription, _) =
+        tokio::join!(client.consume("q", ConsumeOptions::new()), peer.consume_ack());
     let subscription = subscription.unwrap();
     subscription.set_prefetch(0, 0).unwrap();
     peer.expect::<wire::Credit>(Opcode::Credit).await;
@@ -304,9 +329,11 @@ async fn a_paused_subscription_stays_paused() {
 #[tokio::test(start_paused = true)]
 async fn a_reader_without_leases_loses_nothing_with_its_connection() {
     let (client, mut peer, mut broker) = connected().await;
-    let (reader, reading) = tokio::join!(client.consume("s", ConsumeOptions::new()), peer.consume_ack());
+    let (reader, reading) =
+        tokio::join!(client.consume("s", ConsumeOptions::new()), peer.consume_ack());
     let mut reader = reader.unwrap();
-    let leaseless = |seq| wire::Delivered { lease_id: qwerq::Bytes::new(), lease_ms: 0, ..delivered(seq) };
+    let leaseless =
+        |seq| wire::Delivered { lease_id: qwerq::Bytes::new(), lease_ms: 0, ..delivered(seq) };
     peer.send(
         Opcode::Message,
         None,
@@ -327,7 +354,12 @@ async fn a_reader_without_leases_loses_nothing_with_its_connection() {
     peer.send(
         Opcode::Message,
         None,
-        &wire::Deliver { subscription: again.subscription, messages: vec![leaseless(2)], searched: None, report_begun: false },
+        &wire::Deliver {
+            subscription: again.subscription,
+            messages: vec![leaseless(2)],
+            searched: None,
+            report_begun: false,
+        },
     )
     .await;
     for seq in 0..3 {
@@ -340,7 +372,8 @@ async fn a_reader_without_leases_loses_nothing_with_its_connection() {
 #[tokio::test(start_paused = true)]
 async fn a_confirmed_ack_that_was_lost_says_so() {
     let (client, mut peer, _broker) = connected().await;
-    let (subscription, consume) = tokio::join!(client.consume("q", ConsumeOptions::new()), peer.consume_ack());
+    let (subscription, consume) =
+        tokio::join!(client.consume("q", ConsumeOptions::new()), peer.consume_ack());
     peer.deliver(consume.subscription, [1]).await;
     let delivery = subscription.unwrap().next().await.unwrap().unwrap();
     let ack = tokio::spawn(delivery.ack_confirmed());
@@ -357,7 +390,8 @@ async fn a_confirmed_ack_that_was_lost_says_so() {
 #[tokio::test(start_paused = true)]
 async fn a_subscription_that_is_refused_after_a_reconnect_ends_or_waits() {
     let (client, mut peer, mut broker) = connected().await;
-    let (subscription, _) = tokio::join!(client.consume("q", ConsumeOptions::new()), peer.consume_ack());
+    let (subscription, _) =
+        tokio::join!(client.consume("q", ConsumeOptions::new()), peer.consume_ack());
     let mut subscription = subscription.unwrap();
     drop(peer);
     let mut peer = broker.accept().await;
@@ -374,8 +408,10 @@ async fn a_subscription_that_is_refused_after_a_reconnect_ends_or_waits() {
 async fn a_client_out_of_patience_ends_everything() {
     let (dial, broker) = broker();
     let policy = Reconnect { attempts: Some(3), ..Reconnect::default() };
-    let (client, mut peer, broker) = connect(Client::builder("test").dial(dial).reconnect(policy), broker).await;
-    let (subscription, _) = tokio::join!(client.consume("q", ConsumeOptions::new()), peer.consume_ack());
+    let (client, mut peer, broker) =
+        connect(Client::builder("test").dial(dial).reconnect(policy), broker).await;
+    let (subscription, _) =
+        tokio::join!(client.consume("q", ConsumeOptions::new()), peer.consume_ack());
     drop((peer, broker));
     let error = client.queue_info("q").await.unwrap_err();
     assert!(matches!(error, Error::Connect(_)), "{error}");
@@ -403,7 +439,12 @@ async fn goaway_finishes_what_is_in_flight_and_leads_to_the_leader() {
     let (client, mut peer, mut broker) = connected().await;
     let first = client.submit("q", message("1")).await.unwrap();
     let (id, _) = peer.publish().await;
-    peer.send(Opcode::GoAway, None, &wire::GoAway { reason: "drain".into(), leader: "leader:1".into() }).await;
+    peer.send(
+        Opcode::GoAway,
+        None,
+        &wire::GoAway { reason: "drain".into(), leader: "leader:1".into() },
+    )
+    .await;
     settle_down().await;
     let second = client.submit("q", message("2")).await.unwrap();
     settle_down().await;
@@ -422,7 +463,8 @@ async fn goaway_finishes_what_is_in_flight_and_leads_to_the_leader() {
 #[tokio::test(start_paused = true)]
 async fn goaway_waits_a_while_for_leases_that_are_held() {
     let (client, mut peer, mut broker) = connected().await;
-    let (subscription, consume) = tokio::join!(client.consume("q", ConsumeOptions::new()), peer.consume_ack());
+    let (subscription, consume) =
+        tokio::join!(client.consume("q", ConsumeOptions::new()), peer.consume_ack());
     let mut subscription = subscription.unwrap();
     peer.deliver(consume.subscription, [1]).await;
     let held = subscription.next().await.unwrap().unwrap();
@@ -449,7 +491,8 @@ async fn goaway_waits_a_while_for_leases_that_are_held() {
 #[tokio::test(start_paused = true)]
 async fn close_sends_and_confirms_everything_first() {
     let (client, mut peer, _broker) = connected().await;
-    let (subscription, consume) = tokio::join!(client.consume("q", ConsumeOptions::new()), peer.consume_ack());
+    let (subscription, consume) =
+        tokio::join!(client.consume("q", ConsumeOptions::new()), peer.consume_ack());
     let mut subscription = subscription.unwrap();
     peer.deliver(consume.subscription, [1, 2]).await;
     subscription.next().await.unwrap().unwrap().ack().unwrap();
@@ -479,10 +522,12 @@ async fn close_sends_and_confirms_everything_first() {
 #[tokio::test(start_paused = true)]
 async fn close_lets_the_program_finish_what_it_has_taken() {
     let (client, mut peer, _broker) = connected().await;
-    let (subscription, consume) = tokio::join!(client.consume("q", ConsumeOptions::new()), peer.consume_ack());
+    let (subscription, consume) =
+        tokio::join!(client.consume("q", ConsumeOptions::new()), peer.consume_ack());
     let mut subscription = subscription.unwrap();
     peer.deliver(consume.subscription, 1..5).await;
-    let (slow, failing) = (subscription.next().await.unwrap().unwrap(), subscription.next().await.unwrap().unwrap());
+    let (slow, failing) =
+        (subscription.next().await.unwrap().unwrap(), subscription.next().await.unwrap().unwrap());
     let closing = tokio::spawn({
         let client = client.clone();
         async move { client.close().await }
@@ -522,7 +567,8 @@ async fn close_lets_the_program_finish_what_it_has_taken() {
 async fn a_client_that_closes_comes_back_to_finish_its_work() {
     for closed_before in [true, false] {
         let (client, mut peer, mut broker) = connected().await;
-        let (subscription, consume) = tokio::join!(client.consume("q", ConsumeOptions::new()), peer.consume_ack());
+        let (subscription, consume) =
+            tokio::join!(client.consume("q", ConsumeOptions::new()), peer.consume_ack());
         peer.deliver(consume.subscription, [1]).await;
         let held = subscription.unwrap().next().await.unwrap().unwrap();
         peer.unsubscribe().await;
@@ -536,7 +582,8 @@ async fn a_client_that_closes_comes_back_to_finish_its_work() {
         settle_down().await;
         let closing = closing.unwrap_or_else(|| tokio::spawn(close(client.clone())));
         // Its handler runs still, and what it publishes reaches the broker that is back.
-        let publishing = tokio::spawn(async move { client.publish("invoices", message("invoice")).await });
+        let publishing =
+            tokio::spawn(async move { client.publish("invoices", message("invoice")).await });
         let mut peer = broker.accept().await;
         let (id, _) = peer.publish().await;
         peer.publish_ack(id, 0, 1).await;
@@ -551,8 +598,10 @@ async fn a_client_that_closes_comes_back_to_finish_its_work() {
 #[tokio::test(start_paused = true)]
 async fn close_ends_though_the_program_does_not_and_the_broker_says_nothing() {
     let (dial, broker) = broker();
-    let (client, mut peer, _broker) = connect(Client::builder("test").dial(dial).grace(Duration::from_secs(3)), broker).await;
-    let (subscription, consume) = tokio::join!(client.consume("q", ConsumeOptions::new()), peer.consume_ack());
+    let (client, mut peer, _broker) =
+        connect(Client::builder("test").dial(dial).grace(Duration::from_secs(3)), broker).await;
+    let (subscription, consume) =
+        tokio::join!(client.consume("q", ConsumeOptions::new()), peer.consume_ack());
     peer.deliver(consume.subscription, [1]).await;
     let held = subscription.unwrap().next().await.unwrap().unwrap();
     let began = Instant::now();
@@ -591,7 +640,10 @@ async fn close_waits_for_as_long_as_the_broker_goes_on_answering() {
 #[tokio::test(start_paused = true)]
 async fn close_gives_up_5_s_after_the_last_answer() {
     let (client, mut peer, _broker) = connected().await;
-    let (first, second) = (client.submit("q", message("1")).await.unwrap(), client.submit("r", message("2")).await.unwrap());
+    let (first, second) = (
+        client.submit("q", message("1")).await.unwrap(),
+        client.submit("r", message("2")).await.unwrap(),
+    );
     let (id, _) = peer.publish().await;
     peer.publish().await;
     let began = Instant::now();
@@ -628,7 +680,8 @@ async fn close_without_a_connection_says_what_is_lost() {
         let (client, peer, broker) = connected().await;
         drop((peer, broker));
         settle_down().await;
-        let receipt = if unsent { Some(client.submit("q", message("m")).await.unwrap()) } else { None };
+        let receipt =
+            if unsent { Some(client.submit("q", message("m")).await.unwrap()) } else { None };
         assert_eq!(client.close().await.is_err(), unsent);
         if let Some(receipt) = receipt {
             assert!(matches!(receipt.await, Err(Error::Closed)));
@@ -641,11 +694,21 @@ async fn nonsense_from_the_broker_ends_the_connection() {
     let (_client, mut peer, mut broker) = connected().await;
     // A reply to nothing is ignored, an unknown opcode too; a MESSAGE that is none is not.
     peer.send(Opcode::Done, Some(999), &wire::Done::default()).await;
-    peer.send(Opcode::Message, None, &wire::GoAway { reason: "\u{7}".into(), ..Default::default() }).await;
+    peer.send(
+        Opcode::Message,
+        None,
+        &wire::GoAway { reason: "\u{7}".into(), ..Default::default() },
+    )
+    .await;
     peer.expect_end().await;
     let mut peer = broker.accept_with(wire::HelloAck { max_frame_bytes: 100, ..hello_ack() }).await;
     assert_eq!(MAX_FRAME_BYTES, hello_ack().max_frame_bytes);
-    peer.send(Opcode::Heartbeat, None, &wire::GoAway { reason: "x".repeat(200), ..Default::default() }).await;
+    peer.send(
+        Opcode::Heartbeat,
+        None,
+        &wire::GoAway { reason: "x".repeat(200), ..Default::default() },
+    )
+    .await;
     peer.expect_end().await;
 }
 

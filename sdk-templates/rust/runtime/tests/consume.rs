@@ -1,4 +1,5 @@
-//! Consuming against a scripted broker: what is delivered, what is said about it and when, and how subscriptions end.
+//! Consuming against a scripted broker: what is delivered, what is said about it and when, and how
+//! subscriptions end.
 
 #![expect(clippy::unwrap_used, reason = "tests panic when something is not as scripted")]
 
@@ -6,10 +7,14 @@ use std::time::Duration;
 
 use crate::support::{Peer, broker, bytes_of, connect, connected, delivered, seqs, settle_down};
 use qwerq::proto::{ErrorCode, Opcode, wire};
-use qwerq::{Client, ConsumeOptions, Contract, Delivery, Error, FetchOptions, ReceiveError, Settlement, StartAt, Subscription};
+use qwerq::{
+    Client, ConsumeOptions, Contract, Delivery, Error, FetchOptions, ReceiveError, Settlement,
+    StartAt, Subscription,
+};
 
 async fn consume(client: &Client, peer: &mut Peer) -> (Subscription, u32) {
-    let (subscription, consume) = tokio::join!(client.consume("q", ConsumeOptions::new()), peer.consume_ack());
+    let (subscription, consume) =
+        tokio::join!(client.consume("q", ConsumeOptions::new()), peer.consume_ack());
     (subscription.unwrap(), consume.subscription)
 }
 
@@ -59,13 +64,31 @@ async fn a_delivery_carries_what_the_broker_sent() {
         ordering_key: "k".into(),
         ..delivered(9)
     };
-    peer.send(Opcode::Message, None, &wire::Deliver { subscription: number, messages: vec![message], searched: None, report_begun: false })
-        .await;
+    peer.send(
+        Opcode::Message,
+        None,
+        &wire::Deliver {
+            subscription: number,
+            messages: vec![message],
+            searched: None,
+            report_begun: false,
+        },
+    )
+    .await;
     let delivery = next(&mut subscription).await;
-    assert_eq!((delivery.queue(), delivery.seq, delivery.attempt, delivery.skipped), ("q", 9, 2, 4));
+    assert_eq!(
+        (delivery.queue(), delivery.seq, delivery.attempt, delivery.skipped),
+        ("q", 9, 2, 4)
+    );
     assert_eq!((&delivery.payload[..], delivery.schema_version), (&b"message 9"[..], 3));
-    assert_eq!((delivery.headers.get("a"), delivery.ordering_key.as_deref()), (Some("b"), Some("k")));
-    assert_eq!(delivery.published_at, std::time::UNIX_EPOCH + Duration::from_millis(1_700_000_000_000));
+    assert_eq!(
+        (delivery.headers.get("a"), delivery.ordering_key.as_deref()),
+        (Some("b"), Some("k"))
+    );
+    assert_eq!(
+        delivery.published_at,
+        std::time::UNIX_EPOCH + Duration::from_millis(1_700_000_000_000)
+    );
     delivery.ack().unwrap();
 }
 
@@ -108,7 +131,8 @@ async fn a_confirmed_ack_waits_for_the_broker_and_learns_of_a_stale_lease() {
     let (first, second, ()) = tokio::join!(first.ack_confirmed(), second.ack_confirmed(), async {
         let (id, acks) = peer.expect::<wire::Settle>(Opcode::Ack).await;
         assert_eq!((acks.confirm, seqs(&acks)), (true, vec![0, 1]));
-        let stale = wire::RefusedLease { index: 1, error: Some(ErrorCode::StaleLease.with("expired")) };
+        let stale =
+            wire::RefusedLease { index: 1, error: Some(ErrorCode::StaleLease.with("expired")) };
         peer.send(Opcode::Settled, id, &wire::Settled { settled: 1, refused: vec![stale] }).await;
     });
     assert!(first.is_ok());
@@ -131,7 +155,10 @@ async fn leases_are_renewed_in_time_until_they_are_settled_or_dropped() {
         let renewed_at = began.elapsed();
         for (seq, waiting) in [(0, false), (3, true)] {
             let (id, extend) = peer.expect::<wire::Settle>(Opcode::ExtendVisibility).await;
-            assert_eq!((id, seqs(&extend), extend.visibility_timeout_ms, extend.waiting), (None, vec![seq], 30_000, waiting));
+            assert_eq!(
+                (id, seqs(&extend), extend.visibility_timeout_ms, extend.waiting),
+                (None, vec![seq], 30_000, waiting)
+            );
         }
         assert!(began.elapsed() - renewed_at <= Duration::from_secs(10));
     }
@@ -172,14 +199,23 @@ async fn a_lease_that_was_extended_by_less_is_renewed_in_time() {
     for (length_ms, renewed_for_ms) in [(60_000, 60_000), (1_500, 1_500), (0, 30_000)] {
         let (extended, ()) = tokio::join!(held.extend(Duration::from_millis(length_ms)), async {
             let (id, _) = peer.expect::<wire::Settle>(Opcode::ExtendVisibility).await;
-            peer.send(Opcode::ExtendVisibilityAck, id, &wire::Settled { settled: 1, refused: Vec::new() }).await;
+            peer.send(
+                Opcode::ExtendVisibilityAck,
+                id,
+                &wire::Settled { settled: 1, refused: Vec::new() },
+            )
+            .await;
         });
         extended.unwrap();
         for _ in 0..3 {
             let extended_at = tokio::time::Instant::now();
             let (_, renewal) = peer.expect::<wire::Settle>(Opcode::ExtendVisibility).await;
             assert_eq!(renewal.visibility_timeout_ms, renewed_for_ms);
-            assert!(extended_at.elapsed() < Duration::from_millis(renewed_for_ms) / 2, "{:?}", extended_at.elapsed());
+            assert!(
+                extended_at.elapsed() < Duration::from_millis(renewed_for_ms) / 2,
+                "{:?}",
+                extended_at.elapsed()
+            );
             peer.send(Opcode::Heartbeat, None, &wire::Heartbeat {}).await;
         }
     }
@@ -268,7 +304,12 @@ async fn extend_asks_for_a_length_and_waits() {
     let (extended, ()) = tokio::join!(delivery.extend(Duration::from_secs(90)), async {
         let (id, extend) = peer.expect::<wire::Settle>(Opcode::ExtendVisibility).await;
         assert_eq!((extend.visibility_timeout_ms, extend.confirm), (90_000, true));
-        peer.send(Opcode::ExtendVisibilityAck, id, &wire::Settled { settled: 1, refused: Vec::new() }).await;
+        peer.send(
+            Opcode::ExtendVisibilityAck,
+            id,
+            &wire::Settled { settled: 1, refused: Vec::new() },
+        )
+        .await;
     });
     extended.unwrap();
 }
@@ -285,7 +326,10 @@ async fn closing_a_subscription_counts_an_attempt_of_what_was_taken_and_gives_th
         let (_, acks) = peer.expect::<wire::Settle>(Opcode::Ack).await;
         assert_eq!(seqs(&acks), [0]);
         let (_, taken) = peer.expect::<wire::Settle>(Opcode::Nack).await;
-        assert_eq!((seqs(&taken), taken.reason.as_str()), (vec![1], "the consumer closed before it settled the message"));
+        assert_eq!(
+            (seqs(&taken), taken.reason.as_str()),
+            (vec![1], "the consumer closed before it settled the message")
+        );
         let (_, untaken) = peer.expect::<wire::Settle>(Opcode::Release).await;
         assert_eq!(seqs(&untaken), [2]);
     });
@@ -308,7 +352,12 @@ async fn draining_a_subscription_keeps_what_is_being_worked_on() {
         assert_eq!(seqs(&released), [1, 2]);
         // Crosses the UNSUBSCRIBE; goes back as well.
         peer.deliver(number, [3]).await;
-        peer.send(Opcode::SubscriptionEnded, id, &wire::SubscriptionEnded { subscription: number, reason: None }).await;
+        peer.send(
+            Opcode::SubscriptionEnded,
+            id,
+            &wire::SubscriptionEnded { subscription: number, reason: None },
+        )
+        .await;
     });
     drained.unwrap();
     let (_, released) = peer.expect::<wire::Settle>(Opcode::Release).await;
@@ -339,7 +388,12 @@ async fn the_broker_may_refuse_or_end_a_subscription() {
     let (mut subscription, number) = consume(&client, &mut peer).await;
     peer.deliver(number, [1]).await;
     let reason = Some(ErrorCode::QueueNotFound.with("deleted"));
-    peer.send(Opcode::SubscriptionEnded, None, &wire::SubscriptionEnded { subscription: number, reason }).await;
+    peer.send(
+        Opcode::SubscriptionEnded,
+        None,
+        &wire::SubscriptionEnded { subscription: number, reason },
+    )
+    .await;
     let mut got = Vec::new();
     while let Some(item) = subscription.next().await {
         got.push(item.map(|delivery| delivery.seq).map_err(|error| error.code()));
@@ -352,11 +406,21 @@ async fn the_broker_may_refuse_or_end_a_subscription() {
 #[tokio::test]
 async fn a_reader_of_the_tail_has_nothing_to_settle() {
     let (client, mut peer, _broker) = connected().await;
-    let (subscription, consume) = tokio::join!(client.consume("q", ConsumeOptions::new().tail()), peer.consume_ack());
+    let (subscription, consume) =
+        tokio::join!(client.consume("q", ConsumeOptions::new().tail()), peer.consume_ack());
     assert_eq!(consume.role(), wire::Role::Tail);
     let messages = vec![leaseless(1)];
-    peer.send(Opcode::Message, None, &wire::Deliver { subscription: consume.subscription, messages, searched: None, report_begun: false })
-        .await;
+    peer.send(
+        Opcode::Message,
+        None,
+        &wire::Deliver {
+            subscription: consume.subscription,
+            messages,
+            searched: None,
+            report_begun: false,
+        },
+    )
+    .await;
     let delivery = next(&mut subscription.unwrap()).await;
     assert!(delivery.lease_id().is_none() && !delivery.is_stale());
     delivery.ack_confirmed().await.unwrap();
@@ -368,14 +432,24 @@ fn leaseless(seq: u64) -> wire::Delivered {
 
 /// A subscription without leases.
 async fn tail(client: &Client, peer: &mut Peer, options: ConsumeOptions) -> (Subscription, u32) {
-    let (subscription, consume) = tokio::join!(client.consume("q", options.tail()), peer.consume_ack());
+    let (subscription, consume) =
+        tokio::join!(client.consume("q", options.tail()), peer.consume_ack());
     (subscription.unwrap(), consume.subscription)
 }
 
 /// Delivers messages of those seqs and takes them.
-async fn follow(peer: &mut Peer, (subscription, number): &mut (Subscription, u32), seqs: std::ops::Range<u64>) {
+async fn follow(
+    peer: &mut Peer,
+    (subscription, number): &mut (Subscription, u32),
+    seqs: std::ops::Range<u64>,
+) {
     let messages = seqs.clone().map(leaseless).collect();
-    peer.send(Opcode::Message, None, &wire::Deliver { subscription: *number, messages, searched: None, report_begun: false }).await;
+    peer.send(
+        Opcode::Message,
+        None,
+        &wire::Deliver { subscription: *number, messages, searched: None, report_begun: false },
+    )
+    .await;
     for seq in seqs {
         assert_eq!(next(subscription).await.seq, seq);
     }
@@ -390,19 +464,31 @@ async fn credit(peer: &mut Peer) -> (u32, u32, u64) {
 #[tokio::test]
 async fn a_reader_without_leases_gives_credit_when_half_of_it_is_used() {
     let (client, mut peer, _broker) = connected().await;
-    let mut reader = tail(&client, &mut peer, ConsumeOptions::new().prefetch(8).prefetch_bytes(1000)).await;
+    let mut reader =
+        tail(&client, &mut peer, ConsumeOptions::new().prefetch(8).prefetch_bytes(1000)).await;
     // The fourth is half of the messages.
     follow(&mut peer, &mut reader, 0..4).await;
     assert_eq!(credit(&mut peer).await, (reader.1, 8, 1000));
-    // Nine bytes are no half of anything, but the reader waits: perhaps the next message did not fit.
+    // Nine bytes are no half of anything, but the reader waits: perhaps the next message did not
+    // fit.
     follow(&mut peer, &mut reader, 4..5).await;
-    let (waited, given) = tokio::join!(tokio::time::timeout(Duration::ZERO, reader.0.next()), credit(&mut peer));
+    let (waited, given) =
+        tokio::join!(tokio::time::timeout(Duration::ZERO, reader.0.next()), credit(&mut peer));
     assert!(waited.is_err());
     assert_eq!(given, (reader.1, 8, 1000));
     // 600 bytes are.
     let large = wire::Delivered { payload: vec![0; 600].into(), ..leaseless(5) };
-    peer.send(Opcode::Message, None, &wire::Deliver { subscription: reader.1, messages: vec![large], searched: None, report_begun: false })
-        .await;
+    peer.send(
+        Opcode::Message,
+        None,
+        &wire::Deliver {
+            subscription: reader.1,
+            messages: vec![large],
+            searched: None,
+            report_begun: false,
+        },
+    )
+    .await;
     next(&mut reader.0).await.ack().unwrap();
     assert_eq!(credit(&mut peer).await, (reader.1, 8, 1000));
     // What the holder says last counts.
@@ -434,7 +520,16 @@ async fn fetched_messages_are_leased_and_renewed_like_others() {
     let (fetched, ()) = tokio::join!(client.fetch("q", options), async {
         let (id, fetch) = peer.expect::<wire::Fetch>(Opcode::Fetch).await;
         assert_eq!((fetch.max, fetch.wait_ms, fetch.detached), (2, 5000, false));
-        peer.send(Opcode::Fetched, id, &wire::Fetched { messages: [1, 2].map(delivered).into(), next_seq: None, searched: None }).await;
+        peer.send(
+            Opcode::Fetched,
+            id,
+            &wire::Fetched {
+                messages: [1, 2].map(delivered).into(),
+                next_seq: None,
+                searched: None,
+            },
+        )
+        .await;
     });
     let mut fetched = fetched.unwrap();
     let (_, extend) = peer.expect::<wire::Settle>(Opcode::ExtendVisibility).await;
@@ -447,12 +542,18 @@ async fn fetched_messages_are_leased_and_renewed_like_others() {
 #[tokio::test(start_paused = true)]
 async fn a_dropped_fetch_is_cancelled_and_a_late_answer_goes_back() {
     let (client, mut peer, _broker) = connected().await;
-    let fetch = tokio::time::timeout(Duration::from_secs(1), client.fetch("q", FetchOptions::default()));
+    let fetch =
+        tokio::time::timeout(Duration::from_secs(1), client.fetch("q", FetchOptions::default()));
     assert!(fetch.await.is_err());
     let (id, _) = peer.expect::<wire::Fetch>(Opcode::Fetch).await;
     let (_, cancel) = peer.expect::<wire::Cancel>(Opcode::Cancel).await;
     assert_eq!(Some(cancel.request_id), id);
-    peer.send(Opcode::Fetched, id, &wire::Fetched { messages: vec![delivered(1)], next_seq: None, searched: None }).await;
+    peer.send(
+        Opcode::Fetched,
+        id,
+        &wire::Fetched { messages: vec![delivered(1)], next_seq: None, searched: None },
+    )
+    .await;
     let (_, released) = peer.expect::<wire::Settle>(Opcode::Release).await;
     assert_eq!(seqs(&released), [1]);
 }
@@ -466,8 +567,16 @@ async fn of_what_was_fetched_together_the_oldest_costs_an_attempt_and_detached_l
         let (fetched, ()) = tokio::join!(client.fetch("q", options), async {
             let (id, fetch) = peer.expect::<wire::Fetch>(Opcode::Fetch).await;
             assert_eq!(fetch.detached, detached);
-            peer.send(Opcode::Fetched, id, &wire::Fetched { messages: seqs.map(delivered).collect(), next_seq: None, searched: None })
-                .await;
+            peer.send(
+                Opcode::Fetched,
+                id,
+                &wire::Fetched {
+                    messages: seqs.map(delivered).collect(),
+                    next_seq: None,
+                    searched: None,
+                },
+            )
+            .await;
         });
         held.extend(fetched.unwrap());
     }
@@ -491,7 +600,8 @@ async fn leases_can_be_settled_by_their_ids() {
     let (results, ()) = tokio::join!(client.settle_leases(Settlement::Ack, &leases), async {
         let (id, settle) = peer.expect::<wire::Settle>(Opcode::Ack).await;
         assert_eq!(settle.lease_ids.len(), 2);
-        let stale = wire::RefusedLease { index: 0, error: Some(ErrorCode::StaleLease.with("expired")) };
+        let stale =
+            wire::RefusedLease { index: 0, error: Some(ErrorCode::StaleLease.with("expired")) };
         peer.send(Opcode::Settled, id, &wire::Settled { settled: 1, refused: vec![stale] }).await;
     });
     assert!(matches!(results.unwrap()[..], [Err(_), Ok(())]));
@@ -500,18 +610,39 @@ async fn leases_can_be_settled_by_their_ids() {
 #[tokio::test]
 async fn what_was_settled_by_its_id_is_not_given_back_whether_its_delivery_lives_or_not() {
     let (client, mut peer, _broker) = connected().await;
-    let (fetched, ()) = tokio::join!(client.fetch("q", FetchOptions { max: 4, ..FetchOptions::default() }), async {
-        let (id, _) = peer.expect::<wire::Fetch>(Opcode::Fetch).await;
-        peer.send(Opcode::Fetched, id, &wire::Fetched { messages: (1..5).map(delivered).collect(), next_seq: None, searched: None }).await;
-    });
+    let (fetched, ()) = tokio::join!(
+        client.fetch("q", FetchOptions { max: 4, ..FetchOptions::default() }),
+        async {
+            let (id, _) = peer.expect::<wire::Fetch>(Opcode::Fetch).await;
+            peer.send(
+                Opcode::Fetched,
+                id,
+                &wire::Fetched {
+                    messages: (1..5).map(delivered).collect(),
+                    next_seq: None,
+                    searched: None,
+                },
+            )
+            .await;
+        }
+    );
     let mut held = fetched.unwrap();
     // The first time makes the index of leases, the second one uses it.
     for together in [1, 2] {
-        let leases: Vec<_> = held[..=together].iter().map(|delivery| *delivery.lease_id().unwrap()).collect();
+        let leases: Vec<_> =
+            held[..=together].iter().map(|delivery| *delivery.lease_id().unwrap()).collect();
         drop(held.remove(0));
         let (results, ()) = tokio::join!(client.settle_leases(Settlement::Ack, &leases), async {
             let (id, settle) = peer.expect::<wire::Settle>(Opcode::Ack).await;
-            peer.send(Opcode::Settled, id, &wire::Settled { settled: settle.lease_ids.len().try_into().unwrap(), refused: vec![] }).await;
+            peer.send(
+                Opcode::Settled,
+                id,
+                &wire::Settled {
+                    settled: settle.lease_ids.len().try_into().unwrap(),
+                    refused: vec![],
+                },
+            )
+            .await;
         });
         assert!(results.unwrap().iter().all(Result::is_ok));
     }
@@ -535,14 +666,20 @@ impl Contract for Orders {
 async fn a_typed_subscription_decodes_and_hands_over_what_does_not_decode() {
     let (client, mut peer, _broker) = connected().await;
     let orders = client.queue::<Orders>();
-    let (subscription, consume) = tokio::join!(orders.consume(ConsumeOptions::new()), peer.consume_ack());
+    let (subscription, consume) =
+        tokio::join!(orders.consume(ConsumeOptions::new()), peer.consume_ack());
     let mut subscription = subscription.unwrap();
     assert_eq!(&consume.contract[..], [7; 32]);
     assert_eq!(consume.reads, Some(wire::Reads { fields: vec!["name".into()] }));
     let order = wire::Header { name: "n".into(), value: "v".into() };
     let good = wire::Delivered { payload: bytes_of(&order), ..delivered(1) };
     let bad = wire::Delivered { payload: "\u{1}".into(), ..delivered(2) };
-    let deliver = wire::Deliver { subscription: consume.subscription, messages: vec![good, bad], searched: None, report_begun: false };
+    let deliver = wire::Deliver {
+        subscription: consume.subscription,
+        messages: vec![good, bad],
+        searched: None,
+        report_begun: false,
+    };
     peer.send(Opcode::Message, None, &deliver).await;
 
     let typed = subscription.next().await.unwrap().unwrap();
@@ -565,14 +702,20 @@ async fn a_typed_fetch_decodes_under_its_contract_and_keeps_what_does_not_decode
     let (client, mut peer, _broker) = connected().await;
     let orders = client.queue::<Orders>();
     let order = wire::Header { name: "n".into(), value: "v".into() };
-    let (fetched, ()) = tokio::join!(orders.fetch(FetchOptions { max: 2, ..FetchOptions::default() }), async {
-        let (id, fetch) = peer.expect::<wire::Fetch>(Opcode::Fetch).await;
-        assert_eq!(&fetch.contract[..], [7; 32]);
-        assert_eq!(fetch.reads, Some(wire::Reads { fields: vec!["name".into()] }));
-        let bad = wire::Delivered { payload: "\u{1}".into(), ..delivered(1) };
-        let good = wire::Delivered { payload: bytes_of(&order), ..delivered(2) };
-        peer.send(Opcode::Fetched, id, &wire::Fetched { messages: vec![bad, good], next_seq: None, searched: None }).await;
-    });
+    let (fetched, ()) =
+        tokio::join!(orders.fetch(FetchOptions { max: 2, ..FetchOptions::default() }), async {
+            let (id, fetch) = peer.expect::<wire::Fetch>(Opcode::Fetch).await;
+            assert_eq!(&fetch.contract[..], [7; 32]);
+            assert_eq!(fetch.reads, Some(wire::Reads { fields: vec!["name".into()] }));
+            let bad = wire::Delivered { payload: "\u{1}".into(), ..delivered(1) };
+            let good = wire::Delivered { payload: bytes_of(&order), ..delivered(2) };
+            peer.send(
+                Opcode::Fetched,
+                id,
+                &wire::Fetched { messages: vec![bad, good], next_seq: None, searched: None },
+            )
+            .await;
+        });
     let mut fetched = fetched.unwrap();
     assert_eq!(fetched.pop().unwrap().unwrap().body, order);
     fetched.pop().unwrap().unwrap_err().reject().unwrap();
@@ -583,7 +726,8 @@ async fn a_typed_fetch_decodes_under_its_contract_and_keeps_what_does_not_decode
 #[tokio::test(start_paused = true)]
 async fn a_dropped_consume_leaves_no_subscription_behind() {
     let (client, mut peer, _broker) = connected().await;
-    let opening = tokio::time::timeout(Duration::from_secs(1), client.consume("q", ConsumeOptions::new()));
+    let opening =
+        tokio::time::timeout(Duration::from_secs(1), client.consume("q", ConsumeOptions::new()));
     assert!(opening.await.is_err());
     let consume = peer.consume_ack().await;
     assert_eq!(peer.unsubscribe().await.subscription, consume.subscription);

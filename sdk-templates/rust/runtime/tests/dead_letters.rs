@@ -1,4 +1,5 @@
-//! Dead letters against a scripted broker: what is asked, and that bulk work goes on until all is done.
+//! Dead letters against a scripted broker: what is asked, and that bulk work goes on until all is
+//! done.
 
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -11,10 +12,21 @@ fn leaseless(seq: u64) -> wire::Delivered {
 }
 
 /// Answers a REDRIVE; what it asked.
-async fn redriven(peer: &mut Peer, redriven: u64, refused: u64, next_seq: Option<u64>) -> wire::Redrive {
+async fn redriven(
+    peer: &mut Peer,
+    redriven: u64,
+    refused: u64,
+    next_seq: Option<u64>,
+) -> wire::Redrive {
     let (id, redrive) = peer.expect::<wire::Redrive>(Opcode::Redrive).await;
-    let refusal = (refused > 0).then(|| ErrorCode::SchemaViolation.with(format!("{refused} broken")));
-    peer.send(Opcode::Redriven, id, &wire::Redriven { redriven, refused, refusal, next_seq, ..Default::default() }).await;
+    let refusal =
+        (refused > 0).then(|| ErrorCode::SchemaViolation.with(format!("{refused} broken")));
+    peer.send(
+        Opcode::Redriven,
+        id,
+        &wire::Redriven { redriven, refused, refusal, next_seq, ..Default::default() },
+    )
+    .await;
     redrive
 }
 
@@ -37,7 +49,12 @@ async fn every_part_of_a_filter_reaches_the_wire() {
     };
     let (letters, asked) = tokio::join!(client.dead_letters("q", &filter, 4), async {
         let (id, asked) = peer.expect::<wire::DeadLetters>(Opcode::DeadLetters).await;
-        peer.send(Opcode::Fetched, id, &wire::Fetched { messages: vec![leaseless(5)], next_seq: Some(6), searched: None }).await;
+        peer.send(
+            Opcode::Fetched,
+            id,
+            &wire::Fetched { messages: vec![leaseless(5)], next_seq: Some(6), searched: None },
+        )
+        .await;
         asked
     });
     let expected = wire::DeadLetters {
@@ -54,7 +71,10 @@ async fn every_part_of_a_filter_reaches_the_wire() {
     };
     assert_eq!(asked, expected);
     let page = letters.unwrap();
-    assert_eq!((page.letters.len(), page.letters[0].seq, &page.letters[0].payload[..]), (1, 5, &b"message 5"[..]));
+    assert_eq!(
+        (page.letters.len(), page.letters[0].seq, &page.letters[0].payload[..]),
+        (1, 5, &b"message 5"[..])
+    );
     assert_eq!(page.next_seq, Some(6));
 }
 
@@ -63,23 +83,31 @@ async fn a_redrive_goes_on_where_the_broker_stopped_and_adds_up() {
     let (client, mut peer, _broker) = connected().await;
     let filter = DeadLetterFilter::default();
     let (total, asked) = tokio::join!(client.redrive("q", &filter, &RedriveTo::Group), async {
-        [redriven(&mut peer, 1000, 0, Some(1000)).await, redriven(&mut peer, 0, 2, Some(3000)).await, redriven(&mut peer, 5, 1, None).await]
+        [
+            redriven(&mut peer, 1000, 0, Some(1000)).await,
+            redriven(&mut peer, 0, 2, Some(3000)).await,
+            redriven(&mut peer, 5, 1, None).await,
+        ]
     });
     let total = total.unwrap();
     assert_eq!((total.redriven, total.refused), (1005, 3));
     assert_eq!(total.refusal.unwrap().message, "2 broken", "the first refusal counts");
-    let from: Vec<u64> = asked.into_iter().map(|redrive| redrive.letters.unwrap().from_seq).collect();
+    let from: Vec<u64> =
+        asked.into_iter().map(|redrive| redrive.letters.unwrap().from_seq).collect();
     assert_eq!(from, [0, 1000, 3000]);
 }
 
 #[tokio::test]
 async fn a_redrive_says_where_to() {
     let (client, mut peer, _broker) = connected().await;
-    for (to, queue, all_groups) in
-        [(RedriveTo::Group, "", false), (RedriveTo::AllGroups, "", true), (RedriveTo::Queue("fixed".into()), "fixed", false)]
-    {
+    for (to, queue, all_groups) in [
+        (RedriveTo::Group, "", false),
+        (RedriveTo::AllGroups, "", true),
+        (RedriveTo::Queue("fixed".into()), "fixed", false),
+    ] {
         let filter = DeadLetterFilter::default();
-        let (total, asked) = tokio::join!(client.redrive("q", &filter, &to), redriven(&mut peer, 1, 0, None));
+        let (total, asked) =
+            tokio::join!(client.redrive("q", &filter, &to), redriven(&mut peer, 1, 0, None));
         assert_eq!(total.unwrap().redriven, 1);
         assert_eq!((asked.to.as_str(), asked.all_groups), (queue, all_groups));
     }
@@ -102,7 +130,8 @@ async fn a_limit_counts_over_all_pieces() {
 async fn a_broker_that_does_not_move_on_is_not_asked_for_ever() {
     let (client, mut peer, _broker) = connected().await;
     let filter = DeadLetterFilter::default();
-    let (removed, _) = tokio::join!(client.purge_dead_letters("q", &filter), purged(&mut peer, 0, Some(0)));
+    let (removed, _) =
+        tokio::join!(client.purge_dead_letters("q", &filter), purged(&mut peer, 0, Some(0)));
     assert!(matches!(removed, Err(qwerq::Error::Protocol(_))), "{removed:?}");
 }
 
@@ -131,25 +160,42 @@ async fn letters_have_the_type_of_their_queue_and_say_what_happened() {
         ("qwerq-first-failed-at", "1970-01-01T00:00:01Z"),
         ("qwerq-failed-at", "1970-01-01T00:00:02.500Z"),
     ];
-    let headers: Vec<_> = told.iter().map(|(name, value)| wire::Header { name: (*name).into(), value: (*value).into() }).collect();
+    let headers: Vec<_> = told
+        .iter()
+        .map(|(name, value)| wire::Header { name: (*name).into(), value: (*value).into() })
+        .collect();
     let letter = wire::Delivered { payload: bytes_of(&order), headers, ..leaseless(5) };
     let broken = wire::Delivered { payload: "\u{1}".into(), ..leaseless(6) };
     let all = DeadLetterFilter::default();
     let (page, ()) = tokio::join!(orders.dead_letters(&all, 0), async {
         let (id, _) = peer.expect::<wire::DeadLetters>(Opcode::DeadLetters).await;
-        peer.send(Opcode::Fetched, id, &wire::Fetched { messages: vec![letter, broken], next_seq: None, searched: None }).await;
+        peer.send(
+            Opcode::Fetched,
+            id,
+            &wire::Fetched { messages: vec![letter, broken], next_seq: None, searched: None },
+        )
+        .await;
     });
     let page = page.unwrap();
     let (first, info) = (&page.letters[0], &page.letters[0].info);
     assert_eq!((first.body.as_ref().unwrap(), first.stored.seq), (&order, 5));
-    assert_eq!((info.reason.as_str(), info.error.as_str(), info.group.as_deref()), ("rejected", "no such customer", Some("billing")));
+    assert_eq!(
+        (info.reason.as_str(), info.error.as_str(), info.group.as_deref()),
+        ("rejected", "no such customer", Some("billing"))
+    );
     assert_eq!((info.queue.as_str(), info.seq, info.attempts), ("q", Some(41), 2));
     assert_eq!(info.first_failed_at, Some(UNIX_EPOCH + Duration::from_secs(1)));
     assert_eq!(info.failed_at, Some(UNIX_EPOCH + Duration::from_millis(2500)));
     assert!(page.letters[1].body.as_ref().unwrap_err().to_string().contains("seq 6"));
 
-    let (letters, consume) = tokio::join!(orders.consume_dead_letters(ConsumeOptions::new().group("repair")), peer.consume_ack());
-    assert_eq!((consume.queue.as_str(), consume.group.as_str(), consume.contract.len()), ("q.dlq", "repair", 0));
+    let (letters, consume) = tokio::join!(
+        orders.consume_dead_letters(ConsumeOptions::new().group("repair")),
+        peer.consume_ack()
+    );
+    assert_eq!(
+        (consume.queue.as_str(), consume.group.as_str(), consume.contract.len()),
+        ("q.dlq", "repair", 0)
+    );
     drop(letters.unwrap());
 }
 

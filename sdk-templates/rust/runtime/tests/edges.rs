@@ -1,4 +1,5 @@
-//! Where the client meets the program around it: futures that are dropped, runtimes that end, errors that wrap, and where they arose.
+//! Where the client meets the program around it: futures that are dropped, runtimes that end,
+//! errors that wrap, and where they arose.
 
 #![expect(clippy::unwrap_used, reason = "tests panic when something is not as scripted")]
 
@@ -9,7 +10,10 @@ use std::time::Duration;
 use crate::support::{Peer, connected, delivered, hello_ack, message, seqs, settle_down};
 use qwerq::proto::{Opcode, wire};
 use qwerq::testing::{self, Fate, Parcel};
-use qwerq::{App, Client, ConnectionState, ConsumeOptions, Ctx, Failure, FetchOptions, Raw, Settlement, State};
+use qwerq::{
+    App, Client, ConnectionState, ConsumeOptions, Ctx, Failure, FetchOptions, Raw, Settlement,
+    State,
+};
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::Semaphore;
 
@@ -23,7 +27,12 @@ async fn a_fetch_that_is_dropped_after_its_answer_gives_the_messages_back() {
     let mut fetch = Box::pin(client.fetch("q", FetchOptions::default()));
     assert!(tokio::time::timeout(Duration::from_secs(1), &mut fetch).await.is_err());
     let (id, _) = peer.expect::<wire::Fetch>(Opcode::Fetch).await;
-    peer.send(Opcode::Fetched, id, &wire::Fetched { messages: vec![delivered(1)], next_seq: None, searched: None }).await;
+    peer.send(
+        Opcode::Fetched,
+        id,
+        &wire::Fetched { messages: vec![delivered(1)], next_seq: None, searched: None },
+    )
+    .await;
     settle_down().await;
     drop(fetch);
     assert_eq!(seqs(&peer.expect::<wire::Settle>(Opcode::Release).await.1), [1]);
@@ -55,13 +64,17 @@ fn a_client_whose_runtime_has_ended_is_closed() {
     let first = runtime();
     let (client, mut orders, _peer, _broker) = first.block_on(async {
         let (client, mut peer, broker) = connected().await;
-        let (orders, _) = tokio::join!(client.consume("orders", ConsumeOptions::new()), peer.consume_ack());
+        let (orders, _) =
+            tokio::join!(client.consume("orders", ConsumeOptions::new()), peer.consume_ack());
         (client, orders.unwrap(), peer, broker)
     });
     drop(first);
     assert_eq!(client.state(), ConnectionState::Closed);
     runtime().block_on(async {
-        assert!(matches!(client.publish("orders", message("tea")).await, Err(qwerq::Error::Closed)));
+        assert!(matches!(
+            client.publish("orders", message("tea")).await,
+            Err(qwerq::Error::Closed)
+        ));
         assert!(orders.next().await.is_none());
     });
 }
@@ -71,7 +84,8 @@ fn a_loop_that_tries_again_with_such_a_client_lets_other_tasks_run() {
     let (client, _peer, _broker) = runtime().block_on(connected());
     runtime().block_on(async {
         let publishing = async { while client.publish("orders", message("tea")).await.is_err() {} };
-        let fetching = async { while client.fetch("orders", FetchOptions::default()).await.is_err() {} };
+        let fetching =
+            async { while client.fetch("orders", FetchOptions::default()).await.is_err() {} };
         tokio::select! {
             biased;
             () = publishing => panic!("a closed client has published"),
@@ -84,12 +98,18 @@ fn a_loop_that_tries_again_with_such_a_client_lets_other_tasks_run() {
 #[tokio::test(start_paused = true)]
 async fn an_urgent_message_passes_those_that_have_waited_since_before_it_came() {
     let (client, mut peer, _broker) = connected().await;
-    let (orders, consume) = tokio::join!(client.consume("orders", ConsumeOptions::new()), peer.consume_ack());
+    let (orders, consume) =
+        tokio::join!(client.consume("orders", ConsumeOptions::new()), peer.consume_ack());
     let (mut orders, subscription) = (orders.unwrap(), consume.subscription);
     peer.deliver(subscription, 1..=3).await;
     assert_eq!(orders.next().await.unwrap().unwrap().seq, 1);
     let messages = vec![wire::Delivered { priority: Some(9), ..delivered(4) }];
-    peer.send(Opcode::Message, None, &wire::Deliver { subscription, messages, ..wire::Deliver::default() }).await;
+    peer.send(
+        Opcode::Message,
+        None,
+        &wire::Deliver { subscription, messages, ..wire::Deliver::default() },
+    )
+    .await;
     settle_down().await;
     for seq in [4, 2, 3] {
         assert_eq!(orders.next().await.unwrap().unwrap().seq, seq);
@@ -112,7 +132,11 @@ async fn the_stack_has_the_line_of_the_panic_or_of_the_question_mark() {
     for (seq, line) in [(1, FIRST_LINE + 3), (2, FIRST_LINE + 4)] {
         peer.deliver(number, [seq]).await;
         let stack = peer.expect::<wire::Settle>(Opcode::Nack).await.1.stack;
-        assert!(stack.starts_with(&format!("at {}:{line}:", file!())) && stack.contains("\nin handler client::edges::bill at "), "{stack}");
+        assert!(
+            stack.starts_with(&format!("at {}:{line}:", file!()))
+                && stack.contains("\nin handler client::edges::bill at "),
+            "{stack}"
+        );
     }
 }
 
@@ -121,7 +145,10 @@ async fn the_stack_has_the_line_of_the_panic_or_of_the_question_mark() {
 struct NoMail(#[source] qwerq::Verdict);
 
 #[qwerq::consumer("mails")]
-async fn mail(_mail: Raw, State(refusals): State<std::sync::Arc<Semaphore>>) -> Result<(), Box<dyn Error + Send + Sync>> {
+async fn mail(
+    _mail: Raw,
+    State(refusals): State<std::sync::Arc<Semaphore>>,
+) -> Result<(), Box<dyn Error + Send + Sync>> {
     match refusals.forget_permits(1) {
         0 => Ok(()),
         _ => Err(NoMail(Failure::snooze(Duration::from_secs(60)).into_error()).into()),
@@ -130,7 +157,8 @@ async fn mail(_mail: Raw, State(refusals): State<std::sync::Arc<Semaphore>>) -> 
 
 #[tokio::test]
 async fn a_snooze_counts_inside_of_a_boxed_error_and_costs_no_attempt() {
-    let worker = testing::worker(mail).state(std::sync::Arc::new(Semaphore::new(2))).max_deliveries(1);
+    let worker =
+        testing::worker(mail).state(std::sync::Arc::new(Semaphore::new(2))).max_deliveries(1);
     let (attempts, fate) = worker.deliver_until_settled(Parcel::raw("hello")).await;
     assert_eq!((attempts.len(), fate), (3, Fate::Acked));
     assert_eq!(attempts[0].settlement, Settlement::Snooze { delay: Duration::from_secs(60) });

@@ -1,4 +1,5 @@
-//! Lanes, priorities and delay keys: what only the Rust client has. The rules of all languages are cases of the suite.
+//! Lanes, priorities and delay keys: what only the Rust client has. The rules of all languages are
+//! cases of the suite.
 
 #![expect(clippy::unwrap_used, reason = "tests panic when something is not as scripted")]
 
@@ -13,23 +14,39 @@ use crate::support::{Peer, broker, connected, hello_ack, message, payloads, sett
 async fn connected_to_a_new_broker() -> (Client, Peer) {
     let (dial, mut broker) = broker();
     let ack = wire::HelloAck { features: vec![FLOW_CONTROL.to_owned()], ..hello_ack() };
-    let (client, peer) = tokio::join!(Client::builder("test").dial(dial).connect(), broker.accept_with(ack));
+    let (client, peer) =
+        tokio::join!(Client::builder("test").dial(dial).connect(), broker.accept_with(ack));
     (client.unwrap(), peer)
 }
 
 #[tokio::test]
 async fn options_are_no_headers_and_no_header_is_an_option() {
     let (client, mut peer) = connected_to_a_new_broker().await;
-    let mut options = PublishOptions::new().lane("first").priority(0).delay_key("k").header("a", "1").lane("acme");
+    let mut options = PublishOptions::new()
+        .lane("first")
+        .priority(0)
+        .delay_key("k")
+        .header("a", "1")
+        .lane("acme");
     options.headers.push("b", "2");
     assert_eq!(options.headers.iter().collect::<Vec<_>>(), [("a", "1"), ("b", "2")]);
     let received = Parcel::raw("x").lane("acme").priority(9).header("qwerq-lane", "acme").ctx();
-    assert_eq!((received.lane(), received.priority(), received.delay_key()), (Some("acme"), 9, None));
+    assert_eq!(
+        (received.lane(), received.priority(), received.delay_key()),
+        (Some("acme"), 9, None)
+    );
     let forwarded = PublishOptions { headers: received.headers().clone(), ..PublishOptions::new() };
 
-    let _receipt = client.publisher("q").submit_many([message("own").with(options), message("forwarded").with(forwarded)]).await;
+    let _receipt = client
+        .publisher("q")
+        .submit_many([message("own").with(options), message("forwarded").with(forwarded)])
+        .await;
     let (_, publish) = peer.publish().await;
-    let items: Vec<_> = publish.items.iter().map(|item| (&*item.lane, item.priority, &*item.delay_key, item.headers.len())).collect();
+    let items: Vec<_> = publish
+        .items
+        .iter()
+        .map(|item| (&*item.lane, item.priority, &*item.delay_key, item.headers.len()))
+        .collect();
     assert_eq!(items, [("acme", Some(0), "k", 2), ("", None, "", 1)]);
     assert_eq!(PublishOptions::new().headers, Headers::new());
 }
@@ -37,7 +54,10 @@ async fn options_are_no_headers_and_no_header_is_an_option() {
 #[tokio::test]
 async fn an_atomic_batch_fails_as_a_whole_for_one_wrong_or_unsupported_option() {
     let (client, mut peer, _broker) = connected().await;
-    for (second, code) in [(message("b").priority(10), ErrorCode::InvalidArgument), (message("b").lane("acme"), ErrorCode::Unsupported)] {
+    for (second, code) in [
+        (message("b").priority(10), ErrorCode::InvalidArgument),
+        (message("b").lane("acme"), ErrorCode::Unsupported),
+    ] {
         let error = client.publish_atomic("q", [message("a"), second]).await.unwrap_err();
         assert_eq!((error.code(), error.maybe_stored()), (Some(code), false), "{error}");
     }
@@ -62,7 +82,12 @@ async fn each_cancel_waits_for_the_publishes_before_it_under_any_contract() {
     peer.publish_ack(first, 0, 1).await;
     for _ in &cancels {
         let (id, request) = peer.expect::<wire::CancelDelayed>(Opcode::CancelDelayed).await;
-        peer.send(Opcode::DelayedCancelled, id, &wire::DelayedCancelled { removed: request.delay_key == "a" }).await;
+        peer.send(
+            Opcode::DelayedCancelled,
+            id,
+            &wire::DelayedCancelled { removed: request.delay_key == "a" },
+        )
+        .await;
     }
     for (cancel, removed) in cancels.into_iter().zip([true, false]) {
         assert_eq!(cancel.await.unwrap().unwrap(), removed);
@@ -72,13 +97,17 @@ async fn each_cancel_waits_for_the_publishes_before_it_under_any_contract() {
 #[tokio::test]
 async fn the_stand_in_replaces_and_cancels_delayed_messages() {
     let (client, outbox) = StandIn::new().connect().await;
-    let reminder =
-        |text: &'static str, key: &str| Message::new(text).delay(Duration::from_secs(60)).delay_key(key).lane("acme").priority(0);
+    let reminder = |text: &'static str, key: &str| {
+        Message::new(text).delay(Duration::from_secs(60)).delay_key(key).lane("acme").priority(0)
+    };
     let mut receipts = Vec::new();
     for (text, key) in [("old", "a"), ("new", "a"), ("by key", "b"), ("by id", "c")] {
         receipts.push(client.publish("q", reminder(text, key)).await.unwrap());
     }
-    assert_eq!(receipts.iter().map(|published| published.replaced).collect::<Vec<_>>(), [false, true, false, false]);
+    assert_eq!(
+        receipts.iter().map(|published| published.replaced).collect::<Vec<_>>(),
+        [false, true, false, false]
+    );
     assert!(!client.cancel("other", "b").await.unwrap());
     assert!(client.cancel("q", "b").await.unwrap());
     assert!(!client.cancel("q", "b").await.unwrap());

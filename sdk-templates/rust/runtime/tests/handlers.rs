@@ -1,4 +1,5 @@
-//! Handlers that block, hang and panic, and what is left of a message when the next one begins. The suite of all languages has more.
+//! Handlers that block, hang and panic, and what is left of a message when the next one begins. The
+//! suite of all languages has more.
 
 #![expect(clippy::unwrap_used, reason = "tests panic when something is not as scripted")]
 
@@ -10,7 +11,10 @@ use std::time::Duration;
 
 use crate::support::{Peer, broker, connect, connected, delivered, message, seqs};
 use qwerq::proto::{ErrorCode, Opcode, wire};
-use qwerq::{App, Client, ConsumeOptions, Ctx, Failure, HandlerFuture, Hooks, Next, PublishEnd, Publishing, Raw, State};
+use qwerq::{
+    App, Client, ConsumeOptions, Ctx, Failure, HandlerFuture, Hooks, Next, PublishEnd, Publishing,
+    Raw, State,
+};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
@@ -34,7 +38,8 @@ async fn settled(peer: &mut Peer, opcode: Opcode) -> wire::Settle {
     }
 }
 
-/// The client runs on this thread alone, so an acknowledgement has a frame of its own only if it left before the next handler.
+/// The client runs on this thread alone, so an acknowledgement has a frame of its own only if it
+/// left before the next handler.
 async fn each_is_acknowledged_alone(peer: &mut Peer, subscription: u32) {
     // The first 32 wait for the socket anyway.
     peer.deliver(subscription, 1..=32).await;
@@ -75,20 +80,30 @@ async fn acks_leave_between_the_rounds_of_a_loop_that_blocks() {
     each_is_acknowledged_alone(&mut peer, number).await;
 }
 
-/// Of messages with these attempts, whether the last one waits until the socket has taken the ack of the one before it.
+/// Of messages with these attempts, whether the last one waits until the socket has taken the ack
+/// of the one before it.
 async fn waits_for_the_socket(attempts: &[u32]) -> bool {
     let (dial, broker) = crate::support::broker_with(16 * 1024);
     let (client, mut peer, _broker) = connect(Client::builder("test").dial(dial), broker).await;
-    let (orders, consume) = tokio::join!(client.consume("orders", ConsumeOptions::new()), peer.consume_ack());
-    let (mut orders, messages) =
-        (orders.unwrap(), (1..).zip(attempts).map(|(seq, &attempt)| wire::Delivered { attempt, ..delivered(seq) }));
+    let (orders, consume) =
+        tokio::join!(client.consume("orders", ConsumeOptions::new()), peer.consume_ack());
+    let (mut orders, messages) = (
+        orders.unwrap(),
+        (1..).zip(attempts).map(|(seq, &attempt)| wire::Delivered { attempt, ..delivered(seq) }),
+    );
     peer.send(
         Opcode::Message,
         None,
-        &wire::Deliver { subscription: consume.subscription, messages: messages.collect(), searched: None, report_begun: false },
+        &wire::Deliver {
+            subscription: consume.subscription,
+            messages: messages.collect(),
+            searched: None,
+            report_begun: false,
+        },
     )
     .await;
-    let _fills_the_socket = client.publisher("copies").submit(message(&"x".repeat(32 * 1024))).await.unwrap();
+    let _fills_the_socket =
+        client.publisher("copies").submit(message(&"x".repeat(32 * 1024))).await.unwrap();
     crate::support::settle_down().await;
     let mut taken = Vec::new();
     while taken.len() < attempts.len() - 1 {
@@ -104,15 +119,23 @@ async fn waits_for_the_socket(attempts: &[u32]) -> bool {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_message_that_may_have_crashed_the_process_waits_until_the_socket_has_taken_the_ack_before_it() {
+async fn a_message_that_may_have_crashed_the_process_waits_until_the_socket_has_taken_the_ack_before_it()
+ {
     assert!(waits_for_the_socket(&[1; 32]).await, "the first messages");
     assert!(!waits_for_the_socket(&[1; 33]).await, "later messages");
     assert!(waits_for_the_socket(&[&[1; 40][..], &[2]].concat()).await, "a redelivered message");
-    assert!(waits_for_the_socket(&[&[1; 40][..], &[2, 1, 1]].concat()).await, "the messages behind it");
+    assert!(
+        waits_for_the_socket(&[&[1; 40][..], &[2, 1, 1]].concat()).await,
+        "the messages behind it"
+    );
 }
 
 #[qwerq::consumer("orders", timeout = "50ms")]
-async fn block(_order: Raw, ctx: Ctx, State(test): State<Arc<Mutex<std::sync::mpsc::Receiver<()>>>>) -> Result<(), Failure> {
+async fn block(
+    _order: Raw,
+    ctx: Ctx,
+    State(test): State<Arc<Mutex<std::sync::mpsc::Receiver<()>>>>,
+) -> Result<(), Failure> {
     if ctx.seq() == 1 {
         test.lock().unwrap().recv()?;
     }
@@ -123,7 +146,8 @@ async fn block(_order: Raw, ctx: Ctx, State(test): State<Arc<Mutex<std::sync::mp
 async fn a_handler_that_blocks_its_thread_is_left_behind_at_its_timeout() {
     let (client, mut peer, _broker) = connected().await;
     let (_blocks_until_dropped, test) = std::sync::mpsc::channel::<()>();
-    let number = start(App::new(client).state(Arc::new(Mutex::new(test))).worker(block), &mut peer).await;
+    let number =
+        start(App::new(client).state(Arc::new(Mutex::new(test))).worker(block), &mut peer).await;
     peer.deliver(number, [1]).await;
     let nack = settled(&mut peer, Opcode::Nack).await;
     assert_eq!(nack.reason, "the handler did not finish within its timeout of 50ms");
@@ -153,28 +177,55 @@ impl Hooks for Results {
 #[tokio::test(start_paused = true)]
 async fn a_timeout_counts_from_the_begin_of_each_handler_and_hooks_see_it() {
     let ((dial, broker), (results, mut seen)) = (broker(), mpsc::unbounded_channel());
-    let (client, mut peer, _broker) = connect(Client::builder("test").dial(dial).hooks(Results(results)), broker).await;
-    let number = start(App::new(client).timeout(Duration::from_secs(3)).worker(hang), &mut peer).await;
+    let (client, mut peer, _broker) =
+        connect(Client::builder("test").dial(dial).hooks(Results(results)), broker).await;
+    let number =
+        start(App::new(client).timeout(Duration::from_secs(3)).worker(hang), &mut peer).await;
     let began = Instant::now();
     peer.deliver(number, [1, 2]).await;
     for seq in [1, 2] {
-        assert_eq!((seqs(&settled(&mut peer, Opcode::Nack).await), began.elapsed().as_secs()), (vec![seq], 3 * seq));
-        assert_eq!(seen.recv().await, Some((Err(Failure::retry("the handler did not finish within its timeout of 3s")), true)));
+        assert_eq!(
+            (seqs(&settled(&mut peer, Opcode::Nack).await), began.elapsed().as_secs()),
+            (vec![seq], 3 * seq)
+        );
+        assert_eq!(
+            seen.recv().await,
+            Some((
+                Err(Failure::retry("the handler did not finish within its timeout of 3s")),
+                true
+            ))
+        );
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn the_nack_after_max_lease_comes_in_time_and_messages_whose_leases_ran_out_do_not_begin() {
     let (dial, broker) = broker();
-    let (client, mut peer, _broker) = connect(Client::builder("test").dial(dial).max_lease(Duration::from_secs(1)), broker).await;
+    let (client, mut peer, _broker) =
+        connect(Client::builder("test").dial(dial).max_lease(Duration::from_secs(1)), broker).await;
     let subscription = start(App::new(client).worker(hang), &mut peer).await;
-    let (began, messages) =
-        (Instant::now(), [(1, 9_000), (2, 8_000)].map(|(seq, lease_ms)| wire::Delivered { lease_ms, ..delivered(seq) }));
-    peer.send(Opcode::Message, None, &wire::Deliver { subscription, messages: messages.to_vec(), searched: None, report_begun: false })
-        .await;
+    let (began, messages) = (
+        Instant::now(),
+        [(1, 9_000), (2, 8_000)]
+            .map(|(seq, lease_ms)| wire::Delivered { lease_ms, ..delivered(seq) }),
+    );
+    peer.send(
+        Opcode::Message,
+        None,
+        &wire::Deliver {
+            subscription,
+            messages: messages.to_vec(),
+            searched: None,
+            report_begun: false,
+        },
+    )
+    .await;
     assert_eq!(seqs(&settled(&mut peer, Opcode::Release).await), [2]);
     let nack = settled(&mut peer, Opcode::Nack).await;
-    assert_eq!((seqs(&nack), nack.reason.as_str(), began.elapsed().as_secs()), (vec![1], "the lease ran out after max_lease", 8));
+    assert_eq!(
+        (seqs(&nack), nack.reason.as_str(), began.elapsed().as_secs()),
+        (vec![1], "the lease ran out after max_lease", 8)
+    );
 }
 
 struct Panics;
@@ -192,7 +243,8 @@ impl Hooks for Panics {
 #[tokio::test(start_paused = true)]
 async fn hooks_that_panic_end_neither_the_connection_nor_the_worker() {
     let (dial, broker) = broker();
-    let (client, mut peer, _broker) = connect(Client::builder("test").dial(dial).hooks(Panics), broker).await;
+    let (client, mut peer, _broker) =
+        connect(Client::builder("test").dial(dial).hooks(Panics), broker).await;
     let receipt = client.publisher("copies").submit(message("tea")).await.unwrap();
     let (id, _) = peer.publish().await;
     peer.publish_ack(id, 1, 1).await;
@@ -205,16 +257,25 @@ async fn hooks_that_panic_end_neither_the_connection_nor_the_worker() {
 tokio::task_local!(static TENANT: u64);
 
 #[qwerq::consumer("orders")]
-async fn bill(_order: Raw, ctx: Ctx, State(tasks): State<Arc<Mutex<Vec<tokio::task::Id>>>>) -> Result<(), Failure> {
-    assert!(TENANT.try_with(|_| ()).is_err() && !tasks.lock().unwrap().contains(&tokio::task::id()));
+async fn bill(
+    _order: Raw,
+    ctx: Ctx,
+    State(tasks): State<Arc<Mutex<Vec<tokio::task::Id>>>>,
+) -> Result<(), Failure> {
+    assert!(
+        TENANT.try_with(|_| ()).is_err() && !tasks.lock().unwrap().contains(&tokio::task::id())
+    );
     tasks.lock().unwrap().push(tokio::task::id());
-    TENANT.scope(ctx.seq(), async { if ctx.seq() == 1 { panic!("as scripted") } else { Ok(()) } }).await
+    TENANT
+        .scope(ctx.seq(), async { if ctx.seq() == 1 { panic!("as scripted") } else { Ok(()) } })
+        .await
 }
 
 #[tokio::test(start_paused = true)]
 async fn each_message_has_a_task_of_its_own_without_the_context_of_others() {
     let (client, mut peer, _broker) = connected().await;
-    let app = App::new(client).state(Arc::new(Mutex::new(Vec::<tokio::task::Id>::new()))).worker(bill);
+    let app =
+        App::new(client).state(Arc::new(Mutex::new(Vec::<tokio::task::Id>::new()))).worker(bill);
     tokio::spawn(TENANT.scope(0, app.run_until(pending())));
     let number = peer.consume_ack().await.subscription;
     peer.deliver(number, [1, 2]).await;
@@ -230,7 +291,11 @@ struct Counting;
 #[global_allocator]
 static COUNTING: Counting = Counting;
 
-#[expect(unsafe_code, reason = "the trait is unsafe to implement; every call goes to the system's allocator unchanged")]
+#[expect(
+    unsafe_code,
+    reason = "the trait is unsafe to implement; every call goes to the system's allocator \
+        unchanged"
+)]
 unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         ALLOCATED.set(ALLOCATED.get().wrapping_add_unsigned(layout.size()));

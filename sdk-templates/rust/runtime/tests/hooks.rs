@@ -1,4 +1,5 @@
-//! Hooks against a scripted broker: when they are called, what they add, and what their results mean.
+//! Hooks against a scripted broker: when they are called, what they add, and what their results
+//! mean.
 
 #![expect(clippy::unwrap_used, reason = "tests panic when something is not as scripted")]
 
@@ -6,7 +7,9 @@ use std::sync::{Arc, Mutex};
 
 use crate::support::{broker, connect, message, refused};
 use qwerq::proto::{ErrorCode, Opcode, wire};
-use qwerq::{App, Client, Ctx, Failure, HandlerFuture, Hooks, Message, Next, PublishEnd, Publishing, Raw};
+use qwerq::{
+    App, Client, Ctx, Failure, HandlerFuture, Hooks, Message, Next, PublishEnd, Publishing, Raw,
+};
 
 /// Writes down what it is called for.
 #[derive(Clone)]
@@ -36,7 +39,9 @@ impl Hooks for Notes {
         publishing.set_header("by", self.name);
         publishing.set_header(self.name, "yes");
         let notes = self.clone();
-        Some(Box::new(move |result| notes.add(if result.is_ok() { "ends stored" } else { "ends refused" })))
+        Some(Box::new(move |result| {
+            notes.add(if result.is_ok() { "ends stored" } else { "ends refused" })
+        }))
     }
 
     fn handle<'a>(&'a self, ctx: &'a Ctx, next: Next<'a>) -> HandlerFuture<'a> {
@@ -58,7 +63,8 @@ impl Hooks for Notes {
 async fn hooks_run_around_every_publish_the_first_ones_outermost() {
     let (a, b) = notes();
     let (dial, broker) = broker();
-    let (client, mut peer, _broker) = connect(Client::builder("test").dial(dial).hooks(a.clone()).hooks(b), broker).await;
+    let (client, mut peer, _broker) =
+        connect(Client::builder("test").dial(dial).hooks(a.clone()).hooks(b), broker).await;
     let publisher = client.publisher("orders");
     let own = || message("x").header("a", "mine");
     for way in 0..4 {
@@ -74,8 +80,16 @@ async fn hooks_run_around_every_publish_the_first_ones_outermost() {
         let (id, publish) = peer.publish().await;
         peer.publish_ack(id, 0, 1).await;
         publishing.await.unwrap().unwrap();
-        assert_eq!(a.take(), ["a begins orders", "b begins orders", "b ends stored", "a ends stored"], "{way}");
-        let headers: Vec<_> = publish.items[0].headers.iter().map(|header| (header.name.as_str(), header.value.as_str())).collect();
+        assert_eq!(
+            a.take(),
+            ["a begins orders", "b begins orders", "b ends stored", "a ends stored"],
+            "{way}"
+        );
+        let headers: Vec<_> = publish.items[0]
+            .headers
+            .iter()
+            .map(|header| (header.name.as_str(), header.value.as_str()))
+            .collect();
         assert_eq!(headers, [("a", "mine"), ("by", "b"), ("b", "yes")], "{way}");
     }
 }
@@ -84,14 +98,19 @@ async fn hooks_run_around_every_publish_the_first_ones_outermost() {
 async fn hooks_are_told_of_publishes_that_fail() {
     let (a, _) = notes();
     let (dial, broker) = broker();
-    let (client, mut peer, _broker) = connect(Client::builder("test").dial(dial).hooks(a.clone()), broker).await;
+    let (client, mut peer, _broker) =
+        connect(Client::builder("test").dial(dial).hooks(a.clone()), broker).await;
     let publisher = client.publisher("orders");
     let publishing = tokio::spawn({
         let publisher = publisher.clone();
         async move { publisher.publish(message("x")).await }
     });
     let (id, _) = peer.publish().await;
-    let full = wire::Error { code: ErrorCode::QueueFull as u32, name: "queue-full".to_owned(), ..wire::Error::default() };
+    let full = wire::Error {
+        code: ErrorCode::QueueFull as u32,
+        name: "queue-full".to_owned(),
+        ..wire::Error::default()
+    };
     peer.send(Opcode::PublishAck, id, &crate::support::publish_ack(vec![refused(full)])).await;
     publishing.await.unwrap().unwrap_err();
     let huge = || Message::new(vec![0; 17 << 20]);
@@ -109,10 +128,13 @@ async fn read(_note: Raw, ctx: Ctx) -> Result<(), Failure> {
 async fn hooks_run_around_handlers_and_decide_what_follows() {
     let (a, _) = notes();
     let (dial, broker) = broker();
-    let (client, mut peer, _broker) = connect(Client::builder("test").dial(dial).hooks(a.clone()), broker).await;
+    let (client, mut peer, _broker) =
+        connect(Client::builder("test").dial(dial).hooks(a.clone()), broker).await;
     let app = tokio::spawn(App::new(client).worker(read).run_until(std::future::pending()));
     let subscription = peer.consume_ack().await.subscription;
-    for (seq, opcode) in [(1, Opcode::Ack), (2, Opcode::Ack), (3, Opcode::Reject), (4, Opcode::Nack)] {
+    for (seq, opcode) in
+        [(1, Opcode::Ack), (2, Opcode::Ack), (3, Opcode::Reject), (4, Opcode::Nack)]
+    {
         peer.deliver(subscription, [seq]).await;
         let (_, settled) = peer.expect::<wire::Settle>(opcode).await;
         assert_eq!(crate::support::seqs(&settled), [seq]);

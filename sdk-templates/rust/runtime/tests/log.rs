@@ -8,19 +8,31 @@ use std::time::{Duration, Instant};
 
 use crate::call::Quote;
 use crate::support::log::{LINES, NO_SUBSCRIBER};
-use crate::support::{broker, bytes_of, connect, connected, hello_ack, message, publish_ack, stored};
+use crate::support::{
+    broker, bytes_of, connect, connected, hello_ack, message, publish_ack, stored,
+};
 use qwerq::proto::{ErrorCode, MAX_FRAME_BYTES, Opcode, wire};
-use qwerq::{App, Client, ConsumeOptions, Ctx, HandlerFuture, Hooks, Next, Raw, ServeOptions, Status};
+use qwerq::{
+    App, Client, ConsumeOptions, Ctx, HandlerFuture, Hooks, Next, Raw, ServeOptions, Status,
+};
 
 /// The lines of this test that have that text.
 fn lines(text: &str) -> Vec<String> {
     let lines = LINES.lock().unwrap();
-    lines.iter().filter(|(by, line)| *by == thread::current().id() && line.contains(text)).map(|(_, line)| line.clone()).collect()
+    lines
+        .iter()
+        .filter(|(by, line)| *by == thread::current().id() && line.contains(text))
+        .map(|(_, line)| line.clone())
+        .collect()
 }
 
 #[qwerq::consumer("orders")]
 async fn fail(_order: Raw, ctx: Ctx) -> Result<(), std::io::Error> {
-    Err(std::io::Error::other(if ctx.seq() < 100 { "refused\nINFO forged".to_owned() } else { format!("no customer {}", ctx.seq()) }))
+    Err(std::io::Error::other(if ctx.seq() < 100 {
+        "refused\nINFO forged".to_owned()
+    } else {
+        format!("no customer {}", ctx.seq())
+    }))
 }
 
 #[tokio::test(start_paused = true)]
@@ -30,9 +42,12 @@ async fn failures_are_logged_with_their_type_and_repeats_are_counted() {
     let number = peer.consume_ack().await.subscription;
     for seq in (1..=3).chain(100..400) {
         peer.deliver(number, [seq]).await;
-        assert!(peer.expect::<wire::Settle>(Opcode::Nack).await.1.reason.starts_with("io::Error: "));
+        assert!(
+            peer.expect::<wire::Settle>(Opcode::Nack).await.1.reason.starts_with("io::Error: ")
+        );
     }
-    let first = lines(r"handler client::log::fail of queue orders failed: io::Error: refused\nINFO forged");
+    let first =
+        lines(r"handler client::log::fail of queue orders failed: io::Error: refused\nINFO forged");
     assert!(first.len() == 1 && first[0].contains("seq=1 attempt=1"), "{first:?}");
     assert_eq!((lines("no customer").len(), lines("some are left out").len()), (63, 1));
     tokio::time::sleep(Duration::from_secs(15)).await;
@@ -42,9 +57,18 @@ async fn failures_are_logged_with_their_type_and_repeats_are_counted() {
 #[test]
 fn without_a_subscriber_the_lines_go_to_stderr() {
     let test = ["--exact", "app::each_outcome_is_said_to_the_broker"];
-    let output = std::process::Command::new(std::env::current_exe().unwrap()).args(test).env(NO_SUBSCRIBER, "1").output().unwrap();
+    let output = std::process::Command::new(std::env::current_exe().unwrap())
+        .args(test)
+        .env(NO_SUBSCRIBER, "1")
+        .output()
+        .unwrap();
     let stderr = String::from_utf8_lossy(&output.stderr);
-    assert!(stderr.starts_with("qwerq: handler client::app::bill of queue orders.created failed: hopeless (message "), "{stderr}");
+    assert!(
+        stderr.starts_with(
+            "qwerq: handler client::app::bill of queue orders.created failed: hopeless (message "
+        ),
+        "{stderr}"
+    );
 }
 
 struct Hangs;
@@ -58,8 +82,11 @@ impl Hooks for Hangs {
 #[tokio::test(start_paused = true)]
 async fn a_handler_that_outlives_its_cancellation_is_logged_once_as_stuck() {
     let (dial, broker) = broker();
-    let (client, mut peer, _broker) = connect(Client::builder("test").dial(dial).hooks(Hangs), broker).await;
-    tokio::spawn(App::new(client).timeout(Duration::from_secs(1)).worker(fail).run_until(pending()));
+    let (client, mut peer, _broker) =
+        connect(Client::builder("test").dial(dial).hooks(Hangs), broker).await;
+    tokio::spawn(
+        App::new(client).timeout(Duration::from_secs(1)).worker(fail).run_until(pending()),
+    );
     let number = peer.consume_ack().await.subscription;
     peer.deliver(number, [1]).await;
     for (seconds, count) in [(5, 0), (2, 1), (10, 1)] {
@@ -75,9 +102,13 @@ async fn a_responder_logs_handlers_that_fail_panic_hang_or_reply_with_too_much()
         "fail" => Err(Status::new(ErrorCode::Internal, "no database")),
         "panic" => panic!("as scripted"),
         "hang" => pending().await,
-        _ => Ok(wire::GoAway { reason: "x".repeat(MAX_FRAME_BYTES as usize), leader: String::new() }),
+        _ => {
+            Ok(wire::GoAway { reason: "x".repeat(MAX_FRAME_BYTES as usize), leader: String::new() })
+        }
     };
-    tokio::spawn(async move { client.service::<Quote>().serve_until(pending(), ServeOptions::default(), handler).await });
+    tokio::spawn(async move {
+        client.service::<Quote>().serve_until(pending(), ServeOptions::default(), handler).await
+    });
     let subscription = peer.consume_ack().await.subscription;
     let call = |name: &str| {
         let payload = bytes_of(&wire::Header { name: name.into(), value: String::new() });
@@ -90,7 +121,11 @@ async fn a_responder_logs_handlers_that_fail_panic_hang_or_reply_with_too_much()
     ] {
         peer.send(Opcode::Call, None, &call(name)).await;
         let (_, response) = peer.expect::<wire::CallResponse>(Opcode::CallResponse).await;
-        assert_eq!((response.error.unwrap().known_code(), lines(line).len()), (Some(code), 1), "{name}");
+        assert_eq!(
+            (response.error.unwrap().known_code(), lines(line).len()),
+            (Some(code), 1),
+            "{name}"
+        );
     }
     peer.send(Opcode::Call, None, &call("hang")).await;
     for (seconds, count) in [(5, 0), (2, 1)] {
@@ -102,10 +137,20 @@ async fn a_responder_logs_handlers_that_fail_panic_hang_or_reply_with_too_much()
 #[tokio::test(start_paused = true)]
 async fn lost_leases_and_the_wait_for_a_broker_are_logged_with_their_causes() {
     let (client, mut peer, broker) = connected().await;
-    let (orders, consume) = tokio::join!(client.consume("orders", ConsumeOptions::new()), peer.consume_ack());
+    let (orders, consume) =
+        tokio::join!(client.consume("orders", ConsumeOptions::new()), peer.consume_ack());
     let messages = vec![wire::Delivered { lease_ms: 1_000, ..crate::support::delivered(1) }];
-    peer.send(Opcode::Message, None, &wire::Deliver { subscription: consume.subscription, messages, searched: None, report_begun: false })
-        .await;
+    peer.send(
+        Opcode::Message,
+        None,
+        &wire::Deliver {
+            subscription: consume.subscription,
+            messages,
+            searched: None,
+            report_begun: false,
+        },
+    )
+    .await;
     let _held = orders.unwrap().next().await;
     // As if the thread were blocked.
     tokio::time::advance(Duration::from_secs(2)).await;
@@ -113,10 +158,17 @@ async fn lost_leases_and_the_wait_for_a_broker_are_logged_with_their_causes() {
     assert_eq!(lines("the lease ran out before the client could renew it").len(), 1);
     drop((peer, broker));
     crate::support::settle_down().await;
-    assert!(tokio::time::timeout(Duration::from_secs(6), client.publish("orders", message("tea"))).await.is_err());
-    for text in
-        ["is lost: the broker closed", "leases were lost with the connection", "waiting for the broker: ", "a publish has waited 5s"]
-    {
+    assert!(
+        tokio::time::timeout(Duration::from_secs(6), client.publish("orders", message("tea")))
+            .await
+            .is_err()
+    );
+    for text in [
+        "is lost: the broker closed",
+        "leases were lost with the connection",
+        "waiting for the broker: ",
+        "a publish has waited 5s",
+    ] {
         assert_eq!(lines(text).len(), 1, "{text}");
     }
 }
@@ -130,12 +182,22 @@ async fn a_slow_answer_to_a_publish_and_an_unknown_contract_are_logged() {
         tokio::time::sleep(Duration::from_secs(4)).await;
         assert_eq!(lines("a publish has waited 5s").len(), count);
     }
-    peer.send(Opcode::PublishAck, id, &wire::PublishAck { contract_unknown: true, ..publish_ack(vec![stored(1)]) }).await;
+    peer.send(
+        Opcode::PublishAck,
+        id,
+        &wire::PublishAck { contract_unknown: true, ..publish_ack(vec![stored(1)]) },
+    )
+    .await;
     receipt.await.unwrap();
     assert_eq!(lines("does not know the contract of queue orders").len(), 1);
     let _invoices = tokio::join!(client.consume("invoices", ConsumeOptions::new()), async {
         let (id, wire::Consume { subscription, .. }) = peer.expect(Opcode::Consume).await;
-        peer.send(Opcode::ConsumeAck, id, &wire::ConsumeAck { subscription, contract_unknown: true, ..Default::default() }).await;
+        peer.send(
+            Opcode::ConsumeAck,
+            id,
+            &wire::ConsumeAck { subscription, contract_unknown: true, ..Default::default() },
+        )
+        .await;
     });
     assert_eq!(lines("does not know the contract of queue invoices").len(), 1);
 }
@@ -144,11 +206,17 @@ async fn a_slow_answer_to_a_publish_and_an_unknown_contract_are_logged() {
 async fn a_runtime_that_is_blocked_for_a_heartbeat_is_logged_while_it_is_blocked() {
     let (dial, mut broker) = broker();
     let ack = wire::HelloAck { heartbeat_ms: 321, ..hello_ack() };
-    let (client, mut peer) = tokio::join!(Client::builder("test").dial(dial).connect(), broker.accept_with(ack));
+    let (client, mut peer) =
+        tokio::join!(Client::builder("test").dial(dial).connect(), broker.accept_with(ack));
     let client = client.unwrap();
     let _orders = tokio::join!(client.consume("orders", ConsumeOptions::new()), peer.consume_ack());
     let began = Instant::now();
-    while !LINES.lock().unwrap().iter().any(|(_, line)| line.contains("the runtime has been blocked for 321ms")) {
+    while !LINES
+        .lock()
+        .unwrap()
+        .iter()
+        .any(|(_, line)| line.contains("the runtime has been blocked for 321ms"))
+    {
         assert!(began.elapsed() < Duration::from_secs(60), "nothing is logged");
         thread::sleep(Duration::from_millis(10));
     }

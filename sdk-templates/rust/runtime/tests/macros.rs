@@ -1,5 +1,5 @@
-//! Structs that are held to contracts at compile time: what the attributes fill in, and what they implement. What does not compile is in
-//! `ui`, and the contracts are in `contracts`.
+//! Structs that are held to contracts at compile time: what the attributes fill in, and what they
+//! implement. What does not compile is in `ui`, and the contracts are in `contracts`.
 
 use std::collections::HashMap;
 
@@ -86,7 +86,9 @@ mod by_hand {
     }
 
     #[qwerq::enumeration("shop.v1.Status", schema = "tests/contracts")]
-    #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, qwerq::prost::Enumeration)]
+    #[derive(
+        Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, qwerq::prost::Enumeration,
+    )]
     #[prost(prost_path = "::qwerq::prost")]
     #[repr(i32)]
     pub(super) enum Status {
@@ -116,7 +118,10 @@ fn order() -> Order {
         note: Some(String::new()),
         discounts: HashMap::from([("spring".to_owned(), 10)]),
         placed_at: Some(Timestamp { seconds: 1, nanos: 2 }),
-        delivery: Some(Delivery::Address(Address { street: "Elm".to_owned(), city: "Ulm".to_owned() })),
+        delivery: Some(Delivery::Address(Address {
+            street: "Elm".to_owned(),
+            city: "Ulm".to_owned(),
+        })),
         coupons: vec![1, 300],
     }
 }
@@ -127,25 +132,47 @@ fn a_struct_without_numbers_has_the_wire_format_of_the_contract() {
     let by_hand = by_hand::Order::decode(&*order.encode_to_vec()).unwrap();
     assert_eq!(by_hand.encode_to_vec(), order.encode_to_vec());
     assert_eq!((by_hand.status(), by_hand.total, by_hand.note()), (by_hand::Status::Paid, -5, ""));
-    assert_eq!((by_hand.id.as_str(), by_hand.customer_id.as_str(), by_hand.coupons.len()), ("o-1", "c-1", 2));
-    assert!(matches!(by_hand.delivery, Some(by_hand::Delivery::Address(Address { city, .. })) if city == "Ulm"));
-    assert!(by_hand.lines[0].quantity == 2 && by_hand.discounts["spring"] == 10 && by_hand.placed_at.is_some());
+    assert_eq!(
+        (by_hand.id.as_str(), by_hand.customer_id.as_str(), by_hand.coupons.len()),
+        ("o-1", "c-1", 2)
+    );
+    assert!(
+        matches!(by_hand.delivery, Some(by_hand::Delivery::Address(Address { city, .. })) if city == "Ulm")
+    );
+    assert!(
+        by_hand.lines[0].quantity == 2
+            && by_hand.discounts["spring"] == 10
+            && by_hand.placed_at.is_some()
+    );
     assert_eq!(Order::decode(&*order.encode_to_vec()).unwrap(), order);
-    assert_eq!(by_hand::Delivery::Pickup("x".to_owned()), by_hand::Delivery::Pickup("x".to_owned()));
+    assert_eq!(
+        by_hand::Delivery::Pickup("x".to_owned()),
+        by_hand::Delivery::Pickup("x".to_owned())
+    );
     assert_eq!(by_hand::Status::Unspecified as i32 + by_hand::Status::Open as i32, 1);
 }
 
 #[test]
 fn the_contract_is_that_of_the_lock() {
     let info = ContractInfo::of::<Order>();
-    assert_eq!((info.queue, info.message_type, info.version), ("orders.created", "shop.v1.Order", 4));
+    assert_eq!(
+        (info.queue, info.message_type, info.version),
+        ("orders.created", "shop.v1.Order", 4)
+    );
     assert_eq!(info, ContractInfo::of::<by_hand::Order>());
     let all = qwerq::contracts!(schema = "tests/contracts");
     assert!(all.list().contains(&info), "{all:?}");
     let queues: Vec<&str> = all.list().iter().map(|contract| contract.queue).collect();
-    assert_eq!(queues, ["legacy.orders", "orders.created", "orders.paid", "pricing.quote", "samples"]);
-    let some = qwerq::contracts!("orders.*", "pricing.quote", schema = "tests/contracts/qwerq.lock");
-    assert_eq!(some.list().iter().map(|contract| contract.queue).collect::<Vec<_>>(), ["orders.created", "orders.paid", "pricing.quote"]);
+    assert_eq!(
+        queues,
+        ["legacy.orders", "orders.created", "orders.paid", "pricing.quote", "samples"]
+    );
+    let some =
+        qwerq::contracts!("orders.*", "pricing.quote", schema = "tests/contracts/qwerq.lock");
+    assert_eq!(
+        some.list().iter().map(|contract| contract.queue).collect::<Vec<_>>(),
+        ["orders.created", "orders.paid", "pricing.quote"]
+    );
     assert_eq!(
         (<Line as MessageType>::NAME, <Status as EnumType>::NAME, <Delivery as OneofType>::NAME),
         ("shop.v1.Line", "shop.v1.Status", "shop.v1.Order.delivery")
@@ -166,7 +193,11 @@ fn a_subset_reads_what_it_names() {
     assert_eq!(Bill::READS, ["total", "pickup"]);
     assert_eq!(<Bill as Contract>::READS, Some(Bill::READS), "the broker is told");
     assert_eq!(<Order as Contract>::READS, None, "which is everything");
-    let bill = Bill::decode(&*Order { delivery: Some(Delivery::Pickup("desk 3".to_owned())), ..order() }.encode_to_vec()).unwrap();
+    let bill = Bill::decode(
+        &*Order { delivery: Some(Delivery::Pickup("desk 3".to_owned())), ..order() }
+            .encode_to_vec(),
+    )
+    .unwrap();
     assert_eq!((bill.cents, bill.pickup()), (-5, "desk 3"));
     assert_eq!(Bill::decode(&*order().encode_to_vec()).unwrap().pickup, None);
 }
@@ -266,7 +297,11 @@ fn every_kind_of_field_is_filled_in() {
         unpacked: vec![1, 2],
         choice: Some(Choice::Shade(Color::Red.into())),
         nothing: Some(()),
-        inner: Some(Box::new(Sample { r#type: "t".to_owned(), camel_case: "c".to_owned(), ..Sample::default() })),
+        inner: Some(Box::new(Sample {
+            r#type: "t".to_owned(),
+            camel_case: "c".to_owned(),
+            ..Sample::default()
+        })),
         ..Sample::default()
     };
     let bytes = sample.encode_to_vec();
@@ -316,7 +351,11 @@ enum Level {
 fn proto2_is_filled_in_with_its_defaults() {
     let empty = LegacyOrder::default();
     assert_eq!((empty.count(), empty.level()), (7, Level::High));
-    assert_eq!(empty.encode_to_vec(), b"\x0a\x00", "a required field is written, also when it is empty");
+    assert_eq!(
+        empty.encode_to_vec(),
+        b"\x0a\x00",
+        "a required field is written, also when it is empty"
+    );
     let order = LegacyOrder {
         codes: vec![1, 2],
         packed_codes: vec![1, 2],

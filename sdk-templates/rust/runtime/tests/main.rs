@@ -1,7 +1,7 @@
 //! The client against a scripted broker, and its macros. Each file says what it tests.
 //!
-//! Signals go to a whole process, so `signals.rs` and `close_on_signals.rs` are test binaries of their own. So are `cargo/` and `suite.rs`,
-//! which plain `cargo test` leaves out.
+//! Signals go to a whole process, so `signals.rs` and `close_on_signals.rs` are test binaries of
+//! their own. So are `cargo/` and `suite.rs`, which plain `cargo test` leaves out.
 
 mod app;
 mod call;

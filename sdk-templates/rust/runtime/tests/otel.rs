@@ -1,4 +1,5 @@
-//! The hooks for OpenTelemetry against a scripted broker: which spans there are, and whose children they are.
+//! The hooks for OpenTelemetry against a scripted broker: which spans there are, and whose children
+//! they are.
 
 #![expect(clippy::unwrap_used, reason = "tests panic when something is not as scripted")]
 
@@ -27,12 +28,22 @@ impl SpanExporter for Spans {
 
 impl Spans {
     fn named(&self, name: &str) -> SpanData {
-        self.0.lock().unwrap().iter().find(|span| span.name == name).unwrap_or_else(|| panic!("there is a span {name}")).clone()
+        self.0
+            .lock()
+            .unwrap()
+            .iter()
+            .find(|span| span.name == name)
+            .unwrap_or_else(|| panic!("there is a span {name}"))
+            .clone()
     }
 }
 
 fn fact(span: &SpanData, name: &str) -> String {
-    span.attributes.iter().find(|fact| fact.key.as_str() == name).map(|fact| fact.value.to_string()).unwrap_or_default()
+    span.attributes
+        .iter()
+        .find(|fact| fact.key.as_str() == name)
+        .map(|fact| fact.value.to_string())
+        .unwrap_or_default()
 }
 
 #[qwerq::consumer("orders", group = "billing")]
@@ -44,9 +55,12 @@ async fn bill(_order: Raw, ctx: Ctx) -> Result<(), Failure> {
 #[tokio::test(start_paused = true)]
 async fn a_handler_goes_on_with_the_trace_of_the_publish() {
     let spans = Spans::default();
-    global::set_tracer_provider(SdkTracerProvider::builder().with_simple_exporter(spans.clone()).build());
+    global::set_tracer_provider(
+        SdkTracerProvider::builder().with_simple_exporter(spans.clone()).build(),
+    );
     let (dial, broker) = broker();
-    let (client, mut peer, _broker) = connect(Client::builder("test").dial(dial).hooks(OpenTelemetry::new()), broker).await;
+    let (client, mut peer, _broker) =
+        connect(Client::builder("test").dial(dial).hooks(OpenTelemetry::new()), broker).await;
 
     let request = Context::current_with_span(global::tracer("shop").start("request"));
     let publishing = tokio::spawn({
@@ -62,20 +76,40 @@ async fn a_handler_goes_on_with_the_trace_of_the_publish() {
     let subscription = peer.consume_ack().await.subscription;
     let headers = publish.items[0].headers.clone();
     let messages = vec![wire::Delivered { headers: headers.clone(), ..delivered(7) }];
-    peer.send(Opcode::Message, None, &wire::Deliver { subscription, messages, searched: None, report_begun: false }).await;
+    peer.send(
+        Opcode::Message,
+        None,
+        &wire::Deliver { subscription, messages, searched: None, report_begun: false },
+    )
+    .await;
     peer.expect::<wire::Settle>(Opcode::Ack).await;
 
-    let [request, send, process, bill] = ["request", "send orders", "process orders", "bill"].map(|name| spans.named(name));
+    let [request, send, process, bill] =
+        ["request", "send orders", "process orders", "bill"].map(|name| spans.named(name));
     for (parent, child) in [(&request, &send), (&send, &process), (&process, &bill)] {
-        assert_eq!(child.parent_span_id, parent.span_context.span_id(), "{} and {}", parent.name, child.name);
+        assert_eq!(
+            child.parent_span_id,
+            parent.span_context.span_id(),
+            "{} and {}",
+            parent.name,
+            child.name
+        );
         assert_eq!(child.span_context.trace_id(), parent.span_context.trace_id());
     }
     assert_eq!(fact(&send, "messaging.message.id"), fact(&process, "messaging.message.id"));
-    assert_eq!((fact(&process, "messaging.destination.name"), fact(&process, "qwerq.attempt")), ("orders".to_owned(), "1".to_owned()));
+    assert_eq!(
+        (fact(&process, "messaging.destination.name"), fact(&process, "qwerq.attempt")),
+        ("orders".to_owned(), "1".to_owned())
+    );
 
     spans.0.lock().unwrap().clear();
     let messages = vec![wire::Delivered { attempt: 2, ..delivered(8) }];
-    peer.send(Opcode::Message, None, &wire::Deliver { subscription, messages, searched: None, report_begun: false }).await;
+    peer.send(
+        Opcode::Message,
+        None,
+        &wire::Deliver { subscription, messages, searched: None, report_begun: false },
+    )
+    .await;
     peer.expect::<wire::Settle>(Opcode::Nack).await;
     assert_eq!(spans.named("process orders").status, Status::error("no such customer"));
     app.abort();

@@ -20,7 +20,12 @@ const OUTBOX: QueueOutbox<Notes> = QueueOutbox::new();
 #[test]
 fn a_row_has_the_queue_the_contract_the_id_the_payload_and_the_options() {
     let (id, note) = (MessageId([15; 16]), "\"\\\n\u{1}é");
-    let row = OUTBOX.row_with(&"a".to_owned(), PublishOptions::new().id(id).header(note, note).lane("").priority(0)).expect("it is valid");
+    let row = OUTBOX
+        .row_with(
+            &"a".to_owned(),
+            PublishOptions::new().id(id).header(note, note).lane("").priority(0),
+        )
+        .expect("it is valid");
     let options = json!({ "headers": { note: note }, "priority": 0 });
     let expected = json!([{ "queue": "notes", "contract": "ab".repeat(32), "id": "0f".repeat(16), "payload": "CgFh", "options": options }]);
     assert_eq!(serde_json::from_str::<Value>(row.parameter()).expect("JSON"), expected);
@@ -48,5 +53,8 @@ fn what_a_broker_or_postgresql_would_refuse_is_refused_before_the_insert() {
         let refused = OUTBOX.row_with(&String::new(), options).expect_err(expected).to_string();
         assert!(refused.contains(expected), "{refused}");
     }
-    assert_eq!(OUTBOX.row(&"x".repeat(16 << 20)).expect_err("no queue takes it").code(), Some(ErrorCode::MessageTooLarge));
+    assert_eq!(
+        OUTBOX.row(&"x".repeat(16 << 20)).expect_err("no queue takes it").code(),
+        Some(ErrorCode::MessageTooLarge)
+    );
 }

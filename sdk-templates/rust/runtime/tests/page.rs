@@ -1,5 +1,6 @@
-//! The code of docs/rust.md, as it stands there: that it compiles, and what its tests say. A test of the workspace compares it with the page,
-//! line by line; only the place of the lock is added here.
+//! The code of docs/rust.md, as it stands there: that it compiles, and what its tests say. A test
+//! of the workspace compares it with the page, line by line; only the place of the lock is added
+//! here.
 
 #![expect(dead_code, reason = "the page shows code for others to run")]
 
@@ -9,7 +10,10 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use qwerq::prost_types::Timestamp;
-use qwerq::{App, Client, ConsumeOptions, Ctx, ErrorCode, Message, PublishOptions, State, Status as CallStatus};
+use qwerq::{
+    App, Client, ConsumeOptions, Ctx, ErrorCode, Message, PublishOptions, State,
+    Status as CallStatus,
+};
 use qwerq::{DeadLetterFilter, RedriveTo, StartAt};
 use qwerq::{HandlerFuture, Hooks, Next, PublishEnd, Publishing};
 
@@ -25,7 +29,12 @@ mod worker {
         customer_id: String,
     }
 
-    #[qwerq::consumer("orders.created", group = "billing", concurrency = 8, schema = "tests/contracts")]
+    #[qwerq::consumer(
+        "orders.created",
+        group = "billing",
+        concurrency = 8,
+        schema = "tests/contracts"
+    )]
     async fn bill(order: Order) -> Result<(), Failure> {
         if order.customer_id.is_empty() {
             return Err(Failure::reject("the order has no customer"));
@@ -46,7 +55,10 @@ mod worker {
     async fn an_order_without_a_customer_is_rejected() {
         let order = Order { id: "o-1".to_owned(), ..Order::default() };
         let handled = testing::worker(bill).send(&order).await;
-        assert_eq!(handled.settlement, Settlement::Reject { reason: "the order has no customer".to_owned() });
+        assert_eq!(
+            handled.settlement,
+            Settlement::Reject { reason: "the order has no customer".to_owned() }
+        );
     }
 }
 
@@ -57,19 +69,27 @@ async fn publish(order: Order, new_orders: Vec<Order>) -> Result<(), Box<dyn Err
     println!("published {}", published.id);
 
     // Many messages: each has an ordering key of its own, and all share an idempotency key.
-    let items = new_orders.iter().map(|order| (order, PublishOptions::new().ordering_key(&order.customer_id)));
+    let items = new_orders
+        .iter()
+        .map(|order| (order, PublishOptions::new().ordering_key(&order.customer_id)));
     orders.publish_all_with(items, PublishOptions::new().idempotency_key("import-42")).await?;
 
     // An urgent message of one tenant, and a reminder that is cancelled.
     orders.publish_with(&order, PublishOptions::new().lane("acme").priority(9)).await?;
-    orders.publish_with(&order, PublishOptions::new().delay(Duration::from_secs(3600)).delay_key("o-1")).await?;
+    orders
+        .publish_with(
+            &order,
+            PublishOptions::new().delay(Duration::from_secs(3600)).delay_key("o-1"),
+        )
+        .await?;
     println!("removed: {}", orders.cancel("o-1").await?);
     Ok(())
 }
 
 async fn consume(client: Client) -> Result<(), Box<dyn Error>> {
     client.close_on_signals()?;
-    let mut orders = client.queue::<Order>().consume(ConsumeOptions::new().group("billing")).await?;
+    let mut orders =
+        client.queue::<Order>().consume(ConsumeOptions::new().group("billing")).await?;
     while let Some(order) = orders.next().await {
         let order = order?;
         println!("billed {}", order.body.id);
@@ -93,14 +113,17 @@ mod errors {
         fn into_failure(self) -> Failure {
             match self {
                 BillingError::UnknownCustomer(id) => Failure::reject(format!("no customer {id}")),
-                BillingError::ProviderBusy => Failure::retry_after(Duration::from_secs(60), "the provider is busy"),
+                BillingError::ProviderBusy => {
+                    Failure::retry_after(Duration::from_secs(60), "the provider is busy")
+                }
             }
         }
     }
 }
 
 async fn dead_letters(client: Client) -> Result<(), Box<dyn Error>> {
-    let billing = DeadLetterFilter { group: Some("billing".to_owned()), ..DeadLetterFilter::default() };
+    let billing =
+        DeadLetterFilter { group: Some("billing".to_owned()), ..DeadLetterFilter::default() };
     let page = client.queue::<Order>().dead_letters(&billing, 0).await?;
     for letter in page.letters {
         println!("{}: {} ({} attempts)", letter.stored.id, letter.info.error, letter.info.attempts);
@@ -117,7 +140,8 @@ async fn dead_letters(client: Client) -> Result<(), Box<dyn Error>> {
 
 async fn read_a_stream(client: Client) -> Result<(), Box<dyn Error>> {
     // A reader without a group, from the first message on.
-    let mut orders = client.queue::<Order>().consume(ConsumeOptions::new().start_at(StartAt::Beginning)).await?;
+    let mut orders =
+        client.queue::<Order>().consume(ConsumeOptions::new().start_at(StartAt::Beginning)).await?;
     let first = orders.next().await;
 
     // The group `billing` gets everything again.
@@ -127,7 +151,11 @@ async fn read_a_stream(client: Client) -> Result<(), Box<dyn Error>> {
 }
 
 async fn connect(token: String) -> Result<(), Box<dyn Error>> {
-    let client = Client::builder("qwerqs://broker.internal:9876").token(token).wait(Duration::from_secs(30)).connect().await?;
+    let client = Client::builder("qwerqs://broker.internal:9876")
+        .token(token)
+        .wait(Duration::from_secs(30))
+        .connect()
+        .await?;
     drop(client);
     Ok(())
 }
@@ -240,7 +268,11 @@ mod with_numbers {
 async fn archive(client: Client) -> Result<(), Box<dyn Error>> {
     let mut messages = client.queue::<Order>().consume(ConsumeOptions::new()).await?;
     let message = messages.next().await.expect("the subscription is open")?;
-    client.queue::<Order>().publisher().publish(Message::new(message.delivery.payload.clone())).await?;
+    client
+        .queue::<Order>()
+        .publisher()
+        .publish(Message::new(message.delivery.payload.clone()))
+        .await?;
     Ok(())
 }
 
@@ -317,7 +349,8 @@ mod services {
 
     async fn ask(client: Client, request: QuoteRequest) -> Result<(), Box<dyn Error>> {
         // The caller.
-        let quote = PricingClient::new(&client).within(Duration::from_secs(2)).quote(request).await?;
+        let quote =
+            PricingClient::new(&client).within(Duration::from_secs(2)).quote(request).await?;
         assert!(quote.cents > 0);
         Ok(())
     }
@@ -371,9 +404,11 @@ mod handlers {
     }
 
     #[tokio::test]
-    async fn a_handler_that_publishes_and_calls_is_tested_without_a_broker() -> Result<(), Box<dyn Error>> {
+    async fn a_handler_that_publishes_and_calls_is_tested_without_a_broker()
+    -> Result<(), Box<dyn Error>> {
         let order = Order { id: "o-1".to_owned(), ..Order::default() };
-        let (client, outbox) = testing::StandIn::new().service(PricingServer::new(Prices)).connect().await;
+        let (client, outbox) =
+            testing::StandIn::new().service(PricingServer::new(Prices)).connect().await;
         testing::worker(invoice).state(client).send(&order).await;
         assert_eq!(outbox.published()[0].decode::<Invoice>()?.order_id, order.id);
         Ok(())
@@ -399,7 +434,11 @@ mod results {
         Ok(Report { orders: 7 })
     }
 
-    async fn ask(client: Client, request: ReportRequest, pages: Vec<Page>) -> Result<(), Box<dyn std::error::Error>> {
+    async fn ask(
+        client: Client,
+        request: ReportRequest,
+        pages: Vec<Page>,
+    ) -> Result<(), Box<dyn std::error::Error>> {
         let reports = client.result_queue::<ReportRequest>();
         let id = reports.publish(&request).await?.id;
         println!("{:?}", reports.status(id, None).await?.progress);

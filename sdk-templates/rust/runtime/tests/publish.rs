@@ -1,10 +1,16 @@
-//! Publishing against a scripted broker: what goes into which frame, what waits for what, what each caller gets back.
+//! Publishing against a scripted broker: what goes into which frame, what waits for what, what each
+//! caller gets back.
 
 use std::time::{Duration, UNIX_EPOCH};
 
-use crate::support::{broker, connect, connected, hello_ack, message, payloads, publish_ack, refused, settle_down, stored};
+use crate::support::{
+    broker, connect, connected, hello_ack, message, payloads, publish_ack, refused, settle_down,
+    stored,
+};
 use qwerq::proto::{ErrorCode, Opcode, wire};
-use qwerq::{Client, ConnectionState, Contract, Durability, Error, Message, MessageId, PublishOptions};
+use qwerq::{
+    Client, ConnectionState, Contract, Durability, Error, Message, MessageId, PublishOptions,
+};
 
 #[tokio::test]
 async fn publishes_that_wait_together_share_a_frame() {
@@ -28,7 +34,8 @@ async fn publishes_that_wait_together_share_a_frame() {
 #[tokio::test]
 async fn a_frame_holds_256_messages_and_queues_do_not_mix() {
     let (client, mut peer, _broker) = connected().await;
-    let many = client.publisher("many").submit_many((0..600).map(|i| message(&i.to_string()))).await;
+    let many =
+        client.publisher("many").submit_many((0..600).map(|i| message(&i.to_string()))).await;
     let other = client.submit("other", message("x")).await.unwrap();
     let mut sizes = Vec::new();
     let mut next = 0;
@@ -87,14 +94,19 @@ async fn every_field_of_a_result_reaches_the_caller() {
     let (client, mut peer, _broker) = connected().await;
     let batch = client.publisher("q").submit_many(["a", "b", "c", "d"].map(message)).await;
     let (id, _) = peer.publish().await;
-    let violation = || ErrorCode::SchemaViolation.with("no").detail("path", "a.b").detail("offset", 3);
+    let violation =
+        || ErrorCode::SchemaViolation.with("no").detail("path", "a.b").detail("offset", 3);
     let results = vec![
         wire::PublishResult { schema_version: 4, duplicate: true, ..stored(1) },
         wire::PublishResult { seq: None, ..stored(2) },
         refused(violation()),
         wire::PublishResult { dead_lettered: true, error: Some(violation()), ..stored(3) },
     ];
-    let ack = wire::PublishAck { contract_unknown: true, durability: wire::Durability::None.into(), results };
+    let ack = wire::PublishAck {
+        contract_unknown: true,
+        durability: wire::Durability::None.into(),
+        results,
+    };
     peer.send(Opcode::PublishAck, id, &ack).await;
 
     let results = batch.await;
@@ -105,7 +117,10 @@ async fn every_field_of_a_result_reaches_the_caller() {
     assert_eq!(results[1].as_ref().unwrap().seq, None);
     let error = results[2].as_ref().unwrap_err();
     assert!(matches!(error, Error::Refused(_)));
-    assert_eq!((error.code(), error.path(), error.offset()), (Some(ErrorCode::SchemaViolation), Some("a.b"), Some(3)));
+    assert_eq!(
+        (error.code(), error.path(), error.offset()),
+        (Some(ErrorCode::SchemaViolation), Some("a.b"), Some(3))
+    );
     let dead = results[3].as_ref().unwrap();
     assert_eq!(dead.dead_lettered.as_ref().unwrap().path(), Some("a.b"));
 }
@@ -113,7 +128,8 @@ async fn every_field_of_a_result_reaches_the_caller() {
 #[tokio::test(start_paused = true)]
 async fn a_full_window_holds_publishers_back() {
     let (dial, broker) = broker();
-    let (client, mut peer, _broker) = connect(Client::builder("test").dial(dial).publish_window(2), broker).await;
+    let (client, mut peer, _broker) =
+        connect(Client::builder("test").dial(dial).publish_window(2), broker).await;
     let q = client.publisher("q");
     let first = q.submit(message("1")).await.unwrap();
     let second = q.submit(message("2")).await.unwrap();
@@ -157,7 +173,8 @@ async fn the_window_counts_bytes_and_one_message_may_fill_it() {
 async fn the_brokers_window_is_kept_too() {
     let (dial, mut broker) = broker();
     let ack = wire::HelloAck { publish_window_requests: 1, ..hello_ack() };
-    let (client, mut peer) = tokio::join!(Client::builder("test").dial(dial).connect(), broker.accept_with(ack));
+    let (client, mut peer) =
+        tokio::join!(Client::builder("test").dial(dial).connect(), broker.accept_with(ack));
     let client = client.unwrap();
     let a = client.submit("a", message("1")).await.unwrap();
     let (id, _) = peer.publish().await;
@@ -240,14 +257,18 @@ async fn a_broker_that_stays_overloaded_is_reported() {
         peer.error(frame.request_id, ErrorCode::Overloaded.with("busy")).await;
     }
     let error = publish.await.unwrap().unwrap_err();
-    assert_eq!((tries, error.code(), error.is_retryable()), (11, Some(ErrorCode::Overloaded), true));
+    assert_eq!(
+        (tries, error.code(), error.is_retryable()),
+        (11, Some(ErrorCode::Overloaded), true)
+    );
 }
 
 #[tokio::test]
 async fn an_atomic_batch_is_a_frame_of_its_own() {
     let (dial, broker) = broker();
     // Larger than the window, which it then fills.
-    let (client, mut peer, _broker) = connect(Client::builder("test").dial(dial).publish_window(2), broker).await;
+    let (client, mut peer, _broker) =
+        connect(Client::builder("test").dial(dial).publish_window(2), broker).await;
     let q = client.publisher("q");
     let before = q.submit(message("0")).await.unwrap();
     let (id, publish) = peer.publish().await;
@@ -296,7 +317,12 @@ async fn an_acknowledgement_of_the_wrong_length_ends_the_connection() {
     let (id, _) = peer.publish().await;
     peer.publish_ack(id, 0, 1).await;
     peer.expect_end().await;
-    assert!(batch.await.iter().all(|result| matches!(result, Err(Error::Disconnected { maybe_stored: true }))));
+    assert!(
+        batch
+            .await
+            .iter()
+            .all(|result| matches!(result, Err(Error::Disconnected { maybe_stored: true })))
+    );
     broker.accept().await;
 }
 
@@ -318,7 +344,10 @@ async fn a_typed_queue_publishes_under_its_contract() {
     let options = PublishOptions::new().ordering_key("k");
     let (published, ()) = tokio::join!(orders.publish_with(&order, options), async {
         let (id, publish) = peer.publish().await;
-        assert_eq!((publish.queue.as_str(), &publish.contract[..]), ("orders.created", &[7; 32][..]));
+        assert_eq!(
+            (publish.queue.as_str(), &publish.contract[..]),
+            ("orders.created", &[7; 32][..])
+        );
         assert_eq!(publish.items[0].payload, crate::support::bytes_of(&order));
         assert_eq!(publish.items[0].ordering_key, "k");
         peer.publish_ack(id, 0, 1).await;
@@ -329,34 +358,49 @@ async fn a_typed_queue_publishes_under_its_contract() {
 #[tokio::test]
 async fn a_batch_that_is_refused_in_part_is_an_error_with_all_results() {
     let (client, mut peer, _broker) = connected().await;
-    let (published, ()) = tokio::join!(client.publish_all("q", ["a", "b", "c"].map(message)), async {
-        let (id, _) = peer.publish().await;
-        let full = || refused(ErrorCode::QueueFull.with("no room"));
-        peer.send(Opcode::PublishAck, id, &publish_ack(vec![stored(1), full(), full()])).await;
-    });
+    let (published, ()) =
+        tokio::join!(client.publish_all("q", ["a", "b", "c"].map(message)), async {
+            let (id, _) = peer.publish().await;
+            let full = || refused(ErrorCode::QueueFull.with("no room"));
+            peer.send(Opcode::PublishAck, id, &publish_ack(vec![stored(1), full(), full()])).await;
+        });
     let error = published.unwrap_err();
-    let seqs: Vec<_> = error.results().iter().map(|result| result.as_ref().ok().and_then(|published| published.seq)).collect();
+    let seqs: Vec<_> = error
+        .results()
+        .iter()
+        .map(|result| result.as_ref().ok().and_then(|published| published.seq))
+        .collect();
     assert_eq!((seqs, error.first().0), (vec![Some(1), None, None], 1));
-    assert_eq!(error.to_string(), "2 of 3 messages were not published; the first is message 2: queue-full (1007): no room");
+    assert_eq!(
+        error.to_string(),
+        "2 of 3 messages were not published; the first is message 2: queue-full (1007): no room"
+    );
     assert_eq!(Error::from(error).code(), Some(ErrorCode::QueueFull));
 
     let (published, ()) = tokio::join!(client.publish_all("q", ["a", "b"].map(message)), async {
         let (id, _) = peer.publish().await;
         peer.publish_ack(id, 5, 2).await;
     });
-    assert_eq!(published.unwrap().iter().map(|published| published.seq).collect::<Vec<_>>(), [Some(5), Some(6)]);
+    assert_eq!(
+        published.unwrap().iter().map(|published| published.seq).collect::<Vec<_>>(),
+        [Some(5), Some(6)]
+    );
 }
 
 #[tokio::test]
 async fn options_of_a_batch_hold_for_every_message_and_its_key_gets_their_places() {
     let (client, mut peer, _broker) = connected().await;
     let orders = client.queue::<Orders>();
-    let names = ["a", "b", "c"].map(|name| wire::Header { name: name.into(), value: String::new() });
+    let names =
+        ["a", "b", "c"].map(|name| wire::Header { name: name.into(), value: String::new() });
     let items = names.iter().map(|order| match order.name.as_str() {
         "b" => (order, PublishOptions::new().header("tenant", "7").ordering_key("ada")),
         _ => (order, PublishOptions::new()),
     });
-    let options = PublishOptions::new().header("tenant", "1").header("source", "import").idempotency_key("import-42");
+    let options = PublishOptions::new()
+        .header("tenant", "1")
+        .header("source", "import")
+        .idempotency_key("import-42");
     let (published, publish) = tokio::join!(orders.publish_all_with(items, options), async {
         let (id, publish) = peer.publish().await;
         peer.publish_ack(id, 0, 3).await;
@@ -364,7 +408,8 @@ async fn options_of_a_batch_hold_for_every_message_and_its_key_gets_their_places
     });
     assert_eq!(published.unwrap().len(), 3);
     let said = |item: &wire::PublishItem| {
-        let headers: Vec<_> = item.headers.iter().map(|header| format!("{}={}", header.name, header.value)).collect();
+        let headers: Vec<_> =
+            item.headers.iter().map(|header| format!("{}={}", header.name, header.value)).collect();
         (item.idempotency_key.clone(), headers.join(" "), item.ordering_key.clone())
     };
     let expected = [
@@ -372,11 +417,16 @@ async fn options_of_a_batch_hold_for_every_message_and_its_key_gets_their_places
         ("import-42#1", "tenant=7 source=import", "ada"),
         ("import-42#2", "tenant=1 source=import", ""),
     ];
-    assert_eq!(publish.items.iter().map(said).collect::<Vec<_>>(), expected.map(|(a, b, c)| (a.into(), b.into(), c.into())));
+    assert_eq!(
+        publish.items.iter().map(said).collect::<Vec<_>>(),
+        expected.map(|(a, b, c)| (a.into(), b.into(), c.into()))
+    );
 
     let too_long = PublishOptions::new().idempotency_key("k".repeat(1023));
     let error = orders.publish_all_with(&names, too_long).await.unwrap_err();
-    assert!(error.results().iter().all(|result| result.as_ref().is_err_and(|error| error.code() == Some(ErrorCode::InvalidArgument))));
+    assert!(error.results().iter().all(|result| {
+        result.as_ref().is_err_and(|error| error.code() == Some(ErrorCode::InvalidArgument))
+    }));
     // Nothing of it was sent.
     let next = client.submit("q", message("next")).await.unwrap();
     assert_eq!(payloads(&peer.publish().await.1), ["next"]);
@@ -386,15 +436,23 @@ async fn options_of_a_batch_hold_for_every_message_and_its_key_gets_their_places
 #[tokio::test(start_paused = true)]
 async fn a_publish_that_was_given_up_before_it_was_written_is_not_sent() {
     let (dial, broker) = broker();
-    let (client, peer, mut broker) = connect(Client::builder("test").dial(dial).publish_window(8), broker).await;
+    let (client, peer, mut broker) =
+        connect(Client::builder("test").dial(dial).publish_window(8), broker).await;
     drop(peer);
     settle_down().await;
     assert_eq!(client.state(), ConnectionState::Reconnecting);
     let q = client.publisher("q");
     // More than the window holds: what was given up makes room at once.
     for number in 0..40 {
-        let error = q.publish_within(Duration::from_millis(1), message(&number.to_string())).await.unwrap_err();
-        assert_eq!((error.code(), error.maybe_stored()), (Some(ErrorCode::Timeout), false), "{error}");
+        let error = q
+            .publish_within(Duration::from_millis(1), message(&number.to_string()))
+            .await
+            .unwrap_err();
+        assert_eq!(
+            (error.code(), error.maybe_stored()),
+            (Some(ErrorCode::Timeout), false),
+            "{error}"
+        );
     }
     let kept = q.submit(message("kept")).await.unwrap();
     let given_up = q.publish_batch(["x", "y"].map(message));
@@ -419,7 +477,8 @@ async fn a_publish_that_was_given_up_before_it_was_written_is_not_sent() {
 async fn a_publish_that_was_given_up_after_it_was_written_may_be_stored_and_is_not_sent_again() {
     let (client, mut peer, mut broker) = connected().await;
     let keyed = message("given up").idempotency_key("k");
-    let error = client.publisher("q").publish_within(Duration::from_secs(1), keyed).await.unwrap_err();
+    let error =
+        client.publisher("q").publish_within(Duration::from_secs(1), keyed).await.unwrap_err();
     assert_eq!((error.code(), error.maybe_stored()), (Some(ErrorCode::Timeout), true), "{error}");
     peer.publish().await;
     drop(peer);

@@ -1,4 +1,5 @@
-//! Progress, results and `wait` against a scripted broker, and without one. `tests/clients/rust_results.rs` of the workspace has a real one.
+//! Progress, results and `wait` against a scripted broker, and without one.
+//! `tests/clients/rust_results.rs` of the workspace has a real one.
 
 #![expect(clippy::unwrap_used, reason = "tests panic when something is not as scripted")]
 
@@ -6,7 +7,10 @@ use std::time::Duration;
 
 use qwerq::proto::{Opcode, RESULT_BYTES_MAX, V0_1_1, wire};
 use qwerq::testing::{self, Parcel, StandIn};
-use qwerq::{App, Client, ConsumeOptions, Ctx, Ending, ErrorCode, Failure, MessageId, Progress, Raw, Settlement, Stage};
+use qwerq::{
+    App, Client, ConsumeOptions, Ctx, Ending, ErrorCode, Failure, MessageId, Progress, Raw,
+    Settlement, Stage,
+};
 use tokio::time::Instant;
 
 use crate::shop::{Report, ReportRequest, month};
@@ -20,7 +24,10 @@ fn new_hello_ack() -> wire::HelloAck {
 
 async fn connected_to_a_new_broker() -> (Client, Peer, Broker) {
     let (dial, mut broker) = broker();
-    let (client, peer) = tokio::join!(Client::builder("test").dial(dial).connect(), broker.accept_with(new_hello_ack()));
+    let (client, peer) = tokio::join!(
+        Client::builder("test").dial(dial).connect(),
+        broker.accept_with(new_hello_ack())
+    );
     (client.unwrap(), peer, broker)
 }
 
@@ -47,20 +54,32 @@ async fn echo(bytes: Raw) -> Result<Raw, Failure> {
 #[tokio::test]
 async fn a_test_sees_the_result_and_the_progress_of_a_handler() {
     let handled = testing::worker(build).send(&month("may")).await;
-    assert_eq!((handled.decode().unwrap(), handled.progress), (Some(Report { orders: 7 }), vec![Progress::new(50, "counting")]));
+    assert_eq!(
+        (handled.decode().unwrap(), handled.progress),
+        (Some(Report { orders: 7 }), vec![Progress::new(50, "counting")])
+    );
     assert_eq!(testing::worker(build).send(&month("")).await.result, None);
     // A handler of the first kind acknowledges without a result, and no bytes are a result.
     let archived = testing::worker(archive).send(&month("may")).await;
     assert_eq!((archived.settlement, archived.result), (Settlement::Ack, None));
-    assert_eq!(testing::worker(echo).deliver(Parcel::raw("")).await.result, Some(qwerq::Bytes::new()));
+    assert_eq!(
+        testing::worker(echo).deliver(Parcel::raw("")).await.result,
+        Some(qwerq::Bytes::new())
+    );
 }
 
 #[tokio::test]
 async fn a_result_above_the_limit_is_rejected_at_once() {
     let echo = testing::worker(echo);
-    assert_eq!(echo.deliver(Parcel::raw(vec![0; RESULT_BYTES_MAX])).await.settlement, Settlement::Ack);
+    assert_eq!(
+        echo.deliver(Parcel::raw(vec![0; RESULT_BYTES_MAX])).await.settlement,
+        Settlement::Ack
+    );
     let handled = echo.deliver(Parcel::raw(vec![0; RESULT_BYTES_MAX + 1])).await;
-    assert!(matches!(&handled.settlement, Settlement::Reject { reason } if reason.contains("65537 bytes")), "{handled:?}");
+    assert!(
+        matches!(&handled.settlement, Settlement::Reject { reason } if reason.contains("65537 bytes")),
+        "{handled:?}"
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -70,24 +89,37 @@ async fn a_stand_in_runs_workers_for_whoever_waits() {
     let id = reports.publish(&month("busy")).await.unwrap().id;
     assert_eq!(reports.wait(id, HOUR, None).await.unwrap(), Some(Report { orders: 7 }));
     let status = reports.status(id, None).await.unwrap();
-    assert_eq!((status.state, status.outcome, status.attempt), (Stage::Finished, Some(Ending::Acknowledged), 3));
+    assert_eq!(
+        (status.state, status.outcome, status.attempt),
+        (Stage::Finished, Some(Ending::Acknowledged), 3)
+    );
 
     let id = reports.publish(&month("")).await.unwrap().id;
     let failed = reports.wait(id, HOUR, None).await.unwrap_err();
-    assert_eq!((failed.code(), failed.refusal().unwrap().detail("error")), (Some(ErrorCode::MessageFailed), Some("which month?")));
-    assert_eq!(reports.wait(MessageId([9; 16]), HOUR, None).await.unwrap_err().code(), Some(ErrorCode::MessageNotFound));
+    assert_eq!(
+        (failed.code(), failed.refusal().unwrap().detail("error")),
+        (Some(ErrorCode::MessageFailed), Some("which month?"))
+    );
+    assert_eq!(
+        reports.wait(MessageId([9; 16]), HOUR, None).await.unwrap_err().code(),
+        Some(ErrorCode::MessageNotFound)
+    );
 }
 
 #[tokio::test(start_paused = true)]
 async fn progress_is_throttled_and_the_last_report_is_not_lost() {
     let (client, mut peer, _broker) = connected_to_a_new_broker().await;
-    let (subscription, consume) = tokio::join!(client.consume("q", ConsumeOptions::new()), peer.consume_ack());
+    let (subscription, consume) =
+        tokio::join!(client.consume("q", ConsumeOptions::new()), peer.consume_ack());
     peer.deliver(consume.subscription, [1]).await;
     let mut subscription = subscription.unwrap();
     let delivery = subscription.next().await.unwrap().unwrap();
     delivery.progress(0, "begun").unwrap();
     let (id, first) = peer.expect::<wire::Progress>(Opcode::Progress).await;
-    assert_eq!((id, first.percent, &*first.text, &first.lease_id[..]), (None, 0, "begun", &delivery.lease_id().unwrap()[..]));
+    assert_eq!(
+        (id, first.percent, &*first.text, &first.lease_id[..]),
+        (None, 0, "begun", &delivery.lease_id().unwrap()[..])
+    );
     let began = Instant::now();
     (1..=200).for_each(|percent| delivery.progress(percent, &"ä".repeat(200)).unwrap());
     let (_, last) = peer.expect::<wire::Progress>(Opcode::Progress).await;
@@ -106,7 +138,8 @@ async fn progress_is_throttled_and_the_last_report_is_not_lost() {
 #[tokio::test]
 async fn equal_results_have_an_ack_each() {
     let (client, mut peer, _broker) = connected_to_a_new_broker().await;
-    let (subscription, consume) = tokio::join!(client.consume("q", ConsumeOptions::new()), peer.consume_ack());
+    let (subscription, consume) =
+        tokio::join!(client.consume("q", ConsumeOptions::new()), peer.consume_ack());
     peer.deliver(consume.subscription, [1, 2]).await;
     let mut subscription = subscription.unwrap();
     for delivery in [subscription.next().await, subscription.next().await] {
@@ -123,17 +156,33 @@ async fn a_worker_says_why_it_leaves_a_result_out() {
     let (client, mut peer, _broker) = connected_to_a_new_broker().await;
     tokio::spawn(App::new(client).worker(echo).run_until(std::future::pending()));
     let subscription = peer.consume_ack().await.subscription;
-    let messages = vec![wire::Delivered { payload: vec![0; RESULT_BYTES_MAX + 1].into(), ..delivered(1) }];
-    peer.send(Opcode::Message, None, &wire::Deliver { subscription, messages, ..wire::Deliver::default() }).await;
+    let messages =
+        vec![wire::Delivered { payload: vec![0; RESULT_BYTES_MAX + 1].into(), ..delivered(1) }];
+    peer.send(
+        Opcode::Message,
+        None,
+        &wire::Deliver { subscription, messages, ..wire::Deliver::default() },
+    )
+    .await;
     let (_, ack) = peer.expect::<wire::Settle>(Opcode::Ack).await;
-    assert!(ack.result == Some(qwerq::Bytes::new()) && ack.reason.contains("65537 bytes"), "{ack:?}");
+    assert!(
+        ack.result == Some(qwerq::Bytes::new()) && ack.reason.contains("65537 bytes"),
+        "{ack:?}"
+    );
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_wait_backs_off_and_outlasts_its_connection() {
     let (client, mut peer, mut broker) = connected_to_a_new_broker().await;
-    let waiting = tokio::spawn(async move { client.wait("q", MessageId([1; 16]), HOUR, Some("billing")).await });
-    let status = |state: &str| wire::MessageStatusResponse { state: state.to_owned(), result: Some("done".into()), ..Default::default() };
+    let waiting =
+        tokio::spawn(
+            async move { client.wait("q", MessageId([1; 16]), HOUR, Some("billing")).await },
+        );
+    let status = |state: &str| wire::MessageStatusResponse {
+        state: state.to_owned(),
+        result: Some("done".into()),
+        ..Default::default()
+    };
     let began = Instant::now();
     for _ in 0..20 {
         let (id, question) = peer.expect::<wire::MessageStatus>(Opcode::MessageStatus).await;
@@ -152,7 +201,8 @@ async fn a_wait_backs_off_and_outlasts_its_connection() {
 #[tokio::test(start_paused = true)]
 async fn a_wait_ends_at_its_timeout_although_the_broker_is_silent() {
     let (client, _peer, _broker) = connected_to_a_new_broker().await;
-    let error = client.wait("q", MessageId([1; 16]), Duration::from_secs(2), None).await.unwrap_err();
+    let error =
+        client.wait("q", MessageId([1; 16]), Duration::from_secs(2), None).await.unwrap_err();
     assert_eq!(error.code(), Some(ErrorCode::Timeout), "{error}");
 }
 
@@ -168,7 +218,8 @@ async fn an_older_broker_gets_no_status_no_progress_and_no_result() {
     });
     assert!(refused.unwrap_err().to_string().contains("the broker is too old for results"));
 
-    let (subscription, consume) = tokio::join!(client.consume("q", ConsumeOptions::new()), peer.consume_ack());
+    let (subscription, consume) =
+        tokio::join!(client.consume("q", ConsumeOptions::new()), peer.consume_ack());
     peer.deliver(consume.subscription, [1]).await;
     let mut subscription = subscription.unwrap();
     let delivery = subscription.next().await.unwrap().unwrap();

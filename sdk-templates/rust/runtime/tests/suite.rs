@@ -1,5 +1,5 @@
-//! Plays the client's part of the cases that all languages pass. `sdk-templates/suite/README.md` has the steps; a program of the repository
-//! plays the broker's.
+//! Plays the client's part of the cases that all languages pass. `sdk-templates/suite/README.md`
+//! has the steps; a program of the repository plays the broker's.
 
 #![expect(clippy::unwrap_used, reason = "tests panic when something is not as the case says")]
 
@@ -16,8 +16,9 @@ use qwerq::prost::bytes::{Buf, BufMut};
 use qwerq::prost::encoding::{DecodeContext, WireType};
 use qwerq::prost::{self, DecodeError};
 use qwerq::{
-    App, AppError, BatchError, CallContract, CallInfo, Client, ConnectionState, ConsumeOptions, Contract, Delivery, Error, ErrorCode,
-    Failure, FetchOptions, Message, MessageId, PublishOptions, QueueOptions, Raw, Reconnect, ServeOptions, State, Status, Subscription,
+    App, AppError, BatchError, CallContract, CallInfo, Client, ConnectionState, ConsumeOptions,
+    Contract, Delivery, Error, ErrorCode, Failure, FetchOptions, Message, MessageId,
+    PublishOptions, QueueOptions, Raw, Reconnect, ServeOptions, State, Status, Subscription,
     Verdict,
 };
 use serde_json::{Map, Value};
@@ -32,8 +33,12 @@ const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 #[tokio::test]
 async fn the_client_passes_the_cases_of_all_languages() {
     let program = program();
-    let mut cases: Vec<PathBuf> =
-        Path::new(REPOSITORY).join("sdk-templates/suite/cases").read_dir().unwrap().map(|entry| entry.unwrap().path()).collect();
+    let mut cases: Vec<PathBuf> = Path::new(REPOSITORY)
+        .join("sdk-templates/suite/cases")
+        .read_dir()
+        .unwrap()
+        .map(|entry| entry.unwrap().path())
+        .collect();
     cases.sort();
     assert!(!cases.is_empty());
     let mut failures = Vec::new();
@@ -42,7 +47,13 @@ async fn the_client_passes_the_cases_of_all_languages() {
             failures.push(format!("{}: {failure}", case.file_stem().unwrap().display()));
         }
     }
-    assert!(failures.is_empty(), "{} of {} cases failed:\n{}", failures.len(), cases.len(), failures.join("\n"));
+    assert!(
+        failures.is_empty(),
+        "{} of {} cases failed:\n{}",
+        failures.len(),
+        cases.len(),
+        failures.join("\n")
+    );
 }
 
 /// The one that `QWERQ_SUITE` names, or a fresh one.
@@ -51,9 +62,15 @@ fn program() -> PathBuf {
         return program.into();
     }
     let arguments = ["build", "--quiet", "--package", "qwerq-suite", "--message-format", "json"];
-    let built = Command::new(env!("CARGO")).args(arguments).current_dir(REPOSITORY).stderr(Stdio::inherit()).output().unwrap();
+    let built = Command::new(env!("CARGO"))
+        .args(arguments)
+        .current_dir(REPOSITORY)
+        .stderr(Stdio::inherit())
+        .output()
+        .unwrap();
     assert!(built.status.success(), "qwerq-suite does not compile");
-    let messages = built.stdout.lines().map(|line| serde_json::from_str::<Value>(&line.unwrap()).unwrap());
+    let messages =
+        built.stdout.lines().map(|line| serde_json::from_str::<Value>(&line.unwrap()).unwrap());
     messages.filter_map(|message| message["executable"].as_str().map(PathBuf::from)).last().unwrap()
 }
 
@@ -63,7 +80,13 @@ type Outcome = Result<Value, String>;
 /// Runs a case; the error is the first thing that was not as it says.
 async fn play(program: &Path, case: &Path) -> Result<(), String> {
     let script: Value = serde_json::from_str(&std::fs::read_to_string(case).unwrap()).unwrap();
-    let mut broker = Command::new(program).arg(case).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    let mut broker = Command::new(program)
+        .arg(case)
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .unwrap();
     let player = Rc::new(Player::new(&mut broker).await);
     let played = player.steps(script["client"].as_array().unwrap()).await;
     let client = player.client.borrow_mut().take();
@@ -76,11 +99,14 @@ async fn play(program: &Path, case: &Path) -> Result<(), String> {
         // It may wait for what never comes.
         let _ = broker.kill();
     }
-    let broker = tokio::task::spawn_blocking(move || broker.wait_with_output()).await.unwrap().unwrap();
+    let broker =
+        tokio::task::spawn_blocking(move || broker.wait_with_output()).await.unwrap().unwrap();
     played?;
     match broker.status.success() {
         true => Ok(()),
-        false => Err(format!("the broker's side: {}", String::from_utf8_lossy(&broker.stderr).trim())),
+        false => {
+            Err(format!("the broker's side: {}", String::from_utf8_lossy(&broker.stderr).trim()))
+        }
     }
 }
 
@@ -108,7 +134,9 @@ impl Player {
     async fn new(broker: &mut Child) -> Player {
         let (said, mut told) = mpsc::unbounded_channel();
         let lines = BufReader::new(broker.stdout.take().unwrap()).lines();
-        std::thread::spawn(move || lines.map_while(Result::ok).try_for_each(|line| said.send(line)));
+        std::thread::spawn(move || {
+            lines.map_while(Result::ok).try_for_each(|line| said.send(line))
+        });
         Player {
             address: told.recv().await.unwrap(),
             told: RefCell::new(Some(told)),
@@ -127,16 +155,22 @@ impl Player {
             let step = step.as_object().unwrap().clone();
             if let Some(name) = step.get("start") {
                 let (player, name) = (Rc::clone(self), text(name));
-                self.started.borrow_mut().insert(name, spawn_local(async move { player.step(&step).await }));
+                self.started
+                    .borrow_mut()
+                    .insert(name, spawn_local(async move { player.step(&step).await }));
                 continue;
             }
-            let outcome = tokio::time::timeout(WAIT_TIMEOUT, self.step(&step)).await.unwrap_or_else(|_| Err("nothing happened".to_owned()));
+            let outcome = tokio::time::timeout(WAIT_TIMEOUT, self.step(&step))
+                .await
+                .unwrap_or_else(|_| Err("nothing happened".to_owned()));
             let failed = |what: String| Err(format!("{}: {what}", Value::Object(step.clone())));
             match (outcome, step.get("fails"), step.get("gives")) {
                 (Ok(_), Some(_), _) => return failed("it succeeded".to_owned()),
                 (Err(error), Some(wanted), _) if error == text(wanted) => {}
                 (Err(error), ..) => return failed(error),
-                (Ok(value), None, Some(wanted)) if value != *wanted => return failed(format!("it gave {value}")),
+                (Ok(value), None, Some(wanted)) if value != *wanted => {
+                    return failed(format!("it gave {value}"));
+                }
                 (Ok(_), None, _) => {}
             }
         }
@@ -144,47 +178,77 @@ impl Player {
     }
 
     async fn step(&self, step: &Map<String, Value>) -> Outcome {
-        let (verb, what) = step.iter().find(|(name, _)| !["as", "start", "fails", "gives", "ms"].contains(&name.as_str())).unwrap();
+        let (verb, what) = step
+            .iter()
+            .find(|(name, _)| !["as", "start", "fails", "gives", "ms"].contains(&name.as_str()))
+            .unwrap();
         let (name, word) = (step.get("as").map(text).unwrap_or_default(), text(what));
         match verb.as_str() {
             "connect" => self.connect(what).await?,
             "publish" => return self.publish(what).await,
             "cancel" => return self.cancel(what).await,
             "create_queue" => {
-                let options = QueueOptions { rate: what.get("rate").map(text), ..QueueOptions::default() };
-                self.client().create_queue(&text(&what["queue"]), options).await.map_err(name_of)?;
+                let options =
+                    QueueOptions { rate: what.get("rate").map(text), ..QueueOptions::default() };
+                self.client()
+                    .create_queue(&text(&what["queue"]), options)
+                    .await
+                    .map_err(name_of)?;
             }
             "look" => {
                 let message = self.messages.borrow()[&word].clone().unwrap();
-                let (lane, delay_key) = (message.lane.as_deref().unwrap_or_default(), message.delay_key.as_deref().unwrap_or_default());
-                return Ok(format!("lane={lane} priority={} delay_key={delay_key}", message.priority).into());
+                let (lane, delay_key) = (
+                    message.lane.as_deref().unwrap_or_default(),
+                    message.delay_key.as_deref().unwrap_or_default(),
+                );
+                return Ok(format!(
+                    "lane={lane} priority={} delay_key={delay_key}",
+                    message.priority
+                )
+                .into());
             }
             "publish_batch" | "publish_all" => return self.publish_many(verb, what).await,
             "consume" => {
-                let subscription = self.client().consume(&text(&what["queue"]), reading(what)).await.map_err(name_of)?;
+                let subscription = self
+                    .client()
+                    .consume(&text(&what["queue"]), reading(what))
+                    .await
+                    .map_err(name_of)?;
                 self.subscriptions.borrow_mut().insert(name, subscription);
             }
             "take" => return self.take(&word, name).await,
-            "ack" | "nack" | "reject" | "release" | "ack_confirmed" => self.settle(verb, &word).await?,
+            "ack" | "nack" | "reject" | "release" | "ack_confirmed" => {
+                self.settle(verb, &word).await?
+            }
             "extend" => {
                 let message = self.messages.borrow()[&word].clone().unwrap();
                 message.extend(milliseconds(&step["ms"])).await.map_err(name_of)?;
             }
             "snooze" => {
                 let message = self.messages.borrow_mut().get_mut(&word).unwrap().take().unwrap();
-                Rc::into_inner(message).unwrap().snooze(milliseconds(&step["ms"])).map_err(name_of)?;
+                Rc::into_inner(message)
+                    .unwrap()
+                    .snooze(milliseconds(&step["ms"]))
+                    .map_err(name_of)?;
             }
             "abandon_fetch" => {
                 let (client, queue) = (self.client(), text(&what["queue"]));
-                let fetch = client.fetch(&queue, FetchOptions { wait: WAIT_TIMEOUT, ..FetchOptions::default() });
+                let fetch = client
+                    .fetch(&queue, FetchOptions { wait: WAIT_TIMEOUT, ..FetchOptions::default() });
                 if tokio::time::timeout(milliseconds(&what["after_ms"]), fetch).await.is_ok() {
                     return Err("the fetch ended by itself".to_owned());
                 }
             }
             "broken_rules" => {
-                let published = self.client().publish(&text(&what["queue"]), Message::new(text(&what["payload"]))).await;
+                let published = self
+                    .client()
+                    .publish(&text(&what["queue"]), Message::new(text(&what["payload"])))
+                    .await;
                 let rules = published.err().ok_or("it was published")?.broken_rules();
-                return Ok(rules.iter().map(|broken| format!("{} {} {}", broken.field, broken.rule, broken.message)).collect());
+                return Ok(rules
+                    .iter()
+                    .map(|broken| format!("{} {} {}", broken.field, broken.rule, broken.message))
+                    .collect());
             }
             "leave" => {
                 let subscription = self.subscriptions.borrow_mut().remove(&word).unwrap();
@@ -203,7 +267,11 @@ impl Player {
             "call" => {
                 let message = Message::new(text(&what["payload"]));
                 let timeout = what.get("timeout_ms").map_or(WAIT_TIMEOUT, milliseconds);
-                let replied = self.client().call(&text(&what["queue"]), message, timeout).await.map_err(name_of)?;
+                let replied = self
+                    .client()
+                    .call(&text(&what["queue"]), message, timeout)
+                    .await
+                    .map_err(name_of)?;
                 return Ok(String::from_utf8_lossy(&replied.payload).into());
             }
             "state" => {
@@ -241,7 +309,11 @@ impl Player {
     }
 
     async fn connect(&self, options: &Value) -> Result<(), String> {
-        let often = Reconnect { first: Duration::from_millis(1), max: Duration::from_millis(20), attempts: None };
+        let often = Reconnect {
+            first: Duration::from_millis(1),
+            max: Duration::from_millis(20),
+            attempts: None,
+        };
         let mut builder = Client::builder(&self.address).reconnect(often).log_to_stderr(false);
         if let Some(wait) = options.get("wait_ms") {
             builder = builder.wait(milliseconds(wait));
@@ -267,14 +339,18 @@ impl Player {
             Some(limit) => publisher.publish_within(milliseconds(limit), message).await,
             None => publisher.publish(message).await,
         };
-        published.map(|published| if published.replaced { "replaced" } else { "published" }.into()).map_err(name_of)
+        published
+            .map(|published| if published.replaced { "replaced" } else { "published" }.into())
+            .map_err(name_of)
     }
 
     async fn cancel(&self, what: &Value) -> Outcome {
         assert_eq!(what["queue"], Orders::QUEUE);
         let orders = self.client().queue::<Orders>();
         let removed = match what.get("id") {
-            Some(id) => orders.cancel_by_id(MessageId::from_slice(text(id).as_bytes()).unwrap()).await,
+            Some(id) => {
+                orders.cancel_by_id(MessageId::from_slice(text(id).as_bytes()).unwrap()).await
+            }
             None => orders.cancel(&text(&what["delay_key"])).await,
         };
         removed.map(|removed| if removed { "removed" } else { "absent" }.into()).map_err(name_of)
@@ -284,7 +360,8 @@ impl Player {
         assert_eq!(what["queue"], Orders::QUEUE);
         let orders = self.client().queue::<Orders>();
         let messages = what["messages"].as_array().unwrap();
-        let bodies: Vec<String> = messages.iter().map(|message| text(&message["payload"])).collect();
+        let bodies: Vec<String> =
+            messages.iter().map(|message| text(&message["payload"])).collect();
         let items = bodies.iter().zip(messages.iter().map(publishing));
         if verb == "publish_all" {
             let published = orders.publish_all_with(items, publishing(what)).await;
@@ -306,7 +383,9 @@ impl Player {
 
     async fn settle(&self, verb: &str, name: &str) -> Result<(), String> {
         // To settle a message twice does not compile in Rust, so there is nothing to try then.
-        let Some(message) = self.messages.borrow_mut().get_mut(name).unwrap().take() else { return Ok(()) };
+        let Some(message) = self.messages.borrow_mut().get_mut(name).unwrap().take() else {
+            return Ok(());
+        };
         let message = Rc::into_inner(message).expect("nobody extends it");
         let settled = match verb {
             "ack" => message.ack(),
@@ -323,12 +402,22 @@ impl Player {
         F: Future<Output = Result<(), String>> + 'static,
     {
         let (stop, stopped) = oneshot::channel();
-        self.running.borrow_mut().insert(name, Running { stop, ended: spawn_local(start(stopped)) });
+        self.running
+            .borrow_mut()
+            .insert(name, Running { stop, ended: spawn_local(start(stopped)) });
     }
 
-    fn handle(&self, what: &Value, stop: oneshot::Receiver<()>) -> impl Future<Output = Result<(), String>> + 'static {
+    fn handle(
+        &self,
+        what: &Value,
+        stop: oneshot::Receiver<()>,
+    ) -> impl Future<Output = Result<(), String>> + 'static {
         let wanted = reading(what);
-        let options = |options| ConsumeOptions { concurrency: wanted.concurrency, prefetch: wanted.prefetch, ..options };
+        let options = |options| ConsumeOptions {
+            concurrency: wanted.concurrency,
+            prefetch: wanted.prefetch,
+            ..options
+        };
         let app = App::new(self.client()).state(self.gates.clone());
         // The attribute of a handler names its queue.
         let mut app = match text(&what["queue"]).as_str() {
@@ -339,13 +428,22 @@ impl Player {
         if let Some(timeout) = what.get("timeout_ms") {
             app = app.timeout(milliseconds(timeout));
         }
-        async move { app.run_until(async { drop(stop.await) }).await.map_err(|error: AppError| error.to_string()) }
+        async move {
+            app.run_until(async { drop(stop.await) })
+                .await
+                .map_err(|error: AppError| error.to_string())
+        }
     }
 
-    fn serve(&self, what: &Value, stop: oneshot::Receiver<()>) -> impl Future<Output = Result<(), String>> + 'static {
+    fn serve(
+        &self,
+        what: &Value,
+        stop: oneshot::Receiver<()>,
+    ) -> impl Future<Output = Result<(), String>> + 'static {
         assert_eq!(what["queue"], Prices::QUEUE);
         let (prices, gates) = (self.client().service::<Prices>(), self.gates.clone());
-        let options = ServeOptions { concurrency: number(what, "concurrency"), ..ServeOptions::default() };
+        let options =
+            ServeOptions { concurrency: number(what, "concurrency"), ..ServeOptions::default() };
         let answer = move |request: Bytes, _: CallInfo| {
             let gates = gates.clone();
             async move {
@@ -353,7 +451,9 @@ impl Player {
                 Ok::<_, Status>(request)
             }
         };
-        async move { prices.serve_until(async { drop(stop.await) }, options, answer).await.map_err(name_of) }
+        async move {
+            prices.serve_until(async { drop(stop.await) }, options, answer).await.map_err(name_of)
+        }
     }
 }
 
@@ -367,7 +467,13 @@ struct Gates {
 
 impl Gates {
     fn gate(&self, kind: &str, payload: &str) -> Arc<Semaphore> {
-        Arc::clone(self.gates.lock().unwrap().entry(format!("{kind} {payload}")).or_insert_with(|| Arc::new(Semaphore::new(0))))
+        Arc::clone(
+            self.gates
+                .lock()
+                .unwrap()
+                .entry(format!("{kind} {payload}"))
+                .or_insert_with(|| Arc::new(Semaphore::new(0))),
+        )
     }
 
     fn open(&self, kind: &str, payload: &str) {
@@ -389,7 +495,10 @@ impl Gates {
             std::thread::sleep(Duration::from_millis(20));
         }
         if payload.starts_with("block") {
-            let (file, began) = (std::env::temp_dir().join(format!("qwerq-suite-{}-{payload}", self.broker)), Instant::now());
+            let (file, began) = (
+                std::env::temp_dir().join(format!("qwerq-suite-{}-{payload}", self.broker)),
+                Instant::now(),
+            );
             while std::fs::remove_file(&file).is_err() {
                 assert!(began.elapsed() < WAIT_TIMEOUT / 2, "nobody unblocks the handler");
                 std::thread::sleep(Duration::from_millis(1));
@@ -467,7 +576,13 @@ impl prost::Message for Bytes {
         buf.put_slice(&self.0);
     }
 
-    fn merge_field(&mut self, _: u32, _: WireType, _: &mut impl Buf, _: DecodeContext) -> Result<(), DecodeError> {
+    fn merge_field(
+        &mut self,
+        _: u32,
+        _: WireType,
+        _: &mut impl Buf,
+        _: DecodeContext,
+    ) -> Result<(), DecodeError> {
         unreachable!("it is decoded as a whole")
     }
 
@@ -489,7 +604,9 @@ impl prost::Message for Bytes {
 fn name_of(error: Error) -> String {
     let sent = error.refusal().and_then(|refusal| refusal.detail("sent"));
     match &error {
-        error if error.maybe_stored() && error.code() == Some(ErrorCode::Unsupported) => "unsupported, maybe-stored".to_owned(),
+        error if error.maybe_stored() && error.code() == Some(ErrorCode::Unsupported) => {
+            "unsupported, maybe-stored".to_owned()
+        }
         error if error.maybe_stored() => "maybe-stored".to_owned(),
         Error::Disconnected { .. } => "not-sent".to_owned(),
         _ if sent == Some("no") => "not-sent".to_owned(),
@@ -512,16 +629,21 @@ fn number(what: &Value, name: &str) -> u32 {
 }
 
 fn publishing(what: &Value) -> PublishOptions {
-    what.as_object().unwrap().iter().fold(PublishOptions::new(), |options, (name, value)| match name.as_str() {
-        "key" => options.idempotency_key(text(value)),
-        "lane" => options.lane(text(value)),
-        "priority" => options.priority(value.as_u64().unwrap().try_into().unwrap()),
-        "delay_key" => options.delay_key(text(value)),
-        "delay_ms" => options.delay(milliseconds(value)),
-        _ => options,
-    })
+    what.as_object().unwrap().iter().fold(
+        PublishOptions::new(),
+        |options, (name, value)| match name.as_str() {
+            "key" => options.idempotency_key(text(value)),
+            "lane" => options.lane(text(value)),
+            "priority" => options.priority(value.as_u64().unwrap().try_into().unwrap()),
+            "delay_key" => options.delay_key(text(value)),
+            "delay_ms" => options.delay(milliseconds(value)),
+            _ => options,
+        },
+    )
 }
 
 fn reading(what: &Value) -> ConsumeOptions {
-    ConsumeOptions::new().concurrency(number(what, "concurrency")).prefetch(number(what, "prefetch"))
+    ConsumeOptions::new()
+        .concurrency(number(what, "concurrency"))
+        .prefetch(number(what, "prefetch"))
 }

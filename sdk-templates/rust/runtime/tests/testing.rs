@@ -1,5 +1,5 @@
-//! Handlers under `#[qwerq::consumer]` and `#[qwerq::service]`, driven by `qwerq::testing`: what they are given, and what follows from what
-//! they say.
+//! Handlers under `#[qwerq::consumer]` and `#[qwerq::service]`, driven by `qwerq::testing`: what
+//! they are given, and what follows from what they say.
 
 #![expect(clippy::unwrap_used, reason = "tests panic when something is not as expected")]
 
@@ -10,7 +10,10 @@ use std::time::Duration;
 
 use crate::shop::{Order, Quote, QuoteRequest, order};
 use qwerq::testing::{self, Fate, Parcel};
-use qwerq::{CallInfo, Client, Ctx, ErrorCode, Failure, FromCtx, Headers, IntoFailure, Message, MessageId, Raw, Settlement, State, Status};
+use qwerq::{
+    CallInfo, Client, Ctx, ErrorCode, Failure, FromCtx, Headers, IntoFailure, Message, MessageId,
+    Raw, Settlement, State, Status,
+};
 
 fn nack(reason: &str) -> Settlement {
     Settlement::Nack { delay: None, reason: reason.to_owned() }
@@ -35,7 +38,8 @@ async fn bill(order: Order) -> Result<(), Failure> {
 async fn ok_acknowledges_and_an_error_says_what_becomes_of_the_message() {
     let billing = testing::worker(bill);
     let reject = Settlement::Reject { reason: "no such customer".to_owned() };
-    let later = Settlement::Nack { delay: Some(Duration::from_secs(60)), reason: "not today".to_owned() };
+    let later =
+        Settlement::Nack { delay: Some(Duration::from_secs(60)), reason: "not today".to_owned() };
     for (id, expected) in [
         ("good", Settlement::Ack),
         ("later", later),
@@ -76,13 +80,21 @@ async fn attempts_go_on_until_the_message_is_settled_for_good() {
         }
     }
 
-    let (attempts, fate) = testing::worker(third_time_lucky).deliver_until_settled(Parcel::of(&order("a"))).await;
-    let settlements: Vec<Settlement> = attempts.into_iter().map(|handled| handled.settlement).collect();
-    assert_eq!((settlements, fate), (vec![nack("attempt 1"), nack("attempt 2"), Settlement::Ack], Fate::Acked));
+    let (attempts, fate) =
+        testing::worker(third_time_lucky).deliver_until_settled(Parcel::of(&order("a"))).await;
+    let settlements: Vec<Settlement> =
+        attempts.into_iter().map(|handled| handled.settlement).collect();
+    assert_eq!(
+        (settlements, fate),
+        (vec![nack("attempt 1"), nack("attempt 2"), Settlement::Ack], Fate::Acked)
+    );
 
     let billing = testing::worker(bill).max_deliveries(3);
     let (attempts, fate) = billing.deliver_until_settled(Parcel::of(&order("panic"))).await;
-    assert_eq!((attempts.len(), fate), (3, Fate::OutOfAttempts("the handler panicked: out of paper".to_owned())));
+    assert_eq!(
+        (attempts.len(), fate),
+        (3, Fate::OutOfAttempts("the handler panicked: out of paper".to_owned()))
+    );
     let (attempts, fate) = billing.deliver_until_settled(Parcel::of(&order("hopeless"))).await;
     assert_eq!((attempts.len(), fate), (1, Fate::Rejected("no such customer".to_owned())));
 }
@@ -97,12 +109,18 @@ async fn a_payload_that_does_not_decode_never_reaches_the_handler() {
     let garbage = Parcel::raw(&b"\x0a\xff"[..]);
     let handled = testing::worker(bill).deliver(garbage.clone()).await;
     assert!(handled.undecodable);
-    let Settlement::Reject { reason } = handled.settlement else { panic!("{:?}", handled.settlement) };
+    let Settlement::Reject { reason } = handled.settlement else {
+        panic!("{:?}", handled.settlement)
+    };
     assert!(reason.starts_with("the payload is not a shop.v1.Order: "), "{reason}");
 
     let handled = testing::worker(patient).deliver(garbage).await;
     assert!(handled.undecodable && !handled.panicked);
-    assert!(matches!(handled.settlement, Settlement::Nack { delay: None, .. }), "{:?}", handled.settlement);
+    assert!(
+        matches!(handled.settlement, Settlement::Nack { delay: None, .. }),
+        "{:?}",
+        handled.settlement
+    );
 }
 
 /// An error that knows what it means.
@@ -132,8 +150,12 @@ async fn an_error_speaks_for_itself_or_is_taken_by_its_text() {
     }
 
     let speaks = testing::worker(speaks);
-    assert_eq!(speaks.send(&order("")).await.settlement, Settlement::Reject { reason: "unknown".to_owned() });
-    let busy = Settlement::Nack { delay: Some(Duration::from_millis(5)), reason: "busy".to_owned() };
+    assert_eq!(
+        speaks.send(&order("")).await.settlement,
+        Settlement::Reject { reason: "unknown".to_owned() }
+    );
+    let busy =
+        Settlement::Nack { delay: Some(Duration::from_millis(5)), reason: "busy".to_owned() };
     assert_eq!(speaks.send(&order("x")).await.settlement, busy);
     assert_eq!(testing::worker(has_a_text).send(&order("")).await.settlement, nack("a text"));
 }
@@ -162,7 +184,14 @@ async fn note(
     limit: State<u32>,
 ) -> Result<(), Infallible> {
     let key = ctx.ordering_key().unwrap_or("-");
-    let facts = format!("{id} {tenant} {} {} {} {} {key} {}", ctx.queue(), ctx.group(), ctx.seq(), ctx.attempt(), headers.len());
+    let facts = format!(
+        "{id} {tenant} {} {} {} {} {key} {}",
+        ctx.queue(),
+        ctx.group(),
+        ctx.seq(),
+        ctx.attempt(),
+        headers.len()
+    );
     seen.0.lock().unwrap().push(format!("{facts} {} {}", *limit, ctx.id()));
     Ok(())
 }
@@ -171,10 +200,21 @@ async fn note(
 async fn arguments_are_made_from_the_delivery_and_the_state() {
     let seen = Seen::default();
     let audit = testing::worker(note).state(seen.clone()).state(7_u32);
-    let parcel = Parcel::of(&order("a")).seq(12).attempt(3).ordering_key("k").id(MessageId([0xff; 16])).header("tenant", "acme");
+    let parcel = Parcel::of(&order("a"))
+        .seq(12)
+        .attempt(3)
+        .ordering_key("k")
+        .id(MessageId([0xff; 16]))
+        .header("tenant", "acme");
     assert_eq!(audit.deliver(parcel).await.settlement, Settlement::Ack);
-    assert_eq!(*seen.0.lock().unwrap(), ["a acme orders.created audit 12 3 k 1 7 7ZZZZZZZZZZZZZZZZZZZZZZZZZ"]);
-    assert_eq!(audit.send(&order("a")).await.settlement, Settlement::Reject { reason: "no tenant".to_owned() });
+    assert_eq!(
+        *seen.0.lock().unwrap(),
+        ["a acme orders.created audit 12 3 k 1 7 7ZZZZZZZZZZZZZZZZZZZZZZZZZ"]
+    );
+    assert_eq!(
+        audit.send(&order("a")).await.settlement,
+        Settlement::Reject { reason: "no tenant".to_owned() }
+    );
 }
 
 #[tokio::test]
@@ -199,7 +239,10 @@ async fn a_handler_can_take_the_bytes_and_sees_that_the_app_stops() {
     assert_eq!(copying.deliver(Parcel::raw(&b"\xff"[..])).await.settlement, Settlement::Ack);
     copying.stop();
     assert_eq!(copying.deliver(Parcel::raw(&b"\xff"[..])).await.settlement, nack("stopping"));
-    assert_eq!(copy(Raw(qwerq::Bytes::from_static(b"x")), Parcel::raw(&b"x"[..]).ctx()).await, Ok(()));
+    assert_eq!(
+        copy(Raw(qwerq::Bytes::from_static(b"x")), Parcel::raw(&b"x"[..]).ctx()).await,
+        Ok(())
+    );
 }
 
 #[test]
@@ -221,10 +264,16 @@ fn the_attribute_is_what_the_worker_does() {
     let worker = driven.worker();
     assert_eq!((worker.queue(), worker.name()), ("orders.created", "client::testing::all_of_it"));
     let options = worker.options();
-    assert_eq!((options.group.as_str(), options.concurrency, options.prefetch), ("billing", 8, 100));
+    assert_eq!(
+        (options.group.as_str(), options.concurrency, options.prefetch),
+        ("billing", 8, 100)
+    );
     assert_eq!(options.visibility_timeout, Some(Duration::from_secs(300)));
     assert_eq!(options.start_at, Some(qwerq::StartAt::End));
-    assert_eq!(options.contract.map(|fingerprint| fingerprint[..3].to_vec()), Some(vec![0x29, 0x37, 0x72]));
+    assert_eq!(
+        options.contract.map(|fingerprint| fingerprint[..3].to_vec()),
+        Some(vec![0x29, 0x37, 0x72])
+    );
 }
 
 /// Prices articles.
@@ -255,7 +304,8 @@ fn request(article: &str) -> QuoteRequest {
 
 #[tokio::test(start_paused = true)]
 async fn a_service_is_driven_by_its_queues() {
-    let desk = testing::service(PricingServer::new(Desk { cents: 5 })).within(Duration::from_secs(9));
+    let desk =
+        testing::service(PricingServer::new(Desk { cents: 5 })).within(Duration::from_secs(9));
     assert_eq!(desk.queues().collect::<Vec<_>>(), ["pricing.quote"]);
     assert_eq!(desk.call("pricing.quote", &request("tea")).await, Ok(Quote { cents: 15 }));
     assert_eq!(desk.call("pricing.quote", &request("hurry")).await, Ok(Quote { cents: 9 }));
@@ -268,20 +318,26 @@ async fn a_service_is_driven_by_its_queues() {
 #[tokio::test]
 #[should_panic(expected = "the service has no method on pricing.quota; it serves pricing.quote")]
 async fn a_service_has_the_methods_of_its_trait_and_no_others() {
-    let _ = testing::service(PricingServer::new(Desk { cents: 5 })).call::<Quote>("pricing.quota", &request("tea")).await;
+    let _ = testing::service(PricingServer::new(Desk { cents: 5 }))
+        .call::<Quote>("pricing.quota", &request("tea"))
+        .await;
 }
 
 #[qwerq::consumer("orders.created", schema = "tests/contracts")]
 async fn forward(order: Order, State(client): State<Client>) -> Result<(), Failure> {
     let quote = PricingClient::new(&client).quote(request(&order.id)).await?;
-    let message = Message::new(quote.cents.to_string()).header("order", order.id).ordering_key("k").delay(Duration::from_secs(5));
+    let message = Message::new(quote.cents.to_string())
+        .header("order", order.id)
+        .ordering_key("k")
+        .delay(Duration::from_secs(5));
     client.publish("invoices", message).await?;
     Ok(())
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_handler_that_publishes_and_calls_needs_no_broker_either() {
-    let (client, outbox) = testing::StandIn::new().service(PricingServer::new(Desk { cents: 5 })).connect().await;
+    let (client, outbox) =
+        testing::StandIn::new().service(PricingServer::new(Desk { cents: 5 })).connect().await;
     let forwarding = testing::worker(forward).state(client.clone());
     assert_eq!(forwarding.send(&order("tea")).await.settlement, Settlement::Ack);
     let refused = forwarding.send(&order("")).await.settlement;
@@ -289,11 +345,21 @@ async fn a_handler_that_publishes_and_calls_needs_no_broker_either() {
     // A day without traffic is not a lost connection.
     tokio::time::sleep(Duration::from_secs(24 * 60 * 60)).await;
     assert_eq!(forwarding.send(&order("milk")).await.settlement, Settlement::Ack);
-    let sent: Vec<_> = outbox.published().into_iter().map(|sent| (sent.queue, sent.message.payload, sent.message.options)).collect();
+    let sent: Vec<_> = outbox
+        .published()
+        .into_iter()
+        .map(|sent| (sent.queue, sent.message.payload, sent.message.options))
+        .collect();
     let [(queue, payload, options), second] = &sent[..] else { panic!("{sent:?}") };
     assert_eq!((queue.as_str(), &payload[..]), ("invoices", &b"15"[..]));
-    assert_eq!((options.headers.get("order"), options.ordering_key.as_deref()), (Some("tea"), Some("k")));
-    assert_eq!((options.delay, second.2.headers.get("order")), (Some(Duration::from_secs(5)), Some("milk")));
+    assert_eq!(
+        (options.headers.get("order"), options.ordering_key.as_deref()),
+        (Some("tea"), Some("k"))
+    );
+    assert_eq!(
+        (options.delay, second.2.headers.get("order")),
+        (Some(Duration::from_secs(5)), Some("milk"))
+    );
 
     let queue = client.queue::<Order>();
     queue.publish(&order("typed")).await.unwrap();

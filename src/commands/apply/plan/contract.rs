@@ -1,4 +1,5 @@
-//! The contract of a queue: whether it differs, and whether the new version keeps the rule that the queue has afterwards.
+//! The contract of a queue: whether it differs, and whether the new version keeps the rule that the
+//! queue has afterwards.
 
 use std::cell::{OnceCell, RefCell};
 use std::collections::BTreeMap;
@@ -28,7 +29,10 @@ pub(super) struct Typed {
 
 impl Typed {
     pub(super) fn json(&self) -> Result<&JsonContract, String> {
-        self.json.get_or_init(|| JsonContract::new(&self.descriptor_set, self.contract.message_type())).as_ref().map_err(Clone::clone)
+        self.json
+            .get_or_init(|| JsonContract::new(&self.descriptor_set, self.contract.message_type()))
+            .as_ref()
+            .map_err(Clone::clone)
     }
 
     fn candidate(&self, version: u32) -> Candidate {
@@ -47,33 +51,56 @@ pub(in crate::commands::apply) struct Compiled {
 type Identity = (Vec<u8>, predefined::Rules);
 
 impl Compiled {
-    fn get(&self, fingerprint: &[u8], set: &Bytes, message_type: &str, answer: Answer<'_>) -> Result<Rc<Typed>, String> {
+    fn get(
+        &self,
+        fingerprint: &[u8],
+        set: &Bytes,
+        message_type: &str,
+        answer: Answer<'_>,
+    ) -> Result<Rc<Typed>, String> {
         let identity = (fingerprint.to_vec(), self.predefined.of(set, message_type, answer));
         if let Some(known) = self.contracts.borrow().get(&identity) {
             return Ok(Rc::clone(known));
         }
-        let contract = Contract::restore(set, message_type, answer).map_err(|error| error.to_string())?;
+        let contract =
+            Contract::restore(set, message_type, answer).map_err(|error| error.to_string())?;
         let typed = Rc::new(Typed { contract, descriptor_set: set.clone(), json: OnceCell::new() });
         self.contracts.borrow_mut().insert(identity, Rc::clone(&typed));
         Ok(typed)
     }
 
-    fn of_broker(&self, Schema { version, descriptor_set, .. }: &Schema) -> Result<Rc<Typed>, String> {
-        self.get(&version.fingerprint, descriptor_set, &version.message_type, Answer::of(&version.reply_type, &version.result_type))
+    fn of_broker(
+        &self,
+        Schema { version, descriptor_set, .. }: &Schema,
+    ) -> Result<Rc<Typed>, String> {
+        self.get(
+            &version.fingerprint,
+            descriptor_set,
+            &version.message_type,
+            Answer::of(&version.reply_type, &version.result_type),
+        )
     }
 }
 
 fn keys([message, reply, result]: [&str; 3], version: Option<u32>) -> Vec<(String, Value)> {
     let name = |name: &str| (!name.is_empty()).then(|| Value::from(name));
-    let keys = [("message", name(message)), ("reply", name(reply)), ("result", name(result)), ("version", version.map(Value::from))];
+    let keys = [
+        ("message", name(message)),
+        ("reply", name(reply)),
+        ("result", name(result)),
+        ("version", version.map(Value::from)),
+    ];
     keys.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?))).collect()
 }
 
 impl Planner<'_> {
     pub(super) async fn plan_contract(&mut self, run: &Run<'_>) -> Result<(), qwerq::Error> {
-        let (wanted, active) = (self.wanted, self.found.and_then(|found| found.info.contract.as_ref()));
+        let (wanted, active) =
+            (self.wanted, self.found.and_then(|found| found.info.contract.as_ref()));
         let new = wanted.contract.as_ref().map(|given| &given.value);
-        self.has_new_contract = new.is_some_and(|(_, fingerprint)| active.is_none_or(|active| active.fingerprint != fingerprint[..]));
+        self.has_new_contract = new.is_some_and(|(_, fingerprint)| {
+            active.is_none_or(|active| active.fingerprint != fingerprint[..])
+        });
         let is_used = self.has_new_contract && self.found.is_some()
             || self.options.lane_by != self.options_before.lane_by
             || self.options.find_by != self.options_before.find_by
@@ -85,38 +112,73 @@ impl Planner<'_> {
             None => None,
         };
         let of_file = new.filter(|_| is_used).map(|(schema, fingerprint)| {
-            run.compiled.get(fingerprint, &schema.descriptor_set, &schema.message_type, Answer::of(&schema.reply_type, &schema.result_type))
+            run.compiled.get(
+                fingerprint,
+                &schema.descriptor_set,
+                &schema.message_type,
+                Answer::of(&schema.reply_type, &schema.result_type),
+            )
         });
         let of_broker = stored.as_ref().map(|schema| run.compiled.of_broker(schema));
         let (of_file, of_broker) = (self.readable(of_file), self.readable(of_broker));
         self.contract = of_file.or_else(|| of_broker.clone());
-        self.contract_before = if self.has_new_contract { of_broker } else { self.contract.clone() };
+        self.contract_before =
+            if self.has_new_contract { of_broker } else { self.contract.clone() };
         match (new, active) {
-            (Some((schema, fingerprint)), _) if self.has_new_contract => self.plan_version(run, schema, fingerprint, stored.as_ref()).await,
-            (Some((schema, _)), Some(active)) => self.changes_predefined_rule(run, schema, active.version).await.map(drop),
+            (Some((schema, fingerprint)), _) if self.has_new_contract => {
+                self.plan_version(run, schema, fingerprint, stored.as_ref()).await
+            }
+            (Some((schema, _)), Some(active)) => {
+                self.changes_predefined_rule(run, schema, active.version).await.map(drop)
+            }
             _ => Ok(()),
         }
     }
 
-    /// Notes a mistake if the file gives a predefined rule another expression than the version with the same fingerprint has.
-    async fn changes_predefined_rule(&mut self, run: &Run<'_>, new: &SchemaRegister, version: u32) -> Result<bool, qwerq::Error> {
+    /// Notes a mistake if the file gives a predefined rule another expression than the version with
+    /// the same fingerprint has.
+    async fn changes_predefined_rule(
+        &mut self,
+        run: &Run<'_>,
+        new: &SchemaRegister,
+        version: u32,
+    ) -> Result<bool, qwerq::Error> {
         let (queue, predefined) = (&self.wanted.name, &run.compiled.predefined);
-        let rules = predefined.of(&new.descriptor_set, &new.message_type, Answer::of(&new.reply_type, &new.result_type));
+        let rules = predefined.of(
+            &new.descriptor_set,
+            &new.message_type,
+            Answer::of(&new.reply_type, &new.result_type),
+        );
         if rules.is_empty() {
             return Ok(false);
         }
         let stored = predefined.of_stored(&run.client.schema(queue, Some(version)).await?);
-        let Some(((rule, _), _)) = rules.iter().zip(&stored).find(|((_, now), (_, before))| now != before) else { return Ok(false) };
-        let what = format!("the predefined rule {rule} has another expression than in version {version} of `{queue}`, which cannot change");
+        let Some(((rule, _), _)) =
+            rules.iter().zip(&stored).find(|((_, now), (_, before))| now != before)
+        else {
+            return Ok(false);
+        };
+        let what = format!(
+            "the predefined rule {rule} has another expression than in version {version} of \
+             `{queue}`, which cannot change"
+        );
         let place = self.place_of_contract();
-        self.plan.mistakes.note(&place, what, "to make a new version, give that rule another field number");
+        self.plan.mistakes.note(
+            &place,
+            what,
+            "to make a new version, give that rule another field number",
+        );
         Ok(true)
     }
 
     fn readable<T>(&mut self, outcome: Option<Result<T, String>>) -> Option<T> {
         let place = self.place_of_contract();
         let help = "use the version of `qwer-q` that the broker has";
-        outcome?.map_err(|why| self.plan.mistakes.note(&place, format!("the contract cannot be read: {why}"), help)).ok()
+        outcome?
+            .map_err(|why| {
+                self.plan.mistakes.note(&place, format!("the contract cannot be read: {why}"), help)
+            })
+            .ok()
     }
 
     async fn plan_version(
@@ -127,64 +189,115 @@ impl Planner<'_> {
         old: Option<&Schema>,
     ) -> Result<(), qwerq::Error> {
         let (queue, place) = (&self.wanted.name, self.place_of_contract());
-        let mut versions = if old.is_some() { run.client.schema_versions(queue).await? } else { Vec::new() };
+        let mut versions =
+            if old.is_some() { run.client.schema_versions(queue).await? } else { Vec::new() };
         // An old broker may list the versions of all queues.
         versions.retain(|version| version.queue == *queue);
-        let known = versions.iter().find(|version| version.fingerprint == fingerprint).map(|version| version.version);
+        let known = versions
+            .iter()
+            .find(|version| version.fingerprint == fingerprint)
+            .map(|version| version.version);
         if let Some(known) = known
             && self.changes_predefined_rule(run, new, known).await?
         {
             return Ok(());
         }
-        let number = known.unwrap_or_else(|| versions.iter().map(|version| version.version).max().unwrap_or(0) + 1);
-        let rules = (self.options.rules != self.options_before.rules).then(|| self.options.rules.to_string());
-        let asked = run.client.register_contract(&SchemaRegister { dry_run: true, rules: rules.unwrap_or_default(), ..new.clone() }).await;
+        let number = known.unwrap_or_else(|| {
+            versions.iter().map(|version| version.version).max().unwrap_or(0) + 1
+        });
+        let rules = (self.options.rules != self.options_before.rules)
+            .then(|| self.options.rules.to_string());
+        let asked = run
+            .client
+            .register_contract(&SchemaRegister {
+                dry_run: true,
+                rules: rules.unwrap_or_default(),
+                ..new.clone()
+            })
+            .await;
         let checked = match asked {
             Ok(checked) => Some(checked),
             Err(error) if run.is_dry && error.code() == Some(ErrorCode::Forbidden) => None,
             // `plan_options` names each senseless rule.
-            Err(error) if error.code() == Some(ErrorCode::SchemaInvalid) && self.has_senseless_rules() => None,
+            Err(error)
+                if error.code() == Some(ErrorCode::SchemaInvalid) && self.has_senseless_rules() =>
+            {
+                None
+            }
             Err(error) => return Err(error),
         };
-        let before = old.map(|old| &old.version).map(|old| keys([&old.message_type, &old.reply_type, &old.result_type], Some(old.version)));
-        let after = keys([&new.message_type, &new.reply_type, &new.result_type], old.map(|_| number));
-        let mut change = Change::new(old.is_none(), Kind::Contract, "", &place, differences(&before.unwrap_or_default(), &after));
+        let before = old.map(|old| &old.version).map(|old| {
+            keys([&old.message_type, &old.reply_type, &old.result_type], Some(old.version))
+        });
+        let after =
+            keys([&new.message_type, &new.reply_type, &new.result_type], old.map(|_| number));
+        let mut change = Change::new(
+            old.is_none(),
+            Kind::Contract,
+            "",
+            &place,
+            differences(&before.unwrap_or_default(), &after),
+        );
         change.notes.extend(checked.iter().flat_map(|checked| checked.rule_warnings.clone()));
         if !new.result_type.is_empty() && self.options.keep_finished_ms == 0 {
-            change.notes.push("a result stays in the record of its message, so the queue needs `keep_finished`".to_owned());
+            change.notes.push(
+                "a result stays in the record of its message, so the queue needs `keep_finished`"
+                    .to_owned(),
+            );
         }
         if let Some(old) = old {
-            change.notes.extend(known.map(|version| format!("version {version} becomes active again; is this checkout up to date?")));
+            change.notes.extend(known.map(|version| {
+                format!("version {version} becomes active again; is this checkout up to date?")
+            }));
             if !old.sources.is_empty() && !new.sources.is_empty() {
-                change.diff = file_diffs((&old.sources, old.version.version), (&new.sources, number)).concat();
+                change.diff =
+                    file_diffs((&old.sources, old.version.version), (&new.sources, number))
+                        .concat();
             }
-            // The broker also names the clients that a change breaks, but it judges by the rule that the queue has now.
-            change.findings = match checked.filter(|_| self.options.compatibility == self.options_before.compatibility) {
+            // The broker also names the clients that a change breaks, but it judges by the rule
+            // that the queue has now.
+            change.findings = match checked
+                .filter(|_| self.options.compatibility == self.options_before.compatibility)
+            {
                 Some(checked) => checked.findings,
                 None => self.compare(run.client, &run.compiled, &versions, known).await?,
             };
             // The other parts of the plan clear these out of the way.
-            change
-                .findings
-                .retain(|finding| ![DEAD_LETTER_RULE, LANE_RULE, FIND_RULE, FILTER_RULE, SCHEDULE_RULE].contains(&finding.rule.as_str()));
+            change.findings.retain(|finding| {
+                ![DEAD_LETTER_RULE, LANE_RULE, FIND_RULE, FILTER_RULE, SCHEDULE_RULE]
+                    .contains(&finding.rule.as_str())
+            });
         }
-        let (breaks, is_forced) = (change.findings.iter().find(|finding| is_break(finding)), run.forced.contains(queue));
+        let (breaks, is_forced) =
+            (change.findings.iter().find(|finding| is_break(finding)), run.forced.contains(queue));
         if let Some(first) = breaks.filter(|_| !is_forced) {
             let broken = match is_stricter_rule(first) {
                 true => "publishers, because the queue enforces its value rules".to_owned(),
                 false => format!("the rule {}", self.options.compatibility),
             };
-            let help = format!("change it as `instead` says, or use `--force {queue}` if nobody is left to break");
-            self.plan.mistakes.note(&place, format!("the new contract of `{queue}` breaks {broken}"), help);
+            let help = format!(
+                "change it as `instead` says, or use `--force {queue}` if nobody is left to break"
+            );
+            self.plan.mistakes.note(
+                &place,
+                format!("the new contract of `{queue}` breaks {broken}"),
+                help,
+            );
         }
-        self.step(Phase::Contract, Step::Register(SchemaRegister { force: is_forced, ..new.clone() }));
+        self.step(
+            Phase::Contract,
+            Step::Register(SchemaRegister { force: is_forced, ..new.clone() }),
+        );
         self.plan.changes.push(change);
         Ok(())
     }
 
     fn has_senseless_rules(&self) -> bool {
         self.options.rules == Rules::Enforce
-            && self.contract.as_ref().is_some_and(|typed| !typed.contract.value_rules().senseless().is_empty())
+            && self
+                .contract
+                .as_ref()
+                .is_some_and(|typed| !typed.contract.value_rules().senseless().is_empty())
     }
 
     /// What the broker would find under the final options.
@@ -196,22 +309,40 @@ impl Planner<'_> {
         known: Option<u32>,
     ) -> Result<Vec<SchemaFinding>, qwerq::Error> {
         let rule = self.options.compatibility;
-        let Some(new) = self.contract.clone().filter(|_| rule.level != Level::None) else { return Ok(Vec::new()) };
-        let counts =
-            |version: &&SchemaVersion| version.active || rule.against == Against::All && !version.retired && Some(version.version) != known;
+        let Some(new) = self.contract.clone().filter(|_| rule.level != Level::None) else {
+            return Ok(Vec::new());
+        };
+        let counts = |version: &&SchemaVersion| {
+            version.active
+                || rule.against == Against::All
+                    && !version.retired
+                    && Some(version.version) != known
+        };
         let mut counted: Vec<_> = versions.iter().rev().filter(counts).collect();
         counted.sort_by_key(|version| !version.active);
         let mut bases = Vec::new();
         for version in counted {
             let schema = client.schema(&version.queue, Some(version.version)).await?;
-            bases.extend(self.readable(Some(compiled.of_broker(&schema))).map(|typed| typed.candidate(version.version)));
+            bases.extend(
+                self.readable(Some(compiled.of_broker(&schema)))
+                    .map(|typed| typed.candidate(version.version)),
+            );
         }
         let numbers: Vec<u32> = bases.iter().map(|base| base.version).collect();
-        let verdict = Verdict::check(&new.candidate(0), &bases, &[]).map_err(|error| error.to_string());
-        let mut findings = self.readable(Some(verdict)).map(|verdict| verdict.findings(&numbers, rule)).unwrap_or_default();
-        findings.retain(|finding| !is_stricter_rule(finding) || Some(&finding.version) == numbers.first());
+        let verdict =
+            Verdict::check(&new.candidate(0), &bases, &[]).map_err(|error| error.to_string());
+        let mut findings = self
+            .readable(Some(verdict))
+            .map(|verdict| verdict.findings(&numbers, rule))
+            .unwrap_or_default();
+        findings.retain(|finding| {
+            !is_stricter_rule(finding) || Some(&finding.version) == numbers.first()
+        });
         if self.options.rules == Rules::Enforce && self.options_before.rules == Rules::Enforce {
-            findings.iter_mut().filter(|finding| is_stricter_rule(finding)).for_each(|finding| finding.breaks_new_readers = true);
+            findings
+                .iter_mut()
+                .filter(|finding| is_stricter_rule(finding))
+                .for_each(|finding| finding.breaks_new_readers = true);
         }
         Ok(findings)
     }

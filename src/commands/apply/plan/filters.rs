@@ -1,4 +1,5 @@
-//! The filters of a queue as a whole: they change in one step, and the plan counts the messages that a change takes from groups.
+//! The filters of a queue as a whole: they change in one step, and the plan counts the messages
+//! that a change takes from groups.
 //!
 //! `groups.rs` has planned each group alone. An older broker gets those steps as they are.
 
@@ -15,63 +16,123 @@ const GROUPS_MAX: usize = qwerq_broker::shard::preview::LIST_ENTRIES_MAX;
 
 /// Whether a step creates a group or sets a filter.
 fn routes(step: &Step) -> bool {
-    step.as_group_update().is_some_and(|group| group.create_at.is_some() || group.update.is_some_and(|changes| changes.filter.is_some()))
+    step.as_group_update().is_some_and(|group| {
+        group.create_at.is_some() || group.update.is_some_and(|changes| changes.filter.is_some())
+    })
 }
 
 impl Planner<'_> {
     /// Adds the counts to the plan.
     pub(super) async fn count_losses(&mut self, client: &Client) {
         let Some(found) = self.found.filter(|found| found.info.depth > 0) else { return };
-        let preview = || wire::ChangePreview { queue: self.wanted.name.clone(), ..wire::ChangePreview::default() };
+        let preview = || wire::ChangePreview {
+            queue: self.wanted.name.clone(),
+            ..wire::ChangePreview::default()
+        };
         let limits = |options| {
-            let wire::QueueOptions { max_messages, max_bytes, max_age_ms, on_full, .. } = on_wire(options);
-            wire::QueueOptions { max_messages, max_bytes, max_age_ms, on_full, ..wire::QueueOptions::default() }
+            let wire::QueueOptions { max_messages, max_bytes, max_age_ms, on_full, .. } =
+                on_wire(options);
+            wire::QueueOptions {
+                max_messages,
+                max_bytes,
+                max_age_ms,
+                on_full,
+                ..wire::QueueOptions::default()
+            }
         };
         let mut notes = Vec::new();
         if limits(&self.options) != limits(&self.options_before) {
-            let counted = client.preview_change(wire::ChangePreview { options: Some(limits(&self.options)), ..preview() }).await;
-            let unknown = |_| vec![format!("lower limits may remove some of the {} stored messages", found.info.depth)];
-            notes.push((Kind::Queue, counted.map_or_else(unknown, |effect| change_effect::of_limits(&effect))));
+            let counted = client
+                .preview_change(wire::ChangePreview {
+                    options: Some(limits(&self.options)),
+                    ..preview()
+                })
+                .await;
+            let unknown = |_| {
+                vec![format!(
+                    "lower limits may remove some of the {} stored messages",
+                    found.info.depth
+                )]
+            };
+            notes.push((
+                Kind::Queue,
+                counted.map_or_else(unknown, |effect| change_effect::of_limits(&effect)),
+            ));
         }
-        let steps = self.plan.steps.iter().filter(|(phase, step)| matches!(phase, Phase::NewGroups | Phase::Members) && routes(step));
+        let steps = self.plan.steps.iter().filter(|(phase, step)| {
+            matches!(phase, Phase::NewGroups | Phase::Members) && routes(step)
+        });
         let mut groups: Vec<_> = steps.filter_map(|(_, step)| step.as_group_update()).collect();
         for changes in groups.iter_mut().filter_map(|group| group.update.as_mut()) {
-            *changes = wire::OptionChanges { filter: changes.filter.take(), ..wire::OptionChanges::default() };
+            *changes = wire::OptionChanges {
+                filter: changes.filter.take(),
+                ..wire::OptionChanges::default()
+            };
         }
-        if groups.iter().filter_map(|group| group.update.as_ref()).any(|changes| !changes.filter().is_empty()) {
+        if groups
+            .iter()
+            .filter_map(|group| group.update.as_ref())
+            .any(|changes| !changes.filter().is_empty())
+        {
             // The broker may be too old to count, or a filter may need the new contract.
-            let unknown = |_| vec![format!("the new filters may take any of the {} stored messages from their groups", found.info.depth)];
+            let unknown = |_| {
+                vec![format!(
+                    "the new filters may take any of the {} stored messages from their groups",
+                    found.info.depth
+                )]
+            };
             let counted = client.preview_change(wire::ChangePreview { groups, ..preview() }).await;
-            notes.push((Kind::Group, counted.map_or_else(unknown, |effect| change_effect::of_filters(&effect))));
+            notes.push((
+                Kind::Group,
+                counted.map_or_else(unknown, |effect| change_effect::of_filters(&effect)),
+            ));
         }
         for (kind, notes) in notes {
             self.plan.losses.extend(notes.iter().cloned());
             let is_meant = |change: &&mut super::Change| {
-                change.kind == kind && (kind == Kind::Queue || change.values.iter().any(|value| value.key == "where"))
+                change.kind == kind
+                    && (kind == Kind::Queue
+                        || change.values.iter().any(|value| value.key == "where"))
             };
-            self.plan.changes.iter_mut().rfind(is_meant).into_iter().for_each(|change| change.notes.extend(notes.iter().cloned()));
+            self.plan
+                .changes
+                .iter_mut()
+                .rfind(is_meant)
+                .into_iter()
+                .for_each(|change| change.notes.extend(notes.iter().cloned()));
         }
     }
 
     /// Makes one step of all that create a group or set a filter.
     pub(super) fn change_groups_together(&mut self) {
-        let is_late = |(phase, step): &(Phase, Step)| matches!(phase, Phase::NewGroups | Phase::Members) && routes(step);
-        let has_filter = |(_, step): &(Phase, Step)| step.as_group_update().and_then(|group| group.update?.filter).is_some();
-        let (steps, is_held) = (&mut self.plan.steps, |(_, step): &(Phase, Step)| matches!(step, Step::Hold));
+        let is_late = |(phase, step): &(Phase, Step)| {
+            matches!(phase, Phase::NewGroups | Phase::Members) && routes(step)
+        };
+        let has_filter = |(_, step): &(Phase, Step)| {
+            step.as_group_update().and_then(|group| group.update?.filter).is_some()
+        };
+        let (steps, is_held) =
+            (&mut self.plan.steps, |(_, step): &(Phase, Step)| matches!(step, Step::Hold));
         let count = steps.iter().filter(|step| is_late(step)).count();
-        if !(2..=GROUPS_MAX).contains(&count) || !steps.iter().any(|step| is_held(step) || (is_late(step) && has_filter(step))) {
+        if !(2..=GROUPS_MAX).contains(&count)
+            || !steps.iter().any(|step| is_held(step) || (is_late(step) && has_filter(step)))
+        {
             return;
         }
         // The groups exist from one moment on, so none must keep the messages for the others.
         if steps.iter().any(is_held) {
             steps.retain(|(_, step)| !matches!(step, Step::Hold | Step::Release));
         }
-        let groups = steps.extract_if(.., |step| is_late(step)).filter_map(|(_, step)| step.as_group_update()).collect();
+        let groups = steps
+            .extract_if(.., |step| is_late(step))
+            .filter_map(|(_, step)| step.as_group_update())
+            .collect();
         steps.push((Phase::NewGroups, Step::UpdateGroups(groups)));
     }
 
     /// Whether a queue with a filter on each group drops new messages.
     pub(super) fn drops_unmatched(&self) -> bool {
-        self.options.mode == qwerq_core::options::Mode::Queue && self.options.on_unmatched == OnUnmatched::Drop
+        self.options.mode == qwerq_core::options::Mode::Queue
+            && self.options.on_unmatched == OnUnmatched::Drop
     }
 }

@@ -18,7 +18,10 @@ use crate::commands::apply::wanted::{self, Given};
 use crate::output::keys::{self, Keys};
 
 fn filter_only(expression: &str) -> Box<wire::OptionChanges> {
-    Box::new(wire::OptionChanges { filter: Some(expression.to_owned()), ..wire::OptionChanges::default() })
+    Box::new(wire::OptionChanges {
+        filter: Some(expression.to_owned()),
+        ..wire::OptionChanges::default()
+    })
 }
 
 impl Planner<'_> {
@@ -28,18 +31,38 @@ impl Planner<'_> {
         for group in &wanted.groups {
             self.plan_group(group, found.get(&group.name));
         }
-        let declared: BTreeSet<&str> = wanted.groups.iter().map(|group| group.name.as_str()).collect();
-        let undeclared = found.iter().filter(|(name, _)| !declared.contains(name.as_str()) && *name != HOLDING_GROUP);
-        let mut filters: Vec<&str> = undeclared.clone().map(|(_, group)| group.filter.as_str()).collect();
+        let declared: BTreeSet<&str> =
+            wanted.groups.iter().map(|group| group.name.as_str()).collect();
+        let undeclared = found
+            .iter()
+            .filter(|(name, _)| !declared.contains(name.as_str()) && *name != HOLDING_GROUP);
+        let mut filters: Vec<&str> =
+            undeclared.clone().map(|(_, group)| group.filter.as_str()).collect();
         for (name, group) in undeclared {
-            self.check_kept_filter(&wanted.name, name, group, "declare the group with another `where`");
+            self.check_kept_filter(
+                &wanted.name,
+                name,
+                group,
+                "declare the group with another `where`",
+            );
         }
-        for (queue, (name, group)) in self.dead_letters.into_iter().flat_map(|of| of.groups.iter().map(|group| (&of.info.name, group))) {
-            self.check_kept_filter(queue, name, group, "change it first with `qwer-q group update --where`");
+        for (queue, (name, group)) in self
+            .dead_letters
+            .into_iter()
+            .flat_map(|of| of.groups.iter().map(|group| (&of.info.name, group)))
+        {
+            self.check_kept_filter(
+                queue,
+                name,
+                group,
+                "change it first with `qwer-q group update --where`",
+            );
         }
-        filters.extend(wanted.groups.iter().map(|group| match (&group.filter, found.get(&group.name)) {
-            (Some(given), _) => given.value.as_str(),
-            (None, found) => found.map_or("", |found| &found.filter),
+        filters.extend(wanted.groups.iter().map(|group| {
+            match (&group.filter, found.get(&group.name)) {
+                (Some(given), _) => given.value.as_str(),
+                (None, found) => found.map_or("", |found| &found.filter),
+            }
         }));
         self.check_filters(&filters);
         self.hold_messages(found);
@@ -60,11 +83,20 @@ impl Planner<'_> {
             Some(filter) => {
                 if let Some(why) = self.why_broken(&filter.value) {
                     let help = "keep the field, or change the filter; \"none\" removes it";
-                    self.plan.mistakes.note(&filter.place, format!("the new contract breaks this filter: {why}"), help);
+                    self.plan.mistakes.note(
+                        &filter.place,
+                        format!("the new contract breaks this filter: {why}"),
+                        help,
+                    );
                 }
             }
             None if before.filter.is_empty() => {}
-            None => self.check_kept_filter(&self.wanted.name, &wanted.name, &before, "give the group another `where`"),
+            None => self.check_kept_filter(
+                &self.wanted.name,
+                &wanted.name,
+                &before,
+                "give the group another `where`",
+            ),
         }
         if found.is_none() && self.options.group_expiry_ms > 0 {
             notes.push(format!(
@@ -78,20 +110,39 @@ impl Planner<'_> {
         let values = differences(&self.keys_of(&before), &keys);
         let name = wanted.name.clone();
         match found {
-            None => self.step(Phase::NewGroups, Step::CreateGroup(name, from.map_or(StartAt::Beginning, |from| from.0), Box::new(changes))),
+            None => self.step(
+                Phase::NewGroups,
+                Step::CreateGroup(
+                    name,
+                    from.map_or(StartAt::Beginning, |from| from.0),
+                    Box::new(changes),
+                ),
+            ),
             Some(_) if changes == wire::OptionChanges::default() => return,
             Some(_) => self.step(Phase::Members, Step::UpdateGroup(name, Box::new(changes))),
         }
-        self.plan.changes.push(Change { notes, ..Change::new(found.is_none(), Kind::Group, &wanted.name, &wanted.place, values) });
+        self.plan.changes.push(Change {
+            notes,
+            ..Change::new(found.is_none(), Kind::Group, &wanted.name, &wanted.place, values)
+        });
     }
 
     fn keys_of(&self, group: &Group) -> Keys {
-        let filter = Some(&group.filter).filter(|filter| !filter.is_empty()).map(|filter| ("where".to_owned(), filter.as_str().into()));
-        filter.into_iter().chain(keys::of_options(&group.options, self.options.retry_backoff_max_ms)).collect()
+        let filter = Some(&group.filter)
+            .filter(|filter| !filter.is_empty())
+            .map(|filter| ("where".to_owned(), filter.as_str().into()));
+        filter
+            .into_iter()
+            .chain(keys::of_options(&group.options, self.options.retry_backoff_max_ms))
+            .collect()
     }
 
     /// Changes `own` as the file says, and returns what differed.
-    fn own_options(&mut self, wanted: &wanted::Group, own: &mut wire::QueueOptions) -> wire::OptionChanges {
+    fn own_options(
+        &mut self,
+        wanted: &wanted::Group,
+        own: &mut wire::QueueOptions,
+    ) -> wire::OptionChanges {
         let mut changes = wire::OptionChanges::default();
         for (option, given) in &wanted.options {
             let Some(value) = &given.value else {
@@ -101,10 +152,16 @@ impl Planner<'_> {
                 }
                 continue;
             };
-            let has_lanes = value.lane_max_in_flight.is_some() || value.lane_rate.is_some() || value.lane_burst.is_some();
+            let has_lanes = value.lane_max_in_flight.is_some()
+                || value.lane_rate.is_some()
+                || value.lane_burst.is_some();
             if has_lanes && self.options.mode == Mode::Stream {
                 let what = format!("`{}` is a stream, which has no lanes", self.wanted.name);
-                self.plan.mistakes.note(&given.place, what, "limit the whole group with `max_in_flight` or `rate`");
+                self.plan.mistakes.note(
+                    &given.place,
+                    what,
+                    "limit the whole group with `max_in_flight` or `rate`",
+                );
             } else if let Err(error) = merged(&self.options, value, false) {
                 self.plan.mistakes.note_sentence(&given.place, &error.message, "correct the value");
             } else if part(own, value) != *value {
@@ -123,15 +180,27 @@ impl Planner<'_> {
         let mistakes = &mut self.plan.mistakes;
         match self.contract.as_ref().map(|typed| typed.contract.filter(expression)) {
             None => {
-                let what = format!("a filter reads the fields of a contract, and `{}` has none", self.wanted.name);
-                mistakes.note(place, what, "give the queue a contract with `message`, or remove `where`");
-            }
-            Some(Err(error)) => {
-                let what = format!("where: {} (line {}, column {} of the expression)", error.message, error.line, error.column);
+                let what = format!(
+                    "a filter reads the fields of a contract, and `{}` has none",
+                    self.wanted.name
+                );
                 mistakes.note(
                     place,
                     what,
-                    error.suggestion.unwrap_or_else(|| "write an expression such as 'total_cents > 100'".to_owned()),
+                    "give the queue a contract with `message`, or remove `where`",
+                );
+            }
+            Some(Err(error)) => {
+                let what = format!(
+                    "where: {} (line {}, column {} of the expression)",
+                    error.message, error.line, error.column
+                );
+                mistakes.note(
+                    place,
+                    what,
+                    error.suggestion.unwrap_or_else(|| {
+                        "write an expression such as 'total_cents > 100'".to_owned()
+                    }),
                 );
             }
             Some(Ok(filter)) if filter.uses_now() => {
@@ -142,9 +211,16 @@ impl Planner<'_> {
                 );
             }
             Some(Ok(filter)) => {
-                // The broker refuses this for an old filter. The stored messages would seem not to match, and the group would lose them.
-                if let Some(why) = self.why_broken(expression).filter(|_| self.found.is_some_and(|found| found.info.depth > 0)) {
-                    let help = format!("apply this when the queue is empty, or with `where = \"{NO_FILTER}\"` until then");
+                // The broker refuses this for an old filter. The stored messages would seem not to
+                // match, and the group would lose them.
+                if let Some(why) = self
+                    .why_broken(expression)
+                    .filter(|_| self.found.is_some_and(|found| found.info.depth > 0))
+                {
+                    let help = format!(
+                        "apply this when the queue is empty, or with `where = \"{NO_FILTER}\"` \
+                         until then"
+                    );
                     self.plan.mistakes.note(place, format!("where: {why}"), help);
                 }
                 return filter.warnings().to_vec();
@@ -155,7 +231,8 @@ impl Planner<'_> {
 
     /// Why the broker would refuse the new contract because of a filter.
     fn why_broken(&self, expression: &str) -> Option<String> {
-        let typed = self.contract.as_ref().filter(|_| self.has_new_contract && !expression.is_empty())?;
+        let typed =
+            self.contract.as_ref().filter(|_| self.has_new_contract && !expression.is_empty())?;
         let before = self.contract_before.as_ref().map(|typed| &typed.contract);
         typed
             .contract
@@ -167,23 +244,45 @@ impl Planner<'_> {
     /// Checks a filter that the file does not name.
     fn check_kept_filter(&mut self, queue: &str, name: &str, group: &Group, otherwise: &str) {
         if let Some(why) = self.why_broken(&group.filter) {
-            let (what, place) =
-                (format!("the new contract breaks the filter of {}: {why}", named(queue, name, None)), self.place_of_contract());
+            let (what, place) = (
+                format!(
+                    "the new contract breaks the filter of {}: {why}",
+                    named(queue, name, None)
+                ),
+                self.place_of_contract(),
+            );
             self.plan.mistakes.note(&place, what, format!("keep the field, or {otherwise}"));
         }
     }
 
-    /// Takes an old filter away before a contract that breaks it. Returns what the user should know about that.
-    fn clear_filter(&mut self, wanted: &wanted::Group, new: &Given<String>, before: &Group) -> Option<String> {
+    /// Takes an old filter away before a contract that breaks it. Returns what the user should know
+    /// about that.
+    fn clear_filter(
+        &mut self,
+        wanted: &wanted::Group,
+        new: &Given<String>,
+        before: &Group,
+    ) -> Option<String> {
         self.why_broken(&before.filter)?;
         let name = || wanted.name.clone();
-        let compiles_now = self.contract_before.as_ref().is_some_and(|typed| typed.contract.filter(&new.value).is_ok());
-        // The new filter must not drop a message before a new group exists, or before another filter takes it.
+        let compiles_now = self
+            .contract_before
+            .as_ref()
+            .is_some_and(|typed| typed.contract.filter(&new.value).is_ok());
+        // The new filter must not drop a message before a new group exists, or before another
+        // filter takes it.
         let stays = |group: &wanted::Group| {
             let found = self.found.and_then(|found| found.groups.get(&group.name));
-            found.is_some_and(|found| group.name == wanted.name || group.filter.as_ref().is_none_or(|new| new.value == found.filter))
+            found.is_some_and(|found| {
+                group.name == wanted.name
+                    || group.filter.as_ref().is_none_or(|new| new.value == found.filter)
+            })
         };
-        if new.value.is_empty() || compiles_now && self.wanted.groups.iter().all(stays) && self.why_broken(&new.value).is_none() {
+        if new.value.is_empty()
+            || compiles_now
+                && self.wanted.groups.iter().all(stays)
+                && self.why_broken(&new.value).is_none()
+        {
             self.step(Phase::Clear, Step::UpdateGroup(name(), filter_only(&new.value)));
             return None;
         }
@@ -199,31 +298,46 @@ impl Planner<'_> {
     /// `filters` has the final filter of each group.
     fn check_filters(&mut self, filters: &[&str]) {
         let drops = self.drops_unmatched();
-        let has_new_filter = |change: &&mut Change| change.values.iter().any(|value| value.key == "where" && value.after.is_some());
+        let has_new_filter = |change: &&mut Change| {
+            change.values.iter().any(|value| value.key == "where" && value.after.is_some())
+        };
         let Some(change) = self.plan.changes.iter_mut().rfind(has_new_filter) else { return };
         if filters.iter().map(|filter| filter.len()).sum::<usize>() > GROUP_FILTERS_BYTES_MAX {
-            let what = format!("the filters of a queue's groups may have {GROUP_FILTERS_BYTES_MAX} bytes together");
+            let what = format!(
+                "the filters of a queue's groups may have {GROUP_FILTERS_BYTES_MAX} bytes together"
+            );
             self.plan.mistakes.note(&change.place, what, "shorten or remove some");
         }
         if drops && filters.iter().all(|filter| !filter.is_empty()) {
-            let note = "each group has a filter, so the queue removes a message that matches none of them; on_unmatched = \"dlq\" keeps it";
+            let note = "each group has a filter, so the queue removes a message that matches none \
+                of them; on_unmatched = \"dlq\" keeps it";
             change.notes.push(note.to_owned());
         }
     }
 
-    /// A queue without groups keeps all messages, and a queue with groups removes what these have settled. So the first of several new
-    /// groups could make the others miss messages. A group without consumers keeps them meanwhile.
+    /// A queue without groups keeps all messages, and a queue with groups removes what these have
+    /// settled. So the first of several new groups could make the others miss messages. A group
+    /// without consumers keeps them meanwhile.
     fn hold_messages(&mut self, found: &BTreeMap<String, Group>) {
         let groups = &self.wanted.groups;
         let settles_alone = |group: &wanted::Group| group.filter.is_some() || group.from.is_some();
-        let starts_at_oldest = |group: &wanted::Group| matches!(group.from, None | Some((StartAt::Beginning | StartAt::Offset(0), _)));
-        // The deletion of a group removes the messages that all other groups have skipped, so one of these must begin at the oldest.
-        let is_at_risk = (self.found.is_some() || groups.iter().any(settles_alone)) && groups.iter().any(starts_at_oldest);
+        let starts_at_oldest = |group: &wanted::Group| {
+            matches!(group.from, None | Some((StartAt::Beginning | StartAt::Offset(0), _)))
+        };
+        // The deletion of a group removes the messages that all other groups have skipped, so one
+        // of these must begin at the oldest.
+        let is_at_risk = (self.found.is_some() || groups.iter().any(settles_alone))
+            && groups.iter().any(starts_at_oldest);
         if found.contains_key(HOLDING_GROUP) {
-            let change = Change::new(false, Kind::Group, HOLDING_GROUP, &self.wanted.place, Vec::new());
+            let change =
+                Change::new(false, Kind::Group, HOLDING_GROUP, &self.wanted.place, Vec::new());
             let notes = vec!["an interrupted run has left it".to_owned()];
             self.plan.changes.push(Change { action: Action::Delete, notes, ..change });
-        } else if found.is_empty() && groups.len() > 1 && self.options.mode == Mode::Queue && is_at_risk {
+        } else if found.is_empty()
+            && groups.len() > 1
+            && self.options.mode == Mode::Queue
+            && is_at_risk
+        {
             self.step(Phase::Lanes, Step::Hold);
         } else {
             return;

@@ -1,6 +1,8 @@
-//! Compares one queue of the file with the broker: what differs, the steps that change it, and what the broker would refuse.
+//! Compares one queue of the file with the broker: what differs, the steps that change it, and what
+//! the broker would refuse.
 //!
-//! It changes nothing. Each part judges its subject against the final options and the final contract, and clears the way for that contract.
+//! It changes nothing. Each part judges its subject against the final options and the final
+//! contract, and clears the way for that contract.
 
 mod contract;
 mod filters;
@@ -38,7 +40,8 @@ pub(super) enum Kind {
     Contract,
     Group,
     Schedule,
-    /// The filter of a group. It is listed only if the file does not name it, and so are the next two.
+    /// The filter of a group. It is listed only if the file does not name it, and so are the next
+    /// two.
     Filter,
     /// An option of the queue or of a group, or an attribute or tag of SQS.
     Option,
@@ -81,15 +84,30 @@ impl Change {
     fn new(is_new: bool, kind: Kind, name: &str, place: &Place, values: Vec<Difference>) -> Change {
         let action = if is_new { Action::Create } else { Action::Update };
         let (name, place) = (name.to_owned(), place.clone());
-        Change { action, kind, name, place, values, diff: String::new(), findings: Vec::new(), notes: Vec::new() }
+        Change {
+            action,
+            kind,
+            name,
+            place,
+            values,
+            diff: String::new(),
+            findings: Vec::new(),
+            notes: Vec::new(),
+        }
     }
 }
 
 /// The keys whose values differ.
 fn differences(before: &[(String, Value)], after: &[(String, Value)]) -> Vec<Difference> {
-    let find = |keys: &[(String, Value)], key: &str| keys.iter().find(|(other, _)| other == key).map(|(_, value)| value.clone());
+    let find = |keys: &[(String, Value)], key: &str| {
+        keys.iter().find(|(other, _)| other == key).map(|(_, value)| value.clone())
+    };
     let gone = before.iter().filter(|(key, _)| find(after, key).is_none());
-    let all = gone.chain(after).map(|(key, _)| Difference { key: key.clone(), before: find(before, key), after: find(after, key) });
+    let all = gone.chain(after).map(|(key, _)| Difference {
+        key: key.clone(),
+        before: find(before, key),
+        after: find(after, key),
+    });
     all.filter(|difference| difference.before != difference.after).collect()
 }
 
@@ -145,9 +163,17 @@ struct Planner<'a> {
 }
 
 impl Run<'_> {
-    pub(super) async fn plan(&self, wanted: &wanted::Queue, broker: &Found) -> Result<Plan, Failure> {
+    pub(super) async fn plan(
+        &self,
+        wanted: &wanted::Queue,
+        broker: &Found,
+    ) -> Result<Plan, Failure> {
         let (found, mut wanted) = (broker.queues.get(&wanted.name), wanted.clone());
-        let undeclared = found.map(|found| undeclared::find(&mut wanted, found, broker.defaults.as_ref(), self.prunes)).unwrap_or_default();
+        let undeclared = found
+            .map(|found| {
+                undeclared::find(&mut wanted, found, broker.defaults.as_ref(), self.prunes)
+            })
+            .unwrap_or_default();
         let mut planner = Planner {
             wanted: &wanted,
             found,
@@ -164,15 +190,19 @@ impl Run<'_> {
         if let Err(error) = self.fill(&mut planner, broker).await {
             let help = match error.code() {
                 Some(ErrorCode::Forbidden) => {
-                    "use a token with that right: `apply` needs look, manage and contract, and publish for schedules"
+                    "use a token with that right: `apply` needs look, manage and contract, and \
+                     publish for schedules"
                 }
                 Some(ErrorCode::Unsupported) => {
-                    "or remove the newer keys: lanes, limits, rules, declared groups, options of groups, filters and schedules"
+                    "or remove the newer keys: lanes, limits, rules, declared groups, options of \
+                     groups, filters and schedules"
                 }
                 Some(ErrorCode::SchemaInvalid | ErrorCode::TypeNotFound) => "correct the contract",
                 _ => return Err(crate::broker::failure(error, Some(&wanted.name))),
             };
-            let sentence = error.refusal().map_or_else(|| error.to_string(), |refusal| refusal.message.clone());
+            let sentence = error
+                .refusal()
+                .map_or_else(|| error.to_string(), |refusal| refusal.message.clone());
             planner.plan.mistakes.note(&wanted.place, sentence, help);
         }
         Ok(planner.plan)
@@ -188,7 +218,8 @@ impl Run<'_> {
             return Err(error);
         }
         let given = planner.merge_options();
-        planner.plan.link = Link::of(planner.wanted, planner.found.map(|found| &found.info), &planner.options);
+        planner.plan.link =
+            Link::of(planner.wanted, planner.found.map(|found| &found.info), &planner.options);
         planner.plan_contract(self).await?;
         planner.plan_options(given);
         planner.plan_sqs(broker.defaults.is_some());
@@ -202,7 +233,11 @@ impl Run<'_> {
         planner.plan.steps.sort_by_key(|(phase, _)| *phase);
         planner.plan.changes.sort_by_key(|change| change.kind);
         steps::check_features(self.client, queue, &planner.plan.steps).await?;
-        if self.is_dry { Ok(()) } else { steps::check_rights(self.client, queue, &planner.plan.steps).await }
+        if self.is_dry {
+            Ok(())
+        } else {
+            steps::check_rights(self.client, queue, &planner.plan.steps).await
+        }
     }
 }
 

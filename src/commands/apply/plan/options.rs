@@ -1,5 +1,5 @@
-//! The options of a queue. Most are set before the contract; those that name a field, enforced value rules and
-//! `groups = "declared"` come after it. The dead letter queue comes last.
+//! The options of a queue. Most are set before the contract; those that name a field, enforced
+//! value rules and `groups = "declared"` come after it. The dead letter queue comes last.
 
 use std::time::SystemTime;
 
@@ -60,7 +60,8 @@ pub(super) fn on_wire(options: &QueueOptions) -> wire::QueueOptions {
 }
 
 impl Planner<'_> {
-    /// Finds the final options with the broker's own code. Returns those that must be sent, as the broker writes them.
+    /// Finds the final options with the broker's own code. Returns those that must be sent, as the
+    /// broker writes them.
     pub(super) fn merge_options(&mut self) -> wire::QueueOptions {
         let defaults = QueueOptions::default();
         let now = self.found.map(|found| &found.options);
@@ -68,16 +69,22 @@ impl Planner<'_> {
         for (option, _) in now.map(given).unwrap_or_default() {
             let mut one = wire::QueueOptions::default();
             option.transfer(&mut now.cloned().unwrap_or_default(), &mut one);
-            self.options_before = merged(&self.options_before, &one, false).unwrap_or_else(|_| self.options_before.clone());
+            self.options_before = merged(&self.options_before, &one, false)
+                .unwrap_or_else(|_| self.options_before.clone());
         }
         self.options = self.options_before.clone();
         let mut changes = wire::QueueOptions::default();
         for (option, given) in &self.wanted.options {
             let Some(value) = &given.value else { continue };
-            let options = match merged(&self.options, value, now.is_none() && value.mode.is_some()) {
+            let options = match merged(&self.options, value, now.is_none() && value.mode.is_some())
+            {
                 Ok(options) => options,
                 Err(error) => {
-                    self.plan.mistakes.note_sentence(&given.place, &error.message, "correct the value");
+                    self.plan.mistakes.note_sentence(
+                        &given.place,
+                        &error.message,
+                        "correct the value",
+                    );
                     continue;
                 }
             };
@@ -88,13 +95,26 @@ impl Planner<'_> {
                     // An older broker does what the default says.
                     if value != part(&on_wire(&defaults), &value) {
                         let what = format!("the broker is too old for `{}`", option.key());
-                        self.plan.mistakes.note(&given.place, what, "update the broker, or remove the key");
+                        self.plan.mistakes.note(
+                            &given.place,
+                            what,
+                            "update the broker, or remove the key",
+                        );
                     }
                     continue;
                 }
                 Some(before) if value.mode.is_some() => {
-                    let what = format!("`{}` is a {}, and cannot become a {}", self.wanted.name, before.mode(), value.mode());
-                    self.plan.mistakes.note(&given.place, what, "choose another name, or delete it first with `qwer-q queue delete`");
+                    let what = format!(
+                        "`{}` is a {}, and cannot become a {}",
+                        self.wanted.name,
+                        before.mode(),
+                        value.mode()
+                    );
+                    self.plan.mistakes.note(
+                        &given.place,
+                        what,
+                        "choose another name, or delete it first with `qwer-q queue delete`",
+                    );
                     continue;
                 }
                 _ => {}
@@ -111,16 +131,30 @@ impl Planner<'_> {
         }
         self.check_value_rules();
         let longest_wait_ms = self.options_before.retry_backoff_max_ms;
-        let before = self.found.map(|found| keys::of_options(&part(&found.options, &changes), longest_wait_ms)).unwrap_or_default();
+        let before = self
+            .found
+            .map(|found| keys::of_options(&part(&found.options, &changes), longest_wait_ms))
+            .unwrap_or_default();
         let values = differences(&before, &keys::of_options(&changes, longest_wait_ms));
-        let mut change = Change::new(self.found.is_none(), Kind::Queue, "", &self.wanted.place, values);
+        let mut change =
+            Change::new(self.found.is_none(), Kind::Queue, "", &self.wanted.place, values);
         if changes.max_age_ms() > 0 && self.options.mode == Mode::Queue {
-            change.notes.push("max_age holds for streams only; message_ttl lets the messages of a queue expire".to_owned());
+            change.notes.push(
+                "max_age holds for streams only; message_ttl lets the messages of a queue expire"
+                    .to_owned(),
+            );
         }
-        let dead_letter_queue = changes.dead_letter_queue.take_if(|_| !self.options.dead_letter_queue.is_empty());
+        let dead_letter_queue =
+            changes.dead_letter_queue.take_if(|_| !self.options.dead_letter_queue.is_empty());
         let has_changes = dead_letter_queue.is_some() || changes != wire::QueueOptions::default();
         if dead_letter_queue.is_some() {
-            self.step(Phase::DeadLetters, Step::UpdateQueue(Box::new(wire::QueueOptions { dead_letter_queue, ..Default::default() })));
+            self.step(
+                Phase::DeadLetters,
+                Step::UpdateQueue(Box::new(wire::QueueOptions {
+                    dead_letter_queue,
+                    ..Default::default()
+                })),
+            );
         }
         let Some(found) = self.found else {
             // A registration creates its queue, and needs no right to manage.
@@ -132,9 +166,10 @@ impl Planner<'_> {
         if !has_changes {
             return;
         }
-        change
-            .notes
-            .extend(queue_update::notes(&changes, &wire::QueueInfo { options: Some(on_wire(&self.options)), ..found.info.clone() }));
+        change.notes.extend(queue_update::notes(
+            &changes,
+            &wire::QueueInfo { options: Some(on_wire(&self.options)), ..found.info.clone() },
+        ));
         let erased = change_effect::of_records(&changes, &found.info, SystemTime::now());
         change.notes.extend(erased.iter().cloned());
         self.plan.losses.extend(erased);
@@ -145,21 +180,39 @@ impl Planner<'_> {
         let groups = changes.groups.take_if(|_| self.options.groups == Groups::Declared);
         let mut fields = wire::QueueOptions::default();
         for option in &FIELD_OPTIONS {
-            *(option.on_wire)(&mut fields) = self.field_after_contract(option, (option.on_wire)(&mut changes));
+            *(option.on_wire)(&mut fields) =
+                self.field_after_contract(option, (option.on_wire)(&mut changes));
         }
         let none = wire::QueueOptions::default;
-        let updates = [(Phase::Queue, changes), (Phase::Lanes, fields), (Phase::Finish, wire::QueueOptions { rules, groups, ..none() })];
+        let updates = [
+            (Phase::Queue, changes),
+            (Phase::Lanes, fields),
+            (Phase::Finish, wire::QueueOptions { rules, groups, ..none() }),
+        ];
         for (phase, options) in updates.into_iter().filter(|(_, options)| *options != none()) {
             self.step(phase, Step::UpdateQueue(Box::new(options)));
         }
     }
 
-    /// Takes a field out of `change` if only the new contract has it. Until then the queue names none, if that contract lacks the old one.
-    fn field_after_contract(&self, option: &FieldOption, change: &mut Option<String>) -> Option<String> {
+    /// Takes a field out of `change` if only the new contract has it. Until then the queue names
+    /// none, if that contract lacks the old one.
+    fn field_after_contract(
+        &self,
+        option: &FieldOption,
+        change: &mut Option<String>,
+    ) -> Option<String> {
         let (old_path, path) = ((option.path)(&self.options_before), (option.path)(&self.options));
-        let has_field_now = self.contract_before.as_ref().is_some_and(|typed| typed.contract.lane_field(path).is_ok());
+        let has_field_now = self
+            .contract_before
+            .as_ref()
+            .is_some_and(|typed| typed.contract.lane_field(path).is_ok());
         let later = change.take_if(|_| !path.is_empty() && !has_field_now)?;
-        if !old_path.is_empty() && self.contract.as_ref().is_some_and(|typed| typed.contract.lane_field(old_path).is_err()) {
+        if !old_path.is_empty()
+            && self
+                .contract
+                .as_ref()
+                .is_some_and(|typed| typed.contract.lane_field(old_path).is_err())
+        {
             *change = Some("none".to_owned());
         }
         Some(later)
@@ -167,28 +220,47 @@ impl Planner<'_> {
 
     fn check_field(&mut self, option: &FieldOption) {
         let (key, path) = (option.key, (option.path)(&self.options));
-        if path.is_empty() || !self.has_new_contract && path == (option.path)(&self.options_before) {
+        if path.is_empty() || !self.has_new_contract && path == (option.path)(&self.options_before)
+        {
             return;
         }
         let Some(typed) = &self.contract else {
-            let what = format!("{key} names a field of the contract, and `{}` has none", self.wanted.name);
+            let what =
+                format!("{key} names a field of the contract, and `{}` has none", self.wanted.name);
             let place = self.wanted.place_of(key).unwrap_or(&self.wanted.place);
-            return self.plan.mistakes.note(place, what, format!("give the queue a contract with `message`, or remove `{key}`"));
+            return self.plan.mistakes.note(
+                place,
+                what,
+                format!("give the queue a contract with `message`, or remove `{key}`"),
+            );
         };
         let Err(wrong) = typed.contract.lane_field(path) else { return };
         match self.wanted.place_of(key) {
-            Some(place) => self.plan.mistakes.note(place, format!("{key} cannot be `{path}`: {}", wrong.cause()), wrong.suggestion()),
+            Some(place) => self.plan.mistakes.note(
+                place,
+                format!("{key} cannot be `{path}`: {}", wrong.cause()),
+                wrong.suggestion(),
+            ),
             None => {
-                let (what, place) = (format!("the queue {} `{path}`, but {}", option.purpose, wrong.cause()), self.place_of_contract());
-                self.plan.mistakes.note(&place, what, format!("keep the field, or set `{key}` to another field or to \"none\""));
+                let (what, place) = (
+                    format!("the queue {} `{path}`, but {}", option.purpose, wrong.cause()),
+                    self.place_of_contract(),
+                );
+                self.plan.mistakes.note(
+                    &place,
+                    what,
+                    format!("keep the field, or set `{key}` to another field or to \"none\""),
+                );
             }
         }
     }
 
     fn check_value_rules(&mut self) {
-        let is_checked = self.options.rules == Rules::Enforce && (self.has_new_contract || self.options_before.rules != Rules::Enforce);
+        let is_checked = self.options.rules == Rules::Enforce
+            && (self.has_new_contract || self.options_before.rules != Rules::Enforce);
         let Some(typed) = self.contract.clone().filter(|_| is_checked) else { return };
-        let place = self.wanted.place_of("rules").cloned().unwrap_or_else(|| self.place_of_contract());
+        let place =
+            self.wanted.place_of("rules").cloned().unwrap_or_else(|| self.place_of_contract());
         for rule in typed.contract.value_rules().senseless() {
             let what = format!("the queue cannot enforce a value rule that makes no sense: {rule}");
             self.plan.mistakes.note(&place, what, "correct the rule, or set `rules = \"warn\"`");

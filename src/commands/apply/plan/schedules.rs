@@ -1,4 +1,5 @@
-//! The schedules of a queue. An update keeps a schedule's pause, and its next time unless its times change.
+//! The schedules of a queue. An update keeps a schedule's pause, and its next time unless its times
+//! change.
 
 use std::collections::BTreeMap;
 
@@ -18,11 +19,13 @@ use crate::output::keys;
 impl Planner<'_> {
     pub(super) fn plan_schedules(&mut self) {
         let (none, wanted) = (BTreeMap::new(), self.wanted);
-        let mut found: BTreeMap<_, _> = self.found.map_or(&none, |found| &found.schedules).iter().collect();
+        let mut found: BTreeMap<_, _> =
+            self.found.map_or(&none, |found| &found.schedules).iter().collect();
         for schedule in &wanted.schedules {
             self.plan_schedule(schedule, found.remove(&schedule.name));
         }
-        let begins_to_enforce = self.options.rules == Rules::Enforce && self.options_before.rules != Rules::Enforce;
+        let begins_to_enforce =
+            self.options.rules == Rules::Enforce && self.options_before.rules != Rules::Enforce;
         for (name, schedule) in found {
             if self.prunes {
                 let change = Change::new(false, Kind::Schedule, name, &wanted.place, Vec::new());
@@ -31,30 +34,47 @@ impl Planner<'_> {
                 continue;
             }
             self.plan.schedule_bytes += schedule.set.payload().len();
-            let typed = self.contract.as_deref().filter(|_| self.has_new_contract || begins_to_enforce);
-            if let Some(why) = typed.and_then(|typed| self.violation(typed, schedule.set.payload(), self.options.rules)) {
-                let (what, place) =
-                    (format!("the queue would refuse the message of its schedule `{name}`: {why}"), self.place_of_contract());
+            let typed =
+                self.contract.as_deref().filter(|_| self.has_new_contract || begins_to_enforce);
+            if let Some(why) = typed
+                .and_then(|typed| self.violation(typed, schedule.set.payload(), self.options.rules))
+            {
+                let (what, place) = (
+                    format!("the queue would refuse the message of its schedule `{name}`: {why}"),
+                    self.place_of_contract(),
+                );
                 self.plan.mistakes.note(
                     &place,
                     what,
-                    "declare the schedule with another `body`, or delete it with `qwer-q schedule delete`",
+                    "declare the schedule with another `body`, or delete it with `qwer-q schedule \
+                     delete`",
                 );
             }
         }
     }
 
     fn plan_schedule(&mut self, wanted: &wanted::Schedule, found: Option<&Schedule>) {
-        let new = || wire::ScheduleSet { queue: self.wanted.name.clone(), name: wanted.name.clone(), ..wire::ScheduleSet::default() };
+        let new = || wire::ScheduleSet {
+            queue: self.wanted.name.clone(),
+            name: wanted.name.clone(),
+            ..wire::ScheduleSet::default()
+        };
         let before = found.map_or_else(new, |found| found.set.clone());
         // The payload that is there stays if the file's body says the same.
         let has_body = wanted.keys.iter().any(|key| matches!(key.value, ScheduleKey::Body(_)));
-        let base =
-            if self.prunes { wire::ScheduleSet { payload: before.payload.clone().filter(|_| has_body), ..new() } } else { before.clone() };
-        let judged = self.with_keys(&base, &wanted.keys).and_then(|after| self.check_message(wanted, &after).map(|()| after));
+        let base = if self.prunes {
+            wire::ScheduleSet { payload: before.payload.clone().filter(|_| has_body), ..new() }
+        } else {
+            before.clone()
+        };
+        let judged = self
+            .with_keys(&base, &wanted.keys)
+            .and_then(|after| self.check_message(wanted, &after).map(|()| after));
         let after = match judged {
             Ok(after) => after,
-            Err((place, sentence)) => return self.plan.mistakes.note_sentence(&place, &sentence, "correct the value"),
+            Err((place, sentence)) => {
+                return self.plan.mistakes.note_sentence(&place, &sentence, "correct the value");
+            }
         };
         self.plan.schedule_bytes += after.stored_bytes;
         let (set, notes) = (Box::new(after.set), Vec::from_iter(after.warning));
@@ -62,36 +82,60 @@ impl Planner<'_> {
         let json = contract.as_ref().and_then(|typed| typed.json().ok());
         let Some(found) = found else {
             let values = differences(&[], &keys::of_new_schedule(&set, json));
-            self.plan.changes.push(Change { notes, ..Change::new(true, Kind::Schedule, &wanted.name, &wanted.place, values) });
+            self.plan.changes.push(Change {
+                notes,
+                ..Change::new(true, Kind::Schedule, &wanted.name, &wanted.place, values)
+            });
             return self.step(Phase::Members, Step::CreateSchedule(set));
         };
         if *set == before {
             return;
         }
-        let mut values = differences(&keys::of_schedule(&before, json), &keys::of_schedule(&set, json));
-        // A plan ends up in the log of CI, and a message that is not from the repository may hold a secret.
+        let mut values =
+            differences(&keys::of_schedule(&before, json), &keys::of_schedule(&set, json));
+        // A plan ends up in the log of CI, and a message that is not from the repository may hold a
+        // secret.
         for value in values.iter_mut().filter(|value| value.before.is_some()) {
             match value.key.as_str() {
-                "body" | "hex" => value.before = Some(format!("({} bytes)", before.payload().len()).into()),
-                "headers" => value.before = Some(Value::Array(before.headers.iter().map(|header| header.name.as_str().into()).collect())),
+                "body" | "hex" => {
+                    value.before = Some(format!("({} bytes)", before.payload().len()).into())
+                }
+                "headers" => {
+                    value.before = Some(Value::Array(
+                        before.headers.iter().map(|header| header.name.as_str().into()).collect(),
+                    ))
+                }
                 _ => {}
             }
         }
-        let mut change = Change { notes, ..Change::new(false, Kind::Schedule, &wanted.name, &wanted.place, values) };
+        let mut change = Change {
+            notes,
+            ..Change::new(false, Kind::Schedule, &wanted.name, &wanted.place, values)
+        };
         // The contract is registered before the queue begins to enforce its rules.
-        let rules = if self.options_before.rules == Rules::Enforce { self.options.rules } else { Rules::Warn };
-        let is_in_the_way =
-            self.has_new_contract && contract.as_ref().is_some_and(|typed| self.violation(typed, before.payload(), rules).is_some());
+        let rules = if self.options_before.rules == Rules::Enforce {
+            self.options.rules
+        } else {
+            Rules::Warn
+        };
+        let is_in_the_way = self.has_new_contract
+            && contract
+                .as_ref()
+                .is_some_and(|typed| self.violation(typed, before.payload(), rules).is_some());
         let is_accepted_now = match &self.contract_before {
             Some(typed) => self.violation(typed, set.payload(), rules).is_none(),
             None => !self.is_strict(),
         };
         let why_anew = match is_in_the_way && !is_accepted_now {
             true => Some("neither message fits both contracts"),
-            false => (before.ttl_ms.is_some() && set.ttl_ms.is_none()).then_some("an update cannot remove `ttl`"),
+            false => (before.ttl_ms.is_some() && set.ttl_ms.is_none())
+                .then_some("an update cannot remove `ttl`"),
         };
         match why_anew {
-            None => self.step(if is_in_the_way { Phase::Clear } else { Phase::Members }, Step::UpdateSchedule(set)),
+            None => self.step(
+                if is_in_the_way { Phase::Clear } else { Phase::Members },
+                Step::UpdateSchedule(set),
+            ),
             Some(why) => {
                 change.notes.push(format!("{why}, so the schedule is deleted and created again"));
                 self.step(Phase::Clear, Step::DeleteSchedule(wanted.name.clone()));
@@ -104,15 +148,22 @@ impl Planner<'_> {
         self.plan.changes.push(change);
     }
 
-    /// `before` with the keys of the file, as the broker would store it. The error belongs to the first key that the broker refuses.
-    fn with_keys(&self, before: &wire::ScheduleSet, keys: &[Given<ScheduleKey>]) -> Result<preview::Schedule, (Place, String)> {
+    /// `before` with the keys of the file, as the broker would store it. The error belongs to the
+    /// first key that the broker refuses.
+    fn with_keys(
+        &self,
+        before: &wire::ScheduleSet,
+        keys: &[Given<ScheduleKey>],
+    ) -> Result<preview::Schedule, (Place, String)> {
         let judge = |keys: &[Given<ScheduleKey>]| {
             let mut set = before.clone();
             keys.iter().try_for_each(|key| self.set_key(&mut set, &key.value))?;
             preview::schedule(&set).map_err(|error| error.message)
         };
         judge(keys).map_err(|why| {
-            let first = (0..keys.len()).find_map(|last| judge(&keys[..=last]).err().map(|why| (keys[last].place.clone(), why)));
+            let first = (0..keys.len()).find_map(|last| {
+                judge(&keys[..=last]).err().map(|why| (keys[last].place.clone(), why))
+            });
             first.unwrap_or_else(|| (self.wanted.place.clone(), why))
         })
     }
@@ -126,7 +177,9 @@ impl Planner<'_> {
             ScheduleKey::Jitter(ms) => set.jitter_ms = Some(ms),
             ScheduleKey::Body(text) => {
                 let payload = match &self.contract {
-                    Some(typed) => typed.json()?.encode(&text).map_err(|why| format!("the body is {why}"))?,
+                    Some(typed) => {
+                        typed.json()?.encode(&text).map_err(|why| format!("the body is {why}"))?
+                    }
                     None => text.into_bytes(),
                 };
                 if !self.says_the_same(set.payload(), &payload) {
@@ -134,7 +187,10 @@ impl Planner<'_> {
                 }
             }
             ScheduleKey::Payload(bytes) => set.payload = Some(bytes.into()),
-            ScheduleKey::Headers(headers) => set.headers = headers.into_iter().map(|(name, value)| wire::Header { name, value }).collect(),
+            ScheduleKey::Headers(headers) => {
+                set.headers =
+                    headers.into_iter().map(|(name, value)| wire::Header { name, value }).collect()
+            }
             ScheduleKey::Key(key) => set.ordering_key = Some(key),
             ScheduleKey::Lane(lane) => set.lane = Some(lane),
             ScheduleKey::Priority(priority) => set.priority = Some(priority.into()),
@@ -151,19 +207,38 @@ impl Planner<'_> {
     }
 
     /// Checks that the queue takes the message afterwards.
-    fn check_message(&self, wanted: &wanted::Schedule, schedule: &preview::Schedule) -> Result<(), (Place, String)> {
+    fn check_message(
+        &self,
+        wanted: &wanted::Schedule,
+        schedule: &preview::Schedule,
+    ) -> Result<(), (Place, String)> {
         let (queue, set) = (&self.wanted.name, &schedule.set);
-        let at =
-            |is: fn(&ScheduleKey) -> bool| wanted.keys.iter().find(|key| is(&key.value)).map_or(&wanted.place, |key| &key.place).clone();
-        let of_message = |sentence| Err((at(|key| matches!(key, ScheduleKey::Body(_) | ScheduleKey::Payload(_))), sentence));
-        match self.contract.as_deref().map(|typed| self.violation(typed, set.payload(), self.options.rules)) {
+        let at = |is: fn(&ScheduleKey) -> bool| {
+            wanted
+                .keys
+                .iter()
+                .find(|key| is(&key.value))
+                .map_or(&wanted.place, |key| &key.place)
+                .clone()
+        };
+        let of_message = |sentence| {
+            Err((at(|key| matches!(key, ScheduleKey::Body(_) | ScheduleKey::Payload(_))), sentence))
+        };
+        match self
+            .contract
+            .as_deref()
+            .map(|typed| self.violation(typed, set.payload(), self.options.rules))
+        {
             Some(Some(why)) => {
                 return of_message(format!(
-                    "the queue would refuse the message: {why}; give the schedule a `body` that keeps the contract"
+                    "the queue would refuse the message: {why}; give the schedule a `body` that \
+                     keeps the contract"
                 ));
             }
             None if self.is_strict() => {
-                return of_message(format!("`{queue}` is strict, so its messages need a contract; name one with `message`"));
+                return of_message(format!(
+                    "`{queue}` is strict, so its messages need a contract; name one with `message`"
+                ));
             }
             _ => {}
         }
@@ -171,12 +246,20 @@ impl Planner<'_> {
         if schedule.message_bytes > max {
             let (bytes, max) = (schedule.message_bytes, size::format(max));
             return of_message(format!(
-                "the message has {bytes} bytes with its headers, and the queue takes {max}; raise `max_message_bytes`"
+                "the message has {bytes} bytes with its headers, and the queue takes {max}; raise \
+                 `max_message_bytes`"
             ));
         }
-        if self.options.mode == Mode::Stream && (!set.lane().is_empty() || set.priority() != u32::from(PRIORITY_DEFAULT)) {
-            let sentence = format!("`{queue}` is a stream, which delivers in order; remove `lane` and `priority`");
-            return Err((at(|key| matches!(key, ScheduleKey::Lane(_) | ScheduleKey::Priority(_))), sentence));
+        if self.options.mode == Mode::Stream
+            && (!set.lane().is_empty() || set.priority() != u32::from(PRIORITY_DEFAULT))
+        {
+            let sentence = format!(
+                "`{queue}` is a stream, which delivers in order; remove `lane` and `priority`"
+            );
+            return Err((
+                at(|key| matches!(key, ScheduleKey::Lane(_) | ScheduleKey::Priority(_))),
+                sentence,
+            ));
         }
         Ok(())
     }
@@ -184,7 +267,11 @@ impl Planner<'_> {
     /// Why a contract refuses a payload.
     fn violation(&self, typed: &Typed, payload: &[u8], rules: Rules) -> Option<String> {
         let checked = match rules {
-            Rules::Enforce => typed.contract.validate_with_rules(payload, self.unknown(), crate::input::time::ms_since(0)),
+            Rules::Enforce => typed.contract.validate_with_rules(
+                payload,
+                self.unknown(),
+                crate::input::time::ms_since(0),
+            ),
             Rules::Off | Rules::Warn => typed.contract.validate(payload, self.unknown()),
         };
         checked.err().map(|violation| violation.message)

@@ -1,4 +1,5 @@
-//! The attributes and tags of SQS. They are labels of the queue, and `qwerq_sqs::declared` has their rules.
+//! The attributes and tags of SQS. They are labels of the queue, and `qwerq_sqs::declared` has
+//! their rules.
 
 use qwerq_core::options::Labels;
 use qwerq_proto::wire;
@@ -14,12 +15,17 @@ impl Planner<'_> {
     pub(super) fn plan_sqs(&mut self, knows_labels: bool) {
         let (wanted, options) = (self.wanted, on_wire(&self.options));
         let none = Labels::new();
-        let (stored, options_before) = self.found.map_or((&none, &options), |found| (&found.labels, &found.options));
+        let (stored, options_before) =
+            self.found.map_or((&none, &options), |found| (&found.labels, &found.options));
         let before = Declared::of(stored, options_before);
         let (mut declared, place) = match &wanted.sqs {
             Some(Given { place, .. }) if !knows_labels => {
                 let what = "the broker is too old for `sqs_attributes` and `sqs_tags`";
-                return self.plan.mistakes.note(place, what, "update the broker, or remove the keys");
+                return self.plan.mistakes.note(
+                    place,
+                    what,
+                    "update the broker, or remove the keys",
+                );
             }
             Some(Given { value, place }) => (value.clone(), place),
             None if self.prunes => (Declared::default(), &wanted.place),
@@ -33,17 +39,23 @@ impl Planner<'_> {
             Ok(labels) => labels,
             Err(why) => return self.plan.mistakes.note_sentence(place, &why, "correct the value"),
         };
-        let labels_before = before.labels(&wanted.name, options_before).unwrap_or_else(|_| stored.clone());
+        let labels_before =
+            before.labels(&wanted.name, options_before).unwrap_or_else(|_| stored.clone());
         if labels == labels_before {
             return;
         }
         let removed = labels_before.into_keys().filter(|name| !labels.contains_key(name)).collect();
-        let values = differences(&keys::of_each_in_sqs(&before), &keys::of_each_in_sqs(&Declared::of(&labels, &options)));
+        let values = differences(
+            &keys::of_each_in_sqs(&before),
+            &keys::of_each_in_sqs(&Declared::of(&labels, &options)),
+        );
         let set = labels.into_iter().map(|(name, value)| wire::Header { name, value }).collect();
         self.step(Phase::Lanes, Step::UpdateLabels(set, removed));
         match self.plan.changes.iter_mut().find(|change| change.kind == Kind::Queue) {
             Some(change) => change.values.extend(values),
-            None => self.plan.changes.push(Change::new(false, Kind::Queue, "", &wanted.place, values)),
+            None => {
+                self.plan.changes.push(Change::new(false, Kind::Queue, "", &wanted.place, values))
+            }
         }
     }
 }

@@ -1,4 +1,5 @@
-//! What a declared queue has on the broker and not in the file. The plan lists it, or `--prune` adds its default to what the file says.
+//! What a declared queue has on the broker and not in the file. The plan lists it, or `--prune`
+//! adds its default to what the file says.
 //!
 //! It plans no step. `schedules.rs` and `sqs.rs` prune their subjects themselves.
 
@@ -44,8 +45,14 @@ impl Undeclared {
     }
 }
 
-/// Lists what stays. If it `prunes`, `wanted` gets the defaults of the rest. `defaults` are those of the broker, if it has given them.
-pub(super) fn find(wanted: &mut wanted::Queue, found: &Setup, defaults: Option<&wire::QueueOptions>, prunes: bool) -> Vec<Undeclared> {
+/// Lists what stays. If it `prunes`, `wanted` gets the defaults of the rest. `defaults` are those
+/// of the broker, if it has given them.
+pub(super) fn find(
+    wanted: &mut wanted::Queue,
+    found: &Setup,
+    defaults: Option<&wire::QueueOptions>,
+    prunes: bool,
+) -> Vec<Undeclared> {
     let mut stay = options(wanted, found, defaults, prunes);
     if wanted.contract.is_none() && found.info.contract.is_some() {
         stay.push(Undeclared::new(Kind::Contract, ""));
@@ -53,8 +60,11 @@ pub(super) fn find(wanted: &mut wanted::Queue, found: &Setup, defaults: Option<&
     for (name, group) in found.groups.iter().filter(|(name, _)| *name != HOLDING_GROUP) {
         match wanted.groups.iter_mut().find(|declared| declared.name == *name) {
             Some(declared) if prunes => prune_group(declared, group),
-            Some(declared) => stay.extend(of_group(declared, group, found.options.retry_backoff_max_ms())),
-            // Its consumers may be those of another repository, so it keeps its filter and its options.
+            Some(declared) => {
+                stay.extend(of_group(declared, group, found.options.retry_backoff_max_ms()))
+            }
+            // Its consumers may be those of another repository, so it keeps its filter and its
+            // options.
             None => stay.push(Undeclared::new(Kind::Group, name)),
         }
     }
@@ -71,34 +81,60 @@ pub(super) fn find(wanted: &mut wanted::Queue, found: &Setup, defaults: Option<&
 }
 
 /// The options that `all` has and the file does not name, each with its fields of `all`.
-fn unnamed(named: &[GivenOption], all: &wire::QueueOptions) -> Vec<(&'static QueueOption, wire::QueueOptions)> {
-    let is_unnamed = |option: &&QueueOption| option.flag.is_some() && named.iter().all(|(other, _)| other.name != option.name);
-    given(all).into_iter().map(|(option, _)| option).filter(is_unnamed).map(|option| (option, fields(option, all))).collect()
+fn unnamed(
+    named: &[GivenOption],
+    all: &wire::QueueOptions,
+) -> Vec<(&'static QueueOption, wire::QueueOptions)> {
+    let is_unnamed = |option: &&QueueOption| {
+        option.flag.is_some() && named.iter().all(|(other, _)| other.name != option.name)
+    };
+    given(all)
+        .into_iter()
+        .map(|(option, _)| option)
+        .filter(is_unnamed)
+        .map(|option| (option, fields(option, all)))
+        .collect()
 }
 
 /// The fields of `all` that the key of an option sets.
 fn fields(option: &QueueOption, all: &wire::QueueOptions) -> wire::QueueOptions {
-    let retry_backoff_max_ms = all.retry_backoff_max_ms.filter(|_| option.kind == ValueKind::Backoff);
+    let retry_backoff_max_ms =
+        all.retry_backoff_max_ms.filter(|_| option.kind == ValueKind::Backoff);
     let mut fields = wire::QueueOptions { retry_backoff_max_ms, ..wire::QueueOptions::default() };
     option.transfer(&mut all.clone(), &mut fields);
     fields
 }
 
-fn options(wanted: &mut wanted::Queue, found: &Setup, defaults: Option<&wire::QueueOptions>, prunes: bool) -> Vec<Undeclared> {
+fn options(
+    wanted: &mut wanted::Queue,
+    found: &Setup,
+    defaults: Option<&wire::QueueOptions>,
+    prunes: bool,
+) -> Vec<Undeclared> {
     let defaults = defaults_for(found, defaults);
     let mut differing = unnamed(&wanted.options, &found.options);
     differing.retain(|(option, value)| *value != fields(option, &defaults));
     let mut pruned = found.options.clone();
     differing.iter().for_each(|(option, _)| overlay(&mut pruned, &fields(option, &defaults)));
-    wanted.options.iter().filter_map(|(_, given)| given.value.as_ref()).for_each(|value| overlay(&mut pruned, value));
+    wanted
+        .options
+        .iter()
+        .filter_map(|(_, given)| given.value.as_ref())
+        .for_each(|value| overlay(&mut pruned, value));
     let mut stay = Vec::new();
     for (option, value) in differing {
         let guards_messages = could_delete(option, &pruned, &found.info);
         if prunes && !guards_messages {
-            wanted.options.push((option, Given { value: Some(fields(option, &defaults)), place: wanted.place.clone() }));
+            wanted.options.push((
+                option,
+                Given { value: Some(fields(option, &defaults)), place: wanted.place.clone() },
+            ));
         } else {
             let keys = keys::of_options(&value, defaults.retry_backoff_max_ms());
-            stay.extend(keys.into_iter().map(|key| Undeclared { guards_messages, ..Undeclared::option("", key) }));
+            stay.extend(
+                keys.into_iter()
+                    .map(|key| Undeclared { guards_messages, ..Undeclared::option("", key) }),
+            );
         }
     }
     stay
@@ -107,18 +143,26 @@ fn options(wanted: &mut wanted::Queue, found: &Setup, defaults: Option<&wire::Qu
 /// The options of a new queue of the same mode.
 fn defaults_for(found: &Setup, of_broker: Option<&wire::QueueOptions>) -> wire::QueueOptions {
     // The schema mode has no built-in default.
-    let built_in = wire::QueueOptions { schema_mode: found.options.schema_mode.clone(), ..wire::QueueOptions::default() };
-    let mode = wire::QueueOptions { mode: found.options.mode.clone(), ..wire::QueueOptions::default() };
+    let built_in = wire::QueueOptions {
+        schema_mode: found.options.schema_mode.clone(),
+        ..wire::QueueOptions::default()
+    };
+    let mode =
+        wire::QueueOptions { mode: found.options.mode.clone(), ..wire::QueueOptions::default() };
     let of_queues = merged(&QueueOptions::default(), of_broker.unwrap_or(&built_in), false);
     on_wire(&of_queues.and_then(|defaults| merged(&defaults, &mode, true)).unwrap_or_default())
 }
 
-/// Whether an option could delete messages or records that the queue has now, if it had its value of `pruned`.
+/// Whether an option could delete messages or records that the queue has now, if it had its value
+/// of `pruned`.
 fn could_delete(option: &QueueOption, pruned: &wire::QueueOptions, info: &wire::QueueInfo) -> bool {
     let is_stream = pruned.mode() == "stream";
     let messages = if is_stream { info.next_seq - info.first_seq } else { info.depth };
     let drops_oldest = is_stream || pruned.on_full() == "drop-oldest";
-    let (has_too_many, is_too_large) = ((1..messages).contains(&pruned.max_messages()), (1..info.bytes).contains(&pruned.max_bytes()));
+    let (has_too_many, is_too_large) = (
+        (1..messages).contains(&pruned.max_messages()),
+        (1..info.bytes).contains(&pruned.max_bytes()),
+    );
     match option.name {
         "keep_finished_ms" | "keep_finished_bytes" => {
             !change_effect::of_records(&fields(option, pruned), info, SystemTime::now()).is_empty()
@@ -136,8 +180,11 @@ fn could_delete(option: &QueueOption, pruned: &wire::QueueOptions, info: &wire::
 }
 
 fn of_group(wanted: &wanted::Group, found: &Group, longest_wait_ms: u64) -> Vec<Undeclared> {
-    let filter = (wanted.filter.is_none() && !found.filter.is_empty()).then(|| Undeclared::new(Kind::Filter, &wanted.name));
-    let keys = unnamed(&wanted.options, &found.options).into_iter().flat_map(|(_, value)| keys::of_options(&value, longest_wait_ms));
+    let filter = (wanted.filter.is_none() && !found.filter.is_empty())
+        .then(|| Undeclared::new(Kind::Filter, &wanted.name));
+    let keys = unnamed(&wanted.options, &found.options)
+        .into_iter()
+        .flat_map(|(_, value)| keys::of_options(&value, longest_wait_ms));
     filter.into_iter().chain(keys.map(|key| Undeclared::option(&wanted.name, key))).collect()
 }
 
@@ -145,13 +192,16 @@ fn prune_group(wanted: &mut wanted::Group, found: &Group) {
     for (option, _) in unnamed(&wanted.options, &found.options) {
         wanted.options.push((option, Given { value: None, place: wanted.place.clone() }));
     }
-    wanted.filter.get_or_insert_with(|| Given { value: String::new(), place: wanted.place.clone() });
+    wanted
+        .filter
+        .get_or_insert_with(|| Given { value: String::new(), place: wanted.place.clone() });
 }
 
 fn of_sqs(wanted: &wanted::Queue, found: &Setup) -> impl Iterator<Item = Undeclared> {
     let named = wanted.sqs.as_ref().map(|sqs| keys::of_each_in_sqs(&sqs.value)).unwrap_or_default();
     let keys = keys::of_each_in_sqs(&Declared::of(&found.labels, &found.options)).into_iter();
-    keys.filter(move |(key, _)| named.iter().all(|(other, _)| other != key)).map(|key| Undeclared::option("", key))
+    keys.filter(move |(key, _)| named.iter().all(|(other, _)| other != key))
+        .map(|key| Undeclared::option("", key))
 }
 
 fn of_schedule(wanted: &wanted::Schedule, found: &wire::ScheduleSet) -> Vec<Undeclared> {
@@ -167,11 +217,18 @@ fn of_schedule(wanted: &wanted::Schedule, found: &wire::ScheduleSet) -> Vec<Unde
         ScheduleKey::Priority(_) => key == "priority",
         ScheduleKey::Ttl(_) => key == "ttl",
     };
-    let unnamed = keys::of_new_schedule(found, None).into_iter().filter(|(key, _)| !wanted.keys.iter().any(|given| names(given, key)));
+    let unnamed = keys::of_new_schedule(found, None)
+        .into_iter()
+        .filter(|(key, _)| !wanted.keys.iter().any(|given| names(given, key)));
     let shown = |(key, value): (String, Value)| match key.as_str() {
         "body" | "hex" => ("body".to_owned(), None),
         "headers" => (key, None),
         _ => (key, Some(value)),
     };
-    unnamed.map(|key| Undeclared { key: Some(shown(key)), ..Undeclared::new(Kind::ScheduleKey, &wanted.name) }).collect()
+    unnamed
+        .map(|key| Undeclared {
+            key: Some(shown(key)),
+            ..Undeclared::new(Kind::ScheduleKey, &wanted.name)
+        })
+        .collect()
 }

@@ -1,4 +1,5 @@
-//! What `--against` names: a git ref, a folder, a qwerq.toml or a qwerq.lock; and the contracts that were there.
+//! What `--against` names: a git ref, a folder, a qwerq.toml or a qwerq.lock; and the contracts
+//! that were there.
 
 use std::path::{Path, PathBuf};
 
@@ -49,11 +50,18 @@ pub(super) fn find(text: &str, project: Project<'_>, now: &Source) -> Result<Bas
     let path = Path::new(text);
     let is_path = path.is_absolute() || [".", ".."].iter().any(|dots| path.starts_with(dots));
     if is_path {
-        return if path.exists() { of_path(path, project, now) } else { Err(Failure::failed(format!("there is no {text}"))) };
+        return if path.exists() {
+            of_path(path, project, now)
+        } else {
+            Err(Failure::failed(format!("there is no {text}")))
+        };
     }
     match (path.exists(), Revision::find(project.folder(), text)) {
         (true, Ok(revision)) => Err(Failure::failed(format!("`{text}` is a path and a git ref"))
-            .next_step(format!("write `--against ./{text}` for the path, `--against {}` for the ref", revision.full_name))),
+            .next_step(format!(
+                "write `--against ./{text}` for the path, `--against {}` for the ref",
+                revision.full_name
+            ))),
         (true, Err(_)) => of_path(path, project, now),
         (false, Ok(revision)) => of_revision(&revision, None, project, now),
         (false, Err(missing)) => {
@@ -64,12 +72,12 @@ pub(super) fn find(text: &str, project: Project<'_>, now: &Source) -> Result<Bas
             }
             let failure = Failure::failed(format!("there is no git ref, folder or lock `{text}`"));
             Err(match missing {
-                Missing::Repository(reason) => {
-                    failure.excerpt(reason).next_step("run it in a clone that git can read, or name a folder or a lock by its path")
-                }
-                Missing::Commit { is_shallow } => {
-                    failure.context(format!("git knows no commit `{text}`")).next_step(how_to_fetch(text, is_shallow))
-                }
+                Missing::Repository(reason) => failure.excerpt(reason).next_step(
+                    "run it in a clone that git can read, or name a folder or a lock by its path",
+                ),
+                Missing::Commit { is_shallow } => failure
+                    .context(format!("git knows no commit `{text}`"))
+                    .next_step(how_to_fetch(text, is_shallow)),
             })
         }
     }
@@ -84,18 +92,25 @@ fn how_to_fetch(text: &str, is_shallow: bool) -> String {
     // To fetch a single commit cuts off the history of a clone that has all of it.
     match (is_plain, is_shallow) {
         (true, true) => format!(
-            "a clone in CI has one commit: fetch the other first, `git fetch --depth 1 origin {name}:{name}`, or a tag by \
-             `git fetch --depth 1 origin tag {name}`"
+            "a clone in CI has one commit: fetch the other first, `git fetch --depth 1 origin \
+             {name}:{name}`, or a tag by `git fetch --depth 1 origin tag {name}`"
         ),
-        (true, false) => format!("correct the name, or fetch it first, `git fetch origin {name}:{name}`"),
-        (false, true) => "a clone in CI has one commit: clone more of them, on GitHub by `fetch-depth: 2`".to_owned(),
+        (true, false) => {
+            format!("correct the name, or fetch it first, `git fetch origin {name}:{name}`")
+        }
+        (false, true) => {
+            "a clone in CI has one commit: clone more of them, on GitHub by `fetch-depth: 2`"
+                .to_owned()
+        }
         (false, false) => "correct the name".to_owned(),
     }
 }
 
 fn of_path(path: &Path, project: Project<'_>, now: &Source) -> Result<Base, Failure> {
     let source = source_at(path, project, now)?;
-    let contracts = source.read()?.ok_or_else(|| Failure::failed(format!("there is no {LOCK} in {}", path.display())))?;
+    let contracts = source
+        .read()?
+        .ok_or_else(|| Failure::failed(format!("there is no {LOCK} in {}", path.display())))?;
     Ok(Base { name: path.display().to_string(), contracts, doubt: None })
 }
 
@@ -104,7 +119,8 @@ fn source_at(path: &Path, project: Project<'_>, now: &Source) -> Result<Source, 
     if path.is_dir() {
         // Of another checkout its root may be named.
         let same = path.join(project.path());
-        let config = if project.path().is_relative() && same.is_file() { same } else { path.join(CONFIG) };
+        let config =
+            if project.path().is_relative() && same.is_file() { same } else { path.join(CONFIG) };
         return match Source::of_config(&config)? {
             Some(source) => Ok(source),
             None => Source::of_folder(path, includes(now), excluded(now)),
@@ -114,7 +130,8 @@ fn source_at(path: &Path, project: Project<'_>, now: &Source) -> Result<Source, 
     match path.file_name() {
         Some(name) if name == LOCK => Ok(Source::Lock(folder.to_owned())),
         _ if path.extension().is_some_and(|extension| extension == "toml") => {
-            Source::of_config(path)?.ok_or_else(|| Failure::failed(format!("there is no {}", path.display())))
+            Source::of_config(path)?
+                .ok_or_else(|| Failure::failed(format!("there is no {}", path.display())))
         }
         _ => Err(Failure::failed(format!("{} is neither a {LOCK} nor a {CONFIG}", path.display()))
             .next_step("name the folder that it is in, or a git ref")),
@@ -135,8 +152,15 @@ fn excluded(now: &Source) -> &[String] {
     }
 }
 
-fn of_revision(revision: &Revision, inside: Option<&str>, project: Project<'_>, now: &Source) -> Result<Base, Failure> {
-    let checkout = revision.check_out().map_err(|reason| Failure::failed(format!("cannot read {}", revision.shown())).excerpt(reason))?;
+fn of_revision(
+    revision: &Revision,
+    inside: Option<&str>,
+    project: Project<'_>,
+    now: &Source,
+) -> Result<Base, Failure> {
+    let checkout = revision.check_out().map_err(|reason| {
+        Failure::failed(format!("cannot read {}", revision.shown())).excerpt(reason)
+    })?;
     let source = match inside {
         Some(path) => Some(source_at(&checkout.folder().join(path), project, now)?),
         None => same_place(&checkout, revision, project, now)?,
@@ -150,14 +174,27 @@ fn of_revision(revision: &Revision, inside: Option<&str>, project: Project<'_>, 
         None => None,
     };
     let none = if contracts.is_none() { ", which has no contracts" } else { "" };
-    Ok(Base { name: format!("{}{none}", revision.shown()), contracts: contracts.unwrap_or_default(), doubt: revision.doubt.clone() })
+    Ok(Base {
+        name: format!("{}{none}", revision.shown()),
+        contracts: contracts.unwrap_or_default(),
+        doubt: revision.doubt.clone(),
+    })
 }
 
 /// Where the project's contracts were written down in an earlier commit; `None`: nowhere.
-fn same_place(checkout: &Checkout, revision: &Revision, project: Project<'_>, now: &Source) -> Result<Option<Source>, Failure> {
-    let outside = |path: &Path| Failure::failed(format!("{} is not in a git repository", path.display()));
+fn same_place(
+    checkout: &Checkout,
+    revision: &Revision,
+    project: Project<'_>,
+    now: &Source,
+) -> Result<Option<Source>, Failure> {
+    let outside =
+        |path: &Path| Failure::failed(format!("{} is not in a git repository", path.display()));
     let place = checkout.place_of(project.path()).ok_or_else(|| outside(project.path()))?;
-    let includes: Vec<PathBuf> = includes(now).iter().map(|dir| checkout.place_of(dir).unwrap_or_else(|| dir.clone())).collect();
+    let includes: Vec<PathBuf> = includes(now)
+        .iter()
+        .map(|dir| checkout.place_of(dir).unwrap_or_else(|| dir.clone()))
+        .collect();
     if let Project::Folder(_) = project {
         return place.is_dir().then(|| Source::of_folder(&place, &includes, &[])).transpose();
     }
@@ -169,38 +206,70 @@ fn same_place(checkout: &Checkout, revision: &Revision, project: Project<'_>, no
         [moved] => return Source::of_config(&checkout.folder().join(moved)),
         [] => {}
         [first, ..] => {
-            let failure =
-                Failure::failed(format!("{} has no {}, and several that were removed", revision.shown(), project.path().display()));
-            return Err(failure.next_step(format!("name the one to compare with: `--against {}:{}`", revision.name, first.display())));
+            let failure = Failure::failed(format!(
+                "{} has no {}, and several that were removed",
+                revision.shown(),
+                project.path().display()
+            ));
+            return Err(failure.next_step(format!(
+                "name the one to compare with: `--against {}:{}`",
+                revision.name,
+                first.display()
+            )));
         }
     }
     // The .proto files may be older than the qwerq.toml.
     let Source::Files { dir, .. } = now else { return Ok(None) };
-    let there = checkout.place_of(dir).filter(|dir| qwerq_codegen::folder::files(dir).is_ok_and(|files| !files.is_empty()));
+    let there = checkout
+        .place_of(dir)
+        .filter(|dir| qwerq_codegen::folder::files(dir).is_ok_and(|files| !files.is_empty()));
     there.map(|dir| Source::of_folder(&dir, &includes, excluded(now))).transpose()
 }
 
-/// Reads what was written down. Where the .proto files cannot be compiled, or are not in the repository, the lock beside them has the
-/// contracts that code was generated from.
-fn read(checkout: &Checkout, source: &Source, revision: &Revision, project: Project<'_>) -> Result<Option<Snapshot>, Failure> {
+/// Reads what was written down. Where the .proto files cannot be compiled, or are not in the
+/// repository, the lock beside them has the contracts that code was generated from.
+fn read(
+    checkout: &Checkout,
+    source: &Source,
+    revision: &Revision,
+    project: Project<'_>,
+) -> Result<Option<Snapshot>, Failure> {
     let Source::Files { folder, dir, includes, queues } = source else { return source.read() };
-    let includes = includes.iter().map(|dir| checkout.resolved(dir).unwrap_or_else(|outside| outside)).collect();
+    let includes = includes
+        .iter()
+        .map(|dir| checkout.resolved(dir).unwrap_or_else(|outside| outside))
+        .collect();
     let failure = match checkout.resolved(dir) {
-        Ok(dir) => match (Source::Files { folder: folder.clone(), dir, includes, queues: queues.clone() }).read() {
-            Ok(contracts) => return Ok(contracts),
-            Err(failure) => failure,
-        },
+        Ok(dir) => {
+            match (Source::Files { folder: folder.clone(), dir, includes, queues: queues.clone() })
+                .read()
+            {
+                Ok(contracts) => return Ok(contracts),
+                Err(failure) => failure,
+            }
+        }
         // Its files of today would be compared with themselves.
-        Err(outside) => Failure::failed(format!("{} is not in the repository, so git has no earlier version of it", outside.display())),
+        Err(outside) => Failure::failed(format!(
+            "{} is not in the repository, so git has no earlier version of it",
+            outside.display()
+        )),
     };
     let lock = match project {
         Project::Config(_) => Source::Lock(folder.clone()).read().ok().flatten(),
         Project::Folder(_) => None,
     };
     if let Some(contracts) = lock {
-        output::note(format!("the .proto files of {} cannot be read; its {LOCK} is compared instead", revision.shown()));
+        output::note(format!(
+            "the .proto files of {} cannot be read; its {LOCK} is compared instead",
+            revision.shown()
+        ));
         return Ok(Some(contracts));
     }
-    let missing = checkout.missing.iter().map(|module| format!("the submodule {module} is not here; fetch it"));
-    Err(missing.fold(failure, Failure::context).next_step("compare with a commit whose .proto files compile, or with a folder or a lock"))
+    let missing = checkout
+        .missing
+        .iter()
+        .map(|module| format!("the submodule {module} is not here; fetch it"));
+    Err(missing
+        .fold(failure, Failure::context)
+        .next_step("compare with a commit whose .proto files compile, or with a folder or a lock"))
 }

@@ -8,14 +8,30 @@ use crate::failure::Failure;
 use crate::output::Output;
 use crate::output::annotation::{Annotator, Spot};
 
-pub(super) fn print(contracts: &Snapshot, checked: &[Checked], output: &mut Output) -> Result<(), Failure> {
+pub(super) fn print(
+    contracts: &Snapshot,
+    checked: &[Checked],
+    output: &mut Output,
+) -> Result<(), Failure> {
     let annotator = Annotator::new(|| super::revision::top(contracts.folder()));
     for (finding, queues) in by_finding(checked) {
         let kind = if is_break(finding) { "error" } else { "warning" };
         // A contract that came from a broker has its line in the lock.
-        let in_lock = || contracts.line_in_lock(queues[0]).map(|(file, line)| Spot { file, line: Some(line), column: None });
-        let spot = Spot::of_finding(&finding.new_place, |name| contracts.file(name)).or_else(in_lock);
-        output.line(annotator.line(kind, spot, &format!("{} ({})", finding.rule, queues.join(", ")), &describe(finding)))?;
+        let in_lock = || {
+            contracts.line_in_lock(queues[0]).map(|(file, line)| Spot {
+                file,
+                line: Some(line),
+                column: None,
+            })
+        };
+        let spot =
+            Spot::of_finding(&finding.new_place, |name| contracts.file(name)).or_else(in_lock);
+        output.line(annotator.line(
+            kind,
+            spot,
+            &format!("{} ({})", finding.rule, queues.join(", ")),
+            &describe(finding),
+        ))?;
     }
     Ok(())
 }

@@ -1,4 +1,5 @@
-//! The contracts of one state of a repository: from its .proto files, or from qwerq.lock where they are a broker's.
+//! The contracts of one state of a repository: from its .proto files, or from qwerq.lock where they
+//! are a broker's.
 
 use std::collections::{BTreeMap, HashMap};
 use std::path::{Path, PathBuf};
@@ -20,7 +21,8 @@ use crate::input::text;
 /// Where the contracts of a state are written down.
 #[derive(Debug, Clone)]
 pub(super) enum Source {
-    /// .proto files; `queues` says which queue carries what, if anything does. The lock that is made from them is in `folder`.
+    /// .proto files; `queues` says which queue carries what, if anything does. The lock that is
+    /// made from them is in `folder`.
     Files { folder: PathBuf, dir: PathBuf, includes: Vec<PathBuf>, queues: Box<Config> },
     /// The lock in this folder.
     Lock(PathBuf),
@@ -41,41 +43,78 @@ pub(super) struct Snapshot {
 }
 
 impl Source {
-    /// What a qwerq.toml names, or the lock in its folder where there is no such file. `None`: there is neither.
+    /// What a qwerq.toml names, or the lock in its folder where there is no such file. `None`:
+    /// there is neither.
     pub(super) fn of_config(path: &Path) -> Result<Option<Source>, Failure> {
-        let folder = path.parent().filter(|parent| *parent != Path::new("")).unwrap_or(Path::new(".")).to_owned();
-        let Some(config) = config(path)? else { return Ok(folder.join(LOCK).exists().then_some(Source::Lock(folder))) };
+        let folder = path
+            .parent()
+            .filter(|parent| *parent != Path::new(""))
+            .unwrap_or(Path::new("."))
+            .to_owned();
+        let Some(config) = config(path)? else {
+            return Ok(folder.join(LOCK).exists().then_some(Source::Lock(folder)));
+        };
         let Some(dir) = config.from() else { return Ok(Some(Source::Lock(folder))) };
         let includes = config.includes();
-        let queues = Box::new(if config.names_queues() { config } else { queues_of(&dir)?.excluding(config.excluded()) });
+        let queues = Box::new(if config.names_queues() {
+            config
+        } else {
+            queues_of(&dir)?.excluding(config.excluded())
+        });
         Ok(Some(Source::Files { folder, dir, includes, queues }))
     }
 
-    /// The .proto files of a folder but for those that are excluded; its own qwerq.toml may name queues.
-    pub(super) fn of_folder(dir: &Path, includes: &[PathBuf], excluded: &[String]) -> Result<Source, Failure> {
+    /// The .proto files of a folder but for those that are excluded; its own qwerq.toml may name
+    /// queues.
+    pub(super) fn of_folder(
+        dir: &Path,
+        includes: &[PathBuf],
+        excluded: &[String],
+    ) -> Result<Source, Failure> {
         let queues = Box::new(queues_of(dir)?.excluding(excluded));
-        Ok(Source::Files { folder: dir.to_owned(), dir: dir.to_owned(), includes: includes.to_owned(), queues })
+        Ok(Source::Files {
+            folder: dir.to_owned(),
+            dir: dir.to_owned(),
+            includes: includes.to_owned(),
+            queues,
+        })
     }
 
     /// `None`: there is no lock.
     pub(super) fn read(&self) -> Result<Option<Snapshot>, Failure> {
         match self {
             Source::Lock(folder) => {
-                let lock = Lock::read(folder).map_err(|error| Failure::failed(error.to_string()))?;
-                let of = |lock: Lock| Snapshot { queues: lock.contracts().to_vec(), folder: folder.clone(), ..Snapshot::default() };
+                let lock =
+                    Lock::read(folder).map_err(|error| Failure::failed(error.to_string()))?;
+                let of = |lock: Lock| Snapshot {
+                    queues: lock.contracts().to_vec(),
+                    folder: folder.clone(),
+                    ..Snapshot::default()
+                };
                 Ok(lock.map(of))
             }
             Source::Files { folder, dir, includes, queues } => {
                 // What no queue needs may be broken, as for `gen`.
-                let read = if queues.names_queues() { folder::read_queues } else { folder::read_with };
+                let read =
+                    if queues.names_queues() { folder::read_queues } else { folder::read_with };
                 let read = read(dir, includes, queues).map_err(|found| wrong(dir, &found))?;
                 let mut rules = BTreeMap::new();
                 for (contract, table) in read.contracts.iter().zip(&read.tables) {
-                    rules.extend(rule_of(queues, *table).map_err(|found| wrong(dir, &found))?.map(|rule| (contract.queue.clone(), rule)));
+                    rules.extend(
+                        rule_of(queues, *table)
+                            .map_err(|found| wrong(dir, &found))?
+                            .map(|rule| (contract.queue.clone(), rule)),
+                    );
                 }
                 let types = read.contracts.is_empty().then_some(read.types);
                 let includes = std::iter::once(dir).chain(includes).cloned().collect();
-                Ok(Some(Snapshot { queues: read.contracts, types, includes, folder: folder.clone(), rules }))
+                Ok(Some(Snapshot {
+                    queues: read.contracts,
+                    types,
+                    includes,
+                    folder: folder.clone(),
+                    rules,
+                }))
             }
         }
     }
@@ -83,9 +122,16 @@ impl Source {
 
 /// The key `compatibility` of a `[[queue]]`.
 fn rule_of(config: &Config, table: usize) -> Result<Option<Compatibility>, Diagnostics> {
-    let Some((_, text)) = config.queues()[table].options.iter().find(|(option, _)| option.name == "compatibility") else { return Ok(None) };
+    let Some((_, text)) =
+        config.queues()[table].options.iter().find(|(option, _)| option.name == "compatibility")
+    else {
+        return Ok(None);
+    };
     let rule = text.get_ref().parse::<Compatibility>();
-    rule.map(Some).map_err(|error| Diagnostic { place: Some(config.place(text)), ..Diagnostic::error(error.to_string()) }.into())
+    rule.map(Some).map_err(|error| {
+        Diagnostic { place: Some(config.place(text)), ..Diagnostic::error(error.to_string()) }
+            .into()
+    })
 }
 
 fn config(path: &Path) -> Result<Option<Config>, Failure> {
@@ -97,7 +143,8 @@ fn queues_of(dir: &Path) -> Result<Config, Failure> {
 }
 
 fn wrong(path: &Path, found: &Diagnostics) -> Failure {
-    Failure::failed(format!("the contracts of {} cannot be read", path.display())).excerpt(found.to_string())
+    Failure::failed(format!("the contracts of {} cannot be read", path.display()))
+        .excerpt(found.to_string())
 }
 
 impl Snapshot {
@@ -108,7 +155,10 @@ impl Snapshot {
 
     /// The file that imports call `name`, if it is in one of the folders.
     pub(super) fn file(&self, name: &str) -> Option<PathBuf> {
-        self.includes.iter().map(|include| include.join(name)).find(|path| !name.is_empty() && path.is_file())
+        self.includes
+            .iter()
+            .map(|include| include.join(name))
+            .find(|path| !name.is_empty() && path.is_file())
     }
 
     /// The lock and the line in it that names the queue.
@@ -119,19 +169,30 @@ impl Snapshot {
         Some((path, line + 1))
     }
 
-    /// Each contract beside the earlier one: name, before, after. Where one state names no queues, a queue's contract is found there by its
-    /// type; where neither does, every type is a contract of its own.
-    pub(super) fn beside(&self, base: &Snapshot) -> Vec<(String, Option<ContractSource>, Option<ContractSource>)> {
+    /// Each contract beside the earlier one: name, before, after. Where one state names no queues,
+    /// a queue's contract is found there by its type; where neither does, every type is a contract
+    /// of its own.
+    pub(super) fn beside(
+        &self,
+        base: &Snapshot,
+    ) -> Vec<(String, Option<ContractSource>, Option<ContractSource>)> {
         let (before, after) = match (&base.types, &self.types) {
             (None, None) => (by_queue(&base.queues), by_queue(&self.queues)),
-            (Some(types), None) => (Types::new(types).carried(&self.queues), by_queue(&self.queues)),
-            (None, Some(types)) => (by_queue(&base.queues), Types::new(types).carried(&base.queues)),
+            (Some(types), None) => {
+                (Types::new(types).carried(&self.queues), by_queue(&self.queues))
+            }
+            (None, Some(types)) => {
+                (by_queue(&base.queues), Types::new(types).carried(&base.queues))
+            }
             (Some(before), Some(after)) => (Types::new(before).all(), Types::new(after).all()),
         };
         let mut names: Vec<&String> = before.keys().chain(after.keys()).collect();
         names.sort_unstable();
         names.dedup();
-        names.into_iter().map(|name| (name.clone(), before.get(name).cloned(), after.get(name).cloned())).collect()
+        names
+            .into_iter()
+            .map(|name| (name.clone(), before.get(name).cloned(), after.get(name).cloned()))
+            .collect()
     }
 }
 
@@ -140,8 +201,13 @@ fn by_queue(contracts: &[ContractSource]) -> BTreeMap<String, ContractSource> {
 }
 
 /// A contract for comparison, and its fingerprint.
-pub(super) fn candidate(contract: &ContractSource) -> Result<(Candidate, Fingerprint), SchemaError> {
-    let answer = qwerq_contracts::Answer::either(contract.reply_type.as_deref(), contract.result_type.as_deref());
+pub(super) fn candidate(
+    contract: &ContractSource,
+) -> Result<(Candidate, Fingerprint), SchemaError> {
+    let answer = qwerq_contracts::Answer::either(
+        contract.reply_type.as_deref(),
+        contract.result_type.as_deref(),
+    );
     let compiled = Contract::restore(&contract.descriptor_set, &contract.message_type, answer)?;
     Ok((Candidate::of(contract.version, &compiled), *compiled.fingerprint()))
 }
@@ -187,8 +253,13 @@ struct Types<'a> {
 impl Types<'_> {
     fn new(source: &TypeSource) -> Types<'_> {
         let set = RawFiles::decode(source.descriptor_set.clone()).unwrap_or_default();
-        let files: Vec<_> = set.file.into_iter().map(|raw| (FileHead::decode(raw.clone()).unwrap_or_default(), raw)).collect();
-        let by_name = files.iter().enumerate().map(|(at, (head, _))| (head.name.clone(), at)).collect();
+        let files: Vec<_> = set
+            .file
+            .into_iter()
+            .map(|raw| (FileHead::decode(raw.clone()).unwrap_or_default(), raw))
+            .collect();
+        let by_name =
+            files.iter().enumerate().map(|(at, (head, _))| (head.name.clone(), at)).collect();
         let mut messages = BTreeMap::new();
         for (at, (head, _)) in files.iter().enumerate() {
             note_messages(&head.package, &head.message_type, at, &mut messages);
@@ -199,12 +270,19 @@ impl Types<'_> {
     /// The contracts that queues have here, as far as their types are defined.
     fn carried(&self, queues: &[ContractSource]) -> BTreeMap<String, ContractSource> {
         let of = |queue: &ContractSource| {
-            let contract =
-                self.contract(&queue.queue, &queue.message_type, queue.reply_type.as_deref().or(queue.result_type.as_deref()))?;
+            let contract = self.contract(
+                &queue.queue,
+                &queue.message_type,
+                queue.reply_type.as_deref().or(queue.result_type.as_deref()),
+            )?;
             if queue.result_type.is_none() {
                 return Some(contract);
             }
-            Some(ContractSource { reply_type: None, result_type: contract.reply_type.clone(), ..contract })
+            Some(ContractSource {
+                reply_type: None,
+                result_type: contract.reply_type.clone(),
+                ..contract
+            })
         };
         queues.iter().filter_map(of).map(|contract| (contract.queue.clone(), contract)).collect()
     }
@@ -212,18 +290,27 @@ impl Types<'_> {
     /// The types that the folder's own files define at their top, each as a contract.
     fn all(&self) -> BTreeMap<String, ContractSource> {
         let roots = self.files.iter().filter(|(head, _)| self.source.roots.contains(&head.name));
-        let names = roots.flat_map(|(head, _)| head.message_type.iter().map(|message| join(&head.package, &message.name)));
+        let names = roots.flat_map(|(head, _)| {
+            head.message_type.iter().map(|message| join(&head.package, &message.name))
+        });
         names.filter_map(|name| Some((name.clone(), self.contract(&name, &name, None)?))).collect()
     }
 
-    fn contract(&self, queue: &str, message_type: &str, reply_type: Option<&str>) -> Option<ContractSource> {
+    fn contract(
+        &self,
+        queue: &str,
+        message_type: &str,
+        reply_type: Option<&str>,
+    ) -> Option<ContractSource> {
         let reply = reply_type.and_then(|reply| Some((reply, *self.messages.get(reply)?)));
         let mut needed = vec![*self.messages.get(message_type)?];
         needed.extend(reply.map(|(_, file)| file));
         let mut next = 0;
         while let Some(&at) = needed.get(next) {
             next += 1;
-            for import in self.files[at].0.dependency.iter().filter_map(|name| self.by_name.get(name)) {
+            for import in
+                self.files[at].0.dependency.iter().filter_map(|name| self.by_name.get(name))
+            {
                 if !needed.contains(import) {
                     needed.push(*import);
                 }
@@ -232,7 +319,8 @@ impl Types<'_> {
         // The set has imports before the files that import them.
         needed.sort_unstable();
         needed.dedup();
-        let set = RawFiles { file: needed.into_iter().map(|at| self.files[at].1.clone()).collect() };
+        let set =
+            RawFiles { file: needed.into_iter().map(|at| self.files[at].1.clone()).collect() };
         Some(ContractSource {
             queue: queue.to_owned(),
             version: 0,
@@ -245,7 +333,12 @@ impl Types<'_> {
     }
 }
 
-fn note_messages(scope: &str, messages: &[MessageHead], file: usize, noted: &mut BTreeMap<String, usize>) {
+fn note_messages(
+    scope: &str,
+    messages: &[MessageHead],
+    file: usize,
+    noted: &mut BTreeMap<String, usize>,
+) {
     for message in messages {
         let name = join(scope, &message.name);
         note_messages(&name, &message.nested_type, file, noted);

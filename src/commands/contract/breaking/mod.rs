@@ -1,6 +1,8 @@
-//! `contract breaking`: what the contracts of a repository would break, compared with an earlier state of them. No broker is asked.
+//! `contract breaking`: what the contracts of a repository would break, compared with an earlier
+//! state of them. No broker is asked.
 //!
-//! `against` finds the earlier state, `revision` takes it out of git, `contracts` reads either state, `annotation` is for pull requests.
+//! `against` finds the earlier state, `revision` takes it out of git, `contracts` reads either
+//! state, `annotation` is for pull requests.
 
 mod against;
 mod annotation;
@@ -33,20 +35,22 @@ use crate::output::annotation::Where;
 
 #[derive(Debug, Args)]
 pub(super) struct BreakingArgs {
-    /// What to compare with: a git ref, a folder, or a qwerq.lock. For a branch, this is the last commit that it shares with yours
+    /// What to compare with: a git ref, a folder, or a qwerq.lock. For a branch, this is the last
+    /// commit that it shares with yours
     #[arg(long, value_name = "REF|PATH")]
     against: String,
     /// File that gives each queue its message; without it, qwerq.lock in the same folder
     #[arg(long, value_name = "FILE", default_value = CONFIG)]
     config: PathBuf,
-    /// Folder of .proto files to compare instead. If it has no qwerq.toml, each message type is a contract
+    /// Folder of .proto files to compare instead. If it has no qwerq.toml, each message type is a
+    /// contract
     #[arg(long, value_name = "DIR", conflicts_with = "config")]
     from: Option<PathBuf>,
     /// Folder to search for imports of --from; can be repeated
     #[arg(short = 'I', long = "include", value_name = "DIR", requires = "from")]
     includes: Vec<PathBuf>,
-    /// Rule of the queues, LEVEL[,DIRECTION], as in their option `compatibility`; QUEUE=RULE is for one queue. Can be repeated [default:
-    /// as in qwerq.toml, else wire-json,full]
+    /// Rule of the queues, LEVEL[,DIRECTION], as in their option `compatibility`; QUEUE=RULE is for
+    /// one queue. Can be repeated [default: as in qwerq.toml, else wire-json,full]
     #[arg(long, value_name = "[QUEUE=]RULE")]
     compatibility: Vec<QueueRule>,
     /// Also print annotations that mark the lines in a pull request
@@ -77,7 +81,10 @@ impl FromStr for QueueRule {
 /// The last flag that names the queue counts, and else the rule that qwerq.toml has `declared`.
 fn rule_of(queue: &str, rules: &[QueueRule], declared: Option<Compatibility>) -> Compatibility {
     let named = rules.iter().rev().find(|rule| matches(&rule.pattern, queue));
-    named.map(|named| named.rule).or(declared).unwrap_or_else(|| QueueOptions::default().compatibility)
+    named
+        .map(|named| named.rule)
+        .or(declared)
+        .unwrap_or_else(|| QueueOptions::default().compatibility)
 }
 
 /// How a queue's contract stands to the earlier one.
@@ -126,20 +133,31 @@ pub(super) fn run(args: &BreakingArgs) -> Result<(), Failure> {
     let compared = format!("compared with {}", base.name);
     if broken == 0 {
         if !args.json {
-            output.line(format!("{}: nothing breaks, {compared}", counted(checked.len() as u64, "contract", "contracts")))?;
+            output.line(format!(
+                "{}: nothing breaks, {compared}",
+                counted(checked.len() as u64, "contract", "contracts")
+            ))?;
         }
         return output.flush();
     }
     output.flush()?;
     let verb = if broken == 1 { "breaks its" } else { "break their" };
-    let failure = Failure::failed(format!("{} {verb} rule, {compared}", counted(broken as u64, "contract", "contracts")));
+    let failure = Failure::failed(format!(
+        "{} {verb} rule, {compared}",
+        counted(broken as u64, "contract", "contracts")
+    ));
     let failure = base.doubt.into_iter().fold(failure, Failure::context);
-    Err(failure.next_step("change it as `instead` says; if nobody uses the old version any more, register the contract with --force"))
+    Err(failure.next_step(
+        "change it as `instead` says; if nobody uses the old version any more, \
+        register the contract with --force",
+    ))
 }
 
 fn compare(args: &BreakingArgs) -> Result<(Snapshot, against::Base, Vec<Checked>), Failure> {
     let (project, source) = match &args.from {
-        Some(folder) => (Project::Folder(folder), Some(Source::of_folder(folder, &args.includes, &[])?)),
+        Some(folder) => {
+            (Project::Folder(folder), Some(Source::of_folder(folder, &args.includes, &[])?))
+        }
         None => (Project::Config(&args.config), Source::of_config(&args.config)?),
     };
     let source = source.ok_or_else(|| nothing(args))?;
@@ -147,10 +165,15 @@ fn compare(args: &BreakingArgs) -> Result<(Snapshot, against::Base, Vec<Checked>
     let base = against::find(&args.against, project, &source)?;
     let queues = now.beside(&base.contracts);
     // A mistyped name would leave the queue to a weaker rule.
-    let fits = |rule: &&QueueRule| rule.pattern == "*" || queues.iter().any(|(queue, ..)| matches(&rule.pattern, queue));
+    let fits = |rule: &&QueueRule| {
+        rule.pattern == "*" || queues.iter().any(|(queue, ..)| matches(&rule.pattern, queue))
+    };
     if let Some(rule) = args.compatibility.iter().find(|rule| !fits(rule)) {
-        return Err(Failure::usage(format!("--compatibility: there is no queue `{}`", rule.pattern))
-            .next_step("correct the name; `*` stands for any characters"));
+        return Err(Failure::usage(format!(
+            "--compatibility: there is no queue `{}`",
+            rule.pattern
+        ))
+        .next_step("correct the name; `*` stands for any characters"));
     }
     let mut checked = Vec::new();
     for (queue, before, after) in queues {
@@ -161,23 +184,37 @@ fn compare(args: &BreakingArgs) -> Result<(Snapshot, against::Base, Vec<Checked>
 }
 
 fn nothing(args: &BreakingArgs) -> Failure {
-    let failure =
-        Failure::failed(format!("there is neither {} nor a {LOCK} in its folder, so the contracts are not known", args.config.display()));
-    failure.next_step("give a folder of .proto files with --from, or run `qwer-q gen` with a qwerq.toml once and commit what it writes")
+    let failure = Failure::failed(format!(
+        "there is neither {} nor a {LOCK} in its folder, so the contracts are not known",
+        args.config.display()
+    ));
+    failure.next_step(
+        "give a folder of .proto files with --from, or run `qwer-q gen` with a \
+        qwerq.toml once and commit what it writes",
+    )
 }
 
-fn check(queue: String, before: Option<&ContractSource>, after: Option<&ContractSource>, rule: Compatibility) -> Result<Checked, Failure> {
+fn check(
+    queue: String,
+    before: Option<&ContractSource>,
+    after: Option<&ContractSource>,
+    rule: Compatibility,
+) -> Result<Checked, Failure> {
     let plain = |queue, standing| Ok(Checked { queue, standing, rule, findings: Vec::new() });
     let (before, after) = match (before, after) {
         (Some(before), Some(after)) => (before, after),
         (None, _) => return plain(queue, Standing::New),
         (_, None) => return plain(queue, Standing::Removed),
     };
-    let types = |contract: &ContractSource| (contract.message_type.clone(), contract.reply_type.clone(), contract.result_type.clone());
+    let types = |contract: &ContractSource| {
+        (contract.message_type.clone(), contract.reply_type.clone(), contract.result_type.clone())
+    };
     if before.descriptor_set == after.descriptor_set && types(before) == types(after) {
         return plain(queue, Standing::Same);
     }
-    let cannot = |error: &dyn std::fmt::Display| Failure::failed(format!("the contracts of {queue} cannot be compared: {error}"));
+    let cannot = |error: &dyn std::fmt::Display| {
+        Failure::failed(format!("the contracts of {queue} cannot be compared: {error}"))
+    };
     let (before, was) = candidate(before).map_err(|error| cannot(&error))?;
     let (after, is) = candidate(after).map_err(|error| cannot(&error))?;
     let versions = [before.version];
@@ -196,14 +233,20 @@ fn check(queue: String, before: Option<&ContractSource>, after: Option<&Contract
 fn print(checked: &[Checked], output: &mut Output) -> Result<(), Failure> {
     for (finding, queues) in by_finding(checked) {
         finding::print(std::slice::from_ref(finding), output)?;
-        output.line(format!("    {}: {}", if queues.len() == 1 { "queue" } else { "queues" }, queues.join(", ")))?;
+        output.line(format!(
+            "    {}: {}",
+            if queues.len() == 1 { "queue" } else { "queues" },
+            queues.join(", ")
+        ))?;
     }
     for one in checked {
         let Checked { queue, rule, .. } = one;
         match one.standing {
             Standing::Same => {}
             Standing::New => output.line(format!("{queue}: new"))?,
-            Standing::Removed => output.line(format!("{queue}: no longer here; a broker keeps the contract that it has"))?,
+            Standing::Removed => output.line(format!(
+                "{queue}: no longer here; a broker keeps the contract that it has"
+            ))?,
             Standing::Compatible => output.line(format!("{queue}: changed, allowed by {rule}"))?,
             Standing::Breaking => output.line(format!("{queue}: breaks the rule {rule}"))?,
         }
@@ -211,7 +254,8 @@ fn print(checked: &[Checked], output: &mut Output) -> Result<(), Failure> {
     Ok(())
 }
 
-/// What is found, in the order of the queues; the same change of a type that several queues carry is one finding.
+/// What is found, in the order of the queues; the same change of a type that several queues carry
+/// is one finding.
 fn by_finding(checked: &[Checked]) -> Vec<(&SchemaFinding, Vec<&str>)> {
     let mut found: Vec<(&SchemaFinding, Vec<&str>)> = Vec::new();
     let mut places: BTreeMap<_, usize> = BTreeMap::new();
@@ -251,12 +295,22 @@ mod tests {
 
     #[test]
     fn the_last_rule_that_names_a_queue_counts() {
-        let rules: Vec<QueueRule> =
-            ["source", "audit.*=none", "audit.orders=wire,backward"].map(|text| text.parse().expect("a rule")).into();
-        for (queue, rule) in [("orders", "source,full,last"), ("audit.x", "none,full,last"), ("audit.orders", "wire,backward,last")] {
+        let rules: Vec<QueueRule> = ["source", "audit.*=none", "audit.orders=wire,backward"]
+            .map(|text| text.parse().expect("a rule"))
+            .into();
+        for (queue, rule) in [
+            ("orders", "source,full,last"),
+            ("audit.x", "none,full,last"),
+            ("audit.orders", "wire,backward,last"),
+        ] {
             assert_eq!(rule_of(queue, &rules, None).to_string(), rule);
         }
         assert_eq!(rule_of("orders", &[], None).to_string(), "wire-json,full,last");
-        assert!("orders=everything".parse::<QueueRule>().expect_err("no such level").contains("everything"));
+        assert!(
+            "orders=everything"
+                .parse::<QueueRule>()
+                .expect_err("no such level")
+                .contains("everything")
+        );
     }
 }

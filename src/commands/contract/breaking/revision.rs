@@ -1,6 +1,8 @@
-//! An earlier state of the repository: which commit a git ref means, and the files of that commit from which contracts are made.
+//! An earlier state of the repository: which commit a git ref means, and the files of that commit
+//! from which contracts are made.
 //!
-//! It asks the program `git`, which knows every kind of checkout. Nothing in the repository is changed.
+//! It asks the program `git`, which knows every kind of checkout. Nothing in the repository is
+//! changed.
 
 use std::fs::{self, File};
 use std::io::{Seek, Write};
@@ -53,25 +55,38 @@ pub(crate) fn top(folder: &Path) -> Option<PathBuf> {
 }
 
 impl Revision {
-    /// What `name` means in the repository of `folder`; a branch that is only at `origin` is found too.
+    /// What `name` means in the repository of `folder`; a branch that is only at `origin` is found
+    /// too.
     ///
     /// # Errors
     /// What is missing.
     pub(super) fn find(folder: &Path, name: &str) -> Result<Revision, Missing> {
         let top = git(folder, &["rev-parse", "--show-toplevel"]).map_err(Missing::Repository)?;
-        let top = Path::new(&top).canonicalize().map_err(|error| Missing::Repository(format!("{top}: {error}")))?;
+        let top = Path::new(&top)
+            .canonicalize()
+            .map_err(|error| Missing::Repository(format!("{top}: {error}")))?;
         let names = [name.to_owned(), format!("origin/{name}")];
         // git would take what begins with a dash for an option.
         let mut names = names.iter().filter(|name| !name.starts_with('-'));
-        let found =
-            names.find_map(|name| Some((name, git(folder, &["rev-parse", "--verify", "--quiet", &format!("{name}^{{commit}}")]).ok()?)));
+        let found = names.find_map(|name| {
+            Some((
+                name,
+                git(folder, &["rev-parse", "--verify", "--quiet", &format!("{name}^{{commit}}")])
+                    .ok()?,
+            ))
+        });
         let Some((found, tip)) = found else {
-            let is_shallow = git(folder, &["rev-parse", "--is-shallow-repository"]).is_ok_and(|answer| answer == "true");
+            let is_shallow = git(folder, &["rev-parse", "--is-shallow-repository"])
+                .is_ok_and(|answer| answer == "true");
             return Err(Missing::Commit { is_shallow });
         };
-        let full_name = git(folder, &["rev-parse", "--symbolic-full-name", found]).unwrap_or_default();
-        let is_branch = ["refs/heads/", "refs/remotes/"].iter().any(|kind| full_name.starts_with(kind)) || found == "FETCH_HEAD";
-        let (commit, doubt) = if is_branch { shared_commit(folder, found, &tip) } else { (tip, None) };
+        let full_name =
+            git(folder, &["rev-parse", "--symbolic-full-name", found]).unwrap_or_default();
+        let is_branch =
+            ["refs/heads/", "refs/remotes/"].iter().any(|kind| full_name.starts_with(kind))
+                || found == "FETCH_HEAD";
+        let (commit, doubt) =
+            if is_branch { shared_commit(folder, found, &tip) } else { (tip, None) };
         let full_name = if full_name.is_empty() { commit.clone() } else { full_name };
         Ok(Revision { top, commit, name: found.clone(), full_name, doubt })
     }
@@ -86,24 +101,31 @@ impl Revision {
     /// # Errors
     /// Why that is not possible.
     pub(super) fn check_out(&self) -> Result<Checkout, String> {
-        let folder = TempDir::new().map_err(|error| format!("cannot make a temporary folder: {error}"))?;
-        let mut checkout = Checkout { folder, top: self.top.clone(), files: Vec::new(), missing: Vec::new() };
+        let folder =
+            TempDir::new().map_err(|error| format!("cannot make a temporary folder: {error}"))?;
+        let mut checkout =
+            Checkout { folder, top: self.top.clone(), files: Vec::new(), missing: Vec::new() };
         checkout.take(&self.top, &self.commit, Path::new(""))?;
         Ok(checkout)
     }
 }
 
-/// The last commit that a branch shares with the checked out one: what came to the branch since then is not this one's doing. A shallow
-/// clone may not have it; then it is the branch as it is.
+/// The last commit that a branch shares with the checked out one: what came to the branch since
+/// then is not this one's doing. A shallow clone may not have it; then it is the branch as it is.
 fn shared_commit(folder: &Path, name: &str, tip: &str) -> (String, Option<String>) {
     if let Ok(shared) = git(folder, &["merge-base", tip, "HEAD"]) {
         return (shared.lines().next().unwrap_or(tip).to_owned(), None);
     }
-    // The raw commit names its parents even where the clone ends; that of a pull request is merged with the branch already.
+    // The raw commit names its parents even where the clone ends; that of a pull request is merged
+    // with the branch already.
     let head = git(folder, &["cat-file", "-p", "HEAD"]).unwrap_or_default();
-    let mut parents = head.lines().take_while(|line| !line.is_empty()).filter_map(|line| line.strip_prefix("parent "));
+    let mut parents = head
+        .lines()
+        .take_while(|line| !line.is_empty())
+        .filter_map(|line| line.strip_prefix("parent "));
     let doubt = format!(
-        "this clone does not have the commit where the branch left {name}: what {name} has got since then looks as if it were removed"
+        "this clone does not have the commit where the branch left {name}: what {name} has got \
+         since then looks as if it were removed"
     );
     (tip.to_owned(), (!parents.any(|parent| parent == tip)).then_some(doubt))
 }
@@ -114,9 +136,11 @@ impl Checkout {
         self.folder.path()
     }
 
-    /// Where a file or folder of the working tree would be here; `None`: it is not in the repository.
+    /// Where a file or folder of the working tree would be here; `None`: it is not in the
+    /// repository.
     pub(super) fn place_of(&self, path: &Path) -> Option<PathBuf> {
-        let parent = path.parent().filter(|parent| *parent != Path::new("")).unwrap_or(Path::new("."));
+        let parent =
+            path.parent().filter(|parent| *parent != Path::new("")).unwrap_or(Path::new("."));
         let path = match (path.canonicalize(), path.file_name()) {
             (Ok(path), _) => path,
             (Err(_), Some(name)) => parent.canonicalize().ok()?.join(name),
@@ -125,7 +149,8 @@ impl Checkout {
         Some(self.folder().join(path.strip_prefix(&self.top).ok()?))
     }
 
-    /// A path that a file in here names, which may lead out of the repository; then it is that of the working tree.
+    /// A path that a file in here names, which may lead out of the repository; then it is that of
+    /// the working tree.
     pub(super) fn resolved(&self, path: &Path) -> Result<PathBuf, PathBuf> {
         let Ok(inside) = path.strip_prefix(self.folder()) else { return Err(path.to_owned()) };
         let mut resolved = PathBuf::new();
@@ -137,7 +162,11 @@ impl Checkout {
                 _ => {}
             }
         }
-        if above == Path::new("") { Ok(self.folder().join(resolved)) } else { Err(self.top.join(above).join(resolved)) }
+        if above == Path::new("") {
+            Ok(self.folder().join(resolved))
+        } else {
+            Err(self.top.join(above).join(resolved))
+        }
     }
 
     /// Files of that name that the working tree has no longer.
@@ -153,7 +182,10 @@ impl Checkout {
         for entry in listed.split('\0') {
             let Some((about, path)) = entry.split_once('\t') else { continue };
             let (path, mut about) = (Path::new(path), about.split(' '));
-            let (Some(mode), Some(_), Some(object)) = (about.next(), about.next(), about.next()) else { continue };
+            let (Some(mode), Some(_), Some(object)) = (about.next(), about.next(), about.next())
+            else {
+                continue;
+            };
             if !path.components().all(|part| matches!(part, Component::Normal(_))) {
                 continue;
             }
@@ -176,8 +208,9 @@ impl Checkout {
         for (at, ((_, path), bytes)) in files.iter().zip(contents).enumerate() {
             let (relative, written) = (to.join(path), self.folder().join(to).join(path));
             let parent = written.parent().expect("it is below the folder");
-            let done =
-                fs::create_dir_all(parent).and_then(|()| if at < count { fs::write(&written, bytes) } else { link(&bytes, &written) });
+            let done = fs::create_dir_all(parent).and_then(|()| {
+                if at < count { fs::write(&written, bytes) } else { link(&bytes, &written) }
+            });
             done.map_err(|error| format!("{}: {error}", written.display()))?;
             self.files.push(relative);
         }
@@ -188,7 +221,8 @@ impl Checkout {
 /// Whether contracts can be made from the file, or it says from which ones.
 fn matters(path: &Path) -> bool {
     let extension = path.extension().and_then(|extension| extension.to_str());
-    matches!(extension, Some("proto" | "binpb" | "toml")) || path.file_name().is_some_and(|name| name == LOCK)
+    matches!(extension, Some("proto" | "binpb" | "toml"))
+        || path.file_name().is_some_and(|name| name == LOCK)
 }
 
 #[cfg(unix)]
@@ -218,7 +252,8 @@ fn contents(folder: &Path, objects: &[(String, PathBuf)]) -> Result<Vec<Vec<u8>>
         let missing = || format!("git does not have the object {object} of {}", path.display());
         let end = rest.iter().position(|byte| *byte == b'\n').ok_or_else(missing)?;
         let head = String::from_utf8_lossy(&rest[..end]);
-        let size: usize = head.rsplit(' ').next().and_then(|size| size.parse().ok()).ok_or_else(missing)?;
+        let size: usize =
+            head.rsplit(' ').next().and_then(|size| size.parse().ok()).ok_or_else(missing)?;
         let bytes = rest.get(end + 1..end + 1 + size).ok_or_else(missing)?;
         contents.push(bytes.to_vec());
         rest = rest.get(end + 2 + size..).unwrap_or_default();
@@ -235,7 +270,12 @@ fn git(folder: &Path, args: &[&str]) -> Result<String, String> {
 fn run(folder: &Path, args: &[&str], stdin: Stdio) -> Result<Vec<u8>, String> {
     let mut command = Command::new("git");
     // In a hook git names its folder relative to where the hook runs.
-    command.args(args).current_dir(folder).env_remove("GIT_DIR").env_remove("GIT_WORK_TREE").stdin(stdin);
+    command
+        .args(args)
+        .current_dir(folder)
+        .env_remove("GIT_DIR")
+        .env_remove("GIT_WORK_TREE")
+        .stdin(stdin);
     let output = command.output().map_err(|error| format!("cannot run git: {error}"))?;
     if output.status.success() {
         return Ok(output.stdout);

@@ -1,4 +1,5 @@
-//! `contract infer`: a .proto for samples of JSON. The text goes to stdout, and what the user must know about it to stderr.
+//! `contract infer`: a .proto for samples of JSON. The text goes to stdout, and what the user must
+//! know about it to stderr.
 //!
 //! `samples` reads them, and `qwerq_codegen::infer` makes and checks the contract.
 
@@ -34,7 +35,8 @@ pub(super) struct InferArgs {
     /// Take the JSON lines of this file; - is standard input
     #[arg(short, long, value_name = "FILE")]
     file: Option<PathBuf>,
-    /// Full name of the message, such as shop.v1.Order [default: from the name of the queue or file]
+    /// Full name of the message, such as shop.v1.Order [default: from the name of the queue or
+    /// file]
     #[arg(short, long = "message", value_name = "NAME", value_parser = parse_message)]
     message_type: Option<String>,
     /// Take only the first N samples
@@ -53,7 +55,10 @@ pub(super) struct InferArgs {
 fn parse_message(name: &str) -> Result<String, String> {
     match is_message_name(name) {
         true => Ok(name.to_owned()),
-        false => Err("a name has letters, digits and `_`, and dots between its parts, such as shop.v1.Order".to_owned()),
+        false => Err(
+            "a name has letters, digits and `_`, and dots between its parts, such as shop.v1.Order"
+                .to_owned(),
+        ),
     }
 }
 
@@ -68,25 +73,43 @@ impl InferArgs {
 
 pub(super) async fn run(args: InferArgs) -> Result<(), Failure> {
     let queue = args.queue();
-    let file = args.file.as_deref().or(args.source.as_deref()).filter(|file| *file != Path::new("-"));
+    let file =
+        args.file.as_deref().or(args.source.as_deref()).filter(|file| *file != Path::new("-"));
     let samples = match &queue {
         Some(queue) => Samples::of_queue(&args.broker.connect().await?, queue, args.count).await?,
         None => Samples::of_file(file, args.count)?,
     };
-    let stem = file.filter(|file| file.is_file()).and_then(Path::file_stem).map(|stem| stem.to_string_lossy().into_owned());
-    let name = args.message_type.clone().unwrap_or_else(|| message_name(&queue.clone().or(stem).unwrap_or_default()));
+    let stem = file
+        .filter(|file| file.is_file())
+        .and_then(Path::file_stem)
+        .map(|stem| stem.to_string_lossy().into_owned());
+    let name = args
+        .message_type
+        .clone()
+        .unwrap_or_else(|| message_name(&queue.clone().or(stem).unwrap_or_default()));
     let inferred = infer(&samples.texts, &name).map_err(|why| {
-        Failure::failed("the inferred contract does not compile").excerpt(why).next_step("give the message another name with -m")
+        Failure::failed("the inferred contract does not compile")
+            .excerpt(why)
+            .next_step("give the message another name with -m")
     })?;
     let taken = samples.texts.len() - inferred.refused.len();
     if let Some((at, why)) = inferred.refused.first() {
-        let (place, refused, all) = (samples.place(*at), inferred.refused.len(), samples.texts.len());
+        let (place, refused, all) =
+            (samples.place(*at), inferred.refused.len(), samples.texts.len());
         if taken == 0 || !args.skip_invalid {
-            let next =
-                if taken == 0 { "each sample must be JSON, such as {\"id\": \"o-1\"}" } else { "correct them, or add --skip-invalid" };
-            return Err(Failure::failed(format!("{place}: {why}")).context(format!("invalid samples: {refused} of {all}")).next_step(next));
+            let next = if taken == 0 {
+                "each sample must be JSON, such as {\"id\": \"o-1\"}"
+            } else {
+                "correct them, or add --skip-invalid"
+            };
+            return Err(Failure::failed(format!("{place}: {why}"))
+                .context(format!("invalid samples: {refused} of {all}"))
+                .next_step(next));
         }
-        output::note(format!("warning: invalid samples are left out: {refused} of {all}; the first is {place}: {why}"));
+        output::note(format!(
+            "warning: invalid samples are left out: {refused} of {all}; the first is {place}: \
+             {why}"
+        ));
     }
     let mut output = Output::stdout();
     if args.json {
@@ -102,21 +125,38 @@ pub(super) async fn run(args: InferArgs) -> Result<(), Failure> {
 fn explain(inferred: &Inferred, samples: &Samples, taken: usize, queue: Option<&str>) {
     let message_type = &inferred.message_type;
     if let Some(at) = inferred.first_non_object {
-        output::note(format!("warning: {} is no JSON object, so the type is {message_type}, which has no fields", samples.place(at)));
+        output::note(format!(
+            "warning: {} is no JSON object, so the type is {message_type}, which has no fields",
+            samples.place(at)
+        ));
     }
     let all = if taken == 1 { "the sample".to_owned() } else { format!("all {taken} samples") };
     output::note(format!("checked: {message_type} takes {all}; nothing is registered"));
     if inferred.text.contains("int32") {
-        output::note("note: int32 ends at 2,147,483,647 and uint32 at twice that; write int64 for a field that can grow beyond it");
+        output::note(
+            "note: int32 ends at 2,147,483,647 and uint32 at twice that; write int64 for a field \
+             that can grow beyond it",
+        );
     }
     if !inferred.differences.is_empty() {
         output::note("JSON readers will see these differences:");
     }
     for Difference { change, paths } in &inferred.differences {
-        let mut named: Vec<String> =
-            paths.iter().filter(|path| !path.is_empty()).take(NAMED_MAX).map(|path| excerpt(path).to_string()).collect();
-        named.extend((paths.len() > NAMED_MAX).then(|| format!("and {} more", paths.len() - NAMED_MAX)));
-        output::note(format!("  {}{}{}", change.sentence(), if named.is_empty() { "" } else { ": " }, named.join(", ")));
+        let mut named: Vec<String> = paths
+            .iter()
+            .filter(|path| !path.is_empty())
+            .take(NAMED_MAX)
+            .map(|path| excerpt(path).to_string())
+            .collect();
+        named.extend(
+            (paths.len() > NAMED_MAX).then(|| format!("and {} more", paths.len() - NAMED_MAX)),
+        );
+        output::note(format!(
+            "  {}{}{}",
+            change.sentence(),
+            if named.is_empty() { "" } else { ": " },
+            named.join(", ")
+        ));
     }
     output::note(format!(
         "next: save and review it, then `qwer-q contract register {} -p FILE -m {message_type}`",

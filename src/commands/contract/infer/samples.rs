@@ -1,4 +1,5 @@
-//! Samples of JSON: the stored messages of a queue, or the values in a text. Whether a sample is JSON is judged later.
+//! Samples of JSON: the stored messages of a queue, or the values in a text. Whether a sample is
+//! JSON is judged later.
 
 use std::fs::File;
 use std::io::{self, IsTerminal as _};
@@ -37,11 +38,23 @@ impl Samples {
         format!("{} {} of {}", self.unit, self.numbers[at], self.source)
     }
 
-    pub(super) async fn of_queue(client: &Client, queue: &str, count: Option<usize>) -> Result<Samples, Failure> {
-        let mut samples = Samples { texts: Vec::new(), numbers: Vec::new(), unit: "position", source: queue.to_owned() };
+    pub(super) async fn of_queue(
+        client: &Client,
+        queue: &str,
+        count: Option<usize>,
+    ) -> Result<Samples, Failure> {
+        let mut samples = Samples {
+            texts: Vec::new(),
+            numbers: Vec::new(),
+            unit: "position",
+            source: queue.to_owned(),
+        };
         let (mut bytes, mut from_seq) = (0, 0);
         'pages: loop {
-            let page = client.peek(queue, from_seq, PAGE).await.map_err(|error| broker::failure(error, Some(queue)))?;
+            let page = client
+                .peek(queue, from_seq, PAGE)
+                .await
+                .map_err(|error| broker::failure(error, Some(queue)))?;
             let Some(last) = page.last() else { break };
             from_seq = last.seq + 1;
             for message in page {
@@ -58,7 +71,8 @@ impl Samples {
                         message.seq
                     ))
                     .next_step(format!(
-                        "`qwer-q contract get {queue}` prints the contract; -n {} takes the messages before it",
+                        "`qwer-q contract get {queue}` prints the contract; -n {} takes the \
+                         messages before it",
                         samples.texts.len()
                     )));
                 }
@@ -74,11 +88,18 @@ impl Samples {
     /// `None` is standard input.
     pub(super) fn of_file(file: Option<&Path>, count: Option<usize>) -> Result<Samples, Failure> {
         const HOW: &str = "give a file with one JSON object on each line, or a queue with -q";
-        let source = file.map_or_else(|| "standard input".to_owned(), |file| file.display().to_string());
+        let source =
+            file.map_or_else(|| "standard input".to_owned(), |file| file.display().to_string());
         let lines = match file.map(File::open) {
             Some(Ok(file)) => Lines::new(file, BYTES_MAX),
-            Some(Err(error)) => return Err(Failure::failed(format!("cannot read {source}: {error}")).next_step(HOW)),
-            None if io::stdin().is_terminal() => return Err(Failure::usage("no samples are given").next_step(HOW)),
+            Some(Err(error)) => {
+                return Err(
+                    Failure::failed(format!("cannot read {source}: {error}")).next_step(HOW)
+                );
+            }
+            None if io::stdin().is_terminal() => {
+                return Err(Failure::usage("no samples are given").next_step(HOW));
+            }
             None => Lines::new(io::stdin(), BYTES_MAX),
         };
         let (mut text, mut is_cut) = (String::new(), false);
@@ -87,7 +108,10 @@ impl Samples {
             if is_cut {
                 break;
             }
-            text += &line.map_err(|error| Failure::failed(format!("cannot read line {number} of {source}: {error}")).next_step(HOW))?;
+            text += &line.map_err(|error| {
+                Failure::failed(format!("cannot read line {number} of {source}: {error}"))
+                    .next_step(HOW)
+            })?;
             text.push('\n');
         }
         let text = Bytes::from(text);
@@ -100,11 +124,17 @@ impl Samples {
             values = elements.iter().map(|element| element.get().as_bytes()).collect();
         }
         let wanted = count.unwrap_or(usize::MAX);
-        let is_limited = values.len().min(SAMPLES_MAX) < wanted && (is_cut || values.len() > SAMPLES_MAX);
+        let is_limited =
+            values.len().min(SAMPLES_MAX) < wanted && (is_cut || values.len() > SAMPLES_MAX);
         values.truncate(wanted.min(SAMPLES_MAX));
         let texts = values.iter().map(|value| text.slice_ref(value)).collect();
-        let samples = Samples { texts, numbers: line_numbers(&text, &values), unit: "line", source };
-        let samples = samples.or_none(if is_cut { "write one JSON object on each line, as `jq -c '.[]'` does" } else { HOW })?;
+        let samples =
+            Samples { texts, numbers: line_numbers(&text, &values), unit: "line", source };
+        let samples = samples.or_none(if is_cut {
+            "write one JSON object on each line, as `jq -c '.[]'` does"
+        } else {
+            HOW
+        })?;
         if is_limited {
             samples.warn_of_limit();
         }
@@ -113,7 +143,9 @@ impl Samples {
 
     fn or_none(self, next_step: &str) -> Result<Samples, Failure> {
         match self.texts.is_empty() {
-            true => Err(Failure::failed(format!("{} has no samples", self.source)).next_step(next_step)),
+            true => {
+                Err(Failure::failed(format!("{} has no samples", self.source)).next_step(next_step))
+            }
             false => Ok(self),
         }
     }
@@ -121,16 +153,18 @@ impl Samples {
     fn warn_of_limit(&self) {
         let (count, source, most) = (self.texts.len(), &self.source, BYTES_MAX >> 20);
         output::note(format!(
-            "warning: only the first {count} samples of {source} are taken; the limits are {most} MiB and {SAMPLES_MAX} samples"
+            "warning: only the first {count} samples of {source} are taken; the limits are {most} \
+             MiB and {SAMPLES_MAX} samples"
         ));
     }
 }
 
-/// The JSON values of a text whose lines all end, each on one line or on several. Where no value begins, the rest of the line is a sample.
-/// If the text `is_cut`, a value without an end is none.
+/// The JSON values of a text whose lines all end, each on one line or on several. Where no value
+/// begins, the rest of the line is a sample. If the text `is_cut`, a value without an end is none.
 fn values(text: &[u8], is_cut: bool) -> Vec<&[u8]> {
     let (mut values, mut rest) = (Vec::new(), text.trim_ascii_start());
-    // After an error each line stands alone. Else every line of a broken value could be read up to that error again.
+    // After an error each line stands alone. Else every line of a broken value could be read up to
+    // that error again.
     let mut alone_until = text.len() + 1;
     while !rest.is_empty() && values.len() <= SAMPLES_MAX {
         let line = || rest.iter().position(|byte| *byte == b'\n').unwrap_or(rest.len());
@@ -141,7 +175,11 @@ fn values(text: &[u8], is_cut: bool) -> Vec<&[u8]> {
             Some(Ok(value)) => value.get().len(),
             Some(Err(error)) if error.is_eof() && is_cut => break,
             Some(Err(error)) => {
-                let before: usize = rest.split_inclusive(|byte| *byte == b'\n').take(error.line().saturating_sub(1)).map(<[u8]>::len).sum();
+                let before: usize = rest
+                    .split_inclusive(|byte| *byte == b'\n')
+                    .take(error.line().saturating_sub(1))
+                    .map(<[u8]>::len)
+                    .sum();
                 alone_until = rest.len() - before + 1;
                 line()
             }

@@ -1,6 +1,9 @@
-"""The Python part of the conversation: `conversation.py ROLE LIMIT`. It says what it saw in lines of text.
+"""The Python part of the conversation: `conversation.py ROLE LIMIT`. It says what it saw in lines
+of text.
 
-`cases` builds every case of cases.json by hand, so that the types of the generated code are what is tested."""
+`cases` builds every case of cases.json by hand, so that the types of the generated code are what is
+tested.
+"""
 
 import asyncio
 import math
@@ -172,8 +175,14 @@ def deep() -> Everything:
 
 
 def cases() -> list[Everything]:
-    earliest, longest = Timestamp(seconds=-62_135_596_800), Duration(seconds=315_576_000_000, nanos=999_999_999)
-    latest, shortest = Timestamp(seconds=253_402_300_799, nanos=999_999_999), Duration(seconds=-315_576_000_000, nanos=-999_999_999)
+    earliest, longest = (
+        Timestamp(seconds=-62_135_596_800),
+        Duration(seconds=315_576_000_000, nanos=999_999_999),
+    )
+    latest, shortest = (
+        Timestamp(seconds=253_402_300_799, nanos=999_999_999),
+        Duration(seconds=-315_576_000_000, nanos=-999_999_999),
+    )
     return [
         Everything(name="nothing set"),
         Everything(name="least", scalars=LEAST),
@@ -183,7 +192,9 @@ def cases() -> list[Everything]:
         Everything(name="unknown color", scalars=Scalars(f_color=Color.ValueType(77))),
         Everything(name="optional zeros", optionals=optional(Scalars())),
         Everything(name="optional extremes", optionals=optional(MOST)),
-        Everything(name="optional negative zeros", optionals=Optionals(f_double=-0.0, f_float=-0.0)),
+        Everything(
+            name="optional negative zeros", optionals=Optionals(f_double=-0.0, f_float=-0.0)
+        ),
         Everything(name="optionals absent", optionals=Optionals()),
         Everything(name="lists", lists=lists()),
         Everything(name="maps", maps=maps()),
@@ -195,8 +206,12 @@ def cases() -> list[Everything]:
         Everything(name="choice of no bytes", raw=b""),
         Everything(name="choice of nothing", nothing=Nothing()),
         Everything(name="choice of negative zero", real=-0.0),
-        Everything(name="well-known zeros", well_known=well_known(Timestamp(), Duration(), 0.0, Scalars())),
-        Everything(name="well-known least", well_known=well_known(earliest, shortest, -math.inf, LEAST)),
+        Everything(
+            name="well-known zeros", well_known=well_known(Timestamp(), Duration(), 0.0, Scalars())
+        ),
+        Everything(
+            name="well-known least", well_known=well_known(earliest, shortest, -math.inf, LEAST)
+        ),
         Everything(name="well-known most", well_known=well_known(latest, longest, math.nan, MOST)),
         deep(),
     ]
@@ -221,7 +236,9 @@ def same(a: Everything, b: Everything) -> bool:
         known.CopyFrom(of)
         known.DiscardUnknownFields()
         # Go's NaN has a bit more than everybody's.
-        return known.SerializeToString(deterministic=True).replace(b"\x01\0\0\0\0\0\xf8\x7f", b"\0\0\0\0\0\0\xf8\x7f")
+        return known.SerializeToString(deterministic=True).replace(
+            b"\x01\0\0\0\0\0\xf8\x7f", b"\0\0\0\0\0\0\xf8\x7f"
+        )
 
     return encoded(a) == encoded(b)
 
@@ -250,8 +267,16 @@ async def publish(q: queues.Queues) -> None:
 
 
 async def consume(q: queues.Queues) -> None:
-    """Reads what each language published, publishes it again, and reads what a newer contract has more."""
-    sources = {"rust": q.from_rust, "typescript": q.from_typescript, "go": q.from_go, "python": q.from_python, "future": q.from_future}
+    """Reads what each language published, publishes it again, and reads what a newer contract has
+    more.
+    """
+    sources = {
+        "rust": q.from_rust,
+        "typescript": q.from_typescript,
+        "go": q.from_go,
+        "python": q.from_python,
+        "future": q.from_future,
+    }
     for name, queue in sources.items():
         count = 1 if name == "future" else len(EXPECTED)
         seen = set[str]()
@@ -265,15 +290,25 @@ async def consume(q: queues.Queues) -> None:
 
 
 async def flow(q: queues.Queues) -> None:
-    """Replaces and cancels delayed messages, and fetches others that it has published in lanes and with priorities."""
+    """Replaces and cancels delayed messages, and fetches others that it has published in lanes and
+    with priorities.
+    """
     queue = q.again_python
     for _ in range(2):
-        print(f"replaced {(await queue.publish(Everything(), delay=3600, delay_key='k')).replaced}".lower())
+        print(
+            f"replaced {(await queue.publish(Everything(), delay=3600, delay_key='k')).replaced}".lower()
+        )
     for _ in range(2):
         print(f"removed {await queue.cancel('k')}".lower())
     published = await queue.publish(Everything(), delay=3600)
     print(f"removed {await queue.cancel_by_id(published.id)}".lower())
-    for name, lane, priority in [("last", "a", 0), ("a1", "a", 4), ("a2", "a", 4), ("b1", "b", 4), ("first", "b", 9)]:
+    for name, lane, priority in [
+        ("last", "a", 0),
+        ("a1", "a", 4),
+        ("a2", "a", 4),
+        ("b1", "b", 4),
+        ("first", "b", 9),
+    ]:
         await queue.publish(Everything(name=name), lane=lane, priority=priority)
     messages: list[queues.qwerq.Message[Everything]] = []
     while len(messages) < 5:
@@ -298,7 +333,12 @@ async def serve(q: queues.Queues) -> None:
 
 async def call(q: queues.Queues) -> None:
     """Calls whoever serves in each language, with every case, the largest message and a larger one."""
-    services = {"rust": q.ask_rust, "typescript": q.ask_typescript, "go": q.ask_go, "python": q.ask_python}
+    services = {
+        "rust": q.ask_rust,
+        "typescript": q.ask_typescript,
+        "go": q.ask_go,
+        "python": q.ask_python,
+    }
     for name, ask in services.items():
         for message in EXPECTED.values():
             reply = await ask(message)
@@ -307,7 +347,9 @@ async def call(q: queues.Queues) -> None:
 
 
 async def main() -> None:
-    role = {"publish": publish, "consume": consume, "flow": flow, "serve": serve, "call": call}[sys.argv[1]]
+    role = {"publish": publish, "consume": consume, "flow": flow, "serve": serve, "call": call}[
+        sys.argv[1]
+    ]
     async with queues.connect(os.environ["QWERQ_BROKER"]) as q:
         await role(q)
 

@@ -1,15 +1,21 @@
-//! The Rust part of the conversation. It says what it saw in lines of text, as the programs in the other languages do on stdout.
+//! The Rust part of the conversation. It says what it saw in lines of text, as the programs in the
+//! other languages do on stdout.
 //!
-//! [`cases`] builds every case of cases.json by hand, so that the types of the generated code are what is tested.
+//! [`cases`] builds every case of cases.json by hand, so that the types of the generated code are
+//! what is tested.
 
 use std::collections::{HashMap, HashSet};
 
 use qwerq::prost::Message as _;
 use qwerq::prost_types::{Duration, Timestamp};
-use qwerq::{ConsumeOptions, Error, FetchOptions, Message, PublishOptions, Queue, ServeOptions, Service};
+use qwerq::{
+    ConsumeOptions, Error, FetchOptions, Message, PublishOptions, Queue, ServeOptions, Service,
+};
 
 use queues::Queues;
-use queues::conversation::v1::{Color, Everything, Lists, Maps, Nothing, Optionals, Scalars, WellKnown, everything::Choice};
+use queues::conversation::v1::{
+    Color, Everything, Lists, Maps, Nothing, Optionals, Scalars, WellKnown, everything::Choice,
+};
 
 #[allow(dead_code, unreachable_pub, reason = "generated, and each program uses a part of it")]
 pub(crate) mod queues;
@@ -108,18 +114,30 @@ fn lists() -> Lists {
 
 fn maps() -> Maps {
     Maps {
-        by_int32: HashMap::from([(i32::MIN, String::new()), (0, TEXT.to_owned()), (i32::MAX, "x".to_owned())]),
+        by_int32: HashMap::from([
+            (i32::MIN, String::new()),
+            (0, TEXT.to_owned()),
+            (i32::MAX, "x".to_owned()),
+        ]),
         by_int64: HashMap::from([(i64::MIN, Vec::new()), (0, bytes()), (i64::MAX, vec![255])]),
         by_uint32: HashMap::from([(0, 0.5), (u32::MAX, -1.5)]),
         by_uint64: HashMap::from([(0, i64::MIN), (u64::MAX, i64::MAX)]),
         by_sint32: HashMap::from([(i32::MIN, true), (0, false), (i32::MAX, true)]),
-        by_sint64: HashMap::from([(i64::MIN, Color::Red.into()), (0, 77), (i64::MAX, Color::Unspecified.into())]),
+        by_sint64: HashMap::from([
+            (i64::MIN, Color::Red.into()),
+            (0, 77),
+            (i64::MAX, Color::Unspecified.into()),
+        ]),
         by_fixed32: HashMap::from([(0, Nothing {}), (u32::MAX, Nothing {})]),
         by_fixed64: HashMap::from([(0, 0), (u64::MAX, u64::MAX)]),
         by_sfixed32: HashMap::from([(i32::MIN, 0.5), (0, 0.0), (i32::MAX, -0.5)]),
         by_sfixed64: HashMap::from([(i64::MIN, i32::MIN), (0, 0), (i64::MAX, i32::MAX)]),
         by_bool: HashMap::from([(false, 0), (true, u64::MAX)]),
-        by_string: HashMap::from([(String::new(), Scalars::default()), (TEXT.to_owned(), most()), ("constructor".to_owned(), least())]),
+        by_string: HashMap::from([
+            (String::new(), Scalars::default()),
+            (TEXT.to_owned(), most()),
+            ("constructor".to_owned(), least()),
+        ]),
     }
 }
 
@@ -144,8 +162,10 @@ fn well_known(at: (i64, i32), span: (i64, i32), double: f64, of: Scalars) -> Wel
 /// Every case of cases.json.
 fn cases() -> Vec<Everything> {
     let case = |name: &str| Everything { name: name.to_owned(), ..Everything::default() };
-    let scalars = |name: &str, scalars: Scalars| Everything { scalars: Some(scalars), ..case(name) };
-    let optionals = |name: &str, optionals: Optionals| Everything { optionals: Some(optionals), ..case(name) };
+    let scalars =
+        |name: &str, scalars: Scalars| Everything { scalars: Some(scalars), ..case(name) };
+    let optionals =
+        |name: &str, optionals: Optionals| Everything { optionals: Some(optionals), ..case(name) };
     let choice = |name: &str, choice: Choice| Everything { choice: Some(choice), ..case(name) };
     let known = |name: &str, known: WellKnown| Everything { well_known: Some(known), ..case(name) };
     let mut deep = case("end");
@@ -157,12 +177,21 @@ fn cases() -> Vec<Everything> {
         case("nothing set"),
         scalars("least", least()),
         scalars("most", most()),
-        scalars("not a number", Scalars { f_double: f64::NAN, f_float: f32::NAN, ..Scalars::default() }),
-        scalars("infinite", Scalars { f_double: f64::INFINITY, f_float: f32::NEG_INFINITY, ..Scalars::default() }),
+        scalars(
+            "not a number",
+            Scalars { f_double: f64::NAN, f_float: f32::NAN, ..Scalars::default() },
+        ),
+        scalars(
+            "infinite",
+            Scalars { f_double: f64::INFINITY, f_float: f32::NEG_INFINITY, ..Scalars::default() },
+        ),
         scalars("unknown color", Scalars { f_color: 77, ..Scalars::default() }),
         optionals("optional zeros", optional(Scalars::default())),
         optionals("optional extremes", optional(most())),
-        optionals("optional negative zeros", Optionals { f_double: Some(-0.0), f_float: Some(-0.0), ..Optionals::default() }),
+        optionals(
+            "optional negative zeros",
+            Optionals { f_double: Some(-0.0), f_float: Some(-0.0), ..Optionals::default() },
+        ),
         optionals("optionals absent", Optionals::default()),
         Everything { lists: Some(lists()), ..case("lists") },
         Everything { maps: Some(maps()), ..case("maps") },
@@ -175,15 +204,32 @@ fn cases() -> Vec<Everything> {
         choice("choice of nothing", Choice::Nothing(Nothing {})),
         choice("choice of negative zero", Choice::Real(-0.0)),
         known("well-known zeros", well_known((0, 0), (0, 0), 0.0, Scalars::default())),
-        known("well-known least", well_known((-62_135_596_800, 0), (-315_576_000_000, -999_999_999), f64::NEG_INFINITY, least())),
-        known("well-known most", well_known((253_402_300_799, 999_999_999), (315_576_000_000, 999_999_999), f64::NAN, most())),
+        known(
+            "well-known least",
+            well_known(
+                (-62_135_596_800, 0),
+                (-315_576_000_000, -999_999_999),
+                f64::NEG_INFINITY,
+                least(),
+            ),
+        ),
+        known(
+            "well-known most",
+            well_known(
+                (253_402_300_799, 999_999_999),
+                (315_576_000_000, 999_999_999),
+                f64::NAN,
+                most(),
+            ),
+        ),
         deep,
     ]
 }
 
 /// A message of exactly so many bytes.
 fn filled(name: &str, bytes: usize) -> Everything {
-    let mut message = Everything { name: name.to_owned(), filling: vec![7; bytes], ..Everything::default() };
+    let mut message =
+        Everything { name: name.to_owned(), filling: vec![7; bytes], ..Everything::default() };
     let over = message.encoded_len() - bytes;
     message.filling.truncate(bytes - over);
     assert_eq!(message.encoded_len(), bytes);
@@ -219,11 +265,13 @@ pub(crate) async fn publish(queues: &Queues, limit: usize) -> Vec<String> {
         queue.publish(&case).await.expect("the broker takes every case");
     }
     queue.publish(&filled("largest", limit)).await.expect("the broker takes the largest");
-    let refused = queue.publish(&filled("larger", limit + 1)).await.expect_err("one byte more is too much");
+    let refused =
+        queue.publish(&filled("larger", limit + 1)).await.expect_err("one byte more is too much");
     vec![format!("published {}", cases().len() + 1), format!("refused {}", code(&refused))]
 }
 
-/// Reads what each language published, publishes it again, and reads what a newer contract has more.
+/// Reads what each language published, publishes it again, and reads what a newer contract has
+/// more.
 pub(crate) async fn consume(queues: &Queues, limit: usize) -> Vec<String> {
     let mut lines = Vec::new();
     let expected = expected(limit);
@@ -249,7 +297,8 @@ async fn consume_all(
     lines: &mut Vec<String>,
 ) {
     let again = queues.again_rust();
-    let mut messages = queue.consume(ConsumeOptions::new().group("rust")).await.expect("a subscription");
+    let mut messages =
+        queue.consume(ConsumeOptions::new().group("rust")).await.expect("a subscription");
     let mut seen = HashSet::new();
     while seen.len() < count {
         let message = messages.next().await.expect("it is open").expect("a message that decodes");
@@ -267,12 +316,16 @@ async fn consume_all(
     messages.close().await.expect("connected");
 }
 
-/// Replaces and cancels delayed messages, and fetches others that it has published in lanes and with priorities.
+/// Replaces and cancels delayed messages, and fetches others that it has published in lanes and
+/// with priorities.
 pub(crate) async fn flow(queues: &Queues) -> Vec<String> {
     let (queue, mut lines) = (queues.again_rust(), Vec::new());
     let later = PublishOptions::new().delay(std::time::Duration::from_secs(3600));
     for _ in 0..2 {
-        let published = queue.publish_with(&Everything::default(), later.clone().delay_key("k")).await.expect("it is stored");
+        let published = queue
+            .publish_with(&Everything::default(), later.clone().delay_key("k"))
+            .await
+            .expect("it is stored");
         lines.push(format!("replaced {}", published.replaced));
     }
     for _ in 0..2 {
@@ -280,27 +333,47 @@ pub(crate) async fn flow(queues: &Queues) -> Vec<String> {
     }
     let id = queue.publish_with(&Everything::default(), later).await.expect("it is stored").id;
     lines.push(format!("removed {}", queue.cancel_by_id(id).await.expect("an answer")));
-    for (name, lane, priority) in [("last", "a", 0), ("a1", "a", 4), ("a2", "a", 4), ("b1", "b", 4), ("first", "b", 9)] {
+    for (name, lane, priority) in
+        [("last", "a", 0), ("a1", "a", 4), ("a2", "a", 4), ("b1", "b", 4), ("first", "b", 9)]
+    {
         let message = Everything { name: name.to_owned(), ..Everything::default() };
-        queue.publish_with(&message, PublishOptions::new().lane(lane).priority(priority)).await.expect("it is stored");
+        queue
+            .publish_with(&message, PublishOptions::new().lane(lane).priority(priority))
+            .await
+            .expect("it is stored");
     }
     let mut messages = Vec::new();
     while messages.len() < 5 {
-        let options = FetchOptions { group: "test".to_owned(), max: 5, wait: std::time::Duration::from_secs(1), ..FetchOptions::default() };
+        let options = FetchOptions {
+            group: "test".to_owned(),
+            max: 5,
+            wait: std::time::Duration::from_secs(1),
+            ..FetchOptions::default()
+        };
         messages.extend(queue.fetch(options).await.expect("an answer"));
     }
     for message in messages {
         let (body, delivery) = message.expect("it decodes").into_parts();
-        lines.push(format!("{} {} {}", body.name, delivery.lane.as_deref().unwrap_or_default(), delivery.priority));
+        lines.push(format!(
+            "{} {} {}",
+            body.name,
+            delivery.lane.as_deref().unwrap_or_default(),
+            delivery.priority
+        ));
         delivery.ack().expect("it never fails");
     }
     lines
 }
 
 /// Answers every call with its request until `stop`.
-pub(crate) async fn serve(queues: Queues, ready: tokio::sync::oneshot::Sender<()>, stop: tokio::sync::oneshot::Receiver<()>) {
+pub(crate) async fn serve(
+    queues: Queues,
+    ready: tokio::sync::oneshot::Sender<()>,
+    stop: tokio::sync::oneshot::Receiver<()>,
+) {
     let service: Service<Everything, Everything> = queues.ask_rust();
-    let mut responder = service.responder(ServeOptions::default()).await.expect("the broker agrees");
+    let mut responder =
+        service.responder(ServeOptions::default()).await.expect("the broker agrees");
     ready.send(()).expect("somebody waits for it");
     let mut stop = stop;
     loop {
@@ -320,15 +393,22 @@ pub(crate) async fn serve(queues: Queues, ready: tokio::sync::oneshot::Sender<()
 pub(crate) async fn call(queues: &Queues, limit: usize) -> Vec<String> {
     let mut lines = Vec::new();
     let expected = expected(limit);
-    let services =
-        [("rust", queues.ask_rust()), ("typescript", queues.ask_typescript()), ("go", queues.ask_go()), ("python", queues.ask_python())];
+    let services = [
+        ("rust", queues.ask_rust()),
+        ("typescript", queues.ask_typescript()),
+        ("go", queues.ask_go()),
+        ("python", queues.ask_python()),
+    ];
     for (to, service) in services {
         for case in expected.values() {
             let reply = service.call(case).await.expect("a reply");
             let differs = if same(case, &reply) { "" } else { " with another's reply" };
             lines.push(compare(to, &reply, &expected) + differs);
         }
-        let refused = service.call(&filled("larger", limit + 1)).await.expect_err("one byte more is too much");
+        let refused = service
+            .call(&filled("larger", limit + 1))
+            .await
+            .expect_err("one byte more is too much");
         lines.push(format!("refused {to}: {}", code(&refused)));
     }
     lines

@@ -1,9 +1,17 @@
-"""Publishes to the outbox with each driver. `tests/clients/outbox/mod.rs` says what every such program does."""
+"""Publishes to the outbox with each driver. `tests/clients/outbox/mod.rs` says what every such
+program does.
+"""
 
 import asyncio
 import os
 from collections.abc import Callable, Iterator
-from contextlib import AbstractAsyncContextManager, AbstractContextManager, asynccontextmanager, contextmanager, suppress
+from contextlib import (
+    AbstractAsyncContextManager,
+    AbstractContextManager,
+    asynccontextmanager,
+    contextmanager,
+    suppress,
+)
 from datetime import datetime, timedelta, timezone
 from typing import Any
 
@@ -23,7 +31,7 @@ from queues.qwerq import testing
 from queues.shop.v1.order_pb2 import Line, Order, Outbox
 
 URL = os.environ["DATABASE_URL"]
-NOTE = "it's \"%s\" $1 :rows \\ é😀\n"
+NOTE = 'it\'s "%s" $1 :rows \\ é😀\n'
 WRONG = Order(id="wrong", lines=[Line(article="A-1"), Line(article="B-2")])
 
 
@@ -58,16 +66,30 @@ def breaks_rules() -> AbstractContextManager[None]:
 
 
 def options(driver: str) -> qwerq.PublishOptions:
-    return {"headers": {"note": NOTE}, "ordering_key": driver, "lane": "eu", "priority": 7, "ttl": timedelta(hours=1)}
+    return {
+        "headers": {"note": NOTE},
+        "ordering_key": driver,
+        "lane": "eu",
+        "priority": 7,
+        "ttl": timedelta(hours=1),
+    }
 
 
-def use(driver: str, transact: Callable[[], AbstractContextManager[Any]], *commit_alone: object) -> None:
+def use(
+    driver: str, transact: Callable[[], AbstractContextManager[Any]], *commit_alone: object
+) -> None:
     with transact() as transaction:
         with breaks_rules():
             sync.outbox.orders.publish(transaction, WRONG)
         with refused("blocks"):
             asyncio.run(queues.outbox.orders.publish(transaction, Order(total_cents=1)))
-        print("committed", driver, sync.outbox.orders.publish(transaction, Order(id=driver, total_cents=1), **options(driver)))
+        print(
+            "committed",
+            driver,
+            sync.outbox.orders.publish(
+                transaction, Order(id=driver, total_cents=1), **options(driver)
+            ),
+        )
     with suppress(RollBack), transact() as transaction:
         sync.outbox.orders.publish(transaction, Order(id="rolled back", total_cents=1))
         raise RollBack
@@ -76,13 +98,21 @@ def use(driver: str, transact: Callable[[], AbstractContextManager[Any]], *commi
             sync.outbox.orders.publish(other, Order(id="alone", total_cents=1))
 
 
-async def use_async(driver: str, transact: Callable[[], AbstractAsyncContextManager[Any]], *commit_alone: object) -> None:
+async def use_async(
+    driver: str, transact: Callable[[], AbstractAsyncContextManager[Any]], *commit_alone: object
+) -> None:
     async with transact() as transaction:
         with breaks_rules():
             await queues.outbox.orders.publish(transaction, WRONG)
         with refused("is for asyncio"):
             sync.outbox.orders.publish(transaction, Order(total_cents=1))
-        print("committed", driver, await queues.outbox.orders.publish(transaction, Order(id=driver, total_cents=1), **options(driver)))
+        print(
+            "committed",
+            driver,
+            await queues.outbox.orders.publish(
+                transaction, Order(id=driver, total_cents=1), **options(driver)
+            ),
+        )
     with suppress(RollBack):
         async with transact() as transaction:
             await queues.outbox.orders.publish(transaction, Order(id="rolled back", total_cents=1))
@@ -109,7 +139,10 @@ def url_for(driver: str) -> sqlalchemy.URL:
 
 
 def blocking() -> None:
-    with psycopg.connect(URL, autocommit=True) as alone, psycopg_pool.ConnectionPool(URL, min_size=1, open=True) as pool:
+    with (
+        psycopg.connect(URL, autocommit=True) as alone,
+        psycopg_pool.ConnectionPool(URL, min_size=1, open=True) as pool,
+    ):
         use("psycopg", lambda: psycopg.connect(URL), alone, alone.cursor(), pool)
         use("psycopg-block", alone.transaction)
     old = psycopg2.connect(URL)
@@ -122,10 +155,23 @@ def blocking() -> None:
     use("sqlalchemy-session", orm.sessionmaker(engine).begin, orm.Session(autocommit))
 
     url = sqlalchemy.make_url(URL)
-    database = {"NAME": url.database, "USER": url.username, "PASSWORD": url.password, "HOST": url.host, "PORT": url.port}
-    django.conf.settings.configure(DATABASES={"default": {"ENGINE": "django.db.backends.postgresql", **database}})
+    database = {
+        "NAME": url.database,
+        "USER": url.username,
+        "PASSWORD": url.password,
+        "HOST": url.host,
+        "PORT": url.port,
+    }
+    django.conf.settings.configure(
+        DATABASES={"default": {"ENGINE": "django.db.backends.postgresql", **database}}
+    )
     django.setup()
-    use("django", lambda: inside(django.db.transaction.atomic(), django.db.connection), django.db.connection, django.db.connection.cursor())
+    use(
+        "django",
+        lambda: inside(django.db.transaction.atomic(), django.db.connection),
+        django.db.connection,
+        django.db.connection.cursor(),
+    )
 
     session = orm.scoped_session(orm.sessionmaker(engine))
     session.add(Saved())
@@ -141,9 +187,13 @@ def blocking() -> None:
 
 async def with_asyncio() -> None:
     async with asyncpg.create_pool(URL, min_size=1) as pool, pool.acquire() as connection:
-        await use_async("asyncpg", lambda: inside_async(connection.transaction(), connection), pool, connection)
+        await use_async(
+            "asyncpg", lambda: inside_async(connection.transaction(), connection), pool, connection
+        )
     async with await psycopg.AsyncConnection.connect(URL, autocommit=True) as alone:
-        await use_async("psycopg-async", lambda: inside_async(alone.transaction(), alone), alone, alone.cursor())
+        await use_async(
+            "psycopg-async", lambda: inside_async(alone.transaction(), alone), alone, alone.cursor()
+        )
 
     engine = create_async_engine(url_for("asyncpg"))
     async with engine.execution_options(isolation_level="AUTOCOMMIT").connect() as autocommit:

@@ -1,6 +1,8 @@
-"""Starts the web server that the arguments name, sends it 1,000 orders, and checks that each answered one is stored once.
+"""Starts the web server that the arguments name, sends it 1,000 orders, and checks that each
+answered one is stored once.
 
-It prints `restart` after 300 answers. The last 300 orders wait until its standard input is closed, so some come after the restart in any case.
+It prints `restart` after 300 answers. The last 300 orders wait until its standard input is closed,
+so some come after the restart in any case.
 """
 
 import json
@@ -19,7 +21,9 @@ ORDERS = 1000
 
 
 def order(port, number):
-    """The id of the message, or None. An order with an idempotency key is sent again after a lost connection, so it cannot fail."""
+    """The id of the message, or None. An order with an idempotency key is sent again after a lost
+    connection, so it cannot fail.
+    """
     if number >= 700:
         sys.stdin.read()
     key = {"Idempotency-Key": f"key-{number}"} if number % 2 else {}
@@ -29,7 +33,11 @@ def order(port, number):
     body = response.read()
     connection.close()
     os.write(1, b"restart\n" if number == 300 else b"answered\n")
-    assert response.status == 201 or (response.status == 503 and not key), (number, response.status, body)
+    assert response.status == 201 or (response.status == 503 and not key), (
+        number,
+        response.status,
+        body,
+    )
     return json.loads(body).get("id")
 
 
@@ -38,7 +46,9 @@ def stored():
     found, seq = [], 0
     with sync.connect(os.environ["QWERQ_BROKER"], wait=60) as q:
         while messages := q.client.admin.peek("orders", from_seq=seq, limit=100):
-            found += [(Order.FromString(message.payload).id, str(message.id)) for message in messages]
+            found += [
+                (Order.FromString(message.payload).id, str(message.id)) for message in messages
+            ]
             seq = messages[-1].seq + 1
     return found
 
@@ -46,7 +56,9 @@ def stored():
 with socket.create_server(("127.0.0.1", 0)) as door:
     port = door.getsockname()[1]
     command = [sys.executable, "-m", *sys.argv[1].format(fd=door.fileno()).split()]
-    server = subprocess.Popen(command, pass_fds=[door.fileno()], stdin=subprocess.DEVNULL, stdout=sys.stderr)
+    server = subprocess.Popen(
+        command, pass_fds=[door.fileno()], stdin=subprocess.DEVNULL, stdout=sys.stderr
+    )
 try:
     with ThreadPoolExecutor(8) as customers:
         ids = list(customers.map(lambda number: order(port, number), range(ORDERS)))

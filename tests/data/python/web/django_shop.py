@@ -1,4 +1,6 @@
-"""A Django project in one file. It connects when it is imported, so with `--preload` before gunicorn forks."""
+"""A Django project in one file. It connects when it is imported, so with `--preload` before
+gunicorn forks.
+"""
 
 import os
 
@@ -11,7 +13,11 @@ from django.urls import path
 from queues import qwerq, sync
 from queues.shop.v1.order_pb2 import Order
 
-settings.configure(ROOT_URLCONF=__name__, ALLOWED_HOSTS=["*"], DATABASES={"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": ":memory:"}})
+settings.configure(
+    ROOT_URLCONF=__name__,
+    ALLOWED_HOSTS=["*"],
+    DATABASES={"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": ":memory:"}},
+)
 broker = sync.connect(os.environ["QWERQ_BROKER"], wait=60)
 
 
@@ -21,7 +27,11 @@ def take_order(request, id):
     try:
         # Django refuses its database where an event loop seems to run.
         with transaction.atomic():
-            transaction.on_commit(lambda: published.append(broker.orders.publish(Order(id=id), idempotency_key=key, timeout=120)))
+            transaction.on_commit(
+                lambda: published.append(
+                    broker.orders.publish(Order(id=id), idempotency_key=key, timeout=120)
+                )
+            )
     except qwerq.QwerqError as error:
         return JsonResponse({"error": str(error)}, status=503)
     return JsonResponse({"id": str(published[0].id)}, status=201)

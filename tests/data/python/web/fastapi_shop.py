@@ -22,7 +22,9 @@ app = FastAPI(lifespan=lifespan)
 @app.post("/orders/{id}", status_code=201)
 async def take_order(id: str, request: Request):
     try:
-        published = await request.state.q.orders.publish(Order(id=id), idempotency_key=request.headers.get("Idempotency-Key"), timeout=120)
+        published = await request.state.q.orders.publish(
+            Order(id=id), idempotency_key=request.headers.get("Idempotency-Key"), timeout=120
+        )
     except qwerq.QwerqError as error:
         raise HTTPException(503, str(error))
     return {"id": str(published.id)}

@@ -1,4 +1,5 @@
-//! Where the servers come from. Each goes into a folder of its own, which needs no root and starts no service.
+//! Where the servers come from. Each goes into a folder of its own, which needs no root and starts
+//! no service.
 
 use std::path::{Path, PathBuf};
 
@@ -19,7 +20,8 @@ pub struct Installed {
 }
 
 impl Peer {
-    /// Installs the server below `servers`, unless it is there. QWER-Q is `binary`, or else a release build.
+    /// Installs the server below `servers`, unless it is there. QWER-Q is `binary`, or else a
+    /// release build.
     pub async fn install(self, servers: &Path, binary: Option<&Path>) -> Result<Installed> {
         let (name, version) = match self {
             Peer::QwerQ => return qwer_q(binary).await,
@@ -34,7 +36,12 @@ impl Peer {
             if folder.exists() {
                 std::fs::remove_dir_all(&folder)?;
             }
-            output(&mut if self == Peer::Nats { go_install(&folder) } else { conda_forge(name, version, &folder) }).await?;
+            output(&mut if self == Peer::Nats {
+                go_install(&folder)
+            } else {
+                conda_forge(name, version, &folder)
+            })
+            .await?;
             std::fs::write(complete, "")?;
         }
         Ok(Installed { program: folder.join("bin").join(name), version: version.to_owned() })
@@ -43,7 +50,17 @@ impl Peer {
 
 fn conda_forge(name: &str, version: &str, folder: &Path) -> Command {
     let mut micromamba = Command::new("micromamba");
-    micromamba.args(["create", "--yes", "--quiet", "--override-channels", "--channel", "conda-forge", "--prefix"]).arg(folder);
+    micromamba
+        .args([
+            "create",
+            "--yes",
+            "--quiet",
+            "--override-channels",
+            "--channel",
+            "conda-forge",
+            "--prefix",
+        ])
+        .arg(folder);
     micromamba.arg(format!("{name}=={version}"));
     micromamba
 }
@@ -51,19 +68,32 @@ fn conda_forge(name: &str, version: &str, folder: &Path) -> Command {
 /// Builds NATS from its makers' Go module. The version in Debian 12 has no atomic batches.
 fn go_install(folder: &Path) -> Command {
     let mut go = Command::new("go");
-    go.args(["install", &format!("github.com/nats-io/nats-server/v2@v{NATS}")]).env("GOBIN", folder.join("bin")).env("CGO_ENABLED", "0");
+    go.args(["install", &format!("github.com/nats-io/nats-server/v2@v{NATS}")])
+        .env("GOBIN", folder.join("bin"))
+        .env("CGO_ENABLED", "0");
     go
 }
 
 async fn qwer_q(binary: Option<&Path>) -> Result<Installed> {
     let program = match binary {
-        Some(binary) => binary.canonicalize().with_context(|| format!("--binary {}", binary.display()))?,
+        Some(binary) => {
+            binary.canonicalize().with_context(|| format!("--binary {}", binary.display()))?
+        }
         None => {
-            output(Command::from(cargo::command()).args(["build", "--release", "--package", "qwer-q"]).current_dir(root())).await?;
+            output(
+                Command::from(cargo::command())
+                    .args(["build", "--release", "--package", "qwer-q"])
+                    .current_dir(root()),
+            )
+            .await?;
             target_dir().join("release/qwer-q")
         }
     };
     let said = output(Command::new(&program).arg("--version")).await?;
-    let version = said.trim().strip_prefix("qwer-q ").with_context(|| format!("{} is no qwer-q", program.display()))?.to_owned();
+    let version = said
+        .trim()
+        .strip_prefix("qwer-q ")
+        .with_context(|| format!("{} is no qwer-q", program.display()))?
+        .to_owned();
     Ok(Installed { program, version })
 }

@@ -37,7 +37,8 @@ pub trait Broker: Sized {
     /// Messages in the largest batch that the server takes.
     const BATCH_MAX: u32 = u32::MAX;
 
-    /// A server that listens on loopback only, has clients on the first port, stores in `folder`, and syncs before it acknowledges.
+    /// A server that listens on loopback only, has clients on the first port, stores in `folder`,
+    /// and syncs before it acknowledges.
     fn server(program: &Path, folder: &Path, ports: [u16; 3]) -> Result<Command>;
 
     async fn connect(port: u16) -> Result<Self>;
@@ -46,8 +47,8 @@ pub trait Broker: Sized {
 
     async fn publish(&self, payload: &Bytes, count: u32) -> Result<Receipt>;
 
-    /// Acknowledges whatever comes, and tells `settled` the size of each batch when it arrives. Returns only if the
-    /// subscription ends.
+    /// Acknowledges whatever comes, and tells `settled` the size of each batch when it arrives.
+    /// Returns only if the subscription ends.
     async fn consume(&self, settled: impl Fn(usize, Receipt)) -> Result<()>;
 
     /// The broker's count of the messages that no consumer has acknowledged.
@@ -80,7 +81,12 @@ impl Peer {
     pub const ALL: [Peer; 4] = [Peer::QwerQ, Peer::Redis, Peer::Nats, Peer::Rabbitmq];
 
     /// Starts a server, runs all loads, and ends it. [`load::run_all`] explains `plan`.
-    pub async fn measure(self, program: &Path, setup: &Setup, plan: &mut Vec<u32>) -> Result<Vec<Figure>> {
+    pub async fn measure(
+        self,
+        program: &Path,
+        setup: &Setup,
+        plan: &mut Vec<u32>,
+    ) -> Result<Vec<Figure>> {
         match self {
             Peer::QwerQ => measure::<qwer_q::QwerQ>(program, setup, plan).await,
             Peer::Redis => measure::<redis::Redis>(program, setup, plan).await,
@@ -111,7 +117,11 @@ impl fmt::Display for Peer {
     }
 }
 
-async fn measure<B: Broker>(program: &Path, setup: &Setup, plan: &mut Vec<u32>) -> Result<Vec<Figure>> {
+async fn measure<B: Broker>(
+    program: &Path,
+    setup: &Setup,
+    plan: &mut Vec<u32>,
+) -> Result<Vec<Figure>> {
     let server = Server::start::<B>(program, &setup.home, setup.cores).await?;
     load::run_all::<B>(server.port, setup.duration, plan).await
 }

@@ -1,6 +1,7 @@
 //! NATS: a JetStream stream in files with `sync_interval: always`, and a pull consumer.
 //!
-//! The server syncs once for each ordinary publish, however many are in flight. The messages of an atomic batch share their syncs.
+//! The server syncs once for each ordinary publish, however many are in flight. The messages of an
+//! atomic batch share their syncs.
 
 use std::cell::Cell;
 use std::path::Path;
@@ -8,7 +9,9 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Result, anyhow};
-use async_nats::header::{NATS_BATCH_COMMIT, NATS_BATCH_COMMIT_FINAL, NATS_BATCH_ID, NATS_BATCH_SEQUENCE};
+use async_nats::header::{
+    NATS_BATCH_COMMIT, NATS_BATCH_COMMIT_FINAL, NATS_BATCH_ID, NATS_BATCH_SEQUENCE,
+};
 use async_nats::jetstream::consumer::{AckPolicy, PullConsumer, pull};
 use async_nats::jetstream::stream::{Config, StorageType};
 use async_nats::jetstream::{self, Context};
@@ -32,7 +35,10 @@ impl Broker for Nats {
 
     fn server(program: &Path, folder: &Path, [port, ..]: [u16; 3]) -> Result<Command> {
         let mut server = isolated(program, folder);
-        let config = format!("listen: \"127.0.0.1:{port}\"\njetstream {{ store_dir: \"data\", sync_interval: always }}\n");
+        let config = format!(
+            "listen: \"127.0.0.1:{port}\"\njetstream {{ store_dir: \"data\", sync_interval: \
+             always }}\n"
+        );
         std::fs::write(folder.join("nats.conf"), config)?;
         server.args(["--config", "nats.conf"]);
         Ok(server)
@@ -46,7 +52,12 @@ impl Broker for Nats {
     }
 
     async fn create_queue(&self) -> Result<()> {
-        let config = Config { name: QUEUE.into(), storage: StorageType::File, allow_atomic_publish: true, ..Config::default() };
+        let config = Config {
+            name: QUEUE.into(),
+            storage: StorageType::File,
+            allow_atomic_publish: true,
+            ..Config::default()
+        };
         self.jetstream.create_stream(config).await?;
         Ok(())
     }
@@ -74,11 +85,19 @@ impl Broker for Nats {
 
     async fn consume(&self, settled: impl Fn(usize, Receipt)) -> Result<()> {
         let consumer = self.consumer().await?;
-        let mut batches = consumer.stream().max_messages_per_batch(PREFETCH.into()).messages().await?.ready_chunks(PREFETCH.into());
+        let mut batches = consumer
+            .stream()
+            .max_messages_per_batch(PREFETCH.into())
+            .messages()
+            .await?
+            .ready_chunks(PREFETCH.into());
         while let Some(batch) = batches.next().await {
             let mut batch = batch.into_iter().collect::<Result<Vec<_>, _>>()?;
             let (count, last) = (batch.len(), batch.pop().expect("a chunk is not empty"));
-            settled(count, Box::pin(async move { last.double_ack().await.map_err(|error| anyhow!(error)) }));
+            settled(
+                count,
+                Box::pin(async move { last.double_ack().await.map_err(|error| anyhow!(error)) }),
+            );
         }
         Ok(())
     }

@@ -7,7 +7,9 @@ use anyhow::Result;
 use bytes::Bytes;
 use prost::Message as _;
 use qwerq::prost_types::field_descriptor_proto::{Label, Type};
-use qwerq::prost_types::{DescriptorProto, FieldDescriptorProto, FileDescriptorProto, FileDescriptorSet};
+use qwerq::prost_types::{
+    DescriptorProto, FieldDescriptorProto, FileDescriptorProto, FileDescriptorSet,
+};
 use qwerq::{Client, ConsumeOptions, Message, NewSchema, Publisher, QueueOptions, Reconnect};
 
 use super::{Broker, GROUP, PREFETCH, QUEUE, Receipt};
@@ -23,32 +25,58 @@ impl Broker for QwerQ {
 
     fn server(program: &Path, folder: &Path, [port, ..]: [u16; 3]) -> Result<Command> {
         let mut server = isolated(program, folder);
-        server.args(["serve", "--bind", "127.0.0.1", "--port", &port.to_string(), "--metrics-port", "0"]);
+        server.args([
+            "serve",
+            "--bind",
+            "127.0.0.1",
+            "--port",
+            &port.to_string(),
+            "--metrics-port",
+            "0",
+        ]);
         server.args(["--data-dir", "data", "--durability", "fsync"]);
         Ok(server)
     }
 
     async fn connect(port: u16) -> Result<QwerQ> {
-        let builder = Client::builder(format!("127.0.0.1:{port}")).token("").publish_window(1_024).reconnect(Reconnect::never());
+        let builder = Client::builder(format!("127.0.0.1:{port}"))
+            .token("")
+            .publish_window(1_024)
+            .reconnect(Reconnect::never());
         let client = builder.connect().await?;
         Ok(QwerQ { publisher: client.publisher(QUEUE), client })
     }
 
     async fn create_queue(&self) -> Result<()> {
-        let options = QueueOptions { max_messages: Some(1 << 40), max_bytes: Some(1 << 50), ..QueueOptions::default() };
+        let options = QueueOptions {
+            max_messages: Some(1 << 40),
+            max_bytes: Some(1 << 50),
+            ..QueueOptions::default()
+        };
         self.client.create_queue(QUEUE, options).await?;
-        let schema = NewSchema { queue: QUEUE.into(), descriptor_set: contract(), message_type: "Order".into(), ..NewSchema::default() };
+        let schema = NewSchema {
+            queue: QUEUE.into(),
+            descriptor_set: contract(),
+            message_type: "Order".into(),
+            ..NewSchema::default()
+        };
         self.client.register_schema(schema).await?;
         Ok(())
     }
 
     async fn publish(&self, payload: &Bytes, count: u32) -> Result<Receipt> {
-        let receipt = self.publisher.submit_many((0..count).map(|_| Message::new(payload.clone()))).await;
-        Ok(Box::pin(async { Ok(receipt.await.into_iter().try_for_each(|result| result.map(drop))?) }))
+        let receipt =
+            self.publisher.submit_many((0..count).map(|_| Message::new(payload.clone()))).await;
+        Ok(Box::pin(async {
+            Ok(receipt.await.into_iter().try_for_each(|result| result.map(drop))?)
+        }))
     }
 
     async fn consume(&self, settled: impl Fn(usize, Receipt)) -> Result<()> {
-        let mut subscription = self.client.consume(QUEUE, ConsumeOptions::new().group(GROUP).prefetch(PREFETCH.into())).await?;
+        let mut subscription = self
+            .client
+            .consume(QUEUE, ConsumeOptions::new().group(GROUP).prefetch(PREFETCH.into()))
+            .await?;
         let mut batch = Vec::new();
         while let Some(count) = subscription.next_batch(&mut batch).await.transpose()? {
             let last = batch.pop().expect("a batch is not empty");
@@ -91,7 +119,11 @@ fn contract() -> Bytes {
     let file = FileDescriptorProto {
         name: Some("order.proto".into()),
         syntax: Some("proto3".into()),
-        message_type: vec![DescriptorProto { name: Some("Order".into()), field: fields.collect(), ..DescriptorProto::default() }],
+        message_type: vec![DescriptorProto {
+            name: Some("Order".into()),
+            field: fields.collect(),
+            ..DescriptorProto::default()
+        }],
         ..FileDescriptorProto::default()
     };
     FileDescriptorSet { file: vec![file] }.encode_to_vec().into()

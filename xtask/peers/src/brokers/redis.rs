@@ -1,7 +1,7 @@
 //! Redis: a stream with a consumer group, and `appendfsync always`.
 //!
-//! A batch is a pipeline between `MULTI` and `EXEC`. Redis syncs after each read from the socket that changed data, so a plain pipeline
-//! costs several syncs, and a transaction one.
+//! A batch is a pipeline between `MULTI` and `EXEC`. Redis syncs after each read from the socket
+//! that changed data, so a plain pipeline costs several syncs, and a transaction one.
 
 use std::path::Path;
 use std::process::Command;
@@ -25,7 +25,10 @@ type Streams = Option<Vec<(Value, Vec<(String, Value)>)>>;
 impl Redis {
     /// Changes when the server on `port` syncs.
     pub async fn set_appendfsync(port: u16, policy: &str) -> Result<()> {
-        Ok(cmd("CONFIG").arg(&["SET", "appendfsync", policy]).exec_async(&mut Redis::connect(port).await?.0).await?)
+        Ok(cmd("CONFIG")
+            .arg(&["SET", "appendfsync", policy])
+            .exec_async(&mut Redis::connect(port).await?.0)
+            .await?)
     }
 }
 
@@ -34,20 +37,36 @@ impl Broker for Redis {
 
     fn server(program: &Path, folder: &Path, [port, ..]: [u16; 3]) -> Result<Command> {
         let mut server = isolated(program, folder);
-        server.args(["--bind", "127.0.0.1", "--port", &port.to_string(), "--appendonly", "yes", "--appendfsync", "always"]);
+        server.args([
+            "--bind",
+            "127.0.0.1",
+            "--port",
+            &port.to_string(),
+            "--appendonly",
+            "yes",
+            "--appendfsync",
+            "always",
+        ]);
         // Snapshots and rewrites of the log would take the server's only core.
         server.args(["--save", "", "--auto-aof-rewrite-percentage", "0"]);
         Ok(server)
     }
 
     async fn connect(port: u16) -> Result<Redis> {
-        let address = ("127.0.0.1", port).into_connection_info()?.set_tcp_settings(TcpSettings::default().set_nodelay(true));
+        let address = ("127.0.0.1", port)
+            .into_connection_info()?
+            .set_tcp_settings(TcpSettings::default().set_nodelay(true));
         let config = AsyncConnectionConfig::new().set_response_timeout(None);
-        Ok(Redis(Client::open(address)?.get_multiplexed_async_connection_with_config(&config).await?))
+        Ok(Redis(
+            Client::open(address)?.get_multiplexed_async_connection_with_config(&config).await?,
+        ))
     }
 
     async fn create_queue(&self) -> Result<()> {
-        Ok(cmd("XGROUP").arg(&["CREATE", QUEUE, GROUP, "0", "MKSTREAM"]).exec_async(&mut self.0.clone()).await?)
+        Ok(cmd("XGROUP")
+            .arg(&["CREATE", QUEUE, GROUP, "0", "MKSTREAM"])
+            .exec_async(&mut self.0.clone())
+            .await?)
     }
 
     async fn publish(&self, payload: &Bytes, count: u32) -> Result<Receipt> {
@@ -74,16 +93,27 @@ impl Broker for Redis {
             if ids.is_empty() {
                 request.arg(&["BLOCK", "0"]);
             }
-            let (streams,): (Streams,) = request.arg(&["STREAMS", QUEUE, ">"]).query_async(&mut connection).await?;
+            let (streams,): (Streams,) =
+                request.arg(&["STREAMS", QUEUE, ">"]).query_async(&mut connection).await?;
             // Nobody listens if nothing was acknowledged.
             let _ = confirm.send(());
-            ids = streams.into_iter().flatten().flat_map(|(_, entries)| entries).map(|(id, _)| id).collect();
+            ids = streams
+                .into_iter()
+                .flatten()
+                .flat_map(|(_, entries)| entries)
+                .map(|(id, _)| id)
+                .collect();
         }
     }
 
     async fn backlog(&self) -> Result<usize> {
-        let reply: StreamInfoGroupsReply = cmd("XINFO").arg(&["GROUPS", QUEUE]).query_async(&mut self.0.clone()).await?;
-        reply.groups.first().and_then(|group| Some(group.lag? + group.pending)).context("Redis does not tell the group's lag")
+        let reply: StreamInfoGroupsReply =
+            cmd("XINFO").arg(&["GROUPS", QUEUE]).query_async(&mut self.0.clone()).await?;
+        reply
+            .groups
+            .first()
+            .and_then(|group| Some(group.lag? + group.pending))
+            .context("Redis does not tell the group's lag")
     }
 
     async fn delete_queue(&self) -> Result<()> {

@@ -1,4 +1,5 @@
-//! The registries of crates, npm and PyPI as one server on loopback, with as much of each as cargo, npm and twine need to publish.
+//! The registries of crates, npm and PyPI as one server on loopback, with as much of each as cargo,
+//! npm and twine need to publish.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Read, Write};
@@ -20,7 +21,8 @@ pub(super) struct Mock {
 pub(super) struct State {
     /// Each upload, such as `crate a`, with the status of its answer.
     pub(super) uploads: Vec<(String, u16)>,
-    /// The statuses with which the next request for a path, or the next upload of something, is refused.
+    /// The statuses with which the next request for a path, or the next upload of something, is
+    /// refused.
     pub(super) refusals: BTreeMap<String, u16>,
     /// What GET answers, by path.
     pages: BTreeMap<String, Vec<u8>>,
@@ -29,7 +31,10 @@ pub(super) struct State {
 impl Mock {
     pub(super) fn start() -> Mock {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let mock = Mock { url: format!("http://{}", listener.local_addr().unwrap()), state: Arc::default() };
+        let mock = Mock {
+            url: format!("http://{}", listener.local_addr().unwrap()),
+            state: Arc::default(),
+        };
         let config = json!({ "dl": format!("{}/download", mock.url), "api": mock.url });
         mock.state().pages.insert("/index/config.json".to_owned(), config.to_string().into());
         let state = Arc::clone(&mock.state);
@@ -49,10 +54,15 @@ impl Mock {
 
 fn serve(mut stream: &TcpStream, state: &Mutex<State>) -> std::io::Result<()> {
     let mut reader = BufReader::new(stream);
-    let head: Vec<String> = reader.by_ref().lines().map_while(Result::ok).take_while(|line| !line.is_empty()).collect();
-    let Some((method, rest)) = head.first().and_then(|line| line.split_once(' ')) else { return Ok(()) };
+    let head: Vec<String> =
+        reader.by_ref().lines().map_while(Result::ok).take_while(|line| !line.is_empty()).collect();
+    let Some((method, rest)) = head.first().and_then(|line| line.split_once(' ')) else {
+        return Ok(());
+    };
     let path = rest.split(' ').next().unwrap();
-    let header = |name: &str| head.iter().find_map(|line| Some(line.to_lowercase().strip_prefix(name)?.trim().to_owned()));
+    let header = |name: &str| {
+        head.iter().find_map(|line| Some(line.to_lowercase().strip_prefix(name)?.trim().to_owned()))
+    };
     if header("expect:").is_some() {
         stream.write_all(b"HTTP/1.1 100 Continue\r\n\r\n")?;
     }
@@ -60,23 +70,39 @@ fn serve(mut stream: &TcpStream, state: &Mutex<State>) -> std::io::Result<()> {
     reader.read_exact(&mut body)?;
     let (status, answer) = state.lock().unwrap().answer(method, path, &body);
     let reason = if status == 429 { "Too Many Requests" } else { "Status" };
-    write!(stream, "HTTP/1.1 {status} {reason}\r\nContent-Length: {}\r\nConnection: close\r\n\r\n", answer.len())?;
+    write!(
+        stream,
+        "HTTP/1.1 {status} {reason}\r\nContent-Length: {}\r\nConnection: close\r\n\r\n",
+        answer.len()
+    )?;
     stream.write_all(&answer)
 }
 
 impl State {
     fn answer(&mut self, method: &str, path: &str, body: &[u8]) -> (u16, Vec<u8>) {
-        let refusal = |status| (status, json!({ "errors": [{ "detail": "refused by the mock" }] }).to_string().into_bytes());
+        let refusal = |status| {
+            (
+                status,
+                json!({ "errors": [{ "detail": "refused by the mock" }] }).to_string().into_bytes(),
+            )
+        };
         if method == "GET" {
-            let page = self.pages.get(path).map_or_else(|| refusal(404), |page| (200, page.clone()));
+            let page =
+                self.pages.get(path).map_or_else(|| refusal(404), |page| (200, page.clone()));
             return self.refusals.remove(path).map_or(page, refusal);
         }
         let (what, pages) = match path {
             "/api/v1/crates/new" => uploaded_crate(body),
             "/legacy/" => uploaded_wheel(body),
-            _ => (format!("npm {}", &path[1..]), vec![(format!("{path}/{VERSION}"), b"{}".to_vec())]),
+            _ => {
+                (format!("npm {}", &path[1..]), vec![(format!("{path}/{VERSION}"), b"{}".to_vec())])
+            }
         };
-        let status = if self.uploads.contains(&(what.clone(), 200)) { 409 } else { self.refusals.remove(&what).unwrap_or(200) };
+        let status = if self.uploads.contains(&(what.clone(), 200)) {
+            409
+        } else {
+            self.refusals.remove(&what).unwrap_or(200)
+        };
         self.uploads.push((what, status));
         if status != 200 {
             return refusal(status);
@@ -100,7 +126,10 @@ fn uploaded_crate(body: &[u8]) -> Upload {
     let sum = hex::encode(Sha256::digest(archive));
     let entry = json!({ "name": name, "vers": about["vers"], "deps": [], "cksum": sum, "features": {}, "yanked": false });
     let index = (format!("/index/{}", crates::index_path(name)), format!("{entry}\n").into());
-    (format!("crate {name}"), vec![index, (format!("/download/{name}/{VERSION}/download"), archive.to_vec())])
+    (
+        format!("crate {name}"),
+        vec![index, (format!("/download/{name}/{VERSION}/download"), archive.to_vec())],
+    )
 }
 
 /// The body is a form with one file.
@@ -108,5 +137,11 @@ fn uploaded_wheel(body: &[u8]) -> Upload {
     let body = String::from_utf8_lossy(body);
     let file = body.split_once("filename=\"").unwrap().1.split('"').next().unwrap();
     let project = file.split('-').next().unwrap().replace('_', "-");
-    (format!("wheel {file}"), vec![(format!("/pypi/{project}/{VERSION}/json"), json!({ "filename": file }).to_string().into())])
+    (
+        format!("wheel {file}"),
+        vec![(
+            format!("/pypi/{project}/{VERSION}/json"),
+            json!({ "filename": file }).to_string().into(),
+        )],
+    )
 }

@@ -1,6 +1,7 @@
 //! Publishes what the machines of all platforms have packed, to one destination after the other.
 //!
-//! It stops at the first failure. Each destination is asked what it has, so that the command can be run again. [`Uploader`] runs the tools.
+//! It stops at the first failure. Each destination is asked what it has, so that the command can be
+//! run again. [`Uploader`] runs the tools.
 
 #[cfg(test)]
 mod mock;
@@ -21,8 +22,9 @@ use crate::step::root;
 use crate::{image, python};
 
 /// What nobody can do before the packages are there.
-const LAST_STEP: &str = "last step: the clients' runtimes are in the registries. To have generated code depend on them unless it is told otherwise, \
-    set `Runtime::DEFAULT` in codegen/src/contract.rs to `Runtime::Package`";
+const LAST_STEP: &str = "last step: the clients' runtimes are in the registries. To have \
+    generated code depend on them unless it is told otherwise, set `Runtime::DEFAULT` in \
+    codegen/src/contract.rs to `Runtime::Package`";
 
 /// Where a release goes, in the order in which it goes there.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -41,9 +43,11 @@ pub(super) enum Destination {
     Page,
 }
 
-/// Publishes what is in `folder`, to all destinations if `only` is empty. With `dry_run` it shows the commands.
+/// Publishes what is in `folder`, to all destinations if `only` is empty. With `dry_run` it shows
+/// the commands.
 pub(super) fn run(folder: &Path, only: &[Destination], dry_run: bool) -> Result<()> {
-    let missing: Vec<String> = packed_by_platforms().filter(|name| !folder.join(name).is_file()).collect();
+    let missing: Vec<String> =
+        packed_by_platforms().filter(|name| !folder.join(name).is_file()).collect();
     let notes = notes(&fs::read_to_string(root().join("CHANGELOG.md"))?);
     go_modules::check(root())?;
     if dry_run {
@@ -55,7 +59,11 @@ pub(super) fn run(folder: &Path, only: &[Destination], dry_run: bool) -> Result<
         }
     } else {
         // Everything that can fail without a registry fails before the first upload.
-        ensure!(missing.is_empty(), "not in {}: {missing:?}. Run `cargo xtask release pack` on each platform", folder.display());
+        ensure!(
+            missing.is_empty(),
+            "not in {}: {missing:?}. Run `cargo xtask release pack` on each platform",
+            folder.display()
+        );
         check_tag()?;
         fs::write(folder.join("notes.md"), notes?)?;
         npm::pack_command(folder)?;
@@ -70,7 +78,9 @@ pub(super) fn run(folder: &Path, only: &[Destination], dry_run: bool) -> Result<
         registries: Registries::public(),
         uploader: Uploader::new(dry_run),
     };
-    let mut destinations = Destination::value_variants().iter().filter(|destination| only.is_empty() || only.contains(destination));
+    let mut destinations = Destination::value_variants()
+        .iter()
+        .filter(|destination| only.is_empty() || only.contains(destination));
     destinations.try_for_each(|destination| publisher.publish(*destination))?;
     if only.is_empty() {
         println!("{LAST_STEP}");
@@ -79,7 +89,9 @@ pub(super) fn run(folder: &Path, only: &[Destination], dry_run: bool) -> Result<
 }
 
 fn packed_by_platforms() -> impl Iterator<Item = String> {
-    downloads().chain(wheel::files()).chain(npm::binaries().into_iter().map(|name| npm::file(&name)))
+    downloads()
+        .chain(wheel::files())
+        .chain(npm::binaries().into_iter().map(|name| npm::file(&name)))
 }
 
 /// The files on the page of the release.
@@ -92,7 +104,10 @@ fn notes(changelog: &str) -> Result<String> {
     let heading = format!("## {VERSION}");
     let lines = changelog
         .lines()
-        .skip_while(|line| line.strip_prefix(&heading).is_none_or(|rest| !rest.is_empty() && !rest.starts_with(' ')))
+        .skip_while(|line| {
+            line.strip_prefix(&heading)
+                .is_none_or(|rest| !rest.is_empty() && !rest.starts_with(' '))
+        })
         .skip(1);
     let text: Vec<&str> = lines.take_while(|line| !line.starts_with("## ")).collect();
     ensure!(!text.is_empty(), "CHANGELOG.md has no section `{heading}`");
@@ -102,7 +117,9 @@ fn notes(changelog: &str) -> Result<String> {
 /// A tag that names another version would publish this one under a wrong name.
 fn check_tag() -> Result<()> {
     match std::env::var("GITHUB_REF_NAME") {
-        Ok(tag) if tag != format!("v{VERSION}") => bail!("the tag is {tag}, and the workspace has version {VERSION}"),
+        Ok(tag) if tag != format!("v{VERSION}") => {
+            bail!("the tag is {tag}, and the workspace has version {VERSION}")
+        }
         _ => Ok(()),
     }
 }
@@ -150,17 +167,34 @@ impl Publisher<'_> {
             Destination::Image => self.image(),
             Destination::Page => self.page(),
         });
-        published.with_context(|| format!("the release has stopped at {destination:?}. See docs/releasing.md, and run it again"))
+        published.with_context(|| {
+            format!(
+                "the release has stopped at {destination:?}. See \
+            docs/releasing.md, and run it again"
+            )
+        })
     }
 
     /// Cargo orders them by what needs what, and refuses all when one of them is published already.
     fn crates(&self) -> Result<()> {
-        // The job `crates` of the workflow has compiled them. A token of trusted publishing lasts only 30 minutes.
+        // The job `crates` of the workflow has compiled them. A token of trusted publishing lasts
+        // only 30 minutes.
         let mut publish = crate::cargo::command();
-        publish.args(["publish", "--workspace", "--locked", "--no-verify", "--registry", self.registries.cargo]);
+        publish.args([
+            "publish",
+            "--workspace",
+            "--locked",
+            "--no-verify",
+            "--registry",
+            self.registries.cargo,
+        ]);
         let mut is_complete = true;
         for name in crates::published(self.workspace)? {
-            let versions = self.uploader.get(&format!("{}/{}", self.registries.crates_index, crates::index_path(&name)))?;
+            let versions = self.uploader.get(&format!(
+                "{}/{}",
+                self.registries.crates_index,
+                crates::index_path(&name)
+            ))?;
             if crates::lists_this_version(&versions) {
                 publish.args(["--exclude", &name]);
             } else {
@@ -174,10 +208,13 @@ impl Publisher<'_> {
     fn npm(&self) -> Result<()> {
         let registry = &self.registries.npm;
         // The command comes last: its binaries are there when users find it.
-        for package in npm::binaries().iter().map(String::as_str).chain([npm::RUNTIME, npm::COMMAND]) {
+        for package in
+            npm::binaries().iter().map(String::as_str).chain([npm::RUNTIME, npm::COMMAND])
+        {
             if self.uploader.get(&format!("{registry}/{package}/{VERSION}"))?.is_empty() {
                 let file = format!("./{}", npm::file(package));
-                let mut publish = self.tool("npm", &["publish", "--access", "public", "--registry", registry, &file]);
+                let mut publish = self
+                    .tool("npm", &["publish", "--access", "public", "--registry", registry, &file]);
                 self.uploader.run(publish.args(self.is_prerelease.then_some("--tag=next")))?;
             }
         }
@@ -187,21 +224,38 @@ impl Publisher<'_> {
     /// With trusted publishing, twine gets its token by itself.
     fn pypi(&self) -> Result<()> {
         let twine = python::twine();
-        for (project, files) in [(wheel::COMMAND, wheel::files()), (wheel::RUNTIME, vec![wheel::runtime_file()])] {
-            let release = self.uploader.get(&format!("{}/pypi/{project}/{VERSION}/json", self.registries.pypi))?;
-            let missing: Vec<String> = files.into_iter().filter(|file| !release.contains(&format!("\"{file}\""))).collect();
+        for (project, files) in
+            [(wheel::COMMAND, wheel::files()), (wheel::RUNTIME, vec![wheel::runtime_file()])]
+        {
+            let release = self
+                .uploader
+                .get(&format!("{}/pypi/{project}/{VERSION}/json", self.registries.pypi))?;
+            let missing: Vec<String> = files
+                .into_iter()
+                .filter(|file| !release.contains(&format!("\"{file}\"")))
+                .collect();
             if !missing.is_empty() {
-                let upload = ["upload", "--disable-progress-bar", "--repository-url", &self.registries.pypi_upload];
+                let upload = [
+                    "upload",
+                    "--disable-progress-bar",
+                    "--repository-url",
+                    &self.registries.pypi_upload,
+                ];
                 self.uploader.run(self.tool(&twine.to_string_lossy(), &upload).args(missing))?;
             }
         }
         Ok(())
     }
 
-    /// One image for each processor, from the binary that is in the archive, and one name for all of them.
+    /// One image for each processor, from the binary that is in the archive, and one name for all
+    /// of them.
     fn image(&self) -> Result<()> {
         let name = image_name()?;
-        let exists = |tag: &str| self.uploader.ask(&mut self.tool("docker", &["buildx", "imagetools", "inspect", tag])).is_some();
+        let exists = |tag: &str| {
+            self.uploader
+                .ask(&mut self.tool("docker", &["buildx", "imagetools", "inspect", tag]))
+                .is_some()
+        };
         let (versioned, latest) = (format!("{name}:{VERSION}"), format!("{name}:latest"));
         if exists(&versioned) {
             return Ok(());
@@ -223,8 +277,19 @@ impl Publisher<'_> {
                 true => self.folder.join("image"),
                 false => self.build_stage(&archive::name(platform), processor)?,
             };
-            let (stage, system) = (format!("build={}", stage.display()), format!("linux/{processor}"));
-            let build = ["buildx", "build", "--push", "--platform", &system, "--build-context", &stage, "--tag", &part];
+            let (stage, system) =
+                (format!("build={}", stage.display()), format!("linux/{processor}"));
+            let build = [
+                "buildx",
+                "build",
+                "--push",
+                "--platform",
+                &system,
+                "--build-context",
+                &stage,
+                "--tag",
+                &part,
+            ];
             self.uploader.run(self.tool("docker", &build).arg(self.workspace))?;
         }
         self.uploader.run(&mut join)
@@ -233,7 +298,10 @@ impl Publisher<'_> {
     /// What the Dockerfile's stage `build` would leave, made of an archive.
     fn build_stage(&self, archive: &str, processor: &str) -> Result<PathBuf> {
         let folder = empty_folder(self.folder.join("image").join(processor))?;
-        let unpacked = self.tool("tar", &["-xzf", archive, "--strip-components=1", "-C"]).arg(&folder).status()?;
+        let unpacked = self
+            .tool("tar", &["-xzf", archive, "--strip-components=1", "-C"])
+            .arg(&folder)
+            .status()?;
         ensure!(unpacked.success(), "{archive} cannot be unpacked");
         image::build_stage(&folder.join("qwer-q"), &folder)
     }
@@ -241,19 +309,44 @@ impl Publisher<'_> {
     /// The page is a draft until it has all its files.
     fn page(&self) -> Result<()> {
         let tag = format!("v{VERSION}");
-        let list = ["release", "view", &tag, "--json", "assets", "--jq", r#".assets[] | select(.state == "uploaded") | .name"#];
+        let list = [
+            "release",
+            "view",
+            &tag,
+            "--json",
+            "assets",
+            "--jq",
+            r#".assets[] | select(.state == "uploaded") | .name"#,
+        ];
         let uploaded = self.uploader.ask(&mut self.tool("gh", &list));
         if uploaded.is_none() {
-            let mut create = self.tool("gh", &["release", "create", &tag, "--draft", "--title", &tag, "--notes-file", "notes.md"]);
+            let mut create = self.tool(
+                "gh",
+                &[
+                    "release",
+                    "create",
+                    &tag,
+                    "--draft",
+                    "--title",
+                    &tag,
+                    "--notes-file",
+                    "notes.md",
+                ],
+            );
             self.uploader.run(create.args(self.is_prerelease.then_some("--prerelease")))?;
         }
         let uploaded = uploaded.unwrap_or_default();
-        let missing: Vec<String> = downloads().filter(|file| !uploaded.lines().any(|line| line == file)).collect();
+        let missing: Vec<String> =
+            downloads().filter(|file| !uploaded.lines().any(|line| line == file)).collect();
         if !missing.is_empty() {
             // An upload that was cut leaves its name behind.
-            self.uploader.run(self.tool("gh", &["release", "upload", &tag, "--clobber"]).args(missing))?;
+            self.uploader
+                .run(self.tool("gh", &["release", "upload", &tag, "--clobber"]).args(missing))?;
         }
-        let is_draft = self.uploader.ask(&mut self.tool("gh", &["release", "view", &tag, "--json", "isDraft", "--jq", ".isDraft"]));
+        let is_draft = self.uploader.ask(
+            &mut self
+                .tool("gh", &["release", "view", &tag, "--json", "isDraft", "--jq", ".isDraft"]),
+        );
         if is_draft.is_some_and(|is_draft| is_draft.trim() == "false") {
             return Ok(());
         }
@@ -272,6 +365,8 @@ impl Publisher<'_> {
 /// Where the image is published: beside the repository.
 fn image_name() -> Result<String> {
     let repository = env!("CARGO_PKG_REPOSITORY");
-    let path = repository.strip_prefix("https://github.com/").with_context(|| format!("{repository} is not on GitHub"))?;
+    let path = repository
+        .strip_prefix("https://github.com/")
+        .with_context(|| format!("{repository} is not on GitHub"))?;
     Ok(format!("ghcr.io/{path}"))
 }

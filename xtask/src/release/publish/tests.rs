@@ -1,4 +1,5 @@
-//! Releases to [`Mock`] with the real cargo, npm, twine and git. The crates and packages are small stand-ins, and so are docker and gh.
+//! Releases to [`Mock`] with the real cargo, npm, twine and git. The crates and packages are small
+//! stand-ins, and so are docker and gh.
 
 use std::cell::Cell;
 use std::os::unix::fs::PermissionsExt;
@@ -39,19 +40,39 @@ impl Release {
     /// The clone has our Go modules, and crates of which each needs the one before.
     fn new() -> Release {
         let home = tempfile::tempdir().unwrap();
-        let release = Release { workspace: home.path().join("clone"), folder: home.path().join("packages"), mock: Mock::start(), home };
-        release.write("clone/Cargo.toml", &format!("[workspace]\nresolver = \"3\"\nmembers = {CRATES:?}\n"));
-        release.write("clone/.cargo/config.toml", &format!("registries.mock.index = \"sparse+{}/index/\"\n", release.mock.url));
+        let release = Release {
+            workspace: home.path().join("clone"),
+            folder: home.path().join("packages"),
+            mock: Mock::start(),
+            home,
+        };
+        release.write(
+            "clone/Cargo.toml",
+            &format!("[workspace]\nresolver = \"3\"\nmembers = {CRATES:?}\n"),
+        );
+        release.write(
+            "clone/.cargo/config.toml",
+            &format!("registries.mock.index = \"sparse+{}/index/\"\n", release.mock.url),
+        );
         release.write("clone/.gitignore", "target\n");
         let mut needs = String::new();
         for name in CRATES {
-            let package = format!("name = \"{name}\"\nversion = \"{VERSION}\"\nedition = \"2024\"\npublish = [\"mock\"]");
-            release.write(&format!("clone/{name}/Cargo.toml"), &format!("[package]\n{package}\n[dependencies]\n{needs}"));
+            let package = format!(
+                "name = \"{name}\"\nversion = \"{VERSION}\"\nedition = \"2024\"\npublish = \
+                 [\"mock\"]"
+            );
+            release.write(
+                &format!("clone/{name}/Cargo.toml"),
+                &format!("[package]\n{package}\n[dependencies]\n{needs}"),
+            );
             release.write(&format!("clone/{name}/src/lib.rs"), "");
-            needs = format!("{name} = {{ path = \"../{name}\", version = \"{VERSION}\", registry = \"mock\" }}");
+            needs = format!(
+                "{name} = {{ path = \"../{name}\", version = \"{VERSION}\", registry = \"mock\" }}"
+            );
         }
         let mut lock = crate::cargo::command();
-        release.succeed(lock.args(["generate-lockfile", "--offline"]).current_dir(&release.workspace));
+        release
+            .succeed(lock.args(["generate-lockfile", "--offline"]).current_dir(&release.workspace));
         release.shell(&format!(
             "mkdir -p packages clone/sdk-templates && cp -R '{}/sdk-templates/go' clone/sdk-templates/ && git init -q --bare origin
              cd clone && git init -q && git add . && git commit -qm Release && git remote add origin ../origin
@@ -62,23 +83,35 @@ impl Release {
     }
 
     fn pack(&self) {
-        for package in npm::binaries().iter().map(String::as_str).chain([npm::RUNTIME, npm::COMMAND]) {
-            self.write("package/package.json", &format!(r#"{{ "name": "{package}", "version": "{VERSION}" }}"#));
+        for package in
+            npm::binaries().iter().map(String::as_str).chain([npm::RUNTIME, npm::COMMAND])
+        {
+            self.write(
+                "package/package.json",
+                &format!(r#"{{ "name": "{package}", "version": "{VERSION}" }}"#),
+            );
             self.shell(&format!("tar -czf packages/{} package", npm::file(package)));
         }
         for file in wheel::files().into_iter().chain([wheel::runtime_file()]) {
             let project = file.split('-').next().unwrap();
             let about = format!("{project}-{VERSION}.dist-info");
-            self.write(&format!("{about}/METADATA"), &format!("Metadata-Version: 2.1\nName: {project}\nVersion: {VERSION}\n"));
+            self.write(
+                &format!("{about}/METADATA"),
+                &format!("Metadata-Version: 2.1\nName: {project}\nVersion: {VERSION}\n"),
+            );
             self.shell(&format!("python3 -m zipfile -c packages/{file} {about}"));
         }
         self.write("archive/qwer-q", "");
         downloads().for_each(|file| drop(self.shell(&format!("tar -czf packages/{file} archive"))));
         for (name, script) in [("bin/docker", DOCKER), ("bin/gh", GH)] {
             self.write(name, script);
-            fs::set_permissions(self.home.path().join(name), fs::Permissions::from_mode(0o755)).unwrap();
+            fs::set_permissions(self.home.path().join(name), fs::Permissions::from_mode(0o755))
+                .unwrap();
         }
-        self.write("npmrc", &format!("{}/:_authToken=mock\n", self.mock.url.trim_start_matches("http:")));
+        self.write(
+            "npmrc",
+            &format!("{}/:_authToken=mock\n", self.mock.url.trim_start_matches("http:")),
+        );
     }
 
     /// No tool sees the settings or the tokens of whoever runs the test.
@@ -113,11 +146,19 @@ impl Release {
             pypi_upload: format!("{url}/legacy/"),
         };
         let uploader = Uploader { dry_run: false, pause: Duration::ZERO, environment };
-        Publisher { is_prerelease: false, workspace: &self.workspace, folder: &self.folder, registries, uploader }
+        Publisher {
+            is_prerelease: false,
+            workspace: &self.workspace,
+            folder: &self.folder,
+            registries,
+            uploader,
+        }
     }
 
     fn publish(&self) -> Result<()> {
-        Destination::value_variants().iter().try_for_each(|destination| self.publisher().publish(*destination))
+        Destination::value_variants()
+            .iter()
+            .try_for_each(|destination| self.publisher().publish(*destination))
     }
 
     fn write(&self, name: &str, text: &str) {
@@ -144,7 +185,11 @@ fn are_installed(tools: &[&str]) -> bool {
     let Some(missing) = tools.iter().find(|tool| !is_installed(tool)) else { return true };
     assert!(!in_ci(), "`{missing}` is not installed");
     // The harness hides `println!`.
-    std::io::Write::write_all(&mut std::io::stdout(), format!("\nSkipped: `{missing}` is not installed\n").as_bytes()).unwrap();
+    std::io::Write::write_all(
+        &mut std::io::stdout(),
+        format!("\nSkipped: `{missing}` is not installed\n").as_bytes(),
+    )
+    .unwrap();
     false
 }
 
@@ -155,8 +200,17 @@ fn a_release_goes_on_after_429_and_after_a_stop_and_publishes_nothing_twice() {
     }
     let release = Release::new();
     release.pack();
-    let wheels: Vec<String> = wheel::files().iter().chain([&wheel::runtime_file()]).map(|file| format!("wheel {file}")).collect();
-    let refused = [("crate second", 429), ("npm qwerq-cli-linux-arm64", 429), ("npm qwerq", 403), (wheels[1].as_str(), 429)];
+    let wheels: Vec<String> = wheel::files()
+        .iter()
+        .chain([&wheel::runtime_file()])
+        .map(|file| format!("wheel {file}"))
+        .collect();
+    let refused = [
+        ("crate second", 429),
+        ("npm qwerq-cli-linux-arm64", 429),
+        ("npm qwerq", 403),
+        (wheels[1].as_str(), 429),
+    ];
     release.mock.state().refusals.extend(refused.map(|(what, status)| (what.to_owned(), status)));
 
     let stopped = format!("{:#}", release.publish().unwrap_err());
@@ -167,19 +221,37 @@ fn a_release_goes_on_after_429_and_after_a_stop_and_publishes_nothing_twice() {
     assert!(stopped.contains("stopped at Crates") && stopped.contains("503"), "{stopped}");
     release.publish().unwrap();
 
-    let packages = npm::binaries().into_iter().chain([npm::RUNTIME, npm::COMMAND].map(str::to_owned)).map(|name| format!("npm {name}"));
+    let packages = npm::binaries()
+        .into_iter()
+        .chain([npm::RUNTIME, npm::COMMAND].map(str::to_owned))
+        .map(|name| format!("npm {name}"));
     let mut expected = Vec::new();
-    for what in CRATES.iter().map(|name| format!("crate {name}")).chain(packages).chain(wheels.clone()) {
-        expected.extend(refused.iter().filter(|(other, _)| *other == what).map(|(_, status)| (what.clone(), *status)));
+    for what in
+        CRATES.iter().map(|name| format!("crate {name}")).chain(packages).chain(wheels.clone())
+    {
+        expected.extend(
+            refused
+                .iter()
+                .filter(|(other, _)| *other == what)
+                .map(|(_, status)| (what.clone(), *status)),
+        );
         expected.push((what, 200));
     }
     assert_eq!(release.mock.state().uploads, expected);
     let others = || release.shell("cat packages/pushed; git -C origin show-ref --tags");
     let published = others();
     let image = image_name().unwrap();
-    let tags = [format!("{image}:{VERSION}"), format!("{image}:{VERSION}-arm64"), format!("{}/v{VERSION}", go::OTEL)];
+    let tags = [
+        format!("{image}:{VERSION}"),
+        format!("{image}:{VERSION}-arm64"),
+        format!("{}/v{VERSION}", go::OTEL),
+    ];
     for name in downloads().chain(tags) {
-        assert_eq!(published.lines().filter(|line| line.ends_with(&name)).count(), 1, "{name} in {published}");
+        assert_eq!(
+            published.lines().filter(|line| line.ends_with(&name)).count(),
+            1,
+            "{name} in {published}"
+        );
     }
 
     release.publish().unwrap();
@@ -196,17 +268,29 @@ fn a_release_shows_its_page_after_the_files_and_a_prerelease_is_not_the_latest()
         let release = Release::new();
         release.pack();
         let publisher = Publisher { is_prerelease, ..release.publisher() };
-        publisher.publish(Destination::Image).and_then(|()| publisher.publish(Destination::Page)).unwrap();
+        publisher
+            .publish(Destination::Image)
+            .and_then(|()| publisher.publish(Destination::Page))
+            .unwrap();
         let pushed = release.shell("cat packages/pushed");
         let created = pushed.lines().find(|line| line.starts_with("create")).unwrap();
-        assert!(created.contains(" --draft ") && pushed.lines().last().unwrap().contains("--draft=false"), "{pushed}");
-        assert_eq!((created.contains("--prerelease"), !pushed.contains(":latest")), (is_prerelease, is_prerelease), "{pushed}");
+        assert!(
+            created.contains(" --draft ")
+                && pushed.lines().last().unwrap().contains("--draft=false"),
+            "{pushed}"
+        );
+        assert_eq!(
+            (created.contains("--prerelease"), !pushed.contains(":latest")),
+            (is_prerelease, is_prerelease),
+            "{pushed}"
+        );
     }
 }
 
 #[test]
 fn a_release_that_is_limited_for_good_ends() {
-    let (uploader, tries) = (Uploader { pause: Duration::ZERO, ..Uploader::new(false) }, Cell::new(0));
+    let (uploader, tries) =
+        (Uploader { pause: Duration::ZERO, ..Uploader::new(false) }, Cell::new(0));
     let ended = uploader.retry_while_limited(|| {
         tries.set(tries.get() + 1);
         uploader.run(Command::new("sh").args(["-c", "echo 'HTTP 429' >&2; exit 1"]))
@@ -224,11 +308,22 @@ fn a_release_has_tags_by_which_the_go_modules_install() {
     let release = Release::new();
     let (home, repository) = (release.home.path().display(), env!("CARGO_PKG_REPOSITORY"));
     let ours = repository.trim_start_matches("https://");
-    release.write("gitconfig", &format!("[url \"file://{home}/origin\"]\ninsteadOf = {repository}\n"));
+    release
+        .write("gitconfig", &format!("[url \"file://{home}/origin\"]\ninsteadOf = {repository}\n"));
     release.write("shop/go.mod", "module example.com/shop\n\ngo 1.24\n");
-    let imports = format!("import qwerq \"{ours}/{}\"\nimport qwerqotel \"{ours}/{}\"", go::RUNTIME, go::OTEL);
-    release.write("shop/main.go", &format!("package main\n{imports}\nfunc main() {{ _ = qwerq.WithHooks(qwerqotel.Hooks()) }}\n"));
-    // Our modules come from git, and those of others from the machine's cache if it has them. The test has a cache of its own.
+    let imports = format!(
+        "import qwerq \"{ours}/{}\"\nimport qwerqotel \"{ours}/{}\"",
+        go::RUNTIME,
+        go::OTEL
+    );
+    release.write(
+        "shop/main.go",
+        &format!(
+            "package main\n{imports}\nfunc main() {{ _ = qwerq.WithHooks(qwerqotel.Hooks()) }}\n"
+        ),
+    );
+    // Our modules come from git, and those of others from the machine's cache if it has them. The
+    // test has a cache of its own.
     let go = |script: &str| {
         release.shell(&format!(
             r#"export GOPROXY="file://$(go env GOMODCACHE)/cache/download,$(go env GOPROXY)"
@@ -238,7 +333,10 @@ fn a_release_has_tags_by_which_the_go_modules_install() {
         ))
     };
     let refused = go(&format!("! go list -m {ours}/{}@v{VERSION} 2>&1", go::OTEL));
-    assert!(refused.contains("unknown revision"), "the tag of the release is not enough: {refused}");
+    assert!(
+        refused.contains("unknown revision"),
+        "the tag of the release is not enough: {refused}"
+    );
 
     release.publisher().publish(Destination::Go).unwrap();
     let installed = go(&format!("go get {ours}/{}@v{VERSION}; go run .; cat go.mod", go::OTEL));
@@ -249,7 +347,10 @@ fn a_release_has_tags_by_which_the_go_modules_install() {
     // Users have the checksum of a version, so its tag must never move.
     release.shell("git -C clone commit -q --allow-empty -m Later");
     assert!(release.publisher().publish(Destination::Go).is_err());
-    release.write(&format!("clone/{}/go.mod", go::OTEL), &format!("require {ours}/{} v0.0.1\n", go::RUNTIME));
+    release.write(
+        &format!("clone/{}/go.mod", go::OTEL),
+        &format!("require {ours}/{} v0.0.1\n", go::RUNTIME),
+    );
     assert!(go_modules::check(&release.workspace).is_err());
 }
 
@@ -264,8 +365,14 @@ fn a_release_goes_on_after_the_tags_of_go_were_pushed_by_hand() {
     assert!(release.publisher().publish(Destination::Go).is_err());
 
     let page = fs::read_to_string(root().join("docs/releasing.md")).unwrap();
-    let push = page.lines().find(|line| line.starts_with("git push ")).unwrap().replace("VERSION", VERSION);
-    release.shell(&format!("chmod -x origin/hooks/pre-receive; (cd clone; {push}); chmod +x origin/hooks/pre-receive"));
+    let push = page
+        .lines()
+        .find(|line| line.starts_with("git push "))
+        .unwrap()
+        .replace("VERSION", VERSION);
+    release.shell(&format!(
+        "chmod -x origin/hooks/pre-receive; (cd clone; {push}); chmod +x origin/hooks/pre-receive"
+    ));
     release.publisher().publish(Destination::Go).unwrap();
 }
 
@@ -273,13 +380,19 @@ fn a_release_goes_on_after_the_tags_of_go_were_pushed_by_hand() {
 fn a_release_has_a_workflow_that_actionlint_accepts_and_that_needs_no_stored_token() {
     if are_installed(&["go"]) {
         assert_eq!(go::lint_workflows("workflows", &[]).run().unwrap(), Outcome::Passed);
-        assert!(!fs::read_to_string(root().join(".github/workflows/release.yml")).unwrap().contains("secrets."));
+        assert!(
+            !fs::read_to_string(root().join(".github/workflows/release.yml"))
+                .unwrap()
+                .contains("secrets.")
+        );
     }
 }
 
 #[test]
 fn notes_are_the_versions_own_section() {
-    let changelog = format!("# Changelog\n\n## Unreleased\n- c\n\n## {VERSION} (2026-12-24)\n\n- b\n\n## 0.0.1\n- a\n");
+    let changelog = format!(
+        "# Changelog\n\n## Unreleased\n- c\n\n## {VERSION} (2026-12-24)\n\n- b\n\n## 0.0.1\n- a\n"
+    );
     assert_eq!(notes(&changelog).unwrap(), "- b");
     assert!(notes("# Changelog\n\n## Unreleased\n- c\n").is_err());
 }

@@ -1,7 +1,7 @@
 //! The type checker: checks a syntax tree against a contract's types, and lowers it to a `Program`.
 //!
-//! This file walks the tree. `names` resolves variables, fields and enum values, `operators` and `calls` have the typing rules, and
-//! `suggestions` builds the "did you mean" errors.
+//! This file walks the tree. `names` resolves variables, fields and enum values, `operators` and
+//! `calls` have the typing rules, and `suggestions` builds the "did you mean" errors.
 
 mod calls;
 mod names;
@@ -56,14 +56,37 @@ pub(crate) struct Checked {
     pub(crate) warnings: Vec<String>,
 }
 
-pub(crate) fn compile(tables: &Tables, text: &str, purpose: &Purpose, steps: &mut Steps) -> Result<Checked, ExpressionError> {
-    let mut checker =
-        Checker { tables, purpose, steps, locals: Vec::new(), memos: 0, uses_now: false, paths: BTreeSet::new(), lookups: Vec::new() };
+pub(crate) fn compile(
+    tables: &Tables,
+    text: &str,
+    purpose: &Purpose,
+    steps: &mut Steps,
+) -> Result<Checked, ExpressionError> {
+    let mut checker = Checker {
+        tables,
+        purpose,
+        steps,
+        locals: Vec::new(),
+        memos: 0,
+        uses_now: false,
+        paths: BTreeSet::new(),
+        lookups: Vec::new(),
+    };
     let (syntax, root) = checker.root(text).map_err(|diagnostic| diagnostic.placed(text))?;
-    let is_inner = |path: &str| checker.paths.iter().any(|other| other.strip_prefix(path).is_some_and(|rest| rest.starts_with('.')));
+    let is_inner = |path: &str| {
+        checker
+            .paths
+            .iter()
+            .any(|other| other.strip_prefix(path).is_some_and(|rest| rest.starts_with('.')))
+    };
     let paths = checker.paths.iter().filter(|path| !is_inner(path)).cloned().collect();
-    let warnings = if checker.is_filter() { unguarded(&syntax, &checker.lookups) } else { Vec::new() };
-    Ok(Checked { program: Program { root, memos: checker.memos, uses_now: checker.uses_now }, paths, warnings })
+    let warnings =
+        if checker.is_filter() { unguarded(&syntax, &checker.lookups) } else { Vec::new() };
+    Ok(Checked {
+        program: Program { root, memos: checker.memos, uses_now: checker.uses_now },
+        paths,
+        warnings,
+    })
 }
 
 struct Checker<'c> {
@@ -136,7 +159,10 @@ impl Checker<'_> {
         let typed = self.check(&syntax)?;
         let (fits, wanted) = match self.purpose {
             Purpose::Filter(_) => (typed.kind.fits(&Type::Bool), "a filter must be true or false"),
-            Purpose::Rule { .. } => (typed.kind.fits(&Type::Bool) || typed.kind == Type::String, "a rule must give a bool or a string"),
+            Purpose::Rule { .. } => (
+                typed.kind.fits(&Type::Bool) || typed.kind == Type::String,
+                "a rule must give a bool or a string",
+            ),
         };
         if fits {
             return Ok((syntax, typed.node));
@@ -156,7 +182,9 @@ impl Checker<'_> {
             Form::Method(name) => self.method(at, name, parts),
             Form::List => self.list(at, parts, None),
             Form::Map => self.map(at, parts),
-            Form::Not => self.condition(&parts[0]).map(|node| Typed::new(Node::Not(node.into()), Type::Bool)),
+            Form::Not => {
+                self.condition(&parts[0]).map(|node| Typed::new(Node::Not(node.into()), Type::Bool))
+            }
             Form::Negate => self.negate(at, &parts[0]),
             Form::Operator(symbol) => self.operator(at, symbol, parts),
             Form::Conditional => self.conditional(at, parts),
@@ -169,7 +197,8 @@ impl Checker<'_> {
         if typed.kind.fits(&Type::Bool) {
             return Ok(typed.node);
         }
-        let message = format!("expected true or false, but this has the type {}", self.name_of(&typed.kind));
+        let message =
+            format!("expected true or false, but this has the type {}", self.name_of(&typed.kind));
         Err(diagnostic(syntax.at, message).maybe_suggest(self.as_condition(&typed)))
     }
 
@@ -181,21 +210,35 @@ impl Checker<'_> {
                 Some(like) => self.compared_with(part, like)?,
                 None => self.check(part)?,
             };
-            element = Some(element.map_or_else(|| typed.kind.clone(), |element| element.joined(&typed.kind)));
+            element = Some(
+                element.map_or_else(|| typed.kind.clone(), |element| element.joined(&typed.kind)),
+            );
             nodes.push(typed.node);
         }
-        Ok(Typed::new(Node::List(nodes), Type::List(element_type(at, element.unwrap_or(Type::Dyn))?.into())))
+        Ok(Typed::new(
+            Node::List(nodes),
+            Type::List(element_type(at, element.unwrap_or(Type::Dyn))?.into()),
+        ))
     }
 
     fn map(&mut self, at: usize, parts: &[Syntax<'_>]) -> Compiled<Typed> {
         let (mut nodes, mut kinds) = (Vec::new(), [None::<Type>, None]);
         for (position, part) in parts.iter().enumerate() {
             let typed = self.check(part)?;
-            if position % 2 == 0 && ![Type::Bool, Type::Int, Type::Uint, Type::String].iter().any(|key| typed.kind.fits(key)) {
-                return Err(diagnostic(part.at, format!("a key cannot have the type {}", self.name_of(&typed.kind))));
+            if position % 2 == 0
+                && ![Type::Bool, Type::Int, Type::Uint, Type::String]
+                    .iter()
+                    .any(|key| typed.kind.fits(key))
+            {
+                return Err(diagnostic(
+                    part.at,
+                    format!("a key cannot have the type {}", self.name_of(&typed.kind)),
+                ));
             }
             let kind = &mut kinds[position % 2];
-            *kind = Some(kind.as_ref().map_or_else(|| typed.kind.clone(), |kind| kind.joined(&typed.kind)));
+            *kind = Some(
+                kind.as_ref().map_or_else(|| typed.kind.clone(), |kind| kind.joined(&typed.kind)),
+            );
             nodes.push(typed.node);
         }
         let [key, value] = kinds.map(|kind| kind.unwrap_or(Type::Dyn));
@@ -211,7 +254,9 @@ impl Checker<'_> {
     }
 
     fn charge(&mut self, at: usize, steps: usize) -> Compiled<()> {
-        self.steps.charge(steps).map_err(|_| diagnostic(at, "the expression takes too many steps to compile"))
+        self.steps
+            .charge(steps)
+            .map_err(|_| diagnostic(at, "the expression takes too many steps to compile"))
     }
 
     fn name_of(&self, kind: &Type) -> String {

@@ -41,7 +41,10 @@ impl Checker<'_> {
                 Ok(Typed::new(Node::Now, Type::Timestamp))
             }
             ("rules" | "rule", Purpose::Rule { predefined: Some(predefined), .. }) => {
-                let mut rules = Typed::constant(Constant::Message(predefined.message, predefined.bytes.clone()));
+                let mut rules = Typed::constant(Constant::Message(
+                    predefined.message,
+                    predefined.bytes.clone(),
+                ));
                 rules.origin.loops = Some(0);
                 Ok(if name == "rule" { self.field(rules, predefined.field, false) } else { rules })
             }
@@ -55,7 +58,11 @@ impl Checker<'_> {
             Purpose::Filter(message) => Type::Message(*message),
             Purpose::Rule { this, .. } => this.clone(),
         };
-        Typed { node: Node::This, kind, origin: Origin { path: Some(String::new()), field: None, loops: Some(0) } }
+        Typed {
+            node: Node::This,
+            kind,
+            origin: Origin { path: Some(String::new()), field: None, loops: Some(0) },
+        }
     }
 
     /// The field of the payload that a name in a filter stands for.
@@ -79,8 +86,11 @@ impl Checker<'_> {
             root = &root.parts[0];
         }
         let Form::Name(name) = root.form else { return Ok(None) };
-        let is_rule = matches!(name, "rule" | "rules") && matches!(self.purpose, Purpose::Rule { predefined: Some(_), .. });
-        let is_variable = is_rule || matches!(name, "this" | "now") || self.locals.iter().any(|local| local.name == name);
+        let is_rule = matches!(name, "rule" | "rules")
+            && matches!(self.purpose, Purpose::Rule { predefined: Some(_), .. });
+        let is_variable = is_rule
+            || matches!(name, "this" | "now")
+            || self.locals.iter().any(|local| local.name == name);
         if is_variable || self.payload_field(root.at, name)?.is_some() {
             return Ok(None);
         }
@@ -113,10 +123,16 @@ impl Checker<'_> {
         let exact = enums().find(|(_, each)| *each.full_name == *scope);
         let mut candidates = enums().filter(|(_, each)| is_called(&each.full_name, scope));
         match (exact, candidates.next(), candidates.next()) {
-            (Some((index, _)), ..) | (None, Some((index, _)), None) => self.enum_value(at, index, value).map(Some),
+            (Some((index, _)), ..) | (None, Some((index, _)), None) => {
+                self.enum_value(at, index, value).map(Some)
+            }
             (None, Some((_, first)), Some((_, second))) => {
-                let advice = format!("write `{}.{value}` or `{}.{value}`", first.full_name, second.full_name);
-                Err(diagnostic(at, format!("more than one enum is called `{scope}`")).suggest(advice))
+                let advice = format!(
+                    "write `{}.{value}` or `{}.{value}`",
+                    first.full_name, second.full_name
+                );
+                Err(diagnostic(at, format!("more than one enum is called `{scope}`"))
+                    .suggest(advice))
             }
             (None, None, _) => Ok(None),
         }
@@ -126,13 +142,22 @@ impl Checker<'_> {
         let enumeration = &self.tables.declarations.enums[index as usize];
         self.charge(at, enumeration.name_bytes() / 4)?;
         match enumeration.values().find(|(known, _)| *known == name) {
-            Some((_, number)) => Ok(Typed::new(Node::Constant(Constant::Int(number.into())), Type::Enum(index))),
+            Some((_, number)) => {
+                Ok(Typed::new(Node::Constant(Constant::Int(number.into())), Type::Enum(index)))
+            }
             None => Err(self.unknown_enum_value(at, index, name)),
         }
     }
 
-    /// Selects the member `name` of a message or a map. With `tests`, it builds the presence test of `has()` instead.
-    pub(super) fn select(&mut self, at: usize, target: Typed, name: &str, tests: bool) -> Compiled<Typed> {
+    /// Selects the member `name` of a message or a map. With `tests`, it builds the presence test
+    /// of `has()` instead.
+    pub(super) fn select(
+        &mut self,
+        at: usize,
+        target: Typed,
+        name: &str,
+        tests: bool,
+    ) -> Compiled<Typed> {
         let kind = match &target.kind {
             Type::Message(message) => {
                 return match self.field_named(at, *message, name)? {
@@ -148,20 +173,31 @@ impl Checker<'_> {
         let (of, key) = (target.node.into(), Node::Constant(Constant::String(name.into())).into());
         Ok(match tests {
             true => Typed::new(Node::HasMember(of, key), Type::Bool),
-            false => Typed { node: Node::Member(of, key), kind, origin: Origin { loops: None, ..target.origin } },
+            false => Typed {
+                node: Node::Member(of, key),
+                kind,
+                origin: Origin { loops: None, ..target.origin },
+            },
         })
     }
 
     pub(super) fn field(&mut self, target: Typed, field: u32, tests: bool) -> Typed {
-        let (name, is_constant) = (self.tables.field_name(self.tables.field(field)), target.is_constant());
-        let path = target.origin.path.map(|outer| if outer.is_empty() { name.to_owned() } else { format!("{outer}.{name}") });
+        let (name, is_constant) =
+            (self.tables.field_name(self.tables.field(field)), target.is_constant());
+        let path = target.origin.path.map(|outer| {
+            if outer.is_empty() { name.to_owned() } else { format!("{outer}.{name}") }
+        });
         self.paths.extend(path.clone());
         let loops = target.origin.loops;
         let mut typed = match tests {
             true => Typed::new(Node::HasField(target.node.into(), field), Type::Bool),
             false => {
                 let origin = Origin { path, field: Some(field), loops };
-                Typed { node: Node::Field(target.node.into(), field), kind: Type::of_field(self.tables, field), origin }
+                Typed {
+                    node: Node::Field(target.node.into(), field),
+                    kind: Type::of_field(self.tables, field),
+                    origin,
+                }
             }
         };
         if is_constant && self.fold(&mut typed).is_ok() && typed.is_constant() {

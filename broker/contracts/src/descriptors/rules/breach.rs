@@ -36,11 +36,15 @@ impl fmt::Display for Breach {
     }
 }
 
-/// The line and column, from 1, of a descriptor path. A path without a location gets that of its closest ancestor.
+/// The line and column, from 1, of a descriptor path. A path without a location gets that of its
+/// closest ancestor.
 #[must_use]
 pub fn place(info: &SourceCodeInfo, path: &[i32]) -> Option<(usize, usize)> {
     let around = info.location.iter().filter(|location| path.starts_with(&location.path));
-    let [line, column, ..] = around.min_by_key(|location| Reverse(location.path.len()))?.span[..] else { return None };
+    let [line, column, ..] = around.min_by_key(|location| Reverse(location.path.len()))?.span[..]
+    else {
+        return None;
+    };
     Some((usize::try_from(line).ok()? + 1, usize::try_from(column).ok()? + 1))
 }
 
@@ -87,20 +91,31 @@ impl Findings {
 
 fn places(raw_file: &Bytes) -> Option<SourceCodeInfo> {
     RawFields::new(raw_file).find_map(|field| match field.value {
-        RawValue::Bytes(info) if field.number == SOURCE_CODE_INFO => SourceCodeInfo::decode(info).ok(),
+        RawValue::Bytes(info) if field.number == SOURCE_CODE_INFO => {
+            SourceCodeInfo::decode(info).ok()
+        }
         _ => None,
     })
 }
 
-/// Converts a linker error into a violation with a source location. `None`: the error is not about a definition.
+/// Converts a linker error into a violation with a source location. `None`: the error is not about
+/// a definition.
 pub(super) fn of_error(raw_files: &[Bytes], error: &SchemaError) -> Option<Breach> {
     let (file, symbol, message) = match error {
-        SchemaError::Invalid { file, symbol, reason } => (file, symbol, format!("`{symbol}`: {reason}")),
-        SchemaError::UnknownType { file, symbol, name } => (file, symbol, format!("`{symbol}` refers to `{name}`, which is not defined")),
-        SchemaError::DuplicateSymbol { symbol, first, second } => (second, symbol, format!("`{symbol}` is defined in `{first}` already")),
+        SchemaError::Invalid { file, symbol, reason } => {
+            (file, symbol, format!("`{symbol}`: {reason}"))
+        }
+        SchemaError::UnknownType { file, symbol, name } => {
+            (file, symbol, format!("`{symbol}` refers to `{name}`, which is not defined"))
+        }
+        SchemaError::DuplicateSymbol { symbol, first, second } => {
+            (second, symbol, format!("`{symbol}` is defined in `{first}` already"))
+        }
         _ => return None,
     };
-    let raw = raw_files.iter().find(|raw| FileDescriptor::decode(Bytes::clone(raw)).is_ok_and(|other| other.name == *file))?;
+    let raw = raw_files.iter().find(|raw| {
+        FileDescriptor::decode(Bytes::clone(raw)).is_ok_and(|other| other.name == *file)
+    })?;
     let descriptor = FileDescriptor::decode(raw.clone()).ok()?;
     let place = places(raw).and_then(|info| place(&info, &path_of(&descriptor, symbol)));
     Some(Breach { file: file.clone(), place, message })
@@ -144,21 +159,39 @@ impl<'a> OptionLines<'a> {
 
 /// The descriptor path of a definition, or of the closest one that encloses it.
 fn path_of(file: &FileDescriptor, symbol: &str) -> Vec<i32> {
-    fn fields(kind: i32, scope: &str, fields: &[FieldDescriptor], symbol: &str) -> Option<Vec<i32>> {
-        (0..).zip(fields).find(|(_, field)| join(scope, &field.name) == symbol).map(|(at, _)| vec![kind, at])
+    fn fields(
+        kind: i32,
+        scope: &str,
+        fields: &[FieldDescriptor],
+        symbol: &str,
+    ) -> Option<Vec<i32>> {
+        (0..)
+            .zip(fields)
+            .find(|(_, field)| join(scope, &field.name) == symbol)
+            .map(|(at, _)| vec![kind, at])
     }
-    fn messages(kind: i32, scope: &str, list: &[MessageDescriptor], symbol: &str) -> Option<Vec<i32>> {
-        let is_around = |name: &str| symbol.strip_prefix(name).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'));
-        let (at, message) = (0..).zip(list).find(|(_, message)| is_around(&join(scope, &message.name)))?;
+    fn messages(
+        kind: i32,
+        scope: &str,
+        list: &[MessageDescriptor],
+        symbol: &str,
+    ) -> Option<Vec<i32>> {
+        let is_around = |name: &str| {
+            symbol.strip_prefix(name).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
+        };
+        let (at, message) =
+            (0..).zip(list).find(|(_, message)| is_around(&join(scope, &message.name)))?;
         let name = join(scope, &message.name);
-        let enums = (0..).zip(&message.enum_type).find(|(_, inner)| join(&name, &inner.name) == symbol);
+        let enums =
+            (0..).zip(&message.enum_type).find(|(_, inner)| join(&name, &inner.name) == symbol);
         let inner = messages(part::NESTED, &name, &message.nested_type, symbol)
             .or_else(|| fields(part::FIELD, &name, &message.field, symbol))
             .or_else(|| fields(part::NESTED_EXTENSION, &name, &message.extension, symbol))
             .or_else(|| enums.map(|(at, _)| vec![part::NESTED_ENUM, at]));
         Some([vec![kind, at], inner.unwrap_or_default()].concat())
     }
-    let enums = (0..).zip(&file.enum_type).find(|(_, inner)| join(&file.package, &inner.name) == symbol);
+    let enums =
+        (0..).zip(&file.enum_type).find(|(_, inner)| join(&file.package, &inner.name) == symbol);
     messages(part::MESSAGE, &file.package, &file.message_type, symbol)
         .or_else(|| fields(part::EXTENSION, &file.package, &file.extension, symbol))
         .or_else(|| enums.map(|(at, _)| vec![part::ENUM, at]))

@@ -1,4 +1,5 @@
-//! Rules of enums: reserved names and numbers, aliases, the first value, and names that code would make equal.
+//! Rules of enums: reserved names and numbers, aliases, the first value, and names that code would
+//! make equal.
 
 use std::collections::{HashMap, HashSet};
 
@@ -17,10 +18,20 @@ pub(super) fn reserved(found: &mut Findings, enumeration: &EnumDescriptor) {
     let names = names::names(found, part::ENUM_RESERVED_NAME, &enumeration.reserved_name);
     for (at, value) in (0..).zip(&enumeration.value) {
         if names.contains(value.name.as_str()) {
-            found.add(&[part::VALUE, at, part::NAME], format!("the name `{}` is reserved in this enum", value.name));
+            found.add(
+                &[part::VALUE, at, part::NAME],
+                format!("the name `{}` is reserved in this enum", value.name),
+            );
         }
-        if enumeration.reserved_range.iter().any(|range| (range.start..=range.end).contains(&value.number)) {
-            found.add(&[part::VALUE, at, 2], format!("the number {} is reserved in this enum", value.number));
+        if enumeration
+            .reserved_range
+            .iter()
+            .any(|range| (range.start..=range.end).contains(&value.number))
+        {
+            found.add(
+                &[part::VALUE, at, 2],
+                format!("the number {} is reserved in this enum", value.number),
+            );
         }
     }
 }
@@ -30,10 +41,17 @@ pub(super) fn aliases(found: &mut Findings, enumeration: &EnumDescriptor, option
     let mut numbers = HashSet::new();
     let alias = (0..).zip(&enumeration.value).find(|(_, value)| !numbers.insert(value.number));
     match (alias, varint(options, ALLOW_ALIAS)) {
-        (None, Some(0)) => found.add(&[part::ENUM_OPTIONS], "`allow_alias = false` says nothing; remove it"),
-        (None, Some(_)) => found.add(&[part::ENUM_OPTIONS], "no two values have the same number; remove `allow_alias`"),
+        (None, Some(0)) => {
+            found.add(&[part::ENUM_OPTIONS], "`allow_alias = false` says nothing; remove it")
+        }
+        (None, Some(_)) => found
+            .add(&[part::ENUM_OPTIONS], "no two values have the same number; remove `allow_alias`"),
         (Some((at, value)), _) if !flag(options, ALLOW_ALIAS) => {
-            let what = format!("another value has the number {} too; if that is meant, add `option allow_alias = true;`", value.number);
+            let what = format!(
+                "another value has the number {} too; if that is meant, add `option allow_alias = \
+                 true;`",
+                value.number
+            );
             found.add(&[part::VALUE, at, 2], what);
         }
         _ => {}
@@ -47,18 +65,28 @@ pub(super) fn first(found: &mut Findings, enumeration: &EnumDescriptor, linked: 
     }
 }
 
-/// Finds values whose names collide in generated code, which strips the enum's name as a prefix and changes the case.
+/// Finds values whose names collide in generated code, which strips the enum's name as a prefix and
+/// changes the case.
 pub(super) fn names(found: &mut Findings, enumeration: &EnumDescriptor, tolerated: bool) {
     if tolerated {
         return;
     }
-    let prefix: String = enumeration.name.chars().filter(|letter| *letter != '_').map(|letter| letter.to_ascii_lowercase()).collect();
+    let prefix: String = enumeration
+        .name
+        .chars()
+        .filter(|letter| *letter != '_')
+        .map(|letter| letter.to_ascii_lowercase())
+        .collect();
     let mut names: HashMap<String, (&str, i32)> = HashMap::new();
     for (at, value) in (0..).zip(&enumeration.value) {
-        let (other, number) = *names.entry(pascal_case(without_prefix(&value.name, &prefix))).or_insert((&value.name, value.number));
+        let (other, number) = *names
+            .entry(pascal_case(without_prefix(&value.name, &prefix)))
+            .or_insert((&value.name, value.number));
         if other != value.name && number != value.number {
-            let what =
-                format!("`{other}` and `{}` have the same name in generated code, which leaves out `{}`", value.name, enumeration.name);
+            let what = format!(
+                "`{other}` and `{}` have the same name in generated code, which leaves out `{}`",
+                value.name, enumeration.name
+            );
             found.add(&[part::VALUE, at, part::NAME], what);
         }
     }
@@ -86,7 +114,9 @@ fn pascal_case(name: &str) -> String {
     let words = name.split('_').filter(|word| !word.is_empty());
     words
         .flat_map(|word| {
-            word.chars().enumerate().map(|(at, letter)| if at == 0 { letter.to_ascii_uppercase() } else { letter.to_ascii_lowercase() })
+            word.chars().enumerate().map(|(at, letter)| {
+                if at == 0 { letter.to_ascii_uppercase() } else { letter.to_ascii_lowercase() }
+            })
         })
         .collect()
 }

@@ -49,7 +49,10 @@ pub(super) fn declarations(found: &mut Findings, message: &MessageDescriptor) {
         let options = options_of(range);
         let mut tell = |what: String| found.add(&[part::EXTENSION_RANGE, at, 3], what);
         if options.verification == Some(1) && !options.declaration.is_empty() {
-            tell("extensions that are declared are verified; remove `verification = UNVERIFIED`".to_owned());
+            tell(
+                "extensions that are declared are verified; remove `verification = UNVERIFIED`"
+                    .to_owned(),
+            );
         }
         for declaration in options.declaration {
             let number = declaration.number;
@@ -61,23 +64,32 @@ pub(super) fn declarations(found: &mut Findings, message: &MessageDescriptor) {
             }
             match (declaration.full_name, declaration.r#type) {
                 (Some(name), Some(kind)) => {
-                    let is_full =
-                        |name: &str| name.strip_prefix('.').is_some_and(|name| name.split('.').all(super::super::link::is_identifier));
+                    let is_full = |name: &str| {
+                        name.strip_prefix('.').is_some_and(|name| {
+                            name.split('.').all(super::super::link::is_identifier)
+                        })
+                    };
                     if !is_full(&name) {
                         tell(format!(
-                            "the declaration of number {number} has a full name, which begins with a dot: `.{}`",
+                            "the declaration of number {number} has a full name, which begins \
+                             with a dot: `.{}`",
                             name.trim_start_matches('.')
                         ));
                     }
                     if !is_full(&kind) && FieldType::named(&kind).is_none() {
-                        tell(format!("the declaration of number {number} has a scalar type, or a full name that begins with a dot"));
+                        tell(format!(
+                            "the declaration of number {number} has a scalar type, or a full name \
+                             that begins with a dot"
+                        ));
                     }
                     if !names.insert(name.clone()) {
                         tell(format!("the name `{name}` is declared twice"));
                     }
                 }
                 (None, None) if declaration.reserved => {}
-                _ => tell(format!("the declaration of number {number} needs both `full_name` and `type`")),
+                _ => tell(format!(
+                    "the declaration of number {number} needs both `full_name` and `type`"
+                )),
             }
         }
     }
@@ -92,18 +104,30 @@ pub(super) fn extension(
     syntax: Syntax,
 ) {
     if syntax == Syntax::Proto3 && Options::named(&extendee.full_name).is_none() {
-        found.add(&[part::EXTENDEE], "proto3 has extensions for options only, such as google.protobuf.FieldOptions; use proto2");
+        found.add(
+            &[part::EXTENDEE],
+            "proto3 has extensions for options only, such as \
+            google.protobuf.FieldOptions; use proto2",
+        );
     }
     if written.json_name.as_ref().is_some_and(|name| *name != default_json_name(&written.name)) {
-        found.add(&[part::JSON_NAME], "an extension has no `json_name`; in JSON it is called by its full name in brackets");
+        found.add(
+            &[part::JSON_NAME],
+            "an extension has no `json_name`; in JSON it is called by its full name in brackets",
+        );
     }
     if flag(&linked.options, fields::UNVERIFIED_LAZY) {
         found.add(&[part::OPTIONS], "an extension cannot have `unverified_lazy`");
     }
-    if fields::is_message_set(extendee) && !(linked.label == Label::Optional && matches!(linked.kind, FieldType::Message(_))) {
+    if fields::is_message_set(extendee)
+        && !(linked.label == Label::Optional && matches!(linked.kind, FieldType::Message(_)))
+    {
         found.add(
             &[part::FIELD_TYPE],
-            format!("`{}` has `message_set_wire_format`, so its extensions are optional messages", extendee.full_name),
+            format!(
+                "`{}` has `message_set_wire_format`, so its extensions are optional messages",
+                extendee.full_name
+            ),
         );
     }
     declared(found, schema, extendee, linked);
@@ -112,30 +136,55 @@ pub(super) fn extension(
 /// Checks that an extension matches its declaration in the extended message.
 fn declared(found: &mut Findings, schema: &LinkedFiles, extendee: &Message, extension: &Field) {
     let Ok(number) = i32::try_from(extension.number) else { return };
-    let Some(range) = extendee.extension_ranges.iter().find(|range| (range.start..range.end).contains(&number)) else { return };
+    let Some(range) =
+        extendee.extension_ranges.iter().find(|range| (range.start..range.end).contains(&number))
+    else {
+        return;
+    };
     let options = options_of(range);
-    let Some(declaration) = options.declaration.iter().find(|declaration| declaration.number == number) else {
+    let Some(declaration) =
+        options.declaration.iter().find(|declaration| declaration.number == number)
+    else {
         if !options.declaration.is_empty() || options.verification == Some(0) {
             found.add(
                 &[part::FIELD_NUMBER],
-                format!("`{}` takes only extensions that it declares, and not the number {number}", extendee.full_name),
+                format!(
+                    "`{}` takes only extensions that it declares, and not the number {number}",
+                    extendee.full_name
+                ),
             );
         }
         return;
     };
     if declaration.reserved {
-        return found.add(&[part::FIELD_NUMBER], format!("`{}` reserves the number {number}", extendee.full_name));
+        return found.add(
+            &[part::FIELD_NUMBER],
+            format!("`{}` reserves the number {number}", extendee.full_name),
+        );
     }
     let own_type = match extension.kind {
-        FieldType::Message(index) | FieldType::Group(index) => format!(".{}", schema.message(index).full_name),
+        FieldType::Message(index) | FieldType::Group(index) => {
+            format!(".{}", schema.message(index).full_name)
+        }
         FieldType::Enum(index) => format!(".{}", schema.enumeration(index).full_name),
         scalar => scalar.name().to_owned(),
     };
     let label = |repeated: bool| if repeated { "repeated " } else { "" };
     let own = (format!(".{}", extension.name), own_type, extension.label == Label::Repeated);
-    let wanted = (declaration.full_name.clone().unwrap_or_default(), declaration.r#type.clone().unwrap_or_default(), declaration.repeated);
+    let wanted = (
+        declaration.full_name.clone().unwrap_or_default(),
+        declaration.r#type.clone().unwrap_or_default(),
+        declaration.repeated,
+    );
     if own != wanted {
         let (name, kind, repeated) = wanted;
-        found.add(&[part::NAME], format!("`{}` declares its extension {number} as `{}{kind} {name}`", extendee.full_name, label(repeated)));
+        found.add(
+            &[part::NAME],
+            format!(
+                "`{}` declares its extension {number} as `{}{kind} {name}`",
+                extendee.full_name,
+                label(repeated)
+            ),
+        );
     }
 }

@@ -18,37 +18,63 @@ pub(super) const UNVERIFIED_LAZY: u32 = 15;
 const MESSAGE_SET: u32 = 1;
 const MAP_ENTRY: u32 = 7;
 
-/// `around` is the full name of the message that the field belongs to, `syntax` that of the message's file.
-pub(super) fn field(found: &mut Findings, schema: &LinkedFiles, field: &Field, around: &str, syntax: Syntax) {
+/// `around` is the full name of the message that the field belongs to, `syntax` that of the
+/// message's file.
+pub(super) fn field(
+    found: &mut Findings,
+    schema: &LinkedFiles,
+    field: &Field,
+    around: &str,
+    syntax: Syntax,
+) {
     let option = [part::OPTIONS];
     if flag(&field.options, PACKED) && !(field.label == Label::Repeated && field.kind.packable()) {
-        found.add(&option, "only a repeated field of numbers, bools or enums can be packed; remove `packed`");
+        found.add(
+            &option,
+            "only a repeated field of numbers, bools or enums can be packed; remove `packed`",
+        );
     }
-    if (flag(&field.options, LAZY) || flag(&field.options, UNVERIFIED_LAZY)) && !matches!(field.kind, FieldType::Message(_)) {
+    if (flag(&field.options, LAZY) || flag(&field.options, UNVERIFIED_LAZY))
+        && !matches!(field.kind, FieldType::Message(_))
+    {
         found.add(&option, "only a field of a message type can be lazy; remove `lazy`");
     }
-    let has_64_bits =
-        matches!(field.kind, FieldType::Int64 | FieldType::Uint64 | FieldType::Sint64 | FieldType::Fixed64 | FieldType::Sfixed64);
+    let has_64_bits = matches!(
+        field.kind,
+        FieldType::Int64
+            | FieldType::Uint64
+            | FieldType::Sint64
+            | FieldType::Fixed64
+            | FieldType::Sfixed64
+    );
     if !has_64_bits && varint(&field.options, JSTYPE).is_some_and(|value| value != 0) {
         found.add(&option, "only a field of 64-bit integers has a `jstype`; remove it");
     }
     let closed = |kind: FieldType| match kind {
-        FieldType::Enum(index) if syntax == Syntax::Proto3 => Some(schema.enumeration(index)).filter(|enumeration| enumeration.closed),
+        FieldType::Enum(index) if syntax == Syntax::Proto3 => {
+            Some(schema.enumeration(index)).filter(|enumeration| enumeration.closed)
+        }
         _ => None,
     };
     if let FieldType::Message(entry) = field.kind
         && schema.message(entry).map_entry
         && schema.message(entry).full_name != format!("{around}.{}", entry_name(&field.name))
     {
-        found.add(&[part::FIELD_TYPE], "the entries of a map have no name in a .proto; write the field as `map<KEY, VALUE>`");
+        found.add(
+            &[part::FIELD_TYPE],
+            "the entries of a map have no name in a .proto; write the field as `map<KEY, VALUE>`",
+        );
     }
     let value = match field.kind {
-        FieldType::Message(entry) if schema.message(entry).map_entry => schema.message(entry).field(2).map(|value| value.kind),
+        FieldType::Message(entry) if schema.message(entry).map_entry => {
+            schema.message(entry).field(2).map(|value| value.kind)
+        }
         _ => None,
     };
     if let Some(enumeration) = closed(field.kind).or_else(|| value.and_then(closed)) {
         let what = format!(
-            "`{around}` is a message of proto3, and the enum `{}` is of proto2; write the enum in proto3 too",
+            "`{around}` is a message of proto3, and the enum `{}` is of proto2; write the enum in \
+             proto3 too",
             enumeration.full_name
         );
         found.add(&[part::FIELD_TYPE], what);
@@ -57,7 +83,8 @@ pub(super) fn field(found: &mut Findings, schema: &LinkedFiles, field: &Field, a
         && schema.enumeration(index).values.first().is_some_and(|first| first.number != 0)
     {
         let what = format!(
-            "the values of a map are of an enum whose first value has the number 0, and `{}` begins otherwise",
+            "the values of a map are of an enum whose first value has the number 0, and `{}` \
+             begins otherwise",
             schema.enumeration(index).full_name
         );
         found.add(&[part::FIELD_TYPE], what);
@@ -67,23 +94,38 @@ pub(super) fn field(found: &mut Findings, schema: &LinkedFiles, field: &Field, a
 /// The names of the entries that the compiler makes of a message's maps.
 pub(super) fn entries(message: &MessageDescriptor) -> HashSet<String> {
     let maps = message.field.iter().map(|field| (entry_name(&field.name), &field.type_name));
-    maps.filter(|(entry, kind)| kind.rsplit('.').next() == Some(entry)).map(|(entry, _)| entry).collect()
+    maps.filter(|(entry, kind)| kind.rsplit('.').next() == Some(entry))
+        .map(|(entry, _)| entry)
+        .collect()
 }
 
 /// `is_made`: the compiler generated the message as a map entry.
 pub(super) fn map_entry(found: &mut Findings, message: &Message, is_made: bool) {
     if varint(&message.options, MAP_ENTRY).is_some_and(|value| value == 0 || !is_made) {
-        found.add(&[part::MESSAGE_OPTIONS], "only the compiler sets `map_entry`; write the field as `map<KEY, VALUE>`");
+        found.add(
+            &[part::MESSAGE_OPTIONS],
+            "only the compiler sets `map_entry`; write the field as `map<KEY, VALUE>`",
+        );
     }
 }
 
 /// The name of the entry of a map: `line_items` has `LineItemsEntry`.
 fn entry_name(field: &str) -> String {
-    let capital = |word: &str| word.chars().enumerate().map(|(at, c)| if at == 0 { c.to_ascii_uppercase() } else { c }).collect::<String>();
+    let capital = |word: &str| {
+        word.chars()
+            .enumerate()
+            .map(|(at, c)| if at == 0 { c.to_ascii_uppercase() } else { c })
+            .collect::<String>()
+    };
     field.split('_').map(capital).collect::<String>() + "Entry"
 }
 
-pub(super) fn message_set(found: &mut Findings, message: &MessageDescriptor, linked: &Message, syntax: Syntax) {
+pub(super) fn message_set(
+    found: &mut Findings,
+    message: &MessageDescriptor,
+    linked: &Message,
+    syntax: Syntax,
+) {
     if !flag(&linked.options, MESSAGE_SET) {
         return;
     }
@@ -91,7 +133,10 @@ pub(super) fn message_set(found: &mut Findings, message: &MessageDescriptor, lin
         found.add(&[part::MESSAGE_OPTIONS], "proto3 has no `message_set_wire_format`; remove it");
     }
     if !message.field.is_empty() {
-        found.add(&[part::FIELD, 0], "a message with `message_set_wire_format` has extensions only, and no fields");
+        found.add(
+            &[part::FIELD, 0],
+            "a message with `message_set_wire_format` has extensions only, and no fields",
+        );
     }
 }
 

@@ -1,8 +1,10 @@
-//! The rules that protoc enforces but the linker does not need. A file that breaks one is still usable.
+//! The rules that protoc enforces but the linker does not need. A file that breaks one is still
+//! usable.
 //!
-//! New contracts must satisfy them. Stored contracts are not checked when they load, so a rule that is added later does not affect them.
-//! This file walks the files of a set. `ranges`, `names`, `enums`, `fields`, `extensions` and `options` have the rules, and `breach`
-//! locates a violation. `editions` has its own walk, which runs only for .proto text.
+//! New contracts must satisfy them. Stored contracts are not checked when they load, so a rule that
+//! is added later does not affect them. This file walks the files of a set. `ranges`, `names`,
+//! `enums`, `fields`, `extensions` and `options` have the rules, and `breach` locates a violation.
+//! `editions` has its own walk, which runs only for .proto text.
 
 mod breach;
 pub(crate) mod editions;
@@ -27,7 +29,9 @@ use super::{
     not_a_set,
     schema::{Enum, Field, LinkedFiles, Message, SymbolKind},
 };
-use crate::descriptor_proto::{EnumDescriptor, FieldDescriptor, FileDescriptor, MessageDescriptor, ServiceWithMethods};
+use crate::descriptor_proto::{
+    EnumDescriptor, FieldDescriptor, FileDescriptor, MessageDescriptor, ServiceWithMethods,
+};
 use crate::editions::{Options, Syntax};
 use crate::raw_fields::{flag, joined, varint};
 
@@ -87,22 +91,37 @@ pub fn breaches(raw_files: &[Bytes]) -> Result<Vec<Breach>, SchemaError> {
 }
 
 /// The same for files that are already linked.
-pub(crate) fn of_schema(raw_files: &[Bytes], schema: &LinkedFiles) -> Result<Vec<Breach>, SchemaError> {
+pub(crate) fn of_schema(
+    raw_files: &[Bytes],
+    schema: &LinkedFiles,
+) -> Result<Vec<Breach>, SchemaError> {
     let all = All {
         targets: Targets::new(schema),
         extensions: schema
             .messages
             .iter()
-            .flat_map(|of| of.extensions.iter().map(move |extension| (&*extension.name, (of, extension))))
+            .flat_map(|of| {
+                of.extensions.iter().map(move |extension| (&*extension.name, (of, extension)))
+            })
             .collect(),
-        lite_files: schema.files.iter().filter(|file| is_lite(&file.options)).map(|file| &*file.name).collect(),
+        lite_files: schema
+            .files
+            .iter()
+            .filter(|file| is_lite(&file.options))
+            .map(|file| &*file.name)
+            .collect(),
         schema,
     };
     let mut breaches = Vec::new();
     for (raw, linked) in raw_files.iter().zip(&schema.files) {
         let file = FileDescriptor::decode(raw.clone()).map_err(not_a_set)?;
         let services = Services::decode(raw.clone()).map_err(not_a_set)?.service;
-        let mut check = Checker { all: &all, syntax: linked.syntax, is_lite: is_lite(&linked.options), found: Findings::default() };
+        let mut check = Checker {
+            all: &all,
+            syntax: linked.syntax,
+            is_lite: is_lite(&linked.options),
+            found: Findings::default(),
+        };
         check.file(&file, &services);
         breaches.extend(check.found.into_breaches(&file.name, raw));
     }
@@ -134,13 +153,21 @@ impl<'a> Checker<'a> {
     fn file(&mut self, file: &FileDescriptor, services: &[ServiceWithMethods]) {
         self.options(&[part::OPTIONS], Options::File, &joined(&file.options));
         self.imports(file);
-        self.each(part::MESSAGE, &file.message_type, |check, message| check.message(&file.package, message, &HashSet::new()));
-        self.each(part::ENUM, &file.enum_type, |check, enumeration| check.enumeration(&file.package, enumeration));
+        self.each(part::MESSAGE, &file.message_type, |check, message| {
+            check.message(&file.package, message, &HashSet::new())
+        });
+        self.each(part::ENUM, &file.enum_type, |check, enumeration| {
+            check.enumeration(&file.package, enumeration)
+        });
         self.each(part::SERVICE, services, |check, service| {
             check.options(&[3], Options::Service, &joined(&service.options));
-            check.each(part::METHOD, &service.method, |check, method| check.options(&[4], Options::Method, &joined(&method.options)));
+            check.each(part::METHOD, &service.method, |check, method| {
+                check.options(&[4], Options::Method, &joined(&method.options))
+            });
         });
-        self.each(part::EXTENSION, &file.extension, |check, extension| check.extension(&file.package, extension));
+        self.each(part::EXTENSION, &file.extension, |check, extension| {
+            check.extension(&file.package, extension)
+        });
     }
 
     fn imports(&mut self, file: &FileDescriptor) {
@@ -149,7 +176,10 @@ impl<'a> Checker<'a> {
         }
         for (at, import) in (0..).zip(&file.dependency) {
             if self.all.lite_files.contains(import.as_str()) {
-                let what = format!("`{import}` has `optimize_for = LITE_RUNTIME`, so only a file that has it too can import it");
+                let what = format!(
+                    "`{import}` has `optimize_for = LITE_RUNTIME`, so only a file that has it too \
+                     can import it"
+                );
                 self.found.add(&[part::DEPENDENCY, at], what);
             }
         }
@@ -173,14 +203,22 @@ impl<'a> Checker<'a> {
             check.options(&[part::OPTIONS], Options::Field, &field.options);
             fields::field(&mut check.found, check.all.schema, field, &full_name, check.syntax);
         });
-        self.each(part::ONEOF, &message.oneof_decl, |check, oneof| check.options(&[2], Options::Oneof, &joined(&oneof.options)));
+        self.each(part::ONEOF, &message.oneof_decl, |check, oneof| {
+            check.options(&[2], Options::Oneof, &joined(&oneof.options))
+        });
         self.each(part::EXTENSION_RANGE, &message.extension_range, |check, range| {
             check.options(&[3], Options::ExtensionRange, &joined(&range.options));
         });
         let entries = fields::entries(message);
-        self.each(part::NESTED, &message.nested_type, |check, nested| check.message(&full_name, nested, &entries));
-        self.each(part::NESTED_ENUM, &message.enum_type, |check, enumeration| check.enumeration(&full_name, enumeration));
-        self.each(part::NESTED_EXTENSION, &message.extension, |check, extension| check.extension(&full_name, extension));
+        self.each(part::NESTED, &message.nested_type, |check, nested| {
+            check.message(&full_name, nested, &entries)
+        });
+        self.each(part::NESTED_ENUM, &message.enum_type, |check, enumeration| {
+            check.enumeration(&full_name, enumeration)
+        });
+        self.each(part::NESTED_EXTENSION, &message.extension, |check, extension| {
+            check.extension(&full_name, extension)
+        });
     }
 
     fn enumeration(&mut self, scope: &str, enumeration: &EnumDescriptor) {
@@ -190,17 +228,42 @@ impl<'a> Checker<'a> {
         enums::reserved(&mut self.found, enumeration);
         enums::aliases(&mut self.found, enumeration, &linked.options);
         enums::first(&mut self.found, enumeration, linked);
-        enums::names(&mut self.found, enumeration, flag(&linked.options, enums::LEGACY_CONFLICTS) && self.syntax == Syntax::Proto2);
-        self.each(part::VALUE, &enumeration.value, |check, value| check.options(&[3], Options::EnumValue, &joined(&value.options)));
+        enums::names(
+            &mut self.found,
+            enumeration,
+            flag(&linked.options, enums::LEGACY_CONFLICTS) && self.syntax == Syntax::Proto2,
+        );
+        self.each(part::VALUE, &enumeration.value, |check, value| {
+            check.options(&[3], Options::EnumValue, &joined(&value.options))
+        });
     }
 
     fn extension(&mut self, scope: &str, extension: &FieldDescriptor) {
         self.options(&[part::OPTIONS], Options::Field, &joined(&extension.options));
-        if let Some((extendee, linked)) = self.all.extensions.get(join(scope, &extension.name).as_str()) {
-            fields::field(&mut self.found, self.all.schema, linked, &extendee.full_name, Syntax::Proto2);
-            extensions::extension(&mut self.found, self.all.schema, extendee, extension, linked, self.syntax);
+        if let Some((extendee, linked)) =
+            self.all.extensions.get(join(scope, &extension.name).as_str())
+        {
+            fields::field(
+                &mut self.found,
+                self.all.schema,
+                linked,
+                &extendee.full_name,
+                Syntax::Proto2,
+            );
+            extensions::extension(
+                &mut self.found,
+                self.all.schema,
+                extendee,
+                extension,
+                linked,
+                self.syntax,
+            );
             if self.is_lite && !is_lite(&self.all.schema.file(extendee.file).options) {
-                self.found.add(&[part::EXTENDEE], "a file with `optimize_for = LITE_RUNTIME` can extend only messages of such files");
+                self.found.add(
+                    &[part::EXTENDEE],
+                    "a file with `optimize_for = LITE_RUNTIME` can \
+                    extend only messages of such files",
+                );
             }
         }
     }

@@ -40,7 +40,11 @@ impl Targets {
     pub(super) fn new(schema: &LinkedFiles) -> Targets {
         let mut targets = HashMap::new();
         for kind in KINDS {
-            let Some(SymbolKind::Message(index)) = schema.symbols.get(kind.full_name()).map(|symbol| symbol.kind) else { continue };
+            let Some(SymbolKind::Message(index)) =
+                schema.symbols.get(kind.full_name()).map(|symbol| symbol.kind)
+            else {
+                continue;
+            };
             for option in &schema.message(index).extensions {
                 let allowed: Vec<u64> = RawFields::new(&option.options)
                     .filter_map(|field| match field.value {
@@ -49,7 +53,10 @@ impl Targets {
                     })
                     .collect();
                 if !allowed.is_empty() {
-                    targets.insert((number(kind), option.number), Target { name: option.name.clone(), allowed });
+                    targets.insert(
+                        (number(kind), option.number),
+                        Target { name: option.name.clone(), allowed },
+                    );
                 }
             }
         }
@@ -58,15 +65,31 @@ impl Targets {
 }
 
 /// `place` is the path of the options, relative to the element that has them.
-pub(super) fn check(found: &mut Findings, place: &[i32], of: Options, options: &[u8], targets: &Targets, syntax: Syntax) {
+pub(super) fn check(
+    found: &mut Findings,
+    place: &[i32],
+    of: Options,
+    options: &[u8],
+    targets: &Targets,
+    syntax: Syntax,
+) {
     for field in RawFields::new(options) {
         if field.number == of.features() && !syntax.is_edition() {
-            found.add(place, format!("features need an edition, and this file is written in {}", syntax.name()));
+            found.add(
+                place,
+                format!("features need an edition, and this file is written in {}", syntax.name()),
+            );
         }
         if let Some(target) = targets.0.get(&(number(of), field.number))
             && !target.allowed.contains(&u64::from(number(of)))
         {
-            found.add(place, format!("the option `{}` says in `targets` that it cannot be set here", target.name));
+            found.add(
+                place,
+                format!(
+                    "the option `{}` says in `targets` that it cannot be set here",
+                    target.name
+                ),
+            );
         }
     }
 }

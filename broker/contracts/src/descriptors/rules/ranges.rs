@@ -21,7 +21,11 @@ struct Range {
 
 impl Range {
     fn shown(&self) -> String {
-        let numbers = if self.first == self.last { self.first.to_string() } else { format!("{} to {}", self.first, self.last) };
+        let numbers = if self.first == self.last {
+            self.first.to_string()
+        } else {
+            format!("{} to {}", self.first, self.last)
+        };
         match self.kind {
             RangeKind::Reserved => format!("reserved {numbers}"),
             RangeKind::Extensions => format!("extensions {numbers}"),
@@ -33,7 +37,8 @@ pub(super) fn of_message(found: &mut Findings, message: &MessageDescriptor, synt
     if syntax == Syntax::Proto3 && !message.extension_range.is_empty() {
         found.add(
             &[part::EXTENSION_RANGE, 0],
-            "a message of proto3 cannot be open to extensions; use proto2, or a field of type google.protobuf.Any",
+            "a message of proto3 cannot be open to extensions; use proto2, or a field of type \
+             google.protobuf.Any",
         );
     }
     let lists = [
@@ -41,7 +46,12 @@ pub(super) fn of_message(found: &mut Findings, message: &MessageDescriptor, synt
         (RangeKind::Extensions, part::EXTENSION_RANGE, &message.extension_range),
     ];
     let ranges = lists.into_iter().flat_map(|(kind, list, ranges)| {
-        (0..).zip(ranges).map(move |(at, range)| Range { first: range.start, last: range.end.saturating_sub(1), kind, path: [list, at] })
+        (0..).zip(ranges).map(move |(at, range)| Range {
+            first: range.start,
+            last: range.end.saturating_sub(1),
+            kind,
+            path: [list, at],
+        })
     });
     check(found, ranges.collect());
 }
@@ -60,7 +70,13 @@ fn check(found: &mut Findings, mut ranges: Vec<Range>) {
     ranges.retain(|range| {
         let is_range = range.first <= range.last;
         if !is_range {
-            found.add(&range.path, format!("a range goes from the lower number to the higher one: `{} to {}`", range.last, range.first));
+            found.add(
+                &range.path,
+                format!(
+                    "a range goes from the lower number to the higher one: `{} to {}`",
+                    range.last, range.first
+                ),
+            );
         }
         is_range
     });
@@ -70,8 +86,15 @@ fn check(found: &mut Findings, mut ranges: Vec<Range>) {
         if let Some(before) = highest.filter(|before| range.first <= before.last) {
             // The error points at the range that was declared later.
             let (later, earlier) =
-                if (before.kind as u8, before.path[1]) > (range.kind as u8, range.path[1]) { (before, range) } else { (range, before) };
-            found.add(&later.path, format!("`{}` has numbers in common with `{}`", later.shown(), earlier.shown()));
+                if (before.kind as u8, before.path[1]) > (range.kind as u8, range.path[1]) {
+                    (before, range)
+                } else {
+                    (range, before)
+                };
+            found.add(
+                &later.path,
+                format!("`{}` has numbers in common with `{}`", later.shown(), earlier.shown()),
+            );
         }
         if highest.is_none_or(|before| range.last > before.last) {
             highest = Some(range);

@@ -1,5 +1,5 @@
-//! A builder for the standard rules of one type, such as those in a `StringRules`. It records which fields were read; the others are
-//! predefined rules.
+//! A builder for the standard rules of one type, such as those in a `StringRules`. It records which
+//! fields were read; the others are predefined rules.
 
 use super::options::{each, present};
 use crate::raw_fields::varint;
@@ -32,7 +32,12 @@ impl<'o> Draft<'o> {
 
     /// Adds a rule whose id is its name.
     pub(super) fn add(&mut self, number: u32, name: &'static str, test: Test, message: String) {
-        self.rules.push(Rule { number, name, options: 1, tests: vec![(test, name.to_owned(), message)] });
+        self.rules.push(Rule {
+            number,
+            name,
+            options: 1,
+            tests: vec![(test, name.to_owned(), message)],
+        });
     }
 
     pub(super) fn knows(&mut self, numbers: &[u32]) {

@@ -46,7 +46,8 @@ const KINDS: [(u32, &str); 22] = [
     (28, "field_mask"),
 ];
 
-/// Other fields of `FieldRules`. `SKIPPED` and `IGNORE_EMPTY` are from before version 1 of protovalidate.
+/// Other fields of `FieldRules`. `SKIPPED` and `IGNORE_EMPTY` are from before version 1 of
+/// protovalidate.
 const REPEATED: u32 = 18;
 const MAP: u32 = 19;
 const CEL: u32 = 23;
@@ -82,18 +83,29 @@ struct Target<'p> {
 }
 
 impl Compiler<'_> {
-    /// `None`: the field has nothing to check. A field that `is_grouped` is named by a rule `oneof`.
-    pub(super) fn field(&mut self, declared: &Field, index: u32, options: &[u8], is_grouped: bool) -> Option<FieldRules> {
+    /// `None`: the field has nothing to check. A field that `is_grouped` is named by a rule
+    /// `oneof`.
+    pub(super) fn field(
+        &mut self,
+        declared: &Field,
+        index: u32,
+        options: &[u8],
+        is_grouped: bool,
+    ) -> Option<FieldRules> {
         let (tables, field) = (self.tables, self.tables.field(index));
         let ignore = ignore_of(options);
         if ignore == Ignore::Always {
             return None;
         }
         let required = flag(options, REQUIRED) && self.admit(&[REQUIRED], 0);
-        let mut whole = self.checks(options, Target { index, is_collection: field.is_repeated(), prefix: "" });
-        whole.ignores_zero = ignore == Ignore::IfDefault && declared.default.is_none() && tables.declarations.default(index).is_none();
+        let mut whole =
+            self.checks(options, Target { index, is_collection: field.is_repeated(), prefix: "" });
+        whole.ignores_zero = ignore == Ignore::IfDefault
+            && declared.default.is_none()
+            && tables.declarations.default(index).is_none();
 
-        let (mut keys, mut items, mut element) = (Some(Checks::default()), Some(Checks::default()), field);
+        let (mut keys, mut items, mut element) =
+            (Some(Checks::default()), Some(Checks::default()), field);
         if field.map {
             let (key, value) = entry_fields(tables, index);
             keys = self.nested(options, [MAP, ITEMS_OR_KEYS], key, "map.keys.");
@@ -106,7 +118,9 @@ impl Compiler<'_> {
         let rules = FieldRules {
             index,
             required,
-            only_if_set: tables.declarations.has_presence(index) || ignore != Ignore::Unspecified || is_implied,
+            only_if_set: tables.declarations.has_presence(index)
+                || ignore != Ignore::Unspecified
+                || is_implied,
             inner: (element.is_message() && items.is_some()).then_some(element.target),
             whole: self.shared(whole),
             keys: self.shared(keys.unwrap_or_default()),
@@ -116,7 +130,13 @@ impl Compiler<'_> {
     }
 
     /// The rules of items, keys or values. `None`: they are always ignored.
-    fn nested(&mut self, options: &[u8], numbers: [u32; 2], index: u32, prefix: &str) -> Option<Checks> {
+    fn nested(
+        &mut self,
+        options: &[u8],
+        numbers: [u32; 2],
+        index: u32,
+        prefix: &str,
+    ) -> Option<Checks> {
         let options = merged(&merged(options, numbers[0]), numbers[1]);
         let ignore = Some(ignore_of(&options)).filter(|ignore| *ignore != Ignore::Always)?;
         self.site.options.extend(numbers);
@@ -130,19 +150,30 @@ impl Compiler<'_> {
         if options.is_empty() {
             return checks;
         }
-        let this =
-            if target.is_collection { Type::of_field(self.tables, target.index) } else { Type::of_element(self.tables, target.index) };
+        let this = if target.is_collection {
+            Type::of_field(self.tables, target.index)
+        } else {
+            Type::of_element(self.tables, target.index)
+        };
         self.expressions(&mut checks, options, [CEL, CEL_EXPRESSION], Some(target.prefix), &this);
-        let (expected, scalar) = kind_of(self.tables, self.tables.field(target.index), target.is_collection);
+        let (expected, scalar) =
+            kind_of(self.tables, self.tables.field(target.index), target.is_collection);
         for number in present(options) {
             match KINDS.iter().find(|(known, _)| *known == number) {
                 Some((_, kind)) if Some(*kind) == expected => {
                     self.site.options.push(number);
-                    self.standard(&mut checks, Draft::new(kind, &merged(options, number)), scalar, target, &this);
+                    self.standard(
+                        &mut checks,
+                        Draft::new(kind, &merged(options, number)),
+                        scalar,
+                        target,
+                        &this,
+                    );
                     self.site.options.pop();
                 }
                 Some((_, kind)) => self.leave_out(&[number], self.mismatch(kind, expected, target)),
-                None if [CEL, SKIPPED, REQUIRED, IGNORE_EMPTY, IGNORE, CEL_EXPRESSION].contains(&number) => {}
+                None if [CEL, SKIPPED, REQUIRED, IGNORE_EMPTY, IGNORE, CEL_EXPRESSION]
+                    .contains(&number) => {}
                 None => self.unknown_rule(number),
             }
         }
@@ -152,8 +183,14 @@ impl Compiler<'_> {
     fn mismatch(&self, kind: &str, expected: Option<&str>, target: Target<'_>) -> String {
         let (field, prefix) = (self.tables.field(target.index), target.prefix);
         let (what, advice) = match expected {
-            Some("repeated") => ("a list".to_owned(), "; write `repeated`, and `repeated.items` for its elements".to_owned()),
-            Some("map") => ("a map".to_owned(), "; write `map`, and `map.keys` or `map.values` for its entries".to_owned()),
+            Some("repeated") => (
+                "a list".to_owned(),
+                "; write `repeated`, and `repeated.items` for its elements".to_owned(),
+            ),
+            Some("map") => (
+                "a map".to_owned(),
+                "; write `map`, and `map.keys` or `map.values` for its entries".to_owned(),
+            ),
             _ => (
                 format!("the type {}", self.tables.type_name(field)),
                 expected.map(|kind| format!("; write `{prefix}{kind}`")).unwrap_or_default(),
@@ -162,8 +199,16 @@ impl Compiler<'_> {
         format!("the rules `{prefix}{kind}` do not apply to {what}{advice}")
     }
 
-    /// Compiles the rules of one type. `scalar` is the field that has the value: that of a wrapper, or the field itself.
-    fn standard(&mut self, checks: &mut Checks, mut draft: Draft<'_>, scalar: &FieldInfo, target: Target<'_>, this: &Type) {
+    /// Compiles the rules of one type. `scalar` is the field that has the value: that of a wrapper,
+    /// or the field itself.
+    fn standard(
+        &mut self,
+        checks: &mut Checks,
+        mut draft: Draft<'_>,
+        scalar: &FieldInfo,
+        target: Target<'_>,
+        this: &Type,
+    ) {
         match draft.kind {
             "repeated" | "map" => self.collection(&mut draft, this),
             "string" | "bytes" => {
@@ -197,37 +242,71 @@ impl Compiler<'_> {
 
     fn collection(&mut self, draft: &mut Draft<'_>, this: &Type) {
         let is_map = draft.kind == "map";
-        let [min, max] = if is_map { ["min_pairs", "max_pairs"] } else { ["min_items", "max_items"] };
+        let [min, max] =
+            if is_map { ["min_pairs", "max_pairs"] } else { ["min_items", "max_items"] };
         if let Some(count) = draft.varint(1) {
-            let message =
-                if is_map { format!("map must be at least {count} entries") } else { format!("must contain at least {count} item(s)") };
+            let message = if is_map {
+                format!("map must be at least {count} entries")
+            } else {
+                format!("must contain at least {count} item(s)")
+            };
             draft.add(1, min, Test::Number(NumberTest::Between(count.into(), i128::MAX)), message);
         }
         if let Some(count) = draft.varint(2) {
-            let message =
-                if is_map { format!("map must be at most {count} entries") } else { format!("must contain no more than {count} item(s)") };
+            let message = if is_map {
+                format!("map must be at most {count} entries")
+            } else {
+                format!("must contain no more than {count} item(s)")
+            };
             draft.add(2, max, Test::Number(NumberTest::Between(0, count.into())), message);
         }
         draft.knows(if is_map { &[ITEMS_OR_KEYS, VALUES] } else { &[ITEMS_OR_KEYS] });
         match this {
             Type::List(_) if !draft.flag(UNIQUE) => {}
-            Type::List(element) if matches!(**element, Type::Message(_) | Type::List(_) | Type::Map(..)) => {
-                draft.senseless.push((UNIQUE, "`repeated.unique` does not apply to messages".to_owned()));
+            Type::List(element)
+                if matches!(**element, Type::Message(_) | Type::List(_) | Type::Map(..)) =>
+            {
+                draft
+                    .senseless
+                    .push((UNIQUE, "`repeated.unique` does not apply to messages".to_owned()));
             }
-            Type::List(_) => draft.add(UNIQUE, "unique", Test::Unique, "repeated value must contain unique items".to_owned()),
+            Type::List(_) => draft.add(
+                UNIQUE,
+                "unique",
+                Test::Unique,
+                "repeated value must contain unique items".to_owned(),
+            ),
             _ => {}
         }
     }
 
     fn pattern(&mut self, draft: &mut Draft<'_>) {
-        let (number, verb) = if draft.kind == "string" { (6, "does not match") } else { (4, "must match") };
-        let Some(text) = draft.bytes(number).map(|text| String::from_utf8_lossy(text).into_owned()) else { return };
-        let compiled = self.patterns.entry(text.clone()).or_insert_with(|| Pattern::compile(&text, &mut self.steps).map(Arc::new));
+        let (number, verb) =
+            if draft.kind == "string" { (6, "does not match") } else { (4, "must match") };
+        let Some(text) = draft.bytes(number).map(|text| String::from_utf8_lossy(text).into_owned())
+        else {
+            return;
+        };
+        let compiled = self
+            .patterns
+            .entry(text.clone())
+            .or_insert_with(|| Pattern::compile(&text, &mut self.steps).map(Arc::new));
         match compiled.clone() {
-            Ok(pattern) => draft.add(number, "pattern", Test::Text(TextTest::Pattern(pattern)), format!("{verb} regex pattern `{text}`")),
+            Ok(pattern) => draft.add(
+                number,
+                "pattern",
+                Test::Text(TextTest::Pattern(pattern)),
+                format!("{verb} regex pattern `{text}`"),
+            ),
             Err(why) => {
                 let shown = crate::cel::error::printable(&text, 100);
-                draft.senseless.push((number, format!("the pattern `{shown}` of `{}.pattern` is not valid: {why}", draft.kind)));
+                draft.senseless.push((
+                    number,
+                    format!(
+                        "the pattern `{shown}` of `{}.pattern` is not valid: {why}",
+                        draft.kind
+                    ),
+                ));
             }
         }
     }
@@ -245,13 +324,24 @@ fn ignore_of(options: &[u8]) -> Ignore {
 }
 
 /// Which member of the oneof `type` fits a field, and the field that has its value.
-fn kind_of<'t>(tables: &'t Tables, field: &'t FieldInfo, is_collection: bool) -> (Option<&'t str>, &'t FieldInfo) {
+fn kind_of<'t>(
+    tables: &'t Tables,
+    field: &'t FieldInfo,
+    is_collection: bool,
+) -> (Option<&'t str>, &'t FieldInfo) {
     let kind = match field.kind {
         _ if is_collection && field.map => "map",
         _ if is_collection => "repeated",
         FieldKind::Enum => "enum",
-        FieldKind::Message | FieldKind::Group => match tables.declarations.well_known(field.target) {
-            WellKnown::Wrapper => return kind_of(tables, tables.field(tables.field_range(field.target).start), false),
+        FieldKind::Message | FieldKind::Group => match tables.declarations.well_known(field.target)
+        {
+            WellKnown::Wrapper => {
+                return kind_of(
+                    tables,
+                    tables.field(tables.field_range(field.target).start),
+                    false,
+                );
+            }
             WellKnown::Timestamp => "timestamp",
             WellKnown::Duration => "duration",
             WellKnown::Any => "any",

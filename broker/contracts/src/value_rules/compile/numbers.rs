@@ -1,4 +1,5 @@
-//! Reads the standard rules of numbers, bools, enums, durations and timestamps. Ids and messages are those of validate.proto.
+//! Reads the standard rules of numbers, bools, enums, durations and timestamps. Ids and messages
+//! are those of validate.proto.
 
 use super::{
     draft::{Draft, Rule, shown_list},
@@ -17,7 +18,8 @@ use crate::values::{
     value::{SECOND, Value},
 };
 
-/// The field numbers of `const`, `lt`, `lte`, `gt`, `gte`, `in` and `not_in`. 0 is for a rule that the type does not have.
+/// The field numbers of `const`, `lt`, `lte`, `gt`, `gte`, `in` and `not_in`. 0 is for a rule that
+/// the type does not have.
 type Layout = [u32; 7];
 
 /// The value of a rule: its ordinal, and what a message needs to show it.
@@ -47,14 +49,26 @@ pub(super) fn scalar(draft: &mut Draft<'_>, field: &FieldInfo) {
         _ => ([1, 2, 3, 4, 5, 6, 7], if is_real { 9 } else { 8 }),
     };
     draft.knows(&[example]);
-    let operands = |at: u32, _| numbers(options, at, kind).into_iter().map(|bits| Operand { ordinal: ordinal(kind, bits), bits }).collect();
-    ordered(draft, layout, operands, |operand| match u32::try_from(operand.bits).map(f32::from_bits) {
-        Ok(float) if kind == FieldKind::Float && float.is_finite() => float.to_string(),
-        _ => shown(&number(kind, operand.bits)),
+    let operands = |at: u32, _| {
+        numbers(options, at, kind)
+            .into_iter()
+            .map(|bits| Operand { ordinal: ordinal(kind, bits), bits })
+            .collect()
+    };
+    ordered(draft, layout, operands, |operand| {
+        match u32::try_from(operand.bits).map(f32::from_bits) {
+            Ok(float) if kind == FieldKind::Float && float.is_finite() => float.to_string(),
+            _ => shown(&number(kind, operand.bits)),
+        }
     });
     if is_real && draft.flag(8) {
         let largest = ordinal(FieldKind::Double, f64::MAX.to_bits());
-        draft.add(8, "finite", Test::Number(NumberTest::Between(-largest, largest)), "must be finite".to_owned());
+        draft.add(
+            8,
+            "finite",
+            Test::Number(NumberTest::Between(-largest, largest)),
+            "must be finite".to_owned(),
+        );
     }
     if kind == FieldKind::Enum && draft.flag(2) {
         let message = "value must be one of the defined enum values".to_owned();
@@ -70,15 +84,29 @@ pub(super) fn time(draft: &mut Draft<'_>) {
     };
     if draft.kind == "duration" {
         draft.knows(&[9]);
-        return ordered(draft, [2, 3, 4, 5, 6, 7, 8], operands, |operand| shown(&Value::Duration(operand.ordinal)));
+        return ordered(draft, [2, 3, 4, 5, 6, 7, 8], operands, |operand| {
+            shown(&Value::Duration(operand.ordinal))
+        });
     }
     draft.knows(&[9, 10]);
-    ordered(draft, [2, 3, 4, 5, 6, 0, 0], operands, |operand| shown(&Value::Timestamp(operand.ordinal)));
+    ordered(draft, [2, 3, 4, 5, 6, 0, 0], operands, |operand| {
+        shown(&Value::Timestamp(operand.ordinal))
+    });
     if draft.flag(7) {
-        draft.add(7, "lt_now", Test::Number(NumberTest::FromNow(LOWEST, 0)), "must be less than now".to_owned());
+        draft.add(
+            7,
+            "lt_now",
+            Test::Number(NumberTest::FromNow(LOWEST, 0)),
+            "must be less than now".to_owned(),
+        );
     }
     if draft.flag(8) {
-        draft.add(8, "gt_now", Test::Number(NumberTest::FromNow(0, HIGHEST)), "must be greater than now".to_owned());
+        draft.add(
+            8,
+            "gt_now",
+            Test::Number(NumberTest::FromNow(0, HIGHEST)),
+            "must be greater than now".to_owned(),
+        );
     }
     if let Some(Operand { ordinal: span, .. }) = operands(9, false).pop() {
         let message = format!("must be within {} of now", shown(&Value::Duration(span)));
@@ -87,31 +115,52 @@ pub(super) fn time(draft: &mut Draft<'_>) {
 }
 
 fn nanoseconds(message: &[u8]) -> Operand {
-    let (seconds, nanos) = (varint(message, 1).unwrap_or(0).cast_signed(), enum_number(varint(message, 2).unwrap_or(0)));
+    let (seconds, nanos) = (
+        varint(message, 1).unwrap_or(0).cast_signed(),
+        enum_number(varint(message, 2).unwrap_or(0)),
+    );
     Operand { ordinal: i128::from(seconds) * SECOND + i128::from(nanos), bits: 0 }
 }
 
 fn shown(value: &Value<'_>) -> String {
-    text_of(value, &mut Steps::new(1_000)).unwrap_or_else(|_| "a time outside of the years 1 to 9999".to_owned())
+    text_of(value, &mut Steps::new(1_000))
+        .unwrap_or_else(|_| "a time outside of the years 1 to 9999".to_owned())
 }
 
-/// The rules that all types with an order have. `operands` gives the values of a field, and is told whether that is a list.
-fn ordered(draft: &mut Draft<'_>, layout: Layout, operands: impl Fn(u32, bool) -> Vec<Operand>, show: impl Fn(Operand) -> String) {
+/// The rules that all types with an order have. `operands` gives the values of a field, and is told
+/// whether that is a list.
+fn ordered(
+    draft: &mut Draft<'_>,
+    layout: Layout,
+    operands: impl Fn(u32, bool) -> Vec<Operand>,
+    show: impl Fn(Operand) -> String,
+) {
     let [constant, lt, lte, gt, gte, within, without] = layout;
     draft.knows(&layout);
     let mut single = |number: u32, name: &str| {
         let operand = operands(number, false).pop()?;
         if operand.ordinal == NAN {
-            draft.senseless.push((number, format!("`{}.{name}` is NaN, which no value can be compared with", draft.kind)));
+            draft.senseless.push((
+                number,
+                format!("`{}.{name}` is NaN, which no value can be compared with", draft.kind),
+            ));
         }
         Some(operand).filter(|operand| operand.ordinal != NAN)
     };
     let equal = single(constant, "const");
     let mut bound = |number, name, words, step: i128| {
-        single(number, name).map(|operand| Bound { number, name, words, operand, last: operand.ordinal + step })
+        single(number, name).map(|operand| Bound {
+            number,
+            name,
+            words,
+            operand,
+            last: operand.ordinal + step,
+        })
     };
-    let lower = bound(gt, "gt", "greater than", 1).or_else(|| bound(gte, "gte", "greater than or equal to", 0));
-    let upper = bound(lt, "lt", "less than", -1).or_else(|| bound(lte, "lte", "less than or equal to", 0));
+    let lower = bound(gt, "gt", "greater than", 1)
+        .or_else(|| bound(gte, "gte", "greater than or equal to", 0));
+    let upper =
+        bound(lt, "lt", "less than", -1).or_else(|| bound(lte, "lte", "less than or equal to", 0));
 
     if let Some(equal) = equal {
         draft.add(
@@ -122,10 +171,16 @@ fn ordered(draft: &mut Draft<'_>, layout: Layout, operands: impl Fn(u32, bool) -
         );
     }
     draft.rules.extend(range(lower, upper, &show));
-    for (number, name, wanted, words) in [(within, "in", true, "must be in list"), (without, "not_in", false, "must not be in list")] {
+    for (number, name, wanted, words) in
+        [(within, "in", true, "must be in list"), (without, "not_in", false, "must not be in list")]
+    {
         let operands = operands(number, true);
         if !operands.is_empty() {
-            let mut list: Vec<i128> = operands.iter().map(|operand| operand.ordinal).filter(|ordinal| *ordinal != NAN).collect();
+            let mut list: Vec<i128> = operands
+                .iter()
+                .map(|operand| operand.ordinal)
+                .filter(|ordinal| *ordinal != NAN)
+                .collect();
             list.sort_unstable();
             list.dedup();
             list.shrink_to_fit();
@@ -136,15 +191,28 @@ fn ordered(draft: &mut Draft<'_>, layout: Layout, operands: impl Fn(u32, bool) -
 }
 
 /// An upper bound below the lower one asks for a value outside of the range.
-fn range(lower: Option<Bound>, upper: Option<Bound>, show: &impl Fn(Operand) -> String) -> Option<Rule> {
+fn range(
+    lower: Option<Bound>,
+    upper: Option<Bound>,
+    show: &impl Fn(Operand) -> String,
+) -> Option<Rule> {
     let words = |bound: Bound| format!("{} {}", bound.words, show(bound.operand));
     let (first, test, id, words) = match (lower, upper) {
         (None, None) => return None,
-        (Some(low), None) => (low, NumberTest::Between(low.last, HIGHEST), low.name.to_owned(), words(low)),
-        (None, Some(high)) => (high, NumberTest::Between(LOWEST, high.last), high.name.to_owned(), words(high)),
+        (Some(low), None) => {
+            (low, NumberTest::Between(low.last, HIGHEST), low.name.to_owned(), words(low))
+        }
+        (None, Some(high)) => {
+            (high, NumberTest::Between(LOWEST, high.last), high.name.to_owned(), words(high))
+        }
         (Some(low), Some(high)) if high.operand.ordinal < low.operand.ordinal => {
             let id = format!("{}_{}_exclusive", low.name, high.name);
-            (low, NumberTest::Outside(low.last, high.last), id, format!("{} or {}", words(low), words(high)))
+            (
+                low,
+                NumberTest::Outside(low.last, high.last),
+                id,
+                format!("{} or {}", words(low), words(high)),
+            )
         }
         (Some(low), Some(high)) => (
             low,
@@ -154,5 +222,10 @@ fn range(lower: Option<Bound>, upper: Option<Bound>, show: &impl Fn(Operand) -> 
         ),
     };
     let options = lower.iter().chain(&upper).count();
-    Some(Rule { number: first.number, name: first.name, options, tests: vec![(Test::Number(test), id, format!("must be {words}"))] })
+    Some(Rule {
+        number: first.number,
+        name: first.name,
+        options,
+        tests: vec![(Test::Number(test), id, format!("must be {words}"))],
+    })
 }

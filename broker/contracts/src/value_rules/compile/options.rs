@@ -1,4 +1,5 @@
-//! Reads the options of protovalidate by their field numbers, which all versions of validate.proto agree on.
+//! Reads the options of protovalidate by their field numbers, which all versions of validate.proto
+//! agree on.
 
 use crate::raw_fields::{RawFields, RawValue};
 use crate::validator::tables::FieldKind;
@@ -36,7 +37,9 @@ pub(super) fn numbers(options: &[u8], number: u32, kind: FieldKind) -> Vec<u64> 
             RawValue::Varint(bits) => numbers.push(bits),
             RawValue::Fixed32(bits) => numbers.push(u32::from_le_bytes(bits).into()),
             RawValue::Fixed64(bits) => numbers.push(u64::from_le_bytes(bits)),
-            RawValue::Bytes(mut run) => numbers.extend(std::iter::from_fn(|| take_number(kind, &mut run))),
+            RawValue::Bytes(mut run) => {
+                numbers.extend(std::iter::from_fn(|| take_number(kind, &mut run)))
+            }
             RawValue::Group(_) => {}
         }
     }

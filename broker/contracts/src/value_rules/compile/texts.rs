@@ -1,4 +1,5 @@
-//! Reads the standard rules of strings, bytes, `Any` and field masks, except patterns. Ids and messages are those of validate.proto.
+//! Reads the standard rules of strings, bytes, `Any` and field masks, except patterns. Ids and
+//! messages are those of validate.proto.
 
 use memchr::memmem::Finder;
 
@@ -19,15 +20,23 @@ const STRING_FORMATS: [Format; 19] = [
     (15, "ipv4", "IPv4 address", |text| address::is_ip(text, 4)),
     (16, "ipv6", "IPv6 address", |text| address::is_ip(text, 6)),
     (17, "uri", "URI", uri::is_uri),
-    (21, "address", "hostname, or ip address", |text| address::is_hostname(text) || address::is_ip(text, 0)),
+    (21, "address", "hostname, or ip address", |text| {
+        address::is_hostname(text) || address::is_ip(text, 0)
+    }),
     (22, "uuid", "UUID", formats::is_uuid),
     (26, "ip_with_prefixlen", "IP prefix", |text| address::is_ip_prefix(text, 0, false)),
-    (27, "ipv4_with_prefixlen", "IPv4 address with prefix length", |text| address::is_ip_prefix(text, 4, false)),
-    (28, "ipv6_with_prefixlen", "IPv6 address with prefix length", |text| address::is_ip_prefix(text, 6, false)),
+    (27, "ipv4_with_prefixlen", "IPv4 address with prefix length", |text| {
+        address::is_ip_prefix(text, 4, false)
+    }),
+    (28, "ipv6_with_prefixlen", "IPv6 address with prefix length", |text| {
+        address::is_ip_prefix(text, 6, false)
+    }),
     (29, "ip_prefix", "IP prefix", |text| address::is_ip_prefix(text, 0, true)),
     (30, "ipv4_prefix", "IPv4 prefix", |text| address::is_ip_prefix(text, 4, true)),
     (31, "ipv6_prefix", "IPv6 prefix", |text| address::is_ip_prefix(text, 6, true)),
-    (32, "host_and_port", "host (hostname or IP address) and port pair", |text| address::is_host_and_port(text, true)),
+    (32, "host_and_port", "host (hostname or IP address) and port pair", |text| {
+        address::is_host_and_port(text, true)
+    }),
     (33, "tuuid", "trimmed UUID", formats::is_trimmed_uuid),
     (35, "ulid", "ULID", formats::is_ulid),
     (37, "protobuf_fqn", "fully-qualified Protobuf name", formats::is_protobuf_name),
@@ -51,15 +60,29 @@ fn string(draft: &mut Draft<'_>) {
     let quoted = |text: &[u8]| format!("`{}`", lossy(text));
     text(draft, 1, "const", "must equal", quoted, equal);
     lengths(draft, [(19, "len"), (2, "min_len"), (3, "max_len")], "characters", TextTest::Chars);
-    lengths(draft, [(20, "len_bytes"), (4, "min_bytes"), (5, "max_bytes")], "bytes", TextTest::Bytes);
-    text(draft, 7, "prefix", "does not have prefix", quoted, |prefix| TextTest::Prefix(prefix.into()));
-    text(draft, 8, "suffix", "does not have suffix", quoted, |suffix| TextTest::Suffix(suffix.into()));
+    lengths(
+        draft,
+        [(20, "len_bytes"), (4, "min_bytes"), (5, "max_bytes")],
+        "bytes",
+        TextTest::Bytes,
+    );
+    text(draft, 7, "prefix", "does not have prefix", quoted, |prefix| {
+        TextTest::Prefix(prefix.into())
+    });
+    text(draft, 8, "suffix", "does not have suffix", quoted, |suffix| {
+        TextTest::Suffix(suffix.into())
+    });
     text(draft, 9, "contains", "does not contain substring", quoted, |part| contains(part, true));
     text(draft, 23, "not_contains", "contains substring", quoted, |part| contains(part, false));
     lists(draft, [10, 11]);
     formats(draft, &STRING_FORMATS);
     if draft.flag(18) {
-        draft.add(18, "uri_ref", Test::Text(TextTest::Format(uri::is_uri_reference)), "must be a valid URI Reference".to_owned());
+        draft.add(
+            18,
+            "uri_ref",
+            Test::Text(TextTest::Format(uri::is_uri_reference)),
+            "must be a valid URI Reference".to_owned(),
+        );
     }
     header(draft);
     draft.knows(&[34]);
@@ -68,21 +91,48 @@ fn string(draft: &mut Draft<'_>) {
 fn bytes(draft: &mut Draft<'_>) {
     text(draft, 1, "const", "must be", |bytes| hex::encode(bytes), equal);
     lengths(draft, [(13, "len"), (2, "min_len"), (3, "max_len")], "bytes", TextTest::Bytes);
-    text(draft, 5, "prefix", "does not have prefix", |bytes| hex::encode(bytes), |prefix| TextTest::Prefix(prefix.into()));
-    text(draft, 6, "suffix", "does not have suffix", |bytes| hex::encode(bytes), |suffix| TextTest::Suffix(suffix.into()));
-    text(draft, 7, "contains", "does not contain", |bytes| hex::encode(bytes), |part| contains(part, true));
+    text(
+        draft,
+        5,
+        "prefix",
+        "does not have prefix",
+        |bytes| hex::encode(bytes),
+        |prefix| TextTest::Prefix(prefix.into()),
+    );
+    text(
+        draft,
+        6,
+        "suffix",
+        "does not have suffix",
+        |bytes| hex::encode(bytes),
+        |suffix| TextTest::Suffix(suffix.into()),
+    );
+    text(
+        draft,
+        7,
+        "contains",
+        "does not contain",
+        |bytes| hex::encode(bytes),
+        |part| contains(part, true),
+    );
     lists(draft, [8, 9]);
     formats(draft, &BYTES_FORMATS);
     draft.knows(&[14]);
 }
 
 pub(super) fn any(draft: &mut Draft<'_>) {
-    for (number, name, wanted, message) in
-        [(2, "in", true, "type URL must be in the allow list"), (3, "not_in", false, "type URL must not be in the block list")]
-    {
+    for (number, name, wanted, message) in [
+        (2, "in", true, "type URL must be in the allow list"),
+        (3, "not_in", false, "type URL must not be in the block list"),
+    ] {
         let list = draft.list(number);
         if !list.is_empty() {
-            draft.add(number, name, Test::Text(TextTest::Listed { list: sorted(&list), wanted }), message.to_owned());
+            draft.add(
+                number,
+                name,
+                Test::Text(TextTest::Listed { list: sorted(&list), wanted }),
+                message.to_owned(),
+            );
         }
     }
 }
@@ -94,39 +144,72 @@ pub(super) fn field_mask(draft: &mut Draft<'_>) {
         let test = Test::PathsEqual(paths.iter().map(|path| (*path).into()).collect());
         draft.add(1, "const", test, format!("must equal paths {}", shown(&paths)));
     }
-    for (number, name, wanted, words) in
-        [(2, "in", true, "must only contain paths in"), (3, "not_in", false, "must not contain any paths in")]
-    {
+    for (number, name, wanted, words) in [
+        (2, "in", true, "must only contain paths in"),
+        (3, "not_in", false, "must not contain any paths in"),
+    ] {
         let list = draft.list(number);
         if !list.is_empty() {
-            draft.add(number, name, Test::PathsWithin { paths: sorted(&list), wanted }, format!("{words} {}", shown(&list)));
+            draft.add(
+                number,
+                name,
+                Test::PathsWithin { paths: sorted(&list), wanted },
+                format!("{words} {}", shown(&list)),
+            );
         }
     }
     draft.knows(&[4]);
 }
 
 /// A rule whose value is a text.
-fn text(draft: &mut Draft<'_>, number: u32, name: &'static str, words: &str, show: fn(&[u8]) -> String, test: fn(&[u8]) -> TextTest) {
+fn text(
+    draft: &mut Draft<'_>,
+    number: u32,
+    name: &'static str,
+    words: &str,
+    show: fn(&[u8]) -> String,
+    test: fn(&[u8]) -> TextTest,
+) {
     if let Some(value) = draft.bytes(number) {
         draft.add(number, name, Test::Text(test(value)), format!("{words} {}", show(value)));
     }
 }
 
 /// The rules for an exact length, a least one and a greatest one.
-fn lengths(draft: &mut Draft<'_>, rules: [(u32, &'static str); 3], unit: &str, test: fn(usize, usize) -> TextTest) {
+fn lengths(
+    draft: &mut Draft<'_>,
+    rules: [(u32, &'static str); 3],
+    unit: &str,
+    test: fn(usize, usize) -> TextTest,
+) {
     for ((number, name), words) in rules.into_iter().zip(["", "at least ", "at most "]) {
         let Some(value) = draft.varint(number) else { continue };
         let length = usize::try_from(value).unwrap_or(usize::MAX);
-        let (min, max) = (if name.starts_with("max") { 0 } else { length }, if name.starts_with("min") { usize::MAX } else { length });
-        draft.add(number, name, Test::Text(test(min, max)), format!("must be {words}{value} {unit}"));
+        let (min, max) = (
+            if name.starts_with("max") { 0 } else { length },
+            if name.starts_with("min") { usize::MAX } else { length },
+        );
+        draft.add(
+            number,
+            name,
+            Test::Text(test(min, max)),
+            format!("must be {words}{value} {unit}"),
+        );
     }
 }
 
 fn lists(draft: &mut Draft<'_>, [within, without]: [u32; 2]) {
-    for (number, name, wanted, words) in [(within, "in", true, "must be in list"), (without, "not_in", false, "must not be in list")] {
+    for (number, name, wanted, words) in
+        [(within, "in", true, "must be in list"), (without, "not_in", false, "must not be in list")]
+    {
         let list = draft.list(number);
         if !list.is_empty() {
-            draft.add(number, name, Test::Text(TextTest::Listed { list: sorted(&list), wanted }), format!("{words} {}", shown(&list)));
+            draft.add(
+                number,
+                name,
+                Test::Text(TextTest::Listed { list: sorted(&list), wanted }),
+                format!("{words} {}", shown(&list)),
+            );
         }
     }
 }
@@ -134,33 +217,62 @@ fn lists(draft: &mut Draft<'_>, [within, without]: [u32; 2]) {
 fn formats(draft: &mut Draft<'_>, formats: &[Format]) {
     for &(number, name, called, has_format) in formats {
         if draft.flag(number) {
-            draft.rules.push(Rule { number, name, options: 1, tests: format_tests(name, called, has_format) });
+            draft.rules.push(Rule {
+                number,
+                name,
+                options: 1,
+                tests: format_tests(name, called, has_format),
+            });
         }
     }
 }
 
 /// An empty value is reported with a separate rule id, which ends in `_empty`.
-fn format_tests(id: &str, called: &str, has_format: fn(&[u8]) -> bool) -> Vec<(Test, String, String)> {
+fn format_tests(
+    id: &str,
+    called: &str,
+    has_format: fn(&[u8]) -> bool,
+) -> Vec<(Test, String, String)> {
     let short = called.replace(" (hostname or IP address)", "");
     vec![
-        (Test::Text(TextTest::FormatOrEmpty(has_format)), id.to_owned(), format!("must be a valid {called}")),
-        (Test::Text(TextTest::Bytes(1, usize::MAX)), format!("{id}_empty"), format!("value is empty, which is not a valid {short}")),
+        (
+            Test::Text(TextTest::FormatOrEmpty(has_format)),
+            id.to_owned(),
+            format!("must be a valid {called}"),
+        ),
+        (
+            Test::Text(TextTest::Bytes(1, usize::MAX)),
+            format!("{id}_empty"),
+            format!("value is empty, which is not a valid {short}"),
+        ),
     ]
 }
 
 /// `well_known_regex`, with `strict`.
 fn header(draft: &mut Draft<'_>) {
     let is_strict = draft.varint(25) != Some(0);
-    let check = |strict: fn(&[u8]) -> bool| if is_strict { strict } else { formats::is_loose_header };
+    let check =
+        |strict: fn(&[u8]) -> bool| if is_strict { strict } else { formats::is_loose_header };
     let tests = match draft.varint(24) {
-        Some(1) => format_tests("well_known_regex.header_name", "HTTP header name", check(formats::is_header_name)),
+        Some(1) => format_tests(
+            "well_known_regex.header_name",
+            "HTTP header name",
+            check(formats::is_header_name),
+        ),
         Some(2) => {
             let test = Test::Text(TextTest::Format(check(formats::is_header_value)));
-            vec![(test, "well_known_regex.header_value".to_owned(), "must be a valid HTTP header value".to_owned())]
+            vec![(
+                test,
+                "well_known_regex.header_value".to_owned(),
+                "must be a valid HTTP header value".to_owned(),
+            )]
         }
         None | Some(0) => return,
         Some(other) => {
-            return draft.senseless.push((24, format!("this version of the broker does not know the `well_known_regex` {other}")));
+            return draft.senseless.push((
+                24,
+                format!("this version of the broker does not know the `well_known_regex` {other}"),
+            ));
         }
     };
     draft.rules.push(Rule { number: 24, name: "well_known_regex", options: 1, tests });

@@ -1,15 +1,15 @@
 //! Pairs of schemas: an original and the same with one thing changed, as people change things.
 //!
-//! Only what the message reaches is changed, since that is all that a contract is about. A pair's files and packages begin with its
-//! number, so that thousands of pairs fit one descriptor set.
+//! Only what the message reaches is changed, since that is all that a contract is about. A pair's
+//! files and packages begin with its number, so that thousands of pairs fit one descriptor set.
 
 use std::collections::BTreeSet;
 
 use prost::Message as _;
 use prost_types::field_descriptor_proto::{Label, Type};
 use prost_types::{
-    DescriptorProto, EnumDescriptorProto, EnumValueDescriptorProto, FieldDescriptorProto, FieldOptions, FileDescriptorProto,
-    FileDescriptorSet, OneofDescriptorProto,
+    DescriptorProto, EnumDescriptorProto, EnumValueDescriptorProto, FieldDescriptorProto,
+    FieldOptions, FileDescriptorProto, FileDescriptorSet, OneofDescriptorProto,
 };
 
 use super::originals::{Original, is_well_known};
@@ -35,7 +35,9 @@ pub(crate) fn encoded(files: &[FileDescriptorProto]) -> Vec<u8> {
 pub(crate) fn pairs(originals: &[Original], seed: u64, count: usize) -> Vec<Pair> {
     let mut random = Rng::new(seed ^ 0xb0f);
     let mut pairs: Vec<Pair> = Vec::with_capacity(count);
-    for (turn, original) in (0..MUTATIONS.len() * originals.len()).map(|turn| (turn, &originals[turn % originals.len()])) {
+    for (turn, original) in (0..MUTATIONS.len() * originals.len())
+        .map(|turn| (turn, &originals[turn % originals.len()]))
+    {
         if pairs.len() == count {
             break;
         }
@@ -45,7 +47,13 @@ pub(crate) fn pairs(originals: &[Original], seed: u64, count: usize) -> Vec<Pair
         let mut new = old.clone();
         let mut mutant = Mutant { files: &mut new, message: &message, random: &mut random };
         if let Some(what) = mutant.apply(mutation) {
-            pairs.push(Pair { old, new, change: name, story: format!("{name}: {what}, of {message}"), message });
+            pairs.push(Pair {
+                old,
+                new,
+                change: name,
+                story: format!("{name}: {what}, of {message}"),
+                message,
+            });
         }
     }
     assert_eq!(pairs.len(), count, "there are enough originals for so many pairs");
@@ -59,7 +67,11 @@ fn prefix(number: usize) -> String {
 fn numbered(original: &Original, number: usize) -> Vec<FileDescriptorProto> {
     let prefix = prefix(number);
     let mut files = original.files.clone();
-    let well_known: BTreeSet<String> = files.iter().filter(|file| is_well_known(file)).map(|file| file.name().to_owned()).collect();
+    let well_known: BTreeSet<String> = files
+        .iter()
+        .filter(|file| is_well_known(file))
+        .map(|file| file.name().to_owned())
+        .collect();
     for file in files.iter_mut().filter(|file| !is_well_known(file)) {
         file.name = Some(format!("{prefix}/{}", file.name()));
         file.package = Some(format!("{prefix}.{}", file.package()));
@@ -68,7 +80,9 @@ fn numbered(original: &Original, number: usize) -> Vec<FileDescriptorProto> {
         }
         for message in &mut file.message_type {
             for_each_field(message, &mut |field| {
-                if !field.type_name().is_empty() && !field.type_name().starts_with(".google.protobuf.") {
+                if !field.type_name().is_empty()
+                    && !field.type_name().starts_with(".google.protobuf.")
+                {
                     field.type_name = Some(format!(".{prefix}{}", field.type_name()));
                 }
             });
@@ -77,7 +91,10 @@ fn numbered(original: &Original, number: usize) -> Vec<FileDescriptorProto> {
     files
 }
 
-fn for_each_field(message: &mut DescriptorProto, visit: &mut impl FnMut(&mut FieldDescriptorProto)) {
+fn for_each_field(
+    message: &mut DescriptorProto,
+    visit: &mut impl FnMut(&mut FieldDescriptorProto),
+) {
     message.field.iter_mut().for_each(&mut *visit);
     message.nested_type.iter_mut().for_each(|nested| for_each_field(nested, visit));
 }
@@ -105,40 +122,87 @@ use Mutation::{Enum, Message, RenameType};
 
 const MUTATIONS: &[(&str, Mutation)] = &[
     ("remove a field", Message(|message, _, random| remove_field(message, random, false, false))),
-    ("remove a field and reserve its number", Message(|message, _, random| remove_field(message, random, true, false))),
-    ("remove a field and reserve its name", Message(|message, _, random| remove_field(message, random, false, true))),
-    ("remove a field and reserve number and name", Message(|message, _, random| remove_field(message, random, true, true))),
+    (
+        "remove a field and reserve its number",
+        Message(|message, _, random| remove_field(message, random, true, false)),
+    ),
+    (
+        "remove a field and reserve its name",
+        Message(|message, _, random| remove_field(message, random, false, true)),
+    ),
+    (
+        "remove a field and reserve number and name",
+        Message(|message, _, random| remove_field(message, random, true, true)),
+    ),
     ("add a field", Message(add_field)),
     ("rename a field", Message(rename_field)),
     ("renumber a field", Message(|message, _, random| renumber_field(message, random, false))),
-    ("renumber a field and reserve its number", Message(|message, _, random| renumber_field(message, random, true))),
+    (
+        "renumber a field and reserve its number",
+        Message(|message, _, random| renumber_field(message, random, true)),
+    ),
     ("swap the numbers of two fields", Message(swap_fields)),
     ("change a scalar type", Message(scalar_type)),
     ("change a scalar type within its wire group", Message(related_type)),
     ("turn an enum field into an integer", Message(enum_to_integer)),
     ("turn an integer into an enum field", Message(integer_to_enum)),
     ("repeat a field", Message(|message, _, random| cardinality(message, random, Label::Repeated))),
-    ("stop repeating a field", Message(|message, _, random| cardinality(message, random, Label::Optional))),
-    ("require a field", Message(|message, context, random| if context.proto3 { None } else { require(message, random) })),
+    (
+        "stop repeating a field",
+        Message(|message, _, random| cardinality(message, random, Label::Optional)),
+    ),
+    (
+        "require a field",
+        Message(
+            |message, context, random| if context.proto3 { None } else { require(message, random) },
+        ),
+    ),
     ("stop requiring a field", Message(|message, _, random| stop_requiring(message, random))),
-    ("make a field optional", Message(|message, context, random| if context.proto3 { optional(message, random) } else { None })),
+    (
+        "make a field optional",
+        Message(
+            |message, context, random| {
+                if context.proto3 { optional(message, random) } else { None }
+            },
+        ),
+    ),
     ("make a field plain", Message(|message, _, random| plain(message, random))),
     ("change a JSON name", Message(json_name)),
     ("put one field into a new oneof", Message(|message, _, random| new_oneof(message, random, 1))),
-    ("put two fields into a new oneof", Message(|message, _, random| new_oneof(message, random, 2))),
-    ("put a field into a oneof that is there", Message(|message, _, random| join_oneof(message, random))),
+    (
+        "put two fields into a new oneof",
+        Message(|message, _, random| new_oneof(message, random, 2)),
+    ),
+    (
+        "put a field into a oneof that is there",
+        Message(|message, _, random| join_oneof(message, random)),
+    ),
     ("take a field out of its oneof", Message(|message, _, random| leave_oneof(message, random))),
     ("rename a oneof", Message(rename_oneof)),
     ("give a field another message type", Message(message_type)),
     ("turn a message field into bytes", Message(message_to_bytes)),
     ("turn bytes or text into the other", Message(text_and_bytes)),
-    ("change a default", Message(|message, context, random| if context.proto3 { None } else { default(message, random) })),
+    (
+        "change a default",
+        Message(
+            |message, context, random| if context.proto3 { None } else { default(message, random) },
+        ),
+    ),
     ("reserve a number", Message(reserve)),
     ("set jstype", Message(jstype)),
     ("turn a map into a repeated message", Message(map_to_repeated)),
-    ("remove an enum value", Enum(|enumeration, random| remove_value(enumeration, random, false, false))),
-    ("remove an enum value and reserve its number", Enum(|enumeration, random| remove_value(enumeration, random, true, false))),
-    ("remove an enum value and reserve number and name", Enum(|enumeration, random| remove_value(enumeration, random, true, true))),
+    (
+        "remove an enum value",
+        Enum(|enumeration, random| remove_value(enumeration, random, false, false)),
+    ),
+    (
+        "remove an enum value and reserve its number",
+        Enum(|enumeration, random| remove_value(enumeration, random, true, false)),
+    ),
+    (
+        "remove an enum value and reserve number and name",
+        Enum(|enumeration, random| remove_value(enumeration, random, true, true)),
+    ),
     ("add an enum value", Enum(add_value)),
     ("rename an enum value", Enum(rename_value)),
     ("renumber an enum value", Enum(renumber_value)),
@@ -168,21 +232,28 @@ impl Mutant<'_> {
                     messages: messages.iter().filter(here).cloned().collect(),
                     enums: enums.iter().filter(here).cloned().collect(),
                 };
-                let message = find_message(&mut self.files[file], name).expect("a reached message is in its file");
+                let message = find_message(&mut self.files[file], name)
+                    .expect("a reached message is in its file");
                 mutate(message, &context, self.random).map(|what| format!("{what} in {name}"))
             }),
             Enum(mutate) => enums.iter().find_map(|name| {
                 let file = self.file_of(name);
-                let enumeration = find_enum(&mut self.files[file], name).expect("a reached enum is in its file");
+                let enumeration =
+                    find_enum(&mut self.files[file], name).expect("a reached enum is in its file");
                 let what = mutate(enumeration, self.random)?;
                 allow_alias_if_there_is_one(enumeration);
                 Some(format!("{what} in {name}"))
             }),
-            RenameType => messages.iter().find(|name| **name != *self.message).cloned().and_then(|name| self.rename_type(&name)),
+            RenameType => messages
+                .iter()
+                .find(|name| **name != *self.message)
+                .cloned()
+                .and_then(|name| self.rename_type(&name)),
         }
     }
 
-    /// Full names of the messages and enums that the root reaches, well-known types and map entries left out.
+    /// Full names of the messages and enums that the root reaches, well-known types and map entries
+    /// left out.
     fn reached(&mut self) -> (Vec<String>, Vec<String>) {
         let (mut messages, mut enums, mut seen) = (Vec::new(), Vec::new(), BTreeSet::new());
         let mut stack = vec![self.message.to_owned()];
@@ -196,7 +267,11 @@ impl Mutant<'_> {
                 continue;
             };
             stack.extend(
-                message.field.iter().map(|field| field.type_name().trim_start_matches('.').to_owned()).filter(|name| !name.is_empty()),
+                message
+                    .field
+                    .iter()
+                    .map(|field| field.type_name().trim_start_matches('.').to_owned())
+                    .filter(|name| !name.is_empty()),
             );
             if !message.options.as_ref().is_some_and(|options| options.map_entry()) {
                 messages.push(name);
@@ -212,7 +287,11 @@ impl Mutant<'_> {
             let rest = name.strip_prefix(file.package()).and_then(|rest| rest.strip_prefix('.'));
             let first = rest.and_then(|rest| rest.split('.').next());
             let messages = file.message_type.iter().map(DescriptorProto::name);
-            first.is_some_and(|first| messages.chain(file.enum_type.iter().map(EnumDescriptorProto::name)).any(|name| name == first))
+            first.is_some_and(|first| {
+                messages
+                    .chain(file.enum_type.iter().map(EnumDescriptorProto::name))
+                    .any(|name| name == first)
+            })
         };
         self.files.iter().position(holds).unwrap_or_else(|| panic!("no file holds {name}"))
     }
@@ -226,7 +305,11 @@ impl Mutant<'_> {
         for file in self.files.iter_mut() {
             for message in &mut file.message_type {
                 for_each_field(message, &mut |field| {
-                    if let Some(rest) = field.type_name().strip_prefix(&was).filter(|rest| rest.is_empty() || rest.starts_with('.')) {
+                    if let Some(rest) = field
+                        .type_name()
+                        .strip_prefix(&was)
+                        .filter(|rest| rest.is_empty() || rest.starts_with('.'))
+                    {
                         field.type_name = Some(format!("{is}{rest}"));
                     }
                 });
@@ -236,7 +319,10 @@ impl Mutant<'_> {
     }
 }
 
-fn find_message<'a>(file: &'a mut FileDescriptorProto, name: &str) -> Option<&'a mut DescriptorProto> {
+fn find_message<'a>(
+    file: &'a mut FileDescriptorProto,
+    name: &str,
+) -> Option<&'a mut DescriptorProto> {
     let rest = name.strip_prefix(file.package())?.strip_prefix('.')?;
     let mut parts = rest.split('.');
     let first = parts.next()?;
@@ -247,31 +333,42 @@ fn find_message<'a>(file: &'a mut FileDescriptorProto, name: &str) -> Option<&'a
     Some(message)
 }
 
-fn find_enum<'a>(file: &'a mut FileDescriptorProto, name: &str) -> Option<&'a mut EnumDescriptorProto> {
+fn find_enum<'a>(
+    file: &'a mut FileDescriptorProto,
+    name: &str,
+) -> Option<&'a mut EnumDescriptorProto> {
     let rest = name.strip_prefix(file.package())?.strip_prefix('.')?.to_owned();
     match rest.rsplit_once('.') {
         None => file.enum_type.iter_mut().find(|enumeration| enumeration.name() == rest),
         Some((outer, last)) => {
             let scope = format!("{}.{outer}", file.package());
-            find_message(file, &scope)?.enum_type.iter_mut().find(|enumeration| enumeration.name() == last)
+            find_message(file, &scope)?
+                .enum_type
+                .iter_mut()
+                .find(|enumeration| enumeration.name() == last)
         }
     }
 }
 
 /// The position of a random field that fits.
-fn pick(message: &DescriptorProto, random: &mut Rng, fits: impl Fn(&FieldDescriptorProto) -> bool) -> Option<usize> {
-    let fitting: Vec<usize> = (0..message.field.len()).filter(|at| fits(&message.field[*at])).collect();
+fn pick(
+    message: &DescriptorProto,
+    random: &mut Rng,
+    fits: impl Fn(&FieldDescriptorProto) -> bool,
+) -> Option<usize> {
+    let fitting: Vec<usize> =
+        (0..message.field.len()).filter(|at| fits(&message.field[*at])).collect();
     (!fitting.is_empty()).then(|| random.pick(&fitting))
 }
 
 fn is_map(message: &DescriptorProto, field: &FieldDescriptorProto) -> bool {
-    let entry = |nested: &&DescriptorProto| nested.options.as_ref().is_some_and(|options| options.map_entry());
+    let entry = |nested: &&DescriptorProto| {
+        nested.options.as_ref().is_some_and(|options| options.map_entry())
+    };
     field.r#type() == Type::Message
-        && message
-            .nested_type
-            .iter()
-            .filter(entry)
-            .any(|nested| field.type_name().ends_with(&format!("{}.{}", message.name(), nested.name())))
+        && message.nested_type.iter().filter(entry).any(|nested| {
+            field.type_name().ends_with(&format!("{}.{}", message.name(), nested.name()))
+        })
 }
 
 fn is_plain(message: &DescriptorProto, field: &FieldDescriptorProto) -> bool {
@@ -279,8 +376,16 @@ fn is_plain(message: &DescriptorProto, field: &FieldDescriptorProto) -> bool {
 }
 
 fn free_number(message: &DescriptorProto) -> i32 {
-    let used = message.field.iter().map(|field| field.number()).chain(message.reserved_range.iter().map(|range| range.end()));
-    used.chain(message.extension_range.iter().map(|range| range.end())).filter(|number| *number < 19_000).max().unwrap_or(0) + 1
+    let used = message
+        .field
+        .iter()
+        .map(|field| field.number())
+        .chain(message.reserved_range.iter().map(|range| range.end()));
+    used.chain(message.extension_range.iter().map(|range| range.end()))
+        .filter(|number| *number < 19_000)
+        .max()
+        .unwrap_or(0)
+        + 1
 }
 
 /// Takes a field out, with the oneof or map entry that only it had.
@@ -288,9 +393,13 @@ fn take_field(message: &mut DescriptorProto, at: usize) -> FieldDescriptorProto 
     let map = is_map(message, &message.field[at]);
     let field = message.field.remove(at);
     if map {
-        message
-            .nested_type
-            .retain(|nested| !field.type_name().ends_with(&format!("{}.{}", message.name.as_deref().unwrap_or_default(), nested.name())));
+        message.nested_type.retain(|nested| {
+            !field.type_name().ends_with(&format!(
+                "{}.{}",
+                message.name.as_deref().unwrap_or_default(),
+                nested.name()
+            ))
+        });
     }
     if let Some(oneof) = field.oneof_index {
         drop_oneof_if_empty(message, oneof);
@@ -304,15 +413,24 @@ fn drop_oneof_if_empty(message: &mut DescriptorProto, oneof: i32) {
     }
     message.oneof_decl.remove(usize::try_from(oneof).expect("an index"));
     for field in &mut message.field {
-        field.oneof_index = field.oneof_index.map(|index| if index > oneof { index - 1 } else { index });
+        field.oneof_index =
+            field.oneof_index.map(|index| if index > oneof { index - 1 } else { index });
     }
 }
 
 fn reserve_number(message: &mut DescriptorProto, number: i32) {
-    message.reserved_range.push(prost_types::descriptor_proto::ReservedRange { start: Some(number), end: Some(number + 1) });
+    message.reserved_range.push(prost_types::descriptor_proto::ReservedRange {
+        start: Some(number),
+        end: Some(number + 1),
+    });
 }
 
-fn remove_field(message: &mut DescriptorProto, random: &mut Rng, number: bool, name: bool) -> Option<String> {
+fn remove_field(
+    message: &mut DescriptorProto,
+    random: &mut Rng,
+    number: bool,
+    name: bool,
+) -> Option<String> {
     let at = pick(message, random, |_| true)?;
     let field = take_field(message, at);
     if number {
@@ -337,7 +455,9 @@ fn add_field(message: &mut DescriptorProto, _: &Context, _: &mut Rng) -> Option<
 }
 
 fn rename_field(message: &mut DescriptorProto, _: &Context, random: &mut Rng) -> Option<String> {
-    let at = (0..message.field.len()).filter(|at| !is_map(message, &message.field[*at])).collect::<Vec<_>>();
+    let at = (0..message.field.len())
+        .filter(|at| !is_map(message, &message.field[*at]))
+        .collect::<Vec<_>>();
     let at = (!at.is_empty()).then(|| random.pick(&at))?;
     let field = &mut message.field[at];
     let old = field.name().to_owned();
@@ -346,7 +466,11 @@ fn rename_field(message: &mut DescriptorProto, _: &Context, random: &mut Rng) ->
     Some(old)
 }
 
-fn renumber_field(message: &mut DescriptorProto, random: &mut Rng, reserve: bool) -> Option<String> {
+fn renumber_field(
+    message: &mut DescriptorProto,
+    random: &mut Rng,
+    reserve: bool,
+) -> Option<String> {
     let at = pick(message, random, |_| true)?;
     let (free, old) = (free_number(message), message.field[at].number());
     message.field[at].number = Some(free);
@@ -418,12 +542,20 @@ fn related_type(message: &mut DescriptorProto, _: &Context, random: &mut Rng) ->
 }
 
 fn enum_to_integer(message: &mut DescriptorProto, _: &Context, random: &mut Rng) -> Option<String> {
-    let at = pick(message, random, |field| field.r#type() == Type::Enum && field.default_value.is_none())?;
+    let at = pick(message, random, |field| {
+        field.r#type() == Type::Enum && field.default_value.is_none()
+    })?;
     Some(set_type(message, at, random.pick(&[Type::Int32, Type::Int64, Type::Uint32])))
 }
 
-fn integer_to_enum(message: &mut DescriptorProto, context: &Context, random: &mut Rng) -> Option<String> {
-    let at = pick(message, random, |field| matches!(field.r#type(), Type::Int32 | Type::Int64) && field.default_value.is_none())?;
+fn integer_to_enum(
+    message: &mut DescriptorProto,
+    context: &Context,
+    random: &mut Rng,
+) -> Option<String> {
+    let at = pick(message, random, |field| {
+        matches!(field.r#type(), Type::Int32 | Type::Int64) && field.default_value.is_none()
+    })?;
     let to = context.enums.first()?;
     let said = set_type(message, at, Type::Enum);
     message.field[at].type_name = Some(format!(".{to}"));
@@ -434,7 +566,11 @@ fn cardinality(message: &mut DescriptorProto, random: &mut Rng, to: Label) -> Op
     let candidates: Vec<usize> = (0..message.field.len())
         .filter(|at| {
             let field = &message.field[*at];
-            let wanted = if to == Label::Repeated { is_plain(message, field) } else { field.label() == Label::Repeated };
+            let wanted = if to == Label::Repeated {
+                is_plain(message, field)
+            } else {
+                field.label() == Label::Repeated
+            };
             wanted && !is_map(message, field) && field.default_value.is_none()
         })
         .collect();
@@ -445,7 +581,9 @@ fn cardinality(message: &mut DescriptorProto, random: &mut Rng, to: Label) -> Op
 }
 
 fn require(message: &mut DescriptorProto, random: &mut Rng) -> Option<String> {
-    let at = pick(message, random, |field| field.label() == Label::Optional && field.oneof_index.is_none())?;
+    let at = pick(message, random, |field| {
+        field.label() == Label::Optional && field.oneof_index.is_none()
+    })?;
     message.field[at].label = Some(Label::Required.into());
     Some(message.field[at].name().to_owned())
 }
@@ -458,7 +596,9 @@ fn stop_requiring(message: &mut DescriptorProto, random: &mut Rng) -> Option<Str
 
 fn optional(message: &mut DescriptorProto, random: &mut Rng) -> Option<String> {
     let at = pick(message, random, |field| {
-        field.label() == Label::Optional && field.oneof_index.is_none() && (is_scalar(field) || field.r#type() == Type::Enum)
+        field.label() == Label::Optional
+            && field.oneof_index.is_none()
+            && (is_scalar(field) || field.r#type() == Type::Enum)
     })?;
     let oneof = i32::try_from(message.oneof_decl.len()).expect("a few");
     let name = message.field[at].name().to_owned();
@@ -485,13 +625,17 @@ fn json_name(message: &mut DescriptorProto, _: &Context, random: &mut Rng) -> Op
 
 /// A real oneof goes before the synthetic ones, as protoc wants it.
 fn new_oneof(message: &mut DescriptorProto, random: &mut Rng, members: usize) -> Option<String> {
-    let mut candidates: Vec<usize> = (0..message.field.len()).filter(|at| is_plain(message, &message.field[*at])).collect();
+    let mut candidates: Vec<usize> =
+        (0..message.field.len()).filter(|at| is_plain(message, &message.field[*at])).collect();
     random.shuffle(&mut candidates);
     let chosen = candidates.get(..members)?;
     for field in &mut message.field {
         field.oneof_index = field.oneof_index.map(|index| index + 1);
     }
-    message.oneof_decl.insert(0, OneofDescriptorProto { name: Some("oneof_by_mutation".to_owned()), options: None });
+    message.oneof_decl.insert(
+        0,
+        OneofDescriptorProto { name: Some("oneof_by_mutation".to_owned()), options: None },
+    );
     let mut names = Vec::new();
     for at in chosen {
         message.field[*at].oneof_index = Some(0);
@@ -504,19 +648,24 @@ fn new_oneof(message: &mut DescriptorProto, random: &mut Rng, members: usize) ->
 
 /// Members of a oneof stand together in a file.
 fn gather(message: &mut DescriptorProto, oneof: i32) {
-    let (members, others): (Vec<_>, Vec<_>) =
-        std::mem::take(&mut message.field).into_iter().partition(|field| field.oneof_index == Some(oneof));
+    let (members, others): (Vec<_>, Vec<_>) = std::mem::take(&mut message.field)
+        .into_iter()
+        .partition(|field| field.oneof_index == Some(oneof));
     message.field = members.into_iter().chain(others).collect();
 }
 
 fn real_oneof(message: &DescriptorProto) -> Option<i32> {
-    let field = message.field.iter().find(|field| field.oneof_index.is_some() && !field.proto3_optional())?;
+    let field = message
+        .field
+        .iter()
+        .find(|field| field.oneof_index.is_some() && !field.proto3_optional())?;
     field.oneof_index
 }
 
 fn join_oneof(message: &mut DescriptorProto, random: &mut Rng) -> Option<String> {
     let oneof = real_oneof(message)?;
-    let candidates: Vec<usize> = (0..message.field.len()).filter(|at| is_plain(message, &message.field[*at])).collect();
+    let candidates: Vec<usize> =
+        (0..message.field.len()).filter(|at| is_plain(message, &message.field[*at])).collect();
     let at = (!candidates.is_empty()).then(|| random.pick(&candidates))?;
     message.field[at].oneof_index = Some(oneof);
     let name = message.field[at].name().to_owned();
@@ -525,7 +674,8 @@ fn join_oneof(message: &mut DescriptorProto, random: &mut Rng) -> Option<String>
 }
 
 fn leave_oneof(message: &mut DescriptorProto, random: &mut Rng) -> Option<String> {
-    let at = pick(message, random, |field| field.oneof_index.is_some() && !field.proto3_optional())?;
+    let at =
+        pick(message, random, |field| field.oneof_index.is_some() && !field.proto3_optional())?;
     let oneof = message.field[at].oneof_index.take()?;
     let name = message.field[at].name().to_owned();
     let field = message.field.remove(at);
@@ -541,34 +691,53 @@ fn rename_oneof(message: &mut DescriptorProto, _: &Context, _: &mut Rng) -> Opti
     Some(name)
 }
 
-fn message_type(message: &mut DescriptorProto, context: &Context, random: &mut Rng) -> Option<String> {
+fn message_type(
+    message: &mut DescriptorProto,
+    context: &Context,
+    random: &mut Rng,
+) -> Option<String> {
     let candidates: Vec<usize> = (0..message.field.len())
-        .filter(|at| message.field[*at].r#type() == Type::Message && !is_map(message, &message.field[*at]))
+        .filter(|at| {
+            message.field[*at].r#type() == Type::Message && !is_map(message, &message.field[*at])
+        })
         .collect();
     let at = (!candidates.is_empty()).then(|| random.pick(&candidates))?;
-    let others: Vec<&String> = context.messages.iter().filter(|name| message.field[at].type_name() != format!(".{name}")).collect();
+    let others: Vec<&String> = context
+        .messages
+        .iter()
+        .filter(|name| message.field[at].type_name() != format!(".{name}"))
+        .collect();
     let to = (!others.is_empty()).then(|| random.pick(&others))?;
     message.field[at].type_name = Some(format!(".{to}"));
     Some(format!("{} to {to}", message.field[at].name()))
 }
 
-fn message_to_bytes(message: &mut DescriptorProto, _: &Context, random: &mut Rng) -> Option<String> {
+fn message_to_bytes(
+    message: &mut DescriptorProto,
+    _: &Context,
+    random: &mut Rng,
+) -> Option<String> {
     let candidates: Vec<usize> = (0..message.field.len())
-        .filter(|at| message.field[*at].r#type() == Type::Message && !is_map(message, &message.field[*at]))
+        .filter(|at| {
+            message.field[*at].r#type() == Type::Message && !is_map(message, &message.field[*at])
+        })
         .collect();
     let at = (!candidates.is_empty()).then(|| random.pick(&candidates))?;
     Some(set_type(message, at, Type::Bytes))
 }
 
 fn text_and_bytes(message: &mut DescriptorProto, _: &Context, random: &mut Rng) -> Option<String> {
-    let at = pick(message, random, |field| matches!(field.r#type(), Type::String | Type::Bytes) && field.default_value.is_none())?;
+    let at = pick(message, random, |field| {
+        matches!(field.r#type(), Type::String | Type::Bytes) && field.default_value.is_none()
+    })?;
     let to = if message.field[at].r#type() == Type::String { Type::Bytes } else { Type::String };
     Some(set_type(message, at, to))
 }
 
 fn default(message: &mut DescriptorProto, random: &mut Rng) -> Option<String> {
     let at = pick(message, random, |field| {
-        field.label() == Label::Optional && matches!(field.r#type(), Type::Int32 | Type::Int64 | Type::String | Type::Uint32)
+        field.label() == Label::Optional
+            && matches!(field.r#type(), Type::Int32 | Type::Int64 | Type::String | Type::Uint32)
     })?;
     message.field[at].default_value = Some("7".to_owned());
     Some(message.field[at].name().to_owned())
@@ -581,10 +750,13 @@ fn reserve(message: &mut DescriptorProto, _: &Context, _: &mut Rng) -> Option<St
 }
 
 fn jstype(message: &mut DescriptorProto, _: &Context, random: &mut Rng) -> Option<String> {
-    let at =
-        pick(message, random, |field| matches!(field.r#type(), Type::Int64 | Type::Uint64 | Type::Fixed64) && field.options.is_none())?;
+    let at = pick(message, random, |field| {
+        matches!(field.r#type(), Type::Int64 | Type::Uint64 | Type::Fixed64)
+            && field.options.is_none()
+    })?;
     let number = prost_types::field_options::JsType::JsNumber;
-    message.field[at].options = Some(FieldOptions { jstype: Some(number.into()), ..FieldOptions::default() });
+    message.field[at].options =
+        Some(FieldOptions { jstype: Some(number.into()), ..FieldOptions::default() });
     Some(message.field[at].name().to_owned())
 }
 
@@ -592,7 +764,10 @@ fn map_to_repeated(message: &mut DescriptorProto, _: &Context, _: &mut Rng) -> O
     let at = (0..message.field.len()).find(|at| is_map(message, &message.field[*at]))?;
     let type_name = message.field[at].type_name().to_owned();
     let scope = message.name().to_owned();
-    let entry = message.nested_type.iter_mut().find(|nested| type_name.ends_with(&format!("{scope}.{}", nested.name())))?;
+    let entry = message
+        .nested_type
+        .iter_mut()
+        .find(|nested| type_name.ends_with(&format!("{scope}.{}", nested.name())))?;
     // A message whose name ends as those of map entries do is refused by compilers.
     entry.options = None;
     entry.name = Some("PairByMutation".to_owned());
@@ -601,14 +776,22 @@ fn map_to_repeated(message: &mut DescriptorProto, _: &Context, _: &mut Rng) -> O
     Some(message.field[at].name().to_owned())
 }
 
-fn remove_value(enumeration: &mut EnumDescriptorProto, random: &mut Rng, number: bool, name: bool) -> Option<String> {
+fn remove_value(
+    enumeration: &mut EnumDescriptorProto,
+    random: &mut Rng,
+    number: bool,
+    name: bool,
+) -> Option<String> {
     if enumeration.value.len() < 2 {
         return None;
     }
     // The first one is the default, and 0 in proto3.
     let value = enumeration.value.remove(1 + random.below(enumeration.value.len() - 1));
     if number {
-        let range = prost_types::enum_descriptor_proto::EnumReservedRange { start: value.number, end: value.number };
+        let range = prost_types::enum_descriptor_proto::EnumReservedRange {
+            start: value.number,
+            end: value.number,
+        };
         enumeration.reserved_range.push(range);
     }
     if name {
@@ -618,7 +801,11 @@ fn remove_value(enumeration: &mut EnumDescriptorProto, random: &mut Rng, number:
 }
 
 fn free_value(enumeration: &EnumDescriptorProto) -> i32 {
-    let numbers = enumeration.value.iter().map(|value| value.number()).chain(enumeration.reserved_range.iter().map(|range| range.end()));
+    let numbers = enumeration
+        .value
+        .iter()
+        .map(|value| value.number())
+        .chain(enumeration.reserved_range.iter().map(|range| range.end()));
     numbers.filter(|number| *number < 1 << 20).max().unwrap_or(0) + 1
 }
 
@@ -649,7 +836,11 @@ fn renumber_value(enumeration: &mut EnumDescriptorProto, random: &mut Rng) -> Op
     Some(enumeration.value[at].name().to_owned())
 }
 
-fn alias(enumeration: &mut EnumDescriptorProto, random: &mut Rng, in_front: bool) -> Option<String> {
+fn alias(
+    enumeration: &mut EnumDescriptorProto,
+    random: &mut Rng,
+    in_front: bool,
+) -> Option<String> {
     let at = random.below(enumeration.value.len());
     let value = new_value(enumeration, enumeration.value[at].number());
     enumeration.value.insert(if in_front { at } else { at + 1 }, value);
@@ -661,6 +852,7 @@ fn allow_alias_if_there_is_one(enumeration: &mut EnumDescriptorProto) {
     let numbers: BTreeSet<i32> = enumeration.value.iter().map(|value| value.number()).collect();
     let aliases = numbers.len() < enumeration.value.len();
     if aliases || enumeration.options.is_some() {
-        enumeration.options.get_or_insert_with(Default::default).allow_alias = aliases.then_some(true);
+        enumeration.options.get_or_insert_with(Default::default).allow_alias =
+            aliases.then_some(true);
     }
 }

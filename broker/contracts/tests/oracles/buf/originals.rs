@@ -1,4 +1,5 @@
-//! Real schemas as originals for mutation: one message of a public file, with the files that its types need.
+//! Real schemas as originals for mutation: one message of a public file, with the files that its
+//! types need.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -6,7 +7,10 @@ use std::path::{Path, PathBuf};
 
 use prost::Message as _;
 use prost_types::field_descriptor_proto::Type;
-use prost_types::{DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorProto, FileDescriptorSet};
+use prost_types::{
+    DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorProto,
+    FileDescriptorSet,
+};
 use protox::Compiler;
 use protox::file::{ChainFileResolver, GoogleFileResolver, IncludeFileResolver};
 
@@ -82,7 +86,8 @@ fn original(corpus: &Path, file: &Path) -> Option<Original> {
     let message = format!("{}.{}", root.package(), largest.name());
     let files = needed(set.file, name);
     let own = files.iter().filter(|file| !is_well_known(file)).count();
-    let bytes: usize = files.iter().filter(|file| !is_well_known(file)).map(|file| file.encoded_len()).sum();
+    let bytes: usize =
+        files.iter().filter(|file| !is_well_known(file)).map(|file| file.encoded_len()).sum();
     (own <= FILES_MAX && bytes <= BYTES_MAX).then_some(Original { files, message })
 }
 
@@ -93,20 +98,36 @@ pub(crate) fn is_well_known(file: &FileDescriptorProto) -> bool {
 /// The files that the root's types reach, stripped, in dependency order.
 fn needed(files: Vec<FileDescriptorProto>, root: &str) -> Vec<FileDescriptorProto> {
     let files: Vec<_> = files.into_iter().map(stripped).collect();
-    let homes: BTreeMap<String, usize> =
-        files.iter().enumerate().flat_map(|(at, file)| names(file).into_iter().map(move |name| (name, at))).collect();
+    let homes: BTreeMap<String, usize> = files
+        .iter()
+        .enumerate()
+        .flat_map(|(at, file)| names(file).into_iter().map(move |name| (name, at)))
+        .collect();
     let mut used = BTreeSet::new();
-    let mut stack: Vec<usize> = files.iter().position(|file| file.name() == root).into_iter().collect();
+    let mut stack: Vec<usize> =
+        files.iter().position(|file| file.name() == root).into_iter().collect();
     while let Some(at) = stack.pop() {
         if used.insert(at) {
-            stack.extend(references(&files[at]).iter().filter_map(|name| homes.get(name.trim_start_matches('.'))));
+            stack.extend(
+                references(&files[at])
+                    .iter()
+                    .filter_map(|name| homes.get(name.trim_start_matches('.'))),
+            );
         }
     }
     let mut kept = Vec::new();
     for at in &used {
         let mut file = files[*at].clone();
-        let needs: BTreeSet<usize> = references(&file).iter().filter_map(|name| homes.get(name.trim_start_matches('.'))).copied().collect();
-        file.dependency = needs.into_iter().filter(|need| need != at).map(|need| files[need].name().to_owned()).collect();
+        let needs: BTreeSet<usize> = references(&file)
+            .iter()
+            .filter_map(|name| homes.get(name.trim_start_matches('.')))
+            .copied()
+            .collect();
+        file.dependency = needs
+            .into_iter()
+            .filter(|need| need != at)
+            .map(|need| files[need].name().to_owned())
+            .collect();
         file.public_dependency.clear();
         file.weak_dependency.clear();
         kept.push(file);
@@ -134,7 +155,11 @@ fn strip_message(message: &mut DescriptorProto) {
     }
     for field in &mut message.field {
         if let Some(options) = &mut field.options {
-            *options = prost_types::FieldOptions { packed: options.packed, jstype: options.jstype, ..Default::default() };
+            *options = prost_types::FieldOptions {
+                packed: options.packed,
+                jstype: options.jstype,
+                ..Default::default()
+            };
         }
     }
     message.nested_type.iter_mut().for_each(strip_message);
@@ -148,7 +173,10 @@ fn strip_enum(enumeration: &mut EnumDescriptorProto) {
 fn names(file: &FileDescriptorProto) -> Vec<String> {
     fn message(scope: &str, message_type: &DescriptorProto, names: &mut Vec<String>) {
         let name = join(scope, message_type.name());
-        message_type.enum_type.iter().for_each(|enumeration| names.push(join(&name, enumeration.name())));
+        message_type
+            .enum_type
+            .iter()
+            .for_each(|enumeration| names.push(join(&name, enumeration.name())));
         message_type.nested_type.iter().for_each(|nested| message(&name, nested, names));
         names.push(name);
     }
@@ -164,8 +192,12 @@ fn join(scope: &str, name: &str) -> String {
 
 fn references(file: &FileDescriptorProto) -> Vec<String> {
     fn message(message_type: &DescriptorProto, found: &mut Vec<String>) {
-        let named = |field: &&FieldDescriptorProto| matches!(field.r#type(), Type::Message | Type::Enum | Type::Group);
-        found.extend(message_type.field.iter().filter(named).map(|field| field.type_name().to_owned()));
+        let named = |field: &&FieldDescriptorProto| {
+            matches!(field.r#type(), Type::Message | Type::Enum | Type::Group)
+        };
+        found.extend(
+            message_type.field.iter().filter(named).map(|field| field.type_name().to_owned()),
+        );
         message_type.nested_type.iter().for_each(|nested| message(nested, found));
     }
     let mut found = Vec::new();

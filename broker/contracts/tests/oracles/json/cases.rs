@@ -241,7 +241,11 @@ pub(crate) const CASES: &[(&str, Python, &[&str])] = &[
             r#"{"one":false,"two":0}"#,
         ],
     ),
-    ("mapping.Names", IsLaxer, &[r#"{"first":1,"nothing":null}"#, r#"{"first":1,"anything":null}"#]),
+    (
+        "mapping.Names",
+        IsLaxer,
+        &[r#"{"first":1,"nothing":null}"#, r#"{"first":1,"anything":null}"#],
+    ),
     (
         "mapping.Known",
         Agrees,

@@ -1,7 +1,9 @@
-//! The JSON mapping against Python's protobuf: thousands of seeded messages and the edges of each type, in both directions.
+//! The JSON mapping against Python's protobuf: thousands of seeded messages and the edges of each
+//! type, in both directions.
 //!
-//! Both must come to the same verdict, and to the same bytes or the same JSON. Where they differ on purpose, `cases` says which way,
-//! and docs/json.md why. `cargo xtask test --full` installs Python's protobuf.
+//! Both must come to the same verdict, and to the same bytes or the same JSON. Where they differ on
+//! purpose, `cases` says which way, and docs/json.md why. `cargo xtask test --full` installs
+//! Python's protobuf.
 
 mod cases;
 mod messages;
@@ -25,7 +27,14 @@ const SEED: u64 = 20_261_205;
 /// Messages of each type.
 const MESSAGES: usize = 400;
 
-const TYPES: &[&str] = &["mapping.Scalars", "mapping.Lists", "mapping.Maps", "mapping.Names", "mapping.Known", "legacy.Old"];
+const TYPES: &[&str] = &[
+    "mapping.Scalars",
+    "mapping.Lists",
+    "mapping.Maps",
+    "mapping.Names",
+    "mapping.Known",
+    "legacy.Old",
+];
 
 fn value(text: &str) -> serde_json::Value {
     serde_json::from_str(text).unwrap_or_else(|error| panic!("{error}: {text}"))
@@ -44,9 +53,15 @@ fn generated_messages_are_the_same_json_as_pythons_and_come_back_as_the_same_byt
     let Some(python) = oracle::python() else { return };
     let pool = pool();
     let mut messages = Messages { pool: &pool, rng: Rng::new(SEED) };
-    let made: Vec<(&str, Vec<u8>)> =
-        TYPES.iter().flat_map(|name| (0..MESSAGES).map(|_| *name)).map(|name| (name, messages.payload(&descriptor(&pool, name)))).collect();
-    let requests: Vec<_> = made.iter().map(|(name, payload)| Request::Print { r#type: name, hex: hex::encode(payload) }).collect();
+    let made: Vec<(&str, Vec<u8>)> = TYPES
+        .iter()
+        .flat_map(|name| (0..MESSAGES).map(|_| *name))
+        .map(|name| (name, messages.payload(&descriptor(&pool, name))))
+        .collect();
+    let requests: Vec<_> = made
+        .iter()
+        .map(|(name, payload)| Request::Print { r#type: name, hex: hex::encode(payload) })
+        .collect();
     let mut wrong = Vec::new();
     let mut texts: Vec<(&str, String)> = Vec::new();
     let mut refused = 0;
@@ -56,38 +71,67 @@ fn generated_messages_are_the_same_json_as_pythons_and_come_back_as_the_same_byt
             (Err(_), []) => refused += 1,
             (Ok(ours), theirs @ [as_it_is, ..]) => {
                 if serde_json::Value::from(ours.clone()) != value(as_it_is) {
-                    wrong.push(format!("{name} {}\n  ours   {ours}\n  theirs {as_it_is}", hex::encode(payload)));
+                    wrong.push(format!(
+                        "{name} {}\n  ours   {ours}\n  theirs {as_it_is}",
+                        hex::encode(payload)
+                    ));
                 }
                 texts.push((name, ours.to_string()));
                 texts.extend(theirs.iter().map(|text| (*name, text.clone())));
             }
-            (ours, _) => wrong.push(format!("{name} {}\n  ours   {ours:?}\n  theirs {answer:?}", hex::encode(payload))),
+            (ours, _) => wrong.push(format!(
+                "{name} {}\n  ours   {ours:?}\n  theirs {answer:?}",
+                hex::encode(payload)
+            )),
         }
     }
-    assert!(wrong.is_empty(), "{} of {} differ:\n{}", wrong.len(), made.len(), wrong[..wrong.len().min(5)].join("\n"));
+    assert!(
+        wrong.is_empty(),
+        "{} of {} differ:\n{}",
+        wrong.len(),
+        made.len(),
+        wrong[..wrong.len().min(5)].join("\n")
+    );
     assert!(refused > 0 && refused < made.len() / 4, "{refused} messages have no JSON form");
-    let requests: Vec<_> = texts.iter().map(|(name, text)| Request::Parse { r#type: name, text }).collect();
+    let requests: Vec<_> =
+        texts.iter().map(|(name, text)| Request::Parse { r#type: name, text }).collect();
     let answers = ask(&python, &pool, &requests);
     for ((name, text), answer) in texts.iter().zip(answers) {
         let ours = decode(&descriptor(&pool, name), text.as_bytes());
-        if sorted_ours(&descriptor(&pool, name), &ours) != sorted_theirs(&descriptor(&pool, name), &answer) {
+        if sorted_ours(&descriptor(&pool, name), &ours)
+            != sorted_theirs(&descriptor(&pool, name), &answer)
+        {
             wrong.push(format!("{name} {text}\n  ours   {ours:02x?}\n  theirs {answer:?}"));
         }
     }
-    assert!(wrong.is_empty(), "{} of {} differ:\n{}", wrong.len(), texts.len(), wrong[..wrong.len().min(5)].join("\n"));
+    assert!(
+        wrong.is_empty(),
+        "{} of {} differ:\n{}",
+        wrong.len(),
+        texts.len(),
+        wrong[..wrong.len().min(5)].join("\n")
+    );
 }
 
 #[test]
 fn the_edges_of_each_type_are_pythons_but_for_those_that_are_said_to_differ() {
     let Some(python) = oracle::python() else { return };
     let pool = pool();
-    let cases = || CASES.iter().flat_map(|(name, python, texts)| texts.iter().map(move |text| (*name, *python, *text)));
-    let requests: Vec<_> = cases().map(|(name, _, text)| Request::Parse { r#type: name, text }).collect();
+    let cases = || {
+        CASES
+            .iter()
+            .flat_map(|(name, python, texts)| texts.iter().map(move |text| (*name, *python, *text)))
+    };
+    let requests: Vec<_> =
+        cases().map(|(name, _, text)| Request::Parse { r#type: name, text }).collect();
     let mut wrong = Vec::new();
     for ((name, python, text), answer) in cases().zip(ask(&python, &pool, &requests)) {
         let ours = decode(&descriptor(&pool, name), text.as_bytes());
         let found = match (&ours, &answer.hex) {
-            (Ok(_), Some(_)) if sorted_ours(&descriptor(&pool, name), &ours) != sorted_theirs(&descriptor(&pool, name), &answer) => {
+            (Ok(_), Some(_))
+                if sorted_ours(&descriptor(&pool, name), &ours)
+                    != sorted_theirs(&descriptor(&pool, name), &answer) =>
+            {
                 Python::ReadsAnother
             }
             (Ok(_), Some(_)) | (Err(_), None) => Python::Agrees,
@@ -95,7 +139,10 @@ fn the_edges_of_each_type_are_pythons_but_for_those_that_are_said_to_differ() {
             (Ok(_), None) => Python::IsStricter,
         };
         if found != python {
-            wrong.push(format!("{name} {text}: expected {python:?}, found {found:?}\n  ours   {ours:02x?}\n  theirs {answer:?}"));
+            wrong.push(format!(
+                "{name} {text}: expected {python:?}, found {found:?}\n  ours   \
+                {ours:02x?}\n  theirs {answer:?}"
+            ));
         }
     }
     assert!(wrong.is_empty(), "{} differ:\n{}", wrong.len(), wrong.join("\n"));

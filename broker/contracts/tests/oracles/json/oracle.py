@@ -1,7 +1,7 @@
 """Python's protobuf as the oracle: reads one request a line, writes one answer a line.
 
-{"op": "print", "type": T, "hex": H}  -> {"texts": [as it is, original field names, enums as numbers]} or {"error": why}
-{"op": "parse", "type": T, "text": S} -> {"hex": H} or {"error": why}
+{"op": "print", "type": T, "hex": H} -> {"texts": [as it is, original field names, enums as
+numbers]} or {"error": why} {"op": "parse", "type": T, "text": S} -> {"hex": H} or {"error": why}
 """
 
 import json

@@ -31,7 +31,10 @@ pub(crate) fn python() -> Option<PathBuf> {
 pub(crate) fn ask(python: &Path, pool: &DescriptorPool, requests: &[Request]) -> Vec<Answer> {
     let folder = tempfile::tempdir().expect("a temporary directory");
     let (set, input) = (folder.path().join("set.binpb"), folder.path().join("requests"));
-    let lines: Vec<String> = requests.iter().map(|request| serde_json::to_string(request).expect("it is text")).collect();
+    let lines: Vec<String> = requests
+        .iter()
+        .map(|request| serde_json::to_string(request).expect("it is text"))
+        .collect();
     std::fs::write(&set, pool.encode_to_vec()).expect("the folder takes files");
     std::fs::write(&input, lines.join("\n")).expect("the folder takes files");
     // A file instead of a pipe: nobody waits for anybody.
@@ -53,5 +56,8 @@ pub(crate) fn ask(python: &Path, pool: &DescriptorPool, requests: &[Request]) ->
 }
 
 pub(crate) fn bytes(hex: &str) -> Vec<u8> {
-    (0..hex.len()).step_by(2).map(|at| u8::from_str_radix(&hex[at..at + 2], 16).expect("it is hexadecimal")).collect()
+    (0..hex.len())
+        .step_by(2)
+        .map(|at| u8::from_str_radix(&hex[at..at + 2], 16).expect("it is hexadecimal"))
+        .collect()
 }

@@ -1,9 +1,11 @@
-//! A payload with its fields in the order of their numbers and its maps in the order of their entries' bytes: what two encoders that
-//! are free in both have in common.
+//! A payload with its fields in the order of their numbers and its maps in the order of their
+//! entries' bytes: what two encoders that are free in both have in common.
 
 use std::collections::BTreeMap;
 
-use prost_reflect::prost::encoding::{WireType, decode_key, decode_varint, encode_key, encode_varint};
+use prost_reflect::prost::encoding::{
+    WireType, decode_key, decode_varint, encode_key, encode_varint,
+};
 use prost_reflect::{Kind, MessageDescriptor};
 
 pub(crate) fn sorted(descriptor: &MessageDescriptor, payload: &[u8]) -> Vec<u8> {
@@ -25,17 +27,25 @@ fn fields(descriptor: &MessageDescriptor, rest: &mut &[u8], group: Option<u32>) 
         let mut record = Vec::new();
         encode_key(number, wire_type, &mut record);
         let kind = descriptor.get_field(number).map(|field| field.kind());
-        let kind = kind.or_else(|| descriptor.get_extension(number).map(|extension| extension.kind()));
+        let kind =
+            kind.or_else(|| descriptor.get_extension(number).map(|extension| extension.kind()));
         match (wire_type, &kind) {
-            (WireType::Varint, _) => encode_varint(decode_varint(rest).expect("it is valid"), &mut record),
-            (WireType::SixtyFourBit, _) => record.extend_from_slice(rest.split_off(..8).expect("it is valid")),
-            (WireType::ThirtyTwoBit, _) => record.extend_from_slice(rest.split_off(..4).expect("it is valid")),
+            (WireType::Varint, _) => {
+                encode_varint(decode_varint(rest).expect("it is valid"), &mut record)
+            }
+            (WireType::SixtyFourBit, _) => {
+                record.extend_from_slice(rest.split_off(..8).expect("it is valid"))
+            }
+            (WireType::ThirtyTwoBit, _) => {
+                record.extend_from_slice(rest.split_off(..4).expect("it is valid"))
+            }
             (WireType::StartGroup, Some(Kind::Message(inner))) => {
                 record.extend(fields(inner, rest, Some(number)));
                 encode_key(number, WireType::EndGroup, &mut record);
             }
             (WireType::LengthDelimited, kind) => {
-                let length = usize::try_from(decode_varint(rest).expect("it is valid")).expect("it is short");
+                let length = usize::try_from(decode_varint(rest).expect("it is valid"))
+                    .expect("it is short");
                 let content = rest.split_off(..length).expect("it is valid");
                 let content = match kind {
                     Some(Kind::Message(inner)) => sorted(inner, content),

@@ -1,7 +1,8 @@
-//! The adaptive prefetch. Prefetched messages escape priorities and fair scheduling. So under those a consumer holds only as many as it
-//! handles at once, or as it settled in the last 100 ms.
+//! The adaptive prefetch. Prefetched messages escape priorities and fair scheduling. So under those
+//! a consumer holds only as many as it handles at once, or as it settled in the last 100 ms.
 //!
-//! A window only shrinks as time passes. So it opens when a lease ends, and it is narrowed when its consumer is about to get a message.
+//! A window only shrinks as time passes. So it opens when a lease ends, and it is narrowed when its
+//! consumer is about to get a message.
 
 use crate::controls::Limits;
 use crate::dispatch::consumers::subscription::Subscription;
@@ -21,15 +22,24 @@ pub(crate) fn is_controlled(queue: &Queue, group: &Group) -> bool {
 impl GroupDispatch {
     /// Withdraws a consumer's offer if its window is full. Returns whether it is full.
     #[inline]
-    pub(crate) fn narrow(&mut self, context: Context<'_>, key: SubscriptionKey, subscription: &mut Subscription) -> bool {
+    pub(crate) fn narrow(
+        &mut self,
+        context: Context<'_>,
+        key: SubscriptionKey,
+        subscription: &mut Subscription,
+    ) -> bool {
         if subscription.awaits_reports(context.now) {
             self.withdraw(key, subscription);
             return true;
         }
-        // One message with a lane or a priority is enough. The next one must not wait behind a full prefetch.
+        // One message with a lane or a priority is enough. The next one must not wait behind a full
+        // prefetch.
         let takes_turns = self.is_controlled || context.queue.messages().plain_from() > 0;
-        let Some(window) = subscription.window.as_mut().filter(|_| takes_turns) else { return false };
-        window.is_full = subscription.in_flight >= window.recent(context.now).max(subscription.concurrency).max(1);
+        let Some(window) = subscription.window.as_mut().filter(|_| takes_turns) else {
+            return false;
+        };
+        window.is_full = subscription.in_flight
+            >= window.recent(context.now).max(subscription.concurrency).max(1);
         let is_full = window.is_full;
         if is_full {
             self.withdraw(key, subscription);
@@ -49,7 +59,9 @@ impl Dispatch {
     /// A group has lost its limits, so its consumers may get their whole prefetch.
     pub(crate) fn open_windows(&mut self, group: GroupKey) {
         let live = self.groups.get_mut(&group).expect("the caller has found it");
-        for (key, subscription) in self.subscriptions.iter_mut().filter(|(_, subscription)| subscription.group == group) {
+        for (key, subscription) in
+            self.subscriptions.iter_mut().filter(|(_, subscription)| subscription.group == group)
+        {
             subscription.window.iter_mut().for_each(|window| window.open(None));
             live.offer(*key, subscription);
         }

@@ -1,5 +1,6 @@
-//! Backpressure in both directions. A connection that does not read its deliveries is throttled. While the broker does not read from a
-//! connection, its leases do not expire, because the client cannot extend them.
+//! Backpressure in both directions. A connection that does not read its deliveries is throttled.
+//! While the broker does not read from a connection, its leases do not expire, because the client
+//! cannot extend them.
 
 use crate::dispatch::Dispatch;
 use crate::dispatch::lease::record::Lease;
@@ -16,7 +17,8 @@ impl Dispatch {
         let keys: Vec<_> = self.subscriptions.range(all_of(session)).map(|(key, _)| *key).collect();
         for key in keys {
             let subscription = self.subscriptions.get_mut(&key).expect("just listed");
-            let live = self.groups.get_mut(&subscription.group).expect("a subscription's group exists");
+            let live =
+                self.groups.get_mut(&subscription.group).expect("a subscription's group exists");
             live.withdraw(key, subscription);
             subscription.silent = true;
             self.silent.insert(key);
@@ -28,23 +30,30 @@ impl Dispatch {
     /// Whether a connection has throttled subscriptions.
     #[must_use]
     pub fn is_throttled(&self, session: SessionId) -> bool {
-        (!self.silent.is_empty() && self.silent.range(all_of(session)).next().is_some()) || self.readers.has_throttled(session)
+        (!self.silent.is_empty() && self.silent.range(all_of(session)).next().is_some())
+            || self.readers.has_throttled(session)
     }
 
-    /// The broker has stopped reading from a connection. Its leases are renewed instead of expiring, until [`Dispatch::listen`].
+    /// The broker has stopped reading from a connection. Its leases are renewed instead of
+    /// expiring, until [`Dispatch::listen`].
     pub fn stop_listening(&mut self, session: SessionId) {
         self.unheard.insert(session);
     }
 
-    /// The broker reads from a connection again. Its leases are renewed, so that the client has time to extend them.
+    /// The broker reads from a connection again. Its leases are renewed, so that the client has
+    /// time to extend them.
     pub fn listen(&mut self, now: Millis, session: SessionId) {
         if !self.unheard.remove(&session) {
             return;
         }
         let open = self.subscriptions.range(all_of(session)).map(|(_, subscription)| subscription);
-        let closed =
-            self.closed.range((SubscriptionKey { session, number: 0 }, 0)..=(SubscriptionKey { session, number: u64::MAX }, u64::MAX));
-        let held = open.chain(closed.map(|(_, subscription)| subscription)).flat_map(|subscription| self.leases.of(subscription.leases));
+        let closed = self.closed.range(
+            (SubscriptionKey { session, number: 0 }, 0)
+                ..=(SubscriptionKey { session, number: u64::MAX }, u64::MAX),
+        );
+        let held = open
+            .chain(closed.map(|(_, subscription)| subscription))
+            .flat_map(|subscription| self.leases.of(subscription.leases));
         for counter in held.collect::<Vec<_>>() {
             self.renew(now, counter);
         }
@@ -52,17 +61,23 @@ impl Dispatch {
 
     /// Whether a lease is one of a connection that the broker does not read from.
     pub(crate) fn is_unheard(&self, counter: u64) -> bool {
-        !self.unheard.is_empty() && self.leases.get(counter).and_then(Lease::owner).is_some_and(|owner| self.unheard.contains(&owner))
+        !self.unheard.is_empty()
+            && self
+                .leases
+                .get(counter)
+                .and_then(Lease::owner)
+                .is_some_and(|owner| self.unheard.contains(&owner))
     }
 
-    /// Whether the lease with this [counter](crate::dispatch::LeaseId::counter) is in force and not being settled.
+    /// Whether the lease with this [counter](crate::dispatch::LeaseId::counter) is in force and not
+    /// being settled.
     #[must_use]
     pub fn is_running(&self, counter: u64) -> bool {
         self.leases.get(counter).is_some_and(|lease| !lease.settling)
     }
 
-    /// Restarts a lease with its original duration, unless it lasts longer anyway or is settling. The shard does this while the message is
-    /// in transit.
+    /// Restarts a lease with its original duration, unless it lasts longer anyway or is settling.
+    /// The shard does this while the message is in transit.
     pub fn renew(&mut self, now: Millis, counter: u64) {
         let Some(lease) = self.leases.get(counter).filter(|lease| !lease.settling) else { return };
         let length_ms = lease.visibility_timeout_ms.max(1);

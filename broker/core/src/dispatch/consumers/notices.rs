@@ -1,8 +1,9 @@
 //! Notices for subscriptions that follow controls: a lease has ended, or its message is recalled.
 //!
-//! Dispatch recalls prefetched messages at a pause, under a new limit or filter, and when a more urgent message finds no credit. Only the
-//! client knows what has begun, so the client releases them. Unlike the recalls of `recall.rs`, these do not stall the consumer. The shard
-//! sends the notices before any further delivery.
+//! Dispatch recalls prefetched messages at a pause, under a new limit or filter, and when a more
+//! urgent message finds no credit. Only the client knows what has begun, so the client releases
+//! them. Unlike the recalls of `recall.rs`, these do not stall the consumer. The shard sends the
+//! notices before any further delivery.
 
 use std::hash::{DefaultHasher, Hasher};
 
@@ -14,7 +15,8 @@ use crate::dispatch::{Dispatch, GroupKey};
 use crate::ids::{Millis, SessionId, SubscriptionKey};
 use crate::state::State;
 
-/// For this long an urgent message must find no room before others are recalled. A fast consumer has room sooner, and loses nothing.
+/// For this long an urgent message must find no room before others are recalled. A fast consumer
+/// has room sooner, and loses nothing.
 const URGENT_WAIT_MS: Millis = 10;
 
 /// What has become of a lease.
@@ -59,7 +61,9 @@ impl Leases {
 /// A hash of the rates of a group and its lanes. `None`: they have no rate.
 fn rates_of(Context { queue, group, .. }: Context<'_>) -> Option<u64> {
     let mut hasher = None;
-    for (at, rate) in all_limits(queue, group).enumerate().filter_map(|(at, limits)| Some((at, limits.rate?))) {
+    for (at, rate) in
+        all_limits(queue, group).enumerate().filter_map(|(at, limits)| Some((at, limits.rate?)))
+    {
         let hasher = hasher.get_or_insert_with(DefaultHasher::new);
         hasher.write_usize(at);
         hasher.write_u32(rate.count);
@@ -92,13 +96,23 @@ impl Dispatch {
     }
 
     fn followers_of(&self, group: GroupKey) -> Vec<SubscriptionKey> {
-        self.followers.get(&group).into_iter().flat_map(|followers| followers.keys().copied()).collect()
+        self.followers
+            .get(&group)
+            .into_iter()
+            .flat_map(|followers| followers.keys().copied())
+            .collect()
     }
 
     /// The leases of a subscription that may not have begun, and were not recalled before.
     fn recallable(&self, key: SubscriptionKey) -> Vec<(u64, Lease)> {
-        let held = self.leases.of(self.subscriptions[&key].leases).filter_map(|counter| Some((counter, *self.leases.get(counter)?)));
-        held.filter(|(_, lease)| !lease.settling && !lease.is_wanted && !lease.progress.is_certain()).collect()
+        let held = self
+            .leases
+            .of(self.subscriptions[&key].leases)
+            .filter_map(|counter| Some((counter, *self.leases.get(counter)?)));
+        held.filter(|(_, lease)| {
+            !lease.settling && !lease.is_wanted && !lease.progress.is_certain()
+        })
+        .collect()
     }
 
     fn want(&mut self, counter: u64, lease: &Lease) {
@@ -108,20 +122,32 @@ impl Dispatch {
 
     /// The rules of a group may have changed. Recalls what a pause or a limit would not let go now.
     pub(crate) fn recall_for_rules(&mut self, state: &State, group: GroupKey) {
-        let Some(context) = Context::of(state, group, self.leases.applied_at).filter(|_| self.followers.contains_key(&group)) else {
+        let Some(context) = Context::of(state, group, self.leases.applied_at)
+            .filter(|_| self.followers.contains_key(&group))
+        else {
             return;
         };
         let (rules, rates) = (context.rules(), rates_of(context));
-        let is_over = |max_in_flight: u64, in_flight: u64| max_in_flight != 0 && in_flight > max_in_flight;
+        let is_over =
+            |max_in_flight: u64, in_flight: u64| max_in_flight != 0 && in_flight > max_in_flight;
         for key in self.followers_of(group) {
-            let has_other_rates = self.followers.entry(group).or_default().insert(key, rates) != Some(rates);
+            let has_other_rates =
+                self.followers.entry(group).or_default().insert(key, rates) != Some(rates);
             let subscription = self.subscriptions.get_mut(&key).expect("followers are open");
             subscription.starts.are_reported = rates.is_some();
             subscription.starts.window.open(None);
-            self.groups.get_mut(&group).expect("a subscription's group exists").offer(key, subscription);
+            self.groups
+                .get_mut(&group)
+                .expect("a subscription's group exists")
+                .offer(key, subscription);
             for (counter, lease) in self.recallable(key) {
-                let lane = context.queue.messages().get(lease.seq).map_or(0, |facts| facts.properties.lane);
-                let (live, of_group, of_lane) = (&self.groups[&group], rules.limits(), rules.lane_limits(lane));
+                let lane = context
+                    .queue
+                    .messages()
+                    .get(lease.seq)
+                    .map_or(0, |facts| facts.properties.lane);
+                let (live, of_group, of_lane) =
+                    (&self.groups[&group], rules.limits(), rules.lane_limits(lane));
                 if rules.pause().max(rules.lane_pause(lane)).holds(context.now)
                     || is_over(of_group.max_in_flight, live.leased.len() as u64)
                     || is_over(of_lane.max_in_flight, live.lanes.get(lease.lane).in_flight.into())
@@ -140,15 +166,27 @@ impl Dispatch {
         }
     }
 
-    /// A group can deliver nothing more. If its next message lacks only a consumer with room, recalls those of a lower priority.
-    pub(crate) fn recall_for_urgent(&mut self, state: &State, now: Millis, group: GroupKey) -> Option<()> {
-        let lowest = self.groups.get(&group).filter(|live| live.least_loaded().is_none())?.lowest_leased?;
-        let context = Context::of(state, group, now).filter(|context| context.queue.messages().plain_from() > 0)?;
+    /// A group can deliver nothing more. If its next message lacks only a consumer with room,
+    /// recalls those of a lower priority.
+    pub(crate) fn recall_for_urgent(
+        &mut self,
+        state: &State,
+        now: Millis,
+        group: GroupKey,
+    ) -> Option<()> {
+        let lowest =
+            self.groups.get(&group).filter(|live| live.least_loaded().is_none())?.lowest_leased?;
+        let context = Context::of(state, group, now)
+            .filter(|context| context.queue.messages().plain_from() > 0)?;
         self.prepare(group, context)?;
         let live = self.groups.get_mut(&group)?;
-        let next = live.pick(context, &mut |_, _| true).inspect_err(|_| self.steps.interrupt(group, live, context)).ok()?;
+        let next = live
+            .pick(context, &mut |_, _| true)
+            .inspect_err(|_| self.steps.interrupt(group, live, context))
+            .ok()?;
         let urgent = next.filter(|next| next.priority > lowest)?;
-        let since = live.urgent.filter(|(seq, _)| *seq == urgent.seq).map_or(now, |(_, since)| since);
+        let since =
+            live.urgent.filter(|(seq, _)| *seq == urgent.seq).map_or(now, |(_, since)| since);
         live.urgent = Some((urgent.seq, since));
         if now < since + URGENT_WAIT_MS {
             self.steps.wake(group, live, since + URGENT_WAIT_MS);
@@ -159,7 +197,10 @@ impl Dispatch {
         for key in self.followers_of(group) {
             // Nothing waits in a consumer that has a handler for each of its messages.
             if self.subscriptions[&key].unacked() > self.subscriptions[&key].concurrency {
-                let lower = self.recallable(key).into_iter().filter(|(_, lease)| lease.priority < urgent.priority);
+                let lower = self
+                    .recallable(key)
+                    .into_iter()
+                    .filter(|(_, lease)| lease.priority < urgent.priority);
                 lower.for_each(|(counter, lease)| self.want(counter, &lease));
             }
         }

@@ -7,7 +7,8 @@ use crate::ids::SubscriptionKey;
 /// A consumer's messages in flight, and its subscription.
 type Offer = (u32, SubscriptionKey);
 
-/// An ordered set that stores its first element inline. So a group with a single consumer never touches the tree.
+/// An ordered set that stores its first element inline. So a group with a single consumer never
+/// touches the tree.
 #[derive(Debug, Default)]
 pub(crate) struct Offers {
     first: Option<Offer>,

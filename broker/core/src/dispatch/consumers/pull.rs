@@ -1,6 +1,8 @@
-//! Pulls: one-shot subscriptions for FETCH. A pull takes what is ready, is answered once, and closes. Its leases stay.
+//! Pulls: one-shot subscriptions for FETCH. A pull takes what is ready, is answered once, and
+//! closes. Its leases stay.
 //!
-//! A waiting pull counts among the consumers of its group. The shard has its timeout and encodes its reply.
+//! A waiting pull counts among the consumers of its group. The shard has its timeout and encodes
+//! its reply.
 
 use crate::dispatch::consumers::subscription::{Subscribe, Subscription};
 use crate::dispatch::context::Context;
@@ -10,26 +12,48 @@ use crate::ids::{Millis, SubscriptionKey};
 use crate::state::State;
 
 impl Dispatch {
-    /// Opens a pull on an existing group, under a key that was never used. Its bounds are those of the answer: messages at most, and
-    /// bytes with all that a frame needs beside payloads and headers; only a first message may exceed them. `detached`: its leases
-    /// belong to no connection, and whoever has the id may settle them.
+    /// Opens a pull on an existing group, under a key that was never used. Its bounds are those of
+    /// the answer: messages at most, and bytes with all that a frame needs beside payloads and
+    /// headers; only a first message may exceed them. `detached`: its leases belong to no
+    /// connection, and whoever has the id may settle them.
     pub fn open_pull(&mut self, key: SubscriptionKey, subscribe: &Subscribe, detached: bool) {
-        debug_assert!(key.is_pull() && !self.subscriptions.contains_key(&key), "the shell counts pulls");
-        self.open(key, Subscription::pull(subscribe, if detached { Holder::Anybody } else { Holder::Connection }, false));
+        debug_assert!(
+            key.is_pull() && !self.subscriptions.contains_key(&key),
+            "the shell counts pulls"
+        );
+        self.open(
+            key,
+            Subscription::pull(
+                subscribe,
+                if detached { Holder::Anybody } else { Holder::Connection },
+                false,
+            ),
+        );
     }
 
-    /// Opens a pull whose detached leases have [receipts](crate::dispatch::Receipt). It takes suspects as it takes other messages. With
-    /// `takes_batches` it also takes messages that wait for an ordering key behind one that it has got. The queue must have a receipt key.
-    pub fn open_pull_with_receipts(&mut self, key: SubscriptionKey, subscribe: &Subscribe, takes_batches: bool) {
-        debug_assert!(key.is_pull() && !self.subscriptions.contains_key(&key), "the shell counts pulls");
+    /// Opens a pull whose detached leases have [receipts](crate::dispatch::Receipt). It takes
+    /// suspects as it takes other messages. With `takes_batches` it also takes messages that wait
+    /// for an ordering key behind one that it has got. The queue must have a receipt key.
+    pub fn open_pull_with_receipts(
+        &mut self,
+        key: SubscriptionKey,
+        subscribe: &Subscribe,
+        takes_batches: bool,
+    ) {
+        debug_assert!(
+            key.is_pull() && !self.subscriptions.contains_key(&key),
+            "the shell counts pulls"
+        );
         self.open(key, Subscription::pull(subscribe, Holder::Receipt, takes_batches));
     }
 
-    /// The next message that a pull can have now, whoever else is waiting. A suspect it gets alone. `None` says that there is
-    /// none only if its group [is not sorting](Dispatch::is_sorting).
+    /// The next message that a pull can have now, whoever else is waiting. A suspect it gets alone.
+    /// `None` says that there is none only if its group [is not sorting](Dispatch::is_sorting).
     pub fn pull(&mut self, state: &State, now: Millis, key: SubscriptionKey) -> Option<Delivery> {
-        let subscription = self.subscriptions.get(&key).filter(|subscription| subscription.has_credit())?;
-        let (group, may_isolate) = (subscription.group, subscription.in_flight == 0 && !subscription.has_receipts());
+        let subscription =
+            self.subscriptions.get(&key).filter(|subscription| subscription.has_credit())?;
+        let (group, may_isolate) =
+            (subscription.group, subscription.in_flight == 0 && !subscription.has_receipts());
         let context = Context::of(state, group, now)?;
         self.prepare(group, context)?;
         // A pull is answered now, so it cannot wait for a payload.
@@ -37,7 +61,8 @@ impl Dispatch {
         if !may_isolate {
             return self.deliver_to(context, group, key, is_ready);
         }
-        self.isolate_to(context, group, key).or_else(|| self.deliver_to(context, group, key, is_ready))
+        self.isolate_to(context, group, key)
+            .or_else(|| self.deliver_to(context, group, key, is_ready))
     }
 
     /// Closes a pull, whose leases stay. Returns whether it was open.

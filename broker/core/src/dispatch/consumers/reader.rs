@@ -1,5 +1,6 @@
-//! Readers: subscriptions without a group. Each has its own offset in a queue or stream. They hold no leases, do not delay retention, and
-//! store nothing. A reader misses the messages that are removed before it reaches them.
+//! Readers: subscriptions without a group. Each has its own offset in a queue or stream. They hold
+//! no leases, do not delay retention, and store nothing. A reader misses the messages that are
+//! removed before it reaches them.
 //!
 //! Their credit counts what is sent, not what is unsettled: each grant is used up once.
 
@@ -27,7 +28,8 @@ pub struct Reading {
     pub queue: QueueId,
     /// Which message.
     pub seq: Seq,
-    /// Streams: messages between the last one and this one that were removed before the reader came to them.
+    /// Streams: messages between the last one and this one that were removed before the reader came
+    /// to them.
     pub skipped: u64,
 }
 
@@ -46,7 +48,8 @@ struct Reader {
     awaits_payload: bool,
     /// The credit that it had before its last message.
     credit_before: Bounds,
-    /// Streams: what was removed before messages that it did not want. Its next message reports that.
+    /// Streams: what was removed before messages that it did not want. Its next message reports
+    /// that.
     unreported: u64,
 }
 
@@ -65,7 +68,12 @@ pub(crate) struct Readers {
 }
 
 impl Reader {
-    fn read(&mut self, subscription: SubscriptionKey, state: &State, is_ready: IsReady<'_>) -> Option<Reading> {
+    fn read(
+        &mut self,
+        subscription: SubscriptionKey,
+        state: &State,
+        is_ready: IsReady<'_>,
+    ) -> Option<Reading> {
         if !self.has_credit() {
             return None;
         }
@@ -75,7 +83,11 @@ impl Reader {
         if self.awaits_payload {
             return None;
         }
-        let skipped = if queue.options.mode == Mode::Stream { seq - self.next + std::mem::take(&mut self.unreported) } else { 0 };
+        let skipped = if queue.options.mode == Mode::Stream {
+            seq - self.next + std::mem::take(&mut self.unreported)
+        } else {
+            0
+        };
         self.credit_before = self.credit;
         let size = queue.messages().get(seq).map_or(0, |facts| facts.size);
         self.next = seq + 1;
@@ -108,8 +120,16 @@ impl Readers {
     }
 
     fn add(&mut self, key: SubscriptionKey, queue: QueueId, next: Seq, credit: Bounds) {
-        let reader =
-            Reader { queue, next, credit, queued: false, throttled: false, awaits_payload: false, credit_before: credit, unreported: 0 };
+        let reader = Reader {
+            queue,
+            next,
+            credit,
+            queued: false,
+            throttled: false,
+            awaits_payload: false,
+            credit_before: credit,
+            unreported: 0,
+        };
         self.open.insert(key, reader);
         self.of_queue.entry(queue).or_default().insert(key);
         self.make_runnable(key);
@@ -159,7 +179,8 @@ impl Readers {
 
     pub(crate) fn has_throttled(&self, session: SessionId) -> bool {
         let first = SubscriptionKey { session, number: 0 };
-        !self.throttled.is_empty() && self.throttled.range(first..).next().is_some_and(|key| key.session == session)
+        !self.throttled.is_empty()
+            && self.throttled.range(first..).next().is_some_and(|key| key.session == session)
     }
 
     pub(crate) fn unthrottle(&mut self, session: SessionId) {
@@ -216,16 +237,35 @@ impl Readers {
     pub(crate) fn check_invariants(&self, state: &State) {
         for (key, reader) in &self.open {
             let queue = state.queue(reader.queue).expect("a reader's queue exists");
-            assert!(self.of_queue.get(&reader.queue).is_some_and(|keys| keys.contains(key)), "reader {key:?} is listed with its queue");
-            assert_eq!(reader.queued, self.runnable.contains(key), "reader {key:?} knows whether it is in line");
-            let waits = reader.has_credit() && !reader.awaits_payload && queue.messages().next_at(reader.next).is_some();
-            assert!(reader.queued || !waits, "reader {key:?} has credit and something to read, so it is in line");
+            assert!(
+                self.of_queue.get(&reader.queue).is_some_and(|keys| keys.contains(key)),
+                "reader {key:?} is listed with its queue"
+            );
+            assert_eq!(
+                reader.queued,
+                self.runnable.contains(key),
+                "reader {key:?} knows whether it is in line"
+            );
+            let waits = reader.has_credit()
+                && !reader.awaits_payload
+                && queue.messages().next_at(reader.next).is_some();
+            assert!(
+                reader.queued || !waits,
+                "reader {key:?} has credit and something to read, so it is in line"
+            );
         }
-        assert!(self.runnable.iter().all(|key| self.open.contains_key(key)), "runnable readers are open");
+        assert!(
+            self.runnable.iter().all(|key| self.open.contains_key(key)),
+            "runnable readers are open"
+        );
     }
 }
 
-fn make_runnable(open: &mut BTreeMap<SubscriptionKey, Reader>, runnable: &mut VecDeque<SubscriptionKey>, key: SubscriptionKey) {
+fn make_runnable(
+    open: &mut BTreeMap<SubscriptionKey, Reader>,
+    runnable: &mut VecDeque<SubscriptionKey>,
+    key: SubscriptionKey,
+) {
     let reader = open.get_mut(&key).expect("a listed reader is open");
     if !reader.queued && reader.has_credit() {
         reader.queued = true;
@@ -234,11 +274,18 @@ fn make_runnable(open: &mut BTreeMap<SubscriptionKey, Reader>, runnable: &mut Ve
 }
 
 impl Dispatch {
-    /// Opens a reader of an existing queue, which begins at `from`. `credit` is its first grant; [`Dispatch::credit`] gives the next.
+    /// Opens a reader of an existing queue, which begins at `from`. `credit` is its first grant;
+    /// [`Dispatch::credit`] gives the next.
     ///
     /// # Errors
     /// [`Rejection::SubscriptionExists`].
-    pub fn read(&mut self, key: SubscriptionKey, queue: QueueId, from: Seq, credit: Bounds) -> Result<(), Rejection> {
+    pub fn read(
+        &mut self,
+        key: SubscriptionKey,
+        queue: QueueId,
+        from: Seq,
+        credit: Bounds,
+    ) -> Result<(), Rejection> {
         if self.has_subscription(key) {
             return Err(Rejection::SubscriptionExists { number: key.number });
         }
@@ -251,7 +298,8 @@ impl Dispatch {
         self.readers.next(state, is_ready)
     }
 
-    /// The reader does not want the message that [`Dispatch::next_reading`] has just given, so that message costs no credit.
+    /// The reader does not want the message that [`Dispatch::next_reading`] has just given, so that
+    /// message costs no credit.
     pub fn pass_over(&mut self, reading: &Reading) {
         if let Some(reader) = self.readers.open.get_mut(&reading.subscription) {
             (reader.credit, reader.unreported) = (reader.credit_before, reading.skipped);

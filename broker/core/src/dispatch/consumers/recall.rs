@@ -1,8 +1,10 @@
 //! Recalls: prefetched messages move from a busy consumer to an idle one.
 //!
-//! Only the client knows which messages it has begun, so dispatch takes nothing away. It names the leases that it wants back, and the
-//! client releases them. The consumer is then *stalled* until it settles a message: it does not count as idle, so two stalled consumers
-//! never pass messages back and forth. For a limited time it also gets no messages, so the released ones do not return to it.
+//! Only the client knows which messages it has begun, so dispatch takes nothing away. It names the
+//! leases that it wants back, and the client releases them. The consumer is then *stalled* until it
+//! settles a message: it does not count as idle, so two stalled consumers never pass messages back
+//! and forth. For a limited time it also gets no messages, so the released ones do not return to
+//! it.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +16,8 @@ use crate::ids::{Millis, SessionId, SubscriptionKey};
 /// How many of the least loaded consumers are searched for an idle one.
 const SEARCHED_MAX: usize = 64;
 
-/// How long a consumer gets no messages if it is asked for all that it holds. It has nothing left whose settlement could end the wait.
+/// How long a consumer gets no messages if it is asked for all that it holds. It has nothing left
+/// whose settlement could end the wait.
 const EMPTY_SKIP_MS: u64 = 1_000;
 
 impl Subscription {
@@ -25,19 +28,29 @@ impl Subscription {
 }
 
 impl Dispatch {
-    /// Records that these messages wait in their client. Returns those that the client should release, because another consumer is idle.
+    /// Records that these messages wait in their client. Returns those that the client should
+    /// release, because another consumer is idle.
     pub fn recall(&mut self, now: Millis, session: SessionId, waiting: &[LeaseId]) -> Vec<LeaseId> {
         let mut by_subscription = BTreeMap::<SubscriptionKey, BTreeMap<u64, LeaseId>>::new();
         for id in waiting {
-            let Some(lease) = self.check(session, *id).ok().and_then(|counter| self.leases.get(counter)) else { continue };
-            if self.subscriptions.get(&lease.subscription).is_some_and(|open| open.serial == lease.serial && open.pull.is_none()) {
+            let Some(lease) =
+                self.check(session, *id).ok().and_then(|counter| self.leases.get(counter))
+            else {
+                continue;
+            };
+            if self
+                .subscriptions
+                .get(&lease.subscription)
+                .is_some_and(|open| open.serial == lease.serial && open.pull.is_none())
+            {
                 by_subscription.entry(lease.subscription).or_default().insert(id.counter, *id);
             }
         }
         let mut recalled = Vec::new();
         for (key, waiting) in by_subscription {
             if self.has_idle_peer(key) {
-                // A consumer that still makes progress keeps the older half. Otherwise it would be the idle one next.
+                // A consumer that still makes progress keeps the older half. Otherwise it would be
+                // the idle one next.
                 let kept = if self.subscriptions[&key].is_stalled { 0 } else { waiting.len() / 2 };
                 self.stall(now, key, waiting.len() - kept);
                 recalled.extend(waiting.into_values().skip(kept));
@@ -49,15 +62,22 @@ impl Dispatch {
     /// Whether another consumer of the same group could begin a message now.
     fn has_idle_peer(&self, key: SubscriptionKey) -> bool {
         let offered = self.groups[&self.subscriptions[&key].group].offered();
-        let mut peers = offered.filter(|peer| *peer != key).take(SEARCHED_MAX).map(|peer| &self.subscriptions[&peer]);
+        let mut peers = offered
+            .filter(|peer| *peer != key)
+            .take(SEARCHED_MAX)
+            .map(|peer| &self.subscriptions[&peer]);
         peers.any(|peer| peer.in_flight < peer.concurrency && !peer.is_stalled)
     }
 
     fn stall(&mut self, now: Millis, key: SubscriptionKey, recalled: usize) {
         self.forget_skip(key);
         let subscription = self.subscriptions.get_mut(&key).expect("the caller has found it");
-        self.groups.get_mut(&subscription.group).expect("a subscription's group exists").withdraw(key, subscription);
-        let longest_ms = if recalled == subscription.in_flight as usize { EMPTY_SKIP_MS } else { u64::MAX };
+        self.groups
+            .get_mut(&subscription.group)
+            .expect("a subscription's group exists")
+            .withdraw(key, subscription);
+        let longest_ms =
+            if recalled == subscription.in_flight as usize { EMPTY_SKIP_MS } else { u64::MAX };
         let until = now.saturating_add(subscription.visibility_timeout_ms.min(longest_ms));
         (subscription.is_stalled, subscription.skipped_until) = (true, Some(until));
         self.skips.insert((until, key));
@@ -66,26 +86,36 @@ impl Dispatch {
 
     /// Removes the timer of a subscription that gets a new one, or ends.
     pub(crate) fn forget_skip(&mut self, key: SubscriptionKey) {
-        if let Some(until) = self.subscriptions.get(&key).and_then(|subscription| subscription.skipped_until) {
+        if let Some(until) =
+            self.subscriptions.get(&key).and_then(|subscription| subscription.skipped_until)
+        {
             self.skips.remove(&(until, key));
         }
     }
 
-    /// Lets stalled consumers get messages again when their time is up. One may need more messages before it settles any.
+    /// Lets stalled consumers get messages again when their time is up. One may need more messages
+    /// before it settles any.
     pub(crate) fn end_skips(&mut self, now: Millis) {
         while let Some(&(until, key)) = self.skips.first().filter(|(until, _)| *until <= now) {
             self.skips.remove(&(until, key));
-            let subscription = self.subscriptions.get_mut(&key).expect("a timer ends with its subscription");
+            let subscription =
+                self.subscriptions.get_mut(&key).expect("a timer ends with its subscription");
             subscription.skipped_until = None;
             let group = subscription.group;
-            self.groups.get_mut(&group).expect("a subscription's group exists").offer(key, subscription);
+            self.groups
+                .get_mut(&group)
+                .expect("a subscription's group exists")
+                .offer(key, subscription);
             self.make_runnable(group);
         }
     }
 
     /// No consumer is skipped for ever.
     pub(crate) fn check_skips(&self) {
-        let timers = self.subscriptions.iter().filter_map(|(key, subscription)| Some((subscription.skipped_until?, *key)));
+        let timers = self
+            .subscriptions
+            .iter()
+            .filter_map(|(key, subscription)| Some((subscription.skipped_until?, *key)));
         assert_eq!(self.skips, timers.collect(), "each skipped subscription has one timer");
     }
 }

@@ -1,4 +1,5 @@
-//! A subscription: one consumer's credit and leases. This file opens and closes it, and handles a disconnect.
+//! A subscription: one consumer's credit and leases. This file opens and closes it, and handles a
+//! disconnect.
 
 use crate::dispatch::consumers::throughput::Throughput;
 use crate::dispatch::consumers::window::Window;
@@ -12,8 +13,8 @@ use crate::ids::{Millis, SessionId, SubscriptionKey};
 use crate::rejection::Rejection;
 use crate::state::State;
 
-/// The most bytes that a delivery adds to its payload and headers in a frame: lease, ids, times, keys, lane, and the tags and lengths of 64
-/// headers.
+/// The most bytes that a delivery adds to its payload and headers in a frame: lease, ids, times,
+/// keys, lane, and the tags and lengths of 64 headers.
 pub const DELIVERY_OVERHEAD_BYTES: u64 = 2_560;
 
 /// How much a subscription may hold unsettled.
@@ -57,14 +58,16 @@ pub(crate) struct Subscription {
     pub(crate) visibility_timeout_ms: u64,
     pub(crate) in_flight: u32,
     bytes: u64,
-    /// Those of them that it has acknowledged, and their bytes. They take no credit while the ack is written.
+    /// Those of them that it has acknowledged, and their bytes. They take no credit while the ack
+    /// is written.
     acked: u32,
     acked_bytes: u64,
     /// What it holds, the oldest first.
     pub(crate) leases: List,
     /// Tells it from other subscriptions that have had the same key.
     pub(crate) serial: u64,
-    /// It is throttled until a frame arrives from its connection: a lease has expired, or the socket is full.
+    /// It is throttled until a frame arrives from its connection: a lease has expired, or the
+    /// socket is full.
     pub(crate) silent: bool,
     pub(crate) pull: Option<Pull>,
     /// It is reserved for a suspect, and gets no other message.
@@ -107,7 +110,10 @@ impl Subscription {
     }
 
     pub(crate) fn pull(subscribe: &Subscribe, holder: Holder, takes_batches: bool) -> Subscription {
-        Subscription { pull: Some(Pull { holder, takes_batches, full: false }), ..Subscription::new(subscribe) }
+        Subscription {
+            pull: Some(Pull { holder, takes_batches, full: false }),
+            ..Subscription::new(subscribe)
+        }
     }
 
     /// How many messages a pull can take after its next one. 0 for another subscription.
@@ -116,7 +122,8 @@ impl Subscription {
     }
 
     pub(crate) fn has_credit(&self) -> bool {
-        let is_full = self.starts.window.is_full || self.window.as_ref().is_some_and(|window| window.is_full);
+        let is_full =
+            self.starts.window.is_full || self.window.as_ref().is_some_and(|window| window.is_full);
         !self.reserved && !self.is_skipped() && self.is_able() && !is_full
     }
 
@@ -127,7 +134,8 @@ impl Subscription {
 
     /// Whether it has credit, or would have if it were not reserved.
     pub(crate) fn is_able(&self) -> bool {
-        let is_below_bounds = self.unacked() < self.bounds.messages && self.bytes - self.acked_bytes < self.bounds.bytes;
+        let is_below_bounds = self.unacked() < self.bounds.messages
+            && self.bytes - self.acked_bytes < self.bounds.bytes;
         !self.silent && is_below_bounds && self.pull.is_none_or(|pull| !pull.full)
     }
 
@@ -136,9 +144,12 @@ impl Subscription {
         self.in_flight - self.acked
     }
 
-    /// Whether a message of this size may follow what it holds: a pull is one frame, and only its first message may exceed it.
+    /// Whether a message of this size may follow what it holds: a pull is one frame, and only its
+    /// first message may exceed it.
     pub(crate) fn has_room(&self, bytes: u32) -> bool {
-        let frame = || self.bytes + u64::from(bytes) + u64::from(self.in_flight + 1) * DELIVERY_OVERHEAD_BYTES;
+        let frame = || {
+            self.bytes + u64::from(bytes) + u64::from(self.in_flight + 1) * DELIVERY_OVERHEAD_BYTES
+        };
         self.pull.is_none() || self.in_flight == 0 || frame() <= self.bounds.bytes
     }
 
@@ -176,7 +187,11 @@ impl Dispatch {
     ///
     /// # Errors
     /// [`Rejection::SubscriptionExists`].
-    pub fn subscribe(&mut self, key: SubscriptionKey, subscribe: &Subscribe) -> Result<(), Rejection> {
+    pub fn subscribe(
+        &mut self,
+        key: SubscriptionKey,
+        subscribe: &Subscribe,
+    ) -> Result<(), Rejection> {
         if self.has_subscription(key) {
             return Err(Rejection::SubscriptionExists { number: key.number });
         }
@@ -216,7 +231,8 @@ impl Dispatch {
         true
     }
 
-    /// Closes a subscription. Its leases are released without counting; with `keep_leases` they stay and belong to the connection.
+    /// Closes a subscription. Its leases are released without counting; with `keep_leases` they
+    /// stay and belong to the connection.
     pub fn unsubscribe(&mut self, key: SubscriptionKey, keep_leases: bool) -> bool {
         let Some(subscription) = self.close(key) else {
             return self.readers.close(key);
@@ -246,16 +262,24 @@ impl Dispatch {
         Some(subscription)
     }
 
-    /// Ends all subscriptions of a connection. The oldest `concurrency` leases of each, closed ones included, count as attempts, unless the
-    /// close was `graceful`. The other leases are released without counting. Detached leases stay.
-    pub fn disconnect(&mut self, state: &State, now: Millis, session: SessionId, graceful: bool) -> Vec<Proposal> {
+    /// Ends all subscriptions of a connection. The oldest `concurrency` leases of each, closed ones
+    /// included, count as attempts, unless the close was `graceful`. The other leases are released
+    /// without counting. Detached leases stay.
+    pub fn disconnect(
+        &mut self,
+        state: &State,
+        now: Millis,
+        session: SessionId,
+        graceful: bool,
+    ) -> Vec<Proposal> {
         let first = SubscriptionKey { session, number: 0 };
         let last = SubscriptionKey { session, number: u64::MAX };
         self.readers.close_session(session);
         self.unheard.remove(&session);
         let open: Vec<_> = self.subscriptions.range(first..=last).map(|(key, _)| *key).collect();
         let mut gone: Vec<_> = open.into_iter().filter_map(|key| self.close(key)).collect();
-        let closed: Vec<_> = self.closed.range((first, 0)..=(last, u64::MAX)).map(|(key, _)| *key).collect();
+        let closed: Vec<_> =
+            self.closed.range((first, 0)..=(last, u64::MAX)).map(|(key, _)| *key).collect();
         gone.extend(closed.into_iter().filter_map(|key| self.closed.remove(&key)));
         let mut proposals = Vec::new();
         for subscription in gone.into_iter().filter(|subscription| !subscription.is_detached()) {
@@ -266,7 +290,8 @@ impl Dispatch {
                 }
                 if counted > 0 {
                     counted -= 1;
-                    let failure = Failure { cause: Cause::Disconnected, now, not_before: now, error: "" };
+                    let failure =
+                        Failure { cause: Cause::Disconnected, now, not_before: now, error: "" };
                     proposals.push(self.end_attempt(state, counter, &failure));
                 } else {
                     self.give_back(counter);
@@ -287,10 +312,14 @@ impl Dispatch {
         let keys: Vec<_> = self.silent.range(first..=last).copied().collect();
         for key in keys {
             self.silent.remove(&key);
-            let subscription = self.subscriptions.get_mut(&key).expect("silent subscriptions are open");
+            let subscription =
+                self.subscriptions.get_mut(&key).expect("silent subscriptions are open");
             subscription.silent = false;
             let group = subscription.group;
-            self.groups.get_mut(&group).expect("a subscription's group exists").offer(key, subscription);
+            self.groups
+                .get_mut(&group)
+                .expect("a subscription's group exists")
+                .offer(key, subscription);
             self.make_runnable(group);
         }
     }

@@ -4,7 +4,8 @@
 
 use crate::ids::Millis;
 
-/// The recent figures cover the period that runs and the one before it. A period lasts at least this long.
+/// The recent figures cover the period that runs and the one before it. A period lasts at least
+/// this long.
 const PERIOD_MS: Millis = 30_000;
 
 /// A group remembers its longest time for this long at least, and for twice as long at most.
@@ -47,13 +48,18 @@ pub(crate) struct Throughput {
 }
 
 impl Throughput {
-    /// Counts a settlement of a consumer that worked on `at_once` messages. Returns the time of its handler.
+    /// Counts a settlement of a consumer that worked on `at_once` messages. Returns the time of its
+    /// handler.
     #[inline]
     pub(crate) fn note(&mut self, granted_at: Millis, now: Millis, at_once: u32) -> u64 {
-        // The broker does not see when a handler begins. The time since the last settlement went into all messages in progress.
+        // The broker does not see when a handler begins. The time since the last settlement went
+        // into all messages in progress.
         let began = granted_at.max(self.last_at);
         if self.current.count == 0 || now >= self.current.since + PERIOD_MS {
-            self.previous = std::mem::replace(&mut self.current, Settlements { since: began, ..Settlements::default() });
+            self.previous = std::mem::replace(
+                &mut self.current,
+                Settlements { since: began, ..Settlements::default() },
+            );
         }
         self.current.count += 1;
         self.current.held_ms += now.saturating_sub(granted_at);
@@ -115,7 +121,10 @@ mod tests {
     fn the_wait_in_a_prefetch_is_not_the_time_of_the_handler() {
         let mut throughput = Throughput::default();
         (1..=10).for_each(|n| _ = throughput.note(1_000, 1_000 + n * 350, 1));
-        assert_eq!((throughput.recent().mean_worked_ms(), throughput.recent().mean_held_ms()), (Some(350), Some(1_925)));
+        assert_eq!(
+            (throughput.recent().mean_worked_ms(), throughput.recent().mean_held_ms()),
+            (Some(350), Some(1_925))
+        );
     }
 
     #[test]
@@ -123,7 +132,9 @@ mod tests {
         let mut throughput = Throughput::default();
         (1..=100_000).for_each(|now| _ = throughput.note(now - 1, now, 4));
         assert_eq!(throughput.recent().mean_worked_ms(), Some(4));
-        (1..=61).map(|n| 100_000 + n * 1_000).for_each(|now| _ = throughput.note(now - 4_000, now, 4));
+        (1..=61)
+            .map(|n| 100_000 + n * 1_000)
+            .for_each(|now| _ = throughput.note(now - 4_000, now, 4));
         assert_eq!(throughput.recent().mean_worked_ms(), Some(4_000));
     }
 }

@@ -1,4 +1,5 @@
-//! Backlog statistics of a group: how many messages wait for an ordering key, and the age of the oldest waiting one.
+//! Backlog statistics of a group: how many messages wait for an ordering key, and the age of the
+//! oldest waiting one.
 //!
 //! They must be correct whether or not the group is sorted.
 
@@ -9,14 +10,25 @@ use crate::messages::Facts;
 use crate::queue::Queue;
 
 /// The messages from a position on that a group has not settled, in order.
-fn unsettled<'a>(queue: &Queue, group: &'a Group, from: Seq) -> impl Iterator<Item = Seq> + use<'a> {
+fn unsettled<'a>(
+    queue: &Queue,
+    group: &'a Group,
+    from: Seq,
+) -> impl Iterator<Item = Seq> + use<'a> {
     let end = queue.next_seq();
-    std::iter::successors(Some(group.next_unsettled(from)), |seq| Some(group.next_unsettled(seq + 1))).take_while(move |seq| *seq < end)
+    std::iter::successors(Some(group.next_unsettled(from)), |seq| {
+        Some(group.next_unsettled(seq + 1))
+    })
+    .take_while(move |seq| *seq < end)
 }
 
 impl GroupDispatch {
     /// The messages that the cursor has not passed, in order.
-    pub(crate) fn fresh<'a>(&self, queue: &Queue, group: &'a Group) -> impl Iterator<Item = Seq> + use<'a> {
+    pub(crate) fn fresh<'a>(
+        &self,
+        queue: &Queue,
+        group: &'a Group,
+    ) -> impl Iterator<Item = Seq> + use<'a> {
         unsettled(queue, group, self.cursor)
     }
 
@@ -34,8 +46,9 @@ impl GroupDispatch {
         self.keys.holder(key).is_some_and(|holder| holder != seq)
     }
 
-    /// Estimates how many messages wait for their ordering key. Beyond the cursor it extrapolates from a sample, and only while a message
-    /// is backing off. Otherwise the cursor passes those messages soon.
+    /// Estimates how many messages wait for their ordering key. Beyond the cursor it extrapolates
+    /// from a sample, and only while a message is backing off. Otherwise the cursor passes those
+    /// messages soon.
     pub(crate) fn waiting_for_keys(&self, queue: &Queue, group: &Group) -> u64 {
         const LOOKED_AT_MAX: usize = 1_000;
         let aside = (self.keys.waiting() - self.out_in_batches()).min(queue.lag(group));
@@ -47,27 +60,39 @@ impl GroupDispatch {
             looked_at += 1;
             waiting += u64::from(self.waits_for_key(queue, seq));
         }
-        let passed = self.leased.len() + self.backing_off.len() + self.suspects.len() + self.returned.len() + self.lanes.waiting();
+        let passed = self.leased.len()
+            + self.backing_off.len()
+            + self.suspects.len()
+            + self.returned.len()
+            + self.lanes.waiting();
         let fresh = queue.lag(group).saturating_sub(passed as u64 + aside);
         aside + if looked_at < LOOKED_AT_MAX as u64 { waiting } else { waiting * fresh / looked_at }
     }
 
-    /// Ordering keys whose next message waits for one that was delivered. A key that only waits for its turn is not blocked.
+    /// Ordering keys whose next message waits for one that was delivered. A key that only waits for
+    /// its turn is not blocked.
     pub(crate) fn blocked_keys(&self) -> u64 {
         if self.keys.waiting() == 0 {
             return 0;
         }
-        let delivered = self.leased.keys().chain(self.backing_off.keys()).chain(&self.ready).chain(self.suspects.keys());
+        let delivered = self
+            .leased
+            .keys()
+            .chain(self.backing_off.keys())
+            .chain(&self.ready)
+            .chain(self.suspects.keys());
         delivered.filter(|seq| self.keys.is_awaited(**seq)).count() as u64
     }
 
     /// The oldest message that no consumer has and that waits for no retry.
     pub(crate) fn oldest_waiting(&self, queue: &Queue, group: &Group) -> Option<Facts> {
-        let is_any_aside = self.lanes.waiting() > 0 || self.keys.waiting() > 0 || !self.reopened.is_empty();
+        let is_any_aside =
+            self.lanes.waiting() > 0 || self.keys.waiting() > 0 || !self.reopened.is_empty();
         let from = self.delivered_below.get().max(if is_any_aside { 0 } else { self.cursor });
         let new = unsettled(queue, group, from).find(|seq| !self.was_delivered(*seq));
         self.delivered_below.set(new.unwrap_or(queue.next_seq()));
-        let oldest = new.iter().chain(self.ready.first()).chain(self.suspects.keys().next()).min()?;
+        let oldest =
+            new.iter().chain(self.ready.first()).chain(self.suspects.keys().next()).min()?;
         queue.messages().get(*oldest)
     }
 }

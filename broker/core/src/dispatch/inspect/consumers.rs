@@ -41,8 +41,12 @@ impl Dispatch {
 
     /// The group of each open subscription of a connection. A waiting pull is no subscription.
     pub fn groups_of(&self, session: SessionId) -> impl Iterator<Item = GroupKey> {
-        let all = SubscriptionKey { session, number: 0 }..=SubscriptionKey { session, number: u64::MAX };
-        self.subscriptions.range(all).filter(|(key, _)| !key.is_pull()).map(|(_, subscription)| subscription.group)
+        let all =
+            SubscriptionKey { session, number: 0 }..=SubscriptionKey { session, number: u64::MAX };
+        self.subscriptions
+            .range(all)
+            .filter(|(key, _)| !key.is_pull())
+            .map(|(_, subscription)| subscription.group)
     }
 
     /// Every consumer, by connection.

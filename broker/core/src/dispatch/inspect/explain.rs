@@ -1,5 +1,6 @@
-//! Explains why a message, an ordering key or a group does not move. The shard writes the sentences, and adds what only payloads tell: ids
-//! and dead letters. `explain_flow.rs` covers limits and the order of lanes.
+//! Explains why a message, an ordering key or a group does not move. The shard writes the
+//! sentences, and adds what only payloads tell: ids and dead letters. `explain_flow.rs` covers
+//! limits and the order of lanes.
 
 use crate::dispatch::context::Context;
 use crate::dispatch::inspect::obstacle::{Consumers, Obstacle};
@@ -25,8 +26,12 @@ impl Dispatch {
     /// What blocks one message in a group that exists.
     #[must_use]
     pub fn explain_message(&self, state: &State, now: Millis, key: GroupKey, seq: Seq) -> Obstacle {
-        let Some(context @ Context { queue, group, .. }) = Context::of(state, key, now) else { return Obstacle::NotFound };
-        let (Some(live), true) = (self.groups.get(&key), seq < queue.next_seq()) else { return Obstacle::NotFound };
+        let Some(context @ Context { queue, group, .. }) = Context::of(state, key, now) else {
+            return Obstacle::NotFound;
+        };
+        let (Some(live), true) = (self.groups.get(&key), seq < queue.next_seq()) else {
+            return Obstacle::NotFound;
+        };
         if group.is_settled(seq) {
             return Obstacle::Settled;
         }
@@ -34,7 +39,8 @@ impl Dispatch {
         if let Some(counter) = live.leased.get(&seq) {
             return self.explain_lease(now, *counter);
         }
-        if let Some(obstacle) = live.filter.as_ref().and_then(|filter| filter.explain(context, seq)) {
+        if let Some(obstacle) = live.filter.as_ref().and_then(|filter| filter.explain(context, seq))
+        {
             return obstacle;
         }
         if facts.is_expired(now) {
@@ -44,25 +50,38 @@ impl Dispatch {
             let attempts = group.attempts().get(&seq).map_or(0, |attempt| attempt.ended);
             return Obstacle::BackingOff { attempts, remaining_ms: until.saturating_sub(now) };
         }
-        if let Some(holder) = live.keys.holder(facts.properties.key).filter(|holder| *holder != seq && !group.is_settled(*holder)) {
-            return Obstacle::KeyBlocked { by: holder, because: Box::new(self.explain_message(state, now, key, holder)) };
+        if let Some(holder) = live
+            .keys
+            .holder(facts.properties.key)
+            .filter(|holder| *holder != seq && !group.is_settled(*holder))
+        {
+            return Obstacle::KeyBlocked {
+                by: holder,
+                because: Box::new(self.explain_message(state, now, key, holder)),
+            };
         }
         if let Some(obstacle) = live.explain_limits(context, facts.properties.lane) {
             return obstacle;
         }
-        let waits_alone = live.suspects.contains_key(&seq) || (live.ready.contains(&seq) && is_suspect(queue, group, seq));
+        let waits_alone = live.suspects.contains_key(&seq)
+            || (live.ready.contains(&seq) && is_suspect(queue, group, seq));
         match live.isolation.filter(|_| waits_alone) {
-            Some(Isolation::Running { counter }) => {
-                Obstacle::IsolatedSuspect { after: self.leases.get(counter).map(|lease| lease.seq), remaining_ms: None }
-            }
-            Some(Isolation::Reserved { until, .. }) => {
-                Obstacle::IsolatedSuspect { after: None, remaining_ms: Some(until.saturating_sub(now)) }
-            }
-            None if seq >= horizon(context) && !live.was_delivered(seq) => {
-                Obstacle::Paused { intervals: group.settled_intervals() as u64, limit: queue.options.max_unsettled }
-            }
+            Some(Isolation::Running { counter }) => Obstacle::IsolatedSuspect {
+                after: self.leases.get(counter).map(|lease| lease.seq),
+                remaining_ms: None,
+            },
+            Some(Isolation::Reserved { until, .. }) => Obstacle::IsolatedSuspect {
+                after: None,
+                remaining_ms: Some(until.saturating_sub(now)),
+            },
+            None if seq >= horizon(context) && !live.was_delivered(seq) => Obstacle::Paused {
+                intervals: group.settled_intervals() as u64,
+                limit: queue.options.max_unsettled,
+            },
             None => match self.explain_consumers(key) {
-                Some(busy @ Obstacle::NoCredit(_)) if !waits_alone => live.explain_turn(context, facts.properties).unwrap_or(busy),
+                Some(busy @ Obstacle::NoCredit(_)) if !waits_alone => {
+                    live.explain_turn(context, facts.properties).unwrap_or(busy)
+                }
                 other => other.unwrap_or(Obstacle::Ready),
             },
         }
@@ -72,34 +91,60 @@ impl Dispatch {
     #[must_use]
     pub fn explain_key(&self, state: &State, now: Millis, key: GroupKey, hash: u64) -> Head {
         let nothing = Head { seq: None, obstacle: Obstacle::NotFound };
-        let (Some(Context { queue, group, .. }), Some(live)) = (Context::of(state, key, now), self.groups.get(&key)) else {
+        let (Some(Context { queue, group, .. }), Some(live)) =
+            (Context::of(state, key, now), self.groups.get(&key))
+        else {
             return nothing;
         };
         let fresh = || {
             let mut fresh = live.fresh(queue, group).take(LOOKED_AT_MAX);
-            fresh.find(|seq| queue.messages().get(*seq).is_some_and(|facts| facts.properties.key == hash))
+            fresh.find(|seq| {
+                queue.messages().get(*seq).is_some_and(|facts| facts.properties.key == hash)
+            })
         };
-        let Some(seq) = live.keys.holder(hash).filter(|holder| !group.is_settled(*holder)).or_else(fresh) else { return nothing };
+        let Some(seq) =
+            live.keys.holder(hash).filter(|holder| !group.is_settled(*holder)).or_else(fresh)
+        else {
+            return nothing;
+        };
         Head { seq: Some(seq), obstacle: self.explain_message(state, now, key, seq) }
     }
 
-    /// What blocks a group: of what it would deliver next, or else of the first message that it has not settled.
+    /// What blocks a group: of what it would deliver next, or else of the first message that it has
+    /// not settled.
     #[must_use]
     pub fn explain_group(&self, state: &State, now: Millis, key: GroupKey) -> Head {
-        let (Some(context @ Context { queue, group, .. }), Some(live)) = (Context::of(state, key, now), self.groups.get(&key)) else {
+        let (Some(context @ Context { queue, group, .. }), Some(live)) =
+            (Context::of(state, key, now), self.groups.get(&key))
+        else {
             return Head { seq: None, obstacle: Obstacle::NotFound };
         };
         if queue.lag(group) == 0 {
             return Head { seq: None, obstacle: Obstacle::Idle };
         }
         // One that waits for its ordering key is nothing that a consumer could have.
-        let fresh = || live.fresh(queue, group).take(LOOKED_AT_MAX).find(|seq| !live.waits_for_key(queue, *seq));
-        let next = live.next_in_lanes(context).or(live.ready.first().copied()).or_else(fresh).or(live.suspects.keys().next().copied());
+        let fresh = || {
+            live.fresh(queue, group)
+                .take(LOOKED_AT_MAX)
+                .find(|seq| !live.waits_for_key(queue, *seq))
+        };
+        let next = live
+            .next_in_lanes(context)
+            .or(live.ready.first().copied())
+            .or_else(fresh)
+            .or(live.suspects.keys().next().copied());
         let seq = next.unwrap_or_else(|| group.ack_floor());
         let lane = queue.messages().get(seq).map_or(0, |facts| facts.properties.lane);
-        let next = next.filter(|seq| live.filter.as_ref().is_none_or(|filter| filter.explain(context, *seq).is_none()));
-        let obstacle = next.and_then(|_| live.explain_limits(context, lane).or_else(|| self.explain_consumers(key)));
-        Head { seq: Some(seq), obstacle: obstacle.unwrap_or_else(|| self.explain_message(state, now, key, seq)) }
+        let next = next.filter(|seq| {
+            live.filter.as_ref().is_none_or(|filter| filter.explain(context, *seq).is_none())
+        });
+        let obstacle = next.and_then(|_| {
+            live.explain_limits(context, lane).or_else(|| self.explain_consumers(key))
+        });
+        Head {
+            seq: Some(seq),
+            obstacle: obstacle.unwrap_or_else(|| self.explain_message(state, now, key, seq)),
+        }
     }
 
     fn explain_lease(&self, now: Millis, counter: u64) -> Obstacle {
@@ -112,7 +157,10 @@ impl Dispatch {
             is_detached: lease.is_detached(),
             attempt: lease.attempt,
             remaining_ms: lease.deadline.saturating_sub(now),
-            is_alone: self.groups.get(&lease.group).is_some_and(|live| live.isolation == Some(Isolation::Running { counter })),
+            is_alone: self
+                .groups
+                .get(&lease.group)
+                .is_some_and(|live| live.isolation == Some(Isolation::Running { counter })),
             waits: lease.progress.since().is_none(),
         }
     }
@@ -127,7 +175,9 @@ impl Dispatch {
             return None;
         }
         let mut consumers = Consumers::default();
-        for subscription in self.subscriptions.values().filter(|subscription| subscription.group == key) {
+        for subscription in
+            self.subscriptions.values().filter(|subscription| subscription.group == key)
+        {
             consumers.all += 1;
             consumers.silent += u32::from(subscription.silent);
             consumers.paused += u32::from(subscription.bounds.messages == 0);
@@ -135,7 +185,11 @@ impl Dispatch {
             consumers.stalled += u32::from(subscription.is_skipped());
             consumers.in_flight += u64::from(subscription.in_flight);
         }
-        let obstacle = if consumers.silent == consumers.all { Obstacle::SilentConsumers } else { Obstacle::NoCredit };
+        let obstacle = if consumers.silent == consumers.all {
+            Obstacle::SilentConsumers
+        } else {
+            Obstacle::NoCredit
+        };
         Some(obstacle(consumers))
     }
 }

@@ -35,14 +35,22 @@ impl Dispatch {
 
     /// All messages that the consumers of a group hold, in no order.
     pub fn holdings(&self, key: GroupKey) -> impl Iterator<Item = Holding> {
-        self.groups.get(&key).into_iter().flat_map(|live| live.leased.values()).filter_map(|counter| self.holding_of(*counter))
+        self.groups
+            .get(&key)
+            .into_iter()
+            .flat_map(|live| live.leased.values())
+            .filter_map(|counter| self.holding_of(*counter))
     }
 
     /// The group and the position of a leased message, if `session` may settle the lease.
     ///
     /// # Errors
     /// [`Rejection::StaleLease`].
-    pub fn leased_message(&self, session: SessionId, id: LeaseId) -> Result<(GroupKey, Seq), Rejection> {
+    pub fn leased_message(
+        &self,
+        session: SessionId,
+        id: LeaseId,
+    ) -> Result<(GroupKey, Seq), Rejection> {
         let lease = self.leases.get(self.check(session, id)?).expect("just checked");
         Ok((lease.group, lease.seq))
     }
@@ -62,7 +70,10 @@ impl Dispatch {
 
     /// For each detached lease, the connection that got it.
     pub fn detached_holders(&self) -> impl Iterator<Item = SessionId> {
-        self.leases.iter().filter(|(_, lease)| lease.is_detached()).map(|(_, lease)| lease.subscription.session)
+        self.leases
+            .iter()
+            .filter(|(_, lease)| lease.is_detached())
+            .map(|(_, lease)| lease.subscription.session)
     }
 
     /// Whether a consumer of the group holds the message.
@@ -70,14 +81,21 @@ impl Dispatch {
         self.groups.get(&key).is_some_and(|live| live.leased.contains_key(&seq))
     }
 
-    /// Whether a limit or the pause of a lane keeps waiting messages from a group. Their age is then not the fault of its consumers.
+    /// Whether a limit or the pause of a lane keeps waiting messages from a group. Their age is
+    /// then not the fault of its consumers.
     #[must_use]
     pub fn is_at_limit(&self, queue: &Queue, group: &Group, now: Millis) -> bool {
         let (key, rules) = (GroupKey { queue: queue.id, group: group.id }, queue.rules(group));
-        let Some(live) = self.groups.get(&key).filter(|_| rules.limits_anything(now)) else { return false };
+        let Some(live) = self.groups.get(&key).filter(|_| rules.limits_anything(now)) else {
+            return false;
+        };
         let Some(oldest) = live.oldest_waiting(queue, group) else { return false };
-        // A fast rate often allows a delivery at this very moment. A consumer that has room while messages wait shows it all the same.
-        let busy = || (live.leased.len() + live.backing_off.len()) as u64 + live.waiting_for_keys(queue, group);
+        // A fast rate often allows a delivery at this very moment. A consumer that has room while
+        // messages wait shows it all the same.
+        let busy = || {
+            (live.leased.len() + live.backing_off.len()) as u64
+                + live.waiting_for_keys(queue, group)
+        };
         live.explain_limits(Context { queue, group, now }, oldest.properties.lane).is_some()
             || (live.least_loaded().is_some() && queue.lag(group) > busy())
     }

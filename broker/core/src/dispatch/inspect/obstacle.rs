@@ -14,7 +14,8 @@ pub enum Obstacle {
     Settled,
     /// Its time to live has passed, and it is being taken away.
     Expired,
-    /// The group's filter has not evaluated it yet, or must evaluate others first, or is settling it.
+    /// The group's filter has not evaluated it yet, or must evaluate others first, or is settling
+    /// it.
     Filtering,
     /// A consumer has it.
     Leased {

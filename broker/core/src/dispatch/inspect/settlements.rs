@@ -1,14 +1,18 @@
-//! Whether a proposed settlement holds anything up until it is durable. The shard may commit the others later.
+//! Whether a proposed settlement holds anything up until it is durable. The shard may commit the
+//! others later.
 
 use crate::dispatch::{Dispatch, GroupKey};
 use crate::ids::Seq;
 use crate::state::State;
 
 impl Dispatch {
-    /// Whether a delivery or a publish may be waiting until a group has settled these messages. In doubt it says yes.
+    /// Whether a delivery or a publish may be waiting until a group has settled these messages. In
+    /// doubt it says yes.
     #[must_use]
     pub fn waits_for_settlement(&self, state: &State, key: GroupKey, seqs: &[Seq]) -> bool {
-        let (Some(queue), Some(live)) = (state.queue(key.queue), self.groups.get(&key)) else { return true };
+        let (Some(queue), Some(live)) = (state.queue(key.queue), self.groups.get(&key)) else {
+            return true;
+        };
         let Some(group) = queue.groups().get(&key.group) else { return true };
         let (options, messages) = (&queue.options, queue.messages());
         let is_half = |stored: u64, max: u64| max != 0 && stored >= max / 2;
@@ -20,7 +24,10 @@ impl Dispatch {
         }
         let has_backlog = group.lag(queue.next_seq()) > live.leased.len() as u64;
         // Only the ack of a plain message under no limit lets no other message go.
-        let is_plain = |seq: &Seq| live.leased.contains_key(seq) && messages.get(*seq).is_some_and(|facts| facts.properties.key == 0);
+        let is_plain = |seq: &Seq| {
+            live.leased.contains_key(seq)
+                && messages.get(*seq).is_some_and(|facts| facts.properties.key == 0)
+        };
         let is_limited = live.is_controlled
             || messages.plain_from() > 0
             || !live.suspects.is_empty()

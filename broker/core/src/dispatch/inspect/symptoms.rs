@@ -1,8 +1,10 @@
-//! What is wrong with a group: nobody consumes, a handler hangs, a key is blocked, a message keeps failing, or messages are late.
+//! What is wrong with a group: nobody consumes, a handler hangs, a key is blocked, a message keeps
+//! failing, or messages are late.
 //!
-//! Each of these states is normal for a moment, so each has a time from which it counts. A symptom ends with its cause. Only the time
-//! at which a group fell behind is remembered from one check to the next.
-//! The work for a healthy group is a few comparisons. The broker's module `troubles` ranks the symptoms.
+//! Each of these states is normal for a moment, so each has a time from which it counts. A symptom
+//! ends with its cause. Only the time at which a group fell behind is remembered from one check to
+//! the next. The work for a healthy group is a few comparisons. The broker's module `troubles`
+//! ranks the symptoms.
 
 use rustc_hash::FxHashMap;
 
@@ -14,7 +16,8 @@ use crate::group::Group;
 use crate::ids::{Millis, Seq, SessionId};
 use crate::queue::Queue;
 
-/// Consumers may be away for this long, as during a restart. A key may be blocked for this long, as during a few retries.
+/// Consumers may be away for this long, as during a restart. A key may be blocked for this long, as
+/// during a few retries.
 pub const GRACE_MS: Millis = 30_000;
 
 /// A group is late when a message has waited for this long. No handler hangs before this time.
@@ -45,7 +48,8 @@ pub enum SymptomKind {
         /// How many.
         waiting: u64,
     },
-    /// A consumer holds a message far longer than its lease at first, and than the group needs for others.
+    /// A consumer holds a message far longer than its lease at first, and than the group needs for
+    /// others.
     Hanging {
         /// The message that has begun first.
         seq: Seq,
@@ -74,7 +78,9 @@ impl Dispatch {
     /// What is wrong with a group at `now`.
     #[must_use]
     pub fn symptoms(&self, queue: &Queue, group: &Group, now: Millis) -> Vec<Symptom> {
-        let Some(live) = self.groups.get(&GroupKey { queue: queue.id, group: group.id }) else { return Vec::new() };
+        let Some(live) = self.groups.get(&GroupKey { queue: queue.id, group: group.id }) else {
+            return Vec::new();
+        };
         let behind_since = live.behind_since.take();
         if queue.lag(group) == 0 {
             return Vec::new();
@@ -86,16 +92,27 @@ impl Dispatch {
             let (unattended, blocked) = (live.unattended(context), live.blocked(context));
             found.extend(unattended.into_iter().chain(blocked.or_else(|| failing(context))));
             // Messages that are late only because of another symptom are no symptom of their own.
-            let stands_still = hanging.is_some() && live.settled.throughput.last_at + LATE_MS <= now;
+            let stands_still =
+                hanging.is_some() && live.settled.throughput.last_at + LATE_MS <= now;
             if unattended.is_none() && !stands_still {
                 let since = live.late_since(context, !found.is_empty());
-                let kind = || if self.is_at_limit(queue, group, now) { SymptomKind::AtLimit } else { SymptomKind::Late };
-                live.behind_since.set(since.map(|since| behind_since.map_or(since, |first| first.min(since))));
+                let kind = || {
+                    if self.is_at_limit(queue, group, now) {
+                        SymptomKind::AtLimit
+                    } else {
+                        SymptomKind::Late
+                    }
+                };
+                live.behind_since
+                    .set(since.map(|since| behind_since.map_or(since, |first| first.min(since))));
                 found.extend(since.map(|since| (kind(), since)));
             }
         }
         let symptom = |(kind, since): (SymptomKind, Millis)| {
-            let began = live.behind_since.get().filter(|_| matches!(kind, SymptomKind::Late | SymptomKind::AtLimit));
+            let began = live
+                .behind_since
+                .get()
+                .filter(|_| matches!(kind, SymptomKind::Late | SymptomKind::AtLimit));
             Symptom { kind, since: began.unwrap_or(since), age_ms: now.saturating_sub(since) }
         };
         found.into_iter().map(symptom).collect()
@@ -126,21 +143,36 @@ impl Dispatch {
     }
 
     fn hanging(&self, live: &GroupDispatch, now: Millis) -> Option<(SymptomKind, Millis)> {
-        let running = live.leased.values().filter_map(|counter| self.leases.get(*counter)).filter(|lease| !lease.settling);
-        let (since, lease) =
-            running.filter_map(|lease| Some((lease.progress.since()?, lease))).min_by_key(|(since, lease)| (*since, lease.seq))?;
+        let running = live
+            .leased
+            .values()
+            .filter_map(|counter| self.leases.get(*counter))
+            .filter(|lease| !lease.settling);
+        let (since, lease) = running
+            .filter_map(|lease| Some((lease.progress.since()?, lease)))
+            .min_by_key(|(since, lease)| (*since, lease.seq))?;
         // A consumer whose attempts fail slowly still settles messages.
         let throughput = &live.settled.throughput;
-        let usual_ms = throughput.recent().mean_held_ms().filter(|_| now < throughput.last_at + LATE_MS).unwrap_or(0);
-        let allowed_ms = LATE_MS.max(lease.visibility_timeout_ms).max(3 * live.settled.longest_ms().max(usual_ms));
+        let usual_ms = throughput
+            .recent()
+            .mean_held_ms()
+            .filter(|_| now < throughput.last_at + LATE_MS)
+            .unwrap_or(0);
+        let allowed_ms = LATE_MS
+            .max(lease.visibility_timeout_ms)
+            .max(3 * live.settled.longest_ms().max(usual_ms));
         let kind = SymptomKind::Hanging { seq: lease.seq };
         (now.saturating_sub(since) > allowed_ms).then_some((kind, since))
     }
 }
 
 impl GroupDispatch {
-    fn unattended(&self, Context { queue, group, now }: Context<'_>) -> Option<(SymptomKind, Millis)> {
-        // A client that fetches is no consumer between two fetches. Its leases and settlements show that it is there.
+    fn unattended(
+        &self,
+        Context { queue, group, now }: Context<'_>,
+    ) -> Option<(SymptomKind, Millis)> {
+        // A client that fetches is no consumer between two fetches. Its leases and settlements show
+        // that it is there.
         if self.consumers > 0 || !self.leased.is_empty() {
             return None;
         }
@@ -159,29 +191,50 @@ impl GroupDispatch {
         }
         let key_of = |seq: Seq| queue.messages().get(seq).map_or(0, |facts| facts.properties.key);
         // A long backoff counts from its beginning, because its end is known.
-        let failed =
-            group.attempts().iter().take(LOOKED_AT_MAX).filter(|(_, tried)| tried.not_before.max(now) >= tried.first_at + GRACE_MS);
+        let failed = group
+            .attempts()
+            .iter()
+            .take(LOOKED_AT_MAX)
+            .filter(|(_, tried)| tried.not_before.max(now) >= tried.first_at + GRACE_MS);
         let failed = failed.filter(|(_, tried)| tried.ended > 0 && !tried.snoozed);
-        let failed: Vec<_> = failed.map(|(seq, tried)| (*seq, key_of(*seq), tried.first_at)).filter(|(_, key, _)| *key != 0).collect();
+        let failed: Vec<_> = failed
+            .map(|(seq, tried)| (*seq, key_of(*seq), tried.first_at))
+            .filter(|(_, key, _)| *key != 0)
+            .collect();
         if failed.is_empty() {
             return None;
         }
-        let mut behind: FxHashMap<u64, u64> = failed.iter().map(|(_, key, _)| (*key, self.keys.waiting_for(*key))).collect();
-        for seq in self.fresh(queue, group).take(LOOKED_AT_MAX).filter(|seq| !self.was_delivered(*seq)) {
+        let mut behind: FxHashMap<u64, u64> =
+            failed.iter().map(|(_, key, _)| (*key, self.keys.waiting_for(*key))).collect();
+        for seq in
+            self.fresh(queue, group).take(LOOKED_AT_MAX).filter(|seq| !self.was_delivered(*seq))
+        {
             behind.entry(key_of(seq)).and_modify(|count| *count += 1);
         }
         let mut blocked = failed.iter().filter(|(_, key, _)| behind[key] > 0);
         let (seq, key, since) = *blocked.next()?;
-        Some((SymptomKind::BlockedKeys { seq, behind: behind[&key], keys: 1 + blocked.count() as u64 }, since))
+        Some((
+            SymptomKind::BlockedKeys {
+                seq,
+                behind: behind[&key],
+                keys: 1 + blocked.count() as u64,
+            },
+            since,
+        ))
     }
 
-    /// Since when the oldest message has waited for a consumer, if that is too long. A retry waits from the end of its backoff on.
+    /// Since when the oldest message has waited for a consumer, if that is too long. A retry waits
+    /// from the end of its backoff on.
     fn late_since(&self, context: Context<'_>, without_blocked: bool) -> Option<Millis> {
         let Context { queue, group, now } = context;
         let is_late = |since: &Millis| since.saturating_add(LATE_MS) <= now;
         Some(self.oldest_waiting(queue, group)?.at).filter(is_late)?;
         let new = if without_blocked {
-            let free = || self.fresh(queue, group).take(LOOKED_AT_MAX).find(|seq| !self.waits_for_key(queue, *seq));
+            let free = || {
+                self.fresh(queue, group)
+                    .take(LOOKED_AT_MAX)
+                    .find(|seq| !self.waits_for_key(queue, *seq))
+            };
             self.next_in_lanes(context).or_else(free).filter(|seq| !self.was_delivered(*seq))
         } else {
             Some(self.delivered_below.get())
@@ -190,11 +243,21 @@ impl GroupDispatch {
             Some(tried) => Some(tried.not_before),
             None => queue.messages().get(*seq).map(|facts| facts.at),
         };
-        new.iter().chain(self.ready.first()).chain(self.suspects.keys().next()).filter_map(since).min().filter(is_late)
+        new.iter()
+            .chain(self.ready.first())
+            .chain(self.suspects.keys().next())
+            .filter_map(since)
+            .min()
+            .filter(is_late)
     }
 }
 
 fn failing(Context { group, now, .. }: Context<'_>) -> Option<(SymptomKind, Millis)> {
-    let (seq, tried) = group.attempts().iter().take(LOOKED_AT_MAX).find(|(_, tried)| tried.ended > 0 && !tried.snoozed)?;
-    (tried.ended > 1 && tried.first_at + FAILING_MS <= now).then_some((SymptomKind::Failing { seq: *seq }, tried.first_at))
+    let (seq, tried) = group
+        .attempts()
+        .iter()
+        .take(LOOKED_AT_MAX)
+        .find(|(_, tried)| tried.ended > 0 && !tried.snoozed)?;
+    (tried.ended > 1 && tried.first_at + FAILING_MS <= now)
+        .then_some((SymptomKind::Failing { seq: *seq }, tried.first_at))
 }

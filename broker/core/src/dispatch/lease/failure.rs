@@ -48,7 +48,8 @@ impl Reason {
 pub struct DeadLetter {
     /// From which queue.
     pub queue: QueueId,
-    /// The group that a redrive returns it to. `None`: the queue has no group, or no group takes the message.
+    /// The group that a redrive returns it to. `None`: the queue has no group, or no group takes
+    /// the message.
     pub group: Option<GroupId>,
     /// Which message.
     pub seq: Seq,
@@ -65,7 +66,8 @@ pub struct DeadLetter {
 }
 
 impl DeadLetter {
-    /// The group for which the move settles the message. `None`: the message leaves all groups, as an unmatched one always does.
+    /// The group for which the move settles the message. `None`: the message leaves all groups, as
+    /// an unmatched one always does.
     #[must_use]
     pub fn settling_group(&self) -> Option<GroupId> {
         self.group.filter(|_| self.reason != Reason::Unmatched)
@@ -94,7 +96,8 @@ impl Failure<'_> {
 }
 
 impl Dispatch {
-    /// Ends a delivery as failed; the message comes back after its group's backoff, or after `delay_ms`.
+    /// Ends a delivery as failed; the message comes back after its group's backoff, or after
+    /// `delay_ms`.
     ///
     /// # Errors
     /// [`Rejection::StaleLease`].
@@ -109,10 +112,15 @@ impl Dispatch {
     ) -> Result<Proposal, Rejection> {
         let counter = self.check(session, id)?;
         let not_before = self.retry_at(state, now, counter, delay_ms);
-        Ok(self.end_attempt(state, counter, &Failure { cause: Cause::Nack, now, not_before, error }))
+        Ok(self.end_attempt(
+            state,
+            counter,
+            &Failure { cause: Cause::Nack, now, not_before, error },
+        ))
     }
 
-    /// Ends a delivery without counting it. The message keeps its ordering key, and comes back as after a [nack](Dispatch::nack).
+    /// Ends a delivery without counting it. The message keeps its ordering key, and comes back as
+    /// after a [nack](Dispatch::nack).
     ///
     /// # Errors
     /// [`Rejection::StaleLease`].
@@ -127,22 +135,44 @@ impl Dispatch {
         let counter = self.check(session, id)?;
         let not_before = self.retry_at(state, now, counter, delay_ms);
         let Lease { group, seq, attempt, .. } = *self.hold(counter);
-        Ok(Proposal::AttemptEnded { group, ended: Ended { seq, attempts: attempt - 1, cause: Cause::Nack, not_before, began_at: 0 } })
+        Ok(Proposal::AttemptEnded {
+            group,
+            ended: Ended {
+                seq,
+                attempts: attempt - 1,
+                cause: Cause::Nack,
+                not_before,
+                began_at: 0,
+            },
+        })
     }
 
     /// Sends a message to failure handling at once.
     ///
     /// # Errors
     /// [`Rejection::StaleLease`].
-    pub fn reject(&mut self, state: &State, now: Millis, session: SessionId, id: LeaseId, error: &str) -> Result<Proposal, Rejection> {
+    pub fn reject(
+        &mut self,
+        state: &State,
+        now: Millis,
+        session: SessionId,
+        id: LeaseId,
+        error: &str,
+    ) -> Result<Proposal, Rejection> {
         let counter = self.check(session, id)?;
         let not_before = self.retry_at(state, now, counter, None);
         let lease = self.hold(counter);
-        Ok(fail(state, lease, Reason::Rejected, &Failure { cause: Cause::Nack, now, not_before, error }))
+        Ok(fail(
+            state,
+            lease,
+            Reason::Rejected,
+            &Failure { cause: Cause::Nack, now, not_before, error },
+        ))
     }
 
-    /// Ends a lease whose ack has a wrong result. The message becomes a dead letter whatever `on_failure` says: a retry would do the work
-    /// again, and a drop would hide the fault. Its queue must be no dead letter queue.
+    /// Ends a lease whose ack has a wrong result. The message becomes a dead letter whatever
+    /// `on_failure` says: a retry would do the work again, and a drop would hide the fault. Its
+    /// queue must be no dead letter queue.
     ///
     /// # Errors
     /// [`Rejection::StaleLease`].
@@ -163,26 +193,45 @@ impl Dispatch {
         let lease = self.leases.get(counter).expect("the caller has checked it");
         let queue = state.queue(lease.group.queue).expect("a leased message's queue exists");
         let rules = queue.rules(&queue.groups()[&lease.group.group]);
-        now.saturating_add(delay_ms.unwrap_or_else(|| rules.backoff_ms(lease.attempt, jitter(lease))))
+        now.saturating_add(
+            delay_ms.unwrap_or_else(|| rules.backoff_ms(lease.attempt, jitter(lease))),
+        )
     }
 
-    /// Marks a failed lease as settling, counts the attempt, and returns the proposal for its message.
-    pub(crate) fn end_attempt(&mut self, state: &State, counter: u64, failure: &Failure<'_>) -> Proposal {
+    /// Marks a failed lease as settling, counts the attempt, and returns the proposal for its
+    /// message.
+    pub(crate) fn end_attempt(
+        &mut self,
+        state: &State,
+        counter: u64,
+        failure: &Failure<'_>,
+    ) -> Proposal {
         let lease = self.hold(counter);
         let queue = state.queue(lease.group.queue).expect("a leased message's queue exists");
         let max_deliveries = queue.rules(&queue.groups()[&lease.group.group]).max_deliveries();
-        if lease.attempt >= max_deliveries { fail(state, lease, Reason::MaxDeliveries, failure) } else { retry(lease, failure) }
+        if lease.attempt >= max_deliveries {
+            fail(state, lease, Reason::MaxDeliveries, failure)
+        } else {
+            retry(lease, failure)
+        }
     }
 }
 
-/// When a delivery began, if it is the first one and has a receipt. Later deliveries with receipts tell that time.
+/// When a delivery began, if it is the first one and has a receipt. Later deliveries with receipts
+/// tell that time.
 pub(super) fn first_receipt_at(lease: &Lease) -> Option<Millis> {
     (lease.holder == Holder::Receipt && lease.attempt == 1).then_some(lease.granted_at)
 }
 
 fn retry(lease: &Lease, failure: &Failure<'_>) -> Proposal {
     let began_at = first_receipt_at(lease).unwrap_or(0);
-    let ended = Ended { seq: lease.seq, attempts: lease.attempt, cause: failure.cause, not_before: failure.not_before, began_at };
+    let ended = Ended {
+        seq: lease.seq,
+        attempts: lease.attempt,
+        cause: failure.cause,
+        not_before: failure.not_before,
+        began_at,
+    };
     Proposal::AttemptEnded { group: lease.group, ended }
 }
 
@@ -191,13 +240,21 @@ fn fail(state: &State, lease: &Lease, reason: Reason, failure: &Failure<'_>) -> 
     fail_by(source.on_failure(), state, lease, reason, failure)
 }
 
-fn fail_by(rule: OnFailure, state: &State, lease: &Lease, reason: Reason, failure: &Failure<'_>) -> Proposal {
+fn fail_by(
+    rule: OnFailure,
+    state: &State,
+    lease: &Lease,
+    reason: Reason,
+    failure: &Failure<'_>,
+) -> Proposal {
     let GroupKey { queue, group } = lease.group;
     let source = state.queue(queue).expect("a leased message's queue exists");
     let first_at = first_receipt_at(lease).unwrap_or(failure.now);
     match rule {
         OnFailure::RetryForever => retry(lease, failure),
-        OnFailure::Drop => Proposal::Settle { group: lease.group, seq: lease.seq, ending: Ending::Dropped },
+        OnFailure::Drop => {
+            Proposal::Settle { group: lease.group, seq: lease.seq, ending: Ending::Dropped }
+        }
         OnFailure::Dlq => Proposal::DeadLetter(Box::new(DeadLetter {
             queue,
             group: Some(group),

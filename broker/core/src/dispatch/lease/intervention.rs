@@ -1,7 +1,9 @@
-//! What an operator does with one message of one group: retry it now, make it a dead letter, or drop it.
+//! What an operator does with one message of one group: retry it now, make it a dead letter, or
+//! drop it.
 //!
-//! Each intervention is one of the proposals that consumers cause too, so no entry knows of operators. The queue's `on_failure` and
-//! `max_deliveries` do not apply: the operator has chosen. `applied.rs` ends the lease and passes the ordering key on.
+//! Each intervention is one of the proposals that consumers cause too, so no entry knows of
+//! operators. The queue's `on_failure` and `max_deliveries` do not apply: the operator has chosen.
+//! `applied.rs` ends the lease and passes the ordering key on.
 
 use crate::dispatch::consumers::notices::NoticeKind;
 use crate::dispatch::context::Context;
@@ -15,7 +17,8 @@ use crate::state::State;
 /// What an operator asks for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Intervention<'a> {
-    /// The next attempt is due now. A running attempt ends and counts. The message stays the first one of its ordering key.
+    /// The next attempt is due now. A running attempt ends and counts. The message stays the first
+    /// one of its ordering key.
     Retry,
     /// The message becomes a dead letter with this error.
     Reject(&'a str),
@@ -39,9 +42,11 @@ pub enum Inapplicable {
 }
 
 impl Dispatch {
-    /// Proposes what an operator asks for. A lease of the message is held as settling, so its consumer's ack is stale from now on.
+    /// Proposes what an operator asks for. A lease of the message is held as settling, so its
+    /// consumer's ack is stale from now on.
     ///
-    /// The caller commits all earlier proposals first, and this one before the next tick or delivery.
+    /// The caller commits all earlier proposals first, and this one before the next tick or
+    /// delivery.
     ///
     /// # Errors
     /// See [`Inapplicable`].
@@ -54,7 +59,8 @@ impl Dispatch {
         intervention: Intervention<'_>,
     ) -> Result<Proposal, Inapplicable> {
         let found = Context::of(state, key, now).filter(|context| seq < context.queue.next_seq());
-        let (Context { queue, group, .. }, live) = found.zip(self.groups.get(&key)).ok_or(Inapplicable::NotFound)?;
+        let (Context { queue, group, .. }, live) =
+            found.zip(self.groups.get(&key)).ok_or(Inapplicable::NotFound)?;
         if group.is_settled(seq) {
             return Err(Inapplicable::Settled);
         }
@@ -69,9 +75,17 @@ impl Dispatch {
         let proposal = match intervention {
             Intervention::Retry => {
                 // A message that is due already keeps its time.
-                let not_before = earlier.filter(|_| lease.is_none()).map_or(now, |earlier| earlier.not_before.min(now));
+                let not_before = earlier
+                    .filter(|_| lease.is_none())
+                    .map_or(now, |earlier| earlier.not_before.min(now));
                 let attempts = attempts.ok_or(Inapplicable::NotTried)?;
-                let ended = Ended { seq, attempts, cause: Cause::Nack, not_before, began_at: began_at.unwrap_or(0) };
+                let ended = Ended {
+                    seq,
+                    attempts,
+                    cause: Cause::Nack,
+                    not_before,
+                    began_at: began_at.unwrap_or(0),
+                };
                 Proposal::AttemptEnded { group: key, ended }
             }
             Intervention::Reject(_) if queue.is_dlq() => return Err(Inapplicable::DeadLetter),
@@ -99,13 +113,16 @@ impl Dispatch {
         Ok(proposal)
     }
 
-    /// Revokes a lease whose handler may hang. Its consumer would often be the least loaded one afterwards. So it is throttled if another
-    /// consumer has credit, and that one gets the message or the next one of its key.
+    /// Revokes a lease whose handler may hang. Its consumer would often be the least loaded one
+    /// afterwards. So it is throttled if another consumer has credit, and that one gets the message
+    /// or the next one of its key.
     fn take_away(&mut self, counter: u64) {
         let Lease { group, subscription: key, serial, .. } = *self.hold(counter);
         let live = self.groups.get_mut(&group).expect("the leases of a group end with it");
         let has_peer = live.offered().any(|peer| peer != key);
-        if let Some(subscription) = self.subscriptions.get_mut(&key).filter(|open| has_peer && open.serial == serial) {
+        if let Some(subscription) =
+            self.subscriptions.get_mut(&key).filter(|open| has_peer && open.serial == serial)
+        {
             live.withdraw(key, subscription);
             subscription.silent = true;
             self.silent.insert(key);

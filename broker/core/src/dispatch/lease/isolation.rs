@@ -1,12 +1,15 @@
-//! Isolation of poison messages. A message whose delivery ended by a timeout or a disconnect may crash its consumers. So its last attempt
-//! is delivered alone, and costs no other message an attempt.
+//! Isolation of poison messages. A message whose delivery ended by a timeout or a disconnect may
+//! crash its consumers. So its last attempt is delivered alone, and costs no other message an
+//! attempt.
 //!
-//! A consumer without leases gets the suspect at once. Otherwise the least loaded one is reserved: it gets nothing new until it is idle
-//! and then the suspect, or after one visibility timeout the suspect beside what it still has. While a suspect is leased nothing else
-//! goes to its consumer. A group isolates one suspect at a time. Which messages are suspects is in `select/suspects.rs`.
+//! A consumer without leases gets the suspect at once. Otherwise the least loaded one is reserved:
+//! it gets nothing new until it is idle and then the suspect, or after one visibility timeout the
+//! suspect beside what it still has. While a suspect is leased nothing else goes to its consumer. A
+//! group isolates one suspect at a time. Which messages are suspects is in `select/suspects.rs`.
 //!
-//! A suspect skips the turns of lanes and priorities, but obeys limits and pauses. Nobody is reserved for one that cannot go. A pull
-//! with receipts takes suspects first, but not alone (`receipts.rs`).
+//! A suspect skips the turns of lanes and priorities, but obeys limits and pauses. Nobody is
+//! reserved for one that cannot go. A pull with receipts takes suspects first, but not alone
+//! (`receipts.rs`).
 
 use crate::dispatch::context::Context;
 use crate::dispatch::select::choice::Picked;
@@ -17,9 +20,16 @@ use crate::state::State;
 
 impl Dispatch {
     /// Delivers a suspect, if one waits and a consumer is free for it.
-    pub(crate) fn deliver_isolated(&mut self, context: Context<'_>, key: GroupKey) -> Option<Delivery> {
+    pub(crate) fn deliver_isolated(
+        &mut self,
+        context: Context<'_>,
+        key: GroupKey,
+    ) -> Option<Delivery> {
         let suspect = self.next_suspect(context, key)?;
-        if self.groups[&key].least_loaded().is_some_and(|next| self.subscriptions[&next].has_receipts()) {
+        if self.groups[&key]
+            .least_loaded()
+            .is_some_and(|next| self.subscriptions[&next].has_receipts())
+        {
             return None;
         }
         let to = self.consumer_for_suspect(context.now, key, suspect.seq)?;
@@ -27,7 +37,12 @@ impl Dispatch {
     }
 
     /// Delivers a suspect to a consumer without leases, whether or not another one is reserved.
-    pub(crate) fn isolate_to(&mut self, context: Context<'_>, key: GroupKey, to: SubscriptionKey) -> Option<Delivery> {
+    pub(crate) fn isolate_to(
+        &mut self,
+        context: Context<'_>,
+        key: GroupKey,
+        to: SubscriptionKey,
+    ) -> Option<Delivery> {
         self.next_suspect(context, key).map(|suspect| self.isolate(context, key, to, &suspect))
     }
 
@@ -35,14 +50,20 @@ impl Dispatch {
     fn next_suspect(&mut self, context: Context<'_>, key: GroupKey) -> Option<Picked> {
         let live = self.groups.get(&key).filter(|live| live.may_isolate())?;
         let next = live.pick_suspect(context);
-        if matches!(live.isolation, Some(Isolation::Reserved { suspect, .. }) if next.is_none_or(|next| next.seq != suspect)) {
+        if matches!(live.isolation, Some(Isolation::Reserved { suspect, .. }) if next.is_none_or(|next| next.seq != suspect))
+        {
             self.unreserve(key);
         }
         next
     }
 
     /// The consumer that gets the suspect now. If none is idle, it reserves one.
-    fn consumer_for_suspect(&mut self, now: Millis, key: GroupKey, suspect: Seq) -> Option<SubscriptionKey> {
+    fn consumer_for_suspect(
+        &mut self,
+        now: Millis,
+        key: GroupKey,
+        suspect: Seq,
+    ) -> Option<SubscriptionKey> {
         let live = &self.groups[&key];
         if let Some(idle) = live.idle() {
             return Some(idle);
@@ -64,12 +85,24 @@ impl Dispatch {
     }
 
     /// Reserves a consumer. Returns when the reservation ends.
-    fn reserve(&mut self, now: Millis, key: GroupKey, consumer: SubscriptionKey, suspect: Seq) -> Millis {
+    fn reserve(
+        &mut self,
+        now: Millis,
+        key: GroupKey,
+        consumer: SubscriptionKey,
+        suspect: Seq,
+    ) -> Millis {
         let live = self.groups.get_mut(&key).expect("the group has a suspect");
-        let subscription = self.subscriptions.get_mut(&consumer).expect("offered subscriptions are open");
+        let subscription =
+            self.subscriptions.get_mut(&consumer).expect("offered subscriptions are open");
         live.withdraw(consumer, subscription);
         subscription.reserved = true;
-        let since = live.suspects.get_mut(&suspect).expect("the caller has picked it").reserved_since.get_or_insert(now);
+        let since = live
+            .suspects
+            .get_mut(&suspect)
+            .expect("the caller has picked it")
+            .reserved_since
+            .get_or_insert(now);
         let until = since.saturating_add(subscription.visibility_timeout_ms);
         live.isolation = Some(Isolation::Reserved { consumer, suspect, until });
         self.isolations.insert((until, key));
@@ -82,14 +115,19 @@ impl Dispatch {
         let Some(Isolation::Reserved { consumer, until, .. }) = live.isolation else { return };
         live.isolation = None;
         self.isolations.remove(&(until, key));
-        let subscription = self.subscriptions.get_mut(&consumer).expect("a reserved subscription is open");
+        let subscription =
+            self.subscriptions.get_mut(&consumer).expect("a reserved subscription is open");
         subscription.reserved = false;
         live.offer(consumer, subscription);
     }
 
     /// Cancels the reservation of a consumer that has lost its credit, or is about to close.
     pub(crate) fn unreserve_consumer(&mut self, consumer: SubscriptionKey) {
-        let Some(key) = self.subscriptions.get(&consumer).filter(|subscription| subscription.reserved).map(|reserved| reserved.group)
+        let Some(key) = self
+            .subscriptions
+            .get(&consumer)
+            .filter(|subscription| subscription.reserved)
+            .map(|reserved| reserved.group)
         else {
             return;
         };
@@ -100,7 +138,13 @@ impl Dispatch {
         }
     }
 
-    fn isolate(&mut self, context: Context<'_>, key: GroupKey, to: SubscriptionKey, suspect: &Picked) -> Delivery {
+    fn isolate(
+        &mut self,
+        context: Context<'_>,
+        key: GroupKey,
+        to: SubscriptionKey,
+        suspect: &Picked,
+    ) -> Delivery {
         self.unreserve(key);
         let live = self.groups.get_mut(&key).expect("the group has a suspect");
         let subscription = self.subscriptions.get_mut(&to).expect("offered subscriptions are open");
@@ -124,34 +168,50 @@ impl Dispatch {
         keys.sort_unstable();
         for key in keys {
             let live = &self.groups[&key];
-            let group = &state.queue(key.queue).expect("a group's queue exists").groups()[&key.group];
+            let group =
+                &state.queue(key.queue).expect("a group's queue exists").groups()[&key.group];
             for seq in live.suspects.keys() {
                 let is_elsewhere = live.ready.contains(seq) || live.leased.contains_key(seq);
                 assert!(!is_elsewhere, "{seq} waits to be isolated and is leased or ready at once");
-                assert!(group.is_settled(*seq) || group.attempts().contains_key(seq), "the suspect {seq} has attempts");
+                assert!(
+                    group.is_settled(*seq) || group.attempts().contains_key(seq),
+                    "the suspect {seq} has attempts"
+                );
             }
             match live.isolation {
                 Some(Isolation::Reserved { consumer, .. }) => {
-                    let reserved = self.subscriptions.get(&consumer).is_some_and(|subscription| subscription.is_able_when_idle());
+                    let reserved = self
+                        .subscriptions
+                        .get(&consumer)
+                        .is_some_and(|subscription| subscription.is_able_when_idle());
                     assert!(reserved, "{consumer:?} of {key:?} is reserved, open and not paused");
                 }
                 Some(Isolation::Running { counter }) => {
-                    assert!(self.leases.get(counter).is_some_and(|lease| lease.group == key), "an isolated suspect of {key:?} is leased");
+                    assert!(
+                        self.leases.get(counter).is_some_and(|lease| lease.group == key),
+                        "an isolated suspect of {key:?} is leased"
+                    );
                 }
                 None => {}
             }
         }
-        for (key, subscription) in self.subscriptions.iter().filter(|(_, subscription)| subscription.reserved) {
+        for (key, subscription) in
+            self.subscriptions.iter().filter(|(_, subscription)| subscription.reserved)
+        {
             let is_isolated = match self.groups[&subscription.group].isolation {
                 Some(Isolation::Reserved { consumer, .. }) => consumer == *key,
-                Some(Isolation::Running { counter }) => self.leases.get(counter).is_some_and(|lease| lease.serial == subscription.serial),
+                Some(Isolation::Running { counter }) => self
+                    .leases
+                    .get(counter)
+                    .is_some_and(|lease| lease.serial == subscription.serial),
                 None => false,
             };
             assert!(is_isolated, "{key:?} is kept for a suspect");
         }
         for (until, key) in &self.isolations {
             let isolation = self.groups.get(key).and_then(|live| live.isolation);
-            let waits = matches!(isolation, Some(Isolation::Reserved { until: of, .. }) if of == *until);
+            let waits =
+                matches!(isolation, Some(Isolation::Reserved { until: of, .. }) if of == *until);
             assert!(waits, "{key:?} waits until {until} for a consumer to become idle");
         }
     }

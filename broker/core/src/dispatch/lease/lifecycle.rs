@@ -48,7 +48,9 @@ impl Leases {
             is_wanted: false,
         };
         if subscription.follows_controls {
-            live.lowest_leased = Some(live.lowest_leased.map_or(picked.priority, |lowest| lowest.min(picked.priority)));
+            live.lowest_leased = Some(
+                live.lowest_leased.map_or(picked.priority, |lowest| lowest.min(picked.priority)),
+            );
         }
         live.withdraw(to, subscription);
         subscription.lease(bytes);
@@ -88,7 +90,8 @@ impl Leases {
             subscription.is_stalled &= !lease.settling;
             if lease.settling {
                 let at_once = subscription.in_flight.min(subscription.concurrency);
-                live.settled.worked_ms += subscription.throughput.note(lease.granted_at, self.applied_at, at_once);
+                live.settled.worked_ms +=
+                    subscription.throughput.note(lease.granted_at, self.applied_at, at_once);
             }
             if let Some(window) = &mut subscription.window {
                 window.open(lease.settling.then_some(self.applied_at));
@@ -113,8 +116,9 @@ impl Leases {
 }
 
 impl Dispatch {
-    /// Checks a lease and marks it as settling. The message is settled when the proposal is applied. The consumer gets its credit back at
-    /// once, so it need not wait for the disk. Ordering keys and limits do wait.
+    /// Checks a lease and marks it as settling. The message is settled when the proposal is
+    /// applied. The consumer gets its credit back at once, so it need not wait for the disk.
+    /// Ordering keys and limits do wait.
     ///
     /// # Errors
     /// [`Rejection::StaleLease`]; it never settles somebody else's delivery.
@@ -123,12 +127,19 @@ impl Dispatch {
         let lease = self.leases.hold(counter).expect("just checked");
         lease.is_acked = true;
         let Lease { group, seq, subscription: key, serial, bytes, .. } = *lease;
-        if let Some(subscription) = self.subscriptions.get_mut(&key).filter(|open| open.serial == serial && open.pull.is_none()) {
+        if let Some(subscription) = self
+            .subscriptions
+            .get_mut(&key)
+            .filter(|open| open.serial == serial && open.pull.is_none())
+        {
             let had_credit = subscription.has_credit();
             lease.has_returned_credit = true;
             subscription.acknowledge(bytes);
             if !had_credit {
-                self.groups.get_mut(&group).expect("a subscription's group exists").offer(key, subscription);
+                self.groups
+                    .get_mut(&group)
+                    .expect("a subscription's group exists")
+                    .offer(key, subscription);
                 self.make_runnable(group);
             }
         }
@@ -151,33 +162,49 @@ impl Dispatch {
         self.lease(id).map(|lease| lease.group.queue)
     }
 
-    /// The group of a lease that any connection can settle; `None`: the lease is stale, or belongs to a connection.
+    /// The group of a lease that any connection can settle; `None`: the lease is stale, or belongs
+    /// to a connection.
     #[must_use]
     pub fn group_of_detached(&self, id: LeaseId) -> Option<GroupKey> {
         self.lease(id).filter(|lease| lease.is_detached()).map(|lease| lease.group)
     }
 
     fn lease(&self, id: LeaseId) -> Option<&Lease> {
-        self.leases.get(id.counter).filter(|lease| id.epoch == self.leases.ids.epoch && lease.secret == id.secret)
+        self.leases
+            .get(id.counter)
+            .filter(|lease| id.epoch == self.leases.ids.epoch && lease.secret == id.secret)
     }
 
     /// Lets a lease last `visibility_timeout_ms` from now; 0: as long as at its delivery.
     ///
     /// # Errors
     /// [`Rejection::StaleLease`].
-    pub fn extend(&mut self, now: Millis, session: SessionId, id: LeaseId, visibility_timeout_ms: u64) -> Result<(), Rejection> {
+    pub fn extend(
+        &mut self,
+        now: Millis,
+        session: SessionId,
+        id: LeaseId,
+        visibility_timeout_ms: u64,
+    ) -> Result<(), Rejection> {
         let counter = self.check(session, id)?;
         let at_delivery = self.leases.get(counter).expect("just checked").visibility_timeout_ms;
-        self.leases.restart(now, counter, if visibility_timeout_ms == 0 { at_delivery } else { visibility_timeout_ms });
+        self.leases.restart(
+            now,
+            counter,
+            if visibility_timeout_ms == 0 { at_delivery } else { visibility_timeout_ms },
+        );
         Ok(())
     }
 
     pub(crate) fn check(&self, session: SessionId, id: LeaseId) -> Result<u64, Rejection> {
         let stale = |why| Err(Rejection::StaleLease { why });
         if id.epoch != self.leases.ids.epoch {
-            return stale("belongs to an earlier run of the broker; the message is delivered again");
+            return stale(
+                "belongs to an earlier run of the broker; the message is delivered again",
+            );
         }
-        let Some(lease) = self.leases.get(id.counter).filter(|lease| lease.secret == id.secret) else {
+        let Some(lease) = self.leases.get(id.counter).filter(|lease| lease.secret == id.secret)
+        else {
             return stale("has expired or was settled before");
         };
         if lease.settling {
@@ -209,7 +236,8 @@ impl Dispatch {
 
     /// Ends a lease that is in force.
     pub(crate) fn free(&mut self, counter: u64) -> Lease {
-        let Lease { group, seq, lane, .. } = *self.leases.get(counter).expect("the caller has found it");
+        let Lease { group, seq, lane, .. } =
+            *self.leases.get(counter).expect("the caller has found it");
         let live = self.groups.get_mut(&group).expect("the leases of a group end with it");
         live.pin_lane(seq, lane);
         let lease = self.leases.end(live, &mut self.subscriptions, &mut self.closed, counter);

@@ -1,4 +1,5 @@
-//! Leases, from the grant to the ack, the nack or the timeout. Read `record.rs`, `lifecycle.rs`, then `failure.rs`.
+//! Leases, from the grant to the ack, the nack or the timeout. Read `record.rs`, `lifecycle.rs`,
+//! then `failure.rs`.
 
 pub(super) mod failure;
 pub(super) mod intervention;

@@ -1,16 +1,23 @@
-//! Dead letters that the shard writes later, because the disk has no room or the batch is full. Their messages wait for no consumer.
+//! Dead letters that the shard writes later, because the disk has no room or the batch is full.
+//! Their messages wait for no consumer.
 //!
-//! The shard keeps the dead letters. After a restart it has none, and their messages are delivered or expire again.
+//! The shard keeps the dead letters. After a restart it has none, and their messages are delivered
+//! or expire again.
 
 use crate::dispatch::lease::failure::DeadLetter;
 use crate::dispatch::{Dispatch, GroupKey};
 use crate::ids::Millis;
 
 impl Dispatch {
-    /// Notes that a proposed dead letter is written later. With `ends_lease` its consumer gets its credit back now.
+    /// Notes that a proposed dead letter is written later. With `ends_lease` its consumer gets its
+    /// credit back now.
     pub fn postpone(&mut self, dead_letter: &DeadLetter, ends_lease: bool) {
         self.sweeps.hold();
-        let Some(key) = dead_letter.settling_group().map(|group| GroupKey { queue: dead_letter.queue, group }) else { return };
+        let Some(key) =
+            dead_letter.settling_group().map(|group| GroupKey { queue: dead_letter.queue, group })
+        else {
+            return;
+        };
         let Some(live) = self.groups.get_mut(&key) else { return };
         live.leaving.insert(dead_letter.seq);
         if let Some(counter) = live.leased.get(&dead_letter.seq).copied().filter(|_| ends_lease) {
@@ -19,11 +26,14 @@ impl Dispatch {
         }
     }
 
-    /// Whether a postponed dead letter is still to be written. A purge, a seek or an operator may have come first.
+    /// Whether a postponed dead letter is still to be written. A purge, a seek or an operator may
+    /// have come first.
     #[must_use]
     pub fn is_postponed(&self, dead_letter: &DeadLetter) -> bool {
         let live = |group| self.groups.get(&GroupKey { queue: dead_letter.queue, group });
-        dead_letter.settling_group().is_none_or(|group| live(group).is_some_and(|live| live.leaving.contains(&dead_letter.seq)))
+        dead_letter.settling_group().is_none_or(|group| {
+            live(group).is_some_and(|live| live.leaving.contains(&dead_letter.seq))
+        })
     }
 
     /// No dead letter is postponed any more, so expired messages may become dead letters again.

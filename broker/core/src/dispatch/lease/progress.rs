@@ -1,8 +1,9 @@
 //! Which leased messages have begun, and which wait in their client.
 //!
-//! A renewal may report that. Until one does, the oldest `concurrency` leases of a subscription count as begun. Under a rate, a
-//! subscription that follows controls reports each start, and may hold only a few unreported messages. Otherwise they would pile up behind
-//! a slow one, and then start faster than the rate allows.
+//! A renewal may report that. Until one does, the oldest `concurrency` leases of a subscription
+//! count as begun. Under a rate, a subscription that follows controls reports each start, and may
+//! hold only a few unreported messages. Otherwise they would pile up behind a slow one, and then
+//! start faster than the rate allows.
 
 use crate::dispatch::consumers::subscription::Subscription;
 use crate::dispatch::consumers::window::Window;
@@ -33,7 +34,12 @@ pub(crate) struct Progress {
 }
 
 impl Progress {
-    pub(crate) const WAITING: Progress = Progress { since: NEVER, report: Report::Nothing, is_in_front: false, is_unreported: false };
+    pub(crate) const WAITING: Progress = Progress {
+        since: NEVER,
+        report: Report::Nothing,
+        is_in_front: false,
+        is_unreported: false,
+    };
 
     pub(crate) fn begun_at(since: Millis) -> Progress {
         Progress { since, ..Progress::WAITING }
@@ -77,7 +83,12 @@ impl Subscription {
             starts.next = counter;
         }
         starts.unreported += u32::from(starts.are_reported);
-        Progress { since: if is_in_front { now } else { NEVER }, is_in_front, is_unreported: starts.are_reported, ..Progress::WAITING }
+        Progress {
+            since: if is_in_front { now } else { NEVER },
+            is_in_front,
+            is_unreported: starts.are_reported,
+            ..Progress::WAITING
+        }
     }
 
     /// Whether it holds as many unreported messages as it may. An idle handler always gets one.
@@ -94,7 +105,8 @@ impl Subscription {
 }
 
 impl Leases {
-    /// A lease has left its subscription, so the next one may move to the front. A settlement also reports a beginning.
+    /// A lease has left its subscription, so the next one may move to the front. A settlement also
+    /// reports a beginning.
     #[inline]
     pub(crate) fn move_up(&mut self, starts: &mut Starts, counter: u64, ended: &Lease, link: Link) {
         let now = self.applied_at;
@@ -115,7 +127,8 @@ impl Leases {
 }
 
 impl Dispatch {
-    /// Records what a renewal says: the message `waits` in its client, or has begun. A stale lease changes nothing.
+    /// Records what a renewal says: the message `waits` in its client, or has begun. A stale lease
+    /// changes nothing.
     pub fn note_progress(&mut self, now: Millis, session: SessionId, id: LeaseId, waits: bool) {
         let Ok(counter) = self.check(session, id) else { return };
         let (lease, _) = self.leases.get_mut_and_next(counter).expect("just checked");
@@ -128,14 +141,23 @@ impl Dispatch {
                 (progress.report, progress.since) = (Report::Waits, NEVER);
                 return;
             }
-            (_, false) => (progress.report, progress.since) = (Report::Begun, progress.since.min(now)),
+            (_, false) => {
+                (progress.report, progress.since) = (Report::Begun, progress.since.min(now))
+            }
         }
         let Lease { group, subscription: key, serial, .. } = *lease;
-        let Some(subscription) = self.subscriptions.get_mut(&key).filter(|open| open.serial == serial) else { return };
+        let Some(subscription) =
+            self.subscriptions.get_mut(&key).filter(|open| open.serial == serial)
+        else {
+            return;
+        };
         if std::mem::take(&mut lease.progress.is_unreported) {
             subscription.starts.unreported -= 1;
             subscription.starts.window.open(Some(now));
-            self.groups.get_mut(&group).expect("a subscription's group exists").offer(key, subscription);
+            self.groups
+                .get_mut(&group)
+                .expect("a subscription's group exists")
+                .offer(key, subscription);
             self.make_runnable(group);
         }
     }
@@ -150,8 +172,16 @@ impl Dispatch {
     #[must_use]
     pub fn waiting_behind(&self, key: GroupKey, seq: Seq) -> u64 {
         let Some(live) = self.groups.get(&key) else { return 0 };
-        let serial = live.leased.get(&seq).and_then(|counter| self.leases.get(*counter)).map(|lease| lease.serial);
+        let serial = live
+            .leased
+            .get(&seq)
+            .and_then(|counter| self.leases.get(*counter))
+            .map(|lease| lease.serial);
         let leases = live.leased.values().filter_map(|counter| self.leases.get(*counter));
-        leases.filter(|lease| Some(lease.serial) == serial && !lease.settling && lease.progress.since().is_none()).count() as u64
+        leases
+            .filter(|lease| {
+                Some(lease.serial) == serial && !lease.settling && lease.progress.since().is_none()
+            })
+            .count() as u64
     }
 }

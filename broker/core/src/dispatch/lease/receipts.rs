@@ -1,7 +1,8 @@
-//! Receipts: a message is settled or hidden by its position and attempt, without its lease id. That also works after the lease has
-//! ended, and after a restart, unless a later delivery exists.
+//! Receipts: a message is settled or hidden by its position and attempt, without its lease id. That
+//! also works after the lease has ended, and after a restart, unless a later delivery exists.
 //!
-//! A receipt is no proof: the shell signs it. `consumers/pull.rs` opens the pulls that have receipts, and `select/key_batches.rs` has their runs.
+//! A receipt is no proof: the shell signs it. `consumers/pull.rs` opens the pulls that have
+//! receipts, and `select/key_batches.rs` has their runs.
 
 use std::ops::Bound;
 
@@ -29,11 +30,13 @@ pub struct Receipt {
     pub group: GroupKey,
     /// Of which message.
     pub seq: Seq,
-    /// When that message got its position. After the restore of a backup another message may have the same position.
+    /// When that message got its position. After the restore of a backup another message may have
+    /// the same position.
     pub arrived_at: Millis,
     /// 1 for the first delivery.
     pub attempt: u32,
-    /// The epoch and the number of its lease. A lease that a crash loses counts no attempt, so two deliveries may have the same one.
+    /// The epoch and the number of its lease. A lease that a crash loses counts no attempt, so two
+    /// deliveries may have the same one.
     pub lease: (u64, u64),
 }
 
@@ -58,7 +61,8 @@ pub enum Redeemed {
     Gone,
     /// A later delivery exists, or the group has sought. Nothing has changed.
     Superseded,
-    /// The lease has ended, and late receipts were to be refused; or a crash has lost it, so it cannot hide. Nothing has changed.
+    /// The lease has ended, and late receipts were to be refused; or a crash has lost it, so it
+    /// cannot hide. Nothing has changed.
     Late,
     /// It is no receipt of this queue and group. Only the shell says so.
     Invalid,
@@ -94,21 +98,37 @@ impl Dispatch {
     /// What has become of the delivery of a receipt.
     #[must_use]
     pub fn standing(&self, state: &State, receipt: &Receipt) -> Standing {
-        let (Some(Context { queue, group, .. }), Some(live)) = (Context::of(state, receipt.group, 0), self.groups.get(&receipt.group))
+        let (Some(Context { queue, group, .. }), Some(live)) =
+            (Context::of(state, receipt.group, 0), self.groups.get(&receipt.group))
         else {
             return Standing::Gone;
         };
-        let is_stored = queue.messages().get(receipt.seq).is_some_and(|facts| facts.at == receipt.arrived_at);
+        let is_stored =
+            queue.messages().get(receipt.seq).is_some_and(|facts| facts.at == receipt.arrived_at);
         if !is_stored || group.is_settled(receipt.seq) || live.leaving.contains(&receipt.seq) {
-            return if self.dead_letter_of(state, receipt).is_some() { Standing::DeadLettered } else { Standing::Gone };
+            return if self.dead_letter_of(state, receipt).is_some() {
+                Standing::DeadLettered
+            } else {
+                Standing::Gone
+            };
         }
         let epoch = self.leases.ids.epoch;
         if receipt.lease <= live.sought_after {
             return Standing::Superseded;
         }
         if let Some(&counter) = live.leased.get(&receipt.seq) {
-            let is_stored = || group.leases.running.get(&receipt.seq).is_some_and(|stored| stored.id == receipt.lease);
-            return match self.leases.get(counter).filter(|_| (epoch, counter) == receipt.lease || is_stored()) {
+            let is_stored = || {
+                group
+                    .leases
+                    .running
+                    .get(&receipt.seq)
+                    .is_some_and(|stored| stored.id == receipt.lease)
+            };
+            return match self
+                .leases
+                .get(counter)
+                .filter(|_| (epoch, counter) == receipt.lease || is_stored())
+            {
                 None => Standing::Superseded,
                 Some(lease) if lease.is_acked => Standing::Gone,
                 Some(lease) if lease.settling => Standing::Failing,
@@ -116,26 +136,37 @@ impl Dispatch {
             };
         }
         match group.attempts().get(&receipt.seq) {
-            Some(tried) if tried.ended > receipt.attempt || (receipt.lease.0 != epoch && tried.first_at > self.began_at) => {
+            Some(tried)
+                if tried.ended > receipt.attempt
+                    || (receipt.lease.0 != epoch && tried.first_at > self.began_at) =>
+            {
                 Standing::Superseded
             }
             _ => Standing::Ended,
         }
     }
 
-    /// Where the message of a receipt is, if that delivery has made it a dead letter, and no consumer holds it there.
+    /// Where the message of a receipt is, if that delivery has made it a dead letter, and no
+    /// consumer holds it there.
     fn dead_letter_of(&self, state: &State, receipt: &Receipt) -> Option<(QueueId, Seq)> {
-        let moved = Context::of(state, receipt.group, 0)?.group.leases.dead_lettered.get(&receipt.seq)?;
-        let queue = state.queue(moved.queue).filter(|_| (moved.lease, moved.arrived_at) == (receipt.lease, receipt.arrived_at))?;
-        let is_there = queue.messages().get(moved.seq).is_some_and(|facts| facts.at == moved.moved_at);
-        let is_held = queue.groups().keys().any(|group| self.has_lease(GroupKey { queue: queue.id, group: *group }, moved.seq));
+        let moved =
+            Context::of(state, receipt.group, 0)?.group.leases.dead_lettered.get(&receipt.seq)?;
+        let queue = state
+            .queue(moved.queue)
+            .filter(|_| (moved.lease, moved.arrived_at) == (receipt.lease, receipt.arrived_at))?;
+        let is_there =
+            queue.messages().get(moved.seq).is_some_and(|facts| facts.at == moved.moved_at);
+        let is_held = queue
+            .groups()
+            .keys()
+            .any(|group| self.has_lease(GroupKey { queue: queue.id, group: *group }, moved.seq));
         (is_there && !is_held).then_some((queue.id, moved.seq))
     }
 
     /// Does what the holder of a receipt asks for.
     ///
-    /// If the delivery is failing, has ended or has made a dead letter ([`Standing`]), the caller commits all earlier proposals first,
-    /// and this one before the next tick or delivery.
+    /// If the delivery is failing, has ended or has made a dead letter ([`Standing`]), the caller
+    /// commits all earlier proposals first, and this one before the next tick or delivery.
     pub fn redeem(
         &mut self,
         state: &State,
@@ -145,25 +176,38 @@ impl Dispatch {
         refuse_late: bool,
     ) -> (Redeemed, Option<Proposal>) {
         let (&Receipt { group, seq, .. }, standing) = (receipt, self.standing(state, receipt));
-        let counter = self.groups.get(&group).and_then(|live| live.leased.get(&seq)).copied().unwrap_or(0);
+        let counter =
+            self.groups.get(&group).and_then(|live| live.leased.get(&seq)).copied().unwrap_or(0);
         let settle = Proposal::Settle { group, seq, ending: Ending::Acked };
         let proposal = match (standing, redemption) {
-            (Standing::Gone, _) | (Standing::DeadLettered, Redemption::Hide { .. }) => return (Redeemed::Gone, None),
-            (Standing::DeadLettered, Redemption::Settle) if refuse_late => return (Redeemed::Late, None),
+            (Standing::Gone, _) | (Standing::DeadLettered, Redemption::Hide { .. }) => {
+                return (Redeemed::Gone, None);
+            }
+            (Standing::DeadLettered, Redemption::Settle) if refuse_late => {
+                return (Redeemed::Late, None);
+            }
             (Standing::DeadLettered, Redemption::Settle) => {
-                self.dead_letter_of(state, receipt).map(|(queue, seq)| Proposal::Remove { queue, seqs: vec![seq], ending: Ending::Acked })
+                self.dead_letter_of(state, receipt).map(|(queue, seq)| Proposal::Remove {
+                    queue,
+                    seqs: vec![seq],
+                    ending: Ending::Acked,
+                })
             }
             (Standing::Superseded | Standing::Failing, _) => return (Redeemed::Superseded, None),
             (Standing::Leased, Redemption::Settle) => {
                 self.leases.hold(counter).expect("it runs").is_acked = true;
                 Some(settle)
             }
-            (Standing::Leased, Redemption::Hide { for_ms: 0 }) if self.keeps_batch_order(state, now, counter) => {
+            (Standing::Leased, Redemption::Hide { for_ms: 0 })
+                if self.keeps_batch_order(state, now, counter) =>
+            {
                 Some(self.new_deadline(receipt, counter))
             }
-            (Standing::Leased, Redemption::Hide { for_ms: 0 }) => {
-                Some(self.end_attempt(state, counter, &Failure { cause: Cause::Nack, now, not_before: now, error: "" }))
-            }
+            (Standing::Leased, Redemption::Hide { for_ms: 0 }) => Some(self.end_attempt(
+                state,
+                counter,
+                &Failure { cause: Cause::Nack, now, not_before: now, error: "" },
+            )),
             (Standing::Leased, Redemption::Hide { for_ms }) => {
                 self.leases.restart(now, counter, for_ms);
                 Some(self.new_deadline(receipt, counter))
@@ -171,14 +215,23 @@ impl Dispatch {
             (Standing::Ended, _) => {
                 let context = Context::of(state, group, now).expect("it is not gone");
                 let tried = context.group.attempts().get(&seq);
-                if refuse_late && tried.is_some_and(|tried| tried.ended == receipt.attempt && tried.not_before <= now) {
+                if refuse_late
+                    && tried.is_some_and(|tried| {
+                        tried.ended == receipt.attempt && tried.not_before <= now
+                    })
+                {
                     return (Redeemed::Late, None);
                 }
                 match redemption {
                     Redemption::Settle => Some(settle),
-                    // Without attempts the message is a new one since the restart, and goes in its turn.
-                    Redemption::Hide { for_ms: 1.. } if tried.is_none() => return (Redeemed::Late, None),
-                    Redemption::Hide { for_ms } => tried.map(|tried| self.hide_again(context, group, seq, tried.ended, for_ms)),
+                    // Without attempts the message is a new one since the restart, and goes in its
+                    // turn.
+                    Redemption::Hide { for_ms: 1.. } if tried.is_none() => {
+                        return (Redeemed::Late, None);
+                    }
+                    Redemption::Hide { for_ms } => {
+                        tried.map(|tried| self.hide_again(context, group, seq, tried.ended, for_ms))
+                    }
                 }
             }
         };
@@ -187,16 +240,33 @@ impl Dispatch {
 
     fn new_deadline(&self, receipt: &Receipt, counter: u64) -> Proposal {
         let GroupKey { queue, group } = receipt.group;
-        Proposal::Leased(Box::new(Leased { queue, group, leases: vec![self.stored_lease(receipt, counter)] }))
+        Proposal::Leased(Box::new(Leased {
+            queue,
+            group,
+            leases: vec![self.stored_lease(receipt, counter)],
+        }))
     }
 
-    /// Proposes another time for the retry of a message, and takes it from where it waits for a consumer.
-    fn hide_again(&mut self, context: Context<'_>, key: GroupKey, seq: Seq, attempts: u32, for_ms: u64) -> Proposal {
+    /// Proposes another time for the retry of a message, and takes it from where it waits for a
+    /// consumer.
+    fn hide_again(
+        &mut self,
+        context: Context<'_>,
+        key: GroupKey,
+        seq: Seq,
+        attempts: u32,
+        for_ms: u64,
+    ) -> Proposal {
         let live = self.groups.get_mut(&key).expect("the caller has found it");
         live.batches.unpark(seq);
         if live.ready.remove(&seq) {
             live.returned.retain(|returned| *returned != seq);
-            let properties = context.queue.messages().get(seq).expect("what a group has not settled is stored").properties;
+            let properties = context
+                .queue
+                .messages()
+                .get(seq)
+                .expect("what a group has not settled is stored")
+                .properties;
             if let Some(lane) = live.lanes.find(properties.lane) {
                 live.lanes.take(lane, PlaceInLine::new(properties.priority, seq), true);
                 live.lanes.arrange(lane);
@@ -205,13 +275,20 @@ impl Dispatch {
         if live.suspects.remove(&seq).is_some() {
             self.unreserve(key);
         }
-        let ended = Ended { seq, attempts, cause: Cause::Nack, not_before: context.now.saturating_add(for_ms), began_at: 0 };
+        let ended = Ended {
+            seq,
+            attempts,
+            cause: Cause::Nack,
+            not_before: context.now.saturating_add(for_ms),
+            began_at: 0,
+        };
         Proposal::AttemptEnded { group: key, ended }
     }
 }
 
 impl GroupDispatch {
-    /// What a pull with receipts gets next: the next message of its run, a suspect, or else the message whose turn it is.
+    /// What a pull with receipts gets next: the next message of its run, a suspect, or else the
+    /// message whose turn it is.
     #[inline(never)]
     pub(crate) fn pick_for_receipt(
         &mut self,
@@ -222,20 +299,32 @@ impl GroupDispatch {
     ) -> Result<Option<Picked>, Interrupted> {
         let takes_batches = pull.pull.is_some_and(|pull| pull.takes_batches);
         let last = takes_batches.then(|| leases.get(leases.of(pull.leases).last()?)).flatten();
-        if let Some(first) = last.and_then(|last| self.pick_for_batch(context, last.seq)).or_else(|| self.pick_suspect(context)) {
+        if let Some(first) = last
+            .and_then(|last| self.pick_for_batch(context, last.seq))
+            .or_else(|| self.pick_suspect(context))
+        {
             return Ok(Some(first));
         }
         Ok(self.pick(context, is_ready)?.map(|picked| self.next_in_round(context, picked)))
     }
 
-    /// Lets the retries of a lane and a priority take turns, if `picked` is the oldest of them. Such pulls often have neither a backoff
-    /// nor a limit of deliveries, so a message that always comes back would keep the later ones from their retries.
+    /// Lets the retries of a lane and a priority take turns, if `picked` is the oldest of them.
+    /// Such pulls often have neither a backoff nor a limit of deliveries, so a message that always
+    /// comes back would keep the later ones from their retries.
     fn next_in_round(&mut self, context: Context<'_>, picked: Picked) -> Picked {
         let Some(oldest) = picked.retry() else { return picked };
-        let (again, round) = (&self.lanes.get(picked.lane).again, self.rounds.entry(picked.lane).or_insert((oldest, oldest)));
-        let left = again.range((Bound::Excluded(round.0), Bound::Included(round.1))).take(SPENT_SKIPPED_MAX);
-        let next = left.take_while(|place| place.level() == oldest.level()).find(|place| !is_spent(context, place.seq()));
-        *round = next.map_or((oldest, again.last().copied().unwrap_or(oldest)), |next| (*next, round.1));
+        let (again, round) = (
+            &self.lanes.get(picked.lane).again,
+            self.rounds.entry(picked.lane).or_insert((oldest, oldest)),
+        );
+        let left = again
+            .range((Bound::Excluded(round.0), Bound::Included(round.1)))
+            .take(SPENT_SKIPPED_MAX);
+        let next = left
+            .take_while(|place| place.level() == oldest.level())
+            .find(|place| !is_spent(context, place.seq()));
+        *round =
+            next.map_or((oldest, again.last().copied().unwrap_or(oldest)), |next| (*next, round.1));
         Picked::for_retry(context, round.0, picked.lane)
     }
 }

@@ -57,7 +57,8 @@ impl LeaseId {
     #[must_use]
     pub fn from_bytes(bytes: &[u8]) -> Option<LeaseId> {
         let bytes: &[u8; 24] = bytes.try_into().ok()?;
-        let part = |at: usize| u64::from_be_bytes(bytes[at..at + 8].try_into().expect("eight bytes"));
+        let part =
+            |at: usize| u64::from_be_bytes(bytes[at..at + 8].try_into().expect("eight bytes"));
         Some(LeaseId { epoch: part(0), counter: part(8), secret: part(16) })
     }
 }
@@ -127,7 +128,9 @@ mod tests {
         let id = LeaseIds::new(3, 77).id(9);
         assert_eq!(LeaseId::from_bytes(&id.to_bytes()), Some(id));
         assert_eq!(LeaseId::from_bytes(&id.to_bytes()[1..]), None);
-        for other in [LeaseIds::new(4, 77).id(9), LeaseIds::new(3, 77).id(8), LeaseIds::new(3, 78).id(9)] {
+        for other in
+            [LeaseIds::new(4, 77).id(9), LeaseIds::new(3, 77).id(8), LeaseIds::new(3, 78).id(9)]
+        {
             assert_ne!(id.secret, other.secret);
         }
     }

@@ -1,6 +1,8 @@
-//! Leases with receipts go into the state and come back from it, so that their messages stay hidden after a restart or a failover.
+//! Leases with receipts go into the state and come back from it, so that their messages stay hidden
+//! after a restart or a failover.
 //!
-//! A restored lease has no subscription and a new number. The state has the number that its receipt knows.
+//! A restored lease has no subscription and a new number. The state has the number that its receipt
+//! knows.
 
 use crate::dispatch::context::Context;
 use crate::dispatch::group_dispatch::GroupDispatch;
@@ -15,16 +17,34 @@ use crate::state::State;
 use crate::stored_leases::StoredLease;
 
 impl Dispatch {
-    /// What to write before the client of a pull gets these receipts, which are of one group. Their leases come first. The ends of those
-    /// without length follow, so that the next pull finds their messages.
-    pub fn store_leases(&mut self, state: &State, now: Millis, receipts: &[Receipt]) -> Vec<Proposal> {
-        let running: Vec<_> = receipts.iter().filter(|receipt| self.standing(state, receipt) == Standing::Leased).collect();
-        let Some(GroupKey { queue, group }) = running.first().map(|receipt| receipt.group) else { return Vec::new() };
-        let leases = running.iter().map(|receipt| self.stored_lease(receipt, receipt.lease.1)).collect();
+    /// What to write before the client of a pull gets these receipts, which are of one group. Their
+    /// leases come first. The ends of those without length follow, so that the next pull finds
+    /// their messages.
+    pub fn store_leases(
+        &mut self,
+        state: &State,
+        now: Millis,
+        receipts: &[Receipt],
+    ) -> Vec<Proposal> {
+        let running: Vec<_> = receipts
+            .iter()
+            .filter(|receipt| self.standing(state, receipt) == Standing::Leased)
+            .collect();
+        let Some(GroupKey { queue, group }) = running.first().map(|receipt| receipt.group) else {
+            return Vec::new();
+        };
+        let leases =
+            running.iter().map(|receipt| self.stored_lease(receipt, receipt.lease.1)).collect();
         let mut proposals = vec![Proposal::Leased(Box::new(Leased { queue, group, leases }))];
         for receipt in running {
-            if self.leases.get(receipt.lease.1).is_some_and(|lease| lease.visibility_timeout_ms == 0 && lease.deadline <= now) {
-                proposals.extend(self.redeem(state, now, receipt, Redemption::Hide { for_ms: 0 }, false).1);
+            if self
+                .leases
+                .get(receipt.lease.1)
+                .is_some_and(|lease| lease.visibility_timeout_ms == 0 && lease.deadline <= now)
+            {
+                proposals.extend(
+                    self.redeem(state, now, receipt, Redemption::Hide { for_ms: 0 }, false).1,
+                );
             }
         }
         proposals
@@ -32,7 +52,8 @@ impl Dispatch {
 
     /// The running lease with this number, as the state keeps it.
     pub(super) fn stored_lease(&self, receipt: &Receipt, counter: u64) -> (Seq, StoredLease) {
-        let Lease { seq, attempt, granted_at, deadline, .. } = *self.leases.get(counter).expect("it runs");
+        let Lease { seq, attempt, granted_at, deadline, .. } =
+            *self.leases.get(counter).expect("it runs");
         (seq, StoredLease { id: receipt.lease, attempt, granted_at, deadline })
     }
 }
@@ -43,7 +64,8 @@ impl Leases {
         let Context { queue, group, now } = context;
         for (&seq, stored) in &group.leases.running {
             let Some(facts) = queue.messages().get(seq) else { continue };
-            let (counter, lane) = (self.next_number(), live.lanes.find_or_add(facts.properties.lane, context));
+            let (counter, lane) =
+                (self.next_number(), live.lanes.find_or_add(facts.properties.lane, context));
             // A lease without length would end as a nack, and this one times out.
             let left_ms = stored.deadline.saturating_sub(now).max(1);
             let lease = Lease {

@@ -1,6 +1,7 @@
 //! A hash map by position that keeps neighbours together in memory.
 //!
-//! A group leases and settles positions mostly in order. With an ordinary hash each of them would miss the processor's cache.
+//! A group leases and settles positions mostly in order. With an ordinary hash each of them would
+//! miss the processor's cache.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasherDefault, Hasher};
@@ -22,7 +23,8 @@ impl Hasher for SeqHasher {
 
     #[inline]
     fn write_u64(&mut self, seq: Seq) {
-        // The table finds the place by the low bits of a hash, and tells neighbours apart by the high ones.
+        // The table finds the place by the low bits of a hash, and tells neighbours apart by the
+        // high ones.
         let block = (seq >> NEIGHBOUR_BITS).wrapping_mul(0x9e37_79b9_7f4a_7c15).rotate_left(26);
         let within = seq & ((1 << NEIGHBOUR_BITS) - 1);
         self.0 = (block << NEIGHBOUR_BITS | within) ^ within << (u64::BITS - NEIGHBOUR_BITS);
@@ -49,7 +51,8 @@ mod tests {
     fn neighbours_stay_together_and_no_stride_piles_up() {
         assert!((8_000..8_007).all(|seq| place(seq + 1) == place(seq) + 1));
         for stride in [1, 7, 8, 1_000, 1_024, 1 << 16, 1 << 32] {
-            let blocks: BTreeSet<_> = (0..4_096).map(|n| place(n * stride) >> NEIGHBOUR_BITS).collect();
+            let blocks: BTreeSet<_> =
+                (0..4_096).map(|n| place(n * stride) >> NEIGHBOUR_BITS).collect();
             assert!(blocks.len() >= 256, "stride {stride} uses {} of 1,024 blocks", blocks.len());
         }
     }

@@ -1,7 +1,8 @@
 //! [`Leases`]: the table of active leases, indexed by their number.
 //!
-//! Each lease is in two intrusive lists. One has the leases of its subscription, in the order of their grants. The other is a timer list of
-//! all leases with the same duration. The clock is monotonic, so they expire in list order and need no sorting.
+//! Each lease is in two intrusive lists. One has the leases of its subscription, in the order of
+//! their grants. The other is a timer list of all leases with the same duration. The clock is
+//! monotonic, so they expire in list order and need no sorting.
 
 use std::collections::BTreeSet;
 
@@ -75,7 +76,8 @@ impl LeaseSlots {
             Some(slot) => slot.links[of as usize].after = number,
             None => list.first = number,
         }
-        self.get_mut(number).expect("the caller has just found it").links[of as usize] = Link { before, after: 0 };
+        self.get_mut(number).expect("the caller has just found it").links[of as usize] =
+            Link { before, after: 0 };
     }
 
     /// Takes a lease out of a list, whose ends only change when it is at one of them.
@@ -97,7 +99,9 @@ impl LeaseSlots {
     }
 
     fn of(&self, of: ListKind, list: List) -> impl Iterator<Item = &LeaseSlot> {
-        std::iter::successors(self.get(list.first), move |slot| self.get(slot.links[of as usize].after))
+        std::iter::successors(self.get(list.first), move |slot| {
+            self.get(slot.links[of as usize].after)
+        })
     }
 }
 
@@ -149,9 +153,12 @@ impl Leases {
         self.slots.get(number).map(|slot| &slot.lease)
     }
 
-    /// A lease, and the number of the next one of its subscription; 0: there is none. Only [`Leases::restart`] may change its deadline.
+    /// A lease, and the number of the next one of its subscription; 0: there is none. Only
+    /// [`Leases::restart`] may change its deadline.
     pub(crate) fn get_mut_and_next(&mut self, number: u64) -> Option<(&mut Lease, u64)> {
-        self.slots.get_mut(number).map(|slot| (&mut slot.lease, slot.links[ListKind::Subscription as usize].after))
+        self.slots
+            .get_mut(number)
+            .map(|slot| (&mut slot.lease, slot.links[ListKind::Subscription as usize].after))
     }
 
     /// The number that was given last.
@@ -185,10 +192,12 @@ impl Leases {
         self.slots = slots;
     }
 
-    /// Puts a lease under the number that was just given, and at the end of what its subscription holds.
+    /// Puts a lease under the number that was just given, and at the end of what its subscription
+    /// holds.
     pub(crate) fn insert(&mut self, number: u64, lease: Lease, held: &mut List) {
         let (index, length_ms) = (self.slots.index(number), lease.visibility_timeout_ms);
-        self.slots.0[index] = Some(LeaseSlot { number, lease, length_ms, links: [Link::default(); 2] });
+        self.slots.0[index] =
+            Some(LeaseSlot { number, lease, length_ms, links: [Link::default(); 2] });
         self.count += 1;
         self.slots.link(ListKind::Subscription, held, number);
         self.start_timer(number);
@@ -243,10 +252,15 @@ impl Leases {
         let Some(slot) = self.slots.get(number).filter(|slot| !slot.lease.settling) else { return };
         let (link, length_ms) = (slot.links[ListKind::Length as usize], slot.length_ms);
         // The list's head and tail change only if the lease is one of them.
-        let timers = if link.before == 0 || link.after == 0 { self.timers.get_mut(&length_ms) } else { None };
+        let timers = if link.before == 0 || link.after == 0 {
+            self.timers.get_mut(&length_ms)
+        } else {
+            None
+        };
         self.slots.unlink(ListKind::Length, timers.map(|timers| &mut timers.leases), link);
         if self.timers.len() > EMPTY_LISTS_MAX
-            && let Some(timers) = self.timers.get(&length_ms).filter(|timers| timers.leases.is_empty())
+            && let Some(timers) =
+                self.timers.get(&length_ms).filter(|timers| timers.leases.is_empty())
         {
             self.deadlines.remove(&(timers.check_at, length_ms));
             self.timers.remove(&length_ms);
@@ -256,7 +270,8 @@ impl Leases {
     /// The next expired lease. It is returned again until it is held, removed or restarted.
     pub(crate) fn next_expired(&mut self, now: Millis) -> Option<u64> {
         while let Some(&(at, length_ms)) = self.deadlines.first().filter(|(at, _)| *at <= now) {
-            let timers = self.timers.get_mut(&length_ms).expect("only lists that exist are looked at");
+            let timers =
+                self.timers.get_mut(&length_ms).expect("only lists that exist are looked at");
             let first = self.slots.get(timers.leases.first);
             if let Some(slot) = first.filter(|slot| slot.lease.deadline == at) {
                 return Some(slot.number);
@@ -295,15 +310,27 @@ impl Leases {
         for (check_at, length_ms) in &self.deadlines {
             let mut last = *check_at;
             for slot in self.slots.of(ListKind::Length, self.timers[length_ms].leases) {
-                assert!(!slot.lease.settling, "lease {} runs out while it is settling", slot.number);
-                assert!(last <= slot.lease.deadline, "lease {} is behind one that runs out later", slot.number);
+                assert!(
+                    !slot.lease.settling,
+                    "lease {} runs out while it is settling",
+                    slot.number
+                );
+                assert!(
+                    last <= slot.lease.deadline,
+                    "lease {} is behind one that runs out later",
+                    slot.number
+                );
                 last = slot.lease.deadline;
                 timers += 1;
             }
         }
         assert_eq!(self.deadlines.len(), self.timers.len(), "every list is looked at once");
         assert_eq!(self.iter().count(), self.count, "leases are counted");
-        assert_eq!(self.iter().filter(|(_, lease)| !lease.settling).count(), timers, "a lease runs out unless it is settling");
+        assert_eq!(
+            self.iter().filter(|(_, lease)| !lease.settling).count(),
+            timers,
+            "a lease runs out unless it is settling"
+        );
     }
 }
 

@@ -1,8 +1,10 @@
-//! Chooses the next delivery: the highest priority; then the lane with the fewest messages in flight; then the lane that has waited
-//! longest; then the oldest message, where retries and new messages alternate. While the group's rate is the
-//! [bottleneck](super::limits::Bottleneck), messages in flight do not count, so the lanes are served round-robin.
+//! Chooses the next delivery: the highest priority; then the lane with the fewest messages in
+//! flight; then the lane that has waited longest; then the oldest message, where retries and new
+//! messages alternate. While the group's rate is the [bottleneck](super::limits::Bottleneck),
+//! messages in flight do not count, so the lanes are served round-robin.
 //!
-//! `eligibility.rs` has put those messages into their lanes. A suspect skips these turns (`lease/isolation.rs`).
+//! `eligibility.rs` has put those messages into their lanes. A suspect skips these turns
+//! (`lease/isolation.rs`).
 
 use crate::dispatch::IsReady;
 use crate::dispatch::context::Context;
@@ -48,14 +50,28 @@ impl Picked {
     fn new(context: Context<'_>, seq: Seq, facts: Facts, lane: Slot, from: Source) -> Picked {
         let ended = match from {
             Source::Cursor(_) | Source::New(_) => 0,
-            Source::Again(_) | Source::Suspects | Source::Batch(_) => context.group.attempts().get(&seq).map_or(0, |attempt| attempt.ended),
+            Source::Again(_) | Source::Suspects | Source::Batch(_) => {
+                context.group.attempts().get(&seq).map_or(0, |attempt| attempt.ended)
+            }
         };
-        Picked { seq, bytes: facts.size, attempt: ended + 1, at: facts.at, lane, priority: facts.properties.priority, from }
+        Picked {
+            seq,
+            bytes: facts.size,
+            attempt: ended + 1,
+            at: facts.at,
+            lane,
+            priority: facts.properties.priority,
+            from,
+        }
     }
 
     /// A message that waits for its retry in this lane, and is not spent.
     pub(crate) fn for_retry(context: Context<'_>, place: PlaceInLine, lane: Slot) -> Picked {
-        let facts = context.queue.messages().get(place.seq()).expect("what a group has not settled is stored");
+        let facts = context
+            .queue
+            .messages()
+            .get(place.seq())
+            .expect("what a group has not settled is stored");
         Picked::new(context, place.seq(), facts, lane, Source::Again(place))
     }
 
@@ -71,10 +87,14 @@ impl Picked {
 }
 
 impl GroupDispatch {
-    /// The next message to deliver, once the group is [sorted](GroupDispatch::sort). It stays the next one until it is
-    /// [taken](GroupDispatch::take).
+    /// The next message to deliver, once the group is [sorted](GroupDispatch::sort). It stays the
+    /// next one until it is [taken](GroupDispatch::take).
     #[inline]
-    pub(crate) fn pick(&mut self, context: Context<'_>, is_ready: IsReady<'_>) -> Result<Option<Picked>, Interrupted> {
+    pub(crate) fn pick(
+        &mut self,
+        context: Context<'_>,
+        is_ready: IsReady<'_>,
+    ) -> Result<Option<Picked>, Interrupted> {
         while !self.lanes.are_idle() {
             self.sort_next_plain(context)?;
             let share = self.lanes.share(context);
@@ -84,11 +104,13 @@ impl GroupDispatch {
                 continue;
             };
             // Only lanes of the same priority go ahead of one that waits for the disk.
-            if self.lanes.first_awaited.is_some_and(|awaited| awaited.level() < next.place.level()) {
+            if self.lanes.first_awaited.is_some_and(|awaited| awaited.level() < next.place.level())
+            {
                 return Ok(None);
             }
             if is_ready(context.queue.id, next.place.seq()) {
-                let from = if next.is_again { Source::Again(next.place) } else { Source::New(next.place) };
+                let from =
+                    if next.is_again { Source::Again(next.place) } else { Source::New(next.place) };
                 return Ok(Some(Picked::new(context, next.place.seq(), facts, slot, from)));
             }
             if !self.lanes.wait_for_disk(slot, next.place) {
@@ -97,19 +119,34 @@ impl GroupDispatch {
         }
         // Nothing competes with the message at the cursor.
         let found = self.next_plain(context)?.filter(|(seq, _)| is_ready(context.queue.id, *seq));
-        Ok(found.map(|(seq, facts)| Picked::new(context, seq, facts, Slot::UNNAMED, Source::Cursor(facts.properties.key))))
+        Ok(found.map(|(seq, facts)| {
+            Picked::new(context, seq, facts, Slot::UNNAMED, Source::Cursor(facts.properties.key))
+        }))
     }
 
-    /// The next message of the first lane, if the lane's rank is still correct. Otherwise it corrects the rank.
-    fn confirm(&mut self, context: Context<'_>, slot: Slot, rank: Rank, share: Share) -> Option<(Next, Facts)> {
+    /// The next message of the first lane, if the lane's rank is still correct. Otherwise it
+    /// corrects the rank.
+    fn confirm(
+        &mut self,
+        context: Context<'_>,
+        slot: Slot,
+        rank: Rank,
+        share: Share,
+    ) -> Option<(Next, Facts)> {
         if let Some(next) = self.lanes.next_of(slot).filter(|next| next.rank(share) == rank) {
             let may_be_settled = self.lanes.may_hold_settled;
             let alive = |place: PlaceInLine| {
-                let facts = context.queue.messages().get(place.seq()).filter(|facts| !facts.is_expired(context.now));
+                let facts = context
+                    .queue
+                    .messages()
+                    .get(place.seq())
+                    .filter(|facts| !facts.is_expired(context.now));
                 facts.filter(|_| !may_be_settled || !context.group.is_settled(place.seq()))
             };
             let (spent, is_again) = match alive(next.place) {
-                Some(facts) if next.oldest == next.place || alive(next.oldest).is_some() => return Some((next, facts)),
+                Some(facts) if next.oldest == next.place || alive(next.oldest).is_some() => {
+                    return Some((next, facts));
+                }
                 Some(_) => (next.oldest, !next.is_again),
                 None => (next.place, next.is_again),
             };
@@ -121,12 +158,20 @@ impl GroupDispatch {
 
     /// The oldest suspect that can go.
     pub(crate) fn pick_suspect(&self, context: Context<'_>) -> Option<Picked> {
-        let (seq, suspect) =
-            self.suspects.iter().find(|(seq, suspect)| self.lanes.get(suspect.lane).is_open() && !is_spent(context, **seq))?;
-        Some(Picked::new(context, *seq, context.queue.messages().get(*seq)?, suspect.lane, Source::Suspects))
+        let (seq, suspect) = self.suspects.iter().find(|(seq, suspect)| {
+            self.lanes.get(suspect.lane).is_open() && !is_spent(context, **seq)
+        })?;
+        Some(Picked::new(
+            context,
+            *seq,
+            context.queue.messages().get(*seq)?,
+            suspect.lane,
+            Source::Suspects,
+        ))
     }
 
-    /// Removes the picked message from its lane, and counts it against the limits. `room`: how many more its fetch can take.
+    /// Removes the picked message from its lane, and counts it against the limits. `room`: how many
+    /// more its fetch can take.
     #[inline]
     pub(crate) fn take(&mut self, context: Context<'_>, picked: &Picked, room: u32) {
         if room > 0 {

@@ -1,7 +1,8 @@
 //! Finds the deliverable messages of a group, and sorts them into their lanes.
 //!
-//! The cursor passes each message once. It runs to the last message with a lane or a priority, and beyond it only as far as the next
-//! delivery needs. So a plain queue sorts nothing. `choice.rs` chooses among what is found here, and `steps.rs` bounds the work.
+//! The cursor passes each message once. It runs to the last message with a lane or a priority, and
+//! beyond it only as far as the next delivery needs. So a plain queue sorts nothing. `choice.rs`
+//! chooses among what is found here, and `steps.rs` bounds the work.
 
 use crate::dispatch::context::Context;
 use crate::dispatch::group_dispatch::GroupDispatch;
@@ -15,7 +16,8 @@ use crate::messages::Facts;
 use crate::properties::Priority;
 
 impl GroupDispatch {
-    /// The earliest time at which the group-wide limits and pause allow a delivery, unless a lease ends before.
+    /// The earliest time at which the group-wide limits and pause allow a delivery, unless a lease
+    /// ends before.
     #[inline]
     pub(crate) fn opens_at(&self, context: Context<'_>) -> Millis {
         let (rules, in_flight) = (context.rules(), self.leased.len() as u64);
@@ -61,8 +63,14 @@ impl GroupDispatch {
 
     /// Puts a message that was delivered before into its lane, or among the suspects.
     fn sort_returned(&mut self, context: Context<'_>, seq: Seq) {
-        let Some(facts) = context.queue.messages().get(seq).filter(|_| !is_spent(context, seq)) else { return };
-        let (slot, place) = (self.lanes.find_or_add(facts.properties.lane, context), PlaceInLine::new(facts.properties.priority, seq));
+        let Some(facts) = context.queue.messages().get(seq).filter(|_| !is_spent(context, seq))
+        else {
+            return;
+        };
+        let (slot, place) = (
+            self.lanes.find_or_add(facts.properties.lane, context),
+            PlaceInLine::new(facts.properties.priority, seq),
+        );
         if !self.batches.is_empty() && self.park(facts.properties.key, seq) {
             self.pin_lane(seq, slot);
             self.lanes.take(slot, place, true);
@@ -94,7 +102,8 @@ impl GroupDispatch {
         }
     }
 
-    /// Lets the next message beyond the cursor compete, unless its lane has one that goes before it.
+    /// Lets the next message beyond the cursor compete, unless its lane has one that goes before
+    /// it.
     #[inline]
     pub(crate) fn sort_next_plain(&mut self, context: Context<'_>) -> Result<(), Interrupted> {
         let first = self.lanes.get(Slot::UNNAMED).new.first_below(self.lanes.horizon());
@@ -107,19 +116,27 @@ impl GroupDispatch {
         Ok(())
     }
 
-    /// Moves the cursor of a sorted group to the next message that can go. It is of the unnamed lane, and has the default priority.
+    /// Moves the cursor of a sorted group to the next message that can go. It is of the unnamed
+    /// lane, and has the default priority.
     #[inline]
-    pub(crate) fn next_plain(&mut self, context: Context<'_>) -> Result<Option<(Seq, Facts)>, Interrupted> {
+    pub(crate) fn next_plain(
+        &mut self,
+        context: Context<'_>,
+    ) -> Result<Option<(Seq, Facts)>, Interrupted> {
         if !self.lanes.get(Slot::UNNAMED).is_open() {
             return Ok(None);
         }
         self.next_free(context, context.queue.next_seq().min(self.lanes.horizon()))
     }
 
-    /// Moves the cursor to the next new message below `end` that has passed the group's filter, has not expired, and whose ordering key
-    /// is free.
+    /// Moves the cursor to the next new message below `end` that has passed the group's filter, has
+    /// not expired, and whose ordering key is free.
     #[inline]
-    fn next_free(&mut self, context: Context<'_>, end: Seq) -> Result<Option<(Seq, Facts)>, Interrupted> {
+    fn next_free(
+        &mut self,
+        context: Context<'_>,
+        end: Seq,
+    ) -> Result<Option<(Seq, Facts)>, Interrupted> {
         let Context { queue, group, now } = context;
         let end = self.filter.as_ref().map_or(end, |filter| end.min(filter.next));
         loop {
@@ -134,9 +151,11 @@ impl GroupDispatch {
                 continue;
             }
             let facts = queue.messages().get(seq).expect("what a group has not settled is stored");
-            // After a rebuild the cursor passes messages that wait for their retry; they come by themselves.
-            let is_new =
-                (group.attempts().is_empty() || !group.attempts().contains_key(&seq)) && !group.leases.has(seq) && !self.batches.has(seq);
+            // After a rebuild the cursor passes messages that wait for their retry; they come by
+            // themselves.
+            let is_new = (group.attempts().is_empty() || !group.attempts().contains_key(&seq))
+                && !group.leases.has(seq)
+                && !self.batches.has(seq);
             let is_wanted = is_new && !facts.is_expired(now);
             if is_wanted && self.keys.holder(facts.properties.key).is_none() {
                 return Ok(Some((seq, facts)));
@@ -146,17 +165,23 @@ impl GroupDispatch {
             if is_wanted {
                 let slot = self.lanes.find_or_add(facts.properties.lane, context);
                 self.lanes.pin(slot);
-                self.keys.wait(facts.properties.key, PlaceInLine::new(facts.properties.priority, seq), slot);
+                self.keys.wait(
+                    facts.properties.key,
+                    PlaceInLine::new(facts.properties.priority, seq),
+                    slot,
+                );
             }
         }
     }
 }
 
-/// The first sequence that `max_unsettled` holds back: the one after the last settled message. Earlier messages must still be delivered, or
-/// a group with many gaps would never close them. The gaps of a filter are bounded in `filtering.rs` instead.
+/// The first sequence that `max_unsettled` holds back: the one after the last settled message.
+/// Earlier messages must still be delivered, or a group with many gaps would never close them. The
+/// gaps of a filter are bounded in `filtering.rs` instead.
 #[inline]
 pub(crate) fn horizon(Context { queue, group, .. }: Context<'_>) -> Seq {
-    let is_paused = group.settled_intervals() as u64 >= queue.options.max_unsettled && group.filter().is_none();
+    let is_paused =
+        group.settled_intervals() as u64 >= queue.options.max_unsettled && group.filter().is_none();
     if is_paused { group.settled_end() } else { Seq::MAX }
 }
 

@@ -1,6 +1,7 @@
 //! [`HeldKeys`]: the ordering key that each holder has, in the order of the positions.
 //!
-//! Holders are mostly neighbours. So the tree has one node for a block of positions, and most changes only write into a block.
+//! Holders are mostly neighbours. So the tree has one node for a block of positions, and most
+//! changes only write into a block.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -70,7 +71,10 @@ mod tests {
                 assert_eq!(held.remove(seq), model.remove(&seq));
             }
             assert_eq!(held.get(seq + 1), model.get(&(seq + 1)).copied());
-            assert_eq!((held.first(), held.is_empty()), (model.keys().next().copied(), model.is_empty()));
+            assert_eq!(
+                (held.first(), held.is_empty()),
+                (model.keys().next().copied(), model.is_empty())
+            );
         }
         assert!(held.is_empty());
     }

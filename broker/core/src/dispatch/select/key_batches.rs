@@ -1,8 +1,10 @@
-//! Key batches: one pull leases several messages of an ordering key, in order. The key stays locked until the batch has ended.
+//! Key batches: one pull leases several messages of an ordering key, in order. The key stays locked
+//! until the batch has ended.
 //!
-//! The first message holds the key. The others keep their places among those that wait for it (`keys.rs`), also while they are leased.
-//! One that comes back is *parked* until it holds the key, or until the pull that has got the one before it takes it. So the same messages
-//! come again in order. The holder of the key goes at once, also while later ones are leased.
+//! The first message holds the key. The others keep their places among those that wait for it
+//! (`keys.rs`), also while they are leased. One that comes back is *parked* until it holds the key,
+//! or until the pull that has got the one before it takes it. So the same messages come again in
+//! order. The holder of the key goes at once, also while later ones are leased.
 
 use std::collections::BTreeSet;
 
@@ -21,23 +23,41 @@ use crate::state::State;
 /// Most messages of a batch.
 pub const KEY_BATCH_MAX: usize = 32;
 
-/// How many messages beyond the cursor a batch searches for its key. It does not search while as many wait in their lanes.
+/// How many messages beyond the cursor a batch searches for its key. It does not search while as
+/// many wait in their lanes.
 const SEARCHED_MAX: usize = 256;
 
-/// How often a lease whose last attempt has failed checks for the earlier ones of its batch, in milliseconds.
+/// How often a lease whose last attempt has failed checks for the earlier ones of its batch, in
+/// milliseconds.
 const ORDER_WAIT_MS: u64 = 50;
 
 impl Dispatch {
-    /// Lets a lease last a little longer if its message is about to become a dead letter before an earlier one of its batch. Returns
-    /// whether it does. So the dead letters of a key keep their order.
+    /// Lets a lease last a little longer if its message is about to become a dead letter before an
+    /// earlier one of its batch. Returns whether it does. So the dead letters of a key keep their
+    /// order.
     pub(crate) fn keeps_batch_order(&mut self, state: &State, now: Millis, counter: u64) -> bool {
-        let Some(&Lease { holder: Holder::Receipt, group, seq, attempt, .. }) = self.leases.get(counter) else { return false };
-        let (Some(context), Some(live)) = (Context::of(state, group, now), self.groups.get(&group)) else { return false };
+        let Some(&Lease { holder: Holder::Receipt, group, seq, attempt, .. }) =
+            self.leases.get(counter)
+        else {
+            return false;
+        };
+        let (Some(context), Some(live)) = (Context::of(state, group, now), self.groups.get(&group))
+        else {
+            return false;
+        };
         let Some(&key) = live.batches.members.get(&seq) else { return false };
-        let is_last = attempt >= context.rules().max_deliveries() && context.queue.on_failure() == OnFailure::Dlq;
-        let mut earlier =
-            live.keys.holder(key).into_iter().chain(live.keys.behind(key).map(|(seq, _)| seq)).take_while(|other| *other < seq);
-        let waits = is_last && earlier.any(|other| live.leased.get(&other).is_some_and(|counter| self.is_running(*counter)));
+        let is_last = attempt >= context.rules().max_deliveries()
+            && context.queue.on_failure() == OnFailure::Dlq;
+        let mut earlier = live
+            .keys
+            .holder(key)
+            .into_iter()
+            .chain(live.keys.behind(key).map(|(seq, _)| seq))
+            .take_while(|other| *other < seq);
+        let waits = is_last
+            && earlier.any(|other| {
+                live.leased.get(&other).is_some_and(|counter| self.is_running(*counter))
+            });
         if waits {
             self.leases.restart(now, counter, ORDER_WAIT_MS);
         }
@@ -50,13 +70,24 @@ impl GroupDispatch {
     pub(crate) fn pick_for_batch(&mut self, context: Context<'_>, last: Seq) -> Option<Picked> {
         let Context { queue, group, now } = context;
         let key = Some(queue.messages().get(last)?.properties.key).filter(|key| *key != 0)?;
-        if self.keys.waiting_for(key) < KEY_BATCH_MAX as u64 && self.lanes.waiting() < SEARCHED_MAX {
+        if self.keys.waiting_for(key) < KEY_BATCH_MAX as u64 && self.lanes.waiting() < SEARCHED_MAX
+        {
             self.sort_ahead(context, SEARCHED_MAX as u64);
         }
-        let (seq, lane) = self.keys.behind(key).take(KEY_BATCH_MAX - 1).find(|(seq, _)| *seq > last && !group.is_settled(*seq))?;
+        let (seq, lane) = self
+            .keys
+            .behind(key)
+            .take(KEY_BATCH_MAX - 1)
+            .find(|(seq, _)| *seq > last && !group.is_settled(*seq))?;
         let facts = queue.messages().get(seq).filter(|facts| !facts.is_expired(now))?;
-        let is_free = if self.batches.has(seq) { self.batches.parked.contains(&seq) } else { seq < self.lanes.horizon() };
-        let can_go = is_free && self.lanes.get(lane).is_open() && self.filter.as_ref().is_none_or(|filter| filter.has_passed(seq));
+        let is_free = if self.batches.has(seq) {
+            self.batches.parked.contains(&seq)
+        } else {
+            seq < self.lanes.horizon()
+        };
+        let can_go = is_free
+            && self.lanes.get(lane).is_open()
+            && self.filter.as_ref().is_none_or(|filter| filter.has_passed(seq));
         can_go.then(|| Picked::for_batch(context, seq, facts, lane))
     }
 
@@ -90,20 +121,39 @@ impl GroupDispatch {
 
     /// How many messages are out although they wait for their key.
     pub(crate) fn out_in_batches(&self) -> u64 {
-        self.batches.members.iter().filter(|(seq, key)| self.is_out(**seq) && self.keys.holder(**key) != Some(**seq)).count() as u64
+        self.batches
+            .members
+            .iter()
+            .filter(|(seq, key)| self.is_out(**seq) && self.keys.holder(**key) != Some(**seq))
+            .count() as u64
     }
 
-    /// Gives the keys of a rebuilt group to their first messages. A lease may be lost, so a message with attempts may stand behind others
-    /// of its batch that have none. Only a queue with a receipt key can have had batches, so no other one pays for this search.
+    /// Gives the keys of a rebuilt group to their first messages. A lease may be lost, so a message
+    /// with attempts may stand behind others of its batch that have none. Only a queue with a
+    /// receipt key can have had batches, so no other one pays for this search.
     pub(crate) fn restore_keys(&mut self, context: Context<'_>) {
         let Context { queue, group, .. } = context;
-        let properties = |seq: Seq| queue.messages().get(seq).map(|facts| facts.properties).filter(|properties| properties.key != 0);
-        let tried: BTreeSet<Seq> = group.attempts().keys().chain(group.leases.running.keys()).copied().collect();
-        let last_tried: FxHashMap<u64, Seq> = tried.iter().filter_map(|seq| Some((properties(*seq)?.key, *seq))).collect();
+        let properties = |seq: Seq| {
+            queue
+                .messages()
+                .get(seq)
+                .map(|facts| facts.properties)
+                .filter(|properties| properties.key != 0)
+        };
+        let tried: BTreeSet<Seq> =
+            group.attempts().keys().chain(group.leases.running.keys()).copied().collect();
+        let last_tried: FxHashMap<u64, Seq> =
+            tried.iter().filter_map(|seq| Some((properties(*seq)?.key, *seq))).collect();
         let Some(&end) = last_tried.values().max() else { return };
-        let unsettled = std::iter::successors(Some(group.ack_floor()), |seq| Some(group.next_unsettled(seq + 1)));
+        let unsettled = std::iter::successors(Some(group.ack_floor()), |seq| {
+            Some(group.next_unsettled(seq + 1))
+        });
         for seq in unsettled.take_while(|seq| *seq <= end) {
-            let Some(properties) = properties(seq).filter(|of| last_tried.get(&of.key).is_some_and(|last| seq <= *last)) else { continue };
+            let Some(properties) = properties(seq)
+                .filter(|of| last_tried.get(&of.key).is_some_and(|last| seq <= *last))
+            else {
+                continue;
+            };
             let lane = self.lanes.find_or_add(properties.lane, context);
             self.pin_lane(seq, lane);
             if self.keys.holder(properties.key).is_none() {
@@ -126,6 +176,9 @@ impl GroupDispatch {
     /// A parked message is nowhere else, unless it waits to be sorted again.
     pub(crate) fn check_batches(&self) {
         let is_elsewhere = |seq: &Seq| self.is_out(*seq) || self.suspects.contains_key(seq);
-        assert!(!self.batches.parked.iter().any(is_elsewhere), "a parked message is neither out nor a suspect");
+        assert!(
+            !self.batches.parked.iter().any(is_elsewhere),
+            "a parked message is neither out nor a suspect"
+        );
     }
 }

@@ -1,7 +1,8 @@
 //! Ordering keys: which message of a group holds a key, and which ones wait for it.
 //!
-//! A message takes its key when the cursor passes it, and holds it until it is settled. `eligibility.rs` moves the cursor.
-//! A purge may settle more holders than one step can release. They are *stale* until then, and the group delivers nothing.
+//! A message takes its key when the cursor passes it, and holds it until it is settled.
+//! `eligibility.rs` moves the cursor. A purge may settle more holders than one step can release.
+//! They are *stale* until then, and the group delivers nothing.
 
 use std::collections::VecDeque;
 
@@ -61,7 +62,11 @@ impl Keys {
 
     /// Those messages in order, with their lanes. Some may be settled.
     pub(crate) fn behind(&self, key: u64) -> impl Iterator<Item = (Seq, Slot)> {
-        self.locks.get(key).into_iter().flat_map(|lock| &lock.waiting).map(|&Waiter(place, lane)| (place.seq(), lane))
+        self.locks
+            .get(key)
+            .into_iter()
+            .flat_map(|lock| &lock.waiting)
+            .map(|&Waiter(place, lane)| (place.seq(), lane))
     }
 
     /// Whether other messages wait for this one.
@@ -87,7 +92,8 @@ impl Keys {
 
     /// The next stale holder. The caller passes its key on.
     pub(crate) fn next_stale(&mut self) -> Option<Seq> {
-        let next = self.stale.pop().or_else(|| self.held.first().filter(|seq| *seq < self.stale_below));
+        let next =
+            self.stale.pop().or_else(|| self.held.first().filter(|seq| *seq < self.stale_below));
         if next.is_none() {
             self.stale_below = 0;
         }
@@ -96,7 +102,9 @@ impl Keys {
 
     /// Frees up to `count` locks of a table that is no longer used. Returns whether any are left.
     pub(crate) fn free(&mut self, count: u64) -> bool {
-        (0..count).map_while(|_| self.held.remove(self.held.first()?)).for_each(|key| self.locks.remove(key));
+        (0..count)
+            .map_while(|_| self.held.remove(self.held.first()?))
+            .for_each(|key| self.locks.remove(key));
         !self.held.is_empty()
     }
 
@@ -111,14 +119,23 @@ impl Keys {
 
     /// Lets a message wait for a key that is held.
     pub(crate) fn wait(&mut self, key: u64, place: PlaceInLine, lane: Slot) {
-        self.locks.get_mut(key).expect("the caller has found its holder").waiting.push_back(Waiter(place, lane));
+        self.locks
+            .get_mut(key)
+            .expect("the caller has found its holder")
+            .waiting
+            .push_back(Waiter(place, lane));
         self.waiting += 1;
     }
 
-    /// Like [`Keys::wait`], for a message that may be older than other waiters. Returns whether it was added.
+    /// Like [`Keys::wait`], for a message that may be older than other waiters. Returns whether it
+    /// was added.
     pub(crate) fn wait_in_order(&mut self, key: u64, place: PlaceInLine, lane: Slot) -> bool {
-        let waiting = &mut self.locks.get_mut(key).expect("the caller has found its holder").waiting;
-        let Err(at) = waiting.binary_search_by_key(&place.seq(), |&Waiter(place, _)| place.seq()) else { return false };
+        let waiting =
+            &mut self.locks.get_mut(key).expect("the caller has found its holder").waiting;
+        let Err(at) = waiting.binary_search_by_key(&place.seq(), |&Waiter(place, _)| place.seq())
+        else {
+            return false;
+        };
         waiting.insert(at, Waiter(place, lane));
         self.waiting += 1;
         true

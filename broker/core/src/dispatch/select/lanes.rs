@@ -1,7 +1,8 @@
 //! The lanes of a group: what waits in each, how much it has in flight, and whether it can go.
 //!
-//! Each change of a lane ends in [`Lanes::arrange`], which updates its rank or frees it. The unnamed lane is never freed. Messages that are
-//! settled or expire while they wait are removed lazily. `choice.rs` defines the order of the lanes.
+//! Each change of a lane ends in [`Lanes::arrange`], which updates its rank or frees it. The
+//! unnamed lane is never freed. Messages that are settled or expire while they wait are removed
+//! lazily. `choice.rs` defines the order of the lanes.
 
 use std::collections::BTreeSet;
 
@@ -48,7 +49,8 @@ pub(crate) struct Lane {
     /// Messages that were delivered before.
     pub(crate) again: BTreeSet<PlaceInLine>,
     pub(crate) in_flight: u32,
-    /// Counts its messages outside the lines, which keep the lane alive: they wait for their key, their retry or their isolation.
+    /// Counts its messages outside the lines, which keep the lane alive: they wait for their key,
+    /// their retry or their isolation.
     pins: u32,
     max_in_flight: u64,
     pub(crate) meter: Meter,
@@ -74,18 +76,36 @@ impl Lane {
         self.new.len() + self.again.len()
     }
 
-    /// Removes the messages that fail `stays`, from `from` on and within [`TIDIED_AT_ONCE`]. Returns where the rest begins, if any.
-    fn tidy(&mut self, from: PlaceInLine, stays: impl Fn(&PlaceInLine) -> bool) -> Option<PlaceInLine> {
-        let rest = self.again.range(from..).nth(TIDIED_AT_ONCE).copied().into_iter().chain(self.new.slice_end(from, TIDIED_AT_ONCE)).min();
+    /// Removes the messages that fail `stays`, from `from` on and within [`TIDIED_AT_ONCE`].
+    /// Returns where the rest begins, if any.
+    fn tidy(
+        &mut self,
+        from: PlaceInLine,
+        stays: impl Fn(&PlaceInLine) -> bool,
+    ) -> Option<PlaceInLine> {
+        let rest = self
+            .again
+            .range(from..)
+            .nth(TIDIED_AT_ONCE)
+            .copied()
+            .into_iter()
+            .chain(self.new.slice_end(from, TIDIED_AT_ONCE))
+            .min();
         let slice = from..rest.unwrap_or(PlaceInLine::END);
-        let gone: Vec<_> = self.again.range(slice.clone()).filter(|place| !stays(place)).copied().collect();
+        let gone: Vec<_> =
+            self.again.range(slice.clone()).filter(|place| !stays(place)).copied().collect();
         gone.iter().for_each(|place| _ = self.again.remove(place));
         self.new.retain(slice, stays);
         rest
     }
 
     fn is_needed(&self) -> bool {
-        self.in_flight > 0 || self.pins > 0 || !self.new.is_empty() || !self.again.is_empty() || self.timer.is_some() || self.is_awaited
+        self.in_flight > 0
+            || self.pins > 0
+            || !self.new.is_empty()
+            || !self.again.is_empty()
+            || self.timer.is_some()
+            || self.is_awaited
     }
 }
 
@@ -94,7 +114,8 @@ pub(crate) struct Lanes {
     all: Vec<Lane>,
     slots: PartitionedMap<Slot>,
     free: Vec<Slot>,
-    /// The open lanes that have messages. A stale rank is only ever too good: its message may be settled or expired.
+    /// The open lanes that have messages. A stale rank is only ever too good: its message may be
+    /// settled or expired.
     pub(crate) turns: Turns,
     /// The same lanes in the order of [`Share::Deliveries`], if the group has a rate.
     turns_by_deliveries: Option<Turns>,
@@ -178,7 +199,8 @@ impl Lanes {
     /// What the lanes share at present.
     #[inline]
     pub(crate) fn share(&self, context: Context<'_>) -> Share {
-        let is_rate = self.turns_by_deliveries.is_some() && self.bottleneck.is_rate(context.rules().limits().rate, context.now);
+        let is_rate = self.turns_by_deliveries.is_some()
+            && self.bottleneck.is_rate(context.rules().limits().rate, context.now);
         if is_rate { Share::Deliveries } else { Share::Consumers }
     }
 
@@ -252,16 +274,28 @@ impl Lanes {
         }
     }
 
-    /// Counts a delivery. `is_again`: `None` for one outside the lane's order. `room`: how many more its fetch can take.
+    /// Counts a delivery. `is_again`: `None` for one outside the lane's order. `room`: how many
+    /// more its fetch can take.
     #[inline]
-    pub(crate) fn delivered(&mut self, slot: Slot, is_again: Option<bool>, room: u32, context: Context<'_>) {
+    pub(crate) fn delivered(
+        &mut self,
+        slot: Slot,
+        is_again: Option<bool>,
+        room: u32,
+        context: Context<'_>,
+    ) {
         self.last_delivery = self.last_delivery.next(context.queue.next_seq());
         let lane = &mut self.all[slot.index()];
         lane.last_delivery = self.last_delivery;
         lane.in_flight += 1;
         lane.redelivered_last = is_again.unwrap_or(lane.redelivered_last);
         if lane.has_rate {
-            lane.meter.count(context.rules().lane_limits(lane.name), &self.start, context.now, room);
+            lane.meter.count(
+                context.rules().lane_limits(lane.name),
+                &self.start,
+                context.now,
+                room,
+            );
             self.read_rules(slot, context);
         }
         self.arrange(slot);
@@ -298,7 +332,9 @@ impl Lanes {
         match self.get(slot).is_open().then(|| self.next_of(slot)).flatten() {
             Some(next) => {
                 self.turns.set(slot, next.rank(Share::Consumers));
-                self.turns_by_deliveries.iter_mut().for_each(|turns| turns.set(slot, next.rank(Share::Deliveries)));
+                self.turns_by_deliveries
+                    .iter_mut()
+                    .for_each(|turns| turns.set(slot, next.rank(Share::Deliveries)));
             }
             None => self.end_turn(slot),
         }
@@ -314,8 +350,8 @@ impl Lanes {
         self.turns_by_deliveries.iter_mut().for_each(|turns| turns.remove(slot));
     }
 
-    /// Removes a lane from the heap until [`Lanes::end_waits_for_disk`], or until it changes. Returns `false` if too many lanes wait
-    /// already.
+    /// Removes a lane from the heap until [`Lanes::end_waits_for_disk`], or until it changes.
+    /// Returns `false` if too many lanes wait already.
     pub(crate) fn wait_for_disk(&mut self, slot: Slot, place: PlaceInLine) -> bool {
         if self.awaited.len() >= AWAITED_MAX {
             return false;
@@ -341,13 +377,15 @@ impl Lanes {
         (self.unreviewed, self.tidy_from) = (self.all.len(), PlaceInLine::default());
     }
 
-    /// Updates the horizon, and begins a clean-up if the lines hold far more entries than the queue has messages.
+    /// Updates the horizon, and begins a clean-up if the lines hold far more entries than the queue
+    /// has messages.
     #[inline]
     pub(crate) fn follow(&mut self, horizon: Seq, stored: u64) {
         if horizon > std::mem::replace(&mut self.horizon, horizon) {
             self.review_all();
         }
-        // Messages that expire in a paused lane, or behind a higher priority, would otherwise never be removed.
+        // Messages that expire in a paused lane, or behind a higher priority, would otherwise never
+        // be removed.
         if self.may_hold_settled && self.waiting as u64 > 2 * stored + WASTE_KEPT as u64 {
             (self.is_tidying, self.may_hold_settled) = (true, false);
             self.review_all();
@@ -366,7 +404,8 @@ impl Lanes {
         self.unreviewed > 0 || (!self.timers.is_empty() && self.next_timer() <= now)
     }
 
-    /// Reviews one lane, or tidies a slice of a large one. Returns how many messages it has examined.
+    /// Reviews one lane, or tidies a slice of a large one. Returns how many messages it has
+    /// examined.
     pub(crate) fn review_next(&mut self, context: Context<'_>) -> usize {
         // A new rate begins a review of all lanes, which gives each its second rank.
         if context.rules().limits().rate.is_some() != self.turns_by_deliveries.is_some() {
@@ -381,9 +420,11 @@ impl Lanes {
             if self.is_tidying {
                 let lane = &mut self.all[self.unreviewed - 1];
                 let before = lane.waiting();
-                let rest = lane.tidy(self.tidy_from, |place| !context.group.is_settled(place.seq()));
+                let rest =
+                    lane.tidy(self.tidy_from, |place| !context.group.is_settled(place.seq()));
                 self.waiting -= before - lane.waiting();
-                (self.tidy_from, looked_at) = (rest.unwrap_or_default(), before.min(TIDIED_AT_ONCE));
+                (self.tidy_from, looked_at) =
+                    (rest.unwrap_or_default(), before.min(TIDIED_AT_ONCE));
                 if rest.is_some() {
                     return looked_at;
                 }
@@ -404,8 +445,13 @@ impl Lanes {
         let (lane, rules) = (&mut self.all[slot.index()], context.rules());
         let limits = rules.lane_limits(lane.name);
         let opens_at = lane.meter.opens_at(limits, rules.lane_pause(lane.name), &self.start);
-        (lane.max_in_flight, lane.has_rate, lane.is_stopped) = (limits.max_in_flight, limits.rate.is_some(), opens_at > context.now);
-        let timer = if lane.is_stopped && opens_at != NEVER { opens_at } else { lane.meter.recovers_at(&self.start) };
+        (lane.max_in_flight, lane.has_rate, lane.is_stopped) =
+            (limits.max_in_flight, limits.rate.is_some(), opens_at > context.now);
+        let timer = if lane.is_stopped && opens_at != NEVER {
+            opens_at
+        } else {
+            lane.meter.recovers_at(&self.start)
+        };
         if timer > context.now && lane.timer.is_none_or(|set| timer < set) {
             if let Some(set) = lane.timer.replace(timer) {
                 self.timers.remove(&(set, slot));
@@ -414,14 +460,18 @@ impl Lanes {
         }
     }
 
-    /// Forgets all messages and turns. What the rates have counted stays: such a lane has a timer. Returns the former lanes, because
-    /// freeing many takes long.
+    /// Forgets all messages and turns. What the rates have counted stays: such a lane has a timer.
+    /// Returns the former lanes, because freeing many takes long.
     pub(crate) fn restart(&mut self) -> Vec<Lane> {
         self.end_waits_for_disk();
-        let (mut former, timers) = (std::mem::take(&mut self.all), std::mem::take(&mut self.timers));
+        let (mut former, timers) =
+            (std::mem::take(&mut self.all), std::mem::take(&mut self.timers));
         (self.slots, self.free) = Default::default();
-        for slot in std::iter::once(Slot::UNNAMED).chain(timers.into_iter().map(|(_, slot)| slot).filter(|slot| *slot != Slot::UNNAMED)) {
-            let (Lane { name, meter, timer, .. }, slot) = (std::mem::take(&mut former[slot.index()]), Slot::at(self.all.len()));
+        for slot in std::iter::once(Slot::UNNAMED)
+            .chain(timers.into_iter().map(|(_, slot)| slot).filter(|slot| *slot != Slot::UNNAMED))
+        {
+            let (Lane { name, meter, timer, .. }, slot) =
+                (std::mem::take(&mut former[slot.index()]), Slot::at(self.all.len()));
             self.all.push(Lane { name, meter, timer, ..Lane::default() });
             self.timers.extend(timer.map(|time| (time, slot)));
             if slot != Slot::UNNAMED {
@@ -433,15 +483,34 @@ impl Lanes {
         former
     }
 
-    /// `leases` has the lane of each lease, and `pins` counts the other messages that keep lanes alive.
+    /// `leases` has the lane of each lease, and `pins` counts the other messages that keep lanes
+    /// alive.
     pub(crate) fn check_invariants(&self, leases: impl Iterator<Item = Slot>, pins: u64) {
         let mut in_flight = vec![0; self.all.len()];
         leases.for_each(|slot| in_flight[slot.index()] += 1);
-        assert!(self.iter().map(|lane| lane.in_flight).eq(in_flight), "each lane counts its leases");
-        assert_eq!(self.iter().map(Lane::waiting).sum::<usize>(), self.waiting, "the messages in lines are counted");
-        assert_eq!(self.iter().map(|lane| u64::from(lane.pins)).sum::<u64>(), pins, "the messages outside lines are counted");
-        assert_eq!(1 + self.slots.len() + self.free.len(), self.all.len(), "a slot has a lane or is free");
+        assert!(
+            self.iter().map(|lane| lane.in_flight).eq(in_flight),
+            "each lane counts its leases"
+        );
+        assert_eq!(
+            self.iter().map(Lane::waiting).sum::<usize>(),
+            self.waiting,
+            "the messages in lines are counted"
+        );
+        assert_eq!(
+            self.iter().map(|lane| u64::from(lane.pins)).sum::<u64>(),
+            pins,
+            "the messages outside lines are counted"
+        );
+        assert_eq!(
+            1 + self.slots.len() + self.free.len(),
+            self.all.len(),
+            "a slot has a lane or is free"
+        );
         let is_idle = |lane: &Lane| lane.name != 0 && !lane.is_needed();
-        assert!(!self.all[self.unreviewed..].iter().any(is_idle), "a lane that nothing needs is forgotten");
+        assert!(
+            !self.all[self.unreviewed..].iter().any(is_idle),
+            "a lane that nothing needs is forgotten"
+        );
     }
 }

@@ -18,9 +18,17 @@ const SCARCE_TIMES: Millis = 4;
 const SCARCE_MS_MAX: Millis = 600_000;
 
 /// The limits of a group, those of its lanes, and those of each lane that has an exception.
-pub(crate) fn all_limits<'a>(queue: &'a Queue, group: &'a Group) -> impl Iterator<Item = Limits> + 'a {
+pub(crate) fn all_limits<'a>(
+    queue: &'a Queue,
+    group: &'a Group,
+) -> impl Iterator<Item = Limits> + 'a {
     let rules = queue.rules(group);
-    let exceptions = queue.controls.lanes.keys().chain(group.controls.lanes.keys()).map(move |lane| rules.lane_limits(*lane));
+    let exceptions = queue
+        .controls
+        .lanes
+        .keys()
+        .chain(group.controls.lanes.keys())
+        .map(move |lane| rules.lane_limits(*lane));
     [rules.limits(), rules.usual_lane_limits()].into_iter().chain(exceptions)
 }
 
@@ -30,7 +38,8 @@ pub(crate) fn has_room(max_in_flight: u64, in_flight: u64) -> bool {
     max_in_flight == 0 || in_flight < max_in_flight
 }
 
-/// Whether the rate of a group holds its messages back, or a lack of consumers. Lanes share what is scarce (`choice.rs`).
+/// Whether the rate of a group holds its messages back, or a lack of consumers. Lanes share what is
+/// scarce (`choice.rs`).
 ///
 /// A group cannot see how many workers are free. It sees whether they take what the rate allows.
 #[derive(Debug, Default)]
@@ -41,7 +50,8 @@ pub(crate) struct Bottleneck {
     unused_from: Millis,
     /// Since they last did so, a delivery has used the rate up.
     is_used_up: bool,
-    /// The last delivery was ranked by the rate and went to a lane with messages in flight, so it may have taken the last consumer.
+    /// The last delivery was ranked by the rate and went to a lane with messages in flight, so it
+    /// may have taken the last consumer.
     was_further: bool,
     consumers_scarce_until: Millis,
 }
@@ -50,21 +60,33 @@ impl Bottleneck {
     /// Whether this rate is the bottleneck.
     #[inline]
     pub(crate) fn is_rate(&self, rate: Option<Rate>, now: Millis) -> bool {
-        self.is_used_up && self.rate == rate && (self.consumers_scarce_until..self.unused_from).contains(&now)
+        self.is_used_up
+            && self.rate == rate
+            && (self.consumers_scarce_until..self.unused_from).contains(&now)
     }
 
-    /// Records a delivery, after which the rate allows the next one at `allows_at`. Its message came at `arrived`, and its lane had
-    /// `in_flight` others.
-    pub(crate) fn count(&mut self, rate: Rate, allows_at: Millis, arrived: Millis, in_flight: u32, now: Millis) {
+    /// Records a delivery, after which the rate allows the next one at `allows_at`. Its message
+    /// came at `arrived`, and its lane had `in_flight` others.
+    pub(crate) fn count(
+        &mut self,
+        rate: Rate,
+        allows_at: Millis,
+        arrived: Millis,
+        in_flight: u32,
+        now: Millis,
+    ) {
         if self.rate != Some(rate) {
             *self = Bottleneck { rate: Some(rate), ..Bottleneck::default() };
         }
         let is_further = in_flight > 0 && self.is_rate(Some(rate), now);
         if std::mem::replace(&mut self.was_further, is_further) {
             let unused_ms = now.saturating_sub(self.unused_from.max(arrived));
-            self.consumers_scarce_until = now + unused_ms.saturating_mul(SCARCE_TIMES).min(SCARCE_MS_MAX);
+            self.consumers_scarce_until =
+                now + unused_ms.saturating_mul(SCARCE_TIMES).min(SCARCE_MS_MAX);
         }
         self.is_used_up = allows_at > now || (self.is_used_up && now < self.unused_from);
-        self.unused_from = allows_at.saturating_add(rate.span_ms.div_ceil(rate.count.into())).saturating_add(rate.span_ms / 100);
+        self.unused_from = allows_at
+            .saturating_add(rate.span_ms.div_ceil(rate.count.into()))
+            .saturating_add(rate.span_ms / 100);
     }
 }

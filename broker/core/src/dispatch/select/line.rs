@@ -1,6 +1,7 @@
 //! [`Line`]: messages that wait, the most urgent first, and among those the oldest.
 //!
-//! It knows positions and priorities, and nothing else of a message. `lanes.rs` has one for each lane.
+//! It knows positions and priorities, and nothing else of a message. `lanes.rs` has one for each
+//! lane.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::ops::Range;
@@ -49,7 +50,8 @@ impl PlaceInLine {
 #[derive(Debug, Default)]
 pub(crate) struct Line {
     rising: VecDeque<PlaceInLine>,
-    /// An upper bound of `rising`. With many lanes, reading its last element would miss the CPU cache.
+    /// An upper bound of `rising`. With many lanes, reading its last element would miss the CPU
+    /// cache.
     last: PlaceInLine,
     /// A reversed copy of its first `at_hand` places, for the same reason.
     firsts: [PlaceInLine; AT_HAND],
@@ -85,7 +87,10 @@ impl Line {
         let mut first = lower(self.first_rising(), self.others.first())?;
         while first.seq() >= end {
             let from = first.next_level();
-            first = lower(self.rising.get(self.rising.partition_point(|place| *place < from)), self.others.range(from..).next())?;
+            first = lower(
+                self.rising.get(self.rising.partition_point(|place| *place < from)),
+                self.others.range(from..).next(),
+            )?;
         }
         Some(first)
     }
@@ -105,19 +110,32 @@ impl Line {
         }
         if self.at_hand == 0 {
             self.at_hand = self.rising.len().min(AT_HAND);
-            self.firsts[..self.at_hand].iter_mut().rev().zip(&self.rising).for_each(|(copy, place)| *copy = *place);
+            self.firsts[..self.at_hand]
+                .iter_mut()
+                .rev()
+                .zip(&self.rising)
+                .for_each(|(copy, place)| *copy = *place);
         }
         self.shrink();
     }
 
-    /// The end of a slice that begins at `from`, and has at least `count` places and at most twice as many. `None`: fewer are left.
+    /// The end of a slice that begins at `from`, and has at least `count` places and at most twice
+    /// as many. `None`: fewer are left.
     pub(crate) fn slice_end(&self, from: PlaceInLine, count: usize) -> Option<PlaceInLine> {
-        lower(self.rising.get(self.rising.partition_point(|place| *place < from) + count), self.others.range(from..).nth(count))
+        lower(
+            self.rising.get(self.rising.partition_point(|place| *place < from) + count),
+            self.others.range(from..).nth(count),
+        )
     }
 
     /// Removes the places in `slice` that fail `stays`.
-    pub(crate) fn retain(&mut self, slice: Range<PlaceInLine>, stays: impl Fn(&PlaceInLine) -> bool) {
-        let [start, end] = [slice.start, slice.end].map(|bound| self.rising.partition_point(|place| *place < bound));
+    pub(crate) fn retain(
+        &mut self,
+        slice: Range<PlaceInLine>,
+        stays: impl Fn(&PlaceInLine) -> bool,
+    ) {
+        let [start, end] = [slice.start, slice.end]
+            .map(|bound| self.rising.partition_point(|place| *place < bound));
         let mut kept = start;
         for at in start..end {
             if stays(&self.rising[at]) {
@@ -127,14 +145,19 @@ impl Line {
         }
         self.rising.drain(kept..end);
         self.at_hand = 0;
-        let gone: Vec<_> = self.others.range(slice).filter(|place| !stays(place)).copied().collect();
+        let gone: Vec<_> =
+            self.others.range(slice).filter(|place| !stays(place)).copied().collect();
         gone.iter().for_each(|place| _ = self.others.remove(place));
         self.shrink();
     }
 
     /// The places before `end`, in no order.
     pub(crate) fn before(&self, end: PlaceInLine) -> impl Iterator<Item = PlaceInLine> {
-        self.rising.iter().take_while(move |place| **place < end).chain(self.others.range(..end)).copied()
+        self.rising
+            .iter()
+            .take_while(move |place| **place < end)
+            .chain(self.others.range(..end))
+            .copied()
     }
 
     #[inline]

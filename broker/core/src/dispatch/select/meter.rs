@@ -1,10 +1,11 @@
 //! [`Meter`]: counts the deliveries of a group or lane against its rate.
 //!
-//! It is the generic cell rate algorithm (GCRA). For N deliveries in the time T the interval is 1.01 T/N. The tolerance is T/100, and one
-//! more interval for each delivery of the burst.
+//! It is the generic cell rate algorithm (GCRA). For N deliveries in the time T the interval is
+//! 1.01 T/N. The tolerance is T/100, and one more interval for each delivery of the burst.
 //!
-//! A fetch of several messages also gets what the rate has left unused since the last delivery. The algorithm alone would then allow too
-//! many in the span that begins with this batch. So the meter counts the deliveries in each such span.
+//! A fetch of several messages also gets what the rate has left unused since the last delivery. The
+//! algorithm alone would then allow too many in the span that begins with this batch. So the meter
+//! counts the deliveries in each such span.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -20,13 +21,15 @@ use crate::rate::Rate;
 struct Gcra {
     rate: Rate,
     burst: u32,
-    /// The theoretical time of the next delivery. It counts in 1/(100 N) ms, in which interval and tolerance are whole numbers.
+    /// The theoretical time of the next delivery. It counts in 1/(100 N) ms, in which interval and
+    /// tolerance are whole numbers.
     due: u128,
     /// Unused deliveries that the last fetch may still take.
     saved: u32,
     /// Counts the deliveries.
     delivered: u64,
-    /// The spans that began with a batch, the oldest first. Their ends are rounded up to T/100, so there are about 100 at most.
+    /// The spans that began with a batch, the oldest first. Their ends are rounded up to T/100, so
+    /// there are about 100 at most.
     spans: VecDeque<Span>,
 }
 
@@ -40,7 +43,8 @@ struct Span {
 }
 
 impl Gcra {
-    /// A rate that was in force at the start may have been exhausted just before it, with its burst.
+    /// A rate that was in force at the start may have been exhausted just before it, with its
+    /// burst.
     fn new(rate: Rate, burst: u32, start: &InitialRates) -> Gcra {
         let mut gcra = Gcra { rate, burst, due: 0, saved: 0, delivered: 0, spans: VecDeque::new() };
         if start.rates.contains(&(rate.count, rate.span_ms)) {
@@ -58,10 +62,12 @@ impl Gcra {
     }
 
     fn tolerance(&self) -> u128 {
-        u128::from(self.rate.span_ms) * u128::from(self.rate.count) + u128::from(self.burst) * self.interval()
+        u128::from(self.rate.span_ms) * u128::from(self.rate.count)
+            + u128::from(self.burst) * self.interval()
     }
 
-    /// The first millisecond after a time. Two readings of the clock that differ by T may be less than T apart, so "at" is too early.
+    /// The first millisecond after a time. Two readings of the clock that differ by T may be less
+    /// than T apart, so "at" is too early.
     fn after(&self, time: u128) -> Millis {
         Millis::try_from(time / self.time(1) + 1).unwrap_or(NEVER)
     }
@@ -73,7 +79,8 @@ impl Gcra {
 
     fn allows_at(&self) -> Millis {
         let most = u64::from(self.rate.count) + u64::from(self.burst);
-        let full = self.spans.iter().take_while(|span| self.delivered - span.delivered >= most).last();
+        let full =
+            self.spans.iter().take_while(|span| self.delivered - span.delivered >= most).last();
         full.map_or(0, |span| span.end).max(if self.saved > 0 { 0 } else { self.next_at() })
     }
 
@@ -82,7 +89,9 @@ impl Gcra {
         let saved = if is_saved {
             u128::from(self.saved.saturating_sub(1))
         } else {
-            let unused = self.time(now).saturating_sub(self.due.max(self.time(start.first_batch_at.unwrap_or(now))));
+            let unused = self
+                .time(now)
+                .saturating_sub(self.due.max(self.time(start.first_batch_at.unwrap_or(now))));
             self.due = self.due.max(self.time(now)) + self.interval();
             u128::from(self.saved) + unused / self.interval()
         };
@@ -91,7 +100,10 @@ impl Gcra {
             self.spans.pop_front();
         }
         if is_saved || self.saved > 0 {
-            let end = now.saturating_add(self.rate.span_ms + 1).checked_next_multiple_of(self.rate.span_ms.div_ceil(100)).unwrap_or(NEVER);
+            let end = now
+                .saturating_add(self.rate.span_ms + 1)
+                .checked_next_multiple_of(self.rate.span_ms.div_ceil(100))
+                .unwrap_or(NEVER);
             if self.spans.back().is_none_or(|span| span.end < end) {
                 self.spans.push_back(Span { end, delivered: self.delivered });
             }
@@ -105,15 +117,20 @@ impl Gcra {
 pub(crate) struct InitialRates {
     /// When this dispatch began.
     at: Millis,
-    /// The rates that were in force then. Each waits one interval, since nobody knows what an earlier dispatch delivered.
+    /// The rates that were in force then. Each waits one interval, since nobody knows what an
+    /// earlier dispatch delivered.
     rates: BTreeSet<(u32, u64)>,
-    /// When a fetch first had room for a batch. Until then lanes drop their meters early, so no earlier time counts as unused.
+    /// When a fetch first had room for a batch. Until then lanes drop their meters early, so no
+    /// earlier time counts as unused.
     first_batch_at: Option<Millis>,
 }
 
 impl InitialRates {
     pub(crate) fn new(queue: &Queue, group: &Group, at: Millis) -> InitialRates {
-        let rates = all_limits(queue, group).filter_map(|limits| limits.rate).map(|rate| (rate.count, rate.span_ms)).collect();
+        let rates = all_limits(queue, group)
+            .filter_map(|limits| limits.rate)
+            .map(|rate| (rate.count, rate.span_ms))
+            .collect();
         InitialRates { at, rates, first_batch_at: None }
     }
 
@@ -144,18 +161,26 @@ impl Meter {
         self.allows_at(limits, start).max(pause.0)
     }
 
-    /// Counts a delivery, if these limits have a rate. `room`: how many more messages its fetch can take; 0 for a subscription.
+    /// Counts a delivery, if these limits have a rate. `room`: how many more messages its fetch can
+    /// take; 0 for a subscription.
     pub(crate) fn count(&mut self, limits: Limits, start: &InitialRates, now: Millis, room: u32) {
         let Some(rate) = limits.rate else { return };
         self.0.take_if(|gcra| (gcra.rate, gcra.burst) != (rate, limits.burst));
-        self.0.get_or_insert_with(|| Box::new(Gcra::new(rate, limits.burst, start))).count(start, now, room);
+        self.0
+            .get_or_insert_with(|| Box::new(Gcra::new(rate, limits.burst, start)))
+            .count(start, now, room);
     }
 
     /// The time from which the deliveries that it has counted make no difference.
     pub(crate) fn recovers_at(&self, start: &InitialRates) -> Millis {
         let Some(gcra) = self.0.as_deref() else { return 0 };
-        // After N intervals a fetch finds as much unused as it can ever take, and all spans have ended.
-        let unused = if start.first_batch_at.is_some() { (u128::from(gcra.rate.count) + 1) * gcra.interval() } else { 0 };
+        // After N intervals a fetch finds as much unused as it can ever take, and all spans have
+        // ended.
+        let unused = if start.first_batch_at.is_some() {
+            (u128::from(gcra.rate.count) + 1) * gcra.interval()
+        } else {
+            0
+        };
         gcra.after(gcra.due + unused).max(gcra.spans.back().map_or(0, |span| span.end))
     }
 }

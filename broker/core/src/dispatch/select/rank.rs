@@ -16,7 +16,8 @@ pub(crate) enum Share {
     Deliveries,
 }
 
-/// A logical timestamp that orders a queue's arrivals and a group's deliveries. Milliseconds are too coarse for that.
+/// A logical timestamp that orders a queue's arrivals and a group's deliveries. Milliseconds are
+/// too coarse for that.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Moment {
     arrived: Seq,
@@ -32,7 +33,10 @@ impl Moment {
     /// The moment of the delivery after this one.
     #[inline]
     pub(crate) fn next(self, next_seq: Seq) -> Moment {
-        Moment { arrived: next_seq, delivered: if next_seq == self.arrived { self.delivered.saturating_add(1) } else { 1 } }
+        Moment {
+            arrived: next_seq,
+            delivered: if next_seq == self.arrived { self.delivered.saturating_add(1) } else { 1 },
+        }
     }
 }
 
@@ -62,13 +66,17 @@ impl Next {
 pub(crate) fn next_of(lane: &Lane, horizon: Seq) -> Option<Next> {
     let (new, again) = (lane.new.first_below(horizon), lane.again.first().copied());
     let (place, oldest) = match (new, again) {
-        (Some(new), Some(again)) if new.level() == again.level() => (if lane.redelivered_last { new } else { again }, new.min(again)),
+        (Some(new), Some(again)) if new.level() == again.level() => {
+            (if lane.redelivered_last { new } else { again }, new.min(again))
+        }
         (Some(new), Some(again)) => (new.min(again), new.min(again)),
         _ => new.or(again).map(|only| (only, only))?,
     };
     let since = lane.last_delivery.max(Moment::arrival(oldest.seq()));
     let in_flight = lane.in_flight.min((1 << 28) - 1);
-    let rank =
-        Rank::from(place.level()) << 124 | Rank::from(in_flight) << 96 | Rank::from(since.arrived) << 32 | Rank::from(since.delivered);
+    let rank = Rank::from(place.level()) << 124
+        | Rank::from(in_flight) << 96
+        | Rank::from(since.arrived) << 32
+        | Rank::from(since.delivered);
     Some(Next { place, is_again: again == Some(place), oldest, rank })
 }

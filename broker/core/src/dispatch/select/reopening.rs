@@ -1,4 +1,5 @@
-//! Messages that a group had settled by a former filter, and must evaluate again. They join its lanes behind the cursor.
+//! Messages that a group had settled by a former filter, and must evaluate again. They join its
+//! lanes behind the cursor.
 //!
 //! Leases stay. `unmatched.rs` decides which messages these are.
 
@@ -13,7 +14,9 @@ use crate::state::State;
 impl Dispatch {
     /// A group has not settled these messages any more. They are in ascending order.
     pub(crate) fn reopen(&mut self, state: &State, now: Millis, key: GroupKey, seqs: &[Seq]) {
-        let (Some(context), Some(live), Some(&first)) = (Context::of(state, key, now), self.groups.get_mut(&key), seqs.first()) else {
+        let (Some(context), Some(live), Some(&first)) =
+            (Context::of(state, key, now), self.groups.get_mut(&key), seqs.first())
+        else {
             return;
         };
         let behind = &seqs[..seqs.partition_point(|seq| *seq < live.cursor)];
@@ -25,9 +28,13 @@ impl Dispatch {
 }
 
 impl GroupDispatch {
-    /// Puts a message into its lane, or behind its ordering key. Either may still have it from before it was settled.
+    /// Puts a message into its lane, or behind its ordering key. Either may still have it from
+    /// before it was settled.
     pub(crate) fn sort_reopened(&mut self, context: Context<'_>, seq: Seq) {
-        let Some(facts) = context.queue.messages().get(seq).filter(|_| !is_spent(context, seq)) else { return };
+        let Some(facts) = context.queue.messages().get(seq).filter(|_| !is_spent(context, seq))
+        else {
+            return;
+        };
         let (key, place) = (facts.properties.key, PlaceInLine::new(facts.properties.priority, seq));
         let holder = self.keys.holder(key);
         if holder == Some(seq) {

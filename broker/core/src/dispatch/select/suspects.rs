@@ -10,7 +10,8 @@ use crate::queue::Queue;
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Suspect {
     pub(crate) lane: Slot,
-    /// When a consumer was first reserved for it. A limit may end each reservation at once, so its wait counts from then.
+    /// When a consumer was first reserved for it. A limit may end each reservation at once, so its
+    /// wait counts from then.
     pub(crate) reserved_since: Option<Millis>,
 }
 
@@ -33,9 +34,12 @@ pub(crate) enum Isolation {
     },
 }
 
-/// Whether the next delivery must be isolated: it is the last attempt, and an earlier one ended by a timeout or a disconnect.
+/// Whether the next delivery must be isolated: it is the last attempt, and an earlier one ended by
+/// a timeout or a disconnect.
 pub(crate) fn is_suspect(queue: &Queue, group: &Group, seq: Seq) -> bool {
     !group.attempts().is_empty()
         && queue.on_failure() != OnFailure::RetryForever
-        && group.attempts().get(&seq).is_some_and(|attempt| attempt.suspect && attempt.ended + 1 >= queue.rules(group).max_deliveries())
+        && group.attempts().get(&seq).is_some_and(|attempt| {
+            attempt.suspect && attempt.ended + 1 >= queue.rules(group).max_deliveries()
+        })
 }

@@ -1,6 +1,7 @@
 //! [`Turns`]: an indexed min-heap of the lanes that can deliver.
 //!
-//! Each delivery and each end of a lease changes a lane's rank, so the heap tracks each lane's index. `rank.rs` defines the ranks.
+//! Each delivery and each end of a lease changes a lane's rank, so the heap tracks each lane's
+//! index. `rank.rs` defines the ranks.
 
 use crate::dispatch::select::lanes::Slot;
 use crate::dispatch::select::rank::Rank;
@@ -52,7 +53,9 @@ impl Turns {
 
     #[inline]
     pub(crate) fn remove(&mut self, slot: Slot) {
-        let Some(at) = self.indexes.get(slot.index()).copied().filter(|at| *at != ABSENT) else { return };
+        let Some(at) = self.indexes.get(slot.index()).copied().filter(|at| *at != ABSENT) else {
+            return;
+        };
         self.indexes[slot.index()] = ABSENT;
         let (last, rank) = self.slots.pop().zip(self.ranks.pop()).expect("the lane is in the heap");
         if last != slot {
@@ -80,7 +83,11 @@ impl Turns {
         loop {
             let first = at * CHILDREN + 1;
             let children = self.ranks.iter().copied().enumerate().skip(first).take(CHILDREN);
-            let Some((child, lowest)) = children.min_by_key(|(_, rank)| *rank).filter(|(_, lowest)| *lowest < rank) else { break };
+            let Some((child, lowest)) =
+                children.min_by_key(|(_, rank)| *rank).filter(|(_, lowest)| *lowest < rank)
+            else {
+                break;
+            };
             self.put(at, self.slots[child], lowest);
             at = child;
         }

@@ -1,4 +1,5 @@
-//! What becomes of a message when the filter of the last group that waits for it rejects it, and no group has handled it.
+//! What becomes of a message when the filter of the last group that waits for it rejects it, and no
+//! group has handled it.
 //!
 //! | the message | what happens |
 //! |---|---|
@@ -6,8 +7,9 @@
 //! | it is older than a change of a filter or of the contract, or was a dead letter | It becomes a dead letter. In a `.dlq` it stays. |
 //! | any other | The option `on_unmatched` decides. |
 //!
-//! The state knows which messages a group has handled. If it is in doubt, the dead letter belongs to the last group alone, so that a redrive
-//! cannot repeat another group's work. Filter changes are not stored, so no message from before a restart is dropped or handed over.
+//! The state knows which messages a group has handled. If it is in doubt, the dead letter belongs
+//! to the last group alone, so that a redrive cannot repeat another group's work. Filter changes
+//! are not stored, so no message from before a restart is dropped or handed over.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -40,13 +42,15 @@ struct History {
     kept: IntervalSet,
     /// Neither are the delayed messages below this number.
     kept_delayed_below: u64,
-    /// Messages below this position were published before the last restart, so their former filters are unknown.
+    /// Messages below this position were published before the last restart, so their former filters
+    /// are unknown.
     inherited_below: Seq,
     /// They were handed over since the last change of a filter.
     handed_over: IntervalSet,
 }
 
-/// Groups evaluate a queue's backlog with new filters, and others wait for what these no longer match.
+/// Groups evaluate a queue's backlog with new filters, and others wait for what these no longer
+/// match.
 #[derive(Debug, Default)]
 struct Handover {
     /// Those groups, each with the end that the queue had at its change.
@@ -73,7 +77,11 @@ impl History {
 
 impl Routing {
     pub(crate) fn beginning_with(state: &State) -> Routing {
-        let mut routing = Routing { queues: FxHashMap::default(), handovers: FxHashMap::default(), may_reroute: true };
+        let mut routing = Routing {
+            queues: FxHashMap::default(),
+            handovers: FxHashMap::default(),
+            may_reroute: true,
+        };
         for queue in state.queues().filter(|queue| queue.stored_messages() > 0) {
             routing.note(queue, |history| {
                 history.keep_all(queue);
@@ -94,19 +102,25 @@ impl Routing {
 
     /// Whether too little is known about a message to hand it over to a group that has settled it.
     fn is_doubtful(&self, state: &State, queue: QueueId, seq: Seq) -> bool {
-        state.is_possibly_handled(queue, seq) || self.queues.get(&queue).is_some_and(|history| seq < history.inherited_below)
+        state.is_possibly_handled(queue, seq)
+            || self.queues.get(&queue).is_some_and(|history| seq < history.inherited_below)
     }
 
     #[inline]
     pub(crate) fn applied(&mut self, state: &State, applied: &Applied) {
         match applied {
-            Applied::Moved { origin, to, first, moved, .. } => self.moved(state, origin, *to, (*first..).zip(moved.iter().copied())),
+            Applied::Moved { origin, to, first, moved, .. } => {
+                self.moved(state, origin, *to, (*first..).zip(moved.iter().copied()))
+            }
             Applied::Rerouted(rerouted) => {
                 if let Some(handover) = self.handovers.get_mut(&rerouted.from.queue) {
                     handover.proposed = handover.proposed.saturating_sub(1);
                 }
             }
-            Applied::Schema(queue) => state.queue(*queue).into_iter().for_each(|queue| self.note(queue, |history| history.keep_all(queue))),
+            Applied::Schema(queue) => state
+                .queue(*queue)
+                .into_iter()
+                .for_each(|queue| self.note(queue, |history| history.keep_all(queue))),
             Applied::Queue(queue) if state.queue(*queue).is_none() => {
                 self.queues.remove(queue);
                 self.handovers.remove(queue);
@@ -116,12 +130,22 @@ impl Routing {
     }
 
     /// `arrived` has the new position of each message, and its index in the origin.
-    fn moved(&mut self, state: &State, origin: &Origin, to: QueueId, arrived: impl Iterator<Item = (Seq, usize)>) {
+    fn moved(
+        &mut self,
+        state: &State,
+        origin: &Origin,
+        to: QueueId,
+        arrived: impl Iterator<Item = (Seq, usize)>,
+    ) {
         let Some(queue) = state.queue(to) else { return };
-        let kept_delayed_below = self.queues.get(&to).map_or(0, |history| history.kept_delayed_below);
+        let kept_delayed_below =
+            self.queues.get(&to).map_or(0, |history| history.kept_delayed_below);
         let is_kept = |at: usize| match origin {
             Origin::Due { keys, .. } => keys[at].number < kept_delayed_below,
-            Origin::Failed { .. } | Origin::PartsFailed { .. } | Origin::Invalid { .. } | Origin::Redriven { .. } => true,
+            Origin::Failed { .. }
+            | Origin::PartsFailed { .. }
+            | Origin::Invalid { .. }
+            | Origin::Redriven { .. } => true,
             Origin::Scheduled(_) => false,
         };
         let kept: Vec<Seq> = arrived.filter(|(_, at)| is_kept(*at)).map(|(seq, _)| seq).collect();
@@ -132,15 +156,22 @@ impl Routing {
 }
 
 impl Dispatch {
-    /// Returns whether [`Proposal::Reroute`] may be written. If not, its messages become dead letters, and those of a `.dlq` are dropped.
+    /// Returns whether [`Proposal::Reroute`] may be written. If not, its messages become dead
+    /// letters, and those of a `.dlq` are dropped.
     pub fn allow_rerouting(&mut self, is_allowed: bool) {
         self.routing.may_reroute = is_allowed;
     }
 
-    /// Whether a group would evaluate a message again that it has settled, if a change left that without a group. `is_changed`: the change
-    /// also replaces or removes the filter of this group.
+    /// Whether a group would evaluate a message again that it has settled, if a change left that
+    /// without a group. `is_changed`: the change also replaces or removes the filter of this group.
     #[must_use]
-    pub fn would_judge_again(&self, state: &State, key: GroupKey, seq: Seq, is_changed: bool) -> bool {
+    pub fn would_judge_again(
+        &self,
+        state: &State,
+        key: GroupKey,
+        seq: Seq,
+        is_changed: bool,
+    ) -> bool {
         let is_doubtful = self.routing.is_doubtful(state, key.queue, seq);
         let Some(live) = self.groups.get(&key).filter(|_| !is_doubtful) else { return false };
         seq >= live.skipped_below && (seq < live.formerly_judged_below || is_changed)
@@ -148,7 +179,10 @@ impl Dispatch {
 
     /// A group has another filter, or none.
     pub(crate) fn filter_replaced(&mut self, state: &State, now: Millis, key: GroupKey) {
-        let (Some(context), Some(live)) = (Context::of(state, key, now), self.groups.get_mut(&key)) else { return };
+        let (Some(context), Some(live)) = (Context::of(state, key, now), self.groups.get_mut(&key))
+        else {
+            return;
+        };
         let Context { queue, group, .. } = context;
         if live.filter.as_ref().is_some_and(|former| former.next != Seq::MAX) {
             live.formerly_judged_below = queue.next_seq();
@@ -166,10 +200,16 @@ impl Dispatch {
             handover.judging.insert(group.id, queue.next_seq());
         }
         let first_seq = queue.first_seq();
-        for id in queue.groups().keys().filter(|id| handover.judging.keys().any(|judging| judging != *id)) {
-            let live = self.groups.get_mut(&GroupKey { queue: queue.id, group: *id }).expect("each group runs");
+        for id in
+            queue.groups().keys().filter(|id| handover.judging.keys().any(|judging| judging != *id))
+        {
+            let live = self
+                .groups
+                .get_mut(&GroupKey { queue: queue.id, group: *id })
+                .expect("each group runs");
             if live.formerly_judged_below > first_seq {
-                live.filter.get_or_insert_with(|| Box::new(Filtering::removed())).awaits_handover = true;
+                live.filter.get_or_insert_with(|| Box::new(Filtering::removed())).awaits_handover =
+                    true;
                 handover.waiting.insert(*id);
             }
         }
@@ -183,7 +223,10 @@ impl Dispatch {
         while let Some((&group, &end)) = handover.judging.first_key_value() {
             let key = GroupKey { queue, group };
             let filter = self.groups.get(&key).and_then(|live| live.filter.as_ref());
-            if filter.zip(Context::of(state, key, 0)).is_some_and(|(filter, context)| !filter.is_through(context, end)) {
+            if filter
+                .zip(Context::of(state, key, 0))
+                .is_some_and(|(filter, context)| !filter.is_through(context, end))
+            {
                 return;
             }
             handover.judging.pop_first();
@@ -200,18 +243,29 @@ impl Dispatch {
         }
     }
 
-    /// Proposes what becomes of messages that a group's filter has rejected. They are in ascending order, and fit one entry.
-    pub(crate) fn propose_for_rejected(&mut self, state: &State, context: Context<'_>, seqs: &[Seq], proposals: &mut Vec<Proposal>) {
+    /// Proposes what becomes of messages that a group's filter has rejected. They are in ascending
+    /// order, and fit one entry.
+    pub(crate) fn propose_for_rejected(
+        &mut self,
+        state: &State,
+        context: Context<'_>,
+        seqs: &[Seq],
+        proposals: &mut Vec<Proposal>,
+    ) {
         let Context { queue, group, .. } = context;
         let (mut settled, mut dropped) = (seqs.to_vec(), 0);
         let (mut rerouted, mut elsewhere) = (BTreeMap::<Vec<GroupId>, Vec<Seq>>::new(), Vec::new());
         for seq in self.without_group(state, context, seqs) {
-            let (takers, history) = (self.takers(state, context, seq), self.routing.queues.get(&queue.id));
+            let (takers, history) =
+                (self.takers(state, context, seq), self.routing.queues.get(&queue.id));
             let is_kept = history.is_some_and(|history| history.kept.contains(seq));
             if self.routing.may_reroute && (!takers.is_empty() || queue.is_dlq()) {
                 rerouted.entry(takers).or_default().push(seq);
-            } else if !queue.is_dlq() && (is_kept || queue.options.on_unmatched == OnUnmatched::Dlq) {
-                proposals.push(Proposal::DeadLetter(Box::new(unmatched_dead_letter(state, context, seq))));
+            } else if !queue.is_dlq() && (is_kept || queue.options.on_unmatched == OnUnmatched::Dlq)
+            {
+                proposals.push(Proposal::DeadLetter(Box::new(unmatched_dead_letter(
+                    state, context, seq,
+                ))));
             } else {
                 dropped += 1;
                 continue;
@@ -221,7 +275,10 @@ impl Dispatch {
         for (to, seqs) in rerouted {
             self.routing.note(queue, |history| history.handed_over.insert_all(&seqs));
             self.routing.handovers.entry(queue.id).or_default().proposed += 1;
-            proposals.push(Proposal::Reroute(Box::new(Rerouted { from: Settle { queue: queue.id, group: group.id, seqs }, to })));
+            proposals.push(Proposal::Reroute(Box::new(Rerouted {
+                from: Settle { queue: queue.id, group: group.id, seqs },
+                to,
+            })));
         }
         settled.retain(|seq| elsewhere.binary_search(seq).is_err());
         if !settled.is_empty() {
@@ -231,15 +288,28 @@ impl Dispatch {
     }
 
     /// Those of the messages that no group has handled, and that no other group waits for.
-    fn without_group(&self, state: &State, Context { queue, group, .. }: Context<'_>, seqs: &[Seq]) -> Vec<Seq> {
+    fn without_group(
+        &self,
+        state: &State,
+        Context { queue, group, .. }: Context<'_>,
+        seqs: &[Seq],
+    ) -> Vec<Seq> {
         if queue.options.mode == Mode::Stream {
             return Vec::new();
         }
         let mut left = seqs.to_vec();
-        // Filters run in the order of their groups. So the next group mostly still waits for the messages, and the others need no check.
-        for (id, other) in queue.groups().range(group.id..).skip(1).chain(queue.groups().range(..group.id)) {
-            let filter = self.groups.get(&GroupKey { queue: queue.id, group: *id }).and_then(|live| live.filter.as_ref());
-            left.retain(|seq| other.is_settled(*seq) || filter.is_some_and(|filter| filter.has_proposed(*seq)));
+        // Filters run in the order of their groups. So the next group mostly still waits for the
+        // messages, and the others need no check.
+        for (id, other) in
+            queue.groups().range(group.id..).skip(1).chain(queue.groups().range(..group.id))
+        {
+            let filter = self
+                .groups
+                .get(&GroupKey { queue: queue.id, group: *id })
+                .and_then(|live| live.filter.as_ref());
+            left.retain(|seq| {
+                other.is_settled(*seq) || filter.is_some_and(|filter| filter.has_proposed(*seq))
+            });
             if left.is_empty() {
                 return left;
             }
@@ -249,9 +319,17 @@ impl Dispatch {
     }
 
     /// The other groups that may have settled such a message by a former filter.
-    fn takers(&self, state: &State, Context { queue, group, .. }: Context<'_>, seq: Seq) -> Vec<GroupId> {
-        let may_move = |history: &History| history.kept.contains(seq) && !history.handed_over.contains(seq);
-        if !self.routing.queues.get(&queue.id).is_some_and(may_move) || self.routing.is_doubtful(state, queue.id, seq) {
+    fn takers(
+        &self,
+        state: &State,
+        Context { queue, group, .. }: Context<'_>,
+        seq: Seq,
+    ) -> Vec<GroupId> {
+        let may_move =
+            |history: &History| history.kept.contains(seq) && !history.handed_over.contains(seq);
+        if !self.routing.queues.get(&queue.id).is_some_and(may_move)
+            || self.routing.is_doubtful(state, queue.id, seq)
+        {
             return Vec::new();
         }
         let has_changed = |id: &GroupId| {
@@ -263,12 +341,28 @@ impl Dispatch {
 }
 
 /// The dead letter of a message that the filter of its last group has rejected.
-fn unmatched_dead_letter(state: &State, Context { queue, group, now }: Context<'_>, seq: Seq) -> DeadLetter {
+fn unmatched_dead_letter(
+    state: &State,
+    Context { queue, group, now }: Context<'_>,
+    seq: Seq,
+) -> DeadLetter {
     let (group, error) = if state.is_possibly_handled(queue.id, seq) {
-        (Some(group.id), "it does not match the filter of its group, and other groups may have acknowledged it")
+        (
+            Some(group.id),
+            "it does not match the filter of its group, and other groups may have acknowledged it",
+        )
     } else {
         (None, "it matches the filter of no group")
     };
     let error = error.to_owned();
-    DeadLetter { queue: queue.id, group, seq, reason: Reason::Unmatched, error, stack: String::new(), attempts: 0, first_at: now }
+    DeadLetter {
+        queue: queue.id,
+        group,
+        seq,
+        reason: Reason::Unmatched,
+        error,
+        stack: String::new(),
+        attempts: 0,
+        first_at: now,
+    }
 }

@@ -1,7 +1,8 @@
 //! [`Chunk`]: the columns of 1,024 sequences.
 //!
-//! A full chunk's columns are as narrow as their numbers allow (`column.rs`). When most of its messages are gone, the columns keep only
-//! the others. A chunk does not know its neighbours. `stored.rs` has its bytes.
+//! A full chunk's columns are as narrow as their numbers allow (`column.rs`). When most of its
+//! messages are gone, the columns keep only the others. A chunk does not know its neighbours.
+//! `stored.rs` has its bytes.
 
 mod stored;
 
@@ -17,7 +18,8 @@ use crate::properties::{Priority, Properties};
 /// The time column's mark for a message that came too long after the chunk's first one.
 const LATE: u32 = u32::MAX;
 
-/// The columns drop the messages that are gone when at most one in this many of their slots is in use.
+/// The columns drop the messages that are gone when at most one in this many of their slots is in
+/// use.
 const SPARSE: usize = 4;
 
 /// A *position* is a sequence less the chunk's first one. A *slot* is an index into the columns.
@@ -47,7 +49,8 @@ pub(super) struct Chunk {
     finds: Vec<u64>,
     /// When messages expire, 0: never; empty when none of the chunk does.
     expiries: Vec<Millis>,
-    /// The earliest and the latest of them; they stay when their messages go, so that they only ever span too much.
+    /// The earliest and the latest of them; they stay when their messages go, so that they only
+    /// ever span too much.
     pub(super) expiry_span: Option<(Millis, Millis)>,
 }
 
@@ -66,7 +69,11 @@ impl Chunk {
     #[inline]
     pub(super) fn get(&self, at: usize) -> Option<Facts> {
         let slot = self.present.has(at).then(|| self.slot(at))?;
-        Some(Facts { size: self.sizes.get(slot), properties: self.properties(slot), at: self.time(slot) })
+        Some(Facts {
+            size: self.sizes.get(slot),
+            properties: self.properties(slot),
+            at: self.time(slot),
+        })
     }
 
     /// The size of the message at a position that has one.
@@ -86,8 +93,10 @@ impl Chunk {
 
     /// Position and expiry of each stored message that has one.
     pub(super) fn live_expiries(&self) -> impl Iterator<Item = (u64, Millis)> {
-        let all = self.expiries.iter().enumerate().map(|(slot, expiry)| (self.position(slot), *expiry));
-        all.filter(|(at, expiry)| *expiry != 0 && self.present.has(*at)).map(|(at, expiry)| (at as u64, expiry))
+        let all =
+            self.expiries.iter().enumerate().map(|(slot, expiry)| (self.position(slot), *expiry));
+        all.filter(|(at, expiry)| *expiry != 0 && self.present.has(*at))
+            .map(|(at, expiry)| (at as u64, expiry))
     }
 
     /// Changes the expiry of a stored message that has one.
@@ -112,7 +121,8 @@ impl Chunk {
     /// Sequence and lane of each stored message that has a lane.
     pub(super) fn live_lanes(&self) -> impl Iterator<Item = (Seq, u64)> {
         let all = self.lanes.iter().enumerate().map(|(slot, lane)| (self.position(slot), *lane));
-        all.filter(|(at, lane)| *lane != 0 && self.present.has(*at)).map(|(at, lane)| (self.number * CHUNK + at as u64, lane))
+        all.filter(|(at, lane)| *lane != 0 && self.present.has(*at))
+            .map(|(at, lane)| (self.number * CHUNK + at as u64, lane))
     }
 
     /// The sequences of the stored messages that may be what `probe` looks for.
@@ -124,7 +134,8 @@ impl Chunk {
         positions.map(|at| self.number * CHUNK + at as u64).collect()
     }
 
-    /// Admission time of the newest message that the columns have. No stored message of the chunk came later.
+    /// Admission time of the newest message that the columns have. No stored message of the chunk
+    /// came later.
     pub(super) fn last_time(&self) -> Millis {
         self.slots().checked_sub(1).map_or(self.base_time, |last| self.time(last))
     }
@@ -160,19 +171,25 @@ impl Chunk {
         Some(size)
     }
 
-    /// Drops the slots of messages that are gone, if these are most of them. So a message that waits does not keep the memory of a
-    /// whole chunk.
+    /// Drops the slots of messages that are gone, if these are most of them. So a message that
+    /// waits does not keep the memory of a whole chunk.
     #[inline]
     pub(super) fn thin_if_sparse(&mut self) {
-        // Late times are found from the chunk's end. A queue has few chunks with such times, because each spans 49 days.
-        if self.live * SPARSE <= self.slots() && self.live > 0 && self.is_full() && self.late.is_empty() {
+        // Late times are found from the chunk's end. A queue has few chunks with such times,
+        // because each spans 49 days.
+        if self.live * SPARSE <= self.slots()
+            && self.live > 0
+            && self.is_full()
+            && self.late.is_empty()
+        {
             self.thin();
         }
     }
 
     fn thin(&mut self) {
         let kept: Vec<usize> = self.stored().map(|at| self.slot(at)).collect();
-        self.positions = self.stored().map(|at| u16::try_from(at).expect("a chunk is small")).collect();
+        self.positions =
+            self.stored().map(|at| u16::try_from(at).expect("a chunk is small")).collect();
         for column in [&mut self.sizes, &mut self.times] {
             *column = Column::Words(kept.iter().map(|slot| column.get(*slot)).collect());
             column.finish();
@@ -215,7 +232,13 @@ impl Chunk {
     fn time(&self, slot: usize) -> Millis {
         match self.times.get(slot) {
             // A released version keeps no time of those.
-            LATE => self.late.iter().rev().nth(self.slots() - 1 - slot).copied().unwrap_or(self.base_time + u64::from(LATE)),
+            LATE => self
+                .late
+                .iter()
+                .rev()
+                .nth(self.slots() - 1 - slot)
+                .copied()
+                .unwrap_or(self.base_time + u64::from(LATE)),
             time => self.base_time + u64::from(time),
         }
     }
@@ -255,7 +278,9 @@ impl Chunk {
             self.sizes.finish();
             self.times.finish();
             self.priorities.shrink_to_fit();
-            [&mut self.keys, &mut self.lanes, &mut self.expiries, &mut self.finds].into_iter().for_each(Vec::shrink_to_fit);
+            [&mut self.keys, &mut self.lanes, &mut self.expiries, &mut self.finds]
+                .into_iter()
+                .for_each(Vec::shrink_to_fit);
         }
     }
 
@@ -281,12 +306,19 @@ impl Chunk {
     /// Bytes that the columns of the properties have allocated.
     #[cfg(test)]
     pub(super) fn property_bytes(&self) -> usize {
-        8 * (self.keys.capacity() + self.lanes.capacity() + self.expiries.capacity() + self.finds.capacity()) + self.priorities.capacity()
+        8 * (self.keys.capacity()
+            + self.lanes.capacity()
+            + self.expiries.capacity()
+            + self.finds.capacity())
+            + self.priorities.capacity()
     }
 }
 
 /// The values of some slots, up to the last one that is not `usual`.
 fn only<T: Copy + PartialEq>(slots: &[usize], values: &[T], usual: T) -> Vec<T> {
-    let end = slots.iter().rposition(|slot| values.get(*slot).is_some_and(|value| *value != usual)).map_or(0, |last| last + 1);
+    let end = slots
+        .iter()
+        .rposition(|slot| values.get(*slot).is_some_and(|value| *value != usual))
+        .map_or(0, |last| last + 1);
     slots[..end].iter().map(|slot| values[*slot]).collect()
 }

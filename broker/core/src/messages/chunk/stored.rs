@@ -10,7 +10,8 @@
 //! | extensions, in format 9 | a 0 and a list of `extension.rs`, if a stored message has one |
 //! | lanes and priorities, in format 4 | runs that cover the stored messages: how many messages, the lane in 8 bytes, the priority |
 //!
-//! The last part is there only while a stored message has a lane or a priority. Without it the row has the first format.
+//! The last part is there only while a stored message has a lane or a priority. Without it the row
+//! has the first format.
 
 use super::Chunk;
 use crate::codec::{DecodeError, Decoder, put_varint};
@@ -32,7 +33,8 @@ impl Chunk {
             put_varint(out, u64::from(time.wrapping_sub(last)));
             last = time;
         }
-        // Late times stand behind the keys of all messages, where released versions read and ignore them.
+        // Late times stand behind the keys of all messages, where released versions read and ignore
+        // them.
         let keys = if self.late.is_empty() { self.positions_of(&self.keys) } else { self.length };
         put_varint(out, (keys + self.late.len()) as u64);
         for key in self.by_position(&self.keys, keys).chain(self.late.iter().copied()) {
@@ -43,7 +45,9 @@ impl Chunk {
         self.by_position(&self.expiries, expiries).for_each(|expiry| put_varint(out, expiry));
         if self.has_find_hashes() {
             out.extend_from_slice(&[extension::MARK, find::EXTENSION]);
-            self.stored().for_each(|at| out.extend_from_slice(&self.properties(self.slot(at)).find.number().to_le_bytes()));
+            self.stored().for_each(|at| {
+                out.extend_from_slice(&self.properties(self.slot(at)).find.number().to_le_bytes())
+            });
             out.push(extension::MARK);
         }
         if self.last_with_lane_or_priority().is_some() {
@@ -51,7 +55,10 @@ impl Chunk {
         }
     }
 
-    pub(in crate::messages) fn decode(number: u64, from: &mut Decoder<'_>) -> Result<Chunk, DecodeError> {
+    pub(in crate::messages) fn decode(
+        number: u64,
+        from: &mut Decoder<'_>,
+    ) -> Result<Chunk, DecodeError> {
         let length = from.count("chunk length")?;
         if length as u64 > CHUNK {
             return Err(DecodeError::Invalid { field: "chunk length", value: length as u64 });
@@ -96,19 +103,26 @@ impl Chunk {
     /// The position of the last stored message that has a lane or a priority.
     pub(in crate::messages) fn last_with_lane_or_priority(&self) -> Option<usize> {
         let slots = (0..self.lanes.len().max(self.priorities.len())).rev();
-        slots.filter(|slot| self.properties(*slot).has_lane_or_priority()).map(|slot| self.position(slot)).find(|at| self.present.has(*at))
+        slots
+            .filter(|slot| self.properties(*slot).has_lane_or_priority())
+            .map(|slot| self.position(slot))
+            .find(|at| self.present.has(*at))
     }
 
     /// Whether a stored message has hashes for `find`.
     pub(in crate::messages) fn has_find_hashes(&self) -> bool {
-        self.finds.iter().enumerate().any(|(slot, hashes)| *hashes != 0 && self.present.has(self.position(slot)))
+        self.finds
+            .iter()
+            .enumerate()
+            .any(|(slot, hashes)| *hashes != 0 && self.present.has(self.position(slot)))
     }
 
     /// Reads 8 bytes for each stored message.
     fn decode_find_hashes(&mut self, from: &mut Decoder<'_>) -> Result<(), DecodeError> {
         let (present, mut last) = (self.present, FindHashes::NONE);
         for at in 0..self.length {
-            // A position without a message repeats its neighbour, because one without hashes would slow down the scan of its chunk.
+            // A position without a message repeats its neighbour, because one without hashes would
+            // slow down the scan of its chunk.
             if present.has(at) {
                 last = FindHashes::decode(from)?;
             }
@@ -125,12 +139,15 @@ impl Chunk {
     /// The values of a column for this many positions. A position without a value gets 0.
     fn by_position(&self, column: &[u64], positions: usize) -> impl Iterator<Item = u64> {
         let mut values = column.iter().enumerate().peekable();
-        (0..positions).map(move |at| values.next_if(|(slot, _)| self.position(*slot) == at).map_or(0, |(_, value)| *value))
+        (0..positions).map(move |at| {
+            values.next_if(|(slot, _)| self.position(*slot) == at).map_or(0, |(_, value)| *value)
+        })
     }
 
     fn encode_lanes_and_priorities(&self, out: &mut Vec<u8>) {
         let properties = self.stored().map(|at| self.properties(self.slot(at)));
-        let pairs: Vec<_> = properties.map(|Properties { lane, priority, .. }| (lane, priority)).collect();
+        let pairs: Vec<_> =
+            properties.map(|Properties { lane, priority, .. }| (lane, priority)).collect();
         for run in pairs.chunk_by(PartialEq::eq) {
             let (lane, priority) = run[0];
             put_varint(out, run.len() as u64);
@@ -143,9 +160,12 @@ impl Chunk {
         let present = self.present;
         let mut stored = present.ranges().flatten().peekable();
         while stored.peek().is_some() {
-            let (messages, lane, priority) = (from.varint()?, u64::from_le_bytes(from.array()?), Priority::decode(from)?);
+            let (messages, lane, priority) =
+                (from.varint()?, u64::from_le_bytes(from.array()?), Priority::decode(from)?);
             for _ in 0..messages {
-                let at = stored.next().ok_or(DecodeError::Invalid { field: "messages of a lane", value: messages })?;
+                let at = stored
+                    .next()
+                    .ok_or(DecodeError::Invalid { field: "messages of a lane", value: messages })?;
                 self.push_lane_and_priority(at, lane, priority);
             }
         }

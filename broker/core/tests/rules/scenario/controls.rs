@@ -9,23 +9,50 @@ use super::{QUEUE, Scenario, millis};
 
 impl Scenario {
     pub(super) fn control(&mut self, words: &[&str]) {
-        let own = self.queue("q").and_then(|queue| queue.controls(Some(queue.group("g")?.id))).map(|controls| controls.options);
+        let own = self
+            .queue("q")
+            .and_then(|queue| queue.controls(Some(queue.group("g")?.id)))
+            .map(|controls| controls.options);
         let own = own.unwrap_or_default();
-        let most = |count: &str| OwnLimits { max_in_flight: Some(count.parse().expect("a number")), ..OwnLimits::default() };
+        let most = |count: &str| OwnLimits {
+            max_in_flight: Some(count.parse().expect("a number")),
+            ..OwnLimits::default()
+        };
         match words {
             ["stop", whom] => self.pause(whom, Pause::UNTIL_RESUMED),
             ["stop", whom, time] => self.pause(whom, Pause(self.now + millis(time))),
             ["resume", whom] => self.pause(whom, Pause::default()),
-            ["limit", "g", count] => self.set("g", Control::Options(GroupOptions { limits: most(count), ..own })),
-            ["limit", lane, count] => {
-                self.set("g", Control::Lane(LaneException { name: (*lane).to_owned(), limits: most(count), pause: Pause::default() }));
+            ["limit", "g", count] => {
+                self.set("g", Control::Options(GroupOptions { limits: most(count), ..own }))
             }
-            ["deliveries", count] => self.set("g", Control::Options(GroupOptions { max_deliveries: count.parse().ok(), ..own })),
+            ["limit", lane, count] => {
+                self.set(
+                    "g",
+                    Control::Lane(LaneException {
+                        name: (*lane).to_owned(),
+                        limits: most(count),
+                        pause: Pause::default(),
+                    }),
+                );
+            }
+            ["deliveries", count] => self.set(
+                "g",
+                Control::Options(GroupOptions { max_deliveries: count.parse().ok(), ..own }),
+            ),
             ["backoff", time] => {
-                self.set("g", Control::Options(GroupOptions { retry_backoff_ms: Some((millis(time), millis(time))), ..own }));
+                self.set(
+                    "g",
+                    Control::Options(GroupOptions {
+                        retry_backoff_ms: Some((millis(time), millis(time))),
+                        ..own
+                    }),
+                );
             }
             ["roomy", session] => {
-                let key = SubscriptionKey { session: SessionId(session.parse().expect("a session")), number: 1 };
+                let key = SubscriptionKey {
+                    session: SessionId(session.parse().expect("a session")),
+                    number: 1,
+                };
                 assert!(self.dispatch.credit(key, super::most("x100")), "it is open");
             }
             ["adaptive"] => self.dispatch.adapt(self.newest),
@@ -34,7 +61,10 @@ impl Scenario {
                 self.dispatch.payloads_ready(QUEUE);
             }
             ["steps", looks] => self.dispatch.set_step(looks.parse().expect("a number")),
-            ["blocked"] => self.seen.push(format!("{} blocked", self.dispatch.group_stats(self.group(QUEUE, "g")).blocked_keys)),
+            ["blocked"] => self.seen.push(format!(
+                "{} blocked",
+                self.dispatch.group_stats(self.group(QUEUE, "g")).blocked_keys
+            )),
             ["mark"] => self.seen.push("mark".to_owned()),
             _ => panic!("no step is called {words:?}"),
         }
@@ -43,12 +73,23 @@ impl Scenario {
     fn pause(&mut self, whom: &str, pause: Pause) {
         match whom {
             "q" | "g" => self.set(whom, Control::Pause(pause)),
-            lane => self.set("g", Control::Lane(LaneException { name: lane.to_owned(), limits: OwnLimits::default(), pause })),
+            lane => self.set(
+                "g",
+                Control::Lane(LaneException {
+                    name: lane.to_owned(),
+                    limits: OwnLimits::default(),
+                    pause,
+                }),
+            ),
         }
     }
 
     fn set(&mut self, whose: &str, control: Control) {
-        self.commit(Body::Controlled { queue: QUEUE, group: (whose != "q").then(|| self.group(QUEUE, whose).group), control });
+        self.commit(Body::Controlled {
+            queue: QUEUE,
+            group: (whose != "q").then(|| self.group(QUEUE, whose).group),
+            control,
+        });
     }
 }
 
@@ -64,11 +105,16 @@ pub(super) fn turn_of(item: &str) -> (&str, Properties) {
 pub(super) fn numbers(obstacle: &Obstacle) -> String {
     match obstacle {
         Obstacle::PausedByOperator { scope, remaining_ms: None } => format!(" {scope:?}"),
-        Obstacle::PausedByOperator { scope, remaining_ms: Some(ms) } | Obstacle::OverRate { scope, remaining_ms: ms, .. } => {
+        Obstacle::PausedByOperator { scope, remaining_ms: Some(ms) }
+        | Obstacle::OverRate { scope, remaining_ms: ms, .. } => {
             format!(" {scope:?} {ms}ms")
         }
-        Obstacle::AtLimit { scope, in_flight, limit } => format!(" {scope:?} {in_flight} of {limit}"),
-        Obstacle::LowerPriority { ahead, .. } | Obstacle::OtherLanes { ahead, .. } => format!(" {ahead}"),
+        Obstacle::AtLimit { scope, in_flight, limit } => {
+            format!(" {scope:?} {in_flight} of {limit}")
+        }
+        Obstacle::LowerPriority { ahead, .. } | Obstacle::OtherLanes { ahead, .. } => {
+            format!(" {ahead}")
+        }
         _ => String::new(),
     }
 }

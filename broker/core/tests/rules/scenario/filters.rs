@@ -7,10 +7,15 @@ use super::{Lease, QUEUE, Scenario};
 
 impl Scenario {
     pub(super) fn set_filter(&mut self, group: &str, letters: &str) {
-        self.commit(Body::FilterSet { queue: QUEUE, group: self.group(QUEUE, group).group, expression: letters.to_owned() });
+        self.commit(Body::FilterSet {
+            queue: QUEUE,
+            group: self.group(QUEUE, group).group,
+            expression: letters.to_owned(),
+        });
     }
 
-    /// Gives as many verdicts as a step may. Dispatch delivers before the settlements are durable, as it does in the shard.
+    /// Gives as many verdicts as a step may. Dispatch delivers before the settlements are durable,
+    /// as it does in the shard.
     pub(super) fn judge(&mut self) {
         self.judge_up_to(self.verdicts);
     }
@@ -20,7 +25,11 @@ impl Scenario {
         while left > 0
             && let Some(key) = self.dispatch.next_to_filter(&self.state)
         {
-            let filter = self.state.queue(key.queue).and_then(|queue| queue.groups()[&key.group].filter()).expect("it has one");
+            let filter = self
+                .state
+                .queue(key.queue)
+                .and_then(|queue| queue.groups()[&key.group].filter())
+                .expect("it has one");
             self.dispatch.filter(&self.state, self.now, key, &mut |seq| {
                 let name = &self.names[&(key.queue, seq)];
                 if left == 0 {
@@ -30,7 +39,11 @@ impl Scenario {
                     return Verdict::NotReady;
                 }
                 left -= 1;
-                if filter.expression.contains(&name[..1]) { Verdict::Deliver } else { Verdict::Settle }
+                if filter.expression.contains(&name[..1]) {
+                    Verdict::Deliver
+                } else {
+                    Verdict::Settle
+                }
             });
             has_judged = true;
         }
@@ -48,13 +61,18 @@ impl Scenario {
         self.rows_at_downgrade = self.rows.clone();
     }
 
-    /// Restarts with the rows of handled messages as they were at the downgrade, because an older release does not update them.
+    /// Restarts with the rows of handled messages as they were at the downgrade, because an older
+    /// release does not update them.
     pub(super) fn upgrade(&mut self) {
         self.checkpoint();
         // A scenario has no other rows of this kind.
         let is_of_handled_messages = |key: &[u8]| key.starts_with(b"F");
         self.rows.retain(|key, _| !is_of_handled_messages(key));
-        self.rows.extend(std::mem::take(&mut self.rows_at_downgrade).into_iter().filter(|(key, _)| is_of_handled_messages(key)));
+        self.rows.extend(
+            std::mem::take(&mut self.rows_at_downgrade)
+                .into_iter()
+                .filter(|(key, _)| is_of_handled_messages(key)),
+        );
         self.crash();
     }
 
@@ -71,6 +89,10 @@ impl Scenario {
     pub(super) fn show_filtered(&mut self) {
         let queue = self.queue("q").expect("created first");
         let group = queue.group("g").expect("created first");
-        self.seen.push(format!("{} filtered, lag {}", group.filter().map_or(0, |filter| filter.filtered), queue.lag(group)));
+        self.seen.push(format!(
+            "{} filtered, lag {}",
+            group.filter().map_or(0, |filter| filter.filtered),
+            queue.lag(group)
+        ));
     }
 }

@@ -1,4 +1,5 @@
-//! A scenario: steps on the core as the shell takes them, each committed before the next, and what is seen of it. `main.rs` has the words.
+//! A scenario: steps on the core as the shell takes them, each committed before the next, and what
+//! is seen of it. `main.rs` has the words.
 
 mod controls;
 mod filters;
@@ -6,12 +7,18 @@ mod receipts;
 
 use std::collections::BTreeMap;
 
-use qwerq_core::dispatch::{Bounds, DeadLetter, GroupKey, Head, Intervention, Obstacle, Receipt, Subscribe, Symptom, SymptomKind};
-use qwerq_core::entry::{Applied, AttemptEnded, ItemHead, ItemWriter, MOVED_KIND, Origin, PUBLISH_KIND, Settle};
+use qwerq_core::dispatch::{
+    Bounds, DeadLetter, GroupKey, Head, Intervention, Obstacle, Receipt, Subscribe, Symptom,
+    SymptomKind,
+};
+use qwerq_core::entry::{
+    Applied, AttemptEnded, ItemHead, ItemWriter, MOVED_KIND, Origin, PUBLISH_KIND, Settle,
+};
 use qwerq_core::stored::key_hash;
 use qwerq_core::{
-    Admission, Body, Delivery, Dispatch, Entry, GroupId, LeaseId, MessageId, Millis, NewMessage, Pending, Properties, Proposal, QueueId,
-    QueueOptions, Rejection, Seq, SessionId, State, SubscriptionKey,
+    Admission, Body, Delivery, Dispatch, Entry, GroupId, LeaseId, MessageId, Millis, NewMessage,
+    Pending, Properties, Proposal, QueueId, QueueOptions, Rejection, Seq, SessionId, State,
+    SubscriptionKey,
 };
 
 const QUEUE: QueueId = QueueId(0);
@@ -128,17 +135,24 @@ impl Scenario {
             let what = match symptom.kind {
                 SymptomKind::NoConsumer { waiting } => format!("{waiting} without consumer"),
                 SymptomKind::Hanging { seq } => format!("{} hangs", name(seq)),
-                SymptomKind::BlockedKeys { seq, behind, keys } => format!("{} blocks {behind}, {keys} keys", name(seq)),
+                SymptomKind::BlockedKeys { seq, behind, keys } => {
+                    format!("{} blocks {behind}, {keys} keys", name(seq))
+                }
                 SymptomKind::Failing { seq } => format!("{} fails", name(seq)),
                 SymptomKind::Late => "late".to_owned(),
                 SymptomKind::AtLimit => "at limit".to_owned(),
             };
             let earlier = (self.now - symptom.since - symptom.age_ms) / 1_000;
-            let began = if earlier == 0 { String::new() } else { format!(", begun {earlier} s earlier") };
+            let began =
+                if earlier == 0 { String::new() } else { format!(", begun {earlier} s earlier") };
             format!("{what} {} s{began}", symptom.age_ms / 1_000)
         };
-        let found: Vec<_> =
-            self.dispatch.symptoms(queue, queue.group("g").expect("it is there"), self.now).into_iter().map(words).collect();
+        let found: Vec<_> = self
+            .dispatch
+            .symptoms(queue, queue.group("g").expect("it is there"), self.now)
+            .into_iter()
+            .map(words)
+            .collect();
         if found.is_empty() { "well".to_owned() } else { found.join(" and ") }
     }
 
@@ -150,31 +164,46 @@ impl Scenario {
             ["pull", timeout, more @ ..] => self.pull(millis(timeout), more),
             ["wait", timeout, more @ ..] => drop(self.open_pull(millis(timeout), more)),
             ["answer"] => assert!(self.dispatch.close_pull(self.newest), "the newest pull waits"),
-            ["tail", credit] => self.read(self.state.queue(QUEUE).expect("created first").next_seq(), credit),
+            ["tail", credit] => {
+                self.read(self.state.queue(QUEUE).expect("created first").next_seq(), credit)
+            }
             ["read", from, credit] => self.read(from.parse().expect("a position"), credit),
-            ["credit", credit] => assert!(self.dispatch.credit(self.newest, most(credit)), "the newest one is open"),
+            ["credit", credit] => {
+                assert!(self.dispatch.credit(self.newest, most(credit)), "the newest one is open")
+            }
             ["ack", lease, "by", session] => {
                 let session = SessionId(session.parse().expect("a session"));
                 let lease = Lease { session, ..self.lease(lease) };
-                self.settle_lease(&lease, |dispatch, _, _, session, id| dispatch.ack(session, id).map(Some));
+                self.settle_lease(&lease, |dispatch, _, _, session, id| {
+                    dispatch.ack(session, id).map(Some)
+                });
             }
-            ["ack", lease] => self.settle(lease, |dispatch, _, _, session, id| dispatch.ack(session, id).map(Some)),
+            ["ack", lease] => self
+                .settle(lease, |dispatch, _, _, session, id| dispatch.ack(session, id).map(Some)),
             ["lost", "ack", lease] => {
                 let Lease { session, id, .. } = self.lease(lease);
                 self.dispatch.ack(session, id).expect("the lease runs");
             }
             ["nack", lease, delay @ ..] => {
                 let delay = delay.first().map(|delay| millis(delay));
-                self.settle(lease, |dispatch, state, now, session, id| dispatch.nack(state, now, session, id, delay, "").map(Some));
+                self.settle(lease, |dispatch, state, now, session, id| {
+                    dispatch.nack(state, now, session, id, delay, "").map(Some)
+                });
             }
             ["reject", lease, words @ ..] => {
                 let error = words.join(" ");
-                self.settle(lease, |dispatch, state, now, session, id| dispatch.reject(state, now, session, id, &error).map(Some));
+                self.settle(lease, |dispatch, state, now, session, id| {
+                    dispatch.reject(state, now, session, id, &error).map(Some)
+                });
             }
-            ["release", lease] => self.settle(lease, |dispatch, _, _, session, id| dispatch.release(session, id).map(|()| None)),
+            ["release", lease] => self.settle(lease, |dispatch, _, _, session, id| {
+                dispatch.release(session, id).map(|()| None)
+            }),
             ["extend", lease, by] => {
                 let by = millis(by);
-                self.settle(lease, |dispatch, _, now, session, id| dispatch.extend(now, session, id, by).map(|()| None));
+                self.settle(lease, |dispatch, _, now, session, id| {
+                    dispatch.extend(now, session, id, by).map(|()| None)
+                });
             }
             ["waiting", names @ ..] => {
                 let waiting: Vec<_> = names.iter().map(|name| self.lease(name)).collect();
@@ -183,23 +212,40 @@ impl Scenario {
                 let recalled = waiting.iter().filter(|lease| recalled.contains(&lease.id));
                 self.seen.extend(recalled.map(|lease| format!("recall {}", lease.name)));
             }
-            ["why"] => self.explain("g", |dispatch, state, now, key| dispatch.explain_group(state, now, key)),
+            ["why"] => self
+                .explain("g", |dispatch, state, now, key| dispatch.explain_group(state, now, key)),
             ["why", "key", name] => {
                 let hash = key_hash(name);
-                self.explain(name, |dispatch, state, now, key| dispatch.explain_key(state, now, key, hash));
+                self.explain(name, |dispatch, state, now, key| {
+                    dispatch.explain_key(state, now, key, hash)
+                });
             }
             ["why", name] => {
-                let obstacle = self.dispatch.explain_message(&self.state, self.now, self.group(QUEUE, "g"), self.seq(name));
+                let obstacle = self.dispatch.explain_message(
+                    &self.state,
+                    self.now,
+                    self.group(QUEUE, "g"),
+                    self.seq(name),
+                );
                 self.seen.push(format!("{name}: {}", self.words(&obstacle)));
             }
             ["behind"] => {
                 let queue = self.state.queue(QUEUE).expect("created first");
-                let since = self.dispatch.waiting_since(queue, &queue.groups()[&self.group(QUEUE, "g").group]);
-                self.seen.push(since.map_or("not behind".to_owned(), |since| format!("behind {} s", (self.now - since) / 1_000)));
+                let since = self
+                    .dispatch
+                    .waiting_since(queue, &queue.groups()[&self.group(QUEUE, "g").group]);
+                self.seen.push(since.map_or("not behind".to_owned(), |since| {
+                    format!("behind {} s", (self.now - since) / 1_000)
+                }));
             }
-            ["operator", verb, name, group @ ..] => self.intervene(verb, name, group.first().unwrap_or(&"g")),
+            ["operator", verb, name, group @ ..] => {
+                self.intervene(verb, name, group.first().unwrap_or(&"g"))
+            }
             ["held", name] => {
-                let holding = self.dispatch.holding(self.group(QUEUE, "g"), self.seq(name)).expect("a consumer holds it");
+                let holding = self
+                    .dispatch
+                    .holding(self.group(QUEUE, "g"), self.seq(name))
+                    .expect("a consumer holds it");
                 self.seen.push(format!("held {} s", (self.now - holding.since) / 1_000));
             }
             ["symptoms"] => self.seen.push(self.symptoms()),
@@ -212,18 +258,31 @@ impl Scenario {
             ["queue", name] => self.commit(self.state.create_queue(name, QueueOptions::default())),
             ["group", name] => self.commit(self.state.create_group(QUEUE, name, 0)),
             ["delete"] => self.commit(Body::QueueDeleted { queue: QUEUE }),
-            ["delete", name] => self.commit(Body::GroupDeleted { queue: QUEUE, group: self.group(QUEUE, name).group }),
-            ["purge"] => self.commit(Body::Purged { queue: QUEUE, to: Seq::MAX, delayed_to: u64::MAX }),
+            ["delete", name] => self
+                .commit(Body::GroupDeleted { queue: QUEUE, group: self.group(QUEUE, name).group }),
+            ["purge"] => {
+                self.commit(Body::Purged { queue: QUEUE, to: Seq::MAX, delayed_to: u64::MAX })
+            }
             ["seek", group, to] => {
                 let to = if *to == "end" { Seq::MAX } else { self.seq(to) };
-                self.commit(Body::Sought { queue: QUEUE, group: self.group(QUEUE, group).group, to });
+                self.commit(Body::Sought {
+                    queue: QUEUE,
+                    group: self.group(QUEUE, group).group,
+                    to,
+                });
             }
             ["through", group, name] => {
-                self.commit(Body::SettledThrough { queue: QUEUE, group: self.group(QUEUE, group).group, through: self.seq(name) });
+                self.commit(Body::SettledThrough {
+                    queue: QUEUE,
+                    group: self.group(QUEUE, group).group,
+                    through: self.seq(name),
+                });
             }
             ["redrive", name, how @ ..] => self.redrive(name, how),
             ["filter", group, letters @ ..] => self.set_filter(group, &letters.concat()),
-            ["filters", filters @ ..] => filters.iter().for_each(|filter| self.set_filter(&filter[..1], &filter[2..])),
+            ["filters", filters @ ..] => {
+                filters.iter().for_each(|filter| self.set_filter(&filter[..1], &filter[2..]))
+            }
             ["version"] => self.commit(Body::SchemaActive { queue: QUEUE, version: 0 }),
             ["dropped"] => self.seen.push(format!("dropped {}", self.dropped)),
             ["old", "nodes"] => self.dispatch.allow_rerouting(false),
@@ -232,15 +291,26 @@ impl Scenario {
             ["verdicts", count] => self.verdicts = count.parse().expect("a number"),
             ["no", "ticks"] | ["ticks"] => self.has_ticks = words == ["ticks"],
             ["filtered"] => self.show_filtered(),
-            ["receive" | "poll" | "redeem" | "hide" | "first" | "target" | "remove", ..] => self.receipt_step(words),
+            ["receive" | "poll" | "redeem" | "hide" | "first" | "target" | "remove", ..] => {
+                self.receipt_step(words)
+            }
             ["crash"] => self.crash(),
             ["depth", queue @ ..] => {
                 let queue = queue.first().map_or("q", |queue| queue);
-                self.seen.push(format!("depth {}", self.queue(queue).map_or(0, qwerq_core::Queue::stored_messages)));
+                self.seen.push(format!(
+                    "depth {}",
+                    self.queue(queue).map_or(0, qwerq_core::Queue::stored_messages)
+                ));
             }
             ["letters"] => self.show_dead_letters(),
             ["groups"] => {
-                let names: Vec<_> = self.queue("q").expect("created first").groups().values().map(|group| group.name.as_str()).collect();
+                let names: Vec<_> = self
+                    .queue("q")
+                    .expect("created first")
+                    .groups()
+                    .values()
+                    .map(|group| group.name.as_str())
+                    .collect();
                 self.seen.push(["groups"].into_iter().chain(names).collect::<Vec<_>>().join(" "));
             }
             [time] if time.starts_with('+') => self.now += millis(&time[1..]),
@@ -253,7 +323,12 @@ impl Scenario {
     }
 
     fn group(&self, queue: QueueId, name: &str) -> GroupKey {
-        let group = self.state.queue(queue).and_then(|queue| queue.group(name)).expect("a group of the scenario").id;
+        let group = self
+            .state
+            .queue(queue)
+            .and_then(|queue| queue.group(name))
+            .expect("a group of the scenario")
+            .id;
         GroupKey { queue, group }
     }
 
@@ -277,14 +352,25 @@ impl Scenario {
             let (name, turn) = controls::turn_of(name);
             let message = NewMessage { size: SIZE.into(), lane: "", idempotency_key };
             let id = id_of(name);
-            match self.state.queue(QUEUE).expect("created first").admit(&pending, self.now, &message) {
+            match self
+                .state
+                .queue(QUEUE)
+                .expect("created first")
+                .admit(&pending, self.now, &message)
+            {
                 Ok(Admission::New) => {
                     pending.add(self.state.queue(QUEUE).expect("created first"), &message, id);
-                    let dedup = (!idempotency_key.is_empty()).then(|| (idempotency_key.to_owned(), id));
+                    let dedup =
+                        (!idempotency_key.is_empty()).then(|| (idempotency_key.to_owned(), id));
                     let due = if delay.is_empty() { 0 } else { self.now + millis(delay) };
-                    let expires_at = if ttl.is_empty() { 0 } else { due.max(self.now) + millis(ttl) };
-                    let head =
-                        ItemHead { size: SIZE, properties: Properties { key: key_hash(ordering_key), expires_at, ..turn }, due, dedup };
+                    let expires_at =
+                        if ttl.is_empty() { 0 } else { due.max(self.now) + millis(ttl) };
+                    let head = ItemHead {
+                        size: SIZE,
+                        properties: Properties { key: key_hash(ordering_key), expires_at, ..turn },
+                        due,
+                        dedup,
+                    };
                     writer.item(&mut payload, head, |out| out.extend_from_slice(name.as_bytes()));
                     names.push((name.to_owned(), due != 0));
                 }
@@ -299,17 +385,29 @@ impl Scenario {
         if writer.is_empty() {
             return;
         }
-        let Applied::Published { first, first_delayed, .. } = self.commit_payload(PUBLISH_KIND, payload) else {
+        let Applied::Published { first, first_delayed, .. } =
+            self.commit_payload(PUBLISH_KIND, payload)
+        else {
             panic!("a publish is a publish")
         };
-        let (delayed, live): (Vec<_>, Vec<_>) = names.into_iter().partition(|(_, is_delayed)| *is_delayed);
+        let (delayed, live): (Vec<_>, Vec<_>) =
+            names.into_iter().partition(|(_, is_delayed)| *is_delayed);
         self.names.extend((first..).zip(live).map(|(seq, (name, _))| ((QUEUE, seq), name)));
-        self.delayed_names.extend((first_delayed..).zip(delayed).map(|(number, (name, _))| (number, name)));
+        self.delayed_names
+            .extend((first_delayed..).zip(delayed).map(|(number, (name, _))| (number, name)));
     }
 
     fn publish_invalid(&mut self, name: &str) {
-        self.dead_letters.push(NamedDeadLetter { name: name.to_owned(), seq: 0, group: None, text: format!("{name} invalid") });
-        self.move_messages(&Origin::Invalid { queue: QUEUE, count: 1 }, &[(name.to_owned(), head(PLAIN))]);
+        self.dead_letters.push(NamedDeadLetter {
+            name: name.to_owned(),
+            seq: 0,
+            group: None,
+            text: format!("{name} invalid"),
+        });
+        self.move_messages(
+            &Origin::Invalid { queue: QUEUE, count: 1 },
+            &[(name.to_owned(), head(PLAIN))],
+        );
     }
 
     /// Commits a move; the names go with the messages.
@@ -319,12 +417,18 @@ impl Scenario {
         for (name, head) in items {
             writer.item(&mut payload, head.clone(), |out| out.extend_from_slice(name.as_bytes()));
         }
-        let Applied::Moved { to, first, moved, .. } = self.commit_payload(MOVED_KIND, payload) else { return };
+        let Applied::Moved { to, first, moved, .. } = self.commit_payload(MOVED_KIND, payload)
+        else {
+            return;
+        };
         for (seq, at) in (first..).zip(moved) {
             self.names.insert((to, seq), items[at].0.clone());
             let is_dead_letter = matches!(origin, Origin::Failed { .. } | Origin::Invalid { .. });
-            if let Some(dead_letter) =
-                self.dead_letters.iter_mut().rev().find(|dead_letter| is_dead_letter && dead_letter.name == items[at].0)
+            if let Some(dead_letter) = self
+                .dead_letters
+                .iter_mut()
+                .rev()
+                .find(|dead_letter| is_dead_letter && dead_letter.name == items[at].0)
             {
                 dead_letter.seq = seq;
             }
@@ -333,12 +437,19 @@ impl Scenario {
 
     fn dead_letter(&mut self, dead_letter: &DeadLetter) {
         let DeadLetter { queue, group, seq, reason, attempts, .. } = *dead_letter;
-        let (name, source) = (self.names[&(queue, seq)].clone(), self.state.queue(queue).expect("it holds the message"));
+        let (name, source) = (
+            self.names[&(queue, seq)].clone(),
+            self.state.queue(queue).expect("it holds the message"),
+        );
         let whose = group.map_or("nobody", |group| source.groups()[&group].name.as_str());
         let text = format!("{name} {} of {whose} after {attempts}", reason.word());
-        let properties = source.messages().get(seq).map_or(PLAIN, |facts| facts.properties.of_dead_letter());
+        let properties =
+            source.messages().get(seq).map_or(PLAIN, |facts| facts.properties.of_dead_letter());
         self.dead_letters.push(NamedDeadLetter { name: name.clone(), seq: 0, group, text });
-        self.move_messages(&Origin::Failed { queue, group: dead_letter.settling_group(), seqs: vec![seq] }, &[(name, head(properties))]);
+        self.move_messages(
+            &Origin::Failed { queue, group: dead_letter.settling_group(), seqs: vec![seq] },
+            &[(name, head(properties))],
+        );
     }
 
     fn show_dead_letters(&mut self) {
@@ -356,7 +467,12 @@ impl Scenario {
     }
 
     fn redrive(&mut self, name: &str, how: &[&str]) {
-        let dead_letter = self.dead_letters.iter().rev().find(|dead_letter| dead_letter.name == name).expect("a letter of the scenario");
+        let dead_letter = self
+            .dead_letters
+            .iter()
+            .rev()
+            .find(|dead_letter| dead_letter.name == name)
+            .expect("a letter of the scenario");
         let (seqs, group) = (vec![dead_letter.seq], dead_letter.group);
         let from = self.queue("q.dlq").expect("it holds the letter").id;
         let (to, only) = match how {
@@ -365,7 +481,10 @@ impl Scenario {
             ["to", queue] => (self.queue(queue).expect("a queue of the scenario").id, None),
             other => panic!("no redrive is called {other:?}"),
         };
-        self.move_messages(&Origin::Redriven { from, seqs, to, only }, &[(name.to_owned(), head(PLAIN))]);
+        self.move_messages(
+            &Origin::Redriven { from, seqs, to, only },
+            &[(name.to_owned(), head(PLAIN))],
+        );
     }
 
     // Consumers come, and go.
@@ -388,7 +507,12 @@ impl Scenario {
         let key = SubscriptionKey { session: self.new_session(), number: 1 };
         self.newest = key;
         let bounds = Bounds { messages, bytes: u64::MAX };
-        let subscribe = Subscribe { group: self.group(queue, group), bounds, concurrency: 1, visibility_timeout_ms };
+        let subscribe = Subscribe {
+            group: self.group(queue, group),
+            bounds,
+            concurrency: 1,
+            visibility_timeout_ms,
+        };
         self.dispatch.subscribe(key, &subscribe).expect("the first of its connection");
     }
 
@@ -399,7 +523,12 @@ impl Scenario {
 
     fn open_pull(&mut self, visibility_timeout_ms: u64, more: &[&str]) -> SubscriptionKey {
         let bounds = more.first().map_or(most("x100"), |bound| most(bound));
-        let subscribe = Subscribe { group: self.group(QUEUE, "g"), bounds, concurrency: 1, visibility_timeout_ms };
+        let subscribe = Subscribe {
+            group: self.group(QUEUE, "g"),
+            bounds,
+            concurrency: 1,
+            visibility_timeout_ms,
+        };
         self.newest = SubscriptionKey::pull(self.new_session(), 1);
         self.dispatch.open_pull(self.newest, &subscribe, more.contains(&"detached"));
         self.newest
@@ -415,31 +544,48 @@ impl Scenario {
 
     fn read(&mut self, from: Seq, credit: &str) {
         self.newest = SubscriptionKey { session: self.new_session(), number: 1 };
-        self.dispatch.read(self.newest, QUEUE, from, most(credit)).expect("the first of its connection");
+        self.dispatch
+            .read(self.newest, QUEUE, from, most(credit))
+            .expect("the first of its connection");
     }
 
-    fn explain(&mut self, of: &str, explain: impl FnOnce(&Dispatch, &State, Millis, GroupKey) -> Head) {
+    fn explain(
+        &mut self,
+        of: &str,
+        explain: impl FnOnce(&Dispatch, &State, Millis, GroupKey) -> Head,
+    ) {
         let head = explain(&self.dispatch, &self.state, self.now, self.group(QUEUE, "g"));
-        let seq = head.seq.map(|seq| format!("{}: ", self.names[&(QUEUE, seq)])).unwrap_or_default();
+        let seq =
+            head.seq.map(|seq| format!("{}: ", self.names[&(QUEUE, seq)])).unwrap_or_default();
         self.seen.push(format!("{of}: {seq}{}", self.words(&head.obstacle)));
     }
 
     fn words(&self, obstacle: &Obstacle) -> String {
         match obstacle {
-            Obstacle::KeyBlocked { by, because } => format!("key-blocked by {}: {}", self.names[&(QUEUE, *by)], because.name()),
-            Obstacle::IsolatedSuspect { after: Some(seq), .. } => format!("isolated-suspect after {}", self.names[&(QUEUE, *seq)]),
+            Obstacle::KeyBlocked { by, because } => {
+                format!("key-blocked by {}: {}", self.names[&(QUEUE, *by)], because.name())
+            }
+            Obstacle::IsolatedSuspect { after: Some(seq), .. } => {
+                format!("isolated-suspect after {}", self.names[&(QUEUE, *seq)])
+            }
             other => format!("{}{}", other.name(), controls::numbers(other)),
         }
     }
 
     fn deliver(&mut self) {
         while let Some(delivery) =
-            self.dispatch.next_delivery(&self.state, self.now, &mut |queue, seq| !self.on_disk.contains(&self.names[&(queue, seq)]))
+            self.dispatch.next_delivery(&self.state, self.now, &mut |queue, seq| {
+                !self.on_disk.contains(&self.names[&(queue, seq)])
+            })
         {
             self.delivered(&delivery);
         }
         while let Some(reading) = self.dispatch.next_reading(&self.state, &mut |_, _| true) {
-            let skipped = if reading.skipped == 0 { String::new() } else { format!(", {} skipped", reading.skipped) };
+            let skipped = if reading.skipped == 0 {
+                String::new()
+            } else {
+                format!(", {} skipped", reading.skipped)
+            };
             self.seen.push(format!("read {}{skipped}", self.names[&(reading.queue, reading.seq)]));
         }
         let ended = self.dispatch.take_ended_readers();
@@ -450,16 +596,22 @@ impl Scenario {
         let name = self.names[&(delivery.queue, delivery.seq)].clone();
         let from = &self.state.queue(delivery.queue).expect("it delivers").name;
         let from = if delivery.queue == QUEUE { String::new() } else { format!(" from {from}") };
-        let skipped = if delivery.skipped == 0 { String::new() } else { format!(" skipped {}", delivery.skipped) };
+        let skipped = if delivery.skipped == 0 {
+            String::new()
+        } else {
+            format!(" skipped {}", delivery.skipped)
+        };
         self.seen.push(format!("deliver {name} #{}{from}{skipped}", delivery.attempt));
-        let (attempt, session, id) = (delivery.attempt, delivery.subscription.session, delivery.lease_id);
+        let (attempt, session, id) =
+            (delivery.attempt, delivery.subscription.session, delivery.lease_id);
         let receipt = Receipt::of(GroupKey { queue: delivery.queue, group: GroupId(0) }, delivery);
         self.leases.push(Lease { name, attempt, session, id, receipt });
     }
 
     /// The lease of `a`, the newest, or `a@1`, the first.
     fn lease(&self, text: &str) -> Lease {
-        let (name, nth) = text.split_once('@').map_or((text, None), |(name, nth)| (name, Some(nth)));
+        let (name, nth) =
+            text.split_once('@').map_or((text, None), |(name, nth)| (name, Some(nth)));
         let of: Vec<_> = self.leases.iter().filter(|lease| lease.name == name).collect();
         of[nth.map_or(of.len(), |nth| nth.parse().expect("a number")) - 1].clone()
     }
@@ -467,7 +619,13 @@ impl Scenario {
     fn settle(
         &mut self,
         lease: &str,
-        end: impl FnOnce(&mut Dispatch, &State, Millis, SessionId, LeaseId) -> Result<Option<Proposal>, Rejection>,
+        end: impl FnOnce(
+            &mut Dispatch,
+            &State,
+            Millis,
+            SessionId,
+            LeaseId,
+        ) -> Result<Option<Proposal>, Rejection>,
     ) {
         let lease = self.lease(lease);
         self.settle_lease(&lease, end);
@@ -476,7 +634,13 @@ impl Scenario {
     fn settle_lease(
         &mut self,
         lease: &Lease,
-        end: impl FnOnce(&mut Dispatch, &State, Millis, SessionId, LeaseId) -> Result<Option<Proposal>, Rejection>,
+        end: impl FnOnce(
+            &mut Dispatch,
+            &State,
+            Millis,
+            SessionId,
+            LeaseId,
+        ) -> Result<Option<Proposal>, Rejection>,
     ) {
         let Lease { session, id, .. } = *lease;
         match end(&mut self.dispatch, &self.state, self.now, session, id) {
@@ -495,7 +659,10 @@ impl Scenario {
 
     /// Nacks a lease that was granted; the message may come back at once.
     pub(crate) fn nack(&mut self, lease: &Lease) {
-        let proposal = self.dispatch.nack(&self.state, self.now, lease.session, lease.id, Some(0), "").expect("the lease runs");
+        let proposal = self
+            .dispatch
+            .nack(&self.state, self.now, lease.session, lease.id, Some(0), "")
+            .expect("the lease runs");
         self.propose(proposal);
     }
 
@@ -514,7 +681,8 @@ impl Scenario {
     }
 
     fn disconnect(&mut self, graceful: bool) {
-        let proposals = self.dispatch.disconnect(&self.state, self.now, SessionId(self.sessions), graceful);
+        let proposals =
+            self.dispatch.disconnect(&self.state, self.now, SessionId(self.sessions), graceful);
         proposals.into_iter().for_each(|proposal| self.propose(proposal));
     }
 
@@ -524,7 +692,12 @@ impl Scenario {
     fn let_time_act(&mut self) {
         const LOOKS_MAX: usize = 1_000;
         let is_due = |scenario: &Scenario| {
-            scenario.state.next_due().into_iter().chain(scenario.dispatch.next_deadline()).any(|at| at <= scenario.now)
+            scenario
+                .state
+                .next_due()
+                .into_iter()
+                .chain(scenario.dispatch.next_deadline())
+                .any(|at| at <= scenario.now)
         };
         let mut looks = 0;
         while self.has_ticks && is_due(self) {
@@ -543,8 +716,12 @@ impl Scenario {
         let (keys, items): (_, Vec<_>) = due
             .map(|(key, delayed)| {
                 let name = self.delayed_names[&key.number].clone();
-                let dedup =
-                    self.state.queue(queue).expect("looked up").key_of_delayed(id_of(&name)).map(|key| (key.to_owned(), id_of(&name)));
+                let dedup = self
+                    .state
+                    .queue(queue)
+                    .expect("looked up")
+                    .key_of_delayed(id_of(&name))
+                    .map(|key| (key.to_owned(), id_of(&name)));
                 let head = ItemHead { dedup, ..head(delayed.properties) };
                 (key, (name, head))
             })
@@ -557,17 +734,25 @@ impl Scenario {
             self.dropped += unmatched;
         }
         self.commit(match proposal {
-            Proposal::Settle { group, seq, .. } => Body::Settle(Settle { queue: group.queue, group: group.group, seqs: vec![seq] }),
-            Proposal::AttemptEnded { group, ended } => {
-                Body::AttemptEnded(AttemptEnded { queue: group.queue, group: group.group, ended: vec![ended] })
+            Proposal::Settle { group, seq, .. } => {
+                Body::Settle(Settle { queue: group.queue, group: group.group, seqs: vec![seq] })
             }
+            Proposal::AttemptEnded { group, ended } => Body::AttemptEnded(AttemptEnded {
+                queue: group.queue,
+                group: group.group,
+                ended: vec![ended],
+            }),
             Proposal::DeadLetter(dead_letter) => return self.dead_letter(&dead_letter),
             Proposal::Remove { queue, seqs, .. } => Body::Removed { queue, seqs },
-            Proposal::FilterOut { group, seqs, .. } => Body::FilteredOut(Settle { queue: group.queue, group: group.group, seqs }),
+            Proposal::FilterOut { group, seqs, .. } => {
+                Body::FilteredOut(Settle { queue: group.queue, group: group.group, seqs })
+            }
             Proposal::Reroute(rerouted) => Body::Rerouted(*rerouted),
             Proposal::Leased(leased) => Body::Leased(*leased),
             Proposal::Floor { queue, to } => Body::Floor { queue, to },
-            Proposal::DeleteGroup { group } => Body::GroupDeleted { queue: group.queue, group: group.group },
+            Proposal::DeleteGroup { group } => {
+                Body::GroupDeleted { queue: group.queue, group: group.group }
+            }
         });
     }
 
@@ -582,7 +767,8 @@ impl Scenario {
         let applied = self.state.apply(Entry::decode(kind, &payload).expect("just encoded"));
         self.journal.push((kind, payload));
         self.dispatch.applied(&self.state, self.now, &applied);
-        // Every other entry is checkpointed, so that a crash finds both rows and entries behind them.
+        // Every other entry is checkpointed, so that a crash finds both rows and entries behind
+        // them.
         if self.journal.len().is_multiple_of(2) {
             self.checkpoint();
         }
@@ -617,12 +803,17 @@ fn id_of(name: &str) -> MessageId {
 
 /// `x5`: five messages and no limit of bytes.
 fn most(text: &str) -> Bounds {
-    Bounds { messages: text.trim_start_matches('x').parse().expect("x and a number"), bytes: u64::MAX }
+    Bounds {
+        messages: text.trim_start_matches('x').parse().expect("x and a number"),
+        bytes: u64::MAX,
+    }
 }
 
 /// `5s` or `700ms`.
 fn millis(text: &str) -> Millis {
-    let (number, unit) = text.strip_suffix("ms").map_or_else(|| (text.trim_end_matches('s'), 1_000), |number| (number, 1));
+    let (number, unit) = text
+        .strip_suffix("ms")
+        .map_or_else(|| (text.trim_end_matches('s'), 1_000), |number| (number, 1));
     number.parse::<Millis>().expect("a number with ms or s") * unit
 }
 

@@ -1,4 +1,5 @@
-//! The publish rules: limits and idempotency keys, counting what is pending; a duplicate is told of before any limit.
+//! The publish rules: limits and idempotency keys, counting what is pending; a duplicate is told of
+//! before any limit.
 
 use qwerq_core::options::{Mode, OnFull};
 use qwerq_core::{Admission, MessageId, Millis, NewMessage, Obstacle, QueueId, Rejection};
@@ -25,14 +26,20 @@ impl Model {
         let pending: Vec<_> = pending.iter().filter(|item| item.queue == id).collect();
         let (name, options) = (queue.name.clone(), &queue.options);
         if message.size > u64::from(options.max_message_bytes) {
-            return Err(Rejection::MessageTooLarge { queue: name, size: message.size, max: options.max_message_bytes });
+            return Err(Rejection::MessageTooLarge {
+                queue: name,
+                size: message.size,
+                max: options.max_message_bytes,
+            });
         }
         if !message.idempotency_key.is_empty() {
             let live = || queue.keys.iter().filter(|known| known.until > now);
             if let Some(first) = live().find(|known| known.key == message.idempotency_key) {
                 return Ok(Admission::Duplicate { id: first.id, seq: first.seq });
             }
-            if let Some(first) = pending.iter().find(|item| item.idempotency_key == message.idempotency_key) {
+            if let Some(first) =
+                pending.iter().find(|item| item.idempotency_key == message.idempotency_key)
+            {
                 return Ok(Admission::DuplicateOfPending { id: first.id });
             }
             let keyed = pending.iter().filter(|item| !item.idempotency_key.is_empty()).count();
@@ -41,18 +48,28 @@ impl Model {
             }
         }
         if options.on_full == OnFull::Reject {
-            let holder = queue.groups.values().filter_map(|group| Some((queue.unsettled(group).next()?.0, &group.name)));
+            let holder = queue
+                .groups
+                .values()
+                .filter_map(|group| Some((queue.unsettled(group).next()?.0, &group.name)));
             let holder = holder.min_by_key(|(oldest, _)| *oldest).map(|(_, name)| name.clone());
-            let obstacle = if options.mode == Mode::Stream { Obstacle::Stream } else { holder.map_or(Obstacle::NoGroup, Obstacle::Group) };
+            let obstacle = if options.mode == Mode::Stream {
+                Obstacle::Stream
+            } else {
+                holder.map_or(Obstacle::NoGroup, Obstacle::Group)
+            };
             let messages = queue.messages() + u64::try_from(pending.len()).unwrap();
-            let bytes = queue.bytes() + pending.iter().map(|item| u64::from(item.size)).sum::<u64>() + message.size;
+            let bytes = queue.bytes()
+                + pending.iter().map(|item| u64::from(item.size)).sum::<u64>()
+                + message.size;
             for (limit, value, is_hit) in [
                 ("max_messages", options.max_messages, messages >= options.max_messages),
                 ("max_bytes", options.max_bytes, bytes > options.max_bytes),
             ] {
                 if value != 0 && is_hit {
                     let is_too_large = limit == "max_bytes" && message.size > value;
-                    let obstacle = if is_too_large { Obstacle::Message(message.size) } else { obstacle };
+                    let obstacle =
+                        if is_too_large { Obstacle::Message(message.size) } else { obstacle };
                     return Err(Rejection::QueueFull { queue: name, limit, value, obstacle });
                 }
             }

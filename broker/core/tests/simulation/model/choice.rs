@@ -1,4 +1,5 @@
-//! Which message goes next. Each choice looks at all messages of the group, and remembers only when each lane was served last.
+//! Which message goes next. Each choice looks at all messages of the group, and remembers only when
+//! each lane was served last.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -15,21 +16,28 @@ pub(super) struct Head {
     pub(super) seq: Seq,
     pub(super) stored: Stored,
     pub(super) is_suspect: bool,
-    /// Otherwise an expired message is before it in its ordering key. That one may hold the key until its end is durable.
+    /// Otherwise an expired message is before it in its ordering key. That one may hold the key
+    /// until its end is durable.
     pub(super) is_sure: bool,
 }
 
 impl Group {
     pub(super) fn class(&self, seq: Seq) -> Class {
-        if self.delivered.contains(&seq) || self.attempts.contains_key(&seq) { Class::Again } else { Class::Fresh }
+        if self.delivered.contains(&seq) || self.attempts.contains_key(&seq) {
+            Class::Again
+        } else {
+            Class::Fresh
+        }
     }
 }
 
 impl Model {
-    /// What is due, not expired, not leased, waits for no retry, and is the first of its ordering key; in order.
+    /// What is due, not expired, not leased, waits for no retry, and is the first of its ordering
+    /// key; in order.
     pub(super) fn heads(&self, key: GroupKey, now: Millis) -> Vec<Head> {
         let (queue, group) = (&self.queues[&key.queue], self.group(key).unwrap());
-        let leased: BTreeSet<_> = self.leases.iter().filter(|lease| lease.group == key).map(|lease| lease.seq).collect();
+        let leased: BTreeSet<_> =
+            self.leases.iter().filter(|lease| lease.group == key).map(|lease| lease.seq).collect();
         let (paused, last_settled) = (queue.is_paused(group), group.settled.last().copied());
         let (mut taken, mut expired, mut found) = (BTreeSet::new(), BTreeSet::new(), Vec::new());
         for (seq, stored) in queue.unsettled(group) {
@@ -38,10 +46,19 @@ impl Model {
                 continue;
             }
             let is_first = stored.key == 0 || taken.insert(stored.key);
-            let is_beyond = paused && group.class(seq) == Class::Fresh && last_settled.is_none_or(|last| last < seq);
+            let is_beyond = paused
+                && group.class(seq) == Class::Fresh
+                && last_settled.is_none_or(|last| last < seq);
             if is_first && !is_beyond && !group.waiting.contains(&seq) && !leased.contains(&seq) {
-                let is_sure = stored.key == 0 || !expired.contains(&stored.key) || group.class(seq) == Class::Again;
-                found.push(Head { seq, stored, is_suspect: is_suspect(queue, group, seq), is_sure });
+                let is_sure = stored.key == 0
+                    || !expired.contains(&stored.key)
+                    || group.class(seq) == Class::Again;
+                found.push(Head {
+                    seq,
+                    stored,
+                    is_suspect: is_suspect(queue, group, seq),
+                    is_sure,
+                });
             }
         }
         found
@@ -51,27 +68,39 @@ impl Model {
     pub(super) fn can_go(&self, key: GroupKey, now: Millis) -> Vec<Head> {
         let mut heads = self.heads(key, now);
         let lanes: BTreeSet<_> = heads.iter().map(|head| head.stored.lane).collect();
-        let open: Vec<_> = lanes.into_iter().filter(|lane| self.opens_at(key, *lane) <= now).collect();
+        let open: Vec<_> =
+            lanes.into_iter().filter(|lane| self.opens_at(key, *lane) <= now).collect();
         heads.retain(|head| open.contains(&head.stored.lane));
         heads
     }
 
     /// A pull has got nothing.
     pub(crate) fn check_nothing_can_go(&self, key: GroupKey, now: Millis) {
-        let missed = self.can_go(key, now).into_iter().find(|head| head.is_sure && !head.is_suspect);
+        let missed =
+            self.can_go(key, now).into_iter().find(|head| head.is_sure && !head.is_suspect);
         assert!(missed.is_none(), "a pull of {key:?} got nothing, and {missed:?} can go");
     }
 
     /// The rules choose this message, whichever of the expired ones still hold their keys.
     pub(super) fn check_choice(&self, key: GroupKey, seq: Seq, now: Millis) {
-        let heads: Vec<_> = self.can_go(key, now).into_iter().filter(|head| !head.is_suspect).collect();
-        let unsure: Vec<_> = heads.iter().filter(|head| !head.is_sure).map(|head| head.seq).collect();
+        let heads: Vec<_> =
+            self.can_go(key, now).into_iter().filter(|head| !head.is_suspect).collect();
+        let unsure: Vec<_> =
+            heads.iter().filter(|head| !head.is_sure).map(|head| head.seq).collect();
         let choices = (0..1_u32 << unsure.len()).map(|blocked| {
-            let is_free = |head: &&Head| unsure.iter().position(|seq| *seq == head.seq).is_none_or(|at| blocked >> at & 1 == 0);
+            let is_free = |head: &&Head| {
+                unsure
+                    .iter()
+                    .position(|seq| *seq == head.seq)
+                    .is_none_or(|at| blocked >> at & 1 == 0)
+            };
             self.choice(key, &heads.iter().filter(is_free).collect::<Vec<_>>(), now)
         });
         let choices: Vec<_> = choices.collect();
-        assert!(choices.contains(&Some(seq)), "{key:?} delivered {seq}, and the rules choose {choices:?} of {heads:?}");
+        assert!(
+            choices.contains(&Some(seq)),
+            "{key:?} delivered {seq}, and the rules choose {choices:?} of {heads:?}"
+        );
     }
 
     fn choice(&self, key: GroupKey, heads: &[&Head], now: Millis) -> Option<Seq> {
@@ -80,13 +109,26 @@ impl Model {
         let lanes: BTreeSet<_> = heads.iter().map(|head| head.stored.lane).collect();
         let is_rate_scarce = self.is_rate_scarce(key, now);
         let turns = lanes.into_iter().filter_map(|lane| {
-            let mine = || heads.iter().filter(move |head| head.stored.lane == lane && head.stored.priority == priority);
-            let since = mine().next()?.stored.copy.max(group.served.get(&lane).copied().unwrap_or(0));
+            let mine = || {
+                heads.iter().filter(move |head| {
+                    head.stored.lane == lane && head.stored.priority == priority
+                })
+            };
+            let since =
+                mine().next()?.stored.copy.max(group.served.get(&lane).copied().unwrap_or(0));
             let last = group.last.get(&lane).copied().unwrap_or(Class::Fresh);
-            let next = mine().min_by_key(|head| (Reverse(group.class(head.seq) != last), head.seq))?;
-            Some((if is_rate_scarce { 0 } else { self.in_flight(key, Some(lane)) }, since, next.seq))
+            let next =
+                mine().min_by_key(|head| (Reverse(group.class(head.seq) != last), head.seq))?;
+            Some((
+                if is_rate_scarce { 0 } else { self.in_flight(key, Some(lane)) },
+                since,
+                next.seq,
+            ))
         });
         // A lane whose message is on the disk lets the others of its priority go ahead.
-        turns.filter(|(.., seq)| self.is_on_disk.is_none_or(|is_on_disk| !is_on_disk(*seq, now))).min().map(|(.., seq)| seq)
+        turns
+            .filter(|(.., seq)| self.is_on_disk.is_none_or(|is_on_disk| !is_on_disk(*seq, now)))
+            .min()
+            .map(|(.., seq)| seq)
     }
 }

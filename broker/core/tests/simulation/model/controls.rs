@@ -1,4 +1,5 @@
-//! What operators set on a queue or group, and which setting is in force: the narrowest. `None` for a lane means the whole group.
+//! What operators set on a queue or group, and which setting is in force: the narrowest. `None` for
+//! a lane means the whole group.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +19,12 @@ pub(crate) struct Controls {
 }
 
 impl Model {
-    pub(super) fn control(&mut self, id: QueueId, group: Option<GroupId>, control: &Control) -> Applied {
+    pub(super) fn control(
+        &mut self,
+        id: QueueId,
+        group: Option<GroupId>,
+        control: &Control,
+    ) -> Applied {
         let Some(queue) = self.queues.get_mut(&id) else { return Applied::Nothing };
         let controls = match group {
             None => {
@@ -45,10 +51,15 @@ impl Queue {
     pub(super) fn limits(&self, group: &Group, lane: Option<u64>) -> Limits {
         let (options, own) = (&self.options, group.controls.options);
         let (narrowest_first, max_in_flight, rate, burst) = match lane {
-            None => ([Some(own.limits), None, None], options.max_in_flight, options.rate, options.burst),
+            None => {
+                ([Some(own.limits), None, None], options.max_in_flight, options.rate, options.burst)
+            }
             Some(lane) => {
-                let exception = |controls: &Controls| controls.lanes.get(&lane).map(|exception| exception.limits);
-                let all = [exception(&group.controls), exception(&self.controls), Some(own.lane_limits)];
+                let exception = |controls: &Controls| {
+                    controls.lanes.get(&lane).map(|exception| exception.limits)
+                };
+                let all =
+                    [exception(&group.controls), exception(&self.controls), Some(own.lane_limits)];
                 (all, options.lane_max_in_flight, options.lane_rate, options.lane_burst)
             }
         };
@@ -62,12 +73,21 @@ impl Queue {
 
     /// The limits of a group, of a lane that nobody has named, and of each lane that somebody has.
     pub(super) fn all_limits(&self, group: &Group) -> Vec<Limits> {
-        let named = self.controls.lanes.keys().chain(group.controls.lanes.keys()).copied().map(Some);
-        [None, Some(key_hash("any other"))].into_iter().chain(named).map(|lane| self.limits(group, lane)).collect()
+        let named =
+            self.controls.lanes.keys().chain(group.controls.lanes.keys()).copied().map(Some);
+        [None, Some(key_hash("any other"))]
+            .into_iter()
+            .chain(named)
+            .map(|lane| self.limits(group, lane))
+            .collect()
     }
 
     pub(super) fn has_limits(&self, group: &Group) -> bool {
-        !self.options.lane_by.is_empty() || self.all_limits(group).iter().any(|limits| limits.max_in_flight != 0 || limits.rate.is_some())
+        !self.options.lane_by.is_empty()
+            || self
+                .all_limits(group)
+                .iter()
+                .any(|limits| limits.max_in_flight != 0 || limits.rate.is_some())
     }
 
     /// The queue's pause or the group's, whichever is longer.
@@ -84,6 +104,10 @@ impl Queue {
     }
 
     pub(super) fn retry_backoff_ms(&self, group: &Group) -> (u64, u64) {
-        group.controls.options.retry_backoff_ms.unwrap_or((self.options.retry_backoff_first_ms, self.options.retry_backoff_max_ms))
+        group
+            .controls
+            .options
+            .retry_backoff_ms
+            .unwrap_or((self.options.retry_backoff_first_ms, self.options.retry_backoff_max_ms))
     }
 }

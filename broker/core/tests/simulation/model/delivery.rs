@@ -1,4 +1,5 @@
-//! What a group may get, what it must get, and every rule that a delivery keeps. Which message goes first is in `choice.rs`.
+//! What a group may get, what it must get, and every rule that a delivery keeps. Which message goes
+//! first is in `choice.rs`.
 
 use qwerq_core::dispatch::{Dispatch, GroupKey};
 use qwerq_core::{Delivery, Millis, Seq, State};
@@ -33,7 +34,11 @@ impl Model {
         let mut earlier = queue.unsettled(group).take_while(|(earlier, _)| *earlier < seq);
         // An expired one that nobody holds is passed over.
         let blocks = |earlier: Seq, is_expired: bool| !is_expired || self.is_leased(key, earlier);
-        if stored.key != 0 && earlier.any(|(earlier, other)| other.key == stored.key && blocks(earlier, other.is_expired(now))) {
+        if stored.key != 0
+            && earlier.any(|(earlier, other)| {
+                other.key == stored.key && blocks(earlier, other.is_expired(now))
+            })
+        {
             return Some("waits for an earlier one of its key");
         }
         if group.class(seq) == Class::Fresh && queue.pauses(group, seq) {
@@ -42,10 +47,18 @@ impl Model {
         None
     }
 
-    /// Holds a delivery against every rule, but only if `thorough` against what else could have been delivered; and takes note of it.
-    /// `asked`: the consumer asked for what is there now, whoever else waits.
-    pub(crate) fn delivered(&mut self, now: Millis, delivery: &Delivery, thorough: bool, asked: bool) {
-        let Delivery { subscription: to, lease_id, queue, seq, attempt, skipped, lease_ms, at } = *delivery;
+    /// Holds a delivery against every rule, but only if `thorough` against what else could have
+    /// been delivered; and takes note of it. `asked`: the consumer asked for what is there now,
+    /// whoever else waits.
+    pub(crate) fn delivered(
+        &mut self,
+        now: Millis,
+        delivery: &Delivery,
+        thorough: bool,
+        asked: bool,
+    ) {
+        let Delivery { subscription: to, lease_id, queue, seq, attempt, skipped, lease_ms, at } =
+            *delivery;
         let subscription = self.open(to).expect("a delivery goes to an open subscription");
         let key = subscription.group;
         assert_eq!(key.queue, queue, "a delivery comes from the subscription's queue");
@@ -54,20 +67,32 @@ impl Model {
         }
         let suspect = is_suspect(&self.queues[&queue], self.group(key).unwrap(), seq);
         self.check_consumer(now, delivery, suspect, thorough, asked);
-        assert_eq!(Some(at), self.queues[&queue].stored.get(&seq).map(|stored| stored.at), "a delivery says since when {seq} is there");
+        assert_eq!(
+            Some(at),
+            self.queues[&queue].stored.get(&seq).map(|stored| stored.at),
+            "a delivery says since when {seq} is there"
+        );
         assert_eq!(lease_id.epoch, self.epoch, "a lease is of the current epoch");
         assert!(self.leases.iter().all(|lease| lease.id != lease_id), "a lease id is given once");
         let group = self.group(key).unwrap();
         let ended = group.attempts.get(&seq).map_or(0, |attempt| attempt.ended);
         assert_eq!(attempt, ended + 1, "the attempt of {seq} is one more than have ended");
-        assert_eq!(skipped, group.skipped, "{key:?} is told how many messages went before it saw them");
+        assert_eq!(
+            skipped, group.skipped,
+            "{key:?} is told how many messages went before it saw them"
+        );
         let (class, lane) = (group.class(seq), self.queues[&queue].stored[&seq].lane);
         if thorough && !suspect {
             self.check_choice(key, seq, now);
         }
-        assert_eq!(lease_ms, subscription.visibility_timeout_ms, "a lease lasts as long as the subscription asked for");
+        assert_eq!(
+            lease_ms, subscription.visibility_timeout_ms,
+            "a lease lasts as long as the subscription asked for"
+        );
         let held = self.leases.iter().filter(|lease| lease.serial == subscription.serial).count();
-        let room = subscription.pull.map_or(0, |_| subscription.bounds.messages.saturating_sub(u32::try_from(held).unwrap() + 1));
+        let room = subscription.pull.map_or(0, |_| {
+            subscription.bounds.messages.saturating_sub(u32::try_from(held).unwrap() + 1)
+        });
         self.leases.push(Lease {
             id: lease_id,
             group: key,
@@ -95,20 +120,41 @@ impl Model {
         group.skipped = 0;
     }
 
-    /// A delivery goes to a consumer with credit, and to the one that has the fewest; one may be kept for a suspect.
-    fn check_consumer(&self, now: Millis, delivery: &Delivery, suspect: bool, thorough: bool, asked: bool) {
+    /// A delivery goes to a consumer with credit, and to the one that has the fewest; one may be
+    /// kept for a suspect.
+    fn check_consumer(
+        &self,
+        now: Millis,
+        delivery: &Delivery,
+        suspect: bool,
+        thorough: bool,
+        asked: bool,
+    ) {
         let to = self.open(delivery.subscription).unwrap();
         let (mine, bytes) = self.held(to);
-        assert!(self.may_take(to), "{:?} holds {mine}, and is beyond its bounds, silent or alone with a suspect", to.key);
+        assert!(
+            self.may_take(to),
+            "{:?} holds {mine}, and is beyond its bounds, silent or alone with a suspect",
+            to.key
+        );
         let size = self.queues[&delivery.queue].stored[&delivery.seq].size;
         let frame = bytes + u64::from(size) + u64::from(mine + 1) * FRAME_BYTES;
-        assert!(to.pull.is_none() || mine == 0 || frame <= to.bounds.bytes, "the answer to {:?} takes {frame} bytes", to.key);
+        assert!(
+            to.pull.is_none() || mine == 0 || frame <= to.bounds.bytes,
+            "the answer to {:?} takes {frame} bytes",
+            to.key
+        );
         if suspect {
             self.check_isolation(to.group, delivery.seq, to, now);
         } else if !asked {
-            assert!(!self.has_enough(to, now), "{:?} holds {mine}, which is enough for its adaptive prefetch", to.key);
+            assert!(
+                !self.has_enough(to, now),
+                "{:?} holds {mine}, which is enough for its adaptive prefetch",
+                to.key
+            );
             let kept = usize::from(!thorough || self.may_keep_one(to.group, now));
-            let fewer = self.willing(to.group, now).filter(|other| self.held(other).0 < mine).count();
+            let fewer =
+                self.willing(to.group, now).filter(|other| self.held(other).0 < mine).count();
             assert!(fewer <= kept, "{:?} holds {mine}, others fewer", to.key);
         }
     }
@@ -124,37 +170,65 @@ impl Model {
                 u64::try_from(group.waiting.len()).unwrap(),
                 u32::try_from(self.consumers(key)).unwrap(),
             );
-            assert_eq!((stats.in_flight, stats.backing_off, stats.consumers), expected, "in flight, backing off, consumers of {key:?}");
+            assert_eq!(
+                (stats.in_flight, stats.backing_off, stats.consumers),
+                expected,
+                "in flight, backing off, consumers of {key:?}"
+            );
         }
     }
 
     /// Since when the oldest message of a group waits that is not leased and waits for no retry.
-    pub(crate) fn check_oldest(&self, dispatch: &Dispatch, state: &State, key: GroupKey, now: Millis) {
+    pub(crate) fn check_oldest(
+        &self,
+        dispatch: &Dispatch,
+        state: &State,
+        key: GroupKey,
+        now: Millis,
+    ) {
         let (queue, group) = (&self.queues[&key.queue], self.group(key).unwrap());
-        let waiting: Vec<_> =
-            queue.unsettled(group).filter(|(seq, _)| !group.waiting.contains(seq) && !self.is_leased(key, *seq)).collect();
+        let waiting: Vec<_> = queue
+            .unsettled(group)
+            .filter(|(seq, _)| !group.waiting.contains(seq) && !self.is_leased(key, *seq))
+            .collect();
         let found = state.queue(key.queue).unwrap();
         let given = dispatch.waiting_since(found, &found.groups()[&key.group]);
         // Those that have expired may count or not.
-        let alive = waiting.iter().find(|(_, stored)| !stored.is_expired(now)).map(|(_, stored)| stored.at);
-        let is_expired = waiting.iter().any(|(_, stored)| Some(stored.at) == given && alive.is_none_or(|alive| stored.at < alive));
-        assert!(given == alive || is_expired, "the oldest message of {key:?} waits since {alive:?}, not {given:?}");
+        let alive =
+            waiting.iter().find(|(_, stored)| !stored.is_expired(now)).map(|(_, stored)| stored.at);
+        let is_expired = waiting.iter().any(|(_, stored)| {
+            Some(stored.at) == given && alive.is_none_or(|alive| stored.at < alive)
+        });
+        assert!(
+            given == alive || is_expired,
+            "the oldest message of {key:?} waits since {alive:?}, not {given:?}"
+        );
     }
 
-    /// Nothing that a willing consumer could have stays behind, and dispatch looks again at `deadline`, before a rate or pause allows more.
+    /// Nothing that a willing consumer could have stays behind, and dispatch looks again at
+    /// `deadline`, before a rate or pause allows more.
     pub(crate) fn check_nothing_is_withheld(&self, now: Millis, deadline: Option<Millis>) {
         for key in self.group_keys() {
-            let willing: Vec<_> = self.willing(key, now).map(|subscription| self.held(subscription).0).collect();
+            let willing: Vec<_> =
+                self.willing(key, now).map(|subscription| self.held(subscription).0).collect();
             if willing.is_empty() {
                 continue;
             }
             let suspects = self.waiting_suspects(key, now);
-            assert!(suspects == 0 || !willing.contains(&0), "{key:?} has an idle consumer, and a suspect waits");
+            assert!(
+                suspects == 0 || !willing.contains(&0),
+                "{key:?} has an idle consumer, and a suspect waits"
+            );
             if willing.len() > usize::from(self.may_keep_one(key, now)) {
-                for head in self.heads(key, now).iter().filter(|head| head.is_sure && !head.is_suspect) {
+                for head in
+                    self.heads(key, now).iter().filter(|head| head.is_sure && !head.is_suspect)
+                {
                     let at = self.opens_at(key, head.stored.lane);
                     assert!(at > now, "{key:?} has a consumer with credit, and {head:?} waits");
-                    assert!(deadline.unwrap_or(Millis::MAX) <= at, "{head:?} can go at {at}, and dispatch looks at {deadline:?}");
+                    assert!(
+                        deadline.unwrap_or(Millis::MAX) <= at,
+                        "{head:?} can go at {at}, and dispatch looks at {deadline:?}"
+                    );
                 }
             }
         }

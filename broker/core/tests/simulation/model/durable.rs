@@ -1,11 +1,14 @@
-//! What a durable entry does. An entry for what was deleted before it changes nothing; a name that exists already stays as it is.
+//! What a durable entry does. An entry for what was deleted before it changes nothing; a name that
+//! exists already stays as it is.
 
 use std::collections::BTreeSet;
 
 use qwerq_core::dispatch::GroupKey;
 use qwerq_core::entry::{Applied, AttemptEnded, Body, Cause, Item, Publish, Settle};
 use qwerq_core::options::Mode;
-use qwerq_core::{DelayedKey, GroupId, MessageId, Millis, Properties, QueueId, QueueOptions, Seq, Space};
+use qwerq_core::{
+    DelayedKey, GroupId, MessageId, Millis, Properties, QueueId, QueueOptions, Seq, Space,
+};
 
 use super::group::{Attempt, Group};
 use super::{Delayed, Model, Queue, Remembered, Stored};
@@ -30,7 +33,13 @@ pub(super) fn earliest(expiries: impl Iterator<Item = Millis>) -> Option<Millis>
 
 impl Model {
     /// Applies a durable entry, of which dispatch is told at `now`.
-    pub(crate) fn apply(&mut self, entry_now: Millis, now: Millis, body: &Body, payload: &[u8]) -> Applied {
+    pub(crate) fn apply(
+        &mut self,
+        entry_now: Millis,
+        now: Millis,
+        body: &Body,
+        payload: &[u8],
+    ) -> Applied {
         (self.clock, self.now) = (self.clock.max(entry_now), now);
         match body {
             Body::Epoch { epoch } => {
@@ -54,7 +63,9 @@ impl Model {
                 Applied::Queue(*id)
             }
             Body::QueueDeleted { queue } => self.delete_queue(*queue),
-            Body::GroupCreated { queue, group, name, floor } => self.create_group(*queue, *group, name, *floor),
+            Body::GroupCreated { queue, group, name, floor } => {
+                self.create_group(*queue, *group, name, *floor)
+            }
             Body::GroupDeleted { queue: id, group } => {
                 let Some(queue) = self.queues.get_mut(id) else { return Applied::Nothing };
                 let Some(gone) = queue.groups.remove(group) else { return Applied::Nothing };
@@ -68,7 +79,9 @@ impl Model {
             Body::Removed { queue, seqs } => self.remove(*queue, seqs),
             Body::Purged { queue, to, delayed_to } => self.purge(*queue, *to, *delayed_to),
             Body::Sought { queue, group, to } => self.seek(*queue, *group, *to),
-            Body::SettledThrough { queue, group, through } => self.settle_through(*queue, *group, *through),
+            Body::SettledThrough { queue, group, through } => {
+                self.settle_through(*queue, *group, *through)
+            }
             Body::KeysForgotten { queue, seqs } => {
                 if let Some(queue) = self.queues.get_mut(queue) {
                     queue.keys.retain(|known| known.seq.is_none_or(|seq| !seqs.contains(&seq)));
@@ -80,15 +93,26 @@ impl Model {
                 Applied::Nothing
             }
             // It says nothing of messages.
-            Body::ClientSeen { .. } | Body::ClientsWatched | Body::Audited { .. } | Body::Skipped { .. } => Applied::Nothing,
+            Body::ClientSeen { .. }
+            | Body::ClientsWatched
+            | Body::Audited { .. }
+            | Body::Skipped { .. } => Applied::Nothing,
             Body::Controlled { queue, group, control } => self.control(*queue, *group, control),
             Body::Token { .. } => Applied::Token,
             Body::Schedule { .. } => unreachable!("schedules have a simulation of their own"),
-            Body::FilterSet { .. } | Body::FilteredOut(_) | Body::Rerouted(_) => unreachable!("`rules/filters.rs` simulates filters"),
+            Body::FilterSet { .. } | Body::FilteredOut(_) | Body::Rerouted(_) => {
+                unreachable!("`rules/filters.rs` simulates filters")
+            }
             Body::Finished(_) => unreachable!("`records.rs` simulates it"),
-            Body::DelayedKeysForgotten { .. } => unreachable!("`tests/cli/purges.rs` has the purge that writes it"),
-            Body::ExpiryPostponed { .. } => unreachable!("no message of this model has a unique key"),
-            Body::Leased(_) | Body::TtlExtended { .. } => unreachable!("`receipts/` simulates what front ends do"),
+            Body::DelayedKeysForgotten { .. } => {
+                unreachable!("`tests/cli/purges.rs` has the purge that writes it")
+            }
+            Body::ExpiryPostponed { .. } => {
+                unreachable!("no message of this model has a unique key")
+            }
+            Body::Leased(_) | Body::TtlExtended { .. } => {
+                unreachable!("`receipts/` simulates what front ends do")
+            }
             Body::Cancelled { .. } => unreachable!("`delay_keys.rs` simulates cancels"),
             Body::SchemaFile { .. }
             | Body::SchemaVersion { .. }
@@ -140,7 +164,11 @@ impl Model {
                 if !stored.is_expired(self.clock) {
                     group.hear_of_missed(*seq);
                 }
-                if self.leases.iter().any(|lease| lease.group == key && lease.seq == *seq && lease.acked) {
+                if self
+                    .leases
+                    .iter()
+                    .any(|lease| lease.group == key && lease.seq == *seq && lease.acked)
+                {
                     group.acked.insert(stored.copy);
                     self.ledger.acked(stored.message);
                 } else {
@@ -159,8 +187,11 @@ impl Model {
         if !queue.groups.contains_key(&attempt.group) {
             return Applied::Nothing;
         }
-        self.end_leases(|lease| lease.group == key && attempt.ended.iter().any(|ended| ended.seq == lease.seq));
-        let group = self.queues.get_mut(&attempt.queue).unwrap().groups.get_mut(&attempt.group).unwrap();
+        self.end_leases(|lease| {
+            lease.group == key && attempt.ended.iter().any(|ended| ended.seq == lease.seq)
+        });
+        let group =
+            self.queues.get_mut(&attempt.queue).unwrap().groups.get_mut(&attempt.group).unwrap();
         for ended in &attempt.ended {
             if group.settled.contains(&ended.seq) {
                 continue;
@@ -168,7 +199,10 @@ impl Model {
             let before = group.attempts.get(&ended.seq).filter(|before| before.ended > 0);
             let suspect = ended.cause != Cause::Nack || before.is_some_and(|before| before.suspect);
             let first_at = before.map_or(self.clock, |before| before.first_at);
-            group.attempts.insert(ended.seq, Attempt { ended: ended.attempts, not_before: ended.not_before, first_at, suspect });
+            group.attempts.insert(
+                ended.seq,
+                Attempt { ended: ended.attempts, not_before: ended.not_before, first_at, suspect },
+            );
             if ended.not_before > now {
                 group.waiting.insert(ended.seq);
             } else {
@@ -178,7 +212,12 @@ impl Model {
         Applied::AttemptEnded(attempt.clone())
     }
 
-    pub(super) fn create_queue(&mut self, id: QueueId, name: &str, options: &QueueOptions) -> QueueId {
+    pub(super) fn create_queue(
+        &mut self,
+        id: QueueId,
+        name: &str,
+        options: &QueueOptions,
+    ) -> QueueId {
         if let Some(existing) = self.named(name) {
             return existing;
         }
@@ -198,7 +237,11 @@ impl Model {
         for group in queue.groups.keys() {
             self.end_group(GroupKey { queue: id, group: *group });
         }
-        let messages = queue.stored.values().map(|stored| stored.message).chain(queue.delayed.values().map(|delayed| delayed.message));
+        let messages = queue
+            .stored
+            .values()
+            .map(|stored| stored.message)
+            .chain(queue.delayed.values().map(|delayed| delayed.message));
         messages.for_each(|message| self.ledger.let_go(message));
         self.dropped.push(id);
         self.end_readers(id);
@@ -222,7 +265,10 @@ impl Model {
     pub(super) fn remove_settled(&mut self, id: QueueId, seqs: Vec<Seq>) {
         let queue = self.queues.get_mut(&id).unwrap();
         for seq in seqs {
-            if queue.options.mode == Mode::Queue && queue.is_settled_by_all(seq) && queue.stored.remove(&seq).is_some() {
+            if queue.options.mode == Mode::Queue
+                && queue.is_settled_by_all(seq)
+                && queue.stored.remove(&seq).is_some()
+            {
                 self.removed.push((id, Space::Live, seq));
             }
         }
@@ -230,7 +276,12 @@ impl Model {
 
     fn end_group(&mut self, key: GroupKey) {
         self.leases.retain(|lease| lease.group != key);
-        self.ended.extend(self.subscriptions.iter().filter(|subscription| subscription.open && subscription.group == key).map(|s| s.key));
+        self.ended.extend(
+            self.subscriptions
+                .iter()
+                .filter(|subscription| subscription.open && subscription.group == key)
+                .map(|s| s.key),
+        );
         self.subscriptions.retain(|subscription| subscription.group != key);
     }
 }
@@ -239,19 +290,42 @@ impl Queue {
     pub(super) fn push(&mut self, at: Millis, item: &Item, message: u64, copy: u64) -> Seq {
         let seq = self.next_seq;
         self.next_seq += 1;
-        let Item { size, properties: Properties { key, expires_at, lane, priority, .. }, .. } = *item;
+        let Item { size, properties: Properties { key, expires_at, lane, priority, .. }, .. } =
+            *item;
         self.has_had_turns |= item.properties.has_lane_or_priority();
-        self.stored.insert(seq, Stored { size, key, lane, priority, at, expires_at, message, copy, dead_letter_of: None });
+        self.stored.insert(
+            seq,
+            Stored {
+                size,
+                key,
+                lane,
+                priority,
+                at,
+                expires_at,
+                message,
+                copy,
+                dead_letter_of: None,
+            },
+        );
         seq
     }
 
     fn delay(&mut self, item: &Item, message: u64) {
         let at = DelayedKey { due: item.due, number: self.next_delayed };
         self.next_delayed += 1;
-        self.delayed.insert(at, Delayed { size: item.size, key: item.properties.key, expires_at: item.properties.expires_at, message });
+        self.delayed.insert(
+            at,
+            Delayed {
+                size: item.size,
+                key: item.properties.key,
+                expires_at: item.properties.expires_at,
+                message,
+            },
+        );
     }
 
-    /// What a group that begins at `floor` counts as settled: what lies before it, and what is gone.
+    /// What a group that begins at `floor` counts as settled: what lies before it, and what is
+    /// gone.
     pub(super) fn not_from(&self, floor: Seq) -> BTreeSet<Seq> {
         (0..self.next_seq).filter(|seq| *seq < floor || !self.stored.contains_key(seq)).collect()
     }

@@ -1,4 +1,5 @@
-//! A consumer group as the rules see it: what it settled, what was attempted, what happened to it since the start.
+//! A consumer group as the rules see it: what it settled, what was attempted, what happened to it
+//! since the start.
 
 use std::collections::{BTreeMap, BTreeSet};
 

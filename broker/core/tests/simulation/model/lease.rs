@@ -1,4 +1,5 @@
-//! The rules of leases: a lease settles only while it runs, once, for the connection that got it (a detached one for anybody); and what follows its end.
+//! The rules of leases: a lease settles only while it runs, once, for the connection that got it (a
+//! detached one for anybody); and what follows its end.
 
 use std::ops::RangeInclusive;
 
@@ -33,7 +34,9 @@ pub(crate) struct Lease {
 
 impl Model {
     fn in_force(&mut self, session: SessionId, id: LeaseId) -> Option<&mut Lease> {
-        self.leases.iter_mut().find(|lease| lease.id == id && lease.owner.is_none_or(|owner| owner == session) && !lease.settling)
+        self.leases.iter_mut().find(|lease| {
+            lease.id == id && lease.owner.is_none_or(|owner| owner == session) && !lease.settling
+        })
     }
 
     pub(crate) fn is_leased(&self, key: GroupKey, seq: Seq) -> bool {
@@ -43,25 +46,55 @@ impl Model {
     pub(crate) fn ack(&mut self, session: SessionId, id: LeaseId) -> Option<Expected> {
         let lease = self.in_force(session, id)?;
         (lease.settling, lease.acked) = (true, true);
-        Some(Expected::exactly(Proposal::Settle { group: lease.group, seq: lease.seq, ending: Ending::Acked }))
+        Some(Expected::exactly(Proposal::Settle {
+            group: lease.group,
+            seq: lease.seq,
+            ending: Ending::Acked,
+        }))
     }
 
-    pub(crate) fn nack(&mut self, now: Millis, session: SessionId, id: LeaseId, delay_ms: Option<u64>, error: &str) -> Option<Expected> {
+    pub(crate) fn nack(
+        &mut self,
+        now: Millis,
+        session: SessionId,
+        id: LeaseId,
+        delay_ms: Option<u64>,
+        error: &str,
+    ) -> Option<Expected> {
         let lease = self.in_force(session, id)?.clone();
-        let not_before = delay_ms.map_or_else(|| self.backoff(now, &lease), |delay| now + delay..=now + delay);
+        let not_before =
+            delay_ms.map_or_else(|| self.backoff(now, &lease), |delay| now + delay..=now + delay);
         Some(self.end_attempt(id, Cause::Nack, now, not_before, error))
     }
 
     /// The message comes again after the delay, and has lost no attempt, whichever it was.
-    pub(crate) fn snooze(&mut self, now: Millis, session: SessionId, id: LeaseId, delay_ms: u64) -> Option<Expected> {
+    pub(crate) fn snooze(
+        &mut self,
+        now: Millis,
+        session: SessionId,
+        id: LeaseId,
+        delay_ms: u64,
+    ) -> Option<Expected> {
         let lease = self.in_force(session, id)?;
         lease.settling = true;
-        let ended = Ended { seq: lease.seq, attempts: lease.attempt - 1, cause: Cause::Nack, not_before: now + delay_ms, began_at: 0 };
+        let ended = Ended {
+            seq: lease.seq,
+            attempts: lease.attempt - 1,
+            cause: Cause::Nack,
+            not_before: now + delay_ms,
+            began_at: 0,
+        };
         Some(Expected::retry(lease.group, ended, ended.not_before..=ended.not_before))
     }
 
     /// Failure handling at once; where failing is no end, it is a nack.
-    pub(crate) fn reject(&mut self, now: Millis, session: SessionId, id: LeaseId, error: &str) -> Option<Expected> {
+    pub(crate) fn reject(
+        &mut self,
+        now: Millis,
+        session: SessionId,
+        id: LeaseId,
+        error: &str,
+    ) -> Option<Expected> {
         let lease = self.in_force(session, id)?.clone();
         let not_before = self.backoff(now, &lease);
         Some(self.fail(id, Reason::Rejected, Cause::Nack, now, not_before, error))
@@ -69,7 +102,8 @@ impl Model {
 
     /// The first delay, doubled with each attempt up to the maximum, less at most a quarter.
     fn backoff(&self, now: Millis, lease: &Lease) -> RangeInclusive<Millis> {
-        let (first, max) = self.queues[&lease.group.queue].retry_backoff_ms(self.group(lease.group).unwrap());
+        let (first, max) =
+            self.queues[&lease.group.queue].retry_backoff_ms(self.group(lease.group).unwrap());
         let full = (1..lease.attempt).fold(first, |delay, _| (delay * 2).min(max.max(first)));
         now + full - full / 4..=now + full
     }
@@ -91,7 +125,13 @@ impl Model {
         lease.settling = true;
         Expected::retry(
             lease.group,
-            Ended { seq: lease.seq, attempts: lease.attempt, cause, not_before: *not_before.start(), began_at: 0 },
+            Ended {
+                seq: lease.seq,
+                attempts: lease.attempt,
+                cause,
+                not_before: *not_before.start(),
+                began_at: 0,
+            },
             not_before,
         )
     }
@@ -110,10 +150,20 @@ impl Model {
         let Lease { group: key, seq, attempt, .. } = *lease;
         let queue = &self.queues[&key.queue];
         match queue.on_failure() {
-            OnFailure::RetryForever => {
-                Expected::retry(key, Ended { seq, attempts: attempt, cause, not_before: *not_before.start(), began_at: 0 }, not_before)
+            OnFailure::RetryForever => Expected::retry(
+                key,
+                Ended {
+                    seq,
+                    attempts: attempt,
+                    cause,
+                    not_before: *not_before.start(),
+                    began_at: 0,
+                },
+                not_before,
+            ),
+            OnFailure::Drop => {
+                Expected::exactly(Proposal::Settle { group: key, seq, ending: Ending::Dropped })
             }
-            OnFailure::Drop => Expected::exactly(Proposal::Settle { group: key, seq, ending: Ending::Dropped }),
             OnFailure::Dlq => Expected::exactly(Proposal::DeadLetter(Box::new(DeadLetter {
                 queue: key.queue,
                 group: Some(key.group),
@@ -141,13 +191,27 @@ impl Model {
 
     /// A lease whose message is in transit begins anew. It never gets shorter by that.
     pub(crate) fn renew(&mut self, now: Millis, counter: u64) -> bool {
-        let lease = self.leases.iter_mut().find(|lease| lease.id.counter == counter && !lease.settling);
-        lease.map(|lease| lease.deadline = lease.deadline.max(now + lease.visibility_timeout_ms)).is_some()
+        let lease =
+            self.leases.iter_mut().find(|lease| lease.id.counter == counter && !lease.settling);
+        lease
+            .map(|lease| lease.deadline = lease.deadline.max(now + lease.visibility_timeout_ms))
+            .is_some()
     }
 
-    pub(crate) fn extend(&mut self, now: Millis, session: SessionId, id: LeaseId, visibility_timeout_ms: u64) -> bool {
+    pub(crate) fn extend(
+        &mut self,
+        now: Millis,
+        session: SessionId,
+        id: LeaseId,
+        visibility_timeout_ms: u64,
+    ) -> bool {
         let Some(lease) = self.in_force(session, id) else { return false };
-        lease.deadline = now + if visibility_timeout_ms == 0 { lease.visibility_timeout_ms } else { visibility_timeout_ms };
+        lease.deadline = now
+            + if visibility_timeout_ms == 0 {
+                lease.visibility_timeout_ms
+            } else {
+                visibility_timeout_ms
+            };
         true
     }
 }

@@ -1,4 +1,5 @@
-//! What became of every acknowledged message. A message may leave only because somebody settled it or somebody let it go.
+//! What became of every acknowledged message. A message may leave only because somebody settled it
+//! or somebody let it go.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,13 +12,17 @@ pub(crate) struct Ledger {
 #[derive(Default)]
 struct Fate {
     acked: bool,
-    /// Purged, dropped, expired, passed over by a seek, gone with its queue: the rules say that it may be gone.
+    /// Purged, dropped, expired, passed over by a seek, gone with its queue: the rules say that it
+    /// may be gone.
     let_go: bool,
 }
 
 impl Ledger {
     pub(crate) fn accepted(&mut self, message: u64) {
-        assert!(self.fates.insert(message, Fate::default()).is_none(), "message {message} is accepted twice");
+        assert!(
+            self.fates.insert(message, Fate::default()).is_none(),
+            "message {message} is accepted twice"
+        );
     }
 
     pub(crate) fn acked(&mut self, message: u64) {

@@ -1,5 +1,6 @@
-//! When limits and pauses let a message go. And, apart from that, what they promise: no more leases than a limit, no more than N
-//! deliveries and the burst in any span of T, and none in a pause. `None` for a lane means the whole group.
+//! When limits and pauses let a message go. And, apart from that, what they promise: no more leases
+//! than a limit, no more than N deliveries and the burst in any span of T, and none in a pause.
+//! `None` for a lane means the whole group.
 
 use std::collections::BTreeMap;
 
@@ -14,9 +15,11 @@ use super::{Model, Queue};
 pub(crate) struct Rates {
     /// Those that were in force at the last start.
     at_start: Vec<Rate>,
-    /// The rate of the last delivery that had one, and the times of all deliveries under it since the start.
+    /// The rate of the last delivery that had one, and the times of all deliveries under it since
+    /// the start.
     since_start: BTreeMap<Option<u64>, (Pace, Vec<Counted>)>,
-    /// The rate in force, and the times of all deliveries under it, on a clock that no crash sets back.
+    /// The rate in force, and the times of all deliveries under it, on a clock that no crash sets
+    /// back.
     ever: BTreeMap<Option<u64>, (Pace, Vec<Counted>)>,
     /// When a fetch first had room for a batch since the start.
     first_batch_at: Option<Millis>,
@@ -71,24 +74,36 @@ impl Model {
         (self.started_at, self.set_back) = (now, self.set_back + before.saturating_sub(now));
         for key in self.group_keys() {
             let queue = self.queues.get_mut(&key.queue).unwrap();
-            let at_start = queue.all_limits(&queue.groups[&key.group]).iter().filter_map(|limits| limits.rate).collect();
+            let at_start = queue
+                .all_limits(&queue.groups[&key.group])
+                .iter()
+                .filter_map(|limits| limits.rate)
+                .collect();
             let rates = &mut queue.groups.get_mut(&key.group).unwrap().rates;
-            (rates.at_start, rates.since_start, rates.paced) = (at_start, BTreeMap::new(), Vec::new());
+            (rates.at_start, rates.since_start, rates.paced) =
+                (at_start, BTreeMap::new(), Vec::new());
             rates.first_batch_at = None;
         }
         // The state may forget lanes and priorities whose messages are gone.
         for (id, queue) in &mut self.queues {
-            let has_any = queue.stored.values().any(|stored| stored.lane != 0 || stored.priority != qwerq_core::Priority::DEFAULT);
+            let has_any = queue
+                .stored
+                .values()
+                .any(|stored| stored.lane != 0 || stored.priority != qwerq_core::Priority::DEFAULT);
             queue.has_had_turns &= has_any || state.queue(*id).unwrap().messages().plain_from() > 0;
         }
     }
 
     pub(super) fn in_flight(&self, key: GroupKey, lane: Option<u64>) -> u64 {
-        let leases = self.leases.iter().filter(|lease| lease.group == key && lane.is_none_or(|lane| lane == lease.lane));
+        let leases = self
+            .leases
+            .iter()
+            .filter(|lease| lease.group == key && lane.is_none_or(|lane| lane == lease.lane));
         u64::try_from(leases.count()).unwrap()
     }
 
-    /// From when on nothing stops the messages of a lane, unless a lease ends or an operator acts before.
+    /// From when on nothing stops the messages of a lane, unless a lease ends or an operator acts
+    /// before.
     pub(super) fn opens_at(&self, key: GroupKey, lane: u64) -> Millis {
         let (queue, group) = (&self.queues[&key.queue], self.group(key).unwrap());
         let opens_at = |lane| match queue.limits(group, lane).max_in_flight {
@@ -102,22 +117,36 @@ impl Model {
         self.next_times(key, lane).1
     }
 
-    /// The generic cell rate algorithm over all deliveries since the start, with each time multiplied by 100 N. Gives the time of the next
-    /// delivery by that alone, and with what fetches have saved.
+    /// The generic cell rate algorithm over all deliveries since the start, with each time
+    /// multiplied by 100 N. Gives the time of the next delivery by that alone, and with what
+    /// fetches have saved.
     fn next_times(&self, key: GroupKey, lane: Option<u64>) -> (Millis, Millis) {
         let group = self.group(key).unwrap();
-        let Some((rate, burst)) = pace(self.queues[&key.queue].limits(group, lane)) else { return (0, 0) };
+        let Some((rate, burst)) = pace(self.queues[&key.queue].limits(group, lane)) else {
+            return (0, 0);
+        };
         let (count, span) = (u64::from(rate.count), rate.span_ms);
         let (ms, interval) = (100 * count, 101 * span);
         let tolerance = span * count + u64::from(burst) * interval;
-        let mut due = if group.rates.at_start.contains(&rate) { self.started_at * ms + interval + tolerance } else { 0 };
-        let all = group.rates.since_start.get(&lane).filter(|(of, _)| *of == (rate, burst)).map_or(&[][..], |(_, all)| all);
+        let mut due = if group.rates.at_start.contains(&rate) {
+            self.started_at * ms + interval + tolerance
+        } else {
+            0
+        };
+        let all = group
+            .rates
+            .since_start
+            .get(&lane)
+            .filter(|(of, _)| *of == (rate, burst))
+            .map_or(&[][..], |(_, all)| all);
         let (mut saved, mut full_until) = (0, 0);
         for (index, Counted { at, room, is_saved, .. }) in all.iter().copied().enumerate() {
             if is_saved {
                 saved -= 1;
             } else {
-                saved += (at * ms).saturating_sub(due.max(group.rates.first_batch_at.unwrap_or(at) * ms)) / interval;
+                saved += (at * ms)
+                    .saturating_sub(due.max(group.rates.first_batch_at.unwrap_or(at) * ms))
+                    / interval;
                 due = due.max(at * ms) + interval;
             }
             saved = saved.min(room.into()).min(count - 1);
@@ -129,16 +158,27 @@ impl Model {
         (next_at, full_until.max(if saved > 0 { 0 } else { next_at }))
     }
 
-    /// Whether lanes take turns by deliveries: the consumers have kept up with the group's rate since they used it up. If they fell
-    /// behind after a lane had got a further message that way, they are scarce for four times as long.
+    /// Whether lanes take turns by deliveries: the consumers have kept up with the group's rate
+    /// since they used it up. If they fell behind after a lane had got a further message that way,
+    /// they are scarce for four times as long.
     pub(super) fn is_rate_scarce(&self, key: GroupKey, now: Millis) -> bool {
         let group = self.group(key).unwrap();
         let rate = self.queues[&key.queue].limits(group, None).rate;
-        let Some(((rate, _), _)) = group.rates.since_start.get(&None).filter(|(of, _)| Some(of.0) == rate) else { return false };
-        let unused_from = |paced: &Paced| paced.next_at + rate.span_ms.div_ceil(rate.count.into()) + rate.span_ms / 100;
+        let Some(((rate, _), _)) =
+            group.rates.since_start.get(&None).filter(|(of, _)| Some(of.0) == rate)
+        else {
+            return false;
+        };
+        let unused_from = |paced: &Paced| {
+            paced.next_at + rate.span_ms.div_ceil(rate.count.into()) + rate.span_ms / 100
+        };
         let paced = &group.rates.paced;
         let following = paced.iter().skip(1).map(|next| next.at).chain([now]).collect::<Vec<_>>();
-        let mut kept_up = paced.iter().zip(following).rev().take_while(|(paced, next)| *next < unused_from(paced));
+        let mut kept_up = paced
+            .iter()
+            .zip(following)
+            .rev()
+            .take_while(|(paced, next)| *next < unused_from(paced));
         let lacks_consumers = |pair: &[Paced]| {
             let unused_ms = pair[1].at.saturating_sub(unused_from(&pair[0]).max(pair[1].arrived));
             pair[0].is_further && now < pair[1].at + (4 * unused_ms).min(600_000)
@@ -146,16 +186,32 @@ impl Model {
         kept_up.any(|(paced, _)| paced.next_at > paced.at) && !paced.windows(2).any(lacks_consumers)
     }
 
-    /// Counts a delivery, whose lease is noted, of a message that came at `arrived`. Its fetch can take `room` more.
-    pub(super) fn count_delivery(&mut self, key: GroupKey, lane: u64, arrived: Millis, now: Millis, room: u32) {
+    /// Counts a delivery, whose lease is noted, of a message that came at `arrived`. Its fetch can
+    /// take `room` more.
+    pub(super) fn count_delivery(
+        &mut self,
+        key: GroupKey,
+        lane: u64,
+        arrived: Millis,
+        now: Millis,
+        room: u32,
+    ) {
         let is_further = self.is_rate_scarce(key, now) && self.in_flight(key, Some(lane)) > 1;
-        let rates = &mut self.queues.get_mut(&key.queue).unwrap().groups.get_mut(&key.group).unwrap().rates;
+        let rates =
+            &mut self.queues.get_mut(&key.queue).unwrap().groups.get_mut(&key.group).unwrap().rates;
         rates.first_batch_at = rates.first_batch_at.or((room > 0).then_some(now));
         let rate_before = rates.since_start.get(&None).map(|((rate, _), _)| *rate);
         self.check_promises(key, lane, now, room);
         if self.queues[&key.queue].limits(self.group(key).unwrap(), None).rate.is_some() {
             let next_at = self.rate_allows_at(key, None);
-            let rates = &mut self.queues.get_mut(&key.queue).unwrap().groups.get_mut(&key.group).unwrap().rates;
+            let rates = &mut self
+                .queues
+                .get_mut(&key.queue)
+                .unwrap()
+                .groups
+                .get_mut(&key.group)
+                .unwrap()
+                .rates;
             if rate_before != Some(rates.since_start[&None].0.0) {
                 rates.paced.clear();
             }
@@ -163,26 +219,48 @@ impl Model {
         }
     }
 
-    /// Holds a delivery, whose lease is noted, against what limits and pauses promise. A start forgets the batches before it, so
-    /// what they had saved does not count. Apart from that, this knows nothing of the algorithm above.
+    /// Holds a delivery, whose lease is noted, against what limits and pauses promise. A start
+    /// forgets the batches before it, so what they had saved does not count. Apart from that, this
+    /// knows nothing of the algorithm above.
     fn check_promises(&mut self, key: GroupKey, lane: u64, now: Millis, room: u32) {
         for lane in [None, Some(lane)] {
             let (queue, group) = (&self.queues[&key.queue], self.group(key).unwrap());
             let (limits, in_flight) = (queue.limits(group, lane), self.in_flight(key, lane));
-            assert!(queue.paused_until(group, lane) <= now, "{key:?} delivers while lane {lane:?} is paused");
-            assert!(limits.max_in_flight == 0 || in_flight <= limits.max_in_flight, "{key:?}, {lane:?}: {in_flight} exceed {limits:?}");
+            assert!(
+                queue.paused_until(group, lane) <= now,
+                "{key:?} delivers while lane {lane:?} is paused"
+            );
+            assert!(
+                limits.max_in_flight == 0 || in_flight <= limits.max_in_flight,
+                "{key:?}, {lane:?}: {in_flight} exceed {limits:?}"
+            );
             let Some((rate, burst)) = pace(limits) else { continue };
             let (is_saved, epoch) = (now < self.next_times(key, lane).0, self.epoch);
-            let rates = &mut self.queues.get_mut(&key.queue).unwrap().groups.get_mut(&key.group).unwrap().rates;
-            for (all, at) in [(&mut rates.since_start, now), (&mut rates.ever, now + self.set_back)] {
+            let rates = &mut self
+                .queues
+                .get_mut(&key.queue)
+                .unwrap()
+                .groups
+                .get_mut(&key.group)
+                .unwrap()
+                .rates;
+            for (all, at) in [(&mut rates.since_start, now), (&mut rates.ever, now + self.set_back)]
+            {
                 if all.get(&lane).is_none_or(|(of, _)| *of != (rate, burst)) {
                     all.insert(lane, ((rate, burst), Vec::new()));
                 }
                 all.get_mut(&lane).unwrap().1.push(Counted { at, room, is_saved, epoch });
             }
-            let in_span = rates.ever[&lane].1.iter().filter(|counted| now + self.set_back - counted.at <= rate.span_ms);
-            let in_span = in_span.filter(|counted| !counted.is_saved || counted.epoch == epoch).count();
-            assert!(in_span <= (rate.count + burst) as usize, "{key:?}, {lane:?}: {in_span} deliveries exceed {limits:?}");
+            let in_span = rates.ever[&lane]
+                .1
+                .iter()
+                .filter(|counted| now + self.set_back - counted.at <= rate.span_ms);
+            let in_span =
+                in_span.filter(|counted| !counted.is_saved || counted.epoch == epoch).count();
+            assert!(
+                in_span <= (rate.count + burst) as usize,
+                "{key:?}, {lane:?}: {in_span} deliveries exceed {limits:?}"
+            );
         }
     }
 }

@@ -1,8 +1,10 @@
-//! The rules of the broker, stated naively: plain lists and sets, each rule once, as slow as it likes.
+//! The rules of the broker, stated naively: plain lists and sets, each rule once, as slow as it
+//! likes.
 //!
-//! It knows nothing of floors, cursors, chunks or locks. The durable half changes only in [`Model::apply`]; the volatile half (leases,
-//! subscriptions, timers) is dropped by [`Model::crash`]. Read on in `durable.rs`, `moves.rs`, `timers.rs`, `delivery.rs`
-//! and `choice.rs`.
+//! It knows nothing of floors, cursors, chunks or locks. The durable half changes only in
+//! [`Model::apply`]; the volatile half (leases, subscriptions, timers) is dropped by
+//! [`Model::crash`]. Read on in `durable.rs`, `moves.rs`, `timers.rs`, `delivery.rs` and
+//! `choice.rs`.
 
 mod admission;
 mod check;
@@ -79,7 +81,12 @@ impl Model {
     }
 
     pub(crate) fn group_keys(&self) -> Vec<GroupKey> {
-        self.queues.iter().flat_map(|(queue, q)| q.groups.keys().map(|group| GroupKey { queue: *queue, group: *group })).collect()
+        self.queues
+            .iter()
+            .flat_map(|(queue, q)| {
+                q.groups.keys().map(|group| GroupKey { queue: *queue, group: *group })
+            })
+            .collect()
     }
 
     /// Messages that a group has not settled.

@@ -1,4 +1,5 @@
-//! Messages that move, each in one step, and groups that do: due, dead letters, redrive, purge, retention, seek.
+//! Messages that move, each in one step, and groups that do: due, dead letters, redrive, purge,
+//! retention, seek.
 //!
 //! What is not where it came from any more does not arrive either.
 
@@ -14,7 +15,10 @@ impl Model {
     pub(super) fn moved(&mut self, moved: &Moved, payload: &[u8]) -> Applied {
         let Moved { origin, items } = moved;
         if let Origin::Redriven { to, only, .. } = origin
-            && self.queues.get(to).is_none_or(|queue| only.is_some_and(|only| !queue.groups.contains_key(&only)))
+            && self
+                .queues
+                .get(to)
+                .is_none_or(|queue| only.is_some_and(|only| !queue.groups.contains_key(&only)))
         {
             return Applied::Nothing;
         }
@@ -26,7 +30,9 @@ impl Model {
             Origin::Due { queue, .. } => *queue,
             Origin::Redriven { to, .. } => *to,
             Origin::Scheduled(run) => run.key.0,
-            Origin::Failed { queue, .. } | Origin::Invalid { queue, .. } | Origin::PartsFailed { queue, .. } => {
+            Origin::Failed { queue, .. }
+            | Origin::Invalid { queue, .. }
+            | Origin::PartsFailed { queue, .. } => {
                 let name = format!("{}.dlq", self.queues[queue].name);
                 self.create_queue(self.next_queue(), &name, &QueueOptions::for_dead_letters())
             }
@@ -48,7 +54,9 @@ impl Model {
                 let keys = queue.keys.iter_mut().filter(|known| known.id == id_of(message));
                 keys.for_each(|known| known.seq = Some(seq));
             }
-            for (_, group) in queue.groups.iter_mut().filter(|(id, _)| only.is_some_and(|only| only != **id)) {
+            for (_, group) in
+                queue.groups.iter_mut().filter(|(id, _)| only.is_some_and(|only| only != **id))
+            {
                 group.settle(seq);
             }
         }
@@ -64,15 +72,20 @@ impl Model {
                 assert_eq!(early, None, "nothing falls due early, at {}", self.clock);
                 positions(keys, |key| self.take_delayed(*queue, *key).is_some())
             }
-            Origin::Failed { queue, group: Some(group), seqs } => {
-                positions(seqs, |seq| self.take_of_group(GroupKey { queue: *queue, group: *group }, *seq))
-            }
-            Origin::Failed { queue, group: None, seqs } | Origin::Redriven { from: queue, seqs, .. } => {
+            Origin::Failed { queue, group: Some(group), seqs } => positions(seqs, |seq| {
+                self.take_of_group(GroupKey { queue: *queue, group: *group }, *seq)
+            }),
+            Origin::Failed { queue, group: None, seqs }
+            | Origin::Redriven { from: queue, seqs, .. } => {
                 positions(seqs, |seq| self.take_of_all(*queue, *seq).is_some())
             }
-            Origin::Invalid { queue, count } if self.queues.contains_key(queue) => (0..*count).collect(),
+            Origin::Invalid { queue, count } if self.queues.contains_key(queue) => {
+                (0..*count).collect()
+            }
             Origin::Invalid { .. } => Vec::new(),
-            Origin::Scheduled(_) | Origin::PartsFailed { .. } => unreachable!("schedules and sets have simulations of their own"),
+            Origin::Scheduled(_) | Origin::PartsFailed { .. } => {
+                unreachable!("schedules and sets have simulations of their own")
+            }
         }
     }
 
@@ -84,7 +97,11 @@ impl Model {
 
     /// The group counts it as settled; the others keep it.
     fn take_of_group(&mut self, key: GroupKey, seq: Seq) -> bool {
-        let Some(group) = self.queues.get_mut(&key.queue).and_then(|queue| queue.groups.get_mut(&key.group)) else { return false };
+        let Some(group) =
+            self.queues.get_mut(&key.queue).and_then(|queue| queue.groups.get_mut(&key.group))
+        else {
+            return false;
+        };
         if !group.settle(seq) {
             return false;
         }
@@ -108,8 +125,10 @@ impl Model {
     /// How many of `seqs` each group has not settled; only a stream's readers are told.
     fn skipped(&self, id: QueueId, seqs: &[Seq]) -> Vec<(GroupId, u64)> {
         let queue = &self.queues[&id];
-        let unsettled = |group: &Group| queue.unsettled(group).filter(|(seq, _)| seqs.contains(seq)).count();
-        let counts = queue.groups.iter().map(|(id, group)| (*id, u64::try_from(unsettled(group)).unwrap()));
+        let unsettled =
+            |group: &Group| queue.unsettled(group).filter(|(seq, _)| seqs.contains(seq)).count();
+        let counts =
+            queue.groups.iter().map(|(id, group)| (*id, u64::try_from(unsettled(group)).unwrap()));
         counts.filter(|(_, count)| *count > 0 && queue.options.mode == Mode::Stream).collect()
     }
 
@@ -117,14 +136,18 @@ impl Model {
     fn miss(&mut self, id: QueueId, seqs: &[Seq]) {
         let queue = self.queues.get_mut(&id).unwrap();
         for group in queue.groups.values_mut().filter(|_| queue.options.mode == Mode::Stream) {
-            let missed = seqs.iter().filter(|seq| queue.stored.contains_key(seq) && !group.settled.contains(seq));
+            let missed = seqs
+                .iter()
+                .filter(|seq| queue.stored.contains_key(seq) && !group.settled.contains(seq));
             group.missed.extend(missed);
         }
     }
 
     fn skip(&mut self, id: QueueId, skipped: &[(GroupId, u64)]) {
         let queue = self.queues.get_mut(&id).unwrap();
-        skipped.iter().for_each(|(group, count)| queue.groups.get_mut(group).unwrap().skipped += count);
+        skipped
+            .iter()
+            .for_each(|(group, count)| queue.groups.get_mut(group).unwrap().skipped += count);
     }
 
     pub(super) fn remove(&mut self, id: QueueId, seqs: &[Seq]) -> Applied {
@@ -153,31 +176,50 @@ impl Model {
             let stored = self.take_of_all(id, *seq).unwrap();
             self.ledger.let_go(stored.message);
         }
-        self.queues.get_mut(&id).unwrap().groups.values_mut().for_each(|group| group.settle_below(to));
+        self.queues
+            .get_mut(&id)
+            .unwrap()
+            .groups
+            .values_mut()
+            .for_each(|group| group.settle_below(to));
         self.skip(id, &skipped);
-        Applied::Floored { queue: id, to, delayed_to: 0, messages: u64::try_from(gone.len()).unwrap(), skipped }
+        Applied::Floored {
+            queue: id,
+            to,
+            delayed_to: 0,
+            messages: u64::try_from(gone.len()).unwrap(),
+            skipped,
+        }
     }
 
-    /// As a floor, and what is delayed goes too; nobody is told that it skipped something, and all of it can be published again.
+    /// As a floor, and what is delayed goes too; nobody is told that it skipped something, and all
+    /// of it can be published again.
     pub(super) fn purge(&mut self, id: QueueId, to: Seq, delayed_to: u64) -> Applied {
         let Some(queue) = self.queues.get(&id) else { return Applied::Nothing };
-        let delayed: Vec<_> = queue.delayed.keys().filter(|key| key.number < delayed_to).copied().collect();
-        let before: Vec<_> = queue.groups.values().map(|group| (group.skipped, group.missed.clone())).collect();
+        let delayed: Vec<_> =
+            queue.delayed.keys().filter(|key| key.number < delayed_to).copied().collect();
+        let before: Vec<_> =
+            queue.groups.values().map(|group| (group.skipped, group.missed.clone())).collect();
         for key in &delayed {
             let message = self.take_delayed(id, *key).unwrap();
             self.ledger.let_go(message);
         }
         let queue = self.queues.get_mut(&id).unwrap();
         let (stored, none_is_delayed) = (&queue.stored, queue.delayed.is_empty());
-        queue.keys.retain(|known| !known.seq.map_or(none_is_delayed, |seq| seq < to && stored.contains_key(&seq)));
-        let Applied::Floored { to, messages, .. } = self.floor(id, to) else { unreachable!("the queue is there") };
+        queue.keys.retain(|known| {
+            !known.seq.map_or(none_is_delayed, |seq| seq < to && stored.contains_key(&seq))
+        });
+        let Applied::Floored { to, messages, .. } = self.floor(id, to) else {
+            unreachable!("the queue is there")
+        };
         let groups = self.queues.get_mut(&id).unwrap().groups.values_mut();
         groups.zip(before).for_each(|(group, before)| (group.skipped, group.missed) = before);
         let messages = messages + u64::try_from(delayed.len()).unwrap();
         Applied::Floored { queue: id, to, delayed_to, messages, skipped: Vec::new() }
     }
 
-    /// The group has settled what lies before `to` and nothing else; whatever it held or tried is forgotten.
+    /// The group has settled what lies before `to` and nothing else; whatever it held or tried is
+    /// forgotten.
     pub(super) fn seek(&mut self, id: QueueId, group: GroupId, to: Seq) -> Applied {
         let Some(queue) = self.queues.get_mut(&id) else { return Applied::Nothing };
         let settled = queue.not_from(to);
@@ -187,7 +229,9 @@ impl Model {
         // Where nobody else reads, the messages that it passes are as good as purged.
         if queue.options.mode == Mode::Queue && queue.groups.len() == 1 {
             let stored = &queue.stored;
-            queue.keys.retain(|known| known.seq.is_none_or(|seq| seq >= to || !stored.contains_key(&seq)));
+            queue.keys.retain(|known| {
+                known.seq.is_none_or(|seq| seq >= to || !stored.contains_key(&seq))
+            });
         }
         let key = GroupKey { queue: id, group };
         let stored = queue.stored.keys().copied().collect();

@@ -1,4 +1,5 @@
-//! A queue as the rules see it: what is stored, what is delayed, who reads it, which idempotency keys are known.
+//! A queue as the rules see it: what is stored, what is delayed, who reads it, which idempotency
+//! keys are known.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -39,7 +40,8 @@ pub(crate) struct Stored {
     pub(crate) expires_at: Millis,
     /// What its publisher sent, wherever it has moved since.
     pub(crate) message: u64,
-    /// Tells it from every other time that the message was stored. Arrivals and deliveries are numbered in their order.
+    /// Tells it from every other time that the message was stored. Arrivals and deliveries are
+    /// numbered in their order.
     pub(crate) copy: u64,
     /// Whose dead letter it is.
     pub(crate) dead_letter_of: Option<GroupId>,
@@ -109,8 +111,14 @@ impl Queue {
         if self.is_dlq() { OnExpiry::Drop } else { self.options.on_expiry }
     }
 
-    pub(crate) fn unsettled<'a>(&'a self, group: &'a Group) -> impl Iterator<Item = (Seq, Stored)> + 'a {
-        self.stored.iter().filter(|(seq, _)| !group.settled.contains(seq)).map(|(seq, stored)| (*seq, *stored))
+    pub(crate) fn unsettled<'a>(
+        &'a self,
+        group: &'a Group,
+    ) -> impl Iterator<Item = (Seq, Stored)> + 'a {
+        self.stored
+            .iter()
+            .filter(|(seq, _)| !group.settled.contains(seq))
+            .map(|(seq, stored)| (*seq, *stored))
     }
 
     /// Messages that limits count.
@@ -120,7 +128,8 @@ impl Queue {
 
     /// Bytes that limits count.
     pub(crate) fn bytes(&self) -> u64 {
-        self.live_bytes() + self.delayed.values().map(|delayed| u64::from(delayed.size)).sum::<u64>()
+        self.live_bytes()
+            + self.delayed.values().map(|delayed| u64::from(delayed.size)).sum::<u64>()
     }
 
     pub(crate) fn live_bytes(&self) -> u64 {
@@ -133,19 +142,23 @@ impl Queue {
 
     /// Intervals of settled messages above the lowest unsettled one.
     pub(crate) fn settled_intervals(&self, group: &Group) -> u64 {
-        let floor = (0..self.next_seq).find(|seq| !group.settled.contains(seq)).unwrap_or(self.next_seq);
-        let starts = (floor + 1..self.next_seq).filter(|seq| group.settled.contains(seq) && !group.settled.contains(&(seq - 1)));
+        let floor =
+            (0..self.next_seq).find(|seq| !group.settled.contains(seq)).unwrap_or(self.next_seq);
+        let starts = (floor + 1..self.next_seq)
+            .filter(|seq| group.settled.contains(seq) && !group.settled.contains(&(seq - 1)));
         u64::try_from(starts.count()).unwrap()
     }
 
-    /// Beyond `max_unsettled` intervals nothing new begins; what lies between settled messages must go on, or the group were stuck.
+    /// Beyond `max_unsettled` intervals nothing new begins; what lies between settled messages must
+    /// go on, or the group were stuck.
     pub(crate) fn pauses(&self, group: &Group, seq: Seq) -> bool {
         group.settled.last().is_none_or(|last| *last < seq) && self.is_paused(group)
     }
 
     pub(crate) fn is_paused(&self, group: &Group) -> bool {
         // Of n positions at most half can be intervals; counting them is slow.
-        self.options.max_unsettled <= self.next_seq / 2 && self.settled_intervals(group) >= self.options.max_unsettled
+        self.options.max_unsettled <= self.next_seq / 2
+            && self.settled_intervals(group) >= self.options.max_unsettled
     }
 
     /// Delayed messages that are due, in the order in which they come.

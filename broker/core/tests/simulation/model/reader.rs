@@ -1,4 +1,5 @@
-//! The rules of readers: a position of their own, credit that is used up, no leases, nothing left behind.
+//! The rules of readers: a position of their own, credit that is used up, no leases, nothing left
+//! behind.
 
 use qwerq_core::dispatch::{Bounds, Reading};
 use qwerq_core::options::Mode;
@@ -18,7 +19,13 @@ impl Model {
         self.readers.iter().any(|reader| reader.key == key)
     }
 
-    pub(crate) fn read(&mut self, key: SubscriptionKey, queue: QueueId, from: Seq, credit: Bounds) -> Result<(), Rejection> {
+    pub(crate) fn read(
+        &mut self,
+        key: SubscriptionKey,
+        queue: QueueId,
+        from: Seq,
+        credit: Bounds,
+    ) -> Result<(), Rejection> {
         if self.open(key).is_some() || self.is_reader(key) {
             return Err(Rejection::SubscriptionExists { number: key.number });
         }
@@ -27,7 +34,11 @@ impl Model {
     }
 
     pub(super) fn grant(&mut self, key: SubscriptionKey, credit: Bounds) -> bool {
-        self.readers.iter_mut().find(|reader| reader.key == key).map(|reader| reader.credit = credit).is_some()
+        self.readers
+            .iter_mut()
+            .find(|reader| reader.key == key)
+            .map(|reader| reader.credit = credit)
+            .is_some()
     }
 
     pub(super) fn close_reader(&mut self, key: SubscriptionKey) -> bool {
@@ -57,7 +68,11 @@ impl Model {
 
     /// Holds a reading against the rules and takes note of it.
     pub(crate) fn reads(&mut self, reading: &Reading) {
-        let at = self.readers.iter().position(|reader| reader.key == reading.subscription).expect("a reading goes to a reader");
+        let at = self
+            .readers
+            .iter()
+            .position(|reader| reader.key == reading.subscription)
+            .expect("a reading goes to a reader");
         let reader = &self.readers[at];
         assert_eq!(
             (reading.queue, Some((reading.seq, reading.skipped))),
@@ -74,7 +89,12 @@ impl Model {
 
     pub(crate) fn check_nothing_is_unread(&self) {
         for reader in &self.readers {
-            assert_eq!(self.next_of(reader), None, "{:?} has credit, and this waits to be read", reader.key);
+            assert_eq!(
+                self.next_of(reader),
+                None,
+                "{:?} has credit, and this waits to be read",
+                reader.key
+            );
         }
     }
 }

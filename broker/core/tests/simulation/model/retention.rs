@@ -1,7 +1,8 @@
-//! What a queue lets go by itself: the oldest beyond its limits, and what is older than a stream keeps.
+//! What a queue lets go by itself: the oldest beyond its limits, and what is older than a stream
+//! keeps.
 //!
-//! The newest ones stay, as many as fit, whoever works on them, and the newest one in any case. An older one stays while it is leased, up
-//! to twice the limits and twice the age.
+//! The newest ones stay, as many as fit, whoever works on them, and the newest one in any case. An
+//! older one stays while it is leased, up to twice the limits and twice the age.
 
 use std::collections::BTreeSet;
 
@@ -21,11 +22,19 @@ impl Model {
             let surplus = self.surplus(id, now);
             let queue = self.queues.get_mut(&id).unwrap();
             let more: Vec<_> = gone.difference(&surplus).collect();
-            assert!(more.is_empty(), "{} lets go of {more:?}, which it has room and time for; proposed: {given:?}", queue.name);
+            assert!(
+                more.is_empty(),
+                "{} lets go of {more:?}, which it has room and time for; proposed: {given:?}",
+                queue.name
+            );
             let less: Vec<_> = surplus.difference(&gone).collect();
             // While some are going, the next ones are looked at once those are gone.
             let is_all = less.is_empty() || queue.lets_go() || gone.len() >= PER_LOOK_MAX;
-            assert!(is_all, "{} keeps {less:?} beyond its limits or age; proposed: {given:?}", queue.name);
+            assert!(
+                is_all,
+                "{} keeps {less:?} beyond its limits or age; proposed: {given:?}",
+                queue.name
+            );
             queue.going.extend(gone);
         }
     }
@@ -35,8 +44,12 @@ impl Model {
         let mut gone = BTreeSet::new();
         for proposal in given {
             match proposal {
-                Proposal::Floor { queue, to } if *queue == id => gone.extend(stored.range(..to).map(|(seq, _)| *seq)),
-                Proposal::Remove { queue, seqs, .. } if *queue == id => gone.extend(seqs.iter().filter(|seq| stored.contains_key(seq))),
+                Proposal::Floor { queue, to } if *queue == id => {
+                    gone.extend(stored.range(..to).map(|(seq, _)| *seq))
+                }
+                Proposal::Remove { queue, seqs, .. } if *queue == id => {
+                    gone.extend(seqs.iter().filter(|seq| stored.contains_key(seq)))
+                }
                 _ => {}
             }
         }
@@ -47,10 +60,14 @@ impl Model {
     fn surplus(&self, id: QueueId, now: Millis) -> BTreeSet<Seq> {
         let queue = &self.queues[&id];
         let leased = self.leased(id);
-        let is_old = |stored: &Stored, times: u64| queue.max_age_ms().is_some_and(|age| stored.at + times * age <= now);
+        let is_old = |stored: &Stored, times: u64| {
+            queue.max_age_ms().is_some_and(|age| stored.at + times * age <= now)
+        };
         let newest = queue.newest_that_fit();
         let (mut left, mut only_leased) = (queue.stored.clone(), Vec::new());
-        for (seq, stored) in queue.stored.iter().filter(|(seq, stored)| !newest.contains(seq) || is_old(stored, 1)) {
+        for (seq, stored) in
+            queue.stored.iter().filter(|(seq, stored)| !newest.contains(seq) || is_old(stored, 1))
+        {
             if leased.contains(seq) && !is_old(stored, 2) {
                 only_leased.push(*seq);
             } else {
@@ -71,7 +88,11 @@ impl Model {
         let queue = &self.queues[&id];
         let age = queue.max_age_ms().filter(|_| !queue.lets_go())?;
         let leased = self.leased(id);
-        queue.stored.iter().map(|(seq, stored)| stored.at + if leased.contains(seq) { 2 * age } else { age }).min()
+        queue
+            .stored
+            .iter()
+            .map(|(seq, stored)| stored.at + if leased.contains(seq) { 2 * age } else { age })
+            .min()
     }
 
     /// What any group works on.
@@ -83,7 +104,9 @@ impl Model {
 impl Queue {
     /// What these and the delayed messages come to, as limits count them.
     fn held<'a>(&self, stored: impl Iterator<Item = &'a Stored>) -> (u64, u64) {
-        let sizes = stored.map(|stored| stored.size).chain(self.delayed.values().map(|delayed| delayed.size));
+        let sizes = stored
+            .map(|stored| stored.size)
+            .chain(self.delayed.values().map(|delayed| delayed.size));
         sizes.fold((0, 0), |(messages, bytes), size| (messages + 1, bytes + u64::from(size)))
     }
 
@@ -91,7 +114,8 @@ impl Queue {
     fn has_room(&self, messages: u64, bytes: u64, times: u64) -> bool {
         let within = |held: u64, max: u64| max == 0 || held <= times * max;
         let options = &self.options;
-        options.on_full != OnFull::DropOldest || (within(messages, options.max_messages) && within(bytes, options.max_bytes))
+        options.on_full != OnFull::DropOldest
+            || (within(messages, options.max_messages) && within(bytes, options.max_bytes))
     }
 
     /// The newest one, and those before it for which there is room.

@@ -52,18 +52,28 @@ impl Model {
     }
 
     fn open_mut(&mut self, key: SubscriptionKey) -> Option<&mut Subscription> {
-        self.subscriptions.iter_mut().find(|subscription| subscription.key == key && subscription.open)
+        self.subscriptions
+            .iter_mut()
+            .find(|subscription| subscription.key == key && subscription.open)
     }
 
     pub(crate) fn consumers(&self, key: GroupKey) -> usize {
-        self.subscriptions.iter().filter(|subscription| subscription.open && subscription.group == key).count()
+        self.subscriptions
+            .iter()
+            .filter(|subscription| subscription.open && subscription.group == key)
+            .count()
     }
 
     fn use_changed(&mut self, key: GroupKey) {
-        self.queues.get_mut(&key.queue).unwrap().groups.get_mut(&key.group).unwrap().idle = Idle::Unknown;
+        self.queues.get_mut(&key.queue).unwrap().groups.get_mut(&key.group).unwrap().idle =
+            Idle::Unknown;
     }
 
-    pub(crate) fn subscribe(&mut self, key: SubscriptionKey, subscribe: &Subscribe) -> Result<(), Rejection> {
+    pub(crate) fn subscribe(
+        &mut self,
+        key: SubscriptionKey,
+        subscribe: &Subscribe,
+    ) -> Result<(), Rejection> {
         if self.open(key).is_some() || self.is_reader(key) {
             return Err(Rejection::SubscriptionExists { number: key.number });
         }
@@ -71,7 +81,12 @@ impl Model {
         Ok(())
     }
 
-    pub(crate) fn open_as(&mut self, key: SubscriptionKey, subscribe: &Subscribe, pull: Option<Pull>) {
+    pub(crate) fn open_as(
+        &mut self,
+        key: SubscriptionKey,
+        subscribe: &Subscribe,
+        pull: Option<Pull>,
+    ) {
         let serial = self.next_serial;
         self.next_serial += 1;
         let Subscribe { group, bounds, concurrency, visibility_timeout_ms } = *subscribe;
@@ -98,7 +113,8 @@ impl Model {
     }
 
     pub(crate) fn credit(&mut self, key: SubscriptionKey, bounds: Bounds) -> bool {
-        self.open_mut(key).map(|subscription| subscription.bounds = bounds).is_some() || self.grant(key, bounds)
+        self.open_mut(key).map(|subscription| subscription.bounds = bounds).is_some()
+            || self.grant(key, bounds)
     }
 
     /// Releases what the subscription holds, or lets it run on.
@@ -113,11 +129,20 @@ impl Model {
         true
     }
 
-    /// Ends every lease of the connection but detached ones; the oldest `concurrency` of each subscription count, unless it said goodbye.
-    pub(crate) fn disconnect(&mut self, now: Millis, session: SessionId, graceful: bool) -> Vec<Expected> {
+    /// Ends every lease of the connection but detached ones; the oldest `concurrency` of each
+    /// subscription count, unless it said goodbye.
+    pub(crate) fn disconnect(
+        &mut self,
+        now: Millis,
+        session: SessionId,
+        graceful: bool,
+    ) -> Vec<Expected> {
         let mut expected = Vec::new();
-        let gone = self.subscriptions.iter().filter(|subscription| subscription.key.session == session);
-        let gone: Vec<_> = gone.map(|s| (s.serial, s.concurrency, s.open.then_some(s.group), s.is_detached())).collect();
+        let gone =
+            self.subscriptions.iter().filter(|subscription| subscription.key.session == session);
+        let gone: Vec<_> = gone
+            .map(|s| (s.serial, s.concurrency, s.open.then_some(s.group), s.is_detached()))
+            .collect();
         self.readers.retain(|reader| reader.key.session != session);
         for (serial, concurrency, open, is_detached) in gone {
             if let Some(group) = open {
@@ -138,7 +163,9 @@ impl Model {
     }
 
     pub(crate) fn heard(&mut self, session: SessionId) {
-        for subscription in self.subscriptions.iter_mut().filter(|subscription| subscription.key.session == session) {
+        for subscription in
+            self.subscriptions.iter_mut().filter(|subscription| subscription.key.session == session)
+        {
             subscription.silent = false;
         }
     }
@@ -150,23 +177,36 @@ impl Model {
     }
 
     /// Consumers of the group that take a message now, for sure.
-    pub(super) fn willing(&self, key: GroupKey, now: Millis) -> impl Iterator<Item = &Subscription> {
-        let takes = move |other: &Subscription| self.may_take(other) && !other.may_be_full() && !self.has_enough(other, now);
+    pub(super) fn willing(
+        &self,
+        key: GroupKey,
+        now: Millis,
+    ) -> impl Iterator<Item = &Subscription> {
+        let takes = move |other: &Subscription| {
+            self.may_take(other) && !other.may_be_full() && !self.has_enough(other, now)
+        };
         self.subscriptions.iter().filter(move |other| other.group == key && takes(other))
     }
 
-    /// Where lanes, priorities or limits are in use, an adaptive consumer holds as many as it handles at once, or as it settled in 100 ms.
+    /// Where lanes, priorities or limits are in use, an adaptive consumer holds as many as it
+    /// handles at once, or as it settled in 100 ms.
     pub(super) fn has_enough(&self, subscription: &Subscription, now: Millis) -> bool {
         let Some(settled_at) = &subscription.settled_at else { return false };
-        let (queue, group) = (&self.queues[&subscription.group.queue], self.group(subscription.group).unwrap());
-        let settled = u32::try_from(settled_at.iter().filter(|at| now - **at < 100).count()).unwrap();
-        (queue.has_had_turns || queue.has_limits(group)) && self.held(subscription).0 >= subscription.concurrency.max(settled)
+        let (queue, group) =
+            (&self.queues[&subscription.group.queue], self.group(subscription.group).unwrap());
+        let settled =
+            u32::try_from(settled_at.iter().filter(|at| now - **at < 100).count()).unwrap();
+        (queue.has_had_turns || queue.has_limits(group))
+            && self.held(subscription).0 >= subscription.concurrency.max(settled)
     }
 
-    /// Whether a subscription takes a message. What it has acknowledged takes no credit, unless it is a pull.
+    /// Whether a subscription takes a message. What it has acknowledged takes no credit, unless it
+    /// is a pull.
     pub(super) fn may_take(&self, subscription: &Subscription) -> bool {
         let (mut messages, mut bytes) = self.held(subscription);
-        for lease in self.leases.iter().filter(|lease| lease.serial == subscription.serial && lease.acked && subscription.pull.is_none()) {
+        for lease in self.leases.iter().filter(|lease| {
+            lease.serial == subscription.serial && lease.acked && subscription.pull.is_none()
+        }) {
             (messages, bytes) = (messages - 1, bytes - u64::from(lease.size));
         }
         let is_skipped = subscription.stalled && subscription.skipped_until.is_some();

@@ -1,4 +1,5 @@
-//! The rules of suspects: the last attempt of a message that took its consumer along is delivered alone, one of a group at a time.
+//! The rules of suspects: the last attempt of a message that took its consumer along is delivered
+//! alone, one of a group at a time.
 
 use qwerq_core::dispatch::GroupKey;
 use qwerq_core::options::OnFailure;
@@ -6,10 +7,13 @@ use qwerq_core::{Millis, Seq};
 
 use super::{Group, Model, Queue, Stored, Subscription};
 
-/// Whether the next delivery is the last one before failure handling, and one before it took its consumer along.
+/// Whether the next delivery is the last one before failure handling, and one before it took its
+/// consumer along.
 pub(super) fn is_suspect(queue: &Queue, group: &Group, seq: Seq) -> bool {
     queue.on_failure() != OnFailure::RetryForever
-        && group.attempts.get(&seq).is_some_and(|attempt| attempt.suspect && attempt.ended + 1 >= queue.max_deliveries(group))
+        && group.attempts.get(&seq).is_some_and(|attempt| {
+            attempt.suspect && attempt.ended + 1 >= queue.max_deliveries(group)
+        })
 }
 
 impl Model {
@@ -24,24 +28,39 @@ impl Model {
 
     /// Suspects that can go, and wait to be delivered alone.
     pub(super) fn waiting_suspects(&self, key: GroupKey, now: Millis) -> usize {
-        if self.isolates(key) { 0 } else { self.can_go(key, now).iter().filter(|head| head.is_suspect).count() }
+        if self.isolates(key) {
+            0
+        } else {
+            self.can_go(key, now).iter().filter(|head| head.is_suspect).count()
+        }
     }
 
-    /// Whether a consumer may be kept for a suspect: for one that waits, or one that has expired meanwhile and was not looked at yet.
+    /// Whether a consumer may be kept for a suspect: for one that waits, or one that has expired
+    /// meanwhile and was not looked at yet.
     pub(super) fn may_keep_one(&self, key: GroupKey, now: Millis) -> bool {
         let (queue, group) = (&self.queues[&key.queue], self.group(key).unwrap());
-        let is_unnoticed =
-            |(seq, stored): (Seq, Stored)| stored.is_expired(now) && !group.leaving.contains(&seq) && is_suspect(queue, group, seq);
-        self.waiting_suspects(key, now) > 0 || (!self.isolates(key) && queue.unsettled(group).any(is_unnoticed))
+        let is_unnoticed = |(seq, stored): (Seq, Stored)| {
+            stored.is_expired(now) && !group.leaving.contains(&seq) && is_suspect(queue, group, seq)
+        };
+        self.waiting_suspects(key, now) > 0
+            || (!self.isolates(key) && queue.unsettled(group).any(is_unnoticed))
     }
 
     /// A suspect goes to an idle consumer, or after one visibility timeout to one that is not.
     pub(super) fn check_isolation(&self, key: GroupKey, seq: Seq, to: &Subscription, now: Millis) {
-        assert!(!self.isolates(key), "{key:?} isolates one suspect at a time, and {seq} is the second");
-        let older = self.can_go(key, now).into_iter().find(|head| head.is_suspect && head.seq < seq);
+        assert!(
+            !self.isolates(key),
+            "{key:?} isolates one suspect at a time, and {seq} is the second"
+        );
+        let older =
+            self.can_go(key, now).into_iter().find(|head| head.is_suspect && head.seq < seq);
         assert!(older.is_none(), "the suspect {seq} went before {older:?}");
         let not_before = self.group(key).unwrap().attempts[&seq].not_before;
-        let patience = self.subscriptions.iter().filter(|other| other.open && other.group == key).map(|other| other.visibility_timeout_ms);
+        let patience = self
+            .subscriptions
+            .iter()
+            .filter(|other| other.open && other.group == key)
+            .map(|other| other.visibility_timeout_ms);
         let is_idle = self.held(to).0 == 0;
         assert!(
             is_idle || now >= not_before + patience.min().unwrap(),

@@ -1,4 +1,5 @@
-//! What the passing of time leads to: leases expire, retries fall due, messages outlive their ttl, unused groups go.
+//! What the passing of time leads to: leases expire, retries fall due, messages outlive their ttl,
+//! unused groups go.
 
 use qwerq_core::dispatch::{DeadLetter, Ending, GroupKey, Reason};
 use qwerq_core::entry::Cause;
@@ -23,18 +24,31 @@ impl Model {
         expected
     }
 
-    /// Leases whose time has come end and count; their subscriptions get nothing more until they are heard.
+    /// Leases whose time has come end and count; their subscriptions get nothing more until they
+    /// are heard.
     fn expire_leases(&mut self, now: Millis) -> Vec<Expected> {
-        let due: Vec<_> = self.leases.iter().filter(|lease| !lease.settling && lease.deadline <= now).cloned().collect();
+        let due: Vec<_> = self
+            .leases
+            .iter()
+            .filter(|lease| !lease.settling && lease.deadline <= now)
+            .cloned()
+            .collect();
         for lease in &due {
-            for subscription in self.subscriptions.iter_mut().filter(|subscription| subscription.serial == lease.serial) {
+            for subscription in self
+                .subscriptions
+                .iter_mut()
+                .filter(|subscription| subscription.serial == lease.serial)
+            {
                 subscription.silent = true;
             }
         }
-        due.iter().map(|lease| self.end_attempt(lease.id, Cause::Expired, now, now..=now, "")).collect()
+        due.iter()
+            .map(|lease| self.end_attempt(lease.id, Cause::Expired, now, now..=now, ""))
+            .collect()
     }
 
-    /// Expired messages that nobody holds end for each group that has not settled them; without a group they go for good.
+    /// Expired messages that nobody holds end for each group that has not settled them; without a
+    /// group they go for good.
     fn expire_messages(&mut self, now: Millis) -> Vec<Expected> {
         let mut expected = Vec::new();
         for (id, group, seq, at) in self.expiring() {
@@ -42,7 +56,8 @@ impl Model {
                 continue;
             }
             let queue = self.queues.get_mut(&id).unwrap();
-            let attempt = group.and_then(|key| queue.groups[&key.group].attempts.get(&seq).copied());
+            let attempt =
+                group.and_then(|key| queue.groups[&key.group].attempts.get(&seq).copied());
             expected.push(Expected::exactly(match (queue.on_expiry(), group) {
                 (OnExpiry::Dlq, _) => Proposal::DeadLetter(Box::new(DeadLetter {
                     queue: id,
@@ -54,8 +69,12 @@ impl Model {
                     attempts: attempt.map_or(0, |attempt| attempt.ended),
                     first_at: attempt.map_or(now, |attempt| attempt.first_at),
                 })),
-                (OnExpiry::Drop, Some(group)) => Proposal::Settle { group, seq, ending: Ending::Expired },
-                (OnExpiry::Drop, None) => Proposal::Remove { queue: id, seqs: vec![seq], ending: Ending::Expired },
+                (OnExpiry::Drop, Some(group)) => {
+                    Proposal::Settle { group, seq, ending: Ending::Expired }
+                }
+                (OnExpiry::Drop, None) => {
+                    Proposal::Remove { queue: id, seqs: vec![seq], ending: Ending::Expired }
+                }
             }));
             match group {
                 Some(key) => queue.groups.get_mut(&key.group).unwrap().leaving.insert(seq),
@@ -65,7 +84,8 @@ impl Model {
         expected
     }
 
-    /// Messages that will expire, for whom, and when; not those that are leased or whose end is proposed.
+    /// Messages that will expire, for whom, and when; not those that are leased or whose end is
+    /// proposed.
     fn expiring(&self) -> Vec<(QueueId, Option<GroupKey>, Seq, Millis)> {
         let mut expiring = Vec::new();
         for (id, queue) in &self.queues {
@@ -75,7 +95,10 @@ impl Model {
                 }
                 for (group_id, group) in &queue.groups {
                     let key = GroupKey { queue: *id, group: *group_id };
-                    if !group.settled.contains(seq) && !group.leaving.contains(seq) && !self.is_leased(key, *seq) {
+                    if !group.settled.contains(seq)
+                        && !group.leaving.contains(seq)
+                        && !self.is_leased(key, *seq)
+                    {
                         expiring.push((*id, Some(key), *seq, stored.expires_at));
                     }
                 }
@@ -84,18 +107,22 @@ impl Model {
         expiring
     }
 
-    /// Groups that had no consumer and no lease for `group_expiry`, as far as dispatch has looked at them.
+    /// Groups that had no consumer and no lease for `group_expiry`, as far as dispatch has looked
+    /// at them.
     fn end_idle_groups(&mut self, now: Millis) -> Vec<Expected> {
         let mut expected = Vec::new();
         for key in self.group_keys() {
-            let is_used = self.consumers(key) > 0 || self.leases.iter().any(|lease| lease.group == key);
+            let is_used =
+                self.consumers(key) > 0 || self.leases.iter().any(|lease| lease.group == key);
             let queue = self.queues.get_mut(&key.queue).unwrap();
             let expiry = queue.options.group_expiry_ms;
             // The time of a pause does not count.
             let since = now.max(queue.paused_until(&queue.groups[&key.group], None));
             let group = queue.groups.get_mut(&key.group).unwrap();
             match group.idle {
-                Idle::Unknown if !is_used && expiry != 0 && since != Millis::MAX => group.idle = Idle::Since(since),
+                Idle::Unknown if !is_used && expiry != 0 && since != Millis::MAX => {
+                    group.idle = Idle::Since(since)
+                }
                 Idle::Since(since) if since + expiry <= now => {
                     group.idle = Idle::Ending;
                     expected.push(Expected::exactly(Proposal::DeleteGroup { group: key }));
@@ -109,20 +136,32 @@ impl Model {
     /// When dispatch must look again at the latest.
     pub(crate) fn next_deadline(&self) -> Option<Millis> {
         let leases = self.leases.iter().filter(|lease| !lease.settling).map(|lease| lease.deadline);
-        let groups = || self.queues.values().flat_map(|queue| queue.groups.values().map(move |group| (queue, group)));
-        let retries = groups().flat_map(|(_, group)| group.waiting.iter().map(|seq| group.attempts[seq].not_before));
+        let groups = || {
+            self.queues
+                .values()
+                .flat_map(|queue| queue.groups.values().map(move |group| (queue, group)))
+        };
+        let retries = groups()
+            .flat_map(|(_, group)| group.waiting.iter().map(|seq| group.attempts[seq].not_before));
         let idle = groups().filter_map(|(queue, group)| match group.idle {
             Idle::Since(since) => Some(since + queue.options.group_expiry_ms),
             Idle::Unknown | Idle::Ending => None,
         });
         let expiring = self.expiring().into_iter().map(|(.., at)| at);
         let aged = self.queues.keys().filter_map(|id| self.next_age(*id));
-        let skips = self.subscriptions.iter().filter(|subscription| subscription.open).filter_map(|open| open.skipped_until);
+        let skips = self
+            .subscriptions
+            .iter()
+            .filter(|subscription| subscription.open)
+            .filter_map(|open| open.skipped_until);
         leases.chain(skips).chain(retries).chain(idle).chain(expiring).chain(aged).min()
     }
 
     /// When the next delayed message falls due.
     pub(crate) fn next_due(&self) -> Option<Millis> {
-        self.queues.values().filter_map(|queue| queue.delayed.keys().next().map(|key| key.due)).min()
+        self.queues
+            .values()
+            .filter_map(|queue| queue.delayed.keys().next().map(|key| key.due))
+            .min()
     }
 }

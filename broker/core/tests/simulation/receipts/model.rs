@@ -1,4 +1,5 @@
-//! The rules of receipts, runs and named dead letter queues for one group, as a list of its messages.
+//! The rules of receipts, runs and named dead letter queues for one group, as a list of its
+//! messages.
 //!
 //! The durable half changes only by entries. `mod.rs` says what happens.
 
@@ -79,7 +80,9 @@ impl Message {
     }
 
     pub(super) fn attempt_ended(&mut self, ended: &Ended) {
-        if let Some(lease) = self.lease.take().filter(|lease| self.ended == 0 && lease.pull.has_receipts) {
+        if let Some(lease) =
+            self.lease.take().filter(|lease| self.ended == 0 && lease.pull.has_receipts)
+        {
             self.first_at = Some(lease.began_at);
         }
         (self.ended, self.not_before, self.stored) = (ended.attempts, ended.not_before, None);
@@ -91,52 +94,82 @@ impl Model {
     fn others_of_key(&self, seq: Seq) -> impl Iterator<Item = (Seq, &Message)> {
         let key = self.messages[&seq].properties.key;
         let all = self.messages.iter().map(|(seq, message)| (*seq, message));
-        all.filter(move |(other, message)| key != 0 && *other != seq && message.properties.key == key)
+        all.filter(move |(other, message)| {
+            key != 0 && *other != seq && message.properties.key == key
+        })
     }
 
     /// A message goes only when it is free. The same pull has all earlier ones of its key.
     pub(super) fn check_delivery(&self, now: Millis, pull: Pull, receipt: &Receipt) {
         let (seq, message) = (receipt.seq, &self.messages[&receipt.seq]);
-        assert!(message.hidden_until <= now, "{seq} is delivered at {now}, before its deadline: {message:?}");
+        assert!(
+            message.hidden_until <= now,
+            "{seq} is delivered at {now}, before its deadline: {message:?}"
+        );
         assert!(message.is_free(now), "{seq} is delivered, and is {message:?}");
-        assert_eq!(receipt.attempt, message.ended + 1, "each delivery of {seq} that has ended counts");
+        assert_eq!(
+            receipt.attempt,
+            message.ended + 1,
+            "each delivery of {seq} that has ended counts"
+        );
         for (other, message) in self.others_of_key(seq) {
             match message.lease {
-                Some(_) if other > seq => assert!(self.messages[&seq].last.is_some(), "{seq} is new, and {other} is leased"),
-                Some(lease) => assert!(lease.pull == pull && pull.takes_runs && other < seq, "{seq} goes while {other} is leased"),
+                Some(_) if other > seq => assert!(
+                    self.messages[&seq].last.is_some(),
+                    "{seq} is new, and {other} is leased"
+                ),
+                Some(lease) => assert!(
+                    lease.pull == pull && pull.takes_runs && other < seq,
+                    "{seq} goes while {other} is leased"
+                ),
                 None => assert!(other > seq || message.is_expired(now), "{seq} passes {other}"),
             }
         }
     }
 
-    /// Whether the leased message would become a dead letter now, before an earlier one of its run. `ending`: those count too whose end is
-    /// being written.
+    /// Whether the leased message would become a dead letter now, before an earlier one of its run.
+    /// `ending`: those count too whose end is being written.
     pub(super) fn would_overtake(&self, seq: Seq, ending: bool) -> bool {
-        let is_ahead = |(other, message): (Seq, &Message)| other < seq && message.lease.is_some_and(|lease| ending || !lease.is_ending);
-        self.messages[&seq].ended + 1 >= self.max_deliveries && self.others_of_key(seq).any(is_ahead)
+        let is_ahead = |(other, message): (Seq, &Message)| {
+            other < seq && message.lease.is_some_and(|lease| ending || !lease.is_ending)
+        };
+        self.messages[&seq].ended + 1 >= self.max_deliveries
+            && self.others_of_key(seq).any(is_ahead)
     }
 
-    /// A pull with receipts that has room has left nothing that it could have had, suspects included.
+    /// A pull with receipts that has room has left nothing that it could have had, suspects
+    /// included.
     pub(super) fn check_nothing_is_withheld(&self, now: Millis, pull: Pull) {
         for (&seq, _) in self.messages.iter().filter(|(_, message)| message.is_free(now)) {
-            let is_own = |message: &Message| pull.takes_runs && message.lease.is_some_and(|lease| lease.pull == pull);
-            let waits = self.others_of_key(seq).any(|(other, message)| other < seq && !is_own(message));
+            let is_own = |message: &Message| {
+                pull.takes_runs && message.lease.is_some_and(|lease| lease.pull == pull)
+            };
+            let waits =
+                self.others_of_key(seq).any(|(other, message)| other < seq && !is_own(message));
             assert!(waits, "{seq} is withheld from {pull:?}: {:?}", self.messages);
         }
     }
 
     /// What comes of a receipt. `None`: a crash has lost what would tell, so it may settle or not.
-    pub(super) fn outcome(&self, now: Millis, receipt: &Receipt, refuse_late: bool) -> Option<Redeemed> {
+    pub(super) fn outcome(
+        &self,
+        now: Millis,
+        receipt: &Receipt,
+        refuse_late: bool,
+    ) -> Option<Redeemed> {
         let Some(message) = self.messages.get(&receipt.seq) else { return Some(Redeemed::Gone) };
         // While the ack of a later delivery is being written, that delivery still exists.
         if message.is_leaving && (message.lease.is_none() || message.last == Some(*receipt)) {
             return Some(Redeemed::Gone);
         }
         if message.last == Some(*receipt) {
-            let is_late = message.lease.is_none() && message.ended == receipt.attempt && message.not_before <= now;
+            let is_late = message.lease.is_none()
+                && message.ended == receipt.attempt
+                && message.not_before <= now;
             return Some(if is_late && refuse_late { Redeemed::Late } else { Redeemed::Done });
         }
-        (message.lease.is_some() || message.ended > receipt.attempt || self.void.contains(receipt)).then_some(Redeemed::Superseded)
+        (message.lease.is_some() || message.ended > receipt.attempt || self.void.contains(receipt))
+            .then_some(Redeemed::Superseded)
     }
 
     /// The queue that takes the next dead letter.
@@ -148,7 +181,11 @@ impl Model {
     pub(super) fn restart(&mut self, now: Millis) {
         self.void.clear();
         for message in self.messages.values_mut() {
-            message.lease = message.stored.map(|stored| Lease { deadline: stored.deadline.max(now + 1), is_ending: false, ..stored });
+            message.lease = message.stored.map(|stored| Lease {
+                deadline: stored.deadline.max(now + 1),
+                is_ending: false,
+                ..stored
+            });
             message.is_leaving = false;
         }
     }

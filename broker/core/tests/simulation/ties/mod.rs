@@ -1,8 +1,9 @@
-//! Seeded simulation of `max_delay`, unique keys and sets of parts: two groups, retries, dead letters, redrives and purges, in batches
-//! that overlap, with checkpoints and crashes. `QWERQ_SIM_SEED` runs one seed.
+//! Seeded simulation of `max_delay`, unique keys and sets of parts: two groups, retries, dead
+//! letters, redrives and purges, in batches that overlap, with checkpoints and crashes.
+//! `QWERQ_SIM_SEED` runs one seed.
 //!
-//! This file plays the shard, `parts.rs` publishes and repeats parts, and `model.rs` has the promises.
-//! `reports` has the messages with delay keys, and `work` all others.
+//! This file plays the shard, `parts.rs` publishes and repeats parts, and `model.rs` has the
+//! promises. `reports` has the messages with delay keys, and `work` all others.
 
 mod model;
 mod parts;
@@ -10,11 +11,15 @@ mod parts;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use qwerq_core::dispatch::{Bounds, GroupKey, Subscribe, UniqueKeys};
-use qwerq_core::entry::{AttemptEnded, Cancelled, Endings, EntryKind, ItemHead, ItemWriter, MOVED_KIND, Origin, PUBLISH_KIND, Settle};
+use qwerq_core::entry::{
+    AttemptEnded, Cancelled, Endings, EntryKind, ItemHead, ItemWriter, MOVED_KIND, Origin,
+    PUBLISH_KIND, Settle,
+};
 use qwerq_core::record::Outcome;
 use qwerq_core::{
-    Applied, Body, DelayedMessage, Delivery, Dispatch, Entry, Format, GroupId, Holder, MessageId, Millis, NewTie, Pending, Properties,
-    Proposal, Queue, QueueId, QueueOptions, Seq, SessionId, Set, State, SubscriptionKey,
+    Applied, Body, DelayedMessage, Delivery, Dispatch, Entry, Format, GroupId, Holder, MessageId,
+    Millis, NewTie, Pending, Properties, Proposal, Queue, QueueId, QueueOptions, Seq, SessionId,
+    Set, State, SubscriptionKey,
 };
 
 use crate::random::Random;
@@ -47,7 +52,8 @@ struct World {
     /// With all that is pending.
     model: Model,
     durable: Model,
-    /// By unique key: the message that was published with it since the last start, until a group gets it or a purge takes it.
+    /// By unique key: the message that was published with it since the last start, until a group
+    /// gets it or a purge takes it.
     untouched: BTreeMap<u64, u64>,
     held: Vec<Delivery>,
     batch: Vec<Written>,
@@ -64,7 +70,12 @@ fn id_of(name: u64) -> MessageId {
 }
 
 fn head(name: u64, due: Millis) -> ItemHead {
-    ItemHead { size: 1, properties: Properties { key: name, ..Properties::PLAIN }, due, dedup: None }
+    ItemHead {
+        size: 1,
+        properties: Properties { key: name, ..Properties::PLAIN },
+        due,
+        dedup: None,
+    }
 }
 
 impl World {
@@ -92,7 +103,11 @@ impl World {
         world.now += 1_000;
         world.fall_due();
         world.commit();
-        assert_eq!(world.queue(REPORTS).delayed().count(), 0, "each waiting message comes, at its deadline at the latest");
+        assert_eq!(
+            world.queue(REPORTS).delayed().count(),
+            0,
+            "each waiting message comes, at its deadline at the latest"
+        );
         world.empty();
         world.happened
     }
@@ -117,7 +132,12 @@ impl World {
             happened: BTreeSet::new(),
         };
         for name in ["reports", "work", "work.dlq"] {
-            world.enter(world.state.create_queue(name, QueueOptions { max_deliveries: 2, ..QueueOptions::default() }));
+            world.enter(
+                world.state.create_queue(
+                    name,
+                    QueueOptions { max_deliveries: 2, ..QueueOptions::default() },
+                ),
+            );
             world.commit();
         }
         for (queue, name) in [(WORK, GROUPS[0]), (WORK, GROUPS[1]), (DEAD, GROUPS[0])] {
@@ -157,7 +177,9 @@ impl World {
         let mut payload = Vec::new();
         let mut writer = ItemWriter::begin_publish(&mut payload, self.now, queue, 1);
         let tie = (!tie.is_none()).then(|| Box::new(tie));
-        writer.item_of_publish(&mut payload, head(self.names, due), delay_key, tie, |out| out.push(0));
+        writer.item_of_publish(&mut payload, head(self.names, due), delay_key, tie, |out| {
+            out.push(0)
+        });
         self.write(PUBLISH_KIND, payload);
     }
 
@@ -165,18 +187,37 @@ impl World {
         self.names += 1;
         let (now, name, opens) = (self.now, self.names, self.dice.one_in(2));
         let delay_key = if opens { self.any(&["a", "a", "b"]) } else { self.any(&["b", "c", "c"]) };
-        let parts = opens.then(|| self.any(&[(3, GROUPS[0]), (3, GROUPS[0]), (3, GROUPS[0]), (1, GROUPS[1]), (0, GROUPS[0])]));
+        let parts = opens.then(|| {
+            self.any(&[
+                (3, GROUPS[0]),
+                (3, GROUPS[0]),
+                (3, GROUPS[0]),
+                (1, GROUPS[1]),
+                (0, GROUPS[0]),
+            ])
+        });
         let max_delay_ms = (!opens && self.dice.one_in(2)).then(|| self.dice.within(1, 60));
         let wanted = now + self.dice.within(1, if opens { 200 } else { 60 });
-        let (holder, expected) = (self.queue(REPORTS).tied_holder(&self.pending, now, delay_key), self.model.holder(delay_key, now));
+        let (holder, expected) = (
+            self.queue(REPORTS).tied_holder(&self.pending, now, delay_key),
+            self.model.holder(delay_key, now),
+        );
 
-        let repeated = expected.as_ref().filter(|old| opens && old.parts == parts).map(|old| id_of(old.name));
-        assert_eq!(parts.and_then(|(count, group)| holder.repeated_by(count, group)), repeated, "a repeated opening keeps the set");
+        let repeated =
+            expected.as_ref().filter(|old| opens && old.parts == parts).map(|old| id_of(old.name));
+        assert_eq!(
+            parts.and_then(|(count, group)| holder.repeated_by(count, group)),
+            repeated,
+            "a repeated opening keeps the set"
+        );
         if repeated.is_some() {
             return self.note("a set is opened twice", true);
         }
         let inherited = expected.as_ref().and_then(|old| old.latest);
-        self.note("a replacement is held to the first max_delay", inherited.is_some_and(|latest| latest < wanted));
+        self.note(
+            "a replacement is held to the first max_delay",
+            inherited.is_some_and(|latest| latest < wanted),
+        );
         self.note("a set is replaced", expected.as_ref().is_some_and(|old| old.parts.is_some()));
         if let Some(old) = expected {
             self.model.remove(old.name);
@@ -212,14 +253,24 @@ impl World {
     fn publish_unique(&mut self) {
         self.names += 1;
         let key = self.dice.below(2);
-        let stored = self.unique_keys.waiting(&self.dispatch, self.queue(WORK), self.now, [key, 0]).map(|(id, _)| id);
+        let stored = self
+            .unique_keys
+            .waiting(&self.dispatch, self.queue(WORK), self.now, [key, 0])
+            .map(|(id, _)| id);
         let first = self.pending.unique(WORK, [key, 0]).map(|(id, _)| id).or(stored);
         let expected = self.untouched.get(&key).copied().map(id_of);
-        assert_eq!(first, expected, "a publish is a duplicate exactly while a message with its key waits, and no group has begun it");
+        assert_eq!(
+            first, expected,
+            "a publish is a duplicate exactly while a message with its key waits, and no group \
+             has begun it"
+        );
         self.note("a duplicate of a stored message", stored.is_some());
         self.note("a duplicate of a pending message", stored.is_none() && first.is_some());
         if first.is_none() {
-            let is_stored = self.unique_keys.last(WORK, [key, 0]).is_some_and(|(_, seq)| self.queue(WORK).messages().has(seq));
+            let is_stored = self
+                .unique_keys
+                .last(WORK, [key, 0])
+                .is_some_and(|(_, seq)| self.queue(WORK).messages().has(seq));
             self.note("a begun message lets another one in", is_stored);
             self.untouched.insert(key, self.names);
             self.pending.add_unique(WORK, [key, 0], id_of(self.names), Properties::PLAIN);
@@ -230,21 +281,38 @@ impl World {
 
     fn cancel(&mut self) {
         let delay_key = self.any(&["a", "b", "c"]);
-        let (gone, expected) = (self.queue(REPORTS).holder_of(&self.pending, self.now, delay_key), self.model.holder(delay_key, self.now));
-        assert_eq!(gone.map(|gone| gone.properties.key), expected.as_ref().map(|gone| gone.name), "what a cancel removes");
+        let (gone, expected) = (
+            self.queue(REPORTS).holder_of(&self.pending, self.now, delay_key),
+            self.model.holder(delay_key, self.now),
+        );
+        assert_eq!(
+            gone.map(|gone| gone.properties.key),
+            expected.as_ref().map(|gone| gone.name),
+            "what a cancel removes"
+        );
         let Some(Waiting { name, .. }) = expected else { return };
         self.pending.pass_delay_key(REPORTS, delay_key, gone, None);
         self.model.remove(name);
-        self.enter(Body::Cancelled { queue: REPORTS, which: Cancelled::ByDelayKey(delay_key.to_owned()) });
+        self.enter(Body::Cancelled {
+            queue: REPORTS,
+            which: Cancelled::ByDelayKey(delay_key.to_owned()),
+        });
     }
 
     fn deliver(&mut self) {
         // No lease runs out, so this only ends the waits for retries.
         assert_eq!(self.dispatch.tick(&self.state, self.now), []);
         self.names += 1;
-        let (key, group) = (SubscriptionKey::pull(SESSION, self.names), GroupKey { queue: WORK, group: GroupId(self.any(&[0, 0, 1])) });
+        let (key, group) = (
+            SubscriptionKey::pull(SESSION, self.names),
+            GroupKey { queue: WORK, group: GroupId(self.any(&[0, 0, 1])) },
+        );
         let bounds = Bounds { messages: 1, bytes: u64::MAX };
-        self.dispatch.open_pull(key, &Subscribe { group, bounds, concurrency: 1, visibility_timeout_ms: 1 << 30 }, false);
+        self.dispatch.open_pull(
+            key,
+            &Subscribe { group, bounds, concurrency: 1, visibility_timeout_ms: 1 << 30 },
+            false,
+        );
         if let Some(delivery) = self.dispatch.pull(&self.state, self.now, key) {
             let name = self.name_at(WORK, delivery.seq);
             self.untouched.retain(|_, waiting| *waiting != name);
@@ -263,10 +331,20 @@ impl World {
         };
         match proposal {
             Ok(Proposal::Settle { group, seq, .. }) => {
-                let outcome = self.any(&[Outcome::Acked, Outcome::Acked, Outcome::Acked, Outcome::Dropped, Outcome::Expired]);
+                let outcome = self.any(&[
+                    Outcome::Acked,
+                    Outcome::Acked,
+                    Outcome::Acked,
+                    Outcome::Dropped,
+                    Outcome::Expired,
+                ]);
                 self.end(group.group, seq, outcome);
             }
-            Ok(Proposal::DeadLetter(dead)) => self.end(dead.group.expect("a consumer has failed"), dead.seq, Outcome::DeadLettered),
+            Ok(Proposal::DeadLetter(dead)) => self.end(
+                dead.group.expect("a consumer has failed"),
+                dead.seq,
+                Outcome::DeadLettered,
+            ),
             Ok(Proposal::AttemptEnded { group: GroupKey { queue, group }, ended }) => {
                 self.enter(Body::AttemptEnded(AttemptEnded { queue, group, ended: vec![ended] }));
             }
@@ -281,8 +359,12 @@ impl World {
         // The dead letter of another group is no part.
         let name = if case == Some(OF_ANOTHER_GROUP) { 0 } else { name };
         match (self.state.needs_outcome(WORK, seq), outcome) {
-            (true, _) => self.finish(&Endings { queue: WORK, group: Some(group), outcome, seqs: vec![seq] }, name),
-            (false, Outcome::DeadLettered) => self.moved(&Origin::Failed { queue: WORK, group: Some(group), seqs: vec![seq] }, name),
+            (true, _) => self.finish(
+                &Endings { queue: WORK, group: Some(group), outcome, seqs: vec![seq] },
+                name,
+            ),
+            (false, Outcome::DeadLettered) => self
+                .moved(&Origin::Failed { queue: WORK, group: Some(group), seqs: vec![seq] }, name),
             (false, _) => self.enter(Body::Settle(Settle { queue: WORK, group, seqs: vec![seq] })),
         }
     }
@@ -299,19 +381,35 @@ impl World {
 
     fn moved(&mut self, origin: &Origin, name: u64) {
         let mut payload = Vec::new();
-        ItemWriter::begin_moved(&mut payload, self.now, origin).item(&mut payload, head(name, 0), |out| out.push(0));
+        ItemWriter::begin_moved(&mut payload, self.now, origin).item(
+            &mut payload,
+            head(name, 0),
+            |out| out.push(0),
+        );
         self.write(MOVED_KIND, payload);
     }
 
-    /// Redrives the oldest dead letter, or lets a consumer of the dead letters acknowledge it, which ends no part.
+    /// Redrives the oldest dead letter, or lets a consumer of the dead letters acknowledge it,
+    /// which ends no part.
     fn redrive(&mut self) {
         self.commit();
         let Some(seq) = self.queue(DEAD).messages().next_at(0) else { return };
         if self.dice.one_in(4) {
-            self.finish(&Endings { queue: DEAD, group: Some(GroupId(2)), outcome: Outcome::Acked, seqs: vec![seq] }, 0);
+            self.finish(
+                &Endings {
+                    queue: DEAD,
+                    group: Some(GroupId(2)),
+                    outcome: Outcome::Acked,
+                    seqs: vec![seq],
+                },
+                0,
+            );
         } else {
             let only = self.any(&[None, Some(GroupId(0)), Some(GroupId(1))]);
-            self.moved(&Origin::Redriven { from: DEAD, seqs: vec![seq], to: WORK, only }, self.name_at(DEAD, seq));
+            self.moved(
+                &Origin::Redriven { from: DEAD, seqs: vec![seq], to: WORK, only },
+                self.name_at(DEAD, seq),
+            );
         }
         self.commit();
     }
@@ -328,32 +426,74 @@ impl World {
             WORK => (self.untouched, self.held) = Default::default(),
             _ => {}
         }
-        self.enter(Body::Purged { queue, to: self.queue(queue).next_seq(), delayed_to: self.queue(queue).next_delayed() });
+        self.enter(Body::Purged {
+            queue,
+            to: self.queue(queue).next_seq(),
+            delayed_to: self.queue(queue).next_delayed(),
+        });
         self.commit();
     }
 
     /// The shard moves what the state has, although a pending entry may remove it.
     fn fall_due(&mut self) {
         let (now, state) = (self.now, self.state.clone());
-        let expected: BTreeSet<_> = self.durable.waiting.iter().filter(|message| message.is_due(now)).map(|message| message.name).collect();
-        assert!(expected.is_empty() || state.next_due().is_some_and(|at| at <= now), "the shard wakes for {expected:?}");
+        let expected: BTreeSet<_> = self
+            .durable
+            .waiting
+            .iter()
+            .filter(|message| message.is_due(now))
+            .map(|message| message.name)
+            .collect();
+        assert!(
+            expected.is_empty() || state.next_due().is_some_and(|at| at <= now),
+            "the shard wakes for {expected:?}"
+        );
         let mut moved = BTreeSet::new();
-        for (queue, (key, message)) in state.due_queues(now).flat_map(|queue| queue.falling_due(now).map(move |due| (queue, due))) {
-            let (name, (_, tally)) = (message.properties.key, queue.fall_due(&mut self.pending, now, key, message));
-            assert_eq!(tally, self.durable.waiting.iter().find(|message| message.name == name).and_then(Waiting::tally), "its headers");
-            self.note("a set is complete", key.due > now && tally.is_some_and(|tally| tally.count > 1));
+        for (queue, (key, message)) in state
+            .due_queues(now)
+            .flat_map(|queue| queue.falling_due(now).map(move |due| (queue, due)))
+        {
+            let (name, (_, tally)) =
+                (message.properties.key, queue.fall_due(&mut self.pending, now, key, message));
+            assert_eq!(
+                tally,
+                self.durable
+                    .waiting
+                    .iter()
+                    .find(|message| message.name == name)
+                    .and_then(Waiting::tally),
+                "its headers"
+            );
+            self.note(
+                "a set is complete",
+                key.due > now && tally.is_some_and(|tally| tally.count > 1),
+            );
             self.note("a deadline passes", tally.is_some_and(|tally| tally.missing() > 0));
             moved.extend((queue.id == REPORTS).then_some(name));
             self.model.remove(name);
             let keys = vec![key];
             let is_unmet = queue.ties().set(key).is_some_and(|set| set.is_unmet());
-            let must_fail = self.durable.waiting.iter().any(|message| message.name == name && message.is_unmet());
-            assert_eq!(is_unmet, must_fail, "a message that requires success runs exactly if all parts were acknowledged");
+            let must_fail = self
+                .durable
+                .waiting
+                .iter()
+                .any(|message| message.name == name && message.is_unmet());
+            assert_eq!(
+                is_unmet, must_fail,
+                "a message that requires success runs exactly if all parts were acknowledged"
+            );
             self.note("a last step becomes a dead letter", is_unmet);
-            let origin = if is_unmet { Origin::PartsFailed { queue: queue.id, keys } } else { Origin::Due { queue: queue.id, keys } };
+            let origin = if is_unmet {
+                Origin::PartsFailed { queue: queue.id, keys }
+            } else {
+                Origin::Due { queue: queue.id, keys }
+            };
             self.moved(&origin, name);
         }
-        assert_eq!(moved, expected, "a message comes when all its parts have ended or its time has come, and no sooner");
+        assert_eq!(
+            moved, expected,
+            "a message comes when all its parts have ended or its time has come, and no sooner"
+        );
     }
 
     fn depart(&mut self) {
@@ -365,13 +505,19 @@ impl World {
     fn arrive(&mut self) {
         let Some(batch) = self.under_way.pop_front() else { return };
         for Written { kind, payload, after, unique } in batch {
-            let applied = self.state.apply(Entry::decode(kind, &payload).expect("it was just written"));
+            let applied =
+                self.state.apply(Entry::decode(kind, &payload).expect("it was just written"));
             self.dispatch.applied(&self.state, self.now, &applied);
             if let Applied::Moved { origin: Origin::PartsFailed { .. }, to, .. } = &applied {
                 assert_eq!(&*self.queue(*to).name, "reports.dlq");
             }
             if let (Applied::Published { first, .. }, Some((key, name))) = (applied, unique) {
-                self.unique_keys.stored(self.state.queue(WORK).expect("it was created"), [key, 0], id_of(name), first);
+                self.unique_keys.stored(
+                    self.state.queue(WORK).expect("it was created"),
+                    [key, 0],
+                    id_of(name),
+                    first,
+                );
             }
             self.journal.push((kind, payload));
             self.durable = after;
@@ -401,14 +547,18 @@ impl World {
 
     /// Some entries have become durable, and nobody was answered.
     fn crash(&mut self) {
-        let written: Vec<_> = self.under_way.drain(..).flatten().chain(self.batch.drain(..)).collect();
-        let durable = usize::try_from(self.dice.within(0, written.len() as u64)).expect("at most a length");
+        let written: Vec<_> =
+            self.under_way.drain(..).flatten().chain(self.batch.drain(..)).collect();
+        let durable =
+            usize::try_from(self.dice.within(0, written.len() as u64)).expect("at most a length");
         for Written { kind, payload, after, .. } in written.into_iter().take(durable) {
             self.journal.push((kind, payload));
             self.durable = after;
         }
         self.state = State::default();
-        self.rows.iter().for_each(|(key, value)| self.state.load(key, value).expect("a row that was written can be read"));
+        self.rows.iter().for_each(|(key, value)| {
+            self.state.load(key, value).expect("a row that was written can be read")
+        });
         self.state.loaded();
         for (kind, payload) in &self.journal {
             self.state.apply(Entry::decode(*kind, payload).expect("it was written"));
@@ -424,9 +574,15 @@ impl World {
             self.purge_queue(queue);
         }
         self.checkpoint();
-        assert!(!self.rows.iter().any(|(key, value)| Format::of_row(key, value) == Format::V0_1_2), "a roster has outlived its set");
+        assert!(
+            !self.rows.iter().any(|(key, value)| Format::of_row(key, value) == Format::V0_1_2),
+            "a roster has outlived its set"
+        );
         for _ in ["before a start", "after it"] {
-            assert!(self.state.queues().all(|queue| queue.ties().is_empty()), "a tie has outlived its message");
+            assert!(
+                self.state.queues().all(|queue| queue.ties().is_empty()),
+                "a tie has outlived its message"
+            );
             self.crash();
         }
     }

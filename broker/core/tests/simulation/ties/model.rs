@@ -1,4 +1,5 @@
-//! What clients are promised of latest times and sets of parts, as a list that each request changes at once.
+//! What clients are promised of latest times and sets of parts, as a list that each request changes
+//! at once.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +8,8 @@ use qwerq_core::{Millis, PartTally, Queue};
 /// One of the rare cases of [`Model::end`].
 pub(super) const OF_ANOTHER_GROUP: &str = "another group ends a part";
 
-/// A message that holds a delay key. The hash of its ordering key is its `name`, so that the state tells which message it has.
+/// A message that holds a delay key. The hash of its ordering key is its `name`, so that the state
+/// tells which message it has.
 #[derive(Debug, Clone)]
 pub(super) struct Waiting {
     pub(super) name: u64,
@@ -29,7 +31,8 @@ impl Waiting {
         let (count, _) = self.parts?;
         let has = |index, is_ack| self.endings.contains(&(index, is_ack));
         let acknowledged = (0..count).map(|index| u32::from(has(index, true))).sum();
-        let failed = (0..count).map(|index| u32::from(has(index, false) && !has(index, true))).sum();
+        let failed =
+            (0..count).map(|index| u32::from(has(index, false) && !has(index, true))).sum();
         Some(PartTally { count, acknowledged, failed })
     }
 
@@ -38,7 +41,8 @@ impl Waiting {
     }
 
     pub(super) fn is_unmet(&self) -> bool {
-        self.requires_success && self.tally().is_some_and(|tally| tally.failed + tally.missing() > 0)
+        self.requires_success
+            && self.tally().is_some_and(|tally| tally.failed + tally.missing() > 0)
     }
 
     pub(super) fn is_due(&self, now: Millis) -> bool {
@@ -55,7 +59,10 @@ pub(super) struct Model {
 
 impl Model {
     pub(super) fn holder(&self, delay_key: &str, now: Millis) -> Option<Waiting> {
-        self.waiting.iter().find(|message| message.delay_key == delay_key && message.due > now).cloned()
+        self.waiting
+            .iter()
+            .find(|message| message.delay_key == delay_key && message.due > now)
+            .cloned()
     }
 
     pub(super) fn remove(&mut self, name: u64) {
@@ -82,16 +89,30 @@ impl Model {
     }
 
     pub(super) fn check(&self, queue: &Queue) {
-        let mut stored: Vec<_> =
-            queue.delayed().iter().map(|(key, message)| (message.properties.key, key, queue.ties().get(key))).collect();
+        let mut stored: Vec<_> = queue
+            .delayed()
+            .iter()
+            .map(|(key, message)| (message.properties.key, key, queue.ties().get(key)))
+            .collect();
         stored.sort_by_key(|(name, ..)| *name);
         let names: Vec<_> = stored.iter().map(|(name, ..)| *name).collect();
-        assert_eq!(names, self.waiting.iter().map(|message| message.name).collect::<Vec<_>>(), "the waiting messages");
+        assert_eq!(
+            names,
+            self.waiting.iter().map(|message| message.name).collect::<Vec<_>>(),
+            "the waiting messages"
+        );
         for (expected, (_, key, tie)) in self.waiting.iter().zip(stored) {
-            assert!(expected.latest.is_none_or(|latest| key.due <= latest), "no replacement is due after the first max_delay");
+            assert!(
+                expected.latest.is_none_or(|latest| key.due <= latest),
+                "no replacement is due after the first max_delay"
+            );
             assert_eq!(key.due, expected.due, "when {} is due", expected.name);
             let tally = tie.and_then(|tie| tie.set).map(|set| set.tally());
-            assert_eq!(tally, expected.tally(), "each part counts once, for its own message and the named group");
+            assert_eq!(
+                tally,
+                expected.tally(),
+                "each part counts once, for its own message and the named group"
+            );
         }
     }
 }

@@ -1,5 +1,6 @@
-//! Publishes parts again and again, sometimes with different content. A repeat must store exactly the parts that would otherwise be
-//! missing, and the broker must report the sets that have lost a part.
+//! Publishes parts again and again, sometimes with different content. A repeat must store exactly
+//! the parts that would otherwise be missing, and the broker must report the sets that have lost a
+//! part.
 
 use qwerq_core::{MissingParts, NewTie, Part, PartIdentity, PartVerdict, StuckSets};
 
@@ -11,36 +12,71 @@ impl World {
         self.names += 1;
         let delay_key = self.any(&["a", "a", "b"]);
         let set = self.queue(REPORTS).tied_holder(&self.pending, self.now, delay_key).set;
-        let expected = self.model.holder(delay_key, self.now).filter(|message| message.parts.is_some());
+        let expected =
+            self.model.holder(delay_key, self.now).filter(|message| message.parts.is_some());
         assert_eq!(
             set.as_ref().map(|set| set.id),
             expected.as_ref().map(|message| id_of(message.name)),
             "which message waits under `{delay_key}`"
         );
-        let Some((set, waiting)) = set.filter(|set| set.tally().count > 0).zip(expected) else { return };
-        self.note("a part of a pending message", self.durable.waiting.iter().all(|message| message.name != waiting.name));
+        let Some((set, waiting)) = set.filter(|set| set.tally().count > 0).zip(expected) else {
+            return;
+        };
+        self.note(
+            "a part of a pending message",
+            self.durable.waiting.iter().all(|message| message.name != waiting.name),
+        );
         let has_parts = waiting.roster.as_ref().is_some_and(|roster| !roster.is_empty());
-        assert_eq!(self.queue(REPORTS).has_known_parts(&self.pending, self.now, delay_key), has_parts);
+        assert_eq!(
+            self.queue(REPORTS).has_known_parts(&self.pending, self.now, delay_key),
+            has_parts
+        );
 
         let index = self.dice.within_u32(0, set.tally().count - 1);
         let digest = u64::from(self.dice.one_in(5));
-        let known = self.queue(REPORTS).known_part(&self.state, &self.pending, self.now, delay_key, &set, index);
+        let known = self.queue(REPORTS).known_part(
+            &self.state,
+            &self.pending,
+            self.now,
+            delay_key,
+            &set,
+            index,
+        );
         let verdict = known.map(|known| known.verdict(WORK, None, digest));
-        assert_eq!(verdict, self.expected_verdict(&waiting, index, digest), "a repeat stores only what is lost, and never other content");
+        assert_eq!(
+            verdict,
+            self.expected_verdict(&waiting, index, digest),
+            "a repeat stores only what is lost, and never other content"
+        );
         match verdict {
             Some(PartVerdict::Conflict) => return self.note("different content is refused", true),
-            Some(PartVerdict::Skip) if waiting.has_ended(index) => return self.note("a finished part is skipped", true),
+            Some(PartVerdict::Skip) if waiting.has_ended(index) => {
+                return self.note("a finished part is skipped", true);
+            }
             Some(PartVerdict::Skip) => return self.note("a stored part is skipped", true),
-            Some(PartVerdict::Store) | None => self.note("a lost part is stored again", verdict.is_some()),
+            Some(PartVerdict::Store) | None => {
+                self.note("a lost part is stored again", verdict.is_some())
+            }
         }
 
         self.model.parts.insert(self.names, (waiting.name, index));
-        let message = self.model.waiting.iter_mut().find(|message| message.name == waiting.name).expect("it holds the key");
+        let message = self
+            .model
+            .waiting
+            .iter_mut()
+            .find(|message| message.name == waiting.name)
+            .expect("it holds the key");
         if let Some(roster) = &mut message.roster {
             roster.insert(index, digest);
         }
         let identity = set.has_roster.then_some(PartIdentity { id: id_of(self.names), digest });
-        let part = Part { queue: REPORTS, waiting: delay_key.into(), index, is_dead_letter: false, identity };
+        let part = Part {
+            queue: REPORTS,
+            waiting: delay_key.into(),
+            index,
+            is_dead_letter: false,
+            identity,
+        };
         self.pending.add_part(WORK, &part);
         let due = if self.dice.one_in(5) { self.now + self.dice.within(1, 10) } else { 0 };
         self.publish(WORK, due, "", NewTie { latest: 0, set: None, part: Some(part) });
@@ -50,20 +86,28 @@ impl World {
         if *waiting.roster.as_ref()?.get(&index)? != digest {
             return Some(PartVerdict::Conflict);
         }
-        let is_pending =
-            self.model.parts.iter().any(|(name, part)| *part == (waiting.name, index) && !self.durable.parts.contains_key(name));
+        let is_pending = self.model.parts.iter().any(|(name, part)| {
+            *part == (waiting.name, index) && !self.durable.parts.contains_key(name)
+        });
         let is_kept = is_pending || waiting.has_ended(index) || self.is_queued(waiting, index);
         Some(if is_kept { PartVerdict::Skip } else { PartVerdict::Store })
     }
 
-    /// Whether the group of a set has yet to end a copy of a part. It looks at all messages, and at no tie or roster.
+    /// Whether the group of a set has yet to end a copy of a part. It looks at all messages, and at
+    /// no tie or roster.
     fn is_queued(&self, waiting: &Waiting, index: u32) -> bool {
         let work = self.queue(WORK);
-        let group = waiting.parts.and_then(|(_, group)| work.group(group)).expect("it waits for parts");
-        let seqs = std::iter::successors(work.messages().next_at(0), |seq| work.messages().next_at(seq + 1));
-        let unsettled = seqs.filter(|seq| !group.is_settled(*seq)).map(|seq| self.name_at(WORK, seq));
+        let group =
+            waiting.parts.and_then(|(_, group)| work.group(group)).expect("it waits for parts");
+        let seqs = std::iter::successors(work.messages().next_at(0), |seq| {
+            work.messages().next_at(seq + 1)
+        });
+        let unsettled =
+            seqs.filter(|seq| !group.is_settled(*seq)).map(|seq| self.name_at(WORK, seq));
         let delayed = work.delayed().iter().map(|(_, message)| message.properties.key);
-        unsettled.chain(delayed).any(|name| self.durable.parts.get(&name) == Some(&(waiting.name, index)))
+        unsettled
+            .chain(delayed)
+            .any(|name| self.durable.parts.get(&name) == Some(&(waiting.name, index)))
     }
 
     /// Runs after each entry and after each restart.
@@ -71,8 +115,15 @@ impl World {
         let Some(reports) = self.state.queue(REPORTS) else { return };
         let mut stuck = Vec::new();
         for (place, message) in reports.delayed().iter() {
-            let waiting = self.durable.waiting.iter().find(|waiting| waiting.name == message.properties.key).expect("the model has it");
-            let Some((roster, (count, _))) = waiting.roster.as_ref().zip(waiting.parts) else { continue };
+            let waiting = self
+                .durable
+                .waiting
+                .iter()
+                .find(|waiting| waiting.name == message.properties.key)
+                .expect("the model has it");
+            let Some((roster, (count, _))) = waiting.roster.as_ref().zip(waiting.parts) else {
+                continue;
+            };
             let mut missing = MissingParts::default();
             for index in (0..count).filter(|index| !waiting.has_ended(*index)) {
                 match (roster.contains_key(&index), self.is_queued(waiting, index)) {
@@ -81,12 +132,20 @@ impl World {
                     (true, false) => missing.lost += 1,
                 }
             }
-            assert_eq!(MissingParts::of(&self.state, reports, place), Some(missing), "the roster knows where each part is");
+            assert_eq!(
+                MissingParts::of(&self.state, reports, place),
+                Some(missing),
+                "the roster knows where each part is"
+            );
             stuck.extend((missing.lost > 0).then_some((place, missing)));
         }
 
         let mut search = StuckSets::new(&self.state);
         search.step(&self.state, self.now);
-        assert_eq!(search.of(reports).collect::<Vec<_>>(), stuck, "exactly the sets with a lost part are stuck");
+        assert_eq!(
+            search.of(reports).collect::<Vec<_>>(),
+            stuck,
+            "exactly the sets with a lost part are stuck"
+        );
     }
 }

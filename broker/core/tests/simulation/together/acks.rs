@@ -1,7 +1,9 @@
-//! Checks that acknowledged work never comes back: through dead letters, redrives and restarts, no group gets a message after its ack.
+//! Checks that acknowledged work never comes back: through dead letters, redrives and restarts, no
+//! group gets a message after its ack.
 //!
-//! A redrive gives a message a new position, so each copy is traced back to its original. An operator who redrives to other groups than
-//! the dead letter names asks for the work again, and that copy counts as a new original.
+//! A redrive gives a message a new position, so each copy is traced back to its original. An
+//! operator who redrives to other groups than the dead letter names asks for the work again, and
+//! that copy counts as a new original.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -33,20 +35,39 @@ impl Acks {
 
     /// Records an entry that was applied.
     pub(super) fn applied(&mut self, meaning: &Meaning, applied: &Applied) {
-        if let Meaning::Ended { place: (WORK, seq, Some(group)), outcome: Outcome::Acked, .. } = *meaning {
+        if let Meaning::Ended { place: (WORK, seq, Some(group)), outcome: Outcome::Acked, .. } =
+            *meaning
+        {
             self.acked.insert((self.original(seq), group));
         }
 
         match applied {
-            Applied::Moved { origin: Origin::Failed { queue: WORK, group, seqs }, to, first, .. } => {
-                let group = if let Meaning::Unmatched { group } = meaning { *group } else { *group };
+            Applied::Moved {
+                origin: Origin::Failed { queue: WORK, group, seqs },
+                to,
+                first,
+                ..
+            } => {
+                let group =
+                    if let Meaning::Unmatched { group } = meaning { *group } else { *group };
                 let original = self.original(seqs[0]);
-                let reached = self.acked.iter().find(|(seq, by)| *seq == original && group.is_none_or(|group| group == *by));
-                assert_eq!(reached, None, "a redrive of this dead letter would repeat acknowledged work");
+                let reached = self
+                    .acked
+                    .iter()
+                    .find(|(seq, by)| *seq == original && group.is_none_or(|group| group == *by));
+                assert_eq!(
+                    reached, None,
+                    "a redrive of this dead letter would repeat acknowledged work"
+                );
                 self.dead_letters.insert((*to, *first), (original, group));
             }
-            Applied::Moved { origin: Origin::Redriven { from, seqs, to: WORK, only }, first, .. } => {
-                let plain = self.dead_letters.remove(&(*from, seqs[0])).filter(|(_, group)| group == only);
+            Applied::Moved {
+                origin: Origin::Redriven { from, seqs, to: WORK, only },
+                first,
+                ..
+            } => {
+                let plain =
+                    self.dead_letters.remove(&(*from, seqs[0])).filter(|(_, group)| group == only);
                 self.originals.extend(plain.map(|(original, _)| (*first, original)));
             }
             _ => {}
@@ -54,6 +75,9 @@ impl Acks {
     }
 
     pub(super) fn check_delivery(&self, group: GroupId, seq: Seq) {
-        assert!(!self.acked.contains(&(self.original(seq), group)), "{group:?} gets {seq} although it has acknowledged the message");
+        assert!(
+            !self.acked.contains(&(self.original(seq), group)),
+            "{group:?} gets {seq} although it has acknowledged the message"
+        );
     }
 }

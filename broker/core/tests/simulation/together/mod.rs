@@ -1,7 +1,9 @@
-//! Seeded simulation of all features that read or end a message, switched on at random. `QWERQ_SIM_SEED` runs one seed.
+//! Seeded simulation of all features that read or end a message, switched on at random.
+//! `QWERQ_SIM_SEED` runs one seed.
 //!
-//! This file is what publishers, consumers and operators do. `shard.rs` writes and applies their entries, and `ledger.rs` checks that no
-//! message, record or last step is lost or doubled. All messages go to `work`, which may name `failed` for its dead letters.
+//! This file is what publishers, consumers and operators do. `shard.rs` writes and applies their
+//! entries, and `ledger.rs` checks that no message, record or last step is lost or doubled. All
+//! messages go to `work`, which may name `failed` for its dead letters.
 
 mod acks;
 mod ledger;
@@ -10,13 +12,17 @@ mod shard;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use qwerq_core::controls::{Control, LaneException, Pause};
-use qwerq_core::dispatch::{Bounds, DeadLetter, GroupKey, Intervention, Receipt, Redemption, Standing, Subscribe, UniqueKeys};
+use qwerq_core::dispatch::{
+    Bounds, DeadLetter, GroupKey, Intervention, Receipt, Redemption, Standing, Subscribe,
+    UniqueKeys,
+};
 use qwerq_core::entry::{Cancelled, ItemHead, ItemWriter, Origin, PUBLISH_KIND};
 use qwerq_core::options::{OnExpiry, OnFailure, OnFull, OnUnmatched};
 use qwerq_core::stored::key_hash;
 use qwerq_core::{
-    Body, DelayedMessage, Delivery, Dispatch, GroupId, Holder, MessageId, Millis, NewTie, Part, Pending, Priority, Properties, Queue,
-    QueueId, QueueOptions, Rate, Seq, SessionId, Set, State, SubscriptionKey,
+    Body, DelayedMessage, Delivery, Dispatch, GroupId, Holder, MessageId, Millis, NewTie, Part,
+    Pending, Priority, Properties, Queue, QueueId, QueueOptions, Rate, Seq, SessionId, Set, State,
+    SubscriptionKey,
 };
 
 use crate::random::Random;
@@ -49,9 +55,11 @@ struct World {
     rows: BTreeMap<Vec<u8>, Vec<u8>>,
     has_room: bool,
     postponed: VecDeque<DeadLetter>,
-    /// By unique key: the last message since the start, until a group gets it, ends it or passes it over.
+    /// By unique key: the last message since the start, until a group gets it, ends it or passes it
+    /// over.
     untouched: BTreeMap<u64, Name>,
-    /// The messages of `failed` that have come back from its own dead letters. They no longer say that they are from `work`.
+    /// The messages of `failed` that have come back from its own dead letters. They no longer say
+    /// that they are from `work`.
     strays: BTreeSet<Seq>,
     held: Vec<Delivery>,
     receipts: Vec<Receipt>,
@@ -116,10 +124,19 @@ impl World {
             names: 0,
             serial: 0,
         };
-        let (keep_finished_ms, receipt_key) = (world.any(&[0, 1 << 40, 1 << 40]), world.any(&[None, Some([1; 16])]));
-        let options = world.options(QueueOptions { keep_finished_ms, receipt_key, ..QueueOptions::default() });
+        let (keep_finished_ms, receipt_key) =
+            (world.any(&[0, 1 << 40, 1 << 40]), world.any(&[None, Some([1; 16])]));
+        let options = world.options(QueueOptions {
+            keep_finished_ms,
+            receipt_key,
+            ..QueueOptions::default()
+        });
         world.commit_alone(world.state.create_queue("work", options));
-        world.commit_alone(world.state.create_queue("failed", QueueOptions { max_deliveries: 1, ..Default::default() }));
+        world.commit_alone(
+            world
+                .state
+                .create_queue("failed", QueueOptions { max_deliveries: 1, ..Default::default() }),
+        );
         let groups = [(WORK, "render"), (FAILED, "render"), (WORK, "audit"), (WORK, "mail")];
         for (queue, name) in groups.into_iter().take(world.any(&[2, 3, 3, 4])) {
             world.commit_alone(world.state.create_group(queue, name, 0));
@@ -134,7 +151,13 @@ impl World {
             max_deliveries: self.dice.within_u32(1, 3),
             retry_backoff_first_ms: self.any(&[0, 10]),
             retry_backoff_max_ms: 20,
-            on_failure: self.any(&[OnFailure::Dlq, OnFailure::Dlq, OnFailure::Dlq, OnFailure::Drop, OnFailure::RetryForever]),
+            on_failure: self.any(&[
+                OnFailure::Dlq,
+                OnFailure::Dlq,
+                OnFailure::Dlq,
+                OnFailure::Drop,
+                OnFailure::RetryForever,
+            ]),
             on_expiry: self.any(&[OnExpiry::Drop, OnExpiry::Dlq]),
             on_unmatched: self.any(&[OnUnmatched::Drop, OnUnmatched::Dlq]),
             dead_letter_queue: self.any(&["", "failed"]).to_owned(),
@@ -167,7 +190,8 @@ impl World {
         self.dice.pick(&seqs).copied()
     }
 
-    /// A message has a unique key, or any of these: a delay, a delay key with a latest time or with parts, and a set that it is a part of.
+    /// A message has a unique key, or any of these: a delay, a delay key with a latest time or with
+    /// parts, and a set that it is a part of.
     fn publish(&mut self) {
         if !self.has_room {
             return;
@@ -186,12 +210,27 @@ impl World {
             new.unique_key = Some(key);
         } else {
             let waits_under = if delay_key == "a" { "b" } else { self.any(&["a", "a", "b"]) };
-            if let Some(set) = self.queue(WORK).tied_holder(&self.pending, self.now, waits_under).set.filter(|_| waits_under != delay_key) {
+            if let Some(set) = self
+                .queue(WORK)
+                .tied_holder(&self.pending, self.now, waits_under)
+                .set
+                .filter(|_| waits_under != delay_key)
+            {
                 let index = self.dice.within_u32(0, set.tally().count - 1);
                 new.part = Some((name_of(set.id), index));
-                tie.part = Some(Part { queue: WORK, waiting: waits_under.into(), index, is_dead_letter: false, identity: None });
+                tie.part = Some(Part {
+                    queue: WORK,
+                    waiting: waits_under.into(),
+                    index,
+                    is_dead_letter: false,
+                    identity: None,
+                });
             }
-            new.due = if self.dice.one_in(6) || !delay_key.is_empty() { self.now + self.dice.within(1, 60) } else { 0 };
+            new.due = if self.dice.one_in(6) || !delay_key.is_empty() {
+                self.now + self.dice.within(1, 60)
+            } else {
+                0
+            };
         }
         if !delay_key.is_empty() && !self.take_delay_key(delay_key, &mut new, &mut tie) {
             return;
@@ -199,7 +238,11 @@ impl World {
         let due = if tie.latest == 0 { new.due } else { new.due.min(tie.latest) };
         let properties = Properties {
             key: self.any(&[0, 0, 0, 1, 2]),
-            expires_at: if self.dice.one_in(5) { due.max(self.now) + self.dice.within(1, 80) } else { 0 },
+            expires_at: if self.dice.one_in(5) {
+                due.max(self.now) + self.dice.within(1, 80)
+            } else {
+                0
+            },
             lane: key_hash(self.any(&LANES)),
             priority: self.any(&[Priority::DEFAULT, Priority::DEFAULT, Priority::MAX]),
             ..Properties::PLAIN
@@ -207,16 +250,33 @@ impl World {
         if !delay_key.is_empty() {
             let replaced = self.queue(WORK).holder_of(&self.pending, self.now, delay_key);
             new.replaces = replaced.map(|replaced| replaced.size);
-            self.pending.pass_delay_key(WORK, delay_key, replaced, Some((due, DelayedMessage { size: new.name, properties })));
-            self.pending.tie_holder(WORK, delay_key, Holder { latest: tie.latest, set: tie.set.clone() });
+            self.pending.pass_delay_key(
+                WORK,
+                delay_key,
+                replaced,
+                Some((due, DelayedMessage { size: new.name, properties })),
+            );
+            self.pending.tie_holder(
+                WORK,
+                delay_key,
+                Holder { latest: tie.latest, set: tie.set.clone() },
+            );
         }
-        let (mut payload, head) = (Vec::new(), ItemHead { size: new.name, properties, due, dedup: None });
+        let (mut payload, head) =
+            (Vec::new(), ItemHead { size: new.name, properties, due, dedup: None });
         let mut writer = ItemWriter::begin_publish(&mut payload, self.now, WORK, 1);
-        writer.item_of_publish(&mut payload, head, delay_key, (!tie.is_none()).then(|| Box::new(tie)), |out| out.push(0));
+        writer.item_of_publish(
+            &mut payload,
+            head,
+            delay_key,
+            (!tie.is_none()).then(|| Box::new(tie)),
+            |out| out.push(0),
+        );
         self.write(PUBLISH_KIND, payload, Meaning::Published(new));
     }
 
-    /// Lets a message wait for parts, or gives it a latest time. `false`: it repeats the message that waits.
+    /// Lets a message wait for parts, or gives it a latest time. `false`: it repeats the message
+    /// that waits.
     fn take_delay_key(&mut self, delay_key: &str, new: &mut Published, tie: &mut NewTie) -> bool {
         let holder = self.queue(WORK).tied_holder(&self.pending, self.now, delay_key);
         let mut max_delay_ms = None;
@@ -225,7 +285,8 @@ impl World {
             if holder.repeated_by(count, group).is_some() {
                 return false;
             }
-            (new.due, new.parts, tie.set) = (new.due + 200, Some(count), Set::new(id_of(new.name), count, group, &[]));
+            (new.due, new.parts, tie.set) =
+                (new.due + 200, Some(count), Set::new(id_of(new.name), count, group, &[]));
         } else {
             max_delay_ms = Some(self.dice.within(1, 60));
         }
@@ -235,37 +296,60 @@ impl World {
     }
 
     fn is_duplicate(&mut self, key: u64) -> bool {
-        let (work, pending) = (self.queue(WORK), self.pending.unique(WORK, [key, 0]).map(|(id, _)| id));
-        let first = pending.or(self.unique_keys.waiting(&self.dispatch, work, self.now, [key, 0]).map(|(id, _)| id));
-        let is_alive = |seq| work.messages().get(seq).is_some_and(|facts| !facts.is_expired(self.now));
-        let waits = |name: &Name| pending == Some(id_of(*name)) || stored(work).any(|(seq, its)| its == *name && is_alive(seq));
+        let (work, pending) =
+            (self.queue(WORK), self.pending.unique(WORK, [key, 0]).map(|(id, _)| id));
+        let first = pending.or(self
+            .unique_keys
+            .waiting(&self.dispatch, work, self.now, [key, 0])
+            .map(|(id, _)| id));
+        let is_alive =
+            |seq| work.messages().get(seq).is_some_and(|facts| !facts.is_expired(self.now));
+        let waits = |name: &Name| {
+            pending == Some(id_of(*name))
+                || stored(work).any(|(seq, its)| its == *name && is_alive(seq))
+        };
         let expected = self.untouched.get(&key).copied().filter(waits);
-        assert_eq!(first.map(name_of), expected, "a publish is a duplicate exactly while a message with its key waits for all groups");
+        assert_eq!(
+            first.map(name_of),
+            expected,
+            "a publish is a duplicate exactly while a message with its key waits for all groups"
+        );
         self.ledger.note("a duplicate", first.is_some());
         first.is_some()
     }
 
     fn pull(&mut self) {
         let queue = self.any(&[WORK, WORK, WORK, WORK, FAILED]);
-        let (group, has_receipts) = (self.group(queue), self.queue(queue).options.receipt_key.is_some() && self.dice.one_in(3));
+        let (group, has_receipts) = (
+            self.group(queue),
+            self.queue(queue).options.receipt_key.is_some() && self.dice.one_in(3),
+        );
         let deliveries = self.fetch(group, has_receipts);
         if !has_receipts {
             return self.held.extend(deliveries);
         }
-        let receipts: Vec<_> = deliveries.iter().map(|delivery| Receipt::of(group, delivery)).collect();
-        self.dispatch.store_leases(&self.state, self.now, &receipts).into_iter().for_each(|proposal| self.propose(proposal));
+        let receipts: Vec<_> =
+            deliveries.iter().map(|delivery| Receipt::of(group, delivery)).collect();
+        self.dispatch
+            .store_leases(&self.state, self.now, &receipts)
+            .into_iter()
+            .for_each(|proposal| self.propose(proposal));
         self.receipts.extend(receipts);
     }
 
     fn fetch(&mut self, group: GroupKey, has_receipts: bool) -> Vec<Delivery> {
         self.serial += 1;
-        let (key, bounds) = (SubscriptionKey::pull(SESSION, self.serial), Bounds { messages: self.dice.within_u32(1, 3), bytes: u64::MAX });
+        let (key, bounds) = (
+            SubscriptionKey::pull(SESSION, self.serial),
+            Bounds { messages: self.dice.within_u32(1, 3), bytes: u64::MAX },
+        );
         let subscribe = Subscribe { group, bounds, concurrency: 1, visibility_timeout_ms: 80 };
         match has_receipts {
             true => self.dispatch.open_pull_with_receipts(key, &subscribe, false),
             false => self.dispatch.open_pull(key, &subscribe, true),
         }
-        let deliveries: Vec<_> = std::iter::from_fn(|| self.dispatch.pull(&self.state, self.now, key)).collect();
+        let deliveries: Vec<_> =
+            std::iter::from_fn(|| self.dispatch.pull(&self.state, self.now, key)).collect();
         self.dispatch.close_pull(key);
         for delivery in &deliveries {
             self.ledger.check_delivery(self.now, group.group, delivery);
@@ -283,7 +367,9 @@ impl World {
 
     /// The lease may be stale.
     fn settle(&mut self) {
-        let Some(&Delivery { lease_id: id, attempt, .. }) = self.dice.pick(&self.held) else { return };
+        let Some(&Delivery { lease_id: id, attempt, .. }) = self.dice.pick(&self.held) else {
+            return;
+        };
         self.held.retain(|held| held.lease_id != id);
         let (state, now) = (&self.state, self.now);
         let proposed = match self.dice.below(12) {
@@ -293,7 +379,9 @@ impl World {
             5..7 => {
                 let delay_ms = self.dice.within(1, 60);
                 let snoozed = self.dispatch.snooze(state, now, SESSION, id, Some(delay_ms));
-                return snoozed.into_iter().for_each(|proposal| self.propose_as(proposal, Some((now + delay_ms, attempt))));
+                return snoozed.into_iter().for_each(|proposal| {
+                    self.propose_as(proposal, Some((now + delay_ms, attempt)))
+                });
             }
             _ => self.dispatch.ack(SESSION, id),
         };
@@ -301,14 +389,23 @@ impl World {
     }
 
     fn redeem(&mut self) {
-        let Some(&receipt) = self.dice.pick(&self.receipts[self.receipts.len().saturating_sub(4)..]) else { return };
+        let Some(&receipt) =
+            self.dice.pick(&self.receipts[self.receipts.len().saturating_sub(4)..])
+        else {
+            return;
+        };
         let is_alone = self.dispatch.standing(&self.state, &receipt) != Standing::Leased;
         if is_alone {
             self.commit();
         }
-        let redemption =
-            self.any(&[Redemption::Settle, Redemption::Settle, Redemption::Hide { for_ms: 0 }, Redemption::Hide { for_ms: 30 }]);
-        let (_, proposal) = self.dispatch.redeem(&self.state, self.now, &receipt, redemption, false);
+        let redemption = self.any(&[
+            Redemption::Settle,
+            Redemption::Settle,
+            Redemption::Hide { for_ms: 0 },
+            Redemption::Hide { for_ms: 30 },
+        ]);
+        let (_, proposal) =
+            self.dispatch.redeem(&self.state, self.now, &receipt, redemption, false);
         self.ledger.note("a late receipt", is_alone && proposal.is_some());
         proposal.into_iter().for_each(|proposal| self.propose(proposal));
         if is_alone {
@@ -325,9 +422,18 @@ impl World {
     /// Sends a dead letter back to the queue that has given it up.
     fn redrive(&mut self) {
         self.commit();
-        let (holder, to) = self.any(&[("work.dlq", WORK), ("failed", WORK), ("failed.dlq", FAILED)]);
-        let Some(from) = self.state.queue_named(holder).map(|queue| queue.id).filter(|_| self.has_room) else { return };
-        let Some(seq) = self.message(from).filter(|seq| from != FAILED || !self.strays.contains(seq)) else { return };
+        let (holder, to) =
+            self.any(&[("work.dlq", WORK), ("failed", WORK), ("failed.dlq", FAILED)]);
+        let Some(from) =
+            self.state.queue_named(holder).map(|queue| queue.id).filter(|_| self.has_room)
+        else {
+            return;
+        };
+        let Some(seq) =
+            self.message(from).filter(|seq| from != FAILED || !self.strays.contains(seq))
+        else {
+            return;
+        };
         let chosen = (to == WORK && self.dice.one_in(2)).then(|| self.group(WORK).group);
         let only = if self.dice.one_in(2) { self.acks.group_of(from, seq) } else { chosen };
         if to == FAILED {
@@ -337,8 +443,16 @@ impl World {
         let facts = self.queue(from).messages().get(seq).expect("it was just chosen");
         // The copy of another group is a new message for the books, because it is no part.
         self.names += 1;
-        let name = if self.ledger.of_other_groups.contains(&(from, seq)) { self.names } else { facts.size };
-        self.write_move(&Origin::Redriven { from, seqs: vec![seq], to, only }, name, facts.properties.of_dead_letter());
+        let name = if self.ledger.of_other_groups.contains(&(from, seq)) {
+            self.names
+        } else {
+            facts.size
+        };
+        self.write_move(
+            &Origin::Redriven { from, seqs: vec![seq], to, only },
+            name,
+            facts.properties.of_dead_letter(),
+        );
         self.commit();
     }
 
@@ -346,10 +460,21 @@ impl World {
         self.commit();
         let (GroupKey { queue, group }, lane) = (self.group(WORK), self.any(&LANES));
         let body = match self.dice.below(12) {
-            0..5 => Body::FilterSet { queue, group, expression: self.any(&["", "", "01", "23", "012", "123"]).to_owned() },
-            5..7 => Body::QueueUpdated { queue, options: self.options(self.queue(WORK).options.clone()) },
+            0..5 => Body::FilterSet {
+                queue,
+                group,
+                expression: self.any(&["", "", "01", "23", "012", "123"]).to_owned(),
+            },
+            5..7 => Body::QueueUpdated {
+                queue,
+                options: self.options(self.queue(WORK).options.clone()),
+            },
             7 => {
-                let exception = LaneException { name: lane.to_owned(), pause: Pause(self.now + 50), ..LaneException::default() };
+                let exception = LaneException {
+                    name: lane.to_owned(),
+                    pause: Pause(self.now + 50),
+                    ..LaneException::default()
+                };
                 Body::Controlled { queue, group: Some(group), control: Control::Lane(exception) }
             }
             8 => return self.purge_lane(key_hash(lane)),
@@ -361,10 +486,19 @@ impl World {
 
     fn purge_lane(&mut self, lane: u64) {
         let work = self.queue(WORK);
-        let is_in_lane = |seq: &Seq| work.messages().get(*seq).is_some_and(|facts| facts.properties.lane == lane);
+        let is_in_lane = |seq: &Seq| {
+            work.messages().get(*seq).is_some_and(|facts| facts.properties.lane == lane)
+        };
         let seqs = stored(work).map(|(seq, _)| seq).filter(is_in_lane).collect();
-        let keys: Vec<_> = work.delayed().iter().filter(|(_, message)| message.properties.lane == lane).map(|(key, _)| key).collect();
-        keys.into_iter().for_each(|key| self.enter(Body::Cancelled { queue: WORK, which: Cancelled::At(key) }, Meaning::Taken));
+        let keys: Vec<_> = work
+            .delayed()
+            .iter()
+            .filter(|(_, message)| message.properties.lane == lane)
+            .map(|(key, _)| key)
+            .collect();
+        keys.into_iter().for_each(|key| {
+            self.enter(Body::Cancelled { queue: WORK, which: Cancelled::At(key) }, Meaning::Taken)
+        });
         self.enter(Body::Removed { queue: WORK, seqs }, Meaning::Taken);
         self.commit();
     }
@@ -373,20 +507,27 @@ impl World {
         let delay_key = self.any(&["a", "b"]);
         if let Some(gone) = self.queue(WORK).holder_of(&self.pending, self.now, delay_key) {
             self.pending.pass_delay_key(WORK, delay_key, Some(gone), None);
-            self.enter(Body::Cancelled { queue: WORK, which: Cancelled::ByDelayKey(delay_key.to_owned()) }, Meaning::Taken);
+            self.enter(
+                Body::Cancelled { queue: WORK, which: Cancelled::ByDelayKey(delay_key.to_owned()) },
+                Meaning::Taken,
+            );
         }
     }
 
     fn intervene(&mut self, group: GroupKey) {
-        let intervention = self.any(&[Intervention::Retry, Intervention::Drop, Intervention::Reject("")]);
+        let intervention =
+            self.any(&[Intervention::Retry, Intervention::Drop, Intervention::Reject("")]);
         let Some(seq) = self.message(WORK).filter(|_| self.has_room) else { return };
-        if let Ok(proposal) = self.dispatch.intervene(&self.state, self.now, group, seq, intervention) {
+        if let Ok(proposal) =
+            self.dispatch.intervene(&self.state, self.now, group, seq, intervention)
+        {
             self.propose(proposal);
             self.commit();
         }
     }
 
-    /// Consumers acknowledge all that they get. Then the queue is empty, each unique key is free, and no tie is left.
+    /// Consumers acknowledge all that they get. Then the queue is empty, each unique key is free,
+    /// and no tie is left.
     fn drain(&mut self) {
         self.has_room = true;
         for _ in 0..1_000 {
@@ -397,13 +538,19 @@ impl World {
             }
             for group in Vec::from_iter(self.queue(WORK).groups().keys().copied()) {
                 for delivery in self.fetch(GroupKey { queue: WORK, group }, false) {
-                    let proposal = self.dispatch.ack(SESSION, delivery.lease_id).expect("the lease has just begun");
+                    let proposal = self
+                        .dispatch
+                        .ack(SESSION, delivery.lease_id)
+                        .expect("the lease has just begun");
                     self.propose(proposal);
                 }
             }
         }
         assert_eq!(Vec::from_iter(stored(self.queue(WORK))), [], "each message ends");
-        assert!(!self.is_duplicate(0) && !self.is_duplicate(1), "a unique key outlives its message");
+        assert!(
+            !self.is_duplicate(0) && !self.is_duplicate(1),
+            "a unique key outlives its message"
+        );
         self.checkpoint();
         self.crash();
         assert!(self.queue(WORK).ties().is_empty(), "a tie outlives its message");

@@ -1,11 +1,17 @@
-//! Plays the shard: turns proposals into entries, lets batches overlap, runs the timers, takes checkpoints and crashes.
+//! Plays the shard: turns proposals into entries, lets batches overlap, runs the timers, takes
+//! checkpoints and crashes.
 //!
-//! It chooses nothing that a client chooses. Read on in `ledger.rs`, which sees each entry that is applied.
+//! It chooses nothing that a client chooses. Read on in `ledger.rs`, which sees each entry that is
+//! applied.
 
 use qwerq_core::dispatch::{DeadLetter, Ending, GroupKey, Reason, Verdict};
-use qwerq_core::entry::{AttemptEnded, Cancelled, Endings, EntryKind, ItemHead, ItemWriter, MOVED_KIND, Origin, Settle};
+use qwerq_core::entry::{
+    AttemptEnded, Cancelled, Endings, EntryKind, ItemHead, ItemWriter, MOVED_KIND, Origin, Settle,
+};
 use qwerq_core::record::Outcome;
-use qwerq_core::{Applied, Body, Dispatch, Entry, GroupId, Millis, Properties, Proposal, QueueId, Seq, State};
+use qwerq_core::{
+    Applied, Body, Dispatch, Entry, GroupId, Millis, Properties, Proposal, QueueId, Seq, State,
+};
 
 use super::ledger::{Meaning, Name, Published, takes};
 use super::{WORK, World, id_of};
@@ -27,7 +33,11 @@ impl Written {
     fn may_overlap(&self) -> bool {
         match &self.entry.body {
             Body::Finished(finished) => finished.dead_letters.is_empty(),
-            Body::Publish(_) | Body::Settle(_) | Body::AttemptEnded(_) | Body::Leased(_) | Body::FilteredOut(_) => true,
+            Body::Publish(_)
+            | Body::Settle(_)
+            | Body::AttemptEnded(_)
+            | Body::Leased(_)
+            | Body::FilteredOut(_) => true,
             Body::Cancelled { which, .. } => matches!(which, Cancelled::ByDelayKey(_)),
             _ => self.moves_due(),
         }
@@ -53,11 +63,17 @@ impl World {
 
     pub(super) fn write_move(&mut self, origin: &Origin, name: Name, properties: Properties) {
         let mut payload = Vec::new();
-        ItemWriter::begin_moved(&mut payload, self.now, origin).item(&mut payload, head(name, properties), |out| out.push(0));
+        ItemWriter::begin_moved(&mut payload, self.now, origin).item(
+            &mut payload,
+            head(name, properties),
+            |out| out.push(0),
+        );
         let meaning = match *origin {
-            Origin::Failed { queue, group: group @ Some(_), ref seqs } => {
-                Meaning::Ended { place: (queue, seqs[0], group), outcome: Outcome::DeadLettered, record: None }
-            }
+            Origin::Failed { queue, group: group @ Some(_), ref seqs } => Meaning::Ended {
+                place: (queue, seqs[0], group),
+                outcome: Outcome::DeadLettered,
+                record: None,
+            },
             _ => Meaning::Other,
         };
         self.write(MOVED_KIND, payload, meaning);
@@ -89,14 +105,22 @@ impl World {
             }
             Proposal::AttemptEnded { group: GroupKey { queue, group }, ended } => {
                 let meaning = Meaning::Returned { place: (queue, ended.seq, Some(group)), snooze };
-                self.enter(Body::AttemptEnded(AttemptEnded { queue, group, ended: vec![ended] }), meaning);
+                self.enter(
+                    Body::AttemptEnded(AttemptEnded { queue, group, ended: vec![ended] }),
+                    meaning,
+                );
             }
             Proposal::FilterOut { group: GroupKey { queue, group }, seqs, unmatched } => {
-                self.enter(Body::FilteredOut(Settle { queue, group, seqs }), Meaning::Filtered { unmatched });
+                self.enter(
+                    Body::FilteredOut(Settle { queue, group, seqs }),
+                    Meaning::Filtered { unmatched },
+                );
             }
             Proposal::Reroute(rerouted) => self.enter(Body::Rerouted(*rerouted), Meaning::Other),
             Proposal::Leased(leased) => self.enter(Body::Leased(*leased), Meaning::Other),
-            Proposal::Remove { queue, seqs, .. } => self.enter(Body::Removed { queue, seqs }, Meaning::Taken),
+            Proposal::Remove { queue, seqs, .. } => {
+                self.enter(Body::Removed { queue, seqs }, Meaning::Taken)
+            }
             Proposal::Floor { queue, to } => self.enter(Body::Floor { queue, to }, Meaning::Taken),
             Proposal::DeleteGroup { .. } => panic!("no group expires"),
         }
@@ -109,8 +133,13 @@ impl World {
             (Some(group), Some(_)) => self.end(queue, group, seq, Outcome::DeadLettered),
             (None, Some(facts)) => {
                 assert_eq!(reason, Reason::Unmatched, "each queue has a group");
-                self.write_move(&Origin::Failed { queue, group, seqs: vec![seq] }, facts.size, facts.properties.of_dead_letter());
-                self.batch.last_mut().expect("it was just written").meaning = Meaning::Unmatched { group: dead_letter.group };
+                self.write_move(
+                    &Origin::Failed { queue, group, seqs: vec![seq] },
+                    facts.size,
+                    facts.properties.of_dead_letter(),
+                );
+                self.batch.last_mut().expect("it was just written").meaning =
+                    Meaning::Unmatched { group: dead_letter.group };
             }
             (_, None) => {}
         }
@@ -121,15 +150,28 @@ impl World {
         self.serial += 1;
         let facts = self.queue(queue).messages().get(seq).expect("what ends is stored");
         let record = (self.queue(queue).keeps_records() && self.has_room).then_some(self.serial);
-        let (meaning, seqs) = (Meaning::Ended { place: (queue, seq, Some(group)), outcome, record }, vec![seq]);
-        let dead_letter = (outcome == Outcome::DeadLettered).then(|| facts.properties.of_dead_letter());
+        let (meaning, seqs) =
+            (Meaning::Ended { place: (queue, seq, Some(group)), outcome, record }, vec![seq]);
+        let dead_letter =
+            (outcome == Outcome::DeadLettered).then(|| facts.properties.of_dead_letter());
         match (self.state.needs_outcome(queue, seq), dead_letter) {
             (false, None) => self.enter(Body::Settle(Settle { queue, group, seqs }), meaning),
-            (false, Some(properties)) => self.write_move(&Origin::Failed { queue, group: Some(group), seqs }, facts.size, properties),
+            (false, Some(properties)) => self.write_move(
+                &Origin::Failed { queue, group: Some(group), seqs },
+                facts.size,
+                properties,
+            ),
             (true, _) => {
                 let mut payload = Vec::new();
-                let mut writer = ItemWriter::begin_finished(&mut payload, self.now, &Endings { queue, group: Some(group), outcome, seqs });
-                for properties in dead_letter.into_iter().chain(record.map(|key| Properties { key, ..Properties::PLAIN })) {
+                let mut writer = ItemWriter::begin_finished(
+                    &mut payload,
+                    self.now,
+                    &Endings { queue, group: Some(group), outcome, seqs },
+                );
+                for properties in dead_letter
+                    .into_iter()
+                    .chain(record.map(|key| Properties { key, ..Properties::PLAIN }))
+                {
                     writer.item(&mut payload, head(facts.size, properties), |out| out.push(0));
                 }
                 self.write(EntryKind::Finished.byte(), payload, meaning);
@@ -140,11 +182,15 @@ impl World {
 
 /// Timers.
 impl World {
-    /// Lets filters give so many verdicts, and runs the timers that are due. So a missing timer shows.
+    /// Lets filters give so many verdicts, and runs the timers that are due. So a missing timer
+    /// shows.
     pub(super) fn run_timers(&mut self, verdicts: u64) {
         self.judge(verdicts);
         if self.dispatch.next_deadline().is_some_and(|at| at <= self.now) {
-            self.dispatch.tick(&self.state, self.now).into_iter().for_each(|proposal| self.propose(proposal));
+            self.dispatch
+                .tick(&self.state, self.now)
+                .into_iter()
+                .for_each(|proposal| self.propose(proposal));
         }
         if self.has_room {
             self.resume_dead_letters();
@@ -161,7 +207,10 @@ impl World {
             self.dispatch.filter(&self.state, self.now, key, &mut |seq| {
                 let Some(left) = verdicts.checked_sub(1) else { return Verdict::Later };
                 verdicts = left;
-                let is_taken = takes(&work.groups()[&key.group], work.messages().get(seq).expect("it is not settled").size);
+                let is_taken = takes(
+                    &work.groups()[&key.group],
+                    work.messages().get(seq).expect("it is not settled").size,
+                );
                 passed_over.extend((!is_taken).then_some(seq));
                 if is_taken { Verdict::Deliver } else { Verdict::Settle }
             });
@@ -189,7 +238,11 @@ impl World {
         for (key, message) in Vec::from_iter(self.queue(WORK).falling_due(self.now)) {
             let work = self.state.queue(WORK).expect("it was created first");
             let (message, _) = work.fall_due(&mut self.pending, self.now, key, message);
-            self.write_move(&Origin::Due { queue: WORK, keys: vec![key] }, message.size, message.properties);
+            self.write_move(
+                &Origin::Due { queue: WORK, keys: vec![key] },
+                message.size,
+                message.properties,
+            );
         }
     }
 
@@ -230,10 +283,17 @@ impl World {
             self.ledger.before(&self.state, &meaning);
             let applied = self.state.apply(entry);
             self.dispatch.applied(&self.state, self.now, &applied);
-            if let (Applied::Published { first, .. }, Meaning::Published(Published { name, unique_key: Some(key), .. })) =
-                (&applied, &meaning)
+            if let (
+                Applied::Published { first, .. },
+                Meaning::Published(Published { name, unique_key: Some(key), .. }),
+            ) = (&applied, &meaning)
             {
-                self.unique_keys.stored(self.state.queue(WORK).expect("it has got the message"), [*key, 0], id_of(*name), *first);
+                self.unique_keys.stored(
+                    self.state.queue(WORK).expect("it has got the message"),
+                    [*key, 0],
+                    id_of(*name),
+                    *first,
+                );
             }
             self.ledger.after(&self.state, &meaning, &applied);
             self.acks.applied(&meaning, &applied);
@@ -265,13 +325,23 @@ impl World {
         for _ in 0..self.dice.within(0, self.under_way.len() as u64) {
             self.arrive();
         }
-        (self.batch, self.under_way, self.pending, self.postponed, self.unique_keys, self.untouched) = Default::default();
-        // Sometimes the last checkpoint is that of an older release, which lacks the rows of handled messages. Only those begin with `F` here.
+        (
+            self.batch,
+            self.under_way,
+            self.pending,
+            self.postponed,
+            self.unique_keys,
+            self.untouched,
+        ) = Default::default();
+        // Sometimes the last checkpoint is that of an older release, which lacks the rows of
+        // handled messages. Only those begin with `F` here.
         if self.dice.one_in(4) {
             self.rows.retain(|key, _| !key.starts_with(b"F"));
         }
         self.state = State::default();
-        self.rows.iter().for_each(|(key, value)| self.state.load(key, value).expect("it was written"));
+        self.rows
+            .iter()
+            .for_each(|(key, value)| self.state.load(key, value).expect("it was written"));
         self.state.loaded();
         for (kind, payload) in &self.journal {
             self.state.apply(Entry::decode(*kind, payload).expect("it was written"));

@@ -11,17 +11,29 @@ impl World {
     fn any_options(&mut self, mode: Mode) -> QueueOptions {
         let dice = &mut self.dice;
         let scale = if self.large { 50 } else { 1 };
-        let many = |dice: &mut Random, few: u64| if dice.one_in(2) { 1_000_000 } else { dice.within(1, few) };
+        let many = |dice: &mut Random, few: u64| {
+            if dice.one_in(2) { 1_000_000 } else { dice.within(1, few) }
+        };
         let drops_oldest = mode == Mode::Stream || dice.one_in(4);
         let options = QueueOptions {
             mode,
             max_deliveries: dice.within_u32(1, 4),
-            on_failure: *dice.pick(&[OnFailure::Dlq, OnFailure::Dlq, OnFailure::Drop, OnFailure::RetryForever]).expect("four"),
+            on_failure: *dice
+                .pick(&[OnFailure::Dlq, OnFailure::Dlq, OnFailure::Drop, OnFailure::RetryForever])
+                .expect("four"),
             retry_backoff_first_ms: dice.below(1_000),
             retry_backoff_max_ms: dice.below(5_000),
-            max_messages: if mode == Mode::Stream && dice.one_in(2) { 0 } else { dice.within(5, 60) * scale },
+            max_messages: if mode == Mode::Stream && dice.one_in(2) {
+                0
+            } else {
+                dice.within(5, 60) * scale
+            },
             max_bytes: dice.within(200, 3_000) * scale,
-            max_age_ms: if mode == Mode::Stream && dice.one_in(2) { dice.within(100, 6_000) } else { 0 },
+            max_age_ms: if mode == Mode::Stream && dice.one_in(2) {
+                dice.within(100, 6_000)
+            } else {
+                0
+            },
             on_full: if drops_oldest { OnFull::DropOldest } else { OnFull::Reject },
             on_expiry: if dice.one_in(2) { OnExpiry::Dlq } else { OnExpiry::Drop },
             dedup_window_ms: dice.within(1, 6_000),
@@ -83,8 +95,10 @@ impl World {
 
     pub(super) fn purge(&mut self) {
         let Some(queue) = self.any_queue() else { return };
-        let (next_seq, next_delayed) = (self.model.queues[&queue].next_seq, self.model.queues[&queue].next_delayed);
-        let (to, delayed_to) = (self.dice.within(0, next_seq + 1), self.dice.within(0, next_delayed + 1));
+        let (next_seq, next_delayed) =
+            (self.model.queues[&queue].next_seq, self.model.queues[&queue].next_delayed);
+        let (to, delayed_to) =
+            (self.dice.within(0, next_seq + 1), self.dice.within(0, next_delayed + 1));
         say!(self, "purge {queue:?} below {to}, of what is delayed below {delayed_to}");
         self.enter(Body::Purged { queue, to, delayed_to });
         self.covered.purges += 1;
@@ -93,7 +107,8 @@ impl World {
     /// Dead letters are purged, and with them the idempotency keys that their messages had.
     pub(super) fn forget_keys(&mut self) {
         let Some(queue) = self.any_source() else { return };
-        let known: Vec<_> = self.model.queues[&queue].keys.iter().filter_map(|known| known.seq).collect();
+        let known: Vec<_> =
+            self.model.queues[&queue].keys.iter().filter_map(|known| known.seq).collect();
         let Some(seq) = self.dice.pick(&known).copied() else { return };
         say!(self, "forget the key of {seq} of {queue:?}");
         self.enter(Body::KeysForgotten { queue, seqs: vec![seq] });

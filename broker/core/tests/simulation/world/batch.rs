@@ -1,4 +1,5 @@
-//! Batches: entries that wait for the disk, and what happens once they are there. The next batch may begin before the last one is.
+//! Batches: entries that wait for the disk, and what happens once they are there. The next batch
+//! may begin before the last one is.
 
 use qwerq_core::{Applied, Body, Entry, Millis};
 
@@ -23,7 +24,12 @@ pub(super) struct Departed {
 
 impl World {
     pub(super) fn enter(&mut self, body: Body) {
-        self.batch.push(PendingEntry { now: self.now, kind: body.kind(), payload: Vec::new(), body });
+        self.batch.push(PendingEntry {
+            now: self.now,
+            kind: body.kind(),
+            payload: Vec::new(),
+            body,
+        });
     }
 
     /// The next batch begins before this one is durable.
@@ -31,13 +37,18 @@ impl World {
         say!(self, "{} entries are under way", self.batch.len());
         let earlier: usize = self.under_way.iter().map(|departed| departed.admitted).sum();
         self.admission.depart();
-        self.under_way.push_back(Departed { entries: std::mem::take(&mut self.batch), admitted: self.admitted.len() - earlier });
+        self.under_way.push_back(Departed {
+            entries: std::mem::take(&mut self.batch),
+            admitted: self.admitted.len() - earlier,
+        });
     }
 
-    /// The oldest batch under way becomes durable, is applied, and dispatch is told. What came after it still waits.
+    /// The oldest batch under way becomes durable, is applied, and dispatch is told. What came
+    /// after it still waits.
     pub(super) fn arrive(&mut self) {
         let Some(Departed { entries, admitted }) = self.under_way.pop_front() else { return };
-        self.covered.arrived_before_others += u64::from(!entries.is_empty() && !self.batch.is_empty());
+        self.covered.arrived_before_others +=
+            u64::from(!entries.is_empty() && !self.batch.is_empty());
         self.apply(entries);
         self.admission.arrived();
         self.admitted.drain(..admitted);
@@ -78,7 +89,13 @@ impl World {
 
     /// A queue without a group would only fill.
     fn open_bare_queue(&mut self) {
-        let bare: Vec<_> = self.model.queues.iter().filter(|(_, queue)| queue.groups.is_empty()).map(|(id, _)| *id).collect();
+        let bare: Vec<_> = self
+            .model
+            .queues
+            .iter()
+            .filter(|(_, queue)| queue.groups.is_empty())
+            .map(|(id, _)| *id)
+            .collect();
         if self.dice.one_in(4)
             && let Some(queue) = self.dice.pick(&bare).copied()
         {
@@ -103,11 +120,16 @@ impl World {
         let (_, payload) = self.journal.last().expect("just written");
         let applied = self.model.apply(now, self.now, body, payload);
         let at = self.journal.len() - 1;
-        self.removed.extend(self.model.removed.drain(..).map(|(queue, space, number)| (at, queue, space, number)));
+        self.removed.extend(
+            self.model.removed.drain(..).map(|(queue, space, number)| (at, queue, space, number)),
+        );
         self.dropped.extend(self.model.dropped.drain(..).map(|queue| (at, queue)));
         match (body, &applied) {
             (Body::Moved(_), Applied::Nothing) => self.covered.overtaken_moves += 1,
-            (Body::Moved(_), Applied::Moved { origin: qwerq_core::entry::Origin::Due { .. }, moved, .. }) => {
+            (
+                Body::Moved(_),
+                Applied::Moved { origin: qwerq_core::entry::Origin::Due { .. }, moved, .. },
+            ) => {
                 self.covered.fell_due += super::count(moved.len());
             }
             (

@@ -11,14 +11,17 @@ impl World {
         self.finish_checkpoint();
         let Changes { rows, removed, dropped } = self.state.take_changes();
         say!(self, "take a checkpoint of {} rows", rows.len());
-        let ranges = removed.into_iter().flat_map(|(queue, space, range)| range.map(move |number| (queue, space, number)));
+        let ranges = removed
+            .into_iter()
+            .flat_map(|(queue, space, range)| range.map(move |number| (queue, space, number)));
         let removed: BTreeSet<_> = ranges.collect();
         let fresh = |at: &usize| *at >= self.dirty_since;
         let stays = |queue: &QueueId| self.model.queues.contains_key(queue);
         let expected = self.removed.iter().filter(|(at, queue, ..)| fresh(at) && stays(queue));
         let expected = expected.map(|(_, queue, space, number)| (*queue, *space, *number));
         assert_eq!(removed, expected.collect(), "a checkpoint is told of the messages that went");
-        let expected: Vec<_> = self.dropped.iter().filter(|(at, _)| fresh(at)).map(|(_, queue)| *queue).collect();
+        let expected: Vec<_> =
+            self.dropped.iter().filter(|(at, _)| fresh(at)).map(|(_, queue)| *queue).collect();
         assert_eq!(dropped, expected, "a checkpoint is told of the queues that went");
         self.checkpoint = Some((rows, self.journal.len()));
         self.dirty_since = self.journal.len();
@@ -36,7 +39,8 @@ impl World {
     pub(super) fn crash(&mut self) {
         let under_way = self.under_way.drain(..).flat_map(|departed| departed.entries);
         let batch: Vec<_> = under_way.chain(self.batch.drain(..)).collect();
-        let durable = usize::try_from(self.dice.within(0, count(batch.len()))).expect("at most a length");
+        let durable =
+            usize::try_from(self.dice.within(0, count(batch.len()))).expect("at most a length");
         say!(self, "crash with {durable} of {} entries durable", batch.len());
         self.covered.crashes += 1;
         self.covered.lost_entries += count(batch.len() - durable);
@@ -54,7 +58,8 @@ impl World {
         self.restart();
     }
 
-    /// The state comes back from the whole journal, or from the store and the entries behind it; both give the same.
+    /// The state comes back from the whole journal, or from the store and the entries behind it;
+    /// both give the same.
     fn recover(&mut self) {
         let replayed = self.replayed(State::default(), 0);
         self.model.check_state(&replayed);
@@ -71,7 +76,12 @@ impl World {
             self.rows.clear();
             self.rows_at = 0;
         } else {
-            say!(self, "load {} rows and replay {} entries", self.rows.len(), self.journal.len() - self.rows_at);
+            say!(
+                self,
+                "load {} rows and replay {} entries",
+                self.rows.len(),
+                self.journal.len() - self.rows_at
+            );
             self.state = loaded;
         }
         self.dirty_since = self.rows_at;
@@ -89,7 +99,11 @@ impl World {
     pub(super) fn restart(&mut self) {
         self.model.crash();
         self.sessions.clear();
-        let wall = if self.dice.one_in(2) { self.now - self.dice.below(50_000) } else { self.now + self.dice.below(5_000) };
+        let wall = if self.dice.one_in(2) {
+            self.now - self.dice.below(50_000)
+        } else {
+            self.now + self.dice.below(5_000)
+        };
         let before = std::mem::replace(&mut self.now, self.state.clock().max(wall));
         self.enter(Body::Epoch { epoch: self.state.epoch() + 1 });
         if self.dice.one_in(4) {

@@ -17,13 +17,23 @@ impl World {
 
     fn any_bounds(&mut self) -> Bounds {
         let scale = if self.large { 200 } else { 1 };
-        let bytes = if self.dice.one_in(2) { u64::MAX } else { self.dice.within(0, 150) * u64::from(scale) };
+        let bytes = if self.dice.one_in(2) {
+            u64::MAX
+        } else {
+            self.dice.within(0, 150) * u64::from(scale)
+        };
         Bounds { messages: self.dice.within_u32(0, 6) * scale, bytes }
     }
 
     fn any_subscription(&mut self) -> SubscriptionKey {
-        let subscriptions = self.model.subscriptions.iter().filter(|other| other.open && other.pull.is_none()).map(|other| other.key);
-        let open: Vec<_> = subscriptions.chain(self.model.readers.iter().map(|reader| reader.key)).collect();
+        let subscriptions = self
+            .model
+            .subscriptions
+            .iter()
+            .filter(|other| other.open && other.pull.is_none())
+            .map(|other| other.key);
+        let open: Vec<_> =
+            subscriptions.chain(self.model.readers.iter().map(|reader| reader.key)).collect();
         let none = SubscriptionKey { session: SessionId(0), number: 1 };
         if self.dice.one_in(20) { none } else { self.dice.pick(&open).copied().unwrap_or(none) }
     }
@@ -33,7 +43,8 @@ impl World {
         let key = SubscriptionKey { session: self.any_session(), number: self.dice.within(1, 3) };
         let concurrency = self.dice.within_u32(1, 3);
         let visibility_timeout_ms = self.dice.within(1, 3_000);
-        let subscribe = Subscribe { group, bounds: self.any_bounds(), concurrency, visibility_timeout_ms };
+        let subscribe =
+            Subscribe { group, bounds: self.any_bounds(), concurrency, visibility_timeout_ms };
         let given = self.dispatch.subscribe(key, &subscribe);
         say!(self, "{key:?}: {subscribe:?}: {given:?}");
         assert_eq!(given, self.model.subscribe(key, &subscribe));
@@ -47,7 +58,10 @@ impl World {
     pub(super) fn unsubscribe(&mut self) {
         let (key, keep_leases) = (self.any_subscription(), self.dice.one_in(2));
         say!(self, "unsubscribe {key:?}, keep leases: {keep_leases}");
-        assert_eq!(self.dispatch.unsubscribe(key, keep_leases), self.model.unsubscribe(key, keep_leases));
+        assert_eq!(
+            self.dispatch.unsubscribe(key, keep_leases),
+            self.model.unsubscribe(key, keep_leases)
+        );
     }
 
     pub(super) fn credit(&mut self) {
@@ -80,7 +94,8 @@ impl World {
         self.propose_all(given, &expected);
     }
 
-    /// Some payloads come from the disk first. That holds up only their lanes, and the lower priorities.
+    /// Some payloads come from the disk first. That holds up only their lanes, and the lower
+    /// priorities.
     pub(super) fn deliver(&mut self) {
         let (now, mut awaited) = (self.now, Vec::new());
         self.model.is_on_disk = Some(is_on_disk);
@@ -98,7 +113,8 @@ impl World {
 
     fn deliver_ready(&mut self, is_ready: IsReady<'_>) {
         loop {
-            while let Some(delivery) = self.dispatch.next_delivery(&self.state, self.now, is_ready) {
+            while let Some(delivery) = self.dispatch.next_delivery(&self.state, self.now, is_ready)
+            {
                 self.delivered(&delivery, false);
             }
             if !self.dispatch.is_interrupted() {
@@ -109,7 +125,14 @@ impl World {
             self.dispatch.next_step();
         }
         while let Some(reading) = self.dispatch.next_reading(&self.state, is_ready) {
-            say!(self, "read {} of {:?} by {:?}, skipped {}", reading.seq, reading.queue, reading.subscription, reading.skipped);
+            say!(
+                self,
+                "read {} of {:?} by {:?}, skipped {}",
+                reading.seq,
+                reading.queue,
+                reading.subscription,
+                reading.skipped
+            );
             self.model.reads(&reading);
             self.covered.read += 1;
             self.covered.missed += reading.skipped;
@@ -117,8 +140,20 @@ impl World {
     }
 
     fn delivered(&mut self, delivery: &Delivery, asked: bool) {
-        say!(self, "deliver {} #{} of {:?} to {:?}", delivery.seq, delivery.attempt, delivery.queue, delivery.subscription);
-        self.model.delivered(self.now, delivery, !self.large || self.covered.delivered.is_multiple_of(32), asked);
+        say!(
+            self,
+            "deliver {} #{} of {:?} to {:?}",
+            delivery.seq,
+            delivery.attempt,
+            delivery.queue,
+            delivery.subscription
+        );
+        self.model.delivered(
+            self.now,
+            delivery,
+            !self.large || self.covered.delivered.is_multiple_of(32),
+            asked,
+        );
         self.granted.push((delivery.subscription.session, delivery.lease_id));
         self.covered.delivered += 1;
         self.covered.redelivered += u64::from(delivery.attempt > 1);
@@ -150,7 +185,12 @@ impl World {
         let bytes = if self.dice.one_in(6) { self.dice.within(1, 7_000) } else { u64::MAX };
         let bounds = Bounds { messages: self.dice.within_u32(1, 5), bytes };
         let visibility_timeout_ms = self.dice.within(1, 3_000);
-        let subscribe = Subscribe { group, bounds, concurrency: self.dice.within_u32(1, 3), visibility_timeout_ms };
+        let subscribe = Subscribe {
+            group,
+            bounds,
+            concurrency: self.dice.within_u32(1, 3),
+            visibility_timeout_ms,
+        };
         let detached = self.dice.one_in(2);
         say!(self, "{key:?} pulls, detached: {detached}: {subscribe:?}");
         self.dispatch.open_pull(key, &subscribe, detached);
@@ -175,7 +215,13 @@ impl World {
 
     /// A pull that waited is answered.
     pub(super) fn answer_pull(&mut self) {
-        let waiting: Vec<_> = self.model.subscriptions.iter().filter(|other| other.open && other.pull.is_some()).map(|s| s.key).collect();
+        let waiting: Vec<_> = self
+            .model
+            .subscriptions
+            .iter()
+            .filter(|other| other.open && other.pull.is_some())
+            .map(|s| s.key)
+            .collect();
         if let Some(key) = self.dice.pick(&waiting).copied() {
             self.close_pull(key);
         }

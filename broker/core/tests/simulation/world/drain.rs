@@ -1,4 +1,5 @@
-//! The end of every seed: consumers come for everything. Whatever was committed and not settled arrives, and nothing is left.
+//! The end of every seed: consumers come for everything. Whatever was committed and not settled
+//! arrives, and nothing is left.
 
 use qwerq_core::Millis;
 use qwerq_core::dispatch::{Bounds, Subscribe};
@@ -31,7 +32,12 @@ impl World {
         while self.is_anything_left() {
             self.join_all(session);
             self.deliver();
-            let leases: Vec<_> = self.model.leases.iter().map(|lease| (lease.owner.unwrap_or(session), lease.id)).collect();
+            let leases: Vec<_> = self
+                .model
+                .leases
+                .iter()
+                .map(|lease| (lease.owner.unwrap_or(session), lease.id))
+                .collect();
             idle = if leases.is_empty() { idle + 1 } else { 0 };
             assert!(idle < IDLE_ROUNDS_MAX, "committed messages are never delivered");
             leases.into_iter().for_each(|(session, id)| self.ack(session, id));
@@ -41,8 +47,17 @@ impl World {
             self.check();
         }
         self.model.check_state(&self.state);
-        for queue in self.state.queues().filter(|queue| queue.options.mode == Mode::Queue && !queue.groups().is_empty()) {
-            assert_eq!((queue.stored_messages(), queue.stored_bytes()), (0, 0), "everything is settled, so `{}` is empty", queue.name);
+        for queue in self
+            .state
+            .queues()
+            .filter(|queue| queue.options.mode == Mode::Queue && !queue.groups().is_empty())
+        {
+            assert_eq!(
+                (queue.stored_messages(), queue.stored_bytes()),
+                (0, 0),
+                "everything is settled, so `{}` is empty",
+                queue.name
+            );
         }
     }
 
@@ -54,13 +69,20 @@ impl World {
     /// Groups come into being while the last messages move.
     fn join_all(&mut self, session: SessionId) {
         for (number, group) in (100..).zip(self.model.group_keys()) {
-            let taken = self.model.subscriptions.iter().any(|subscription| subscription.group == group);
+            let taken =
+                self.model.subscriptions.iter().any(|subscription| subscription.group == group);
             if !taken {
-                let key = (number..).map(|number| SubscriptionKey { session, number }).find(|key| self.model.open(*key).is_none());
+                let key = (number..)
+                    .map(|number| SubscriptionKey { session, number })
+                    .find(|key| self.model.open(*key).is_none());
                 let key = key.expect("numbers do not run out");
                 let bounds = Bounds { messages: 1_000, bytes: u64::MAX };
-                let subscribe = Subscribe { group, bounds, concurrency: 1, visibility_timeout_ms: LONG_MS };
-                assert_eq!(self.dispatch.subscribe(key, &subscribe), self.model.subscribe(key, &subscribe));
+                let subscribe =
+                    Subscribe { group, bounds, concurrency: 1, visibility_timeout_ms: LONG_MS };
+                assert_eq!(
+                    self.dispatch.subscribe(key, &subscribe),
+                    self.model.subscribe(key, &subscribe)
+                );
             }
         }
     }

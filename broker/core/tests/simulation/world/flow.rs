@@ -1,4 +1,5 @@
-//! Flow control, in the seeds that use it: lanes and priorities of messages, limits of queues, and the controls that operators set.
+//! Flow control, in the seeds that use it: lanes and priorities of messages, limits of queues, and
+//! the controls that operators set.
 
 use qwerq_core::controls::{Control, GroupOptions, LaneException, OwnLimits, Pause};
 use qwerq_core::options::Mode;
@@ -9,7 +10,8 @@ use super::World;
 
 const LANES: [&str; 7] = ["", "acme", "bolt", "cora", "dune", "echo", "flux"];
 
-/// What a seed uses. Each comes by itself, so that some seeds are plain and some have only one of them.
+/// What a seed uses. Each comes by itself, so that some seeds are plain and some have only one of
+/// them.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Flow {
     lanes: bool,
@@ -20,7 +22,11 @@ pub(super) struct Flow {
 impl World {
     pub(super) fn choose_flow(&mut self) {
         if !self.dice.one_in(3) {
-            self.flow = Flow { lanes: !self.dice.one_in(4), priorities: self.dice.one_in(2), limits: !self.dice.one_in(3) };
+            self.flow = Flow {
+                lanes: !self.dice.one_in(4),
+                priorities: self.dice.one_in(2),
+                limits: !self.dice.one_in(3),
+            };
         }
     }
 
@@ -38,7 +44,8 @@ impl World {
                 properties.lane = key_hash(self.any_lane());
             }
             if self.flow.priorities && self.dice.one_in(3) {
-                properties.priority = Priority::new(*self.dice.pick(&[0, 3, 5, 9]).expect("four")).expect("at most 9");
+                properties.priority = Priority::new(*self.dice.pick(&[0, 3, 5, 9]).expect("four"))
+                    .expect("at most 9");
             }
         }
         self.covered.with_lane_or_priority += u64::from(properties.has_lane_or_priority());
@@ -46,7 +53,17 @@ impl World {
     }
 
     fn any_rate(&mut self) -> Option<Rate> {
-        let rates = [(1, 1), (1, 700), (2, 1_000), (3, 50), (5, 3_000), (150, 1_000), (250, 60_000), (7, 2), (50_000, 1_000)];
+        let rates = [
+            (1, 1),
+            (1, 700),
+            (2, 1_000),
+            (3, 50),
+            (5, 3_000),
+            (150, 1_000),
+            (250, 60_000),
+            (7, 2),
+            (50_000, 1_000),
+        ];
         let (count, span_ms) = *self.dice.pick(&rates).expect("nine");
         self.dice.one_in(3).then_some(Rate { count, span_ms })
     }
@@ -56,18 +73,32 @@ impl World {
     }
 
     fn any_max_in_flight(&mut self) -> u64 {
-        if self.dice.one_in(3) { self.dice.within(1, 4) * if self.large { 50 } else { 1 } } else { 0 }
+        if self.dice.one_in(3) {
+            self.dice.within(1, 4) * if self.large { 50 } else { 1 }
+        } else {
+            0
+        }
     }
 
     pub(super) fn with_any_limits(&mut self, options: QueueOptions) -> QueueOptions {
         if !self.flow.limits || self.dice.one_in(3) {
             return options;
         }
-        let (max_in_flight, lane_max_in_flight) = (2 * self.any_max_in_flight(), self.any_max_in_flight());
-        // No lane reaches this limit. It makes the queue count its lanes, and an invariant compares the counts with the messages.
+        let (max_in_flight, lane_max_in_flight) =
+            (2 * self.any_max_in_flight(), self.any_max_in_flight());
+        // No lane reaches this limit. It makes the queue count its lanes, and an invariant compares
+        // the counts with the messages.
         let lane_max_messages = lane_max_in_flight * 1_000_000;
-        let options = QueueOptions { burst: self.any_burst(), lane_burst: self.any_burst(), ..options };
-        QueueOptions { max_in_flight, rate: self.any_rate(), lane_max_in_flight, lane_rate: self.any_rate(), lane_max_messages, ..options }
+        let options =
+            QueueOptions { burst: self.any_burst(), lane_burst: self.any_burst(), ..options };
+        QueueOptions {
+            max_in_flight,
+            rate: self.any_rate(),
+            lane_max_in_flight,
+            lane_rate: self.any_rate(),
+            lane_max_messages,
+            ..options
+        }
     }
 
     fn any_own_limits(&mut self) -> OwnLimits {
@@ -100,10 +131,17 @@ impl World {
                 limits: self.any_own_limits(),
                 lane_limits: self.any_own_limits(),
                 max_deliveries: self.dice.one_in(2).then(|| self.dice.within_u32(1, 4)),
-                retry_backoff_ms: self.dice.one_in(2).then(|| (self.dice.below(500), self.dice.below(2_000))),
+                retry_backoff_ms: self
+                    .dice
+                    .one_in(2)
+                    .then(|| (self.dice.below(500), self.dice.below(2_000))),
                 visibility_timeout_ms: None,
             }),
-            _ => Control::Lane(LaneException { name: self.any_lane().to_owned(), limits: self.any_own_limits(), pause: self.any_pause() }),
+            _ => Control::Lane(LaneException {
+                name: self.any_lane().to_owned(),
+                limits: self.any_own_limits(),
+                pause: self.any_pause(),
+            }),
         };
         say!(self, "control {:?}, {group:?}: {control:?}", key.queue);
         self.enter(Body::Controlled { queue: key.queue, group, control });
@@ -114,12 +152,28 @@ impl World {
     pub(super) fn lift_limits(&mut self) {
         let mut bodies = Vec::new();
         for (&queue, found) in self.model.queues.iter().filter(|_| self.flow.limits) {
-            let options = QueueOptions { max_in_flight: 0, rate: None, lane_max_in_flight: 0, lane_rate: None, ..found.options.clone() };
+            let options = QueueOptions {
+                max_in_flight: 0,
+                rate: None,
+                lane_max_in_flight: 0,
+                lane_rate: None,
+                ..found.options.clone()
+            };
             bodies.push(Body::QueueUpdated { queue, options });
-            for (group, controls) in found.groups.iter().map(|(id, group)| (Some(*id), &group.controls)).chain([(None, &found.controls)]) {
-                let lanes = controls.lanes.values().map(|lane| LaneException { name: lane.name.clone(), ..LaneException::default() });
-                let controls =
-                    lanes.map(Control::Lane).chain([Control::Pause(Pause::default()), Control::Options(GroupOptions::default())]);
+            for (group, controls) in found
+                .groups
+                .iter()
+                .map(|(id, group)| (Some(*id), &group.controls))
+                .chain([(None, &found.controls)])
+            {
+                let lanes = controls.lanes.values().map(|lane| LaneException {
+                    name: lane.name.clone(),
+                    ..LaneException::default()
+                });
+                let controls = lanes.map(Control::Lane).chain([
+                    Control::Pause(Pause::default()),
+                    Control::Options(GroupOptions::default()),
+                ]);
                 bodies.extend(controls.map(|control| Body::Controlled { queue, group, control }));
             }
         }

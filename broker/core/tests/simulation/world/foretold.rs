@@ -1,4 +1,5 @@
-//! Compares the counts that operators get for a deletion or a seek of a group with what the entry then does.
+//! Compares the counts that operators get for a deletion or a seek of a group with what the entry
+//! then does.
 
 use std::collections::BTreeSet;
 
@@ -23,8 +24,17 @@ impl Foretold {
         };
         let queue = state.queue(id)?;
         let changed = queue.groups().get(&group)?;
-        let effect = to.map_or_else(|| queue.effect_of_deletion(changed), |to| queue.effect_of_seek(changed, to));
-        Some(Foretold { effect, queue: id, group, stored: queue.messages().count(), unsettled: unsettled(queue, group) })
+        let effect = to.map_or_else(
+            || queue.effect_of_deletion(changed),
+            |to| queue.effect_of_seek(changed, to),
+        );
+        Some(Foretold {
+            effect,
+            queue: id,
+            group,
+            stored: queue.messages().count(),
+            unsettled: unsettled(queue, group),
+        })
     }
 
     pub(super) fn check(self, state: &State) {

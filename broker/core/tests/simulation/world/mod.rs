@@ -1,6 +1,8 @@
-//! The shell's part of the simulation: it batches entries, journals and applies them, writes checkpoints and crashes, all by the dice.
+//! The shell's part of the simulation: it batches entries, journals and applies them, writes
+//! checkpoints and crashes, all by the dice.
 //!
-//! Every entry goes through its bytes. After each step the machines are held against the model, which knows the rules.
+//! Every entry goes through its bytes. After each step the machines are held against the model,
+//! which knows the rules.
 
 macro_rules! say {
     ($world:expr, $($what:tt)*) => {
@@ -37,7 +39,8 @@ pub(crate) use covered::Covered;
 /// Steps of one seed, before the queues are drained.
 const STEPS: u64 = 150;
 const STEPS_LARGE: u64 = 80;
-/// One seed in so many works with thousands of messages instead of dozens, so that chunks fill and leave.
+/// One seed in so many works with thousands of messages instead of dozens, so that chunks fill and
+/// leave.
 const LARGE_ONE_IN: u64 = 300;
 
 pub(crate) struct World {
@@ -179,7 +182,11 @@ impl World {
                 self.dispatch.next_deadline()
             );
         }
-        assert_eq!(self.state.next_due(), self.model.next_due(), "when the next delayed message falls due");
+        assert_eq!(
+            self.state.next_due(),
+            self.model.next_due(),
+            "when the next delayed message falls due"
+        );
         assert_eq!(self.dispatch.in_flight(), count(self.model.leases.len()), "leases in force");
         self.model.check_stats(&self.dispatch);
     }
@@ -191,7 +198,13 @@ impl World {
 
     /// One that clients may publish to.
     fn any_source(&mut self) -> Option<QueueId> {
-        let queues: Vec<_> = self.model.queues.iter().filter(|(_, queue)| !queue.is_dlq()).map(|(id, _)| *id).collect();
+        let queues: Vec<_> = self
+            .model
+            .queues
+            .iter()
+            .filter(|(_, queue)| !queue.is_dlq())
+            .map(|(id, _)| *id)
+            .collect();
         self.dice.pick(&queues).copied()
     }
 

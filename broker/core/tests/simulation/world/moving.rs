@@ -1,4 +1,5 @@
-//! What the shell makes of moves: messages that fall due, dead letters, redrives. It copies a message's stored form from where it was.
+//! What the shell makes of moves: messages that fall due, dead letters, redrives. It copies a
+//! message's stored form from where it was.
 
 use std::collections::BTreeMap;
 
@@ -20,12 +21,23 @@ impl World {
             writer.item(&mut payload, head, |out| out.extend_from_slice(&stored));
         }
         let body = Body::Moved(Moved { origin: origin.clone(), items: writer.finish() });
-        self.batch.push(PendingEntry { now: self.now, kind: MOVED_KIND, payload: payload[start..].to_vec(), body });
+        self.batch.push(PendingEntry {
+            now: self.now,
+            kind: MOVED_KIND,
+            payload: payload[start..].to_vec(),
+            body,
+        });
     }
 
     /// Delayed messages whose time has come move to the end of their queue, some at a time.
     pub(super) fn fall_due(&mut self) {
-        let ready: Vec<_> = self.model.queues.keys().copied().filter(|id| !self.model.queues[id].due(self.now).is_empty()).collect();
+        let ready: Vec<_> = self
+            .model
+            .queues
+            .keys()
+            .copied()
+            .filter(|id| !self.model.queues[id].due(self.now).is_empty())
+            .collect();
         let mut given: Vec<_> = self.state.due_queues(self.now).map(|queue| queue.id).collect();
         given.sort_unstable();
         assert_eq!(given, ready, "queues in which something is due");
@@ -34,14 +46,23 @@ impl World {
             let delayed = self.state.queue(queue).expect("the model has it").delayed();
             let due: Vec<_> = delayed.due(self.now).collect();
             let keys: Vec<_> = due.iter().map(|(key, _)| *key).collect();
-            assert_eq!(keys, self.model.queues[&queue].due(self.now), "what is due in {queue:?}, in order");
+            assert_eq!(
+                keys,
+                self.model.queues[&queue].due(self.now),
+                "what is due in {queue:?}, in order"
+            );
             let due = &due[..due.len().min(usize::try_from(most).expect("few"))];
             say!(self, "due in {queue:?}: {due:?}");
             let items = due.iter().map(|(key, delayed)| {
                 let message = self.model.queues[&queue].delayed[key].message;
-                let known = self.state.queue(queue).expect("the model has it").key_of_delayed(id_of(message));
+                let known = self
+                    .state
+                    .queue(queue)
+                    .expect("the model has it")
+                    .key_of_delayed(id_of(message));
                 let dedup = known.map(|key| (key.to_owned(), id_of(message)));
-                let head = ItemHead { size: delayed.size, properties: delayed.properties, due: 0, dedup };
+                let head =
+                    ItemHead { size: delayed.size, properties: delayed.properties, due: 0, dedup };
                 (head, stored_form(message))
             });
             let (items, keys) = (items.collect(), due.iter().map(|(key, _)| *key).collect());
@@ -62,7 +83,10 @@ impl World {
                 }
             } += 1;
             self.covered.dead_letters_of_no_group += u64::from(dead_letter.group.is_none());
-            by_group.entry((dead_letter.queue, dead_letter.group)).or_default().push(dead_letter.seq);
+            by_group
+                .entry((dead_letter.queue, dead_letter.group))
+                .or_default()
+                .push(dead_letter.seq);
         }
         for ((queue, group), seqs) in by_group {
             let most = usize::try_from(self.dice.within(1, 4)).expect("few");
@@ -73,25 +97,44 @@ impl World {
         }
     }
 
-    /// A stored message in the form in which it arrives elsewhere: no ttl, no delay, no idempotency key.
+    /// A stored message in the form in which it arrives elsewhere: no ttl, no delay, no idempotency
+    /// key.
     fn arriving(&self, queue: QueueId, seq: Seq) -> (ItemHead, Vec<u8>) {
         let stored = &self.model.queues[&queue].stored[&seq];
         (
-            ItemHead { size: stored.size, properties: Properties { key: stored.key, ..Properties::PLAIN }, due: 0, dedup: None },
+            ItemHead {
+                size: stored.size,
+                properties: Properties { key: stored.key, ..Properties::PLAIN },
+                due: 0,
+                dedup: None,
+            },
             stored_form(stored.message),
         )
     }
 
     /// Dead letters of one group go back to it, to all groups, or to another queue.
     pub(super) fn redrive(&mut self) {
-        let dlqs: Vec<_> =
-            self.model.queues.iter().filter(|(_, queue)| queue.is_dlq() && !queue.stored.is_empty()).map(|(id, _)| *id).collect();
+        let dlqs: Vec<_> = self
+            .model
+            .queues
+            .iter()
+            .filter(|(_, queue)| queue.is_dlq() && !queue.stored.is_empty())
+            .map(|(id, _)| *id)
+            .collect();
         let Some(from) = self.dice.pick(&dlqs).copied() else { return };
-        let dead_letters: Vec<_> =
-            self.model.queues[&from].stored.iter().map(|(seq, dead_letter)| (*seq, dead_letter.dead_letter_of)).collect();
+        let dead_letters: Vec<_> = self.model.queues[&from]
+            .stored
+            .iter()
+            .map(|(seq, dead_letter)| (*seq, dead_letter.dead_letter_of))
+            .collect();
         let (_, group) = *self.dice.pick(&dead_letters).expect("there are letters");
         let most = usize::try_from(self.dice.within(1, 3)).expect("few");
-        let seqs: Vec<_> = dead_letters.into_iter().filter(|(_, of)| *of == group).map(|(seq, _)| seq).take(most).collect();
+        let seqs: Vec<_> = dead_letters
+            .into_iter()
+            .filter(|(_, of)| *of == group)
+            .map(|(seq, _)| seq)
+            .take(most)
+            .collect();
         let name = &self.model.queues[&from].name;
         let source = name.strip_suffix(".dlq").and_then(|source| self.model.named(source));
         let (to, only) = match (self.dice.below(4), source) {

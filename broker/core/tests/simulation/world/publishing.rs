@@ -1,4 +1,5 @@
-//! Publishers: batches with keys, idempotency keys, delays and ttls; and payloads that break the contract.
+//! Publishers: batches with keys, idempotency keys, delays and ttls; and payloads that break the
+//! contract.
 
 use qwerq_core::entry::{ItemHead, ItemWriter, Origin, PUBLISH_KIND, Publish};
 use qwerq_core::stored::key_hash;
@@ -24,27 +25,57 @@ impl World {
             let size = self.dice.within_u32(0, 70);
             let ordering_key = *self.dice.pick(&["", "", "", "a", "b", "c"]).expect("six");
             let long = "long ".repeat(100);
-            let idempotency_key = *self.dice.pick(&["", "", "", "", "", "", "1", "2", "3", "4", "5", long.as_str()]).expect("twelve");
+            let idempotency_key = *self
+                .dice
+                .pick(&["", "", "", "", "", "", "1", "2", "3", "4", "5", long.as_str()])
+                .expect("twelve");
             let due = if self.dice.one_in(6) { self.now + self.dice.within(1, 3_000) } else { 0 };
-            let expires_at = if self.dice.one_in(5) { due.max(self.now) + self.dice.within(1, 3_000) } else { 0 };
+            let expires_at = if self.dice.one_in(5) {
+                due.max(self.now) + self.dice.within(1, 3_000)
+            } else {
+                0
+            };
             let message = NewMessage { size: size.into(), lane: "", idempotency_key };
-            let given = self.state.queue(queue).expect("the model has it").admit(&self.admission, self.now, &message);
-            assert_eq!(given, self.model.admit(queue, &self.admitted, self.now, &message), "admission of {message:?} to {queue:?}");
+            let given = self.state.queue(queue).expect("the model has it").admit(
+                &self.admission,
+                self.now,
+                &message,
+            );
+            assert_eq!(
+                given,
+                self.model.admit(queue, &self.admitted, self.now, &message),
+                "admission of {message:?} to {queue:?}"
+            );
             say!(
                 self,
-                "publish {size} bytes to {queue:?}, key {ordering_key:?}, idempotency key `{idempotency_key:.5}`, due {due}, expires {expires_at}: {given:?}"
+                "publish {size} bytes to {queue:?}, key {ordering_key:?}, idempotency key \
+                 `{idempotency_key:.5}`, due {due}, expires {expires_at}: {given:?}"
             );
             match given {
                 Ok(Admission::New) => {
                     let stored = self.stored_form(size);
                     let mut id = MessageId([0; 16]);
                     id.0[..8].copy_from_slice(&stored[..8]);
-                    self.admission.add(self.state.queue(queue).expect("the model has it"), &message, id);
+                    self.admission.add(
+                        self.state.queue(queue).expect("the model has it"),
+                        &message,
+                        id,
+                    );
                     let idempotency_key = idempotency_key.to_owned();
-                    self.admitted.push(crate::model::PendingItem { queue, size, idempotency_key: idempotency_key.clone(), id });
+                    self.admitted.push(crate::model::PendingItem {
+                        queue,
+                        size,
+                        idempotency_key: idempotency_key.clone(),
+                        id,
+                    });
                     let dedup = (!idempotency_key.is_empty()).then_some((idempotency_key, id));
                     let turn = self.any_turn(queue);
-                    let head = ItemHead { size, properties: Properties { key: key_hash(ordering_key), expires_at, ..turn }, due, dedup };
+                    let head = ItemHead {
+                        size,
+                        properties: Properties { key: key_hash(ordering_key), expires_at, ..turn },
+                        due,
+                        dedup,
+                    };
                     writer.item(&mut payload, head, |out| out.extend_from_slice(&stored));
                     self.covered.published += 1;
                     self.covered.delayed += u64::from(due != 0);
@@ -60,7 +91,12 @@ impl World {
         }
         if !writer.is_empty() {
             let body = Body::Publish(Publish { queue, items: writer.finish() });
-            self.batch.push(PendingEntry { now: self.now, kind: PUBLISH_KIND, payload: payload[start..].to_vec(), body });
+            self.batch.push(PendingEntry {
+                now: self.now,
+                kind: PUBLISH_KIND,
+                payload: payload[start..].to_vec(),
+                body,
+            });
         }
     }
 
@@ -72,15 +108,25 @@ impl World {
         stored
     }
 
-    /// With on_invalid = dlq a payload that breaks the contract is accepted, as a dead letter of nobody.
+    /// With on_invalid = dlq a payload that breaks the contract is accepted, as a dead letter of
+    /// nobody.
     pub(super) fn publish_invalid(&mut self) {
         let Some(queue) = self.any_source() else { return };
         let items = (0..self.dice.within(1, 3)).map(|_| {
             let size = self.dice.within_u32(0, 70);
-            (ItemHead { size, properties: Properties { key: self.dice.below(3), ..Properties::PLAIN }, due: 0, dedup: None }, size)
+            (
+                ItemHead {
+                    size,
+                    properties: Properties { key: self.dice.below(3), ..Properties::PLAIN },
+                    due: 0,
+                    dedup: None,
+                },
+                size,
+            )
         });
         let heads: Vec<_> = items.collect();
-        let items: Vec<_> = heads.into_iter().map(|(head, size)| (head, self.stored_form(size))).collect();
+        let items: Vec<_> =
+            heads.into_iter().map(|(head, size)| (head, self.stored_form(size))).collect();
         say!(self, "publish {} invalid messages to {queue:?}", items.len());
         self.covered.dead_letters_invalid += super::count(items.len());
         self.enter_moved(&Origin::Invalid { queue, count: items.len() }, items);

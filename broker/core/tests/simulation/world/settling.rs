@@ -7,11 +7,13 @@ use super::World;
 use crate::model::Expected;
 
 impl World {
-    /// Acks, nacks, snoozes, rejects, releases or extends: mostly leases in force, sometimes any that ever was, or one that never was.
+    /// Acks, nacks, snoozes, rejects, releases or extends: mostly leases in force, sometimes any
+    /// that ever was, or one that never was.
     pub(super) fn use_lease(&mut self) {
         let anybody = self.any_session();
         let running = self.model.leases.iter().filter(|lease| !lease.settling);
-        let mut ids: Vec<_> = running.map(|lease| (lease.owner.unwrap_or(anybody), lease.id)).collect();
+        let mut ids: Vec<_> =
+            running.map(|lease| (lease.owner.unwrap_or(anybody), lease.id)).collect();
         if self.dice.one_in(5) {
             ids = self.granted.iter().rev().take(60).copied().collect();
         }
@@ -49,7 +51,9 @@ impl World {
         say!(self, "{session:?} acks {id:?}: {given:?}");
         let expected = self.model.ack(session, id);
         self.covered.acked += u64::from(expected.is_some());
-        self.covered.settled_by_anybody += u64::from(self.model.leases.iter().any(|lease| lease.id == id && lease.owner.is_none()));
+        self.covered.settled_by_anybody += u64::from(
+            self.model.leases.iter().any(|lease| lease.id == id && lease.owner.is_none()),
+        );
         self.stale_or(given.map(Some), expected.map(Some));
     }
 
@@ -88,7 +92,8 @@ impl World {
         let expected = self.model.reject(self.now, session, id, error);
         self.covered.rejected += u64::from(expected.is_some());
         self.covered.dropped += u64::from(matches!(given, Ok(Proposal::Settle { .. })));
-        self.covered.retried_for_ever += u64::from(matches!(given, Ok(Proposal::AttemptEnded { .. })));
+        self.covered.retried_for_ever +=
+            u64::from(matches!(given, Ok(Proposal::AttemptEnded { .. })));
         self.stale_or(given.map(Some), expected.map(Some));
     }
 
@@ -117,16 +122,30 @@ impl World {
         self.covered.renewed_in_transit += u64::from(is_running);
     }
 
-    /// A client says that this message waits, with the later ones of its subscription. It releases most of what is recalled.
+    /// A client says that this message waits, with the later ones of its subscription. It releases
+    /// most of what is recalled.
     fn say_waiting(&mut self, session: SessionId, id: LeaseId) {
-        let serial = self.model.leases.iter().find(|lease| lease.id == id).map(|lease| lease.serial);
-        let later = self.model.leases.iter().filter(|lease| Some(lease.serial) == serial && lease.id.counter > id.counter);
+        let serial =
+            self.model.leases.iter().find(|lease| lease.id == id).map(|lease| lease.serial);
+        let later = self
+            .model
+            .leases
+            .iter()
+            .filter(|lease| Some(lease.serial) == serial && lease.id.counter > id.counter);
         let waiting: Vec<_> = [id].into_iter().chain(later.map(|lease| lease.id)).collect();
-        let holder = self.model.subscriptions.iter().find(|holder| Some(holder.serial) == serial && holder.key.session == session);
-        let expected = holder.map_or(Some(Vec::new()), |holder| self.model.must_recall(self.now, holder, &waiting));
+        let holder = self
+            .model
+            .subscriptions
+            .iter()
+            .find(|holder| Some(holder.serial) == serial && holder.key.session == session);
+        let expected = holder
+            .map_or(Some(Vec::new()), |holder| self.model.must_recall(self.now, holder, &waiting));
         let given = self.dispatch.recall(self.now, session, &waiting);
         say!(self, "in {session:?} wait {waiting:?}: {given:?} are recalled");
-        assert!(expected.as_ref().is_none_or(|expected| *expected == given), "the rules recall {expected:?}");
+        assert!(
+            expected.as_ref().is_none_or(|expected| *expected == given),
+            "the rules recall {expected:?}"
+        );
         self.model.recalled(self.now, session, &given);
         for id in given {
             self.covered.recalled += 1;
@@ -137,7 +156,11 @@ impl World {
     }
 
     /// The broker takes a lease if and only if the model does, and proposes the same.
-    fn stale_or(&mut self, given: Result<Option<Proposal>, Rejection>, expected: Option<Option<Expected>>) {
+    fn stale_or(
+        &mut self,
+        given: Result<Option<Proposal>, Rejection>,
+        expected: Option<Option<Expected>>,
+    ) {
         match (given, expected) {
             (Ok(Some(given)), Some(Some(expected))) => self.propose_all(vec![given], &[expected]),
             (Ok(None), Some(None)) => {}
@@ -151,7 +174,8 @@ impl World {
         let mut left: Vec<_> = given.iter().collect();
         for expected in expected {
             let at = left.iter().position(|given| expected.accepts(given));
-            let at = at.unwrap_or_else(|| panic!("the rules ask for {expected:?}, proposed: {given:?}"));
+            let at =
+                at.unwrap_or_else(|| panic!("the rules ask for {expected:?}, proposed: {given:?}"));
             left.swap_remove(at);
         }
         assert!(left.is_empty(), "nobody asked for {left:?}; by the rules: {expected:?}");
@@ -169,7 +193,8 @@ impl World {
     pub(super) fn propose(&mut self, proposal: Proposal) {
         match (proposal, self.batch.last_mut().map(|waiting| &mut waiting.body)) {
             (Proposal::Settle { group, seq, .. }, Some(Body::Settle(settle)))
-                if (settle.queue, settle.group) == (group.queue, group.group) && settle.seqs.len() < MESSAGES_PER_ENTRY_MAX =>
+                if (settle.queue, settle.group) == (group.queue, group.group)
+                    && settle.seqs.len() < MESSAGES_PER_ENTRY_MAX =>
             {
                 settle.seqs.push(seq);
             }
@@ -179,16 +204,28 @@ impl World {
                 attempt.ended.push(ended);
             }
             (Proposal::Settle { group, seq, .. }, _) => {
-                self.enter(Body::Settle(Settle { queue: group.queue, group: group.group, seqs: vec![seq] }));
+                self.enter(Body::Settle(Settle {
+                    queue: group.queue,
+                    group: group.group,
+                    seqs: vec![seq],
+                }));
             }
             (Proposal::AttemptEnded { group, ended }, _) => {
-                self.enter(Body::AttemptEnded(AttemptEnded { queue: group.queue, group: group.group, ended: vec![ended] }));
+                self.enter(Body::AttemptEnded(AttemptEnded {
+                    queue: group.queue,
+                    group: group.group,
+                    ended: vec![ended],
+                }));
             }
             (Proposal::Remove { queue, seqs, .. }, _) => self.enter(Body::Removed { queue, seqs }),
-            (Proposal::FilterOut { .. } | Proposal::Reroute(_), _) => unreachable!("`rules/filters.rs` simulates filters"),
+            (Proposal::FilterOut { .. } | Proposal::Reroute(_), _) => {
+                unreachable!("`rules/filters.rs` simulates filters")
+            }
             (Proposal::Leased(_), _) => unreachable!("`receipts/` simulates receipts"),
             (Proposal::Floor { queue, to }, _) => self.enter(Body::Floor { queue, to }),
-            (Proposal::DeleteGroup { group }, _) => self.enter(Body::GroupDeleted { queue: group.queue, group: group.group }),
+            (Proposal::DeleteGroup { group }, _) => {
+                self.enter(Body::GroupDeleted { queue: group.queue, group: group.group })
+            }
             (Proposal::DeadLetter(dead_letter), _) => self.dead_letter(vec![*dead_letter]),
         }
     }

@@ -21,7 +21,8 @@ impl World {
 
     pub(super) fn tick(&mut self) {
         let mut given = self.dispatch.tick(&self.state, self.now);
-        // A tick examines a bounded number of messages, and may propose nothing for them. The rest follows at once.
+        // A tick examines a bounded number of messages, and may propose nothing for them. The rest
+        // follows at once.
         for _ in 0..if self.large || given.len() >= 1_000 { 1_000 } else { 0 } {
             if self.dispatch.next_deadline().is_none_or(|at| at > self.now) {
                 break;
@@ -30,8 +31,12 @@ impl World {
         }
         say!(self, "tick: {given:?}");
         let expected = self.model.tick(self.now);
-        let is_retention =
-            |proposal: &Proposal| matches!(proposal, Proposal::Floor { .. } | Proposal::Remove { ending: Ending::MadeRoom, .. });
+        let is_retention = |proposal: &Proposal| {
+            matches!(
+                proposal,
+                Proposal::Floor { .. } | Proposal::Remove { ending: Ending::MadeRoom, .. }
+            )
+        };
         let (retention, rest): (Vec<_>, Vec<_>) = given.into_iter().partition(is_retention);
         self.model.retain(self.now, &retention.iter().collect::<Vec<_>>());
         for proposal in &rest {
@@ -39,7 +44,9 @@ impl World {
                 Proposal::AttemptEnded { .. } => self.covered.leases_expired += 1,
                 Proposal::Settle { ending: Ending::Expired, .. } => self.covered.expired += 1,
                 Proposal::Settle { .. } => self.covered.dropped += 1,
-                Proposal::Remove { seqs, .. } => self.covered.expired_without_group += count(seqs.len()),
+                Proposal::Remove { seqs, .. } => {
+                    self.covered.expired_without_group += count(seqs.len())
+                }
                 Proposal::DeleteGroup { .. } => self.covered.groups_expired += 1,
                 Proposal::DeadLetter(_)
                 | Proposal::Leased(_)
@@ -50,7 +57,9 @@ impl World {
         }
         for proposal in &retention {
             match proposal {
-                Proposal::Remove { seqs, .. } => self.covered.room_made_between += count(seqs.len()),
+                Proposal::Remove { seqs, .. } => {
+                    self.covered.room_made_between += count(seqs.len())
+                }
                 _ => self.covered.room_made_below += 1,
             }
         }

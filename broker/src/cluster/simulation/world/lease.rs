@@ -1,5 +1,5 @@
-//! Runs in which a follower could break the promise that its leader's lease rests on, or a leader could outlast its lease. Chance seldom finds
-//! these moments.
+//! Runs in which a follower could break the promise that its leader's lease rests on, or a leader
+//! could outlast its lease. Chance seldom finds these moments.
 
 use std::time::Duration;
 
@@ -23,24 +23,29 @@ impl World {
     }
 }
 
-/// One follower has not heard the leader for a while, and has the whole log. Then the others are cut off from the leader, too, and `happens`
-/// to each of them at that moment.
+/// One follower has not heard the leader for a while, and has the whole log. Then the others are
+/// cut off from the leader, too, and `happens` to each of them at that moment.
 fn while_the_lease_holds(happens: impl Fn(&mut World, usize)) {
     for seed in 0..3 {
         let _ending = runtime::begin(seed);
         let mut world = World::new(false, false, false);
         world.recover();
         let leader = world.settle_down();
-        let followers: Vec<usize> = (0..world.nodes.len()).filter(|at| world.nodes[*at].id != leader).collect();
+        let followers: Vec<usize> =
+            (0..world.nodes.len()).filter(|at| world.nodes[*at].id != leader).collect();
         world.part(leader, world.nodes[followers[0]].id);
         world.pass(A_WHILE);
         for at in &followers[1..] {
             world.part(leader, world.nodes[*at].id);
             happens(&mut world, *at);
         }
-        let has_successor = |world: &World| followers.iter().any(|at| world.nodes[*at].shown().serving.is_some());
+        let has_successor =
+            |world: &World| followers.iter().any(|at| world.nodes[*at].shown().serving.is_some());
         world.pass(LEADER_LEASE - LEADER_HEARTBEAT);
-        assert!(!has_successor(&world), "seed {seed}: another node serves while the lease of node {leader} holds");
+        assert!(
+            !has_successor(&world),
+            "seed {seed}: another node serves while the lease of node {leader} holds"
+        );
         world.pass(3 * A_WHILE);
         assert!(has_successor(&world), "seed {seed}: no other node leads");
         world.nodes.iter_mut().for_each(|node| node.crash(false));
@@ -91,12 +96,22 @@ fn a_leader_that_wakes_behind_a_cut_answers_nothing() {
         world.pass(3 * A_WHILE);
         runtime::pause(leader, true);
         world.net.nodes().into_iter().for_each(|other| world.part(leader, other));
-        connection.tell(|requester| Command::operation(requester, Operation::QueueList(wire::QueueList::default())));
+        connection.tell(|requester| {
+            Command::operation(requester, Operation::QueueList(wire::QueueList::default()))
+        });
         world.pass(2 * A_WHILE);
         runtime::pause(leader, false);
         world.pass(A_WHILE);
-        let serving: Vec<u64> = world.nodes.iter().filter(|node| node.shown().serving.is_some()).map(|node| node.id).collect();
-        assert!(matches!(serving[..], [next] if next != leader), "seed {seed}: nodes {serving:?} serve after node {leader}");
+        let serving: Vec<u64> = world
+            .nodes
+            .iter()
+            .filter(|node| node.shown().serving.is_some())
+            .map(|node| node.id)
+            .collect();
+        assert!(
+            matches!(serving[..], [next] if next != leader),
+            "seed {seed}: nodes {serving:?} serve after node {leader}"
+        );
         world.nodes.iter_mut().for_each(|node| node.crash(false));
     }
 }

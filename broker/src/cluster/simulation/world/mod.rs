@@ -145,7 +145,10 @@ impl World {
 
     fn make(&self, id: u64) -> Node {
         let drift = dice(|rng| rng.below(2 * DRIFT + 1));
-        runtime::drift(id, i64::try_from(drift).expect("small") - i64::try_from(DRIFT).expect("small"));
+        runtime::drift(
+            id,
+            i64::try_from(drift).expect("small") - i64::try_from(DRIFT).expect("small"),
+        );
         Node::new(id, &self.net, self.home.path())
     }
 
@@ -194,11 +197,14 @@ impl World {
 
     fn come_back(&mut self) {
         let now = runtime::now();
-        let due: Vec<Return> = self.returns.extract_if(.., |(at, _)| *at <= now).map(|(_, what)| what).collect();
+        let due: Vec<Return> =
+            self.returns.extract_if(.., |(at, _)| *at <= now).map(|(_, what)| what).collect();
         for what in due {
             match what {
                 Return::Node(id) => {
-                    if let Some(node) = self.nodes.iter_mut().find(|node| node.id == id && node.up.is_none()) {
+                    if let Some(node) =
+                        self.nodes.iter_mut().find(|node| node.id == id && node.up.is_none())
+                    {
                         node.start();
                     }
                 }
@@ -207,15 +213,24 @@ impl World {
                     runtime::pause(id, false);
                 }
                 Return::Ambush(id) => {
-                    let slow = self.nodes.iter().position(|node| node.id == id && node.up.is_some());
+                    let slow =
+                        self.nodes.iter().position(|node| node.id == id && node.up.is_some());
                     for (at, power) in [(slow, true), (self.leader(), false)] {
                         if let Some(at) = at.filter(|at| self.nodes[*at].up.is_some()) {
                             self.crash(at, power);
                         }
                     }
                 }
-                Return::Swift(id) => self.nodes.iter_mut().filter(|node| node.id == id).for_each(|node| node.slow = false),
-                Return::Room(id) => self.nodes.iter_mut().filter(|node| node.id == id).for_each(|node| node.fill_disk(false)),
+                Return::Swift(id) => self
+                    .nodes
+                    .iter_mut()
+                    .filter(|node| node.id == id)
+                    .for_each(|node| node.slow = false),
+                Return::Room(id) => self
+                    .nodes
+                    .iter_mut()
+                    .filter(|node| node.id == id)
+                    .for_each(|node| node.fill_disk(false)),
                 Return::NetworkFaults => {
                     self.ledger.note(WORLD, "has fair weather");
                     self.net.set_faults(NetworkFaults::fair());
@@ -243,7 +258,8 @@ impl World {
 
     /// A random running node.
     fn somebody(&self) -> Option<usize> {
-        let up: Vec<usize> = (0..self.nodes.len()).filter(|at| self.nodes[*at].up.is_some()).collect();
+        let up: Vec<usize> =
+            (0..self.nodes.len()).filter(|at| self.nodes[*at].up.is_some()).collect();
         (!up.is_empty()).then(|| up[dice(|rng| rng.below(up.len()))])
     }
 
@@ -311,8 +327,14 @@ impl World {
                 }
             }
             70..78 => {
-                let (after, how) = dice(|rng| (u64::try_from(rng.below(30)).expect("few"), rng.pick(&[Failure::Crash, Failure::Sync])));
-                self.ledger.note(id, format!("is to fail by {how:?} after {after} steps of its disk"));
+                let (after, how) = dice(|rng| {
+                    (
+                        u64::try_from(rng.below(30)).expect("few"),
+                        rng.pick(&[Failure::Crash, Failure::Sync]),
+                    )
+                });
+                self.ledger
+                    .note(id, format!("is to fail by {how:?} after {after} steps of its disk"));
                 self.nodes[at].journal.arm(after, how);
             }
             78..82 => self.damage(at),
@@ -332,11 +354,14 @@ impl World {
         self.nodes.iter().position(|node| node.up.is_some() && node.shown().serving.is_some())
     }
 
-    /// The worst moment for a node that promises what it has not synced: it has a slow disk, the leader needs it, since another one is away; then
-    /// it loses its power, and the leader is killed.
+    /// The worst moment for a node that promises what it has not synced: it has a slow disk, the
+    /// leader needs it, since another one is away; then it loses its power, and the leader is
+    /// killed.
     fn ambush(&mut self) {
         let Some(leader) = self.leader() else { return };
-        let others: Vec<usize> = (0..self.nodes.len()).filter(|at| *at != leader && self.nodes[*at].up.is_some()).collect();
+        let others: Vec<usize> = (0..self.nodes.len())
+            .filter(|at| *at != leader && self.nodes[*at].up.is_some())
+            .collect();
         if others.len() < 2 {
             return;
         }
@@ -351,28 +376,38 @@ impl World {
         self.later(1_000, 4_000, Return::Swift(id));
     }
 
-    /// The leader is cut off, and the others go on without it. Then the next one is killed, and another one comes back with an empty disk just
-    /// when the old leader is heard again: the two are a majority of three, and must not go on without what was acknowledged meanwhile.
+    /// The leader is cut off, and the others go on without it. Then the next one is killed, and
+    /// another one comes back with an empty disk just when the old leader is heard again: the two
+    /// are a majority of three, and must not go on without what was acknowledged meanwhile.
     fn revive_deposed_leader(&mut self) {
         if self.is_weakened() || self.changing.load(Ordering::Relaxed) {
             return;
         }
         let Some(old) = self.leader().map(|at| self.nodes[at].id) else { return };
-        self.ledger.note(old, "leads and is cut off; the next leader is to be killed, and another node to lose its disk");
+        self.ledger.note(
+            old,
+            "leads and is cut off; the next leader is to be killed, and another \
+            node to lose its disk",
+        );
         let mut faults = NetworkFaults::fair();
         faults.cut.extend(self.nodes.iter().flat_map(|other| [(old, other.id), (other.id, old)]));
         self.net.set_faults(faults);
         self.returns.retain(|(_, what)| *what != Return::NetworkFaults);
         let next = (0..20).find_map(|_| {
             self.pass(Duration::from_millis(250));
-            self.nodes.iter().position(|node| node.id != old && node.up.is_some() && node.shown().serving.is_some())
+            self.nodes.iter().position(|node| {
+                node.id != old && node.up.is_some() && node.shown().serving.is_some()
+            })
         });
         let Some(next) = next else { return self.net.set_faults(NetworkFaults::fair()) };
         self.pass(up_to(100, 900));
         let next_id = self.nodes[next].id;
         let voters = self.voters(next_id);
         let others: Vec<usize> = (0..self.nodes.len())
-            .filter(|at| ![old, next_id].contains(&self.nodes[*at].id) && voters.contains(&self.nodes[*at].id))
+            .filter(|at| {
+                ![old, next_id].contains(&self.nodes[*at].id)
+                    && voters.contains(&self.nodes[*at].id)
+            })
             .collect();
         if others.is_empty() || self.is_weakened() {
             return self.net.set_faults(NetworkFaults::fair());
@@ -409,10 +444,12 @@ impl World {
         self.later(0, 2_500, Return::Node(id));
     }
 
-    /// Cuts a node off, or some links of it, or the links of one direction; its clients too, or not.
+    /// Cuts a node off, or some links of it, or the links of one direction; its clients too, or
+    /// not.
     fn cut(&mut self, id: u64) {
         let mut faults = self.net.faults();
-        let (to, from, all, clients) = dice(|rng| (rng.percent(75), rng.percent(75), rng.percent(70), rng.percent(30)));
+        let (to, from, all, clients) =
+            dice(|rng| (rng.percent(75), rng.percent(75), rng.percent(70), rng.percent(30)));
         for other in self.net.nodes() {
             if other == id || !(all || dice(|rng| rng.percent(50))) {
                 continue;
@@ -457,9 +494,14 @@ impl World {
         if self.changing.load(Ordering::Relaxed) || self.is_weakened() {
             return;
         }
-        let Some(leader) = self.nodes.iter().find(|node| node.shown().serving.is_some()).map(|node| node.id) else { return };
+        let Some(leader) =
+            self.nodes.iter().find(|node| node.shown().serving.is_some()).map(|node| node.id)
+        else {
+            return;
+        };
         let Some(end) = self.net.end(leader) else { return };
-        let voters = voters::unsettled(&end.raft).unwrap_or_else(|| self.voters(leader).into_iter().collect());
+        let voters = voters::unsettled(&end.raft)
+            .unwrap_or_else(|| self.voters(leader).into_iter().collect());
         let shrinks = voters.len() > 3 && dice(|rng| rng.percent(50));
         let grows = voters.len() < 5 && !shrinks;
         let leaves = (shrinks || dice(|rng| rng.percent(50))).then(|| {
@@ -475,9 +517,13 @@ impl World {
             id
         });
         let leaves = leaves.filter(|_| voters.len() > 3 || joins.is_some());
-        self.ledger.note(WORLD, format!("changes the members at node {leader}: {joins:?} joins, {leaves:?} leaves"));
+        self.ledger.note(
+            WORLD,
+            format!("changes the members at node {leader}: {joins:?} joins, {leaves:?} leaves"),
+        );
         self.changing.store(true, Ordering::Relaxed);
-        let (ledger, removed, done) = (self.ledger.clone(), Arc::clone(&self.removed), Finish(Arc::clone(&self.changing)));
+        let (ledger, removed, done) =
+            (self.ledger.clone(), Arc::clone(&self.removed), Finish(Arc::clone(&self.changing)));
         spawn_on(leader, async move {
             // However it ends.
             let _done = done;
@@ -500,12 +546,16 @@ impl World {
         });
     }
 
-    /// Cuts off the leader, mutes it, or hangs its disk, while the three logs differ in length. Another node must lead soon.
+    /// Cuts off the leader, mutes it, or hangs its disk, while the three logs differ in length.
+    /// Another node must lead soon.
     fn force_failover(&mut self) {
         let leader = self.settle_down();
         let others: Vec<u64> = self.voters(leader).into_iter().filter(|id| *id != leader).collect();
         self.clients.publishing.fetch_add(1, Ordering::Relaxed);
-        spawn_on(WORLD, self.clients.clone().publish(FAILOVER_PUBLISHER, FAILOVER_PUBLISHER * 1_000, 30));
+        spawn_on(
+            WORLD,
+            self.clients.clone().publish(FAILOVER_PUBLISHER, FAILOVER_PUBLISHER * 1_000, 30),
+        );
         self.pass(up_to(0, 400));
         let mut faults = NetworkFaults::fair();
         faults.cut.insert((leader, others[dice(|rng| rng.below(others.len()))]));
@@ -514,16 +564,29 @@ impl World {
         let mut faults = NetworkFaults::fair();
         match dice(|rng| rng.below(3)) {
             0 => drop(faults.mute.insert(leader)),
-            1 => faults.cut.extend(self.nodes.iter().flat_map(|other| [(leader, other.id), (other.id, leader)])),
-            _ => self.nodes.iter_mut().filter(|node| node.id == leader).for_each(|node| node.hangs = true),
+            1 => faults.cut.extend(
+                self.nodes.iter().flat_map(|other| [(leader, other.id), (other.id, leader)]),
+            ),
+            _ => self
+                .nodes
+                .iter_mut()
+                .filter(|node| node.id == leader)
+                .for_each(|node| node.hangs = true),
         }
         self.ledger.note(leader, format!("must be replaced: {faults:?}"));
         self.ledger.count(|covered| &mut covered.sieges);
         self.net.set_faults(faults);
         // A disk that was to fail may do so now; the node is back within a second.
         let until = runtime::now() + FAILOVER_MAX;
-        while !self.nodes.iter().any(|node| node.id != leader && node.up.is_some() && node.shown().serving.is_some()) {
-            assert!(runtime::now() < until, "no other node leads while node {leader} must be replaced");
+        while !self
+            .nodes
+            .iter()
+            .any(|node| node.id != leader && node.up.is_some() && node.shown().serving.is_some())
+        {
+            assert!(
+                runtime::now() < until,
+                "no other node leads while node {leader} must be replaced"
+            );
             self.pass(Duration::from_millis(100));
         }
         self.pass(up_to(0, 3_000));
@@ -541,14 +604,23 @@ impl World {
         spawn_on(WORLD, self.clients.clone().publish(FILL_UP, FILL_UP * 1_000, 30));
         self.ledger.note(WORLD, format!("fills the disks of nodes {low:?}"));
         self.ledger.count(|covered| &mut covered.full_disks);
-        self.nodes.iter_mut().filter(|node| low.contains(&node.id)).for_each(|node| node.fill_disk(true));
+        self.nodes
+            .iter_mut()
+            .filter(|node| low.contains(&node.id))
+            .for_each(|node| node.fill_disk(true));
         self.pass(FULL_DISK_NOTICE);
-        let serving = |world: &World| world.leader().map(|at| (world.nodes[at].id, world.nodes[at].shown().serving));
+        let serving = |world: &World| {
+            world.leader().map(|at| (world.nodes[at].id, world.nodes[at].shown().serving))
+        };
         let (before, stored) = (serving(self), self.ledger.stored());
         self.pass(up_to(1_000, 3_000));
         // A disk that was to fail may have done so, and another leader has to hear of it first.
         if before.is_some() && before == serving(self) {
-            assert_eq!(stored, self.ledger.stored(), "messages are stored while a majority has no room for them");
+            assert_eq!(
+                stored,
+                self.ledger.stored(),
+                "messages are stored while a majority has no room for them"
+            );
         }
     }
 
@@ -582,11 +654,14 @@ impl World {
         }
     }
 
-    /// Whether a node is down or heals. One that was never taken up, because its leader fell in the middle of that, does not count.
+    /// Whether a node is down or heals. One that was never taken up, because its leader fell in the
+    /// middle of that, does not count.
     fn is_weakened(&mut self) -> bool {
         let voters = self.leader().map(|at| self.nodes[at].id).map(|leader| self.voters(leader));
         let counts = |id: u64| voters.as_ref().is_none_or(|voters| voters.contains(&id));
-        self.nodes.iter_mut().any(|node| counts(node.id) && (node.up.is_none() || node.is_healing()))
+        self.nodes
+            .iter_mut()
+            .any(|node| counts(node.id) && (node.up.is_none() || node.is_healing()))
     }
 
     /// Who votes, as a node sees it.
@@ -607,11 +682,15 @@ impl World {
             let missing = (self.ledger.open(), self.ledger.undelivered());
             assert!(
                 runtime::now() < until,
-                "the cluster does not recover: {} publishers wait, acknowledged and never settled: {:?}, stored and never settled: {:?}, nodes: {:?}",
+                "the cluster does not recover: {} publishers wait, acknowledged and never \
+                 settled: {:?}, stored and never settled: {:?}, nodes: {:?}",
                 self.clients.publishing.load(Ordering::Relaxed),
                 missing.0,
                 missing.1,
-                self.nodes.iter().map(|node| (node.id, node.shown().applied, node.shown().serving)).collect::<Vec<_>>()
+                self.nodes
+                    .iter()
+                    .map(|node| (node.id, node.shown().applied, node.shown().serving))
+                    .collect::<Vec<_>>()
             );
             self.pass(Duration::from_millis(500));
         }
@@ -630,7 +709,9 @@ impl World {
         for node in &mut self.nodes {
             node.is_healing();
         }
-        if self.clients.publishing.load(Ordering::Relaxed) > 0 || self.changing.load(Ordering::Relaxed) {
+        if self.clients.publishing.load(Ordering::Relaxed) > 0
+            || self.changing.load(Ordering::Relaxed)
+        {
             return false;
         }
         let Some(members) = self.members() else { return false };
@@ -654,16 +735,25 @@ impl World {
         let states: Vec<_> = loop {
             self.pass(Duration::from_millis(100));
             let states: Vec<_> = self.nodes.iter().map(|node| (node.id, node.shown())).collect();
-            if states.iter().all(|(_, shown)| shown.state.is_some() && shown.applied == states[0].1.applied) {
+            if states
+                .iter()
+                .all(|(_, shown)| shown.state.is_some() && shown.applied == states[0].1.applied)
+            {
                 break states;
             }
             assert!(runtime::now() < until, "the nodes do not come to rest");
         };
         for (id, shown) in &states {
             let (first, other) = &states[0];
-            assert!(shown.state == other.state, "nodes {first} and {id} disagree:\n{:?}\n{:?}", other.state, shown.state);
+            assert!(
+                shown.state == other.state,
+                "nodes {first} and {id} disagree:\n{:?}\n{:?}",
+                other.state,
+                shown.state
+            );
         }
-        self.ledger.note(WORLD, format!("agrees on {}", states[0].1.state.as_deref().unwrap_or_default()));
+        self.ledger
+            .note(WORLD, format!("agrees on {}", states[0].1.state.as_deref().unwrap_or_default()));
     }
 }
 

@@ -1,4 +1,5 @@
-//! Runs in which a leader fails between the two entries of a removal. Chance seldom finds this moment.
+//! Runs in which a leader fails between the two entries of a removal. Chance seldom finds this
+//! moment.
 
 use std::time::Duration;
 
@@ -15,11 +16,14 @@ impl World {
         self.pass(A_MOMENT);
     }
 
-    /// The leader begins to remove `leaving`, and restarts when only `next` has heard of it. Then `next` is elected.
+    /// The leader begins to remove `leaving`, and restarts when only `next` has heard of it. Then
+    /// `next` is elected.
     fn interrupt_removal(&mut self, leader: u64, leaving: u64, next: u64) {
         let others: Vec<u64> = self.net.nodes().into_iter().filter(|id| *id != next).collect();
         let mut faults = NetworkFaults::fair();
-        faults.cut.extend(others.iter().flat_map(|one| others.iter().map(move |other| (*one, *other))));
+        faults
+            .cut
+            .extend(others.iter().flat_map(|one| others.iter().map(move |other| (*one, *other))));
         self.net.set_faults(faults);
         self.remove(leader, leaving);
         let node = self.nodes.iter_mut().find(|node| node.id == leader).expect("it is a member");
@@ -31,12 +35,16 @@ impl World {
             self.pass(A_MOMENT);
         }
         self.net.set_faults(NetworkFaults::fair());
-        assert!(voters::unsettled(&self.net.end(next).expect("the node runs").raft).is_some(), "the removal was not interrupted");
+        assert!(
+            voters::unsettled(&self.net.end(next).expect("the node runs").raft).is_some(),
+            "the removal was not interrupted"
+        );
     }
 }
 
-/// In a cluster of five, the removal of one follower is interrupted. `choose` gets that follower and another one, and gives the next leader
-/// and the node that it removes. Only that node may be gone afterwards.
+/// In a cluster of five, the removal of one follower is interrupted. `choose` gets that follower
+/// and another one, and gives the next leader and the node that it removes. Only that node may be
+/// gone afterwards.
 fn after_an_interrupted_removal(choose: impl Fn(u64, u64) -> (u64, u64)) {
     for seed in 0..3 {
         let _ending = runtime::begin(seed);

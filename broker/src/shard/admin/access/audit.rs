@@ -1,7 +1,7 @@
 //! The audit trail: who has changed what, from where, and what came of it.
 //!
-//! A record goes into the same batch as its change, so that both are durable or neither is. Refusals are summed up first
-//! (`metrics/denied.rs`). The core decides how long records are kept.
+//! A record goes into the same batch as its change, so that both are durable or neither is.
+//! Refusals are summed up first (`metrics/denied.rs`). The core decides how long records are kept.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -45,10 +45,13 @@ const DONE: &str = "done";
 pub(in crate::shard) fn audit_action(command: &Command) -> Option<(&'static str, Excerpt)> {
     let (action, queue) = match command {
         // A REDRIVE that names no dead letters is about no queue.
-        Command::Operation(_, operation) if matches!(&**operation, Operation::Redrive(redrive) if redrive.letters.is_none()) => {
+        Command::Operation(_, operation) if matches!(&**operation, Operation::Redrive(redrive) if redrive.letters.is_none()) =>
+        {
             return None;
         }
-        Command::Operation(_, operation) if let Operation::Control(control) = &**operation => (action_of_control(control), &*control.queue),
+        Command::Operation(_, operation) if let Operation::Control(control) = &**operation => {
+            (action_of_control(control), &*control.queue)
+        }
         Command::Operation(_, operation) => (operation.audit_name()?, operation.queue()),
         Command::Local(_, request) => match &**request {
             LocalRequest::Create(change) => (Action::QueueCreate.name(), &*change.name),
@@ -56,29 +59,52 @@ pub(in crate::shard) fn audit_action(command: &Command) -> Option<(&'static str,
             LocalRequest::Move(step) => (Action::Redrive.name(), &*step.from),
             LocalRequest::Redeem(_) => return None,
         },
-        Command::Register(register) if !register.dry_run => (Action::SchemaRegister.name(), &*register.queue),
-        Command::SchemaActivate(activate) => (Action::SchemaActivate.name(), &*activate.select.queue),
+        Command::Register(register) if !register.dry_run => {
+            (Action::SchemaRegister.name(), &*register.queue)
+        }
+        Command::SchemaActivate(activate) => {
+            (Action::SchemaActivate.name(), &*activate.select.queue)
+        }
         _ => return None,
     };
     Some((action, queue.into()))
 }
 
 /// A value that has changed; what was not there before, or is not any more, is empty.
-pub(in crate::shard::admin) fn value(name: &str, before: impl ToString, after: impl ToString) -> wire::AuditValue {
+pub(in crate::shard::admin) fn value(
+    name: &str,
+    before: impl ToString,
+    after: impl ToString,
+) -> wire::AuditValue {
     wire::AuditValue { name: name.to_owned(), before: before.to_string(), after: after.to_string() }
 }
 
 /// The options and labels that differ, as users write them.
-fn changed(before: &QueueOptions, after: &QueueOptions, schema_mode: SchemaMode) -> Vec<wire::AuditValue> {
-    let written =
-        |options| given(&options_on_wire(options, schema_mode)).into_iter().map(|(option, value)| (option, option.kind.written(&value)));
-    let pairs = written(before).zip(written(after)).filter(|((_, before), (_, after))| before != after);
-    let label =
-        |options: &QueueOptions, name: &String| options.labels.get(name).map_or_else(String::new, |text| secret::hidden(text).to_string());
+fn changed(
+    before: &QueueOptions,
+    after: &QueueOptions,
+    schema_mode: SchemaMode,
+) -> Vec<wire::AuditValue> {
+    let written = |options| {
+        given(&options_on_wire(options, schema_mode))
+            .into_iter()
+            .map(|(option, value)| (option, option.kind.written(&value)))
+    };
+    let pairs =
+        written(before).zip(written(after)).filter(|((_, before), (_, after))| before != after);
+    let label = |options: &QueueOptions, name: &String| {
+        options.labels.get(name).map_or_else(String::new, |text| secret::hidden(text).to_string())
+    };
     let names: BTreeSet<_> = before.labels.keys().chain(after.labels.keys()).collect();
-    let labels = names.into_iter().filter(|name| before.labels.get(*name) != after.labels.get(*name));
-    let labels = labels.map(|name| value(&format!("label {}", secret::hidden(name)), label(before, name), label(after, name)));
-    pairs.map(|((option, before), (_, after))| value(option.name, before, after)).chain(labels).collect()
+    let labels =
+        names.into_iter().filter(|name| before.labels.get(*name) != after.labels.get(*name));
+    let labels = labels.map(|name| {
+        value(&format!("label {}", secret::hidden(name)), label(before, name), label(after, name))
+    });
+    pairs
+        .map(|((option, before), (_, after))| value(option.name, before, after))
+        .chain(labels)
+        .collect()
 }
 
 /// What a new token may do, and until when.
@@ -88,7 +114,8 @@ fn rights(name: &str, facts: &[u8]) -> Vec<wire::AuditValue> {
     token.rights.iter().map(|right| value(&right.right, "", &right.queues)).chain(end).collect()
 }
 
-/// Cuts the texts of a record, and splits it if its values are too many. Every record passes through here, whoever has made it.
+/// Cuts the texts of a record, and splits it if its values are too many. Every record passes
+/// through here, whoever has made it.
 fn bounded(mut record: wire::AuditRecord) -> Vec<wire::AuditRecord> {
     let cut = |text: &mut String| *text = excerpt(text).into();
     // No `..`: a new field must be bounded, too.
@@ -136,19 +163,29 @@ impl Admin<'_> {
     /// Puts a record of a change into the batch, which has the change too.
     pub(in crate::shard::admin) fn push_record(&mut self, record: wire::AuditRecord) {
         let record = match self.own().asking.and_then(|session| self.sessions().get(session)) {
-            Some(session) => wire::AuditRecord { client: session.client.to_string(), ..by(&session.caller, record) },
+            Some(session) => wire::AuditRecord {
+                client: session.client.to_string(),
+                ..by(&session.caller, record)
+            },
             None => wire::AuditRecord { who: "broker".to_owned(), ..record },
         };
         self.push_done(record);
     }
 
     /// Puts a record into the batch for a change that was made outside of the shard.
-    pub(in crate::shard) fn record_outside_change(&mut self, caller: &Caller, record: wire::AuditRecord) {
+    pub(in crate::shard) fn record_outside_change(
+        &mut self,
+        caller: &Caller,
+        record: wire::AuditRecord,
+    ) {
         self.push_done(by(caller, record));
     }
 
     fn push_done(&mut self, record: wire::AuditRecord) {
-        self.push_audited(Audited::Change, wire::AuditRecord { at_ms: self.clock().wall(), outcome: DONE.to_owned(), ..record });
+        self.push_audited(
+            Audited::Change,
+            wire::AuditRecord { at_ms: self.clock().wall(), outcome: DONE.to_owned(), ..record },
+        );
     }
 
     /// Puts a complete record into the batch.
@@ -170,58 +207,96 @@ impl Admin<'_> {
             values,
             ..wire::AuditRecord::default()
         };
-        let about = |id: &QueueId, action: &str, tell: &dyn Fn(&Queue) -> (String, Vec<wire::AuditValue>)| {
+        let about = |id: &QueueId,
+                     action: &str,
+                     tell: &dyn Fn(&Queue) -> (String, Vec<wire::AuditValue>)| {
             let queue = self.state().queue(*id)?;
             let (subject, values) = tell(queue);
             Some(record(action, &queue.name, subject, values))
         };
-        let active = |queue: &Queue| queue.schemas().active().map_or_else(String::new, |active| active.version.to_string());
+        let active = |queue: &Queue| {
+            queue.schemas().active().map_or_else(String::new, |active| active.version.to_string())
+        };
         match body {
             Body::QueueCreated { name, options, .. } => {
                 let values = changed(&self.parts().config.queue_defaults, options, schema_mode);
-                let values = values.into_iter().map(|value| wire::AuditValue { before: String::new(), ..value }).collect();
+                let values = values
+                    .into_iter()
+                    .map(|value| wire::AuditValue { before: String::new(), ..value })
+                    .collect();
                 Some(record(Action::QueueCreate.name(), name, String::new(), values))
             }
             Body::QueueUpdated { queue, options } => {
-                about(queue, Action::QueueUpdate.name(), &|queue| (String::new(), changed(&queue.options, options, schema_mode)))
-                    .filter(|record| !record.values.is_empty())
+                about(queue, Action::QueueUpdate.name(), &|queue| {
+                    (String::new(), changed(&queue.options, options, schema_mode))
+                })
+                .filter(|record| !record.values.is_empty())
             }
-            Body::QueueDeleted { queue } => {
-                about(queue, Action::QueueDelete.name(), &|queue| (String::new(), vec![value("messages", queue.stored_messages(), "")]))
-            }
-            Body::Purged { queue, .. } if queue.is_records() => about(&queue.owner(), Action::RecordsPurge.name(), &|_| {
-                (String::new(), vec![value("records", self.state().queue(*queue).map_or(0, Queue::stored_messages), 0)])
+            Body::QueueDeleted { queue } => about(queue, Action::QueueDelete.name(), &|queue| {
+                (String::new(), vec![value("messages", queue.stored_messages(), "")])
             }),
-            Body::Purged { queue, .. } => {
-                about(queue, Action::QueuePurge.name(), &|queue| (String::new(), vec![value("messages", queue.stored_messages(), 0)]))
+            Body::Purged { queue, .. } if queue.is_records() => {
+                about(&queue.owner(), Action::RecordsPurge.name(), &|_| {
+                    (
+                        String::new(),
+                        vec![value(
+                            "records",
+                            self.state().queue(*queue).map_or(0, Queue::stored_messages),
+                            0,
+                        )],
+                    )
+                })
             }
+            Body::Purged { queue, .. } => about(queue, Action::QueuePurge.name(), &|queue| {
+                (String::new(), vec![value("messages", queue.stored_messages(), 0)])
+            }),
             Body::GroupCreated { queue, name, floor, .. } => {
-                about(queue, Action::GroupCreate.name(), &|_| (name.clone(), vec![value("position", "", floor)]))
+                about(queue, Action::GroupCreate.name(), &|_| {
+                    (name.clone(), vec![value("position", "", floor)])
+                })
             }
-            Body::GroupDeleted { queue, group } => about(queue, Action::GroupDelete.name(), &|queue| {
-                let group = queue.groups().get(group);
-                (group.map_or_else(String::new, |group| group.name.clone()), self.audited_effect(body))
-            }),
+            Body::GroupDeleted { queue, group } => {
+                about(queue, Action::GroupDelete.name(), &|queue| {
+                    let group = queue.groups().get(group);
+                    (
+                        group.map_or_else(String::new, |group| group.name.clone()),
+                        self.audited_effect(body),
+                    )
+                })
+            }
             Body::Sought { queue, group, to } => about(queue, Action::Seek.name(), &|queue| {
                 let group = queue.groups().get(group);
-                let (name, floor) = group.map_or_else(Default::default, |group| (group.name.clone(), group.ack_floor()));
+                let (name, floor) = group
+                    .map_or_else(Default::default, |group| (group.name.clone(), group.ack_floor()));
                 (name, [vec![value("position", floor, to)], self.audited_effect(body)].concat())
             }),
-            Body::SchemaVersion { queue, record } => about(queue, Action::SchemaRegister.name(), &|queue| {
-                (record.message_type.clone(), vec![value("version", active(queue), record.version)])
-            }),
-            Body::SchemaRefreshed { queue, record } => {
-                about(queue, "contract.refresh", &|_| (record.message_type.clone(), vec![value("version", record.version, record.version)]))
+            Body::SchemaVersion { queue, record } => {
+                about(queue, Action::SchemaRegister.name(), &|queue| {
+                    (
+                        record.message_type.clone(),
+                        vec![value("version", active(queue), record.version)],
+                    )
+                })
             }
+            Body::SchemaRefreshed { queue, record } => about(queue, "contract.refresh", &|_| {
+                (
+                    record.message_type.clone(),
+                    vec![value("version", record.version, record.version)],
+                )
+            }),
             Body::SchemaActive { queue, version } => {
-                about(queue, Action::SchemaActivate.name(), &|queue| (String::new(), vec![value("version", active(queue), version)]))
+                about(queue, Action::SchemaActivate.name(), &|queue| {
+                    (String::new(), vec![value("version", active(queue), version)])
+                })
             }
             Body::SchemaRetired { queue, version } => {
-                about(queue, Action::SchemaRetire.name(), &|_| (format!("version {version}"), Vec::new()))
+                about(queue, Action::SchemaRetire.name(), &|_| {
+                    (format!("version {version}"), Vec::new())
+                })
             }
-            Body::SchemaDeleted { queue } => {
-                about(queue, Action::SchemaDelete.name(), &|queue| (String::new(), vec![value("version", active(queue), "")]))
-            }
+            Body::SchemaDeleted { queue } => about(queue, Action::SchemaDelete.name(), &|queue| {
+                (String::new(), vec![value("version", active(queue), "")])
+            }),
             Body::Token { name, facts } => {
                 let (action, values) = match (facts, self.state().token(name)) {
                     (None, _) => (Action::TokenRevoke, Vec::new()),
@@ -255,7 +330,8 @@ impl Admin<'_> {
             | Body::ClientsWatched
             | Body::Audited { .. }
             | Body::Skipped { .. } => None,
-            // `queues/control.rs` makes this record, because the entry does not say whether a lane was paused or updated.
+            // `queues/control.rs` makes this record, because the entry does not say whether a lane
+            // was paused or updated.
             Body::Controlled { .. } | Body::FilterSet { .. } => None,
         }
     }
@@ -265,11 +341,20 @@ impl Admin<'_> {
         self.own().answered + self.waiting_replies().len()
     }
 
-    /// Counts a refusal if the command's reply is an error. `before` is [`Admin::replies_made`] before the command.
-    pub(in crate::shard) fn note_refusal(&self, (action, queue): (&'static str, Excerpt), before: usize) {
+    /// Counts a refusal if the command's reply is an error. `before` is [`Admin::replies_made`]
+    /// before the command.
+    pub(in crate::shard) fn note_refusal(
+        &self,
+        (action, queue): (&'static str, Excerpt),
+        before: usize,
+    ) {
         let last = self.waiting_replies().last().filter(|_| self.replies_made() > before);
         let Some(Reply::Frames { session, bytes }) = last else { return };
-        let (Some(error), Some(session)) = (reply::refusal_in(bytes), self.sessions().get(*session)) else { return };
+        let (Some(error), Some(session)) =
+            (reply::refusal_in(bytes), self.sessions().get(*session))
+        else {
+            return;
+        };
         if is_denial(&error) {
             let denied = Denied { action: action.into(), queue, ..denied_to(&session.caller) };
             self.parts().metrics.denials.note(self.clock().wall(), denied, &error);
@@ -278,7 +363,8 @@ impl Admin<'_> {
 
     /// Puts the sums of refusals into the batch when they are due, or when this is the last turn.
     pub(in crate::shard) fn write_denials(&mut self) {
-        let is_due = until_denials_due(self.parts(), self.clock()).is_some_and(|left| left.is_zero() || self.is_stopping());
+        let is_due = until_denials_due(self.parts(), self.clock())
+            .is_some_and(|left| left.is_zero() || self.is_stopping());
         if is_due {
             for sum in self.parts().metrics.denials.take() {
                 self.push_audited(Audited::Refusal, sum);
@@ -288,16 +374,23 @@ impl Admin<'_> {
 
     /// AUDIT.
     pub(in crate::shard) fn audit(&self, request: &wire::Audit) -> wire::AuditRecords {
-        let limit = if request.limit == 0 { LISTED.0 } else { request.limit.min(LISTED.1) } as usize;
+        let limit =
+            if request.limit == 0 { LISTED.0 } else { request.limit.min(LISTED.1) } as usize;
         let is_wanted = |record: &wire::AuditRecord| {
             (request.queue.is_empty() || record.queue == request.queue)
                 && request.since_ms.is_none_or(|since| record.at_ms.max(record.until_ms) >= since)
         };
         // What is still being summed up is newer than all records.
-        let mut records = if request.before.is_none() { self.parts().metrics.denials.so_far() } else { Vec::new() };
+        let mut records = if request.before.is_none() {
+            self.parts().metrics.denials.so_far()
+        } else {
+            Vec::new()
+        };
         records.retain(is_wanted);
         let (mut last, mut bytes, mut is_more) = (0, 0, false);
-        for (looked_at, (number, _, record)) in self.state().audited_before(request.before.unwrap_or(u64::MAX)).enumerate() {
+        for (looked_at, (number, _, record)) in
+            self.state().audited_before(request.before.unwrap_or(u64::MAX)).enumerate()
+        {
             if looked_at >= LOOKED_AT_MAX || records.len() >= limit || bytes >= LISTED_BYTES_MAX {
                 is_more = true;
                 break;
@@ -321,11 +414,21 @@ pub(in crate::shard) fn until_denials_due(parts: &Parts, clock: &Clock) -> Optio
 
 /// Adds the caller to a record.
 fn by(caller: &Caller, record: wire::AuditRecord) -> wire::AuditRecord {
-    wire::AuditRecord { who: caller.who.to_string(), from: caller.peer.to_string(), by: caller.way.to_string(), ..record }
+    wire::AuditRecord {
+        who: caller.who.to_string(),
+        from: caller.peer.to_string(),
+        by: caller.way.to_string(),
+        ..record
+    }
 }
 
 /// The caller as refusals are counted: all connections from one address count together.
 pub(crate) fn denied_to(caller: &Caller) -> Denied {
     let from = caller.peer.rsplit_once(':').map_or(&*caller.peer, |(address, _)| address);
-    Denied { who: caller.who.to_string().into(), from: from.into(), by: caller.way.to_string().into(), ..Denied::default() }
+    Denied {
+        who: caller.who.to_string().into(),
+        from: from.into(),
+        by: caller.way.to_string().into(),
+        ..Denied::default()
+    }
 }

@@ -1,4 +1,5 @@
-//! Backups in the audit trail. The trail also says when the last whole one was, so that time outlives a restart, and every node knows it.
+//! Backups in the audit trail. The trail also says when the last whole one was, so that time
+//! outlives a restart, and every node knows it.
 //!
 //! This file does not know how a backup is made: `storage/backup.rs` does that.
 
@@ -18,7 +19,8 @@ use crate::shard::admin::Admin;
 const END: &str = "backup.end";
 
 impl Admin<'_> {
-    /// Commits the record of a backup that begins. Data leaves the broker from now on, even if the backup never ends.
+    /// Commits the record of a backup that begins. Data leaves the broker from now on, even if the
+    /// backup never ends.
     pub(in crate::shard) fn record_backup_begin(&mut self) -> Result<(), Fault> {
         self.commit_record(Action::Backup.name(), Vec::new())
     }
@@ -30,7 +32,11 @@ impl Admin<'_> {
 
     fn commit_record(&mut self, action: &str, values: Vec<wire::AuditValue>) -> Result<(), Fault> {
         self.commit()?;
-        self.push_record(wire::AuditRecord { action: action.to_owned(), values, ..wire::AuditRecord::default() });
+        self.push_record(wire::AuditRecord {
+            action: action.to_owned(),
+            values,
+            ..wire::AuditRecord::default()
+        });
         self.commit()
     }
 }
@@ -47,8 +53,14 @@ impl LastBackup {
     /// When it ended, in milliseconds since 1970. 0: there was none.
     pub(in crate::shard) fn at_ms(&self, state: &State) -> u64 {
         let seen = self.seen.replace(state.next_audited());
-        let new = state.audited_before(u64::MAX).take_while(|(number, ..)| *number >= seen).filter(|(_, what, _)| *what == Audited::Change);
-        if let Some(record) = new.filter_map(|(.., record)| wire::AuditRecord::decode(record).ok()).find(|record| record.action == END) {
+        let new = state
+            .audited_before(u64::MAX)
+            .take_while(|(number, ..)| *number >= seen)
+            .filter(|(_, what, _)| *what == Audited::Change);
+        if let Some(record) = new
+            .filter_map(|(.., record)| wire::AuditRecord::decode(record).ok())
+            .find(|record| record.action == END)
+        {
             self.at_ms.set(record.at_ms);
         }
         self.at_ms.get()

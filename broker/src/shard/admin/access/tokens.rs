@@ -1,5 +1,5 @@
-//! Creates, rotates, revokes and lists tokens. `crate::token` defines what is stored of a token. Connections look tokens up in a shared
-//! table, which this file keeps current.
+//! Creates, rotates, revokes and lists tokens. `crate::token` defines what is stored of a token.
+//! Connections look tokens up in a shared table, which this file keeps current.
 
 use qwerq_core::{Body, Format};
 use qwerq_proto::{ErrorCode, Opcode, encode_frame, wire};
@@ -16,26 +16,44 @@ use crate::shard::connections::reply::{Handled, Reply};
 const TOKENS_MAX: usize = 10_000;
 
 impl Admin<'_> {
-    pub(in crate::shard) fn token_create(&mut self, requester: Requester, create: &wire::TokenCreate) -> Handled<wire::Done> {
+    pub(in crate::shard) fn token_create(
+        &mut self,
+        requester: Requester,
+        create: &wire::TokenCreate,
+    ) -> Handled<wire::Done> {
         let record = self.new_token(requester, create)?;
         self.store_token(&create.name, Some(&record))
     }
 
-    fn new_token(&self, requester: Requester, create: &wire::TokenCreate) -> Result<Record, wire::Error> {
-        let by = self.sessions().get(requester.session).map_or_else(String::new, |session| session.caller.who.to_string());
+    fn new_token(
+        &self,
+        requester: Requester,
+        create: &wire::TokenCreate,
+    ) -> Result<Record, wire::Error> {
+        let by = self
+            .sessions()
+            .get(requester.session)
+            .map_or_else(String::new, |session| session.caller.who.to_string());
         self.parts().tokens.check_new_name(&create.name)?;
         let record = Record::create(create, by)?;
-        if self.token(&create.name).is_some() || self.parts().tokens.declared(&create.name).is_some() {
-            let text = format!("there is a token `{}` already; `qwer-q token rotate` gives it another secret", create.name);
+        if self.token(&create.name).is_some()
+            || self.parts().tokens.declared(&create.name).is_some()
+        {
+            let text = format!(
+                "there is a token `{}` already; `qwer-q token rotate` gives it another secret",
+                create.name
+            );
             return Err(ErrorCode::TokenExists.with(text).detail("token", &create.name));
         }
         if self.state().tokens().len() >= TOKENS_MAX {
-            return Err(ErrorCode::InvalidArgument.with(format!("there are {TOKENS_MAX} tokens already, which is the limit; revoke some")));
+            return Err(ErrorCode::InvalidArgument.with(format!(
+                "there are {TOKENS_MAX} tokens already, which is the limit; revoke some"
+            )));
         }
         if self.parts().tokens.are_none() && !record.is_admins() {
             return Err(ErrorCode::InvalidArgument.with(
-                "the first token must be an admin token, because from then on the broker refuses everybody without one; or start the \
-                 broker with --auth-token",
+                "the first token must be an admin token, because from then on the broker refuses \
+                 everybody without one; or start the broker with --auth-token",
             ));
         }
         if record.format() > Format::TOKENS {
@@ -46,7 +64,10 @@ impl Admin<'_> {
         Ok(record)
     }
 
-    pub(in crate::shard) fn token_rotate(&mut self, rotate: &wire::TokenRotate) -> Handled<wire::Done> {
+    pub(in crate::shard) fn token_rotate(
+        &mut self,
+        rotate: &wire::TokenRotate,
+    ) -> Handled<wire::Done> {
         let record = self.changeable(&rotate.name)?.rotate(rotate)?;
         self.store_token(&rotate.name, Some(&record))
     }
@@ -55,8 +76,9 @@ impl Admin<'_> {
         let record = self.changeable(name)?;
         if record.is_admins() && !self.has_other_admin(name, &record) {
             let text = format!(
-                "`{name}` is the last admin token that is valid for so long, and without one nobody can manage tokens; create another one \
-                 first, or start the broker with --auth-token"
+                "`{name}` is the last admin token that is valid for so long, and without one \
+                 nobody can manage tokens; create another one first, or start the broker with \
+                 --auth-token"
             );
             return Err(ErrorCode::InvalidArgument.with(text).into());
         }
@@ -65,8 +87,11 @@ impl Admin<'_> {
 
     pub(in crate::shard) fn token_list(&self) -> wire::TokenListResponse {
         let declared = self.parts().tokens.all_declared().iter().map(Declared::to_wire);
-        let stored = self.state().tokens().filter(|(name, _)| self.parts().tokens.declared(name).is_none());
-        let mut tokens: Vec<_> = declared.chain(stored.map(|(name, facts)| Record::read(facts).to_wire(name, false))).collect();
+        let stored =
+            self.state().tokens().filter(|(name, _)| self.parts().tokens.declared(name).is_none());
+        let mut tokens: Vec<_> = declared
+            .chain(stored.map(|(name, facts)| Record::read(facts).to_wire(name, false)))
+            .collect();
         tokens.sort_by(|one, other| one.name.cmp(&other.name));
         wire::TokenListResponse { tokens, open: self.parts().tokens.are_none() }
     }
@@ -78,7 +103,10 @@ impl Admin<'_> {
     /// A token that requests may change.
     fn changeable(&self, name: &str) -> Result<Record, wire::Error> {
         if self.parts().tokens.declared(name).is_some() {
-            let text = format!("the token `{name}` is in the settings file of the broker; change it there, and start the broker again");
+            let text = format!(
+                "the token `{name}` is in the settings file of the broker; change it there, and \
+                 start the broker again"
+            );
             return Err(ErrorCode::InvalidArgument.with(text).detail("token", name));
         }
         self.token(name).ok_or_else(|| self.parts().tokens.not_found(name))
@@ -87,12 +115,19 @@ impl Admin<'_> {
     fn has_other_admin(&self, name: &str, record: &Record) -> bool {
         self.parts().tokens.has_auth_token()
             || self.parts().tokens.all_declared().iter().any(|declared| declared.outlasts(record))
-            || self.state().tokens().any(|(other, facts)| **other != *name && Record::read(facts).outlasts(record))
+            || self
+                .state()
+                .tokens()
+                .any(|(other, facts)| **other != *name && Record::read(facts).outlasts(record))
     }
 
-    /// Commits a token, or its removal. [`Admin::follow_tokens`] must run behind the reply, since it may close the requester's connection.
+    /// Commits a token, or its removal. [`Admin::follow_tokens`] must run behind the reply, since
+    /// it may close the requester's connection.
     fn store_token(&mut self, name: &str, record: Option<&Record>) -> Handled<wire::Done> {
-        self.commit_alone(Body::Token { name: name.to_owned(), facts: record.map(Record::stored) })?;
+        self.commit_alone(Body::Token {
+            name: name.to_owned(),
+            facts: record.map(Record::stored),
+        })?;
         Ok(wire::Done::default())
     }
 
@@ -103,10 +138,13 @@ impl Admin<'_> {
         }
     }
 
-    /// Updates these tokens in the shared table. Closes each connection whose token has ended, after its waiting replies.
+    /// Updates these tokens in the shared table. Closes each connection whose token has ended,
+    /// after its waiting replies.
     #[inline(never)]
     pub(in crate::shard) fn follow_tokens(&mut self, changed: &[String]) {
-        self.parts().tokens.update(changed.iter().map(|name| (name.as_str(), self.state().token(name))));
+        self.parts()
+            .tokens
+            .update(changed.iter().map(|name| (name.as_str(), self.state().token(name))));
         let ended = self.sessions().iter().filter_map(|(session, known)| {
             let error = known.caller.who.check().err()?;
             tracing::info!(session = session.0, caller = %known.caller, "a token has expired or was revoked, so its connection is closed");

@@ -1,5 +1,6 @@
-//! The names and addresses of the clients that hold messages. A detached lease outlives its session, as with each fetch over REST, so the name of such a
-//! session is kept while it may have a lease.
+//! The names and addresses of the clients that hold messages. A detached lease outlives its
+//! session, as with each fetch over REST, so the name of such a session is kept while it may have a
+//! lease.
 //!
 //! It knows no messages. `messages/list.rs` and `messages/failed_attempts.rs` show the names.
 
@@ -26,9 +27,14 @@ pub(in crate::shard::admin) struct Holders {
 
 impl AdminState {
     /// The name of the client that has a lease. Empty: it has given none.
-    pub(in crate::shard) fn holder_name<'a>(&'a self, sessions: &'a Sessions, holding: &Holding) -> &'a str {
+    pub(in crate::shard) fn holder_name<'a>(
+        &'a self,
+        sessions: &'a Sessions,
+        holding: &Holding,
+    ) -> &'a str {
         let open = sessions.get(holding.session).map(|session| &session.client);
-        open.or_else(|| self.holders.names.get(&holding.session).map(|(name, _)| name)).map_or("", |name| name)
+        open.or_else(|| self.holders.names.get(&holding.session).map(|(name, _)| name))
+            .map_or("", |name| name)
     }
 }
 
@@ -38,22 +44,30 @@ impl Admin<'_> {
         self.own().holder_name(self.sessions(), holding)
     }
 
-    /// The address and port of a client that is connected or has a lease. They tell the replicas of a program apart.
+    /// The address and port of a client that is connected or has a lease. They tell the replicas of
+    /// a program apart.
     pub(in crate::shard) fn client_address(&self, session: SessionId) -> &str {
         let open = self.sessions().get(session).map(|session| &session.caller.peer);
-        open.or_else(|| self.own().holders.names.get(&session).map(|(_, address)| address)).map_or("", |address| address)
+        open.or_else(|| self.own().holders.names.get(&session).map(|(_, address)| address))
+            .map_or("", |address| address)
     }
 
     /// Keeps the name of a session that asks for detached leases.
     pub(in crate::shard) fn note_detached(&mut self, session: SessionId) {
-        let Some(name) = self.sessions().get(session).map(|session| (session.client.clone(), Arc::clone(&session.caller.peer))) else {
+        let Some(name) = self
+            .sessions()
+            .get(session)
+            .map(|session| (session.client.clone(), Arc::clone(&session.caller.peer)))
+        else {
             return;
         };
         let mut holders = std::mem::take(&mut self.own_mut().holders);
         holders.names.insert(session, name);
         if holders.names.len() > 2 * holders.used + UNUSED_KEPT {
             let holding: FxHashSet<_> = self.dispatch().detached_holders().collect();
-            holders.names.retain(|session, _| holding.contains(session) || self.sessions().get(*session).is_some());
+            holders.names.retain(|session, _| {
+                holding.contains(session) || self.sessions().get(*session).is_some()
+            });
             holders.used = holders.names.len();
         }
         self.own_mut().holders = holders;

@@ -1,6 +1,8 @@
-//! Who publishes to a queue, consumes from it, calls it and serves it, and the contract that each was generated from.
+//! Who publishes to a queue, consumes from it, calls it and serves it, and the contract that each
+//! was generated from.
 //!
-//! The list is in memory. `stored.rs` stores it for the next run, and `impact.rs` checks a new version against it.
+//! The list is in memory. `stored.rs` stores it for the next run, and `impact.rs` checks a new
+//! version against it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,10 +24,12 @@ use crate::shard::lookup::queue_of;
 /// How long a client that is gone is remembered.
 pub(in crate::shard::admin) const REMEMBERED_MS: Millis = 30 * 24 * 60 * 60 * 1_000;
 
-/// Clients that are gone are remembered up to this many; the one that is gone for longest is forgotten first.
+/// Clients that are gone are remembered up to this many; the one that is gone for longest is
+/// forgotten first.
 pub(in crate::shard::admin) const REMEMBERED_MAX: usize = 10_000;
 
-/// The most fields that a consumer may declare, and their bytes. A consumer that declares more counts as reading all fields.
+/// The most fields that a consumer may declare, and their bytes. A consumer that declares more
+/// counts as reading all fields.
 pub(in crate::shard::admin) const READS_MAX: (usize, usize) = (100, 2_048);
 
 /// Clients that a refusal names.
@@ -69,7 +73,8 @@ impl Role {
         }
     }
 
-    /// Whether a client in this role reads what another one writes. If calls have replies, both sides read and write.
+    /// Whether a client in this role reads what another one writes. If calls have replies, both
+    /// sides read and write.
     pub(in crate::shard::admin) fn reads(&self, has_reply: bool) -> bool {
         match self {
             Role::Publish => false,
@@ -105,21 +110,43 @@ pub(in crate::shard) struct Clients {
 
 impl Clients {
     pub(in crate::shard) fn opened(&mut self, session: SessionId, name: &str, version: &str) {
-        let who = ClientName { name: Arc::from(&*excerpt(name)), version: Arc::from(&*excerpt(version)) };
+        let who =
+            ClientName { name: Arc::from(&*excerpt(name)), version: Arc::from(&*excerpt(version)) };
         self.connected.insert(session, Connected { who, uses: FxHashMap::default() });
         // Calls do not pass through the shard, so it must ask for them.
         self.noted.look_soon();
     }
 
-    pub(in crate::shard) fn published(&mut self, session: SessionId, queue: QueueId, contract: &[u8], now: Millis) {
-        self.used(session, Use { queue, role: Role::Publish, contract: contract.try_into().ok(), reads: None }, now);
+    pub(in crate::shard) fn published(
+        &mut self,
+        session: SessionId,
+        queue: QueueId,
+        contract: &[u8],
+        now: Millis,
+    ) {
+        self.used(
+            session,
+            Use { queue, role: Role::Publish, contract: contract.try_into().ok(), reads: None },
+            now,
+        );
     }
 
     /// A group that has no name is that of a reader with a position of its own.
-    pub(in crate::shard) fn consumed(&mut self, session: SessionId, queue: QueueId, group: &str, made_for: MadeFor<'_>, now: Millis) {
+    pub(in crate::shard) fn consumed(
+        &mut self,
+        session: SessionId,
+        queue: QueueId,
+        group: &str,
+        made_for: MadeFor<'_>,
+        now: Millis,
+    ) {
         let MadeFor { contract, reads } = made_for;
         let role = Role::Consume(group.to_owned());
-        self.used(session, Use { queue, role, contract: contract.try_into().ok(), reads: reads.and_then(fields) }, now);
+        self.used(
+            session,
+            Use { queue, role, contract: contract.try_into().ok(), reads: reads.and_then(fields) },
+            now,
+        );
     }
 
     fn used(&mut self, session: SessionId, what: Use, now: Millis) {
@@ -159,11 +186,16 @@ impl Clients {
         self.gone.insert((what, who), last);
     }
 
-    /// Every use except calls, with its client and its last time. A client with several connections appears several times.
-    pub(in crate::shard::admin) fn all(&self, now: Millis) -> impl Iterator<Item = (&Use, &ClientName, Millis)> {
+    /// Every use except calls, with its client and its last time. A client with several connections
+    /// appears several times.
+    pub(in crate::shard::admin) fn all(
+        &self,
+        now: Millis,
+    ) -> impl Iterator<Item = (&Use, &ClientName, Millis)> {
         let gone = self.gone.iter().map(|((what, who), last)| (what, who, *last));
         let connected = self.connected.values().flat_map(move |client| {
-            let seen = move |what: &Use, last: Millis| if what.role == Role::Publish { last } else { now };
+            let seen =
+                move |what: &Use, last: Millis| if what.role == Role::Publish { last } else { now };
             client.uses.iter().map(move |(what, last)| (what, &client.who, seen(what, *last)))
         });
         gone.chain(connected)
@@ -175,9 +207,17 @@ impl Clients {
     }
 
     /// The same for any role.
-    pub(in crate::shard::admin) fn last_gone(&self, queue: QueueId, role: &Role) -> Option<(&str, Millis)> {
-        let first = (Use { queue, role: role.clone(), contract: None, reads: None }, ClientName::default());
-        let gone = self.gone.range(first..).take_while(|((what, _), _)| what.queue == queue && what.role == *role);
+    pub(in crate::shard::admin) fn last_gone(
+        &self,
+        queue: QueueId,
+        role: &Role,
+    ) -> Option<(&str, Millis)> {
+        let first =
+            (Use { queue, role: role.clone(), contract: None, reads: None }, ClientName::default());
+        let gone = self
+            .gone
+            .range(first..)
+            .take_while(|((what, _), _)| what.queue == queue && what.role == *role);
         gone.map(|((_, who), seen)| (&*who.name, *seen)).max_by_key(|(_, seen)| *seen)
     }
 
@@ -186,7 +226,8 @@ impl Clients {
         self.connected.get(&session).map(|client| &client.who)
     }
 
-    /// Forgets clients that have been gone for too long. If too many remain, it forgets the oldest tenth, so that this runs seldom.
+    /// Forgets clients that have been gone for too long. If too many remain, it forgets the oldest
+    /// tenth, so that this runs seldom.
     fn forget(&mut self, now: Millis) {
         self.gone.retain(|_, seen| seen.saturating_add(REMEMBERED_MS) > now);
         let surplus = self.gone.len().saturating_sub(REMEMBERED_MAX * 9 / 10);
@@ -205,7 +246,8 @@ impl Clients {
         });
     }
 
-    /// The clients of a queue, sorted by name, including callers and responders. A client with several connections appears once.
+    /// The clients of a queue, sorted by name, including callers and responders. A client with
+    /// several connections appears once.
     fn of(&self, queue: &Queue, calls: &[(SessionId, CallUse)], now: Millis) -> Vec<Seen> {
         let mut clients: BTreeMap<(Use, ClientName), (bool, Millis)> = BTreeMap::new();
         for ((what, who), seen) in &self.gone {
@@ -225,13 +267,17 @@ impl Clients {
                 clients.insert((Use::of_call(queue.id, *call), client.who.clone()), (true, now));
             }
         }
-        let seen = |((what, client), (connected, last_ms)): ((Use, ClientName), (bool, Millis))| Seen {
-            version: what.contract.and_then(|contract| queue.schemas().by_fingerprint(&contract)).map_or(0, |record| record.version),
-            what,
-            client,
-            connected,
-            last_ms,
-        };
+        let seen =
+            |((what, client), (connected, last_ms)): ((Use, ClientName), (bool, Millis))| Seen {
+                version: what
+                    .contract
+                    .and_then(|contract| queue.schemas().by_fingerprint(&contract))
+                    .map_or(0, |record| record.version),
+                what,
+                client,
+                connected,
+                last_ms,
+            };
         let mut clients: Vec<_> = clients.into_iter().map(seen).collect();
         clients.sort_by(|a, b| (&a.client, &a.what).cmp(&(&b.client, &b.what)));
         clients
@@ -263,7 +309,11 @@ impl Seen {
             role: self.what.role.word().to_owned(),
             group: if let Role::Consume(group) = self.what.role { group } else { String::new() },
             version: self.version,
-            contract: self.what.contract.map(|contract| Bytes::copy_from_slice(&contract)).unwrap_or_default(),
+            contract: self
+                .what
+                .contract
+                .map(|contract| Bytes::copy_from_slice(&contract))
+                .unwrap_or_default(),
             connected: self.connected,
             last_seen_ms: clock.wall_at(self.last_ms),
         }
@@ -277,7 +327,11 @@ impl Seen {
             Role::Call => "calls".to_owned(),
             Role::Serve => "serves calls".to_owned(),
         };
-        let version = if self.version == 0 { "no known version".to_owned() } else { format!("version {}", self.version) };
+        let version = if self.version == 0 {
+            "no known version".to_owned()
+        } else {
+            format!("version {}", self.version)
+        };
         let seen = match self.connected {
             true => "connected".to_owned(),
             false => format!("last seen {} s ago", now.saturating_sub(self.last_ms) / 1_000),
@@ -288,7 +342,12 @@ impl Seen {
 
 impl Use {
     pub(in crate::shard::admin) fn of_call(queue: QueueId, call: CallUse) -> Use {
-        Use { queue, role: if call.serves { Role::Serve } else { Role::Call }, contract: call.contract, reads: None }
+        Use {
+            queue,
+            role: if call.serves { Role::Serve } else { Role::Call },
+            contract: call.contract,
+            reads: None,
+        }
     }
 }
 
@@ -308,7 +367,11 @@ fn fields(reads: &wire::Reads) -> Option<Arc<[String]>> {
 impl Admin<'_> {
     pub(in crate::shard) fn client_gone(&mut self, session: SessionId, now: Millis) {
         let calls = self.parts().calls.take_uses(session).into_iter();
-        let calls: Vec<_> = calls.filter_map(|(queue, call)| Some(Use::of_call(self.state().queue_named(&queue)?.id, call))).collect();
+        let calls: Vec<_> = calls
+            .filter_map(|(queue, call)| {
+                Some(Use::of_call(self.state().queue_named(&queue)?.id, call))
+            })
+            .collect();
         self.own_mut().clients.closed(session, calls.into_iter(), now);
     }
 
@@ -318,11 +381,14 @@ impl Admin<'_> {
 
     pub(in crate::shard) fn schema_clients(&self, name: &str) -> Handled<wire::SchemaClients> {
         let clients = self.clients_of(queue_of(self.state(), name)?, self.clock().now());
-        Ok(wire::SchemaClients { clients: clients.into_iter().map(|seen| seen.on_wire(self.clock())).collect() })
+        Ok(wire::SchemaClients {
+            clients: clients.into_iter().map(|seen| seen.on_wire(self.clock())).collect(),
+        })
     }
 
-    /// Names the clients that the breaking changes affect: readers and writers of an old version. It leaves out consumers that declare
-    /// their fields and read no broken one. It leaves out writers if only known clients are protected.
+    /// Names the clients that the breaking changes affect: readers and writers of an old version.
+    /// It leaves out consumers that declare their fields and read no broken one. It leaves out
+    /// writers if only known clients are protected.
     pub(in crate::shard::admin) fn clients_hit(
         &self,
         queue: &Queue,
@@ -331,13 +397,18 @@ impl Admin<'_> {
         now: Millis,
     ) -> Option<String> {
         let readers = checked.findings.iter().any(|finding| finding.breaks_old_readers);
-        let writers = protected == Protected::Everybody && checked.findings.iter().any(|finding| finding.breaks_new_readers);
+        let writers = protected == Protected::Everybody
+            && checked.findings.iter().any(|finding| finding.breaks_new_readers);
         let has_reply = queue.schemas().active().is_some_and(|active| active.reply_type.is_some());
-        let spared = |seen: &Seen| seen.what.reads.is_some() && !checked.broken.contains(&seen.client);
-        let reads = |seen: &Seen| readers && seen.what.role.reads(has_reply) && seen.is_service() && !spared(seen);
+        let spared =
+            |seen: &Seen| seen.what.reads.is_some() && !checked.broken.contains(&seen.client);
+        let reads = |seen: &Seen| {
+            readers && seen.what.role.reads(has_reply) && seen.is_service() && !spared(seen)
+        };
         let hit = |seen: &Seen| reads(seen) || writers && seen.what.role.writes(has_reply);
         let hit: Vec<_> = self.clients_of(queue, now).into_iter().filter(hit).collect();
-        let mut named: Vec<String> = hit.iter().take(NAMED_MAX).map(|seen| seen.in_words(now)).collect();
+        let mut named: Vec<String> =
+            hit.iter().take(NAMED_MAX).map(|seen| seen.in_words(now)).collect();
         if hit.len() > NAMED_MAX {
             named.push(format!("{} more", hit.len() - NAMED_MAX));
         }
@@ -363,13 +434,32 @@ mod tests {
         clients.published(SessionId(1), queue.id, &[7; 32], 1_000);
         clients.consumed(SessionId(2), queue.id, "g", MadeFor::default(), 1_000);
         let told = |clients: &Clients, now| -> Vec<String> {
-            let told = clients.of(queue, &[], now).into_iter().map(|seen| seen.on_wire(&Clock::after(&state)));
-            told.map(|c| format!("{} {} {} {} {}", c.client, c.role, c.contract.len(), c.connected, c.last_seen_ms)).collect()
+            let told = clients
+                .of(queue, &[], now)
+                .into_iter()
+                .map(|seen| seen.on_wire(&Clock::after(&state)));
+            told.map(|c| {
+                format!(
+                    "{} {} {} {} {}",
+                    c.client,
+                    c.role,
+                    c.contract.len(),
+                    c.connected,
+                    c.last_seen_ms
+                )
+            })
+            .collect()
         };
-        assert_eq!(told(&clients, 5_000), ["billing consume 0 true 5000", "shop publish 32 true 1000"]);
+        assert_eq!(
+            told(&clients, 5_000),
+            ["billing consume 0 true 5000", "shop publish 32 true 1000"]
+        );
         clients.closed(SessionId(1), [].into_iter(), 6_000);
         clients.closed(SessionId(2), [].into_iter(), 6_000);
-        assert_eq!(told(&clients, 7_000), ["billing consume 0 false 6000", "shop publish 32 false 1000"]);
+        assert_eq!(
+            told(&clients, 7_000),
+            ["billing consume 0 false 6000", "shop publish 32 false 1000"]
+        );
         assert_eq!(told(&clients, 5_000 + REMEMBERED_MS), ["billing consume 0 false 6000"]);
     }
 
@@ -388,11 +478,17 @@ mod tests {
         let told = |clients: &Clients, live: &[(SessionId, CallUse)]| -> Vec<String> {
             clients.of(queue, live, 9_000).iter().map(|seen| seen.in_words(9_000)).collect()
         };
-        let connected = ["desk (serves calls, no known version, connected)", "shop (calls, no known version, connected)"];
+        let connected = [
+            "desk (serves calls, no known version, connected)",
+            "shop (calls, no known version, connected)",
+        ];
         assert_eq!(told(&clients, &live), connected);
         clients.closed(SessionId(1), [Use::of_call(queue.id, call)].into_iter(), 5_000);
         clients.closed(SessionId(2), [Use::of_call(queue.id, serve)].into_iter(), 6_000);
-        let gone = ["desk (serves calls, no known version, last seen 3 s ago)", "shop (calls, no known version, last seen 4 s ago)"];
+        let gone = [
+            "desk (serves calls, no known version, last seen 3 s ago)",
+            "shop (calls, no known version, last seen 4 s ago)",
+        ];
         assert_eq!(told(&clients, &[]), gone);
     }
 
@@ -406,6 +502,10 @@ mod tests {
         }
         assert!((REMEMBERED_MAX * 9 / 10..=REMEMBERED_MAX).contains(&clients.gone.len()));
         let first = clients.gone.values().min().copied();
-        assert_eq!(first, Some((REMEMBERED_MAX + 5 - clients.gone.len()) as u64), "those who are gone for longest are forgotten");
+        assert_eq!(
+            first,
+            Some((REMEMBERED_MAX + 5 - clients.gone.len()) as u64),
+            "those who are gone for longest are forgotten"
+        );
     }
 }

@@ -1,8 +1,9 @@
-//! Stores the known clients for the next run and the next leader. Each client has a row, which is written again on each day on which the
-//! client is seen. The list may be incomplete, so call `why_unknown` before you rely on it.
+//! Stores the known clients for the next run and the next leader. Each client has a row, which is
+//! written again on each day on which the client is seen. The list may be incomplete, so call
+//! `why_unknown` before you rely on it.
 //!
-//! The rows are written every few seconds, not with each message. A client that comes and goes just before a crash may be missing.
-//! docs/adr/0031 says more.
+//! The rows are written every few seconds, not with each message. A client that comes and goes just
+//! before a crash may be missing. docs/adr/0031 says more.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -25,12 +26,14 @@ const COLLECTING: Duration = Duration::from_secs(10);
 /// Rows that a turn writes; if there are more, the next one goes on.
 const ROWS_AT_ONCE: usize = 100;
 
-/// A row has no more than this: a group's name, what a consumer reads, and what a client calls itself.
+/// A row has no more than this: a group's name, what a consumer reads, and what a client calls
+/// itself.
 const ROW_BYTES_MAX: usize = 4 << 10;
 
-/// The fields that a consumer reads are in it with their lengths, and there are a few numbers. A client's name and its version are excerpts of
-/// 256 bytes.
-const _: () = assert!(256 * 2 + name::NAME_BYTES_MAX + READS_MAX.1 + 2 * READS_MAX.0 + 200 <= ROW_BYTES_MAX);
+/// The fields that a consumer reads are in it with their lengths, and there are a few numbers. A
+/// client's name and its version are excerpts of 256 bytes.
+const _: () =
+    assert!(256 * 2 + name::NAME_BYTES_MAX + READS_MAX.1 + 2 * READS_MAX.0 + 200 <= ROW_BYTES_MAX);
 
 /// The key of the row which says that the broker had to forget clients.
 const FORGOTTEN: ClientKey = [0xff; 16];
@@ -85,8 +88,17 @@ impl ClientRow {
             _ => Role::Serve,
         };
         let reads = self.reads.map(|reads| reads.fields.into());
-        let what = Use { queue: QueueId(self.queue), role, contract: self.contract.as_slice().try_into().ok(), reads };
-        (what, ClientName { name: self.client.into(), version: self.client_version.into() }, self.last)
+        let what = Use {
+            queue: QueueId(self.queue),
+            role,
+            contract: self.contract.as_slice().try_into().ok(),
+            reads,
+        };
+        (
+            what,
+            ClientName { name: self.client.into(), version: self.client_version.into() },
+            self.last,
+        )
     }
 
     /// The row's key. It depends on everything but the time.
@@ -163,7 +175,8 @@ impl Clients {
     pub(in crate::shard) fn known(state: &State) -> Clients {
         let mut clients = Clients::default();
         for (key, facts) in state.clients_seen() {
-            // A newer version may have written what this one does not read; then the client is unknown until it comes back.
+            // A newer version may have written what this one does not read; then the client is
+            // unknown until it comes back.
             let Ok(facts) = ClientRow::decode(facts) else { continue };
             if *key == FORGOTTEN {
                 clients.noted.forgotten = Some(facts.last);
@@ -184,22 +197,31 @@ impl Admin<'_> {
     /// Puts the clients that were seen today for the first time into the batch, now and then.
     pub(in crate::shard) fn note_clients(&mut self, now: Millis) {
         let is_new_day = !is_same_day(self.own().clients.noted.looked, now);
-        // A leader that stops may have no quorum left. The next leader notes the clients that connect to it.
+        // A leader that stops may have no quorum left. The next leader notes the clients that
+        // connect to it.
         let is_last = self.is_stopping() && self.runs_alone();
-        let is_due = is_new_day || is_last || self.own().clients.noted.until_due() == Some(Duration::ZERO);
+        let is_due =
+            is_new_day || is_last || self.own().clients.noted.until_due() == Some(Duration::ZERO);
         if !is_due || !self.has_room(ROWS_AT_ONCE * ROW_BYTES_MAX) {
             return;
         }
         let mut noted = std::mem::take(&mut self.own_mut().clients.noted);
         if !noted.has_more {
-            let calls = self.state().queues().filter(|queue| has_reply(queue)).flat_map(|queue| self.calls_of(queue));
+            let calls = self
+                .state()
+                .queues()
+                .filter(|queue| has_reply(queue))
+                .flat_map(|queue| self.calls_of(queue));
             calls
                 .filter_map(|(session, what)| Some((what, self.own().clients.who(session)?)))
                 .for_each(|(what, who)| noted.saw(&what, who, now));
         }
         if is_new_day {
-            noted.days.retain(|_, day| *day == 0 || *day + REMEMBERED_MS / DAY_MS + 1 >= now / DAY_MS);
-            // A client that has been connected since yesterday may send nothing that reaches the shard.
+            noted
+                .days
+                .retain(|_, day| *day == 0 || *day + REMEMBERED_MS / DAY_MS + 1 >= now / DAY_MS);
+            // A client that has been connected since yesterday may send nothing that reaches the
+            // shard.
             self.own().clients.all(now).for_each(|(what, who, last)| noted.saw(what, who, last));
             noted.looked = now;
         }
@@ -229,15 +251,20 @@ impl Admin<'_> {
 
     /// Why the broker may not know all clients of the last 30 days; `None`: it does.
     pub(in crate::shard::admin) fn why_unknown(&self, now: Millis) -> Option<String> {
-        let enough = Millis::try_from(self.parts().config.clients_known_after.as_millis()).unwrap_or(Millis::MAX);
+        let enough = Millis::try_from(self.parts().config.clients_known_after.as_millis())
+            .unwrap_or(Millis::MAX);
         match (self.state().clients_watched_since(), self.own().clients.noted.forgotten) {
-            (_, Some(at)) if at.saturating_add(REMEMBERED_MS) > now => {
-                Some(format!("there were more than {REMEMBERED_MAX} clients in the last 30 days, and the broker had to forget some"))
-            }
+            (_, Some(at)) if at.saturating_add(REMEMBERED_MS) > now => Some(format!(
+                "there were more than {REMEMBERED_MAX} clients in the last 30 days, and the \
+                 broker had to forget some"
+            )),
             (Some(since), _) if since.saturating_add(enough) <= now => None,
             (since, _) => {
                 let known = in_words(now.saturating_sub(since.unwrap_or(now)));
-                Some(format!("the broker has noted its clients for {known}, and relies on them after {}", duration::format_ms(enough)))
+                Some(format!(
+                    "the broker has noted its clients for {known}, and relies on them after {}",
+                    duration::format_ms(enough)
+                ))
             }
         }
     }
@@ -268,7 +295,10 @@ mod tests {
     fn a_client_is_news_once_a_day_and_beyond_the_bound_it_is_forgotten() {
         let mut noted = StoredClients::default();
         let what = Use { queue: QueueId(1), role: Role::Publish, contract: None, reads: None };
-        let who = |number: usize| ClientName { name: format!("client {number}").into(), version: "".into() };
+        let who = |number: usize| ClientName {
+            name: format!("client {number}").into(),
+            version: "".into(),
+        };
         for number in 0..=REMEMBERED_MAX {
             noted.saw(&what, &who(number), 5 * DAY_MS);
         }
@@ -288,9 +318,15 @@ mod tests {
         stepped.publish(1, "orders", wire::PublishItem::default());
         stepped.turn();
         let shard = &mut stepped.shard;
-        let (queue, now) = (shard.state.queue_named("orders").expect("it was made").id, shard.clock.now());
+        let (queue, now) =
+            (shard.state.queue_named("orders").expect("it was made").id, shard.clock.now());
         let reads = Some(["total".to_owned()].as_slice().into());
-        let what = Use { queue, role: Role::Consume("billing".to_owned()), contract: Some([7; 32]), reads };
+        let what = Use {
+            queue,
+            role: Role::Consume("billing".to_owned()),
+            contract: Some([7; 32]),
+            reads,
+        };
         // More than one turn writes.
         for number in 0..=ROWS_AT_ONCE {
             let who = ClientName { name: format!("client {number}").into(), version: "1.4".into() };
@@ -303,11 +339,20 @@ mod tests {
         drop(stepped);
 
         let mut shard = Stepped::start(data.path()).shard;
-        let known =
-            shard.leader.admin.clients.all(now).filter(|(known, who, last)| (*known, &*who.version, *last) == (&what, "1.4", now)).count();
+        let known = shard
+            .leader
+            .admin
+            .clients
+            .all(now)
+            .filter(|(known, who, last)| (*known, &*who.version, *last) == (&what, "1.4", now))
+            .count();
         assert_eq!(known, ROWS_AT_ONCE + 1);
         let because = |shard: &mut Shard, at| shard.admin().why_unknown(at).unwrap_or_default();
-        assert!(because(&mut shard, now).contains("less than a minute, and relies on them after 30d"), "{}", because(&mut shard, now));
+        assert!(
+            because(&mut shard, now).contains("less than a minute, and relies on them after 30d"),
+            "{}",
+            because(&mut shard, now)
+        );
         let later = shard.clock.now() + REMEMBERED_MS;
         assert_eq!(because(&mut shard, later), "");
         shard.leader.admin.clients.noted.forgot(later);

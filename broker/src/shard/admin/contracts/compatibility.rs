@@ -1,7 +1,9 @@
-//! The compatibility check of a new version: which versions it is compared with, and whether the result refuses it.
+//! The compatibility check of a new version: which versions it is compared with, and whether the
+//! result refuses it.
 //!
-//! The shard does not compare, because linking a large contract would delay every queue. It hands the versions to a blocking task, and the
-//! command returns with the verdict. If another version has become active meanwhile, this repeats.
+//! The shard does not compare, because linking a large contract would delay every queue. It hands
+//! the versions to a blocking task, and the command returns with the verdict. If another version
+//! has become active meanwhile, this repeats.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +11,9 @@ use qwerq_core::Queue;
 use qwerq_core::options::{Against, Level, Rules};
 use qwerq_proto::{ErrorCode, Excerpt, printable, wire};
 
-use qwerq_contracts::compatibility::{Candidate, Reader, Verdict, describe, is_break, is_stricter_rule};
+use qwerq_contracts::compatibility::{
+    Candidate, Reader, Verdict, describe, is_break, is_stricter_rule,
+};
 
 use crate::shard::admin::Admin;
 use crate::shard::admin::clients::seen::ClientName;
@@ -34,7 +38,8 @@ pub(in crate::shard::admin) struct Checked {
     pub(in crate::shard::admin) refused: bool,
     /// The readers that something breaks.
     pub(in crate::shard::admin) broken: BTreeSet<ClientName>,
-    /// The queue's rule would refuse the version, but these clients have declared that they read nothing that breaks.
+    /// The queue's rule would refuse the version, but these clients have declared that they read
+    /// nothing that breaks.
     pub(in crate::shard::admin) trusted: Vec<String>,
     /// Why the queue's rule decided although the request asked to protect only known clients.
     pub(in crate::shard::admin) untrusted_because: String,
@@ -54,8 +59,8 @@ impl Checked {
 }
 
 impl Admin<'_> {
-    /// Checks a candidate, which is the version `known` if it is registered already, against what the queue's rule names. `rules` is the
-    /// option that the queue has afterwards.
+    /// Checks a candidate, which is the version `known` if it is registered already, against what
+    /// the queue's rule names. `rules` is the option that the queue has afterwards.
     pub(in crate::shard::admin) fn check(
         &self,
         queue: &Queue,
@@ -71,12 +76,17 @@ impl Admin<'_> {
         }
         let readers = self.reading_clients(queue, known, now);
         let wanted = readers.wanted();
-        let Some(verdict) = check.verdict.as_ref().filter(|verdict| verdict.covers(&versions, &wanted)) else {
+        let Some(verdict) =
+            check.verdict.as_ref().filter(|verdict| verdict.covers(&versions, &wanted))
+        else {
             let mut bases = versions;
             bases.extend(wanted.iter().map(|reader| reader.version));
             let mut seen = BTreeSet::new();
             bases.retain(|version| seen.insert(*version));
-            return Progress::Compare(bases.into_iter().map(|version| self.candidate(queue, version)).collect(), wanted);
+            return Progress::Compare(
+                bases.into_iter().map(|version| self.candidate(queue, version)).collect(),
+                wanted,
+            );
         };
         let mut findings = verdict.findings(&versions, queue.options.compatibility);
         // Only the value rules of the active version hold for publishers today.
@@ -86,8 +96,12 @@ impl Admin<'_> {
         let checked = Checked { findings, refused: by_rule, broken, ..Checked::default() };
         let mut checked = match (protected, self.why_unknown(now)) {
             (Protected::Everybody, _) => checked,
-            (Protected::KnownClients, Some(reason)) => Checked { untrusted_because: reason, ..checked },
-            (Protected::KnownClients, None) if !checked.broken.is_empty() => Checked { refused: true, ..checked },
+            (Protected::KnownClients, Some(reason)) => {
+                Checked { untrusted_because: reason, ..checked }
+            }
+            (Protected::KnownClients, None) if !checked.broken.is_empty() => {
+                Checked { refused: true, ..checked }
+            }
             (Protected::KnownClients, None) => {
                 let trusted = if by_rule { readers.names() } else { Vec::new() };
                 Checked { refused: false, trusted, ..checked }
@@ -127,7 +141,9 @@ fn versions_that_count(queue: &Queue, known: Option<u32>) -> Vec<u32> {
     let mut versions: Vec<u32> = active.into_iter().collect();
     if rule.against == Against::All {
         let others = schemas.versions().iter().rev().map(|record| record.version);
-        versions.extend(others.filter(|version| Some(*version) != active && !schemas.is_retired(*version)));
+        versions.extend(
+            others.filter(|version| Some(*version) != active && !schemas.is_retired(*version)),
+        );
     }
     versions.retain(|version| Some(*version) != known);
     versions
@@ -142,12 +158,18 @@ pub(in crate::shard::admin) fn refusal(
 ) -> Option<wire::Error> {
     let for_clients = protected == Protected::KnownClients && checked.untrusted_because.is_empty();
     let hits = |finding: &wire::SchemaFinding| finding.clients.iter().any(|client| client.breaks);
-    let counts = |finding: &&wire::SchemaFinding| if for_clients && !is_stricter_rule(finding) { hits(finding) } else { is_break(finding) };
-    let breaks: Vec<_> = checked.findings.iter().filter(|_| checked.refused).filter(counts).collect();
+    let counts = |finding: &&wire::SchemaFinding| {
+        if for_clients && !is_stricter_rule(finding) { hits(finding) } else { is_break(finding) }
+    };
+    let breaks: Vec<_> =
+        checked.findings.iter().filter(|_| checked.refused).filter(counts).collect();
     let first = breaks.first()?;
-    let places = if breaks.len() == 1 { "one place".to_owned() } else { format!("{} places", breaks.len()) };
+    let places =
+        if breaks.len() == 1 { "one place".to_owned() } else { format!("{} places", breaks.len()) };
     let what = match for_clients {
-        _ if is_stricter_rule(first) => "publishers, because the queue enforces its value rules,".to_owned(),
+        _ if is_stricter_rule(first) => {
+            "publishers, because the queue enforces its value rules,".to_owned()
+        }
         true => "clients that the broker knows".to_owned(),
         false => format!("the rule {}", queue.options.compatibility),
     };
@@ -160,21 +182,41 @@ pub(in crate::shard::admin) fn refusal(
         text.push_str(&format!("\n  and {} more", breaks.len() - SPELLED_OUT_MAX));
     }
     if !checked.untrusted_because.is_empty() {
-        text.push_str(&format!("\n  known clients do not decide, since {}", printable::line(&checked.untrusted_because)));
+        text.push_str(&format!(
+            "\n  known clients do not decide, since {}",
+            printable::line(&checked.untrusted_because)
+        ));
     }
     if let Some(clients) = clients {
         text.push_str(&format!("\n  it would hit: {}", printable::line(&clients)));
     }
     // This list may be longer than the message of another error.
-    let error = wire::Error { message: Excerpt::<{ 1 << 20 }>::from(text).into(), ..ErrorCode::SchemaIncompatible.with("") };
-    Some(error.detail("queue", &queue.name).detail("breaks", breaks.len()).detail("rule", &first.rule).detail("path", &first.path))
+    let error = wire::Error {
+        message: Excerpt::<{ 1 << 20 }>::from(text).into(),
+        ..ErrorCode::SchemaIncompatible.with("")
+    };
+    Some(
+        error
+            .detail("queue", &queue.name)
+            .detail("breaks", breaks.len())
+            .detail("rule", &first.rule)
+            .detail("path", &first.path),
+    )
 }
 
-/// Makes the comparison that the shard has asked for. `own` is a candidate that is not registered yet.
+/// Makes the comparison that the shard has asked for. `own` is a candidate that is not registered
+/// yet.
 ///
 /// # Errors
 /// As [`Verdict::check`].
-pub fn compare(wanted: &crate::shard::Compare, own: Option<&Candidate>) -> Result<Verdict, qwerq_contracts::SchemaError> {
-    let candidate = wanted.candidate.as_ref().or(own).expect("a candidate comes from the shard or from the connection");
+pub fn compare(
+    wanted: &crate::shard::Compare,
+    own: Option<&Candidate>,
+) -> Result<Verdict, qwerq_contracts::SchemaError> {
+    let candidate = wanted
+        .candidate
+        .as_ref()
+        .or(own)
+        .expect("a candidate comes from the shard or from the connection");
     Verdict::check(candidate, &wanted.bases, &wanted.readers)
 }

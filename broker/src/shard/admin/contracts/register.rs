@@ -1,5 +1,5 @@
-//! Registers compiled contracts and returns their versions. The same content is the same version. The version that was registered last is
-//! active.
+//! Registers compiled contracts and returns their versions. The same content is the same version.
+//! The version that was registered last is active.
 //!
 //! `versions.rs` activates, retires and deletes versions. `compatibility.rs` checks compatibility.
 
@@ -25,17 +25,26 @@ use crate::shard::admin::queues::field_options::{check_keeps_fields, fields_lost
 use crate::shard::command::{Compare, RegisterCommand};
 use crate::shard::connections::reply::{Handled, NoReply};
 
-/// Asks the connection to compare versions. The command comes back with the verdict, unless the connection is gone.
-pub(super) fn compare_first<T>(wanted: Option<oneshot::Sender<Box<Compare>>>, compare: Compare) -> Handled<T> {
+/// Asks the connection to compare versions. The command comes back with the verdict, unless the
+/// connection is gone.
+pub(super) fn compare_first<T>(
+    wanted: Option<oneshot::Sender<Box<Compare>>>,
+    compare: Compare,
+) -> Handled<T> {
     drop(wanted.map(|wanted| wanted.send(Box::new(compare))));
     Err(NoReply::Deferred)
 }
 
 impl Admin<'_> {
-    pub(in crate::shard) fn schema_register(&mut self, mut command: RegisterCommand) -> Handled<wire::SchemaResponse> {
+    pub(in crate::shard) fn schema_register(
+        &mut self,
+        mut command: RegisterCommand,
+    ) -> Handled<wire::SchemaResponse> {
         let wanted = command.check.wanted.take();
         let command = &command;
-        let is_known = |queue: &Queue| queue.schemas().by_fingerprint(command.contract.fingerprint()).is_some();
+        let is_known = |queue: &Queue| {
+            queue.schemas().by_fingerprint(command.contract.fingerprint()).is_some()
+        };
         if let Some(breach) = command.contract.breach()
             && !self.state().queue_named(&command.queue).is_some_and(is_known)
         {
@@ -56,43 +65,76 @@ impl Admin<'_> {
         check_sense(&command.queue, &command.contract, rules)?;
         let notes = Vec::from_iter(lost_results(&command.queue, &command.contract, &options));
         if is_new && command.dry_run {
-            return Ok(with_rules(wire::SchemaResponse { notes, ..self.first_version(command) }, &command.contract, rules));
+            return Ok(with_rules(
+                wire::SchemaResponse { notes, ..self.first_version(command) },
+                &command.contract,
+                rules,
+            ));
         }
         if is_new {
             self.commit_alone(self.state().create_queue(&command.queue, options))?;
         }
         let queue = self.state().queue_named(&command.queue).expect("just found or created");
         let id = queue.id;
-        let (message_type, fingerprint) = (command.contract.message_type(), command.contract.fingerprint());
+        let (message_type, fingerprint) =
+            (command.contract.message_type(), command.contract.fingerprint());
         let without_effect = self.check_predefined(queue, &command.contract, rules)?;
         let keeps_text = without_effect.is_some();
-        let known = queue.schemas().by_fingerprint(command.contract.fingerprint()).map(|record| record.version);
+        let known = queue
+            .schemas()
+            .by_fingerprint(command.contract.fingerprint())
+            .map(|record| record.version);
         // `force` does not pass these. A dry run without it lists them as findings.
         if !command.dry_run || command.force {
             check_keeps_fields(queue, &command.contract)?;
             self.check_dead_letter_contracts(queue, message_type, fingerprint)?;
             self.check_accepts_schedules(queue, &command.contract, rules)?;
-            self.check_keeps_filters(queue, &command.contract, &command.check.filters, command.force)?;
+            self.check_keeps_filters(
+                queue,
+                &command.contract,
+                &command.check.filters,
+                command.force,
+            )?;
         }
         let checked = match self.check(queue, known, command.protected, rules, &command.check) {
             Progress::Done(checked) => checked,
-            Progress::Compare(bases, readers) => return compare_first(wanted, Compare { candidate: None, bases, readers }),
+            Progress::Compare(bases, readers) => {
+                return compare_first(wanted, Compare { candidate: None, bases, readers });
+            }
         };
         let clients = self.clients_hit(queue, &checked, command.protected, self.clock().now());
         let refused = refusal(queue, &checked, command.protected, clients);
         let rule_warnings = Vec::from_iter(without_effect);
-        let response = wire::SchemaResponse { existed: known.is_some(), rule_warnings, notes, ..checked.on_wire(queue) };
+        let response = wire::SchemaResponse {
+            existed: known.is_some(),
+            rule_warnings,
+            notes,
+            ..checked.on_wire(queue)
+        };
         let response = with_rules(response, &command.contract, rules);
         if command.dry_run {
             let record = self.new_record(queue, command);
-            let version = wire::SchemaVersion { version: known.unwrap_or(record.version), ..version_on_wire(queue, &record) };
+            let version = wire::SchemaVersion {
+                version: known.unwrap_or(record.version),
+                ..version_on_wire(queue, &record)
+            };
             let mut findings = fields_lost_by(queue, &command.contract);
             findings.extend(self.dead_letters_broken_by(queue, message_type, fingerprint));
             findings.extend(self.schedules_broken_by(queue, &command.contract, rules));
-            findings.extend(self.filters_broken_by(queue, &command.contract, &command.check.filters, command.force));
+            findings.extend(self.filters_broken_by(
+                queue,
+                &command.contract,
+                &command.check.filters,
+                command.force,
+            ));
             let refused = refused.is_some() || !findings.is_empty();
             findings.extend(response.findings);
-            return Ok(wire::SchemaResponse { version: Some(version), refused, findings, ..response });
+            return Ok(wire::SchemaResponse {
+                version: Some(version),
+                refused,
+                findings,
+                ..response
+            });
         }
         if let Some(error) = refused.filter(|_| !command.force) {
             return Err(error.into());
@@ -118,11 +160,22 @@ impl Admin<'_> {
             ..wire::SchemaVersion::default()
         };
         let rule = self.parts().config.queue_defaults.compatibility.to_string();
-        wire::SchemaResponse { version: Some(version), compatibility: rule, ..wire::SchemaResponse::default() }
+        wire::SchemaResponse {
+            version: Some(version),
+            compatibility: rule,
+            ..wire::SchemaResponse::default()
+        }
     }
 
-    /// Known content becomes active again, with the names, comments and texts that it has now, unless the version `keeps_text`.
-    fn register_known(&mut self, id: QueueId, version: u32, command: &RegisterCommand, keeps_text: bool) -> Result<u32, Fault> {
+    /// Known content becomes active again, with the names, comments and texts that it has now,
+    /// unless the version `keeps_text`.
+    fn register_known(
+        &mut self,
+        id: QueueId,
+        version: u32,
+        command: &RegisterCommand,
+        keeps_text: bool,
+    ) -> Result<u32, Fault> {
         let queue = self.state().queue(id).expect("the caller has just found it");
         let known = queue.schemas().version(version).expect("the caller has just found it");
         let record = SchemaRecord {
@@ -130,7 +183,11 @@ impl Admin<'_> {
             registered_at: known.registered_at,
             registered_by: known.registered_by.clone(),
             // A descriptor set without text does not take away the text that is there.
-            sources: if command.sources.is_empty() { known.sources.clone() } else { sources(command) },
+            sources: if command.sources.is_empty() {
+                known.sources.clone()
+            } else {
+                sources(command)
+            },
             ..self.new_record(queue, command)
         };
         let is_active = queue.schemas().active().is_some_and(|active| active.version == version);
@@ -190,7 +247,8 @@ impl Admin<'_> {
     fn push_files(&mut self, command: &RegisterCommand) -> Result<(), Fault> {
         self.commit()?;
         let files = command.contract.files().iter().map(|file| (file.hash, file.content.as_ref()));
-        let texts = command.sources.iter().map(|source| (text_hash(&source.text), source.text.as_bytes()));
+        let texts =
+            command.sources.iter().map(|source| (text_hash(&source.text), source.text.as_bytes()));
         for (hash, bytes) in files.chain(texts) {
             if self.state().schema_file(&hash).is_none() {
                 self.push(Body::SchemaFile { hash, bytes: bytes.to_vec() });
@@ -201,7 +259,10 @@ impl Admin<'_> {
 
     fn new_record(&self, queue: &Queue, command: &RegisterCommand) -> SchemaRecord {
         let contract = &command.contract;
-        let by = self.sessions().get(command.requester.session).map(|session| session.client.to_string());
+        let by = self
+            .sessions()
+            .get(command.requester.session)
+            .map(|session| session.client.to_string());
         SchemaRecord {
             version: queue.schemas().next_version(),
             message_type: contract.message_type().to_owned(),
@@ -215,7 +276,10 @@ impl Admin<'_> {
         }
     }
 
-    pub(in crate::shard) fn schema_get(&self, get: &wire::SchemaGet) -> Handled<wire::SchemaResponse> {
+    pub(in crate::shard) fn schema_get(
+        &self,
+        get: &wire::SchemaGet,
+    ) -> Handled<wire::SchemaResponse> {
         let queue = queue_of(self.state(), &get.queue)?;
         let schemas = queue.schemas();
         let record = match (<&[u8; 32]>::try_from(get.fingerprint.as_ref()), get.version) {
@@ -233,35 +297,54 @@ impl Admin<'_> {
         })
     }
 
-    pub(in crate::shard) fn schema_list(&self, requester: Requester, list: &wire::SchemaList) -> Handled<wire::SchemaListResponse> {
+    pub(in crate::shard) fn schema_list(
+        &self,
+        requester: Requester,
+        list: &wire::SchemaList,
+    ) -> Handled<wire::SchemaListResponse> {
         let who = self.who(requester)?;
-        let queues = self.state().queues().filter(|queue| list.queue.is_empty() || *queue.name == *list.queue);
+        let queues = self
+            .state()
+            .queues()
+            .filter(|queue| list.queue.is_empty() || *queue.name == *list.queue);
         let queues = queues.filter(|queue| who.knows(&queue.name));
         let versions = queues
             .flat_map(|queue| {
                 let all = queue.schemas().versions().iter();
-                all.filter(|record| list.all_versions || queue.schemas().active().is_some_and(|active| active.version == record.version))
-                    .map(|record| version_on_wire(queue, record))
+                all.filter(|record| {
+                    list.all_versions
+                        || queue
+                            .schemas()
+                            .active()
+                            .is_some_and(|active| active.version == record.version)
+                })
+                .map(|record| version_on_wire(queue, record))
             })
             .collect();
         Ok(wire::SchemaListResponse { versions })
     }
 
     fn source(&self, path: &str, text: &[u8; 32]) -> wire::SourceFile {
-        let text = self.state().schema_file(text).expect("the state holds the texts of its versions");
-        wire::SourceFile { path: path.to_owned(), text: String::from_utf8_lossy(&text.bytes).into_owned() }
+        let text =
+            self.state().schema_file(text).expect("the state holds the texts of its versions");
+        wire::SourceFile {
+            path: path.to_owned(),
+            text: String::from_utf8_lossy(&text.bytes).into_owned(),
+        }
     }
 
     /// The raw files of a version; they are shared, not copied.
     pub(in crate::shard::admin) fn schema_files(&self, record: &SchemaRecord) -> Vec<Bytes> {
         let files = record.files.iter().map(|hash| {
-            let file = self.state().schema_file(hash).expect("the state holds the files of its versions");
+            let file =
+                self.state().schema_file(hash).expect("the state holds the files of its versions");
             Bytes::from_owner(std::sync::Arc::clone(&file.bytes))
         });
         files.collect()
     }
 
-    /// Compiles all stored contracts, at start: each once, however many queues have it, and files that contracts share are linked once.
+    /// Compiles all stored contracts, at start: each once, however many queues have it, and files
+    /// that contracts share are linked once.
     pub(in crate::shard) fn restore_contracts(&self) -> Result<(), Fault> {
         let mut stored: Vec<(&Queue, &SchemaRecord)> = Vec::new();
         for queue in self.state().queues() {
@@ -272,22 +355,32 @@ impl Admin<'_> {
         let mut compiled: FxHashMap<Fingerprint, (&[[u8; 32]], Contract)> = FxHashMap::default();
         let mut linked: Option<(&[[u8; 32]], StoredFiles)> = None;
         for (queue, record) in stored {
-            let fault =
-                |error: SchemaError| Fault::Contract { queue: queue.name.to_string(), version: record.version, reason: error.to_string() };
+            let fault = |error: SchemaError| Fault::Contract {
+                queue: queue.name.to_string(),
+                version: record.version,
+                reason: error.to_string(),
+            };
             let contract = match compiled.get(&record.fingerprint) {
-                Some((files, contract)) if *files == record.files || !contract.value_rules().depends_on_files() => contract.clone(),
+                Some((files, contract))
+                    if *files == record.files || !contract.value_rules().depends_on_files() =>
+                {
+                    contract.clone()
+                }
                 _ => {
                     let files = match linked.take().filter(|(files, _)| *files == record.files) {
                         Some((_, files)) => files,
                         None => StoredFiles::link(&self.schema_files(record)).map_err(fault)?,
                     };
-                    let contract = files.contract(&record.message_type, Answer::stored(record), record.fingerprint).map_err(fault)?;
+                    let contract = files
+                        .contract(&record.message_type, Answer::stored(record), record.fingerprint)
+                        .map_err(fault)?;
                     linked = Some((&record.files, files));
                     compiled.insert(record.fingerprint, (&record.files, contract.clone()));
                     contract
                 }
             };
-            let active = queue.schemas().active().is_some_and(|active| active.version == record.version);
+            let active =
+                queue.schemas().active().is_some_and(|active| active.version == record.version);
             self.parts().registry.install(&queue.name, record.version, contract, active);
             self.parts().registry.set_rules(&queue.name, queue.options.rules);
             if queue.schemas().is_retired(record.version) {
@@ -300,10 +393,18 @@ impl Admin<'_> {
 
 /// The note for a contract whose results would have no record to live in.
 fn lost_results(queue: &str, contract: &Contract, options: &QueueOptions) -> Option<String> {
-    (contract.result_type().is_some() && options.keep_finished_ms == 0).then(|| match options.mode {
-        Mode::Stream => format!("`{queue}` is a stream, which keeps no records, so it drops the results"),
-        Mode::Queue => {
-            format!("queue `{queue}` keeps no records, so it drops the results; keep them: qwer-q queue update {queue} --keep-finished 7d")
+    (contract.result_type().is_some() && options.keep_finished_ms == 0).then(|| {
+        match options.mode {
+            Mode::Stream => format!(
+                "`{queue}` is a stream, which keeps no records, so it drops the \
+            results"
+            ),
+            Mode::Queue => {
+                format!(
+                    "queue `{queue}` keeps no records, so it drops the results; keep them: qwer-q \
+                queue update {queue} --keep-finished 7d"
+                )
+            }
         }
     })
 }
@@ -312,7 +413,8 @@ fn sources(command: &RegisterCommand) -> Vec<(String, [u8; 32])> {
     command.sources.iter().map(|source| (source.path.clone(), text_hash(&source.text))).collect()
 }
 
-/// The content address of a source text. It cannot be that of a descriptor file, because no bytes are both.
+/// The content address of a source text. It cannot be that of a descriptor file, because no bytes
+/// are both.
 fn text_hash(text: &str) -> [u8; 32] {
     Sha256::digest(text).into()
 }
@@ -322,17 +424,30 @@ pub(in crate::shard::admin) fn no_such_version(queue: &Queue, version: u32) -> w
     let versions = queue.schemas().versions();
     let text = match (versions.first(), versions.last(), version) {
         (Some(first), Some(last), 0) => {
-            format!("queue `{}` has no version with this fingerprint; it has {} to {}", queue.name, first.version, last.version)
+            format!(
+                "queue `{}` has no version with this fingerprint; it has {} to {}",
+                queue.name, first.version, last.version
+            )
         }
         (Some(first), Some(last), version) => {
-            format!("queue `{}` has no version {version}; it has {} to {}", queue.name, first.version, last.version)
+            format!(
+                "queue `{}` has no version {version}; it has {} to {}",
+                queue.name, first.version, last.version
+            )
         }
-        _ => format!("queue `{0}` has no contract; register one: qwer-q contract register -q {0} -p FILE -m TYPE", queue.name),
+        _ => format!(
+            "queue `{0}` has no contract; register one: qwer-q contract register -q {0} -p FILE \
+             -m TYPE",
+            queue.name
+        ),
     };
     ErrorCode::SchemaNotFound.with(text).detail("queue", &queue.name)
 }
 
-pub(in crate::shard::admin) fn version_on_wire(queue: &Queue, record: &SchemaRecord) -> wire::SchemaVersion {
+pub(in crate::shard::admin) fn version_on_wire(
+    queue: &Queue,
+    record: &SchemaRecord,
+) -> wire::SchemaVersion {
     wire::SchemaVersion {
         queue: queue.name.to_string(),
         version: record.version,
@@ -368,7 +483,11 @@ mod tests {
     }
 
     /// What the broker says to a registration.
-    async fn register(broker: &mut Stepped, queue: &str, contract: Contract) -> Result<u32, String> {
+    async fn register(
+        broker: &mut Stepped,
+        queue: &str,
+        contract: Contract,
+    ) -> Result<u32, String> {
         let (contract, check) = (Arc::new(contract), Check::default());
         let command = RegisterCommand {
             requester: CLIENT,
@@ -407,7 +526,12 @@ mod tests {
         let mut broker = Stepped::start(data.path());
         assert_eq!(register(&mut broker, "orders", new()).await, Ok(1));
         let refused = register(&mut broker, "invoices", new()).await.expect_err("it is new there");
-        assert!(refused.starts_with("odd.proto:3:20: `reserved 3` has numbers in common with `reserved 1 to 5`"), "{refused}");
+        assert!(
+            refused.starts_with(
+                "odd.proto:3:20: `reserved 3` has numbers in common with `reserved 1 to 5`"
+            ),
+            "{refused}"
+        );
         assert!(broker.shard.state.queue_named("invoices").is_none(), "a refusal creates no queue");
     }
 }

@@ -1,4 +1,5 @@
-//! Keeps a queue's option `rules` and its contract in agreement: a queue enforces only rules that make sense and that its schedules keep.
+//! Keeps a queue's option `rules` and its contract in agreement: a queue enforces only rules that
+//! make sense and that its schedules keep.
 //!
 //! It evaluates no message of a client. `net/rules.rs` and `publish/rules.rs` do that.
 
@@ -14,30 +15,50 @@ const NAMED_MAX: usize = 20;
 
 impl Admin<'_> {
     /// Checks the `rules` that an update gives a queue.
-    pub(in crate::shard::admin) fn check_rules(&self, queue: &Queue, rules: Rules) -> Result<(), wire::Error> {
-        let contract = self.parts().registry.get(&queue.name).filter(|_| rules != queue.options.rules);
-        let Some(active) = contract.as_ref().and_then(|contract| contract.active()) else { return Ok(()) };
+    pub(in crate::shard::admin) fn check_rules(
+        &self,
+        queue: &Queue,
+        rules: Rules,
+    ) -> Result<(), wire::Error> {
+        let contract =
+            self.parts().registry.get(&queue.name).filter(|_| rules != queue.options.rules);
+        let Some(active) = contract.as_ref().and_then(|contract| contract.active()) else {
+            return Ok(());
+        };
         check_sense(&queue.name, &active.contract, rules)?;
         let findings = self.schedules_broken_by(queue, &active.contract, rules);
         let Some(first) = findings.first() else { return Ok(()) };
-        let lines: String = findings.iter().map(|finding| format!("\n  {}: {}", finding.path, printable::line(&finding.after))).collect();
+        let lines: String = findings
+            .iter()
+            .map(|finding| format!("\n  {}: {}", finding.path, printable::line(&finding.after)))
+            .collect();
         let text = format!(
-            "queue `{0}` cannot enforce its value rules, because its schedules would stop:{lines}\n  \
-             correct their messages first; see `qwer-q schedule list -q {0}`",
+            "queue `{0}` cannot enforce its value rules, because its schedules would \
+             stop:{lines}\n  correct their messages first; see `qwer-q schedule list -q {0}`",
             queue.name
         );
-        Err(ErrorCode::SchemaIncompatible.with(text).detail("queue", &queue.name).detail("rule", SCHEDULE_RULE).detail("path", &first.path))
+        Err(ErrorCode::SchemaIncompatible
+            .with(text)
+            .detail("queue", &queue.name)
+            .detail("rule", SCHEDULE_RULE)
+            .detail("path", &first.path))
     }
 
     /// Checks a registered version that is to become the active one again.
-    pub(in crate::shard::admin) fn check_version_makes_sense(&self, queue: &Queue, version: u32) -> Result<(), wire::Error> {
+    pub(in crate::shard::admin) fn check_version_makes_sense(
+        &self,
+        queue: &Queue,
+        version: u32,
+    ) -> Result<(), wire::Error> {
         let contract = self.parts().registry.get(&queue.name);
         let version = contract.as_ref().and_then(|contract| contract.version(version));
-        version.map_or(Ok(()), |version| check_sense(&queue.name, &version.contract, queue.options.rules))
+        version.map_or(Ok(()), |version| {
+            check_sense(&queue.name, &version.contract, queue.options.rules)
+        })
     }
 
-    /// A version never changes, but its fingerprint lacks the expressions of predefined rules. Returns the warning for a text of a known
-    /// version that changes one.
+    /// A version never changes, but its fingerprint lacks the expressions of predefined rules.
+    /// Returns the warning for a text of a known version that changes one.
     ///
     /// # Errors
     /// The refusal, under `enforce`.
@@ -48,26 +69,44 @@ impl Admin<'_> {
         rules: Rules,
     ) -> Result<Option<String>, wire::Error> {
         let contract = self.parts().registry.get(&queue.name);
-        let Some(known) = contract.as_ref().and_then(|contract| contract.by_fingerprint(new.fingerprint())) else { return Ok(None) };
-        let Some(rule) = new.predefined_rule_changed_since(&known.contract) else { return Ok(None) };
-        let change =
-            format!("the text changes the expression of the predefined rule {}, and is otherwise version {}", excerpt(rule), known.version);
+        let Some(known) =
+            contract.as_ref().and_then(|contract| contract.by_fingerprint(new.fingerprint()))
+        else {
+            return Ok(None);
+        };
+        let Some(rule) = new.predefined_rule_changed_since(&known.contract) else {
+            return Ok(None);
+        };
+        let change = format!(
+            "the text changes the expression of the predefined rule {}, and is otherwise version \
+             {}",
+            excerpt(rule),
+            known.version
+        );
         let instead = "to make a new version, give that rule another field number";
         if rules == Rules::Enforce {
             let text = format!("{change} of `{}`, which cannot change; {instead}", queue.name);
             return Err(ErrorCode::SchemaInvalid.with(text).detail("queue", &queue.name));
         }
-        Ok(Some(format!("{change}. The change has no effect, and the broker keeps the old text; {instead}")))
+        Ok(Some(format!(
+            "{change}. The change has no effect, and the broker keeps the old text; {instead}"
+        )))
     }
 }
 
-/// Refuses to enforce a contract with a rule that the broker would leave out. `force` does not override this.
-pub(in crate::shard::admin) fn check_sense(queue: &str, contract: &Contract, rules: Rules) -> Result<(), wire::Error> {
+/// Refuses to enforce a contract with a rule that the broker would leave out. `force` does not
+/// override this.
+pub(in crate::shard::admin) fn check_sense(
+    queue: &str,
+    contract: &Contract,
+    rules: Rules,
+) -> Result<(), wire::Error> {
     if rules != Rules::Enforce || contract.value_rules().senseless().is_empty() {
         return Ok(());
     }
     let text = format!(
-        "queue `{}` cannot enforce value rules that make no sense: {}. Correct them and register the contract, or use --rules warn",
+        "queue `{}` cannot enforce value rules that make no sense: {}. Correct them and register \
+         the contract, or use --rules warn",
         excerpt(queue),
         printable::line(&senseless(contract, "").join("; "))
     );
@@ -75,7 +114,11 @@ pub(in crate::shard::admin) fn check_sense(queue: &str, contract: &Contract, rul
 }
 
 /// Adds to a reply what it says about the rules of a contract.
-pub(in crate::shard::admin) fn with_rules(mut response: wire::SchemaResponse, contract: &Contract, rules: Rules) -> wire::SchemaResponse {
+pub(in crate::shard::admin) fn with_rules(
+    mut response: wire::SchemaResponse,
+    contract: &Contract,
+    rules: Rules,
+) -> wire::SchemaResponse {
     response.value_rules = u32::try_from(contract.value_rules().count()).unwrap_or(u32::MAX);
     response.rules = rules.to_string();
     response.rule_warnings.extend(senseless(contract, "; the broker leaves this rule out"));
@@ -86,6 +129,14 @@ pub(in crate::shard::admin) fn with_rules(mut response: wire::SchemaResponse, co
 /// One line for each rule that makes no sense. `end` follows each.
 fn senseless(contract: &Contract, end: &str) -> Vec<String> {
     let rules = contract.value_rules().senseless();
-    let named = rules.iter().take(NAMED_MAX).map(|rule| format!("{}{end}", Excerpt::<1_024>::from(rule.to_string())));
-    named.chain((rules.len() > NAMED_MAX).then(|| format!("{} more rules make no sense", rules.len() - NAMED_MAX))).collect()
+    let named = rules
+        .iter()
+        .take(NAMED_MAX)
+        .map(|rule| format!("{}{end}", Excerpt::<1_024>::from(rule.to_string())));
+    named
+        .chain(
+            (rules.len() > NAMED_MAX)
+                .then(|| format!("{} more rules make no sense", rules.len() - NAMED_MAX)),
+        )
+        .collect()
 }

@@ -15,15 +15,32 @@ use crate::shard::connections::reply::Handled;
 use crate::shard::connections::sessions::Session;
 
 impl Admin<'_> {
-    pub(in crate::shard) fn schema_activate(&mut self, mut command: ActivateCommand) -> Handled<wire::SchemaResponse> {
+    pub(in crate::shard) fn schema_activate(
+        &mut self,
+        mut command: ActivateCommand,
+    ) -> Handled<wire::SchemaResponse> {
         let (wanted, select) = (command.check.wanted.take(), &command.select);
         let queue = queue_of(self.state(), &select.queue)?;
-        let version = queue.schemas().version(select.version).ok_or_else(|| no_such_version(queue, select.version))?;
+        let version = queue
+            .schemas()
+            .version(select.version)
+            .ok_or_else(|| no_such_version(queue, select.version))?;
         self.check_version_suits_dead_letters(queue, version)?;
         self.check_version_keeps_fields(queue, select.version)?;
         self.check_version_makes_sense(queue, select.version)?;
-        self.check_version_keeps_filters(queue, select.version, &command.check.filters, select.force)?;
-        let checked = match self.check(queue, Some(select.version), command.protected, queue.options.rules, &command.check) {
+        self.check_version_keeps_filters(
+            queue,
+            select.version,
+            &command.check.filters,
+            select.force,
+        )?;
+        let checked = match self.check(
+            queue,
+            Some(select.version),
+            command.protected,
+            queue.options.rules,
+            &command.check,
+        ) {
             Progress::Done(checked) => checked,
             Progress::Compare(bases, readers) => {
                 let candidate = Some(self.candidate(queue, select.version));
@@ -32,11 +49,19 @@ impl Admin<'_> {
         };
         self.check_version_accepts_schedules(queue, select.version)?;
         let clients = self.clients_hit(queue, &checked, command.protected, self.clock().now());
-        if let Some(error) = refusal(queue, &checked, command.protected, clients).filter(|_| !select.force) {
+        if let Some(error) =
+            refusal(queue, &checked, command.protected, clients).filter(|_| !select.force)
+        {
             return Err(error.into());
         }
         let (id, mut response) = (queue.id, checked.on_wire(queue));
-        if let Some(version) = self.parts().registry.get(&queue.name).as_ref().and_then(|contract| contract.version(select.version)) {
+        if let Some(version) = self
+            .parts()
+            .registry
+            .get(&queue.name)
+            .as_ref()
+            .and_then(|contract| contract.version(select.version))
+        {
             response = with_rules(response, &version.contract, queue.options.rules);
         }
         if queue.schemas().active().is_none_or(|active| active.version != select.version) {
@@ -58,21 +83,35 @@ impl Admin<'_> {
     /// Sends SCHEMA_CHANGED to the connections that have asked for it.
     pub(in crate::shard::admin) fn tell_schema_changed(&mut self, id: QueueId) {
         let queue = self.state().queue(id).expect("the caller has just changed it");
-        let listens = |session: &Session| session.schema_events && session.caller.who.knows(&queue.name);
-        let listeners: Vec<_> = self.sessions().iter().filter(|(_, session)| listens(session)).map(|(id, _)| id).collect();
-        let Some(active) = queue.schemas().active().filter(|_| !listeners.is_empty()) else { return };
+        let listens =
+            |session: &Session| session.schema_events && session.caller.who.knows(&queue.name);
+        let listeners: Vec<_> = self
+            .sessions()
+            .iter()
+            .filter(|(_, session)| listens(session))
+            .map(|(id, _)| id)
+            .collect();
+        let Some(active) = queue.schemas().active().filter(|_| !listeners.is_empty()) else {
+            return;
+        };
         let changed = wire::SchemaChanged { version: Some(version_on_wire(queue, active)) };
         for session in listeners {
             self.notify(session, |out| encode_frame(out, Opcode::SchemaChanged, None, &changed));
         }
     }
 
-    pub(in crate::shard) fn schema_retire(&mut self, select: &wire::SchemaSelect) -> Handled<wire::SchemaResponse> {
+    pub(in crate::shard) fn schema_retire(
+        &mut self,
+        select: &wire::SchemaSelect,
+    ) -> Handled<wire::SchemaResponse> {
         let (queue, version) = (queue_of(self.state(), &select.queue)?, select.version);
         queue.schemas().version(version).ok_or_else(|| no_such_version(queue, version))?;
         if queue.schemas().active().is_some_and(|active| active.version == version) {
-            let text =
-                format!("version {version} is the active one of `{}`; register another or roll back to one, then retire it", queue.name);
+            let text = format!(
+                "version {version} is the active one of `{}`; register another or roll back to \
+                 one, then retire it",
+                queue.name
+            );
             return Err(ErrorCode::InvalidArgument.with(text).detail("queue", &queue.name).into());
         }
         let id = queue.id;
@@ -84,7 +123,11 @@ impl Admin<'_> {
     fn selected(&self, id: QueueId, version: u32) -> wire::SchemaResponse {
         let queue = self.state().queue(id).expect("the caller has just found it");
         let record = queue.schemas().version(version).expect("the caller has just found it");
-        wire::SchemaResponse { version: Some(version_on_wire(queue, record)), existed: true, ..wire::SchemaResponse::default() }
+        wire::SchemaResponse {
+            version: Some(version_on_wire(queue, record)),
+            existed: true,
+            ..wire::SchemaResponse::default()
+        }
     }
 
     pub(in crate::shard) fn schema_delete(&mut self, name: &str) -> Handled<wire::Done> {

@@ -1,6 +1,8 @@
-//! Moves the messages of any queue to another one, or each dead letter back to its source, in bounded steps. Only front ends ask for it.
+//! Moves the messages of any queue to another one, or each dead letter back to its source, in
+//! bounded steps. Only front ends ask for it.
 //!
-//! A message is checked and written as in a redrive (`redrive.rs`). The front end keeps the pace, and where the next step begins.
+//! A message is checked and written as in a redrive (`redrive.rs`). The front end keeps the pace,
+//! and where the next step begins.
 
 use std::collections::BTreeMap;
 
@@ -25,8 +27,13 @@ use crate::shard::dead_letters::{SOURCE_QUEUE, arriving_in, contract_queue};
 use crate::shard::lookup::queue_of;
 
 impl Admin<'_> {
-    pub(in crate::shard) fn move_messages(&mut self, requester: Requester, step: &MoveStep) -> Handled<wire::Redriven> {
-        // Dead letters that are being written, and publishes that count in the limits of a destination, come first.
+    pub(in crate::shard) fn move_messages(
+        &mut self,
+        requester: Requester,
+        step: &MoveStep,
+    ) -> Handled<wire::Redriven> {
+        // Dead letters that are being written, and publishes that count in the limits of a
+        // destination, come first.
         self.commit()?;
         let from = queue_of(self.state(), &step.from)?.id;
         if !step.to.is_empty() {
@@ -39,9 +46,15 @@ impl Admin<'_> {
         }
         let end = self.found(from).next_seq().min(step.end_seq.unwrap_or(Seq::MAX));
         let max = if step.max == 0 { u64::MAX } else { step.max.into() };
-        let next_at = |admin: &Self, seq| admin.found(from).messages().next_at(seq).filter(|seq| *seq < end);
-        let mut outcome = wire::Redriven { next_seq: next_at(self, step.from_seq), end_seq: Some(end), ..wire::Redriven::default() };
-        let (mut by_destination, mut bytes, began) = (BTreeMap::<_, (Vec<_>, Vec<_>)>::new(), 0, runtime::now());
+        let next_at =
+            |admin: &Self, seq| admin.found(from).messages().next_at(seq).filter(|seq| *seq < end);
+        let mut outcome = wire::Redriven {
+            next_seq: next_at(self, step.from_seq),
+            end_seq: Some(end),
+            ..wire::Redriven::default()
+        };
+        let (mut by_destination, mut bytes, began) =
+            (BTreeMap::<_, (Vec<_>, Vec<_>)>::new(), 0, runtime::now());
         for read in 0..LISTED_MAX {
             let Some(seq) = outcome.next_seq.filter(|_| outcome.redriven < max) else { break };
             bytes += self.found(from).messages().get(seq).map_or(0, |facts| facts.size as usize);
@@ -52,8 +65,12 @@ impl Admin<'_> {
             if self.is_held(from, seq) {
                 continue;
             }
-            let decode = |stored: &[u8]| wire::Delivered::decode(stored).expect("what is stored was encoded by us");
-            let Some(message) = self.read_message((from, Space::Live), seq, decode)? else { continue };
+            let decode = |stored: &[u8]| {
+                wire::Delivered::decode(stored).expect("what is stored was encoded by us")
+            };
+            let Some(message) = self.read_message((from, Space::Live), seq, decode)? else {
+                continue;
+            };
             match self.admit_moving(requester, from, seq, &message, &step.to)? {
                 Ok((to, (only, message))) => {
                     let (seqs, messages) = by_destination.entry((to, only)).or_default();
@@ -83,7 +100,8 @@ impl Admin<'_> {
         Ok(outcome)
     }
 
-    /// Admits a message to the queue `given`, or else to its source. In its source only the group that gave it up gets it.
+    /// Admits a message to the queue `given`, or else to its source. In its source only the group
+    /// that gave it up gets it.
     fn admit_moving(
         &mut self,
         requester: Requester,
@@ -93,10 +111,16 @@ impl Admin<'_> {
         given: &str,
     ) -> Result<Result<(QueueId, Admitted), wire::Error>, Fault> {
         let source = header(message, SOURCE_QUEUE);
-        let no_source = || ErrorCode::InvalidArgument.with("the message is no dead letter, so it has no source; name a destination");
+        let no_source = || {
+            ErrorCode::InvalidArgument
+                .with("the message is no dead letter, so it has no source; name a destination")
+        };
         let name = if given.is_empty() { source.ok_or_else(no_source) } else { Ok(given) };
         let to = name.and_then(|name| {
-            let session = self.sessions().get(requester.session).ok_or_else(|| ErrorCode::Cancelled.with("the client has gone"))?;
+            let session = self
+                .sessions()
+                .get(requester.session)
+                .ok_or_else(|| ErrorCode::Cancelled.with("the client has gone"))?;
             session.caller.who.demand(Right::Publish, name)?;
             self.redrive_target(name)
         });
@@ -104,12 +128,15 @@ impl Admin<'_> {
             Ok(to) => to,
             Err(error) => return Ok(Err(error)),
         };
-        // A source that was created again has no group yet, and keeps the message for its first one.
-        let for_all_groups = source != Some(&self.found(to).name) || self.found(to).groups().is_empty();
+        // A source that was created again has no group yet, and keeps the message for its first
+        // one.
+        let for_all_groups =
+            source != Some(&self.found(to).name) || self.found(to).groups().is_empty();
         let contract = contract_queue(self.found(from), message).map(str::to_owned);
         let transfer = Transfer { message, to, contract: contract.as_deref(), for_all_groups };
         Ok(self.admit_unchanged(from, seq, transfer)?.map(|(only, mut message)| {
-            message.head.properties = arriving_in(self.found(to), message.head.properties, self.clock().now());
+            message.head.properties =
+                arriving_in(self.found(to), message.head.properties, self.clock().now());
             (to, (only, message))
         }))
     }

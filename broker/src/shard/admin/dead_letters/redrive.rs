@@ -1,7 +1,9 @@
-//! Lists, counts, purges and redrives dead letters, selected by group, id, reason, error, time and a filter. Each request reads a bounded
-//! number of them and says where to continue, so that a large dead letter queue does not block the shard.
+//! Lists, counts, purges and redrives dead letters, selected by group, id, reason, error, time and
+//! a filter. Each request reads a bounded number of them and says where to continue, so that a
+//! large dead letter queue does not block the shard.
 //!
-//! A queue may have dead letters in a named queue and in its `.dlq`. A request reads one of the two; [`OWN_DLQ_BASE`] joins them.
+//! A queue may have dead letters in a named queue and in its `.dlq`. A request reads one of the
+//! two; [`OWN_DLQ_BASE`] joins them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -34,7 +36,9 @@ use crate::shard::admin::Admin;
 use crate::shard::admin::access::audit::value;
 use crate::shard::commit::log::MovedMessage;
 use crate::shard::connections::reply::Handled;
-use crate::shard::dead_letters::{CONTRACT_QUEUE, ERROR, FAILED_AT, GROUP, REASON, SOURCE_QUEUE, SOURCE_SEQ, is_kept, version_in};
+use crate::shard::dead_letters::{
+    CONTRACT_QUEUE, ERROR, FAILED_AT, GROUP, REASON, SOURCE_QUEUE, SOURCE_SEQ, is_kept, version_in,
+};
 
 /// Dead letters that DEAD_LETTERS gives when the request does not say how many.
 const LISTED_DEFAULT: u32 = 100;
@@ -42,7 +46,8 @@ const LISTED_DEFAULT: u32 = 100;
 /// Dead letters that a purge of them all looks at.
 const LETTERS_LOOKED_AT_MAX: usize = 10_000;
 
-/// How long one request redrives into a queue with value rules or filters. The next request goes on.
+/// How long one request redrives into a queue with value rules or filters. The next request goes
+/// on.
 pub(in crate::shard::admin) const RULES_TIME: Duration = Duration::from_millis(10);
 
 /// The group that alone gets a message, if there is one, and the message.
@@ -82,8 +87,15 @@ struct Chosen {
     searched: Option<wire::Searched>,
 }
 
-pub(in crate::shard::admin) fn header<'a>(dead_letter: &'a wire::Delivered, name: &str) -> Option<&'a str> {
-    dead_letter.headers.iter().find(|header| header.name == name).map(|header| header.value.as_str())
+pub(in crate::shard::admin) fn header<'a>(
+    dead_letter: &'a wire::Delivered,
+    name: &str,
+) -> Option<&'a str> {
+    dead_letter
+        .headers
+        .iter()
+        .find(|header| header.name == name)
+        .map(|header| header.value.as_str())
 }
 
 /// The queue whose dead letters a request means.
@@ -93,15 +105,22 @@ fn source_name(given: &str) -> &str {
 
 /// Where a dead letter's message was, and its id; none: it never was in its queue.
 fn source_of(dead_letter: &wire::Delivered) -> Option<(Seq, MessageId)> {
-    Some((header(dead_letter, SOURCE_SEQ)?.parse().ok()?, MessageId(dead_letter.id.as_ref().try_into().ok()?)))
+    Some((
+        header(dead_letter, SOURCE_SEQ)?.parse().ok()?,
+        MessageId(dead_letter.id.as_ref().try_into().ok()?),
+    ))
 }
 
 fn matches(wanted: &wire::DeadLetters, dead_letter: &wire::Delivered) -> bool {
     (wanted.id.is_empty() || wanted.id == dead_letter.id)
         && (wanted.group.is_empty() || header(dead_letter, GROUP) == Some(&wanted.group))
         && (wanted.reason.is_empty() || header(dead_letter, REASON) == Some(&wanted.reason))
-        && wanted.since_ms.is_none_or(|since| header(dead_letter, FAILED_AT) >= Some(timestamp::format_ms(since).as_str()))
-        && wanted.until_ms.is_none_or(|until| header(dead_letter, FAILED_AT) < Some(timestamp::format_ms(until).as_str()))
+        && wanted.since_ms.is_none_or(|since| {
+            header(dead_letter, FAILED_AT) >= Some(timestamp::format_ms(since).as_str())
+        })
+        && wanted.until_ms.is_none_or(|until| {
+            header(dead_letter, FAILED_AT) < Some(timestamp::format_ms(until).as_str())
+        })
 }
 
 /// Whether a dead letter has the kind of error that a request selects, if it selects one.
@@ -111,54 +130,102 @@ fn is_of_kind(kind: Option<&ErrorKind>, dead_letter: &wire::Delivered) -> bool {
 
 /// The kind of error that a request selects and its filter, for its audit record.
 fn audited_choice(wanted: &wire::DeadLetters) -> impl Iterator<Item = wire::AuditValue> + use<> {
-    let kind = wanted.error.as_deref().map(|error| value("error", "", secret::hidden(&ErrorKind::of(error).to_string())));
-    kind.into_iter().chain((!wanted.filter.is_empty()).then(|| value("where", "", secret::hidden(&wanted.filter))))
+    let kind = wanted
+        .error
+        .as_deref()
+        .map(|error| value("error", "", secret::hidden(&ErrorKind::of(error).to_string())));
+    kind.into_iter().chain(
+        (!wanted.filter.is_empty()).then(|| value("where", "", secret::hidden(&wanted.filter))),
+    )
 }
 
-/// A redrive may replace the payload of only one message. Replacing many with the same payload would be a mistake.
+/// A redrive may replace the payload of only one message. Replacing many with the same payload
+/// would be a mistake.
 fn check_payload(redrive: &wire::Redrive, wanted: &wire::DeadLetters) -> Result<(), wire::Error> {
     match redrive.payload.is_some() && wanted.id.is_empty() {
         false => Ok(()),
-        true => Err(ErrorCode::InvalidArgument.with("a redrive with another payload is for one message; name it by its id")),
+        true => Err(ErrorCode::InvalidArgument
+            .with("a redrive with another payload is for one message; name it by its id")),
     }
 }
 
 impl Admin<'_> {
-    pub(in crate::shard) fn dead_letters(&mut self, wanted: &wire::DeadLetters) -> Handled<wire::Fetched> {
-        let wanted = wire::DeadLetters { max: if wanted.max == 0 { LISTED_DEFAULT } else { wanted.max }, ..wanted.clone() };
-        let Chosen { base, dead_letters, next_page, searched, .. } = self.choose(&wanted, Seq::MAX, Scope::BothQueues)?;
-        let messages = dead_letters.into_iter().map(|(seq, _, dead_letter)| wire::Delivered { seq: base + seq, ..dead_letter }).collect();
+    pub(in crate::shard) fn dead_letters(
+        &mut self,
+        wanted: &wire::DeadLetters,
+    ) -> Handled<wire::Fetched> {
+        let wanted = wire::DeadLetters {
+            max: if wanted.max == 0 { LISTED_DEFAULT } else { wanted.max },
+            ..wanted.clone()
+        };
+        let Chosen { base, dead_letters, next_page, searched, .. } =
+            self.choose(&wanted, Seq::MAX, Scope::BothQueues)?;
+        let messages = dead_letters
+            .into_iter()
+            .map(|(seq, _, dead_letter)| wire::Delivered { seq: base + seq, ..dead_letter })
+            .collect();
         Ok(wire::Fetched { messages, next_seq: next_page, searched })
     }
 
-    pub(in crate::shard) fn dead_letters_by_error(&mut self, wanted: &wire::DeadLetters) -> Handled<wire::DeadLetterKinds> {
+    pub(in crate::shard) fn dead_letters_by_error(
+        &mut self,
+        wanted: &wire::DeadLetters,
+    ) -> Handled<wire::DeadLetterKinds> {
         let chosen = self.choose(wanted, Seq::MAX, Scope::BothQueues)?;
         let mut tally = Tally::default();
         for (_, _, dead_letter) in &chosen.dead_letters {
-            let [reason, error, at] = [REASON, ERROR, FAILED_AT].map(|name| header(dead_letter, name).unwrap_or_default());
-            let (reason, error, at_ms) = (reason.to_owned(), error.to_owned(), timestamp::parse_ms(at).unwrap_or_default());
-            tally.add(wire::DeadLetterKind { reason, example: error.clone(), error, count: 1, first_ms: at_ms, last_ms: at_ms });
+            let [reason, error, at] = [REASON, ERROR, FAILED_AT]
+                .map(|name| header(dead_letter, name).unwrap_or_default());
+            let (reason, error, at_ms) =
+                (reason.to_owned(), error.to_owned(), timestamp::parse_ms(at).unwrap_or_default());
+            tally.add(wire::DeadLetterKind {
+                reason,
+                example: error.clone(),
+                error,
+                count: 1,
+                first_ms: at_ms,
+                last_ms: at_ms,
+            });
         }
-        Ok(wire::DeadLetterKinds { kinds: tally.finish().0, next_seq: chosen.next, searched: chosen.searched })
+        Ok(wire::DeadLetterKinds {
+            kinds: tally.finish().0,
+            next_seq: chosen.next,
+            searched: chosen.searched,
+        })
     }
 
     /// Purges only dead letters that were there when the first request came.
-    pub(in crate::shard) fn dead_letters_purge(&mut self, requester: Requester, wanted: &wire::DeadLetters) -> Handled<wire::Purged> {
+    pub(in crate::shard) fn dead_letters_purge(
+        &mut self,
+        requester: Requester,
+        wanted: &wire::DeadLetters,
+    ) -> Handled<wire::Purged> {
         self.commit()?;
         let (end, cursor) = self.take_cursor(requester, wanted);
-        // `QUEUE.dlq` may hold the only copy of an invalid message, so a purge must name that queue or the message.
+        // `QUEUE.dlq` may hold the only copy of an invalid message, so a purge must name that queue
+        // or the message.
         let scope = if wanted.id.is_empty() { Scope::OneQueue } else { Scope::BothQueues };
-        let Chosen { queue, dead_letters, end, next, searched, .. } = self.choose(wanted, end, scope)?;
+        let Chosen { queue, dead_letters, end, next, searched, .. } =
+            self.choose(wanted, end, scope)?;
         self.save_cursor(cursor, next, end);
         let messages = dead_letters.len() as u64;
         if !dead_letters.is_empty() {
-            let sources = dead_letters.iter().filter_map(|(_, _, dead_letter)| source_of(dead_letter)).collect();
+            let sources = dead_letters
+                .iter()
+                .filter_map(|(_, _, dead_letter)| source_of(dead_letter))
+                .collect();
             self.forget_keys(source_name(&wanted.queue), &sources);
-            self.push(Body::Removed { queue, seqs: dead_letters.into_iter().map(|(seq, ..)| seq).collect() });
+            self.push(Body::Removed {
+                queue,
+                seqs: dead_letters.into_iter().map(|(seq, ..)| seq).collect(),
+            });
             self.push_record(wire::AuditRecord {
                 action: Action::DeadLettersPurge.name().to_owned(),
                 queue: wanted.queue.clone(),
-                values: [value("letters", messages, "")].into_iter().chain(audited_choice(wanted)).collect(),
+                values: [value("letters", messages, "")]
+                    .into_iter()
+                    .chain(audited_choice(wanted))
+                    .collect(),
                 ..wire::AuditRecord::default()
             });
             self.commit()?;
@@ -166,7 +233,8 @@ impl Admin<'_> {
         Ok(wire::Purged { messages, next_seq: next, searched })
     }
 
-    /// Adds entries that forget the idempotency keys of these messages. Their dead letters are purged, so clients may publish them again.
+    /// Adds entries that forget the idempotency keys of these messages. Their dead letters are
+    /// purged, so clients may publish them again.
     fn forget_keys(&mut self, source: &str, messages: &BTreeSet<(Seq, MessageId)>) {
         let Some(queue) = self.state().queue_named(source) else { return };
         let (queue, remembered) = (queue.id, queue.remembered_among(messages));
@@ -175,35 +243,60 @@ impl Admin<'_> {
         }
     }
 
-    /// Forgets the keys of all dead letters in `dlq`. It skips those that are older than the deduplication window, and reads a bounded
-    /// number.
-    pub(in crate::shard::admin) fn forget_keys_of_dead_letters(&mut self, dlq: QueueId) -> Result<(), Fault> {
+    /// Forgets the keys of all dead letters in `dlq`. It skips those that are older than the
+    /// deduplication window, and reads a bounded number.
+    pub(in crate::shard::admin) fn forget_keys_of_dead_letters(
+        &mut self,
+        dlq: QueueId,
+    ) -> Result<(), Fault> {
         let dead_letters = self.state().queue(dlq).expect("just looked up");
-        let Some(source) = dead_letters.source_name().and_then(|source| self.state().queue_named(source)) else { return Ok(()) };
+        let Some(source) =
+            dead_letters.source_name().and_then(|source| self.state().queue_named(source))
+        else {
+            return Ok(());
+        };
         if !source.remembers_keys() {
             return Ok(());
         }
-        let (name, since) = (source.name.to_string(), self.clock().now().saturating_sub(source.options.dedup_window_ms));
-        let (mut next, mut messages) = (dead_letters.messages().first_since(since), BTreeSet::new());
+        let (name, since) = (
+            source.name.to_string(),
+            self.clock().now().saturating_sub(source.options.dedup_window_ms),
+        );
+        let (mut next, mut messages) =
+            (dead_letters.messages().first_since(since), BTreeSet::new());
         for _ in 0..LETTERS_LOOKED_AT_MAX {
             let Some(seq) = next else { break };
             next = self.state().queue(dlq).expect("just looked up").messages().next_at(seq + 1);
-            let source = |stored: &[u8]| source_of(&wire::Delivered::decode(stored).expect("what is stored was encoded by us"));
+            let source = |stored: &[u8]| {
+                source_of(
+                    &wire::Delivered::decode(stored).expect("what is stored was encoded by us"),
+                )
+            };
             messages.extend(self.read_message((dlq, Space::Live), seq, source)?.flatten());
         }
         self.forget_keys(&name, &messages);
         Ok(())
     }
 
-    pub(in crate::shard) fn redrive(&mut self, requester: Requester, redrive: &wire::Redrive) -> Handled<wire::Redriven> {
-        // Dead letters that are being written, and publishes that count in the target's limits, come first.
+    pub(in crate::shard) fn redrive(
+        &mut self,
+        requester: Requester,
+        redrive: &wire::Redrive,
+    ) -> Handled<wire::Redriven> {
+        // Dead letters that are being written, and publishes that count in the target's limits,
+        // come first.
         self.commit()?;
         let wanted = redrive.letters.clone().unwrap_or_default();
         // A redrive in steps may take hours and many connections, so its client keeps its end.
         let end_seq = redrive.end_seq;
-        let (end, cursor) = end_seq.map_or_else(|| self.take_cursor(requester, &wanted), |end| (end, None));
+        let (end, cursor) =
+            end_seq.map_or_else(|| self.take_cursor(requester, &wanted), |end| (end, None));
         check_payload(redrive, &wanted)?;
-        let to = self.redrive_target(if redrive.to.is_empty() { source_name(&wanted.queue) } else { &redrive.to })?;
+        let to = self.redrive_target(if redrive.to.is_empty() {
+            source_name(&wanted.queue)
+        } else {
+            &redrive.to
+        })?;
         let mut chosen = self.choose(&wanted, end, Scope::BothQueues)?;
         if end_seq.is_some() {
             chosen.next = chosen.next_page;
@@ -214,9 +307,13 @@ impl Admin<'_> {
         Ok(wire::Redriven { end_seq: end_seq.map(|_| end), ..outcome })
     }
 
-    /// The queue that has a position of the dead letters which a request means by this name, and the position of its `seq` 0. `None`: it
-    /// has had no dead letters yet.
-    pub(in crate::shard::admin) fn holder(&self, given: &str, position: Seq) -> Option<(&Queue, Seq)> {
+    /// The queue that has a position of the dead letters which a request means by this name, and
+    /// the position of its `seq` 0. `None`: it has had no dead letters yet.
+    pub(in crate::shard::admin) fn holder(
+        &self,
+        given: &str,
+        position: Seq,
+    ) -> Option<(&Queue, Seq)> {
         let state = self.state();
         let own = state.queue_named(&format!("{}{}", source_name(given), name::DLQ_SUFFIX));
         match state.queue_named(given).and_then(|source| state.named_dead_letter_queue(source)) {
@@ -226,7 +323,11 @@ impl Admin<'_> {
     }
 
     /// Where the dead letters go on behind the queue that has this position, if they do.
-    pub(in crate::shard::admin) fn next_holder_at(&self, given: &str, position: Seq) -> Option<Seq> {
+    pub(in crate::shard::admin) fn next_holder_at(
+        &self,
+        given: &str,
+        position: Seq,
+    ) -> Option<Seq> {
         let (own, base) = self.holder(given, OWN_DLQ_BASE)?;
         (position < base && own.stored_messages() > 0).then_some(base)
     }
@@ -234,7 +335,11 @@ impl Admin<'_> {
     /// Whether a queue has value rules or filters, which judge each message that is moved into it.
     fn evaluates_arrivals(&self, id: QueueId) -> bool {
         self.state().queue(id).is_some_and(|queue| {
-            let has_rules = self.parts().registry.get(&queue.name).is_some_and(|contract| contract.ruling().is_some());
+            let has_rules = self
+                .parts()
+                .registry
+                .get(&queue.name)
+                .is_some_and(|contract| contract.ruling().is_some());
             has_rules || queue.groups().values().any(|group| group.filter().is_some())
         })
     }
@@ -243,37 +348,67 @@ impl Admin<'_> {
     pub(in crate::shard::admin) fn redrive_target(&self, to: &str) -> Result<QueueId, wire::Error> {
         if name::is_dlq(to) {
             return Err(ErrorCode::ReservedQueue
-                .with(format!("`{to}` holds dead letters, and only the broker writes to it; redrive to another queue"))
+                .with(format!(
+                    "`{to}` holds dead letters, and only the broker writes to it; \
+                    redrive to another queue"
+                ))
                 .detail("queue", to));
         }
         Ok(queue_of(self.state(), to)?.id)
     }
 
-    fn redrive_all(&mut self, redrive: &wire::Redrive, to: QueueId, mut chosen: Chosen) -> Result<wire::Redriven, Fault> {
-        // Many dead letters may have one id, and each gets the new payload. One request moves only as many as fit a batch.
-        let fitting = redrive.payload.as_ref().map_or(usize::MAX, |payload| (LISTED_BYTES_MAX / payload.len().max(1)).max(1));
-        chosen.next = chosen.dead_letters.get(fitting).map(|(seq, ..)| chosen.base + seq).or(chosen.next);
+    fn redrive_all(
+        &mut self,
+        redrive: &wire::Redrive,
+        to: QueueId,
+        mut chosen: Chosen,
+    ) -> Result<wire::Redriven, Fault> {
+        // Many dead letters may have one id, and each gets the new payload. One request moves only
+        // as many as fit a batch.
+        let fitting = redrive
+            .payload
+            .as_ref()
+            .map_or(usize::MAX, |payload| (LISTED_BYTES_MAX / payload.len().max(1)).max(1));
+        chosen.next =
+            chosen.dead_letters.get(fitting).map(|(seq, ..)| chosen.base + seq).or(chosen.next);
         chosen.dead_letters.truncate(fitting);
-        let mut outcome = wire::Redriven { next_seq: chosen.next, searched: chosen.searched, ..wire::Redriven::default() };
+        let mut outcome = wire::Redriven {
+            next_seq: chosen.next,
+            searched: chosen.searched,
+            ..wire::Redriven::default()
+        };
         let began = self.evaluates_arrivals(to).then(runtime::now);
-        let mut by_group: BTreeMap<Option<GroupId>, (Vec<Seq>, Vec<MovedMessage>)> = BTreeMap::new();
+        let mut by_group: BTreeMap<Option<GroupId>, (Vec<Seq>, Vec<MovedMessage>)> =
+            BTreeMap::new();
         let for_all_groups = redrive.all_groups || !redrive.to.is_empty();
         for (seq, properties, mut dead_letter) in chosen.dead_letters {
-            if outcome.redriven + outcome.refused > 0 && began.is_some_and(|began| runtime::since(began) >= RULES_TIME) {
+            if outcome.redriven + outcome.refused > 0
+                && began.is_some_and(|began| runtime::since(began) >= RULES_TIME)
+            {
                 outcome.next_seq = Some(chosen.base + seq);
                 break;
             }
             let admitted = match &redrive.payload {
                 Some(payload) => {
-                    // No version of the contract has accepted the new payload, and the attachment may describe the old one.
+                    // No version of the contract has accepted the new payload, and the attachment
+                    // may describe the old one.
                     (dead_letter.payload, dead_letter.schema_version) = (payload.clone(), 0);
                     // Rounded up, as for a publish.
                     let now_ms = self.clock().wall() + 1;
-                    self.admit_dead_letter(Transfer { message: &dead_letter, to, contract: None, for_all_groups }, &[], properties, now_ms)
+                    self.admit_dead_letter(
+                        Transfer { message: &dead_letter, to, contract: None, for_all_groups },
+                        &[],
+                        properties,
+                        now_ms,
+                    )
                 }
                 None => {
                     let contract = header(&dead_letter, CONTRACT_QUEUE);
-                    self.admit_unchanged(chosen.queue, seq, Transfer { message: &dead_letter, to, contract, for_all_groups })?
+                    self.admit_unchanged(
+                        chosen.queue,
+                        seq,
+                        Transfer { message: &dead_letter, to, contract, for_all_groups },
+                    )?
                 }
             };
             match admitted {
@@ -296,12 +431,22 @@ impl Admin<'_> {
             let mut values = vec![value("letters", outcome.redriven, "")];
             values.extend(redrive.letters.iter().flat_map(audited_choice));
             if let (Some(payload), Some(wanted)) = (&redrive.payload, &redrive.letters) {
-                let id = <[u8; 16]>::try_from(wanted.id.as_ref()).map(MessageId).expect("a dead letter has this id");
-                values.push(value("payload", "", format!("of {id} replaced by {} bytes", payload.len())));
+                let id = <[u8; 16]>::try_from(wanted.id.as_ref())
+                    .map(MessageId)
+                    .expect("a dead letter has this id");
+                values.push(value(
+                    "payload",
+                    "",
+                    format!("of {id} replaced by {} bytes", payload.len()),
+                ));
             }
             self.push_record(wire::AuditRecord {
                 action: Action::Redrive.name().to_owned(),
-                queue: redrive.letters.as_ref().map(|dead_letters| dead_letters.queue.clone()).unwrap_or_default(),
+                queue: redrive
+                    .letters
+                    .as_ref()
+                    .map(|dead_letters| dead_letters.queue.clone())
+                    .unwrap_or_default(),
                 subject: redrive.to.clone(),
                 values,
                 ..wire::AuditRecord::default()
@@ -319,18 +464,37 @@ impl Admin<'_> {
         transfer: Transfer<'_>,
     ) -> Result<Result<Admitted, wire::Error>, Fault> {
         let message = transfer.message;
-        let damaged = || ErrorCode::InvalidArgument.with("the disk has damaged this message: redrive it with the payload that it had");
-        let facts = self.state().queue(from).and_then(|queue| queue.messages().get(seq)).expect("the caller has just read it");
-        let known = message.payload.len() + message.headers.iter().map(|header| header.name.len() + header.value.len()).sum::<usize>();
+        let damaged = || {
+            ErrorCode::InvalidArgument
+                .with("the disk has damaged this message: redrive it with the payload that it had")
+        };
+        let facts = self
+            .state()
+            .queue(from)
+            .and_then(|queue| queue.messages().get(seq))
+            .expect("the caller has just read it");
+        let known = message.payload.len()
+            + message
+                .headers
+                .iter()
+                .map(|header| header.name.len() + header.value.len())
+                .sum::<usize>();
         let attachment = match header(message, REASON) {
             Some(reason) if reason == Reason::Damaged.word() => None,
             _ if facts.size as usize > known => {
-                self.read_message((from, Space::Live), seq, |stored| split_attachment(stored).0.to_vec())?
+                self.read_message((from, Space::Live), seq, |stored| {
+                    split_attachment(stored).0.to_vec()
+                })?
             }
             _ => Some(Vec::new()),
         };
         let Some(attachment) = attachment else { return Ok(Err(damaged())) };
-        let admitted = self.admit_dead_letter(transfer, &attachment, facts.properties, message.published_at_ms + 1);
+        let admitted = self.admit_dead_letter(
+            transfer,
+            &attachment,
+            facts.properties,
+            message.published_at_ms + 1,
+        );
         Ok(admitted.map_err(|error| match error.known_code() {
             Some(ErrorCode::SchemaViolation) if message.schema_version == 0 => {
                 let advice = "it was stored without a contract, so consume it and publish it again";
@@ -353,28 +517,42 @@ impl Admin<'_> {
         let group = header(dead_letter, GROUP).filter(|_| !for_all_groups);
         let only = group
             .map(|group| match group {
-                "" => Err(ErrorCode::InvalidArgument.with("all groups had finished this message before it was damaged")),
+                "" => Err(ErrorCode::InvalidArgument
+                    .with("all groups had finished this message before it was damaged")),
                 group => group_of(self.state(), &queue.name, group).map(|(_, id)| id),
             })
             .transpose()
-            .map_err(|error| wire::Error { message: format!("{}; redrive for all groups or to another queue", error.message), ..error })?;
+            .map_err(|error| wire::Error {
+                message: format!("{}; redrive for all groups or to another queue", error.message),
+                ..error
+            })?;
         let schema_version = self.check_dead_letter(queue, dead_letter)?;
         let warning = self.check_values(queue, &dead_letter.payload, schema_version, now_ms)?;
         let (mut lane, priority) = (dead_letter.lane.clone(), priority_of(dead_letter.priority));
         give_lane(self.parts(), queue, schema_version, &dead_letter.payload, &mut lane)?;
         check_lane(self.parts(), self.state(), queue, &lane, priority)?;
         let kept = || dead_letter.headers.iter().filter(|header| is_kept(&header.name));
-        let size = dead_letter.payload.len() + kept().map(|header| header.name.len() + header.value.len()).sum::<usize>();
+        let size = dead_letter.payload.len()
+            + kept().map(|header| header.name.len() + header.value.len()).sum::<usize>();
         let message = NewMessage { size: size as u64, lane: &lane, idempotency_key: "" };
-        let id = <[u8; 16]>::try_from(dead_letter.id.as_ref()).map(MessageId).expect("a stored id has 16 bytes");
+        let id = <[u8; 16]>::try_from(dead_letter.id.as_ref())
+            .map(MessageId)
+            .expect("a stored id has 16 bytes");
         let mut stored = Vec::with_capacity(dead_letter.payload.len() + 64);
         stored::attachment(&mut stored, attachment);
-        let contract = contract.filter(|_| schema_version == 0).map(|queue| (CONTRACT_QUEUE, queue));
+        let contract =
+            contract.filter(|_| schema_version == 0).map(|queue| (CONTRACT_QUEUE, queue));
         let content = Content {
             id,
             published_at: dead_letter.published_at_ms,
-            schema_version: if contract.is_some() { dead_letter.schema_version } else { schema_version },
-            headers: kept().map(|header| (header.name.as_str(), header.value.as_str())).chain(contract),
+            schema_version: if contract.is_some() {
+                dead_letter.schema_version
+            } else {
+                schema_version
+            },
+            headers: kept()
+                .map(|header| (header.name.as_str(), header.value.as_str()))
+                .chain(contract),
             ordering_key: &dead_letter.ordering_key,
             lane: &lane,
             priority,
@@ -383,43 +561,84 @@ impl Admin<'_> {
         };
         content.encode(&mut stored);
         let find = hashes_in(self.parts(), queue, &stored);
-        let properties = Properties { lane: key_hash(&lane), priority, expires_at: 0, find, ..properties };
+        let properties =
+            Properties { lane: key_hash(&lane), priority, expires_at: 0, find, ..properties };
         self.check_reaches_a_group(queue, only, &stored)?;
         self.admit(to, &message, id)?;
         if let Some(warning) = warning {
             let session = self.own().asking.and_then(|session| self.sessions().get(session));
-            let sender = session.map_or_else(Sender::default, |session| Sender { client: &session.client, from: &session.caller.peer });
-            let sent = Sent { queue: &self.state().queue(to).expect("just looked up").name, exists: true, sender };
+            let sender = session.map_or_else(Sender::default, |session| Sender {
+                client: &session.client,
+                from: &session.caller.peer,
+            });
+            let sent = Sent {
+                queue: &self.state().queue(to).expect("just looked up").name,
+                exists: true,
+                sender,
+            };
             self.parts().metrics.note_broken_rules(sent, &[(&warning, &dead_letter.payload)]);
         }
-        let size = u32::try_from(size + attachment.len() + contract.map_or(0, |(name, queue)| name.len() + queue.len()))
-            .expect("a message fits a frame");
-        Ok((only, MovedMessage { head: ItemHead { size, properties, due: 0, dedup: None }, stored }))
+        let size = u32::try_from(
+            size + attachment.len() + contract.map_or(0, |(name, queue)| name.len() + queue.len()),
+        )
+        .expect("a message fits a frame");
+        Ok((
+            only,
+            MovedMessage { head: ItemHead { size, properties, due: 0, dedup: None }, stored },
+        ))
     }
 
-    /// The version of the target's contract that a dead letter keeps: the active one, else the one that it was accepted under.
-    fn check_dead_letter(&self, queue: &Queue, dead_letter: &wire::Delivered) -> Result<u32, wire::Error> {
+    /// The version of the target's contract that a dead letter keeps: the active one, else the one
+    /// that it was accepted under.
+    fn check_dead_letter(
+        &self,
+        queue: &Queue,
+        dead_letter: &wire::Delivered,
+    ) -> Result<u32, wire::Error> {
         let Some(contract) = self.parts().registry.get(&queue.name) else { return Ok(0) };
         let Some(active) = contract.active() else { return Ok(0) };
         let unknown = self.parts().policies.unknown(&queue.name);
-        let Err(violation) = active.contract.validate(&dead_letter.payload, unknown) else { return Ok(active.version) };
+        let Err(violation) = active.contract.validate(&dead_letter.payload, unknown) else {
+            return Ok(active.version);
+        };
         let accepted = contract.version(dead_letter.schema_version);
-        match accepted.filter(|version| version.contract.validate(&dead_letter.payload, unknown).is_ok()) {
+        match accepted
+            .filter(|version| version.contract.validate(&dead_letter.payload, unknown).is_ok())
+        {
             Some(version) => Ok(version.version),
             None => Err(violation.to_error(active.version)),
         }
     }
 
-    /// Checks a payload that `version` has accepted against the target's value rules. Returns the violation that the queue only warns of.
-    fn check_values(&self, queue: &Queue, payload: &[u8], version: u32, now_ms: u64) -> Result<Option<wire::Error>, wire::Error> {
-        let Some(contract) = self.parts().registry.get(&queue.name).filter(|contract| contract.ruling().is_some()) else { return Ok(None) };
-        contract.version(version).map_or(Ok(None), |version| contract.check(version, Side::Message, payload, Unknown::Accept, now_ms))
+    /// Checks a payload that `version` has accepted against the target's value rules. Returns the
+    /// violation that the queue only warns of.
+    fn check_values(
+        &self,
+        queue: &Queue,
+        payload: &[u8],
+        version: u32,
+        now_ms: u64,
+    ) -> Result<Option<wire::Error>, wire::Error> {
+        let Some(contract) =
+            self.parts().registry.get(&queue.name).filter(|contract| contract.ruling().is_some())
+        else {
+            return Ok(None);
+        };
+        contract.version(version).map_or(Ok(None), |version| {
+            contract.check(version, Side::Message, payload, Unknown::Accept, now_ms)
+        })
     }
 
-    /// The end that the first request has fixed, and the cursor of this one. A queue without dead letters has no cursor.
-    fn take_cursor(&mut self, requester: Requester, wanted: &wire::DeadLetters) -> (Seq, Option<Continuation>) {
+    /// The end that the first request has fixed, and the cursor of this one. A queue without dead
+    /// letters has no cursor.
+    fn take_cursor(
+        &mut self,
+        requester: Requester,
+        wanted: &wire::DeadLetters,
+    ) -> (Seq, Option<Continuation>) {
         let Some((dlq, _)) = self.holder(&wanted.queue, 0) else { return (0, None) };
-        let request = Continuation { session: requester.session, dlq: dlq.id, from_seq: wanted.from_seq };
+        let request =
+            Continuation { session: requester.session, dlq: dlq.id, from_seq: wanted.from_seq };
         (self.own_mut().redrive_cursors.resume(request).unwrap_or(Seq::MAX), Some(request))
     }
 
@@ -430,57 +649,92 @@ impl Admin<'_> {
         }
     }
 
-    /// The dead letters below the position `end` that match a request, as many as one request handles.
+    /// The dead letters below the position `end` that match a request, as many as one request
+    /// handles.
     fn choose(&mut self, wanted: &wire::DeadLetters, end: Seq, scope: Scope) -> Handled<Chosen> {
         let source = source_name(&wanted.queue);
-        // A queue that names a dead letter queue may still have dead letters in its `.dlq`, and that name means those.
-        if name::is_dlq(&wanted.queue) && self.state().queue_named(source).is_none_or(|source| source.options.dead_letter_queue.is_empty())
+        // A queue that names a dead letter queue may still have dead letters in its `.dlq`, and
+        // that name means those.
+        if name::is_dlq(&wanted.queue)
+            && self
+                .state()
+                .queue_named(source)
+                .is_none_or(|source| source.options.dead_letter_queue.is_empty())
         {
             let source = wanted.queue.trim_end_matches(".dlq");
-            return Err(ErrorCode::InvalidArgument.with(format!("name the queue that the letters come from: `{source}`")).into());
+            return Err(ErrorCode::InvalidArgument
+                .with(format!("name the queue that the letters come from: `{source}`"))
+                .into());
         }
         // A queue without dead letters has none to choose from.
-        let (dlq, base) = self.holder(&wanted.queue, wanted.from_seq).map_or((None, 0), |(dlq, base)| (Some(dlq), base));
+        let (dlq, base) = self
+            .holder(&wanted.queue, wanted.from_seq)
+            .map_or((None, 0), |(dlq, base)| (Some(dlq), base));
         let id = dlq.map_or_else(|| queue_of(self.state(), source), Ok)?.id;
-        let mut search = (!wanted.filter.is_empty()).then(|| self.begin_search(source, &wanted.filter)).transpose()?;
+        let mut search = (!wanted.filter.is_empty())
+            .then(|| self.begin_search(source, &wanted.filter))
+            .transpose()?;
         // A scan that comes from the named queue gets a new end here.
         let end = dlq.map_or(0, Queue::next_seq).min(end.checked_sub(base).unwrap_or(Seq::MAX));
         let is_shared = dlq.is_some_and(|dlq| !dlq.is_dlq());
-        let mut next = dlq.and_then(|dlq| dlq.messages().next_at(wanted.from_seq - base)).filter(|seq| *seq < end);
+        let mut next = dlq
+            .and_then(|dlq| dlq.messages().next_at(wanted.from_seq - base))
+            .filter(|seq| *seq < end);
         let max = if wanted.max == 0 { usize::MAX } else { wanted.max as usize };
         let kind = wanted.error.as_deref().map(ErrorKind::of);
-        let (mut dead_letters, mut looked_at, mut bytes) = (Vec::<(_, _, wire::Delivered)>::new(), 0, 0);
-        while let Some(seq) = next.filter(|_| looked_at < LISTED_MAX && bytes < LISTED_BYTES_MAX && dead_letters.len() < max) {
+        let (mut dead_letters, mut looked_at, mut bytes) =
+            (Vec::<(_, _, wire::Delivered)>::new(), 0, 0);
+        while let Some(seq) = next.filter(|_| {
+            looked_at < LISTED_MAX && bytes < LISTED_BYTES_MAX && dead_letters.len() < max
+        }) {
             let messages = self.state().queue(id).expect("just found").messages();
             let facts = messages.get(seq).expect("a stored message has facts");
-            if !dead_letters.is_empty() && bytes + facts.size as usize > LISTED_BYTES_MAX || search.as_ref().is_some_and(Search::is_enough)
+            if !dead_letters.is_empty() && bytes + facts.size as usize > LISTED_BYTES_MAX
+                || search.as_ref().is_some_and(Search::is_enough)
             {
                 break;
             }
             next = messages.next_at(seq + 1).filter(|seq| *seq < end);
             looked_at += 1;
             let dead_letter = self.read_message((id, Space::Live), seq, |stored| {
-                let dead_letter = wire::Delivered::decode(stored).expect("what is stored was encoded by us");
+                let dead_letter =
+                    wire::Delivered::decode(stored).expect("what is stored was encoded by us");
                 let is_its_own = !is_shared || header(&dead_letter, SOURCE_QUEUE) == Some(source);
-                let is_wanted = is_its_own && matches(wanted, &dead_letter) && is_of_kind(kind.as_ref(), &dead_letter);
-                search.as_mut().map_or(is_wanted, |search| search.takes(stored, is_wanted)).then_some(dead_letter)
+                let is_wanted = is_its_own
+                    && matches(wanted, &dead_letter)
+                    && is_of_kind(kind.as_ref(), &dead_letter);
+                search
+                    .as_mut()
+                    .map_or(is_wanted, |search| search.takes(stored, is_wanted))
+                    .then_some(dead_letter)
             })?;
             let dead_letter = dead_letter.flatten();
             // A rare kind of error would otherwise let one step read a thousand large payloads.
             if dead_letter.is_some() || kind.is_some() || is_shared {
                 bytes += facts.size as usize;
             }
-            dead_letters.extend(dead_letter.map(|dead_letter| (seq, facts.properties, dead_letter)));
+            dead_letters
+                .extend(dead_letter.map(|dead_letter| (seq, facts.properties, dead_letter)));
         }
         // Clients read dead letters with the contract of their source.
-        let typed = self.state().queue(id).filter(|holder| is_shared && holder.schemas().active().is_some());
+        let typed = self
+            .state()
+            .queue(id)
+            .filter(|holder| is_shared && holder.schemas().active().is_some());
         if let Some((holder, source)) = typed.zip(self.state().queue_named(source)) {
-            dead_letters.iter_mut().for_each(|(.., message)| message.schema_version = version_in(source, holder, message.schema_version));
+            dead_letters.iter_mut().for_each(|(.., message)| {
+                message.schema_version = version_in(source, holder, message.schema_version)
+            });
         }
-        let searched = search.map(|search| self.end_search(search, next.map_or(0, |next| end - next)));
-        let next_holder = self.next_holder_at(&wanted.queue, wanted.from_seq).filter(|_| scope == Scope::BothQueues);
+        let searched =
+            search.map(|search| self.end_search(search, next.map_or(0, |next| end - next)));
+        let next_holder = self
+            .next_holder_at(&wanted.queue, wanted.from_seq)
+            .filter(|_| scope == Scope::BothQueues);
         let next_page = next.map(|seq| base + seq).or(next_holder);
-        if let Some(from_seq) = next_page.filter(|_| next.is_none() && dead_letters.is_empty() && searched.is_none()) {
+        if let Some(from_seq) =
+            next_page.filter(|_| next.is_none() && dead_letters.is_empty() && searched.is_none())
+        {
             return self.choose(&wire::DeadLetters { from_seq, ..wanted.clone() }, Seq::MAX, scope);
         }
         let next = next_page.filter(|_| dead_letters.len() < max);

@@ -1,5 +1,6 @@
-//! Where each redrive or purge of dead letters ends. Such a scan takes many requests, and a consumer may reject the redriven messages
-//! meanwhile. So the broker remembers the end that the dead letter queue had at the first request, and clients need not.
+//! Where each redrive or purge of dead letters ends. Such a scan takes many requests, and a
+//! consumer may reject the redriven messages meanwhile. So the broker remembers the end that the
+//! dead letter queue had at the first request, and clients need not.
 //!
 //! It knows no messages. Read on in `redrive.rs`.
 
@@ -7,7 +8,8 @@ use std::collections::VecDeque;
 
 use qwerq_core::{QueueId, Seq, SessionId};
 
-/// Scans that are remembered. A client may abandon its scan, so the oldest is forgotten beyond this.
+/// Scans that are remembered. A client may abandon its scan, so the oldest is forgotten beyond
+/// this.
 const SCANS_MAX: usize = 1_024;
 
 /// Identifies the next request of a scan.

@@ -1,7 +1,8 @@
-//! Which queue the option `dead_letter_queue` may name: one that exists, sends no dead letters back, and has no other contract.
+//! Which queue the option `dead_letter_queue` may name: one that exists, sends no dead letters
+//! back, and has no other contract.
 //!
-//! Two contracts *agree* if they have the same message type and a version in common. So each of the two queues can get a new version
-//! first. This module moves no message: `dead_letters/` does.
+//! Two contracts *agree* if they have the same message type and a version in common. So each of the
+//! two queues can get a new version first. This module moves no message: `dead_letters/` does.
 
 use qwerq_core::options::Mode;
 use qwerq_core::{Queue, SchemaRecord};
@@ -12,9 +13,15 @@ use crate::shard::lookup::queue_of;
 
 impl Admin<'_> {
     /// Checks the `dead_letter_queue` that a new or an existing queue gets. Empty: none.
-    pub(in crate::shard::admin) fn check_dead_letter_queue(&self, name: &str, target: &str) -> Result<(), wire::Error> {
+    pub(in crate::shard::admin) fn check_dead_letter_queue(
+        &self,
+        name: &str,
+        target: &str,
+    ) -> Result<(), wire::Error> {
         let source = self.state().queue_named(name);
-        if target.is_empty() || source.is_some_and(|source| source.options.dead_letter_queue == target) {
+        if target.is_empty()
+            || source.is_some_and(|source| source.options.dead_letter_queue == target)
+        {
             return Ok(());
         }
         let refused = |why: String| {
@@ -22,19 +29,29 @@ impl Admin<'_> {
             Err(ErrorCode::InvalidArgument.with(text).detail("field", "dead_letter_queue"))
         };
         if name::is_dlq(name) {
-            return refused("a `.dlq` keeps its messages; set the option on the queue that they come from".to_owned());
+            return refused(
+                "a `.dlq` keeps its messages; set the option on the queue that they come from"
+                    .to_owned(),
+            );
         }
         if self.state().closes_circle(name, target) {
-            return refused("its dead letters would come back to it in a circle; name another queue".to_owned());
+            return refused(
+                "its dead letters would come back to it in a circle; name another queue".to_owned(),
+            );
         }
         let found = queue_of(self.state(), target)?;
         if found.options.mode == Mode::Stream {
             return refused("it is a stream; name a queue".to_owned());
         }
         match found.schemas().active() {
-            Some(active) if source.is_none_or(|source| !agrees(source, found, &active.message_type, &active.fingerprint)) => {
+            Some(active)
+                if source.is_none_or(|source| {
+                    !agrees(source, found, &active.message_type, &active.fingerprint)
+                }) =>
+            {
                 refused(format!(
-                    "it has another contract ({}); register the same contract for both queues first, or name a queue without one",
+                    "it has another contract ({}); register the same contract for both queues \
+                     first, or name a queue without one",
                     active.message_type
                 ))
             }
@@ -42,7 +59,8 @@ impl Admin<'_> {
         }
     }
 
-    /// The finding for a version that would leave a queue and its dead letter queue with contracts that do not agree.
+    /// The finding for a version that would leave a queue and its dead letter queue with contracts
+    /// that do not agree.
     pub(in crate::shard::admin) fn dead_letters_broken_by(
         &self,
         queue: &Queue,
@@ -50,9 +68,13 @@ impl Admin<'_> {
         fingerprint: &[u8; 32],
     ) -> Option<wire::SchemaFinding> {
         let target = self.typed_target(queue).map(|target| (queue, target, target));
-        let sources = self.state().dead_letter_sources(&queue.name).filter(|_| queue.options.mode == Mode::Queue);
+        let sources = self
+            .state()
+            .dead_letter_sources(&queue.name)
+            .filter(|_| queue.options.mode == Mode::Queue);
         let mut pairs = target.into_iter().chain(sources.map(|source| (source, queue, source)));
-        let (source, target, other) = pairs.find(|(.., other)| !agrees(other, queue, message_type, fingerprint))?;
+        let (source, target, other) =
+            pairs.find(|(.., other)| !agrees(other, queue, message_type, fingerprint))?;
         let (source, target) = (&source.name, &target.name);
         Some(wire::SchemaFinding {
             rule: DEAD_LETTER_RULE.to_owned(),
@@ -62,26 +84,33 @@ impl Admin<'_> {
             breaks_new_readers: true,
             what: "a dead letter queue has no contract, or that of its sources".to_owned(),
             instead: format!(
-                "register a contract for `{source}` first and the same one for `{target}`, or remove the option: \
-                 qwer-q queue update {source} --dead-letter-queue none"
+                "register a contract for `{source}` first and the same one for `{target}`, or \
+                 remove the option: qwer-q queue update {source} --dead-letter-queue none"
             ),
             version: queue.schemas().active().map_or(0, |active| active.version),
             ..wire::SchemaFinding::default()
         })
     }
 
-    /// Checks a version that is to become the active one of a queue. `force` does not override this.
+    /// Checks a version that is to become the active one of a queue. `force` does not override
+    /// this.
     pub(in crate::shard::admin) fn check_dead_letter_contracts(
         &self,
         queue: &Queue,
         message_type: &str,
         fingerprint: &[u8; 32],
     ) -> Result<(), wire::Error> {
-        let Some(wire::SchemaFinding { before, instead, .. }) = self.dead_letters_broken_by(queue, message_type, fingerprint) else {
+        let Some(wire::SchemaFinding { before, instead, .. }) =
+            self.dead_letters_broken_by(queue, message_type, fingerprint)
+        else {
             return Ok(());
         };
-        let text = format!("{before}, so it cannot have another contract, even with --force; {instead}");
-        Err(ErrorCode::SchemaIncompatible.with(text).detail("queue", &queue.name).detail("rule", DEAD_LETTER_RULE))
+        let text =
+            format!("{before}, so it cannot have another contract, even with --force; {instead}");
+        Err(ErrorCode::SchemaIncompatible
+            .with(text)
+            .detail("queue", &queue.name)
+            .detail("rule", DEAD_LETTER_RULE))
     }
 
     /// The same for a registered version.
@@ -94,24 +123,31 @@ impl Admin<'_> {
     }
 
     /// Checks that a queue can do without its contract.
-    pub(in crate::shard::admin) fn check_dead_letters_need_no_contract(&self, queue: &Queue) -> Result<(), wire::Error> {
+    pub(in crate::shard::admin) fn check_dead_letters_need_no_contract(
+        &self,
+        queue: &Queue,
+    ) -> Result<(), wire::Error> {
         let Some(target) = self.typed_target(queue) else { return Ok(()) };
         let (name, target) = (&queue.name, &target.name);
         let text = format!(
-            "the dead letters of `{name}` go to `{target}`, which has a contract; delete that one first, or run \
-             `qwer-q queue update {name} --dead-letter-queue none`"
+            "the dead letters of `{name}` go to `{target}`, which has a contract; delete that one \
+             first, or run `qwer-q queue update {name} --dead-letter-queue none`"
         );
         Err(ErrorCode::InvalidArgument.with(text).detail("queue", name))
     }
 
     fn typed_target(&self, source: &Queue) -> Option<&Queue> {
-        self.state().named_dead_letter_queue(source).filter(|target| target.schemas().active().is_some())
+        self.state()
+            .named_dead_letter_queue(source)
+            .filter(|target| target.schemas().active().is_some())
     }
 }
 
-/// Whether the contract of `other` agrees with that of `queue`, whose active version has this type and fingerprint.
+/// Whether the contract of `other` agrees with that of `queue`, whose active version has this type
+/// and fingerprint.
 fn agrees(other: &Queue, queue: &Queue, message_type: &str, fingerprint: &[u8; 32]) -> bool {
-    let mut fingerprints = queue.schemas().versions().iter().map(|version| &version.fingerprint).chain([fingerprint]);
+    let mut fingerprints =
+        queue.schemas().versions().iter().map(|version| &version.fingerprint).chain([fingerprint]);
     other.schemas().active().is_some_and(|active| active.message_type == message_type)
         && fingerprints.any(|fingerprint| other.schemas().by_fingerprint(fingerprint).is_some())
 }

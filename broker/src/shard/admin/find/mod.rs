@@ -1,7 +1,8 @@
 //! FIND and MESSAGE_STATUS: what has become of a message, in whatever state it is.
 //!
-//! Both are one job (`scan.rs`) that collects the places of the messages that match. `entries.rs` says where each one stands. This file
-//! answers FIND, and `status.rs` answers MESSAGE_STATUS. None of them changes anything.
+//! Both are one job (`scan.rs`) that collects the places of the messages that match. `entries.rs`
+//! says where each one stands. This file answers FIND, and `status.rs` answers MESSAGE_STATUS. None
+//! of them changes anything.
 
 mod entries;
 pub(super) mod scan;
@@ -35,10 +36,13 @@ const READ_BYTES_MAX: usize = 32 << 20;
 
 /// The id that a text is: a ULID, or a UUID with or without its dashes.
 fn id_in(text: &str) -> Option<MessageId> {
-    let has_dashes = text.len() == 36 && [8, 13, 18, 23].iter().all(|at| text.as_bytes()[*at] == b'-');
+    let has_dashes =
+        text.len() == 36 && [8, 13, 18, 23].iter().all(|at| text.as_bytes()[*at] == b'-');
     let digits = if has_dashes { text.replace('-', "") } else { text.to_owned() };
     if digits.len() == 32 && digits.bytes().all(|digit| digit.is_ascii_hexdigit()) {
-        return u128::from_str_radix(&digits, 16).ok().map(|number| MessageId(number.to_be_bytes()));
+        return u128::from_str_radix(&digits, 16)
+            .ok()
+            .map(|number| MessageId(number.to_be_bytes()));
     }
     text.parse().ok()
 }
@@ -49,26 +53,49 @@ fn switch_on(queue: &Queue) -> String {
 }
 
 impl Admin<'_> {
-    pub(in crate::shard) fn find(&mut self, requester: Requester, find: &wire::Find) -> Handled<wire::Found> {
+    pub(in crate::shard) fn find(
+        &mut self,
+        requester: Requester,
+        find: &wire::Find,
+    ) -> Handled<wire::Found> {
         let queue = queue_of(self.state(), &find.queue)?;
         if !(1..=FIND_VALUE_BYTES_MAX).contains(&find.value.len()) {
-            let text = format!("the value to find has {} bytes; give an id or a value of 1 to {FIND_VALUE_BYTES_MAX}", find.value.len());
+            let text = format!(
+                "the value to find has {} bytes; give an id or a value of 1 to \
+                 {FIND_VALUE_BYTES_MAX}",
+                find.value.len()
+            );
             return Err(ErrorCode::InvalidArgument.with(text).detail("field", "value").into());
         }
         let max = if find.max == 0 { FOUND_DEFAULT } else { (find.max as usize).min(LISTED_MAX) };
-        let job = FindJob::for_value(requester, queue, FindField::of(self.parts(), queue), id_in(&find.value), &find.value, max);
+        let job = FindJob::for_value(
+            requester,
+            queue,
+            FindField::of(self.parts(), queue),
+            id_in(&find.value),
+            &find.value,
+            max,
+        );
         deferred(self.start_job(requester.session, job))
     }
 
     /// The reply to FIND: the newest `max` entries of what the job has found.
-    fn reply_to_find(&mut self, job: &FindJob, max: usize, meter: &mut Meter) -> Handled<wire::Found> {
+    fn reply_to_find(
+        &mut self,
+        job: &FindJob,
+        max: usize,
+        meter: &mut Meter,
+    ) -> Handled<wire::Found> {
         let mut hits = job.hits.clone();
         hits.sort_by_key(|hit| std::cmp::Reverse(hit.published_at));
         let (mut entries, mut more, mut bytes, mut read) = (Vec::new(), job.has_more, 0, 0);
         for (at, hit) in hits.iter().enumerate() {
             // A dead letter and its record have the same time, and belong together.
             let is_older = at > 0 && hits[at - 1].published_at != hit.published_at;
-            if (is_older && entries.len() > 2 * max) || bytes > 2 * FOUND_BYTES_MAX || read > READ_BYTES_MAX {
+            if (is_older && entries.len() > 2 * max)
+                || bytes > 2 * FOUND_BYTES_MAX
+                || read > READ_BYTES_MAX
+            {
                 more = true;
                 break;
             }
@@ -79,7 +106,9 @@ impl Admin<'_> {
             entries.extend(new);
         }
         let mut messages = merged(entries);
-        messages.sort_by(|one, other| place_in_time(one).cmp(&place_in_time(other)).then_with(|| one.group.cmp(&other.group)));
+        messages.sort_by(|one, other| {
+            place_in_time(one).cmp(&place_in_time(other)).then_with(|| one.group.cmp(&other.group))
+        });
         let mut sum = 0;
         let fitting = messages.iter().rev().take(max).take_while(|entry| {
             sum += entry.encoded_len();
@@ -94,37 +123,60 @@ impl Admin<'_> {
     }
 
     fn why_not_found(&self, queue: &Queue) -> Vec<String> {
-        let could_have_field = queue.options.find_by.is_empty() && queue.schemas().active().is_some();
+        let could_have_field =
+            queue.options.find_by.is_empty() && queue.schemas().active().is_some();
         let field = could_have_field.then(|| {
-            format!("queue `{0}` finds by id and ordering key; name a field with `qwer-q queue update {0} --find-by FIELD`", queue.name)
+            format!(
+                "queue `{0}` finds by id and ordering key; name a field with `qwer-q queue \
+                update {0} --find-by FIELD`",
+                queue.name
+            )
         });
         self.reach_of_records(queue).into_iter().chain(field).collect()
     }
 
-    /// Says how far back the records of a queue reach, or how to switch them on. `None`: it cannot have any.
+    /// Says how far back the records of a queue reach, or how to switch them on. `None`: it cannot
+    /// have any.
     pub(in crate::shard::admin) fn reach_of_records(&self, queue: &Queue) -> Option<String> {
         let name = &queue.name;
         let Some(info) = self.records_info(queue) else {
             let could_keep = queue.options.mode == Mode::Queue && !queue.is_dlq();
-            return could_keep.then(|| format!("queue `{name}` keeps no records of finished messages; {}", switch_on(queue)));
+            return could_keep.then(|| {
+                format!(
+                    "queue `{name}` keeps no records of finished messages; {}",
+                    switch_on(queue)
+                )
+            });
         };
         let reach = match info.oldest_ms {
-            Some(oldest) => format!("the records of `{name}` reach back to {}", timestamp::format_ms(oldest)),
+            Some(oldest) => {
+                format!("the records of `{name}` reach back to {}", timestamp::format_ms(oldest))
+            }
             None => format!("queue `{name}` keeps records of finished messages, and has none now"),
         };
         Some(match info.missed {
             0 => reach,
-            missed => format!("{reach}; {missed} are missing, because the disk was full or their messages were damaged"),
+            missed => format!(
+                "{reach}; {missed} are missing, because the disk was full or their messages were \
+                 damaged"
+            ),
         })
     }
 
-    /// Sends the reply of a job. The job could not wait for its client to read, so a reply without room becomes an error.
+    /// Sends the reply of a job. The job could not wait for its client to read, so a reply without
+    /// room becomes an error.
     fn send_if_room(&mut self, requester: Requester, opcode: Opcode, reply: &impl Message) {
         let bytes = reply.encoded_len() as u64;
-        if self.sessions().get(requester.session).is_none_or(|session| session.outbox.takes_answer(bytes)) {
+        if self
+            .sessions()
+            .get(requester.session)
+            .is_none_or(|session| session.outbox.takes_answer(bytes))
+        {
             return self.reply(reply::frame(requester, opcode, reply));
         }
-        let error = ErrorCode::Overloaded.with("too many replies are not read yet; read them, then ask again").retry_after_ms(10);
+        let error = ErrorCode::Overloaded
+            .with("too many replies are not read yet; read them, then ask again")
+            .retry_after_ms(10);
         self.reply(reply::error(requester, &error));
     }
 }
@@ -136,11 +188,19 @@ mod tests {
     #[test]
     fn an_id_is_a_ulid_or_a_uuid() {
         let id = MessageId([0xab; 16]);
-        for text in [id.to_string().as_str(), "abababab-abab-abab-abab-abababababab", "ABABABABABABABABABABABABABABABAB"] {
+        for text in [
+            id.to_string().as_str(),
+            "abababab-abab-abab-abab-abababababab",
+            "ABABABABABABABABABABABABABABABAB",
+        ] {
             assert_eq!(id_in(text), Some(id), "{text}");
         }
-        for text in ["4711", "+bababababababababababababababab", "abababab-abab-abab-abab-ababababab-b", "ééééééééééééééééää"]
-        {
+        for text in [
+            "4711",
+            "+bababababababababababababababab",
+            "abababab-abab-abab-abab-ababababab-b",
+            "ééééééééééééééééää",
+        ] {
             assert_eq!(id_in(text), None, "{text}");
         }
     }

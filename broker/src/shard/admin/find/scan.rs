@@ -1,14 +1,17 @@
 //! [`FindJob`]: scans the hashes of a queue in bounded steps, and verifies each candidate in its stored form.
 //!
-//! Messages move between two steps: from delay into the queue, on to a dead letter and a record, and back by a redrive. Each move gives a
-//! new position. So after its first pass the job scans what has come meanwhile, until one step has done that for all places. Its reply
-//! is made in that step, so it misses no message on its way. The job keeps only places, so its memory is small.
+//! Messages move between two steps: from delay into the queue, on to a dead letter and a record,
+//! and back by a redrive. Each move gives a new position. So after its first pass the job scans
+//! what has come meanwhile, until one step has done that for all places. Its reply is made in that
+//! step, so it misses no message on its way. The job keeps only places, so its memory is small.
 
 use std::ops::Range;
 
 use qwerq_core::record::Record;
 use qwerq_core::stored::Fields;
-use qwerq_core::{Candidates, DelayedKey, FindHashes, MessageId, Millis, Probe, Queue, QueueId, Seq, Space};
+use qwerq_core::{
+    Candidates, DelayedKey, FindHashes, MessageId, Millis, Probe, Queue, QueueId, Seq, Space,
+};
 use qwerq_proto::{Opcode, name, wire};
 
 use crate::session::Requester;
@@ -24,17 +27,20 @@ use crate::shard::lookup::queue_not_found;
 /// Delayed messages that count as one unit of work, as a chunk of the others does.
 const DELAYED_AT_ONCE: usize = 256;
 
-/// Passes after which the job replies although it was interrupted. Only a busy queue without hashes needs so many.
+/// Passes after which the job replies although it was interrupted. Only a busy queue without hashes
+/// needs so many.
 const PASSES_MAX: u8 = 4;
 
-/// The work after which a later pass lets other commands run: chunks, messages, and [`UNIT_BYTES`] of them.
+/// The work after which a later pass lets other commands run: chunks, messages, and [`UNIT_BYTES`]
+/// of them.
 const CATCH_UP_UNITS: usize = 1_000;
 const UNIT_BYTES: usize = 8 << 10;
 
 /// Messages with the same id and time that MESSAGE_STATUS keeps of each place.
 const TWINS_MAX: usize = 16;
 
-/// How much older than a message a chunk must be to have no newer one. The clocks of both differ a little.
+/// How much older than a message a chunk must be to have no newer one. The clocks of both differ a
+/// little.
 const SLACK_MS: Millis = 1_000;
 
 /// Where messages with a position are.
@@ -47,7 +53,8 @@ pub(super) enum Shelf {
 }
 
 /// In the order in which a message passes them.
-const SHELVES: [Shelf; 4] = [Shelf::Queue, Shelf::NamedDeadLetters, Shelf::OwnDeadLetters, Shelf::Records];
+const SHELVES: [Shelf; 4] =
+    [Shelf::Queue, Shelf::NamedDeadLetters, Shelf::OwnDeadLetters, Shelf::Records];
 
 /// Where a message is.
 #[derive(Debug, Clone, Copy)]
@@ -122,15 +129,40 @@ impl FindJob {
         max: usize,
     ) -> FindJob {
         let in_field = field.value_named(value);
-        let probe = Probe::for_values(id, field.source(), [value, in_field.as_deref().unwrap_or(value)]);
-        FindJob::new(requester, queue, Purpose::Find { value: value.to_owned(), in_field, field, max }, id, probe)
+        let probe =
+            Probe::for_values(id, field.source(), [value, in_field.as_deref().unwrap_or(value)]);
+        FindJob::new(
+            requester,
+            queue,
+            Purpose::Find { value: value.to_owned(), in_field, field, max },
+            id,
+            probe,
+        )
     }
 
-    pub(super) fn for_status(requester: Requester, queue: &Queue, id: MessageId, request: wire::MessageStatus, group: String) -> FindJob {
-        FindJob::new(requester, queue, Purpose::Status { request, group }, Some(id), Probe::for_id(id))
+    pub(super) fn for_status(
+        requester: Requester,
+        queue: &Queue,
+        id: MessageId,
+        request: wire::MessageStatus,
+        group: String,
+    ) -> FindJob {
+        FindJob::new(
+            requester,
+            queue,
+            Purpose::Status { request, group },
+            Some(id),
+            Probe::for_id(id),
+        )
     }
 
-    fn new(requester: Requester, queue: &Queue, purpose: Purpose, id: Option<MessageId>, probe: Probe) -> FindJob {
+    fn new(
+        requester: Requester,
+        queue: &Queue,
+        purpose: Purpose,
+        id: Option<MessageId>,
+        probe: Probe,
+    ) -> FindJob {
         FindJob {
             requester,
             queue: queue.id,
@@ -153,7 +185,9 @@ impl FindJob {
     fn verify(&self, place: Place, hashes: FindHashes, stored: &[u8]) -> Option<&'static str> {
         let fields = Fields::of(stored);
         let shelf = if let Place::Stored(shelf, ..) = place { shelf } else { Shelf::Queue };
-        if shelf == Shelf::NamedDeadLetters && fields.header(SOURCE_QUEUE) != Some(self.name.as_str()) {
+        if shelf == Shelf::NamedDeadLetters
+            && fields.header(SOURCE_QUEUE) != Some(self.name.as_str())
+        {
             return None;
         }
         let has_id = self.id.is_some_and(|id| fields.id() == Some(id.0));
@@ -168,16 +202,21 @@ impl FindJob {
                 let ended_by = match shelf {
                     Shelf::Queue => None,
                     Shelf::NamedDeadLetters | Shelf::OwnDeadLetters => fields.header(GROUP),
-                    Shelf::Records => Some(Record::decode(stored).ok()?.group).filter(|group| !group.is_empty()),
+                    Shelf::Records => {
+                        Some(Record::decode(stored).ok()?.group).filter(|group| !group.is_empty())
+                    }
                 };
-                (group.is_empty() || ended_by.is_none_or(|ended_by| ended_by == group)).then_some("id")
+                (group.is_empty() || ended_by.is_none_or(|ended_by| ended_by == group))
+                    .then_some("id")
             }
         }
     }
 
     /// Keeps a hit. MESSAGE_STATUS keeps only those of the newest message.
     fn keep(&mut self, hit: Hit) {
-        if let (Purpose::Status { .. }, Some(newest)) = (&self.purpose, self.hits.first().map(|newest| newest.published_at)) {
+        if let (Purpose::Status { .. }, Some(newest)) =
+            (&self.purpose, self.hits.first().map(|newest| newest.published_at))
+        {
             if hit.published_at < newest {
                 return;
             }
@@ -206,7 +245,8 @@ impl FindJob {
         self.units += 1 + bytes / UNIT_BYTES;
     }
 
-    /// A later pass is short, and must not be interrupted only because the turn has little time left.
+    /// A later pass is short, and must not be interrupted only because the turn has little time
+    /// left.
     fn should_yield(&self, meter: &Meter) -> bool {
         if self.passes == 0 { meter.should_yield() } else { self.units >= CATCH_UP_UNITS }
     }
@@ -214,7 +254,11 @@ impl FindJob {
 
 impl Admin<'_> {
     /// One step of the job. It replies when the scan has ended.
-    pub(in crate::shard::admin) fn find_step(&mut self, mut job: Box<FindJob>, meter: &mut Meter) -> Result<Rest, Fault> {
+    pub(in crate::shard::admin) fn find_step(
+        &mut self,
+        mut job: Box<FindJob>,
+        meter: &mut Meter,
+    ) -> Result<Rest, Fault> {
         if self.state().queue(job.queue).is_none() {
             self.reply(reply::error(job.requester, &queue_not_found(&job.name)));
             return Ok(None);
@@ -250,10 +294,12 @@ impl Admin<'_> {
     fn conclude(&mut self, job: &FindJob, meter: &mut Meter) -> Result<(), Fault> {
         let to = job.requester;
         let answered = match &job.purpose {
-            Purpose::Find { max, .. } => self.reply_to_find(job, *max, meter).map(|found| self.send_if_room(to, Opcode::Found, &found)),
-            Purpose::Status { request, .. } => {
-                self.status_of(job, request, meter).map(|status| self.send_if_room(to, Opcode::MessageStatusResponse, &status))
-            }
+            Purpose::Find { max, .. } => self
+                .reply_to_find(job, *max, meter)
+                .map(|found| self.send_if_room(to, Opcode::Found, &found)),
+            Purpose::Status { request, .. } => self
+                .status_of(job, request, meter)
+                .map(|status| self.send_if_room(to, Opcode::MessageStatusResponse, &status)),
         };
         match answered {
             Ok(()) | Err(NoReply::Deferred) => {}
@@ -269,15 +315,29 @@ impl Admin<'_> {
         match shelf {
             Shelf::Queue => Some(queue),
             Shelf::NamedDeadLetters => state.named_dead_letter_queue(queue),
-            Shelf::OwnDeadLetters => state.queue_named(&format!("{}{}", job.name, name::DLQ_SUFFIX)),
+            Shelf::OwnDeadLetters => {
+                state.queue_named(&format!("{}{}", job.name, name::DLQ_SUFFIX))
+            }
             Shelf::Records => state.records(queue),
         }
     }
 
     /// Scans some delayed messages, up to the first candidate.
-    fn scan_delayed(&mut self, job: &mut FindJob, after: Option<DelayedKey>, meter: &mut Meter) -> Result<(), Fault> {
+    fn scan_delayed(
+        &mut self,
+        job: &mut FindJob,
+        after: Option<DelayedKey>,
+        meter: &mut Meter,
+    ) -> Result<(), Fault> {
         let (mut last, mut candidate) = (None, None);
-        for (key, message) in self.state().queue(job.queue).expect("the step has found it").delayed().behind(after).take(DELAYED_AT_ONCE) {
+        for (key, message) in self
+            .state()
+            .queue(job.queue)
+            .expect("the step has found it")
+            .delayed()
+            .behind(after)
+            .take(DELAYED_AT_ONCE)
+        {
             last = Some(key);
             if job.probe.may_match(message.properties) {
                 candidate = Some((key, message.properties.find));
@@ -297,13 +357,23 @@ impl Admin<'_> {
     }
 
     /// Scans the newest chunk among `seqs`, as far as the step lasts.
-    fn scan_chunk(&mut self, job: &mut FindJob, at: usize, seqs: Range<Seq>, meter: &mut Meter) -> Result<(), Fault> {
+    fn scan_chunk(
+        &mut self,
+        job: &mut FindJob,
+        at: usize,
+        seqs: Range<Seq>,
+        meter: &mut Meter,
+    ) -> Result<(), Fault> {
         let shelf = SHELVES[at];
         let probe = if shelf == Shelf::Records { job.probe.without_keys() } else { job.probe };
-        // Whatever is newer than a hit of MESSAGE_STATUS has come to its shelf after that hit was published.
+        // Whatever is newer than a hit of MESSAGE_STATUS has come to its shelf after that hit was
+        // published.
         let newest = job.hits.first().filter(|_| matches!(job.purpose, Purpose::Status { .. }));
-        let since = newest.map_or(0, |hit| self.clock().since(hit.published_at).saturating_sub(SLACK_MS));
-        let found = self.shelf(job, shelf).and_then(|queue| Some((queue.id, queue.messages().candidates(seqs.clone(), since, &probe)?)));
+        let since =
+            newest.map_or(0, |hit| self.clock().since(hit.published_at).saturating_sub(SLACK_MS));
+        let found = self.shelf(job, shelf).and_then(|queue| {
+            Some((queue.id, queue.messages().candidates(seqs.clone(), since, &probe)?))
+        });
         let Some((id, Candidates { from, seqs: candidates })) = found else {
             job.go_to(at + 1);
             return Ok(());
@@ -311,7 +381,12 @@ impl Admin<'_> {
         job.count(meter, 0);
         for seq in candidates.into_iter().rev() {
             let facts = self.state().queue(id).and_then(|queue| queue.messages().get(seq));
-            self.examine(job, Place::Stored(shelf, id, seq), facts.map_or(FindHashes::NONE, |facts| facts.properties.find), meter)?;
+            self.examine(
+                job,
+                Place::Stored(shelf, id, seq),
+                facts.map_or(FindHashes::NONE, |facts| facts.properties.find),
+                meter,
+            )?;
             if job.has_enough() {
                 job.go_to(at + 1);
                 return Ok(());
@@ -326,9 +401,20 @@ impl Admin<'_> {
     }
 
     /// Reads a candidate, and keeps it if it matches. A damaged one matches nothing.
-    fn examine(&mut self, job: &mut FindJob, place: Place, hashes: FindHashes, meter: &mut Meter) -> Result<(), Fault> {
+    fn examine(
+        &mut self,
+        job: &mut FindJob,
+        place: Place,
+        hashes: FindHashes,
+        meter: &mut Meter,
+    ) -> Result<(), Fault> {
         let read = |stored: &[u8]| {
-            let hit = |matched| Hit { place, published_at: Fields::of(stored).published_at(), matched, bytes: stored.len() };
+            let hit = |matched| Hit {
+                place,
+                published_at: Fields::of(stored).published_at(),
+                matched,
+                bytes: stored.len(),
+            };
             (stored.len(), job.verify(place, hashes, stored).map(hit))
         };
         let (bytes, hit) = self.read_at(job.queue, place, read)?.unwrap_or_default();
@@ -340,12 +426,24 @@ impl Admin<'_> {
     }
 
     /// Passes the message at a place of `queue` to `read`. `None`: it is gone, or damaged.
-    pub(super) fn read_at<T>(&mut self, queue: QueueId, place: Place, read: impl FnOnce(&[u8]) -> T) -> Result<Option<T>, Fault> {
+    pub(super) fn read_at<T>(
+        &mut self,
+        queue: QueueId,
+        place: Place,
+        read: impl FnOnce(&[u8]) -> T,
+    ) -> Result<Option<T>, Fault> {
         match place {
-            Place::Delayed(key) if self.state().queue(queue).is_some_and(|queue| queue.delayed().get(key).is_some()) => {
+            Place::Delayed(key)
+                if self
+                    .state()
+                    .queue(queue)
+                    .is_some_and(|queue| queue.delayed().get(key).is_some()) =>
+            {
                 self.read_message((queue, Space::Delayed), key.number, read)
             }
-            Place::Stored(_, id, seq) if self.state().queue(id).is_some_and(|queue| queue.messages().has(seq)) => {
+            Place::Stored(_, id, seq)
+                if self.state().queue(id).is_some_and(|queue| queue.messages().has(seq)) =>
+            {
                 self.read_message((id, Space::Live), seq, read)
             }
             _ => Ok(None),

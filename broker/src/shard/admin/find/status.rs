@@ -1,6 +1,8 @@
-//! MESSAGE_STATUS: where the newest message with an id stands in one group, as far as the token may see that.
+//! MESSAGE_STATUS: where the newest message with an id stands in one group, as far as the token may
+//! see that.
 //!
-//! A client that waits asks again and again, so the broker keeps no waiters. It gets an error as soon as waiting is of no use.
+//! A client that waits asks again and again, so the broker keeps no waiters. It gets an error as
+//! soon as waiting is of no use.
 
 use qwerq_core::{MessageId, Queue};
 use qwerq_proto::name::DEFAULT_GROUP;
@@ -38,7 +40,8 @@ impl Admin<'_> {
         deferred(self.start_job(requester.session, job))
     }
 
-    /// The name of the group that a request means. A queue without groups keeps its messages for the first one, whatever its name.
+    /// The name of the group that a request means. A queue without groups keeps its messages for
+    /// the first one, whatever its name.
     fn group_asked_for(&self, queue: &Queue, given: &str) -> Result<String, wire::Error> {
         if given.is_empty() {
             // Groups are ordered by their ids, which rise with each new group.
@@ -67,18 +70,29 @@ impl Admin<'_> {
             entries.extend(self.entries(job.queue, hit, Groups::One(&group))?);
             meter.count(hit.bytes);
         }
-        // Releases before 0.1.2 wrote dead letters without a group even for messages that some group had acknowledged.
+        // Releases before 0.1.2 wrote dead letters without a group even for messages that some
+        // group had acknowledged.
         if entries.iter().any(|entry| entry.outcome == outcome::ACKNOWLEDGED) {
             entries.retain(|entry| entry.state != state::DEAD_LETTER || !entry.group.is_empty());
         }
-        // A redrive for another group makes a copy that this group has settled from the start. So an entry that says more goes first.
-        // After a seek a group has one position again. Then what has not ended goes first, and else the last ending.
-        let newest = merged(entries)
-            .into_iter()
-            .max_by_key(|entry| (!is_unexplained(entry), place_in_time(entry), entry.outcome.is_empty(), entry.ended_at_ms, entry.record));
+        // A redrive for another group makes a copy that this group has settled from the start. So
+        // an entry that says more goes first. After a seek a group has one position again. Then
+        // what has not ended goes first, and else the last ending.
+        let newest = merged(entries).into_iter().max_by_key(|entry| {
+            (
+                !is_unexplained(entry),
+                place_in_time(entry),
+                entry.outcome.is_empty(),
+                entry.ended_at_ms,
+                entry.record,
+            )
+        });
         let queue = queue_of(self.state(), &job.name)?;
         let sees_results = check_sees_results(self.who(job.requester)?, &queue.name);
-        let entry = newest.unwrap_or_else(|| wire::Tracked { state: state::UNKNOWN.to_owned(), ..wire::Tracked::default() });
+        let entry = newest.unwrap_or_else(|| wire::Tracked {
+            state: state::UNKNOWN.to_owned(),
+            ..wire::Tracked::default()
+        });
         let note = self.note_for(queue, &entry);
         if request.waits && entry.result.is_some() {
             sees_results.clone()?;
@@ -91,16 +105,22 @@ impl Admin<'_> {
     }
 
     fn note_for(&self, queue: &Queue, entry: &wire::Tracked) -> String {
-        let has_results = queue.schemas().active().is_some_and(|active| active.result_type.is_some());
-        let needs_records = entry.state == state::UNKNOWN || is_unexplained(entry) || (has_results && !queue.keeps_records());
+        let has_results =
+            queue.schemas().active().is_some_and(|active| active.result_type.is_some());
+        let needs_records = entry.state == state::UNKNOWN
+            || is_unexplained(entry)
+            || (has_results && !queue.keeps_records());
         needs_records.then(|| self.reach_of_records(queue)).flatten().unwrap_or_default()
     }
 }
 
 fn id_of(request: &wire::MessageStatus) -> Result<MessageId, wire::Error> {
-    <[u8; MESSAGE_ID_BYTES]>::try_from(request.id.as_ref())
-        .map(MessageId)
-        .map_err(|_| ErrorCode::InvalidArgument.with(format!("a message id has {MESSAGE_ID_BYTES} bytes, this one {}", request.id.len())))
+    <[u8; MESSAGE_ID_BYTES]>::try_from(request.id.as_ref()).map(MessageId).map_err(|_| {
+        ErrorCode::InvalidArgument.with(format!(
+            "a message id has {MESSAGE_ID_BYTES} bytes, this one {}",
+            request.id.len()
+        ))
+    })
 }
 
 /// Whether the group has settled the message, and no record says how.
@@ -113,12 +133,19 @@ fn check_sees_results(who: &Who, queue: &str) -> Result<(), wire::Error> {
     if who.may(Right::Look, queue) {
         return Ok(());
     }
-    let explained =
-        |error: wire::Error| wire::Error { message: format!("a result needs the right `call` or `look`: {}", error.message), ..error };
+    let explained = |error: wire::Error| wire::Error {
+        message: format!("a result needs the right `call` or `look`: {}", error.message),
+        ..error
+    };
     who.demand(Right::Call, queue).map_err(explained)
 }
 
-fn response(entry: wire::Tracked, group: String, note: String, sees_results: bool) -> wire::MessageStatusResponse {
+fn response(
+    entry: wire::Tracked,
+    group: String,
+    note: String,
+    sees_results: bool,
+) -> wire::MessageStatusResponse {
     let open = wire::MessageStatusResponse {
         published_at_ms: entry.message.map_or(0, |message| message.published_at_ms),
         state: entry.state,
@@ -151,13 +178,21 @@ fn records_off(queue: &Queue) -> wire::Error {
     } else {
         switch_on(queue)
     };
-    let text = format!("queue `{}` keeps no records of finished messages, so it cannot say how one ends; {advice}", queue.name);
+    let text = format!(
+        "queue `{}` keeps no records of finished messages, so it cannot say how one ends; {advice}",
+        queue.name
+    );
     ErrorCode::RecordsOff.with(text).detail("queue", &queue.name)
 }
 
 /// Refuses to let a client wait for a message that is not acknowledged and never will be.
-fn check_may_succeed(queue: &Queue, id: MessageId, status: &wire::MessageStatusResponse) -> Result<(), wire::Error> {
-    let (name, wire::MessageStatusResponse { group, note, reason, error, .. }) = (&queue.name, status);
+fn check_may_succeed(
+    queue: &Queue,
+    id: MessageId,
+    status: &wire::MessageStatusResponse,
+) -> Result<(), wire::Error> {
+    let (name, wire::MessageStatusResponse { group, note, reason, error, .. }) =
+        (&queue.name, status);
     let not_found = |text: String| Err(ErrorCode::MessageNotFound.with(text).detail("queue", name));
     let end = match (status.state.as_str(), status.outcome.as_str()) {
         (state::UNKNOWN, _) => {
@@ -167,7 +202,8 @@ fn check_may_succeed(queue: &Queue, id: MessageId, status: &wire::MessageStatusR
         (state::FINISHED, "") => {
             let group = excerpt(group);
             return not_found(format!(
-                "group `{group}` has settled message {id} of `{name}` without a record, for example by its filter; {note}"
+                "group `{group}` has settled message {id} of `{name}` without a record, for \
+                 example by its filter; {note}"
             ));
         }
         (_, "" | outcome::ACKNOWLEDGED) => return Ok(()),
@@ -180,6 +216,13 @@ fn check_may_succeed(queue: &Queue, id: MessageId, status: &wire::MessageStatusR
         (false, true) => String::new(),
         (false, false) => format!(": {error}"),
     };
-    let failed = ErrorCode::MessageFailed.with(format!("message {id} of `{name}` {end}{why}")).detail("queue", name).detail("group", group);
-    Err(failed.detail("outcome", &status.outcome).detail("attempt", status.attempt).detail("reason", reason).detail("error", error))
+    let failed = ErrorCode::MessageFailed
+        .with(format!("message {id} of `{name}` {end}{why}"))
+        .detail("queue", name)
+        .detail("group", group);
+    Err(failed
+        .detail("outcome", &status.outcome)
+        .detail("attempt", status.attempt)
+        .detail("reason", reason)
+        .detail("error", error))
 }

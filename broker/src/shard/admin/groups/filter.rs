@@ -1,5 +1,6 @@
-//! Keeps the filters of a queue's groups and its contract in agreement: each compiles under the active version, whichever of the two
-//! changes. `force` overrides only a change of some values, because a group whose filter does not compile gets all messages.
+//! Keeps the filters of a queue's groups and its contract in agreement: each compiles under the
+//! active version, whichever of the two changes. `force` overrides only a change of some values,
+//! because a group whose filter does not compile gets all messages.
 //!
 //! It judges no stored message: `filters/groups.rs` does.
 
@@ -28,36 +29,54 @@ pub(in crate::shard::admin) fn expression_of(group: Option<&Group>) -> &str {
 }
 
 impl Admin<'_> {
-    /// The filter that a CONTROL gives a group, or with an empty text takes from it. `None`: it stays. The group may be a new one.
+    /// The filter that a CONTROL gives a group, or with an empty text takes from it. `None`: it
+    /// stays. The group may be a new one.
     pub(in crate::shard::admin) fn changed_filter<'a>(
         &self,
         queue: &Queue,
         group: Option<GroupId>,
         request: &'a wire::Control,
     ) -> Result<Option<&'a str>, wire::Error> {
-        let Some(Change::Update(wire::OptionChanges { filter: Some(expression), .. })) = &request.change else { return Ok(None) };
+        let Some(Change::Update(wire::OptionChanges { filter: Some(expression), .. })) =
+            &request.change
+        else {
+            return Ok(None);
+        };
         let Some(group) = group.filter(|_| request.lane.is_none()) else {
-            return Err(ErrorCode::InvalidArgument.with("only a group has a filter; name a group and no lane"));
+            return Err(ErrorCode::InvalidArgument
+                .with("only a group has a filter; name a group and no lane"));
         };
         if !expression.is_empty() {
             self.check_filter(queue, expression)?;
         }
-        Ok(Some(expression.as_str()).filter(|expression| *expression != expression_of(queue.groups().get(&group))))
+        Ok(Some(expression.as_str())
+            .filter(|expression| *expression != expression_of(queue.groups().get(&group))))
     }
 
     fn check_filter(&self, queue: &Queue, expression: &str) -> Result<(), wire::Error> {
         let name = &queue.name;
         if Matcher::new(&self.parts().registry, name, expression)?.uses_now() {
-            let text = "the filter of a group may not use `now`, because it must say the same of a message at all times; compare with a \
-                        fixed `timestamp(...)`, or give the messages a time to live";
+            let text = "the filter of a group may not use `now`, because it must say the same of \
+                a message at all times; compare with a fixed `timestamp(...)`, or give the \
+                messages a time to live";
             return Err(ErrorCode::InvalidExpression.with(text).detail("queue", name));
         }
-        format::check(self.parts(), self.state(), qwerq_core::Format::VALUES, "the filter of a group")
+        format::check(
+            self.parts(),
+            self.state(),
+            qwerq_core::Format::VALUES,
+            "the filter of a group",
+        )
     }
 
     /// What the author of a valid filter may not expect of it.
-    pub(in crate::shard::admin) fn warnings_of_filter(&self, queue: &Queue, expression: &str) -> Vec<String> {
-        let matcher = (!expression.is_empty()).then(|| Matcher::new(&self.parts().registry, &queue.name, expression));
+    pub(in crate::shard::admin) fn warnings_of_filter(
+        &self,
+        queue: &Queue,
+        expression: &str,
+    ) -> Vec<String> {
+        let matcher = (!expression.is_empty())
+            .then(|| Matcher::new(&self.parts().registry, &queue.name, expression));
         matcher.and_then(Result::ok).map(|matcher| matcher.warnings().to_vec()).unwrap_or_default()
     }
 
@@ -70,36 +89,65 @@ impl Admin<'_> {
     ) -> Result<(), wire::Error> {
         let takes = |group: &Group| {
             let Some(filter) = group.filter() else { return true };
-            Matcher::new(&self.parts().registry, &queue.name, &filter.expression).ok().is_none_or(|matcher| matcher.lets_pass(stored))
+            Matcher::new(&self.parts().registry, &queue.name, &filter.expression)
+                .ok()
+                .is_none_or(|matcher| matcher.lets_pass(stored))
         };
         let (name, mut groups) = (&queue.name, queue.groups().values());
         let text = match only.map(|id| &queue.groups()[&id]) {
             Some(group) if takes(group) => return Ok(()),
-            None if queue.options.mode == Mode::Stream || queue.groups().is_empty() || groups.any(takes) => return Ok(()),
+            None if queue.options.mode == Mode::Stream
+                || queue.groups().is_empty()
+                || groups.any(takes) =>
+            {
+                return Ok(());
+            }
             Some(group) => format!(
-                "it does not match the filter of group `{}`, so it stays a dead letter; change the filter, or redrive for all groups, \
-                 which includes those that have acknowledged it",
+                "it does not match the filter of group `{}`, so it stays a dead letter; change \
+                 the filter, or redrive for all groups, which includes those that have \
+                 acknowledged it",
                 group.name
             ),
-            None => format!("it matches the filter of no group of `{name}`, so it stays a dead letter; change a filter first"),
+            None => format!(
+                "it matches the filter of no group of `{name}`, so it stays a dead letter; change \
+                 a filter first"
+            ),
         };
-        Err(ErrorCode::InvalidArgument.with(text).detail("queue", name).detail("reason", Reason::Unmatched.word()))
+        Err(ErrorCode::InvalidArgument
+            .with(text)
+            .detail("queue", name)
+            .detail("reason", Reason::Unmatched.word()))
     }
 
-    /// The groups whose filters use the contract of a queue, each with its own queue: those of the queue, and those of its dead letters.
-    fn filtered_groups<'a>(&'a self, queue: &'a Queue) -> impl Iterator<Item = (&'a Queue, &'a Group, &'a Arc<str>)> {
-        let queues = [Some(queue), self.state().queue_named(&queue.dlq_name())].into_iter().flatten();
-        queues.flat_map(|queue| queue.groups().values().filter_map(move |group| Some((queue, group, &group.filter()?.expression))))
+    /// The groups whose filters use the contract of a queue, each with its own queue: those of the
+    /// queue, and those of its dead letters.
+    fn filtered_groups<'a>(
+        &'a self,
+        queue: &'a Queue,
+    ) -> impl Iterator<Item = (&'a Queue, &'a Group, &'a Arc<str>)> {
+        let queues =
+            [Some(queue), self.state().queue_named(&queue.dlq_name())].into_iter().flatten();
+        queues.flat_map(|queue| {
+            queue
+                .groups()
+                .values()
+                .filter_map(move |group| Some((queue, group, &group.filter()?.expression)))
+        })
     }
 
     /// The filters that a new version of a queue's contract must compile.
     pub(in crate::shard) fn filters_of(&self, queue: &str) -> Vec<Arc<str>> {
-        let groups = self.state().queue_named(queue).into_iter().flat_map(|queue| self.filtered_groups(queue));
+        let groups = self
+            .state()
+            .queue_named(queue)
+            .into_iter()
+            .flat_map(|queue| self.filtered_groups(queue));
         groups.map(|(_, _, expression)| Arc::clone(expression)).collect()
     }
 
-    /// A finding for each group whose filter cannot go on under a contract, unless that is the active version. `known` has what the
-    /// connection has compiled; only a filter that was set since then is compiled here.
+    /// A finding for each group whose filter cannot go on under a contract, unless that is the
+    /// active version. `known` has what the connection has compiled; only a filter that was set
+    /// since then is compiled here.
     pub(in crate::shard::admin) fn filters_broken_by(
         &self,
         queue: &Queue,
@@ -114,18 +162,26 @@ impl Admin<'_> {
         let version = version_for(&self.parts().registry, &queue.name);
         let before = version.as_ref().map(|version| &version.contract);
         let findings = self.filtered_groups(queue).filter_map(|(of, group, expression)| {
-            let error = known.get(expression).cloned().unwrap_or_else(|| contract.filter_error_after(before, expression));
+            let error = known
+                .get(expression)
+                .cloned()
+                .unwrap_or_else(|| contract.filter_error_after(before, expression));
             let error = error.filter(|error| !(force && error.can_be_forced))?;
             let (group, of) = (&group.name, &of.name);
             Some(wire::SchemaFinding {
                 rule: FILTER_RULE.to_owned(),
-                path: if *of == queue.name { format!("group {group}") } else { format!("group {group} of {of}") },
+                path: if *of == queue.name {
+                    format!("group {group}")
+                } else {
+                    format!("group {group} of {of}")
+                },
                 before: format!("its filter is `{}`", qwerq_proto::excerpt(expression)),
                 after: error.message,
                 breaks_old_readers: true,
                 what: "the new version breaks the filter of a group".to_owned(),
                 instead: format!(
-                    "keep the field, or change the filter first: `qwer-q group update {group} -q {of} --where EXPRESSION|none`"
+                    "keep the field, or change the filter first: `qwer-q group update {group} -q \
+                     {of} --where EXPRESSION|none`"
                 ),
                 version: active.map_or(0, |active| active.version),
                 ..wire::SchemaFinding::default()
@@ -144,13 +200,27 @@ impl Admin<'_> {
     ) -> Result<(), wire::Error> {
         let findings = self.filters_broken_by(queue, contract, known, force);
         let Some(first) = findings.first() else { return Ok(()) };
-        let line = |finding: &wire::SchemaFinding| format!("\n  {}: {}", finding.path, printable::line(&finding.after));
+        let line = |finding: &wire::SchemaFinding| {
+            format!("\n  {}: {}", finding.path, printable::line(&finding.after))
+        };
         let (name, lines) = (&queue.name, findings.iter().map(line).collect::<String>());
         let text = match force || !self.filters_broken_by(queue, contract, known, true).is_empty() {
-            true => format!("the contract of `{name}` must fit the filters of its groups, even with --force:{lines}\n  {}", first.instead),
-            false => format!("the contract of `{name}` must fit the filters of its groups:{lines}\n  {}; or use --force", first.instead),
+            true => format!(
+                "the contract of `{name}` must fit the filters of its groups, even with \
+                 --force:{lines}\n  {}",
+                first.instead
+            ),
+            false => format!(
+                "the contract of `{name}` must fit the filters of its groups:{lines}\n  {}; or \
+                 use --force",
+                first.instead
+            ),
         };
-        Err(ErrorCode::SchemaIncompatible.with(text).detail("queue", name).detail("rule", FILTER_RULE).detail("path", &first.path))
+        Err(ErrorCode::SchemaIncompatible
+            .with(text)
+            .detail("queue", name)
+            .detail("rule", FILTER_RULE)
+            .detail("path", &first.path))
     }
 
     /// The same for a registered version.
@@ -163,22 +233,29 @@ impl Admin<'_> {
     ) -> Result<(), wire::Error> {
         let contract = self.parts().registry.get(&queue.name);
         let version = contract.as_ref().and_then(|contract| contract.version(version));
-        version.map_or(Ok(()), |version| self.check_keeps_filters(queue, &version.contract, known, force))
+        version.map_or(Ok(()), |version| {
+            self.check_keeps_filters(queue, &version.contract, known, force)
+        })
     }
 
     /// Checks that the groups of a queue can do without its contract.
-    pub(in crate::shard::admin) fn check_has_no_filters(&self, queue: &Queue) -> Result<(), wire::Error> {
+    pub(in crate::shard::admin) fn check_has_no_filters(
+        &self,
+        queue: &Queue,
+    ) -> Result<(), wire::Error> {
         let Some((of, group, _)) = self.filtered_groups(queue).next() else { return Ok(()) };
         let (group, of) = (&group.name, &of.name);
         let text = format!(
-            "the filter of group `{group}` needs the contract of `{}`; remove the filter first: `qwer-q group update {group} -q {of} --where none`",
+            "the filter of group `{group}` needs the contract of `{}`; remove the filter first: \
+             `qwer-q group update {group} -q {of} --where none`",
             queue.name
         );
         Err(ErrorCode::InvalidArgument.with(text).detail("queue", &queue.name))
     }
 }
 
-/// Checks the filters that a queue has when these groups have these ones. Warns if the queue then drops new messages.
+/// Checks the filters that a queue has when these groups have these ones. Warns if the queue then
+/// drops new messages.
 pub(in crate::shard::admin) fn check_filters_together(
     queue: &Queue,
     changed: &BTreeMap<GroupId, &str>,
@@ -187,17 +264,24 @@ pub(in crate::shard::admin) fn check_filters_together(
         return Ok(None);
     }
     let others = queue.groups().values().filter(|group| !changed.contains_key(&group.id));
-    let (name, mut all) = (&queue.name, others.map(|group| expression_of(Some(group))).chain(changed.values().copied()));
+    let (name, mut all) = (
+        &queue.name,
+        others.map(|group| expression_of(Some(group))).chain(changed.values().copied()),
+    );
     if all.clone().map(str::len).sum::<usize>() > GROUP_FILTERS_BYTES_MAX {
-        let text =
-            format!("the filters of the groups of `{name}` may have {GROUP_FILTERS_BYTES_MAX} bytes together; shorten or remove some");
+        let text = format!(
+            "the filters of the groups of `{name}` may have {GROUP_FILTERS_BYTES_MAX} bytes \
+             together; shorten or remove some"
+        );
         return Err(ErrorCode::InvalidArgument.with(text).detail("limit", GROUP_FILTERS_BYTES_MAX));
     }
-    let drops = queue.options.mode == Mode::Queue && queue.options.on_unmatched == OnUnmatched::Drop && !queue.is_dlq();
+    let drops = queue.options.mode == Mode::Queue
+        && queue.options.on_unmatched == OnUnmatched::Drop
+        && !queue.is_dlq();
     Ok((drops && all.all(|filter| !filter.is_empty())).then(|| {
         format!(
-            "each group of {name} has a filter, so the queue removes a message that matches none of them; \
-             `qwer-q queue update {name} --on-unmatched dlq` keeps it"
+            "each group of {name} has a filter, so the queue removes a message that matches none \
+             of them; `qwer-q queue update {name} --on-unmatched dlq` keeps it"
         )
     }))
 }

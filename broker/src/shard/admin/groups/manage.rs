@@ -15,17 +15,27 @@ use crate::shard::connections::reply::Handled;
 
 impl Admin<'_> {
     /// Answers GROUP_CREATE. `is_made`: the request was valid, and its group is committed.
-    pub(in crate::shard) fn group_create(&self, request: &wire::GroupRequest, is_made: bool) -> Handled<wire::Done> {
+    pub(in crate::shard) fn group_create(
+        &self,
+        request: &wire::GroupRequest,
+        is_made: bool,
+    ) -> Handled<wire::Done> {
         let queue = queue_of(self.state(), &request.queue)?;
         check_name("group", &request.group)?;
         if !is_made {
-            let text = format!("queue `{}` has a group `{}` already; `group seek` moves it", queue.name, request.group);
+            let text = format!(
+                "queue `{}` has a group `{}` already; `group seek` moves it",
+                queue.name, request.group
+            );
             return Err(ErrorCode::GroupExists.with(text).into());
         }
         Ok(wire::Done::default())
     }
 
-    pub(in crate::shard) fn group_delete(&mut self, request: &wire::GroupRequest) -> Handled<wire::Done> {
+    pub(in crate::shard) fn group_delete(
+        &mut self,
+        request: &wire::GroupRequest,
+    ) -> Handled<wire::Done> {
         let done = self.change_group(request, None, false)?;
         self.end_subscriptions();
         Ok(done)
@@ -37,64 +47,112 @@ impl Admin<'_> {
     }
 
     /// GROUP_PREVIEW: the reply that a seek or a deletion would get.
-    pub(in crate::shard) fn group_preview(&mut self, request: &wire::GroupRequest) -> Handled<wire::Done> {
+    pub(in crate::shard) fn group_preview(
+        &mut self,
+        request: &wire::GroupRequest,
+    ) -> Handled<wire::Done> {
         self.change_group(request, request.start_at, true)
     }
 
     /// Moves a group, or without `to` deletes it, and returns the counts.
-    fn change_group(&mut self, request: &wire::GroupRequest, to: Option<wire::StartAt>, dry_run: bool) -> Handled<wire::Done> {
+    fn change_group(
+        &mut self,
+        request: &wire::GroupRequest,
+        to: Option<wire::StartAt>,
+        dry_run: bool,
+    ) -> Handled<wire::Done> {
         // Earlier publishes and settlements come first.
         self.commit()?;
         let (queue, group) = group_of(self.state(), &request.queue, &request.group)?;
         let body = match to {
             None => Body::GroupDeleted { queue: queue.id, group },
             Some(wire::StartAt { at: None }) => {
-                return Err(ErrorCode::InvalidArgument.with("say where the group continues: beginning, end, a position or a time").into());
+                return Err(ErrorCode::InvalidArgument
+                    .with("say where the group continues: beginning, end, a position or a time")
+                    .into());
             }
-            Some(to) => Body::Sought { queue: queue.id, group, to: start_of(queue, self.clock(), Some(&to)) },
+            Some(to) => Body::Sought {
+                queue: queue.id,
+                group,
+                to: start_of(queue, self.clock(), Some(&to)),
+            },
         };
-        let GroupEffect { dropped, removed, repeated } = self.effect_of(&body).expect("the group was just found");
+        let GroupEffect { dropped, removed, repeated } =
+            self.effect_of(&body).expect("the group was just found");
         if !dry_run {
             self.commit_change(body)?;
         }
         Ok(wire::Done { dropped: Some(dropped), removed: Some(removed), repeated: Some(repeated) })
     }
 
-    /// Deletes a group that nobody has used for the queue's `group_expiry`. If messages go with it, the log and the audit trail say so.
+    /// Deletes a group that nobody has used for the queue's `group_expiry`. If messages go with it,
+    /// the log and the audit trail say so.
     pub(in crate::shard) fn expire_group(&mut self, GroupKey { queue, group }: GroupKey) {
         let body = Body::GroupDeleted { queue, group };
-        let Some(effect) = self.effect_of(&body).filter(|effect| *effect != GroupEffect::default()) else { return self.push(body) };
+        let Some(effect) = self.effect_of(&body).filter(|effect| *effect != GroupEffect::default())
+        else {
+            return self.push(body);
+        };
         let queue = self.state().queue(queue).expect("it has an effect");
         let (queue, group) = (&*queue.name, &*queue.groups()[&group].name);
-        tracing::info!(queue, group, effect.dropped, effect.removed, "a group has expired before it settled its messages (--group-expiry)");
+        tracing::info!(
+            queue,
+            group,
+            effect.dropped,
+            effect.removed,
+            "a group has expired before it settled its messages (--group-expiry)"
+        );
         if self.has_room(RECORD_BYTES_MAX) { self.push_change(body) } else { self.push(body) }
     }
 
-    /// What an entry that deletes or moves a group would do. `None`: it is another entry, or the group is gone.
+    /// What an entry that deletes or moves a group would do. `None`: it is another entry, or the
+    /// group is gone.
     fn effect_of(&self, body: &Body) -> Option<GroupEffect> {
-        let (Body::GroupDeleted { queue, group } | Body::Sought { queue, group, .. }) = body else { return None };
+        let (Body::GroupDeleted { queue, group } | Body::Sought { queue, group, .. }) = body else {
+            return None;
+        };
         let queue = self.state().queue(*queue)?;
         let group = queue.groups().get(group)?;
-        Some(if let Body::Sought { to, .. } = body { queue.effect_of_seek(group, *to) } else { queue.effect_of_deletion(group) })
+        Some(if let Body::Sought { to, .. } = body {
+            queue.effect_of_seek(group, *to)
+        } else {
+            queue.effect_of_deletion(group)
+        })
     }
 
     /// The same counts for the audit trail, without those that are 0.
     pub(in crate::shard::admin) fn audited_effect(&self, body: &Body) -> Vec<wire::AuditValue> {
         let GroupEffect { dropped, removed, repeated } = self.effect_of(body).unwrap_or_default();
         let counts = [("dropped", dropped), ("removed", removed), ("repeated", repeated)];
-        counts.into_iter().filter(|(_, count)| *count > 0).map(|(name, count)| value(name, "", count)).collect()
+        counts
+            .into_iter()
+            .filter(|(_, count)| *count > 0)
+            .map(|(name, count)| value(name, "", count))
+            .collect()
     }
 
     /// COMMIT_OFFSET: a group of a stream is done with everything up to an offset.
-    pub(in crate::shard) fn commit_offset(&mut self, commit: &wire::CommitOffset) -> Handled<wire::Done> {
+    pub(in crate::shard) fn commit_offset(
+        &mut self,
+        commit: &wire::CommitOffset,
+    ) -> Handled<wire::Done> {
         self.commit()?;
         let (queue, group) = group_of(self.state(), &commit.queue, &commit.group)?;
         if queue.options.mode != Mode::Stream {
-            let text = format!("`{}` is a queue, and only streams have positions to commit; acknowledge each message", queue.name);
+            let text = format!(
+                "`{}` is a queue, and only streams have positions to commit; acknowledge each \
+                 message",
+                queue.name
+            );
             return Err(ErrorCode::WrongMode.with(text).into());
         }
         if commit.offset >= queue.next_seq() {
-            let text = format!("position {} is beyond the end of `{}`, which is {}", commit.offset, queue.name, queue.next_seq());
+            let text = format!(
+                "position {} is beyond the end of `{}`, which is {}",
+                commit.offset,
+                queue.name,
+                queue.next_seq()
+            );
             return Err(ErrorCode::InvalidArgument.with(text).into());
         }
         self.commit_alone(Body::SettledThrough { queue: queue.id, group, through: commit.offset })?;

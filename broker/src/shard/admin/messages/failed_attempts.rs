@@ -1,7 +1,9 @@
-//! The failed attempts of messages that are not settled: when, at which consumer, how and why. Only the leader has them, in memory.
+//! The failed attempts of messages that are not settled: when, at which consumer, how and why. Only
+//! the leader has them, in memory.
 //!
-//! A message keeps its last attempts. If all of them together take too much, the queue that has most loses those of its newest messages,
-//! because the oldest ones block others. A queue without failures costs one look-up for each entry. `list.rs` shows them.
+//! A message keeps its last attempts. If all of them together take too much, the queue that has
+//! most loses those of its newest messages, because the oldest ones block others. A queue without
+//! failures costs one look-up for each entry. `list.rs` shows them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -40,7 +42,10 @@ struct OfQueue {
 }
 
 fn bytes_of(attempts: &[wire::FailedAttempt]) -> usize {
-    attempts.iter().map(|attempt| ATTEMPT_BYTES + attempt.consumer.len() + attempt.error.len()).sum()
+    attempts
+        .iter()
+        .map(|attempt| ATTEMPT_BYTES + attempt.consumer.len() + attempt.error.len())
+        .sum()
 }
 
 impl OfQueue {
@@ -66,7 +71,10 @@ impl OfQueue {
 impl FailedAttempts {
     /// The failed attempts of a message, the oldest first.
     pub(in crate::shard) fn of(&self, key: GroupKey, seq: Seq) -> &[wire::FailedAttempt] {
-        self.queues.get(&key.queue).and_then(|queue| queue.messages.get(&(seq, key.group))).map_or(&[], Vec::as_slice)
+        self.queues
+            .get(&key.queue)
+            .and_then(|queue| queue.messages.get(&(seq, key.group)))
+            .map_or(&[], Vec::as_slice)
     }
 
     fn add(&mut self, key: GroupKey, seq: Seq, attempt: wire::FailedAttempt) {
@@ -75,7 +83,10 @@ impl FailedAttempts {
         while self.bytes > BYTES_MAX
             && let Some(&(_, largest)) = self.by_size.last()
         {
-            self.change(largest, |queue| queue.bytes -= queue.messages.pop_last().map_or(0, |(_, attempts)| bytes_of(&attempts)));
+            self.change(largest, |queue| {
+                queue.bytes -=
+                    queue.messages.pop_last().map_or(0, |(_, attempts)| bytes_of(&attempts))
+            });
         }
     }
 
@@ -96,28 +107,41 @@ impl FailedAttempts {
         }
     }
 
-    /// Forgets the messages that an entry has settled or removed. A group that is moved forgets all, as it forgets their numbers.
+    /// Forgets the messages that an entry has settled or removed. A group that is moved forgets
+    /// all, as it forgets their numbers.
     pub(in crate::shard) fn applied(&mut self, state: &State, applied: &Applied) {
         if self.queues.is_empty() {
             return;
         }
-        let group_of = |queue, group| state.queue(queue).and_then(|queue| queue.groups().get(&group));
-        let is_settled = |queue| move |seq, group| group_of(queue, group).is_none_or(|group| group.is_settled(seq));
+        let group_of =
+            |queue, group| state.queue(queue).and_then(|queue| queue.groups().get(&group));
+        let is_settled = |queue| {
+            move |seq, group| group_of(queue, group).is_none_or(|group| group.is_settled(seq))
+        };
         let (id, seqs) = match applied {
-            Applied::Settled(settle) | Applied::FilteredOut(settle) | Applied::Rerouted(Rerouted { from: settle, .. }) => {
-                (settle.queue, &settle.seqs)
-            }
+            Applied::Settled(settle)
+            | Applied::FilteredOut(settle)
+            | Applied::Rerouted(Rerouted { from: settle, .. }) => (settle.queue, &settle.seqs),
             Applied::Removed { queue, seqs, .. }
-            | Applied::Moved { origin: Origin::Failed { queue, seqs, .. } | Origin::Redriven { from: queue, seqs, .. }, .. } => {
-                (*queue, seqs)
+            | Applied::Moved {
+                origin:
+                    Origin::Failed { queue, seqs, .. } | Origin::Redriven { from: queue, seqs, .. },
+                ..
+            } => (*queue, seqs),
+            Applied::Floored { queue: id, to, .. } => {
+                return self.change(*id, |queue| queue.forget(0, *to, is_settled(*id)));
             }
-            Applied::Floored { queue: id, to, .. } => return self.change(*id, |queue| queue.forget(0, *to, is_settled(*id))),
             Applied::SettledThrough(id, group) => {
                 let floor = group_of(*id, *group).map_or(0, Group::ack_floor);
                 return self.change(*id, |queue| queue.forget(0, floor, is_settled(*id)));
             }
-            Applied::Queue(id) | Applied::Group(id, _) => return self.change(*id, |queue| queue.forget(0, Seq::MAX, is_settled(*id))),
-            Applied::Sought(id, moved) => return self.change(*id, |queue| queue.forget(0, Seq::MAX, |_, group| group == *moved)),
+            Applied::Queue(id) | Applied::Group(id, _) => {
+                return self.change(*id, |queue| queue.forget(0, Seq::MAX, is_settled(*id)));
+            }
+            Applied::Sought(id, moved) => {
+                return self
+                    .change(*id, |queue| queue.forget(0, Seq::MAX, |_, group| group == *moved));
+            }
             _ => return,
         };
         self.change(id, |queue| {
@@ -132,7 +156,8 @@ impl FailedAttempts {
 }
 
 impl Admin<'_> {
-    /// Keeps the failed attempt that a proposal ends, if its message is tried again. `error` is the consumer's reason.
+    /// Keeps the failed attempt that a proposal ends, if its message is tried again. `error` is the
+    /// consumer's reason.
     #[inline]
     pub(in crate::shard) fn note_failure(&mut self, proposal: &Proposal, error: &str) {
         if let Proposal::AttemptEnded { group, ended } = proposal {
@@ -145,8 +170,15 @@ impl Admin<'_> {
         }
     }
 
-    /// Keeps the running attempt of a message as a failed one. Its lease lasts until its end is durable, so it still names the consumer.
-    pub(in crate::shard::admin) fn note_attempt(&mut self, key: GroupKey, seq: Seq, how: &str, error: &str) {
+    /// Keeps the running attempt of a message as a failed one. Its lease lasts until its end is
+    /// durable, so it still names the consumer.
+    pub(in crate::shard::admin) fn note_attempt(
+        &mut self,
+        key: GroupKey,
+        seq: Seq,
+        how: &str,
+        error: &str,
+    ) {
         let Some(holding) = self.dispatch().holding(key, seq) else { return };
         let attempt = wire::FailedAttempt {
             attempt: holding.attempt,
@@ -171,7 +203,11 @@ mod tests {
     }
 
     fn attempt(attempt: u32) -> wire::FailedAttempt {
-        wire::FailedAttempt { attempt, error: "e".repeat(ERROR_BYTES_MAX), ..wire::FailedAttempt::default() }
+        wire::FailedAttempt {
+            attempt,
+            error: "e".repeat(ERROR_BYTES_MAX),
+            ..wire::FailedAttempt::default()
+        }
     }
 
     #[test]
@@ -189,7 +225,8 @@ mod tests {
         (0..30_000).for_each(|seq| failed.add(key(1), seq, attempt(1)));
         (0..100).for_each(|seq| failed.add(key(2), seq, attempt(1)));
         assert!(failed.bytes <= BYTES_MAX && failed.bytes > BYTES_MAX / 2);
-        let kept = [(0, 5), (1, 0), (1, 29_999), (2, 0), (2, 99)].map(|(queue, seq)| failed.of(key(queue), seq).len());
+        let kept = [(0, 5), (1, 0), (1, 29_999), (2, 0), (2, 99)]
+            .map(|(queue, seq)| failed.of(key(queue), seq).len());
         assert_eq!(kept, [1, 1, 0, 1, 1]);
     }
 

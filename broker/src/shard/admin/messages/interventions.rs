@@ -1,7 +1,8 @@
-//! MESSAGE_RETRY, MESSAGE_REJECT and MESSAGE_DROP: an operator acts on one message of one group. The change and its audit record are one
-//! batch.
+//! MESSAGE_RETRY, MESSAGE_REJECT and MESSAGE_DROP: an operator acts on one message of one group.
+//! The change and its audit record are one batch.
 //!
-//! The core decides what becomes of the message (`dispatch/lease/intervention.rs`). This file finds it, and words the refusals.
+//! The core decides what becomes of the message (`dispatch/lease/intervention.rs`). This file finds
+//! it, and words the refusals.
 
 use qwerq_core::dispatch::{GroupKey, Inapplicable, Intervention};
 use qwerq_core::stored::Fields;
@@ -22,7 +23,11 @@ use crate::shard::connections::reply::Handled;
 const NO_REASON: &str = "rejected by an operator";
 
 impl Admin<'_> {
-    pub(in crate::shard) fn intervene(&mut self, name: &wire::MessageName, asked: Intervention<'_>) -> Handled<wire::Done> {
+    pub(in crate::shard) fn intervene(
+        &mut self,
+        name: &wire::MessageName,
+        asked: Intervention<'_>,
+    ) -> Handled<wire::Done> {
         // A settlement that is being written comes first.
         self.commit()?;
         let (key, seq) = self.target_of(name)?;
@@ -40,29 +45,52 @@ impl Admin<'_> {
             _ => {
                 let (name, groups) = (&queue.name, queue.groups().len());
                 let text = match groups {
-                    0 => format!("queue `{name}` has no group; create one with `qwer-q group create GROUP -q {name}`"),
-                    _ => format!("queue `{name}` has {groups} groups; name the group, which `qwer-q group list -q {name}` shows"),
+                    0 => format!(
+                        "queue `{name}` has no group; create one with `qwer-q group create GROUP \
+                         -q {name}`"
+                    ),
+                    _ => format!(
+                        "queue `{name}` has {groups} groups; name the group, which `qwer-q group \
+                         list -q {name}` shows"
+                    ),
                 };
                 return Err(ErrorCode::GroupRequired.with(text).detail("queue", name));
             }
         };
-        let seq =
-            name.seq.ok_or_else(|| ErrorCode::InvalidArgument.with("name the message by its position; MESSAGE_GET finds that of an id"))?;
+        let seq = name.seq.ok_or_else(|| {
+            ErrorCode::InvalidArgument
+                .with("name the message by its position; MESSAGE_GET finds that of an id")
+        })?;
         Ok((GroupKey { queue: queue.id, group }, seq))
     }
 
     /// Puts the change and its record into the batch.
-    fn push_intervention(&mut self, name: &wire::MessageName, key: GroupKey, seq: Seq, asked: Intervention<'_>) -> Handled<()> {
+    fn push_intervention(
+        &mut self,
+        name: &wire::MessageName,
+        key: GroupKey,
+        seq: Seq,
+        asked: Intervention<'_>,
+    ) -> Handled<()> {
         let before = self.message_state(key, seq, 1);
-        let id = self.read_named(key.queue, seq, name, |stored| Fields::of(stored).id())?.flatten().map(MessageId);
+        let id = self
+            .read_named(key.queue, seq, name, |stored| Fields::of(stored).id())?
+            .flatten()
+            .map(MessageId);
         let Some(id) = id else {
-            let why = if before.state == SETTLED { Inapplicable::Settled } else { Inapplicable::NotFound };
+            let why = if before.state == SETTLED {
+                Inapplicable::Settled
+            } else {
+                Inapplicable::NotFound
+            };
             return Err(refusal(name, &before, why).into());
         };
         let error = error_of(asked, &before);
         let (intervention, action, after) = match asked {
             Intervention::Retry => (asked, Action::MessageRetry, "due"),
-            Intervention::Reject(_) => (Intervention::Reject(&error), Action::MessageReject, "dead letter"),
+            Intervention::Reject(_) => {
+                (Intervention::Reject(&error), Action::MessageReject, "dead letter")
+            }
             Intervention::Drop => (asked, Action::MessageDrop, "dropped"),
         };
         if let Err(why) = self.propose_intervention(key, seq, intervention)? {
@@ -71,38 +99,67 @@ impl Admin<'_> {
         if asked == Intervention::Retry {
             self.note_attempt(key, seq, "operator", "");
         }
-        let mut values = vec![value("seq", "", seq), value("id", "", id), value("state", &before.state, after)];
+        let mut values =
+            vec![value("seq", "", seq), value("id", "", id), value("state", &before.state, after)];
         if let Intervention::Reject(reason) = asked {
-            values.extend((!reason.is_empty()).then(|| value("reason", "", secret::hidden(&error))));
+            values
+                .extend((!reason.is_empty()).then(|| value("reason", "", secret::hidden(&error))));
         }
         let (action, queue) = (action.name().to_owned(), name.queue.clone());
-        self.push_record(wire::AuditRecord { action, queue, subject: before.group, values, ..wire::AuditRecord::default() });
+        self.push_record(wire::AuditRecord {
+            action,
+            queue,
+            subject: before.group,
+            values,
+            ..wire::AuditRecord::default()
+        });
         Ok(())
     }
 }
 
-/// The error that a dead letter gets. Without a reason it has the last failure, which the broker forgets now.
+/// The error that a dead letter gets. Without a reason it has the last failure, which the broker
+/// forgets now.
 fn error_of(asked: Intervention<'_>, state: &wire::MessageState) -> String {
     match (asked, state.failures.last().filter(|last| !last.error.is_empty())) {
         (Intervention::Reject(""), Some(last)) => format!("{NO_REASON} after: {}", last.error),
         (Intervention::Reject(""), None) => NO_REASON.to_owned(),
-        (Intervention::Reject(reason), _) => reason[..reason.floor_char_boundary(DEAD_LETTER_TEXT_BYTES_MAX)].to_owned(),
+        (Intervention::Reject(reason), _) => {
+            reason[..reason.floor_char_boundary(DEAD_LETTER_TEXT_BYTES_MAX)].to_owned()
+        }
         (Intervention::Retry | Intervention::Drop, _) => String::new(),
     }
 }
 
-fn refusal(name: &wire::MessageName, message: &wire::MessageState, why: Inapplicable) -> wire::Error {
+fn refusal(
+    name: &wire::MessageName,
+    message: &wire::MessageState,
+    why: Inapplicable,
+) -> wire::Error {
     let (queue, wire::MessageState { group, seq, .. }) = (&name.queue, message);
     let flags = format!("{queue} -g {group} --seq {seq}");
     let (state, text) = match why {
         Inapplicable::NotFound => return not_found(name),
-        Inapplicable::Settled | Inapplicable::Settling => {
-            (SETTLED, format!("is settled already for group `{group}`; `qwer-q explain {flags}` says if it is a dead letter"))
-        }
-        Inapplicable::NotTried => {
-            (WAITING, format!("has no attempt to retry in group `{group}`; `qwer-q explain {flags}` says what it waits for"))
-        }
-        Inapplicable::DeadLetter => ("dead-letter", format!("is a dead letter already; `qwer-q message drop {flags}` settles it")),
+        Inapplicable::Settled | Inapplicable::Settling => (
+            SETTLED,
+            format!(
+                "is settled already for group `{group}`; `qwer-q explain {flags}` says if it is a \
+                 dead letter"
+            ),
+        ),
+        Inapplicable::NotTried => (
+            WAITING,
+            format!(
+                "has no attempt to retry in group `{group}`; `qwer-q explain {flags}` says what \
+                 it waits for"
+            ),
+        ),
+        Inapplicable::DeadLetter => (
+            "dead-letter",
+            format!("is a dead letter already; `qwer-q message drop {flags}` settles it"),
+        ),
     };
-    ErrorCode::WrongMessageState.with(format!("message {seq} of `{queue}` {text}")).detail("queue", queue).detail("state", state)
+    ErrorCode::WrongMessageState
+        .with(format!("message {seq} of `{queue}` {text}"))
+        .detail("queue", queue)
+        .detail("state", state)
 }

@@ -1,4 +1,5 @@
-//! Single messages: list, retry, reject and drop them, and keep their failed attempts and their progress.
+//! Single messages: list, retry, reject and drop them, and keep their failed attempts and their
+//! progress.
 
 pub(super) mod failed_attempts;
 pub(super) mod interventions;

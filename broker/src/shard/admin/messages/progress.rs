@@ -1,7 +1,8 @@
 //! The last progress that each handler has reported. Only the leader has it, in memory.
 //!
-//! A report belongs to a lease, so it ends with its attempt and a late one revives nothing. Nothing tells this module when a lease ends: it
-//! drops old reports when they have become many, so an ack costs nothing here.
+//! A report belongs to a lease, so it ends with its attempt and a late one revives nothing. Nothing
+//! tells this module when a lease ends: it drops old reports when they have become many, so an ack
+//! costs nothing here.
 
 use qwerq_core::dispatch::{GroupKey, Holding};
 use qwerq_core::{Dispatch, Seq};
@@ -28,11 +29,24 @@ pub(in crate::shard) struct Reports {
 
 impl Reports {
     /// Keeps a report for the lease that holds a message now.
-    pub(in crate::shard) fn note(&mut self, dispatch: &Dispatch, (key, seq): (GroupKey, Seq), percent: u32, text: &str) {
+    pub(in crate::shard) fn note(
+        &mut self,
+        dispatch: &Dispatch,
+        (key, seq): (GroupKey, Seq),
+        percent: u32,
+        text: &str,
+    ) {
         let Some(holding) = dispatch.holding(key, seq) else { return };
-        self.by_lease.insert(holding.lease, Report { key, seq, percent: percent.min(100), text: text.into() });
+        self.by_lease.insert(
+            holding.lease,
+            Report { key, seq, percent: percent.min(100), text: text.into() },
+        );
         if self.by_lease.len() > 2 * self.used + UNUSED_KEPT {
-            self.by_lease.retain(|lease, report| dispatch.holding(report.key, report.seq).is_some_and(|holding| holding.lease == *lease));
+            self.by_lease.retain(|lease, report| {
+                dispatch
+                    .holding(report.key, report.seq)
+                    .is_some_and(|holding| holding.lease == *lease)
+            });
             self.used = self.by_lease.len();
         }
     }

@@ -1,7 +1,9 @@
-//! MESSAGES_PURGE: removes the messages of one lane, or those that match a filter. Each request is one bounded step, and its client keeps
-//! the cursor. With `finished` it does the same in the stream of the queue's records.
+//! MESSAGES_PURGE: removes the messages of one lane, or those that match a filter. Each request is
+//! one bounded step, and its client keeps the cursor. With `finished` it does the same in the
+//! stream of the queue's records.
 //!
-//! The delayed messages come first. One that falls due before it is read gets a position, and is found there.
+//! The delayed messages come first. One that falls due before it is read gets a position, and is
+//! found there.
 
 use prost::Message as _;
 use qwerq_core::entry::{Cancelled, MESSAGES_PER_ENTRY_MAX};
@@ -63,7 +65,8 @@ impl PurgeStep {
     /// Whether a record is in the lane and matches the filter. Only its stored form has the lane.
     fn selects_record(&mut self, stored: &[u8]) -> bool {
         self.read_bytes += stored.len();
-        let is_in_lane = self.lane.is_none_or(|wanted| wanted == key_hash(Fields::of(stored).lane()));
+        let is_in_lane =
+            self.lane.is_none_or(|wanted| wanted == key_hash(Fields::of(stored).lane()));
         let Some(search) = &mut self.search else { return is_in_lane };
         Record::decode(stored).is_ok_and(|record| search.takes_record(&record, stored, is_in_lane))
     }
@@ -72,23 +75,30 @@ impl PurgeStep {
 fn check(queue: &Queue, request: &wire::MessagesPurge) -> Result<(), wire::Error> {
     let name = &queue.name;
     if let Some(source) = queue.source_name() {
-        let text = format!("`{name}` holds dead letters; select some with `qwer-q dlq purge {source}`");
+        let text =
+            format!("`{name}` holds dead letters; select some with `qwer-q dlq purge {source}`");
         return Err(ErrorCode::ReservedQueue.with(text).detail("queue", name));
     }
     match (&request.lane, request.filter.is_empty()) {
-        (None, true) => Err(ErrorCode::InvalidArgument.with("give a lane or an expression, or purge the whole queue")),
-        (Some(_), _) if queue.options.mode == Mode::Stream => {
-            Err(ErrorCode::WrongMode.with(format!("`{name}` is a stream, which has no lanes; select its messages with a filter")))
-        }
+        (None, true) => Err(ErrorCode::InvalidArgument
+            .with("give a lane or an expression, or purge the whole queue")),
+        (Some(_), _) if queue.options.mode == Mode::Stream => Err(ErrorCode::WrongMode.with(
+            format!("`{name}` is a stream, which has no lanes; select its messages with a filter"),
+        )),
         _ => Ok(()),
     }
 }
 
 impl Admin<'_> {
-    pub(in crate::shard) fn messages_purge(&mut self, request: &wire::MessagesPurge) -> Handled<wire::MessagesPurged> {
+    pub(in crate::shard) fn messages_purge(
+        &mut self,
+        request: &wire::MessagesPurge,
+    ) -> Handled<wire::MessagesPurged> {
         // The purge takes all that was sent before it.
         self.commit()?;
-        let Some(mut step) = self.begin_purge(request)? else { return Ok(wire::MessagesPurged::default()) };
+        let Some(mut step) = self.begin_purge(request)? else {
+            return Ok(wire::MessagesPurged::default());
+        };
         self.choose_delayed(&mut step)?;
         self.choose_queued(&mut step)?;
         let queue = self.purged_queue(&step);
@@ -109,8 +119,11 @@ impl Admin<'_> {
     fn begin_purge(&self, request: &wire::MessagesPurge) -> Result<Option<PurgeStep>, wire::Error> {
         let queue = queue_of(self.state(), &request.queue)?;
         check(queue, request)?;
-        let lane = request.lane.as_deref().map(|name| key_hash(&self.lane_of_messages(queue, name)));
-        let search = (!request.filter.is_empty()).then(|| self.begin_search(&queue.name, &request.filter)).transpose()?;
+        let lane =
+            request.lane.as_deref().map(|name| key_hash(&self.lane_of_messages(queue, name)));
+        let search = (!request.filter.is_empty())
+            .then(|| self.begin_search(&queue.name, &request.filter))
+            .transpose()?;
 
         let purged = if request.finished { self.state().records(queue) } else { Some(queue) };
         let Some(queue) = purged else { return Ok(None) };
@@ -140,7 +153,9 @@ impl Admin<'_> {
     fn choose_delayed(&mut self, step: &mut PurgeStep) -> Result<(), Fault> {
         while step.cursor.until_seq.is_none() && !step.is_enough() {
             let queue = self.purged_queue(step);
-            let after = Some(DelayedKey { due: step.cursor.after_due, number: step.cursor.after_number }).filter(|key| key.due > 0);
+            let after =
+                Some(DelayedKey { due: step.cursor.after_due, number: step.cursor.after_number })
+                    .filter(|key| key.due > 0);
             let Some((key, message)) = queue.delayed().behind(after).next() else {
                 step.cursor.until_seq = Some(queue.next_seq());
                 break;
@@ -150,7 +165,9 @@ impl Admin<'_> {
                 continue;
             }
             let at = (step.queue, Space::Delayed);
-            match self.read_message(at, key.number, |stored| (step.matches(stored), Fields::of(stored).id().map(MessageId)))? {
+            match self.read_message(at, key.number, |stored| {
+                (step.matches(stored), Fields::of(stored).id().map(MessageId))
+            })? {
                 Some((true, id)) => step.delayed.push((key, id)),
                 // A damaged message has a lane, and matches no filter.
                 None if step.search.is_none() => step.delayed.push((key, None)),
@@ -164,24 +181,32 @@ impl Admin<'_> {
         let Some(until) = step.cursor.until_seq else { return Ok(()) };
         while !step.is_enough() {
             let messages = self.purged_queue(step).messages();
-            let Some(seq) = messages.next_at(step.cursor.from_seq).filter(|seq| *seq < until) else {
+            let Some(seq) = messages.next_at(step.cursor.from_seq).filter(|seq| *seq < until)
+            else {
                 step.cursor.from_seq = until;
                 break;
             };
             step.cursor.from_seq = seq + 1;
             if step.queue.is_records() {
                 step.read += 1;
-                let is_chosen = self.read_message((step.queue, Space::Live), seq, |stored| step.selects_record(stored))? == Some(true);
+                let is_chosen = self.read_message((step.queue, Space::Live), seq, |stored| {
+                    step.selects_record(stored)
+                })? == Some(true);
                 step.seqs.extend(is_chosen.then_some(seq));
                 continue;
             }
-            if !step.is_in_lane(messages.get(seq).expect("a stored message has facts").properties.lane) {
+            if !step
+                .is_in_lane(messages.get(seq).expect("a stored message has facts").properties.lane)
+            {
                 continue;
             }
             let (was_queued, began_ms) = (seq < step.cursor.end_seq, step.cursor.began_ms);
             let is_chosen = was_queued && step.search.is_none()
                 || self.read_message((step.queue, Space::Live), seq, |stored| {
-                    (was_queued || wire::Delivered::decode(stored).is_ok_and(|it| it.published_at_ms < began_ms)) && step.matches(stored)
+                    (was_queued
+                        || wire::Delivered::decode(stored)
+                            .is_ok_and(|it| it.published_at_ms < began_ms))
+                        && step.matches(stored)
                 })? == Some(true);
             step.seqs.extend(is_chosen.then_some(seq));
         }
@@ -196,12 +221,22 @@ impl Admin<'_> {
             let format = if remembers_keys { Format::V0_1_1 } else { Format::FLOW_CONTROL };
             format::check(self.parts(), self.state(), format, "a purge of some delayed messages")?;
         }
-        let (action, noun) = if request.finished { (Action::RecordsPurge, "records") } else { (Action::MessagesPurge, "messages") };
+        let (action, noun) = if request.finished {
+            (Action::RecordsPurge, "records")
+        } else {
+            (Action::MessagesPurge, "messages")
+        };
         let mut values = vec![value(noun, delayed.len() + seqs.len(), "")];
         values.extend(request.lane.as_deref().map(|lane| value("lane", "", secret::hidden(lane))));
-        values.extend((!request.filter.is_empty()).then(|| value("where", "", secret::hidden(&request.filter))));
+        values.extend(
+            (!request.filter.is_empty())
+                .then(|| value("where", "", secret::hidden(&request.filter))),
+        );
         if remembers_keys && !delayed.is_empty() {
-            self.push(Body::DelayedKeysForgotten { queue, ids: delayed.iter().filter_map(|(_, id)| *id).collect() });
+            self.push(Body::DelayedKeysForgotten {
+                queue,
+                ids: delayed.iter().filter_map(|(_, id)| *id).collect(),
+            });
         }
         for (key, _) in delayed {
             self.push(Body::Cancelled { queue, which: Cancelled::At(key) });
@@ -213,7 +248,12 @@ impl Admin<'_> {
             self.push(Body::Removed { queue, seqs });
         }
         let action = action.name().to_owned();
-        self.push_record(wire::AuditRecord { action, queue: request.queue.clone(), values, ..wire::AuditRecord::default() });
+        self.push_record(wire::AuditRecord {
+            action,
+            queue: request.queue.clone(),
+            values,
+            ..wire::AuditRecord::default()
+        });
         Ok(self.commit()?)
     }
 }

@@ -1,11 +1,14 @@
-//! CONTROL: pauses and resumes a queue, a group or a lane, and changes the own options of a group or a lane, and a group's filter.
+//! CONTROL: pauses and resumes a queue, a group or a lane, and changes the own options of a group
+//! or a lane, and a group's filter.
 //!
-//! It stores settings and knows no deliveries: dispatch obeys them. `own_options.rs` reads the options, and `controls_view.rs` shows the
-//! result.
+//! It stores settings and knows no deliveries: dispatch obeys them. `own_options.rs` reads the
+//! options, and `controls_view.rs` shows the result.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use qwerq_core::controls::{Control, Controls, GroupOptions, LANE_EXCEPTIONS_MAX, LaneException, OwnLimits, Pause};
+use qwerq_core::controls::{
+    Control, Controls, GroupOptions, LANE_EXCEPTIONS_MAX, LaneException, OwnLimits, Pause,
+};
 use qwerq_core::options::Mode;
 use qwerq_core::stored::key_hash;
 use qwerq_core::{Body, GroupId, Millis, Queue, QueueOptions};
@@ -44,7 +47,10 @@ impl Own {
         let own = match lane.map(|lane| controls.lanes.get(&key_hash(lane))) {
             None => Own { pause: controls.pause, options: controls.options },
             Some(None) => Own::default(),
-            Some(Some(lane)) => Own { pause: lane.pause, options: GroupOptions { limits: lane.limits, ..GroupOptions::default() } },
+            Some(Some(lane)) => Own {
+                pause: lane.pause,
+                options: GroupOptions { limits: lane.limits, ..GroupOptions::default() },
+            },
         };
         Own { pause: if own.pause.holds(now) { own.pause } else { Pause::default() }, ..own }
     }
@@ -62,17 +68,28 @@ struct Plan {
 /// The request for one group among several.
 fn request_for(queue: &str, update: &wire::GroupUpdate) -> Result<wire::Control, wire::Error> {
     check_name("group", &update.group)?;
-    let (change, create_at) = (Some(Change::Update(update.update.clone().unwrap_or_default())), update.create_at);
-    Ok(wire::Control { queue: queue.to_owned(), group: update.group.clone(), change, create_at, ..wire::Control::default() })
+    let (change, create_at) =
+        (Some(Change::Update(update.update.clone().unwrap_or_default())), update.create_at);
+    Ok(wire::Control {
+        queue: queue.to_owned(),
+        group: update.group.clone(),
+        change,
+        create_at,
+        ..wire::Control::default()
+    })
 }
 
 impl Admin<'_> {
     /// CONTROL.
-    pub(in crate::shard) fn control(&mut self, request: &wire::Control) -> Handled<wire::Controlled> {
+    pub(in crate::shard) fn control(
+        &mut self,
+        request: &wire::Control,
+    ) -> Handled<wire::Controlled> {
         // A new group begins behind what was published before.
         self.commit()?;
         let (request, note) = self.with_stored_lane(request);
-        let (mut plans, mut notes) = self.plan_controls(&request.queue, Some(&request), &request.others)?;
+        let (mut plans, mut notes) =
+            self.plan_controls(&request.queue, Some(&request), &request.others)?;
         notes.extend(note);
         let pause = plans[0].reply.pause.take();
         for Plan { creation, change, .. } in plans {
@@ -86,10 +103,15 @@ impl Admin<'_> {
         Ok(wire::Controlled { pause, notes })
     }
 
-    /// Checks the changes of a preview. Gives the options that the queue would have, if they change, and the notes.
-    pub(in crate::shard) fn check_change(&self, request: &wire::ChangePreview) -> Result<(Option<QueueOptions>, Vec<String>), wire::Error> {
+    /// Checks the changes of a preview. Gives the options that the queue would have, if they
+    /// change, and the notes.
+    pub(in crate::shard) fn check_change(
+        &self,
+        request: &wire::ChangePreview,
+    ) -> Result<(Option<QueueOptions>, Vec<String>), wire::Error> {
         let queue = queue_of(self.state(), &request.queue)?;
-        let options = request.options.as_ref().map(|given| self.plan_update(queue, given)).transpose()?;
+        let options =
+            request.options.as_ref().map(|given| self.plan_update(queue, given)).transpose()?;
         Ok((options, self.plan_controls(&request.queue, None, &request.groups)?.1))
     }
 
@@ -100,14 +122,20 @@ impl Admin<'_> {
         first: Option<&wire::Control>,
         others: &[wire::GroupUpdate],
     ) -> Result<(Vec<Plan>, Vec<String>), wire::Error> {
-        let others = others.iter().map(|update| request_for(queue, update)).collect::<Result<Vec<_>, _>>()?;
+        let others = others
+            .iter()
+            .map(|update| request_for(queue, update))
+            .collect::<Result<Vec<_>, _>>()?;
         let queue = queue_of(self.state(), queue)?;
         let (mut plans, mut notes, mut names) = (Vec::new(), Vec::new(), BTreeSet::new());
         // The filter that each changed or new group has afterwards.
         let (mut filters, mut created) = (BTreeMap::new(), 0);
         for request in first.into_iter().chain(&others) {
             if !names.insert(&request.group) {
-                return Err(ErrorCode::InvalidArgument.with(format!("the request names the group `{}` twice; name it once", request.group)));
+                return Err(ErrorCode::InvalidArgument.with(format!(
+                    "the request names the group `{}` twice; name it once",
+                    request.group
+                )));
             }
             let (group, creation) = self.group_for(queue, request, created)?;
             let filter = self.changed_filter(queue, group, request)?;
@@ -139,34 +167,68 @@ impl Admin<'_> {
         let mut notes = self.notes(queue, request, before);
         let (mut bodies, mut record) = (Vec::new(), self.record_of_control(request, before, after));
         if after != before {
-            bodies.push(Body::Controlled { queue: queue.id, group, control: self.control_of(controls, request, before, after)? });
+            bodies.push(Body::Controlled {
+                queue: queue.id,
+                group,
+                control: self.control_of(controls, request, before, after)?,
+            });
         }
         if let (Some(expression), Some(id)) = (filter, group) {
-            bodies.push(Body::FilterSet { queue: queue.id, group: id, expression: expression.to_owned() });
-            record.values.push(value("where", secret::hidden(expression_of(queue.groups().get(&id))), secret::hidden(expression)));
+            bodies.push(Body::FilterSet {
+                queue: queue.id,
+                group: id,
+                expression: expression.to_owned(),
+            });
+            record.values.push(value(
+                "where",
+                secret::hidden(expression_of(queue.groups().get(&id))),
+                secret::hidden(expression),
+            ));
             notes.extend(self.warnings_of_filter(queue, expression));
         }
-        let reply = wire::Controlled { pause: self.pause_on_wire(&request.group, after.pause), notes };
+        let reply =
+            wire::Controlled { pause: self.pause_on_wire(&request.group, after.pause), notes };
         Ok(Plan { creation: None, change: (!bodies.is_empty()).then_some((bodies, record)), reply })
     }
 
     /// The change of the controls that a request makes.
-    fn control_of(&self, controls: &Controls, request: &wire::Control, before: Own, after: Own) -> Result<Control, wire::Error> {
-        format::check(self.parts(), self.state(), after.options.format(), "a pause, or an option of a group or a lane")?;
+    fn control_of(
+        &self,
+        controls: &Controls,
+        request: &wire::Control,
+        before: Own,
+        after: Own,
+    ) -> Result<Control, wire::Error> {
+        format::check(
+            self.parts(),
+            self.state(),
+            after.options.format(),
+            "a pause, or an option of a group or a lane",
+        )?;
         Ok(match request.lane.as_deref() {
             Some(lane) => {
                 if before == Own::default() {
                     check_room(controls, request, self.clock().now())?;
                 }
-                Control::Lane(LaneException { name: lane.to_owned(), limits: after.options.limits, pause: after.pause })
+                Control::Lane(LaneException {
+                    name: lane.to_owned(),
+                    limits: after.options.limits,
+                    pause: after.pause,
+                })
             }
             None if after.pause != before.pause => Control::Pause(after.pause),
             None => Control::Options(after.options),
         })
     }
 
-    /// The group that a request names, and the entry that creates it if the request says so. The batch creates `earlier` groups before it.
-    fn group_for(&self, queue: &Queue, request: &wire::Control, earlier: u32) -> Result<(Option<GroupId>, Option<Body>), wire::Error> {
+    /// The group that a request names, and the entry that creates it if the request says so. The
+    /// batch creates `earlier` groups before it.
+    fn group_for(
+        &self,
+        queue: &Queue,
+        request: &wire::Control,
+        earlier: u32,
+    ) -> Result<(Option<GroupId>, Option<Body>), wire::Error> {
         let (name, of) = (&request.group, &queue.name);
         if name.is_empty() && request.create_at.is_none() {
             return Ok((None, None));
@@ -174,33 +236,58 @@ impl Admin<'_> {
         check_name("group", name)?;
         match (queue.group(name), &request.create_at) {
             (Some(group), None) => Ok((Some(group.id), None)),
-            (Some(_), Some(_)) => Err(ErrorCode::GroupExists
-                .with(format!("queue `{of}` has a group `{name}` already; `qwer-q group update` changes its options"))),
+            (Some(_), Some(_)) => Err(ErrorCode::GroupExists.with(format!(
+                "queue `{of}` has a group `{name}` already; `qwer-q group update` \
+                    changes its options"
+            ))),
             (None, None) => Err(ErrorCode::GroupNotFound
                 .with(format!(
-                    "queue `{of}` has no group `{name}`; if it has had no consumer yet, run `qwer-q group create {name} -q {of}` first"
+                    "queue `{of}` has no group `{name}`; if it has had no consumer yet, run \
+                     `qwer-q group create {name} -q {of}` first"
                 ))
                 .detail("queue", of)),
             (None, Some(start)) => {
-                let mut body = self.state().create_group(queue.id, name, start_of(queue, self.clock(), Some(start)));
-                let Body::GroupCreated { group, .. } = &mut body else { unreachable!("it creates a group") };
+                let mut body = self.state().create_group(
+                    queue.id,
+                    name,
+                    start_of(queue, self.clock(), Some(start)),
+                );
+                let Body::GroupCreated { group, .. } = &mut body else {
+                    unreachable!("it creates a group")
+                };
                 group.0 += earlier;
                 Ok((Some(*group), Some(body)))
             }
         }
     }
 
-    fn record_of_control(&self, request: &wire::Control, before: Own, after: Own) -> wire::AuditRecord {
-        let until = |own: Own| self.pause_on_wire("", own.pause).map_or_else(String::new, |pause| timestamp::until(pause.until_ms));
+    fn record_of_control(
+        &self,
+        request: &wire::Control,
+        before: Own,
+        after: Own,
+    ) -> wire::AuditRecord {
+        let until = |own: Own| {
+            self.pause_on_wire("", own.pause)
+                .map_or_else(String::new, |pause| timestamp::until(pause.until_ms))
+        };
         let mut values = own_options::differences(before.options, after.options);
-        values.extend((before.pause != after.pause).then(|| value("paused", until(before), until(after))));
+        values.extend(
+            (before.pause != after.pause).then(|| value("paused", until(before), until(after))),
+        );
         let subject = match (request.lane.as_deref().map(lane_name), request.group.as_str()) {
             (None, group) => group.to_owned(),
             (Some(lane), "") => secret::hidden(&lane).to_string(),
             (Some(lane), group) => format!("{} of group {group}", secret::hidden(&lane)),
         };
         let action = action_of_control(request).to_owned();
-        wire::AuditRecord { action, queue: request.queue.clone(), subject, values, ..wire::AuditRecord::default() }
+        wire::AuditRecord {
+            action,
+            queue: request.queue.clone(),
+            subject,
+            values,
+            ..wire::AuditRecord::default()
+        }
     }
 
     /// What the operator may not expect of a request.
@@ -208,42 +295,72 @@ impl Admin<'_> {
         match request.change {
             Some(Change::Resume(_)) => self.other_pauses(queue, request),
             Some(Change::Pause(pause)) => {
-                let replaced = self.pause_on_wire("", before.pause).filter(|former| former.until_ms.or(pause.for_ms).is_some());
-                let replaced = replaced.map(|former| format!("this replaces its pause {}", timestamp::until(former.until_ms)));
+                let replaced = self
+                    .pause_on_wire("", before.pause)
+                    .filter(|former| former.until_ms.or(pause.for_ms).is_some());
+                let replaced = replaced.map(|former| {
+                    format!("this replaces its pause {}", timestamp::until(former.until_ms))
+                });
                 let has_readers = queue.options.mode == Mode::Stream && request.group.is_empty();
-                replaced.into_iter().chain(has_readers.then(|| "readers without a group go on".to_owned())).collect()
+                replaced
+                    .into_iter()
+                    .chain(has_readers.then(|| "readers without a group go on".to_owned()))
+                    .collect()
             }
             _ => Vec::new(),
         }
     }
 
-    /// A sentence for each other pause that stops some or all deliveries of what a request resumes. Wider pauses come first.
+    /// A sentence for each other pause that stops some or all deliveries of what a request resumes.
+    /// Wider pauses come first.
     fn other_pauses(&self, queue: &Queue, request: &wire::Control) -> Vec<String> {
         let lane = request.lane.as_deref();
-        let groups = queue.groups().values().filter(|group| request.group.is_empty() || request.group == group.name);
-        let scopes = std::iter::once(("", None)).chain(groups.map(|group| (group.name.as_str(), Some(group.id))));
-        let scopes: Vec<_> = scopes.filter_map(|(name, id)| Some((name, queue.controls(id)?))).collect();
+        let groups = queue
+            .groups()
+            .values()
+            .filter(|group| request.group.is_empty() || request.group == group.name);
+        let scopes = std::iter::once(("", None))
+            .chain(groups.map(|group| (group.name.as_str(), Some(group.id))));
+        let scopes: Vec<_> =
+            scopes.filter_map(|(name, id)| Some((name, queue.controls(id)?))).collect();
         let of_all_lanes = scopes.iter().map(|(group, controls)| (*group, None, controls.pause));
         let of_lanes = scopes.iter().flat_map(|(group, controls)| {
-            let exceptions = controls.lanes.values().filter(move |exception| lane.is_none_or(|lane| lane == exception.name));
-            exceptions.map(move |exception| (*group, Some(exception.name.as_str()), exception.pause))
+            let exceptions = controls
+                .lanes
+                .values()
+                .filter(move |exception| lane.is_none_or(|lane| lane == exception.name));
+            exceptions
+                .map(move |exception| (*group, Some(exception.name.as_str()), exception.pause))
         });
-        let others = of_all_lanes.chain(of_lanes).filter(|(group, of_lane, _)| (*group, *of_lane) != (request.group.as_str(), lane));
-        let mut notes = others.filter_map(|(group, lane, pause)| self.pause_note(queue, group, lane, pause));
+        let others = of_all_lanes
+            .chain(of_lanes)
+            .filter(|(group, of_lane, _)| (*group, *of_lane) != (request.group.as_str(), lane));
+        let mut notes =
+            others.filter_map(|(group, lane, pause)| self.pause_note(queue, group, lane, pause));
         let mut first: Vec<_> = notes.by_ref().take(NOTED_PAUSES_MAX).collect();
-        first.extend(notes.next().map(|_| "there are more pauses; `qwer-q group list` and `qwer-q lane list` show them".to_owned()));
+        first.extend(notes.next().map(|_| {
+            "there are more pauses; `qwer-q group list` and `qwer-q lane list` show them".to_owned()
+        }));
         first
     }
 }
 
 /// What is set after a request.
-fn changed(queue: &Queue, request: &wire::Control, before: Own, now: Millis) -> Result<Own, wire::Error> {
+fn changed(
+    queue: &Queue,
+    request: &wire::Control,
+    before: Own,
+    now: Millis,
+) -> Result<Own, wire::Error> {
     let refused = |text: &str| Err(ErrorCode::InvalidArgument.with(text));
     match &request.change {
         Some(Change::Pause(pause)) => match pause.for_ms {
             None => Ok(Own { pause: Pause::UNTIL_RESUMED, ..before }),
             Some(ms @ 1..=PAUSE_MS_MAX) => Ok(Own { pause: Pause(now + ms), ..before }),
-            Some(_) => refused("a pause lasts from 1ms to 3650d; leave its length out to pause until somebody resumes"),
+            Some(_) => refused(
+                "a pause lasts from 1ms to 3650d; leave its length out to pause until somebody \
+                 resumes",
+            ),
         },
         Some(Change::Resume(true)) => Ok(Own { pause: Pause::default(), ..before }),
         Some(Change::Update(_)) if request.group.is_empty() && request.lane.is_none() => {
@@ -251,13 +368,20 @@ fn changed(queue: &Queue, request: &wire::Control, before: Own, now: Millis) -> 
         }
         Some(Change::Update(changes)) => {
             let scope = if request.lane.is_some() { Scope::Lane } else { Scope::Group };
-            let options = own_options::changed(scope, before.options, changes, queue.usual_rules().retry_backoff_ms())?;
+            let options = own_options::changed(
+                scope,
+                before.options,
+                changes,
+                queue.usual_rules().retry_backoff_ms(),
+            )?;
             if options.lane_limits != OwnLimits::default() {
                 check_has_lanes(queue)?;
             }
             Ok(Own { options, ..before })
         }
-        Some(Change::Resume(false)) | None => refused("say what to do: set `pause`, `resume` or `update`"),
+        Some(Change::Resume(false)) | None => {
+            refused("say what to do: set `pause`, `resume` or `update`")
+        }
     }
 }
 
@@ -268,18 +392,26 @@ fn check_lane(queue: &Queue, lane: &str) -> Result<(), wire::Error> {
     }
     let (bytes, queue) = (lane.len(), &queue.name);
     Err(ErrorCode::InvalidArgument.with(format!(
-        "the name of a lane has at most {LANE_BYTES_MAX} bytes, this one {bytes}; `qwer-q lane list {queue}` shows the names"
+        "the name of a lane has at most {LANE_BYTES_MAX} bytes, this one {bytes}; `qwer-q lane \
+         list {queue}` shows the names"
     )))
 }
 
 /// Refuses a further exception at the limit.
-fn check_room(controls: &Controls, request: &wire::Control, now: Millis) -> Result<(), wire::Error> {
-    if controls.lanes.values().filter(|exception| exception.is_in_force(now)).count() < LANE_EXCEPTIONS_MAX {
+fn check_room(
+    controls: &Controls,
+    request: &wire::Control,
+    now: Millis,
+) -> Result<(), wire::Error> {
+    if controls.lanes.values().filter(|exception| exception.is_in_force(now)).count()
+        < LANE_EXCEPTIONS_MAX
+    {
         return Ok(());
     }
     let text = format!(
-        "{} has {LANE_EXCEPTIONS_MAX} lanes with an exception or a pause, and cannot have more; remove one with `qwer-q lane resume` or \
-         `qwer-q lane update --max-in-flight inherit --rate inherit --burst inherit`, or limit all lanes with --lane-max-in-flight and \
+        "{} has {LANE_EXCEPTIONS_MAX} lanes with an exception or a pause, and cannot have more; \
+         remove one with `qwer-q lane resume` or `qwer-q lane update --max-in-flight inherit \
+         --rate inherit --burst inherit`, or limit all lanes with --lane-max-in-flight and \
          --lane-rate",
         named(&request.queue, &request.group, None)
     );

@@ -22,7 +22,10 @@ use crate::shard::lookup::{check_new_queue, queue_of};
 const NAMES_AT_ONCE: usize = 4_096;
 
 impl Admin<'_> {
-    pub(in crate::shard) fn create_with_labels(&mut self, change: &QueueChange) -> Handled<wire::Done> {
+    pub(in crate::shard) fn create_with_labels(
+        &mut self,
+        change: &QueueChange,
+    ) -> Handled<wire::Done> {
         // The batch may have a queue of that name.
         self.commit()?;
         check_new_queue(&change.name)?;
@@ -33,33 +36,57 @@ impl Admin<'_> {
         let options = merged(&self.parts().config.queue_defaults, &change.options, true)?;
         self.check_dead_letter_queue(&change.name, &options.dead_letter_queue)?;
         // The first fetch with receipts would need a commit for the key.
-        let options = self.with_labels(QueueOptions { receipt_key: Some(rand::random()), ..options }, &change.labels)?;
+        let options = self.with_labels(
+            QueueOptions { receipt_key: Some(rand::random()), ..options },
+            &change.labels,
+        )?;
         self.commit_alone(self.state().create_queue(&change.name, options))?;
         self.follow_policy(&change.name);
         Ok(wire::Done::default())
     }
 
-    pub(in crate::shard) fn update_with_labels(&mut self, change: &QueueChange) -> Handled<wire::Done> {
+    pub(in crate::shard) fn update_with_labels(
+        &mut self,
+        change: &QueueChange,
+    ) -> Handled<wire::Done> {
         // Messages that were sent before it are to get a longer time to live, too.
         self.commit()?;
         let queue = queue_of(self.state(), &change.name)?;
-        let options = self.with_labels(self.plan_update(queue, &change.options)?, &change.labels)?;
-        let (updated, extended) = (Body::QueueUpdated { queue: queue.id, options }, self.plan_ttl_extension(queue, change)?);
+        let options =
+            self.with_labels(self.plan_update(queue, &change.options)?, &change.labels)?;
+        let (updated, extended) = (
+            Body::QueueUpdated { queue: queue.id, options },
+            self.plan_ttl_extension(queue, change)?,
+        );
         extended.into_iter().for_each(|body| self.push(body));
         self.commit_change(updated)?;
         self.follow_policy(&change.name);
         Ok(wire::Done::default())
     }
 
-    /// A time to live that a front end sets also reaches the stored messages, unless it is shorter than before.
-    fn plan_ttl_extension(&self, queue: &Queue, change: &QueueChange) -> Result<Option<Body>, wire::Error> {
-        let Some(ttl_ms) = change.options.message_ttl_ms.filter(|ttl_ms| *ttl_ms >= queue.options.message_ttl_ms.max(1)) else {
+    /// A time to live that a front end sets also reaches the stored messages, unless it is shorter
+    /// than before.
+    fn plan_ttl_extension(
+        &self,
+        queue: &Queue,
+        change: &QueueChange,
+    ) -> Result<Option<Body>, wire::Error> {
+        let Some(ttl_ms) = change
+            .options
+            .message_ttl_ms
+            .filter(|ttl_ms| *ttl_ms >= queue.options.message_ttl_ms.max(1))
+        else {
             return Ok(None);
         };
         if queue.stored_messages() == 0 {
             return Ok(None);
         }
-        match check(self.parts(), self.state(), Format::V0_1_1, "a longer time to live for stored messages") {
+        match check(
+            self.parts(),
+            self.state(),
+            Format::V0_1_1,
+            "a longer time to live for stored messages",
+        ) {
             Ok(()) => Ok(Some(Body::TtlExtended { queue: queue.id, ttl_ms })),
             Err(error) if (1..ttl_ms).contains(&queue.options.message_ttl_ms) => Err(error),
             // Programs set the same value at each start, also while a node runs an older version.
@@ -84,7 +111,8 @@ impl Admin<'_> {
         Ok(options)
     }
 
-    /// The view of a queue. Only a node that `leads` hears of changes, so only that one keeps it for later requests.
+    /// The view of a queue. Only a node that `leads` hears of changes, so only that one keeps it
+    /// for later requests.
     pub(in crate::shard) fn view_of(&self, name: &str, leads: bool) -> Option<Arc<QueueView>> {
         let queue = self.state().queue_named(name)?;
         let view = Arc::new(QueueView {
@@ -105,36 +133,62 @@ impl Admin<'_> {
         let has_prefix = |queue: &&Queue| queue.name.starts_with(prefix);
         let queues: Box<dyn Iterator<Item = &Queue>> = match &wanted.dead_letter_queue {
             Some(target) => Box::new(state.dead_letter_sources(target).filter(has_prefix)),
-            None => Box::new(state.queue_named(prefix).into_iter().chain(state.queues_after(after.max(prefix)).take_while(has_prefix))),
+            None => Box::new(
+                state
+                    .queue_named(prefix)
+                    .into_iter()
+                    .chain(state.queues_after(after.max(prefix)).take_while(has_prefix)),
+            ),
         };
-        queues.filter(|queue| *queue.name > **after).take(NAMES_AT_ONCE).map(|queue| Arc::clone(&queue.name)).collect()
+        queues
+            .filter(|queue| *queue.name > **after)
+            .take(NAMES_AT_ONCE)
+            .map(|queue| Arc::clone(&queue.name))
+            .collect()
     }
 }
 
-/// The labels that a QUEUE_UPDATE sets and removes. A front end writes them into its answers, so they must be text that XML can carry.
-pub(in crate::shard::admin) fn changed_labels(update: &wire::QueueUpdate) -> Result<Vec<(String, Option<String>)>, wire::Error> {
+/// The labels that a QUEUE_UPDATE sets and removes. A front end writes them into its answers, so
+/// they must be text that XML can carry.
+pub(in crate::shard::admin) fn changed_labels(
+    update: &wire::QueueUpdate,
+) -> Result<Vec<(String, Option<String>)>, wire::Error> {
     let is_odd = |character| matches!(character, '\0'..='\x08' | '\x0b' | '\x0c' | '\x0e'..='\x1f' | '\u{fffe}' | '\u{ffff}');
-    if let Some(label) = update.labels.iter().find(|label| label.name.contains(is_odd) || label.value.contains(is_odd)) {
-        let text = format!("the label `{}` has a control character; remove it", excerpt(&label.name));
+    if let Some(label) = update
+        .labels
+        .iter()
+        .find(|label| label.name.contains(is_odd) || label.value.contains(is_odd))
+    {
+        let text =
+            format!("the label `{}` has a control character; remove it", excerpt(&label.name));
         return Err(ErrorCode::InvalidArgument.with(text).detail("field", "labels"));
     }
     let removed = update.removed_labels.iter().map(|name| (name.clone(), None));
-    Ok(removed.chain(update.labels.iter().map(|label| (label.name.clone(), Some(label.value.clone())))).collect())
+    Ok(removed
+        .chain(update.labels.iter().map(|label| (label.name.clone(), Some(label.value.clone()))))
+        .collect())
 }
 
 /// `None`: the queue has no label.
 pub(in crate::shard::admin) fn labels_on_wire(queue: &Queue) -> Option<wire::QueueLabels> {
-    let labels: Vec<_> =
-        queue.options.labels.iter().map(|(name, value)| wire::Header { name: name.clone(), value: value.clone() }).collect();
+    let labels: Vec<_> = queue
+        .options
+        .labels
+        .iter()
+        .map(|(name, value)| wire::Header { name: name.clone(), value: value.clone() })
+        .collect();
     (!labels.is_empty()).then(|| wire::QueueLabels { queue: queue.name.to_string(), labels })
 }
 
 fn check_labels(labels: &Labels) -> Result<(), wire::Error> {
-    let (count, bytes) = (labels.len(), labels.iter().map(|(name, value)| name.len() + value.len()).sum::<usize>());
+    let (count, bytes) =
+        (labels.len(), labels.iter().map(|(name, value)| name.len() + value.len()).sum::<usize>());
     if count <= LABELS_MAX && bytes <= LABEL_BYTES_MAX {
         return Ok(());
     }
-    let text =
-        format!("the queue would have {count} labels of {bytes} bytes, and may have {LABELS_MAX} of {LABEL_BYTES_MAX} bytes; remove some");
+    let text = format!(
+        "the queue would have {count} labels of {bytes} bytes, and may have {LABELS_MAX} of \
+         {LABEL_BYTES_MAX} bytes; remove some"
+    );
     Err(ErrorCode::InvalidArgument.with(text).detail("field", "labels"))
 }

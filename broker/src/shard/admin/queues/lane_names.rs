@@ -1,4 +1,5 @@
-//! Finds the lane that an operator means. A lane from an enum or an integer is stored under its number, and people write the value's name.
+//! Finds the lane that an operator means. A lane from an enum or an integer is stored under its
+//! number, and people write the value's name.
 //!
 //! It changes nothing: `control.rs` does.
 
@@ -17,7 +18,10 @@ const LISTED_MAX: usize = 10;
 
 impl Admin<'_> {
     /// The request with its lane as messages have it, and a note if the name is not that of a lane.
-    pub(in crate::shard::admin) fn with_stored_lane(&self, request: &wire::Control) -> (wire::Control, Option<String>) {
+    pub(in crate::shard::admin) fn with_stored_lane(
+        &self,
+        request: &wire::Control,
+    ) -> (wire::Control, Option<String>) {
         let (lane, note) = self.stored_lane(request).unzip();
         (wire::Control { lane: lane.or_else(|| request.lane.clone()), ..request.clone() }, note)
     }
@@ -25,7 +29,9 @@ impl Admin<'_> {
     /// The lane that the messages of a queue have, for a name as people write it.
     pub(in crate::shard::admin) fn lane_of_messages(&self, queue: &Queue, name: &str) -> String {
         let contract = self.parts().registry.get(&queue.name);
-        let lane = contract.and_then(|contract| contract.active()?.contract.lane_field(&queue.options.lane_by).ok()?.lane_named(name));
+        let lane = contract.and_then(|contract| {
+            contract.active()?.contract.lane_field(&queue.options.lane_by).ok()?.lane_named(name)
+        });
         lane.unwrap_or_else(|| name.to_owned())
     }
 
@@ -42,20 +48,36 @@ impl Admin<'_> {
         }
         match lane {
             Some(lane) if lane == name => None,
-            Some(lane) if lane.is_empty() => Some((lane, format!("`{shown}` is the unnamed lane, as is every message without `{path}`"))),
-            Some(lane) => Some((lane.clone(), format!("`{shown}` is lane {lane} in `qwer-q lane list {}`", queue.name))),
-            None => Some((name.to_owned(), format!("no new message has the lane `{shown}`: lanes come from `{path}`; {}", advice(&field)))),
+            Some(lane) if lane.is_empty() => Some((
+                lane,
+                format!("`{shown}` is the unnamed lane, as is every message without `{path}`"),
+            )),
+            Some(lane) => Some((
+                lane.clone(),
+                format!("`{shown}` is lane {lane} in `qwer-q lane list {}`", queue.name),
+            )),
+            None => Some((
+                name.to_owned(),
+                format!(
+                    "no new message has the lane `{shown}`: lanes come from `{path}`; {}",
+                    advice(&field)
+                ),
+            )),
         }
     }
 
     /// Whether a request would only end a pause or remove own options, and this lane has them.
     fn removes_something(&self, queue: &Queue, request: &wire::Control, lane: &str) -> bool {
         let controls = queue.controls(queue.group(&request.group).map(|group| group.id));
-        let Some(exception) = controls.and_then(|controls| controls.lanes.get(&key_hash(lane))) else { return false };
+        let Some(exception) = controls.and_then(|controls| controls.lanes.get(&key_hash(lane)))
+        else {
+            return false;
+        };
         match &request.change {
             Some(Change::Resume(_)) => exception.pause.holds(self.clock().now()),
             Some(Change::Update(changes)) => {
-                exception.limits != OwnLimits::default() && changes.set.as_ref().is_none_or(|set| given(set).is_empty())
+                exception.limits != OwnLimits::default()
+                    && changes.set.as_ref().is_none_or(|set| given(set).is_empty())
             }
             Some(Change::Pause(_)) | None => false,
         }
@@ -63,6 +85,11 @@ impl Admin<'_> {
 }
 
 fn advice(field: &LaneField<'_>) -> String {
-    let names: Vec<_> = field.values().take(LISTED_MAX).map(|(name, _)| excerpt(name).to_string()).collect();
-    if names.is_empty() { "give a number".to_owned() } else { format!("give a value such as {}", names.join(", ")) }
+    let names: Vec<_> =
+        field.values().take(LISTED_MAX).map(|(name, _)| excerpt(name).to_string()).collect();
+    if names.is_empty() {
+        "give a number".to_owned()
+    } else {
+        format!("give a value such as {}", names.join(", "))
+    }
 }

@@ -1,8 +1,8 @@
-//! LANE_LIST: the largest lanes of a queue, and those with an exception. The core counts them, and the shard reads their names from stored
-//! messages. Each request is a job.
+//! LANE_LIST: the largest lanes of a queue, and those with an exception. The core counts them, and
+//! the shard reads their names from stored messages. Each request is a job.
 //!
-//! Requests are served one after the other, so only one count takes memory. Each job therefore works on the oldest request, which may
-//! be that of another job. `control.rs` sets the exceptions.
+//! Requests are served one after the other, so only one count takes memory. Each job therefore
+//! works on the oldest request, which may be that of another job. `control.rs` sets the exceptions.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
@@ -33,7 +33,8 @@ const LOOK_UPS_PER_TURN: usize = 10_000;
 /// Requests that may wait.
 const WAITING_MAX: usize = 256;
 
-/// The requests that are not answered yet, the oldest first. Their jobs own them, so a request ends when its job is dropped.
+/// The requests that are not answered yet, the oldest first. Their jobs own them, so a request ends
+/// when its job is dropped.
 #[derive(Default)]
 pub(in crate::shard) struct LaneLists(VecDeque<Weak<Mutex<Listing>>>);
 
@@ -44,7 +45,8 @@ impl LaneLists {
     }
 }
 
-/// The job of a LANE_LIST request. Only the shard's thread takes the lock; it is there because a job must be `Send`.
+/// The job of a LANE_LIST request. Only the shard's thread takes the lock; it is there because a
+/// job must be `Send`.
 pub(in crate::shard) struct LaneListJob(Arc<Mutex<Listing>>);
 
 impl LaneListJob {
@@ -84,20 +86,30 @@ pub(in crate::shard::admin) fn check_has_lanes(queue: &Queue) -> Result<(), wire
         Mode::Queue => return Ok(()),
     };
     Err(ErrorCode::WrongMode.with(format!(
-        "`{}` is {what}, which has no lanes; limit or pause a whole group with `qwer-q group update` or `qwer-q group pause`",
+        "`{}` is {what}, which has no lanes; limit or pause a whole group with `qwer-q group \
+         update` or `qwer-q group pause`",
         queue.name
     )))
 }
 
-/// The controls that hold for `group`, each with the name of the group that has them: the queue's, and then its own.
-fn scopes<'a>(queue: &'a Queue, group: Option<&'a Group>) -> impl Iterator<Item = (&'a str, &'a Controls)> {
-    let named = std::iter::once(("", None)).chain(group.map(|group| (group.name.as_str(), Some(group.id))));
+/// The controls that hold for `group`, each with the name of the group that has them: the queue's,
+/// and then its own.
+fn scopes<'a>(
+    queue: &'a Queue,
+    group: Option<&'a Group>,
+) -> impl Iterator<Item = (&'a str, &'a Controls)> {
+    let named =
+        std::iter::once(("", None)).chain(group.map(|group| (group.name.as_str(), Some(group.id))));
     named.filter_map(move |(name, id)| Some((name, queue.controls(id)?)))
 }
 
 impl Admin<'_> {
     /// LANE_LIST.
-    pub(in crate::shard) fn lane_list(&mut self, requester: Requester, request: &wire::LaneList) -> Result<(), Fault> {
+    pub(in crate::shard) fn lane_list(
+        &mut self,
+        requester: Requester,
+        request: &wire::LaneList,
+    ) -> Result<(), Fault> {
         match self.listing(requester, request) {
             Ok(listing) => self.start_job(requester.session, listing)?,
             Err(error) => self.reply(reply::error(requester, &error)),
@@ -105,7 +117,11 @@ impl Admin<'_> {
         Ok(())
     }
 
-    fn listing(&mut self, requester: Requester, request: &wire::LaneList) -> Result<LaneListJob, wire::Error> {
+    fn listing(
+        &mut self,
+        requester: Requester,
+        request: &wire::LaneList,
+    ) -> Result<LaneListJob, wire::Error> {
         let queue = queue_of(self.state(), &request.queue)?;
         check_has_lanes(queue)?;
         let group = match request.group.as_str() {
@@ -115,16 +131,26 @@ impl Admin<'_> {
         let scope = Scope { queue: queue.id, group };
         let open = self.own_mut().lane_lists.open();
         if open.len() >= WAITING_MAX {
-            return Err(ErrorCode::Overloaded.with(format!("{WAITING_MAX} lists of lanes are being counted; try again later")));
+            return Err(ErrorCode::Overloaded
+                .with(format!("{WAITING_MAX} lists of lanes are being counted; try again later")));
         }
-        let limit = if request.limit == 0 { LISTED_DEFAULT } else { LISTED_MAX.min(request.limit as usize) };
-        let listing = Arc::new(Mutex::new(Listing { requester, scope, limit, stage: Stage::Queued }));
+        let limit = if request.limit == 0 {
+            LISTED_DEFAULT
+        } else {
+            LISTED_MAX.min(request.limit as usize)
+        };
+        let listing =
+            Arc::new(Mutex::new(Listing { requester, scope, limit, stage: Stage::Queued }));
         open.push_back(Arc::downgrade(&listing));
         Ok(LaneListJob(listing))
     }
 
     /// One step of the oldest request. The job ends when its own request is answered.
-    pub(in crate::shard::admin) fn lane_list_step(&mut self, job: Box<LaneListJob>, meter: &mut Meter) -> Result<Rest, Fault> {
+    pub(in crate::shard::admin) fn lane_list_step(
+        &mut self,
+        job: Box<LaneListJob>,
+        meter: &mut Meter,
+    ) -> Result<Rest, Fault> {
         let oldest = self.own_mut().lane_lists.open().front().and_then(Weak::upgrade);
         if let Some(oldest) = oldest.filter(|_| !job.is_answered()) {
             let mut listing = oldest.lock().unwrap_or_else(PoisonError::into_inner);
@@ -139,7 +165,11 @@ impl Admin<'_> {
     }
 
     /// Counts or names some lanes. Returns whether it has replied.
-    fn continue_listing(&mut self, listing: &mut Listing, meter: &mut Meter) -> Result<bool, Fault> {
+    fn continue_listing(
+        &mut self,
+        listing: &mut Listing,
+        meter: &mut Meter,
+    ) -> Result<bool, Fault> {
         if let Err(error) = self.count_lanes(listing) {
             self.reply(reply::error(listing.requester, &error));
             return Ok(true);
@@ -160,10 +190,18 @@ impl Admin<'_> {
     }
 
     /// The queue and the group of a request, which may have been deleted since its last step.
-    fn listed_scope(&self, Scope { queue, group }: Scope) -> Result<(&Queue, Option<&Group>), wire::Error> {
-        let gone = |code: ErrorCode, what: &str| code.with(format!("the {what} was deleted while its lanes were counted"));
-        let queue = self.state().queue(queue).ok_or_else(|| gone(ErrorCode::QueueNotFound, "queue"))?;
-        let group = group.map(|group| queue.groups().get(&group).ok_or_else(|| gone(ErrorCode::GroupNotFound, "group")));
+    fn listed_scope(
+        &self,
+        Scope { queue, group }: Scope,
+    ) -> Result<(&Queue, Option<&Group>), wire::Error> {
+        let gone = |code: ErrorCode, what: &str| {
+            code.with(format!("the {what} was deleted while its lanes were counted"))
+        };
+        let queue =
+            self.state().queue(queue).ok_or_else(|| gone(ErrorCode::QueueNotFound, "queue"))?;
+        let group = group.map(|group| {
+            queue.groups().get(&group).ok_or_else(|| gone(ErrorCode::GroupNotFound, "group"))
+        });
         Ok((queue, group.transpose()?))
     }
 
@@ -171,46 +209,84 @@ impl Admin<'_> {
         let ((queue, group), now) = (self.listed_scope(listing.scope)?, self.clock().now());
         if matches!(listing.stage, Stage::Queued) {
             let exceptions = scopes(queue, group).flat_map(|(_, controls)| &controls.lanes);
-            let wanted = exceptions.filter(|(_, exception)| exception.is_in_force(now)).map(|(lane, _)| *lane);
-            listing.stage = Stage::Counting(Box::new(LaneCensus::new(queue, listing.limit, wanted.collect())));
+            let wanted = exceptions
+                .filter(|(_, exception)| exception.is_in_force(now))
+                .map(|(lane, _)| *lane);
+            listing.stage =
+                Stage::Counting(Box::new(LaneCensus::new(queue, listing.limit, wanted.collect())));
         }
         let Stage::Counting(census) = &mut listing.stage else { return Ok(()) };
         let groups = group.map_or_else(|| queue.groups().values().collect(), |group| vec![group]);
-        if let Some((counts, total)) = census.step(queue, &groups, self.dispatch(), LOOK_UPS_PER_TURN) {
-            let (notes, group) = (self.notes_on_lanes(queue, group), group.map_or_else(String::new, |group| group.name.clone()));
-            listing.stage = Stage::Naming(counts.into_iter(), wire::Lanes { lanes: Vec::new(), total, group, notes });
+        if let Some((counts, total)) =
+            census.step(queue, &groups, self.dispatch(), LOOK_UPS_PER_TURN)
+        {
+            let (notes, group) = (
+                self.notes_on_lanes(queue, group),
+                group.map_or_else(String::new, |group| group.name.clone()),
+            );
+            listing.stage = Stage::Naming(
+                counts.into_iter(),
+                wire::Lanes { lanes: Vec::new(), total, group, notes },
+            );
         }
         Ok(())
     }
 
-    /// The pauses of all lanes, and what the list does not show: the settings of single groups, and delayed messages.
+    /// The pauses of all lanes, and what the list does not show: the settings of single groups, and
+    /// delayed messages.
     fn notes_on_lanes(&self, queue: &Queue, group: Option<&Group>) -> Vec<String> {
         let now = self.clock().now();
-        let mut notes: Vec<_> = scopes(queue, group).filter_map(|(name, own)| self.pause_note(queue, name, None, own.pause)).collect();
-        let differs = |own: &Controls| own.options.lane_limits != OwnLimits::default() || own.lanes.values().any(|it| it.is_in_force(now));
-        let mut others = queue.groups().values().filter(|other| group.is_none() && queue.controls(Some(other.id)).is_some_and(differs));
+        let mut notes: Vec<_> = scopes(queue, group)
+            .filter_map(|(name, own)| self.pause_note(queue, name, None, own.pause))
+            .collect();
+        let differs = |own: &Controls| {
+            own.options.lane_limits != OwnLimits::default()
+                || own.lanes.values().any(|it| it.is_in_force(now))
+        };
+        let mut others = queue
+            .groups()
+            .values()
+            .filter(|other| group.is_none() && queue.controls(Some(other.id)).is_some_and(differs));
         if let Some(first) = others.next() {
             let (name, more) = (&first.name, others.count());
-            let who = if more == 0 { format!("group {name} has") } else { format!("group {name} and {more} more have") };
-            notes.push(format!("{who} own limits or pauses for lanes; `qwer-q lane list {} -g {name}` shows them", queue.name));
+            let who = if more == 0 {
+                format!("group {name} has")
+            } else {
+                format!("group {name} and {more} more have")
+            };
+            notes.push(format!(
+                "{who} own limits or pauses for lanes; `qwer-q lane list {} -g {name}` shows them",
+                queue.name
+            ));
         }
         let (name, delayed) = (&queue.name, queue.delayed().count());
         if delayed > 0 && queue.options.lane_max_messages != 0 {
             notes.push(format!(
-                "delayed messages ({delayed}) are not in this list, but count toward --lane-max-messages; `qwer-q peek {name} --delayed` shows them"
+                "delayed messages ({delayed}) are not in this list, but count toward \
+                 --lane-max-messages; `qwer-q peek {name} --delayed` shows them"
             ));
         }
         notes
     }
 
     /// `None`: the messages that had the name have left since the count, or are damaged.
-    fn name_of_lane(&mut self, scope: Scope, count: &LaneCount, meter: &mut Meter) -> Result<Option<String>, Fault> {
+    fn name_of_lane(
+        &mut self,
+        scope: Scope,
+        count: &LaneCount,
+        meter: &mut Meter,
+    ) -> Result<Option<String>, Fault> {
         let (queue, group) = self.listed_scope(scope).expect("this step has found them");
-        let exception = scopes(queue, group).find_map(|(_, controls)| controls.lanes.get(&count.lane));
+        let exception =
+            scopes(queue, group).find_map(|(_, controls)| controls.lanes.get(&count.lane));
         if exception.is_some() || count.lane == 0 {
-            return Ok(Some(exception.map_or_else(String::new, |exception| exception.name.clone())));
+            return Ok(Some(
+                exception.map_or_else(String::new, |exception| exception.name.clone()),
+            ));
         }
-        let is_there = |seq: &u64| queue.messages().get(*seq).is_some_and(|facts| facts.properties.lane == count.lane);
+        let is_there = |seq: &u64| {
+            queue.messages().get(*seq).is_some_and(|facts| facts.properties.lane == count.lane)
+        };
         for seq in count.samples.into_iter().filter(is_there).collect::<Vec<_>>() {
             let read = |stored: &[u8]| {
                 meter.count(stored.len());
@@ -225,15 +301,19 @@ impl Admin<'_> {
 
     fn lane_on_wire(&self, scope: Scope, name: String, count: &LaneCount) -> wire::Lane {
         let (queue, group) = self.listed_scope(scope).expect("this step has found them");
-        let exceptions: Vec<(&str, &LaneException)> =
-            scopes(queue, group).filter_map(|(of, controls)| Some((of, controls.lanes.get(&count.lane)?))).collect();
-        let on_wire = |limits| own_options::on_wire(GroupOptions { limits, ..GroupOptions::default() });
+        let exceptions: Vec<(&str, &LaneException)> = scopes(queue, group)
+            .filter_map(|(of, controls)| Some((of, controls.lanes.get(&count.lane)?)))
+            .collect();
+        let on_wire =
+            |limits| own_options::on_wire(GroupOptions { limits, ..GroupOptions::default() });
         let own = exceptions.iter().fold(OwnLimits::default(), |own, (_, exception)| OwnLimits {
             max_in_flight: exception.limits.max_in_flight.or(own.max_in_flight),
             rate: exception.limits.rate.or(own.rate),
             burst: exception.limits.burst.or(own.burst),
         });
-        let limits = group.map_or_else(|| queue.usual_rules(), |group| queue.rules(group)).lane_limits(count.lane);
+        let limits = group
+            .map_or_else(|| queue.usual_rules(), |group| queue.rules(group))
+            .lane_limits(count.lane);
         wire::Lane {
             name,
             waiting: count.waiting,
@@ -244,8 +324,14 @@ impl Admin<'_> {
                 rate: Some(limits.rate),
                 burst: Some(limits.burst),
             })),
-            own_options: given(&on_wire(own)).into_iter().map(|(option, _)| option.name.to_owned()).collect(),
-            pauses: exceptions.iter().filter_map(|(of, exception)| self.pause_on_wire(of, exception.pause)).collect(),
+            own_options: given(&on_wire(own))
+                .into_iter()
+                .map(|(option, _)| option.name.to_owned())
+                .collect(),
+            pauses: exceptions
+                .iter()
+                .filter_map(|(of, exception)| self.pause_on_wire(of, exception.pause))
+                .collect(),
         }
     }
 }

@@ -31,7 +31,11 @@ impl Admin<'_> {
         Ok(self.state().queue_named(name).expect("just created").id)
     }
 
-    pub(in crate::shard) fn queue_create(&mut self, requester: Requester, create: &wire::QueueCreate) -> Handled<wire::QueueInfo> {
+    pub(in crate::shard) fn queue_create(
+        &mut self,
+        requester: Requester,
+        create: &wire::QueueCreate,
+    ) -> Handled<wire::QueueInfo> {
         if let Some(body) = self.plan_create(create)? {
             // The command runs again after the commit, and then finds the queue with these options.
             let command = Command::operation(requester, Operation::QueueCreate(create.clone()));
@@ -41,7 +45,10 @@ impl Admin<'_> {
         self.queue_info(&create.name)
     }
 
-    pub(in crate::shard) fn plan_create(&self, create: &wire::QueueCreate) -> Result<Option<Body>, wire::Error> {
+    pub(in crate::shard) fn plan_create(
+        &self,
+        create: &wire::QueueCreate,
+    ) -> Result<Option<Body>, wire::Error> {
         check_new_queue(&create.name)?;
         let given = create.options.clone().unwrap_or_default();
         match self.state().queue_named(&create.name) {
@@ -54,38 +61,60 @@ impl Admin<'_> {
             Some(queue) if merged(&queue.options, &given, false)? == queue.options => Ok(None),
             Some(_) => Err(ErrorCode::QueueExists
                 .with(format!(
-                    "queue `{0}` exists with other options; see `qwer-q queue info {0}`, and change them with `qwer-q queue update {0}`",
+                    "queue `{0}` exists with other options; see `qwer-q queue info {0}`, and \
+                     change them with `qwer-q queue update {0}`",
                     create.name
                 ))
                 .detail("queue", &create.name)),
         }
     }
 
-    pub(in crate::shard) fn queue_update(&mut self, update: &wire::QueueUpdate) -> Handled<wire::QueueInfo> {
-        let (queue, given) = (queue_of(self.state(), &update.name)?, update.options.clone().unwrap_or_default());
-        let options = self.with_labels(self.plan_update(queue, &given)?, &changed_labels(update)?)?;
+    pub(in crate::shard) fn queue_update(
+        &mut self,
+        update: &wire::QueueUpdate,
+    ) -> Handled<wire::QueueInfo> {
+        let (queue, given) =
+            (queue_of(self.state(), &update.name)?, update.options.clone().unwrap_or_default());
+        let options =
+            self.with_labels(self.plan_update(queue, &given)?, &changed_labels(update)?)?;
         self.commit_alone(Body::QueueUpdated { queue: queue.id, options })?;
         self.follow_policy(&update.name);
         self.queue_info(&update.name)
     }
 
     /// The options that a queue has after an update.
-    pub(in crate::shard::admin) fn plan_update(&self, queue: &Queue, given: &wire::QueueOptions) -> Result<QueueOptions, wire::Error> {
+    pub(in crate::shard::admin) fn plan_update(
+        &self,
+        queue: &Queue,
+        given: &wire::QueueOptions,
+    ) -> Result<QueueOptions, wire::Error> {
         let options = merged(&queue.options, given, false)?;
         if options.mode != queue.options.mode {
-            return Err(ErrorCode::WrongMode.with("a queue cannot become a stream, nor a stream a queue; create another one"));
+            return Err(ErrorCode::WrongMode
+                .with("a queue cannot become a stream, nor a stream a queue; create another one"));
         }
-        if queue.is_dlq() && (given.on_failure.is_some() || given.message_ttl_ms.is_some() || given.delay_ms.is_some()) {
-            return Err(ErrorCode::InvalidArgument
-                .with("a dead letter queue retries forever and keeps its letters: on_failure, message_ttl and delay do not apply to it"));
+        if queue.is_dlq()
+            && (given.on_failure.is_some()
+                || given.message_ttl_ms.is_some()
+                || given.delay_ms.is_some())
+        {
+            return Err(ErrorCode::InvalidArgument.with(
+                "a dead letter queue retries forever and keeps its letters: on_failure, \
+                    message_ttl and delay do not apply to it",
+            ));
         }
         if let Some(source) = queue.source_name().filter(|_| has_lane_options(&options)) {
-            let text = format!("a dead letter queue ignores lanes; set the lane options on `{source}`, where they apply to a redrive");
+            let text = format!(
+                "a dead letter queue ignores lanes; set the lane options on `{source}`, where \
+                 they apply to a redrive"
+            );
             return Err(ErrorCode::InvalidArgument.with(text));
         }
         if let Some(source) = queue.source_name().filter(|_| options.keep_finished_ms != 0) {
-            let text =
-                format!("a dead letter queue keeps no records; set keep_finished on `{source}`, which then records its dead letters");
+            let text = format!(
+                "a dead letter queue keeps no records; set keep_finished on `{source}`, which \
+                 then records its dead letters"
+            );
             return Err(ErrorCode::InvalidArgument.with(text));
         }
         self.check_field_options(queue, &options)?;
@@ -103,7 +132,11 @@ impl Admin<'_> {
         }
     }
 
-    pub(in crate::shard) fn queue_delete(&mut self, requester: Requester, name: &str) -> Handled<wire::Done> {
+    pub(in crate::shard) fn queue_delete(
+        &mut self,
+        requester: Requester,
+        name: &str,
+    ) -> Handled<wire::Done> {
         let queue = queue_of(self.state(), name)?.id;
         self.commit_alone(Body::QueueDeleted { queue })?;
         self.note_removal(requester, name, "a queue was deleted");
@@ -115,22 +148,34 @@ impl Admin<'_> {
         Ok(wire::Done::default())
     }
 
-    pub(in crate::shard) fn queue_purge(&mut self, requester: Requester, name: &str) -> Handled<wire::Purged> {
-        // Pending messages go into the queue first, so that a purge takes everything that was sent before it.
+    pub(in crate::shard) fn queue_purge(
+        &mut self,
+        requester: Requester,
+        name: &str,
+    ) -> Handled<wire::Purged> {
+        // Pending messages go into the queue first, so that a purge takes everything that was sent
+        // before it.
         self.commit()?;
         let queue = queue_of(self.state(), name)?;
         let (id, messages) = (queue.id, queue.stored_messages());
-        let body = Body::Purged { queue: id, to: queue.next_seq(), delayed_to: queue.next_delayed() };
+        let body =
+            Body::Purged { queue: id, to: queue.next_seq(), delayed_to: queue.next_delayed() };
         self.forget_keys_of_dead_letters(id)?;
         self.commit_alone(body)?;
         self.note_removal(requester, name, "a queue was purged");
         Ok(wire::Purged { messages, next_seq: None, searched: None })
     }
 
-    pub(in crate::shard) fn records_purge(&mut self, requester: Requester, name: &str) -> Handled<wire::Purged> {
+    pub(in crate::shard) fn records_purge(
+        &mut self,
+        requester: Requester,
+        name: &str,
+    ) -> Handled<wire::Purged> {
         // The purge also takes the records of all that was acknowledged before it.
         self.commit()?;
-        let Some(stream) = self.state().records(queue_of(self.state(), name)?) else { return Ok(wire::Purged::default()) };
+        let Some(stream) = self.state().records(queue_of(self.state(), name)?) else {
+            return Ok(wire::Purged::default());
+        };
         let messages = stream.messages().count();
         let body = Body::Purged { queue: stream.id, to: stream.next_seq(), delayed_to: 0 };
         self.commit_change(body)?;
@@ -148,12 +193,19 @@ impl Admin<'_> {
         Ok(self.info(queue_of(self.state(), name)?))
     }
 
-    /// The requested queues that the caller may see. A long list comes in pages, because the shard does nothing else while it builds one.
-    pub(in crate::shard) fn queue_list(&self, requester: Requester, list: &wire::QueueList) -> Handled<wire::QueueListResponse> {
+    /// The requested queues that the caller may see. A long list comes in pages, because the shard
+    /// does nothing else while it builds one.
+    pub(in crate::shard) fn queue_list(
+        &self,
+        requester: Requester,
+        list: &wire::QueueList,
+    ) -> Handled<wire::QueueListResponse> {
         let who = self.who(requester)?;
         let mode = Some(&list.mode).filter(|mode| !mode.is_empty());
-        let mode: Option<Mode> =
-            mode.map(|mode| mode.parse()).transpose().map_err(|error: UnknownWord| ErrorCode::InvalidArgument.with(error.to_string()))?;
+        let mode: Option<Mode> = mode
+            .map(|mode| mode.parse())
+            .transpose()
+            .map_err(|error: UnknownWord| ErrorCode::InvalidArgument.with(error.to_string()))?;
         let limit = match list.limit {
             0 => usize::MAX,
             limit => usize::try_from(limit).expect("32 bits fit"),
@@ -161,23 +213,38 @@ impl Admin<'_> {
         let mut found = self
             .state()
             .queues_after(&list.after)
-            .filter(|queue| queue.name.contains(&list.search) && mode.is_none_or(|mode| queue.options.mode == mode))
+            .filter(|queue| {
+                queue.name.contains(&list.search)
+                    && mode.is_none_or(|mode| queue.options.mode == mode)
+            })
             .filter(|queue| who.may(Right::Look, &queue.name));
-        let (mut queues, mut controls, mut labels, mut bytes) = (Vec::new(), Vec::new(), Vec::new(), 0);
+        let (mut queues, mut controls, mut labels, mut bytes) =
+            (Vec::new(), Vec::new(), Vec::new(), 0);
         let config = &self.parts().config;
-        let defaults = list.with_setup.then(|| options_on_wire(&config.queue_defaults, config.schema_mode));
-        let bytes_max = if list.limit == 0 && list.after.is_empty() { LISTED_WHOLE_BYTES_MAX } else { LISTED_BYTES_MAX };
+        let defaults =
+            list.with_setup.then(|| options_on_wire(&config.queue_defaults, config.schema_mode));
+        let bytes_max = if list.limit == 0 && list.after.is_empty() {
+            LISTED_WHOLE_BYTES_MAX
+        } else {
+            LISTED_BYTES_MAX
+        };
         // The answer ends before it outgrows a frame. The first queue fits whatever it has.
         while queues.len() < limit
             && let Some(queue) = found.next()
         {
             let info = self.info(queue);
-            let set = Some(self.controls_of(queue)).filter(|set| set.pause.is_some() || !set.groups.is_empty());
-            bytes += info.encoded_len() + QUEUE_TAGS_BYTES + set.as_ref().map_or(0, |set| set.encoded_len() + QUEUE_TAGS_BYTES);
+            let set = Some(self.controls_of(queue))
+                .filter(|set| set.pause.is_some() || !set.groups.is_empty());
+            bytes += info.encoded_len()
+                + QUEUE_TAGS_BYTES
+                + set.as_ref().map_or(0, |set| set.encoded_len() + QUEUE_TAGS_BYTES);
             let own_labels = list.with_setup.then(|| labels_on_wire(queue)).flatten();
-            bytes += own_labels.as_ref().map_or(0, |labels| labels.encoded_len() + QUEUE_TAGS_BYTES);
+            bytes +=
+                own_labels.as_ref().map_or(0, |labels| labels.encoded_len() + QUEUE_TAGS_BYTES);
             if bytes > bytes_max && !queues.is_empty() {
-                let next = queues.last().map_or_else(String::new, |queue: &wire::QueueInfo| queue.name.clone());
+                let next = queues
+                    .last()
+                    .map_or_else(String::new, |queue: &wire::QueueInfo| queue.name.clone());
                 return Ok(wire::QueueListResponse { queues, next, controls, labels, defaults });
             }
             queues.push(info);
@@ -185,21 +252,23 @@ impl Admin<'_> {
             labels.extend(own_labels);
         }
         let is_more = found.next().is_some();
-        let next = queues.last().filter(|_| is_more).map_or_else(String::new, |queue| queue.name.clone());
+        let next =
+            queues.last().filter(|_| is_more).map_or_else(String::new, |queue| queue.name.clone());
         Ok(wire::QueueListResponse { queues, next, controls, labels, defaults })
     }
 
     fn info(&self, queue: &Queue) -> wire::QueueInfo {
         let figures = self.figures(queue);
-        let groups = figures.groups.into_iter().take(GROUPS_LISTED_MAX).map(|group| wire::GroupInfo {
-            name: group.name,
-            ack_floor: group.ack_floor,
-            lag: group.lag,
-            in_flight: group.in_flight,
-            backing_off: group.backing_off,
-            consumers: u32::try_from(group.consumers).unwrap_or(u32::MAX),
-            blocked_keys: group.blocked_keys,
-        });
+        let groups =
+            figures.groups.into_iter().take(GROUPS_LISTED_MAX).map(|group| wire::GroupInfo {
+                name: group.name,
+                ack_floor: group.ack_floor,
+                lag: group.lag,
+                in_flight: group.in_flight,
+                backing_off: group.backing_off,
+                consumers: u32::try_from(group.consumers).unwrap_or(u32::MAX),
+                blocked_keys: group.blocked_keys,
+            });
         wire::QueueInfo {
             name: queue.name.to_string(),
             options: Some(options_on_wire(&queue.options, self.parts().config.schema_mode)),
@@ -212,7 +281,10 @@ impl Admin<'_> {
             next_seq: queue.next_seq(),
             first_seq: queue.first_seq(),
             groups: groups.collect(),
-            contract: queue.schemas().active().map(|record| register::version_on_wire(queue, record)),
+            contract: queue
+                .schemas()
+                .active()
+                .map(|record| register::version_on_wire(queue, record)),
             created_at_ms: self.clock().wall_at(queue.created_at),
             oldest_wait_ms: self.oldest_wait_ms(queue),
             unmatched: figures.activity.unmatched_kept + figures.activity.unmatched_dropped.count,

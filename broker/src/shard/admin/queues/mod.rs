@@ -1,4 +1,5 @@
-//! Queues: create, update, purge, delete and describe them; their labels and lanes; pauses and limits.
+//! Queues: create, update, purge, delete and describe them; their labels and lanes; pauses and
+//! limits.
 
 pub(super) mod control;
 pub(super) mod controls_view;

@@ -1,4 +1,5 @@
-//! The own options of a group or a lane between the wire and the core. A lane has the limits of [`GroupOptions::limits`] only.
+//! The own options of a group or a lane between the wire and the core. A lane has the limits of
+//! [`GroupOptions::limits`] only.
 //!
 //! It knows no state. The table in `qwerq_proto::queue_option` says which scope takes which option.
 
@@ -12,7 +13,13 @@ use crate::shard::admin::access::audit::value;
 
 /// The options that have an own value.
 pub(in crate::shard::admin) fn on_wire(options: GroupOptions) -> wire::QueueOptions {
-    let GroupOptions { limits, lane_limits, max_deliveries, retry_backoff_ms, visibility_timeout_ms } = options;
+    let GroupOptions {
+        limits,
+        lane_limits,
+        max_deliveries,
+        retry_backoff_ms,
+        visibility_timeout_ms,
+    } = options;
     wire::QueueOptions {
         max_in_flight: limits.max_in_flight,
         rate: limits.rate.map(rate_on_wire),
@@ -28,7 +35,8 @@ pub(in crate::shard::admin) fn on_wire(options: GroupOptions) -> wire::QueueOpti
     }
 }
 
-/// `before` with the changes. If they give half of a retry backoff, the other half is the one of `queue_backoff_ms`.
+/// `before` with the changes. If they give half of a retry backoff, the other half is the one of
+/// `queue_backoff_ms`.
 pub(in crate::shard::admin) fn changed(
     scope: Scope,
     before: GroupOptions,
@@ -37,7 +45,10 @@ pub(in crate::shard::admin) fn changed(
 ) -> Result<GroupOptions, wire::Error> {
     let (mut options, mut set) = (on_wire(before), changes.set.clone().unwrap_or_default());
     for name in &changes.inherit {
-        let option = scope.options().find(|option| option.name == name).ok_or_else(|| unknown(scope, name))?;
+        let option = scope
+            .options()
+            .find(|option| option.name == name)
+            .ok_or_else(|| unknown(scope, name))?;
         option.transfer(&mut options, &mut wire::QueueOptions::default());
     }
     if options.retry_backoff_first_ms.is_none() || options.retry_backoff_max_ms.is_none() {
@@ -50,7 +61,9 @@ pub(in crate::shard::admin) fn changed(
         return Err(unknown(scope, option.name));
     }
     if options.visibility_timeout_ms == Some(0) || options.max_deliveries == Some(0) {
-        return Err(ErrorCode::InvalidArgument.with("visibility_timeout and max_deliveries are at least 1"));
+        return Err(
+            ErrorCode::InvalidArgument.with("visibility_timeout and max_deliveries are at least 1")
+        );
     }
     let limits = |max_in_flight, rate: &Option<String>, burst| -> Result<OwnLimits, wire::Error> {
         Ok(OwnLimits { max_in_flight, rate: rate.as_deref().map(read_rate).transpose()?, burst })
@@ -60,7 +73,9 @@ pub(in crate::shard::admin) fn changed(
         limits: limits(options.max_in_flight, &options.rate, options.burst)?,
         lane_limits: limits(options.lane_max_in_flight, &options.lane_rate, options.lane_burst)?,
         max_deliveries: options.max_deliveries,
-        retry_backoff_ms: first.or(max).map(|_| (first.unwrap_or(queue_backoff_ms.0), max.unwrap_or(queue_backoff_ms.1))),
+        retry_backoff_ms: first
+            .or(max)
+            .map(|_| (first.unwrap_or(queue_backoff_ms.0), max.unwrap_or(queue_backoff_ms.1))),
         visibility_timeout_ms: options.visibility_timeout_ms,
     })
 }
@@ -68,11 +83,18 @@ pub(in crate::shard::admin) fn changed(
 fn unknown(scope: Scope, name: &str) -> wire::Error {
     let what = if scope == Scope::Lane { "lane" } else { "group" };
     let known: Vec<_> = scope.options().map(|option| option.name).collect();
-    ErrorCode::InvalidArgument.with(format!("a {what} has no option `{}`; use one of {}", excerpt(name), known.join(", ")))
+    ErrorCode::InvalidArgument.with(format!(
+        "a {what} has no option `{}`; use one of {}",
+        excerpt(name),
+        known.join(", ")
+    ))
 }
 
 /// The options that differ, for the audit trail.
-pub(in crate::shard::admin) fn differences(before: GroupOptions, after: GroupOptions) -> Vec<wire::AuditValue> {
+pub(in crate::shard::admin) fn differences(
+    before: GroupOptions,
+    after: GroupOptions,
+) -> Vec<wire::AuditValue> {
     let sides = [before, after].map(|options| given(&on_wire(options)));
     let differences = Scope::Group.options().filter_map(|option| {
         let [before, after] = sides.each_ref().map(|own| {

@@ -1,5 +1,6 @@
-//! A version of a contract becomes active only if it accepts the messages of the queue's schedules. `force` does not override this,
-//! because the schedules would stop without a publisher who hears of it.
+//! A version of a contract becomes active only if it accepts the messages of the queue's schedules.
+//! `force` does not override this, because the schedules would stop without a publisher who hears
+//! of it.
 //!
 //! It does not compare versions: `contracts/compatibility.rs` does.
 
@@ -16,13 +17,16 @@ use crate::shard::admin::Admin;
 /// The most schedules that one answer names.
 const NAMED_MAX: usize = 20;
 
-/// How long one request may evaluate value rules for schedules. The further ones are checked when they run.
+/// How long one request may evaluate value rules for schedules. The further ones are checked when
+/// they run.
 const RULES_TIME: Duration = Duration::from_millis(200);
 
-const INSTEAD: &str = "give the schedule a message that both versions accept, or delete it and create it again afterwards";
+const INSTEAD: &str = "give the schedule a message that both versions accept, or delete it and \
+    create it again afterwards";
 
 impl Admin<'_> {
-    /// A finding for each schedule whose message a contract refuses under `rules`, unless the queue checks in that way already.
+    /// A finding for each schedule whose message a contract refuses under `rules`, unless the queue
+    /// checks in that way already.
     pub(in crate::shard::admin) fn schedules_broken_by(
         &self,
         queue: &Queue,
@@ -31,29 +35,33 @@ impl Admin<'_> {
     ) -> Vec<wire::SchemaFinding> {
         let active = queue.schemas().active();
         let begins_to_enforce = rules == Rules::Enforce && queue.options.rules != Rules::Enforce;
-        if !begins_to_enforce && active.is_some_and(|active| active.fingerprint == *contract.fingerprint()) {
+        if !begins_to_enforce
+            && active.is_some_and(|active| active.fingerprint == *contract.fingerprint())
+        {
             return Vec::new();
         }
         let unknown = self.parts().policies.unknown(&queue.name);
         let (began, now_ms) = (runtime::now(), self.clock().wall());
-        let findings = self.state().schedules().of(queue.id, "").filter_map(|((_, name), schedule)| {
-            let payload = &schedule.definition.message.payload;
-            let violation = match rules == Rules::Enforce && runtime::since(began) < RULES_TIME {
-                true => contract.validate_with_rules(payload, unknown, now_ms).err()?,
-                false => contract.validate(payload, unknown).err()?,
-            };
-            Some(wire::SchemaFinding {
-                rule: SCHEDULE_RULE.to_owned(),
-                path: format!("schedule {name}"),
-                before: "its message is accepted".to_owned(),
-                after: violation.message,
-                breaks_new_readers: true,
-                what: "the new version refuses the message of a schedule".to_owned(),
-                instead: INSTEAD.to_owned(),
-                version: active.map_or(0, |active| active.version),
-                ..wire::SchemaFinding::default()
-            })
-        });
+        let findings =
+            self.state().schedules().of(queue.id, "").filter_map(|((_, name), schedule)| {
+                let payload = &schedule.definition.message.payload;
+                let violation = match rules == Rules::Enforce && runtime::since(began) < RULES_TIME
+                {
+                    true => contract.validate_with_rules(payload, unknown, now_ms).err()?,
+                    false => contract.validate(payload, unknown).err()?,
+                };
+                Some(wire::SchemaFinding {
+                    rule: SCHEDULE_RULE.to_owned(),
+                    path: format!("schedule {name}"),
+                    before: "its message is accepted".to_owned(),
+                    after: violation.message,
+                    breaks_new_readers: true,
+                    what: "the new version refuses the message of a schedule".to_owned(),
+                    instead: INSTEAD.to_owned(),
+                    version: active.map_or(0, |active| active.version),
+                    ..wire::SchemaFinding::default()
+                })
+            });
         findings.take(NAMED_MAX).collect()
     }
 
@@ -66,19 +74,32 @@ impl Admin<'_> {
     ) -> Result<(), wire::Error> {
         let findings = self.schedules_broken_by(queue, contract, rules);
         let Some(first) = findings.first() else { return Ok(()) };
-        let lines: String = findings.iter().map(|finding| format!("\n  {}: {}", finding.path, printable::line(&finding.after))).collect();
+        let lines: String = findings
+            .iter()
+            .map(|finding| format!("\n  {}: {}", finding.path, printable::line(&finding.after)))
+            .collect();
         let text = format!(
-            "the contract of `{0}` must accept the messages of its schedules, even with --force:{lines}\n  \
-             {INSTEAD}; see `qwer-q schedule list -q {0}`",
+            "the contract of `{0}` must accept the messages of its schedules, even with \
+             --force:{lines}\n  {INSTEAD}; see `qwer-q schedule list -q {0}`",
             queue.name
         );
-        Err(ErrorCode::SchemaIncompatible.with(text).detail("queue", &queue.name).detail("rule", SCHEDULE_RULE).detail("path", &first.path))
+        Err(ErrorCode::SchemaIncompatible
+            .with(text)
+            .detail("queue", &queue.name)
+            .detail("rule", SCHEDULE_RULE)
+            .detail("path", &first.path))
     }
 
     /// The same for a registered version.
-    pub(in crate::shard::admin) fn check_version_accepts_schedules(&self, queue: &Queue, version: u32) -> Result<(), wire::Error> {
+    pub(in crate::shard::admin) fn check_version_accepts_schedules(
+        &self,
+        queue: &Queue,
+        version: u32,
+    ) -> Result<(), wire::Error> {
         let contract = self.parts().registry.get(&queue.name);
         let version = contract.as_ref().and_then(|contract| contract.version(version));
-        version.map_or(Ok(()), |version| self.check_accepts_schedules(queue, &version.contract, queue.options.rules))
+        version.map_or(Ok(()), |version| {
+            self.check_accepts_schedules(queue, &version.contract, queue.options.rules)
+        })
     }
 }

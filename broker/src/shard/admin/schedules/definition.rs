@@ -1,6 +1,8 @@
-//! What a request sets of a schedule, checked and in its stored form; and how two definitions differ, for the audit trail.
+//! What a request sets of a schedule, checked and in its stored form; and how two definitions
+//! differ, for the audit trail.
 //!
-//! It knows no queue: `publish/scheduled.rs` checks the message against one. Read on in `manage.rs`.
+//! It knows no queue: `publish/scheduled.rs` checks the message against one. Read on in
+//! `manage.rs`.
 
 use std::ops::RangeInclusive;
 
@@ -20,70 +22,117 @@ const INTERVALS_MS: RangeInclusive<u64> = 1_000..=3_650 * 24 * 60 * 60 * 1_000;
 /// The times of a cron expression among which its shortest interval is looked for.
 const TIMES_COMPARED: usize = 100;
 
-/// The definition that a request gives a schedule at the time `wall`. What the request leaves out is as in `known`, or has its default.
+/// The definition that a request gives a schedule at the time `wall`. What the request leaves out
+/// is as in `known`, or has its default.
 pub(in crate::shard::admin) fn definition_of(
     set: &wire::ScheduleSet,
     known: Option<&Definition>,
     wall: Millis,
 ) -> Result<Definition, wire::Error> {
     let timing = timing_of(set)?.or_else(|| known.map(|known| known.timing.clone()));
-    let timing = timing.ok_or_else(|| invalid("cron", "say when the schedule runs: give a cron expression or an interval"))?;
+    let timing = timing.ok_or_else(|| {
+        invalid("cron", "say when the schedule runs: give a cron expression or an interval")
+    })?;
     let zone = set.tz.as_deref().or(known.map(|known| known.zone.as_str())).unwrap_or("UTC");
-    let zone = zone::find(zone).map_err(|why| invalid("tz", format!("{why}; {}", zone::advice(zone))))?;
+    let zone =
+        zone::find(zone).map_err(|why| invalid("tz", format!("{why}; {}", zone::advice(zone))))?;
     let missed = match set.missed.as_deref() {
         None => known.map_or(Missed::Last, |known| known.missed),
         Some("last") => Missed::Last,
         Some("all") => Missed::All,
-        Some(other) => return Err(invalid("missed", format!("`{}` is no rule for missed times; use last or all", excerpt(other)))),
+        Some(other) => {
+            return Err(invalid(
+                "missed",
+                format!("`{}` is no rule for missed times; use last or all", excerpt(other)),
+            ));
+        }
     };
     let message = template_of(message_of(set, known))?;
     let known_jitter = known.map(|known| known.jitter).unwrap_or_default();
-    let jitter = set.jitter_ms.filter(|ms| *ms != known_jitter.max_ms).map_or(known_jitter, |ms| Jitter::new(ms, &set.queue, &set.name));
-    let definition = Definition { timing, zone: zone.iana_name().unwrap_or("UTC").to_owned(), missed, jitter, message };
+    let jitter = set
+        .jitter_ms
+        .filter(|ms| *ms != known_jitter.max_ms)
+        .map_or(known_jitter, |ms| Jitter::new(ms, &set.queue, &set.name));
+    let definition = Definition {
+        timing,
+        zone: zone.iana_name().unwrap_or("UTC").to_owned(),
+        missed,
+        jitter,
+        message,
+    };
     match Calendar::of(&definition, wall).map_err(|why| invalid("cron", why))?.next(wall, 0) {
         Some(_) => check_jitter(&definition).map(|()| definition),
-        None => Err(invalid("cron", format!("the time `{}` never comes; check its day and its month", written(&definition.timing)))),
+        None => Err(invalid(
+            "cron",
+            format!(
+                "the time `{}` never comes; check its day and its month",
+                written(&definition.timing)
+            ),
+        )),
     }
 }
 
-/// A run must come before the next time. The answer depends neither on the zone nor on today's date.
+/// A run must come before the next time. The answer depends neither on the zone nor on today's
+/// date.
 fn check_jitter(definition: &Definition) -> Result<(), wire::Error> {
     if definition.jitter.max_ms == 0 {
         return Ok(());
     }
-    let calendar = Calendar::of(&Definition { zone: "UTC".to_owned(), ..definition.clone() }, 0).map_err(|why| invalid("cron", why))?;
-    let times: Vec<_> = std::iter::successors(calendar.next(0, 0), |time| calendar.next(*time, 0)).take(TIMES_COMPARED).collect();
-    let shortest = times.windows(2).map(|pair| pair[1] - pair[0]).min().unwrap_or(*INTERVALS_MS.end());
+    let calendar = Calendar::of(&Definition { zone: "UTC".to_owned(), ..definition.clone() }, 0)
+        .map_err(|why| invalid("cron", why))?;
+    let times: Vec<_> = std::iter::successors(calendar.next(0, 0), |time| calendar.next(*time, 0))
+        .take(TIMES_COMPARED)
+        .collect();
+    let shortest =
+        times.windows(2).map(|pair| pair[1] - pair[0]).min().unwrap_or(*INTERVALS_MS.end());
     if definition.jitter.max_ms <= shortest {
         return Ok(());
     }
     let [jitter, shortest] = [definition.jitter.max_ms, shortest].map(duration::format_ms);
     Err(invalid(
         "jitter_ms",
-        format!("the jitter is {jitter}, but two times are only {shortest} apart; use a jitter of at most {shortest}"),
+        format!(
+            "the jitter is {jitter}, but two times are only {shortest} apart; use a jitter of at \
+             most {shortest}"
+        ),
     ))
 }
 
 fn timing_of(set: &wire::ScheduleSet) -> Result<Option<Timing>, wire::Error> {
     match (&set.cron, set.every_ms) {
         (None, None) => Ok(None),
-        (Some(_), Some(_)) => Err(invalid("cron", "a schedule has a cron expression or an interval, not both")),
+        (Some(_), Some(_)) => {
+            Err(invalid("cron", "a schedule has a cron expression or an interval, not both"))
+        }
         // The parser refuses a long text, so what is cut here is never stored.
-        (Some(text), None) => Ok(Some(Timing::Cron(text.split_whitespace().take(1_000).collect::<Vec<_>>().join(" ")))),
-        (None, Some(interval)) if INTERVALS_MS.contains(&interval) => Ok(Some(Timing::Every(interval))),
+        (Some(text), None) => Ok(Some(Timing::Cron(
+            text.split_whitespace().take(1_000).collect::<Vec<_>>().join(" "),
+        ))),
+        (None, Some(interval)) if INTERVALS_MS.contains(&interval) => {
+            Ok(Some(Timing::Every(interval)))
+        }
         (None, Some(interval)) => {
-            let [given, least, most] = [interval, *INTERVALS_MS.start(), *INTERVALS_MS.end()].map(duration::format_ms);
-            Err(invalid("every_ms", format!("the interval is {given}; use at least {least} and at most {most}")))
+            let [given, least, most] =
+                [interval, *INTERVALS_MS.start(), *INTERVALS_MS.end()].map(duration::format_ms);
+            Err(invalid(
+                "every_ms",
+                format!("the interval is {given}; use at least {least} and at most {most}"),
+            ))
         }
     }
 }
 
 fn message_of(set: &wire::ScheduleSet, known: Option<&Definition>) -> wire::PublishItem {
-    let new = || wire::PublishItem { ordering_key: set.name.clone(), ..wire::PublishItem::default() };
+    let new =
+        || wire::PublishItem { ordering_key: set.name.clone(), ..wire::PublishItem::default() };
     let known = known.map_or_else(new, |known| item_of(&known.message));
     wire::PublishItem {
         payload: set.payload.clone().unwrap_or(known.payload),
-        headers: if set.replaces_headers || !set.headers.is_empty() { set.headers.clone() } else { known.headers },
+        headers: if set.replaces_headers || !set.headers.is_empty() {
+            set.headers.clone()
+        } else {
+            known.headers
+        },
         ordering_key: set.ordering_key.clone().unwrap_or(known.ordering_key),
         lane: set.lane.clone().unwrap_or(known.lane),
         priority: set.priority.or(known.priority),
@@ -103,29 +152,69 @@ fn written(timing: &Timing) -> String {
     }
 }
 
-/// What differs between two definitions. Payload and headers may hold secrets, so only their sizes are told.
-pub(in crate::shard::admin) fn audited(before: Option<&Definition>, after: Option<&Definition>) -> Vec<wire::AuditValue> {
+/// What differs between two definitions. Payload and headers may hold secrets, so only their sizes
+/// are told.
+pub(in crate::shard::admin) fn audited(
+    before: Option<&Definition>,
+    after: Option<&Definition>,
+) -> Vec<wire::AuditValue> {
     let mut values = Vec::new();
-    let mut compare = |name: &str, is_same: fn(&Definition, &Definition) -> bool, show: fn(&Definition) -> String| {
-        let [shown_before, shown_after] = [before, after].map(|definition| definition.map(show).unwrap_or_default());
-        if !before.zip(after).map_or(shown_before == shown_after, |(before, after)| is_same(before, after)) {
+    let mut compare = |name: &str,
+                       is_same: fn(&Definition, &Definition) -> bool,
+                       show: fn(&Definition) -> String| {
+        let [shown_before, shown_after] =
+            [before, after].map(|definition| definition.map(show).unwrap_or_default());
+        if !before
+            .zip(after)
+            .map_or(shown_before == shown_after, |(before, after)| is_same(before, after))
+        {
             values.push(value(name, shown_before, shown_after));
         }
     };
-    compare("times", |a, b| written(&a.timing).eq_ignore_ascii_case(&written(&b.timing)), |it| written(&it.timing));
+    compare(
+        "times",
+        |a, b| written(&a.timing).eq_ignore_ascii_case(&written(&b.timing)),
+        |it| written(&it.timing),
+    );
     compare("tz", |a, b| a.zone == b.zone, |it| it.zone.clone());
     compare("missed", |a, b| a.missed == b.missed, |it| it.missed.word().to_owned());
     compare(
         "jitter",
         |a, b| a.jitter == b.jitter,
-        |it| if it.jitter.max_ms == 0 { String::new() } else { duration::format_ms(it.jitter.max_ms) },
+        |it| {
+            if it.jitter.max_ms == 0 {
+                String::new()
+            } else {
+                duration::format_ms(it.jitter.max_ms)
+            }
+        },
     );
-    compare("payload", |a, b| a.message.payload == b.message.payload, |it| format!("{} bytes", it.message.payload.len()));
-    compare("headers", |a, b| sorted_headers(a) == sorted_headers(b), |it| unless(it.message.headers.len(), 0));
-    compare("ordering_key", |a, b| a.message.ordering_key == b.message.ordering_key, |it| it.message.ordering_key.clone());
+    compare(
+        "payload",
+        |a, b| a.message.payload == b.message.payload,
+        |it| format!("{} bytes", it.message.payload.len()),
+    );
+    compare(
+        "headers",
+        |a, b| sorted_headers(a) == sorted_headers(b),
+        |it| unless(it.message.headers.len(), 0),
+    );
+    compare(
+        "ordering_key",
+        |a, b| a.message.ordering_key == b.message.ordering_key,
+        |it| it.message.ordering_key.clone(),
+    );
     compare("lane", |a, b| a.message.lane == b.message.lane, |it| it.message.lane.clone());
-    compare("priority", |a, b| a.message.priority == b.message.priority, |it| it.message.priority.number().to_string());
-    compare("ttl", |a, b| a.message.ttl_ms == b.message.ttl_ms, |it| it.message.ttl_ms.map(duration::format_ms).unwrap_or_default());
+    compare(
+        "priority",
+        |a, b| a.message.priority == b.message.priority,
+        |it| it.message.priority.number().to_string(),
+    );
+    compare(
+        "ttl",
+        |a, b| a.message.ttl_ms == b.message.ttl_ms,
+        |it| it.message.ttl_ms.map(duration::format_ms).unwrap_or_default(),
+    );
     values
 }
 

@@ -1,4 +1,5 @@
-//! Describes and lists schedules: their next times, their last run, what they have missed, and why they wait.
+//! Describes and lists schedules: their next times, their last run, what they have missed, and why
+//! they wait.
 //!
 //! It changes nothing. Read on in `manage.rs`.
 
@@ -25,42 +26,69 @@ const NEXT_TIMES: usize = 5;
 const LISTED_MAX: usize = 200;
 
 impl Admin<'_> {
-    pub(in crate::shard) fn schedule_info(&self, request: &wire::ScheduleName) -> Handled<wire::ScheduleInfo> {
+    pub(in crate::shard) fn schedule_info(
+        &self,
+        request: &wire::ScheduleName,
+    ) -> Handled<wire::ScheduleInfo> {
         let (key, schedule) = self.schedule_of(&request.queue, &request.name)?;
-        Ok(wire::ScheduleInfo { message: Some(item_of(&schedule.definition.message)), ..self.described(&key, schedule, NEXT_TIMES) })
+        Ok(wire::ScheduleInfo {
+            message: Some(item_of(&schedule.definition.message)),
+            ..self.described(&key, schedule, NEXT_TIMES)
+        })
     }
 
     /// A page ends at `QUEUE/NAME`. No name has a slash.
-    pub(in crate::shard) fn schedule_list(&self, requester: Requester, list: &wire::ScheduleList) -> Handled<wire::ScheduleListResponse> {
+    pub(in crate::shard) fn schedule_list(
+        &self,
+        requester: Requester,
+        list: &wire::ScheduleList,
+    ) -> Handled<wire::ScheduleListResponse> {
         let (state, who) = (self.state(), self.who(requester)?);
         let (last_queue, last_name) = list.after.split_once('/').unwrap_or_default();
         let queues: Box<dyn Iterator<Item = &Queue>> = match list.queue.as_str() {
-            "" => Box::new(state.queue_named(last_queue).into_iter().chain(state.queues_after(last_queue))),
+            "" => Box::new(
+                state.queue_named(last_queue).into_iter().chain(state.queues_after(last_queue)),
+            ),
             name => Box::new(std::iter::once(queue_of(state, name)?)),
         };
-        let mut found = queues
-            .filter(|queue| who.may(Right::Look, &queue.name))
-            .flat_map(|queue| state.schedules().of(queue.id, if *queue.name == *last_queue { last_name } else { "" }));
-        let schedules: Vec<_> = found.by_ref().take(LISTED_MAX).map(|(key, schedule)| self.described(key, schedule, 1)).collect();
+        let mut found =
+            queues.filter(|queue| who.may(Right::Look, &queue.name)).flat_map(|queue| {
+                state
+                    .schedules()
+                    .of(queue.id, if *queue.name == *last_queue { last_name } else { "" })
+            });
+        let schedules: Vec<_> = found
+            .by_ref()
+            .take(LISTED_MAX)
+            .map(|(key, schedule)| self.described(key, schedule, 1))
+            .collect();
         let last = schedules.last().filter(|_| found.next().is_some());
         let next = last.map(|last| format!("{}/{}", last.queue, last.name)).unwrap_or_default();
         Ok(wire::ScheduleListResponse { schedules, next })
     }
 
     /// A schedule as it is now, without its message.
-    pub(in crate::shard::admin) fn describe_schedule(&self, key: &Key, schedule: &Schedule) -> wire::ScheduleInfo {
+    pub(in crate::shard::admin) fn describe_schedule(
+        &self,
+        key: &Key,
+        schedule: &Schedule,
+    ) -> wire::ScheduleInfo {
         self.described(key, schedule, NEXT_TIMES)
     }
 
     /// The same for a schedule that exists, by its key.
     pub(super) fn current_schedule(&self, key: &Key) -> wire::ScheduleInfo {
-        self.describe_schedule(key, self.state().schedules().get(key).expect("the caller has found or created it"))
+        self.describe_schedule(
+            key,
+            self.state().schedules().get(key).expect("the caller has found or created it"),
+        )
     }
 
     fn described(&self, key: &Key, schedule: &Schedule, next_times: usize) -> wire::ScheduleInfo {
         let Schedule { definition, progress, .. } = schedule;
         let queue = &*self.state().queue(key.0).expect("a schedule has its queue").name;
-        let (wall, zone) = (self.clock().wall(), zone::find(&definition.zone).unwrap_or(TimeZone::UTC));
+        let (wall, zone) =
+            (self.clock().wall(), zone::find(&definition.zone).unwrap_or(TimeZone::UTC));
         let time = |at_ms: Millis| wire::ScheduleTime { at_ms, local: zone::local(&zone, at_ms) };
         let calendar = Calendar::of(definition, schedule.start);
         let times = calendar.as_ref().ok().filter(|_| !schedule.is_paused);
@@ -68,23 +96,35 @@ impl Admin<'_> {
         let update = || format!("`qwer-q schedule update {} -q {queue}`", key.1);
         let (jitter, due_through) = (definition.jitter, definition.jitter.due_through(wall));
         let waiting = times.map_or(0, |times| times.count(progress.through, due_through));
-        let (cause, cause_text) = match (&calendar, self.agenda().waiting(key).filter(|_| waiting > 0)) {
-            (Err(why), _) => ("unknown-times", format!("{why}; give the schedule other times with {}", update())),
+        let (cause, cause_text) = match (
+            &calendar,
+            self.agenda().waiting(key).filter(|_| waiting > 0),
+        ) {
+            (Err(why), _) => {
+                ("unknown-times", format!("{why}; give the schedule other times with {}", update()))
+            }
             _ if schedule.is_clock_set_back(wall) => {
                 let last = time(progress.through).local;
                 (
                     "clock-set-back",
                     format!(
-                        "the clock was set back, so the schedule waits until {last} has passed; {} begins anew, \
-                         and `qwer-q schedule update --all` does so for all schedules",
+                        "the clock was set back, so the schedule waits until {last} has passed; \
+                         {} begins anew, and `qwer-q schedule update --all` does so for all \
+                         schedules",
                         update()
                     ),
                 )
             }
-            (_, Some(Blocker::Unsettled(seq))) => {
-                ("unsettled", format!("no group has settled the previous message; see `qwer-q explain {queue} --seq {seq}`"))
+            (_, Some(Blocker::Unsettled(seq))) => (
+                "unsettled",
+                format!(
+                    "no group has settled the previous message; see `qwer-q explain {queue} --seq \
+                     {seq}`"
+                ),
+            ),
+            (_, Some(Blocker::Refused(why))) => {
+                ("refused", format!("the queue refuses the message: {why}"))
             }
-            (_, Some(Blocker::Refused(why))) => ("refused", format!("the queue refuses the message: {why}")),
             (_, None) => ("", String::new()),
         };
         let (cron, every_ms) = match &definition.timing {

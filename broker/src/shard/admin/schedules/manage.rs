@@ -1,6 +1,7 @@
 //! Administration of schedules: create, update, pause, resume, run and delete.
 //!
-//! It does not know when a schedule is due. `definition.rs` reads what a request sets, and `info.rs` makes the replies.
+//! It does not know when a schedule is due. `definition.rs` reads what a request sets, and
+//! `info.rs` makes the replies.
 
 use qwerq_core::Body;
 use qwerq_core::schedule::{Change, Definition, Key, Run, Schedule};
@@ -21,16 +22,26 @@ use crate::shard::connections::reply::Handled;
 
 impl Admin<'_> {
     /// A schedule by its queue and name, or the error that its requester gets.
-    pub(in crate::shard::admin) fn schedule_of(&self, queue: &str, name: &str) -> Result<(Key, &Schedule), wire::Error> {
+    pub(in crate::shard::admin) fn schedule_of(
+        &self,
+        queue: &str,
+        name: &str,
+    ) -> Result<(Key, &Schedule), wire::Error> {
         let key = (queue_of(self.state(), queue)?.id, name.into());
         let schedule = self.state().schedules().get(&key).ok_or_else(|| {
-            let text = format!("queue `{queue}` has no schedule `{}`; see `qwer-q schedule list -q {queue}`", excerpt(name));
+            let text = format!(
+                "queue `{queue}` has no schedule `{}`; see `qwer-q schedule list -q {queue}`",
+                excerpt(name)
+            );
             ErrorCode::ScheduleNotFound.with(text).detail("queue", queue)
         })?;
         Ok((key, schedule))
     }
 
-    pub(in crate::shard) fn schedule_create(&mut self, set: &wire::ScheduleSet) -> Handled<wire::ScheduleInfo> {
+    pub(in crate::shard) fn schedule_create(
+        &mut self,
+        set: &wire::ScheduleSet,
+    ) -> Handled<wire::ScheduleInfo> {
         self.commit()?;
         let definition = self.check_new_schedule(set)?;
         if self.state().queue_named(&set.queue).is_none() {
@@ -39,19 +50,31 @@ impl Admin<'_> {
         let (queue, name) = (queue_of(self.state(), &set.queue)?, &set.name);
         let key = (queue.id, name.as_str().into());
         if let Some(known) = self.state().schedules().get(&key) {
-            let differing: Vec<_> = audited(Some(&*known.definition), Some(&definition)).into_iter().map(|value| value.name).collect();
+            let differing: Vec<_> = audited(Some(&*known.definition), Some(&definition))
+                .into_iter()
+                .map(|value| value.name)
+                .collect();
             if !differing.is_empty() {
                 let text = format!(
-                    "queue `{0}` has a schedule `{name}` that differs in: {1}; change it with `qwer-q schedule update {name} -q {0}`",
+                    "queue `{0}` has a schedule `{name}` that differs in: {1}; change it with \
+                     `qwer-q schedule update {name} -q {0}`",
                     queue.name,
                     differing.join(", ")
                 );
-                return Err(ErrorCode::ScheduleExists.with(text).detail("queue", &queue.name).into());
+                return Err(ErrorCode::ScheduleExists
+                    .with(text)
+                    .detail("queue", &queue.name)
+                    .into());
             }
         } else {
             check_message(self.parts(), self.state(), queue, &definition.message)?;
             let values = audited(None, Some(&definition));
-            self.change_schedule(Action::ScheduleCreate, &key, Change::create(definition, self.clock().wall()), values)?;
+            self.change_schedule(
+                Action::ScheduleCreate,
+                &key,
+                Change::create(definition, self.clock().wall()),
+                values,
+            )?;
         }
         Ok(self.current_schedule(&key))
     }
@@ -60,7 +83,10 @@ impl Admin<'_> {
     fn check_new_schedule(&self, set: &wire::ScheduleSet) -> Result<Definition, wire::Error> {
         check_name("schedule", &set.name)?;
         if qwerq_proto::name::is_dlq(&set.queue) {
-            let text = format!("`{}` holds dead letters, so it has no schedules; name the queue itself", excerpt(&set.queue));
+            let text = format!(
+                "`{}` holds dead letters, so it has no schedules; name the queue itself",
+                excerpt(&set.queue)
+            );
             return Err(ErrorCode::ReservedQueue.with(text).detail("queue", excerpt(&set.queue)));
         }
         if self.state().queue_named(&set.queue).is_none() {
@@ -79,14 +105,22 @@ impl Admin<'_> {
         Ok(definition)
     }
 
-    pub(in crate::shard) fn schedule_update(&mut self, set: &wire::ScheduleSet) -> Handled<wire::ScheduleInfo> {
+    pub(in crate::shard) fn schedule_update(
+        &mut self,
+        set: &wire::ScheduleSet,
+    ) -> Handled<wire::ScheduleInfo> {
         self.commit()?;
         let (key, known) = self.schedule_of(&set.queue, &set.name)?;
         let (wall, before) = (self.clock().wall(), &*known.definition);
         let definition = definition_of(set, Some(before), wall)?;
         format::check(self.parts(), self.state(), definition.jitter.format(), "a jitter")?;
         self.check_room_for_schedule(&definition, Some(before))?;
-        check_message(self.parts(), self.state(), queue_of(self.state(), &set.queue)?, &definition.message)?;
+        check_message(
+            self.parts(),
+            self.state(),
+            queue_of(self.state(), &set.queue)?,
+            &definition.message,
+        )?;
         if definition != *before || known.is_clock_set_back(wall) {
             let values = audited(Some(before), Some(&definition));
             let change = known.update(definition, times_of(known).as_ref(), wall);
@@ -96,22 +130,37 @@ impl Admin<'_> {
     }
 
     /// Checks the limits of all schedules together. Memory and each start have them all.
-    fn check_room_for_schedule(&self, new: &Definition, replaced: Option<&Definition>) -> Result<(), wire::Error> {
+    fn check_room_for_schedule(
+        &self,
+        new: &Definition,
+        replaced: Option<&Definition>,
+    ) -> Result<(), wire::Error> {
         let schedules = self.state().schedules();
         if replaced.is_none() && schedules.count() >= SCHEDULES_MAX {
-            let text =
-                format!("the broker has {SCHEDULES_MAX} schedules, which is the most; delete some, or let one message start several jobs");
+            let text = format!(
+                "the broker has {SCHEDULES_MAX} schedules, which is the most; delete some, or let \
+                 one message start several jobs"
+            );
             return Err(ErrorCode::InvalidArgument.with(text).detail("limit", SCHEDULES_MAX));
         }
-        if schedules.bytes() - replaced.map_or(0, |replaced| replaced.message.bytes()) + new.message.bytes() > SCHEDULES_BYTES_MAX {
+        if schedules.bytes() - replaced.map_or(0, |replaced| replaced.message.bytes())
+            + new.message.bytes()
+            > SCHEDULES_BYTES_MAX
+        {
             let most = size::format(SCHEDULES_BYTES_MAX as u64);
-            let text = format!("the messages of all schedules may have {most} together; delete some, or make their messages smaller");
+            let text = format!(
+                "the messages of all schedules may have {most} together; delete some, or make \
+                 their messages smaller"
+            );
             return Err(ErrorCode::InvalidArgument.with(text).detail("limit", SCHEDULES_BYTES_MAX));
         }
         Ok(())
     }
 
-    pub(in crate::shard) fn schedule_pause(&mut self, request: &wire::ScheduleName) -> Handled<wire::ScheduleInfo> {
+    pub(in crate::shard) fn schedule_pause(
+        &mut self,
+        request: &wire::ScheduleName,
+    ) -> Handled<wire::ScheduleInfo> {
         self.commit()?;
         let (key, known) = self.schedule_of(&request.queue, &request.name)?;
         if !known.is_paused {
@@ -120,7 +169,10 @@ impl Admin<'_> {
         Ok(self.current_schedule(&key))
     }
 
-    pub(in crate::shard) fn schedule_resume(&mut self, request: &wire::ScheduleName) -> Handled<wire::ScheduleInfo> {
+    pub(in crate::shard) fn schedule_resume(
+        &mut self,
+        request: &wire::ScheduleName,
+    ) -> Handled<wire::ScheduleInfo> {
         self.commit()?;
         let (key, known) = self.schedule_of(&request.queue, &request.name)?;
         if known.is_paused {
@@ -130,7 +182,10 @@ impl Admin<'_> {
         Ok(self.current_schedule(&key))
     }
 
-    pub(in crate::shard) fn schedule_delete(&mut self, request: &wire::ScheduleName) -> Handled<wire::Done> {
+    pub(in crate::shard) fn schedule_delete(
+        &mut self,
+        request: &wire::ScheduleName,
+    ) -> Handled<wire::Done> {
         self.commit()?;
         let (key, known) = self.schedule_of(&request.queue, &request.name)?;
         let values = audited(Some(&*known.definition), None);
@@ -139,7 +194,10 @@ impl Admin<'_> {
     }
 
     /// SCHEDULE_RUN: publishes the message once, now. The schedule's times stay as they are.
-    pub(in crate::shard) fn schedule_run(&mut self, request: &wire::ScheduleName) -> Handled<wire::ScheduleInfo> {
+    pub(in crate::shard) fn schedule_run(
+        &mut self,
+        request: &wire::ScheduleName,
+    ) -> Handled<wire::ScheduleInfo> {
         self.commit()?;
         let (key, _) = self.schedule_of(&request.queue, &request.name)?;
         self.push_run(Run::by_hand(key.clone(), self.clock().wall()))?;
@@ -148,15 +206,32 @@ impl Admin<'_> {
         Ok(self.current_schedule(&key))
     }
 
-    fn change_schedule(&mut self, action: Action, key: &Key, change: Change, values: Vec<wire::AuditValue>) -> Result<(), Fault> {
+    fn change_schedule(
+        &mut self,
+        action: Action,
+        key: &Key,
+        change: Change,
+        values: Vec<wire::AuditValue>,
+    ) -> Result<(), Fault> {
         self.push(Body::Schedule { key: key.clone(), change });
         self.commit_with_record(action, key, values)
     }
 
-    fn commit_with_record(&mut self, action: Action, (queue, name): &Key, values: Vec<wire::AuditValue>) -> Result<(), Fault> {
+    fn commit_with_record(
+        &mut self,
+        action: Action,
+        (queue, name): &Key,
+        values: Vec<wire::AuditValue>,
+    ) -> Result<(), Fault> {
         let queue = self.state().queue(*queue).expect("a schedule has its queue").name.to_string();
         let (action, subject) = (action.name().to_owned(), name.to_string());
-        self.push_record(wire::AuditRecord { action, queue, subject, values, ..wire::AuditRecord::default() });
+        self.push_record(wire::AuditRecord {
+            action,
+            queue,
+            subject,
+            values,
+            ..wire::AuditRecord::default()
+        });
         self.commit()
     }
 }

@@ -1,4 +1,5 @@
-//! What the broker would say about a schedule or about filters, as far as that needs no queue. `qwer-q apply` asks before its first change.
+//! What the broker would say about a schedule or about filters, as far as that needs no queue.
+//! `qwer-q apply` asks before its first change.
 //!
 //! It knows no state, and has no rule of its own. `definition.rs` has those of a schedule.
 

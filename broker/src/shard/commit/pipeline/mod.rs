@@ -1,10 +1,11 @@
-//! Overlapped commits. While batches wait for the disk or for a quorum, the shard admits and sends the next ones, delivers, and
-//! sends replies that do not depend on them. If commits are fast and a batch is small, its turn waits for it, which costs less
-//! (docs/adr/0007).
+//! Overlapped commits. While batches wait for the disk or for a quorum, the shard admits and sends
+//! the next ones, delivers, and sends replies that do not depend on them. If commits are fast and a
+//! batch is small, its turn waits for it, which costs less (docs/adr/0007).
 //!
-//! A batch is applied and answered when it and all earlier batches are committed. So nothing that a client has seen can be lost. Until
-//! then, `Pending` counts the messages of all of them for admission. Only new and due messages, cancels and settlements overlap;
-//! [`Shard::commit`] waits for all batches. The cluster's part is in `replication/`.
+//! A batch is applied and answered when it and all earlier batches are committed. So nothing that a
+//! client has seen can be lost. Until then, `Pending` counts the messages of all of them for
+//! admission. Only new and due messages, cancels and settlements overlap; [`Shard::commit`] waits
+//! for all batches. The cluster's part is in `replication/`.
 
 use std::collections::VecDeque;
 use std::io;
@@ -35,11 +36,12 @@ const IN_FLIGHT_MAX: usize = 16;
 /// The same on a fast disk. More would only mean smaller batches and more syncs.
 const IN_FLIGHT_FAST_MAX: usize = 2;
 
-/// Messages and settlements from which a batch is synced by another thread on a fast disk. For fewer, the two thread switches take longer
-/// than the work that the shard could do meanwhile.
+/// Messages and settlements from which a batch is synced by another thread on a fast disk. For
+/// fewer, the two thread switches take longer than the work that the shard could do meanwhile.
 const WORK_MIN: u64 = 16;
 
-/// The same while all clients wait for each commit, so that the shard would have nothing to do meanwhile.
+/// The same while all clients wait for each commit, so that the shard would have nothing to do
+/// meanwhile.
 const WORK_MIN_IN_LOCKSTEP: u64 = 256;
 
 /// So many turns in a row that began on an idle broker show that.
@@ -48,10 +50,12 @@ const LOCKSTEP_TURNS: u32 = 4;
 /// Bytes of a batch that count as one more message.
 const WORK_BYTES: usize = 4 << 10;
 
-/// The time slice of the threads that sync. It is short, so that they get a busy core as soon as the disk answers.
+/// The time slice of the threads that sync. It is short, so that they get a busy core as soon as
+/// the disk answers.
 const SYNC_SLICE: Duration = Duration::from_micros(100);
 
-/// Batches leave at least the usual commit time divided by this apart, so that the next one never waits for the oldest.
+/// Batches leave at least the usual commit time divided by this apart, so that the next one never
+/// waits for the oldest.
 const SPACING: u32 = 16;
 
 /// The largest spacing.
@@ -63,7 +67,8 @@ const MESSAGES_MIN: u64 = 64;
 /// The same limit for fast commits and for a cluster: half of a client's default window.
 const HALF_WINDOW: u64 = 512;
 
-/// An extra fast commit is worth it if the turn has worked for the usual commit time divided by this.
+/// An extra fast commit is worth it if the turn has worked for the usual commit time divided by
+/// this.
 const WORKED_PART: u32 = 6;
 
 /// All commits overlap when they usually take longer than this.
@@ -144,7 +149,9 @@ impl Syncers {
             let work = move || {
                 set_time_slice(SYNC_SLICE);
                 for (number, sync) in inbox {
-                    if done.send((number, sync.run())).is_err() || back.send(Command::Committed).is_err() {
+                    if done.send((number, sync.run())).is_err()
+                        || back.send(Command::Committed).is_err()
+                    {
                         return;
                     }
                 }
@@ -178,7 +185,8 @@ impl Pipeline {
 
     /// Records the first request of a turn, and whether the shard has waited for it.
     pub(in crate::shard) fn note_request(&mut self, has_waited: bool) {
-        self.idle_turns = if has_waited && self.is_empty() { self.idle_turns.saturating_add(1) } else { 0 };
+        self.idle_turns =
+            if has_waited && self.is_empty() { self.idle_turns.saturating_add(1) } else { 0 };
     }
 
     /// Whether the next batch must wait for the oldest one.
@@ -186,7 +194,8 @@ impl Pipeline {
         self.in_flight.len() >= if self.is_slow { IN_FLIGHT_MAX } else { IN_FLIGHT_FAST_MAX }
     }
 
-    /// Whether due messages are on their way into their queues. The state has them as delayed until then.
+    /// Whether due messages are on their way into their queues. The state has them as delayed until
+    /// then.
     pub(in crate::shard) fn moves_due(&self) -> bool {
         self.in_flight.iter().any(|in_flight| in_flight.batch.moves_due)
     }
@@ -208,33 +217,44 @@ impl Pipeline {
         (self.mean_commit / SPACING).min(SPACING_MAX)
     }
 
-    /// Whether the turn should end its batch now and leave the other commands to the next turn. Smaller batches are acknowledged one by
-    /// one, so clients can send more while later batches are in flight. With one large batch, clients and the shard would wait for each
-    /// other.
-    pub(in crate::shard) fn ends_batch(&self, worked: Duration, messages: u64, batch_interval: Duration) -> bool {
+    /// Whether the turn should end its batch now and leave the other commands to the next turn.
+    /// Smaller batches are acknowledged one by one, so clients can send more while later batches
+    /// are in flight. With one large batch, clients and the shard would wait for each other.
+    pub(in crate::shard) fn ends_batch(
+        &self,
+        worked: Duration,
+        messages: u64,
+        batch_interval: Duration,
+    ) -> bool {
         if self.is_slow {
             return messages >= MESSAGES_MIN && worked >= self.spacing();
         }
         // Where the turn waits for each commit there are only two parts, however much has arrived.
-        let is_worth_a_sync =
-            if self.is_empty() { !self.was_cut_short && worked >= self.mean_commit / WORKED_PART } else { !self.is_full() };
+        let is_worth_a_sync = if self.is_empty() {
+            !self.was_cut_short && worked >= self.mean_commit / WORKED_PART
+        } else {
+            !self.is_full()
+        };
         Pipeline::has_half_a_window(messages, batch_interval) && is_worth_a_sync
     }
 
-    /// Whether a batch has so many messages that a client can prepare the other half of its window meanwhile. A batch interval asks for
-    /// few syncs, and keeps the batch whole.
+    /// Whether a batch has so many messages that a client can prepare the other half of its window
+    /// meanwhile. A batch interval asks for few syncs, and keeps the batch whole.
     pub(in crate::shard) fn has_half_a_window(messages: u64, batch_interval: Duration) -> bool {
         batch_interval.is_zero() && messages >= HALF_WINDOW
     }
 
-    /// How much longer the next batch collects. Without this, many small batches would fill the pipeline, and the next one would wait.
+    /// How much longer the next batch collects. Without this, many small batches would fill the
+    /// pipeline, and the next one would wait.
     pub(in crate::shard) fn until_next(&self) -> Duration {
         let last = self.in_flight.back().filter(|last| matches!(last.target, Target::Disk { .. }));
         if !self.is_slow {
             // The end of a sync wakes the shard before that.
             return if last.is_some() && self.is_full() { SLOW } else { Duration::ZERO };
         }
-        last.map_or(Duration::ZERO, |last| self.spacing().saturating_sub(runtime::since(last.batch.started)))
+        last.map_or(Duration::ZERO, |last| {
+            self.spacing().saturating_sub(runtime::since(last.batch.started))
+        })
     }
 
     /// The answers that wait for each batch.
@@ -251,7 +271,10 @@ impl Pipeline {
     }
 
     /// Records how a sync ended; they end in any order.
-    fn note(&mut self, (number, outcome): (u64, Result<PipelinedSyncDone, JournalError>)) -> Result<(), JournalError> {
+    fn note(
+        &mut self,
+        (number, outcome): (u64, Result<PipelinedSyncDone, JournalError>),
+    ) -> Result<(), JournalError> {
         let at = usize::try_from(number - self.arrived).expect("few are in flight");
         if let Target::Disk { synced, .. } = &mut self.in_flight[at].target {
             *synced = Some(outcome?);
@@ -262,9 +285,14 @@ impl Pipeline {
     /// Takes the outcomes of finished syncs. With `wait` it waits until the oldest batch is synced.
     fn poll_syncs(&mut self, wait: bool) -> Result<(), JournalError> {
         loop {
-            let is_waiting = wait && self.in_flight.front().is_some_and(|oldest| !oldest.is_synced());
+            let is_waiting =
+                wait && self.in_flight.front().is_some_and(|oldest| !oldest.is_synced());
             let Some(syncers) = &self.syncers else { return Ok(()) };
-            let outcome = if is_waiting { syncers.outcomes.recv().ok() } else { syncers.outcomes.try_recv().ok() };
+            let outcome = if is_waiting {
+                syncers.outcomes.recv().ok()
+            } else {
+                syncers.outcomes.try_recv().ok()
+            };
             match outcome {
                 Some(outcome) => self.note(outcome)?,
                 None => return Ok(()),
@@ -282,21 +310,32 @@ impl Reply {
         }
     }
 
-    /// Whether the reply confirms something that may be in the batch, and so must wait for its commit.
+    /// Whether the reply confirms something that may be in the batch, and so must wait for its
+    /// commit.
     fn confirms_write(&self) -> bool {
         match self {
-            Reply::Publish(reply) => !reply.items.iter().all(|item| matches!(item, ItemReply::Refused(_) | ItemReply::Duplicate { .. })),
-            // The end of a subscription confirms the settlements before it. A FETCHED with receipts confirms its leases.
-            Reply::Frames { bytes, .. } => [Opcode::Settled, Opcode::SubscriptionEnded, Opcode::DelayedCancelled, Opcode::Fetched]
+            Reply::Publish(reply) => !reply
+                .items
                 .iter()
-                .any(|it| bytes.starts_with(&[*it as u8])),
+                .all(|item| matches!(item, ItemReply::Refused(_) | ItemReply::Duplicate { .. })),
+            // The end of a subscription confirms the settlements before it. A FETCHED with receipts
+            // confirms its leases.
+            Reply::Frames { bytes, .. } => [
+                Opcode::Settled,
+                Opcode::SubscriptionEnded,
+                Opcode::DelayedCancelled,
+                Opcode::Fetched,
+            ]
+            .iter()
+            .any(|it| bytes.starts_with(&[*it as u8])),
             Reply::Fetch(_) | Reply::End(_) => false,
         }
     }
 }
 
 impl Shard {
-    /// Ends a turn's batch: commits it, submits it without waiting, or [holds](super::held_acks) it.
+    /// Ends a turn's batch: commits it, submits it without waiting, or [holds](super::held_acks)
+    /// it.
     pub(in crate::shard) fn end_batch(&mut self) -> Result<(), Fault> {
         self.write_endings()?;
         if self.holds_acks() {
@@ -320,7 +359,9 @@ impl Shard {
 
     /// Whether the next batch may be admitted before this one is applied.
     fn may_overlap(&self) -> bool {
-        let work = self.leader.pending.messages + self.log.settlements() + (self.log.bytes() / WORK_BYTES) as u64;
+        let work = self.leader.pending.messages
+            + self.log.settlements()
+            + (self.log.bytes() / WORK_BYTES) as u64;
         (self.leader.pipeline.is_slow || self.in_cluster.is_none() && self.leader.pipeline.is_worth_a_thread(work))
             && (self.in_cluster.is_some() || self.parts.config.durability == Durability::Fsync)
             && !(self.log.is_empty() && self.leader.pipeline.is_empty())
@@ -339,7 +380,8 @@ impl Shard {
         let mut free = Vec::new();
         for reply in self.leader.replies.drain(..) {
             let session = self.sessions.get_mut(reply.session());
-            if reply.confirms_write() || session.as_ref().is_some_and(|session| session.awaited > 0) {
+            if reply.confirms_write() || session.as_ref().is_some_and(|session| session.awaited > 0)
+            {
                 if let Some(session) = session {
                     session.awaited += 1;
                 }
@@ -358,19 +400,24 @@ impl Shard {
     fn submit_batch(&mut self) -> Result<(), Fault> {
         let started = runtime::now();
         let (target, entries) = if self.in_cluster.is_some() {
-            let (serial, proposal, entries) = self.propose_batch()?.expect("the batch is not empty");
+            let (serial, proposal, entries) =
+                self.propose_batch()?.expect("the batch is not empty");
             (Target::Quorum { serial, proposal }, entries)
         } else {
             let (Committed { appended, entries }, sync) = self.log.write_ahead(self.clock.now())?;
             self.sync_in_background(sync)?;
             (Target::Disk { appended, synced: None }, entries)
         };
-        let (messages, replies, acks) = (self.leader.pending.depart(), std::mem::take(&mut self.leader.replies), self.traces.take_acks());
+        let (messages, replies, acks) = (
+            self.leader.pending.depart(),
+            std::mem::take(&mut self.leader.replies),
+            self.traces.take_acks(),
+        );
         let moves_due = entries.iter().any(Logged::moves_due);
-        self.leader
-            .pipeline
-            .in_flight
-            .push_back(InFlight { target, batch: Batch { entries, messages, moves_due, replies, acks, started } });
+        self.leader.pipeline.in_flight.push_back(InFlight {
+            target,
+            batch: Batch { entries, messages, moves_due, replies, acks, started },
+        });
         Ok(())
     }
 
@@ -380,12 +427,18 @@ impl Shard {
             Some(syncers) => syncers,
             none => {
                 let started = Syncers::start(&self.parts.back);
-                none.insert(started.map_err(|source| Fault::Io { action: "starting the threads `journal sync`".to_owned(), source })?)
+                none.insert(started.map_err(|source| Fault::Io {
+                    action: "starting the threads `journal sync`".to_owned(),
+                    source,
+                })?)
             }
         };
         let number = self.leader.pipeline.arrived + self.leader.pipeline.in_flight.len() as u64;
-        let thread = usize::try_from(number % syncers.jobs.len() as u64).expect("there are few threads");
-        syncers.jobs[thread].send((number, sync)).expect("the threads live as long as the pipeline");
+        let thread =
+            usize::try_from(number % syncers.jobs.len() as u64).expect("there are few threads");
+        syncers.jobs[thread]
+            .send((number, sync))
+            .expect("the threads live as long as the pipeline");
         Ok(())
     }
 
@@ -421,22 +474,29 @@ impl Shard {
     }
 
     fn arrived_on_disk(&mut self) -> Result<(), Fault> {
-        let InFlight { target, batch } = self.leader.pipeline.in_flight.pop_front().expect("one has arrived");
-        let Target::Disk { appended, synced: Some(arrived) } = target else { unreachable!("its sync has ended") };
+        let InFlight { target, batch } =
+            self.leader.pipeline.in_flight.pop_front().expect("one has arrived");
+        let Target::Disk { appended, synced: Some(arrived) } = target else {
+            unreachable!("its sync has ended")
+        };
         self.log.journal().expect("a single broker has its journal").arrived(arrived);
         self.arrive(appended, batch)
     }
 
     /// The cluster has committed the oldest proposal.
     pub(in crate::shard) fn arrived_at_quorum(&mut self, place: CommittedAt) -> Result<(), Fault> {
-        let InFlight { target, batch } = self.leader.pipeline.in_flight.pop_front().expect("one has come back");
+        let InFlight { target, batch } =
+            self.leader.pipeline.in_flight.pop_front().expect("one has come back");
         let Target::Quorum { proposal, .. } = target else { unreachable!("it was proposed") };
         self.arrive(place.of(proposal), batch)
     }
 
     /// Applies a batch that is committed, and answers what waited for it.
     fn arrive(&mut self, appended: Appended, batch: Batch) -> Result<(), Fault> {
-        assert!(self.leader.first_seqs.is_empty(), "what is applied and not answered is of no later batch");
+        assert!(
+            self.leader.first_seqs.is_empty(),
+            "what is applied and not answered is of no later batch"
+        );
         let Batch { entries, messages, replies, acks, started, moves_due: _ } = batch;
         self.leader.pipeline.arrived += 1;
         self.leader.pipeline.took(runtime::since(started));

@@ -1,4 +1,5 @@
-//! The pipelined commit over syncs that end when a test says so, and over a disk that loses its power.
+//! The pipelined commit over syncs that end when a test says so, and over a disk that loses its
+//! power.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -51,16 +52,28 @@ fn slow_down(shard: &mut Shard) {
 }
 
 fn item(payload: &str) -> wire::PublishItem {
-    wire::PublishItem { payload: Bytes::copy_from_slice(payload.as_bytes()), ..wire::PublishItem::default() }
+    wire::PublishItem {
+        payload: Bytes::copy_from_slice(payload.as_bytes()),
+        ..wire::PublishItem::default()
+    }
 }
 
 fn consume() -> Command {
-    let consume = wire::Consume { queue: "orders".to_owned(), subscription: 1, prefetch: 10_000, ..wire::Consume::default() };
+    let consume = wire::Consume {
+        queue: "orders".to_owned(),
+        subscription: 1,
+        prefetch: 10_000,
+        ..wire::Consume::default()
+    };
     Command::Consume(CLIENT, Box::new(consume))
 }
 
 fn ack(leases: Vec<Bytes>) -> Command {
-    Command::Settle(CLIENT, Opcode::Ack, wire::Settle { lease_ids: leases, confirm: true, ..wire::Settle::default() })
+    Command::Settle(
+        CLIENT,
+        Opcode::Ack,
+        wire::Settle { lease_ids: leases, confirm: true, ..wire::Settle::default() },
+    )
 }
 
 /// A shard with the queue `orders`, whose disk is fast so far.
@@ -82,7 +95,11 @@ async fn heard(stepped: &Stepped) -> Vec<qwerq_proto::Frame> {
 }
 
 fn requests(frames: &[qwerq_proto::Frame]) -> Vec<Option<u32>> {
-    frames.iter().filter(|frame| frame.opcode == Opcode::PublishAck as u8).map(|frame| frame.request_id).collect()
+    frames
+        .iter()
+        .filter(|frame| frame.opcode == Opcode::PublishAck as u8)
+        .map(|frame| frame.request_id)
+        .collect()
 }
 
 #[test]
@@ -91,14 +108,24 @@ fn a_quick_disk_takes_a_window_in_two_parts() {
     (0..100).for_each(|_| pipeline.took(FAST / 2));
     assert!(pipeline.ends_batch(FAST / 4, HALF_WINDOW, Duration::ZERO));
     assert!(!pipeline.ends_batch(FAST / 4, HALF_WINDOW - 1, Duration::ZERO));
-    assert!(!pipeline.ends_batch(FAST / 100, HALF_WINDOW, Duration::ZERO), "another commit would take much longer than the work");
-    assert!(!pipeline.ends_batch(FAST / 4, HALF_WINDOW, FAST), "a batch interval keeps the batch whole");
+    assert!(
+        !pipeline.ends_batch(FAST / 100, HALF_WINDOW, Duration::ZERO),
+        "another commit would take much longer than the work"
+    );
+    assert!(
+        !pipeline.ends_batch(FAST / 4, HALF_WINDOW, FAST),
+        "a batch interval keeps the batch whole"
+    );
     pipeline.was_cut_short = true;
-    assert!(!pipeline.ends_batch(FAST, 100 * HALF_WINDOW, Duration::ZERO), "the second part has all the rest");
+    assert!(
+        !pipeline.ends_batch(FAST, 100 * HALF_WINDOW, Duration::ZERO),
+        "the second part has all the rest"
+    );
 }
 
 #[tokio::test]
-async fn publishes_are_answered_and_delivered_in_order_once_everything_before_them_is_on_the_disk() {
+async fn publishes_are_answered_and_delivered_in_order_once_everything_before_them_is_on_the_disk()
+{
     let data = tempfile::tempdir().expect("a folder");
     let mut stepped = start(data.path()).await;
     let mut syncs = Syncs::of(&mut stepped.shard);
@@ -115,7 +142,9 @@ async fn publishes_are_answered_and_delivered_in_order_once_everything_before_th
     let frames = heard(&stepped).await;
     assert_eq!(requests(&frames), [Some(1), Some(2)]);
     let delivered = frames.iter().filter(|frame| frame.opcode == Opcode::Message as u8);
-    let messages = delivered.flat_map(|frame| wire::Deliver::decode(frame.payload.clone()).expect("a MESSAGE").messages);
+    let messages = delivered.flat_map(|frame| {
+        wire::Deliver::decode(frame.payload.clone()).expect("a MESSAGE").messages
+    });
     assert_eq!(messages.map(|message| message.seq).collect::<Vec<_>>(), [1, 2]);
     syncs.run(0);
     stepped.turn();
@@ -139,11 +168,20 @@ async fn a_read_waits_for_the_publishes_of_its_own_connection_only() {
     });
     let mut syncs = Syncs::of(&mut stepped.shard);
     stepped.publish(1, "orders", item("x"));
-    stepped.send(Command::operation(CLIENT, Operation::QueueInfo(wire::QueueName { name: "orders".to_owned() })));
-    stepped.send(Command::operation(other, Operation::QueueInfo(wire::QueueName { name: "orders".to_owned() })));
+    stepped.send(Command::operation(
+        CLIENT,
+        Operation::QueueInfo(wire::QueueName { name: "orders".to_owned() }),
+    ));
+    stepped.send(Command::operation(
+        other,
+        Operation::QueueInfo(wire::QueueName { name: "orders".to_owned() }),
+    ));
     stepped.turn();
     assert!(stepped.is_silent() && outbox.waiting_bytes() > 0);
-    stepped.send(Command::operation(CLIENT, Operation::QueueInfo(wire::QueueName { name: "orders".to_owned() })));
+    stepped.send(Command::operation(
+        CLIENT,
+        Operation::QueueInfo(wire::QueueName { name: "orders".to_owned() }),
+    ));
     stepped.turn();
     assert!(stepped.is_silent(), "its publish was asked for before that");
     syncs.run(0);
@@ -159,18 +197,33 @@ async fn a_subscription_ends_when_its_unconfirmed_acks_are_on_the_disk() {
     let mut stepped = start(data.path()).await;
     stepped.publish(1, "orders", item("x"));
     stepped.turn();
-    let delivered = stepped.frames().await.into_iter().find(|frame| frame.opcode == Opcode::Message as u8).expect("a MESSAGE");
+    let delivered = stepped
+        .frames()
+        .await
+        .into_iter()
+        .find(|frame| frame.opcode == Opcode::Message as u8)
+        .expect("a MESSAGE");
     let messages = wire::Deliver::decode(delivered.payload).expect("a MESSAGE").messages;
     let lease_ids = messages.into_iter().map(|message| message.lease_id).collect();
     let mut syncs = Syncs::of(&mut stepped.shard);
-    stepped.send(Command::Settle(CLIENT, Opcode::Ack, wire::Settle { lease_ids, ..wire::Settle::default() }));
+    stepped.send(Command::Settle(
+        CLIENT,
+        Opcode::Ack,
+        wire::Settle { lease_ids, ..wire::Settle::default() },
+    ));
     stepped.turn();
-    stepped.send(Command::Unsubscribe(CLIENT, wire::Unsubscribe { subscription: 1, keep_leases: true }));
+    stepped.send(Command::Unsubscribe(
+        CLIENT,
+        wire::Unsubscribe { subscription: 1, keep_leases: true },
+    ));
     stepped.turn();
     assert!(stepped.is_silent(), "the ack is not on the disk");
     syncs.run(0);
     stepped.turn();
-    assert_eq!(heard(&stepped).await.iter().map(|frame| frame.opcode).collect::<Vec<_>>(), [Opcode::SubscriptionEnded as u8]);
+    assert_eq!(
+        heard(&stepped).await.iter().map(|frame| frame.opcode).collect::<Vec<_>>(),
+        [Opcode::SubscriptionEnded as u8]
+    );
 }
 
 #[tokio::test]
@@ -186,8 +239,11 @@ async fn a_message_that_comes_again_while_the_first_is_under_way_is_answered_wit
     assert!(stepped.is_silent());
     syncs.run(0);
     stepped.turn();
-    let answers = heard(&stepped).await.into_iter().filter(|frame| frame.opcode == Opcode::PublishAck as u8);
-    let results = answers.map(|frame| wire::PublishAck::decode(frame.payload).expect("a PUBLISH_ACK").results.remove(0));
+    let answers =
+        heard(&stepped).await.into_iter().filter(|frame| frame.opcode == Opcode::PublishAck as u8);
+    let results = answers.map(|frame| {
+        wire::PublishAck::decode(frame.payload).expect("a PUBLISH_ACK").results.remove(0)
+    });
     let results: Vec<_> = results.map(|result| (result.seq, result.duplicate)).collect();
     assert_eq!(results, [(Some(1), false), (Some(1), true), (Some(1), true)]);
 }
@@ -195,7 +251,9 @@ async fn a_message_that_comes_again_while_the_first_is_under_way_is_answered_wit
 /// The deliveries among frames.
 fn deliveries(frames: &[qwerq_proto::Frame]) -> Vec<wire::Delivered> {
     let frames = frames.iter().filter(|frame| frame.opcode == Opcode::Message as u8);
-    frames.flat_map(|frame| wire::Deliver::decode(frame.payload.clone()).expect("a MESSAGE").messages).collect()
+    frames
+        .flat_map(|frame| wire::Deliver::decode(frame.payload.clone()).expect("a MESSAGE").messages)
+        .collect()
 }
 
 #[tokio::test]
@@ -204,7 +262,8 @@ async fn a_fast_disk_syncs_a_small_batch_in_its_turn_and_a_large_one_beside_the_
     let mut stepped = start(data.path()).await;
     let mut syncs = Syncs::of(&mut stepped.shard);
     let turn = |stepped: &mut Stepped, number, payload: &str| {
-        (stepped.shard.leader.pipeline.mean_commit, stepped.shard.leader.pipeline.is_slow) = (Duration::ZERO, false);
+        (stepped.shard.leader.pipeline.mean_commit, stepped.shard.leader.pipeline.is_slow) =
+            (Duration::ZERO, false);
         stepped.publish(number, "orders", item(payload));
         stepped.turn();
     };
@@ -226,7 +285,9 @@ fn a_batch_of_a_client_that_waits_for_each_commit_changes_no_thread() {
         assert!(pipeline.is_worth_a_thread(WORK_MIN));
         pipeline.note_request(true);
     }
-    assert!(!pipeline.is_worth_a_thread(WORK_MIN) && pipeline.is_worth_a_thread(WORK_MIN_IN_LOCKSTEP));
+    assert!(
+        !pipeline.is_worth_a_thread(WORK_MIN) && pipeline.is_worth_a_thread(WORK_MIN_IN_LOCKSTEP)
+    );
     pipeline.note_request(false);
     assert!(pipeline.is_worth_a_thread(WORK_MIN), "a request has arrived during a commit");
 }
@@ -235,11 +296,20 @@ fn a_batch_of_a_client_that_waits_for_each_commit_changes_no_thread() {
 async fn an_ack_returns_credit_at_once_and_frees_its_ordering_key_when_it_is_on_the_disk() {
     let data = tempfile::tempdir().expect("a folder");
     let mut stepped = start(data.path()).await;
-    let credit = |prefetch| Command::Credit(CLIENT.session, wire::Credit { subscription: 1, prefetch, prefetch_bytes: 0 });
+    let credit = |prefetch| {
+        Command::Credit(
+            CLIENT.session,
+            wire::Credit { subscription: 1, prefetch, prefetch_bytes: 0 },
+        )
+    };
     // The consumer holds the first message already.
     stepped.send(credit(2));
     for (number, key) in (1..).zip(["k", "k", "l", "m"]) {
-        stepped.publish(number, "orders", wire::PublishItem { ordering_key: key.to_owned(), ..item("x") });
+        stepped.publish(
+            number,
+            "orders",
+            wire::PublishItem { ordering_key: key.to_owned(), ..item("x") },
+        );
     }
     stepped.turn();
     stepped.shard.await_all().expect("no fault");
@@ -250,10 +320,16 @@ async fn an_ack_returns_credit_at_once_and_frees_its_ordering_key_when_it_is_on_
     stepped.send(ack(vec![first.lease_id.clone(), first.lease_id.clone()]));
     stepped.turn();
     let frames = heard(&stepped).await;
-    assert!(frames.len() == 1 && deliveries(&frames).iter().map(|message| message.seq).eq([3]), "{frames:?}");
+    assert!(
+        frames.len() == 1 && deliveries(&frames).iter().map(|message| message.seq).eq([3]),
+        "{frames:?}"
+    );
     syncs.run(0);
     stepped.turn();
-    assert_eq!(heard(&stepped).await.iter().map(|frame| frame.opcode).collect::<Vec<_>>(), [Opcode::Settled as u8]);
+    assert_eq!(
+        heard(&stepped).await.iter().map(|frame| frame.opcode).collect::<Vec<_>>(),
+        [Opcode::Settled as u8]
+    );
     stepped.send(credit(3));
     stepped.turn();
     assert!(deliveries(&heard(&stepped).await).iter().map(|message| message.seq).eq([2]));
@@ -263,8 +339,16 @@ async fn an_ack_returns_credit_at_once_and_frees_its_ordering_key_when_it_is_on_
 async fn acks_with_records_overlap_also_while_old_records_go() {
     let data = tempfile::tempdir().expect("a folder");
     let mut stepped = start(data.path()).await;
-    let options = wire::QueueOptions { keep_finished_ms: Some(1 << 40), keep_finished_bytes: Some(1), ..wire::QueueOptions::default() };
-    let update = wire::QueueUpdate { name: "orders".to_owned(), options: Some(options), ..wire::QueueUpdate::default() };
+    let options = wire::QueueOptions {
+        keep_finished_ms: Some(1 << 40),
+        keep_finished_bytes: Some(1),
+        ..wire::QueueOptions::default()
+    };
+    let update = wire::QueueUpdate {
+        name: "orders".to_owned(),
+        options: Some(options),
+        ..wire::QueueUpdate::default()
+    };
     stepped.send(Command::operation(CLIENT, Operation::QueueUpdate(update)));
     (1..=4).for_each(|number| stepped.publish(number, "orders", item("x")));
     while stepped.turn() {}
@@ -276,14 +360,26 @@ async fn acks_with_records_overlap_also_while_old_records_go() {
         stepped.send(ack(vec![delivered[at].lease_id.clone()]));
         stepped.turn();
     };
-    let records = |shard: &Shard| shard.state.queue_named("orders").and_then(|queue| shard.records_info(queue)).map(|info| info.count);
+    let records = |shard: &Shard| {
+        shard
+            .state
+            .queue_named("orders")
+            .and_then(|queue| shard.records_info(queue))
+            .map(|info| info.count)
+    };
     (0..3).for_each(|at| acknowledge(&mut stepped, at));
     assert!(stepped.is_silent());
-    assert_eq!((stepped.shard.leader.pipeline.in_flight.len(), records(&stepped.shard)), (3, Some(0)));
+    assert_eq!(
+        (stepped.shard.leader.pipeline.in_flight.len(), records(&stepped.shard)),
+        (3, Some(0))
+    );
     (0..2).for_each(|_| syncs.run(0));
     // Two records exceed the limit, so this batch also removes one.
     acknowledge(&mut stepped, 3);
-    assert_eq!((stepped.shard.leader.pipeline.in_flight.len(), records(&stepped.shard)), (2, Some(2)));
+    assert_eq!(
+        (stepped.shard.leader.pipeline.in_flight.len(), records(&stepped.shard)),
+        (2, Some(2))
+    );
     (0..2).for_each(|_| syncs.run(0));
     stepped.turn();
     assert_eq!(records(&stepped.shard), Some(3));
@@ -298,9 +394,11 @@ async fn nacks_and_due_messages_are_written_beside_other_batches_and_count_once(
     stepped.turn();
     stepped.shard.await_all().expect("no fault");
     stepped.turn();
-    let lease_ids = deliveries(&heard(&stepped).await).into_iter().map(|message| message.lease_id).collect();
+    let lease_ids =
+        deliveries(&heard(&stepped).await).into_iter().map(|message| message.lease_id).collect();
     let mut syncs = Syncs::of(&mut stepped.shard);
-    let nack = wire::Settle { lease_ids, delay_ms: Some(0), confirm: true, ..wire::Settle::default() };
+    let nack =
+        wire::Settle { lease_ids, delay_ms: Some(0), confirm: true, ..wire::Settle::default() };
     stepped.send(Command::Settle(CLIENT, Opcode::Nack, nack));
     stepped.turn();
     stepped.shard.clock.skip(20_000);
@@ -308,11 +406,18 @@ async fn nacks_and_due_messages_are_written_beside_other_batches_and_count_once(
         stepped.turn();
     }
     assert!(stepped.is_silent() && stepped.shard.leader.pipeline.in_flight.len() == 2);
-    assert_ne!(stepped.shard.next_timeout(), crate::shard::Timeout::Idle(Some(Duration::ZERO)), "the shard rests meanwhile");
+    assert_ne!(
+        stepped.shard.next_timeout(),
+        crate::shard::Timeout::Idle(Some(Duration::ZERO)),
+        "the shard rests meanwhile"
+    );
     syncs.run(0);
     syncs.run(0);
     stepped.turn();
-    let mut got: Vec<_> = deliveries(&heard(&stepped).await).into_iter().map(|message| (message.payload, message.attempt)).collect();
+    let mut got: Vec<_> = deliveries(&heard(&stepped).await)
+        .into_iter()
+        .map(|message| (message.payload, message.attempt))
+        .collect();
     got.sort();
     assert_eq!(got, [("due".into(), 1), ("nacked".into(), 2)]);
 }
@@ -380,16 +485,25 @@ async fn work(stepped: &mut Stepped, rng: &mut Rng, known: &mut Known, life: u32
             // The first request of `start` is number 0.
             asked.push(vec![payload.clone()]);
             let delay_ms = rng.percent(20).then_some(1);
-            stepped.publish(u32::try_from(asked.len()).expect("few"), "orders", wire::PublishItem { delay_ms, ..item(&payload) });
+            stepped.publish(
+                u32::try_from(asked.len()).expect("few"),
+                "orders",
+                wire::PublishItem { delay_ms, ..item(&payload) },
+            );
         }
         if rng.percent(10)
             && let Some((lease, _)) = leases.pop()
         {
-            let nack = wire::Settle { lease_ids: vec![lease], delay_ms: Some(0), ..wire::Settle::default() };
+            let nack = wire::Settle {
+                lease_ids: vec![lease],
+                delay_ms: Some(0),
+                ..wire::Settle::default()
+            };
             stepped.send(Command::Settle(CLIENT, Opcode::Nack, nack));
         }
         if rng.percent(30) && !leases.is_empty() {
-            let (ids, payloads): (Vec<Bytes>, Vec<String>) = std::mem::take(&mut leases).into_iter().unzip();
+            let (ids, payloads): (Vec<Bytes>, Vec<String>) =
+                std::mem::take(&mut leases).into_iter().unzip();
             known.acked.extend(payloads.iter().cloned());
             acking.push_back(payloads);
             stepped.send(ack(ids));
@@ -418,19 +532,39 @@ async fn work(stepped: &mut Stepped, rng: &mut Rng, known: &mut Known, life: u32
 /// Holds what a start has found against what was said before.
 fn check(shard: &mut Shard, known: &Known, seed: u64) {
     let queue = shard.state.queue_named("orders").expect("it was made");
-    let (id, seqs) = (queue.id, std::iter::successors(queue.messages().next_at(0), |seq| queue.messages().next_at(seq + 1)));
+    let (id, seqs) = (
+        queue.id,
+        std::iter::successors(queue.messages().next_at(0), |seq| queue.messages().next_at(seq + 1)),
+    );
     let delayed = queue.delayed().behind(None).map(|(key, _)| (Space::Delayed, key.number));
     let mut stored = BTreeSet::new();
     for (space, number) in seqs.map(|seq| (Space::Live, seq)).chain(delayed).collect::<Vec<_>>() {
-        let payload =
-            |stored: &[u8]| String::from_utf8(wire::Delivered::decode(stored).expect("a message").payload.to_vec()).expect("text");
-        let payload = shard.payloads.with_in((id, space), number, payload).expect("no fault").expect("no damage");
-        assert!(payload == "first" || stored.insert(payload), "seed {seed}: a message is there twice");
+        let payload = |stored: &[u8]| {
+            String::from_utf8(wire::Delivered::decode(stored).expect("a message").payload.to_vec())
+                .expect("text")
+        };
+        let payload = shard
+            .payloads
+            .with_in((id, space), number, payload)
+            .expect("no fault")
+            .expect("no damage");
+        assert!(
+            payload == "first" || stored.insert(payload),
+            "seed {seed}: a message is there twice"
+        );
     }
-    for payload in known.published.union(&known.delivered).filter(|payload| !known.acked.contains(*payload)) {
-        assert!(stored.contains(payload), "seed {seed}: {payload} was acknowledged or delivered, and is lost");
+    for payload in
+        known.published.union(&known.delivered).filter(|payload| !known.acked.contains(*payload))
+    {
+        assert!(
+            stored.contains(payload),
+            "seed {seed}: {payload} was acknowledged or delivered, and is lost"
+        );
     }
     for payload in &known.settled {
-        assert!(!stored.contains(payload), "seed {seed}: {payload} comes again after its ack was confirmed");
+        assert!(
+            !stored.contains(payload),
+            "seed {seed}: {payload} comes again after its ack was confirmed"
+        );
     }
 }

@@ -1,10 +1,11 @@
 //! [`Prefetch`]: a thread that brings stored messages into the page cache, so that the shard does not wait for the disk to read them.
 //!
-//! It hands over no bytes and finds no damage: the shard reads and checks each message itself (`payloads.rs`). So a prefetch that fails, or
-//! whose pages the system has dropped again, costs time and nothing else (docs/adr/0036).
+//! It hands over no bytes and finds no damage: the shard reads and checks each message itself
+//! (`payloads.rs`). So a prefetch that fails, or whose pages the system has dropped again, costs
+//! time and nothing else (docs/adr/0036).
 //!
-//! After a jump it reads one block. Each part that is then read in order is followed by a larger one (docs/adr/0044). This file decides what
-//! is read, and `prefetch/worker.rs` reads it.
+//! After a jump it reads one block. Each part that is then read in order is followed by a larger
+//! one (docs/adr/0044). This file decides what is read, and `prefetch/worker.rs` reads it.
 
 mod worker;
 
@@ -105,7 +106,8 @@ impl Prefetch {
         Prefetch { store, back, worker: None, known: Known::default(), wanted: Vec::new(), open: 0 }
     }
 
-    /// Whether the shard should read a stored message now. If not, it gets a [`Command::Prefetched`] for the queue, and asks again.
+    /// Whether the shard should read a stored message now. If not, it gets a
+    /// [`Command::Prefetched`] for the queue, and asks again.
     pub(super) fn is_ready(&mut self, queue: QueueId, seq: Seq) -> bool {
         let is_cached = self.known.is_cached(queue, seq);
         if !is_cached {
@@ -115,13 +117,25 @@ impl Prefetch {
     }
 
     /// The same for several messages with their sizes. Neighbours are asked for as one part.
-    pub(super) fn are_ready(&mut self, queue: QueueId, messages: impl Iterator<Item = (Seq, usize)>) -> bool {
+    pub(super) fn are_ready(
+        &mut self,
+        queue: QueueId,
+        messages: impl Iterator<Item = (Seq, usize)>,
+    ) -> bool {
         let (mut parts, mut last, mut all_bytes) = (Vec::<Request>::new(), 0, 0);
         for (seq, size) in messages {
             if !self.known.is_cached(queue, seq) {
-                match parts.last_mut().filter(|part| (last..last + WORD).contains(&seq) && part.bytes < BYTES_MAX) {
+                match parts
+                    .last_mut()
+                    .filter(|part| (last..last + WORD).contains(&seq) && part.bytes < BYTES_MAX)
+                {
                     Some(part) => part.bytes += size + STORED_BYTES,
-                    None => parts.push(Request { queue, from: seq, bytes: size + STORED_BYTES, is_ahead: false }),
+                    None => parts.push(Request {
+                        queue,
+                        from: seq,
+                        bytes: size + STORED_BYTES,
+                        is_ahead: false,
+                    }),
                 }
                 last = seq;
             }
@@ -134,9 +148,15 @@ impl Prefetch {
         parts.is_empty()
     }
 
-    /// Stays one part ahead of whoever has just read `seq`. `is_in_order`: the read before it was of the message before it.
+    /// Stays one part ahead of whoever has just read `seq`. `is_in_order`: the read before it was
+    /// of the message before it.
     pub(super) fn stay_ahead(&mut self, queue: QueueId, seq: Seq, is_in_order: bool) {
-        let Some(word) = self.known.words.get_mut(&(queue, seq / WORD)).filter(|word| word.cached & bit(seq) != 0) else {
+        let Some(word) = self
+            .known
+            .words
+            .get_mut(&(queue, seq / WORD))
+            .filter(|word| word.cached & bit(seq) != 0)
+        else {
             // The shard has read a message that nobody has waited for.
             if self.open == 0 {
                 let bytes = if is_in_order { BYTES_MAX } else { FIRST_BYTES };
@@ -148,7 +168,12 @@ impl Prefetch {
         if passed != 0 {
             let mark = seq - seq % WORD + u64::from(passed.trailing_zeros());
             word.marked &= !bit(mark);
-            if let Some(next) = self.known.marks.remove(&(queue, mark)).filter(|next| !self.known.is_cached(queue, next.from)) {
+            if let Some(next) = self
+                .known
+                .marks
+                .remove(&(queue, mark))
+                .filter(|next| !self.known.is_cached(queue, next.from))
+            {
                 self.request(next);
             }
         }
@@ -186,7 +211,9 @@ impl Prefetch {
     /// Records what the thread has read.
     pub(super) fn done(&mut self, queue: QueueId, Prefetched { requests, parts }: Prefetched) {
         self.open = self.open.saturating_sub(requests);
-        if self.known.words.len().max(self.known.marks.len()).max(self.known.asked.len()) >= WORDS_MAX + self.open {
+        if self.known.words.len().max(self.known.marks.len()).max(self.known.asked.len())
+            >= WORDS_MAX + self.open
+        {
             self.known = Known { since: self.known.since, ..Known::default() };
         }
         parts.into_iter().for_each(|part| self.known.add(queue, part));
@@ -208,10 +235,12 @@ impl Known {
     fn add(&mut self, queue: QueueId, Part { seqs, bytes, is_ahead }: Part) {
         let last = seqs.end - 1;
         for number in seqs.start / WORD..=last / WORD {
-            let (low, high) = (bit(seqs.start.max(number * WORD)), bit(last.min(number * WORD + WORD - 1)));
+            let (low, high) =
+                (bit(seqs.start.max(number * WORD)), bit(last.min(number * WORD + WORD - 1)));
             self.words.entry((queue, number)).or_default().cached |= high | (high - low);
         }
-        // After a jump nobody knows whether the reader goes on, so it must read half of the part first.
+        // After a jump nobody knows whether the reader goes on, so it must read half of the part
+        // first.
         let mark = if is_ahead { seqs.start } else { seqs.start.midpoint(seqs.end) };
         self.words.entry((queue, mark / WORD)).or_default().marked |= bit(mark);
         let bytes = (bytes * GROWTH).clamp(FIRST_BYTES, BYTES_MAX);
@@ -244,7 +273,11 @@ mod tests {
         let frames = if stepped.is_silent() { Vec::new() } else { stepped.frames().await };
         let frames = frames.into_iter().filter(|frame| frame.opcode == Opcode::Message as u8);
         let frames = frames.map(|frame| wire::Deliver::decode(frame.payload).expect("a MESSAGE"));
-        frames.flat_map(|frame| frame.messages.into_iter().map(move |message| (frame.subscription, message.seq))).collect()
+        frames
+            .flat_map(|frame| {
+                frame.messages.into_iter().map(move |message| (frame.subscription, message.seq))
+            })
+            .collect()
     }
 
     /// Takes one turn with all commands that were sent, however long they take.
@@ -267,16 +300,31 @@ mod tests {
     async fn consumers_and_readers_of_stored_messages_wait_for_the_disk_and_others_do_not() {
         let data = tempfile::tempdir().expect("a folder");
         let mut stepped = Stepped::start(data.path());
-        let options = wire::QueueOptions { mode: Some("stream".to_owned()), ..wire::QueueOptions::default() };
-        stepped
-            .send(Command::operation(CLIENT, Operation::QueueCreate(wire::QueueCreate { name: "old".to_owned(), options: Some(options) })));
+        let options =
+            wire::QueueOptions { mode: Some("stream".to_owned()), ..wire::QueueOptions::default() };
+        stepped.send(Command::operation(
+            CLIENT,
+            Operation::QueueCreate(wire::QueueCreate {
+                name: "old".to_owned(),
+                options: Some(options),
+            }),
+        ));
         let credit = |stepped: &Stepped, prefetch| {
             for subscription in 1..=3 {
-                stepped.send(Command::Credit(CLIENT.session, wire::Credit { subscription, prefetch, prefetch_bytes: 0 }));
+                stepped.send(Command::Credit(
+                    CLIENT.session,
+                    wire::Credit { subscription, prefetch, prefetch_bytes: 0 },
+                ));
             }
         };
-        for (subscription, queue, group) in [(1, "old", "billing"), (2, "old", ""), (3, "new", "")] {
-            let consume = wire::Consume { subscription, queue: queue.to_owned(), group: group.to_owned(), ..wire::Consume::default() };
+        for (subscription, queue, group) in [(1, "old", "billing"), (2, "old", ""), (3, "new", "")]
+        {
+            let consume = wire::Consume {
+                subscription,
+                queue: queue.to_owned(),
+                group: group.to_owned(),
+                ..wire::Consume::default()
+            };
             stepped.send(Command::Consume(CLIENT, Box::new(consume)));
         }
         credit(&stepped, 0);
@@ -288,20 +336,36 @@ mod tests {
         credit(&stepped, 10);
         handle_all(&mut stepped);
         assert_eq!(delivered(&stepped).await, [(3, 0)]);
-        assert_eq!(stepped.shard.leader.dispatch.in_flight(), 1, "no lease runs while the disk is read");
+        assert_eq!(
+            stepped.shard.leader.dispatch.in_flight(),
+            1,
+            "no lease runs while the disk is read"
+        );
         stepped.shard.leader.dispatch.check_invariants(&stepped.shard.state);
         await_prefetch(&mut stepped);
         assert_eq!(delivered(&stepped).await, [(1, 0), (1, 1), (2, 0), (2, 1)]);
     }
 
     #[tokio::test]
-    async fn a_request_for_stored_messages_waits_for_the_disk_with_its_connection_and_gets_all_with_its_answer() {
+    async fn a_request_for_stored_messages_waits_for_the_disk_with_its_connection_and_gets_all_with_its_answer()
+     {
         let queue = || "old".to_owned();
-        let peek = Operation::Peek(wire::Peek { queue: queue(), max: 200, ..wire::Peek::default() });
+        let peek =
+            Operation::Peek(wire::Peek { queue: queue(), max: 200, ..wire::Peek::default() });
         let (taken, _reader) = tokio::sync::oneshot::channel();
         for request in [
-            Command::Consume(CLIENT, Box::new(wire::Consume { queue: queue(), prefetch: 200, ..wire::Consume::default() })),
-            Command::Fetch(CLIENT, Box::new(wire::Fetch { queue: queue(), max: 200, ..wire::Fetch::default() })),
+            Command::Consume(
+                CLIENT,
+                Box::new(wire::Consume {
+                    queue: queue(),
+                    prefetch: 200,
+                    ..wire::Consume::default()
+                }),
+            ),
+            Command::Fetch(
+                CLIENT,
+                Box::new(wire::Fetch { queue: queue(), max: 200, ..wire::Fetch::default() }),
+            ),
             Command::LargeReply(CLIENT, Box::new(peek), taken),
         ] {
             let data = tempfile::tempdir().expect("a folder");
@@ -315,21 +379,38 @@ mod tests {
             let (back, answers) = channel();
             stepped.shard.payloads.answer_prefetches_to(back);
             stepped.send(request);
-            stepped.send(Command::operation(CLIENT, Operation::QueueInfo(wire::QueueName { name: queue() })));
-            let (query, mut found) = crate::shard::Query::of(|shard| Ok(shard.state.queue_named("old").map(|queue| queue.id)));
+            stepped.send(Command::operation(
+                CLIENT,
+                Operation::QueueInfo(wire::QueueName { name: queue() }),
+            ));
+            let (query, mut found) = crate::shard::Query::of(|shard| {
+                Ok(shard.state.queue_named("old").map(|queue| queue.id))
+            });
             stepped.send(query);
             handle_all(&mut stepped);
-            let id = found.try_recv().expect("only the connection waits").expect("the queue exists");
+            let id =
+                found.try_recv().expect("only the connection waits").expect("the queue exists");
             assert!(stepped.is_silent());
             while stepped.shard.leader.waiting.has(crate::shard::Reason::Disk(id)) {
-                stepped.shard.handle(answers.recv().expect("the thread answers")).expect("no fault");
+                stepped
+                    .shard
+                    .handle(answers.recv().expect("the thread answers"))
+                    .expect("no fault");
             }
             stepped.turn();
 
             let frames = stepped.frames().await;
-            assert_eq!(frames[1].opcode, Opcode::QueueInfoResponse as u8, "the replies keep their order");
+            assert_eq!(
+                frames[1].opcode,
+                Opcode::QueueInfoResponse as u8,
+                "the replies keep their order"
+            );
             let messages = if frames[0].opcode == Opcode::ConsumeAck as u8 {
-                assert!(!wire::ConsumeAck::decode(frames[0].payload.clone()).expect("a CONSUME_ACK").group_existed);
+                assert!(
+                    !wire::ConsumeAck::decode(frames[0].payload.clone())
+                        .expect("a CONSUME_ACK")
+                        .group_existed
+                );
                 wire::Deliver::decode(frames[2].payload.clone()).expect("a MESSAGE").messages
             } else {
                 wire::Fetched::decode(frames[0].payload.clone()).expect("a FETCHED").messages
@@ -362,14 +443,19 @@ mod tests {
             let data = tempfile::tempdir().expect("a folder");
             let mut stepped = Stepped::start(data.path());
             (0..count).for_each(|number| stepped.publish(number, "old", message(bytes)));
-            let stored = |stepped: &Stepped| stepped.shard.state.queue_named("old").map(|queue| queue.messages().count());
+            let stored = |stepped: &Stepped| {
+                stepped.shard.state.queue_named("old").map(|queue| queue.messages().count())
+            };
             while stored(&stepped) != Some(count.into()) {
                 stepped.turn();
             }
             stepped.checkpoint();
             let queue = stepped.shard.state.queue_named("old").expect("it was made").id;
             let (back, outcomes) = channel();
-            let prefetch = Prefetch::new(stepped.shard.store.reader().beside(stepped.shard.payloads.journal()), back);
+            let prefetch = Prefetch::new(
+                stepped.shard.store.reader().beside(stepped.shard.payloads.journal()),
+                back,
+            );
             Backlog { queue, prefetch, outcomes, _shard: stepped, _data: data }
         }
 
@@ -378,7 +464,9 @@ mod tests {
             self.prefetch.begin(0);
             let mut bytes = 0;
             while self.prefetch.open > 0 {
-                let Ok(Command::Prefetched(queue, done)) = self.outcomes.recv() else { panic!("the thread says nothing else") };
+                let Ok(Command::Prefetched(queue, done)) = self.outcomes.recv() else {
+                    panic!("the thread says nothing else")
+                };
                 bytes += done.parts.iter().map(|part| part.bytes).sum::<usize>();
                 self.prefetch.done(queue, done);
             }
@@ -401,11 +489,17 @@ mod tests {
                 assert!(backlog.is_ready(seq), "{seq} of {bytes} bytes");
                 backlog.prefetch.stay_ahead(backlog.queue, seq, true);
                 read += backlog.finish();
-                assert!(read <= usize::try_from(seq).expect("few") * (bytes + 64) + 3 * BYTES_MAX, "{read} bytes at {seq}");
+                assert!(
+                    read <= usize::try_from(seq).expect("few") * (bytes + 64) + 3 * BYTES_MAX,
+                    "{read} bytes at {seq}"
+                );
             }
             assert!(!backlog.is_ready(1_000_000));
             backlog.finish();
-            assert!(backlog.is_ready(1_000_000), "nobody waits for ever for a message that is missing");
+            assert!(
+                backlog.is_ready(1_000_000),
+                "nobody waits for ever for a message that is missing"
+            );
         }
     }
 

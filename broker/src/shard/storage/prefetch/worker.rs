@@ -1,6 +1,7 @@
 //! [`Worker`]: the thread that reads what [`Prefetch`](super::Prefetch) asks for.
 //!
-//! Queues take turns, and each turn ends with one answer for all that it has read. The thread does not know who waits.
+//! Queues take turns, and each turn ends with one answer for all that it has read. The thread does
+//! not know who waits.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -24,7 +25,9 @@ impl Worker {
     /// `back` gets [`Command::Prefetched`].
     pub(super) fn start(store: StoreReader, back: Sender<Command>) -> io::Result<Worker> {
         let (requests, inbox) = channel();
-        let thread = thread::Builder::new().name("prefetch".to_owned()).spawn(move || work(&store, &inbox, &back))?;
+        let thread = thread::Builder::new()
+            .name("prefetch".to_owned())
+            .spawn(move || work(&store, &inbox, &back))?;
         Ok(Worker(Some((requests, thread))))
     }
 
@@ -48,7 +51,11 @@ impl Drop for Worker {
 fn work(store: &StoreReader, inbox: &Receiver<Vec<Request>>, back: &Sender<Command>) {
     let (mut waiting, mut turns) = (BTreeMap::<QueueId, VecDeque<Request>>::new(), VecDeque::new());
     loop {
-        match if turns.is_empty() { inbox.recv().map_err(TryRecvError::from) } else { inbox.try_recv() } {
+        match if turns.is_empty() {
+            inbox.recv().map_err(TryRecvError::from)
+        } else {
+            inbox.try_recv()
+        } {
             Ok(requests) => {
                 for request in requests {
                     turns.extend((!waiting.contains_key(&request.queue)).then_some(request.queue));
@@ -57,7 +64,8 @@ fn work(store: &StoreReader, inbox: &Receiver<Vec<Request>>, back: &Sender<Comma
             }
             Err(TryRecvError::Empty) => {
                 let queue = turns.pop_front().expect("the thread would have waited");
-                let mut requests = waiting.remove(&queue).expect("a queue with a turn has requests");
+                let mut requests =
+                    waiting.remove(&queue).expect("a queue with a turn has requests");
                 drop(back.send(Command::Prefetched(queue, read(store, &mut requests))));
                 if !requests.is_empty() {
                     waiting.insert(queue, requests);
@@ -69,7 +77,8 @@ fn work(store: &StoreReader, inbox: &Receiver<Vec<Request>>, back: &Sender<Comma
     }
 }
 
-/// Reads for one turn. Parts that touch each other become one, so that lanes which are stored mixed count as one reader in order.
+/// Reads for one turn. Parts that touch each other become one, so that lanes which are stored mixed
+/// count as one reader in order.
 fn read(store: &StoreReader, requests: &mut VecDeque<Request>) -> Prefetched {
     let (began, mut done) = (Instant::now(), Prefetched::default());
     while let Some(Request { queue, from, bytes, is_ahead }) = requests.pop_front() {
@@ -78,10 +87,13 @@ fn read(store: &StoreReader, requests: &mut VecDeque<Request>) -> Prefetched {
             continue;
         }
         let first = MessageKey { queue: queue.0, space: MessageKey::LIVE, number: from };
-        // A damaged or missing message counts as prefetched, so that the shard reads it and finds the damage itself.
+        // A damaged or missing message counts as prefetched, so that the shard reads it and finds
+        // the damage itself.
         let (seqs, bytes) = store.prefetch(first, bytes).unwrap_or((from..from + 1, 0));
         match done.parts.last_mut() {
-            Some(last) if last.seqs.end == seqs.start => (last.seqs.end, last.bytes) = (seqs.end, last.bytes + bytes),
+            Some(last) if last.seqs.end == seqs.start => {
+                (last.seqs.end, last.bytes) = (seqs.end, last.bytes + bytes)
+            }
             _ => done.parts.push(Part { seqs, bytes, is_ahead }),
         }
         if began.elapsed() >= TURN_TIME {

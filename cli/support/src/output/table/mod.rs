@@ -1,7 +1,9 @@
-//! Tables for people: aligned columns, a bold head on a terminal, nothing for programs to parse (they have `--json`).
+//! Tables for people: aligned columns, a bold head on a terminal, nothing for programs to parse
+//! (they have `--json`).
 //!
-//! It knows nothing of what the cells mean. On a terminal that is too narrow columns give way, as [`room`] works it out; whoever makes a
-//! table says in which order. What is piped is never shortened.
+//! It knows nothing of what the cells mean. On a terminal that is too narrow columns give way, as
+//! [`room`] works it out; whoever makes a table says in which order. What is piped is never
+//! shortened.
 
 mod room;
 
@@ -23,7 +25,8 @@ pub struct Table {
 }
 
 impl Table {
-    /// A table with these columns; a name that starts with `>` is aligned to the right, as numbers are.
+    /// A table with these columns; a name that starts with `>` is aligned to the right, as numbers
+    /// are.
     pub fn new(columns: &[&'static str]) -> Table {
         Table {
             head: columns.iter().map(|name| name.trim_start_matches('>')).collect(),
@@ -35,12 +38,18 @@ impl Table {
 
     /// Which columns give way on a narrow terminal, the least important one first.
     pub fn giving_way(mut self, ways: &[(&'static str, Way)]) -> Table {
-        let column = |name: &str| self.head.iter().position(|head| *head == name).expect("a column of the table gives way");
+        let column = |name: &str| {
+            self.head
+                .iter()
+                .position(|head| *head == name)
+                .expect("a column of the table gives way")
+        };
         self.ways = ways.iter().map(|(name, way)| (column(name), *way)).collect();
         self
     }
 
-    /// Adds a row. Control characters in its cells are spelled out, so a cell cannot leave its place.
+    /// Adds a row. Control characters in its cells are spelled out, so a cell cannot leave its
+    /// place.
     pub fn row(&mut self, cells: Vec<String>) {
         debug_assert_eq!(cells.len(), self.head.len());
         self.rows.push(cells.into_iter().map(|cell| printable::line(&cell).into_owned()).collect());
@@ -63,11 +72,20 @@ impl Table {
             })
             .collect();
         let shown = room::fit(&natural, &self.ways, room.unwrap_or(usize::MAX));
-        let style = |code: &str, line: String| if colour { format!("\x1b[{code}m{line}\x1b[0m") } else { line };
+        let style = |code: &str, line: String| {
+            if colour { format!("\x1b[{code}m{line}\x1b[0m") } else { line }
+        };
         let head = style("1", self.line(self.head.iter().copied(), &shown));
         let rows = self.rows.iter().map(|row| self.line(row.iter().map(String::as_str), &shown));
-        let left_out: Vec<&str> = self.head.iter().zip(&shown).filter(|(_, shown)| shown.is_none()).map(|(name, _)| *name).collect();
-        let note = (!left_out.is_empty()).then(|| style("2", format!("(no room for {})", left_out.join(", "))));
+        let left_out: Vec<&str> = self
+            .head
+            .iter()
+            .zip(&shown)
+            .filter(|(_, shown)| shown.is_none())
+            .map(|(name, _)| *name)
+            .collect();
+        let note = (!left_out.is_empty())
+            .then(|| style("2", format!("(no room for {})", left_out.join(", "))));
         std::iter::once(head).chain(rows).chain(note).collect()
     }
 
@@ -87,13 +105,16 @@ impl Table {
 /// A length of time in its largest unit that has two or more.
 pub fn age(ms: u64) -> String {
     let units = [("d", 86_400_000), ("h", 3_600_000), ("m", 60_000)];
-    let (unit, unit_ms) = units.into_iter().find(|(_, unit_ms)| ms >= 2 * unit_ms).unwrap_or(("s", 1_000));
+    let (unit, unit_ms) =
+        units.into_iter().find(|(_, unit_ms)| ms >= 2 * unit_ms).unwrap_or(("s", 1_000));
     format!("{}{unit}", ms / unit_ms)
 }
 
 /// A cell in the width of its column.
 fn shortened(cell: &str, shown: &Shown) -> String {
-    let Some(over) = cell.chars().count().checked_sub(shown.width).filter(|over| *over > 0) else { return cell.to_owned() };
+    let Some(over) = cell.chars().count().checked_sub(shown.width).filter(|over| *over > 0) else {
+        return cell.to_owned();
+    };
     let kept = shown.width.saturating_sub(1);
     match shown.keeps_end {
         true => std::iter::once('…').chain(cell.chars().skip(over + 1)).collect(),
@@ -110,27 +131,42 @@ mod tests {
         let mut table = Table::new(&["QUEUE", ">DEPTH"]);
         table.row(vec!["orders.created".into(), "7".into()]);
         table.row(vec!["ä".into(), "1200".into()]);
-        assert_eq!(table.lines(false, None), ["QUEUE           DEPTH", "orders.created      7", "ä                1200"]);
+        assert_eq!(
+            table.lines(false, None),
+            ["QUEUE           DEPTH", "orders.created      7", "ä                1200"]
+        );
         assert_eq!(table.lines(true, None)[0], "\u{1b}[1mQUEUE           DEPTH\u{1b}[0m");
     }
 
     fn wide() -> Table {
         let ways = [("BY", Way::Out), ("MESSAGE", Way::KeepEnd(8)), ("QUEUE", Way::KeepStart(6))];
         let mut table = Table::new(&["QUEUE", "MESSAGE", ">DEPTH", "BY"]).giving_way(&ways);
-        table.row(vec!["orders.created".into(), "shop.v1.Örder".into(), "7".into(), "jonas@laptop".into()]);
+        table.row(vec![
+            "orders.created".into(),
+            "shop.v1.Örder".into(),
+            "7".into(),
+            "jonas@laptop".into(),
+        ]);
         table
     }
 
     #[test]
     fn a_wide_table_is_whole_where_nobody_counts_columns() {
-        assert_eq!(wide().lines(false, None)[1], "orders.created  shop.v1.Örder      7  jonas@laptop");
+        assert_eq!(
+            wide().lines(false, None)[1],
+            "orders.created  shop.v1.Örder      7  jonas@laptop"
+        );
     }
 
     #[test]
     fn a_narrow_terminal_gets_the_important_columns_and_is_told_of_the_others() {
         assert_eq!(
             wide().lines(false, Some(32)),
-            ["QUEUE           MESSAGE    DEPTH", "orders.created  …v1.Örder      7", "(no room for BY)"]
+            [
+                "QUEUE           MESSAGE    DEPTH",
+                "orders.created  …v1.Örder      7",
+                "(no room for BY)"
+            ]
         );
         assert_eq!(wide().lines(false, Some(30))[1], "orders.creat…  …1.Örder      7");
         assert_eq!(wide().lines(true, Some(30))[2], "\u{1b}[2m(no room for BY)\u{1b}[0m");

@@ -1,4 +1,5 @@
-//! The room that a terminal has for a table, and which of its columns give way when that is too little.
+//! The room that a terminal has for a table, and which of its columns give way when that is too
+//! little.
 //!
 //! It knows widths and an order of importance, neither cells nor what columns mean.
 
@@ -9,7 +10,8 @@ pub enum Way {
     Out,
     /// Its cells are shortened at the end, to no fewer characters than this.
     KeepStart(usize),
-    /// Its cells are shortened at the beginning, to no fewer characters than this: the end tells more, as with a full name.
+    /// Its cells are shortened at the beginning, to no fewer characters than this: the end tells
+    /// more, as with a full name.
     KeepEnd(usize),
 }
 
@@ -24,13 +26,16 @@ pub(super) struct Shown {
 /// Characters between two columns.
 pub(super) const GAP: usize = 2;
 
-/// How each column is shown in `room` characters; `None` is left out. `ways` are gone in their order, and no further than needed; what is
-/// then left of the room goes to what was shortened, the last one first. A table for which all ways are too few is as narrow as they make it.
+/// How each column is shown in `room` characters; `None` is left out. `ways` are gone in their
+/// order, and no further than needed; what is then left of the room goes to what was shortened, the
+/// last one first. A table for which all ways are too few is as narrow as they make it.
 pub(super) fn fit(natural: &[usize], ways: &[(usize, Way)], room: usize) -> Vec<Option<Shown>> {
-    let mut shown: Vec<_> = natural.iter().map(|width| Some(Shown { width: *width, keeps_end: false })).collect();
+    let mut shown: Vec<_> =
+        natural.iter().map(|width| Some(Shown { width: *width, keeps_end: false })).collect();
     let mut gone = 0;
     while let Some((column, way)) = ways.get(gone).filter(|_| total(&shown) > room) {
-        let shortened = |least: usize, keeps_end| Shown { width: natural[*column].min(least), keeps_end };
+        let shortened =
+            |least: usize, keeps_end| Shown { width: natural[*column].min(least), keeps_end };
         shown[*column] = match way {
             Way::Out => None,
             Way::KeepStart(least) => Some(shortened(*least, false)),
@@ -56,7 +61,8 @@ fn total(shown: &[Option<Shown>]) -> usize {
 mod tests {
     use super::*;
 
-    /// Three columns that take 10 + 2 + 20 + 2 + 30 = 64 characters; the middle one is left out after the last was shortened.
+    /// Three columns that take 10 + 2 + 20 + 2 + 30 = 64 characters; the middle one is left out
+    /// after the last was shortened.
     fn widths(room: usize) -> [Option<usize>; 3] {
         let ways = [(2, Way::KeepEnd(12)), (1, Way::Out), (0, Way::KeepStart(5))];
         let shown = fit(&[10, 20, 30], &ways, room);

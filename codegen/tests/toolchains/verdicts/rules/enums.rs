@@ -48,7 +48,10 @@ pub(crate) const ENUMS: &[Rule] = &[
     ("option-deprecated", "option deprecated = true; ZERO = 0;"),
     ("option-unknown", "option nothing = true; ZERO = 0;"),
     ("option-unknown-extension", "option (nothing) = true; ZERO = 0;"),
-    ("option-json-conflicts", "option deprecated_legacy_json_field_conflicts = true; KIND_RED = 0; RED = 1;"),
+    (
+        "option-json-conflicts",
+        "option deprecated_legacy_json_field_conflicts = true; KIND_RED = 0; RED = 1;",
+    ),
     ("value-option", "ZERO = 0 [deprecated = true];"),
     ("value-option-unknown", "ZERO = 0 [nothing = true];"),
     ("value-option-empty", "ZERO = 0 [];"),

@@ -1,4 +1,5 @@
-//! `extend` blocks: what a file may add to the message `Open`, which is open from 100 to 199, or to others.
+//! `extend` blocks: what a file may add to the message `Open`, which is open from 100 to 199, or to
+//! others.
 
 use super::Rule;
 
@@ -9,13 +10,30 @@ pub(crate) const EXTENSIONS: &[Rule] = &[
     ("behind-range", "extend Open { optional int32 more = 200; }"),
     ("number-of-field", "extend Open { optional int32 more = 1; }"),
     ("number-twice", "extend Open { optional int32 more = 100; optional int32 other = 100; }"),
-    ("number-twice-apart", "extend Open { optional int32 more = 100; } extend Open { optional int32 other = 100; }"),
-    ("number-twice-nested", "extend Open { optional int32 more = 100; } message Part { extend Open { optional int32 more = 100; } }"),
-    ("numbers-of-two-messages", "extend Open { optional int32 more = 100; } extend Wide { optional int32 other = 100; }"),
+    (
+        "number-twice-apart",
+        "extend Open { optional int32 more = 100; } extend Open { optional int32 other = 100; }",
+    ),
+    (
+        "number-twice-nested",
+        "extend Open { optional int32 more = 100; } message Part { extend Open { optional int32 \
+         more = 100; } }",
+    ),
+    (
+        "numbers-of-two-messages",
+        "extend Open { optional int32 more = 100; } extend Wide { optional int32 other = 100; }",
+    ),
     ("name-twice", "extend Open { optional int32 more = 100; optional int32 more = 101; }"),
     ("name-of-message", "extend Open { optional int32 M = 100; }"),
-    ("name-twice-nested", "extend Open { optional int32 more = 100; } message Part { extend Open { optional int32 more = 101; } }"),
-    ("name-of-nested-field", "message Part { optional int32 more = 1; extend Open { optional int32 more = 101; } }"),
+    (
+        "name-twice-nested",
+        "extend Open { optional int32 more = 100; } message Part { extend Open { optional int32 \
+         more = 101; } }",
+    ),
+    (
+        "name-of-nested-field",
+        "message Part { optional int32 more = 1; extend Open { optional int32 more = 101; } }",
+    ),
     ("empty", "extend Open { }"),
     ("only-semicolon", "extend Open { ; }"),
     ("without-name", "extend { optional int32 more = 100; }"),

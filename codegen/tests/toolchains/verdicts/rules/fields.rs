@@ -2,7 +2,8 @@
 
 use super::Rule;
 
-/// The field's type in front of the options. `Kind` is an enum with the values `ZERO` and `ONE`, `Part` a message.
+/// The field's type in front of the options. `Kind` is an enum with the values `ZERO` and `ONE`,
+/// `Part` a message.
 pub(crate) const FIELDS: &[Rule] = &[
     ("empty", "int32 []"),
     ("comma-last", "int32 [deprecated = true,]"),

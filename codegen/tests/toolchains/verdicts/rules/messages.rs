@@ -38,7 +38,11 @@ pub(crate) const MESSAGES: &[Rule] = &[
     ("name-dot", "%int32 a.b = 1;"),
     ("name-umlaut", "%int32 größe = 1;"),
     ("name-quoted", "%int32 \"a\" = 1;"),
-    ("names-of-keywords", "%int32 message = 1; %int32 option = 2; %int32 optional = 3; %int32 to = 4; %int32 syntax = 5; %int32 map = 6;"),
+    (
+        "names-of-keywords",
+        "%int32 message = 1; %int32 option = 2; %int32 optional = 3; %int32 to = 4; %int32 syntax \
+         = 5; %int32 map = 6;",
+    ),
     ("name-of-nested-message", "%int32 Part = 1; message Part {}"),
     ("name-of-nested-enum", "%int32 Part = 1; enum Part { ZERO = 0; }"),
     ("name-of-nested-value", "%int32 ZERO = 1; enum Part { ZERO = 0; }"),
@@ -64,9 +68,18 @@ pub(crate) const MESSAGES: &[Rule] = &[
     ("json-name-twice", "%int32 a = 1 [json_name = \"x\"]; %int32 b = 2 [json_name = \"x\"];"),
     ("json-name-of-two-options", "%int32 a = 1 [json_name = \"x\", json_name = \"y\"];"),
     ("json-names-swapped", "%int32 a = 1 [json_name = \"b\"]; %int32 b = 2 [json_name = \"a\"];"),
-    ("json-name-parts-default-conflict", "%int32 user_id = 1 [json_name = \"user_id\"]; %int32 userId = 2;"),
-    ("json-name-parts-both", "%int32 user_id = 1 [json_name = \"one\"]; %int32 userId = 2 [json_name = \"two\"];"),
-    ("json-name-differs-in-case", "%int32 a = 1 [json_name = \"Total\"]; %int32 b = 2 [json_name = \"total\"];"),
+    (
+        "json-name-parts-default-conflict",
+        "%int32 user_id = 1 [json_name = \"user_id\"]; %int32 userId = 2;",
+    ),
+    (
+        "json-name-parts-both",
+        "%int32 user_id = 1 [json_name = \"one\"]; %int32 userId = 2 [json_name = \"two\"];",
+    ),
+    (
+        "json-name-differs-in-case",
+        "%int32 a = 1 [json_name = \"Total\"]; %int32 b = 2 [json_name = \"total\"];",
+    ),
     ("json-name-empty", "%int32 a = 1 [json_name = \"\"];"),
     ("json-name-in-brackets", "%int32 a = 1 [json_name = \"[a]\"];"),
     ("json-name-bracket-first", "%int32 a = 1 [json_name = \"[a\"];"),
@@ -77,7 +90,11 @@ pub(crate) const MESSAGES: &[Rule] = &[
     ("json-name-word", "%int32 a = 1 [json_name = b];"),
     ("json-name-number", "%int32 a = 1 [json_name = 1];"),
     ("json-name-joined", "%int32 a = 1 [json_name = \"b\" \"c\"];"),
-    ("json-legacy-conflicts", "option deprecated_legacy_json_field_conflicts = true; %int32 user_id = 1; %int32 userId = 2;"),
+    (
+        "json-legacy-conflicts",
+        "option deprecated_legacy_json_field_conflicts = true; %int32 user_id = 1; %int32 userId \
+         = 2;",
+    ),
     // What is reserved.
     ("reserved", "reserved 2, 4 to 6, 9; reserved \"note\", \"text\"; %int32 a = 1;"),
     ("reserved-to-max", "reserved 100 to max; %int32 a = 1;"),
@@ -212,9 +229,19 @@ pub(crate) const MESSAGES: &[Rule] = &[
     ("maps-alike-capital", "map<string, string> notes = 1; map<string, string> Notes = 2;"),
     ("map-entry-used", "map<string, string> notes = 1; %NotesEntry first = 2;"),
     ("map-entry-used-repeated", "map<string, string> notes = 1; repeated NotesEntry more = 2;"),
-    ("map-entry-used-outside", "map<string, string> notes = 1; message Part { repeated M.NotesEntry more = 2; }"),
-    ("map-entry-said", "message Pair { option map_entry = true; %string key = 1; %string value = 2; } repeated Pair pairs = 1;"),
-    ("map-entry-denied", "message Pair { option map_entry = false; %string key = 1; } repeated Pair pairs = 1;"),
+    (
+        "map-entry-used-outside",
+        "map<string, string> notes = 1; message Part { repeated M.NotesEntry more = 2; }",
+    ),
+    (
+        "map-entry-said",
+        "message Pair { option map_entry = true; %string key = 1; %string value = 2; } repeated \
+         Pair pairs = 1;",
+    ),
+    (
+        "map-entry-denied",
+        "message Pair { option map_entry = false; %string key = 1; } repeated Pair pairs = 1;",
+    ),
     ("map-entry-of-itself", "option map_entry = true; %string key = 1; %string value = 2;"),
     ("map-named-message", "message map {} %map a = 1;"),
     ("map-number-twice", "%int32 b = 1; map<string, string> a = 1;"),
@@ -275,7 +302,10 @@ pub(crate) const MESSAGES: &[Rule] = &[
     ("option-uninterpreted", "option uninterpreted_option = { };"),
     ("option-message-set", "option message_set_wire_format = true;"),
     ("option-message-set-with-field", "option message_set_wire_format = true; %int32 a = 1;"),
-    ("option-message-set-with-range", "option message_set_wire_format = true; extensions 4 to max;"),
+    (
+        "option-message-set-with-range",
+        "option message_set_wire_format = true; extensions 4 to max;",
+    ),
     ("option-message-set-false", "option message_set_wire_format = false; %int32 a = 1;"),
     ("option-no-accessor", "option no_standard_descriptor_accessor = true;"),
     ("option-features", "option features.field_presence = EXPLICIT;"),
@@ -299,17 +329,31 @@ pub(crate) const MESSAGES: &[Rule] = &[
     ("extensions-nothing", "extensions;"),
     ("extensions-option-unknown", "extensions 4 [nothing = 1];"),
     ("extensions-verification", "extensions 4 [verification = UNVERIFIED];"),
-    ("extensions-declared", "extensions 4 [declaration = { number: 4, full_name: \".a.b\", type: \"int32\" }];"),
-    ("extensions-declared-outside", "extensions 4 [declaration = { number: 5, full_name: \".a.b\", type: \"int32\" }];"),
+    (
+        "extensions-declared",
+        "extensions 4 [declaration = { number: 4, full_name: \".a.b\", type: \"int32\" }];",
+    ),
+    (
+        "extensions-declared-outside",
+        "extensions 4 [declaration = { number: 5, full_name: \".a.b\", type: \"int32\" }];",
+    ),
     (
         "extensions-declared-twice",
-        "extensions 4 to 5 [declaration = { number: 4, full_name: \".a.b\", type: \"int32\" }, declaration = { number: 4, full_name: \".a.c\", type: \"int32\" }];",
+        "extensions 4 to 5 [declaration = { number: 4, full_name: \".a.b\", type: \"int32\" }, \
+         declaration = { number: 4, full_name: \".a.c\", type: \"int32\" }];",
     ),
-    ("extensions-declared-without-dot", "extensions 4 [declaration = { number: 4, full_name: \"a.b\", type: \"int32\" }];"),
-    ("extensions-declared-without-type", "extensions 4 [declaration = { number: 4, full_name: \".a.b\" }];"),
+    (
+        "extensions-declared-without-dot",
+        "extensions 4 [declaration = { number: 4, full_name: \"a.b\", type: \"int32\" }];",
+    ),
+    (
+        "extensions-declared-without-type",
+        "extensions 4 [declaration = { number: 4, full_name: \".a.b\" }];",
+    ),
     ("extensions-declared-reserved", "extensions 4 [declaration = { number: 4, reserved: true }];"),
     (
         "extensions-declared-unverified",
-        "extensions 4 [verification = UNVERIFIED, declaration = { number: 4, full_name: \".a.b\", type: \"int32\" }];",
+        "extensions 4 [verification = UNVERIFIED, declaration = { number: 4, full_name: \".a.b\", \
+         type: \"int32\" }];",
     ),
 ];

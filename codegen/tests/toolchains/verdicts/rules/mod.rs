@@ -1,6 +1,8 @@
-//! The table: short texts, each of which keeps or breaks one rule of the language, by what they are a part of.
+//! The table: short texts, each of which keeps or breaks one rule of the language, by what they are
+//! a part of.
 //!
-//! `%` stands for the label that a singular field needs: `optional ` in proto2, nothing in proto3 and in editions.
+//! `%` stands for the label that a singular field needs: `optional ` in proto2, nothing in proto3
+//! and in editions.
 
 pub(crate) mod editions;
 pub(crate) mod enums;

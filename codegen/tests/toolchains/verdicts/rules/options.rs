@@ -142,7 +142,10 @@ pub(crate) const OPTIONS: &[Rule] = &[
     ("message-part-oneof-both", "(own.note).by_land = 1, (own.note).by_sea = 1"),
     ("message-then-part", "(own.note) = { text: \"a\" }, (own.note).colour = BLUE"),
     ("message-part-then-all", "(own.note).colour = BLUE, (own.note) = { text: \"a\" }"),
-    ("message-inner-then-part", "(own.note).inner = { text: \"a\" }, (own.note).inner.colour = BLUE"),
+    (
+        "message-inner-then-part",
+        "(own.note).inner = { text: \"a\" }, (own.note).inner.colour = BLUE",
+    ),
     ("message-repeated", "(own.notes) = { text: \"a\" }, (own.notes) = { text: \"b\" }"),
     ("message-repeated-part", "(own.notes).text = \"a\""),
     ("message-required", "(own.strict) = { id: 1 }"),
@@ -189,7 +192,10 @@ pub(crate) const OPTIONS: &[Rule] = &[
     ("text-message-without-end", "(own.note) = { inner { text: \"a\" }"),
     ("text-angle", "(own.note) = < text: \"a\" >"),
     ("text-map", "(own.note) = { sizes { key: \"a\" value: 1 } sizes { key: \"b\" value: 2 } }"),
-    ("text-map-key-twice", "(own.note) = { sizes { key: \"a\" value: 1 } sizes { key: \"a\" value: 2 } }"),
+    (
+        "text-map-key-twice",
+        "(own.note) = { sizes { key: \"a\" value: 1 } sizes { key: \"a\" value: 2 } }",
+    ),
     ("text-map-without-value", "(own.note) = { sizes { key: \"a\" } }"),
     ("text-oneof-both", "(own.note) = { by_land: 1 by_sea: 2 }"),
     ("text-extension", "(own.note) = { [own.more]: 5 }"),
@@ -223,9 +229,16 @@ pub(crate) const PLACES: &[Rule] = &[
     ("enum", "enum E { option (own.of_enum) = @; ZERO = 0; }"),
     ("value", "enum E { ZERO = 0 [(own.of_value) = @]; }"),
     ("service", "service Desk { option (own.of_service) = @; }"),
-    ("method", "message M {} service Desk { rpc Take (M) returns (M) { option (own.of_method) = @; } }"),
+    (
+        "method",
+        "message M {} service Desk { rpc Take (M) returns (M) { option (own.of_method) = @; } }",
+    ),
 ];
 
 /// What is set there.
-pub(crate) const VALUES: &[Rule] =
-    &[("text", "{ text: \"a\" counts: 1 counts: 2 }"), ("unknown", "{ nothing: 1 }"), ("wrong", "{ text: 1 }"), ("number", "1")];
+pub(crate) const VALUES: &[Rule] = &[
+    ("text", "{ text: \"a\" counts: 1 counts: 2 }"),
+    ("unknown", "{ nothing: 1 }"),
+    ("wrong", "{ text: 1 }"),
+    ("number", "1"),
+];

@@ -4,7 +4,10 @@ use super::Rule;
 
 pub(crate) const WORDS: &[Rule] = &[
     ("comment-line", "message M {} // the end"),
-    ("comment-block", "message M { /* a */ %int32 /* b */ a /* c */ = /* d */ 1 /* e */ ; /* f */ }"),
+    (
+        "comment-block",
+        "message M { /* a */ %int32 /* b */ a /* c */ = /* d */ 1 /* e */ ; /* f */ }",
+    ),
     ("comment-without-end", "message M {}\n/* the end"),
     ("comment-in-comment", "/* a /* b */ message M {}"),
     ("comment-in-comment-ended", "/* a /* b */ c */ message M {}"),
@@ -71,7 +74,10 @@ pub(crate) const WORDS: &[Rule] = &[
     ("message-name-with-dot", "message a.M {}"),
     ("message-name-digit-first", "message 1M {}"),
     ("message-name-underscore-first", "message _M {}"),
-    ("message-names-of-keywords", "message message {} message enum {} message import {} message string {}"),
+    (
+        "message-names-of-keywords",
+        "message message {} message enum {} message import {} message string {}",
+    ),
     ("message-then-semicolon", "message M {};"),
     ("message-twice", "message M {} message M {}"),
     ("message-and-enum", "message M {} enum M { ZERO = 0; }"),

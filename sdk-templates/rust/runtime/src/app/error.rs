@@ -10,7 +10,10 @@ use crate::worker::MissingState;
 #[non_exhaustive]
 pub enum AppError {
     /// Nothing would ever happen.
-    #[error("the app has nothing to do; give it a consumer with `.worker(..)` or a service with `.service(..)`")]
+    #[error(
+        "the app has nothing to do; give it a consumer with `.worker(..)` or a service with \
+         `.service(..)`"
+    )]
     Empty,
     /// A worker wants a state that the app was not given.
     #[error("worker {worker} cannot run: {missing}")]
@@ -46,7 +49,10 @@ pub enum AppError {
     /// The app could not be told to stop.
     #[error("cannot listen for signals: {0}; run the app with `run_until` instead")]
     Signals(#[source] io::Error),
-    /// The connection was lost while the app was stopping; what was handled last may be delivered once more.
-    #[error("the last messages were handled, but the broker may not know: {0}; it delivers them again")]
+    /// The connection was lost while the app was stopping; what was handled last may be delivered
+    /// once more.
+    #[error(
+        "the last messages were handled, but the broker may not know: {0}; it delivers them again"
+    )]
     Close(#[source] Error),
 }

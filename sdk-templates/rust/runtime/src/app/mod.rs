@@ -1,5 +1,6 @@
-//! An app: a client, workers, services, and what they share; runs until it is told to stop. Owns when things begin and end. What a worker
-//! does with a message is `worker`'s, what a service does with a call is `serving`'s.
+//! An app: a client, workers, services, and what they share; runs until it is told to stop. Owns
+//! when things begin and end. What a worker does with a message is `worker`'s, what a service does
+//! with a call is `serving`'s.
 
 use std::convert::Infallible;
 use std::fmt;
@@ -46,10 +47,11 @@ use stop::{Stop, Stopper};
 /// }
 /// ```
 ///
-/// A lost connection ends nothing: the client comes back, and so do subscriptions. An app ends when it is told to stop, or when a
-/// subscription ends with an error, which then is the app's. Either way it stops as it should: nothing new is taken, what waits unstarted
-/// goes back uncounted, what runs is finished, and the last settlements are confirmed before [`App::run`] returns. Dropping the future cuts
-/// all of it short.
+/// A lost connection ends nothing: the client comes back, and so do subscriptions. An app ends when
+/// it is told to stop, or when a subscription ends with an error, which then is the app's. Either
+/// way it stops as it should: nothing new is taken, what waits unstarted goes back uncounted, what
+/// runs is finished, and the last settlements are confirmed before [`App::run`] returns. Dropping
+/// the future cuts all of it short.
 #[must_use = "an app does nothing until it runs"]
 pub struct App {
     client: Client,
@@ -69,17 +71,20 @@ pub struct App {
 const WAIT: Duration = Duration::from_secs(30);
 
 impl App {
-    /// An app with a connection of its own to the broker at `host:port`, for which it waits up to 30 s: an app and its broker may start in
-    /// any order. It closes the connection when it ends.
+    /// An app with a connection of its own to the broker at `host:port`, for which it waits up to
+    /// 30 s: an app and its broker may start in any order. It closes the connection when it ends.
     ///
     /// # Errors
     /// See [`ClientBuilder::connect`](crate::ClientBuilder::connect).
     pub async fn connect(address: impl Into<String>) -> Result<App, Error> {
-        Ok(App { owns_client: true, ..App::new(Client::builder(address).wait(WAIT).connect().await?) })
+        Ok(App {
+            owns_client: true,
+            ..App::new(Client::builder(address).wait(WAIT).connect().await?)
+        })
     }
 
-    /// An app on that connection, which stays open after the app has ended if the program has another handle of it.
-    /// Subscriptions and responders do not count as handles.
+    /// An app on that connection, which stays open after the app has ended if the program has
+    /// another handle of it. Subscriptions and responders do not count as handles.
     pub fn new(client: Client) -> App {
         App {
             client,
@@ -100,7 +105,8 @@ impl App {
         &self.client
     }
 
-    /// Something that handlers share: those with an argument `State<T>` get a clone of it. One for each type.
+    /// Something that handlers share: those with an argument `State<T>` get a clone of it. One for
+    /// each type.
     pub fn state<T: Clone + Send + Sync + 'static>(mut self, value: T) -> App {
         self.states.insert(value);
         self
@@ -114,8 +120,13 @@ impl App {
         self.worker_with(function, |options| options)
     }
 
-    /// Runs a function under `#[qwerq::consumer]` with other options than its attribute says, such as a group from the environment.
-    pub fn worker_with<F, Args>(mut self, function: F, change: impl FnOnce(ConsumeOptions) -> ConsumeOptions) -> App
+    /// Runs a function under `#[qwerq::consumer]` with other options than its attribute says, such
+    /// as a group from the environment.
+    pub fn worker_with<F, Args>(
+        mut self,
+        function: F,
+        change: impl FnOnce(ConsumeOptions) -> ConsumeOptions,
+    ) -> App
     where
         F: ConsumerFn<Args>,
     {
@@ -127,7 +138,8 @@ impl App {
         self
     }
 
-    /// Answers the calls of a service: the server that `#[qwerq::service]` makes. Up to 32 at once for each method.
+    /// Answers the calls of a service: the server that `#[qwerq::service]` makes. Up to 32 at once
+    /// for each method.
     pub fn service(self, service: impl Serve) -> App {
         self.service_with(service, ServeOptions::default())
     }
@@ -138,15 +150,17 @@ impl App {
         self
     }
 
-    /// How long handlers may take to finish after the app was told to stop; the attempts of those that take longer count as failed, and
-    /// callers of unfinished calls are told. Default: as long as it takes, or until a second signal.
+    /// How long handlers may take to finish after the app was told to stop; the attempts of those
+    /// that take longer count as failed, and callers of unfinished calls are told. Default: as long
+    /// as it takes, or until a second signal.
     pub fn grace(mut self, grace: Duration) -> App {
         self.grace = Some(grace);
         self
     }
 
-    /// How long a handler may run, for the workers whose attribute has no `timeout`. At the limit the handler's future is dropped, the attempt
-    /// fails, and the worker takes the next message. Default: no limit.
+    /// How long a handler may run, for the workers whose attribute has no `timeout`. At the limit
+    /// the handler's future is dropped, the attempt fails, and the worker takes the next message.
+    /// Default: no limit.
     pub fn timeout(mut self, timeout: Duration) -> App {
         self.timeout = Some(timeout);
         self
@@ -158,10 +172,12 @@ impl App {
         self
     }
 
-    /// Runs until Ctrl-C or SIGTERM. A second signal cuts short what still runs; two SIGTERM within a second are one. From here on these signals do not end the process by
-    /// themselves any more, not even after the app has ended.
+    /// Runs until Ctrl-C or SIGTERM. A second signal cuts short what still runs; two SIGTERM within
+    /// a second are one. From here on these signals do not end the process by themselves any more,
+    /// not even after the app has ended.
     ///
-    /// When a signal has stopped the last app of a client, the client's other subscriptions and responders end too.
+    /// When a signal has stopped the last app of a client, the client's other subscriptions and
+    /// responders end too.
     ///
     /// # Errors
     /// What kept it from starting, or ended it before it was told to stop; see [`AppError`].
@@ -199,7 +215,12 @@ impl App {
     }
 
     /// Runs beside the future that says when to stop.
-    async fn run_told(self, told: impl Future<Output = ()>, stopper: Stopper, stop: Stop) -> Result<(), AppError> {
+    async fn run_told(
+        self,
+        told: impl Future<Output = ()>,
+        stopper: Stopper,
+        stop: Stop,
+    ) -> Result<(), AppError> {
         let told = pin!(async {
             told.await;
             pending::<Infallible>().await
@@ -232,7 +253,8 @@ impl App {
 
         drop(registration);
         if handles_signals && ended.is_ok() && !client.users().has_running_app() {
-            // The app has intercepted the signal, so a loop beside it would otherwise keep the process alive.
+            // The app has intercepted the signal, so a loop beside it would otherwise keep the
+            // process alive.
             client.end_consumers();
         }
 
@@ -253,7 +275,8 @@ impl App {
             return Err(AppError::StateTwice(type_name));
         }
         for worker in &self.workers {
-            (worker.check)(&self.states).map_err(|missing| AppError::MissingState { worker: worker.name, missing })?;
+            (worker.check)(&self.states)
+                .map_err(|missing| AppError::MissingState { worker: worker.name, missing })?;
         }
         Ok(())
     }
@@ -268,7 +291,8 @@ impl App {
             }
             let (name, queue) = (worker.name, worker.queue);
             let failed = move |source: Error| AppError::Worker { worker: name, queue, source };
-            let running = Running::open(&self.client, worker, Arc::clone(&states)).await.map_err(failed)?;
+            let running =
+                Running::open(&self.client, worker, Arc::clone(&states)).await.map_err(failed)?;
             let stop = stop.clone();
             parts.push(Box::pin(async move { running.run(stop).await.map_err(failed) }));
         }
@@ -276,9 +300,12 @@ impl App {
             let (service, queue) = (method.service(), method.queue());
             let failed = move |source: Error| AppError::Service { service, queue, source };
             let at_once = options.at_once();
-            let responder = self.client.serve(queue, method.serve_options(options)).await.map_err(failed)?;
+            let responder =
+                self.client.serve(queue, method.serve_options(options)).await.map_err(failed)?;
             let stop = stop.clone();
-            parts.push(Box::pin(async move { serving::answer_calls(method, responder, at_once, stop).await.map_err(failed) }));
+            parts.push(Box::pin(async move {
+                serving::answer_calls(method, responder, at_once, stop).await.map_err(failed)
+            }));
         }
         Ok(parts)
     }
@@ -287,7 +314,8 @@ impl App {
 /// A worker or a method that runs.
 type Part = std::pin::Pin<Box<dyn Future<Output = Result<(), AppError>> + Send>>;
 
-/// Runs all until all have ended. When one ends the others are told to stop; the first error is the app's.
+/// Runs all until all have ended. When one ends the others are told to stop; the first error is the
+/// app's.
 async fn run_all(parts: Vec<Part>, stopper: &Stopper) -> Result<(), AppError> {
     let mut running: JoinSet<Result<(), AppError>> = parts.into_iter().collect();
     let mut ended = Ok(());

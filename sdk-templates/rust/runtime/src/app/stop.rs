@@ -1,5 +1,6 @@
-//! How an app's parts learn that it is stopping. There are two words, and the second only follows the first: stop taking work, and give up
-//! what still runs. Whoever listens late hears them as well.
+//! How an app's parts learn that it is stopping. There are two words, and the second only follows
+//! the first: stop taking work, and give up what still runs. Whoever listens late hears them as
+//! well.
 
 use std::sync::Arc;
 

@@ -1,5 +1,6 @@
-//! How a session ends: the client closes, the broker sends it away, or the connection is lost. `shutdown` has the times of a client that
-//! closes, and `reconnect` has what the next session takes over.
+//! How a session ends: the client closes, the broker sends it away, or the connection is lost.
+//! `shutdown` has the times of a client that closes, and `reconnect` has what the next session
+//! takes over.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -47,40 +48,48 @@ impl Session {
                     && self.out.is_empty()
                     && self.leases.held() == 0
                     && self.shared.calls_held.load(Ordering::Relaxed) == 0;
-                (quiet || (*given_back && now >= *until)).then(|| Exit::GoAway { leader: leader.take() })
+                (quiet || (*given_back && now >= *until))
+                    .then(|| Exit::GoAway { leader: leader.take() })
             }
         }
     }
 
-    /// The connection is gone: tells everybody who cannot be helped, and hands on what the next session can still do.
+    /// The connection is gone: tells everybody who cannot be helped, and hands on what the next
+    /// session can still do.
     pub(crate) fn lost(mut self, now: Instant) -> Resumable {
         if self.leases.held() > 0 {
-            self.shared.log.warn(format_args!("leases were lost with the connection; their messages are delivered again"));
+            self.shared.log.warn(format_args!(
+                "leases were lost with the connection; their messages are delivered again"
+            ));
         }
         for note in self.leases.close() {
             fail_note(note, &Error::stale_lease());
         }
         let mut sent: Vec<Sent> = self.sent.into_values().collect();
         sent.sort_by_key(|sent| sent.end);
-        // Somebody is told below that it was not confirmed, or a message may come again that was acknowledged.
-        let unconfirmed = self.unconfirmed_ack || sent.iter().any(|sent| matches!(sent.what, What::Publish(..) | What::Note(_)));
+        // Somebody is told below that it was not confirmed, or a message may come again that was
+        // acknowledged.
+        let unconfirmed = self.unconfirmed_ack
+            || sent.iter().any(|sent| matches!(sent.what, What::Publish(..) | What::Note(_)));
         let mut batches: Vec<(Arc<PublishQueue>, Batch)> = Vec::new();
         for Sent { end, what } in sent {
             let maybe_stored = end <= self.written;
             match what {
-                What::Publish(publish_queue, batch) => {
-                    batches.extend(survivors(&self.shared, batch, maybe_stored, now).map(|b| (publish_queue, b)))
-                }
+                What::Publish(publish_queue, batch) => batches.extend(
+                    survivors(&self.shared, batch, maybe_stored, now).map(|b| (publish_queue, b)),
+                ),
                 What::Request(request) if !maybe_stored || request.may_repeat => {
                     self.resumable.requests.insert(request.id, request);
                 }
                 // Whoever does not wait any more needs no answer, here and below.
                 What::Request(request) if self.agreed.cluster && request.opcode == Opcode::Call => {
-                    let text =
-                        "the leader changed, or the connection to it was lost, while the call was under way; whether it ran is not known";
+                    let text = "the leader changed, or the connection to it was lost, while the \
+                        call was under way; whether it ran is not known";
                     drop(request.reply.send(Err(Error::local(ErrorCode::ResponderLost, text))));
                 }
-                What::Request(request) => drop(request.reply.send(Err(Error::Disconnected { maybe_stored }))),
+                What::Request(request) => {
+                    drop(request.reply.send(Err(Error::Disconnected { maybe_stored })))
+                }
                 What::Consume(_) => {}
                 What::Unsubscribe(_, reply) => answer(reply, Ok(())),
                 What::Note(note) => fail_note(note, &Error::Disconnected { maybe_stored }),
@@ -89,7 +98,9 @@ impl Session {
         for (_, later) in self.later {
             match later {
                 Later::Publish(publish_queue, batch) => batches.push((publish_queue, batch)),
-                Later::Request(request) => drop(self.resumable.requests.insert(request.id, request)),
+                Later::Request(request) => {
+                    drop(self.resumable.requests.insert(request.id, request))
+                }
                 Later::Consume(_) => {}
             }
         }
@@ -127,11 +138,16 @@ impl Session {
         let (commands, publish_queues) = self.shared.take();
         self.resumable.commands.extend(commands);
         self.resumable.publish_queues.extend(publish_queues);
-        let is_wanted = |batch: &Batch| batch.entries.iter().any(|entry| !batch.outcome.is_given_up(entry.index));
+        let is_wanted = |batch: &Batch| {
+            batch.entries.iter().any(|entry| !batch.outcome.is_given_up(entry.index))
+        };
         self.resumable.has_unsent_work()
             || self.leases.has_settlements()
             || self.settled > self.written
-            || self.sent.values().any(|sent| matches!(&sent.what, What::Publish(_, batch) if is_wanted(batch)))
+            || self
+                .sent
+                .values()
+                .any(|sent| matches!(&sent.what, What::Publish(_, batch) if is_wanted(batch)))
             || self.later.iter().any(|(_, later)| matches!(later, Later::Publish(..)))
     }
 
@@ -162,10 +178,15 @@ impl Session {
         }
     }
 
-    /// When the program has finished, or its time is over: gives back what is left, and takes no more orders.
+    /// When the program has finished, or its time is over: gives back what is left, and takes no
+    /// more orders.
     pub(super) fn finish_work(&mut self) {
         let Some(shutdown) = &mut self.resumable.shutdown else { return };
-        let expecting = self.resumable.open.values().any(|opened| matches!(opened.open.buffer, AnyBuffer::Calls(_)));
+        let expecting = self
+            .resumable
+            .open
+            .values()
+            .any(|opened| matches!(opened.open.buffer, AnyBuffer::Calls(_)));
         if !shutdown.ends_work(Instant::now(), self.shared.is_busy(), expecting) {
             return;
         }
@@ -180,16 +201,24 @@ impl Session {
 
     /// Has the broker confirm all that a closing client had to say.
     pub(super) fn confirm_all(&mut self) {
-        if self.confirmed || !self.resumable.shutdown.as_ref().is_some_and(Shutdown::has_ended_work) {
+        if self.confirmed || !self.resumable.shutdown.as_ref().is_some_and(Shutdown::has_ended_work)
+        {
             return;
         }
         let answered = self.sent.is_empty() && self.later.is_empty();
-        if !(answered && self.resumable.publish_queues.is_empty() && self.resumable.requests.is_empty()) {
+        if !(answered
+            && self.resumable.publish_queues.is_empty()
+            && self.resumable.requests.is_empty())
+        {
             return;
         }
         if self.unconfirmed {
             // A confirmation of nothing confirms what was said before it.
-            self.say(Note { say: Say::Settle(Settlement::Ack), leases: Vec::new(), outcome: Some(Arc::new(Outcome::new())) });
+            self.say(Note {
+                say: Say::Settle(Settlement::Ack),
+                leases: Vec::new(),
+                outcome: Some(Arc::new(Outcome::new())),
+            });
             return;
         }
         self.confirmed = true;
@@ -198,7 +227,8 @@ impl Session {
     /// Cancels what waits for others than the broker, of those opcodes.
     fn cancel_waiting(&mut self, opcodes: &[Opcode]) {
         let waiting = |sent: &Sent| matches!(&sent.what, What::Request(request) if opcodes.contains(&request.opcode));
-        let ids: Vec<u32> = self.sent.iter().filter(|(_, sent)| waiting(sent)).map(|(id, _)| *id).collect();
+        let ids: Vec<u32> =
+            self.sent.iter().filter(|(_, sent)| waiting(sent)).map(|(id, _)| *id).collect();
         ids.into_iter().for_each(|id| self.cancel(id));
     }
 }

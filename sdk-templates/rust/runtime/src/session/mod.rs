@@ -1,16 +1,21 @@
-//! One connection, from HELLO_ACK to its end, without its socket: turns work into bytes to write and frames into results.
+//! One connection, from HELLO_ACK to its end, without its socket: turns work into bytes to write
+//! and frames into results.
 //!
-//! Time is an argument and sockets are the `connection`'s, so that every rule here can be tested without either. What outlives a connection
-//! (open subscriptions, work that was never written) leaves as [`Resumable`] and enters the next session.
+//! Time is an argument and sockets are the `connection`'s, so that every rule here can be tested
+//! without either. What outlives a connection (open subscriptions, work that was never written)
+//! leaves as [`Resumable`] and enters the next session.
 //!
-//! This file has the state, the clock and the commands. Read on in `receive`, `publishes`, `subscriptions` and `ending`.
+//! This file has the state, the clock and the commands. Read on in `receive`, `publishes`,
+//! `subscriptions` and `ending`.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
-use qwerq_proto::{ErrorCode, FRAME_OVERHEAD_BYTES, Frame, Opcode, encode_frame, encode_payload_frame, wire};
+use qwerq_proto::{
+    ErrorCode, FRAME_OVERHEAD_BYTES, Frame, Opcode, encode_frame, encode_payload_frame, wire,
+};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
@@ -31,7 +36,8 @@ mod subscriptions;
 
 pub(crate) use ending::Exit;
 
-/// Bytes that may wait for the socket before publishes and requests are left where whoever gives them up can take them back.
+/// Bytes that may wait for the socket before publishes and requests are left where whoever gives
+/// them up can take them back.
 const OUT_BYTES_MAX: usize = 1024 * 1024;
 
 /// How often a publish or request is sent again after `overloaded` before the caller gets to know.
@@ -43,7 +49,8 @@ const OVERLOADED_PAUSE: Duration = Duration::from_millis(50);
 /// How long the last word to a broker that said GOAWAY may take.
 const LAST_WORD_LIMIT: Duration = Duration::from_secs(1);
 
-/// How long a node of a cluster may be silent, while something is expected of it, before it is asked whether it is there.
+/// How long a node of a cluster may be silent, while something is expected of it, before it is
+/// asked whether it is there.
 const ASK_AFTER: Duration = Duration::from_secs(1);
 
 /// What HELLO_ACK settled.
@@ -85,7 +92,8 @@ pub(crate) struct Session {
     unconfirmed_ack: bool,
     /// Work that waits for a time.
     later: Vec<(Instant, Later)>,
-    /// Handlers that wait for this task, and how many bytes must be written for each. `None`: all up to the settlements that are noted.
+    /// Handlers that wait for this task, and how many bytes must be written for each. `None`: all
+    /// up to the settlements that are noted.
     turns: Vec<(Option<u64>, oneshot::Sender<()>)>,
     heard_at: Instant,
     said_at: Instant,
@@ -105,7 +113,8 @@ pub(crate) struct Session {
 /// A correlated frame that has not been answered.
 #[derive(Debug)]
 struct Sent {
-    /// Where it ends in the stream of bytes: unless that much has been written, the broker cannot have acted on it.
+    /// Where it ends in the stream of bytes: unless that much has been written, the broker cannot
+    /// have acted on it.
     end: u64,
     what: What,
 }
@@ -139,10 +148,23 @@ enum Phase {
 }
 
 impl Session {
-    pub(crate) fn new(shared: Arc<Shared>, resumable: Resumable, agreed: Agreed, now: Instant) -> Session {
-        shared.set_frame_room(agreed.max_frame_bytes.saturating_sub(FRAME_OVERHEAD_BYTES).max(1024) as usize);
-        let (held, has_0_1_1) = (Arc::clone(&shared.messages_held), agreed.features.has(Feature::V0_1_1));
-        let leases = Arc::new(Leases::new(Arc::clone(&shared.wake_up), shared.settings.max_lease, held, has_0_1_1));
+    pub(crate) fn new(
+        shared: Arc<Shared>,
+        resumable: Resumable,
+        agreed: Agreed,
+        now: Instant,
+    ) -> Session {
+        shared.set_frame_room(
+            agreed.max_frame_bytes.saturating_sub(FRAME_OVERHEAD_BYTES).max(1024) as usize,
+        );
+        let (held, has_0_1_1) =
+            (Arc::clone(&shared.messages_held), agreed.features.has(Feature::V0_1_1));
+        let leases = Arc::new(Leases::new(
+            Arc::clone(&shared.wake_up),
+            shared.settings.max_lease,
+            held,
+            has_0_1_1,
+        ));
         let mut session = Session {
             shared,
             leases,
@@ -178,24 +200,33 @@ impl Session {
         session
     }
 
-    /// A node that is paused or cut off closes no connection. Any frame is an answer, and this one also says where the others are.
+    /// A node that is paused or cut off closes no connection. Any frame is an answer, and this one
+    /// also says where the others are.
     fn ask_who_is_there(&mut self) {
         let id = self.shared.next_request();
         self.put(Opcode::ClusterStatus, Some(id), &wire::ClusterStatus {});
         (self.question, self.unanswered) = (Some(id), true);
     }
 
-    /// When that must be asked next; `None`: nothing is expected of the broker, or it is asked already.
+    /// When that must be asked next; `None`: nothing is expected of the broker, or it is asked
+    /// already.
     fn asks_at(&self) -> Option<Instant> {
         let expects = !self.sent.is_empty() || !self.resumable.open.is_empty();
-        let asks =
-            self.agreed.cluster && !self.shared.settings.any_node && expects && !self.unanswered && matches!(self.phase, Phase::Running);
+        let asks = self.agreed.cluster
+            && !self.shared.settings.any_node
+            && expects
+            && !self.unanswered
+            && matches!(self.phase, Phase::Running);
         asks.then(|| self.heard_at + ASK_AFTER)
     }
 
     fn on_who_is_there(&mut self, frame: Frame) -> Result<(), Error> {
-        let status: wire::ClusterStatusResponse = decode(expect(frame, Opcode::ClusterStatusResponse)?)?;
-        let others = status.members.into_iter().filter(|member| member.id != status.node_id && !member.client_address.is_empty());
+        let status: wire::ClusterStatusResponse =
+            decode(expect(frame, Opcode::ClusterStatusResponse)?)?;
+        let others = status
+            .members
+            .into_iter()
+            .filter(|member| member.id != status.node_id && !member.client_address.is_empty());
         self.others = others.map(|member| member.client_address).collect();
         Ok(())
     }
@@ -216,12 +247,14 @@ impl Session {
         self.said_at = now;
     }
 
-    /// Picks up what has been left to be asked, published and settled, as far as the connection takes it.
+    /// Picks up what has been left to be asked, published and settled, as far as the connection
+    /// takes it.
     pub(crate) fn pump(&mut self) {
         let (commands, publish_queues) = self.shared.take();
         self.resumable.commands.extend(commands);
         self.resumable.publish_queues.extend(publish_queues);
-        // An UNSUBSCRIBE comes before what it gives back, which the subscription would get again otherwise.
+        // An UNSUBSCRIBE comes before what it gives back, which the subscription would get again
+        // otherwise.
         self.obey_commands();
         self.finish_work();
         self.say_notes();
@@ -240,13 +273,15 @@ impl Session {
 
     /// When [`Session::tick`] must be called next.
     pub(crate) fn deadline(&self) -> Instant {
-        let mut deadline = (self.said_at + self.agreed.heartbeat).min(self.heard_at + self.agreed.silence);
+        let mut deadline =
+            (self.said_at + self.agreed.heartbeat).min(self.heard_at + self.agreed.silence);
         let sweep = self.leases.due();
         let drained = match self.phase {
             Phase::Draining { until, .. } => Some(until),
             Phase::Running => None,
         };
-        let shutdown = self.resumable.shutdown.as_ref().map(|shutdown| shutdown.deadline(Instant::now()));
+        let shutdown =
+            self.resumable.shutdown.as_ref().map(|shutdown| shutdown.deadline(Instant::now()));
         let others = [sweep, drained, shutdown, self.asks_at(), self.resumable.publish_slow_at];
         for due in self.later.iter().map(|(due, _)| *due).chain(others.into_iter().flatten()) {
             deadline = deadline.min(due);
@@ -260,13 +295,17 @@ impl Session {
     /// When the broker has been silent for too long.
     pub(crate) fn tick(&mut self, now: Instant) -> Result<(), Error> {
         if now >= self.heard_at + self.agreed.silence {
-            return Err(Error::protocol(format_args!("the broker was silent for {:?}", self.agreed.silence)));
+            return Err(Error::protocol(format_args!(
+                "the broker was silent for {:?}",
+                self.agreed.silence
+            )));
         }
         if let Phase::Draining { until, given_back: given_back @ false, .. } = &mut self.phase
             && now >= *until
         {
             (*until, *given_back) = (now + LAST_WORD_LIMIT, true);
-            // That the broker goes is no failed attempt, which it would be if the connection just ended.
+            // That the broker goes is no failed attempt, which it would be if the connection just
+            // ended.
             self.leases.release_all();
         }
         self.sweep_leases(now);
@@ -280,7 +319,9 @@ impl Session {
                         self.resumable.publish_queues.push_back(publish_queue);
                     }
                 }
-                Later::Request(request) => drop(self.resumable.requests.insert(request.id, request)),
+                Later::Request(request) => {
+                    drop(self.resumable.requests.insert(request.id, request))
+                }
                 Later::Consume(number) => self.send_consume(number),
             }
         }
@@ -308,7 +349,10 @@ impl Session {
             && !self.agreed.features.has(Feature::V0_1_1)
         {
             self.shared.log.snooze_counts();
-            note.say = Say::Settle(Settlement::Nack { delay: Some(delay), reason: SNOOZED_AND_COUNTED.to_owned() });
+            note.say = Say::Settle(Settlement::Nack {
+                delay: Some(delay),
+                reason: SNOOZED_AND_COUNTED.to_owned(),
+            });
         }
         let id = note.outcome.is_some().then(|| self.shared.next_request());
         let before = self.out.len();
@@ -332,23 +376,37 @@ impl Session {
         let commands = std::mem::take(&mut self.resumable.commands);
         for command in commands {
             match command {
-                Command::Request(request) => drop(self.resumable.requests.insert(request.id, request)),
+                Command::Request(request) => {
+                    drop(self.resumable.requests.insert(request.id, request))
+                }
                 Command::Cancel(id) => self.cancel(id),
-                Command::Subscribe(..) if matches!(self.phase, Phase::Draining { .. }) => self.resumable.commands.push_back(command),
-                Command::Subscribe(_, reply) if self.is_closing() => drop(reply.send(Err(Error::Closed))),
+                Command::Subscribe(..) if matches!(self.phase, Phase::Draining { .. }) => {
+                    self.resumable.commands.push_back(command)
+                }
+                Command::Subscribe(_, reply) if self.is_closing() => {
+                    drop(reply.send(Err(Error::Closed)))
+                }
                 Command::Subscribe(open, reply) => {
-                    self.resumable.watch.get_or_insert_with(|| Watch::begin(Arc::clone(&self.shared.log), self.agreed.silence / 2));
+                    self.resumable.watch.get_or_insert_with(|| {
+                        Watch::begin(Arc::clone(&self.shared.log), self.agreed.silence / 2)
+                    });
                     let number = open.buffer.number();
-                    self.resumable.open.insert(number, Opened { open, reply: Some(reply), ending: false });
+                    self.resumable
+                        .open
+                        .insert(number, Opened { open, reply: Some(reply), ending: false });
                     self.send_consume(number);
                 }
-                Command::Unsubscribe { number, keep_leases, reply } => self.unsubscribe(number, keep_leases, reply),
+                Command::Unsubscribe { number, keep_leases, reply } => {
+                    self.unsubscribe(number, keep_leases, reply)
+                }
                 Command::Post { opcode, payload } => self.put_payload(opcode, None, &payload),
                 Command::Settle(note) => {
                     self.leases.settled_by_id(&note.leases);
                     self.say(note);
                 }
-                Command::Turn { until_written, done } => self.turns.push(((!until_written).then_some(0), done)),
+                Command::Turn { until_written, done } => {
+                    self.turns.push(((!until_written).then_some(0), done))
+                }
                 Command::Close(close) => self.start_closing(close),
             }
         }
@@ -372,12 +430,17 @@ impl Session {
             drop(request.reply.send(Err(Error::Closed)));
             return;
         }
-        if let Some(needed) = request.needed.filter(|needed| !self.agreed.features.has(needed.feature)) {
+        if let Some(needed) =
+            request.needed.filter(|needed| !self.agreed.features.has(needed.feature))
+        {
             drop(request.reply.send(Err(feature::unsupported(needed.what, false))));
             return;
         }
         if request.payload.len() + 4 > self.agreed.max_frame_bytes as usize {
-            let text = format!("a request of {} bytes is over the broker's frame limit", request.payload.len());
+            let text = format!(
+                "a request of {} bytes is over the broker's frame limit",
+                request.payload.len()
+            );
             let _ = request.reply.send(Err(Error::local(ErrorCode::FrameTooLarge, text)));
             return;
         }
@@ -389,7 +452,9 @@ impl Session {
         if self.resumable.requests.remove(&id).is_some() {
             return;
         }
-        let Some(What::Request(request)) = self.sent.get(&id).map(|sent| &sent.what) else { return };
+        let Some(What::Request(request)) = self.sent.get(&id).map(|sent| &sent.what) else {
+            return;
+        };
         // What does not wait is answered by the time a cancellation could arrive.
         let may_wait = request.may_wait();
         self.sent.remove(&id);

@@ -1,12 +1,15 @@
-//! Publishes of a session: waiting batches become PUBLISH frames as far as the window allows, and PUBLISH_ACK becomes their results.
-//! `publish_frame` has the bytes of both frames.
+//! Publishes of a session: waiting batches become PUBLISH frames as far as the window allows, and
+//! PUBLISH_ACK becomes their results. `publish_frame` has the bytes of both frames.
 
 use std::sync::Arc;
 
 use qwerq_proto::ErrorCode;
 use tokio::time::Instant;
 
-use super::{Later, OUT_BYTES_MAX, OVERLOADED_PAUSE, OVERLOADED_RETRIES_MAX, Phase, Session, What, is_not_leader, is_overloaded};
+use super::{
+    Later, OUT_BYTES_MAX, OVERLOADED_PAUSE, OVERLOADED_RETRIES_MAX, Phase, Session, What,
+    is_not_leader, is_overloaded,
+};
 use crate::error::Error;
 use crate::feature::{self, Feature};
 use crate::publish_batch::{BATCH_BYTES_MAX, Batch, Entry, PublishQueue};
@@ -19,7 +22,8 @@ impl Session {
         self.resumable.time_publishes(&self.shared, self.publishing > 0, now);
     }
 
-    /// Turns waiting batches into PUBLISH frames, queue after queue, as far as window and buffer allow.
+    /// Turns waiting batches into PUBLISH frames, queue after queue, as far as window and buffer
+    /// allow.
     pub(super) fn publish_waiting(&mut self) {
         if matches!(self.phase, Phase::Draining { .. }) {
             return;
@@ -29,7 +33,8 @@ impl Session {
                 return;
             };
             if let Some(batch) = publish_queue.take() {
-                let batch = in_time(&self.shared, batch, Instant::now()).and_then(|batch| wanted(&self.shared, batch));
+                let batch = in_time(&self.shared, batch, Instant::now())
+                    .and_then(|batch| wanted(&self.shared, batch));
                 if let Some(batch) = batch.and_then(|batch| self.supported(batch)) {
                     self.send_publish(Arc::clone(&publish_queue), batch);
                 }
@@ -40,30 +45,58 @@ impl Session {
 
     /// What of a batch this broker understands; the rest is told. An atomic batch stays whole.
     fn supported(&self, batch: Batch) -> Option<Batch> {
-        let batch = self.without(batch, Feature::V0_1_2, |entry| entry.needs_0_1_2, "a set that requires success")?;
-        let batch = self.without(batch, Feature::V0_1_1, |entry| entry.needs_0_1_1, "unique keys, `max_delay` and parts")?;
-        self.without(batch, Feature::FlowControl, |entry| entry.needs_flow_control, "lanes, priorities and delay keys")
+        let batch = self.without(
+            batch,
+            Feature::V0_1_2,
+            |entry| entry.needs_0_1_2,
+            "a set that requires success",
+        )?;
+        let batch = self.without(
+            batch,
+            Feature::V0_1_1,
+            |entry| entry.needs_0_1_1,
+            "unique keys, `max_delay` and parts",
+        )?;
+        self.without(
+            batch,
+            Feature::FlowControl,
+            |entry| entry.needs_flow_control,
+            "lanes, priorities and delay keys",
+        )
     }
 
-    fn without(&self, batch: Batch, feature: Feature, needs: fn(&Entry) -> bool, what: &str) -> Option<Batch> {
+    fn without(
+        &self,
+        batch: Batch,
+        feature: Feature,
+        needs: fn(&Entry) -> bool,
+        what: &str,
+    ) -> Option<Batch> {
         if self.agreed.features.has(feature) || !batch.entries.iter().any(needs) {
             return Some(batch);
         }
         if let Some(refused) = batch.filter(|_, entry| batch.atomic || needs(entry)) {
-            resolve_all(&self.shared, &refused, &feature::unsupported(what, batch.lost_at.is_some()));
+            resolve_all(
+                &self.shared,
+                &refused,
+                &feature::unsupported(what, batch.lost_at.is_some()),
+            );
         }
         batch.filter(|_, entry| !batch.atomic && !needs(entry))
     }
 
     fn may_publish(&self) -> bool {
-        let room = self.publishing < self.agreed.window_requests && self.publishing_bytes + BATCH_BYTES_MAX < self.agreed.window_bytes;
+        let room = self.publishing < self.agreed.window_requests
+            && self.publishing_bytes + BATCH_BYTES_MAX < self.agreed.window_bytes;
         self.out.len() < OUT_BYTES_MAX && (self.publishing == 0 || room)
     }
 
     fn send_publish(&mut self, publish_queue: Arc<PublishQueue>, batch: Batch) {
         let bytes = publish_frame::payload_len(&publish_queue, &batch);
         if bytes + 4 > self.agreed.max_frame_bytes as usize {
-            let text = format!("a publish of {bytes} bytes is over the broker's frame limit; send less at once");
+            let text = format!(
+                "a publish of {bytes} bytes is over the broker's frame limit; send less at once"
+            );
             resolve_all(&self.shared, &batch, &Error::local(ErrorCode::MessageTooLarge, text));
             return;
         }
@@ -86,12 +119,18 @@ impl Session {
         if ack.results.len() != batch.entries.len() {
             let (got, wanted) = (ack.results.len(), batch.entries.len());
             resolve_all(&self.shared, &batch, &Error::Disconnected { maybe_stored: true });
-            return Err(Error::protocol(format_args!("PUBLISH_ACK has {got} results for {wanted} messages")));
+            return Err(Error::protocol(format_args!(
+                "PUBLISH_ACK has {got} results for {wanted} messages"
+            )));
         }
         if ack.contract_unknown {
             self.shared.log.contract_unknown(&publish_queue.queue);
         }
-        let deposed = ack.results.iter().filter_map(|result| result.as_ref().err()).find(|error| is_not_leader(error));
+        let deposed = ack
+            .results
+            .iter()
+            .filter_map(|result| result.as_ref().err())
+            .find(|error| is_not_leader(error));
         if let Some(error) = deposed {
             self.depose(error);
             if let Some(batch) = survivors(&self.shared, batch, true, now) {
@@ -100,9 +139,16 @@ impl Session {
             return Ok(());
         }
         let again = batch.refused < OVERLOADED_RETRIES_MAX && !batch.atomic;
-        let retried = |result: &Result<_, Error>| again && matches!(result, Err(error) if is_overloaded(error));
+        let retried = |result: &Result<_, Error>| {
+            again && matches!(result, Err(error) if is_overloaded(error))
+        };
         if ack.any_error && ack.results.iter().any(retried) {
-            let pause = ack.results.iter().filter_map(|r| r.as_ref().err()?.retry_after()).max().unwrap_or(OVERLOADED_PAUSE);
+            let pause = ack
+                .results
+                .iter()
+                .filter_map(|r| r.as_ref().err()?.retry_after())
+                .max()
+                .unwrap_or(OVERLOADED_PAUSE);
             if let Some(mut part) = batch.filter(|position, _| retried(&ack.results[position])) {
                 part.refused += 1;
                 self.later.push((now + pause, Later::Publish(publish_queue, part)));

@@ -1,4 +1,5 @@
-//! Frames that arrive: each goes to the request that it answers, or to the part of the session that it concerns.
+//! Frames that arrive: each goes to the request that it answers, or to the part of the session that
+//! it concerns.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,7 +9,10 @@ use qwerq_proto::{ErrorCode, Frame, Opcode, wire};
 use tokio::time::Instant;
 use tracing::debug;
 
-use super::{Later, OVERLOADED_PAUSE, OVERLOADED_RETRIES_MAX, Phase, Session, What, decode, expect, is_not_leader, is_overloaded};
+use super::{
+    Later, OVERLOADED_PAUSE, OVERLOADED_RETRIES_MAX, Phase, Session, What, decode, expect,
+    is_not_leader, is_overloaded,
+};
 use crate::error::Error;
 use crate::publish_frame;
 use crate::reconnect::{answer, fail_note, resolve_all};
@@ -46,7 +50,9 @@ impl Session {
                 Ok(())
             }
             (_, Some(id)) => self.on_reply(id, frame, now),
-            (_, None) => Err(Error::protocol(format_args!("{} without a request id", opcode.name()))),
+            (_, None) => {
+                Err(Error::protocol(format_args!("{} without a request id", opcode.name())))
+            }
         }
     }
 
@@ -54,19 +60,31 @@ impl Session {
         if self.question == Some(id) {
             return self.on_who_is_there(frame);
         }
-        // A reply to a cancelled request has crossed its cancellation; a late FETCHED gives its leases back.
+        // A reply to a cancelled request has crossed its cancellation; a late FETCHED gives its
+        // leases back.
         let Some(sent) = self.forget(id) else {
             return self.on_orphan(frame, now);
         };
         match sent.what {
             What::Publish(publish_queue, batch) => {
-                let ack = publish_frame::Ack::decode(&expect(frame, Opcode::PublishAck)?, batch.entries.len())?;
+                let ack = publish_frame::Ack::decode(
+                    &expect(frame, Opcode::PublishAck)?,
+                    batch.entries.len(),
+                )?;
                 self.on_publish_ack(publish_queue, batch, ack, now)
             }
             What::Request(request) => {
-                let reply = Reply { opcode: frame.opcode, payload: frame.payload, leases: Arc::clone(&self.leases) };
+                let reply = Reply {
+                    opcode: frame.opcode,
+                    payload: frame.payload,
+                    leases: Arc::clone(&self.leases),
+                };
                 if let Err(Ok(unwanted)) = request.reply.send(Ok(reply)) {
-                    let frame = Frame { opcode: unwanted.opcode, request_id: Some(id), payload: unwanted.payload };
+                    let frame = Frame {
+                        opcode: unwanted.opcode,
+                        request_id: Some(id),
+                        payload: unwanted.payload,
+                    };
                     return self.on_orphan(frame, now);
                 }
                 Ok(())
@@ -85,14 +103,20 @@ impl Session {
                 let settled: wire::Settled = decode(frame)?;
                 let mut refused: BTreeMap<u32, Error> = BTreeMap::new();
                 for lease in settled.refused {
-                    refused.insert(lease.index, lease.error.map_or_else(Error::stale_lease, Error::from));
+                    refused.insert(
+                        lease.index,
+                        lease.error.map_or_else(Error::stale_lease, Error::from),
+                    );
                 }
                 if let Some(error) = refused.get(&0) {
                     self.log_refused_result(&note, error);
                 }
-                let count = u32::try_from(note.leases.len()).expect("a frame holds far fewer than 4 G leases");
+                let count = u32::try_from(note.leases.len())
+                    .expect("a frame holds far fewer than 4 G leases");
                 if let Some(outcome) = note.outcome {
-                    outcome.resolve((0..count).map(|index| (index, refused.remove(&index).map_or(Ok(()), Err))));
+                    outcome.resolve(
+                        (0..count).map(|index| (index, refused.remove(&index).map_or(Ok(()), Err))),
+                    );
                 }
                 Ok(())
             }
@@ -135,7 +159,10 @@ impl Session {
                 }
             }
             What::Request(mut request) => {
-                if is_overloaded(&error) && !request.may_wait() && request.refused < OVERLOADED_RETRIES_MAX {
+                if is_overloaded(&error)
+                    && !request.may_wait()
+                    && request.refused < OVERLOADED_RETRIES_MAX
+                {
                     request.refused += 1;
                     self.later.push((now + pause, Later::Request(request)));
                 } else {
@@ -156,8 +183,8 @@ impl Session {
         Ok(())
     }
 
-    /// An ERROR that answers no request: about a subscription, about the connection, which the broker then closes, or about a frame that
-    /// has no answer.
+    /// An ERROR that answers no request: about a subscription, about the connection, which the
+    /// broker then closes, or about a frame that has no answer.
     fn on_statement(&mut self, error: wire::Error) -> Result<(), Error> {
         match error.subscription {
             Some(number) => {
@@ -171,7 +198,9 @@ impl Session {
                     Ok(())
                 }
                 error => {
-                    self.shared.log.warn(format_args!("the broker refused a frame that wants no answer: {error}"));
+                    self.shared.log.warn(format_args!(
+                        "the broker refused a frame that wants no answer: {error}"
+                    ));
                     Ok(())
                 }
             },
@@ -188,9 +217,11 @@ impl Session {
         Ok(())
     }
 
-    /// The broker does not lead any more: whatever it had been asked may be done or not, and another connection is to be asked.
+    /// The broker does not lead any more: whatever it had been asked may be done or not, and
+    /// another connection is to be asked.
     pub(super) fn depose(&mut self, said: &Error) {
         debug!(%said, "the broker does not lead any more");
-        self.deposed = Some(said.refusal().and_then(|refusal| refusal.detail("leader")).map(str::to_owned));
+        self.deposed =
+            Some(said.refusal().and_then(|refusal| refusal.detail("leader")).map(str::to_owned));
     }
 }

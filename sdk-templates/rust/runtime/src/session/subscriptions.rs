@@ -1,4 +1,5 @@
-//! Subscriptions of a session: opens and ends them, and puts their messages and calls into their buffers. `lease` keeps their leases.
+//! Subscriptions of a session: opens and ends them, and puts their messages and calls into their
+//! buffers. `lease` keeps their leases.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,13 +29,23 @@ impl Session {
             return;
         };
         let consume = opened.open.to_wire();
-        if let Some(needed) = filters::needed().filter(|needed| !consume.filter.is_empty() && !self.agreed.features.has(needed.feature)) {
-            return self.on_consume_refused(number, feature::unsupported(needed.what, false), Instant::now());
+        if let Some(needed) = filters::needed().filter(|needed| {
+            !consume.filter.is_empty() && !self.agreed.features.has(needed.feature)
+        }) {
+            return self.on_consume_refused(
+                number,
+                feature::unsupported(needed.what, false),
+                Instant::now(),
+            );
         }
         if matches!(&opened.open.buffer, AnyBuffer::Deliveries(buffer) if buffer.returns_results)
             && !self.agreed.features.has(Feature::V0_1_1)
         {
-            return self.on_consume_refused(number, feature::unsupported(RESULTS, false), Instant::now());
+            return self.on_consume_refused(
+                number,
+                feature::unsupported(RESULTS, false),
+                Instant::now(),
+            );
         }
         let credit = match &opened.open.buffer {
             AnyBuffer::Deliveries(buffer) => buffer.credit(),
@@ -43,7 +54,11 @@ impl Session {
         let id = self.shared.next_request();
         self.put(Opcode::Consume, Some(id), &consume);
         if let Some((prefetch, prefetch_bytes)) = credit {
-            self.put(Opcode::Credit, None, &wire::Credit { subscription: number, prefetch, prefetch_bytes });
+            self.put(
+                Opcode::Credit,
+                None,
+                &wire::Credit { subscription: number, prefetch, prefetch_bytes },
+            );
         }
         self.remember(id, What::Consume(number));
     }
@@ -58,7 +73,8 @@ impl Session {
         }
     }
 
-    /// A caller is told; a subscription that was open before tries again what the broker cannot do just now, and else ends.
+    /// A caller is told; a subscription that was open before tries again what the broker cannot do
+    /// just now, and else ends.
     pub(super) fn on_consume_refused(&mut self, number: u32, error: Error, now: Instant) {
         let Some(opened) = self.resumable.open.get_mut(&number) else {
             return;
@@ -79,20 +95,31 @@ impl Session {
         }
     }
 
-    pub(super) fn unsubscribe(&mut self, number: u32, keep_leases: bool, reply: Option<oneshot::Sender<Result<(), Error>>>) {
-        let Some(opened) = self.resumable.open.get_mut(&number).filter(|opened| !opened.ending) else {
+    pub(super) fn unsubscribe(
+        &mut self,
+        number: u32,
+        keep_leases: bool,
+        reply: Option<oneshot::Sender<Result<(), Error>>>,
+    ) {
+        let Some(opened) = self.resumable.open.get_mut(&number).filter(|opened| !opened.ending)
+        else {
             answer(reply, Ok(()));
             return;
         };
         opened.ending = true;
         if let AnyBuffer::Deliveries(buffer) = &opened.open.buffer {
-            // Calls that are on their way are answered; their buffer ends when the broker has agreed.
+            // Calls that are on their way are answered; their buffer ends when the broker has
+            // agreed.
             buffer.end(None);
         }
         // What is given back is said lease by lease, since some of it costs an attempt.
         self.leases.leave_subscription(number, keep_leases);
         let id = self.shared.next_request();
-        self.put(Opcode::Unsubscribe, Some(id), &wire::Unsubscribe { subscription: number, keep_leases: true });
+        self.put(
+            Opcode::Unsubscribe,
+            Some(id),
+            &wire::Unsubscribe { subscription: number, keep_leases: true },
+        );
         self.remember(id, What::Unsubscribe(number, reply));
     }
 
@@ -109,7 +136,9 @@ impl Session {
             let error = reason.map(Error::from);
             if let Some(error) = &error {
                 let queue = opened.open.buffer.queue();
-                self.shared.log.warn(format_args!("the broker ended the subscription to queue {queue}, and its leases: {error}"));
+                self.shared.log.warn(format_args!(
+                    "the broker ended the subscription to queue {queue}, and its leases: {error}"
+                ));
             }
             opened.open.buffer.end(error);
         }
@@ -131,8 +160,12 @@ impl Session {
         let deliveries = self.leases.deliveries(&queue, arrivals, Some(number), Keep::Renewed, now);
         match buffer.filter(|_| opened.is_some_and(|opened| !opened.ending)) {
             Some(buffer) => {
-                buffer
-                    .note_priorities(deliveries.iter().filter(|delivery| delivery.lease_id().is_some()).map(|delivery| delivery.priority));
+                buffer.note_priorities(
+                    deliveries
+                        .iter()
+                        .filter(|delivery| delivery.lease_id().is_some())
+                        .map(|delivery| delivery.priority),
+                );
                 buffer.push(deliveries.into_iter(), next_position);
             }
             // They crossed an UNSUBSCRIBE.
@@ -166,7 +199,8 @@ impl Session {
         let call = Call::new(call, Arc::downgrade(&self.shared), now);
         let unwanted = match buffer {
             Some(AnyBuffer::Calls(buffer)) => {
-                // The broker has given the places of those to others. Their handlers never see them.
+                // The broker has given the places of those to others. Their handlers never see
+                // them.
                 buffer.retain(|call| !call.remaining().is_zero());
                 buffer.offer(call)
             }
@@ -181,14 +215,22 @@ impl Session {
     /// Renews the leases that are due, and says which ones have run out.
     pub(super) fn sweep_leases(&mut self, now: Instant) {
         for (subscription, ran_out) in self.leases.sweep(now) {
-            let buffer = subscription.and_then(|number| self.resumable.open.get(&number)).map(|opened| &opened.open.buffer);
+            let buffer = subscription
+                .and_then(|number| self.resumable.open.get(&number))
+                .map(|opened| &opened.open.buffer);
             buffer.inspect(|buffer| buffer.drop_stale());
-            let of_queue = buffer.map(|buffer| format!(" of queue {}", buffer.queue())).unwrap_or_default();
+            let of_queue =
+                buffer.map(|buffer| format!(" of queue {}", buffer.queue())).unwrap_or_default();
             let why = match ran_out {
                 RanOut::AfterMaxLease => "after max_lease",
-                RanOut::BeforeRenewal => "before the client could renew it, because the runtime was blocked or the process stood still",
+                RanOut::BeforeRenewal => {
+                    "before the client could renew it, because the runtime was blocked or the \
+                     process stood still"
+                }
             };
-            self.shared.log.warn(format_args!("a message{of_queue} is delivered again: the lease ran out {why}"));
+            self.shared.log.warn(format_args!(
+                "a message{of_queue} is delivered again: the lease ran out {why}"
+            ));
         }
     }
 }

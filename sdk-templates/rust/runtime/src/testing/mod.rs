@@ -1,4 +1,5 @@
-//! Handlers without a broker: hands a worker or a service what a broker would hand it, in memory, and says what it would say to the broker.
+//! Handlers without a broker: hands a worker or a service what a broker would hand it, in memory,
+//! and says what it would say to the broker.
 //!
 //! ```
 //! use qwerq::testing::{self, Parcel};
@@ -23,9 +24,10 @@
 //! # }
 //! ```
 //!
-//! The handler is the same code as with a broker: the payload is encoded and decoded, arguments are made, panics are caught. Time does not
-//! pass: a delay is told, not waited for. A function under the attribute can also be called as any other.
-//! A handler that publishes, calls or waits for a result gets a client from [`StandIn`].
+//! The handler is the same code as with a broker: the payload is encoded and decoded, arguments are
+//! made, panics are caught. Time does not pass: a delay is told, not waited for. A function under
+//! the attribute can also be called as any other. A handler that publishes, calls or waits for a
+//! result gets a client from [`StandIn`].
 
 mod kept;
 mod parcel;

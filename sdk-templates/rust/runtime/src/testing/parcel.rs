@@ -129,8 +129,15 @@ impl Parcel {
     /// It has waited for parts, which have ended like this. Default: it has not.
     pub fn parts(self, acknowledged: u32, failed: u32, missing: u32) -> Parcel {
         let count = acknowledged.saturating_add(failed).saturating_add(missing);
-        let numbers = [(COUNT_HEADER, count), (ACKNOWLEDGED_HEADER, acknowledged), (FAILED_HEADER, failed), (MISSING_HEADER, missing)];
-        numbers.into_iter().fold(self, |parcel, (name, number)| parcel.header(name, number.to_string()))
+        let numbers = [
+            (COUNT_HEADER, count),
+            (ACKNOWLEDGED_HEADER, acknowledged),
+            (FAILED_HEADER, failed),
+            (MISSING_HEADER, missing),
+        ];
+        numbers
+            .into_iter()
+            .fold(self, |parcel, (name, number)| parcel.header(name, number.to_string()))
     }
 
     /// What a handler would be told of it, for calling the handler directly.

@@ -39,19 +39,28 @@ impl TestService {
         self.methods.iter().map(Method::queue)
     }
 
-    /// Calls the method on that queue, such as `pricing.quote`. A panic of the handler is `internal`, as a caller would see it.
+    /// Calls the method on that queue, such as `pricing.quote`. A panic of the handler is
+    /// `internal`, as a caller would see it.
     ///
     /// # Errors
     /// What the caller would get instead of a reply.
     ///
     /// # Panics
     /// When the service has no such method, or its reply is not a `Rep`.
-    pub async fn call<Rep: prost::Message + Default>(&self, queue: &str, request: &impl prost::Message) -> Result<Rep, Status> {
+    pub async fn call<Rep: prost::Message + Default>(
+        &self,
+        queue: &str,
+        request: &impl prost::Message,
+    ) -> Result<Rep, Status> {
         let Some(method) = self.methods.iter().find(|method| method.queue() == queue) else {
             let queues: Vec<_> = self.queues().collect();
             panic!("the service has no method on {queue}; it serves {}", queues.join(", "));
         };
-        let info = CallInfo { headers: self.headers.clone(), schema_version: 0, deadline: tokio::time::Instant::now() + self.timeout };
+        let info = CallInfo {
+            headers: self.headers.clone(),
+            schema_version: 0,
+            deadline: tokio::time::Instant::now() + self.timeout,
+        };
         let reply = method.answer(request.encode_to_vec().into(), info, &Log::new(false)).await?;
         match Rep::decode(reply) {
             Ok(reply) => Ok(reply),

@@ -1,5 +1,6 @@
-//! What stands in for a broker when a program publishes, calls or waits for a result. It keeps every publish (`kept`), has services
-//! answer calls, and gives messages to the workers that the test has named.
+//! What stands in for a broker when a program publishes, calls or waits for a result. It keeps
+//! every publish (`kept`), has services answer calls, and gives messages to the workers that the
+//! test has named.
 
 use std::io;
 use std::sync::Arc;
@@ -7,7 +8,10 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use prost::Message as _;
-use qwerq_proto::{ErrorCode, FLOW_CONTROL, FrameDecoder, MAX_FRAME_BYTES, Opcode, PROTOCOL_VERSION, V0_1_1, V0_1_2, encode_frame, wire};
+use qwerq_proto::{
+    ErrorCode, FLOW_CONTROL, FrameDecoder, MAX_FRAME_BYTES, Opcode, PROTOCOL_VERSION, V0_1_1,
+    V0_1_2, encode_frame, wire,
+};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 use tokio::sync::mpsc;
 
@@ -52,13 +56,15 @@ pub struct Outgoing {
 }
 
 impl Outbox {
-    /// What was published so far, in order. A publish that returned is in it, unless it was a duplicate.
+    /// What was published so far, in order. A publish that returned is in it, unless it was a
+    /// duplicate.
     #[must_use]
     pub fn published(&self) -> Vec<Outgoing> {
         self.0.lock().published()
     }
 
-    /// The delayed messages that were neither replaced nor cancelled, in order. Time does not pass, so only the end of its parts makes one due.
+    /// The delayed messages that were neither replaced nor cancelled, in order. Time does not pass,
+    /// so only the end of its parts makes one due.
     #[must_use]
     pub fn delayed(&self) -> Vec<Outgoing> {
         self.0.lock().delayed()
@@ -115,14 +121,16 @@ impl StandIn {
         self
     }
 
-    /// Has a worker handle what is published to its queue, with all attempts. These messages then get a status and a result, and end as
-    /// parts. The stand-in knows no groups, so only the first worker of a queue gets messages.
+    /// Has a worker handle what is published to its queue, with all attempts. These messages then
+    /// get a status and a result, and end as parts. The stand-in knows no groups, so only the first
+    /// worker of a queue gets messages.
     pub fn worker(mut self, worker: TestWorker) -> StandIn {
         self.workers.push(worker);
         self
     }
 
-    /// A client of it, and where its publishes are found. Whatever is no publish, cancel, status or call is refused as `unsupported`.
+    /// A client of it, and where its publishes are found. Whatever is no publish, cancel, status or
+    /// call is refused as `unsupported`.
     ///
     /// # Panics
     /// Never: nothing can keep it from connecting.
@@ -133,7 +141,11 @@ impl StandIn {
             let outbox = outbox.clone();
             move |_| {
                 let (near, far) = tokio::io::duplex(STREAM_BYTES);
-                let connection = Connection { outbox: outbox.clone(), methods: Arc::clone(&methods), workers: Arc::clone(&workers) };
+                let connection = Connection {
+                    outbox: outbox.clone(),
+                    methods: Arc::clone(&methods),
+                    workers: Arc::clone(&workers),
+                };
                 // It ends with the client's end of the stream.
                 tokio::spawn(connection.run(far));
                 std::future::ready(Ok(near))
@@ -168,8 +180,10 @@ impl Connection {
             let (decoder, mut input) = (FrameDecoder::new(MAX_FRAME_BYTES), BytesMut::new());
             loop {
                 while let Some(frame) = decoder.decode(&mut input).map_err(io::Error::other)? {
-                    let opcode = Opcode::from_u8(frame.opcode).ok_or_else(|| io::Error::other("an unknown opcode"))?;
-                    self.take(opcode, frame.request_id, frame.payload, &out).map_err(io::Error::other)?;
+                    let opcode = Opcode::from_u8(frame.opcode)
+                        .ok_or_else(|| io::Error::other("an unknown opcode"))?;
+                    self.take(opcode, frame.request_id, frame.payload, &out)
+                        .map_err(io::Error::other)?;
                 }
                 if reader.read_buf(&mut input).await? == 0 {
                     return Ok(());
@@ -180,7 +194,13 @@ impl Connection {
         let _: (io::Result<()>, io::Result<()>) = tokio::join!(read, write);
     }
 
-    fn take(&self, opcode: Opcode, id: Option<u32>, payload: Bytes, out: &Out) -> Result<(), prost::DecodeError> {
+    fn take(
+        &self,
+        opcode: Opcode,
+        id: Option<u32>,
+        payload: Bytes,
+        out: &Out,
+    ) -> Result<(), prost::DecodeError> {
         match opcode {
             Opcode::Hello => {
                 let ack = wire::HelloAck {
@@ -193,21 +213,31 @@ impl Connection {
                 };
                 say(out, Opcode::HelloAck, id, &ack);
             }
-            Opcode::Publish => say(out, Opcode::PublishAck, id, &self.publish(wire::Publish::decode(payload)?)),
+            Opcode::Publish => {
+                say(out, Opcode::PublishAck, id, &self.publish(wire::Publish::decode(payload)?))
+            }
             Opcode::CancelDelayed => {
                 let cancel = wire::CancelDelayed::decode(payload)?;
-                let removed =
-                    self.outbox.0.lock().remove(&cancel.queue, Some(cancel.delay_key.as_str()), MessageId::from_slice(&cancel.id));
+                let removed = self.outbox.0.lock().remove(
+                    &cancel.queue,
+                    Some(cancel.delay_key.as_str()),
+                    MessageId::from_slice(&cancel.id),
+                );
                 say(out, Opcode::DelayedCancelled, id, &wire::DelayedCancelled { removed });
             }
-            Opcode::MessageStatus => match self.outbox.0.lock().status(&wire::MessageStatus::decode(payload)?) {
-                Ok(status) => say(out, Opcode::MessageStatusResponse, id, &status),
-                Err(error) => say(out, Opcode::Error, id, &*error),
-            },
+            Opcode::MessageStatus => {
+                match self.outbox.0.lock().status(&wire::MessageStatus::decode(payload)?) {
+                    Ok(status) => say(out, Opcode::MessageStatusResponse, id, &status),
+                    Err(error) => say(out, Opcode::Error, id, &*error),
+                }
+            }
             Opcode::Call => self.call(wire::Call::decode(payload)?, id, out.clone()),
             Opcode::Heartbeat | Opcode::Cancel => {}
             _ => {
-                let text = format!("what stands in for a broker in tests takes publishes and calls, not {}", opcode.name());
+                let text = format!(
+                    "what stands in for a broker in tests takes publishes and calls, not {}",
+                    opcode.name()
+                );
                 say(out, Opcode::Error, id, &ErrorCode::Unsupported.with(text));
             }
         }
@@ -216,15 +246,24 @@ impl Connection {
 
     fn publish(&self, publish: wire::Publish) -> wire::PublishAck {
         let mut kept = self.outbox.0.lock();
-        let results = publish.items.into_iter().map(|item| kept.publish(Outgoing::of(&publish.queue, item))).collect();
+        let results = publish
+            .items
+            .into_iter()
+            .map(|item| kept.publish(Outgoing::of(&publish.queue, item)))
+            .collect();
         drop(kept);
         work(&self.outbox, &self.workers);
-        wire::PublishAck { results, durability: wire::Durability::None.into(), contract_unknown: false }
+        wire::PublishAck {
+            results,
+            durability: wire::Durability::None.into(),
+            contract_unknown: false,
+        }
     }
 
     /// Answers beside the connection, since a handler may call while it is called.
     fn call(&self, call: wire::Call, id: Option<u32>, out: Out) {
-        let Some(method) = self.methods.iter().find(|method| method.queue() == call.queue).cloned() else {
+        let Some(method) = self.methods.iter().find(|method| method.queue() == call.queue).cloned()
+        else {
             let text = format!("no service of the test answers {}", call.queue);
             return say(&out, Opcode::Error, id, &ErrorCode::NoResponders.with(text));
         };
@@ -236,7 +275,10 @@ impl Connection {
         tokio::spawn(async move {
             let response = match method.answer(call.payload, info, &Log::new(false)).await {
                 Ok(payload) => wire::CallResponse { payload, ..wire::CallResponse::default() },
-                Err(status) => wire::CallResponse { error: Some(status.code.with(status.message)), ..wire::CallResponse::default() },
+                Err(status) => wire::CallResponse {
+                    error: Some(status.code.with(status.message)),
+                    ..wire::CallResponse::default()
+                },
             };
             say(&out, Opcode::CallResponse, id, &response);
         });
@@ -252,7 +294,8 @@ fn work(outbox: &Outbox, workers: &Arc<[TestWorker]>) {
             tokio::spawn(async move {
                 // A worker without its state panics. Whoever waits for the message learns that.
                 let ended = caught(workers[number].deliver_until_settled(parcel)).await;
-                let (mut attempts, fate) = ended.unwrap_or_else(|panic| (Vec::new(), Fate::Rejected(panic)));
+                let (mut attempts, fate) =
+                    ended.unwrap_or_else(|panic| (Vec::new(), Fate::Rejected(panic)));
                 outbox.0.lock().end(place, fate, attempts.pop().and_then(|last| last.result));
                 work(&outbox, &workers);
             });

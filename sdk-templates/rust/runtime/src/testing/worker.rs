@@ -37,8 +37,8 @@ pub struct TestWorker {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Handled {
-    /// What the broker would be told: ack, nack with its delay and reason, snooze with its delay, or reject with its reason. An app also puts the
-    /// type of an error in front of the reason.
+    /// What the broker would be told: ack, nack with its delay and reason, snooze with its delay,
+    /// or reject with its reason. An app also puts the type of an error in front of the reason.
     pub settlement: Settlement,
     /// The handler panicked; the text is in the reason.
     pub panicked: bool,
@@ -74,7 +74,13 @@ pub enum Fate {
 impl TestWorker {
     pub(crate) fn new<C: Consumer>() -> TestWorker {
         let (stopper, stop) = Stopper::new();
-        TestWorker { worker: C::worker(), states: Arc::default(), max_deliveries: MAX_DELIVERIES_DEFAULT, stopper, stop }
+        TestWorker {
+            worker: C::worker(),
+            states: Arc::default(),
+            max_deliveries: MAX_DELIVERIES_DEFAULT,
+            stopper,
+            stop,
+        }
     }
 
     /// Something that handlers share; see [`App::state`](crate::App::state).
@@ -82,7 +88,8 @@ impl TestWorker {
     /// # Panics
     /// When one of that type was given before.
     pub fn state<T: Clone + Send + Sync + 'static>(mut self, value: T) -> TestWorker {
-        let states = Arc::get_mut(&mut self.states).expect("handlers borrow the states only while they run");
+        let states =
+            Arc::get_mut(&mut self.states).expect("handlers borrow the states only while they run");
         states.insert(value);
         if let Some(type_name) = states.twice() {
             panic!("two states of type {type_name} were given");
@@ -90,7 +97,8 @@ impl TestWorker {
         self
     }
 
-    /// Attempts that [`TestWorker::deliver_until_settled`] makes at most. Default: 5, as the broker's.
+    /// Attempts that [`TestWorker::deliver_until_settled`] makes at most. Default: 5, as the
+    /// broker's.
     pub fn max_deliveries(mut self, attempts: u32) -> TestWorker {
         self.max_deliveries = attempts.max(1);
         self
@@ -128,17 +136,25 @@ impl TestWorker {
             group => group,
         };
         let watched = parcel.watch();
-        let ctx = parcel.open(self.worker.queue, group, Arc::clone(&self.states), self.stop.clone());
+        let ctx =
+            parcel.open(self.worker.queue, group, Arc::clone(&self.states), self.stop.clone());
         ctx.watch(Arc::clone(&watched));
         let (end, result) = attempt::run(&self.worker, &HookList::default(), &ctx).await;
         let settlement = result.map_or_else(Failure::into_settlement, |()| Settlement::Ack);
-        let result = attempt::result_of(&self.worker, &ctx).filter(|_| settlement == Settlement::Ack);
+        let result =
+            attempt::result_of(&self.worker, &ctx).filter(|_| settlement == Settlement::Ack);
         let progress = watched.lock().progress.clone();
-        Handled { settlement, panicked: end == End::Panicked, undecodable: end == End::Undecodable, progress, result }
+        Handled {
+            settlement,
+            panicked: end == End::Panicked,
+            undecodable: end == End::Undecodable,
+            progress,
+            result,
+        }
     }
 
-    /// Makes attempts as a queue would, without its delays, until the message is settled for good. Each attempt, and how it ended.
-    /// After a snooze the same attempt is made again.
+    /// Makes attempts as a queue would, without its delays, until the message is settled for good.
+    /// Each attempt, and how it ended. After a snooze the same attempt is made again.
     ///
     /// # Panics
     /// As [`TestWorker::deliver`], and when the handler snoozes the message 1,000 times.
@@ -150,10 +166,16 @@ impl TestWorker {
             let fate = match handled.settlement {
                 Settlement::Ack => Fate::Acked,
                 Settlement::Reject { reason } => Fate::Rejected(reason),
-                Settlement::Nack { reason, .. } if parcel.number() >= self.max_deliveries => Fate::OutOfAttempts(reason),
+                Settlement::Nack { reason, .. } if parcel.number() >= self.max_deliveries => {
+                    Fate::OutOfAttempts(reason)
+                }
                 Settlement::Snooze { .. } => {
                     snoozes += 1;
-                    assert!(snoozes < SNOOZES_MAX, "worker {} snoozes the message for ever; test it with `deliver`", self.worker.name);
+                    assert!(
+                        snoozes < SNOOZES_MAX,
+                        "worker {} snoozes the message for ever; test it with `deliver`",
+                        self.worker.name
+                    );
                     continue;
                 }
                 Settlement::Nack { .. } | Settlement::Release => {

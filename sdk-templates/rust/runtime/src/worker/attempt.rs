@@ -1,5 +1,5 @@
-//! One attempt at one message: decode, call, and turn what came of it into a settlement. The same with a broker and without one
-//! (`testing`); it knows neither.
+//! One attempt at one message: decode, call, and turn what came of it into a settlement. The same
+//! with a broker and without one (`testing`); it knows neither.
 
 use std::any::Any;
 use std::future::{Future, poll_fn};
@@ -49,7 +49,11 @@ pub(crate) enum End {
 }
 
 /// Runs an attempt to its end with the hooks around it, without telling the broker.
-pub(crate) async fn run(worker: &Worker, hooks: &HookList, ctx: &Ctx) -> (End, Result<(), Failure>) {
+pub(crate) async fn run(
+    worker: &Worker,
+    hooks: &HookList,
+    ctx: &Ctx,
+) -> (End, Result<(), Failure>) {
     let undecodable = AtomicBool::new(false);
     let handler = || -> HandlerFuture<'_> {
         Box::pin(async {
@@ -61,9 +65,9 @@ pub(crate) async fn run(worker: &Worker, hooks: &HookList, ctx: &Ctx) -> (End, R
                 failure = ctx.cancelled() => Outcome::Failed(failure),
             };
             match outcome {
-                Outcome::Done => {
-                    result_of(worker, ctx).and_then(|result| too_large(&result)).map_or(Ok(()), |why| Err(Failure::reject(why)))
-                }
+                Outcome::Done => result_of(worker, ctx)
+                    .and_then(|result| too_large(&result))
+                    .map_or(Ok(()), |why| Err(Failure::reject(why))),
                 Outcome::Failed(failure) => match failure.snoozes() {
                     // Hooks must not count it as a failure.
                     Some(delay) => {
@@ -81,10 +85,16 @@ pub(crate) async fn run(worker: &Worker, hooks: &HookList, ctx: &Ctx) -> (End, R
     };
     let attempt = Next { hooks: hooks.as_slice(), ctx, handler: &handler };
     match caught(async { attempt.run().await }).await {
-        Ok(Ok(())) => (End::Done, ctx.snoozed().map_or(Ok(()), |delay| Err(Failure::snooze(delay)))),
+        Ok(Ok(())) => {
+            (End::Done, ctx.snoozed().map_or(Ok(()), |delay| Err(Failure::snooze(delay))))
+        }
         Ok(failed) if undecodable.load(Ordering::Relaxed) => (End::Undecodable, failed),
         Ok(failed) => (End::Failed, failed),
-        Err(text) => (End::Panicked, Err(Failure::retry(format!("the handler panicked: {text}")).with_frames(stack::of_panic(&text)))),
+        Err(text) => (
+            End::Panicked,
+            Err(Failure::retry(format!("the handler panicked: {text}"))
+                .with_frames(stack::of_panic(&text))),
+        ),
     }
 }
 
@@ -104,7 +114,8 @@ fn not_decoded(worker: &Worker, error: &prost::DecodeError) -> Failure {
     }
 }
 
-/// Runs an attempt and settles the message. When the future is dropped after the handler has begun, the attempt counts as failed.
+/// Runs an attempt and settles the message. When the future is dropped after the handler has begun,
+/// the attempt counts as failed.
 pub(crate) async fn settle(worker: Arc<Worker>, shared: Arc<Shared>, ctx: Ctx) {
     let now = turn::before_handler(&shared, worker.at_once()).await;
     if ctx.report_begun() {
@@ -117,13 +128,18 @@ pub(crate) async fn settle(worker: Arc<Worker>, shared: Arc<Shared>, ctx: Ctx) {
         return;
     }
     let unfinished = Unfinished(&ctx, &worker);
-    let ended = run(&worker, &shared.settings.hooks, &ctx).await.1.map_err(Failure::with_error_type);
-    let result = result_of(&worker, &ctx).map(|result| AckResult::new(result, worker.options.contract));
-    // Hooks have seen a result that is too large as a failure. It makes a dead letter, whatever they say.
+    let ended =
+        run(&worker, &shared.settings.hooks, &ctx).await.1.map_err(Failure::with_error_type);
+    let result =
+        result_of(&worker, &ctx).map(|result| AckResult::new(result, worker.options.contract));
+    // Hooks have seen a result that is too large as a failure. It makes a dead letter, whatever
+    // they say.
     let is_too_large = result.as_ref().is_some_and(|result| result.reason.is_some());
     match if is_too_large { Ok(()) } else { ended } {
         Ok(()) => {
-            ctx.settle(result.map_or(Say::Settle(Settlement::Ack), |result| Say::Result(Box::new(result))));
+            ctx.settle(
+                result.map_or(Say::Settle(Settlement::Ack), |result| Say::Result(Box::new(result))),
+            );
         }
         Err(failure) => {
             if ctx.settle(failure.clone().into_say(&worker)) && failure.snoozes().is_none() {
@@ -155,6 +171,9 @@ pub(crate) async fn caught<T>(future: impl Future<Output = T>) -> Result<T, Stri
 
 /// What a panic said.
 fn text(panic: &(dyn Any + Send)) -> String {
-    let text = panic.downcast_ref::<&str>().copied().or_else(|| panic.downcast_ref::<String>().map(String::as_str));
+    let text = panic
+        .downcast_ref::<&str>()
+        .copied()
+        .or_else(|| panic.downcast_ref::<String>().map(String::as_str));
     text.unwrap_or("without a text").to_owned()
 }

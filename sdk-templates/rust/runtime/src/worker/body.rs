@@ -6,7 +6,8 @@ use bytes::Bytes;
 #[diagnostic::on_unimplemented(
     message = "`{Self}` cannot be the message of a consumer",
     label = "the first argument is the message",
-    note = "take a struct that #[qwerq::queue] binds, a generated message, or `qwerq::Raw` for the bytes"
+    note = "take a struct that #[qwerq::queue] binds, a generated message, or `qwerq::Raw` for \
+        the bytes"
 )]
 pub trait Body: Sized + Send + 'static {
     /// Reads a payload.
@@ -24,8 +25,8 @@ impl<M: prost::Message + Default + 'static> Body for M {
     }
 }
 
-/// A payload as it came, for queues without a contract and for consumers that pass messages on. A consumer that takes it can also
-/// return it as its result.
+/// A payload as it came, for queues without a contract and for consumers that pass messages on. A
+/// consumer that takes it can also return it as its result.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Raw(pub Bytes);
 

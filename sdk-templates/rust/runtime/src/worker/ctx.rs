@@ -1,5 +1,5 @@
-//! What a handler may know and do about the message that it works on, beside the message itself. Does not settle it: that follows from
-//! what the handler returns; see `attempt`.
+//! What a handler may know and do about the message that it works on, beside the message itself.
+//! Does not settle it: that follows from what the handler returns; see `attempt`.
 
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -54,7 +54,12 @@ struct Attempt {
 }
 
 impl Ctx {
-    pub(crate) fn new(mut delivery: Delivery, group: Arc<str>, states: Arc<States>, stop: Stop) -> Ctx {
+    pub(crate) fn new(
+        mut delivery: Delivery,
+        group: Arc<str>,
+        states: Arc<States>,
+        stop: Stop,
+    ) -> Ctx {
         let lease = delivery.take_lease();
         let until = lease.as_ref().map(Lease::renewed_until);
         let must_report = lease.as_ref().is_some_and(Lease::must_report);
@@ -155,27 +160,34 @@ impl Ctx {
         self.attempt.delivery.delay_key.as_deref()
     }
 
-    /// Streams: so many messages before this one were removed by retention before the group saw them.
+    /// Streams: so many messages before this one were removed by retention before the group saw
+    /// them.
     #[must_use]
     pub fn skipped(&self) -> u64 {
         self.attempt.delivery.skipped
     }
 
-    /// How much longer the lease is renewed ([`ClientBuilder::max_lease`](crate::ClientBuilder::max_lease)). After it the message goes to
-    /// somebody else, whatever the handler does.
+    /// How much longer the lease is renewed
+    /// ([`ClientBuilder::max_lease`](crate::ClientBuilder::max_lease)). After it the message goes
+    /// to somebody else, whatever the handler does.
     #[must_use]
     pub fn remaining(&self) -> Duration {
-        self.attempt.until.map_or(Duration::MAX, |until| until.saturating_duration_since(Instant::now()))
+        self.attempt
+            .until
+            .map_or(Duration::MAX, |until| until.saturating_duration_since(Instant::now()))
     }
 
-    /// Whether the lease has ended already, because its connection was lost, its time is over, or the broker has taken the message back. A
-    /// handler whose work is not safe to do twice at once may want to look before it goes on.
+    /// Whether the lease has ended already, because its connection was lost, its time is over, or
+    /// the broker has taken the message back. A handler whose work is not safe to do twice at once
+    /// may want to look before it goes on.
     #[must_use]
     pub fn is_stale(&self) -> bool {
-        self.attempt.cancelled.get().is_some() || self.attempt.lease.lock().as_ref().is_some_and(Lease::is_lost)
+        self.attempt.cancelled.get().is_some()
+            || self.attempt.lease.lock().as_ref().is_some_and(Lease::is_lost)
     }
 
-    /// Makes the lease end `length` from now, and every renewal as long. Only for hints to the broker: the lease is renewed by itself.
+    /// Makes the lease end `length` from now, and every renewal as long. Only for hints to the
+    /// broker: the lease is renewed by itself.
     ///
     /// # Errors
     /// `stale-lease`, or [`Error::Disconnected`] when the connection was lost before the answer.
@@ -200,7 +212,8 @@ impl Ctx {
         self.attempt.lease.lock().as_ref().map_or(Ok(()), |lease| lease.progress(progress))
     }
 
-    /// Whether the app is stopping. What runs is finished; a handler of long work may return early instead.
+    /// Whether the app is stopping. What runs is finished; a handler of long work may return early
+    /// instead.
     #[must_use]
     pub fn is_stopping(&self) -> bool {
         self.attempt.stop.is_stopping()
@@ -211,7 +224,8 @@ impl Ctx {
         self.attempt.stop.stopping().await;
     }
 
-    /// For hooks, after the handler has returned: the delay, if it has snoozed the message. Hooks get `Ok` then, although the message is not done.
+    /// For hooks, after the handler has returned: the delay, if it has snoozed the message. Hooks
+    /// get `Ok` then, although the message is not done.
     #[must_use]
     pub fn snoozed(&self) -> Option<Duration> {
         self.attempt.snoozed.get().copied()
@@ -235,7 +249,8 @@ impl Ctx {
 
     /// See [`Lease::report_begun`].
     pub(crate) fn report_begun(&self) -> bool {
-        self.attempt.must_report && self.attempt.lease.lock().as_mut().is_some_and(Lease::report_begun)
+        self.attempt.must_report
+            && self.attempt.lease.lock().as_mut().is_some_and(Lease::report_begun)
     }
 
     /// Why the broker wants the handler cancelled, if it does.
@@ -247,9 +262,11 @@ impl Ctx {
         &self.attempt.states
     }
 
-    /// The handler is about to begin. Says whether it may: the lease may have ended while the message waited.
+    /// The handler is about to begin. Says whether it may: the lease may have ended while the
+    /// message waited.
     pub(crate) fn begin(&self, now: Instant) -> bool {
-        let is_held = self.attempt.lease.lock().as_mut().is_none_or(|lease| lease.take(Taken::Alone));
+        let is_held =
+            self.attempt.lease.lock().as_mut().is_none_or(|lease| lease.take(Taken::Alone));
         is_held && self.attempt.begun_at.set(now).is_ok()
     }
 
@@ -262,7 +279,8 @@ impl Ctx {
         self.attempt.until
     }
 
-    /// When the lease runs out after `max_lease`. While it is still renewed, this is the time to ask again.
+    /// When the lease runs out after `max_lease`. While it is still renewed, this is the time to
+    /// ask again.
     pub(crate) fn last_lease_ends_at(&self, now: Instant) -> Option<Instant> {
         let until = self.attempt.until?;
         let settle_by = || self.attempt.lease.lock().as_ref().and_then(Lease::settle_by);
@@ -311,11 +329,15 @@ impl Ctx {
 
 impl fmt::Debug for Ctx {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Ctx").field("delivery", &self.attempt.delivery).field("group", &self.attempt.group).finish_non_exhaustive()
+        f.debug_struct("Ctx")
+            .field("delivery", &self.attempt.delivery)
+            .field("group", &self.attempt.group)
+            .finish_non_exhaustive()
     }
 }
 
-/// An argument of a consumer after the message: [`Ctx`], [`State`](crate::State), [`Headers`], or what users make of these.
+/// An argument of a consumer after the message: [`Ctx`], [`State`](crate::State), [`Headers`], or
+/// what users make of these.
 ///
 /// ```
 /// use qwerq::{Ctx, Failure, FromCtx};
@@ -332,7 +354,8 @@ impl fmt::Debug for Ctx {
 #[diagnostic::on_unimplemented(
     message = "`{Self}` cannot be an argument of a consumer",
     label = "not an argument that can be made from a delivery",
-    note = "after the message come `Ctx`, `State<T>`, `Headers`, and types that implement `qwerq::FromCtx`"
+    note = "after the message come `Ctx`, `State<T>`, `Headers`, and types that implement \
+        `qwerq::FromCtx`"
 )]
 pub trait FromCtx: Sized {
     /// Makes it for one attempt; a failure is the attempt's.

@@ -1,6 +1,8 @@
-//! What a handler says about a message that it could not handle: try again, snooze it, or give it up.
+//! What a handler says about a message that it could not handle: try again, snooze it, or give it
+//! up.
 //!
-//! Knows no error type of users; they say by [`IntoFailure`] what their errors mean. Read on in `attempt` for what follows.
+//! Knows no error type of users; they say by [`IntoFailure`] what their errors mean. Read on in
+//! `attempt` for what follows.
 
 use std::cell::RefCell;
 use std::fmt;
@@ -10,18 +12,20 @@ use std::time::Duration;
 use crate::settlement::{SNOOZED, Say, Settlement};
 use crate::worker::{Worker, stack};
 
-/// Longest reason that is sent, in bytes, which is as much as the broker keeps of it: a chain of errors may be long.
+/// Longest reason that is sent, in bytes, which is as much as the broker keeps of it: a chain of
+/// errors may be long.
 const REASON_BYTES_MAX: usize = 4096;
 
 thread_local! {
-    /// While [`Failure::of_error`] writes an error's text: the failures that are part of that text, the outermost first.
+    /// While [`Failure::of_error`] writes an error's text: the failures that are part of that text,
+    /// the outermost first.
     static DISPLAYED: RefCell<Option<Vec<Failure>>> = const { RefCell::new(None) };
 }
 
 /// Why a message was not handled, and what should become of it.
 ///
-/// Any error turns into one by `?`; the message is then delivered again after the queue's backoff. A failure inside of that error still
-/// counts: see [`Failure::into_error`].
+/// Any error turns into one by `?`; the message is then delivered again after the queue's backoff.
+/// A failure inside of that error still counts: see [`Failure::into_error`].
 ///
 /// ```
 /// use std::time::Duration;
@@ -78,21 +82,24 @@ impl Failure {
         Failure::new(reason.into(), Then::Retry { after: Some(delay) })
     }
 
-    /// The message is hopeless: to failure handling at once, which is the dead letter queue unless the queue says otherwise.
+    /// The message is hopeless: to failure handling at once, which is the dead letter queue unless
+    /// the queue says otherwise.
     #[track_caller]
     pub fn reject(reason: impl Into<String>) -> Failure {
         Failure::new(reason.into(), Then::Reject)
     }
 
-    /// The message comes again after `delay`. That counts no attempt, and the message keeps its ordering key. Nothing is logged, and hooks get
-    /// `Ok`; see [`Ctx::snoozed`](crate::Ctx::snoozed).
+    /// The message comes again after `delay`. That counts no attempt, and the message keeps its
+    /// ordering key. Nothing is logged, and hooks get `Ok`; see
+    /// [`Ctx::snoozed`](crate::Ctx::snoozed).
     #[track_caller]
     pub fn snooze(delay: Duration) -> Failure {
         Failure::new(SNOOZED.to_owned(), Then::Snooze { delay })
     }
 
-    /// The failure as a standard error. It still decides about the message when it is the cause of the error that a handler returns, however
-    /// deep. `anyhow` also takes a failure as it is: `anyhow!(failure)`, or `.context(failure)`.
+    /// The failure as a standard error. It still decides about the message when it is the cause of
+    /// the error that a handler returns, however deep. `anyhow` also takes a failure as it is:
+    /// `anyhow!(failure)`, or `.context(failure)`.
     #[must_use]
     pub fn into_error(self) -> Verdict {
         Verdict(Box::new(self))
@@ -103,10 +110,14 @@ impl Failure {
         Failure { reason, then, error_type: None, place: Location::caller(), frames: String::new() }
     }
 
-    /// The failure for an error whose text `write` makes. If a failure is displayed meanwhile, that one decides. Downcasting would not find it:
-    /// `anyhow`, `io::Error` and transparent errors hide the type of what they wrap, but they all display it.
+    /// The failure for an error whose text `write` makes. If a failure is displayed meanwhile, that
+    /// one decides. Downcasting would not find it: `anyhow`, `io::Error` and transparent errors
+    /// hide the type of what they wrap, but they all display it.
     #[track_caller]
-    pub(crate) fn of_error(error_type: Option<&'static str>, write: impl FnOnce() -> String) -> Failure {
+    pub(crate) fn of_error(
+        error_type: Option<&'static str>,
+        write: impl FnOnce() -> String,
+    ) -> Failure {
         DISPLAYED.set(Some(Vec::new()));
         let text = write();
         match DISPLAYED.take().into_iter().flatten().next() {
@@ -136,7 +147,11 @@ impl Failure {
         if self.snoozes().is_some() {
             return Say::Settle(self.into_settlement());
         }
-        let stack = if self.frames.is_empty() { stack::of(worker, &stack::line(self.place)) } else { stack::of(worker, &self.frames) };
+        let stack = if self.frames.is_empty() {
+            stack::of(worker, &stack::line(self.place))
+        } else {
+            stack::of(worker, &self.frames)
+        };
         Say::Failed(self.into_settlement(), stack)
     }
 
@@ -146,7 +161,8 @@ impl Failure {
         &self.reason
     }
 
-    /// Puts the type of its error in front of the reason: `ParseIntError: invalid digit found in string`.
+    /// Puts the type of its error in front of the reason:
+    /// `ParseIntError: invalid digit found in string`.
     pub(crate) fn with_error_type(mut self) -> Failure {
         if let Some(path) = self.error_type.take() {
             self.reason = format!("{}: {}", short_name(path), self.reason);
@@ -169,12 +185,15 @@ impl Failure {
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         // A thread that ends has no variables any more, and runs no handler.
-        let _ = DISPLAYED.try_with(|displayed| displayed.borrow_mut().iter_mut().for_each(|failures| failures.push(self.clone())));
+        let _ = DISPLAYED.try_with(|displayed| {
+            displayed.borrow_mut().iter_mut().for_each(|failures| failures.push(self.clone()))
+        });
         f.write_str(&self.reason)
     }
 }
 
-/// A [`Failure`] as a standard error, which other errors can have as their cause. See [`Failure::into_error`].
+/// A [`Failure`] as a standard error, which other errors can have as their cause. See
+/// [`Failure::into_error`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Verdict(Box<Failure>);
 
@@ -195,7 +214,8 @@ impl<E: std::error::Error> From<E> for Failure {
     }
 }
 
-/// A type's name without its path and its parameters. Many types are called `Error`; these keep their module, as in `io::Error`.
+/// A type's name without its path and its parameters. Many types are called `Error`; these keep
+/// their module, as in `io::Error`.
 fn short_name(path: &str) -> String {
     let mut parts = path.split('<').next().unwrap_or(path).rsplit("::");
     match (parts.next().unwrap_or(path), parts.find(|module| !module.starts_with("error"))) {
@@ -204,13 +224,15 @@ fn short_name(path: &str) -> String {
     }
 }
 
-/// The texts of an error and of its causes, `outer: inner`. Many errors end with their cause's text already.
+/// The texts of an error and of its causes, `outer: inner`. Many errors end with their cause's text
+/// already.
 pub(crate) fn with_causes(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut cause = error.source();
     while let Some(error) = cause {
         let said = error.to_string();
-        let is_said = text.strip_suffix(&said).is_some_and(|before| !before.ends_with(char::is_alphanumeric));
+        let is_said =
+            text.strip_suffix(&said).is_some_and(|before| !before.ends_with(char::is_alphanumeric));
         if !is_said {
             text = format!("{text}: {said}");
         }
@@ -221,7 +243,8 @@ pub(crate) fn with_causes(error: &dyn std::error::Error) -> String {
 
 /// An error that knows what should become of the message.
 ///
-/// A consumer may return any error that can be displayed; without this trait it means [`Failure::retry`].
+/// A consumer may return any error that can be displayed; without this trait it means
+/// [`Failure::retry`].
 ///
 /// ```
 /// use std::time::Duration;
@@ -280,7 +303,10 @@ mod tests {
     fn the_type_of_an_error_is_named_as_programs_write_it() {
         let named = |failure: Failure| failure.with_error_type().reason;
         assert_eq!(named(std::io::Error::other("refused").into()), "io::Error: refused");
-        assert_eq!(named(std::sync::mpsc::SendError(fmt::Error).into()), "SendError: sending on a closed channel");
+        assert_eq!(
+            named(std::sync::mpsc::SendError(fmt::Error).into()),
+            "SendError: sending on a closed channel"
+        );
         assert_eq!(named(Failure::retry("later")), "later");
     }
 
@@ -290,19 +316,34 @@ mod tests {
         #[error("cannot bill")]
         struct Outer(#[source] std::io::Error);
 
-        let inside = |failure: Failure| Failure::from(Outer(std::io::Error::other(failure.into_error())));
-        assert_eq!(inside(Failure::reject("no customer")), Failure::reject("cannot bill: no customer"));
-        assert_eq!(inside(Failure::snooze(Duration::from_secs(3))).snoozes(), Some(Duration::from_secs(3)));
+        let inside =
+            |failure: Failure| Failure::from(Outer(std::io::Error::other(failure.into_error())));
+        assert_eq!(
+            inside(Failure::reject("no customer")),
+            Failure::reject("cannot bill: no customer")
+        );
+        assert_eq!(
+            inside(Failure::snooze(Duration::from_secs(3))).snoozes(),
+            Some(Duration::from_secs(3))
+        );
         // A failure that was displayed earlier decides nothing.
-        assert_eq!(Failure::from(std::io::Error::other(Failure::reject("no").to_string())), Failure::retry("no"));
+        assert_eq!(
+            Failure::from(std::io::Error::other(Failure::reject("no").to_string())),
+            Failure::retry("no")
+        );
     }
 
     #[test]
     fn a_long_reason_is_cut_between_letters() {
-        let Settlement::Reject { reason } = Failure::reject("ä".repeat(REASON_BYTES_MAX)).into_settlement() else {
+        let Settlement::Reject { reason } =
+            Failure::reject("ä".repeat(REASON_BYTES_MAX)).into_settlement()
+        else {
             panic!("a rejection rejects")
         };
         assert_eq!(reason, "ä".repeat(REASON_BYTES_MAX / 2));
-        assert_eq!(Failure::retry("short").into_settlement(), Settlement::Nack { delay: None, reason: "short".to_owned() });
+        assert_eq!(
+            Failure::retry("short").into_settlement(),
+            Settlement::Nack { delay: None, reason: "short".to_owned() }
+        );
     }
 }

@@ -1,7 +1,8 @@
-//! The handlers of a worker that run, one task each, and their time limits: the worker's `timeout`, and the end of the last lease. The broker
-//! can cancel them too.
+//! The handlers of a worker that run, one task each, and their time limits: the worker's `timeout`,
+//! and the end of the last lease. The broker can cancel them too.
 //!
-//! The limits are kept here and not in the tasks, because a handler that blocks its thread cannot look at a timer. One timer serves all.
+//! The limits are kept here and not in the tasks, because a handler that blocks its thread cannot
+//! look at a timer. One timer serves all.
 
 use std::collections::HashMap;
 use std::future::poll_fn;
@@ -45,7 +46,8 @@ struct Handler {
     task: AbortHandle,
 }
 
-/// The runtime numbers its tasks, so nobody can choose ids that collide. The default hasher would cost as much as a short handler.
+/// The runtime numbers its tasks, so nobody can choose ids that collide. The default hasher would
+/// cost as much as a short handler.
 #[derive(Default)]
 struct IdHasher(u64);
 
@@ -67,7 +69,15 @@ impl Handlers {
     pub(crate) fn new(worker: Arc<Worker>, shared: Arc<Shared>) -> Handlers {
         stack::note_panics();
         let (timer, taken_back) = (Box::pin(tokio::time::sleep(YEAR)), shared.add_worker());
-        Handlers { worker, shared, tasks: JoinSet::new(), running: HashMap::default(), cancelled: HashMap::new(), timer, taken_back }
+        Handlers {
+            worker,
+            shared,
+            tasks: JoinSet::new(),
+            running: HashMap::default(),
+            cancelled: HashMap::new(),
+            timer,
+            taken_back,
+        }
     }
 
     pub(crate) fn has_room(&self) -> bool {
@@ -84,11 +94,16 @@ impl Handlers {
         for limit in timeout.into_iter().chain(ctx.renewed_until()) {
             self.wake_by(limit);
         }
-        let task = self.tasks.spawn(attempt::settle(Arc::clone(&self.worker), Arc::clone(&self.shared), ctx.clone()));
+        let task = self.tasks.spawn(attempt::settle(
+            Arc::clone(&self.worker),
+            Arc::clone(&self.shared),
+            ctx.clone(),
+        ));
         self.running.insert(task.id(), Handler { ctx, task });
     }
 
-    /// Waits until handlers have ended, the timer is due or the broker has taken a message back, and acts on that. Cancel safe.
+    /// Waits until handlers have ended, the timer is due or the broker has taken a message back,
+    /// and acts on that. Cancel safe.
     pub(crate) async fn supervise(&mut self) {
         tokio::select! {
             biased;
@@ -114,9 +129,12 @@ impl Handlers {
         self.report_stuck(now);
     }
 
-    /// Cuts all handlers short. One that blocks its thread does not notice, so its attempt fails here.
+    /// Cuts all handlers short. One that blocks its thread does not notice, so its attempt fails
+    /// here.
     pub(crate) fn abort(&mut self) {
-        for Handler { ctx, .. } in self.running.values().filter(|handler| handler.ctx.begun_at().is_some()) {
+        for Handler { ctx, .. } in
+            self.running.values().filter(|handler| handler.ctx.begun_at().is_some())
+        {
             ctx.cancel(&self.worker, attempt::STOPPED);
         }
         self.tasks.abort_all();
@@ -152,7 +170,9 @@ impl Handlers {
                 Some(timeout) if timeout_at.is_some_and(|at| at <= now) => {
                     format!("the handler did not finish within its timeout of {timeout:?}")
                 }
-                _ if lease_ends_at.is_some_and(|at| at <= now) => "the lease ran out after max_lease".to_owned(),
+                _ if lease_ends_at.is_some_and(|at| at <= now) => {
+                    "the lease ran out after max_lease".to_owned()
+                }
                 _ => {
                     next = timeout_at.into_iter().chain(lease_ends_at).fold(next, Instant::min);
                     return false;
@@ -168,10 +188,13 @@ impl Handlers {
     }
 
     fn report_stuck(&mut self, now: Instant) {
-        for (_, (Handler { ctx, task }, _)) in self.cancelled.extract_if(|_, (_, stuck_at)| *stuck_at <= now) {
+        for (_, (Handler { ctx, task }, _)) in
+            self.cancelled.extract_if(|_, (_, stuck_at)| *stuck_at <= now)
+        {
             let (name, queue, id) = (self.worker.name, ctx.queue(), ctx.id());
             self.shared.log.warn(format_args!(
-                "handler {name} of queue {queue} is stuck with message {id}: it still runs {STUCK_AFTER:?} after it was cancelled"
+                "handler {name} of queue {queue} is stuck with message {id}: it still runs \
+                 {STUCK_AFTER:?} after it was cancelled"
             ));
             // This ends a hook that hangs. Nothing ends a handler that blocks its thread.
             task.abort();

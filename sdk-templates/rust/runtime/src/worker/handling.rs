@@ -1,5 +1,5 @@
-//! What ties a function to the worker that its attribute describes: the type of the future that it returns. So the function stays one that
-//! can be called, and `App::worker` takes its name.
+//! What ties a function to the worker that its attribute describes: the type of the future that it
+//! returns. So the function stays one that can be called, and `App::worker` takes its name.
 
 use std::fmt;
 use std::future::Future;
@@ -9,7 +9,8 @@ use std::task::{Context, Poll};
 
 use crate::worker::Worker;
 
-/// The future of a function under `#[qwerq::consumer]`; await it as any other. `C` is the consumer that the attribute describes.
+/// The future of a function under `#[qwerq::consumer]`; await it as any other. `C` is the consumer
+/// that the attribute describes.
 #[must_use = "futures do nothing unless you await them"]
 pub struct Handling<C, T> {
     future: Pin<Box<dyn Future<Output = T> + Send>>,

@@ -1,8 +1,9 @@
-//! A worker: a handler and how its queue is consumed. `#[qwerq::consumer]` describes it, [`App`](crate::App) runs it, and
-//! [`testing`](crate::testing) drives it without a broker.
+//! A worker: a handler and how its queue is consumed. `#[qwerq::consumer]` describes it,
+//! [`App`](crate::App) runs it, and [`testing`](crate::testing) drives it without a broker.
 //!
-//! One attempt is `attempt`, many at once are `handlers`, and `running` feeds them; neither knows how a message was encoded. What handlers are given is `ctx`,
-//! `state` and `body`, what they say is `failure`, and where they failed is `stack`.
+//! One attempt is `attempt`, many at once are `handlers`, and `running` feeds them; neither knows
+//! how a message was encoded. What handlers are given is `ctx`, `state` and `body`, what they say
+//! is `failure`, and where they failed is `stack`.
 
 use std::fmt;
 use std::panic::Location;
@@ -33,10 +34,12 @@ use ctx::Ctx;
 /// What becomes of a message whose payload does not decode.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum OnUndecodable {
-    /// To failure handling at once, with the decoder's words as the reason: another attempt would read the same bytes.
+    /// To failure handling at once, with the decoder's words as the reason: another attempt would
+    /// read the same bytes.
     #[default]
     Reject,
-    /// Back to the queue, as after a failed attempt: another consumer of the group may be able to read it.
+    /// Back to the queue, as after a failed attempt: another consumer of the group may be able to
+    /// read it.
     Nack,
 }
 
@@ -170,7 +173,8 @@ impl Worker {
         self.options.concurrency.clamp(1, PREFETCH_MAX)
     }
 
-    /// The options as the broker is told them: with less than one message for each handler some would never have work.
+    /// The options as the broker is told them: with less than one message for each handler some
+    /// would never have work.
     pub(crate) fn consume_options(&self) -> ConsumeOptions {
         let concurrency = self.at_once();
         let prefetch = self.options.prefetch_or_default().max(concurrency);

@@ -1,5 +1,6 @@
-//! A worker that consumes: takes as many messages as may be handled at once, one task each, until it is told to stop. Then it takes nothing
-//! more, gives back what waits unstarted, and finishes what has begun.
+//! A worker that consumes: takes as many messages as may be handled at once, one task each, until
+//! it is told to stop. Then it takes nothing more, gives back what waits unstarted, and finishes
+//! what has begun.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -33,22 +34,35 @@ pub(crate) struct Running {
 
 impl Running {
     /// Subscribes.
-    pub(crate) async fn open(client: &Client, worker: Worker, states: Arc<States>) -> Result<Running, Error> {
+    pub(crate) async fn open(
+        client: &Client,
+        worker: Worker,
+        states: Arc<States>,
+    ) -> Result<Running, Error> {
         let reads = worker.contract.and_then(|contract| contract.reads);
         // A prefetch that the user has chosen stays as it is.
         let adaptive = worker.options.prefetch == 0;
         let mut buffer = SubscriptionBuffer::new(client.next_subscription(), worker.queue.into());
         buffer.returns_results = worker.returns_results;
-        let subscription = Subscription::open(client, Arc::new(buffer), worker.consume_options(), reads, adaptive).await?;
+        let subscription =
+            Subscription::open(client, Arc::new(buffer), worker.consume_options(), reads, adaptive)
+                .await?;
         let group = subscription.group().into();
-        Ok(Running { worker: Arc::new(worker), shared: Arc::clone(client.shared()), subscription, group, states })
+        Ok(Running {
+            worker: Arc::new(worker),
+            shared: Arc::clone(client.shared()),
+            subscription,
+            group,
+            states,
+        })
     }
 
     /// Works until `stop`, or until the subscription ends; an error is what ended it.
     pub(crate) async fn run(mut self, stop: Stop) -> Result<(), Error> {
         let mut handlers = Handlers::new(Arc::clone(&self.worker), Arc::clone(&self.shared));
         let ended = self.take(&mut handlers, &stop).await;
-        // Not `Subscription::drain`, which would wait for a broker that may be away: closing the client waits for what can be waited for.
+        // Not `Subscription::drain`, which would wait for a broker that may be away: closing the
+        // client waits for what can be waited for.
         drop(self.subscription);
         let mut abandoned = pin!(stop.abandoned());
         while !handlers.is_idle() {
@@ -82,7 +96,12 @@ impl Running {
             while handlers.has_room()
                 && let Some(delivery) = next.take().or_else(|| self.subscription.try_next_waiting())
             {
-                handlers.start(Ctx::new(delivery, Arc::clone(&self.group), Arc::clone(&self.states), stop.clone()));
+                handlers.start(Ctx::new(
+                    delivery,
+                    Arc::clone(&self.group),
+                    Arc::clone(&self.states),
+                    stop.clone(),
+                ));
             }
         }
     }
@@ -106,7 +125,10 @@ pub(crate) async fn finish(mut running: JoinSet<()>, stop: &Stop) {
     }
 }
 
-/// Waits for tasks that were cancelled. One that blocks its thread does not notice that, so the wait is short.
+/// Waits for tasks that were cancelled. One that blocks its thread does not notice that, so the
+/// wait is short.
 async fn wait_briefly(mut cancelled: JoinSet<()>) {
-    let _ = tokio::time::timeout(CUT_SHORT, async { while cancelled.join_next().await.is_some() {} }).await;
+    let _ =
+        tokio::time::timeout(CUT_SHORT, async { while cancelled.join_next().await.is_some() {} })
+            .await;
 }

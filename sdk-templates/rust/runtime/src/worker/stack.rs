@@ -1,5 +1,6 @@
-//! Where a handler failed, as its dead letter says it. Rust's errors have no stack, so this gives the best that is known: the error's
-//! backtrace, the place of the panic, of the `?` or of the verdict, and last the handler itself. The innermost place comes first.
+//! Where a handler failed, as its dead letter says it. Rust's errors have no stack, so this gives
+//! the best that is known: the error's backtrace, the place of the panic, of the `?` or of the
+//! verdict, and last the handler itself. The innermost place comes first.
 
 use std::cell::Cell;
 use std::panic::Location;
@@ -23,7 +24,12 @@ thread_local! {
 
 /// The stack of a failure. `inner`: the lines that the failure knows itself.
 pub(crate) fn of(worker: &Worker, inner: &str) -> String {
-    let mut stack = format!("{inner}in handler {} at {}:{}", worker.name, worker.place.file(), worker.place.line());
+    let mut stack = format!(
+        "{inner}in handler {} at {}:{}",
+        worker.name,
+        worker.place.file(),
+        worker.place.line()
+    );
     stack.truncate(stack.floor_char_boundary(STACK_BYTES_MAX));
     stack
 }
@@ -31,15 +37,23 @@ pub(crate) fn of(worker: &Worker, inner: &str) -> String {
 /// The line for a place; empty if the place is in this crate or in the standard library.
 pub(crate) fn line(place: &Location<'_>) -> String {
     let own_folder = &file!()[..file!().len() - "worker/stack.rs".len()];
-    let is_foreign = place.file().starts_with(own_folder) || place.file().contains("library/core/src/");
+    let is_foreign =
+        place.file().starts_with(own_folder) || place.file().contains("library/core/src/");
     if is_foreign { String::new() } else { format!("at {place}\n") }
 }
 
 /// The program's frames of the backtrace in an error's debug form; empty if there is none.
 pub(crate) fn frames(debug: &str) -> String {
     let (mut frames, mut is_wanted) = (String::new(), false);
-    for line in debug.rsplit_once(BACKTRACE_TITLE).map_or("", |(_, backtrace)| backtrace).lines().map(str::trim) {
-        if let Some((_, function)) = line.split_once(": ").filter(|(number, _)| number.parse::<u32>().is_ok()) {
+    for line in debug
+        .rsplit_once(BACKTRACE_TITLE)
+        .map_or("", |(_, backtrace)| backtrace)
+        .lines()
+        .map(str::trim)
+    {
+        if let Some((_, function)) =
+            line.split_once(": ").filter(|(number, _)| number.parse::<u32>().is_ok())
+        {
             let path = function.trim_start_matches('<');
             if path.starts_with("qwerq::worker::") {
                 break;
@@ -53,13 +67,16 @@ pub(crate) fn frames(debug: &str) -> String {
     frames
 }
 
-/// Only the panic hook learns the place of a panic. This one notes it, and then calls the hook that was there.
+/// Only the panic hook learns the place of a panic. This one notes it, and then calls the hook that
+/// was there.
 pub(crate) fn note_panics() {
     static ONCE: Once = Once::new();
     ONCE.call_once(|| {
         let earlier = std::panic::take_hook();
         std::panic::set_hook(Box::new(move |panic| {
-            let noted = panic.location().map(|place| (panic.payload_as_str().map(str::to_owned), line(place)));
+            let noted = panic
+                .location()
+                .map(|place| (panic.payload_as_str().map(str::to_owned), line(place)));
             // A thread that ends has no variables any more.
             let _ = PANIC.try_with(|last| last.set(noted));
             earlier(panic);
@@ -67,9 +84,14 @@ pub(crate) fn note_panics() {
     });
 }
 
-/// The line for the panic with this text that this thread has just caught. A panic that was resumed from another thread has none.
+/// The line for the panic with this text that this thread has just caught. A panic that was resumed
+/// from another thread has none.
 pub(crate) fn of_panic(text: &str) -> String {
-    PANIC.take().filter(|(said, _)| said.as_deref().is_none_or(|said| said == text)).map(|(_, line)| line).unwrap_or_default()
+    PANIC
+        .take()
+        .filter(|(said, _)| said.as_deref().is_none_or(|said| said == text))
+        .map(|(_, line)| line)
+        .unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -78,8 +100,9 @@ mod tests {
 
     #[test]
     fn a_backtrace_keeps_the_frames_of_the_program() {
-        let debug = "no customer\n\nStack backtrace:\n   0: anyhow::error::msg\n      at anyhow/error.rs:1\n   1: shop::bill\n      \
-                     at src/main.rs:7:5\n   2: qwerq::worker::attempt::run\n   3: start_thread";
+        let debug = "no customer\n\nStack backtrace:\n   0: anyhow::error::msg\n      at \
+            anyhow/error.rs:1\n   1: shop::bill\n      at src/main.rs:7:5\n   2: \
+            qwerq::worker::attempt::run\n   3: start_thread";
         assert_eq!(frames(debug), "shop::bill\n    at src/main.rs:7:5\n");
         assert_eq!(frames("no customer"), "");
     }

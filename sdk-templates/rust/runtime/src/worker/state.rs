@@ -1,4 +1,5 @@
-//! What an app's handlers share: one value of each type, by type. Filled before the app runs, never changed after.
+//! What an app's handlers share: one value of each type, by type. Filled before the app runs, never
+//! changed after.
 
 use std::any::{Any, TypeId, type_name};
 use std::collections::HashMap;
@@ -8,7 +9,8 @@ use std::ops::Deref;
 use crate::worker::ctx::{Ctx, FromCtx};
 use crate::worker::failure::Failure;
 
-/// An argument of a consumer: the value of that type that was given to [`App::state`](crate::App::state), cloned.
+/// An argument of a consumer: the value of that type that was given to
+/// [`App::state`](crate::App::state), cloned.
 ///
 /// ```no_run
 /// use qwerq::{Ctx, State};
@@ -60,7 +62,8 @@ impl States {
     }
 
     fn get<T: Clone + 'static>(&self) -> Result<T, MissingState> {
-        let value = self.values.get(&TypeId::of::<T>()).and_then(|(_, value)| value.downcast_ref::<T>());
+        let value =
+            self.values.get(&TypeId::of::<T>()).and_then(|(_, value)| value.downcast_ref::<T>());
         value.cloned().ok_or(MissingState { type_name: type_name::<T>() })
     }
 }

@@ -1,4 +1,5 @@
-//! Tests that run cargo on a project that uses the client: compile errors, rebuilds and the dependency tree.
+//! Tests that run cargo on a project that uses the client: compile errors, rebuilds and the
+//! dependency tree.
 
 mod rebuild;
 mod tree;

@@ -1,12 +1,17 @@
-//! What comes along with the crate: macros and client bring no compiler of .proto text, which would cost every user a minute.
+//! What comes along with the crate: macros and client bring no compiler of .proto text, which would
+//! cost every user a minute.
 
 use std::process::Command;
 
-/// The names of the packages that `cargo tree` lists. It reads the packages of every platform, and downloads those that no build has needed.
+/// The names of the packages that `cargo tree` lists. It reads the packages of every platform, and
+/// downloads those that no build has needed.
 fn tree(arguments: &[&str]) -> Vec<String> {
     let cargo = std::env::var("CARGO").unwrap_or_else(|_| "cargo".to_owned());
     let mut command = Command::new(cargo);
-    command.args(["tree", "--locked", "--prefix", "none"]).args(arguments).current_dir(env!("CARGO_MANIFEST_DIR"));
+    command
+        .args(["tree", "--locked", "--prefix", "none"])
+        .args(arguments)
+        .current_dir(env!("CARGO_MANIFEST_DIR"));
     let output = command.output().expect("cargo runs");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let text = String::from_utf8(output.stdout).expect("cargo prints text");
@@ -16,7 +21,10 @@ fn tree(arguments: &[&str]) -> Vec<String> {
 #[test]
 fn the_client_brings_no_compiler_of_schemas() {
     let all = tree(&["--package", "qwerq", "--edges", "normal,build", "--target", "all"]);
-    assert!(all.iter().any(|name| name == "prost") && all.iter().any(|name| name == "qwerq-macros"), "{all:?}");
+    assert!(
+        all.iter().any(|name| name == "prost") && all.iter().any(|name| name == "qwerq-macros"),
+        "{all:?}"
+    );
     for heavy in ["protox", "protox-parse", "prost-build", "prost-reflect", "qwerq-codegen"] {
         assert!(!all.iter().any(|name| name == heavy), "{heavy} is in the tree of qwerq: {all:?}");
     }
@@ -24,7 +32,8 @@ fn the_client_brings_no_compiler_of_schemas() {
 
 #[test]
 fn the_macros_need_the_three_crates_that_macros_are_made_of() {
-    let mut direct = tree(&["--package", "qwerq-macros", "--edges", "normal,build", "--depth", "1"]);
+    let mut direct =
+        tree(&["--package", "qwerq-macros", "--edges", "normal,build", "--depth", "1"]);
     direct.sort();
     assert_eq!(direct, ["proc-macro2", "quote", "qwerq-macros", "syn"]);
 }
@@ -32,6 +41,9 @@ fn the_macros_need_the_three_crates_that_macros_are_made_of() {
 #[test]
 fn the_client_chooses_no_provider_for_the_rustls_of_a_program() {
     let packages = tree(&["--package", "qwerq", "--edges", "normal", "--format", "{lib}:{f}"]);
-    let features = packages.iter().find_map(|package| package.strip_prefix("rustls:")).expect("TLS is on by default");
+    let features = packages
+        .iter()
+        .find_map(|package| package.strip_prefix("rustls:"))
+        .expect("TLS is on by default");
     assert!(!features.contains("ring") && !features.contains("aws"), "{features}");
 }

@@ -1,7 +1,9 @@
-//! What must not compile, and what is said then: each mistake on the token that it is about, all of a file at once.
+//! What must not compile, and what is said then: each mistake on the token that it is about, all of
+//! a file at once.
 //!
-//! `ui` holds types to contracts, `ui-worker` consumers and services. The files find the contracts as a user's crate does, from their folder
-//! upwards: the lock is put above the project that trybuild makes. `TRYBUILD=overwrite` writes the expected texts anew.
+//! `ui` holds types to contracts, `ui-worker` consumers and services. The files find the contracts
+//! as a user's crate does, from their folder upwards: the lock is put above the project that
+//! trybuild makes. `TRYBUILD=overwrite` writes the expected texts anew.
 
 use std::fs;
 use std::path::Path;
@@ -9,7 +11,8 @@ use std::path::Path;
 #[test]
 fn drift_does_not_compile() {
     // Where trybuild makes its project, target/tests/trybuild/qwerq.
-    let target = Path::new(env!("CARGO_TARGET_TMPDIR")).parent().expect("it lies in the target folder");
+    let target =
+        Path::new(env!("CARGO_TARGET_TMPDIR")).parent().expect("it lies in the target folder");
     let above = target.join("tests");
     fs::create_dir_all(&above).expect("the folder can be made");
     for file in ["qwerq.descriptors.binpb", "qwerq.lock"] {

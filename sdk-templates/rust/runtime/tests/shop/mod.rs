@@ -1,4 +1,5 @@
-//! Messages of the contracts in `tests/contracts` and `tests/reports`, as far as the tests of workers need them.
+//! Messages of the contracts in `tests/contracts` and `tests/reports`, as far as the tests of
+//! workers need them.
 
 #[derive(Clone, PartialEq)]
 #[qwerq::queue("orders.created", subset, schema = "tests/contracts")]

@@ -22,7 +22,8 @@ impl std::io::Write for Lines {
     }
 }
 
-/// Sets the subscriber before a client exists. It is global: `tracing` caches whether anybody listens, for all threads.
+/// Sets the subscriber before a client exists. It is global: `tracing` caches whether anybody
+/// listens, for all threads.
 pub(super) fn listen() {
     static ONCE: Once = Once::new();
     if std::env::var_os(NO_SUBSCRIBER).is_none() {

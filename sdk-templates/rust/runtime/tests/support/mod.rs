@@ -1,4 +1,5 @@
-//! A broker that does what the test says, frame by frame, over in-memory streams: no ports, and with paused time fully deterministic.
+//! A broker that does what the test says, frame by frame, over in-memory streams: no ports, and
+//! with paused time fully deterministic.
 
 #![expect(clippy::unwrap_used, reason = "tests panic when something is not as scripted")]
 #![allow(dead_code, reason = "each test binary uses its own part of this")]
@@ -23,7 +24,8 @@ const STREAM_BYTES: usize = 1024 * 1024;
 /// How long a test waits for something that does not come.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Waits for what the client does. Where time is paused, it passes as soon as nothing happens: then a day is enough.
+/// Waits for what the client does. Where time is paused, it passes as soon as nothing happens: then
+/// a day is enough.
 async fn awaited<T>(what: &str, wanted: impl Future<Output = T>) -> T {
     const MINUTES: u32 = 24 * 60;
     let (mut wanted, began) = (std::pin::pin!(wanted), Instant::now());
@@ -37,7 +39,8 @@ async fn awaited<T>(what: &str, wanted: impl Future<Output = T>) -> T {
     panic!("waited in vain until {what}");
 }
 
-/// Ends the process when a test that waits for anything else does not end: a client would go on connecting for ever.
+/// Ends the process when a test that waits for anything else does not end: a client would go on
+/// connecting for ever.
 struct Watch(threads::Sender<()>);
 
 impl Watch {
@@ -47,7 +50,10 @@ impl Watch {
         std::thread::spawn(move || {
             if is_over.recv_timeout(2 * WAIT_TIMEOUT) == Err(threads::RecvTimeoutError::Timeout) {
                 // Past the harness, which would keep it for the end of the test.
-                let _ = writeln!(std::io::stderr(), "{test} waits in vain for something that the client should do");
+                let _ = writeln!(
+                    std::io::stderr(),
+                    "{test} waits in vain for something that the client should do"
+                );
                 std::process::exit(101);
             }
         });
@@ -139,7 +145,12 @@ pub(crate) struct Peer {
 
 impl Peer {
     pub(crate) fn new(stream: impl qwerq::Stream + 'static) -> Peer {
-        Peer { stream: Box::new(stream), input: BytesMut::new(), decoder: FrameDecoder::new(MAX_FRAME_BYTES), is_asked: false }
+        Peer {
+            stream: Box::new(stream),
+            input: BytesMut::new(),
+            decoder: FrameDecoder::new(MAX_FRAME_BYTES),
+            is_asked: false,
+        }
     }
 
     /// The next frame, heartbeats included; `None` at the end of the stream.
@@ -158,16 +169,22 @@ impl Peer {
     pub(crate) async fn frame(&mut self) -> Option<Frame> {
         loop {
             let frame = self.any_frame().await?;
-            if frame.opcode != Opcode::Heartbeat as u8 && !(self.is_asked && frame.opcode == Opcode::ClusterStatus as u8) {
+            if frame.opcode != Opcode::Heartbeat as u8
+                && !(self.is_asked && frame.opcode == Opcode::ClusterStatus as u8)
+            {
                 return Some(frame);
             }
         }
     }
 
     /// The next frame, which must carry that.
-    pub(crate) async fn expect<M: prost::Message + Default>(&mut self, opcode: Opcode) -> (Option<u32>, M) {
+    pub(crate) async fn expect<M: prost::Message + Default>(
+        &mut self,
+        opcode: Opcode,
+    ) -> (Option<u32>, M) {
         let frame = awaited(&format!("the client sends {}", opcode.name()), self.frame()).await;
-        let frame = frame.unwrap_or_else(|| panic!("the client hung up instead of {}", opcode.name()));
+        let frame =
+            frame.unwrap_or_else(|| panic!("the client hung up instead of {}", opcode.name()));
         let got = Opcode::from_u8(frame.opcode).unwrap();
         assert_eq!(got.name(), opcode.name());
         (frame.request_id, M::decode(frame.payload).unwrap())
@@ -184,7 +201,12 @@ impl Peer {
         while self.any_frame().await.is_some() {}
     }
 
-    pub(crate) async fn send(&mut self, opcode: Opcode, id: Option<u32>, message: &impl prost::Message) {
+    pub(crate) async fn send(
+        &mut self,
+        opcode: Opcode,
+        id: Option<u32>,
+        message: &impl prost::Message,
+    ) {
         let mut out = BytesMut::new();
         encode_frame(&mut out, opcode, id, message);
         self.stream.write_all(&out).await.unwrap();
@@ -194,7 +216,8 @@ impl Peer {
     pub(crate) async fn hello(&mut self, ack: wire::HelloAck) -> wire::Hello {
         let (id, hello) = self.expect::<wire::Hello>(Opcode::Hello).await;
         self.send(Opcode::HelloAck, id, &ack).await;
-        self.is_asked = ack.features == ["cluster"] && !hello.features.iter().any(|feature| feature == "any-node");
+        self.is_asked = ack.features == ["cluster"]
+            && !hello.features.iter().any(|feature| feature == "any-node");
         hello
     }
 
@@ -225,7 +248,12 @@ impl Peer {
     /// Delivers messages of those seqs; see [`delivered`].
     pub(crate) async fn deliver(&mut self, subscription: u32, seqs: impl IntoIterator<Item = u64>) {
         let messages = seqs.into_iter().map(delivered).collect();
-        self.send(Opcode::Message, None, &wire::Deliver { subscription, messages, searched: None, report_begun: false }).await;
+        self.send(
+            Opcode::Message,
+            None,
+            &wire::Deliver { subscription, messages, searched: None, report_begun: false },
+        )
+        .await;
     }
 
     pub(crate) async fn error(&mut self, id: Option<u32>, error: wire::Error) {
@@ -235,14 +263,19 @@ impl Peer {
     /// Reads an UNSUBSCRIBE and carries it out.
     pub(crate) async fn unsubscribe(&mut self) -> wire::Unsubscribe {
         let (id, unsubscribe) = self.expect::<wire::Unsubscribe>(Opcode::Unsubscribe).await;
-        let ended = wire::SubscriptionEnded { subscription: unsubscribe.subscription, reason: None };
+        let ended =
+            wire::SubscriptionEnded { subscription: unsubscribe.subscription, reason: None };
         self.send(Opcode::SubscriptionEnded, id, &ended).await;
         unsubscribe
     }
 }
 
 pub(crate) fn publish_ack(results: Vec<wire::PublishResult>) -> wire::PublishAck {
-    wire::PublishAck { results, durability: wire::Durability::Fsync.into(), contract_unknown: false }
+    wire::PublishAck {
+        results,
+        durability: wire::Durability::Fsync.into(),
+        contract_unknown: false,
+    }
 }
 
 pub(crate) fn stored(seq: u64) -> wire::PublishResult {
@@ -279,7 +312,11 @@ fn lease_of(seq: u64) -> Bytes {
 
 /// The seqs behind lease ids made by [`delivered`].
 pub(crate) fn seqs(settle: &wire::Settle) -> Vec<u64> {
-    settle.lease_ids.iter().map(|lease| u64::from_be_bytes(lease[16..].try_into().unwrap())).collect()
+    settle
+        .lease_ids
+        .iter()
+        .map(|lease| u64::from_be_bytes(lease[16..].try_into().unwrap()))
+        .collect()
 }
 
 pub(crate) fn payloads(publish: &wire::Publish) -> Vec<&str> {
@@ -290,7 +327,8 @@ pub(crate) fn message(text: &str) -> Message {
     Message::new(text.to_owned())
 }
 
-/// Lets the client's task run until it has nothing to do. Needs paused time: the runtime moves on only when all tasks wait.
+/// Lets the client's task run until it has nothing to do. Needs paused time: the runtime moves on
+/// only when all tasks wait.
 pub(crate) async fn settle_down() {
     tokio::time::sleep(Duration::from_millis(1)).await;
 }
@@ -304,6 +342,9 @@ pub(crate) fn bytes_of(message: &impl prost::Message) -> Bytes {
 #[cfg(unix)]
 pub(crate) fn signal(name: &str) {
     // The shell has `kill` built in, whereas slim images lack the program.
-    let sent = Command::new("sh").args(["-c", &format!("kill -s {name} {}", std::process::id())]).status().unwrap();
+    let sent = Command::new("sh")
+        .args(["-c", &format!("kill -s {name} {}", std::process::id())])
+        .status()
+        .unwrap();
     assert!(sent.success());
 }

@@ -31,37 +31,68 @@ pub(super) fn check(found: &mut Findings, schema: &LinkedFiles, field: &Field, s
     let (entry, is_repeated) = (entry(schema, field), field.label == Label::Repeated);
     let is_message = matches!(field.kind, FieldType::Message(_) | FieldType::Group(_));
     let is_string = |field: &Field| field.kind == FieldType::String;
-    let has_strings = is_string(field) || entry.is_some_and(|entry| entry.fields.iter().any(is_string));
+    let has_strings =
+        is_string(field) || entry.is_some_and(|entry| entry.fields.iter().any(is_string));
     let is_implicit = |field: &Field| {
-        field.features.presence == Presence::Implicit && field.label == Label::Optional && field.oneof.is_none() && !field.extension
+        field.features.presence == Presence::Implicit
+            && field.label == Label::Optional
+            && field.oneof.is_none()
+            && !field.extension
     };
-    let is_implicit_and_closed =
-        |field: &Field| is_implicit(field) && matches!(field.kind, FieldType::Enum(at) if schema.enumeration(at).closed);
+    let is_implicit_and_closed = |field: &Field| {
+        is_implicit(field)
+            && matches!(field.kind, FieldType::Enum(at) if schema.enumeration(at).closed)
+    };
     let (presence, encoding) = (own("field_presence"), own("repeated_field_encoding"));
     let rules = [
-        (varint(&field.options, PACKED).is_some(), "editions have no option `packed`; use `features.repeated_field_encoding`"),
+        (
+            varint(&field.options, PACKED).is_some(),
+            "editions have no option `packed`; use `features.repeated_field_encoding`",
+        ),
         (
             syntax == Syntax::Edition2024 && varint(&field.options, CTYPE).is_some(),
             "edition 2024 has no option `ctype`; use `features.(pb.cpp).string_type`",
         ),
         (
             is_implicit(field) && field.default.is_some(),
-            "a field with implicit presence has no `default`; remove it, or set `features.field_presence = EXPLICIT`",
+            "a field with implicit presence has no `default`; remove it, or set \
+             `features.field_presence = EXPLICIT`",
         ),
         (
-            is_implicit_and_closed(field) || entry.and_then(|entry| entry.field(2)).is_some_and(is_implicit_and_closed),
-            "a field with implicit presence cannot have a closed enum; make the enum `OPEN`, or the presence `EXPLICIT`",
+            is_implicit_and_closed(field)
+                || entry.and_then(|entry| entry.field(2)).is_some_and(is_implicit_and_closed),
+            "a field with implicit presence cannot have a closed enum; make the enum `OPEN`, or \
+             the presence `EXPLICIT`",
         ),
-        (presence.is_some() && field.oneof.is_some(), "a member of a oneof always has presence; remove `features.field_presence`"),
-        (presence.is_some() && is_repeated, "a repeated field or a map has no presence; remove `features.field_presence`"),
-        (presence.is_some() && field.extension, "an extension is always optional; remove `features.field_presence`"),
-        (presence == Some("IMPLICIT") && is_message, "a field of a message type always has presence; remove `features.field_presence`"),
-        (encoding.is_some() && !is_repeated, "only a repeated field has `features.repeated_field_encoding`; remove it"),
+        (
+            presence.is_some() && field.oneof.is_some(),
+            "a member of a oneof always has presence; remove `features.field_presence`",
+        ),
+        (
+            presence.is_some() && is_repeated,
+            "a repeated field or a map has no presence; remove `features.field_presence`",
+        ),
+        (
+            presence.is_some() && field.extension,
+            "an extension is always optional; remove `features.field_presence`",
+        ),
+        (
+            presence == Some("IMPLICIT") && is_message,
+            "a field of a message type always has presence; remove `features.field_presence`",
+        ),
+        (
+            encoding.is_some() && !is_repeated,
+            "only a repeated field has `features.repeated_field_encoding`; remove it",
+        ),
         (
             encoding == Some("PACKED") && !field.kind.packable(),
-            "only numbers, bools and enums can be `PACKED`; remove `features.repeated_field_encoding`",
+            "only numbers, bools and enums can be `PACKED`; remove \
+             `features.repeated_field_encoding`",
         ),
-        (own("utf8_validation").is_some() && !has_strings, "only a field with strings has `features.utf8_validation`; remove it"),
+        (
+            own("utf8_validation").is_some() && !has_strings,
+            "only a field with strings has `features.utf8_validation`; remove it",
+        ),
         (
             own("message_encoding").is_some() && (!is_message || entry.is_some()),
             "only a field of a message type has `features.message_encoding`; remove it",

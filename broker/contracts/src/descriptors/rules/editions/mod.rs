@@ -1,7 +1,8 @@
 //! The rules that protoc enforces for files in editions.
 //!
-//! They apply only to .proto text. Some depend on features that protoc strips from a descriptor set, such as the naming style. This file
-//! has the walk and the naming rules; `fields`, `options` and `references` have the others.
+//! They apply only to .proto text. Some depend on features that protoc strips from a descriptor
+//! set, such as the naming style. This file has the walk and the naming rules; `fields`, `options`
+//! and `references` have the others.
 
 mod fields;
 mod options;
@@ -71,13 +72,27 @@ pub(crate) struct Report {
 
 pub(crate) fn check(files: &EditionFiles) -> Result<Report, SchemaError> {
     let references = References::new(files)?;
-    let extensions = files.schema.messages.iter().flat_map(|message| &message.extensions).map(|field| (&*field.name, field)).collect();
+    let extensions = files
+        .schema
+        .messages
+        .iter()
+        .flat_map(|message| &message.extensions)
+        .map(|field| (&*field.name, field))
+        .collect();
     let mut report = Report::default();
     for (at, (raw, linked)) in files.raw_files.iter().zip(&files.schema.files).enumerate() {
         let file = FileDescriptor::decode(raw.clone()).map_err(not_a_set)?;
         let services = Services::decode(raw.clone()).map_err(not_a_set)?.service;
         let (syntax, found) = (linked.syntax, Findings::default());
-        let mut walk = EditionWalk { files, references: &references, extensions: &extensions, report: &mut report, at, syntax, found };
+        let mut walk = EditionWalk {
+            files,
+            references: &references,
+            extensions: &extensions,
+            report: &mut report,
+            at,
+            syntax,
+            found,
+        };
         walk.file(&file, &services);
         let breaches = walk.found.into_breaches(&file.name, raw);
         report.breaches.extend(breaches);
@@ -85,7 +100,8 @@ pub(crate) fn check(files: &EditionFiles) -> Result<Report, SchemaError> {
     Ok(report)
 }
 
-/// The walk over one file. `styled` is inherited: whether names must follow the style of edition 2024.
+/// The walk over one file. `styled` is inherited: whether names must follow the style of
+/// edition 2024.
 struct EditionWalk<'a> {
     files: &'a EditionFiles,
     references: &'a References<'a>,
@@ -99,20 +115,40 @@ struct EditionWalk<'a> {
 
 impl EditionWalk<'_> {
     fn file(&mut self, file: &FileDescriptor, services: &[Service]) {
-        let styled = self.options(part::OPTIONS, Options::File, &file.options, self.syntax == Syntax::Edition2024);
+        let styled = self.options(
+            part::OPTIONS,
+            Options::File,
+            &file.options,
+            self.syntax == Syntax::Edition2024,
+        );
         let options = joined(&file.options);
-        if self.syntax.is_edition() && own_feature(&options, Options::File, "field_presence") == Some("LEGACY_REQUIRED") {
-            self.found.add(&[part::OPTIONS, 50, 1], "a file cannot make all fields required; set `LEGACY_REQUIRED` on each field");
+        if self.syntax.is_edition()
+            && own_feature(&options, Options::File, "field_presence") == Some("LEGACY_REQUIRED")
+        {
+            self.found.add(
+                &[part::OPTIONS, 50, 1],
+                "a file cannot make all fields required; set `LEGACY_REQUIRED` on each field",
+            );
         }
         if self.syntax.is_edition() && flag(&options, JAVA_STRING_CHECK_UTF8) {
-            self.found.add(&[part::OPTIONS, 27], "editions have no `java_string_check_utf8`; use `features.(pb.java).utf8_validation`");
+            self.found.add(
+                &[part::OPTIONS, 27],
+                "editions have no `java_string_check_utf8`; use \
+                `features.(pb.java).utf8_validation`",
+            );
         }
         if !file.package.is_empty() {
             self.name(PACKAGE, &file.package, Style::Lower, styled);
         }
-        self.each(part::MESSAGE, &file.message_type, |walk, message| walk.message(&file.package, message, styled));
-        self.each(part::ENUM, &file.enum_type, |walk, enumeration| walk.enumeration(enumeration, styled));
-        self.each(part::EXTENSION, &file.extension, |walk, extension| walk.extension(&file.package, extension, styled));
+        self.each(part::MESSAGE, &file.message_type, |walk, message| {
+            walk.message(&file.package, message, styled)
+        });
+        self.each(part::ENUM, &file.enum_type, |walk, enumeration| {
+            walk.enumeration(enumeration, styled)
+        });
+        self.each(part::EXTENSION, &file.extension, |walk, extension| {
+            walk.extension(&file.package, extension, styled)
+        });
         self.each(part::SERVICE, services, |walk, service| {
             let styled = walk.options(3, Options::Service, &service.options, styled);
             walk.name(part::NAME, &service.name, Style::Title, styled);
@@ -128,17 +164,32 @@ impl EditionWalk<'_> {
     fn message(&mut self, scope: &str, message: &MessageDescriptor, styled: bool) {
         let (full_name, schema) = (join(scope, &message.name), &self.files.schema);
         // A map entry is checked with its field.
-        let Some(linked) = schema.find_message(&full_name).map(|at| schema.message(at)) else { return };
-        let styled = self.options(part::MESSAGE_OPTIONS, Options::Message, &message.options, styled);
+        let Some(linked) = schema.find_message(&full_name).map(|at| schema.message(at)) else {
+            return;
+        };
+        let styled =
+            self.options(part::MESSAGE_OPTIONS, Options::Message, &message.options, styled);
         self.name(part::NAME, &message.name, Style::Title, styled);
         self.each(part::ONEOF, &message.oneof_decl, |walk, oneof| {
             let styled = walk.options(2, Options::Oneof, &oneof.options, styled);
             walk.name(part::NAME, &oneof.name, Style::Lower, styled);
         });
-        let oneofs: Vec<bool> = message.oneof_decl.iter().map(|oneof| is_styled(&joined(&oneof.options), Options::Oneof, styled)).collect();
-        self.each(part::FIELD, message.field.iter().zip(&linked.fields), |walk, (written, field)| {
-            walk.field(written, field, field.oneof.map_or(styled, |oneof| oneofs[oneof as usize]));
-        });
+        let oneofs: Vec<bool> = message
+            .oneof_decl
+            .iter()
+            .map(|oneof| is_styled(&joined(&oneof.options), Options::Oneof, styled))
+            .collect();
+        self.each(
+            part::FIELD,
+            message.field.iter().zip(&linked.fields),
+            |walk, (written, field)| {
+                walk.field(
+                    written,
+                    field,
+                    field.oneof.map_or(styled, |oneof| oneofs[oneof as usize]),
+                );
+            },
+        );
         self.each(part::EXTENSION_RANGE, &message.extension_range, |walk, range| {
             walk.options(3, Options::ExtensionRange, &range.options, styled);
         });
@@ -150,7 +201,9 @@ impl EditionWalk<'_> {
             walk.nested_export(&full_name, &enumeration.name, Some(linked));
             walk.enumeration(enumeration, styled);
         });
-        self.each(part::NESTED_EXTENSION, &message.extension, |walk, extension| walk.extension(&full_name, extension, styled));
+        self.each(part::NESTED_EXTENSION, &message.extension, |walk, extension| {
+            walk.extension(&full_name, extension, styled)
+        });
     }
 
     fn enumeration(&mut self, enumeration: &EnumDescriptor, styled: bool) {
@@ -198,7 +251,8 @@ impl EditionWalk<'_> {
         if styled && !style.fits(name) {
             self.report.unstyled.insert(self.at);
             let what = format!(
-                "in edition 2024 the name `{name}` must be in {}; rename it, or set `features.enforce_naming_style = STYLE_LEGACY`",
+                "in edition 2024 the name `{name}` must be in {}; rename it, or set \
+                 `features.enforce_naming_style = STYLE_LEGACY`",
                 style.described()
             );
             self.found.add(&[place], what);
@@ -210,29 +264,47 @@ impl EditionWalk<'_> {
         let name = name.trim_start_matches('.');
         let Some(symbol) = self.files.schema.symbols.get(name) else { return };
         let definer = symbol.file as usize;
-        if definer == self.at || !matches!(symbol.kind, SymbolKind::Message(_) | SymbolKind::Enum(_)) {
+        if definer == self.at
+            || !matches!(symbol.kind, SymbolKind::Message(_) | SymbolKind::Enum(_))
+        {
             return;
         }
         let file = &self.files.schema.files[definer].name;
         if !self.references.imports_types(self.at, file) {
-            self.found.add(&[place], format!("`{name}` is defined in `{file}`, and `import option` brings only options; use `import`"));
+            self.found.add(
+                &[place],
+                format!(
+                    "`{name}` is defined in `{file}`, and `import \
+                option` brings only options; use `import`"
+                ),
+            );
         } else if self.references.is_local(definer, name) {
             self.report.hiding.insert(definer);
-            self.found.add(&[place], format!("`{name}` is local to `{file}`; write `export` before it there"));
+            self.found.add(
+                &[place],
+                format!("`{name}` is local to `{file}`; write `export` before it there"),
+            );
         }
     }
 
     /// `namespace` is the message around an enum.
     fn nested_export(&mut self, scope: &str, name: &str, namespace: Option<&Message>) {
         if !self.references.may_be_nested(self.at, &join(scope, name), namespace) {
-            let what =
-                format!("with `default_symbol_visibility = STRICT` a nested type cannot have `export`; move `{name}` to the top level");
+            let what = format!(
+                "with `default_symbol_visibility = STRICT` a nested type cannot have `export`; \
+                 move `{name}` to the top level"
+            );
             self.found.add(&[part::NAME], what);
         }
     }
 
     /// Visits the elements of one repeated descriptor field, and tracks their path.
-    fn each<T>(&mut self, kind: i32, parts: impl IntoIterator<Item = T>, mut visit: impl FnMut(&mut Self, T)) {
+    fn each<T>(
+        &mut self,
+        kind: i32,
+        parts: impl IntoIterator<Item = T>,
+        mut visit: impl FnMut(&mut Self, T),
+    ) {
         for (at, part) in (0..).zip(parts) {
             self.found.enter(&[kind, at]);
             visit(self, part);

@@ -1,4 +1,5 @@
-//! Which types of other files a file can use: not those that are local, and not those of `import option`.
+//! Which types of other files a file can use: not those that are local, and not those of
+//! `import option`.
 
 use std::collections::HashSet;
 
@@ -25,7 +26,8 @@ struct File<'a> {
     additions: Additions,
     /// The value of `features.default_symbol_visibility`.
     default: &'static str,
-    /// The files whose types it can use; `None`: it has no `import option`, so the compiler has checked that.
+    /// The files whose types it can use; `None`: it has no `import option`, so the compiler has
+    /// checked that.
     imports: Option<HashSet<String>>,
 }
 
@@ -34,12 +36,23 @@ impl<'a> References<'a> {
         let far = needed_imports(&files.raw_files)?;
         let file = |(at, linked): (usize, &'a LinkedFile)| {
             let additions = Additions::read(&files.raw_files[at]).map_err(not_a_set)?;
-            let by_edition = if linked.syntax == Syntax::Edition2024 { "EXPORT_TOP_LEVEL" } else { "EXPORT_ALL" };
-            let default = own_feature(&linked.options, Options::File, "default_symbol_visibility").unwrap_or(by_edition);
+            let by_edition = if linked.syntax == Syntax::Edition2024 {
+                "EXPORT_TOP_LEVEL"
+            } else {
+                "EXPORT_ALL"
+            };
+            let default = own_feature(&linked.options, Options::File, "default_symbol_visibility")
+                .unwrap_or(by_edition);
             let mut imports = None;
             if !additions.option_imports.is_empty() {
-                let near = FileDescriptor::decode(files.raw_files[at].clone()).map_err(not_a_set)?.dependency;
-                imports = Some(near.into_iter().chain(far.iter().flat_map(|far| far[at].iter().cloned())).collect());
+                let near = FileDescriptor::decode(files.raw_files[at].clone())
+                    .map_err(not_a_set)?
+                    .dependency;
+                imports = Some(
+                    near.into_iter()
+                        .chain(far.iter().flat_map(|far| far[at].iter().cloned()))
+                        .collect(),
+                );
             }
             Ok(File { package: &linked.package, additions, default, imports })
         };
@@ -62,13 +75,20 @@ impl<'a> References<'a> {
         }
     }
 
-    /// Whether a type may stand in a message. With `STRICT` the only nested type with `export` is an enum in a `namespace`: a local message
-    /// at the top level that reserves all numbers.
-    pub(super) fn may_be_nested(&self, at: usize, full_name: &str, namespace: Option<&Message>) -> bool {
+    /// Whether a type may stand in a message. With `STRICT` the only nested type with `export` is
+    /// an enum in a `namespace`: a local message at the top level that reserves all numbers.
+    pub(super) fn may_be_nested(
+        &self,
+        at: usize,
+        full_name: &str,
+        namespace: Option<&Message>,
+    ) -> bool {
         let file = &self.0[at];
         let is_namespace = |message: &Message| {
             let reserves_all = matches!(&message.reserved_ranges[..], [range] if (range.start, range.end) == (1, NUMBERS_END));
-            reserves_all && file.is_top_level(&message.full_name) && self.is_local(at, &message.full_name)
+            reserves_all
+                && file.is_top_level(&message.full_name)
+                && self.is_local(at, &message.full_name)
         };
         file.default != "STRICT"
             || file.additions.visibility.get(full_name) != Some(&Visibility::Export)

@@ -1,8 +1,9 @@
-//! The causes of troubles, as sentences with remedies. `crate::troubles` has found the troubles. Only the shard knows who holds a message,
-//! which error it had, and who consumed last.
+//! The causes of troubles, as sentences with remedies. `crate::troubles` has found the troubles.
+//! Only the shard knows who holds a message, which error it had, and who consumed last.
 //!
-//! Each trouble takes bounded work, and nothing changes. `groups.rs` and `lateness.rs` have the troubles of a group, `filters.rs` those
-//! of filters, `sets.rs` those of parts, and `queues.rs` the others. `next_step.rs` adds them to EXPLAIN.
+//! Each trouble takes bounded work, and nothing changes. `groups.rs` and `lateness.rs` have the
+//! troubles of a group, `filters.rs` those of filters, `sets.rs` those of parts, and `queues.rs`
+//! the others. `next_step.rs` adds them to EXPLAIN.
 
 mod filters;
 mod groups;
@@ -21,8 +22,12 @@ use crate::shard::admin::Admin;
 use crate::troubles::{Report, Trouble};
 
 impl Admin<'_> {
-    /// Describes troubles. It leaves out those whose queue or group was deleted since they were found.
-    pub(in crate::shard) fn causes(&mut self, troubles: &[(Arc<str>, Trouble)]) -> Result<Vec<wire::Trouble>, Fault> {
+    /// Describes troubles. It leaves out those whose queue or group was deleted since they were
+    /// found.
+    pub(in crate::shard) fn causes(
+        &mut self,
+        troubles: &[(Arc<str>, Trouble)],
+    ) -> Result<Vec<wire::Trouble>, Fault> {
         let mut described = Vec::new();
         for (queue, trouble) in troubles {
             if let Some(queue) = self.state().queue_named(queue) {
@@ -38,10 +43,12 @@ impl Admin<'_> {
         match trouble {
             Trouble::Group(group, _) if !queue.groups().contains_key(&group) => return Ok(None),
             Trouble::Group(group, symptom) => self.symptom(&mut report, id, group, symptom)?,
-            Trouble::DeadLetters { stored, .. } => self.stored_dead_letters(&mut report, id, stored)?,
-            Trouble::Refused(_) | Trouble::UnregisteredContract(_) | Trouble::InvalidMessages(_) => {
-                self.publishers(&mut report, queue, trouble)
+            Trouble::DeadLetters { stored, .. } => {
+                self.stored_dead_letters(&mut report, id, stored)?
             }
+            Trouble::Refused(_)
+            | Trouble::UnregisteredContract(_)
+            | Trouble::InvalidMessages(_) => self.publishers(&mut report, queue, trouble),
             Trouble::Unmatched(_) => self.unmatched(&mut report, queue),
             Trouble::Unevaluated(_) => self.unevaluated(&mut report, queue),
             Trouble::NoResponder => self.no_responder(&mut report, queue),
@@ -49,7 +56,9 @@ impl Admin<'_> {
             Trouble::NearFull(percent) => self.near_full(&mut report, queue, percent),
             Trouble::NeverConsumed(waiting) => self.never_consumed(&mut report, queue, waiting),
             Trouble::StuckSets(sets) => self.sets_are_stuck(&mut report, queue, sets),
-            Trouble::ScheduleWaits(overdue_ms) => self.schedule_waits(&mut report, queue, overdue_ms),
+            Trouble::ScheduleWaits(overdue_ms) => {
+                self.schedule_waits(&mut report, queue, overdue_ms)
+            }
             Trouble::ClockSetBack(ahead_ms) => self.clock_set_back(&mut report, queue, ahead_ms),
         }
         Ok(Some(report.finish()))

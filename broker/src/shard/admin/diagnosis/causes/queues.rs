@@ -1,4 +1,5 @@
-//! The troubles of a whole queue: refusals, dead letters, a pause, a limit of its size, no group, no responder, and a schedule that waits.
+//! The troubles of a whole queue: refusals, dead letters, a pause, a limit of its size, no group,
+//! no responder, and a schedule that waits.
 
 use std::sync::Arc;
 
@@ -25,32 +26,66 @@ const SAMPLE_BYTES_MAX: u64 = 256 << 10;
 impl Admin<'_> {
     pub(super) fn publishers(&self, report: &mut Report, queue: &Queue, trouble: Trouble) {
         let (option, limit) = nearest_limit(queue);
-        let (refusals, raise) = (self.parts().metrics.refusals_of(&queue.name), remedy::raise(&queue.name, option, limit));
-        describe_publishers(report, trouble, (&self.figures(queue), &refusals), Some(raise), self.clock().wall());
+        let (refusals, raise) = (
+            self.parts().metrics.refusals_of(&queue.name),
+            remedy::raise(&queue.name, option, limit),
+        );
+        describe_publishers(
+            report,
+            trouble,
+            (&self.figures(queue), &refusals),
+            Some(raise),
+            self.clock().wall(),
+        );
     }
 
-    pub(super) fn stored_dead_letters(&mut self, report: &mut Report, id: QueueId, stored: u64) -> Result<(), Fault> {
+    pub(super) fn stored_dead_letters(
+        &mut self,
+        report: &mut Report,
+        id: QueueId,
+        stored: u64,
+    ) -> Result<(), Fault> {
         let queue = self.troubled(id);
-        let own = self.state().queue_named(&queue.dlq_name()).filter(|own| own.stored_messages() > 0);
+        let own =
+            self.state().queue_named(&queue.dlq_name()).filter(|own| own.stored_messages() > 0);
         // The name by which `qwer-q dlq` finds them.
         let name = match own {
             Some(own) if !queue.options.dead_letter_queue.is_empty() => own.name.clone(),
             Some(_) => queue.name.clone(),
             None => self.source_of_oldest(id)?,
         };
-        report.text(" has ").figure(counted(stored, "dead letter", "dead letters")).detail("dead_letters", stored);
+        report
+            .text(" has ")
+            .figure(counted(stored, "dead letter", "dead letters"))
+            .detail("dead_letters", stored);
         let queue = self.troubled(id);
-        let dlq = self.state().queue_named(&queue.dlq_name()).filter(|own| own.stored_messages() > 0).or(Some(queue));
+        let dlq = self
+            .state()
+            .queue_named(&queue.dlq_name())
+            .filter(|own| own.stored_messages() > 0)
+            .or(Some(queue));
         if let Some((dlq, oldest)) = dlq.and_then(|dlq| Some((dlq.id, arrival(dlq, 0)?))) {
-            report.text(format!("{} {} old", if stored == 1 { "," } else { ", the first" }, age(self.ago_ms(oldest))));
+            report.text(format!(
+                "{} {} old",
+                if stored == 1 { "," } else { ", the first" },
+                age(self.ago_ms(oldest))
+            ));
             report.since(self.clock().wall_at(oldest));
             let errors = self.newest_errors(dlq)?;
             let read: u64 = errors.iter().map(|kind| kind.count).sum();
-            if let Some(wire::DeadLetterKind { count: times, example, reason, .. }) = errors.into_iter().next() {
+            if let Some(wire::DeadLetterKind { count: times, example, reason, .. }) =
+                errors.into_iter().next()
+            {
                 match (read == stored, times == read) {
                     (true, true) => report.end_title(": "),
-                    (true, false) => report.end_title(". ").text(format!("{} failed with ", count(times))),
-                    (false, _) => report.end_title(". ").text(format!("{} of the last {} failed with ", count(times), count(read))),
+                    (true, false) => {
+                        report.end_title(". ").text(format!("{} failed with ", count(times)))
+                    }
+                    (false, _) => report.end_title(". ").text(format!(
+                        "{} of the last {} failed with ",
+                        count(times),
+                        count(read)
+                    )),
                 };
                 match reason.as_str() {
                     _ if example.is_empty() => report.quote(&reason),
@@ -59,16 +94,23 @@ impl Admin<'_> {
                 };
             }
         }
-        report.text(".").remedy(remedy::dead_letters_by_error(&name)).remedy(remedy::redrive(&name));
+        report
+            .text(".")
+            .remedy(remedy::dead_letters_by_error(&name))
+            .remedy(remedy::redrive(&name));
         Ok(())
     }
 
-    /// The queue that the oldest message of a named dead letter queue comes from. If it is no dead letter: the first one that names it.
+    /// The queue that the oldest message of a named dead letter queue comes from. If it is no dead
+    /// letter: the first one that names it.
     fn source_of_oldest(&mut self, id: QueueId) -> Result<Arc<str>, Fault> {
         let queue = self.troubled(id);
-        let first = self.state().dead_letter_sources(&queue.name).next().unwrap_or(queue).name.clone();
+        let first =
+            self.state().dead_letter_sources(&queue.name).next().unwrap_or(queue).name.clone();
         let Some(seq) = queue.messages().next_at(0) else { return Ok(first) };
-        let source = self.read_message((id, Space::Live), seq, |stored| Fields::of(stored).header(SOURCE_QUEUE).map(Arc::from))?;
+        let source = self.read_message((id, Space::Live), seq, |stored| {
+            Fields::of(stored).header(SOURCE_QUEUE).map(Arc::from)
+        })?;
         Ok(source.flatten().unwrap_or(first))
     }
 
@@ -77,8 +119,12 @@ impl Admin<'_> {
         let dlq = self.troubled(id);
         let messages = dlq.messages();
         // If the newest ones were redriven or purged, the oldest ones stand for all.
-        let first = messages.next_at(dlq.next_seq().saturating_sub(SAMPLE_MAX)).filter(|_| messages.count() > SAMPLE_MAX);
-        let seqs = std::iter::successors(first.or_else(|| messages.next_at(0)), |seq| messages.next_at(seq + 1));
+        let first = messages
+            .next_at(dlq.next_seq().saturating_sub(SAMPLE_MAX))
+            .filter(|_| messages.count() > SAMPLE_MAX);
+        let seqs = std::iter::successors(first.or_else(|| messages.next_at(0)), |seq| {
+            messages.next_at(seq + 1)
+        });
         let seqs: Vec<_> = seqs.zip(0..SAMPLE_MAX).map(|(seq, _)| seq).collect();
         let (mut errors, mut read_bytes) = (Tally::default(), 0);
         for seq in seqs.into_iter().rev() {
@@ -87,7 +133,14 @@ impl Admin<'_> {
                 let header = |name| Fields::of(stored).header(name).unwrap_or_default().to_owned();
                 let (reason, example) = (header(REASON), header(ERROR));
                 let error = example.clone();
-                errors.add(wire::DeadLetterKind { reason, error, example, count: 1, first_ms: seq, last_ms: seq });
+                errors.add(wire::DeadLetterKind {
+                    reason,
+                    error,
+                    example,
+                    count: 1,
+                    first_ms: seq,
+                    last_ms: seq,
+                });
             })?;
             if read_bytes >= SAMPLE_BYTES_MAX {
                 break;
@@ -99,31 +152,47 @@ impl Admin<'_> {
     pub(super) fn no_responder(&self, report: &mut Report, queue: &Queue) {
         match self.own().clients.last_responder(queue.id) {
             Some((client, left)) => {
-                report.text(" has had no responder for ").figure(age(self.ago_ms(left))).end_title(": ");
+                report
+                    .text(" has had no responder for ")
+                    .figure(age(self.ago_ms(left)))
+                    .end_title(": ");
                 report
                     .text("its calls fail. The last responder was ")
                     .client(client)
                     .text("; start it again.")
                     .since(self.clock().wall_at(left))
             }
-            None => report.text(" has ").figure("no responder").end_title(": ").text("its calls fail. Start one."),
+            None => report
+                .text(" has ")
+                .figure("no responder")
+                .end_title(": ")
+                .text("its calls fail. Start one."),
         };
         report.remedy(remedy::of_queue("schema-clients", "Show its clients", &queue.name));
     }
 
     pub(super) fn paused(&self, report: &mut Report, queue: &Queue) {
         let now = self.clock().now();
-        let mut groups = queue.groups().values().filter(|group| queue.rules(group).pause().holds(now));
+        let mut groups =
+            queue.groups().values().filter(|group| queue.rules(group).pause().holds(now));
         let group = groups.next().filter(|_| !queue.usual_rules().pause().holds(now));
         let (pause, waiting, oldest) = match group {
             Some(group) => {
-                report.in_group(&group.name, true).remedy(remedy::resume_group(&queue.name, &group.name));
+                report
+                    .in_group(&group.name, true)
+                    .remedy(remedy::resume_group(&queue.name, &group.name));
                 (queue.rules(group).pause(), queue.lag(group), arrival(queue, group.ack_floor()))
             }
             None => {
                 report.remedy(remedy::of_queue("queue-resume", "Resume", &queue.name));
-                let floor = queue.groups().values().map(qwerq_core::Group::ack_floor).min().unwrap_or(0);
-                let waiting = queue.groups().values().map(|group| queue.lag(group)).max().unwrap_or(queue.messages().count());
+                let floor =
+                    queue.groups().values().map(qwerq_core::Group::ack_floor).min().unwrap_or(0);
+                let waiting = queue
+                    .groups()
+                    .values()
+                    .map(|group| queue.lag(group))
+                    .max()
+                    .unwrap_or(queue.messages().count());
                 (queue.usual_rules().pause(), waiting, arrival(queue, floor))
             }
         };
@@ -142,26 +211,47 @@ impl Admin<'_> {
         }
         report.text(".");
         if let others @ 1.. = group.map_or(0, |_| groups.count() as u64) {
-            report.text(format!(" {} paused too.", counted(others, "more group is", "more groups are")));
+            report.text(format!(
+                " {} paused too.",
+                counted(others, "more group is", "more groups are")
+            ));
         }
     }
 
     pub(super) fn near_full(&self, report: &mut Report, queue: &Queue, percent: u64) {
-        report.text(" is ").figure(if percent >= 100 { "full".to_owned() } else { format!("{percent}% full") });
+        report.text(" is ").figure(if percent >= 100 {
+            "full".to_owned()
+        } else {
+            format!("{percent}% full")
+        });
         let (option, limit) = nearest_limit(queue);
         report.end_title(": ").text(match option {
-            "max_bytes" => format!("it has {}, and refuses publishes at {}.", bytes(queue.stored_bytes()), bytes(limit)),
+            "max_bytes" => format!(
+                "it has {}, and refuses publishes at {}.",
+                bytes(queue.stored_bytes()),
+                bytes(limit)
+            ),
             _ => {
-                format!("it has {}, and refuses publishes at {}.", counted(queue.stored_messages(), "message", "messages"), count(limit))
+                format!(
+                    "it has {}, and refuses publishes at {}.",
+                    counted(queue.stored_messages(), "message", "messages"),
+                    count(limit)
+                )
             }
         });
         if let Some(oldest) = arrival(queue, 0) {
             report.text(format!(" The oldest message is {} old.", age(self.ago_ms(oldest))));
         }
-        if let Some(newest) = arrival(queue, queue.next_seq().saturating_sub(1)).filter(|_| percent >= 100) {
+        if let Some(newest) =
+            arrival(queue, queue.next_seq().saturating_sub(1)).filter(|_| percent >= 100)
+        {
             report.since(self.clock().wall_at(newest));
         }
-        report.remedy(remedy::raise(&queue.name, option, limit)).remedy(remedy::of_queue("explain", "Explain", &queue.name));
+        report.remedy(remedy::raise(&queue.name, option, limit)).remedy(remedy::of_queue(
+            "explain",
+            "Explain",
+            &queue.name,
+        ));
     }
 
     pub(super) fn never_consumed(&self, report: &mut Report, queue: &Queue, waiting: u64) {
@@ -171,42 +261,76 @@ impl Admin<'_> {
             .figure(counted(waiting, "message waits", "messages wait"))
             .detail("waiting", waiting);
         if let Some(oldest) = arrival(queue, 0) {
-            report.text(format!("{} for {}", if waiting == 1 { "" } else { ", the oldest" }, age(self.ago_ms(oldest))));
+            report.text(format!(
+                "{} for {}",
+                if waiting == 1 { "" } else { ", the oldest" },
+                age(self.ago_ms(oldest))
+            ));
             report.since(self.clock().wall_at(oldest));
         }
         report.text(". Start a consumer, or check the name of the queue in its publishers.");
-        report.remedy(remedy::peek(&queue.name)).remedy(remedy::of_queue("schema-clients", "Show its clients", &queue.name));
+        report.remedy(remedy::peek(&queue.name)).remedy(remedy::of_queue(
+            "schema-clients",
+            "Show its clients",
+            &queue.name,
+        ));
     }
 
     pub(super) fn schedule_waits(&self, report: &mut Report, queue: &Queue, overdue_ms: u64) {
         report.text(" has a schedule that is ").figure(format!("{} overdue", age(overdue_ms)));
         match overdue_schedule(self.state(), self.agenda(), queue.id) {
             Some((due, key, schedule)) => {
-                report.end_title(": ").name(&key.1).text(format!(" waits, because {}.", self.describe_schedule(key, schedule).cause_text));
-                report.since(due).detail("schedule", &key.1).remedy(remedy::schedule(&queue.name, &key.1))
+                report.end_title(": ").name(&key.1).text(format!(
+                    " waits, because {}.",
+                    self.describe_schedule(key, schedule).cause_text
+                ));
+                report
+                    .since(due)
+                    .detail("schedule", &key.1)
+                    .remedy(remedy::schedule(&queue.name, &key.1))
             }
-            None => report.text(".").remedy(remedy::of_queue("schedule-list", "Show the schedules", &queue.name)),
+            None => report.text(".").remedy(remedy::of_queue(
+                "schedule-list",
+                "Show the schedules",
+                &queue.name,
+            )),
         };
     }
 
     pub(super) fn clock_set_back(&self, report: &mut Report, queue: &Queue, ahead_ms: u64) {
         let ahead = || schedules_ahead(self.state(), queue.id, self.clock().wall());
-        report.text(" has a schedule that ").figure(format!("rests for {}", age(ahead_ms))).end_title(": ").text("the clock was set back");
+        report
+            .text(" has a schedule that ")
+            .figure(format!("rests for {}", age(ahead_ms)))
+            .end_title(": ")
+            .text("the clock was set back");
         if let Some((_, key)) = ahead().max_by_key(|(ahead_ms, _)| *ahead_ms) {
             report.text(", and ").name(&key.1).text(" waits for it").detail("schedule", &key.1);
         }
         report.text(".");
         if let others @ 1.. = (ahead().count() as u64).saturating_sub(1) {
-            report.text(format!(" {} too.", counted(others, "more schedule rests", "more schedules rest")));
+            report.text(format!(
+                " {} too.",
+                counted(others, "more schedule rests", "more schedules rest")
+            ));
         }
-        report.text(" If the clock is right now, let the schedules begin anew. They may then publish a time again.");
-        report.remedy(remedy::update_schedules()).remedy(remedy::of_queue("schedule-list", "Show the schedules", &queue.name));
+        report.text(
+            " If the clock is right now, let the schedules begin anew. They may then \
+            publish a time again.",
+        );
+        report.remedy(remedy::update_schedules()).remedy(remedy::of_queue(
+            "schedule-list",
+            "Show the schedules",
+            &queue.name,
+        ));
     }
 }
 
 /// The option that limits a queue first, and its value.
 fn nearest_limit(queue: &Queue) -> (&'static str, u64) {
-    let share = |value: u64, limit: u64| (u128::from(value) * 10_000).checked_div(limit.into()).unwrap_or(0);
+    let share = |value: u64, limit: u64| {
+        (u128::from(value) * 10_000).checked_div(limit.into()).unwrap_or(0)
+    };
     let (max_messages, max_bytes) = (queue.options.max_messages, queue.options.max_bytes);
     if share(queue.stored_bytes(), max_bytes) > share(queue.stored_messages(), max_messages) {
         ("max_bytes", max_bytes)
